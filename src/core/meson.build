@@ -22,6 +22,7 @@ foreach module : [
   'session',
   'tree',
   'watch',
+  'soft',
   'access',
   'restore',
   'tidy',

@@ -21,6 +21,7 @@ core_tests = {
   'tree_quota': ['world.c', 'tree_test.c'],
   'table': [],
   'watch': [],
+  'soft': [],
   'balance': [],
   'breaker': [],
   'breaker_news': [],

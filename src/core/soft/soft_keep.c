@@ -1,0 +1,246 @@
+/* A keeper's work: leases that end, records that are taken over or confirmed again, removals that
+ * are forgotten.
+ *
+ * Place: core/soft; see soft.h, rules 1, 3, 4 and 7. All of it goes in steps of bounded work with a
+ * rest after each, so that neither the caller's loop nor the way to the others is held up. */
+#include "soft/soft_priv.h"
+
+#define STEP_REST      CLK_MS(2)
+#define CATCH_UP_FOR   CLK_S(10) /* then a member that is heard is not waited for any more */
+#define REMEMBERED_FOR CLK_S(60)
+
+enum {
+    STEP_WORK = SOFT_PAGE_LOOKS, /* a look at a record is 1 */
+    WRITE_WORK = 32,
+    BYTES_PER_WORK = 32
+};
+
+struct soft_step {
+    struct soft *soft;
+    uint64_t work;
+};
+
+static bool step_goes_on(struct soft_step *step)
+{
+    return step->work++ < STEP_WORK;
+}
+
+static void step_writes(struct soft_step *step, const struct soft_entry *entry)
+{
+    step->work += WRITE_WORK + entry->record.value.len / BYTES_PER_WORK;
+}
+
+/* ---- leases ---------------------------------------------------------------------------------- */
+
+static void end_lease(struct soft *soft, struct soft_entry *entry)
+{
+    struct soft_record record = entry->record;
+    uint64_t grant_ms = soft->env.due(soft->env.self, &entry->record);
+    clk_ns until = grant_ms == SOFT_FOR_EVER ? CLK_NEVER : soft->now + soft_lease_ns(grant_ms);
+    if (grant_ms == 0 || !record.lapsed) {
+        soft->counts.lapses += !record.lapsed;
+        record.lapsed = true;
+        record.gone = grant_ms == 0;
+        soft_write_kept(soft, entry, record, until);
+    } else if (until == CLK_NEVER) {
+        heap_remove(&soft->store.timers, &entry->timer);
+    } else {
+        entry->until = until;
+    }
+}
+
+/* Returns when the next one may end. */
+static clk_ns end_leases(struct soft_step *step)
+{
+    struct soft *soft = step->soft;
+    struct heap_node *timer;
+    if (soft->now < soft->keeping.leases_held_until) {
+        return soft->keeping.leases_held_until;
+    }
+    while ((timer = heap_min(&soft->store.timers)) != NULL && timer->key <= soft->now &&
+           step_goes_on(step)) {
+        struct soft_entry *entry = CONTAINER_OF(timer, struct soft_entry, timer);
+        if (entry->until > soft->now) {
+            heap_set(&soft->store.timers, timer, entry->until);
+        } else {
+            step_writes(step, entry);
+            end_lease(soft, entry);
+        }
+    }
+    return timer != NULL ? timer->key : CLK_NEVER;
+}
+
+/* Rule 3. After a pause a lease may run here that has ended for all others: that one is left. */
+static void confirm_again(struct soft_step *step)
+{
+    struct soft *soft = step->soft;
+    struct soft_keeping *keeping = &soft->keeping;
+    while (keeping->confirmed < keeping->confirm_end && step_goes_on(step)) {
+        struct soft_entry *entry = soft_after(soft, &keeping->confirmed);
+        if (entry != NULL && entry->arrival <= keeping->confirm_end && entry->record.term == 0 &&
+            soft_owns(soft, &entry->record) &&
+            soft_alive_until(soft, entry, entry->record.lease_ms) != 0) {
+            step_writes(step, entry);
+            soft_write_confirmed(soft, entry, entry->record, entry->until);
+        }
+    }
+}
+
+/* ---- taking over ----------------------------------------------------------------------------- */
+
+/* A file may be old: what it has and the others have removed is to be found first. */
+static bool has_caught_up(const struct soft *soft)
+{
+    if (soft->now - soft->started < SOFT_SILENCE || soft->now - soft->started >= CATCH_UP_FOR) {
+        return soft->now - soft->started >= CATCH_UP_FOR;
+    }
+    for (uint32_t i = 0; i < soft->member_count; i++) {
+        const struct soft_peer *peer = soft->peers[soft->members[i]];
+        for (uint32_t j = 0; j < soft->vector.count && soft->sights[peer->node] == SOFT_HEARD;
+             j++) {
+            if (!soft_set_has(&peer->agreed, soft->vector.lines[j].owner)) {
+                return false;
+            }
+        }
+    }
+    return soft_set_is_empty(&soft->unsure);
+}
+
+static void take_record_over(struct soft_step *step, struct soft_entry *entry)
+{
+    struct soft *soft = step->soft;
+    step_writes(step, entry);
+    soft->counts.take_overs++;
+    soft_write_kept(soft, entry, entry->record, soft->now + soft_lease_ns(entry->record.lease_ms));
+}
+
+/* One without a lease needs no keeper, only a new dot before its incarnation sinks below the
+ * floor. */
+static bool is_orphan(const struct soft *soft, const struct soft_record *record)
+{
+    const struct soft_dot *dot = &record->dot;
+    if (record->gone || soft_owns(soft, record) ||
+        (dot->owner != soft->cfg.node && !soft_set_has(&soft->keeping.wards, dot->owner))) {
+        return false;
+    }
+    const struct soft_line *line = soft_vector_line(&soft->vector, dot->owner);
+    return record->lease_ms != 0 || dot->incarnation <= line->floor ||
+           (line->count > SOFT_INCARNATIONS / 2 &&
+            dot->incarnation < line->spans[line->count - SOFT_INCARNATIONS / 2].incarnation);
+}
+
+static void take_orphans_over(struct soft_step *step)
+{
+    struct soft *soft = step->soft;
+    struct soft_entry *entry;
+    while (step_goes_on(step) && (entry = soft_after(soft, &soft->keeping.orphans)) != NULL) {
+        if (is_orphan(soft, &entry->record)) {
+            take_record_over(step, entry);
+        }
+    }
+}
+
+static bool can_be_pulled(const struct soft *soft, struct soft_dot dot)
+{
+    for (uint32_t i = 0; i < soft->member_count; i++) {
+        const struct soft_peer *peer = soft->peers[soft->members[i]];
+        if (soft->sights[peer->node] == SOFT_HEARD && soft_vector_has(&peer->vector, dot)) {
+            return true;
+        }
+    }
+    return false;
+}
+
+/* When the writes before a stray have died with their owner, no vector ever covers it, and nobody
+ * would pull it from here. */
+static void adopt_strays(struct soft_step *step)
+{
+    struct soft *soft = step->soft;
+    struct soft_keeping *keeping = &soft->keeping;
+    uint64_t cursor = keeping->strays;
+    struct soft_entry *entry;
+    while (step_goes_on(step) && (entry = soft_after(soft, &cursor)) != NULL) {
+        if (!soft_vector_has(&soft->vector, entry->record.dot)) {
+            if (cursor > keeping->stray_end) {
+                keeping->stray_end = soft->store.arrival;
+                keeping->stray_since = soft->now;
+            }
+            if (soft->now - keeping->stray_since < SOFT_SILENCE ||
+                can_be_pulled(soft, entry->record.dot)) {
+                keeping->strays = cursor - 1;
+                return;
+            }
+            take_record_over(step, entry);
+        }
+    }
+    keeping->strays = cursor;
+}
+
+/* ---- forgetting ------------------------------------------------------------------------------ */
+
+static bool all_have_removals(const struct soft *soft)
+{
+    for (uint32_t i = 0; i < soft->member_count; i++) {
+        const struct soft_peer *peer = soft->peers[soft->members[i]];
+        if (soft->sights[peer->node] != SOFT_HEARD ||
+            (soft->keeping.forget_at == 0 &&
+             !soft_vector_covers(&peer->vector, &soft->keeping.forget_vector))) {
+            return false;
+        }
+    }
+    return true;
+}
+
+static void forget_removals(struct soft_step *step)
+{
+    struct soft *soft = step->soft;
+    struct soft_keeping *keeping = &soft->keeping;
+    struct list *removals = &soft->store.removals;
+    while (!list_empty(removals) && step_goes_on(step)) {
+        struct soft_entry *oldest = CONTAINER_OF(removals->next, struct soft_entry, removal);
+        if (oldest->arrival > keeping->forget_end) {
+            keeping->forget_at = 0;
+            if (oldest->arrival > keeping->strays) {
+                return;
+            }
+            keeping->forget_end = keeping->strays; /* up to there the vector covers all */
+            soft_vector_clear(&keeping->forget_vector);
+            (void)soft_vector_join(&keeping->forget_vector, &soft->vector);
+        }
+        if (!all_have_removals(soft)) {
+            keeping->forget_at = 0;
+            return;
+        }
+        if (keeping->forget_at == 0) {
+            keeping->forget_at = soft->now + REMEMBERED_FOR;
+        }
+        if (soft->now < keeping->forget_at) {
+            return;
+        }
+        step->work += WRITE_WORK / 4;
+        soft_drop(soft, oldest);
+    }
+}
+
+clk_ns soft_keep_turn(struct soft *soft)
+{
+    struct soft_keeping *keeping = &soft->keeping;
+    if (soft->now < keeping->step_at) {
+        return keeping->step_at;
+    }
+    struct soft_step step = {soft, 0};
+    confirm_again(&step);
+    keeping->may_take_over = keeping->may_take_over || has_caught_up(soft);
+    if (keeping->may_take_over) {
+        take_orphans_over(&step);
+        adopt_strays(&step);
+    }
+    forget_removals(&step);
+    /* A step of their own: leases end on time beside a long walk. */
+    struct soft_step leases = {soft, 0};
+    clk_ns next = end_leases(&leases);
+    if (step.work >= STEP_WORK || leases.work >= STEP_WORK) {
+        next = keeping->step_at = soft->now + STEP_REST;
+    }
+    return next;
+}

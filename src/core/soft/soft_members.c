@@ -1,0 +1,290 @@
+/* Members: who hears whom, who is dead, and whose records this node keeps then. Beats tell it.
+ *
+ * Place: core/soft; see soft.h, rules 3, 4 and 6. */
+#include "mem/mem.h"
+#include "soft/soft_priv.h"
+
+void soft_peer_free(struct soft_peer *peer)
+{
+    soft_vector_clear(&peer->vector);
+    buf_done(&peer->touches);
+    mem_free(peer);
+}
+
+void soft_set_members(struct soft *soft, struct soft_now now, const uint32_t *nodes, size_t count)
+{
+    struct soft_set wanted = {{0}};
+    soft_tick(soft, now);
+    for (size_t i = 0; i < count; i++) {
+        CHECK(nodes[i] >= 1 && nodes[i] <= SOFT_NODE_MAX);
+        soft_set_add(&wanted, nodes[i]);
+    }
+    soft->member_count = 0;
+    for (uint32_t node = 1; node <= SOFT_NODE_MAX; node++) {
+        struct soft_peer **peer = &soft->peers[node];
+        bool belongs = soft_set_has(&wanted, node) && node != soft->cfg.node;
+        if (belongs && *peer == NULL) {
+            *peer = mem_alloc(sizeof(**peer));
+            **peer = (struct soft_peer){.node = node, .since = soft->now, .heard_real = soft->real};
+            buf_init(&(*peer)->touches, SOFT_MESSAGE_MAX);
+            soft->beat_at = 0;
+        } else if (!belongs && *peer != NULL) {
+            soft_peer_free(*peer);
+            *peer = NULL;
+            soft->sights[node] = SOFT_UNKNOWN;
+        }
+        if (belongs) {
+            soft->members[soft->member_count++] = (uint8_t)node;
+        }
+    }
+    soft->look_at = 0;
+}
+
+void soft_peer_heard(struct soft *soft, struct soft_peer *peer, uint64_t incarnation)
+{
+    if (peer->incarnation != incarnation) {
+        soft_vector_clear(&peer->vector);
+        *peer = (struct soft_peer){.node = peer->node,
+                                   .incarnation = incarnation,
+                                   .in_touch = peer->in_touch,
+                                   .touches = peer->touches};
+        soft->keeping.forget_at = 0;
+        soft->beat_at = 0;
+    }
+    peer->heard = soft->now;
+    peer->heard_real = soft->real;
+    if (!soft_set_has(&soft->hears, peer->node)) {
+        soft->look_at = 0;
+    }
+}
+
+static bool is_heard_lately(const struct soft *soft, clk_ns when)
+{
+    return soft->now - when < SOFT_SILENCE;
+}
+
+bool soft_can_reach(const struct soft *soft, struct soft_dot dot)
+{
+    const struct soft_peer *peer = soft->peers[dot.owner];
+    return peer != NULL && peer->incarnation == dot.incarnation &&
+           is_heard_lately(soft, peer->heard) && soft_set_has(&peer->hears, soft->cfg.node);
+}
+
+/* ---- sights ---------------------------------------------------------------------------------- */
+
+static enum soft_sight sight_by_others(const struct soft *soft, uint32_t node)
+{
+    for (uint32_t i = 0; i < soft->member_count; i++) {
+        const struct soft_peer *peer = soft->peers[soft->members[i]];
+        if (!is_heard_lately(soft, peer->heard)) {
+            continue;
+        }
+        /* Who has only just started neither brings the dead back nor calls anybody dead. */
+        bool is_unsure = !peer->has_beaten || soft_set_has(&peer->unsure, node);
+        if (soft_set_has(&peer->hears, node) || (is_unsure && soft->sights[node] != SOFT_DEAD)) {
+            return SOFT_SILENT;
+        }
+    }
+    return SOFT_DEAD;
+}
+
+static void note_touch(struct soft *soft, struct soft_peer *peer)
+{
+    bool is_heard = is_heard_lately(soft, peer->heard);
+    if (is_heard && soft_set_has(&peer->hears, soft->cfg.node)) {
+        peer->in_touch = true;
+    } else if (peer->in_touch &&
+               (!is_heard || (peer->has_beaten && !soft_set_has(&peer->unsure, soft->cfg.node)))) {
+        peer->in_touch = false;
+        soft->keeping.confirmed = 0;
+        soft->keeping.confirm_end = soft->store.arrival;
+    }
+}
+
+static void look_again_by(struct soft *soft, clk_ns since)
+{
+    if (is_heard_lately(soft, since) && since + SOFT_SILENCE < soft->look_at) {
+        soft->look_at = since + SOFT_SILENCE;
+    }
+}
+
+/* One that is dead here may live at the far end of a chain of bridges: the two would take each
+ * other's records over for ever, each time with a fresh lease. */
+static bool may_live(const struct soft *soft, uint32_t node)
+{
+    return node == soft->cfg.node || is_heard_lately(soft, soft->pulses[node].rose) ||
+           (soft->peers[node] != NULL && soft->sights[node] != SOFT_DEAD);
+}
+
+/* This node is the next living member of all from the living member before it on. */
+static void find_wards(struct soft *soft)
+{
+    struct soft_set wards = {{0}};
+    uint32_t node = soft->cfg.node;
+    while ((node = node > 1 ? node - 1 : SOFT_NODE_MAX) != soft->cfg.node) {
+        if (!may_live(soft, node)) {
+            soft_set_add(&wards, node);
+        } else if (soft->peers[node] != NULL) {
+            break;
+        }
+    }
+    if (memcmp(&wards, &soft->keeping.wards, sizeof(wards)) != 0) {
+        soft->keeping.wards = wards;
+        soft->keeping.orphans = 0;
+    }
+}
+
+static void look_at_members(struct soft *soft)
+{
+    struct soft_set hears = {{0}};
+    struct soft_set unsure = {{0}};
+    soft->look_at = soft->now + SOFT_ROUND;
+    for (uint32_t i = 0; i < soft->member_count; i++) {
+        struct soft_peer *peer = soft->peers[soft->members[i]];
+        enum soft_sight sight = SOFT_HEARD;
+        if (is_heard_lately(soft, peer->heard)) {
+            soft_set_add(&hears, peer->node);
+        } else if (is_heard_lately(soft, peer->since)) {
+            soft_set_add(&unsure, peer->node);
+            sight = SOFT_UNKNOWN;
+        } else {
+            sight = sight_by_others(soft, peer->node);
+        }
+        soft->sights[peer->node] = (uint8_t)sight;
+        note_touch(soft, peer);
+        look_again_by(soft, peer->heard);
+        look_again_by(soft, peer->since);
+    }
+    if (memcmp(&hears, &soft->hears, sizeof(hears)) != 0 ||
+        memcmp(&unsure, &soft->unsure, sizeof(unsure)) != 0) {
+        soft->beat_at = 0;
+    }
+    soft->hears = hears;
+    soft->unsure = unsure;
+    find_wards(soft);
+}
+
+/* ---- beats ----------------------------------------------------------------------------------- */
+
+static void send_beats(struct soft *soft)
+{
+    soft_flush(soft); /* or they would pull what is about to be pushed */
+    soft->beat_at = soft->now + SOFT_ROUND;
+    soft->pulses[soft->cfg.node] = (struct soft_pulse){soft_clock(soft), soft->now};
+    struct writer w = soft_begin(soft, &soft->message, SOFT_BEAT);
+    soft_set_write(&w, &soft->hears);
+    soft_set_write(&w, &soft->unsure);
+    soft_vector_write(&w, &soft->vector);
+    for (uint32_t i = 0; i < soft->vector.count; i++) {
+        write_u64(&w, soft->store.digests[soft->vector.lines[i].owner]);
+    }
+    for (uint32_t node = 1; node <= SOFT_NODE_MAX; node++) {
+        if (is_heard_lately(soft, soft->pulses[node].rose)) {
+            write_u8(&w, (uint8_t)node);
+            write_varint(&w, soft->pulses[node].clock);
+        }
+    }
+    for (uint32_t i = 0; i < soft->member_count; i++) {
+        soft_send(soft, soft->peers[soft->members[i]], &w);
+    }
+}
+
+static void take_pulses(struct soft *soft, struct reader *r)
+{
+    while (reader_left(r) > 0) {
+        struct soft_pulse *pulse = &soft->pulses[read_u8(r)];
+        clk_ms clock = read_varint(r);
+        if (clock > pulse->clock) {
+            *pulse = (struct soft_pulse){clock, soft->now};
+        }
+    }
+}
+
+bool soft_take_beat(struct soft *soft, struct soft_peer *peer, struct reader *r)
+{
+    struct soft_set hears;
+    struct soft_set unsure;
+    struct soft_set odd = {{0}};
+    uint64_t sum = 0;
+    soft_set_read(r, &hears);
+    soft_set_read(r, &unsure);
+    if (!soft_vector_read(r, &soft->said)) {
+        return false;
+    }
+    for (uint32_t i = 0; i < soft->said.count; i++) {
+        uint32_t owner = soft->said.lines[i].owner;
+        uint64_t digest = read_u64(r);
+        sum += digest;
+        if (digest != soft->store.digests[owner]) {
+            soft_set_add(&odd, owner);
+        }
+    }
+    take_pulses(soft, r);
+    if (!reader_ok(r)) {
+        return false;
+    }
+    if (!peer->has_beaten || memcmp(&hears, &peer->hears, sizeof(hears)) != 0 ||
+        memcmp(&unsure, &peer->unsure, sizeof(unsure)) != 0) {
+        soft->look_at = 0;
+    }
+    const struct soft_vector before = peer->vector;
+    peer->vector = soft->said;
+    soft->said = before;
+    peer->has_beaten = true;
+    peer->hears = hears;
+    peer->unsure = unsure;
+    peer->digest = sum;
+    soft_outlive_vector(soft, &peer->vector);
+    soft_pull_if_behind(soft, peer);
+    soft_audit_if_odd(soft, peer, &odd);
+    return true;
+}
+
+void soft_members_turn(struct soft *soft)
+{
+    if (soft->now >= soft->look_at || soft->now >= soft->beat_at) {
+        look_at_members(soft);
+    }
+    if (soft->now >= soft->beat_at) {
+        send_beats(soft);
+    }
+}
+
+/* ---- looking --------------------------------------------------------------------------------- */
+
+static const struct soft_peer *peer_if_member(const struct soft *soft, uint32_t node)
+{
+    return node <= SOFT_NODE_MAX ? soft->peers[node] : NULL;
+}
+
+enum soft_sight soft_sight(const struct soft *soft, uint32_t node)
+{
+    return node <= SOFT_NODE_MAX ? (enum soft_sight)soft->sights[node] : SOFT_UNKNOWN;
+}
+
+bool soft_is_member(const struct soft *soft, uint32_t node)
+{
+    return node == soft->cfg.node || peer_if_member(soft, node) != NULL;
+}
+
+bool soft_hears(const struct soft *soft, uint32_t node, uint32_t other)
+{
+    const struct soft_peer *peer = peer_if_member(soft, node);
+    if (node == soft->cfg.node) {
+        return soft_sight(soft, other) == SOFT_HEARD;
+    }
+    return peer != NULL && peer->has_beaten && other <= SOFT_NODE_MAX &&
+           (other == node || soft_set_has(&peer->hears, other));
+}
+
+uint64_t soft_digest_at(const struct soft *soft, uint32_t node)
+{
+    const struct soft_peer *peer = peer_if_member(soft, node);
+    return node == soft->cfg.node ? soft->counts.digest : peer != NULL ? peer->digest : 0;
+}
+
+clk_ns soft_heard_at(const struct soft *soft, uint32_t node)
+{
+    const struct soft_peer *peer = peer_if_member(soft, node);
+    return (peer != NULL ? peer->heard_real : soft->real) - SOFT_EPOCH;
+}

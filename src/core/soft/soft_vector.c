@@ -1,0 +1,191 @@
+/* Vectors and sets of nodes, and their bytes.
+ *
+ * Place: core/soft; see soft_vector_priv.h. */
+#include "mem/mem.h"
+#include "soft/soft_vector_priv.h"
+
+bool soft_set_is_empty(const struct soft_set *set)
+{
+    const struct soft_set none = {{0}};
+    return memcmp(set, &none, sizeof(none)) == 0;
+}
+
+void soft_set_write(struct writer *w, const struct soft_set *set)
+{
+    const uint8_t *bits = (const uint8_t *)set->words;
+    size_t len = sizeof(set->words);
+    while (len > 0 && bits[len - 1] == 0) {
+        len--;
+    }
+    write_blob(w, bytes_of(bits, len));
+}
+
+void soft_set_read(struct reader *r, struct soft_set *ret_set)
+{
+    struct bytes bits = read_blob(r, sizeof(ret_set->words));
+    *ret_set = (struct soft_set){{0}};
+    if (bits.len > 0) {
+        memcpy(ret_set->words, bits.data, bits.len);
+    }
+}
+
+void soft_vector_clear(struct soft_vector *vector)
+{
+    mem_free(vector->lines);
+    *vector = (struct soft_vector){0};
+}
+
+const struct soft_line *soft_vector_line(const struct soft_vector *vector, uint32_t owner)
+{
+    static const struct soft_line empty;
+    return vector->place[owner] != 0 ? &vector->lines[vector->place[owner] - 1] : &empty;
+}
+
+static struct soft_line *line_to_change(struct soft_vector *vector, uint32_t owner)
+{
+    CHECK(owner >= 1 && owner <= SOFT_NODE_MAX);
+    if (vector->place[owner] == 0) {
+        vector->lines = mem_resize(vector->lines, (vector->count + 1) * sizeof(*vector->lines));
+        vector->lines[vector->count++] = (struct soft_line){.owner = owner};
+        vector->place[owner] = (uint8_t)vector->count;
+    }
+    return &vector->lines[vector->place[owner] - 1];
+}
+
+uint64_t soft_line_counter(const struct soft_line *line, uint64_t incarnation)
+{
+    for (uint32_t i = line->count; i > 0; i--) {
+        if (line->spans[i - 1].incarnation == incarnation) {
+            return line->spans[i - 1].counter;
+        }
+    }
+    return incarnation <= line->floor ? UINT64_MAX : 0;
+}
+
+bool soft_line_covers(const struct soft_line *line, const struct soft_line *other)
+{
+    for (uint32_t i = 0; i < other->count; i++) {
+        if (soft_line_counter(line, other->spans[i].incarnation) < other->spans[i].counter) {
+            return false;
+        }
+    }
+    return line->floor >= other->floor;
+}
+
+bool soft_vector_has(const struct soft_vector *vector, struct soft_dot dot)
+{
+    return soft_line_counter(soft_vector_line(vector, dot.owner), dot.incarnation) >= dot.counter;
+}
+
+bool soft_vector_covers(const struct soft_vector *vector, const struct soft_vector *other)
+{
+    for (uint32_t i = 0; i < other->count; i++) {
+        if (!soft_line_covers(soft_vector_line(vector, other->lines[i].owner), &other->lines[i])) {
+            return false;
+        }
+    }
+    return true;
+}
+
+static void raise_line_floor(struct soft_line *line, uint64_t floor)
+{
+    if (floor <= line->floor) {
+        return;
+    }
+    uint32_t below = 0;
+    while (below < line->count && line->spans[below].incarnation <= floor) {
+        below++;
+    }
+    line->floor = floor;
+    line->count -= below;
+    memmove(line->spans, line->spans + below, line->count * sizeof(line->spans[0]));
+}
+
+bool soft_vector_raise(struct soft_vector *vector, struct soft_dot dot)
+{
+    if (soft_vector_has(vector, dot)) {
+        return false;
+    }
+    struct soft_line *line = line_to_change(vector, dot.owner);
+    uint32_t at = line->count;
+    while (at > 0 && line->spans[at - 1].incarnation > dot.incarnation) {
+        at--;
+    }
+    if (at > 0 && line->spans[at - 1].incarnation == dot.incarnation) {
+        line->spans[at - 1].counter = dot.counter;
+        return false;
+    }
+    if (line->count == SOFT_INCARNATIONS) {
+        raise_line_floor(line, at > 0 ? line->spans[0].incarnation : dot.incarnation);
+        if (at-- == 0) {
+            return true;
+        }
+    }
+    memmove(line->spans + at + 1, line->spans + at, (line->count - at) * sizeof(line->spans[0]));
+    line->spans[at] = (struct soft_span){dot.incarnation, dot.counter};
+    line->count++;
+    return true;
+}
+
+bool soft_vector_join(struct soft_vector *vector, const struct soft_vector *other)
+{
+    bool grew = false;
+    for (uint32_t i = 0; i < other->count; i++) {
+        const struct soft_line *line = &other->lines[i];
+        raise_line_floor(line_to_change(vector, line->owner), line->floor);
+        for (uint32_t j = 0; j < line->count; j++) {
+            const struct soft_span *span = &line->spans[j];
+            grew |= soft_vector_raise(
+                vector, (struct soft_dot){line->owner, span->incarnation, span->counter});
+        }
+    }
+    return grew;
+}
+
+void soft_vector_write(struct writer *w, const struct soft_vector *vector)
+{
+    write_u8(w, (uint8_t)vector->count);
+    for (uint32_t i = 0; i < vector->count; i++) {
+        const struct soft_line *line = &vector->lines[i];
+        write_u8(w, (uint8_t)line->owner);
+        write_varint(w, line->floor);
+        write_u8(w, (uint8_t)line->count);
+        for (uint32_t j = 0; j < line->count; j++) {
+            write_u64(w, line->spans[j].incarnation);
+            write_varint(w, line->spans[j].counter);
+        }
+    }
+}
+
+static bool read_vector_line(struct reader *r, struct soft_line *line)
+{
+    uint64_t before = line->floor = read_varint(r);
+    uint32_t count = read_u8(r);
+    if (count > SOFT_INCARNATIONS) {
+        return false;
+    }
+    for (line->count = 0; line->count < count; line->count++) {
+        struct soft_span *span = &line->spans[line->count];
+        span->incarnation = read_u64(r);
+        span->counter = read_varint(r);
+        if (span->incarnation <= before || span->counter == 0 ||
+            span->counter >= SOFT_NUMBER_LIMIT) {
+            return false;
+        }
+        before = span->incarnation;
+    }
+    return before < SOFT_NUMBER_LIMIT;
+}
+
+bool soft_vector_read(struct reader *r, struct soft_vector *vector)
+{
+    soft_vector_clear(vector);
+    for (uint32_t left = read_u8(r); left > 0; left--) {
+        uint32_t owner = read_u8(r);
+        if (owner == 0 || vector->place[owner] != 0 ||
+            !read_vector_line(r, line_to_change(vector, owner))) {
+            return false;
+        }
+    }
+    return reader_ok(r);
+}

@@ -1,0 +1,540 @@
+/* The soft map: claims about core/soft, on a few nodes whose messages take a millisecond. */
+#include "mem/mem.h"
+#include "soft/soft.h"
+#include "test.h"
+
+#include <stdio.h>
+
+enum {
+    NODES_MAX = 5,
+    LEASE_MS = 10000
+};
+
+#define WALL_AT_START UINT64_C(1700000000000)
+
+struct host {
+    uint32_t id;
+    struct soft *soft; /* NULL: down */
+    bool paused;
+    int64_t skew_ms;
+    struct buf inbox; /* sender, message */
+    struct buf file;
+    uint32_t changes;
+    uint32_t lapses_shown;
+};
+
+static struct {
+    struct host hosts[NODES_MAX + 1];
+    uint32_t count;
+    uint32_t records_max;
+    uint32_t starts;
+    clk_ns now;
+    bool cut[NODES_MAX + 1][NODES_MAX + 1];
+    uint64_t grant_ms; /* to what has not lapsed yet */
+    uint64_t sent_bytes;
+} net;
+
+static struct soft *at(uint32_t id)
+{
+    return net.hosts[id].soft;
+}
+
+static struct soft_now now_at(uint32_t id)
+{
+    return (struct soft_now){net.now,
+                             WALL_AT_START + net.now / CLK_MS(1) + (uint64_t)net.hosts[id].skew_ms};
+}
+
+static bool on_send(void *self, uint32_t to, struct bytes message)
+{
+    const struct host *from = self;
+    net.sent_bytes += message.len;
+    if (!net.cut[from->id][to] && at(to) != NULL) {
+        struct writer w = writer_of(&net.hosts[to].inbox);
+        write_u8(&w, (uint8_t)from->id);
+        write_blob(&w, message);
+    }
+    return true;
+}
+
+static void on_changed(void *self, const struct soft_record *is, const struct soft_record *was)
+{
+    struct host *host = self;
+    (void)was;
+    host->changes++;
+    host->lapses_shown += is->lapsed;
+}
+
+static uint64_t on_due(void *self, const struct soft_record *record)
+{
+    (void)self;
+    return record->lapsed ? 0 : net.grant_ms;
+}
+
+static void start(uint32_t id)
+{
+    static const uint32_t all[] = {1, 2, 3, 4, 5};
+    struct host *host = &net.hosts[id];
+    const struct soft_cfg cfg = {id, {++net.starts, 7}, net.records_max, 0};
+    const struct soft_env env = {host, on_send, on_changed, on_due};
+    host->soft = soft_new(&cfg, &env, now_at(id));
+    struct reader r = reader_of(buf_bytes(&host->file));
+    while (reader_left(&r) > 0) {
+        assert_int_equal(soft_load(host->soft, now_at(id), read_blob(&r, SIZE_MAX), false), ERR_OK);
+    }
+    soft_set_members(host->soft, now_at(id), all, net.count);
+}
+
+static void save(uint32_t id)
+{
+    struct buf piece;
+    buf_init(&piece, SOFT_MESSAGE_MAX);
+    buf_clear(&net.hosts[id].file);
+    struct writer w = writer_of(&net.hosts[id].file);
+    soft_save_anew(at(id));
+    for (bool is_all = false; !is_all; buf_clear(&piece)) {
+        is_all = soft_save(at(id), &piece);
+        write_blob(&w, buf_bytes(&piece));
+    }
+    buf_done(&piece);
+}
+
+static void crash(uint32_t id)
+{
+    soft_free(at(id));
+    net.hosts[id].soft = NULL;
+    buf_clear(&net.hosts[id].inbox);
+}
+
+static void run(uint64_t ms)
+{
+    for (; ms > 0; ms--) {
+        net.now += CLK_MS(1);
+        for (uint32_t id = 1; id <= net.count; id++) {
+            struct host *host = &net.hosts[id];
+            if (host->soft == NULL || host->paused) {
+                continue;
+            }
+            (void)soft_turn(host->soft, now_at(id));
+            struct reader r = reader_of(buf_bytes(&host->inbox));
+            while (reader_left(&r) > 0) {
+                uint32_t from = read_u8(&r);
+                assert_int_equal(
+                    soft_receive(host->soft, now_at(id), from, read_blob(&r, SIZE_MAX)), ERR_OK);
+            }
+            buf_clear(&host->inbox);
+        }
+    }
+}
+
+static int end_all(void **state)
+{
+    (void)state;
+    for (uint32_t id = 1; id <= net.count; id++) {
+        crash(id);
+        buf_done(&net.hosts[id].inbox);
+        buf_done(&net.hosts[id].file);
+    }
+    memset(&net, 0, sizeof(net));
+    return 0;
+}
+
+static void begin(uint32_t count)
+{
+    net.count = count;
+    for (uint32_t id = 1; id <= count; id++) {
+        net.hosts[id].id = id;
+        buf_init(&net.hosts[id].inbox, 64u << 20);
+        buf_init(&net.hosts[id].file, 64u << 20);
+        start(id);
+    }
+    run(2500);
+}
+
+static void cut(uint32_t a, uint32_t b)
+{
+    net.cut[a][b] = net.cut[b][a] = true;
+}
+
+static void cut_off(uint32_t id)
+{
+    for (uint32_t other = 1; other <= net.count; other++) {
+        cut(id, other);
+    }
+}
+
+static void heal(void)
+{
+    memset(net.cut, 0, sizeof(net.cut));
+}
+
+static enum err try_put(uint32_t id, const char *key, const char *value, uint64_t lease_ms)
+{
+    const struct soft_write write = {bytes_of_str(key), bytes_of_str(value), lease_ms};
+    return soft_put(at(id), now_at(id), &write);
+}
+
+static void put(uint32_t id, const char *key, const char *value, uint64_t lease_ms)
+{
+    assert_int_equal(try_put(id, key, value, lease_ms), ERR_OK);
+}
+
+static void amend(uint32_t id, const char *key, const char *value)
+{
+    const struct soft_write write = {bytes_of_str(key), bytes_of_str(value), 0};
+    assert_int_equal(soft_amend(at(id), now_at(id), &write), ERR_OK);
+}
+
+static void take_away(uint32_t id, const char *key)
+{
+    assert_int_equal(soft_remove(at(id), now_at(id), bytes_of_str(key)), ERR_OK);
+}
+
+static void renew(uint32_t id, const char *key)
+{
+    assert_int_equal(soft_renew(at(id), now_at(id), bytes_of_str(key)), ERR_OK);
+}
+
+static const struct soft_record *get(uint32_t id, const char *key)
+{
+    return soft_get(at(id), bytes_of_str(key));
+}
+
+static struct soft_counts counts_at(uint32_t id)
+{
+    struct soft_counts counts;
+    soft_count(at(id), &counts);
+    return counts;
+}
+
+/* value NULL: none has it. */
+static bool all_have(const char *key, const char *value)
+{
+    for (uint32_t id = 1; id <= net.count; id++) {
+        const struct soft_record *record = at(id) != NULL ? get(id, key) : NULL;
+        if (at(id) != NULL && (value == NULL ? record != NULL
+                                             : record == NULL || record->lapsed ||
+                                                   !bytes_eq_str(record->value, value))) {
+            return false;
+        }
+    }
+    return true;
+}
+
+/* ---- records --------------------------------------------------------------------------------- */
+
+static void a_write_is_everywhere_after_one_hop(void **state)
+{
+    (void)state;
+    begin(3);
+    put(1, "a", "1", 0);
+    run(1);
+    assert_true(all_have("a", "1"));
+    assert_true(soft_covers(at(3), soft_last(at(1))));
+    take_away(2, "a");
+    run(2);
+    assert_true(all_have("a", NULL));
+    assert_int_equal(net.hosts[3].changes, 2);
+    assert_int_equal(counts_at(3).pulls, 0);
+}
+
+static void the_later_word_of_a_client_wins_whatever_the_clocks_say(void **state)
+{
+    (void)state;
+    net.hosts[1].skew_ms = INT64_C(1000) * 86400 * 365 * 50;
+    begin(3);
+    cut_off(1);
+    for (int i = 0; i < 50; i++) {
+        put(1, "a", "early", 0);
+    }
+    run(1000);
+    put(2, "a", "late", 0);
+    heal();
+    run(600);
+    assert_true(all_have("a", "late"));
+}
+
+static void records_travel_through_a_third_node(void **state)
+{
+    (void)state;
+    begin(3);
+    cut(1, 3);
+    run(3000);
+    put(1, "a", "1", LEASE_MS);
+    run(300);
+    assert_true(all_have("a", "1"));
+    assert_int_equal(soft_sight(at(3), 1), SOFT_SILENT);
+}
+
+static void a_full_map_refuses_writes_and_takes_the_other_sides(void **state)
+{
+    (void)state;
+    net.records_max = 1;
+    begin(2);
+    cut_off(1);
+    put(1, "a", "1", 0);
+    put(2, "b", "2", 0);
+    assert_int_equal(try_put(1, "c", "3", 0), ERR_FULL);
+    heal();
+    run(600);
+    assert_true(all_have("a", "1") && all_have("b", "2"));
+    put(1, "b", "3", 0);
+}
+
+/* ---- leases ---------------------------------------------------------------------------------- */
+
+static void a_lease_ends_when_it_says_and_renewals_write_nothing(void **state)
+{
+    (void)state;
+    begin(3);
+    net.grant_ms = 500;
+    put(1, "a", "1", LEASE_MS);
+    run(5000);
+    renew(2, "a");
+    run(5000);
+    renew(1, "a");
+    run(LEASE_MS - 1);
+    assert_true(all_have("a", "1"));
+    assert_int_equal(counts_at(1).writes + counts_at(2).writes, 1);
+    run(1);
+    assert_true(get(3, "a")->lapsed);
+    run(500);
+    assert_true(all_have("a", NULL));
+    assert_int_equal(soft_renew(at(2), now_at(2), BYTES_LITERAL("a")), ERR_NOT_FOUND);
+}
+
+static void the_next_living_member_takes_over_with_a_full_lease(void **state)
+{
+    (void)state;
+    begin(4);
+    put(1, "a", "1", LEASE_MS);
+    run(LEASE_MS - 100);
+    crash(1);
+    crash(2);
+    run(2500);
+    assert_int_equal(soft_sight(at(4), 1), SOFT_DEAD);
+    assert_int_equal(get(4, "a")->dot.owner, 3);
+    assert_int_equal(net.hosts[4].changes, 1);
+    run(LEASE_MS - 1000);
+    assert_true(all_have("a", "1"));
+    run(1000);
+    assert_true(all_have("a", NULL));
+}
+
+static void the_side_that_hears_an_instance_beats_the_side_that_retired_it(void **state)
+{
+    (void)state;
+    begin(3);
+    put(1, "a", "1", LEASE_MS);
+    run(10);
+    cut_off(1);
+    for (int i = 0; i < 5; i++) {
+        run(LEASE_MS / 3);
+        renew(1, "a");
+    }
+    assert_null(get(2, "a"));
+    heal();
+    run(600);
+    assert_true(all_have("a", "1"));
+    assert_int_equal(net.hosts[1].lapses_shown, 0);
+}
+
+static void a_renewal_that_was_lost_on_its_way_still_counts(void **state)
+{
+    (void)state;
+    begin(3);
+    put(1, "a", "1", LEASE_MS);
+    run(LEASE_MS - 500);
+    cut(1, 2);
+    renew(2, "a");
+    run(10);
+    heal();
+    run(LEASE_MS - 20);
+    assert_true(all_have("a", "1"));
+    assert_int_equal(net.hosts[2].lapses_shown, 0);
+    run(20);
+    assert_true(all_have("a", NULL));
+}
+
+static void what_a_keeper_retires_no_renewal_brings_back(void **state)
+{
+    (void)state;
+    begin(3);
+    put(1, "a", "1", LEASE_MS);
+    run(10);
+    soft_retire(at(2), now_at(2), BYTES_LITERAL("a"));
+    run(600);
+    assert_true(all_have("a", NULL));
+}
+
+static void a_pause_ends_no_lease_and_kills_nobody(void **state)
+{
+    (void)state;
+    begin(2);
+    put(1, "a", "1", 1000);
+    run(990);
+    net.hosts[1].paused = net.hosts[2].paused = true;
+    run(30000);
+    net.hosts[1].paused = false;
+    run(1000);
+    assert_true(all_have("a", "1"));
+    assert_int_equal(soft_sight(at(1), 2), SOFT_HEARD);
+}
+
+static void the_ends_of_a_chain_do_not_keep_a_dead_instance_alive(void **state)
+{
+    (void)state;
+    begin(4);
+    cut(1, 3);
+    cut(1, 4);
+    cut(2, 4);
+    run(3000);
+    assert_int_equal(soft_sight(at(1), 4), SOFT_DEAD);
+    put(4, "a", "1", LEASE_MS);
+    run(LEASE_MS + 1000);
+    assert_true(all_have("a", NULL));
+}
+
+/* ---- removals and files ---------------------------------------------------------------------- */
+
+static void a_removal_is_remembered_while_a_member_is_away(void **state)
+{
+    (void)state;
+    begin(3);
+    put(1, "a", "1", LEASE_MS);
+    run(10);
+    cut_off(3);
+    take_away(1, "a");
+    for (int i = 0; i < 14; i++) {
+        run(5000);
+        renew(3, "a");
+    }
+    heal();
+    run(600);
+    assert_true(all_have("a", NULL));
+    assert_int_equal(counts_at(2).removals, 1);
+    run(61000);
+    assert_int_equal(counts_at(2).removals, 0);
+}
+
+static void an_old_file_brings_no_forgotten_record_back(void **state)
+{
+    (void)state;
+    begin(3);
+    put(3, "a", "1", LEASE_MS);
+    put(3, "b", "2", 0);
+    save(3);
+    take_away(3, "a");
+    run(62000);
+    assert_int_equal(counts_at(1).removals, 0);
+    crash(3);
+    start(3);
+    assert_non_null(get(3, "a"));
+    uint32_t changes = net.hosts[1].changes;
+    run(5000);
+    assert_true(all_have("a", NULL) && all_have("b", "2"));
+    assert_int_equal(net.hosts[1].changes, changes);
+    assert_int_equal(counts_at(3).dropped, 1);
+}
+
+static void a_keepers_write_beats_a_removal_that_only_others_remember(void **state)
+{
+    (void)state;
+    net.records_max = 1;
+    begin(2);
+    take_away(1, "a");
+    run(600);
+    cut_off(1);
+    take_away(1, "b"); /* there is room for one */
+    amend(1, "a", "anew");
+    heal();
+    run(3000);
+    assert_true(all_have("a", "anew"));
+}
+
+static void a_write_after_a_gap_spreads_although_its_owner_has_died(void **state)
+{
+    (void)state;
+    begin(3);
+    cut_off(1);
+    put(1, "lost", "1", 0);
+    run(1);
+    net.cut[1][2] = false;
+    put(1, "a", "2", 0);
+    run(1);
+    crash(1);
+    run(5000);
+    assert_true(all_have("a", "2"));
+}
+
+static void a_node_without_its_file_and_with_a_slow_clock_is_heard(void **state)
+{
+    (void)state;
+    begin(3);
+    put(1, "kept", "0", 0);
+    for (int i = 0; i < SOFT_INCARNATIONS + 2; i++) {
+        put(1, "a", "old", 0);
+        run(3000);
+        crash(1);
+        start(1);
+    }
+    crash(1);
+    net.hosts[1].skew_ms = -86400000;
+    start(1);
+    put(1, "b", "new", 0);
+    run(5000);
+    assert_true(all_have("kept", "0") && all_have("a", "old") && all_have("b", "new"));
+}
+
+static void a_large_map_comes_in_pages_and_from_one_node_only(void **state)
+{
+    (void)state;
+    char key[32];
+    char value[1000];
+    begin(5);
+    crash(5);
+    memset(value, 'v', sizeof(value) - 1);
+    value[sizeof(value) - 1] = '\0';
+    for (int i = 0; i < 3000; i++) {
+        (void)snprintf(key, sizeof(key), "key-%d", i);
+        put(1, key, value, 0);
+    }
+    run(600);
+    net.sent_bytes = 0;
+    start(5);
+    run(600);
+    assert_int_equal(counts_at(5).digest, counts_at(1).digest);
+    assert_in_range(net.sent_bytes, 3000000, 4500000);
+    uint64_t cursor = 0;
+    size_t count = 0;
+    while (soft_next(at(5), &cursor) != NULL) {
+        count++;
+    }
+    assert_int_equal(count, 3000);
+}
+
+#define CASE(name) cmocka_unit_test_teardown(name, end_all)
+
+int main(void)
+{
+    const struct CMUnitTest tests[] = {
+        CASE(a_write_is_everywhere_after_one_hop),
+        CASE(the_later_word_of_a_client_wins_whatever_the_clocks_say),
+        CASE(records_travel_through_a_third_node),
+        CASE(a_full_map_refuses_writes_and_takes_the_other_sides),
+        CASE(a_lease_ends_when_it_says_and_renewals_write_nothing),
+        CASE(the_next_living_member_takes_over_with_a_full_lease),
+        CASE(the_side_that_hears_an_instance_beats_the_side_that_retired_it),
+        CASE(a_renewal_that_was_lost_on_its_way_still_counts),
+        CASE(what_a_keeper_retires_no_renewal_brings_back),
+        CASE(a_pause_ends_no_lease_and_kills_nobody),
+        CASE(the_ends_of_a_chain_do_not_keep_a_dead_instance_alive),
+        CASE(a_removal_is_remembered_while_a_member_is_away),
+        CASE(an_old_file_brings_no_forgotten_record_back),
+        CASE(a_keepers_write_beats_a_removal_that_only_others_remember),
+        CASE(a_write_after_a_gap_spreads_although_its_owner_has_died),
+        CASE(a_node_without_its_file_and_with_a_slow_clock_is_heard),
+        CASE(a_large_map_comes_in_pages_and_from_one_node_only),
+    };
+    return cmocka_run_group_tests(tests, NULL, NULL);
+}
