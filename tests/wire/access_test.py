@@ -147,6 +147,20 @@ def what_is_taken_away_ends_at_once():
             wait_until("it is nobody's", lambda n=node: "not found" in ask(n, "GET", "/v1/kv/a", token=token["SecretID"]).text())
 
 
+def a_token_ends_when_it_was_told_to_and_so_does_its_clone():
+    with rig.Cluster(PROGRAM, size=1) as cluster:
+        node = cluster.nodes[0]
+        root = begin(node)
+        token = done(node, "PUT", "/v1/acl/token", {"ExpirationTime": "2999-01-01T01:00:00+01:00"}, root)
+        clone = done(node, "PUT", f"/v1/acl/token/{token['AccessorID']}/clone", {}, root)
+        check(token.get("ExpirationTime") == "2999-01-01T00:00:00.000Z", token)
+        check(clone.get("ExpirationTime") == token["ExpirationTime"], clone)
+        for body, why in (({"ExpirationTime": "soon"}, "is no time"), ({"ExpirationTime": "2001-01-01T00:00:00Z"}, "is over"),
+                          ({"ExpirationTime": "2999-01-01T00:00:00Z", "ExpirationTTL": "1h"}, "both")):
+            answer = ask(node, "PUT", "/v1/acl/token", body, root)
+            check(answer.status == 400 and why in answer.text(), f"{body}: {answer.status} {answer.text()}")
+
+
 def routes():
     """{path, methods, verb} of every door's table."""
     row = re.compile(r'\{"(/[^"]*)",\s*((?:WEB_[A-Z]+[\s|]*)+),\s*ACCESS_\w+,\s*(WEB_\w+),')
@@ -292,7 +306,7 @@ def who_has_the_clusters_secret_can_begin_again():
 CASES = [nobody_is_asked_until_it_begins_once, a_token_may_what_its_policy_says_and_lists_leave_out_the_rest, what_is_taken_away_ends_at_once,
          no_route_lets_anybody_in, a_node_that_comes_does_not_let_in_before_it_knows, one_node_asks_another_in_its_callers_name,
          zookeepers_clients_show_a_token_as_their_password, the_command_line_has_tokens_policies_and_roles,
-         who_has_the_clusters_secret_can_begin_again]
+         who_has_the_clusters_secret_can_begin_again, a_token_ends_when_it_was_told_to_and_so_does_its_clone]
 
 if __name__ == "__main__":
     sys.exit(rig.run_cases([case for case in CASES if case.__name__ in sys.argv[2:]] or CASES))

@@ -43,6 +43,9 @@ ERR_CHECKED enum err text_base64_decode(struct bytes text, struct buf *to);
 /* "2026-11-23T04:33:43.123Z" from milliseconds since 1970-01-01 UTC (RFC 3339), zero-terminated;
  * what is after the year 9999 is shown as its last millisecond. */
 void text_utc(uint64_t unix_ms, char dest[25]);
+/* The other way, with "Z" or an offset like "+01:00", and any fraction, of which milliseconds
+ * count. ERR_BAD_INPUT, also for what is before 1970. */
+ERR_CHECKED enum err text_parse_utc(struct bytes text, uint64_t *ret_unix_ms);
 /* Decimal, without leading zeros: the end of dest, which the result borrows. */
 struct bytes text_u64(uint64_t value, char dest[TEXT_U64_MAX]);
 /* Lower-case hexadecimal, 16 digits, zero-terminated. */

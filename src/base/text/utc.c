@@ -64,3 +64,83 @@ void text_utc(uint64_t unix_ms, char dest[25])
     put_digits(dest + 17, in_day / 1000 % 60, 2);
     put_digits(dest + 20, in_day % 1000, 3);
 }
+
+/* ---- reading --------------------------------------------------------------------------------- */
+
+/* Whether the text begins in this form, in which 0 stands for any digit. */
+static bool has_form(struct bytes text, const char *form)
+{
+    for (size_t i = 0; form[i] != '\0'; i++) {
+        uint8_t c = i < text.len ? text.data[i] : 0;
+        if (form[i] == '0' ? c < '0' || c > '9' : c != (uint8_t)form[i]) {
+            return false;
+        }
+    }
+    return true;
+}
+
+static unsigned digits_at(struct bytes text, size_t at, size_t count)
+{
+    unsigned value = 0;
+    for (size_t i = at; i < at + count; i++) {
+        value = value * 10 + (unsigned)(text.data[i] - '0');
+    }
+    return value;
+}
+
+/* False: there is no such day from 1970 on. */
+static bool days_of(struct utc_date date, unsigned *ret_days)
+{
+    if (date.year < 1970 || date.month < 1 || date.month > 12 || date.day < 1) {
+        return false;
+    }
+    unsigned year = date.year - (date.month <= 2);
+    unsigned month = (date.month + 9) % 12;
+    *ret_days = year * 365 + year / 4 - year / 100 + year / 400 + (153 * month + 2) / 5 + date.day -
+                1 - DAYS_TO_1970;
+    return date_of(*ret_days).day == date.day; /* not the 30th of February */
+}
+
+/* Minutes that the zone is ahead of UTC. */
+static bool read_zone(struct bytes text, int64_t *ret_minutes)
+{
+    *ret_minutes = 0;
+    if (text.len != 6 || !(has_form(text, "+00:00") || has_form(text, "-00:00"))) {
+        return bytes_eq_str(text, "Z");
+    }
+    int64_t minutes = digits_at(text, 1, 2) * 60 + digits_at(text, 4, 2);
+    *ret_minutes = text.data[0] == '-' ? -minutes : minutes;
+    return digits_at(text, 1, 2) < 24 && digits_at(text, 4, 2) < 60;
+}
+
+enum err text_parse_utc(struct bytes text, uint64_t *ret_unix_ms)
+{
+    static const char form[] = "0000-00-00T00:00:00";
+    if (!has_form(text, form)) {
+        return ERR_BAD_INPUT;
+    }
+    struct utc_date date = {digits_at(text, 0, 4), digits_at(text, 5, 2), digits_at(text, 8, 2)};
+    int64_t hour = digits_at(text, 11, 2);
+    int64_t minute = digits_at(text, 14, 2);
+    int64_t second = digits_at(text, 17, 2);
+    struct bytes rest = bytes_from(text, sizeof(form) - 1);
+    int64_t ms = 0;
+    if (has_form(rest, ".0")) {
+        rest = bytes_from(rest, 1);
+        for (unsigned unit = 100; has_form(rest, "0"); unit /= 10, rest = bytes_from(rest, 1)) {
+            ms += unit * digits_at(rest, 0, 1);
+        }
+    }
+    unsigned days = 0;
+    int64_t ahead = 0;
+    if (!days_of(date, &days) || hour > 23 || minute > 59 || second > 60 ||
+        !read_zone(rest, &ahead)) {
+        return ERR_BAD_INPUT;
+    }
+    ms += ((((int64_t)days * 24 + hour) * 60 + minute - ahead) * 60 + second) * 1000;
+    if (ms < 0) {
+        return ERR_BAD_INPUT;
+    }
+    *ret_unix_ms = (uint64_t)ms;
+    return ERR_OK;
+}

@@ -8,6 +8,7 @@
 #include "log/log.h"
 #include "machine/machine.h"
 #include "process/process.h"
+#include "text/text.h"
 
 enum {
     COMMAND_MAX = ACCESS_RULES_MAX + ACCESS_GRANTS_MAX * (ACCESS_NAME_MAX + 3) + 4096
@@ -135,6 +136,7 @@ struct acl_body {
     const json_t *services;
     const json_t *nodes;
     uint64_t ttl_ms;
+    struct bytes end;
     struct err_note note;
 };
 
@@ -237,6 +239,7 @@ static bool read_body(const struct web_ask *ask, enum access_kind kind, struct a
         {"local", WEB_BOOL, &body->object.local},
         {"certificatename", WEB_STRING, &body->certificate},
         {"expirationttl", WEB_DURATION, &body->ttl_ms},
+        {"expirationtime", WEB_STRING, &body->end},
     };
     buf_init(&body->grants, ACCESS_GRANTS_MAX * (ACCESS_NAME_MAX + 3));
     enum err err = web_json_parse(ask->http->body, &body->root, &body->note);
@@ -279,6 +282,26 @@ static void set_secret(struct acl_write *write, const struct access_id *secret,
     callers_hash(bytes_of_str(write->secret), token->secret);
 }
 
+/* When a new token ends: after a time, at one, or never. False: refused. */
+static bool choose_end(const struct web_ask *ask, struct acl_body *body)
+{
+    clk_ms now_ms = loop_wall_ms(ask->door->web->loop);
+    const char *fault = NULL;
+    if (body->end.len == 0) {
+        body->object.expires_ms = body->ttl_ms > 0 ? now_ms + body->ttl_ms : 0;
+    } else if (body->ttl_ms > 0) {
+        fault = "and ExpirationTTL cannot both be set";
+    } else if (text_parse_utc(body->end, &body->object.expires_ms) != ERR_OK) {
+        fault = "is no time like 2030-01-31T12:00:00Z";
+    } else if (body->object.expires_ms <= now_ms) {
+        fault = "is over already";
+    }
+    if (fault != NULL) {
+        web_refuse(ask->door, ask->http, ERR_BAD_INPUT, "Invalid Token: ExpirationTime %s", fault);
+    }
+    return fault == NULL;
+}
+
 static void create(const struct web_ask *ask, enum access_kind kind)
 {
     struct acl_body body;
@@ -290,10 +313,10 @@ static void create(const struct web_ask *ask, enum access_kind kind)
                        : kind == ACCESS_POLICY ? "policy_created"
                                                : "role_created";
     struct bytes id = kind == ACCESS_TOKEN ? body.id : bytes_of(NULL, 0);
-    struct acl_write *write = choose_id(ask, "AccessorID", id, &body.object.id) &&
-                                      choose_id(ask, "SecretID", body.secret, &secret)
-                                  ? write_new(ask, what, &body.object.id)
-                                  : NULL;
+    bool is_sound = choose_id(ask, "AccessorID", id, &body.object.id) &&
+                    choose_id(ask, "SecretID", body.secret, &secret) &&
+                    (kind != ACCESS_TOKEN || choose_end(ask, &body));
+    struct acl_write *write = is_sound ? write_new(ask, what, &body.object.id) : NULL;
     if (write != NULL) {
         if (kind == ACCESS_TOKEN) {
             if (body.certificate.len > 0) {
@@ -301,8 +324,6 @@ static void create(const struct web_ask *ask, enum access_kind kind)
             } else {
                 set_secret(write, &secret, &body.object);
             }
-            body.object.expires_ms =
-                body.ttl_ms > 0 ? loop_wall_ms(ask->door->web->loop) + body.ttl_ms : 0;
         }
         propose(write, ACCESS_CREATE, &body.object);
     }
@@ -363,7 +384,6 @@ static void on_original(struct node_reading *reading, enum err err,
     }
     struct access_id secret = make_id();
     token.id = make_id();
-    token.expires_ms = 0;
     struct acl_write *write = write_new(cloning->ask, "token_created", &token.id);
     if (write != NULL) {
         set_secret(write, &secret, &token);

@@ -529,6 +529,34 @@ static void assert_utc(uint64_t unix_ms, const char *expected)
     char text[25];
     text_utc(unix_ms, text);
     assert_string_equal(text, expected);
+    uint64_t again = 0;
+    assert_int_equal(text_parse_utc(bytes_of_str(text), &again), ERR_OK);
+    assert_true(again == unix_ms || unix_ms > UINT64_C(253402300799999));
+}
+
+static void times_are_read_with_their_zone(void **state)
+{
+    (void)state;
+    static const char *const same[] = {"2026-11-23T04:33:43.1Z", "2026-11-23T05:33:43.10099+01:00",
+                                       "2026-11-22T23:03:43.100-05:30"};
+    static const char *const bad[] = {"",
+                                      "2026-11-23",
+                                      "2026-11-23T04:33:43",
+                                      "2026-02-29T00:00:00Z",
+                                      "2026-13-01T00:00:00Z",
+                                      "2026-11-23T24:00:00Z",
+                                      "2026-11-23T04:33:43.Z",
+                                      "2026-11-23T04:33:43Zx",
+                                      "2026-11-23T04:33:43+24:00",
+                                      "1970-01-01T00:00:00+01:00"};
+    uint64_t ms = 0;
+    for (size_t i = 0; i < sizeof(same) / sizeof(same[0]); i++) {
+        assert_int_equal(text_parse_utc(bytes_of_str(same[i]), &ms), ERR_OK);
+        assert_int_equal(ms, UINT64_C(1795408423100));
+    }
+    for (size_t i = 0; i < sizeof(bad) / sizeof(bad[0]); i++) {
+        assert_int_equal(text_parse_utc(bytes_of_str(bad[i]), &ms), ERR_BAD_INPUT);
+    }
 }
 
 static void times_are_utc_with_milliseconds(void **state)
@@ -625,6 +653,7 @@ int main(void)
         cmocka_unit_test(decimal_has_no_leading_zeros),
         cmocka_unit_test(hexadecimal_has_sixteen_digits),
         cmocka_unit_test(times_are_utc_with_milliseconds),
+        cmocka_unit_test(times_are_read_with_their_zone),
         cmocka_unit_test(every_day_to_2500_agrees_with_the_c_library),
     };
     return cmocka_run_group_tests(tests, NULL, NULL);
