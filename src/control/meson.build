@@ -11,6 +11,7 @@ foreach module : [
   'changes',
   'news',
   'callers',
+  'expiry',
 ]
   subdir(module)
 endforeach

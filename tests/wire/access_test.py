@@ -161,6 +161,21 @@ def a_token_ends_when_it_was_told_to_and_so_does_its_clone():
             check(answer.status == 400 and why in answer.text(), f"{body}: {answer.status} {answer.text()}")
 
 
+def tokens_that_have_ended_are_removed_by_whoever_leads():
+    with rig.Cluster(PROGRAM) as cluster:
+        wait_all(cluster)
+        root = begin(cluster.nodes[0])
+        first = cluster.wait_leader()
+        other = next(node for node in cluster.nodes if node is not first)
+        done(first, "PUT", "/v1/acl/token", {"ExpirationTTL": "1h"}, root)
+        done(first, "PUT", "/v1/acl/token", {"CertificateName": "ann", "ExpirationTTL": "1s"}, root)
+        first.kill()
+        wait_until("a certificate whose token has ended can have another",
+                   lambda: ask(other, "PUT", "/v1/acl/token", {"CertificateName": "ann"}, root).status == 200)
+        count = done(other, "GET", "/v1/flotilla/access", token=root)["tokens"]
+        check(count == 4, f"the first, anonymous, that of an hour and the new one stay: {count}")
+
+
 def routes():
     """{path, methods, verb} of every door's table."""
     row = re.compile(r'\{"(/[^"]*)",\s*((?:WEB_[A-Z]+[\s|]*)+),\s*ACCESS_\w+,\s*(WEB_\w+),')
@@ -306,7 +321,8 @@ def who_has_the_clusters_secret_can_begin_again():
 CASES = [nobody_is_asked_until_it_begins_once, a_token_may_what_its_policy_says_and_lists_leave_out_the_rest, what_is_taken_away_ends_at_once,
          no_route_lets_anybody_in, a_node_that_comes_does_not_let_in_before_it_knows, one_node_asks_another_in_its_callers_name,
          zookeepers_clients_show_a_token_as_their_password, the_command_line_has_tokens_policies_and_roles,
-         who_has_the_clusters_secret_can_begin_again, a_token_ends_when_it_was_told_to_and_so_does_its_clone]
+         who_has_the_clusters_secret_can_begin_again, a_token_ends_when_it_was_told_to_and_so_does_its_clone,
+         tokens_that_have_ended_are_removed_by_whoever_leads]
 
 if __name__ == "__main__":
     sys.exit(rig.run_cases([case for case in CASES if case.__name__ in sys.argv[2:]] or CASES))

@@ -3,6 +3,7 @@
 
 #include "answers/answers.h"
 #include "check/check.h"
+#include "expiry/expiry.h"
 #include "gateway/gateway.h"
 #include "groups/groups.h"
 #include "health/health.h"
@@ -30,6 +31,7 @@ struct parts {
     struct members *members;
     struct answers *answers;
     struct groups *groups;
+    struct expiry *expiry;
     struct doors *doors;
     struct gateway *gateway;
     struct sessions *sessions;
@@ -235,6 +237,12 @@ static enum err start_groups(struct parts *parts, struct err_note *note)
     return groups_start(parts->node, &parts->groups);
 }
 
+static enum err start_expiry(struct parts *parts, struct err_note *note)
+{
+    (void)note;
+    return expiry_start(parts->node, &parts->expiry);
+}
+
 /* ---- reading again --------------------------------------------------------------------------- */
 
 /* The step of a rotation that the operator has taken. */
@@ -286,6 +294,7 @@ STOP(health)
 STOP(members)
 STOP(answers)
 STOP(groups)
+STOP(expiry)
 
 static void stop_zookeeper(struct parts *parts)
 {
@@ -358,6 +367,7 @@ static const struct part {
     {"members",      DUTY, start_members,     stop_members,   stop_members,   NULL},
     {"answers",      DUTY, start_answers,     stop_answers,   stop_answers,   NULL},
     {"groups",       DUTY, start_groups,      stop_groups,    stop_groups,    NULL},
+    {"expiry",       DUTY, start_expiry,      stop_expiry,    stop_expiry,    NULL},
     /* clang-format on */
 };
 

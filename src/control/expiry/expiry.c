@@ -1,0 +1,235 @@
+/* Expiry: looking for tokens that have ended, and proposing their removal. See expiry.h. */
+#include "expiry/expiry.h"
+
+#include "access/access_table.h"
+#include "check/check.h"
+#include "log/log.h"
+#include "loop/loop.h"
+#include "mem/mem.h"
+#include "node/node_ext.h"
+
+#define SOON_MS   250   /* one look, which reads all tokens, for many changes */
+#define LATEST_MS 60000 /* the wall clock may be set meanwhile */
+#define PRINCIPAL "system:expiry"
+
+enum {
+    AT_ONCE = 256, /* each edge compiles its table once for them, not once for each */
+    COMMAND_MAX = 64
+};
+
+struct removal {
+    struct node_proposal proposal;
+    struct expiry *expiry; /* NULL: not under way */
+    struct access_id id;
+};
+
+struct expiry {
+    struct node_edge *edge;
+    struct loop *loop;
+    struct node_watch watch;
+    struct node_listener listener;
+    struct node_reading reading;
+    struct loop_timer timer;
+    bool is_soon;  /* the timer is set for SOON_MS */
+    uint64_t told; /* index of the last change */
+
+    /* Of the last look. */
+    clk_ms now_ms;
+    clk_ms first_end_ms;      /* UINT64_MAX: none ends */
+    struct removal *removals; /* AT_ONCE of them; NULL while none is under way */
+    uint32_t found;
+    uint32_t under_way;
+
+    void (*on_stopped)(void *self);
+    void *on_stopped_self;
+};
+
+static const struct node_call who = {
+    .principal = {(const uint8_t *)PRINCIPAL, sizeof(PRINCIPAL) - 1}};
+
+static void look_for_ended(struct loop_timer *timer);
+
+static void look_in(struct expiry *expiry, uint64_t ms)
+{
+    ms = ms < SOON_MS ? SOON_MS : ms < LATEST_MS ? ms : LATEST_MS;
+    expiry->is_soon = ms == SOON_MS;
+    loop_timer_set(expiry->loop, &expiry->timer, loop_now(expiry->loop) + CLK_MS(ms),
+                   look_for_ended);
+}
+
+/* ---- removing -------------------------------------------------------------------------------- */
+
+static void free_when_done(struct expiry *expiry)
+{
+    if (expiry->under_way == 0) {
+        mem_free(expiry->removals);
+        expiry->removals = NULL;
+    }
+}
+
+static void on_removed(struct node_proposal *proposal, enum err err,
+                       const struct node_result *result)
+{
+    struct removal *removal = CONTAINER_OF(proposal, struct removal, proposal);
+    struct expiry *expiry = removal->expiry;
+    if (err == ERR_OK && !result->duplicate && result->verdict.err == ERR_OK) {
+        char id[ACCESS_ID_TEXT];
+        access_id_text(&removal->id, id);
+        log_event(LOG_ACCESS_CHANGED, "change=token_expired id=%s who=%s", id, PRINCIPAL);
+    }
+    removal->expiry = NULL;
+    expiry->under_way--;
+    free_when_done(expiry);
+}
+
+static void propose_removals(struct expiry *expiry)
+{
+    struct buf command;
+    buf_init(&command, COMMAND_MAX);
+    for (uint32_t i = 0; i < expiry->found; i++) {
+        struct removal *removal = &expiry->removals[i];
+        removal->proposal.done = on_removed;
+        buf_clear(&command);
+        if (access_remove_encode(ACCESS_TOKEN, &removal->id, &command) != ERR_OK ||
+            node_propose(expiry->edge, &who, ACCESS_CMD_REMOVE, buf_bytes(&command),
+                         &removal->proposal) != ERR_OK) {
+            break; /* the next look finds them again */
+        }
+        removal->expiry = expiry;
+        expiry->under_way++;
+    }
+    buf_done(&command);
+}
+
+/* ---- looking --------------------------------------------------------------------------------- */
+
+static enum err note_end(void *context, const struct access_object *token)
+{
+    struct expiry *expiry = context;
+    if (token->expires_ms == 0) {
+        return ERR_OK;
+    }
+    if (token->expires_ms < expiry->first_end_ms) {
+        expiry->first_end_ms = token->expires_ms;
+    }
+    if (token->expires_ms <= expiry->now_ms && expiry->found < AT_ONCE) {
+        if (expiry->removals == NULL) {
+            expiry->removals = mem_alloc_array(AT_ONCE, sizeof(*expiry->removals));
+        }
+        expiry->removals[expiry->found++].id = token->id;
+    }
+    return ERR_OK;
+}
+
+static void on_tokens(struct node_reading *reading, enum err err,
+                      const struct node_snapshot *snapshot)
+{
+    struct expiry *expiry = CONTAINER_OF(reading, struct expiry, reading);
+    /* A change can be told a moment before a snapshot shows it. */
+    if (err != ERR_OK || snapshot->index < expiry->told ||
+        access_each(snapshot->txn, ACCESS_TOKEN, note_end, expiry) != ERR_OK) {
+        expiry->first_end_ms = 0;
+    }
+}
+
+static void look_for_ended(struct loop_timer *timer)
+{
+    struct expiry *expiry = CONTAINER_OF(timer, struct expiry, timer);
+    expiry->is_soon = false;
+    if (expiry->under_way > 0) {
+        look_in(expiry, SOON_MS);
+        return;
+    }
+    expiry->now_ms = loop_wall_ms(expiry->loop);
+    expiry->first_end_ms = UINT64_MAX;
+    expiry->found = 0;
+    if (node_read(expiry->edge, &who, NODE_STALE, &expiry->reading) != ERR_OK) {
+        expiry->first_end_ms = 0;
+    }
+    if (node_is_leader(node_edge_node(expiry->edge))) {
+        propose_removals(expiry);
+    }
+    free_when_done(expiry);
+    /* Also who does not lead looks again while one has ended: it may lead next. */
+    if (expiry->first_end_ms != UINT64_MAX) {
+        look_in(expiry,
+                expiry->first_end_ms > expiry->now_ms ? expiry->first_end_ms - expiry->now_ms : 0);
+    }
+}
+
+/* Not later than it would anyway: changes that never pause must not put it off. */
+static void look_soon(struct expiry *expiry)
+{
+    if (!expiry->is_soon) {
+        look_in(expiry, SOON_MS);
+    }
+}
+
+static void on_token_change(struct node_watch *watch, const struct apply_change *change)
+{
+    struct expiry *expiry = CONTAINER_OF(watch, struct expiry, watch);
+    expiry->told = change->index;
+    look_soon(expiry);
+}
+
+static void on_lagged(struct node_listener *listener, enum node_event event)
+{
+    if (event == NODE_EVENT_LAGGED) {
+        look_soon(CONTAINER_OF(listener, struct expiry, listener));
+    }
+}
+
+/* ---- life ------------------------------------------------------------------------------------ */
+
+static void open_expiry(void *self)
+{
+    struct expiry *expiry = self;
+    expiry->watch.changed = on_token_change;
+    expiry->listener.event = on_lagged;
+    expiry->reading.done = on_tokens;
+    node_listen(expiry->edge, &expiry->listener);
+    enum err err =
+        node_watch_add(expiry->edge, &expiry->watch, TABLE_ACCESS, (struct bytes){NULL, 0}, true);
+    CHECK(err == ERR_OK); /* the duties have a few watches only */
+    look_soon(expiry);
+}
+
+enum err expiry_start(struct node *node, struct expiry **ret_expiry)
+{
+    struct expiry *expiry = mem_alloc(sizeof(*expiry));
+    expiry->edge = node_duties(node);
+    expiry->loop = node_edge_loop(expiry->edge);
+    enum err err = node_edge_post(expiry->edge, open_expiry, expiry);
+    if (err != ERR_OK) {
+        mem_free(expiry);
+        return err;
+    }
+    *ret_expiry = expiry;
+    return ERR_OK;
+}
+
+static void close_expiry(void *self)
+{
+    struct expiry *expiry = self;
+    void (*on_stopped)(void *self) = expiry->on_stopped;
+    void *on_stopped_self = expiry->on_stopped_self;
+    loop_timer_cancel(expiry->loop, &expiry->timer);
+    for (uint32_t i = 0; expiry->removals != NULL && i < expiry->found; i++) {
+        if (expiry->removals[i].expiry != NULL) {
+            node_propose_cancel(expiry->edge, &expiry->removals[i].proposal);
+        }
+    }
+    node_unlisten(expiry->edge, &expiry->listener);
+    node_watch_remove(expiry->edge, &expiry->watch);
+    mem_free(expiry->removals);
+    mem_free(expiry);
+    on_stopped(on_stopped_self);
+}
+
+void expiry_stop(struct expiry *expiry, void (*on_stopped)(void *self), void *self)
+{
+    expiry->on_stopped = on_stopped;
+    expiry->on_stopped_self = self;
+    enum err err = node_edge_post(expiry->edge, close_expiry, expiry);
+    CHECK(err == ERR_OK);
+}
