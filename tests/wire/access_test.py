@@ -13,6 +13,7 @@ import sys
 
 ROOT = pathlib.Path(__file__).resolve().parent.parent.parent
 sys.path.insert(0, str(ROOT / "tests/lib"))
+import jute  # noqa: E402
 import rig  # noqa: E402
 from rig import check, wait_until  # noqa: E402
 
@@ -275,6 +276,35 @@ def zookeepers_clients_show_a_token_as_their_password():
         check(zk("create", "/app/fixed", "x", secret=root)[0] == 0, "who may everything may that")
 
 
+def a_watch_tells_nothing_that_its_token_may_not_read():
+    with rig.Cluster(PROGRAM, size=1, start=False) as cluster:
+        node, port = cluster.nodes[0], rig.free_ports(1)[0]
+        node.start(zookeeper=f"127.0.0.1:{port}")
+        cluster.wait_leader()
+        root = begin(node)
+        token = make_token(node, root, 'znode_prefix "" { policy = "read" } znode_prefix "/hidden" { policy = "deny" }')
+        writer, watcher = jute.Link(port), jute.Link(port)
+        for link, secret in ((writer, root), (watcher, token["SecretID"])):
+            link.connect()
+            check(link.call("auth", 0, "digest", f"any:{secret}".encode()).error == 0, "it shows its token")
+
+        def told_of(*paths):
+            """Events come before an answer that shows their change."""
+            for path in paths:
+                check(writer.call("create", path, b"", jute.OPEN, 0).error == 0, f"{path} is made")
+            watcher.ask([("sync", "/")])
+            told = []
+            while isinstance(heard := watcher.hear(), jute.Event):
+                told.append(heard.path)
+            return told
+
+        watcher.call("set_watches2", 0, [], [], [], [], ["/"])  # as a client does that comes again
+        check((told := told_of("/hidden", "/open")) == ["/open"], f"what its rules deny is left out: {told}")
+        done(node, "DELETE", f"/v1/acl/token/{token['AccessorID']}", token=root)
+        wait_until("the token is gone", lambda: watcher.call("exists", "/open", False).error != 0)
+        check((told := told_of("/later")) == [], f"nothing is told when the token is gone: {told}")
+
+
 def the_command_line_has_tokens_policies_and_roles():
     with rig.Cluster(PROGRAM, size=1) as cluster:
         node = cluster.wait_leader()
@@ -322,7 +352,7 @@ CASES = [nobody_is_asked_until_it_begins_once, a_token_may_what_its_policy_says_
          no_route_lets_anybody_in, a_node_that_comes_does_not_let_in_before_it_knows, one_node_asks_another_in_its_callers_name,
          zookeepers_clients_show_a_token_as_their_password, the_command_line_has_tokens_policies_and_roles,
          who_has_the_clusters_secret_can_begin_again, a_token_ends_when_it_was_told_to_and_so_does_its_clone,
-         tokens_that_have_ended_are_removed_by_whoever_leads]
+         tokens_that_have_ended_are_removed_by_whoever_leads, a_watch_tells_nothing_that_its_token_may_not_read]
 
 if __name__ == "__main__":
     sys.exit(rig.run_cases([case for case in CASES if case.__name__ in sys.argv[2:]] or CASES))

@@ -53,7 +53,8 @@ void zk_watch_event(struct zk_conn *conn, enum watch_event event, struct bytes p
         [WATCH_CHILDREN_CHANGED] = JUTE_EVENT_CHILDREN_CHANGED,
     };
 
-    if (conn->failed || conn->closes) {
+    /* Asked for each event: a watch outlives the token that it was set with. */
+    if (conn->failed || conn->closes || !zk_may_read(conn, path)) {
         return;
     }
     struct writer w = writer_of(zk_conn_out(conn));
