@@ -336,6 +336,19 @@ def the_command_line_has_tokens_policies_and_roles():
         check(flotilla("secret", "new", key)[0] == 0 and flotilla("access", "init", "--secret-file", key, at=node)[0] == 1, "another cluster's secret")
 
 
+def an_operator_sees_what_is_missing_what_ends_and_who_has_opened():
+    with rig.Cluster(PROGRAM, size=1) as cluster:
+        node = cluster.nodes[0]
+        root = begin(node)
+        code, text = flotilla("members", "ls", at=node)
+        check(code == 1 and "FLOTILLA_TOKEN" in text, f"who shows no token is told how to: {text}")
+        token = done(node, "PUT", "/v1/acl/token", {"ExpirationTTL": "1h"}, root)
+        text = flotilla("access", "token", "ls", token=root, at=node)[1]
+        check(token["ExpirationTime"] in text, f"the list says when a token ends: {text}")
+        check(flotilla("access", "default", "allow", token=root, at=node)[0] == 0, "the default is changed")
+        wait_until("the log says by whom and from where", lambda: re.search(r"change=default_allow who=\S+ from=127.0.0.1", node.log()))
+
+
 def who_has_the_clusters_secret_can_begin_again():
     with rig.Cluster(PROGRAM, size=1, start=False) as cluster:
         node, key = cluster.nodes[0], cluster.root / "secret"
@@ -352,7 +365,8 @@ CASES = [nobody_is_asked_until_it_begins_once, a_token_may_what_its_policy_says_
          no_route_lets_anybody_in, a_node_that_comes_does_not_let_in_before_it_knows, one_node_asks_another_in_its_callers_name,
          zookeepers_clients_show_a_token_as_their_password, the_command_line_has_tokens_policies_and_roles,
          who_has_the_clusters_secret_can_begin_again, a_token_ends_when_it_was_told_to_and_so_does_its_clone,
-         tokens_that_have_ended_are_removed_by_whoever_leads, a_watch_tells_nothing_that_its_token_may_not_read]
+         tokens_that_have_ended_are_removed_by_whoever_leads, a_watch_tells_nothing_that_its_token_may_not_read,
+         an_operator_sees_what_is_missing_what_ends_and_who_has_opened]
 
 if __name__ == "__main__":
     sys.exit(rig.run_cases([case for case in CASES if case.__name__ in sys.argv[2:]] or CASES))

@@ -193,6 +193,9 @@ static int print_list(const struct cli_call *call, const char *target, const cha
         if (may) {
             headings[columns++] = "MAY";
         }
+        if (name == NULL) {
+            headings[columns++] = "ENDS";
+        }
         headings[columns++] = "DESCRIPTION";
         grid_init(&grid, columns, headings);
         for (size_t i = 0; i < json_array_size(rows); i++) {
@@ -203,6 +206,9 @@ static int print_list(const struct cli_call *call, const char *target, const cha
             }
             if (may) {
                 names_cell(&grid, row);
+            }
+            if (name == NULL) {
+                cli_field_cell(&grid, row, "ExpirationTime");
             }
             cli_field_cell(&grid, row, "Description");
         }

@@ -239,8 +239,10 @@ int client_refused(const struct client *client, const struct http_reply *reply)
     }
     json_decref(json);
     text[strcspn(text, "\r\n")] = '\0';
-    return client_fail(client, CLIENT_FAILED, "%s answers %u%s%s", client->addr_text, reply->status,
-                       text[0] == '\0' ? "" : ": ", text);
+    bool lacks_token = token.field.value.len == 0 && strstr(text, "lacks permission") != NULL;
+    return client_fail(client, CLIENT_FAILED, "%s answers %u%s%s%s", client->addr_text,
+                       reply->status, text[0] == '\0' ? "" : ": ", text,
+                       lacks_token ? "; show a token: FLOTILLA_TOKEN, or --token-file FILE" : "");
 }
 
 static bool is_success(const struct http_reply *reply)

@@ -33,6 +33,23 @@ struct changing {
     bool allow;
 };
 
+/* Made by web_op_new. */
+struct default_write {
+    struct web_write write; /* first */
+    bool allow;
+};
+
+static void on_default_set(struct web_write *write, const struct node_result *result)
+{
+    char from[NET_IP_TEXT_MAX] = "";
+    const struct node_call call = web_call(write->op.request);
+    struct net_addr peer = http_request_peer(write->op.request);
+    log_event(LOG_ACCESS_CHANGED, "change=default_%s who=%.*s from=%s",
+              CONTAINER_OF(write, struct default_write, write)->allow ? "allow" : "deny",
+              BYTES_PRINT(call.principal), peer.len > 0 ? net_ip_format(&peer, from) : "");
+    web_answer_index(write, result);
+}
+
 static void on_state(struct web_read *read, const struct node_snapshot *snapshot, uint64_t index)
 {
     struct changing *changing = CONTAINER_OF(read, struct changing, read);
@@ -45,13 +62,17 @@ static void on_state(struct web_read *read, const struct node_snapshot *snapshot
                    err == ERR_OK ? "tokens are not asked for yet: flotilla access init" : NULL);
         return;
     }
-    const struct node_call call = web_call(changing->ask.http);
-    log_event(LOG_ACCESS_CHANGED, "change=default_%s who=%.*s", changing->allow ? "allow" : "deny",
-              BYTES_PRINT(call.principal));
+    struct default_write *write =
+        web_op_new(changing->ask.door, changing->ask.http, sizeof(*write));
+    if (write == NULL) {
+        return;
+    }
+    write->write.done = on_default_set;
+    write->allow = changing->allow;
     state.allow = changing->allow;
     buf_init(&body, 64);
     err = access_set_encode(&state, &body);
-    web_propose(&changing->ask, ACCESS_CMD_SET, err, &body);
+    web_write_start(&write->write, err, ACCESS_CMD_SET, buf_bytes(&body));
     buf_done(&body);
 }
 
