@@ -160,8 +160,15 @@ def names_choose_certificates_which_are_read_again():
 
 def what_is_missing_is_said():
     with Secure() as it:
+        locked = it.root / "locked.key"
+        subprocess.run(["openssl", "pkey", "-in", it.server["key"], "-aes256", "-passout", "pass:word", "-out", locked], check=True)
         for flags, text in (({"tls-key": None}, "--http-tls needs --tls-certificate and --tls-key"),
-                            ({"tls-key": it.root / "nothing.key"}, "nothing.key: "),
+                            ({"tls-key": it.root / "nothing.key"}, "nothing.key: No such file or directory"),
+                            ({"tls-key": locked}, "locked.key: it has a pass phrase"),
+                            ({"tls-key": it.server["pem"]}, "server.pem: there is no private key in it"),
+                            ({"tls-key": it.authority["key"]}, "authority.key: it is not the key of"),
+                            ({"tls-certificate": it.server["key"]}, "server.key: there is no certificate in it"),
+                            ({"gateway-tls": f"127.0.0.1:{it.port}"}, "--gateway-tls and --http-tls need different addresses"),
                             ({"tls-certificate": f"{it.server['pem']},{it.server['pem']}"}, "its key is missing"),
                             ({"http-tls": "0.0.0.0:8501"}, "--http-tls: 0.0.0.0:8501 is not on loopback")):
             it.node.log_path.unlink(missing_ok=True)

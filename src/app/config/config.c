@@ -648,15 +648,26 @@ static enum err plan_addresses(const struct config *config, struct server_plan *
     if (err != ERR_OK) {
         return err;
     }
-    const struct net_addr *all[] = {
-        &plan->gateway_tls, &plan->http,          &plan->http_tls,          &plan->gateway, &peer,
-        &plan->zookeeper,   &plan->zookeeper_tls, &plan->zookeeper_commands};
+
+    const struct {
+        const char *flag;
+        const struct net_addr *addr;
+    } all[] = {
+        {"gateway-tls", &plan->gateway_tls},
+        {"http", &plan->http},
+        {"http-tls", &plan->http_tls},
+        {"gateway", &plan->gateway},
+        {"peer-listen", &peer},
+        {"zookeeper", &plan->zookeeper},
+        {"zookeeper-tls", &plan->zookeeper_tls},
+        {"zookeeper-commands", &plan->zookeeper_commands},
+    };
+
     for (size_t i = 0; i < sizeof(all) / sizeof(all[0]); i++) {
         for (size_t k = 0; k < i; k++) {
-            if (all[i]->len > 0 && net_addr_eq(all[i], all[k])) {
-                return err_note_set(note, ERR_BAD_INPUT,
-                                    "--http, --gateway, --zookeeper and --peer-listen need "
-                                    "different addresses");
+            if (all[i].addr->len > 0 && net_addr_eq(all[i].addr, all[k].addr)) {
+                return err_note_set(note, ERR_BAD_INPUT, "--%s and --%s need different addresses",
+                                    all[k].flag, all[i].flag);
             }
         }
     }

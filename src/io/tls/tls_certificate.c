@@ -3,10 +3,12 @@
 #include "tls/tls_priv.h"
 
 #include <openssl/err.h>
+#include <openssl/pem.h>
 #include <openssl/ssl.h>
 #include <openssl/x509.h>
 #include <openssl/x509v3.h>
 #include <stdio.h>
+#include <string.h>
 
 enum {
     PATH_LEN_MAX = 4096
@@ -73,8 +75,48 @@ enum err tls_refuse_file(struct err_note *note, const char *file)
 {
     unsigned long code = ERR_peek_error();
     const char *text = ERR_reason_error_string(code);
+    if (ERR_SYSTEM_ERROR(code)) {
+        text = strerrordesc_np(ERR_GET_REASON(code));
+    } else if (ERR_GET_LIB(code) == ERR_LIB_PEM && ERR_GET_REASON(code) == PEM_R_NO_START_LINE) {
+        text = "there is no certificate in it (PEM: -----BEGIN CERTIFICATE-----)";
+    }
     ERR_clear_error();
     return err_note_set(note, ERR_BAD_INPUT, "%s: %s", file, text == NULL ? "unusable" : text);
+}
+
+/* OpenSSL would ask at the terminal, and a server would stand there, at a start or on SIGHUP. */
+static int refuse_pass_phrase(char *dest, int size, int writes, void *ret_asked)
+{
+    (void)dest;
+    (void)size;
+    (void)writes;
+    *(bool *)ret_asked = true;
+    return -1;
+}
+
+static enum err load_key(SSL_CTX *ctx, const char *certificate, const char *file,
+                         struct err_note *note)
+{
+    BIO *text = BIO_new_file(file, "r");
+    if (text == NULL) {
+        return tls_refuse_file(note, file);
+    }
+    bool is_locked = false;
+    EVP_PKEY *key = PEM_read_bio_PrivateKey(text, NULL, refuse_pass_phrase, &is_locked);
+    (void)BIO_free(text);
+    enum err err = ERR_OK;
+    if (key == NULL) {
+        err = err_note_set(note, ERR_BAD_INPUT, "%s: %s", file,
+                           is_locked ? "it has a pass phrase: \"openssl pkey\" writes it without"
+                                     : "there is no private key in it (PEM)");
+    } else if (X509_check_private_key(SSL_CTX_get0_certificate(ctx), key) != 1) {
+        err = err_note_set(note, ERR_BAD_INPUT, "%s: it is not the key of %s", file, certificate);
+    } else if (SSL_CTX_use_PrivateKey(ctx, key) != 1) {
+        err = tls_refuse_file(note, file);
+    }
+    ERR_clear_error();
+    EVP_PKEY_free(key);
+    return err;
 }
 
 enum err tls_load_certificate(SSL_CTX *ctx, const char *certificate, const char *key,
@@ -83,11 +125,7 @@ enum err tls_load_certificate(SSL_CTX *ctx, const char *certificate, const char 
     if (SSL_CTX_use_certificate_chain_file(ctx, certificate) != 1) {
         return tls_refuse_file(note, certificate);
     }
-    if (SSL_CTX_use_PrivateKey_file(ctx, key, SSL_FILETYPE_PEM) != 1 ||
-        SSL_CTX_check_private_key(ctx) != 1) {
-        return tls_refuse_file(note, key);
-    }
-    return ERR_OK;
+    return load_key(ctx, certificate, key, note);
 }
 
 static enum err load_clients(SSL_CTX *ctx, const char *file, struct err_note *note)
