@@ -79,9 +79,13 @@ static void relieve_log(struct engine *engine)
     uint64_t kept = 0;
     raft_group_id id = wal_heavy(engine->wal, &kept);
     struct engine_group *group = id == 0 ? NULL : engine_group_of(engine, id);
-    if (group != NULL && kept > 2 * group->state_bytes) {
+    if (group == NULL || kept <= 2 * group->state_bytes || group->snapshot_running) {
+        return;
+    }
+    /* What the newest file covers already can go without another one. */
+    if (!engine_keep_less(engine, group)) {
         ask_for_snapshot(engine, group, true);
-        if (!group->snapshot_running && !engine_keep_less(engine, group)) {
+        if (!group->snapshot_running) {
             wal_carry_all(engine->wal, id);
         }
     }

@@ -553,6 +553,33 @@ static void a_follower_keeps_for_a_minute_what_others_may_need_when_it_leads(voi
     rig_free(rig);
 }
 
+/* A second file would hold the whole state again, for one entry, and free no more than that. */
+static void what_a_follower_kept_gives_way_to_other_groups_without_another_file(void **state)
+{
+    (void)state;
+    struct rig *rig = rig_new(3);
+    if (rig_leader(rig, 1) == 1) {
+        assert_int_equal(engine_transfer(rig->nodes[1].engine, rig->now, 1, 2), ERR_OK);
+        rig_run(rig, CLK_S(1));
+    }
+    struct rig_node *node = &rig->nodes[1];
+    assert_int_not_equal(rig_leader(rig, 1), 1);
+    assert_int_equal(engine_group_found(node->engine, rig->now, GROUP), ERR_OK);
+    rig_run(rig, CLK_MS(10));
+    write_bytes(rig, 1, 300 * 1024);
+    rig_run(rig, CLK_S(1));
+    write_snapshot(rig, 1, 1);
+    assert_int_equal(rig_write(rig, 1, 1, 1), ERR_OK);
+    rig_run(rig, CLK_S(1));
+    for (int i = 0; i < 100 && rig_view(rig, 1, 1).first == 1 && node->snapshots[1] == 0; i++) {
+        write_bytes(rig, GROUP, 64 * 1024);
+        write_snapshot(rig, 1, GROUP);
+    }
+    assert_int_equal(node->snapshots[1], 0);
+    assert_true(rig_view(rig, 1, 1).first > 1);
+    rig_free(rig);
+}
+
 /* Found by the simulator (seed 14314 of rot): it let go of what was not there any more. */
 static void what_a_follower_kept_goes_when_a_snapshot_replaces_its_log(void **state)
 {
@@ -598,6 +625,7 @@ int main(void)
         cmocka_unit_test(resting_group_that_keeps_old_segments_is_snapshotted),
         cmocka_unit_test(entries_that_no_snapshot_can_cover_are_carried_forward),
         cmocka_unit_test(a_follower_keeps_for_a_minute_what_others_may_need_when_it_leads),
+        cmocka_unit_test(what_a_follower_kept_gives_way_to_other_groups_without_another_file),
         cmocka_unit_test(what_a_follower_kept_goes_when_a_snapshot_replaces_its_log),
     };
     return cmocka_run_group_tests(tests, NULL, NULL);
