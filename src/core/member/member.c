@@ -388,6 +388,16 @@ enum err member_store(struct apply *a, struct member *m)
     return err == ERR_OK ? apply_area_bump(a, APPLY_AREA_MEMBERS) : err;
 }
 
+enum err member_set(struct apply *a, struct member *member)
+{
+    struct member old;
+    enum err err = member_get(a->txn, member->node, &old);
+    if (err == ERR_OK && same(&old, member)) {
+        return ERR_OK;
+    }
+    return err == ERR_OK || err == ERR_NOT_FOUND ? member_store(a, member) : err;
+}
+
 static enum err do_put(struct apply *a, struct member *m)
 {
     struct member_named named = {.name = m->name};

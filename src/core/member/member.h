@@ -139,6 +139,10 @@ ERR_CHECKED enum err member_alone_encode(uint32_t node, uint64_t storage_id, str
  * ERR_FULL (too many). Changes: TABLE_MEMBERS, node u32 be. */
 ERR_CHECKED enum err member_apply(struct apply *a, uint16_t kind, struct bytes body);
 
+/* For who keeps a copy of the table: writes the row, with a new modify index, when its node, disk,
+ * name or an address is another one, or its state. */
+ERR_CHECKED enum err member_set(struct apply *a, struct member *member);
+
 /* ERR_NOT_FOUND, ERR_CORRUPT, ERR_IO. */
 ERR_CHECKED enum err member_get(struct table_txn *txn, uint32_t node, struct member *ret_member);
 /* By name, without regard to case. */

@@ -55,8 +55,9 @@ enum {
     REGISTRY_HEADER_NAME_MAX = 128,
     REGISTRY_HEADER_VALUE_MAX = 8 * 1024,
     REGISTRY_WEIGHT_MAX = 65535,
-    REGISTRY_HOSTS_MAX = 4, /* names and addresses of one node's machine */
-    REGISTRY_AT_ONCE = 250  /* checks that get another owner by one command */
+    REGISTRY_MODES_MAX = 65536, /* services with a mode of their own */
+    REGISTRY_HOSTS_MAX = 4,     /* names and addresses of one node's machine */
+    REGISTRY_AT_ONCE = 250      /* checks that get another owner by one command */
 };
 
 /* Command kinds. The bodies' version is the level that they need (core/level): 2 has the limits
@@ -70,7 +71,8 @@ enum {
     REGISTRY_CMD_MAINTENANCE = 0x0206,
     REGISTRY_CMD_CHECKS_REASSIGN = 0x0207,
     REGISTRY_CMD_REAP = 0x0208,
-    REGISTRY_CMD_CHECKS_RETURN = 0x0209
+    REGISTRY_CMD_CHECKS_RETURN = 0x0209,
+    REGISTRY_CMD_MODE = 0x020a
 };
 
 enum registry_status {
@@ -88,8 +90,35 @@ enum registry_check_type {
 
 /* Who registered it: whose document it is. */
 enum registry_origin {
-    REGISTRY_ORIGIN_CONSUL = 1
+    REGISTRY_ORIGIN_CONSUL = 1,
+    REGISTRY_ORIGIN_EUREKA = 2, /* from level 2 on, as the next */
+    REGISTRY_ORIGIN_ZOOKEEPER = 3
 };
+
+/* What an instance says of itself, or an operator of it: Eureka's five states. */
+enum registry_state {
+    REGISTRY_UP = 1,
+    REGISTRY_DOWN = 2,
+    REGISTRY_STARTING = 3,
+    REGISTRY_OUT_OF_SERVICE = 4,
+    REGISTRY_UNKNOWN = 5
+};
+
+/* Where a service's registrations, removals and overrides are kept. */
+enum registry_mode {
+    REGISTRY_MODE_NONE = 0, /* of a service: each protocol has its own */
+    REGISTRY_CP = 1,        /* in the log: a majority is needed, and all agree */
+    REGISTRY_AP = 2         /* in the soft map: any node takes them */
+};
+
+/* "consul", "eureka", "zookeeper"; borrowed for ever. */
+const char *registry_origin_name(enum registry_origin origin);
+/* "UP", "OUT_OF_SERVICE", ...; borrowed for ever. */
+const char *registry_state_name(enum registry_state state);
+/* Those names, in any case. */
+bool registry_state_parse(struct bytes name, enum registry_state *ret_state);
+/* "CP", "AP", ""; borrowed for ever. */
+const char *registry_mode_name(enum registry_mode mode);
 
 /* "passing", "warning", "critical"; borrowed for ever. */
 const char *registry_status_name(enum registry_status status);
@@ -100,6 +129,8 @@ const char *registry_check_type_name(enum registry_check_type type);
 
 /* "http://[user[:password]@]host[:port][/path][?query][#fragment]", or https (RFC 3986 section
  * 3). */
+struct registry_check;
+
 struct registry_url {
     bool tls;
     struct bytes login; /* empty: none */
@@ -107,6 +138,8 @@ struct registry_url {
     struct bytes path; /* with the query; it may lack its slash */
 };
 
+/* The host that an HTTP or TCP check asks, without brackets; empty: there is none. */
+struct bytes registry_probed_host(const struct registry_check *check);
 /* False: not such a URL. */
 bool registry_url_split(struct bytes text, struct registry_url *ret_url);
 /* Whether the value of a header or parameter with this name is nobody's business. */
@@ -167,6 +200,10 @@ struct registry_instance {
     struct bytes kind;
     enum registry_origin origin;
     struct bytes document; /* the registration as its client sent it, verbatim */
+    /* Of Eureka's alone: */
+    enum registry_state said;
+    uint64_t lease_ms; /* it goes when no heartbeat comes for so long; > 0 */
+    uint64_t dirty_ms; /* when it has changed last, by its own clock */
     /* Set by apply: another node had an instance of this id in the service when this one came, so
      * its keys name its node, too. */
     bool apart;
@@ -219,6 +256,8 @@ struct registry_check {
 
 /* All encoders: ERR_BAD_INPUT, ERR_TOO_LARGE (a limit above), ERR_FULL (buffer). */
 
+/* Only ids and names without control characters: the 0 byte separates the parts of keys. */
+bool registry_id_ok(struct bytes id, size_t max);
 /* Whether an instance or check is well formed for commands of this level, with a sentence that
  * names the rule (borrowed for ever): ERR_BAD_INPUT, ERR_TOO_LARGE. */
 ERR_CHECKED enum err registry_instance_check(const struct registry_instance *instance,
@@ -283,11 +322,27 @@ struct registry_maintenance {
     uint32_t node;
     struct bytes instance_id;
     bool enable;
-    struct bytes reason; /* becomes the check's notes */
+    struct bytes reason; /* becomes the check's notes; the name of a state: it is overridden so */
 };
 
 ERR_CHECKED enum err registry_maintenance_encode(const struct registry_maintenance *maintenance,
                                                  struct buf *to);
+
+#define REGISTRY_SERVICE_MAINTENANCE BYTES_LITERAL("_service_maintenance")
+#define REGISTRY_NODE_MAINTENANCE    BYTES_LITERAL("_node_maintenance")
+
+/* "<name>:<instance id>", in dest; the name has at most REGISTRY_NAME_MAX - 1 bytes. */
+struct bytes registry_named_id(struct bytes name, struct bytes instance_id,
+                               uint8_t dest[REGISTRY_CHECK_ID_MAX]);
+/* Sets what that check says, with its id in `id`; not whose it is. */
+void registry_maintenance_check(struct registry_check *check, struct bytes instance_id,
+                                struct bytes reason, uint8_t id[REGISTRY_CHECK_ID_MAX]);
+
+/* Whether it is that of an instance. */
+static inline bool registry_is_maintenance(struct bytes check_id)
+{
+    return bytes_has_prefix(check_id, BYTES_LITERAL("_service_maintenance:"));
+}
 
 /* Every check that `from` owns is `to`'s from now on, with a new epoch. Bumps no index (clients do
  * not see owners) but reports every check as changed. Result value: how many; in steps, with
@@ -320,12 +375,40 @@ struct registry_reap {
 
 ERR_CHECKED enum err registry_reap_encode(const struct registry_reap *reap, struct buf *to);
 
+/* Sets a service's mode, whether it has instances or not; REGISTRY_MODE_NONE takes it back. Level
+ * 2. Refusals: ERR_FULL (REGISTRY_MODES_MAX). Changes: TABLE_MODES (service key). */
+ERR_CHECKED enum err registry_mode_encode(struct bytes service, enum registry_mode mode,
+                                          struct buf *to);
+
+/* Whether it registers or deregisters a service or a check, or is about maintenance. */
+static inline bool registry_is_of_clients(uint16_t kind)
+{
+    return (kind >= REGISTRY_CMD_SERVICE_REGISTER && kind <= REGISTRY_CMD_CHECK_DEREGISTER) ||
+           kind == REGISTRY_CMD_MAINTENANCE;
+}
+
+/* What such a command is about, before it is applied: for who decides where. */
+struct registry_subject {
+    uint32_t node;
+    struct bytes service;                    /* of a registration; else empty */
+    enum registry_origin origin;             /* likewise */
+    struct bytes instance_id;                /* empty: it names a check, or the node */
+    struct bytes check_id;                   /* of a check that is removed; else empty */
+    struct registry_maintenance maintenance; /* of that command */
+};
+
+/* Slices are parts of body. ERR_BAD_INPUT. */
+ERR_CHECKED enum err registry_subject_of(uint16_t kind, struct bytes body,
+                                         struct registry_subject *ret_subject);
+
 /* The bodies that register an instance (without checks) or a check again as their rows say: for a
  * restore, instances first. What commands set is new: owner, epoch, and since when it is critical.
  * ERR_CORRUPT: no command writes such a row; ERR_FULL (buffer). */
 ERR_CHECKED enum err registry_instance_again_encode(struct bytes row, struct buf *to);
 ERR_CHECKED enum err registry_check_again_encode(struct bytes key, struct bytes row,
                                                  struct buf *to);
+
+ERR_CHECKED enum err registry_mode_again_encode(struct bytes key, struct bytes row, struct buf *to);
 
 /* Changes: TABLE_SERVICES (service key) for whatever bumps a service's index, once per command;
  * TABLE_INSTANCES and TABLE_CHECKS (see registry_check_key_parse). */
@@ -352,6 +435,12 @@ ERR_CHECKED enum err registry_services(struct table_txn *txn, registry_service_f
 ERR_CHECKED enum err registry_instance_get(struct table_txn *txn, struct bytes service,
                                            uint32_t node, struct bytes id,
                                            struct registry_instance *ret_instance);
+/* The one with this id on this very node. */
+ERR_CHECKED enum err registry_instance_on(struct table_txn *txn, uint32_t node, struct bytes id,
+                                          struct registry_instance *ret_instance);
+/* The next node, in order of ids, that has an instance with this id. ERR_NOT_FOUND: none. */
+ERR_CHECKED enum err registry_id_node_after(struct table_txn *txn, struct bytes id, uint32_t node,
+                                            uint32_t *ret_node);
 /* By id alone: the one on `node` if it is there, else the only one in the cluster; ERR_CONFLICT
  * when there are several. */
 ERR_CHECKED enum err registry_instance_find(struct table_txn *txn, uint32_t node, struct bytes id,
@@ -396,6 +485,10 @@ ERR_CHECKED enum err registry_ward_after(struct table_txn *txn, uint32_t owner, 
 ERR_CHECKED enum err registry_checks(struct table_txn *txn, registry_check_fn *visit,
                                      void *context);
 
+/* The service's own; REGISTRY_MODE_NONE when it has none. */
+ERR_CHECKED enum err registry_mode_get(struct table_txn *txn, struct bytes service,
+                                       enum registry_mode *ret_mode);
+
 /* What blocking queries compare; never 0, never goes backwards. Of a missing service: the index of
  * its disappearance. */
 ERR_CHECKED enum err registry_index_of_service(struct table_txn *txn, struct bytes service,
@@ -405,6 +498,8 @@ ERR_CHECKED enum err registry_index_of_all_services(struct table_txn *txn, uint6
 /* The last change to any check. */
 ERR_CHECKED enum err registry_index_of_checks(struct table_txn *txn, uint64_t *ret_index);
 
+/* The instance's id in a key of TABLE_INSTANCES; a part of it. */
+struct bytes registry_instance_key_id(struct bytes key);
 /* Takes apart a change's key; false when it is none. Slices are parts of key. */
 bool registry_check_key_parse(struct bytes key, uint32_t *ret_node, struct bytes *ret_check_id);
 

@@ -91,7 +91,7 @@ static enum err read_registration(struct reader *r, struct registration *reg,
     uint8_t flags = read_u8(r);
     reg->replace = (flags & REGISTRY_REPLACES) != 0;
     reg->one_machine = (flags & REGISTRY_ONE_MACHINE) != 0;
-    registry_instance_read(r, &reg->instance);
+    registry_instance_read(r, reg->version, &reg->instance);
     reg->instance.apart = false;
     reg->check_count = read_u8(r);
     reg->checks = *r;
@@ -184,14 +184,16 @@ static enum err find_old(struct apply *a, const struct registration *reg,
                              : find_twin(a, reg, ret_old);
 }
 
-/* Whether the node's row says the same as the instance with the row's own indices. */
-static enum err instance_unchanged(struct apply *a, const struct registration *reg, bool *ret_same)
+enum err registry_instance_is_stored(struct apply *a, const struct registry_instance *instance,
+                                     bool *ret_same)
 {
-    const struct registry_instance *instance = &reg->instance;
+    struct registry_key service_key;
     struct registry_key seat;
     struct registry_key key;
     registry_key_seat(&seat, instance->id, instance->node, instance->apart);
-    registry_key_instance(&key, registry_key_bytes(&reg->service_key), registry_key_bytes(&seat));
+    bool fits = registry_service_key(instance->service, &service_key);
+    CHECK(fits);
+    registry_key_instance(&key, registry_key_bytes(&service_key), registry_key_bytes(&seat));
     buf_clear(a->record);
     enum err err = registry_instance_row(instance, a->record);
     return err == ERR_OK ? apply_unchanged(a, TABLE_INSTANCES, registry_key_bytes(&key),
@@ -230,7 +232,7 @@ static enum err store_instance(struct apply *a, struct registration *reg,
     }
     if (err == ERR_OK && ret_was->node == reg->instance.node) {
         reg->instance.apart = ret_was->apart;
-        err = instance_unchanged(a, reg, &same);
+        err = registry_instance_is_stored(a, &reg->instance, &same);
     } else if (err == ERR_OK) {
         err = find_seat(a, reg, ret_was);
     }
@@ -304,7 +306,7 @@ static enum err drop_unnamed(struct apply *a, const struct registry_place *place
 {
     const struct registration *reg = context;
     struct bytes id = registry_key_bytes(&place->check_id);
-    if (bytes_has_prefix(id, REGISTRY_SERVICE_MAINTENANCE)) {
+    if (registry_is_maintenance(id)) {
         return ERR_OK;
     }
     struct reader r = reg->checks;
@@ -401,6 +403,8 @@ enum err registry_apply(struct apply *a, uint16_t kind, struct bytes body)
         return registry_apply_reassign(a, &r, version);
     case REGISTRY_CMD_CHECKS_RETURN:
         return registry_apply_return(a, &r);
+    case REGISTRY_CMD_MODE:
+        return registry_apply_mode(a, &r);
     case REGISTRY_CMD_REAP:
         return registry_apply_reap(a, &r);
     default:

@@ -2,6 +2,7 @@
  *
  * Place: core; see registry.h. */
 #include "check/check.h"
+#include "registry/registry_entry.h"
 #include "registry/registry_priv.h"
 #include "text/text.h"
 
@@ -39,8 +40,8 @@ static void carry_on(const struct apply *a, const struct registry_check *old, bo
     }
 }
 
-static enum err store_changed(struct apply *a, const struct registry_check *check,
-                              const struct registry_place *old)
+enum err registry_check_changed(struct apply *a, const struct registry_check *check,
+                                const struct registry_place *old)
 {
     struct registry_place place;
     registry_place_of(&place, check);
@@ -61,11 +62,11 @@ static enum err displace(struct apply *a, const struct registry_place *other,
         err = registry_touch_check(a, other);
     }
     begin_life(a, check);
-    return err == ERR_OK ? store_changed(a, check, NULL) : err;
+    return err == ERR_OK ? registry_check_changed(a, check, NULL) : err;
 }
 
-/* Whether the row of this check says the same. */
-static enum err check_unchanged(struct apply *a, const struct registry_check *check, bool *ret_same)
+enum err registry_check_is_stored(struct apply *a, const struct registry_check *check,
+                                  bool *ret_same)
 {
     struct registry_key key;
     registry_key_check(&key, check->node, check->id);
@@ -83,7 +84,7 @@ enum err registry_check_upsert(struct apply *a, struct registry_check *check, bo
     enum err err = registry_check_get(a->txn, check->node, check->id, &old);
     if (err == ERR_NOT_FOUND) {
         begin_life(a, check);
-        return store_changed(a, check, NULL);
+        return registry_check_changed(a, check, NULL);
     }
     if (err != ERR_OK) {
         return err;
@@ -94,12 +95,12 @@ enum err registry_check_upsert(struct apply *a, struct registry_check *check, bo
     }
     carry_on(a, &old, keep_status, check);
     bool same = false;
-    err = check_unchanged(a, check, &same);
+    err = registry_check_is_stored(a, check, &same);
     if (err != ERR_OK || same) {
         return err;
     }
     check->modify_index = a->index;
-    return store_changed(a, check, &place);
+    return registry_check_changed(a, check, &place);
 }
 
 /* ---- register, deregister -------------------------------------------------------------------- */
@@ -247,7 +248,7 @@ enum err registry_apply_check_update(struct apply *a, struct reader *r, uint8_t 
     } else if (was != REGISTRY_CRITICAL) {
         check.critical_since_ms = a->time_ms;
     }
-    return store_changed(a, &check, &place);
+    return registry_check_changed(a, &check, &place);
 }
 
 /* ---- reap ------------------------------------------------------------------------------------ */
@@ -335,7 +336,7 @@ static enum err orphan(struct apply *a, struct registry_check *check)
     check->modify_index = a->index;
     check->owner = 0;
     check->epoch = a->index;
-    return store_changed(a, check, &place);
+    return registry_check_changed(a, check, &place);
 }
 
 static enum err reassign_row(struct apply *a, struct bytes row_key,
@@ -415,37 +416,29 @@ enum err registry_apply_return(struct apply *a, struct reader *r)
 
 /* ---- maintenance ----------------------------------------------------------------------------- */
 
-/* The maintenance check of what the command names; its slices live in id and name. */
-static void maintenance_check(struct registry_check *check, struct bytes instance_id,
-                              struct bytes reason, struct registry_key *id)
+struct bytes registry_named_id(struct bytes name, struct bytes instance_id,
+                               uint8_t dest[REGISTRY_CHECK_ID_MAX])
+{
+    CHECK(name.len > 0 && instance_id.len > 0);
+    CHECK(name.len + 1 + instance_id.len <= REGISTRY_CHECK_ID_MAX);
+    memcpy(dest, name.data, name.len);
+    dest[name.len] = ':';
+    memcpy(dest + name.len + 1, instance_id.data, instance_id.len);
+    return bytes_of(dest, name.len + 1 + instance_id.len);
+}
+
+void registry_maintenance_check(struct registry_check *check, struct bytes instance_id,
+                                struct bytes reason, uint8_t id[REGISTRY_CHECK_ID_MAX])
 {
     bool of_node = instance_id.len == 0;
-    registry_key_set(id, of_node ? REGISTRY_NODE_MAINTENANCE : REGISTRY_SERVICE_MAINTENANCE);
-    CHECK(instance_id.len <= sizeof(id->data) - id->len);
-    if (!of_node) {
-        memcpy(id->data + id->len, instance_id.data, instance_id.len);
-        id->len += instance_id.len;
-    }
-    check->id = registry_key_bytes(id);
+    check->id = of_node ? REGISTRY_NODE_MAINTENANCE
+                        : registry_named_id(REGISTRY_SERVICE_MAINTENANCE, instance_id, id);
     check->name = of_node ? BYTES_LITERAL("Node Maintenance Mode")
                           : BYTES_LITERAL("Service Maintenance Mode");
     check->notes = reason.len > 0 ? reason : BYTES_LITERAL("No reason was given.");
     check->type = REGISTRY_CHECK_NONE;
     check->instance_id = instance_id;
     check->status = REGISTRY_CRITICAL;
-}
-
-static enum err end_maintenance(struct apply *a, const struct registry_check *check)
-{
-    struct registry_check old;
-    enum err err = registry_check_get(a->txn, check->node, check->id, &old);
-    if (err != ERR_OK) {
-        return err == ERR_NOT_FOUND ? ERR_OK : err;
-    }
-    struct registry_place place;
-    registry_place_of(&place, &old);
-    err = registry_check_remove(a, &place);
-    return err == ERR_OK ? registry_touch_check(a, &place) : err;
 }
 
 enum err registry_apply_maintenance(struct apply *a, struct reader *r, uint8_t version)
@@ -461,17 +454,18 @@ enum err registry_apply_maintenance(struct apply *a, struct reader *r, uint8_t v
         reason.len > (version == 1 ? REGISTRY_NOTES_FIRST : REGISTRY_NOTES_MAX)) {
         return apply_refuse(a, ERR_TOO_LARGE, "the id or the reason is too long");
     }
-    struct registry_key id;
+    uint8_t id[REGISTRY_CHECK_ID_MAX];
     struct registry_key name;
     bool bound = true;
     enum err err = ERR_OK;
     check.owner = check.node;
-    maintenance_check(&check, instance_id, reason, &id);
+    registry_maintenance_check(&check, instance_id, reason, id);
     if (instance_id.len > 0) {
         err = bind_to_instance(a, &check, &name, &bound);
     }
     if (err != ERR_OK || !bound) {
         return err;
     }
-    return enable == 1 ? registry_check_upsert(a, &check, false) : end_maintenance(a, &check);
+    return enable == 1 ? registry_check_upsert(a, &check, false)
+                       : registry_check_unset(a, check.node, check.id);
 }

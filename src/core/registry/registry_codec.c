@@ -6,6 +6,7 @@
  *             tag override u8 | origin u8 | kind blob | tag count varint, blobs |
  *             meta count varint, {key, value} blobs |
  *             tagged count varint, {tag, address blobs, port u16} | document blob
+ *             of Eureka's also: state u8 | lease, dirty varints
  *   check:    id, name, notes blobs | type u8 | status u8 | output blob | interval, timeout, ttl,
  *             deregister after, success before passing, failures before critical varints |
  *             http, method, tcp blobs | header count varint, {key, value} blobs
@@ -163,9 +164,15 @@ void registry_instance_write(struct writer *w, const struct registry_instance *i
     write_list(w, &instance->meta);
     write_list(w, &instance->tagged);
     write_blob(w, instance->document);
+    if (instance->origin == REGISTRY_ORIGIN_EUREKA) {
+        write_u8(w, (uint8_t)instance->said);
+        write_varint(w, instance->lease_ms);
+        write_varint(w, instance->dirty_ms);
+    }
 }
 
-void registry_instance_read(struct reader *r, struct registry_instance *ret_instance)
+void registry_instance_read(struct reader *r, uint8_t version,
+                            struct registry_instance *ret_instance)
 {
     struct registry_instance *instance = ret_instance;
     instance->service = read_any(r);
@@ -176,15 +183,20 @@ void registry_instance_read(struct reader *r, struct registry_instance *ret_inst
     instance->weight_warning = read_u32(r);
     instance->enable_tag_override = read_bool(r);
     uint8_t origin = read_u8(r);
-    if (origin != REGISTRY_ORIGIN_CONSUL) {
+    if (origin == 0 ||
+        origin > (version > 1 ? REGISTRY_ORIGIN_ZOOKEEPER : REGISTRY_ORIGIN_CONSUL)) {
         fail(r);
     }
-    instance->origin = REGISTRY_ORIGIN_CONSUL;
+    instance->origin = (enum registry_origin)origin;
     instance->kind = read_any(r);
     instance->tags = read_list(r, 1, 0);
     instance->meta = read_list(r, 2, 0);
     instance->tagged = read_list(r, 2, sizeof(uint16_t));
     instance->document = read_any(r);
+    bool leased = origin == REGISTRY_ORIGIN_EUREKA;
+    instance->said = leased ? (enum registry_state)read_u8(r) : REGISTRY_UP;
+    instance->lease_ms = leased ? read_varint(r) : 0;
+    instance->dirty_ms = leased ? read_varint(r) : 0;
 }
 
 bool registry_check_says_more(const struct registry_check *check)
@@ -278,7 +290,7 @@ enum err registry_instance_row_decode(struct bytes row, struct registry_instance
     ret_instance->node = read_u32(&r);
     ret_instance->create_index = read_u64(&r);
     ret_instance->modify_index = read_u64(&r);
-    registry_instance_read(&r, ret_instance);
+    registry_instance_read(&r, LEVEL_NEWEST, ret_instance);
     ret_instance->apart = version == ROW_VERSION_2;
     const char *reason = NULL;
     bool ok = (version == ROW_VERSION || version == ROW_VERSION_2) && apply_body_whole(&r) &&

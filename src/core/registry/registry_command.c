@@ -205,6 +205,36 @@ enum err registry_reap_encode(const struct registry_reap *reap, struct buf *to)
     return w.err;
 }
 
+enum err registry_subject_of(uint16_t kind, struct bytes body, struct registry_subject *ret_subject)
+{
+    struct reader r = reader_of(body);
+    struct registry_instance instance;
+    uint8_t version = read_u8(&r);
+    struct registry_subject subject = {.node = read_u32(&r)};
+    if (kind == REGISTRY_CMD_SERVICE_REGISTER) {
+        (void)read_u8(&r);
+        registry_instance_read(&r, version, &instance);
+        subject.service = instance.service;
+        subject.origin = instance.origin;
+        subject.instance_id = instance.id;
+    } else if (kind == REGISTRY_CMD_CHECK_DEREGISTER) {
+        subject.check_id = read_blob(&r, REGISTRY_CHECK_ID_MAX);
+    } else {
+        subject.instance_id = read_blob(&r, REGISTRY_ID_MAX);
+    }
+    if (kind == REGISTRY_CMD_MAINTENANCE) {
+        subject.maintenance.node = subject.node;
+        subject.maintenance.instance_id = subject.instance_id;
+        subject.maintenance.enable = read_u8(&r) != 0;
+        subject.maintenance.reason = read_blob(&r, REGISTRY_NOTES_MAX);
+    }
+    if (!reader_ok(&r) || !registry_is_of_clients(kind)) {
+        return ERR_BAD_INPUT;
+    }
+    *ret_subject = subject;
+    return ERR_OK;
+}
+
 enum err registry_instance_again_encode(struct bytes row, struct buf *to)
 {
     struct registry_instance instance;

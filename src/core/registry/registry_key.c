@@ -162,3 +162,10 @@ bool registry_check_key_parse(struct bytes key, uint32_t *ret_node, struct bytes
     *ret_check_id = bytes_from(key, sizeof(*ret_node));
     return true;
 }
+
+struct bytes registry_instance_key_id(struct bytes key)
+{
+    size_t zero = bytes_find(key, 0);
+    struct bytes seat = bytes_from(key, zero < key.len ? zero + 1 : zero);
+    return bytes_of(seat.data, bytes_find(seat, 1));
+}

@@ -37,6 +37,41 @@ bool registry_status_parse(struct bytes name, enum registry_status *ret_status)
     return false;
 }
 
+const char *registry_origin_name(enum registry_origin origin)
+{
+    return origin == REGISTRY_ORIGIN_EUREKA      ? "eureka"
+           : origin == REGISTRY_ORIGIN_ZOOKEEPER ? "zookeeper"
+                                                 : "consul";
+}
+
+const char *registry_state_name(enum registry_state state)
+{
+    switch (state) {
+    case REGISTRY_UP:
+        return "UP";
+    case REGISTRY_DOWN:
+        return "DOWN";
+    case REGISTRY_STARTING:
+        return "STARTING";
+    case REGISTRY_OUT_OF_SERVICE:
+        return "OUT_OF_SERVICE";
+    case REGISTRY_UNKNOWN:
+    default:
+        return "UNKNOWN";
+    }
+}
+
+bool registry_state_parse(struct bytes name, enum registry_state *ret_state)
+{
+    for (int state = REGISTRY_UP; state <= REGISTRY_UNKNOWN; state++) {
+        if (bytes_eq_nocase(name, bytes_of_str(registry_state_name((enum registry_state)state)))) {
+            *ret_state = (enum registry_state)state;
+            return true;
+        }
+    }
+    return false;
+}
+
 const char *registry_check_type_name(enum registry_check_type type)
 {
     switch (type) {
@@ -205,7 +240,28 @@ static const char *check_size_fault(const struct registry_check *c, uint32_t lev
 
 /* ---- forms ----------------------------------------------------------------------------------- */
 
-static const char *instance_form_fault(const struct registry_instance *i)
+static bool duration_ok(uint64_t ms)
+{
+    return ms <= (uint64_t)DURATION_MAX_S * 1000;
+}
+
+static const char *origin_fault(const struct registry_instance *i, uint32_t level)
+{
+    if (i->origin == REGISTRY_ORIGIN_CONSUL) {
+        return NULL;
+    }
+    if (level == LEVEL_FIRST ||
+        (i->origin != REGISTRY_ORIGIN_EUREKA && i->origin != REGISTRY_ORIGIN_ZOOKEEPER)) {
+        return "the origin is not known";
+    }
+    bool leased = i->said >= REGISTRY_UP && i->said <= REGISTRY_UNKNOWN && i->lease_ms > 0 &&
+                  duration_ok(i->lease_ms);
+    return i->origin == REGISTRY_ORIGIN_EUREKA && !leased
+               ? "an instance of Eureka needs a status, and a lease of at most a year"
+               : NULL;
+}
+
+static const char *instance_form_fault(const struct registry_instance *i, uint32_t level)
 {
     if (i->node == 0) {
         return "an instance needs a node";
@@ -233,7 +289,7 @@ static const char *instance_form_fault(const struct registry_instance *i)
             return "a tagged address needs a tag, and no blanks or control characters";
         }
     }
-    return i->origin == REGISTRY_ORIGIN_CONSUL ? NULL : "the origin is not known";
+    return origin_fault(i, level);
 }
 
 enum err registry_instance_check(const struct registry_instance *instance, uint32_t level,
@@ -242,7 +298,7 @@ enum err registry_instance_check(const struct registry_instance *instance, uint3
     const char *fault = instance_size_fault(instance, level);
     enum err err = ERR_TOO_LARGE;
     if (fault == NULL) {
-        fault = instance_form_fault(instance);
+        fault = instance_form_fault(instance, level);
         err = ERR_BAD_INPUT;
     }
     if (fault == NULL) {
@@ -250,11 +306,6 @@ enum err registry_instance_check(const struct registry_instance *instance, uint3
     }
     *ret_reason = fault;
     return err;
-}
-
-static bool duration_ok(uint64_t ms)
-{
-    return ms <= (uint64_t)DURATION_MAX_S * 1000;
 }
 
 static const char *definition_fault(const struct registry_check *c)

@@ -68,7 +68,8 @@ enum {
 /* The parts that commands and rows share. Reading marks the reader failed on impossible counts and
  * values, and leaves sizes to the limits. */
 void registry_instance_write(struct writer *w, const struct registry_instance *instance);
-void registry_instance_read(struct reader *r, struct registry_instance *ret_instance);
+void registry_instance_read(struct reader *r, uint8_t version,
+                            struct registry_instance *ret_instance);
 /* Whether the check's definition needs version 2. */
 bool registry_check_says_more(const struct registry_check *check);
 void registry_check_write(struct writer *w, const struct registry_check *check, uint8_t version);
@@ -85,12 +86,6 @@ ERR_CHECKED enum err registry_check_row_decode(struct bytes key, struct bytes ro
 ERR_CHECKED enum err registry_service_row(const struct registry_service *service, struct buf *to);
 ERR_CHECKED enum err registry_service_row_decode(struct bytes key, struct bytes row,
                                                  struct registry_service *ret_service);
-
-/* The host that an HTTP or TCP check asks, without brackets; empty: there is none. */
-struct bytes registry_probed_host(const struct registry_check *check);
-
-/* Only ids and names without control characters: the 0 byte separates the parts of keys. */
-bool registry_id_ok(struct bytes id, size_t max);
 
 /* ---- finding: registry_find.c ---------------------------------------------------------------- */
 
@@ -132,6 +127,16 @@ ERR_CHECKED enum err registry_touch_check(struct apply *a, const struct registry
 ERR_CHECKED enum err registry_check_store(struct apply *a, const struct registry_check *check,
                                           const struct registry_place *old);
 ERR_CHECKED enum err registry_check_remove(struct apply *a, const struct registry_place *place);
+
+/* The same as a change that readers are told of. */
+ERR_CHECKED enum err registry_check_changed(struct apply *a, const struct registry_check *check,
+                                            const struct registry_place *old);
+/* Whether its row, which is there, says the same but for the modify index. */
+ERR_CHECKED enum err registry_check_is_stored(struct apply *a, const struct registry_check *check,
+                                              bool *ret_same);
+ERR_CHECKED enum err registry_instance_is_stored(struct apply *a,
+                                                 const struct registry_instance *instance,
+                                                 bool *ret_same);
 
 /* Where an instance was before a command. */
 struct registry_was {
@@ -185,9 +190,7 @@ ERR_CHECKED enum err registry_apply_check_update(struct apply *a, struct reader 
 ERR_CHECKED enum err registry_apply_maintenance(struct apply *a, struct reader *r, uint8_t version);
 ERR_CHECKED enum err registry_apply_reassign(struct apply *a, struct reader *r, uint8_t version);
 ERR_CHECKED enum err registry_apply_return(struct apply *a, struct reader *r);
+ERR_CHECKED enum err registry_apply_mode(struct apply *a, struct reader *r);
 ERR_CHECKED enum err registry_apply_reap(struct apply *a, struct reader *r);
-
-#define REGISTRY_SERVICE_MAINTENANCE BYTES_LITERAL("_service_maintenance:")
-#define REGISTRY_NODE_MAINTENANCE    BYTES_LITERAL("_node_maintenance")
 
 #endif

@@ -230,8 +230,8 @@ enum err registry_owner_checks(struct table_txn *txn, uint32_t owner, registry_c
     return table_each(txn, TABLE_INDEXES, registry_key_bytes(&prefix), visit_check_key, &each);
 }
 
-/* The u32 behind `skip` bytes of the first key of owners' that is not before `from`; the key begins
- * with the same `skip` bytes. */
+/* The u32 behind `skip` bytes of the first key of an index that is not before `from`; the key
+ * begins with the same `skip` bytes. */
 static enum err next_number(struct table_txn *txn, const struct registry_key *from, size_t skip,
                             uint32_t *ret_number)
 {
@@ -310,6 +310,62 @@ enum err registry_instance_get(struct table_txn *txn, struct bytes service, uint
     }
     registry_key_seat(&seat, id, node, true);
     return instance_at(txn, registry_key_bytes(&key), &seat, ret_instance);
+}
+
+enum err registry_instance_on(struct table_txn *txn, uint32_t node, struct bytes id,
+                              struct registry_instance *ret_instance)
+{
+    struct registry_key key;
+    struct bytes service;
+    if (id.len > REGISTRY_ID_MAX) {
+        return ERR_NOT_FOUND;
+    }
+    registry_key_by_node(&key, APPLY_INDEX_INSTANCE_BY_NODE, node, id);
+    enum err err = table_get(txn, TABLE_INDEXES, registry_key_bytes(&key), &service);
+    if (err != ERR_OK) {
+        return err;
+    }
+    err = registry_instance_get(txn, service, node, id, ret_instance);
+    return err == ERR_NOT_FOUND ? ERR_CORRUPT : err;
+}
+
+struct lowest_above {
+    uint32_t above;
+    uint32_t found; /* 0: none */
+};
+
+/* The rows of a long id are in no order. */
+static enum err keep_lowest_node(void *context, struct bytes key, struct bytes value)
+{
+    (void)value;
+    struct lowest_above *lowest = context;
+    uint32_t node = 0;
+    enum err err = registry_key_node(key, &node);
+    if (err == ERR_OK && node > lowest->above && (lowest->found == 0 || node < lowest->found)) {
+        lowest->found = node;
+    }
+    return err;
+}
+
+enum err registry_id_node_after(struct table_txn *txn, struct bytes id, uint32_t node,
+                                uint32_t *ret_node)
+{
+    struct registry_key key;
+    struct lowest_above lowest = {.above = node};
+    if (id.len > REGISTRY_ID_MAX || node == UINT32_MAX) {
+        return ERR_NOT_FOUND;
+    }
+    registry_key_by_id(&key, APPLY_INDEX_INSTANCE_BY_ID, id, node + 1);
+    if (key.len <= TABLE_KEY_ORDERED) {
+        return next_number(txn, &key, key.len - sizeof(node), ret_node);
+    }
+    registry_key_by_id_prefix(&key, APPLY_INDEX_INSTANCE_BY_ID, id);
+    enum err err =
+        table_each(txn, TABLE_INDEXES, registry_key_bytes(&key), keep_lowest_node, &lowest);
+    if (err == ERR_OK && lowest.found != 0) {
+        *ret_node = lowest.found;
+    }
+    return err == ERR_OK && lowest.found == 0 ? ERR_NOT_FOUND : err;
 }
 
 enum err registry_instance_find(struct table_txn *txn, uint32_t node, struct bytes id,

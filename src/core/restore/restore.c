@@ -30,6 +30,7 @@ static const struct {
     {KV_CMD_PUT, kv_apply},
     {REGISTRY_CMD_SERVICE_REGISTER, registry_apply},
     {REGISTRY_CMD_CHECK_REGISTER, registry_apply},
+    {REGISTRY_CMD_MODE, registry_apply},
     {TRAFFIC_CMD_AGAIN, traffic_apply},
     {SETTING_CMD_PUT, setting_apply},
     {TREE_CMD_AGAIN, tree_apply},

@@ -93,6 +93,9 @@ static enum err add_row(struct restore_rows *rows, enum table_id table, struct b
     } else if (table == TABLE_CHECKS) {
         kind = REGISTRY_CMD_CHECK_REGISTER;
         err = registry_check_again_encode(key, value, &rows->body);
+    } else if (table == TABLE_MODES) {
+        kind = REGISTRY_CMD_MODE;
+        err = registry_mode_again_encode(key, value, &rows->body);
     } else if (table == TABLE_ROUTES || table == TABLE_POLICIES || table == TABLE_TRAFFIC ||
                table == TABLE_ORDERS) {
         kind = TRAFFIC_CMD_AGAIN;

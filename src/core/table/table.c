@@ -191,6 +191,9 @@ const char *table_name(enum table_id table)
         [TABLE_TRAFFIC] = "traffic",
         [TABLE_ORDERS] = "orders",
         [TABLE_ACCESS] = "access",
+        [TABLE_MODES] = "modes",
+        [TABLE_SOURCES] = "sources",
+        [TABLE_PLACES] = "places",
     };
     return (size_t)table < sizeof(names) / sizeof(names[0]) ? names[table] : NULL;
 }

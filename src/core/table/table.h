@@ -53,10 +53,13 @@ enum table_id {
     TABLE_TRAFFIC = 18,   /* versions of routes and policies, and what the rows were */
     TABLE_ORDERS = 19,    /* (service name, instance id) -> an operator's order to a breaker */
     TABLE_ACCESS = 20,    /* tokens, policies, roles; see core/access */
+    TABLE_MODES = 21,     /* service name (lower case) -> CP or AP; see core/registry */
+    TABLE_SOURCES = 22,   /* of node/catalog alone: soft records, and what znodes say */
+    TABLE_PLACES = 23,    /* likewise: where its instances are, and are kept */
 };
 
 enum {
-    TABLE_LAST = TABLE_ACCESS,
+    TABLE_LAST = TABLE_PLACES,
     TABLE_SIDE_BIT = 0x80,            /* of a stored number */
     TABLE_KEY_MAX = UINT16_MAX,       /* bytes of a full key */
     TABLE_KEY_ORDERED = 474,          /* bytes of a long key that are kept in order */

@@ -1,0 +1,229 @@
+/* Registry: instances with their checks as one value. See registry_entry.h. */
+#include "registry/registry_entry.h"
+
+#include "registry/registry_priv.h"
+
+/* A row of unknown length: its length is a u32 that is filled in afterwards. */
+static size_t open_row(struct buf *to, enum err *ret_err)
+{
+    struct writer w = writer_of(to);
+    write_u32(&w, 0);
+    *ret_err = w.err;
+    return to->len;
+}
+
+static enum err close_row(struct buf *to, size_t begin, enum err err)
+{
+    if (err == ERR_OK) {
+        put_u32(to->data + begin - sizeof(uint32_t), (uint32_t)(to->len - begin));
+    }
+    return err;
+}
+
+static struct bytes take_row(struct reader *r)
+{
+    uint32_t len = read_u32(r);
+    return read_raw(r, len);
+}
+
+enum err registry_entry_begin(const struct registry_instance *instance, struct buf *to)
+{
+    enum err err = ERR_OK;
+    buf_clear(to);
+    size_t begin = open_row(to, &err);
+    return close_row(to, begin, err == ERR_OK ? registry_instance_row(instance, to) : err);
+}
+
+enum err registry_entry_add(const struct registry_check *check, struct buf *to)
+{
+    struct writer w = writer_of(to);
+    write_blob(&w, check->id);
+    enum err err = w.err;
+    size_t begin = err == ERR_OK ? open_row(to, &err) : 0;
+    return close_row(to, begin, err == ERR_OK ? registry_check_row(check, to) : err);
+}
+
+static enum err add_own_check(void *context, const struct registry_check *check)
+{
+    return check->instance_id.len > 0 ? registry_entry_add(check, context) : ERR_OK;
+}
+
+enum err registry_entry_get(struct table_txn *txn, uint32_t node, struct bytes id, struct buf *to)
+{
+    struct registry_instance instance;
+    enum err err = registry_instance_on(txn, node, id, &instance);
+    if (err == ERR_OK) {
+        err = registry_entry_begin(&instance, to);
+    }
+    return err == ERR_OK ? registry_instance_checks(txn, &instance, add_own_check, to) : err;
+}
+
+static enum err take_check(struct registry_entry *entry, struct registry_check *ret_check)
+{
+    struct registry_key key;
+    struct bytes id = read_blob(&entry->checks, REGISTRY_CHECK_ID_MAX);
+    struct bytes row = take_row(&entry->checks);
+    registry_key_check(&key, entry->instance.node, id);
+    enum err err = registry_check_row_decode(registry_key_bytes(&key), row, ret_check);
+    bool is_its = err == ERR_OK && bytes_eq(ret_check->instance_id, entry->instance.id) &&
+                  bytes_eq_nocase(ret_check->service, entry->instance.service);
+    return is_its ? ERR_OK : ERR_CORRUPT;
+}
+
+enum err registry_entry_open(struct bytes from, struct registry_entry *ret_entry)
+{
+    struct registry_entry entry = {.checks = reader_of(from)};
+    enum err err = registry_instance_row_decode(take_row(&entry.checks), &entry.instance);
+    struct registry_entry walk = entry;
+    while (err == ERR_OK && reader_left(&walk.checks) > 0) {
+        struct registry_check check;
+        err = take_check(&walk, &check);
+    }
+    if (err == ERR_OK) {
+        *ret_entry = entry;
+    }
+    return err;
+}
+
+bool registry_entry_next(struct registry_entry *entry, struct registry_check *ret_check)
+{
+    return reader_left(&entry->checks) > 0 && take_check(entry, ret_check) == ERR_OK;
+}
+
+enum err registry_check_keep(struct registry_check *check, struct buf *to)
+{
+    struct registry_key key;
+    buf_clear(to);
+    registry_key_check(&key, check->node, check->id);
+    enum err err = registry_check_row(check, to);
+    return err == ERR_OK ? registry_check_row_decode(registry_key_bytes(&key), buf_bytes(to), check)
+                         : err;
+}
+
+/* ---- writing --------------------------------------------------------------------------------- */
+
+enum err registry_check_set(struct apply *a, const struct registry_check *given)
+{
+    struct registry_check check = *given;
+    struct registry_check old;
+    struct registry_place place;
+    bool same = false;
+    check.modify_index = check.modify_index != 0 ? check.modify_index : a->index;
+    enum err err = registry_check_get(a->txn, check.node, check.id, &old);
+    if (err != ERR_OK) {
+        return err == ERR_NOT_FOUND ? registry_check_changed(a, &check, NULL) : err;
+    }
+    registry_place_of(&place, &old);
+    err = registry_check_is_stored(a, &check, &same);
+    if (err == ERR_OK && !same) {
+        err = registry_touch_check(a, &place); /* it may have been another instance's */
+    }
+    return err == ERR_OK && !same ? registry_check_changed(a, &check, &place) : err;
+}
+
+enum err registry_check_unset(struct apply *a, uint32_t node, struct bytes check_id)
+{
+    struct registry_check old;
+    struct registry_place place;
+    enum err err = registry_check_get(a->txn, node, check_id, &old);
+    if (err != ERR_OK) {
+        return err == ERR_NOT_FOUND ? ERR_OK : err;
+    }
+    registry_place_of(&place, &old);
+    err = registry_check_remove(a, &place);
+    return err == ERR_OK ? registry_touch_check(a, &place) : err;
+}
+
+enum err registry_entry_remove(struct apply *a, uint32_t node, struct bytes id)
+{
+    struct registry_instance old;
+    struct registry_key service_key;
+    enum err err = registry_instance_on(a->txn, node, id, &old);
+    if (err != ERR_OK) {
+        return err == ERR_NOT_FOUND ? ERR_OK : err;
+    }
+    bool fits = registry_service_key(old.service, &service_key);
+    CHECK(fits);
+    return registry_instance_remove(a, &service_key, id, node);
+}
+
+/* Finds its seat, and writes it unless it is there. */
+static enum err set_instance(struct apply *a, struct registry_instance *instance,
+                             const struct registry_key *service_key)
+{
+    struct registry_instance old;
+    struct registry_was was = {.node = 0};
+    bool same = false;
+    enum err err = registry_instance_on(a->txn, instance->node, instance->id, &old);
+    if (err == ERR_OK && bytes_eq_nocase(old.service, instance->service)) {
+        was = (struct registry_was){.node = old.node, .apart = old.apart};
+        instance->apart = old.apart;
+        err = registry_instance_is_stored(a, instance, &same);
+    } else if (err == ERR_OK || err == ERR_NOT_FOUND) {
+        err = registry_entry_remove(a, instance->node, instance->id);
+        if (err == ERR_OK) {
+            err = registry_instance_first(a->txn, registry_key_bytes(service_key), instance->id,
+                                          &old);
+            instance->apart = err == ERR_OK;
+            err = err == ERR_NOT_FOUND ? ERR_OK : err;
+        }
+    }
+    if (err != ERR_OK || same) {
+        return err;
+    }
+    err = registry_instance_store(a, instance, &was);
+    return err == ERR_OK ? registry_touch_service(a, service_key, instance->service) : err;
+}
+
+static enum err count_place(struct apply *a, const struct registry_place *place, void *context)
+{
+    (void)a;
+    (void)place;
+    (*(size_t *)context)++;
+    return ERR_OK;
+}
+
+/* context: the entry. */
+static enum err unset_unless_listed(struct apply *a, const struct registry_place *place,
+                                    void *context)
+{
+    struct reader listed = ((const struct registry_entry *)context)->checks;
+    struct bytes id = registry_key_bytes(&place->check_id);
+    while (reader_left(&listed) > 0) {
+        if (bytes_eq(read_blob(&listed, REGISTRY_CHECK_ID_MAX), id)) {
+            return ERR_OK;
+        }
+        (void)take_row(&listed);
+    }
+    return registry_check_unset(a, place->node, id);
+}
+
+enum err registry_entry_store(struct apply *a, struct bytes from)
+{
+    struct registry_entry entry;
+    struct registry_key service_key;
+    struct registry_key seat;
+    struct registry_check check;
+    size_t listed = 0;
+    size_t stored = 0;
+    enum err err = registry_entry_open(from, &entry);
+    if (err != ERR_OK) {
+        return err;
+    }
+    bool fits = registry_service_key(entry.instance.service, &service_key);
+    CHECK(fits);
+    err = set_instance(a, &entry.instance, &service_key);
+    for (struct registry_entry walk = entry; err == ERR_OK && registry_entry_next(&walk, &check);) {
+        check.apart = entry.instance.apart;
+        err = registry_check_set(a, &check);
+        listed++;
+    }
+    registry_key_seat(&seat, entry.instance.id, entry.instance.node, entry.instance.apart);
+    const struct bytes where = registry_key_bytes(&seat);
+    if (err == ERR_OK) {
+        err = registry_instance_places(a, &service_key, where, count_place, &stored);
+    }
+    return err == ERR_OK && stored > listed
+               ? registry_instance_places(a, &service_key, where, unset_unless_listed, &entry)
+               : err;
+}

@@ -1,0 +1,45 @@
+/* Registry: an instance with its own checks as one value, an *entry*: for who keeps registrations
+ * outside of the tables (the soft map), or makes one registry of several (node/catalog).
+ *
+ * Place: core; see registry.h.
+ *
+ *   entry: length u32 | instance row | {check id blob | length u32 | check row} for each check */
+#ifndef REGISTRY_REGISTRY_ENTRY_H
+#define REGISTRY_REGISTRY_ENTRY_H
+
+#include "registry/registry.h"
+
+/* Empties `to` first. Both: ERR_FULL (buffer). */
+ERR_CHECKED enum err registry_entry_begin(const struct registry_instance *instance, struct buf *to);
+ERR_CHECKED enum err registry_entry_add(const struct registry_check *check, struct buf *to);
+/* Both, of the instance with this id on this very node. ERR_NOT_FOUND. */
+ERR_CHECKED enum err registry_entry_get(struct table_txn *txn, uint32_t node, struct bytes id,
+                                        struct buf *to);
+
+/* Slices are parts of the bytes that it was opened on. */
+struct registry_entry {
+    struct registry_instance instance;
+    struct reader checks; /* private */
+};
+
+/* Looks at all of it. ERR_CORRUPT. */
+ERR_CHECKED enum err registry_entry_open(struct bytes from, struct registry_entry *ret_entry);
+/* False: none is left. */
+bool registry_entry_next(struct registry_entry *entry, struct registry_check *ret_check);
+
+/* Copies what the check borrows to `to`, which is emptied first. ERR_FULL (buffer). */
+ERR_CHECKED enum err registry_check_keep(struct registry_check *check, struct buf *to);
+
+/* The following write what they are given, with its indices, owners and epochs, where it differs
+ * from what is there; a check without a modify index gets the one of now. They tell of changes as
+ * commands do. Nothing may be borrowed from the transaction. */
+
+/* The instance has exactly these checks afterwards. */
+ERR_CHECKED enum err registry_entry_store(struct apply *a, struct bytes entry);
+/* Nothing when this node has no such instance. */
+ERR_CHECKED enum err registry_entry_remove(struct apply *a, uint32_t node, struct bytes id);
+/* A check of a node. */
+ERR_CHECKED enum err registry_check_set(struct apply *a, const struct registry_check *check);
+ERR_CHECKED enum err registry_check_unset(struct apply *a, uint32_t node, struct bytes check_id);
+
+#endif

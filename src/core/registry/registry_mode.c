@@ -1,0 +1,107 @@
+/* Registry: the modes of services.
+ *
+ * Place: core; see registry.h.
+ *
+ *   command:       version u8 = 2 | mode u8 | service blob
+ *   TABLE_MODES    service key -> version u8 = 1 | mode u8
+ *   TABLE_INDEXES  'a' -> how many there are, u32 */
+#include "registry/registry_priv.h"
+
+enum {
+    MODE_BODY_VERSION = 2,
+    MODE_ROW_VERSION = 1
+};
+
+static const uint8_t modes_count_key[] = {APPLY_INDEX_MODES};
+
+const char *registry_mode_name(enum registry_mode mode)
+{
+    return mode == REGISTRY_CP ? "CP" : mode == REGISTRY_AP ? "AP" : "";
+}
+
+enum err registry_mode_encode(struct bytes service, enum registry_mode mode, struct buf *to)
+{
+    if (!registry_id_ok(service, REGISTRY_NAME_MAX)) {
+        return service.len > REGISTRY_NAME_MAX ? ERR_TOO_LARGE : ERR_BAD_INPUT;
+    }
+    struct writer w = writer_of(to);
+    write_u8(&w, MODE_BODY_VERSION);
+    write_u8(&w, (uint8_t)mode);
+    write_blob(&w, service);
+    return w.err;
+}
+
+static enum err mode_of_row(struct bytes row, enum registry_mode *ret_mode)
+{
+    if (row.len != 2 || row.data[0] != MODE_ROW_VERSION ||
+        (row.data[1] != REGISTRY_CP && row.data[1] != REGISTRY_AP)) {
+        return ERR_CORRUPT;
+    }
+    *ret_mode = (enum registry_mode)row.data[1];
+    return ERR_OK;
+}
+
+enum err registry_mode_again_encode(struct bytes key, struct bytes row, struct buf *to)
+{
+    enum registry_mode mode = REGISTRY_MODE_NONE;
+    enum err err = mode_of_row(row, &mode);
+    err = err == ERR_OK ? registry_mode_encode(key, mode, to) : err;
+    return err == ERR_BAD_INPUT || err == ERR_TOO_LARGE ? ERR_CORRUPT : err;
+}
+
+enum err registry_mode_get(struct table_txn *txn, struct bytes service,
+                           enum registry_mode *ret_mode)
+{
+    struct registry_key key;
+    struct bytes row;
+    enum err err = registry_service_key(service, &key)
+                       ? table_get(txn, TABLE_MODES, registry_key_bytes(&key), &row)
+                       : ERR_NOT_FOUND;
+    if (err == ERR_NOT_FOUND) {
+        *ret_mode = REGISTRY_MODE_NONE;
+        return ERR_OK;
+    }
+    return err == ERR_OK ? mode_of_row(row, ret_mode) : err;
+}
+
+static enum err count_modes(struct table_txn *txn, uint32_t *ret_count)
+{
+    struct bytes row = {NULL, 0};
+    enum err err = table_get(txn, TABLE_INDEXES, bytes_of(modes_count_key, 1), &row);
+    struct reader r = reader_of(row);
+    *ret_count = read_u32(&r);
+    return err == ERR_NOT_FOUND ? ERR_OK : err;
+}
+
+enum err registry_apply_mode(struct apply *a, struct reader *r)
+{
+    uint8_t mode = read_u8(r);
+    struct bytes service = read_blob(r, REGISTRY_NAME_MAX);
+    struct registry_key key;
+    enum registry_mode old = REGISTRY_MODE_NONE;
+    uint32_t count = 0;
+    if (!apply_body_whole(r) || mode > REGISTRY_AP || !registry_id_ok(service, REGISTRY_NAME_MAX) ||
+        !registry_service_key(service, &key)) {
+        return registry_malformed(a);
+    }
+    enum err err = registry_mode_get(a->txn, service, &old);
+    err = err == ERR_OK ? count_modes(a->txn, &count) : err;
+    if (err != ERR_OK || old == (enum registry_mode)mode) {
+        return err;
+    }
+    if (old == REGISTRY_MODE_NONE && count == REGISTRY_MODES_MAX) {
+        return apply_refuse(a, ERR_FULL, "at most 65536 services have a mode of their own");
+    }
+    const uint8_t row[] = {MODE_ROW_VERSION, mode};
+    uint8_t counted[sizeof(count)];
+    put_u32(counted, old == REGISTRY_MODE_NONE    ? count + 1
+                     : mode == REGISTRY_MODE_NONE ? count - 1
+                                                  : count);
+    a->result->value = 1;
+    err = mode == REGISTRY_MODE_NONE
+              ? apply_delete(a, TABLE_MODES, registry_key_bytes(&key))
+              : apply_put(a, TABLE_MODES, registry_key_bytes(&key), bytes_of(row, sizeof(row)));
+    return err == ERR_OK ? apply_put(a, TABLE_INDEXES, bytes_of(modes_count_key, 1),
+                                     bytes_of(counted, sizeof(counted)))
+                         : err;
+}
