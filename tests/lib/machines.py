@@ -101,6 +101,7 @@ class Machines:
     def __exit__(self, kind, *rest):
         for one in self.all:
             one.stop(signal.SIGKILL)
+            run("ip", "link", "del", f"v{one.number}")  # a namespace takes its links along only some time after its end
             one.holder.kill()
             one.holder.wait()
             if kind is not None:
