@@ -10,6 +10,7 @@ foreach module : [
   'discovery',
   'changes',
   'news',
+  'gossip',
   'callers',
   'expiry',
 ]

@@ -5,6 +5,7 @@
 #include "check/check.h"
 #include "expiry/expiry.h"
 #include "gateway/gateway.h"
+#include "gossip/gossip.h"
 #include "groups/groups.h"
 #include "health/health.h"
 #include "loop/loop.h"
@@ -27,6 +28,7 @@ struct parts {
     struct server_plan plan; /* cfg has its address */
     struct certificates certificates;
     struct node *node;
+    struct gossip *gossip;
     struct health *health;
     struct members *members;
     struct answers *answers;
@@ -212,6 +214,12 @@ static enum err start_sessions(struct parts *parts, struct err_note *note)
     return sessions_start(parts->node, &parts->sessions);
 }
 
+static enum err start_gossip(struct parts *parts, struct err_note *note)
+{
+    (void)note;
+    return gossip_start(parts->node, &parts->gossip);
+}
+
 static enum err start_health(struct parts *parts, struct err_note *note)
 {
     (void)note;
@@ -290,6 +298,7 @@ static void reload_certificates(struct parts *parts)
     }
 
 STOP(sessions)
+STOP(gossip)
 STOP(health)
 STOP(members)
 STOP(answers)
@@ -358,6 +367,7 @@ static const struct part {
     {"node",         BASE, start_node,        let_go_node,    stop_node,      reload_secret},
     {"certificates", BASE, open_certificates, NULL,           NULL,           reload_certificates},
     {"sessions",     BASE, start_sessions,    stop_sessions,  stop_sessions,  NULL},
+    {"gossip",       BASE, start_gossip,      stop_gossip,    stop_gossip,    NULL},
     {"edges",        DOOR, open_edges,        close_edges,    close_edges,    NULL},
     {"gateway",      DOOR, start_gateway,     let_go_gateway, stop_gateway,   NULL},
     {"zookeeper",    DOOR, start_zookeeper,   stop_zookeeper, stop_zookeeper, NULL},

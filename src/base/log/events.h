@@ -131,6 +131,19 @@
       "A snapshot could not be sent to or received from another node; it is tried again.")         \
     X(LOG_CHECK_REASSIGNED, "check_reassigned", INFO,                                              \
       "A dead node's checks and leases have a new owner, each with a fresh full duration.")        \
+    /* the soft map */                                                                             \
+    X(LOG_SOFT_SIGHT, "soft_sight", INFO,                                                          \
+      "A member is heard again, silent (only others hear it), or dead (nobody here does).")        \
+    X(LOG_SOFT_FULL, "soft_full", WARN,                                                            \
+      "The soft map lacks room: records of other nodes are left out, or removals are forgotten "   \
+      "early. Look for who registers so much, and for a member that is away.")                     \
+    X(LOG_SOFT_MESSAGE_REFUSED, "soft_message_refused", WARN,                                      \
+      "Another node has sent something malformed about the soft map. Compare their versions.")     \
+    X(LOG_SOFT_FILE_DAMAGED, "soft_file_damaged", WARN,                                            \
+      "The soft map's file is left out, or a part of it. Other nodes and clients bring back "      \
+      "what it had.")                                                                              \
+    X(LOG_SOFT_UNSAVED, "soft_unsaved", ERROR,                                                     \
+      "The soft map's file could not be written; it is tried again. Look at the disk.")            \
     /* what changes in the cluster: control/changes, and `flotilla changes` */                         \
     X(LOG_SERVICE_DOWN, "service_down", WARN,                                                      \
       "No instance of the service passes its checks any more: requests for it fail.")              \

@@ -71,6 +71,56 @@
       "",                                                                                          \
       "Services that flotilla_service_instances leaves out: it shows 5000, or those with the "     \
       "first 20000 instances.")                                                                    \
+    G("the soft map")                                                                              \
+    X(METRIC_SOFT_RECORDS, GAUGE, "flotilla_soft_records",                                         \
+      "",                                                                                          \
+      "Records in this node's soft map; it writes up to 500000.")                                  \
+    X(METRIC_SOFT_BYTES, GAUGE, "flotilla_soft_bytes",                                             \
+      "",                                                                                          \
+      "Their keys and values; it writes up to 256 MiB.")                                           \
+    X(METRIC_SOFT_REMOVALS, GAUGE, "flotilla_soft_removals",                                       \
+      "",                                                                                          \
+      "Removals that are remembered until every member has had them for a minute.")                \
+    X(METRIC_SOFT_LEASES, GAUGE, "flotilla_soft_leases",                                           \
+      "",                                                                                          \
+      "Leases that this node watches.")                                                            \
+    X(METRIC_SOFT_HEARD, GAUGE, "flotilla_soft_members_heard",                                     \
+      "",                                                                                          \
+      "Members that this node hears, itself included.")                                            \
+    X(METRIC_SOFT_UNEQUAL, GAUGE, "flotilla_soft_members_unequal",                                 \
+      "",                                                                                          \
+      "Those of them whose map was another one at their last beat. Alert when it stays above 0 "   \
+      "for a minute.")                                                                             \
+    X(METRIC_SOFT_WRITES, COUNTER, "flotilla_soft_writes_total",                                   \
+      "",                                                                                          \
+      "Records that this node has written, for clients and as a keeper.")                          \
+    X(METRIC_SOFT_RENEWALS, COUNTER, "flotilla_soft_renewals_total",                               \
+      "",                                                                                          \
+      "Renewals that came to this node.")                                                          \
+    X(METRIC_SOFT_LAPSES, COUNTER, "flotilla_soft_lapses_total",                                   \
+      "",                                                                                          \
+      "Leases that ended here.")                                                                   \
+    X(METRIC_SOFT_TAKE_OVERS, COUNTER, "flotilla_soft_take_overs_total",                           \
+      "",                                                                                          \
+      "Records that this node took over from a dead node, or from its own earlier start.")         \
+    X(METRIC_SOFT_PULLS, COUNTER, "flotilla_soft_pulls_total",                                     \
+      "",                                                                                          \
+      "Times that it asked another node for records that it had missed.")                          \
+    X(METRIC_SOFT_AUDITS, COUNTER, "flotilla_soft_audits_total",                                   \
+      "",                                                                                          \
+      "Times that it compared its records with another node's, one by one.")                       \
+    X(METRIC_SOFT_FORGOTTEN_EARLY, COUNTER, "flotilla_soft_forgotten_early_total",                 \
+      "",                                                                                          \
+      "Removals that were forgotten for lack of room.")                                            \
+    X(METRIC_SOFT_REFUSED, COUNTER, "flotilla_soft_refused_total",                                 \
+      "",                                                                                          \
+      "Records of other nodes for which there was no room.")                                       \
+    X(METRIC_SOFT_UNSENT, COUNTER, "flotilla_soft_unsent_total",                                   \
+      "",                                                                                          \
+      "Messages that a full lane did not take; what they said is pulled later.")                   \
+    X(METRIC_SOFT_LATE_WAITS, COUNTER, "flotilla_soft_late_members_total",                         \
+      "",                                                                                          \
+      "Times that a member took over half a second to show a write, and was not waited for.")      \
     G("disk")                                                                                      \
     X(METRIC_DISK_FREE, GAUGE, "flotilla_disk_free_bytes",                                         \
       "",                                                                                          \

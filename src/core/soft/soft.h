@@ -151,6 +151,8 @@ enum soft_sight {
 void soft_set_members(struct soft *soft, struct soft_now now, const uint32_t *nodes, size_t count);
 /* As of the last turn. */
 enum soft_sight soft_sight(const struct soft *soft, uint32_t node);
+/* While it is set, records of others are passed over; they are pulled afterwards. */
+void soft_set_busy(struct soft *soft, bool is_busy);
 /* What no member says is passed over. ERR_BAD_INPUT: malformed. */
 ERR_CHECKED enum err soft_receive(struct soft *soft, struct soft_now now, uint32_t from,
                                   struct bytes message);

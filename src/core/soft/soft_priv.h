@@ -153,6 +153,7 @@ struct soft {
     clk_ns beat_at;
     uint32_t paging_from; /* a long pull is under way, */
     clk_ns paging_until;  /* and others wait for it */
+    bool is_busy;
     bool has_touches;
     struct buf outbox; /* a push that is being filled */
     struct buf message;

@@ -347,11 +347,11 @@ static bool take_by_type(struct soft *soft, struct soft_peer *peer, uint8_t type
     case SOFT_BEAT:
         return soft_take_beat(soft, peer, r);
     case SOFT_PUSH:
-        return take_push(soft, peer, r);
+        return soft->is_busy || take_push(soft, peer, r);
     case SOFT_WANT:
         return take_want(soft, peer, r);
     case SOFT_PAGE:
-        return take_page(soft, peer, r);
+        return soft->is_busy || take_page(soft, peer, r);
     case SOFT_TOUCH:
         return take_touches(soft, r);
     case SOFT_AUDIT:
@@ -361,6 +361,11 @@ static bool take_by_type(struct soft *soft, struct soft_peer *peer, uint8_t type
     default:
         return false;
     }
+}
+
+void soft_set_busy(struct soft *soft, bool is_busy)
+{
+    soft->is_busy = is_busy;
 }
 
 enum err soft_receive(struct soft *soft, struct soft_now now, uint32_t from, struct bytes message)

@@ -16,6 +16,8 @@ static const struct lanes_row ROWS[LANES_KINDS] = {
     [LANES_ASK]    = {"ask",    2,    8 * 1024,        512 * 1024},
     [LANES_ANSWER] = {"answer", 2,    5 * 1024 * 1024, 16 * 1024 * 1024},
     [LANES_PROPOSE] = {"propose", 2,  9 * 1024 * 1024, 24 * 1024 * 1024},
+    [LANES_SOFT]   = {"soft",   2,    3 * 1024 * 1024, 8 * 1024 * 1024},
+    [LANES_SOFT_WAIT] = {"soft-wait", 2, 64,           64 * 1024},
 };
 
 /* clang-format on */

@@ -45,6 +45,8 @@ enum lanes_kind {
     LANES_ASK,
     LANES_ANSWER,
     LANES_PROPOSE,
+    LANES_SOFT,
+    LANES_SOFT_WAIT,
     LANES_KINDS
 };
 

@@ -24,5 +24,6 @@ node_sources += files(
   'node_room.c',
   'node_scrub.c',
   'node_snapshot.c',
+  'node_soft.c',
   'node_status.c',
 )

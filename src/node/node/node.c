@@ -246,6 +246,16 @@ const struct node_cfg *node_config(const struct node *node)
     return &node->cfg;
 }
 
+struct jobs *node_jobs(const struct node_edge *edge)
+{
+    return edge->jobs;
+}
+
+struct disk *node_disk(const struct node *node)
+{
+    return disk_loop_base(node->disk);
+}
+
 struct metrics_set *node_metrics(struct node *node)
 {
     return &node->metrics;

@@ -407,6 +407,7 @@ enum node_event {
     NODE_EVENT_LAGGED,
     NODE_EVENT_LEADER, /* another leader, or none */
     NODE_EVENT_STOPPING,
+    NODE_EVENT_SOFT, /* the duties alone: see node_soft_shown */
 };
 
 struct node_listener {

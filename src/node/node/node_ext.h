@@ -136,6 +136,23 @@ enum {
 /* Random, of this process: by it the node's parts know each other over its own ports. */
 const uint8_t *node_key(const struct node *node);
 
+/* ---- the soft map, for the catalog; on the duties' thread ------------------------------------ */
+
+struct soft_record;
+
+/* A record is another one; copied, and leaves at the end of the turn. */
+void node_soft_show(struct node *node, const struct soft_record *record);
+/* Whom this node sees now: enum soft_sight by id. */
+void node_soft_see(struct node *node, const uint8_t sights[NODE_ID_MAX + 1]);
+/* How often those two were called. */
+uint64_t node_soft_given(const struct node *node);
+/* So many of them are in the catalog; when that rises, the duties get NODE_EVENT_SOFT. */
+uint64_t node_soft_shown(const struct node *node);
+/* So much waits for the catalog that the map shall take nothing more for now. */
+bool node_soft_is_behind(const struct node *node);
+/* What node_side says from now on. */
+void node_note_side(struct node *node, uint32_t heard, uint32_t members, clk_ns whole_until);
+
 /* ---- what an edge keeps of its own ----------------------------------------------------------- */
 
 /* Tells this edge's watches of a change that only this edge has made, in something that it keeps
@@ -162,5 +179,11 @@ struct callers *node_callers(const struct node_edge *edge);
 /* To the other edges, of this node and of others (lanes/lanes.h). */
 struct lanes;
 struct lanes *node_lanes(const struct node_edge *edge);
+/* For work that blocks (jobs/jobs.h); its end is told on this edge. */
+struct jobs;
+struct jobs *node_jobs(const struct node_edge *edge);
+/* The data directory (disk/disk.h), for blocking calls on a part's own files; until node_let_go. */
+struct disk;
+struct disk *node_disk(const struct node *node);
 
 #endif

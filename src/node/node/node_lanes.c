@@ -166,7 +166,8 @@ void node_frames_init(struct node_edge *edge)
             .handler = {.message = on_message, .lost = answers ? on_lost : NULL},
             .edge = edge,
             .frame = FRAMES[i]};
-        if (duties || answers) { /* the handlers of the others are on the duties' thread */
+        /* The handlers of the others are on the duties' thread. */
+        if (FRAMES[i] != 0 && (duties || answers)) {
             lanes_handle(edge->lanes, (enum lanes_kind)i, &lane->handler);
         }
     }

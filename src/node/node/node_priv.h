@@ -24,6 +24,7 @@
  *   node_peers.c     who the other nodes are: from the flags, the file `peers`, the table
  *   node_others.c    who else has what this disk has lost
  *   node_join.c      a start on an empty directory that joins a running cluster
+ *   node_soft.c      the soft map's records, on their way to the catalog
  *   node_room.c      room on the disk, and what happens before there is none
  *   node_status.c    what the core publishes for everybody
  *

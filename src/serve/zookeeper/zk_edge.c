@@ -102,6 +102,7 @@ static void on_event(struct node_listener *listener, enum node_event event)
         session_leases_renew(&edge->keep.leases, loop_now(edge->loop));
         break;
     case NODE_EVENT_STOPPING:
+    case NODE_EVENT_SOFT:
         break;
     }
 }

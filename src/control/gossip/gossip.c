@@ -1,0 +1,290 @@
+/* Gossip: the soft map on the duties' loop.
+ *
+ * Place: control/gossip; see gossip.h. */
+#include "gossip/gossip.h"
+
+#include "gossip/gossip_priv.h"
+#include "log/log.h"
+#include "mem/mem.h"
+
+#include <assert.h>
+#include <errno.h>
+
+#define CATALOG_PATIENCE CLK_S(5) /* of the loading: the apply thread may have stopped */
+#define COMPLAINT_PAUSE  CLK_S(60)
+
+static_assert((int)NODE_ID_MAX == (int)SOFT_NODE_MAX, "each node can own records");
+
+struct soft *gossip_map(struct gossip *gossip)
+{
+    return gossip->soft;
+}
+
+struct soft_now gossip_now(const struct gossip *gossip)
+{
+    return (struct soft_now){loop_now(gossip->loop), loop_wall_ms(gossip->loop)};
+}
+
+void gossip_keep(struct gossip *gossip, struct gossip_keeper *keeper)
+{
+    gossip->keeper = keeper;
+}
+
+void gossip_show(struct gossip *gossip, struct bytes key)
+{
+    const struct soft_record none = {.key = key, .gone = true};
+    const struct soft_record *record = soft_get(gossip->soft, key);
+    node_soft_show(gossip->node, record != NULL ? record : &none);
+}
+
+/* ---- what the map asks for ------------------------------------------------------------------- */
+
+static bool send_by_lane(void *self, uint32_t to, struct bytes message)
+{
+    struct gossip *gossip = self;
+    const struct lanes_at at = {to, LANES_DUTIES};
+    enum err err = lanes_send(node_lanes(gossip->edge), at, LANES_SOFT, message);
+    gossip->unsent += err == ERR_FULL;
+    return err == ERR_OK;
+}
+
+static void on_record_changed(void *self, const struct soft_record *is,
+                              const struct soft_record *was)
+{
+    struct gossip *gossip = self;
+    if (gossip->keeper == NULL || gossip->keeper->changed(gossip->keeper, is, was)) {
+        node_soft_show(gossip->node, is);
+    }
+}
+
+static uint64_t on_record_due(void *self, const struct soft_record *record)
+{
+    struct gossip *gossip = self;
+    return gossip->keeper != NULL ? gossip->keeper->due(gossip->keeper, record) : 1000;
+}
+
+static bool may_complain(struct gossip *gossip)
+{
+    clk_ns now = loop_now(gossip->loop);
+    if (now < gossip->complain_at) {
+        return false;
+    }
+    gossip->complain_at = now + COMPLAINT_PAUSE;
+    return true;
+}
+
+static void on_soft_message(struct lanes_handler *handler, struct lanes_at from, struct bytes body)
+{
+    struct gossip *gossip = CONTAINER_OF(handler, struct gossip, messages);
+    soft_set_busy(gossip->soft, node_soft_is_behind(gossip->node));
+    if (soft_receive(gossip->soft, gossip_now(gossip), from.node, body) != ERR_OK &&
+        may_complain(gossip)) {
+        log_event(LOG_SOFT_MESSAGE_REFUSED, "peer=%u bytes=%zu", from.node, body.len);
+    }
+}
+
+/* ---- turns and rounds ------------------------------------------------------------------------ */
+
+static void on_map_wanted(struct loop_timer *timer)
+{
+    CONTAINER_OF(timer, struct gossip, timer)->wanted_at = 0; /* this turn ends in the hook */
+}
+
+static void on_gossip_turn(struct loop_hook *hook)
+{
+    struct gossip *gossip = CONTAINER_OF(hook, struct gossip, hook);
+    uint64_t given = node_soft_given(gossip->node);
+    gossip_waits_turn(gossip, false); /* first: who is done may write again */
+    clk_ns at = soft_turn(gossip->soft, gossip_now(gossip));
+    gossip_members_look(gossip);
+    if (node_soft_given(gossip->node) != given) {
+        at = loop_now(gossip->loop); /* this turn's end may be over for the catalog */
+    }
+    if (at != gossip->wanted_at) {
+        gossip->wanted_at = at;
+        loop_timer_set(gossip->loop, &gossip->timer, at, on_map_wanted);
+    }
+}
+
+static void count_for_metrics(struct gossip *gossip, const struct soft_counts *counts)
+{
+    uint64_t heard = 0;
+    uint64_t unequal = 0;
+    for (uint32_t i = 0; i < gossip->member_count; i++) {
+        uint32_t node = gossip->members[i];
+        bool is_heard = soft_sight(gossip->soft, node) == SOFT_HEARD;
+        heard += is_heard;
+        unequal += is_heard && soft_digest_at(gossip->soft, node) != counts->digest;
+    }
+
+    const struct {
+        enum metric_id id;
+        uint64_t value;
+    } rows[GOSSIP_METRICS] = {
+        {METRIC_SOFT_RECORDS, counts->records},
+        {METRIC_SOFT_BYTES, counts->bytes},
+        {METRIC_SOFT_REMOVALS, counts->removals},
+        {METRIC_SOFT_LEASES, counts->leases},
+        {METRIC_SOFT_HEARD, heard},
+        {METRIC_SOFT_UNEQUAL, unequal},
+        {METRIC_SOFT_WRITES, counts->writes},
+        {METRIC_SOFT_RENEWALS, counts->renewals},
+        {METRIC_SOFT_LAPSES, counts->lapses},
+        {METRIC_SOFT_TAKE_OVERS, counts->take_overs},
+        {METRIC_SOFT_PULLS, counts->pulls},
+        {METRIC_SOFT_AUDITS, counts->audits},
+        {METRIC_SOFT_FORGOTTEN_EARLY, counts->forgotten_early},
+        {METRIC_SOFT_REFUSED, counts->refused},
+        {METRIC_SOFT_UNSENT, gossip->unsent},
+        {METRIC_SOFT_LATE_WAITS, gossip->late_waits},
+    };
+
+    for (size_t i = 0; i < GOSSIP_METRICS; i++) {
+        struct metric_entry *entry = &gossip->entries[i];
+        if (entry->metric == NULL) {
+            *entry = metric_of(rows[i].id);
+            entry->labels = "";
+            entry->metric = &gossip->values[i];
+            metrics_add(node_metrics(gossip->node), entry);
+        }
+        if (entry->kind == METRIC_GAUGE) {
+            metric_gauge_set(&gossip->values[i].gauge, (int64_t)rows[i].value);
+        } else {
+            struct metric_counter *counter = &gossip->values[i].counter;
+            metric_add(counter, rows[i].value - metric_get(counter));
+        }
+    }
+}
+
+static void on_gossip_round(struct loop_timer *timer)
+{
+    struct gossip *gossip = CONTAINER_OF(timer, struct gossip, round);
+    struct soft_counts counts;
+    soft_count(gossip->soft, &counts);
+    gossip_members_round(gossip);
+    gossip_waits_turn(gossip, true);
+    gossip_file_save(gossip);
+    count_for_metrics(gossip, &counts);
+    if ((counts.refused > gossip->told.refused ||
+         counts.forgotten_early > gossip->told.forgotten_early) &&
+        may_complain(gossip)) {
+        log_event(LOG_SOFT_FULL, "records=%llu bytes=%llu refused=%llu forgotten_early=%llu",
+                  (unsigned long long)counts.records, (unsigned long long)counts.bytes,
+                  (unsigned long long)counts.refused, (unsigned long long)counts.forgotten_early);
+    }
+    gossip->told = counts;
+    loop_timer_set(gossip->loop, timer, loop_now(gossip->loop) + SOFT_ROUND, on_gossip_round);
+}
+
+/* ---- life ------------------------------------------------------------------------------------ */
+
+static void begin_to_gossip(struct gossip *gossip)
+{
+    node_unlisten(gossip->edge, &gossip->listener);
+    gossip->messages.message = on_soft_message;
+    lanes_handle(node_lanes(gossip->edge), LANES_SOFT, &gossip->messages);
+    gossip_members_start(gossip);
+    gossip_waits_start(gossip);
+    loop_hook_add(gossip->loop, &gossip->hook, on_gossip_turn);
+    on_gossip_round(&gossip->round);
+    int rc = sem_post(&gossip->started);
+    CHECK(rc == 0);
+}
+
+static void on_catalog_late(struct loop_timer *timer);
+
+/* No faster than the catalog takes it: the whole map is not to be in memory twice. */
+static void load_on(struct gossip *gossip)
+{
+    loop_timer_cancel(gossip->loop, &gossip->timer);
+    while (gossip->is_impatient || node_soft_shown(gossip->node) >= node_soft_given(gossip->node)) {
+        if (gossip->is_loaded) {
+            begin_to_gossip(gossip);
+            return;
+        }
+        gossip->is_loaded = gossip_file_load(gossip);
+    }
+    loop_timer_set(gossip->loop, &gossip->timer, loop_clock() + CATALOG_PATIENCE, on_catalog_late);
+}
+
+static void on_catalog_late(struct loop_timer *timer)
+{
+    struct gossip *gossip = CONTAINER_OF(timer, struct gossip, timer);
+    gossip->is_impatient = true;
+    load_on(gossip);
+}
+
+static void on_catalog_event(struct node_listener *listener, enum node_event event)
+{
+    struct gossip *gossip = CONTAINER_OF(listener, struct gossip, listener);
+    if (event == NODE_EVENT_SOFT) {
+        load_on(gossip);
+    }
+}
+
+static void start_on_duties(void *self)
+{
+    struct gossip *gossip = self;
+    struct rnd *rnd = loop_rnd(gossip->loop);
+    const struct soft_cfg cfg = {.node = node_config(gossip->node)->id,
+                                 .seed = {rnd_u64(rnd), rnd_u64(rnd)}};
+    const struct soft_env env = {gossip, send_by_lane, on_record_changed, on_record_due};
+    gossip->soft = soft_new(&cfg, &env, gossip_now(gossip));
+    gossip->listener.event = on_catalog_event;
+    node_listen(gossip->edge, &gossip->listener);
+    gossip_file_open(gossip);
+    load_on(gossip);
+}
+
+enum err gossip_start(struct node *node, struct gossip **ret_gossip)
+{
+    struct gossip *gossip = mem_alloc(sizeof(*gossip));
+    gossip->node = node;
+    gossip->edge = node_duties(node);
+    gossip->loop = node_edge_loop(gossip->edge);
+    int rc = sem_init(&gossip->started, 0, 0);
+    CHECK(rc == 0);
+    enum err err = node_edge_post(gossip->edge, start_on_duties, gossip);
+    while (err == ERR_OK && sem_wait(&gossip->started) != 0) {
+        CHECK(errno == EINTR);
+    }
+    (void)sem_destroy(&gossip->started);
+    if (err != ERR_OK) {
+        mem_free(gossip);
+        return err;
+    }
+    *ret_gossip = gossip;
+    return ERR_OK;
+}
+
+void gossip_end(struct gossip *gossip)
+{
+    void (*on_stopped)(void *self) = gossip->on_stopped;
+    void *self = gossip->on_stopped_self;
+    gossip_file_close(&gossip->file);
+    soft_free(gossip->soft);
+    mem_free(gossip);
+    on_stopped(self);
+}
+
+static void stop_on_duties(void *self)
+{
+    struct gossip *gossip = self;
+    gossip->is_stopping = true;
+    gossip_waits_stop(gossip);
+    (void)soft_turn(gossip->soft, gossip_now(gossip));
+    lanes_handle(node_lanes(gossip->edge), LANES_SOFT, NULL);
+    node_watch_remove(gossip->edge, &gossip->watch);
+    loop_hook_remove(&gossip->hook);
+    loop_timer_cancel(gossip->loop, &gossip->timer);
+    loop_timer_cancel(gossip->loop, &gossip->round);
+    gossip_file_save(gossip);
+}
+
+void gossip_stop(struct gossip *gossip, void (*on_stopped)(void *self), void *self)
+{
+    gossip->on_stopped = on_stopped;
+    gossip->on_stopped_self = self;
+    enum err err = node_edge_post(gossip->edge, stop_on_duties, gossip);
+    CHECK(err == ERR_OK);
+}

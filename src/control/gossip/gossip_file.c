@@ -1,0 +1,255 @@
+/* The soft map's file: a head, then pieces of core/soft, each with checksums. docs/disk-format.md
+ * has the bytes.
+ *
+ * Place: control/gossip. What has changed is appended. A new file is written under another name
+ * and takes the place of the old one when it has everything: after a start, after a failure, when
+ * the old one is twice as large as the map, and when records have left without a trace. The loop
+ * encodes, a few megabytes at a time; a job writes and syncs. Nothing waits for the file, and a
+ * failure ends nothing: the other nodes and the clients have all that is in it. */
+#include "crc/crc32c.h"
+#include "gossip/gossip_priv.h"
+#include "log/log.h"
+
+#define NEW_NAME      GOSSIP_FILE ".tmp"
+#define MAGIC         "FLTLSOFT"
+#define SAVE_PAUSE    CLK_MS(500)
+#define FAILURE_PAUSE CLK_S(5)
+
+enum {
+    FORMAT = 1,
+    HEAD_BYTES = 24,
+    FRAME_BYTES = 12,
+    BATCH_BYTES = 2 * 1024 * 1024,
+    RECORD_OVERHEAD = 48,   /* about, in a piece */
+    SLACK_BYTES = 64 * 1024 /* so that a small map is not written anew all the time */
+};
+
+static void make_file_head(uint8_t head[HEAD_BYTES], uint64_t cluster_id)
+{
+    memcpy(head, MAGIC, sizeof(MAGIC) - 1);
+    put_u32(head + 8, FORMAT);
+    put_u64(head + 12, cluster_id);
+    put_u32(head + 20, crc32c(0, head, 20));
+}
+
+static void close_soft_file(struct gossip_file *file)
+{
+    disk_close(file->file);
+    file->file = NULL;
+}
+
+void gossip_file_close(struct gossip_file *file)
+{
+    close_soft_file(file);
+    buf_done(&file->pieces);
+}
+
+/* ---- loading --------------------------------------------------------------------------------- */
+
+static void complain_of_file(const struct gossip_file *file, const char *detail)
+{
+    log_event(LOG_SOFT_FILE_DAMAGED, "offset=%llu detail=%s", (unsigned long long)file->size,
+              detail);
+}
+
+/* False: the file ends before, as after a crash in a write, or cannot be read. */
+static bool read_from_file(struct gossip_file *file, void *dest, size_t size)
+{
+    size_t got = 0;
+    if (disk_read(file->file, file->size, dest, size, &got, &file->note) != ERR_OK) {
+        complain_of_file(file, file->note.text);
+        return false;
+    }
+    file->size += got;
+    return got == size;
+}
+
+void gossip_file_open(struct gossip *gossip)
+{
+    struct gossip_file *file = &gossip->file;
+    struct node_status status;
+    uint8_t head[HEAD_BYTES] = {0};
+    uint8_t sound[HEAD_BYTES];
+    buf_init(&file->pieces, HEAD_BYTES + BATCH_BYTES + FRAME_BYTES + SOFT_MESSAGE_MAX);
+    node_status_get(gossip->edge, &status);
+    gossip->cluster_id = status.cluster_id;
+    enum err err = disk_open(node_disk(gossip->node), GOSSIP_FILE, &file->file, &file->note);
+    if (err != ERR_OK) {
+        if (err != ERR_NOT_FOUND) {
+            complain_of_file(file, file->note.text);
+        }
+        return;
+    }
+    bool has_head = read_from_file(file, head, sizeof(head));
+    uint64_t cluster_id = get_u64(head + 12);
+    make_file_head(sound, cluster_id);
+    if (!has_head || memcmp(head, sound, sizeof(head)) != 0) {
+        complain_of_file(file, "its head is damaged, or of another version");
+        close_soft_file(file);
+    } else if (cluster_id != status.cluster_id) {
+        complain_of_file(file, "it is of another cluster");
+        close_soft_file(file);
+    }
+}
+
+/* False: none follows. */
+static bool load_piece(struct gossip *gossip)
+{
+    static const uint8_t zeros[FRAME_BYTES];
+    struct gossip_file *file = &gossip->file;
+    uint8_t frame[FRAME_BYTES];
+    if (!read_from_file(file, frame, sizeof(frame)) || memcmp(frame, zeros, sizeof(zeros)) == 0) {
+        return false;
+    }
+    uint32_t len = get_u32(frame);
+    buf_clear(&file->pieces);
+    if (get_u32(frame + 8) != crc32c(0, frame, 8) || len == 0 ||
+        buf_reserve(&file->pieces, len) != ERR_OK) {
+        complain_of_file(file, "the length of a piece is damaged: the rest is left out");
+        return false;
+    }
+    const struct bytes piece = bytes_of(file->pieces.data, len);
+    if (!read_from_file(file, file->pieces.data, len)) {
+        return false;
+    }
+    if (get_u32(frame + 4) != crc32c(0, piece.data, len) ||
+        soft_load(gossip->soft, gossip_now(gossip), piece, file->after_gap) != ERR_OK) {
+        complain_of_file(file, "the piece that ends here is damaged, and left out");
+        file->after_gap = true;
+    }
+    return true;
+}
+
+bool gossip_file_load(struct gossip *gossip)
+{
+    struct gossip_file *file = &gossip->file;
+    const uint64_t end = file->size + BATCH_BYTES;
+    while (file->file != NULL && file->size < end) {
+        if (!load_piece(gossip)) {
+            close_soft_file(file);
+        }
+    }
+    return file->file == NULL;
+}
+
+/* ---- saving ---------------------------------------------------------------------------------- */
+
+static enum err begin_soft_file(struct disk *disk, struct gossip_file *file)
+{
+    close_soft_file(file);
+    enum err err = disk_remove(disk, NEW_NAME, &file->note);
+    return err == ERR_OK || err == ERR_NOT_FOUND
+               ? disk_create(disk, NEW_NAME, &file->file, &file->note)
+               : err;
+}
+
+static void write_pieces(struct job *job)
+{
+    struct gossip *gossip = CONTAINER_OF(job, struct gossip, file.job);
+    struct gossip_file *file = &gossip->file;
+    struct disk *disk = node_disk(gossip->node);
+    enum err err = file->size == 0 ? begin_soft_file(disk, file) : ERR_OK;
+    if (err == ERR_OK) {
+        err = disk_write(file->file, file->size, buf_bytes(&file->pieces), &file->note);
+    }
+    if (err == ERR_OK) {
+        err = disk_sync(file->file, &file->note);
+    }
+    if (err == ERR_OK && file->is_new && file->is_all) {
+        err = disk_rename(file->file, GOSSIP_FILE, &file->note);
+        err = err == ERR_OK ? disk_sync_dir(disk, &file->note) : err;
+    }
+    if (err != ERR_OK) {
+        struct err_note unused;
+        enum err removed = disk_remove(disk, NEW_NAME, &unused); /* the disk may be full */
+        (void)removed;
+        close_soft_file(file);
+    }
+    file->err = err;
+}
+
+static void on_pieces_written(struct job *job)
+{
+    struct gossip *gossip = CONTAINER_OF(job, struct gossip, file.job);
+    struct gossip_file *file = &gossip->file;
+    file->is_busy = false;
+    file->size += file->pieces.len;
+    file->is_new = file->is_new && !file->is_all;
+    file->save_at = file->is_all ? loop_now(gossip->loop) + SAVE_PAUSE : 0;
+    buf_recycle(&file->pieces, file->is_all ? SLACK_BYTES : file->pieces.max);
+    if (file->err != ERR_OK) {
+        if (!file->has_failed) {
+            log_event(LOG_SOFT_UNSAVED, "error=%s detail=%s", err_name(file->err), file->note.text);
+        }
+        file->save_at = loop_now(gossip->loop) + FAILURE_PAUSE;
+    }
+    file->has_failed = file->err != ERR_OK || (file->has_failed && file->is_new);
+    if (file->err != ERR_OK && gossip->is_stopping) {
+        gossip_end(gossip);
+    } else {
+        gossip_file_save(gossip);
+    }
+}
+
+static bool is_time_for_a_new_file(const struct gossip *gossip, bool has_lost_records)
+{
+    const struct gossip_file *file = &gossip->file;
+    struct soft_counts counts;
+    soft_count(gossip->soft, &counts);
+    uint64_t map_bytes =
+        counts.bytes + counts.removal_bytes + (counts.records + counts.removals) * RECORD_OVERHEAD;
+    if (file->file == NULL || file->err != ERR_OK) {
+        return true;
+    }
+    return !file->is_new && (has_lost_records || file->cluster_id != gossip->cluster_id ||
+                             (file->size > 2 * map_bytes + SLACK_BYTES && !gossip->is_stopping));
+}
+
+static void encode_pieces(struct gossip *gossip, bool anew)
+{
+    struct gossip_file *file = &gossip->file;
+    struct writer w = writer_of(&file->pieces);
+    buf_clear(&file->pieces);
+    if (anew) {
+        soft_save_anew(gossip->soft);
+        file->is_new = true;
+        file->size = 0;
+        file->cluster_id = gossip->cluster_id;
+        make_file_head(writer_take(&w, HEAD_BYTES), file->cluster_id);
+    }
+    do {
+        size_t at = file->pieces.len;
+        (void)writer_take(&w, FRAME_BYTES);
+        CHECK(w.err == ERR_OK);
+        file->is_all = soft_save(gossip->soft, &file->pieces);
+        uint8_t *frame = file->pieces.data + at;
+        size_t len = file->pieces.len - at - FRAME_BYTES;
+        put_u32(frame, (uint32_t)len);
+        put_u32(frame + 4, crc32c(0, frame + FRAME_BYTES, len));
+        put_u32(frame + 8, crc32c(0, frame, 8));
+    } while (!file->is_all && file->pieces.len < BATCH_BYTES);
+}
+
+void gossip_file_save(struct gossip *gossip)
+{
+    struct gossip_file *file = &gossip->file;
+    bool has_lost_records;
+    if (file->is_busy || (!gossip->is_stopping && loop_now(gossip->loop) < file->save_at)) {
+        return;
+    }
+    if (!soft_is_unsaved(gossip->soft, &has_lost_records) && file->err == ERR_OK &&
+        (file->file == NULL || file->cluster_id == gossip->cluster_id)) {
+        if (gossip->is_stopping) {
+            gossip_end(gossip);
+        }
+        return;
+    }
+    encode_pieces(gossip, is_time_for_a_new_file(gossip, has_lost_records));
+    file->job = (struct job){.work = write_pieces, .done = on_pieces_written, .rank = JOB_SHORT};
+    file->is_busy = true;
+    enum err err = jobs_run(node_jobs(gossip->edge), &file->job);
+    if (err != ERR_OK) {
+        file->err = err_note_set(&file->note, err, "there is no thread to write it");
+        on_pieces_written(&file->job);
+    }
+}

@@ -1,0 +1,156 @@
+/* Who belongs to the soft map, and what the node is told of them.
+ *
+ * Place: control/gossip. Members are those of the member table who have not gone, and those of
+ * Raft's configuration: a node that builds its state anew without a majority has only that. */
+#include "gossip/gossip_priv.h"
+#include "level/level.h"
+#include "log/log.h"
+#include "member/member.h"
+
+#define MEMBERS_PAUSE CLK_S(1) /* nobody is told when the configuration changes */
+
+struct roll_call {
+    struct node_reading reading;
+    bool belongs[NODE_ID_MAX + 1];
+    bool is_whole;
+};
+
+static enum err call_member(void *context, const struct member *member)
+{
+    struct roll_call *call = context;
+    if (member->node <= NODE_ID_MAX) {
+        call->belongs[member->node] = true;
+    }
+    return ERR_OK;
+}
+
+static void on_member_table(struct node_reading *reading, enum err err,
+                            const struct node_snapshot *snapshot)
+{
+    struct roll_call *call = CONTAINER_OF(reading, struct roll_call, reading);
+    call->is_whole = err == ERR_OK && member_each(snapshot->txn, call_member, call) == ERR_OK;
+}
+
+static void read_who_belongs(struct gossip *gossip)
+{
+    struct roll_call call = {.reading = {.done = on_member_table}};
+    const struct node_call who = {.principal = BYTES_LITERAL("system:gossip")};
+    if (node_read(gossip->edge, &who, NODE_STALE, &call.reading) != ERR_OK || !call.is_whole) {
+        return;
+    }
+    struct node_status status;
+    node_status_get(gossip->edge, &status);
+    gossip->cluster_id = status.cluster_id;
+    gossip->members_at = loop_now(gossip->loop) + MEMBERS_PAUSE;
+    gossip->member_count = 0;
+    for (uint32_t node = 1; node <= NODE_ID_MAX; node++) {
+        if (call.belongs[node] || node == status.self ||
+            raft_config_find(&status.meta.config, node) != NULL) {
+            gossip->members[gossip->member_count++] = node;
+        }
+    }
+    soft_set_members(gossip->soft, gossip_now(gossip), gossip->members, gossip->member_count);
+}
+
+static void on_member_changed(struct node_watch *watch, const struct apply_change *change)
+{
+    (void)change;
+    CONTAINER_OF(watch, struct gossip, watch)->members_at = 0;
+}
+
+void gossip_members_start(struct gossip *gossip)
+{
+    gossip->watch.changed = on_member_changed;
+    enum err err =
+        node_watch_add(gossip->edge, &gossip->watch, TABLE_MEMBERS, bytes_of(NULL, 0), true);
+    CHECK(err == ERR_OK); /* the duties have few */
+}
+
+/* Nodes of the released version say nothing over the lanes. With a leader its word counts;
+ * where there is none, the log's connections. */
+static enum soft_sight sight_at_level_1(const struct gossip *gossip, uint32_t node)
+{
+    if (!node_is_cut_off(gossip->node)) {
+        return SOFT_UNKNOWN;
+    }
+    return node == node_config(gossip->node)->id ||
+                   node_peer_silence_ms(gossip->node, node) < NODE_SILENT_MS
+               ? SOFT_HEARD
+               : SOFT_DEAD;
+}
+
+static enum soft_sight sight_to_tell(const struct gossip *gossip, uint32_t node)
+{
+    if (node_level(gossip->node) == LEVEL_FIRST) {
+        return sight_at_level_1(gossip, node);
+    }
+    enum soft_sight sight = soft_sight(gossip->soft, node);
+    /* The last member may have been replaced a moment ago, and its lanes are still to come. */
+    return sight != SOFT_HEARD && loop_now(gossip->loop) < gossip->level_1_until ? SOFT_UNKNOWN
+                                                                                 : sight;
+}
+
+static void note_own_side(struct gossip *gossip)
+{
+    const clk_ns now = loop_now(gossip->loop);
+    uint32_t heard = 0;
+    clk_ns whole_until = CLK_NEVER;
+    for (uint32_t i = 0; i < gossip->member_count; i++) {
+        uint32_t node = gossip->members[i];
+        clk_ns at = soft_heard_at(gossip->soft, node);
+        bool is_heard = soft_sight(gossip->soft, node) == SOFT_HEARD;
+        if (!is_heard && gossip->sights[node] != SOFT_SILENT && now < gossip->level_1_until) {
+            uint64_t silence_ms = node_peer_silence_ms(gossip->node, node);
+            is_heard = silence_ms < NODE_SILENT_MS;
+            at = silence_ms < now / CLK_MS(1) ? now - CLK_MS(silence_ms) : at;
+        }
+        heard += is_heard;
+        whole_until = !is_heard && at < whole_until ? at : whole_until;
+    }
+    node_note_side(gossip->node, heard, gossip->member_count,
+                   whole_until != CLK_NEVER ? whole_until : 0);
+}
+
+static void tell_sights(struct gossip *gossip)
+{
+    static const char *const names[] = {"unknown", "heard", "silent", "dead"};
+    uint8_t sights[NODE_ID_MAX + 1] = {0};
+    for (uint32_t i = 0; i < gossip->member_count; i++) {
+        uint32_t node = gossip->members[i];
+        uint8_t was = gossip->sights[node];
+        uint8_t is = sights[node] = (uint8_t)sight_to_tell(gossip, node);
+        if (is != was && is != SOFT_UNKNOWN && (is != SOFT_HEARD || was != SOFT_UNKNOWN)) {
+            log_event(LOG_SOFT_SIGHT, "peer=%u is=%s was=%s", node, names[is], names[was]);
+        }
+    }
+    if (memcmp(sights, gossip->sights, sizeof(sights)) != 0) {
+        memcpy(gossip->sights, sights, sizeof(sights));
+        node_soft_see(gossip->node, sights);
+    }
+    note_own_side(gossip);
+}
+
+void gossip_members_round(struct gossip *gossip)
+{
+    if (node_level(gossip->node) == LEVEL_FIRST) {
+        gossip->level_1_until = loop_now(gossip->loop) + SOFT_SILENCE + SOFT_ROUND;
+    }
+    if (loop_now(gossip->loop) >= gossip->members_at) {
+        read_who_belongs(gossip);
+    }
+    tell_sights(gossip);
+}
+
+void gossip_members_look(struct gossip *gossip)
+{
+    if (gossip->members_at == 0) {
+        gossip->members_at = 1; /* when it fails, the next round tries again */
+        read_who_belongs(gossip);
+    }
+    for (uint32_t i = 0; i < gossip->member_count; i++) {
+        if (sight_to_tell(gossip, gossip->members[i]) != gossip->sights[gossip->members[i]]) {
+            tell_sights(gossip);
+            return;
+        }
+    }
+}

@@ -1,0 +1,220 @@
+/* Waiting until other nodes show what was written here.
+ *
+ * Place: control/gossip. Once a turn, for all waits together, the node names its last write to each
+ * member; the member names it back when its map covers it and its catalog has all that the map gave
+ * it until then. A message: u8 ASK or SHOWN | incarnation u64 | counter u64. */
+#include "gossip/gossip_priv.h"
+#include "mem/mem.h"
+
+#define WAIT_FOR_PEERS CLK_MS(500)
+
+enum {
+    WAIT_ASK = 1,
+    WAIT_SHOWN = 2,
+    WAIT_MESSAGE_BYTES = 17
+};
+
+static struct gossip_peer *peer_of_waits(struct gossip *gossip, uint32_t node)
+{
+    if (gossip->peers[node] == NULL) {
+        gossip->peers[node] = mem_alloc(sizeof(struct gossip_peer));
+    }
+    return gossip->peers[node];
+}
+
+static bool name_write(struct gossip *gossip, uint32_t to, uint8_t type, struct soft_dot dot)
+{
+    uint8_t message[WAIT_MESSAGE_BYTES] = {type};
+    put_u64(message + 1, dot.incarnation);
+    put_u64(message + 9, dot.counter);
+    return lanes_send(node_lanes(gossip->edge), (struct lanes_at){to, LANES_DUTIES},
+                      LANES_SOFT_WAIT, bytes_of(message, sizeof(message))) == ERR_OK;
+}
+
+/* ---- for others ------------------------------------------------------------------------------ */
+
+static void answer_peer(struct gossip *gossip, uint32_t node, struct gossip_peer *peer)
+{
+    if (peer->wanted.counter != 0 && soft_covers(gossip->soft, peer->wanted)) {
+        peer->owed_count += peer->owed_count < GOSSIP_OWED_MAX; /* else the last one grows */
+        peer->owed[peer->owed_count - 1] =
+            (struct gossip_owed){peer->wanted, node_soft_given(gossip->node)};
+        peer->wanted.counter = 0;
+    }
+    uint32_t shown = 0;
+    while (shown < peer->owed_count && peer->owed[shown].given <= node_soft_shown(gossip->node)) {
+        shown++;
+    }
+    if (shown > 0) {
+        (void)name_write(gossip, node, WAIT_SHOWN, peer->owed[shown - 1].dot); /* it asks again */
+        peer->owed_count -= shown;
+        memmove(peer->owed, peer->owed + shown, peer->owed_count * sizeof(peer->owed[0]));
+    }
+}
+
+/* ---- for this node --------------------------------------------------------------------------- */
+
+static void fall_behind(struct gossip *gossip, struct gossip_peer *peer)
+{
+    peer->behind_at = peer->asked;
+    peer->behind_since = loop_now(gossip->loop);
+}
+
+static void take_shown(struct gossip *gossip, struct gossip_peer *peer, uint64_t counter)
+{
+    peer->acknowledged = counter > peer->acknowledged ? counter : peer->acknowledged;
+    if (peer->behind_at == 0 || counter < peer->behind_at) {
+        return;
+    }
+    if (counter >= peer->asked || loop_now(gossip->loop) - peer->behind_since < WAIT_FOR_PEERS) {
+        peer->behind_at = 0;
+    } else {
+        fall_behind(gossip, peer);
+    }
+}
+
+static void on_wait_message(struct lanes_handler *handler, struct lanes_at from, struct bytes body)
+{
+    struct gossip *gossip = CONTAINER_OF(handler, struct gossip, waits_handler);
+    if (body.len != WAIT_MESSAGE_BYTES || !soft_is_member(gossip->soft, from.node)) {
+        return;
+    }
+    struct gossip_peer *peer = peer_of_waits(gossip, from.node);
+    const struct soft_dot dot = {from.node, get_u64(body.data + 1), get_u64(body.data + 9)};
+    if (body.data[0] == WAIT_ASK) {
+        answer_peer(gossip, from.node, peer); /* the one before may have come by now */
+        peer->wanted = dot;
+    } else if (body.data[0] == WAIT_SHOWN && dot.incarnation == gossip->incarnation) {
+        take_shown(gossip, peer, dot.counter);
+    }
+}
+
+static void on_lane_ended(struct lanes_handler *handler, raft_node_id node)
+{
+    struct gossip *gossip = CONTAINER_OF(handler, struct gossip, waits_handler);
+    struct gossip_peer *peer = node <= NODE_ID_MAX ? gossip->peers[node] : NULL;
+    if (peer != NULL && peer->acknowledged < peer->asked) {
+        fall_behind(gossip, peer);
+    }
+}
+
+/* The map has written everything again under another incarnation, whose counters begin anew. */
+static void follow_incarnation(struct gossip *gossip)
+{
+    const struct soft_dot last = soft_last(gossip->soft);
+    if (last.incarnation == gossip->incarnation) {
+        return;
+    }
+    gossip->incarnation = last.incarnation;
+    for (uint32_t node = 1; node <= NODE_ID_MAX; node++) {
+        struct gossip_peer *peer = gossip->peers[node];
+        if (peer != NULL) {
+            peer->asked = peer->acknowledged = peer->behind_at = 0;
+        }
+    }
+    LIST_FOREACH (link, &gossip->waits) {
+        CONTAINER_OF(link, struct gossip_wait, link)->number = last.counter;
+    }
+}
+
+static void ask_peer(struct gossip *gossip, uint32_t node, struct gossip_peer *peer, bool again)
+{
+    struct soft_dot dot = {0, gossip->incarnation, peer->asked};
+    if (!list_empty(&gossip->waits)) {
+        dot.counter = CONTAINER_OF(gossip->waits.prev, struct gossip_wait, link)->number;
+    }
+    if (dot.counter > peer->asked || (again && dot.counter > peer->acknowledged)) {
+        peer->asked = dot.counter;
+        if (!name_write(gossip, node, WAIT_ASK, dot)) {
+            fall_behind(gossip, peer);
+        }
+    }
+}
+
+static bool peers_have_shown(struct gossip *gossip, const struct gossip_wait *wait)
+{
+    for (uint32_t i = 0; i < gossip->member_count; i++) {
+        struct gossip_peer *peer = gossip->peers[gossip->members[i]];
+        if (peer == NULL || peer->acknowledged >= wait->number || peer->behind_at != 0 ||
+            soft_sight(gossip->soft, gossip->members[i]) != SOFT_HEARD) {
+            continue;
+        }
+        if (loop_now(gossip->loop) < wait->deadline) {
+            return false;
+        }
+        gossip->late_waits++;
+        fall_behind(gossip, peer);
+    }
+    return true;
+}
+
+static void on_wait_late(struct loop_timer *timer)
+{
+    (void)timer; /* this turn ends in gossip_waits_turn */
+}
+
+static void wake_for_waits(struct gossip *gossip, clk_ns at)
+{
+    if (!loop_timer_is_set(&gossip->wait_timer) || at < gossip->wait_timer.node.key) {
+        loop_timer_set(gossip->loop, &gossip->wait_timer, at, on_wait_late);
+    }
+}
+
+void gossip_waits_turn(struct gossip *gossip, bool again)
+{
+    follow_incarnation(gossip);
+    for (uint32_t i = 0; i < gossip->member_count; i++) {
+        uint32_t node = gossip->members[i];
+        if (node != node_config(gossip->node)->id) {
+            answer_peer(gossip, node, peer_of_waits(gossip, node));
+            ask_peer(gossip, node, gossip->peers[node], again);
+        }
+    }
+    /* Not those that begin inside of done(): nobody has been asked for them. */
+    const struct list *last = gossip->waits.prev;
+    for (bool more = !list_empty(&gossip->waits); more;) {
+        struct gossip_wait *wait = CONTAINER_OF(gossip->waits.next, struct gossip_wait, link);
+        if (!peers_have_shown(gossip, wait)) {
+            wake_for_waits(gossip, wait->deadline);
+            return;
+        }
+        if (node_soft_shown(gossip->node) < wait->given) {
+            return;
+        }
+        more = &wait->link != last;
+        list_remove(&wait->link);
+        wait->done(wait);
+    }
+}
+
+void gossip_wait(struct gossip *gossip, struct gossip_wait *wait)
+{
+    follow_incarnation(gossip);
+    wait->number = soft_last(gossip->soft).counter;
+    wait->given = node_soft_given(gossip->node);
+    wait->deadline = loop_now(gossip->loop) + WAIT_FOR_PEERS;
+    list_push_back(&gossip->waits, &wait->link);
+    wake_for_waits(gossip, loop_now(gossip->loop)); /* this turn's look at them may be over */
+}
+
+void gossip_waits_start(struct gossip *gossip)
+{
+    list_init(&gossip->waits);
+    gossip->waits_handler =
+        (struct lanes_handler){.message = on_wait_message, .lost = on_lane_ended};
+    lanes_handle(node_lanes(gossip->edge), LANES_SOFT_WAIT, &gossip->waits_handler);
+}
+
+void gossip_waits_stop(struct gossip *gossip)
+{
+    struct list *link;
+    while ((link = list_pop_front(&gossip->waits)) != NULL) {
+        struct gossip_wait *wait = CONTAINER_OF(link, struct gossip_wait, link);
+        wait->done(wait);
+    }
+    lanes_handle(node_lanes(gossip->edge), LANES_SOFT_WAIT, NULL);
+    loop_timer_cancel(gossip->loop, &gossip->wait_timer);
+    for (uint32_t node = 1; node <= NODE_ID_MAX; node++) {
+        mem_free(gossip->peers[node]);
+    }
+}

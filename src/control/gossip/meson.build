@@ -1,0 +1,1 @@
+control_sources += files('gossip.c', 'gossip_file.c', 'gossip_members.c', 'gossip_wait.c')
