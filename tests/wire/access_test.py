@@ -4,6 +4,7 @@
 access_test.py FLOTILLA [CASE...]: prints TAP. Standard library only.
 """
 
+import concurrent.futures
 import json
 import os
 import pathlib
@@ -146,6 +147,38 @@ def what_is_taken_away_ends_at_once():
         done(two, "DELETE", f"/v1/acl/token/{token['AccessorID']}", token=root)
         for node in cluster.nodes:
             wait_until("it is nobody's", lambda n=node: "not found" in ask(n, "GET", "/v1/kv/a", token=token["SecretID"]).text())
+
+
+def who_waits_is_judged_again_before_the_answer():
+    with rig.Cluster(PROGRAM, size=1) as cluster, concurrent.futures.ThreadPoolExecutor(8) as pool:
+        node = cluster.nodes[0]
+        root = begin(node)
+        keys, operators = ["/v1/kv/a", "/v1/flotilla/groups/2/kv/a"], ["/v1/flotilla/groups"]
+
+        def change():
+            for path in keys:
+                wait_until("it is written", lambda p=path: ask(node, "PUT", p, "1", root).status == 200)
+            done(node, "PUT", operators[0], {"add": 1}, root)
+
+        def wait_on(paths, token):
+            return [pool.submit(ask, node, "GET", f"{path}&index={index}&wait=10s", token=token["SecretID"])
+                    for path in paths for told in [ask(node, "GET", path, token=root).headers]
+                    for index in [told.get("X-Consul-Index") or told["X-Flotilla-Index"]]]
+
+        change()
+        wait_until("the groups are at rest", lambda: node.status()["groups"]["settled"] == 9)
+        gone = make_token(node, root, 'key_prefix "" { policy = "read" }')
+        less = make_token(node, root, 'key_prefix "" { policy = "read" } operator = "read"')
+        of_gone = wait_on([f"{keys[0]}?raw", f"{keys[0]}?recurse"], gone)
+        of_less = wait_on([f"{path}?" for path in keys + operators], less)
+        wait_until("all wait", lambda: 5 == sum(map(int, re.findall(r"^flotilla_http_waiting\S* (\d+)$",
+                                                                    ask(node, "GET", "/metrics", token=root).text(), re.M))))
+        done(node, "DELETE", f"/v1/acl/token/{gone['AccessorID']}", token=root)
+        done(node, "DELETE", f"/v1/acl/policy/{less['Policies'][0]['ID']}", token=root)
+        change()
+        for answers, why in ((of_gone, "ACL not found"), (of_less, "lacks permission")):
+            for answer in (future.result() for future in answers):
+                check(answer.status == 403 and why in answer.text(), f"{why}: {answer.status} {answer.text()[:100]}")
 
 
 def a_token_ends_when_it_was_told_to_and_so_does_its_clone():
@@ -366,7 +399,7 @@ CASES = [nobody_is_asked_until_it_begins_once, a_token_may_what_its_policy_says_
          zookeepers_clients_show_a_token_as_their_password, the_command_line_has_tokens_policies_and_roles,
          who_has_the_clusters_secret_can_begin_again, a_token_ends_when_it_was_told_to_and_so_does_its_clone,
          tokens_that_have_ended_are_removed_by_whoever_leads, a_watch_tells_nothing_that_its_token_may_not_read,
-         an_operator_sees_what_is_missing_what_ends_and_who_has_opened]
+         an_operator_sees_what_is_missing_what_ends_and_who_has_opened, who_waits_is_judged_again_before_the_answer]
 
 if __name__ == "__main__":
     sys.exit(rig.run_cases([case for case in CASES if case.__name__ in sys.argv[2:]] or CASES))

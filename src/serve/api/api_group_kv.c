@@ -226,6 +226,7 @@ static void get(const struct web_ask *ask, const struct api_group_place *place)
     if (read != NULL && place->via != 0) {
         api_group_read_far(&read->read, ask, place);
     } else if (read != NULL) {
+        read->read.of_key = true;
         read->read.index = index_of_key;
         read->read.answer = answer_value;
         read->read.topics[0] = (struct web_topic){.table = TABLE_KV, .key = ask->rest};

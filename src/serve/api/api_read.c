@@ -51,6 +51,7 @@ struct api_read *api_read_new(const struct web_ask *ask)
     struct bytes value;
     uint64_t wait_ms = WAIT_DEFAULT_MS;
     read->ask = *ask;
+    read->read.ask = &read->ask;
     read->read.answer = api_read_answer;
     read->read.consistency =
         http_query_has(ask->http->query, "stale") ? NODE_STALE : NODE_CONSISTENT;

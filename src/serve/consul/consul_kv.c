@@ -302,6 +302,7 @@ static void get(struct web_ask *ask)
     read->raw = http_query_has(query, "raw");
     (void)web_param(ask, "separator", &read->separator);
     read->render = render_key;
+    read->read.of_key = !keys && !recurse;
     read->read.answer = answer;
     read->read.index = index_of;
     if ((keys || recurse) && !prepare_list(read)) {

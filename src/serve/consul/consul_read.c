@@ -128,6 +128,7 @@ struct consul_read *consul_agent_read_new(const struct web_ask *ask)
         return NULL;
     }
     read->ask = *ask;
+    read->read.ask = &read->ask;
     read->read.answer = answer;
     read->read.consistency = NODE_STALE;
     if (consul_refuse_scope(ask) || !parse_filters(read)) {

@@ -260,6 +260,24 @@ bool web_refuse_stranger(const struct web_ask *ask)
     return true;
 }
 
+static void refuse_unknown(const struct web_ask *ask)
+{
+    web_refuse_status(ask->door, ask->http, 403, "unknown_token", "ACL not found");
+}
+
+bool web_refuse_anew(const struct web_ask *ask)
+{
+    const struct access_table *table = callers_table(ask->door->web->edge);
+    if (table == NULL || !access_is_on(table) || ask->route->verb == WEB_OPEN) {
+        return false;
+    }
+    if (web_caller(ask->http) == NULL) {
+        refuse_unknown(ask);
+        return true;
+    }
+    return refuse_by_route(ask);
+}
+
 void web_admit(const struct web_ask *ask)
 {
     const struct access_table *table = callers_table(ask->door->web->edge);
@@ -276,7 +294,7 @@ void web_admit(const struct web_ask *ask)
         } else if (table == NULL) {
             web_refuse(ask->door, ask->http, ERR_NO_LEADER, NULL);
         } else {
-            web_refuse_status(ask->door, ask->http, 403, "unknown_token", "ACL not found");
+            refuse_unknown(ask);
         }
     } else if (!refuse_by_route(ask)) {
         ask->route->handle(ask);

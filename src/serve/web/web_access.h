@@ -17,6 +17,9 @@
 
 /* Runs the route's handler, or refuses the request, now or later. ask is copied. */
 void web_admit(const struct web_ask *ask);
+/* For a request that has waited since it was admitted: refuses it when its token is gone, or may
+ * not use the route any more; true: that was done. */
+bool web_refuse_anew(const struct web_ask *ask);
 /* For a handler that does not find what it has to ask about: runs it again, once, on a state that
  * has all that was there by now. */
 void web_catch_up(const struct web_ask *ask);

@@ -2,6 +2,7 @@
 #include "web/web_read.h"
 
 #include "check/check.h"
+#include "web/web_access.h"
 
 enum {
     /* A change can be told a moment before a snapshot shows it (node/node.h, promise 2). */
@@ -53,9 +54,16 @@ static void fail(struct web_read *read, enum err err)
 
 static void finish(struct web_read *read, const struct node_snapshot *snapshot, uint64_t index)
 {
+    const struct web_ask *ask = read->waits ? read->ask : NULL;
     detach(read);
     web_op_end(&read->op);
-    read->answer(read, snapshot, index);
+    if (ask != NULL && web_refuse_anew(ask)) {
+        return;
+    }
+    if (ask == NULL || !read->of_key ||
+        !web_refuse_access(ask, ACCESS_KEY, ACCESS_READ, ask->rest)) {
+        read->answer(read, snapshot, index);
+    }
 }
 
 /* ---- waiting --------------------------------------------------------------------------------- */

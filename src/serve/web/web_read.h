@@ -49,6 +49,10 @@ struct web_read {
     uint64_t wait_ms;    /* then answer anyway */
     struct web_topic topics[WEB_TOPICS_MAX];
     size_t topic_count;
+    /* After a wait its caller is judged once more: by the route, and with of_key for the key that
+     * ask->rest is. Borrowed; may be NULL for a read that never waits. */
+    const struct web_ask *ask;
+    bool of_key;
     /* The index is that of the newest change of the topics. */
     bool told_by_topics;
     /* What the client compares, > 0. NULL: this read never waits. ERR_INCOMPLETE: it shall be
