@@ -7,7 +7,6 @@ foreach module : [
   'answers',
   'groups',
   'sessions',
-  'discovery',
   'changes',
   'news',
   'gossip',

@@ -8,6 +8,7 @@ foreach module : [
   'transfer',
   'recover',
   'engine',
+  'catalog',
   'node',
 ]
   subdir(module)

@@ -1,10 +1,10 @@
-/* Fuzz target of control/discovery's reading: whatever a znode has for a name and for data, what it
+/* Fuzz target of node/catalog's reading: whatever a znode has for a name and for data, what it
  * says of an instance keeps to the registry's limits or is refused.
  *
  * The first byte chooses what the rest is: U a provider's URL, K a znode's key, anything else a
  * document. */
+#include "catalog/instance.h"
 #include "check/check.h"
-#include "discovery/instance.h"
 
 #include <string.h>
 

@@ -10,7 +10,7 @@ fuzz_targets = [
   ['wal', [io_dep, declare_dependency(sources: files('../lib/mem_disk.c'))], 'wal'],
   ['snapshot', [io_dep], 'snapshot'],
   ['traffic', [io_dep, declare_dependency(sources: files('../lib/traffic_text.c'))], 'traffic'],
-  ['instance', [control_dep], 'instance'],
+  ['instance', [node_dep], 'instance'],
   ['news', [control_dep], 'news'],
   ['peer', [node_dep, declare_dependency(sources: files('../lib/mem_disk.c'))], 'peer'],
   ['gateway', [proxy_dep, declare_dependency(sources: files('../lib/traffic_text.c'))], 'gateway', 'http1'],

@@ -9,7 +9,6 @@
 #include "changes/changes.h"
 #include "check/check.h"
 #include "consul/consul.h"
-#include "discovery/discovery.h"
 #include "gateway/gateway.h"
 #include "log/log.h"
 #include "news/news.h"
@@ -80,7 +79,6 @@ static void on_duties_open(void *self)
 {
     struct doors *doors = self;
     struct node_edge *duties = node_duties(doors->node);
-    discovery_open(duties);
     changes_open(duties);
     news_open(duties);
     step_done(doors);
@@ -89,7 +87,6 @@ static void on_duties_open(void *self)
 static void on_edge_prepare(void *self)
 {
     struct edge_doors *edge = self;
-    discovery_open(edge->edge);
     news_open(edge->edge);
     callers_open(edge->edge);
     web_open(&edge->web, edge->edge, &WEB_CONFIG_DEFAULT);
@@ -200,7 +197,6 @@ static void on_edge_forget(void *self)
 {
     struct edge_doors *edge = self;
     callers_close(edge->edge);
-    discovery_close(edge->edge);
     news_close(edge->edge);
     step_done(edge->doors);
 }
@@ -209,7 +205,6 @@ static void on_changes_closed(void *self)
 {
     struct doors *doors = self;
     struct node_edge *duties = node_duties(doors->node);
-    discovery_close(duties);
     news_close(duties);
     step_done(doors);
 }

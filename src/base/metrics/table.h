@@ -319,10 +319,10 @@
       "edge",                                                                                      \
       "From a write's arrival to its answer.")                                                     \
     X(METRIC_ZNODES_UNREADABLE, COUNTER, "flotilla_znode_instances_unreadable_total",              \
-      "edge",                                                                                      \
+      "",                                                                                          \
       "Znodes under the roots of services that are no readable instance.")                         \
     X(METRIC_ZNODES_REFUSED, COUNTER, "flotilla_znode_instances_refused_total",                    \
-      "edge",                                                                                      \
+      "",                                                                                          \
       "Instances in znodes that are not shown, because there are too many.")
 /* clang-format on */
 

@@ -1,6 +1,7 @@
 /* Changes: following the tables, and life. See changes.h. */
 #include "changes/changes.h"
 
+#include "catalog/catalog.h"
 #include "changes/changes_priv.h"
 #include "check/check.h"
 #include "mem/mem.h"
@@ -135,7 +136,7 @@ static void on_event(struct node_listener *listener, enum node_event event)
 {
     struct changes *c = CONTAINER_OF(listener, struct changes, listener);
     c->all_changed = c->all_changed || event == NODE_EVENT_LAGGED;
-    if (event != NODE_EVENT_STOPPING) {
+    if (event == NODE_EVENT_LAGGED || event == NODE_EVENT_LEADER) {
         look_later(c);
     }
 }
@@ -163,6 +164,7 @@ void changes_open(struct node_edge *edge)
     (void)snprintf(path, sizeof(path), "%s/" CHANGES_FILE,
                    node_config(node_edge_node(edge))->data_dir);
     changes_lines_open(&c->lines, loop, path);
+    c->services.group = CATALOG_GROUP;
     follow(c, &c->services, TABLE_SERVICES, on_service);
     follow(c, &c->members, TABLE_MEMBERS, on_member);
     follow(c, &c->settings, TABLE_SETTINGS, on_setting);

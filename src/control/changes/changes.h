@@ -24,10 +24,10 @@ enum {
 
 #define CHANGES_FILE "changes"
 
-/* On the duties' thread, after discovery_open. */
+/* On the duties' thread. */
 void changes_open(struct node_edge *edge);
 /* closed comes on the duties' thread, at once or when what is being written has been; then the
- * memory is gone. Before discovery_close. */
+ * memory is gone. */
 void changes_close(struct node_edge *edge, void (*closed)(void *self), void *self);
 
 /* Appends the changes since then (wall clock), the oldest first, as JSON objects with commas

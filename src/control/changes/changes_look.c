@@ -1,7 +1,7 @@
 /* Changes: what differs from the last look. See changes.h. */
 #include "changes/changes_priv.h"
 
-#include "discovery/discovery.h"
+#include "catalog/catalog.h"
 #include "mem/mem.h"
 #include "setting/setting.h"
 #include "text/text.h"
@@ -127,9 +127,9 @@ static enum err tell_instance(const struct service_look *look, enum log_id event
     struct reason reason = {.len = 0};
     struct bytes address;
     char port[TEXT_U64_MAX];
-    enum err err = discovery_address(look->txn, instance, &address);
+    enum err err = catalog_address(look->txn, instance, &address);
     if (err == ERR_OK && event == LOG_INSTANCE_CRITICAL) {
-        err = discovery_instance_checks(c->edge, look->txn, instance, note_reason, &reason);
+        err = registry_instance_checks(look->txn, instance, note_reason, &reason);
     }
     const struct log_field fields[] = {
         {"service", bytes_of(look->service->name, look->service->len)},
@@ -207,14 +207,14 @@ static enum err look_at_service(struct changes *c, struct table_txn *txn, struct
     if (service->look == c->look) {
         return ERR_OK; /* noted more than once */
     }
-    const struct discovery_ask ask = {
+    const struct catalog_ask ask = {
         .service = bytes_of(service->name, service->len),
         .visit = look_at_instance,
         .context = &look,
     };
     bool fresh = service->look == 0; /* what its instances say is enough */
     service->look = c->look;
-    enum err err = discovery_service_instances(c->edge, txn, &ask);
+    enum err err = catalog_instances(txn, &ask);
     if (err != ERR_OK) {
         return err;
     }
@@ -241,7 +241,7 @@ static enum err visit_service(void *context, const struct registry_service *serv
 static enum err look_at_services(struct changes *c, struct table_txn *txn)
 {
     struct service_look all = {.changes = c, .txn = txn};
-    enum err err = discovery_services(c->edge, txn, visit_service, &all);
+    enum err err = registry_services(txn, visit_service, &all);
     struct map_node *node = map_next(&c->known_services, NULL);
     while (node != NULL && err == ERR_OK) {
         struct changes_service *service = CONTAINER_OF(node, struct changes_service, by_name);
@@ -385,20 +385,44 @@ static bool next_noted(struct reader *notes, struct noted *ret_noted)
     return true;
 }
 
+static enum err look_at_noted_services(struct changes *c, struct table_txn *txn)
+{
+    struct noted one;
+    enum err err = ERR_OK;
+    for (struct reader notes = reader_of(buf_bytes(&c->noted)); next_noted(&notes, &one);) {
+        if (one.table == TABLE_SERVICES) {
+            add_who(c, &service_of(c, one.key)->who, one.who);
+        }
+    }
+    struct reader notes = reader_of(buf_bytes(&c->noted));
+    while (err == ERR_OK && next_noted(&notes, &one)) {
+        err = one.table == TABLE_SERVICES ? look_at_service(c, txn, one.key) : ERR_OK;
+    }
+    return err;
+}
+
+static enum err look_at_catalog(void *context, struct table_txn *txn)
+{
+    struct changes *c = context;
+    enum err err = table_applied_time(txn, &c->time_ms);
+    if (err != ERR_OK) {
+        return err;
+    }
+    return c->all_changed ? look_at_services(c, txn) : look_at_noted_services(c, txn);
+}
+
 static enum err look_at_noted(struct changes *c, struct table_txn *txn)
 {
     struct noted one;
     for (struct reader notes = reader_of(buf_bytes(&c->noted)); next_noted(&notes, &one);) {
-        if (one.table == TABLE_SERVICES) {
-            add_who(c, &service_of(c, one.key)->who, one.who);
-        } else if (one.table == TABLE_MEMBERS) {
+        if (one.table == TABLE_MEMBERS) {
             add_who(c, &c->members_who, one.who);
         }
     }
     enum err err = ERR_OK;
     struct reader notes = reader_of(buf_bytes(&c->noted));
     while (err == ERR_OK && next_noted(&notes, &one)) {
-        err = one.table == TABLE_SERVICES   ? look_at_service(c, txn, one.key)
+        err = one.table == TABLE_SERVICES   ? ERR_OK
               : one.table == TABLE_SETTINGS ? look_at_setting(c, txn, one.key, one.who)
               : one.table == TABLE_MEMBERS  ? member_each_row(txn, look_at_member, c)
                                             : traffic_versions(txn, look_at_version, c);
@@ -408,10 +432,7 @@ static enum err look_at_noted(struct changes *c, struct table_txn *txn)
 
 static enum err look_at_all(struct changes *c, struct table_txn *txn)
 {
-    enum err err = look_at_services(c, txn);
-    if (err == ERR_OK) {
-        err = member_each_row(txn, look_at_member, c);
-    }
+    enum err err = member_each_row(txn, look_at_member, c);
     return err == ERR_OK ? traffic_versions(txn, look_at_version, c) : err;
 }
 
@@ -424,6 +445,7 @@ enum err changes_look(struct changes *c, struct table_txn *txn)
     }
     if (err == ERR_OK) {
         look_at_leader(c, txn);
+        err = node_peek(c->edge, CATALOG_GROUP, look_at_catalog, c);
     }
     buf_clear(&c->noted);
     c->all_changed = err != ERR_OK;

@@ -113,7 +113,6 @@ static void note(struct owned *owned, bool failed)
 {
     if (owned->is_noted != failed) {
         owned->is_noted = failed;
-        node_note_check(owned->health->node, owned->node, bytes_of_str(owned->id), failed);
     }
 }
 

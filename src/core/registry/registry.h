@@ -292,6 +292,10 @@ struct bytes registry_generated_id(struct bytes instance_id, uint32_t number, ui
 ERR_CHECKED enum err registry_deregister_encode(uint32_t node, struct bytes instance_id,
                                                 struct buf *to);
 
+/* The same of the one on this very node alone. Level 2. */
+ERR_CHECKED enum err registry_deregister_here_encode(uint32_t node, struct bytes instance_id,
+                                                     struct buf *to);
+
 /* Registers one check. With an instance_id, of that instance (found as in deregister); else of
  * check->node. check->node is the owner. An empty id is refused. Refusals: ERR_NOT_FOUND
  * (instance), ERR_CONFLICT. */

@@ -361,16 +361,18 @@ enum err registry_apply_service_register(struct apply *a, struct reader *r, uint
 
 /* ---- the rest -------------------------------------------------------------------------------- */
 
-enum err registry_apply_service_deregister(struct apply *a, struct reader *r)
+enum err registry_apply_service_deregister(struct apply *a, struct reader *r, uint8_t version)
 {
     uint32_t node = read_u32(r);
     struct bytes id = read_blob(r, reader_left(r));
+    uint32_t only = version > 1 && reader_left(r) == 1 && read_u8(r) == 1 ? node : 0;
     if (!apply_body_whole(r)) {
         return registry_malformed(a);
     }
     struct registry_key service_key;
     enum err err = registry_instance_locate(a->txn, node, id, &service_key, &node);
-    if (err == ERR_NOT_FOUND) {
+    if (err == ERR_NOT_FOUND || (only != 0 && node != only)) {
+        err = ERR_NOT_FOUND;
         return apply_refuse_about(a, err, "no service has this id", id);
     }
     if (err == ERR_CONFLICT) {
@@ -390,7 +392,7 @@ enum err registry_apply(struct apply *a, uint16_t kind, struct bytes body)
     case REGISTRY_CMD_SERVICE_REGISTER:
         return registry_apply_service_register(a, &r, version);
     case REGISTRY_CMD_SERVICE_DEREGISTER:
-        return registry_apply_service_deregister(a, &r);
+        return registry_apply_service_deregister(a, &r, version);
     case REGISTRY_CMD_CHECK_REGISTER:
         return registry_apply_check_register(a, &r, version);
     case REGISTRY_CMD_CHECK_DEREGISTER:

@@ -4,7 +4,7 @@
  * not do:
  *   service register:   node u32 | flags u8 | instance | check count u8 | checks
  *                       flags: 1 replace checks; of version 2 also 2 one machine
- *   service deregister: node u32 | instance id blob
+ *   service deregister: node u32 | instance id blob; version 2 may add 1: on that node alone
  *   check register:     node u32 | instance id blob | check
  *   check deregister:   node u32 | check id blob
  *   check update:       node u32 | check id blob | owner u32 | epoch u64 | status u8 | output blob
@@ -80,6 +80,17 @@ enum err registry_deregister_encode(uint32_t node, struct bytes instance_id, str
     write_u32(&w, node);
     write_blob(&w, instance_id);
     return w.err;
+}
+
+enum err registry_deregister_here_encode(uint32_t node, struct bytes instance_id, struct buf *to)
+{
+    size_t version_at = to->len;
+    enum err err = registry_deregister_encode(node, instance_id, to);
+    if (err == ERR_OK) {
+        to->data[version_at] = 2;
+        err = buf_append(to, BYTES_LITERAL("\1"));
+    }
+    return err;
 }
 
 enum err registry_check_register_encode(const struct registry_check *check, struct buf *to)

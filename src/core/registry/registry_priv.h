@@ -181,7 +181,8 @@ ERR_CHECKED enum err registry_check_upsert(struct apply *a, struct registry_chec
 /* version: of the body; the reader stands behind it. */
 ERR_CHECKED enum err registry_apply_service_register(struct apply *a, struct reader *r,
                                                      uint8_t version);
-ERR_CHECKED enum err registry_apply_service_deregister(struct apply *a, struct reader *r);
+ERR_CHECKED enum err registry_apply_service_deregister(struct apply *a, struct reader *r,
+                                                       uint8_t version);
 ERR_CHECKED enum err registry_apply_check_register(struct apply *a, struct reader *r,
                                                    uint8_t version);
 ERR_CHECKED enum err registry_apply_check_deregister(struct apply *a, struct reader *r);

@@ -113,13 +113,18 @@ clk_ns loop_now(const struct loop *loop)
     return loop->now;
 }
 
+clk_ms loop_wall_clock(void)
+{
+    struct timespec ts;
+    int rc = clock_gettime(CLOCK_REALTIME, &ts);
+    CHECK(rc == 0);
+    return (clk_ms)ts.tv_sec * 1000u + (clk_ms)ts.tv_nsec / 1000000u;
+}
+
 clk_ms loop_wall_ms(struct loop *loop)
 {
     if (loop->wall_ms == 0) {
-        struct timespec ts;
-        int rc = clock_gettime(CLOCK_REALTIME, &ts);
-        CHECK(rc == 0);
-        loop->wall_ms = (clk_ms)ts.tv_sec * 1000u + (clk_ms)ts.tv_nsec / 1000000u;
+        loop->wall_ms = loop_wall_clock();
     }
     return loop->wall_ms;
 }

@@ -83,6 +83,8 @@ clk_ns loop_now(const struct loop *loop);
 clk_ns loop_clock(void);
 /* The wall clock, read at most once per turn. */
 clk_ms loop_wall_ms(struct loop *loop);
+/* The same now, for turns that take long. Any thread. */
+clk_ms loop_wall_clock(void);
 /* "io_uring" or "epoll"; borrowed for ever. */
 const char *loop_backend_name(const struct loop *loop);
 /* "auto", "uring" (or "io_uring"), "epoll"; else ERR_BAD_INPUT. */

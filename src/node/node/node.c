@@ -230,6 +230,7 @@ void node_stop(struct node *node)
     if (!node->let_go) {
         close_data(node, clean);
     }
+    catalog_free(node->apply.catalog);
     workers_free(node->workers);
     (void)pthread_mutex_destroy(&node->status_lock);
     mem_free(node->edges);
@@ -269,4 +270,14 @@ void node_health_set(struct node *node, struct health *health)
 struct health *node_health(const struct node *node)
 {
     return atomic_load(&node->health);
+}
+
+void node_discovery_set(struct node *node, struct discovery *discovery)
+{
+    atomic_store(&node->discovery, discovery);
+}
+
+struct discovery *node_discovery(const struct node *node)
+{
+    return atomic_load(&node->discovery);
 }

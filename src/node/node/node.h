@@ -155,6 +155,16 @@ struct metrics_set *node_metrics(struct node *node);
  * be written, and reads show what this node knows. Any thread. */
 bool node_is_cut_off(const struct node *node);
 
+/* Of how many members this node hears how many, itself included. */
+struct node_side {
+    uint32_t heard;
+    uint32_t members;
+    clk_ns whole_until; /* when it last heard the one that is silent longest; 0: none is */
+};
+
+/* Any thread. */
+struct node_side node_side(const struct node *node);
+
 /* The node's first start, and its cluster may be a new one whose level is about to rise: what
  * clients write now would go by an older level's rules for good, so doors let it wait. Over within
  * 2 s after the node has heard of a leader. Any thread. */
@@ -195,9 +205,11 @@ struct node *node_edge_node(struct node_edge *edge);
  * one request in the logs of all nodes. */
 struct node_call {
     struct bytes
-        principal;       /* who: "anonymous", a token's accessor, "system:health"; <= 128 bytes */
-    clk_ns deadline;     /* loop time; 0: the node's default (10 s) */
-    raft_group_id group; /* whose tables; 0: the strong map, group 1 */
+        principal;   /* who: "anonymous", a token's accessor, "system:health"; <= 128 bytes */
+    clk_ns deadline; /* loop time; 0: the node's default (10 s) */
+    /* Whose tables; 0: the strong map, group 1. A consistent read of CATALOG_GROUP is as new as one
+     * of that. */
+    raft_group_id group;
     /* Of a write: the node that does it, as node_group_via says; 0: this one. */
     raft_node_id via;
     uint8_t trace_id[16]; /* W3C trace id; all zero: none */
@@ -283,6 +295,11 @@ ERR_CHECKED enum err node_read(struct node_edge *edge, const struct node_call *c
                                enum node_consistency consistency, struct node_reading *reading);
 void node_read_cancel(struct node_edge *edge, struct node_reading *reading);
 
+/* A stale read of a group's tables as a call: what fn returns, or why there was no snapshot. */
+typedef enum err node_peek_fn(void *context, struct table_txn *txn);
+ERR_CHECKED enum err node_peek(struct node_edge *edge, raft_group_id group, node_peek_fn *fn,
+                               void *context);
+
 struct node_held;
 
 /* Keeps the state that a snapshot shows beyond its callback, for an answer that takes several turns
@@ -302,6 +319,7 @@ struct node_look_run;
 
 /* Work with a snapshot of the strong map that would hold up an edge: on another thread. */
 struct node_look {
+    raft_group_id group; /* 0: the strong map; or CATALOG_GROUP */
     /* On that thread, with a snapshot that shows all that the edge has been told of. */
     void (*look)(struct node_look *look, struct table_txn *txn);
     /* On the edge. ERR_OK: look has run; ERR_FULL (the state is being replaced, too many at once),
@@ -443,11 +461,6 @@ ERR_CHECKED enum err node_lease_renew(struct node_edge *edge, const struct node_
                                       const struct node_lease *lease,
                                       struct node_lease_update *update);
 void node_lease_cancel(struct node_edge *edge, struct node_lease_update *update);
-/* Whether this node has found the check critical while it was cut off: the tables do not say so.
- * Any thread. */
-bool node_check_failed(struct node *node, uint32_t check_node, struct bytes check_id);
-/* A digest of those of which it says true. Any thread. */
-uint64_t node_failed_checks(struct node *node);
 /* The instance was registered through this node, perhaps with nothing new: those of its checks that
  * are critical are made again soon. instance_id is copied. */
 void node_checks_again(struct node_edge *edge, struct bytes instance_id);

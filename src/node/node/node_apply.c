@@ -2,8 +2,8 @@
  *
  * Works through what core hands over, in transactions of bounded size, each with entries of any
  * groups. Order within one transaction:
- *   apply entries -> give the batches to the edges -> commit -> publish its number
- *     -> wake edges, tell core
+ *   apply entries -> settle the catalog -> give the batches to the edges -> commit
+ *     -> publish its number -> wake edges, tell core
  * so an edge whose snapshot shows transaction T has everything up to T in its inbox already. */
 #include "check/check.h"
 #include "log/log.h"
@@ -56,6 +56,9 @@ static void on_change(struct apply_sink *sink, const struct apply_change *change
     apply->level_stale =
         apply->level_stale || (apply->bound == META_GROUP && change->table == TABLE_SETTINGS &&
                                level_is_row(change->key));
+    if (apply->bound == META_GROUP) {
+        catalog_note(apply->catalog, change, apply->time_ms);
+    }
     for (uint32_t i = 0; i < node->edge_count; i++) {
         if (!is_told(node, i, change)) {
             continue;
@@ -88,6 +91,9 @@ static void on_replaced(struct apply_sink *sink, uint64_t index)
     struct node *node = CONTAINER_OF(apply, struct node, apply);
     log_event(LOG_STATE_RESTORED, "group=%u index=%llu", apply->bound, (unsigned long long)index);
     put_replaced(node, apply->bound, index);
+    if (apply->bound == META_GROUP) {
+        catalog_note_all(apply->catalog);
+    }
 }
 
 static void drop_open(struct node *node)
@@ -220,6 +226,7 @@ static void publish(struct node *node)
         }
     }
     atomic_store_explicit(&node->shown, store_number(node->store), memory_order_release);
+    node_soft_publish(node);
     wake_edges(node);
     for (size_t i = 0; i < apply->done_count; i++) {
         tell_applied(node, apply->done[i].group, apply->done[i].index);
@@ -252,6 +259,7 @@ static enum err apply_entry(struct node *node, const struct engine_entry *entry)
     struct machine_entry in = {
         .index = entry->index, .time_ms = entry->time_ms, .command = entry->payload};
     struct machine_result result;
+    apply->time_ms = entry->time_ms;
     enum err err = machine_apply(&apply->machine, &apply->tables, &in, &apply->sink, &result);
     if (err != ERR_OK) {
         return err;
@@ -345,8 +353,26 @@ static enum err apply_work(struct node *node, uint32_t most, uint32_t *ret_count
     return err;
 }
 
-/* Applies up to one transaction's worth of the current and the following work. */
-static enum err run_transaction(struct node *node, struct err_note *note)
+/* In the running transaction, after its entries. */
+static enum err settle_catalog(struct node *node)
+{
+    struct node_apply *apply = &node->apply;
+    struct table_txn strong;
+    if (!node_soft_waits(node) && !catalog_is_behind(apply->catalog)) {
+        return ERR_OK;
+    }
+    enum err err = bind_tables(node, CATALOG_GROUP);
+    store_write_tables(node->store, META_GROUP, &strong);
+    const struct catalog_work work = {.strong = &strong,
+                                      .own = &apply->tables,
+                                      .changes = apply->running ? &apply->sink : NULL,
+                                      .now_ms = loop_wall_clock()};
+    err = err == ERR_OK ? node_soft_take(node, &work) : err;
+    return err == ERR_OK ? catalog_settle(apply->catalog, &work) : err;
+}
+
+/* Applies up to so many entries of the current and the following work. */
+static enum err run_transaction(struct node *node, uint32_t most, struct err_note *note)
 {
     struct node_apply *apply = &node->apply;
     enum err err = store_write_begin(node->store, note);
@@ -355,12 +381,12 @@ static enum err run_transaction(struct node *node, struct err_note *note)
     }
     uint32_t done = 0;
     apply->until = loop_clock() + TXN_TIME;
-    while (err == ERR_OK && done < APPLY_ENTRIES_PER_TXN && loop_clock() < apply->until &&
-           next_entries(apply)) {
+    while (err == ERR_OK && done < most && loop_clock() < apply->until && next_entries(apply)) {
         uint32_t count = 0;
-        err = apply_work(node, APPLY_ENTRIES_PER_TXN - done, &count);
+        err = apply_work(node, most - done, &count);
         done += count;
     }
+    err = err == ERR_OK ? settle_catalog(node) : err;
     enum err finished = bind_tables(node, 0);
     err = err == ERR_OK ? finished : err;
     if (err != ERR_OK) {
@@ -372,9 +398,6 @@ static enum err run_transaction(struct node *node, struct err_note *note)
     if (err == ERR_OK && apply->level_stale) {
         apply->level_stale = false;
         err = look_at_level(node, note);
-    }
-    if (err == ERR_OK) {
-        publish(node);
     }
     return err;
 }
@@ -400,7 +423,9 @@ static enum err run_install(struct node *node, struct err_note *note)
     struct node_state_file file = {.group = group, .fits = is_wanted, .context = apply->work};
     enum err err = node_snapshot_load(node, &file, &index, note);
     if (err == ERR_OK && group == META_GROUP) {
-        err = look_at_level(node, note);
+        apply->level_stale = true;
+        catalog_note_all(apply->catalog);
+        err = run_transaction(node, 0, note);
     }
     if (err == ERR_OK) {
         note_done(apply, group, index);
@@ -434,7 +459,10 @@ static bool has_work(struct node_apply *apply)
 
 static void run_entries(struct node *node, struct err_note *note)
 {
-    enum err err = run_transaction(node, note);
+    enum err err = run_transaction(node, APPLY_ENTRIES_PER_TXN, note);
+    if (err == ERR_OK) {
+        publish(node);
+    }
     if (err == ERR_CORRUPT && note->text[0] == '\0') {
         (void)err_note_set(note, err, "a row of the state cannot be read");
     }
@@ -464,19 +492,49 @@ static void run_work(struct node *node, struct err_note *note)
     }
 }
 
+/* Returns whether there was any. */
+static bool work_a_little(struct node *node)
+{
+    struct node_apply *apply = &node->apply;
+    struct err_note note = {{0}};
+    bool drops = apply->dropping != 0;
+    if (drops) {
+        drop_some(node, &note);
+    }
+    if (apply->dead) {
+        return false;
+    }
+    if (has_work(apply) && (apply->dropping == 0 || next_entries(apply))) {
+        run_work(node, &note);
+    } else if (node_soft_waits(node) || catalog_is_behind(apply->catalog)) {
+        run_entries(node, &note); /* none: the catalog alone */
+    } else {
+        return drops;
+    }
+    return true;
+}
+
+static void work_until_idle(struct node *node)
+{
+    bool more = true;
+    while (more && !node->apply.dead) {
+        more = work_a_little(node);
+    }
+    if (node->apply.dead) {
+        node_soft_discard(node);
+    }
+}
+
 static void on_work(struct loop_inbox *inbox)
 {
     struct node_apply *apply = CONTAINER_OF(inbox, struct node_apply, from_core);
-    struct node *node = CONTAINER_OF(apply, struct node, apply);
-    while (!apply->dead && (has_work(apply) || apply->dropping != 0)) {
-        struct err_note note = {{0}};
-        if (apply->dropping != 0) {
-            drop_some(node, &note);
-        }
-        if (!apply->dead && has_work(apply) && (apply->dropping == 0 || next_entries(apply))) {
-            run_work(node, &note);
-        }
-    }
+    work_until_idle(CONTAINER_OF(apply, struct node, apply));
+}
+
+static void on_soft(struct loop_inbox *inbox)
+{
+    struct node_soft *soft = CONTAINER_OF(inbox, struct node_soft, to_apply);
+    work_until_idle(CONTAINER_OF(soft, struct node, soft));
 }
 
 bool node_apply_submit(struct node *node, struct apply_work *work)
@@ -494,7 +552,7 @@ static void *thread_main(void *arg)
 {
     struct node *node = arg;
     loop_run(node->apply.loop);
-    on_work(&node->apply.from_core);
+    work_until_idle(node);
     return NULL;
 }
 
@@ -513,6 +571,14 @@ enum err node_apply_start(struct node *node, struct err_note *note)
         list_init(&apply->waiting[i]);
     }
     inbox_init(&apply->from_core, apply->loop, INBOX_ITEMS, on_work);
+    node_soft_init(node, on_soft);
+    apply->catalog = catalog_new(node->cfg.id, &node->metrics);
+    err = run_transaction(node, 0, note);
+    if (err != ERR_OK) {
+        return err_note_wrap(note, err, "make the catalog of services");
+    }
+    atomic_store(&node->shown, store_number(node->store));
+    apply->running = true;
     int rc = pthread_create(&apply->thread, NULL, thread_main, node);
     CHECK(rc == 0);
     return ERR_OK;
@@ -524,8 +590,10 @@ void node_apply_stop(struct node *node)
     if (apply->loop == NULL) {
         return;
     }
-    loop_stop(apply->loop);
-    (void)pthread_join(apply->thread, NULL);
+    if (apply->running) {
+        loop_stop(apply->loop);
+        (void)pthread_join(apply->thread, NULL);
+    }
     struct apply_work *work = NULL;
     while ((work = inbox_pop(&apply->from_core)) != NULL) {
         mem_free(work);
@@ -543,6 +611,7 @@ void node_apply_stop(struct node *node)
         }
     }
     inbox_done(&apply->from_core);
+    node_soft_done(node);
     machine_done(&apply->machine);
     loop_free(apply->loop);
     apply->loop = NULL;

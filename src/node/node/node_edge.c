@@ -295,6 +295,9 @@ static void on_turn_end(struct loop_hook *hook)
     }
     node_edge_tell(edge, atomic_load_explicit(&edge->node->shown, memory_order_acquire));
     node_read_turn(edge);
+    if (edge == node_duties(edge->node)) {
+        node_soft_turn(edge->node);
+    }
     if (edge->wake_core) {
         edge->wake_core = false;
         inbox_wake(&edge->to_core);
@@ -489,16 +492,6 @@ uint32_t node_edge_number(const struct node_edge *edge)
 struct node *node_edge_node(struct node_edge *edge)
 {
     return edge->node;
-}
-
-void node_discovery_set(struct node_edge *edge, struct discovery *discovery)
-{
-    edge->discovery = discovery;
-}
-
-struct discovery *node_discovery(const struct node_edge *edge)
-{
-    return edge->discovery;
 }
 
 void node_changes_set(struct node_edge *edge, struct changes *changes)

@@ -122,12 +122,15 @@ uint64_t node_peer_silence_ms(const struct node *node, raft_node_id peer);
 /* Whether this node leads the meta group and its own term is committed. Any edge; a moment old. */
 bool node_is_leader(const struct node *node);
 
-/* What node_check_failed says from now on. */
-void node_note_check(struct node *node, uint32_t check_node, struct bytes check_id, bool failed);
 /* The health checker, for node_lease_renew; NULL: none is running. */
 struct health;
 void node_health_set(struct node *node, struct health *health);
 struct health *node_health(const struct node *node);
+
+/* The same for control/discovery. */
+struct discovery;
+void node_discovery_set(struct node *node, struct discovery *discovery);
+struct discovery *node_discovery(const struct node *node);
 
 enum {
     NODE_KEY_BYTES = 32
@@ -155,15 +158,7 @@ void node_note_side(struct node *node, uint32_t heard, uint32_t members, clk_ns 
 
 /* ---- what an edge keeps of its own ----------------------------------------------------------- */
 
-/* Tells this edge's watches of a change that only this edge has made, in something that it keeps
- * beside the tables. Not inside node_watch.changed. */
-void node_watch_tell(struct node_edge *edge, const struct apply_change *change);
-
-/* For control/discovery, on the edge's thread; NULL: none is there. */
-struct discovery;
-void node_discovery_set(struct node_edge *edge, struct discovery *discovery);
-struct discovery *node_discovery(const struct node_edge *edge);
-/* The same for control/changes. */
+/* For control/changes, on the edge's thread; NULL: none is there. */
 struct changes;
 void node_changes_set(struct node_edge *edge, struct changes *changes);
 struct changes *node_changes(const struct node_edge *edge);

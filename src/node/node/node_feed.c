@@ -255,11 +255,6 @@ static void tell_change(struct node_edge *edge, raft_group_id group,
     }
 }
 
-void node_watch_tell(struct node_edge *edge, const struct apply_change *change)
-{
-    tell_change(edge, META_GROUP, change);
-}
-
 static bool read_change(struct reader *in, struct apply_change *change)
 {
     change->table = (enum table_id)read_u8(in);

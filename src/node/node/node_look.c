@@ -50,7 +50,8 @@ static enum err take_snapshot(struct node_look_run *run)
         err = store_read_begin(run->reader);
     }
     if (err == ERR_OK) {
-        store_read_tables(run->reader, META_GROUP, &run->txn);
+        store_read_tables(run->reader, run->look->group != 0 ? run->look->group : META_GROUP,
+                          &run->txn);
         err = table_applied(&run->txn, &applied);
     }
     bool partial = err == ERR_OK && (node_read_is_partial(node, applied) ||

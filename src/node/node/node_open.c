@@ -215,7 +215,7 @@ static bool has_log(const struct node *node, raft_group_id group)
     return boot.last_index > 0 || (wal_has_replica(node->wal, group) && boot.hard_state.repairing);
 }
 
-/* Replicas that ended just before a crash may have left rows. */
+/* Replicas that ended just before a crash may have left rows. The catalog is made anew. */
 static enum err sweep_rows(struct node *node, struct err_note *note)
 {
     struct store_reader *reader = NULL;

@@ -17,6 +17,7 @@
  *   node_restore.c   a backup becomes the state of the whole cluster
  *   node_scrub.c     reads snapshot files again, to find damage
  *   node_snapshot.c  writing and installing snapshot files
+ *   node_soft.c      soft records on their way to the catalog
  *   node_groups.c    replicas of data groups: opened, closed, listed
  *   node_pass.c      data groups without a replica here: whom to ask, writes that are passed on
  *   node_hand_over.c a leader that stops makes another one lead
@@ -33,6 +34,7 @@
 #ifndef NODE_NODE_PRIV_H
 #define NODE_NODE_PRIV_H
 
+#include "catalog/catalog_maker.h"
 #include "disk/disk.h"
 #include "disk/identity.h"
 #include "jobs/jobs.h"
@@ -65,7 +67,6 @@ enum {
     EDGE_BACKLOG_MAX = 4096,
     APPLY_ENTRIES_PER_TXN = 8192,
     TAG_EDGE_SHIFT = 48,
-    FAILED_CHECKS_MAX = 1024, /* that cannot be stored as such; more are not told apart */
 };
 
 static inline raft_group_id node_group_of(const struct node_call *call)
@@ -237,7 +238,6 @@ struct node_edge {
     uint32_t watch_count;
     struct hash_seed seed;
     struct list listeners;
-    struct discovery *discovery;
     struct changes *changes;
     struct news *news;
     struct callers *callers;
@@ -296,7 +296,9 @@ struct node_apply {
     pthread_t thread;
     struct loop_inbox from_core;
     struct machine machine;
+    struct catalog *catalog;
     struct apply_sink sink;
+    clk_ms time_ms;                /* of the entry that is being applied */
     struct batch *open[EDGES_MAX]; /* the batches of the running transaction */
     struct list waiting[EDGES_MAX];
     bool told[EDGES_MAX];    /* something since it was woken last */
@@ -311,8 +313,35 @@ struct node_apply {
     clk_ns until;           /* the running transaction takes no further entry */
     raft_group_id dropping; /* its rows are being deleted; 0: none */
     bool level_stale;       /* what is committed next may have another level */
+    bool running;           /* its thread was started */
     bool dead;
 };
+
+/* node_soft.c */
+struct node_soft {
+    struct loop_inbox to_apply;
+    struct soft_batch *open; /* the duties', as the next two */
+    uint64_t given;
+    uint64_t told;
+    struct soft_batch *taking; /* apply's, as the next */
+    uint64_t taken;
+    _Atomic uint64_t shown;
+    _Atomic uint64_t side; /* heard, members */
+    _Atomic uint64_t whole_until;
+};
+
+/* Before the apply thread runs, which on_items is for. */
+void node_soft_init(struct node *node, void (*on_items)(struct loop_inbox *inbox));
+/* After it has ended, and the duties rest. */
+void node_soft_done(struct node *node);
+/* The duties, at the end of each turn. */
+void node_soft_turn(struct node *node);
+/* Apply: whether something has come; gives some of it to the catalog; that has been committed. */
+bool node_soft_waits(struct node *node);
+ERR_CHECKED enum err node_soft_take(struct node *node, const struct catalog_work *work);
+void node_soft_publish(struct node *node);
+/* Apply has given up: what has come goes. */
+void node_soft_discard(struct node *node);
 
 /* node_room.c; the duties', but for what is said under status_lock */
 struct node_disk_room {
@@ -390,6 +419,8 @@ struct node {
     struct node_frame_handler pass_handler;
     struct node_peers_file *peers_file; /* NULL: node_peers_start has not run */
     struct health *_Atomic health;
+    struct discovery *_Atomic discovery;
+    struct node_soft soft;
     void (*on_fatal)(void *self, enum err why, const char *text);
     void *on_fatal_self;
     enum err fatal; /* ERR_OK, or why the node has stopped; with on_fatal under status_lock */
@@ -416,8 +447,6 @@ struct node {
     _Atomic uint64_t cut_off_since; /* clk_ns; 0: it has a leader, or may have one soon */
     _Atomic uint64_t peer_heard[NODE_ID_MAX + 1];
     pthread_mutex_t status_lock;
-    uint64_t failed_checks[FAILED_CHECKS_MAX]; /* hashes of node and id; under status_lock */
-    uint32_t failed_count;                     /* likewise */
     struct node_status status;
     char members_wait[NODE_REFUSED_MAX]; /* under status_lock */
     struct node_rise rise;               /* likewise */

@@ -142,6 +142,27 @@ void node_read_cancel(struct node_edge *edge, struct node_reading *reading)
     list_remove(&reading->link);
 }
 
+struct peeking {
+    struct node_reading reading;
+    node_peek_fn *fn;
+    void *context;
+    enum err err;
+};
+
+static void on_peek(struct node_reading *reading, enum err err,
+                    const struct node_snapshot *snapshot)
+{
+    struct peeking *peek = CONTAINER_OF(reading, struct peeking, reading);
+    peek->err = err == ERR_OK ? peek->fn(peek->context, snapshot->txn) : err;
+}
+
+enum err node_peek(struct node_edge *edge, raft_group_id group, node_peek_fn *fn, void *context)
+{
+    struct peeking peek = {.reading = {.done = on_peek}, .fn = fn, .context = context};
+    enum err err = node_read(edge, &(struct node_call){.group = group}, NODE_STALE, &peek.reading);
+    return err == ERR_OK ? peek.err : err;
+}
+
 /* ---- rounds ---------------------------------------------------------------------------------- */
 
 static void move_all(struct list *from, struct list *to)
@@ -158,10 +179,17 @@ static void free_round(struct read_round *round)
     mem_free(round);
 }
 
+/* Whose leader is asked. */
+static raft_group_id log_of(struct list *link)
+{
+    raft_group_id group = CONTAINER_OF(link, struct node_reading, link)->group;
+    return group == CATALOG_GROUP ? META_GROUP : group;
+}
+
 static void move_group(struct list *from, struct list *to, raft_group_id group)
 {
     LIST_FOREACH_SAFE (link, after, from) {
-        if (CONTAINER_OF(link, struct node_reading, link)->group == group) {
+        if (log_of(link) == group) {
             list_remove(link);
             list_push_back(to, link);
         }
@@ -171,7 +199,7 @@ static void move_group(struct list *from, struct list *to, raft_group_id group)
 /* For the group of the oldest read. False: the core has no room now. */
 static bool start_round(struct node_edge *edge)
 {
-    raft_group_id group = CONTAINER_OF(edge->reads_new.next, struct node_reading, link)->group;
+    raft_group_id group = log_of(edge->reads_new.next);
     struct core_msg *msg = node_core_msg_new(CORE_READ, 0);
     msg->group = group;
     uint64_t id = ((uint64_t)(edge->number + 1) << TAG_EDGE_SHIFT) | ++edge->next_round;

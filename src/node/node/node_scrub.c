@@ -223,7 +223,7 @@ static bool state_next(struct node_scrub *self)
     }
     while (err == ERR_OK && applied == 0) {
         err = store_next_group(self->reader, self->group, &self->group);
-        if (err == ERR_OK) {
+        if (err == ERR_OK && self->group != CATALOG_GROUP) {
             store_read_tables(self->reader, self->group, &self->view);
             err = table_applied(&self->view, &applied);
         }

@@ -186,54 +186,6 @@ bool node_is_cut_off(const struct node *node)
     return since != 0 && loop_clock() >= since + CLK_MS(NODE_SILENT_MS);
 }
 
-static uint64_t hash_of_check(uint32_t check_node, struct bytes check_id)
-{
-    return hash_bytes((struct hash_seed){UINT64_C(0x756e73616964), check_node}, check_id);
-}
-
-/* Its place in the list; failed_count: it is not there. */
-static uint32_t find_failed(const struct node *node, uint64_t hash)
-{
-    uint32_t at = 0;
-    while (at < node->failed_count && node->failed_checks[at] != hash) {
-        at++;
-    }
-    return at;
-}
-
-void node_note_check(struct node *node, uint32_t check_node, struct bytes check_id, bool failed)
-{
-    uint64_t hash = hash_of_check(check_node, check_id);
-    (void)pthread_mutex_lock(&node->status_lock);
-    uint32_t at = find_failed(node, hash);
-    if (at < node->failed_count && !failed) {
-        node->failed_checks[at] = node->failed_checks[--node->failed_count];
-    } else if (at == node->failed_count && failed && at < FAILED_CHECKS_MAX) {
-        node->failed_checks[node->failed_count++] = hash;
-    }
-    (void)pthread_mutex_unlock(&node->status_lock);
-}
-
-bool node_check_failed(struct node *node, uint32_t check_node, struct bytes check_id)
-{
-    uint64_t hash = hash_of_check(check_node, check_id);
-    (void)pthread_mutex_lock(&node->status_lock);
-    bool failed = find_failed(node, hash) < node->failed_count;
-    (void)pthread_mutex_unlock(&node->status_lock);
-    return failed;
-}
-
-uint64_t node_failed_checks(struct node *node)
-{
-    (void)pthread_mutex_lock(&node->status_lock);
-    uint64_t digest = node->failed_count;
-    for (uint32_t i = 0; i < node->failed_count; i++) {
-        digest += node->failed_checks[i]; /* in any order */
-    }
-    (void)pthread_mutex_unlock(&node->status_lock);
-    return digest;
-}
-
 bool node_is_leader(const struct node *node)
 {
     return atomic_load_explicit(&node->leads, memory_order_relaxed);

@@ -1,7 +1,7 @@
 /* The API door: /metrics, in the Prometheus text format. Beside what the node's parts have
  * registered (base/metrics) it tells what a status knows: Raft, members, services, memory. */
 #include "api/api_priv.h"
-#include "discovery/discovery.h"
+#include "catalog/catalog.h"
 #include "metrics/metrics.h"
 #include "process/process.h"
 
@@ -147,7 +147,7 @@ static void escape(struct bytes name, char *dest, size_t size)
 static enum err put_service(void *context, const struct registry_service *service)
 {
     struct services *services = context;
-    const struct discovery_ask ask = {
+    const struct catalog_ask ask = {
         .service = service->key, .visit = count_instance, .context = services};
     char name[2 * REGISTRY_NAME_MAX + 1];
     char labels[LABELS_MAX];
@@ -157,7 +157,7 @@ static enum err put_service(void *context, const struct registry_service *servic
     }
     services->shown++;
     memset(services->counts, 0, sizeof(services->counts));
-    enum err err = discovery_service_instances(services->page->web->edge, services->txn, &ask);
+    enum err err = catalog_instances(services->txn, &ask);
     escape(service->name, name, sizeof(name));
     for (enum registry_status i = REGISTRY_PASSING; i <= REGISTRY_CRITICAL && err == ERR_OK; i++) {
         if (services->counts[i] > 0) {
@@ -169,12 +169,18 @@ static enum err put_service(void *context, const struct registry_service *servic
     return err == ERR_OK ? services->page->err : err;
 }
 
-static void put_services(struct page *page, struct table_txn *txn)
+static void put_services(struct node_reading *reading, enum err err,
+                         const struct node_snapshot *snapshot)
 {
+    struct page *page = CONTAINER_OF(reading, struct page, reading);
+    if (err != ERR_OK) {
+        return;
+    }
+    struct table_txn *txn = snapshot->txn;
     struct services services = {.page = page, .txn = txn};
     put_head(page, METRIC_SERVICE_INSTANCES);
     if (page->err == ERR_OK) {
-        page->err = discovery_services(page->web->edge, txn, put_service, &services);
+        page->err = registry_services(txn, put_service, &services);
     }
     put(page, METRIC_SERVICES_CUT, services.cut);
 }
@@ -193,19 +199,23 @@ static void on_snapshot(struct node_reading *reading, enum err err,
     put_raft(page, status, snapshot);
     mem_free(status);
     put_members(page, snapshot->txn);
-    put_services(page, snapshot->txn);
 }
 
 void api_metrics(const struct web_ask *ask)
 {
     struct page page = {.web = ask->door->web, .out = ask->http->out};
-    const struct node_call call = web_call(ask->http);
+    struct node_call call = web_call(ask->http);
     page.reading.done = on_snapshot;
     buf_clear(page.out);
     page.err = metrics_print(node_metrics(page.web->node), page.out);
     put_process(&page);
     /* Calls back before it returns. */
     enum err err = node_read(page.web->edge, &call, NODE_STALE, &page.reading);
+    if (err == ERR_OK) {
+        call.group = CATALOG_GROUP;
+        page.reading.done = put_services;
+        err = node_read(page.web->edge, &call, NODE_STALE, &page.reading);
+    }
     (void)err; /* no state to look at just now */
     if (page.err != ERR_OK) {
         web_refuse(ask->door, ask->http, page.err, NULL);

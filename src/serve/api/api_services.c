@@ -1,10 +1,10 @@
 /* The API door: services with their instances, for the CLI and the console. */
 #include "api/api_priv.h"
-#include "discovery/discovery.h"
+#include "catalog/catalog.h"
+#include "http/http_query.h"
 
 struct service_rows {
     const struct web_ask *ask;
-    struct node_edge *edge;
     struct json_out *out;
     struct table_txn *txn;
 };
@@ -17,9 +17,7 @@ static enum err write_check(void *context, const struct registry_check *check)
     json_out_field_bytes(out, "id", check->id);
     json_out_field_bytes(out, "name", check->name);
     json_out_field_str(out, "type", registry_check_type_name(check->type));
-    bool failed = discovery_check_failed(rows->edge, check);
-    json_out_field_str(out, "status",
-                       registry_status_name(failed ? REGISTRY_CRITICAL : check->status));
+    json_out_field_str(out, "status", registry_status_name(check->status));
     json_out_field_bytes(out, "notes", check->notes);
     json_out_field_bytes(out, "output", check->output);
     json_out_field_u64(out, "owner", check->owner);
@@ -54,14 +52,14 @@ static enum err write_place(const struct service_rows *rows,
 {
     struct json_out *out = rows->out;
     struct member member;
-    enum err err = discovery_member(rows->txn, instance->node, &member);
+    enum err err = catalog_member(rows->txn, instance->node, &member);
     if (err != ERR_OK && err != ERR_NOT_FOUND) {
         return err;
     }
     json_out_key(out, "node");
     json_out_bytes(out, err == ERR_OK ? member.name : bytes_of(NULL, 0));
     struct bytes address;
-    err = discovery_address(rows->txn, instance, &address);
+    err = catalog_address(rows->txn, instance, &address);
     if (err == ERR_OK) {
         json_out_field_bytes(out, "address", address);
         json_out_field_u64(out, "port", instance->port);
@@ -74,21 +72,17 @@ static enum err write_instance(void *context, const struct registry_instance *in
 {
     struct service_rows *rows = context;
     struct json_out *out = rows->out;
-    enum err err = discovery_see_instance(rows->edge, rows->txn, instance, &status);
-    if (err != ERR_OK) {
-        return err;
-    }
     json_out_object(out);
     json_out_field_bytes(out, "id", instance->id);
     json_out_field_str(out, "status", registry_status_name(status));
-    err = write_place(rows, instance);
+    enum err err = write_place(rows, instance);
     if (err != ERR_OK) {
         return err;
     }
     write_lists(out, instance);
     json_out_key(out, "checks");
     json_out_array(out);
-    err = discovery_instance_checks(rows->edge, rows->txn, instance, write_check, rows);
+    err = registry_instance_checks(rows->txn, instance, write_check, rows);
     json_out_array_end(out);
     json_out_object_end(out);
     return err;
@@ -98,7 +92,7 @@ static enum err write_service(void *context, const struct registry_service *serv
 {
     struct service_rows *rows = context;
     struct json_out *out = rows->out;
-    const struct discovery_ask ask = {
+    const struct catalog_ask ask = {
         .service = service->key,
         .visit = write_instance,
         .context = rows,
@@ -111,7 +105,7 @@ static enum err write_service(void *context, const struct registry_service *serv
     json_out_field_u64(out, "modify_index", service->modify_index);
     json_out_key(out, "instances");
     json_out_array(out);
-    enum err err = discovery_service_instances(rows->edge, rows->txn, &ask);
+    enum err err = catalog_instances(rows->txn, &ask);
     json_out_array_end(out);
     json_out_object_end(out);
     return err;
@@ -122,7 +116,6 @@ static enum err render(struct api_read *read, struct json_out *out,
 {
     struct service_rows rows = {
         .ask = &read->ask,
-        .edge = read->read.op.door->web->edge,
         .out = out,
         .txn = snapshot->txn,
     };
@@ -133,7 +126,7 @@ static enum err render(struct api_read *read, struct json_out *out,
         json_out_key(out, "services");
         json_out_array(out);
     }
-    enum err err = discovery_services(rows.edge, snapshot->txn, write_service, &rows);
+    enum err err = registry_services(snapshot->txn, write_service, &rows);
     if (err == ERR_OK) {
         json_out_array_end(out);
         json_out_object_end(out);
@@ -144,13 +137,13 @@ static enum err render(struct api_read *read, struct json_out *out,
 /* Everything that the answer shows. */
 static enum err index_of(struct web_read *read, struct table_txn *txn, uint64_t *ret_index)
 {
-    struct node_edge *edge = read->op.door->web->edge;
+    (void)read;
     uint64_t services = 0;
     uint64_t checks = 0;
     uint64_t members = 0;
-    enum err err = discovery_index_of_all_services(edge, txn, &services);
+    enum err err = registry_index_of_all_services(txn, &services);
     if (err == ERR_OK) {
-        err = discovery_index_of_checks(edge, txn, &checks);
+        err = registry_index_of_checks(txn, &checks);
     }
     if (err == ERR_OK) {
         err = member_index(txn, &members);
@@ -167,6 +160,8 @@ void api_services(const struct web_ask *ask)
     struct api_read *read = api_read_new(ask);
     if (read != NULL) {
         read->render = render;
+        read->read.group = CATALOG_GROUP;
+        read->read.falls_back = !http_query_has(ask->http->query, "consistent");
         web_stream_scans(&read->stream, ask->http->arena, TABLE_SERVICES);
         read->read.index = index_of;
         read->read.topics[0] = (struct web_topic){.table = TABLE_INSTANCES, .prefix = true};

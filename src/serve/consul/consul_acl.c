@@ -234,7 +234,7 @@ static bool has_grant(struct bytes grants, enum access_grant_kind kind, struct b
 static enum err write_row(void *context, const struct access_object *object)
 {
     const struct acl_list *list = context;
-    clk_ms now_ms = loop_wall_ms(node_edge_loop(list->view->edge));
+    clk_ms now_ms = loop_wall_ms(list->read->ask.door->web->loop);
     bool gone = object->expires_ms > 0 && object->expires_ms <= now_ms;
     if (!gone && has_grant(object->grants, ACCESS_GRANT_POLICY, list->policy) &&
         has_grant(object->grants, ACCESS_GRANT_ROLE, list->role)) {

@@ -71,10 +71,8 @@ struct rows {
 static enum err visit_member(void *context, const struct member *member)
 {
     const struct rows *rows = context;
-    struct member seen = *member;
     if (consul_shows_node(rows->read, member)) {
-        discovery_see_member(rows->view->edge, &seen);
-        write_member(rows->view, &seen);
+        write_member(rows->view, member);
     }
     return ERR_OK;
 }

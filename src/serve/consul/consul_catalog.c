@@ -97,7 +97,7 @@ static enum err collect_tags(void *context, const struct registry_instance *inst
 static enum err write_service_tags(void *context, const struct registry_service *service)
 {
     struct service_tags *all = context;
-    const struct discovery_ask ask = {
+    const struct catalog_ask ask = {
         .service = service->key,
         .visit = collect_tags,
         .context = all,
@@ -106,7 +106,7 @@ static enum err write_service_tags(void *context, const struct registry_service 
         return ERR_OK;
     }
     all->count = 0;
-    enum err err = discovery_service_instances(all->view->edge, all->view->txn, &ask);
+    enum err err = catalog_instances(all->view->txn, &ask);
     if (err != ERR_OK || bytes_eq_str(service->key, "consul")) {
         return err;
     }
@@ -134,9 +134,7 @@ static enum err render_services(struct consul_read *read, struct consul_view *vi
         }
     }
     struct service_tags all = {.read = read, .view = view, .tags = read->scratch};
-    enum err err = read->no_match
-                       ? ERR_OK
-                       : discovery_services(view->edge, view->txn, write_service_tags, &all);
+    enum err err = read->no_match ? ERR_OK : registry_services(view->txn, write_service_tags, &all);
     if (err == ERR_OK) {
         json_out_object_end(view->out);
     }
@@ -145,7 +143,8 @@ static enum err render_services(struct consul_read *read, struct consul_view *vi
 
 static enum err index_of_services(struct web_read *read, struct table_txn *txn, uint64_t *ret_index)
 {
-    return discovery_index_of_all_services(read->op.door->web->edge, txn, ret_index);
+    (void)read;
+    return registry_index_of_all_services(txn, ret_index);
 }
 
 void consul_catalog_services(const struct web_ask *ask)

@@ -350,7 +350,9 @@ static void start(const struct web_ask *ask, bool deregister)
         web_refuse(ask->door, ask->http, err, note.text[0] == '\0' ? NULL : "%s", note.text);
         return;
     }
+    op->read.group = CATALOG_GROUP;
     op->read.consistency = NODE_CONSISTENT;
+    op->read.falls_back = true;
     op->read.answer = on_node;
     web_read_start(&op->read);
 }

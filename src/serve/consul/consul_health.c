@@ -21,7 +21,7 @@ static enum err visit_newest(void *context, const struct registry_instance *inst
     struct newest *newest = context;
     struct member member;
     uint64_t index = 0;
-    enum err err = discovery_member(newest->txn, instance->node, &member);
+    enum err err = catalog_member(newest->txn, instance->node, &member);
     if (err == ERR_OK) {
         index = member.modify_index;
     } else if (err == ERR_NOT_FOUND) {
@@ -34,14 +34,14 @@ static enum err visit_newest(void *context, const struct registry_instance *inst
 
 /* The answer's mark serves here first. */
 static enum err visit_in_parts(struct consul_read *read, struct table_txn *txn,
-                               const struct discovery_ask *ask)
+                               const struct catalog_ask *ask)
 {
     struct table_mark *mark = read->stream.mark;
     if (mark != NULL && read->newest == 0) {
         table_mark_begin(mark, TABLE_INSTANCES);
     }
     txn->mark = mark;
-    enum err err = discovery_service_instances(read->ask.door->web->edge, txn, ask);
+    enum err err = catalog_instances(txn, ask);
     txn->mark = NULL;
     if (mark != NULL && err == ERR_OK) {
         table_mark_begin(mark, read->scans);
@@ -55,15 +55,14 @@ enum err consul_index_of_service(struct web_read *web_read, struct table_txn *tx
                                  uint64_t *ret_index)
 {
     struct consul_read *read = CONTAINER_OF(web_read, struct consul_read, read);
-    struct node_edge *edge = web_read->op.door->web->edge;
     struct newest newest = {.txn = txn, .index = read->newest};
-    const struct discovery_ask ask = {
+    const struct catalog_ask ask = {
         .service = read->ask.rest,
         .visit = visit_newest,
         .context = &newest,
     };
     uint64_t index = 0;
-    enum err err = discovery_index_of_service(edge, txn, read->ask.rest, &index);
+    enum err err = registry_index_of_service(txn, read->ask.rest, &index);
     raise_to(&newest, index);
     if (err == ERR_OK && bytes_eq_nocase(read->ask.rest, BYTES_LITERAL("consul"))) {
         err = member_index(txn, &index);
@@ -115,6 +114,7 @@ static enum err visit_member_as_instance(void *context, const struct member *mem
         .weight_passing = 1,
         .weight_warning = 1,
         .origin = REGISTRY_ORIGIN_CONSUL,
+        .said = REGISTRY_UP,
         .create_index = member->create_index,
         .modify_index = member->modify_index,
     };
@@ -124,7 +124,7 @@ static enum err visit_member_as_instance(void *context, const struct member *mem
 enum err consul_each_instance(struct consul_read *read, struct consul_view *view,
                               registry_instance_fn *visit, void *context)
 {
-    const struct discovery_ask ask = {
+    const struct catalog_ask ask = {
         .service = read->ask.rest,
         .visit = visit,
         .context = context,
@@ -135,13 +135,13 @@ enum err consul_each_instance(struct consul_read *read, struct consul_view *view
         return ERR_OK;
     }
     if (bytes_eq_nocase(read->ask.rest, BYTES_LITERAL("consul"))) {
-        err = discovery_service_get(view->edge, view->txn, read->ask.rest, &service);
+        err = registry_service_get(view->txn, read->ask.rest, &service);
         if (err == ERR_NOT_FOUND) {
             struct nodes_as_service nodes = {.visit = visit, .context = context};
             return member_each(view->txn, visit_member_as_instance, &nodes);
         }
     }
-    return err == ERR_OK ? discovery_service_instances(view->edge, view->txn, &ask) : err;
+    return err == ERR_OK ? catalog_instances(view->txn, &ask) : err;
 }
 
 /* A key of the registry's tables: ASCII letters in lower case. */
@@ -159,6 +159,7 @@ static struct bytes lower(const struct web_ask *ask)
 
 void consul_watch_service(struct consul_read *read)
 {
+    read->service = read->ask.rest;
     consul_read_watch(read, TABLE_SERVICES, lower(&read->ask), false);
     consul_read_watch(read, TABLE_MEMBERS, bytes_of(NULL, 0), true);
 }
@@ -173,8 +174,6 @@ struct health_row {
 
 /* Whether others look after the instance while its node is away. */
 struct care {
-    const struct consul_view *view;
-    bool failed;  /* as this node knows alone */
     bool watched; /* a check of its own is run by another node */
     bool waits;   /* one is not */
 };
@@ -183,7 +182,6 @@ static enum err look_after(void *context, const struct registry_check *check)
 {
     struct care *care = context;
     bool runs = check->instance_id.len > 0 && check->type != REGISTRY_CHECK_NONE;
-    care->failed = care->failed || discovery_check_failed(care->view->edge, check);
     care->watched = care->watched || (runs && check->owner != 0);
     care->waits = care->waits || (runs && check->owner == 0);
     return ERR_OK;
@@ -204,7 +202,7 @@ static enum err write_health_row(void *context, const struct registry_instance *
     struct health_row *row = context;
     struct consul_view *view = row->view;
     struct member member;
-    struct care care = {.view = view};
+    struct care care = {.watched = false};
     if (!consul_tags_fit(row->read, instance)) {
         return ERR_OK;
     }
@@ -213,14 +211,14 @@ static enum err write_health_row(void *context, const struct registry_instance *
         return ERR_OK;
     }
     if (err == ERR_OK) {
-        err = discovery_instance_checks(view->edge, view->txn, instance, look_after, &care);
+        err = registry_instance_checks(view->txn, instance, look_after, &care);
     }
     if (err != ERR_OK) {
         return err;
     }
-    bool watched = care.watched && !care.waits && !node_is_cut_off(node_edge_node(view->edge));
-    bool passing = status == REGISTRY_PASSING && !care.failed &&
-                   consul_serf_status(&member, watched) == REGISTRY_PASSING;
+    bool watched = care.watched && !care.waits;
+    bool passing =
+        status == REGISTRY_PASSING && consul_serf_status(&member, watched) == REGISTRY_PASSING;
     if (row->read->passing && !passing) {
         return ERR_OK;
     }
@@ -233,7 +231,7 @@ static enum err write_health_row(void *context, const struct registry_instance *
     json_out_key(view->out, "Checks");
     json_out_array(view->out);
     consul_write_serf(view, &member, watched);
-    err = discovery_instance_checks(view->edge, view->txn, instance, write_row_check, row);
+    err = registry_instance_checks(view->txn, instance, write_row_check, row);
     json_out_array_end(view->out);
     json_out_object_end(view->out);
     return err;
@@ -277,9 +275,7 @@ struct check_list {
 static enum err write_listed_check(void *context, const struct registry_check *check)
 {
     const struct check_list *list = context;
-    enum registry_status status =
-        discovery_check_failed(list->view->edge, check) ? REGISTRY_CRITICAL : check->status;
-    if (list->read->no_match || (!list->read->any_state && status != list->read->state) ||
+    if (list->read->no_match || (!list->read->any_state && check->status != list->read->state) ||
         !consul_shows_check(list->read, list->view->txn, check)) {
         return ERR_OK;
     }
@@ -292,8 +288,7 @@ static enum err render_checks(struct consul_read *read, struct consul_view *view
     if (consul_begins(read)) {
         json_out_array(view->out);
     }
-    enum err err =
-        discovery_service_checks(view->edge, view->txn, read->ask.rest, write_listed_check, &list);
+    enum err err = registry_service_checks(view->txn, read->ask.rest, write_listed_check, &list);
     if (err == ERR_OK) {
         json_out_array_end(view->out);
     }
@@ -319,13 +314,13 @@ void consul_health_checks(const struct web_ask *ask)
 /* The last change to any instance, check or node. */
 static enum err index_of_all(struct web_read *read, struct table_txn *txn, uint64_t *ret_index)
 {
-    struct node_edge *edge = read->op.door->web->edge;
+    (void)read;
     struct newest newest = {.txn = txn};
     uint64_t index = 0;
-    enum err err = discovery_index_of_all_services(edge, txn, &index);
+    enum err err = registry_index_of_all_services(txn, &index);
     raise_to(&newest, index);
     if (err == ERR_OK) {
-        err = discovery_index_of_checks(edge, txn, &index);
+        err = registry_index_of_checks(txn, &index);
         raise_to(&newest, index);
     }
     if (err == ERR_OK) {
@@ -357,7 +352,6 @@ static enum err render_node(struct consul_read *read, struct consul_view *view)
     }
     enum err err = member_find(view->txn, read->ask.rest, &member);
     if (err == ERR_OK && begins && consul_shows_node(read, &member)) {
-        discovery_see_member(view->edge, &member);
         consul_write_serf(view, &member, false);
     }
     if (err == ERR_OK) {
@@ -387,11 +381,9 @@ void consul_health_node(const struct web_ask *ask)
 static enum err write_listed_serf(void *context, const struct member *member)
 {
     const struct check_list *list = context;
-    struct member seen = *member;
-    discovery_see_member(list->view->edge, &seen);
-    bool wanted = list->read->any_state || consul_serf_status(&seen, false) == list->read->state;
+    bool wanted = list->read->any_state || consul_serf_status(member, false) == list->read->state;
     if (wanted && !list->read->no_match && consul_shows_node(list->read, member)) {
-        consul_write_serf(list->view, &seen, false);
+        consul_write_serf(list->view, member, false);
     }
     return ERR_OK;
 }
@@ -405,7 +397,7 @@ static enum err render_state(struct consul_read *read, struct consul_view *view)
         err = member_each(view->txn, write_listed_serf, &list);
     }
     if (err == ERR_OK) {
-        err = discovery_checks(view->edge, view->txn, write_listed_check, &list);
+        err = registry_checks(view->txn, write_listed_check, &list);
     }
     if (err == ERR_OK) {
         json_out_array_end(view->out);

@@ -4,7 +4,7 @@
 #ifndef CONSUL_CONSUL_PRIV_H
 #define CONSUL_CONSUL_PRIV_H
 
-#include "discovery/discovery.h"
+#include "catalog/catalog.h"
 #include "kv/kv.h"
 #include "member/member.h"
 #include "registry/registry.h"
@@ -52,7 +52,6 @@ static inline uint32_t consul_level(const struct web_ask *ask)
 
 /* What rows are written from and to. */
 struct consul_view {
-    struct node_edge *edge;
     struct table_txn *txn;
     const struct node_cfg *cfg;
     struct json_out *out;
@@ -76,6 +75,7 @@ struct consul_read {
     bool no_match;                             /* a filter that nothing in this cluster fits */
     struct bytes tags[CONSUL_TAG_FILTERS_MAX]; /* all must be there */
     size_t tag_count;
+    struct bytes service;   /* that the answer is about; empty: several */
     uint32_t node;          /* whose service is asked for by its ID */
     struct bytes separator; /* of kv ?keys */
     struct bytes secret;    /* of acl: of the token, for who has shown it */
@@ -108,10 +108,9 @@ struct consul_read {
 /* Parses what all reads have in common: consistency, index, wait, dc, ns, filter. NULL: the request
  * has been refused. */
 struct consul_read *consul_read_new(const struct web_ask *ask);
-/* The same for services and their health: while there can be no leader, a default read shows what
- * this node knows. */
+/* The same for the catalog: without a leader a default read shows what this node knows. */
 struct consul_read *consul_services_read_new(const struct web_ask *ask);
-/* The same for a read of what this node knows, without blocking and headers. */
+/* The same for a read of what this node's catalog has, without blocking and headers. */
 struct consul_read *consul_agent_read_new(const struct web_ask *ask);
 void consul_read_watch(struct consul_read *read, enum table_id table, struct bytes key,
                        bool prefix);

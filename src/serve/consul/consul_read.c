@@ -121,7 +121,7 @@ static bool parse_filters(struct consul_read *read)
 
 static void answer(struct web_read *web_read, const struct node_snapshot *snapshot, uint64_t index);
 
-struct consul_read *consul_agent_read_new(const struct web_ask *ask)
+static struct consul_read *new_read(const struct web_ask *ask)
 {
     struct consul_read *read = web_op_new(ask->door, ask->http, sizeof(*read));
     if (read == NULL) {
@@ -137,9 +137,18 @@ struct consul_read *consul_agent_read_new(const struct web_ask *ask)
     return read;
 }
 
+struct consul_read *consul_agent_read_new(const struct web_ask *ask)
+{
+    struct consul_read *read = new_read(ask);
+    if (read != NULL) {
+        read->read.group = CATALOG_GROUP;
+    }
+    return read;
+}
+
 struct consul_read *consul_read_new(const struct web_ask *ask)
 {
-    struct consul_read *read = consul_agent_read_new(ask);
+    struct consul_read *read = new_read(ask);
     if (read == NULL || !parse_consistency(read) || !parse_blocking(read)) {
         return NULL;
     }
@@ -149,10 +158,9 @@ struct consul_read *consul_read_new(const struct web_ask *ask)
 struct consul_read *consul_services_read_new(const struct web_ask *ask)
 {
     struct consul_read *read = consul_read_new(ask);
-    if (read != NULL && read->read.consistency == NODE_CONSISTENT &&
-        !http_query_has(ask->http->query, "consistent") && node_is_cut_off(ask->door->web->node)) {
-        read->read.consistency = NODE_STALE;
-        read->label = "stale";
+    if (read != NULL) {
+        read->read.group = CATALOG_GROUP;
+        read->read.falls_back = !http_query_has(ask->http->query, "consistent");
     }
     return read;
 }
@@ -196,14 +204,15 @@ void consul_headers_make(struct consul_headers *headers, const struct consul_rea
                snapshot->known_leader ? BYTES_LITERAL("true") : BYTES_LITERAL("false"));
     add_header(headers, BYTES_LITERAL("X-Consul-LastContact"),
                text_u64(snapshot->last_contact_ms, headers->contact));
-    add_header(headers, BYTES_LITERAL("X-Consul-Effective-Consistency"), bytes_of_str(read->label));
+    add_header(headers, BYTES_LITERAL("X-Consul-Effective-Consistency"),
+               read->read.consistency == NODE_STALE ? BYTES_LITERAL("stale")
+                                                    : bytes_of_str(read->label));
 }
 
 static enum err write_part(struct web_stream *stream, const struct node_snapshot *snapshot)
 {
     struct consul_read *read = CONTAINER_OF(stream, struct consul_read, stream);
     struct consul_view view = {
-        .edge = read->ask.door->web->edge,
         .txn = snapshot->txn,
         .cfg = consul_cfg(&read->ask),
         .out = &stream->out,
@@ -233,6 +242,7 @@ static void answer(struct web_read *web_read, const struct node_snapshot *snapsh
         read->catches_up = false;
         read->begun = false;
         read->read.consistency = NODE_CONSISTENT;
+        read->read.falls_back = true;
         web_read_start(&read->read);
         return;
     }

@@ -66,10 +66,7 @@ static enum err unknown_member(struct consul_view *view, uint32_t node, struct m
 
 enum err consul_member(struct consul_view *view, uint32_t node, struct member *ret_member)
 {
-    enum err err = discovery_member(view->txn, node, ret_member);
-    if (err == ERR_OK) {
-        discovery_see_member(view->edge, ret_member);
-    }
+    enum err err = catalog_member(view->txn, node, ret_member);
     return err == ERR_NOT_FOUND ? unknown_member(view, node, ret_member) : err;
 }
 
@@ -372,13 +369,6 @@ static void write_check_fields(struct consul_view *view, const struct registry_c
 enum err consul_write_check(struct consul_view *view, const struct registry_check *check,
                             const struct registry_instance *instance)
 {
-    struct registry_check failed;
-    if (discovery_check_failed(view->edge, check)) {
-        failed = *check;
-        failed.status = REGISTRY_CRITICAL;
-        failed.output = BYTES_LITERAL("It fails; there is no leader to store why");
-        check = &failed;
-    }
     struct member member;
     struct registry_instance found;
     enum err err = consul_member(view, check->node, &member);

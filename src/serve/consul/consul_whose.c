@@ -9,6 +9,13 @@ enum {
     NAMES_MAX = 512 /* bytes */
 };
 
+static struct node_call catalog_call(const struct web_ask *ask)
+{
+    struct node_call call = web_call(ask->http);
+    call.group = CATALOG_GROUP;
+    return call;
+}
+
 struct looking {
     const struct web_ask *ask;
     struct table_txn *txn;
@@ -46,7 +53,7 @@ static enum err look_at(void *context, const struct member *member)
     struct bytes address = {NULL, 0};
     enum err err = find_on(l, member->node, &found);
     if (err == ERR_OK) {
-        err = discovery_address(l->txn, &found, &address);
+        err = catalog_address(l->txn, &found, &address);
     }
     if (err != ERR_OK) {
         return err == ERR_NOT_FOUND ? ERR_OK : err;
@@ -112,7 +119,7 @@ uint32_t consul_node_of(const struct web_ask *ask, struct bytes id, bool of_chec
         .reading = {.done = on_read},
         .looking = {.ask = ask, .id = id, .of_check = of_check},
     };
-    struct node_call call = web_call(ask->http);
+    struct node_call call = catalog_call(ask);
     enum err err = node_read(ask->door->web->edge, &call, NODE_STALE, &read.reading);
     err = err == ERR_OK ? read.err : err;
     if (err == ERR_OK && read.looking.count == 1) {
@@ -212,7 +219,7 @@ bool consul_refuse_id(const struct web_ask *ask, uint32_t node, struct bytes id,
                               .id = id,
                               .of_check = of_check,
                               .resource = ACCESS_SERVICE};
-    struct node_call call = web_call(ask->http);
+    struct node_call call = catalog_call(ask);
     if (!web_asks(ask)) {
         return false;
     }
@@ -239,7 +246,7 @@ bool consul_refuse_registration(const struct web_ask *ask, const struct registry
                               .ask = ask,
                               .node = instance->node,
                               .id = instance->id};
-    struct node_call call = web_call(ask->http);
+    struct node_call call = catalog_call(ask);
     if (!web_asks(ask)) {
         return false;
     }
@@ -270,7 +277,7 @@ static void on_replaced_check(struct node_reading *reading, enum err err,
 bool consul_refuse_checks(const struct web_ask *ask, uint32_t node, struct bytes instance_id,
                           const struct registry_check *checks, uint32_t count)
 {
-    struct node_call call = web_call(ask->http);
+    struct node_call call = catalog_call(ask);
     for (uint32_t i = 0; i < count && web_asks(ask); i++) {
         uint8_t text[REGISTRY_CHECK_ID_MAX];
         struct owner_read read = {.reading = {.done = on_replaced_check},

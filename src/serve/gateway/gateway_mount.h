@@ -30,12 +30,10 @@ struct gateway_mount {
     struct node_listener listener;
     struct node_reading reading;
     struct loop_call refresh;
-    struct loop_timer look; /* while nobody leads */
-    uint64_t sight;         /* discovery_sight, as of the services that were read last */
-    bool left;              /* it follows no more */
-    bool given;             /* the configuration has services that need not be registered */
-    bool all_changed;       /* services */
-    bool caught_up;         /* the traffic table is complete; the services are with the next read */
+    bool left;        /* it follows no more */
+    bool given;       /* the configuration has services that need not be registered */
+    bool all_changed; /* services */
+    bool caught_up;   /* the traffic table is complete; the services are with the next read */
     size_t changed_count;
     char changed[GATEWAY_CHANGED_MAX][REGISTRY_NAME_MAX + 1];
     /* What breakers tell each other; see gateway_talk.c. */

@@ -1,15 +1,12 @@
-/* Keeps one edge's services as the node's tables have them.
+/* Keeps one edge's services as the node's catalog has them.
  *
  * Place: serve/gateway. Changes come by the node's feed and are gathered; once per turn, in a
  * deferred call, one stale read brings those services whose instances or checks changed. An edge
  * that has lost changes reads everything. Routes and policies: gateway_traffic.c.
  *
- * While nobody leads, nobody writes down who has died. Then the edge looks twice a second at what
- * the node knows by itself, as readers of the APIs do, and reads everything when that has changed.
- *
  * An instance's address is its own, or its node's when it has none; a host name is followed by
  * service/names.c. */
-#include "discovery/discovery.h"
+#include "catalog/catalog.h"
 #include "gateway/gateway_mount.h"
 #include "log/log.h"
 #include "loop/loop.h"
@@ -22,12 +19,9 @@ enum {
     ENDPOINTS_MAX = 4096 /* per service */
 };
 
-#define LOOK_INTERVAL CLK_MS(500)
-
 /* --- services --- */
 
 struct collector {
-    struct node_edge *edge;
     struct table_txn *txn;
     struct gateway_endpoint_def *list;
     size_t count;
@@ -68,10 +62,7 @@ static enum err collect(void *context, const struct registry_instance *instance,
 {
     struct collector *c = context;
     struct bytes address = {NULL, 0};
-    enum err err = discovery_see_instance(c->edge, c->txn, instance, &status);
-    if (err == ERR_OK) {
-        err = discovery_address(c->txn, instance, &address);
-    }
+    enum err err = catalog_address(c->txn, instance, &address);
     if (err != ERR_OK) {
         return err;
     }
@@ -128,7 +119,7 @@ static enum err read_service(struct gateway_mount *mount, struct table_txn *txn,
         read_fixed(mount, traffic);
         return ERR_OK;
     }
-    enum err err = discovery_service_get(mount->edge, txn, name, &service);
+    enum err err = registry_service_get(txn, name, &service);
     if (err == ERR_NOT_FOUND) {
         if (traffic->judges) {
             gateway_edge_set_service(mount->proxy, name, NULL, 0);
@@ -137,14 +128,14 @@ static enum err read_service(struct gateway_mount *mount, struct table_txn *txn,
         }
         return ERR_OK;
     }
-    struct collector c = {.edge = mount->edge, .txn = txn};
-    const struct discovery_ask ask = {
+    struct collector c = {.txn = txn};
+    const struct catalog_ask ask = {
         .service = name,
         .visit = collect,
         .context = &c,
     };
     if (err == ERR_OK) {
-        err = discovery_service_instances(mount->edge, txn, &ask);
+        err = catalog_instances(txn, &ask);
     }
     if (err == ERR_OK) {
         hand_over(mount, name, &c);
@@ -171,13 +162,13 @@ static bool is_there(void *context, struct bytes name)
     struct registry_service service;
     const struct traffic_table *traffic = gateway_edge_traffic(all->mount->proxy);
     return is_given(traffic_table_find(traffic, name)) ||
-           discovery_service_get(all->mount->edge, all->txn, name, &service) != ERR_NOT_FOUND;
+           registry_service_get(all->txn, name, &service) != ERR_NOT_FOUND;
 }
 
 static enum err read_all_services(struct gateway_mount *mount, struct table_txn *txn)
 {
     struct all_services all = {mount, txn};
-    enum err err = discovery_services(mount->edge, txn, read_one_of_all, &all);
+    enum err err = registry_services(txn, read_one_of_all, &all);
     const struct traffic_table *traffic = gateway_edge_traffic(mount->proxy);
     for (uint32_t i = 0; i < traffic_table_services(traffic) && err == ERR_OK; i++) {
         const struct traffic_service *service = traffic_table_service(traffic, i);
@@ -202,32 +193,10 @@ static enum err read_changed_services(struct gateway_mount *mount, struct table_
 
 /* --- refreshing --- */
 
-static void refresh(struct loop_call *call);
-
-static void on_look(struct loop_timer *timer)
-{
-    refresh(&CONTAINER_OF(timer, struct gateway_mount, look)->refresh);
-}
-
-/* Before the services are read. */
-static void look_around(struct gateway_mount *mount, const struct node_snapshot *snapshot)
-{
-    struct loop *loop = node_edge_loop(mount->edge);
-    uint64_t sight = discovery_sight(mount->edge);
-    mount->all_changed = mount->all_changed || sight != mount->sight;
-    mount->sight = sight;
-    if (!snapshot->known_leader) {
-        loop_timer_set(loop, &mount->look, loop_now(loop) + LOOK_INTERVAL, on_look);
-    }
-}
-
 static void on_snapshot(struct node_reading *reading, enum err err,
                         const struct node_snapshot *snapshot)
 {
     struct gateway_mount *mount = CONTAINER_OF(reading, struct gateway_mount, reading);
-    if (err == ERR_OK) {
-        look_around(mount, snapshot);
-    }
     if (err == ERR_OK && mount->all_changed) {
         err = read_all_services(mount, snapshot->txn);
     } else if (err == ERR_OK) {
@@ -249,7 +218,8 @@ static void on_snapshot(struct node_reading *reading, enum err err,
 static void refresh(struct loop_call *call)
 {
     struct gateway_mount *mount = CONTAINER_OF(call, struct gateway_mount, refresh);
-    const struct node_call who = {.principal = BYTES_LITERAL("system:gateway")};
+    const struct node_call who = {.principal = BYTES_LITERAL("system:gateway"),
+                                  .group = CATALOG_GROUP};
     mount->reading.done = on_snapshot;
     enum err err = node_read(mount->edge, &who, NODE_STALE, &mount->reading);
     if (err != ERR_OK) {
@@ -304,16 +274,14 @@ static void on_event(struct node_listener *listener, enum node_event event)
     struct gateway_mount *mount = CONTAINER_OF(listener, struct gateway_mount, listener);
     if (event == NODE_EVENT_LAGGED) {
         gateway_tables_read_all(mount);
-    } else if (event == NODE_EVENT_LEADER) {
-        refresh_later(mount);
     }
 }
 
 enum err gateway_tables_follow(struct gateway_mount *mount)
 {
     list_init(&mount->refresh.link);
-    mount->services.changed = on_services;
-    mount->members.changed = on_members;
+    mount->services = (struct node_watch){.changed = on_services, .group = CATALOG_GROUP};
+    mount->members = (struct node_watch){.changed = on_members, .group = CATALOG_GROUP};
     mount->listener.event = on_event;
     const struct bytes all = {NULL, 0};
     enum err err = node_watch_add(mount->edge, &mount->services, TABLE_SERVICES, all, true);
@@ -329,7 +297,6 @@ void gateway_tables_leave(struct gateway_mount *mount)
 {
     mount->left = true;
     loop_call_cancel(&mount->refresh);
-    loop_timer_cancel(node_edge_loop(mount->edge), &mount->look);
     node_watch_remove(mount->edge, &mount->services);
     node_watch_remove(mount->edge, &mount->members);
     node_unlisten(mount->edge, &mount->listener);

@@ -1,13 +1,15 @@
 /* Reads for a request: watching, waiting, answering. */
 #include "web/web_read.h"
 
+#include "catalog/catalog.h"
 #include "check/check.h"
 #include "web/web_access.h"
 
 enum {
     /* A change can be told a moment before a snapshot shows it (node/node.h, promise 2). */
     LOOK_LATER_MS = 1,
-    FOREIGN_WAIT_MS = 5000
+    FOREIGN_WAIT_MS = 5000,
+    FALL_BACK_MS = 1000 /* an election is over by then */
 };
 
 static struct web *web_of(const struct web_read *read)
@@ -127,13 +129,23 @@ static void wait_on(struct web_read *read)
 
 /* The client's index is from another life of the cluster, which has begun anew: a read that asked
  * the leader sees a state as new as any that an index was told of. To wait for more would take as
- * long as the old life did, so the client soon hears where the new one is. */
+ * long as the old life did, so the client soon hears where the new one is. Or it is another
+ * node's number for the catalog, which may have shown less than this one does. */
 static void limit_foreign_wait(struct web_read *read, const struct node_snapshot *snapshot)
 {
-    if (read->consistency == NODE_CONSISTENT && !read->waits && read->min_index > snapshot->index &&
-        read->wait_ms > FOREIGN_WAIT_MS) {
+    bool is_foreign = read->group == CATALOG_GROUP ? read->min_index > read->found
+                                                   : read->consistency == NODE_CONSISTENT &&
+                                                         read->min_index > snapshot->index;
+    if (is_foreign && !read->waits && read->wait_ms > FOREIGN_WAIT_MS) {
         read->wait_ms = FOREIGN_WAIT_MS;
     }
+}
+
+/* The catalog's indices are times: this node has not told one that lies ahead of its clock. */
+static bool is_ahead(const struct web_read *read, const struct node_snapshot *snapshot)
+{
+    return read->group == CATALOG_GROUP && read->min_index > snapshot->index &&
+           read->min_index > loop_wall_ms(web_of(read)->loop);
 }
 
 /* Answers, or waits (on). */
@@ -144,7 +156,7 @@ static void decide(struct web_read *read, enum err err, const struct node_snapsh
         return;
     }
     bool enough = read->min_index == 0 || read->index == NULL || read->found > read->min_index;
-    if (enough || read->expired) {
+    if (enough || read->expired || is_ahead(read, snapshot)) {
         finish(read, snapshot, read->found);
         return;
     }
@@ -205,6 +217,12 @@ static void on_read(struct node_reading *reading, enum err err,
                     const struct node_snapshot *snapshot)
 {
     struct web_read *read = CONTAINER_OF(reading, struct web_read, reading);
+    if (read->falls_back && (err == ERR_NO_LEADER || err == ERR_TIMEOUT)) {
+        read->consistency = NODE_STALE;
+        err = node_read(web_of(read)->edge, &read->call, NODE_STALE, &read->reading);
+        CHECK(err == ERR_OK); /* it has called back */
+        return;
+    }
     if (err != ERR_OK) {
         fail(read, err == ERR_NOT_FOUND ? ERR_NO_LEADER : err); /* the replica is not open now */
         return;
@@ -350,6 +368,10 @@ void web_read_start(struct web_read *read)
     web_op_begin(&read->op);
     read->call = web_call(read->op.request);
     read->call.group = read->group;
+    if (read->falls_back) {
+        read->call.deadline = loop_now(web->loop) + CLK_MS(FALL_BACK_MS);
+        read->consistency = node_is_cut_off(web->node) ? NODE_STALE : read->consistency;
+    }
     read->reading.done = on_read;
     enum err err = ERR_OK;
     if (read->min_index > 0 && read->index != NULL) {

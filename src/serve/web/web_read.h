@@ -44,6 +44,8 @@ struct web_read {
 
     /* Set by the door. */
     enum node_consistency consistency;
+    /* Without a leader, at once or after a second, it is a stale read: `consistency` says so. */
+    bool falls_back;
     raft_group_id group; /* whose tables; 0: the strong map */
     uint64_t min_index;  /* answer only when the index is above; 0: at once */
     uint64_t wait_ms;    /* then answer anyway */

@@ -2,17 +2,11 @@
 
 # Whole nodes, once per backend; 77 (skipped) where io_uring is forbidden.
 node_test_inc = include_directories('../node')
-foreach t : ['health', 'groups', 'discovery', 'sessions', 'news']
+foreach t : ['health', 'groups', 'sessions', 'news']
   exe = executable('test_control_' + t, ['test_' + t + '.c', '../node/node_test.c'], dependencies: [control_dep, cmocka_dep],
     include_directories: [test_lib_inc, node_test_inc])
   foreach backend : node_backends
     test('control_' + t + '_' + backend, exe, env: ['FLOTILLA_TEST_LOOP=' + backend],
       suite: 'unit', protocol: 'exitcode', timeout: 600)
   endforeach
-endforeach
-
-foreach t : ['instance']
-  exe = executable('test_control_' + t, 'test_' + t + '.c', dependencies: [control_dep, cmocka_dep],
-    include_directories: test_lib_inc)
-  test('control_' + t, exe, suite: 'unit', protocol: 'exitcode', timeout: 30)
 endforeach

@@ -15,6 +15,7 @@ node_loop_tests = {
   'lagging': [['node_test.c'], []],
   'start': [['node_test.c'], []],
   'feed': [['node_test.c'], []],
+  'catalog': [['node_test.c'], []],
   'look': [['node_test.c'], []],
 }
 foreach t, more : node_loop_tests
@@ -26,7 +27,7 @@ foreach t, more : node_loop_tests
   endforeach
 endforeach
 
-foreach t : ['engine_cache']
+foreach t : ['engine_cache', 'instance']
   exe = executable('test_node_' + t, 'test_' + t + '.c', dependencies: [node_dep, cmocka_dep],
     include_directories: test_lib_inc)
   test('node_' + t, exe, suite: 'unit', protocol: 'exitcode', timeout: 30)

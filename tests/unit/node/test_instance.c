@@ -1,5 +1,5 @@
-/* Tests of control/discovery's reading: documents and URLs as real clients write them. */
-#include "discovery/instance.h"
+/* Tests of node/catalog's reading: documents and URLs as real clients write them. */
+#include "catalog/instance.h"
 
 #include "test.h"
 

@@ -1,6 +1,6 @@
 /* Service instances as ZooKeeper's clients write them: from a znode to an instance of the registry.
  *
- * Place: node, used by discovery.c alone. Pure: bytes in, a struct out.
+ * Place: node, used by catalog_znode.c alone. Pure: bytes in, a struct out.
  *
  * Two layouts:
  *   Curator's      ROOT/<service>/<id>: a JSON document with address, port, and a payload with
@@ -11,8 +11,8 @@
  *                  its application.
  *
  * Sources: Apache Curator, x-discovery's JSON form; Dubbo's registry reference. */
-#ifndef DISCOVERY_INSTANCE_H
-#define DISCOVERY_INSTANCE_H
+#ifndef CATALOG_INSTANCE_H
+#define CATALOG_INSTANCE_H
 
 #include "registry/registry.h"
 

@@ -1,6 +1,6 @@
-/* Tests of control/discovery: a real node whose znodes become instances beside the registered
+/* Tests of node/catalog: a real node whose znodes become instances beside the registered
  * ones. */
-#include "discovery/discovery.h"
+#include "catalog/catalog.h"
 
 #include "check/check.h"
 #include "loop_test.h"
@@ -25,7 +25,7 @@ enum {
 static struct {
     struct test_cluster cluster;
     struct node *node;
-    struct node_edge *edge;   /* that has a discovery */
+    struct node_edge *edge;   /* that reads */
     struct node_edge *writer; /* another one */
     struct node_watch watch;  /* of the service "web" */
     _Atomic uint32_t told;
@@ -162,6 +162,9 @@ static enum err add_instance(void *context, const struct registry_instance *inst
 {
     struct asking *asking = context;
     size_t used = strlen(asking->text);
+    if (asking->passing_only && status != REGISTRY_PASSING) {
+        return ERR_OK;
+    }
     (void)snprintf(asking->text + used, sizeof(asking->text) - used, "%s%.*s=%s",
                    used > 0 ? " " : "", BYTES_PRINT(instance->id), registry_status_name(status));
     struct registry_list meta = instance->meta;
@@ -180,22 +183,20 @@ static void on_read(struct node_reading *reading, enum err err,
                     const struct node_snapshot *snapshot)
 {
     struct asking *asking = CONTAINER_OF(reading, struct asking, reading);
-    const struct discovery_ask ask = {
+    const struct catalog_ask ask = {
         .service = bytes_of_str(asking->service),
-        .passing_only = asking->passing_only,
         .visit = add_instance,
         .context = asking,
     };
     CHECK(err == ERR_OK);
-    CHECK(discovery_service_instances(world.edge, snapshot->txn, &ask) == ERR_OK);
-    CHECK(discovery_index_of_service(world.edge, snapshot->txn, ask.service, &asking->index) ==
-          ERR_OK);
+    CHECK(catalog_instances(snapshot->txn, &ask) == ERR_OK);
+    CHECK(registry_index_of_service(snapshot->txn, ask.service, &asking->index) == ERR_OK);
 }
 
 static void start_read(void *self)
 {
     struct asking *asking = self;
-    const struct node_call who = {.principal = BYTES_LITERAL("test")};
+    const struct node_call who = {.principal = BYTES_LITERAL("test"), .group = CATALOG_GROUP};
     asking->reading.done = on_read;
     CHECK(node_read(world.edge, &who, NODE_STALE, &asking->reading) == ERR_OK);
 }
@@ -264,7 +265,7 @@ static void a_place_is_shown_once_and_the_registered_one_counts(void **state)
     register_instance("web", "10.0.0.1");
     (void)expect("web", false, "registered=passing");
     register_instance("web", "10.0.0.2");
-    (void)expect("web", false, "registered=passing /services/Web/1=passing");
+    (void)expect("web", false, "/services/Web/1=passing registered=passing");
 }
 
 static void a_process_with_many_interfaces_is_one_instance(void **state)
@@ -296,7 +297,7 @@ static void the_roots_can_be_changed(void **state)
     create("/elsewhere/api", "");
     put_document(TREE_OP_CREATE, "/elsewhere/api/1", "UP");
     (void)expect("api", false, "");
-    uint64_t before = expect("web", false, "registered=passing /services/Web/1=passing");
+    uint64_t before = expect("web", false, "/services/Web/1=passing registered=passing");
     set_setting("zookeeper.instances", "/elsewhere");
     (void)expect("api", false, "/elsewhere/api/1=passing");
     uint64_t after = expect("web", false, "registered=passing");
@@ -304,7 +305,7 @@ static void the_roots_can_be_changed(void **state)
     set_setting("zookeeper.instances", "");
     (void)expect("api", false, "");
     set_setting("zookeeper.instances", "/services");
-    assert_true(expect("web", false, "registered=passing /services/Web/1=passing") > after);
+    assert_true(expect("web", false, "/services/Web/1=passing registered=passing") > after);
 }
 
 static struct asking at_once;
@@ -334,7 +335,7 @@ static void block(void *self)
 static void what_was_lost_is_found_again(void **state)
 {
     (void)state;
-    uint64_t before = expect("web", false, "registered=passing /services/Web/1=passing");
+    uint64_t before = expect("web", false, "/services/Web/1=passing registered=passing");
     sem_t gate;
     (void)sem_init(&gate, 0, 0);
     assert_int_equal(node_edge_post(world.edge, block, &gate), ERR_OK);
@@ -348,7 +349,7 @@ static void what_was_lost_is_found_again(void **state)
     (void)expect("late", false, "/services/late/1=passing");
     (void)expect("now", false, "");
     /* Nothing is said to have changed that has not. */
-    assert_int_equal(expect("web", false, "registered=passing /services/Web/1=passing"), before);
+    assert_int_equal(expect("web", false, "/services/Web/1=passing registered=passing"), before);
     (void)sem_destroy(&gate);
 }
 
@@ -364,7 +365,7 @@ static void on_told(struct node_watch *watch, const struct apply_change *change)
 static void open_on_edge(void *self)
 {
     (void)self;
-    discovery_open(world.edge);
+    world.watch.group = CATALOG_GROUP;
     world.watch.changed = on_told;
     CHECK(node_watch_add(world.edge, &world.watch, TABLE_SERVICES, BYTES_LITERAL("web"), false) ==
           ERR_OK);
@@ -374,7 +375,6 @@ static void close_on_edge(void *self)
 {
     (void)self;
     node_watch_remove(world.edge, &world.watch);
-    discovery_close(world.edge);
 }
 
 static int start(void **state)

@@ -1,5 +1,5 @@
 /* Service instances as ZooKeeper's clients write them. */
-#include "discovery/instance.h"
+#include "catalog/instance.h"
 
 #include "text/text.h"
 #include "json/json_in.h"

@@ -1,1 +1,0 @@
-control_sources += files('discovery.c', 'discovery_read.c', 'discovery_znode.c', 'instance.c')

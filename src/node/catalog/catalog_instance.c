@@ -1,0 +1,367 @@
+/* The catalog: an instance is made of its source, and of what the soft map says about it.
+ *
+ *   source (strong, soft or znodes) --> each check: health, owner --> Eureka's check --> remarks */
+#include "catalog/catalog_priv.h"
+#include "level/level.h"
+#include "text/text.h"
+
+#include <stdio.h>
+
+/* A soft record as TABLE_SOURCES has it. */
+struct source_row {
+    bool lapsed;
+    struct bytes value;
+};
+
+static enum err source_get(struct catalog *c, const struct catalog_about *about,
+                           struct source_row *ret_row)
+{
+    uint8_t key[CATALOG_KEY_MAX];
+    struct bytes row;
+    enum err err = table_get(c->a.txn, TABLE_SOURCES, catalog_key(about, key), &row);
+    if (err != ERR_OK || row.len == 0) {
+        return err == ERR_OK ? ERR_CORRUPT : err;
+    }
+    *ret_row = (struct source_row){row.data[0] != 0, bytes_from(row, 1)};
+    return ERR_OK;
+}
+
+/* ---- who runs a check ------------------------------------------------------------------------ */
+
+/* Nodes that reach each other over loopback are on one machine, whatever its addresses are. */
+static bool is_on_machine(const struct member *member, struct bytes host)
+{
+    struct bytes own = member_host(member);
+    return bytes_eq_nocase(own, host) || (text_is_this_machine(own) && text_is_this_machine(host));
+}
+
+/* The next living member after the dead one, going round; host: only on this machine, NULL: on any.
+ * 0: there is none. */
+static uint32_t next_alive(const struct catalog *c, uint32_t dead, const struct bytes *host)
+{
+    for (uint32_t step = 0; step < MEMBER_COUNT_MAX; step++) {
+        uint32_t node = (dead + step) % MEMBER_COUNT_MAX + 1;
+        struct member member;
+        if (c->alive[node] && (host == NULL || (member_get(c->a.txn, node, &member) == ERR_OK &&
+                                                is_on_machine(&member, *host)))) {
+            return node;
+        }
+    }
+    return 0;
+}
+
+/* Whether a probe means the member's machine: another node would ask its own, or one that is
+ * away. */
+static bool probes_machine_of(const struct registry_check *check, const struct member *member)
+{
+    if (check->type != REGISTRY_CHECK_HTTP && check->type != REGISTRY_CHECK_TCP) {
+        return false;
+    }
+    struct bytes host = registry_probed_host(check);
+    return text_is_this_machine(host) || bytes_eq_nocase(host, member_host(member)) ||
+           bytes_eq_nocase(host, text_host_of(member->peer_address)) ||
+           bytes_eq_nocase(host, text_host_of(member->http_address)) ||
+           bytes_eq_nocase(host, text_host_of(member->gateway_address));
+}
+
+/* 0: nobody can. At the first level the leader says who, as its programs expect. */
+static uint32_t owner_of(const struct catalog *c, const struct registry_check *check)
+{
+    struct member member;
+    if (c->level == LEVEL_FIRST) {
+        bool is_dead = check->owner <= MEMBER_COUNT_MAX && c->sights[check->owner] == CATALOG_DEAD;
+        return is_dead ? 0 : check->owner;
+    }
+    uint32_t node = check->node;
+    if (node <= MEMBER_COUNT_MAX && c->alive[node]) {
+        return node;
+    }
+    if (node > MEMBER_COUNT_MAX || member_get(c->a.txn, node, &member) != ERR_OK) {
+        return next_alive(c, node % MEMBER_COUNT_MAX, NULL); /* no machine is known as its */
+    }
+    struct bytes host = member_host(&member);
+    uint32_t neighbour = next_alive(c, node, &host);
+    if (neighbour != 0) {
+        return neighbour;
+    }
+    return probes_machine_of(check, &member) ? 0 : next_alive(c, node, NULL);
+}
+
+/* ---- checks ---------------------------------------------------------------------------------- */
+
+/* With the last note, as Consul has it; in c->text. */
+static struct bytes expired_output(struct catalog *c, uint64_t ttl_ms, struct bytes note)
+{
+    buf_clear(&c->text);
+    enum err err = buf_printf(&c->text, "TTL expired: no heartbeat for %llu ms%s",
+                              (unsigned long long)ttl_ms, note.len > 0 ? "; the last said: " : "");
+    size_t room = REGISTRY_OUTPUT_MAX - c->text.len;
+    if (err == ERR_OK) {
+        err = buf_append(&c->text, bytes_of(note.data, note.len < room ? note.len : room));
+    }
+    CHECK(err == ERR_OK);
+    return buf_bytes(&c->text);
+}
+
+/* Gives it its owner and health; the output is borrowed until the next write, or check. */
+static enum err judge_check(struct catalog *c, struct registry_check *check)
+{
+    const struct catalog_about about = catalog_about_health(check);
+    struct catalog_verdict verdict;
+    struct source_row row;
+    check->critical_since_ms = 0; /* the source hears of that later, or never */
+    if (check->type == REGISTRY_CHECK_NONE) {
+        return ERR_OK;
+    }
+    check->owner = owner_of(c, check);
+    enum err err = source_get(c, &about, &row);
+    if (check->owner == 0) {
+        verdict.status = REGISTRY_CRITICAL;
+        verdict.output = BYTES_LITERAL("The node that runs this check is not seen by the others");
+    } else if (err != ERR_OK || !catalog_verdict_parse(row.value, &verdict)) {
+        return err == ERR_NOT_FOUND ? ERR_OK : err;
+    } else if (row.lapsed) {
+        verdict.status = REGISTRY_CRITICAL;
+        verdict.output = expired_output(c, check->def.ttl_ms, verdict.output);
+    }
+    check->status = verdict.status;
+    check->output = verdict.output;
+    check->modify_index = 0;
+    return ERR_OK;
+}
+
+/* A check of the instance that only this module makes. */
+static struct registry_check made_check(const struct registry_instance *instance)
+{
+    return (struct registry_check){.node = instance->node,
+                                   .type = REGISTRY_CHECK_NONE,
+                                   .service = instance->service,
+                                   .instance_id = instance->id,
+                                   .create_index = instance->create_index};
+}
+
+static enum err add_eureka_check(struct catalog *c, const struct registry_instance *instance,
+                                 enum catalog_lease lease)
+{
+    static const char *const remarks[] = {
+        [CATALOG_LEASE_RUNS] = "",
+        [CATALOG_LEASE_KEPT] = "; kept although its lease has ended: too few others are left",
+        [CATALOG_LEASE_ENDED] = "; its lease has ended, and it goes when a majority agrees"};
+    uint8_t id[REGISTRY_CHECK_ID_MAX];
+    char output[128];
+    struct registry_check check = made_check(instance);
+    (void)snprintf(output, sizeof(output), "%s%s", registry_state_name(instance->said),
+                   remarks[lease]);
+    check.id = registry_named_id(BYTES_LITERAL("eureka"), instance->id, id);
+    check.name = BYTES_LITERAL("Eureka");
+    check.status = instance->said == REGISTRY_UP && lease != CATALOG_LEASE_ENDED
+                       ? REGISTRY_PASSING
+                       : REGISTRY_CRITICAL;
+    check.output = bytes_of_str(output);
+    return registry_entry_add(&check, &c->entry);
+}
+
+struct remarks {
+    struct catalog *catalog;
+    const struct registry_instance *instance;
+    bool has_maintenance; /* by its source */
+};
+
+static enum err add_remark(void *context, struct bytes key, struct bytes row)
+{
+    const struct remarks *remarks = context;
+    uint8_t id[REGISTRY_CHECK_ID_MAX];
+    struct catalog_about about;
+    struct catalog_verdict verdict;
+    struct registry_check check = made_check(remarks->instance);
+    if (row.len == 0 || !catalog_key_parse(key, &about) ||
+        !catalog_verdict_parse(bytes_from(row, 1), &verdict)) {
+        return ERR_OK;
+    }
+    if (!bytes_eq(about.name, REGISTRY_SERVICE_MAINTENANCE)) {
+        check.id = registry_named_id(about.name, about.id, id);
+        check.name = about.name;
+        check.status = verdict.status;
+        check.output = verdict.output;
+    } else if (remarks->has_maintenance || verdict.output.len > REGISTRY_NOTES_MAX) {
+        return ERR_OK;
+    } else {
+        registry_maintenance_check(&check, about.id, verdict.output, id);
+    }
+    return registry_entry_add(&check, &remarks->catalog->entry);
+}
+
+/* From the source's entry to c->entry. */
+static enum err make_entry(struct catalog *c, struct registry_entry source,
+                           enum catalog_lease lease)
+{
+    uint8_t prefix[CATALOG_KEY_MAX];
+    const struct registry_instance *instance = &source.instance;
+    const struct catalog_about about = {
+        .kind = CATALOG_RECORD_REMARK, .node = instance->node, .id = instance->id};
+    struct remarks remarks = {.catalog = c, .instance = instance};
+    struct registry_check check;
+    enum err err = registry_entry_begin(instance, &c->entry);
+    while (err == ERR_OK && registry_entry_next(&source, &check)) {
+        remarks.has_maintenance = remarks.has_maintenance || registry_is_maintenance(check.id);
+        err = judge_check(c, &check);
+        err = err == ERR_OK ? registry_entry_add(&check, &c->entry) : err;
+    }
+    if (err == ERR_OK && instance->origin == REGISTRY_ORIGIN_EUREKA) {
+        err = add_eureka_check(c, instance, lease);
+    }
+    return err == ERR_OK ? table_each(c->a.txn, TABLE_SOURCES, catalog_key(&about, prefix),
+                                      add_remark, &remarks)
+                         : err;
+}
+
+/* ---- sources --------------------------------------------------------------------------------- */
+
+/* Each copies the entry to c->source and opens it there. ERR_NOT_FOUND. */
+
+static enum err open_copy(struct catalog *c, struct bytes entry, struct registry_entry *ret_entry)
+{
+    buf_clear(&c->source);
+    enum err err = buf_append(&c->source, entry);
+    return err == ERR_OK ? registry_entry_open(buf_bytes(&c->source), ret_entry) : err;
+}
+
+static enum err open_znodes(struct catalog *c, struct bytes id, struct registry_entry *ret_entry)
+{
+    uint8_t key[1 + REGISTRY_ID_MAX];
+    struct bytes entry;
+    enum err err = table_get(c->a.txn, TABLE_SOURCES, catalog_znode_entry_key(id, key), &entry);
+    return err == ERR_OK ? open_copy(c, entry, ret_entry) : err;
+}
+
+/* Records come from other nodes: one that makes no sense is none. */
+static enum err open_soft(struct catalog *c, const struct catalog_about *about,
+                          struct registry_entry *ret_entry, enum catalog_lease *ret_lease)
+{
+    struct source_row row;
+    enum err err = source_get(c, about, &row);
+    if (err != ERR_OK) {
+        return err;
+    }
+    *ret_lease = row.lapsed ? CATALOG_LEASE_KEPT : CATALOG_LEASE_RUNS;
+    err = open_copy(c, catalog_held_parse(row.value).entry, ret_entry);
+    return err == ERR_OK && ret_entry->instance.node == about->node &&
+                   bytes_eq(ret_entry->instance.id, about->id)
+               ? ERR_OK
+               : ERR_NOT_FOUND;
+}
+
+static enum err open_strong(struct catalog *c, struct catalog_about about,
+                            struct registry_entry *ret_entry, enum catalog_lease *ret_lease)
+{
+    struct source_row lease = {.lapsed = false};
+    enum err err = registry_entry_get(c->strong, about.node, about.id, &c->source);
+    err = err == ERR_OK ? registry_entry_open(buf_bytes(&c->source), ret_entry) : err;
+    if (err != ERR_OK) {
+        return err;
+    }
+    ret_entry->instance.modify_index =
+        table_index_told(c->strong, ret_entry->instance.modify_index);
+    if (ret_entry->instance.origin == REGISTRY_ORIGIN_EUREKA) {
+        about.kind = CATALOG_RECORD_LEASE;
+        about.life = ret_entry->instance.create_index;
+        err = source_get(c, &about, &lease);
+    }
+    *ret_lease = lease.value.len > 0 ? CATALOG_LEASE_ENDED
+                 : lease.lapsed      ? CATALOG_LEASE_KEPT
+                                     : CATALOG_LEASE_RUNS;
+    return err == ERR_NOT_FOUND ? ERR_OK : err;
+}
+
+/* While its service changes its mode both maps have it: then that of the mode counts. */
+static enum err open_source(struct catalog *c, uint32_t node, struct bytes id,
+                            struct registry_entry *ret_entry, struct catalog_where *ret_where)
+{
+    const struct catalog_about about = {.kind = CATALOG_RECORD_INSTANCE, .node = node, .id = id};
+    struct registry_instance other;
+    enum registry_mode mode = REGISTRY_AP;
+    *ret_where = (struct catalog_where){.source = CATALOG_ZNODE};
+    if (node == CATALOG_ZOOKEEPER_NODE) {
+        return open_znodes(c, id, ret_entry);
+    }
+    ret_where->source = CATALOG_SOFT;
+    enum err err = open_soft(c, &about, ret_entry, &ret_where->lease);
+    if (err == ERR_OK) {
+        const struct registry_instance *soft = &ret_entry->instance;
+        ret_where->in_both = registry_instance_on(c->strong, node, id, &other) == ERR_OK;
+        if (ret_where->in_both) {
+            err = catalog_mode_for(c->strong, soft->service, soft->origin, &mode);
+        }
+        if (err != ERR_OK || mode == REGISTRY_AP) {
+            return err;
+        }
+    } else if (err != ERR_NOT_FOUND) {
+        return err;
+    }
+    ret_where->source = CATALOG_STRONG;
+    return open_strong(c, about, ret_entry, &ret_where->lease);
+}
+
+/* ---- making ---------------------------------------------------------------------------------- */
+
+/* One command tells of an instance and of each of its checks. */
+static bool was_just_made(struct catalog *c, uint32_t node, struct bytes id)
+{
+    uint64_t hash = hash_bytes((struct hash_seed){c->seed.k0, c->seed.k1 + node}, id);
+    bool was = c->recent[hash % CATALOG_RECENT] == hash;
+    c->recent[hash % CATALOG_RECENT] = hash;
+    return was;
+}
+
+enum err catalog_make_instance(struct catalog *c, uint32_t node, struct bytes id)
+{
+    struct registry_entry source;
+    struct catalog_where where;
+    /* The sources of those in znodes change while the notes are followed. */
+    if (node != CATALOG_ZOOKEEPER_NODE && was_just_made(c, node, id)) {
+        return ERR_OK;
+    }
+    enum err err = open_source(c, node, id, &source, &where);
+    if (err == ERR_NOT_FOUND) {
+        err = catalog_place_unset(c, node, id);
+        return err == ERR_OK ? registry_entry_remove(&c->a, node, id) : err;
+    }
+    err = err == ERR_OK ? make_entry(c, source, where.lease) : err;
+    err = err == ERR_OK ? registry_entry_store(&c->a, buf_bytes(&c->entry)) : err;
+    return err == ERR_OK ? catalog_place_set(c, &source.instance, where) : err;
+}
+
+static enum err make_instance_of(struct catalog *c, const struct registry_check *check)
+{
+    uint8_t id[REGISTRY_ID_MAX];
+    memcpy(id, check->instance_id.data, check->instance_id.len);
+    return catalog_make_instance(c, check->node, bytes_of(id, check->instance_id.len));
+}
+
+static enum err make_node_check(struct catalog *c, struct registry_check *check)
+{
+    enum err err = judge_check(c, check);
+    err = err == ERR_OK ? registry_check_keep(check, &c->entry) : err;
+    return err == ERR_OK ? registry_check_set(&c->a, check) : err;
+}
+
+enum err catalog_make_check(struct catalog *c, uint32_t node, struct bytes check_id)
+{
+    struct registry_check check;
+    bool was_of_node = false;
+    enum err err = registry_check_get(c->a.txn, node, check_id, &check);
+    if (err == ERR_OK) {
+        was_of_node = check.instance_id.len == 0;
+        err = was_of_node ? ERR_OK : make_instance_of(c, &check);
+    }
+    if (err == ERR_OK || err == ERR_NOT_FOUND) {
+        err = registry_check_get(c->strong, node, check_id, &check);
+    }
+    if (err == ERR_OK) {
+        return check.instance_id.len > 0 ? make_instance_of(c, &check) : make_node_check(c, &check);
+    }
+    if (err != ERR_NOT_FOUND) {
+        return err;
+    }
+    return was_of_node ? registry_check_unset(&c->a, node, check_id) : ERR_OK;
+}

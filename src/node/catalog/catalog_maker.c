@@ -1,0 +1,472 @@
+/* The catalog: what is looked at when. See catalog_maker.h. */
+#include "catalog/catalog_maker.h"
+
+#include "catalog/catalog_priv.h"
+#include "level/level.h"
+#include "list/list.h"
+#include "mem/mem.h"
+#include "process/process.h"
+#include "tomb/tomb.h"
+#include "tree/tree.h"
+
+enum {
+    NOTES_MAX = 4 * 1024 * 1024,    /* bytes; some 50 ms of work is what a transaction can bring */
+    ENTRY_MAX = 1024 * 1024 * 1024, /* an instance has any number of checks */
+    SCRATCH_KEPT = 64 * 1024,
+    PASS_STEP = 200 /* rows */
+};
+
+/* What a note's key is. */
+enum note_kind {
+    NOTE_INSTANCE, /* of TABLE_INSTANCES */
+    NOTE_CHECK,    /* of TABLE_CHECKS */
+    NOTE_MODE,
+    NOTE_CURATOR, /* of TABLE_ZNODES, as the next */
+    NOTE_DUBBO,
+    NOTE_RECORD /* of the soft map */
+};
+
+/* ---- one key --------------------------------------------------------------------------------- */
+
+static enum err make_with_id(struct catalog *c, struct table_txn *listing, struct bytes id)
+{
+    uint32_t node = 0;
+    enum err err = registry_id_node_after(listing, id, node, &node);
+    while (err == ERR_OK) {
+        err = catalog_make_instance(c, node, id);
+        err = err == ERR_OK ? registry_id_node_after(listing, id, node, &node) : err;
+    }
+    return err == ERR_NOT_FOUND ? ERR_OK : err;
+}
+
+/* The key does not say on which node it is, or was. */
+static enum err follow_instance(struct catalog *c, struct bytes key)
+{
+    struct bytes id = registry_instance_key_id(key);
+    enum err err = make_with_id(c, c->a.txn, id);
+    return err == ERR_OK ? make_with_id(c, c->strong, id) : err;
+}
+
+static enum err follow_check(struct catalog *c, struct bytes key)
+{
+    uint32_t node = 0;
+    struct bytes id;
+    return registry_check_key_parse(key, &node, &id) ? catalog_make_check(c, node, id) : ERR_OK;
+}
+
+static enum err follow_mode(struct catalog *c, struct bytes key)
+{
+    uint8_t copy[8];
+    struct bytes row = {NULL, 0};
+    struct bytes old = {NULL, 0};
+    enum err err = table_get(c->strong, TABLE_MODES, key, &row);
+    if (err == ERR_OK || err == ERR_NOT_FOUND) {
+        err = table_get(c->a.txn, TABLE_MODES, key, &old);
+    }
+    if ((err != ERR_OK && err != ERR_NOT_FOUND) || row.len > sizeof(copy)) {
+        return err == ERR_OK ? ERR_CORRUPT : err;
+    }
+    if (bytes_eq(row, old)) {
+        return ERR_OK;
+    }
+    if (row.len == 0) {
+        return apply_delete(&c->a, TABLE_MODES, key);
+    }
+    memcpy(copy, row.data, row.len);
+    return apply_put(&c->a, TABLE_MODES, key, bytes_of(copy, row.len));
+}
+
+static enum err follow_curator(struct catalog *c, struct bytes key)
+{
+    return catalog_look_at_znode(c, CATALOG_CURATOR, key);
+}
+
+static enum err follow_dubbo(struct catalog *c, struct bytes key)
+{
+    return catalog_look_at_znode(c, CATALOG_DUBBO, key);
+}
+
+static enum err follow_record(struct catalog *c, struct bytes key)
+{
+    struct catalog_about about;
+    bool is_ours = catalog_key_parse(key, &about);
+    CHECK(is_ours);
+    return about.kind == CATALOG_RECORD_HEALTH ? catalog_make_check(c, about.node, about.id)
+                                               : catalog_make_instance(c, about.node, about.id);
+}
+
+typedef enum err follow_fn(struct catalog *c, struct bytes key);
+
+/* ---- passes ---------------------------------------------------------------------------------- */
+
+static enum err pass_known_znode(struct catalog *c, struct bytes key)
+{
+    return key.len < 2 || key.data[1] >= CATALOG_LAYOUTS
+               ? ERR_CORRUPT
+               : catalog_look_at_znode(c, (enum catalog_layout)key.data[1], bytes_from(key, 2));
+}
+
+/* Each of the next two keys is a letter, a node and an id. */
+static enum err pass_instance(struct catalog *c, struct bytes key)
+{
+    uint32_t node = 0;
+    struct bytes id;
+    return registry_check_key_parse(bytes_from(key, 1), &node, &id)
+               ? catalog_make_instance(c, node, id)
+               : ERR_CORRUPT;
+}
+
+static enum err pass_node_check(struct catalog *c, struct bytes key)
+{
+    return follow_check(c, bytes_from(key, 1));
+}
+
+enum {
+    PHASE_ALL = 0,
+    PHASE_CURATOR = 3,
+    PHASE_DUBBO = 4,
+    PHASE_MEMBERS = 7, /* from here on: what depends on who lives, and where */
+    PHASE_NONE = 10
+};
+
+/* clang-format off */
+static const struct phase {
+    bool of_strong;
+    enum table_id table;
+    uint8_t letter; /* that the keys begin with; 0: any */
+    follow_fn *follow;
+} phases[PHASE_NONE] = {
+    {true,  TABLE_MODES,   0,                            follow_mode},
+    {false, TABLE_MODES,   0,                            follow_mode},
+    {false, TABLE_SOURCES, CATALOG_ZNODE_KNOWN,          pass_known_znode},
+    [PHASE_CURATOR] = {true, TABLE_ZNODES, 0,            follow_curator},
+    [PHASE_DUBBO]   = {true, TABLE_ZNODES, 0,            follow_dubbo},
+    {true,  TABLE_INDEXES, APPLY_INDEX_INSTANCE_BY_NODE, pass_instance},
+    {false, TABLE_SOURCES, CATALOG_RECORD_INSTANCE,      pass_instance},
+    [PHASE_MEMBERS] = {false, TABLE_PLACES, CATALOG_WHERE, pass_instance},
+    {false, TABLE_INDEXES, APPLY_INDEX_CHECK_OF_NODE,    pass_node_check},
+    {true,  TABLE_INDEXES, APPLY_INDEX_CHECK_OF_NODE,    pass_node_check},
+};
+
+/* clang-format on */
+
+static void begin_pass(struct catalog *c, size_t phase)
+{
+    if (phase <= c->phase) {
+        c->phase = phase;
+        buf_clear(&c->cursor);
+    }
+}
+
+static struct bytes below_root(const struct catalog_root *root)
+{
+    return bytes_of(root->path, root->len + 1);
+}
+
+/* Moves the cursor to the next key of the phase. ERR_NOT_FOUND: there is none. */
+static enum err pass_advance(struct catalog *c)
+{
+    const struct phase *phase = &phases[c->phase];
+    struct table_txn *txn = phase->of_strong ? c->strong : c->a.txn;
+    struct bytes prefix = bytes_of(&phase->letter, phase->letter != 0 ? 1 : 0);
+    struct bytes last = buf_bytes(&c->cursor);
+    struct table_scan scan;
+    if (phase->table == TABLE_ZNODES) {
+        const struct catalog_root *root = &c->roots[c->phase - PHASE_CURATOR];
+        if (root->len == 0) {
+            return ERR_NOT_FOUND;
+        }
+        prefix = below_root(root);
+    }
+    enum err err = table_scan_from(&scan, txn, phase->table, prefix, last.len > 0 ? last : prefix);
+    if (err == ERR_OK && bytes_eq(scan.key, last)) {
+        err = table_scan_next(&scan);
+    }
+    if (err == ERR_OK) {
+        buf_clear(&c->cursor);
+        err = buf_append(&c->cursor, scan.key);
+    }
+    table_scan_end(&scan);
+    return err;
+}
+
+static enum err pass_on(struct catalog *c)
+{
+    enum err err = ERR_OK;
+    c->a.principal = (struct bytes){NULL, 0};
+    for (size_t rows = 0;
+         err == ERR_OK && c->phase < PHASE_NONE && (c->all_at_once || rows < PASS_STEP); rows++) {
+        err = pass_advance(c);
+        if (err == ERR_OK) {
+            err = phases[c->phase].follow(c, buf_bytes(&c->cursor));
+        } else if (err == ERR_NOT_FOUND) {
+            buf_clear(&c->cursor);
+            c->phase++;
+            err = ERR_OK;
+        }
+    }
+    c->all_at_once = false;
+    return err;
+}
+
+/* ---- settings and members -------------------------------------------------------------------- */
+
+static enum err read_settings(struct catalog *c)
+{
+    static const enum setting_id ids[] = {SETTING_INSTANCES_ROOT, SETTING_PROVIDERS_ROOT};
+
+    uint32_t level = 0;
+    enum err err = level_in_force(c->strong, &level);
+    if (err == ERR_OK && level != c->level) {
+        c->level = level;
+        begin_pass(c, PHASE_MEMBERS);
+    }
+    for (size_t i = 0; i < CATALOG_LAYOUTS && err == ERR_OK; i++) {
+        struct catalog_root *root = &c->roots[i];
+        struct bytes path;
+        err = setting_path(c->strong, ids[i], &path);
+        if (err == ERR_OK && !bytes_eq(path, bytes_of(root->path, root->len))) {
+            root->len = path.len;
+            if (path.len > 0) {
+                memcpy(root->path, path.data, path.len);
+            }
+            root->path[path.len] = '/';
+            begin_pass(c, PHASE_ALL);
+        }
+    }
+    c->settings_due = false;
+    return err;
+}
+
+static enum err copy_member(struct catalog *c, uint32_t node)
+{
+    struct member member;
+    enum err err = member_get(c->strong, node, &member);
+    c->alive[node] = node == c->self;
+    if (err != ERR_OK) {
+        return err == ERR_NOT_FOUND ? ERR_OK : err;
+    }
+    if (member.state != MEMBER_LEFT && c->sights[node] != CATALOG_AS_STORED) {
+        member.state = c->sights[node] == CATALOG_ALIVE ? MEMBER_ALIVE : MEMBER_UNSEEN;
+    }
+    c->alive[node] = member.state == MEMBER_ALIVE;
+    return member_set(&c->a, &member);
+}
+
+static enum err copy_members(struct catalog *c)
+{
+    enum err err = ERR_OK;
+    c->result.value = 0;
+    for (uint32_t node = 1; node <= MEMBER_COUNT_MAX && err == ERR_OK; node++) {
+        err = copy_member(c, node);
+    }
+    if (c->result.value != 0 || c->level == LEVEL_FIRST) {
+        begin_pass(c, PHASE_MEMBERS);
+    }
+    c->members_due = false;
+    return err;
+}
+
+/* ---- notes ----------------------------------------------------------------------------------- */
+
+static void add_note(struct catalog *c, enum note_kind kind, const struct apply_change *change,
+                     clk_ms time_ms)
+{
+    size_t before = c->notes.len;
+    struct writer w = writer_of(&c->notes);
+    write_u8(&w, (uint8_t)kind);
+    write_u64(&w, change->index);
+    write_blob(&w, change->key);
+    write_blob(&w, change->who);
+    if (w.err != ERR_OK) {
+        c->notes.len = before;
+        begin_pass(c, PHASE_ALL);
+    }
+    c->time_ms = time_ms > c->time_ms ? time_ms : c->time_ms;
+}
+
+void catalog_note(struct catalog *c, const struct apply_change *change, clk_ms time_ms)
+{
+    enum table_id table = change->table;
+    if (table == TABLE_ZNODES) {
+        for (size_t i = 0; i < CATALOG_LAYOUTS; i++) {
+            if (c->roots[i].len > 0 && bytes_has_prefix(change->key, below_root(&c->roots[i]))) {
+                add_note(c, i == CATALOG_CURATOR ? NOTE_CURATOR : NOTE_DUBBO, change, time_ms);
+            }
+        }
+    } else if (table == TABLE_INSTANCES || table == TABLE_CHECKS) {
+        add_note(c, table == TABLE_CHECKS ? NOTE_CHECK : NOTE_INSTANCE, change, time_ms);
+    } else if (table == TABLE_MODES) {
+        add_note(c, NOTE_MODE, change, time_ms);
+    } else if (table == TABLE_MEMBERS) {
+        c->members_due = true;
+    } else if (table == TABLE_SETTINGS) {
+        c->settings_due = true;
+    }
+}
+
+void catalog_note_all(struct catalog *c)
+{
+    c->settings_due = true;
+    c->members_due = true;
+    c->all_at_once = true;
+    begin_pass(c, PHASE_ALL);
+}
+
+enum err catalog_take(struct catalog *c, const struct catalog_work *work,
+                      const struct catalog_soft *record)
+{
+    struct catalog_about about;
+    struct apply_change change = {.key = record->key};
+    enum err err = ERR_OK;
+    if (!catalog_key_parse(record->key, &about)) {
+        return ERR_OK;
+    }
+    if (record->gone) {
+        change.who = record->lapsed ? BYTES_LITERAL("system:lease") : change.who;
+        err = table_delete(work->own, TABLE_SOURCES, record->key);
+    } else {
+        if (about.kind == CATALOG_RECORD_INSTANCE && !record->lapsed) {
+            change.who = catalog_held_parse(record->value).who;
+        }
+        buf_clear(&c->record);
+        struct writer w = writer_of(&c->record);
+        write_u8(&w, record->lapsed ? 1 : 0);
+        write_raw(&w, record->value);
+        err = w.err == ERR_OK
+                  ? table_put(work->own, TABLE_SOURCES, record->key, buf_bytes(&c->record))
+                  : w.err;
+    }
+    bool is_past = record->time_ms != 0 && record->time_ms < work->now_ms;
+    add_note(c, NOTE_RECORD, &change, is_past ? record->time_ms : work->now_ms);
+    return err == ERR_NOT_FOUND ? ERR_OK : err;
+}
+
+void catalog_see(struct catalog *c, const uint8_t sights[MEMBER_COUNT_MAX + 1])
+{
+    c->members_due = c->members_due || memcmp(c->sights, sights, sizeof(c->sights)) != 0;
+    memcpy(c->sights, sights, sizeof(c->sights));
+}
+
+static enum err follow_notes(struct catalog *c)
+{
+    static follow_fn *const follow[] = {
+        [NOTE_INSTANCE] = follow_instance, [NOTE_CHECK] = follow_check,
+        [NOTE_MODE] = follow_mode,         [NOTE_CURATOR] = follow_curator,
+        [NOTE_DUBBO] = follow_dubbo,       [NOTE_RECORD] = follow_record};
+    enum err err = ERR_OK;
+    struct reader notes = reader_of(buf_bytes(&c->notes));
+    while (err == ERR_OK && reader_left(&notes) > 0) {
+        uint8_t kind = read_u8(&notes);
+        uint64_t index = read_u64(&notes);
+        struct bytes key = read_blob(&notes, reader_left(&notes));
+        c->a.principal = read_blob(&notes, reader_left(&notes));
+        c->a.index = index > c->a.index ? index : c->a.index;
+        err = follow[kind](c, key);
+    }
+    return err;
+}
+
+/* ---- settling -------------------------------------------------------------------------------- */
+
+bool catalog_is_behind(const struct catalog *c)
+{
+    return c->notes.len > 0 || c->settings_due || c->members_due || c->phase < PHASE_NONE;
+}
+
+static void tell_made(struct apply_sink *sink, const struct apply_change *change)
+{
+    struct catalog *c = CONTAINER_OF(sink, struct catalog, sink);
+    c->changed = true;
+    if (c->changes != NULL) {
+        c->changes->change(c->changes, change);
+    }
+}
+
+/* The index of what changes now: catalog.h, rule 1. At the first level each note raises it to that
+ * of its entry. */
+static enum err choose_index(struct catalog *c, clk_ms now_ms)
+{
+    uint64_t last = 0;
+    uint64_t at_least = c->notes.len > 0 ? c->time_ms : now_ms;
+    enum err err = table_applied(c->a.txn, &last);
+    if (err == ERR_OK && c->level == LEVEL_FIRST) {
+        at_least = 0;
+        err = c->notes.len == 0 ? table_applied(c->strong, &at_least) : ERR_OK;
+    }
+    c->a.index = at_least > last ? at_least : last + 1;
+    c->changed = last == 0;
+    return err;
+}
+
+enum err catalog_settle(struct catalog *c, const struct catalog_work *work)
+{
+    c->strong = work->strong;
+    c->changes = work->changes;
+    c->seed.k0++;
+    c->a = (struct apply){.txn = work->own,
+                          .time_ms = work->now_ms,
+                          .changes = &c->sink,
+                          .record = &c->record,
+                          .result = &c->result};
+    enum err err = c->settings_due ? read_settings(c) : ERR_OK;
+    err = err == ERR_OK ? choose_index(c, work->now_ms) : err;
+    if (err == ERR_OK && c->all_at_once) {
+        /* Whatever is missing may have been there until now. */
+        err = tomb_raise_floor(&c->a, c->a.index);
+        err = err == ERR_OK ? apply_area_bump(&c->a, APPLY_AREA_SERVICES) : err;
+        err = err == ERR_OK ? apply_area_bump(&c->a, APPLY_AREA_CHECKS) : err;
+        c->changed = true;
+    }
+    err = err == ERR_OK && c->members_due ? copy_members(c) : err;
+    err = err == ERR_OK ? follow_notes(c) : err;
+    err = err == ERR_OK ? pass_on(c) : err;
+    if (err == ERR_OK && c->changed) {
+        err = table_set_applied(work->own, c->a.index, work->now_ms);
+    }
+    c->time_ms = 0;
+    buf_recycle(&c->notes, SCRATCH_KEPT);
+    buf_recycle(&c->record, SCRATCH_KEPT);
+    buf_recycle(&c->source, SCRATCH_KEPT);
+    buf_recycle(&c->entry, SCRATCH_KEPT);
+    return err;
+}
+
+/* ---- life ------------------------------------------------------------------------------------ */
+
+struct catalog *catalog_new(uint32_t self, struct metrics_set *metrics)
+{
+    static const enum metric_id ids[] = {METRIC_ZNODES_UNREADABLE, METRIC_ZNODES_REFUSED};
+    struct catalog *c = mem_alloc(sizeof(*c));
+    const struct metric_counter *const counters[] = {&c->unreadable, &c->refused};
+    c->self = self;
+    c->sink.change = tell_made;
+    process_random(&c->seed, sizeof(c->seed));
+    buf_init(&c->notes, NOTES_MAX);
+    buf_init(&c->cursor, TABLE_KEY_MAX);
+    buf_init(&c->record, TABLE_VALUE_MAX);
+    buf_init(&c->source, ENTRY_MAX);
+    buf_init(&c->entry, ENTRY_MAX);
+    buf_init(&c->text, TREE_PATH_MAX);
+    buf_init(&c->key, 2 + TREE_PATH_MAX);
+    for (size_t i = 0; i < sizeof(ids) / sizeof(ids[0]); i++) {
+        c->metrics[i] = metric_of(ids[i]);
+        c->metrics[i].metric = counters[i];
+        metrics_add(metrics, &c->metrics[i]);
+    }
+    catalog_note_all(c);
+    return c;
+}
+
+void catalog_free(struct catalog *c)
+{
+    if (c == NULL) {
+        return;
+    }
+    struct buf *const bufs[] = {&c->notes, &c->cursor, &c->record, &c->source,
+                                &c->entry, &c->text,   &c->key};
+    for (size_t i = 0; i < sizeof(bufs) / sizeof(bufs[0]); i++) {
+        buf_done(bufs[i]);
+    }
+    mem_free(c);
+}

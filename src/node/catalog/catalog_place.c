@@ -1,0 +1,229 @@
+/* The catalog: where its instances are reached and kept, and how many there are. Rows: see
+ * catalog_priv.h. */
+#include "catalog/catalog_priv.h"
+
+enum {
+    WHERE_KEY_MAX = 1 + 4 + REGISTRY_ID_MAX,
+    WHERE_ROW_MAX = 8 + REGISTRY_NAME_MAX + CATALOG_PLACE_MAX,
+    PLACE_TAIL = 1 + 8 + 4 /* between the place and the id */
+};
+
+/* A writer over an array of the caller's, which is large enough. */
+#define FIXED_BUF(array) ((struct buf){.data = (array), .cap = sizeof(array), .max = sizeof(array)})
+
+static void write_lower(struct writer *w, struct bytes text)
+{
+    for (size_t i = 0; i < text.len; i++) {
+        uint8_t c = text.data[i];
+        write_u8(w, c >= 'A' && c <= 'Z' ? (uint8_t)(c | 0x20) : c);
+    }
+}
+
+static struct bytes where_key(uint32_t node, struct bytes id, uint8_t dest[WHERE_KEY_MAX])
+{
+    CHECK(id.len > 0 && id.len <= REGISTRY_ID_MAX);
+    dest[0] = CATALOG_WHERE;
+    put_u32_be(dest + 1, node);
+    memcpy(dest + 1 + sizeof(node), id.data, id.len);
+    return bytes_of(dest, 1 + sizeof(node) + id.len);
+}
+
+struct where_row {
+    struct catalog_where where;
+    struct bytes service;
+    struct bytes place; /* empty: it has none */
+};
+
+static enum err where_row_parse(struct bytes value, struct where_row *ret_row)
+{
+    struct reader r = reader_of(value);
+    ret_row->where.source = (enum catalog_source)read_u8(&r);
+    ret_row->where.in_both = read_u8(&r) != 0;
+    ret_row->where.lease = (enum catalog_lease)read_u8(&r);
+    ret_row->service = read_blob(&r, REGISTRY_NAME_MAX);
+    ret_row->place = read_raw(&r, reader_left(&r));
+    return reader_ok(&r) && value.len <= WHERE_ROW_MAX ? ERR_OK : ERR_CORRUPT;
+}
+
+static enum err where_row_get(struct table_txn *txn, uint32_t node, struct bytes id,
+                              struct where_row *ret_row)
+{
+    uint8_t key[WHERE_KEY_MAX];
+    struct bytes value;
+    if (id.len == 0 || id.len > REGISTRY_ID_MAX) {
+        return ERR_NOT_FOUND;
+    }
+    enum err err = table_get(txn, TABLE_PLACES, where_key(node, id, key), &value);
+    return err == ERR_OK ? where_row_parse(value, ret_row) : err;
+}
+
+enum err catalog_where_get(struct table_txn *txn, uint32_t node, struct bytes id,
+                           struct catalog_where *ret_where)
+{
+    struct where_row row;
+    enum err err = where_row_get(txn, node, id, &row);
+    if (err == ERR_OK) {
+        *ret_where = row.where;
+    }
+    return err;
+}
+
+/* ---- counts ---------------------------------------------------------------------------------- */
+
+static struct bytes count_key(struct bytes service, struct buf *to)
+{
+    struct writer w = writer_of(to);
+    write_u8(&w, CATALOG_COUNT);
+    write_lower(&w, service);
+    return buf_bytes(to);
+}
+
+enum err catalog_count(struct table_txn *txn, struct bytes service, struct catalog_count *ret_count)
+{
+    uint8_t room[1 + REGISTRY_NAME_MAX];
+    struct buf key = FIXED_BUF(room);
+    struct bytes value = {NULL, 0};
+    enum err err = service.len > REGISTRY_NAME_MAX
+                       ? ERR_NOT_FOUND
+                       : table_get(txn, TABLE_PLACES, count_key(service, &key), &value);
+    struct reader r = reader_of(value);
+    ret_count->available = read_u64(&r);
+    ret_count->consistent = read_u64(&r);
+    return err == ERR_NOT_FOUND ? ERR_OK : err;
+}
+
+static enum err recount(struct table_txn *txn, struct bytes service, enum catalog_source source,
+                        bool more)
+{
+    uint8_t room[1 + REGISTRY_NAME_MAX];
+    uint8_t value[2 * sizeof(uint64_t)];
+    struct buf key = FIXED_BUF(room);
+    struct catalog_count count;
+    enum err err = catalog_count(txn, service, &count);
+    if (err != ERR_OK) {
+        return err;
+    }
+    uint64_t *which = source == CATALOG_SOFT ? &count.available : &count.consistent;
+    *which = more ? *which + 1 : *which - 1;
+    put_u64(value, count.available);
+    put_u64(value + sizeof(uint64_t), count.consistent);
+    return count.available + count.consistent == 0
+               ? table_delete(txn, TABLE_PLACES, count_key(service, &key))
+               : table_put(txn, TABLE_PLACES, count_key(service, &key),
+                           bytes_of(value, sizeof(value)));
+}
+
+/* ---- places ---------------------------------------------------------------------------------- */
+
+/* Adds or takes away all that follows from a row, which is not borrowed from the transaction. */
+static enum err enter_row(struct table_txn *txn, struct bytes value, bool more)
+{
+    static const struct bytes nothing = {NULL, 0};
+    struct where_row row;
+    enum err err = where_row_parse(value, &row);
+    err = err == ERR_OK ? recount(txn, row.service, row.where.source, more) : err;
+    err = err == ERR_OK ? recount(txn, nothing, row.where.source, more) : err;
+    if (err != ERR_OK || row.place.len == 0) {
+        return err;
+    }
+    return more ? table_put(txn, TABLE_PLACES, row.place, nothing)
+                : table_delete(txn, TABLE_PLACES, row.place);
+}
+
+/* value: the new row; empty: none. */
+static enum err replace_row(struct table_txn *txn, struct bytes key, struct bytes value)
+{
+    uint8_t copy[WHERE_ROW_MAX];
+    struct bytes old = {NULL, 0};
+    enum err err = table_get(txn, TABLE_PLACES, key, &old);
+    if ((err != ERR_OK && err != ERR_NOT_FOUND) || old.len > sizeof(copy)) {
+        return err == ERR_OK ? ERR_CORRUPT : err;
+    }
+    if (bytes_eq(old, value)) {
+        return ERR_OK;
+    }
+    err = ERR_OK;
+    if (old.len > 0) {
+        memcpy(copy, old.data, old.len);
+        err = enter_row(txn, bytes_of(copy, old.len), false);
+    }
+    if (err != ERR_OK || value.len == 0) {
+        return err == ERR_OK ? table_delete(txn, TABLE_PLACES, key) : err;
+    }
+    err = enter_row(txn, value, true);
+    return err == ERR_OK ? table_put(txn, TABLE_PLACES, key, value) : err;
+}
+
+enum err catalog_place_set(struct catalog *c, const struct registry_instance *instance,
+                           struct catalog_where where)
+{
+    uint8_t key[WHERE_KEY_MAX];
+    uint8_t room[WHERE_ROW_MAX];
+    struct buf row = FIXED_BUF(room);
+    struct writer w = writer_of(&row);
+    struct bytes address;
+    enum err err = catalog_address(c->a.txn, instance, &address);
+    if (err != ERR_OK) {
+        return err;
+    }
+    write_u8(&w, (uint8_t)where.source);
+    write_u8(&w, where.in_both ? 1 : 0);
+    write_u8(&w, (uint8_t)where.lease);
+    write_blob(&w, instance->service);
+    if (instance->port != 0 && address.len > 0) {
+        write_u8(&w, CATALOG_PLACE);
+        write_lower(&w, instance->service);
+        write_u8(&w, 0);
+        write_lower(&w, address);
+        write_u8(&w, 0);
+        write_u16(&w, instance->port);
+        write_u8(&w, (uint8_t)instance->origin);
+        write_u64(&w, __builtin_bswap64(~instance->create_index));
+        write_u32(&w, __builtin_bswap32(instance->node));
+        write_raw(&w, instance->id);
+    }
+    CHECK(w.err == ERR_OK);
+    return replace_row(c->a.txn, where_key(instance->node, instance->id, key), buf_bytes(&row));
+}
+
+enum err catalog_place_unset(struct catalog *c, uint32_t node, struct bytes id)
+{
+    uint8_t key[WHERE_KEY_MAX];
+    return replace_row(c->a.txn, where_key(node, id, key), (struct bytes){NULL, 0});
+}
+
+struct place_walk {
+    size_t skip; /* bytes of the place itself */
+    catalog_placed_fn *visit;
+    void *context;
+};
+
+static enum err visit_placed(void *context, struct bytes key, struct bytes value)
+{
+    (void)value;
+    const struct place_walk *walk = context;
+    if (key.len <= walk->skip + PLACE_TAIL) {
+        return ERR_CORRUPT;
+    }
+    const struct catalog_placed placed = {
+        .origin = (enum registry_origin)key.data[walk->skip],
+        .node = get_u32_be(key.data + walk->skip + PLACE_TAIL - sizeof(uint32_t)),
+        .id = bytes_from(key, walk->skip + PLACE_TAIL)};
+    return walk->visit(walk->context, &placed);
+}
+
+enum err catalog_place_each(struct table_txn *txn, const struct registry_instance *instance,
+                            catalog_placed_fn *visit, void *context)
+{
+    struct where_row row;
+    enum err err = where_row_get(txn, instance->node, instance->id, &row);
+    if (err != ERR_OK && err != ERR_NOT_FOUND) {
+        return err;
+    }
+    if (err == ERR_NOT_FOUND || row.place.len <= PLACE_TAIL + instance->id.len) {
+        return visit(context,
+                     &(struct catalog_placed){instance->origin, instance->node, instance->id});
+    }
+    struct place_walk walk = {row.place.len - PLACE_TAIL - instance->id.len, visit, context};
+    return table_each(txn, TABLE_PLACES, bytes_of(row.place.data, walk.skip), visit_placed, &walk);
+}

@@ -1,0 +1,182 @@
+/* The catalog: reads. See catalog.h. */
+#include "catalog/catalog.h"
+
+#include "catalog/catalog_priv.h"
+
+#define EUREKA_NODES UINT32_C(0x80000000) /* all with this bit */
+
+uint32_t catalog_eureka_node(struct bytes service)
+{
+    uint8_t key[REGISTRY_NAME_MAX];
+    size_t len = service.len < sizeof(key) ? service.len : sizeof(key);
+    for (size_t i = 0; i < len; i++) {
+        uint8_t c = service.data[i];
+        key[i] = c >= 'A' && c <= 'Z' ? (uint8_t)(c | 0x20) : c;
+    }
+    /* It is in commands and records: the seed never changes. */
+    return EUREKA_NODES | (uint32_t)hash_bytes((struct hash_seed){0, 0}, bytes_of(key, len));
+}
+
+enum err catalog_member(struct table_txn *txn, uint32_t node, struct member *ret_member)
+{
+    if (node <= MEMBER_COUNT_MAX) {
+        return member_get(txn, node, ret_member);
+    }
+    *ret_member = (struct member){
+        .node = node,
+        .state = MEMBER_ALIVE,
+        .name =
+            node == CATALOG_ZOOKEEPER_NODE ? BYTES_LITERAL("zookeeper") : BYTES_LITERAL("eureka"),
+        .create_index = 1,
+        .modify_index = 1,
+    };
+    return ERR_OK;
+}
+
+enum err catalog_address(struct table_txn *txn, const struct registry_instance *instance,
+                         struct bytes *ret_address)
+{
+    struct member member;
+    *ret_address = instance->address;
+    if (instance->address.len > 0) {
+        return ERR_OK;
+    }
+    enum err err = catalog_member(txn, instance->node, &member);
+    if (err == ERR_OK) {
+        *ret_address = member_host(&member);
+    }
+    return err == ERR_NOT_FOUND ? ERR_OK : err;
+}
+
+enum err catalog_mode_for(struct table_txn *txn, struct bytes service, enum registry_origin origin,
+                          enum registry_mode *ret_mode)
+{
+    enum registry_mode mode = REGISTRY_MODE_NONE;
+    enum err err = registry_mode_get(txn, service, &mode);
+    if (origin == REGISTRY_ORIGIN_ZOOKEEPER || mode == REGISTRY_MODE_NONE) {
+        mode = origin == REGISTRY_ORIGIN_EUREKA ? REGISTRY_AP : REGISTRY_CP;
+    }
+    *ret_mode = mode;
+    return err;
+}
+
+/* ---- doubles --------------------------------------------------------------------------------- */
+
+struct showing {
+    struct table_txn *txn;
+    const struct catalog_ask *ask;
+    enum registry_origin by;
+    const struct registry_instance *instance;
+    bool is_first;
+};
+
+/* ERR_EXISTS: another is shown in its place. */
+static enum err give_way(void *context, const struct catalog_placed *placed)
+{
+    struct showing *showing = context;
+    bool is_itself =
+        placed->node == showing->instance->node && bytes_eq(placed->id, showing->instance->id);
+    bool hides = !is_itself && (showing->is_first || placed->origin == showing->by);
+    showing->is_first = false;
+    return hides ? ERR_EXISTS : ERR_OK;
+}
+
+static enum err show_unless_double(void *context, const struct registry_instance *instance,
+                                   enum registry_status status)
+{
+    struct showing *showing = context;
+    enum err err = ERR_OK;
+    if (instance->origin != showing->by) {
+        showing->instance = instance;
+        showing->is_first = true;
+        err = catalog_place_each(showing->txn, instance, give_way, showing);
+    }
+    if (err != ERR_OK) {
+        return err == ERR_EXISTS ? ERR_OK : err;
+    }
+    return showing->ask->visit(showing->ask->context, instance, status);
+}
+
+enum err catalog_instances(struct table_txn *txn, const struct catalog_ask *ask)
+{
+    struct showing showing = {
+        .txn = txn, .ask = ask, .by = ask->by != 0 ? ask->by : REGISTRY_ORIGIN_CONSUL};
+    return registry_service_instances(txn, ask->service, false, show_unless_double, &showing);
+}
+
+struct doubles {
+    struct table_txn *txn;
+    registry_instance_fn *visit;
+    void *context;
+};
+
+static enum err visit_double(void *context, const struct catalog_placed *placed)
+{
+    const struct doubles *doubles = context;
+    struct registry_instance instance;
+    enum registry_status status = REGISTRY_CRITICAL;
+    enum err err = registry_instance_on(doubles->txn, placed->node, placed->id, &instance);
+    err = err == ERR_OK ? registry_instance_status(doubles->txn, &instance, &status) : err;
+    return err == ERR_OK ? doubles->visit(doubles->context, &instance, status) : err;
+}
+
+enum err catalog_doubles(struct table_txn *txn, const struct registry_instance *instance,
+                         registry_instance_fn *visit, void *context)
+{
+    struct doubles doubles = {txn, visit, context};
+    return catalog_place_each(txn, instance, visit_double, &doubles);
+}
+
+/* ---- states ---------------------------------------------------------------------------------- */
+
+struct weighing {
+    const struct registry_instance *instance;
+    enum registry_state override;
+    bool fails;   /* a check other than what it says of itself */
+    bool watched; /* one of its own is run by somebody */
+};
+
+static enum err weigh_check(void *context, const struct registry_check *check)
+{
+    struct weighing *w = context;
+    if (registry_is_maintenance(check->id) || bytes_eq(check->id, REGISTRY_NODE_MAINTENANCE)) {
+        if (!registry_state_parse(check->notes, &w->override) || w->override == REGISTRY_UP) {
+            w->override = REGISTRY_OUT_OF_SERVICE;
+        }
+    } else if (w->instance->origin != REGISTRY_ORIGIN_EUREKA ||
+               !bytes_has_prefix(check->id, BYTES_LITERAL("eureka:"))) {
+        w->fails = w->fails || check->status == REGISTRY_CRITICAL;
+        w->watched = w->watched || (check->instance_id.len > 0 &&
+                                    check->type != REGISTRY_CHECK_NONE && check->owner != 0);
+    }
+    return ERR_OK;
+}
+
+/* Eureka's order: what an instance says of being DOWN or STARTING, an override, what else it says.
+ * One without checks is as well as its node. */
+enum err catalog_state_of(struct table_txn *txn, const struct registry_instance *instance,
+                          struct catalog_state *ret_state)
+{
+    struct weighing w = {.instance = instance};
+    struct catalog_where where = {.lease = CATALOG_LEASE_RUNS};
+    struct member member = {.state = MEMBER_UNSEEN};
+    enum err err = registry_instance_checks(txn, instance, weigh_check, &w);
+    if (err == ERR_OK) {
+        err = instance->origin == REGISTRY_ORIGIN_EUREKA
+                  ? catalog_where_get(txn, instance->node, instance->id, &where)
+                  : ERR_OK;
+    }
+    err = err == ERR_OK ? catalog_member(txn, instance->node, &member) : err;
+    if (err != ERR_OK && err != ERR_NOT_FOUND) {
+        return err;
+    }
+    enum registry_state state = where.lease == CATALOG_LEASE_ENDED ? REGISTRY_DOWN : instance->said;
+    if (w.override != 0 && state != REGISTRY_DOWN && state != REGISTRY_STARTING) {
+        state = w.override;
+    } else if (state == REGISTRY_UP && (w.fails || (member.state != MEMBER_ALIVE && !w.watched))) {
+        state = REGISTRY_DOWN;
+    }
+    *ret_state = (struct catalog_state){
+        .state = state, .override = w.override, .kept = where.lease == CATALOG_LEASE_KEPT};
+    return ERR_OK;
+}
