@@ -36,6 +36,14 @@ static struct http_exchange *newest_pending(const struct http_conn *conn)
     return CONTAINER_OF(conn->pending.prev, struct http_exchange, link);
 }
 
+/* Reads that wait together are answered together, when it is too late to hold any of them back. So
+ * their answers count beforehand. */
+static size_t expected_bytes(const struct http_conn *conn)
+{
+    bool reads = newest_pending(conn)->head.method == HTTP1_METHOD_GET;
+    return reads ? conn->pending_count * conn->expected : 0;
+}
+
 /* Whether a further request may be read now. */
 static bool conn_may_begin(const struct http_conn *conn)
 {
@@ -45,7 +53,8 @@ static bool conn_may_begin(const struct http_conn *conn)
     }
     return conn->pending_count == 0 ||
            (conn->pending_count < HTTP_PIPELINE_MAX && !conn->server->draining &&
-            lane_of(newest_pending(conn)) != HTTP_LANE_ALONE);
+            lane_of(newest_pending(conn)) != HTTP_LANE_ALONE &&
+            expected_bytes(conn) <= HTTP_UNSENT_MAX);
 }
 
 /* Whether the next bytes may be looked at now. */
@@ -72,7 +81,10 @@ void http_conn_ready(struct http_conn *conn, struct http_exchange *exchange)
         conn->pending_count++;
         conn_enter(conn, HTTP_LAST);
     }
-    conn->ready_bytes += answer_bytes(exchange);
+    size_t made = answer_bytes(exchange);
+    size_t faded = conn->expected - conn->expected / 4;
+    conn->expected = made > faded ? made : faded;
+    conn->ready_bytes += made;
     while (!list_empty(&conn->pending)) {
         struct http_exchange *first = CONTAINER_OF(conn->pending.next, struct http_exchange, link);
         if (!first->done) {
@@ -634,7 +646,7 @@ void http_conn_open(struct http_server *server, int fd, struct tls_context *tls)
 {
     struct http_conn *conn = pool_get(&server->conn_pool);
     CHECK(conn != NULL);
-    *conn = (struct http_conn){.server = server};
+    *conn = (struct http_conn){.server = server, .expected = server->limits.answer_guess_bytes};
     list_init(&conn->work.link);
     list_init(&conn->pending);
     list_init(&conn->sending);

@@ -75,6 +75,7 @@ struct http_conn {
     size_t unsent_seen;
     uint64_t body_fresh; /* bytes of the body since `since` */
     size_t ready_bytes;  /* of answers in pending */
+    size_t expected;     /* bytes of the next answer to a GET, by those before it */
     uint32_t request_count;
     uint32_t pending_count;
     uint32_t sending_count;

@@ -41,6 +41,7 @@ enum {
 struct http_limits {
     struct http1_limits http1; /* of heads, and body_max_bytes */
     size_t answer_max_bytes;   /* of a body in one answer */
+    size_t answer_guess_bytes; /* what a GET is taken to bring until answers show it: see lanes */
     size_t arena_max_bytes;    /* of http_request.arena */
     uint32_t connections_max;  /* a few more are accepted and answered 503 "busy" */
     uint32_t requests_max;     /* on one connection, then it is closed */
@@ -143,7 +144,8 @@ void http_server_init(struct http_server *server, struct loop *loop,
  * different lanes, or of HTTP_LANE_ALONE, wait for each other. It is asked about complete requests,
  * and only when a client has sent more ahead. RFC 9112 section 9.3.2 allows this for safe methods;
  * for others the handler must make the effects come in the order of the calls. Requests that are
- * answered by a stream must be alone. Before the first connection. */
+ * answered by a stream must be alone. Fewer GETs are under way where large answers are expected.
+ * Before the first connection. */
 void http_server_lanes(struct http_server *server,
                        uint8_t (*lane_of)(const struct http_request *request));
 /* Requests for which this is true are given to on_request before their body has come, whatever its

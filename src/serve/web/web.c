@@ -32,6 +32,7 @@ const struct web_config WEB_CONFIG_DEFAULT = {
                 },
             .answer_max_bytes = 64 * 1024 * 1024,
             .arena_max_bytes = 4 * 1024 * 1024,
+            .answer_guess_bytes = 128 * 1024,
             .connections_max = 16384,
             .requests_max = 1000000,
             .idle_timeout = CLK_S(120),

@@ -131,6 +131,40 @@ static void alone_means_alone(void **state)
     web_close();
 }
 
+static void reads_are_under_way_as_far_as_their_answers_are_expected_to_fit(void **state)
+{
+    (void)state;
+    static const uint8_t large[300 * 1024];
+    struct http_limits limits = HTTP_LIMITS_DEFAULT;
+    limits.answer_guess_bytes = 200 * 1024;
+    open_with(&limits);
+    struct raw raw = raw_open();
+    for (int i = 0; i < 8; i++) {
+        char target[32];
+        (void)snprintf(target, sizeof(target), "/hold/%d?l=1", i);
+        say_get(&raw, target);
+    }
+    RAW_UNTIL(&raw, web.held_count >= 2);
+    turn_a_little(&raw);
+    assert_int_equal(web.held_count, 2);
+    answer("/hold/0");
+    answer("/hold/1");
+    RAW_UNTIL(&raw, web.held_count >= 3); /* small answers make room */
+    turn_a_little(&raw);
+    assert_int_equal(web.held_count, 3);
+    answer("/hold/2");
+    answer("/hold/3");
+    struct http_request *request = held("/hold/4");
+    held_forget(request);
+    http_respond(request, &(struct http_answer){.status = 200, .body = {large, sizeof(large)}});
+    RAW_UNTIL(&raw, web.held_count >= 1);
+    turn_a_little(&raw);
+    assert_int_equal(web.held_count, 1);
+    answer("/hold/5");
+    raw_close(&raw);
+    web_close();
+}
+
 static void pipeline_is_bounded(void **state)
 {
     (void)state;
@@ -512,6 +546,7 @@ int main(void)
         cmocka_unit_test(a_lane_is_under_way_together_and_answered_in_order),
         cmocka_unit_test(another_lane_waits_for_all_before_it),
         cmocka_unit_test(alone_means_alone),
+        cmocka_unit_test(reads_are_under_way_as_far_as_their_answers_are_expected_to_fit),
         cmocka_unit_test(pipeline_is_bounded),
         cmocka_unit_test(large_answers_stop_the_pipeline),
         cmocka_unit_test(head_and_large_bodies_keep_their_places),
