@@ -104,6 +104,14 @@ def a_check_finds_who_listens_in_one_family_alone():
             wait_until(f"{kind} at {address} passes", lambda n=name: rig.ask(NODE.http, "GET", f"/v1/health/service/{n}?passing").json(), FOLLOW_S)
 
 
+def a_check_without_a_host_means_this_machine():
+    port = next(iter(ONE_FAMILY))
+    for kind, value in (("HTTP", f"http://:{port}/"), ("TCP", f":{port}")):
+        instance = {"Name": f"bare-{kind}", "Port": port, "Check": {kind: value, "Interval": "1s"}}
+        check(rig.ask(NODE.http, "PUT", "/v1/agent/service/register", json.dumps(instance)).status == 200, "it is registered")
+        wait_until(f"{value} passes", lambda k=kind: rig.ask(NODE.http, "GET", f"/v1/health/service/bare-{k}?passing").json(), FOLLOW_S)
+
+
 def a_long_answer_comes_whole():
     DNS.names["long.test"] = ["127.0.0.3"]
     DNS.long.add("long.test")
@@ -155,7 +163,8 @@ def who_registers_with_a_host_name_is_reached():
 
 
 CASES = [each_address_of_a_name_is_an_instance, a_name_that_moves_is_followed, a_name_may_have_addresses_of_ipv6_alone,
-         who_listens_in_one_family_alone_is_reached, a_check_finds_who_listens_in_one_family_alone, a_long_answer_comes_whole, a_name_that_comes_later_is_found, who_is_not_found_any_more_keeps_its_addresses_for_a_while,
+         who_listens_in_one_family_alone_is_reached, a_check_finds_who_listens_in_one_family_alone, a_check_without_a_host_means_this_machine,
+         a_long_answer_comes_whole, a_name_that_comes_later_is_found, who_is_not_found_any_more_keeps_its_addresses_for_a_while,
          the_hosts_file_counts_and_is_followed, who_registers_with_a_host_name_is_reached]
 
 

@@ -90,10 +90,14 @@ def an_id_means_the_callers_own_instance(one, two, three):
 
 
 def a_machines_checks_are_its_own(one, two, three, peers):
+    # Nothing in this one's text says that it is local: that shows where it is run.
+    register(two, Name="unnamed", Port=5401, Check={"TCP": ":5401", "Interval": "1s"})
+    wait_until("it passes on its machine", lambda: rows(one, "unnamed"))
     two.stop(signal.SIGKILL)
     began = time.monotonic()
     wait_until("what ran there is critical", lambda: rows(one, "shop") == [("n1", "10.0.0.1"), ("n3", "10.0.0.3")])
     wait_until("also without a check", lambda: rows(three, "bare") == [("n1", "10.0.0.1"), ("n3", "10.0.0.3")])
+    wait_until("and not on a survivor's loopback", lambda: rows(one, "unnamed") == [])
     check(time.monotonic() - began < 5, "within 5 s")
     lost = [row for row in one.ask("GET", "/v1/health/service/shop").json() if row["Node"]["Node"] == "n2"]
     equal([found["Status"] for found in lost[0]["Checks"]], ["critical", "critical"])

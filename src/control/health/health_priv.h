@@ -69,8 +69,9 @@ struct owned {
     size_t field_count;
     char *body; /* of the request; owned */
     size_t body_len;
-    bool stays;   /* no redirect is followed */
-    bool tls_any; /* whatever the certificate is */
+    bool stays;      /* no redirect is followed */
+    bool tls_any;    /* whatever the certificate is */
+    bool says_local; /* its host is localhost or the like */
     struct probe_target target;
     struct loop_timer timer;      /* next probe, or the TTL's end */
     struct loop_timer reap_timer; /* critical for too long */

@@ -41,11 +41,23 @@ static char *path_of(const struct registry_url *url)
     return join(slash ? BYTES_LITERAL("") : BYTES_LITERAL("/"), url->path);
 }
 
+/* ":5000" is a port of this machine, as Consul has it. */
+static bool split_host_port(struct bytes text, char host[HOST_MAX], uint16_t *ret_port)
+{
+    if (text_read_host_port(text, host, HOST_MAX, ret_port) != ERR_OK) {
+        return false;
+    }
+    if (host[0] == '\0') {
+        memcpy(host, "localhost", sizeof("localhost"));
+    }
+    return true;
+}
+
 /* False: there is no host that can be looked up. */
 static bool split_authority(const struct registry_url *url, char host[HOST_MAX], uint16_t *ret_port)
 {
     *ret_port = url->tls ? HTTPS_PORT : HTTP_PORT;
-    return text_parse_host_port(url->authority, host, HOST_MAX, ret_port) == ERR_OK ||
+    return split_host_port(url->authority, host, ret_port) ||
            bytes_to_cstr(url->authority, host, HOST_MAX) == ERR_OK;
 }
 
@@ -153,12 +165,12 @@ void health_probe_setup(struct owned *owned, const struct registry_check *check)
     } else if (check->type == REGISTRY_CHECK_TCP) {
         owned->url = mem_dup_bytes(check->def.tcp);
         owned->target.tls = check->def.tcp_tls;
-        good = text_parse_host_port(check->def.tcp, owned->target.host, sizeof(owned->target.host),
-                                    &owned->target.port) == ERR_OK;
+        good = split_host_port(check->def.tcp, owned->target.host, &owned->target.port);
     }
     struct bytes name = check->def.tls_name;
     owned->target.tls_name = mem_dup_bytes(name.len > 0 ? name : bytes_of_str(owned->target.host));
     owned->tls_any = check->def.tls_any;
+    owned->says_local = text_is_this_machine(registry_probed_host(check));
     if (!good) {
         owned->target.host[0] = '\0';
     }
@@ -456,9 +468,21 @@ static void connect_to(struct owned *owned)
 
 /* ---- one probe ------------------------------------------------------------------------------- */
 
+/* A check that says it is local comes only from a node of the same machine. Of other names only a
+ * look-up shows that they lead to the loopback: the wrong one, unless all nodes share it. */
+static bool is_wrong_machine(const struct owned *owned)
+{
+    const struct node_cfg *cfg = node_config(owned->health->node);
+    return owned->node != cfg->id && !owned->says_local &&
+           net_addr_is_loopback(&owned->target.addr) &&
+           !text_is_this_machine(text_host_of(bytes_of_str(cfg->peer_addr)));
+}
+
 static void probe(struct owned *owned)
 {
-    if (owned->type == REGISTRY_CHECK_HTTP) {
+    if (is_wrong_machine(owned)) {
+        finish(owned, REGISTRY_CRITICAL, "The node that runs this check is not seen by the others");
+    } else if (owned->type == REGISTRY_CHECK_HTTP) {
         owned->moves = 0;
         owned->answer_by = loop_now(owned->health->loop) + CLK_MS(owned->timeout_ms);
         fetch_page(owned, owned->method, owned->target.path);
