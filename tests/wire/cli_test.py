@@ -129,6 +129,8 @@ def the_same_path_again_is_the_same_route():
     assert ask(*add, "--service", "one").stdout == "route q.example-a: q.example/a -> one\n"
     assert ask(*add, "--service", "two").stdout == "route q.example-a: q.example/a -> two, in place of one\n"
     assert [(row["id"], row["to"]) for row in json.loads(ask("route", "ls", "--json").stdout)] == [("q.example-a", {"two": 1})]
+    as_shown = ask(*add[:-1], "/a/*", "--service", "one=90%,two=10%")
+    assert as_shown.stdout == "route q.example-a: q.example/a/* -> one 90, two 10, in place of two\n", as_shown.stdout
     other = ask("route", "add", "--host", "q.example-a", "--service", "three", code=1)
     assert "route q.example-a is there already, for other requests" in other.stderr
     late = ask(*add, "--service", "three", "--id", "late")

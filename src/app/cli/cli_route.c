@@ -78,10 +78,11 @@ int cli_route_ls(const struct cli_call *call)
     return work.ended ? code : cli_show(&work, target, "routes", print_routes);
 }
 
-/* HOST/PATH and a star; "*" is every host, which has no name. */
+/* HOST/PATH and a star, which the path may have already; "*" is every host, which has no name. */
 static enum err print_match(const struct cli_options *options, struct bytes host, struct buf *to)
 {
     struct bytes path = bytes_of_str(options->path);
+    path.len -= path.len > 1 && bytes_eq_str(bytes_from(path, path.len - 2), "/*") ? 1 : 0;
     path.len -= path.len > 0 && path.data[path.len - 1] == '/' ? 1 : 0;
     host.len = bytes_eq_str(host, "*") ? 0 : host.len;
     buf_clear(to);
@@ -102,6 +103,7 @@ static int encode_service(const struct cli_work *work, struct json_out *out)
     while (text_next_item(&rest, &item)) {
         size_t equals = bytes_find(item, '=');
         uint64_t weight = 1;
+        item.len -= equals + 1 < item.len && item.data[item.len - 1] == '%' ? 1 : 0;
         if (equals == 0 || item.len == 0 ||
             (equals < item.len &&
              text_read_count(text_trim(bytes_from(item, equals + 1)), &weight) != ERR_OK)) {

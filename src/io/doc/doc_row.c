@@ -8,6 +8,7 @@
 #include <stdio.h>
 
 enum {
+    HINT_MAX = 128,
     NAMES_MAX = 64,
     RANGE_TEXT_MAX = 128
 };
@@ -34,7 +35,21 @@ static enum err refuse_text(const struct doc *at, struct err_note *note, const c
 
 /* ---- names ----------------------------------------------------------------------------------- */
 
-/* With the nearest one of the list. */
+/* ": write one of a, b, c", as many as there is room for. */
+static void name_all(const char *const *known, size_t count, char hint[HINT_MAX])
+{
+    size_t len = 0;
+    for (size_t i = 0; i < count; i++) {
+        const char *before = i == 0 ? ": write one of " : ", ";
+        if (len + strlen(before) + strlen(known[i]) + sizeof(", ...") > HINT_MAX) {
+            (void)snprintf(hint + len, HINT_MAX - len, ", ...");
+            return;
+        }
+        len += (size_t)snprintf(hint + len, HINT_MAX - len, "%s%s", before, known[i]);
+    }
+}
+
+/* With the nearest one of the list, or else with the list. */
 static enum err refuse_name(const struct doc *name, const char *const *known, size_t count,
                             struct err_note *note)
 {
@@ -48,10 +63,15 @@ static enum err refuse_name(const struct doc *name, const char *const *known, si
             best_distance = distance;
         }
     }
-    (void)err_note_set(note, ERR_BAD_INPUT, "unknown name \"%.*s\"%s%s%s",
+    char hint[HINT_MAX] = "";
+    if (best != NULL) {
+        (void)snprintf(hint, sizeof(hint), ": did you mean \"%s\"?", best);
+    } else {
+        name_all(known, count, hint);
+    }
+    (void)err_note_set(note, ERR_BAD_INPUT, "unknown name \"%.*s\"%s",
                        (int)(name->text.len < 80 ? name->text.len : 80),
-                       (const char *)name->text.data, best != NULL ? ": did you mean \"" : "",
-                       best != NULL ? best : "", best != NULL ? "\"?" : "");
+                       (const char *)name->text.data, hint);
     return doc_refuse(name, note);
 }
 

@@ -12,6 +12,8 @@
  *   match: https://shop.example/a b     shop.example/a%20b
  *   redirect: https://shop.example/new  {scheme: https, host: shop.example, path: /new}
  *   cors: on, sticky: on                {origins: "*"}, flotilla
+ *   log: off, slow_start: off           0%, 0s
+ *   cors: https://shop.example:443/     {origins: https://shop.example}
  *   fallback: 503, fallback: spare      {status: 503}, {service: spare}
  *
  * What is off as a whole is left out: else mirror: off would be a service of that name. */
@@ -286,6 +288,21 @@ static void write_off_as_zero(struct writing *w, struct doc *value)
     }
 }
 
+static void write_share(struct writing *w, struct doc *value)
+{
+    bool on = false;
+    if (is_text(value) && text_read_flag(value->text, &on) == ERR_OK) {
+        set_text(w, value, on ? BYTES_LITERAL("100%") : BYTES_LITERAL("0%"));
+    }
+}
+
+static void write_slow_start(struct writing *w, struct doc *value)
+{
+    if (is_text(value) && (text_is_off(value->text) || bytes_eq_str(value->text, "none"))) {
+        set_text(w, value, BYTES_LITERAL("0s"));
+    }
+}
+
 static void write_retries(struct writing *w, struct doc *value)
 {
     if (is_text(value)) {
@@ -444,6 +461,20 @@ static void write_names(struct writing *w, struct doc *value)
     }
 }
 
+/* As browsers say it (RFC 6454, section 6.2): without a path, and without the scheme's own port. */
+static void write_origin(struct writing *w, struct doc *value)
+{
+    struct bytes text = value->text;
+    struct bytes rest = text;
+    struct bytes port =
+        has_scheme(&rest, "https://") ? BYTES_LITERAL(":443") : BYTES_LITERAL(":80");
+    text.len -= text.data[text.len - 1] == '/' ? 1 : 0;
+    if (text.len > port.len && bytes_eq(bytes_from(text, text.len - port.len), port)) {
+        text.len -= port.len;
+    }
+    set_text(w, value, text);
+}
+
 static void write_cors(struct writing *w, struct doc *value)
 {
     bool on = false;
@@ -456,6 +487,10 @@ static void write_cors(struct writing *w, struct doc *value)
     static const char *const lists[] = {"origins", "methods", "headers", "expose"};
     for (size_t i = 0; i < sizeof(lists) / sizeof(lists[0]); i++) {
         write_names(w, value_of(value, lists[i]));
+    }
+    struct doc *origins = value_of(value, "origins");
+    if (origins != NULL) {
+        each_text(w, origins, write_origin);
     }
 }
 
@@ -545,9 +580,11 @@ enum err doc_written_route(struct doc *route, struct arena *tree)
 enum err doc_written_service(struct doc *service, struct arena *tree)
 {
     static const struct way ways[] = {
-        {"at", write_at},       {"breaker", write_breaker}, {"retries", write_retries},
-        {"limit", write_limit}, {"hash", write_hash},       {"sticky", write_sticky},
-        {"tls", write_tls},
+        {"at", write_at},           {"breaker", write_breaker},
+        {"retries", write_retries}, {"limit", write_limit},
+        {"hash", write_hash},       {"sticky", write_sticky},
+        {"tls", write_tls},         {"log", write_share},
+        {"trace", write_share},     {"slow_start", write_slow_start},
     };
     struct writing w = {.tree = tree};
     struct doc *at = value_of(service, "at");
