@@ -126,7 +126,7 @@ def a_busy_port_that_the_file_does_not_name_costs_a_door_and_not_the_start():
     with tempfile.TemporaryDirectory(prefix="flotilla-test-") as name, contextlib.ExitStack() as held:
         client, port = hold_what_follows_from_a_client_port(held)
         file = pathlib.Path(name) / "zoo.cfg"
-        file.write_text(f"dataDir={name}\nclientPort={client}\n")
+        file.write_text(f"dataDir={name}/not/there/yet\nclientPort={client}\n")
         with open(file.with_name("log"), "wb") as log:
             process = subprocess.Popen([PROGRAM, "zookeeper", file], stdin=subprocess.DEVNULL, stdout=log, stderr=log, preexec_fn=rig.die_with_parent)
         try:

@@ -6,8 +6,10 @@
 #include "wiring/server.h"
 #include "zoo/zoo.h"
 
+#include <limits.h>
 #include <stdio.h>
 #include <string.h>
+#include <sys/stat.h>
 
 static bool is_java(const char *word)
 {
@@ -53,6 +55,18 @@ static void say(const struct cli_call *call, const struct zoo *zoo, const char *
     }
 }
 
+/* ZooKeeper makes its dataDir, with all above it. Where that fails the node's start says why. */
+static void make_data_dir(const char *data_dir)
+{
+    char path[PATH_MAX];
+    (void)snprintf(path, sizeof(path), "%s/", data_dir);
+    for (char *slash = strchr(path + 1, '/'); slash != NULL; slash = strchr(slash + 1, '/')) {
+        *slash = '\0';
+        (void)mkdir(path, 0755);
+        *slash = '/';
+    }
+}
+
 static bool asks_for_help(const struct cli_call *call)
 {
     for (int i = 0; i < call->argc; i++) {
@@ -88,6 +102,7 @@ int cli_zookeeper(const struct cli_call *call)
         code = cli_usage(call, "%s", note.text[0] == '\0' ? err_text(err) : note.text);
     } else {
         say(call, &zoo, file);
+        make_data_dir(zoo.data_dir);
         plan.again.command = "zookeeper";
         plan.again.take_over = "-Dflotilla.take-over=true";
         plan.again.argc = call->argc;
