@@ -9,7 +9,7 @@ DESTDIR ?=
 PREFIX ?= /usr/local
 MESON_BUILD = build/build.ninja
 
-.PHONY: all run test bench bench-raft bench-zookeeper bench-failover bench-restart bench-restore bench-waiting bench-groups witness sim sim-mutants explore \
+.PHONY: all run test bench bench-raft bench-zookeeper bench-failover bench-restart bench-restore bench-waiting bench-removals bench-groups witness sim sim-mutants explore \
 	explore-mutants chaos chaos-gateway chaos-zookeeper chaos-mutants install clean format pages gates check-fresh help
 
 all: $(MESON_BUILD)
@@ -19,7 +19,7 @@ help:
 	@echo 'make            build everything into build/'
 	@echo 'make run        ./run: three nodes and a demo'
 	@echo 'make test       ./test: all tests'
-	@echo 'make gates      layers, style, format, pages, purity'
+	@echo 'make gates      layers, style, format, lint, pages, purity'
 	@echo 'make pages      write the pages of log events and metrics, and the picture of the layers, anew, of their tables'
 	@echo 'make format     rewrite the C files as clang-format 14 does'
 	@echo 'make sim        the simulator, SEEDS=1000 of them'
@@ -37,6 +37,7 @@ help:
 	@echo 'make bench-restart   a node with 256 MB starts after a clean stop and after kill -9'
 	@echo 'make bench-restore   256 MB are restored into three running nodes'
 	@echo 'make bench-waiting   what clients that wait for changes, and readers of large lists, cost the others'
+	@echo 'make bench-removals   what a delete of a million keys, and other large removals, cost a client that writes'
 	@echo 'make bench-groups    what 4000 data groups that nobody uses cost each node'
 	@echo 'make witness    programs made for Consul and ZooKeeper work here while the leader is killed (docs/programs.md)'
 	@echo 'make install    the release build into PREFIX=/usr/local'
@@ -116,6 +117,10 @@ bench-restore: $(MESON_BUILD)
 bench-waiting: $(MESON_BUILD)
 	ninja -C build flotilla bench/load
 	python3 bench/waiting.py build
+
+bench-removals: $(MESON_BUILD)
+	ninja -C build flotilla bench/load
+	python3 bench/removals.py build
 
 bench-groups: $(MESON_BUILD)
 	ninja -C build flotilla

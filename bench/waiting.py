@@ -93,7 +93,7 @@ def change(port, until):
 
 
 def reads(asked, port):
-    print(f"\n| beside one client that | lists read | reads/s | p50 us | p99 us |\n|---|---|---|---|---|")
+    print("\n| beside one client that | lists read | reads/s | p50 us | p99 us |\n|---|---|---|---|---|")
     stop = threading.Event()
     threading.Thread(target=change, args=(port, stop), daemon=True).start()
     for name, blocks in (("does nothing", None), (f"reads {asked.keys} keys", False), ("blocks on their prefix", True)):

@@ -5,6 +5,9 @@ foreach gate : ['layers', 'style', 'format', 'docs', 'pages']
   test('gate_' + gate, python, args: [files('../../tools/check_' + gate + '.py')], suite: 'gate', timeout: 180)
   test('gate_' + gate + '_refuses', python, args: [gates_test, gate], suite: 'gate', protocol: 'tap', timeout: 180)
 endforeach
+test('gate_lint', python, args: [files('../../tools/check_lint.py'), '--passed', meson.current_build_dir() / 'lint'], suite: 'gate',
+  timeout: 600)
+test('gate_lint_refuses', python, args: [gates_test, 'lint'], suite: 'gate', protocol: 'tap', timeout: 180)
 # Sanitizers add symbols of their own, so purity is read from the plain build only.
 if profile == 'release' and cc.get_id() == 'gcc'
   test('gate_purity', python, suite: 'gate', timeout: 180, depends: [base_lib, core_lib, proto_lib],

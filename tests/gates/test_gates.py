@@ -4,7 +4,7 @@
 Every case starts from a small good tree, which the gate accepts, and spoils one thing in it: so a refusal has
 the reason that the case is about. Output is TAP.
 
-usage: test_gates.py layers|style|format|docs|pages|purity
+usage: test_gates.py layers|style|format|lint|docs|pages|purity
 """
 
 import os
@@ -46,6 +46,9 @@ GOOD = {
     "tools/layers.txt": LAYERS,
     "tools/purity_allow.txt": "memcpy core,proto bytes\n",
     ".clang-format": (REPOSITORY / ".clang-format").read_text(),
+    ".clang-tidy": (REPOSITORY / ".clang-tidy").read_text(),
+    "tools/lint_exempt.txt": "# FOLDER NAME...\ntests/wire old.py\n",
+    "tests/wire/old.py": "import os\n",
     "src/base/mem/mem.h": header("mem/mem.h", "\nint mem_get(int size);\n"),
     "src/base/mem/mem.c": HEAD + '#include "mem/mem.h"\n\nint mem_get(int size)\n{\n    return size + 1;\n}\n',
     "src/core/raft/raft.h": header("raft/raft.h", '\n#include "mem/mem.h"\n\nint raft_step(int input);\n'),
@@ -205,6 +208,16 @@ CASES = {
         ("badly_laid_out_file_is_refused", core_file("int  a;\n"), "src/core/raft/raft.c:5: not formatted"),
         ("bad_test_file_is_refused", {"tests/unit/core/test_raft.c": HEAD + "int a ;\n"}, "not formatted"),
         ("missing_settings_are_refused", {".clang-format": None}, ".clang-format: is missing"),
+        ("tree_without_files_is_refused", None, "nothing to check"),
+    ],
+    "lint": [
+        ("null_pointer_in_the_product_is_refused", core_file(function(body="    int *none = 0;\n    input += *none;\n")),
+         "src/core/raft/raft.c:8: Dereference of null pointer"),
+        ("needless_comparison_in_a_test_is_refused", {"tests/unit/core/test_raft.c": HEAD + function(body="    input = input == input;\n")},
+         "misc-redundant-expression"),
+        ("file_that_cannot_be_read_is_refused", core_file('#include "raft/gone.h"\n'), "file not found"),
+        ("unknown_name_in_a_script_is_refused", {"tests/wire/new.py": "print(nothing)\n"}, "tests/wire/new.py:1: undefined name"),
+        ("missing_settings_are_refused", {".clang-tidy": None}, ".clang-tidy: is missing"),
         ("tree_without_files_is_refused", None, "nothing to check"),
     ],
     "purity": [

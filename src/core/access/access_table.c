@@ -361,7 +361,7 @@ static enum err hold_all(struct access_table *table, struct access_holder *holde
     struct access_grant grant;
     enum err err = ERR_OK;
     holder->policies =
-        arena_alloc(&table->arena, (count_grants(table, grants) + 1) * sizeof(*holder->policies));
+        arena_alloc(&table->arena, (count_grants(table, grants) + 1) * sizeof(void *));
     if (holder->policies == NULL) {
         return ERR_FULL;
     }

@@ -77,6 +77,7 @@ enum err count_drop(struct tree_work *w, struct bytes path)
 /* The keys below a path lie in two stretches: its children, then all below those. */
 static bool is_deep(struct bytes path, struct bytes key)
 {
+    CHECK(key.data != NULL);
     return key.data[path.len] != 0;
 }
 
@@ -175,7 +176,9 @@ enum err counts_go_on(struct tree_work *w, struct table_allowance *left)
         if (err != ERR_OK) {
             return err == ERR_NOT_FOUND ? ERR_CORRUPT : err;
         }
-        memcpy(tree_text_room(&last, counting.last.len), counting.last.data, counting.last.len);
+        if (counting.last.len > 0) {
+            memcpy(tree_text_room(&last, counting.last.len), counting.last.data, counting.last.len);
+        }
         counting.last = tree_text_bytes(&last);
         err = count_more(w, &counting, &room, true);
         table_spend(left, (all - room) / NODES_PER_ROW + 1, 0);

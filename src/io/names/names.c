@@ -168,7 +168,7 @@ static ares_ssize_t send_pieces(ares_socket_t fd, const struct iovec *pieces, in
 {
     struct msghdr message = {.msg_iovlen = (size_t)count};
     struct names_socket *sock = find_socket(self, fd);
-    memcpy(&message.msg_iov, &pieces, sizeof(pieces)); /* sendmsg only reads them */
+    memcpy(&message.msg_iov, &pieces, sizeof(void *)); /* sendmsg only reads them */
     ares_ssize_t sent = sendmsg(fd, &message, MSG_NOSIGNAL);
     sock->unsent = sock->unsent && sent < 0;
     return sent;
@@ -214,8 +214,10 @@ static void set_timer(struct names *names)
 
 static int compare_addrs(const void *a, const void *b)
 {
-    return memcmp(&((const struct net_addr *)a)->sa, &((const struct net_addr *)b)->sa,
-                  sizeof(((const struct net_addr *)a)->sa));
+    const struct net_addr *one = a;
+    const struct net_addr *other = b;
+    return one->len != other->len ? (one->len < other->len ? -1 : 1)
+                                  : memcmp(&one->sa, &other->sa, one->len);
 }
 
 static struct net_addr addr_of(const struct ares_addrinfo_node *node)

@@ -241,7 +241,7 @@ static size_t append_part(struct lanes_conn *conn, uint8_t kind, size_t room)
  * that. */
 static void append_slices(struct lanes_conn *conn)
 {
-    for (uint8_t kind = LANES_OWN + 1; kind < LANES_KINDS; kind++) {
+    for (uint8_t kind = LANES_OWN + 1; kind < (uint8_t)LANES_KINDS; kind++) {
         size_t room = SLICE;
         while (room > 0 && !list_empty(&conn->flows[kind].late)) {
             size_t used = append_part(conn, kind, room);

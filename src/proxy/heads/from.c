@@ -22,7 +22,7 @@
 
 /* --- reading --- */
 
-static struct bytes trimmed(struct bytes text, char c)
+static struct bytes trimmed(struct bytes text, uint8_t c)
 {
     while (text.len > 0 && text.data[0] == c) {
         text = bytes_from(text, 1);

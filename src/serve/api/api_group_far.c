@@ -140,7 +140,7 @@ void api_group_read_far(const struct web_read *read, const struct web_ask *ask,
             far->stale = read->consistency == NODE_STALE && !place->other;
             far->min_index = read->min_index;
         }
-        if (far->min_index > 0) {
+        if (read != NULL && read->min_index > 0) {
             far->until = loop_now(ask->door->web->loop) + CLK_MS(read->wait_ms);
         }
         start(far);

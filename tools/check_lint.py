@@ -1,0 +1,102 @@
+#!/usr/bin/env python3
+"""Lint gate: C files pass clang-tidy with the repository's .clang-tidy, those of src/ its static analyzer too; Python files pass pyflakes.
+
+Files that tools/lint_exempt.txt names are left alone. --passed DIR remembers what has passed, by all that went into the verdict, so that
+the next run looks only at what has changed.
+"""
+
+import concurrent.futures
+import functools
+import hashlib
+import os
+import pathlib
+import re
+import shutil
+import subprocess
+import sys
+
+from gatelib import C_FOLDERS, Gate, c_files, includes
+
+TIDY, FLAKES = "clang-tidy-14", "pyflakes3"
+# The analyzer gives up on a function after so many steps. Its default, 225,000, takes several times as long.
+ANALYZER_STEPS = 10000
+COMPILE = ["-std=gnu17", "-D_GNU_SOURCE", "-w", "-Xclang", "-analyzer-config", "-Xclang", f"max-nodes={ANALYZER_STEPS}"]
+FINDING = re.compile(r"^(.+?):(\d+):\d+:? (?!note: )(?:(?:warning|error): )?(.*)$", re.M)
+
+
+def exempt_files(root):
+    """Lines of the list are a folder and names in it."""
+    listed = root / "tools/lint_exempt.txt"
+    rows = [line.split() for line in listed.read_text().splitlines() if not line.startswith("#")] if listed.exists() else []
+    return {root / row[0] / name for row in rows for name in row[1:]}
+
+
+@functools.cache
+def include_roots(root):
+    return (*sorted(path for path in (root / "src").iterdir() if path.is_dir()), root / "tests/lib", root / "tests/sim")
+
+
+@functools.cache
+def own_headers(root, path):
+    """Those that the file includes itself."""
+    places = (path.parent, *include_roots(root))
+    found = (next((place / name for place in places if (place / name).exists()), None)
+             for _, quote, name in includes(path.read_text()) if quote == '"')
+    return [header for header in found if header is not None]
+
+
+def fingerprint(root, path):
+    """Of the file, all of our headers that it sees, and the rules."""
+    seen, waiting = {root / ".clang-tidy", pathlib.Path(__file__).resolve()}, [path]
+    while waiting:
+        if (one := waiting.pop()) not in seen:
+            seen.add(one)
+            waiting += own_headers(root, one)
+    return hashlib.sha256(b"\0".join(bytes(one) + one.read_bytes() for one in sorted(seen))).hexdigest()
+
+
+def findings_of(command):
+    """[(file, line, message)]; a program that fails without naming a place is a finding, too."""
+    done = subprocess.run(command, capture_output=True, text=True)
+    found = FINDING.findall(done.stdout + done.stderr)
+    return found or ([(command[0], 0, (done.stdout + done.stderr).strip())] if done.returncode else [])
+
+
+def tidy(root, path, passed):
+    mark = passed / fingerprint(root, path) if passed else None
+    if mark and mark.exists():
+        return []
+    checks = [] if path.is_relative_to(root / "src") else ["--checks=-clang-analyzer-*"]
+    found = findings_of([TIDY, "--quiet", f"--config-file={root / '.clang-tidy'}", *checks, path, "--", *COMPILE,
+                         *(f"-I{place}" for place in include_roots(root))])
+    if mark and not found:
+        mark.touch()
+    return found
+
+
+def main():
+    gate = Gate("lint", __doc__)
+    gate.parser.add_argument("--passed", type=pathlib.Path, metavar="DIR", help="where to remember what has passed")
+    args = gate.arguments()
+    root, exempt = gate.root, exempt_files(gate.root)
+    for program in (TIDY, FLAKES):
+        if not shutil.which(program):
+            print(f"lint: {program} is not installed: run tools/bootstrap --test")
+            return 1
+    sources = [path for path in c_files(root) if path.suffix == ".c" and path not in exempt]
+    scripts = sorted(path for folder in (*C_FOLDERS, "tools", "demo") for path in (root / folder).rglob("*.py") if path not in exempt)
+    gate.checked = len(sources) + len(scripts)
+    if sources and not (root / ".clang-tidy").exists():
+        gate.refuse(".clang-tidy", 0, "is missing: there is nothing to check against")
+        return gate.verdict()
+    if args.passed:
+        args.passed.mkdir(parents=True, exist_ok=True)
+    found = findings_of([FLAKES, *scripts]) if scripts else []
+    with concurrent.futures.ThreadPoolExecutor(len(os.sched_getaffinity(0))) as pool:
+        found += [one for some in pool.map(lambda path: tidy(root, path, args.passed), sources) for one in some]
+    for name, line, message in dict.fromkeys(found):
+        gate.refuse(name.replace(f"{root}/", ""), line, message)
+    return gate.verdict()
+
+
+sys.exit(main())
