@@ -138,35 +138,53 @@ static enum err refuse_limits(struct apply *a, enum err why)
         a, why, why == ERR_TOO_LARGE ? "the key or the value is too large" : "the key is empty");
 }
 
-/* The stored record; *ret_exists false when there is none. */
-static enum err look_up(struct apply *a, struct bytes key, struct kv_record *ret_record,
-                        bool *ret_exists)
+/* What a command finds under a key. */
+struct found {
+    bool stored; /* there is a row, if only of a key that is gone with its subtree */
+    bool exists;
+    struct bytes row;
+    struct kv_record record;
+};
+
+static enum err look_up(struct apply *a, struct bytes key, struct found *ret_found)
 {
-    enum err err = kv_get(a->txn, key, ret_record);
-    *ret_exists = err == ERR_OK;
+    enum err err = table_get(a->txn, TABLE_KV, key, &ret_found->row);
+    ret_found->stored = err == ERR_OK;
+    if (err == ERR_OK) {
+        err = kv_of_row(a->txn, key, ret_found->row, &ret_found->record);
+    }
+    ret_found->exists = err == ERR_OK;
     return err == ERR_NOT_FOUND ? ERR_OK : err;
 }
 
-static enum err store(struct apply *a, struct bytes key, const struct kv_record *record)
+/* Nothing was written since `old` was found. */
+static enum err store(struct apply *a, struct bytes key, const struct kv_record *record,
+                      const struct found *old)
 {
     buf_clear(a->record);
     enum err err = kv_record_encode(record, a->record);
-    return err == ERR_OK ? apply_put(a, TABLE_KV, key, buf_bytes(a->record)) : err;
+    if (err == ERR_OK) {
+        err = table_put_over(a->txn, TABLE_KV, key, buf_bytes(a->record),
+                             old->stored ? &old->row : NULL);
+    }
+    if (err == ERR_OK) {
+        apply_report(a, &(struct apply_change){.table = TABLE_KV, .key = key});
+    }
+    return err;
 }
 
 static enum err do_put(struct apply *a, const struct kv_put *put)
 {
-    struct kv_record old;
-    bool exists = false;
-    enum err err = look_up(a, put->key, &old, &exists);
+    struct found old;
+    enum err err = look_up(a, put->key, &old);
     if (err != ERR_OK) {
         return err;
     }
-    if (put->has_cas && put->cas != (exists ? old.modify_index : 0)) {
+    if (put->has_cas && put->cas != (old.exists ? old.record.modify_index : 0)) {
         return ERR_OK;
     }
     a->result->value = 1;
-    if (exists && old.flags == put->flags && bytes_eq(old.value, put->value)) {
+    if (old.exists && old.record.flags == put->flags && bytes_eq(old.record.value, put->value)) {
         return ERR_OK;
     }
     struct kv_record record = {
@@ -175,13 +193,13 @@ static enum err do_put(struct apply *a, const struct kv_put *put)
         .flags = put->flags,
         .value = put->value,
     };
-    if (exists) {
-        record.create_index = old.create_index;
-        record.lock_index = old.lock_index;
-        record.session = old.session;
+    if (old.exists) {
+        record.create_index = old.record.create_index;
+        record.lock_index = old.record.lock_index;
+        record.session = old.record.session;
     }
-    err = store(a, put->key, &record);
-    if (err == ERR_OK && !exists) {
+    err = store(a, put->key, &record, &old);
+    if (err == ERR_OK && !old.exists) {
         err = tomb_remove(a, TABLE_KV, put->key);
         err = err == ERR_OK ? kv_note_written(a, put->key) : err;
     }
@@ -206,17 +224,16 @@ static enum err apply_kv_put(struct apply *a, struct reader *r)
 
 static enum err do_delete(struct apply *a, const struct kv_delete *del)
 {
-    struct kv_record old;
-    bool exists = false;
-    enum err err = look_up(a, del->key, &old, &exists);
+    struct found old;
+    enum err err = look_up(a, del->key, &old);
     if (err != ERR_OK) {
         return err;
     }
-    if (exists && del->has_cas && del->cas != old.modify_index) {
+    if (old.exists && del->has_cas && del->cas != old.record.modify_index) {
         return ERR_OK;
     }
     a->result->value = 1;
-    if (!exists) {
+    if (!old.exists) {
         return ERR_OK;
     }
     err = apply_delete(a, TABLE_KV, del->key);

@@ -4,6 +4,10 @@
 
 #include "kv/kv.h"
 
+/* What the stored row of a key says; ERR_NOT_FOUND: it is gone with its subtree. */
+ERR_CHECKED enum err kv_of_row(struct table_txn *txn, struct bytes key, struct bytes row,
+                               struct kv_record *ret_record);
+
 /* The index of the last removal that took this key; 0: none is remembered. */
 uint64_t kv_removed_at(const struct kv_removed *removed, struct bytes key);
 /* The same of anything that may ever have been below the prefix. */

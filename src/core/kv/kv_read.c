@@ -16,15 +16,12 @@ static enum err read_row(const struct table_txn *txn, struct bytes row,
     return err;
 }
 
-enum err kv_get(struct table_txn *txn, struct bytes key, struct kv_record *ret_record)
+enum err kv_of_row(struct table_txn *txn, struct bytes key, struct bytes row,
+                   struct kv_record *ret_record)
 {
-    struct bytes row;
     struct kv_removed removed;
     bool is_gone = false;
-    enum err err = table_get(txn, TABLE_KV, key, &row);
-    if (err == ERR_OK) {
-        err = kv_removed_get(txn, &removed);
-    }
+    enum err err = kv_removed_get(txn, &removed);
     if (err == ERR_OK) {
         err = kv_row_is_gone(&removed, key, row, &is_gone);
     }
@@ -32,6 +29,13 @@ enum err kv_get(struct table_txn *txn, struct bytes key, struct kv_record *ret_r
         return ERR_NOT_FOUND;
     }
     return err == ERR_OK ? read_row(txn, row, ret_record) : err;
+}
+
+enum err kv_get(struct table_txn *txn, struct bytes key, struct kv_record *ret_record)
+{
+    struct bytes row;
+    enum err err = table_get(txn, TABLE_KV, key, &row);
+    return err == ERR_OK ? kv_of_row(txn, key, row, ret_record) : err;
 }
 
 /* Offset behind the first separator at or after `from`; 0: there is none. */

@@ -65,7 +65,7 @@ static enum err removed_decode(struct bytes row, struct kv_removed *ret_removed)
 enum err kv_removed_get(struct table_txn *txn, struct kv_removed *ret_removed)
 {
     struct bytes row;
-    enum err err = table_get(txn, TABLE_META, META_REMOVED, &row);
+    enum err err = table_get_rare(txn, META_REMOVED, &row);
     if (err == ERR_NOT_FOUND) {
         *ret_removed = (struct kv_removed){{NULL, 0}};
         return ERR_OK;

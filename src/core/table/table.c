@@ -386,6 +386,24 @@ enum err table_get(struct table_txn *txn, enum table_id table, struct bytes key,
     return err != ERR_OK ? err : look(txn, &stored, key, ret_value);
 }
 
+enum err table_get_rare(struct table_txn *txn, struct bytes key, struct bytes *ret_value)
+{
+    enum table_id number;
+    enum err err = number_of(txn, TABLE_META, key, &number);
+    if (err != ERR_OK) {
+        return err;
+    }
+    if (txn->missing_in == number && bytes_eq(txn->missing, key)) {
+        return ERR_NOT_FOUND;
+    }
+    err = table_get(txn, TABLE_META, key, ret_value);
+    if (err == ERR_NOT_FOUND) {
+        txn->missing = key;
+        txn->missing_in = number;
+    }
+    return err;
+}
+
 /* A row whose key is long carries the full key in front of its value. */
 static enum err put_long(struct table_txn *txn, const struct stored_key *stored, struct bytes key,
                          struct bytes value)
@@ -440,6 +458,9 @@ static enum err aim(struct table_txn *txn, enum table_id table, struct bytes key
     enum err err = number_of(txn, table, key, &number);
     if (err == ERR_OK) {
         err = encode(txn, number, key, ret_stored);
+    }
+    if (table == TABLE_META) {
+        txn->missing_in = 0;
     }
     return err == ERR_OK && number != TABLE_META ? digest_load(txn) : err;
 }

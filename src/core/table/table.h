@@ -123,10 +123,12 @@ struct table_txn {
     const struct table_backend *backend;
     void *self;
     uint32_t group;
-    uint32_t cursors_in_use; /* bit per slot */
-    struct table_kept *kept; /* NULL: none */
-    struct table_mark *mark; /* NULL: scans are whole; borrowed */
-    struct buf *replaced;    /* NULL: writes are final; borrowed: see table_undo */
+    uint32_t cursors_in_use;  /* bit per slot */
+    struct table_kept *kept;  /* NULL: none */
+    struct table_mark *mark;  /* NULL: scans are whole; borrowed */
+    struct buf *replaced;     /* NULL: writes are final; borrowed: see table_undo */
+    struct bytes missing;     /* the key that table_get_rare did not find last, */
+    enum table_id missing_in; /* under this stored number; 0: none */
     struct table_digest digest;
     uint64_t index; /* what table_set_applied said last; 0: nothing in this transaction */
     clk_ms time_ms;
@@ -150,6 +152,10 @@ void table_keep(struct table_txn *txn, struct table_kept *kept);
 /* ERR_OK, ERR_NOT_FOUND, ERR_TOO_LARGE (key), ERR_CORRUPT, ERR_IO. */
 ERR_CHECKED enum err table_get(struct table_txn *txn, enum table_id table, struct bytes key,
                                struct bytes *ret_value);
+/* The same for a row of TABLE_META that is asked for with every command or read, and is seldom
+ * there: a transaction searches for it in vain once. The key is borrowed for its life. */
+ERR_CHECKED enum err table_get_rare(struct table_txn *txn, struct bytes key,
+                                    struct bytes *ret_value);
 /* Inserts or replaces. ERR_TOO_LARGE, ERR_NO_SPACE, ERR_IO, ERR_CORRUPT. */
 ERR_CHECKED enum err table_put(struct table_txn *txn, enum table_id table, struct bytes key,
                                struct bytes value);

@@ -611,6 +611,22 @@ static void oversized_rows_are_refused(void **state)
     test_free(large);
 }
 
+static void rare_row_is_found_as_soon_as_it_is_there(void **state)
+{
+    struct table_txn *txn = &((struct fixture *)*state)->txn;
+    struct bytes key = BYTES_LITERAL("rare");
+    struct bytes value;
+    assert_int_equal(table_put(txn, TABLE_META, BYTES_LITERAL("else"), key), ERR_OK);
+    assert_int_equal(table_get_rare(txn, key, &value), ERR_NOT_FOUND);
+    assert_int_equal(table_get_rare(txn, BYTES_LITERAL("else"), &value), ERR_OK);
+    assert_int_equal(table_put(txn, TABLE_META, key, key), ERR_OK);
+    assert_int_equal(table_get_rare(txn, key, &value), ERR_OK);
+    table_turn(txn, true);
+    assert_int_equal(table_get_rare(txn, key, &value), ERR_NOT_FOUND);
+    table_turn(txn, false);
+    assert_int_equal(table_get_rare(txn, key, &value), ERR_OK);
+}
+
 int main(void)
 {
     const struct CMUnitTest tests[] = {
@@ -632,6 +648,8 @@ int main(void)
         cmocka_unit_test(stored_rows_that_no_put_writes_are_corrupt),
         cmocka_unit_test(rows_that_are_kept_behave_like_all_others),
         cmocka_unit_test_setup_teardown(what_was_read_stays_while_others_are_read, set_up,
+                                        tear_down),
+        cmocka_unit_test_setup_teardown(rare_row_is_found_as_soon_as_it_is_there, set_up,
                                         tear_down),
         cmocka_unit_test_setup_teardown(oversized_rows_are_refused, set_up, tear_down),
         cmocka_unit_test_setup_teardown(sides_are_apart_until_they_are_swapped, set_up, tear_down),
