@@ -182,7 +182,13 @@ uint8_t http1_header_flags(enum http1_header header)
 bool http1_is_token(struct bytes text)
 {
     uint8_t common = HTTP1_C_TOKEN; /* names are short: looking at all is quicker than asking */
-    for (size_t at = 0; at < text.len; ++at)
+    size_t at = 0;
+    for (; at + 4 <= text.len; at += 4) {
+        const uint8_t *four = text.data + at;
+        common &= http1_class[four[0]] & http1_class[four[1]] & http1_class[four[2]] &
+                  http1_class[four[3]];
+    }
+    for (; at < text.len; ++at)
         common &= http1_class[text.data[at]];
     return text.len > 0 && common != 0;
 }

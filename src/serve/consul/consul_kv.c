@@ -274,8 +274,11 @@ static struct bytes tidy_of(struct bytes key, struct arena *arena)
 /* Whether the caller may not read the key, nor what it stands for: tidy_of. */
 static bool refuse_reader(struct web_ask *ask)
 {
+    if (web_may(ask, ACCESS_KEY, ACCESS_READ, ask->rest)) {
+        return false;
+    }
     struct bytes tidy = tidy_of(ask->rest, ask->http->arena);
-    if (!web_may(ask, ACCESS_KEY, ACCESS_READ, ask->rest) && tidy.data != NULL) {
+    if (tidy.data != NULL) {
         ask->rest = tidy;
     }
     return web_refuse_access(ask, ACCESS_KEY, ACCESS_READ, ask->rest);
@@ -310,7 +313,8 @@ static void get(struct web_ask *ask)
     }
     consul_read_watch(read, TABLE_KV, ask->rest, keys || recurse);
     read->tidy = tidy_of(ask->rest, ask->http->arena);
-    if (!keys && !recurse && !web_may(ask, ACCESS_KEY, ACCESS_READ, read->tidy)) {
+    if (read->tidy.data != NULL && !keys && !recurse &&
+        !web_may(ask, ACCESS_KEY, ACCESS_READ, read->tidy)) {
         read->tidy = bytes_of(NULL, 0);
     }
     if (read->tidy.data != NULL) {

@@ -248,9 +248,11 @@ static bool is_stranger(const struct web_ask *ask)
 bool web_refuse_stranger(const struct web_ask *ask)
 {
     const struct web *web = ask->door->web;
+    if (!is_stranger(ask) || web_asks(ask)) {
+        return false;
+    }
     struct bytes proof = http_request_header(ask->http, BYTES_LITERAL(CALLERS_PROOF));
-    if (web_asks(ask) || !is_stranger(ask) ||
-        callers_proved(web->node, proof, loop_wall_ms(web->loop)) > 0) {
+    if (callers_proved(web->node, proof, loop_wall_ms(web->loop)) > 0) {
         return false;
     }
     web_refuse_status(ask->door, ask->http, 403, "no_tokens_yet",
