@@ -333,11 +333,6 @@ void tcp_say_last(struct tcp_conn *conn, struct bytes word)
     }
 }
 
-size_t tcp_unsent(const struct tcp_conn *conn)
-{
-    return conn->unsent;
-}
-
 bool tcp_is_taken(struct tcp_conn *conn)
 {
     struct tcp_info info = {0};

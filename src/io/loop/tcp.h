@@ -115,8 +115,13 @@ size_t tcp_send_advance(struct tcp_send_req *req, size_t count);
 /* Before tcp_close: these few bytes still leave when no others wait and the kernel takes them at
  * once. */
 void tcp_say_last(struct tcp_conn *conn, struct bytes word);
+
 /* Bytes of unfinished sends: the measure for back-pressure. */
-size_t tcp_unsent(const struct tcp_conn *conn);
+static inline size_t tcp_unsent(const struct tcp_conn *conn)
+{
+    return conn->unsent;
+}
+
 /* Whether bytes wait to be sent and the peer has taken some since the last call. The kernel may
  * hold megabytes and want no more for minutes, while a slow peer reads all the time. A system call:
  * for the moment before somebody is given up. */

@@ -74,11 +74,8 @@ void pen_changes(struct pen *pen, const struct route_fields *changes)
     }
 }
 
-bool pen_is_changed(const struct route_fields *changes, struct bytes name)
+bool pen_changes_name(const struct route_fields *changes, struct bytes name)
 {
-    if (changes == NULL) {
-        return false;
-    }
     const struct shape_list *lists[] = {&changes->remove, &changes->set};
     for (size_t k = 0; k < 2; k++) {
         for (uint32_t i = 0; i < lists[k]->count; i++) {

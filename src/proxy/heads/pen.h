@@ -58,7 +58,12 @@ size_t pen_changes_max(const struct route_fields *changes);
 void pen_drop_changed(const struct route_fields *changes, const struct http1_head *head,
                       const uint8_t *data, struct http1_field_set *drop);
 void pen_changes(struct pen *pen, const struct route_fields *changes);
-bool pen_is_changed(const struct route_fields *changes, struct bytes name);
+bool pen_changes_name(const struct route_fields *changes, struct bytes name); /* not NULL */
+
+static inline bool pen_is_changed(const struct route_fields *changes, struct bytes name)
+{
+    return changes != NULL && pen_changes_name(changes, name);
+}
 
 /* For those: NULL if it is empty. */
 static inline const struct route_fields *pen_changes_of(const struct route_fields *changes)
