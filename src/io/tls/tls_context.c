@@ -106,16 +106,22 @@ BIO_METHOD *tls_bio_method(int type)
     return method;
 }
 
+SSL_CTX *tls_handshakes_new(void)
+{
+    SSL_CTX *ctx = SSL_CTX_new(TLS_method());
+    CHECK(ctx != NULL);
+    return ctx;
+}
+
 struct tls_context *tls_context_make(enum tls_kind kind)
 {
     struct tls_context *context = mem_alloc(sizeof(*context));
     context->kind = kind;
     context->records_per_key = RECORDS_PER_KEY;
     /* The machine's openssl.cnf has no say in what is allowed here. */
-    int rc = OPENSSL_init_ssl(OPENSSL_INIT_NO_LOAD_CONFIG, NULL);
+    int rc = OPENSSL_init_crypto(OPENSSL_INIT_NO_LOAD_CONFIG, NULL);
     CHECK(rc == 1);
-    context->ssl_ctx = SSL_CTX_new(TLS_method());
-    CHECK(context->ssl_ctx != NULL);
+    context->ssl_ctx = kind == TLS_TRUSTS ? NULL : tls_handshakes_new();
     context->bio_method = tls_bio_method(BIO_get_new_index() | BIO_TYPE_SOURCE_SINK);
     return context;
 }

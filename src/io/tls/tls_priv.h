@@ -65,6 +65,8 @@ struct tls {
 
 /* tls_context.c: one that allows nothing yet. Out of memory is fatal. */
 struct tls_context *tls_context_make(enum tls_kind kind);
+/* Its ssl_ctx; that of TLS_TRUSTS is made when it is needed (tls_trust.c). */
+SSL_CTX *tls_handshakes_new(void);
 /* How OpenSSL reads and writes; BIO_meth_free. */
 BIO_METHOD *tls_bio_method(int type);
 

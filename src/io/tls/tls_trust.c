@@ -10,21 +10,29 @@ enum {
     NAME_LEN_MAX = 253 /* RFC 1035, section 2.3.4, without the last dot */
 };
 
+/* The first one of a process costs a third of a MiB, and many nodes never dial anybody by TLS. */
+static SSL_CTX *handshakes_of(struct tls_context *context)
+{
+    if (context->ssl_ctx == NULL) {
+        context->ssl_ctx = tls_handshakes_new();
+        tls_allow_certificates(context->ssl_ctx);
+    }
+    return context->ssl_ctx;
+}
+
 enum err tls_context_trust(const struct tls_trust *trust, struct tls_context **ret_context,
                            struct err_note *note)
 {
     struct tls_context *context = tls_context_make(TLS_TRUSTS);
-    SSL_CTX *ctx = context->ssl_ctx;
     enum err err = ERR_OK;
     ERR_clear_error();
-    tls_allow_certificates(ctx);
     if (trust->authorities == NULL) {
         context->believes_system = true;
-    } else if (SSL_CTX_load_verify_file(ctx, trust->authorities) != 1) {
+    } else if (SSL_CTX_load_verify_file(handshakes_of(context), trust->authorities) != 1) {
         err = tls_refuse_file(note, trust->authorities);
     }
     if (err == ERR_OK && trust->certificate != NULL) {
-        err = tls_load_certificate(ctx, trust->certificate, trust->key, note);
+        err = tls_load_certificate(handshakes_of(context), trust->certificate, trust->key, note);
     }
     if (err != ERR_OK) {
         tls_context_free(context);
@@ -99,6 +107,7 @@ enum err tls_dial(struct tls_context *context, struct bytes name, bool unverifie
     }
     memcpy(text, name.data, name.len);
     text[name.len] = '\0';
+    (void)handshakes_of(context);
     struct tls *tls = tls_new(context, true);
     if (!ask_for(tls->ssl, text)) {
         tls_free(tls);
