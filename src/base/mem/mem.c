@@ -9,6 +9,7 @@
 #include <stdint.h>
 #include <stdio.h>
 #include <stdlib.h>
+#include <sys/mman.h>
 #include <unistd.h>
 
 static _Noreturn void out_of_memory(size_t size)
@@ -28,6 +29,19 @@ void *mem_alloc(size_t size)
     void *memory = calloc(1, size);
     if (memory == NULL) {
         out_of_memory(size);
+    }
+    return memory;
+}
+
+/* calloc clears what it takes from the heap by writing; pages that are dropped read as zeros,
+ * too. */
+void *mem_alloc_sparse(size_t size)
+{
+    uint8_t *memory = mem_alloc(size);
+    size_t page = (size_t)sysconf(_SC_PAGESIZE);
+    size_t before = (page - (uintptr_t)memory % page) % page;
+    if (size >= before + page) {
+        (void)madvise(memory + before, (size - before) / page * page, MADV_DONTNEED);
     }
     return memory;
 }

@@ -18,6 +18,9 @@ void *mem_alloc(size_t size) __attribute__((malloc, alloc_size(1), returns_nonnu
 /* Zeroed memory aligned to `alignment` (a power of two >= 16), for objects with cache lines. */
 void *mem_alloc_aligned(size_t alignment, size_t size)
     __attribute__((malloc, alloc_size(2), returns_nonnull));
+/* As mem_alloc, but its pages count only once they are written: for large tables that are made once
+ * and stay mostly empty. A system call. */
+void *mem_alloc_sparse(size_t size) __attribute__((malloc, alloc_size(1), returns_nonnull));
 /* count * size zeroed; a product that overflows aborts, a product of 0 gives an address to free. */
 void *mem_alloc_array(size_t count, size_t size)
     __attribute__((malloc, alloc_size(1, 2), returns_nonnull));

@@ -153,7 +153,7 @@ static void follow(struct changes *c, struct node_watch *watch, enum table_id ta
 
 void changes_open(struct node_edge *edge)
 {
-    struct changes *c = mem_alloc(sizeof(*c));
+    struct changes *c = mem_alloc_sparse(sizeof(*c));
     struct loop *loop = node_edge_loop(edge);
     char path[PATH_BYTES];
     c->edge = edge;

@@ -183,7 +183,7 @@ static void on_edge(void *self)
 
 enum err groups_start(struct node *node, struct groups **ret_groups)
 {
-    struct groups *groups = mem_alloc(sizeof(*groups));
+    struct groups *groups = mem_alloc_sparse(sizeof(*groups));
     groups->node = node;
     groups->edge = node_duties(node);
     groups->loop = node_edge_loop(groups->edge);

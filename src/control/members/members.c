@@ -245,7 +245,7 @@ static void on_edge(void *self)
 
 enum err members_start(struct node *node, const char *version, struct members **ret_members)
 {
-    struct members *members = mem_alloc(sizeof(*members));
+    struct members *members = mem_alloc_sparse(sizeof(*members));
     members->node = node;
     members->edge = node_duties(node);
     members->loop = node_edge_loop(members->edge);

@@ -326,8 +326,7 @@ enum err store_open(const char *dir, const struct store_cfg *cfg, struct store *
     store->cfg = *cfg;
     store->dir = mem_strdup(dir);
     store->dir_fd = -1;
-    store->slots = mem_alloc_aligned(_Alignof(struct store_reader_slot),
-                                     cfg->readers_max * sizeof(struct store_reader_slot));
+    store->slots = mem_alloc_sparse(cfg->readers_max * sizeof(struct store_reader_slot));
     bool trusted = false;
     enum err err = lock_dir(store, note);
     if (err == ERR_OK) {

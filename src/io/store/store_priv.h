@@ -78,9 +78,9 @@ struct store_view {
 };
 
 struct store_reader_slot {
-    _Alignas(
-        64) _Atomic uint64_t began; /* commits when the open snapshot was taken, plus 1; 0: none */
+    _Atomic uint64_t began; /* commits when the open snapshot was taken, plus 1; 0: none */
     atomic_bool taken;
+    uint8_t apart[55]; /* no two slots' values share a cache line */
 };
 
 struct store {

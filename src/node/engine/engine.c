@@ -85,7 +85,7 @@ enum err engine_open(const struct engine_cfg *cfg, const struct engine_env *env,
                      struct err_note *note)
 {
     CHECK(cfg->self > 0 && cfg->self < NODE_IDS);
-    struct engine *engine = mem_alloc(sizeof(*engine));
+    struct engine *engine = mem_alloc_sparse(sizeof(*engine));
     engine->cfg = *cfg;
     engine->env = *env;
     engine->wal = start->wal;

@@ -120,7 +120,7 @@ static enum err add_peers(struct peers *peers, const struct peers_cfg *cfg, stru
 
 struct peers *peers_alloc(struct loop *loop, const struct peers_cfg *cfg)
 {
-    struct peers *peers = mem_alloc(sizeof(*peers));
+    struct peers *peers = mem_alloc_sparse(sizeof(*peers));
     peers->loop = loop;
     peers->self = cfg->self;
     peers->queue_bytes_max = cfg->queue_bytes_max != 0 ? cfg->queue_bytes_max : QUEUE_BYTES_DEFAULT;

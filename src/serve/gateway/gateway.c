@@ -233,7 +233,7 @@ static void add_metrics(struct gateway *gateway, struct metrics_set *set)
 enum err gateway_start(struct node *node, const struct gateway_cfg *cfg,
                        struct gateway **ret_gateway, struct err_note *note)
 {
-    struct gateway *gateway = mem_alloc(sizeof(*gateway));
+    struct gateway *gateway = mem_alloc_sparse(sizeof(*gateway));
     gateway->node = node;
     gateway->cfg = *cfg;
     gateway->limits = cfg->limits != NULL ? *cfg->limits : GATEWAY_LIMITS_DEFAULT;

@@ -6,6 +6,8 @@
 #include "test.h"
 
 #include <string.h>
+#include <sys/mman.h>
+#include <unistd.h>
 
 static bool all_zero(const void *memory, size_t size)
 {
@@ -296,11 +298,33 @@ static void a_late_use_is_seen_by_the_sanitizer(void **state)
 #endif
 }
 
+static void a_sparse_allocation_has_no_pages_and_spares_its_neighbours(void **state)
+{
+    (void)state;
+    size_t page = (size_t)sysconf(_SC_PAGESIZE);
+    size_t size = 3 * page + 100;
+    uint8_t *used = memset(mem_alloc(size), 1, size);
+    char *neighbour = mem_strdup("stays");
+    mem_free(used);
+    uint8_t *sparse = mem_alloc_sparse(size);
+    uint8_t *inside = sparse + page - (uintptr_t)sparse % page;
+    unsigned char present = 1;
+    assert_int_equal(mincore(inside, page, &present), 0);
+    assert_int_equal(present & 1, 0);
+    for (size_t i = 0; i < size; i++) {
+        assert_int_equal(sparse[i], 0);
+    }
+    assert_string_equal(neighbour, "stays");
+    mem_free(sparse);
+    mem_free(neighbour);
+}
+
 int main(void)
 {
     const struct CMUnitTest tests[] = {
         cmocka_unit_test(allocations_are_zeroed),
         cmocka_unit_test(aligned_allocations_are_aligned_and_zeroed),
+        cmocka_unit_test(a_sparse_allocation_has_no_pages_and_spares_its_neighbours),
         cmocka_unit_test(an_array_of_nothing_can_be_freed),
         cmocka_unit_test(resize_keeps_the_content),
         cmocka_unit_test(copies_are_terminated),
