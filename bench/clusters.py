@@ -5,6 +5,7 @@ Processes die with this one. A node's address may be other than 127.0.0.1, and i
 (nsenter): so bench/failover.py puts each into a network namespace.
 """
 
+import argparse
 import glob
 import http.client
 import json
@@ -69,12 +70,8 @@ def ask(host, port, method, path, body=None, timeout=2.0):
 
 
 def cpu_seconds(pids):
-    """User and system time of these processes."""
-    total = 0
-    for pid in pids:
-        fields = pathlib.Path(f"/proc/{pid}/stat").read_text().rsplit(")", 1)[1].split()
-        total += int(fields[11]) + int(fields[12])
-    return total / os.sysconf("SC_CLK_TCK")
+    """User and system time of these processes, to the nanosecond: the clocks that clock_getcpuclockid(3) gives."""
+    return sum(time.clock_gettime((~pid << 3) | 2) for pid in pids)
 
 
 class Cluster:
@@ -162,22 +159,37 @@ class Flotilla(Cluster):
     name = "Flotilla"
     ports_per_node = 3
     options = ()
+    build = BUILD
 
     def command(self, n):
         http_port, gateway, peer = self.ports[n][:3]
         host = self.hosts[n]
         peers = ",".join(f"{k + 1}={self.hosts[k]}:{self.ports[k][2]}" for k in range(NODES))
-        return [str(BUILD / "flotilla"), "server", f"--id={n + 1}", f"--data={self.root}/n{n + 1}",
+        return [str(self.build / "flotilla"), "server", f"--id={n + 1}", f"--data={self.root}/n{n + 1}",
                 f"--http={host}:{http_port}", f"--gateway={host}:{gateway}", f"--peer-listen={host}:{peer}",
                 f"--peers={peers}", "--zookeeper=off", "--log-level=warn", *self.options]
 
     def leads(self, n):
         return json.loads(ask(self.hosts[n], self.ports[n][0], "GET", "/v1/flotilla/status"))["role"] == "leader"
 
-    @staticmethod
-    def version():
-        line = subprocess.run([BUILD / "flotilla", "version"], stdout=subprocess.PIPE, text=True, check=False).stdout
+    @classmethod
+    def version(cls):
+        line = subprocess.run([cls.build / "flotilla", "version"], stdout=subprocess.PIPE, text=True, check=False).stdout
         return line.split("\n")[0].strip()
+
+
+def add_beside(parser):
+    """--beside BUILD: another version of Flotilla takes its turns, too, under the name "beside"."""
+    def build_of(text):
+        if not (pathlib.Path(text) / "flotilla").exists():
+            raise argparse.ArgumentTypeError(f"{text} is no build directory with a program flotilla")
+        return pathlib.Path(text).resolve()
+
+    parser.add_argument("--beside", metavar="BUILD", type=build_of, help="release build of another version, to compare with")
+
+
+def flotilla_of(build):
+    return type("Beside", (Flotilla,), {"build": build})
 
 
 class Etcd(Cluster):
