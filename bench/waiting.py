@@ -95,7 +95,8 @@ def change(port, until):
 def reads(asked, port):
     print("\n| beside one client that | lists read | reads/s | p50 us | p99 us |\n|---|---|---|---|---|")
     stop = threading.Event()
-    threading.Thread(target=change, args=(port, stop), daemon=True).start()
+    changer = threading.Thread(target=change, args=(port, stop), daemon=True)
+    changer.start()
     for name, blocks in (("does nothing", None), (f"reads {asked.keys} keys", False), ("blocks on their prefix", True)):
         reader = None if blocks is None else Reader(port, blocks)
         seen = load(asked.build, port, "--op", "stale", "--connections", "4", "--keys", "1000", "--seconds", str(2 * asked.seconds))
@@ -105,6 +106,7 @@ def reads(asked, port):
             reader.join()
         print(f"| {name} | {lists} | {seen['per_s']:.0f} | {seen['p50_us']} | {seen['p99_us']} |", flush=True)
     stop.set()
+    changer.join()
 
 
 def main():
