@@ -7,6 +7,7 @@ foreach module : [
   'answers',
   'groups',
   'sessions',
+  'discovery',
   'changes',
   'news',
   'gossip',

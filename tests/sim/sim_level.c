@@ -98,8 +98,9 @@ static void use(struct sim *sim, struct sim_event *event)
         engine_rise(node->engine, LEVEL_NEWEST);
     }
     buf_clear(&sim->body);
-    CHECK(registry_return_encode(node->id, &sim->body) == ERR_OK);
-    sim_client_say(node, 0, REGISTRY_CMD_CHECKS_RETURN);
+    CHECK(registry_mode_encode(BYTES_LITERAL("web"), node->id % 2 == 0 ? REGISTRY_AP : REGISTRY_CP,
+                               &sim->body) == ERR_OK);
+    sim_client_say(node, 0, REGISTRY_CMD_MODE);
 }
 
 void sim_level_rose(struct sim_node *node, uint32_t level)

@@ -3,6 +3,7 @@
 
 #include "answers/answers.h"
 #include "check/check.h"
+#include "discovery/discovery.h"
 #include "expiry/expiry.h"
 #include "gateway/gateway.h"
 #include "gossip/gossip.h"
@@ -29,6 +30,7 @@ struct parts {
     struct certificates certificates;
     struct node *node;
     struct gossip *gossip;
+    struct discovery *discovery;
     struct health *health;
     struct members *members;
     struct answers *answers;
@@ -214,6 +216,12 @@ static enum err start_sessions(struct parts *parts, struct err_note *note)
     return sessions_start(parts->node, &parts->sessions);
 }
 
+static enum err start_discovery(struct parts *parts, struct err_note *note)
+{
+    (void)note;
+    return discovery_start(parts->node, parts->gossip, &parts->discovery);
+}
+
 static enum err start_gossip(struct parts *parts, struct err_note *note)
 {
     (void)note;
@@ -299,6 +307,7 @@ static void reload_certificates(struct parts *parts)
 
 STOP(sessions)
 STOP(gossip)
+STOP(discovery)
 STOP(health)
 STOP(members)
 STOP(answers)
@@ -368,6 +377,7 @@ static const struct part {
     {"certificates", BASE, open_certificates, NULL,           NULL,           reload_certificates},
     {"sessions",     BASE, start_sessions,    stop_sessions,  stop_sessions,  NULL},
     {"gossip",       BASE, start_gossip,      stop_gossip,    stop_gossip,    NULL},
+    {"discovery",    BASE, start_discovery,   stop_discovery, stop_discovery, NULL},
     {"edges",        DOOR, open_edges,        close_edges,    close_edges,    NULL},
     {"gateway",      DOOR, start_gateway,     let_go_gateway, stop_gateway,   NULL},
     {"zookeeper",    DOOR, start_zookeeper,   stop_zookeeper, stop_zookeeper, NULL},

@@ -153,6 +153,8 @@
       "An instance of a service is registered.")                                                   \
     X(LOG_INSTANCE_GONE, "instance_gone", INFO,                                                    \
       "An instance of a service is registered no more.")                                           \
+    X(LOG_INSTANCE_KEPT, "instance_kept", WARN,                                                    \
+      "Its lease has ended, but too few of its service would remain: it is kept for 30 s more.")   \
     X(LOG_INSTANCE_CRITICAL, "instance_critical", WARN,                                            \
       "A check of the instance fails, and it gets no requests. The reason is what the check says.")\
     X(LOG_INSTANCE_WELL, "instance_well", INFO,                                                    \

@@ -2,6 +2,7 @@
 #include "health/health.h"
 
 #include "check/check.h"
+#include "discovery/discovery.h"
 #include "health/health_priv.h"
 #include "level/level.h"
 #include "log/log.h"
@@ -12,9 +13,6 @@
 
 #define TTL_AGAIN        CLK_S(2)
 #define CUT_OFF_PATIENCE CLK_MS(200)
-/* Many a health page tells the time, or how much memory is free. Why one fails matters more. */
-#define OUTPUT_AGAIN_PASSING CLK_S(60)
-#define OUTPUT_AGAIN_FAILING CLK_S(5)
 
 struct dirty_key {
     struct list link;
@@ -95,6 +93,7 @@ void health_release(struct owned *owned)
     struct health *health = owned->health;
     health_probe_free(owned);
     mem_free(owned->id);
+    mem_free(owned->instance_id);
     mem_free(owned->output);
     mem_free(owned);
     health->objects--;
@@ -108,21 +107,14 @@ static void forget_later(struct owned *owned)
     owned->later = NULL;
 }
 
-/* Readers here must not take for well what cannot be stored as dead. */
-static void note(struct owned *owned, bool failed)
-{
-    if (owned->is_noted != failed) {
-        owned->is_noted = failed;
-    }
-}
-
 static void let_go(struct owned *owned)
 {
     map_remove(&owned->health->checks, &owned->by_key);
     loop_timer_cancel(owned->health->loop, &owned->timer);
     loop_timer_cancel(owned->health->loop, &owned->reap_timer);
+    loop_timer_cancel(owned->health->loop, &owned->copy_timer);
     forget_later(owned);
-    note(owned, false);
+    health_note_unstored(owned, false);
     owned->gone = true;
     owned->under_way++;
     health_probe_cancel(owned);
@@ -146,8 +138,8 @@ static void on_proposed(struct node_proposal *proposal, enum err err,
     }
     owned->proposals--;
     if (err == ERR_OK) {
-        note(owned, false);
-    } else {
+        health_note_unstored(owned, false);
+    } else if (!health_is_soft(owned->health)) {
         owned->output_len = SIZE_MAX; /* not stored: the next verdict is a change again */
     }
     if (verdict->done != NULL) {
@@ -157,7 +149,7 @@ static void on_proposed(struct node_proposal *proposal, enum err err,
     health_release(owned);
 }
 
-static enum err propose(struct owned *owned, uint16_t kind, const struct buf *body,
+enum err health_propose(struct owned *owned, uint16_t kind, const struct buf *body,
                         void (*done)(void *self, enum err err), void *self)
 {
     struct verdict *verdict = mem_alloc(sizeof(*verdict));
@@ -189,8 +181,13 @@ static void on_reap(struct loop_timer *timer)
                                  .epoch = owned->epoch};
     struct buf body;
     buf_init(&body, 4096);
-    if (registry_reap_encode(&reap, &body) == ERR_OK) {
-        (void)propose(owned, REGISTRY_CMD_REAP, &body, NULL, NULL);
+    if (health_is_soft(owned->health)) {
+        reap.owner = 0; /* the log does not know who that is */
+    }
+    if (owned->instance_id[0] != '\0' && !health_soft_reap(owned) &&
+        registry_reap_encode(&reap, &body) == ERR_OK) {
+        enum err err = health_propose(owned, REGISTRY_CMD_REAP, &body, NULL, NULL);
+        (void)err;
     }
     buf_done(&body);
     /* Asked again while it is critical: the command may have been refused by a moment. */
@@ -233,7 +230,7 @@ static bool says_much(struct owned *owned, enum registry_status status, struct b
         return false;
     }
     struct loop *loop = owned->health->loop;
-    clk_ns wait = status == REGISTRY_PASSING ? OUTPUT_AGAIN_PASSING : OUTPUT_AGAIN_FAILING;
+    clk_ns wait = discovery_output_pause(status);
     if (owned->output_at == 0 || loop_now(loop) >= owned->output_at + wait) {
         owned->output_at = loop_now(loop);
         return false;
@@ -261,15 +258,38 @@ struct bytes health_shorten(const struct health *health, size_t max, struct byte
     return bytes_of(dest, (size_t)len > REGISTRY_OUTPUT_MAX ? REGISTRY_OUTPUT_MAX : (size_t)len);
 }
 
+static bool is_known(const struct owned *owned, enum registry_status status, struct bytes output)
+{
+    return owned->status == status && owned->output_len == output.len &&
+           (output.len == 0 || memcmp(owned->output, output.data, output.len) == 0);
+}
+
+/* Each time: the record may be another node's by now, or lost. */
+static void judge_softly(struct owned *owned, enum registry_status status, struct bytes output)
+{
+    forget_later(owned);
+    owned->is_noted = false;
+    if (is_known(owned, status, output) || says_much(owned, status, output)) {
+        output = bytes_of(owned->output, owned->output_len);
+    }
+    if (health_soft_judge(owned, status, output) == ERR_OK && !is_known(owned, status, output)) {
+        follow_status(owned, status);
+        remember_output(owned, output);
+    }
+}
+
 bool health_verdict(struct owned *owned, enum registry_status status, struct bytes output,
                     void (*done)(void *self, enum err err), void *self)
 {
     char text[REGISTRY_OUTPUT_MAX + 1];
     output = health_shorten(owned->health, owned->output_max, output, text);
+    if (done == NULL && health_is_soft(owned->health)) {
+        judge_softly(owned, status, output);
+        return true;
+    }
     bool is_cut_off = node_is_cut_off(owned->health->node);
-    note(owned, status == REGISTRY_CRITICAL && (is_cut_off || owned->is_noted));
-    bool same = owned->status == status && owned->output_len == output.len &&
-                memcmp(owned->output, output.data, output.len) == 0;
+    health_note_unstored(owned, status == REGISTRY_CRITICAL && (is_cut_off || owned->is_noted));
+    bool same = is_known(owned, status, output);
     /* Who asks what became of it does not hear of the last one before that is stored. */
     bool is_open = done != NULL && owned->proposals > 0;
     forget_later(owned);
@@ -289,7 +309,7 @@ bool health_verdict(struct owned *owned, enum registry_status status, struct byt
     buf_init(&body, (size_t)REGISTRY_OUTPUT_MAX + 4096);
     enum err err = registry_update_encode(&update, &body);
     if (err == ERR_OK) {
-        err = propose(owned, REGISTRY_CMD_CHECK_UPDATE, &body, done, self);
+        err = health_propose(owned, REGISTRY_CMD_CHECK_UPDATE, &body, done, self);
     }
     buf_done(&body);
     if (err == ERR_OK) {
@@ -306,6 +326,13 @@ bool health_verdict(struct owned *owned, enum registry_status status, struct byt
 static void on_ttl(struct loop_timer *timer)
 {
     struct owned *owned = CONTAINER_OF(timer, struct owned, timer);
+    if (health_is_soft(owned->health)) {
+        if (health_soft_begin_ttl(owned) != ERR_OK) {
+            struct loop *loop = owned->health->loop;
+            loop_timer_set(loop, timer, loop_now(loop) + TTL_AGAIN, on_ttl);
+        }
+        return;
+    }
     char text[96];
     int len = snprintf(text, sizeof(text), "TTL expired: no heartbeat for %llu ms",
                        (unsigned long long)owned->ttl_ms);
@@ -323,7 +350,8 @@ void health_touch(struct owned *owned)
     if (owned->type == REGISTRY_CHECK_TTL) {
         struct loop *loop = owned->health->loop;
         owned->ttl_told = false;
-        loop_timer_set(loop, &owned->timer, loop_now(loop) + CLK_MS(owned->ttl_ms), on_ttl);
+        clk_ns after = health_is_soft(owned->health) ? 0 : CLK_MS(owned->ttl_ms);
+        loop_timer_set(loop, &owned->timer, loop_now(loop) + after, on_ttl);
     }
 }
 
@@ -368,8 +396,9 @@ static void take_definition(struct owned *owned, const struct registry_check *ch
 
 static bool same_definition(const struct owned *owned, const struct registry_check *check)
 {
-    return owned->epoch == check->epoch && owned->type == check->type &&
-           owned->interval_ms == check->def.interval_ms && owned->ttl_ms == check->def.ttl_ms &&
+    return owned->life == check->create_index && owned->epoch == check->epoch &&
+           owned->type == check->type && owned->interval_ms == check->def.interval_ms &&
+           owned->ttl_ms == check->def.ttl_ms &&
            owned->reap_after_ms == check->def.deregister_critical_after_ms &&
            owned->probe_digest == probe_digest(&check->def);
 }
@@ -402,6 +431,8 @@ static void add_check(struct health *health, const struct registry_check *check)
     owned->health = health;
     owned->node = check->node;
     owned->id = mem_dup_bytes(check->id);
+    owned->instance_id = mem_dup_bytes(check->instance_id);
+    owned->life = check->create_index;
     health->objects++;
     struct check_key key = {check->node, check->id};
     map_insert(&health->checks, &owned->by_key, key_hash(&key));
@@ -410,13 +441,14 @@ static void add_check(struct health *health, const struct registry_check *check)
     owned->status = REGISTRY_PASSING;
     follow_status(owned, check->status);
     start_check(owned);
+    health_copy_to_log(owned);
 }
 
 /* The table's view of one check: ours and new, ours and changed, or not ours any more. */
 static void sync_check(struct health *health, const struct registry_check *check)
 {
     struct owned *owned = health_find(health, check->node, check->id);
-    bool ours = check->owner == node_config(health->node)->id;
+    bool ours = check->owner == node_config(health->node)->id && check->type != REGISTRY_CHECK_NONE;
     if (!ours) {
         if (owned != NULL) {
             let_go(owned);
@@ -431,10 +463,11 @@ static void sync_check(struct health *health, const struct registry_check *check
         add_check(health, check);
         return;
     }
-    if (owned->modify_index < check->modify_index) {
+    if (owned->modify_index != check->modify_index) {
         owned->modify_index = check->modify_index;
         take_thresholds(owned, check);
-        if (owned->under_way == 0) {
+        health_copy_to_log(owned);
+        if (health_is_soft(health) || (owned->under_way == 0 && !owned->is_noted)) {
             follow_status(owned, check->status); /* somebody else set it */
             remember_output(owned, check->output);
         }
@@ -507,6 +540,7 @@ static void on_sync(struct loop_call *call)
     struct health *health = CONTAINER_OF(call, struct health, sync);
     struct sync_read read = {.reading = {.done = on_snapshot}, .health = health};
     struct node_call who = system_call();
+    who.group = CATALOG_GROUP;
     enum err err = node_read(health->edge, &who, NODE_STALE, &read.reading);
     CHECK(err == ERR_OK); /* a stale read has called back already */
 }
@@ -571,6 +605,7 @@ static void on_edge(void *self)
     struct health *health = self;
     http_client_init(&health->client, health->loop, &HTTP_CLIENT_LIMITS_DEFAULT);
     health->watch.changed = on_change;
+    health->watch.group = CATALOG_GROUP;
     health->listener.event = on_event;
     enum err err =
         node_watch_add(health->edge, &health->watch, TABLE_CHECKS, bytes_of(NULL, 0), true);

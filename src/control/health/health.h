@@ -1,17 +1,16 @@
 /* Health: runs the checks that this node owns and keeps their leases: a duty.
  *
- * Place: node; the doors reach it through node_lease_renew and node_checks_again (node/node.h).
+ * Place: control; the doors reach it through node_lease_renew and node_checks_again (node/node.h).
  *
- *   TABLE_CHECKS changes --> owned checks --timer--> HTTP or TCP probe --> verdict --+
- *   node_lease_renew (here or by a frame of another node) -----------------> verdict |
- *   TTL timer -------------------------------------------------------------> verdict v
- *                                        only a change of status or output is proposed
+ *   the catalog's checks --> owned checks --timer--> HTTP or TCP probe --> verdict --> soft map
+ *   node_lease_renew, at any node ---------------------------------------> verdict --> soft map
  *
  * Invariants:
- *   1. A heartbeat that changes nothing costs no log entry: the lease lives in this node's memory.
- *   2. A check that comes here from a dead owner starts with a fresh full duration, and keeps its
- *      status until it is judged here.
- *   3. What is proposed names owner and epoch: after a take-over the former owner is refused.
+ *   1. A heartbeat that changes nothing costs no log entry, and no write to the soft map.
+ *   2. A check that comes here from a dead owner keeps its status until it is judged here; a lease
+ *      that is taken over has its full duration again.
+ *   3. At the first level verdicts are proposed instead, and leases are in their owner's memory.
+ *      What is proposed names owner and epoch: after a take-over the former owner is refused.
  *
  * Deliberately absent: script, Docker and gRPC checks. */
 #ifndef HEALTH_HEALTH_H

@@ -2,6 +2,7 @@
  *
  * A service that starts anew says what it said before: the tables do not change, and nobody who
  * follows them hears of it. The door tells. */
+#include "catalog/catalog.h"
 #include "check/check.h"
 #include "health/health_priv.h"
 #include "mem/mem.h"
@@ -45,7 +46,8 @@ static void on_edge(void *self)
     struct again *again = self;
     struct health *health = node_health(again->node);
     if (health != NULL) {
-        struct node_call call = {.principal = BYTES_LITERAL("system:health")};
+        struct node_call call = {.principal = BYTES_LITERAL("system:health"),
+                                 .group = CATALOG_GROUP};
         again->reading.done = on_read;
         enum err err = node_read(health->edge, &call, NODE_STALE, &again->reading);
         CHECK(err == ERR_OK); /* a stale read has called back already */

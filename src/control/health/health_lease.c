@@ -1,12 +1,16 @@
 /* Health: renewals of leases, for clients of this node and, by frames, of other nodes.
  *
- *   node_lease_renew (any edge) --call--> duties: who owns the check?
+ *   node_lease_renew (any edge) --call--> duties --> the soft map --> answer
+ *
+ * At the first level the lease is in the memory of the check's owner:
  *      this node:     verdict here --> answer
  *      another node:  RENEW frame --> its duties --> verdict --> RENEWED frame --> answer
  *
  * RENEW:    1 | id u64 | node u32 | status u8 | check id blob | output blob
  * RENEWED:  2 | id u64 | err u8 */
 #include "check/check.h"
+#include "discovery/discovery.h"
+#include "gossip/gossip.h"
 #include "health/health_priv.h"
 #include "lanes/lanes.h"
 #include "mem/mem.h"
@@ -25,8 +29,10 @@ enum {
 
 /* One renewal on its way: from the calling edge to the duties and back. */
 struct renewal {
-    struct list link; /* in health.remotes while another node works on it */
-    struct health *health;
+    struct list link;       /* in health.remotes while another node works on it */
+    struct health *health;  /* gone, perhaps, when `wait` ends */
+    struct node_edge *home; /* the duties' */
+    struct gossip_wait wait;
     struct node_edge *edge;           /* the caller's; NULL: another node asked */
     struct node_lease_update *update; /* NULL: cancelled, or another node asked */
     raft_node_id asker;               /* another node, or 0 */
@@ -89,8 +95,8 @@ static void answer_asker(struct renewal *renewal)
     write_u64(&w, renewal->asker_id);
     write_u8(&w, (uint8_t)renewal->result);
     CHECK(w.err == ERR_OK);
-    if (node_frame_send(renewal->health->edge, renewal->asker, PEERS_FRAME_LEASE,
-                        buf_bytes(&body)) != ERR_OK) {
+    if (node_frame_send(renewal->home, renewal->asker, PEERS_FRAME_LEASE, buf_bytes(&body)) !=
+        ERR_OK) {
         renewal->result = ERR_FULL; /* lost: the asker's deadline answers */
     }
     buf_done(&body);
@@ -105,15 +111,35 @@ static void answer(void *self, enum err err)
         answer_asker(renewal);
         return;
     }
-    struct node_edge *home = renewal->health->edge;
-    if (lanes_call(node_lanes(home), node_edge_number(renewal->edge), on_answer, renewal) !=
-        ERR_OK) {
+    if (lanes_call(node_lanes(renewal->home), node_edge_number(renewal->edge), on_answer,
+                   renewal) != ERR_OK) {
         enum err posted = node_edge_post(renewal->edge, on_answer, renewal); /* it must hear */
         CHECK(posted == ERR_OK);
     }
 }
 
 /* ---- deciding -------------------------------------------------------------------------------- */
+
+static void on_shown(struct gossip_wait *wait)
+{
+    answer(CONTAINER_OF(wait, struct renewal, wait), ERR_OK);
+}
+
+static void renew_softly(struct renewal *renewal, struct registry_check *check)
+{
+    char text[REGISTRY_OUTPUT_MAX + 1];
+    struct node *node = renewal->health->node;
+    check->status = renewal->status;
+    check->output =
+        health_shorten(renewal->health, check->def.output_max, output_of(renewal), text);
+    enum err err = discovery_judge(node, check);
+    if (err != ERR_OK) {
+        answer(renewal, err);
+        return;
+    }
+    renewal->wait.done = on_shown;
+    discovery_wait(node, &renewal->wait);
+}
 
 static void renew_here(struct renewal *renewal, struct owned *owned)
 {
@@ -174,7 +200,11 @@ static void on_owner_read(struct node_reading *reading, enum err err,
     }
     renewal->node = check.node;
     struct owned *owned = health_find(renewal->health, check.node, check.id);
-    if (check.owner != self) {
+    if (health_is_soft(renewal->health)) {
+        renew_softly(renewal, &check);
+    } else if (check.owner == 0) {
+        answer(renewal, ERR_NO_LEADER); /* its owner is away, and nobody can name another */
+    } else if (check.owner != self) {
         renew_there(renewal, check.owner);
     } else if (owned == NULL) {
         answer(renewal, ERR_FULL); /* it was assigned a moment ago and is not set up yet */
@@ -187,7 +217,7 @@ static void decide(void *self)
 {
     struct renewal *renewal = self;
     struct owner_read read = {.reading = {.done = on_owner_read}, .renewal = renewal};
-    struct node_call call = {.principal = BYTES_LITERAL("system:health")};
+    struct node_call call = {.principal = BYTES_LITERAL("system:health"), .group = CATALOG_GROUP};
     enum err err = node_read(renewal->health->edge, &call, NODE_STALE, &read.reading);
     CHECK(err == ERR_OK);
 }
@@ -207,6 +237,7 @@ enum err node_lease_renew(struct node_edge *edge, const struct node_call *call,
     struct bytes output = health_shorten(health, 0, lease->output, text);
     struct renewal *renewal = renewal_new(lease->node, lease->check_id, output);
     renewal->health = health;
+    renewal->home = health->edge;
     renewal->edge = edge;
     renewal->update = update;
     renewal->status = (enum registry_status)lease->status;
@@ -245,6 +276,7 @@ static void on_renew(struct health *health, raft_node_id from, struct reader *in
     }
     struct renewal *renewal = renewal_new(node, check_id, output);
     renewal->health = health;
+    renewal->home = health->edge;
     renewal->asker = from;
     renewal->asker_id = id;
     renewal->status = (enum registry_status)status;

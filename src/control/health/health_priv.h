@@ -3,6 +3,7 @@
  *   health.c        the owned checks: following the table, timers, verdicts, proposals
  *   health_probe.c  HTTP and TCP probes
  *   health_lease.c  renewals from clients of this node and of others
+ *   health_soft.c   verdicts go to the soft map, and from there to the log
  *   health_again.c  what was registered again */
 #ifndef HEALTH_HEALTH_PRIV_H
 #define HEALTH_HEALTH_PRIV_H
@@ -40,6 +41,8 @@ struct owned {
     struct health *health;
     uint32_t node;
     char *id;
+    char *instance_id; /* "": a check of the node */
+    uint64_t life;     /* its create index */
     uint64_t epoch;
     uint64_t modify_index;
     uint64_t probe_digest; /* of its definition */
@@ -75,7 +78,8 @@ struct owned {
     struct probe_target target;
     struct loop_timer timer;      /* next probe, or the TTL's end */
     struct loop_timer reap_timer; /* critical for too long */
-    bool is_noted;                /* node_note_check */
+    struct loop_timer copy_timer; /* health_copy_to_log */
+    bool is_noted;                /* health_note_unstored */
     bool ttl_told;                /* the end of this TTL was proposed */
     bool probing;
     bool gone;          /* not ours any more: freed when nothing is under way */
@@ -129,6 +133,22 @@ struct bytes health_shorten(const struct health *health, size_t max, struct byte
 void health_touch(struct owned *owned);
 /* One thing less is under way; frees a check that is gone. */
 void health_release(struct owned *owned);
+
+ERR_CHECKED enum err health_propose(struct owned *owned, uint16_t kind, const struct buf *body,
+                                    void (*done)(void *self, enum err err), void *self);
+
+/* health_soft.c */
+/* Whether the soft map has the health of checks, and their leases. */
+bool health_is_soft(const struct health *health);
+ERR_CHECKED enum err health_soft_judge(struct owned *owned, enum registry_status status,
+                                       struct bytes output);
+ERR_CHECKED enum err health_soft_begin_ttl(struct owned *owned);
+/* False: its instance is CP. */
+bool health_soft_reap(struct owned *owned);
+/* Soon, and until it has arrived. */
+void health_copy_to_log(struct owned *owned);
+/* The first level: readers here must not take for well what cannot be stored as dead. */
+void health_note_unstored(struct owned *owned, bool fails);
 
 /* health_probe.c */
 void health_probe_setup(struct owned *owned, const struct registry_check *check);

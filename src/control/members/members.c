@@ -112,8 +112,6 @@ static enum err look_at(void *context, const struct member *member)
     return ERR_OK;
 }
 
-static void on_timer(struct loop_timer *timer);
-
 static void on_verdict(struct node_proposal *proposal, enum err err,
                        const struct node_result *result)
 {
@@ -121,10 +119,6 @@ static void on_verdict(struct node_proposal *proposal, enum err err,
     members->judging = false;
     if (err != ERR_OK || result->verdict.err != ERR_OK) {
         return;
-    }
-    bool moves = members->judged.reassign || members->judged.gets_back;
-    if (moves && result->verdict.value >= REGISTRY_AT_ONCE) {
-        loop_timer_set(members->loop, &members->timer, loop_now(members->loop), on_timer);
     }
     if (members->judged.reassign && result->verdict.value > 0) {
         log_event(LOG_CHECK_REASSIGNED, "from=%u count=%llu", members->judged.node,
@@ -144,9 +138,6 @@ static void propose_verdict(struct members *members, struct table_txn *txn,
     if (judged->reassign) {
         kind = REGISTRY_CMD_CHECKS_REASSIGN;
         err = members_reassign_encode(members, txn, judged->node, &body);
-    } else if (judged->gets_back) {
-        kind = REGISTRY_CMD_CHECKS_RETURN;
-        err = registry_return_encode(judged->node, &body);
     } else if (judged->stays != 0) {
         kind = MEMBER_CMD_WISH;
         err = member_wish_encode(judged->node, judged->stays, true, &body);
@@ -186,7 +177,8 @@ static void on_look(struct node_reading *reading, enum err err,
     members_tidy_look(members, snapshot);
     for (uint32_t i = 0; i < members->found_count && !members->judging; i++) {
         const struct judged *judged = &members->found[i];
-        if (!judged->reassign || members_owns_checks(snapshot->txn, judged->node)) {
+        if (!judged->reassign || (node_level(members->node) == LEVEL_FIRST &&
+                                  members_owns_checks(snapshot->txn, judged->node))) {
             propose_verdict(members, snapshot->txn, judged);
         }
     }

@@ -1,5 +1,5 @@
-/* The leader sees to it that every check has an owner: the node that it is on, or another one while
- * that is away, unless what it asks is on the machine that is away. */
+/* At the first level the leader sees to it that every check has a living owner. Later each node's
+ * catalog works that out. */
 #include "members/members_priv.h"
 
 #include "level/level.h"
@@ -22,16 +22,6 @@ bool members_owns_checks(struct table_txn *txn, uint32_t node)
     return any || (err != ERR_OK && err != ERR_FULL);
 }
 
-static bool is_alive(const struct members *members, uint32_t node)
-{
-    for (uint32_t i = 0; i < members->alive_count; i++) {
-        if (members->alive[i] == node) {
-            return true;
-        }
-    }
-    return false;
-}
-
 static void note(struct members *members, const struct judged *judged)
 {
     if (members->found_count < MEMBERS_JUDGED_MAX) {
@@ -39,31 +29,15 @@ static void note(struct members *members, const struct judged *judged)
     }
 }
 
-/* Those of living nodes that this one, or nobody (0), owns. */
-static void look_at_wards(struct members *members, struct table_txn *txn, uint32_t owner)
-{
-    uint32_t ward = 0;
-    while (registry_ward_after(txn, owner, ward, &ward) == ERR_OK) {
-        if (ward != owner && is_alive(members, ward)) {
-            note(members, &(struct judged){.node = ward, .gets_back = true});
-        }
-    }
-}
-
 void members_checks_look(struct members *members, struct table_txn *txn)
 {
-    bool returns = node_level(members->node) > LEVEL_FIRST;
     uint32_t owner = 0;
-    if (returns) {
-        look_at_wards(members, txn, 0);
-    }
-    while (registry_owner_after(txn, owner, &owner) == ERR_OK) {
+    while (node_level(members->node) == LEVEL_FIRST &&
+           registry_owner_after(txn, owner, &owner) == ERR_OK) {
         struct member member;
         if (member_get(txn, owner, &member) == ERR_NOT_FOUND) {
             /* It came with a restored backup, from a node that this cluster never had. */
             note(members, &(struct judged){.node = owner, .reassign = true});
-        } else if (returns) {
-            look_at_wards(members, txn, owner);
         }
     }
 }
@@ -102,8 +76,7 @@ static uint32_t next_after(const struct members *members, struct table_txn *txn,
 enum err members_reassign_encode(const struct members *members, struct table_txn *txn,
                                  uint32_t dead, struct buf *to)
 {
-    bool in_steps = node_level(members->node) > LEVEL_FIRST;
-    struct registry_reassign reassign = {.from = dead, .in_steps = in_steps};
+    struct registry_reassign reassign = {.from = dead};
     struct member member;
     enum err err = member_get(txn, dead, &member);
     if (err == ERR_OK) {
@@ -114,12 +87,5 @@ enum err members_reassign_encode(const struct members *members, struct table_txn
         return registry_reassign_encode(&reassign, to); /* it is on the same machine */
     }
     reassign.to = next_after(members, txn, dead, NULL);
-    if (err == ERR_OK && in_steps) {
-        const struct bytes known[] = {member_host(&member), text_host_of(member.peer_address),
-                                      text_host_of(member.http_address),
-                                      text_host_of(member.gateway_address)};
-        reassign.host_count = sizeof(known) / sizeof(known[0]);
-        memcpy(reassign.hosts, known, sizeof(known));
-    }
     return err == ERR_OK || err == ERR_NOT_FOUND ? registry_reassign_encode(&reassign, to) : err;
 }

@@ -32,7 +32,6 @@ struct judged {
     uint64_t boot_count;
     enum member_state state; /* to be proposed */
     bool reassign;           /* its checks need another owner */
-    bool gets_back;          /* others own checks of it */
     enum member_wish stays;  /* not 0: it was removed too early, and this is its wish again */
 };
 

@@ -64,7 +64,6 @@ static const struct {
     {REGISTRY_CMD_MAINTENANCE, 1, "maintenance"},
     {REGISTRY_CMD_CHECKS_REASSIGN, 1, "checks_reassign"},
     {REGISTRY_CMD_REAP, 1, "service_reap"},
-    {REGISTRY_CMD_CHECKS_RETURN, 2, "checks_return"},
     {REGISTRY_CMD_MODE, 2, "service_mode"},
     {MEMBER_CMD_PUT, 1, "member_put"},
     {MEMBER_CMD_STATE, 1, "member_state"},

@@ -11,9 +11,8 @@
  *      instance. (At the first level an id is unique per service name, and always moves: ADR 0020.)
  *   3. A check belongs to an instance, or to a node (then it counts for every instance of the
  *      node). Its id is unique per node. An instance is as bad as its worst check.
- *   4. A check has one owner, the node that runs it or keeps its TTL, with an epoch (the index of
- *      the assignment): what a former owner still reports is refused. That is the check's own node,
- *      or another one while it is away; nobody (0) when only the node's machine can run it.
+ *   4. A check has one owner, the node that runs it, with an epoch (the index of the assignment):
+ *      what a former owner still reports is refused. From level 2 on node/catalog says who that is.
  *   5. Registering again keeps the status and output that a check has (Consul issue 868). What
  *      changes nothing bumps no index.
  *   6. A service's index is bumped by every change to its instances and their checks. A change to a
@@ -56,8 +55,6 @@ enum {
     REGISTRY_HEADER_VALUE_MAX = 8 * 1024,
     REGISTRY_WEIGHT_MAX = 65535,
     REGISTRY_MODES_MAX = 65536, /* services with a mode of their own */
-    REGISTRY_HOSTS_MAX = 4,     /* names and addresses of one node's machine */
-    REGISTRY_AT_ONCE = 250      /* checks that get another owner by one command */
 };
 
 /* Command kinds. The bodies' version is the level that they need (core/level): 2 has the limits
@@ -71,8 +68,7 @@ enum {
     REGISTRY_CMD_MAINTENANCE = 0x0206,
     REGISTRY_CMD_CHECKS_REASSIGN = 0x0207,
     REGISTRY_CMD_REAP = 0x0208,
-    REGISTRY_CMD_CHECKS_RETURN = 0x0209,
-    REGISTRY_CMD_MODE = 0x020a
+    REGISTRY_CMD_MODE = 0x0209
 };
 
 enum registry_status {
@@ -349,23 +345,15 @@ static inline bool registry_is_maintenance(struct bytes check_id)
 }
 
 /* Every check that `from` owns is `to`'s from now on, with a new epoch. Bumps no index (clients do
- * not see owners) but reports every check as changed. Result value: how many; in steps, with
- * REGISTRY_AT_ONCE there may be more, and the command is to be said again. */
+ * not see owners) but reports every check as changed. Result value: how many. Said at the
+ * first level alone. */
 struct registry_reassign {
     uint32_t from;
     uint32_t to;
-    bool in_steps; /* needs level 2; else everything waits until all have it */
-    /* In steps only, when they run on two machines: by which names and addresses `from`'s is
-     * known to others. Checks of what is on that machine, by one of these or by loopback, are
-     * nobody's then, and critical. */
-    struct bytes hosts[REGISTRY_HOSTS_MAX];
-    uint32_t host_count;
 };
 
 ERR_CHECKED enum err registry_reassign_encode(const struct registry_reassign *reassign,
                                               struct buf *to);
-/* Every check on the node is its own again, with a new epoch: as above, in steps. Level 2. */
-ERR_CHECKED enum err registry_return_encode(uint32_t node, struct buf *to);
 
 /* The owner of a check found it critical for longer than its deregister_critical_after_ms: its
  * instance is deregistered, if that is still so at the entry's time. Result value: 1 if it was.
@@ -482,9 +470,6 @@ ERR_CHECKED enum err registry_owner_checks(struct table_txn *txn, uint32_t owner
 /* The next node, in order of ids, that owns any check. ERR_NOT_FOUND: there is none after it. */
 ERR_CHECKED enum err registry_owner_after(struct table_txn *txn, uint32_t node,
                                           uint32_t *ret_owner);
-/* The next node, in order of ids, of whose checks `owner` (0: nobody) owns any. Likewise. */
-ERR_CHECKED enum err registry_ward_after(struct table_txn *txn, uint32_t owner, uint32_t node,
-                                         uint32_t *ret_ward);
 /* All checks; the visitor picks those of a status. */
 ERR_CHECKED enum err registry_checks(struct table_txn *txn, registry_check_fn *visit,
                                      void *context);

@@ -402,9 +402,7 @@ enum err registry_apply(struct apply *a, uint16_t kind, struct bytes body)
     case REGISTRY_CMD_MAINTENANCE:
         return registry_apply_maintenance(a, &r, version);
     case REGISTRY_CMD_CHECKS_REASSIGN:
-        return registry_apply_reassign(a, &r, version);
-    case REGISTRY_CMD_CHECKS_RETURN:
-        return registry_apply_return(a, &r);
+        return registry_apply_reassign(a, &r);
     case REGISTRY_CMD_MODE:
         return registry_apply_mode(a, &r);
     case REGISTRY_CMD_REAP:

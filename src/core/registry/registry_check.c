@@ -4,7 +4,6 @@
 #include "check/check.h"
 #include "registry/registry_entry.h"
 #include "registry/registry_priv.h"
-#include "text/text.h"
 
 /* Whether the stored check is one of the same instance, or of the same node. */
 static bool same_target(const struct registry_check *old, const struct registry_check *check)
@@ -307,60 +306,11 @@ static enum err give_to(struct apply *a, struct registry_check *check, uint32_t 
     return registry_check_store(a, check, &place);
 }
 
-/* Whether a probe means the machine of the check's node: another node would ask its own, or one
- * that is away. */
-static bool is_local(const struct registry_check *check, const struct registry_reassign *reassign)
-{
-    if (check->node != reassign->from ||
-        (check->type != REGISTRY_CHECK_HTTP && check->type != REGISTRY_CHECK_TCP)) {
-        return false;
-    }
-    struct bytes host = registry_probed_host(check);
-    bool local = text_is_this_machine(host);
-    for (uint32_t i = 0; !local && i < reassign->host_count; i++) {
-        local = bytes_eq_nocase(host, reassign->hosts[i]);
-    }
-    return local;
-}
-
-/* Only its own node could run it, and that is away. */
-static enum err orphan(struct apply *a, struct registry_check *check)
-{
-    struct registry_place place;
-    registry_place_of(&place, check);
-    if (check->status != REGISTRY_CRITICAL) {
-        check->critical_since_ms = a->time_ms;
-    }
-    check->status = REGISTRY_CRITICAL;
-    check->output = BYTES_LITERAL("The node that runs this check is not seen by the others");
-    check->modify_index = a->index;
-    check->owner = 0;
-    check->epoch = a->index;
-    return registry_check_changed(a, check, &place);
-}
-
-static enum err reassign_row(struct apply *a, struct bytes row_key,
-                             const struct registry_reassign *reassign)
-{
-    struct registry_check check;
-    enum err err = check_at(a, row_key, &check);
-    if (err != ERR_OK) {
-        return err;
-    }
-    bool stays = reassign->host_count > 0 && is_local(&check, reassign);
-    return stays ? orphan(a, &check) : give_to(a, &check, reassign->to);
-}
-
-enum err registry_apply_reassign(struct apply *a, struct reader *r, uint8_t version)
+enum err registry_apply_reassign(struct apply *a, struct reader *r)
 {
     struct registry_reassign reassign = {.from = read_u32(r)};
     reassign.to = read_u32(r);
-    reassign.host_count = version == 1 ? 0 : read_u8(r);
-    bool fits = reassign.host_count <= REGISTRY_HOSTS_MAX;
-    for (uint32_t i = 0; fits && i < reassign.host_count; i++) {
-        reassign.hosts[i] = read_blob(r, REGISTRY_ADDRESS_MAX);
-    }
-    if (!fits || !apply_body_whole(r) || reassign.from == 0 || reassign.to == 0 ||
+    if (!apply_body_whole(r) || reassign.from == 0 || reassign.to == 0 ||
         reassign.from == reassign.to) {
         return registry_malformed(a);
     }
@@ -369,40 +319,12 @@ enum err registry_apply_reassign(struct apply *a, struct reader *r, uint8_t vers
     uint64_t count = 0;
     struct table_scan scan;
     enum err err = table_scan(&scan, a->txn, TABLE_INDEXES, registry_key_bytes(&prefix));
-    while (err == ERR_OK && (version == 1 || count < REGISTRY_AT_ONCE)) {
-        err = reassign_row(a, bytes_from(scan.key, prefix.len), &reassign);
-        if (err == ERR_OK) {
-            count++;
-            err = table_scan_next(&scan);
-        }
-    }
-    table_scan_end(&scan);
-    if (err != ERR_OK && err != ERR_NOT_FOUND) {
-        return err;
-    }
-    a->result->value = count;
-    return ERR_OK;
-}
-
-enum err registry_apply_return(struct apply *a, struct reader *r)
-{
-    uint32_t node = read_u32(r);
-    if (!apply_body_whole(r) || node == 0) {
-        return registry_malformed(a);
-    }
-    struct registry_key prefix;
-    registry_key_check(&prefix, node, (struct bytes){NULL, 0});
-    uint64_t count = 0;
-    struct table_scan scan;
-    enum err err = table_scan(&scan, a->txn, TABLE_CHECKS, registry_key_bytes(&prefix));
-    while (err == ERR_OK && count < REGISTRY_AT_ONCE) {
+    while (err == ERR_OK) {
         struct registry_check check;
-        err = check_at(a, scan.key, &check);
-        if (err == ERR_OK && check.owner != node) {
-            err = give_to(a, &check, node);
-            count++;
-        }
+        err = check_at(a, bytes_from(scan.key, prefix.len), &check);
+        err = err == ERR_OK ? give_to(a, &check, reassign.to) : err;
         if (err == ERR_OK) {
+            count++;
             err = table_scan_next(&scan);
         }
     }

@@ -10,8 +10,6 @@
  *   check update:       node u32 | check id blob | owner u32 | epoch u64 | status u8 | output blob
  *   maintenance:        node u32 | instance id blob | enable u8 | reason blob
  *   reassign:           from u32 | to u32
- *                       version 2, in steps: | host count u8 | host blobs
- *   return:             version 2: node u32
  *   reap:               node u32 | check id blob | owner u32 | epoch u64 */
 #include "registry/registry_priv.h"
 
@@ -177,28 +175,9 @@ enum err registry_reassign_encode(const struct registry_reassign *reassign, stru
     if (reassign->from == 0 || reassign->to == 0 || reassign->from == reassign->to) {
         return ERR_BAD_INPUT;
     }
-    if (reassign->host_count > (reassign->in_steps ? REGISTRY_HOSTS_MAX : 0)) {
-        return ERR_BAD_INPUT;
-    }
-    struct writer w = open_body(to, version_by(!reassign->in_steps));
+    struct writer w = open_body(to, 1);
     write_u32(&w, reassign->from);
     write_u32(&w, reassign->to);
-    if (reassign->in_steps) {
-        write_u8(&w, (uint8_t)reassign->host_count);
-    }
-    for (uint32_t i = 0; i < reassign->host_count; i++) {
-        write_blob(&w, reassign->hosts[i]);
-    }
-    return w.err;
-}
-
-enum err registry_return_encode(uint32_t node, struct buf *to)
-{
-    if (node == 0) {
-        return ERR_BAD_INPUT;
-    }
-    struct writer w = open_body(to, 2);
-    write_u32(&w, node);
     return w.err;
 }
 

@@ -189,8 +189,7 @@ ERR_CHECKED enum err registry_apply_check_deregister(struct apply *a, struct rea
 ERR_CHECKED enum err registry_apply_check_update(struct apply *a, struct reader *r,
                                                  uint8_t version);
 ERR_CHECKED enum err registry_apply_maintenance(struct apply *a, struct reader *r, uint8_t version);
-ERR_CHECKED enum err registry_apply_reassign(struct apply *a, struct reader *r, uint8_t version);
-ERR_CHECKED enum err registry_apply_return(struct apply *a, struct reader *r);
+ERR_CHECKED enum err registry_apply_reassign(struct apply *a, struct reader *r);
 ERR_CHECKED enum err registry_apply_mode(struct apply *a, struct reader *r);
 ERR_CHECKED enum err registry_apply_reap(struct apply *a, struct reader *r);
 

@@ -258,17 +258,6 @@ enum err registry_owner_after(struct table_txn *txn, uint32_t node, uint32_t *re
     return next_number(txn, &from, 1, ret_owner);
 }
 
-enum err registry_ward_after(struct table_txn *txn, uint32_t owner, uint32_t node,
-                             uint32_t *ret_ward)
-{
-    struct registry_key from;
-    if (node == UINT32_MAX) {
-        return ERR_NOT_FOUND;
-    }
-    registry_key_by_owner(&from, owner, node + 1, no_bytes);
-    return next_number(txn, &from, 1 + sizeof(owner), ret_ward);
-}
-
 enum err registry_checks(struct table_txn *txn, registry_check_fn *visit, void *context)
 {
     struct each_check each = {.txn = txn, .visit = visit, .context = context};

@@ -47,6 +47,9 @@ static enum err write_head(struct http_exchange *exchange, const struct http_ans
     for (size_t i = 0; i < answer->field_count; i++) {
         http1_write_field(&w, answer->fields[i].name, answer->fields[i].value);
     }
+    if (exchange->request.also.name.len > 0) {
+        http1_write_field(&w, exchange->request.also.name, exchange->request.also.value);
+    }
     write_framing(&w, exchange, answer);
     if (!exchange->keep_alive) {
         http1_write_header(&w, HTTP1_HEADER_CONNECTION, BYTES_LITERAL("close"));

@@ -79,7 +79,8 @@ struct http_request {
     clk_ns since;        /* when the request was complete, in the loop's clock */
     bool gone;           /* the client has stopped sending: nobody may be there to read */
 
-    void *user; /* the handler's own; NULL at first */
+    struct http_field also; /* the handler's: in whatever answer comes; no name: none */
+    void *user;             /* the handler's own; NULL at first */
     /* Set during on_request by a handler that answers later: called once, from the loop, when the
      * client has reset the connection or finished sending (a half-closed client still gets an
      * answer), or when the server is closed. The request must still be ended, here or later. */

@@ -18,6 +18,7 @@ static const struct lanes_row ROWS[LANES_KINDS] = {
     [LANES_PROPOSE] = {"propose", 2,  9 * 1024 * 1024, 24 * 1024 * 1024},
     [LANES_SOFT]   = {"soft",   2,    3 * 1024 * 1024, 8 * 1024 * 1024},
     [LANES_SOFT_WAIT] = {"soft-wait", 2, 64,           64 * 1024},
+    [LANES_RENEW]  = {"renew",  2,    1024,            64 * 1024},
 };
 
 /* clang-format on */

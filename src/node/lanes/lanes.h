@@ -47,6 +47,7 @@ enum lanes_kind {
     LANES_PROPOSE,
     LANES_SOFT,
     LANES_SOFT_WAIT,
+    LANES_RENEW, /* inside of a node alone */
     LANES_KINDS
 };
 

@@ -233,6 +233,9 @@ static void answer(struct web_read *web_read, const struct node_snapshot *snapsh
     struct consul_read *read = CONTAINER_OF(web_read, struct consul_read, read);
     struct consul_headers headers;
     consul_headers_make(&headers, read, snapshot, index);
+    if (web_read->group == CATALOG_GROUP) {
+        web_tell_consistency(&read->ask, snapshot, read->service);
+    }
     enum err err = consul_answer_rendered(read, snapshot, &headers);
     if (err == ERR_OK) {
         return;

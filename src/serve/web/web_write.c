@@ -13,12 +13,32 @@ enum {
 #define RENEW_ATTEMPT  CLK_S(1)
 #define RENEW_DEADLINE CLK_S(10)
 
+/* ---- what answers say of themselves ---------------------------------------------------------- */
+
+void web_tell_mode(struct web_door *door, struct http_request *request, enum registry_mode mode)
+{
+    char *text = arena_alloc(request->arena, DISCOVERY_CONSISTENCY_MAX);
+    if (text != NULL) {
+        request->also = (struct http_field){DISCOVERY_CONSISTENCY_FIELD,
+                                            discovery_consistency_of(door->web->edge, mode, text)};
+    }
+}
+
+void web_tell_consistency(const struct web_ask *ask, const struct node_snapshot *snapshot,
+                          struct bytes service)
+{
+    char *text = arena_alloc(ask->http->arena, DISCOVERY_CONSISTENCY_MAX);
+    if (text != NULL) {
+        ask->http->also = (struct http_field){
+            DISCOVERY_CONSISTENCY_FIELD,
+            discovery_consistency(ask->door->web->edge, snapshot, service, text)};
+    }
+}
+
 /* ---- writes ---------------------------------------------------------------------------------- */
 
-static void on_proposed(struct node_proposal *proposal, enum err err,
-                        const struct node_result *result)
+static void end_write(struct web_write *write, enum err err, const struct node_result *result)
 {
-    struct web_write *write = CONTAINER_OF(proposal, struct web_write, proposal);
     web_op_end(&write->op);
     err = err == ERR_NOT_FOUND ? ERR_NO_LEADER : err; /* the group's replica is not open now */
     if (err != ERR_OK || result->duplicate) {
@@ -30,6 +50,36 @@ static void on_proposed(struct node_proposal *proposal, enum err err,
     } else {
         web_refuse(write->op.door, write->op.request, result->verdict.err, "%s",
                    result->verdict.reason);
+    }
+}
+
+static void on_proposed(struct node_proposal *proposal, enum err err,
+                        const struct node_result *result)
+{
+    end_write(CONTAINER_OF(proposal, struct web_write, proposal), err, result);
+}
+
+static void on_registration(struct discovery_write *registration, enum err err,
+                            const struct node_result *result)
+{
+    struct web_write *write = CONTAINER_OF(registration, struct web_write, registration);
+    web_tell_mode(write->op.door, write->op.request, registration->mode);
+    end_write(write, err, result);
+}
+
+static void cancel_registration(struct web_op *op)
+{
+    discovery_write_cancel(&CONTAINER_OF(op, struct web_write, op)->registration);
+}
+
+static void start_registration(struct web_write *write, uint16_t kind, struct bytes body)
+{
+    write->op.cancel = cancel_registration;
+    write->registration.done = on_registration;
+    enum err err =
+        discovery_write(write->op.door->web->edge, &write->call, kind, body, &write->registration);
+    if (err != ERR_OK) {
+        on_registration(&write->registration, err, NULL);
     }
 }
 
@@ -58,6 +108,10 @@ void web_write_start(struct web_write *write, enum err err, uint16_t kind, struc
     write->call.group = write->group;
     write->call.via = write->via;
     write->proposal.done = on_proposed;
+    if (err == ERR_OK && registry_is_of_clients(kind)) {
+        start_registration(write, kind, body);
+        return;
+    }
     if (err == ERR_OK) {
         err = node_propose(web->edge, &write->call, kind, body, &write->proposal);
     }
@@ -104,6 +158,7 @@ static void on_pause_over(struct loop_timer *timer)
 static void end(struct web_renew *renew, enum err err)
 {
     web_op_end(&renew->op);
+    web_tell_mode(renew->op.door, renew->op.request, REGISTRY_AP); /* as all health is */
     renew->done(renew, err);
 }
 
@@ -138,7 +193,7 @@ static void on_renewed(struct node_lease_update *update, enum err err)
 {
     struct web_renew *renew = CONTAINER_OF(update, struct web_renew, update);
     struct web *web = web_of_renew(renew);
-    if (err == ERR_NOT_FOUND && !renew->caught_up) {
+    if (err == ERR_NOT_FOUND && !renew->caught_up && !node_is_cut_off(web->node)) {
         catch_up(renew);
     } else if (err == ERR_TIMEOUT && loop_now(web->loop) < renew->deadline) {
         ask(renew); /* the owner is gone, perhaps; renewing twice is as good as once */

@@ -1,10 +1,11 @@
 /* Writes and lease renewals for a request.
  *
- * Place: serve/web. A write goes through the log and is answered from this node's own apply. A
- * renewal goes to the node that owns the check. */
+ * Place: serve/web. A write goes through the log and is answered from this node's own apply. One
+ * for the registry goes where its service is kept (control/discovery); its answer says where. */
 #ifndef WEB_WEB_WRITE_H
 #define WEB_WEB_WRITE_H
 
+#include "discovery/discovery.h"
 #include "web/web.h"
 #include "web/web_route.h"
 
@@ -21,7 +22,14 @@ struct web_write {
     /* Private. */
     struct node_call call;
     struct node_proposal proposal;
+    struct discovery_write registration;
 };
+
+/* Whatever answer the request gets has X-Flotilla-Consistency: as of a write in this mode; or of
+ * this snapshot of the catalog, about a service or, with an empty name, all. */
+void web_tell_mode(struct web_door *door, struct http_request *request, enum registry_mode mode);
+void web_tell_consistency(const struct web_ask *ask, const struct node_snapshot *snapshot,
+                          struct bytes service);
 
 /* Refuses a request that adds data when the disks have no room for it; true: that was done. */
 bool web_refuse_data(const struct web_ask *ask);

@@ -1,5 +1,7 @@
 /* Checks on whole nodes: leases renewed through any node, TTLs that expire, take-over from a dead
  * owner. */
+#include "discovery/discovery.h"
+#include "gossip/gossip.h"
 #include "health/health.h"
 #include "loop/loop.h"
 #include "loop_test.h"
@@ -24,12 +26,16 @@ enum {
 };
 
 struct parts {
+    struct gossip *gossip;
+    struct discovery *discovery;
     struct health *health;
     struct members *members;
 };
 
 static void start_parts(struct node *node, struct parts *parts)
 {
+    assert_int_equal(gossip_start(node, &parts->gossip), ERR_OK);
+    assert_int_equal(discovery_start(node, parts->gossip, &parts->discovery), ERR_OK);
     assert_int_equal(health_start(node, NULL, &parts->health), ERR_OK);
     assert_int_equal(members_start(node, "test", &parts->members), ERR_OK);
 }
@@ -54,6 +60,10 @@ static void stop_parts(struct parts *parts)
     health_stop(parts->health, post, &done);
     wait_for(&done);
     members_stop(parts->members, post, &done);
+    wait_for(&done);
+    discovery_stop(parts->discovery, post, &done);
+    wait_for(&done);
+    gossip_stop(parts->gossip, post, &done);
     wait_for(&done);
     (void)sem_destroy(&done);
 }
@@ -207,7 +217,7 @@ static void on_look(struct node_reading *reading, enum err err,
 static void start_look(void *self)
 {
     struct look_call *call = self;
-    struct node_call who = {.principal = BYTES_LITERAL("test")};
+    struct node_call who = {.principal = BYTES_LITERAL("test"), .group = CATALOG_GROUP};
     call->reading.done = on_look;
     assert_int_equal(node_read(node_edge_at(call->node, 0), &who, NODE_CONSISTENT, &call->reading),
                      ERR_OK);

@@ -641,42 +641,6 @@ static void reassigning_hands_over_all_checks_of_a_node(void **state)
     assert_int_equal(get_check(w, 1, "service:web-1").status, REGISTRY_PASSING);
 }
 
-/* How many of node 1's checks get node 2, or node 1 again, by one more command. */
-static uint64_t move_some(struct world *w, bool back)
-{
-    const struct registry_reassign lost = {.from = 1, .to = 2, .in_steps = true};
-    enum err err =
-        back ? registry_return_encode(1, &w->body) : registry_reassign_encode(&lost, &w->body);
-    assert_int_equal(err, ERR_OK);
-    assert_int_equal(world_run(w, back ? REGISTRY_CMD_CHECKS_RETURN : REGISTRY_CMD_CHECKS_REASSIGN),
-                     ERR_OK);
-    return w->result.result.value;
-}
-
-static void many_checks_change_hands_in_steps(void **state)
-{
-    struct world *w = *state;
-
-    enum {
-        COUNT = REGISTRY_AT_ONCE + 3
-    };
-
-    for (int i = 0; i < COUNT; i++) {
-        char id[16];
-        (void)snprintf(id, sizeof(id), "c%d", i);
-        struct registry_check check = ttl_check(id);
-        check.node = 1;
-        assert_int_equal(registry_check_register_encode(&check, &w->body), ERR_OK);
-        assert_int_equal(world_run(w, REGISTRY_CMD_CHECK_REGISTER), ERR_OK);
-    }
-    assert_int_equal(move_some(w, false), REGISTRY_AT_ONCE);
-    assert_int_equal(move_some(w, false), 3);
-    assert_int_equal(move_some(w, false), 0);
-    assert_int_equal(move_some(w, true), REGISTRY_AT_ONCE);
-    assert_int_equal(move_some(w, true), 3);
-    assert_int_equal(get_check(w, 1, "c0").owner, 1);
-}
-
 static enum err run_reap(struct world *w, const char *id)
 {
     struct registry_check check = get_check(w, 1, id);
@@ -688,61 +652,6 @@ static enum err run_reap(struct world *w, const char *id)
     };
     assert_int_equal(registry_reap_encode(&reap, &w->body), ERR_OK);
     return world_run(w, REGISTRY_CMD_REAP);
-}
-
-static void checks_that_only_their_machine_can_run_wait_for_it(void **state)
-{
-    struct world *w = *state;
-
-    static const struct {
-        const char *asks;
-        bool tcp;
-        bool waits;
-    } cases[] = {
-        {"http://127.0.0.1:80/health", false, true},
-        {"http://me:pw@localhost/a@b?c=:", false, true},
-        {"http://[::1]/", false, true},
-        {"http://10.0.0.1:80", false, true},
-        {"10.0.0.1:80", true, true},
-        {"0.0.0.0:80", true, true},
-        {"http://10.0.0.9/127.0.0.1", false, false},
-        {"db.example:80", true, false},
-    };
-
-    enum {
-        COUNT = sizeof(cases) / sizeof(cases[0])
-    };
-    struct registry_check checks[COUNT];
-    struct registry_instance instance = web(1);
-    for (size_t i = 0; i < COUNT; i++) {
-        checks[i] = ttl_check(cases[i].asks);
-        checks[i].status = REGISTRY_PASSING;
-        checks[i].type = cases[i].tcp ? REGISTRY_CHECK_TCP : REGISTRY_CHECK_HTTP;
-        checks[i].def = (struct registry_check_def){.interval_ms = 1000};
-        *(cases[i].tcp ? &checks[i].def.tcp : &checks[i].def.http) = str(cases[i].asks);
-    }
-    assert_int_equal(run_register_at(w, LEVEL_NEWEST, &instance, checks, COUNT, false), ERR_OK);
-    const struct registry_reassign lost = {
-        .from = 1, .to = 2, .in_steps = true, .hosts = {str("10.0.0.1")}, .host_count = 1};
-    assert_int_equal(registry_reassign_encode(&lost, &w->body), ERR_OK);
-    assert_int_equal(world_run(w, REGISTRY_CMD_CHECKS_REASSIGN), ERR_OK);
-    for (size_t i = 0; i < COUNT; i++) {
-        struct registry_check check = get_check(w, 1, cases[i].asks);
-        assert_int_equal(check.owner, cases[i].waits ? 0 : 2);
-        assert_int_equal(check.status, cases[i].waits ? REGISTRY_CRITICAL : REGISTRY_PASSING);
-    }
-    assert_int_equal(service_index(w, "web"), 2);
-    uint32_t ward = 0;
-    assert_int_equal(registry_ward_after(&w->txn, 0, 0, &ward), ERR_OK);
-    assert_int_equal(ward, 1);
-    assert_int_equal(registry_ward_after(&w->txn, 0, 1, &ward), ERR_NOT_FOUND);
-    assert_int_equal(registry_return_encode(1, &w->body), ERR_OK);
-    assert_int_equal(world_run(w, REGISTRY_CMD_CHECKS_RETURN), ERR_OK);
-    assert_int_equal(w->result.result.value, COUNT);
-    for (size_t i = 0; i < COUNT; i++) {
-        assert_int_equal(get_check(w, 1, cases[i].asks).owner, 1);
-        assert_int_equal(get_check(w, 1, cases[i].asks).epoch, 3);
-    }
 }
 
 static void critical_instance_is_reaped_after_its_time_only(void **state)
@@ -1037,8 +946,6 @@ int main(void)
         WORLD_TEST(check_id_taken_over_from_another_instance_starts_anew),
         WORLD_TEST(maintenance_makes_critical_and_ends_without_trace),
         WORLD_TEST(reassigning_hands_over_all_checks_of_a_node),
-        WORLD_TEST(many_checks_change_hands_in_steps),
-        WORLD_TEST(checks_that_only_their_machine_can_run_wait_for_it),
         WORLD_TEST(critical_instance_is_reaped_after_its_time_only),
         WORLD_TEST(time_of_getting_critical_outlives_new_output_and_registration),
         WORLD_TEST(check_without_a_time_is_never_reaped),

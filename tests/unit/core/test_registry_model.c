@@ -175,12 +175,11 @@ static uint16_t encode_owners(struct history *h)
     struct registry_reassign reassign = {.from = pick_node(h)};
     reassign.to = reassign.from % NODES + 1;
     if (h->level > LEVEL_FIRST && rnd_chance_ppm(&h->rnd, 400000)) {
-        assert_int_equal(registry_return_encode(reassign.from, &h->w->body), ERR_OK);
-        return REGISTRY_CMD_CHECKS_RETURN;
-    }
-    if (h->level > LEVEL_FIRST) {
-        reassign.in_steps = true;
-        reassign.hosts[reassign.host_count++] = bytes_of_str("m1");
+        assert_int_equal(registry_mode_encode(bytes_of_str("web"),
+                                              (enum registry_mode)rnd_below(&h->rnd, 3),
+                                              &h->w->body),
+                         ERR_OK);
+        return REGISTRY_CMD_MODE;
     }
     assert_int_equal(registry_reassign_encode(&reassign, &h->w->body), ERR_OK);
     return REGISTRY_CMD_CHECKS_REASSIGN;
@@ -431,7 +430,7 @@ static struct world *tell(uint32_t level)
         check_views(&h);
     }
     assert_true(world_same(h.w, twin));
-    uint16_t last = level > LEVEL_FIRST ? REGISTRY_CMD_CHECKS_RETURN : REGISTRY_CMD_REAP;
+    uint16_t last = level > LEVEL_FIRST ? REGISTRY_CMD_MODE : REGISTRY_CMD_REAP;
     for (size_t kind = 1; kind <= (last & 15); kind++) {
         assert_true(kinds_done[kind] > 20);
     }

@@ -97,6 +97,8 @@ static void start_node(struct doors *doors, uint32_t number)
     if (node_start(&cfg, &node->node, &note) != ERR_OK) {
         fail_msg("node %u: %s", number + 1, note.text);
     }
+    CHECK(gossip_start(node->node, &node->gossip) == ERR_OK);
+    CHECK(discovery_start(node->node, node->gossip, &node->discovery) == ERR_OK);
     on_edge(node, open_doors);
 }
 
@@ -186,6 +188,16 @@ static void stop_health(struct edge_call *call)
     health_stop(call->node->health, finish, call);
 }
 
+static void stop_discovery(struct edge_call *call)
+{
+    discovery_stop(call->node->discovery, finish, call);
+}
+
+static void stop_gossip(struct edge_call *call)
+{
+    gossip_stop(call->node->gossip, finish, call);
+}
+
 static void stop_groups(struct edge_call *call)
 {
     groups_stop(call->node->groups, finish, call);
@@ -206,6 +218,8 @@ void doors_stop_node(struct doors *doors, uint32_t number)
     on_edge(node, stop_groups);
     on_edge(node, stop_members);
     on_edge(node, stop_health);
+    on_edge(node, stop_discovery);
+    on_edge(node, stop_gossip);
     node_stop(node->node);
     node->node = NULL;
 }

@@ -7,6 +7,8 @@
 
 #include "api/api.h"
 #include "consul/consul.h"
+#include "discovery/discovery.h"
+#include "gossip/gossip.h"
 #include "groups/groups.h"
 #include "health/health.h"
 #include "members/members.h"
@@ -25,6 +27,8 @@ struct doors_node {
     struct web web;
     struct api api;
     struct consul consul;
+    struct gossip *gossip;
+    struct discovery *discovery;
     struct health *health;
     struct members *members;
     struct groups *groups;

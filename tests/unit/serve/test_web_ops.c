@@ -220,6 +220,39 @@ void node_callers_set(struct node_edge *edge, struct callers *callers)
     (void)callers;
 }
 
+/* Nothing here writes to the registry. */
+enum err discovery_write(struct node_edge *edge, const struct node_call *call, uint16_t kind,
+                         struct bytes body, struct discovery_write *write)
+{
+    (void)edge;
+    (void)call;
+    (void)kind;
+    (void)body;
+    (void)write;
+    return ERR_STOPPING;
+}
+
+void discovery_write_cancel(struct discovery_write *write)
+{
+    (void)write;
+}
+
+struct bytes discovery_consistency_of(struct node_edge *edge, enum registry_mode mode,
+                                      char dest[DISCOVERY_CONSISTENCY_MAX])
+{
+    (void)edge;
+    (void)snprintf(dest, DISCOVERY_CONSISTENCY_MAX, "%s", registry_mode_name(mode));
+    return bytes_of_str(dest);
+}
+
+struct bytes discovery_consistency(struct node_edge *edge, const struct node_snapshot *snapshot,
+                                   struct bytes service, char dest[DISCOVERY_CONSISTENCY_MAX])
+{
+    (void)snapshot;
+    (void)service;
+    return discovery_consistency_of(edge, REGISTRY_CP, dest);
+}
+
 bool node_is_young(const struct node *node)
 {
     (void)node;

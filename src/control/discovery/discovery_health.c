@@ -1,0 +1,114 @@
+/* Discovery: the health of checks goes to the soft map, whatever the mode of their service is. */
+#include "check/check.h"
+#include "discovery/discovery_priv.h"
+
+struct health_record {
+    uint8_t key[CATALOG_KEY_MAX];
+    uint8_t value[CATALOG_VERDICT_MAX];
+    struct soft_write write;
+};
+
+static void make_health_record(const struct registry_check *check, struct health_record *record)
+{
+    const struct catalog_about about = catalog_about_health(check);
+    const struct catalog_verdict verdict = {check->status, check->output};
+    record->write = (struct soft_write){
+        .key = catalog_key(&about, record->key),
+        .value = catalog_verdict_value(&verdict, record->value),
+        .lease_ms = check->type == REGISTRY_CHECK_TTL ? check->def.ttl_ms : 0,
+    };
+}
+
+static struct bytes key_of_instance(const struct registry_check *check,
+                                    uint8_t dest[CATALOG_KEY_MAX])
+{
+    const struct catalog_about about = {
+        .kind = CATALOG_RECORD_INSTANCE, .node = check->node, .id = check->instance_id};
+    return catalog_key(&about, dest);
+}
+
+static bool says_so(const struct soft_record *record, const struct soft_write *write)
+{
+    return record != NULL && record->lease_ms == write->lease_ms &&
+           bytes_eq(record->value, write->value);
+}
+
+enum err discovery_say(struct discovery *d, const struct soft_write *write)
+{
+    struct soft *map = gossip_map(d->gossip);
+    return says_so(soft_get(map, write->key), write)
+               ? soft_renew(map, gossip_now(d->gossip), write->key)
+               : soft_put(map, gossip_now(d->gossip), write);
+}
+
+enum err discovery_judge(struct node *node, const struct registry_check *check)
+{
+    uint8_t key[CATALOG_KEY_MAX];
+    struct health_record record;
+    struct discovery *d = node_discovery(node);
+    if (d == NULL || node_soft_is_behind(node)) {
+        return d == NULL ? ERR_STOPPING : ERR_FULL;
+    }
+    struct soft *map = gossip_map(d->gossip);
+    make_health_record(check, &record);
+    if (check->status != REGISTRY_CRITICAL && check->instance_id.len > 0) {
+        /* So that another side, which does not see it, cannot reap it for this one. */
+        enum err renewed = soft_renew(map, gossip_now(d->gossip), key_of_instance(check, key));
+        (void)renewed; /* it is CP */
+    }
+    if (check->type == REGISTRY_CHECK_TTL || check->node == node_config(node)->id) {
+        return discovery_say(d, &record.write);
+    }
+    /* What a stand-in sees counts only until the check's own node is heard again. */
+    return says_so(soft_get(map, record.write.key), &record.write)
+               ? ERR_OK
+               : soft_amend(map, gossip_now(d->gossip), &record.write);
+}
+
+enum err discovery_begin_ttl(struct node *node, const struct registry_check *check)
+{
+    struct health_record record;
+    struct discovery *d = node_discovery(node);
+    if (d == NULL) {
+        return ERR_STOPPING;
+    }
+    make_health_record(check, &record);
+    const struct soft_record *old = soft_get(gossip_map(d->gossip), record.write.key);
+    if (old != NULL && (old->lapsed || old->lease_ms == record.write.lease_ms)) {
+        return ERR_OK;
+    }
+    if (old != NULL && old->value.len > 0 && old->value.len <= sizeof(record.value)) {
+        memcpy(record.value, old->value.data, old->value.len);
+        record.write.value.len = old->value.len;
+    }
+    return soft_amend(gossip_map(d->gossip), gossip_now(d->gossip), &record.write);
+}
+
+void discovery_unjudge(struct node *node, const struct registry_check *check)
+{
+    uint8_t key[CATALOG_KEY_MAX];
+    struct discovery *d = node_discovery(node);
+    const struct catalog_about about = catalog_about_health(check);
+    if (d != NULL) {
+        soft_retire(gossip_map(d->gossip), gossip_now(d->gossip), catalog_key(&about, key));
+    }
+}
+
+bool discovery_reap(struct node *node, const struct registry_check *check)
+{
+    uint8_t room[CATALOG_KEY_MAX];
+    struct discovery *d = node_discovery(node);
+    const struct bytes key = key_of_instance(check, room);
+    if (d == NULL || soft_get(gossip_map(d->gossip), key) == NULL) {
+        return false;
+    }
+    soft_retire(gossip_map(d->gossip), gossip_now(d->gossip), key);
+    return true;
+}
+
+void discovery_wait(struct node *node, struct gossip_wait *wait)
+{
+    struct discovery *d = node_discovery(node);
+    CHECK(d != NULL);
+    gossip_wait(d->gossip, wait);
+}

@@ -1,0 +1,306 @@
+/* Discovery: the leases of Eureka's instances. That of an AP instance is its record's; a CP
+ * instance has a record for it.
+ *
+ *   heartbeat --> soft_renew      the lease ends --> too few others? -yes-> kept, KEPT_MS more
+ *                                                        | no <----------------------+
+ *                                 AP: retired; CP: marked as ended, and its removal proposed
+ *
+ * Self-preservation: when many fall silent together, the fault is more likely between them and the
+ * registry. So one is kept when fewer than half of its service would remain, counting those that
+ * have lapsed within the last lease; never one that is known to be dead.
+ *
+ * Heartbeat: node u32 | life u64 | lease u64 | id */
+#include "check/check.h"
+#include "discovery/discovery_priv.h"
+#include "log/log.h"
+#include "mem/mem.h"
+
+enum {
+    KEPT_MS = 30000,
+    REMOVE_AGAIN_MS = 2000,
+    HEARTBEAT_HEAD = 4 + 8 + 8,
+    ENDED_MAX = 1024 * 1024 /* bytes; more are asked for again */
+};
+
+/* What the other side of a partition knows of an instance arrives within this time after it. */
+#define SETTLING CLK_S(5)
+
+/* The leases of one service. */
+struct flock {
+    struct map_node by_node;
+    uint32_t node;
+    uint32_t running;
+    uint32_t lapsed; /* since a lease before `until` */
+    clk_ns until;
+    uint32_t others; /* instances of other protocols that pass, as counted a moment ago */
+    clk_ns others_until;
+};
+
+/* ---- counting -------------------------------------------------------------------------------- */
+
+static bool flock_has_node(const struct map_node *node, const void *key)
+{
+    return CONTAINER_OF_CONST(node, struct flock, by_node)->node == *(const uint32_t *)key;
+}
+
+static struct flock *flock_of(struct discovery *d, uint32_t node)
+{
+    uint64_t hash = hash_u64(d->seed.k0 + node);
+    struct map_node *found = map_find(&d->flocks, hash, flock_has_node, &node);
+    if (found != NULL) {
+        return CONTAINER_OF(found, struct flock, by_node);
+    }
+    struct flock *flock = mem_alloc(sizeof(*flock)); /* at most one for each record */
+    flock->node = node;
+    map_insert(&d->flocks, &flock->by_node, hash);
+    return flock;
+}
+
+static bool is_running(const struct catalog_about *about, const struct soft_record *record)
+{
+    bool has_ended = about->kind == CATALOG_RECORD_LEASE && record != NULL && record->value.len > 0;
+    return record != NULL && !record->gone && !record->lapsed && !has_ended;
+}
+
+void discovery_lease_changed(struct discovery *d, const struct catalog_about *about,
+                             const struct soft_record *is, const struct soft_record *was)
+{
+    if (about->node <= CATALOG_ZOOKEEPER_NODE || is_running(about, is) == is_running(about, was)) {
+        return;
+    }
+    struct flock *flock = flock_of(d, about->node);
+    if (is_running(about, is)) {
+        flock->running++;
+        return;
+    }
+    flock->running--;
+    if (is->lapsed || !is->gone) {
+        if (flock->lapsed == 0 || flock->until <= loop_now(d->loop)) {
+            flock->lapsed = 0;
+            flock->until = loop_now(d->loop) + CLK_MS(was->lease_ms);
+        }
+        flock->lapsed++;
+    }
+}
+
+static void forget_flocks(struct discovery *d, bool all)
+{
+    struct map_node *next = map_next(&d->flocks, NULL);
+    while (next != NULL) {
+        struct flock *flock = CONTAINER_OF(next, struct flock, by_node);
+        next = map_next(&d->flocks, next);
+        if (all || (flock->running == 0 && flock->until <= loop_now(d->loop))) {
+            map_remove(&d->flocks, &flock->by_node);
+            mem_free(flock);
+        }
+    }
+}
+
+/* ---- self-preservation ----------------------------------------------------------------------- */
+
+struct hearing {
+    const struct catalog_about *about;
+    struct flock *flock;
+    clk_ns now;
+    struct registry_instance instance;
+    bool is_dead;
+};
+
+static enum err count_other(void *context, const struct registry_instance *instance,
+                            enum registry_status status)
+{
+    struct hearing *hearing = context;
+    bool counts = instance->origin != REGISTRY_ORIGIN_EUREKA && status != REGISTRY_CRITICAL;
+    hearing->flock->others += counts ? 1 : 0;
+    return ERR_OK;
+}
+
+/* Another process has its port by now, or a check that somebody runs says so. */
+static enum err find_witness(void *context, const struct registry_instance *instance,
+                             enum registry_status status)
+{
+    struct hearing *hearing = context;
+    bool tells = instance->origin == REGISTRY_ORIGIN_EUREKA
+                     ? instance->create_index > hearing->instance.create_index
+                     : status == REGISTRY_CRITICAL;
+    hearing->is_dead = hearing->is_dead || tells;
+    return ERR_OK;
+}
+
+static enum err hold_hearing(void *context, struct table_txn *txn)
+{
+    uint8_t id[REGISTRY_CHECK_ID_MAX];
+    struct hearing *hearing = context;
+    const struct catalog_about *about = hearing->about;
+    struct registry_check ejected;
+    enum err err = registry_instance_on(txn, about->node, about->id, &hearing->instance);
+    if (err != ERR_OK) {
+        return err;
+    }
+    hearing->is_dead =
+        registry_check_get(txn, about->node, registry_named_id(DISCOVERY_EJECTED, about->id, id),
+                           &ejected) == ERR_OK;
+    err = catalog_doubles(txn, &hearing->instance, find_witness, hearing);
+    if (err != ERR_OK || hearing->flock->others_until > hearing->now) {
+        return err;
+    }
+    hearing->flock->others = 0;
+    hearing->flock->others_until = hearing->now + CLK_S(1);
+    const struct catalog_ask ask = {hearing->instance.service, REGISTRY_ORIGIN_EUREKA, count_other,
+                                    hearing};
+    return catalog_instances(txn, &ask);
+}
+
+static bool is_kept(struct discovery *d, const struct catalog_about *about)
+{
+    struct flock *flock = flock_of(d, about->node);
+    struct hearing hearing = {.about = about, .flock = flock, .now = loop_now(d->loop)};
+    uint64_t lapsed = flock->until > loop_now(d->loop) ? flock->lapsed : 0;
+    uint64_t remain = flock->running > 0 ? flock->running - 1 : 0;
+    /* Fewer than half: fewer than those that are gone with it. */
+    if (remain >= lapsed + 1 ||
+        node_peek(d->edge, CATALOG_GROUP, hold_hearing, &hearing) != ERR_OK) {
+        return false;
+    }
+    return !hearing.is_dead && remain + flock->others < lapsed + 1;
+}
+
+/* ---- the end of a lease ---------------------------------------------------------------------- */
+
+struct removal {
+    struct discovery *discovery;
+    struct catalog_about about;
+};
+
+static enum err propose_removal(void *context, struct table_txn *txn)
+{
+    struct removal *removal = context;
+    struct discovery *d = removal->discovery;
+    struct buf body;
+    enum err err = discovery_find_subject(&removal->about, txn);
+    if (err != ERR_OK || node_is_cut_off(d->node) ||
+        (d->cut_off_at != 0 && loop_now(d->loop) < d->cut_off_at + SETTLING)) {
+        return err;
+    }
+    /* A heartbeat, or a registration, that comes now is told by the next that it must register. */
+    buf_init(&body, 64 + REGISTRY_ID_MAX);
+    err = registry_deregister_here_encode(removal->about.node, removal->about.id, &body);
+    if (err == ERR_OK) {
+        discovery_propose(d, BYTES_LITERAL("system:lease"), REGISTRY_CMD_SERVICE_DEREGISTER,
+                          buf_bytes(&body));
+    }
+    buf_done(&body);
+    return err;
+}
+
+static void end_leases(struct loop_call *call)
+{
+    struct discovery *d = CONTAINER_OF(call, struct discovery, end_them);
+    struct soft *map = gossip_map(d->gossip);
+    for (struct reader r = reader_of(buf_bytes(&d->ended)); reader_left(&r) > 0;) {
+        const struct soft_write ended = {read_blob(&r, CATALOG_KEY_MAX), BYTES_LITERAL("ended"),
+                                         REMOVE_AGAIN_MS};
+        const struct soft_record *record = soft_get(map, ended.key);
+        struct removal removal = {.discovery = d};
+        if (record == NULL || !record->lapsed || !catalog_key_parse(ended.key, &removal.about)) {
+            continue; /* a heartbeat has come */
+        }
+        if (node_peek(d->edge, CATALOG_GROUP, propose_removal, &removal) == ERR_NOT_FOUND) {
+            soft_retire(map, gossip_now(d->gossip), ended.key);
+        } else if (soft_amend(map, gossip_now(d->gossip), &ended) != ERR_OK) {
+            break; /* no room: they are due again */
+        }
+    }
+    buf_done(&d->ended);
+}
+
+uint64_t discovery_lease_due(struct discovery *d, const struct catalog_about *about,
+                             const struct soft_record *record)
+{
+    if (is_running(about, record) && is_kept(d, about)) {
+        const struct log_field fields[] = {{"instance", about->id}};
+        log_event_fields(LOG_INSTANCE_KEPT, fields, 1);
+        return KEPT_MS;
+    }
+    if (about->kind == CATALOG_RECORD_INSTANCE) {
+        return 0;
+    }
+    size_t before = d->ended.len;
+    struct writer w = writer_of(&d->ended);
+    write_blob(&w, record->key);
+    d->ended.len = w.err == ERR_OK ? d->ended.len : before;
+    loop_defer(d->loop, &d->end_them, end_leases);
+    return REMOVE_AGAIN_MS;
+}
+
+/* ---- heartbeats ------------------------------------------------------------------------------ */
+
+enum err discovery_renew(struct node_edge *edge, const struct registry_instance *instance)
+{
+    uint8_t message[HEARTBEAT_HEAD + REGISTRY_ID_MAX];
+    const struct lanes_at duties = {node_config(node_edge_node(edge))->id, LANES_DUTIES};
+    CHECK(instance->origin == REGISTRY_ORIGIN_EUREKA && instance->id.len <= REGISTRY_ID_MAX);
+    put_u32(message, instance->node);
+    put_u64(message + 4, instance->create_index);
+    put_u64(message + 12, instance->lease_ms);
+    memcpy(message + HEARTBEAT_HEAD, instance->id.data, instance->id.len);
+    return lanes_send(node_lanes(edge), duties, LANES_RENEW,
+                      bytes_of(message, HEARTBEAT_HEAD + instance->id.len));
+}
+
+static void on_heartbeat(struct lanes_handler *handler, struct lanes_at from, struct bytes body)
+{
+    uint8_t key[CATALOG_KEY_MAX];
+    struct discovery *d = CONTAINER_OF(handler, struct discovery, renewals);
+    struct soft *map = gossip_map(d->gossip);
+    struct reader r = reader_of(body);
+    struct catalog_about about = {.kind = CATALOG_RECORD_INSTANCE, .node = read_u32(&r)};
+    about.life = read_u64(&r);
+    struct soft_write lease = {.lease_ms = read_u64(&r)};
+    about.id = read_raw(&r, reader_left(&r));
+    if (from.node != node_config(d->node)->id ||
+        soft_renew(map, gossip_now(d->gossip), catalog_key(&about, key)) == ERR_OK) {
+        return;
+    }
+    about.kind = CATALOG_RECORD_LEASE;
+    lease.key = catalog_key(&about, key);
+    /* An AP instance that has just gone is no CP one. */
+    if (soft_get(map, lease.key) != NULL ||
+        node_peek(d->edge, CATALOG_GROUP, discovery_find_subject, &about) == ERR_OK) {
+        enum err err = discovery_say(d, &lease);
+        (void)err; /* no room: the next heartbeat, or the leader, tries again */
+    }
+}
+
+/* ---- life ------------------------------------------------------------------------------------ */
+
+void discovery_leases_open(struct discovery *d)
+{
+    uint64_t cursor = 0;
+    const struct soft_record *record = NULL;
+    buf_init(&d->ended, ENDED_MAX);
+    list_init(&d->end_them.link);
+    d->renewals.message = on_heartbeat;
+    lanes_handle(node_lanes(d->edge), LANES_RENEW, &d->renewals);
+    while ((record = soft_next(gossip_map(d->gossip), &cursor)) != NULL) {
+        struct catalog_about about;
+        if (catalog_key_parse(record->key, &about) &&
+            (about.kind == CATALOG_RECORD_INSTANCE || about.kind == CATALOG_RECORD_LEASE)) {
+            discovery_lease_changed(d, &about, record, NULL);
+        }
+    }
+}
+
+void discovery_leases_tick(struct discovery *d)
+{
+    forget_flocks(d, false);
+}
+
+void discovery_leases_close(struct discovery *d)
+{
+    lanes_handle(node_lanes(d->edge), LANES_RENEW, NULL);
+    loop_call_cancel(&d->end_them);
+    buf_done(&d->ended);
+    forget_flocks(d, true);
+    map_done(&d->flocks);
+}

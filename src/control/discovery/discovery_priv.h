@@ -1,0 +1,96 @@
+/* Discovery, inside: shared by the files of this directory only.
+ *
+ *   discovery.c        life; what the soft map asks its keeper
+ *   discovery_write.c  on any edge: where a command goes
+ *   discovery_soft.c   a command is applied to the soft map; remarks
+ *   discovery_lease.c  Eureka's leases, and self-preservation
+ *   discovery_health.c verdicts of checks
+ *   discovery_calm.c   notes of heartbeats that change all the time
+ *   discovery_tend.c   the leader: instances follow their mode, records of what has gone go
+ *   discovery_side.c   X-Flotilla-Consistency */
+#ifndef DISCOVERY_DISCOVERY_PRIV_H
+#define DISCOVERY_DISCOVERY_PRIV_H
+
+#include "catalog/catalog_record.h"
+#include "discovery/discovery.h"
+#include "gossip/gossip.h"
+#include "lanes/lanes.h"
+#include "node/node_ext.h"
+
+struct discovery {
+    struct node *node;
+    struct node_edge *edge; /* the duties' */
+    struct loop *loop;
+    struct gossip *gossip;
+    struct gossip_keeper keeper;
+    struct lanes_handler renewals;
+    struct loop_timer second;
+    struct hash_seed seed;
+    clk_ns cut_off_at;     /* when this node was seen to be so last; 0: never */
+    uint64_t last_index;   /* that an AP instance was given */
+    struct list proposals; /* struct discovery_proposal */
+    uint32_t proposal_count;
+
+    struct map flocks; /* struct flock of discovery_lease.c */
+    struct buf ended;  /* key blobs of leases whose CP instances shall go */
+    struct loop_call end_them;
+    struct map calm; /* struct calm of discovery_calm.c */
+
+    struct node_watch modes;
+    struct node_watch members;
+    struct node_listener listener;
+    struct loop_timer tend;
+    struct table_mark mark; /* of the round under way */
+    uint64_t cursor;        /* likewise, in the soft map; its instances are done when it is not 0 */
+    bool tending;
+    bool untidy; /* another round shall follow soon */
+
+    void (*on_stopped)(void *self);
+    void *on_stopped_self;
+};
+
+/* A command of the node's own that nobody waits for; who needs it done looks again. */
+void discovery_propose(struct discovery *d, struct bytes principal, uint16_t kind,
+                       struct bytes body);
+
+/* discovery_soft.c */
+/* A command of a client for an instance that is not kept in the strong map. */
+struct discovery_command {
+    uint16_t kind;
+    struct bytes body;
+    struct bytes who;
+    uint32_t node; /* the instance's */
+    struct bytes id;
+};
+
+/* The verdict is in *ret_result, as that of the log would be. */
+ERR_CHECKED enum err discovery_apply_softly(struct discovery *d,
+                                            const struct discovery_command *command,
+                                            struct node_result *ret_result);
+
+/* discovery_health.c: writes it, or renews it when the record says that already. */
+ERR_CHECKED enum err discovery_say(struct discovery *d, const struct soft_write *write);
+
+/* discovery_lease.c */
+void discovery_leases_open(struct discovery *d);
+void discovery_leases_close(struct discovery *d);
+void discovery_leases_tick(struct discovery *d);
+void discovery_lease_changed(struct discovery *d, const struct catalog_about *about,
+                             const struct soft_record *is, const struct soft_record *was);
+uint64_t discovery_lease_due(struct discovery *d, const struct catalog_about *about,
+                             const struct soft_record *record);
+
+/* discovery_calm.c */
+/* Whether the catalog shall have this change of a check's health now. */
+bool discovery_calm_passes(struct discovery *d, const struct soft_record *is,
+                           const struct soft_record *was);
+/* Shows what has waited long enough; with CLK_NEVER it forgets all. */
+void discovery_calm_tick(struct discovery *d, clk_ns now);
+
+/* discovery_tend.c */
+void discovery_tend_open(struct discovery *d);
+void discovery_tend_close(struct discovery *d);
+/* Whether the catalog has what the record is about: ERR_OK, ERR_NOT_FOUND. context: its about. */
+ERR_CHECKED enum err discovery_find_subject(void *context, struct table_txn *txn);
+
+#endif

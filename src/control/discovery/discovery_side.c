@@ -1,0 +1,52 @@
+/* Discovery: what an answer says of itself (docs/consistency.md). */
+#include "discovery/discovery_priv.h"
+
+#include <stdio.h>
+
+/* age_ms: of what is CP in it. */
+static struct bytes describe_side(struct node_edge *edge, struct catalog_count count,
+                                  uint64_t age_ms, char dest[DISCOVERY_CONSISTENCY_MAX])
+{
+    const struct node *node = node_edge_node(edge);
+    const struct node_side side = node_side(node);
+    clk_ns now = loop_now(node_edge_loop(edge));
+    bool available = count.available > 0 || count.consistent == 0;
+    bool consistent = count.consistent > 0 || count.available == 0;
+    uint64_t apart_ms =
+        side.whole_until != 0 && now > side.whole_until ? (now - side.whole_until) / CLK_MS(1) : 0;
+    age_ms = consistent ? age_ms : 0;
+    age_ms = available && apart_ms > age_ms ? apart_ms : age_ms;
+    const char *which = node_is_cut_off(node) || 2 * side.heard <= side.members ? "minority"
+                        : side.heard < side.members                             ? "majority"
+                                                                                : "whole";
+    int len = snprintf(dest, DISCOVERY_CONSISTENCY_MAX, "%s; side=%s; nodes=%u/%u; age=%llu",
+                       !consistent  ? "AP"
+                       : !available ? "CP"
+                                    : "AP+CP",
+                       which, side.heard, side.members, (unsigned long long)age_ms);
+    return bytes_of(dest, (size_t)len);
+}
+
+static struct catalog_count count_of_mode(enum registry_mode mode)
+{
+    return (struct catalog_count){mode == REGISTRY_AP ? 1 : 0, mode == REGISTRY_CP ? 1 : 0};
+}
+
+struct bytes discovery_consistency(struct node_edge *edge, const struct node_snapshot *snapshot,
+                                   struct bytes service, char dest[DISCOVERY_CONSISTENCY_MAX])
+{
+    struct catalog_count count = {0, 0};
+    enum registry_mode mode = REGISTRY_MODE_NONE;
+    if (catalog_count(snapshot->txn, service, &count) == ERR_OK &&
+        count.available + count.consistent == 0 &&
+        registry_mode_get(snapshot->txn, service, &mode) == ERR_OK) {
+        count = count_of_mode(mode);
+    }
+    return describe_side(edge, count, snapshot->last_contact_ms, dest);
+}
+
+struct bytes discovery_consistency_of(struct node_edge *edge, enum registry_mode mode,
+                                      char dest[DISCOVERY_CONSISTENCY_MAX])
+{
+    return describe_side(edge, count_of_mode(mode), 0, dest);
+}

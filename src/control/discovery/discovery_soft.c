@@ -1,0 +1,186 @@
+/* Discovery: commands for AP instances, and remarks.
+ *
+ * A command means the same in both modes, because the same code applies it:
+ *
+ *   records --> a registry in memory that has just these --> registry_apply --> records */
+#include "check/check.h"
+#include "discovery/discovery_priv.h"
+#include "mem/mem.h"
+
+enum {
+    SCRATCH_GROUP = 1
+};
+
+struct scratch {
+    struct discovery *discovery;
+    const struct discovery_command *command;
+    struct table_txn txn;
+    struct apply apply;
+    struct buf record;
+    struct buf entry;
+    uint32_t nodes[NODE_ID_MAX + 1]; /* whose instances of the id it is about */
+    size_t count;
+};
+
+static struct bytes instance_key(uint32_t node, struct bytes id, uint8_t dest[CATALOG_KEY_MAX])
+{
+    const struct catalog_about about = {.kind = CATALOG_RECORD_INSTANCE, .node = node, .id = id};
+    return catalog_key(&about, dest);
+}
+
+/* Nothing when there is no such record, or it makes no sense. */
+static enum err load_instance(struct scratch *s, uint32_t node)
+{
+    uint8_t key[CATALOG_KEY_MAX];
+    struct registry_entry entry;
+    const struct soft_record *record =
+        soft_get(gossip_map(s->discovery->gossip), instance_key(node, s->command->id, key));
+    struct bytes held = record != NULL ? catalog_held_parse(record->value).entry : bytes_of("", 0);
+    bool is_there = registry_entry_open(held, &entry) == ERR_OK;
+    if (is_there || node == s->command->node) {
+        s->nodes[s->count++] = node;
+    }
+    return is_there ? registry_entry_store(&s->apply, held) : ERR_OK;
+}
+
+/* A registration may move an instance here from another node. */
+static enum err load_namesakes(void *context, struct table_txn *catalog)
+{
+    struct scratch *s = context;
+    uint32_t node = 0;
+    enum err err = registry_id_node_after(catalog, s->command->id, node, &node);
+    while (err == ERR_OK && node <= NODE_ID_MAX) {
+        err = node != s->command->node ? load_instance(s, node) : ERR_OK;
+        err = err == ERR_OK ? registry_id_node_after(catalog, s->command->id, node, &node) : err;
+    }
+    return err == ERR_NOT_FOUND ? ERR_OK : err;
+}
+
+static enum err save_instance(struct scratch *s, uint32_t node)
+{
+    uint8_t room[CATALOG_KEY_MAX];
+    struct gossip *gossip = s->discovery->gossip;
+    struct soft_write write = {.key = instance_key(node, s->command->id, room)};
+    struct catalog_held held = {.who = s->command->who};
+    struct registry_entry entry;
+    enum err err = registry_entry_get(&s->txn, node, s->command->id, &s->entry);
+    bool goes = err == ERR_NOT_FOUND;
+    if (err == ERR_OK && node != s->command->node) {
+        return ERR_OK; /* another instance after all */
+    }
+    if (err == ERR_OK) {
+        held.entry = buf_bytes(&s->entry);
+        err = registry_entry_open(held.entry, &entry);
+        write.lease_ms = err == ERR_OK ? entry.instance.lease_ms : 0;
+    }
+    err = err == ERR_OK || goes ? catalog_held_value(&held, &s->record) : err;
+    if (err != ERR_OK) {
+        return err == ERR_FULL ? ERR_TOO_LARGE : err;
+    }
+    write.value = buf_bytes(&s->record);
+    err = soft_put(gossip_map(gossip), gossip_now(gossip), &write);
+    return goes ? soft_remove(gossip_map(gossip), gossip_now(gossip), write.key) : err;
+}
+
+static enum err apply_to_scratch(struct scratch *s)
+{
+    const struct discovery_command *command = s->command;
+    enum err err = load_instance(s, command->node);
+    if (err == ERR_OK && command->kind == REGISTRY_CMD_SERVICE_REGISTER &&
+        command->node <= NODE_ID_MAX) {
+        err = node_peek(s->discovery->edge, CATALOG_GROUP, load_namesakes, s);
+    }
+    s->apply.index++;
+    *s->apply.result = (struct apply_result){.err = ERR_OK};
+    err = err == ERR_OK ? registry_apply(&s->apply, command->kind, command->body) : err;
+    for (size_t i = 0; i < s->count && err == ERR_OK && s->apply.result->err == ERR_OK; i++) {
+        err = save_instance(s, s->nodes[i]);
+    }
+    return err;
+}
+
+/* What is in znodes is their owner's: its override stands beside it. */
+static enum err override_znode(struct discovery *d, const struct discovery_command *command)
+{
+    struct registry_subject subject;
+    enum err err = registry_subject_of(command->kind, command->body, &subject);
+    if (err != ERR_OK) {
+        return err;
+    }
+    const struct discovery_remark remark = {.node = command->node,
+                                            .id = command->id,
+                                            .name = REGISTRY_SERVICE_MAINTENANCE,
+                                            .status = REGISTRY_CRITICAL,
+                                            .output = subject.maintenance.reason};
+    if (!subject.maintenance.enable) {
+        discovery_unremark(d->node, &remark);
+        return ERR_OK;
+    }
+    return discovery_remark(d->node, &remark);
+}
+
+enum err discovery_apply_softly(struct discovery *d, const struct discovery_command *command,
+                                struct node_result *ret_result)
+{
+    clk_ms now_ms = loop_wall_ms(d->loop);
+    d->last_index = now_ms > d->last_index ? now_ms : d->last_index + 1;
+    *ret_result = (struct node_result){.index = d->last_index};
+    if (node_soft_is_behind(d->node)) {
+        return ERR_FULL;
+    }
+    if (command->node == CATALOG_ZOOKEEPER_NODE) {
+        return override_znode(d, command);
+    }
+    struct table_mem *tables = table_mem_new();
+    struct scratch s = {.discovery = d, .command = command};
+    table_txn_init(&s.txn, table_mem_backend(), tables, SCRATCH_GROUP, false);
+    buf_init(&s.record, CATALOG_ENTRY_MAX);
+    buf_init(&s.entry, CATALOG_ENTRY_MAX);
+    s.apply = (struct apply){.txn = &s.txn,
+                             .index = d->last_index - 1, /* while it is loaded */
+                             .time_ms = now_ms,
+                             .record = &s.record,
+                             .result = &ret_result->verdict};
+    enum err err = apply_to_scratch(&s);
+    buf_done(&s.record);
+    buf_done(&s.entry);
+    table_mem_free(tables);
+    return err;
+}
+
+/* ---- remarks --------------------------------------------------------------------------------- */
+
+static struct bytes remark_key(const struct discovery_remark *remark, uint8_t dest[CATALOG_KEY_MAX])
+{
+    const struct catalog_about about = {.kind = CATALOG_RECORD_REMARK,
+                                        .node = remark->node,
+                                        .id = remark->id,
+                                        .name = remark->name};
+    CHECK(remark->name.len > 0 && remark->name.len <= CATALOG_REMARK_NAME_MAX);
+    return catalog_key(&about, dest);
+}
+
+enum err discovery_remark(struct node *node, const struct discovery_remark *remark)
+{
+    uint8_t key[CATALOG_KEY_MAX];
+    uint8_t value[CATALOG_VERDICT_MAX];
+    struct discovery *d = node_discovery(node);
+    if (d == NULL) {
+        return ERR_STOPPING;
+    }
+    const struct catalog_verdict verdict = {remark->status, remark->output};
+    const struct soft_write write = {remark_key(remark, key),
+                                     catalog_verdict_value(&verdict, value), remark->lease_ms};
+    return discovery_say(d, &write);
+}
+
+void discovery_unremark(struct node *node, const struct discovery_remark *remark)
+{
+    uint8_t key[CATALOG_KEY_MAX];
+    struct discovery *d = node_discovery(node);
+    if (d != NULL) {
+        enum err err =
+            soft_remove(gossip_map(d->gossip), gossip_now(d->gossip), remark_key(remark, key));
+        CHECK(err != ERR_TOO_LARGE);
+    }
+}

@@ -1,0 +1,290 @@
+/* Discovery: the leader's rounds, in steps: over all instances, then over all soft records.
+ *
+ *   the mode is   the instance is          next step
+ *   CP            soft                     its registration is proposed
+ *   CP            in both maps             its record is removed
+ *   AP            strong                   its record is written
+ *   AP            in both maps             its removal from the strong map is proposed
+ *
+ * So it is in one of them at any time, and a leader that comes goes on where another has ended. A
+ * round begins when a mode, a member or the leader changes, and twice a minute. */
+#include "check/check.h"
+#include "discovery/discovery_priv.h"
+#include "level/level.h"
+#include "mem/mem.h"
+
+#define ROUND_EVERY CLK_S(30)
+#define ROUND_SOON  CLK_MS(200)
+#define STEP_EVERY  CLK_MS(5)
+
+enum {
+    STEP_RECORDS = 256,
+    /* A record may come before the registration that it is about. */
+    RECORD_GRACE_MS = 60000
+};
+
+#define MOVER BYTES_LITERAL("system:mode")
+
+struct tending {
+    struct discovery *discovery;
+    struct table_txn *txn;
+    const struct registry_instance *instance;
+    struct bytes key; /* of its record */
+    struct buf entry;
+    struct buf value;
+};
+
+/* ---- instances ------------------------------------------------------------------------------- */
+
+/* With the health that its checks have now: they begin another life. */
+static enum err encode_registration(struct tending *t, struct bytes held)
+{
+    struct registry_entry entry;
+    struct registry_check shown;
+    struct registry_check *checks = mem_alloc_array(REGISTRY_CHECKS_MAX + 1, sizeof(*checks));
+    struct registry_register reg = {
+        .level = LEVEL_NEWEST, .instance = &entry.instance, .checks = checks};
+    enum err err = registry_entry_open(held, &entry);
+    while (err == ERR_OK && reg.check_count <= REGISTRY_CHECKS_MAX &&
+           registry_entry_next(&entry, &checks[reg.check_count])) {
+        struct registry_check *check = &checks[reg.check_count++];
+        if (registry_check_get(t->txn, check->node, check->id, &shown) == ERR_OK) {
+            check->status = shown.status;
+            check->output = shown.output;
+        }
+    }
+    buf_clear(&t->value);
+    err = err == ERR_OK ? registry_register_encode(&reg, &t->value) : err;
+    mem_free(checks);
+    return err;
+}
+
+static enum err copy_to_strong(struct tending *t)
+{
+    const struct soft_record *record = soft_get(gossip_map(t->discovery->gossip), t->key);
+    if (record == NULL) {
+        return ERR_NOT_FOUND;
+    }
+    enum err err = encode_registration(t, catalog_held_parse(record->value).entry);
+    if (err == ERR_OK) {
+        discovery_propose(t->discovery, MOVER, REGISTRY_CMD_SERVICE_REGISTER, buf_bytes(&t->value));
+    }
+    return err;
+}
+
+static enum err copy_to_soft(void *context, struct table_txn *strong)
+{
+    struct tending *t = context;
+    struct gossip *gossip = t->discovery->gossip;
+    enum err err = registry_entry_get(strong, t->instance->node, t->instance->id, &t->entry);
+    const struct catalog_held held = {MOVER, buf_bytes(&t->entry)};
+    err = err == ERR_OK ? catalog_held_value(&held, &t->value) : err;
+    const struct soft_write write = {t->key, buf_bytes(&t->value), t->instance->lease_ms};
+    return err == ERR_OK ? soft_amend(gossip_map(gossip), gossip_now(gossip), &write) : err;
+}
+
+static enum err drop_from_strong(struct tending *t)
+{
+    buf_clear(&t->value);
+    enum err err = registry_deregister_here_encode(t->instance->node, t->instance->id, &t->value);
+    if (err == ERR_OK) {
+        discovery_propose(t->discovery, MOVER, REGISTRY_CMD_SERVICE_DEREGISTER,
+                          buf_bytes(&t->value));
+    }
+    return err;
+}
+
+/* One that never sends a heartbeat must go, too. */
+static enum err ensure_lease(struct tending *t)
+{
+    uint8_t key[CATALOG_KEY_MAX];
+    struct gossip *gossip = t->discovery->gossip;
+    const struct catalog_about about = {.kind = CATALOG_RECORD_LEASE,
+                                        .node = t->instance->node,
+                                        .life = t->instance->create_index,
+                                        .id = t->instance->id};
+    const struct soft_write lease = {.key = catalog_key(&about, key),
+                                     .lease_ms = t->instance->lease_ms};
+    return soft_get(gossip_map(gossip), lease.key) == NULL
+               ? soft_amend(gossip_map(gossip), gossip_now(gossip), &lease)
+               : ERR_OK;
+}
+
+static enum err move_instance(struct tending *t, struct catalog_where where)
+{
+    struct gossip *gossip = t->discovery->gossip;
+    if (where.source == CATALOG_SOFT) {
+        return where.in_both ? drop_from_strong(t) : copy_to_strong(t);
+    }
+    return where.in_both ? soft_remove(gossip_map(gossip), gossip_now(gossip), t->key)
+                         : node_peek(t->discovery->edge, 0, copy_to_soft, t);
+}
+
+/* What cannot be moved, for its size or for lack of room, stays where it is and is served. */
+static enum err tend_instance(void *context, const struct registry_instance *instance,
+                              enum registry_status status)
+{
+    (void)status;
+    uint8_t key[CATALOG_KEY_MAX];
+    struct tending *t = context;
+    const struct catalog_about about = {
+        .kind = CATALOG_RECORD_INSTANCE, .node = instance->node, .id = instance->id};
+    struct catalog_where where;
+    enum registry_mode mode = REGISTRY_CP;
+    enum err err = catalog_where_get(t->txn, instance->node, instance->id, &where);
+    err =
+        err == ERR_OK ? catalog_mode_for(t->txn, instance->service, instance->origin, &mode) : err;
+    if (err != ERR_OK) {
+        return err;
+    }
+    t->instance = instance;
+    t->key = catalog_key(&about, key);
+    if (where.in_both || (where.source == CATALOG_SOFT) != (mode == REGISTRY_AP)) {
+        t->discovery->untidy = move_instance(t, where) == ERR_OK || t->discovery->untidy;
+    }
+    bool is_leased = where.source == CATALOG_STRONG && instance->origin == REGISTRY_ORIGIN_EUREKA;
+    err = is_leased ? ensure_lease(t) : ERR_OK;
+    return err == ERR_FULL ? ERR_OK : err;
+}
+
+/* ERR_INCOMPLETE: more are left. */
+static enum err tend_instances(void *context, struct table_txn *txn)
+{
+    struct tending t = {.discovery = context, .txn = txn};
+    buf_init(&t.entry, CATALOG_ENTRY_MAX);
+    buf_init(&t.value, CATALOG_ENTRY_MAX);
+    txn->mark = &t.discovery->mark;
+    enum err err = registry_instances(txn, tend_instance, &t);
+    txn->mark = NULL;
+    buf_done(&t.entry);
+    buf_done(&t.value);
+    return err;
+}
+
+/* ---- records --------------------------------------------------------------------------------- */
+
+enum err discovery_find_subject(void *context, struct table_txn *txn)
+{
+    const struct catalog_about *about = context;
+    struct registry_instance instance;
+    struct registry_check check;
+    struct catalog_where where;
+    if (about->kind == CATALOG_RECORD_HEALTH) {
+        enum err err = registry_check_get(txn, about->node, about->id, &check);
+        return err == ERR_OK && check.create_index != about->life ? ERR_NOT_FOUND : err;
+    }
+    enum err err = registry_instance_on(txn, about->node, about->id, &instance);
+    if (err != ERR_OK || about->kind != CATALOG_RECORD_LEASE) {
+        return err;
+    }
+    err = catalog_where_get(txn, about->node, about->id, &where);
+    return err == ERR_OK && (where.source != CATALOG_STRONG || instance.create_index != about->life)
+               ? ERR_NOT_FOUND
+               : err;
+}
+
+static enum err tend_records(void *context, struct table_txn *txn)
+{
+    struct discovery *d = context;
+    struct soft *map = gossip_map(d->gossip);
+    for (size_t i = 0; i < STEP_RECORDS; i++) {
+        uint8_t key[CATALOG_KEY_MAX];
+        struct catalog_about about;
+        const struct soft_record *record = soft_next(map, &d->cursor);
+        if (record == NULL) {
+            return ERR_OK;
+        }
+        if (record->stamp + RECORD_GRACE_MS < loop_wall_ms(d->loop) &&
+            catalog_key_parse(record->key, &about) && about.kind != CATALOG_RECORD_INSTANCE &&
+            discovery_find_subject(&about, txn) == ERR_NOT_FOUND) {
+            soft_retire(map, gossip_now(d->gossip), catalog_key(&about, key));
+        }
+    }
+    return ERR_INCOMPLETE;
+}
+
+/* ---- rounds ---------------------------------------------------------------------------------- */
+
+static void on_tend(struct loop_timer *timer);
+
+static void tend_in(struct discovery *d, clk_ns pause)
+{
+    loop_timer_set(d->loop, &d->tend, loop_now(d->loop) + pause, on_tend);
+}
+
+/* ERR_INCOMPLETE: the round goes on. */
+static enum err tend_a_step(struct discovery *d)
+{
+    if (d->proposal_count > 0) {
+        return ERR_INCOMPLETE; /* the catalog shall show what became of them */
+    }
+    if (!d->tending) {
+        table_mark_begin(&d->mark, TABLE_INSTANCES);
+        d->cursor = 0;
+        d->tending = true;
+        d->untidy = false;
+    }
+    enum err err = d->cursor == 0 ? node_peek(d->edge, CATALOG_GROUP, tend_instances, d) : ERR_OK;
+    return err == ERR_OK ? node_peek(d->edge, CATALOG_GROUP, tend_records, d) : err;
+}
+
+static void on_tend(struct loop_timer *timer)
+{
+    struct discovery *d = CONTAINER_OF(timer, struct discovery, tend);
+    bool leads = node_is_leader(d->node) && node_level(d->node) > LEVEL_FIRST;
+    if (leads && tend_a_step(d) == ERR_INCOMPLETE) {
+        tend_in(d, STEP_EVERY);
+        return;
+    }
+    d->tending = false;
+    tend_in(d, d->untidy ? ROUND_SOON : ROUND_EVERY);
+    d->untidy = false;
+}
+
+static void tend_soon(struct discovery *d)
+{
+    if (!d->tending && !d->untidy) {
+        tend_in(d, ROUND_SOON);
+    }
+    d->untidy = true;
+}
+
+static void on_mode(struct node_watch *watch, const struct apply_change *change)
+{
+    (void)change;
+    tend_soon(CONTAINER_OF(watch, struct discovery, modes));
+}
+
+static void on_catalog_member(struct node_watch *watch, const struct apply_change *change)
+{
+    (void)change;
+    tend_soon(CONTAINER_OF(watch, struct discovery, members));
+}
+
+static void on_node_event(struct node_listener *listener, enum node_event event)
+{
+    if (event == NODE_EVENT_LEADER || event == NODE_EVENT_LAGGED) {
+        tend_soon(CONTAINER_OF(listener, struct discovery, listener));
+    }
+}
+
+void discovery_tend_open(struct discovery *d)
+{
+    const struct bytes all = {NULL, 0};
+    d->modes = (struct node_watch){.changed = on_mode, .group = CATALOG_GROUP};
+    d->members = (struct node_watch){.changed = on_catalog_member, .group = CATALOG_GROUP};
+    d->listener.event = on_node_event;
+    enum err err = node_watch_add(d->edge, &d->modes, TABLE_MODES, all, true);
+    err = err == ERR_OK ? node_watch_add(d->edge, &d->members, TABLE_MEMBERS, all, true) : err;
+    CHECK(err == ERR_OK); /* the duties have few */
+    node_listen(d->edge, &d->listener);
+    tend_soon(d);
+}
+
+void discovery_tend_close(struct discovery *d)
+{
+    loop_timer_cancel(d->loop, &d->tend);
+    node_watch_remove(d->edge, &d->modes);
+    node_watch_remove(d->edge, &d->members);
+    node_unlisten(d->edge, &d->listener);
+}

@@ -1,0 +1,124 @@
+/* Health: what goes to the soft map.
+ *
+ * From level 2 on every verdict does, and the catalog shows it. The owner of a CP check copies what
+ * the catalog shows to the log afterwards: for backups, for a cluster that has lost all soft
+ * records, and for the command that reaps. At the first level the log is the truth, and the soft
+ * map has only the failures that cannot be stored for lack of a majority. */
+#include "check/check.h"
+#include "discovery/discovery.h"
+#include "health/health_priv.h"
+#include "level/level.h"
+
+#define COPY_AGAIN CLK_S(2)
+
+bool health_is_soft(const struct health *health)
+{
+    return node_level(health->node) > LEVEL_FIRST;
+}
+
+/* As far as discovery looks at it. */
+static struct registry_check check_of(const struct owned *owned, enum registry_status status,
+                                      struct bytes output)
+{
+    return (struct registry_check){.node = owned->node,
+                                   .id = bytes_of_str(owned->id),
+                                   .type = owned->type,
+                                   .instance_id = bytes_of_str(owned->instance_id),
+                                   .status = status,
+                                   .output = output,
+                                   .def = {.ttl_ms = owned->ttl_ms},
+                                   .create_index = owned->life};
+}
+
+enum err health_soft_judge(struct owned *owned, enum registry_status status, struct bytes output)
+{
+    const struct registry_check check = check_of(owned, status, output);
+    return discovery_judge(owned->health->node, &check);
+}
+
+enum err health_soft_begin_ttl(struct owned *owned)
+{
+    size_t len = owned->output_len == SIZE_MAX ? 0 : owned->output_len;
+    const struct registry_check check =
+        check_of(owned, owned->status, bytes_of(owned->output, len));
+    return discovery_begin_ttl(owned->health->node, &check);
+}
+
+bool health_soft_reap(struct owned *owned)
+{
+    const struct registry_check check = check_of(owned, owned->status, bytes_of(NULL, 0));
+    return discovery_reap(owned->health->node, &check);
+}
+
+void health_note_unstored(struct owned *owned, bool fails)
+{
+    const struct registry_check check = check_of(
+        owned, REGISTRY_CRITICAL, BYTES_LITERAL("It fails; there is no leader to store why"));
+    if (fails && !owned->is_noted) {
+        owned->is_noted = discovery_judge(owned->health->node, &check) == ERR_OK;
+    } else if (!fails && owned->is_noted) {
+        owned->is_noted = false;
+        discovery_unjudge(owned->health->node, &check);
+    }
+}
+
+/* ---- copies for the log ---------------------------------------------------------------------- */
+
+struct copying {
+    struct owned *owned;
+    struct registry_check shown;
+    struct buf body; /* empty: nothing is to be done */
+};
+
+static enum err compare_with_log(void *context, struct table_txn *strong)
+{
+    struct copying *copying = context;
+    const struct registry_check *shown = &copying->shown;
+    struct registry_check stored;
+    enum err err = registry_check_get(strong, shown->node, shown->id, &stored);
+    if (err != ERR_OK || stored.create_index != shown->create_index ||
+        (stored.status == shown->status && bytes_eq(stored.output, shown->output))) {
+        return err;
+    }
+    const struct registry_update update = {.node = shown->node,
+                                           .check_id = shown->id,
+                                           .status = shown->status,
+                                           .output = shown->output};
+    return registry_update_encode(&update, &copying->body);
+}
+
+static enum err find_shown(void *context, struct table_txn *catalog)
+{
+    struct copying *copying = context;
+    const struct owned *owned = copying->owned;
+    enum err err =
+        registry_check_get(catalog, owned->node, bytes_of_str(owned->id), &copying->shown);
+    return err == ERR_OK && copying->shown.owner == node_config(owned->health->node)->id
+               ? node_peek(owned->health->edge, 0, compare_with_log, copying)
+               : err;
+}
+
+static void on_copy_time(struct loop_timer *timer)
+{
+    struct owned *owned = CONTAINER_OF(timer, struct owned, copy_timer);
+    struct health *health = owned->health;
+    struct copying copying = {.owned = owned};
+    buf_init(&copying.body, (size_t)REGISTRY_OUTPUT_MAX + 4096);
+    enum err err = node_peek(health->edge, CATALOG_GROUP, find_shown, &copying);
+    bool differs = err == ERR_OK && copying.body.len > 0;
+    if (differs && owned->proposals == 0 && !node_is_cut_off(health->node)) {
+        err = health_propose(owned, REGISTRY_CMD_CHECK_UPDATE, &copying.body, NULL, NULL);
+    }
+    if (differs || err == ERR_FULL) { /* to see that it has arrived */
+        loop_timer_set(health->loop, timer, loop_now(health->loop) + COPY_AGAIN, on_copy_time);
+    }
+    buf_done(&copying.body);
+}
+
+void health_copy_to_log(struct owned *owned)
+{
+    struct loop *loop = owned->health->loop;
+    if (health_is_soft(owned->health)) {
+        loop_timer_set(loop, &owned->copy_timer, loop_now(loop), on_copy_time);
+    }
+}
