@@ -5,7 +5,7 @@
  *
  * http is Flotilla's KV API (or any HTTP/1.1 server: reads ask for the same path), etcd its v3 API
  * (gRPC over HTTP/2), zookeeper its client protocol. Connections are spread over the addresses.
- * Values go under random keys of `bench/000000` on; fill writes every key once and is counted from
+ * Values, each another one, go under random keys of `bench/000000` on; fill writes every key once and is counted from
  * its first to its last answer, everything else for SECONDS after WARM milliseconds. Prints one
  * line of JSON: operations per second, latency quantiles, how many were refused or lost, and the
  * generator's own CPU time per operation. Exit status 1 when any was. */
@@ -49,6 +49,7 @@ static struct {
     clk_ns until;
     clk_ns last;
     clk_ns cpu_from;
+    uint8_t *value;    /* the bytes of load_config.value */
     uint32_t next_key; /* of a fill */
     uint64_t under_way;
     uint64_t done;
@@ -157,6 +158,17 @@ static bool may_start(void)
                                        : loop_now(run.loop) < run.until;
 }
 
+/* A write of what is there already changes no row, and would cost less than a write does. */
+static void change_value(void)
+{
+    for (size_t i = 0; i < load_config.value.len; i++) {
+        run.value[i] = run.value[i] == 'z' ? 'a' : (uint8_t)(run.value[i] + 1);
+        if (run.value[i] != 'a') {
+            return;
+        }
+    }
+}
+
 static void start_more(struct load_link *link)
 {
     while (link->ready && !link->failed && link->idle_count > 0 && may_start()) {
@@ -166,6 +178,7 @@ static void start_more(struct load_link *link)
                            : (uint32_t)rnd_below(loop_rnd(run.loop), load_config.keys);
         link->started[slot] = loop_now(run.loop);
         run.under_way++;
+        change_value();
         load_config.protocol->request(link, slot, key);
     }
     flush(link);
@@ -370,16 +383,16 @@ int main(int argc, char **argv)
 {
     size_t size = take_options(argc, argv);
     take_addresses(argc, argv);
-    uint8_t *value = mem_alloc(size + 1);
+    run.value = mem_alloc(size + 1);
     struct loop_config config = {.backend = LOOP_BACKEND_EPOLL, .seed = (uint64_t)getpid()};
     struct err_note note = {{0}};
     if (loop_new(&config, &run.loop, &note) != ERR_OK) {
         die(note.text);
     }
     for (size_t i = 0; i < size; i++) {
-        value[i] = (uint8_t)('a' + rnd_below(loop_rnd(run.loop), 26));
+        run.value[i] = (uint8_t)('a' + rnd_below(loop_rnd(run.loop), 26));
     }
-    load_config.value = bytes_of(value, size);
+    load_config.value = bytes_of(run.value, size);
     run.from = loop_now(run.loop) + (load_config.op == LOAD_FILL ? 0 : run.warm);
     run.until = load_config.op == LOAD_FILL ? CLK_NEVER : run.from + run.seconds;
     if (load_config.op != LOAD_FILL) {
@@ -395,7 +408,7 @@ int main(int argc, char **argv)
     }
     loop_timer_cancel(run.loop, &run.timer);
     mem_free(run.links);
-    mem_free(value);
+    mem_free(run.value);
     loop_free(run.loop);
     return run.bad == 0 ? 0 : 1;
 }
