@@ -180,6 +180,29 @@ def members_and_status_show_every_node():
     until(lambda: roles() == ["follower", "follower", "leader"], "one leads", ignore=(AssertionError,))
 
 
+def a_cut_parts_the_nodes_and_they_find_each_other_after_it():
+    base = ("--port-base", str(BASE))
+
+    def sights(node):
+        with urllib.request.urlopen(f"http://{addr(node)}/v1/flotilla/status", timeout=20) as answer:
+            return [member["sight"] for member in json.load(answer)["soft"]["members"]]
+
+    until(lambda: "soft map: 0 records, the same on 3 of 3 nodes\n" in ask("status").stdout and sights(3) == ["heard"] * 3,
+          "all hear each other", ignore=(AssertionError,))
+    assert "there are n1 to n3" in run("dev", "cut", "n4", *base, code=2).stderr
+    assert "all nodes" in run("dev", "cut", "1", "2", "3", *base, code=2).stderr
+    assert "no flotilla dev" in run("dev", "heal", "--port-base", str(BASE + 1), code=3).stderr
+    assert run("dev", "cut", "n3", *base).stdout == "n1 n2: the majority\nn3: a minority\n"
+    until(lambda: sights(1) == ["heard", "heard", "dead"] and sights(3) == ["dead", "dead", "heard"], "both sides know it")
+    ask("kv", "put", "during-a-cut", "1")
+    assert "n1 does not hear n3\n" in ask("status").stdout
+    assert run("dev", "cut", "n1", *base).stdout == "n1: a minority\nn2: a minority\nn3: a minority\n"
+    until(lambda: b"peer_down node=3" in (DIR / "n1" / "flotilla.log").read_bytes(), "the silence ends the connection")
+    assert run("dev", "heal", *base).stdout == "n1 n2 n3: all hear each other\n"
+    until(lambda: all(sights(node) == ["heard"] * 3 for node in (1, 2, 3)), "all hear each other again")
+    until(lambda: ask("kv", "get", "during-a-cut", node=3).stdout == "1", "n3 has caught up", ignore=(AssertionError,))
+
+
 def the_address_comes_from_the_environment_too():
     run("kv", "put", "env", "1", env={"FLOTILLA_ADDR": addr(2)})
     assert run("kv", "get", "env", env={"FLOTILLA_ADDR": addr(3)}).stdout == "1"
@@ -280,7 +303,7 @@ try:
         compare_and_set_writes_once, keys_are_listed_and_deleted, routes_are_added_listed_and_removed,
         the_same_path_again_is_the_same_route, services_say_why_they_are_not_in_service,
         members_and_status_show_every_node, breakers_are_closed_and_nothing_more_is_said, the_address_comes_from_the_environment_too,
-        what_dev_says_of_its_nodes_is_a_table,
+        what_dev_says_of_its_nodes_is_a_table, a_cut_parts_the_nodes_and_they_find_each_other_after_it,
         a_server_that_dies_over_a_question_is_no_riddle, a_second_dev_on_these_ports_names_port_and_holder, a_killed_leader_is_replaced_and_started_again,
         sighup_gives_every_node_a_new_process, a_new_process_that_fails_leaves_the_old_one,
         dev_stops_everything_on_sigterm])

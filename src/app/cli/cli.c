@@ -173,15 +173,18 @@ int cli_main(int argc, char **argv)
         version[0] = argv[0] + 2;
         argv = version;
     }
+    const struct cli_command *command = NULL;
+    int words = 0;
     for (size_t i = 0; i < cli_command_count(); i++) {
-        const struct cli_command *command = cli_command_at(i);
-        int words = match(command, argc, argv);
-        if (words > 0) {
-            char title[TITLE_MAX];
-            (void)snprintf(title, sizeof(title), "flotilla %s", command->name);
-            struct cli_call call = {command, title, argc - words, argv + words};
-            return help ? print_help(command) : command->run(&call);
-        }
+        int matching = match(cli_command_at(i), argc, argv);
+        command = matching > words ? cli_command_at(i) : command;
+        words = matching > words ? matching : words;
+    }
+    if (command != NULL) {
+        char title[TITLE_MAX];
+        (void)snprintf(title, sizeof(title), "flotilla %s", command->name);
+        struct cli_call call = {command, title, argc - words, argv + words};
+        return help ? print_help(command) : command->run(&call);
     }
     if (begins_a_command(argv[0]) && (argc == 1 || is_help(argv[1]))) {
         int code = print_list(argv[0]);

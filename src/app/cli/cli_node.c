@@ -86,6 +86,36 @@ int cli_dev(const struct cli_call *call)
                                                 : cli_usage(call, "%s", note.text);
 }
 
+static int cut_named_nodes(const struct cli_call *call, size_t min, size_t max)
+{
+    struct dev_options options = DEV_OPTIONS_DEFAULT;
+    struct flag_words names;
+    struct err_note note = {{0}};
+    int code = CLIENT_OK;
+    if (!cli_read(call, &options, min, max, &names, &code)) {
+        return code;
+    }
+    enum err err = dev_cut(options.port_base, &names, &note);
+    if (err == ERR_BAD_INPUT) {
+        return cli_usage(call, "%s", note.text);
+    }
+    if (err != ERR_OK) {
+        (void)fprintf(stderr, "%s: %s\n", call->title, note.text);
+        return err == ERR_NOT_FOUND ? CLIENT_UNREACHABLE : CLIENT_FAILED;
+    }
+    return fflush(stdout) == 0 ? CLIENT_OK : CLIENT_FAILED;
+}
+
+int cli_dev_cut(const struct cli_call *call)
+{
+    return cut_named_nodes(call, 1, FLAGS_WORDS_MAX);
+}
+
+int cli_dev_heal(const struct cli_call *call)
+{
+    return cut_named_nodes(call, 0, 0);
+}
+
 int cli_version(const struct cli_call *call)
 {
     struct cli_options options = {.json = false};

@@ -223,6 +223,8 @@ int cli_recover(const struct cli_call *call);
 int cli_server(const struct cli_call *call);
 int cli_upgrade(const struct cli_call *call);
 int cli_dev(const struct cli_call *call);
+int cli_dev_cut(const struct cli_call *call);
+int cli_dev_heal(const struct cli_call *call);
 int cli_version(const struct cli_call *call);
 
 #endif

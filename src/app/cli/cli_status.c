@@ -197,6 +197,65 @@ static enum err add_jobs(const json_t *rows, struct buf *to)
     return err;
 }
 
+static const json_t *soft_map_of(const json_t *rows, size_t row)
+{
+    return json_object_get(json_object_get(json_array_get(rows, row), "status"), "soft");
+}
+
+static enum err add_name_of(const json_t *rows, uint64_t id, struct buf *to)
+{
+    for (size_t i = 0; i < json_array_size(rows); i++) {
+        const json_t *member = json_object_get(json_array_get(rows, i), "member");
+        if (client_number(member, "id") == id && client_text(member, "name")[0] != '\0') {
+            return buf_printf(to, "%s", client_text(member, "name"));
+        }
+    }
+    return buf_printf(to, "node %llu", (unsigned long long)id);
+}
+
+/* Nothing when it hears all. */
+static enum err add_unheard(const json_t *rows, size_t row, struct buf *to)
+{
+    const json_t *members = json_object_get(soft_map_of(rows, row), "members");
+    uint64_t self = client_number(json_object_get(json_array_get(rows, row), "member"), "id");
+    size_t count = 0;
+    enum err err = ERR_OK;
+    for (size_t i = 0; i < json_array_size(members) && err == ERR_OK; i++) {
+        const json_t *member = json_array_get(members, i);
+        const char *sight = client_text(member, "sight");
+        if (strcmp(sight, "silent") != 0 && strcmp(sight, "dead") != 0) {
+            continue;
+        }
+        err = count++ == 0 ? add_name_of(rows, self, to) : ERR_OK;
+        err = err == ERR_OK ? buf_printf(to, count == 1 ? " does not hear " : ", ") : err;
+        err = err == ERR_OK ? add_name_of(rows, client_number(member, "id"), to) : err;
+        err = err == ERR_OK && sight[0] == 's' ? buf_printf(to, " (others do)") : err;
+    }
+    return err == ERR_OK && count > 0 ? buf_printf(to, "\n") : err;
+}
+
+/* Nothing of nodes of the released version. */
+static enum err add_soft_map(const json_t *first, const json_t *rows, struct buf *to)
+{
+    const json_t *own = json_object_get(first, "soft");
+    size_t equal = 0;
+    for (size_t i = 0; i < json_array_size(rows); i++) {
+        const json_t *soft = soft_map_of(rows, i);
+        equal +=
+            soft != NULL && strcmp(client_text(soft, "digest"), client_text(own, "digest")) == 0;
+    }
+    if (own == NULL) {
+        return ERR_OK;
+    }
+    unsigned long long records = client_number(own, "records");
+    enum err err = buf_printf(to, "soft map: %llu record%s, the same on %zu of %zu nodes\n",
+                              records, records == 1 ? "" : "s", equal, json_array_size(rows));
+    for (size_t i = 0; i < json_array_size(rows) && err == ERR_OK; i++) {
+        err = add_unheard(rows, i, to);
+    }
+    return err;
+}
+
 /* Whether the node that was asked has a leader, who keeps its tables true. */
 static bool is_led(const json_t *first)
 {
@@ -421,6 +480,9 @@ static int print_rows(const struct cli_work *work, const json_t *first, const js
     }
     if (err == ERR_OK) {
         err = add_groups(first, &text);
+    }
+    if (err == ERR_OK) {
+        err = add_soft_map(first, rows, &text);
     }
     if (err == ERR_OK) {
         err = add_zookeeper(rows, &text);

@@ -238,6 +238,16 @@ static const struct cli_command COMMANDS[] = {
      "  flotilla dev --nodes 3 --demo --exit-after 20   takes the tour by itself; 0: all held\n"
      "  kill -9 $(cat ./cluster/n1/flotilla.pid)        what it is made to survive\n",
      &DEV_FLAGS, cli_dev},
+    {"dev cut", "NODE...", "part the nodes of a running flotilla dev from the others",
+     "The two sides hear nothing of each other, as with a cut cable; clients still reach all nodes.\n"
+     "Cuts add up, and hold for nodes that are started again.\n",
+     "  flotilla dev cut n3\n"
+     "  flotilla dev cut n1 n2 --port-base 9000\n",
+     &DEV_CUT_FLAGS, cli_dev_cut},
+    {"dev heal", "", "end all cuts of a running flotilla dev",
+     "The nodes find each other within a second or two.\n",
+     "  flotilla dev heal\n",
+     &DEV_CUT_FLAGS, cli_dev_heal},
     {"server", "--data DIR", "run one node",
      "Stops in order on SIGTERM and SIGINT; kill -9 is safe too. SIGHUP opens the access log\n"
      "anew, and reads the secret and the certificate again. Exit codes: 0 stopped as asked; 1 could\n"

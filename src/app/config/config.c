@@ -134,6 +134,8 @@ static const struct flag FLAGS[] = {
      " pause", offsetof(struct config, take_over)},
     {"drain", FLAG_SECONDS, "SECONDS", "when another one has taken its place: how long the gateway's"
      " connections may last (default 30)", offsetof(struct config, drain)},
+    {"dev-cuts", FLAG_TEXT, "FILE", "set by flotilla dev, for its cuts; only with peers on loopback",
+     offsetof(struct config, dev_cuts)},
 };
 /* clang-format on */
 
@@ -675,6 +677,9 @@ static enum err plan_addresses(const struct config *config, struct server_plan *
     (void)net_addr_format(&plan->gateway, plan->node.gateway_addr);
     (void)net_addr_format(&peer, plan->node.peer_addr);
     plan->node.peer_everywhere = config->peer_everywhere && config->secret_file != NULL;
+    if (config->dev_cuts != NULL && (plan->node.peer_everywhere || !net_addr_is_loopback(&peer))) {
+        return err_note_set(note, ERR_BAD_INPUT, "--dev-cuts is for clusters on loopback only");
+    }
     return ERR_OK;
 }
 
@@ -756,6 +761,7 @@ enum err config_plan(const struct config *config, struct server_plan *ret_plan,
         .take_over = config->take_over,
         .drain = CLK_S(config->drain),
         .node = {.id = config->id != CONFIG_ID_UNSET ? (raft_node_id)config->id : 0,
+                 .cuts_file = config->dev_cuts,
                  .edge_count = (uint32_t)config->edges,
                  .state_limit_bytes = config->state_limit * MIB,
                  .scrub_bytes_per_s = config->scrub_rate * MIB,

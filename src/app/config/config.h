@@ -67,6 +67,7 @@ struct config {
     uint64_t clock_drift;   /* percent that two nodes' clocks may be apart in rate */
     bool take_over;
     uint64_t drain; /* seconds */
+    const char *dev_cuts;
 
     struct arena texts; /* of the file's values */
 };

@@ -60,9 +60,14 @@ static const struct flag FLAGS[] = {
     {"log-level", FLAG_TEXT, "LEVEL", "of the nodes: debug, info, warn or error (default info)",
      offsetof(struct dev_options, log_level)},
 };
+static const struct flag CUT_FLAGS[] = {
+    {"port-base", FLAG_NUMBER, "N", "that flotilla dev was started with (default 8000)",
+     offsetof(struct dev_options, port_base)},
+};
 /* clang-format on */
 
 const struct flag_table DEV_FLAGS = {FLAGS, sizeof(FLAGS) / sizeof(FLAGS[0])};
+const struct flag_table DEV_CUT_FLAGS = {CUT_FLAGS, sizeof(CUT_FLAGS) / sizeof(CUT_FLAGS[0])};
 
 enum err dev_check(const struct dev_options *options, struct err_note *note)
 {
@@ -401,6 +406,9 @@ static enum err begin(struct dev *dev, struct err_note *note)
     dev->began_at = dev_now();
     err = process_signals_start(&dev->signals, dev->loop, on_signal);
     dev->signals_closed = err != ERR_OK;
+    if (err == ERR_OK) {
+        err = dev_cuts_open(dev, note);
+    }
     for (uint32_t i = 0; i < dev->node_count && err == ERR_OK; i++) {
         err = dev_child_start(&dev->children[i], note);
     }
@@ -432,6 +440,7 @@ static void end(struct dev *dev, bool guided)
         while (!dev->signals_closed) {
             loop_turn(dev->loop, CLK_NEVER);
         }
+        dev_cuts_close(dev);
         inbox_done(&dev->orders);
         loop_free(dev->loop);
     }

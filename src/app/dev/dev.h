@@ -30,4 +30,12 @@ ERR_CHECKED enum err dev_check(const struct dev_options *options, struct err_not
  * (the reason is printed), or the tour found something that did not hold. */
 int dev_run(const struct dev_options *options);
 
+extern const struct flag_table DEV_CUT_FLAGS; /* for struct dev_options, too */
+
+/* In the run with this port base the named nodes ("n2") and the others hear nothing of each other
+ * from now on, beside earlier cuts; without names all hear each other again. Prints the sides.
+ * ERR_NOT_FOUND: there is no such run. ERR_BAD_INPUT; others of its directory. */
+ERR_CHECKED enum err dev_cut(uint64_t port_base, const struct flag_words *names,
+                             struct err_note *note);
+
 #endif

@@ -90,6 +90,7 @@ enum err dev_child_node(struct dev *dev, uint32_t number, struct err_note *note)
     add(child, "--edges=%llu", (unsigned long long)dev->options.edges);
     add(child, "--log-level=%s", dev->options.log_level);
     add(child, "--access-log=%s/access.log", place->dir);
+    add(child, "--dev-cuts=%s/" DEV_CUTS, dev->dir);
     add(child, "--take-over"); /* when it is replaced; else there is nobody */
     return ERR_OK;
 }

@@ -7,6 +7,7 @@
 #include "dev/dev.h"
 #include "loop/inbox.h"
 #include "mem/mem.h"
+#include "peers/peers.h"
 #include "process/process.h"
 
 #include <pthread.h>
@@ -21,6 +22,8 @@ enum {
     DEV_PATH_MAX = 256,
     DEV_ADDR_MAX = 32
 };
+
+#define DEV_CUTS "cuts" /* the file, in the run's directory */
 
 struct dev;
 
@@ -92,6 +95,9 @@ struct dev {
     uint32_t to_replace;        /* the next node that gets a new process; node_count: none */
     struct loop_timer patience; /* until what is left is killed */
     int exit_code;
+    struct loop_watch sign; /* where the run tells its directory */
+    int sign_fd;
+    bool has_sign;
 
     pthread_t guide;
     struct loop_inbox orders; /* of struct dev_order, from the guide */
@@ -117,6 +123,15 @@ void dev_start(struct dev_child *child);
 void dev_stop(struct dev *dev, int exit_code);
 /* A child of this kind has ended while the run is being stopped. */
 void dev_stop_goes_on(struct dev *dev);
+
+/* ---- dev_cut.c ------------------------------------------------------------------------------- */
+
+/* Before the nodes start: nothing is cut. */
+ERR_CHECKED enum err dev_cuts_open(struct dev *dev, struct err_note *note);
+void dev_cuts_close(struct dev *dev);
+/* nodes: a bit for each id; 0 heals. Any thread or process. */
+ERR_CHECKED enum err dev_cut_nodes(const char *dir, uint32_t nodes, uint8_t ret_sides[PEERS_SIDES],
+                                   struct err_note *note);
 
 /* ---- orders of the guide: executed on the loop's thread, waited for -------------------------- */
 

@@ -161,7 +161,7 @@ static void on_gossip_round(struct loop_timer *timer)
     struct gossip *gossip = CONTAINER_OF(timer, struct gossip, round);
     struct soft_counts counts;
     soft_count(gossip->soft, &counts);
-    gossip_members_round(gossip);
+    gossip_members_round(gossip, &counts);
     gossip_waits_turn(gossip, true);
     gossip_file_save(gossip);
     count_for_metrics(gossip, &counts);

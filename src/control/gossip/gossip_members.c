@@ -7,7 +7,13 @@
 #include "log/log.h"
 #include "member/member.h"
 
+#include <assert.h>
+
 #define MEMBERS_PAUSE CLK_S(1) /* nobody is told when the configuration changes */
+
+static const char *const SIGHT_NAMES[] = {"unknown", "heard", "silent", "dead"};
+
+static_assert(RAFT_PEERS_MAX <= 64, "node_soft_member.hears has a bit for each");
 
 struct roll_call {
     struct node_reading reading;
@@ -113,14 +119,14 @@ static void note_own_side(struct gossip *gossip)
 
 static void tell_sights(struct gossip *gossip)
 {
-    static const char *const names[] = {"unknown", "heard", "silent", "dead"};
     uint8_t sights[NODE_ID_MAX + 1] = {0};
     for (uint32_t i = 0; i < gossip->member_count; i++) {
         uint32_t node = gossip->members[i];
         uint8_t was = gossip->sights[node];
         uint8_t is = sights[node] = (uint8_t)sight_to_tell(gossip, node);
         if (is != was && is != SOFT_UNKNOWN && (is != SOFT_HEARD || was != SOFT_UNKNOWN)) {
-            log_event(LOG_SOFT_SIGHT, "peer=%u is=%s was=%s", node, names[is], names[was]);
+            log_event(LOG_SOFT_SIGHT, "peer=%u is=%s was=%s", node, SIGHT_NAMES[is],
+                      SIGHT_NAMES[was]);
         }
     }
     if (memcmp(sights, gossip->sights, sizeof(sights)) != 0) {
@@ -130,7 +136,31 @@ static void tell_sights(struct gossip *gossip)
     note_own_side(gossip);
 }
 
-void gossip_members_round(struct gossip *gossip)
+static void note_for_status(struct gossip *gossip, const struct soft_counts *counts)
+{
+    struct node_soft_status status = {.records = counts->records,
+                                      .bytes = counts->bytes,
+                                      .removals = counts->removals,
+                                      .leases = counts->leases,
+                                      .digest = counts->digest,
+                                      .member_count = gossip->member_count <= RAFT_PEERS_MAX
+                                                          ? gossip->member_count
+                                                          : RAFT_PEERS_MAX};
+    for (uint32_t i = 0; i < status.member_count; i++) {
+        struct node_soft_member *member = &status.members[i];
+        member->id = gossip->members[i];
+        member->sight = SIGHT_NAMES[gossip->sights[member->id]];
+        member->is_equal = soft_sight(gossip->soft, member->id) == SOFT_HEARD &&
+                           soft_digest_at(gossip->soft, member->id) == counts->digest;
+        for (uint32_t j = 0; j < status.member_count; j++) {
+            member->hears |= (uint64_t)soft_hears(gossip->soft, member->id, gossip->members[j])
+                             << j;
+        }
+    }
+    node_note_soft(gossip->edge, &status);
+}
+
+void gossip_members_round(struct gossip *gossip, const struct soft_counts *counts)
 {
     if (node_level(gossip->node) == LEVEL_FIRST) {
         gossip->level_1_until = loop_now(gossip->loop) + SOFT_SILENCE + SOFT_ROUND;
@@ -139,6 +169,7 @@ void gossip_members_round(struct gossip *gossip)
         read_who_belongs(gossip);
     }
     tell_sights(gossip);
+    note_for_status(gossip, counts);
 }
 
 void gossip_members_look(struct gossip *gossip)

@@ -108,7 +108,7 @@ void gossip_end(struct gossip *gossip);
 
 /* gossip_members.c */
 void gossip_members_start(struct gossip *gossip);
-void gossip_members_round(struct gossip *gossip);
+void gossip_members_round(struct gossip *gossip, const struct soft_counts *counts);
 /* After each turn of the map. */
 void gossip_members_look(struct gossip *gossip);
 

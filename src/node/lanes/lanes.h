@@ -81,7 +81,8 @@ struct lanes_cfg {
     struct loop *loop;
     raft_node_id node;
     uint32_t edge;
-    uint32_t duties; /* the number of this node's edge for that */
+    uint32_t duties;               /* the number of this node's edge for that */
+    const volatile uint8_t *sides; /* see peers_are_cut */
     void *self;
     /* A lane that this node had dialled has ended: for peers_lane_lost. False: say it again in a
      * second. May be NULL when no lanes come. */

@@ -287,7 +287,9 @@ static void send_wire(struct lanes_conn *conn)
 
 static void flush(struct lanes_conn *conn)
 {
-    if (conn->closing || conn->sending || conn->listens) {
+    const struct lanes_cfg *cfg = &conn->lanes->cfg;
+    if (conn->closing || conn->sending || conn->listens ||
+        peers_are_cut(cfg->sides, cfg->node, conn->lane.node)) {
         return;
     }
     append_credit(conn);

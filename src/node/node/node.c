@@ -110,6 +110,9 @@ enum err node_start(const struct node_cfg *cfg, struct node **ret_node, struct e
     struct loop_config loop_cfg = {.backend = (enum loop_backend)cfg->loop_backend};
     enum err err = loop_new(&loop_cfg, &node->core.loop, note);
     if (err == ERR_OK) {
+        err = node_sides_open(node, note);
+    }
+    if (err == ERR_OK) {
         err = node_open(node, note);
     }
     if (err == ERR_OK) {
@@ -231,6 +234,7 @@ void node_stop(struct node *node)
         close_data(node, clean);
     }
     catalog_free(node->apply.catalog);
+    node_sides_free(node);
     workers_free(node->workers);
     (void)pthread_mutex_destroy(&node->status_lock);
     mem_free(node->edges);

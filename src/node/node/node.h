@@ -78,6 +78,7 @@ struct node_cfg {
     char name[NODE_NAME_MAX]; /* unique in the cluster; Consul's Node. "": n<id> */
     char data_dir[256];
     char peer_addr[NODE_ADDR_MAX]; /* where the others reach this node */
+    const char *cuts_file;         /* see peers_are_cut; NULL: none. Borrowed */
     bool peer_everywhere;          /* it listens for them on all addresses, not on this one */
     char http_addr[NODE_ADDR_MAX]; /* advertised: API and Consul port */
     /* "NAME,...": by which browsers may ask for that port; NULL: none. Borrowed for the node's
@@ -586,6 +587,24 @@ struct node_status {
     } peers[RAFT_PEERS_MAX];
 };
 
+/* The soft map, as of this node's last round. */
+struct node_soft_status {
+    uint64_t records;
+    uint64_t bytes;
+    uint64_t removals;
+    uint64_t leases; /* that this node watches */
+    uint64_t digest; /* equal in equal maps */
+    uint32_t member_count;
+
+    struct node_soft_member {
+        raft_node_id id;
+        const char *sight; /* "heard", "silent", "dead", "unknown"; borrowed for ever */
+        bool is_equal;     /* it is heard, and its map was this one at its last beat */
+        uint64_t hears;    /* as it said last: a bit for each place in `members` */
+    } members[RAFT_PEERS_MAX];
+};
+
+void node_soft_status_get(struct node_edge *edge, struct node_soft_status *ret_status);
 void node_status_get(struct node_edge *edge, struct node_status *ret_status);
 /* Long work under way, the oldest first: at most max; their count. Any thread. */
 size_t node_jobs_look(const struct node *node, struct job_view *views, size_t max);

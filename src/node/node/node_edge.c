@@ -365,6 +365,7 @@ enum err node_edge_start(struct node *node, uint32_t number, struct err_note *no
                                     .node = node->cfg.id,
                                     .edge = number,
                                     .duties = node->edge_count - 1,
+                                    .sides = node->sides,
                                     .self = edge,
                                     .lost = node_lane_lost};
     edge->lanes = lanes_new(&lanes);

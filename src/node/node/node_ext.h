@@ -91,6 +91,8 @@ void node_note_members(struct node_edge *edge, const char *text);
 
 /* What the level waits for, likewise (node_status.rise). */
 void node_note_rise(struct node_edge *edge, const struct node_rise *rise);
+/* What node_soft_status_get gives from now on. */
+void node_note_soft(struct node_edge *edge, const struct node_soft_status *status);
 /* The level has risen, or will not for a while: see node_is_young. */
 void node_grow_up(struct node *node);
 

@@ -18,7 +18,11 @@
 #include "node/node_priv.h"
 #include "text/text.h"
 
+#include <fcntl.h>
 #include <string.h>
+#include <sys/mman.h>
+#include <sys/stat.h>
+#include <unistd.h>
 
 #define PEERS_NAME "peers"
 #define FIRST_LINE "flotilla peers 1\n"
@@ -209,11 +213,41 @@ enum err node_peer_listen(const struct node_cfg *cfg, struct net_addr *ret_addr)
     return err;
 }
 
+enum err node_sides_open(struct node *node, struct err_note *note)
+{
+    const char *path = node->cfg.cuts_file;
+    struct stat about;
+    if (path == NULL) {
+        return ERR_OK;
+    }
+    int fd = open(path, O_RDONLY | O_CLOEXEC);
+    void *sides = fd >= 0 && fstat(fd, &about) == 0 && about.st_size == PEERS_SIDES
+                      ? mmap(NULL, PEERS_SIDES, PROT_READ, MAP_SHARED, fd, 0)
+                      : MAP_FAILED;
+    if (fd >= 0) {
+        (void)close(fd);
+    }
+    if (sides == MAP_FAILED) {
+        return err_note_set(note, ERR_BAD_INPUT, "--dev-cuts: %s is no file of flotilla dev", path);
+    }
+    node->sides = sides;
+    return ERR_OK;
+}
+
+void node_sides_free(struct node *node)
+{
+    if (node->sides != NULL) {
+        (void)munmap(node->sides, PEERS_SIDES);
+    }
+}
+
 enum err node_peers_start(struct node *node, const struct peers_env *env, struct err_note *note)
 {
     const struct node_peers_file *file = node->peers_file;
-    struct peers_cfg cfg = {
-        .self = node->cfg.id, .secret = node->cfg.secret, .lanes = node->edge_count};
+    struct peers_cfg cfg = {.self = node->cfg.id,
+                            .secret = node->cfg.secret,
+                            .lanes = node->edge_count,
+                            .sides = node->sides};
     struct peers_addr addr;
     enum err err = node_peer_listen(&node->cfg, &cfg.listen);
     for (uint32_t i = 0; i < node->cfg.peer_count && err == ERR_OK; i++) {

@@ -405,6 +405,7 @@ struct node {
     struct snapshot_dir *snapshots;
     struct engine *engine;
     struct peers *peers;
+    uint8_t *sides; /* the mapped cuts_file, or NULL */
     struct workers *workers;
     struct jobs *jobs; /* the core thread's */
     struct transfer *transfer;
@@ -450,6 +451,7 @@ struct node {
     struct node_status status;
     char members_wait[NODE_REFUSED_MAX]; /* under status_lock */
     struct node_rise rise;               /* likewise */
+    struct node_soft_status soft_status; /* likewise */
     struct node_disk_room disk_room;
     _Atomic uint8_t refuses_data;           /* enum node_lack */
     _Atomic uint8_t rooms[NODE_ID_MAX + 1]; /* enum node_room_at */
@@ -499,6 +501,9 @@ bool node_others_have(struct node *node, const struct raft_boot *boot);
 /* node_peers.c */
 /* Whether the settings or the file name a node beside this one. */
 bool node_peers_named(const struct node *node);
+/* Maps cuts_file, if there is one, until the edges have ended. ERR_BAD_INPUT. */
+ERR_CHECKED enum err node_sides_open(struct node *node, struct err_note *note);
+void node_sides_free(struct node *node);
 /* Reads the file `peers`; before the threads. ERR_CORRUPT: it is no such file. */
 ERR_CHECKED enum err node_peers_open(struct node *node, struct err_note *note);
 /* Writes it, now: for a start that has just learned who the members are. */

@@ -169,6 +169,20 @@ void node_note_rise(struct node_edge *edge, const struct node_rise *rise)
     (void)pthread_mutex_unlock(&node->status_lock);
 }
 
+void node_note_soft(struct node_edge *edge, const struct node_soft_status *status)
+{
+    (void)pthread_mutex_lock(&edge->node->status_lock);
+    edge->node->soft_status = *status;
+    (void)pthread_mutex_unlock(&edge->node->status_lock);
+}
+
+void node_soft_status_get(struct node_edge *edge, struct node_soft_status *ret_status)
+{
+    (void)pthread_mutex_lock(&edge->node->status_lock);
+    *ret_status = edge->node->soft_status;
+    (void)pthread_mutex_unlock(&edge->node->status_lock);
+}
+
 uint64_t node_peer_silence_ms(const struct node *node, raft_node_id peer)
 {
     CHECK(peer > 0 && peer <= NODE_ID_MAX);

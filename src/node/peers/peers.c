@@ -141,6 +141,7 @@ enum err peers_new(struct loop *loop, const struct peers_cfg *cfg, const struct 
     struct peers *peers = peers_alloc(loop, cfg);
     peers->env = *env;
     peers->lanes = cfg->lanes;
+    peers->sides = cfg->sides;
     enum err err = add_peers(peers, cfg, note);
     if (err == ERR_OK) {
         err = tcp_listen(&peers->listener, loop, &cfg->listen, false, peers_on_accept, note);

@@ -76,6 +76,7 @@ enum {
     PEERS_HELLO_BYTES_MAX = 512, /* of a JOIN too */
     PEERS_JOINED_BYTES_MAX = 64 * 1024,
     PEERS_JOIN_TIMEOUT_MS = 8000,
+    PEERS_SIDES = 8,
     PEERS_LANES_MAX = 17, /* with one peer: as many as the node that has more edges */
 };
 
@@ -136,6 +137,14 @@ struct peers_env {
     void (*lane)(void *self, const struct peers_lane *lane);
 };
 
+/* For `flotilla dev cut`. sides: PEERS_SIDES bytes by node id, which another process changes; NULL
+ * everywhere else. Between two sides nothing is sent or dialled: as with a cut cable, what waits
+ * leaves when it is whole again, unless the silence has ended the connection. */
+static inline bool peers_are_cut(const volatile uint8_t *sides, raft_node_id a, raft_node_id b)
+{
+    return sides != NULL && a < PEERS_SIDES && b < PEERS_SIDES && sides[a] != sides[b];
+}
+
 struct peers_addr {
     raft_node_id id;
     struct net_addr addr; /* may be empty for a lower id: that one dials */
@@ -147,6 +156,7 @@ struct peers_cfg {
     uint32_t peer_count; /* without this node */
     struct peers_addr peers[RAFT_PEERS_MAX];
     uint32_t lanes; /* how many edges want one; 0: none */
+    const volatile uint8_t *sides;
 
     uint64_t queue_bytes_max; /* per peer and channel; 0: 64 MiB */
     uint32_t frame_bytes_max; /* 0: 18 MiB; at most half of queue_bytes_max */

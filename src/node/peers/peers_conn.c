@@ -199,6 +199,10 @@ void peers_conn_flush(struct peers_conn *conn)
     if (conn->sending || conn->closing || !waits || conn->state == PEERS_CONNECTING) {
         return;
     }
+    if (conn->state == PEERS_OPEN && conn->link != NULL &&
+        peers_are_cut(conn->peers->sides, conn->peers->self, conn->link->peer->id)) {
+        return;
+    }
     if (conn->tls != NULL) {
         out = peers_secure_seal(conn);
     } else {

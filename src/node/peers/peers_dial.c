@@ -50,6 +50,11 @@ static void dial(struct peers_link *link)
                 peers_on_connect);
 }
 
+static bool is_beyond_a_cut(const struct peers_peer *peer)
+{
+    return peers_are_cut(peer->peers->sides, peer->peers->self, peer->id);
+}
+
 void peers_dial_ask(struct peers_peer *peer)
 {
     struct peers_link *link = &peer->links[PEERS_LOG];
@@ -57,7 +62,8 @@ void peers_dial_ask(struct peers_peer *peer)
     if (peer->ask_at == 0) {
         peer->ask_at = now + CLK_MS(PEERS_ASK_AFTER_MS);
     }
-    if (peer->up || link->conn != NULL || now < peer->ask_at || peers_addr_of(peer, 0)->len == 0) {
+    if (peer->up || link->conn != NULL || now < peer->ask_at || peers_addr_of(peer, 0)->len == 0 ||
+        is_beyond_a_cut(peer)) {
         return;
     }
     peer->ask_at = now + CLK_MS(PEERS_ASK_AFTER_MS);
@@ -66,7 +72,12 @@ void peers_dial_ask(struct peers_peer *peer)
 
 static void on_redial(struct loop_timer *timer)
 {
-    dial(CONTAINER_OF(timer, struct peers_link, redial));
+    struct peers_link *link = CONTAINER_OF(timer, struct peers_link, redial);
+    if (is_beyond_a_cut(link->peer)) {
+        peers_dial_again(link);
+    } else {
+        dial(link);
+    }
 }
 
 void peers_dial_soon(struct peers_link *link, clk_ns delay)

@@ -136,6 +136,7 @@ struct peers {
     uint64_t queue_bytes_max;
     uint32_t frame_bytes_max;
     uint32_t lanes;
+    const volatile uint8_t *sides;
     struct tcp_listener listener;
     bool listener_closed;
     bool closing;

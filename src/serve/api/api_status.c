@@ -244,6 +244,39 @@ static void write_room(const struct status_rows *rows)
     json_out_object_end(out);
 }
 
+static void write_soft_map(struct json_out *out, struct node_edge *edge)
+{
+    struct node_soft_status soft;
+    node_soft_status_get(edge, &soft);
+    json_out_key(out, "soft");
+    json_out_object(out);
+    json_out_field_u64(out, "records", soft.records);
+    json_out_field_u64(out, "bytes", soft.bytes);
+    json_out_field_u64(out, "removals", soft.removals);
+    json_out_field_u64(out, "leases", soft.leases);
+    api_write_hex(out, "digest", soft.digest);
+    json_out_key(out, "members");
+    json_out_array(out);
+    for (uint32_t i = 0; i < soft.member_count; i++) {
+        const struct node_soft_member *member = &soft.members[i];
+        json_out_object(out);
+        json_out_field_u64(out, "id", member->id);
+        json_out_field_str(out, "sight", member->sight);
+        json_out_field_bool(out, "equal", member->is_equal);
+        json_out_key(out, "hears");
+        json_out_array(out);
+        for (uint32_t j = 0; j < soft.member_count; j++) {
+            if ((member->hears >> j & 1) != 0) {
+                json_out_u64(out, soft.members[j].id);
+            }
+        }
+        json_out_array_end(out);
+        json_out_object_end(out);
+    }
+    json_out_array_end(out);
+    json_out_object_end(out);
+}
+
 static enum err render_status(struct api_read *read, struct json_out *out,
                               const struct node_snapshot *snapshot, uint64_t index)
 {
@@ -277,6 +310,7 @@ static enum err render_status(struct api_read *read, struct json_out *out,
     write_scrub(&rows);
     write_jobs(&rows);
     write_room(&rows);
+    write_soft_map(out, web->edge);
     json_out_key(out, "members");
     json_out_array(out);
     if (err == ERR_OK) {

@@ -217,6 +217,19 @@ static void addresses_beyond_loopback_are_refused(void **state)
     assert_non_null(strstr(note.text, "--secret-file FILE"));
 }
 
+static void cuts_are_for_clusters_on_loopback(void **state)
+{
+    (void)state;
+    config.data = "/tmp/x";
+    config.dev_cuts = "cuts";
+    config.secret_file = "secret";
+    config.peer_listen = "127.0.0.1:8300";
+    assert_int_equal(check(), ERR_OK);
+    config.peer_listen = "10.0.0.1:8300";
+    assert_int_equal(check(), ERR_BAD_INPUT);
+    assert_non_null(strstr(note.text, "--dev-cuts"));
+}
+
 /* Nodes and the API with a secret: whoever calls from elsewhere must prove it, until there are
  * tokens. Other clients when somebody has said in so many words that it is insecure. */
 static void a_secret_opens_the_nodes_port_and_a_flag_the_doors(void **state)
@@ -445,6 +458,7 @@ int main(void)
         CONFIG_TEST(a_missing_or_unreadable_file_is_named),
         CONFIG_TEST(a_single_node_needs_a_directory_only),
         CONFIG_TEST(addresses_beyond_loopback_are_refused),
+        CONFIG_TEST(cuts_are_for_clusters_on_loopback),
         CONFIG_TEST(a_secret_opens_the_nodes_port_and_a_flag_the_doors),
         CONFIG_TEST(clients_are_told_only_where_all_of_them_get),
         CONFIG_TEST(what_is_off_has_no_address),

@@ -1,0 +1,206 @@
+/* Cuts in a dev cluster.
+ *
+ * DIR/cuts has a byte for each node, its side; the nodes have that file mapped (--dev-cuts), so a
+ * change holds from the moment it is written, also for a node that starts later. Who may write the
+ * file may cut. A running dev tells its directory on a socket without a file, whose name has the
+ * port base: that is gone with the process, and as far visible as the ports are. */
+#include "dev/dev_priv.h"
+#include "peers/peers.h"
+#include "text/text.h"
+
+#include <assert.h>
+#include <errno.h>
+#include <fcntl.h>
+#include <stdio.h>
+#include <sys/un.h>
+#include <unistd.h>
+
+static_assert((int)DEV_NODES_MAX < (int)PEERS_SIDES, "each node has a side");
+
+enum {
+    ASKERS_MAX = 8,
+    ANSWER_S = 5
+};
+
+/* What a running dev tells. */
+struct dev_sign {
+    uint32_t node_count;
+    char dir[DEV_PATH_MAX];
+};
+
+static enum err refuse_by_errno(struct err_note *note, const char *what)
+{
+    int cause = errno;
+    return err_note_set(note, err_from_errno(cause), "%s: %s", what, strerrordesc_np(cause));
+}
+
+static struct sockaddr_un sign_address(uint64_t port_base)
+{
+    struct sockaddr_un addr = {.sun_family = AF_UNIX};
+    (void)snprintf(addr.sun_path + 1, sizeof(addr.sun_path) - 1, "flotilla-dev-%llu",
+                   (unsigned long long)port_base);
+    return addr;
+}
+
+static bool is_own_user(int fd)
+{
+    struct ucred who;
+    socklen_t len = sizeof(who);
+    return getsockopt(fd, SOL_SOCKET, SO_PEERCRED, &who, &len) == 0 && who.uid == geteuid();
+}
+
+/* ---- the file -------------------------------------------------------------------------------- */
+
+enum err dev_cut_nodes(const char *dir, uint32_t nodes, uint8_t ret_sides[PEERS_SIDES],
+                       struct err_note *note)
+{
+    char path[DEV_PATH_MAX + sizeof("/" DEV_CUTS)];
+    uint8_t before[PEERS_SIDES] = {0};
+    uint8_t sides[PEERS_SIDES] = {0};
+    (void)snprintf(path, sizeof(path), "%s/" DEV_CUTS, dir);
+    int fd = open(path, O_RDWR | O_CREAT | O_CLOEXEC | O_NOFOLLOW, 0600);
+    bool is_ok = fd >= 0 && pread(fd, before, sizeof(before), 0) >= 0;
+    /* A side is called after its first node, less 1. */
+    for (uint8_t id = 1; id <= DEV_NODES_MAX && nodes != 0; id++) {
+        uint8_t first = 1;
+        while (before[first] != before[id] || (nodes >> first & 1) != (nodes >> id & 1)) {
+            first++;
+        }
+        sides[id] = (uint8_t)(first - 1);
+    }
+    is_ok = is_ok && pwrite(fd, sides, sizeof(sides), 0) == (ssize_t)sizeof(sides);
+    enum err err = is_ok ? ERR_OK : refuse_by_errno(note, path);
+    if (fd >= 0) {
+        (void)close(fd);
+    }
+    memcpy(ret_sides, sides, sizeof(sides));
+    return err;
+}
+
+/* ---- the running dev ------------------------------------------------------------------------- */
+
+static void on_sign_asked(struct loop_watch *watch, enum err err)
+{
+    struct dev *dev = CONTAINER_OF(watch, struct dev, sign);
+    struct dev_sign sign = {.node_count = dev->node_count};
+    memcpy(sign.dir, dev->dir, sizeof(sign.dir));
+    if (err != ERR_OK) {
+        (void)close(dev->sign_fd);
+        dev->has_sign = false;
+        return;
+    }
+    int fd;
+    while ((fd = accept4(dev->sign_fd, NULL, NULL, SOCK_CLOEXEC | SOCK_NONBLOCK)) >= 0) {
+        if (is_own_user(fd)) {
+            (void)send(fd, &sign, sizeof(sign), MSG_NOSIGNAL);
+        }
+        (void)close(fd);
+    }
+}
+
+enum err dev_cuts_open(struct dev *dev, struct err_note *note)
+{
+    const struct sockaddr_un addr = sign_address(dev->options.port_base);
+    uint8_t sides[PEERS_SIDES];
+    int fd = socket(AF_UNIX, SOCK_SEQPACKET | SOCK_CLOEXEC | SOCK_NONBLOCK, 0);
+    enum err err = fd >= 0 && bind(fd, (const struct sockaddr *)&addr, sizeof(addr)) == 0 &&
+                           listen(fd, ASKERS_MAX) == 0
+                       ? dev_cut_nodes(dev->dir, 0, sides, note)
+                       : refuse_by_errno(note, "the socket for flotilla dev cut, which is named "
+                                               "after --port-base");
+    if (err != ERR_OK) {
+        (void)close(fd);
+        return err;
+    }
+    dev->sign_fd = fd;
+    dev->has_sign = true;
+    loop_watch_start(dev->loop, &dev->sign, fd, on_sign_asked);
+    return ERR_OK;
+}
+
+void dev_cuts_close(struct dev *dev)
+{
+    if (dev->has_sign) {
+        loop_watch_stop(&dev->sign);
+    }
+    while (dev->has_sign) {
+        loop_turn(dev->loop, CLK_NEVER);
+    }
+}
+
+/* ---- the command ----------------------------------------------------------------------------- */
+
+static enum err read_sign(uint64_t port_base, struct dev_sign *sign, struct err_note *note)
+{
+    const struct sockaddr_un addr = sign_address(port_base);
+    const struct timeval limit = {.tv_sec = ANSWER_S};
+    int fd = socket(AF_UNIX, SOCK_SEQPACKET | SOCK_CLOEXEC, 0);
+    bool is_there = fd >= 0 &&
+                    setsockopt(fd, SOL_SOCKET, SO_RCVTIMEO, &limit, sizeof(limit)) == 0 &&
+                    setsockopt(fd, SOL_SOCKET, SO_SNDTIMEO, &limit, sizeof(limit)) == 0 &&
+                    connect(fd, (const struct sockaddr *)&addr, sizeof(addr)) == 0 &&
+                    is_own_user(fd) && recv(fd, sign, sizeof(*sign), 0) == (ssize_t)sizeof(*sign) &&
+                    sign->node_count <= DEV_NODES_MAX;
+    (void)close(fd);
+    sign->dir[sizeof(sign->dir) - 1] = '\0';
+    return is_there ? ERR_OK
+                    : err_note_set(note, ERR_NOT_FOUND,
+                                   "no flotilla dev of this user answers with --port-base %llu",
+                                   (unsigned long long)port_base);
+}
+
+static enum err read_node_names(const struct flag_words *names, uint32_t node_count,
+                                uint32_t *ret_nodes, struct err_note *note)
+{
+    uint32_t nodes = 0;
+    for (size_t i = 0; i < names->count; i++) {
+        const char *name = names->at[i];
+        uint64_t id = 0;
+        if (text_parse_u64(bytes_of_str(name + (name[0] == 'n')), &id) != ERR_OK || id == 0 ||
+            id > node_count) {
+            return err_note_set(note, ERR_BAD_INPUT, "\"%s\" is no node: there are n1 to n%u", name,
+                                node_count);
+        }
+        nodes |= 1u << id;
+    }
+    if (nodes == (2u << node_count) - 2) {
+        return err_note_set(note, ERR_BAD_INPUT, "these are all nodes: name those of one side");
+    }
+    *ret_nodes = nodes;
+    return ERR_OK;
+}
+
+static void print_sides(const uint8_t sides[PEERS_SIDES], uint32_t node_count)
+{
+    for (uint32_t side = 0; side < node_count; side++) {
+        uint32_t count = 0;
+        for (uint32_t id = 1; id <= node_count; id++) {
+            if (sides[id] == side) {
+                (void)printf("%sn%u", count++ > 0 ? " " : "", id);
+            }
+        }
+        if (count > 0) {
+            (void)printf(": %s\n", count == node_count      ? "all hear each other"
+                                   : count > node_count / 2 ? "the majority"
+                                                            : "a minority");
+        }
+    }
+}
+
+enum err dev_cut(uint64_t port_base, const struct flag_words *names, struct err_note *note)
+{
+    struct dev_sign sign = {0};
+    uint8_t sides[PEERS_SIDES];
+    uint32_t nodes = 0;
+    enum err err = read_sign(port_base, &sign, note);
+    if (err == ERR_OK) {
+        err = read_node_names(names, sign.node_count, &nodes, note);
+    }
+    if (err == ERR_OK) {
+        err = dev_cut_nodes(sign.dir, nodes, sides, note);
+    }
+    if (err == ERR_OK) {
+        print_sides(sides, sign.node_count);
+    }
+    return err;
+}
