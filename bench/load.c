@@ -5,10 +5,10 @@
  *
  * http is Flotilla's KV API (or any HTTP/1.1 server: reads ask for the same path), etcd its v3 API
  * (gRPC over HTTP/2), zookeeper its client protocol. Connections are spread over the addresses.
- * Values, each another one, go under random keys of `bench/000000` on; fill writes every key once and is counted from
- * its first to its last answer, everything else for SECONDS after WARM milliseconds. Prints one
- * line of JSON: operations per second, latency quantiles, how many were refused or lost, and the
- * generator's own CPU time per operation. Exit status 1 when any was. */
+ * Values, each another one, go under random keys of `bench/000000` on; fill writes every key once
+ * and is counted from its first to its last answer, everything else for SECONDS after WARM
+ * milliseconds. Prints one line of JSON: operations per second, latency quantiles, how many were
+ * refused or lost, and the generator's own CPU time per operation. Exit status 1 when any was. */
 #include "load.h"
 
 #include "mem/mem.h"
