@@ -97,6 +97,7 @@ def a_machines_checks_are_its_own(one, two, three, peers):
     began = time.monotonic()
     wait_until("what ran there is critical", lambda: rows(one, "shop") == [("n1", "10.0.0.1"), ("n3", "10.0.0.3")])
     wait_until("also without a check", lambda: rows(three, "bare") == [("n1", "10.0.0.1"), ("n3", "10.0.0.3")])
+    wait_until("for the gateway, too", lambda: gateway_passes(three, "bare") == ["10.0.0.1:5401", "10.0.0.3:5401"])
     wait_until("and not on a survivor's loopback", lambda: rows(one, "unnamed") == [])
     check(time.monotonic() - began < 5, "within 5 s")
     lost = [row for row in one.ask("GET", "/v1/health/service/shop").json() if row["Node"]["Node"] == "n2"]

@@ -161,6 +161,28 @@ static enum err add_eureka_check(struct catalog *c, const struct registry_instan
     return registry_entry_add(&check, &c->entry);
 }
 
+/* Without a check that somebody runs, its node alone vouches for it, or another on that machine. */
+static enum err add_node_check(struct catalog *c, const struct registry_instance *instance)
+{
+    uint8_t id[REGISTRY_CHECK_ID_MAX];
+    struct registry_check check = made_check(instance);
+    struct member member;
+    uint32_t node = instance->node;
+    if (node > MEMBER_COUNT_MAX || c->alive[node] ||
+        member_get(c->a.txn, node, &member) != ERR_OK) {
+        return ERR_OK;
+    }
+    struct bytes host = member_host(&member);
+    if (next_alive(c, node, &host) != 0) {
+        return ERR_OK;
+    }
+    check.id = registry_named_id(BYTES_LITERAL("node"), instance->id, id);
+    check.name = BYTES_LITERAL("Node");
+    check.status = REGISTRY_CRITICAL;
+    check.output = BYTES_LITERAL("It has no check of its own, and its node is not seen");
+    return registry_entry_add(&check, &c->entry);
+}
+
 struct remarks {
     struct catalog *catalog;
     const struct registry_instance *instance;
@@ -201,11 +223,16 @@ static enum err make_entry(struct catalog *c, struct registry_entry source,
         .kind = CATALOG_RECORD_REMARK, .node = instance->node, .id = instance->id};
     struct remarks remarks = {.catalog = c, .instance = instance};
     struct registry_check check;
+    bool is_checked = false;
     enum err err = registry_entry_begin(instance, &c->entry);
     while (err == ERR_OK && registry_entry_next(&source, &check)) {
         remarks.has_maintenance = remarks.has_maintenance || registry_is_maintenance(check.id);
+        is_checked = is_checked || check.type != REGISTRY_CHECK_NONE;
         err = judge_check(c, &check);
         err = err == ERR_OK ? registry_entry_add(&check, &c->entry) : err;
+    }
+    if (err == ERR_OK && !is_checked) {
+        err = add_node_check(c, instance);
     }
     if (err == ERR_OK && instance->origin == REGISTRY_ORIGIN_EUREKA) {
         err = add_eureka_check(c, instance, lease);

@@ -197,7 +197,16 @@ uint64_t node_peer_silence_ms(const struct node *node, raft_node_id peer)
 bool node_is_cut_off(const struct node *node)
 {
     uint64_t since = atomic_load_explicit(&node->cut_off_since, memory_order_relaxed);
-    return since != 0 && loop_clock() >= since + CLK_MS(NODE_SILENT_MS);
+    struct node_side side = node_side(node);
+    if (since == 0 && side.whole_until == 0) {
+        return false;
+    }
+    clk_ns now = loop_clock();
+    /* The soft map knows it first: it tells a start, or a pause of its own, from silence. */
+    bool is_minority = 2 * side.heard <= side.members && side.whole_until != 0 &&
+                       now >= side.whole_until + CLK_MS(NODE_SILENT_MS) &&
+                       atomic_load_explicit(&node->leader, memory_order_relaxed) == 0;
+    return is_minority || (since != 0 && now >= since + CLK_MS(NODE_SILENT_MS));
 }
 
 bool node_is_leader(const struct node *node)
