@@ -93,9 +93,12 @@ static bool parse_blocking(struct consul_read *read)
 static bool parse_filters(struct consul_read *read)
 {
     const struct web_ask *ask = &read->ask;
-    struct bytes query = ask->http->query.text;
+    struct http_query all = ask->http->query;
+    bool any = http_query_may_have(all, "filter") || http_query_may_have(all, "node-meta") ||
+               http_query_may_have(all, "tag");
+    struct bytes query = all.text;
     struct http_param param;
-    while (http_query_next(&query, &param)) {
+    while (any && http_query_next(&query, &param)) {
         if (bytes_eq_str(param.name, "filter") && param.value.len > 0) {
             web_refuse_status(ask->door, ask->http, 400, "not_built",
                               "filter expressions are not built into this version of Flotilla");
