@@ -57,6 +57,9 @@ test('wire_access', python, args: [files('access_test.py'), flotilla_exe], env: 
 # What has changed lately.
 test('wire_changes', python, args: [files('changes_test.py'), flotilla_exe], env: wire_env, suite: 'wire',
   protocol: 'tap', timeout: 300)
+# One service as people see it.
+test('wire_service', python, args: [files('service_test.py'), flotilla_exe], env: wire_env, suite: 'wire',
+  protocol: 'tap', timeout: 300)
 # The command line.
 test('wire_cli', python, args: [files('cli_test.py'), flotilla_exe], env: wire_env, suite: 'wire',
   protocol: 'tap', timeout: 300)

@@ -169,6 +169,7 @@ int cli_kv_watch(const struct cli_call *call);
 int cli_kv_export(const struct cli_call *call);
 int cli_kv_import(const struct cli_call *call);
 int cli_services(const struct cli_call *call);
+int cli_service_mode(const struct cli_call *call);
 int cli_members_ls(const struct cli_call *call);
 int cli_members_add(const struct cli_call *call);
 int cli_members_remove(const struct cli_call *call);

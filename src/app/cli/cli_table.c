@@ -445,6 +445,12 @@ static const struct cli_command COMMANDS[] = {
      "  flotilla services\n"
      "  flotilla services hello                 its instances, and what failing checks say\n",
      FLAGS_OF(FLAGS_READ), cli_services},
+    {"service mode", "NAME ap|cp|default", "whether a service is registered without a majority, too",
+     "ap: every node takes registrations, also one that is cut off, and all agree a moment later.\n"
+     "cp: a majority takes them, and all agree at once. default: Eureka's are AP, Consul's CP.\n"
+     "Znodes are always CP. Instances stay while the mode changes. See docs/consistency.md.\n",
+     "  flotilla service mode orders ap\n",
+     FLAGS_OF(FLAGS_COMMON), cli_service_mode},
     {"route add", "--service NAME", "send requests of a host and path to a service",
      "Takes effect on all gateways within milliseconds. The most exact host wins, then the longest\n"
      "path. The same host and path again, or the same id, replaces the route.\n",

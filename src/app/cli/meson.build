@@ -20,6 +20,7 @@ app_sources += files(
   'cli_recover.c',
   'cli_route.c',
   'cli_secret.c',
+  'cli_service.c',
   'cli_settings.c',
   'cli_snapshot.c',
   'cli_status.c',

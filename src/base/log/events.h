@@ -159,6 +159,8 @@
       "A check of the instance fails, and it gets no requests. The reason is what the check says.")\
     X(LOG_INSTANCE_WELL, "instance_well", INFO,                                                    \
       "No check of the instance fails any more: it gets requests.")                                \
+    X(LOG_MODE_CHANGED, "mode_changed", INFO,                                                      \
+      "Somebody has made a service AP or CP, or has taken that back.")                             \
     X(LOG_MEMBER_JOINED, "member_joined", INFO,                                                    \
       "A node belongs to the cluster from now on.")                                                \
     X(LOG_MEMBER_LEFT, "member_left", INFO,                                                        \

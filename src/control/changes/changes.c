@@ -117,6 +117,11 @@ static void on_service(struct node_watch *watch, const struct apply_change *chan
     note(CONTAINER_OF(watch, struct changes, services), change);
 }
 
+static void on_mode(struct node_watch *watch, const struct apply_change *change)
+{
+    note(CONTAINER_OF(watch, struct changes, modes), change);
+}
+
 static void on_member(struct node_watch *watch, const struct apply_change *change)
 {
     note(CONTAINER_OF(watch, struct changes, members), change);
@@ -166,6 +171,7 @@ void changes_open(struct node_edge *edge)
     changes_lines_open(&c->lines, loop, path);
     c->services.group = CATALOG_GROUP;
     follow(c, &c->services, TABLE_SERVICES, on_service);
+    follow(c, &c->modes, TABLE_MODES, on_mode);
     follow(c, &c->members, TABLE_MEMBERS, on_member);
     follow(c, &c->settings, TABLE_SETTINGS, on_setting);
     follow(c, &c->traffic, TABLE_TRAFFIC, on_traffic);
@@ -202,6 +208,7 @@ void changes_close(struct node_edge *edge, void (*closed)(void *self), void *sel
     }
     node_unlisten(edge, &c->listener);
     node_watch_remove(edge, &c->services);
+    node_watch_remove(edge, &c->modes);
     node_watch_remove(edge, &c->members);
     node_watch_remove(edge, &c->settings);
     node_watch_remove(edge, &c->traffic);

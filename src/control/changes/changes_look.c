@@ -254,6 +254,22 @@ static enum err look_at_services(struct changes *c, struct table_txn *txn)
     return err;
 }
 
+static enum err look_at_mode(struct changes *c, struct table_txn *txn, struct bytes service,
+                             struct bytes who)
+{
+    enum registry_mode mode = REGISTRY_MODE_NONE;
+    enum err err = registry_mode_get(txn, service, &mode);
+    const struct log_field fields[] = {
+        {"service", service},
+        {"mode", bytes_of_str(mode == REGISTRY_MODE_NONE ? "default" : registry_mode_name(mode))},
+        {"who", who},
+    };
+    if (err == ERR_OK) {
+        changes_tell(c, LOG_MODE_CHANGED, FIELDS_KNOWN(fields));
+    }
+    return err;
+}
+
 /* ---- members --------------------------------------------------------------------------------- */
 
 static enum log_id member_event(const struct changes_member *was, const struct member *is)
@@ -423,6 +439,7 @@ static enum err look_at_noted(struct changes *c, struct table_txn *txn)
     struct reader notes = reader_of(buf_bytes(&c->noted));
     while (err == ERR_OK && next_noted(&notes, &one)) {
         err = one.table == TABLE_SERVICES   ? ERR_OK
+              : one.table == TABLE_MODES    ? look_at_mode(c, txn, one.key, one.who)
               : one.table == TABLE_SETTINGS ? look_at_setting(c, txn, one.key, one.who)
               : one.table == TABLE_MEMBERS  ? member_each_row(txn, look_at_member, c)
                                             : traffic_versions(txn, look_at_version, c);

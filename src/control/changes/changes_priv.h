@@ -93,6 +93,7 @@ struct changes {
     struct changes_lines lines;
     /* what it follows */
     struct node_watch services;
+    struct node_watch modes;
     struct node_watch members;
     struct node_watch settings;
     struct node_watch traffic;

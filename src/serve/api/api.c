@@ -37,6 +37,7 @@ static const struct web_route routes[] = {
     {"/v1/flotilla/settings", WEB_GET, ACCESS_OPERATOR, WEB_READS, api_settings},
     {"/v1/flotilla/settings/*", WEB_PUT | WEB_DELETE, ACCESS_OPERATOR, WEB_WRITES, api_setting},
     {"/v1/flotilla/services", WEB_GET, ACCESS_SERVICE, WEB_LISTS, api_services},
+    {"/v1/flotilla/services/*", WEB_PUT | WEB_DELETE, ACCESS_SERVICE, WEB_ASKS, api_service},
     {"/v1/flotilla/routes", WEB_GET, ACCESS_GATEWAY, WEB_READS, api_routes},
     {"/v1/flotilla/routes/*", WEB_GET | WEB_PUT | WEB_DELETE, ACCESS_GATEWAY, WEB_BY_METHOD,
      api_route},

@@ -82,6 +82,7 @@ void api_session(const struct web_ask *ask);
 void api_settings(const struct web_ask *ask);
 void api_setting(const struct web_ask *ask);
 void api_services(const struct web_ask *ask);
+void api_service(const struct web_ask *ask);
 void api_routes(const struct web_ask *ask);
 void api_route(const struct web_ask *ask);
 void api_gateway(const struct web_ask *ask);

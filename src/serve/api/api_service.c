@@ -1,0 +1,80 @@
+/* The API door: one service.
+ *
+ *   PUT    services/NAME/mode   {"mode": "AP"} or {"mode": "CP"}
+ *   DELETE services/NAME/mode   each protocol's own again
+ *
+ * A slash in a name is written %2F. */
+#include "api/api_priv.h"
+#include "catalog/catalog.h"
+#include "web/web_json.h"
+
+enum {
+    MODE_COMMAND_MAX = REGISTRY_NAME_MAX + 16
+};
+
+/* False: refused. */
+static bool read_mode(const struct web_ask *ask, enum registry_mode *ret_mode)
+{
+    json_t *root = NULL;
+    struct err_note note = {{0}};
+    struct bytes word = {NULL, 0};
+    const struct web_field fields[] = {{"mode", WEB_STRING, &word}};
+    enum err err = web_json_parse(ask->http->body, &root, &note);
+    if (err == ERR_OK) {
+        err = web_json_fields_only(root, fields, 1, &note);
+    }
+    bool available = bytes_eq_nocase(word, BYTES_LITERAL("AP"));
+    bool known = available || bytes_eq_nocase(word, BYTES_LITERAL("CP"));
+    json_decref(root);
+    if (err != ERR_OK || !known) {
+        web_refuse(ask->door, ask->http, ERR_BAD_INPUT, "%s",
+                   err != ERR_OK ? note.text : "\"mode\" must be \"AP\" or \"CP\"");
+        return false;
+    }
+    *ret_mode = available ? REGISTRY_AP : REGISTRY_CP;
+    return true;
+}
+
+static void set_mode(const struct web_ask *ask, struct bytes name)
+{
+    enum registry_mode mode = REGISTRY_MODE_NONE;
+    if (web_refuse_access(ask, ACCESS_SERVICE, ACCESS_WRITE, name) ||
+        (ask->http->method == HTTP1_METHOD_PUT && !read_mode(ask, &mode))) {
+        return;
+    }
+    struct buf body;
+    buf_init(&body, MODE_COMMAND_MAX);
+    enum err err = registry_mode_encode(name, mode, &body);
+    web_propose(ask, REGISTRY_CMD_MODE, err, &body);
+    buf_done(&body);
+}
+
+static bool path_ends_in(struct bytes path, struct bytes end)
+{
+    return path.len >= end.len && bytes_eq(bytes_from(path, path.len - end.len), end);
+}
+
+/* Whether the path goes on so behind the name, which loses that end then. */
+static bool take_end(const struct web_ask *ask, const char *end, struct bytes *name)
+{
+    struct bytes wanted = bytes_of_str(end);
+    if (!path_ends_in(ask->http->path, wanted) || !path_ends_in(*name, wanted)) {
+        return false;
+    }
+    name->len -= wanted.len;
+    return true;
+}
+
+void api_service(const struct web_ask *ask)
+{
+    struct bytes name = ask->rest;
+    if (!take_end(ask, "/mode", &name)) {
+        web_refuse_path(ask->door, ask->http);
+    } else if (!registry_id_ok(name, REGISTRY_NAME_MAX)) {
+        web_refuse(ask->door, ask->http, ERR_BAD_INPUT,
+                   "a service's name has 1 to %d bytes and no control characters",
+                   REGISTRY_NAME_MAX);
+    } else {
+        set_mode(ask, name);
+    }
+}
