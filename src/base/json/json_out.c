@@ -127,34 +127,6 @@ static void put_escape(struct json_out *out, uint32_t code)
     put_str(out, text);
 }
 
-static bool is_continuation(uint8_t byte)
-{
-    return (byte & 0xc0) == 0x80;
-}
-
-/* Length of the well-formed UTF-8 sequence of two to four bytes at the start of the slice, 0 when
- * there is none (RFC 3629 section 4). */
-static size_t utf8_sequence(struct bytes text)
-{
-    uint8_t first = text.data[0];
-    size_t len = first >= 0xf0 ? 4 : first >= 0xe0 ? 3 : 2;
-    if (first < 0xc2 || first > 0xf4 || text.len < len) {
-        return 0;
-    }
-    uint8_t second = text.data[1];
-    /* No overlong forms, no surrogates, nothing over U+10FFFF. */
-    if ((first == 0xe0 && second < 0xa0) || (first == 0xed && second > 0x9f) ||
-        (first == 0xf0 && second < 0x90) || (first == 0xf4 && second > 0x8f)) {
-        return 0;
-    }
-    for (size_t i = 1; i < len; i++) {
-        if (!is_continuation(text.data[i])) {
-            return 0;
-        }
-    }
-    return len;
-}
-
 /* In YAML lines end at U+0085, U+2028 and U+2029 as well, and other controls, the byte order mark
  * and the last two code points may not stand as they are (YAML 1.1, sections 4.1 and 4.2). Which of
  * them the text begins with; 0: none. */
@@ -183,7 +155,7 @@ static size_t plain_run(struct bytes text, bool yaml)
         if (byte < 0x20 || byte == '"' || byte == '\\') {
             break;
         }
-        size_t step = byte < 0x80 ? 1 : utf8_sequence(bytes_from(text, at));
+        size_t step = byte < 0x80 ? 1 : text_letter_len(bytes_from(text, at));
         if (step == 0 || (yaml && yaml_special(bytes_from(text, at)) != 0)) {
             break;
         }
@@ -220,7 +192,7 @@ static void put_quoted(struct json_out *out, struct bytes text)
         if (text.len == 0) {
             break;
         }
-        size_t len = text.data[0] < 0x80 ? 1 : utf8_sequence(text);
+        size_t len = text.data[0] < 0x80 ? 1 : text_letter_len(text);
         if (len == 1) {
             put_escape(out, text.data[0]);
         } else if (len > 1) {

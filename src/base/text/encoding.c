@@ -4,9 +4,8 @@
  * text of one-byte letters cannot be told from another such one, so it is refused, not guessed. */
 #include "text/text.h"
 
-/* The length of the letter that begins here, by the table of RFC 3629, section 4; 0: there is
- * none. */
-static size_t letter_len(struct bytes text)
+/* By the table of RFC 3629, section 4. */
+size_t text_letter_len(struct bytes text)
 {
     const uint8_t *at = text.data;
     size_t len = at[0] < 0x80   ? 1
@@ -32,7 +31,7 @@ static enum err check(struct bytes text, struct text_place *ret_bad)
 {
     struct text_place place = {1, 1};
     while (text.len > 0) {
-        size_t len = letter_len(text);
+        size_t len = text_letter_len(text);
         if (len == 0 || text.data[0] == '\0') {
             *ret_bad = place;
             return ERR_BAD_INPUT;
@@ -46,7 +45,7 @@ static enum err check(struct bytes text, struct text_place *ret_bad)
     return ERR_OK;
 }
 
-static enum err put_letter(struct buf *to, uint32_t letter)
+enum err text_put_letter(uint32_t letter, struct buf *to)
 {
     uint8_t out[4];
     size_t len = letter < 0x80 ? 1 : letter < 0x800 ? 2 : letter < 0x10000 ? 3 : 4;
@@ -75,7 +74,7 @@ static enum err from_utf16(struct bytes text, bool big, struct buf *to)
         }
         high = (unit & 0xfffffc00) == 0xd800 ? unit : 0;
         if (err == ERR_OK && high == 0 && !(low && unit < 0x10000)) {
-            err = put_letter(to, unit);
+            err = text_put_letter(unit, to);
         }
     }
     return err == ERR_OK && (high != 0 || text.len % 2 != 0) ? buf_append(to, BYTES_LITERAL("\xff"))
@@ -113,7 +112,7 @@ enum err text_from_latin1(struct bytes text, struct buf *to)
 {
     enum err err = ERR_OK;
     for (size_t i = 0; i < text.len && err == ERR_OK; i++) {
-        err = put_letter(to, text.data[i]);
+        err = text_put_letter(text.data[i], to);
     }
     return err;
 }

@@ -93,6 +93,11 @@ struct text_place {
 ERR_CHECKED enum err text_to_utf8(struct bytes file, struct buf *scratch, struct bytes *ret_text,
                                   struct text_place *ret_bad);
 
+/* Bytes of the letter of UTF-8 that the text, which is not empty, begins with; 0: there is none. */
+size_t text_letter_len(struct bytes text);
+/* Appends the letter with this number (up to 0x10ffff) as UTF-8. ERR_FULL. */
+ERR_CHECKED enum err text_put_letter(uint32_t letter, struct buf *to);
+
 /* Appends a text of one-byte letters (ISO 8859-1) as UTF-8. ERR_FULL. */
 ERR_CHECKED enum err text_from_latin1(struct bytes text, struct buf *to);
 

@@ -115,24 +115,12 @@ static bool add_login(struct owned *owned, struct bytes login)
     if (!needed) {
         return true;
     }
-    struct buf plain;
     struct buf value;
-    buf_init(&plain, REGISTRY_URL_MAX + 1);
     buf_init(&value, (size_t)REGISTRY_URL_MAX * 2);
-    enum err err = text_percent_decode(login, false, &plain);
-    if (err == ERR_OK && bytes_find(login, ':') == login.len) {
-        err = buf_append(&plain, BYTES_LITERAL(":"));
-    }
-    if (err == ERR_OK) {
-        err = buf_append(&value, BYTES_LITERAL("Basic "));
-    }
-    if (err == ERR_OK) {
-        err = text_base64_encode(buf_bytes(&plain), &value);
-    }
+    enum err err = http_basic_of(login, &value);
     if (err == ERR_OK) {
         add_field(owned, BYTES_LITERAL("Authorization"), buf_bytes(&value));
     }
-    buf_done(&plain);
     buf_done(&value);
     return err == ERR_OK;
 }

@@ -10,6 +10,7 @@
 
 #include "http/http_priv.h"
 #include "http1/http1_write.h"
+#include "text/text.h"
 
 #include <stdio.h>
 #include <string.h>
@@ -622,4 +623,22 @@ void http_client_close(struct http_client *client, void (*on_closed)(struct http
         conn_leave(CONTAINER_OF(client->kept.next, struct http_client_conn, kept));
     }
     client_check_end(client);
+}
+
+enum err http_basic_of(struct bytes login, struct buf *to)
+{
+    struct buf plain;
+    buf_init(&plain, login.len + 1);
+    enum err err = text_percent_decode(login, false, &plain);
+    if (err == ERR_OK && bytes_find(login, ':') == login.len) {
+        err = buf_append(&plain, BYTES_LITERAL(":"));
+    }
+    if (err == ERR_OK) {
+        err = buf_append(to, BYTES_LITERAL("Basic "));
+    }
+    if (err == ERR_OK) {
+        err = text_base64_encode(buf_bytes(&plain), to);
+    }
+    buf_done(&plain);
+    return err;
 }

@@ -113,6 +113,10 @@ void http_fetch_start(struct http_client *client, struct http_fetch *fetch);
 /* Makes on_done come soon; between start and on_done only. */
 void http_fetch_cancel(struct http_fetch *fetch);
 
+/* Appends the value of Authorization for the "USER[:PASSWORD]" of a URL, which is percent-encoded
+ * (RFC 7617 section 2). ERR_BAD_INPUT, ERR_FULL. */
+ERR_CHECKED enum err http_basic_of(struct bytes login, struct buf *to);
+
 /* The value of the answer's first field of that name (without case), inside on_done; {NULL, 0}. */
 struct bytes http_fetch_header(const struct http_fetch *fetch, struct bytes name);
 

@@ -239,3 +239,39 @@ enum http1_reason http1_derive_facts(struct http1_head *head, const uint8_t *dat
                        head->framing != HTTP1_FRAMING_CLOSE && !head->tunnel;
     return HTTP1_REASON_NONE;
 }
+
+/* Whether the element of a list is gzip, with a weight that is not 0. */
+static bool is_gzip(struct bytes element)
+{
+    size_t end = bytes_find(element, ';');
+    struct bytes coding = bytes_of(element.data, end);
+    while (coding.len > 0 && coding.data[coding.len - 1] == ' ') {
+        coding.len--;
+    }
+    if (!bytes_eq_nocase(coding, BYTES_LITERAL("gzip"))) {
+        return false;
+    }
+    /* ";q=0", ";q=0.000": every digit is 0. */
+    struct bytes weight = bytes_from(element, end);
+    for (size_t i = 0; i < weight.len; i++) {
+        if (weight.data[i] >= '1' && weight.data[i] <= '9') {
+            return true;
+        }
+    }
+    return weight.len == 0;
+}
+
+bool http1_takes_gzip(const struct http1_head *head, const uint8_t *data)
+{
+    uint8_t i = head->first[HTTP1_HEADER_ACCEPT_ENCODING];
+    for (; i != HTTP1_NO_FIELD; i = head->fields[i].next) {
+        struct bytes rest = http1_span_bytes(head->fields[i].value, data);
+        struct bytes element;
+        while (http1_list_next(&rest, &element)) {
+            if (is_gzip(element)) {
+                return true;
+            }
+        }
+    }
+    return false;
+}

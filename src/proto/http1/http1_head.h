@@ -164,6 +164,8 @@ static inline struct bytes http1_head_value(const struct http1_head *head, const
 /* The value of the first field of that name (any token, without case), found by looking at all of
  * them; {NULL, 0} when there is none. Borrows from data. */
 struct bytes http1_head_find(const struct http1_head *head, const uint8_t *data, struct bytes name);
+/* Whether a request's Accept-Encoding names gzip (RFC 9110 section 12.5.3). */
+bool http1_takes_gzip(const struct http1_head *head, const uint8_t *data);
 
 /* Whether one of the comma-separated elements of all fields of this name is that token (without
  * case). */

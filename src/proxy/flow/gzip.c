@@ -52,46 +52,13 @@ static void take(void *opaque, void *memory)
 
 /* --- who gets it --- */
 
-/* Whether the element of a list is gzip, with a weight that is not 0. */
-static bool is_gzip(struct bytes element)
-{
-    size_t end = bytes_find(element, ';');
-    struct bytes coding = bytes_of(element.data, end);
-    while (coding.len > 0 && coding.data[coding.len - 1] == ' ') {
-        coding.len--;
-    }
-    if (!bytes_eq_nocase(coding, BYTES_LITERAL("gzip"))) {
-        return false;
-    }
-    /* ";q=0", ";q=0.000": every digit is 0. */
-    struct bytes weight = bytes_from(element, end);
-    for (size_t i = 0; i < weight.len; i++) {
-        if (weight.data[i] >= '1' && weight.data[i] <= '9') {
-            return true;
-        }
-    }
-    return weight.len == 0;
-}
-
 void gw_gzip_note(struct gw_exchange *ex, const struct http1_head *head, const uint8_t *data)
 {
     if (ex->match.rule == NULL || !ex->match.rule->route.gzip) {
         return;
     }
     ex->none_match = http1_head_value(head, data, HTTP1_HEADER_IF_NONE_MATCH);
-    uint8_t i = head->first[HTTP1_HEADER_ACCEPT_ENCODING];
-    for (; i != HTTP1_NO_FIELD; i = head->fields[i].next) {
-        struct bytes rest = http1_span_bytes(head->fields[i].value, data);
-        while (rest.len > 0 && !ex->takes_gzip) {
-            size_t comma = bytes_find(rest, ',');
-            struct bytes element = bytes_of(rest.data, comma);
-            while (element.len > 0 && element.data[0] == ' ') {
-                element = bytes_from(element, 1);
-            }
-            ex->takes_gzip = is_gzip(element);
-            rest = bytes_from(rest, comma < rest.len ? comma + 1 : comma);
-        }
-    }
+    ex->takes_gzip = http1_takes_gzip(head, data);
 }
 
 static bool ends_with(struct bytes text, const char *end)
