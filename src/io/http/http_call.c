@@ -88,6 +88,7 @@ static void call_start(struct call_fetch *one)
         .addr = call->addr,
         .method = call->method,
         .target = call->target,
+        .host = call->host,
         .fields = call->fields,
         .field_count = call->field_count,
         .body = call->body,

@@ -19,6 +19,7 @@ struct http_call {
     struct net_addr addr;
     enum http1_method method;
     struct bytes target; /* path and query as sent, begins with '/' */
+    struct bytes host;   /* for the Host field; empty: addr */
     const struct http_field *fields;
     size_t field_count;
     struct bytes body;

@@ -72,6 +72,12 @@ struct http_exchange *http_exchange_get(struct http_conn *conn)
 
 static void exchange_clean(struct http_exchange *exchange)
 {
+    struct http_loan *loan = exchange->loan;
+    if (loan != NULL) {
+        exchange->loan = NULL;
+        mem_free(loan->sends);
+        loan->returned(loan);
+    }
     buf_recycle(&exchange->head_bytes, HTTP_KEEP_BYTES);
     buf_recycle(&exchange->content, HTTP_KEEP_BYTES);
     buf_recycle(&exchange->out_head, HTTP_KEEP_BYTES);

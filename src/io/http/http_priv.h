@@ -97,6 +97,7 @@ struct http_exchange {
     struct buf out_head; /* head of the answer, and a body that was not built in out; of a stream:
                           * what waits behind out */
     struct buf out;      /* body of the answer; of a stream: what is on its way */
+    struct http_loan *loan; /* the body of the answer, in place of out; NULL: none */
     struct arena arena;
     struct tcp_send_req send;
     struct tcp_send_req interim; /* 100 (Continue) */

@@ -30,7 +30,11 @@ static void write_framing(struct writer *w, const struct http_exchange *exchange
     if (exchange->chunked) {
         http1_write_header(w, HTTP1_HEADER_TRANSFER_ENCODING, BYTES_LITERAL("chunked"));
     } else if (!exchange->streaming) {
-        http1_write_header_u64(w, HTTP1_HEADER_CONTENT_LENGTH, answer->body.len);
+        size_t len = answer->body.len;
+        for (size_t i = 0; exchange->loan != NULL && i < exchange->loan->count; i++) {
+            len += exchange->loan->pieces[i].iov_len;
+        }
+        http1_write_header_u64(w, HTTP1_HEADER_CONTENT_LENGTH, len);
     }
 }
 
@@ -79,12 +83,30 @@ static void answer_on_sent(struct tcp_send_req *req, enum err err)
     http_conn_wake(conn);
 }
 
+/* Sends end in their order, and after a failure all fail: the last one speaks for the answer. */
+static void lent_on_sent(struct tcp_send_req *req, enum err err)
+{
+    (void)req;
+    (void)err;
+}
+
 void http_send_answer(struct http_exchange *exchange)
 {
     struct http_conn *conn = exchange->conn;
+    struct http_loan *loan = exchange->loan;
+    struct iovec *iov = exchange->iov;
+    int count = exchange->iov_count;
     list_push_back(&conn->sending, &exchange->link);
     conn->sending_count++;
-    conn_send(&conn->net, &exchange->send, exchange->iov, exchange->iov_count, answer_on_sent);
+    if (loan != NULL && !exchange->no_body) {
+        loan->sends = mem_alloc_array(loan->count / TCP_IOV_MAX + 1, sizeof(*loan->sends));
+        for (size_t at = 0; at < loan->count; at += TCP_IOV_MAX) {
+            conn_send(&conn->net, &loan->sends[at / TCP_IOV_MAX], iov, count, lent_on_sent);
+            iov = &loan->pieces[at];
+            count = loan->count - at < TCP_IOV_MAX ? (int)(loan->count - at) : TCP_IOV_MAX;
+        }
+    }
+    conn_send(&conn->net, &exchange->send, iov, count, answer_on_sent);
 }
 
 static void answer_made(struct http_exchange *exchange, struct bytes body)
@@ -185,6 +207,26 @@ void http_respond(struct http_request *request, const struct http_answer *answer
     } else if (err != ERR_OK) {
         answer_refusal(exchange, 500, "answer_malformed", "a field is malformed");
     }
+}
+
+void http_respond_lent(struct http_request *request, const struct http_answer *answer,
+                       struct http_loan *loan)
+{
+    struct http_exchange *exchange = http_exchange_of(request);
+    CHECK(!exchange->streaming && answer->body.len == 0);
+    loan->request = request;
+    loan->sends = NULL;
+    exchange->loan = loan;
+    if (!end_without_connection(exchange)) {
+        exchange->keep_alive = conn_goes_on(exchange);
+        enum err err = try_answer(exchange, answer);
+        CHECK(err == ERR_OK);
+    }
+}
+
+void http_loan_recall(struct http_loan *loan)
+{
+    http_conn_close(http_exchange_of(loan->request)->conn);
 }
 
 void http_respond_text(struct http_request *request, uint16_t status, const char *format, ...)

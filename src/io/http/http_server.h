@@ -197,6 +197,25 @@ void http_respond_text(struct http_request *request, uint16_t status, const char
 /* Ends the request without an answer and closes the connection. */
 void http_request_cancel(struct http_request *request);
 
+/* A body that is sent from where it lies, in pieces: many answers may share them. */
+struct http_loan {
+    struct iovec *pieces; /* none of them empty; the server changes the array, never the bytes */
+    size_t count;
+    /* The server needs nothing of it any more; also inside of http_respond_lent. */
+    void (*returned)(struct http_loan *loan);
+    /* Private. */
+    struct http_request *request;
+    struct tcp_send_req *sends;
+};
+
+/* As http_respond, with the loan as the body, whatever its size; answer->body must be empty and the
+ * fields well formed. */
+void http_respond_lent(struct http_request *request, const struct http_answer *answer,
+                       struct http_loan *loan);
+/* Closes the connection of a client that has not taken all of it yet; returned() follows, from the
+ * loop. */
+void http_loan_recall(struct http_loan *loan);
+
 /* A body of unknown length: begin, any number of writes, end. answer->body must be empty. After
  * on_gone writes are accepted and dropped. */
 void http_respond_begin(struct http_request *request, const struct http_answer *answer);
