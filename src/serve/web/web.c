@@ -11,6 +11,7 @@
 #include <stdio.h>
 
 #define CUT_OFF_PATIENCE CLK_MS(200)
+#define DRAIN_PATIENCE   CLK_MS(500)
 
 enum {
     BODY_MAX = 1088 * 1024 /* a znode of the largest size, with all that belongs to it */
@@ -253,4 +254,29 @@ void web_close(struct web *web, void (*on_closed)(struct web *web))
     }
     web_waits_done(web);
     http_server_close(&web->server, on_server_closed);
+}
+
+static void end_drain(struct web *web)
+{
+    if (!web->closing) {
+        loop_timer_cancel(web->loop, &web->patience);
+        web_close(web, web->on_closed);
+    }
+}
+
+static void on_drain_timer(struct loop_timer *timer)
+{
+    end_drain(CONTAINER_OF(timer, struct web, patience));
+}
+
+static void on_web_drained(struct http_server *server)
+{
+    end_drain(CONTAINER_OF(server, struct web, server));
+}
+
+void web_drain(struct web *web, void (*on_closed)(struct web *web))
+{
+    web->on_closed = on_closed;
+    loop_timer_set(web->loop, &web->patience, loop_now(web->loop) + DRAIN_PATIENCE, on_drain_timer);
+    http_server_drain(&web->server, on_web_drained);
 }

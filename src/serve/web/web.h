@@ -27,7 +27,7 @@ struct web;
 struct web_route;
 
 enum {
-    WEB_MOUNTS_MAX = 8,
+    WEB_MOUNTS_MAX = 12,
     WEB_WAITING_MAX = 16384 /* the default of web_config.waiting_max */
 };
 
@@ -64,6 +64,7 @@ struct web_config {
     struct http_limits http;
     size_t waiting_max; /* requests that wait for a change */
     clk_ns held_max;    /* how long an answer may keep its snapshot; then its client is too slow */
+    bool passwords;     /* a token may come as the password of Basic authentication: web_access.h */
 };
 
 /* The server's defaults, with room for a key-value of 512 KB. */
@@ -96,6 +97,7 @@ struct web {
     struct loop_timer next_slice;
     clk_ns turn; /* for which turn_until is the end of the time for long work */
     clk_ns turn_until;
+    struct loop_timer patience; /* of web_drain */
     bool closing;
 
     /* Whose token was looked up last: web_access.c. */
@@ -121,6 +123,8 @@ void web_metrics(struct web *web, struct metrics_set *set);
 /* Gives up what is under way and closes all connections. on_closed, from the loop: the storage is
  * free. Once. */
 void web_close(struct web *web, void (*on_closed)(struct web *web));
+/* Stops listening, lets the requests under way end for a moment, and then as web_close. */
+void web_drain(struct web *web, void (*on_closed)(struct web *web));
 
 /* Who asks, for calls of the node: the principal (the id of the token, or "anonymous"), and the
  * trace id of a "traceparent" field (W3C Trace Context). Borrows from the request. */

@@ -9,6 +9,34 @@
 
 /* ---- who ------------------------------------------------------------------------------------- */
 
+/* What follows this scheme in Authorization; empty: it has another. */
+static struct bytes credentials(const struct http_request *request, struct bytes scheme)
+{
+    struct bytes field = http_request_header(request, BYTES_LITERAL("Authorization"));
+    bool fits = field.len > scheme.len && bytes_eq_nocase(bytes_of(field.data, scheme.len), scheme);
+    return fits ? text_trim(bytes_from(field, scheme.len)) : bytes_of(NULL, 0);
+}
+
+/* RFC 7617 section 2. The user's name says nothing. */
+static struct bytes password_of(const struct http_request *request)
+{
+    struct bytes coded = credentials(request, BYTES_LITERAL("Basic "));
+    struct bytes password = {NULL, 0};
+    if (coded.len == 0) {
+        return password;
+    }
+    struct buf plain;
+    buf_init(&plain, coded.len);
+    if (text_base64_decode(coded, &plain) == ERR_OK) {
+        size_t colon = bytes_find(buf_bytes(&plain), ':');
+        password = bytes_from(buf_bytes(&plain), colon < plain.len ? colon + 1 : colon);
+        password.data = arena_dup(request->arena, password);
+        password.len = password.data == NULL ? 0 : password.len;
+    }
+    buf_done(&plain);
+    return password;
+}
+
 struct bytes web_secret(const struct http_request *request)
 {
     struct bytes secret = {NULL, 0};
@@ -21,11 +49,9 @@ struct bytes web_secret(const struct http_request *request)
     if (secret.len > 0) {
         return secret;
     }
-    static const char scheme[] = "Bearer ";
-    struct bytes field = http_request_header(request, BYTES_LITERAL("Authorization"));
-    bool bears = field.len >= sizeof(scheme) &&
-                 bytes_eq_nocase(bytes_of(field.data, sizeof(scheme) - 1), bytes_of_str(scheme));
-    return bears ? text_trim(bytes_from(field, sizeof(scheme) - 1)) : bytes_of(NULL, 0);
+    secret = credentials(request, BYTES_LITERAL("Bearer "));
+    const struct web *web = CONTAINER_OF_CONST(request->server, struct web, server);
+    return secret.len == 0 && web->config.passwords ? password_of(request) : secret;
 }
 
 struct names {
@@ -120,10 +146,36 @@ bool web_may(const struct web_ask *ask, enum access_resource resource, enum acce
     return who != NULL && access_may(who, resource, need, name);
 }
 
+bool web_may_all(const struct web_ask *ask, enum access_resource resource, enum access_level need,
+                 struct bytes prefix)
+{
+    if (!is_asked(ask->door->web)) {
+        return true;
+    }
+    const struct access_holder *who = web_caller(ask->http);
+    return who != NULL && access_may_all(who, resource, need, prefix);
+}
+
+bool web_ask_password(const struct web_ask *ask)
+{
+    const struct web *web = ask->door->web;
+    const struct access_holder *who = web_caller(ask->http);
+    if (!web->config.passwords || who == NULL ||
+        who != access_anonymous(callers_table(web->edge)) || web_secret(ask->http).len > 0) {
+        return false;
+    }
+    web_refuse_status(ask->door, ask->http, 401, "password_needed",
+                      "give any user's name, and a token's secret as the password");
+    return true;
+}
+
 /* As Consul words it; clients look for the beginning. */
 static void refuse(const struct web_ask *ask, enum access_resource resource, enum access_level need,
                    struct bytes name)
 {
+    if (web_ask_password(ask)) {
+        return;
+    }
     const struct access_holder *who = web_caller(ask->http);
     const char *quote = name.len > 0 ? "\"" : "";
     web_refuse(ask->door, ask->http, ERR_DENIED,
@@ -146,12 +198,7 @@ bool web_refuse_access(const struct web_ask *ask, enum access_resource resource,
 bool web_refuse_access_below(const struct web_ask *ask, enum access_resource resource,
                              enum access_level need, struct bytes prefix)
 {
-    const struct access_holder *who = NULL;
-    if (!is_asked(ask->door->web)) {
-        return false;
-    }
-    who = web_caller(ask->http);
-    if (who != NULL && access_may_all(who, resource, need, prefix)) {
+    if (web_may_all(ask, resource, need, prefix)) {
         return false;
     }
     refuse(ask, resource, need, prefix);
@@ -264,7 +311,8 @@ bool web_refuse_stranger(const struct web_ask *ask)
 
 static void refuse_unknown(const struct web_ask *ask)
 {
-    web_refuse_status(ask->door, ask->http, 403, "unknown_token", "ACL not found");
+    web_refuse_status(ask->door, ask->http, ask->door->web->config.passwords ? 401 : 403,
+                      "unknown_token", "ACL not found");
 }
 
 bool web_refuse_anew(const struct web_ask *ask)

@@ -8,7 +8,8 @@
  *                 |                    | yes
  *                 +- nobody is asked --+- may they, by the route's columns --> handler
  *
- * A token comes as ?token=, X-Consul-Token or Authorization: Bearer. */
+ * A token comes as ?token=, X-Consul-Token or Authorization: Bearer; with web_config.passwords also
+ * as the password of Authorization: Basic, and who lacks one is asked for it with 401. */
 #ifndef WEB_WEB_ACCESS_H
 #define WEB_WEB_ACCESS_H
 
@@ -29,7 +30,13 @@ bool web_asks(const struct web_ask *ask);
 /* Whether the caller may do this to that name: for rows that an answer leaves out. */
 bool web_may(const struct web_ask *ask, enum access_resource resource, enum access_level need,
              struct bytes name);
-/* The same for handlers: true: they may not, and the request was refused with what is missing. */
+/* The same for every name that begins so. */
+bool web_may_all(const struct web_ask *ask, enum access_resource resource, enum access_level need,
+                 struct bytes prefix);
+/* True: the port takes passwords, the caller has shown nothing, and was asked for one. Some clients
+ * send theirs only then. */
+bool web_ask_password(const struct web_ask *ask);
+/* web_may for handlers: true: they may not, and the request was refused with what is missing. */
 bool web_refuse_access(const struct web_ask *ask, enum access_resource resource,
                        enum access_level need, struct bytes name);
 /* The same for every name that begins so. */

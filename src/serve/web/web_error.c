@@ -93,6 +93,10 @@ static void refuse(const struct web_door *door, struct http_request *request,
     if (refusal->allow != NULL) {
         fields[count++] = (struct http_field){BYTES_LITERAL("Allow"), bytes_of_str(refusal->allow)};
     }
+    if (refusal->status == 401) {
+        fields[count++] = (struct http_field){BYTES_LITERAL("WWW-Authenticate"),
+                                              BYTES_LITERAL("Basic realm=\"Flotilla\"")};
+    }
     write_body(door->errors, request, refusal);
     struct http_answer answer = {
         .status = refusal->status,
