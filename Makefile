@@ -9,7 +9,7 @@ DESTDIR ?=
 PREFIX ?= /usr/local
 MESON_BUILD = build/build.ninja
 
-.PHONY: all run test bench bench-raft bench-zookeeper bench-failover bench-restart bench-restore bench-waiting bench-removals bench-groups witness sim sim-mutants explore \
+.PHONY: all run test bench bench-raft bench-zookeeper bench-registry bench-failover bench-restart bench-restore bench-waiting bench-removals bench-groups witness sim sim-mutants explore \
 	explore-mutants chaos chaos-gateway chaos-zookeeper chaos-mutants install clean format pages gates check-fresh help
 
 all: $(MESON_BUILD)
@@ -33,6 +33,7 @@ help:
 	@echo 'make bench      the benchmarks, beside nginx and HAProxy'
 	@echo 'make bench-raft   writes and reads on three nodes, beside ZooKeeper, etcd and libraft (about 15 minutes)'
 	@echo 'make bench-zookeeper   the ZooKeeper port beside ZooKeeper: writes, reads, watches, sessions, memory'
+	@echo 'make bench-registry   the Eureka port with 10,000 instances: heartbeats, lists, deltas'
 	@echo 'make bench-failover   time to the next write after a fault of the leader, beside etcd and ZooKeeper'
 	@echo 'make bench-restart   a node with 256 MB starts after a clean stop and after kill -9'
 	@echo 'make bench-restore   256 MB are restored into three running nodes'
@@ -94,6 +95,11 @@ bench-raft: $(MESON_BUILD)
 	meson setup --reconfigure build >build/reconfigure.log
 	ninja -C build
 	bench/raft
+
+bench-registry: $(MESON_BUILD)
+	tools/bootstrap --bench
+	ninja -C build flotilla
+	bench/registry
 
 bench-zookeeper: $(MESON_BUILD)
 	tools/bootstrap --bench

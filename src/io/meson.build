@@ -15,6 +15,7 @@ foreach module : [
   'tls',
   'conn',
   'json',
+  'xml',
   'doc',
 ]
   subdir(module)

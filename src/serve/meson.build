@@ -1,10 +1,12 @@
 # Layer serve: may use all above, never another door; web is what the HTTP doors share.
 serve_sources = []
-serve_deps = [base_dep, core_dep, proto_dep, io_dep, proxy_dep, node_dep, control_dep, dependency('jansson')]
+serve_deps = [base_dep, core_dep, proto_dep, io_dep, proxy_dep, node_dep, control_dep, dependency('jansson'),
+  dependency('zlib', version: '>=1.2.12')]
 foreach module : [
   'web',
   'api',
   'consul',
+  'eureka',
   'gateway',
   'zookeeper',
 ]

@@ -11,6 +11,7 @@ fuzz_targets = [
   ['snapshot', [io_dep], 'snapshot'],
   ['traffic', [io_dep, declare_dependency(sources: files('../lib/traffic_text.c'))], 'traffic'],
   ['instance', [node_dep], 'instance'],
+  ['eureka', [serve_dep], 'eureka'],
   ['news', [control_dep], 'news'],
   ['peer', [node_dep, declare_dependency(sources: files('../lib/mem_disk.c'))], 'peer'],
   ['gateway', [proxy_dep, declare_dependency(sources: files('../lib/traffic_text.c'))], 'gateway', 'http1'],

@@ -98,6 +98,11 @@ test('wire_restore', python, args: [files('restore_test.py'), flotilla_exe], env
 # From ZooKeeper to here and back: zoo.cfg, import, export, and `flotilla zk`.
 test('wire_zookeeper_move', python, args: [files('zookeeper_move_test.py'), flotilla_exe], env: wire_env, suite: 'wire',
   protocol: 'tap', timeout: 300)
+# Eureka's protocol.
+test('wire_eureka', python, args: [files('eureka_test.py'), flotilla_exe], env: wire_env, suite: 'wire',
+  protocol: 'tap', timeout: 300)
+test('wire_eureka_npm', python, args: [files('eureka_test.py'), flotilla_exe, 'npm', meson.current_build_dir() / 'eureka_npm'],
+  env: wire_env, suite: 'wire', protocol: 'tap', timeout: 300)
 # Services that are registered in ZooKeeper.
 test('wire_discovery', python, args: [files('discovery_test.py'), flotilla_exe], env: wire_env, suite: 'wire',
   protocol: 'tap', timeout: 300)

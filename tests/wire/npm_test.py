@@ -13,7 +13,7 @@ import sys
 from cluster import Cluster
 
 SOURCE = pathlib.Path(__file__).resolve().parent / "clients"
-FILES = ("package.json", "package-lock.json")
+FILES = ("package.json", "package-lock.json", "cases.js")
 
 
 def tried(command, folder):

@@ -38,6 +38,7 @@ struct cli_options {
     bool raise;
     bool keep;
     bool automatic;
+    bool follow;
 };
 
 /* clang-format off */
@@ -168,6 +169,7 @@ int cli_kv_ls(const struct cli_call *call);
 int cli_kv_watch(const struct cli_call *call);
 int cli_kv_export(const struct cli_call *call);
 int cli_kv_import(const struct cli_call *call);
+int cli_import_eureka(const struct cli_call *call);
 int cli_services(const struct cli_call *call);
 int cli_service_mode(const struct cli_call *call);
 int cli_members_ls(const struct cli_call *call);

@@ -222,6 +222,11 @@ static const struct flag FLAGS_EXPORT[] = {
     {"timeout", FLAG_SECONDS, "SECONDS", "wait at most so long for an answer (default 15)",
      offsetof(struct cli_move_options, timeout_s)}};
 
+static const struct flag FLAGS_IMPORT_EUREKA[] = {
+    {"follow", FLAG_SWITCH, NULL, "go on until Ctrl-C: what comes, changes and goes there does so here",
+     offsetof(struct cli_options, follow)},
+    CLI_FLAGS_COMMON};
+
 #define FLAGS_OF(rows) &(const struct flag_table){rows, sizeof(rows) / sizeof((rows)[0])}
 #define NO_FLAGS &(const struct flag_table){NULL, 0}
 
@@ -230,7 +235,8 @@ static const struct cli_command COMMANDS[] = {
      "Every node is a process of its own, with its files in DIR/nK/: its data, flotilla.pid,\n"
      "flotilla.log, access.log (of the gateway).\n"
      "Node k listens on the base ports + 10*(k-1): 8500 HTTP API and Consul API, 8080 gateway,\n"
-     "2181 ZooKeeper, 8300 other nodes. Ctrl-C stops everything in order; a node that dies is started again.\n"
+     "2181 ZooKeeper, 8761 Eureka, 8300 other nodes. Ctrl-C stops everything in order; a node that dies is\n"
+     "started again.\n"
      "SIGHUP replaces the nodes' processes by new ones, one after the other, and no request fails: after\n"
      "a build they run the new program.\n",
      "  flotilla dev --nodes 3 --demo\n"
@@ -619,6 +625,14 @@ static const struct cli_command COMMANDS[] = {
      "  flotilla zk acl /config\n"
      "  flotilla zk acl /config world:anyone:r,auth::cdrwa --auth me -r\n",
      FLAGS_OF(FLAGS_ZK_ACL), cli_zk_acl},
+    {"import eureka", "URL", "copy the instances of a running Eureka here",
+     "URL is what its clients have as defaultZone; its login may also be FLOTILLA_EUREKA_AUTH, as\n"
+     "USER:PASSWORD. An instance stays for one lease, unless its client changes over in that time, or\n"
+     "--follow renews it: that looks every 5 seconds, more often when leases are short. Nothing is\n"
+     "written there. See docs/protocols/eureka.md.\n",
+     "  flotilla import eureka http://eureka1:8761/eureka\n"
+     "  flotilla import eureka http://eureka1:8761/eureka --follow\n",
+     FLAGS_OF(FLAGS_IMPORT_EUREKA), cli_import_eureka},
     {"zookeeper import", "--from HOST:PORT,...", "copy the tree of a running ZooKeeper ensemble here",
      "Data, access lists, versions, times and zxids, so that its clients can change over. Ephemeral\n"
      "nodes belong to their clients and are listed. What is here by the same path is replaced, nothing\n"

@@ -10,6 +10,7 @@ app_sources += files(
   'cli_explain.c',
   'cli_gateway.c',
   'cli_groups.c',
+  'cli_import_eureka.c',
   'cli_kv.c',
   'cli_kv_move.c',
   'cli_kv_rows.c',

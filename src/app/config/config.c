@@ -1,6 +1,8 @@
 /* Defaults and checks of the server's settings. */
 #include "config/config.h"
 
+#include "config/config_priv.h"
+#include "eureka/eureka.h"
 #include "loop/loop.h"
 #include "member/member.h"
 #include "text/text.h"
@@ -11,17 +13,13 @@
 #define PEER_LISTEN_DEFAULT "127.0.0.1:8300"
 #define GATEWAY_DEFAULT     "127.0.0.1:8080"
 #define ZOOKEEPER_DEFAULT   "127.0.0.1:2181"
+#define EUREKA_DEFAULT      "127.0.0.1:8761"
 #define NAME_CHARS          "abcdefghijklmnopqrstuvwxyzABCDEFGHIJKLMNOPQRSTUVWXYZ0123456789-_."
 
 enum {
     TEXTS_CHUNK = 4096,
     TEXTS_MAX = 256 * 1024,
     MIB = 1024 * 1024,
-    STATE_LIMIT_MIN = 16, /* MiB */
-    STATE_LIMIT_MAX = 1 << 30,
-    SCRUB_RATE_MAX = 65536,
-    SCRUB_EVERY_MAX = 365 * 86400,
-    DRAIN_MAX = 86400,
     TICK_MIN_MS = 10,
     TICK_MAX_MS = 600000
 };
@@ -88,6 +86,12 @@ static const struct flag FLAGS[] = {
      " (default: they are at /commands of --http only)", offsetof(struct config, zookeeper_commands)},
     {"zookeeper-tls", FLAG_TEXT, "HOST:PORT", "for ZooKeeper's clients that speak TLS (default: none)",
      offsetof(struct config, zookeeper_tls)},
+    {"eureka", FLAG_TEXT, "HOST:PORT", "for Eureka's clients, or off (default 127.0.0.1:8761)",
+     offsetof(struct config, eureka)},
+    {"eureka-tls", FLAG_TEXT, "HOST:PORT", "the same for clients that speak TLS (default: none)",
+     offsetof(struct config, eureka_tls)},
+    {"eureka-peers", FLAG_LIST, "URL,...", "Eureka servers that are told what this node's clients of"
+     " Eureka do (default: none)", offsetof(struct config, eureka_peers)},
     {"tls-certificate", FLAG_TEXT, "FILE", "PEM: what clients that speak TLS are shown",
      offsetof(struct config, tls_certificate)},
     {"tls-key", FLAG_TEXT, "FILE", "PEM: the key of this certificate",
@@ -576,6 +580,32 @@ static enum err plan_tls(const struct config *config, struct server_plan *plan,
                          : err;
 }
 
+static enum err plan_eureka(const struct config *config, struct server_plan *plan,
+                            struct err_note *note)
+{
+    struct eureka_server *servers = NULL;
+    size_t count = 0;
+    const char *text = config->eureka != NULL ? config->eureka : EUREKA_DEFAULT;
+    plan->eureka_peers = config->eureka_peers;
+    plan->unnamed.eureka = config->eureka == NULL && config->eureka_peers == NULL;
+    enum err err = plan_tls_door(config, "eureka-tls", config->eureka_tls, config->tls_clients,
+                                 &plan->eureka_tls, note);
+    if (err == ERR_OK && !text_is_off(bytes_of_str(text))) {
+        err = plan_api(config, "eureka", text, &plan->eureka, note);
+    }
+    if (plan->eureka.len > 0) {
+        (void)net_addr_format(&plan->eureka, plan->node.eureka_addr);
+    }
+    if (err != ERR_OK || config->eureka_peers == NULL) {
+        return err;
+    }
+    err = plan->eureka.len == 0 && plan->eureka_tls.len == 0
+              ? err_note_set(note, ERR_BAD_INPUT, "it needs --eureka or --eureka-tls")
+              : eureka_servers_parse(bytes_of_str(config->eureka_peers), &servers, &count, note);
+    mem_free(servers);
+    return err == ERR_OK ? err : err_note_wrap(note, err, "--eureka-peers");
+}
+
 static enum err plan_prefixes(const char *flag, const char *text, struct net_prefixes *ret_prefixes,
                               struct err_note *note)
 {
@@ -645,6 +675,9 @@ static enum err plan_addresses(const struct config *config, struct server_plan *
         err = plan_tls(config, plan, note);
     }
     if (err == ERR_OK) {
+        err = plan_eureka(config, plan, note);
+    }
+    if (err == ERR_OK) {
         err = plan_listen(config, &peer, note);
     }
     if (err != ERR_OK) {
@@ -663,11 +696,18 @@ static enum err plan_addresses(const struct config *config, struct server_plan *
         {"zookeeper", &plan->zookeeper},
         {"zookeeper-tls", &plan->zookeeper_tls},
         {"zookeeper-commands", &plan->zookeeper_commands},
+        {"eureka-tls", &plan->eureka_tls},
+        {"eureka", &plan->eureka},
     };
 
     for (size_t i = 0; i < sizeof(all) / sizeof(all[0]); i++) {
         for (size_t k = 0; k < i; k++) {
-            if (all[i].addr->len > 0 && net_addr_eq(all[i].addr, all[k].addr)) {
+            if (all[i].addr == &plan->eureka && plan->unnamed.eureka && plan->eureka.len > 0 &&
+                all[k].addr->len > 0 &&
+                net_addr_port(all[k].addr) == net_addr_port(&plan->eureka)) {
+                plan->eureka.len = 0; /* another door was given its port */
+                plan->node.eureka_addr[0] = '\0';
+            } else if (all[i].addr->len > 0 && net_addr_eq(all[i].addr, all[k].addr)) {
                 return err_note_set(note, ERR_BAD_INPUT, "--%s and --%s need different addresses",
                                     all[k].flag, all[i].flag);
             }
@@ -719,41 +759,10 @@ static enum err plan_lease(const struct config *config, struct node_cfg *cfg, st
     return ERR_OK;
 }
 
-static enum err check_numbers(const struct config *config, struct err_note *note)
-{
-    bool has_id = config->id != CONFIG_ID_UNSET;
-    if (has_id && (config->id == 0 || config->id > NODE_ID_MAX)) {
-        return err_note_set(note, ERR_BAD_INPUT, "--id: a node's number is from 1 to %d",
-                            NODE_ID_MAX);
-    }
-    if (config->edges > NODE_EDGES_MAX) {
-        return err_note_set(note, ERR_BAD_INPUT, "--edges: at most %d", NODE_EDGES_MAX);
-    }
-    if (config->election_priority > RAFT_RELUCTANCE_MAX) {
-        return err_note_set(note, ERR_BAD_INPUT, "--election-priority: from 0 to %d",
-                            RAFT_RELUCTANCE_MAX);
-    }
-    if (config->state_limit > STATE_LIMIT_MAX ||
-        (config->state_limit > 0 && config->state_limit < STATE_LIMIT_MIN)) {
-        return err_note_set(note, ERR_BAD_INPUT, "--state-limit: from %d to %d MiB, or 0 for none",
-                            STATE_LIMIT_MIN, STATE_LIMIT_MAX);
-    }
-    if (config->scrub_rate > SCRUB_RATE_MAX || config->scrub_every > SCRUB_EVERY_MAX) {
-        return err_note_set(note, ERR_BAD_INPUT,
-                            "--scrub-rate is at most %d MiB per second, --scrub-every at most %d "
-                            "seconds",
-                            SCRUB_RATE_MAX, SCRUB_EVERY_MAX);
-    }
-    if (config->drain == 0 || config->drain > DRAIN_MAX) {
-        return err_note_set(note, ERR_BAD_INPUT, "--drain: from 1 to %d seconds", DRAIN_MAX);
-    }
-    return ERR_OK;
-}
-
 enum err config_plan(const struct config *config, struct server_plan *ret_plan,
                      struct err_note *note)
 {
-    enum err err = check_numbers(config, note);
+    enum err err = config_check_numbers(config, note);
     if (err != ERR_OK) {
         return err;
     }

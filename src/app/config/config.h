@@ -45,6 +45,9 @@ struct config {
     const char *gateway_tls;         /* the same */
     const char *gateway_tls_clients; /* as tls_clients */
     const char *zookeeper_tls;       /* the same */
+    const char *eureka;              /* "off" or an address; NULL: nobody has named its port */
+    const char *eureka_tls;          /* an address; NULL: none */
+    const char *eureka_peers;        /* "URL,..."; NULL: none */
     const char *tls_certificate;
     const char *tls_key;
     const char *tls_clients; /* NULL: clients are asked for no certificate */
@@ -91,6 +94,9 @@ struct server_plan {
     struct net_addr zookeeper_commands; /* len 0: no such port */
     struct net_addr zookeeper_tls;      /* len 0: no such port */
     struct net_addr gateway_tls;        /* the same */
+    struct net_addr eureka;             /* the same */
+    struct net_addr eureka_tls;         /* the same */
+    const char *eureka_peers;           /* as in the config, and borrowed from it */
     struct tls_files tls;               /* of clients' ports; borrowed from the config */
     struct tls_files gateway_files;     /* the same certificates for the gateway's clients */
     const char *tls_servers;            /* authorities; NULL: the system's; borrowed likewise */
@@ -107,6 +113,7 @@ struct server_plan {
         bool http;
         bool gateway;
         bool zookeeper;
+        bool eureka;
         bool peers;
     } unnamed;
 

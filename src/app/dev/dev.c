@@ -23,6 +23,8 @@ enum {
     PORT_BASE = 8000,
     PORT_ZOOKEEPER = 181,
     PORT_ZOOKEEPER_KNOWN = 2181, /* with the default base: where its clients look */
+    PORT_EUREKA = 261,
+    PORT_EUREKA_KNOWN = 8761, /* likewise */
     PORT_HTTP = 500,
     PORT_GATEWAY = 80,
     PORT_PEER = 300,
@@ -50,8 +52,8 @@ static const struct flag FLAGS[] = {
      offsetof(struct dev_options, no_secret)},
     {"no-restart", FLAG_SWITCH, NULL, "leave dead what dies",
      offsetof(struct dev_options, no_restart)},
-    {"port-base", FLAG_NUMBER, "N", "HTTP is N+500, gateway N+80, peers N+300, ZooKeeper N+181"
-     " (default 8000, with ZooKeeper at 2181)",
+    {"port-base", FLAG_NUMBER, "N", "HTTP is N+500, gateway N+80, peers N+300, ZooKeeper N+181,"
+     " Eureka N+261 (default 8000, with ZooKeeper at 2181 and Eureka at 8761)",
      offsetof(struct dev_options, port_base)},
     {"loop", FLAG_TEXT, "BACKEND", "auto, uring or epoll (default auto)",
      offsetof(struct dev_options, loop)},
@@ -162,6 +164,21 @@ static enum err check_port(const struct dev *dev, const char *addr_text, const c
                          what, number + 1);
 }
 
+/* Who moves from Eureka has one running at this port: that is no reason not to start. */
+static void choose_eureka(struct dev *dev, uint32_t number)
+{
+    struct dev_place *place = &dev->places[number];
+    unsigned base = (unsigned)dev->options.port_base;
+    struct err_note note = {{0}};
+    (void)snprintf(place->eureka, sizeof(place->eureka), "127.0.0.1:%u",
+                   (base == PORT_BASE ? PORT_EUREKA_KNOWN : base + PORT_EUREKA) +
+                       PORT_STEP * number);
+    if (check_port(dev, place->eureka, "port for Eureka's clients", number, &note) != ERR_OK) {
+        (void)fprintf(stderr, "flotilla dev: left out: %s\n", note.text);
+        memcpy(place->eureka, "off", sizeof("off"));
+    }
+}
+
 static enum err choose_place(struct dev *dev, uint32_t number, struct err_note *note)
 {
     struct dev_place *place = &dev->places[number];
@@ -182,6 +199,9 @@ static enum err choose_place(struct dev *dev, uint32_t number, struct err_note *
     }
     if (err == ERR_OK) {
         err = check_port(dev, place->peer, "peer port", number, note);
+    }
+    if (err == ERR_OK) {
+        choose_eureka(dev, number);
     }
     return err == ERR_OK ? make_dir(place->dir, note) : err;
 }

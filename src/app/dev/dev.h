@@ -14,8 +14,9 @@ struct dev_options {
     bool demo;
     uint64_t exit_after_s; /* 0: until a signal */
     bool no_restart;
-    bool no_secret;     /* the nodes' connections are in the clear */
-    uint64_t port_base; /* HTTP is 500 above, the gateway 80, peers 300, ZooKeeper 181 */
+    bool no_secret; /* the nodes' connections are in the clear */
+    /* HTTP is 500 above, the gateway 80, peers 300, ZooKeeper 181, Eureka 261 */
+    uint64_t port_base;
     const char *loop;
     const char *log_level;
     uint64_t edges;

@@ -32,6 +32,7 @@ struct dev_place {
     char http[DEV_ADDR_MAX];
     char gateway[DEV_ADDR_MAX];
     char zookeeper[DEV_ADDR_MAX];
+    char eureka[DEV_ADDR_MAX]; /* or "off" */
     char peer[DEV_ADDR_MAX];
     char dir[DEV_PATH_MAX];
 };

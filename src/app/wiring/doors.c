@@ -9,6 +9,7 @@
 #include "changes/changes.h"
 #include "check/check.h"
 #include "consul/consul.h"
+#include "eureka/eureka.h"
 #include "gateway/gateway.h"
 #include "log/log.h"
 #include "news/news.h"
@@ -18,24 +19,19 @@
 #include <errno.h>
 #include <semaphore.h>
 
-enum {
-    DRAIN_MS = 500 /* for requests under way when the program stops */
-};
-
 struct edge_doors {
     struct doors *doors;
     struct node_edge *edge;
     struct web web;
     struct api api;
     struct consul consul;
-    struct loop_timer drain_timer;
-    bool drained;
 };
 
 struct doors {
     struct node *node;
     const struct server_plan *plan;
     struct zookeeper *zookeeper; /* NULL: there is no such door */
+    struct eureka *eureka;
     uint32_t count;
     struct edge_doors *edges;
     struct gateway *gateway;
@@ -120,6 +116,7 @@ static void on_edge_listen(void *self)
     struct edge_doors *edge = self;
     struct doors *doors = edge->doors;
     gateway_mount_web(doors->gateway, &edge->web);
+    eureka_mount(doors->eureka, &edge->web);
     if (doors->zookeeper != NULL) {
         zookeeper_mount(doors->zookeeper, &edge->web);
     }
@@ -136,11 +133,12 @@ static void on_edge_listen(void *self)
 }
 
 enum err doors_listen(struct doors *doors, struct gateway *gateway, struct zookeeper *zookeeper,
-                      struct tls_context *const *tls, struct err_note *note)
+                      struct eureka *eureka, struct tls_context *const *tls, struct err_note *note)
 {
     doors->tls = tls;
     doors->gateway = gateway;
     doors->zookeeper = zookeeper;
+    doors->eureka = eureka;
     for (uint32_t i = 0; i < doors->count && doors->err == ERR_OK; i++) {
         run_step(&doors->edges[i], on_edge_listen);
     }
@@ -166,31 +164,10 @@ static void on_web_closed(struct web *web)
     step_done(CONTAINER_OF(web, struct edge_doors, web)->doors);
 }
 
-static void close_web(struct edge_doors *edge)
-{
-    if (!edge->drained) {
-        edge->drained = true;
-        loop_timer_cancel(node_edge_loop(edge->edge), &edge->drain_timer);
-        web_close(&edge->web, on_web_closed);
-    }
-}
-
-static void on_drain_timer(struct loop_timer *timer)
-{
-    close_web(CONTAINER_OF(timer, struct edge_doors, drain_timer));
-}
-
-static void on_web_drained(struct http_server *server)
-{
-    close_web(CONTAINER_OF(server, struct edge_doors, web.server));
-}
-
 static void on_edge_close(void *self)
 {
     struct edge_doors *edge = self;
-    struct loop *loop = node_edge_loop(edge->edge);
-    loop_timer_set(loop, &edge->drain_timer, loop_now(loop) + CLK_MS(DRAIN_MS), on_drain_timer);
-    http_server_drain(&edge->web.server, on_web_drained);
+    web_drain(&edge->web, on_web_closed);
 }
 
 static void on_edge_forget(void *self)
@@ -220,7 +197,7 @@ void doors_close(struct doors *doors)
     if (doors == NULL) {
         return;
     }
-    for (uint32_t i = 0; i < doors->count; i++) { /* together: each may take DRAIN_MS */
+    for (uint32_t i = 0; i < doors->count; i++) { /* together: each may take a moment */
         begin_step(doors->edges[i].edge, on_edge_close, &doors->edges[i]);
     }
     for (uint32_t i = 0; i < doors->count; i++) {

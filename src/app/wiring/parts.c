@@ -4,6 +4,7 @@
 #include "answers/answers.h"
 #include "check/check.h"
 #include "discovery/discovery.h"
+#include "eureka/eureka.h"
 #include "expiry/expiry.h"
 #include "gateway/gateway.h"
 #include "gossip/gossip.h"
@@ -40,7 +41,8 @@ struct parts {
     struct gateway *gateway;
     struct sessions *sessions;
     struct zookeeper *zookeeper; /* NULL: there is no such door */
-    size_t started;              /* so many of them, from the first on */
+    struct eureka *eureka;
+    size_t started; /* so many of them, from the first on */
     bool let_go;
     clk_ns patience; /* with the gateway's clients at the end; 0: none */
     sem_t done;      /* what is being stopped has */
@@ -126,6 +128,26 @@ static enum err start_zookeeper(struct parts *parts, struct err_note *note)
     return err;
 }
 
+static enum err start_eureka(struct parts *parts, struct err_note *note)
+{
+    const struct server_plan *plan = parts->cfg.plan;
+    const struct eureka_cfg cfg = {.addr = plan->eureka,
+                                   .secure = plan->eureka_tls,
+                                   .tls = parts->certificates.shown,
+                                   .trust = parts->certificates.believed,
+                                   .peers = plan->eureka_peers};
+    char addr[NET_ADDR_TEXT_MAX];
+    enum err err = eureka_start(parts->node, &cfg, &parts->eureka, note);
+    if (err == ERR_OK && plan->eureka.len > 0) {
+        log_event(LOG_DOOR_LISTENING, "door=eureka addr=%s", plan->node.eureka_addr);
+    }
+    if (err == ERR_OK && plan->eureka_tls.len > 0) {
+        log_event(LOG_DOOR_LISTENING, "door=eureka-tls addr=%s",
+                  net_addr_format(&plan->eureka_tls, addr));
+    }
+    return err;
+}
+
 static enum err start_node(struct parts *parts, struct err_note *note)
 {
     const struct server_plan *plan = parts->cfg.plan;
@@ -183,7 +205,8 @@ static enum err start_gateway(struct parts *parts, struct err_note *note)
 /* To clients, on any door. */
 static bool speaks_tls(const struct server_plan *plan)
 {
-    return plan->http_tls.len > 0 || plan->zookeeper_tls.len > 0 || plan->gateway_tls.len > 0;
+    return plan->http_tls.len > 0 || plan->zookeeper_tls.len > 0 || plan->gateway_tls.len > 0 ||
+           plan->eureka_tls.len > 0;
 }
 
 static enum err open_certificates(struct parts *parts, struct err_note *note)
@@ -206,8 +229,8 @@ static enum err open_edges(struct parts *parts, struct err_note *note)
 
 static enum err start_http(struct parts *parts, struct err_note *note)
 {
-    return doors_listen(parts->doors, parts->gateway, parts->zookeeper, parts->certificates.shown,
-                        note);
+    return doors_listen(parts->doors, parts->gateway, parts->zookeeper, parts->eureka,
+                        parts->certificates.shown, note);
 }
 
 static enum err start_sessions(struct parts *parts, struct err_note *note)
@@ -312,6 +335,7 @@ STOP(health)
 STOP(members)
 STOP(answers)
 STOP(groups)
+STOP(eureka)
 STOP(expiry)
 
 static void stop_zookeeper(struct parts *parts)
@@ -381,6 +405,7 @@ static const struct part {
     {"edges",        DOOR, open_edges,        close_edges,    close_edges,    NULL},
     {"gateway",      DOOR, start_gateway,     let_go_gateway, stop_gateway,   NULL},
     {"zookeeper",    DOOR, start_zookeeper,   stop_zookeeper, stop_zookeeper, NULL},
+    {"eureka",       DOOR, start_eureka,      stop_eureka,    stop_eureka,    NULL},
     /* Last of the doors: it prints the metrics that all others have registered by then. */
     {"http",         DOOR, start_http,        NULL,           NULL,           NULL},
     {"health",       DUTY, start_health,      stop_health,    stop_health,    NULL},
@@ -465,6 +490,7 @@ void parts_stop(struct parts *parts, bool failed)
     /* The edges' threads may have been in there until the node had stopped. */
     gateway_free(parts->gateway);
     zookeeper_free(parts->zookeeper);
+    eureka_free(parts->eureka);
     certificates_free(&parts->certificates);
     (void)sem_destroy(&parts->done);
     mem_free(parts);

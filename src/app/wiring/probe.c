@@ -74,6 +74,8 @@ enum err probe_ports(struct server_plan *plan, struct err_note *note)
         {"gateway-tls", false, &plan->gateway_tls, NULL},
         {"gateway", plan->unnamed.gateway, &plan->gateway, node->gateway_addr},
         {"zookeeper", plan->unnamed.zookeeper, &plan->zookeeper, node->zookeeper_addr},
+        {"eureka", plan->unnamed.eureka, &plan->eureka, node->eureka_addr},
+        {"eureka-tls", false, &plan->eureka_tls, NULL},
     };
     for (size_t i = 0; i < sizeof(doors) / sizeof(doors[0]); i++) {
         enum err err = probe_door(&doors[i], node, note);

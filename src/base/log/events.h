@@ -180,6 +180,10 @@
       "A door accepts clients at the address.")                                                    \
     X(LOG_DOOR_LEFT_OUT, "door_left_out", WARN,                                                    \
       "Another process has a port that no setting names; name one, if the door is wanted.")        \
+    X(LOG_EUREKA_PEER_FAILING, "eureka_peer_failing", WARN,                                        \
+      "One of --eureka-peers takes no batches; they wait, and are tried again every second.")      \
+    X(LOG_EUREKA_PEER_BACK, "eureka_peer_back", INFO,                                              \
+      "That peer takes batches again.")                                                            \
     X(LOG_ENDPOINT_UNUSABLE, "endpoint_unusable", WARN,                                            \
       "The gateway cannot send requests to instances that have no port or no address.")            \
     X(LOG_NAME_LOST, "name_lost", WARN,                                                            \

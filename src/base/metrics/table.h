@@ -280,6 +280,43 @@
     X(METRIC_GW_ROUTE_DURATION, HIST, "flotilla_gateway_route_duration_us",                        \
       "route",                                                                                     \
       "From a request's first byte to its answer's last, by route.")                               \
+    G("Eureka's clients")                                                                          \
+    X(METRIC_EUREKA_HEARTBEATS, COUNTER, "flotilla_eureka_heartbeats_total",                       \
+      "",                                                                                          \
+      "Heartbeats of known instances, also those that peers have passed on.")                      \
+    X(METRIC_EUREKA_UNKNOWN, COUNTER, "flotilla_eureka_heartbeats_unknown_total",                  \
+      "",                                                                                          \
+      "Heartbeats answered with 404: their clients register again.")                               \
+    X(METRIC_EUREKA_REGISTRATIONS, COUNTER, "flotilla_eureka_registrations_total",                 \
+      "",                                                                                          \
+      "Registrations, also those that have changed nothing.")                                      \
+    X(METRIC_EUREKA_LEFT_OUT, COUNTER, "flotilla_eureka_metadata_left_out_total",                  \
+      "",                                                                                          \
+      "Pairs of metadata beyond Consul's limits: only Eureka's clients see them.")                 \
+    X(METRIC_EUREKA_LISTS, COUNTER, "flotilla_eureka_lists_total",                                 \
+      "",                                                                                          \
+      "Whole lists, apps and virtual addresses that were sent.")                                   \
+    X(METRIC_EUREKA_DELTAS, COUNTER, "flotilla_eureka_deltas_total",                               \
+      "",                                                                                          \
+      "Deltas that were sent.")                                                                    \
+    X(METRIC_EUREKA_RENDERED, COUNTER, "flotilla_eureka_pages_rendered_total",                     \
+      "",                                                                                          \
+      "Pages of up to 64 instances that were written anew for an answer.")                         \
+    X(METRIC_EUREKA_CUT_OFF, COUNTER, "flotilla_eureka_cut_off_total",                             \
+      "",                                                                                          \
+      "Slow clients that lost their connection, because old lists took too much memory.")          \
+    X(METRIC_EUREKA_TAKEN, COUNTER, "flotilla_eureka_peer_taken_total",                            \
+      "",                                                                                          \
+      "Changes in the batches of real Eureka servers.")                                            \
+    X(METRIC_EUREKA_SENT, COUNTER, "flotilla_eureka_peer_sent_total",                              \
+      "",                                                                                          \
+      "Changes that --eureka-peers have taken.")                                                   \
+    X(METRIC_EUREKA_DROPPED, COUNTER, "flotilla_eureka_peer_dropped_total",                        \
+      "",                                                                                          \
+      "Changes that found a peer's queue full; it learns them by later heartbeats.")               \
+    X(METRIC_EUREKA_WAITING, GAUGE, "flotilla_eureka_peer_waiting",                                \
+      "",                                                                                          \
+      "Changes that wait for --eureka-peers.")                                                     \
     G("ZooKeeper's clients")                                                                       \
     X(METRIC_ZK_ACCEPTED, COUNTER, "flotilla_zookeeper_connections_total",                         \
       "edge",                                                                                      \

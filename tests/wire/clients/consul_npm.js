@@ -4,18 +4,10 @@
 
 const assert = require("node:assert");
 const Consul = require("consul");
+const { run, until } = require("./cases.js");
 
 const clients = process.argv.slice(2).map((port) => new Consul({ host: "127.0.0.1", port: Number(port) }));
 const [first, second, third] = clients;
-
-async function until(condition, claim) {
-  const end = Date.now() + 30000;
-  while (Date.now() < end) {
-    if (await condition()) return;
-    await new Promise((done) => setTimeout(done, 20));
-  }
-  throw new Error(`never: ${claim}`);
-}
 
 // Resolves with the first change that satisfies the condition.
 function changed(watch, condition) {
@@ -135,21 +127,4 @@ const cases = {
   },
 };
 
-async function main() {
-  const names = Object.keys(cases);
-  let failed = 0;
-  console.log(`1..${names.length}`);
-  for (const [number, name] of names.entries()) {
-    try {
-      await cases[name]();
-      console.log(`ok ${number + 1} - ${name}`);
-    } catch (error) {
-      failed += 1;
-      console.log(String(error.stack || error).replace(/^/gm, "# "));
-      console.log(`not ok ${number + 1} - ${name}`);
-    }
-  }
-  process.exit(failed === 0 ? 0 : 1);
-}
-
-main();
+run(cases);

@@ -1,0 +1,374 @@
+/* flotilla import eureka: the instances of a running Eureka are registered here, as a peer would.
+ *
+ *   its list --> what is new or has changed: Register; the rest: Heartbeat; what has gone: Cancel
+ *            --> batches for the node's API --> what the node does not know (404) is new again
+ *
+ * A copy is a millisecond older than its instance. So the first heartbeat of a client that changes
+ * over makes it register, and from then on no word of this command can take it away. */
+#include "cli/cli_priv.h"
+
+#include "cli/cli_dump.h"
+#include "eureka/eureka.h"
+#include "eureka/eureka_instance.h"
+#include "text/text.h"
+#include "json/json_in.h"
+
+#include <stdio.h>
+#include <stdlib.h>
+
+enum {
+    LIST_MAX = 512 * 1024 * 1024,
+    BATCH_CHANGES = 250,
+    BATCH_FULL = 256 * 1024,
+    BATCH_MAX = 16 * 1024 * 1024,
+    PAUSE_MAX_MS = 5000,
+    PAUSE_STEP_MS = 100
+};
+
+struct eureka_import {
+    struct cli_work work;
+    struct eureka_server server;
+    json_t *known;   /* by app and id: what was said of it last */
+    json_t *changes; /* that are to be said */
+    bool troubled;   /* the last round has failed, and said why */
+
+    /* Of one round. */
+    struct import_round {
+        size_t instances;
+        size_t registered;
+        size_t removed;
+        size_t refused;
+        size_t lost; /* here, since the round before */
+        uint64_t pause_ms;
+    } round;
+};
+
+/* ---- their list ------------------------------------------------------------------------------ */
+
+static enum err read_login(struct eureka_server *server)
+{
+    const char *login = getenv("FLOTILLA_EUREKA_AUTH");
+    if (login == NULL || login[0] == '\0' || server->authorization[0] != '\0') {
+        return ERR_OK;
+    }
+    struct buf value;
+    buf_init(&value, sizeof(server->authorization));
+    enum err err = buf_append(&value, BYTES_LITERAL("Basic "));
+    err = err == ERR_OK ? text_base64_encode(bytes_of_str(login), &value) : err;
+    if (err == ERR_OK) {
+        err =
+            bytes_to_cstr(buf_bytes(&value), server->authorization, sizeof(server->authorization));
+    }
+    buf_done(&value);
+    return err;
+}
+
+static enum err judge_list(const struct http_reply *reply, json_t **ret_list, struct err_note *note)
+{
+    if (reply->status != 200) {
+        const char *hint = reply->status == 401   ? ": it wants a login, or another one"
+                           : reply->status == 404 ? ": the URL usually ends in /eureka"
+                                                  : "";
+        return err_note_set(note, ERR_DENIED, "status %u%s", reply->status, hint);
+    }
+    enum err err = json_in_parse(buf_bytes(&reply->body), EUREKA_DEPTH_MAX, ret_list, note);
+    if (err == ERR_OK && json_is_object(json_object_get(*ret_list, "applications"))) {
+        return ERR_OK;
+    }
+    json_decref(err == ERR_OK ? *ret_list : NULL);
+    return err_note_set(note, ERR_BAD_INPUT, "its answer is no list of Eureka's");
+}
+
+static enum err fetch_list(const struct eureka_import *self, json_t **ret_list,
+                           struct err_note *note)
+{
+    const struct eureka_server *server = &self->server;
+    const struct tls_trust trust = {.authorities = getenv("FLOTILLA_TLS_SERVERS")};
+    const struct http_field fields[] = {
+        {BYTES_LITERAL("Accept"), BYTES_LITERAL("application/json")},
+        {BYTES_LITERAL("Authorization"), bytes_of_str(server->authorization)}};
+    char target[EUREKA_URL_MAX + 8];
+    (void)snprintf(target, sizeof(target), "%s/apps/", server->path);
+    struct http_call call = {.method = HTTP1_METHOD_GET,
+                             .target = bytes_of_str(target),
+                             .host = bytes_of_str(server->authority),
+                             .fields = fields,
+                             .field_count = server->authorization[0] != '\0' ? 2 : 1,
+                             .trust = server->tls ? &trust : NULL,
+                             .server_name = bytes_of_str(server->host),
+                             .timeout = CLK_S(self->work.options.timeout_s),
+                             .body_max = LIST_MAX};
+    struct http_reply reply;
+    size_t count = 0;
+    enum err err = net_resolve(server->host, server->port, &call.addr, 1, &count, note);
+    err = err == ERR_OK ? http_call(&call, &reply, note) : err;
+    if (err == ERR_OK) {
+        err = judge_list(&reply, ret_list, note);
+        http_reply_done(&reply);
+    }
+    return err == ERR_OK ? err : err_note_wrap(note, err, "%s", server->shown);
+}
+
+/* Old servers write a list of one as that one. NULL: behind the last. */
+static json_t *nth_of(json_t *list, size_t number)
+{
+    return json_is_object(list) && number == 0 ? list : json_array_get(list, number);
+}
+
+/* ---- what is to be said ---------------------------------------------------------------------- */
+
+/* about: its app, id and timestamp; info: NULL, or the instance. */
+static void plan_change(struct eureka_import *self, const json_t *about, const char *action,
+                        json_t *info)
+{
+    json_t *change = json_pack(
+        "{sOsOsOsOsssO*}", "appName", json_object_get(about, "app"), "id",
+        json_object_get(about, "id"), "lastDirtyTimestamp", json_object_get(about, "dirty"),
+        "status", json_object_get(about, "override"), "action", action, "instanceInfo", info);
+    int rc = json_array_append_new(self->changes, change);
+    CHECK(rc == 0);
+}
+
+/* All that tells whether it has changed. NULL: it is no instance that can be copied. */
+static json_t *describe_instance(json_t *info, const struct eureka_instance *instance)
+{
+    const struct eureka_now *now = &instance->now;
+    struct bytes id = instance->texts[EUREKA_ID];
+    return json_pack("{sOss%sIsisssO*}", "app", json_object_get(info, "app"), "id", id.data, id.len,
+                     "dirty", (json_int_t)(now->dirty_ms > 1 ? now->dirty_ms - 1 : 1), "status",
+                     (int)now->status, "override",
+                     registry_state_name(now->override != 0 ? now->override : REGISTRY_UP),
+                     "metadata", json_object_get(info, "metadata"));
+}
+
+static void tell_refused(struct eureka_import *self, const char *app, const char *id,
+                         const char *why)
+{
+    char shown[3][CLI_SHOWN_MAX];
+    self->round.refused++;
+    (void)client_fail(&self->work.client, CLIENT_FAILED, "%s/%s is left out: %s",
+                      cli_dump_shown(bytes_of_str(app), shown[0]),
+                      cli_dump_shown(bytes_of_str(id), shown[1]),
+                      cli_dump_shown(bytes_of_str(why), shown[2]));
+}
+
+static json_t *name_of_instance(const char *app, const char *id)
+{
+    return json_sprintf("%zu %s%s", strlen(app), app, id);
+}
+
+static void plan_instance(struct eureka_import *self, json_t *info, json_t *seen,
+                          struct eureka_room *room)
+{
+    struct eureka_instance instance;
+    struct err_note note = {{0}};
+    const char *app = client_text(info, "app");
+    if (json_object_get(json_object_get(info, "metadata"), EUREKA_OURS "origin") != NULL) {
+        return; /* one of Consul's or ZooKeeper's, which that server has from a Flotilla */
+    }
+    if (eureka_read_object(info, bytes_of_str(app), room, &instance, &note) != ERR_OK) {
+        tell_refused(self, app, client_text(info, "instanceId"), note.text);
+        return;
+    }
+    json_t *about = describe_instance(info, &instance);
+    json_t *name = name_of_instance(app, client_text(about, "id"));
+    const json_t *before = json_object_get(self->known, json_string_value(name));
+    uint64_t pause_ms = (uint64_t)instance.lease_s * 1000 / 3;
+    self->round.pause_ms = pause_ms < self->round.pause_ms ? pause_ms : self->round.pause_ms;
+    self->round.instances++;
+    int rc = json_object_set(info, "lastDirtyTimestamp", json_object_get(about, "dirty"));
+    bool same = json_equal(before, about);
+    plan_change(self, about, same ? "Heartbeat" : "Register", same ? NULL : info);
+    if (before != NULL &&
+        !json_equal(json_object_get(before, "override"), json_object_get(about, "override"))) {
+        plan_change(self, about, "StatusUpdate", NULL);
+    }
+    rc |= json_object_set_new(seen, json_string_value(name), about);
+    CHECK(rc == 0);
+    json_decref(name);
+}
+
+/* What is known afterwards. */
+static json_t *plan_changes(struct eureka_import *self, json_t *list)
+{
+    json_t *apps = json_object_get(json_object_get(list, "applications"), "application");
+    json_t *seen = json_object();
+    struct eureka_room room;
+    eureka_room_init(&room);
+    for (size_t i = 0; nth_of(apps, i) != NULL; i++) {
+        json_t *instances = json_object_get(nth_of(apps, i), "instance");
+        for (size_t k = 0; nth_of(instances, k) != NULL; k++) {
+            plan_instance(self, nth_of(instances, k), seen, &room);
+        }
+    }
+    eureka_room_done(&room);
+    for (void *at = json_object_iter(self->known); at != NULL;
+         at = json_object_iter_next(self->known, at)) {
+        if (json_object_get(seen, json_object_iter_key(at)) == NULL) {
+            plan_change(self, json_object_iter_value(at), "Cancel", NULL);
+        }
+    }
+    return seen;
+}
+
+/* ---- saying it ------------------------------------------------------------------------------- */
+
+static void take_result(struct eureka_import *self, const json_t *change, const json_t *result,
+                        json_t *seen)
+{
+    const char *action = client_text(change, "action");
+    uint64_t status = client_number(result, "statusCode");
+    bool registers = strcmp(action, "Register") == 0;
+    bool cancels = strcmp(action, "Cancel") == 0;
+    /* 409: it has changed over */
+    if (status == 200 || status == 409 || (status == 404 && cancels)) {
+        self->round.registered += registers ? 1 : 0;
+        self->round.removed += cancels && status == 200 ? 1 : 0;
+        return;
+    }
+    if (status == 404) {
+        self->round.lost++;
+    } else {
+        tell_refused(self, client_text(change, "appName"), client_text(change, "id"),
+                     client_text(result, "error"));
+    }
+    json_t *name = name_of_instance(client_text(change, "appName"), client_text(change, "id"));
+    (void)json_object_del(seen, json_string_value(name)); /* so it is registered the next time */
+    json_decref(name);
+}
+
+static int append_dumped(const char *text, size_t len, void *to)
+{
+    return buf_append(to, bytes_of(text, len)) == ERR_OK ? 0 : -1;
+}
+
+/* Some from *next on, which is moved behind them. */
+static enum err write_changes(const json_t *changes, size_t *next, struct buf *to)
+{
+    struct writer w = writer_of(to);
+    write_raw(&w, BYTES_LITERAL("{\"replicationList\":["));
+    for (size_t i = 0;
+         *next < json_array_size(changes) && i < BATCH_CHANGES && to->len < BATCH_FULL; i++) {
+        write_raw(&w, i > 0 ? BYTES_LITERAL(",") : BYTES_LITERAL(""));
+        if (json_dump_callback(json_array_get(changes, (*next)++), append_dumped, to,
+                               JSON_COMPACT) != 0) {
+            return ERR_TOO_LARGE;
+        }
+    }
+    write_raw(&w, BYTES_LITERAL("]}"));
+    return w.err;
+}
+
+static enum err send_changes(struct eureka_import *self, size_t *next, json_t *seen,
+                             struct err_note *note)
+{
+    size_t first = *next;
+    struct http_reply reply = {.status = 0};
+    json_t *answer = NULL;
+    struct buf body;
+    buf_init(&body, BATCH_MAX);
+    enum err err = write_changes(self->changes, next, &body);
+    err = err != ERR_OK
+              ? err_note_set(note, err, "an instance is far too large")
+              : client_try(&self->work.client, HTTP1_METHOD_POST, BYTES_LITERAL(EUREKA_IMPORT_PATH),
+                           buf_bytes(&body), &reply, note);
+    if (err == ERR_OK &&
+        (reply.status != 200 || client_parse(buf_bytes(&reply.body), &answer) != ERR_OK)) {
+        char shown[CLI_SHOWN_MAX];
+        err = err_note_set(note, ERR_DENIED, "%s: status %u: %s", self->work.client.addr_text,
+                           reply.status, cli_dump_shown(buf_bytes(&reply.body), shown));
+    }
+    for (size_t i = first; err == ERR_OK && i < *next; i++) {
+        take_result(self, json_array_get(self->changes, i),
+                    json_array_get(json_object_get(answer, "responseList"), i - first), seen);
+    }
+    json_decref(answer);
+    http_reply_done(&reply);
+    buf_done(&body);
+    return err;
+}
+
+static enum err import_once(struct eureka_import *self, struct err_note *note)
+{
+    json_t *list = NULL;
+    enum err err = fetch_list(self, &list, note);
+    if (err != ERR_OK) {
+        return err;
+    }
+    self->round = (struct import_round){.pause_ms = PAUSE_MAX_MS};
+    json_t *seen = plan_changes(self, list);
+    for (size_t next = 0; err == ERR_OK && next < json_array_size(self->changes);) {
+        err = send_changes(self, &next, seen, note);
+    }
+    json_decref(err == ERR_OK ? self->known : seen);
+    self->known = err == ERR_OK ? seen : self->known;
+    (void)json_array_clear(self->changes);
+    json_decref(list);
+    return err;
+}
+
+static int print_round(const struct eureka_import *self)
+{
+    const struct import_round *round = &self->round;
+    char line[160];
+    int len = snprintf(line, sizeof(line),
+                       self->work.options.json
+                           ? "{\"instances\":%zu,\"copied\":%zu,\"removed\":%zu,\"left_out\":%zu}\n"
+                           : "instances there: %zu, copied: %zu, removed: %zu, left out: %zu\n",
+                       round->instances, round->registered, round->removed, round->refused);
+    return client_print(&self->work.client, bytes_of(line, (size_t)len));
+}
+
+/* Either side may be away for a while; meanwhile the leases run. */
+static int follow_eureka(struct eureka_import *self)
+{
+    int code = CLIENT_OK;
+    while (code == CLIENT_OK) {
+        struct err_note note = {{0}};
+        for (uint64_t ms = 0; ms < self->round.pause_ms; ms += PAUSE_STEP_MS) {
+            cli_pause_ms(PAUSE_STEP_MS);
+            ms = self->round.lost > 0 && !self->troubled ? self->round.pause_ms : ms;
+        }
+        enum err err = import_once(self, &note);
+        if (err != ERR_OK && !self->troubled) {
+            (void)client_fail(&self->work.client, CLIENT_FAILED, "%s; trying again", note.text);
+        } else if (err == ERR_OK &&
+                   (self->troubled || self->round.registered + self->round.removed > 0)) {
+            code = print_round(self);
+        }
+        self->troubled = err != ERR_OK;
+    }
+    return code;
+}
+
+int cli_import_eureka(const struct cli_call *call)
+{
+    struct eureka_import self = {.known = NULL};
+    struct err_note note = {{0}};
+    int code = cli_begin(call, 1, 1, &self.work);
+    if (self.work.ended) {
+        return code;
+    }
+    if (eureka_server_parse(bytes_of_str(self.work.words.at[0]), &self.server, &note) != ERR_OK) {
+        return cli_usage(call, "%s", note.text);
+    }
+    if (read_login(&self.server) != ERR_OK) {
+        return cli_usage(call, "FLOTILLA_EUREKA_AUTH is too long");
+    }
+    self.known = json_object();
+    self.changes = json_array();
+    enum err err = import_once(&self, &note);
+    bool answered = err == ERR_DENIED || err == ERR_BAD_INPUT || err == ERR_TOO_LARGE;
+    code = err == ERR_OK
+               ? print_round(&self)
+               : client_fail(&self.work.client, answered ? CLIENT_FAILED : CLIENT_UNREACHABLE, "%s",
+                             note.text);
+    if (code == CLIENT_OK) {
+        code = self.work.options.follow ? follow_eureka(&self)
+               : self.round.refused > 0 ? CLIENT_FAILED
+                                        : CLIENT_OK;
+    }
+    json_decref(self.known);
+    json_decref(self.changes);
+    return code;
+}

@@ -1,0 +1,129 @@
+/* XML from outside: expat's events become a tree. See xml_in.h. */
+#include "xml/xml_in.h"
+
+#include <expat.h>
+#include <limits.h>
+
+struct xml_reading {
+    XML_Parser parser;
+    json_t *open[XML_DEPTH_MAX + 1]; /* the document, and the elements that have not ended */
+    size_t depth;
+    bool is_leaf;      /* the innermost one has had no child */
+    struct buf text;   /* of it */
+    const char *fault; /* why it was stopped; NULL: it was not */
+};
+
+static void stop_reading(struct xml_reading *r, const char *fault)
+{
+    r->fault = fault;
+    (void)XML_StopParser(r->parser, XML_FALSE);
+}
+
+/* Takes the value. The library fails for want of memory only. */
+static void set_member(json_t *object, struct bytes key, json_t *value)
+{
+    int rc = json_object_setn_new_nocheck(object, (const char *)key.data, key.len, value);
+    CHECK(rc == 0);
+}
+
+static json_t *string_of(struct bytes text)
+{
+    return json_stringn_nocheck(text.len == 0 ? "" : (const char *)text.data, text.len);
+}
+
+/* Takes the child. */
+static void add_child(json_t *parent, const char *name, json_t *child)
+{
+    json_t *before = json_object_get(parent, name);
+    if (before == NULL) {
+        set_member(parent, bytes_of_str(name), child);
+        return;
+    }
+    if (!json_is_array(before)) {
+        before = json_pack("[O]", before);
+        set_member(parent, bytes_of_str(name), before);
+    }
+    int rc = json_array_append_new(before, child);
+    CHECK(rc == 0);
+}
+
+static void on_element(void *self, const XML_Char *name, const XML_Char **attributes)
+{
+    struct xml_reading *r = self;
+    (void)name;
+    if (r->fault != NULL || r->depth == XML_DEPTH_MAX) {
+        stop_reading(r, "too many elements inside each other");
+        return;
+    }
+    json_t *element = json_object();
+    r->open[++r->depth] = element;
+    for (size_t i = 0; attributes[i] != NULL; i += 2) {
+        buf_clear(&r->text);
+        enum err err = buf_printf(&r->text, "@%s", attributes[i]);
+        CHECK(err == ERR_OK);
+        set_member(element, buf_bytes(&r->text), string_of(bytes_of_str(attributes[i + 1])));
+    }
+    buf_clear(&r->text);
+    r->is_leaf = true;
+}
+
+static void on_element_end(void *self, const XML_Char *name)
+{
+    struct xml_reading *r = self;
+    if (r->fault != NULL) {
+        return;
+    }
+    json_t *element = r->open[r->depth--];
+    if (r->is_leaf && json_object_size(element) == 0) {
+        json_decref(element);
+        element = string_of(buf_bytes(&r->text));
+    } else if (r->is_leaf) {
+        set_member(element, BYTES_LITERAL("$"), string_of(buf_bytes(&r->text)));
+    }
+    add_child(r->open[r->depth], name, element);
+    r->is_leaf = false;
+}
+
+static void on_letters(void *self, const XML_Char *letters, int len)
+{
+    struct xml_reading *r = self;
+    enum err err = r->is_leaf ? buf_append(&r->text, bytes_of(letters, (size_t)len)) : ERR_OK;
+    CHECK(err == ERR_OK);
+}
+
+static void on_doctype(void *self, const XML_Char *name, const XML_Char *system,
+                       const XML_Char *public, int has_subset)
+{
+    (void)name;
+    (void)system;
+    (void)public;
+    (void)has_subset;
+    stop_reading(self, "a document type is not taken");
+}
+
+enum err xml_in_parse(struct bytes text, json_t **ret_root, struct err_note *note)
+{
+    CHECK(text.len <= INT_MAX);
+    struct xml_reading r = {.parser = XML_ParserCreate(NULL), .open = {json_object()}};
+    CHECK(r.parser != NULL);
+    buf_init(&r.text, 2 * text.len + 2); /* no encoding's letters grow more as UTF-8 */
+    XML_SetUserData(r.parser, &r);
+    XML_SetElementHandler(r.parser, on_element, on_element_end);
+    XML_SetCharacterDataHandler(r.parser, on_letters);
+    XML_SetStartDoctypeDeclHandler(r.parser, on_doctype);
+    enum err err = ERR_OK;
+    if (XML_Parse(r.parser, (const char *)text.data, (int)text.len, XML_TRUE) == XML_STATUS_OK) {
+        *ret_root = json_incref(r.open[0]);
+    } else {
+        err = err_note_set(note, ERR_BAD_INPUT, "line %lu, column %lu: %s",
+                           XML_GetCurrentLineNumber(r.parser),
+                           XML_GetCurrentColumnNumber(r.parser) + 1,
+                           r.fault != NULL ? r.fault : XML_ErrorString(XML_GetErrorCode(r.parser)));
+    }
+    for (size_t i = 0; i <= r.depth; i++) {
+        json_decref(r.open[i]);
+    }
+    buf_done(&r.text);
+    XML_ParserFree(r.parser);
+    return err;
+}

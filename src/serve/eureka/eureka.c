@@ -1,0 +1,177 @@
+/* Opens the door on its edge, and closes it again; see eureka.h. */
+#include "eureka/eureka.h"
+
+#include "eureka/eureka_priv.h"
+
+#include <semaphore.h>
+#include <stdio.h>
+
+static const struct {
+    enum metric_id id;
+    size_t offset;
+} COUNTED[] = {
+    {METRIC_EUREKA_HEARTBEATS, offsetof(struct eureka_stats, heartbeats)},
+    {METRIC_EUREKA_UNKNOWN, offsetof(struct eureka_stats, unknown)},
+    {METRIC_EUREKA_REGISTRATIONS, offsetof(struct eureka_stats, registrations)},
+    {METRIC_EUREKA_LEFT_OUT, offsetof(struct eureka_stats, left_out)},
+    {METRIC_EUREKA_LISTS, offsetof(struct eureka_stats, lists)},
+    {METRIC_EUREKA_DELTAS, offsetof(struct eureka_stats, deltas)},
+    {METRIC_EUREKA_RENDERED, offsetof(struct eureka_stats, rendered)},
+    {METRIC_EUREKA_CUT_OFF, offsetof(struct eureka_stats, cut_off)},
+    {METRIC_EUREKA_TAKEN, offsetof(struct eureka_stats, taken)},
+    {METRIC_EUREKA_SENT, offsetof(struct eureka_stats, sent)},
+    {METRIC_EUREKA_DROPPED, offsetof(struct eureka_stats, dropped)},
+    {METRIC_EUREKA_WAITING, offsetof(struct eureka_stats, waiting)},
+};
+
+enum {
+    COUNTED_COUNT = sizeof(COUNTED) / sizeof(COUNTED[0])
+};
+
+struct eureka {
+    struct eureka_cfg cfg;
+    struct node_edge *edge; /* NULL: there is no port */
+    struct web web;
+    struct eureka_door door;
+    struct eureka_door imports[NODE_EDGES_MAX];
+    struct metric_entry entries[COUNTED_COUNT];
+    char peer_names[EUREKA_PEERS_MAX * (EUREKA_URL_MAX + 16)];
+
+    sem_t answered;
+    enum err err; /* of the start */
+    struct err_note note;
+    void (*on_stopped)(void *self);
+    void *stopped_self;
+};
+
+static enum err open_peers(struct eureka *eureka)
+{
+    struct eureka_server *servers = NULL;
+    size_t count = 0;
+    enum err err =
+        eureka_servers_parse(bytes_of_str(eureka->cfg.peers), &servers, &count, &eureka->note);
+    for (size_t i = 0; err == ERR_OK && i < count; i++) {
+        size_t used = strlen(eureka->peer_names);
+        (void)snprintf(eureka->peer_names + used, sizeof(eureka->peer_names) - used, "%s%s",
+                       i > 0 ? ", " : "", servers[i].shown);
+    }
+    if (err == ERR_OK) {
+        eureka->door.peers = eureka_peers_new(&eureka->door, servers, count,
+                                              eureka->cfg.trust[node_edge_number(eureka->edge)]);
+    }
+    mem_free(servers);
+    return err;
+}
+
+static void open_port(void *self)
+{
+    struct eureka *eureka = self;
+    const struct eureka_cfg *cfg = &eureka->cfg;
+    struct http_server *server = &eureka->web.server;
+    struct web_config config = WEB_CONFIG_DEFAULT;
+    config.passwords = true;
+    config.http.connections_max = 65536; /* each instance keeps one or two */
+    web_open(&eureka->web, eureka->edge, &config);
+    eureka_door_mount(&eureka->door, &eureka->web);
+    eureka->door.peer_names = eureka->peer_names;
+    eureka->door.lists = eureka_lists_new(&eureka->door);
+    enum err err = cfg->peers != NULL ? open_peers(eureka) : ERR_OK;
+    if (err == ERR_OK && cfg->addr.len > 0) {
+        err = http_server_listen(server, &cfg->addr, NULL, false, &eureka->note);
+    }
+    if (err == ERR_OK && cfg->secure.len > 0) {
+        err = http_server_listen(server, &cfg->secure, cfg->tls[node_edge_number(eureka->edge)],
+                                 false, &eureka->note);
+    }
+    eureka->err = err;
+    (void)sem_post(&eureka->answered);
+}
+
+static void tell_answered(void *self)
+{
+    (void)sem_post(&((struct eureka *)self)->answered);
+}
+
+static void await_edge(struct eureka *eureka)
+{
+    while (sem_wait(&eureka->answered) != 0) {
+        /* interrupted */
+    }
+}
+
+enum err eureka_start(struct node *node, const struct eureka_cfg *cfg, struct eureka **ret_eureka,
+                      struct err_note *note)
+{
+    struct eureka *eureka = mem_alloc_aligned(64, sizeof(*eureka));
+    int rc = sem_init(&eureka->answered, 0, 0);
+    CHECK(rc == 0);
+    eureka->cfg = *cfg;
+    if (cfg->addr.len > 0 || cfg->secure.len > 0) {
+        eureka->edge = node_edge_at(node, node_edge_count(node) - 1);
+        enum err posted = node_edge_post(eureka->edge, open_port, eureka);
+        CHECK(posted == ERR_OK);
+        await_edge(eureka);
+    }
+    enum err err = eureka->err;
+    if (err != ERR_OK) {
+        *note = eureka->note;
+        eureka_stop(eureka, tell_answered, eureka);
+        await_edge(eureka);
+        eureka_free(eureka);
+        return err_note_wrap(note, err, "eureka");
+    }
+    for (size_t i = 0; i < COUNTED_COUNT; i++) {
+        eureka->entries[i] = metric_of(COUNTED[i].id);
+        eureka->entries[i].labels = "";
+        eureka->entries[i].metric = (char *)&eureka->door.stats + COUNTED[i].offset;
+        metrics_add(node_metrics(node), &eureka->entries[i]);
+    }
+    *ret_eureka = eureka;
+    return ERR_OK;
+}
+
+void eureka_mount(struct eureka *eureka, struct web *web)
+{
+    static const struct web_route routes[] = {
+        {EUREKA_IMPORT_PATH, WEB_POST, ACCESS_SERVICE, WEB_ASKS, eureka_batch},
+    };
+    struct web_door *door = &eureka->imports[node_edge_number(web->edge)].door;
+    *door = (struct web_door){.errors = WEB_ERRORS_JSON, .routes = routes, .route_count = 1};
+    web_mount(web, BYTES_LITERAL(EUREKA_IMPORT_PATH), door);
+}
+
+static void on_port_closed(struct web *web)
+{
+    struct eureka *eureka = CONTAINER_OF(web, struct eureka, web);
+    eureka_lists_free(eureka->door.lists);
+    if (eureka->door.peers != NULL) {
+        eureka_peers_close(eureka->door.peers, eureka->on_stopped, eureka->stopped_self);
+    } else {
+        eureka->on_stopped(eureka->stopped_self);
+    }
+}
+
+static void close_port(void *self)
+{
+    web_drain(&((struct eureka *)self)->web, on_port_closed);
+}
+
+void eureka_stop(struct eureka *eureka, void (*on_stopped)(void *self), void *self)
+{
+    if (eureka->edge == NULL) {
+        on_stopped(self);
+        return;
+    }
+    eureka->on_stopped = on_stopped;
+    eureka->stopped_self = self;
+    enum err err = node_edge_post(eureka->edge, close_port, eureka);
+    CHECK(err == ERR_OK);
+}
+
+void eureka_free(struct eureka *eureka)
+{
+    if (eureka != NULL) {
+        (void)sem_destroy(&eureka->answered);
+        mem_free(eureka);
+    }
+}

@@ -1,0 +1,233 @@
+/* Batches: what a real Eureka passes on to its peers, and what `flotilla import eureka` sends.
+ *
+ *   {"replicationList": [{"appName", "id", "action", "status", "lastDirtyTimestamp",
+ *                         "instanceInfo"}, ...]}  -->  {"responseList": [{"statusCode"}, ...]}
+ *
+ * All changes are under way together, since a peer waits a fifth of a second by default; those of
+ * one instance keep their order. Source: Netflix Eureka's PeerReplicationResource. */
+#include "eureka/eureka_priv.h"
+
+#include "web/web_access.h"
+#include "json/json_in.h"
+
+struct batch_item {
+    struct eureka_change change;
+    struct batch *batch;
+    json_t *info;             /* of a registration */
+    struct batch_item *after; /* the next one of the same instance */
+    bool follows;             /* it is such a one */
+    uint8_t key[REGISTRY_NAME_MAX];
+};
+
+/* In its request's arena. */
+struct batch {
+    struct web_op op;
+    struct web_ask ask;
+    struct node_call call;
+    json_t *tree;
+    size_t count;
+    size_t open; /* items that have not ended */
+    struct batch_item items[];
+};
+
+/* ---- the answer ------------------------------------------------------------------------------ */
+
+static enum err write_responses(void *self, struct table_txn *txn)
+{
+    const struct batch *batch = self;
+    struct json_out out;
+    web_json_begin(&batch->ask, &out);
+    json_out_object(&out);
+    json_out_key(&out, "responseList");
+    json_out_array(&out);
+    for (size_t i = 0; i < batch->count; i++) {
+        const struct eureka_change *change = &batch->items[i].change;
+        struct eureka_instance ours;
+        json_out_object(&out);
+        json_out_field_u64(&out, "statusCode",
+                           change->err == ERR_OK ? 200 : eureka_status_of(change->err));
+        if (change->err == ERR_CONFLICT && change->action == EUREKA_HEARTBEAT &&
+            eureka_own(txn, change->app, change->id, &ours) == ERR_OK) {
+            json_out_key(&out, "responseEntity");
+            eureka_json(&out, &ours);
+        }
+        /* Eureka's reader takes no other field. */
+        if (change->err != ERR_OK && eureka_door_of(&batch->ask)->lists == NULL) {
+            json_out_field_str(&out, "error", change->text);
+        }
+        json_out_object_end(&out);
+    }
+    json_out_array_end(&out);
+    json_out_object_end(&out);
+    return out.err;
+}
+
+static void answer_batch(struct batch *batch)
+{
+    struct web_ask ask = batch->ask;
+    enum err err = node_peek(ask.door->web->edge, CATALOG_GROUP, write_responses, batch);
+    json_decref(batch->tree);
+    web_op_end(&batch->op);
+    const struct eureka_answer answer = {
+        .status = 200, .type = EUREKA_TYPES[EUREKA_JSON], .body = buf_bytes(ask.http->out)};
+    if (err == ERR_OK) {
+        eureka_respond(&ask, &answer);
+    } else {
+        eureka_refuse(&ask, err, NULL);
+    }
+}
+
+static void cancel_batch(struct web_op *op)
+{
+    struct batch *batch = CONTAINER_OF(op, struct batch, op);
+    for (size_t i = 0; i < batch->count; i++) {
+        eureka_change_cancel(&batch->items[i].change);
+    }
+    json_decref(batch->tree);
+}
+
+/* ---- the items ------------------------------------------------------------------------------- */
+
+static void fail_item(struct batch_item *item, enum err err, const char *text)
+{
+    const uint8_t *copy = arena_dup(item->batch->ask.http->arena, bytes_of(text, strlen(text) + 1));
+    item->change.err = err;
+    item->change.text = copy != NULL ? (const char *)copy : err_text(err);
+}
+
+/* True: it has ended. */
+static bool start_item(struct batch_item *item)
+{
+    struct eureka_change *change = &item->change;
+    if (change->err != ERR_OK || change->action != EUREKA_REGISTER) {
+        return change->err != ERR_OK || eureka_change_start(change);
+    }
+    struct eureka_room room;
+    struct eureka_instance instance;
+    struct err_note note = {{0}};
+    bool ended = true;
+    eureka_room_init(&room);
+    enum err err = eureka_read_object(item->info, change->app, &room, &instance, &note);
+    if (err != ERR_OK) {
+        fail_item(item, err, note.text);
+    } else if (!bytes_eq(instance.texts[EUREKA_ID], change->id)) {
+        fail_item(item, ERR_BAD_INPUT, "id is not that of instanceInfo");
+    } else {
+        change->instance = &instance;
+        ended = eureka_change_start(change);
+        change->instance = NULL;
+    }
+    eureka_room_done(&room);
+    return ended;
+}
+
+/* This one and those after it, as far as they end at once. */
+static void run_items(struct batch_item *item)
+{
+    for (; item != NULL && start_item(item); item = item->after) {
+        item->batch->open--;
+    }
+}
+
+static void on_item_done(struct eureka_change *change)
+{
+    struct batch_item *item = CONTAINER_OF(change, struct batch_item, change);
+    item->batch->open--;
+    run_items(item->after);
+    if (item->batch->open == 0) {
+        answer_batch(item->batch);
+    }
+}
+
+static void read_item(struct batch *batch, const json_t *row, struct batch_item *item)
+{
+    struct eureka_change *change = &item->change;
+    struct bytes action = json_in_text(json_object_get(row, "action"));
+    *item = (struct batch_item){.batch = batch, .info = json_object_get(row, "instanceInfo")};
+    *change = (struct eureka_change){.door = eureka_door_of(&batch->ask),
+                                     .call = &batch->call,
+                                     .id = json_in_text(json_object_get(row, "id")),
+                                     .replicated = true,
+                                     .done = on_item_done};
+    while (change->action < EUREKA_METADATA &&
+           !bytes_eq_str(action, EUREKA_ACTION_NAMES[change->action])) {
+        change->action++;
+    }
+    (void)eureka_number(json_object_get(row, "lastDirtyTimestamp"), &change->dirty_ms);
+    if (!eureka_key(json_in_text(json_object_get(row, "appName")), item->key, &change->app) ||
+        change->id.len == 0 || change->action == EUREKA_METADATA) {
+        fail_item(item, ERR_BAD_INPUT, "appName, id and a known action are needed");
+    } else if (change->action == EUREKA_OVERRIDE &&
+               !registry_state_parse(json_in_text(json_object_get(row, "status")),
+                                     &change->state)) {
+        fail_item(item, ERR_BAD_INPUT, "the status is not known");
+    } else if (!web_may(&batch->ask, ACCESS_SERVICE, ACCESS_WRITE, change->app)) {
+        fail_item(item, ERR_DENIED, "the token may not write this service");
+    }
+}
+
+static void link_item(struct batch_item *items, size_t number)
+{
+    struct batch_item *item = &items[number];
+    for (size_t i = number; i-- > 0 && !item->follows;) {
+        if (bytes_eq(items[i].change.id, item->change.id) &&
+            bytes_eq(items[i].change.app, item->change.app)) {
+            items[i].after = item;
+            item->follows = true;
+        }
+    }
+}
+
+static void run_batch(struct batch *batch, const json_t *rows)
+{
+    batch->call = web_call(batch->ask.http);
+    batch->op.cancel = cancel_batch;
+    web_op_begin(&batch->op);
+    metric_add(&eureka_door_of(&batch->ask)->stats.taken, batch->count);
+    for (size_t i = 0; i < batch->count; i++) {
+        read_item(batch, json_array_get(rows, i), &batch->items[i]);
+        link_item(batch->items, i);
+    }
+    batch->open = batch->count;
+    for (size_t i = 0; i < batch->count; i++) {
+        if (!batch->items[i].follows) {
+            run_items(&batch->items[i]);
+        }
+    }
+    if (batch->open == 0) {
+        answer_batch(batch);
+    }
+}
+
+void eureka_batch(const struct web_ask *ask)
+{
+    struct err_note note = {{0}};
+    struct bytes body;
+    json_t *tree = NULL;
+    if ((!web_may_all(ask, ACCESS_SERVICE, ACCESS_WRITE, bytes_of(NULL, 0)) &&
+         web_ask_password(ask)) ||
+        !eureka_request_body(ask, &body)) {
+        return;
+    }
+    enum err err = json_in_parse(body, EUREKA_DEPTH_MAX, &tree, &note);
+    const json_t *rows = json_object_get(tree, "replicationList");
+    size_t count = json_array_size(rows);
+    if (err == ERR_OK && (!json_is_array(rows) || count > EUREKA_BATCH_MAX)) {
+        err = err_note_set(&note, ERR_BAD_INPUT, "replicationList must be a list of at most %d",
+                           EUREKA_BATCH_MAX);
+    }
+    struct batch *batch = NULL;
+    if (err == ERR_OK) {
+        batch = web_op_new(ask->door, ask->http, sizeof(*batch) + count * sizeof(*batch->items));
+    } else {
+        eureka_refuse(ask, err, "%s", note.text);
+    }
+    if (batch == NULL) {
+        json_decref(tree);
+        return;
+    }
+    batch->ask = *ask;
+    batch->tree = tree;
+    batch->count = count;
+    run_batch(batch, rows);
+}

@@ -1,0 +1,154 @@
+/* Putting an answer's body together; see eureka_body.h. */
+#include "eureka/eureka_body.h"
+
+#include <zlib.h>
+
+enum {
+    OWN_MAX = 256 * 1024 * 1024,
+    STORED_HEAD = 5,
+    STORED_MAX = 65535
+};
+
+/* A piece, or else bytes of the body's texts. */
+struct body_part {
+    struct eureka_piece *piece;
+    size_t at;
+    size_t len;
+};
+
+static struct body_part *parts_of(const struct eureka_body *body, size_t *ret_count)
+{
+    *ret_count = body->parts.len / sizeof(struct body_part);
+    return (struct body_part *)(void *)body->parts.data;
+}
+
+static bool add_part(struct eureka_body *body, struct body_part part)
+{
+    if (body->text.err == ERR_OK) {
+        body->text.err = buf_append(&body->parts, bytes_of(&part, sizeof(part)));
+    }
+    return body->text.err == ERR_OK;
+}
+
+/* RFC 1951 section 3.2.4. */
+static void write_stored_head(struct writer *w, size_t len, bool last)
+{
+    write_u8(w, last);
+    write_u16(w, (uint16_t)len);
+    write_u16(w, (uint16_t)~len);
+}
+
+/* Leaves room for the head of its block, which is written when the length is known. */
+static void begin_text(struct eureka_body *body)
+{
+    body->text_from = body->texts.len;
+    if (body->gzip) {
+        write_stored_head(&body->text, 0, false);
+    }
+}
+
+static void end_text(struct eureka_body *body)
+{
+    size_t head = body->gzip ? STORED_HEAD : 0;
+    if (body->text.err != ERR_OK || body->texts.len - body->text_from == head) {
+        body->texts.len = body->text_from;
+        return;
+    }
+    uint8_t *text = body->texts.data + body->text_from;
+    size_t len = body->texts.len - body->text_from - head;
+    if (body->gzip) {
+        CHECK(len <= STORED_MAX);
+        put_u16(text + 1, (uint16_t)len);
+        put_u16(text + 3, (uint16_t)~len);
+        body->crc = (uint32_t)crc32_z(body->crc, text + head, len);
+    }
+    body->plain_len += len;
+    (void)add_part(body, (struct body_part){.at = body->text_from, .len = head + len});
+}
+
+struct eureka_body *eureka_body_new(struct eureka_view *view, bool gzip)
+{
+    struct eureka_body *body = mem_alloc(sizeof(*body));
+    body->view = view;
+    body->gzip = gzip;
+    list_init(&body->link);
+    buf_init(&body->texts, OWN_MAX);
+    buf_init(&body->parts, OWN_MAX);
+    body->text = writer_of(&body->texts);
+    begin_text(body);
+    return body;
+}
+
+void eureka_body_piece(struct eureka_body *body, struct eureka_piece *piece)
+{
+    end_text(body);
+    if (body->gzip) {
+        body->crc = (uint32_t)crc32_combine_op(body->crc, piece->crc, piece->crc_op);
+    }
+    body->plain_len += piece->plain_len;
+    if (!add_part(body, (struct body_part){.piece = piece, .len = piece->len})) {
+        eureka_piece_leave(body->view, piece);
+    }
+    begin_text(body);
+}
+
+static void write_gzip_end(struct eureka_body *body, struct bytes front)
+{
+    size_t at = body->texts.len;
+    uLong front_crc = crc32_z(0, front.data, front.len);
+    write_stored_head(&body->text, 0, true);
+    write_u32(&body->text, (uint32_t)crc32_combine(front_crc, body->crc, (z_off_t)body->plain_len));
+    write_u32(&body->text, (uint32_t)(front.len + body->plain_len));
+    (void)add_part(body, (struct body_part){.at = at, .len = body->texts.len - at});
+}
+
+enum err eureka_body_finish(struct eureka_body *body, struct bytes front)
+{
+    CHECK(front.len <= STORED_MAX);
+    end_text(body);
+    if (body->gzip) {
+        write_gzip_end(body, front);
+    }
+    size_t front_at = body->texts.len;
+    if (body->gzip) {
+        write_raw(&body->text, BYTES_LITERAL("\x1f\x8b\x08\0\0\0\0\0\0\xff"));
+        write_stored_head(&body->text, front.len, false);
+    }
+    write_raw(&body->text, front);
+    if (body->text.err != ERR_OK) {
+        return body->text.err;
+    }
+    size_t count = 0;
+    const struct body_part *parts = parts_of(body, &count);
+    struct iovec *all = mem_alloc_array(count + 1, sizeof(*all));
+    size_t used = 0;
+    if (body->texts.len > front_at) {
+        all[used++] = (struct iovec){body->texts.data + front_at, body->texts.len - front_at};
+    }
+    for (size_t i = 0; i < count; i++) {
+        uint8_t *data = parts[i].piece != NULL ? parts[i].piece->data : body->texts.data;
+        all[used++] = (struct iovec){data + parts[i].at, parts[i].len};
+    }
+    body->loan.pieces = all;
+    body->loan.count = used;
+    body->own_bytes = body->texts.cap + body->parts.cap + (count + 1) * sizeof(*all);
+    return ERR_OK;
+}
+
+void eureka_body_free(struct eureka_body *body)
+{
+    if (body == NULL) {
+        return;
+    }
+    size_t count = 0;
+    const struct body_part *parts = parts_of(body, &count);
+    for (size_t i = 0; i < count; i++) {
+        if (parts[i].piece != NULL) {
+            eureka_piece_leave(body->view, parts[i].piece);
+        }
+    }
+    mem_free(body->loan.pieces);
+    buf_done(&body->texts);
+    buf_done(&body->parts);
+    mem_free(body);
+}

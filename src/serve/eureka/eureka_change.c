@@ -1,0 +1,354 @@
+/* Changes: what a client or a peer wants of an instance is judged on the catalog, and written.
+ *
+ *   look it up --> nothing to write (a heartbeat, an old registration, a refusal) --> ended
+ *        +-------> command --> discovery --> (a registration's override, likewise) --> done()
+ *
+ * Source of the rules: Netflix Eureka's AbstractInstanceRegistry and InstanceResource. */
+#include "eureka/eureka_priv.h"
+
+enum {
+    COMMAND_MAX = 4 * REGISTRY_DOCUMENT_MAX,
+    EUREKA_LEVEL = 2
+};
+
+const char *const EUREKA_ACTION_NAMES[EUREKA_METADATA] = {"Heartbeat", "Register", "Cancel",
+                                                          "StatusUpdate", "DeleteStatusOverride"};
+
+/* ---- reading the catalog --------------------------------------------------------------------- */
+
+static enum err get_own(struct table_txn *txn, struct bytes app, struct bytes id,
+                        struct registry_instance *ret_instance)
+{
+    return registry_instance_get(txn, app, catalog_eureka_node(app), id, ret_instance);
+}
+
+enum err eureka_own(struct table_txn *txn, struct bytes app, struct bytes id,
+                    struct eureka_instance *ret_instance)
+{
+    struct registry_instance found;
+    struct catalog_state state;
+    enum err err = get_own(txn, app, id, &found);
+    err = err == ERR_OK ? catalog_state_of(txn, &found, &state) : err;
+    if (err != ERR_OK || !eureka_document_decode(found.document, ret_instance)) {
+        return err != ERR_OK ? err : ERR_NOT_FOUND;
+    }
+    ret_instance->now = (struct eureka_now){.status = state.state,
+                                            .override = state.override,
+                                            .origin = REGISTRY_ORIGIN_EUREKA,
+                                            .dirty_ms = found.dirty_ms,
+                                            .updated_ms = found.dirty_ms};
+    return ERR_OK;
+}
+
+struct other_search {
+    struct table_txn *txn;
+    struct bytes id;
+    struct registry_instance *found;
+};
+
+static enum err try_other(void *context, const struct registry_instance *instance,
+                          enum registry_status status)
+{
+    const struct other_search *search = context;
+    struct member member;
+    (void)status;
+    if (instance->origin == REGISTRY_ORIGIN_EUREKA || instance->id.len > search->id.len ||
+        !bytes_eq(bytes_from(search->id, search->id.len - instance->id.len), instance->id) ||
+        catalog_member(search->txn, instance->node, &member) != ERR_OK ||
+        !eureka_is_derived_id(search->id, instance, member.name)) {
+        return ERR_OK;
+    }
+    *search->found = *instance;
+    return ERR_EXISTS;
+}
+
+/* One of any protocol, by the id that lists show. */
+static enum err get_any(struct table_txn *txn, struct bytes app, struct bytes id,
+                        struct registry_instance *ret_instance)
+{
+    struct other_search search = {txn, id, ret_instance};
+    enum err err = get_own(txn, app, id, ret_instance);
+    if (err != ERR_NOT_FOUND || bytes_find(id, ':') == id.len) {
+        return err;
+    }
+    err = registry_service_instances(txn, app, false, try_other, &search);
+    return err == ERR_EXISTS ? ERR_OK : err == ERR_OK ? ERR_NOT_FOUND : err;
+}
+
+/* ---- judging --------------------------------------------------------------------------------- */
+
+/* What is to be written. */
+struct verdict {
+    struct eureka_change *change;
+    struct node_edge *edge;
+    uint16_t kind; /* 0: nothing */
+    struct buf body;
+};
+
+static enum err refuse_change(struct eureka_change *change, enum err err, const char *text)
+{
+    change->text = text;
+    return err;
+}
+
+static enum err judge_heartbeat(struct verdict *verdict, struct table_txn *txn)
+{
+    struct eureka_change *change = verdict->change;
+    struct registry_instance found;
+    enum err err = get_own(txn, change->app, change->id, &found);
+    err = err == ERR_OK ? discovery_renew(verdict->edge, &found) : err;
+    /* After 404 the client says all about itself again. */
+    if (err == ERR_OK && (change->dirty_ms > found.dirty_ms || found.said == REGISTRY_UNKNOWN)) {
+        err = ERR_NOT_FOUND;
+    }
+    struct eureka_stats *stats = &change->door->stats;
+    metric_add(err == ERR_NOT_FOUND ? &stats->unknown : &stats->heartbeats, 1);
+    bool ours_is_newer =
+        err == ERR_OK && change->dirty_ms != 0 && change->dirty_ms < found.dirty_ms;
+    return ours_is_newer && change->replicated ? ERR_CONFLICT : err;
+}
+
+static enum err encode_override(const struct eureka_change *change, struct bytes id,
+                                struct verdict *verdict)
+{
+    bool enable = change->state != 0 && change->state != REGISTRY_UP;
+    const struct registry_maintenance maintenance = {
+        .node = change->node,
+        .instance_id = id,
+        .enable = enable,
+        .reason = bytes_of_str(enable ? registry_state_name(change->state) : "")};
+    verdict->kind = REGISTRY_CMD_MAINTENANCE;
+    return registry_maintenance_encode(&maintenance, &verdict->body);
+}
+
+/* before: what the catalog has of it; NULL: nothing. */
+static enum err encode_instance(struct verdict *verdict, const struct eureka_instance *instance,
+                                const struct registry_instance *before)
+{
+    struct eureka_change *change = verdict->change;
+    struct node *node = node_edge_node(verdict->edge);
+    struct eureka_room room;
+    struct registry_instance made;
+    uint32_t left_out = 0;
+    eureka_room_init(&room);
+    enum err err = eureka_to_registry(instance, &room, &made, &left_out);
+    made.service = change->app;
+    made.node = change->node = catalog_eureka_node(change->app);
+    if (err != ERR_OK) {
+        err = refuse_change(change, err, "an instance has at most 64 KiB");
+    } else if (before != NULL && before->said == made.said && before->dirty_ms == made.dirty_ms &&
+               bytes_eq(before->document, made.document)) {
+        err = discovery_renew(verdict->edge, before); /* as from a peer that tells each node */
+    } else if (node_refuses_data(node) != NODE_LACKS_NOTHING) {
+        err = refuse_change(change, ERR_NO_SPACE, node_lack_text(node_refuses_data(node)));
+    } else {
+        const struct registry_register command = {.level = node_level(node), .instance = &made};
+        err = registry_instance_check(&made, command.level, &change->text);
+        err = err == ERR_OK ? registry_register_encode(&command, &verdict->body) : err;
+        verdict->kind = REGISTRY_CMD_SERVICE_REGISTER;
+        metric_add(&change->door->stats.left_out, left_out);
+    }
+    eureka_room_done(&room);
+    return err;
+}
+
+/* An override that comes with a registration counts when there is none here. */
+static enum err judge_override_brought(struct eureka_change *change, struct table_txn *txn,
+                                       const struct registry_instance *before)
+{
+    struct catalog_state state = {.override = 0};
+    enum err err = before == NULL ? ERR_OK : catalog_state_of(txn, before, &state);
+    change->state = state.override == 0 ? change->instance->now.override : 0;
+    return err;
+}
+
+static enum err judge_registration(struct verdict *verdict, struct table_txn *txn)
+{
+    struct eureka_change *change = verdict->change;
+    struct eureka_instance instance = *change->instance;
+    struct eureka_instance was = {.registered_ms = loop_wall_ms(node_edge_loop(verdict->edge))};
+    uint64_t now_ms = was.registered_ms;
+    struct registry_instance found = {.dirty_ms = 0};
+    enum err err = get_own(txn, change->app, change->id, &found);
+    const struct registry_instance *before = err == ERR_OK ? &found : NULL;
+    if (err != ERR_OK && err != ERR_NOT_FOUND) {
+        return err;
+    }
+    metric_add(&change->door->stats.registrations, 1);
+    if (instance.now.dirty_ms == 0) {
+        instance.now.dirty_ms = now_ms > found.dirty_ms ? now_ms : found.dirty_ms;
+    } else if (instance.now.dirty_ms < found.dirty_ms) {
+        return discovery_renew(verdict->edge, &found);
+    }
+    /* A server shows an override in place of UP: it is not the instance's own word. */
+    if (change->replicated && instance.now.status == instance.now.override) {
+        instance.now.status = REGISTRY_UP;
+    }
+    (void)(before != NULL && eureka_document_decode(found.document, &was));
+    instance.registered_ms = was.registered_ms;
+    instance.up_ms = was.up_ms == 0 && instance.now.status == REGISTRY_UP ? now_ms : was.up_ms;
+    err = judge_override_brought(change, txn, before);
+    err = err == ERR_OK ? encode_instance(verdict, &instance, before) : err;
+    return err == ERR_OK && verdict->kind == 0 && change->state != 0
+               ? encode_override(change, change->id, verdict)
+               : err;
+}
+
+static bool has_pair(struct registry_list pairs, struct bytes key)
+{
+    struct registry_pair pair;
+    while (registry_pair_next(&pairs, &pair)) {
+        if (bytes_eq(pair.key, key)) {
+            return true;
+        }
+    }
+    return false;
+}
+
+static enum err judge_metadata(struct verdict *verdict, const struct registry_instance *found)
+{
+    struct eureka_change *change = verdict->change;
+    struct eureka_instance instance;
+    if (!eureka_document_decode(found->document, &instance)) {
+        return ERR_NOT_FOUND;
+    }
+    struct registry_list lists[] = {instance.meta, change->metadata};
+    struct registry_pair pair;
+    struct buf merged;
+    enum err err = ERR_OK;
+    buf_init(&merged, EUREKA_DERIVED_MAX);
+    instance.meta = (struct registry_list){.count = 0};
+    for (size_t i = 0; i < 2; i++) {
+        while (err == ERR_OK && registry_pair_next(&lists[i], &pair)) {
+            if (!has_pair(lists[1], pair.key)) { /* nor further on among the new ones */
+                err = registry_pair_add(&instance.meta, &pair, &merged);
+            }
+        }
+    }
+    instance.now = (struct eureka_now){.status = found->said, .dirty_ms = found->dirty_ms};
+    err = err == ERR_OK ? encode_instance(verdict, &instance, found) : err;
+    buf_done(&merged);
+    return err;
+}
+
+static enum err judge_order(struct verdict *verdict, struct table_txn *txn)
+{
+    struct eureka_change *change = verdict->change;
+    struct registry_instance found;
+    enum err err = get_any(txn, change->app, change->id, &found);
+    if (err != ERR_OK) {
+        return err;
+    }
+    change->node = found.node;
+    if (change->action == EUREKA_OVERRIDE || change->action == EUREKA_RELEASE) {
+        change->state = change->action == EUREKA_OVERRIDE ? change->state : 0;
+        return encode_override(change, found.id, verdict);
+    }
+    if (found.origin != REGISTRY_ORIGIN_EUREKA) {
+        return refuse_change(change, ERR_EXISTS,
+                             "another protocol has registered it: here only its status can be set");
+    }
+    if (change->action == EUREKA_METADATA) {
+        return judge_metadata(verdict, &found);
+    }
+    if (change->dirty_ms != 0 && change->dirty_ms < found.dirty_ms) {
+        return refuse_change(change, ERR_CONFLICT, "it has registered here since");
+    }
+    verdict->kind = REGISTRY_CMD_SERVICE_DEREGISTER;
+    return registry_deregister_encode(found.node, found.id, &verdict->body);
+}
+
+static enum err judge_change(void *self, struct table_txn *txn)
+{
+    struct verdict *verdict = self;
+    struct eureka_change *change = verdict->change;
+    enum err err = catalog_mode_for(txn, change->app, REGISTRY_ORIGIN_EUREKA, &change->mode);
+    if (err != ERR_OK || change->action == EUREKA_HEARTBEAT) {
+        return err == ERR_OK ? judge_heartbeat(verdict, txn) : err;
+    }
+    if (node_level(node_edge_node(verdict->edge)) < EUREKA_LEVEL) {
+        return refuse_change(change, ERR_UNSUPPORTED,
+                             "Eureka needs level 2 of the cluster: see flotilla members level");
+    }
+    return change->action == EUREKA_REGISTER ? judge_registration(verdict, txn)
+                                             : judge_order(verdict, txn);
+}
+
+/* ---- writing --------------------------------------------------------------------------------- */
+
+static void end_change(struct eureka_change *change, enum err err)
+{
+    change->err = err;
+    if (err == ERR_NO_LEADER) {
+        change->text = "this service is CP, and this node reaches no majority";
+    } else if (err != ERR_OK && change->text == NULL) {
+        change->text = err_text(err);
+    }
+    if (err == ERR_OK && !change->replicated && change->door->peers != NULL) {
+        eureka_peers_tell(change->door->peers, change->action, change->app, change->id);
+    }
+}
+
+static void on_change_written(struct discovery_write *write, enum err err,
+                              const struct node_result *result);
+
+static enum err write_verdict(struct verdict *verdict)
+{
+    struct eureka_change *change = verdict->change;
+    if (verdict->kind == REGISTRY_CMD_MAINTENANCE) {
+        change->state = 0; /* none is left to follow */
+    }
+    change->write = (struct discovery_write){.done = on_change_written};
+    enum err err = discovery_write(verdict->edge, change->call, verdict->kind,
+                                   buf_bytes(&verdict->body), &change->write);
+    change->writes = err == ERR_OK;
+    return err;
+}
+
+static struct verdict verdict_of(struct eureka_change *change)
+{
+    struct verdict verdict = {.change = change, .edge = change->door->door.web->edge};
+    buf_init(&verdict.body, COMMAND_MAX);
+    return verdict;
+}
+
+static void on_change_written(struct discovery_write *write, enum err err,
+                              const struct node_result *result)
+{
+    struct eureka_change *change = CONTAINER_OF(write, struct eureka_change, write);
+    change->writes = false;
+    change->mode = write->mode != REGISTRY_MODE_NONE ? write->mode : change->mode;
+    err = err != ERR_OK ? err : result->duplicate ? ERR_UNKNOWN : result->verdict.err;
+    if (err == ERR_OK && change->action == EUREKA_REGISTER && change->state != 0) {
+        struct verdict verdict = verdict_of(change);
+        err = encode_override(change, change->id, &verdict);
+        err = err == ERR_OK ? write_verdict(&verdict) : err;
+        buf_done(&verdict.body);
+    }
+    if (!change->writes) {
+        end_change(change, err);
+        change->done(change);
+    }
+}
+
+bool eureka_change_start(struct eureka_change *change)
+{
+    struct verdict verdict = verdict_of(change);
+    enum err err = node_peek(verdict.edge, CATALOG_GROUP, judge_change, &verdict);
+    if (err == ERR_OK && verdict.kind != 0) {
+        err = write_verdict(&verdict);
+    }
+    buf_done(&verdict.body);
+    if (!change->writes) {
+        end_change(change, err);
+    }
+    return !change->writes;
+}
+
+void eureka_change_cancel(struct eureka_change *change)
+{
+    if (change->writes) {
+        discovery_write_cancel(&change->write);
+        change->writes = false;
+    }
+}

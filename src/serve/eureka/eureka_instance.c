@@ -1,0 +1,336 @@
+/* An instance between Eureka and the registry: its document, and what each side sees of the other.
+ *
+ * The document: version 1 | flags u8 | centre u8 | port, secure port u16 |
+ * country, renewal, lease, registered, up as varints | a bit for each text that is there, varint |
+ * these as blobs | the centre's and the instance's metadata, each a count and a blob of pairs. */
+#include "eureka/eureka_instance.h"
+
+#include "text/text.h"
+
+enum {
+    DOCUMENT_VERSION = 1,
+    HAS_PORT = 1,
+    HAS_SECURE_PORT = 2,
+    COORDINATES = 4,
+    /* What Consul's clients can take: */
+    SHOWN_PAIRS_MAX = 64,
+    SHOWN_KEY_MAX = 128,
+    SHOWN_VALUE_MAX = 512,
+    SHOWN_TAGS_MAX = 64
+};
+
+/* clang-format off */
+const char *const EUREKA_TEXT_NAMES[EUREKA_TEXTS] = {
+    "instanceId", "hostName", "app", "ipAddr", "sid", "appGroupName", "homePageUrl",
+    "statusPageUrl", "healthCheckUrl", "secureHealthCheckUrl", "vipAddress", "secureVipAddress",
+    "asgName"};
+/* clang-format on */
+const char *const EUREKA_CENTER_NAMES[EUREKA_CENTERS] = {"MyOwn", "Amazon", "Netflix"};
+
+const struct eureka_instance EUREKA_DEFAULTS = {.port = {7001, true},
+                                                .secure_port = {7002, false},
+                                                .country = 1,
+                                                .renew_s = 30,
+                                                .lease_s = 90,
+                                                .now = {.status = REGISTRY_UP}};
+
+void eureka_room_init(struct eureka_room *room)
+{
+    room->tree = NULL;
+    buf_init(&room->texts, EUREKA_DERIVED_MAX);
+    buf_init(&room->meta, EUREKA_DERIVED_MAX);
+    buf_init(&room->center_meta, EUREKA_DERIVED_MAX);
+    buf_init(&room->tags, EUREKA_DERIVED_MAX);
+    buf_init(&room->tagged, EUREKA_DERIVED_MAX);
+    buf_init(&room->document, EUREKA_DERIVED_MAX);
+}
+
+void eureka_room_done(struct eureka_room *room)
+{
+    json_decref(room->tree);
+    room->tree = NULL;
+    buf_done(&room->texts);
+    buf_done(&room->meta);
+    buf_done(&room->center_meta);
+    buf_done(&room->tags);
+    buf_done(&room->tagged);
+    buf_done(&room->document);
+}
+
+bool eureka_key(struct bytes app, uint8_t dest[REGISTRY_NAME_MAX], struct bytes *ret_key)
+{
+    if (app.len == 0 || app.len > REGISTRY_NAME_MAX) {
+        return false;
+    }
+    for (size_t i = 0; i < app.len; i++) {
+        uint8_t c = app.data[i];
+        dest[i] = c >= 'A' && c <= 'Z' ? (uint8_t)(c - 'A' + 'a') : c;
+    }
+    *ret_key = bytes_of(dest, app.len);
+    return true;
+}
+
+bool eureka_takes_key(struct bytes key)
+{
+    return key.len > 0 && !bytes_eq_str(key, "@class") &&
+           !bytes_has_prefix(key, BYTES_LITERAL(EUREKA_OURS));
+}
+
+/* ---- the document ---------------------------------------------------------------------------- */
+
+static void write_pairs(struct writer *w, const struct registry_list *pairs)
+{
+    write_varint(w, pairs->count);
+    write_blob(w, pairs->items);
+}
+
+static struct registry_list read_pairs(struct reader *r)
+{
+    struct registry_list pairs = {.count = (uint32_t)read_varint(r)};
+    pairs.items = read_blob(r, EUREKA_DERIVED_MAX);
+    return pairs;
+}
+
+enum err eureka_document_encode(const struct eureka_instance *instance, struct buf *to)
+{
+    struct writer w = writer_of(to);
+    write_u8(&w, DOCUMENT_VERSION);
+    write_u8(&w, (uint8_t)((instance->port.enabled ? HAS_PORT : 0) |
+                           (instance->secure_port.enabled ? HAS_SECURE_PORT : 0) |
+                           (instance->coordinates ? COORDINATES : 0)));
+    write_u8(&w, (uint8_t)instance->center);
+    write_u16(&w, instance->port.number);
+    write_u16(&w, instance->secure_port.number);
+    write_varint(&w, instance->country);
+    write_varint(&w, instance->renew_s);
+    write_varint(&w, instance->lease_s);
+    write_varint(&w, instance->registered_ms);
+    write_varint(&w, instance->up_ms);
+    uint64_t there = 0;
+    for (unsigned i = 0; i < EUREKA_TEXTS; i++) {
+        there |= instance->texts[i].data != NULL ? UINT64_C(1) << i : 0;
+    }
+    write_varint(&w, there);
+    for (unsigned i = 0; i < EUREKA_TEXTS; i++) {
+        if (instance->texts[i].data != NULL) {
+            write_blob(&w, instance->texts[i]);
+        }
+    }
+    write_pairs(&w, &instance->center_meta);
+    write_pairs(&w, &instance->meta);
+    return w.err;
+}
+
+bool eureka_document_decode(struct bytes document, struct eureka_instance *ret_instance)
+{
+    struct reader r = reader_of(document);
+    uint8_t version = read_u8(&r);
+    uint8_t flags = read_u8(&r);
+    uint8_t center = read_u8(&r);
+    struct eureka_instance instance = {.coordinates = (flags & COORDINATES) != 0};
+    instance.port = (struct eureka_port){read_u16(&r), (flags & HAS_PORT) != 0};
+    instance.secure_port = (struct eureka_port){read_u16(&r), (flags & HAS_SECURE_PORT) != 0};
+    instance.country = (uint32_t)read_varint(&r) & INT32_MAX; /* Java's int */
+    instance.renew_s = (uint32_t)read_varint(&r) & INT32_MAX;
+    instance.lease_s = (uint32_t)read_varint(&r) & INT32_MAX;
+    instance.registered_ms = read_varint(&r) & INT64_MAX;
+    instance.up_ms = read_varint(&r) & INT64_MAX;
+    uint64_t there = read_varint(&r);
+    for (unsigned i = 0; i < EUREKA_TEXTS; i++) {
+        if ((there >> i & 1) != 0) {
+            struct bytes text = read_blob(&r, EUREKA_DERIVED_MAX);
+            instance.texts[i] = text.len > 0 ? text : BYTES_LITERAL("");
+        }
+    }
+    instance.center_meta = read_pairs(&r);
+    instance.meta = read_pairs(&r);
+    if (!reader_ok(&r) || reader_left(&r) > 0 || version != DOCUMENT_VERSION ||
+        center >= EUREKA_CENTERS || instance.texts[EUREKA_ID].len == 0) {
+        return false;
+    }
+    instance.center = (enum eureka_center)center;
+    *ret_instance = instance;
+    return true;
+}
+
+/* ---- for other protocols --------------------------------------------------------------------- */
+
+/* {NULL, 0}: it has none of this key. */
+static struct bytes value_among(struct registry_list pairs, struct bytes key)
+{
+    struct registry_pair pair;
+    while (registry_pair_next(&pairs, &pair)) {
+        if (bytes_eq(pair.key, key)) {
+            return pair.value.len > 0 ? pair.value : BYTES_LITERAL("");
+        }
+    }
+    return bytes_of(NULL, 0);
+}
+
+/* "management.port" becomes "management_port". False: there is no room for it, or its key is
+ * taken. */
+static bool show_pair(struct registry_pair pair, struct registry_list *shown, struct buf *to)
+{
+    uint8_t key[SHOWN_KEY_MAX];
+    if (shown->count == SHOWN_PAIRS_MAX || pair.key.len == 0 || pair.key.len > SHOWN_KEY_MAX ||
+        pair.value.len > SHOWN_VALUE_MAX) {
+        return false;
+    }
+    for (size_t i = 0; i < pair.key.len; i++) {
+        uint8_t c = pair.key.data[i];
+        bool fits = (c >= '0' && c <= '9') || ((c | 0x20) >= 'a' && (c | 0x20) <= 'z') || c == '-';
+        key[i] = fits ? c : '_';
+    }
+    pair.key = bytes_of(key, pair.key.len);
+    return value_among(*shown, pair.key).data == NULL &&
+           registry_pair_add(shown, &pair, to) == ERR_OK;
+}
+
+static void show_tag(struct bytes tag, struct registry_list *tags, struct buf *to)
+{
+    if (tag.len > 0 && tag.len <= SHOWN_VALUE_MAX && tags->count < SHOWN_TAGS_MAX) {
+        enum err err = registry_tag_add(tags, tag, to);
+        CHECK(err == ERR_OK);
+    }
+}
+
+/* Those of Spring Cloud's habit. */
+static void show_tags(const struct eureka_instance *instance, bool secure, struct eureka_room *room,
+                      struct registry_list *ret_tags)
+{
+    struct bytes zone = value_among(instance->meta, BYTES_LITERAL("zone"));
+    struct bytes list = value_among(instance->meta, BYTES_LITERAL("tags"));
+    struct bytes tag;
+    buf_clear(&room->tags);
+    buf_clear(&room->texts);
+    if (secure) {
+        show_tag(BYTES_LITERAL("secure=true"), ret_tags, &room->tags);
+    }
+    if (zone.len > 0 && buf_printf(&room->texts, "zone=%.*s", BYTES_PRINT(zone)) == ERR_OK) {
+        show_tag(buf_bytes(&room->texts), ret_tags, &room->tags);
+    }
+    while (list.len > 0 && text_next_item(&list, &tag)) {
+        show_tag(tag, ret_tags, &room->tags);
+    }
+}
+
+enum err eureka_to_registry(const struct eureka_instance *instance, struct eureka_room *room,
+                            struct registry_instance *ret_instance, uint32_t *ret_left_out)
+{
+    bool secure = instance->secure_port.enabled && !instance->port.enabled;
+    struct registry_instance made = {.service = instance->texts[EUREKA_APP],
+                                     .id = instance->texts[EUREKA_ID],
+                                     .address = instance->texts[EUREKA_IP],
+                                     .port = instance->port.enabled ? instance->port.number : 0,
+                                     .weight_passing = 1,
+                                     .weight_warning = 1,
+                                     .origin = REGISTRY_ORIGIN_EUREKA,
+                                     .said = instance->now.status,
+                                     .lease_ms = (uint64_t)instance->lease_s * 1000,
+                                     .dirty_ms = instance->now.dirty_ms};
+    buf_clear(&room->document);
+    buf_clear(&room->meta);
+    buf_clear(&room->tagged);
+    enum err err = eureka_document_encode(instance, &room->document);
+    if (err == ERR_OK && instance->secure_port.enabled) {
+        const struct registry_tagged tagged = {BYTES_LITERAL("secure"), made.address,
+                                               instance->secure_port.number};
+        err = registry_tagged_add(&made.tagged, &tagged, &room->tagged);
+    }
+    if (err != ERR_OK || room->document.len > EUREKA_DOCUMENT_MAX) {
+        return ERR_TOO_LARGE;
+    }
+    struct registry_pair pair = {BYTES_LITERAL("secure"), BYTES_LITERAL("true")};
+    if (secure) {
+        made.port = instance->secure_port.number;
+        (void)show_pair(pair, &made.meta, &room->meta);
+    }
+    *ret_left_out = 0;
+    for (struct registry_list all = instance->meta; registry_pair_next(&all, &pair);) {
+        *ret_left_out += show_pair(pair, &made.meta, &room->meta) ? 0 : 1;
+    }
+    show_tags(instance, secure, room, &made.tags);
+    made.document = buf_bytes(&room->document);
+    *ret_instance = made;
+    return ERR_OK;
+}
+
+/* ---- of other protocols ---------------------------------------------------------------------- */
+
+static enum err derive_meta(const struct registry_instance *instance, struct eureka_room *room,
+                            struct registry_list *ret_meta)
+{
+    struct registry_pair pair;
+    struct bytes tags_key = BYTES_LITERAL("consul-tags");
+    enum err err = ERR_OK;
+    buf_clear(&room->meta);
+    for (struct registry_list all = instance->meta;
+         err == ERR_OK && registry_pair_next(&all, &pair);) {
+        if (eureka_takes_key(pair.key) && !bytes_eq(pair.key, tags_key)) {
+            err = registry_pair_add(ret_meta, &pair, &room->meta);
+        }
+    }
+    buf_clear(&room->tags);
+    struct writer w = writer_of(&room->tags);
+    struct bytes tag;
+    for (struct registry_list all = instance->tags; registry_tag_next(&all, &tag);) {
+        write_raw(&w, room->tags.len > 0 ? BYTES_LITERAL(",") : BYTES_LITERAL(""));
+        write_raw(&w, tag);
+    }
+    pair = (struct registry_pair){tags_key, buf_bytes(&room->tags)};
+    err = err == ERR_OK ? w.err : err;
+    return err == ERR_OK && pair.value.len > 0 ? registry_pair_add(ret_meta, &pair, &room->meta)
+                                               : err;
+}
+
+/* An id belongs to its node, so the node's name is a part of it: "n1:web:web-1". */
+bool eureka_is_derived_id(struct bytes id, const struct registry_instance *instance,
+                          struct bytes node)
+{
+    size_t id_at = node.len + 1 + instance->service.len + 1;
+    return id.len == id_at + instance->id.len && bytes_has_prefix(id, node) &&
+           id.data[node.len] == ':' && id.data[id_at - 1] == ':' &&
+           bytes_eq_nocase(bytes_of(id.data + node.len + 1, instance->service.len),
+                           instance->service) &&
+           bytes_eq(bytes_from(id, id_at), instance->id);
+}
+
+enum err eureka_from_registry(const struct registry_instance *instance,
+                              const struct eureka_place *place, struct eureka_room *room,
+                              struct bytes *ret_document)
+{
+    uint8_t lower[REGISTRY_NAME_MAX];
+    struct bytes key = BYTES_LITERAL("");
+    (void)eureka_key(instance->service, lower, &key);
+    bool secure = bytes_eq_str(value_among(instance->meta, BYTES_LITERAL("secure")), "true");
+    bool bracketed = bytes_find(place->address, ':') < place->address.len;
+    struct eureka_instance made = EUREKA_DEFAULTS;
+    made.port = (struct eureka_port){instance->port, !secure && instance->port != 0};
+    made.secure_port = (struct eureka_port){secure ? instance->port : 443, secure};
+    buf_clear(&room->texts);
+    buf_clear(&room->document);
+    enum err err = buf_printf(&room->texts, "%.*s:%.*s:%.*s", BYTES_PRINT(place->node),
+                              BYTES_PRINT(key), BYTES_PRINT(instance->id));
+    size_t id_len = room->texts.len;
+    if (err == ERR_OK) {
+        err = buf_printf(&room->texts, "%s://%s%.*s%s:%u/", secure ? "https" : "http",
+                         bracketed ? "[" : "", BYTES_PRINT(place->address), bracketed ? "]" : "",
+                         instance->port);
+    }
+    err = err == ERR_OK ? derive_meta(instance, room, &made.meta) : err;
+    if (err != ERR_OK) {
+        return err;
+    }
+    made.texts[EUREKA_ID] = bytes_of(room->texts.data, id_len);
+    if (instance->port != 0) {
+        made.texts[EUREKA_HOME_URL] = bytes_from(buf_bytes(&room->texts), id_len);
+    }
+    made.texts[EUREKA_HOST] = made.texts[EUREKA_IP] = place->address;
+    /* Spring's load balancer looks a service up by its virtual address. */
+    made.texts[EUREKA_APP] = made.texts[EUREKA_VIP] = made.texts[EUREKA_SECURE_VIP] = key;
+    err = eureka_document_encode(&made, &room->document);
+    if (err == ERR_OK) {
+        *ret_document = buf_bytes(&room->document);
+    }
+    return err;
+}

@@ -1,0 +1,710 @@
+/* Lists: everything that is read, answered from the view in rounds.
+ *
+ *   requests that wait --+
+ *                        +--> a round, on one snapshot: look at these services --> answer those
+ *   services that changed+
+ *
+ * A request is answered by a round that begins after it has come: so it sees all that was there,
+ * and there is no cache to wait for. Only rounds change the view, and only before they answer: so
+ * an answer is of one state, however many turns of the loop it takes (web/web_slice.h). Without
+ * requests a round follows a change within a second, for the deltas of clients that come later. */
+#include "eureka/eureka_priv.h"
+
+#include "eureka/eureka_body.h"
+#include "rnd/rnd.h"
+#include "web/web_access.h"
+#include "web/web_slice.h"
+
+#define FOLLOW_TIME CLK_S(1)
+#define TIDY_TIME   CLK_S(60)
+#define UNUSED_TIME CLK_S(300) /* then a form's pieces are given back */
+#define SLOW_TIME   CLK_S(1)   /* who has had an answer for less is not cut off */
+
+enum {
+    STALE_MAX = 65536, /* then all services are looked at */
+    STEPS_AT_ONCE = 256,
+    FRONT_MAX = 65535,
+    /* Of what only answers on their way hold: above it the slowest clients are cut off, above twice
+     * as much no answer is begun. */
+    LENT_MAX = 64 * 1024 * 1024
+};
+
+/* A service that is to be looked at. */
+struct stale {
+    struct map_node by_key;
+    struct list link;
+    uint64_t told; /* index of its last change */
+    struct bytes key;
+    uint8_t key_bytes[];
+};
+
+/* In its request's arena. */
+struct list_reader {
+    struct web_op op;
+    struct web_ask ask;
+    struct list link;
+    enum eureka_wish wish;
+    struct bytes app;
+    struct bytes name;
+    bool may_all;
+    /* While it is answered. */
+    struct eureka_body *body;
+    struct eureka_choice choice;
+    struct eureka_counts counts;
+    size_t place;      /* of the app that it is at */
+    struct list *page; /* the next one of that app; NULL: the app has not begun */
+    bool has_apps;
+    bool app_is_open;
+};
+
+struct eureka_lists {
+    struct eureka_door *door;
+    struct web *web;
+    struct eureka_view view;
+    struct eureka_room room;
+    struct buf front;
+    struct hash_seed seed;
+    struct node_watch watch;
+    struct node_listener listener;
+    struct loop_timer timer;
+    clk_ns timer_at;
+    clk_ns used_at[EUREKA_FORMS][2]; /* 0: there are no such pieces */
+
+    /* For the next round. */
+    struct list waiting; /* struct list_reader */
+    struct list stale;   /* struct stale */
+    struct map stale_by_key;
+    bool all_stale;
+    uint64_t all_told;
+
+    /* The round. */
+    struct node_reading reading;
+    struct web_slice slice;
+    bool in_round;
+    bool ages;    /* changes of the view */
+    bool gathers; /* the names of all services */
+    bool looking; /* at the first of `due` */
+    struct list due;
+    struct list readers;
+    struct table_mark mark;
+    struct eureka_look look;
+
+    struct list lent; /* struct eureka_body, oldest first */
+    size_t lent_bytes;
+};
+
+static void begin_round(struct eureka_lists *lists);
+
+/* ---- what has changed ------------------------------------------------------------------------ */
+
+static void on_round_timer(struct loop_timer *timer)
+{
+    begin_round(CONTAINER_OF(timer, struct eureka_lists, timer));
+}
+
+static void round_within(struct eureka_lists *lists, clk_ns time)
+{
+    clk_ns at = loop_now(lists->web->loop) + time;
+    if (!loop_timer_is_set(&lists->timer) || at < lists->timer_at) {
+        lists->timer_at = at;
+        loop_timer_set(lists->web->loop, &lists->timer, at, on_round_timer);
+    }
+}
+
+static struct stale *stale_new(struct bytes key, struct list *into)
+{
+    struct stale *stale = mem_alloc(sizeof(*stale) + key.len);
+    memcpy(stale->key_bytes, key.data, key.len);
+    stale->key = bytes_of(stale->key_bytes, key.len);
+    list_push_back(into, &stale->link);
+    return stale;
+}
+
+static void free_stale(struct list *all)
+{
+    for (struct list *link; (link = list_pop_front(all)) != NULL;) {
+        mem_free(CONTAINER_OF(link, struct stale, link));
+    }
+}
+
+static bool is_stale_key(const struct map_node *node, const void *key)
+{
+    return bytes_eq(CONTAINER_OF_CONST(node, struct stale, by_key)->key,
+                    *(const struct bytes *)key);
+}
+
+static void on_service_changed(struct node_watch *watch, const struct apply_change *change)
+{
+    struct eureka_lists *lists = CONTAINER_OF(watch, struct eureka_lists, watch);
+    round_within(lists, FOLLOW_TIME);
+    if (change->below || change->key.len == 0 || lists->stale_by_key.count == STALE_MAX) {
+        lists->all_stale = true;
+        lists->all_told = change->index;
+        return;
+    }
+    uint64_t hash = hash_bytes(lists->seed, change->key);
+    struct map_node *node = map_find(&lists->stale_by_key, hash, is_stale_key, &change->key);
+    if (node == NULL) {
+        node = &stale_new(change->key, &lists->stale)->by_key;
+        map_insert(&lists->stale_by_key, node, hash);
+    }
+    CONTAINER_OF(node, struct stale, by_key)->told = change->index;
+}
+
+static void on_lists_event(struct node_listener *listener, enum node_event event)
+{
+    struct eureka_lists *lists = CONTAINER_OF(listener, struct eureka_lists, listener);
+    if (event == NODE_EVENT_LAGGED) {
+        lists->all_stale = true;
+        round_within(lists, FOLLOW_TIME);
+    }
+}
+
+/* A change can be told a moment before a snapshot shows it: then it is looked at once more. */
+static void take_stale(struct eureka_lists *lists, uint64_t index)
+{
+    LIST_FOREACH_SAFE (link, after, &lists->stale) {
+        struct stale *stale = CONTAINER_OF(link, struct stale, link);
+        if (stale->told > index) {
+            (void)stale_new(stale->key, &lists->due);
+        } else {
+            map_remove(&lists->stale_by_key, &stale->by_key);
+            list_remove(link);
+            list_push_back(&lists->due, link);
+        }
+    }
+    lists->gathers = lists->all_stale;
+    lists->all_stale = lists->all_stale && lists->all_told > index;
+    if (lists->gathers) {
+        free_stale(&lists->due);
+        table_mark_begin(&lists->mark, TABLE_SERVICES);
+        for (size_t i = 0; i < lists->view.app_count; i++) {
+            (void)stale_new(lists->view.apps[i]->key, &lists->due);
+        }
+    }
+}
+
+/* ---- following the catalog ------------------------------------------------------------------- */
+
+static enum err gather_service(void *context, const struct registry_service *service)
+{
+    struct eureka_lists *lists = context;
+    size_t at = eureka_view_place(&lists->view, service->key);
+    if (at == lists->view.app_count || !bytes_eq(lists->view.apps[at]->key, service->key)) {
+        (void)stale_new(service->key, &lists->due);
+    }
+    return ERR_OK;
+}
+
+struct showing {
+    struct eureka_lists *lists;
+    struct table_txn *txn;
+};
+
+/* One that nobody could call is left out. */
+static enum err show_derived(const struct showing *showing,
+                             const struct registry_instance *instance, const struct eureka_now *now)
+{
+    struct member member;
+    struct eureka_place place;
+    struct bytes document;
+    enum err err = catalog_member(showing->txn, instance->node, &member);
+    if (err == ERR_OK) {
+        place.node = member.name;
+        err = catalog_address(showing->txn, instance, &place.address);
+    }
+    if (err != ERR_OK || place.address.len == 0) {
+        return err == ERR_NOT_FOUND ? ERR_OK : err;
+    }
+    if (eureka_from_registry(instance, &place, &showing->lists->room, &document) == ERR_OK) {
+        (void)eureka_look_show(&showing->lists->look, document, now);
+    }
+    return ERR_OK;
+}
+
+static enum err show_instance(void *context, const struct registry_instance *instance,
+                              enum registry_status status)
+{
+    const struct showing *showing = context;
+    struct catalog_state state;
+    (void)status;
+    enum err err = catalog_state_of(showing->txn, instance, &state);
+    if (err != ERR_OK) {
+        return err;
+    }
+    const struct eureka_now now = {.status = state.state,
+                                   .override = state.override,
+                                   .origin = instance->origin,
+                                   .kept = state.kept,
+                                   .dirty_ms = instance->dirty_ms};
+    bool shown = instance->origin == REGISTRY_ORIGIN_EUREKA &&
+                 eureka_look_show(&showing->lists->look, instance->document, &now);
+    return shown ? ERR_OK : show_derived(showing, instance, &now);
+}
+
+static enum err look_some(struct eureka_lists *lists, const struct node_snapshot *snapshot)
+{
+    struct stale *stale = CONTAINER_OF(lists->due.next, struct stale, link);
+    if (!lists->looking) {
+        lists->looking = true;
+        lists->look = (struct eureka_look){.view = &lists->view,
+                                           .key = stale->key,
+                                           .index = snapshot->index,
+                                           .now = loop_now(lists->web->loop),
+                                           .wall_ms = loop_wall_ms(lists->web->loop)};
+        table_mark_begin(&lists->mark, TABLE_INSTANCES);
+        eureka_look_begin(&lists->look);
+    }
+    struct showing showing = {lists, snapshot->txn};
+    const struct catalog_ask ask = {stale->key, REGISTRY_ORIGIN_EUREKA, show_instance, &showing};
+    enum err err = catalog_instances(snapshot->txn, &ask);
+    if (err != ERR_OK) {
+        return err;
+    }
+    eureka_look_end(&lists->look);
+    lists->looking = false;
+    list_remove(&stale->link);
+    mem_free(stale);
+    return ERR_INCOMPLETE;
+}
+
+static enum err follow_some(struct eureka_lists *lists, const struct node_snapshot *snapshot)
+{
+    snapshot->txn->mark = &lists->mark;
+    enum err err = lists->gathers ? registry_services(snapshot->txn, gather_service, lists)
+                                  : look_some(lists, snapshot);
+    snapshot->txn->mark = NULL; /* others read by it, too */
+    lists->gathers = lists->gathers && err != ERR_OK;
+    return err == ERR_OK ? ERR_INCOMPLETE : err;
+}
+
+/* ---- answers on their way -------------------------------------------------------------------- */
+
+static void on_body_returned(struct http_loan *loan)
+{
+    struct eureka_body *body = CONTAINER_OF(loan, struct eureka_body, loan);
+    struct eureka_lists *lists = CONTAINER_OF(body->view, struct eureka_lists, view);
+    lists->lent_bytes -= body->own_bytes;
+    list_remove(&body->link);
+    eureka_body_free(body);
+}
+
+/* False: there is no room now. What a client holds is shared with others, so it is not known what
+ * its going would free: the older half of the slow ones go. */
+static bool make_room(struct eureka_lists *lists)
+{
+    size_t held = lists->lent_bytes + lists->view.orphan_bytes;
+    size_t slow = 0;
+    if (held <= LENT_MAX) {
+        return true;
+    }
+    LIST_FOREACH (link, &lists->lent) {
+        clk_ns since = CONTAINER_OF(link, struct eureka_body, link)->since;
+        slow += loop_now(lists->web->loop) - since >= SLOW_TIME ? 1 : 0;
+    }
+    for (size_t i = 0; i < (slow + 1) / 2; i++) {
+        struct list *link = list_pop_front(&lists->lent);
+        metric_add(&lists->door->stats.cut_off, 1);
+        http_loan_recall(&CONTAINER_OF(link, struct eureka_body, link)->loan);
+    }
+    return held <= 2 * (size_t)LENT_MAX;
+}
+
+/* ---- answering ------------------------------------------------------------------------------- */
+
+static void cancel_reader(struct web_op *op)
+{
+    struct list_reader *reader = CONTAINER_OF(op, struct list_reader, op);
+    list_remove(&reader->link);
+    eureka_body_free(reader->body);
+    reader->body = NULL;
+}
+
+/* Its request is still to be answered. */
+static struct web_ask end_reader(struct list_reader *reader)
+{
+    cancel_reader(&reader->op);
+    web_op_end(&reader->op);
+    return reader->ask;
+}
+
+static bool may_see(void *self, struct bytes app)
+{
+    const struct list_reader *reader = self;
+    return (reader->app.len == 0 || bytes_eq(reader->app, app)) &&
+           (reader->may_all || web_may(&reader->ask, ACCESS_SERVICE, ACCESS_READ, app));
+}
+
+/* As Eureka, without a body: its Java client reads whatever comes as an instance. */
+static const struct eureka_answer NOT_THERE = {.status = 404, .reason = "not_found"};
+
+static void answer_instance(struct eureka_lists *lists, struct list_reader *reader,
+                            const struct node_snapshot *snapshot)
+{
+    const struct eureka_entry *entry =
+        eureka_view_find(&lists->view, reader->name, may_see, reader);
+    struct bytes service = entry != NULL ? entry->page->app->key : reader->app;
+    struct web_ask ask = end_reader(reader);
+    struct eureka_answer answer = NOT_THERE;
+    char consistency[DISCOVERY_CONSISTENCY_MAX];
+    enum err err = ERR_OK;
+    if (entry != NULL) {
+        struct eureka_instance instance;
+        eureka_entry_instance(entry, &instance);
+        answer = (struct eureka_answer){.status = 200};
+        err = eureka_answer_instance(&ask, &instance, &answer);
+    }
+    answer.consistency = discovery_consistency(lists->web->edge, snapshot, service, consistency);
+    if (err == ERR_OK) {
+        eureka_respond(&ask, &answer);
+    } else {
+        eureka_refuse(&ask, err, NULL);
+    }
+}
+
+static void begin_body(struct eureka_lists *lists, struct list_reader *reader)
+{
+    const struct http_request *request = reader->ask.http;
+    bool by_vip = reader->wish == EUREKA_VIPS || reader->wish == EUREKA_SECURE_VIPS;
+    reader->choice = (struct eureka_choice){
+        .form = reader->wish == EUREKA_PAGE ? EUREKA_HTML : eureka_form_of(request),
+        .deflated = http1_takes_gzip(request->head, request->head_data),
+        .vip = by_vip ? reader->name : bytes_of(NULL, 0),
+        .secure = reader->wish == EUREKA_SECURE_VIPS};
+    lists->used_at[reader->choice.form][reader->choice.deflated] = loop_now(lists->web->loop);
+    reader->body = eureka_body_new(&lists->view, reader->choice.deflated);
+    reader->place = eureka_view_place(&lists->view, reader->app);
+}
+
+static void begin_app(struct list_reader *reader, struct eureka_app *app)
+{
+    bool is_delta = reader->wish == EUREKA_DELTA;
+    if (!may_see(reader, app->key)) {
+        reader->place++;
+        return;
+    }
+    for (size_t i = 0; i < EUREKA_STATES && reader->choice.vip.len == 0; i++) {
+        reader->counts.of[i] += app->counts.of[i];
+    }
+    reader->counts.kept += app->counts.kept;
+    if (is_delta && app->in_part[EUREKA_GONE] + app->in_part[EUREKA_CHANGED] == 0) {
+        reader->place++;
+        return;
+    }
+    /* What has gone comes first: some clients know an instance by its host and port alone. */
+    reader->choice.part = is_delta ? EUREKA_GONE : EUREKA_ALL;
+    reader->page = app->pages.next;
+}
+
+static void end_pages(struct list_reader *reader, struct eureka_app *app)
+{
+    if (reader->choice.part == EUREKA_GONE) {
+        reader->choice.part = EUREKA_CHANGED;
+        reader->page = app->pages.next;
+        return;
+    }
+    if (reader->app_is_open) {
+        eureka_render_app_end(&reader->body->text, reader->choice.form);
+    }
+    reader->app_is_open = false;
+    reader->page = NULL;
+    reader->place++;
+}
+
+static enum err add_page(struct eureka_lists *lists, struct list_reader *reader,
+                         struct eureka_page *page)
+{
+    const struct eureka_choice *choice = &reader->choice;
+    uint64_t chosen = choice->vip.len > 0 ? eureka_page_choose(page, choice) : 0;
+    struct eureka_piece *piece = NULL;
+    if (choice->vip.len > 0 ? chosen == 0 : page->in_part[choice->part] == 0) {
+        return ERR_OK;
+    }
+    for (; chosen != 0; chosen &= chosen - 1) {
+        eureka_counts_add(&reader->counts, &page->entries[__builtin_ctzll(chosen)]->now, 1);
+    }
+    if (choice->form == EUREKA_JSON && reader->has_apps) {
+        write_u8(&reader->body->text, ',');
+    }
+    if (!reader->app_is_open) {
+        eureka_render_app(&reader->body->text, choice->form, page->app->key, &page->app->counts);
+    }
+    reader->has_apps = reader->app_is_open = true;
+    enum err err = eureka_page_piece(&lists->view, page, choice, &piece);
+    if (err == ERR_OK) {
+        eureka_body_piece(reader->body, piece);
+    }
+    return err;
+}
+
+/* ERR_INCOMPLETE: there is more; a page that had to be rendered was enough for now. */
+static enum err add_some(struct eureka_lists *lists, struct list_reader *reader)
+{
+    const struct eureka_view *view = &lists->view;
+    uint64_t rendered = view->rendered;
+    enum err err = ERR_OK;
+    for (size_t steps = 0; err == ERR_OK && reader->place < view->app_count; steps++) {
+        struct eureka_app *app = view->apps[reader->place];
+        struct list *link = reader->page;
+        if (reader->app.len > 0 && !bytes_eq(app->key, reader->app)) {
+            break;
+        }
+        if (steps == STEPS_AT_ONCE || view->rendered != rendered) {
+            err = ERR_INCOMPLETE;
+        } else if (link == NULL) {
+            begin_app(reader, app);
+        } else if (link == &app->pages) {
+            end_pages(reader, app);
+        } else {
+            reader->page = link->next;
+            err = add_page(lists, reader, CONTAINER_OF(link, struct eureka_page, link));
+        }
+    }
+    metric_add(&lists->door->stats.rendered, view->rendered - rendered);
+    return err;
+}
+
+static enum err finish_body(struct eureka_lists *lists, struct list_reader *reader,
+                            struct bytes consistency)
+{
+    enum eureka_form form = reader->choice.form;
+    struct writer front = writer_of(&lists->front);
+    buf_clear(&lists->front);
+    if (reader->wish == EUREKA_ONE_APP) {
+        bool json = form == EUREKA_JSON;
+        write_raw(&front, json ? BYTES_LITERAL("{\"application\":") : BYTES_LITERAL(""));
+        write_raw(&reader->body->text, json ? BYTES_LITERAL("}") : BYTES_LITERAL(""));
+    } else {
+        const struct eureka_head head = {.counts = reader->counts,
+                                         .version = lists->view.version,
+                                         .node = bytes_of_str(node_config(lists->web->node)->name),
+                                         .consistency = consistency,
+                                         .peers = bytes_of_str(lists->door->peer_names)};
+        eureka_render_list(&front, form, &head);
+        eureka_render_list_end(&reader->body->text, form);
+    }
+    return front.err == ERR_OK ? eureka_body_finish(reader->body, buf_bytes(&lists->front))
+                               : front.err;
+}
+
+static void send_body(struct eureka_lists *lists, struct list_reader *reader,
+                      struct bytes consistency)
+{
+    struct eureka_body *body = reader->body;
+    struct http_field fields[4] = {
+        {DISCOVERY_CONSISTENCY_FIELD, consistency},
+        {BYTES_LITERAL("Vary"), BYTES_LITERAL("Accept, Accept-Encoding")}};
+    struct http_answer answer = {.status = 200,
+                                 .content_type = bytes_of_str(EUREKA_TYPES[reader->choice.form]),
+                                 .fields = fields,
+                                 .field_count = 2};
+    if (reader->choice.deflated) {
+        fields[answer.field_count++] =
+            (struct http_field){BYTES_LITERAL("Content-Encoding"), BYTES_LITERAL("gzip")};
+    }
+    if (reader->wish == EUREKA_PAGE) {
+        fields[answer.field_count++] =
+            (struct http_field){BYTES_LITERAL("Content-Security-Policy"),
+                                BYTES_LITERAL("default-src 'none'; style-src 'unsafe-inline'")};
+    }
+    struct eureka_stats *stats = &lists->door->stats;
+    metric_add(reader->wish == EUREKA_DELTA ? &stats->deltas : &stats->lists, 1);
+    reader->body = NULL;
+    body->since = loop_now(lists->web->loop);
+    body->loan.returned = on_body_returned;
+    lists->lent_bytes += body->own_bytes;
+    list_push_back(&lists->lent, &body->link);
+    http_respond_lent(end_reader(reader).http, &answer, &body->loan);
+}
+
+static void answer_some(struct eureka_lists *lists, struct list_reader *reader,
+                        const struct node_snapshot *snapshot)
+{
+    if (reader->body == NULL && make_room(lists)) {
+        begin_body(lists, reader);
+    }
+    enum err err = reader->body == NULL ? ERR_FULL : add_some(lists, reader);
+    if (err == ERR_INCOMPLETE) {
+        return;
+    }
+    char text[DISCOVERY_CONSISTENCY_MAX];
+    struct eureka_answer none = NOT_THERE;
+    none.consistency = discovery_consistency(lists->web->edge, snapshot, reader->app, text);
+    bool missing = reader->wish == EUREKA_ONE_APP && !reader->has_apps;
+    err = err == ERR_OK && !missing ? finish_body(lists, reader, none.consistency) : err;
+    if (err == ERR_OK && !missing) {
+        send_body(lists, reader, none.consistency);
+        return;
+    }
+    struct web_ask ask = end_reader(reader);
+    if (err == ERR_OK) {
+        eureka_respond(&ask, &none);
+    } else {
+        eureka_refuse(&ask, err, NULL);
+    }
+}
+
+/* ---- rounds ---------------------------------------------------------------------------------- */
+
+static enum err round_part(struct web_slice *slice, const struct node_snapshot *snapshot)
+{
+    struct eureka_lists *lists = CONTAINER_OF(slice, struct eureka_lists, slice);
+    if (lists->ages) {
+        lists->ages = eureka_view_age(&lists->view, loop_now(lists->web->loop));
+        if (lists->ages) {
+            return ERR_INCOMPLETE;
+        }
+    }
+    if (lists->gathers || !list_empty(&lists->due)) {
+        return follow_some(lists, snapshot);
+    }
+    if (!list_empty(&lists->readers)) {
+        struct list_reader *reader = CONTAINER_OF(lists->readers.next, struct list_reader, link);
+        if (reader->wish == EUREKA_ONE_INSTANCE) {
+            answer_instance(lists, reader, snapshot);
+        } else {
+            answer_some(lists, reader, snapshot);
+        }
+    }
+    return list_empty(&lists->readers) ? ERR_OK : ERR_INCOMPLETE;
+}
+
+static void forget_unused(struct eureka_lists *lists)
+{
+    for (enum eureka_form form = 0; form < EUREKA_FORMS; form++) {
+        for (size_t deflated = 0; deflated < 2; deflated++) {
+            clk_ns *used_at = &lists->used_at[form][deflated];
+            if (*used_at != 0 && loop_now(lists->web->loop) - *used_at > UNUSED_TIME) {
+                eureka_view_forget(&lists->view, form, deflated);
+                *used_at = 0;
+            }
+        }
+    }
+}
+
+static void end_round(struct eureka_lists *lists, enum err err)
+{
+    while (!list_empty(&lists->readers)) {
+        struct web_ask ask =
+            end_reader(CONTAINER_OF(lists->readers.next, struct list_reader, link));
+        eureka_refuse(&ask, err == ERR_NOT_FOUND ? ERR_FULL : err, NULL); /* no catalog yet */
+    }
+    lists->all_stale = lists->all_stale || lists->gathers || !list_empty(&lists->due);
+    free_stale(&lists->due);
+    lists->in_round = lists->gathers = lists->looking = false;
+    forget_unused(lists);
+    if (!list_empty(&lists->waiting)) {
+        round_within(lists, 0);
+    } else if (lists->all_stale || !list_empty(&lists->stale)) {
+        round_within(lists, FOLLOW_TIME);
+    } else if (lists->view.app_count > 0) {
+        round_within(lists, TIDY_TIME);
+    }
+}
+
+static void on_round_done(struct web_slice *slice, enum err err,
+                          const struct node_snapshot *snapshot)
+{
+    (void)snapshot;
+    end_round(CONTAINER_OF(slice, struct eureka_lists, slice), err);
+}
+
+static void on_round_read(struct node_reading *reading, enum err err,
+                          const struct node_snapshot *snapshot)
+{
+    struct eureka_lists *lists = CONTAINER_OF(reading, struct eureka_lists, reading);
+    if (err == ERR_OK) {
+        take_stale(lists, snapshot->index);
+        err = web_slice_start(lists->web, &lists->slice, snapshot);
+    }
+    if (err != ERR_INCOMPLETE) {
+        end_round(lists, err);
+    }
+}
+
+static void begin_round(struct eureka_lists *lists)
+{
+    if (lists->in_round) {
+        return;
+    }
+    lists->in_round = lists->ages = true;
+    for (struct list *link; (link = list_pop_front(&lists->waiting)) != NULL;) {
+        list_push_back(&lists->readers, link);
+    }
+    const struct node_call call = {.principal = BYTES_LITERAL("system:eureka"),
+                                   .group = CATALOG_GROUP};
+    lists->reading.done = on_round_read;
+    enum err err = node_read(lists->web->edge, &call, NODE_STALE, &lists->reading);
+    if (err != ERR_OK) {
+        end_round(lists, err);
+    }
+}
+
+void eureka_list(const struct web_ask *ask, enum eureka_wish wish, struct bytes app,
+                 struct bytes name)
+{
+    struct eureka_lists *lists = eureka_door_of(ask)->lists;
+    bool may_all = web_may_all(ask, ACCESS_SERVICE, ACCESS_READ, bytes_of(NULL, 0));
+    /* A client that waits to be asked for its password would believe a part to be all. */
+    if (app.len > 0 ? web_refuse_access(ask, ACCESS_SERVICE, ACCESS_READ, app)
+                    : !may_all && web_ask_password(ask)) {
+        return;
+    }
+    struct list_reader *reader = web_op_new(ask->door, ask->http, sizeof(*reader));
+    if (reader == NULL) {
+        return;
+    }
+    reader->ask = *ask;
+    reader->wish = wish;
+    reader->app = app;
+    reader->name = name;
+    reader->may_all = may_all;
+    reader->op.cancel = cancel_reader;
+    web_op_begin(&reader->op);
+    list_push_back(&lists->waiting, &reader->link);
+    begin_round(lists);
+}
+
+/* ---- life ------------------------------------------------------------------------------------ */
+
+struct eureka_lists *eureka_lists_new(struct eureka_door *door)
+{
+    struct eureka_lists *lists = mem_alloc(sizeof(*lists));
+    struct web *web = door->door.web;
+    lists->door = door;
+    lists->web = web;
+    lists->seed = (struct hash_seed){rnd_u64(loop_rnd(web->loop)), rnd_u64(loop_rnd(web->loop))};
+    eureka_view_init(&lists->view, lists->seed);
+    eureka_room_init(&lists->room);
+    buf_init(&lists->front, FRONT_MAX);
+    list_init(&lists->waiting);
+    list_init(&lists->stale);
+    list_init(&lists->due);
+    list_init(&lists->readers);
+    list_init(&lists->lent);
+    lists->slice = (struct web_slice){.part = round_part, .done = on_round_done};
+    lists->watch = (struct node_watch){.changed = on_service_changed, .group = CATALOG_GROUP};
+    enum err err =
+        node_watch_add(web->edge, &lists->watch, TABLE_SERVICES, bytes_of(NULL, 0), true);
+    CHECK(err == ERR_OK); /* no client has a watch yet */
+    lists->listener.event = on_lists_event;
+    node_listen(web->edge, &lists->listener);
+    lists->all_stale = true;
+    round_within(lists, FOLLOW_TIME);
+    return lists;
+}
+
+void eureka_lists_free(struct eureka_lists *lists)
+{
+    web_slice_cancel(&lists->slice);
+    loop_timer_cancel(lists->web->loop, &lists->timer);
+    node_watch_remove(lists->web->edge, &lists->watch);
+    node_unlisten(lists->web->edge, &lists->listener);
+    free_stale(&lists->stale);
+    free_stale(&lists->due);
+    map_done(&lists->stale_by_key);
+    eureka_view_done(&lists->view);
+    eureka_room_done(&lists->room);
+    buf_done(&lists->front);
+    mem_free(lists);
+}

@@ -1,0 +1,388 @@
+/* Peers: real Eureka servers that hear what this node's clients do, as they hear it of each other.
+ *
+ *   a change --> a task in each peer's queue, once --> a batch of how these instances are now
+ *                        ^                                   |
+ *                        +-- 404: it shall be registered ----+-- no answer: again in a second
+ *
+ * Nothing goes round: what came in a batch is not passed on, here or there. One batch is on its way
+ * to a peer at a time, so its order is kept. Source: Netflix Eureka's PeerEurekaNode. */
+#include "eureka/eureka_priv.h"
+
+#include "http/http_client.h"
+#include "log/log.h"
+#include "names/names.h"
+#include "rnd/rnd.h"
+#include "json/json_in.h"
+
+#include <stdio.h>
+
+#define GATHER_TIME CLK_MS(50)
+#define RETRY_TIME  CLK_S(1)
+#define ANSWER_TIME CLK_S(5)
+
+enum {
+    /* of a peer; what is lost it learns by a later heartbeat, or by its leases */
+    TASKS_MAX = 65536,
+    BATCH_TASKS = 250,
+    BATCH_BYTES = 256 * 1024, /* no further task is added */
+    BATCH_BYTES_MAX = 4 * 1024 * 1024,
+    ANSWER_MAX = 16 * 1024 * 1024
+};
+
+struct peer_task {
+    struct map_node by_name; /* while it waits */
+    struct list link;
+    enum eureka_action action;
+    struct bytes app;
+    struct bytes id;
+    uint8_t names[];
+};
+
+struct real_peer {
+    struct eureka_peers *all;
+    struct eureka_server server;
+    char target[EUREKA_URL_MAX + 32];
+    struct list waiting; /* struct peer_task */
+    struct map by_name;
+    struct list sent; /* in the order of the batch */
+    struct buf batch;
+    struct loop_timer timer;
+    struct names_ask lookup;
+    struct http_field fields[4];
+    struct http_fetch fetch;
+    bool busy; /* with a batch */
+    bool fetches;
+    bool fails;
+    uint32_t failures; /* each takes the next address of its name */
+};
+
+struct eureka_peers {
+    struct eureka_door *door;
+    struct loop *loop;
+    struct tls_context *trust;
+    struct hash_seed seed;
+    struct http_client client;
+    struct names *names;
+    void (*on_closed)(void *self); /* NULL: it is open */
+    void *closed_self;
+    size_t count;
+    struct real_peer at[];
+};
+
+/* ---- the queue ------------------------------------------------------------------------------- */
+
+static void on_peer_timer(struct loop_timer *timer);
+
+static void send_within(struct real_peer *peer, clk_ns time)
+{
+    struct loop *loop = peer->all->loop;
+    int64_t waiting = 0;
+    if (!peer->busy && !list_empty(&peer->waiting) && !loop_timer_is_set(&peer->timer)) {
+        loop_timer_set(loop, &peer->timer, loop_now(loop) + time, on_peer_timer);
+    }
+    for (size_t i = 0; i < peer->all->count; i++) {
+        waiting += (int64_t)peer->all->at[i].by_name.count;
+    }
+    metric_gauge_set(&peer->all->door->stats.waiting, waiting);
+}
+
+static bool is_same_task(const struct map_node *node, const void *key)
+{
+    const struct peer_task *a = CONTAINER_OF_CONST(node, struct peer_task, by_name);
+    const struct peer_task *b = key;
+    return a->action == b->action && bytes_eq(a->id, b->id) && bytes_eq(a->app, b->app);
+}
+
+/* like is copied. */
+static void add_task(struct real_peer *peer, const struct peer_task *like, bool first)
+{
+    uint64_t hash = hash_bytes(peer->all->seed, like->id) + like->action;
+    if (map_find(&peer->by_name, hash, is_same_task, like) != NULL) {
+        return;
+    }
+    if (peer->by_name.count == TASKS_MAX) {
+        metric_add(&peer->all->door->stats.dropped, 1);
+        return;
+    }
+    struct peer_task *task = mem_alloc(sizeof(*task) + like->app.len + like->id.len);
+    task->action = like->action;
+    task->app = bytes_of(memcpy(task->names, like->app.data, like->app.len), like->app.len);
+    task->id =
+        bytes_of(memcpy(task->names + like->app.len, like->id.data, like->id.len), like->id.len);
+    map_insert(&peer->by_name, &task->by_name, hash);
+    list_insert_before(&task->link, first ? peer->waiting.next : &peer->waiting);
+}
+
+void eureka_peers_tell(struct eureka_peers *peers, enum eureka_action action, struct bytes app,
+                       struct bytes id)
+{
+    /* Whether it is overridden is looked up when it is sent; Eureka passes metadata on this way. */
+    const struct peer_task like = {.action = action == EUREKA_RELEASE    ? EUREKA_OVERRIDE
+                                             : action == EUREKA_METADATA ? EUREKA_REGISTER
+                                                                         : action,
+                                   .app = app,
+                                   .id = id};
+    for (size_t i = 0; i < peers->count; i++) {
+        add_task(&peers->at[i], &like, false);
+        send_within(&peers->at[i], GATHER_TIME);
+    }
+}
+
+static void free_tasks(struct list *tasks)
+{
+    for (struct list *link; (link = list_pop_front(tasks)) != NULL;) {
+        mem_free(CONTAINER_OF(link, struct peer_task, link));
+    }
+}
+
+/* ---- a batch --------------------------------------------------------------------------------- */
+
+/* False: it has no meaning any more. */
+static bool write_task(struct json_out *out, struct table_txn *txn, const struct peer_task *task)
+{
+    struct eureka_instance instance;
+    enum eureka_action action = task->action;
+    enum err err = eureka_own(txn, task->app, task->id, &instance);
+    if (err != (action == EUREKA_CANCEL ? ERR_NOT_FOUND : ERR_OK)) {
+        return false;
+    }
+    json_out_object(out);
+    json_out_key(out, "appName");
+    eureka_json_app(out, task->app);
+    json_out_field_bytes(out, "id", task->id);
+    if (action != EUREKA_CANCEL) {
+        const struct eureka_now *now = &instance.now;
+        action = action == EUREKA_OVERRIDE && now->override == 0 ? EUREKA_RELEASE : action;
+        json_out_field_u64(out, "lastDirtyTimestamp", now->dirty_ms);
+        json_out_field_str(
+            out, "status",
+            registry_state_name(action == EUREKA_OVERRIDE ? now->override : now->status));
+    }
+    if (action == EUREKA_REGISTER) {
+        json_out_key(out, "instanceInfo");
+        eureka_json(out, &instance);
+    }
+    json_out_field_str(out, "action", EUREKA_ACTION_NAMES[action]);
+    json_out_object_end(out);
+    return true;
+}
+
+static enum err write_batch(void *self, struct table_txn *txn)
+{
+    struct real_peer *peer = self;
+    struct json_out out;
+    json_out_init(&out, &peer->batch, false);
+    json_out_object(&out);
+    json_out_key(&out, "replicationList");
+    json_out_array(&out);
+    for (size_t i = 0; i < BATCH_TASKS && peer->batch.len < BATCH_BYTES; i++) {
+        struct list *link = list_pop_front(&peer->waiting);
+        if (link == NULL) {
+            break;
+        }
+        struct peer_task *task = CONTAINER_OF(link, struct peer_task, link);
+        map_remove(&peer->by_name, &task->by_name);
+        if (write_task(&out, txn, task)) {
+            list_push_back(&peer->sent, link);
+        } else {
+            mem_free(task);
+        }
+    }
+    json_out_array_end(&out);
+    json_out_object_end(&out);
+    return out.err;
+}
+
+/* trouble NULL: it has arrived, or there was nothing to say. */
+static void end_batch(struct real_peer *peer, const char *trouble)
+{
+    for (struct list *link = peer->sent.prev; trouble != NULL && link != &peer->sent;
+         link = link->prev) {
+        add_task(peer, CONTAINER_OF(link, struct peer_task, link), true);
+    }
+    free_tasks(&peer->sent);
+    buf_recycle(&peer->batch, HTTP_KEEP_BYTES);
+    if (trouble != NULL && !peer->fails) {
+        log_event(LOG_EUREKA_PEER_FAILING, "peer=%s detail=%s", peer->server.shown, trouble);
+    }
+    peer->fails = peer->fails || trouble != NULL;
+    peer->failures += trouble != NULL ? 1 : 0;
+    peer->busy = false;
+    send_within(peer, trouble != NULL                      ? RETRY_TIME
+                      : peer->by_name.count >= BATCH_TASKS ? 0
+                                                           : GATHER_TIME);
+}
+
+/* False: it is no answer to a batch. A peer that has a newer instance has renewed its lease all the
+ * same, and the instance's next heartbeat here brings it. */
+static bool take_responses(struct real_peer *peer, struct bytes answer)
+{
+    struct err_note note;
+    json_t *tree = NULL;
+    enum err err = json_in_parse(answer, EUREKA_DEPTH_MAX, &tree, &note);
+    const json_t *rows = err == ERR_OK ? json_object_get(tree, "responseList") : NULL;
+    bool is_answer = json_is_array(rows);
+    size_t number = 0;
+    for (struct list *link = peer->sent.next; is_answer && link != &peer->sent; link = link->next) {
+        const struct peer_task *task = CONTAINER_OF(link, struct peer_task, link);
+        const struct peer_task again = {
+            .action = EUREKA_REGISTER, .app = task->app, .id = task->id};
+        const json_t *status = json_object_get(json_array_get(rows, number++), "statusCode");
+        if (json_integer_value(status) == 404 && task->action != EUREKA_CANCEL &&
+            task->action != EUREKA_REGISTER) {
+            add_task(peer, &again, false);
+        }
+    }
+    metric_add(&peer->all->door->stats.sent, number);
+    json_decref(tree);
+    return is_answer;
+}
+
+static void check_peers_closed(struct eureka_peers *peers);
+
+static void on_batch_answered(struct http_fetch *fetch, enum err err)
+{
+    struct real_peer *peer = CONTAINER_OF(fetch, struct real_peer, fetch);
+    char trouble[TLS_REASON_MAX + 64];
+    peer->fetches = false;
+    if (peer->all->on_closed != NULL) {
+        check_peers_closed(peer->all);
+    } else if (err != ERR_OK) {
+        end_batch(peer, fetch->refusal[0] != '\0' ? fetch->refusal : err_text(err));
+    } else if (fetch->status != 200 || !take_responses(peer, fetch->answer)) {
+        (void)snprintf(trouble, sizeof(trouble), "status %u, and no answer to a batch",
+                       fetch->status);
+        end_batch(peer, trouble);
+    } else {
+        if (peer->fails) {
+            log_event(LOG_EUREKA_PEER_BACK, "peer=%s", peer->server.shown);
+        }
+        peer->fails = false;
+        end_batch(peer, NULL);
+    }
+}
+
+static void send_batch(struct real_peer *peer, const struct net_addr *addr)
+{
+    const struct eureka_server *server = &peer->server;
+    peer->fetch = (struct http_fetch){.addr = net_addr_with_port(addr, server->port),
+                                      .method = HTTP1_METHOD_POST,
+                                      .target = bytes_of_str(peer->target),
+                                      .host = bytes_of_str(server->authority),
+                                      .fields = peer->fields,
+                                      .field_count = server->authorization[0] != '\0' ? 4 : 3,
+                                      .body = buf_bytes(&peer->batch),
+                                      .timeout = ANSWER_TIME,
+                                      .body_max = ANSWER_MAX,
+                                      .fresh = true,
+                                      .tls = server->tls ? peer->all->trust : NULL,
+                                      .server_name = bytes_of_str(server->host),
+                                      .on_done = on_batch_answered};
+    peer->fetches = true;
+    http_fetch_start(&peer->all->client, &peer->fetch);
+}
+
+static void on_peer_found(struct names_ask *ask, enum err err, const struct names_found *found)
+{
+    struct real_peer *peer = CONTAINER_OF(ask, struct real_peer, lookup);
+    if (err == ERR_OK) {
+        send_batch(peer, &found->addrs[peer->failures % found->count]);
+    } else {
+        end_batch(peer, "no address was found for its name");
+    }
+}
+
+static void on_peer_timer(struct loop_timer *timer)
+{
+    struct real_peer *peer = CONTAINER_OF(timer, struct real_peer, timer);
+    struct net_addr addr;
+    peer->busy = true;
+    enum err err = node_peek(peer->all->door->door.web->edge, CATALOG_GROUP, write_batch, peer);
+    if (err != ERR_OK || list_empty(&peer->sent)) {
+        end_batch(peer, err != ERR_OK ? err_text(err) : NULL);
+    } else if (net_addr_make(bytes_of_str(peer->server.host), peer->server.port, &addr) == ERR_OK) {
+        send_batch(peer, &addr);
+    } else {
+        names_look_up(peer->all->names, peer->server.host, &peer->lookup, on_peer_found);
+    }
+}
+
+/* ---- life ------------------------------------------------------------------------------------ */
+
+struct eureka_peers *eureka_peers_new(struct eureka_door *door, const struct eureka_server *servers,
+                                      size_t count, struct tls_context *trust)
+{
+    struct eureka_peers *peers = mem_alloc(sizeof(*peers) + count * sizeof(*peers->at));
+    peers->door = door;
+    peers->loop = door->door.web->loop;
+    peers->trust = trust;
+    peers->seed =
+        (struct hash_seed){rnd_u64(loop_rnd(peers->loop)), rnd_u64(loop_rnd(peers->loop))};
+    peers->names = names_new(peers->loop);
+    peers->count = count;
+    http_client_init(&peers->client, peers->loop, &HTTP_CLIENT_LIMITS_DEFAULT);
+    for (size_t i = 0; i < count; i++) {
+        struct real_peer *peer = &peers->at[i];
+        struct bytes json = bytes_of_str(EUREKA_TYPES[EUREKA_JSON]);
+        peer->all = peers;
+        peer->server = servers[i];
+        (void)snprintf(peer->target, sizeof(peer->target), "%s/peerreplication/batch/",
+                       servers[i].path);
+        list_init(&peer->waiting);
+        list_init(&peer->sent);
+        buf_init(&peer->batch, BATCH_BYTES_MAX);
+        peer->fields[0] = (struct http_field){BYTES_LITERAL("Content-Type"), json};
+        peer->fields[1] = (struct http_field){BYTES_LITERAL("Accept"), json};
+        peer->fields[2] = (struct http_field){BYTES_LITERAL("x-netflix-discovery-replication"),
+                                              BYTES_LITERAL("true")};
+        peer->fields[3] = (struct http_field){BYTES_LITERAL("Authorization"),
+                                              bytes_of_str(peer->server.authorization)};
+    }
+    return peers;
+}
+
+static void on_peer_names_closed(void *self)
+{
+    struct eureka_peers *peers = self;
+    void (*on_closed)(void *) = peers->on_closed;
+    void *closed_self = peers->closed_self;
+    for (size_t i = 0; i < peers->count; i++) {
+        free_tasks(&peers->at[i].waiting);
+        free_tasks(&peers->at[i].sent);
+        map_done(&peers->at[i].by_name);
+        buf_done(&peers->at[i].batch);
+    }
+    mem_free(peers);
+    on_closed(closed_self);
+}
+
+static void on_peer_client_closed(struct http_client *client)
+{
+    struct eureka_peers *peers = CONTAINER_OF(client, struct eureka_peers, client);
+    names_close(peers->names, on_peer_names_closed, peers);
+}
+
+static void check_peers_closed(struct eureka_peers *peers)
+{
+    for (size_t i = 0; i < peers->count; i++) {
+        if (peers->at[i].fetches) {
+            return;
+        }
+    }
+    http_client_close(&peers->client, on_peer_client_closed);
+}
+
+void eureka_peers_close(struct eureka_peers *peers, void (*on_closed)(void *self), void *self)
+{
+    peers->on_closed = on_closed;
+    peers->closed_self = self;
+    for (size_t i = 0; i < peers->count; i++) {
+        struct real_peer *peer = &peers->at[i];
+        loop_timer_cancel(peers->loop, &peer->timer);
+        names_cancel(&peer->lookup);
+        if (peer->fetches) {
+            http_fetch_cancel(&peer->fetch);
+        }
+    }
+    check_peers_closed(peers);
+}

@@ -1,0 +1,351 @@
+/* Reading an instance, from JSON and from XML by one tree (io/xml).
+ *
+ * Taken is what any client sends, also where Eureka refuses it: a port as a plain number, numbers
+ * and flags as texts, a data centre without its class. Fields that Eureka has not are dropped. */
+#include "eureka/eureka_instance.h"
+
+#include "text/text.h"
+#include "xml/xml_in.h"
+#include "json/json_in.h"
+
+enum {
+    LEASE_MAX_S = 365 * 24 * 3600
+};
+
+/* The first fault counts; after it nothing is read any more. */
+struct instance_reading {
+    struct err_note *note;
+    enum err err;
+    bool xml;
+    struct buf *scratch;
+};
+
+static bool looks_like_xml(struct bytes body)
+{
+    for (size_t i = 0; i < body.len; i++) {
+        uint8_t c = body.data[i];
+        if (c > ' ' && c < 0x7f) { /* behind white space and byte order marks */
+            return c == '<';
+        }
+    }
+    return false;
+}
+
+static void fault(struct instance_reading *r, const char *name, const char *wanted)
+{
+    if (r->err == ERR_OK) {
+        r->err = err_note_set(r->note, ERR_BAD_INPUT, "%.100s must be %s", name, wanted);
+    }
+}
+
+/* NULL: it is not there, null, or an empty element. */
+static json_t *given(const json_t *object, const char *name)
+{
+    json_t *value = json_object_get(object, name);
+    bool is_blank = json_is_string(value) && text_trim(json_in_text(value)).len == 0;
+    return json_is_null(value) || is_blank ? NULL : value;
+}
+
+bool eureka_number(const json_t *value, uint64_t *ret_number)
+{
+    uint64_t number = 0;
+    if (json_is_integer(value) && json_integer_value(value) >= 0) {
+        number = (uint64_t)json_integer_value(value);
+    } else if (text_parse_u64(text_trim(json_in_text(value)), &number) != ERR_OK ||
+               number > INT64_MAX) {
+        return false;
+    }
+    *ret_number = number;
+    return true;
+}
+
+/* Eureka takes its default for a lease of 0 or less. */
+static uint32_t read_seconds(struct instance_reading *r, const json_t *lease, const char *name,
+                             uint32_t otherwise)
+{
+    const json_t *value = given(lease, name);
+    uint64_t seconds = 0;
+    bool negative =
+        json_integer_value(value) < 0 || bytes_has_prefix(json_in_text(value), BYTES_LITERAL("-"));
+    if (value != NULL && !negative && !eureka_number(value, &seconds)) {
+        fault(r, name, "a whole number of seconds");
+    }
+    return seconds == 0 ? otherwise : (uint32_t)(seconds < LEASE_MAX_S ? seconds : LEASE_MAX_S);
+}
+
+static bool read_truth(struct instance_reading *r, const json_t *object, const char *name,
+                       bool otherwise)
+{
+    const json_t *value = given(object, name);
+    bool on = value == NULL ? otherwise : json_is_true(value);
+    if (value != NULL && !json_is_boolean(value) &&
+        text_read_flag(text_trim(json_in_text(value)), &on) != ERR_OK) {
+        fault(r, name, "true or false");
+    }
+    return on;
+}
+
+static void read_port(struct instance_reading *r, const json_t *object, const char *name,
+                      struct eureka_port *port)
+{
+    const json_t *value = given(object, name);
+    uint64_t number = port->number;
+    if (json_is_object(value)) {
+        port->enabled = read_truth(r, value, "@enabled", port->enabled);
+        value = given(value, "$");
+    }
+    if (value != NULL && (!eureka_number(value, &number) || number > UINT16_MAX)) {
+        fault(r, name, "a number from 0 to 65535");
+    }
+    port->number = (uint16_t)number;
+}
+
+/* As Eureka: a name that it does not know is UNKNOWN. */
+static enum registry_state read_state(const json_t *value, enum registry_state otherwise)
+{
+    enum registry_state state = REGISTRY_UNKNOWN;
+    (void)registry_state_parse(text_trim(json_in_text(value)), &state);
+    return value == NULL ? otherwise : state;
+}
+
+/* Numbers and flags become their texts, in the tree. NULL: it is something else. */
+static const json_t *as_text(json_t *object, void *member)
+{
+    json_t *value = json_object_iter_value(member);
+    if (json_is_integer(value)) {
+        value = json_sprintf("%" JSON_INTEGER_FORMAT, json_integer_value(value));
+    } else if (json_is_real(value)) {
+        value = json_sprintf("%.15g", json_real_value(value));
+    } else if (json_is_boolean(value)) {
+        value = json_string(json_is_true(value) ? "true" : "false");
+    } else {
+        return json_is_string(value) ? value : NULL;
+    }
+    int rc = json_object_iter_set_new(object, member, value);
+    CHECK(rc == 0);
+    return value;
+}
+
+/* ---- metadata -------------------------------------------------------------------------------- */
+
+/* The unit of UTF-16 that "_.XXXX" at the beginning stands for; 0: it is none. */
+static uint32_t coded_unit(struct bytes name)
+{
+    uint32_t unit = 0;
+    if (name.len < 6 || !bytes_has_prefix(name, BYTES_LITERAL("_."))) {
+        return 0;
+    }
+    for (size_t i = 2; i < 6; i++) {
+        size_t digit = bytes_find(BYTES_LITERAL("0123456789abcdef"), name.data[i] | 0x20);
+        if (digit == 16) {
+            return 0;
+        }
+        unit = unit << 4 | (uint32_t)digit;
+    }
+    return unit;
+}
+
+/* Takes one letter off an element's name, as XStream codes them. */
+static enum err decode_letter(struct bytes *name, struct buf *to)
+{
+    uint32_t unit = coded_unit(*name);
+    uint32_t second = unit == 0 ? 0 : coded_unit(bytes_from(*name, 6));
+    if ((unit & 0xfc00) == 0xd800 && (second & 0xfc00) == 0xdc00) {
+        *name = bytes_from(*name, 12);
+        return text_put_letter(0x10000 + ((unit & 0x3ff) << 10 | (second & 0x3ff)), to);
+    }
+    if (unit != 0 && (unit & 0xf800) != 0xd800) {
+        *name = bytes_from(*name, 6);
+        return text_put_letter(unit, to);
+    }
+    bool dollar = bytes_has_prefix(*name, BYTES_LITERAL("_-"));
+    struct bytes letter = dollar ? BYTES_LITERAL("$") : bytes_of(name->data, 1);
+    *name = bytes_from(*name, dollar || bytes_has_prefix(*name, BYTES_LITERAL("__")) ? 2 : 1);
+    return buf_append(to, letter);
+}
+
+static struct bytes decode_key(struct instance_reading *r, struct bytes name)
+{
+    buf_clear(r->scratch);
+    while (name.len > 0 && r->err == ERR_OK) {
+        if (decode_letter(&name, r->scratch) != ERR_OK) {
+            fault(r, "a key of metadata", "shorter");
+        }
+    }
+    return buf_bytes(r->scratch);
+}
+
+static void read_meta_pair(struct instance_reading *r, json_t *object, void *member,
+                           struct registry_list *pairs, struct buf *to)
+{
+    const char *name = json_object_iter_key(member);
+    struct registry_pair pair = {.key = bytes_of_str(name)};
+    bool is_markup = r->xml && (name[0] == '@' || name[0] == '$');
+    pair.key = r->xml ? decode_key(r, pair.key) : pair.key;
+    if (is_markup || !eureka_takes_key(pair.key) || json_is_null(json_object_iter_value(member))) {
+        return;
+    }
+    const json_t *value = as_text(object, member);
+    pair.value = json_in_text(value);
+    if (value == NULL) {
+        fault(r, name, "one text, as all values of metadata");
+    } else if (registry_pair_add(pairs, &pair, to) != ERR_OK) {
+        fault(r, "metadata", "smaller");
+    }
+}
+
+static struct registry_list read_metadata(struct instance_reading *r, const json_t *holder,
+                                          struct buf *to)
+{
+    struct registry_list pairs = {.count = 0};
+    json_t *object = given(holder, "metadata");
+    if (object != NULL && !json_is_object(object)) {
+        fault(r, "metadata", "an object");
+    }
+    buf_clear(to);
+    for (void *member = json_object_iter(object); member != NULL && r->err == ERR_OK;
+         member = json_object_iter_next(object, member)) {
+        read_meta_pair(r, object, member, &pairs, to);
+    }
+    return pairs;
+}
+
+/* ---- the instance ---------------------------------------------------------------------------- */
+
+static void read_texts(struct instance_reading *r, json_t *object, struct eureka_instance *instance)
+{
+    for (size_t i = 0; i < EUREKA_TEXTS; i++) {
+        void *member = json_object_iter_at(object, EUREKA_TEXT_NAMES[i]);
+        if (member == NULL || json_is_null(json_object_iter_value(member))) {
+            continue;
+        }
+        const json_t *value = as_text(object, member);
+        if (value == NULL) {
+            fault(r, EUREKA_TEXT_NAMES[i], "one text");
+        }
+        struct bytes text = r->xml ? text_trim(json_in_text(value)) : json_in_text(value);
+        instance->texts[i] = text.len > 0 ? text : BYTES_LITERAL("");
+    }
+    struct bytes sid = instance->texts[EUREKA_SID];
+    if (bytes_eq_str(sid, "na") || bytes_eq_str(sid, "unknown")) {
+        instance->texts[EUREKA_SID] = bytes_of(NULL, 0);
+    }
+}
+
+static void read_center(struct instance_reading *r, const json_t *center, struct eureka_room *room,
+                        struct eureka_instance *instance)
+{
+    struct bytes name = text_trim(json_in_text(json_object_get(center, "name")));
+    size_t i = 0;
+    while (i < EUREKA_CENTERS && !bytes_eq_nocase(name, bytes_of_str(EUREKA_CENTER_NAMES[i]))) {
+        i++;
+    }
+    if (i == EUREKA_CENTERS) {
+        fault(r, "the name of dataCenterInfo", "MyOwn, Amazon or Netflix");
+        return;
+    }
+    instance->center = (enum eureka_center)i;
+    if (instance->center == EUREKA_AMAZON) {
+        instance->center_meta = read_metadata(r, center, &room->center_meta);
+    }
+}
+
+/* Without an instanceId an instance goes by Amazon's, or else by its host's name. */
+static void choose_id(struct eureka_instance *instance)
+{
+    struct bytes *id = &instance->texts[EUREKA_ID];
+    struct registry_list pairs = instance->center_meta;
+    struct registry_pair pair;
+    while (id->len == 0 && registry_pair_next(&pairs, &pair)) {
+        *id = bytes_eq_str(pair.key, "instance-id") ? pair.value : *id;
+    }
+    *id = id->len > 0 ? *id : instance->texts[EUREKA_HOST];
+}
+
+static enum err check_needed(const struct eureka_instance *instance, const json_t *center,
+                             struct bytes app, struct err_note *note)
+{
+    const struct bytes *texts = instance->texts;
+    const char *missing = text_trim(texts[EUREKA_ID]).len == 0     ? "instanceId"
+                          : text_trim(texts[EUREKA_HOST]).len == 0 ? "hostname"
+                          : text_trim(texts[EUREKA_IP]).len == 0   ? "ip address"
+                          : text_trim(texts[EUREKA_APP]).len == 0  ? "appName"
+                          : !json_is_object(center)                ? "dataCenterInfo"
+                          : given(center, "name") == NULL          ? "dataCenterInfo Name"
+                                                                   : NULL;
+    if (missing != NULL) {
+        return err_note_set(note, ERR_BAD_INPUT, "Missing %s", missing);
+    }
+    return bytes_eq_nocase(app, texts[EUREKA_APP])
+               ? ERR_OK
+               : err_note_set(note, ERR_BAD_INPUT,
+                              "Mismatched appName, expecting %.*s but was %.*s", BYTES_PRINT(app),
+                              BYTES_PRINT(texts[EUREKA_APP]));
+}
+
+static void read_now(struct instance_reading *r, const json_t *object, struct eureka_now *now)
+{
+    const json_t *override = given(object, "overriddenStatus");
+    const json_t *dirty = given(object, "lastDirtyTimestamp");
+    now->status = read_state(given(object, "status"), REGISTRY_UP);
+    now->override = read_state(override != NULL ? override : given(object, "overriddenstatus"),
+                               REGISTRY_UNKNOWN);
+    if (now->override == REGISTRY_UNKNOWN || now->override == REGISTRY_UP) {
+        now->override = 0;
+    }
+    if (dirty != NULL && !eureka_number(dirty, &now->dirty_ms)) {
+        fault(r, "lastDirtyTimestamp", "a whole number of milliseconds");
+    }
+}
+
+static enum err read_object(json_t *object, bool xml, struct bytes app, struct eureka_room *room,
+                            struct eureka_instance *ret_instance, struct err_note *note)
+{
+    if (!json_is_object(object)) {
+        return err_note_set(note, ERR_BAD_INPUT,
+                            "the body must be {\"instance\": {...}} or <instance>...</instance>");
+    }
+    struct instance_reading r = {.note = note, .xml = xml, .scratch = &room->texts};
+    struct eureka_instance instance = EUREKA_DEFAULTS;
+    const json_t *center = given(object, "dataCenterInfo");
+    const json_t *lease = given(object, "leaseInfo");
+    uint64_t country = instance.country;
+    read_texts(&r, object, &instance);
+    read_port(&r, object, "port", &instance.port);
+    read_port(&r, object, "securePort", &instance.secure_port);
+    read_now(&r, object, &instance.now);
+    (void)eureka_number(given(object, "countryId"), &country); /* nobody reads it */
+    instance.country = (uint32_t)country & INT32_MAX;
+    instance.renew_s = read_seconds(&r, lease, "renewalIntervalInSecs", instance.renew_s);
+    instance.lease_s = read_seconds(&r, lease, "durationInSecs", instance.lease_s);
+    instance.coordinates = read_truth(&r, object, "isCoordinatingDiscoveryServer", false);
+    instance.meta = read_metadata(&r, object, &room->meta);
+    if (given(center, "name") != NULL) {
+        read_center(&r, center, room, &instance);
+    }
+    choose_id(&instance);
+    enum err err = r.err == ERR_OK ? check_needed(&instance, center, app, note) : r.err;
+    if (err == ERR_OK) {
+        *ret_instance = instance;
+    }
+    return err;
+}
+
+enum err eureka_read_object(json_t *object, struct bytes app, struct eureka_room *room,
+                            struct eureka_instance *ret_instance, struct err_note *note)
+{
+    return read_object(object, false, app, room, ret_instance, note);
+}
+
+enum err eureka_read(struct bytes body, struct bytes app, struct eureka_room *room,
+                     struct eureka_instance *ret_instance, struct err_note *note)
+{
+    bool xml = looks_like_xml(body);
+    json_decref(room->tree);
+    room->tree = NULL;
+    enum err err = xml ? xml_in_parse(body, &room->tree, note)
+                       : json_in_parse(body, EUREKA_DEPTH_MAX, &room->tree, note);
+    return err == ERR_OK ? read_object(json_object_get(room->tree, "instance"), xml, app, room,
+                                       ret_instance, note)
+                         : err;
+}

@@ -1,0 +1,469 @@
+/* Eureka's paths, and the answers that are no lists.
+ *
+ * A path is taken apart before it is decoded, since an id may have a slash in it; empty segments
+ * are passed over, since clients join their base URL and the rest in every way. */
+#include "eureka/eureka_priv.h"
+
+#include "text/text.h"
+#include "web/web_access.h"
+
+#include <stdarg.h>
+#include <stdio.h>
+#define ZLIB_CONST
+#include <zlib.h>
+
+enum {
+    SEGMENTS_MAX = 6, /* /eureka/v2/apps/APP/ID/status */
+    REFUSAL_MAX = 512,
+    INFLATED_MAX = 4 * 1024 * 1024,
+    INFLATED_STEP = 64 * 1024,
+    GZIP_WINDOW = 16 + 15
+};
+
+const char *const EUREKA_TYPES[EUREKA_FORMS] = {"application/json", "application/xml",
+                                                "text/html; charset=utf-8"};
+
+/* ---- answers --------------------------------------------------------------------------------- */
+
+void eureka_respond(const struct web_ask *ask, const struct eureka_answer *answer)
+{
+    char text[DISCOVERY_CONSISTENCY_MAX];
+    const char *type = answer->type != NULL ? answer->type : "text/plain; charset=utf-8";
+    const struct http_field fields[] = {
+        {DISCOVERY_CONSISTENCY_FIELD,
+         answer->consistency.len > 0
+             ? answer->consistency
+             : discovery_consistency_of(ask->door->web->edge, REGISTRY_AP, text)},
+        {BYTES_LITERAL("X-Flotilla-Reason"),
+         bytes_of_str(answer->reason != NULL ? answer->reason : "")}};
+    const struct http_answer made = {.status = answer->status,
+                                     .content_type = bytes_of_str(answer->body.len > 0 ? type : ""),
+                                     .fields = fields,
+                                     .field_count = answer->reason != NULL ? 2 : 1,
+                                     .body = answer->body};
+    http_respond(ask->http, &made);
+}
+
+uint16_t eureka_status_of(enum err err)
+{
+    return err == ERR_FULL || err == ERR_UNSUPPORTED ? 503 : web_error_status(WEB_ERRORS_JSON, err);
+}
+
+void eureka_refuse(const struct web_ask *ask, enum err err, const char *format, ...)
+{
+    char text[REFUSAL_MAX];
+    if (format != NULL) {
+        va_list args;
+        va_start(args, format);
+        (void)vsnprintf(text, sizeof(text), format, args);
+        va_end(args);
+    }
+    const struct eureka_answer answer = {.status = eureka_status_of(err),
+                                         .reason = err_name(err),
+                                         .body =
+                                             bytes_of_str(format != NULL ? text : err_text(err))};
+    eureka_respond(ask, &answer);
+}
+
+enum eureka_form eureka_form_of(const struct http_request *request)
+{
+    struct bytes accept = http_request_header(request, BYTES_LITERAL("Accept"));
+    for (size_t at = 0; at + 4 <= accept.len; at++) {
+        if (bytes_eq_nocase(bytes_of(accept.data + at, 4), BYTES_LITERAL("json"))) {
+            return EUREKA_JSON;
+        }
+    }
+    return EUREKA_XML;
+}
+
+enum err eureka_answer_instance(const struct web_ask *ask, const struct eureka_instance *instance,
+                                struct eureka_answer *answer)
+{
+    enum eureka_form form = eureka_form_of(ask->http);
+    struct writer w = writer_of(ask->http->out);
+    buf_clear(w.to);
+    write_raw(&w, form == EUREKA_JSON ? BYTES_LITERAL("{\"instance\":") : BYTES_LITERAL(""));
+    eureka_render(&w, form, instance);
+    write_raw(&w, form == EUREKA_JSON ? BYTES_LITERAL("}") : BYTES_LITERAL(""));
+    if (w.err == ERR_OK) {
+        answer->type = EUREKA_TYPES[form];
+        answer->body = buf_bytes(w.to);
+    }
+    return w.err;
+}
+
+/* ---- bodies ---------------------------------------------------------------------------------- */
+
+static enum err inflate_body(struct bytes packed, struct buf *to)
+{
+    z_stream stream = {.next_in = packed.data, .avail_in = (uInt)packed.len};
+    int rc = inflateInit2(&stream, GZIP_WINDOW);
+    while (rc == Z_OK && to->len < INFLATED_MAX && buf_reserve(to, INFLATED_STEP) == ERR_OK) {
+        stream.next_out = to->data + to->len;
+        stream.avail_out = INFLATED_STEP;
+        rc = inflate(&stream, Z_NO_FLUSH);
+        to->len += INFLATED_STEP - stream.avail_out;
+    }
+    (void)inflateEnd(&stream);
+    return rc == Z_STREAM_END ? ERR_OK : rc == Z_OK ? ERR_TOO_LARGE : ERR_BAD_INPUT;
+}
+
+bool eureka_request_body(const struct web_ask *ask, struct bytes *ret_body)
+{
+    struct http_request *request = ask->http;
+    if (!bytes_eq_nocase(http_request_header(request, BYTES_LITERAL("Content-Encoding")),
+                         BYTES_LITERAL("gzip"))) {
+        *ret_body = request->body;
+        return true;
+    }
+    enum err err = inflate_body(request->body, request->out);
+    if (err != ERR_OK) {
+        eureka_refuse(ask, err, "the body must be gzip of at most 4 MiB");
+        return false;
+    }
+    *ret_body = buf_bytes(request->out);
+    return true;
+}
+
+/* ---- changes --------------------------------------------------------------------------------- */
+
+/* What the stars of a path stand for; decoded, in the request's memory. */
+struct names_of_path {
+    struct bytes app; /* as it was sent */
+    struct bytes key;
+    struct bytes name;
+};
+
+/* In its request's arena. */
+struct asked_change {
+    struct web_op op;
+    struct web_ask ask;
+    struct node_call call;
+    struct eureka_change change;
+};
+
+struct conflict {
+    const struct web_ask *ask;
+    const struct eureka_change *change;
+    struct eureka_answer *answer;
+};
+
+static enum err show_ours(void *self, struct table_txn *txn)
+{
+    const struct conflict *conflict = self;
+    struct eureka_instance ours;
+    enum err err = eureka_own(txn, conflict->change->app, conflict->change->id, &ours);
+    return err == ERR_OK ? eureka_answer_instance(conflict->ask, &ours, conflict->answer) : err;
+}
+
+static void answer_change(const struct web_ask *ask, const struct eureka_change *change)
+{
+    char text[DISCOVERY_CONSISTENCY_MAX];
+    struct node_edge *edge = ask->door->web->edge;
+    enum registry_mode mode = change->mode != REGISTRY_MODE_NONE ? change->mode : REGISTRY_AP;
+    struct eureka_answer answer = {.status = change->action == EUREKA_REGISTER ? 204 : 200,
+                                   .consistency = discovery_consistency_of(edge, mode, text)};
+    if (change->err != ERR_OK) {
+        answer.status = eureka_status_of(change->err);
+        answer.reason = err_name(change->err);
+    }
+    /* The Java client reads any body of a heartbeat's answer as an instance, and after a text it
+     * never registers again. */
+    if (change->err != ERR_OK && change->action != EUREKA_HEARTBEAT) {
+        answer.body = bytes_of_str(change->text);
+    } else if (change->err == ERR_CONFLICT) {
+        struct conflict conflict = {ask, change, &answer};
+        enum err err = node_peek(edge, CATALOG_GROUP, show_ours, &conflict);
+        answer.status = err == ERR_OK ? answer.status : eureka_status_of(err);
+    }
+    eureka_respond(ask, &answer);
+}
+
+static void on_asked_change(struct eureka_change *change)
+{
+    struct asked_change *asked = CONTAINER_OF(change, struct asked_change, change);
+    struct web_ask ask = asked->ask;
+    web_op_end(&asked->op);
+    answer_change(&ask, change);
+}
+
+static void cancel_asked_change(struct web_op *op)
+{
+    eureka_change_cancel(&CONTAINER_OF(op, struct asked_change, op)->change);
+}
+
+static struct eureka_change change_of(const struct web_ask *ask, const struct names_of_path *names,
+                                      enum eureka_action action)
+{
+    struct bytes mark =
+        http_request_header(ask->http, BYTES_LITERAL("x-netflix-discovery-replication"));
+    return (struct eureka_change){.door = eureka_door_of(ask),
+                                  .action = action,
+                                  .app = names->key,
+                                  .id = names->name,
+                                  .replicated = bytes_eq_str(mark, "true")};
+}
+
+/* change is copied. */
+static void run_change(const struct web_ask *ask, const struct eureka_change *change)
+{
+    struct asked_change *asked = web_op_new(ask->door, ask->http, sizeof(*asked));
+    if (asked == NULL) {
+        return;
+    }
+    asked->ask = *ask;
+    asked->call = web_call(ask->http);
+    asked->change = *change;
+    asked->change.call = &asked->call;
+    asked->change.done = on_asked_change;
+    asked->op.cancel = cancel_asked_change;
+    web_op_begin(&asked->op);
+    if (eureka_change_start(&asked->change)) {
+        on_asked_change(&asked->change);
+    }
+}
+
+/* Its ?status= says nothing: a client whose status has changed has a newer timestamp. */
+static void put_heartbeat(const struct web_ask *ask, const struct names_of_path *names)
+{
+    struct eureka_change change = change_of(ask, names, EUREKA_HEARTBEAT);
+    struct bytes dirty;
+    if (web_param(ask, "lastDirtyTimestamp", &dirty) &&
+        text_parse_u64(dirty, &change.dirty_ms) != ERR_OK) {
+        change.dirty_ms = 0; /* "None", "undefined": it lives all the same */
+    }
+    bool ended = eureka_change_start(&change);
+    CHECK(ended);
+    answer_change(ask, &change);
+}
+
+static void post_instance(const struct web_ask *ask, const struct names_of_path *names)
+{
+    struct eureka_change change = change_of(ask, names, EUREKA_REGISTER);
+    struct eureka_room room;
+    struct eureka_instance instance;
+    struct err_note note = {{0}};
+    struct bytes body;
+    if (!eureka_request_body(ask, &body)) {
+        return;
+    }
+    eureka_room_init(&room);
+    enum err err = eureka_read(body, names->app, &room, &instance, &note);
+    if (err == ERR_OK) {
+        struct bytes id = instance.texts[EUREKA_ID];
+        change.id = bytes_of(arena_dup(ask->http->arena, id), id.len);
+        change.instance = &instance;
+        err =
+            change.id.data != NULL ? err : err_note_set(&note, ERR_TOO_LARGE, "the id is too long");
+    }
+    if (err == ERR_OK) {
+        run_change(ask, &change);
+    } else {
+        eureka_refuse(ask, err, "%s", note.text);
+    }
+    eureka_room_done(&room);
+}
+
+static void delete_instance(const struct web_ask *ask, const struct names_of_path *names)
+{
+    struct eureka_change change = change_of(ask, names, EUREKA_CANCEL);
+    run_change(ask, &change);
+}
+
+static void put_status(const struct web_ask *ask, const struct names_of_path *names)
+{
+    struct eureka_change change = change_of(ask, names, EUREKA_OVERRIDE);
+    struct bytes value;
+    if (!web_param(ask, "value", &value) || !registry_state_parse(value, &change.state)) {
+        eureka_refuse(ask, ERR_BAD_INPUT,
+                      "?value= must be UP, DOWN, STARTING, OUT_OF_SERVICE or UNKNOWN");
+        return;
+    }
+    run_change(ask, &change);
+}
+
+static void delete_status(const struct web_ask *ask, const struct names_of_path *names)
+{
+    struct eureka_change change = change_of(ask, names, EUREKA_RELEASE);
+    run_change(ask, &change);
+}
+
+static enum err read_pairs_asked(const struct http_request *request, struct registry_list *pairs,
+                                 struct buf *to)
+{
+    struct bytes query = request->query.text;
+    struct http_param param;
+    enum err err = ERR_OK;
+    while (err == ERR_OK && http_query_next(&query, &param)) {
+        struct registry_pair pair;
+        err = http_percent_decode(param.name, HTTP_PLUS_IS_SPACE, request->arena, &pair.key);
+        if (err == ERR_OK) {
+            err = http_percent_decode(param.value, HTTP_PLUS_IS_SPACE, request->arena, &pair.value);
+        }
+        if (err == ERR_OK && eureka_takes_key(pair.key)) {
+            err = registry_pair_add(pairs, &pair, to);
+        }
+    }
+    return err;
+}
+
+static void put_metadata(const struct web_ask *ask, const struct names_of_path *names)
+{
+    struct eureka_change change = change_of(ask, names, EUREKA_METADATA);
+    enum err err = read_pairs_asked(ask->http, &change.metadata, ask->http->out);
+    if (err == ERR_OK) {
+        run_change(ask, &change);
+    } else {
+        eureka_refuse(ask, err, "the query has a malformed escape");
+    }
+}
+
+/* ---- the table ------------------------------------------------------------------------------- */
+
+static void post_batch(const struct web_ask *ask, const struct names_of_path *names)
+{
+    (void)names;
+    eureka_batch(ask);
+}
+
+/* What containers' and balancers' probes ask a server of Spring's. */
+static void get_health(const struct web_ask *ask)
+{
+    web_answer_text(ask, 200, EUREKA_TYPES[EUREKA_JSON], "{\"status\":\"UP\"}");
+}
+
+#define APP  "<app>"
+#define NAME "<name>"
+
+/* The first row that fits counts. Rows with a handler change an app, unless they name none. */
+static const struct path_row {
+    const char *method;
+    enum eureka_wish wish; /* of those without a handler */
+    const char *segments[SEGMENTS_MAX - 1];
+    void (*handle)(const struct web_ask *ask, const struct names_of_path *names);
+} PATHS[] = {
+    /* clang-format off */
+    {"PUT",    0,                   {"apps", APP, NAME},             put_heartbeat},
+    {"GET",    EUREKA_DELTA,        {"apps", "delta"},               NULL},
+    {"GET",    EUREKA_LIST,         {"apps"},                        NULL},
+    {"GET",    EUREKA_ONE_APP,      {"apps", APP},                   NULL},
+    {"POST",   0,                   {"apps", APP},                   post_instance},
+    {"GET",    EUREKA_ONE_INSTANCE, {"apps", APP, NAME},             NULL},
+    {"DELETE", 0,                   {"apps", APP, NAME},             delete_instance},
+    {"PUT",    0,                   {"apps", APP, NAME, "status"},   put_status},
+    {"DELETE", 0,                   {"apps", APP, NAME, "status"},   delete_status},
+    {"PUT",    0,                   {"apps", APP, NAME, "metadata"}, put_metadata},
+    {"GET",    EUREKA_ONE_INSTANCE, {"instances", NAME},             NULL},
+    {"GET",    EUREKA_VIPS,         {"vips", NAME},                  NULL},
+    {"GET",    EUREKA_SECURE_VIPS,  {"svips", NAME},                 NULL},
+    {"POST",   0,                   {"peerreplication", "batch"},    post_batch},
+    {"GET",    EUREKA_PAGE,         {NULL},                          NULL},
+    /* clang-format on */
+};
+
+/* Behind the prefix; as they were sent. */
+struct segments {
+    struct bytes at[SEGMENTS_MAX];
+    size_t count;
+};
+
+/* False: it is none of Eureka's. */
+static bool split_path(struct bytes path, struct segments *ret_segments)
+{
+    static const char *const prefix[] = {"eureka", "v2"};
+    struct segments segments = {.count = 0};
+    struct bytes segment;
+    size_t passed = 0; /* of the prefix, either part of which may be missing */
+    while (http_path_next(&path, &segment) && segments.count < SEGMENTS_MAX) {
+        size_t part = passed;
+        while (segments.count == 0 && part < 2 && !bytes_eq_str(segment, prefix[part])) {
+            part++;
+        }
+        if (segments.count == 0 && part < 2) {
+            passed = part + 1;
+        } else if (segment.len > 0) {
+            segments.at[segments.count++] = segment;
+        }
+    }
+    *ret_segments = segments;
+    return passed > 0 || segments.count == 0;
+}
+
+static bool path_fits(const struct path_row *row, const struct segments *segments,
+                      struct names_of_path *ret_names)
+{
+    struct names_of_path names = {.app = {NULL, 0}};
+    size_t i = 0;
+    for (; row->segments[i] != NULL; i++) {
+        const char *wanted = row->segments[i];
+        if (i == segments->count || (wanted[0] != '<' && !bytes_eq_str(segments->at[i], wanted))) {
+            return false;
+        }
+        if (wanted[0] == '<') {
+            *(strcmp(wanted, APP) == 0 ? &names.app : &names.name) = segments->at[i];
+        }
+    }
+    *ret_names = names;
+    return i == segments->count;
+}
+
+static void serve_row(const struct web_ask *ask, const struct path_row *row,
+                      struct names_of_path *names)
+{
+    struct arena *arena = ask->http->arena;
+    uint8_t *key = arena_alloc(arena, REGISTRY_NAME_MAX);
+    enum err err = http_percent_decode(names->app, HTTP_PLUS_IS_PLUS, arena, &names->app);
+    if (err == ERR_OK) {
+        err = http_percent_decode(names->name, HTTP_PLUS_IS_PLUS, arena, &names->name);
+    }
+    if (err != ERR_OK || key == NULL) {
+        eureka_refuse(ask, err != ERR_OK ? err : ERR_FULL, NULL);
+    } else if (names->app.len > 0 && !eureka_key(names->app, key, &names->key)) {
+        eureka_refuse(ask, ERR_BAD_INPUT, "an app's name has at most %d bytes", REGISTRY_NAME_MAX);
+    } else if (row->handle == NULL) {
+        eureka_list(ask, row->wish, names->key, names->name);
+    } else if (names->key.len == 0 ||
+               !web_refuse_access(ask, ACCESS_SERVICE, ACCESS_WRITE, names->key)) {
+        row->handle(ask, names);
+    }
+}
+
+static void serve_path(const struct web_ask *ask)
+{
+    struct bytes method =
+        ask->http->method == HTTP1_METHOD_HEAD ? BYTES_LITERAL("GET") : ask->http->method_name;
+    struct segments segments;
+    struct names_of_path names;
+    char allow[32] = "";
+    bool is_ours = split_path(ask->http->path, &segments);
+    for (size_t i = 0; is_ours && i < sizeof(PATHS) / sizeof(PATHS[0]); i++) {
+        if (!path_fits(&PATHS[i], &segments, &names)) {
+            continue;
+        }
+        if (bytes_eq_str(method, PATHS[i].method)) {
+            serve_row(ask, &PATHS[i], &names);
+            return;
+        }
+        size_t used = strlen(allow);
+        (void)snprintf(allow + used, sizeof(allow) - used, "%s%s", used > 0 ? "," : "",
+                       PATHS[i].method);
+    }
+    if (allow[0] != '\0') {
+        web_refuse_method(ask->door, ask->http, allow);
+    } else {
+        web_refuse_path(ask->door, ask->http);
+    }
+}
+
+static const struct web_route routes[] = {
+    {"/actuator/health", WEB_GET, ACCESS_SERVICE, WEB_OPEN, get_health},
+    {"/*", WEB_GET | WEB_PUT | WEB_POST | WEB_DELETE, ACCESS_SERVICE, WEB_ASKS, serve_path},
+};
+
+void eureka_door_mount(struct eureka_door *door, struct web *web)
+{
+    door->door = (struct web_door){.errors = WEB_ERRORS_JSON,
+                                   .routes = routes,
+                                   .route_count = sizeof(routes) / sizeof(routes[0])};
+    web_mount(web, BYTES_LITERAL("/"), &door->door);
+}

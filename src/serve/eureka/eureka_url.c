@@ -1,0 +1,87 @@
+/* The URLs of real servers, as Eureka's clients have them in defaultZone. */
+#include "eureka/eureka.h"
+
+#include "http/http_client.h"
+#include "names/names.h"
+#include "registry/registry.h"
+#include "text/text.h"
+
+#include <stdio.h>
+
+static bool is_plain_url(struct bytes url)
+{
+    for (size_t i = 0; i < url.len; i++) {
+        if (url.data[i] <= ' ' || url.data[i] >= 0x7f) {
+            return false;
+        }
+    }
+    return url.len < EUREKA_URL_MAX;
+}
+
+static bool read_host(const struct registry_url *url, struct eureka_server *server)
+{
+    struct net_addr addr;
+    server->port = url->tls ? 443 : 80;
+    bool read = text_parse_host_port(url->authority, server->host, sizeof(server->host),
+                                     &server->port) == ERR_OK ||
+                bytes_to_cstr(url->authority, server->host, sizeof(server->host)) == ERR_OK;
+    struct bytes host = bytes_of_str(server->host);
+    return read && server->port != 0 &&
+           (names_is_host(host) || net_addr_make(host, server->port, &addr) == ERR_OK);
+}
+
+enum err eureka_server_parse(struct bytes url, struct eureka_server *ret_server,
+                             struct err_note *note)
+{
+    struct registry_url parts;
+    struct eureka_server server = {.tls = false};
+    if (!is_plain_url(url) || !registry_url_split(url, &parts) || !read_host(&parts, &server) ||
+        bytes_find(parts.path, '?') < parts.path.len) {
+        return err_note_set(note, ERR_BAD_INPUT,
+                            "a URL like http://[USER:PASSWORD@]eureka1:8761/eureka is expected");
+    }
+    while (parts.path.len > 0 && parts.path.data[parts.path.len - 1] == '/') {
+        parts.path.len--;
+    }
+    parts.path = parts.path.len > 0 ? parts.path : BYTES_LITERAL("/eureka");
+    server.tls = parts.tls;
+    (void)snprintf(server.authority, sizeof(server.authority), "%.*s",
+                   BYTES_PRINT(parts.authority));
+    (void)snprintf(server.path, sizeof(server.path), "%.*s", BYTES_PRINT(parts.path));
+    (void)snprintf(server.shown, sizeof(server.shown), "http%s://%s%s", parts.tls ? "s" : "",
+                   server.authority, server.path);
+    struct buf basic;
+    buf_init(&basic, sizeof(server.authorization) - 1);
+    enum err err = parts.login.len > 0 ? http_basic_of(parts.login, &basic) : ERR_OK;
+    if (err == ERR_OK) {
+        err = bytes_to_cstr(buf_bytes(&basic), server.authorization, sizeof(server.authorization));
+    }
+    buf_done(&basic);
+    if (err != ERR_OK) {
+        return err_note_set(note, ERR_BAD_INPUT, "%s: a %% in its login must be written as %%25",
+                            server.shown);
+    }
+    *ret_server = server;
+    return ERR_OK;
+}
+
+enum err eureka_servers_parse(struct bytes urls, struct eureka_server **ret_servers,
+                              size_t *ret_count, struct err_note *note)
+{
+    struct eureka_server *servers = mem_alloc_array(EUREKA_PEERS_MAX, sizeof(*servers));
+    struct bytes url;
+    size_t count = 0;
+    enum err err = ERR_OK;
+    while (err == ERR_OK && text_next_item(&urls, &url)) {
+        err = count < EUREKA_PEERS_MAX
+                  ? eureka_server_parse(url, &servers[count++], note)
+                  : err_note_set(note, ERR_BAD_INPUT, "at most %d servers", EUREKA_PEERS_MAX);
+    }
+    if (err != ERR_OK) {
+        mem_free(servers);
+        return err;
+    }
+    *ret_servers = servers;
+    *ret_count = count;
+    return ERR_OK;
+}

@@ -1,0 +1,190 @@
+/* The view of the Eureka door, and bodies made of its pieces: what takes minutes on a real node. */
+#include "eureka/eureka_body.h"
+#include "test.h"
+
+#include <stdio.h>
+#define ZLIB_CONST
+#include <zlib.h>
+
+static struct eureka_view view;
+
+static int set_up(void **state)
+{
+    (void)state;
+    eureka_view_init(&view, (struct hash_seed){1, 2});
+    return 0;
+}
+
+static int tear_down(void **state)
+{
+    (void)state;
+    eureka_view_done(&view);
+    return 0;
+}
+
+/* The app has the instances from `first` to before `end`; `down` says so. */
+static void look_at(const char *app, unsigned first, unsigned end, unsigned down, clk_ns now)
+{
+    const struct eureka_look look = {&view, bytes_of_str(app), view.version + 1, now, 1000};
+    struct buf document;
+    buf_init(&document, EUREKA_DOCUMENT_MAX);
+    eureka_look_begin(&look);
+    for (unsigned i = first; i < end; i++) {
+        char id[16];
+        struct eureka_instance instance = EUREKA_DEFAULTS;
+        const struct eureka_now is = {.status = i == down ? REGISTRY_DOWN : REGISTRY_UP,
+                                      .origin = REGISTRY_ORIGIN_EUREKA};
+        instance.texts[EUREKA_ID] = bytes_of(id, (size_t)snprintf(id, sizeof(id), "%u", i));
+        instance.texts[EUREKA_VIP] = bytes_of_str(i % 2 == 0 ? "all, even" : "all");
+        buf_clear(&document);
+        assert_int_equal(eureka_document_encode(&instance, &document), ERR_OK);
+        assert_true(eureka_look_show(&look, buf_bytes(&document), &is));
+    }
+    eureka_look_end(&look);
+    buf_done(&document);
+}
+
+static void age_until(clk_ns now)
+{
+    while (eureka_view_age(&view, now)) {
+    }
+}
+
+static void assert_parts(uint32_t all, uint32_t changed, uint32_t gone)
+{
+    assert_int_equal(view.apps[0]->in_part[EUREKA_ALL], all);
+    assert_int_equal(view.apps[0]->in_part[EUREKA_CHANGED], changed);
+    assert_int_equal(view.apps[0]->in_part[EUREKA_GONE], gone);
+    assert_int_equal(view.apps[0]->counts.of[REGISTRY_UP] + view.apps[0]->counts.of[REGISTRY_DOWN],
+                     all);
+}
+
+static struct eureka_body *body_of(const struct eureka_choice *choice)
+{
+    struct eureka_body *body = eureka_body_new(&view, choice->deflated);
+    LIST_FOREACH (link, &view.apps[0]->pages) {
+        struct eureka_page *page = CONTAINER_OF(link, struct eureka_page, link);
+        struct eureka_piece *piece = NULL;
+        if (eureka_page_choose(page, choice) != 0) {
+            assert_int_equal(eureka_page_piece(&view, page, choice, &piece), ERR_OK);
+            eureka_body_piece(body, piece);
+            write_raw(&body->text, bytes_of("--", page->count % 3));
+        }
+    }
+    assert_int_equal(eureka_body_finish(body, BYTES_LITERAL("front")), ERR_OK);
+    return body;
+}
+
+/* Frees the body. */
+static struct buf bytes_sent(struct eureka_body *body)
+{
+    struct buf all;
+    buf_init(&all, EUREKA_DERIVED_MAX);
+    for (size_t i = 0; i < body->loan.count; i++) {
+        const struct iovec *piece = &body->loan.pieces[i];
+        assert_true(piece->iov_len > 0);
+        assert_int_equal(buf_append(&all, bytes_of(piece->iov_base, piece->iov_len)), ERR_OK);
+    }
+    eureka_body_free(body);
+    return all;
+}
+
+static void a_change_is_in_the_delta_for_three_minutes(void **state)
+{
+    (void)state;
+    look_at("a", 0, 1000, 1000, 0);
+    assert_parts(1000, 1000, 0);
+    look_at("a", 1, 1000, 5, CLK_S(100));
+    age_until(EUREKA_DELTA_TIME - 1);
+    assert_parts(999, 999, 1);
+    age_until(EUREKA_DELTA_TIME);
+    assert_parts(999, 1, 1);
+    uint64_t version = view.version;
+    look_at("a", 1, 1000, 5, CLK_S(200));
+    age_until(CLK_S(100) + EUREKA_DELTA_TIME);
+    assert_parts(999, 0, 0);
+    assert_int_equal(view.version, version);
+    look_at("a", 0, 0, 0, CLK_S(300));
+    assert_parts(0, 0, 999);
+    age_until(CLK_S(300) + EUREKA_DELTA_TIME);
+    assert_int_equal(view.app_count, 0);
+}
+
+static void only_so_many_are_remembered_as_gone(void **state)
+{
+    (void)state;
+    for (unsigned i = 0; i < EUREKA_GONE_MAX / 1024; i++) {
+        char app[16];
+        (void)snprintf(app, sizeof(app), "b%u", i);
+        look_at(app, 0, 1024, 0, 0);
+        look_at(app, 0, 0, 0, 0);
+    }
+    look_at("a", 0, 100, 0, 0);
+    look_at("a", 0, 1, 0, 0);
+    assert_parts(1, 1, 0);
+}
+
+static void a_body_keeps_its_state_and_costs_the_pages_that_changed(void **state)
+{
+    (void)state;
+    const struct eureka_choice choice = {.form = EUREKA_XML};
+    look_at("a", 0, 640, 640, 0);
+    struct buf before = bytes_sent(body_of(&choice));
+    struct eureka_body *slow = body_of(&choice);
+    look_at("a", 0, 640, 70, 0);
+    struct buf after = bytes_sent(body_of(&choice));
+    assert_int_equal(view.rendered, 11);
+    assert_in_range(view.orphan_bytes, before.len / 11, before.len / 9);
+    eureka_view_forget(&view, EUREKA_XML, false);
+    struct buf late = bytes_sent(slow);
+    assert_true(bytes_eq(buf_bytes(&late), buf_bytes(&before)));
+    assert_false(bytes_eq(buf_bytes(&after), buf_bytes(&before)));
+    buf_done(&before);
+    buf_done(&after);
+    buf_done(&late);
+}
+
+static void gzip_of_pieces_is_the_plain_body(void **state)
+{
+    (void)state;
+    static const struct eureka_choice choices[] = {
+        {.part = EUREKA_ALL},
+        {.part = EUREKA_GONE},
+        {.vip = {(const uint8_t *)"even", 4}},
+        {.vip = {(const uint8_t *)"none", 4}},
+    };
+    look_at("a", 0, 300, 0, 0);
+    look_at("a", 100, 300, 0, 0);
+    for (size_t i = 0; i < sizeof(choices) / sizeof(choices[0]); i++) {
+        struct eureka_choice choice = choices[i];
+        struct buf plain = bytes_sent(body_of(&choice));
+        choice.deflated = true;
+        struct buf packed = bytes_sent(body_of(&choice));
+        uint8_t *again = mem_alloc(plain.len);
+        z_stream stream = {.next_in = packed.data,
+                           .avail_in = (uInt)packed.len,
+                           .next_out = again,
+                           .avail_out = (uInt)plain.len};
+        assert_int_equal(inflateInit2(&stream, 16 + 15), Z_OK);
+        assert_int_equal(inflate(&stream, Z_FINISH), Z_STREAM_END);
+        assert_int_equal(stream.avail_in + stream.avail_out, 0);
+        assert_memory_equal(again, plain.data, plain.len);
+        (void)inflateEnd(&stream);
+        mem_free(again);
+        buf_done(&plain);
+        buf_done(&packed);
+    }
+}
+
+#define CASE(name) cmocka_unit_test_setup_teardown(name, set_up, tear_down)
+
+int main(void)
+{
+    const struct CMUnitTest tests[] = {
+        CASE(a_change_is_in_the_delta_for_three_minutes),
+        CASE(only_so_many_are_remembered_as_gone),
+        CASE(a_body_keeps_its_state_and_costs_the_pages_that_changed),
+        CASE(gzip_of_pieces_is_the_plain_body),
+    };
+    return cmocka_run_group_tests(tests, NULL, NULL);
+}
