@@ -346,31 +346,43 @@ static enum err add_waits(const json_t *rows, struct buf *to)
 }
 
 /* The same address is told once: on machines of their own each node has its door at 127.0.0.1. */
-static bool is_told(const json_t *rows, size_t count, const char *addr)
+static bool is_told(const json_t *rows, size_t count, const char *door, const char *addr)
 {
     for (size_t i = 0; i < count; i++) {
         const json_t *status = json_object_get(json_array_get(rows, i), "status");
-        if (strcmp(client_text(json_object_get(status, "node"), "zookeeper"), addr) == 0) {
+        if (strcmp(client_text(json_object_get(status, "node"), door), addr) == 0) {
             return true;
         }
     }
     return false;
 }
 
-/* The list of servers that a client of ZooKeeper wants; nothing when no node has that door. */
-static enum err add_zookeeper(const json_t *rows, struct buf *to)
+/* Doors whose clients want a list of servers, and how they write one. */
+static const struct listed_door {
+    const char *name;
+    const char *protocol;
+    const char *before;
+    const char *behind;
+} LISTED_DOORS[] = {{"zookeeper", "ZooKeeper", "", ""}, {"eureka", "Eureka", "http://", "/eureka"}};
+
+/* Nothing when no node has that door. */
+static enum err add_servers(const json_t *rows, const struct listed_door *listed, struct buf *to)
 {
+    const char *door = listed->name;
+    size_t begin = to->len;
     enum err err = ERR_OK;
-    const char *before = "ZooKeeper's clients connect to ";
     for (size_t i = 0; i < json_array_size(rows) && err == ERR_OK; i++) {
         const json_t *status = json_object_get(json_array_get(rows, i), "status");
-        const json_t *addr = json_object_get(json_object_get(status, "node"), "zookeeper");
-        if (json_string_length(addr) > 0 && !is_told(rows, i, json_string_value(addr))) {
-            err = buf_printf(to, "%s%s", before, json_string_value(addr));
-            before = ",";
+        const json_t *addr = json_object_get(json_object_get(status, "node"), door);
+        if (json_string_length(addr) > 0 && !is_told(rows, i, door, json_string_value(addr))) {
+            err = to->len > begin ? buf_append(to, BYTES_LITERAL(","))
+                                  : buf_printf(to, "%s's clients connect to ", listed->protocol);
+            err = err == ERR_OK ? buf_printf(to, "%s%s%s", listed->before, json_string_value(addr),
+                                             listed->behind)
+                                : err;
         }
     }
-    return err == ERR_OK && before[0] == ',' ? buf_append(to, BYTES_LITERAL("\n")) : err;
+    return err == ERR_OK && to->len > begin ? buf_append(to, BYTES_LITERAL("\n")) : err;
 }
 
 /* Its API is not to be had from here, but the node that was asked is connected to it. */
@@ -484,8 +496,8 @@ static int print_rows(const struct cli_work *work, const json_t *first, const js
     if (err == ERR_OK) {
         err = add_soft_map(first, rows, &text);
     }
-    if (err == ERR_OK) {
-        err = add_zookeeper(rows, &text);
+    for (size_t i = 0; err == ERR_OK && i < sizeof(LISTED_DOORS) / sizeof(LISTED_DOORS[0]); i++) {
+        err = add_servers(rows, &LISTED_DOORS[i], &text);
     }
     if (err == ERR_OK) {
         err = add_gateways(&work->client, rows, &text);
