@@ -211,10 +211,10 @@ def tokens_that_have_ended_are_removed_by_whoever_leads():
 
 
 def routes():
-    """{path, methods, verb} of every door's table."""
+    """{path, methods, verb} of every door's table on the API's port."""
     row = re.compile(r'\{"(/[^"]*)",\s*((?:WEB_[A-Z]+[\s|]*)+),\s*ACCESS_\w+,\s*(WEB_\w+),')
     for path in sorted((ROOT / "src/serve").rglob("*.c")):
-        for found in row.finditer(path.read_text()):
+        for found in row.finditer(path.read_text() if path.name != "eureka_routes.c" else ""):  # those: eureka_test.py
             yield found[1], re.findall(r"WEB_([A-Z]+)", found[2]), found[3]
 
 
@@ -232,7 +232,8 @@ def no_route_lets_anybody_in():
         name = node.members()[0]["name"] if node.status() is None else done(node, "GET", "/v1/flotilla/members", token=root)["members"][0]["name"]
         for path, methods, verb in known:
             for method in methods:
-                target = path.replace("*", {"/v1/flotilla/groups/*": "2/kv/x", "/v1/flotilla/nodes/*": "1/v1/flotilla/members", "/v1/health/state/*": "any"}.get(path, "x"))
+                target = path.replace("*", {"/v1/flotilla/groups/*": "2/kv/x", "/v1/flotilla/nodes/*": "1/v1/flotilla/members", "/v1/health/state/*": "any",
+                                            "/v1/flotilla/services/*": "x/mode" if method != "GET" else "x"}.get(path, "x"))
                 target += "?enable=true" if "maintenance" in path else ""
                 answer = ask(node, method, target, bodies.get(path, "").replace("NODE", name))
                 if verb == "WEB_LISTS":

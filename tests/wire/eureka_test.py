@@ -23,7 +23,9 @@ import xml.etree.ElementTree as xml
 sys.path.insert(0, str(pathlib.Path(__file__).resolve().parent.parent / "lib"))
 import certificates  # noqa: E402
 import eureka_rig  # noqa: E402
+import jute  # noqa: E402
 import npm_test  # noqa: E402
+import released  # noqa: E402
 import rig  # noqa: E402
 from eureka_rig import DIRTY, JSON, MY_OWN, Door, change, hash_code, instance, instances_of  # noqa: E402
 from rig import check, wait_until  # noqa: E402
@@ -165,7 +167,7 @@ def what_clients_leave_out_is_filled_in_and_what_is_wrong_is_named():
             ({"app": "other"}, 400, "Mismatched appName, expecting least but was other"), ({"port": 70000}, 400, "port must be"),
             ({"dataCenterInfo": {"name": "Moon"}}, 400, "MyOwn, Amazon or Netflix"), ({"metadata": {"a": {}}}, 400, "a must be one text"),
             ({"instanceId": "a\nb"}, 400, "control characters"), ({"instanceId": "i" * 513}, 413, "at most 512"),
-            ({"metadata": {"big": "x" * 70000}}, 413, "64 KiB")]:
+            ({"metadata": {"big": "x" * 70000}}, 413, "64 KiB"), ({"metadata": dict.fromkeys(range(1025), "")}, 413, "1024 pairs")]:
         answer = door.ask("POST", "/apps/least", {"instance": {**least, **changes}})
         check(answer.status == status and words in answer.text() and answer.headers["X-Flotilla-Reason"], f"{words}: {answer.text()}")
     for body in (b"", b"{", b"[]", json.dumps(least), b"<instance>", b"<a>" * 99, b'<!DOCTYPE a [<!ENTITY b "c">]><instance>&b;</instance>'):
@@ -299,6 +301,65 @@ def consul_and_eureka_see_each_other_with_one_override():
     same([second.door.ask(method, "/apps/MIXED/n1:mixed:c").status for method in ("DELETE", "PUT")], [409, 404])
 
 
+def who_wants_to_be_told_of_one_app_waits_for_it_by_consul():
+    """Eureka has no push, and no way to hear of a part of the registry."""
+    first, second, _ = nodes()
+    first.door.register(instance("pushed", "a", 1))
+    index = rig.ask(second.http, "GET", "/v1/health/service/pushed").headers["X-Consul-Index"]
+    waiting = http.client.HTTPConnection("127.0.0.1", second.http, timeout=rig.ANSWER_S)
+    waiting.request("GET", f"/v1/health/service/pushed?index={index}")
+    first.door.register(instance("unheard", "a"))
+    first.door.beat("PUSHED", "a")
+    first.door.register(instance("pushed", "b", 2))
+    same([row["Service"]["ID"] for row in json.load(waiting.getresponse())], ["a", "b"])
+
+
+def programs_need_no_token_against_forgery_and_foreign_pages_are_refused():
+    door = nodes()[0].door
+    forged = door.ask("POST", "/apps/FORGED", {"instance": instance("forged", "a")}, {"Origin": "https://elsewhere.example"})
+    same((forged.status, door.one("FORGED", "a")), (403, None))
+    said = cli(nodes()[0], "status").stdout
+    check("Eureka's clients connect to " + ",".join(node.door.url for node in nodes()) + "\n" in said, said)
+
+
+def a_node_that_is_alone_takes_ap_services_and_refuses_cp_ones():
+    first, *others = nodes()
+    same(cli(first, "service", "mode", "strict", "cp").returncode, 0)
+    check(first.door.register(instance("strict", "a")).headers["X-Flotilla-Consistency"].startswith("CP"), "it says so")
+    for node in others:
+        same(node.stop(), 0)
+    try:
+        wait_until("it knows", lambda: "side=minority" in first.door.done("GET", "/apps").headers["X-Flotilla-Consistency"])
+        first.door.register(instance("lenient", "a"))
+        refusal = wait_until("it is refused", lambda: (answer := first.door.ask("DELETE", "/apps/STRICT/a")).status == 503 and answer)
+        check("is CP" in refusal.text() and refusal.headers["X-Flotilla-Reason"] == "no_leader", refusal.text())
+        same([first.door.beat(app, "a").status for app in ("STRICT", "LENIENT")], [200, 200])
+    finally:
+        for node in others:
+            node.start()
+    wait_until("the others learn of it", lambda: all(node.door.one("LENIENT", "a") for node in others))
+
+
+def a_cluster_of_the_released_version_is_read_and_takes_writes_at_level_2():
+    with eureka_rig.Cluster(PROGRAM, 1, start=False) as cluster:
+        node, (port,) = cluster.nodes[0], rig.free_ports(1)
+        node.directory, _, _ = released.unpack(cluster.root)
+        node.start(zookeeper=f"127.0.0.1:{port}")
+        cluster.wait_leader()
+        wait_until("its services are listed", lambda: "WEB" in (app["name"] for app in node.door.listed()["application"]))
+        refusal = node.door.done("POST", "/apps/NEW", {"instance": instance("new", "a")}, 503)
+        check("level 2" in refusal.text(), refusal.text())
+        wait_until("it rises", lambda: cli(node, "members", "level", "--raise").returncode == 0)
+        node.door.register(instance("new", "a"))
+        link = jute.Link(port)
+        link.connect()
+        curator = {"name": "new", "id": "z", "address": "10.0.0.9", "port": 9, "sslPort": None, "payload": None}
+        for path, data in (("/services", b""), ("/services/new", b""), ("/services/new/z", json.dumps(curator).encode())):
+            link.call("create", path, data, jute.OPEN, 0)
+        same({name: (one["ipAddr"], one["metadata"].get("flotilla.origin")) for (_, name), one in instances_of(node.door.listed("/vips/new")).items()},
+             {"a": ("127.0.0.1", None), "zookeeper:new:/services/new/z": ("10.0.0.9", "zookeeper")})
+
+
 def a_batch_of_a_peer_is_taken_in_its_order():
     door = nodes()[0].door
     one, overridden = instance("peer", "a"), instance("peer", "b", 2, status="OUT_OF_SERVICE", overriddenStatus="OUT_OF_SERVICE")
@@ -425,7 +486,10 @@ def the_password_is_a_token_and_lists_show_what_it_may_read():
         token = rig.ask(node.http, "PUT", "/v1/acl/token", json.dumps({"Policies": [{"ID": policy.json()["ID"]}]}), root).json()
         mine = logged_in(token["SecretID"])
         for door in (node.door, logged_in("wrong"), Door(node.eureka, headers={"Authorization": "Basic !"})):
-            for method, path in (("GET", "/apps"), ("GET", "/"), ("PUT", "/apps/MINE/a"), ("POST", "/peerreplication/batch")):
+            for method, path in [*(("GET", path) for path in "/ /apps /apps/delta /apps/MINE /apps/MINE/a /instances/a /vips/mine /svips/mine".split()),
+                                 *(("PUT", f"/apps/MINE/a{rest}") for rest in ("", "/status?value=DOWN", "/metadata?a=b")),
+                                 ("DELETE", "/apps/MINE/a"), ("DELETE", "/apps/MINE/a/status"), ("POST", "/apps/MINE"),
+                                 ("POST", "/peerreplication/batch")]:
                 answer = door.ask(method, path)
                 check(answer.status == 401 and answer.headers["WWW-Authenticate"].startswith("Basic"), f"{path}: {answer.status}")
         for path in ("/apps", "/apps/delta"):
@@ -435,6 +499,8 @@ def the_password_is_a_token_and_lists_show_what_it_may_read():
         same([mine.ask(method, path).status for method, path in (("PUT", "/apps/MINE/a"), ("GET", "/apps/HIDDEN"), ("GET", "/instances/b"),
                                                                  ("PUT", "/apps/HIDDEN/b"), ("DELETE", "/apps/HIDDEN/b"))],
              [200, 403, 404, 403, 403])
+        same(rig.ask(node.http, "POST", "/v1/flotilla/eureka/batch", '{"replicationList": []}').status, 403, "nobody imports")
+        mine.done("PUT", "/apps/MINE/a/metadata?token=a+key+like+any")
         same(mine.batch([change("Cancel", instance("hidden", "b"))]), [{"statusCode": 403}])
         same(len(instances_of(logged_in(root["X-Consul-Token"]).listed())), 2)
         same(rig.ask(node.http, "GET", "/v1/kv/a", headers=logged_in(root["X-Consul-Token"]).headers).status, 403, "on this port alone")
@@ -527,10 +593,12 @@ CASES = [an_instance_comes_back_as_eureka_writes_it, xml_is_spoken_unless_json_i
          what_clients_leave_out_is_filled_in_and_what_is_wrong_is_named, heartbeats_go_by_timestamps_and_never_into_the_log,
          an_override_outlasts_registrations_and_metadata_is_merged, what_is_registered_is_in_the_next_poll_and_deltas_always_add_up,
          a_lease_ends_when_it_says_and_self_preservation_is_shown, consul_and_eureka_see_each_other_with_one_override,
-         a_batch_of_a_peer_is_taken_in_its_order, real_servers_hear_of_our_clients_and_of_nobody_else,
+         who_wants_to_be_told_of_one_app_waits_for_it_by_consul, programs_need_no_token_against_forgery_and_foreign_pages_are_refused,
+         a_cluster_of_the_released_version_is_read_and_takes_writes_at_level_2, a_batch_of_a_peer_is_taken_in_its_order,
+         real_servers_hear_of_our_clients_and_of_nobody_else,
          import_copies_and_follows_and_leaves_alone_who_has_changed_over, the_password_is_a_token_and_lists_show_what_it_may_read,
          a_change_renders_one_page_and_slow_clients_hold_bounded_memory, the_port_is_handed_over_speaks_tls_and_is_not_beyond_loopback,
-         the_usual_port_is_left_out_when_another_program_has_it]
+         the_usual_port_is_left_out_when_another_program_has_it, a_node_that_is_alone_takes_ap_services_and_refuses_cp_ones]
 
 if __name__ == "__main__":
     with STACK:

@@ -133,7 +133,7 @@ enum err eureka_start(struct node *node, const struct eureka_cfg *cfg, struct eu
 void eureka_mount(struct eureka *eureka, struct web *web)
 {
     static const struct web_route routes[] = {
-        {EUREKA_IMPORT_PATH, WEB_POST, ACCESS_SERVICE, WEB_ASKS, eureka_batch},
+        {EUREKA_IMPORT_PATH, WEB_POST, ACCESS_SERVICE, WEB_WRITES, eureka_batch},
     };
     struct web_door *door = &eureka->imports[node_edge_number(web->edge)].door;
     *door = (struct web_door){.errors = WEB_ERRORS_JSON, .routes = routes, .route_count = 1};

@@ -135,7 +135,8 @@ static enum err encode_instance(struct verdict *verdict, const struct eureka_ins
     made.service = change->app;
     made.node = change->node = catalog_eureka_node(change->app);
     if (err != ERR_OK) {
-        err = refuse_change(change, err, "an instance has at most 64 KiB");
+        err = refuse_change(change, err,
+                            "an instance has at most 64 KiB, and 1024 pairs of metadata");
     } else if (before != NULL && before->said == made.said && before->dirty_ms == made.dirty_ms &&
                bytes_eq(before->document, made.document)) {
         err = discovery_renew(verdict->edge, before); /* as from a peer that tells each node */

@@ -237,7 +237,8 @@ enum err eureka_to_registry(const struct eureka_instance *instance, struct eurek
                                                instance->secure_port.number};
         err = registry_tagged_add(&made.tagged, &tagged, &room->tagged);
     }
-    if (err != ERR_OK || room->document.len > EUREKA_DOCUMENT_MAX) {
+    if (err != ERR_OK || room->document.len > EUREKA_DOCUMENT_MAX ||
+        instance->meta.count > EUREKA_PAIRS_MAX) {
         return ERR_TOO_LARGE;
     }
     struct registry_pair pair = {BYTES_LITERAL("secure"), BYTES_LITERAL("true")};

@@ -27,6 +27,7 @@
 enum {
     EUREKA_STATES = REGISTRY_UNKNOWN + 1, /* size of an array by enum registry_state */
     EUREKA_DEPTH_MAX = 16,                /* of JSON that is read */
+    EUREKA_PAIRS_MAX = 1024,              /* of metadata */
     EUREKA_DOCUMENT_MAX = 64 * 1024,      /* of what a client registers */
     EUREKA_DERIVED_MAX = 16 * 1024 * 1024 /* above what other protocols' limits allow */
 };

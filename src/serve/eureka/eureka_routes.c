@@ -301,7 +301,8 @@ static enum err read_pairs_asked(const struct http_request *request, struct regi
             err = http_percent_decode(param.value, HTTP_PLUS_IS_SPACE, request->arena, &pair.value);
         }
         if (err == ERR_OK && eureka_takes_key(pair.key)) {
-            err = registry_pair_add(pairs, &pair, to);
+            err = pairs->count < EUREKA_PAIRS_MAX ? registry_pair_add(pairs, &pair, to)
+                                                  : ERR_TOO_LARGE;
         }
     }
     return err;
@@ -314,7 +315,7 @@ static void put_metadata(const struct web_ask *ask, const struct names_of_path *
     if (err == ERR_OK) {
         run_change(ask, &change);
     } else {
-        eureka_refuse(ask, err, "the query has a malformed escape");
+        eureka_refuse(ask, err, "the query has a malformed escape, or too many pairs");
     }
 }
 

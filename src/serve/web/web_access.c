@@ -39,8 +39,9 @@ static struct bytes password_of(const struct http_request *request)
 
 struct bytes web_secret(const struct http_request *request)
 {
+    const struct web *web = CONTAINER_OF_CONST(request->server, struct web, server);
     struct bytes secret = {NULL, 0};
-    if (http_query_may_have(request->query, "token") &&
+    if (!web->config.passwords && http_query_may_have(request->query, "token") &&
         http_query_get(request->query, "token", request->arena, &secret) == ERR_OK &&
         secret.len > 0) {
         return secret;
@@ -50,7 +51,6 @@ struct bytes web_secret(const struct http_request *request)
         return secret;
     }
     secret = credentials(request, BYTES_LITERAL("Bearer "));
-    const struct web *web = CONTAINER_OF_CONST(request->server, struct web, server);
     return secret.len == 0 && web->config.passwords ? password_of(request) : secret;
 }
 

@@ -8,8 +8,9 @@
  *                 |                    | yes
  *                 +- nobody is asked --+- may they, by the route's columns --> handler
  *
- * A token comes as ?token=, X-Consul-Token or Authorization: Bearer; with web_config.passwords also
- * as the password of Authorization: Basic, and who lacks one is asked for it with 401. */
+ * A token comes as ?token=, X-Consul-Token or Authorization: Bearer; with web_config.passwords as
+ * the password of Authorization: Basic in place of ?token=, and who lacks one is asked for it with
+ * 401. */
 #ifndef WEB_WEB_ACCESS_H
 #define WEB_WEB_ACCESS_H
 
