@@ -13,6 +13,8 @@ foreach module : [
   'gossip',
   'callers',
   'expiry',
+  'beside',
+  'mirror',
 ]
   subdir(module)
 endforeach

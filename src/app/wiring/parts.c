@@ -12,6 +12,7 @@
 #include "health/health.h"
 #include "loop/loop.h"
 #include "members/members.h"
+#include "mirror/mirror.h"
 #include "secret/secret.h"
 #include "sessions/sessions.h"
 #include "wiring/certificates.h"
@@ -40,6 +41,7 @@ struct parts {
     struct doors *doors;
     struct gateway *gateway;
     struct sessions *sessions;
+    struct mirror *mirror;
     struct zookeeper *zookeeper; /* NULL: there is no such door */
     struct eureka *eureka;
     size_t started; /* so many of them, from the first on */
@@ -251,6 +253,12 @@ static enum err start_gossip(struct parts *parts, struct err_note *note)
     return gossip_start(parts->node, &parts->gossip);
 }
 
+static enum err start_mirror(struct parts *parts, struct err_note *note)
+{
+    (void)note;
+    return mirror_start(parts->node, &parts->mirror);
+}
+
 static enum err start_health(struct parts *parts, struct err_note *note)
 {
     (void)note;
@@ -336,6 +344,7 @@ STOP(members)
 STOP(answers)
 STOP(groups)
 STOP(eureka)
+STOP(mirror)
 STOP(expiry)
 
 static void stop_zookeeper(struct parts *parts)
@@ -412,6 +421,7 @@ static const struct part {
     {"members",      DUTY, start_members,     stop_members,   stop_members,   NULL},
     {"answers",      DUTY, start_answers,     stop_answers,   stop_answers,   NULL},
     {"groups",       DUTY, start_groups,      stop_groups,    stop_groups,    NULL},
+    {"mirror",       DUTY, start_mirror,      stop_mirror,    stop_mirror,    NULL},
     {"expiry",       DUTY, start_expiry,      stop_expiry,    stop_expiry,    NULL},
     /* clang-format on */
 };
