@@ -14,6 +14,7 @@ foreach module : [
   'callers',
   'expiry',
   'beside',
+  'releases',
   'mirror',
 ]
   subdir(module)
