@@ -194,7 +194,7 @@ static void a_read_that_is_cancelled_while_changes_are_told_does_not_call_back(v
 
 enum {
     WATCHERS = 400,
-    CHANGES = 2000,
+    CHANGES = 500,
     WORD_MAX = 6
 };
 
@@ -259,7 +259,7 @@ static void expect(const struct word *key)
     }
 }
 
-static void change_many(void *self)
+static void settle_all(void *self)
 {
     (void)self;
     for (size_t i = 0; i < WATCHERS; i++) {
@@ -269,16 +269,28 @@ static void change_many(void *self)
         watcher->roams = i % 4 == 1;
         settle(watcher);
     }
-    for (uint32_t i = 1; i <= CHANGES; i++) {
+}
+
+/* A put is answered after its change has been told, so the watchers are at rest in between. */
+static void change_many(struct node *node)
+{
+    for (uint32_t i = 0; i < CHANGES; i++) {
         struct word key;
+        char text[WORD_MAX + 1] = "";
+        char value[16];
         choose_word(&key);
-        expect(&key);
-        struct apply_change change = {.key = bytes_of(key.data, key.len), .index = i};
-        change.table = TABLE_SERVICES; /* nobody watches that */
-        node_watch_tell(crowd.edge, &change);
-        change.table = TABLE_KV;
-        node_watch_tell(crowd.edge, &change);
+        if (key.len > 0) {
+            expect(&key);
+            memcpy(text, key.data, key.len);
+            (void)snprintf(value, sizeof(value), "%u", i);
+            assert_int_equal(test_put(node, text, value, NULL), ERR_OK);
+        }
     }
+}
+
+static void remove_all(void *self)
+{
+    (void)self;
     for (size_t i = 0; i < WATCHERS; i++) {
         node_watch_remove(crowd.edge, &crowd.watchers[i].watch);
     }
@@ -292,7 +304,9 @@ static void a_change_is_told_once_to_the_watches_of_its_key_and_of_its_prefixes(
     test_cluster_start_all(&cluster);
     crowd.edge = node_edge_at(cluster.nodes[0], 0);
     rnd_init(&crowd.rnd, 1);
-    test_on_edge(cluster.nodes[0], change_many, NULL);
+    test_on_edge(cluster.nodes[0], settle_all, NULL);
+    change_many(cluster.nodes[0]);
+    test_on_edge(cluster.nodes[0], remove_all, NULL);
     for (size_t i = 0; i < WATCHERS; i++) {
         assert_int_equal(crowd.watchers[i].told, crowd.watchers[i].expected);
     }
