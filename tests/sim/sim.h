@@ -442,8 +442,9 @@ struct sim_node {
     bool off;      /* it is not there yet, or has left: nobody starts it */
     uint32_t life; /* counts starts */
     struct sim_dir dir;
-    struct sim_dir saved; /* an old copy; disk NULL: none */
-    bool clean;           /* state below is of a clean stop */
+    struct sim_dir saved;           /* an old copy; disk NULL: none */
+    struct raft_position committed; /* of group 1, for the next start; outlives directories */
+    bool clean;                     /* state below is of a clean stop */
     enum sim_harm harm;
     bool mended;        /* since the harm some group was repaired */
     bool harmed;        /* ever */

@@ -418,6 +418,7 @@ static enum err open_engine(struct sim_node *node, struct err_note *note)
     struct engine_start start = {.wal = node->wal,
                                  .applied = on_applied,
                                  .context = node,
+                                 .committed = node->committed,
                                  .now = sim_node_clock(node),
                                  .wall_ms = sim_node_wall(node)};
     enum err err = engine_open(&cfg, &env, &start, &node->engine, note);
@@ -447,8 +448,19 @@ static void save_memory(struct sim_node *node)
     }
 }
 
+/* In the program this is the file `commit`, which may lag by any number of lives. */
+static void save_commit(struct sim_node *node)
+{
+    raft_index index = node->seen[0].commit;
+    if (node->engine != NULL && index % 4 != 0) {
+        node->committed =
+            (struct raft_position){index, raft_term_at(engine_raft(node->engine), 1, index)};
+    }
+}
+
 static void forget_process(struct sim_node *node)
 {
+    save_commit(node);
     save_memory(node);
     engine_close(node->engine);
     node->engine = NULL;

@@ -230,6 +230,11 @@ enum raft_boot_verdict {
                           at every start until a hard state with the repairing mark is durable */
 };
 
+struct raft_position {
+    raft_index index;
+    raft_term term;
+};
+
 /* A group as the WAL has it. Arrays are borrowed during the call. */
 struct raft_boot {
     raft_group_id group;
@@ -256,6 +261,9 @@ struct raft_boot {
     /* What the state machine has; <= last_index. Below snapshot.index it is useless and the first
      * drain asks for RAFT_FX_SNAP_INSTALL. */
     raft_index applied;
+    /* Any entry that was committed once, or index 0. A whole log that has it has all before it too
+     * (Log Matching), and is applied up to there without a leader's word (thesis 3.8). */
+    struct raft_position committed;
 };
 
 /* Opens a group. ERR_EXISTS, ERR_FULL (groups_max), ERR_CORRUPT (the boot contradicts itself). */

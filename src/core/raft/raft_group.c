@@ -62,6 +62,11 @@ struct raft_group *raft_group_new(struct raft_host *host, const struct raft_boot
         g->commit = boot->snapshot.index;
     }
     g->apply_next = g->commit + 1;
+    if (!g->repairing && boot->committed.index > g->commit &&
+        boot->committed.index <= g->log.last &&
+        raft_log_term(&g->log, boot->committed.index) == boot->committed.term) {
+        g->commit = boot->committed.index;
+    }
     raft_group_config_changed(g);
     open_timers(g);
     return g;

@@ -174,6 +174,7 @@ struct engine_start {
      * replica has no vote until a leader has sent everything anew. */
     raft_index (*applied)(void *context, raft_group_id group);
     void *context;
+    struct raft_position committed; /* of group 1: see raft_boot */
     clk_ns now;
     clk_ms wall_ms;
 };

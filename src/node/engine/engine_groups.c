@@ -207,6 +207,9 @@ static enum err open_known(struct engine *engine, const struct engine_start *sta
     struct raft_boot boot;
     wal_boot(engine->wal, id, &boot);
     boot.applied = start->applied(start->context, id);
+    if (id == 1) {
+        boot.committed = start->committed;
+    }
     bool lost = was_given_up(engine, &boot);
     if (boot.applied == ENGINE_NO_STATE) {
         enum err err = wal_drop(engine->wal, start->now, id, false);

@@ -4,6 +4,7 @@ node_sources += files(
   'node_aside.c',
   'node_ask.c',
   'node_backup.c',
+  'node_commit.c',
   'node_core.c',
   'node_edge.c',
   'node_feed.c',

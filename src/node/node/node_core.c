@@ -566,6 +566,7 @@ static void on_turn_end(struct loop_hook *hook)
         node_hand_over_turn(node, now);
         take_secret(node);
         node_peers_turn(node, now);
+        node_commit_turn(node, now);
         engine_turn(node->engine, now, loop_wall_ms(core->loop));
     }
     flush_works(node);

@@ -329,6 +329,7 @@ static enum err open_engine(struct node *node, struct err_note *note)
                            .wal = node->wal,
                            .applied = applied_of,
                            .context = node,
+                           .committed = node_commit_open(node),
                            .now = loop_now(node->core.loop),
                            .wall_ms = loop_wall_ms(node->core.loop),
                        },

@@ -25,7 +25,7 @@
  *   node_peers.c     who the other nodes are: from the flags, the file `peers`, the table
  *   node_others.c    who else has what this disk has lost
  *   node_join.c      a start on an empty directory that joins a running cluster
- *   node_soft.c      the soft map's records, on their way to the catalog
+ *   node_commit.c    the file `commit`: how far a start may apply the log without a leader
  *   node_room.c      room on the disk, and what happens before there is none
  *   node_status.c    what the core publishes for everybody
  *
@@ -418,7 +418,8 @@ struct node {
     bool let_go;               /* nothing is left but the edges */
     struct node_frame_handler *_Atomic frame_handlers[PEERS_FRAME_KINDS];
     struct node_frame_handler pass_handler;
-    struct node_peers_file *peers_file; /* NULL: node_peers_start has not run */
+    struct node_peers_file *peers_file;   /* NULL: node_peers_start has not run */
+    struct node_commit_file *commit_file; /* NULL: none */
     struct health *_Atomic health;
     struct discovery *_Atomic discovery;
     struct node_soft soft;
@@ -522,6 +523,13 @@ void node_peers_free(struct node *node);
 
 /* A start on a directory that belongs to a cluster. known: who is where, as the table said last. */
 void node_tell_address(struct node *node, const struct node_peers *known);
+
+/* node_commit.c */
+/* What the file says, index 0 for nothing; before the threads. */
+struct raft_position node_commit_open(struct node *node);
+/* Core thread, each turn. */
+void node_commit_turn(struct node *node, clk_ns now);
+void node_commit_free(struct node *node);
 
 /* node_level.c */
 /* Reads it out of the store. ERR_MISMATCH: it is above what this program knows. */

@@ -31,6 +31,7 @@ static void open_group(struct lone *l, const struct lone_options *options)
                              .verdict = options->verdict,
                              .runs = runs,
                              .applied = options->applied,
+                             .committed = options->committed,
                              .configs = &config};
     raft_term last_term = options->snapshot > 0 ? 1 : 0;
     raft_index next = options->snapshot + 1;

@@ -39,6 +39,7 @@ struct lone_options {
     bool empty;          /* no log at all */
     raft_index snapshot; /* 0: none; else of term 1 */
     raft_index applied;
+    struct raft_position committed;
     const raft_term *log; /* terms of the entries after the founding one, 0 at the end */
     uint64_t boot_count;  /* 0: 1 */
     uint32_t reluctance;

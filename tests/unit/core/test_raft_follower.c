@@ -602,6 +602,27 @@ static void state_machine_behind_the_snapshot_is_reinstalled_at_boot(void **stat
     lone_free(l);
 }
 
+static raft_index commit_at_boot(struct raft_position committed, enum raft_boot_verdict verdict)
+{
+    struct lone_options options = {
+        .voters = 3, .log = TERMS(1, 2, 2), .committed = committed, .verdict = verdict};
+    struct lone *l = lone_new(&options);
+    const struct raft_effect *apply = lone_find(l, RAFT_FX_APPLY);
+    raft_index commit = lone_commit(l);
+    assert_int_equal(apply != NULL ? apply->first : 0, commit > 0 ? 1 : 0);
+    lone_free(l);
+    return commit;
+}
+
+static void a_whole_log_is_applied_at_boot_up_to_an_entry_known_as_committed(void **state)
+{
+    (void)state;
+    assert_int_equal(commit_at_boot((struct raft_position){3, 2}, RAFT_BOOT_CLEAN), 3);
+    assert_int_equal(commit_at_boot((struct raft_position){3, 3}, RAFT_BOOT_CLEAN), 0);
+    assert_int_equal(commit_at_boot((struct raft_position){5, 2}, RAFT_BOOT_CLEAN), 0);
+    assert_int_equal(commit_at_boot((struct raft_position){3, 2}, RAFT_BOOT_DAMAGED), 0);
+}
+
 static void compaction_keeps_what_was_asked_for(void **state)
 {
     (void)state;
@@ -716,6 +737,7 @@ int main(void)
         cmocka_unit_test(late_or_matching_snapshots_replace_nothing),
         cmocka_unit_test(configuration_comes_from_the_snapshot),
         cmocka_unit_test(state_machine_behind_the_snapshot_is_reinstalled_at_boot),
+        cmocka_unit_test(a_whole_log_is_applied_at_boot_up_to_an_entry_known_as_committed),
         cmocka_unit_test(compaction_keeps_what_was_asked_for),
         cmocka_unit_test(damaged_node_neither_votes_nor_campaigns_and_says_so),
         cmocka_unit_test(damage_is_remembered_over_restarts),
