@@ -13,9 +13,6 @@ foreach module : [
   'gossip',
   'callers',
   'expiry',
-  'beside',
-  'releases',
-  'mirror',
 ]
   subdir(module)
 endforeach

@@ -24,7 +24,6 @@ foreach module : [
   'watch',
   'soft',
   'access',
-  'share',
   'restore',
   'tidy',
   'machine',

@@ -128,9 +128,9 @@ class Answer:
         return json.loads(self.body)
 
 
-def ask(port, method, target, body=None, headers=None, timeout_s=ANSWER_S, host="127.0.0.1", source=None):
+def ask(port, method, target, body=None, headers=None, timeout_s=ANSWER_S, host="127.0.0.1"):
     """One request on a connection of its own; OSError or http.client.HTTPException when there is no answer."""
-    connection = http.client.HTTPConnection(host, port, timeout=timeout_s, source_address=source and (source, 0))
+    connection = http.client.HTTPConnection(host, port, timeout=timeout_s)
     try:
         connection.request(method, target, body, headers or {})
         response = connection.getresponse()

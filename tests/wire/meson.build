@@ -75,6 +75,9 @@ test('wire_disk', python, args: [files('disk_test.py'), flotilla_exe, faultfs_li
 # Members that come and go.
 test('wire_members', python, args: [files('members_test.py'), flotilla_exe], env: wire_env, suite: 'wire',
   protocol: 'tap', timeout: 400)
+# One registry for three protocols; modes; cuts.
+test('wire_registry', python, args: [files('registry_test.py'), flotilla_exe], env: wire_env, suite: 'wire',
+  protocol: 'tap', timeout: 400)
 # Nodes, and services, on machines of their own.
 test('wire_services', python, args: [files('services_test.py'), flotilla_exe], env: wire_env, suite: 'wire',
   protocol: 'tap', timeout: 300)
@@ -106,12 +109,6 @@ test('wire_eureka_npm', python, args: [files('eureka_test.py'), flotilla_exe, 'n
 # Services that are registered in ZooKeeper.
 test('wire_discovery', python, args: [files('discovery_test.py'), flotilla_exe], env: wire_env, suite: 'wire',
   protocol: 'tap', timeout: 300)
-# Instances of the other protocols as znodes.
-test('wire_mirror', python, args: [files('mirror_test.py'), flotilla_exe, meson.current_build_dir() / 'mirror'], env: wire_env,
-  suite: 'wire', protocol: 'tap', timeout: 300)
-# Configuration that is both keys and znodes.
-test('wire_config', python, args: [files('config_test.py'), flotilla_exe, meson.current_build_dir() / 'config'], env: wire_env,
-  suite: 'wire', protocol: 'tap', timeout: 400)
 # ZooKeeper's protocol: told the same as a real ZooKeeper, and by its real clients.
 test('wire_zookeeper_diff', python, args: [files('zookeeper_diff.py'), flotilla_exe], env: wire_env, suite: 'wire',
   protocol: 'tap', timeout: 300)

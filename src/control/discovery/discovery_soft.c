@@ -28,6 +28,27 @@ static struct bytes instance_key(uint32_t node, struct bytes id, uint8_t dest[CA
     return catalog_key(&about, dest);
 }
 
+/* An entry has the status that its checks began with; what is known since is in records of their
+ * own, which stay behind when the instance moves. */
+static enum err load_health(struct scratch *s, struct registry_entry *entry)
+{
+    struct registry_check check;
+    enum err err = registry_entry_begin(&entry->instance, &s->entry);
+    while (err == ERR_OK && registry_entry_next(entry, &check)) {
+        uint8_t key[CATALOG_KEY_MAX];
+        struct catalog_verdict verdict;
+        const struct catalog_about about = catalog_about_health(&check);
+        const struct soft_record *record =
+            soft_get(gossip_map(s->discovery->gossip), catalog_key(&about, key));
+        if (record != NULL && catalog_verdict_parse(record->value, &verdict)) {
+            check.status = record->lapsed ? REGISTRY_CRITICAL : verdict.status;
+            check.output = verdict.output;
+        }
+        err = registry_entry_add(&check, &s->entry);
+    }
+    return err == ERR_OK ? registry_entry_store(&s->apply, buf_bytes(&s->entry)) : err;
+}
+
 /* Nothing when there is no such record, or it makes no sense. */
 static enum err load_instance(struct scratch *s, uint32_t node)
 {
@@ -40,7 +61,11 @@ static enum err load_instance(struct scratch *s, uint32_t node)
     if (is_there || node == s->command->node) {
         s->nodes[s->count++] = node;
     }
-    return is_there ? registry_entry_store(&s->apply, held) : ERR_OK;
+    if (!is_there) {
+        return ERR_OK;
+    }
+    return node == s->command->node ? registry_entry_store(&s->apply, held)
+                                    : load_health(s, &entry);
 }
 
 /* A registration may move an instance here from another node. */

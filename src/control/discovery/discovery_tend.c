@@ -171,7 +171,7 @@ enum err discovery_find_subject(void *context, struct table_txn *txn)
     struct catalog_where where;
     if (about->kind == CATALOG_RECORD_HEALTH) {
         enum err err = registry_check_get(txn, about->node, about->id, &check);
-        return err == ERR_OK && check.create_index != about->life ? ERR_NOT_FOUND : err;
+        return err == ERR_OK && check.epoch != about->life ? ERR_NOT_FOUND : err;
     }
     enum err err = registry_instance_on(txn, about->node, about->id, &instance);
     if (err != ERR_OK || about->kind != CATALOG_RECORD_LEASE) {

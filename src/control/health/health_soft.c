@@ -27,7 +27,7 @@ static struct registry_check check_of(const struct owned *owned, enum registry_s
                                    .status = status,
                                    .output = output,
                                    .def = {.ttl_ms = owned->ttl_ms},
-                                   .create_index = owned->life};
+                                   .epoch = owned->epoch};
 }
 
 enum err health_soft_judge(struct owned *owned, enum registry_status status, struct bytes output)

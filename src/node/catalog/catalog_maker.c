@@ -26,6 +26,23 @@ enum note_kind {
     NOTE_RECORD /* of the soft map */
 };
 
+/* Of a pass: see `phases`. */
+enum {
+    PHASE_ALL = 0,
+    PHASE_CURATOR = 3,
+    PHASE_DUBBO = 4,
+    PHASE_MEMBERS = 7, /* from here on: what depends on members and modes */
+    PHASE_NONE = 10
+};
+
+static void begin_pass(struct catalog *c, size_t phase)
+{
+    if (phase <= c->phase) {
+        c->phase = phase;
+        buf_clear(&c->cursor);
+    }
+}
+
 /* ---- one key --------------------------------------------------------------------------------- */
 
 static enum err make_with_id(struct catalog *c, struct table_txn *listing, struct bytes id)
@@ -69,6 +86,7 @@ static enum err follow_mode(struct catalog *c, struct bytes key)
     if (bytes_eq(row, old)) {
         return ERR_OK;
     }
+    begin_pass(c, PHASE_MEMBERS); /* of an instance in both maps the other one may count now */
     if (row.len == 0) {
         return apply_delete(&c->a, TABLE_MODES, key);
     }
@@ -121,14 +139,6 @@ static enum err pass_node_check(struct catalog *c, struct bytes key)
     return follow_check(c, bytes_from(key, 1));
 }
 
-enum {
-    PHASE_ALL = 0,
-    PHASE_CURATOR = 3,
-    PHASE_DUBBO = 4,
-    PHASE_MEMBERS = 7, /* from here on: what depends on who lives, and where */
-    PHASE_NONE = 10
-};
-
 /* clang-format off */
 static const struct phase {
     bool of_strong;
@@ -149,14 +159,6 @@ static const struct phase {
 };
 
 /* clang-format on */
-
-static void begin_pass(struct catalog *c, size_t phase)
-{
-    if (phase <= c->phase) {
-        c->phase = phase;
-        buf_clear(&c->cursor);
-    }
-}
 
 static struct bytes below_root(const struct catalog_root *root)
 {

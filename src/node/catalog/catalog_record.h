@@ -8,8 +8,8 @@
  *   'h' | node u32 be | life u64 | check id health: status u8 | output; a TTL is its lease
  *   'r' | node u32 be | id | 0 | name       a remark on an instance: status u8 | output
  *
- * A life is the create index of the instance or check: what was said of an earlier one of the same
- * id does not count. */
+ * A life is the create index of the instance, or the epoch of the check: what was said of an
+ * earlier one of the same id, or before it moved to another node and back, does not count. */
 #ifndef CATALOG_CATALOG_RECORD_H
 #define CATALOG_CATALOG_RECORD_H
 
@@ -45,10 +45,8 @@ bool catalog_key_parse(struct bytes key, struct catalog_about *ret_about);
 
 static inline struct catalog_about catalog_about_health(const struct registry_check *check)
 {
-    return (struct catalog_about){.kind = CATALOG_RECORD_HEALTH,
-                                  .node = check->node,
-                                  .life = check->create_index,
-                                  .id = check->id};
+    return (struct catalog_about){
+        .kind = CATALOG_RECORD_HEALTH, .node = check->node, .life = check->epoch, .id = check->id};
 }
 
 /* The value of health and remarks. */

@@ -338,6 +338,33 @@ static void deregistering_works_from_any_node(void **state)
     assert_int_equal(run_deregister(w, 1, "web-1"), ERR_NOT_FOUND);
 }
 
+static void who_means_one_node_removes_nothing_of_another(void **state)
+{
+    struct world *w = *state;
+    register_web(w, 1);
+    assert_int_equal(registry_deregister_here_encode(2, str("web-1"), &w->body), ERR_OK);
+    assert_int_equal(world_run(w, REGISTRY_CMD_SERVICE_DEREGISTER), ERR_NOT_FOUND);
+    assert_int_equal(registry_deregister_here_encode(1, str("web-1"), &w->body), ERR_OK);
+    assert_int_equal(world_run(w, REGISTRY_CMD_SERVICE_DEREGISTER), ERR_OK);
+}
+
+static void a_mode_is_set_and_taken_back(void **state)
+{
+    struct world *w = *state;
+
+    static const enum registry_mode modes[] = {REGISTRY_AP, REGISTRY_CP, REGISTRY_MODE_NONE};
+
+    for (size_t i = 0; i < sizeof(modes) / sizeof(modes[0]); i++) {
+        enum registry_mode mode = REGISTRY_AP;
+        assert_int_equal(registry_mode_encode(str("Web"), modes[i], &w->body), ERR_OK);
+        assert_int_equal(world_run(w, REGISTRY_CMD_MODE), ERR_OK);
+        assert_int_equal(world_changes_of(w, TABLE_MODES, str("web")), 1);
+        assert_int_equal(registry_mode_get(&w->txn, str("WEB"), &mode), ERR_OK);
+        assert_int_equal(mode, modes[i]);
+    }
+    assert_int_equal(registry_mode_encode(str(""), REGISTRY_AP, &w->body), ERR_BAD_INPUT);
+}
+
 static void ambiguous_id_is_refused_elsewhere_and_found_on_its_node(void **state)
 {
     struct world *w = *state;
@@ -933,6 +960,8 @@ int main(void)
         WORLD_TEST(registering_through_another_node_moves_the_instance),
         WORLD_TEST(same_id_under_another_name_replaces_on_the_node_only),
         WORLD_TEST(deregistering_works_from_any_node),
+        WORLD_TEST(who_means_one_node_removes_nothing_of_another),
+        WORLD_TEST(a_mode_is_set_and_taken_back),
         WORLD_TEST(ambiguous_id_is_refused_elsewhere_and_found_on_its_node),
         WORLD_TEST(an_id_belongs_to_its_node),
         WORLD_TEST(the_same_id_at_the_same_place_has_moved),

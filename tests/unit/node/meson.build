@@ -41,3 +41,8 @@ foreach t, more : node_engine_tests
     include_directories: test_lib_inc)
   test('node_' + t, exe, suite: 'unit', protocol: 'exitcode', timeout: 30)
 endforeach
+
+# The catalog on tables in memory.
+test('node_catalog_maker', executable('test_node_catalog_maker', 'test_catalog_maker.c', '../core/world.c',
+  dependencies: [node_dep, cmocka_dep], include_directories: [test_lib_inc, include_directories('../core')]),
+  suite: 'unit', protocol: 'exitcode', timeout: 120)

@@ -1,0 +1,370 @@
+#!/usr/bin/env python3
+"""One registry for the three protocols, AP or CP per service, also while the cluster is cut in two.
+
+registry_test.py FLOTILLA [CASE...]: prints TAP. Standard library only. Three nodes, shared by the cases; each has services of its own.
+"""
+
+import concurrent.futures
+import contextlib
+import json
+import pathlib
+import subprocess
+import sys
+
+sys.path.insert(0, str(pathlib.Path(__file__).resolve().parent.parent / "lib"))
+import eureka_rig  # noqa: E402
+import jute  # noqa: E402
+import rig  # noqa: E402
+import upstream  # noqa: E402
+from rig import check, wait_until  # noqa: E402
+
+PROGRAM = pathlib.Path(sys.argv[1] if len(sys.argv) > 1 else "build/flotilla").resolve()
+SIDES, EPHEMERAL = 8, 1
+
+
+class Cluster(eureka_rig.Cluster):
+    """With ZooKeeper's port, too, and a file that cuts it."""
+
+    def lay_out(self):
+        super().lay_out()
+        self.cuts = self.root / "cuts"
+        self.cuts.write_bytes(bytes(SIDES))
+        for node, port in zip(self.nodes, rig.free_ports(self.size)):
+            node.zookeeper = port
+            node.more = {"zookeeper": f"127.0.0.1:{port}", "dev_cuts": self.cuts}
+
+    def part(self, *alone):
+        with open(self.cuts, "r+b") as file:
+            file.write(bytes(1 if number in [node.number for node in alone] else 0 for number in range(SIDES)))
+
+    def wait_whole(self):
+        for node in self.nodes:
+            wait_until("all hear each other", lambda node=node: side(node) == "whole" and node.status()["known_leader"])
+
+    @contextlib.contextmanager
+    def cut(self, alone):
+        self.part(alone)
+        try:
+            for node in self.nodes:
+                wait_until("each knows its side", lambda node=node: side(node) == ("minority" if node is alone else "majority"))
+            wait_until("the others have a leader", lambda: any(node.leads() for node in self.nodes if node is not alone))
+            yield [node for node in self.nodes if node is not alone]
+        finally:
+            self.part()
+        self.wait_whole()
+
+
+cluster = None
+
+
+def equal(got, wanted):
+    check(got == wanted, f"got {got!r}, wanted {wanted!r}")
+
+
+def consul(node, method, path, body=None, status=200):
+    answer = rig.ask(node.http, method, f"/v1/{path}", None if body is None else json.dumps(body))
+    check(status in (None, answer.status), f"{method} {path} at n{node.number}: {answer.status} {answer.text()}")
+    return answer
+
+
+def consistency(answer):
+    kind, *rest = answer.headers["X-Flotilla-Consistency"].split("; ")
+    return {"kind": kind, **dict(part.split("=") for part in rest)}
+
+
+def side(node):
+    return consistency(consul(node, "GET", "catalog/services?stale"))["side"]
+
+
+def kind(node, service):
+    return consistency(consul(node, "GET", f"health/service/{service}?stale"))["kind"]
+
+
+def set_mode(node, service, mode):
+    consul(node, "PUT", f"flotilla/services/{service}/mode", {"mode": mode})
+    for other in cluster.nodes:
+        consul(other, "GET", "catalog/services?consistent")
+
+
+def register(node, service, name, port, status=200, **more):
+    return consul(node, "PUT", "agent/service/register", {"Name": service, "ID": name, "Address": "127.0.0.1", "Port": port, **more}, status)
+
+
+def with_ttl(ttl="1h", **more):
+    return {"Check": {"TTL": ttl, "Status": "passing", **more}}
+
+
+def by_consul(node, service, query="&passing"):
+    return sorted(row["Service"]["Port"] for row in consul(node, "GET", f"health/service/{service}?stale{query}").json())
+
+
+def by_eureka(node, service):
+    answer = node.door.ask("GET", f"/apps/{service}")
+    found = answer.json()["application"]["instance"] if answer.status == 200 else []
+    return sorted(one["port"]["$"] for one in found if one["status"] == "UP")
+
+
+def by_gateway(node, service):
+    told = rig.ask(node.http, "POST", "/v1/flotilla/explain", f"GET / HTTP/1.1\r\nHost: {service}\r\n\r\n").json()
+    found = told["services"][0]["instances"] if told.get("services") else []
+    return sorted(int(one["address"].split(":")[1]) for one in found if one["passes_checks"])
+
+
+def all_show(service, ports, nodes=None):
+    for node in nodes or cluster.nodes:
+        for reader in (by_consul, by_eureka, by_gateway):
+            wait_until(f"{reader.__name__} of n{node.number} shows {ports} of {service}",
+                       lambda node=node, reader=reader: reader(node, service) == ports)
+
+
+def outputs(node, service):
+    return [found["Output"] for found in consul(node, "GET", f"health/checks/{service}?stale").json()]
+
+
+def in_znode(node, service, name, port):
+    link = jute.Link(node.zookeeper)
+    link.connect(30000)
+    for path in ("/services", f"/services/{service}"):
+        link.call("create", path, b"", jute.OPEN, 0)
+    document = json.dumps({"name": service, "id": name, "address": "127.0.0.1", "port": port}).encode()
+    equal(link.call("create", f"/services/{service}/{name}", document, jute.OPEN, EPHEMERAL).error, 0)
+    return link
+
+
+# ---- one registry --------------------------------------------------------------------------------------------------------
+
+def every_protocol_and_the_gateway_show_the_same_set():
+    one, two, three = cluster.nodes
+    equal(consistency(register(one, "trio", "c", 7001))["kind"], "CP")
+    equal(consistency(two.door.register(eureka_rig.instance("trio", "e", 7002)))["kind"], "AP")
+    for node in cluster.nodes:
+        check(7002 in by_consul(node, "trio"), "what is AP is on every node when it is acknowledged")
+    link = in_znode(three, "trio", "z", 7003)
+    all_show("trio", [7001, 7002, 7003])
+    equal(kind(one, "trio"), "AP+CP")
+    link.call("close")
+    two.door.register(eureka_rig.instance("trio", "e", 7002, status="STARTING", lastDirtyTimestamp=eureka_rig.DIRTY + 1))
+    all_show("trio", [7001])
+    equal(outputs(three, "trio"), ["STARTING"])
+
+
+def a_process_that_is_there_twice_is_shown_once_and_has_one_override():
+    one, two, three = cluster.nodes
+    register(one, "twice", "by-consul", 7001)
+    two.door.register(eureka_rig.instance("twice", "by-eureka", 7001))
+    link = in_znode(three, "twice", "z", 7001)
+    all_show("twice", [7001])
+    equal(consul(two, "GET", "catalog/service/twice").json()[0]["ServiceID"], "by-consul")
+    equal(list(eureka_rig.instances_of(one.door.listed("/vips/twice"))), [("TWICE", "by-eureka")])
+    consul(three, "PUT", "agent/service/maintenance/by-consul?enable=true")
+    all_show("twice", [])
+    consul(one, "PUT", "agent/service/deregister/by-consul")
+    two.door.done("DELETE", "/apps/TWICE/by-eureka")
+    wait_until("the znode's is left", lambda: by_consul(one, "twice", "") == [7001])
+    all_show("twice", [])
+    consul(one, "PUT", "agent/service/maintenance/%2Fservices%2Ftwice%2Fz?enable=false")
+    all_show("twice", [7001])
+    link.call("close")
+
+
+def a_ghost_gives_way_to_who_has_its_port_now():
+    one, two, _ = cluster.nodes
+    for name in ("old", "new"):
+        one.door.register(eureka_rig.instance("ghost", name, 7001))
+    equal([row["ServiceID"] for row in consul(two, "GET", "catalog/service/ghost").json()], ["new"])
+    equal(by_eureka(two, "ghost"), [7001, 7001])  # its own clients get back what they have put there
+
+
+def services_of_eureka_may_share_an_id():
+    one, two, _ = cluster.nodes
+    for service in ("left", "right"):
+        one.door.register(eureka_rig.instance(service, "host", 7001))
+    two.door.done("DELETE", "/apps/LEFT/host")
+    equal((by_consul(one, "left"), by_consul(one, "right")), ([], [7001]))
+
+
+def who_waits_is_woken_by_its_own_service_alone():
+    one, two, _ = cluster.nodes
+    one.door.register(eureka_rig.instance("awaited", "a", 7001))
+    index = int(consul(two, "GET", "health/service/awaited").headers["X-Consul-Index"])
+    with concurrent.futures.ThreadPoolExecutor(1) as pool:
+        waiting = pool.submit(consul, two, "GET", f"health/service/awaited?index={index}&wait=1m")
+        one.door.register(eureka_rig.instance("another", "a", 7001))
+        equal(one.door.beat("AWAITED", "a").status, 200)
+        equal(int(consul(two, "GET", "health/service/awaited").headers["X-Consul-Index"]), index)
+        one.door.register(eureka_rig.instance("awaited", "b", 7002))
+        answer = waiting.result()
+    equal(len(answer.json()), 2)
+    check(int(answer.headers["X-Consul-Index"]) > index, "the index has risen")
+    # One that this node has not told, as after a change of nodes, is answered at once.
+    consul(two, "GET", f"health/service/awaited?index={2 * index}&wait=10m")
+
+
+# ---- modes ---------------------------------------------------------------------------------------------------------------
+
+def commands_mean_the_same_for_an_ap_service_and_stay_out_of_the_log():
+    one, two, three = cluster.nodes
+    set_mode(one, "soft", "AP")
+    equal(consistency(register(one, "soft", "s", 7001, Check={"TTL": "1h"}))["kind"], "AP")
+    equal(by_consul(two, "soft"), [])
+    consul(two, "PUT", "agent/check/pass/service:s?note=fine")
+    equal((by_consul(three, "soft"), outputs(three, "soft")), ([7001], ["fine"]))
+    register(two, "soft", "s", 7001, Check={"TTL": "1h"})  # it moves, and keeps its status
+    equal(by_consul(one, "soft"), [7001])
+    equal(list(consul(two, "GET", "agent/services").json()).count("s") + list(consul(one, "GET", "agent/services").json()).count("s"), 1)
+    consul(three, "PUT", "agent/check/register", {"ID": "more", "Name": "more", "ServiceID": "s", "TTL": "1h"})
+    equal(by_consul(one, "soft"), [])
+    consul(one, "PUT", "agent/check/deregister/more")
+    equal(by_consul(three, "soft"), [7001])
+    consul(one, "PUT", "agent/service/maintenance/s?enable=true&reason=night")
+    equal(two.door.ask("GET", "/apps/soft").json()["application"]["instance"][0]["overriddenStatus"], "OUT_OF_SERVICE")
+    consul(three, "PUT", "agent/service/deregister/s")
+    equal(by_consul(one, "soft", ""), [])
+    dump = subprocess.run([PROGRAM, "wal", "dump", "--data", one.directory], capture_output=True, text=True, timeout=60).stdout
+    check("service_mode" in dump and "service_" not in dump.rpartition("service_mode")[2], "nothing of it is in the log")
+
+
+def an_ap_instance_that_stays_critical_is_reaped():
+    one, two, _ = cluster.nodes
+    set_mode(one, "reaped", "AP")
+    register(one, "reaped", "r", 7001, **with_ttl("300ms", DeregisterCriticalServiceAfter="1s"))
+    wait_until("its TTL ends", lambda: any(text.startswith("TTL expired") for text in outputs(two, "reaped")))
+    wait_until("it goes", lambda: by_consul(two, "reaped", "") == [])
+
+
+def a_mode_changes_while_nobody_misses_an_instance():
+    one, two, three = cluster.nodes
+    ports = list(range(7000, 7040))
+    for port in ports[:20]:
+        register(cluster.nodes[port % 3], "moving", f"c{port}", port, Check={"TTL": "1h"})
+        consul(cluster.nodes[port % 3], "PUT", f"agent/check/pass/service:c{port}")
+    one.door.register_all([eureka_rig.instance("moving", f"e{port}", port) for port in ports[20:]])
+    consul(two, "PUT", "agent/service/maintenance/c7000?enable=true")
+    all_show("moving", ports[1:])
+
+    def has_moved(mode):
+        for node in cluster.nodes:
+            equal(by_consul(node, "moving"), ports[1:])
+        return all(kind(node, "moving") == mode for node in cluster.nodes)
+
+    for mode in ("AP", "CP", "AP"):
+        set_mode(three, "moving", mode)
+        wait_until(f"all are {mode}", lambda mode=mode: has_moved(mode))
+    for port in ports[:20]:
+        consul(two, "PUT", f"agent/service/deregister/c{port}")
+    for port in ports[20:]:
+        two.door.done("DELETE", f"/apps/MOVING/e{port}")
+    for node in cluster.nodes:
+        wait_until("nothing is left in either map", lambda node=node: by_consul(node, "moving", "") == [])
+
+
+def leases_of_a_cp_service_end_too():
+    one, two, _ = cluster.nodes
+    set_mode(one, "strict", "CP")
+    for name, port, lease in (("a", 7001, 90), ("b", 7002, 90), ("brief", 7003, 1)):
+        equal(consistency(two.door.register(eureka_rig.instance("strict", name, port, lease)))["kind"], "CP")
+    wait_until("it goes", lambda: by_consul(one, "strict", "") == [7001, 7002])
+    equal(two.door.beat("STRICT", "brief").status, 404)
+
+
+def half_of_a_service_is_kept_when_all_fall_silent():
+    one, two, _ = cluster.nodes
+    one.door.register_all([eureka_rig.instance("silent", f"s{port}", port, 2) for port in range(7000, 7010)])
+    wait_until("all leases have ended", lambda: all("kept" in text for text in outputs(two, "silent")))
+    equal(len(by_consul(two, "silent")), 5)
+    name = consul(two, "GET", "catalog/service/silent").json()[0]["ServiceID"]
+    equal(two.door.beat("SILENT", name).status, 200)
+    wait_until("a heartbeat takes the mark away", lambda: "UP" in outputs(one, "silent"))
+
+
+# ---- a cut ---------------------------------------------------------------------------------------------------------------
+
+def both_sides_of_a_cut_go_on_and_agree_after_it():
+    alone = cluster.wait_leader()
+    app = upstream.Instance("probed", "p")
+    set_mode(alone, "free", "AP")
+    register(alone, "firm", "f", 7001, **with_ttl())
+    register(alone, "free", "gone", 7009)
+    register(alone, "probed", "p", app.port, Check={"HTTP": f"http://127.0.0.1:{app.port}/", "Interval": "100ms"})
+    all_show("probed", [app.port])
+    with cluster.cut(alone) as others:
+        register(alone, "free", "small", 7001, **with_ttl())
+        register(others[0], "free", "large", 7002, **with_ttl())
+        consul(alone, "PUT", "agent/service/deregister/gone")
+        alone.door.register(eureka_rig.instance("free", "spring", 7003))
+        alone.door.done("PUT", "/apps/FREE/spring/status?value=OUT_OF_SERVICE")
+        all_show("free", [7001], [alone])
+        equal(by_consul(others[1], "free", ""), [7002, 7009])
+
+        refusal = register(alone, "firm", "g", 7002, 500)
+        equal((refusal.text(), refusal.headers["X-Flotilla-Reason"]), ("No cluster leader", "no_leader"))
+        equal((consistency(refusal)["kind"], consistency(refusal)["side"]), ("CP", "minority"))
+        consul(alone, "PUT", "agent/service/maintenance/f?enable=true", status=500)
+        consul(alone, "PUT", "agent/check/warn/service:f?note=alone")  # health is soft for all
+        equal(outputs(alone, "firm"), ["alone"])
+        consul(alone, "PUT", "agent/check/pass/unknown", status=404)
+        consul(alone, "GET", "health/service/firm?consistent", status=500)
+        seen = consul(alone, "GET", "health/service/firm")
+        equal(seen.headers["X-Consul-KnownLeader"], "false")
+        check(int(consistency(seen)["age"]) >= 1000 and consistency(seen)["nodes"] == "1/3", f"{seen.headers}")
+
+        app.status = 503
+        all_show("probed", [])
+        app.status = 200
+        all_show("probed", [app.port])
+    all_show("free", [7001, 7002])
+    for node in cluster.nodes:
+        equal(by_consul(node, "free", ""), [7001, 7002, 7003])
+        equal(outputs(node, "firm"), ["alone"])
+    app.stop()
+
+
+def the_side_that_hears_an_instance_wins_after_a_cut():
+    alone, *others = cluster.nodes
+    for name, port, lease in (("a", 7001, 90), ("b", 7002, 90), ("beats", 7003, 4)):
+        alone.door.register(eureka_rig.instance("lively", name, port, lease))
+
+    def beating(condition):
+        def look():
+            rig.check_calm(alone.door.beat("LIVELY", "beats").status == 200, "its own side keeps it")
+            return condition()
+        return look
+
+    cluster.part(alone)
+    try:
+        wait_until("the others let it lapse", beating(lambda: by_consul(others[0], "lively") == [7001, 7002]), pause_s=0.2)
+    finally:
+        cluster.part()
+    wait_until("all have it again", beating(lambda: all(len(by_consul(node, "lively")) == 3 for node in cluster.nodes)), pause_s=0.2)
+    cluster.wait_whole()
+
+
+def what_is_soft_outlasts_the_death_of_all_nodes():
+    one = cluster.nodes[0]
+    set_mode(one, "lasting", "AP")
+    register(one, "lasting", "l", 7001, Check={"TTL": "1h"})
+    one.door.register(eureka_rig.instance("lasting", "e", 7002))
+    consul(one, "PUT", "agent/check/pass/service:l?note=the-last-write")
+    wait_until("it is saved", lambda: b"the-last-write" in (one.directory / "soft").read_bytes())
+    cluster.kill_all()
+    one.start()
+    one.wait_status()
+    all_show("lasting", [7001, 7002], [one])
+    for node in cluster.nodes[1:]:
+        node.start()
+        node.wait_status()
+    cluster.wait_whole()
+    all_show("lasting", [7001, 7002])
+
+
+CASES = [every_protocol_and_the_gateway_show_the_same_set, a_process_that_is_there_twice_is_shown_once_and_has_one_override,
+         a_ghost_gives_way_to_who_has_its_port_now, services_of_eureka_may_share_an_id, who_waits_is_woken_by_its_own_service_alone,
+         commands_mean_the_same_for_an_ap_service_and_stay_out_of_the_log, an_ap_instance_that_stays_critical_is_reaped,
+         a_mode_changes_while_nobody_misses_an_instance, leases_of_a_cp_service_end_too, half_of_a_service_is_kept_when_all_fall_silent,
+         both_sides_of_a_cut_go_on_and_agree_after_it, the_side_that_hears_an_instance_wins_after_a_cut,
+         what_is_soft_outlasts_the_death_of_all_nodes]
+
+if __name__ == "__main__":
+    with Cluster(PROGRAM) as cluster:
+        cluster.wait_whole()
+        sys.exit(rig.run_cases([case for case in CASES if not sys.argv[2:] or case.__name__ in sys.argv[2:]]))
