@@ -5,6 +5,7 @@ fuzz_targets = [
   ['jute', [proto_dep], 'jute'],
   ['proxy', [io_dep], 'proxy'],
   ['command', [core_dep], 'command'],
+  ['soft', [core_dep], 'soft'],
   ['access', [core_dep], 'access'],
   ['restore', [core_dep], 'restore'],
   ['wal', [io_dep, declare_dependency(sources: files('../lib/mem_disk.c'))], 'wal'],

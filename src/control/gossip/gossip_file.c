@@ -32,6 +32,16 @@ static void make_file_head(uint8_t head[HEAD_BYTES], uint64_t cluster_id)
     put_u32(head + 20, crc32c(0, head, 20));
 }
 
+/* The nodes of a new cluster know it only when they have met. */
+static void learn_cluster_id(struct gossip *gossip)
+{
+    struct node_status status;
+    if (gossip->cluster_id == 0) {
+        node_status_get(gossip->edge, &status);
+        gossip->cluster_id = status.cluster_id;
+    }
+}
+
 static void close_soft_file(struct gossip_file *file)
 {
     disk_close(file->file);
@@ -67,12 +77,10 @@ static bool read_from_file(struct gossip_file *file, void *dest, size_t size)
 void gossip_file_open(struct gossip *gossip)
 {
     struct gossip_file *file = &gossip->file;
-    struct node_status status;
     uint8_t head[HEAD_BYTES] = {0};
     uint8_t sound[HEAD_BYTES];
     buf_init(&file->pieces, HEAD_BYTES + BATCH_BYTES + FRAME_BYTES + SOFT_MESSAGE_MAX);
-    node_status_get(gossip->edge, &status);
-    gossip->cluster_id = status.cluster_id;
+    learn_cluster_id(gossip);
     enum err err = disk_open(node_disk(gossip->node), GOSSIP_FILE, &file->file, &file->note);
     if (err != ERR_OK) {
         if (err != ERR_NOT_FOUND) {
@@ -86,7 +94,7 @@ void gossip_file_open(struct gossip *gossip)
     if (!has_head || memcmp(head, sound, sizeof(head)) != 0) {
         complain_of_file(file, "its head is damaged, or of another version");
         close_soft_file(file);
-    } else if (cluster_id != status.cluster_id) {
+    } else if (cluster_id != 0 && cluster_id != gossip->cluster_id) {
         complain_of_file(file, "it is of another cluster");
         close_soft_file(file);
     }
@@ -237,6 +245,7 @@ void gossip_file_save(struct gossip *gossip)
     if (file->is_busy || (!gossip->is_stopping && loop_now(gossip->loop) < file->save_at)) {
         return;
     }
+    learn_cluster_id(gossip);
     if (!soft_is_unsaved(gossip->soft, &has_lost_records) && file->err == ERR_OK &&
         (file->file == NULL || file->cluster_id == gossip->cluster_id)) {
         if (gossip->is_stopping) {

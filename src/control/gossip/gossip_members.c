@@ -46,7 +46,6 @@ static void read_who_belongs(struct gossip *gossip)
     }
     struct node_status status;
     node_status_get(gossip->edge, &status);
-    gossip->cluster_id = status.cluster_id;
     gossip->members_at = loop_now(gossip->loop) + MEMBERS_PAUSE;
     gossip->member_count = 0;
     for (uint32_t node = 1; node <= NODE_ID_MAX; node++) {

@@ -79,7 +79,6 @@ struct gossip {
     clk_ns members_at; /* they are read again */
     uint32_t members[NODE_ID_MAX];
     uint32_t member_count;
-    uint64_t cluster_id;
     clk_ns level_1_until; /* the map's word on deaths does not count before */
     uint8_t sights[NODE_ID_MAX + 1];
 
@@ -89,6 +88,7 @@ struct gossip {
     uint64_t incarnation; /* of the counters in peers and waits */
 
     struct gossip_file file;
+    uint64_t cluster_id;
 
     struct soft_counts told; /* as of the last round */
     clk_ns complain_at;

@@ -235,7 +235,7 @@ bool soft_take_beat(struct soft *soft, struct soft_peer *peer, struct reader *r)
     peer->unsure = unsure;
     peer->digest = sum;
     soft_outlive_vector(soft, &peer->vector);
-    soft_pull_if_behind(soft, peer);
+    soft_pull_if_behind(soft, peer, &before);
     soft_audit_if_odd(soft, peer, &odd);
     return true;
 }

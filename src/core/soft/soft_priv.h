@@ -233,8 +233,9 @@ void soft_push(struct soft *soft, const struct soft_record *record);
 void soft_touch(struct soft *soft, struct soft_peer *peer, struct bytes key, uint64_t age_ms);
 /* Pushes and touches leave. */
 void soft_flush(struct soft *soft);
-/* After its beat. */
-void soft_pull_if_behind(struct soft *soft, struct soft_peer *peer);
+/* After its beat. before: the vector of the one before. */
+void soft_pull_if_behind(struct soft *soft, struct soft_peer *peer,
+                         const struct soft_vector *before);
 /* What follows *cursor and is not covered by `known`, as much as a page takes; then the cursor; and
  * the vector, when that was all, which is returned. */
 bool soft_page_write(struct soft *soft, struct writer *w, const struct soft_vector *known,

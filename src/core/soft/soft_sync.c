@@ -229,11 +229,16 @@ static void begin_pull(struct soft *soft, struct soft_peer *peer)
     }
 }
 
-void soft_pull_if_behind(struct soft *soft, struct soft_peer *peer)
+void soft_pull_if_behind(struct soft *soft, struct soft_peer *peer,
+                         const struct soft_vector *before)
 {
+    if (!soft_vector_covers(&soft->vector, before)) {
+        begin_pull(soft, peer);
+        return;
+    }
     for (uint32_t i = 0; i < peer->vector.count; i++) {
         struct soft_line line = peer->vector.lines[i];
-        /* What a third node has just pushed may be on its way here; if not, its own beat tells. */
+        /* What a third node has just pushed may be on its way: that has until the next beat. */
         if (line.owner != peer->node && line.count > 0 &&
             soft_can_reach(
                 soft, (struct soft_dot){line.owner, line.spans[line.count - 1].incarnation, 0})) {

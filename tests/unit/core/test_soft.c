@@ -7,6 +7,7 @@
 
 enum {
     NODES_MAX = 5,
+    MESSAGE_TYPES = 7,
     LEASE_MS = 10000
 };
 
@@ -32,6 +33,11 @@ static struct {
     bool cut[NODES_MAX + 1][NODES_MAX + 1];
     uint64_t grant_ms; /* to what has not lapsed yet */
     uint64_t sent_bytes;
+
+    struct {
+        uint8_t data[128];
+        size_t len;
+    } samples[MESSAGE_TYPES + 1]; /* the longest short one of each type */
 } net;
 
 static struct soft *at(uint32_t id)
@@ -48,7 +54,11 @@ static struct soft_now now_at(uint32_t id)
 static bool on_send(void *self, uint32_t to, struct bytes message)
 {
     const struct host *from = self;
+    const uint8_t type = message.data[0];
     net.sent_bytes += message.len;
+    if (message.len > net.samples[type].len && message.len <= sizeof(net.samples[type].data)) {
+        memcpy(net.samples[type].data, message.data, net.samples[type].len = message.len);
+    }
     if (!net.cut[from->id][to] && at(to) != NULL) {
         struct writer w = writer_of(&net.hosts[to].inbox);
         write_u8(&w, (uint8_t)from->id);
@@ -106,24 +116,29 @@ static void crash(uint32_t id)
     buf_clear(&net.hosts[id].inbox);
 }
 
+static void take_turns(void)
+{
+    for (uint32_t id = 1; id <= net.count; id++) {
+        struct host *host = &net.hosts[id];
+        if (host->soft == NULL || host->paused) {
+            continue;
+        }
+        (void)soft_turn(host->soft, now_at(id));
+        struct reader r = reader_of(buf_bytes(&host->inbox));
+        while (reader_left(&r) > 0) {
+            uint32_t from = read_u8(&r);
+            assert_int_equal(soft_receive(host->soft, now_at(id), from, read_blob(&r, SIZE_MAX)),
+                             ERR_OK);
+        }
+        buf_clear(&host->inbox);
+    }
+}
+
 static void run(uint64_t ms)
 {
     for (; ms > 0; ms--) {
         net.now += CLK_MS(1);
-        for (uint32_t id = 1; id <= net.count; id++) {
-            struct host *host = &net.hosts[id];
-            if (host->soft == NULL || host->paused) {
-                continue;
-            }
-            (void)soft_turn(host->soft, now_at(id));
-            struct reader r = reader_of(buf_bytes(&host->inbox));
-            while (reader_left(&r) > 0) {
-                uint32_t from = read_u8(&r);
-                assert_int_equal(
-                    soft_receive(host->soft, now_at(id), from, read_blob(&r, SIZE_MAX)), ERR_OK);
-            }
-            buf_clear(&host->inbox);
-        }
+        take_turns();
     }
 }
 
@@ -254,6 +269,18 @@ static void the_later_word_of_a_client_wins_whatever_the_clocks_say(void **state
     assert_true(all_have("a", "late"));
 }
 
+static void a_write_beats_what_it_has_seen_within_one_millisecond(void **state)
+{
+    (void)state;
+    begin(2);
+    put(2, "a", "first", 0);
+    take_turns();
+    take_turns();
+    put(1, "a", "second", 0);
+    run(1);
+    assert_true(all_have("a", "second"));
+}
+
 static void records_travel_through_a_third_node(void **state)
 {
     (void)state;
@@ -264,6 +291,17 @@ static void records_travel_through_a_third_node(void **state)
     run(300);
     assert_true(all_have("a", "1"));
     assert_int_equal(soft_sight(at(3), 1), SOFT_SILENT);
+}
+
+static void what_its_owner_does_not_get_through_is_pulled_from_another(void **state)
+{
+    (void)state;
+    begin(3);
+    net.cut[1][3] = true;
+    put(1, "a", "1", 0);
+    run(600);
+    assert_int_equal(soft_sight(at(3), 1), SOFT_HEARD);
+    assert_true(all_have("a", "1"));
 }
 
 static void a_full_map_refuses_writes_and_takes_the_other_sides(void **state)
@@ -279,6 +317,26 @@ static void a_full_map_refuses_writes_and_takes_the_other_sides(void **state)
     run(600);
     assert_true(all_have("a", "1") && all_have("b", "2"));
     put(1, "b", "3", 0);
+}
+
+static void what_had_no_room_comes_when_there_is_some(void **state)
+{
+    (void)state;
+    net.records_max = 1;
+    begin(3);
+    cut_off(1);
+    cut_off(2);
+    put(1, "a", "1", 0);
+    put(2, "b", "2", 0);
+    put(3, "c", "3", 0);
+    run(1);
+    heal();
+    run(3000);
+    assert_int_equal(counts_at(1).records, 2);
+    assert_true(counts_at(1).refused > 0);
+    take_away(1, "a");
+    run(3000);
+    assert_true(all_have("a", NULL) && all_have("b", "2") && all_have("c", "3"));
 }
 
 /* ---- leases ---------------------------------------------------------------------------------- */
@@ -381,7 +439,7 @@ static void a_pause_ends_no_lease_and_kills_nobody(void **state)
     assert_int_equal(soft_sight(at(1), 2), SOFT_HEARD);
 }
 
-static void the_ends_of_a_chain_do_not_keep_a_dead_instance_alive(void **state)
+static void nothing_is_taken_over_from_the_far_end_of_a_chain(void **state)
 {
     (void)state;
     begin(4);
@@ -393,6 +451,7 @@ static void the_ends_of_a_chain_do_not_keep_a_dead_instance_alive(void **state)
     put(4, "a", "1", LEASE_MS);
     run(LEASE_MS + 1000);
     assert_true(all_have("a", NULL));
+    assert_int_equal(counts_at(1).take_overs, 0);
 }
 
 /* ---- removals and files ---------------------------------------------------------------------- */
@@ -513,6 +572,97 @@ static void a_large_map_comes_in_pages_and_from_one_node_only(void **state)
     assert_int_equal(count, 3000);
 }
 
+static void a_busy_node_pulls_afterwards_what_it_has_passed_over(void **state)
+{
+    (void)state;
+    begin(2);
+    soft_set_busy(at(2), true);
+    put(1, "a", "1", 0);
+    run(3000);
+    assert_null(get(2, "a"));
+    assert_int_equal(soft_sight(at(2), 1), SOFT_HEARD);
+    soft_set_busy(at(2), false);
+    run(1300);
+    assert_true(all_have("a", "1"));
+}
+
+static void many_records_are_taken_over_in_steps(void **state)
+{
+    (void)state;
+    char key[32];
+    begin(3);
+    for (int i = 0; i < 10000; i++) {
+        (void)snprintf(key, sizeof(key), "key-%d", i);
+        put(1, key, "value", LEASE_MS);
+    }
+    run(10);
+    crash(1);
+    for (uint64_t before = 0, ms = 0; ms < 2500; ms++, before = counts_at(2).writes) {
+        run(1);
+        assert_in_range(counts_at(2).writes - before, 0, 256);
+    }
+    assert_int_equal(counts_at(2).leases, 10000);
+    assert_int_equal(counts_at(3).digest, counts_at(2).digest);
+}
+
+/* ---- bytes ----------------------------------------------------------------------------------- */
+
+static void assert_hex(struct bytes bytes, const char *hex)
+{
+    char text[512] = "";
+    assert_true(bytes.len < sizeof(text) / 2);
+    for (size_t i = 0; i < bytes.len; i++) {
+        (void)snprintf(text + 2 * i, 3, "%02x", bytes.data[i]);
+    }
+    assert_string_equal(text, hex);
+}
+
+/* Nodes of two versions run side by side, and a file outlives an upgrade. */
+static void messages_and_pieces_keep_their_bytes(void **state)
+{
+    (void)state;
+    static const char *const golden[] = {
+        /* file */
+        "2fc6e395ffbc3101016a090e8056febc1801c4e395ffbc310000904e01610131000101010100016a090e8056"
+        "febc1801",
+        /* beat */
+        "0126b7038056febc18c6e395ffbc31010200010100016a090e8056febc18016f413b7f6dfde4c901cde195ff"
+        "bc3102c6e395ffbc31",
+        /* push */
+        "026a090e8056febc18c6e395ffbc3105016a090e8056febc1802c6e395ffbc3100000001610005016a090e80"
+        "56febc1803c6e395ffbc31000000016200",
+        /* want */
+        "0326b7038056febc18c2e595ffbc3100010100016a090e8056febc1801",
+        /* page */
+        "046a090e8056febc18c3e595ffbc3126b7038056febc180005016a090e8056febc1803c6e395ffbc31000000"
+        "016200000301010100016a090e8056febc1803",
+        /* touch */
+        "0526b7038056febc18c5e395ffbc31016100",
+        /* audit */
+        "0626b7038056febc18bce795ffbc31016a090e8056febc180101610002",
+        /* verdict */
+        "076a090e8056febc18bde795ffbc31016a090e8056febc18010161016a090e8056febc18010002",
+    };
+    net.records_max = 1;
+    begin(2);
+    put(1, "a", "1", LEASE_MS);
+    run(1);
+    renew(2, "a");
+    run(1);
+    save(1);
+    cut_off(1);
+    take_away(1, "a");
+    take_away(1, "b");
+    run(1);
+    heal();
+    run(1000);
+    assert_true(all_have("a", NULL));
+    assert_hex(buf_bytes(&net.hosts[1].file), golden[0]);
+    for (size_t type = 1; type <= MESSAGE_TYPES; type++) {
+        assert_hex(bytes_of(net.samples[type].data, net.samples[type].len), golden[type]);
+    }
+}
+
 #define CASE(name) cmocka_unit_test_teardown(name, end_all)
 
 int main(void)
@@ -520,21 +670,27 @@ int main(void)
     const struct CMUnitTest tests[] = {
         CASE(a_write_is_everywhere_after_one_hop),
         CASE(the_later_word_of_a_client_wins_whatever_the_clocks_say),
+        CASE(a_write_beats_what_it_has_seen_within_one_millisecond),
         CASE(records_travel_through_a_third_node),
+        CASE(what_its_owner_does_not_get_through_is_pulled_from_another),
         CASE(a_full_map_refuses_writes_and_takes_the_other_sides),
+        CASE(what_had_no_room_comes_when_there_is_some),
         CASE(a_lease_ends_when_it_says_and_renewals_write_nothing),
         CASE(the_next_living_member_takes_over_with_a_full_lease),
         CASE(the_side_that_hears_an_instance_beats_the_side_that_retired_it),
         CASE(a_renewal_that_was_lost_on_its_way_still_counts),
         CASE(what_a_keeper_retires_no_renewal_brings_back),
         CASE(a_pause_ends_no_lease_and_kills_nobody),
-        CASE(the_ends_of_a_chain_do_not_keep_a_dead_instance_alive),
+        CASE(nothing_is_taken_over_from_the_far_end_of_a_chain),
         CASE(a_removal_is_remembered_while_a_member_is_away),
         CASE(an_old_file_brings_no_forgotten_record_back),
         CASE(a_keepers_write_beats_a_removal_that_only_others_remember),
         CASE(a_write_after_a_gap_spreads_although_its_owner_has_died),
         CASE(a_node_without_its_file_and_with_a_slow_clock_is_heard),
         CASE(a_large_map_comes_in_pages_and_from_one_node_only),
+        CASE(a_busy_node_pulls_afterwards_what_it_has_passed_over),
+        CASE(many_records_are_taken_over_in_steps),
+        CASE(messages_and_pieces_keep_their_bytes),
     };
     return cmocka_run_group_tests(tests, NULL, NULL);
 }
