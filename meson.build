@@ -83,6 +83,8 @@ if cmocka_dep.found()
     sim_exe = executable('sim', sim_sources, dependencies: sim_deps, include_directories: sim_inc,
       implicit_include_directories: false)
   endif
+  sim_soft_exe = executable('sim-soft', sim_soft_sources, dependencies: [base_dep, core_dep, io_dep],
+    include_directories: sim_inc, implicit_include_directories: false)
   # The exploration, build/explore: every order of everything that can happen, within bounds.
   subdir('tests/explore')
   explore_exe = executable('explore', explore_sources, dependencies: [base_dep, core_dep],

@@ -6,6 +6,7 @@ sim_sources = files(
   'sim_check.c',
   'sim_churn.c',
   'sim_client.c',
+  'sim_coverage.c',
   'sim_damage.c',
   'sim_fault.c',
   'sim_groups.c',
@@ -26,3 +27,5 @@ sim_sources = files(
 )
 sim_inc = [include_directories('.'), include_directories('../lib')]
 sim_deps = [base_dep, core_dep, proto_dep, io_dep, node_dep]
+# That of the soft map, build/sim-soft.
+sim_soft_sources = files('sim_main.c', 'soft/checks.c', 'soft/clients.c', 'soft/faults.c', 'soft/world.c')

@@ -8,7 +8,8 @@
  * Everything that happens follows from the seed: no real clock, no addresses, no other randomness.
  * Every event goes into a fingerprint; two runs of a seed must have the same.
  *
- *   sim_main.c     arguments, many seeds, coverage
+ *   sim_main.c     arguments, many seeds
+ *   sim_coverage.c what they have covered
  *   sim_profile.c  which faults a profile has; what a seed draws from it
  *   sim_run.c      one run: the event loop and its phases (birth, faults, healing, judgement)
  *   sim_net.c      connections and frames
@@ -46,6 +47,7 @@
 #include "restore/restore_run.h"
 #include "rnd/rnd.h"
 #include "session/session_lease.h"
+#include "sim_main.h"
 #include "tree/tree.h"
 #include "wal/wal.h"
 
@@ -148,12 +150,6 @@ struct sim_params {
     bool state_checked;   /* by itself, row by row; else only against the others */
 };
 
-size_t sim_profile_count(void);
-const char *sim_profile_name(size_t profile);
-/* The normal mix. */
-size_t sim_profile_by_seed(uint64_t seed);
-/* -1: no such profile. */
-int sim_profile_find(const char *name);
 void sim_params_draw(struct sim_params *params, size_t profile, struct rnd *rnd);
 
 /* ---- counters -------------------------------------------------------------------------------- */
@@ -582,12 +578,6 @@ struct sim {
     struct buf body;
     struct sim_coverage *coverage;
 };
-
-/* One run; a violation prints the reason and ends the process with status 1. Returns the
- * fingerprint of all events. */
-uint64_t sim_run(uint64_t seed, size_t profile, int verbose, struct sim_coverage *coverage);
-/* For the message of a crash: the run under way. */
-void sim_describe(char *text, size_t size);
 
 void sim_violation(struct sim *sim, const char *format, ...)
     __attribute__((format(printf, 2, 3), noreturn));

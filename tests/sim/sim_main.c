@@ -1,4 +1,4 @@
-/* The simulator's command line: one seed with a trace, or many seeds with what they covered.
+/* The simulators' command line: one seed with a trace, or many seeds with what they covered.
  *
  *   sim --seed N [--profile P] [-v | -vv]         replays one run
  *   sim --seeds N [--from S] [--profile P] [--jobs J]   runs N seeds; without a profile each seed
@@ -7,13 +7,14 @@
  * FLOTILLA_TEST_SEED gives the first seed when --from random is asked for. Every tenth run is made
  * twice and must have the same fingerprint. Exit status: 0 all held; 1 something did not, with the
  * seed and the reason on the screen; 134 a CHECK of the program failed, with the seed. */
-#include "sim.h"
+#include "sim_main.h"
 
 #include "process/process.h"
 
 #include <signal.h>
 #include <stdio.h>
 #include <stdlib.h>
+#include <string.h>
 #include <sys/mman.h>
 #include <sys/wait.h>
 #include <time.h>
@@ -75,6 +76,17 @@ static uint64_t first_seed(const char *text)
     return seed % 1000000000 + 1000000;
 }
 
+/* -1: no such profile. */
+static int find_profile(const char *name)
+{
+    for (size_t i = 0; i < sim_profile_count(); i++) {
+        if (strcmp(sim_profile_name(i), name) == 0) {
+            return (int)i;
+        }
+    }
+    return -1;
+}
+
 static void parse_option(struct arguments *args, const char *name, const char *value)
 {
     if (strcmp(name, "--seed") == 0) {
@@ -88,7 +100,7 @@ static void parse_option(struct arguments *args, const char *name, const char *v
     } else if (strcmp(name, "--jobs") == 0) {
         args->jobs = (uint32_t)number(value);
     } else if (strcmp(name, "--profile") == 0) {
-        args->profile = value == NULL ? -1 : sim_profile_find(value);
+        args->profile = value == NULL ? -1 : find_profile(value);
         if (args->profile < 0) {
             usage("no such profile");
         }
@@ -121,6 +133,16 @@ static struct arguments parse(int argc, char **argv)
 
 /* ---- runs ------------------------------------------------------------------------------------ */
 
+/* Room for a struct sim_coverage. */
+struct counters {
+    uint64_t at[SIM_COUNTERS];
+};
+
+static struct sim_coverage *coverage_in(struct counters *counters)
+{
+    return (struct sim_coverage *)(void *)counters;
+}
+
 static void on_abort(int signal)
 {
     (void)signal;
@@ -145,8 +167,8 @@ static void run_seed(const struct arguments *args, uint64_t seed, struct sim_cov
                sim_profile_name(profile), (unsigned long long)fingerprint);
     }
     if (args->one || seed % REPLAY_EVERY == 0) {
-        struct sim_coverage again = {0};
-        if (sim_run(seed, profile, 0, &again) != fingerprint) {
+        struct counters again = {{0}};
+        if (sim_run(seed, profile, 0, coverage_in(&again)) != fingerprint) {
             printf("VIOLATION seed %llu profile %s: a second run differs\n",
                    (unsigned long long)seed, sim_profile_name(profile));
             exit(1);
@@ -156,27 +178,22 @@ static void run_seed(const struct arguments *args, uint64_t seed, struct sim_cov
 
 /* Shared with the workers. */
 struct board {
-    struct sim_coverage coverage[JOBS_MAX];
+    struct counters coverage[JOBS_MAX];
 };
 
 static void work(const struct arguments *args, uint32_t job, struct board *board)
 {
     for (uint64_t i = job; i < args->count; i += args->jobs) {
-        run_seed(args, args->from + i, &board->coverage[job]);
+        run_seed(args, args->from + i, coverage_in(&board->coverage[job]));
     }
 }
 
-static void sum(struct sim_coverage *total, const struct sim_coverage *part)
+static void sum(struct counters *total, const struct counters *part)
 {
-    /* Nothing but counters. */
-    uint64_t *to = (uint64_t *)(void *)total;
-    const uint64_t *from = (const uint64_t *)(const void *)part;
-    for (size_t i = 0; i < sizeof(*total) / sizeof(*to); i++) {
-        to[i] += from[i];
+    for (size_t i = 0; i < SIM_COUNTERS; i++) {
+        total->at[i] += part->at[i];
     }
 }
-
-_Static_assert(sizeof(struct sim_coverage) % sizeof(uint64_t) == 0, "counters only");
 
 /* ---- what was covered ------------------------------------------------------------------------ */
 
@@ -187,88 +204,9 @@ static double seconds(void)
     return (double)now.tv_sec + (double)now.tv_nsec / 1e9;
 }
 
-static void print_counter(const char *name, uint64_t count)
+void sim_print_counter(const char *name, uint64_t count)
 {
     printf("  %-24s %12llu\n", name, (unsigned long long)count);
-}
-
-/* How fast, and how much happens. */
-static void print_rates(const struct sim_coverage *c, double took)
-{
-    uint64_t operations = c->writes_ok + c->writes_refused + c->writes_unknown + c->reads_ok +
-                          c->reads_failed + c->stale_reads;
-    uint64_t faults = 0;
-    for (int i = 0; i < SIM_FAULTS; i++) {
-        faults += c->faults[i];
-    }
-    double simulated = (double)c->virtual_ms / 1e3;
-    printf("%llu runs, %.0f s simulated in %.1f s: %.0f events per second\n",
-           (unsigned long long)c->runs, simulated, took, (double)c->steps / took);
-    if (c->runs > 0) {
-        printf("per simulated second: %.0f client operations, %.1f faults\n",
-               (double)operations / simulated, (double)faults / simulated);
-    }
-}
-
-static void print_coverage(const struct sim_coverage *c, double took)
-{
-    print_rates(c, took);
-    for (int i = 0; i < SIM_FAULTS; i++) {
-        print_counter(sim_fault_name((enum sim_fault)i), c->faults[i]);
-    }
-    print_counter("dooms met", c->dooms);
-    print_counter("frames", c->frames);
-    print_counter("frames lost", c->frames_lost);
-    print_counter("frames doubled", c->frames_doubled);
-    print_counter("frames reordered", c->frames_reordered);
-    print_counter("connections", c->connections);
-    print_counter("distrusted", c->distrusted);
-    print_counter("elections", c->elections);
-    print_counter("starts", c->starts);
-    print_counter("torn tails", c->torn);
-    print_counter("damaged groups", c->damaged);
-    print_counter("repairs", c->repairs);
-    print_counter("logs given up", c->logs_given_up);
-    print_counter("leaders left a hanging disk", c->gave_way);
-    print_counter("snapshots written", c->snapshots_written);
-    print_counter("snapshots sent", c->snapshots_sent);
-    print_counter("snapshots installed", c->snapshots_installed);
-    print_counter("bytes carried forward", c->carried);
-    print_counter("entries committed", c->entries);
-    print_counter("writes acknowledged", c->writes_ok);
-    print_counter("writes refused", c->writes_refused);
-    print_counter("writes unknown", c->writes_unknown);
-    print_counter("consistent reads", c->reads_ok);
-    print_counter("begun in a lease", c->reads_in_lease);
-    print_counter("reads failed", c->reads_failed);
-    print_counter("stale reads", c->stale_reads);
-    print_counter("restores", c->restores);
-    print_counter("raises of the level", c->raises);
-    print_counter("old programs refused", c->refused);
-    print_counter("sessions", c->sessions);
-    print_counter("moves of sessions", c->session_moves);
-    print_counter("events of watches", c->watch_events);
-    print_counter("told when back", c->watches_missed);
-    print_counter("histories undecided", c->undecided);
-    print_counter("members joined", c->joins);
-    print_counter("members left", c->leaves);
-    print_counter("promotions", c->promotions);
-    print_counter("demotions", c->demotions);
-    print_counter("disks replaced", c->replaced);
-    print_counter("joint configurations", c->joints);
-    print_counter("leaders removed", c->leaders_removed);
-    print_counter("removed nodes came back", c->returns);
-    print_counter("quiet groups, s", c->quiet_ms / 1000);
-    print_counter("groups founded", c->groups_founded);
-    print_counter("wishes for groups", c->wishes);
-    print_counter("their members changed", c->moves);
-    print_counter("their leaders moved", c->leads_moved);
-    print_counter("replicas opened", c->replicas_opened);
-    print_counter("replicas closed", c->replicas_closed);
-    print_counter("plans ended", c->plans_done);
-    if (c->plans_done > 0) {
-        print_counter("ms to a plan's end, mean", c->plans_ms / c->plans_done);
-    }
 }
 
 /* ---- many seeds ------------------------------------------------------------------------------ */
@@ -327,17 +265,17 @@ int main(int argc, char **argv)
     }
     double started = seconds();
     if (args.one) {
-        run_seed(&args, args.from, &board->coverage[0]);
+        run_seed(&args, args.from, coverage_in(&board->coverage[0]));
         return 0;
     }
     printf("seeds %llu to %llu\n", (unsigned long long)args.from,
            (unsigned long long)(args.from + args.count - 1));
     fflush(stdout);
     int result = run_jobs(&args, board);
-    struct sim_coverage total = {0};
+    struct counters total = {{0}};
     for (uint32_t job = 0; job < args.jobs; job++) {
         sum(&total, &board->coverage[job]);
     }
-    print_coverage(&total, seconds() - started);
+    sim_coverage_print(coverage_in(&total), seconds() - started);
     return result;
 }

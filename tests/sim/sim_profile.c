@@ -224,16 +224,6 @@ const char *sim_profile_name(size_t profile)
     return profiles[profile].name;
 }
 
-int sim_profile_find(const char *name)
-{
-    for (size_t i = 0; i < sim_profile_count(); i++) {
-        if (strcmp(profiles[i].name, name) == 0) {
-            return (int)i;
-        }
-    }
-    return -1;
-}
-
 static bool percent(struct rnd *rnd, uint32_t chance)
 {
     return rnd_below(rnd, 100) < chance;
