@@ -10,7 +10,7 @@ PREFIX ?= /usr/local
 MESON_BUILD = build/build.ninja
 
 .PHONY: all run test bench bench-raft bench-zookeeper bench-registry bench-failover bench-restart bench-restore bench-waiting bench-removals bench-groups witness sim sim-mutants explore \
-	explore-mutants chaos chaos-gateway chaos-zookeeper chaos-mutants install clean format pages gates check-fresh help
+	explore-mutants chaos chaos-gateway chaos-zookeeper chaos-registry chaos-mutants install clean format pages gates check-fresh help
 
 all: $(MESON_BUILD)
 	ninja -C build
@@ -28,6 +28,7 @@ help:
 	@echo 'make explore-mutants   bugs put in on purpose must be found by the exploration'
 	@echo 'make chaos      real nodes are harmed for MINUTES=10, and the leader is killed KILLS=20 times'
 	@echo 'make chaos-gateway   gateways under load while instances flap, nodes die and routes change, for MINUTES=10'
+	@echo 'make chaos-registry    2,000 instances of Eureka beat for MINUTES=10 while nodes are parted and killed'
 	@echo 'make chaos-zookeeper   kazoo clients lock and count for MINUTES=10 while nodes are killed and paused'
 	@echo 'make chaos-mutants   bugs put in on purpose must be found by chaos in MUTANT_MINUTES=2 each'
 	@echo 'make bench      the benchmarks, beside nginx and HAProxy'
@@ -55,11 +56,13 @@ $(MESON_BUILD):
 	meson setup build
 
 sim: $(MESON_BUILD)
-	ninja -C build sim
+	ninja -C build sim sim-soft
 	build/sim --seeds $(SEEDS)
+	build/sim-soft --seeds $(SEEDS)
 
 sim-mutants:
 	tools/sim-mutants --seeds $(MUTANT_SEEDS) --starts $(MUTANT_STARTS)
+	tools/sim-mutants --soft --seeds $(MUTANT_SEEDS) --starts $(MUTANT_STARTS)
 
 explore: $(MESON_BUILD)
 	ninja -C build explore
@@ -81,6 +84,11 @@ chaos-gateway: $(MESON_BUILD)
 chaos-zookeeper: $(MESON_BUILD)
 	ninja -C build flotilla
 	/usr/bin/python3 tests/chaos/zookeeper.py build/flotilla --minutes $(MINUTES)
+
+chaos-registry: $(MESON_BUILD)
+	ninja -C build flotilla tests/chaos/judge tests/chaos/fabric
+	python3 tests/chaos/registry.py build/flotilla build/tests --minutes $$(($(MINUTES) - $(MINUTES) / 2)) --nodes 3
+	python3 tests/chaos/registry.py build/flotilla build/tests --minutes $$(($(MINUTES) / 2)) --nodes 5
 
 chaos-mutants:
 	tools/sim-mutants --chaos --minutes $(MUTANT_MINUTES)

@@ -460,8 +460,11 @@ class Nemesis:
         node.start()
         self.wait_all_vote()
 
+    def faults(self):
+        return FAULTS
+
     def play(self):
-        fault = self.rnd.choice(FAULTS)
+        fault = self.rnd.choice(self.faults())
         self.counts[fault.__name__] += 1
         fault(self)
         self.fabric.heal()
@@ -567,8 +570,8 @@ def run(args):
     fabric.close()
 
 
-def parse_arguments():
-    parser = argparse.ArgumentParser(description=__doc__.splitlines()[0])
+def parse_arguments(about):
+    parser = argparse.ArgumentParser(description=about.splitlines()[0])
     parser.add_argument("program", help="the flotilla program")
     parser.add_argument("tests", type=lambda text: pathlib.Path(text).resolve())
     parser.add_argument("--minutes", type=float, default=1.0)
@@ -577,11 +580,11 @@ def parse_arguments():
     return parser.parse_args()
 
 
-def main():
-    args = parse_arguments()
+def main(play, about):
+    args = parse_arguments(about)
     print(f"chaos: {args.nodes} nodes, {args.minutes:g} minutes, seed {args.seed}", flush=True)
     try:
-        run(args)
+        play(args)
     except rig.Failure as failure:
         print(f"chaos: seed {args.seed}: {failure}", file=sys.stderr)
         return 1
@@ -589,4 +592,4 @@ def main():
 
 
 if __name__ == "__main__":
-    sys.exit(main())
+    sys.exit(main(run, __doc__))

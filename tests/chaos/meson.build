@@ -21,6 +21,10 @@ if profile == 'release'
   # Big bodies between slow ends, on both loops: how much memory the gateway takes.
   test('chaos_slow', find_program('python3'), suite: 'chaos', protocol: 'tap', timeout: 300,
     env: {'PYTHONDONTWRITEBYTECODE': '1'}, args: [files('slow.py'), flotilla_exe])
+  # 2,000 instances of Eureka beat while nodes are parted and killed.
+  test('chaos_registry', find_program('python3'), suite: 'chaos', timeout: 300, depends: [judge_exe, fabric_exe],
+    env: {'PYTHONDONTWRITEBYTECODE': '1'},
+    args: [files('registry.py'), flotilla_exe, meson.current_build_dir() / '..', '--minutes', '0.4'])
   foreach name, nodes : {'chaos_three': '3', 'chaos_five': '5'}
     test(name, find_program('python3'), suite: 'chaos', timeout: 300,
       depends: [judge_exe, fabric_exe, faultfs_lib], env: {'PYTHONDONTWRITEBYTECODE': '1'},
