@@ -53,7 +53,7 @@ enum err registry_mode_get(struct table_txn *txn, struct bytes service,
                            enum registry_mode *ret_mode)
 {
     struct registry_key key;
-    struct bytes row;
+    struct bytes row = {NULL, 0};
     enum err err = registry_service_key(service, &key)
                        ? table_get(txn, TABLE_MODES, registry_key_bytes(&key), &row)
                        : ERR_NOT_FOUND;

@@ -460,7 +460,7 @@ static enum err aim(struct table_txn *txn, enum table_id table, struct bytes key
         err = encode(txn, number, key, ret_stored);
     }
     if (table == TABLE_META) {
-        txn->missing_in = 0;
+        txn->missing_in = (enum table_id)0;
     }
     return err == ERR_OK && number != TABLE_META ? digest_load(txn) : err;
 }
