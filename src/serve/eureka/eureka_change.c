@@ -157,9 +157,9 @@ static enum err encode_instance(struct verdict *verdict, const struct eureka_ins
 static enum err judge_override_brought(struct eureka_change *change, struct table_txn *txn,
                                        const struct registry_instance *before)
 {
-    struct catalog_state state = {.override = 0};
+    struct catalog_state state = {.override = EUREKA_NO_OVERRIDE};
     enum err err = before == NULL ? ERR_OK : catalog_state_of(txn, before, &state);
-    change->state = state.override == 0 ? change->instance->now.override : 0;
+    change->state = state.override == 0 ? change->instance->now.override : EUREKA_NO_OVERRIDE;
     return err;
 }
 
@@ -242,7 +242,7 @@ static enum err judge_order(struct verdict *verdict, struct table_txn *txn)
     }
     change->node = found.node;
     if (change->action == EUREKA_OVERRIDE || change->action == EUREKA_RELEASE) {
-        change->state = change->action == EUREKA_OVERRIDE ? change->state : 0;
+        change->state = change->action == EUREKA_OVERRIDE ? change->state : EUREKA_NO_OVERRIDE;
         return encode_override(change, found.id, verdict);
     }
     if (found.origin != REGISTRY_ORIGIN_EUREKA) {
@@ -297,7 +297,7 @@ static enum err write_verdict(struct verdict *verdict)
 {
     struct eureka_change *change = verdict->change;
     if (verdict->kind == REGISTRY_CMD_MAINTENANCE) {
-        change->state = 0; /* none is left to follow */
+        change->state = EUREKA_NO_OVERRIDE; /* none is left to follow */
     }
     change->write = (struct discovery_write){.done = on_change_written};
     enum err err = discovery_write(verdict->edge, change->call, verdict->kind,

@@ -14,7 +14,7 @@
  *      client loses the whole list over one other.
  *   2. Whatever the texts are, what is written is well formed.
  *
- * Source: Netflix Eureka 1.10 and 2.0 (InstanceInfo, EurekaJacksonCodec, Converters,
+ * Source: Netflix Eureka 1.10 (InstanceInfo, EurekaJacksonCodec, Converters,
  * XmlXStream). */
 #ifndef EUREKA_EUREKA_INSTANCE_H
 #define EUREKA_EUREKA_INSTANCE_H
@@ -34,6 +34,8 @@ enum {
 
 /* Keys of metadata that begin so are the server's word, and are not taken from clients. */
 #define EUREKA_OURS "flotilla."
+
+#define EUREKA_NO_OVERRIDE ((enum registry_state)0)
 
 /* In the order of the document. */
 enum eureka_text {
@@ -86,7 +88,7 @@ struct eureka_port {
 /* What is not in the document: how the instance is now. */
 struct eureka_now {
     enum registry_state status;
-    enum registry_state override; /* 0: none */
+    enum registry_state override;
     enum registry_origin origin;
     enum eureka_news news;
     bool kept;         /* by self-preservation */

@@ -7,7 +7,7 @@
  * A request is answered by a round that begins after it has come: so it sees all that was there,
  * and there is no cache to wait for. Only rounds change the view, and only before they answer: so
  * an answer is of one state, however many turns of the loop it takes (web/web_slice.h). Without
- * requests a round follows a change within a second, for the deltas of clients that come later. */
+ * requests a round follows a change within seconds, for the deltas of clients that come later. */
 #include "eureka/eureka_priv.h"
 
 #include "eureka/eureka_body.h"
@@ -15,7 +15,7 @@
 #include "web/web_access.h"
 #include "web/web_slice.h"
 
-#define FOLLOW_TIME CLK_S(1)
+#define FOLLOW_TIME CLK_S(5)
 #define TIDY_TIME   CLK_S(60)
 #define UNUSED_TIME CLK_S(300) /* then a form's pieces are given back */
 #define SLOW_TIME   CLK_S(1)   /* who has had an answer for less is not cut off */

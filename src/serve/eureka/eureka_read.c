@@ -291,7 +291,7 @@ static void read_now(struct instance_reading *r, const json_t *object, struct eu
     now->override = read_state(override != NULL ? override : given(object, "overriddenstatus"),
                                REGISTRY_UNKNOWN);
     if (now->override == REGISTRY_UNKNOWN || now->override == REGISTRY_UP) {
-        now->override = 0;
+        now->override = EUREKA_NO_OVERRIDE;
     }
     if (dirty != NULL && !eureka_number(dirty, &now->dirty_ms)) {
         fault(r, "lastDirtyTimestamp", "a whole number of milliseconds");

@@ -1,6 +1,6 @@
 /* Writing instances, apps and lists: as JSON, as XML, and as the page for people.
  *
- * Names, order and types are those that Eureka 2.0 writes; its clients depend on each of them. */
+ * Names, order and types are those that Eureka 1.10 writes; its clients depend on each of them. */
 #include "eureka/eureka_instance.h"
 
 #include "text/text.h"
