@@ -482,6 +482,7 @@ def who_has_no_state_yet_says_so_instead_of_a_backup():
         node = cluster.nodes[0]
         check(node.put("kept", "1"), "a write")
         cluster.kill_all()
+        (node.directory / "commit").unlink()
         node.start()
         rig.wait_until("it answers", node.status)
         has(run("snapshot", "save", cluster.root / "b.snap", "--stale", "--addr", f"127.0.0.1:{node.http}", code=1),

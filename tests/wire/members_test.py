@@ -298,8 +298,9 @@ def what_is_shown_without_a_leader_is_marked_as_old():
         check(refused.returncode == 1 and "knows no leader" in refused.stderr, f"{refused}")
         groups = shown(asked, "groups", "ls").splitlines()[1:]
         check(len(groups) == 8 and all(line.split()[1] in ("serving?", "forming?") for line in groups), f"{groups}")
-        # After a crash the tables are empty until a majority is back.
+        # After a crash that has cost the file `commit` the tables are empty until a majority is back.
         asked.kill()
+        (asked.directory / "commit").unlink()
         asked.start()
         wait_until("it answers", asked.status)
         status, table = shown(asked, "status"), shown(asked, "members", "ls")
@@ -330,6 +331,7 @@ def a_node_that_was_removed_while_it_was_dead_says_so():
         gone.kill()
         wait_until("it is missed", lambda: asked.members()[gone.number - 1]["state"] == "unseen")
         members_works(asked, "remove", f"n{gone.number}")
+        (gone.directory / "commit").unlink()  # else it knows where the others answer, and the commands ask them
         gone.start()
         wait_until("it hears why", lambda: "was removed" in json.dumps(gone.status() or {}))
         for words in (("status",), ("members", "ls")):
@@ -429,7 +431,7 @@ def a_busy_heir_is_asked_again():
         heir = next(node for node in cluster.nodes if node is not leader)
         heir.process.send_signal(signal.SIGSTOP)
         command = subprocess.Popen([PROGRAM, "members", "transfer", f"n{heir.number}", "--addr", f"127.0.0.1:{leader.http}",
-                                    "--timeout", "60"], stdin=subprocess.DEVNULL)
+                                    "--timeout", "60"], stdin=subprocess.DEVNULL, stdout=subprocess.DEVNULL)
         time.sleep(1)  # it is to miss the first call
         heir.process.send_signal(signal.SIGCONT)
         check(command.wait(90) == 0 and heir.leads(), "it leads")

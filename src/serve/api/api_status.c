@@ -83,7 +83,7 @@ static void write_stranger(const struct status_rows *rows, raft_node_id id)
 }
 
 /* This node and its peers, if no row has told of them: the table is empty before the cluster is
- * formed, and after a crash until a majority is back. Then they show whom the node waits for. */
+ * formed, and after a crash without the file `commit`. Then they show whom the node waits for. */
 static enum err write_strangers(struct status_rows *rows, struct table_txn *txn)
 {
     const struct node_status *status = rows->status;
