@@ -2,16 +2,17 @@
  * change of a ZooKeeper client, and on finding a node; and what finding would cost if rows were
  * named by (parent's id, name) in the place of paths (ADR 0011).
  *
- * Usage: tree_apply [DIRECTORY, default .] [NODES, default 100000]. Works in a new directory below
- * it and removes it. Nodes have 100 bytes and lie in 10 places, 4 deep; changes come one per entry,
- * 1000 entries per transaction. One line per case: what, how many, CPU microseconds each; of a
- * quota over them all, and the end of a session that has them all, also the longest command, for
- * which everybody else waits. */
+ * Usage: tree_apply [DIRECTORY, default .] [NODES, default 100000] [PREFIX that is shared with the
+ * keys: bench/ has all nodes]. Works in a new directory below it and removes it. Nodes have 100
+ * bytes and lie in 10 places, 4 deep; changes come one per entry, 1000 entries per transaction. One
+ * line per case: what, how many, CPU microseconds each; of a quota over them all, and the end of a
+ * session that has them all, also the longest command, for which everybody else waits. */
 #include "check/check.h"
 #include "list/list.h"
 #include "machine/machine.h"
 #include "measure.h"
 #include "rnd/rnd.h"
+#include "share/share.h"
 #include "store/store.h"
 #include "text/text.h"
 #include "tidy/tidy.h"
@@ -140,10 +141,14 @@ static void open_session(struct bench *b)
     b->client.epoch = b->index;
 }
 
-static void make_places(struct bench *b)
+static void make_places(struct bench *b, const char *shared)
 {
     char path[64];
     begin(b);
+    if (shared != NULL) {
+        CHECK(share_begin_encode(bytes_of_str(shared), SHARE_KEEP_NEWER, &b->body) == ERR_OK);
+        (void)apply(b, SHARE_CMD_BEGIN);
+    }
     open_session(b);
     change(b, TREE_OP_CREATE, "/bench");
     change(b, TREE_OP_CREATE, "/bench/place");
@@ -327,7 +332,7 @@ int main(int argc, char **argv)
     struct err_note note = {""};
     bool trusted;
     if (argc > 2 && (text_parse_u64(bytes_of_str(argv[2]), &b.nodes) != ERR_OK || b.nodes == 0)) {
-        (void)fprintf(stderr, "usage: tree_apply [DIRECTORY] [NODES]\n");
+        (void)fprintf(stderr, "usage: tree_apply [DIRECTORY] [NODES] [PREFIX]\n");
         return 2;
     }
     (void)snprintf(root, sizeof(root), "%s/tree_apply.XXXXXX", argc > 1 ? argv[1] : ".");
@@ -343,7 +348,7 @@ int main(int argc, char **argv)
         (void)fprintf(stderr, "tree_apply: %s\n", note.text);
         return 1;
     }
-    make_places(&b);
+    make_places(&b, argc > 3 ? argv[3] : NULL);
     change_all(&b, "create", TREE_OP_CREATE, false);
     change_all(&b, "set, random", TREE_OP_SET, true);
     change_all(&b, "check, random", TREE_OP_CHECK, true);

@@ -13,6 +13,9 @@ foreach module : [
   'gossip',
   'callers',
   'expiry',
+  'beside',
+  'releases',
+  'mirror',
 ]
   subdir(module)
 endforeach

@@ -24,6 +24,7 @@ foreach module : [
   'watch',
   'soft',
   'access',
+  'share',
   'restore',
   'tidy',
   'machine',

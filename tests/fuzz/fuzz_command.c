@@ -15,6 +15,7 @@
 #include "restore/restore.h"
 #include "session/session.h"
 #include "setting/setting.h"
+#include "share/share.h"
 #include "tidy/tidy.h"
 #include "traffic/traffic.h"
 #include "tree/tree.h"
@@ -78,6 +79,14 @@ static const uint16_t KINDS[] = {
     ACCESS_CMD_SET,
     ACCESS_CMD_PUT,
     ACCESS_CMD_REMOVE,
+    SHARE_CMD_BEGIN,
+    SHARE_CMD_END,
+    SHARE_CMD_CHANGE,
+    SHARE_CMD_RELEASE,
+    SHARE_CMD_READERS,
+    SHARE_CMD_PROMOTE,
+    SHARE_CMD_WITHDRAW,
+    SHARE_CMD_AGAIN,
 };
 
 enum {

@@ -146,8 +146,8 @@ class Reader:
 class Link:
     """One TCP connection. Everything waits `limit_s` at most and then raises TimeoutError."""
 
-    def __init__(self, port, limit_s=20.0, host="127.0.0.1"):
-        self.socket = socket.create_connection((host, port), timeout=limit_s)
+    def __init__(self, port, limit_s=20.0, host="127.0.0.1", source=None):
+        self.socket = socket.create_connection((host, port), timeout=limit_s, source_address=source and (source, 0))
         self.socket.setsockopt(socket.IPPROTO_TCP, socket.TCP_NODELAY, 1)
         self.buffer, self.next_xid, self.waiting = b"", 1, collections.deque()
 

@@ -128,9 +128,9 @@ class Answer:
         return json.loads(self.body)
 
 
-def ask(port, method, target, body=None, headers=None, timeout_s=ANSWER_S, host="127.0.0.1"):
+def ask(port, method, target, body=None, headers=None, timeout_s=ANSWER_S, host="127.0.0.1", source=None):
     """One request on a connection of its own; OSError or http.client.HTTPException when there is no answer."""
-    connection = http.client.HTTPConnection(host, port, timeout=timeout_s)
+    connection = http.client.HTTPConnection(host, port, timeout=timeout_s, source_address=source and (source, 0))
     try:
         connection.request(method, target, body, headers or {})
         response = connection.getresponse()

@@ -109,6 +109,12 @@ test('wire_eureka_npm', python, args: [files('eureka_test.py'), flotilla_exe, 'n
 # Services that are registered in ZooKeeper.
 test('wire_discovery', python, args: [files('discovery_test.py'), flotilla_exe], env: wire_env, suite: 'wire',
   protocol: 'tap', timeout: 300)
+# Instances of the other protocols as znodes.
+test('wire_mirror', python, args: [files('mirror_test.py'), flotilla_exe, meson.current_build_dir() / 'mirror'], env: wire_env,
+  suite: 'wire', protocol: 'tap', timeout: 300)
+# Configuration that is both keys and znodes.
+test('wire_config', python, args: [files('config_test.py'), flotilla_exe, meson.current_build_dir() / 'config'], env: wire_env,
+  suite: 'wire', protocol: 'tap', timeout: 400)
 # ZooKeeper's protocol: told the same as a real ZooKeeper, and by its real clients.
 test('wire_zookeeper_diff', python, args: [files('zookeeper_diff.py'), flotilla_exe], env: wire_env, suite: 'wire',
   protocol: 'tap', timeout: 300)

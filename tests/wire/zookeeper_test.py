@@ -55,14 +55,14 @@ def npm(folder):
     return ["node", str(folder / "zookeeper_npm" / "zookeeper_npm.js")]
 
 
-def java(folder):
+def java(folder, main="ZookeeperLife", *more):
     jars = [jar for pattern in JARS for jar in glob.glob(f"/usr/share/java/{pattern}.jar")]
     if shutil.which("javac") is None or not any("curator-x-discovery" in jar for jar in jars):
         raise Missing("a JDK or libcurator-discovery-java is not installed")
     made, path = folder / "zookeeper_java", ":".join(jars)
     made.mkdir(parents=True, exist_ok=True)
-    subprocess.run(["javac", "-proc:none", "-cp", path, "-d", made, SOURCE / "ZookeeperLife.java"], check=True)
-    return ["java", *zookeeper_real.LIGHT, "-cp", f"{made}:{path}", "ZookeeperLife"]
+    subprocess.run(["javac", "-proc:none", "-cp", path, "-d", made, *(SOURCE / f"{name}.java" for name in (main, *more))], check=True)
+    return ["java", *zookeeper_real.LIGHT, "-cp", f"{made}:{path}", main]
 
 
 CLIENTS = {"kazoo": kazoo, "c": c, "npm": npm, "java": java}
@@ -136,4 +136,5 @@ def main():
     return rig.run_cases([ordinary_life_on_one_node, sessions_outlive_the_deaths_of_nodes])
 
 
-sys.exit(main())
+if __name__ == "__main__":
+    sys.exit(main())

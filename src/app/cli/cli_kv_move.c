@@ -86,7 +86,8 @@ int cli_kv_export(const struct cli_call *call)
     struct err_note note = {{0}};
     const char *prefix = work.words.count > 0 ? work.words.at[0] : "";
     code = cli_target(&work, "/v1/kv/", prefix,
-                      work.options.stale ? "?recurse&stale" : "?recurse&consistent", target);
+                      work.options.stale ? "?recurse&general&stale" : "?recurse&general&consistent",
+                      target);
     if (code != CLIENT_OK) {
         return code;
     }

@@ -24,6 +24,9 @@ struct cli_options {
     const char *note;
     const char *if_version;
     const char *since;
+    const char *side;
+    const char *label;
+    uint64_t limit;
     struct flag_texts headers;
     const char *token_file;
     const char *secret_file;

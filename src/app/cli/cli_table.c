@@ -1,6 +1,7 @@
 /* All commands with their help. */
 #include "cli/cli_table.h"
 
+#include "cli/cli_config.h"
 #include "cli/cli_priv.h"
 #include "cli/cli_zk.h"
 #include "config/config.h"
@@ -76,6 +77,20 @@ static const struct flag FLAGS_ROUTE_ADD[] = {
      offsetof(struct cli_options, path)},
     {"id", FLAG_TEXT, "ID", "name of the route (default made of host and path)",
      offsetof(struct cli_options, id)},
+    CLI_FLAGS_COMMON};
+static const struct flag FLAGS_SHARE[] = {
+    {"keep", FLAG_TEXT, "consul|zookeeper", "where the two differ, the other one becomes its copy",
+     offsetof(struct cli_options, side)},
+    CLI_FLAGS_COMMON};
+static const struct flag FLAGS_CONFIG_HISTORY[] = {
+    {"limit", FLAG_NUMBER, "N", "so many versions, up to 1000 (default 20)",
+     offsetof(struct cli_options, limit)},
+    CLI_FLAGS_COMMON};
+static const struct flag FLAGS_RELEASE[] = {
+    {"label", FLAG_TEXT, "TAG|NAME=VALUE", "of the instances: a tag, or in their metadata (required)",
+     offsetof(struct cli_options, label)},
+    {"service", FLAG_TEXT, "NAME", "only instances of this service count",
+     offsetof(struct cli_options, service)},
     CLI_FLAGS_COMMON};
 static const struct flag FLAGS_FILE[] = {
     {"f", FLAG_TEXT, "FILE", "the gateway's file, YAML or JSON; -: standard input (required)",
@@ -457,6 +472,48 @@ static const struct cli_command COMMANDS[] = {
      "Znodes are always CP. Instances stay while the mode changes. See docs/consistency.md.\n",
      "  flotilla service mode orders ap\n",
      FLAGS_OF(FLAGS_COMMON), cli_service_mode},
+    {"config ls", "", "prefixes that are both keys and znodes, and open releases", "",
+     "  flotilla config ls\n",
+     FLAGS_OF(FLAGS_READ), cli_config_ls},
+    {"config share", "PREFIX", "make a folder of Consul's keys and of ZooKeeper's nodes one",
+     "From then on a write through either protocol is in both, and in the history. Where the two differ\n"
+     "now, that is listed and nothing is done, until --keep names a side. See docs/configuration.md.\n",
+     "  flotilla config share config/\n"
+     "  flotilla config share config/ --keep consul\n",
+     FLAGS_OF(FLAGS_SHARE), cli_config_share},
+    {"config unshare", "PREFIX", "end that: both keep what they have", "",
+     "  flotilla config unshare config/\n",
+     FLAGS_OF(FLAGS_COMMON), cli_config_unshare},
+    {"config set", "PREFIX NAME=VALUE...", "write several shared keys as one change",
+     "VALUE @FILE: what the file has; -: standard input.\n",
+     "  flotilla config set config/orders/ db/pool=20 db/url=jdbc:postgresql://db2/orders\n",
+     FLAGS_OF(FLAGS_COMMON), cli_config_set},
+    {"config history", "[PREFIX]", "changes of shared keys: when, who, through what",
+     "PREFIX, here and for diff and rollback: all keys that begin so.\n",
+     "  flotilla config history config/orders/\n",
+     FLAGS_OF(FLAGS_CONFIG_HISTORY), cli_config_history},
+    {"config diff", "PREFIX [VERSION [VERSION]]", "what differs between two versions",
+     "With one: between that and now. With none: what the last change did.\n",
+     "  flotilla config diff config/orders/\n"
+     "  flotilla config diff config/orders/ 12 15\n",
+     FLAGS_OF(FLAGS_COMMON), cli_config_diff},
+    {"config rollback", "PREFIX [VERSION]", "make shared keys what they were in a version",
+     "Without VERSION: before their last change. It is one change, which can be taken back in turn.\n",
+     "  flotilla config rollback config/orders/\n"
+     "  flotilla config rollback config/orders/ 12\n",
+     FLAGS_OF(FLAGS_COMMON), cli_config_rollback},
+    {"config release", "PREFIX NAME=VALUE... --label LABEL", "other values for some instances first",
+     "Who reads from the address of an instance with that label gets these values, through Consul's\n"
+     "protocol and ZooKeeper's. The keys must be there. Again with the same PREFIX: replaces the values.\n",
+     "  flotilla config release config/orders/ db/pool=50 --label canary --service orders\n"
+     "  flotilla config release config/orders/ data=@orders.yaml --label track=beta\n",
+     FLAGS_OF(FLAGS_RELEASE), cli_config_release},
+    {"config promote", "PREFIX", "end a release: its values are everybody's", "",
+     "  flotilla config promote config/orders/\n",
+     FLAGS_OF(FLAGS_COMMON), cli_config_promote},
+    {"config withdraw", "PREFIX", "end a release: its readers have everybody's values again", "",
+     "  flotilla config withdraw config/orders/\n",
+     FLAGS_OF(FLAGS_COMMON), cli_config_withdraw},
     {"route add", "--service NAME", "send requests of a host and path to a service",
      "Takes effect on all gateways within milliseconds. The most exact host wins, then the longest\n"
      "path. The same host and path again, or the same id, replaces the route.\n",

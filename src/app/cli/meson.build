@@ -6,6 +6,8 @@ app_sources += files(
   'cli_backup_groups.c',
   'cli_breaker.c',
   'cli_changes.c',
+  'cli_config.c',
+  'cli_config_show.c',
   'cli_dump.c',
   'cli_explain.c',
   'cli_gateway.c',

@@ -12,6 +12,8 @@
 #include "health/health.h"
 #include "loop/loop.h"
 #include "members/members.h"
+#include "mirror/mirror.h"
+#include "releases/releases.h"
 #include "secret/secret.h"
 #include "sessions/sessions.h"
 #include "wiring/certificates.h"
@@ -40,6 +42,8 @@ struct parts {
     struct doors *doors;
     struct gateway *gateway;
     struct sessions *sessions;
+    struct mirror *mirror;
+    struct releases *releases;
     struct zookeeper *zookeeper; /* NULL: there is no such door */
     struct eureka *eureka;
     size_t started; /* so many of them, from the first on */
@@ -251,6 +255,18 @@ static enum err start_gossip(struct parts *parts, struct err_note *note)
     return gossip_start(parts->node, &parts->gossip);
 }
 
+static enum err start_mirror(struct parts *parts, struct err_note *note)
+{
+    (void)note;
+    return mirror_start(parts->node, &parts->mirror);
+}
+
+static enum err start_releases(struct parts *parts, struct err_note *note)
+{
+    (void)note;
+    return releases_start(parts->node, &parts->releases);
+}
+
 static enum err start_health(struct parts *parts, struct err_note *note)
 {
     (void)note;
@@ -336,6 +352,8 @@ STOP(members)
 STOP(answers)
 STOP(groups)
 STOP(eureka)
+STOP(mirror)
+STOP(releases)
 STOP(expiry)
 
 static void stop_zookeeper(struct parts *parts)
@@ -412,6 +430,8 @@ static const struct part {
     {"members",      DUTY, start_members,     stop_members,   stop_members,   NULL},
     {"answers",      DUTY, start_answers,     stop_answers,   stop_answers,   NULL},
     {"groups",       DUTY, start_groups,      stop_groups,    stop_groups,    NULL},
+    {"mirror",       DUTY, start_mirror,      stop_mirror,    stop_mirror,    NULL},
+    {"releases",     DUTY, start_releases,    stop_releases,  stop_releases,  NULL},
     {"expiry",       DUTY, start_expiry,      stop_expiry,    stop_expiry,    NULL},
     /* clang-format on */
 };

@@ -184,6 +184,8 @@
       "One of --eureka-peers takes no batches; they wait, and are tried again every second.")      \
     X(LOG_EUREKA_PEER_BACK, "eureka_peer_back", INFO,                                              \
       "That peer takes batches again.")                                                            \
+    X(LOG_MIRROR_REFUSED, "mirror_refused", WARN,                                                  \
+      "A service cannot be shown as znodes: a quota, or an ephemeral node in a folder's place.")   \
     X(LOG_ENDPOINT_UNUSABLE, "endpoint_unusable", WARN,                                            \
       "The gateway cannot send requests to instances that have no port or no address.")            \
     X(LOG_NAME_LOST, "name_lost", WARN,                                                            \

@@ -61,6 +61,7 @@ struct apply_result {
 };
 
 struct apply_undo;
+struct tree_twin;
 
 struct apply {
     struct table_txn *txn;
@@ -69,6 +70,7 @@ struct apply {
     struct bytes principal;     /* who asked for the command */
     struct apply_sink *changes; /* NULL: nobody listens */
     struct apply_undo *undo;    /* NULL: what is done is final; see apply/undo.h */
+    struct tree_twin *twin;     /* NULL: no znode is seen elsewhere, too; see core/tree */
     struct buf *record;         /* scratch for one encoded record; limit TABLE_VALUE_MAX */
     struct buf *reply;          /* empty: for what the proposer is told beyond a number */
     struct apply_result *result;

@@ -125,6 +125,14 @@ enum err kv_again_encode(struct bytes key, struct bytes row, struct buf *to)
     return kv_put_encode(&put, to);
 }
 
+bool kv_command_key(struct bytes body, struct bytes *ret_key)
+{
+    struct reader r;
+    enum err err = apply_body_open(body, &r);
+    *ret_key = read_blob(&r, KV_KEY_MAX);
+    return err == ERR_OK && reader_ok(&r);
+}
+
 /* ---- commands -------------------------------------------------------------------------------- */
 
 static enum err refuse_malformed(struct apply *a)

@@ -76,6 +76,9 @@ ERR_CHECKED enum err kv_remove_tree_encode(struct bytes prefix, uint32_t at_once
  * such a row; ERR_FULL (buffer). */
 ERR_CHECKED enum err kv_again_encode(struct bytes key, struct bytes row, struct buf *to);
 
+/* The key or the prefix that a command of any kind is about; false: its body is malformed. */
+bool kv_command_key(struct bytes body, struct bytes *ret_key);
+
 /* Refusals: ERR_BAD_INPUT, ERR_TOO_LARGE. Changes: TABLE_KV, the key; of a large subtree its
  * prefix (apply_change.below). */
 ERR_CHECKED enum err kv_apply(struct apply *a, uint16_t kind, struct bytes body);

@@ -14,6 +14,7 @@
 #include "restore/restore.h"
 #include "session/session.h"
 #include "setting/setting.h"
+#include "share/share.h"
 #include "tidy/tidy.h"
 #include "traffic/traffic.h"
 #include "tree/tree.h"
@@ -32,7 +33,7 @@ static const struct {
     enum err (*apply)(struct apply *a, uint16_t kind, struct bytes body);
 } families[] = {
     {MACHINE_CMD_CANCELED >> 8, apply_own},
-    {KV_CMD_PUT >> 8, kv_apply},
+    {KV_CMD_PUT >> 8, share_kv_apply},
     {REGISTRY_CMD_SERVICE_REGISTER >> 8, registry_apply},
     {MEMBER_CMD_PUT >> 8, member_apply},
     {TRAFFIC_CMD_CHANGE >> 8, traffic_apply},
@@ -40,9 +41,10 @@ static const struct {
     {GROUP_CMD_ADD >> 8, group_apply},
     {RESTORE_CMD_BEGIN >> 8, restore_apply},
     {SESSION_CMD_OPEN >> 8, session_apply},
-    {TREE_CMD_CHANGE >> 8, tree_apply},
+    {TREE_CMD_CHANGE >> 8, share_tree_apply},
     {TIDY_CMD_STEP >> 8, tidy_apply},
     {ACCESS_CMD_BEGIN >> 8, access_apply},
+    {SHARE_CMD_BEGIN >> 8, share_apply},
 };
 
 static const struct {
@@ -104,6 +106,14 @@ static const struct {
     {ACCESS_CMD_SET, 2, "access_set"},
     {ACCESS_CMD_PUT, 2, "access_put"},
     {ACCESS_CMD_REMOVE, 2, "access_remove"},
+    {SHARE_CMD_BEGIN, 2, "share_begin"},
+    {SHARE_CMD_END, 2, "share_end"},
+    {SHARE_CMD_CHANGE, 2, "share_change"},
+    {SHARE_CMD_RELEASE, 2, "share_release"},
+    {SHARE_CMD_READERS, 2, "share_readers"},
+    {SHARE_CMD_PROMOTE, 2, "share_promote"},
+    {SHARE_CMD_WITHDRAW, 2, "share_withdraw"},
+    {SHARE_CMD_AGAIN, 2, "share_again"},
 };
 
 const char *machine_kind_name(uint16_t kind)

@@ -14,6 +14,7 @@
 #include "kv/kv.h"
 #include "registry/registry.h"
 #include "setting/setting.h"
+#include "share/share.h"
 #include "traffic/traffic.h"
 #include "tree/tree.h"
 
@@ -38,6 +39,7 @@ static const struct {
     {TREE_CMD_SEEN, tree_apply},
     {ACCESS_CMD_PUT, access_apply},
     {ACCESS_CMD_SET, access_apply},
+    {SHARE_CMD_AGAIN, share_apply},
 };
 
 /* ---- bodies ---------------------------------------------------------------------------------- */

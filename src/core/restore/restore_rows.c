@@ -6,6 +6,7 @@
 #include "machine/machine.h"
 #include "registry/registry.h"
 #include "setting/setting.h"
+#include "share/share.h"
 #include "traffic/traffic.h"
 #include "tree/tree.h"
 
@@ -100,6 +101,9 @@ static enum err add_row(struct restore_rows *rows, enum table_id table, struct b
                table == TABLE_ORDERS) {
         kind = TRAFFIC_CMD_AGAIN;
         err = traffic_again_encode(table, key, value, &rows->body);
+    } else if (table == TABLE_SHARED || table == TABLE_RELEASES) {
+        kind = SHARE_CMD_AGAIN;
+        err = share_again_encode(table, key, value, &rows->body);
     } else if (table == TABLE_ACCESS) {
         err = access_again_encode(key, value, &rows->body, &kind);
     } else {

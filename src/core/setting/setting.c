@@ -75,6 +75,25 @@ static const struct setting_info infos[SETTING_COUNT] = {
             .help = "Path under which Dubbo registers the providers of interfaces; empty: none.",
             .path = "/dubbo",
         },
+    [SETTING_MIRROR_SPRING] =
+        {
+            .name = "zookeeper.mirror.spring",
+            .help = "Path under which instances of Consul and Eureka are shown as znodes, for "
+                    "Spring Cloud ZooKeeper; empty: none.",
+            .path = "",
+        },
+    [SETTING_MIRROR_DUBBO] =
+        {
+            .name = "zookeeper.mirror.dubbo",
+            .help = "The same for Dubbo's applications, of instances with Dubbo's metadata.",
+            .path = "",
+        },
+    [SETTING_MIRROR_PLAIN] =
+        {
+            .name = "zookeeper.mirror.plain",
+            .help = "The same without a payload, for any reader of Curator's layout.",
+            .path = "",
+        },
 };
 
 const struct setting_info *setting_info(enum setting_id id)

@@ -32,6 +32,9 @@ enum setting_id {
     SETTING_ZOOKEEPER_FRESH,   /* 1: reads of ZooKeeper's clients are linearizable */
     SETTING_INSTANCES_ROOT,    /* znodes that are service instances, in Curator's layout */
     SETTING_PROVIDERS_ROOT,    /* likewise, in Dubbo's layout by interface */
+    SETTING_MIRROR_SPRING,     /* where other protocols' instances are znodes, by dialect */
+    SETTING_MIRROR_DUBBO,
+    SETTING_MIRROR_PLAIN,
     SETTING_COUNT
 };
 

@@ -194,6 +194,8 @@ const char *table_name(enum table_id table)
         [TABLE_MODES] = "modes",
         [TABLE_SOURCES] = "sources",
         [TABLE_PLACES] = "places",
+        [TABLE_SHARED] = "shared",
+        [TABLE_RELEASES] = "releases",
     };
     return (size_t)table < sizeof(names) / sizeof(names[0]) ? names[table] : NULL;
 }
@@ -454,6 +456,7 @@ static enum err aim(struct table_txn *txn, enum table_id table, struct bytes key
                     struct stored_key *ret_stored)
 {
     CHECK(!txn->read_only);
+    txn->seen_empty &= ~(UINT64_C(1) << table);
     enum table_id number;
     enum err err = number_of(txn, table, key, &number);
     if (err == ERR_OK) {

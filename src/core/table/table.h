@@ -56,10 +56,12 @@ enum table_id {
     TABLE_MODES = 21,     /* service name (lower case) -> CP or AP; see core/registry */
     TABLE_SOURCES = 22,   /* of node/catalog alone: soft records, and what znodes say */
     TABLE_PLACES = 23,    /* likewise: where its instances are, and are kept */
+    TABLE_SHARED = 24,    /* prefixes that are keys and znodes, and their history; see core/share */
+    TABLE_RELEASES = 25,  /* prefix -> other values, and who reads them; see core/share */
 };
 
 enum {
-    TABLE_LAST = TABLE_PLACES,
+    TABLE_LAST = TABLE_RELEASES,
     TABLE_SIDE_BIT = 0x80,            /* of a stored number */
     TABLE_KEY_MAX = UINT16_MAX,       /* bytes of a full key */
     TABLE_KEY_ORDERED = 474,          /* bytes of a long key that are kept in order */
@@ -132,8 +134,10 @@ struct table_txn {
     struct table_digest digest;
     uint64_t index; /* what table_set_applied said last; 0: nothing in this transaction */
     clk_ms time_ms;
-    uint64_t since; /* index at which the state was swapped in; 0: never */
-    uint8_t side;   /* that the state is on, 0 or 1 */
+    uint64_t since;      /* index at which the state was swapped in; 0: never */
+    uint64_t seen_empty; /* a bit for each table: see table_may_have_rows */
+    uint64_t seen_filled;
+    uint8_t side; /* that the state is on, 0 or 1 */
     bool side_known;
     bool other; /* turned to the other side */
     bool digest_loaded;
@@ -156,6 +160,9 @@ ERR_CHECKED enum err table_get(struct table_txn *txn, enum table_id table, struc
  * there: a transaction searches for it in vain once. The key is borrowed for its life. */
 ERR_CHECKED enum err table_get_rare(struct table_txn *txn, struct bytes key,
                                     struct bytes *ret_value);
+/* False: the table has no row. Only the first call of a transaction looks: for tables that most
+ * clusters do not use, and that nearly every command or read would have to look into. */
+bool table_may_have_rows(struct table_txn *txn, enum table_id table);
 /* Inserts or replaces. ERR_TOO_LARGE, ERR_NO_SPACE, ERR_IO, ERR_CORRUPT. */
 ERR_CHECKED enum err table_put(struct table_txn *txn, enum table_id table, struct bytes key,
                                struct bytes value);

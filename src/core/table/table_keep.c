@@ -18,6 +18,7 @@ static bool is_busy(struct bytes stored)
     case TABLE_SESSIONS:
     case TABLE_CHILDREN:
         return stored.len <= TABLE_KEPT_KEY_MAX;
+    case TABLE_SHARED:  /* the prefixes, and the head of the history */
     case TABLE_INDEXES: /* counts, and nothing that is scanned for */
         return stored.len == TABLE_HEAD_BYTES + 1;
     default:
@@ -164,4 +165,19 @@ enum err table_kept_flush(struct table_txn *txn, struct bytes prefix)
         }
     }
     return err;
+}
+
+bool table_may_have_rows(struct table_txn *txn, enum table_id table)
+{
+    uint64_t bit = UINT64_C(1) << table;
+    struct table_scan scan;
+    if (txn->other || txn->replaced != NULL) { /* what is seen now may not stay */
+        return txn->other || (txn->seen_empty & bit) == 0;
+    }
+    if (((txn->seen_empty | txn->seen_filled) & bit) == 0) {
+        bool is_empty = table_scan(&scan, txn, table, (struct bytes){NULL, 0}) == ERR_NOT_FOUND;
+        table_scan_end(&scan);
+        *(is_empty ? &txn->seen_empty : &txn->seen_filled) |= bit;
+    }
+    return (txn->seen_empty & bit) == 0;
 }

@@ -21,6 +21,7 @@ enum err table_swap(struct table_txn *txn, uint64_t index)
     if (err == ERR_OK) {
         txn->side ^= 1;
         txn->since = index;
+        txn->seen_empty = 0;
     }
     return err;
 }

@@ -2,6 +2,7 @@
 #include "tidy/tidy.h"
 
 #include "kv/kv.h"
+#include "share/share.h"
 #include "tomb/tomb.h"
 #include "tree/tree.h"
 
@@ -10,6 +11,7 @@ static const struct {
     enum err (*is_untidy)(struct table_txn *txn, bool *ret_untidy);
     enum err (*tidy)(struct apply *a, struct table_allowance *left);
 } owners[] = {
+    {share_is_joining, share_join_on},
     {kv_is_untidy, kv_tidy},
     {tree_is_untidy, tree_tidy},
     {tomb_is_untidy, tomb_tidy},

@@ -107,6 +107,21 @@ struct tree_client {
     const struct tree_id *ids; /* world:anyone goes without saying */
 };
 
+/* Owners of ephemeral nodes that the cluster keeps itself (control/mirror): no session has such an
+ * id. They never end, and nobody else changes or deletes their nodes, whatever access lists say.
+ * In bodies of version 2 they stand where a session would. */
+#define TREE_MIRROR_BIT (UINT64_C(1) << 55)
+
+static inline uint64_t tree_mirror_owner(uint64_t number)
+{
+    return TREE_MIRROR_BIT | (number & (TREE_MIRROR_BIT - 1));
+}
+
+static inline bool tree_is_mirrored(uint64_t owner)
+{
+    return owner / TREE_MIRROR_BIT == 1;
+}
+
 /* Whether the client has one of these permissions (enum tree_perm, or-ed) by this list. */
 bool tree_may(struct bytes acl, const struct tree_client *client, uint32_t perms);
 
@@ -277,6 +292,11 @@ ERR_CHECKED enum err tree_apply(struct apply *a, uint16_t kind, struct bytes bod
 ERR_CHECKED enum err tree_is_untidy(struct table_txn *txn, bool *ret_untidy);
 ERR_CHECKED enum err tree_tidy(struct apply *a, struct table_allowance *left);
 
+/* One operation as a part of another module's command, whose result and reply stay as they are. No
+ * twin is told. The data must not be borrowed from the transaction. */
+ERR_CHECKED enum err tree_do(const struct apply *a, const struct tree_client *client,
+                             const struct tree_op *op, enum tree_refusal *ret_refusal);
+
 /* Whom the change of a node may be told, and that of its parent's children: two access lists (see
  * tree_may). Out of apply_change.more. */
 struct tree_audience {
@@ -294,6 +314,23 @@ enum tree_event {
     TREE_EVENT_DATA = 3,
     TREE_EVENT_ACL = 4
 };
+
+/* Another view of some of the nodes (core/share), which changes in the same command: apply.twin.
+ * Where it covers, paths and data have its limits, and a node that lasts is not changed by data
+ * that it has already: no version is counted and no watch is told. */
+struct tree_twin {
+    size_t path_max;
+    size_t data_max;
+    bool (*covers)(const struct tree_twin *twin, struct bytes path);
+    /* The rows are written. Of any node; the path is not borrowed from the transaction. */
+    enum err (*follow)(struct tree_twin *twin, enum tree_event event, struct bytes path);
+};
+
+/* Neither a session nor a time ends it. */
+static inline bool tree_kind_lasts(enum tree_node_kind kind)
+{
+    return kind == TREE_PERSISTENT || kind == TREE_CONTAINER;
+}
 
 /* ---- reads ----------------------------------------------------------------------------------- */
 
@@ -321,6 +358,8 @@ ERR_CHECKED enum err tree_descendants(struct table_txn *txn, struct bytes path,
 /* Paths of the ephemeral nodes of a session; UINT64_MAX as session: of all. */
 ERR_CHECKED enum err tree_ephemerals(struct table_txn *txn, uint64_t session, tree_name_fn *visit,
                                      void *context);
+/* The same of all owners of which tree_is_mirrored is true. */
+ERR_CHECKED enum err tree_mirrored(struct table_txn *txn, tree_name_fn *visit, void *context);
 
 /* Paths of containers and nodes with a time to live that could be reaped at this time, out of the
  * next `most` of these nodes. */

@@ -108,7 +108,8 @@ static enum err apply_change(struct apply *a, size_t path_max, struct reader *r)
     enum err err = work_begin(&w, a, &client);
     w.path_max = path_max;
     w.counts_later = path_max > TREE_PATH_FIRST_MAX;
-    if (err == ERR_OK) {
+    bool mirrors = path_max > TREE_PATH_FIRST_MAX && tree_is_mirrored(client.session);
+    if (err == ERR_OK && !mirrors) {
         err = check_session(&w);
     }
     uint32_t number = 0;
@@ -121,6 +122,23 @@ static enum err apply_change(struct apply *a, size_t path_max, struct reader *r)
         number++;
     }
     return work_end(&w, err, number > 0 ? number - 1 : 0);
+}
+
+enum err tree_do(const struct apply *a, const struct tree_client *client, const struct tree_op *op,
+                 enum tree_refusal *ret_refusal)
+{
+    struct apply_result result = {.err = ERR_OK};
+    struct apply part = *a;
+    struct tree_work w;
+    part.twin = NULL;
+    part.reply = NULL;
+    part.result = &result;
+    enum err err = work_begin(&w, &part, client);
+    w.path_max = TREE_PATH_MAX;
+    w.counts_later = true;
+    err = work_end(&w, err == ERR_OK ? op_apply(&w, op) : err, 0);
+    *ret_refusal = w.refused;
+    return err;
 }
 
 /* ---- the end of a session -------------------------------------------------------------------- */

@@ -60,6 +60,7 @@ enum err leavings_has(struct leavings *leavings, uint64_t owner, bool *ret_left)
 {
     struct session session;
     enum err err = ERR_OK;
+    owner = tree_is_mirrored(owner) ? 0 : owner;
     if (leavings->any && owner != leavings->owner) {
         err = session_get(leavings->txn, owner, &session);
         leavings->has_left = err == ERR_NOT_FOUND;

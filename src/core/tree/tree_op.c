@@ -15,7 +15,12 @@ enum {
 
 static enum err reply(struct tree_work *w, const struct tree_done *done)
 {
-    return done_write(done, w->a->reply);
+    return w->a->reply != NULL ? done_write(done, w->a->reply) : ERR_OK;
+}
+
+static bool is_of_other_mirror(const struct tree_work *w, const struct node_row *row)
+{
+    return tree_is_mirrored(row->owner) && row->owner != w->client->session;
 }
 
 /* The node, when the client has this permission on it; else the command is refused. */
@@ -26,8 +31,12 @@ static enum err get_for(struct tree_work *w, struct bytes path, enum tree_perm p
     if (err == ERR_NOT_FOUND) {
         return work_refuse(w, TREE_NO_NODE);
     }
-    return err == ERR_OK && !tree_may(ret_row->acl, w->client, perm) ? work_refuse(w, TREE_NO_AUTH)
-                                                                     : err;
+    if (err != ERR_OK) {
+        return err;
+    }
+    bool may = tree_may(ret_row->acl, w->client, perm) &&
+               (perm == TREE_READ || !is_of_other_mirror(w, ret_row));
+    return may ? ERR_OK : work_refuse(w, TREE_NO_AUTH);
 }
 
 static bool is_version(uint32_t is, int32_t wanted)
@@ -51,6 +60,19 @@ static enum err reply_stat(struct tree_work *w, enum tree_op_kind kind, struct b
     enum err err = children_row_get(w->a->txn, path, &children);
     stat_of(row, &children, &done.stat);
     return err == ERR_OK ? reply(w, &done) : err;
+}
+
+static bool has_twin(const struct tree_work *w, struct bytes path)
+{
+    return w->a->twin != NULL && w->a->twin->covers(w->a->twin, path);
+}
+
+/* Refuses what a twin would have no room for. */
+static enum err check_twin(struct tree_work *w, struct bytes path, struct bytes data)
+{
+    const struct tree_twin *twin = w->a->twin;
+    bool is_large = twin != NULL && (path.len > twin->path_max || data.len > twin->data_max);
+    return is_large && has_twin(w, path) ? work_refuse(w, TREE_TOO_LARGE) : ERR_OK;
 }
 
 /* ---- create ---------------------------------------------------------------------------------- */
@@ -174,6 +196,9 @@ static enum err create(struct tree_work *w, const struct tree_op *op)
         err = work_refuse(w, TREE_NO_CHILDREN_FOR_EPHEMERALS);
     }
     if (err == ERR_OK && w->refused == TREE_OK) {
+        err = check_twin(w, path, op->data);
+    }
+    if (err == ERR_OK && w->refused == TREE_OK) {
         err = quota_check(w, path, 1, (int64_t)op->data.len);
     }
     if (err == ERR_OK && w->refused == TREE_OK) {
@@ -200,6 +225,9 @@ static enum err remove_node(struct tree_work *w, const struct tree_op *op)
     err = node_row_get(w->a->txn, op->path, &row);
     if (err != ERR_OK) {
         return err == ERR_NOT_FOUND ? work_refuse(w, TREE_NO_NODE) : err;
+    }
+    if (is_of_other_mirror(w, &row)) {
+        return work_refuse(w, TREE_NO_AUTH);
     }
     if (!is_version(row.version, op->version)) {
         return work_refuse(w, TREE_BAD_VERSION);
@@ -238,6 +266,9 @@ static enum err set(struct tree_work *w, const struct tree_op *op)
 {
     struct node_row old;
     enum err err = get_for(w, op->path, TREE_WRITE, &old);
+    if (err == ERR_OK && w->refused == TREE_OK) {
+        err = check_twin(w, op->path, op->data);
+    }
     if (err == ERR_OK && w->refused == TREE_OK && w->totals.quotas > 0) {
         err = quota_check(w, op->path, 0, (int64_t)op->data.len - (int64_t)old.data.len);
     }
@@ -246,6 +277,10 @@ static enum err set(struct tree_work *w, const struct tree_op *op)
     }
     if (!is_version(old.version, op->version)) {
         return work_refuse(w, TREE_BAD_VERSION);
+    }
+    if (has_twin(w, op->path) && tree_kind_lasts(old.kind) && bytes_eq(old.data, op->data)) {
+        err = reply_stat(w, op->kind, op->path, &old);
+        return err == ERR_OK ? w->a->twin->follow(w->a->twin, TREE_EVENT_DATA, op->path) : err;
     }
     struct node_row row = old;
     row.data = op->data;

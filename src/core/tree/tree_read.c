@@ -269,6 +269,14 @@ enum err tree_ephemerals(struct table_txn *txn, uint64_t session, tree_name_fn *
                : err;
 }
 
+enum err tree_mirrored(struct table_txn *txn, tree_name_fn *visit, void *context)
+{
+    const uint8_t prefix[] = {APPLY_INDEX_EPHEMERAL, 0}; /* sessions begin with their node */
+    struct path_visit paths = {.visit = visit, .context = context};
+    return table_each(txn, TABLE_INDEXES, bytes_of(prefix, sizeof(prefix)), visit_ephemeral,
+                      &paths);
+}
+
 bool is_reapable(const struct node_row *row, const struct children_row *children, clk_ms now_ms)
 {
     if (children->count > 0) {

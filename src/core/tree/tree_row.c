@@ -68,7 +68,8 @@ enum err node_row_decode(struct bytes from, struct node_row *ret_row)
 static enum err is_left_row(struct table_txn *txn, struct node_row *row, bool *ret_left)
 {
     struct session session = {0};
-    enum err err = row->owner != 0 ? session_get(txn, row->owner, &session) : ERR_OK;
+    bool of_session = row->owner != 0 && !tree_is_mirrored(row->owner);
+    enum err err = of_session ? session_get(txn, row->owner, &session) : ERR_OK;
     row->ending = session.epoch == SESSION_ENDING;
     *ret_left = err == ERR_NOT_FOUND;
     return *ret_left ? ERR_OK : err;

@@ -56,7 +56,9 @@ enum err work_tell(struct tree_work *w, enum tree_event event, struct bytes path
                                               .key = tree_text_bytes(&key),
                                               .more = buf_bytes(&w->audience)});
     buf_clear(&w->audience);
-    return w->many ? w->undo.err : ERR_OK;
+    struct tree_twin *twin = w->a->twin;
+    enum err err = twin != NULL ? twin->follow(twin, event, path) : ERR_OK;
+    return err == ERR_OK && w->many ? w->undo.err : err;
 }
 
 /* ---- nodes ----------------------------------------------------------------------------------- */

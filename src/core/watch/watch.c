@@ -217,6 +217,7 @@ const struct list *watcher_next(const struct watcher *who, const struct list *af
 struct telling {
     struct watches *all;
     struct watch_news news;
+    bool (*is_meant)(void *context, const struct watcher *who); /* NULL: all are */
     watch_tell_fn *tell;
     void *context;
 };
@@ -234,7 +235,8 @@ static void tell_at(const struct telling *telling, struct bytes at, uint8_t kind
     for (struct list *link = path->watches.next; link != &keep;) {
         struct watch *watch = CONTAINER_OF(link, struct watch, of_path);
         link = link->next;
-        if ((watch->kinds & kinds) == 0) {
+        if ((watch->kinds & kinds) == 0 ||
+            (telling->is_meant != NULL && !telling->is_meant(telling->context, watch->who))) {
             continue;
         }
         if (watch->who->told != all->news) {
@@ -266,6 +268,15 @@ static void tell_children(const struct telling *telling)
 {
     telling->all->news++;
     tell_at(telling, telling->news.path, WATCH_CHILDREN | WATCH_PERSISTENT);
+}
+
+void watches_tell_some(struct watches *all, const struct watch_some *some)
+{
+    tell_node(&(struct telling){.all = all,
+                                .news = {.event = WATCH_CHANGED, .path = some->path},
+                                .is_meant = some->is_meant,
+                                .tell = some->tell,
+                                .context = some->context});
 }
 
 void watches_tell(struct watches *all, const struct apply_change *change, watch_tell_fn *tell,

@@ -88,6 +88,16 @@ typedef void watch_tell_fn(void *context, struct watcher *who, const struct watc
 void watches_tell(struct watches *all, const struct apply_change *change, watch_tell_fn *tell,
                   void *context);
 
+/* The data of a node is another one for some clients only: the others keep their watches. */
+struct watch_some {
+    struct bytes path;
+    bool (*is_meant)(void *context, const struct watcher *who);
+    watch_tell_fn *tell;
+    void *context;
+};
+
+void watches_tell_some(struct watches *all, const struct watch_some *some);
+
 /* ---- clients that come back (watch_again.c) -------------------------------------------------- */
 
 /* What a client had when its connection was lost, as it says itself. */

@@ -19,7 +19,7 @@
  *   3. An instance of Eureka has the check "eureka:<id>", whose output begins with what it says of
  *      itself. An override is the maintenance check, in every protocol.
  *   4. A znode that cannot be understood is no instance, and is counted; nor is one that not
- *      everybody may read. */
+ *      everybody may read, or that control/mirror has made of an instance. */
 #ifndef CATALOG_CATALOG_H
 #define CATALOG_CATALOG_H
 

@@ -201,7 +201,8 @@ static enum err find_znode(const struct catalog *c, struct znode *znode, struct 
         return ERR_OK; /* the setting says that it is no instance any more */
     }
     enum err err = tree_get(c->strong, path, &node);
-    znode->is_there = err == ERR_OK && tree_may(node.acl, &anybody, TREE_READ);
+    znode->is_there = err == ERR_OK && !tree_is_mirrored(node.stat.owner) &&
+                      tree_may(node.acl, &anybody, TREE_READ);
     return err == ERR_NOT_FOUND ? ERR_OK : err;
 }
 

@@ -91,6 +91,14 @@ void api_gateway_versions(const struct web_ask *ask);
 void api_gateway_version(const struct web_ask *ask);
 void api_metrics(const struct web_ask *ask);
 void api_changes(const struct web_ask *ask);
+void api_config(const struct web_ask *ask);
+void api_config_share(const struct web_ask *ask);
+void api_config_values(const struct web_ask *ask);
+void api_config_history(const struct web_ask *ask);
+void api_config_diff(const struct web_ask *ask);
+void api_config_rollback(const struct web_ask *ask);
+void api_config_release(const struct web_ask *ask);
+void api_config_promote(const struct web_ask *ask);
 void api_znodes(const struct web_ask *ask);
 
 #endif

@@ -1,10 +1,12 @@
 /* The Consul door: /v1/kv.
  *
- * Source: Consul's HTTP API, "KV Store". Absent: acquire and release, which need sessions. */
+ * Source: Consul's HTTP API, "KV Store". Absent: acquire and release, which need sessions. Ours:
+ * readers for whom other values were released (core/share) see these, unless they ask ?general. */
 #include "check/check.h"
 #include "consul/consul_priv.h"
 #include "http/http_query.h"
 #include "kv/kv.h"
+#include "releases/releases.h"
 #include "text/text.h"
 
 enum {
@@ -20,6 +22,50 @@ enum lane {
     LANE_STALE,
     LANE_READ
 };
+
+/* ---- releases -------------------------------------------------------------------------------- */
+
+static struct bytes address_of(void *context)
+{
+    struct consul_read *read = context;
+    struct http_request *http = read->ask.http;
+    if (read->reader.data == NULL) {
+        char ip[NET_IP_TEXT_MAX];
+        char room[RELEASES_NODE_MAX];
+        struct net_addr peer = http_request_peer(http);
+        struct bytes reader = releases_reader(read->ask.door->web->node,
+                                              peer.len > 0 ? net_ip_format(&peer, ip) : "", room);
+        read->reader.data = arena_dup(http->arena, reader);
+        read->reader.len = read->reader.data != NULL ? reader.len : 0;
+    }
+    return read->reader;
+}
+
+/* Shared keys are tidy ones. */
+static struct share_ask ask_of(struct consul_read *read)
+{
+    return (struct share_ask){.name = read->tidy.data != NULL ? read->tidy : read->ask.rest,
+                              .is_prefix = read->recurse,
+                              .address = address_of,
+                              .context = read};
+}
+
+static enum err view_of(struct consul_read *read, struct table_txn *txn,
+                        struct share_view *ret_view)
+{
+    struct share_ask ask = ask_of(read);
+    ret_view->index = 0;
+    ret_view->count = 0;
+    return read->general ? ERR_OK : share_view_get(txn, &ask, ret_view);
+}
+
+static bool is_release_for(struct web_read *web_read, const struct apply_change *change)
+{
+    struct consul_read *read = CONTAINER_OF(web_read, struct consul_read, read);
+    struct share_ask ask = ask_of(read);
+    return share_concerns(&ask, change->key) &&
+           share_list_has(share_news(change->more).addresses, address_of(read));
+}
 
 /* ---- GET ------------------------------------------------------------------------------------- */
 
@@ -51,6 +97,7 @@ struct key_list {
     struct json_out *out;
     size_t enough; /* bytes in `out` with which the part ends */
     bool any;
+    const struct share_view *released;
 };
 
 static bool is_full(const struct key_list *list)
@@ -80,17 +127,24 @@ static enum err write_tree_row(void *context, struct bytes key, const struct kv_
     if (!web_may(list->ask, ACCESS_KEY, ACCESS_READ, key)) {
         return ERR_OK;
     }
+    struct kv_record seen = *record;
+    share_view_key(list->released, key, &seen);
     list->any = true;
-    return write_row(list->out, key, record);
+    return write_row(list->out, key, &seen);
 }
 
 /* The row of the key that is asked for, and its name; index_of may have found it a moment ago. */
 static enum err find_row(struct consul_read *read, struct table_txn *txn)
 {
+    struct share_view released;
     enum err err = read->has_record ? ERR_OK : kv_get(txn, read->ask.rest, &read->record);
     if (err == ERR_NOT_FOUND && read->tidy.data != NULL) {
         err = kv_get(txn, read->tidy, &read->record);
         read->ask.rest = err == ERR_OK ? read->tidy : read->ask.rest;
+    }
+    if (err == ERR_OK && read->is_released) {
+        err = view_of(read, txn, &released);
+        share_view_key(&released, read->ask.rest, &read->record);
     }
     return err;
 }
@@ -98,14 +152,20 @@ static enum err find_row(struct consul_read *read, struct table_txn *txn)
 /* Keys, or their rows, in parts. ERR_NOT_FOUND: there is nothing under the prefix. */
 static enum err render_list(struct consul_read *read, struct consul_view *view)
 {
-    struct key_list list = {.ask = &read->ask, .out = view->out, .any = read->any};
+    struct share_view released;
+    struct key_list list = {
+        .ask = &read->ask, .out = view->out, .any = read->any, .released = &released};
+    enum err err = view_of(read, view->txn, &released);
+    if (err != ERR_OK) {
+        return err;
+    }
     if (consul_begins(read)) {
         json_out_array(view->out);
     }
     list.enough = view->out->to->len + WEB_PIECE_BYTES;
     struct bytes prefix = read->ask.rest;
-    enum err err = read->keys ? kv_keys(view->txn, prefix, read->separator, write_key, &list)
-                              : kv_scan(view->txn, prefix, write_tree_row, &list);
+    err = read->keys ? kv_keys(view->txn, prefix, read->separator, write_key, &list)
+                     : kv_scan(view->txn, prefix, write_tree_row, &list);
     read->any = list.any;
     read->stream.empty = !list.any;
     if (err != ERR_OK) {
@@ -200,10 +260,18 @@ static void answer(struct web_read *web_read, const struct node_snapshot *snapsh
     }
 }
 
-/* Called right before answer() with the same snapshot, or the read waits and is looked at anew. */
-static enum err index_of(struct web_read *web_read, struct table_txn *txn, uint64_t *ret_index)
+/* Raises it to the last change that releases have made for this reader. */
+static enum err see_releases(struct consul_read *read, struct table_txn *txn, uint64_t *index)
 {
-    struct consul_read *read = CONTAINER_OF(web_read, struct consul_read, read);
+    struct share_view released;
+    enum err err = view_of(read, txn, &released);
+    *index = released.index > *index ? released.index : *index;
+    read->is_released = released.count > 0;
+    return err;
+}
+
+static enum err index_of_key(struct consul_read *read, struct table_txn *txn, uint64_t *ret_index)
+{
     uint64_t tidy = 0;
     read->has_record = kv_get(txn, read->ask.rest, &read->record) == ERR_OK;
     if (read->has_record && read->tidy.data == NULL) {
@@ -218,9 +286,17 @@ static enum err index_of(struct web_read *web_read, struct table_txn *txn, uint6
     return err;
 }
 
+/* Called right before answer() with the same snapshot, or the read waits and is looked at anew. */
+static enum err index_of(struct web_read *web_read, struct table_txn *txn, uint64_t *ret_index)
+{
+    struct consul_read *read = CONTAINER_OF(web_read, struct consul_read, read);
+    enum err err = index_of_key(read, txn, ret_index);
+    return err == ERR_OK ? see_releases(read, txn, ret_index) : err;
+}
+
 static enum err index_of_list(struct web_read *web_read, struct table_txn *txn, uint64_t *ret_index)
 {
-    const struct consul_read *read = CONTAINER_OF(web_read, struct consul_read, read);
+    struct consul_read *read = CONTAINER_OF(web_read, struct consul_read, read);
     enum err err = kv_index_of_prefix(txn, read->ask.rest, &read->runs[0]);
     if (err == ERR_OK && read->tidy.data != NULL) {
         err = kv_index_of_prefix(txn, read->tidy, &read->runs[1]);
@@ -230,6 +306,7 @@ static enum err index_of_list(struct web_read *web_read, struct table_txn *txn, 
         *ret_index = runs[1].highest > runs[0].highest ? runs[1].highest : runs[0].highest;
         /* It may be asked again, of a newer state. */
         memset(read->runs, 0, 2 * sizeof(*read->runs));
+        err = see_releases(read, txn, ret_index);
     }
     return err;
 }
@@ -303,6 +380,7 @@ static void get(struct web_ask *ask)
     read->keys = keys;
     read->recurse = recurse;
     read->raw = http_query_has(query, "raw");
+    read->general = keys || http_query_has(query, "general");
     (void)web_param(ask, "separator", &read->separator);
     read->render = render_key;
     read->read.of_key = !keys && !recurse;
@@ -320,6 +398,10 @@ static void get(struct web_ask *ask)
     if (read->tidy.data != NULL) {
         consul_read_watch(read, TABLE_KV, read->tidy, keys || recurse);
     }
+    if (!read->general) {
+        consul_read_watch(read, TABLE_RELEASES, bytes_of(NULL, 0), true);
+        read->read.topics[read->read.topic_count - 1].concerns = is_release_for;
+    }
     consul_read_start(read);
 }
 
@@ -331,11 +413,34 @@ static void answer_flag(struct web_write *write, const struct node_result *resul
     web_answer_text(&ask, 200, "application/json", result->verdict.value != 0 ? "true" : "false");
 }
 
-static void answer_true(struct web_write *write, const struct node_result *result)
+/* Made by web_op_new. */
+struct removal {
+    struct web_write write; /* first */
+    struct bytes prefix;
+};
+
+static void remove_tree(struct removal *removal)
 {
-    (void)result;
+    struct buf body;
+    buf_init(&body, COMMAND_MAX);
+    uint16_t kind =
+        node_kind(removal->write.op.door->web->node, KV_CMD_REMOVE_TREE, KV_CMD_DELETE_TREE);
+    enum err err = kind == KV_CMD_REMOVE_TREE
+                       ? kv_remove_tree_encode(removal->prefix, KV_AT_ONCE, &body)
+                       : kv_delete_tree_encode(removal->prefix, &body);
+    web_write_start(&removal->write, err, kind, buf_bytes(&body));
+    buf_done(&body);
+}
+
+/* Else the result's value is a number of keys. */
+static void on_removed(struct web_write *write, const struct node_result *result)
+{
     struct web_ask ask = {.door = write->op.door, .http = write->op.request};
-    web_answer_text(&ask, 200, "application/json", "true");
+    if (result->verdict.value == SHARE_UNFINISHED) {
+        remove_tree(CONTAINER_OF(write, struct removal, write));
+    } else {
+        web_answer_text(&ask, 200, "application/json", "true");
+    }
 }
 
 /* An unsigned number in the query. False: refused. */
@@ -403,24 +508,20 @@ static void delete (const struct web_ask *ask)
                    "Cannot use cas with recurse, conflicting semantics.");
         return;
     }
-    struct web_write *write = web_op_new(ask->door, ask->http, sizeof(*write));
-    if (write == NULL) {
+    struct removal *removal = web_op_new(ask->door, ask->http, sizeof(*removal));
+    if (removal == NULL) {
+        return;
+    }
+    removal->write.done = recurse ? on_removed : answer_flag;
+    if (recurse) {
+        removal->prefix = ask->rest;
+        remove_tree(removal);
         return;
     }
     struct buf body;
     buf_init(&body, COMMAND_MAX);
-    if (recurse) {
-        write->done = answer_true; /* the result's value is a number of keys */
-        uint16_t kind = node_kind(ask->door->web->node, KV_CMD_REMOVE_TREE, KV_CMD_DELETE_TREE);
-        enum err err = kind == KV_CMD_REMOVE_TREE
-                           ? kv_remove_tree_encode(ask->rest, KV_AT_ONCE, &body)
-                           : kv_delete_tree_encode(ask->rest, &body);
-        web_write_start(write, err, kind, buf_bytes(&body));
-    } else {
-        write->done = answer_flag;
-        enum err err = kv_delete_encode(&del, &body);
-        web_write_start(write, err, KV_CMD_DELETE, buf_bytes(&body));
-    }
+    enum err err = kv_delete_encode(&del, &body);
+    web_write_start(&removal->write, err, KV_CMD_DELETE, buf_bytes(&body));
     buf_done(&body);
 }
 
@@ -457,6 +558,9 @@ uint8_t consul_kv_lane(const struct http_request *request)
     struct http_query query = request->query;
     if (!bytes_has_prefix(request->path, BYTES_LITERAL("/v1/kv/"))) {
         return HTTP_LANE_ALONE;
+    }
+    if (request->method == HTTP1_METHOD_DELETE && http_query_has(query, "recurse")) {
+        return HTTP_LANE_ALONE; /* it may be several commands */
     }
     if (request->method == HTTP1_METHOD_PUT || request->method == HTTP1_METHOD_DELETE) {
         return LANE_WRITE;

@@ -85,8 +85,11 @@ struct consul_read {
     bool keys;
     bool recurse;
     bool raw;
-    bool begun; /* of kv: the list has */
-    bool any;   /* and something is in it */
+    bool general;        /* of kv: what releases say does not count */
+    bool is_released;    /* of one key: index() has found a release that this reader sees */
+    struct bytes reader; /* of kv: who asks, as releases know them; NULL: not looked up yet */
+    bool begun;          /* of kv: the list has */
+    bool any;            /* and something is in it */
     /* of kv: how far the index of many keys is, and that of the tidy ones */
     enum table_id scans;   /* see consul_read_scans */
     uint64_t newest;       /* of a service: how far its index is */

@@ -105,7 +105,12 @@ static void on_time_over(struct loop_timer *timer)
 
 static void on_changed(struct node_watch *watch, const struct apply_change *change)
 {
-    struct web_read *read = CONTAINER_OF(watch, struct web_topic_watch, watch)->read;
+    const struct web_topic_watch *mine = CONTAINER_OF(watch, struct web_topic_watch, watch);
+    struct web_read *read = mine->read;
+    const struct web_topic *topic = &read->topics[mine - read->watches];
+    if (topic->concerns != NULL && !topic->concerns(read, change)) {
+        return;
+    }
     read->told = change->index;
     read->told_first = read->told_first == 0 ? change->index : read->told_first;
     if (read->waits) {

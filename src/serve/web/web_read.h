@@ -25,11 +25,15 @@ enum {
     WEB_TOPICS_MAX = 3
 };
 
+struct web_read;
+
 /* What a waiting read hangs on; key is borrowed until the answer. */
 struct web_topic {
     enum table_id table;
     struct bytes key;
     bool prefix;
+    /* Whether a change of it is one for this read; NULL: each is. */
+    bool (*concerns)(struct web_read *read, const struct apply_change *change);
 };
 
 /* Private. */

@@ -240,10 +240,14 @@ static enum err follow(struct zk_edge *edge)
 {
     const struct bytes all = {NULL, 0};
     edge->nodes_feed.changed = on_node_changed;
+    edge->releases_feed.changed = zk_release_changed;
     edge->sessions_feed.changed = on_session_changed;
     edge->setting_feed.changed = on_setting_changed;
     const struct bytes name = bytes_of_str(setting_info(SETTING_ZOOKEEPER_FRESH)->name);
     enum err err = node_watch_add(edge->node, &edge->nodes_feed, TABLE_ZNODES, all, true);
+    if (err == ERR_OK) {
+        err = node_watch_add(edge->node, &edge->releases_feed, TABLE_RELEASES, all, true);
+    }
     if (err == ERR_OK) {
         err = node_watch_add(edge->node, &edge->sessions_feed, TABLE_SESSIONS, all, true);
     }
@@ -294,6 +298,7 @@ static void run_end(struct loop_call *call)
     loop_hook_remove(&edge->hook);
     node_unlisten(edge->node, &edge->listener_node);
     node_watch_remove(edge->node, &edge->nodes_feed);
+    node_watch_remove(edge->node, &edge->releases_feed);
     node_watch_remove(edge->node, &edge->sessions_feed);
     node_watch_remove(edge->node, &edge->setting_feed);
     zk_hellos_drop(edge);

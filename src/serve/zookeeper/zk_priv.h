@@ -214,6 +214,7 @@ struct zk_edge {
     struct watches watches;
     struct hash_seed seed;
     struct node_watch nodes_feed;
+    struct node_watch releases_feed;
     struct node_watch sessions_feed;
     struct node_watch setting_feed;
     struct node_listener listener_node;
@@ -393,6 +394,12 @@ bool zk_may(const struct zk_conn *conn, const struct jute_request *request);
 bool zk_may_read(const struct zk_conn *conn, struct bytes path);
 /* Who writes: the id of the token, or "anonymous". Good until the loop's turn ends. */
 struct bytes zk_principal(const struct zk_conn *conn);
+
+/* tree_get, with the data that was released for this client, if any (core/share). */
+ERR_CHECKED enum err zk_node_get(const struct zk_read *read, struct bytes path,
+                                 struct tree_node *ret_node);
+/* Of TABLE_RELEASES. */
+void zk_release_changed(struct node_watch *watch, const struct apply_change *change);
 /* The client has shown this password, or a certificate with this name; after zk_ids_add. */
 void zk_token_shown(struct zk_conn *conn, struct bytes secret);
 void zk_token_named(struct zk_conn *conn, struct bytes name);

@@ -31,7 +31,7 @@ void zk_write_stat(struct writer *w, const struct tree_stat *stat)
 
 static enum jute_error look(struct zk_read *read, uint32_t perms, struct tree_node *ret_node)
 {
-    enum err err = tree_get(read->txn, read->request->path, ret_node);
+    enum err err = zk_node_get(read, read->request->path, ret_node);
     if (err != ERR_OK) {
         return zk_read_error(read->conn, err);
     }

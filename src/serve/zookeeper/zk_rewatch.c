@@ -6,7 +6,7 @@
 static enum jute_error rewatch_path(struct zk_read *read, enum watch_list list, struct bytes path)
 {
     struct tree_node node = {0};
-    enum jute_error error = zk_read_error(read->conn, tree_get(read->txn, path, &node));
+    enum jute_error error = zk_read_error(read->conn, zk_node_get(read, path, &node));
     if (error != JUTE_OK && error != JUTE_NO_NODE) {
         return error;
     }

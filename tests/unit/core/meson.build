@@ -16,6 +16,7 @@ core_tests = {
   'restore': ['world.c', 'tree_test.c', 'traffic_rows.c'],
   'session': ['world.c'],
   'session_lease': ['world.c'],
+  'share': ['world.c', 'tree_test.c'],
   'tree': ['world.c', 'tree_test.c'],
   'tree_acl': ['world.c', 'tree_test.c'],
   'tree_quota': ['world.c', 'tree_test.c'],

@@ -11,6 +11,8 @@
 #include "restore/restore_run.h"
 #include "rnd/rnd.h"
 #include "setting/setting.h"
+#include "share/share.h"
+#include "tidy/tidy.h"
 #include "traffic/traffic_table.h"
 #include "traffic_rows.h"
 #include "tree_test.h"
@@ -388,6 +390,37 @@ static uint64_t zxid_now(struct world *w)
     uint64_t zxid = 0;
     assert_int_equal(tree_zxid(&w->txn, w->index, &zxid), ERR_OK);
     return zxid;
+}
+
+/* The backup's last entry has the number that the first one after the restore gets. */
+static void a_join_and_the_history_go_on(void **state)
+{
+    struct world *w = *state;
+    struct world *from = world_new();
+    struct share_history history;
+    char key[16];
+    for (int i = 0; i < SHARE_STEP_KEYS + 10; i++) {
+        (void)snprintf(key, sizeof(key), "c/%04d", i);
+        put(from, key, "1");
+    }
+    assert_int_equal(share_begin_encode(str("c/"), SHARE_KEEP_KEYS, &from->body), ERR_OK);
+    assert_int_equal(world_run(from, SHARE_CMD_BEGIN), ERR_OK);
+    from->index = 5000;
+    uint64_t last = put(from, "c/0000", "2");
+    restore(w, from, 1);
+    assert_false(exists(w, "/c/1009"));
+    w->index = last - 1;
+    put(w, "c/0000", "3");
+    assert_int_equal(share_history_get(&w->txn, &history), ERR_OK);
+    assert_int_equal(history.last, 2);
+    do {
+        assert_int_equal(tidy_step_encode(TIDY_ROWS, &w->body), ERR_OK);
+        assert_int_equal(world_run(w, TIDY_CMD_STEP), ERR_OK);
+    } while (w->result.result.value != 0);
+    assert_data(w, "/c/0000", "3");
+    assert_data(w, "/c/1009", "1");
+    check_digest(w);
+    world_free(from);
 }
 
 static void no_zxid_goes_back(void **state)
@@ -778,6 +811,7 @@ int main(void)
         WORLD_TEST(a_backup_from_before_tokens_does_not_open_the_cluster),
         WORLD_TEST(data_groups_stay),
         WORLD_TEST(a_tree_comes_with_its_stats_and_without_sessions),
+        WORLD_TEST(a_join_and_the_history_go_on),
         WORLD_TEST(no_zxid_goes_back),
         WORLD_TEST(nothing_is_seen_before_the_commit),
         WORLD_TEST(one_that_is_given_up_leaves_nothing),

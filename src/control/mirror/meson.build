@@ -1,0 +1,1 @@
+control_sources += files('mirror.c', 'mirror_document.c', 'mirror_plan.c')

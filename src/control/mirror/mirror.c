@@ -1,0 +1,372 @@
+/* Mirror: which services are due, and their steps. See mirror.h. */
+#include "mirror/mirror.h"
+
+#include "beside/beside.h"
+#include "log/log.h"
+#include "mem/mem.h"
+#include "mirror/mirror_priv.h"
+#include "node/node_ext.h"
+
+#define SOON CLK_MS(2)
+#define TURN CLK_MS(2) /* of work, before the other duties have theirs */
+#define TICK CLK_S(1)
+
+enum {
+    UNDER_WAY_MAX = 32, /* steps, each of another service */
+    /* Between looks at everything: for steps of an earlier leader that come late, and names that
+     * clients have given up. */
+    TICKS_APART = 5,
+    TRIES_AT_ONCE = 3 /* two steps may both make a folder, or it is just being reaped */
+};
+
+/* A service that may differ. At most as many as the catalog and the tree have. */
+struct task {
+    struct map_node by_owner;
+    struct list link; /* in `due` or `resting`, unless its step is under way */
+    struct mirror *mirror;
+    struct node_proposal proposal;
+    bool is_under_way;
+    bool rests;
+    uint32_t refusals; /* in a row */
+    uint64_t owner;
+    uint64_t told;  /* the catalog's index of its last change */
+    size_t key_len; /* 0: only its nodes are known */
+    uint8_t key[REGISTRY_NAME_MAX];
+};
+
+struct mirror {
+    struct node *node;
+    struct node_edge *edge;
+    struct loop *loop;
+    struct loop_timer work;
+    struct loop_timer tick;
+    struct node_listener listener;
+    struct node_watch of_settings;
+    struct node_watch of_services;
+    uint64_t settings_told;
+    bool is_on;     /* this node leads, and there is a root */
+    bool all_due;   /* everything is to be looked at */
+    uint32_t ticks; /* since then */
+    clk_ns started;
+    struct map tasks;
+    struct list due;
+    struct list resting; /* until the next tick */
+    uint32_t under_way;
+    struct buf command;
+    void (*on_stopped)(void *self);
+    void *on_stopped_self;
+};
+
+static void on_work(struct loop_timer *timer);
+
+static void work_in(struct mirror *mirror, clk_ns time)
+{
+    if (!loop_timer_is_set(&mirror->work)) {
+        loop_timer_set(mirror->loop, &mirror->work, loop_now(mirror->loop) + time, on_work);
+    }
+}
+
+/* ---- tasks ----------------------------------------------------------------------------------- */
+
+static bool task_eq(const struct map_node *node, const void *key)
+{
+    return CONTAINER_OF_CONST(node, struct task, by_owner)->owner == *(const uint64_t *)key;
+}
+
+static void queue_task(struct task *task, struct list *queue)
+{
+    list_remove(&task->link);
+    list_push_back(queue, &task->link);
+    task->rests = queue == &task->mirror->resting;
+}
+
+/* One that is under way is compared again anyway. */
+static struct task *task_of(struct mirror *mirror, uint64_t owner)
+{
+    struct map_node *found = map_find(&mirror->tasks, hash_u64(owner), task_eq, &owner);
+    if (found != NULL) {
+        return CONTAINER_OF(found, struct task, by_owner);
+    }
+    struct task *task = mem_alloc(sizeof(*task));
+    task->mirror = mirror;
+    task->owner = owner;
+    map_insert(&mirror->tasks, &task->by_owner, hash_u64(owner));
+    list_push_back(&mirror->due, &task->link);
+    return task;
+}
+
+static struct task *task_of_service(struct mirror *mirror, struct bytes key)
+{
+    struct task *task = task_of(mirror, mirror_owner_of(key));
+    CHECK(key.len > 0 && key.len <= sizeof(task->key));
+    memcpy(task->key, key.data, key.len);
+    task->key_len = key.len;
+    return task;
+}
+
+static void drop_task(struct task *task)
+{
+    struct mirror *mirror = task->mirror;
+    if (task->is_under_way) {
+        node_propose_cancel(mirror->edge, &task->proposal);
+        mirror->under_way--;
+    }
+    list_remove(&task->link);
+    map_remove(&mirror->tasks, &task->by_owner);
+    mem_free(task);
+}
+
+static void drop_tasks(struct mirror *mirror)
+{
+    for (struct map_node *node = map_next(&mirror->tasks, NULL); node != NULL;) {
+        struct task *task = CONTAINER_OF(node, struct task, by_owner);
+        node = map_next(&mirror->tasks, node);
+        drop_task(task);
+    }
+    map_done(&mirror->tasks);
+    map_init(&mirror->tasks, 0);
+}
+
+/* ---- steps ----------------------------------------------------------------------------------- */
+
+static void on_step_done(struct node_proposal *proposal, enum err err,
+                         const struct node_result *result)
+{
+    struct task *task = CONTAINER_OF(proposal, struct task, proposal);
+    struct mirror *mirror = task->mirror;
+    bool is_refused = err == ERR_OK && result->verdict.err != ERR_OK;
+    task->is_under_way = false;
+    task->refusals = is_refused ? task->refusals + 1 : 0;
+    mirror->under_way--;
+    if (task->refusals == TRIES_AT_ONCE) {
+        log_event(LOG_MIRROR_REFUSED, "service=%.*s reason=%s",
+                  BYTES_PRINT(bytes_of(task->key, task->key_len)), err_name(result->verdict.err));
+    }
+    bool rests = err != ERR_OK || task->refusals >= TRIES_AT_ONCE;
+    queue_task(task, rests ? &mirror->resting : &mirror->due);
+    work_in(mirror, 0);
+}
+
+static void take_step(struct task *task, struct mirror_plan plan, uint64_t shown)
+{
+    const struct node_call call = {.principal = BYTES_LITERAL("system:mirror")};
+    struct mirror *mirror = task->mirror;
+    plan.owner = task->owner;
+    plan.key = bytes_of(task->key, task->key_len);
+    task->proposal.done = on_step_done;
+    enum err err = mirror_plan_step(&plan);
+    if (err == ERR_OK && plan.count > 0) {
+        err = node_propose(mirror->edge, &call, TREE_CMD_CHANGE, buf_bytes(plan.command),
+                           &task->proposal);
+        task->is_under_way = err == ERR_OK;
+    }
+    if (task->is_under_way) {
+        mirror->under_way++;
+    } else if (err != ERR_OK || plan.has_kept) {
+        queue_task(task, &mirror->resting);
+    } else if (task->told > shown) { /* a change is told before it is shown */
+        queue_task(task, &mirror->due);
+    } else {
+        drop_task(task);
+    }
+}
+
+/* ---- looking --------------------------------------------------------------------------------- */
+
+struct sweep {
+    struct mirror *mirror;
+    struct table_txn *strong;
+    struct bytes folder; /* of the last node */
+};
+
+static enum err note_service(void *context, const struct registry_service *service)
+{
+    (void)task_of_service(context, service->key);
+    return ERR_OK;
+}
+
+static enum err note_node(void *context, struct bytes path)
+{
+    struct sweep *sweep = context;
+    struct tree_node node;
+    if (bytes_eq(tree_parent(path), sweep->folder)) {
+        return ERR_OK;
+    }
+    sweep->folder = tree_parent(path);
+    enum err err = tree_get(sweep->strong, path, &node);
+    if (err == ERR_OK) {
+        (void)task_of(sweep->mirror, node.stat.owner);
+    }
+    return err;
+}
+
+static enum err make_all_due(struct mirror *mirror, const struct mirror_plan *plan)
+{
+    struct sweep sweep = {.mirror = mirror, .strong = plan->strong};
+    enum err err =
+        plan->roots->any ? registry_services(plan->catalog, note_service, mirror) : ERR_OK;
+    return err == ERR_OK ? tree_mirrored(plan->strong, note_node, &sweep) : err;
+}
+
+static enum err take_steps(void *context, const struct node_snapshot *strong,
+                           const struct node_snapshot *catalog)
+{
+    struct mirror *mirror = context;
+    struct mirror_roots roots;
+    struct mirror_plan plan = {.strong = strong->txn,
+                               .catalog = catalog->txn,
+                               .roots = &roots,
+                               .command = &mirror->command};
+    clk_ns until = loop_clock() + TURN;
+    enum err err = mirror_roots_get(strong->txn, &roots);
+    plan.keeps = roots.any && loop_now(mirror->loop) < mirror->started + BESIDE_SETTLING;
+    mirror->is_on = roots.any;
+    if (err == ERR_OK && mirror->all_due) {
+        err = make_all_due(mirror, &plan);
+        mirror->all_due = strong->index < mirror->settings_told;
+        mirror->ticks = 0;
+    }
+    const struct list *last = mirror->due.prev;
+    for (bool more = !list_empty(&mirror->due); err == ERR_OK && more;) {
+        if (mirror->under_way == UNDER_WAY_MAX) {
+            break;
+        }
+        struct list *link = list_pop_front(&mirror->due);
+        more = link != last;
+        take_step(CONTAINER_OF(link, struct task, link), plan, catalog->index);
+        more = more && loop_clock() < until;
+    }
+    return err;
+}
+
+/* After long work there is as long a pause. What has failed, a later tick sees to. */
+static void on_work(struct loop_timer *timer)
+{
+    struct mirror *mirror = CONTAINER_OF(timer, struct mirror, work);
+    clk_ns began = loop_clock();
+    if (!node_is_leader(mirror->node) || node_level(mirror->node) < TREE_BODY_NEWEST) {
+        mirror->is_on = false;
+        mirror->all_due = true;
+        drop_tasks(mirror);
+        return;
+    }
+    enum err err = beside_look(mirror->edge, take_steps, mirror);
+    buf_recycle(&mirror->command, 0);
+    bool more = mirror->all_due || (!list_empty(&mirror->due) && mirror->under_way < UNDER_WAY_MAX);
+    if (err == ERR_OK && more) {
+        clk_ns took = loop_clock() - began;
+        work_in(mirror, took + (took > SOON ? took : SOON));
+    }
+}
+
+static void on_tick(struct loop_timer *timer)
+{
+    struct mirror *mirror = CONTAINER_OF(timer, struct mirror, tick);
+    while (!list_empty(&mirror->resting)) {
+        queue_task(CONTAINER_OF(mirror->resting.next, struct task, link), &mirror->due);
+    }
+    mirror->all_due = mirror->all_due || ++mirror->ticks >= TICKS_APART;
+    if (mirror->all_due || !list_empty(&mirror->due)) {
+        work_in(mirror, 0);
+    }
+    loop_timer_set(mirror->loop, timer, loop_now(mirror->loop) + TICK, on_tick);
+}
+
+static void look_at_all(struct mirror *mirror)
+{
+    mirror->all_due = true;
+    work_in(mirror, SOON);
+}
+
+static void on_root_changed(struct node_watch *watch, const struct apply_change *change)
+{
+    struct mirror *mirror = CONTAINER_OF(watch, struct mirror, of_settings);
+    mirror->settings_told = change->index;
+    look_at_all(mirror);
+}
+
+static void on_catalog_changed(struct node_watch *watch, const struct apply_change *change)
+{
+    struct mirror *mirror = CONTAINER_OF(watch, struct mirror, of_services);
+    if (mirror->is_on && change->below) {
+        look_at_all(mirror);
+    } else if (mirror->is_on) {
+        struct task *task = task_of_service(mirror, change->key);
+        task->told = change->index;
+        if (task->rests && task->refusals < TRIES_AT_ONCE) {
+            queue_task(task, &mirror->due);
+        }
+        work_in(mirror, SOON);
+    }
+}
+
+static void on_cluster_event(struct node_listener *listener, enum node_event event)
+{
+    (void)event;
+    look_at_all(CONTAINER_OF(listener, struct mirror, listener));
+}
+
+/* ---- life ------------------------------------------------------------------------------------ */
+
+static void open_mirror(void *self)
+{
+    struct mirror *mirror = self;
+    mirror->started = loop_now(mirror->loop);
+    mirror->of_settings.changed = on_root_changed;
+    mirror->of_services.changed = on_catalog_changed;
+    mirror->of_services.group = CATALOG_GROUP;
+    enum err err = node_watch_add(mirror->edge, &mirror->of_settings, TABLE_SETTINGS,
+                                  BYTES_LITERAL("zookeeper."), true);
+    if (err == ERR_OK) {
+        err = node_watch_add(mirror->edge, &mirror->of_services, TABLE_SERVICES, bytes_of(NULL, 0),
+                             true);
+    }
+    CHECK(err == ERR_OK); /* among the first ones of this edge */
+    mirror->listener.event = on_cluster_event;
+    node_listen(mirror->edge, &mirror->listener);
+    mirror->all_due = true;
+    on_tick(&mirror->tick);
+}
+
+enum err mirror_start(struct node *node, struct mirror **ret_mirror)
+{
+    struct mirror *mirror = mem_alloc(sizeof(*mirror));
+    mirror->node = node;
+    mirror->edge = node_duties(node);
+    mirror->loop = node_edge_loop(mirror->edge);
+    list_init(&mirror->due);
+    list_init(&mirror->resting);
+    buf_init(&mirror->command, MIRROR_COMMAND_MAX);
+    enum err err = node_edge_post(mirror->edge, open_mirror, mirror);
+    if (err != ERR_OK) {
+        mem_free(mirror);
+        return err;
+    }
+    *ret_mirror = mirror;
+    return ERR_OK;
+}
+
+static void close_mirror(void *self)
+{
+    struct mirror *mirror = self;
+    void (*on_stopped)(void *) = mirror->on_stopped;
+    void *on_stopped_self = mirror->on_stopped_self;
+    loop_timer_cancel(mirror->loop, &mirror->work);
+    loop_timer_cancel(mirror->loop, &mirror->tick);
+    node_watch_remove(mirror->edge, &mirror->of_settings);
+    node_watch_remove(mirror->edge, &mirror->of_services);
+    node_unlisten(mirror->edge, &mirror->listener);
+    drop_tasks(mirror);
+    map_done(&mirror->tasks);
+    buf_done(&mirror->command);
+    mem_free(mirror);
+    on_stopped(on_stopped_self);
+}
+
+void mirror_stop(struct mirror *mirror, void (*on_stopped)(void *self), void *self)
+{
+    mirror->on_stopped = on_stopped;
+    mirror->on_stopped_self = self;
+    enum err err = node_edge_post(mirror->edge, close_mirror, mirror);
+    CHECK(err == ERR_OK);
+}

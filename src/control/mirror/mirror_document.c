@@ -1,0 +1,107 @@
+/* Mirror: an instance as Curator's clients read it.
+ *
+ * Sources: Apache Curator, x-discovery's JSON form; the payloads of Spring Cloud ZooKeeper and of
+ * Dubbo's registration by application. Their readers refuse fields that they do not know. */
+#include "mirror/mirror_priv.h"
+#include "json/json_out.h"
+
+/* Spring's load balancer leaves out an instance that says anything else. */
+#define SPRING_STATUS "instance_status"
+
+bool mirror_fits(enum mirror_dialect dialect, const struct registry_instance *instance)
+{
+    struct registry_list meta = instance->meta;
+    struct registry_pair pair;
+    bool fits = dialect != MIRROR_DUBBO;
+    while (!fits && registry_pair_next(&meta, &pair)) {
+        fits = bytes_has_prefix(pair.key, BYTES_LITERAL("dubbo."));
+    }
+    return fits;
+}
+
+static bool says_secure(struct registry_list meta)
+{
+    struct registry_pair pair;
+    while (registry_pair_next(&meta, &pair)) {
+        if (bytes_eq_str(pair.key, "secure")) {
+            return bytes_eq_nocase(pair.value, BYTES_LITERAL("true"));
+        }
+    }
+    return false;
+}
+
+static void write_payload(const struct mirror_document *document, struct json_out *out)
+{
+    bool of_spring = document->dialect == MIRROR_SPRING;
+    struct registry_list meta = document->instance->meta;
+    struct registry_pair pair;
+    json_out_object(out);
+    json_out_field_str(out, "@class",
+                       of_spring ? "org.springframework.cloud.zookeeper.discovery.ZookeeperInstance"
+                                 : "org.apache.dubbo.registry.zookeeper.ZookeeperInstance");
+    json_out_field_bytes(out, "id", document->id);
+    json_out_field_bytes(out, "name", document->service);
+    json_out_key(out, "metadata");
+    json_out_object(out);
+    while (registry_pair_next(&meta, &pair)) {
+        if (!of_spring || !bytes_eq_str(pair.key, SPRING_STATUS)) {
+            json_out_key_bytes(out, pair.key);
+            json_out_bytes(out, pair.value);
+        }
+    }
+    if (of_spring) {
+        json_out_field_str(out, SPRING_STATUS, "UP");
+    }
+    json_out_object_end(out);
+    json_out_object_end(out);
+}
+
+/* {scheme}://{address}:{port}: Spring builds the URI at once. The scheme is https with an
+ * sslPort. */
+static void write_uri_spec(bool needs_brackets, struct json_out *out)
+{
+    const char *const parts[] = {"scheme", needs_brackets ? "://[" : "://", "address",
+                                 needs_brackets ? "]:" : ":", "port"};
+    json_out_object(out);
+    json_out_key(out, "parts");
+    json_out_array(out);
+    for (size_t i = 0; i < sizeof(parts) / sizeof(parts[0]); i++) {
+        json_out_object(out);
+        json_out_field_str(out, "value", parts[i]);
+        json_out_field_bool(out, "variable", i % 2 == 0);
+        json_out_object_end(out);
+    }
+    json_out_array_end(out);
+    json_out_object_end(out);
+}
+
+enum err mirror_document_write(const struct mirror_document *document, struct buf *to)
+{
+    const struct registry_instance *instance = document->instance;
+    struct bytes address = document->address;
+    struct json_out out;
+    json_out_init(&out, to, false);
+    json_out_object(&out);
+    json_out_field_bytes(&out, "name", document->service);
+    json_out_field_bytes(&out, "id", document->id);
+    json_out_field_bytes(&out, "address", address);
+    json_out_field_u64(&out, "port", instance->port);
+    json_out_key(&out, "sslPort");
+    if (says_secure(instance->meta)) {
+        json_out_u64(&out, instance->port);
+    } else {
+        json_out_null(&out);
+    }
+    json_out_key(&out, "payload");
+    if (document->dialect == MIRROR_PLAIN) {
+        json_out_null(&out);
+    } else {
+        write_payload(document, &out);
+    }
+    json_out_field_u64(&out, "registrationTimeUTC", 0); /* the registry has indices, not times */
+    json_out_field_str(&out, "serviceType", "DYNAMIC");
+    json_out_key(&out, "uriSpec");
+    write_uri_spec(bytes_find(address, ':') < address.len && address.data[0] != '[', &out);
+    json_out_object_end(&out);
+    return out.err;
+}

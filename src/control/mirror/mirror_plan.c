@@ -1,0 +1,239 @@
+/* Mirror: one service in the catalog and in the tree, and what makes them equal. See mirror.h. */
+#include "list/list.h"
+#include "map/map.h"
+#include "mem/mem.h"
+#include "mirror/mirror_priv.h"
+#include "setting/setting.h"
+#include "text/text.h"
+
+enum {
+    PATH_BYTES = SETTING_VALUE_MAX + REGISTRY_NAME_MAX + 3 * REGISTRY_ID_MAX + 32,
+    PATHS_CHUNK = 16 * 1024,
+    PATHS_BYTES = 256 * 1024 * 1024
+};
+
+/* "world:anyone may read". */
+#define ACL_READ_ONLY                                                                              \
+    BYTES_LITERAL("\x01\x05world\x06"                                                              \
+                  "anyone")
+
+/* Owners are in the tree, so the seed is the same for ever. */
+static const struct hash_seed SEED = {0x726f7272696d, 1};
+
+uint64_t mirror_owner_of(struct bytes key)
+{
+    return tree_mirror_owner(hash_bytes(SEED, key));
+}
+
+enum err mirror_roots_get(struct table_txn *strong, struct mirror_roots *ret_roots)
+{
+    static const enum setting_id settings[] = {SETTING_MIRROR_SPRING, SETTING_MIRROR_DUBBO,
+                                               SETTING_MIRROR_PLAIN};
+    struct mirror_roots roots = {.any = false};
+    enum err err = setting_path(strong, SETTING_INSTANCES_ROOT, &roots.native);
+    for (size_t i = 0; i < MIRROR_DIALECTS && err == ERR_OK; i++) {
+        err = setting_path(strong, settings[i], &roots.of[i]);
+        for (size_t before = 0; before < i; before++) {
+            roots.of[i].len = bytes_eq(roots.of[before], roots.of[i]) ? 0 : roots.of[i].len;
+        }
+        roots.any = roots.any || roots.of[i].len > 0;
+    }
+    *ret_roots = roots;
+    return err;
+}
+
+/* ---- a plan that is being made --------------------------------------------------------------- */
+
+/* A node that is there as it shall be, or will be after this step. */
+struct settled {
+    struct map_node by_path;
+    struct bytes path;
+};
+
+struct planning {
+    struct mirror_plan *plan;
+    struct tree_change_writer change;
+    struct mirror_document document;
+    struct map settled;
+    struct arena arena;
+    struct buf path;
+    struct buf data;
+};
+
+static bool settled_eq(const struct map_node *node, const void *key)
+{
+    const struct bytes *path = key;
+    return bytes_eq(CONTAINER_OF_CONST(node, struct settled, by_path)->path, *path);
+}
+
+static bool is_settled(const struct planning *p, struct bytes path)
+{
+    return map_find(&p->settled, hash_bytes(SEED, path), settled_eq, &path) != NULL;
+}
+
+static enum err settle(struct planning *p, struct bytes path)
+{
+    struct settled *settled = arena_alloc(&p->arena, sizeof(*settled));
+    const uint8_t *copy = arena_dup(&p->arena, path);
+    if (settled == NULL || copy == NULL) {
+        return ERR_FULL;
+    }
+    settled->path = bytes_of(copy, path.len);
+    map_insert(&p->settled, &settled->by_path, hash_bytes(SEED, path));
+    return ERR_OK;
+}
+
+/* ERR_CANCELED: the step is full. */
+static enum err add_op(struct planning *p, const struct tree_op *op)
+{
+    tree_change_add(&p->change, op);
+    bool is_full =
+        ++p->plan->count >= MIRROR_STEP_NODES || p->plan->command->len > MIRROR_STEP_BYTES;
+    return is_full ? ERR_CANCELED : ERR_OK;
+}
+
+/* As Curator makes them: containers, which go when their last child has. */
+static enum err add_folders(struct planning *p, struct bytes path)
+{
+    enum err err = ERR_OK;
+    for (size_t end = 1; end < path.len && err == ERR_OK; end++) {
+        struct bytes folder = bytes_of(path.data, end);
+        struct tree_node node;
+        if (path.data[end] != '/' || is_settled(p, folder)) {
+            continue;
+        }
+        err = tree_get(p->plan->strong, folder, &node);
+        if (err == ERR_NOT_FOUND) {
+            tree_change_add(&p->change, &(struct tree_op){.kind = TREE_OP_CREATE,
+                                                          .path = folder,
+                                                          .data = BYTES_LITERAL(""),
+                                                          .acl = tree_acl_open(),
+                                                          .node_kind = TREE_CONTAINER});
+            err = ERR_OK;
+        }
+        err = err == ERR_OK ? settle(p, folder) : err;
+    }
+    return err;
+}
+
+/* A client's own node of that name stays. */
+static enum err want_node(struct planning *p, struct bytes path, struct bytes data)
+{
+    struct tree_op op = {.kind = TREE_OP_SET, .path = path, .data = data, .version = -1};
+    struct tree_node node;
+    enum err err = settle(p, path);
+    err = err == ERR_OK ? tree_get(p->plan->strong, path, &node) : err;
+    if (err == ERR_NOT_FOUND) {
+        op.kind = TREE_OP_CREATE;
+        op.node_kind = TREE_EPHEMERAL;
+        op.acl = ACL_READ_ONLY;
+        err = add_folders(p, path);
+    } else if (err == ERR_OK && (node.stat.owner != p->plan->owner || bytes_eq(node.data, data))) {
+        return ERR_OK;
+    }
+    return err == ERR_OK ? add_op(p, &op) : err;
+}
+
+/* Into p->path, and what it is made of into the document. Eureka's names have no case, and Spring
+ * asks for them in lower case. ERR_BAD_INPUT: the service's name can be no node's. */
+static enum err make_path(struct planning *p, const struct registry_instance *instance)
+{
+    struct mirror_document *document = &p->document;
+    struct bytes id = instance->id;
+    document->service =
+        instance->origin == REGISTRY_ORIGIN_EUREKA ? p->plan->key : instance->service;
+    buf_clear(&p->path);
+    enum err err =
+        buf_printf(&p->path, "%.*s/%.*s/", BYTES_PRINT(p->plan->roots->of[document->dialect]),
+                   BYTES_PRINT(document->service));
+    size_t folder_len = p->path.len;
+    err = err == ERR_OK ? buf_append(&p->path, id) : err;
+    if (err == ERR_OK &&
+        (bytes_find(id, '/') < id.len || !tree_path_is_valid(buf_bytes(&p->path), false))) {
+        p->path.len = folder_len;
+        err = text_percent_encode(id, ":", &p->path);
+    }
+    if (err == ERR_OK && instance->apart) { /* another node has one of this id */
+        err = buf_printf(&p->path, "@%u", instance->node);
+    }
+    document->id = bytes_from(buf_bytes(&p->path), folder_len);
+    bool is_path = bytes_find(document->service, '/') == document->service.len &&
+                   tree_path_is_valid(buf_bytes(&p->path), false);
+    return err == ERR_OK && !is_path ? ERR_BAD_INPUT : err;
+}
+
+static enum err want_instance(void *context, const struct registry_instance *instance,
+                              enum registry_status status)
+{
+    struct planning *p = context;
+    struct catalog_state state;
+    (void)status;
+    if (instance->origin == REGISTRY_ORIGIN_ZOOKEEPER || instance->port == 0 ||
+        !mirror_fits(p->document.dialect, instance)) {
+        return ERR_OK;
+    }
+    p->document.instance = instance;
+    enum err err = catalog_state_of(p->plan->catalog, instance, &state);
+    err = err == ERR_OK ? catalog_address(p->plan->catalog, instance, &p->document.address) : err;
+    if (err != ERR_OK || state.state != REGISTRY_UP || p->document.address.len == 0) {
+        return err;
+    }
+    err = make_path(p, instance);
+    if (err != ERR_OK || is_settled(p, buf_bytes(&p->path))) {
+        return err == ERR_BAD_INPUT ? ERR_OK : err;
+    }
+    buf_clear(&p->data);
+    err = mirror_document_write(&p->document, &p->data);
+    return err == ERR_OK ? want_node(p, buf_bytes(&p->path), buf_bytes(&p->data)) : err;
+}
+
+static enum err drop_unwanted(void *context, struct bytes path)
+{
+    struct planning *p = context;
+    if (is_settled(p, path)) {
+        return ERR_OK;
+    }
+    p->plan->has_kept = p->plan->keeps;
+    return p->plan->keeps
+               ? ERR_OK
+               : add_op(p, &(struct tree_op){.kind = TREE_OP_DELETE, .path = path, .version = -1});
+}
+
+/* A process that has a node of its own under the root needs no second one. */
+static enum err want_all(struct planning *p)
+{
+    const struct mirror_plan *plan = p->plan;
+    enum err err = ERR_OK;
+    for (int i = 0; i < MIRROR_DIALECTS && plan->key.len > 0 && err == ERR_OK; i++) {
+        bool is_native = bytes_eq(plan->roots->of[i], plan->roots->native);
+        const struct catalog_ask ask = {.service = plan->key,
+                                        .by = is_native ? REGISTRY_ORIGIN_ZOOKEEPER
+                                                        : REGISTRY_ORIGIN_CONSUL,
+                                        .visit = want_instance,
+                                        .context = p};
+        p->document.dialect = (enum mirror_dialect)i;
+        err = plan->roots->of[i].len > 0 ? catalog_instances(plan->catalog, &ask) : ERR_OK;
+    }
+    return err;
+}
+
+/* The operator has named the root: access lists above the nodes do not count. */
+enum err mirror_plan_step(struct mirror_plan *plan)
+{
+    const struct tree_id super = {BYTES_LITERAL("super"), BYTES_LITERAL("")};
+    const struct tree_client client = {.session = plan->owner, .id_count = 1, .ids = &super};
+    struct planning p = {.plan = plan};
+    arena_init(&p.arena, PATHS_CHUNK, PATHS_BYTES);
+    buf_init(&p.path, PATH_BYTES);
+    buf_init(&p.data, TREE_DATA_MAX);
+    buf_clear(plan->command);
+    tree_change_begin(&p.change, &client, plan->command);
+    tree_change_newest(&p.change);
+    enum err err = want_all(&p);
+    err = err == ERR_OK ? tree_ephemerals(plan->strong, plan->owner, drop_unwanted, &p) : err;
+    map_done(&p.settled);
+    arena_done(&p.arena);
+    buf_done(&p.path);
+    buf_done(&p.data);
+    return err == ERR_OK || err == ERR_CANCELED ? tree_change_end(&p.change) : err;
+}

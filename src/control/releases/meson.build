@@ -1,0 +1,1 @@
+control_sources += files('releases.c', 'releases_reader.c')

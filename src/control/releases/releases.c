@@ -1,0 +1,444 @@
+/* Releases: the leader's look for their readers. See releases.h. */
+#include "releases/releases.h"
+
+#include "beside/beside.h"
+#include "catalog/catalog.h"
+#include "mem/mem.h"
+#include "names/names.h"
+#include "node/node_ext.h"
+#include "text/text.h"
+
+#define SOON      CLK_MS(10)
+#define RETRY     CLK_S(1)
+#define NAME_KEPT CLK_S(30)
+
+enum {
+    HOSTS_MAX = 1024,
+    ADDRESSES_BYTES = SHARE_READERS_MAX * (SHARE_ADDRESS_MAX + 1),
+    PAUSE_FACTOR = 9 /* looking takes at most a tenth of the time */
+};
+
+/* An instance that has registered with its host's name. */
+struct host {
+    struct list link;
+    struct releases *releases;
+    struct names_ask ask;
+    bool is_asked;
+    bool is_known; /* there has been an answer */
+    clk_ns asked_at;
+    clk_ns needed_at;
+    struct buf addresses;
+    char name[NAMES_HOST_MAX + 1];
+};
+
+struct releases {
+    struct node *node;
+    struct node_edge *edge;
+    struct loop *loop;
+    struct loop_timer timer;
+    struct node_listener listener;
+    struct node_watch of_releases;
+    struct node_watch of_services;
+    uint64_t releases_told; /* indices of the last changes */
+    uint64_t services_told;
+    bool any_open;
+    clk_ns started;
+    clk_ns due; /* of the timer */
+    clk_ns rests_until;
+    struct node_proposal proposal;
+    bool busy;
+    struct names *names; /* NULL: not needed yet */
+    struct list hosts;
+    size_t host_count;
+    void (*on_stopped)(void *self);
+    void *on_stopped_self;
+};
+
+static void on_due(struct loop_timer *timer);
+
+/* Not later than that, and not before it has rested. */
+static void look_within(struct releases *releases, clk_ns time)
+{
+    clk_ns at = loop_now(releases->loop) + time;
+    at = at > releases->rests_until ? at : releases->rests_until;
+    if (!loop_timer_is_set(&releases->timer) || at < releases->due) {
+        releases->due = at;
+        loop_timer_set(releases->loop, &releases->timer, at, on_due);
+    }
+}
+
+/* ---- addresses ------------------------------------------------------------------------------- */
+
+static void on_host_found(struct names_ask *ask, enum err err, const struct names_found *found)
+{
+    struct host *host = CONTAINER_OF(ask, struct host, ask);
+    struct writer w = writer_of(&host->addresses);
+    char ip[NET_IP_TEXT_MAX];
+    host->is_asked = false;
+    if (err == ERR_OK || err == ERR_NOT_FOUND) {
+        host->is_known = true;
+        buf_clear(&host->addresses);
+    }
+    for (size_t i = 0; err == ERR_OK && i < found->count; i++) {
+        write_blob(&w, bytes_of_str(net_ip_format(&found->addrs[i], ip)));
+    }
+    if (err == ERR_OK && found->other.len > 0) {
+        write_blob(&w, bytes_of_str(net_ip_format(&found->other, ip)));
+    }
+    look_within(host->releases, SOON);
+}
+
+/* Is looked up when that is due. NULL: there are too many. */
+static struct host *host_called(struct releases *releases, struct bytes name)
+{
+    clk_ns now = loop_now(releases->loop);
+    struct host *host = NULL;
+    LIST_FOREACH (link, &releases->hosts) {
+        struct host *other = CONTAINER_OF(link, struct host, link);
+        host = bytes_eq_str(name, other->name) ? other : host;
+    }
+    if (host == NULL && (releases->host_count == HOSTS_MAX || name.len > NAMES_HOST_MAX)) {
+        return NULL;
+    }
+    if (host == NULL) {
+        host = mem_alloc(sizeof(*host));
+        host->releases = releases;
+        memcpy(host->name, name.data, name.len);
+        buf_init(&host->addresses, (NAMES_ADDRS_MAX + 1) * (NET_IP_TEXT_MAX + 1));
+        list_push_back(&releases->hosts, &host->link);
+        releases->host_count++;
+    }
+    clk_ns kept = host->is_known ? NAME_KEPT : RETRY;
+    if (!host->is_asked && (host->asked_at == 0 || now >= host->asked_at + kept)) {
+        releases->names = releases->names != NULL ? releases->names : names_new(releases->loop);
+        host->is_asked = true;
+        host->asked_at = now;
+        names_look_up(releases->names, host->name, &host->ask, on_host_found);
+    }
+    host->needed_at = now;
+    look_within(releases, kept);
+    return host;
+}
+
+static void forget_hosts(struct releases *releases, clk_ns needed_before)
+{
+    for (struct list *link = releases->hosts.next; link != &releases->hosts;) {
+        struct host *host = CONTAINER_OF(link, struct host, link);
+        link = link->next;
+        if (host->needed_at < needed_before) {
+            names_cancel(&host->ask);
+            list_remove(&host->link);
+            buf_done(&host->addresses);
+            mem_free(host);
+            releases->host_count--;
+        }
+    }
+}
+
+/* ---- the readers of one release -------------------------------------------------------------- */
+
+struct search {
+    struct releases *releases;
+    struct table_txn *catalog;
+    struct table_txn *strong;
+    const struct share_release *release;
+    struct buf addresses;
+    uint32_t count;
+    bool is_unsure;    /* there may be more: nobody is taken out */
+    bool is_asking;    /* for a name */
+    struct bytes host; /* for find_machine */
+};
+
+static void add_address(struct search *search, struct bytes address)
+{
+    struct writer w = writer_of(&search->addresses);
+    if (search->count < SHARE_READERS_MAX &&
+        !share_list_has(buf_bytes(&search->addresses), address)) {
+        write_blob(&w, address);
+        search->count++;
+    }
+}
+
+/* A program beside a node may come to it over loopback. */
+static enum err find_machine(void *context, const struct member *member)
+{
+    struct search *search = context;
+    char room[RELEASES_NODE_MAX];
+    if (bytes_eq_nocase(search->host, member_host(member)) ||
+        bytes_eq(search->host, text_host_of(member->peer_address))) {
+        add_address(search, releases_machine_of(member->node, room));
+    }
+    return ERR_OK;
+}
+
+static enum err add_machines(struct search *search, struct bytes host)
+{
+    search->host = host;
+    return member_each(search->strong, find_machine, search);
+}
+
+static enum err add_ip(struct search *search, struct bytes ip)
+{
+    if (!releases_is_loopback(ip)) {
+        add_address(search, ip);
+    }
+    return add_machines(search, ip);
+}
+
+static enum err add_name(struct search *search, struct bytes name)
+{
+    const struct host *host = host_called(search->releases, name);
+    struct bytes ip;
+    enum err err = add_machines(search, name);
+    if (host == NULL) {
+        return err;
+    }
+    search->is_unsure = search->is_unsure || !host->is_known;
+    search->is_asking = search->is_asking || (!host->is_known && host->is_asked);
+    struct reader r = reader_of(buf_bytes(&host->addresses));
+    while (err == ERR_OK && share_next_name(&r, &ip)) {
+        err = add_ip(search, ip);
+    }
+    return err;
+}
+
+/* "canary" is a tag, or metadata canary=true; "track=beta" is metadata, or a tag written so. */
+static bool has_label(const struct registry_instance *instance, struct bytes label)
+{
+    size_t at = bytes_find(label, '=');
+    struct bytes value = at < label.len ? bytes_from(label, at + 1) : BYTES_LITERAL("true");
+    struct registry_pair pair;
+    struct bytes tag;
+    for (struct registry_list tags = instance->tags; registry_tag_next(&tags, &tag);) {
+        if (bytes_eq(tag, label)) {
+            return true;
+        }
+    }
+    for (struct registry_list meta = instance->meta; registry_pair_next(&meta, &pair);) {
+        if (bytes_eq(pair.key, bytes_of(label.data, at)) && bytes_eq(pair.value, value)) {
+            return true;
+        }
+    }
+    return false;
+}
+
+/* Whether it is well is of no matter: the released values may be why it is not. */
+static enum err see_instance(void *context, const struct registry_instance *instance,
+                             enum registry_status status)
+{
+    struct search *search = context;
+    char text[NET_IP_TEXT_MAX];
+    struct net_addr addr;
+    struct bytes host;
+    (void)status;
+    if (!has_label(instance, search->release->label)) {
+        return ERR_OK;
+    }
+    enum err err = catalog_address(search->catalog, instance, &host);
+    if (err != ERR_OK) {
+        return err;
+    }
+    if (releases_is_loopback(host) && instance->node <= NODE_ID_MAX) {
+        add_address(search, releases_machine_of(instance->node, text));
+    }
+    if (net_addr_make(host, 0, &addr) == ERR_OK) {
+        net_addr_unmap(&addr);
+        return add_ip(search, bytes_of_str(net_ip_format(&addr, text)));
+    }
+    return names_is_host(host) ? add_name(search, host) : ERR_OK;
+}
+
+/* Whether those that were found are others than the release has. */
+static bool are_others(struct search *search)
+{
+    struct share_reader reader;
+    struct reader r = reader_of(search->release->readers);
+    uint32_t staying = 0;
+    uint32_t had = 0;
+    while (share_reader_next(&r, &reader) && reader.reads) {
+        if (search->is_unsure) {
+            add_address(search, reader.address);
+        }
+        had++;
+        staying += share_list_has(buf_bytes(&search->addresses), reader.address) ? 1 : 0;
+    }
+    return search->release->has_readers ? staying != had || staying != search->count
+                                        : !search->is_asking;
+}
+
+static void on_readers_set(struct node_proposal *proposal, enum err err,
+                           const struct node_result *result)
+{
+    struct releases *releases = CONTAINER_OF(proposal, struct releases, proposal);
+    (void)result;
+    releases->busy = false;
+    look_within(releases, err == ERR_OK ? 0 : RETRY);
+}
+
+static enum err propose_readers(struct search *search)
+{
+    const struct node_call call = {.principal = BYTES_LITERAL("system:releases")};
+    struct releases *releases = search->releases;
+    struct buf body;
+    buf_init(&body, SHARE_COMMAND_MAX);
+    enum err err = share_readers_encode(search->release->prefix, search->release->revision,
+                                        buf_bytes(&search->addresses), &body);
+    releases->proposal.done = on_readers_set;
+    if (err == ERR_OK) {
+        err = node_propose(releases->edge, &call, SHARE_CMD_READERS, buf_bytes(&body),
+                           &releases->proposal);
+    }
+    releases->busy = err == ERR_OK;
+    buf_done(&body);
+    return err;
+}
+
+static enum err see_release(void *context, const struct share_release *release)
+{
+    struct search *search = context;
+    struct releases *releases = search->releases;
+    releases->any_open = releases->any_open || release->items.len > 0;
+    if (release->items.len == 0 || releases->busy) {
+        return ERR_OK;
+    }
+    search->release = release;
+    search->count = 0;
+    search->is_asking = false;
+    search->is_unsure = loop_now(releases->loop) < releases->started + BESIDE_SETTLING;
+    if (search->is_unsure) {
+        look_within(releases, RETRY);
+    }
+    buf_clear(&search->addresses);
+    enum err err = release->service.len > 0
+                       ? registry_service_instances(search->catalog, release->service, false,
+                                                    see_instance, search)
+                       : registry_instances(search->catalog, see_instance, search);
+    return err == ERR_OK && are_others(search) ? propose_readers(search) : err;
+}
+
+/* ---- looking --------------------------------------------------------------------------------- */
+
+static enum err see_all(void *context, const struct node_snapshot *strong,
+                        const struct node_snapshot *catalog)
+{
+    struct releases *releases = context;
+    struct search search = {.releases = releases, .catalog = catalog->txn, .strong = strong->txn};
+    if (strong->index < releases->releases_told || catalog->index < releases->services_told) {
+        look_within(releases, SOON); /* a change is told before it is shown */
+    }
+    releases->any_open = false;
+    buf_init(&search.addresses, ADDRESSES_BYTES);
+    enum err err = share_releases(strong->txn, see_release, &search);
+    buf_done(&search.addresses);
+    return err;
+}
+
+static void on_due(struct loop_timer *timer)
+{
+    struct releases *releases = CONTAINER_OF(timer, struct releases, timer);
+    clk_ns now = loop_now(releases->loop);
+    clk_ns began = loop_clock();
+    if (releases->busy) {
+        return; /* its result makes it look again */
+    }
+    if (node_is_leader(releases->node) &&
+        beside_look(releases->edge, see_all, releases) != ERR_OK) {
+        look_within(releases, RETRY);
+    }
+    forget_hosts(releases, now > 2 * NAME_KEPT ? now - 2 * NAME_KEPT : 0);
+    releases->rests_until = now + PAUSE_FACTOR * (loop_clock() - began);
+}
+
+static void on_release_changed(struct node_watch *watch, const struct apply_change *change)
+{
+    struct releases *releases = CONTAINER_OF(watch, struct releases, of_releases);
+    releases->releases_told = change->index;
+    look_within(releases, 0);
+}
+
+static void on_service_changed(struct node_watch *watch, const struct apply_change *change)
+{
+    struct releases *releases = CONTAINER_OF(watch, struct releases, of_services);
+    releases->services_told = change->index;
+    if (releases->any_open) {
+        look_within(releases, SOON);
+    }
+}
+
+static void on_node_event(struct node_listener *listener, enum node_event event)
+{
+    (void)event;
+    look_within(CONTAINER_OF(listener, struct releases, listener), SOON);
+}
+
+/* ---- life ------------------------------------------------------------------------------------ */
+
+static void open_releases(void *self)
+{
+    struct releases *releases = self;
+    const struct bytes all = {NULL, 0};
+    releases->started = loop_now(releases->loop);
+    releases->of_releases.changed = on_release_changed;
+    releases->of_services.changed = on_service_changed;
+    releases->of_services.group = CATALOG_GROUP;
+    enum err err =
+        node_watch_add(releases->edge, &releases->of_releases, TABLE_RELEASES, all, true);
+    if (err == ERR_OK) {
+        err = node_watch_add(releases->edge, &releases->of_services, TABLE_SERVICES, all, true);
+    }
+    CHECK(err == ERR_OK); /* among the first ones of this edge */
+    releases->listener.event = on_node_event;
+    node_listen(releases->edge, &releases->listener);
+    look_within(releases, SOON);
+}
+
+enum err releases_start(struct node *node, struct releases **ret_releases)
+{
+    struct releases *releases = mem_alloc(sizeof(*releases));
+    releases->node = node;
+    releases->edge = node_duties(node);
+    releases->loop = node_edge_loop(releases->edge);
+    list_init(&releases->hosts);
+    enum err err = node_edge_post(releases->edge, open_releases, releases);
+    if (err != ERR_OK) {
+        mem_free(releases);
+        return err;
+    }
+    *ret_releases = releases;
+    return ERR_OK;
+}
+
+static void free_releases(void *self)
+{
+    struct releases *releases = self;
+    void (*on_stopped)(void *) = releases->on_stopped;
+    void *on_stopped_self = releases->on_stopped_self;
+    mem_free(releases);
+    on_stopped(on_stopped_self);
+}
+
+static void close_releases(void *self)
+{
+    struct releases *releases = self;
+    loop_timer_cancel(releases->loop, &releases->timer);
+    node_watch_remove(releases->edge, &releases->of_releases);
+    node_watch_remove(releases->edge, &releases->of_services);
+    node_unlisten(releases->edge, &releases->listener);
+    if (releases->busy) {
+        node_propose_cancel(releases->edge, &releases->proposal);
+    }
+    forget_hosts(releases, CLK_NEVER);
+    if (releases->names != NULL) {
+        names_close(releases->names, free_releases, releases);
+    } else {
+        free_releases(releases);
+    }
+}
+
+void releases_stop(struct releases *releases, void (*on_stopped)(void *self), void *self)
+{
+    releases->on_stopped = on_stopped;
+    releases->on_stopped_self = self;
+    enum err err = node_edge_post(releases->edge, close_releases, releases);
+    CHECK(err == ERR_OK);
+}

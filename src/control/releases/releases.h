@@ -1,0 +1,35 @@
+/* Releases: who reads the values that were released for a label (core/share).
+ *
+ * Place: control. Who reads configuration says nothing of itself; all that a door knows is where
+ * the connection comes from. So the leader's duties look in the catalog for the instances that
+ * carry an open release's label, and write their addresses into the log: every node then shows the
+ * same values to the same readers, and wakes them at the same entry.
+ *
+ * A reader's address is its IP address as text, or "@<id>" when it comes over 127.0.0.1 or ::1: it
+ * is on the machine of that node. */
+#ifndef RELEASES_RELEASES_H
+#define RELEASES_RELEASES_H
+
+#include "node/node.h"
+#include "share/share.h"
+
+enum {
+    RELEASES_NODE_MAX = 16 /* bytes of "@<id>" */
+};
+
+/* The address of who connects to this node from there; borrowed from ip or room. Any thread. */
+struct bytes releases_reader(const struct node *node, const char *ip, char room[RELEASES_NODE_MAX]);
+
+/* "@<id>", in room. */
+struct bytes releases_machine_of(uint32_t node, char room[RELEASES_NODE_MAX]);
+/* Whether a host is the usual one of loopback: the others of 127.0.0.0/8 are told apart. */
+bool releases_is_loopback(struct bytes host);
+
+struct releases;
+
+/* Owned by the caller. */
+ERR_CHECKED enum err releases_start(struct node *node, struct releases **ret_releases);
+/* on_stopped comes on the duties' thread, then the memory is gone. */
+void releases_stop(struct releases *releases, void (*on_stopped)(void *self), void *self);
+
+#endif

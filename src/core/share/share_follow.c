@@ -1,0 +1,429 @@
+/* Share: each view follows what is written through the other. See share.h. */
+#include "list/list.h"
+#include "share/share_priv.h"
+
+enum {
+    BODY_MAX = KV_KEY_MAX + KV_VALUE_MAX + 64
+};
+
+#define NO_DATA BYTES_LITERAL("")
+
+/* ---- beginning and end ----------------------------------------------------------------------- */
+
+void share_work_begin(struct share_work *w, struct apply *a, enum share_way way)
+{
+    *w = (struct share_work){.a = a, .way = way};
+    buf_init(&w->before, KV_VALUE_MAX);
+    buf_init(&w->after, KV_VALUE_MAX);
+    buf_init(&w->body, BODY_MAX);
+}
+
+void share_work_all_or_none(struct share_work *w)
+{
+    w->undoes = w->a->undo == NULL; /* else it is a part of a command that does that */
+    if (w->undoes) {
+        undo_begin(&w->undo, w->a);
+    }
+}
+
+enum err share_work_end(struct share_work *w, enum err err)
+{
+    if (w->undoes) {
+        if (err == ERR_FULL || (err == ERR_OK && w->undo.err != ERR_OK)) {
+            err = apply_refuse(w->a, ERR_TOO_LARGE, "all of it together changes too much");
+        }
+        enum err ended = undo_end(&w->undo, w->a, err == ERR_OK && w->a->result->err == ERR_OK);
+        err = err == ERR_OK ? ended : err;
+    }
+    buf_done(&w->before);
+    buf_done(&w->after);
+    buf_done(&w->body);
+    return err;
+}
+
+/* ---- keys ------------------------------------------------------------------------------------ */
+
+/* What the key has, in `copy`. */
+static enum err copy_value(struct share_work *w, struct bytes key, struct buf *copy,
+                           struct share_value *ret_value)
+{
+    uint64_t index = 0;
+    enum err err = share_value_get(w->a->txn, key, ret_value, &index);
+    buf_clear(copy);
+    err = err == ERR_OK ? buf_append(copy, ret_value->data) : err;
+    ret_value->data = copy->len > 0 ? buf_bytes(copy) : NO_DATA;
+    return err;
+}
+
+/* A command of core/kv about this key, and what it has changed into the history. */
+static enum err run_on_key(struct share_work *w, struct bytes key, uint16_t kind, struct bytes body,
+                           bool *ret_changed)
+{
+    struct share_event event = {.way = w->way, .key = key};
+    enum err err = copy_value(w, key, &w->before, &event.before);
+    if (err == ERR_OK) {
+        err = kv_apply(w->a, kind, body);
+    }
+    if (err == ERR_OK) {
+        err = copy_value(w, key, &w->after, &event.after);
+    }
+    *ret_changed = err == ERR_OK && !share_value_eq(&event.before, &event.after);
+    return *ret_changed ? share_history_add(w->a, &event) : err;
+}
+
+/* The value may be borrowed from the transaction. The command's result stays as it is. */
+static enum err write_key(struct share_work *w, struct bytes key, const struct share_value *value,
+                          bool *ret_changed)
+{
+    const struct kv_put put = {.key = key, .value = value->data, .flags = value->flags};
+    uint64_t result = w->a->result->value;
+    buf_clear(&w->body);
+    enum err err = value->there ? kv_put_encode(&put, &w->body)
+                                : kv_delete_encode(&(struct kv_delete){.key = key}, &w->body);
+    if (err == ERR_OK) {
+        err = run_on_key(w, key, value->there ? KV_CMD_PUT : KV_CMD_DELETE, buf_bytes(&w->body),
+                         ret_changed);
+    }
+    w->a->result->value = result;
+    return err;
+}
+
+bool share_shows(const struct tree_node *node)
+{
+    const struct tree_client anybody = {0};
+    return tree_kind_lasts(node->kind) && tree_may(node->acl, &anybody, TREE_READ);
+}
+
+enum err share_to_key(struct share_work *w, const struct share_name *name, bool was_set)
+{
+    struct tree_node node;
+    struct share_value value;
+    uint64_t index = 0;
+    bool changed = false;
+    enum err err = tree_get(w->a->txn, share_path(name), &node);
+    bool shown = err == ERR_OK && share_shows(&node) && node.data.len <= KV_VALUE_MAX;
+    if (err == ERR_OK || err == ERR_NOT_FOUND) {
+        err = share_value_get(w->a->txn, share_key(name), &value, &index);
+    }
+    if (err != ERR_OK) {
+        return err;
+    }
+    value.there = shown && (node.data.len > 0 || value.there || was_set);
+    value.data = shown ? node.data : NO_DATA;
+    return write_key(w, share_key(name), &value, &changed);
+}
+
+/* ---- nodes ----------------------------------------------------------------------------------- */
+
+/* A join is the operator's doing, who may do everything. */
+static enum err do_in_tree(struct share_work *w, enum tree_op_kind kind, struct bytes path,
+                           struct bytes data)
+{
+    const struct tree_id super = {BYTES_LITERAL("super"), NO_DATA};
+    const struct tree_client client = {.id_count = w->way == SHARE_BY_JOIN ? 1 : 0, .ids = &super};
+    const struct tree_op op = {
+        .kind = kind, .path = path, .data = data, .acl = tree_acl_open(), .version = -1};
+    return tree_do(w->a, &client, &op, &w->refused);
+}
+
+/* With the folders that are missing above it. */
+static enum err make_znode(struct share_work *w, struct bytes path, struct bytes data)
+{
+    struct tree_node node;
+    struct bytes there = tree_parent(path);
+    enum err err = ERR_OK;
+    while ((err = tree_get(w->a->txn, there, &node)) == ERR_NOT_FOUND) {
+        there = tree_parent(there);
+    }
+    for (size_t end = there.len + 1; err == ERR_OK && w->refused == TREE_OK; end++) {
+        if (end == path.len) {
+            return do_in_tree(w, TREE_OP_CREATE, path, data);
+        }
+        if (path.data[end] == '/') {
+            err = do_in_tree(w, TREE_OP_CREATE, bytes_of(path.data, end), NO_DATA);
+        }
+    }
+    return err;
+}
+
+/* Deletes the folders above a path that have nothing in them any more, as far as that is allowed:
+ * Spring would take them for empty properties. That of the prefix stays. */
+static enum err prune_above(struct share_work *w, struct bytes path)
+{
+    size_t prefix_len = 0;
+    enum err err = share_prefix_of(w->a->txn, bytes_from(path, 1), &prefix_len);
+    while (err == ERR_OK && w->refused == TREE_OK && tree_parent(path).len > prefix_len) {
+        struct tree_node node;
+        struct share_value value = {0};
+        uint64_t index = 0;
+        path = tree_parent(path);
+        err = tree_get(w->a->txn, path, &node);
+        if (err == ERR_OK) {
+            err = share_value_get(w->a->txn, bytes_from(path, 1), &value, &index);
+        }
+        if (err != ERR_OK || value.there || node.data.len > 0 || node.stat.children > 0 ||
+            !share_shows(&node)) {
+            break;
+        }
+        err = do_in_tree(w, TREE_OP_DELETE, path, NO_DATA);
+    }
+    w->refused = TREE_OK;
+    return err;
+}
+
+enum err share_to_znode(struct share_work *w, const struct share_name *name)
+{
+    struct bytes path = share_path(name);
+    struct share_value value;
+    struct tree_node node;
+    w->refused = TREE_OK;
+    enum err err = copy_value(w, share_key(name), &w->after, &value);
+    if (err == ERR_OK) {
+        err = tree_get(w->a->txn, path, &node);
+    }
+    if (err == ERR_NOT_FOUND) {
+        return value.there ? make_znode(w, path, value.data) : ERR_OK;
+    }
+    if (err != ERR_OK || (!share_shows(&node) && !value.there)) {
+        return err;
+    }
+    if (!share_shows(&node)) {
+        w->refused = tree_kind_lasts(node.kind) ? TREE_NO_AUTH : TREE_NODE_EXISTS;
+        return ERR_OK;
+    }
+    if (value.there || node.stat.children > 0) {
+        return bytes_eq(node.data, value.data) ? ERR_OK
+                                               : do_in_tree(w, TREE_OP_SET, path, value.data);
+    }
+    err = do_in_tree(w, TREE_OP_DELETE, path, NO_DATA);
+    return err == ERR_OK && w->refused == TREE_OK ? prune_above(w, path) : err;
+}
+
+/* The same, and what the tree refuses refuses the command. */
+static enum err tell_tree(struct share_work *w, const struct share_name *name)
+{
+    struct bytes path = share_path(name);
+    enum err err = share_to_znode(w, name);
+    if (err != ERR_OK || w->refused == TREE_OK) {
+        return err;
+    }
+    if (w->refused == TREE_NO_AUTH) {
+        return apply_refuse_about(w->a, ERR_DENIED,
+                                  "Permission denied by an access list of ZooKeeper's", path);
+    }
+    return w->refused == TREE_QUOTA_EXCEEDED
+               ? apply_refuse_about(w->a, ERR_TOO_LARGE, "a quota of ZooKeeper's is reached", path)
+               : apply_refuse_about(w->a, ERR_CONFLICT,
+                                    "an ephemeral znode, or one with a time to live, is in the way",
+                                    path);
+}
+
+/* ---- both ------------------------------------------------------------------------------------ */
+
+static enum err write_both(struct share_work *w, const struct share_name *name,
+                           const struct share_value *value)
+{
+    bool changed = false;
+    enum err err = write_key(w, share_key(name), value, &changed);
+    return err == ERR_OK && (changed || value->there) ? tell_tree(w, name) : err;
+}
+
+static enum err write_item(struct share_work *w, struct share_item *item)
+{
+    struct share_name name;
+    struct share_value now;
+    uint64_t index = 0;
+    size_t prefix_len = 0;
+    if (!share_name_of(item->key, &name)) {
+        return apply_refuse_about(w->a, ERR_BAD_INPUT, "no znode can have this name", item->key);
+    }
+    enum err err = share_prefix_of(w->a->txn, item->key, &prefix_len);
+    if (err == ERR_OK && prefix_len == 0) {
+        return apply_refuse_about(w->a, ERR_NOT_FOUND, "the key is not shared", item->key);
+    }
+    if (err == ERR_OK) {
+        err = share_value_get(w->a->txn, item->key, &now, &index);
+    }
+    if (err != ERR_OK) {
+        return err;
+    }
+    if (item->has_cas && item->cas != index) {
+        return apply_refuse_about(w->a, ERR_CONFLICT, "the key was changed meanwhile", item->key);
+    }
+    item->value.flags = item->keeps_flags ? now.flags : item->value.flags;
+    return write_both(w, &name, &item->value);
+}
+
+enum err share_write_items(struct share_work *w, struct bytes items)
+{
+    struct share_history history;
+    struct share_item item;
+    struct reader r = reader_of(items);
+    enum err err = ERR_OK;
+    while (err == ERR_OK && w->a->result->err == ERR_OK && share_item_next(&r, &item)) {
+        err = write_item(w, &item);
+    }
+    if (err == ERR_OK && w->a->result->err == ERR_OK) {
+        err = share_history_get(w->a->txn, &history);
+        w->a->result->value = history.last;
+    }
+    return err;
+}
+
+/* ---- commands of keys ------------------------------------------------------------------------ */
+
+/* The shared keys of a subtree that one step removes. */
+struct doomed {
+    struct table_allowance left;
+    bool more;
+    struct buf keys; /* each with its length behind it, u16: they are taken from the end */
+};
+
+static enum err doom_key(void *context, struct bytes key, const struct kv_record *record)
+{
+    struct doomed *doomed = context;
+    struct writer w = writer_of(&doomed->keys);
+    doomed->more = table_is_spent(&doomed->left);
+    if (doomed->more) {
+        return ERR_CANCELED;
+    }
+    table_spend(&doomed->left, 1, key.len + record->value.len);
+    write_raw(&w, key);
+    write_u16(&w, (uint16_t)key.len);
+    return w.err;
+}
+
+static enum err doom_keys(struct table_txn *txn, struct bytes subtree, struct doomed *doomed)
+{
+    struct bytes list;
+    struct bytes prefix;
+    enum err err = share_prefixes(txn, &list);
+    for (struct reader r = reader_of(list); err == ERR_OK && share_next_name(&r, &prefix);) {
+        if (share_overlap(prefix, subtree)) {
+            err = kv_scan(txn, prefix.len > subtree.len ? prefix : subtree, doom_key, doomed);
+        }
+    }
+    return err == ERR_CANCELED ? ERR_OK : err;
+}
+
+/* Children before their parents, which would else become folders first. */
+static enum err remove_doomed(struct share_work *w, struct bytes keys)
+{
+    const struct share_value none = {0};
+    enum err err = ERR_OK;
+    while (err == ERR_OK && w->a->result->err == ERR_OK && keys.len > 0) {
+        struct share_name name;
+        size_t len = get_u16(keys.data + keys.len - sizeof(uint16_t));
+        keys.len -= len + sizeof(uint16_t);
+        struct bytes key = bytes_of(keys.data + keys.len, len);
+        if (share_name_of(key, &name)) {
+            err = write_both(w, &name, &none);
+        } else {
+            buf_clear(&w->body);
+            err = kv_delete_encode(&(struct kv_delete){.key = key}, &w->body);
+            err = err == ERR_OK ? kv_apply(w->a, KV_CMD_DELETE, buf_bytes(&w->body)) : err;
+        }
+    }
+    return err;
+}
+
+/* What is not shared of it goes with the last step. */
+static enum err remove_subtree(struct apply *a, struct bytes subtree, uint16_t kind,
+                               struct bytes body)
+{
+    struct share_work w;
+    struct doomed doomed = {.left = {SHARE_STEP_KEYS, SHARE_STEP_BYTES}};
+    buf_init(&doomed.keys, SHARE_STEP_KEYS * (KV_KEY_MAX + sizeof(uint16_t)));
+    enum err err = doom_keys(a->txn, subtree, &doomed);
+    if (err != ERR_OK || doomed.keys.len == 0) {
+        buf_done(&doomed.keys);
+        return err == ERR_OK ? kv_apply(a, kind, body) : err;
+    }
+    share_work_begin(&w, a, SHARE_BY_CONSUL);
+    share_work_all_or_none(&w);
+    err = remove_doomed(&w, buf_bytes(&doomed.keys));
+    if (err == ERR_OK && a->result->err == ERR_OK && !doomed.more) {
+        err = kv_apply(a, kind, body);
+    }
+    if (a->result->err == ERR_OK) {
+        a->result->value = doomed.more ? SHARE_UNFINISHED : KV_UNCOUNTED;
+    }
+    buf_done(&doomed.keys);
+    return share_work_end(&w, err);
+}
+
+enum err share_kv_apply(struct apply *a, uint16_t kind, struct bytes body)
+{
+    struct share_name name;
+    struct share_work w;
+    struct bytes key;
+    size_t prefix_len = 0;
+    bool changed = false;
+    if (!table_may_have_rows(a->txn, TABLE_SHARED) || !kv_command_key(body, &key)) {
+        return kv_apply(a, kind, body);
+    }
+    if (kind == KV_CMD_DELETE_TREE || kind == KV_CMD_REMOVE_TREE) {
+        return remove_subtree(a, key, kind, body);
+    }
+    enum err err = share_prefix_of(a->txn, key, &prefix_len);
+    if (err != ERR_OK || prefix_len == 0 || !share_name_of(key, &name)) {
+        return err == ERR_OK ? kv_apply(a, kind, body) : err;
+    }
+    share_work_begin(&w, a, SHARE_BY_CONSUL);
+    share_work_all_or_none(&w);
+    err = run_on_key(&w, key, kind, body, &changed);
+    bool is_put = kind == KV_CMD_PUT && a->result->value != 0; /* a join may not have come here */
+    return share_work_end(&w, err == ERR_OK && (changed || is_put) ? tell_tree(&w, &name) : err);
+}
+
+/* ---- commands of the tree -------------------------------------------------------------------- */
+
+struct keys_twin {
+    struct tree_twin twin;
+    struct apply *a;
+    bool by_client;
+    struct bytes prefixes;
+};
+
+static bool twin_covers(const struct tree_twin *twin, struct bytes path)
+{
+    const struct keys_twin *keys = CONTAINER_OF_CONST(twin, struct keys_twin, twin);
+    return share_prefix_in(keys->prefixes, bytes_from(path, 1)) > 0;
+}
+
+static enum err twin_follow(struct tree_twin *twin, enum tree_event event, struct bytes path)
+{
+    const struct keys_twin *keys = CONTAINER_OF(twin, struct keys_twin, twin);
+    struct share_name name;
+    struct share_work w;
+    if (!twin_covers(twin, path) || !share_name_of(bytes_from(path, 1), &name)) {
+        return ERR_OK;
+    }
+    share_work_begin(&w, keys->a, SHARE_BY_ZOOKEEPER);
+    return share_work_end(&w, share_to_key(&w, &name, keys->by_client && event == TREE_EVENT_DATA));
+}
+
+/* The ends of sessions need no twin: their nodes are no keys. */
+enum err share_tree_apply(struct apply *a, uint16_t kind, struct bytes body)
+{
+    uint8_t copy[SHARE_PREFIXES_MAX * (SHARE_PREFIX_MAX + 2)];
+    struct bytes list = {NULL, 0};
+    bool follows = kind == TREE_CMD_CHANGE || kind == TREE_CMD_REAP || kind == TREE_CMD_AGAIN;
+    follows = follows && table_may_have_rows(a->txn, TABLE_SHARED);
+    enum err err = follows ? share_prefixes(a->txn, &list) : ERR_OK;
+    if (err != ERR_OK || list.len == 0) {
+        return err == ERR_OK ? tree_apply(a, kind, body) : err;
+    }
+    if (list.len > sizeof(copy)) {
+        return ERR_CORRUPT;
+    }
+    memcpy(copy, list.data, list.len);
+    struct keys_twin keys = {.twin = {1 + KV_KEY_MAX, KV_VALUE_MAX, twin_covers, twin_follow},
+                             .a = a,
+                             .by_client = kind == TREE_CMD_CHANGE,
+                             .prefixes = bytes_of(copy, list.len)};
+    a->twin = &keys.twin;
+    err = tree_apply(a, kind, body);
+    a->twin = NULL;
+    return err;
+}

@@ -1,0 +1,203 @@
+/* Share: the history, a row for each key that an entry has changed. See share.h. */
+#include "share/share_priv.h"
+
+enum {
+    EVENT_PREFIX = 'h',
+    EVENT_HEAD = 1 + sizeof(uint64_t),
+    HEAD_BYTES = 1 + 5 * sizeof(uint64_t),
+    FORGET_AT_ONCE = 256 /* rows, for each new one */
+};
+
+#define HEAD_KEY BYTES_LITERAL("n")
+#define EVENTS   bytes_of(&(uint8_t){EVENT_PREFIX}, 1)
+
+struct head {
+    struct share_history history;
+    uint64_t entry; /* that the last version is of */
+    uint64_t rows;
+    uint64_t bytes;
+};
+
+static bool head_decode(struct bytes row, struct head *ret_head)
+{
+    struct reader r = share_row_open(row);
+    ret_head->history.last = read_u64(&r);
+    ret_head->entry = read_u64(&r);
+    ret_head->history.floor = read_u64(&r);
+    ret_head->rows = read_u64(&r);
+    ret_head->bytes = read_u64(&r);
+    return apply_body_whole(&r);
+}
+
+static enum err head_get(struct table_txn *txn, struct head *ret_head)
+{
+    struct bytes row;
+    enum err err = table_get(txn, TABLE_SHARED, HEAD_KEY, &row);
+    *ret_head = (struct head){.entry = 0};
+    if (err != ERR_OK) {
+        return err == ERR_NOT_FOUND ? ERR_OK : err;
+    }
+    return head_decode(row, ret_head) ? ERR_OK : ERR_CORRUPT;
+}
+
+static enum err head_put(struct table_txn *txn, const struct head *head)
+{
+    uint8_t row[HEAD_BYTES] = {SHARE_ROW_VERSION};
+    put_u64(row + 1, head->history.last);
+    put_u64(row + 9, head->entry);
+    put_u64(row + 17, head->history.floor);
+    put_u64(row + 25, head->rows);
+    put_u64(row + 33, head->bytes);
+    return table_put(txn, TABLE_SHARED, HEAD_KEY, bytes_of(row, sizeof(row)));
+}
+
+enum err share_history_get(struct table_txn *txn, struct share_history *ret_history)
+{
+    struct head head;
+    enum err err = head_get(txn, &head);
+    *ret_history = head.history;
+    return err;
+}
+
+static bool event_decode(struct bytes key, struct bytes row, struct share_event *ret_event)
+{
+    if (key.len <= EVENT_HEAD || key.len > EVENT_HEAD + KV_KEY_MAX || key.data[0] != EVENT_PREFIX) {
+        return false;
+    }
+    struct reader r = share_row_open(row);
+    ret_event->version = get_u64_be(key.data + 1);
+    ret_event->key = bytes_from(key, EVENT_HEAD);
+    ret_event->time_ms = read_u64(&r);
+    uint8_t way = read_u8(&r);
+    ret_event->way = (enum share_way)way;
+    ret_event->who = read_blob(&r, SHARE_WHO_MAX);
+    ret_event->before = share_value_read(&r);
+    ret_event->after = share_value_read(&r);
+    return apply_body_whole(&r) && way >= SHARE_BY_CONSUL && way <= SHARE_BY_JOIN;
+}
+
+/* ---- writing --------------------------------------------------------------------------------- */
+
+static bool is_too_much(const struct head *head)
+{
+    return head->rows > SHARE_HISTORY_ROWS || head->bytes > SHARE_HISTORY_BYTES;
+}
+
+static enum err forget_oldest(struct table_txn *txn, struct head *head)
+{
+    uint8_t key[EVENT_HEAD + KV_KEY_MAX];
+    struct table_scan scan;
+    enum err err = table_scan(&scan, txn, TABLE_SHARED, EVENTS);
+    for (uint32_t i = 0; err == ERR_OK && i < FORGET_AT_ONCE && is_too_much(head); i++) {
+        size_t len = scan.key.len;
+        if (len <= EVENT_HEAD || len > sizeof(key)) {
+            err = ERR_CORRUPT;
+            break;
+        }
+        memcpy(key, scan.key.data, len);
+        head->history.floor = get_u64_be(key + 1);
+        head->rows--;
+        head->bytes -= len + scan.value.len;
+        err = table_delete(txn, TABLE_SHARED, bytes_of(key, len));
+        err = err == ERR_OK ? table_scan_next(&scan) : err;
+    }
+    table_scan_end(&scan);
+    return err == ERR_NOT_FOUND ? ERR_OK : err;
+}
+
+/* Puts an event's row and counts it. */
+static enum err put_event(struct apply *a, struct head *head, struct bytes key, struct bytes row)
+{
+    struct bytes old;
+    enum err err = table_get(a->txn, TABLE_SHARED, key, &old);
+    if (err != ERR_OK && err != ERR_NOT_FOUND) {
+        return err;
+    }
+    head->rows += err == ERR_OK ? 0 : 1;
+    head->bytes += err == ERR_OK ? row.len - old.len : key.len + row.len;
+    err = table_put_over(a->txn, TABLE_SHARED, key, row, err == ERR_OK ? &old : NULL);
+    if (err == ERR_OK && is_too_much(head)) {
+        err = forget_oldest(a->txn, head);
+    }
+    return err == ERR_OK ? head_put(a->txn, head) : err;
+}
+
+enum err share_history_add(struct apply *a, const struct share_event *event)
+{
+    uint8_t room[EVENT_HEAD + KV_KEY_MAX] = {EVENT_PREFIX};
+    struct bytes key = bytes_of(room, EVENT_HEAD + event->key.len);
+    struct share_event first = *event;
+    struct bytes row;
+    struct head head;
+    enum err err = head_get(a->txn, &head);
+    bool goes_on = head.entry == a->index;
+    head.history.last += goes_on ? 0 : 1;
+    head.entry = a->index;
+    put_u64_be(room + 1, head.history.last);
+    memcpy(room + EVENT_HEAD, event->key.data, event->key.len);
+    if (err == ERR_OK && goes_on) { /* it may have changed this key before */
+        err = table_get(a->txn, TABLE_SHARED, key, &row);
+        err = err == ERR_OK && !event_decode(key, row, &first) ? ERR_CORRUPT : err;
+    }
+    if (err != ERR_OK && err != ERR_NOT_FOUND) {
+        return err;
+    }
+    buf_clear(a->record);
+    struct writer w = writer_of(a->record);
+    write_u8(&w, SHARE_ROW_VERSION);
+    write_u64(&w, a->time_ms);
+    write_u8(&w, (uint8_t)event->way);
+    write_blob(&w, a->principal);
+    share_value_write(&w, &first.before);
+    share_value_write(&w, &event->after);
+    return w.err == ERR_OK ? put_event(a, &head, key, buf_bytes(a->record)) : w.err;
+}
+
+/* The counts are made anew, and the entries of another log mean nothing here. */
+enum err share_history_again(struct apply *a, struct bytes key, struct bytes row)
+{
+    struct share_event event;
+    struct head given;
+    struct head head;
+    enum err err = head_get(a->txn, &head);
+    if (err != ERR_OK) {
+        return err;
+    }
+    if (event_decode(key, row, &event)) {
+        return put_event(a, &head, key, row);
+    }
+    if (!bytes_eq(key, HEAD_KEY) || !head_decode(row, &given)) {
+        return share_refuse_malformed(a);
+    }
+    head.history.last = given.history.last;
+    if (given.history.floor > head.history.floor) {
+        head.history.floor = given.history.floor;
+    }
+    return head_put(a->txn, &head);
+}
+
+/* ---- reading --------------------------------------------------------------------------------- */
+
+struct event_visit {
+    struct bytes prefix;
+    share_event_fn *visit;
+    void *context;
+};
+
+static enum err visit_event(void *context, struct bytes key, struct bytes row)
+{
+    const struct event_visit *events = context;
+    struct share_event event;
+    if (!event_decode(key, row, &event)) {
+        return ERR_CORRUPT;
+    }
+    return bytes_has_prefix(event.key, events->prefix) ? events->visit(events->context, &event)
+                                                       : ERR_OK;
+}
+
+enum err share_events(struct table_txn *txn, struct bytes prefix, share_event_fn *visit,
+                      void *context)
+{
+    struct event_visit events = {prefix, visit, context};
+    return table_each(txn, TABLE_SHARED, EVENTS, visit_event, &events);
+}

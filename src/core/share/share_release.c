@@ -1,0 +1,423 @@
+/* Share: releases begin, get their readers, and end. See share.h.
+ *
+ * Row of TABLE_RELEASES, by prefix: version u8 = 1 | revision u32 | has readers u8 | time u64 | who
+ * blob | label blob | service blob | items blob | {address blob | reads u8 | index u64} ...
+ * Those who read come first, then the others, the last to leave first.
+ *
+ * Bodies, after version u8 = 1:
+ *   release:  prefix blob | label blob | service blob | items
+ *   readers:  prefix blob | revision u32 | {address blob} ... */
+#include "share/share_priv.h"
+
+enum {
+    FORMER_MAX = SHARE_READERS_MAX, /* readers that are remembered besides */
+    READERS_BYTES = (SHARE_READERS_MAX + FORMER_MAX) * (SHARE_ADDRESS_MAX + 16),
+    KEYS_BYTES = 2 * SHARE_RELEASE_KEYS * (KV_KEY_MAX + 4)
+};
+
+enum err share_release_encode(const struct share_release *release, struct buf *to)
+{
+    enum err err = share_prefix_encode(release->prefix, to);
+    struct writer w = writer_of(to);
+    write_blob(&w, release->label);
+    write_blob(&w, release->service);
+    write_raw(&w, release->items);
+    return err == ERR_OK ? w.err : err;
+}
+
+enum err share_readers_encode(struct bytes prefix, uint32_t revision, struct bytes addresses,
+                              struct buf *to)
+{
+    enum err err = share_prefix_encode(prefix, to);
+    struct writer w = writer_of(to);
+    write_u32(&w, revision);
+    write_raw(&w, addresses);
+    return err == ERR_OK ? w.err : err;
+}
+
+/* ---- one change of a row --------------------------------------------------------------------- */
+
+struct edit {
+    struct apply *a;
+    struct share_release release; /* what it becomes; borrows `old` */
+    struct buf old;               /* a copy of its row; empty: it has none */
+    struct buf readers;           /* what they become */
+    struct buf addresses;         /* whose view changes */
+    struct buf keys;              /* in which */
+};
+
+/* Ended with edit_end in every case. */
+static enum err edit_begin(struct edit *edit, struct apply *a, struct bytes prefix)
+{
+    struct bytes row;
+    *edit = (struct edit){.a = a, .release = {.prefix = prefix}};
+    buf_init(&edit->old, TABLE_VALUE_MAX);
+    buf_init(&edit->readers, READERS_BYTES);
+    buf_init(&edit->addresses, READERS_BYTES);
+    buf_init(&edit->keys, KEYS_BYTES);
+    enum err err = table_get(a->txn, TABLE_RELEASES, prefix, &row);
+    if (err != ERR_OK) {
+        return err == ERR_NOT_FOUND ? ERR_OK : err;
+    }
+    err = buf_append(&edit->old, row);
+    return err == ERR_OK ? share_release_decode(prefix, buf_bytes(&edit->old), &edit->release)
+                         : err;
+}
+
+static enum err edit_end(struct edit *edit, enum err err)
+{
+    buf_done(&edit->old);
+    buf_done(&edit->readers);
+    buf_done(&edit->addresses);
+    buf_done(&edit->keys);
+    return err;
+}
+
+/* is_news: its view changes with this entry. */
+static void edit_reader(struct edit *edit, const struct share_reader *reader, bool is_news)
+{
+    struct writer readers = writer_of(&edit->readers);
+    struct writer addresses = writer_of(&edit->addresses);
+    write_blob(&readers, reader->address);
+    write_u8(&readers, reader->reads ? 1 : 0);
+    write_u64(&readers, is_news ? edit->a->index : reader->index);
+    if (is_news) {
+        write_blob(&addresses, reader->address);
+    }
+    CHECK(readers.err == ERR_OK && addresses.err == ERR_OK); /* they are counted */
+}
+
+/* Those who are not among these addresses read no more. */
+static void edit_former(struct edit *edit, struct bytes addresses, bool tells)
+{
+    struct share_reader reader;
+    struct reader r = reader_of(edit->release.readers);
+    for (uint32_t count = 0; count < FORMER_MAX && share_reader_next(&r, &reader);) {
+        if (!share_list_has(addresses, reader.address)) {
+            bool leaves = reader.reads;
+            reader.reads = false;
+            edit_reader(edit, &reader, leaves && tells);
+            count++;
+        }
+    }
+}
+
+/* Those of these keys that are there, but for those that `unless` has with the same value; with
+ * any, when the values do not count. */
+static enum err edit_keys(struct edit *edit, struct bytes items, struct bytes unless, bool any)
+{
+    struct share_item item;
+    struct share_item other;
+    struct writer w = writer_of(&edit->keys);
+    enum err err = ERR_OK;
+    for (struct reader r = reader_of(items); err == ERR_OK && share_item_next(&r, &item);) {
+        struct share_value value;
+        uint64_t index = 0;
+        bool stays = share_item_find(unless, item.key, &other) &&
+                     (any || bytes_eq(other.value.data, item.value.data));
+        err = share_value_get(edit->a->txn, item.key, &value, &index);
+        if (value.there && !stays) {
+            write_blob(&w, item.key);
+        }
+    }
+    return err == ERR_OK ? w.err : err;
+}
+
+static enum err edit_store(struct edit *edit)
+{
+    struct apply *a = edit->a;
+    const struct share_release *release = &edit->release;
+    buf_clear(a->record);
+    struct writer w = writer_of(a->record);
+    write_u8(&w, SHARE_ROW_VERSION);
+    write_u32(&w, release->revision);
+    write_u8(&w, release->has_readers ? 1 : 0);
+    write_u64(&w, release->time_ms);
+    write_blob(&w, release->who);
+    write_blob(&w, release->label);
+    write_blob(&w, release->service);
+    write_blob(&w, release->items);
+    write_raw(&w, buf_bytes(&edit->readers));
+    enum err err = w.err;
+    if (err == ERR_OK) {
+        err = table_put(a->txn, TABLE_RELEASES, release->prefix, buf_bytes(a->record));
+    }
+    buf_clear(a->record);
+    write_blob(&w, buf_bytes(&edit->addresses));
+    write_blob(&w, buf_bytes(&edit->keys));
+    if (err == ERR_OK) {
+        apply_report(a, &(struct apply_change){.table = TABLE_RELEASES,
+                                               .key = release->prefix,
+                                               .more = buf_bytes(a->record)});
+    }
+    return err == ERR_OK ? w.err : err;
+}
+
+/* ---- all rows -------------------------------------------------------------------------------- */
+
+struct survey {
+    struct bytes prefix;
+    bool others;
+    bool overlaps;
+    uint32_t count;
+    struct share_release oldest; /* of those that have ended; without a prefix: there is none */
+};
+
+static enum err survey_release(void *context, const struct share_release *release)
+{
+    struct survey *survey = context;
+    bool counts = !survey->others || !bytes_eq(release->prefix, survey->prefix);
+    survey->count++;
+    if (release->items.len > 0) {
+        survey->overlaps |= counts && share_overlap(release->prefix, survey->prefix);
+    } else if (survey->oldest.prefix.len == 0 || release->time_ms < survey->oldest.time_ms) {
+        survey->oldest = *release;
+    }
+    return ERR_OK;
+}
+
+enum err share_release_overlaps(struct table_txn *txn, struct bytes prefix, bool others,
+                                bool *ret_overlaps)
+{
+    struct survey survey = {.prefix = prefix, .others = others};
+    enum err err = share_releases(txn, survey_release, &survey);
+    *ret_overlaps = survey.overlaps;
+    return err;
+}
+
+/* For one more row; or the command is refused. */
+static enum err make_room(struct apply *a)
+{
+    struct survey survey = {.count = 0};
+    struct share_name oldest;
+    enum err err = share_releases(a->txn, survey_release, &survey);
+    if (err != ERR_OK || survey.count < SHARE_RELEASES_MAX) {
+        return err;
+    }
+    if (survey.oldest.prefix.len == 0) {
+        return apply_refuse(a, ERR_TOO_LARGE, "as many releases are open as can be");
+    }
+    (void)share_name_of(survey.oldest.prefix, &oldest); /* a copy; it need not be a path */
+    return table_delete(a->txn, TABLE_RELEASES, share_key(&oldest));
+}
+
+/* ---- releasing ------------------------------------------------------------------------------- */
+
+/* Whether all have a value, are under the prefix, and are few enough. */
+static bool items_may_be(struct bytes items, struct bytes prefix)
+{
+    struct share_item item;
+    struct share_item first;
+    struct reader r = reader_of(items);
+    uint32_t count = 0;
+    while (share_item_next(&r, &item)) {
+        if (!item.value.there || item.has_cas || !bytes_has_prefix(item.key, prefix) ||
+            ++count > SHARE_RELEASE_KEYS || !share_item_find(items, item.key, &first) ||
+            first.key.data != item.key.data) {
+            return false;
+        }
+    }
+    return reader_ok(&r) && items.len <= SHARE_RELEASE_BYTES;
+}
+
+static enum err check_released_keys(struct apply *a, const struct share_release *release)
+{
+    struct share_item item;
+    size_t prefix_len = 0;
+    enum err err = share_prefix_of(a->txn, release->prefix, &prefix_len);
+    if (err == ERR_OK && prefix_len == 0) {
+        return apply_refuse_about(a, ERR_NOT_FOUND, "it is not under a shared prefix",
+                                  release->prefix);
+    }
+    for (struct reader r = reader_of(release->items);
+         err == ERR_OK && share_item_next(&r, &item);) {
+        struct share_name name;
+        struct share_value value;
+        uint64_t index = 0;
+        err = share_value_get(a->txn, item.key, &value, &index);
+        if (err == ERR_OK && (!value.there || !share_name_of(item.key, &name))) {
+            return apply_refuse_about(
+                a, ERR_NOT_FOUND, "set the value for everybody first; there is no such shared key",
+                item.key);
+        }
+    }
+    return err;
+}
+
+static enum err check_release(struct edit *edit, const struct share_release *release)
+{
+    struct apply *a = edit->a;
+    const struct share_release *open = &edit->release;
+    bool overlaps = false;
+    if (open->items.len > 0 &&
+        (!bytes_eq(open->label, release->label) || !bytes_eq(open->service, release->service))) {
+        return apply_refuse_about(a, ERR_CONFLICT, "a release for other instances is open there",
+                                  open->label);
+    }
+    enum err err = share_release_overlaps(a->txn, release->prefix, true, &overlaps);
+    if (err == ERR_OK && overlaps) {
+        return apply_refuse(a, ERR_CONFLICT, "the prefix overlaps that of an open release");
+    }
+    if (err == ERR_OK) {
+        err = check_released_keys(a, release);
+    }
+    return err == ERR_OK && a->result->err == ERR_OK && edit->old.len == 0 ? make_room(a) : err;
+}
+
+static enum err open_release(struct edit *edit, struct share_release *release)
+{
+    struct share_reader reader;
+    const struct share_release *old = &edit->release;
+    enum err err = edit_keys(edit, release->items, old->items, false);
+    if (err == ERR_OK) {
+        err = edit_keys(edit, old->items, release->items, true);
+    }
+    if (err != ERR_OK || bytes_eq(release->items, old->items)) {
+        return err;
+    }
+    for (struct reader r = reader_of(old->readers); share_reader_next(&r, &reader);) {
+        edit_reader(edit, &reader, reader.reads && edit->keys.len > 0);
+    }
+    release->revision = old->revision + 1;
+    release->has_readers = old->items.len > 0 && old->has_readers;
+    release->time_ms = edit->a->time_ms;
+    release->who = edit->a->principal;
+    edit->release = *release;
+    return edit_store(edit);
+}
+
+static enum err apply_release(struct edit *edit, struct reader *r)
+{
+    struct share_release release = {.prefix = edit->release.prefix};
+    release.label = read_blob(r, SHARE_LABEL_MAX);
+    release.service = read_blob(r, SHARE_LABEL_MAX);
+    release.items = read_raw(r, reader_left(r));
+    if (!reader_ok(r) || release.label.len == 0 || release.items.len == 0 ||
+        !items_may_be(release.items, release.prefix)) {
+        return apply_refuse(edit->a, ERR_BAD_INPUT,
+                            "a release has a label, and 1 to 256 values of 1 MiB together");
+    }
+    enum err err = check_release(edit, &release);
+    return err == ERR_OK && edit->a->result->err == ERR_OK ? open_release(edit, &release) : err;
+}
+
+static bool addresses_may_be(struct bytes addresses)
+{
+    struct bytes address;
+    struct reader r = reader_of(addresses);
+    uint32_t count = 0;
+    while (share_next_name(&r, &address)) {
+        if (address.len > SHARE_ADDRESS_MAX || ++count > SHARE_READERS_MAX) {
+            return false;
+        }
+    }
+    return reader_ok(&r);
+}
+
+static enum err apply_readers(struct edit *edit, struct reader *r)
+{
+    struct bytes address;
+    uint32_t revision = read_u32(r);
+    struct bytes addresses = read_raw(r, reader_left(r));
+    if (!reader_ok(r) || !addresses_may_be(addresses)) {
+        return share_refuse_malformed(edit->a);
+    }
+    if (revision != edit->release.revision) {
+        return apply_refuse(edit->a, ERR_NOT_FOUND, "the release is another one by now");
+    }
+    for (struct reader list = reader_of(addresses); share_next_name(&list, &address);) {
+        struct share_reader reader;
+        bool did = share_reader_find(edit->release.readers, address, &reader) && reader.reads;
+        edit_reader(edit, &(struct share_reader){address, true, did ? reader.index : 0}, !did);
+    }
+    edit_former(edit, addresses, true);
+    edit->release.has_readers = true;
+    enum err err = edit_keys(edit, edit->release.items, (struct bytes){NULL, 0}, true);
+    return err == ERR_OK ? edit_store(edit) : err;
+}
+
+/* ---- ending ---------------------------------------------------------------------------------- */
+
+static enum err end_release(struct edit *edit, bool tells)
+{
+    const struct bytes none = {NULL, 0};
+    edit_former(edit, none, tells);
+    enum err err = tells ? edit_keys(edit, edit->release.items, none, true) : ERR_OK;
+    edit->release.items = none;
+    edit->release.time_ms = edit->a->time_ms;
+    return err == ERR_OK ? edit_store(edit) : err;
+}
+
+/* Its readers are told by the change of the keys, as everybody is. */
+static enum err promote_release(struct edit *edit)
+{
+    struct share_work w;
+    share_work_begin(&w, edit->a, SHARE_BY_PROMOTE);
+    share_work_all_or_none(&w);
+    enum err err = share_write_items(&w, edit->release.items);
+    if (err == ERR_OK && edit->a->result->err == ERR_OK) {
+        err = end_release(edit, false);
+    }
+    return share_work_end(&w, err);
+}
+
+static enum err apply_to_release(struct edit *edit, uint16_t kind, struct reader *r)
+{
+    if (kind == SHARE_CMD_RELEASE) {
+        return apply_release(edit, r);
+    }
+    if (edit->release.items.len == 0) {
+        return apply_refuse_about(edit->a, ERR_NOT_FOUND, "no release with this prefix is open",
+                                  edit->release.prefix);
+    }
+    if (kind == SHARE_CMD_READERS) {
+        return apply_readers(edit, r);
+    }
+    if (!apply_body_whole(r)) {
+        return share_refuse_malformed(edit->a);
+    }
+    return kind == SHARE_CMD_PROMOTE ? promote_release(edit) : end_release(edit, true);
+}
+
+enum err share_release_apply(struct apply *a, uint16_t kind, struct reader *r)
+{
+    struct edit edit;
+    if (kind < SHARE_CMD_RELEASE || kind > SHARE_CMD_WITHDRAW) {
+        return ERR_UNSUPPORTED;
+    }
+    struct bytes prefix = read_blob(r, KV_KEY_MAX);
+    if (prefix.len == 0) {
+        return share_refuse_malformed(a);
+    }
+    enum err err = edit_begin(&edit, a, prefix);
+    return edit_end(&edit, err == ERR_OK ? apply_to_release(&edit, kind, r) : err);
+}
+
+/* ---- out of a backup ------------------------------------------------------------------------- */
+
+/* Indices of another log mean nothing here: all views change with the restore. */
+static enum err put_release_again(struct edit *edit)
+{
+    struct share_reader reader;
+    struct reader r = reader_of(edit->release.readers);
+    for (uint32_t i = 0; i < SHARE_READERS_MAX && share_reader_next(&r, &reader); i++) {
+        if (reader.reads) {
+            edit_reader(edit, &reader, true);
+        }
+    }
+    enum err err = make_room(edit->a);
+    return err == ERR_OK && edit->a->result->err == ERR_OK ? edit_store(edit) : err;
+}
+
+enum err share_release_again(struct apply *a, struct bytes prefix, struct bytes row)
+{
+    struct share_release release;
+    struct edit edit;
+    if (share_release_decode(prefix, row, &release) != ERR_OK ||
+        !items_may_be(release.items, prefix)) {
+        return share_refuse_malformed(a);
+    }
+    enum err err = edit_begin(&edit, a, prefix);
+    edit.release = release;
+    return edit_end(&edit, err == ERR_OK ? put_release_again(&edit) : err);
+}

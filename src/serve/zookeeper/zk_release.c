@@ -1,0 +1,55 @@
+/* Clients for whom other values were released (core/share): what they read, and are told. */
+#include "releases/releases.h"
+#include "zookeeper/zk_priv.h"
+
+struct who_reads {
+    const struct zk_conn *conn;
+    char room[RELEASES_NODE_MAX];
+};
+
+static struct bytes address_of_client(void *context)
+{
+    struct who_reads *who = context;
+    return releases_reader(node_edge_node(who->conn->edge->node), who->conn->ip, who->room);
+}
+
+enum err zk_node_get(const struct zk_read *read, struct bytes path, struct tree_node *ret_node)
+{
+    struct who_reads who = {.conn = read->conn};
+    const struct share_ask ask = {.name = path, .address = address_of_client, .context = &who};
+    enum err err = tree_get(read->txn, path, ret_node);
+    return err == ERR_OK && tree_kind_lasts(ret_node->kind)
+               ? share_view_node(read->txn, &ask, ret_node)
+               : err;
+}
+
+static bool is_among(void *context, const struct watcher *watcher)
+{
+    const struct share_news *news = context;
+    struct who_reads who = {.conn = CONTAINER_OF_CONST(watcher, struct zk_conn, watcher)};
+    return share_list_has(news->addresses, address_of_client(&who));
+}
+
+/* Everybody may read what is shared. */
+static void tell_released(void *context, struct watcher *watcher, const struct watch_news *news)
+{
+    (void)context;
+    zk_watch_event(CONTAINER_OF(watcher, struct zk_conn, watcher), news->event, news->path);
+}
+
+void zk_release_changed(struct node_watch *watch, const struct apply_change *change)
+{
+    struct zk_edge *edge = CONTAINER_OF(watch, struct zk_edge, releases_feed);
+    struct share_news news = share_news(change->more);
+    struct watch_some some = {.is_meant = is_among, .tell = tell_released, .context = &news};
+    uint8_t path[1 + KV_KEY_MAX] = {'/'};
+    struct reader keys = reader_of(news.keys);
+    struct bytes key;
+    while (news.addresses.len > 0 && share_next_name(&keys, &key)) {
+        CHECK(key.len > 0 && key.len <= KV_KEY_MAX); /* apply has seen that they are there */
+        memcpy(path + 1, key.data, key.len);
+        some.path = bytes_of(path, 1 + key.len);
+        watches_tell_some(&edge->watches, &some);
+    }
+    metric_gauge_set(&edge->metrics.watches, (int64_t)edge->watches.counted);
+}
