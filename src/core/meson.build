@@ -12,6 +12,7 @@ foreach module : [
   'shape',
   'balance',
   'breaker',
+  'flap',
   'limit',
   'budget',
   'route',

@@ -61,7 +61,7 @@ def every_node_tells_what_has_changed():
             check(failed["reason"].endswith(': the disk "x" is full'), failed)
             check(told(node, event="setting_changed", setting="zookeeper.fresh_reads", value="1", who="anonymous"), "a setting")
             for event in ("instance_came", "instance_gone"):
-                check(told(node, event=event, instance="o-1", who="anonymous"), f"{event}: by whom")
+                check(told(node, event=event, instance="o-1", who="anonymous@127.0.0.1"), f"{event}: by whom")
             check(told(node, event="routes_changed", version="1", who="anonymous"), "a route")
             check('reason="Service \'Orders\' check: the disk \\"x\\" is full"' in node.log(), "the log has it, too")
         killed = cluster.leader()

@@ -155,7 +155,8 @@ def waiting_queries_wake_and_no_index_goes_back():
         for thread in threads:
             thread.join()
         for node, target, before, after, at in woken:
-            check(before < after == index, f"node {node}, {target}: {before}, then {after}; restored at {index}")
+            # Indices of the catalog are the node's own.
+            check(before < after and (after == index or not target.startswith("kv/")), f"node {node}, {target}: {before}, then {after}; restored at {index}")
             check(at - began < 30, f"node {node}, {target}: woken after {at - began:.1f} s")
 
 

@@ -174,6 +174,8 @@ int cli_kv_export(const struct cli_call *call);
 int cli_kv_import(const struct cli_call *call);
 int cli_import_eureka(const struct cli_call *call);
 int cli_services(const struct cli_call *call);
+int cli_service(const struct cli_call *call);
+int cli_service_history(const struct cli_call *call);
 int cli_service_mode(const struct cli_call *call);
 int cli_members_ls(const struct cli_call *call);
 int cli_members_add(const struct cli_call *call);

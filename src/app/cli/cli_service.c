@@ -1,13 +1,205 @@
-/* flotilla service: one service, over /v1/flotilla/services/NAME. */
+/* flotilla services and flotilla service, over /v1/flotilla/services. */
 #include "cli/cli_priv.h"
+#include "grid/grid.h"
 #include "text/text.h"
 
 #include <stdio.h>
+#include <stdlib.h>
+#include <string.h>
 #include <strings.h>
 
 enum {
+    CHECK_SAYS_MAX = 160, /* bytes */
+    VALUES_MAX = 32,
+    TEXT_MAX = 1024,
     BODY_MAX = 32
 };
+
+/* ---- services -------------------------------------------------------------------------------- */
+
+static size_t count_with(const json_t *instances, const char *key, const char *value)
+{
+    size_t count = 0;
+    for (size_t i = 0; i < json_array_size(instances); i++) {
+        const json_t *instance = json_array_get(instances, i);
+        count += strcmp(client_text(instance, key), value) == 0;
+    }
+    return count;
+}
+
+/* The values that the instances have in this field, in the order of `known`, with plus signs. */
+static void values_cell(struct grid *grid, const json_t *instances, const char *key,
+                        const char *const *known)
+{
+    char text[VALUES_MAX] = "";
+    for (; *known != NULL; known++) {
+        size_t len = strlen(text);
+        if (count_with(instances, key, *known) > 0) {
+            (void)snprintf(text + len, sizeof(text) - len, "%s%s", len > 0 ? "+" : "", *known);
+        }
+    }
+    grid_cell(grid, "%s", text[0] != '\0' ? text : "-");
+}
+
+static int print_services(const struct cli_work *work, const json_t *services)
+{
+    static const char *const HEADINGS[] = {"SERVICE", "INSTANCES", "PASSING", "MODE", "PROTOCOL"};
+    static const char *const MODES[] = {"AP", "CP", NULL};
+    static const char *const PROTOCOLS[] = {"consul", "eureka", "zookeeper", NULL};
+    struct grid grid;
+    grid_init(&grid, 5, HEADINGS);
+    for (size_t i = 0; i < json_array_size(services); i++) {
+        const json_t *service = json_array_get(services, i);
+        const json_t *instances = json_object_get(service, "instances");
+        grid_cell(&grid, "%s", client_text(service, "name"));
+        grid_cell(&grid, "%zu", json_array_size(instances));
+        grid_cell(&grid, "%zu", count_with(instances, "status", "passing"));
+        values_cell(&grid, instances, "mode", MODES);
+        values_cell(&grid, instances, "protocol", PROTOCOLS);
+    }
+    return cli_print_grid(work, &grid);
+}
+
+/* What the answer says of itself; of a whole cluster only `always`. */
+static int print_side(const struct cli_work *work, const json_t *answer, bool always)
+{
+    const char *said = client_text(answer, "consistency");
+    const char *nodes = strstr(said, "nodes=");
+    const char *age = strstr(said, "age=");
+    bool whole = strstr(said, "side=whole") != NULL;
+    char text[TEXT_MAX];
+    if (work->options.json || nodes == NULL || age == NULL || (whole && !always)) {
+        return CLIENT_OK;
+    }
+    char *slash = NULL;
+    unsigned long heard = strtoul(nodes + strlen("nodes="), &slash, 10);
+    unsigned long members = strtoul(slash + (*slash == '/' ? 1 : 0), NULL, 10);
+    if (whole) {
+        (void)snprintf(text, sizeof(text), "\nAs the whole cluster has it.\n");
+    } else {
+        (void)snprintf(text, sizeof(text),
+                       "\nAs the %s has it, %lu of %lu nodes; what the others know is up to "
+                       "%.0f s newer.\n",
+                       strstr(said, "side=majority") != NULL ? "majority" : "minority", heard,
+                       members, strtod(age + strlen("age="), NULL) / 1000);
+    }
+    return client_print(&work->client, bytes_of_str(text));
+}
+
+/* Bytes of the first line, cut between two characters. */
+static int shown_of(const char *output)
+{
+    size_t len = strcspn(output, "\r\n");
+    size_t shown = len < CHECK_SAYS_MAX ? len : CHECK_SAYS_MAX;
+    while (shown > 0 && shown < len && ((unsigned char)output[shown] & 0xc0u) == 0x80u) {
+        shown--;
+    }
+    return (int)shown;
+}
+
+/* The first line that a check put out; else what it is, and its notes:
+ * who puts something into maintenance gives his reason there. A new check has neither. */
+static void check_cell(struct grid *grid, const json_t *check)
+{
+    const char *output = client_text(check, "output");
+    const char *notes = client_text(check, "notes");
+    size_t len = strcspn(output, "\r\n");
+    size_t shown = (size_t)shown_of(output);
+    if (len == 0) {
+        grid_cell(grid, "%s: %s", client_text(check, "name"),
+                  notes[0] == '\0' ? "nothing yet" : notes);
+    } else {
+        grid_cell(grid, "%.*s%s", (int)shown, output, shown < len ? "..." : "");
+    }
+}
+
+/* The first check that does not pass, or NULL. */
+static const json_t *failing_check(const json_t *instance)
+{
+    const json_t *checks = json_object_get(instance, "checks");
+    for (size_t i = 0; i < json_array_size(checks); i++) {
+        const json_t *check = json_array_get(checks, i);
+        if (strcmp(client_text(check, "status"), "passing") != 0) {
+            return check;
+        }
+    }
+    return NULL;
+}
+
+/* Of a row with an address and a port; in dest. */
+static const char *place_text(const json_t *row, const char *port, char dest[TEXT_MAX])
+{
+    const char *address = client_text(row, "address");
+    bool bare = address[0] != '[' && strchr(address, ':') != NULL; /* IPv6 */
+    (void)snprintf(dest, TEXT_MAX, "%s%s%s:%s", bare ? "[" : "", address, bare ? "]" : "", port);
+    return dest;
+}
+
+static const char *instance_place_text(const json_t *instance, char dest[TEXT_MAX])
+{
+    char port[TEXT_U64_MAX + 1];
+    (void)snprintf(port, sizeof(port), "%llu", (unsigned long long)client_number(instance, "port"));
+    return place_text(instance, port, dest);
+}
+
+static int print_instances(const struct cli_work *work, const json_t *instances)
+{
+    static const char *const HEADINGS[] = {"INSTANCE", "STATUS", "ADDRESS", "NODE", "CHECK SAYS"};
+    struct grid grid;
+    grid_init(&grid, 5, HEADINGS);
+    for (size_t i = 0; i < json_array_size(instances); i++) {
+        const json_t *instance = json_array_get(instances, i);
+        const json_t *failing = failing_check(instance);
+        char place[TEXT_MAX];
+        grid_cell(&grid, "%s", client_text(instance, "id"));
+        grid_cell(&grid, "%s", client_text(instance, "status"));
+        grid_cell(&grid, "%s", instance_place_text(instance, place));
+        grid_cell(&grid, "%s", client_text(instance, "node"));
+        if (failing != NULL) {
+            check_cell(&grid, failing);
+        } else {
+            grid_cell(&grid, "%s", "");
+        }
+    }
+    return cli_print_grid(work, &grid);
+}
+
+static int show_service(const struct cli_work *work, const json_t *services, const char *name)
+{
+    for (size_t i = 0; i < json_array_size(services); i++) {
+        const json_t *service = json_array_get(services, i);
+        if (strcasecmp(client_text(service, "name"), name) == 0) {
+            return work->options.json
+                       ? client_print_json(&work->client, service)
+                       : print_instances(work, json_object_get(service, "instances"));
+        }
+    }
+    return client_fail(&work->client, CLIENT_FAILED, "no service \"%s\"", name);
+}
+
+int cli_services(const struct cli_call *call)
+{
+    struct cli_work work;
+    int code = cli_begin(call, 0, 1, &work);
+    if (work.ended) {
+        return code;
+    }
+    const char *target =
+        work.options.stale ? "/v1/flotilla/services?stale" : "/v1/flotilla/services";
+    json_t *answer = NULL;
+    code = client_json(&work.client, bytes_of_str(target), &answer);
+    const json_t *services = json_object_get(answer, "services");
+    if (code == CLIENT_OK) {
+        code = work.words.count > 0 ? show_service(&work, services, work.words.at[0])
+               : work.options.json  ? client_print_json(&work.client, services)
+                                    : print_services(&work, services);
+    }
+    code = code == CLIENT_OK ? print_side(&work, answer, false) : code;
+    json_decref(answer);
+    return code;
+}
+
+/* ---- one service ----------------------------------------------------------------------------- */
 
 /* Of the service that the first word names; a slash in that is no end of it. */
 static int service_target(const struct cli_work *work, const char *end,
@@ -44,4 +236,180 @@ int cli_service_mode(const struct cli_call *call)
     return code == CLIENT_OK ? client_do(&work.client, own ? HTTP1_METHOD_PUT : HTTP1_METHOD_DELETE,
                                          bytes_of_str(target), bytes_of_str(body))
                              : code;
+}
+
+static void add_reasons(struct grid *grid, const json_t *row, const char *label)
+{
+    const json_t *reasons = json_object_get(row, "why_not");
+    for (size_t i = 0; i < json_array_size(reasons); i++) {
+        const char *reason = json_string_value(json_array_get(reasons, i));
+        grid_cell(grid, "  %s", i == 0 ? label : "");
+        grid_cell(grid, "%s", reason != NULL ? reason : "");
+    }
+    if (json_is_true(json_object_get(row, "kept"))) {
+        grid_cell(grid, "  kept");
+        grid_cell(grid, "Its lease has ended, but too few others are left to let it go yet");
+    }
+}
+
+/* "over consul at n1, CP, by anonymous@10.0.0.7"; in dest. */
+static const char *registration_text(const json_t *row, char dest[TEXT_MAX])
+{
+    const char *protocol = client_text(row, "protocol");
+    const char *who = client_text(row, "who");
+    bool at_node = strcmp(protocol, "consul") == 0;
+    (void)snprintf(dest, TEXT_MAX, "over %s%s%s, %s%s%s", protocol, at_node ? " at " : "",
+                   at_node ? client_text(row, "node") : "", client_text(row, "mode"),
+                   who[0] != '\0' ? ", by " : "", who);
+    return dest;
+}
+
+static void add_instance_rows(struct grid *grid, const json_t *instance)
+{
+    char text[TEXT_MAX];
+    const json_t *checks = json_object_get(instance, "checks");
+    const json_t *doubles = json_object_get(instance, "doubles");
+    grid_cell(grid, "%s",
+              json_is_true(json_object_get(instance, "served")) ? "SERVED" : "NOT SERVED");
+    grid_cell(grid, "%s at %s", client_text(instance, "id"), instance_place_text(instance, text));
+    add_reasons(grid, instance, "because");
+    grid_cell(grid, "  registered");
+    grid_cell(grid, "%s", registration_text(instance, text));
+    for (size_t i = 0; i < json_array_size(checks); i++) {
+        const json_t *check = json_array_get(checks, i);
+        const char *type = client_text(check, "type");
+        const char *output = client_text(check, "output");
+        grid_cell(grid, "  check");
+        grid_cell(grid, "%s%s%s%s %s%s%.*s", client_text(check, "id"), type[0] != '\0' ? " (" : "",
+                  type, type[0] != '\0' ? ")" : "", client_text(check, "status"),
+                  output[0] != '\0' ? ": " : "", shown_of(output), output);
+    }
+    for (size_t i = 0; i < json_array_size(doubles); i++) {
+        const json_t *other = json_array_get(doubles, i);
+        bool ghost = json_is_true(json_object_get(other, "ghost"));
+        grid_cell(grid, "  %s", ghost ? "ghost" : "double");
+        grid_cell(grid, "%s, %s%s: %s", client_text(other, "id"), registration_text(other, text),
+                  ghost ? ", of an earlier process at this place" : "",
+                  client_text(other, "state"));
+        add_reasons(grid, other, "");
+    }
+}
+
+static int print_service(const struct cli_work *work, const json_t *service)
+{
+    const json_t *instances = json_object_get(service, "instances");
+    const char *mode = client_text(service, "mode");
+    char title[TEXT_MAX];
+    size_t served = 0;
+    for (size_t i = 0; i < json_array_size(instances); i++) {
+        served += json_is_true(json_object_get(json_array_get(instances, i), "served"));
+    }
+    (void)snprintf(title, sizeof(title), "%s: %zu of %zu served; mode %s",
+                   client_text(service, "name"), served, json_array_size(instances),
+                   strcmp(mode, "default") == 0 ? "as each protocol has it" : mode);
+    struct grid grid;
+    grid_init(&grid, 2, (const char *const[]){"SERVICE", title});
+    for (size_t i = 0; i < json_array_size(instances); i++) {
+        grid_cell(&grid, "%s", "");
+        grid_cell(&grid, "%s", "");
+        add_instance_rows(&grid, json_array_get(instances, i));
+    }
+    int code = cli_print_grid(work, &grid);
+    return code == CLIENT_OK ? print_side(work, service, true) : code;
+}
+
+int cli_service(const struct cli_call *call)
+{
+    struct cli_work work;
+    char target[CLIENT_TARGET_MAX];
+    json_t *service = NULL;
+    int code = cli_begin(call, 1, 1, &work);
+    if (work.ended) {
+        return code;
+    }
+    code = service_target(&work, work.options.stale ? "?stale" : "", target);
+    code = code == CLIENT_OK ? client_json(&work.client, bytes_of_str(target), &service) : code;
+    if (code == CLIENT_OK) {
+        code = work.options.json ? client_print_json(&work.client, service)
+                                 : print_service(&work, service);
+    }
+    json_decref(service);
+    return code;
+}
+
+/* ---- its history ----------------------------------------------------------------------------- */
+
+/* An event in words, and the field that says more. */
+static const struct happening {
+    const char *event;
+    const char *words;
+    const char *more;
+} HAPPENINGS[] = {
+    {"instance_changed", "changed", "what"},
+    {"instance_critical", "fails", "reason"},
+    {"instance_well", "is well", ""},
+    {"instance_kept", "kept although its lease has ended", ""},
+    {"instance_held", "held back", "reason"},
+    {"instance_released", "held no more", ""},
+    {"instance_ejected", "ejected by the gateways", ""},
+    {"ejection_ended", "ejected no more", ""},
+    {"override_set", "taken out of service", "reason"},
+    {"override_ended", "put back into service", ""},
+    {"service_down", "no instance is left to serve", ""},
+    {"service_up", "it serves again", ""},
+    {"mode_changed", "mode", "mode"},
+};
+
+static void happening_cell(struct grid *grid, const json_t *change)
+{
+    const char *event = client_text(change, "event");
+    const char *how = client_text(change, "how");
+    char place[TEXT_MAX];
+    for (size_t i = 0; i < sizeof(HAPPENINGS) / sizeof(HAPPENINGS[0]); i++) {
+        const char *more = client_text(change, HAPPENINGS[i].more);
+        if (strcmp(event, HAPPENINGS[i].event) == 0) {
+            grid_cell(grid, "%s%s%s", HAPPENINGS[i].words, more[0] != '\0' ? ": " : "", more);
+            return;
+        }
+    }
+    if (strcmp(event, "instance_came") == 0) {
+        grid_cell(grid, "registered: %s, %s, %s",
+                  place_text(change, client_text(change, "port"), place),
+                  client_text(change, "mode"), client_text(change, "status"));
+    } else if (strcmp(event, "instance_gone") == 0) {
+        grid_cell(grid, "%s", how[0] != '\0' ? how : "gone");
+    } else {
+        grid_cell(grid, "%s", event);
+    }
+}
+
+static int print_service_history(const struct cli_work *work, const json_t *changes)
+{
+    static const char *const HEADINGS[] = {"TIME", "INSTANCE", "PROTOCOL", "WHO", "WHAT"};
+    struct grid grid;
+    if (json_array_size(changes) == 0) {
+        return client_print(&work->client, BYTES_LITERAL("This node knows of no change of it.\n"));
+    }
+    grid_init(&grid, 5, HEADINGS);
+    for (size_t i = 0; i < json_array_size(changes); i++) {
+        const json_t *change = json_array_get(changes, i);
+        cli_field_cell(&grid, change, "time");
+        cli_field_cell(&grid, change, "instance");
+        cli_field_cell(&grid, change, "protocol");
+        cli_field_cell(&grid, change, "who");
+        happening_cell(&grid, change);
+    }
+    return cli_print_grid(work, &grid);
+}
+
+int cli_service_history(const struct cli_call *call)
+{
+    struct cli_work work;
+    char target[CLIENT_TARGET_MAX];
+    int code = cli_begin(call, 1, 1, &work);
+    if (work.ended) {
+        return code;
+    }
+    code = service_target(&work, "/history", target);
+    return code == CLIENT_OK ? cli_show(&work, target, "changes", print_service_history) : code;
 }

@@ -472,6 +472,15 @@ static const struct cli_command COMMANDS[] = {
      "Znodes are always CP. Instances stay while the mode changes. See docs/consistency.md.\n",
      "  flotilla service mode orders ap\n",
      FLAGS_OF(FLAGS_COMMON), cli_service_mode},
+    {"service history", "NAME", "who changed what of a service, and when",
+     "As the node that is asked has seen it, also when it is cut off. What happened while it was away,\n"
+     "others know: --addr. See docs/services.md.\n",
+     "  flotilla service history orders\n",
+     FLAGS_OF(FLAGS_COMMON), cli_service_history},
+    {"service", "NAME", "each instance: who registered it, its checks, why it is not served",
+     "Of a service that is called mode or history: flotilla service -- history\n",
+     "  flotilla service orders\n",
+     FLAGS_OF(FLAGS_READ), cli_service},
     {"config ls", "", "prefixes that are both keys and znodes, and open releases", "",
      "  flotilla config ls\n",
      FLAGS_OF(FLAGS_READ), cli_config_ls},
@@ -563,7 +572,7 @@ static const struct cli_command COMMANDS[] = {
      "  flotilla gateway > gateway.yaml\n",
      FLAGS_OF(FLAGS_READ), cli_gateway},
     {"changes", "", "what has changed: services, instances, members, leaders, routes, settings",
-     "As the node that is asked has seen it; it keeps the last 2048 changes, also over a restart.\n"
+     "As the node that is asked has seen it; it keeps 2048 changes, also over a restart.\n"
      "What happened while it was away, others know: --addr.\n",
      "  flotilla changes\n"
      "  flotilla changes --since 2h --json\n",

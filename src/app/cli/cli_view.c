@@ -1,15 +1,10 @@
-/* flotilla services, over /v1/flotilla/; and what commands that show nodes have in common. */
+/* What commands that show tables and nodes have in common. */
 #include "cli/cli_priv.h"
 #include "grid/grid.h"
 
 #include <stdio.h>
 #include <stdlib.h>
 #include <string.h>
-#include <strings.h>
-
-enum {
-    CHECK_SAYS_MAX = 160 /* bytes */
-};
 
 int cli_print_grid(const struct cli_work *work, struct grid *grid)
 {
@@ -138,122 +133,5 @@ int cli_show(const struct cli_work *work, const char *target, const char *key,
     const json_t *rows = json_object_get(answer, key);
     code = work->options.json ? client_print_json(&work->client, rows) : print(work, rows);
     json_decref(answer);
-    return code;
-}
-
-/* ---- services -------------------------------------------------------------------------------- */
-
-static size_t count_passing(const json_t *instances)
-{
-    size_t passing = 0;
-    for (size_t i = 0; i < json_array_size(instances); i++) {
-        const json_t *instance = json_array_get(instances, i);
-        passing += strcmp(client_text(instance, "status"), "passing") == 0;
-    }
-    return passing;
-}
-
-static int print_services(const struct cli_work *work, const json_t *services)
-{
-    static const char *const HEADINGS[] = {"SERVICE", "INSTANCES", "PASSING"};
-    struct grid grid;
-    grid_init(&grid, 3, HEADINGS);
-    for (size_t i = 0; i < json_array_size(services); i++) {
-        const json_t *service = json_array_get(services, i);
-        const json_t *instances = json_object_get(service, "instances");
-        grid_cell(&grid, "%s", client_text(service, "name"));
-        grid_cell(&grid, "%zu", json_array_size(instances));
-        grid_cell(&grid, "%zu", count_passing(instances));
-    }
-    return cli_print_grid(work, &grid);
-}
-
-/* The first line that a check put out, cut between two characters; else what it is, and its notes:
- * who puts something into maintenance gives his reason there. A new check has neither. */
-static void check_cell(struct grid *grid, const json_t *check)
-{
-    const char *output = client_text(check, "output");
-    const char *notes = client_text(check, "notes");
-    size_t len = strcspn(output, "\r\n");
-    size_t shown = len < CHECK_SAYS_MAX ? len : CHECK_SAYS_MAX;
-    while (shown < len && ((unsigned char)output[shown] & 0xc0u) == 0x80u) {
-        shown--;
-    }
-    if (len == 0) {
-        grid_cell(grid, "%s: %s", client_text(check, "name"),
-                  notes[0] == '\0' ? "nothing yet" : notes);
-    } else {
-        grid_cell(grid, "%.*s%s", (int)shown, output, shown < len ? "..." : "");
-    }
-}
-
-/* The first check that does not pass, or NULL. */
-static const json_t *failing_check(const json_t *instance)
-{
-    const json_t *checks = json_object_get(instance, "checks");
-    for (size_t i = 0; i < json_array_size(checks); i++) {
-        const json_t *check = json_array_get(checks, i);
-        if (strcmp(client_text(check, "status"), "passing") != 0) {
-            return check;
-        }
-    }
-    return NULL;
-}
-
-static int print_instances(const struct cli_work *work, const json_t *instances)
-{
-    static const char *const HEADINGS[] = {"INSTANCE", "STATUS", "ADDRESS", "NODE", "CHECK SAYS"};
-    struct grid grid;
-    grid_init(&grid, 5, HEADINGS);
-    for (size_t i = 0; i < json_array_size(instances); i++) {
-        const json_t *instance = json_array_get(instances, i);
-        const json_t *failing = failing_check(instance);
-        const char *address = client_text(instance, "address");
-        bool bare = address[0] != '[' && strchr(address, ':') != NULL; /* IPv6 */
-        grid_cell(&grid, "%s", client_text(instance, "id"));
-        grid_cell(&grid, "%s", client_text(instance, "status"));
-        grid_cell(&grid, "%s%s%s:%llu", bare ? "[" : "", address, bare ? "]" : "",
-                  (unsigned long long)client_number(instance, "port"));
-        grid_cell(&grid, "%s", client_text(instance, "node"));
-        if (failing != NULL) {
-            check_cell(&grid, failing);
-        } else {
-            grid_cell(&grid, "%s", "");
-        }
-    }
-    return cli_print_grid(work, &grid);
-}
-
-static int show_service(const struct cli_work *work, const json_t *services, const char *name)
-{
-    for (size_t i = 0; i < json_array_size(services); i++) {
-        const json_t *service = json_array_get(services, i);
-        if (strcasecmp(client_text(service, "name"), name) == 0) {
-            return work->options.json
-                       ? client_print_json(&work->client, service)
-                       : print_instances(work, json_object_get(service, "instances"));
-        }
-    }
-    return client_fail(&work->client, CLIENT_FAILED, "no service \"%s\"", name);
-}
-
-int cli_services(const struct cli_call *call)
-{
-    struct cli_work work;
-    int code = cli_begin(call, 0, 1, &work);
-    if (work.ended) {
-        return code;
-    }
-    const char *target =
-        work.options.stale ? "/v1/flotilla/services?stale" : "/v1/flotilla/services";
-    if (work.words.count == 0) {
-        return cli_show(&work, target, "services", print_services);
-    }
-    json_t *answer = NULL;
-    code = client_json(&work.client, bytes_of_str(target), &answer);
-    if (code == CLIENT_OK) {
-        code = show_service(&work, json_object_get(answer, "services"), work.words.at[0]);
-        json_decref(answer);
-    }
     return code;
 }

@@ -159,6 +159,21 @@
       "A check of the instance fails, and it gets no requests. The reason is what the check says.")\
     X(LOG_INSTANCE_WELL, "instance_well", INFO,                                                    \
       "No check of the instance fails any more: it gets requests.")                                \
+    X(LOG_INSTANCE_CHANGED, "instance_changed", INFO,                                              \
+      "An instance is registered anew, and what is named is not as it was.")                       \
+    X(LOG_OVERRIDE_SET, "override_set", INFO,                                                      \
+      "Somebody has taken an instance out of service: maintenance, or Eureka's override.")         \
+    X(LOG_OVERRIDE_ENDED, "override_ended", INFO,                                                  \
+      "Somebody has taken that back.")                                                             \
+    X(LOG_INSTANCE_HELD, "instance_held", WARN,                                                    \
+      "The health of an instance changes too often: it gets no requests until the time named."     \
+      " Look at its checks and its load.")                                                         \
+    X(LOG_INSTANCE_RELEASED, "instance_released", INFO,                                            \
+      "It is held no more: its time is over, or too few others are left.")                         \
+    X(LOG_INSTANCE_EJECTED, "instance_ejected", WARN,                                              \
+      "The gateways leave an instance alone, and callers of every protocol are told so.")          \
+    X(LOG_EJECTION_ENDED, "ejection_ended", INFO,                                                  \
+      "They are told so no more.")                                                                 \
     X(LOG_MODE_CHANGED, "mode_changed", INFO,                                                      \
       "Somebody has made a service AP or CP, or has taken that back.")                             \
     X(LOG_MEMBER_JOINED, "member_joined", INFO,                                                    \

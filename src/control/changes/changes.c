@@ -16,7 +16,7 @@
 #define REST_PER_INSTANCE CLK_US(100)
 
 enum {
-    NOTED_MAX = 256 * 1024, /* bytes of keys; more changes at once: everything is looked at */
+    NOTED_MAX = 1024 * 1024, /* bytes of keys; more changes at once: everything is looked at */
     PATH_BYTES = 4096
 };
 
@@ -26,9 +26,22 @@ static const struct node_call who = {.principal = {(const uint8_t *)"system:chan
 
 static void ask_first(struct loop_timer *timer);
 
-/* After a start the state may be far behind: only a consistent read shows what there is. */
-static void on_first_snapshot(struct changes *c, enum err err, const struct node_snapshot *snapshot)
+void changes_note_start(struct changes *c)
 {
+    const struct log_field fields[] = {
+        {"member", bytes_of_str(node_config(node_edge_node(c->edge))->name)}};
+    if (!c->told_start) {
+        changes_lines_add(&c->lines,
+                          &(struct changes_event){c->opened_ms, LOG_NODE_STARTED, FIELDS(fields)});
+    }
+    c->told_start = true;
+}
+
+/* After a start the state may be far behind: only a consistent read shows what there is. */
+static void on_first_snapshot(struct node_reading *reading, enum err err,
+                              const struct node_snapshot *snapshot)
+{
+    struct changes *c = CONTAINER_OF(reading, struct changes, reading);
     struct loop *loop = node_edge_loop(c->edge);
     c->asking = false;
     if (err == ERR_OK) {
@@ -36,38 +49,27 @@ static void on_first_snapshot(struct changes *c, enum err err, const struct node
         err = changes_look(c, snapshot->txn);
     }
     c->looked = err == ERR_OK;
-    if (!c->looked) {
-        loop_timer_set(loop, &c->timer, loop_now(loop) + FIRST_LOOK_AGAIN, ask_first);
-        return;
+    if (c->looked) {
+        c->tells_services = true;
+        changes_note_start(c);
+    } else {
+        loop_timer_set(loop, &c->first, loop_now(loop) + FIRST_LOOK_AGAIN, ask_first);
     }
-    const struct log_field fields[] = {
-        {"member", bytes_of_str(node_config(node_edge_node(c->edge))->name)}};
-    const struct changes_event event = {loop_wall_ms(loop), LOG_NODE_STARTED, fields, 1};
-    changes_lines_add(&c->lines, &event);
-}
-
-static void on_snapshot(struct node_reading *reading, enum err err,
-                        const struct node_snapshot *snapshot)
-{
-    struct changes *c = CONTAINER_OF(reading, struct changes, reading);
-    if (c->asking) {
-        on_first_snapshot(c, err, snapshot);
-        return;
-    }
-    if (err == ERR_OK) {
-        err = changes_look(c, snapshot->txn);
-    }
-    c->all_changed = c->all_changed || err != ERR_OK; /* the next change tries again */
 }
 
 static void ask_first(struct loop_timer *timer)
 {
-    struct changes *c = CONTAINER_OF(timer, struct changes, timer);
+    struct changes *c = CONTAINER_OF(timer, struct changes, first);
     c->asking = true;
     enum err err = node_read(c->edge, &who, NODE_CONSISTENT, &c->reading);
     if (err != ERR_OK) {
-        on_first_snapshot(c, err, NULL);
+        on_first_snapshot(&c->reading, err, NULL);
     }
+}
+
+static enum err look_at_state(void *context, struct table_txn *txn)
+{
+    return changes_look(context, txn);
 }
 
 static void look_again(struct loop_timer *timer)
@@ -75,16 +77,16 @@ static void look_again(struct loop_timer *timer)
     struct changes *c = CONTAINER_OF(timer, struct changes, timer);
     c->waiting = false;
     c->met = 0;
-    enum err err = node_read(c->edge, &who, NODE_STALE, &c->reading);
-    if (err != ERR_OK) {
-        on_snapshot(&c->reading, err, NULL);
-    }
+    c->tells_services =
+        c->tells_services || (c->has_services && node_is_cut_off(node_edge_node(c->edge)));
+    enum err err = node_peek(c->edge, 0, look_at_state, c);
+    c->all_changed = c->all_changed || err != ERR_OK; /* the next change tries again */
     c->rest_until = loop_now(node_edge_loop(c->edge)) + c->met * REST_PER_INSTANCE;
 }
 
 static void look_later(struct changes *c)
 {
-    if (c->looked && !c->waiting) {
+    if (!c->waiting) {
         c->waiting = true;
         loop_timer_set(node_edge_loop(c->edge), &c->timer, c->rest_until, look_again);
     }
@@ -115,6 +117,26 @@ static void note(struct changes *c, const struct apply_change *change)
 static void on_service(struct node_watch *watch, const struct apply_change *change)
 {
     note(CONTAINER_OF(watch, struct changes, services), change);
+}
+
+static void on_instance(struct node_watch *watch, const struct apply_change *change)
+{
+    struct apply_change removal = *change;
+    removal.key = registry_instance_key_id(change->key);
+    if (change->deleted) {
+        note(CONTAINER_OF(watch, struct changes, instances), &removal);
+    }
+}
+
+static void on_check(struct node_watch *watch, const struct apply_change *change)
+{
+    struct apply_change override = *change;
+    uint32_t node = 0;
+    if (registry_check_key_parse(change->key, &node, &override.key) &&
+        registry_is_maintenance(override.key)) {
+        override.key = bytes_from(override.key, REGISTRY_SERVICE_MAINTENANCE.len + 1);
+        note(CONTAINER_OF(watch, struct changes, checks), &override);
+    }
 }
 
 static void on_mode(struct node_watch *watch, const struct apply_change *change)
@@ -162,7 +184,8 @@ void changes_open(struct node_edge *edge)
     struct loop *loop = node_edge_loop(edge);
     char path[PATH_BYTES];
     c->edge = edge;
-    c->reading.done = on_snapshot;
+    c->reading.done = on_first_snapshot;
+    c->opened_ms = loop_wall_ms(loop);
     c->listener.event = on_event;
     buf_init(&c->noted, NOTED_MAX);
     process_random(&c->seed, sizeof(c->seed));
@@ -170,6 +193,10 @@ void changes_open(struct node_edge *edge)
                    node_config(node_edge_node(edge))->data_dir);
     changes_lines_open(&c->lines, loop, path);
     c->services.group = CATALOG_GROUP;
+    c->instances.group = CATALOG_GROUP;
+    c->checks.group = CATALOG_GROUP;
+    follow(c, &c->instances, TABLE_INSTANCES, on_instance);
+    follow(c, &c->checks, TABLE_CHECKS, on_check);
     follow(c, &c->services, TABLE_SERVICES, on_service);
     follow(c, &c->modes, TABLE_MODES, on_mode);
     follow(c, &c->members, TABLE_MEMBERS, on_member);
@@ -177,7 +204,9 @@ void changes_open(struct node_edge *edge)
     follow(c, &c->traffic, TABLE_TRAFFIC, on_traffic);
     node_listen(edge, &c->listener);
     node_changes_set(edge, c);
-    loop_timer_set(loop, &c->timer, loop_now(loop), ask_first);
+    c->all_changed = true;
+    look_again(&c->timer);
+    loop_timer_set(loop, &c->first, loop_now(loop), ask_first);
 }
 
 struct closing {
@@ -203,11 +232,14 @@ void changes_close(struct node_edge *edge, void (*closed)(void *self), void *sel
     }
     node_changes_set(edge, NULL);
     loop_timer_cancel(node_edge_loop(edge), &c->timer);
+    loop_timer_cancel(node_edge_loop(edge), &c->first);
     if (c->asking) {
         node_read_cancel(edge, &c->reading);
     }
     node_unlisten(edge, &c->listener);
     node_watch_remove(edge, &c->services);
+    node_watch_remove(edge, &c->instances);
+    node_watch_remove(edge, &c->checks);
     node_watch_remove(edge, &c->modes);
     node_watch_remove(edge, &c->members);
     node_watch_remove(edge, &c->settings);
@@ -219,8 +251,8 @@ void changes_close(struct node_edge *edge, void (*closed)(void *self), void *sel
     changes_lines_close(&c->lines, on_closed, closing);
 }
 
-enum err changes_read(struct node *node, clk_ms since_ms, struct buf *to)
+enum err changes_read(struct node *node, const struct changes_wanted *wanted, struct buf *to)
 {
     struct changes *c = node_changes(node_duties(node));
-    return c == NULL ? ERR_OK : changes_lines_read(&c->lines, since_ms, to);
+    return c == NULL ? ERR_OK : changes_lines_read(&c->lines, wanted, to);
 }

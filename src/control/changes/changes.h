@@ -2,15 +2,17 @@
  * has happened?" after a page went red.
  *
  * Place: control, a duty. Every node applies every change, so any node can answer. Told are
- * services whose last instance fails, instances that come, fail, recover and go, members, leaders,
- * settings and versions of the gateway's configuration; each is an event in the log as well
- * (log/events.h).
+ * services whose last instance fails, instances that come, change, fail, recover, are overridden or
+ * held back, and go, modes, members, leaders, settings and versions of the gateway's configuration;
+ * each is an event in the log as well (log/events.h).
  *
  * Invariants:
- *   1. Memory and file are bounded: CHANGES_LINES lines of CHANGES_LINE_BYTES; the oldest go.
+ *   1. Memory and file are bounded: CHANGES_LINES lines of CHANGES_LINE_BYTES. The newer half of
+ *      them always stays; of the others the oldest of the service that has most gives way.
  *   2. The file survives a crash but for the last moment; it is a help, nothing depends on it.
  *   3. What was there at the start is no news: the node looks at everything once, and tells what
- *      differs from then on. That there is a gap the event "node_started" says. */
+ *      differs from then on. That there is a gap the event "node_started" says.
+ *   4. Of services it tells without a majority, too. */
 #ifndef CHANGES_CHANGES_H
 #define CHANGES_CHANGES_H
 
@@ -30,8 +32,14 @@ void changes_open(struct node_edge *edge);
  * memory is gone. */
 void changes_close(struct node_edge *edge, void (*closed)(void *self), void *self);
 
-/* Appends the changes since then (wall clock), the oldest first, as JSON objects with commas
+struct changes_wanted {
+    clk_ms since_ms;      /* wall clock */
+    struct bytes service; /* only of this one; empty: all */
+};
+
+/* Appends those changes, the oldest first, as JSON objects with commas
  * between them. Any thread, while it is open. ERR_FULL. */
-ERR_CHECKED enum err changes_read(struct node *node, clk_ms since_ms, struct buf *to);
+ERR_CHECKED enum err changes_read(struct node *node, const struct changes_wanted *wanted,
+                                  struct buf *to);
 
 #endif

@@ -1,4 +1,4 @@
-/* Changes: a ring of lines in memory and on the disk. */
+/* Changes: lines in memory and on the disk. */
 #include "changes/changes_priv.h"
 
 #include "check/check.h"
@@ -7,14 +7,66 @@
 #include "json/json_out.h"
 
 #include <fcntl.h>
+#include <stdlib.h>
 #include <unistd.h>
 
 enum {
     TIME_AT = 9, /* bytes in front of the time: {"time":" */
     TIME_LEN = 24,
     NUMBER_AT = TIME_AT + TIME_LEN + 6, /* ","n": */
+    TEXT_LAST = 20,                     /* below that the name of the service is cut, too */
     TEXT_FIRST = 160                    /* bytes of a value, if they fit */
 };
+
+/* ---- places ---------------------------------------------------------------------------------- */
+
+/* The name of the line's service as JSON writes it, without its quotes; empty: it has none. */
+static struct bytes service_in(const char *line)
+{
+    static const char key[] = "\",\"service\":\"";
+    const char *name = strstr(line, key);
+    size_t len = 0;
+    name = name == NULL ? "" : name + sizeof(key) - 1;
+    while (name[len] != '"' && name[len] != '\0') {
+        len += name[len] == '\\' && name[len + 1] != '\0' ? 2 : 1;
+    }
+    return bytes_of(name, len);
+}
+
+static void fill_place(struct changes_lines *lines, struct changes_line *line, uint64_t number,
+                       struct bytes text)
+{
+    if (line->text != NULL) {
+        lines->owned[line->owner]--;
+        mem_free(line->text);
+    }
+    line->text = mem_dup_bytes(text);
+    line->number = number;
+    line->owner =
+        (uint16_t)(hash_bytes((struct hash_seed){0, 0}, service_in(line->text)) % CHANGES_OWNERS);
+    lines->owned[line->owner]++;
+    lines->next = number >= lines->next ? number + 1 : lines->next;
+}
+
+/* A free one, or that of the line which gives way: invariant 1 of changes.h. */
+static struct changes_line *choose_place(struct changes_lines *lines)
+{
+    struct changes_line *best = &lines->at[0];
+    uint16_t most = 0;
+    for (size_t i = 0; i < CHANGES_LINES; i++) {
+        struct changes_line *line = &lines->at[i];
+        uint16_t owned = lines->owned[line->owner];
+        if (line->text == NULL) {
+            return line;
+        }
+        if (lines->next - line->number >= CHANGES_LINES / 2 &&
+            (owned > most || (owned == most && line->number < best->number))) {
+            best = line;
+            most = owned;
+        }
+    }
+    return best;
+}
 
 /* ---- the file -------------------------------------------------------------------------------- */
 
@@ -34,15 +86,13 @@ static void read_place(struct changes_lines *lines, size_t at,
 {
     struct bytes text = bytes_of(place, CHANGES_LINE_BYTES - 1);
     uint64_t number = number_of(text);
-    if (number == 0 || number % CHANGES_LINES != at || place[text.len] != '\n' ||
-        bytes_find(text, '\0') < text.len) {
+    if (number == 0 || place[text.len] != '\n' || bytes_find(text, '\0') < text.len) {
         return; /* nobody has written here, or not all of it */
     }
     while (text.data[text.len - 1] == ' ') {
         text.len--;
     }
-    lines->at[at] = mem_dup_bytes(text);
-    lines->next = number >= lines->next ? number + 1 : lines->next;
+    fill_place(lines, &lines->at[at], number, text);
 }
 
 static void read_file(struct changes_lines *lines)
@@ -55,14 +105,6 @@ static void read_file(struct changes_lines *lines)
             read_place(lines, first + i, lines->piece[i]);
         }
     }
-    for (size_t i = 0; i < CHANGES_LINES; i++) {
-        if (lines->at[i] != NULL &&
-            lines->next - number_of(bytes_of_str(lines->at[i])) > CHANGES_LINES) {
-            mem_free(lines->at[i]); /* what should have taken its place was not written */
-            lines->at[i] = NULL;
-        }
-    }
-    lines->saved = lines->next;
 }
 
 void changes_lines_open(struct changes_lines *lines, struct loop *loop, const char *path)
@@ -71,7 +113,6 @@ void changes_lines_open(struct changes_lines *lines, struct loop *loop, const ch
     CHECK(rc == 0);
     lines->loop = loop;
     lines->next = 1;
-    lines->saved = 1;
     lines->fd = open(path, O_RDWR | O_CREAT | O_CLOEXEC | O_NOFOLLOW, 0600);
     if (lines->fd >= 0) {
         read_file(lines);
@@ -84,7 +125,7 @@ static void finish(struct changes_lines *lines)
         (void)close(lines->fd);
     }
     for (size_t i = 0; i < CHANGES_LINES; i++) {
-        mem_free(lines->at[i]);
+        mem_free(lines->at[i].text);
     }
     (void)pthread_mutex_destroy(&lines->lock);
     lines->closed(lines->self);
@@ -111,21 +152,23 @@ static void write_place(uint8_t place[CHANGES_LINE_BYTES], const char *line)
     place[CHANGES_LINE_BYTES - 1] = '\n';
 }
 
-/* What was added, a piece at a time, up to the end of the ring. */
+/* What was added, a piece of neighbours at a time. */
 static void save(struct changes_lines *lines)
 {
-    if (lines->fd < 0 || lines->saving || lines->saved == lines->next) {
+    if (lines->fd < 0 || lines->saving || lines->unsaved == 0) {
         return;
     }
-    if (lines->next - lines->saved > CHANGES_LINES) {
-        lines->saved = lines->next - CHANGES_LINES;
-    }
-    size_t first = lines->saved % CHANGES_LINES;
+    size_t first = 0;
     size_t count = 0;
-    while (count < CHANGES_PIECE && first + count < CHANGES_LINES && lines->saved < lines->next) {
-        write_place(lines->piece[count], lines->at[first + count]);
+    while (!lines->at[first].unsaved) {
+        first++;
+    }
+    while (count < CHANGES_PIECE && first + count < CHANGES_LINES &&
+           lines->at[first + count].unsaved) {
+        write_place(lines->piece[count], lines->at[first + count].text);
+        lines->at[first + count].unsaved = false;
+        lines->unsaved--;
         count++;
-        lines->saved++;
     }
     lines->saving = true;
     lines->iov = (struct iovec){lines->piece, count * CHANGES_LINE_BYTES};
@@ -169,7 +212,10 @@ static bool write_line(struct buf *to, uint64_t number, const struct changes_eve
     json_out_field_u64(&out, "n", number);
     json_out_field_str(&out, "event", log_event_name(event->id));
     for (size_t i = 0; i < event->count; i++) {
-        json_out_field_bytes(&out, event->fields[i].key, cut(event->fields[i].value, most));
+        const struct log_field *field = &event->fields[i];
+        /* it is found by it */
+        bool whole = most >= TEXT_LAST && strcmp(field->key, "service") == 0;
+        json_out_field_bytes(&out, field->key, whole ? field->value : cut(field->value, most));
     }
     json_out_object_end(&out);
     return out.err == ERR_OK;
@@ -184,39 +230,69 @@ void changes_lines_add(struct changes_lines *lines, const struct changes_event *
         CHECK(most > 0); /* without values every event fits */
         most /= 2;
     }
+    struct changes_line *line = choose_place(lines);
+    lines->unsaved += line->unsaved ? 0 : 1;
+    line->unsaved = true;
     int rc = pthread_mutex_lock(&lines->lock);
     CHECK(rc == 0);
-    char **line = &lines->at[lines->next % CHANGES_LINES];
-    mem_free(*line);
-    *line = mem_dup_bytes(buf_bytes(&text));
-    lines->next++;
+    fill_place(lines, line, lines->next, buf_bytes(&text));
     rc = pthread_mutex_unlock(&lines->lock);
     CHECK(rc == 0);
     buf_done(&text);
     save(lines);
 }
 
-/* Appends what the line says, if it is not older. */
-static enum err read_line(const char *line, const char *since, struct buf *to)
+struct found_line {
+    uint64_t number;
+    const char *text;
+};
+
+static int compare_found(const void *a, const void *b)
 {
-    if (line == NULL || memcmp(line + TIME_AT, since, TIME_LEN) < 0) {
-        return ERR_OK;
-    }
-    enum err err = to->len > 0 ? buf_append(to, BYTES_LITERAL(",\n")) : ERR_OK;
-    return err == ERR_OK ? buf_append(to, bytes_of_str(line)) : err;
+    uint64_t one = ((const struct found_line *)a)->number;
+    uint64_t other = ((const struct found_line *)b)->number;
+    return (one > other) - (one < other);
 }
 
-enum err changes_lines_read(struct changes_lines *lines, clk_ms since_ms, struct buf *to)
+/* service: as service_in gives it. */
+static enum err append_lines(const struct changes_lines *lines, const char *since,
+                             struct bytes service, struct buf *to)
+{
+    struct found_line *found = mem_alloc_array(CHANGES_LINES, sizeof(*found));
+    size_t count = 0;
+    enum err err = ERR_OK;
+    for (size_t i = 0; i < CHANGES_LINES; i++) {
+        const char *text = lines->at[i].text;
+        if (text != NULL && memcmp(text + TIME_AT, since, TIME_LEN) >= 0 &&
+            (service.len == 0 || bytes_eq_nocase(service_in(text), service))) {
+            found[count++] = (struct found_line){lines->at[i].number, text};
+        }
+    }
+    qsort(found, count, sizeof(*found), compare_found);
+    for (size_t i = 0; i < count && err == ERR_OK; i++) {
+        err = buf_printf(to, "%s%s", i > 0 ? ",\n" : "", found[i].text);
+    }
+    mem_free(found);
+    return err;
+}
+
+enum err changes_lines_read(struct changes_lines *lines, const struct changes_wanted *wanted,
+                            struct buf *to)
 {
     char since[TIME_LEN + 1];
-    enum err err = ERR_OK;
-    text_utc(since_ms, since);
+    struct buf quoted;
+    struct json_out out;
+    text_utc(wanted->since_ms, since);
+    buf_init(&quoted, (size_t)2 * CHANGES_LINE_BYTES);
+    json_out_init(&out, &quoted, false);
+    json_out_bytes(&out, wanted->service);
     int rc = pthread_mutex_lock(&lines->lock);
     CHECK(rc == 0);
-    for (uint64_t i = 0; i < CHANGES_LINES && err == ERR_OK; i++) {
-        err = read_line(lines->at[(lines->next + i) % CHANGES_LINES], since, to);
-    }
+    enum err err = out.err == ERR_OK
+                       ? append_lines(lines, since, bytes_of(quoted.data + 1, quoted.len - 2), to)
+                       : out.err;
     rc = pthread_mutex_unlock(&lines->lock);
     CHECK(rc == 0);
+    buf_done(&quoted);
     return err;
 }

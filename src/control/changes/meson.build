@@ -1,1 +1,1 @@
-control_sources += files('changes.c', 'changes_lines.c', 'changes_look.c')
+control_sources += files('changes.c', 'changes_lines.c', 'changes_look.c', 'changes_services.c')

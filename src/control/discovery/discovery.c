@@ -85,6 +85,7 @@ static void on_second(struct loop_timer *timer)
     clk_ns now = loop_now(d->loop);
     d->cut_off_at = node_is_cut_off(d->node) ? now : d->cut_off_at;
     discovery_leases_tick(d);
+    discovery_watch_tick(d);
     discovery_calm_tick(d, now);
     loop_timer_set(d->loop, timer, now + CLK_S(1), on_second);
 }
@@ -94,6 +95,7 @@ static void open_on_duties(void *self)
     struct discovery *d = self;
     discovery_leases_open(d);
     discovery_tend_open(d);
+    discovery_watch_open(d);
     gossip_keep(d->gossip, &d->keeper);
     loop_timer_set(d->loop, &d->second, loop_now(d->loop) + CLK_S(1), on_second);
 }
@@ -126,6 +128,7 @@ static void close_on_duties(void *self)
     node_discovery_set(d->node, NULL);
     gossip_keep(d->gossip, NULL);
     loop_timer_cancel(d->loop, &d->second);
+    discovery_watch_close(d);
     discovery_tend_close(d);
     discovery_leases_close(d);
     discovery_calm_tick(d, CLK_NEVER);

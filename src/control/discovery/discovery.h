@@ -86,9 +86,6 @@ static inline clk_ns discovery_output_pause(enum registry_status status)
     return status == REGISTRY_PASSING ? CLK_S(60) : CLK_S(5);
 }
 
-/* The remark of gateways that leave an instance alone: it is known to be dead. */
-#define DISCOVERY_EJECTED BYTES_LITERAL("gateway")
-
 /* What the cluster itself says about an instance: one more check of it, "<name>:<id>", in the
  * catalog of every node. */
 struct discovery_remark {

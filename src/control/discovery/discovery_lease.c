@@ -12,7 +12,6 @@
  * Heartbeat: node u32 | life u64 | lease u64 | id */
 #include "check/check.h"
 #include "discovery/discovery_priv.h"
-#include "log/log.h"
 #include "mem/mem.h"
 
 enum {
@@ -138,7 +137,7 @@ static enum err hold_hearing(void *context, struct table_txn *txn)
         return err;
     }
     hearing->is_dead =
-        registry_check_get(txn, about->node, registry_named_id(DISCOVERY_EJECTED, about->id, id),
+        registry_check_get(txn, about->node, registry_named_id(CATALOG_EJECTED, about->id, id),
                            &ejected) == ERR_OK;
     err = catalog_doubles(txn, &hearing->instance, find_witness, hearing);
     if (err != ERR_OK || hearing->flock->others_until > hearing->now) {
@@ -218,8 +217,6 @@ uint64_t discovery_lease_due(struct discovery *d, const struct catalog_about *ab
                              const struct soft_record *record)
 {
     if (is_running(about, record) && is_kept(d, about)) {
-        const struct log_field fields[] = {{"instance", about->id}};
-        log_event_fields(LOG_INSTANCE_KEPT, fields, 1);
         return KEPT_MS;
     }
     if (about->kind == CATALOG_RECORD_INSTANCE) {

@@ -7,6 +7,8 @@
  *   discovery_health.c verdicts of checks
  *   discovery_calm.c   notes of heartbeats that change all the time
  *   discovery_tend.c   the leader: instances follow their mode, records of what has gone go
+ *   discovery_watch.c  remarks on instances that flap, or are ejected
+ *   discovery_ejected.c  which ones the gateways leave alone
  *   discovery_side.c   X-Flotilla-Consistency */
 #ifndef DISCOVERY_DISCOVERY_PRIV_H
 #define DISCOVERY_DISCOVERY_PRIV_H
@@ -35,6 +37,8 @@ struct discovery {
     struct buf ended;  /* key blobs of leases whose CP instances shall go */
     struct loop_call end_them;
     struct map calm; /* struct calm of discovery_calm.c */
+
+    struct discovery_watch *watch;
 
     struct node_watch modes;
     struct node_watch members;
@@ -86,6 +90,32 @@ bool discovery_calm_passes(struct discovery *d, const struct soft_record *is,
                            const struct soft_record *was);
 /* Shows what has waited long enough; with CLK_NEVER it forgets all. */
 void discovery_calm_tick(struct discovery *d, clk_ns now);
+
+/* discovery_watch.c */
+void discovery_watch_open(struct discovery *d);
+void discovery_watch_tick(struct discovery *d);
+void discovery_watch_close(struct discovery *d);
+
+/* discovery_ejected.c */
+struct discovery_ejections {
+    struct map places;
+    struct hash_seed seed;
+    uint32_t gateways; /* nodes that have one, and are alive */
+    void (*found)(struct discovery_ejections *ejections, struct bytes service_key);
+};
+
+enum discovery_ejected {
+    DISCOVERY_NOT_EJECTED,
+    DISCOVERY_EJECTED_FOR_FAILING,
+    DISCOVERY_EJECTED_BY_ORDER
+};
+
+/* What the news say now, after forgetting what they said before; calls found. */
+void discovery_ejections_hear(struct discovery_ejections *all, struct node_edge *edge);
+void discovery_ejections_forget(struct discovery_ejections *all);
+enum discovery_ejected discovery_ejected_at(const struct discovery_ejections *all,
+                                            struct bytes service_key, struct bytes host,
+                                            uint16_t port);
 
 /* discovery_tend.c */
 void discovery_tend_open(struct discovery *d);

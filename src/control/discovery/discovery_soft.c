@@ -164,6 +164,7 @@ enum err discovery_apply_softly(struct discovery *d, const struct discovery_comm
     s.apply = (struct apply){.txn = &s.txn,
                              .index = d->last_index - 1, /* while it is loaded */
                              .time_ms = now_ms,
+                             .principal = command->who,
                              .record = &s.record,
                              .result = &ret_result->verdict};
     enum err err = apply_to_scratch(&s);

@@ -8,6 +8,7 @@
 #include "breaker/breaker_news.h"
 
 #include "check/check.h"
+#include "map/map.h"
 
 #define NEAR CLK_MS(300)
 /* What an instance's Retry-After may ask for. */
@@ -37,6 +38,15 @@ bool breaker_say(struct breaker *breaker, clk_ns now, struct breaker_said *ret_s
     return state != BREAKER_CLOSED || breaker->order != BREAKER_AUTO || recovered || bad > 0;
 }
 
+uint64_t breaker_name_hash(struct bytes host)
+{
+    uint64_t hash = 0;
+    for (size_t i = 0; i < host.len; i++) {
+        hash = hash_u64(hash + (host.data[i] | 0x20u));
+    }
+    return hash;
+}
+
 static uint32_t ms_of(clk_ns time)
 {
     uint64_t ms = time / CLK_MS(1);
@@ -55,6 +65,7 @@ void breaker_said_encode(const struct breaker_said *said, uint8_t to[BREAKER_SAI
         put_u32(to + 12 + 4 * i, said->results[i]);
     }
     to[28] = said->wanted ? 1 : 0;
+    put_u64(to + 29, said->name);
 }
 
 enum err breaker_said_decode(struct bytes from, struct breaker_said *ret_said)
@@ -70,6 +81,7 @@ enum err breaker_said_decode(struct bytes from, struct breaker_said *ret_said)
         said.results[i] = read_u32(&r);
     }
     said.wanted = read_u8(&r) != 0;
+    said.name = reader_left(&r) > 0 ? read_u64(&r) : 0; /* programs of level 1 end before it */
     if (!reader_ok(&r) || said.state > BREAKER_HALF_OPEN || said.order > BREAKER_FORCED_CLOSED ||
         said.cause > BREAKER_BY_ANSWERS) {
         return ERR_BAD_INPUT;

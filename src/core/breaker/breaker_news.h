@@ -23,7 +23,7 @@
 #include "bytes/bytes.h"
 
 enum {
-    BREAKER_SAID_BYTES = 29
+    BREAKER_SAID_BYTES = 37
 };
 
 struct breaker_said {
@@ -35,7 +35,11 @@ struct breaker_said {
     clk_ns age;                        /* of the state */
     clk_ns left;                       /* OPEN: until its end */
     uint32_t results[BREAKER_RESULTS]; /* of the last ten seconds */
+    uint64_t name;                     /* of an instance with a host name: its hash; else 0 */
 };
+
+/* The same on all nodes, in any case of the letters; 0 for an empty name. */
+uint64_t breaker_name_hash(struct bytes host);
 
 /* False: it is closed, and there is nothing to tell. */
 bool breaker_say(struct breaker *breaker, clk_ns now, struct breaker_said *ret_said);

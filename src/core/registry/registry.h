@@ -41,6 +41,7 @@ enum {
     REGISTRY_META_VALUE_MAX = 8 * 1024,
     REGISTRY_TAGGED_MAX = 64,
     REGISTRY_KIND_MAX = 32,
+    REGISTRY_WHO_MAX = 256,
     REGISTRY_DOCUMENT_MAX = 256 * 1024,
     REGISTRY_CHECKS_MAX = 64,   /* checks in one registration */
     REGISTRY_CHECKS_FIRST = 16, /* likewise, at the first level */
@@ -196,6 +197,9 @@ struct registry_instance {
     struct bytes kind;
     enum registry_origin origin;
     struct bytes document; /* the registration as its client sent it, verbatim */
+    /* Who has registered it as it is; empty: not known, or at the first level. Unless the command
+     * names somebody, apply takes its principal. */
+    struct bytes who;
     /* Of Eureka's alone: */
     enum registry_state said;
     uint64_t lease_ms; /* it goes when no heartbeat comes for so long; > 0 */

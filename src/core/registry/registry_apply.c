@@ -214,12 +214,22 @@ static enum err find_seat(struct apply *a, struct registration *reg, const struc
     return err == ERR_NOT_FOUND ? ERR_OK : err;
 }
 
-/* Writes the instance unless nothing changes. */
+/* What the system registers it takes from somewhere else. */
+static struct bytes registrar_of(const struct apply *a, const struct registration *reg)
+{
+    bool is_kept = reg->version > 1 && reg->instance.who.len == 0 &&
+                   a->principal.len <= REGISTRY_WHO_MAX &&
+                   !bytes_has_prefix(a->principal, BYTES_LITERAL("system:"));
+    return is_kept ? a->principal : reg->instance.who;
+}
+
+/* Writes the instance unless nothing changes, whoever says it again. */
 static enum err store_instance(struct apply *a, struct registration *reg,
                                struct registry_was *ret_was)
 {
     struct registry_instance old;
     bool same = false;
+    const struct bytes who = registrar_of(a, reg);
     *ret_was = (struct registry_was){.node = 0};
     enum err err = find_old(a, reg, &old);
     if (err == ERR_OK) {
@@ -232,10 +242,12 @@ static enum err store_instance(struct apply *a, struct registration *reg,
     }
     if (err == ERR_OK && ret_was->node == reg->instance.node) {
         reg->instance.apart = ret_was->apart;
+        reg->instance.who = old.who;
         err = registry_instance_is_stored(a, &reg->instance, &same);
     } else if (err == ERR_OK) {
         err = find_seat(a, reg, ret_was);
     }
+    reg->instance.who = who;
     if (err != ERR_OK || same) {
         return err;
     }

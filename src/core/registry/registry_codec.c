@@ -7,6 +7,7 @@
  *             meta count varint, {key, value} blobs |
  *             tagged count varint, {tag, address blobs, port u16} | document blob
  *             of Eureka's also: state u8 | lease, dirty varints
+ *             with ORIGIN_WITH_WHO in the origin (level 2) also: who blob
  *   check:    id, name, notes blobs | type u8 | status u8 | output blob | interval, timeout, ttl,
  *             deregister after, success before passing, failures before critical varints |
  *             http, method, tcp blobs | header count varint, {key, value} blobs
@@ -22,6 +23,7 @@
 #include "registry/registry_priv.h"
 
 enum {
+    ORIGIN_WITH_WHO = 0x80,
     ROW_VERSION = 1,
     ROW_VERSION_2 = 2
 };
@@ -158,7 +160,7 @@ void registry_instance_write(struct writer *w, const struct registry_instance *i
     write_u32(w, instance->weight_passing);
     write_u32(w, instance->weight_warning);
     write_u8(w, instance->enable_tag_override ? 1 : 0);
-    write_u8(w, (uint8_t)instance->origin);
+    write_u8(w, (uint8_t)(instance->origin | (instance->who.len > 0 ? ORIGIN_WITH_WHO : 0)));
     write_blob(w, instance->kind);
     write_list(w, &instance->tags);
     write_list(w, &instance->meta);
@@ -168,6 +170,9 @@ void registry_instance_write(struct writer *w, const struct registry_instance *i
         write_u8(w, (uint8_t)instance->said);
         write_varint(w, instance->lease_ms);
         write_varint(w, instance->dirty_ms);
+    }
+    if (instance->who.len > 0) {
+        write_blob(w, instance->who);
     }
 }
 
@@ -183,6 +188,8 @@ void registry_instance_read(struct reader *r, uint8_t version,
     instance->weight_warning = read_u32(r);
     instance->enable_tag_override = read_bool(r);
     uint8_t origin = read_u8(r);
+    bool with_who = version > 1 && (origin & ORIGIN_WITH_WHO) != 0;
+    origin = with_who ? (uint8_t)(origin - ORIGIN_WITH_WHO) : origin;
     if (origin == 0 ||
         origin > (version > 1 ? REGISTRY_ORIGIN_ZOOKEEPER : REGISTRY_ORIGIN_CONSUL)) {
         fail(r);
@@ -197,6 +204,7 @@ void registry_instance_read(struct reader *r, uint8_t version,
     instance->said = leased ? (enum registry_state)read_u8(r) : REGISTRY_UP;
     instance->lease_ms = leased ? read_varint(r) : 0;
     instance->dirty_ms = leased ? read_varint(r) : 0;
+    instance->who = with_who ? read_any(r) : (struct bytes){NULL, 0};
 }
 
 bool registry_check_says_more(const struct registry_check *check)

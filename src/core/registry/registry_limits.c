@@ -247,6 +247,9 @@ static bool duration_ok(uint64_t ms)
 
 static const char *origin_fault(const struct registry_instance *i, uint32_t level)
 {
+    if (i->who.len > (level == LEVEL_FIRST ? 0 : REGISTRY_WHO_MAX)) {
+        return "who has registered it cannot be kept";
+    }
     if (i->origin == REGISTRY_ORIGIN_CONSUL) {
         return NULL;
     }

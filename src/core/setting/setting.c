@@ -6,6 +6,7 @@
 #include "setting/setting.h"
 
 #include "check/check.h"
+#include "flap/flap.h"
 #include "text/text.h"
 
 enum {
@@ -93,6 +94,38 @@ static const struct setting_info infos[SETTING_COUNT] = {
             .name = "zookeeper.mirror.plain",
             .help = "The same without a payload, for any reader of Curator's layout.",
             .path = "",
+        },
+    [SETTING_FLAP_FAILURES] =
+        {
+            .name = "flapping.failures",
+            .help = "An instance that fails so often within the window is held back; 0: none is.",
+            .fallback = 10,
+            .min = 0,
+            .max = FLAP_FALLS_MAX,
+        },
+    [SETTING_FLAP_WINDOW_MS] =
+        {
+            .name = "flapping.window_ms",
+            .help = "Milliseconds within which the failures of an instance count as flapping.",
+            .fallback = 5ull * 60 * 1000,
+            .min = 1000,
+            .max = 24ull * 3600 * 1000,
+        },
+    [SETTING_FLAP_HOLD_MS] =
+        {
+            .name = "flapping.hold_ms",
+            .help = "Milliseconds of the first hold; each further one doubles, up to 16 times.",
+            .fallback = 30ull * 1000,
+            .min = 1000,
+            .max = 3600ull * 1000,
+        },
+    [SETTING_SHOW_EJECTED] =
+        {
+            .name = "services.show_ejected",
+            .help = "1: an instance that the gateways leave alone shows so in every protocol.",
+            .fallback = 0,
+            .min = 0,
+            .max = 1,
         },
 };
 

@@ -99,6 +99,12 @@ struct catalog_count {
 ERR_CHECKED enum err catalog_count(struct table_txn *txn, struct bytes service,
                                    struct catalog_count *ret_count);
 
+/* Names of remarks: checks "<name>:<id>" by which the cluster itself speaks of an instance. */
+#define CATALOG_FLAPPING BYTES_LITERAL("flapping") /* critical: it is held back (core/flap) */
+#define CATALOG_EJECTED  BYTES_LITERAL("gateway")  /* warning: the gateways leave it alone */
+
+bool catalog_is_remark(const struct registry_check *check, struct bytes name);
+
 /* An instance in the five states that every protocol is derived from. */
 struct catalog_state {
     enum registry_state state;    /* what callers go by */

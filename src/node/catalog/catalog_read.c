@@ -129,6 +129,13 @@ enum err catalog_doubles(struct table_txn *txn, const struct registry_instance *
 
 /* ---- states ---------------------------------------------------------------------------------- */
 
+bool catalog_is_remark(const struct registry_check *check, struct bytes name)
+{
+    uint8_t id[REGISTRY_CHECK_ID_MAX];
+    return check->type == REGISTRY_CHECK_NONE && bytes_eq(check->name, name) &&
+           bytes_eq(check->id, registry_named_id(name, check->instance_id, id));
+}
+
 struct weighing {
     const struct registry_instance *instance;
     enum registry_state override;
@@ -145,7 +152,9 @@ static enum err weigh_check(void *context, const struct registry_check *check)
         }
     } else if (w->instance->origin != REGISTRY_ORIGIN_EUREKA ||
                !bytes_has_prefix(check->id, BYTES_LITERAL("eureka:"))) {
-        w->fails = w->fails || check->status == REGISTRY_CRITICAL;
+        /* These states have no warning, and an ejection is there to keep callers away. */
+        w->fails = w->fails || check->status == REGISTRY_CRITICAL ||
+                   catalog_is_remark(check, CATALOG_EJECTED);
         w->watched = w->watched || (check->instance_id.len > 0 &&
                                     check->type != REGISTRY_CHECK_NONE && check->owner != 0);
     }

@@ -71,6 +71,7 @@ static enum err put_entry(struct catalog *c, struct registry_instance *instance,
     err = err == ERR_OK ? registry_entry_open(row, &old) : err == ERR_NOT_FOUND ? ERR_OK : err;
     instance->create_index = old.instance.create_index;
     instance->modify_index = old.instance.modify_index;
+    instance->who = instance->who.len > 0 ? instance->who : old.instance.who;
     err = err == ERR_OK ? encode_entry(c, instance, out_of_service) : err;
     if (err != ERR_OK || bytes_eq(row, buf_bytes(&c->entry))) {
         return err;
@@ -88,6 +89,7 @@ struct znode {
     struct bytes key;
     struct instance_place place;
     bool is_there; /* and everybody may read it */
+    char who[32];  /* "session:0x.."; empty: it is not ephemeral, or has gone */
 };
 
 /* The instance's id is the path: unique, and it tells where to look. */
@@ -108,6 +110,7 @@ static enum err look_at_document(struct catalog *c, const struct znode *znode, s
     }
     doc.instance.service = znode->place.service;
     doc.instance.id = path;
+    doc.instance.who = bytes_of_str(znode->who);
     err = put_entry(c, &doc.instance, doc.out_of_service);
     instance_document_done(&doc);
     return err;
@@ -141,7 +144,7 @@ static enum err add_interface(void *context, struct bytes key, struct bytes valu
 /* Makes the instance of all its providers, or ends it when there are none. prefix: of their
  * rows. */
 static enum err gather(struct catalog *c, struct bytes prefix,
-                       const struct instance_provider *provider)
+                       const struct instance_provider *provider, const char *who)
 {
     struct provided provided = {
         .instance =
@@ -151,6 +154,7 @@ static enum err gather(struct catalog *c, struct bytes prefix,
                 .address = bytes_of_str(provider->host),
                 .port = provider->port,
                 .tags = INSTANCE_OF_DUBBO,
+                .who = bytes_of_str(who),
             },
     };
     buf_init(&provided.meta, PROVIDED_MAX);
@@ -189,7 +193,7 @@ static enum err look_at_provider(struct catalog *c, const struct znode *znode)
     if (err != ERR_OK) {
         return err == ERR_NOT_FOUND ? ERR_OK : err;
     }
-    return gather(c, bytes_of(row, 1 + (size_t)len + 1), &provider);
+    return gather(c, bytes_of(row, 1 + (size_t)len + 1), &provider, znode->who);
 }
 
 static enum err find_znode(const struct catalog *c, struct znode *znode, struct bytes path)
@@ -203,6 +207,10 @@ static enum err find_znode(const struct catalog *c, struct znode *znode, struct 
     enum err err = tree_get(c->strong, path, &node);
     znode->is_there = err == ERR_OK && !tree_is_mirrored(node.stat.owner) &&
                       tree_may(node.acl, &anybody, TREE_READ);
+    if (znode->is_there && node.stat.owner != 0) {
+        (void)snprintf(znode->who, sizeof(znode->who), "session:0x%llx",
+                       (unsigned long long)node.stat.owner);
+    }
     return err == ERR_NOT_FOUND ? ERR_OK : err;
 }
 

@@ -78,6 +78,7 @@ static void tell_all(struct loop_timer *timer)
         if (!more) {
             list_remove(link);
         }
+        said.name = endpoint != NULL ? breaker_name_hash(endpoint->host) : 0;
         breaker_said_encode(&said, value);
         edge->voice.say(edge->voice.self, GATEWAY_ON_BREAKERS, key_of(service, endpoint, key),
                         bytes_of(value, more ? sizeof(value) : 0));

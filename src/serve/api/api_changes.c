@@ -13,10 +13,9 @@ enum {
     SINCE_DEFAULT_MS = 10 * 60 * 1000
 };
 
-void api_changes(const struct web_ask *ask)
+void api_answer_changes(const struct web_ask *ask, struct bytes service, uint64_t since_ms)
 {
     struct bytes text;
-    uint64_t since_ms = SINCE_DEFAULT_MS;
     struct node *node = ask->door->web->node;
     if (web_param(ask, "since", &text) && text_read_time_ms(text, &since_ms) != ERR_OK) {
         web_refuse(ask->door, ask->http, ERR_BAD_INPUT, "since must be a time such as 10m");
@@ -26,8 +25,9 @@ void api_changes(const struct web_ask *ask)
     struct buf *out = ask->http->out;
     buf_clear(out);
     struct buf changes;
-    buf_init(&changes, (size_t)CHANGES_LINES * CHANGES_LINE_BYTES);
-    enum err err = changes_read(node, since_ms < now ? now - since_ms : 0, &changes);
+    buf_init(&changes, (size_t)CHANGES_LINES * (CHANGES_LINE_BYTES + 2));
+    const struct changes_wanted wanted = {since_ms < now ? now - since_ms : 0, service};
+    enum err err = changes_read(node, &wanted, &changes);
     if (err == ERR_OK) {
         err = buf_printf(out, "{\"changes\":[%.*s]}\n", BYTES_PRINT(buf_bytes(&changes)));
     }
@@ -42,4 +42,9 @@ void api_changes(const struct web_ask *ask)
         .body = buf_bytes(out),
     };
     http_respond(ask->http, &answer);
+}
+
+void api_changes(const struct web_ask *ask)
+{
+    api_answer_changes(ask, bytes_of(NULL, 0), SINCE_DEFAULT_MS);
 }

@@ -18,7 +18,8 @@ struct api_read {
     struct web_ask ask;
     struct web_stream stream;
     uint64_t index;
-    bool begun; /* render's own: it has been called */
+    struct bytes service; /* that a read of the catalog is about; empty: all */
+    bool begun;           /* render's own: it has been called */
     /* Writes the answer's JSON; ERR_NOT_FOUND: 404; ERR_INCOMPLETE: call it again for the rest
      * (web_stream_scans). index: what X-Flotilla-Index says. */
     enum err (*render)(struct api_read *read, struct json_out *out,
@@ -82,6 +83,10 @@ void api_session(const struct web_ask *ask);
 void api_settings(const struct web_ask *ask);
 void api_setting(const struct web_ask *ask);
 void api_services(const struct web_ask *ask);
+/* GET of one service, which the caller may read. */
+void api_service_read(const struct web_ask *ask, struct bytes name);
+/* Answers with what has changed: of this service or, with an empty name, everything. */
+void api_answer_changes(const struct web_ask *ask, struct bytes service, uint64_t since_ms);
 void api_service(const struct web_ask *ask);
 void api_routes(const struct web_ask *ask);
 void api_route(const struct web_ask *ask);

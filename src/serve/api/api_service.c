@@ -1,7 +1,9 @@
 /* The API door: one service.
  *
- *   PUT    services/NAME/mode   {"mode": "AP"} or {"mode": "CP"}
- *   DELETE services/NAME/mode   each protocol's own again
+ *   GET    services/NAME           its instances, with all that is known of them
+ *   GET    services/NAME/history   as GET changes, of this service; by default all that are kept
+ *   PUT    services/NAME/mode      {"mode": "AP"} or {"mode": "CP"}
+ *   DELETE services/NAME/mode      each protocol's own again
  *
  * A slash in a name is written %2F. */
 #include "api/api_priv.h"
@@ -38,8 +40,7 @@ static bool read_mode(const struct web_ask *ask, enum registry_mode *ret_mode)
 static void set_mode(const struct web_ask *ask, struct bytes name)
 {
     enum registry_mode mode = REGISTRY_MODE_NONE;
-    if (web_refuse_access(ask, ACCESS_SERVICE, ACCESS_WRITE, name) ||
-        (ask->http->method == HTTP1_METHOD_PUT && !read_mode(ask, &mode))) {
+    if (ask->http->method == HTTP1_METHOD_PUT && !read_mode(ask, &mode)) {
         return;
     }
     struct buf body;
@@ -68,13 +69,22 @@ static bool take_end(const struct web_ask *ask, const char *end, struct bytes *n
 void api_service(const struct web_ask *ask)
 {
     struct bytes name = ask->rest;
-    if (!take_end(ask, "/mode", &name)) {
-        web_refuse_path(ask->door, ask->http);
+    bool writes = ask->http->method == HTTP1_METHOD_PUT || ask->http->method == HTTP1_METHOD_DELETE;
+    bool mode = take_end(ask, "/mode", &name);
+    bool history = !mode && take_end(ask, "/history", &name);
+    if (mode != writes) {
+        web_refuse_method(ask->door, ask->http, mode ? "PUT, DELETE" : "GET");
     } else if (!registry_id_ok(name, REGISTRY_NAME_MAX)) {
         web_refuse(ask->door, ask->http, ERR_BAD_INPUT,
                    "a service's name has 1 to %d bytes and no control characters",
                    REGISTRY_NAME_MAX);
-    } else {
+    } else if (web_refuse_access(ask, ACCESS_SERVICE, writes ? ACCESS_WRITE : ACCESS_READ, name)) {
+        return;
+    } else if (mode) {
         set_mode(ask, name);
+    } else if (history) {
+        api_answer_changes(ask, name, UINT64_MAX);
+    } else {
+        api_service_read(ask, name);
     }
 }

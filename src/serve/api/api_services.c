@@ -2,11 +2,20 @@
 #include "api/api_priv.h"
 #include "catalog/catalog.h"
 #include "http/http_query.h"
+#include "text/text.h"
+
+#include <stdio.h>
+
+enum {
+    SAYS_MAX = 160, /* bytes of what a check says, in a sentence */
+    SENTENCE_MAX = 2 * SAYS_MAX + 160
+};
 
 struct service_rows {
     const struct web_ask *ask;
     struct json_out *out;
     struct table_txn *txn;
+    bool in_detail;
 };
 
 static enum err write_check(void *context, const struct registry_check *check)
@@ -67,15 +76,128 @@ static enum err write_place(const struct service_rows *rows,
     return err;
 }
 
+/* ---- why an instance is not served ----------------------------------------------------------- */
+
+/* The first line, cut between two characters. */
+static struct bytes beginning_of(struct bytes text)
+{
+    text = text_trim(text);
+    size_t line = bytes_find(text, '\n');
+    size_t len = line < SAYS_MAX ? line : SAYS_MAX;
+    while (len > 0 && len < line && (text.data[len] & 0xc0u) == 0x80u) {
+        len--;
+    }
+    return text_trim(bytes_of(text.data, len));
+}
+
+static enum err write_objection(void *context, const struct registry_check *check)
+{
+    const struct service_rows *rows = context;
+    const struct bytes says = beginning_of(check->output);
+    const struct bytes name = beginning_of(check->name);
+    char text[SENTENCE_MAX];
+    if (check->status == REGISTRY_PASSING) {
+        return ERR_OK;
+    }
+    if (registry_is_maintenance(check->id) || bytes_eq(check->id, REGISTRY_NODE_MAINTENANCE)) {
+        (void)snprintf(text, sizeof(text), "%s was taken out of service: %.*s",
+                       check->instance_id.len > 0 ? "It" : "Its node",
+                       BYTES_PRINT(beginning_of(check->notes)));
+    } else if (catalog_is_remark(check, CATALOG_FLAPPING)) {
+        (void)snprintf(text, sizeof(text), "Its health changes too often. %.*s", BYTES_PRINT(says));
+    } else if (catalog_is_remark(check, CATALOG_EJECTED)) {
+        (void)snprintf(text, sizeof(text), "%.*s", BYTES_PRINT(says));
+    } else if (check->type == REGISTRY_CHECK_NONE && bytes_eq_str(name, "Eureka")) {
+        (void)snprintf(text, sizeof(text), "It says that it is %.*s", BYTES_PRINT(says));
+    } else if (check->status == REGISTRY_WARNING) {
+        (void)snprintf(text, sizeof(text),
+                       "Its check \"%.*s\" warns, which only the gateway and ?passing heed%s%.*s",
+                       BYTES_PRINT(name), says.len > 0 ? ": " : "", BYTES_PRINT(says));
+    } else {
+        (void)snprintf(text, sizeof(text), "Its check \"%.*s\" %s%.*s", BYTES_PRINT(name),
+                       says.len > 0 ? "fails: " : "does not pass", BYTES_PRINT(says));
+    }
+    json_out_str(rows->out, text);
+    return ERR_OK;
+}
+
+static enum err write_verdict(struct service_rows *rows, const struct registry_instance *instance,
+                              enum registry_status status)
+{
+    struct json_out *out = rows->out;
+    struct catalog_state state;
+    enum err err = catalog_state_of(rows->txn, instance, &state);
+    if (err != ERR_OK) {
+        return err;
+    }
+    json_out_field_str(out, "state", registry_state_name(state.state));
+    json_out_field_bool(out, "kept", state.kept);
+    json_out_field_bool(out, "served", status == REGISTRY_PASSING && state.state == REGISTRY_UP);
+    json_out_key(out, "why_not");
+    json_out_array(out);
+    if (status != REGISTRY_PASSING) {
+        err = registry_instance_checks(rows->txn, instance, write_objection, rows);
+    } else if (state.state != REGISTRY_UP) {
+        json_out_str(
+            out, "Its node is not seen, and no check speaks for it; the gateway still tries it");
+    }
+    json_out_array_end(out);
+    return err;
+}
+
+/* ---- instances ------------------------------------------------------------------------------- */
+
+/* Begins its object. */
+static enum err write_registration(const struct service_rows *rows,
+                                   const struct registry_instance *instance,
+                                   enum registry_status status)
+{
+    struct json_out *out = rows->out;
+    struct catalog_where where = {.source = CATALOG_STRONG};
+    json_out_object(out);
+    json_out_field_bytes(out, "id", instance->id);
+    json_out_field_str(out, "status", registry_status_name(status));
+    enum err err = write_place(rows, instance);
+    err = err == ERR_OK ? catalog_where_get(rows->txn, instance->node, instance->id, &where) : err;
+    json_out_field_str(out, "protocol", registry_origin_name(instance->origin));
+    json_out_field_str(
+        out, "mode", registry_mode_name(where.source == CATALOG_SOFT ? REGISTRY_AP : REGISTRY_CP));
+    if (rows->in_detail) {
+        json_out_field_bytes(out, "who", instance->who);
+    }
+    return err;
+}
+
+struct merging {
+    struct service_rows *rows;
+    const struct registry_instance *into;
+    enum registry_origin before; /* of the one that was visited last */
+};
+
+/* They come by protocol, the newest first. Consul's are all rows of their own. */
+static enum err write_double(void *context, const struct registry_instance *instance,
+                             enum registry_status status)
+{
+    struct merging *m = context;
+    bool is_ghost = instance->origin == m->before;
+    m->before = instance->origin;
+    if (instance->origin == REGISTRY_ORIGIN_CONSUL ||
+        (instance->node == m->into->node && bytes_eq(instance->id, m->into->id))) {
+        return ERR_OK;
+    }
+    enum err err = write_registration(m->rows, instance, status);
+    json_out_field_bool(m->rows->out, "ghost", is_ghost);
+    err = err == ERR_OK ? write_verdict(m->rows, instance, status) : err;
+    json_out_object_end(m->rows->out);
+    return err;
+}
+
 static enum err write_instance(void *context, const struct registry_instance *instance,
                                enum registry_status status)
 {
     struct service_rows *rows = context;
     struct json_out *out = rows->out;
-    json_out_object(out);
-    json_out_field_bytes(out, "id", instance->id);
-    json_out_field_str(out, "status", registry_status_name(status));
-    enum err err = write_place(rows, instance);
+    enum err err = write_registration(rows, instance, status);
     if (err != ERR_OK) {
         return err;
     }
@@ -84,8 +206,45 @@ static enum err write_instance(void *context, const struct registry_instance *in
     json_out_array(out);
     err = registry_instance_checks(rows->txn, instance, write_check, rows);
     json_out_array_end(out);
+    if (err == ERR_OK && rows->in_detail) {
+        struct merging merging = {.rows = rows, .into = instance};
+        err = write_verdict(rows, instance, status);
+        json_out_key(out, "doubles");
+        json_out_array(out);
+        err = err == ERR_OK ? catalog_doubles(rows->txn, instance, write_double, &merging) : err;
+        json_out_array_end(out);
+    }
     json_out_object_end(out);
     return err;
+}
+
+/* ---- services -------------------------------------------------------------------------------- */
+
+/* Up to the beginning of its instances. */
+static enum err write_service_head(const struct service_rows *rows,
+                                   const struct registry_service *service)
+{
+    enum registry_mode mode = REGISTRY_MODE_NONE;
+    enum err err = registry_mode_get(rows->txn, service->name, &mode);
+    json_out_field_bytes(rows->out, "name", service->name);
+    json_out_field_u64(rows->out, "modify_index", service->modify_index);
+    json_out_field_str(rows->out, "mode",
+                       mode == REGISTRY_MODE_NONE ? "default" : registry_mode_name(mode));
+    json_out_key(rows->out, "instances");
+    json_out_array(rows->out);
+    return err;
+}
+
+/* Begins the answer's object, with what its header says of it. */
+static void write_answer_head(const struct api_read *read, struct json_out *out,
+                              const struct node_snapshot *snapshot, uint64_t index)
+{
+    char text[DISCOVERY_CONSISTENCY_MAX];
+    json_out_object(out);
+    json_out_field_u64(out, "index", index);
+    json_out_field_bytes(
+        out, "consistency",
+        discovery_consistency(read->ask.door->web->edge, snapshot, read->service, text));
 }
 
 static enum err write_service(void *context, const struct registry_service *service)
@@ -101,11 +260,8 @@ static enum err write_service(void *context, const struct registry_service *serv
         return ERR_OK;
     }
     json_out_object(out);
-    json_out_field_bytes(out, "name", service->name);
-    json_out_field_u64(out, "modify_index", service->modify_index);
-    json_out_key(out, "instances");
-    json_out_array(out);
-    enum err err = catalog_instances(rows->txn, &ask);
+    enum err err = write_service_head(rows, service);
+    err = err == ERR_OK ? catalog_instances(rows->txn, &ask) : err;
     json_out_array_end(out);
     json_out_object_end(out);
     return err;
@@ -121,8 +277,7 @@ static enum err render(struct api_read *read, struct json_out *out,
     };
     if (!read->begun) {
         read->begun = true;
-        json_out_object(out);
-        json_out_field_u64(out, "index", index);
+        write_answer_head(read, out, snapshot, index);
         json_out_key(out, "services");
         json_out_array(out);
     }
@@ -155,19 +310,67 @@ static enum err index_of(struct web_read *read, struct table_txn *txn, uint64_t 
     return err;
 }
 
-void api_services(const struct web_ask *ask)
+/* in_parts: the table whose rows may be too many for one turn. NULL: refused. */
+static struct api_read *read_of_catalog(const struct web_ask *ask, enum table_id in_parts)
 {
     struct api_read *read = api_read_new(ask);
     if (read != NULL) {
-        read->render = render;
         read->read.group = CATALOG_GROUP;
         read->read.falls_back = !http_query_has(ask->http->query, "consistent");
-        web_stream_scans(&read->stream, ask->http->arena, TABLE_SERVICES);
+        web_stream_scans(&read->stream, ask->http->arena, in_parts);
         read->read.index = index_of;
         read->read.topics[0] = (struct web_topic){.table = TABLE_INSTANCES, .prefix = true};
         read->read.topics[1] = (struct web_topic){.table = TABLE_CHECKS, .prefix = true};
         read->read.topics[2] = (struct web_topic){.table = TABLE_MEMBERS, .prefix = true};
         read->read.topic_count = 3;
+    }
+    return read;
+}
+
+void api_services(const struct web_ask *ask)
+{
+    struct api_read *read = read_of_catalog(ask, TABLE_SERVICES);
+    if (read != NULL) {
+        read->render = render;
+        api_read_start(read);
+    }
+}
+
+/* One that has a mode is there without instances, too. */
+static enum err render_service(struct api_read *read, struct json_out *out,
+                               const struct node_snapshot *snapshot, uint64_t index)
+{
+    struct service_rows rows = {&read->ask, out, snapshot->txn, true};
+    const struct catalog_ask ask = {
+        .service = read->service, .visit = write_instance, .context = &rows};
+    enum err err = ERR_OK;
+    if (!read->begun) {
+        struct registry_service service = {.name = read->service};
+        enum registry_mode mode = REGISTRY_MODE_NONE;
+        read->begun = true;
+        err = registry_mode_get(snapshot->txn, read->service, &mode);
+        err = err == ERR_OK ? registry_service_get(snapshot->txn, read->service, &service) : err;
+        if (err != ERR_OK && (err != ERR_NOT_FOUND || mode == REGISTRY_MODE_NONE)) {
+            return err;
+        }
+        write_answer_head(read, out, snapshot, index);
+        err = write_service_head(&rows, &service);
+    }
+    err = err == ERR_OK ? catalog_instances(snapshot->txn, &ask) : err;
+    if (err == ERR_OK) {
+        json_out_array_end(out);
+        json_out_object_end(out);
+    }
+    return err;
+}
+
+/* It waits as the list does: the state of nodes is no part of a service's own index. */
+void api_service_read(const struct web_ask *ask, struct bytes name)
+{
+    struct api_read *read = read_of_catalog(ask, TABLE_INSTANCES);
+    if (read != NULL) {
+        read->render = render_service;
+        read->service = name;
         api_read_start(read);
     }
 }

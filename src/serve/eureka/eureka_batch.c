@@ -180,7 +180,7 @@ static void link_item(struct batch_item *items, size_t number)
 
 static void run_batch(struct batch *batch, const json_t *rows)
 {
-    batch->call = web_call(batch->ask.http);
+    batch->call = web_registrar(batch->ask.http);
     batch->op.cancel = cancel_batch;
     web_op_begin(&batch->op);
     metric_add(&eureka_door_of(&batch->ask)->stats.taken, batch->count);

@@ -212,7 +212,7 @@ static void run_change(const struct web_ask *ask, const struct eureka_change *ch
         return;
     }
     asked->ask = *ask;
-    asked->call = web_call(ask->http);
+    asked->call = web_registrar(ask->http);
     asked->change = *change;
     asked->change.call = &asked->call;
     asked->change.done = on_asked_change;

@@ -57,17 +57,30 @@ static void collector_add_at(struct collector *c, struct gateway_endpoint_def de
     }
 }
 
+/* What the gateways say themselves does not count: they go on probing whom they have ejected. */
+static enum err find_objection(void *context, const struct registry_check *check)
+{
+    bool *down = context;
+    *down =
+        *down || (check->status != REGISTRY_PASSING && !catalog_is_remark(check, CATALOG_EJECTED));
+    return ERR_OK;
+}
+
 static enum err collect(void *context, const struct registry_instance *instance,
                         enum registry_status status)
 {
     struct collector *c = context;
     struct bytes address = {NULL, 0};
+    bool down = status == REGISTRY_CRITICAL;
     enum err err = catalog_address(c->txn, instance, &address);
+    if (err == ERR_OK && status == REGISTRY_WARNING) {
+        err = registry_instance_checks(c->txn, instance, find_objection, &down);
+    }
     if (err != ERR_OK) {
         return err;
     }
     const struct gateway_endpoint_def def = {
-        .id = instance->id, .down = status != REGISTRY_PASSING, .weight = instance->weight_passing};
+        .id = instance->id, .down = down, .weight = instance->weight_passing};
     collector_add_at(c, def, address, instance->port);
     return ERR_OK;
 }

@@ -184,6 +184,25 @@ struct node_call web_call(const struct http_request *request)
     return call;
 }
 
+struct node_call web_registrar(struct http_request *request)
+{
+    enum {
+        NAME_MAX_BYTES = sizeof("anonymous@") + NET_IP_TEXT_MAX
+    };
+
+    char ip[NET_IP_TEXT_MAX];
+    struct node_call call = web_call(request);
+    char *name = bytes_eq_str(call.principal, "anonymous")
+                     ? arena_alloc(request->arena, NAME_MAX_BYTES)
+                     : NULL;
+    if (name != NULL) {
+        const struct net_addr peer = http_request_peer(request);
+        (void)snprintf(name, NAME_MAX_BYTES, "anonymous@%s", net_ip_format(&peer, ip));
+        call.principal = bytes_of_str(name);
+    }
+    return call;
+}
+
 /* ---- life ------------------------------------------------------------------------------------ */
 
 void web_open(struct web *web, struct node_edge *edge, const struct web_config *config)

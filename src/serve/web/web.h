@@ -129,6 +129,9 @@ void web_drain(struct web *web, void (*on_closed)(struct web *web));
 /* Who asks, for calls of the node: the principal (the id of the token, or "anonymous"), and the
  * trace id of a "traceparent" field (W3C Trace Context). Borrows from the request. */
 struct node_call web_call(const struct http_request *request);
+/* The same for changes of the registry, which remembers who made them: a caller without a token is
+ * "anonymous@ADDRESS". */
+struct node_call web_registrar(struct http_request *request);
 
 /* ---- operations ------------------------------------------------------------------------------ */
 

@@ -104,7 +104,9 @@ void web_write_start(struct web_write *write, enum err err, uint16_t kind, struc
     struct web *web = write->op.door->web;
     write->op.cancel = cancel_write;
     web_op_begin(&write->op);
-    write->call = web_call(write->op.request);
+    write->call = registry_is_of_clients(kind) || kind == REGISTRY_CMD_MODE
+                      ? web_registrar(write->op.request)
+                      : web_call(write->op.request);
     write->call.group = write->group;
     write->call.via = write->via;
     write->proposal.done = on_proposed;

@@ -26,6 +26,7 @@ core_tests = {
   'balance': [],
   'breaker': [],
   'breaker_news': [],
+  'flap': [],
   'limit': [],
   'budget': [],
   'raft_close': ['raft_lone.c'],

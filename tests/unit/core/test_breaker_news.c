@@ -405,6 +405,7 @@ static void what_is_said_survives_its_bytes(void **state)
     assert_true(read.age == said.age && read.left == said.left && read.cause == said.cause &&
                 read.results[3] == 4);
     assert_int_equal(breaker_said_decode(bytes_of(bytes, sizeof(bytes) - 1), &read), ERR_BAD_INPUT);
+    assert_int_equal(breaker_said_decode(bytes_of(bytes, 29), &read), ERR_OK); /* of level 1 */
     bytes[0] = 3;
     assert_int_equal(breaker_said_decode(bytes_of(bytes, sizeof(bytes)), &read), ERR_BAD_INPUT);
 }

@@ -234,6 +234,32 @@ static void equal_registration_changes_nothing(void **state)
     assert_int_equal(services_index(w), 1);
 }
 
+static struct bytes who_of_web(struct world *w)
+{
+    struct registry_instance stored;
+    assert_int_equal(registry_instance_on(&w->txn, 1, str("web-1"), &stored), ERR_OK);
+    return stored.who;
+}
+
+static void who_has_made_an_instance_what_it_is_is_kept(void **state)
+{
+    struct world *w = *state;
+    struct registry_instance instance = web(1);
+    assert_int_equal(run_register(w, &instance, NULL, 0, false), ERR_OK);
+    assert_int_equal(who_of_web(w).len, 0); /* the first level's rows stay as they are */
+    instance.port++;
+    register_now(w, &instance);
+    assert_true(bytes_eq_str(who_of_web(w), "test"));
+    instance.who = str("another");
+    register_now(w, &instance);
+    assert_true(w->change_count == 0 && bytes_eq_str(who_of_web(w), "test"));
+    instance.port++;
+    register_now(w, &instance);
+    assert_true(bytes_eq_str(who_of_web(w), "another"));
+    const struct registry_register first = {.level = LEVEL_FIRST, .instance = &instance};
+    assert_int_equal(registry_register_encode(&first, &w->body), ERR_BAD_INPUT);
+}
+
 static void registering_again_keeps_the_status_of_checks(void **state)
 {
     struct world *w = *state;
@@ -955,6 +981,7 @@ int main(void)
         WORLD_TEST(registration_is_read_back_whole),
         WORLD_TEST(several_checks_get_numbered_ids),
         WORLD_TEST(equal_registration_changes_nothing),
+        WORLD_TEST(who_has_made_an_instance_what_it_is_is_kept),
         WORLD_TEST(registering_again_keeps_the_status_of_checks),
         WORLD_TEST(replacing_checks_drops_the_unnamed_but_not_maintenance),
         WORLD_TEST(registering_through_another_node_moves_the_instance),

@@ -1,0 +1,466 @@
+/* Changes: how services and their instances differ from the last look. See changes.h. */
+#include "changes/changes_priv.h"
+
+#include "catalog/catalog.h"
+#include "check/check.h"
+#include "mem/mem.h"
+#include "text/text.h"
+
+#include <stdio.h>
+
+enum {
+    FIELDS_MAX = 9
+};
+
+/* ---- what is known --------------------------------------------------------------------------- */
+
+struct instance_place {
+    struct changes_service *service;
+    uint32_t node;
+    struct bytes id;
+};
+
+static uint64_t hash_place(const struct changes *c, const struct instance_place *place)
+{
+    return hash_bytes(c->seed, place->id) ^
+           hash_u64((uint64_t)(uintptr_t)place->service + place->node);
+}
+
+static bool is_service(const struct map_node *node, const void *key)
+{
+    const struct changes_service *service =
+        CONTAINER_OF_CONST(node, struct changes_service, by_name);
+    return bytes_eq(bytes_of(service->name, service->len), *(const struct bytes *)key);
+}
+
+static bool is_instance(const struct map_node *node, const void *key)
+{
+    const struct changes_instance *instance =
+        CONTAINER_OF_CONST(node, struct changes_instance, by_id);
+    const struct instance_place *place = key;
+    return instance->service == place->service && instance->node == place->node &&
+           bytes_eq(bytes_of(instance->id, instance->len), place->id);
+}
+
+static struct changes_service *service_of(struct changes *c, struct bytes name)
+{
+    uint64_t hash = hash_bytes(c->seed, name);
+    struct map_node *node = map_find(&c->known_services, hash, is_service, &name);
+    if (node != NULL) {
+        return CONTAINER_OF(node, struct changes_service, by_name);
+    }
+    struct changes_service *service = mem_alloc(sizeof(*service) + name.len);
+    service->len = name.len;
+    memcpy(service->name, name.data, name.len);
+    list_init(&service->instances);
+    map_insert(&c->known_services, &service->by_name, hash);
+    return service;
+}
+
+static void drop_instance(struct changes *c, struct changes_instance *instance)
+{
+    map_remove(&c->known_instances, &instance->by_id);
+    list_remove(&instance->link);
+    mem_free(instance);
+}
+
+/* ---- who has removed or overridden an instance ----------------------------------------------- */
+
+/* Both are known by the id alone: namesakes that two have changed in one look are "several". */
+struct author {
+    struct map_node by_id; /* the hash is all that is known of the id */
+    struct changes_who who;
+};
+
+static bool is_any_author(const struct map_node *node, const void *key)
+{
+    (void)node;
+    (void)key;
+    return true;
+}
+
+static uint64_t hash_deed(const struct changes *c, enum table_id table, struct bytes id)
+{
+    return hash_bytes(c->seed, id) + (uint64_t)table;
+}
+
+static struct bytes author_of(const struct changes *c, enum table_id table, struct bytes id)
+{
+    struct map_node *node = map_find(&c->authors, hash_deed(c, table, id), is_any_author, NULL);
+    return node != NULL ? CONTAINER_OF(node, struct author, by_id)->who.name : bytes_of(NULL, 0);
+}
+
+static void add_author(struct changes *c, const struct changes_noted *one)
+{
+    uint64_t hash = hash_deed(c, one->table, one->key);
+    struct map_node *node = map_find(&c->authors, hash, is_any_author, NULL);
+    struct author *author =
+        node != NULL ? CONTAINER_OF(node, struct author, by_id) : mem_alloc(sizeof(*author));
+    if (node == NULL) {
+        map_insert(&c->authors, &author->by_id, hash);
+    }
+    changes_add_who(c, &author->who, one->who);
+}
+
+static void forget_authors(struct changes *c)
+{
+    struct map_node *next = map_next(&c->authors, NULL);
+    while (next != NULL) {
+        struct author *author = CONTAINER_OF(next, struct author, by_id);
+        next = map_next(&c->authors, next);
+        map_remove(&c->authors, &author->by_id);
+        mem_free(author);
+    }
+    map_done(&c->authors);
+}
+
+/* ---- what an instance is like ---------------------------------------------------------------- */
+
+enum {
+    MARK_CRITICAL = 1,
+    MARK_OVERRIDE = 2,
+    MARK_HELD = 4,
+    MARK_EJECTED = 8,
+    MARK_KEPT = 16
+};
+
+/* Texts are borrowed from the transaction. */
+struct sighting {
+    const struct registry_instance *instance;
+    enum registry_status status;
+    struct catalog_where where;
+    unsigned marks;
+    struct bytes override; /* its reason */
+    struct bytes held;     /* why */
+    uint8_t failure[256];  /* what the first critical check says */
+    size_t failure_len;
+};
+
+static void note_failure(struct sighting *s, const struct registry_check *check)
+{
+    struct bytes output = text_trim(check->output);
+    output.len = bytes_find(output, '\n');
+    const struct bytes parts[] = {check->name, BYTES_LITERAL(": "), output};
+    for (size_t i = 0; i < (output.len > 0 ? 3 : 1); i++) {
+        size_t room = sizeof(s->failure) - s->failure_len;
+        size_t len = parts[i].len < room ? parts[i].len : room;
+        if (len > 0) {
+            memcpy(s->failure + s->failure_len, parts[i].data, len);
+        }
+        s->failure_len += len;
+    }
+}
+
+static enum err sight_check(void *context, const struct registry_check *check)
+{
+    struct sighting *s = context;
+    if (registry_is_maintenance(check->id)) {
+        s->marks |= MARK_OVERRIDE;
+        s->override = check->notes;
+    } else if (catalog_is_remark(check, CATALOG_FLAPPING)) {
+        s->marks |= MARK_HELD;
+        s->held = check->output;
+    } else if (catalog_is_remark(check, CATALOG_EJECTED)) {
+        s->marks |= MARK_EJECTED;
+    }
+    if (check->status == REGISTRY_CRITICAL && s->failure_len == 0) {
+        s->marks |= MARK_CRITICAL;
+        note_failure(s, check);
+    }
+    return ERR_OK;
+}
+
+static enum err sight_instance(struct table_txn *txn, struct sighting *s)
+{
+    enum err err = catalog_where_get(txn, s->instance->node, s->instance->id, &s->where);
+    s->marks = s->where.lease == CATALOG_LEASE_KEPT ? MARK_KEPT : 0;
+    return err == ERR_OK && s->status != REGISTRY_PASSING
+               ? registry_instance_checks(txn, s->instance, sight_check, s)
+               : err;
+}
+
+static const char *const PART_NAMES[CHANGES_PARTS] = {"address", "tags", "meta", "weights"};
+
+static void digest_parts(const struct changes *c, const struct registry_instance *instance,
+                         uint32_t dest[CHANGES_PARTS])
+{
+    dest[0] = (uint32_t)(hash_bytes(c->seed, instance->address) + instance->port) ^
+              (uint32_t)hash_u64(hash_bytes(c->seed, instance->tagged.items));
+    dest[1] = (uint32_t)hash_bytes(c->seed, instance->tags.items);
+    dest[2] = (uint32_t)hash_bytes(c->seed, instance->meta.items);
+    dest[3] = instance->weight_passing << 16 | instance->weight_warning;
+}
+
+/* ---- telling --------------------------------------------------------------------------------- */
+
+/* Until the node has caught up, or knows that it cannot, what changes in the strong map is its own
+ * past; what is AP does not come that way. */
+static bool is_news(const struct changes *c, const struct changes_instance *known)
+{
+    return c->tells_services || (c->has_services && known->available);
+}
+
+/* The event has these fields behind the first three; those without a value are left out. */
+static void tell_of(struct changes *c, const struct changes_instance *known, enum log_id event,
+                    const struct log_field *more, size_t more_count)
+{
+    struct log_field fields[FIELDS_MAX] = {
+        {"service", bytes_of(known->service->name, known->service->len)},
+        {"instance", bytes_of(known->id, known->len)},
+        {"protocol", bytes_of_str(registry_origin_name((enum registry_origin)known->origin))},
+    };
+    size_t count = 3;
+    for (size_t i = 0; i < more_count; i++) {
+        CHECK(count < FIELDS_MAX);
+        fields[count] = more[i];
+        count += more[i].value.len > 0 ? 1 : 0;
+    }
+    if (is_news(c, known)) {
+        changes_add(c, event, fields, count);
+    }
+}
+
+struct service_look {
+    struct changes *changes;
+    struct changes_service *service;
+    struct table_txn *txn;
+    bool usable;
+};
+
+/* That it has come, fails or is well. */
+static enum err tell_status(const struct service_look *look, const struct changes_instance *known,
+                            enum log_id event, const struct sighting *s)
+{
+    static const struct bytes none = {NULL, 0};
+    struct bytes address;
+    char port[TEXT_U64_MAX];
+    bool came = event == LOG_INSTANCE_CAME;
+    enum err err = catalog_address(look->txn, s->instance, &address);
+    const struct log_field fields[] = {
+        {"address", address},
+        {"port", text_u64(s->instance->port, port)},
+        {"status", bytes_of_str(registry_status_name(s->status))},
+        {"mode", came ? bytes_of_str(known->available ? "AP" : "CP") : none},
+        {"who", came ? s->instance->who : none},
+        {"reason", came ? none : bytes_of(s->failure, s->failure_len)},
+    };
+    if (err == ERR_OK) {
+        tell_of(look->changes, known, event, FIELDS(fields));
+    }
+    return err;
+}
+
+static void tell_parts(struct changes *c, struct changes_instance *known,
+                       const struct registry_instance *instance)
+{
+    uint32_t parts[CHANGES_PARTS];
+    char what[64];
+    int len = 0;
+    digest_parts(c, instance, parts);
+    for (size_t i = 0; i < CHANGES_PARTS; i++) {
+        if (parts[i] != known->parts[i]) {
+            len += snprintf(what + len, sizeof(what) - (size_t)len, ",%s", PART_NAMES[i]);
+        }
+    }
+    if (instance->said != known->said) {
+        len += snprintf(what + len, sizeof(what) - (size_t)len, ",status:%s",
+                        registry_state_name(instance->said));
+    }
+    memcpy(known->parts, parts, sizeof(parts));
+    known->said = (uint8_t)instance->said;
+    known->modify_index = instance->modify_index;
+    if (len > 0) {
+        const struct log_field fields[] = {{"what", bytes_of(what + 1, (size_t)len - 1)},
+                                           {"who", instance->who}};
+        tell_of(c, known, LOG_INSTANCE_CHANGED, FIELDS(fields));
+    }
+}
+
+static void tell_marks(struct changes *c, struct changes_instance *known, const struct sighting *s)
+{
+    unsigned gained = s->marks & ~(unsigned)known->marks;
+    unsigned lost = known->marks & ~s->marks;
+    uint32_t override = (uint32_t)hash_bytes(c->seed, s->override);
+    if (override != known->override) {
+        const struct log_field fields[] = {{"who", author_of(c, TABLE_CHECKS, s->instance->id)},
+                                           {"reason", s->override}};
+        tell_of(c, known, (lost & MARK_OVERRIDE) != 0 ? LOG_OVERRIDE_ENDED : LOG_OVERRIDE_SET,
+                FIELDS(fields));
+    }
+    if (((gained | lost) & MARK_HELD) != 0) {
+        const struct log_field fields[] = {{"reason", s->held}};
+        tell_of(c, known, (lost & MARK_HELD) != 0 ? LOG_INSTANCE_RELEASED : LOG_INSTANCE_HELD,
+                FIELDS(fields));
+    }
+    if (((gained | lost) & MARK_EJECTED) != 0) {
+        tell_of(c, known, (lost & MARK_EJECTED) != 0 ? LOG_EJECTION_ENDED : LOG_INSTANCE_EJECTED,
+                NULL, 0);
+    }
+    if ((gained & MARK_KEPT) != 0) {
+        tell_of(c, known, LOG_INSTANCE_KEPT, NULL, 0);
+    }
+    known->override = override;
+    known->marks = (uint8_t)s->marks;
+}
+
+/* ---- looking --------------------------------------------------------------------------------- */
+
+static struct changes_instance *add_known(struct changes *c, const struct instance_place *place,
+                                          const struct registry_instance *instance)
+{
+    struct changes_instance *known = mem_alloc(sizeof(*known) + instance->id.len);
+    known->service = place->service;
+    known->node = place->node;
+    known->said = (uint8_t)instance->said;
+    known->modify_index = instance->modify_index;
+    known->override = (uint32_t)hash_bytes(c->seed, bytes_of(NULL, 0));
+    known->len = instance->id.len;
+    memcpy(known->id, instance->id.data, instance->id.len);
+    digest_parts(c, instance, known->parts);
+    map_insert(&c->known_instances, &known->by_id, hash_place(c, place));
+    list_push_back(&place->service->instances, &known->link);
+    return known;
+}
+
+static enum err look_at_instance(void *context, const struct registry_instance *instance,
+                                 enum registry_status status)
+{
+    struct service_look *look = context;
+    struct changes *c = look->changes;
+    const struct instance_place place = {look->service, instance->apart ? instance->node : 0,
+                                         instance->id};
+    struct map_node *node =
+        map_find(&c->known_instances, hash_place(c, &place), is_instance, &place);
+    struct sighting s = {.instance = instance, .status = status};
+    look->usable = look->usable || status != REGISTRY_CRITICAL;
+    c->met++;
+    enum err err = sight_instance(look->txn, &s);
+    if (err != ERR_OK || (node == NULL && c->known_instances.count == CHANGES_INSTANCES_MAX)) {
+        return err;
+    }
+    struct changes_instance *known = node != NULL
+                                         ? CONTAINER_OF(node, struct changes_instance, by_id)
+                                         : add_known(c, &place, instance);
+    bool turned = ((known->marks ^ s.marks) & MARK_CRITICAL) != 0;
+    known->look = c->look;
+    known->origin = (uint8_t)instance->origin;
+    known->available = s.where.source == CATALOG_SOFT;
+    if (node == NULL) {
+        /* The index of what is AP is its time: older ones are only new to this node. */
+        known->available =
+            known->available && (c->tells_services || instance->create_index >= c->opened_ms);
+        err = tell_status(look, known, LOG_INSTANCE_CAME, &s);
+    } else if (known->modify_index != instance->modify_index) {
+        tell_parts(c, known, instance);
+    }
+    tell_marks(c, known, &s);
+    enum log_id event = status == REGISTRY_CRITICAL ? LOG_INSTANCE_CRITICAL : LOG_INSTANCE_WELL;
+    return node != NULL && turned ? tell_status(look, known, event, &s) : err;
+}
+
+/* The system removes what has let its lease end, or was critical for too long; a znode's session
+ * ends so, too. */
+static void tell_gone(struct changes *c, const struct changes_instance *known)
+{
+    struct bytes who = author_of(c, TABLE_INSTANCES, bytes_of(known->id, known->len));
+    bool expired = bytes_eq_str(who, "system:lease") || bytes_eq_str(who, "system:health") ||
+                   bytes_eq_str(who, "system:sessions");
+    const struct log_field fields[] = {
+        {"how", bytes_of_str(expired       ? "expired"
+                             : who.len > 0 ? "deregistered"
+                                           : "")},
+        {"who", who},
+    };
+    tell_of(c, known, LOG_INSTANCE_GONE, FIELDS(fields));
+}
+
+static enum err look_at_service(struct changes *c, struct table_txn *txn, struct bytes name)
+{
+    struct service_look look = {.changes = c, .service = service_of(c, name), .txn = txn};
+    struct changes_service *service = look.service;
+    if (service->look == c->look) {
+        return ERR_OK; /* noted more than once */
+    }
+    bool fresh = service->look == 0; /* what its instances say is enough */
+    service->look = c->look;
+    name = bytes_of(service->name, service->len);
+    enum err err = registry_service_instances(txn, name, false, look_at_instance, &look);
+    if (err != ERR_OK) {
+        return err;
+    }
+    LIST_FOREACH_SAFE (link, after, &service->instances) {
+        struct changes_instance *known = CONTAINER_OF(link, struct changes_instance, link);
+        if (known->look != c->look) {
+            tell_gone(c, known);
+            drop_instance(c, known);
+        }
+    }
+    const struct log_field fields[] = {{"service", name}};
+    bool there = !list_empty(&service->instances);
+    if (there && !fresh && look.usable != service->usable && c->tells_services) {
+        changes_add(c, look.usable ? LOG_SERVICE_UP : LOG_SERVICE_DOWN, FIELDS(fields));
+    }
+    service->usable = look.usable;
+    if (!there) {
+        map_remove(&c->known_services, &service->by_name);
+        mem_free(service);
+    }
+    return ERR_OK;
+}
+
+static enum err visit_service(void *context, const struct registry_service *service)
+{
+    const struct service_look *all = context;
+    return look_at_service(all->changes, all->txn, service->key);
+}
+
+static enum err look_at_services(struct changes *c, struct table_txn *txn)
+{
+    struct service_look all = {.changes = c, .txn = txn};
+    enum err err = registry_services(txn, visit_service, &all);
+    struct map_node *node = map_next(&c->known_services, NULL);
+    while (node != NULL && err == ERR_OK) {
+        struct changes_service *service = CONTAINER_OF(node, struct changes_service, by_name);
+        if (service->look != c->look) { /* it has gone, and the map changes */
+            err = look_at_service(c, txn, bytes_of(service->name, service->len));
+            node = NULL;
+        }
+        node = map_next(&c->known_services, node);
+    }
+    return err;
+}
+
+enum err changes_look_at_catalog(void *context, struct table_txn *txn)
+{
+    struct changes *c = context;
+    struct changes_noted one;
+    struct reader notes = reader_of(buf_bytes(&c->noted));
+    while (changes_next_noted(&notes, &one)) {
+        if (one.table == TABLE_INSTANCES || one.table == TABLE_CHECKS) {
+            add_author(c, &one);
+        }
+    }
+    enum err err = table_applied_time(txn, &c->time_ms);
+    err = err == ERR_OK && c->all_changed ? look_at_services(c, txn) : err;
+    notes = reader_of(buf_bytes(&c->noted));
+    while (err == ERR_OK && !c->all_changed && changes_next_noted(&notes, &one)) {
+        err = one.table == TABLE_SERVICES ? look_at_service(c, txn, one.key) : ERR_OK;
+    }
+    forget_authors(c);
+    c->has_services = c->has_services || err == ERR_OK;
+    return err;
+}
+
+void changes_forget(struct changes *c)
+{
+    struct map_node *node = NULL;
+    while ((node = map_next(&c->known_instances, NULL)) != NULL) {
+        drop_instance(c, CONTAINER_OF(node, struct changes_instance, by_id));
+    }
+    while ((node = map_next(&c->known_services, NULL)) != NULL) {
+        map_remove(&c->known_services, node);
+        mem_free(CONTAINER_OF(node, struct changes_service, by_name));
+    }
+    map_done(&c->known_instances);
+    map_done(&c->known_services);
+}

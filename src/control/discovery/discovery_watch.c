@@ -1,0 +1,467 @@
+/* Discovery: the remarks on instances that flap (core/flap), and on those that gateways eject.
+ *
+ *   a service changes, or has remarks --> this node watches over it? --> each instance: its own
+ *   health, the gateways' word --> how many others serve --> remarks are said, or taken back
+ *
+ * One of the nodes that see each other watches over a service, so each side of a partition has
+ * one, and it knows all that is held of that service. Its remarks are said again each second, and
+ * end by themselves when it dies; its successor counts from nothing. */
+#include "check/check.h"
+#include "discovery/discovery_priv.h"
+#include "flap/flap.h"
+#include "level/level.h"
+#include "mem/mem.h"
+#include "setting/setting.h"
+#include "text/text.h"
+
+#include <stdio.h>
+
+/* Some twenty times what it takes to look at one. */
+#define PAUSE_PER_INSTANCE CLK_US(100)
+
+enum {
+    SUSPECTS_MAX = 32768, /* of more nothing is said */
+    REMARK_LEASE_MS = 5000,
+    REMARK_TEXT_MAX = 160
+};
+
+/* An instance that has failed lately, or is ejected. */
+struct suspect {
+    struct map_node by_id;
+    struct list link;
+    struct flap flap;
+    clk_ms held_until_ms;
+    enum discovery_ejected ejected;
+    bool said_held;
+    bool said_ejected;
+    bool met; /* by the look under way */
+    uint64_t life;
+    uint32_t node;
+    size_t len;
+    uint8_t id[];
+};
+
+/* A service that is to be looked at, or has suspects. */
+struct watched {
+    struct map_node by_key;
+    struct list due;
+    struct list suspects;
+    size_t len;
+    uint8_t key[];
+};
+
+struct discovery_watch {
+    struct discovery *discovery;
+    struct node_watch changes;
+    struct loop_timer timer;
+    clk_ns rest_until;
+    struct map services; /* struct watched */
+    struct list due;
+    struct map suspects;
+    struct discovery_ejections ejections;
+    /* As of the last second: */
+    struct flap_cfg cfg;
+    bool tells_ejected;
+    uint32_t alive[MEMBER_COUNT_MAX];
+    size_t alive_count;
+};
+
+/* ---- services and suspects ------------------------------------------------------------------- */
+
+static bool watched_has_key(const struct map_node *node, const void *key)
+{
+    const struct watched *service = CONTAINER_OF_CONST(node, struct watched, by_key);
+    return bytes_eq(bytes_of(service->key, service->len), *(const struct bytes *)key);
+}
+
+static bool suspect_is_of(const struct map_node *node, const void *key)
+{
+    const struct suspect *suspect = CONTAINER_OF_CONST(node, struct suspect, by_id);
+    const struct registry_instance *instance = key;
+    return suspect->node == instance->node && suspect->life == instance->create_index &&
+           bytes_eq(bytes_of(suspect->id, suspect->len), instance->id);
+}
+
+static uint64_t hash_suspect(const struct discovery_watch *w, const struct registry_instance *of)
+{
+    return hash_bytes(w->discovery->seed, of->id) ^ hash_u64(of->node);
+}
+
+static struct suspect *find_suspect(const struct discovery_watch *w,
+                                    const struct registry_instance *instance)
+{
+    struct map_node *node =
+        map_find(&w->suspects, hash_suspect(w, instance), suspect_is_of, instance);
+    return node == NULL ? NULL : CONTAINER_OF(node, struct suspect, by_id);
+}
+
+static struct suspect *add_suspect(struct discovery_watch *w, struct watched *service,
+                                   const struct registry_instance *instance)
+{
+    struct suspect *suspect = mem_alloc(sizeof(*suspect) + instance->id.len);
+    suspect->node = instance->node;
+    suspect->life = instance->create_index;
+    suspect->len = instance->id.len;
+    memcpy(suspect->id, instance->id.data, instance->id.len);
+    map_insert(&w->suspects, &suspect->by_id, hash_suspect(w, instance));
+    list_push_back(&service->suspects, &suspect->link);
+    return suspect;
+}
+
+static void drop_suspect(struct discovery_watch *w, struct suspect *suspect)
+{
+    map_remove(&w->suspects, &suspect->by_id);
+    list_remove(&suspect->link);
+    mem_free(suspect);
+}
+
+static void drop_if_idle(struct discovery_watch *w, struct watched *service)
+{
+    if (list_empty(&service->suspects) && !list_linked(&service->due)) {
+        map_remove(&w->services, &service->by_key);
+        mem_free(service);
+    }
+}
+
+/* Rendezvous hashing: when a node comes or goes, only its own services change hands. */
+static bool watches_over(const struct discovery_watch *w, struct bytes key)
+{
+    uint64_t hash = hash_bytes((struct hash_seed){0, 0}, key); /* the same on all nodes */
+    uint64_t own = hash_u64(hash + node_config(w->discovery->node)->id);
+    for (size_t i = 0; i < w->alive_count; i++) {
+        if (hash_u64(hash + w->alive[i]) > own) {
+            return false;
+        }
+    }
+    return w->cfg.falls > 0 || w->tells_ejected;
+}
+
+/* ---- remarks --------------------------------------------------------------------------------- */
+
+/* text NULL: it is taken back. */
+static void remark_on(const struct discovery_watch *w, struct suspect *suspect, bool held,
+                      const char *text)
+{
+    bool *said = held ? &suspect->said_held : &suspect->said_ejected;
+    const struct discovery_remark remark = {.node = suspect->node,
+                                            .id = bytes_of(suspect->id, suspect->len),
+                                            .name = held ? CATALOG_FLAPPING : CATALOG_EJECTED,
+                                            .status = held ? REGISTRY_CRITICAL : REGISTRY_WARNING,
+                                            .output = bytes_of_str(text == NULL ? "" : text),
+                                            .lease_ms = REMARK_LEASE_MS};
+    if (text != NULL) {
+        *said = discovery_remark(w->discovery->node, &remark) == ERR_OK || *said;
+    } else if (*said) {
+        discovery_unremark(w->discovery->node, &remark);
+        *said = false;
+    }
+}
+
+static const char *why_held(const struct discovery_watch *w, const struct suspect *suspect,
+                            char dest[REMARK_TEXT_MAX])
+{
+    char until[25];
+    text_utc(suspect->held_until_ms, until);
+    (void)snprintf(dest, REMARK_TEXT_MAX, "It has failed %u times within %llu s; held until %s",
+                   w->cfg.falls, (unsigned long long)(suspect->flap.span / CLK_S(1) + 1), until);
+    return dest;
+}
+
+static const char *why_ejected(const struct suspect *suspect)
+{
+    return suspect->ejected == DISCOVERY_EJECTED_BY_ORDER
+               ? "The gateways leave it alone by an operator's order"
+               : "The gateways leave it alone: their requests to it fail";
+}
+
+/* ---- looking at a service -------------------------------------------------------------------- */
+
+struct survey {
+    struct discovery_watch *watch;
+    struct watched *service;
+    struct table_txn *txn;
+    clk_ns now;
+    size_t met;
+    size_t accused; /* suspects that are to have a remark */
+    size_t serving; /* others */
+};
+
+static bool is_accused(const struct discovery_watch *w, const struct suspect *suspect, clk_ns now)
+{
+    return suspect->ejected != DISCOVERY_NOT_EJECTED || flap_is_held(&suspect->flap, &w->cfg, now);
+}
+
+/* An operator's word is no fall, and neither is what is said here. */
+static enum err find_failure(void *context, const struct registry_check *check)
+{
+    bool *failing = context;
+    *failing =
+        *failing ||
+        (check->status == REGISTRY_CRITICAL && !catalog_is_remark(check, CATALOG_FLAPPING) &&
+         !registry_is_maintenance(check->id) && !bytes_eq(check->id, REGISTRY_NODE_MAINTENANCE));
+    return ERR_OK;
+}
+
+static enum err survey_instance(void *context, const struct registry_instance *instance,
+                                enum registry_status status)
+{
+    struct survey *s = context;
+    struct discovery_watch *w = s->watch;
+    enum discovery_ejected ejected = DISCOVERY_NOT_EJECTED;
+    struct bytes host;
+    bool failing = false;
+    enum err err = status == REGISTRY_CRITICAL && w->cfg.falls > 0
+                       ? registry_instance_checks(s->txn, instance, find_failure, &failing)
+                       : ERR_OK;
+    if (err == ERR_OK && w->ejections.places.count > 0) {
+        const struct bytes key = bytes_of(s->service->key, s->service->len);
+        err = catalog_address(s->txn, instance, &host);
+        ejected = discovery_ejected_at(&w->ejections, key, host, instance->port);
+    }
+    s->met++;
+    struct suspect *suspect = find_suspect(w, instance);
+    if (suspect == NULL && (failing || ejected != DISCOVERY_NOT_EJECTED) &&
+        w->suspects.count < SUSPECTS_MAX) {
+        suspect = add_suspect(w, s->service, instance);
+    }
+    if (suspect == NULL) {
+        return err;
+    }
+    suspect->met = true;
+    suspect->ejected = ejected;
+    if (flap_see(&suspect->flap, &w->cfg, failing, s->now)) {
+        suspect->held_until_ms =
+            loop_wall_ms(w->discovery->loop) + (suspect->flap.until - s->now) / CLK_MS(1);
+    }
+    s->accused += is_accused(w, suspect, s->now) ? 1 : 0;
+    return err;
+}
+
+/* ERR_EXISTS: there are enough. */
+static enum err count_serving(void *context, const struct registry_instance *instance,
+                              enum registry_status status)
+{
+    struct survey *s = context;
+    const struct suspect *suspect = find_suspect(s->watch, instance);
+    struct catalog_state state = {.state = REGISTRY_DOWN};
+    bool free = suspect == NULL || !is_accused(s->watch, suspect, s->now);
+    enum err err =
+        free && status == REGISTRY_PASSING ? catalog_state_of(s->txn, instance, &state) : ERR_OK;
+    s->serving += state.state == REGISTRY_UP ? 1 : 0;
+    return err == ERR_OK && s->serving == s->accused ? ERR_EXISTS : err;
+}
+
+/* For the clients that have fewest: of a process that is registered twice each sees its own. */
+static enum err survey_serving(struct survey *s)
+{
+    size_t fewest = SIZE_MAX;
+    for (int by = REGISTRY_ORIGIN_CONSUL; by <= REGISTRY_ORIGIN_ZOOKEEPER; by++) {
+        const struct catalog_ask ask = {bytes_of(s->service->key, s->service->len),
+                                        (enum registry_origin)by, count_serving, s};
+        s->serving = 0;
+        enum err err = catalog_instances(s->txn, &ask);
+        if (err != ERR_OK && err != ERR_EXISTS) {
+            return err;
+        }
+        fewest = s->serving < fewest ? s->serving : fewest;
+    }
+    s->serving = fewest;
+    return ERR_OK;
+}
+
+/* Those that were not met have gone, or are another node's now. */
+static void pass_sentence(const struct survey *s)
+{
+    struct discovery_watch *w = s->watch;
+    size_t held = 0;
+    LIST_FOREACH_SAFE (link, after, &s->service->suspects) {
+        char text[REMARK_TEXT_MAX];
+        struct suspect *suspect = CONTAINER_OF(link, struct suspect, link);
+        bool holds = suspect->met && flap_is_held(&suspect->flap, &w->cfg, s->now) &&
+                     flap_may_hold(held, s->serving);
+        bool ejects = suspect->met && suspect->ejected != DISCOVERY_NOT_EJECTED && s->serving > 0;
+        held += holds ? 1 : 0;
+        remark_on(w, suspect, true, holds ? why_held(w, suspect, text) : NULL);
+        remark_on(w, suspect, false, ejects ? why_ejected(suspect) : NULL);
+        if (suspect->met) {
+            suspect->met = false;
+        } else {
+            drop_suspect(w, suspect);
+        }
+    }
+}
+
+static enum err survey_due(void *context, struct table_txn *txn)
+{
+    struct discovery_watch *w = context;
+    struct survey s = {.watch = w, .txn = txn, .now = loop_now(w->discovery->loop)};
+    enum err err = ERR_OK;
+    LIST_FOREACH_SAFE (link, after, &w->due) {
+        s.service = CONTAINER_OF(link, struct watched, due);
+        s.accused = 0;
+        const struct bytes key = bytes_of(s.service->key, s.service->len);
+        if (watches_over(w, key)) {
+            err = registry_service_instances(txn, key, false, survey_instance, &s);
+        }
+        err = err == ERR_OK && s.accused > 0 ? survey_serving(&s) : err;
+        if (err != ERR_OK) {
+            break;
+        }
+        pass_sentence(&s);
+        list_remove(link);
+        drop_if_idle(w, s.service);
+    }
+    w->rest_until = s.now + s.met * PAUSE_PER_INSTANCE;
+    return err;
+}
+
+static void on_survey(struct loop_timer *timer)
+{
+    struct discovery_watch *w = CONTAINER_OF(timer, struct discovery_watch, timer);
+    enum err err = node_peek(w->discovery->edge, CATALOG_GROUP, survey_due, w);
+    (void)err; /* what is left is still due, and remarks end by themselves */
+}
+
+static void make_due(struct discovery_watch *w, struct watched *service)
+{
+    if (!list_linked(&service->due)) {
+        list_push_back(&w->due, &service->due);
+    }
+    if (!loop_timer_is_set(&w->timer)) {
+        loop_timer_set(w->discovery->loop, &w->timer, w->rest_until, on_survey);
+    }
+}
+
+static void note_for_survey(struct discovery_watch *w, struct bytes key)
+{
+    uint64_t hash = hash_bytes(w->discovery->seed, key);
+    struct map_node *node = map_find(&w->services, hash, watched_has_key, &key);
+    if (node == NULL && key.len > 0 && watches_over(w, key)) {
+        struct watched *service = mem_alloc(sizeof(*service) + key.len);
+        service->len = key.len;
+        memcpy(service->key, key.data, key.len);
+        list_init(&service->due);
+        list_init(&service->suspects);
+        node = &service->by_key;
+        map_insert(&w->services, node, hash);
+    }
+    if (node != NULL) {
+        make_due(w, CONTAINER_OF(node, struct watched, by_key));
+    }
+}
+
+static void on_watched_change(struct node_watch *watch, const struct apply_change *change)
+{
+    note_for_survey(CONTAINER_OF(watch, struct discovery_watch, changes), change->key);
+}
+
+static void on_ejection(struct discovery_ejections *ejections, struct bytes service_key)
+{
+    note_for_survey(CONTAINER_OF(ejections, struct discovery_watch, ejections), service_key);
+}
+
+/* ---- each second ----------------------------------------------------------------------------- */
+
+static enum err read_damping(void *context, struct table_txn *strong)
+{
+    struct discovery_watch *w = context;
+    uint64_t falls = 0;
+    uint64_t window_ms = 0;
+    uint64_t hold_ms = 0;
+    uint64_t tells = 0;
+    enum err err = setting_u64(strong, SETTING_FLAP_FAILURES, &falls);
+    err = err == ERR_OK ? setting_u64(strong, SETTING_FLAP_WINDOW_MS, &window_ms) : err;
+    err = err == ERR_OK ? setting_u64(strong, SETTING_FLAP_HOLD_MS, &hold_ms) : err;
+    err = err == ERR_OK ? setting_u64(strong, SETTING_SHOW_EJECTED, &tells) : err;
+    /* Programs of the first level would not show what is said. */
+    if (err == ERR_OK && node_level(w->discovery->node) > LEVEL_FIRST) {
+        w->cfg = (struct flap_cfg){(uint32_t)falls, CLK_MS(window_ms), CLK_MS(hold_ms)};
+        w->tells_ejected = tells != 0;
+    }
+    return err;
+}
+
+static enum err count_alive(void *context, const struct member *member)
+{
+    struct discovery_watch *w = context;
+    if (member->state == MEMBER_ALIVE && w->alive_count < MEMBER_COUNT_MAX) {
+        w->alive[w->alive_count++] = member->node;
+        w->ejections.gateways += member->gateway_address.len > 0 ? 1 : 0;
+    }
+    return ERR_OK;
+}
+
+static enum err read_alive(void *context, struct table_txn *catalog)
+{
+    struct discovery_watch *w = context;
+    w->alive_count = 0;
+    w->ejections.gateways = 0;
+    return member_each(catalog, count_alive, w);
+}
+
+static void review_service(struct discovery_watch *w, struct watched *service, bool closing)
+{
+    clk_ns now = loop_now(w->discovery->loop);
+    LIST_FOREACH_SAFE (link, after, &service->suspects) {
+        struct suspect *suspect = CONTAINER_OF(link, struct suspect, link);
+        if (!closing &&
+            (suspect->said_held || suspect->said_ejected || is_accused(w, suspect, now))) {
+            make_due(w, service);
+        } else if (closing || flap_is_calm(&suspect->flap, &w->cfg, now)) {
+            drop_suspect(w, suspect);
+        }
+    }
+    if (closing && list_linked(&service->due)) {
+        list_remove(&service->due);
+    }
+    drop_if_idle(w, service);
+}
+
+static void review_services(struct discovery_watch *w, bool closing)
+{
+    struct map_node *next = map_next(&w->services, NULL);
+    while (next != NULL) {
+        struct watched *service = CONTAINER_OF(next, struct watched, by_key);
+        next = map_next(&w->services, next);
+        review_service(w, service, closing);
+    }
+}
+
+void discovery_watch_tick(struct discovery *d)
+{
+    struct discovery_watch *w = d->watch;
+    enum err err = node_peek(d->edge, 0, read_damping, w);
+    err = err == ERR_OK ? node_peek(d->edge, CATALOG_GROUP, read_alive, w) : err;
+    discovery_ejections_forget(&w->ejections);
+    if (err == ERR_OK && w->tells_ejected) {
+        discovery_ejections_hear(&w->ejections, d->edge);
+    }
+    review_services(w, false);
+}
+
+/* ---- life ------------------------------------------------------------------------------------ */
+
+void discovery_watch_open(struct discovery *d)
+{
+    struct discovery_watch *w = mem_alloc(sizeof(*w));
+    d->watch = w;
+    w->discovery = d;
+    w->ejections.seed = d->seed;
+    w->ejections.found = on_ejection;
+    w->changes = (struct node_watch){.changed = on_watched_change, .group = CATALOG_GROUP};
+    list_init(&w->due);
+    enum err err = node_watch_add(d->edge, &w->changes, TABLE_SERVICES, bytes_of(NULL, 0), true);
+    CHECK(err == ERR_OK); /* the duties have few */
+}
+
+void discovery_watch_close(struct discovery *d)
+{
+    struct discovery_watch *w = d->watch;
+    loop_timer_cancel(d->loop, &w->timer);
+    node_watch_remove(d->edge, &w->changes);
+    review_services(w, true);
+    discovery_ejections_forget(&w->ejections);
+    map_done(&w->services);
+    map_done(&w->suspects);
+    mem_free(w);
+}

@@ -1,0 +1,53 @@
+/* Flap damping. See flap.h. */
+#include "flap/flap.h"
+
+#include "check/check.h"
+
+/* back: 1 for the last one. */
+static clk_ns fall_before(const struct flap *flap, uint32_t back)
+{
+    return flap->falls[(flap->count - back) % FLAP_FALLS_MAX];
+}
+
+bool flap_is_held(const struct flap *flap, const struct flap_cfg *cfg, clk_ns now)
+{
+    return cfg->falls > 0 && now < flap->until;
+}
+
+bool flap_is_calm(const struct flap *flap, const struct flap_cfg *cfg, clk_ns now)
+{
+    if (cfg->falls == 0 || flap->count == 0) {
+        return true;
+    }
+    clk_ns last = fall_before(flap, 1);
+    return now > (last > flap->until ? last : flap->until) + cfg->window;
+}
+
+bool flap_see(struct flap *flap, const struct flap_cfg *cfg, bool failing, clk_ns now)
+{
+    CHECK(cfg->falls <= FLAP_FALLS_MAX);
+    bool falls = failing && !flap->failing;
+    if (flap_is_calm(flap, cfg, now)) {
+        *flap = (struct flap){.failing = failing};
+    }
+    flap->failing = failing;
+    if (!falls || cfg->falls == 0 ||
+        (flap->count > 0 && now < fall_before(flap, 1) + FLAP_SPACING)) {
+        return false;
+    }
+    flap->falls[flap->count++ % FLAP_FALLS_MAX] = now;
+    if (now < flap->until || flap->count < cfg->falls ||
+        now - fall_before(flap, cfg->falls) > cfg->window) {
+        return false;
+    }
+    flap->growth = flap->growth == 0 ? 1 : 2 * flap->growth;
+    flap->growth = flap->growth < FLAP_GROWTH_MAX ? flap->growth : FLAP_GROWTH_MAX;
+    flap->span = now - fall_before(flap, cfg->falls);
+    flap->until = now + flap->growth * cfg->hold;
+    return true;
+}
+
+bool flap_may_hold(size_t held, size_t serving)
+{
+    return held < serving;
+}
