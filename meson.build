@@ -70,7 +70,8 @@ if app_main.length() > 0
 endif
 
 # `flotilla dev --demo` looks for it beside the build directory or here.
-install_data('demo/hello.py', 'demo/time.js', install_dir: get_option('datadir') / 'flotilla' / 'demo')
+install_data('demo/hello.py', 'demo/time.js', 'demo/shop.py', 'demo/orders.py', 'demo/stock.py', 'demo/prices.py',
+  install_dir: get_option('datadir') / 'flotilla' / 'demo')
 
 subdir('bench')
 

@@ -187,7 +187,7 @@ def a_cut_parts_the_nodes_and_they_find_each_other_after_it():
         with urllib.request.urlopen(f"http://{addr(node)}/v1/flotilla/status", timeout=20) as answer:
             return [member["sight"] for member in json.load(answer)["soft"]["members"]]
 
-    until(lambda: "soft map: 0 records, the same on 3 of 3 nodes\n" in ask("status").stdout and sights(3) == ["heard"] * 3,
+    until(lambda: " the same on 3 of 3 nodes\n" in ask("status").stdout and sights(3) == ["heard"] * 3,
           "all hear each other", ignore=(AssertionError,))
     assert "there are n1 to n3" in run("dev", "cut", "n4", *base, code=2).stderr
     assert "all nodes" in run("dev", "cut", "1", "2", "3", *base, code=2).stderr
@@ -292,6 +292,11 @@ def dev_stops_everything_on_sigterm():
     assert all((DIR / f"n{k}" / "flotilla.pid").read_text() == "" for k in (1, 2, 3))
 
 
+def the_demo_takes_its_tour_with_a_cut():
+    done = subprocess.run([PROGRAM, "dev", "--demo", "--exit-after", "1", "--port-base", str(BASE)], capture_output=True, text=True, timeout=200)
+    assert done.returncode == 0 and "[ok] healed" in done.stdout and "All held." in done.stdout, done.stdout + done.stderr
+
+
 DEV = subprocess.Popen([PROGRAM, "dev", "--nodes", "3", "--data", DIR, "--port-base", str(BASE)],
                        stdin=subprocess.DEVNULL, stdout=open(DIR / "dev.out", "w"), stderr=subprocess.STDOUT)
 try:
@@ -306,7 +311,7 @@ try:
         what_dev_says_of_its_nodes_is_a_table, a_cut_parts_the_nodes_and_they_find_each_other_after_it,
         a_server_that_dies_over_a_question_is_no_riddle, a_second_dev_on_these_ports_names_port_and_holder, a_killed_leader_is_replaced_and_started_again,
         sighup_gives_every_node_a_new_process, a_new_process_that_fails_leaves_the_old_one,
-        dev_stops_everything_on_sigterm])
+        dev_stops_everything_on_sigterm, the_demo_takes_its_tour_with_a_cut])
 finally:
     if DEV.poll() is None:
         DEV.kill()  # its nodes die with it

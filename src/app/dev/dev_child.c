@@ -137,15 +137,25 @@ static enum err find_demo(struct dev *dev, struct err_note *note)
         "--demo: hello.py is neither in ../demo nor in ../share/flotilla/demo of %s", dev->exe);
 }
 
-static void add_service(struct dev *dev, const char *name, const char *interpreter,
-                        const char *script)
+static struct dev_child *new_service(struct dev *dev, const char *name, const char *interpreter,
+                                     const char *script)
 {
     struct dev_child *child = new_child(dev, DEV_SERVICE, name);
     (void)snprintf(child->output, sizeof(child->output), "%.200s/%s.log", dev->dir, name);
     add(child, "%s", interpreter);
+    if (strcmp(interpreter, "python3") == 0) {
+        add(child, "-B"); /* it leaves no files beside the script */
+    }
     add(child, "%.200s/%s", dev->demo_dir, script);
     add(child, "--id");
     add(child, "%s", name);
+    return child;
+}
+
+static void add_service(struct dev *dev, const char *name, const char *interpreter,
+                        const char *script)
+{
+    struct dev_child *child = new_service(dev, name, interpreter, script);
     add(child, "--api");
     /* All nodes: whichever answers takes the registration. */
     char api[DEV_NODES_MAX * DEV_ADDR_MAX] = "";
@@ -155,6 +165,36 @@ static void add_service(struct dev *dev, const char *name, const char *interpret
                        dev->places[i].http);
     }
     add(child, "%s", api);
+}
+
+/* That of this node, or of the next that has it; NULL: none has. */
+static const char *eureka_near(const struct dev *dev, uint32_t node)
+{
+    for (uint32_t i = 0; i < dev->node_count; i++) {
+        const char *addr = dev->places[(node + i) % dev->node_count].eureka;
+        if (strcmp(addr, "off") != 0) {
+            return addr;
+        }
+    }
+    return NULL;
+}
+
+/* Each instance knows one node: the first or the last. */
+static void add_shop(struct dev *dev)
+{
+    dev->shop_sides = eureka_near(dev, 0) == NULL ? 0 : dev->node_count == 1 ? 1 : DEV_SHOP_SIDES;
+    for (uint32_t side = 0; side < dev->shop_sides; side++) {
+        uint32_t node = side == 0 ? 0 : dev->node_count - 1;
+        const char *const registries[DEV_SHOP_SERVICES] = {
+            dev->places[node].http, eureka_near(dev, node), dev->places[node].zookeeper};
+        for (size_t i = 0; i < DEV_SHOP_SERVICES; i++) {
+            char name[16];
+            char script[16];
+            (void)snprintf(name, sizeof(name), "%s-%c", DEV_SHOP[i], (char)('1' + side));
+            (void)snprintf(script, sizeof(script), "%s.py", DEV_SHOP[i]);
+            add(new_service(dev, name, "python3", script), "--registry=%s", registries[i]);
+        }
+    }
 }
 
 enum err dev_child_services(struct dev *dev, struct err_note *note)
@@ -176,6 +216,7 @@ enum err dev_child_services(struct dev *dev, struct err_note *note)
     if (!dev->has_node_js) {
         add(&dev->children[dev->child_count - 1], "--service=time");
     }
+    add_shop(dev);
     return ERR_OK;
 }
 

@@ -271,10 +271,10 @@ static void show_commands(struct dev *dev)
     show_flotilla(dev, "status", 0);
     show_flotilla(dev, "kv put greeting hello", 0);
     show_flotilla(dev, "kv get greeting", dev->node_count - 1);
-    show_flotilla(dev, dev->options.demo ? "services hello" : "members", 0);
+    show_flotilla(dev, dev->options.demo ? "services" : "members", 0);
     if (dev->options.demo && access("/usr/bin/curl", X_OK) == 0) {
-        (void)snprintf(words, sizeof(words), "-s http://%s/ http://%s/time", dev->places[0].gateway,
-                       dev->places[0].gateway);
+        (void)snprintf(words, sizeof(words), "-s http://%s/{,time%s}", dev->places[0].gateway,
+                       dev->shop_sides > 0 ? ",orders,stock,prices" : "");
         show_command(dev, "curl", words);
     } else {
         show_flotilla(dev, "route ls", 0);
@@ -294,6 +294,23 @@ static void show_killing(struct dev *dev)
     }
     (void)printf("  kill -9 $(cat %s/flotilla.pid)\n\n", dev->places[leader].dir);
     (void)printf("It is started again by itself. Only its own ports are away for a moment.\n\n");
+    (void)fflush(stdout);
+}
+
+static void show_cutting(const struct dev *dev)
+{
+    char base[32] = "";
+    if (dev->shop_sides < DEV_SHOP_SIDES) {
+        return;
+    }
+    if (dev->options.port_base != DEV_OPTIONS_DEFAULT.port_base) {
+        (void)snprintf(base, sizeof(base), " --port-base %u", (unsigned)dev->options.port_base);
+    }
+    (void)printf("Cut a node off, and see the shop go on on both sides (docs/consistency.md):\n\n"
+                 "  %s dev cut n%u%s\n  curl -s http://%s/prices http://%s/prices\n"
+                 "  %s dev heal%s\n\n",
+                 program_invocation_name, dev->node_count, base, dev->places[0].gateway,
+                 dev->places[dev->node_count - 1].gateway, program_invocation_name, base);
     (void)fflush(stdout);
 }
 
@@ -355,8 +372,21 @@ static bool demo_passes(struct dev *dev)
     return instances == 2 && gateways_answer(dev);
 }
 
+static bool start_shop(struct dev *dev)
+{
+    bool routed = true;
+    for (size_t i = 0; i < DEV_SHOP_SERVICES && routed; i++) {
+        char path[32];
+        (void)snprintf(path, sizeof(path), "/%s", DEV_SHOP[i]);
+        routed = put_route(dev, DEV_SHOP[i], path, DEV_SHOP[i]);
+    }
+    return routed && dev_shop_opens(dev);
+}
+
 static bool start_demo(struct dev *dev)
 {
+    static const char shop[] = "A shop: /orders (a client of Consul), /stock (of Eureka) and "
+                               "/prices (of ZooKeeper) each call the other two.\n";
     struct dev_order order = {.kind = DEV_ORDER_SERVICES};
     dev_give(dev, &order);
     if (!put_route(dev, "hello", "", "hello") || !put_route(dev, "time", "/time", "time")) {
@@ -368,10 +398,15 @@ static bool start_demo(struct dev *dev)
             return false;
         }
     }
+    if (dev->shop_sides > 0 && !start_shop(dev)) {
+        return false;
+    }
     (void)printf("Demo: service hello (2 instances, Python) at /, service time (%s) at /time, "
                  "through every gateway.\n"
-                 "They registered themselves over HTTP; their logs are %s/*.log\n\n",
-                 dev->has_node_js ? "Node.js" : "Python", dev->dir);
+                 "%s"
+                 "They registered themselves; their logs are %s/*.log\n\n",
+                 dev->has_node_js ? "Node.js" : "Python", dev->shop_sides > 0 ? shop : "",
+                 dev->dir);
     (void)fflush(stdout);
     return true;
 }
@@ -413,6 +448,7 @@ static bool guide(struct dev *dev)
     }
     show_commands(dev);
     show_killing(dev);
+    show_cutting(dev);
     bool held = true;
     if (dev->options.exit_after_s == 0) {
         show_end(dev);

@@ -16,7 +16,9 @@
 
 enum {
     DEV_NODES_MAX = 5,
-    DEV_SERVICES_MAX = 3,
+    DEV_SHOP_SERVICES = 3,
+    DEV_SHOP_SIDES = 2,
+    DEV_SERVICES_MAX = 3 + DEV_SHOP_SERVICES * DEV_SHOP_SIDES,
     DEV_CHILDREN_MAX = DEV_NODES_MAX + DEV_SERVICES_MAX,
     DEV_ARGS_MAX = 32,
     DEV_PATH_MAX = 256,
@@ -87,6 +89,7 @@ struct dev {
     uint32_t child_count;
     struct dev_child children[DEV_CHILDREN_MAX]; /* nodes first */
     bool has_node_js;
+    uint32_t shop_sides; /* instances of each of its services; 0: no node has Eureka's port */
 
     struct loop *loop;
     clk_ns began_at;
@@ -158,8 +161,11 @@ void dev_give(struct dev *dev, struct dev_order *order);
 void *dev_guide_main(void *dev);
 /* Takes the tour; false: something did not hold. */
 bool dev_tour(struct dev *dev);
+/* A line of it; returns held. */
+bool dev_say(bool held, const char *text);
 /* Nanoseconds of the monotonic clock. */
 clk_ns dev_now(void);
+double dev_ms_since(clk_ns began);
 /* Sleeps; false: the run is being stopped. */
 bool dev_sleep(struct dev *dev, unsigned ms);
 /* GET or PUT at an address, quietly. status 0: no answer. body may be NULL; what does not fit is
@@ -168,5 +174,14 @@ unsigned dev_ask(const char *addr, bool put, const char *target, const char *bod
                  size_t answer_size);
 /* The number (from 0) of the node that leads, as any node sees it; -1: nobody. */
 int dev_leader(struct dev *dev);
+
+/* ---- dev_shop.c, on the guide's thread ------------------------------------------------------- */
+
+/* The services, which are the names of their scripts, too: of Consul, Eureka and ZooKeeper. */
+extern const char *const DEV_SHOP[DEV_SHOP_SERVICES];
+
+/* Waits until each has called the other two. Both: false when something did not hold. */
+bool dev_shop_opens(struct dev *dev);
+bool dev_shop_tour(struct dev *dev);
 
 #endif

@@ -71,16 +71,21 @@ struct tour {
     bool held;
 };
 
-static double ms_since(clk_ns began)
+double dev_ms_since(clk_ns began)
 {
     return (double)(dev_now() - began) / 1e6;
 }
 
-static void say(struct tour *tour, bool held, const char *text)
+bool dev_say(bool held, const char *text)
 {
     (void)printf("  [%s] %s\n", held ? "ok" : "FAILED", text);
     (void)fflush(stdout);
-    tour->held = tour->held && held;
+    return held;
+}
+
+static void say(struct tour *tour, bool held, const char *text)
+{
+    tour->held = dev_say(held, text) && tour->held;
 }
 
 static void say_traffic(const struct traffic *traffic, char *dest, size_t size)
@@ -149,7 +154,7 @@ static void step_spread(struct tour *tour)
     (void)snprintf(text, sizeof(text),
                    "gateway: %d requests through %u gateways: hello-1 answered %u, hello-2 %u; "
                    "%.0f ms in all",
-                   SPREAD_REQUESTS, dev->node_count, one, two, ms_since(began));
+                   SPREAD_REQUESTS, dev->node_count, one, two, dev_ms_since(began));
     say(tour, one > 0 && two > 0 && one + two == SPREAD_REQUESTS, text);
 }
 
@@ -162,14 +167,14 @@ static void step_kv(struct tour *tour)
     clk_ns began = dev_now();
     unsigned put =
         dev_ask(dev->places[0].http, true, "/v1/kv/tour", "first", answer, sizeof(answer));
-    double put_ms = ms_since(began);
+    double put_ms = dev_ms_since(began);
     began = dev_now();
     unsigned got = dev_ask(dev->places[last].http, false, "/v1/kv/tour?raw&consistent", NULL,
                            answer, sizeof(answer));
     (void)snprintf(
         text, sizeof(text),
         "key-values: written through n1 in %.1f ms, read through n%u in %.1f ms: \"%.32s\"", put_ms,
-        last + 1, ms_since(began), answer);
+        last + 1, dev_ms_since(began), answer);
     say(tour, put == 200 && got == 200 && strcmp(answer, "first") == 0, text);
 }
 
@@ -185,7 +190,7 @@ static void step_kill_instance(struct tour *tour)
     clk_ns began = dev_now();
     give_signal(dev, child, SIGKILL);
     bool noticed = wait_passing(dev, 1);
-    double noticed_ms = ms_since(began);
+    double noticed_ms = dev_ms_since(began);
     (void)dev_sleep(dev, AFTER_MS);
     traffic_stop(&traffic);
     say_traffic(&traffic, told, sizeof(told));
@@ -197,7 +202,7 @@ static void step_kill_instance(struct tour *tour)
     start_again(dev, child);
     bool back = wait_passing(dev, 2);
     (void)snprintf(text, sizeof(text), "hello-2 started again: in service after %.0f ms",
-                   ms_since(began));
+                   dev_ms_since(began));
     say(tour, back, text);
 }
 
@@ -213,7 +218,7 @@ static void step_stop_instance(struct tour *tour)
     clk_ns began = dev_now();
     give_signal(dev, child, SIGTERM);
     bool gone = wait_registered(dev, 1);
-    double gone_ms = ms_since(began);
+    double gone_ms = dev_ms_since(began);
     (void)dev_sleep(dev, AFTER_MS);
     traffic_stop(&traffic);
     say_traffic(&traffic, told, sizeof(told));
@@ -270,7 +275,7 @@ static void step_kill_leader(struct tour *tour)
     clk_ns began = dev_now();
     give_signal(dev, (uint32_t)leader, SIGKILL);
     bool written = write_until_done(dev, place->http, "second");
-    double written_ms = ms_since(began);
+    double written_ms = dev_ms_since(began);
     (void)dev_sleep(dev, AFTER_MS);
     traffic_stop(&traffic);
     say_traffic(&traffic, told, sizeof(told));
@@ -284,16 +289,21 @@ static void step_kill_leader(struct tour *tour)
     bool back = caught_up(dev, (uint32_t)leader);
     (void)snprintf(text, sizeof(text),
                    "n%d leads now; n%d started again: caught up and serving after %.0f ms",
-                   next + 1, leader + 1, ms_since(began));
+                   next + 1, leader + 1, dev_ms_since(began));
     say(tour, back && next >= 0 && next != leader, text);
+}
+
+static void step_shop(struct tour *tour)
+{
+    tour->held = (tour->dev->shop_sides == 0 || dev_shop_tour(tour->dev)) && tour->held;
 }
 
 bool dev_tour(struct dev *dev)
 {
     struct tour tour = {.dev = dev, .held = true};
     (void)printf("The tour:\n");
-    static void (*const STEPS[])(struct tour * tour) = {step_spread, step_kv, step_kill_instance,
-                                                        step_stop_instance, step_kill_leader};
+    static void (*const STEPS[])(struct tour * tour) = {
+        step_spread, step_kv, step_kill_instance, step_stop_instance, step_shop, step_kill_leader};
     size_t count = sizeof(STEPS) / sizeof(STEPS[0]);
     if (dev->node_count == 1) {
         count--; /* a single node's death stops everything */

@@ -35,7 +35,7 @@ enum setting_id {
     SETTING_MIRROR_SPRING,     /* where other protocols' instances are znodes, by dialect */
     SETTING_MIRROR_DUBBO,
     SETTING_MIRROR_PLAIN,
-    SETTING_FLAP_FAILURES,     /* struct flap_cfg, as the next two */
+    SETTING_FLAP_FAILURES, /* struct flap_cfg, as the next two */
     SETTING_FLAP_WINDOW_MS,
     SETTING_FLAP_HOLD_MS,
     SETTING_SHOW_EJECTED, /* 1: what the gateways eject, callers of every protocol avoid */

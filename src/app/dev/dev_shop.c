@@ -1,0 +1,247 @@
+/* The demo's shop: orders (Consul), stock (Eureka) and prices (ZooKeeper) call each other, with an
+ * instance of each at the first node and at the last; and the steps of the tour that cut the last
+ * node off. */
+#include "client/client.h"
+#include "dev/dev_priv.h"
+
+#include <stdio.h>
+#include <string.h>
+
+enum {
+    SHOP_WAIT_S = 30,
+    SHOP_POLL_MS = 20,
+    SHOP_CALLS_MS = 2000, /* after both sides know of the cut: lists have followed by then */
+    SHOP_ANSWER_MAX = 12288,
+    SHOP_LINE_MAX = 512
+};
+
+const char *const DEV_SHOP[DEV_SHOP_SERVICES] = {"orders", "stock", "prices"};
+
+struct shop {
+    struct dev *dev;
+    uint32_t last; /* node, from 0 */
+    char at[DEV_SHOP_SIDES][DEV_SHOP_SERVICES][DEV_ADDR_MAX];
+    unsigned calls[DEV_SHOP_SIDES];
+    unsigned failed[DEV_SHOP_SIDES];
+    bool keeps_calling; /* while it waits */
+};
+
+/* ---- looking --------------------------------------------------------------------------------- */
+
+/* As this node has them; the caller's. NULL: it does not answer. */
+static json_t *services_at(const struct dev *dev, uint32_t node)
+{
+    char answer[SHOP_ANSWER_MAX];
+    json_t *all = NULL;
+    unsigned status = dev_ask(dev->places[node].http, false, "/v1/flotilla/services?stale", NULL,
+                              answer, sizeof(answer));
+    return status == 200 && client_parse(bytes_of_str(answer), &all) == ERR_OK ? all : NULL;
+}
+
+/* The port of the instance "SERVICE-NUMBER" when it passes; else 0. */
+static unsigned passing_port(const json_t *all, const char *service, uint32_t number)
+{
+    char id[32];
+    const json_t *services = json_object_get(all, "services");
+    size_t len = (size_t)snprintf(id, sizeof(id), "%s-%u", service, number);
+    for (size_t i = 0; i < json_array_size(services); i++) {
+        const json_t *instances = json_object_get(json_array_get(services, i), "instances");
+        for (size_t k = 0; k < json_array_size(instances); k++) {
+            const json_t *instance = json_array_get(instances, k);
+            const char *name = client_text(instance, "id"); /* a znode's is its path */
+            if (strlen(name) >= len && strcmp(name + strlen(name) - len, id) == 0 &&
+                strcmp(client_text(instance, "status"), "passing") == 0) {
+                return (unsigned)client_number(instance, "port");
+            }
+        }
+    }
+    return 0;
+}
+
+/* Every node serves all of the shop; then it is known where its instances are. */
+static bool shop_is_served(struct shop *shop)
+{
+    bool served = true;
+    for (uint32_t node = 0; node <= shop->last && served; node++) {
+        json_t *all = services_at(shop->dev, node);
+        for (uint32_t i = 0; i < shop->dev->shop_sides * DEV_SHOP_SERVICES && served; i++) {
+            uint32_t side = i / DEV_SHOP_SERVICES;
+            unsigned port = passing_port(all, DEV_SHOP[i % DEV_SHOP_SERVICES], side + 1);
+            (void)snprintf(shop->at[side][i % DEV_SHOP_SERVICES], DEV_ADDR_MAX, "127.0.0.1:%u",
+                           port);
+            served = port != 0;
+        }
+        json_decref(all);
+    }
+    return served;
+}
+
+/* Each instance is asked to call the two other services. False: one could not. */
+static bool call_around(struct shop *shop)
+{
+    char answer[256];
+    bool all = true;
+    for (uint32_t side = 0; side < shop->dev->shop_sides; side++) {
+        for (size_t i = 0; i < DEV_SHOP_SERVICES; i++) {
+            bool ok = dev_ask(shop->at[side][i], false, "/", NULL, answer, sizeof(answer)) == 200;
+            shop->calls[side] += DEV_SHOP_SERVICES - 1;
+            shop->failed[side] += ok ? 0 : 1;
+            all = all && ok;
+        }
+    }
+    return all;
+}
+
+/* False: not in time. */
+static bool shop_waits(struct shop *shop, bool (*is_so)(struct shop *shop))
+{
+    clk_ns until = dev_now() + CLK_S(SHOP_WAIT_S);
+    while (!is_so(shop)) {
+        if (dev_now() > until || !dev_sleep(shop->dev, SHOP_POLL_MS)) {
+            return false;
+        }
+        if (shop->keeps_calling) {
+            (void)call_around(shop);
+        }
+    }
+    return true;
+}
+
+static bool shop_is_open(struct shop *shop)
+{
+    return shop_is_served(shop) && call_around(shop);
+}
+
+bool dev_shop_opens(struct dev *dev)
+{
+    char answer[256];
+    struct shop shop = {.dev = dev, .last = dev->node_count - 1};
+    /* So that ZooKeeper's clients see the instances of the other protocols. */
+    return dev_ask(dev->places[0].http, true, "/v1/flotilla/settings/zookeeper.mirror.plain",
+                   "{\"value\": \"/services\"}", answer, sizeof(answer)) == 200 &&
+           shop_waits(&shop, shop_is_open);
+}
+
+/* ---- the cut --------------------------------------------------------------------------------- */
+
+static bool answer_has(const char *addr, const char *target, const char *text)
+{
+    char answer[SHOP_ANSWER_MAX];
+    return dev_ask(addr, false, target, NULL, answer, sizeof(answer)) == 200 &&
+           strstr(answer, text) != NULL;
+}
+
+static bool sides_know(struct shop *shop)
+{
+    const struct dev_place *places = shop->dev->places;
+    return answer_has(places[0].http, "/v1/flotilla/services?stale", "side=majority") &&
+           answer_has(places[shop->last].http, "/v1/flotilla/services?stale", "side=minority");
+}
+
+static bool cut_is_made(const struct shop *shop, uint32_t nodes)
+{
+    uint8_t sides[PEERS_SIDES];
+    struct err_note note = {{0}};
+    enum err err = dev_cut_nodes(shop->dev->dir, nodes, sides, &note);
+    if (err != ERR_OK) {
+        (void)fprintf(stderr, "flotilla dev: %s\n", note.text);
+    }
+    return err == ERR_OK;
+}
+
+static bool step_cut(struct shop *shop)
+{
+    char text[SHOP_LINE_MAX];
+    clk_ns began = dev_now();
+    bool known = cut_is_made(shop, 1u << (shop->last + 1)) && shop_waits(shop, sides_know);
+    (void)snprintf(text, sizeof(text),
+                   "n%u cut off: after %.0f ms answers say from which side they are",
+                   shop->last + 1, dev_ms_since(began));
+    return dev_say(known, text);
+}
+
+/* The same registration of two services, of which one was made AP before the cut. */
+static bool step_register(const struct shop *shop)
+{
+    const char *small = shop->dev->places[shop->last].http;
+    char answer[256];
+    char text[SHOP_LINE_MAX];
+    unsigned taken = dev_ask(small, true, "/v1/agent/service/register",
+                             "{\"Name\": \"cart\", \"Port\": 9001}", answer, sizeof(answer));
+    bool served = answer_has(small, "/v1/health/service/cart?passing", "9001");
+    (void)snprintf(text, sizeof(text), "cart, which is AP, registers at n%u: %u, and is %s there",
+                   shop->last + 1, taken, served ? "served" : "not served");
+    bool held = dev_say(taken == 200 && served, text);
+    unsigned refused = dev_ask(small, true, "/v1/agent/service/register",
+                               "{\"Name\": \"ledger\", \"Port\": 9002}", answer, sizeof(answer));
+    (void)snprintf(text, sizeof(text), "ledger, which is CP, registers at n%u: %u \"%.*s\"",
+                   shop->last + 1, refused, (int)strcspn(answer, "\n"), answer);
+    return dev_say(refused >= 500 && answer[0] != '\0', text) && held;
+}
+
+static bool step_calls(struct shop *shop)
+{
+    char text[SHOP_LINE_MAX];
+    clk_ns until = dev_now() + CLK_MS(SHOP_CALLS_MS);
+    while (dev_now() < until && dev_sleep(shop->dev, SHOP_POLL_MS)) {
+        (void)call_around(shop);
+    }
+    (void)snprintf(text, sizeof(text),
+                   "the shop goes on: %u calls on the large side, %u failed; %u at n%u, %u failed "
+                   "(prices-2 keeps its last list)",
+                   shop->calls[0], shop->failed[0], shop->calls[1], shop->last + 1,
+                   shop->failed[1]);
+    return dev_say(shop->failed[0] + shop->failed[1] == 0, text);
+}
+
+static bool all_nodes_agree(struct shop *shop)
+{
+    bool agree = true;
+    for (uint32_t node = 0; node <= shop->last && agree; node++) {
+        const char *http = shop->dev->places[node].http;
+        agree = answer_has(http, "/v1/flotilla/services/cart?stale", "side=whole") &&
+                answer_has(http, "/v1/catalog/service/ledger", "[]");
+    }
+    struct shop anew = *shop; /* the calls go on where they went */
+    return agree && shop_is_served(&anew);
+}
+
+static bool step_heal(struct shop *shop)
+{
+    char text[SHOP_LINE_MAX];
+    unsigned before = shop->failed[0] + shop->failed[1];
+    clk_ns began = dev_now();
+    bool agree = cut_is_made(shop, 0) && shop_waits(shop, all_nodes_agree);
+    unsigned failed = shop->failed[0] + shop->failed[1] - before;
+    (void)snprintf(text, sizeof(text),
+                   "healed: after %.0f ms all nodes have the whole shop and cart, none has ledger; "
+                   "%u calls failed",
+                   dev_ms_since(began), failed);
+    return dev_say(agree && failed == 0, text);
+}
+
+static bool last_knows_mode(struct shop *shop)
+{
+    return answer_has(shop->dev->places[shop->last].http, "/v1/flotilla/services/cart", "\"AP\"");
+}
+
+bool dev_shop_tour(struct dev *dev)
+{
+    char answer[256];
+    struct shop shop = {.dev = dev, .last = dev->node_count - 1};
+    bool open = dev_ask(dev->places[0].http, true, "/v1/flotilla/services/cart/mode",
+                        "{\"mode\": \"AP\"}", answer, sizeof(answer)) == 200 &&
+                shop_waits(&shop, last_knows_mode) && shop_waits(&shop, shop_is_open);
+    if (!dev_say(open, "the shop: orders (Consul), stock (Eureka) and prices (ZooKeeper) each find "
+                       "and call the other two") ||
+        dev->shop_sides == 1) {
+        return open;
+    }
+    memset(shop.calls, 0, sizeof(shop.calls));
+    memset(shop.failed, 0, sizeof(shop.failed));
+    shop.keeps_calling = true;
+    bool held = step_cut(&shop);
+    held = step_calls(&shop) && held;
+    held = step_register(&shop) && held;
+    return step_heal(&shop) && held;
+}
