@@ -215,8 +215,9 @@ def an_override_outlasts_registrations_and_metadata_is_merged():
         same(states(), ("DOWN", "DOWN"))
         first.door.done(method, f"/apps/OVER/a/status{query}")
         same(states(), ("UP", "UNKNOWN"))
-    first.door.done("PUT", "/apps/OVER/a/metadata?weight=1&note=a+b%26c&management.port=9&flotilla.kept=true")
-    same(second.door.one("OVER", "a")["metadata"], {"weight": "1", "note": "a b&c", "management.port": "9"})
+    first.door.done("PUT", "/apps/OVER/a/metadata?weight=0&flotilla.kept=true")
+    first.door.done("PUT", "/apps/OVER/a/metadata?weight=1&note=a+b%26c")
+    same(second.door.one("OVER", "a")["metadata"], {"weight": "1", "note": "a b&c", "management.port": "8080"})
     same(first.door.beat("OVER", "a", DIRTY + 3).status, 200, "its client need not register again")
     for path, status in (("a/status?value=GONE", 400), ("a/status", 400), ("b/status?value=UP", 404), ("b/metadata?a=b", 404)):
         first.door.done("PUT", f"/apps/OVER/{path}", status=status)
