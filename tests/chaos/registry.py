@@ -27,6 +27,7 @@ INSTANCES, APPS = 2000, 40
 LEASE_S, BEAT_S = 6, 2.0
 AGREE_S = 5.0
 TAKE_OVER_S = 3.0  # until a dead node's leases begin anew
+KEPT_S = 30.0  # of self-preservation: on a side that hears few of a service
 EUREKA = 8761
 BATCH, PATIENCE_S, READ_PAUSE_S = 100, 1.0, 0.15  # the last for each node that there is
 FAULT_S = (1.0, 2.0 * LEASE_S)
@@ -52,7 +53,7 @@ class Node(rig.Node):
     def __init__(self, program, number, directory, peers, namespace):
         super().__init__(program, number, chaos.PORTS, directory, peers)
         self.host, self.namespace = chaos.address(number), namespace
-        self.starts = 0
+        self.starts, self.kept = 0, set()  # those that it has ever listed as kept
 
     def start(self):
         self.starts += 1
@@ -67,6 +68,9 @@ class Node(rig.Node):
         except (OSError, http.client.HTTPException):
             return None
         body = gzip.decompress(answer.body) if answer.body.startswith(b"\x1f\x8b") else answer.body
+        if b"flotilla.kept" in body:
+            parts = LISTED.split(body)
+            self.kept.update(name for name, rest in zip(parts[1::2], parts[2::2]) if b"flotilla.kept" in rest)
         return set((LISTED if app is None else PASSING).findall(body)) if answer.status == 200 else None
 
 
@@ -208,9 +212,10 @@ class World:
             with self.lock:
                 self.answers += 1
                 self.judge_missing(node, shown, app, missing, began, side & self.side_of(node))
-                for name in shown & self.dead.keys():
+                for name in shown & self.dead.keys() if app is None else ():
                     late_s = began - max(self.dead[name], calm_since + AGREE_S + TAKE_OVER_S) - LEASE_S
-                    rig.check(late_s < PATIENCE_S, f"node {node.number} lists {name} {late_s:.1f} s after its lease")
+                    late_s -= KEPT_S if name in node.kept else 0
+                    rig.check(late_s < PATIENCE_S, f"node {node.number} lists {name.decode()} {late_s:.1f} s after its lease")
 
     def judge_missing(self, node, shown, app, missing, began, side):
         owed = {one.id for one in self.live.values()
@@ -353,7 +358,8 @@ def harm(cluster, world, history, args):
         nemesis.hold((0.0, 2.0))
 
     def is_over():
-        return world.failures or world.agree() == world.live.keys() and len({node.wait_status()["soft"]["digest"] for node in cluster.nodes}) == 1
+        listed, digests = world.agree() or set(), {node.wait_status()["soft"]["digest"] for node in cluster.nodes}
+        return world.failures or world.live.keys() <= listed <= world.live.keys() | cluster.nodes[0].kept and len(digests) == 1
 
     rig.wait_until("all nodes list those that live and no others, and have the same soft map", is_over, pause_s=0.5)
     rig.check(not world.failures, "; ".join(world.failures))
@@ -386,7 +392,8 @@ def run(args):
             for thread in threads:
                 thread.join()
         history.file.close()
-        print(f"{world.beats} heartbeats, {world.registrations} registrations, {len(world.dead)} instances gone, {world.answers} answers "
+        kept = world.dead.keys() & set().union(*(node.kept for node in cluster.nodes))
+        print(f"{world.beats} heartbeats, {world.registrations} registrations, {len(world.dead)} instances gone ({len(kept)} were kept), {world.answers} answers "
               f"judged; an instance was missing on its own side {world.gaps} times, for {world.longest_gap:.1f} s at most")
         print("CP: " + ", ".join(f"{count} {kind}" for kind, count in sorted(history.count.items())), flush=True)
         chaos.judge(args.tests, cluster.root / "history")
