@@ -258,6 +258,46 @@ def a_mode_changes_while_nobody_misses_an_instance():
         wait_until("nothing is left in either map", lambda node=node: by_consul(node, "moving", "") == [])
 
 
+def an_id_goes_to_a_service_of_the_other_mode():
+    one, two, _ = cluster.nodes
+    set_mode(one, "loose", "AP")
+    for service, other in (("loose", "tight"), ("tight", "loose"), ("loose", "tight")):
+        register(one, service, "swapped", 7001)
+        equal((by_consul(one, service), by_consul(one, other)), ([7001], []))
+    set_mode(one, "loose", "CP")
+    wait_until("it has moved", lambda: by_consul(two, "loose") == [7001] and kind(two, "loose") == "CP")
+
+
+def what_is_removed_while_its_mode_changes_stays_away():
+    leader = cluster.wait_leader()
+    asked = next(node for node in cluster.nodes if node is not leader)
+    ports = range(7000, 7300)
+    for mode in ("CP", "AP"):
+        leader.door.register_all([eureka_rig.instance("leaving", f"e{port}", port) for port in ports])
+        set_mode(leader, "leaving", mode)
+        wait_until("the move begins", lambda mode=mode: mode in kind(leader, "leaving"), pause_s=0.001)
+        with concurrent.futures.ThreadPoolExecutor(8) as pool:
+            list(pool.map(lambda port: asked.door.done("DELETE", f"/apps/LEAVING/e{port}"), ports))
+        for node in cluster.nodes:
+            wait_until("none has come back", lambda node=node: by_consul(node, "leaving", "") == [])
+
+
+def a_backup_has_modes_and_what_is_cp():
+    one, two, _ = cluster.nodes
+    set_mode(one, "saved", "CP")
+    one.door.register(eureka_rig.instance("saved", "before", 7001))
+    one.door.register(eureka_rig.instance("unsaved", "before", 7001))
+    backup = consul(one, "GET", "snapshot").body
+    one.door.register(eureka_rig.instance("saved", "after", 7002))
+    one.door.register(eureka_rig.instance("unsaved", "after", 7002))
+    one.door.done("DELETE", "/apps/SAVED/before")
+    one.door.done("DELETE", "/apps/UNSAVED/before")
+    equal(rig.ask(two.http, "PUT", "/v1/snapshot", backup).status, 200)
+    all_show("saved", [7001])
+    all_show("unsaved", [7002])
+    equal(consistency(two.door.beat("SAVED", "before"))["kind"], "CP")
+
+
 def leases_of_a_cp_service_end_too():
     one, two, _ = cluster.nodes
     set_mode(one, "strict", "CP")
@@ -360,7 +400,9 @@ def what_is_soft_outlasts_the_death_of_all_nodes():
 CASES = [every_protocol_and_the_gateway_show_the_same_set, a_process_that_is_there_twice_is_shown_once_and_has_one_override,
          a_ghost_gives_way_to_who_has_its_port_now, services_of_eureka_may_share_an_id, who_waits_is_woken_by_its_own_service_alone,
          commands_mean_the_same_for_an_ap_service_and_stay_out_of_the_log, an_ap_instance_that_stays_critical_is_reaped,
-         a_mode_changes_while_nobody_misses_an_instance, leases_of_a_cp_service_end_too, half_of_a_service_is_kept_when_all_fall_silent,
+         a_mode_changes_while_nobody_misses_an_instance, an_id_goes_to_a_service_of_the_other_mode,
+         what_is_removed_while_its_mode_changes_stays_away, a_backup_has_modes_and_what_is_cp,
+         leases_of_a_cp_service_end_too, half_of_a_service_is_kept_when_all_fall_silent,
          both_sides_of_a_cut_go_on_and_agree_after_it, the_side_that_hears_an_instance_wins_after_a_cut,
          what_is_soft_outlasts_the_death_of_all_nodes]
 

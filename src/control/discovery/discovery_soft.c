@@ -118,7 +118,10 @@ static enum err apply_to_scratch(struct scratch *s)
     s->apply.index++;
     *s->apply.result = (struct apply_result){.err = ERR_OK};
     err = err == ERR_OK ? registry_apply(&s->apply, command->kind, command->body) : err;
-    for (size_t i = 0; i < s->count && err == ERR_OK && s->apply.result->err == ERR_OK; i++) {
+    /* A removal is remembered also of a record that is still on its way here. */
+    bool is_saved =
+        s->apply.result->err == ERR_OK || command->kind == REGISTRY_CMD_SERVICE_DEREGISTER;
+    for (size_t i = 0; i < s->count && err == ERR_OK && is_saved; i++) {
         err = save_instance(s, s->nodes[i]);
     }
     return err;

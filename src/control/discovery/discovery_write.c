@@ -1,10 +1,11 @@
-/* Discovery: where a command goes. One command of a client may be several *parts*: an instance is
- * in both maps while its mode changes, and an override is for all that are at its place.
+/* Discovery: where a command goes. One command of a client may be several *parts*, done one after
+ * the other: an instance is in both maps while its mode changes, its id may go to a service of the
+ * other mode, and an override is for all that are at its place.
  *
  *   a part for the strong map: node_propose
  *   a part for the soft map:   the duties --> discovery_apply_softly --> gossip_wait --> back
  *
- * The answer is the first part's, unless another could not be done. */
+ * The answer is the main part's, unless another could not be done. */
 #include "check/check.h"
 #include "discovery/discovery_priv.h"
 #include "machine/machine.h"
@@ -21,7 +22,6 @@ struct write_part {
     struct gossip_wait wait;
     struct discovery_command command; /* borrows from `bytes` */
     bool is_soft;
-    bool under_way;
     enum err err;
     struct node_result result;
     uint8_t bytes[];
@@ -30,11 +30,16 @@ struct write_part {
 struct discovery_run {
     struct node_edge *edge;
     struct discovery_write *write; /* NULL: cancelled */
+    struct node_call call;
     struct write_part *parts[PARTS_MAX];
     size_t count;
-    size_t under_way;
-    bool renews; /* a registration of Eureka in the strong map: its lease begins */
+    size_t at; /* the part that is under way */
+    size_t main_part;
+    bool needs_both; /* maps: without a majority nothing of it is done */
+    bool renews;     /* a registration of Eureka in the strong map: its lease begins */
 };
+
+static enum err start_part(struct write_part *part);
 
 /* ---- the end --------------------------------------------------------------------------------- */
 
@@ -54,27 +59,35 @@ static enum err begin_lease(void *context, struct table_txn *txn)
     return err == ERR_OK ? discovery_renew(part->run->edge, &instance) : err;
 }
 
-static void end_part(struct write_part *part)
+static void end_run(struct discovery_run *run, enum err err)
 {
-    struct discovery_run *run = part->run;
-    struct write_part *first = run->parts[0];
-    part->under_way = false;
-    if (--run->under_way > 0) {
-        return;
-    }
-    enum err err = ERR_OK;
-    for (size_t i = 0; i < run->count && err == ERR_OK; i++) {
-        err = run->parts[i]->err;
+    struct write_part *part = run->parts[run->main_part];
+    if (part->command.kind == REGISTRY_CMD_SERVICE_DEREGISTER &&
+        part->result.verdict.err != ERR_OK) {
+        part = run->parts[run->count - 1]; /* it may have moved on */
     }
     if (run->renews && err == ERR_OK) {
-        enum err begun = node_peek(run->edge, CATALOG_GROUP, begin_lease, first);
+        enum err begun = node_peek(run->edge, CATALOG_GROUP, begin_lease, part);
         (void)begun; /* else with its first heartbeat, or by the leader */
     }
     if (run->write != NULL) {
         run->write->run = NULL;
-        run->write->done(run->write, err, err == ERR_OK ? &first->result : NULL);
+        run->write->done(run->write, err, err == ERR_OK ? &part->result : NULL);
     }
     free_run(run);
+}
+
+static void end_part(struct write_part *part)
+{
+    struct discovery_run *run = part->run;
+    enum err err = part->err;
+    if (err == ERR_OK && run->write != NULL && ++run->at < run->count) {
+        err = start_part(run->parts[run->at]);
+        if (err == ERR_OK) {
+            return;
+        }
+    }
+    end_run(run, err);
 }
 
 static void on_part_proposed(struct node_proposal *proposal, enum err err,
@@ -164,10 +177,68 @@ static enum err add_parts_for(struct discovery_run *run, struct table_txn *txn,
     bool is_soft = where.source == CATALOG_SOFT ||
                    (where.source == CATALOG_ZNODE && command->kind == REGISTRY_CMD_MAINTENANCE);
     add_part(run, command, is_soft);
-    if (where.in_both && command->kind == REGISTRY_CMD_SERVICE_DEREGISTER) {
-        add_part(run, command, !is_soft);
-    }
     return ERR_OK;
+}
+
+/* Of the instance on this very node: when that is not there, a namesake is not meant instead. */
+static enum err add_removal(struct discovery_run *run, struct discovery_command command,
+                            bool is_soft)
+{
+    struct buf body;
+    buf_init(&body, SMALL_BODY_MAX);
+    enum err err = registry_deregister_here_encode(command.node, command.id, &body);
+    command.kind = REGISTRY_CMD_SERVICE_DEREGISTER;
+    command.body = buf_bytes(&body);
+    if (err == ERR_OK) {
+        add_part(run, &command, is_soft);
+    }
+    buf_done(&body);
+    return err;
+}
+
+/* The leader may be copying it this moment. So it leaves the map that it comes from first: then no
+ * copy is made any more, and the second part finds one that was. */
+static enum err plan_removal(struct discovery_run *run, struct table_txn *txn,
+                             const struct discovery_command *command,
+                             const struct registry_instance *instance)
+{
+    struct catalog_where where;
+    enum registry_mode mode = REGISTRY_CP;
+    enum err err = catalog_where_get(txn, instance->node, instance->id, &where);
+    err = err == ERR_OK ? catalog_mode_for(txn, instance->service, instance->origin, &mode) : err;
+    if (err != ERR_OK) {
+        return err;
+    }
+    run->needs_both = where.in_both || (where.source == CATALOG_SOFT) != (mode == REGISTRY_AP);
+    if (!run->needs_both && instance->node <= NODE_ID_MAX) {
+        return add_parts_for(run, txn, command); /* it may have come to another node by then */
+    }
+    err = run->needs_both ? add_removal(run, *command, mode != REGISTRY_AP) : ERR_OK;
+    return err == ERR_OK ? add_removal(run, *command, mode == REGISTRY_AP) : err;
+}
+
+/* It takes the place of another service's instance with its id, also in the other map. */
+static enum err plan_registration(const struct planning *plan, struct table_txn *txn)
+{
+    struct discovery_run *run = plan->run;
+    const struct registry_subject *subject = &plan->subject;
+    struct registry_instance old;
+    struct catalog_where where;
+    enum registry_mode mode = REGISTRY_CP;
+    enum err err = catalog_mode_for(txn, subject->service, subject->origin, &mode);
+    bool is_soft = mode == REGISTRY_AP;
+    err =
+        err == ERR_OK ? registry_instance_on(txn, subject->node, subject->instance_id, &old) : err;
+    if (err == ERR_OK && !bytes_eq_nocase(old.service, subject->service)) {
+        err = catalog_where_get(txn, old.node, old.id, &where);
+        run->needs_both =
+            err == ERR_OK && (where.in_both || (where.source == CATALOG_SOFT) != is_soft);
+        err = run->needs_both ? add_removal(run, plan->command, !is_soft) : err;
+    }
+    run->renews = !is_soft && subject->origin == REGISTRY_ORIGIN_EUREKA;
+    run->main_part = run->count;
+    add_part(run, &plan->command, is_soft);
+    return err == ERR_NOT_FOUND ? ERR_OK : err;
 }
 
 struct doubling {
@@ -206,6 +277,9 @@ static enum err find_meant(struct table_txn *txn, const struct registry_subject 
                            struct registry_instance *ret_instance)
 {
     struct registry_check check;
+    if (subject->check_id.len == 0 && subject->node > NODE_ID_MAX) {
+        return registry_instance_on(txn, subject->node, subject->instance_id, ret_instance);
+    }
     if (subject->check_id.len == 0) {
         return registry_instance_find(txn, subject->node, subject->instance_id, ret_instance);
     }
@@ -220,14 +294,14 @@ static enum err make_plan(void *context, struct table_txn *txn)
     const struct registry_subject *subject = &plan->subject;
     struct discovery_command command = plan->command;
     struct registry_instance instance;
+    bool removes = command.kind == REGISTRY_CMD_SERVICE_DEREGISTER;
     if (command.kind == REGISTRY_CMD_SERVICE_REGISTER) {
-        enum registry_mode mode = REGISTRY_CP;
-        enum err err = catalog_mode_for(txn, subject->service, subject->origin, &mode);
-        plan->run->renews = mode == REGISTRY_CP && subject->origin == REGISTRY_ORIGIN_EUREKA;
-        add_part(plan->run, &command, mode == REGISTRY_AP);
-        return err;
+        return plan_registration(plan, txn);
     }
     enum err err = find_meant(txn, subject, &instance);
+    if (err == ERR_NOT_FOUND && removes && command.node > NODE_ID_MAX) {
+        return add_removal(plan->run, command, false);
+    }
     if (err == ERR_NOT_FOUND || err == ERR_CONFLICT) {
         add_part(plan->run, &command, false); /* about a node; or the log knows more, or refuses */
         return ERR_OK;
@@ -237,7 +311,8 @@ static enum err make_plan(void *context, struct table_txn *txn)
     }
     command.node = instance.node;
     command.id = instance.id;
-    err = add_parts_for(plan->run, txn, &command);
+    err = removes ? plan_removal(plan->run, txn, &command, &instance)
+                  : add_parts_for(plan->run, txn, &command);
     if (err == ERR_OK && command.kind == REGISTRY_CMD_MAINTENANCE) {
         err = catalog_doubles(txn, &instance, add_override, &(struct doubling){plan, txn});
     }
@@ -246,8 +321,9 @@ static enum err make_plan(void *context, struct table_txn *txn)
 
 /* ---- the start ------------------------------------------------------------------------------- */
 
-static enum err start_part(struct write_part *part, const struct node_call *call)
+static enum err start_part(struct write_part *part)
 {
+    const struct node_call *call = &part->run->call;
     struct node_edge *edge = part->run->edge;
     struct node *node = node_edge_node(edge);
     if (part->is_soft) {
@@ -260,21 +336,13 @@ static enum err start_part(struct write_part *part, const struct node_call *call
                : node_propose(edge, call, part->command.kind, part->command.body, &part->proposal);
 }
 
-static enum err start_parts(struct discovery_run *run, const struct node_call *call)
+static enum err start_run(struct discovery_run *run)
 {
-    for (size_t i = 0; i < run->count; i++) {
-        struct write_part *part = run->parts[i];
-        enum err err = start_part(part, call);
-        if (err != ERR_OK && i == 0) {
-            return err;
-        }
-        if (err != ERR_OK) {
-            part->err = err; /* one that is under way is the duties' to write */
-        }
-        part->under_way = err == ERR_OK;
-        run->under_way += err == ERR_OK ? 1 : 0;
+    if (run->needs_both && node_is_cut_off(node_edge_node(run->edge))) {
+        return ERR_NO_LEADER;
     }
-    return ERR_OK;
+    run->write->mode = run->parts[run->main_part]->is_soft ? REGISTRY_AP : REGISTRY_CP;
+    return start_part(run->parts[0]);
 }
 
 enum err discovery_write(struct node_edge *edge, const struct node_call *call, uint16_t kind,
@@ -297,8 +365,9 @@ enum err discovery_write(struct node_edge *edge, const struct node_call *call, u
     plan.run->write = write;
     err = node_peek(edge, CATALOG_GROUP, make_plan, &plan);
     if (err == ERR_OK) {
-        write->mode = plan.run->parts[0]->is_soft ? REGISTRY_AP : REGISTRY_CP;
-        err = start_parts(plan.run, call);
+        plan.run->call = *call;
+        plan.run->call.principal = plan.run->parts[0]->command.who;
+        err = start_run(plan.run);
     }
     if (err != ERR_OK) {
         free_run(plan.run);
@@ -317,14 +386,8 @@ void discovery_write_cancel(struct discovery_write *write)
     write->run = NULL;
     run->write = NULL;
     run->renews = false;
-    for (size_t i = 0; i < run->count; i++) {
-        struct write_part *part = run->parts[i];
-        if (part->under_way && !part->is_soft) {
-            node_propose_cancel(run->edge, &part->proposal);
-            run->under_way--;
-        }
-    }
-    if (run->under_way == 0) {
+    if (!run->parts[run->at]->is_soft) { /* else it is the duties', and comes back */
+        node_propose_cancel(run->edge, &run->parts[run->at]->proposal);
         free_run(run);
     }
 }
