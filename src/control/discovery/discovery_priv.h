@@ -44,6 +44,8 @@ struct discovery {
     struct node_watch members;
     struct node_listener listener;
     struct loop_timer tend;
+    struct node_reading catching_up;
+    clk_ns settled_at;      /* from then on a record without its instance is one too many */
     struct table_mark mark; /* of the round under way */
     uint64_t cursor;        /* likewise, in the soft map; its instances are done when it is not 0 */
     bool tending;

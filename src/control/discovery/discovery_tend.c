@@ -7,7 +7,8 @@
  *   AP            in both maps             its removal from the strong map is proposed
  *
  * So it is in one of them at any time, and a leader that comes goes on where another has ended. A
- * round begins when a mode, a member or the leader changes, and twice a minute. */
+ * round begins when a mode, a member or the leader changes, and twice a minute; with a consistent
+ * read, because one that has just started may lead before it has applied its log. */
 #include "check/check.h"
 #include "discovery/discovery_priv.h"
 #include "level/level.h"
@@ -16,6 +17,8 @@
 #define ROUND_EVERY CLK_S(30)
 #define ROUND_SOON  CLK_MS(200)
 #define STEP_EVERY  CLK_MS(5)
+/* After a start or a cut, records come in any order, and before the catalog has them. */
+#define RECORDS_SETTLING CLK_S(10)
 
 enum {
     STEP_RECORDS = 256,
@@ -85,6 +88,9 @@ static enum err copy_to_soft(void *context, struct table_txn *strong)
 
 static enum err drop_from_strong(struct tending *t)
 {
+    if (soft_get(gossip_map(t->discovery->gossip), t->key) == NULL) {
+        return ERR_OK; /* the catalog is behind: the next round knows more */
+    }
     buf_clear(&t->value);
     enum err err = registry_deregister_here_encode(t->instance->node, t->instance->id, &t->value);
     if (err == ERR_OK) {
@@ -212,32 +218,49 @@ static void tend_in(struct discovery *d, clk_ns pause)
     loop_timer_set(d->loop, &d->tend, loop_now(d->loop) + pause, on_tend);
 }
 
+static void on_caught_up_to_tend(struct node_reading *reading, enum err err,
+                                 const struct node_snapshot *snapshot)
+{
+    (void)snapshot;
+    struct discovery *d = CONTAINER_OF(reading, struct discovery, catching_up);
+    d->tending = err == ERR_OK;
+    d->untidy = false;
+    table_mark_begin(&d->mark, TABLE_INSTANCES);
+    d->cursor = 0;
+    tend_in(d, d->tending ? 0 : ROUND_SOON);
+}
+
 /* ERR_INCOMPLETE: the round goes on. */
 static enum err tend_a_step(struct discovery *d)
 {
     if (d->proposal_count > 0) {
         return ERR_INCOMPLETE; /* the catalog shall show what became of them */
     }
-    if (!d->tending) {
-        table_mark_begin(&d->mark, TABLE_INSTANCES);
-        d->cursor = 0;
-        d->tending = true;
-        d->untidy = false;
-    }
     enum err err = d->cursor == 0 ? node_peek(d->edge, CATALOG_GROUP, tend_instances, d) : ERR_OK;
-    return err == ERR_OK ? node_peek(d->edge, CATALOG_GROUP, tend_records, d) : err;
+    return err == ERR_OK && loop_now(d->loop) >= d->settled_at
+               ? node_peek(d->edge, CATALOG_GROUP, tend_records, d)
+               : err;
 }
 
 static void on_tend(struct loop_timer *timer)
 {
     struct discovery *d = CONTAINER_OF(timer, struct discovery, tend);
     bool leads = node_is_leader(d->node) && node_level(d->node) > LEVEL_FIRST;
+    if (leads && !d->tending) {
+        d->tending = true;
+        d->catching_up.done = on_caught_up_to_tend;
+        enum err err = node_read(d->edge, &(struct node_call){.group = CATALOG_GROUP},
+                                 NODE_CONSISTENT, &d->catching_up);
+        CHECK(err == ERR_OK);
+        return;
+    }
     if (leads && tend_a_step(d) == ERR_INCOMPLETE) {
         tend_in(d, STEP_EVERY);
         return;
     }
+    bool is_settling = loop_now(d->loop) < d->settled_at;
     d->tending = false;
-    tend_in(d, d->untidy ? ROUND_SOON : ROUND_EVERY);
+    tend_in(d, d->untidy ? ROUND_SOON : is_settling ? RECORDS_SETTLING : ROUND_EVERY);
     d->untidy = false;
 }
 
@@ -249,6 +272,12 @@ static void tend_soon(struct discovery *d)
     d->untidy = true;
 }
 
+static void unsettle(struct discovery *d)
+{
+    d->settled_at = loop_now(d->loop) + RECORDS_SETTLING;
+    tend_soon(d);
+}
+
 static void on_mode(struct node_watch *watch, const struct apply_change *change)
 {
     (void)change;
@@ -258,13 +287,13 @@ static void on_mode(struct node_watch *watch, const struct apply_change *change)
 static void on_catalog_member(struct node_watch *watch, const struct apply_change *change)
 {
     (void)change;
-    tend_soon(CONTAINER_OF(watch, struct discovery, members));
+    unsettle(CONTAINER_OF(watch, struct discovery, members));
 }
 
 static void on_node_event(struct node_listener *listener, enum node_event event)
 {
     if (event == NODE_EVENT_LEADER || event == NODE_EVENT_LAGGED) {
-        tend_soon(CONTAINER_OF(listener, struct discovery, listener));
+        unsettle(CONTAINER_OF(listener, struct discovery, listener));
     }
 }
 
@@ -278,12 +307,14 @@ void discovery_tend_open(struct discovery *d)
     err = err == ERR_OK ? node_watch_add(d->edge, &d->members, TABLE_MEMBERS, all, true) : err;
     CHECK(err == ERR_OK); /* the duties have few */
     node_listen(d->edge, &d->listener);
-    tend_soon(d);
+    list_init(&d->catching_up.link);
+    unsettle(d);
 }
 
 void discovery_tend_close(struct discovery *d)
 {
     loop_timer_cancel(d->loop, &d->tend);
+    node_read_cancel(d->edge, &d->catching_up);
     node_watch_remove(d->edge, &d->modes);
     node_watch_remove(d->edge, &d->members);
     node_unlisten(d->edge, &d->listener);
