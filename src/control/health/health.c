@@ -438,6 +438,7 @@ static void add_check(struct health *health, const struct registry_check *check)
     map_insert(&health->checks, &owned->by_key, key_hash(&key));
     take_definition(owned, check);
     remember_output(owned, check->output);
+    owned->is_noted = !health_is_soft(health) && health_is_note(check->output); /* before a crash */
     owned->status = REGISTRY_PASSING;
     follow_status(owned, check->status);
     start_check(owned);

@@ -149,6 +149,8 @@ bool health_soft_reap(struct owned *owned);
 void health_copy_to_log(struct owned *owned);
 /* The first level: readers here must not take for well what cannot be stored as dead. */
 void health_note_unstored(struct owned *owned, bool fails);
+/* Whether the catalog shows such a note in this output. */
+bool health_is_note(struct bytes output);
 
 /* health_probe.c */
 void health_probe_setup(struct owned *owned, const struct registry_check *check);

@@ -10,6 +10,7 @@
 #include "level/level.h"
 
 #define COPY_AGAIN CLK_S(2)
+#define UNSTORED   BYTES_LITERAL("It fails; there is no leader to store why")
 
 bool health_is_soft(const struct health *health)
 {
@@ -50,10 +51,16 @@ bool health_soft_reap(struct owned *owned)
     return discovery_reap(owned->health->node, &check);
 }
 
+bool health_is_note(struct bytes output)
+{
+    /* It is the end of what a TTL that has ended says, too. */
+    return output.len >= UNSTORED.len &&
+           bytes_eq(bytes_from(output, output.len - UNSTORED.len), UNSTORED);
+}
+
 void health_note_unstored(struct owned *owned, bool fails)
 {
-    const struct registry_check check = check_of(
-        owned, REGISTRY_CRITICAL, BYTES_LITERAL("It fails; there is no leader to store why"));
+    const struct registry_check check = check_of(owned, REGISTRY_CRITICAL, UNSTORED);
     if (fails && !owned->is_noted) {
         owned->is_noted = discovery_judge(owned->health->node, &check) == ERR_OK;
     } else if (!fails && owned->is_noted) {

@@ -317,6 +317,51 @@ static void a_dead_owners_check_is_taken_over_without_expiring(void **state)
     test_cluster_done(&cluster);
 }
 
+static enum err note_failure(void *node, struct table_txn *txn)
+{
+    struct registry_check check;
+    enum err err = registry_check_get(txn, 1, BYTES_LITERAL("service:web-1"), &check);
+    check.output = BYTES_LITERAL("It fails; there is no leader to store why");
+    return err == ERR_OK ? discovery_judge(node, &check) : err;
+}
+
+static void leave_note(void *node)
+{
+    CHECK(node_peek(node_duties(node), CATALOG_GROUP, note_failure, node) == ERR_OK);
+}
+
+static void wait_for_output(struct node *node, const char *beginning)
+{
+    for (int waited_ms = 0; strncmp(look_at(node).output, beginning, strlen(beginning)) != 0;
+         waited_ms += POLL_MS) {
+        assert_true(waited_ms < DEADLINE_MS);
+        (void)usleep(POLL_MS * 1000);
+    }
+}
+
+/* At the first level, where no leader tidies the soft map. */
+static void a_failure_that_was_noted_before_a_crash_ends_too(void **state)
+{
+    (void)state;
+    struct test_cluster cluster;
+    struct parts parts;
+    test_cluster_init(&cluster, 1);
+    cluster.edge_count = CLIENTS_EDGE + 1;
+    test_cluster_start_all(&cluster);
+    struct node *node = cluster.nodes[0];
+    assert_int_equal(gossip_start(node, &parts.gossip), ERR_OK);
+    assert_int_equal(discovery_start(node, parts.gossip, &parts.discovery), ERR_OK);
+    assert_int_equal(register_web(node, 60000), ERR_OK);
+    assert_int_equal(node_edge_post(node_duties(node), leave_note, node), ERR_OK);
+    wait_for_output(node, "It fails");
+    assert_int_equal(health_start(node, NULL, &parts.health), ERR_OK);
+    renew_until_accepted(node);
+    wait_for_output(node, "fine");
+    assert_int_equal(members_start(node, "test", &parts.members), ERR_OK);
+    stop_parts(&parts);
+    test_cluster_done(&cluster);
+}
+
 static void who_says_it_twice_hears_the_second_time_too_when_it_is_stored(void **state)
 {
     (void)state;
@@ -440,6 +485,7 @@ int main(void)
     const struct CMUnitTest tests[] = {
         cmocka_unit_test(a_lease_is_renewed_through_any_node_and_expires_without),
         cmocka_unit_test(a_dead_owners_check_is_taken_over_without_expiring),
+        cmocka_unit_test(a_failure_that_was_noted_before_a_crash_ends_too),
         cmocka_unit_test(who_says_it_twice_hears_the_second_time_too_when_it_is_stored),
         cmocka_unit_test(the_last_of_many_outputs_is_stored_too),
         cmocka_unit_test(a_stop_waits_for_no_name),
