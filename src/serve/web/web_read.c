@@ -9,7 +9,8 @@ enum {
     /* A change can be told a moment before a snapshot shows it (node/node.h, promise 2). */
     LOOK_LATER_MS = 1,
     FOREIGN_WAIT_MS = 5000,
-    FALL_BACK_MS = 1000 /* an election is over by then */
+    FALL_BACK_MS = 1000, /* an election is over by then */
+    CATCH_UP_TRIES = 2   /* each twice as long as the one before */
 };
 
 static struct web *web_of(const struct web_read *read)
@@ -222,7 +223,16 @@ static void on_read(struct node_reading *reading, enum err err,
                     const struct node_snapshot *snapshot)
 {
     struct web_read *read = CONTAINER_OF(reading, struct web_read, reading);
-    if (read->falls_back && (err == ERR_NO_LEADER || err == ERR_TIMEOUT)) {
+    bool is_behind = err == ERR_TIMEOUT && read->falls_back && !node_is_cut_off(web_of(read)->node);
+    if (is_behind && read->tries < CATCH_UP_TRIES) {
+        /* There is a leader, and what this node has may be nothing yet. */
+        read->tries++;
+        read->call.deadline = loop_now(web_of(read)->loop) + (CLK_MS(FALL_BACK_MS) << read->tries);
+        err = node_read(web_of(read)->edge, &read->call, NODE_CONSISTENT, &read->reading);
+        CHECK(err == ERR_OK);
+        return;
+    }
+    if (read->falls_back && !is_behind && (err == ERR_NO_LEADER || err == ERR_TIMEOUT)) {
         read->consistency = NODE_STALE;
         err = node_read(web_of(read)->edge, &read->call, NODE_STALE, &read->reading);
         CHECK(err == ERR_OK); /* it has called back */

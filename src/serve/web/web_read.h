@@ -48,7 +48,8 @@ struct web_read {
 
     /* Set by the door. */
     enum node_consistency consistency;
-    /* Without a leader, at once or after a second, it is a stale read: `consistency` says so. */
+    /* Without a leader, at once or after a second, it is a stale read: `consistency` says so. With
+     * one it is never. */
     bool falls_back;
     raft_group_id group; /* whose tables; 0: the strong map */
     uint64_t min_index;  /* answer only when the index is above; 0: at once */
@@ -80,6 +81,7 @@ struct web_read {
     uint64_t told;          /* index of the last change that it was told of */
     uint64_t told_first;    /* of the first one */
     uint64_t losses;        /* of the web, when index() was asked */
+    uint8_t tries;          /* of one that falls back: after its first */
     bool waits;
     bool expired;
 };

@@ -220,39 +220,6 @@ void node_callers_set(struct node_edge *edge, struct callers *callers)
     (void)callers;
 }
 
-/* Nothing here writes to the registry. */
-enum err discovery_write(struct node_edge *edge, const struct node_call *call, uint16_t kind,
-                         struct bytes body, struct discovery_write *write)
-{
-    (void)edge;
-    (void)call;
-    (void)kind;
-    (void)body;
-    (void)write;
-    return ERR_STOPPING;
-}
-
-void discovery_write_cancel(struct discovery_write *write)
-{
-    (void)write;
-}
-
-struct bytes discovery_consistency_of(struct node_edge *edge, enum registry_mode mode,
-                                      char dest[DISCOVERY_CONSISTENCY_MAX])
-{
-    (void)edge;
-    (void)snprintf(dest, DISCOVERY_CONSISTENCY_MAX, "%s", registry_mode_name(mode));
-    return bytes_of_str(dest);
-}
-
-struct bytes discovery_consistency(struct node_edge *edge, const struct node_snapshot *snapshot,
-                                   struct bytes service, char dest[DISCOVERY_CONSISTENCY_MAX])
-{
-    (void)snapshot;
-    (void)service;
-    return discovery_consistency_of(edge, REGISTRY_CP, dest);
-}
-
 bool node_is_young(const struct node *node)
 {
     (void)node;
@@ -360,8 +327,9 @@ static void start_read(struct http_request *request)
 {
     struct web_read *read = web_op_new(&door, request, sizeof(*read));
     read->consistency = NODE_CONSISTENT;
+    read->falls_back = bytes_eq_str(request->query.text, "any");
     read->told_by_topics = bytes_eq_str(request->query.text, "wait=told");
-    read->min_index = request->query.text.len > 0 ? 10 : 0;
+    read->min_index = request->query.text.len > 0 && !read->falls_back ? 10 : 0;
     read->wait_ms = 60000;
     read->topics[0] = (struct web_topic){.table = TABLE_KV, .prefix = true};
     read->topics[1] = (struct web_topic){.table = TABLE_SERVICES, .prefix = true};
@@ -931,6 +899,17 @@ static void read_without_a_leader_is_an_error(void **state)
     expect(&client, "\r\n\r\nNo cluster leader");
 }
 
+static void read_falls_back_without_a_leader_but_not_behind_one(void **state)
+{
+    (void)state;
+    fake.read_err = ERR_TIMEOUT;
+    struct client behind = ask("/read?any");
+    expect(&behind, "X-Flotilla-Reason: timeout\r\n");
+    fake.read_err = ERR_NO_LEADER;
+    struct client alone = ask("/read?any");
+    expect(&alone, "HTTP/1.1 200 ");
+}
+
 static void client_that_left_takes_its_watches_along(void **state)
 {
     (void)state;
@@ -1179,6 +1158,7 @@ int main(void)
         OPS_TEST(too_many_waits_are_refused_as_busy),
         OPS_TEST(busy_says_when_to_come_back),
         OPS_TEST(read_without_a_leader_is_an_error),
+        OPS_TEST(read_falls_back_without_a_leader_but_not_behind_one),
         OPS_TEST(client_that_left_takes_its_watches_along),
         OPS_TEST(client_that_left_during_the_first_read_does_not_wait),
         OPS_TEST(write_is_answered_by_its_verdict),

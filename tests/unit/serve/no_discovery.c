@@ -1,0 +1,36 @@
+/* Stands in for control/discovery in test_web_ops.c, where nothing writes to the registry. */
+#include "discovery/discovery.h"
+
+#include <stdio.h>
+
+enum err discovery_write(struct node_edge *edge, const struct node_call *call, uint16_t kind,
+                         struct bytes body, struct discovery_write *write)
+{
+    (void)edge;
+    (void)call;
+    (void)kind;
+    (void)body;
+    (void)write;
+    return ERR_STOPPING;
+}
+
+void discovery_write_cancel(struct discovery_write *write)
+{
+    (void)write;
+}
+
+struct bytes discovery_consistency_of(struct node_edge *edge, enum registry_mode mode,
+                                      char dest[DISCOVERY_CONSISTENCY_MAX])
+{
+    (void)edge;
+    (void)snprintf(dest, DISCOVERY_CONSISTENCY_MAX, "%s", registry_mode_name(mode));
+    return bytes_of_str(dest);
+}
+
+struct bytes discovery_consistency(struct node_edge *edge, const struct node_snapshot *snapshot,
+                                   struct bytes service, char dest[DISCOVERY_CONSISTENCY_MAX])
+{
+    (void)snapshot;
+    (void)service;
+    return discovery_consistency_of(edge, REGISTRY_CP, dest);
+}
