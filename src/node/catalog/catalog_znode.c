@@ -10,7 +10,8 @@
 enum {
     ZNODES_MAX = 500000,
     PROVIDER_KEY_MAX = 1024, /* so an interface's name has at most some 700 bytes */
-    PROVIDED_MAX = REGISTRY_META_MAX * PROVIDER_KEY_MAX
+    PROVIDED_MAX = REGISTRY_META_MAX * PROVIDER_KEY_MAX,
+    PROVIDERS_SEEN_MAX = 2 * REGISTRY_META_MAX /* of one instance: each new one looks at them */
 };
 
 static const struct bytes no_value = {NULL, 0};
@@ -121,8 +122,10 @@ struct provided {
     struct registry_instance instance;
     struct buf meta;
     struct bytes last; /* interface, borrowed from the table */
+    size_t seen;
 };
 
+/* ERR_INCOMPLETE: that is enough. */
 static enum err add_interface(void *context, struct bytes key, struct bytes value)
 {
     (void)value;
@@ -132,6 +135,9 @@ static enum err add_interface(void *context, struct bytes key, struct bytes valu
     interface.len = bytes_find(interface, 0);
     bool again = meta->count > 0 && bytes_eq(provided->last, interface);
     provided->last = interface;
+    if (++provided->seen > PROVIDERS_SEEN_MAX) {
+        return ERR_INCOMPLETE;
+    }
     if (again || meta->count == REGISTRY_META_MAX || interface.len > REGISTRY_META_VALUE_MAX) {
         return ERR_OK;
     }
@@ -159,7 +165,7 @@ static enum err gather(struct catalog *c, struct bytes prefix,
     };
     buf_init(&provided.meta, PROVIDED_MAX);
     enum err err = table_each(c->a.txn, TABLE_SOURCES, prefix, add_interface, &provided);
-    if (err == ERR_OK) {
+    if (err == ERR_OK || err == ERR_INCOMPLETE) {
         err = provided.instance.meta.count == 0 ? drop_entry(c, provided.instance.id)
                                                 : put_entry(c, &provided.instance, false);
     }

@@ -353,6 +353,18 @@ static void what_was_lost_is_found_again(void **state)
     (void)sem_destroy(&gate);
 }
 
+static void only_the_first_providers_of_a_process_are_looked_at(void **state)
+{
+    (void)state;
+    for (int i = 0; i < 520; i++) {
+        char path[160];
+        (void)snprintf(path, sizeof(path), "%s%%26n%%3D%d", URL("com.a"), i);
+        create(path, "");
+    }
+    create(URL("com.b"), "");
+    (void)expect("shop", false, "dubbo://10.0.0.7:20880/shop=passing,com.a");
+}
+
 /* ---- life ------------------------------------------------------------------------------------ */
 
 static void on_told(struct node_watch *watch, const struct apply_change *change)
@@ -413,6 +425,7 @@ int main(void)
         cmocka_unit_test(the_roots_can_be_changed),
         cmocka_unit_test(who_has_written_sees_it_in_the_same_moment),
         cmocka_unit_test(what_was_lost_is_found_again),
+        cmocka_unit_test(only_the_first_providers_of_a_process_are_looked_at),
     };
     return cmocka_run_group_tests(tests, start, stop);
 }
