@@ -115,6 +115,9 @@ def a_token_may_what_its_policy_says_and_lists_leave_out_the_rest():
         check(list(done(one, "GET", "/v1/agent/services", token=token)) == ["web-1"], "those of the agent")
         check(list(done(one, "GET", "/v1/agent/checks", token=token)) == ["service:web-1"], "their checks")
         check([s["name"] for s in done(one, "GET", "/v1/flotilla/services", token=token)["services"]] == ["web"], "our own list")
+        check(done(one, "GET", "/v1/flotilla/services/web", token=token)["name"] == "web", "one of them")
+        for method, end in (("GET", ""), ("GET", "/history"), ("DELETE", "/mode")):
+            refused(one, method, f"/v1/flotilla/services/db{end}", None, token)
         for node in (one, two):
             done(node, "PUT", "/v1/agent/check/pass/service:web-1", token=token)
             refused(node, "PUT", "/v1/agent/check/pass/service:db-1", token=token)

@@ -89,6 +89,12 @@ def wait_served(nodes, name, ports, meanwhile=lambda: None):
         wait_until(f"n{node.number} serves {ports}", lambda n=node: meanwhile() or served(n, name) == ports, pause_s=0.1)
 
 
+def wait_mirrored(node, name, ids, meanwhile=lambda: None):
+    run(node, "settings", "set", "zookeeper.mirror.plain", "/mirror")
+    listing = [PROGRAM, "zk", "ls", f"/mirror/{name}", "--zookeeper", f"127.0.0.1:{node.zookeeper}"]
+    wait_until(f"znodes of {ids}", lambda: meanwhile() or subprocess.run(listing, capture_output=True, text=True).stdout.split() == ids, pause_s=0.1)
+
+
 def a_mode_is_set_taken_back_and_told():
     with Cluster(PROGRAM, 1) as cluster:
         node = cluster.nodes[0]
@@ -161,7 +167,7 @@ def every_node_has_the_history_also_in_a_minority():
         check("too few others" in run(three, "service", "lone"), "self-preservation is shown")
 
         cluster.cut(three)
-        three.stop()
+        three.kill()
         cluster.start_node(three)
         three.wait_status()
         by_eureka(three, "shop", "e4", 4)
@@ -210,6 +216,7 @@ def who_flaps_is_held_but_never_the_last():
         flap_until_held(one, "shop", "shaky")
         check("failed 2 times" in wait_told(nodes, "shop", event="instance_held")["reason"], "every node says how often")
         wait_served(nodes, "shop", {1})
+        wait_mirrored(three, "shop", ["steady"])
         check("changes too often" in run(three, "service", "shop") and "held until 20" in run(three, "service", "shop"), "and until when")
         do(one.http, "PUT", "/v1/agent/check/fail/beat-steady")
         wait_served(nodes, "shop", {2})
@@ -229,6 +236,7 @@ def who_flaps_is_held_but_never_the_last():
 def origin():
     class Handler(http.server.BaseHTTPRequestHandler):
         def do_GET(self):
+            self.server.asked += 1
             self.send_response(self.server.status)
             self.send_header("Content-Length", "0")
             self.end_headers()
@@ -237,7 +245,7 @@ def origin():
             pass
 
     with http.server.ThreadingHTTPServer(("127.0.0.1", 0), Handler) as server:
-        server.status = 200
+        server.status, server.asked = 200, 0
         threading.Thread(target=server.serve_forever, args=(0.05,), daemon=True).start()
         yield server
         server.shutdown()
@@ -264,6 +272,10 @@ def what_gateways_eject_all_protocols_avoid_until_it_is_well():
         run(one, "settings", "set", "services.show_ejected", "1")
         wait_served(nodes, "shop", {good.server_port}, call)
         wait_told(nodes, "shop", event="instance_ejected", instance="bad")
+        wait_mirrored(two, "shop", ["good"], call)
+        asked = bad.asked
+        wait_until("it is still probed", lambda: call() or bad.asked > asked)
+        check(not told(two, event="ejection_ended"), "and stays ejected meanwhile")
         bad.status = 200
         wait_until("it is probed back to life", lambda: not is_ejected())
         wait_served(nodes, "shop", both, call)

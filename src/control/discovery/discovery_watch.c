@@ -161,9 +161,10 @@ static const char *why_held(const struct discovery_watch *w, const struct suspec
                             char dest[REMARK_TEXT_MAX])
 {
     char until[25];
+    unsigned long long span_s = suspect->flap.span / CLK_S(1) + 1;
     text_utc(suspect->held_until_ms, until);
     (void)snprintf(dest, REMARK_TEXT_MAX, "It has failed %u times within %llu s; held until %s",
-                   w->cfg.falls, (unsigned long long)(suspect->flap.span / CLK_S(1) + 1), until);
+                   w->cfg.falls, span_s, until);
     return dest;
 }
 
