@@ -171,7 +171,7 @@ def many_keys_are_joined_deleted_and_brought_back_in_steps():
     version = api("GET", "")["version"]
     check(rig.ask(C.http, "DELETE", "/v1/kv/many/?recurse", timeout_s=60).text() == "true", "deleted")
     check(znode(zk, "/many") == b"" and zk.call("children", "/many", False).body == ([],), "from the tree, too")
-    check(api("GET", "")["version"] == version + 3, "in three steps")
+    check(api("GET", "")["version"] == version + 7, "in steps of 250, until the rest can be one")
     flotilla("config", "rollback", "many/", version)
     check(len(folder(C, "many/")[1]) == count and api("GET", "/shares/many/")["count"] == 0, "and back")
     flotilla("config", "unshare", "many")

@@ -138,7 +138,7 @@ def they_follow_at_once():
         check(zk.hear() == (1, 3, f"/services/quick/q{i}"), "it is made")
         times.append(time.monotonic() - began)
     print(f"# from the answer to the watch: median {statistics.median(times) * 1000:.0f} ms, longest {max(times) * 1000:.0f} ms")
-    check(statistics.median(times) < 0.5, "not by the look at everything, which comes every 5 s")
+    check(statistics.median(times) < 0.5, "not by the look at everything, which comes after seconds")
 
 
 def they_outlive_the_leader_and_go_with_the_setting():

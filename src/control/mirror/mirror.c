@@ -13,20 +13,22 @@
 
 enum {
     UNDER_WAY_MAX = 32, /* steps, each of another service */
-    /* Between looks at everything: for steps of an earlier leader that come late, and names that
-     * clients have given up. */
-    TICKS_APART = 5,
+    /* Between looks at everything: for names that clients have given up, and, while a leader is
+     * new, for steps of the one before that come late. */
+    TICKS_APART = 60,
+    TICKS_APART_NEW = 3,
+    LOOKS_NEW = 4,
     TRIES_AT_ONCE = 3 /* two steps may both make a folder, or it is just being reaped */
 };
 
 /* A service that may differ. At most as many as the catalog and the tree have. */
 struct task {
     struct map_node by_owner;
-    struct list link; /* in `due` or `resting`, unless its step is under way */
+    struct list link;
+    struct list *queue; /* that it is in, unless its step is under way */
     struct mirror *mirror;
     struct node_proposal proposal;
     bool is_under_way;
-    bool rests;
     uint32_t refusals; /* in a row */
     uint64_t owner;
     uint64_t told;  /* the catalog's index of its last change */
@@ -47,9 +49,11 @@ struct mirror {
     bool is_on;     /* this node leads, and there is a root */
     bool all_due;   /* everything is to be looked at */
     uint32_t ticks; /* since then */
+    uint32_t looks; /* by time, since the leader has changed */
     clk_ns started;
     struct map tasks;
     struct list due;
+    struct list unseen;  /* of a look at everything: when none is due */
     struct list resting; /* until the next tick */
     uint32_t under_way;
     struct buf command;
@@ -77,7 +81,7 @@ static void queue_task(struct task *task, struct list *queue)
 {
     list_remove(&task->link);
     list_push_back(queue, &task->link);
-    task->rests = queue == &task->mirror->resting;
+    task->queue = queue;
 }
 
 /* One that is under way is compared again anyway. */
@@ -91,7 +95,8 @@ static struct task *task_of(struct mirror *mirror, uint64_t owner)
     task->mirror = mirror;
     task->owner = owner;
     map_insert(&mirror->tasks, &task->by_owner, hash_u64(owner));
-    list_push_back(&mirror->due, &task->link);
+    list_init(&task->link);
+    queue_task(task, &mirror->unseen);
     return task;
 }
 
@@ -208,6 +213,27 @@ static enum err make_all_due(struct mirror *mirror, const struct mirror_plan *pl
     return err == ERR_OK ? tree_mirrored(plan->strong, note_node, &sweep) : err;
 }
 
+static bool has_work(const struct mirror *mirror)
+{
+    return (!list_empty(&mirror->due) || !list_empty(&mirror->unseen)) &&
+           mirror->under_way < UNDER_WAY_MAX;
+}
+
+/* Each once at most: it may be queued again. */
+static void take_queue(struct list *queue, const struct mirror_plan *plan, uint64_t shown,
+                       clk_ns until)
+{
+    const struct list *last = queue->prev;
+    for (bool more = !list_empty(queue); more && loop_clock() < until;) {
+        struct list *link = list_pop_front(queue);
+        struct task *task = CONTAINER_OF(link, struct task, link);
+        const struct mirror *mirror = task->mirror;
+        more = link != last;
+        take_step(task, *plan, shown);
+        more = more && mirror->under_way < UNDER_WAY_MAX;
+    }
+}
+
 static enum err take_steps(void *context, const struct node_snapshot *strong,
                            const struct node_snapshot *catalog)
 {
@@ -217,7 +243,6 @@ static enum err take_steps(void *context, const struct node_snapshot *strong,
                                .catalog = catalog->txn,
                                .roots = &roots,
                                .command = &mirror->command};
-    clk_ns until = loop_clock() + TURN;
     enum err err = mirror_roots_get(strong->txn, &roots);
     plan.keeps = roots.any && loop_now(mirror->loop) < mirror->started + BESIDE_SETTLING;
     mirror->is_on = roots.any;
@@ -226,15 +251,12 @@ static enum err take_steps(void *context, const struct node_snapshot *strong,
         mirror->all_due = strong->index < mirror->settings_told;
         mirror->ticks = 0;
     }
-    const struct list *last = mirror->due.prev;
-    for (bool more = !list_empty(&mirror->due); err == ERR_OK && more;) {
-        if (mirror->under_way == UNDER_WAY_MAX) {
-            break;
-        }
-        struct list *link = list_pop_front(&mirror->due);
-        more = link != last;
-        take_step(CONTAINER_OF(link, struct task, link), plan, catalog->index);
-        more = more && loop_clock() < until;
+    clk_ns until = loop_clock() + TURN;
+    if (err == ERR_OK && has_work(mirror)) {
+        take_queue(&mirror->due, &plan, catalog->index, until);
+    }
+    if (err == ERR_OK && has_work(mirror)) {
+        take_queue(&mirror->unseen, &plan, catalog->index, until);
     }
     return err;
 }
@@ -252,8 +274,7 @@ static void on_work(struct loop_timer *timer)
     }
     enum err err = beside_look(mirror->edge, take_steps, mirror);
     buf_recycle(&mirror->command, 0);
-    bool more = mirror->all_due || (!list_empty(&mirror->due) && mirror->under_way < UNDER_WAY_MAX);
-    if (err == ERR_OK && more) {
+    if (err == ERR_OK && (mirror->all_due || has_work(mirror))) {
         clk_ns took = loop_clock() - began;
         work_in(mirror, took + (took > SOON ? took : SOON));
     }
@@ -265,8 +286,11 @@ static void on_tick(struct loop_timer *timer)
     while (!list_empty(&mirror->resting)) {
         queue_task(CONTAINER_OF(mirror->resting.next, struct task, link), &mirror->due);
     }
-    mirror->all_due = mirror->all_due || ++mirror->ticks >= TICKS_APART;
-    if (mirror->all_due || !list_empty(&mirror->due)) {
+    if (++mirror->ticks >= (mirror->looks < LOOKS_NEW ? TICKS_APART_NEW : TICKS_APART)) {
+        mirror->all_due = true;
+        mirror->looks += mirror->looks < LOOKS_NEW ? 1 : 0;
+    }
+    if (mirror->all_due || has_work(mirror)) {
         work_in(mirror, 0);
     }
     loop_timer_set(mirror->loop, timer, loop_now(mirror->loop) + TICK, on_tick);
@@ -293,7 +317,7 @@ static void on_catalog_changed(struct node_watch *watch, const struct apply_chan
     } else if (mirror->is_on) {
         struct task *task = task_of_service(mirror, change->key);
         task->told = change->index;
-        if (task->rests && task->refusals < TRIES_AT_ONCE) {
+        if (!task->is_under_way && task->queue != &mirror->due && task->refusals < TRIES_AT_ONCE) {
             queue_task(task, &mirror->due);
         }
         work_in(mirror, SOON);
@@ -302,8 +326,9 @@ static void on_catalog_changed(struct node_watch *watch, const struct apply_chan
 
 static void on_cluster_event(struct node_listener *listener, enum node_event event)
 {
-    (void)event;
-    look_at_all(CONTAINER_OF(listener, struct mirror, listener));
+    struct mirror *mirror = CONTAINER_OF(listener, struct mirror, listener);
+    mirror->looks = event == NODE_EVENT_LEADER ? 0 : mirror->looks;
+    look_at_all(mirror);
 }
 
 /* ---- life ------------------------------------------------------------------------------------ */
@@ -335,6 +360,7 @@ enum err mirror_start(struct node *node, struct mirror **ret_mirror)
     mirror->edge = node_duties(node);
     mirror->loop = node_edge_loop(mirror->edge);
     list_init(&mirror->due);
+    list_init(&mirror->unseen);
     list_init(&mirror->resting);
     buf_init(&mirror->command, MIRROR_COMMAND_MAX);
     enum err err = node_edge_post(mirror->edge, open_mirror, mirror);

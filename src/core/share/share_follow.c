@@ -306,13 +306,17 @@ static enum err doom_keys(struct table_txn *txn, struct bytes subtree, struct do
     return err == ERR_CANCELED ? ERR_OK : err;
 }
 
-/* Children before their parents, which would else become folders first. */
-static enum err remove_doomed(struct share_work *w, struct bytes keys)
+/* Children before their parents, which would else become folders first. What cannot be one change
+ * anyway goes in short steps. */
+static enum err remove_doomed(struct share_work *w, const struct doomed *doomed)
 {
+    struct bytes keys = buf_bytes(&doomed->keys);
+    uint32_t left = doomed->more ? KV_AT_ONCE : SHARE_STEP_KEYS;
     const struct share_value none = {0};
     enum err err = ERR_OK;
-    while (err == ERR_OK && w->a->result->err == ERR_OK && keys.len > 0) {
+    while (err == ERR_OK && w->a->result->err == ERR_OK && keys.len > 0 && left > 0) {
         struct share_name name;
+        left--;
         size_t len = get_u16(keys.data + keys.len - sizeof(uint16_t));
         keys.len -= len + sizeof(uint16_t);
         struct bytes key = bytes_of(keys.data + keys.len, len);
@@ -341,7 +345,7 @@ static enum err remove_subtree(struct apply *a, struct bytes subtree, uint16_t k
     }
     share_work_begin(&w, a, SHARE_BY_CONSUL);
     share_work_all_or_none(&w);
-    err = remove_doomed(&w, buf_bytes(&doomed.keys));
+    err = remove_doomed(&w, &doomed);
     if (err == ERR_OK && a->result->err == ERR_OK && !doomed.more) {
         err = kv_apply(a, kind, body);
     }

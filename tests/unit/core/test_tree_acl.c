@@ -228,6 +228,42 @@ static void a_list_has_no_more_than_16_kib_wherever_it_comes_from(void **state)
     buf_done(&list);
 }
 
+static enum err do_as_mirror(struct world *w, uint64_t owner, struct tree_op op)
+{
+    struct tree_change_writer change;
+    tree_change_begin(&change, &(struct tree_client){.session = owner}, &w->body);
+    tree_change_newest(&change);
+    tree_change_add(&change, &op);
+    assert_int_equal(tree_change_end(&change), ERR_OK);
+    return world_run(w, TREE_CMD_CHANGE);
+}
+
+static void a_mirrored_node_is_its_owners_alone(void **state)
+{
+    struct world *w = *state;
+    const struct tree_client super = {.id_count = 1, .ids = root};
+    const struct tree_client owner = {.session = tree_mirror_owner(7)};
+    struct tree_client client = open_session(w);
+    struct tree_op op = op_create("/own", "");
+    op.node_kind = TREE_EPHEMERAL;
+    assert_int_equal(do_op_as(w, &client, op), TREE_OK);
+    op.path = BYTES_LITERAL("/mirrored");
+    assert_int_equal(do_op_as(w, &owner, op), TREE_SESSION_EXPIRED); /* in a body of version 1 */
+    assert_int_equal(do_as_mirror(w, owner.session, op), ERR_OK);
+    assert_int_equal(do_op_as(w, &super, op_delete("/mirrored", -1)), TREE_NO_AUTH);
+    assert_int_equal(do_op_as(w, &super, op_set("/mirrored", "x", -1)), TREE_NO_AUTH);
+    assert_int_equal(do_as_mirror(w, tree_mirror_owner(8), op_delete("/mirrored", -1)), ERR_DENIED);
+    /* While rows of ended sessions lie about, nodes without a session are passed over. */
+    op.path = BYTES_LITERAL("/own2");
+    assert_int_equal(do_op_as(w, &client, op), TREE_OK);
+    do {
+        assert_int_equal(close_session(w, &client, 1), TREE_OK);
+    } while (w->result.result.value == TREE_UNFINISHED);
+    assert_children(w, "/", "mirrored zookeeper");
+    assert_int_equal(do_as_mirror(w, owner.session, op_delete("/mirrored", -1)), ERR_OK);
+    assert_children(w, "/", "zookeeper");
+}
+
 int main(void)
 {
     const struct CMUnitTest tests[] = {
@@ -236,6 +272,7 @@ int main(void)
         WORLD_TEST(each_operation_needs_its_permission),
         cmocka_unit_test(networks_match_by_their_bits),
         WORLD_TEST(repetitions_are_stored_once_and_versions_counted),
+        WORLD_TEST(a_mirrored_node_is_its_owners_alone),
         WORLD_TEST(auth_makes_no_list_longer_than_it_may_be),
         WORLD_TEST(a_list_has_no_more_than_16_kib_wherever_it_comes_from),
     };
