@@ -147,18 +147,22 @@ static enum err write_verdict(struct service_rows *rows, const struct registry_i
 
 /* ---- instances ------------------------------------------------------------------------------- */
 
-/* Begins its object. */
+static enum err begin_instance(const struct service_rows *rows,
+                               const struct registry_instance *instance,
+                               enum registry_status status)
+{
+    json_out_object(rows->out);
+    json_out_field_bytes(rows->out, "id", instance->id);
+    json_out_field_str(rows->out, "status", registry_status_name(status));
+    return write_place(rows, instance);
+}
+
 static enum err write_registration(const struct service_rows *rows,
-                                   const struct registry_instance *instance,
-                                   enum registry_status status)
+                                   const struct registry_instance *instance)
 {
     struct json_out *out = rows->out;
     struct catalog_where where = {.source = CATALOG_STRONG};
-    json_out_object(out);
-    json_out_field_bytes(out, "id", instance->id);
-    json_out_field_str(out, "status", registry_status_name(status));
-    enum err err = write_place(rows, instance);
-    err = err == ERR_OK ? catalog_where_get(rows->txn, instance->node, instance->id, &where) : err;
+    enum err err = catalog_where_get(rows->txn, instance->node, instance->id, &where);
     json_out_field_str(out, "protocol", registry_origin_name(instance->origin));
     json_out_field_str(
         out, "mode", registry_mode_name(where.source == CATALOG_SOFT ? REGISTRY_AP : REGISTRY_CP));
@@ -185,7 +189,8 @@ static enum err write_double(void *context, const struct registry_instance *inst
         (instance->node == m->into->node && bytes_eq(instance->id, m->into->id))) {
         return ERR_OK;
     }
-    enum err err = write_registration(m->rows, instance, status);
+    enum err err = begin_instance(m->rows, instance, status);
+    err = err == ERR_OK ? write_registration(m->rows, instance) : err;
     json_out_field_bool(m->rows->out, "ghost", is_ghost);
     err = err == ERR_OK ? write_verdict(m->rows, instance, status) : err;
     json_out_object_end(m->rows->out);
@@ -197,7 +202,7 @@ static enum err write_instance(void *context, const struct registry_instance *in
 {
     struct service_rows *rows = context;
     struct json_out *out = rows->out;
-    enum err err = write_registration(rows, instance, status);
+    enum err err = begin_instance(rows, instance, status);
     if (err != ERR_OK) {
         return err;
     }
@@ -206,6 +211,7 @@ static enum err write_instance(void *context, const struct registry_instance *in
     json_out_array(out);
     err = registry_instance_checks(rows->txn, instance, write_check, rows);
     json_out_array_end(out);
+    err = err == ERR_OK ? write_registration(rows, instance) : err;
     if (err == ERR_OK && rows->in_detail) {
         struct merging merging = {.rows = rows, .into = instance};
         err = write_verdict(rows, instance, status);
