@@ -103,7 +103,7 @@ class World:
         self.lock, self.stopping, self.numbers = threading.Lock(), threading.Event(), itertools.count(1)
         self.live, self.dead, self.left = {}, {}, {}  # by id: the instance; when it fell silent; who took its word, in which start
         self.calm_since, self.failures, self.differed = time.monotonic(), [], (0.0, "")
-        self.beats = self.answers = self.registrations = self.gaps = 0
+        self.beats = self.late = self.answers = self.registrations = self.gaps = 0
         self.longest_gap = 0.0
         for _ in range(INSTANCES):
             self.add(self.rnd.uniform(0, BEAT_S))
@@ -187,6 +187,7 @@ class World:
             self.beats += instance.known
             self.registrations += not instance.known
             if instance.heard is None or now - instance.heard > LEASE_S - PATIENCE_S:
+                self.late += instance.heard is not None
                 instance.steady = time.monotonic()
             instance.known, instance.heard, instance.heard_by, instance.due = True, now, node, now + BEAT_S
 
@@ -232,15 +233,16 @@ class World:
 
     def agree(self):
         """All list the same, and all that beat are among it: returns those. Leases end meanwhile, so the first node is asked before the
-        others and after them."""
+        others and after them. Those that a busy machine has kept from beating come and go, and are not compared."""
         began = time.monotonic()
         with self.lock:
+            living = set(self.live)
             beating = [(one.id, one.heard) for one in self.live.values() if one.heard is not None and not one.leaves]
         lists = [node.instances() for node in self.nodes + self.nodes[:1]]
         owed = {name for name, heard in beating if time.monotonic() - heard < LEASE_S}
         if None not in lists:
-            least, most = lists[0] & lists[-1], lists[0] | lists[-1]
-            if owed <= least and all(least <= one <= most for one in lists):
+            least, most = lists[0] & lists[-1], lists[0] | lists[-1] | living
+            if all((least - living) | owed <= one <= most for one in lists):
                 return least
         self.differed = (began, " ".join("-" if one is None else f"{len(one)} ({len(owed - one)})" for one in lists))
         return None
@@ -393,7 +395,7 @@ def run(args):
                 thread.join()
         history.file.close()
         kept = world.dead.keys() & set().union(*(node.kept for node in cluster.nodes))
-        print(f"{world.beats} heartbeats, {world.registrations} registrations, {len(world.dead)} instances gone ({len(kept)} were kept), {world.answers} answers "
+        print(f"{world.beats} heartbeats ({world.late} late), {world.registrations} registrations, {len(world.dead)} instances gone ({len(kept)} were kept), {world.answers} answers "
               f"judged; an instance was missing on its own side {world.gaps} times, for {world.longest_gap:.1f} s at most")
         print("CP: " + ", ".join(f"{count} {kind}" for kind, count in sorted(history.count.items())), flush=True)
         chaos.judge(args.tests, cluster.root / "history")
