@@ -34,7 +34,7 @@ help:
 	@echo 'make bench      the benchmarks, beside nginx and HAProxy'
 	@echo 'make bench-raft   writes and reads on three nodes, beside ZooKeeper, etcd and libraft (about 15 minutes)'
 	@echo 'make bench-zookeeper   the ZooKeeper port beside ZooKeeper: writes, reads, watches, sessions, memory'
-	@echo 'make bench-registry   the Eureka port with 10,000 instances: heartbeats, lists, deltas'
+	@echo 'make bench-registry   the Eureka port with 10,000 instances: heartbeats, lists, deltas; how soon all protocols show one'
 	@echo 'make bench-failover   time to the next write after a fault of the leader, beside etcd and ZooKeeper'
 	@echo 'make bench-restart   a node with 256 MB starts after a clean stop and after kill -9'
 	@echo 'make bench-restore   256 MB are restored into three running nodes'
@@ -108,6 +108,7 @@ bench-registry: $(MESON_BUILD)
 	tools/bootstrap --bench
 	ninja -C build flotilla
 	bench/registry
+	python3 bench/catalog.py
 
 bench-zookeeper: $(MESON_BUILD)
 	tools/bootstrap --bench
