@@ -268,7 +268,7 @@ static enum err apply_share_begin(struct apply *a, struct reader *r)
 static enum err apply_share_end(struct apply *a, struct reader *r)
 {
     struct bytes list;
-    struct bytes joining;
+    struct bytes joining = {NULL, 0};
     bool is_released = false;
     struct bytes prefix = read_blob(r, reader_left(r));
     if (!apply_body_whole(r)) {

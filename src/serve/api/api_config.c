@@ -183,8 +183,8 @@ static enum err render_config(struct api_read *read, struct json_out *out,
                               const struct node_snapshot *snapshot, uint64_t index)
 {
     struct share_history history;
-    struct bytes list;
-    struct bytes joining;
+    struct bytes list = {NULL, 0};
+    struct bytes joining = {NULL, 0};
     struct bytes prefix;
     (void)index;
     enum err err = share_history_get(snapshot->txn, &history);
