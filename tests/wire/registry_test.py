@@ -282,6 +282,28 @@ def what_is_removed_while_its_mode_changes_stays_away():
             wait_until("none has come back", lambda node=node: by_consul(node, "leaving", "") == [])
 
 
+def what_is_changed_while_its_mode_changes_stays_so():
+    leader = cluster.wait_leader()
+    asked = next(node for node in cluster.nodes if node is not leader)
+    names = range(100)
+    for name in names:
+        register(asked, "changing", f"m{name}", 7000 + name)
+    for mode, first_port, enable in (("AP", 8000, "true"), ("CP", 9000, "true"), ("AP", 7000, "false"), ("CP", 8000, "true")):
+        def change(name, first_port=first_port, enable=enable):
+            if first_port != 9000:  # else that of the turn before must outlast the registration
+                consul(asked, "PUT", f"agent/service/maintenance/m{name}?enable={enable}")
+            register(asked, "changing", f"m{name}", first_port + name)
+
+        set_mode(leader, "changing", mode)
+        with concurrent.futures.ThreadPoolExecutor(4) as pool:
+            list(pool.map(change, names))
+        ports = [first_port + name for name in names]
+        for node in cluster.nodes:
+            wait_until("all have moved, with what was changed", lambda node=node, mode=mode, ports=ports, enable=enable: (
+                kind(node, "changing") == mode and by_consul(node, "changing", "") == ports
+                and by_consul(node, "changing") == ([] if enable == "true" else ports)))
+
+
 def a_backup_has_modes_and_what_is_cp():
     one, two, _ = cluster.nodes
     set_mode(one, "saved", "CP")
@@ -401,7 +423,8 @@ CASES = [every_protocol_and_the_gateway_show_the_same_set, a_process_that_is_the
          a_ghost_gives_way_to_who_has_its_port_now, services_of_eureka_may_share_an_id, who_waits_is_woken_by_its_own_service_alone,
          commands_mean_the_same_for_an_ap_service_and_stay_out_of_the_log, an_ap_instance_that_stays_critical_is_reaped,
          a_mode_changes_while_nobody_misses_an_instance, an_id_goes_to_a_service_of_the_other_mode,
-         what_is_removed_while_its_mode_changes_stays_away, a_backup_has_modes_and_what_is_cp,
+         what_is_removed_while_its_mode_changes_stays_away, what_is_changed_while_its_mode_changes_stays_so,
+         a_backup_has_modes_and_what_is_cp,
          leases_of_a_cp_service_end_too, half_of_a_service_is_kept_when_all_fall_silent,
          both_sides_of_a_cut_go_on_and_agree_after_it, the_side_that_hears_an_instance_wins_after_a_cut,
          what_is_soft_outlasts_the_death_of_all_nodes]

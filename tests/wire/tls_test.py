@@ -421,7 +421,8 @@ def a_load_balancer_speaks_before_the_handshake():
 
                 until_done(tls.do_handshake)
                 tls.write(b"GET / HTTP/1.1\r\nHost: one.example\r\n\r\n")
-                check(until_done(lambda: tls.read(100)).startswith(b"HTTP/1.1 404 "), "it is answered")
+                check(until_done(lambda: tls.read(100))[:12] in (b"HTTP/1.1 404", b"HTTP/1.1 503"),
+                      "it is answered: there is no such route, or the node is still starting")
 
 
 if __name__ == "__main__":

@@ -67,6 +67,7 @@ struct discovery_command {
     struct bytes who;
     uint32_t node; /* the instance's */
     struct bytes id;
+    bool moves_in; /* without a record, the instance is taken from the strong map */
 };
 
 /* The verdict is in *ret_result, as that of the log would be. */

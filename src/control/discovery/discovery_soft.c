@@ -68,6 +68,19 @@ static enum err load_instance(struct scratch *s, uint32_t node)
                                     : load_health(s, &entry);
 }
 
+static enum err load_from_strong(void *context, struct table_txn *strong)
+{
+    struct scratch *s = context;
+    struct registry_instance loaded;
+    const struct discovery_command *command = s->command;
+    if (registry_instance_on(&s->txn, command->node, command->id, &loaded) == ERR_OK) {
+        return ERR_OK;
+    }
+    enum err err = registry_entry_get(strong, command->node, command->id, &s->entry);
+    err = err == ERR_OK ? registry_entry_store(&s->apply, buf_bytes(&s->entry)) : err;
+    return err == ERR_NOT_FOUND ? ERR_OK : err;
+}
+
 /* A registration may move an instance here from another node. */
 static enum err load_namesakes(void *context, struct table_txn *catalog)
 {
@@ -111,6 +124,9 @@ static enum err apply_to_scratch(struct scratch *s)
 {
     const struct discovery_command *command = s->command;
     enum err err = load_instance(s, command->node);
+    if (err == ERR_OK && command->moves_in) {
+        err = node_peek(s->discovery->edge, 0, load_from_strong, s);
+    }
     if (err == ERR_OK && command->kind == REGISTRY_CMD_SERVICE_REGISTER &&
         command->node <= NODE_ID_MAX) {
         err = node_peek(s->discovery->edge, CATALOG_GROUP, load_namesakes, s);

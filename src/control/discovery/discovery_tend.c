@@ -79,6 +79,9 @@ static enum err copy_to_soft(void *context, struct table_txn *strong)
 {
     struct tending *t = context;
     struct gossip *gossip = t->discovery->gossip;
+    if (soft_get(gossip_map(gossip), t->key) != NULL) {
+        return ERR_OK; /* the catalog is behind, and this one may be a client's */
+    }
     enum err err = registry_entry_get(strong, t->instance->node, t->instance->id, &t->entry);
     const struct catalog_held held = {MOVER, buf_bytes(&t->entry)};
     err = err == ERR_OK ? catalog_held_value(&held, &t->value) : err;

@@ -22,6 +22,8 @@ struct write_part {
     struct gossip_wait wait;
     struct discovery_command command; /* borrows from `bytes` */
     bool is_soft;
+    bool is_followed;    /* by the same command for the map that the instance moves to */
+    bool is_last_resort; /* is done only when those that it follows were refused */
     enum err err;
     struct node_result result;
     uint8_t bytes[];
@@ -59,13 +61,19 @@ static enum err begin_lease(void *context, struct table_txn *txn)
     return err == ERR_OK ? discovery_renew(part->run->edge, &instance) : err;
 }
 
+/* The main part, or one that follows it when that was refused: the instance may have moved on. */
+static struct write_part *answering_part(const struct discovery_run *run)
+{
+    size_t at = run->main_part;
+    while (run->parts[at]->is_followed && run->parts[at]->result.verdict.err != ERR_OK) {
+        at++;
+    }
+    return run->parts[at];
+}
+
 static void end_run(struct discovery_run *run, enum err err)
 {
-    struct write_part *part = run->parts[run->main_part];
-    if (part->command.kind == REGISTRY_CMD_SERVICE_DEREGISTER &&
-        part->result.verdict.err != ERR_OK) {
-        part = run->parts[run->count - 1]; /* it may have moved on */
-    }
+    struct write_part *part = answering_part(run);
     if (run->renews && err == ERR_OK) {
         enum err begun = node_peek(run->edge, CATALOG_GROUP, begin_lease, part);
         (void)begun; /* else with its first heartbeat, or by the leader */
@@ -81,7 +89,9 @@ static void end_part(struct write_part *part)
 {
     struct discovery_run *run = part->run;
     enum err err = part->err;
-    if (err == ERR_OK && run->write != NULL && ++run->at < run->count) {
+    const struct write_part *next = ++run->at < run->count ? run->parts[run->at] : NULL;
+    if (err == ERR_OK && run->write != NULL && next != NULL &&
+        (!next->is_last_resort || answering_part(run) == next)) {
         err = start_part(run->parts[run->at]);
         if (err == ERR_OK) {
             return;
@@ -164,20 +174,79 @@ static void add_part(struct discovery_run *run, const struct discovery_command *
     run->parts[run->count++] = part;
 }
 
+/* Where an instance is, and where it belongs. */
+struct whereabouts {
+    struct catalog_where where;
+    bool belongs_softly;
+    bool moves;
+};
+
+static enum err find_whereabouts(struct table_txn *txn, uint32_t node, struct bytes id,
+                                 struct whereabouts *ret_it)
+{
+    struct registry_instance instance;
+    enum registry_mode mode = REGISTRY_CP;
+    *ret_it = (struct whereabouts){0};
+    enum err err = registry_instance_on(txn, node, id, &instance);
+    err = err == ERR_OK ? catalog_mode_for(txn, instance.service, instance.origin, &mode) : err;
+    err = err == ERR_OK ? catalog_where_get(txn, node, id, &ret_it->where) : err;
+    ret_it->belongs_softly = mode == REGISTRY_AP;
+    ret_it->moves =
+        err == ERR_OK &&
+        (ret_it->where.in_both || (ret_it->where.source == CATALOG_SOFT) != ret_it->belongs_softly);
+    return err;
+}
+
+/* The leader may be copying it this moment. So it changes in the map that it comes from first: a
+ * later copy has the change. An earlier one the second part finds in the log; in the soft map it
+ * may still be on its way, and loses to the copy that this part makes then. */
+static void add_moving_parts(struct discovery_run *run, const struct discovery_command *command,
+                             const struct whereabouts *it)
+{
+    if (run->count + 2 > PARTS_MAX) {
+        return;
+    }
+    add_part(run, command, !it->belongs_softly);
+    run->parts[run->count - 1]->is_followed = true;
+    add_part(run, command, it->belongs_softly);
+    run->parts[run->count - 1]->command.moves_in = it->belongs_softly;
+}
+
+/* Made anew in a map that it has left or not reached, it would lack its maintenance and the checks
+ * that were added. That is right only when somebody has just removed it. */
+static void add_moving_registration(struct discovery_run *run,
+                                    const struct discovery_command *command,
+                                    const struct whereabouts *it)
+{
+    add_moving_parts(run, command, it);
+    registry_register_only_known(run->parts[0]->bytes);
+    registry_register_only_known(run->parts[1]->bytes);
+    run->parts[1]->is_followed = true;
+    add_part(run, command, it->belongs_softly);
+    run->parts[2]->is_last_resort = true;
+}
+
+/* A side without a leader has nobody who copies. */
+static bool may_be_copied(const struct discovery_run *run, const struct whereabouts *it)
+{
+    return it->moves && !node_is_cut_off(node_edge_node(run->edge));
+}
+
 /* Of an instance in znodes only the override can be set; of the rest the log says that it does not
  * know it. */
 static enum err add_parts_for(struct discovery_run *run, struct table_txn *txn,
                               const struct discovery_command *command)
 {
-    struct catalog_where where;
-    enum err err = catalog_where_get(txn, command->node, command->id, &where);
-    if (err != ERR_OK) {
-        return err;
+    struct whereabouts it;
+    enum err err = find_whereabouts(txn, command->node, command->id, &it);
+    if (err == ERR_OK && may_be_copied(run, &it)) {
+        add_moving_parts(run, command, &it);
+    } else if (err == ERR_OK) {
+        add_part(run, command,
+                 it.where.source == CATALOG_SOFT || (it.where.source == CATALOG_ZNODE &&
+                                                     command->kind == REGISTRY_CMD_MAINTENANCE));
     }
-    bool is_soft = where.source == CATALOG_SOFT ||
-                   (where.source == CATALOG_ZNODE && command->kind == REGISTRY_CMD_MAINTENANCE);
-    add_part(run, command, is_soft);
-    return ERR_OK;
+    return err;
 }
 
 /* Of the instance on this very node: when that is not there, a namesake is not meant instead. */
@@ -196,25 +265,24 @@ static enum err add_removal(struct discovery_run *run, struct discovery_command 
     return err;
 }
 
-/* The leader may be copying it this moment. So it leaves the map that it comes from first: then no
- * copy is made any more, and the second part finds one that was. */
+/* One that moves leaves both maps, in the order of add_moving_parts. */
 static enum err plan_removal(struct discovery_run *run, struct table_txn *txn,
-                             const struct discovery_command *command,
-                             const struct registry_instance *instance)
+                             const struct discovery_command *command)
 {
-    struct catalog_where where;
-    enum registry_mode mode = REGISTRY_CP;
-    enum err err = catalog_where_get(txn, instance->node, instance->id, &where);
-    err = err == ERR_OK ? catalog_mode_for(txn, instance->service, instance->origin, &mode) : err;
-    if (err != ERR_OK) {
-        return err;
-    }
-    run->needs_both = where.in_both || (where.source == CATALOG_SOFT) != (mode == REGISTRY_AP);
-    if (!run->needs_both && instance->node <= NODE_ID_MAX) {
+    struct whereabouts it;
+    enum err err = find_whereabouts(txn, command->node, command->id, &it);
+    run->needs_both = it.moves;
+    if (err == ERR_OK && !it.moves && command->node <= NODE_ID_MAX) {
         return add_parts_for(run, txn, command); /* it may have come to another node by then */
     }
-    err = run->needs_both ? add_removal(run, *command, mode != REGISTRY_AP) : ERR_OK;
-    return err == ERR_OK ? add_removal(run, *command, mode == REGISTRY_AP) : err;
+    if (err == ERR_OK && it.moves) {
+        err = add_removal(run, *command, !it.belongs_softly);
+    }
+    err = err == ERR_OK ? add_removal(run, *command, it.belongs_softly) : err;
+    if (err == ERR_OK) {
+        run->parts[0]->is_followed = it.moves;
+    }
+    return err;
 }
 
 /* It takes the place of another service's instance with its id, also in the other map. */
@@ -223,19 +291,21 @@ static enum err plan_registration(const struct planning *plan, struct table_txn 
     struct discovery_run *run = plan->run;
     const struct registry_subject *subject = &plan->subject;
     struct registry_instance old;
-    struct catalog_where where;
+    struct whereabouts it = {0};
     enum registry_mode mode = REGISTRY_CP;
     enum err err = catalog_mode_for(txn, subject->service, subject->origin, &mode);
     bool is_soft = mode == REGISTRY_AP;
+    run->renews = !is_soft && subject->origin == REGISTRY_ORIGIN_EUREKA;
+    err = err == ERR_OK ? find_whereabouts(txn, subject->node, subject->instance_id, &it) : err;
     err =
         err == ERR_OK ? registry_instance_on(txn, subject->node, subject->instance_id, &old) : err;
     if (err == ERR_OK && !bytes_eq_nocase(old.service, subject->service)) {
-        err = catalog_where_get(txn, old.node, old.id, &where);
-        run->needs_both =
-            err == ERR_OK && (where.in_both || (where.source == CATALOG_SOFT) != is_soft);
+        run->needs_both = it.where.in_both || (it.where.source == CATALOG_SOFT) != is_soft;
         err = run->needs_both ? add_removal(run, plan->command, !is_soft) : err;
+    } else if (err == ERR_OK && may_be_copied(run, &it)) {
+        add_moving_registration(run, &plan->command, &it);
+        return ERR_OK;
     }
-    run->renews = !is_soft && subject->origin == REGISTRY_ORIGIN_EUREKA;
     run->main_part = run->count;
     add_part(run, &plan->command, is_soft);
     return err == ERR_NOT_FOUND ? ERR_OK : err;
@@ -311,8 +381,8 @@ static enum err make_plan(void *context, struct table_txn *txn)
     }
     command.node = instance.node;
     command.id = instance.id;
-    err = removes ? plan_removal(plan->run, txn, &command, &instance)
-                  : add_parts_for(plan->run, txn, &command);
+    err =
+        removes ? plan_removal(plan->run, txn, &command) : add_parts_for(plan->run, txn, &command);
     if (err == ERR_OK && command.kind == REGISTRY_CMD_MAINTENANCE) {
         err = catalog_doubles(txn, &instance, add_override, &(struct doubling){plan, txn});
     }

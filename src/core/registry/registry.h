@@ -281,6 +281,8 @@ struct registry_register {
 };
 
 ERR_CHECKED enum err registry_register_encode(const struct registry_register *reg, struct buf *to);
+/* Changes an encoded one of level 2: it is refused, ERR_NOT_FOUND, unless its node has the id. */
+void registry_register_only_known(uint8_t *body);
 /* The id of its check with this number (from 1) when that comes without one; in dest. */
 struct bytes registry_generated_id(struct bytes instance_id, uint32_t number, uint32_t count,
                                    uint8_t dest[REGISTRY_CHECK_ID_MAX]);

@@ -19,6 +19,7 @@ struct registration {
     struct registry_key service_key;
     bool replace;
     bool one_machine;
+    bool only_known;
     uint32_t check_count;
     struct reader checks; /* stands before the first check */
 };
@@ -91,12 +92,13 @@ static enum err read_registration(struct reader *r, struct registration *reg,
     uint8_t flags = read_u8(r);
     reg->replace = (flags & REGISTRY_REPLACES) != 0;
     reg->one_machine = (flags & REGISTRY_ONE_MACHINE) != 0;
+    reg->only_known = (flags & REGISTRY_ONLY_KNOWN) != 0;
     registry_instance_read(r, reg->version, &reg->instance);
     reg->instance.apart = false;
     reg->check_count = read_u8(r);
     reg->checks = *r;
     *ret_reason = "the registry command is malformed";
-    if (!reader_ok(r) || flags > (reg->version > 1 ? 3 : 1) ||
+    if (!reader_ok(r) || flags > (reg->version > 1 ? 7 : 1) ||
         reg->check_count > REGISTRY_CHECKS_MAX) {
         return ERR_BAD_INPUT;
     }
@@ -354,7 +356,14 @@ enum err registry_apply_service_register(struct apply *a, struct reader *r, uint
     }
     bool fits = registry_service_key(reg.instance.service, &reg.service_key);
     CHECK(fits);
-    err = evict_namesake(a, &reg);
+    struct registry_instance known;
+    if (reg.only_known) {
+        err = registry_instance_on(a->txn, reg.instance.node, reg.instance.id, &known);
+    }
+    if (err == ERR_NOT_FOUND) {
+        return apply_refuse_about(a, err, "no service has this id", reg.instance.id);
+    }
+    err = err == ERR_OK ? evict_namesake(a, &reg) : err;
     if (err == ERR_OK) {
         err = store_instance(a, &reg, &was);
     }

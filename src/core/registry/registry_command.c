@@ -3,7 +3,7 @@
  * Place: core; see registry.h. After version u8, which is 1, or 2 where the first level's limits do
  * not do:
  *   service register:   node u32 | flags u8 | instance | check count u8 | checks
- *                       flags: 1 replace checks; of version 2 also 2 one machine
+ *                       flags: 1 replace checks; of version 2 also 2 one machine, 4 only known
  *   service deregister: node u32 | instance id blob; version 2 may add 1: on that node alone
  *   check register:     node u32 | instance id blob | check
  *   check deregister:   node u32 | check id blob
@@ -66,6 +66,13 @@ enum err registry_register_encode(const struct registry_register *reg, struct bu
         registry_check_write(&w, &reg->checks[i], version);
     }
     return w.err;
+}
+
+void registry_register_only_known(uint8_t *body)
+{
+    if (body[0] > 1) {
+        body[1 + 4] |= REGISTRY_ONLY_KNOWN;
+    }
 }
 
 enum err registry_deregister_encode(uint32_t node, struct bytes instance_id, struct buf *to)

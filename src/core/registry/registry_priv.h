@@ -168,7 +168,8 @@ ERR_CHECKED enum err registry_instance_places(struct apply *a,
 /* Flags of a registration. */
 enum {
     REGISTRY_REPLACES = 1,
-    REGISTRY_ONE_MACHINE = 2 /* from version 2 on */
+    REGISTRY_ONE_MACHINE = 2, /* from version 2 on, as the next */
+    REGISTRY_ONLY_KNOWN = 4
 };
 
 enum err registry_malformed(struct apply *a);

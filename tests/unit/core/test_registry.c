@@ -374,6 +374,24 @@ static void who_means_one_node_removes_nothing_of_another(void **state)
     assert_int_equal(world_run(w, REGISTRY_CMD_SERVICE_DEREGISTER), ERR_OK);
 }
 
+static enum err run_only_known(struct world *w, uint32_t node)
+{
+    const struct registry_instance one = web(node);
+    const struct registry_register reg = {.level = LEVEL_NEWEST, .instance = &one};
+    assert_int_equal(registry_register_encode(&reg, &w->body), ERR_OK);
+    registry_register_only_known(w->body.data);
+    return world_run(w, REGISTRY_CMD_SERVICE_REGISTER);
+}
+
+static void a_registration_for_what_is_known_makes_nothing_new(void **state)
+{
+    struct world *w = *state;
+    assert_int_equal(run_only_known(w, 1), ERR_NOT_FOUND);
+    register_web(w, 1);
+    assert_int_equal(run_only_known(w, 2), ERR_NOT_FOUND);
+    assert_int_equal(run_only_known(w, 1), ERR_OK);
+}
+
 static void a_mode_is_set_and_taken_back(void **state)
 {
     struct world *w = *state;
@@ -988,6 +1006,7 @@ int main(void)
         WORLD_TEST(same_id_under_another_name_replaces_on_the_node_only),
         WORLD_TEST(deregistering_works_from_any_node),
         WORLD_TEST(who_means_one_node_removes_nothing_of_another),
+        WORLD_TEST(a_registration_for_what_is_known_makes_nothing_new),
         WORLD_TEST(a_mode_is_set_and_taken_back),
         WORLD_TEST(ambiguous_id_is_refused_elsewhere_and_found_on_its_node),
         WORLD_TEST(an_id_belongs_to_its_node),
