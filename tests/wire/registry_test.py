@@ -325,7 +325,8 @@ def leases_of_a_cp_service_end_too():
     set_mode(one, "strict", "CP")
     for name, port, lease in (("a", 7001, 90), ("b", 7002, 90), ("brief", 7003, 1)):
         equal(consistency(two.door.register(eureka_rig.instance("strict", name, port, lease)))["kind"], "CP")
-    wait_until("it goes", lambda: by_consul(one, "strict", "") == [7001, 7002])
+    for node in (two, one):  # the other one may not have heard of it yet
+        wait_until("it goes", lambda node=node: by_consul(node, "strict", "") == [7001, 7002])
     equal(two.door.beat("STRICT", "brief").status, 404)
 
 

@@ -186,7 +186,7 @@ static enum err find_whereabouts(struct table_txn *txn, uint32_t node, struct by
 {
     struct registry_instance instance;
     enum registry_mode mode = REGISTRY_CP;
-    *ret_it = (struct whereabouts){0};
+    *ret_it = (struct whereabouts){.moves = false};
     enum err err = registry_instance_on(txn, node, id, &instance);
     err = err == ERR_OK ? catalog_mode_for(txn, instance.service, instance.origin, &mode) : err;
     err = err == ERR_OK ? catalog_where_get(txn, node, id, &ret_it->where) : err;
@@ -291,7 +291,7 @@ static enum err plan_registration(const struct planning *plan, struct table_txn 
     struct discovery_run *run = plan->run;
     const struct registry_subject *subject = &plan->subject;
     struct registry_instance old;
-    struct whereabouts it = {0};
+    struct whereabouts it = {.moves = false};
     enum registry_mode mode = REGISTRY_CP;
     enum err err = catalog_mode_for(txn, subject->service, subject->origin, &mode);
     bool is_soft = mode == REGISTRY_AP;
