@@ -176,6 +176,7 @@ static void add_part(struct discovery_run *run, const struct discovery_command *
 
 /* Where an instance is, and where it belongs. */
 struct whereabouts {
+    struct bytes service; /* borrowed from the transaction */
     struct catalog_where where;
     bool belongs_softly;
     bool moves;
@@ -184,12 +185,13 @@ struct whereabouts {
 static enum err find_whereabouts(struct table_txn *txn, uint32_t node, struct bytes id,
                                  struct whereabouts *ret_it)
 {
-    struct registry_instance instance;
+    struct registry_instance instance = {.node = node};
     enum registry_mode mode = REGISTRY_CP;
     *ret_it = (struct whereabouts){.moves = false};
     enum err err = registry_instance_on(txn, node, id, &instance);
     err = err == ERR_OK ? catalog_mode_for(txn, instance.service, instance.origin, &mode) : err;
     err = err == ERR_OK ? catalog_where_get(txn, node, id, &ret_it->where) : err;
+    ret_it->service = instance.service;
     ret_it->belongs_softly = mode == REGISTRY_AP;
     ret_it->moves =
         err == ERR_OK &&
@@ -290,16 +292,13 @@ static enum err plan_registration(const struct planning *plan, struct table_txn 
 {
     struct discovery_run *run = plan->run;
     const struct registry_subject *subject = &plan->subject;
-    struct registry_instance old;
     struct whereabouts it = {.moves = false};
     enum registry_mode mode = REGISTRY_CP;
     enum err err = catalog_mode_for(txn, subject->service, subject->origin, &mode);
     bool is_soft = mode == REGISTRY_AP;
     run->renews = !is_soft && subject->origin == REGISTRY_ORIGIN_EUREKA;
     err = err == ERR_OK ? find_whereabouts(txn, subject->node, subject->instance_id, &it) : err;
-    err =
-        err == ERR_OK ? registry_instance_on(txn, subject->node, subject->instance_id, &old) : err;
-    if (err == ERR_OK && !bytes_eq_nocase(old.service, subject->service)) {
+    if (err == ERR_OK && !bytes_eq_nocase(it.service, subject->service)) {
         run->needs_both = it.where.in_both || (it.where.source == CATALOG_SOFT) != is_soft;
         err = run->needs_both ? add_removal(run, plan->command, !is_soft) : err;
     } else if (err == ERR_OK && may_be_copied(run, &it)) {
