@@ -268,6 +268,28 @@ def an_id_goes_to_a_service_of_the_other_mode():
     wait_until("it has moved", lambda: by_consul(two, "loose") == [7001] and kind(two, "loose") == "CP")
 
 
+def an_id_of_a_check_goes_to_who_registers_it_last():
+    one, two, _ = cluster.nodes
+    for service in ("ap-a", "ap-b"):
+        set_mode(one, service, "AP")
+
+    def holders():
+        return [service for service in ("ap-a", "ap-b", "cp-c") if outputs(one, service)]
+
+    for port, service in enumerate(("cp-c", "ap-a", "ap-b", "cp-c", "ap-b"), 7001):
+        before = holders()
+        register(one, service, service, port, **with_ttl(CheckID="shared"))
+        for other in before:  # which makes that instance anew in the catalog
+            register(one, other, other, 7000)
+        equal(holders(), [service])
+    consul(one, "PUT", "agent/check/register", {"ID": "shared", "Name": "of the node", "TTL": "1h"})
+    register(one, "ap-b", "ap-b", 7000)
+    equal(holders(), [])
+    consul(two, "PUT", "agent/check/register", {"ID": "shared", "Name": "again", "ServiceID": "ap-a", "TTL": "1h"})
+    consul(one, "PUT", "agent/check/deregister/shared")
+    consul(one, "PUT", "agent/check/deregister/shared", status=404)
+
+
 def what_is_removed_while_its_mode_changes_stays_away():
     leader = cluster.wait_leader()
     asked = next(node for node in cluster.nodes if node is not leader)
@@ -360,7 +382,8 @@ def both_sides_of_a_cut_go_on_and_agree_after_it():
         equal(by_consul(others[1], "free", ""), [7002, 7009])
 
         refusal = register(alone, "firm", "g", 7002, 500)
-        equal((refusal.text(), refusal.headers["X-Flotilla-Reason"]), ("No cluster leader", "no_leader"))
+        equal(refusal.text(), "No cluster leader: this write is CP, and this node reaches no majority")
+        check(refusal.headers["X-Flotilla-Reason"] == "no_leader" and int(consistency(refusal)["age"]) >= 1000, f"{refusal.headers}")
         equal((consistency(refusal)["kind"], consistency(refusal)["side"]), ("CP", "minority"))
         consul(alone, "PUT", "agent/service/maintenance/f?enable=true", status=500)
         consul(alone, "PUT", "agent/check/warn/service:f?note=alone")  # health is soft for all
@@ -380,6 +403,53 @@ def both_sides_of_a_cut_go_on_and_agree_after_it():
         equal(by_consul(node, "free", ""), [7001, 7002, 7003])
         equal(outputs(node, "firm"), ["alone"])
     app.stop()
+
+
+def a_service_that_becomes_cp_in_a_cut_loses_nothing_of_the_small_side():
+    alone = cluster.nodes[2]
+    set_mode(alone, "late", "AP")
+    for name, port in (("changed", 7001), ("removed", 7002), ("resting", 7003)):
+        register(alone, "late", name, port)
+    register(cluster.nodes[0], "late", "twice", 7004)
+    register(cluster.nodes[0], "late", "roams", 7006, Address="192.0.2.1")
+    with cluster.cut(alone) as (one, two):
+        register(alone, "late", "changed", 7011)
+        consul(one, "PUT", "flotilla/services/late/mode", {"mode": "CP"})
+        wait_until("the leader says whom it waits for", lambda: any("mode_waits" in node.log() for node in (one, two)))
+        consul(alone, "PUT", "agent/service/deregister/removed")
+        consul(alone, "PUT", "agent/service/maintenance/resting?enable=true")
+        consul(two, "GET", "catalog/services?consistent")
+        equal(consistency(register(two, "late", "twice", 7005))["kind"], "CP")
+        register(two, "late", "roams", 7006, Address="192.0.2.1", Tags=["moved"])
+        consul(one, "PUT", "agent/service/maintenance/twice?enable=true")  # not of its namesake, the only one in the log
+    for node in cluster.nodes:
+        wait_until("all have moved", lambda node=node: kind(node, "late") == "CP")
+        equal((by_consul(node, "late", ""), by_consul(node, "late")), ([7003, 7004, 7005, 7006, 7011], [7005, 7006, 7011]))
+        equal(by_consul(node, "late", "&tag=moved"), [7006])
+
+
+def mirrored_roots_follow_the_majority_in_a_cut_and_all_after_it():
+    def mirrored(node):
+        link = jute.Link(node.zookeeper)
+        link.connect()
+        reply = link.call("children", "/mirror/shown", False)
+        link.call("close")
+        return sorted(reply.body[0]) if reply.error == 0 else []
+
+    alone = cluster.wait_leader()  # the mirror changes hands, too
+    consul(alone, "PUT", "flotilla/settings/zookeeper.mirror.plain", {"value": "/mirror"})
+    set_mode(alone, "shown", "AP")
+    register(alone, "shown", "stays", 7001, **with_ttl())
+    register(alone, "shown", "goes", 7002, **with_ttl())
+    wait_until("both are znodes", lambda: mirrored(alone) == ["goes", "stays"])
+    with cluster.cut(alone) as others:
+        register(alone, "shown", "small", 7003, **with_ttl())
+        consul(alone, "PUT", "agent/service/deregister/goes")
+        register(others[0], "shown", "large", 7004, **with_ttl())
+        wait_until("the majority shows what it knows", lambda: mirrored(others[1]) == ["goes", "large", "stays"])
+    for node in cluster.nodes:
+        wait_until("the tree has both sides' changes", lambda node=node: mirrored(node) == ["large", "small", "stays"])
+    consul(alone, "PUT", "flotilla/settings/zookeeper.mirror.plain", {"value": ""})
 
 
 def the_side_that_hears_an_instance_wins_after_a_cut():
@@ -424,10 +494,11 @@ CASES = [every_protocol_and_the_gateway_show_the_same_set, a_process_that_is_the
          a_ghost_gives_way_to_who_has_its_port_now, services_of_eureka_may_share_an_id, who_waits_is_woken_by_its_own_service_alone,
          commands_mean_the_same_for_an_ap_service_and_stay_out_of_the_log, an_ap_instance_that_stays_critical_is_reaped,
          a_mode_changes_while_nobody_misses_an_instance, an_id_goes_to_a_service_of_the_other_mode,
-         what_is_removed_while_its_mode_changes_stays_away, what_is_changed_while_its_mode_changes_stays_so,
+         an_id_of_a_check_goes_to_who_registers_it_last, what_is_removed_while_its_mode_changes_stays_away, what_is_changed_while_its_mode_changes_stays_so,
          a_backup_has_modes_and_what_is_cp,
          leases_of_a_cp_service_end_too, half_of_a_service_is_kept_when_all_fall_silent,
-         both_sides_of_a_cut_go_on_and_agree_after_it, the_side_that_hears_an_instance_wins_after_a_cut,
+         both_sides_of_a_cut_go_on_and_agree_after_it, a_service_that_becomes_cp_in_a_cut_loses_nothing_of_the_small_side,
+         mirrored_roots_follow_the_majority_in_a_cut_and_all_after_it, the_side_that_hears_an_instance_wins_after_a_cut,
          what_is_soft_outlasts_the_death_of_all_nodes]
 
 if __name__ == "__main__":

@@ -117,7 +117,7 @@ def one_machine_that_is_left_says_what_it_knows(one, two, three, peers, app):
     for method, path, body in (("PUT", "/v1/agent/service/register", {"Name": "new"}), ("GET", "/v1/kv/a", None)):
         began = time.monotonic()
         answer = one.ask(method, path, body)
-        equal((answer.status, answer.text()), (500, "No cluster leader"))
+        equal((answer.status, answer.text().partition(":")[0]), (500, "No cluster leader"))
         check((time.monotonic() - began) * 1000 < NOBODY_MS, f"{path} is refused at once")
     app.kill()
     wait_until("what has died here does not pass", lambda: rows(one, "shop") == [])

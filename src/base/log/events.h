@@ -174,6 +174,9 @@
       "The gateways leave an instance alone, and callers of every protocol are told so.")          \
     X(LOG_EJECTION_ENDED, "ejection_ended", INFO,                                                  \
       "They are told so no more.")                                                                 \
+    X(LOG_MODE_WAITS, "mode_waits", WARN, \
+      "Instances of a service that has become CP stay AP until this member is heard: it may have " \
+      "taken writes for them. Bring it back, or remove it.") \
     X(LOG_MODE_CHANGED, "mode_changed", INFO,                                                      \
       "Somebody has made a service AP or CP, or has taken that back.")                             \
     X(LOG_MEMBER_JOINED, "member_joined", INFO,                                                    \

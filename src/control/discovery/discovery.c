@@ -85,6 +85,7 @@ static void on_second(struct loop_timer *timer)
     clk_ns now = loop_now(d->loop);
     d->cut_off_at = node_is_cut_off(d->node) ? now : d->cut_off_at;
     discovery_leases_tick(d);
+    discovery_tend_tick(d);
     discovery_watch_tick(d);
     discovery_calm_tick(d, now);
     loop_timer_set(d->loop, timer, now + CLK_S(1), on_second);

@@ -1,7 +1,8 @@
 /* Discovery, inside: shared by the files of this directory only.
  *
  *   discovery.c        life; what the soft map asks its keeper
- *   discovery_write.c  on any edge: where a command goes
+ *   discovery_plan.c   on any edge: where a command goes
+ *   discovery_write.c  on any edge: it goes there
  *   discovery_soft.c   a command is applied to the soft map; remarks
  *   discovery_lease.c  Eureka's leases, and self-preservation
  *   discovery_health.c verdicts of checks
@@ -48,6 +49,9 @@ struct discovery {
     clk_ns settled_at;      /* from then on a record without its instance is one too many */
     struct table_mark mark; /* of the round under way */
     uint64_t cursor;        /* likewise, in the soft map; its instances are done when it is not 0 */
+    uint64_t modes_index;   /* of the log, when a mode changed last; 0: not known */
+    struct loop_timer hold; /* set while instances wait for the word of all members */
+    bool has_said_hold;
     bool tending;
     bool untidy; /* another round shall follow soon */
 
@@ -74,6 +78,52 @@ struct discovery_command {
 ERR_CHECKED enum err discovery_apply_softly(struct discovery *d,
                                             const struct discovery_command *command,
                                             struct node_result *ret_result);
+
+/* discovery_plan.c */
+/* Where an instance of the catalog is, and where it belongs. */
+struct discovery_whereabouts {
+    struct catalog_where where;
+    enum registry_mode mode;
+    bool moves; /* it is not in that map alone */
+};
+
+ERR_CHECKED enum err discovery_locate(struct table_txn *txn,
+                                      const struct registry_instance *instance,
+                                      struct discovery_whereabouts *ret_it);
+
+enum discovery_role {
+    DISCOVERY_ALONE, /* in the one map that has the instance, or shall have it */
+    DISCOVERY_FROM,  /* in the map that it leaves, if that still has it */
+    DISCOVERY_TO,    /* then in the one that it moves to, if that has it */
+    DISCOVERY_ANEW   /* a registration, when neither had it: somebody has just removed it */
+};
+
+struct discovery_part {
+    struct discovery_part *next;
+    enum discovery_role role;
+    enum registry_mode map;
+    bool answers;                     /* it is the client's command itself */
+    struct discovery_command command; /* borrows from `bytes` */
+    uint8_t bytes[];
+};
+
+struct discovery_plan {
+    struct discovery_part *parts;
+    /* The mode that it was made by, and whose that is; without a name: no instance is known. */
+    enum registry_mode mode;
+    enum registry_origin origin;
+    size_t service_len;
+    uint8_t service[REGISTRY_NAME_MAX];
+};
+
+/* Of the command count kind, body and who. The plan is zeroed before, and discovery_plan_done
+ * follows in any case. ERR_NO_LEADER: a part needs the log, and this node is cut off. */
+ERR_CHECKED enum err discovery_plan(struct node_edge *edge, const struct discovery_command *command,
+                                    struct discovery_plan *plan);
+void discovery_plan_done(struct discovery_plan *plan);
+/* Copies the command; owned by the plan that it is put into. */
+struct discovery_part *discovery_part_new(const struct discovery_command *command,
+                                          enum discovery_role role, enum registry_mode map);
 
 /* discovery_health.c: writes it, or renews it when the record says that already. */
 ERR_CHECKED enum err discovery_say(struct discovery *d, const struct soft_write *write);
@@ -122,6 +172,7 @@ enum discovery_ejected discovery_ejected_at(const struct discovery_ejections *al
 
 /* discovery_tend.c */
 void discovery_tend_open(struct discovery *d);
+void discovery_tend_tick(struct discovery *d);
 void discovery_tend_close(struct discovery *d);
 /* Whether the catalog has what the record is about: ERR_OK, ERR_NOT_FOUND. context: its about. */
 ERR_CHECKED enum err discovery_find_subject(void *context, struct table_txn *txn);

@@ -45,8 +45,27 @@ struct bytes discovery_consistency(struct node_edge *edge, const struct node_sna
     return describe_side(edge, count, snapshot->last_contact_ms, dest);
 }
 
+struct contact {
+    struct node_reading reading;
+    uint64_t age_ms;
+};
+
+static void on_contact(struct node_reading *reading, enum err err,
+                       const struct node_snapshot *snapshot)
+{
+    if (err == ERR_OK) {
+        CONTAINER_OF(reading, struct contact, reading)->age_ms = snapshot->last_contact_ms;
+    }
+}
+
 struct bytes discovery_consistency_of(struct node_edge *edge, enum registry_mode mode,
                                       char dest[DISCOVERY_CONSISTENCY_MAX])
 {
-    return describe_side(edge, count_of_mode(mode), 0, dest);
+    struct contact contact = {.reading = {.done = on_contact}};
+    if (mode != REGISTRY_AP) {
+        enum err err = node_read(edge, &(struct node_call){.group = CATALOG_GROUP}, NODE_STALE,
+                                 &contact.reading);
+        (void)err; /* the node is stopping */
+    }
+    return describe_side(edge, count_of_mode(mode), contact.age_ms, dest);
 }

@@ -8,14 +8,21 @@
  *
  * So it is in one of them at any time, and a leader that comes goes on where another has ended. A
  * round begins when a mode, a member or the leader changes, and twice a minute; with a consistent
- * read, because one that has just started may lead before it has applied its log. */
+ * read, because one that has just started may lead before it has applied its log.
+ *
+ * A node that does not know yet that a service is CP still takes writes for it, softly. So nothing
+ * is copied to the strong map before each member has said that it has applied the log up to the
+ * mode, and all that it had written by then has come here (soft_mark). */
 #include "check/check.h"
 #include "discovery/discovery_priv.h"
 #include "level/level.h"
+#include "log/log.h"
 #include "mem/mem.h"
+#include "text/text.h"
 
 #define ROUND_EVERY CLK_S(30)
 #define ROUND_SOON  CLK_MS(200)
+#define HOLD_EVERY  CLK_MS(50)
 #define STEP_EVERY  CLK_MS(5)
 /* After a start or a cut, records come in any order, and before the catalog has them. */
 #define RECORDS_SETTLING CLK_S(10)
@@ -36,6 +43,49 @@ struct tending {
     struct buf entry;
     struct buf value;
 };
+
+static void tend_soon(struct discovery *d);
+
+/* ---- the word of all members ----------------------------------------------------------------- */
+
+static enum err read_applied(void *context, struct table_txn *strong)
+{
+    return table_applied(strong, context);
+}
+
+/* 0: not known. */
+static uint64_t applied_index(const struct discovery *d)
+{
+    uint64_t index = 0;
+    return node_peek(d->edge, 0, read_applied, &index) == ERR_OK ? index : 0;
+}
+
+void discovery_tend_tick(struct discovery *d)
+{
+    soft_mark(gossip_map(d->gossip), applied_index(d));
+}
+
+static bool all_know_the_modes(const struct discovery *d)
+{
+    return d->modes_index != 0 && soft_lacks_before(gossip_map(d->gossip), d->modes_index) == 0;
+}
+
+static void on_hold(struct loop_timer *timer)
+{
+    struct discovery *d = CONTAINER_OF(timer, struct discovery, hold);
+    const struct soft *map = gossip_map(d->gossip);
+    const uint32_t member = soft_lacks_before(map, d->modes_index);
+    if (member == 0 || !node_is_leader(d->node)) {
+        d->has_said_hold = false;
+        tend_soon(d);
+        return;
+    }
+    if (!d->has_said_hold && soft_sight(map, member) > SOFT_HEARD) {
+        d->has_said_hold = true;
+        log_event(LOG_MODE_WAITS, "peer=%u", member);
+    }
+    loop_timer_set(d->loop, timer, loop_now(d->loop) + HOLD_EVERY, on_hold);
+}
 
 /* ---- instances ------------------------------------------------------------------------------- */
 
@@ -62,15 +112,38 @@ static enum err encode_registration(struct tending *t, struct bytes held)
     return err;
 }
 
+/* ERR_EXISTS: the same instance has registered through another node since its service is CP. A copy
+ * would move it back (registry.h, 2). */
+static enum err find_successor(void *context, const struct registry_instance *other,
+                               enum registry_status status)
+{
+    (void)status;
+    const struct tending *t = context;
+    struct catalog_where where = {.source = CATALOG_SOFT};
+    bool is_twin = other->origin == t->instance->origin && bytes_eq(other->id, t->instance->id) &&
+                   other->address.len > 0 && !text_is_this_machine(other->address) &&
+                   bytes_eq_nocase(other->address, t->instance->address);
+    enum err err = is_twin ? catalog_where_get(t->txn, other->node, other->id, &where) : ERR_OK;
+    return err == ERR_OK && where.source == CATALOG_STRONG ? ERR_EXISTS : err;
+}
+
 static enum err copy_to_strong(struct tending *t)
 {
-    const struct soft_record *record = soft_get(gossip_map(t->discovery->gossip), t->key);
+    struct discovery *d = t->discovery;
+    const struct soft_record *record = soft_get(gossip_map(d->gossip), t->key);
     if (record == NULL) {
         return ERR_NOT_FOUND;
     }
+    if (catalog_doubles(t->txn, t->instance, find_successor, t) == ERR_EXISTS) {
+        return soft_remove(gossip_map(d->gossip), gossip_now(d->gossip), t->key);
+    }
+    if (!all_know_the_modes(d)) {
+        loop_timer_set(d->loop, &d->hold, loop_now(d->loop) + HOLD_EVERY, on_hold);
+        return ERR_INCOMPLETE;
+    }
     enum err err = encode_registration(t, catalog_held_parse(record->value).entry);
     if (err == ERR_OK) {
-        discovery_propose(t->discovery, MOVER, REGISTRY_CMD_SERVICE_REGISTER, buf_bytes(&t->value));
+        discovery_propose(d, MOVER, REGISTRY_CMD_SERVICE_REGISTER, buf_bytes(&t->value));
     }
     return err;
 }
@@ -138,20 +211,18 @@ static enum err tend_instance(void *context, const struct registry_instance *ins
     struct tending *t = context;
     const struct catalog_about about = {
         .kind = CATALOG_RECORD_INSTANCE, .node = instance->node, .id = instance->id};
-    struct catalog_where where;
-    enum registry_mode mode = REGISTRY_CP;
-    enum err err = catalog_where_get(t->txn, instance->node, instance->id, &where);
-    err =
-        err == ERR_OK ? catalog_mode_for(t->txn, instance->service, instance->origin, &mode) : err;
+    struct discovery_whereabouts it;
+    enum err err = discovery_locate(t->txn, instance, &it);
     if (err != ERR_OK) {
         return err;
     }
     t->instance = instance;
     t->key = catalog_key(&about, key);
-    if (where.in_both || (where.source == CATALOG_SOFT) != (mode == REGISTRY_AP)) {
-        t->discovery->untidy = move_instance(t, where) == ERR_OK || t->discovery->untidy;
+    if (it.moves) {
+        t->discovery->untidy = move_instance(t, it.where) == ERR_OK || t->discovery->untidy;
     }
-    bool is_leased = where.source == CATALOG_STRONG && instance->origin == REGISTRY_ORIGIN_EUREKA;
+    bool is_leased =
+        it.where.source == CATALOG_STRONG && instance->origin == REGISTRY_ORIGIN_EUREKA;
     err = is_leased ? ensure_lease(t) : ERR_OK;
     return err == ERR_FULL ? ERR_OK : err;
 }
@@ -228,6 +299,7 @@ static void on_caught_up_to_tend(struct node_reading *reading, enum err err,
     struct discovery *d = CONTAINER_OF(reading, struct discovery, catching_up);
     d->tending = err == ERR_OK;
     d->untidy = false;
+    d->modes_index = d->tending && d->modes_index == 0 ? applied_index(d) : d->modes_index;
     table_mark_begin(&d->mark, TABLE_INSTANCES);
     d->cursor = 0;
     tend_in(d, d->tending ? 0 : ROUND_SOON);
@@ -283,8 +355,10 @@ static void unsettle(struct discovery *d)
 
 static void on_mode(struct node_watch *watch, const struct apply_change *change)
 {
-    (void)change;
-    tend_soon(CONTAINER_OF(watch, struct discovery, modes));
+    struct discovery *d = CONTAINER_OF(watch, struct discovery, modes);
+    d->modes_index = change->index;
+    soft_mark(gossip_map(d->gossip), change->index);
+    tend_soon(d);
 }
 
 static void on_catalog_member(struct node_watch *watch, const struct apply_change *change)
@@ -295,15 +369,17 @@ static void on_catalog_member(struct node_watch *watch, const struct apply_chang
 
 static void on_node_event(struct node_listener *listener, enum node_event event)
 {
+    struct discovery *d = CONTAINER_OF(listener, struct discovery, listener);
+    d->modes_index = event == NODE_EVENT_LAGGED ? 0 : d->modes_index;
     if (event == NODE_EVENT_LEADER || event == NODE_EVENT_LAGGED) {
-        unsettle(CONTAINER_OF(listener, struct discovery, listener));
+        unsettle(d);
     }
 }
 
 void discovery_tend_open(struct discovery *d)
 {
     const struct bytes all = {NULL, 0};
-    d->modes = (struct node_watch){.changed = on_mode, .group = CATALOG_GROUP};
+    d->modes = (struct node_watch){.changed = on_mode};
     d->members = (struct node_watch){.changed = on_catalog_member, .group = CATALOG_GROUP};
     d->listener.event = on_node_event;
     enum err err = node_watch_add(d->edge, &d->modes, TABLE_MODES, all, true);
@@ -317,6 +393,7 @@ void discovery_tend_open(struct discovery *d)
 void discovery_tend_close(struct discovery *d)
 {
     loop_timer_cancel(d->loop, &d->tend);
+    loop_timer_cancel(d->loop, &d->hold);
     node_read_cancel(d->edge, &d->catching_up);
     node_watch_remove(d->edge, &d->modes);
     node_watch_remove(d->edge, &d->members);

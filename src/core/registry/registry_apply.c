@@ -386,7 +386,7 @@ enum err registry_apply_service_deregister(struct apply *a, struct reader *r, ui
 {
     uint32_t node = read_u32(r);
     struct bytes id = read_blob(r, reader_left(r));
-    uint32_t only = version > 1 && reader_left(r) == 1 && read_u8(r) == 1 ? node : 0;
+    uint32_t only = registry_aim_read(r, version) ? node : 0;
     if (!apply_body_whole(r)) {
         return registry_malformed(a);
     }
@@ -417,7 +417,7 @@ enum err registry_apply(struct apply *a, uint16_t kind, struct bytes body)
     case REGISTRY_CMD_CHECK_REGISTER:
         return registry_apply_check_register(a, &r, version);
     case REGISTRY_CMD_CHECK_DEREGISTER:
-        return registry_apply_check_deregister(a, &r);
+        return registry_apply_check_deregister(a, &r, version);
     case REGISTRY_CMD_CHECK_UPDATE:
         return registry_apply_check_update(a, &r, version);
     case REGISTRY_CMD_MAINTENANCE:

@@ -106,11 +106,13 @@ enum err registry_check_upsert(struct apply *a, struct registry_check *check, bo
 
 /* Binds the check to its instance, found by id; ret_key holds the service name that the check
  * borrows. False: refused. */
-static enum err bind_to_instance(struct apply *a, struct registry_check *check,
+static enum err bind_to_instance(struct apply *a, struct registry_check *check, bool is_aimed,
                                  struct registry_key *name, bool *ret_bound)
 {
     struct registry_instance instance;
-    enum err err = registry_instance_find(a->txn, check->node, check->instance_id, &instance);
+    enum err err = is_aimed
+                       ? registry_instance_on(a->txn, check->node, check->instance_id, &instance)
+                       : registry_instance_find(a->txn, check->node, check->instance_id, &instance);
     *ret_bound = err == ERR_OK;
     if (err == ERR_NOT_FOUND) {
         return apply_refuse_about(a, err, "no service has this id", check->instance_id);
@@ -135,6 +137,7 @@ enum err registry_apply_check_register(struct apply *a, struct reader *r, uint8_
     check.instance_id = read_blob(r, reader_left(r));
     registry_check_read(r, version, &check);
     check.owner = check.node;
+    bool is_aimed = registry_aim_read(r, version);
     if (!apply_body_whole(r)) {
         return registry_malformed(a);
     }
@@ -149,7 +152,7 @@ enum err registry_apply_check_register(struct apply *a, struct reader *r, uint8_
     struct registry_key name;
     bool bound = true;
     if (check.instance_id.len > 0) {
-        err = bind_to_instance(a, &check, &name, &bound);
+        err = bind_to_instance(a, &check, is_aimed, &name, &bound);
     }
     return err == ERR_OK && bound ? registry_check_upsert(a, &check, true) : err;
 }
@@ -163,15 +166,17 @@ static enum err refuse_check(struct apply *a, enum err why, struct bytes check_i
                               check_id);
 }
 
-enum err registry_apply_check_deregister(struct apply *a, struct reader *r)
+enum err registry_apply_check_deregister(struct apply *a, struct reader *r, uint8_t version)
 {
     uint32_t node = read_u32(r);
     struct bytes check_id = read_blob(r, reader_left(r));
+    bool is_aimed = registry_aim_read(r, version);
     if (!apply_body_whole(r)) {
         return registry_malformed(a);
     }
     struct registry_check check;
-    enum err err = registry_check_find(a->txn, node, check_id, &check);
+    enum err err = is_aimed ? registry_check_get(a->txn, node, check_id, &check)
+                            : registry_check_find(a->txn, node, check_id, &check);
     if (err == ERR_NOT_FOUND || err == ERR_CONFLICT) {
         return refuse_check(a, err, check_id);
     }
@@ -369,6 +374,7 @@ enum err registry_apply_maintenance(struct apply *a, struct reader *r, uint8_t v
     struct bytes instance_id = read_blob(r, reader_left(r));
     uint8_t enable = read_u8(r);
     struct bytes reason = read_blob(r, reader_left(r));
+    bool is_aimed = registry_aim_read(r, version);
     if (!apply_body_whole(r) || enable > 1 || check.node == 0) {
         return registry_malformed(a);
     }
@@ -383,7 +389,7 @@ enum err registry_apply_maintenance(struct apply *a, struct reader *r, uint8_t v
     check.owner = check.node;
     registry_maintenance_check(&check, instance_id, reason, id);
     if (instance_id.len > 0) {
-        err = bind_to_instance(a, &check, &name, &bound);
+        err = bind_to_instance(a, &check, is_aimed, &name, &bound);
     }
     if (err != ERR_OK || !bound) {
         return err;

@@ -4,13 +4,14 @@
  * not do:
  *   service register:   node u32 | flags u8 | instance | check count u8 | checks
  *                       flags: 1 replace checks; of version 2 also 2 one machine, 4 only known
- *   service deregister: node u32 | instance id blob; version 2 may add 1: on that node alone
+ *   service deregister: node u32 | instance id blob
  *   check register:     node u32 | instance id blob | check
  *   check deregister:   node u32 | check id blob
  *   check update:       node u32 | check id blob | owner u32 | epoch u64 | status u8 | output blob
  *   maintenance:        node u32 | instance id blob | enable u8 | reason blob
  *   reassign:           from u32 | to u32
- *   reap:               node u32 | check id blob | owner u32 | epoch u64 */
+ *   reap:               node u32 | check id blob | owner u32 | epoch u64
+ * Those of clients may end with a byte more: registry_aim.c. */
 #include "registry/registry_priv.h"
 
 static struct writer open_body(struct buf *to, uint8_t version)

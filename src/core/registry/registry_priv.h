@@ -186,12 +186,16 @@ ERR_CHECKED enum err registry_apply_service_deregister(struct apply *a, struct r
                                                        uint8_t version);
 ERR_CHECKED enum err registry_apply_check_register(struct apply *a, struct reader *r,
                                                    uint8_t version);
-ERR_CHECKED enum err registry_apply_check_deregister(struct apply *a, struct reader *r);
+ERR_CHECKED enum err registry_apply_check_deregister(struct apply *a, struct reader *r,
+                                                     uint8_t version);
 ERR_CHECKED enum err registry_apply_check_update(struct apply *a, struct reader *r,
                                                  uint8_t version);
 ERR_CHECKED enum err registry_apply_maintenance(struct apply *a, struct reader *r, uint8_t version);
 ERR_CHECKED enum err registry_apply_reassign(struct apply *a, struct reader *r);
 ERR_CHECKED enum err registry_apply_mode(struct apply *a, struct reader *r);
 ERR_CHECKED enum err registry_apply_reap(struct apply *a, struct reader *r);
+
+/* registry_aim.c: takes the end of a body that is aimed at its node. */
+bool registry_aim_read(struct reader *r, uint8_t version);
 
 #endif

@@ -151,6 +151,12 @@ enum soft_sight {
 void soft_set_members(struct soft *soft, struct soft_now now, const uint32_t *nodes, size_t count);
 /* As of the last turn. */
 enum soft_sight soft_sight(const struct soft *soft, uint32_t node);
+/* This node has come so far in something that all members go through, a log for one. Only a higher
+ * mark counts. */
+void soft_mark(struct soft *soft, uint64_t mark);
+/* Another member of which this node may lack something that it had when it reached the mark; 0:
+ * there is none. */
+uint32_t soft_lacks_before(const struct soft *soft, uint64_t mark);
 /* While it is set, records of others are passed over; they are pulled afterwards. */
 void soft_set_busy(struct soft *soft, bool is_busy);
 /* What no member says is passed over. ERR_BAD_INPUT: malformed. */

@@ -174,6 +174,7 @@ static void send_beats(struct soft *soft)
     struct writer w = soft_begin(soft, &soft->message, SOFT_BEAT);
     soft_set_write(&w, &soft->hears);
     soft_set_write(&w, &soft->unsure);
+    write_varint(&w, soft->mark);
     soft_vector_write(&w, &soft->vector);
     for (uint32_t i = 0; i < soft->vector.count; i++) {
         write_u64(&w, soft->store.digests[soft->vector.lines[i].owner]);
@@ -200,6 +201,17 @@ static void take_pulses(struct soft *soft, struct reader *r)
     }
 }
 
+/* While all write, a node is always a moment behind the newest beat, but not the one before. */
+static void note_mark(const struct soft *soft, struct soft_peer *peer, uint64_t mark)
+{
+    if (soft_vector_covers(&soft->vector, &soft->said)) {
+        peer->mark_had = mark;
+    } else if (soft_vector_covers(&soft->vector, &peer->vector)) {
+        peer->mark_had = peer->mark;
+    }
+    peer->mark = mark;
+}
+
 bool soft_take_beat(struct soft *soft, struct soft_peer *peer, struct reader *r)
 {
     struct soft_set hears;
@@ -208,6 +220,7 @@ bool soft_take_beat(struct soft *soft, struct soft_peer *peer, struct reader *r)
     uint64_t sum = 0;
     soft_set_read(r, &hears);
     soft_set_read(r, &unsure);
+    const uint64_t mark = read_varint(r);
     if (!soft_vector_read(r, &soft->said)) {
         return false;
     }
@@ -227,6 +240,7 @@ bool soft_take_beat(struct soft *soft, struct soft_peer *peer, struct reader *r)
         memcmp(&unsure, &peer->unsure, sizeof(unsure)) != 0) {
         soft->look_at = 0;
     }
+    note_mark(soft, peer, mark);
     const struct soft_vector before = peer->vector;
     peer->vector = soft->said;
     soft->said = before;
@@ -248,6 +262,21 @@ void soft_members_turn(struct soft *soft)
     if (soft->now >= soft->beat_at) {
         send_beats(soft);
     }
+}
+
+void soft_mark(struct soft *soft, uint64_t mark)
+{
+    soft->mark = mark > soft->mark ? mark : soft->mark;
+}
+
+uint32_t soft_lacks_before(const struct soft *soft, uint64_t mark)
+{
+    for (uint32_t i = 0; i < soft->member_count; i++) {
+        if (soft->peers[soft->members[i]]->mark_had < mark) {
+            return soft->members[i];
+        }
+    }
+    return 0;
 }
 
 /* ---- looking --------------------------------------------------------------------------------- */

@@ -81,6 +81,8 @@ struct soft_peer {
     struct soft_set hears;
     struct soft_set unsure; /* whom it has not had the time to hear */
     uint64_t digest;
+    uint64_t mark;
+    uint64_t mark_had; /* of the last beat whose vector this node has been seen to cover */
 
     /* Pulls. */
     uint64_t cursor;     /* of its arrivals, those up to here need not come again */
@@ -142,6 +144,7 @@ struct soft {
     uint8_t sights[SOFT_NODE_MAX + 1];
     struct soft_set hears;
     struct soft_set unsure;
+    uint64_t mark;
 
     /* Signs of life that travel over any number of nodes: each one's own clock. */
     struct soft_pulse {

@@ -64,7 +64,14 @@ static void on_registration(struct discovery_write *registration, enum err err,
 {
     struct web_write *write = CONTAINER_OF(registration, struct web_write, registration);
     web_tell_mode(write->op.door, write->op.request, registration->mode);
-    end_write(write, err, result);
+    if (err != ERR_NO_LEADER) {
+        end_write(write, err, result);
+        return;
+    }
+    web_op_end(&write->op);
+    /* Consul's clients look for the first three words. */
+    web_refuse(write->op.door, write->op.request, err,
+               "No cluster leader: this write is CP, and this node reaches no majority");
 }
 
 static void cancel_registration(struct web_op *op)

@@ -339,6 +339,26 @@ static void what_had_no_room_comes_when_there_is_some(void **state)
     assert_true(all_have("a", NULL) && all_have("b", "2") && all_have("c", "3"));
 }
 
+static void a_mark_counts_when_all_that_was_written_before_it_has_come(void **state)
+{
+    (void)state;
+    begin(3);
+    soft_mark(at(2), 7);
+    soft_mark(at(3), 6);
+    run(300);
+    assert_int_equal(soft_lacks_before(at(1), 6), 0);
+    assert_int_equal(soft_lacks_before(at(1), 7), 3);
+    soft_set_busy(at(1), true);
+    put(3, "a", "1", 0);
+    soft_mark(at(3), 7);
+    run(1000);
+    assert_int_equal(soft_lacks_before(at(1), 7), 3);
+    soft_set_busy(at(1), false);
+    run(1600);
+    assert_non_null(get(1, "a"));
+    assert_int_equal(soft_lacks_before(at(1), 7), 0);
+}
+
 /* ---- leases ---------------------------------------------------------------------------------- */
 
 static void a_lease_ends_when_it_says_and_renewals_write_nothing(void **state)
@@ -626,7 +646,7 @@ static void messages_and_pieces_keep_their_bytes(void **state)
         "2fc6e395ffbc3101016a090e8056febc1801c4e395ffbc310000904e01610131000101010100016a090e8056"
         "febc1801",
         /* beat */
-        "0126b7038056febc18c6e395ffbc31010200010100016a090e8056febc18016f413b7f6dfde4c901cde195ff"
+        "0126b7038056febc18c6e395ffbc3101020000010100016a090e8056febc18016f413b7f6dfde4c901cde195ff"
         "bc3102c6e395ffbc31",
         /* push */
         "026a090e8056febc18c6e395ffbc3105016a090e8056febc1802c6e395ffbc3100000001610005016a090e80"
@@ -675,6 +695,7 @@ int main(void)
         CASE(what_its_owner_does_not_get_through_is_pulled_from_another),
         CASE(a_full_map_refuses_writes_and_takes_the_other_sides),
         CASE(what_had_no_room_comes_when_there_is_some),
+        CASE(a_mark_counts_when_all_that_was_written_before_it_has_come),
         CASE(a_lease_ends_when_it_says_and_renewals_write_nothing),
         CASE(the_next_living_member_takes_over_with_a_full_lease),
         CASE(the_side_that_hears_an_instance_beats_the_side_that_retired_it),

@@ -1,0 +1,287 @@
+/* Discovery: where a command goes. One command of a client may be several parts, in this order:
+ *
+ *   what gives way to it   another service's instance with its id; checks with the ids of its own
+ *   the command itself     in one map, or in both while the instance's mode changes
+ *   the same for doubles   an override is for all that are at the instance's place
+ *
+ * Within the strong map the command itself sees to what gives way. */
+#include "discovery/discovery_priv.h"
+#include "mem/mem.h"
+#include "registry/registry_aim.h"
+
+enum {
+    PARTS_MAX = 256,
+    SMALL_BODY_MAX = 64 + REGISTRY_CHECK_ID_MAX + REGISTRY_NOTES_MAX
+};
+
+enum err discovery_locate(struct table_txn *txn, const struct registry_instance *instance,
+                          struct discovery_whereabouts *ret_it)
+{
+    struct discovery_whereabouts it = {.mode = REGISTRY_CP};
+    enum err err = catalog_mode_for(txn, instance->service, instance->origin, &it.mode);
+    err = err == ERR_OK ? catalog_where_get(txn, instance->node, instance->id, &it.where) : err;
+    it.moves = it.where.in_both || (it.where.source == CATALOG_SOFT) != (it.mode == REGISTRY_AP);
+    *ret_it = it;
+    return err;
+}
+
+/* ---- parts ----------------------------------------------------------------------------------- */
+
+static struct bytes copy_behind(uint8_t **at, struct bytes slice)
+{
+    uint8_t *begin = *at;
+    if (slice.len > 0) {
+        memcpy(begin, slice.data, slice.len);
+    }
+    *at += slice.len;
+    return bytes_of(begin, slice.len);
+}
+
+struct discovery_part *discovery_part_new(const struct discovery_command *command,
+                                          enum discovery_role role, enum registry_mode map)
+{
+    struct discovery_part *part =
+        mem_alloc(sizeof(*part) + command->body.len + command->who.len + command->id.len);
+    uint8_t *at = part->bytes;
+    part->role = role;
+    part->map = map;
+    part->command = *command;
+    part->command.body = copy_behind(&at, command->body);
+    part->command.who = copy_behind(&at, command->who);
+    part->command.id = copy_behind(&at, command->id);
+    return part;
+}
+
+void discovery_plan_done(struct discovery_plan *plan)
+{
+    while (plan->parts != NULL) {
+        struct discovery_part *part = plan->parts;
+        plan->parts = part->next;
+        mem_free(part);
+    }
+}
+
+struct planning {
+    struct discovery_plan *plan;
+    struct table_txn *txn;
+    bool is_cut_off;
+    struct registry_subject subject;
+    struct discovery_command command; /* the client's, with the node and id of what it means */
+    bool is_strong_alone;             /* that goes to the strong map, and nowhere else */
+    struct discovery_part **end;
+    size_t count;
+};
+
+static enum err add_part(struct planning *p, const struct discovery_command *command,
+                         enum discovery_role role, enum registry_mode map)
+{
+    if (p->count++ == PARTS_MAX) {
+        return ERR_TOO_LARGE;
+    }
+    *p->end = discovery_part_new(command, role, map);
+    (*p->end)->answers = command == &p->command;
+    p->end = &(*p->end)->next;
+    return ERR_OK;
+}
+
+/* The leader may be copying it this moment. So it changes in the map that it comes from first: a
+ * later copy has the change. An earlier one the second part finds in the log; in the soft map it
+ * may still be on its way, and loses to the copy that this part makes then. That alone is enough
+ * for a side without a leader, but to remove it. */
+static enum err add_moving_parts(struct planning *p, const struct discovery_command *command,
+                                 enum registry_mode to)
+{
+    enum err err = ERR_OK;
+    if (!p->is_cut_off || command->kind == REGISTRY_CMD_SERVICE_DEREGISTER) {
+        err = add_part(p, command, DISCOVERY_FROM, to == REGISTRY_AP ? REGISTRY_CP : REGISTRY_AP);
+    }
+    err = err == ERR_OK ? add_part(p, command, DISCOVERY_TO, to) : err;
+    return err == ERR_OK && command->kind == REGISTRY_CMD_SERVICE_REGISTER
+               ? add_part(p, command, DISCOVERY_ANEW, to)
+               : err;
+}
+
+/* Of an instance in znodes only the override can be set; of the rest the log says that it does not
+ * know it. */
+static enum err add_parts_for(struct planning *p, const struct discovery_command *command,
+                              const struct discovery_whereabouts *it)
+{
+    bool overrides_znode =
+        it->where.source == CATALOG_ZNODE && command->kind == REGISTRY_CMD_MAINTENANCE;
+    return it->moves
+               ? add_moving_parts(p, command, it->mode)
+               : add_part(p, command, DISCOVERY_ALONE, overrides_znode ? REGISTRY_AP : it->mode);
+}
+
+static bool stays_strong(const struct discovery_whereabouts *it)
+{
+    return !it->moves && it->mode == REGISTRY_CP;
+}
+
+/* ---- what gives way -------------------------------------------------------------------------- */
+
+/* The instance is removed or, when one is named, this check of it. */
+static enum err add_removal(struct planning *p, const struct discovery_whereabouts *it,
+                            struct bytes instance_id, struct bytes check_id)
+{
+    struct buf body;
+    struct discovery_command command = p->command;
+    buf_init(&body, SMALL_BODY_MAX);
+    enum err err = check_id.len > 0
+                       ? registry_check_deregister_encode(command.node, check_id, &body)
+                       : registry_deregister_encode(command.node, instance_id, &body);
+    command.kind =
+        check_id.len > 0 ? REGISTRY_CMD_CHECK_DEREGISTER : REGISTRY_CMD_SERVICE_DEREGISTER;
+    command.body = buf_bytes(&body);
+    command.id = instance_id;
+    err = err == ERR_OK ? add_parts_for(p, &command, it) : err;
+    buf_done(&body);
+    return err;
+}
+
+/* An id of a check is its node's, whichever map or record has it. */
+static enum err free_check_id(void *context, struct bytes check_id)
+{
+    struct planning *p = context;
+    struct registry_check check;
+    struct registry_instance holder;
+    struct discovery_whereabouts it = {.mode = REGISTRY_CP}; /* as checks of nodes are */
+    enum err err = registry_check_get(p->txn, p->command.node, check_id, &check);
+    if (err != ERR_OK || bytes_eq(check.instance_id, p->command.id)) {
+        return err == ERR_NOT_FOUND ? ERR_OK : err;
+    }
+    if (check.instance_id.len > 0) {
+        err = registry_instance_on(p->txn, check.node, check.instance_id, &holder);
+        err = err == ERR_OK ? discovery_locate(p->txn, &holder, &it) : err;
+    }
+    return err != ERR_OK || (p->is_strong_alone && stays_strong(&it))
+               ? err
+               : add_removal(p, &it, check.instance_id, check_id);
+}
+
+/* ---- the command itself ---------------------------------------------------------------------- */
+
+static enum err add_command(struct planning *p, const struct discovery_whereabouts *it)
+{
+    p->is_strong_alone = stays_strong(it);
+    enum err err = registry_check_ids(p->command.kind, p->command.body, free_check_id, p);
+    return err == ERR_OK ? add_parts_for(p, &p->command, it) : err;
+}
+
+static void note_service(struct planning *p, struct bytes service, enum registry_origin origin,
+                         enum registry_mode mode)
+{
+    struct discovery_plan *plan = p->plan;
+    plan->service_len = service.len <= sizeof(plan->service) ? service.len : 0;
+    if (plan->service_len > 0) {
+        memcpy(plan->service, service.data, service.len);
+    }
+    plan->origin = origin;
+    plan->mode = mode;
+}
+
+static enum err plan_registration(struct planning *p)
+{
+    const struct registry_subject *subject = &p->subject;
+    struct discovery_whereabouts anew = {.mode = REGISTRY_CP};
+    struct discovery_whereabouts it = anew;
+    struct registry_instance old;
+    enum err err = catalog_mode_for(p->txn, subject->service, subject->origin, &anew.mode);
+    note_service(p, subject->service, subject->origin, anew.mode);
+    err = err == ERR_OK ? registry_instance_on(p->txn, subject->node, subject->instance_id, &old)
+                        : err;
+    err = err == ERR_OK ? discovery_locate(p->txn, &old, &it) : err;
+    if (err == ERR_OK && bytes_eq_nocase(old.service, subject->service) && it.mode == anew.mode) {
+        return add_command(p, &it);
+    }
+    if (err == ERR_OK && (it.moves || it.mode != anew.mode)) {
+        err = add_removal(p, &it, old.id, bytes_of(NULL, 0));
+    }
+    return err == ERR_OK || err == ERR_NOT_FOUND ? add_command(p, &anew) : err;
+}
+
+static enum err add_override(void *context, const struct registry_instance *instance,
+                             enum registry_status status)
+{
+    (void)status;
+    struct planning *p = context;
+    struct registry_maintenance maintenance = p->subject.maintenance;
+    struct discovery_command command = p->command;
+    struct discovery_whereabouts it;
+    struct buf body;
+    if (instance->origin == p->plan->origin) {
+        return ERR_OK; /* several of one protocol are instances of their own for its clients */
+    }
+    maintenance.node = command.node = instance->node;
+    maintenance.instance_id = command.id = instance->id;
+    buf_init(&body, SMALL_BODY_MAX);
+    enum err err = registry_maintenance_encode(&maintenance, &body);
+    command.body = buf_bytes(&body);
+    err = err == ERR_OK ? discovery_locate(p->txn, instance, &it) : err;
+    err = err == ERR_OK ? add_parts_for(p, &command, &it) : err;
+    buf_done(&body);
+    return err;
+}
+
+/* The instance that a command other than a registration means. */
+static enum err find_meant(struct table_txn *txn, const struct registry_subject *subject,
+                           struct registry_instance *ret_instance)
+{
+    struct registry_check check;
+    if (subject->check_id.len == 0 && subject->node > NODE_ID_MAX) {
+        return registry_instance_on(txn, subject->node, subject->instance_id, ret_instance);
+    }
+    if (subject->check_id.len == 0) {
+        return registry_instance_find(txn, subject->node, subject->instance_id, ret_instance);
+    }
+    enum err err = registry_check_find(txn, subject->node, subject->check_id, &check);
+    return err == ERR_OK ? registry_instance_on(txn, check.node, check.instance_id, ret_instance)
+                         : err;
+}
+
+static enum err make_plan(void *context, struct table_txn *txn)
+{
+    struct planning *p = context;
+    struct registry_instance instance;
+    struct discovery_whereabouts it = {.mode = REGISTRY_CP};
+    p->txn = txn;
+    if (p->command.kind == REGISTRY_CMD_SERVICE_REGISTER) {
+        return plan_registration(p);
+    }
+    enum err err = find_meant(txn, &p->subject, &instance);
+    if (err == ERR_NOT_FOUND || err == ERR_CONFLICT) {
+        /* It is about a node; or the log knows more, or refuses. */
+        return p->command.id.len == 0 ? add_command(p, &it) : add_parts_for(p, &p->command, &it);
+    }
+    err = err == ERR_OK ? discovery_locate(txn, &instance, &it) : err;
+    if (err != ERR_OK) {
+        return err;
+    }
+    p->command.node = instance.node;
+    p->command.id = instance.id;
+    note_service(p, instance.service, instance.origin, it.mode);
+    err = add_command(p, &it);
+    return err == ERR_OK && p->command.kind == REGISTRY_CMD_MAINTENANCE
+               ? catalog_doubles(txn, &instance, add_override, p)
+               : err;
+}
+
+enum err discovery_plan(struct node_edge *edge, const struct discovery_command *command,
+                        struct discovery_plan *plan)
+{
+    struct planning p = {.plan = plan,
+                         .is_cut_off = node_is_cut_off(node_edge_node(edge)),
+                         .command = *command,
+                         .end = &plan->parts};
+    enum err err = registry_subject_of(command->kind, command->body, &p.subject);
+    if (err != ERR_OK) {
+        return err;
+    }
+    p.command.node = p.subject.node;
+    p.command.id = p.subject.instance_id;
+    err = node_peek(edge, CATALOG_GROUP, make_plan, &p);
+    for (const struct discovery_part *part = plan->parts; part != NULL; part = part->next) {
+        err = err == ERR_OK && p.is_cut_off && part->map == REGISTRY_CP ? ERR_NO_LEADER : err;
+    }
+    return err;
+}
