@@ -113,7 +113,8 @@ enum apply_area {
     APPLY_AREA_CHECKS = 2,
     APPLY_AREA_MEMBERS = 3,
     APPLY_AREA_ROUTES = 4,
-    APPLY_AREA_GROUPS = 5
+    APPLY_AREA_GROUPS = 5,
+    APPLY_AREA_LOCKS = 6
 };
 
 /* First bytes of the keys in TABLE_INDEXES: who owns which rows. */
@@ -133,6 +134,7 @@ enum apply_index_prefix {
     APPLY_INDEX_ENDING = 'p',
     APPLY_INDEX_ENDED = 'q',
     APPLY_INDEX_COUNT = 'u',
+    APPLY_INDEX_HELD = 'h',
     APPLY_INDEX_TREE = 'z'
 };
 

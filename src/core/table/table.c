@@ -196,6 +196,8 @@ const char *table_name(enum table_id table)
         [TABLE_PLACES] = "places",
         [TABLE_SHARED] = "shared",
         [TABLE_RELEASES] = "releases",
+        [TABLE_LOCKS] = "locks",
+        [TABLE_NODES] = "nodes",
     };
     return (size_t)table < sizeof(names) / sizeof(names[0]) ? names[table] : NULL;
 }

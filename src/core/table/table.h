@@ -58,10 +58,12 @@ enum table_id {
     TABLE_PLACES = 23,    /* likewise: where its instances are, and are kept */
     TABLE_SHARED = 24,    /* prefixes that are keys and znodes, and their history; see core/share */
     TABLE_RELEASES = 25,  /* prefix -> other values, and who reads them; see core/share */
+    TABLE_LOCKS = 26,     /* Consul's sessions, and keys under a lock delay; see core/lock */
+    TABLE_NODES = 27,     /* machines outside of the cluster; see core/outside */
 };
 
 enum {
-    TABLE_LAST = TABLE_RELEASES,
+    TABLE_LAST = TABLE_NODES,
     TABLE_SIDE_BIT = 0x80,            /* of a stored number */
     TABLE_KEY_MAX = UINT16_MAX,       /* bytes of a full key */
     TABLE_KEY_ORDERED = 474,          /* bytes of a long key that are kept in order */

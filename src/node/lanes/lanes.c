@@ -19,6 +19,8 @@ static const struct lanes_row ROWS[LANES_KINDS] = {
     [LANES_SOFT]   = {"soft",   2,    3 * 1024 * 1024, 8 * 1024 * 1024},
     [LANES_SOFT_WAIT] = {"soft-wait", 2, 64,           64 * 1024},
     [LANES_RENEW]  = {"renew",  2,    1024,            64 * 1024},
+    [LANES_KEEP]   = {"keep",   2,    64,              256 * 1024},
+    [LANES_KEPT]   = {"kept",   2,    64,              512 * 1024},
 };
 
 /* clang-format on */

@@ -48,6 +48,8 @@ enum lanes_kind {
     LANES_SOFT,
     LANES_SOFT_WAIT,
     LANES_RENEW, /* inside of a node alone */
+    LANES_KEEP,
+    LANES_KEPT,
     LANES_KINDS
 };
 
