@@ -202,6 +202,8 @@
       "One of --eureka-peers takes no batches; they wait, and are tried again every second.")      \
     X(LOG_EUREKA_PEER_BACK, "eureka_peer_back", INFO,                                              \
       "That peer takes batches again.")                                                            \
+    X(LOG_DNS_RECURSOR_FAILING, "dns_recursor_failing", WARN,                                      \
+      "One of --dns-recursors gave no answer, and the next was asked. Said once a minute.")        \
     X(LOG_MIRROR_REFUSED, "mirror_refused", WARN,                                                  \
       "A service cannot be shown as znodes: a quota, or an ephemeral node in a folder's place.")   \
     X(LOG_ENDPOINT_UNUSABLE, "endpoint_unusable", WARN,                                            \

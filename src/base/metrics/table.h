@@ -280,6 +280,26 @@
     X(METRIC_GW_ROUTE_DURATION, HIST, "flotilla_gateway_route_duration_us",                        \
       "route",                                                                                     \
       "From a request's first byte to its answer's last, by route.")                               \
+    G("DNS")                                                                                       \
+    X(METRIC_DNS_QUESTIONS, COUNTER, "flotilla_dns_questions_total",                               \
+      "edge, outcome",                                                                             \
+      "Questions, by what came of them. With sent_to_tcp or dropped an unknown source asks "       \
+      "too much: if it is a client of yours, name it in --dns-clients.")                           \
+    X(METRIC_DNS_TRUNCATED, COUNTER, "flotilla_dns_truncated_total",                               \
+      "edge",                                                                                      \
+      "Answers that tell their client to ask again by TCP.")                                       \
+    X(METRIC_DNS_RENDERED, COUNTER, "flotilla_dns_rendered_total",                                 \
+      "edge",                                                                                      \
+      "How often the records of a name were made anew from the catalog.")                          \
+    X(METRIC_DNS_CACHED, COUNTER, "flotilla_dns_cached_total",                                     \
+      "edge",                                                                                      \
+      "Answers from what a recursor had said before.")                                             \
+    X(METRIC_DNS_FORWARDED, COUNTER, "flotilla_dns_forwarded_total",                               \
+      "edge",                                                                                      \
+      "Questions that were sent to recursors.")                                                    \
+    X(METRIC_DNS_CONNECTIONS, GAUGE, "flotilla_dns_connections",                                   \
+      "edge",                                                                                      \
+      "Open connections.")                                                                         \
     G("Eureka's clients")                                                                          \
     X(METRIC_EUREKA_HEARTBEATS, COUNTER, "flotilla_eureka_heartbeats_total",                       \
       "",                                                                                          \

@@ -114,7 +114,9 @@ enum apply_area {
     APPLY_AREA_MEMBERS = 3,
     APPLY_AREA_ROUTES = 4,
     APPLY_AREA_GROUPS = 5,
-    APPLY_AREA_LOCKS = 6
+    APPLY_AREA_LOCKS = 6,
+    APPLY_AREA_QUERIES = 7,
+    APPLY_AREA_COORDINATES = 8
 };
 
 /* First bytes of the keys in TABLE_INDEXES: who owns which rows. */

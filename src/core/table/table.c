@@ -198,6 +198,8 @@ const char *table_name(enum table_id table)
         [TABLE_RELEASES] = "releases",
         [TABLE_LOCKS] = "locks",
         [TABLE_NODES] = "nodes",
+        [TABLE_QUERIES] = "queries",
+        [TABLE_COORDINATES] = "coordinates",
     };
     return (size_t)table < sizeof(names) / sizeof(names[0]) ? names[table] : NULL;
 }

@@ -60,10 +60,12 @@ enum table_id {
     TABLE_RELEASES = 25,  /* prefix -> other values, and who reads them; see core/share */
     TABLE_LOCKS = 26,     /* Consul's sessions, and keys under a lock delay; see core/lock */
     TABLE_NODES = 27,     /* machines outside of the cluster; see core/outside */
+    TABLE_QUERIES = 28,   /* prepared queries; see core/query */
+    TABLE_COORDINATES = 29, /* where outside machines are in the network; see core/coordinate */
 };
 
 enum {
-    TABLE_LAST = TABLE_NODES,
+    TABLE_LAST = TABLE_COORDINATES,
     TABLE_SIDE_BIT = 0x80,            /* of a stored number */
     TABLE_KEY_MAX = UINT16_MAX,       /* bytes of a full key */
     TABLE_KEY_ORDERED = 474,          /* bytes of a long key that are kept in order */

@@ -11,7 +11,8 @@
 #include <unistd.h>
 
 enum {
-    NET_BACKLOG = 4096
+    NET_BACKLOG = 4096,
+    NET_UDP_BACKLOG_BYTES = 4 * 1024 * 1024 /* as far as net.core.rmem_max allows */
 };
 
 enum err net_err_from_errno(int errno_value)
@@ -165,19 +166,42 @@ enum err net_settle(struct net_addr *addr, struct err_note *note)
     return err;
 }
 
-enum err net_udp_bind(const struct net_addr *addr, int *ret_fd, struct err_note *note)
+static enum err bind_udp(const struct net_addr *addr, bool is_door, int *ret_fd,
+                         struct err_note *note)
 {
     int fd = socket(addr->sa.any.sa_family, SOCK_DGRAM | SOCK_NONBLOCK | SOCK_CLOEXEC, 0);
     if (fd < 0) {
         return bind_failed(addr, "bind UDP", errno, note);
     }
-    if (addr->sa.any.sa_family == AF_INET6) {
-        set_flag(fd, IPPROTO_IPV6, IPV6_V6ONLY);
+    bool is_v6 = addr->sa.any.sa_family == AF_INET6;
+    if (is_v6) {
+        set_option(fd, IPPROTO_IPV6, IPV6_V6ONLY, !net_addr_is_any(addr));
+    }
+    if (is_door) {
+        set_flag(fd, SOL_SOCKET, SO_REUSEPORT);
+        set_option(fd, SOL_SOCKET, SO_RCVBUF, NET_UDP_BACKLOG_BYTES);
+        set_option(fd, is_v6 ? IPPROTO_IPV6 : IPPROTO_IP, is_v6 ? IPV6_RECVPKTINFO : IP_PKTINFO,
+                   net_addr_is_any(addr));
     }
     if (bind(fd, &addr->sa.any, addr->len) != 0) {
         int cause = errno;
         (void)close(fd);
         return bind_failed(addr, "bind UDP", cause, note);
+    }
+    *ret_fd = fd;
+    return ERR_OK;
+}
+
+enum err net_udp_bind(const struct net_addr *addr, int *ret_fd, struct err_note *note)
+{
+    return bind_udp(addr, false, ret_fd, note);
+}
+
+enum err net_udp_listen(const struct net_addr *addr, int *ret_fd, struct err_note *note)
+{
+    int fd = net_take_handed_udp(addr);
+    if (fd < 0) {
+        return bind_udp(addr, true, ret_fd, note);
     }
     *ret_fd = fd;
     return ERR_OK;

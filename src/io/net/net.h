@@ -92,9 +92,12 @@ ERR_CHECKED enum err net_listen(const struct net_addr *addr, bool reuse_port, in
 /* Whether nobody else listens on addr, which several sockets of this process shall share: then the
  * kernel would not tell. A port 0 becomes a free one. Errors as net_listen. */
 ERR_CHECKED enum err net_settle(struct net_addr *addr, struct err_note *note);
-/* A non-blocking, close-on-exec UDP socket bound to addr, of its family only; errors as
- * net_listen. */
+/* A non-blocking, close-on-exec UDP socket bound to addr; families and errors as net_listen. */
 ERR_CHECKED enum err net_udp_bind(const struct net_addr *addr, int *ret_fd, struct err_note *note);
+/* The same for a door: several may share addr, and they go to the next process. Where addr is all
+ * addresses, datagrams come with the one that they were sent to. */
+ERR_CHECKED enum err net_udp_listen(const struct net_addr *addr, int *ret_fd,
+                                    struct err_note *note);
 /* A non-blocking, close-on-exec stream socket with TCP_NODELAY, for connecting to addr. ERR_FULL,
  * ERR_IO. */
 ERR_CHECKED enum err net_socket(const struct net_addr *addr, int *ret_fd);
@@ -106,8 +109,8 @@ enum {
     NET_HANDED_MAX = 128
 };
 
-/* Duplicates of all sockets on which this process listens for TCP, owned by the caller; how
- * many. */
+/* Duplicates of all sockets on which this process listens, those of net_udp_listen too, owned by
+ * the caller; how many. */
 size_t net_copy_listeners(int ret_fds[NET_HANDED_MAX]);
 /* The next net_listen of its address returns this socket instead of a new one. Takes fd; more than
  * NET_HANDED_MAX are closed. */
@@ -116,6 +119,8 @@ void net_hand(int fd);
 uint32_t net_handed(const struct net_addr *addr);
 /* One of them, the caller's now; -1: none. For net_listen. */
 int net_take_handed(const struct net_addr *addr);
+/* The same for net_udp_listen. */
+int net_take_handed_udp(const struct net_addr *addr);
 /* Closes those that nobody has taken. */
 void net_drop_handed(void);
 

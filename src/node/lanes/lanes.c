@@ -21,6 +21,7 @@ static const struct lanes_row ROWS[LANES_KINDS] = {
     [LANES_RENEW]  = {"renew",  2,    1024,            64 * 1024},
     [LANES_KEEP]   = {"keep",   2,    64,              256 * 1024},
     [LANES_KEPT]   = {"kept",   2,    64,              512 * 1024},
+    [LANES_PING]   = {"ping",   2,    256,             16 * 1024},
 };
 
 /* clang-format on */

@@ -50,6 +50,7 @@ enum lanes_kind {
     LANES_RENEW, /* inside of a node alone */
     LANES_KEEP,
     LANES_KEPT,
+    LANES_PING,
     LANES_KINDS
 };
 
