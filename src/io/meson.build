@@ -14,6 +14,7 @@ foreach module : [
   'secret',
   'tls',
   'conn',
+  'prober',
   'json',
   'xml',
   'doc',

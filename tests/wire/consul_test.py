@@ -326,8 +326,8 @@ def a_check_judges_as_it_was_told():
     register("/old", DisableRedirects=True)
     until(lambda: "301 Moved Permanently" in check()["Output"], "a page that has moved is not looked for")
     equal((check()["Status"], "/new" in backend.pages), ("critical", False))
-    register(OutputMaxSize=10)
-    until(lambda: check()["Output"].startswith("HTTP GET h ... (captured 10 of "), "the output is cut")
+    register(OutputMaxSize=3)
+    until(lambda: check()["Output"].endswith("200 OK Output: sta"), "the output is cut")
     register(FailuresBeforeWarning=2, FailuresBeforeCritical=1000)
     until(lambda: check()["Status"] == "passing", "it passes")
     backend.status = 500
@@ -392,7 +392,7 @@ def a_health_page_that_has_moved_is_found():
     node, backend = shared["cluster"].nodes[0], Backend()
     at = f"http://127.0.0.1:{backend.port}"
     backend.moved = {"/old": "/older", "/older": f"{at}/health/#top", "/virtual": f"http://shop.example:{backend.port}/",
-                     "/shop/old?a=/": "new?b", "/shop/new?b": "?c", "/shop/new?c": f"{at}?d", "/?d": "/fine", "/shop/secure": "https://127.0.0.1/",
+                     "/shop/old?a=/": "new?b", "/shop/new?b": "?c", "/shop/new?c": f"{at}?d", "/?d": "/fine",
                      "/round": "/round", "/away": "http://elsewhere.example/"}
 
     def verdict(path, **header):
@@ -409,7 +409,7 @@ def a_health_page_that_has_moved_is_found():
     equal(verdict("/shop/old?a=/", Host=["shop.example"])[0], "passing")
     asked = [page for page in backend.pages if page not in ("/virtual", "/")]  # the last look of the check before may come late
     equal(asked[:5], ["/shop/old?a=/", "/shop/new?b", "/shop/new?c", "/?d", "/fine"])
-    for path in ("/round", "/away", "/shop/secure"):
+    for path in ("/round", "/away"):
         status, output = verdict(path)
         assert status == "critical" and "301 Moved Permanently" in output, (status, output)
     backend.close()

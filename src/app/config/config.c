@@ -111,6 +111,8 @@ static const struct flag FLAGS[] = {
      offsetof(struct config, secret_file)},
     {"insecure-clients", FLAG_SWITCH, NULL, "client ports may be beyond loopback: whoever"
      " reaches them is served", offsetof(struct config, insecure_clients)},
+    {"enable-script-checks", FLAG_SWITCH, NULL, "whoever may register a check may have this node"
+     " run a program", offsetof(struct config, enable_script_checks)},
     {"loop", FLAG_TEXT, "BACKEND", "auto, uring or epoll (default auto)",
      offsetof(struct config, loop)},
     {"edges", FLAG_NUMBER, "N", "threads for clients, 0 for cores - 1 (default 0)",
@@ -739,6 +741,7 @@ static enum err plan_words(const struct config *config, struct server_plan *plan
     }
     plan->secret_file = config->secret_file;
     plan->node.secret_file = config->secret_file;
+    plan->node.script_checks = config->enable_script_checks;
     plan->node.http_closed = config->secret_file != NULL && !config->insecure_clients;
     plan->access_log = text_is_off(bytes_of_str(config->access_log)) ? NULL : config->access_log;
     return ERR_OK;

@@ -57,6 +57,7 @@ struct config {
     bool peer_everywhere;    /* with a secret: on all addresses; peer_listen is what others dial */
     const char *secret_file; /* NULL: none */
     bool insecure_clients;
+    bool enable_script_checks;
     const char *loop;
     uint64_t edges;
     uint64_t election_priority; /* 100: as ready to lead as any node; 0: as reluctant as can be */

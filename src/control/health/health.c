@@ -7,6 +7,7 @@
 #include "level/level.h"
 #include "log/log.h"
 #include "mem/mem.h"
+#include "text/text.h"
 
 #include <stdio.h>
 #include <string.h>
@@ -66,20 +67,10 @@ static void end(void *self)
     fn(for_whom);
 }
 
-static void on_client_closed(struct http_client *client)
-{
-    struct health *health = CONTAINER_OF(client, struct health, client);
-    if (health->names != NULL) {
-        names_close(health->names, end, health);
-    } else {
-        end(health);
-    }
-}
-
 static void maybe_stopped(struct health *health)
 {
     if (health->stopping && health->objects == 0) {
-        http_client_close(&health->client, on_client_closed);
+        prober_close(health->prober, end, health);
     }
 }
 
@@ -91,7 +82,6 @@ void health_release(struct owned *owned)
         return;
     }
     struct health *health = owned->health;
-    health_probe_free(owned);
     mem_free(owned->id);
     mem_free(owned->instance_id);
     mem_free(owned->output);
@@ -117,7 +107,10 @@ static void let_go(struct owned *owned)
     health_note_unstored(owned, false);
     owned->gone = true;
     owned->under_way++;
-    health_probe_cancel(owned);
+    probe_stop(owned->probe);
+    if (owned->type == REGISTRY_CHECK_ALIAS) {
+        health_alias_remove(owned);
+    }
     health_release(owned);
 }
 
@@ -245,8 +238,8 @@ struct bytes health_shorten(const struct health *health, size_t max, struct byte
                             char dest[REGISTRY_OUTPUT_MAX + 1])
 {
     bool first = node_level(health->node) == LEVEL_FIRST;
-    size_t kept = max > 0 && max < OUTPUT_KEPT ? max : OUTPUT_KEPT;
-    size_t room = kept == OUTPUT_KEPT && !first ? REGISTRY_OUTPUT_MAX : kept;
+    size_t kept = max > 0 && max < PROBER_OUTPUT_KEPT ? max : PROBER_OUTPUT_KEPT;
+    size_t room = kept == PROBER_OUTPUT_KEPT && !first ? REGISTRY_OUTPUT_MAX : kept;
     if (output.len <= room) {
         return output;
     }
@@ -357,67 +350,61 @@ void health_touch(struct owned *owned)
 
 /* ---- following the table --------------------------------------------------------------------- */
 
-/* Of all that a probe sends, and where, and how long it waits. */
-static uint64_t probe_digest(const struct registry_check_def *def)
+/* What may change while it is run. The prober keeps to a limit of output itself. */
+static void take_limits(struct owned *owned, const struct registry_check *check)
 {
-    uint64_t digest = hash_bytes((struct hash_seed){def->timeout_ms, 0}, def->http);
-    digest = hash_bytes((struct hash_seed){digest, 0}, def->tcp);
-    digest = hash_bytes((struct hash_seed){digest, 0}, def->method);
-    digest =
-        hash_bytes((struct hash_seed){digest, (def->tcp_tls ? 1U : 0U) + (def->tls_any ? 2U : 0U)},
-                   def->tls_name);
-    digest = hash_bytes((struct hash_seed){digest, def->headers.count}, def->headers.items);
-    return hash_bytes((struct hash_seed){digest, def->stays ? 1 : 0}, def->body);
-}
-
-/* What may change while it is run. */
-static void take_thresholds(struct owned *owned, const struct registry_check *check)
-{
-    owned->success_needed = check->def.success_before_passing;
-    owned->failures_needed = check->def.failures_before_critical;
-    owned->warning_after = check->def.failures_before_warning;
-    owned->output_max = check->def.output_max;
+    owned->modify_index = check->modify_index;
+    owned->output_max = prober_runs(check->type) ? 0 : check->def.output_max;
 }
 
 static void take_definition(struct owned *owned, const struct registry_check *check)
 {
     owned->epoch = check->epoch;
     owned->type = check->type;
-    owned->interval_ms = check->def.interval_ms;
-    owned->timeout_ms = check->def.timeout_ms > 0 ? check->def.timeout_ms : 10000;
     owned->ttl_ms = check->def.ttl_ms;
     owned->reap_after_ms = check->def.deregister_critical_after_ms;
-    take_thresholds(owned, check);
-    owned->modify_index = check->modify_index;
-    owned->probe_digest = probe_digest(&check->def);
-    health_probe_free(owned);
-    health_probe_setup(owned, check);
+    take_limits(owned, check);
 }
 
 static bool same_definition(const struct owned *owned, const struct registry_check *check)
 {
     return owned->life == check->create_index && owned->epoch == check->epoch &&
-           owned->type == check->type && owned->interval_ms == check->def.interval_ms &&
-           owned->ttl_ms == check->def.ttl_ms &&
+           owned->type == check->type && owned->ttl_ms == check->def.ttl_ms &&
            owned->reap_after_ms == check->def.deregister_critical_after_ms &&
-           owned->probe_digest == probe_digest(&check->def);
+           (owned->probe == NULL || probe_is_like(owned->probe, check));
 }
 
-static void on_probe_time(struct loop_timer *timer)
+static void on_probed(void *self, enum registry_status status, struct bytes output)
 {
-    health_probe_start(CONTAINER_OF(timer, struct owned, timer));
+    (void)health_verdict(self, status, output, NULL, NULL);
 }
 
-static void start_check(struct owned *owned)
+/* A check that says it is local comes only from a node of the same machine. Of other names only a
+ * look-up shows that they lead to the loopback: the wrong one, unless all nodes share it. */
+static void start_probe(struct owned *owned, const struct registry_check *check)
 {
-    struct loop *loop = owned->health->loop;
+    const struct node_cfg *cfg = node_config(owned->health->node);
+    bool is_foreign = owned->node != cfg->id && check->type != REGISTRY_CHECK_SCRIPT &&
+                      !text_is_this_machine(registry_probed_host(check)) &&
+                      !text_is_this_machine(text_host_of(bytes_of_str(cfg->peer_addr)));
+    const struct probe_cfg probe = {
+        .check = check,
+        .may_run_script = cfg->script_checks && owned->node == cfg->id,
+        .not_here = is_foreign ? "The node that runs this check is not seen by the others" : NULL,
+        .on_verdict = on_probed,
+        .self = owned,
+    };
+    owned->probe = probe_start(owned->health->prober, &probe);
+}
+
+static void start_check(struct owned *owned, const struct registry_check *check)
+{
     if (owned->type == REGISTRY_CHECK_TTL) {
         health_touch(owned);
-    } else if (owned->type == REGISTRY_CHECK_HTTP || owned->type == REGISTRY_CHECK_TCP) {
-        /* Spread over a moment, so that a take-over of many checks is not a burst. */
-        uint64_t spread_ms = owned->interval_ms < 500 ? owned->interval_ms : 500;
-        clk_ns delay = CLK_MS(rnd_below(loop_rnd(loop), spread_ms + 1));
-        loop_timer_set(loop, &owned->timer, loop_now(loop) + delay, on_probe_time);
+    } else if (owned->type == REGISTRY_CHECK_ALIAS) {
+        health_alias_add(owned);
+    } else {
+        start_probe(owned, check);
     }
 }
 
@@ -441,7 +428,7 @@ static void add_check(struct health *health, const struct registry_check *check)
     owned->is_noted = !health_is_soft(health) && health_is_note(check->output); /* before a crash */
     owned->status = REGISTRY_PASSING;
     follow_status(owned, check->status);
-    start_check(owned);
+    start_check(owned, check);
     health_copy_to_log(owned);
 }
 
@@ -465,8 +452,10 @@ static void sync_check(struct health *health, const struct registry_check *check
         return;
     }
     if (owned->modify_index != check->modify_index) {
-        owned->modify_index = check->modify_index;
-        take_thresholds(owned, check);
+        take_limits(owned, check);
+        if (owned->probe != NULL) {
+            probe_adjust(owned->probe, check);
+        }
         health_copy_to_log(owned);
         if (health_is_soft(health) || (owned->under_way == 0 && !owned->is_noted)) {
             follow_status(owned, check->status); /* somebody else set it */
@@ -554,6 +543,7 @@ static void on_snapshot(struct node_reading *reading, enum err err,
         health->all_dirty = true;
         return;
     }
+    health_alias_look(health);
     struct list dirty;
     list_init(&dirty);
     struct list *link = NULL;
@@ -604,7 +594,7 @@ static void on_event(struct node_listener *listener, enum node_event event)
 static void on_edge(void *self)
 {
     struct health *health = self;
-    http_client_init(&health->client, health->loop, &HTTP_CLIENT_LIMITS_DEFAULT);
+    health->prober = prober_new(health->loop, health->trust);
     health->watch.changed = on_change;
     health->watch.group = CATALOG_GROUP;
     health->listener.event = on_event;
@@ -626,6 +616,7 @@ enum err health_start(struct node *node, struct tls_context *trust, struct healt
     health->loop = node_edge_loop(health->edge);
     map_init(&health->checks, 64);
     list_init(&health->dirty);
+    list_init(&health->aliases);
     health_lease_init(health);
     enum err err = node_edge_post(health->edge, on_edge, health);
     if (err != ERR_OK) {
@@ -652,9 +643,6 @@ static void on_edge_stop(void *self)
     }
     health->objects++; /* holds the memory while the checks go */
     drop_all(health);
-    if (health->names != NULL) {
-        names_give_up(health->names);
-    }
     health->objects--;
     maybe_stopped(health);
 }

@@ -2,7 +2,7 @@
  *
  * Place: control; the doors reach it through node_lease_renew and node_checks_again (node/node.h).
  *
- *   the catalog's checks --> owned checks --timer--> HTTP or TCP probe --> verdict --> soft map
+ *   the catalog's checks --> owned checks --> io/prober, or an alias  --> verdict --> soft map
  *   node_lease_renew, at any node ---------------------------------------> verdict --> soft map
  *
  * Invariants:
@@ -12,7 +12,7 @@
  *   3. At the first level verdicts are proposed instead, and leases are in their owner's memory.
  *      What is proposed names owner and epoch: after a take-over the former owner is refused.
  *
- * Deliberately absent: script, Docker and gRPC checks. */
+ * Deliberately absent: checks by Docker and of Windows services. */
 #ifndef HEALTH_HEALTH_H
 #define HEALTH_HEALTH_H
 

@@ -19,8 +19,8 @@ struct again {
 static enum err look_again(void *context, const struct registry_check *check)
 {
     struct owned *owned = health_find(context, check->node, check->id);
-    if (owned != NULL) {
-        health_probe_again(owned);
+    if (owned != NULL && owned->probe != NULL) {
+        probe_again(owned->probe);
     }
     return ERR_OK;
 }

@@ -1,7 +1,7 @@
 /* The health checker's inside: shared by the files of this directory only.
  *
  *   health.c        the owned checks: following the table, timers, verdicts, proposals
- *   health_probe.c  HTTP and TCP probes
+ *   health_alias.c  checks that follow other checks
  *   health_lease.c  renewals from clients of this node and of others
  *   health_soft.c   verdicts go to the soft map, and from there to the log
  *   health_again.c  what was registered again */
@@ -9,32 +9,10 @@
 #define HEALTH_HEALTH_PRIV_H
 
 #include "health/health.h"
-#include "http/http_client.h"
 #include "map/map.h"
-#include "names/names.h"
 #include "node/node_ext.h"
+#include "prober/prober.h"
 #include "registry/registry.h"
-
-enum {
-    HOST_MAX = 256,
-    OUTPUT_KEPT = 4096 /* bytes of a check's output, as Consul has it */
-};
-
-struct owned;
-
-/* Where a probe goes. */
-struct probe_target {
-    char host[HOST_MAX];
-    uint16_t port;
-    bool tls;
-    char *tls_name;   /* that the certificate must be for; owned */
-    char *path;       /* HTTP; owned */
-    char *host_field; /* HTTP, what Host says; owned */
-    struct net_addr addr;
-    struct net_addr other; /* where it may be reached when nobody listens at addr; or none */
-    bool elsewhere;        /* this probe has tried both */
-    clk_ns known_until;    /* the addresses, of a name */
-};
 
 struct owned {
     struct map_node by_key;
@@ -45,7 +23,6 @@ struct owned {
     uint64_t life;     /* its create index */
     uint64_t epoch;
     uint64_t modify_index;
-    uint64_t probe_digest; /* of its definition */
     enum registry_check_type type;
     enum registry_status status; /* as proposed or stored last */
     char *output;
@@ -54,45 +31,19 @@ struct owned {
     char *later;      /* a newer one that is stored when later_timer ends; owned */
     size_t later_len;
     struct loop_timer later_timer;
-    uint64_t interval_ms;
-    uint64_t timeout_ms;
     uint64_t ttl_ms;
     uint64_t reap_after_ms;
-    uint32_t success_needed;
-    uint32_t failures_needed;
-    uint32_t warning_after; /* failures; 0: none */
-    uint32_t output_max;    /* bytes; 0: OUTPUT_KEPT */
-    uint32_t successes;
-    uint32_t failures;
-    bool has_passed; /* or warned, since it is looked after here or was registered again */
-    char *url;       /* HTTP URL or TCP address, for messages */
-    enum http1_method method;
-    char method_name[REGISTRY_METHOD_MAX + 1];
-    struct http_field *fields;
-    size_t field_count;
-    char *body; /* of the request; owned */
-    size_t body_len;
-    bool stays;      /* no redirect is followed */
-    bool tls_any;    /* whatever the certificate is */
-    bool says_local; /* its host is localhost or the like */
-    struct probe_target target;
-    struct loop_timer timer;      /* next probe, or the TTL's end */
+    uint32_t output_max;          /* bytes; 0: PROBER_OUTPUT_KEPT */
+    struct probe *probe;          /* NULL: a TTL, or an alias */
+    struct list as_alias;         /* in health->aliases, if it is one */
+    struct loop_timer timer;      /* the TTL's end */
     struct loop_timer reap_timer; /* critical for too long */
     struct loop_timer copy_timer; /* health_copy_to_log */
     bool is_noted;                /* health_note_unstored */
     bool ttl_told;                /* the end of this TTL was proposed */
-    bool probing;
-    bool gone;          /* not ours any more: freed when nothing is under way */
-    uint32_t under_way; /* probes, proposals */
+    bool gone;                    /* not ours any more: freed when nothing is under way */
+    uint32_t under_way;           /* proposals, and who holds it for a moment */
     uint32_t proposals;
-    struct http_fetch fetch;
-    clk_ns answer_by; /* the end of all fetches of this probe */
-    char *moved_to;   /* path of a page that has moved; owned */
-    uint32_t moves;
-    struct conn conn;
-    char refusal[TLS_REASON_MAX]; /* of `conn` */
-    enum err connect_result;
-    struct names_ask lookup;
 };
 
 struct health {
@@ -100,7 +51,7 @@ struct health {
     struct tls_context *trust; /* of probes over TLS */
     struct node_edge *edge;
     struct loop *loop;
-    struct http_client client;
+    struct prober *prober;
     struct node_watch watch;
     struct node_listener listener;
     struct node_frame_handler frames;
@@ -108,13 +59,20 @@ struct health {
     struct map checks;
     struct list dirty; /* struct dirty_key */
     bool all_dirty;
-    struct names *names; /* made when the first one must be looked up */
+    struct list aliases; /* struct owned */
+    uint32_t alias_count;
+
+    struct alias_watch {
+        struct node_watch watch;
+        struct health *health;
+    } alias_watches[2]; /* while there are any */
+    struct loop_timer alias_timer;
     struct list remotes; /* renewals under way at other nodes */
     uint32_t remote_count;
     uint64_t next_remote;
     struct loop_timer remote_timer;
     uint32_t objects;      /* owned checks that are not freed yet */
-    _Atomic bool stopping; /* the names' thread looks, too */
+    _Atomic bool stopping; /* other threads look, too */
     void (*on_stopped)(void *self);
     void *on_stopped_self;
 };
@@ -152,13 +110,11 @@ void health_note_unstored(struct owned *owned, bool fails);
 /* Whether the catalog shows such a note in this output. */
 bool health_is_note(struct bytes output);
 
-/* health_probe.c */
-void health_probe_setup(struct owned *owned, const struct registry_check *check);
-void health_probe_free(struct owned *owned);
-void health_probe_start(struct owned *owned);
-void health_probe_cancel(struct owned *owned);
-/* Its service may be about to start: as if it had never passed. */
-void health_probe_again(struct owned *owned);
+/* health_alias.c */
+void health_alias_add(struct owned *owned);
+void health_alias_remove(struct owned *owned);
+/* Something that an alias may follow has changed. */
+void health_alias_look(struct health *health);
 
 /* health_lease.c */
 void health_lease_init(struct health *health);

@@ -54,6 +54,7 @@ enum {
     REGISTRY_HEADERS_MAX = 64,
     REGISTRY_HEADER_NAME_MAX = 128,
     REGISTRY_HEADER_VALUE_MAX = 8 * 1024,
+    REGISTRY_ARGS_BYTES_MAX = 64 * 1024, /* a script's command line */
     REGISTRY_WEIGHT_MAX = 65535,
     REGISTRY_MODES_MAX = 65536, /* services with a mode of their own */
 };
@@ -82,7 +83,12 @@ enum registry_check_type {
     REGISTRY_CHECK_NONE = 1, /* set by hand or by the system (maintenance) */
     REGISTRY_CHECK_TTL = 2,
     REGISTRY_CHECK_HTTP = 3,
-    REGISTRY_CHECK_TCP = 4
+    REGISTRY_CHECK_TCP = 4,
+    REGISTRY_CHECK_UDP = 5, /* from level 2 on, as all below */
+    REGISTRY_CHECK_GRPC = 6,
+    REGISTRY_CHECK_H2PING = 7,
+    REGISTRY_CHECK_SCRIPT = 8,
+    REGISTRY_CHECK_ALIAS = 9 /* as bad as the checks of another instance, or of a node */
 };
 
 /* Who registered it: whose document it is. */
@@ -121,7 +127,7 @@ const char *registry_mode_name(enum registry_mode mode);
 const char *registry_status_name(enum registry_status status);
 /* False for anything else than the three names. */
 bool registry_status_parse(struct bytes name, enum registry_status *ret_status);
-/* "", "ttl", "http", "tcp" (Consul's Type field); borrowed for ever. */
+/* "", "ttl", "http", ... (Consul's Type field); borrowed for ever. */
 const char *registry_check_type_name(enum registry_check_type type);
 
 /* "http://[user[:password]@]host[:port][/path][?query][#fragment]", or https (RFC 3986 section
@@ -135,7 +141,7 @@ struct registry_url {
     struct bytes path; /* with the query; it may lack its slash */
 };
 
-/* The host that an HTTP or TCP check asks, without brackets; empty: there is none. */
+/* The host that a check asks, without brackets; empty: there is none. */
 struct bytes registry_probed_host(const struct registry_check *check);
 /* False: not such a URL. */
 bool registry_url_split(struct bytes text, struct registry_url *ret_url);
@@ -200,6 +206,10 @@ struct registry_instance {
     /* Who has registered it as it is; empty: not known, or at the first level. Unless the command
      * names somebody, apply takes its principal. */
     struct bytes who;
+    /* What Consul's clients say for a mesh, and read back; nothing here acts on it. Level 2. */
+    struct bytes socket_path;
+    struct bytes proxy; /* an object of JSON; empty: none */
+    bool is_native;
     /* Of Eureka's alone: */
     enum registry_state said;
     uint64_t lease_ms; /* it goes when no heartbeat comes for so long; > 0 */
@@ -210,6 +220,11 @@ struct registry_instance {
     uint64_t create_index; /* set by apply, as the next */
     uint64_t modify_index;
 };
+
+static inline bool registry_says_mesh(const struct registry_instance *instance)
+{
+    return instance->socket_path.len > 0 || instance->proxy.len > 0 || instance->is_native;
+}
 
 /* How a check is run; 0 and empty: not given. */
 struct registry_check_def {
@@ -228,9 +243,13 @@ struct registry_check_def {
     bool stays;                       /* HTTP: a redirect is not followed */
     uint32_t failures_before_warning; /* 0: no warning on the way to critical */
     uint32_t output_max;              /* bytes; 0: 4096 */
-    bool tcp_tls;                     /* TCP: the handshake of TLS belongs to it */
+    bool tcp_tls;                     /* TCP, gRPC, H2PING: inside of TLS */
     bool tls_any;                     /* whatever certificate the server shows */
     struct bytes tls_name;            /* that it must be for; empty: the host that is asked */
+    struct bytes target;              /* UDP, H2PING: "host:port"; gRPC: "host:port[/service]" */
+    struct registry_list args;        /* of a script, as tags; the first is the program */
+    struct bytes alias_node;          /* its name; empty: the check's own */
+    struct bytes alias_service;       /* an instance's id there; empty: the node itself */
 };
 
 struct registry_check {

@@ -8,10 +8,14 @@
  *             tagged count varint, {tag, address blobs, port u16} | document blob
  *             of Eureka's also: state u8 | lease, dirty varints
  *             with ORIGIN_WITH_WHO in the origin (level 2) also: who blob
+ *             with ORIGIN_WITH_MESH (level 2) also: socket path, proxy blobs | native u8
  *   check:    id, name, notes blobs | type u8 | status u8 | output blob | interval, timeout, ttl,
  *             deregister after, success before passing, failures before critical varints |
  *             http, method, tcp blobs | header count varint, {key, value} blobs
- *             of version 2 also: body blob | stays u8 | failures before warning, output max varints
+ *             of version 2 also: body blob | stays u8 | failures before warning, output max
+ *             varints | TLS, any certificate u8 | server name blob
+ *             of the types after TCP also: target blob | argument count varint, blobs |
+ *             alias node, alias service blobs
  *
  *   instance row: version u8 | node u32 | create u64 | modify u64 | instance
  *                 version 1, or 2 for one that is apart
@@ -24,6 +28,7 @@
 
 enum {
     ORIGIN_WITH_WHO = 0x80,
+    ORIGIN_WITH_MESH = 0x40,
     ROW_VERSION = 1,
     ROW_VERSION_2 = 2
 };
@@ -160,7 +165,8 @@ void registry_instance_write(struct writer *w, const struct registry_instance *i
     write_u32(w, instance->weight_passing);
     write_u32(w, instance->weight_warning);
     write_u8(w, instance->enable_tag_override ? 1 : 0);
-    write_u8(w, (uint8_t)(instance->origin | (instance->who.len > 0 ? ORIGIN_WITH_WHO : 0)));
+    write_u8(w, (uint8_t)(instance->origin | (instance->who.len > 0 ? ORIGIN_WITH_WHO : 0) |
+                          (registry_says_mesh(instance) ? ORIGIN_WITH_MESH : 0)));
     write_blob(w, instance->kind);
     write_list(w, &instance->tags);
     write_list(w, &instance->meta);
@@ -173,6 +179,11 @@ void registry_instance_write(struct writer *w, const struct registry_instance *i
     }
     if (instance->who.len > 0) {
         write_blob(w, instance->who);
+    }
+    if (registry_says_mesh(instance)) {
+        write_blob(w, instance->socket_path);
+        write_blob(w, instance->proxy);
+        write_u8(w, instance->is_native ? 1 : 0);
     }
 }
 
@@ -190,6 +201,8 @@ void registry_instance_read(struct reader *r, uint8_t version,
     uint8_t origin = read_u8(r);
     bool with_who = version > 1 && (origin & ORIGIN_WITH_WHO) != 0;
     origin = with_who ? (uint8_t)(origin - ORIGIN_WITH_WHO) : origin;
+    bool with_mesh = version > 1 && (origin & ORIGIN_WITH_MESH) != 0;
+    origin = with_mesh ? (uint8_t)(origin - ORIGIN_WITH_MESH) : origin;
     if (origin == 0 ||
         origin > (version > 1 ? REGISTRY_ORIGIN_ZOOKEEPER : REGISTRY_ORIGIN_CONSUL)) {
         fail(r);
@@ -205,13 +218,17 @@ void registry_instance_read(struct reader *r, uint8_t version,
     instance->lease_ms = leased ? read_varint(r) : 0;
     instance->dirty_ms = leased ? read_varint(r) : 0;
     instance->who = with_who ? read_any(r) : (struct bytes){NULL, 0};
+    instance->socket_path = with_mesh ? read_any(r) : (struct bytes){NULL, 0};
+    instance->proxy = with_mesh ? read_any(r) : (struct bytes){NULL, 0};
+    instance->is_native = with_mesh && read_bool(r);
 }
 
 bool registry_check_says_more(const struct registry_check *check)
 {
     const struct registry_check_def *def = &check->def;
     return def->body.len > 0 || def->stays || def->failures_before_warning > 0 ||
-           def->output_max > 0 || def->tcp_tls || def->tls_any || def->tls_name.len > 0;
+           def->output_max > 0 || def->tcp_tls || def->tls_any || def->tls_name.len > 0 ||
+           check->type > REGISTRY_CHECK_TCP;
 }
 
 void registry_check_write(struct writer *w, const struct registry_check *check, uint8_t version)
@@ -241,6 +258,12 @@ void registry_check_write(struct writer *w, const struct registry_check *check, 
         write_u8(w, check->def.tls_any ? 1 : 0);
         write_blob(w, check->def.tls_name);
     }
+    if (check->type > REGISTRY_CHECK_TCP) {
+        write_blob(w, check->def.target);
+        write_list(w, &check->def.args);
+        write_blob(w, check->def.alias_node);
+        write_blob(w, check->def.alias_service);
+    }
 }
 
 void registry_check_read(struct reader *r, uint8_t version, struct registry_check *ret_check)
@@ -251,7 +274,8 @@ void registry_check_read(struct reader *r, uint8_t version, struct registry_chec
     check->notes = read_any(r);
     uint8_t type = read_u8(r);
     uint8_t status = read_u8(r);
-    if (type < REGISTRY_CHECK_NONE || type > REGISTRY_CHECK_TCP || status < REGISTRY_PASSING ||
+    uint8_t last = version > 1 ? REGISTRY_CHECK_ALIAS : REGISTRY_CHECK_TCP;
+    if (type < REGISTRY_CHECK_NONE || type > last || status < REGISTRY_PASSING ||
         status > REGISTRY_CRITICAL) {
         fail(r);
     }
@@ -275,6 +299,11 @@ void registry_check_read(struct reader *r, uint8_t version, struct registry_chec
     check->def.tcp_tls = version > 1 && read_bool(r);
     check->def.tls_any = version > 1 && read_bool(r);
     check->def.tls_name = version > 1 ? read_any(r) : (struct bytes){NULL, 0};
+    bool more = type > REGISTRY_CHECK_TCP;
+    check->def.target = more ? read_any(r) : (struct bytes){NULL, 0};
+    check->def.args = more ? read_list(r, 1, 0) : (struct registry_list){.count = 0};
+    check->def.alias_node = more ? read_any(r) : (struct bytes){NULL, 0};
+    check->def.alias_service = more ? read_any(r) : (struct bytes){NULL, 0};
     check->apart = false;
 }
 

@@ -83,6 +83,16 @@ const char *registry_check_type_name(enum registry_check_type type)
         return "http";
     case REGISTRY_CHECK_TCP:
         return "tcp";
+    case REGISTRY_CHECK_UDP:
+        return "udp";
+    case REGISTRY_CHECK_GRPC:
+        return "grpc";
+    case REGISTRY_CHECK_H2PING:
+        return "h2ping";
+    case REGISTRY_CHECK_SCRIPT:
+        return "script";
+    case REGISTRY_CHECK_ALIAS:
+        return "alias";
     default:
         return "unknown";
     }
@@ -130,6 +140,7 @@ enum limit {
     LIMIT_URL,
     LIMIT_METHOD,
     LIMIT_BODY,
+    LIMIT_ARGS,
     LIMIT_HEADERS,
     LIMIT_HEADER_NAME,
     LIMIT_HEADER_VALUE
@@ -160,6 +171,7 @@ static const struct {
     [LIMIT_URL] = {2048, REGISTRY_URL_MAX, "a check's URL has at most 2048 bytes"},
     [LIMIT_METHOD] = {16, REGISTRY_METHOD_MAX, "a check's method has at most 16 bytes"},
     [LIMIT_BODY] = {0, REGISTRY_BODY_MAX, "a check's body has at most 65536 bytes (none at level 1)"},
+    [LIMIT_ARGS] = {0, REGISTRY_ARGS_BYTES_MAX, "a script's arguments have at most 65536 bytes"},
     [LIMIT_HEADERS] = {16, REGISTRY_HEADERS_MAX, "a check has at most 64 headers (16 at level 1)"},
     [LIMIT_HEADER_NAME] = {128, REGISTRY_HEADER_NAME_MAX, "the name of a check's header has at most 128 bytes"},
     [LIMIT_HEADER_VALUE] = {512, REGISTRY_HEADER_VALUE_MAX, "the value of a check's header has at most 8192 bytes (512 at level 1)"},
@@ -194,6 +206,8 @@ static const char *instance_size_fault(const struct registry_instance *i, uint32
     hold(&sizes, LIMIT_WEIGHT, i->weight_warning);
     hold(&sizes, LIMIT_KIND, i->kind.len);
     hold(&sizes, LIMIT_DOCUMENT, i->document.len);
+    hold(&sizes, LIMIT_DOCUMENT, i->proxy.len);
+    hold(&sizes, LIMIT_ADDRESS, i->socket_path.len);
     struct registry_list list = i->tags;
     struct bytes tag;
     while (sizes.fault == NULL && registry_tag_next(&list, &tag)) {
@@ -227,6 +241,10 @@ static const char *check_size_fault(const struct registry_check *c, uint32_t lev
     hold(&sizes, LIMIT_METHOD, c->def.method.len);
     hold(&sizes, LIMIT_ADDRESS, c->def.tcp.len);
     hold(&sizes, LIMIT_ADDRESS, c->def.tls_name.len);
+    hold(&sizes, LIMIT_URL, c->def.target.len);
+    hold(&sizes, LIMIT_ARGS, c->def.args.items.len);
+    hold(&sizes, LIMIT_ADDRESS, c->def.alias_node.len);
+    hold(&sizes, LIMIT_ID, c->def.alias_service.len);
     hold(&sizes, LIMIT_BODY, c->def.body.len);
     hold(&sizes, LIMIT_HEADERS, c->def.headers.count);
     struct registry_list list = c->def.headers;
@@ -249,6 +267,9 @@ static const char *origin_fault(const struct registry_instance *i, uint32_t leve
 {
     if (i->who.len > (level == LEVEL_FIRST ? 0 : REGISTRY_WHO_MAX)) {
         return "who has registered it cannot be kept";
+    }
+    if (level == LEVEL_FIRST && registry_says_mesh(i)) {
+        return "what it says for a mesh cannot be kept";
     }
     if (i->origin == REGISTRY_ORIGIN_CONSUL) {
         return NULL;
@@ -311,6 +332,21 @@ enum err registry_instance_check(const struct registry_instance *instance, uint3
     return err;
 }
 
+static const char *script_fault(const struct registry_check_def *def)
+{
+    struct registry_list args = def->args;
+    struct bytes arg;
+    if (!registry_tag_next(&args, &arg) || arg.len == 0) {
+        return "a script check needs a program";
+    }
+    do {
+        if (bytes_find(arg, 0) < arg.len) {
+            return "a script's arguments may not have a zero byte";
+        }
+    } while (registry_tag_next(&args, &arg));
+    return def->interval_ms > 0 ? NULL : "a script check needs an interval above zero";
+}
+
 static const char *definition_fault(const struct registry_check *c)
 {
     const struct registry_check_def *def = &c->def;
@@ -333,6 +369,20 @@ static const char *definition_fault(const struct registry_check *c)
             return "a TCP check needs an address without blanks";
         }
         return def->interval_ms > 0 ? NULL : "a TCP check needs an interval above zero";
+    case REGISTRY_CHECK_UDP:
+    case REGISTRY_CHECK_GRPC:
+    case REGISTRY_CHECK_H2PING:
+        if (def->target.len == 0 || !no_blanks(def->target)) {
+            return "a UDP, gRPC or H2PING check needs an address without blanks";
+        }
+        return def->interval_ms > 0 ? NULL : "such a check needs an interval above zero";
+    case REGISTRY_CHECK_SCRIPT:
+        return script_fault(def);
+    case REGISTRY_CHECK_ALIAS:
+        return def->alias_node.len + def->alias_service.len > 0 && no_controls(def->alias_node) &&
+                       no_controls(def->alias_service)
+                   ? NULL
+                   : "an alias check needs a node or a service, without control characters";
     default:
         return "the type of the check is not known";
     }
@@ -368,7 +418,9 @@ enum err registry_check_check(const struct registry_check *check, uint32_t level
     const char *fault = check_size_fault(check, level);
     enum err err = ERR_TOO_LARGE;
     if (fault == NULL) {
-        fault = check_form_fault(check);
+        fault = level == LEVEL_FIRST && check->type > REGISTRY_CHECK_TCP
+                    ? "this kind of check begins with level 2"
+                    : check_form_fault(check);
         err = ERR_BAD_INPUT;
     }
     if (fault == NULL) {

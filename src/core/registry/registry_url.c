@@ -33,6 +33,9 @@ bool registry_url_split(struct bytes text, struct registry_url *ret_url)
 struct bytes registry_probed_host(const struct registry_check *check)
 {
     struct registry_url url = {.authority = check->def.tcp};
+    if (check->type > REGISTRY_CHECK_TCP) {
+        url.authority = bytes_of(check->def.target.data, bytes_find(check->def.target, '/'));
+    }
     if (check->type == REGISTRY_CHECK_HTTP && !registry_url_split(check->def.http, &url)) {
         return (struct bytes){NULL, 0};
     }

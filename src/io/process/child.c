@@ -248,7 +248,7 @@ enum err process_spawn(struct process *process, struct loop *loop, const struct 
                                   .parent = getpid(),
                                   .error_fd = fds[1],
                                   .null_fd = fds[2],
-                                  .output_fd = fds[3]};
+                                  .output_fd = spec->output_fd > 0 ? spec->output_fd : fds[3]};
         err = spawn_with(process, &plan, fds, note);
     }
     close_all(fds, 4);

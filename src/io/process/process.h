@@ -21,6 +21,8 @@ struct process_spec {
     const char *work_dir;
     /* Standard output and error are appended to it (created 0600); NULL: inherited. */
     const char *output_path;
+    /* Above 0: they go to this descriptor instead, which stays the caller's. */
+    int output_fd;
     /* SIGKILL to the child when the thread that started it ends (PR_SET_PDEATHSIG). */
     bool die_with_parent;
     /* A child not of this process but of its parent, which may be a supervisor that must hear of

@@ -54,8 +54,8 @@ static uint32_t next_alive(const struct catalog *c, uint32_t dead, const struct 
  * away. */
 static bool probes_machine_of(const struct registry_check *check, const struct member *member)
 {
-    if (check->type != REGISTRY_CHECK_HTTP && check->type != REGISTRY_CHECK_TCP) {
-        return false;
+    if (check->type == REGISTRY_CHECK_TTL || check->type >= REGISTRY_CHECK_SCRIPT) {
+        return check->type == REGISTRY_CHECK_SCRIPT;
     }
     struct bytes host = registry_probed_host(check);
     return text_is_this_machine(host) || bytes_eq_nocase(host, member_host(member)) ||
@@ -80,7 +80,7 @@ static uint32_t owner_of(const struct catalog *c, const struct registry_check *c
         return next_alive(c, node % MEMBER_COUNT_MAX, NULL); /* no machine is known as its */
     }
     struct bytes host = member_host(&member);
-    uint32_t neighbour = next_alive(c, node, &host);
+    uint32_t neighbour = check->type == REGISTRY_CHECK_SCRIPT ? 0 : next_alive(c, node, &host);
     if (neighbour != 0) {
         return neighbour;
     }

@@ -105,6 +105,7 @@ struct node_cfg {
      * initial members above are none (peer_count 0). */
     uint32_t join_count;
     char joins[NODE_JOINS_MAX][NODE_ADDR_MAX];
+    bool script_checks;  /* checks that were registered may start programs here */
     bool worker;         /* joining: it shall never vote */
     bool tended;         /* control/members runs: see node_is_young */
     uint32_t edge_count; /* 0: cores - 1, at least 1 */

@@ -4,8 +4,10 @@
  * is Consul's; limits and forms are the registry's (registry_instance_check,
  * registry_check_check). */
 #include "check/check.h"
+#include "consul/consul_mesh.h"
 #include "consul/consul_priv.h"
 #include "level/level.h"
+#include "prober/prober.h"
 
 #define COUNT_OF(array) (sizeof(array) / sizeof((array)[0]))
 
@@ -34,8 +36,8 @@ static enum err settle(struct arena *arena, enum err err, struct buf *from,
     return err;
 }
 
-static enum err decode_tags(const json_t *array, struct arena *arena, struct registry_list *tags,
-                            struct err_note *note)
+static enum err decode_strings(const json_t *array, const char *name, struct arena *arena,
+                               struct registry_list *tags, struct err_note *note)
 {
     struct buf items;
     enum err err = ERR_OK;
@@ -43,7 +45,7 @@ static enum err decode_tags(const json_t *array, struct arena *arena, struct reg
     for (size_t i = 0; err == ERR_OK && i < json_array_size(array); i++) {
         const json_t *tag = json_array_get(array, i);
         err = json_is_string(tag) ? registry_tag_add(tags, web_json_text(tag), &items)
-                                  : err_note_set(note, ERR_BAD_INPUT, "Tags must be strings");
+                                  : err_note_set(note, ERR_BAD_INPUT, "%s must be strings", name);
     }
     return settle(arena, err, &items, tags);
 }
@@ -125,35 +127,32 @@ struct check_fields {
     struct bytes check_id;
     struct bytes status;
     const json_t *header;
-    const json_t *foreign[10]; /* kinds of checks that are not built */
-};
-
-/* In the order of check_fields.foreign. */
-static const char *const foreign_kinds[] = {
-    "script", "script",      "script", "Docker", "gRPC",
-    "UDP",    "HTTP/2 ping", "alias",  "alias",  "OS service",
+    const json_t *args;
+    const json_t *script_args;
+    struct bytes udp;
+    struct bytes grpc;
+    struct bytes h2ping;
+    bool grpc_tls;
+    bool h2ping_tls;
+    struct bytes script; /* this and the next two are not built */
+    struct bytes docker;
+    struct bytes os_service;
 };
 
 /* Clients send every field they know, empty ones too. */
-static bool says_something(const json_t *value)
-{
-    if (json_is_string(value)) {
-        return json_string_length(value) > 0;
-    }
-    return json_is_array(value) ? json_array_size(value) > 0 : value != NULL;
-}
-
 static enum err refuse_foreign(const struct check_fields *fields, struct err_note *note)
 {
-    const char *kind = NULL;
-    for (size_t i = 0; kind == NULL && i < COUNT_OF(foreign_kinds); i++) {
-        kind = says_something(fields->foreign[i]) ? foreign_kinds[i] : NULL;
+    if (fields->docker.len > 0 || fields->os_service.len > 0) {
+        return err_note_set(note, ERR_BAD_INPUT,
+                            "%s checks are not built into Flotilla: a script check (Args) can ask "
+                            "the same",
+                            fields->docker.len > 0 ? "Docker" : "OS service");
     }
-    return kind == NULL ? ERR_OK
-                        : err_note_set(note, ERR_BAD_INPUT,
-                                       "%s checks are not built into this version of Flotilla: use "
-                                       "TTL, HTTP or TCP",
-                                       kind);
+    return fields->script.len == 0
+               ? ERR_OK
+               : err_note_set(
+                     note, ERR_BAD_INPUT,
+                     "Script is gone since Consul 1.1: give program and arguments as Args");
 }
 
 static enum err add_header(struct registry_list *headers, const char *name, const json_t *value,
@@ -197,30 +196,49 @@ static enum err check_http(const struct registry_check_def *def, struct err_note
                               "HTTP checks need a URL that begins with http:// or https://");
 }
 
-/* The type follows from what is given. */
-static enum err decide_type(struct registry_check *check, struct err_note *note)
+/* The type follows from what is given; the texts are Consul's. */
+static enum err decide_type(struct registry_check *check, const struct check_fields *found,
+                            struct err_note *note)
 {
-    const struct registry_check_def *def = &check->def;
-    bool http = def->http.len > 0;
-    bool tcp = def->tcp.len > 0;
-    bool ttl = def->ttl_ms > 0;
-    if ((http ? 1 : 0) + (tcp ? 1 : 0) + (ttl ? 1 : 0) > 1) {
+    struct registry_check_def *def = &check->def;
+    const size_t given[] = {
+        [REGISTRY_CHECK_TTL] = def->ttl_ms > 0 ? 1 : 0,
+        [REGISTRY_CHECK_HTTP] = def->http.len,
+        [REGISTRY_CHECK_TCP] = def->tcp.len,
+        [REGISTRY_CHECK_UDP] = found->udp.len,
+        [REGISTRY_CHECK_GRPC] = found->grpc.len,
+        [REGISTRY_CHECK_H2PING] = found->h2ping.len,
+        [REGISTRY_CHECK_SCRIPT] = def->args.count,
+        [REGISTRY_CHECK_ALIAS] = def->alias_node.len + def->alias_service.len,
+    };
+    for (size_t type = REGISTRY_CHECK_TTL; type < COUNT_OF(given); type++) {
+        if (given[type] > 0 && check->type != REGISTRY_CHECK_NONE) {
+            return err_note_set(note, ERR_BAD_INPUT, "a check is of one kind, not %s and %s",
+                                registry_check_type_name(check->type),
+                                registry_check_type_name((enum registry_check_type)type));
+        }
+        check->type = given[type] > 0 ? (enum registry_check_type)type : check->type;
+    }
+    if (check->type == REGISTRY_CHECK_NONE) {
         return err_note_set(note, ERR_BAD_INPUT,
-                            "a check is one of TTL, HTTP and TCP, not several");
+                            "TTL must be > 0 for TTL checks; others need an Interval and HTTP, "
+                            "TCP, UDP, GRPC, H2PING or Args, or are an alias");
     }
-    if (ttl) {
-        check->type = REGISTRY_CHECK_TTL;
-        return ERR_OK;
+    if (check->type == REGISTRY_CHECK_ALIAS && def->interval_ms > 0) {
+        return err_note_set(note, ERR_BAD_INPUT, "Interval cannot be set for Alias checks");
     }
-    if (!http && !tcp) {
+    if (prober_runs(check->type) && def->interval_ms == 0) {
         return err_note_set(note, ERR_BAD_INPUT,
-                            "a check needs a TTL, or an Interval and HTTP or TCP");
+                            "Interval must be > 0 for Script, HTTP, H2PING, TCP or UDP checks");
     }
-    check->type = http ? REGISTRY_CHECK_HTTP : REGISTRY_CHECK_TCP;
-    if (def->interval_ms == 0) {
-        return err_note_set(note, ERR_BAD_INPUT, "Interval must be > 0 for HTTP and TCP checks");
+    if (check->type == REGISTRY_CHECK_GRPC || check->type == REGISTRY_CHECK_H2PING) {
+        bool is_grpc = check->type == REGISTRY_CHECK_GRPC;
+        def->target = is_grpc ? found->grpc : found->h2ping;
+        def->tcp_tls = is_grpc ? found->grpc_tls : found->h2ping_tls;
+    } else {
+        def->target = found->udp;
     }
-    return http ? check_http(def, note) : ERR_OK;
+    return check->type == REGISTRY_CHECK_HTTP ? check_http(def, note) : ERR_OK;
 }
 
 static enum err decode_status(struct bytes status, struct registry_check *check,
@@ -237,7 +255,7 @@ static enum err decode_status(struct bytes status, struct registry_check *check,
 enum err consul_decode_check(const json_t *object, bool run, struct arena *arena,
                              struct registry_check *check, struct err_note *note)
 {
-    struct check_fields found = {.id = {NULL, 0}};
+    struct check_fields found = {.h2ping_tls = true};
     struct registry_check_def *def = &check->def;
     const struct web_field fields[] = {
         {"id", WEB_STRING, &found.id},
@@ -264,16 +282,18 @@ enum err consul_decode_check(const json_t *object, bool run, struct arena *arena
         {"successbeforepassing", WEB_COUNT, &def->success_before_passing},
         {"failuresbeforewarning", WEB_COUNT, &def->failures_before_warning},
         {"failuresbeforecritical", WEB_COUNT, &def->failures_before_critical},
-        {"args", WEB_ANY, &found.foreign[0]},
-        {"scriptargs", WEB_ANY, &found.foreign[1]},
-        {"script", WEB_ANY, &found.foreign[2]},
-        {"dockercontainerid", WEB_ANY, &found.foreign[3]},
-        {"grpc", WEB_ANY, &found.foreign[4]},
-        {"udp", WEB_ANY, &found.foreign[5]},
-        {"h2ping", WEB_ANY, &found.foreign[6]},
-        {"aliasservice", WEB_ANY, &found.foreign[7]},
-        {"aliasnode", WEB_ANY, &found.foreign[8]},
-        {"osservice", WEB_ANY, &found.foreign[9]},
+        {"args", WEB_ARRAY, &found.args},
+        {"scriptargs", WEB_ARRAY, &found.script_args},
+        {"udp", WEB_STRING, &found.udp},
+        {"grpc", WEB_STRING, &found.grpc},
+        {"grpcusetls", WEB_BOOL, &found.grpc_tls},
+        {"h2ping", WEB_STRING, &found.h2ping},
+        {"h2pingusetls", WEB_BOOL, &found.h2ping_tls},
+        {"aliasservice", WEB_STRING, &def->alias_service},
+        {"aliasnode", WEB_STRING, &def->alias_node},
+        {"script", WEB_STRING, &found.script},
+        {"dockercontainerid", WEB_STRING, &found.docker},
+        {"osservice", WEB_STRING, &found.os_service},
     };
     *check = (struct registry_check){.type = REGISTRY_CHECK_NONE};
     enum err err = web_json_fields(object, fields, COUNT_OF(fields), note);
@@ -288,7 +308,11 @@ enum err consul_decode_check(const json_t *object, bool run, struct arena *arena
     if (err == ERR_OK && found.header != NULL) {
         err = decode_headers(found.header, arena, &def->headers, note);
     }
-    return err == ERR_OK && run ? decide_type(check, note) : err;
+    if (err == ERR_OK && run) {
+        const json_t *args = json_array_size(found.args) > 0 ? found.args : found.script_args;
+        err = decode_strings(args, "Args", arena, &def->args, note);
+    }
+    return err == ERR_OK && run ? decide_type(check, &found, note) : err;
 }
 
 enum err consul_fit_level(struct registry_check *check, uint32_t level, struct err_note *note)
@@ -297,6 +321,11 @@ enum err consul_fit_level(struct registry_check *check, uint32_t level, struct e
     struct registry_url url = {.tls = false};
     if (level > LEVEL_FIRST) {
         return ERR_OK;
+    }
+    if (check->type > REGISTRY_CHECK_TCP) {
+        return err_note_set(note, ERR_BAD_INPUT,
+                            "%s checks begin when all nodes can run them: flotilla members level",
+                            registry_check_type_name(check->type));
     }
     if (def->tcp_tls || (registry_url_split(def->http, &url) && url.tls)) {
         return err_note_set(note, ERR_BAD_INPUT,
@@ -319,12 +348,6 @@ static enum err add_check(struct consul_registration *registration, const json_t
 {
     struct registry_check *check = &registration->checks[registration->check_count];
     enum err err = consul_decode_check(object, true, registration->arena, check, note);
-    for (uint32_t i = 0; err == ERR_OK && check->id.len > 0 && i < registration->check_count; i++) {
-        if (bytes_eq(registration->checks[i].id, check->id)) {
-            err = err_note_set(note, ERR_BAD_INPUT, "two checks have the ID \"%.*s\"",
-                               BYTES_PRINT(check->id));
-        }
-    }
     if (err == ERR_OK) {
         err = consul_fit_level(check, registration->level, note);
     }
@@ -345,6 +368,23 @@ static enum err add_check(struct consul_registration *registration, const json_t
     return ERR_OK;
 }
 
+/* Of those with one ID the last one counts, as in Consul. */
+static void drop_replaced_checks(struct consul_registration *registration)
+{
+    struct registry_check *checks = registration->checks;
+    uint32_t count = registration->check_count;
+    registration->check_count = 0;
+    for (uint32_t i = 0; i < count; i++) {
+        bool is_replaced = false;
+        for (uint32_t later = i + 1; checks[i].id.len > 0 && later < count; later++) {
+            is_replaced = is_replaced || bytes_eq(checks[i].id, checks[later].id);
+        }
+        if (!is_replaced) {
+            checks[registration->check_count++] = checks[i];
+        }
+    }
+}
+
 static enum err add_checks(struct consul_registration *registration, const json_t *one,
                            const json_t *several, struct err_note *note)
 {
@@ -362,6 +402,9 @@ static enum err add_checks(struct consul_registration *registration, const json_
     }
     for (size_t i = 0; err == ERR_OK && i < json_array_size(several); i++) {
         err = add_check(registration, json_array_get(several, i), note);
+    }
+    if (err == ERR_OK) {
+        drop_replaced_checks(registration);
     }
     return err;
 }
@@ -421,7 +464,7 @@ enum err consul_decode_service(const json_t *root, struct consul_registration *r
     instance->service = instance->service.len == 0 ? service : instance->service;
     instance->id = instance->id.len == 0 ? instance->service : instance->id;
     if (err == ERR_OK) {
-        err = decode_tags(tags, registration->arena, &instance->tags, note);
+        err = decode_strings(tags, "Tags", registration->arena, &instance->tags, note);
     }
     if (err == ERR_OK) {
         err = decode_meta(meta, registration->arena, &instance->meta, note);
@@ -431,6 +474,9 @@ enum err consul_decode_service(const json_t *root, struct consul_registration *r
     }
     if (err == ERR_OK) {
         err = decode_weights(weights, instance, note);
+    }
+    if (err == ERR_OK) {
+        err = consul_decode_mesh(root, registration, note);
     }
     if (err == ERR_OK) {
         err = judge_instance(instance, registration->level, note);

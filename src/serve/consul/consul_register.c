@@ -94,6 +94,21 @@ static uint32_t writable_node_of(const struct web_ask *ask, struct bytes id, boo
     return node == 0 || consul_refuse_id(ask, node, id, of_check, ACCESS_WRITE) ? 0 : node;
 }
 
+/* The node that would run a script looks at its own flag, too. True: refused. */
+static bool refuse_scripts(const struct web_ask *ask, const struct registry_check *checks,
+                           uint32_t count)
+{
+    for (uint32_t i = 0; i < count && !consul_cfg(ask)->script_checks; i++) {
+        if (checks[i].type == REGISTRY_CHECK_SCRIPT) {
+            web_refuse_status(ask->door, ask->http, 500, "scripts_disabled",
+                              "Scripts are disabled on this agent from remote calls; to enable, "
+                              "configure 'enable_script_checks' to true");
+            return true;
+        }
+    }
+    return false;
+}
+
 /* ---- services -------------------------------------------------------------------------------- */
 
 static void propose_registration(const struct web_ask *ask,
@@ -143,7 +158,8 @@ void consul_service_register(const struct web_ask *ask)
         const struct registry_instance *instance = &registration.instance;
         if (!consul_refuse_registration(ask, instance) &&
             !consul_refuse_checks(ask, instance->node, instance->id, registration.checks,
-                                  registration.check_count)) {
+                                  registration.check_count) &&
+            !refuse_scripts(ask, registration.checks, registration.check_count)) {
             propose_registration(ask, &registration);
         }
     } else {
@@ -286,8 +302,9 @@ void consul_check_register(const struct web_ask *ask)
                                  bytes_of_str(consul_cfg(ask)->name))) {
         check.node = 0;
     }
-    bool refused =
-        check.node == 0 || consul_refuse_checks(ask, check.node, check.instance_id, &check, 1);
+    bool refused = check.node == 0 ||
+                   consul_refuse_checks(ask, check.node, check.instance_id, &check, 1) ||
+                   refuse_scripts(ask, &check, 1);
     struct agent_write *write = refused ? NULL : agent_write_new(ask);
     uint8_t *subject = arena_dup(ask->http->arena, check.instance_id);
     if (write != NULL) {

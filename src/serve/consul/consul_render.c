@@ -1,5 +1,6 @@
 /* The Consul door: rows of the tables as Consul's JSON objects. Lists are never null. */
 #include "check/check.h"
+#include "consul/consul_mesh.h"
 #include "consul/consul_priv.h"
 
 #include <inttypes.h>
@@ -210,6 +211,7 @@ void consul_write_agent_service(struct consul_view *view, const struct registry_
 {
     json_out_object(view->out);
     write_service_fields(view->out, instance);
+    consul_write_mesh(view->out, instance, CONSUL_MESH_AGENT);
     write_indices(view->out, instance->create_index, instance->modify_index);
     json_out_field_str(view->out, "Datacenter", view->cfg->datacenter);
 }
@@ -219,8 +221,7 @@ void consul_write_service(struct consul_view *view, const struct registry_instan
     struct json_out *out = view->out;
     json_out_object(out);
     write_service_fields(out, instance);
-    write_empty_object(out, "Proxy");
-    write_empty_object(out, "Connect");
+    consul_write_mesh(out, instance, CONSUL_MESH_SERVICE);
     json_out_field_str(out, "PeerName", "");
     write_indices(out, instance->create_index, instance->modify_index);
     json_out_object_end(out);
@@ -243,8 +244,7 @@ void consul_write_catalog_row(struct consul_view *view, const struct member *mem
     write_meta(out, "ServiceMeta", instance);
     json_out_field_u64(out, "ServicePort", instance->port);
     json_out_field_bool(out, "ServiceEnableTagOverride", instance->enable_tag_override);
-    write_empty_object(out, "ServiceProxy");
-    write_empty_object(out, "ServiceConnect");
+    consul_write_mesh(out, instance, CONSUL_MESH_ROW);
     write_indices(out, instance->create_index, instance->modify_index);
     json_out_object_end(out);
 }
@@ -303,9 +303,35 @@ static void write_url(struct json_out *out, struct bytes url)
     buf_done(&text);
 }
 
-/* Only what was given, as in Consul, and without its secrets. */
-static void write_definition(struct json_out *out, const struct registry_check_def *def)
+/* Not a script's arguments: they may hold secrets. */
+static void write_check_target(struct json_out *out, const struct registry_check *check)
 {
+    static const char *const keys[REGISTRY_CHECK_ALIAS + 1][2] = {
+        [REGISTRY_CHECK_UDP] = {"UDP", "TCPUseTLS"},
+        [REGISTRY_CHECK_GRPC] = {"GRPC", "GRPCUseTLS"},
+        [REGISTRY_CHECK_H2PING] = {"H2PING", "H2PingUseTLS"},
+    };
+    const struct registry_check_def *def = &check->def;
+    bool has_target = keys[check->type][0] != NULL;
+    const struct bytes texts[] = {def->tcp, def->alias_node, def->alias_service};
+    const char *const names[] = {"TCP", "AliasNode", "AliasService"};
+    for (size_t i = 0; i < sizeof(texts) / sizeof(texts[0]); i++) {
+        if (texts[i].len > 0) {
+            json_out_field_bytes(out, names[i], texts[i]);
+        }
+    }
+    if (has_target) {
+        json_out_field_bytes(out, keys[check->type][0], def->target);
+    }
+    if (def->tcp_tls) {
+        json_out_field_bool(out, has_target ? keys[check->type][1] : "TCPUseTLS", true);
+    }
+}
+
+/* Only what was given, as in Consul, and without its secrets. */
+static void write_definition(struct json_out *out, const struct registry_check *check)
+{
+    const struct registry_check_def *def = &check->def;
     json_out_key(out, "Definition");
     json_out_object(out);
     if (def->interval_ms > 0) {
@@ -328,12 +354,7 @@ static void write_definition(struct json_out *out, const struct registry_check_d
             json_out_field_str(out, "Body", "hidden");
         }
     }
-    if (def->tcp.len > 0) {
-        json_out_field_bytes(out, "TCP", def->tcp);
-    }
-    if (def->tcp_tls) {
-        json_out_field_bool(out, "TCPUseTLS", true);
-    }
+    write_check_target(out, check);
     if (def->tls_name.len > 0) {
         json_out_field_bytes(out, "TLSServerName", def->tls_name);
     }
@@ -347,6 +368,8 @@ static void write_check_fields(struct consul_view *view, const struct registry_c
                                struct bytes node_name, const struct registry_instance *instance)
 {
     struct json_out *out = view->out;
+    bool is_maintenance =
+        registry_is_maintenance(check->id) || bytes_eq(check->id, REGISTRY_NODE_MAINTENANCE);
     json_out_object(out);
     json_out_field_bytes(out, "Node", node_name);
     json_out_field_bytes(out, "CheckID", check->id);
@@ -357,11 +380,12 @@ static void write_check_fields(struct consul_view *view, const struct registry_c
     json_out_field_bytes(out, "ServiceID", check->instance_id);
     json_out_field_bytes(out, "ServiceName", check->service);
     write_tags(out, "ServiceTags", instance);
-    json_out_field_str(out, "Type", registry_check_type_name(check->type));
+    json_out_field_str(out, "Type",
+                       is_maintenance ? "maintenance" : registry_check_type_name(check->type));
     write_duration_or_empty(out, "Interval", check->def.interval_ms);
     write_duration_or_empty(out, "Timeout", check->def.timeout_ms);
     json_out_field_u64(out, "ExposedPort", 0);
-    write_definition(out, &check->def);
+    write_definition(out, check);
     write_indices(out, check->create_index, check->modify_index);
     json_out_object_end(out);
 }

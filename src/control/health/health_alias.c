@@ -1,0 +1,153 @@
+/* Health: alias checks, which are as bad as the checks of an instance and of its node, or of a node
+ * alone, as this node's catalog shows them.
+ *
+ * All of them are looked at together, a moment after something has changed; the more there are, the
+ * longer the moment. An alias does not count for itself. */
+#include "catalog/catalog.h"
+#include "health/health_priv.h"
+
+#include <stdio.h>
+
+#define LOOK_PAUSE      CLK_MS(20)
+#define LOOK_PAUSE_EACH (CLK_MS(1) / 4)
+
+struct aliased {
+    const struct registry_check *alias;
+    bool any;
+    enum registry_status status;
+    char output[REGISTRY_OUTPUT_MAX + 1];
+};
+
+static void weigh(struct aliased *aliased, struct bytes name, enum registry_status status,
+                  struct bytes output)
+{
+    aliased->any = true;
+    if (status > aliased->status) {
+        aliased->status = status;
+        (void)snprintf(aliased->output, sizeof(aliased->output),
+                       "Aliased check \"%.*s\" failing: %.*s", BYTES_PRINT(name),
+                       BYTES_PRINT(output));
+    }
+}
+
+/* Of another alias only the name is told: in a ring of them outputs would grow for ever. */
+static enum err weigh_check(void *context, const struct registry_check *check)
+{
+    struct aliased *aliased = context;
+    if (check->node != aliased->alias->node || !bytes_eq(check->id, aliased->alias->id)) {
+        weigh(aliased, check->name, check->status,
+              check->type == REGISTRY_CHECK_ALIAS ? BYTES_LITERAL("an alias") : check->output);
+    }
+    return ERR_OK;
+}
+
+static enum err weigh_check_of_node(void *context, const struct registry_check *check)
+{
+    return check->instance_id.len == 0 ? weigh_check(context, check) : ERR_OK;
+}
+
+static enum err follow_alias(struct table_txn *txn, struct aliased *aliased)
+{
+    const struct registry_check_def *def = &aliased->alias->def;
+    struct registry_instance instance;
+    struct member member = {.name = def->alias_node};
+    enum err err = def->alias_node.len > 0 ? member_find(txn, def->alias_node, &member)
+                                           : catalog_member(txn, aliased->alias->node, &member);
+    if (err == ERR_OK && def->alias_service.len > 0) {
+        err = registry_instance_on(txn, member.node, def->alias_service, &instance);
+    }
+    if (err == ERR_NOT_FOUND) {
+        aliased->status = REGISTRY_CRITICAL;
+        (void)snprintf(aliased->output, sizeof(aliased->output),
+                       def->alias_service.len > 0 ? "Service %.*s could not be found on node %.*s"
+                                                  : "Node %.*s%.*s could not be found",
+                       BYTES_PRINT(def->alias_service), BYTES_PRINT(member.name));
+        return ERR_OK;
+    }
+    if (err == ERR_OK && def->alias_node.len > 0) {
+        weigh(aliased, BYTES_LITERAL("Serf Health Status"),
+              member.state == MEMBER_ALIVE ? REGISTRY_PASSING : REGISTRY_CRITICAL,
+              BYTES_LITERAL("Agent not live or unreachable"));
+    }
+    if (err != ERR_OK) {
+        return err;
+    }
+    return def->alias_service.len > 0
+               ? registry_instance_checks(txn, &instance, weigh_check, aliased)
+               : registry_node_checks(txn, member.node, weigh_check_of_node, aliased);
+}
+
+static enum err judge_aliases(void *context, struct table_txn *txn)
+{
+    struct health *health = context;
+    LIST_FOREACH (link, &health->aliases) {
+        struct owned *owned = CONTAINER_OF(link, struct owned, as_alias);
+        struct registry_check alias;
+        struct aliased aliased = {.alias = &alias, .status = REGISTRY_PASSING};
+        if (registry_check_get(txn, owned->node, bytes_of_str(owned->id), &alias) != ERR_OK ||
+            alias.type != REGISTRY_CHECK_ALIAS || follow_alias(txn, &aliased) != ERR_OK) {
+            continue; /* it is about to go */
+        }
+        struct bytes output = bytes_of_str(aliased.status != REGISTRY_PASSING ? aliased.output
+                                           : aliased.any ? "All checks passing."
+                                                         : "No checks found.");
+        if (alias.status != aliased.status || !bytes_eq(alias.output, output) ||
+            owned->status != aliased.status) {
+            (void)health_verdict(owned, aliased.status, output, NULL, NULL);
+        }
+        if (owned->status != aliased.status) { /* the soft map has not taken it */
+            health_alias_look(health);
+        }
+    }
+    return ERR_OK;
+}
+
+static void on_alias_time(struct loop_timer *timer)
+{
+    struct health *health = CONTAINER_OF(timer, struct health, alias_timer);
+    if (node_peek(health->edge, CATALOG_GROUP, judge_aliases, health) != ERR_OK) {
+        health_alias_look(health);
+    }
+}
+
+void health_alias_look(struct health *health)
+{
+    if (health->alias_count > 0 && !loop_timer_is_set(&health->alias_timer)) {
+        clk_ns pause = LOOK_PAUSE + LOOK_PAUSE_EACH * health->alias_count;
+        loop_timer_set(health->loop, &health->alias_timer, loop_now(health->loop) + pause,
+                       on_alias_time);
+    }
+}
+
+static void on_aliased_change(struct node_watch *watch, const struct apply_change *change)
+{
+    (void)change;
+    health_alias_look(CONTAINER_OF(watch, struct alias_watch, watch)->health);
+}
+
+void health_alias_add(struct owned *owned)
+{
+    static const enum table_id tables[] = {TABLE_INSTANCES, TABLE_MEMBERS};
+    struct health *health = owned->health;
+    for (size_t i = 0; health->alias_count == 0 && i < sizeof(tables) / sizeof(tables[0]); i++) {
+        struct alias_watch *own = &health->alias_watches[i];
+        *own = (struct alias_watch){{.changed = on_aliased_change, .group = CATALOG_GROUP}, health};
+        enum err err =
+            node_watch_add(health->edge, &own->watch, tables[i], bytes_of(NULL, 0), true);
+        CHECK(err == ERR_OK); /* no client watches on this edge */
+    }
+    list_push_back(&health->aliases, &owned->as_alias);
+    health->alias_count++;
+    health_alias_look(health);
+}
+
+void health_alias_remove(struct owned *owned)
+{
+    struct health *health = owned->health;
+    list_remove(&owned->as_alias);
+    if (--health->alias_count == 0) {
+        node_watch_remove(health->edge, &health->alias_watches[0].watch);
+        node_watch_remove(health->edge, &health->alias_watches[1].watch);
+        loop_timer_cancel(health->loop, &health->alias_timer);
+    }
+}

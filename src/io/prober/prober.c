@@ -1,0 +1,470 @@
+/* The prober: when a check is asked, at which address, and what follows from the answer. See
+ * prober.h. */
+#include "prober/prober.h"
+
+#include "check/check.h"
+#include "map/map.h"
+#include "mem/mem.h"
+#include "prober/prober_priv.h"
+#include "text/text.h"
+
+#include <stdio.h>
+
+enum {
+    HTTP_PORT = 80,
+    HTTPS_PORT = 443,
+    PAUSE_MIN_MS = 100, /* whatever interval is registered */
+    FIRST_WITHIN_MS = 500,
+    FIRSTS_PER_MS = 2,
+    FIRST_AGAIN_MS = 1000,
+    TIMEOUT_MS = 10000, /* unless given; Consul's, as the next */
+    SCRIPT_TIMEOUT_MS = 30000
+};
+
+#define LOOKUP_VALID CLK_S(30)
+
+static const struct probe_kind *kind_of_check(enum registry_check_type type)
+{
+    static const struct probe_kind *const kinds[REGISTRY_CHECK_ALIAS + 1] = {
+        [REGISTRY_CHECK_HTTP] = &PROBE_HTTP,     [REGISTRY_CHECK_TCP] = &PROBE_TCP,
+        [REGISTRY_CHECK_UDP] = &PROBE_UDP,       [REGISTRY_CHECK_GRPC] = &PROBE_GRPC,
+        [REGISTRY_CHECK_H2PING] = &PROBE_H2PING, [REGISTRY_CHECK_SCRIPT] = &PROBE_SCRIPT,
+    };
+    CHECK(type <= REGISTRY_CHECK_ALIAS);
+    return kinds[type];
+}
+
+bool prober_runs(enum registry_check_type type)
+{
+    return kind_of_check(type) != NULL;
+}
+
+/* ---- the prober's life ----------------------------------------------------------------------- */
+
+struct prober *prober_new(struct loop *loop, struct tls_context *trust)
+{
+    struct http_client_limits limits = HTTP_CLIENT_LIMITS_DEFAULT;
+    struct prober *prober = mem_alloc(sizeof(*prober));
+    prober->loop = loop;
+    prober->trust = trust;
+    limits.fetches_max = PROBER_ASKING_MAX;
+    http_client_init(&prober->client, loop, &limits);
+    list_init(&prober->askers.waiting);
+    list_init(&prober->scripts.waiting);
+    prober->askers.free = PROBER_ASKING_MAX;
+    prober->scripts.free = PROBER_SCRIPTS_MAX;
+    return prober;
+}
+
+static void free_prober(void *self)
+{
+    struct prober *prober = self;
+    void (*on_closed)(void *) = prober->on_closed;
+    void *for_whom = prober->on_closed_self;
+    mem_free(prober);
+    on_closed(for_whom);
+}
+
+static void on_client_closed(struct http_client *client)
+{
+    struct prober *prober = CONTAINER_OF(client, struct prober, client);
+    if (prober->names != NULL) {
+        names_close(prober->names, free_prober, prober);
+    } else {
+        free_prober(prober);
+    }
+}
+
+static void close_when_idle(struct prober *prober)
+{
+    if (prober->on_closed != NULL && prober->probes == 0) {
+        loop_call_cancel(&prober->next_turn);
+        http_client_close(&prober->client, on_client_closed);
+    }
+}
+
+void prober_close(struct prober *prober, void (*on_closed)(void *self), void *self)
+{
+    prober->on_closed = on_closed;
+    prober->on_closed_self = self;
+    if (prober->names != NULL) {
+        names_give_up(prober->names);
+    }
+    close_when_idle(prober);
+}
+
+static void free_probe(struct probe *probe)
+{
+    struct prober *prober = probe->prober;
+    prober->unasked -= probe->was_asked ? 0 : 1;
+    prober->probes--;
+    mem_free(probe->host);
+    mem_free(probe);
+    close_when_idle(prober);
+}
+
+/* ---- asking ---------------------------------------------------------------------------------- */
+
+static void ask_at_address(struct probe *probe)
+{
+    probe->state = PROBE_ASKING;
+    if (probe->cfg.not_here != NULL && net_addr_is_loopback(&probe->addr)) {
+        probe_end(probe, REGISTRY_CRITICAL, bytes_of_str(probe->cfg.not_here));
+    } else {
+        probe->kind->ask(probe);
+    }
+}
+
+static void on_host_found(struct names_ask *ask, enum err err, const struct names_found *found)
+{
+    struct probe *probe = CONTAINER_OF(ask, struct probe, lookup);
+    if (probe->is_stopped || err != ERR_OK) {
+        probe_fail(probe, probe_error_text(err));
+        return;
+    }
+    clk_ns valid = found->valid < LOOKUP_VALID ? found->valid : LOOKUP_VALID;
+    probe->addr = net_addr_with_port(&found->addrs[0], probe->port);
+    probe->other = net_addr_with_port(&found->other, probe->port);
+    probe->known_until = loop_now(probe->prober->loop) + valid;
+    ask_at_address(probe);
+}
+
+static struct probe_turns *turns_of(struct probe *probe)
+{
+    return probe->kind == &PROBE_SCRIPT ? &probe->prober->scripts : &probe->prober->askers;
+}
+
+static void take_turn(struct probe *probe)
+{
+    struct prober *prober = probe->prober;
+    turns_of(probe)->free--;
+    prober->unasked -= probe->was_asked ? 0 : 1;
+    probe->was_asked = true;
+    probe->tried_both = false;
+    probe->state = PROBE_ASKING;
+    if (probe->kind == &PROBE_SCRIPT) {
+        probe->kind->ask(probe);
+    } else if (probe->host[0] == '\0') {
+        probe_fail(probe, "this is no host with a port");
+    } else if (loop_now(prober->loop) < probe->known_until) {
+        ask_at_address(probe);
+    } else {
+        prober->names = prober->names != NULL ? prober->names : names_new(prober->loop);
+        probe->state = PROBE_LOOKING_UP;
+        names_look_up(prober->names, probe->host, &probe->lookup, on_host_found);
+    }
+}
+
+static void give_turns(struct probe_turns *turns)
+{
+    while (turns->free > 0 && !list_empty(&turns->waiting)) {
+        take_turn(CONTAINER_OF(list_pop_front(&turns->waiting), struct probe, turn));
+    }
+}
+
+static void on_next_turn(struct loop_call *call)
+{
+    struct prober *prober = CONTAINER_OF(call, struct prober, next_turn);
+    give_turns(&prober->askers);
+    give_turns(&prober->scripts);
+}
+
+static void on_probe_time(struct loop_timer *timer)
+{
+    struct probe *probe = CONTAINER_OF(timer, struct probe, timer);
+    struct probe_turns *turns = turns_of(probe);
+    probe->state = PROBE_WAITING;
+    list_push_back(&turns->waiting, &probe->turn);
+    give_turns(turns);
+}
+
+bool probe_connect(struct probe *probe, struct conn *conn, struct bytes protocols,
+                   conn_connect_fn on_connect)
+{
+    struct prober *prober = probe->prober;
+    struct tls *tls = NULL;
+    if (probe->def.tcp_tls &&
+        tls_dial(prober->trust, probe_tls_name(probe), probe->def.tls_any, &tls) != ERR_OK) {
+        probe_fail(probe, "no certificate has such a name");
+        return false;
+    }
+    if (tls != NULL && protocols.len > 0) {
+        tls_offer(tls, protocols);
+    }
+    conn_connect(conn, prober->loop, &probe->addr, tls, CLK_MS(probe->def.timeout_ms), on_connect);
+    return true;
+}
+
+/* ---- the verdict ----------------------------------------------------------------------------- */
+
+/* Thresholds hold a new status back until it came often enough in a row; a warning may come
+ * first. */
+static bool threshold_reached(struct probe *probe, enum registry_status *status)
+{
+    const struct registry_check_def *def = &probe->def;
+    if (*status == REGISTRY_CRITICAL) {
+        probe->successes = 0;
+        probe->failures += probe->failures < UINT32_MAX ? 1 : 0;
+        if (probe->failures >= def->failures_before_critical) {
+            return true;
+        }
+        *status = REGISTRY_WARNING;
+        return def->failures_before_warning > 0 && probe->failures >= def->failures_before_warning;
+    }
+    probe->failures = 0;
+    probe->has_passed = true;
+    probe->successes += probe->successes < UINT32_MAX ? 1 : 0;
+    return probe->successes >= def->success_before_passing;
+}
+
+/* In whole milliseconds of the clock, so that the loop wakes once for all that are due in one. */
+static void pause_for(struct probe *probe, uint64_t ms)
+{
+    struct loop *loop = probe->prober->loop;
+    clk_ns at = loop_now(loop) + CLK_MS(ms + 1);
+    probe->state = PROBE_PAUSING;
+    loop_timer_set(loop, &probe->timer, at - at % CLK_MS(1), on_probe_time);
+}
+
+/* Never shorter than the interval while failures are counted against a good status: they would
+ * pass their threshold before their time. */
+static uint64_t next_pause_ms(struct probe *probe)
+{
+    uint64_t ms = probe->def.interval_ms > PAUSE_MIN_MS ? probe->def.interval_ms : PAUSE_MIN_MS;
+    if (!probe->has_passed && probe->status == REGISTRY_CRITICAL) {
+        uint64_t soon_ms = FIRST_AGAIN_MS;
+        for (uint32_t i = 1; i < probe->failures && soon_ms < ms; i++) {
+            soon_ms *= 2;
+        }
+        if (soon_ms < ms) {
+            return soon_ms;
+        }
+    }
+    if (probe->is_spread || (probe->failures > 0) != (probe->status == REGISTRY_CRITICAL)) {
+        return ms;
+    }
+    probe->is_spread = true;
+    return ms / 2 + rnd_below(loop_rnd(probe->prober->loop), ms);
+}
+
+void probe_end(struct probe *probe, enum registry_status status, struct bytes output)
+{
+    struct prober *prober = probe->prober;
+    struct probe_turns *turns = turns_of(probe);
+    void *asking = probe->asking;
+    probe->asking = NULL;
+    turns->free++;
+    if (!list_empty(&turns->waiting)) {
+        loop_defer(prober->loop, &prober->next_turn, on_next_turn);
+    }
+    if (probe->is_stopped) {
+        free_probe(probe);
+    } else {
+        bool counts = threshold_reached(probe, &status);
+        probe->status = counts ? status : probe->status;
+        pause_for(probe, next_pause_ms(probe));
+        if (counts) {
+            probe->cfg.on_verdict(probe->cfg.self, status, output);
+        }
+    }
+    mem_free(asking);
+}
+
+struct bytes probe_shown(const struct probe *probe, struct buf *to)
+{
+    buf_init(to, (size_t)REGISTRY_URL_MAX * 8);
+    return probe->kind == &PROBE_HTTP  ? registry_url_shown(probe->def.http, to)
+           : probe->kind == &PROBE_TCP ? probe->def.tcp
+                                       : probe->def.target;
+}
+
+void probe_fail(struct probe *probe, const char *why)
+{
+    char text[PROBE_TEXT_MAX];
+    struct buf room;
+    struct bytes shown = probe_shown(probe, &room);
+    (void)snprintf(text, sizeof(text), "%s %.*s: %s", probe->kind->verb, BYTES_PRINT(shown), why);
+    buf_done(&room);
+    probe_end(probe, REGISTRY_CRITICAL, bytes_of_str(text));
+}
+
+const char *probe_error_text(enum err err)
+{
+    return err == ERR_TIMEOUT     ? "no answer in time"
+           : err == ERR_NOT_FOUND ? "the host's name has no address"
+                                  : err_text(err);
+}
+
+void probe_unreached(struct probe *probe, enum err err, const char *refusal)
+{
+    if (err == ERR_TIMEOUT || err == ERR_FULL || probe->is_stopped || probe->other.len == 0 ||
+        probe->tried_both || refusal[0] != '\0') {
+        probe_fail(probe, refusal[0] != '\0' ? refusal : probe_error_text(err));
+        return;
+    }
+    const struct net_addr before = probe->addr;
+    probe->addr = probe->other;
+    probe->other = before;
+    probe->tried_both = true;
+    mem_free(probe->asking);
+    probe->asking = NULL;
+    ask_at_address(probe);
+}
+
+/* ---- a probe's life -------------------------------------------------------------------------- */
+
+/* ":5000" is a port of this machine, as Consul has it. */
+static bool split_host_port(struct bytes text, char host[PROBE_HOST_MAX], uint16_t *ret_port)
+{
+    if (text_read_host_port(text, host, PROBE_HOST_MAX, ret_port) != ERR_OK) {
+        return false;
+    }
+    if (host[0] == '\0') {
+        memcpy(host, "localhost", sizeof("localhost"));
+    }
+    return true;
+}
+
+bool probe_split_authority(const struct registry_url *url, char host[PROBE_HOST_MAX],
+                           uint16_t *ret_port)
+{
+    struct bytes bare = url->authority;
+    *ret_port = url->tls ? HTTPS_PORT : HTTP_PORT;
+    if (bare.len > 2 && bare.data[0] == '[' && bare.data[bare.len - 1] == ']') {
+        bare = bytes_of(bare.data + 1, bare.len - 2);
+    }
+    return split_host_port(url->authority, host, ret_port) ||
+           bytes_to_cstr(bare, host, PROBE_HOST_MAX) == ERR_OK;
+}
+
+static void find_host(struct probe *probe)
+{
+    char host[PROBE_HOST_MAX];
+    struct registry_url url;
+    struct bytes at = probe->kind == &PROBE_TCP ? probe->def.tcp : probe->def.target;
+    at.len = probe->kind == &PROBE_GRPC ? bytes_find(at, '/') : at.len;
+    bool found = probe->kind == &PROBE_HTTP
+                     ? registry_url_split(probe->def.http, &url) &&
+                           probe_split_authority(&url, host, &probe->port)
+                     : probe->kind != &PROBE_SCRIPT && split_host_port(at, host, &probe->port);
+    probe->host = mem_strdup(found ? host : "");
+    if (found && net_addr_make(bytes_of_str(host), probe->port, &probe->addr) == ERR_OK) {
+        probe->other = net_addr_other(bytes_of_str(host), probe->port);
+        probe->known_until = CLK_NEVER;
+    }
+}
+
+enum {
+    SLICE_COUNT = 8
+};
+
+/* All of a definition that a probe sends, and where. */
+static void slices_of(struct registry_check_def *def, struct bytes *ret_slices[SLICE_COUNT])
+{
+    struct bytes *all[SLICE_COUNT] = {&def->http,     &def->method,    &def->headers.items,
+                                      &def->tcp,      &def->body,      &def->target,
+                                      &def->tls_name, &def->args.items};
+    memcpy(ret_slices, all, sizeof(all));
+}
+
+static uint64_t digest_of_check(const struct registry_check *check)
+{
+    struct registry_check_def def = check->def;
+    struct bytes *slices[SLICE_COUNT];
+    const uint8_t flags[] = {(uint8_t)check->type, def.stays, def.tcp_tls, def.tls_any};
+    uint64_t digest = hash_bytes((struct hash_seed){def.timeout_ms, def.interval_ms},
+                                 bytes_of(flags, sizeof(flags)));
+    slices_of(&def, slices);
+    for (size_t i = 0; i < SLICE_COUNT; i++) {
+        digest = hash_bytes((struct hash_seed){digest, 0}, *slices[i]);
+    }
+    return digest;
+}
+
+static struct probe *new_probe(struct registry_check_def def)
+{
+    struct bytes *slices[SLICE_COUNT];
+    size_t size = 0;
+    slices_of(&def, slices);
+    for (size_t i = 0; i < SLICE_COUNT; i++) {
+        size += slices[i]->len;
+    }
+    struct probe *probe = mem_alloc(sizeof(*probe) + size);
+    uint8_t *at = probe->kept;
+    for (size_t i = 0; i < SLICE_COUNT; i++) {
+        if (slices[i]->len > 0) {
+            memcpy(at, slices[i]->data, slices[i]->len);
+        }
+        slices[i]->data = at;
+        at += slices[i]->len;
+    }
+    def.alias_node = def.alias_service = bytes_of(NULL, 0);
+    probe->def = def;
+    return probe;
+}
+
+struct probe *probe_start(struct prober *prober, const struct probe_cfg *cfg)
+{
+    const struct registry_check *check = cfg->check;
+    CHECK(prober_runs(check->type) && prober->on_closed == NULL);
+    struct probe *probe = new_probe(check->def);
+    probe->prober = prober;
+    probe->kind = kind_of_check(check->type);
+    probe->cfg = *cfg;
+    probe->cfg.check = NULL;
+    probe->digest = digest_of_check(check);
+    probe->status = check->status;
+    if (probe->def.timeout_ms == 0) {
+        probe->def.timeout_ms = probe->kind == &PROBE_SCRIPT ? SCRIPT_TIMEOUT_MS : TIMEOUT_MS;
+    }
+    find_host(probe);
+    prober->probes++;
+    uint64_t within_ms = FIRST_WITHIN_MS + prober->unasked++ / FIRSTS_PER_MS;
+    within_ms = check->def.interval_ms < within_ms ? check->def.interval_ms : within_ms;
+    pause_for(probe, rnd_below(loop_rnd(prober->loop), within_ms + 1));
+    return probe;
+}
+
+void probe_stop(struct probe *probe)
+{
+    if (probe == NULL) {
+        return;
+    }
+    probe->is_stopped = true;
+    if (probe->state == PROBE_ASKING) {
+        probe->kind->cancel(probe);
+    } else if (probe->state != PROBE_LOOKING_UP) {
+        if (probe->state == PROBE_WAITING) {
+            list_remove(&probe->turn);
+        }
+        loop_timer_cancel(probe->prober->loop, &probe->timer);
+        free_probe(probe);
+    }
+}
+
+bool probe_is_like(const struct probe *probe, const struct registry_check *check)
+{
+    return probe->digest == digest_of_check(check);
+}
+
+void probe_adjust(struct probe *probe, const struct registry_check *check)
+{
+    probe->def.success_before_passing = check->def.success_before_passing;
+    probe->def.failures_before_critical = check->def.failures_before_critical;
+    probe->def.failures_before_warning = check->def.failures_before_warning;
+    probe->def.output_max = check->def.output_max;
+    probe->status = check->status;
+}
+
+void probe_again(struct probe *probe)
+{
+    bool is_soon = !probe->has_passed && probe->failures < 2;
+    probe->has_passed = false;
+    if (is_soon || probe->status != REGISTRY_CRITICAL) {
+        return;
+    }
+    probe->failures = 0;
+    if (probe->state == PROBE_PAUSING) {
+        pause_for(probe, next_pause_ms(probe));
+    }
+}

@@ -1,0 +1,362 @@
+/* The prober: gRPC's health service, and the PING of HTTP/2. Framing is nghttp2's.
+ *
+ * Sources: RFC 9113 (section 6.7: PING; 3.3: no upgrade, with prior knowledge); "gRPC over HTTP2"
+ * and "GRPC Health Checking Protocol" of the gRPC project:
+ *
+ *   POST /grpc.health.v1.Health/Check   0 | length u32, big-endian | field 1: the service's name
+ *   200, trailer grpc-status: 0         0 | length u32             | field 1: 1 is SERVING */
+#include "mem/mem.h"
+#include "prober/prober_priv.h"
+#include "text/text.h"
+
+#include <nghttp2/nghttp2.h>
+#include <stdio.h>
+
+enum {
+    HEARD_MAX = 256 * 1024, /* bytes of a server before it has answered */
+    SAID_MAX = 64 * 1024,
+    MESSAGE_MAX = 4096,
+    MESSAGE_HEAD = 5,
+    WHY_MAX = 320,
+    TAG_TEXT_1 = 0x0a, /* protobuf: field 1, with a length */
+    TAG_NUMBER_1 = 0x08,
+    SERVING = 1
+};
+
+struct h2_asking {
+    struct probe *probe;
+    struct conn conn;
+    struct loop_timer timer;
+    nghttp2_session *session;
+    struct tcp_send_req send;
+    struct iovec iov;
+    struct buf out;
+    struct buf request; /* what is left of its message */
+    struct buf message; /* of the answer */
+    size_t heard;
+    uint64_t http_status;
+    uint64_t grpc_status;
+    bool has_grpc_status;
+    bool is_sending;
+    bool is_judged; /* `why` is the last word */
+    enum err unreached;
+    char said[WHY_MAX / 2]; /* grpc-message */
+    char why[WHY_MAX];      /* "": passing */
+};
+
+/* ---- the end --------------------------------------------------------------------------------- */
+
+static void on_h2_closed(struct conn *conn)
+{
+    struct h2_asking *h2 = CONTAINER_OF(conn, struct h2_asking, conn);
+    struct probe *probe = h2->probe;
+    char text[PROBE_TEXT_MAX];
+    nghttp2_session_del(h2->session);
+    buf_done(&h2->out);
+    buf_done(&h2->request);
+    buf_done(&h2->message);
+    if (h2->unreached != ERR_OK) {
+        probe_unreached(probe, h2->unreached, h2->why);
+    } else if (h2->why[0] != '\0') {
+        probe_fail(probe, h2->why);
+    } else if (probe->kind == &PROBE_H2PING) {
+        probe_end(probe, REGISTRY_PASSING, BYTES_LITERAL("HTTP2 ping was successful"));
+    } else {
+        (void)snprintf(text, sizeof(text), "gRPC check %.*s: success",
+                       BYTES_PRINT(probe->def.target));
+        probe_end(probe, REGISTRY_PASSING, bytes_of_str(text));
+    }
+}
+
+/* The first word counts. */
+static void conclude(struct h2_asking *h2, const char *why)
+{
+    if (h2->is_judged) {
+        return;
+    }
+    h2->is_judged = true;
+    (void)snprintf(h2->why, sizeof(h2->why), "%s", why);
+    loop_timer_cancel(h2->probe->prober->loop, &h2->timer);
+    conn_close(&h2->conn, on_h2_closed);
+}
+
+static void cancel_h2(struct probe *probe)
+{
+    conclude(probe->asking, "stopped");
+}
+
+static void on_h2_timeout(struct loop_timer *timer)
+{
+    conclude(CONTAINER_OF(timer, struct h2_asking, timer), probe_error_text(ERR_TIMEOUT));
+}
+
+/* ---- gRPC's answer --------------------------------------------------------------------------- */
+
+/* A field that has its default, UNKNOWN, is left out; fields that come later are passed over. */
+static bool read_serving(struct bytes message, uint64_t *ret_serving)
+{
+    static const uint8_t fixed_sizes[8] = {[1] = 8, [5] = 4};
+    if (message.len < MESSAGE_HEAD || message.data[0] != 0 ||
+        get_u32_be(message.data + 1) != message.len - MESSAGE_HEAD) {
+        return false;
+    }
+    struct reader r = reader_of(bytes_from(message, MESSAGE_HEAD));
+    *ret_serving = 0;
+    while (reader_left(&r) > 0) {
+        uint64_t tag = read_varint(&r);
+        if (tag % 8 == 0) {
+            uint64_t value = read_varint(&r);
+            *ret_serving = tag == TAG_NUMBER_1 ? value : *ret_serving;
+        } else if (tag % 8 == 2) {
+            (void)read_blob(&r, MESSAGE_MAX);
+        } else if (fixed_sizes[tag % 8] > 0) {
+            (void)read_raw(&r, fixed_sizes[tag % 8]);
+        } else {
+            return false;
+        }
+    }
+    return reader_ok(&r);
+}
+
+static void judge_call(struct h2_asking *h2, uint32_t reset)
+{
+    static const char *const states[] = {"UNKNOWN", "SERVING", "NOT_SERVING", "SERVICE_UNKNOWN"};
+    static const char *const codes[] = {
+        "OK",       "Canceled",       "Unknown",          "InvalidArgument",   "DeadlineExceeded",
+        "NotFound", "AlreadyExists",  "PermissionDenied", "ResourceExhausted", "FailedPrecondition",
+        "Aborted",  "OutOfRange",     "Unimplemented",    "Internal",          "Unavailable",
+        "DataLoss", "Unauthenticated"};
+    char why[WHY_MAX] = "";
+    uint64_t serving = 0;
+    if (h2->has_grpc_status && h2->grpc_status != 0) {
+        bool is_known = h2->grpc_status < sizeof(codes) / sizeof(codes[0]);
+        (void)snprintf(why, sizeof(why), "rpc error: code = %s desc = %s",
+                       is_known ? codes[h2->grpc_status] : "Unknown", h2->said);
+    } else if (!h2->has_grpc_status && reset != NGHTTP2_NO_ERROR) {
+        (void)snprintf(why, sizeof(why), "the call was reset: %s", nghttp2_http2_strerror(reset));
+    } else if (!h2->has_grpc_status || h2->http_status != 200 ||
+               !read_serving(buf_bytes(&h2->message), &serving)) {
+        (void)snprintf(why, sizeof(why), "the answer (HTTP %u) is not that of a health service",
+                       (unsigned)h2->http_status);
+    } else if (serving != SERVING) {
+        (void)snprintf(why, sizeof(why), "serving status: %s",
+                       states[serving < sizeof(states) / sizeof(states[0]) ? serving : 0]);
+    }
+    conclude(h2, why);
+}
+
+static void keep_grpc_message(struct h2_asking *h2, struct bytes value)
+{
+    struct buf plain;
+    buf_init(&plain, value.len + 1);
+    value = text_percent_decode(value, false, &plain) == ERR_OK ? buf_bytes(&plain) : value;
+    (void)snprintf(h2->said, sizeof(h2->said), "%.*s", BYTES_PRINT(value));
+    buf_done(&plain);
+}
+
+static int on_h2_field(nghttp2_session *session, const nghttp2_frame *frame, nghttp2_rcbuf *name,
+                       nghttp2_rcbuf *value, uint8_t flags, void *self)
+{
+    struct h2_asking *h2 = self;
+    const nghttp2_vec raw[] = {nghttp2_rcbuf_get_buf(name), nghttp2_rcbuf_get_buf(value)};
+    struct bytes key = bytes_of(raw[0].base, raw[0].len);
+    struct bytes text = bytes_of(raw[1].base, raw[1].len);
+    (void)session;
+    (void)frame;
+    (void)flags;
+    if (bytes_eq_str(key, ":status") && text_parse_u64(text, &h2->http_status) != ERR_OK) {
+        return NGHTTP2_ERR_CALLBACK_FAILURE;
+    }
+    if (bytes_eq_str(key, "grpc-status")) {
+        h2->has_grpc_status = text_parse_u64(text, &h2->grpc_status) == ERR_OK;
+    } else if (bytes_eq_str(key, "grpc-message") && text.len > 0) {
+        keep_grpc_message(h2, text);
+    }
+    return 0;
+}
+
+static int on_h2_data(nghttp2_session *session, uint8_t flags, int32_t stream, const uint8_t *data,
+                      size_t len, void *self)
+{
+    struct h2_asking *h2 = self;
+    (void)session;
+    (void)flags;
+    (void)stream;
+    if (buf_append(&h2->message, bytes_of(data, len)) != ERR_OK) {
+        judge_call(h2, NGHTTP2_NO_ERROR);
+    }
+    return 0;
+}
+
+static int on_h2_stream_end(nghttp2_session *session, int32_t stream, uint32_t code, void *self)
+{
+    (void)session;
+    (void)stream;
+    judge_call(self, code);
+    return 0;
+}
+
+static int on_h2_frame(nghttp2_session *session, const nghttp2_frame *frame, void *self)
+{
+    struct h2_asking *h2 = self;
+    (void)session;
+    if (h2->probe->kind == &PROBE_H2PING && frame->hd.type == NGHTTP2_PING &&
+        (frame->hd.flags & NGHTTP2_FLAG_ACK) != 0) {
+        conclude(h2, "");
+    }
+    return 0;
+}
+
+/* ---- the connection -------------------------------------------------------------------------- */
+
+static void speak_h2(struct h2_asking *h2);
+
+static void on_h2_sent(struct tcp_send_req *req, enum err err)
+{
+    struct h2_asking *h2 = CONTAINER_OF(req, struct h2_asking, send);
+    h2->is_sending = false;
+    if (err == ERR_OK) { /* a failure shows when receiving */
+        speak_h2(h2);
+    }
+}
+
+static void speak_h2(struct h2_asking *h2)
+{
+    if (h2->is_sending || h2->is_judged) {
+        return;
+    }
+    const uint8_t *data = NULL;
+    ssize_t len;
+    buf_clear(&h2->out);
+    while ((len = nghttp2_session_mem_send(h2->session, &data)) > 0 &&
+           buf_append(&h2->out, bytes_of(data, (size_t)len)) == ERR_OK) {
+    }
+    if (len != 0 || nghttp2_session_want_read(h2->session) == 0) {
+        conclude(h2, "the server does not speak HTTP/2, or has ended it");
+    }
+    if (!h2->is_judged && h2->out.len > 0) {
+        h2->iov = (struct iovec){h2->out.data, h2->out.len};
+        h2->is_sending = true;
+        conn_send(&h2->conn, &h2->send, &h2->iov, 1, on_h2_sent);
+    }
+}
+
+static void on_h2_bytes(struct conn *conn, enum err err, struct bytes data)
+{
+    struct h2_asking *h2 = CONTAINER_OF(conn, struct h2_asking, conn);
+    h2->heard += data.len;
+    if (err != ERR_OK || data.len == 0) {
+        const char *refusal = conn_tls(conn) != NULL ? tls_reason(conn_tls(conn)) : "";
+        conclude(h2, refusal[0] != '\0' ? refusal : "the server has closed without an answer");
+    } else if (h2->heard > HEARD_MAX ||
+               nghttp2_session_mem_recv(h2->session, data.data, data.len) < 0) {
+        conclude(h2, "the answer is not correct HTTP/2");
+    } else {
+        speak_h2(h2);
+    }
+}
+
+static ssize_t give_request(nghttp2_session *session, int32_t stream, uint8_t *to, size_t room,
+                            uint32_t *flags, nghttp2_data_source *source, void *self)
+{
+    struct buf *request = source->ptr;
+    size_t len = request->len < room ? request->len : room;
+    (void)session;
+    (void)stream;
+    (void)self;
+    memcpy(to, request->data, len);
+    buf_consume(request, len);
+    *flags |= request->len == 0 ? (uint32_t)NGHTTP2_DATA_FLAG_EOF : 0;
+    return (ssize_t)len;
+}
+
+static nghttp2_nv h2_field(const char *name, struct bytes value)
+{
+    /* nghttp2 copies them, and writes to neither. */
+    return (nghttp2_nv){(uint8_t *)(uintptr_t)name, (uint8_t *)(uintptr_t)value.data, strlen(name),
+                        value.len, NGHTTP2_NV_FLAG_NONE};
+}
+
+static bool submit_call(struct h2_asking *h2)
+{
+    const struct registry_check_def *def = &h2->probe->def;
+    struct bytes authority = bytes_of(def->target.data, bytes_find(def->target, '/'));
+    struct bytes service = bytes_from(def->target, authority.len);
+    struct writer w = writer_of(&h2->request);
+    write_u8(&w, 0);
+    write_u32(&w, 0);
+    if (service.len > 1) {
+        write_u8(&w, TAG_TEXT_1);
+        write_blob(&w, bytes_from(service, 1));
+    }
+    CHECK(w.err == ERR_OK);
+    put_u32_be(h2->request.data + 1, (uint32_t)(h2->request.len - MESSAGE_HEAD));
+    const nghttp2_nv fields[] = {
+        h2_field(":method", BYTES_LITERAL("POST")),
+        h2_field(":scheme", bytes_of_str(def->tcp_tls ? "https" : "http")),
+        h2_field(":path", BYTES_LITERAL("/grpc.health.v1.Health/Check")),
+        h2_field(":authority", def->tls_name.len > 0 ? def->tls_name : authority),
+        h2_field("content-type", BYTES_LITERAL("application/grpc")),
+        h2_field("te", BYTES_LITERAL("trailers")),
+        h2_field("user-agent", BYTES_LITERAL(PROBE_USER_AGENT)),
+    };
+    const nghttp2_data_provider body = {.source.ptr = &h2->request, .read_callback = give_request};
+    return nghttp2_submit_request(h2->session, NULL, fields, sizeof(fields) / sizeof(fields[0]),
+                                  &body, NULL) > 0;
+}
+
+static bool begin_h2(struct h2_asking *h2)
+{
+    const nghttp2_settings_entry no_push = {NGHTTP2_SETTINGS_ENABLE_PUSH, 0};
+    nghttp2_session_callbacks *callbacks = NULL;
+    if (nghttp2_session_callbacks_new(&callbacks) != 0) {
+        return false;
+    }
+    nghttp2_session_callbacks_set_on_header_callback2(callbacks, on_h2_field);
+    nghttp2_session_callbacks_set_on_data_chunk_recv_callback(callbacks, on_h2_data);
+    nghttp2_session_callbacks_set_on_stream_close_callback(callbacks, on_h2_stream_end);
+    nghttp2_session_callbacks_set_on_frame_recv_callback(callbacks, on_h2_frame);
+    int rc = nghttp2_session_client_new(&h2->session, callbacks, h2);
+    nghttp2_session_callbacks_del(callbacks);
+    if (rc != 0 || nghttp2_submit_settings(h2->session, NGHTTP2_FLAG_NONE, &no_push, 1) != 0) {
+        return false;
+    }
+    return h2->probe->kind == &PROBE_GRPC
+               ? submit_call(h2)
+               : nghttp2_submit_ping(h2->session, NGHTTP2_FLAG_NONE, NULL) == 0;
+}
+
+static void on_h2_connect(struct conn *conn, enum err err)
+{
+    struct h2_asking *h2 = CONTAINER_OF(conn, struct h2_asking, conn);
+    if (h2->is_judged) {
+        return;
+    }
+    if (err != ERR_OK) {
+        h2->unreached = err;
+        conclude(h2, conn_tls(conn) != NULL ? tls_reason(conn_tls(conn)) : "");
+    } else if (!begin_h2(h2)) {
+        conclude(h2, probe_error_text(ERR_FULL));
+    } else {
+        conn_recv_start(conn, on_h2_bytes);
+        speak_h2(h2);
+    }
+}
+
+static void ask_h2(struct probe *probe)
+{
+    struct loop *loop = probe->prober->loop;
+    struct h2_asking *h2 = mem_alloc(sizeof(*h2));
+    probe->asking = h2;
+    h2->probe = probe;
+    buf_init(&h2->out, SAID_MAX);
+    buf_init(&h2->request, (size_t)REGISTRY_URL_MAX * 2);
+    buf_init(&h2->message, MESSAGE_MAX);
+    if (probe_connect(probe, &h2->conn, BYTES_LITERAL("\x02h2"), on_h2_connect)) {
+        loop_timer_set(loop, &h2->timer, loop_now(loop) + CLK_MS(probe->def.timeout_ms),
+                       on_h2_timeout);
+    }
+}
+
+const struct probe_kind PROBE_GRPC = {"gRPC check", ask_h2, cancel_h2};
+const struct probe_kind PROBE_H2PING = {"HTTP2 ping", ask_h2, cancel_h2};

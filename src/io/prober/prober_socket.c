@@ -1,0 +1,137 @@
+/* The prober: TCP and UDP.
+ *
+ * UDP has no connection: an empty datagram is sent, and only "port unreachable" (RFC 1122 section
+ * 4.1.3.1) shows that nobody listens. An answer is passing, and so is silence until the timeout, as
+ * Consul has it. */
+#include "mem/mem.h"
+#include "prober/prober_priv.h"
+
+#include <errno.h>
+#include <stdio.h>
+#include <unistd.h>
+
+static void say_reached(struct probe *probe)
+{
+    char text[PROBE_TEXT_MAX];
+    struct bytes at = probe->kind == &PROBE_TCP ? probe->def.tcp : probe->def.target;
+    (void)snprintf(text, sizeof(text), "%s %.*s: Success", probe->kind->verb, BYTES_PRINT(at));
+    probe_end(probe, REGISTRY_PASSING, bytes_of_str(text));
+}
+
+/* ---- TCP ------------------------------------------------------------------------------------- */
+
+struct tcp_asking {
+    struct probe *probe;
+    struct conn conn;
+    enum err result;
+    char refusal[TLS_REASON_MAX];
+};
+
+static void on_tcp_closed(struct conn *conn)
+{
+    struct tcp_asking *tcp = CONTAINER_OF(conn, struct tcp_asking, conn);
+    if (tcp->result == ERR_OK) {
+        say_reached(tcp->probe);
+    } else {
+        probe_unreached(tcp->probe, tcp->result, tcp->refusal);
+    }
+}
+
+static void cancel_tcp(struct probe *probe)
+{
+    struct tcp_asking *tcp = probe->asking;
+    if (!conn_is_closing(&tcp->conn)) {
+        conn_close(&tcp->conn, on_tcp_closed);
+    }
+}
+
+static void on_tcp_connect(struct conn *conn, enum err err)
+{
+    struct tcp_asking *tcp = CONTAINER_OF(conn, struct tcp_asking, conn);
+    tcp->result = err;
+    if (conn_tls(conn) != NULL) {
+        (void)snprintf(tcp->refusal, sizeof(tcp->refusal), "%s", tls_reason(conn_tls(conn)));
+    }
+    cancel_tcp(tcp->probe);
+}
+
+static void ask_tcp(struct probe *probe)
+{
+    struct tcp_asking *tcp = mem_alloc(sizeof(*tcp));
+    probe->asking = tcp;
+    tcp->probe = probe;
+    (void)probe_connect(probe, &tcp->conn, bytes_of(NULL, 0), on_tcp_connect);
+}
+
+const struct probe_kind PROBE_TCP = {"TCP connect", ask_tcp, cancel_tcp};
+
+/* ---- UDP ------------------------------------------------------------------------------------- */
+
+struct udp_asking {
+    struct probe *probe;
+    struct loop_watch watch;
+    struct loop_timer timer;
+    int fd;
+    enum err result;
+    bool is_ending;
+};
+
+static void cancel_udp(struct probe *probe)
+{
+    struct udp_asking *udp = probe->asking;
+    if (!udp->is_ending) {
+        udp->is_ending = true;
+        loop_watch_stop(&udp->watch);
+    }
+}
+
+static void on_udp_silence(struct loop_timer *timer)
+{
+    cancel_udp(CONTAINER_OF(timer, struct udp_asking, timer)->probe);
+}
+
+static void on_udp_ready(struct loop_watch *watch, enum err err)
+{
+    struct udp_asking *udp = CONTAINER_OF(watch, struct udp_asking, watch);
+    if (err == ERR_OK) {
+        uint8_t byte;
+        ssize_t got = recv(udp->fd, &byte, sizeof(byte), 0);
+        if (got >= 0 || errno != EAGAIN) {
+            udp->result = got >= 0 ? ERR_OK : net_err_from_errno(errno);
+            cancel_udp(udp->probe);
+        }
+        return;
+    }
+    loop_timer_cancel(udp->probe->prober->loop, &udp->timer);
+    (void)close(udp->fd);
+    err = err == ERR_CANCELED ? udp->result : err;
+    if (err == ERR_OK) {
+        say_reached(udp->probe);
+    } else {
+        probe_unreached(udp->probe, err, "");
+    }
+}
+
+static void ask_udp(struct probe *probe)
+{
+    struct loop *loop = probe->prober->loop;
+    const struct net_addr *addr = &probe->addr;
+    int fd = socket(addr->sa.any.sa_family, SOCK_DGRAM | SOCK_NONBLOCK | SOCK_CLOEXEC, 0);
+    if (fd < 0 || connect(fd, &addr->sa.any, addr->len) != 0 || send(fd, "", 0, 0) != 0) {
+        enum err err = net_err_from_errno(errno);
+        if (fd >= 0) {
+            (void)close(fd);
+        }
+        probe_unreached(probe, err, "");
+        return;
+    }
+    struct udp_asking *udp = mem_alloc(sizeof(*udp));
+    probe->asking = udp;
+    udp->probe = probe;
+    udp->fd = fd;
+    loop_watch_start(loop, &udp->watch, fd, on_udp_ready);
+    loop_timer_set(loop, &udp->timer, loop_now(loop) + CLK_MS(probe->def.timeout_ms),
+                   on_udp_silence);
+}
+
+const struct probe_kind PROBE_UDP = {"UDP connect", ask_udp, cancel_udp};
