@@ -25,6 +25,7 @@ foreach module : [
   'watch',
   'soft',
   'access',
+  'filter',
   'share',
   'restore',
   'tidy',

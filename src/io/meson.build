@@ -17,6 +17,7 @@ foreach module : [
   'prober',
   'json',
   'xml',
+  'regex',
   'doc',
 ]
   subdir(module)

@@ -7,6 +7,7 @@ fuzz_targets = [
   ['command', [core_dep], 'command'],
   ['soft', [core_dep], 'soft'],
   ['access', [core_dep], 'access'],
+  ['filter', [io_dep], 'filter'],
   ['restore', [core_dep], 'restore'],
   ['wal', [io_dep, declare_dependency(sources: files('../lib/mem_disk.c'))], 'wal'],
   ['snapshot', [io_dep], 'snapshot'],

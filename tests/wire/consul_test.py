@@ -131,7 +131,7 @@ def lists_of_many_are_whole():
         equal(sorted(row["ServiceID"] for row in node.get("/v1/health/node/n1").json()), sorted([""] + many + single))
         equal(sorted(node.get("/v1/agent/services").json()), sorted(many + single))
         equal(len(node.get("/v1/agent/checks").json()), 300)
-        equal(sorted(node.get("/v1/catalog/node/n1").json()["Services"]), sorted(many + single))
+        equal(sorted(node.get("/v1/catalog/node/n1").json()["Services"]), sorted(many + single + ["consul"]))
         equal(sorted(node.get("/v1/catalog/services").json()), sorted(["consul", "many"] + [name.split("-")[0] for name in single]))
         services = node.get("/v1/flotilla/services").json()["services"]
         equal([len(row["instances"]) for row in services], [150] + 150 * [1])

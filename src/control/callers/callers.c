@@ -20,6 +20,7 @@ struct callers {
     bool believed;              /* it is not from before the start */
     /* index of the last change; 0: all that there was is in the table */
     uint64_t told;
+    uint64_t generation;
     struct node_watch watch;
     struct node_listener listener;
     struct loop_call refresh;
@@ -50,6 +51,7 @@ static bool take_snapshot(struct callers *c, const struct node_snapshot *snapsho
     }
     access_table_free(c->table);
     c->table = table;
+    c->generation++;
     c->told = snapshot->index >= c->told ? 0 : c->told;
     return true;
 }
@@ -183,6 +185,12 @@ const struct access_table *callers_table(struct node_edge *edge)
     bool holds = c->table != NULL &&
                  (c->believed || access_is_on(c->table) || node_is_cut_off(node_edge_node(edge)));
     return holds ? c->table : NULL;
+}
+
+uint64_t callers_generation(struct node_edge *edge)
+{
+    const struct callers *c = node_callers(edge);
+    return c == NULL ? 0 : c->generation;
 }
 
 const struct access_table *callers_table_here(struct node_edge *edge)

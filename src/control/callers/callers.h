@@ -31,6 +31,9 @@ const struct access_table *callers_table(struct node_edge *edge);
  * its client's own. Never NULL. */
 const struct access_table *callers_table_here(struct node_edge *edge);
 
+/* Another number whenever the table is another. */
+uint64_t callers_generation(struct node_edge *edge);
+
 struct callers_wait {
     /* On the edge. ERR_OK: the table shows all that was true when the wait began, as far as this
      * node can know; else ERR_NO_LEADER and the like. */

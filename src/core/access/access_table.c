@@ -444,6 +444,11 @@ bool access_is_on(const struct access_table *table)
     return table->state.on;
 }
 
+bool access_allows_rest(const struct access_holder *who)
+{
+    return who->table->state.allow;
+}
+
 static bool has_secret(const struct map_node *node, const void *key)
 {
     return memcmp(CONTAINER_OF_CONST(node, struct token, by_secret)->secret, key,

@@ -49,6 +49,8 @@ const struct access_holder *access_by_id(const struct access_table *table,
 /* Whoever shows no token; never NULL while it is on. */
 const struct access_holder *access_anonymous(const struct access_table *table);
 
+/* Whether what no rule speaks of is allowed. */
+bool access_allows_rest(const struct access_holder *who);
 /* Whether they may read, list or write this; name: empty for resources without names. */
 bool access_may(const struct access_holder *who, enum access_resource resource,
                 enum access_level need, struct bytes name);

@@ -514,6 +514,8 @@ ERR_CHECKED enum err registry_index_of_checks(struct table_txn *txn, uint64_t *r
 
 /* The instance's id in a key of TABLE_INSTANCES; a part of it. */
 struct bytes registry_instance_key_id(struct bytes key);
+/* Whether a change of TABLE_INSTANCES or TABLE_CHECKS may be one of what this node has or had. */
+bool registry_change_is_on(const struct apply_change *change, uint32_t node);
 /* Takes apart a change's key; false when it is none. Slices are parts of key. */
 bool registry_check_key_parse(struct bytes key, uint32_t *ret_node, struct bytes *ret_check_id);
 

@@ -237,6 +237,31 @@ static enum err delete_instance_places(struct apply *a, struct bytes id, uint32_
     return err;
 }
 
+/* With the nodes that it is and was on; 0: none. */
+static void report_instance(struct apply *a, const struct registry_key *key, uint32_t is,
+                            uint32_t was)
+{
+    uint8_t nodes[2 * sizeof(uint32_t)];
+    put_u32(nodes, is);
+    put_u32(nodes + sizeof(uint32_t), was);
+    apply_report(a, &(struct apply_change){.table = TABLE_INSTANCES,
+                                           .deleted = is == 0,
+                                           .key = registry_key_bytes(key),
+                                           .more = bytes_of(nodes, sizeof(nodes))});
+}
+
+bool registry_change_is_on(const struct apply_change *change, uint32_t node)
+{
+    struct reader more = reader_of(change->more);
+    uint32_t is = read_u32(&more);
+    uint32_t was = read_u32(&more);
+    struct bytes id;
+    if (change->table == TABLE_CHECKS) {
+        return change->below || !registry_check_key_parse(change->key, &is, &id) || is == node;
+    }
+    return !reader_ok(&more) || is == node || was == node;
+}
+
 static enum err delete_instance_row(struct apply *a, struct bytes service_key, struct bytes id,
                                     const struct registry_was *was)
 {
@@ -244,7 +269,11 @@ static enum err delete_instance_row(struct apply *a, struct bytes service_key, s
     struct registry_key key;
     registry_key_seat(&seat, id, was->node, was->apart);
     registry_key_instance(&key, service_key, registry_key_bytes(&seat));
-    return apply_delete(a, TABLE_INSTANCES, registry_key_bytes(&key));
+    enum err err = table_delete(a->txn, TABLE_INSTANCES, registry_key_bytes(&key));
+    if (err == ERR_OK) {
+        report_instance(a, &key, 0, was->node);
+    }
+    return err;
 }
 
 enum err registry_instance_store(struct apply *a, const struct registry_instance *instance,
@@ -263,7 +292,10 @@ enum err registry_instance_store(struct apply *a, const struct registry_instance
     buf_clear(a->record);
     enum err err = registry_instance_row(instance, a->record);
     if (err == ERR_OK) {
-        err = apply_put(a, TABLE_INSTANCES, registry_key_bytes(&key), buf_bytes(a->record));
+        err = table_put(a->txn, TABLE_INSTANCES, registry_key_bytes(&key), buf_bytes(a->record));
+    }
+    if (err == ERR_OK) {
+        report_instance(a, &key, node, was->node);
     }
     bool moved = was->node != 0 && was->node != node;
     if (err == ERR_OK && moved && was->apart) {

@@ -92,6 +92,9 @@ static void on_request(struct web_door *door, struct http_request *request)
     }
     for (size_t i = 0; i < sizeof(not_built) / sizeof(not_built[0]); i++) {
         if (bytes_has_prefix(path, bytes_of_str(not_built[i]))) {
+            /* Some clients read it before they look at the status. */
+            request->also =
+                (struct http_field){BYTES_LITERAL("X-Consul-Index"), BYTES_LITERAL("1")};
             web_refuse_status(door, request, 404, "not_built",
                               "%.*s is not built into this version of Flotilla (see "
                               "docs/protocols/consul.md)",
@@ -112,5 +115,6 @@ void consul_mount(struct consul *consul, struct web *web)
         .lane_of = consul_kv_lane,
         .wants_pieces = consul_wants_pieces,
     };
+    consul->seed = (struct hash_seed){rnd_u64(loop_rnd(web->loop)), rnd_u64(loop_rnd(web->loop))};
     web_mount(web, BYTES_LITERAL("/v1/"), &consul->door);
 }

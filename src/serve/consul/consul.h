@@ -11,9 +11,23 @@
 
 #include "web/web.h"
 
-/* One per web. */
+enum {
+    CONSUL_KNOWN_INDICES = 2048
+};
+
+/* The index of a service's answers, as it was found last: consul_health.c. */
+struct consul_known_index {
+    uint64_t name_hash;
+    uint64_t of_service; /* these two were so then */
+    uint64_t of_members;
+    uint64_t index;
+};
+
+/* One per web; zeroed at first. */
 struct consul {
     struct web_door door;
+    struct hash_seed seed;
+    struct consul_known_index known[CONSUL_KNOWN_INDICES];
 };
 
 /* consul: the caller's storage, stays until the web is closed. */

@@ -2,7 +2,7 @@
  *
  * Lists of the agent show what was registered through this node; a single service is found wherever
  * it is. None of this needs a leader. */
-#include "consul/consul_priv.h"
+#include "consul/consul_rows.h"
 #include "map/map.h"
 #include "text/text.h"
 
@@ -13,7 +13,9 @@ enum {
     MEMBER_STATUS_ALIVE = 1,
     MEMBER_STATUS_LEFT = 3,
     MEMBER_STATUS_FAILED = 4,
-    HASH_TEXT_MAX = 17
+    /* In place of indices. */
+    HASH_IS_CURRENT = 1,
+    HASH_IS_OLD = 2
 };
 
 /* ---- members --------------------------------------------------------------------------------- */
@@ -45,13 +47,13 @@ static void write_member_tags(struct consul_view *view, const struct member *mem
     json_out_object_end(out);
 }
 
-static void write_member(struct consul_view *view, const struct member *member)
+static void write_member(struct consul_view *view, const struct member *member, struct bytes name)
 {
     static const char *const protocols[] = {"ProtocolMin", "ProtocolMax", "ProtocolCur",
                                             "DelegateMin", "DelegateMax", "DelegateCur"};
     struct json_out *out = view->out;
     json_out_object(out);
-    json_out_field_bytes(out, "Name", member->name);
+    json_out_field_bytes(out, "Name", name);
     json_out_field_bytes(out, "Addr", member_host(member));
     json_out_field_u64(out, "Port", consul_port_of(member->peer_address));
     write_member_tags(view, member);
@@ -64,16 +66,21 @@ static void write_member(struct consul_view *view, const struct member *member)
 
 /* What a list is made of. */
 struct rows {
-    const struct consul_read *read;
+    struct consul_read *read;
     struct consul_view *view;
 };
 
 static enum err visit_member(void *context, const struct member *member)
 {
     const struct rows *rows = context;
-    if (consul_shows_node(rows->read, member)) {
-        write_member(rows->view, member);
+    char wide[MEMBER_NAME_MAX + 1 + NODE_NAME_MAX];
+    if (!consul_shows_node(rows->read, member)) {
+        return ERR_OK;
     }
+    (void)snprintf(wide, sizeof(wide), "%.*s.%s", BYTES_PRINT(member->name),
+                   rows->view->cfg->datacenter);
+    write_member(rows->view, member,
+                 web_flag(&rows->read->ask, "wan") ? bytes_of_str(wide) : member->name);
     return ERR_OK;
 }
 
@@ -100,10 +107,11 @@ static void start(const struct web_ask *ask,
 
 /* The same for what grows with this table. */
 static void start_scan(const struct web_ask *ask, enum table_id table,
+                       const struct filter_type *row,
                        enum err (*render)(struct consul_read *read, struct consul_view *view))
 {
     struct consul_read *read = consul_agent_read_new(ask);
-    if (read != NULL) {
+    if (consul_choose(read, row, 0)) {
         read->render = render;
         consul_read_scans(read, table);
         consul_read_start(read);
@@ -116,6 +124,22 @@ void consul_agent_members(const struct web_ask *ask)
 }
 
 /* ---- self ------------------------------------------------------------------------------------ */
+
+/* Where the node listens for peers: from the table, else from what it was started with. Of no
+ * node, 0: empty. */
+static struct bytes peer_address(struct consul_view *view, uint64_t node)
+{
+    struct member member;
+    if (member_get(view->txn, (uint32_t)node, &member) == ERR_OK) {
+        return member.peer_address;
+    }
+    for (uint32_t i = 0; i < view->cfg->peer_count; i++) {
+        if (view->cfg->peers[i].id == node) {
+            return bytes_of_str(view->cfg->peers[i].peer_addr);
+        }
+    }
+    return bytes_of(NULL, 0);
+}
 
 static void write_config(struct consul_view *view, const struct member *member)
 {
@@ -144,6 +168,13 @@ static void write_stats(struct consul_view *view, const struct node_status *stat
     json_out_key(out, "flotilla");
     json_out_object(out);
     json_out_field_bytes(out, "version", member->version);
+    json_out_object_end(out);
+    json_out_key(out, "consul");
+    json_out_object(out);
+    json_out_field_str(out, "leader", status->meta.leader == member->node ? "true" : "false");
+    json_out_field_bytes(out, "leader_addr", peer_address(view, status->meta.leader));
+    json_out_field_str(out, "server", "true");
+    json_out_field_str(out, "known_datacenters", "1");
     json_out_object_end(out);
     json_out_key(out, "raft");
     json_out_object(out);
@@ -174,7 +205,7 @@ static enum err render_self(struct consul_read *read, struct consul_view *view)
     json_out_object(out);
     json_out_object_end(out);
     json_out_key(out, "Member");
-    write_member(view, &member);
+    write_member(view, &member, member.name);
     write_stats(view, status, &member);
     json_out_key(out, "Meta");
     json_out_object(out);
@@ -207,12 +238,13 @@ static enum err write_keyed_service(void *context, const struct registry_instanc
 {
     (void)status;
     const struct rows *rows = context;
-    if (consul_shows_service(rows->read, instance->service)) {
-        json_out_key_bytes(rows->view->out, instance->id);
-        consul_write_agent_service(rows->view, instance);
-        json_out_object_end(rows->view->out);
+    if (!consul_shows_service(rows->read, instance->service)) {
+        return ERR_OK;
     }
-    return ERR_OK;
+    const struct consul_row row = consul_row_begin(rows->view, &instance->id);
+    consul_write_agent_service(rows->view, instance);
+    json_out_object_end(rows->view->out);
+    return consul_row_end(rows->read, rows->view, &row, NULL);
 }
 
 static enum err render_services(struct consul_read *read, struct consul_view *view)
@@ -231,7 +263,7 @@ static enum err render_services(struct consul_read *read, struct consul_view *vi
 
 void consul_agent_services(const struct web_ask *ask)
 {
-    start_scan(ask, TABLE_INDEXES, render_services);
+    start_scan(ask, TABLE_INDEXES, &CONSUL_ROW_SERVICE, render_services);
 }
 
 static enum err write_keyed_check(void *context, const struct registry_check *check)
@@ -240,8 +272,9 @@ static enum err write_keyed_check(void *context, const struct registry_check *ch
     if (!consul_shows_check(rows->read, rows->view->txn, check)) {
         return ERR_OK;
     }
-    json_out_key_bytes(rows->view->out, check->id);
-    return consul_write_check(rows->view, check, NULL);
+    const struct consul_row row = consul_row_begin(rows->view, &check->id);
+    enum err err = consul_write_check(rows->view, check, NULL);
+    return err == ERR_OK ? consul_row_end(rows->read, rows->view, &row, NULL) : err;
 }
 
 static enum err render_checks(struct consul_read *read, struct consul_view *view)
@@ -260,23 +293,60 @@ static enum err render_checks(struct consul_read *read, struct consul_view *view
 
 void consul_agent_checks(const struct web_ask *ask)
 {
-    start_scan(ask, TABLE_CHECKS, render_checks);
+    start_scan(ask, TABLE_CHECKS, &CONSUL_ROW_CHECK, render_checks);
 }
 
-/* ContentHash is a hash of what stands before it. */
+/* ERR_NOT_FOUND also for one that is of another service by now, which the caller may not see. */
+static enum err find_asked_service(struct consul_read *read, struct table_txn *txn,
+                                   struct registry_instance *ret_instance)
+{
+    enum err err = registry_instance_find(txn, read->node, read->ask.rest, ret_instance);
+    return err == ERR_OK && !consul_shows_service(read, ret_instance->service) ? ERR_NOT_FOUND
+                                                                               : err;
+}
+
 static enum err render_service(struct consul_read *read, struct consul_view *view)
 {
     struct registry_instance instance;
-    char hash[HASH_TEXT_MAX];
-    enum err err = registry_instance_find(view->txn, read->node, read->ask.rest, &instance);
-    if (err != ERR_OK) {
-        return err;
+    enum err err = find_asked_service(read, view->txn, &instance);
+    if (err == ERR_OK) {
+        consul_write_agent_service(view, &instance);
+        json_out_field_bytes(view->out, "ContentHash", read->hash);
+        json_out_object_end(view->out);
     }
-    consul_write_agent_service(view, &instance);
-    text_hex64(hash_bytes((struct hash_seed){0, 0}, buf_bytes(view->out->to)), hash);
-    json_out_field_str(view->out, "ContentHash", hash);
-    json_out_object_end(view->out);
+    return err;
+}
+
+/* The client brings no index, but a hash of what it has: so the index is whether that is old. */
+static enum err index_by_hash(struct web_read *web_read, struct table_txn *txn, uint64_t *ret_index)
+{
+    struct consul_read *read = CONTAINER_OF(web_read, struct consul_read, read);
+    struct registry_instance instance;
+    struct json_out out;
+    struct consul_view view = {.txn = txn, .cfg = consul_cfg(&read->ask), .out = &out};
+    struct bytes had = {NULL, 0};
+    enum err err = find_asked_service(read, txn, &instance);
+    read->hash = had;
+    *ret_index = HASH_IS_OLD;
+    if (err != ERR_OK) {
+        return err == ERR_NOT_FOUND ? ERR_OK : err;
+    }
+    struct buf text;
+    buf_init(&text, WEB_BODY_MAX);
+    json_out_init(&out, &text, false);
+    consul_write_agent_service(&view, &instance);
+    text_hex64(hash_bytes((struct hash_seed){0, 0}, buf_bytes(&text)), read->headers.index);
+    buf_done(&text);
+    read->hash = bytes_of_str(read->headers.index);
+    if (web_param(&read->ask, "hash", &had) && bytes_eq(had, read->hash)) {
+        *ret_index = HASH_IS_CURRENT;
+    }
     return ERR_OK;
+}
+
+static bool is_of_asked_id(struct web_read *read, const struct apply_change *change)
+{
+    return change->below || bytes_eq(registry_instance_key_id(change->key), read->ask->rest);
 }
 
 void consul_agent_service(const struct web_ask *ask)
@@ -289,31 +359,20 @@ void consul_agent_service(const struct web_ask *ask)
         return;
     }
     struct consul_read *read = node == 0 ? NULL : consul_agent_read_new(ask);
-    if (read != NULL) {
+    if (read != NULL && consul_read_blocking(read)) {
         read->node = node;
         read->render = render_service;
         read->missing = "unknown service ID: ";
         read->catches_up = true;
+        read->read.index = index_by_hash;
+        read->read.min_index = http_query_has(ask->http->query, "hash") ? HASH_IS_CURRENT : 0;
+        consul_read_watch(read, TABLE_INSTANCES, bytes_of(NULL, 0), true);
+        read->read.topics[0].concerns = is_of_asked_id;
         consul_read_start(read);
     }
 }
 
 /* ---- status ---------------------------------------------------------------------------------- */
-
-/* Where the node listens for peers: from the table, else from what it was started with. */
-static struct bytes peer_address(struct consul_view *view, uint64_t node)
-{
-    struct member member;
-    if (member_get(view->txn, (uint32_t)node, &member) == ERR_OK) {
-        return member.peer_address;
-    }
-    for (uint32_t i = 0; i < view->cfg->peer_count; i++) {
-        if (view->cfg->peers[i].id == node) {
-            return bytes_of_str(view->cfg->peers[i].peer_addr);
-        }
-    }
-    return bytes_of(NULL, 0);
-}
 
 static enum err render_leader(struct consul_read *read, struct consul_view *view)
 {
@@ -322,8 +381,7 @@ static enum err render_leader(struct consul_read *read, struct consul_view *view
         return ERR_FULL;
     }
     node_status_get(read->ask.door->web->edge, status);
-    json_out_bytes(view->out, status->meta.leader == 0 ? bytes_of(NULL, 0)
-                                                       : peer_address(view, status->meta.leader));
+    json_out_bytes(view->out, peer_address(view, status->meta.leader));
     return ERR_OK;
 }
 

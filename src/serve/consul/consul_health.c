@@ -1,6 +1,7 @@
 /* The Consul door: /v1/health. */
 #include "check/check.h"
-#include "consul/consul_priv.h"
+#include "consul/consul.h"
+#include "consul/consul_rows.h"
 
 /* ---- what the catalog shares ----------------------------------------------------------------- */
 
@@ -32,58 +33,65 @@ static enum err visit_newest(void *context, const struct registry_instance *inst
     return err;
 }
 
-/* The answer's mark serves here first. */
-static enum err visit_in_parts(struct consul_read *read, struct table_txn *txn,
-                               const struct catalog_ask *ask)
+static enum err newest_node(struct consul_read *read, struct table_txn *txn, uint64_t *index)
 {
-    struct table_mark *mark = read->stream.mark;
-    if (mark != NULL && read->newest == 0) {
-        table_mark_begin(mark, TABLE_INSTANCES);
-    }
-    txn->mark = mark;
-    enum err err = catalog_instances(txn, ask);
-    txn->mark = NULL;
-    if (mark != NULL && err == ERR_OK) {
-        table_mark_begin(mark, read->scans);
-    }
-    return err;
-}
-
-/* The service's own index and its nodes' rows, which the answer shows, too. Any of them may grow,
- * none goes back: what disappears from the set has bumped the service. */
-enum err consul_index_of_service(struct web_read *web_read, struct table_txn *txn,
-                                 uint64_t *ret_index)
-{
-    struct consul_read *read = CONTAINER_OF(web_read, struct consul_read, read);
     struct newest newest = {.txn = txn, .index = read->newest};
     const struct catalog_ask ask = {
         .service = read->ask.rest,
         .visit = visit_newest,
         .context = &newest,
     };
-    uint64_t index = 0;
-    enum err err = registry_index_of_service(txn, read->ask.rest, &index);
-    raise_to(&newest, index);
-    if (err == ERR_OK && bytes_eq_nocase(read->ask.rest, BYTES_LITERAL("consul"))) {
-        err = member_index(txn, &index);
-        raise_to(&newest, index);
+    if (read->stream.mark == NULL) {
+        web_stream_scans(&read->stream, read->ask.http->arena, TABLE_INSTANCES);
+    } else if (read->newest == 0) {
+        table_mark_begin(read->stream.mark, TABLE_INSTANCES);
     }
-    if (err == ERR_OK) {
-        err = visit_in_parts(read, txn, &ask);
-    }
-    read->newest = newest.index;
-    if (err == ERR_OK) {
-        *ret_index = newest.index;
-        read->newest = 0; /* it may be asked again */
-    }
+    raise_to(&newest, *index);
+    txn->mark = read->stream.mark;
+    enum err err = catalog_instances(txn, &ask);
+    txn->mark = NULL;
+    read->newest = err == ERR_INCOMPLETE ? newest.index : 0;
+    *index = newest.index;
     return err;
+}
+
+/* The service's own index and its nodes' rows, which the answer shows, too. Any of them may grow,
+ * none goes back: what disappears from the set has bumped the service. The instances are looked at
+ * only when a node has changed after the service, and then once for all who ask. */
+enum err consul_index_of_service(struct web_read *web_read, struct table_txn *txn,
+                                 uint64_t *ret_index)
+{
+    struct consul_read *read = CONTAINER_OF(web_read, struct consul_read, read);
+    struct consul *consul = CONTAINER_OF(read->ask.door, struct consul, door);
+    struct consul_known_index now = {.index = 0};
+    enum err err = registry_index_of_service(txn, read->ask.rest, &now.of_service);
+    err = err == ERR_OK ? member_index(txn, &now.of_members) : err;
+    if (err != ERR_OK) {
+        return err;
+    }
+    if (now.of_members <= now.of_service ||
+        bytes_eq_nocase(read->ask.rest, BYTES_LITERAL("consul"))) {
+        *ret_index = now.of_members > now.of_service ? now.of_members : now.of_service;
+        return ERR_OK;
+    }
+    now.name_hash = hash_bytes(consul->seed, read->ask.rest);
+    struct consul_known_index *known = &consul->known[now.name_hash % CONSUL_KNOWN_INDICES];
+    if (known->name_hash != now.name_hash || known->of_service != now.of_service ||
+        known->of_members != now.of_members) {
+        now.index = now.of_service;
+        err = newest_node(read, txn, &now.index);
+        if (err != ERR_OK) {
+            return err;
+        }
+        *known = now;
+    }
+    read->newest = 0; /* another may have found it meanwhile */
+    *ret_index = known->index;
+    return ERR_OK;
 }
 
 bool consul_tags_fit(const struct consul_read *read, const struct registry_instance *instance)
 {
-    if (read->no_match) {
-        return false;
-    }
     for (size_t i = 0; i < read->tag_count; i++) {
         bool found = false;
         struct registry_list tags = instance->tags;
@@ -103,10 +111,9 @@ struct nodes_as_service {
     void *context;
 };
 
-static enum err visit_member_as_instance(void *context, const struct member *member)
+struct registry_instance consul_server_instance(const struct member *member)
 {
-    const struct nodes_as_service *nodes = context;
-    struct registry_instance instance = {
+    return (struct registry_instance){
         .service = BYTES_LITERAL("consul"),
         .id = BYTES_LITERAL("consul"),
         .node = member->node,
@@ -118,6 +125,12 @@ static enum err visit_member_as_instance(void *context, const struct member *mem
         .create_index = member->create_index,
         .modify_index = member->modify_index,
     };
+}
+
+static enum err visit_member_as_instance(void *context, const struct member *member)
+{
+    const struct nodes_as_service *nodes = context;
+    const struct registry_instance instance = consul_server_instance(member);
     return nodes->visit(nodes->context, &instance, REGISTRY_PASSING);
 }
 
@@ -207,7 +220,8 @@ static enum err write_health_row(void *context, const struct registry_instance *
         return ERR_OK;
     }
     enum err err = consul_member(view, instance->node, &member);
-    if (err == ERR_OK && !consul_shows_node(row->read, &member)) {
+    if (err == ERR_OK &&
+        (!consul_node_fits(row->read, &member) || !consul_shows_node(row->read, &member))) {
         return ERR_OK;
     }
     if (err == ERR_OK) {
@@ -223,6 +237,7 @@ static enum err write_health_row(void *context, const struct registry_instance *
         return ERR_OK;
     }
     row->instance = instance;
+    const struct consul_row written = consul_row_begin(view, NULL);
     json_out_object(view->out);
     json_out_key(view->out, "Node");
     consul_write_node(view, &member);
@@ -234,7 +249,7 @@ static enum err write_health_row(void *context, const struct registry_instance *
     err = registry_instance_checks(view->txn, instance, write_row_check, row);
     json_out_array_end(view->out);
     json_out_object_end(view->out);
-    return err;
+    return err == ERR_OK ? consul_row_end(row->read, view, &written, &member) : err;
 }
 
 static enum err render_service(struct consul_read *read, struct consul_view *view)
@@ -256,7 +271,7 @@ void consul_health_service(const struct web_ask *ask)
         return;
     }
     struct consul_read *read = consul_services_read_new(ask);
-    if (read != NULL) {
+    if (consul_choose(read, &CONSUL_ROW_HEALTH, CONSUL_BY_NODES | CONSUL_BY_CACHE)) {
         read->render = render_service;
         read->read.index = consul_index_of_service;
         consul_read_scans(read, TABLE_INSTANCES);
@@ -275,11 +290,31 @@ struct check_list {
 static enum err write_listed_check(void *context, const struct registry_check *check)
 {
     const struct check_list *list = context;
-    if (list->read->no_match || (!list->read->any_state && check->status != list->read->state) ||
+    struct member member;
+    if ((!list->read->any_state && check->status != list->read->state) ||
         !consul_shows_check(list->read, list->view->txn, check)) {
         return ERR_OK;
     }
-    return consul_write_check(list->view, check, NULL);
+    enum err err = consul_member(list->view, check->node, &member);
+    if (err != ERR_OK || !consul_node_fits(list->read, &member)) {
+        return err;
+    }
+    const struct consul_row row = consul_row_begin(list->view, NULL);
+    err = consul_write_check(list->view, check, NULL);
+    return err == ERR_OK ? consul_row_end(list->read, list->view, &row, &member) : err;
+}
+
+static enum err write_listed_serf(void *context, const struct member *member)
+{
+    const struct check_list *list = context;
+    bool wanted = list->read->any_state || consul_serf_status(member, false) == list->read->state;
+    if (!wanted || !consul_node_fits(list->read, member) ||
+        !consul_shows_node(list->read, member)) {
+        return ERR_OK;
+    }
+    const struct consul_row row = consul_row_begin(list->view, NULL);
+    consul_write_serf(list->view, member, false);
+    return consul_row_end(list->read, list->view, &row, member);
 }
 
 static enum err render_checks(struct consul_read *read, struct consul_view *view)
@@ -301,7 +336,7 @@ void consul_health_checks(const struct web_ask *ask)
         return;
     }
     struct consul_read *read = consul_services_read_new(ask);
-    if (read != NULL) {
+    if (consul_choose(read, &CONSUL_ROW_CHECK, CONSUL_BY_NODES)) {
         read->any_state = true;
         read->render = render_checks;
         read->read.index = consul_index_of_service;
@@ -311,15 +346,14 @@ void consul_health_checks(const struct web_ask *ask)
     }
 }
 
-/* The last change to any instance, check or node. */
+/* The last change to any instance or node, and to any check when the answer has checks. */
 static enum err index_of_all(struct web_read *read, struct table_txn *txn, uint64_t *ret_index)
 {
-    (void)read;
     struct newest newest = {.txn = txn};
     uint64_t index = 0;
     enum err err = registry_index_of_all_services(txn, &index);
     raise_to(&newest, index);
-    if (err == ERR_OK) {
+    if (err == ERR_OK && CONTAINER_OF(read, struct consul_read, read)->shows_checks) {
         err = registry_index_of_checks(txn, &index);
         raise_to(&newest, index);
     }
@@ -333,11 +367,32 @@ static enum err index_of_all(struct web_read *read, struct table_txn *txn, uint6
     return err;
 }
 
-void consul_start_on_all(struct consul_read *read)
+/* Also looks up whose changes are waited for. */
+static enum err index_of_node(struct web_read *web_read, struct table_txn *txn, uint64_t *ret_index)
 {
-    read->read.index = index_of_all;
+    struct consul_read *read = CONTAINER_OF(web_read, struct consul_read, read);
+    struct member member;
+    enum err err = member_find(txn, read->ask.rest, &member);
+    read->node = err == ERR_OK ? member.node : 0;
+    return err == ERR_OK || err == ERR_NOT_FOUND ? index_of_all(web_read, txn, ret_index) : err;
+}
+
+static bool is_on_asked_node(struct web_read *web_read, const struct apply_change *change)
+{
+    const struct consul_read *read = CONTAINER_OF(web_read, struct consul_read, read);
+    return read->node == 0 || registry_change_is_on(change, read->node);
+}
+
+void consul_start_on_all(struct consul_read *read, bool of_node)
+{
+    read->read.index = of_node ? index_of_node : index_of_all;
     consul_read_watch(read, TABLE_INSTANCES, bytes_of(NULL, 0), true);
-    consul_read_watch(read, TABLE_CHECKS, bytes_of(NULL, 0), true);
+    if (read->shows_checks) {
+        consul_read_watch(read, TABLE_CHECKS, bytes_of(NULL, 0), true);
+    }
+    for (size_t i = 0; of_node && i < read->read.topic_count; i++) {
+        read->read.topics[i].concerns = is_on_asked_node;
+    }
     consul_read_watch(read, TABLE_MEMBERS, bytes_of(NULL, 0), true);
     consul_read_start(read);
 }
@@ -351,8 +406,8 @@ static enum err render_node(struct consul_read *read, struct consul_view *view)
         json_out_array(view->out);
     }
     enum err err = member_find(view->txn, read->ask.rest, &member);
-    if (err == ERR_OK && begins && consul_shows_node(read, &member)) {
-        consul_write_serf(view, &member, false);
+    if (err == ERR_OK && begins) {
+        err = write_listed_serf(&list, &member);
     }
     if (err == ERR_OK) {
         err = registry_node_checks(view->txn, member.node, write_listed_check, &list);
@@ -370,22 +425,13 @@ void consul_health_node(const struct web_ask *ask)
         return;
     }
     struct consul_read *read = consul_services_read_new(ask);
-    if (read != NULL) {
+    if (consul_choose(read, &CONSUL_ROW_CHECK, 0)) {
         read->any_state = true;
         read->render = render_node;
         consul_read_scans(read, TABLE_CHECKS);
-        consul_start_on_all(read);
+        read->shows_checks = true;
+        consul_start_on_all(read, true);
     }
-}
-
-static enum err write_listed_serf(void *context, const struct member *member)
-{
-    const struct check_list *list = context;
-    bool wanted = list->read->any_state || consul_serf_status(member, false) == list->read->state;
-    if (wanted && !list->read->no_match && consul_shows_node(list->read, member)) {
-        consul_write_serf(list->view, member, false);
-    }
-    return ERR_OK;
 }
 
 static enum err render_state(struct consul_read *read, struct consul_view *view)
@@ -407,17 +453,17 @@ static enum err render_state(struct consul_read *read, struct consul_view *view)
 
 void consul_health_state(const struct web_ask *ask)
 {
+    if (consul_refuse_name(ask, "check state")) {
+        return;
+    }
     struct consul_read *read = consul_services_read_new(ask);
-    if (read == NULL) {
+    if (!consul_choose(read, &CONSUL_ROW_CHECK, CONSUL_BY_NODES)) {
         return;
     }
     read->any_state = bytes_eq_str(ask->rest, "any");
-    if (!read->any_state && !registry_status_parse(ask->rest, &read->state)) {
-        web_refuse(ask->door, ask->http, ERR_BAD_INPUT,
-                   "the state must be any, passing, warning or critical");
-        return;
-    }
+    (void)registry_status_parse(ask->rest, &read->state); /* no check has any other */
     read->render = render_state;
     consul_read_scans(read, TABLE_CHECKS);
-    consul_start_on_all(read);
+    read->shows_checks = true;
+    consul_start_on_all(read, false);
 }

@@ -13,6 +13,7 @@
 #include "web/web_json.h"
 #include "web/web_read.h"
 #include "web/web_route.h"
+#include "web/web_shared.h"
 #include "web/web_stream.h"
 #include "web/web_write.h"
 #include "json/json_out.h"
@@ -60,9 +61,10 @@ struct consul_view {
 
 /* The standard headers of an answer. */
 struct consul_headers {
-    char index[TEXT_U64_MAX];
+    char index[TEXT_U64_MAX]; /* or the hash that stands for it */
     char contact[TEXT_U64_MAX];
-    struct http_field fields[6];
+    char age[TEXT_U64_MAX];
+    struct http_field fields[WEB_SHARED_FIELDS_MAX];
     size_t count;
 };
 
@@ -72,11 +74,17 @@ struct consul_read {
     struct web_ask ask;
     const char *label; /* X-Consul-Effective-Consistency; NULL: a read of the agent, no headers */
     bool passing;
-    bool no_match;                             /* a filter that nothing in this cluster fits */
-    struct bytes tags[CONSUL_TAG_FILTERS_MAX]; /* all must be there */
+    bool cached;
+    bool shows_checks;
+    bool is_shared;               /* its answer: web/web_shared.h */
+    bool is_ordered;              /* by `near` */
+    struct web_shared *shared;    /* while it is answered so */
+    struct consul_choice *choice; /* consul_rows.h; NULL: all rows, in any order */
+    struct bytes hash;            /* of the agent's service, as index() has found it */
+    struct bytes *tags;           /* all must be there */
     size_t tag_count;
     struct bytes service;   /* that the answer is about; empty: several */
-    uint32_t node;          /* whose service is asked for by its ID */
+    uint32_t node;          /* that is asked for, or whose service is */
     struct bytes separator; /* of kv ?keys */
     struct bytes secret;    /* of acl: of the token, for who has shown it */
     enum access_kind acl_kind;
@@ -104,17 +112,21 @@ struct consul_read {
      * ERR_NOT_FOUND: 404 with the text of `missing`. */
     enum err (*render)(struct consul_read *read, struct consul_view *view);
     const char *missing; /* stands before the quoted rest of the path; NULL: cannot happen */
-    struct consul_headers headers; /* of kv */
+    struct consul_headers headers;
     struct web_stream stream;
 };
 
-/* Parses what all reads have in common: consistency, index, wait, dc, ns, filter. NULL: the request
+/* Parses what all reads have in common: consistency, index, wait, dc, ns, tag. NULL: the request
  * has been refused. */
 struct consul_read *consul_read_new(const struct web_ask *ask);
 /* The same for the catalog: without a leader a default read shows what this node knows. */
 struct consul_read *consul_services_read_new(const struct web_ask *ask);
 /* The same for a read of what this node's catalog has, without blocking and headers. */
 struct consul_read *consul_agent_read_new(const struct web_ask *ask);
+/* Reads `index` and `wait`; false: the request has been refused. */
+bool consul_read_blocking(struct consul_read *read);
+/* For a read that has `cached`; false as above. */
+bool consul_read_cached(struct consul_read *read);
 void consul_read_watch(struct consul_read *read, enum table_id table, struct bytes key,
                        bool prefix);
 void consul_read_start(struct consul_read *read);
@@ -142,14 +154,16 @@ ERR_CHECKED enum err consul_answer_rendered(struct consul_read *read,
                                             const struct consul_headers *headers);
 
 /* Whether the answer may show it: lists leave out what their reader may not see. */
+bool consul_shows(const struct consul_read *read, enum access_resource resource, struct bytes name);
+
 static inline bool consul_shows_service(const struct consul_read *read, struct bytes name)
 {
-    return web_may(&read->ask, ACCESS_SERVICE, ACCESS_READ, name);
+    return consul_shows(read, ACCESS_SERVICE, name);
 }
 
 static inline bool consul_shows_node(const struct consul_read *read, const struct member *member)
 {
-    return web_may(&read->ask, ACCESS_NODE, ACCESS_READ, member->name);
+    return consul_shows(read, ACCESS_NODE, member->name);
 }
 
 /* One of a service by its name, one of a node by the node's. */
@@ -280,9 +294,11 @@ void consul_health_state(const struct web_ask *ask);
 enum err consul_index_of_service(struct web_read *read, struct table_txn *txn, uint64_t *ret_index);
 /* Waits for changes of the service and of the nodes. */
 void consul_watch_service(struct consul_read *read);
-/* Starts a read that hangs on everything in the registry. */
-void consul_start_on_all(struct consul_read *read);
+/* Starts a read that hangs on all of the registry; of_node: on the node that is asked for. */
+void consul_start_on_all(struct consul_read *read, bool of_node);
 bool consul_tags_fit(const struct consul_read *read, const struct registry_instance *instance);
+/* The service "consul" on this member; it borrows nothing. */
+struct registry_instance consul_server_instance(const struct member *member);
 /* The instances of the service that is asked for. When nobody has registered one of that name,
  * "consul" stands for the nodes themselves. */
 ERR_CHECKED enum err consul_each_instance(struct consul_read *read, struct consul_view *view,

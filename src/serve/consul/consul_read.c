@@ -3,6 +3,7 @@
  * Source: Consul's HTTP API, "Blocking Queries" and "Consistency Modes". */
 #include "check/check.h"
 #include "consul/consul_priv.h"
+#include "filter/filter.h"
 #include "http/http_query.h"
 #include "text/text.h"
 
@@ -51,19 +52,59 @@ bool consul_refuse_name(const struct web_ask *ask, const char *what)
 static bool parse_consistency(struct consul_read *read)
 {
     const struct web_ask *ask = &read->ask;
+    struct bytes limit = {NULL, 0};
     bool stale = http_query_has(ask->http->query, "stale");
     bool consistent = http_query_has(ask->http->query, "consistent");
-    if (stale && consistent) {
+    if (web_param(ask, "max_stale", &limit) && limit.len > 0 &&
+        text_parse_duration_ms(limit, &read->read.stale_max_ms) != ERR_OK) {
+        web_refuse(ask->door, ask->http, ERR_BAD_INPUT, "Invalid max_stale value \"%.*s\"",
+                   BYTES_PRINT(limit));
+        return false;
+    }
+    stale = stale || read->read.stale_max_ms > 0;
+    if (consistent && (stale || http_query_has(ask->http->query, "cached"))) {
         web_refuse(ask->door, ask->http, ERR_BAD_INPUT,
-                   "Cannot specify ?stale with ?consistent, conflicting semantics.");
+                   "Cannot specify ?%s with ?consistent, conflicting semantics.",
+                   stale ? "stale" : "cached");
         return false;
     }
     read->read.consistency = stale ? NODE_STALE : NODE_CONSISTENT;
-    read->label = stale ? "stale" : consistent ? "consistent" : "leader";
+    read->label = consistent ? "consistent" : "leader";
     return true;
 }
 
-static bool parse_blocking(struct consul_read *read)
+/* Every node has all of the catalog: that is the cache, and its age the time since the leader was
+ * heard of. Of RFC 9111 section 5.2.1 Consul knows max-age, and must-revalidate. */
+bool consul_read_cached(struct consul_read *read)
+{
+    const struct web_ask *ask = &read->ask;
+    read->cached = http_query_has(ask->http->query, "cached");
+    if (!read->cached) {
+        return true;
+    }
+    const struct bytes max_age = BYTES_LITERAL("max-age=");
+    struct bytes control = http_request_header(ask->http, BYTES_LITERAL("Cache-Control"));
+    struct bytes item;
+    bool is_fresh = false;
+    while (control.len > 0 && text_next_item(&control, &item)) {
+        uint64_t s = 0;
+        bool has_age =
+            item.len >= max_age.len && bytes_eq_nocase(bytes_of(item.data, max_age.len), max_age);
+        if (has_age && text_parse_u64(bytes_from(item, max_age.len), &s) != ERR_OK) {
+            web_refuse(ask->door, ask->http, ERR_BAD_INPUT, "Invalid Cache-Control header.");
+            return false;
+        }
+        read->read.stale_max_ms = has_age && s < UINT32_MAX ? s * 1000 : read->read.stale_max_ms;
+        is_fresh = is_fresh || (has_age && s == 0) ||
+                   bytes_eq_nocase(item, BYTES_LITERAL("must-revalidate"));
+    }
+    if (!is_fresh) {
+        read->read.consistency = NODE_STALE;
+    }
+    return true;
+}
+
+bool consul_read_blocking(struct consul_read *read)
 {
     const struct web_ask *ask = &read->ask;
     struct bytes value;
@@ -89,28 +130,20 @@ static bool parse_blocking(struct consul_read *read)
     return true;
 }
 
-/* Filters: tag and node-meta may be repeated. */
-static bool parse_filters(struct consul_read *read)
+static bool parse_tags(struct consul_read *read)
 {
     const struct web_ask *ask = &read->ask;
-    struct http_query all = ask->http->query;
-    bool any = http_query_may_have(all, "filter") || http_query_may_have(all, "node-meta") ||
-               http_query_may_have(all, "tag");
-    struct bytes query = all.text;
+    struct bytes query = ask->http->query.text;
     struct http_param param;
-    while (any && http_query_next(&query, &param)) {
-        if (bytes_eq_str(param.name, "filter") && param.value.len > 0) {
-            web_refuse_status(ask->door, ask->http, 400, "not_built",
-                              "filter expressions are not built into this version of Flotilla");
-            return false;
-        }
-        if (bytes_eq_str(param.name, "node-meta") && param.value.len > 0) {
-            read->no_match = true; /* nodes have no metadata */
-        }
+    while (http_query_may_have(ask->http->query, "tag") && http_query_next(&query, &param)) {
         if (!bytes_eq_str(param.name, "tag") || param.value.len == 0) {
             continue;
         }
-        if (read->tag_count == CONSUL_TAG_FILTERS_MAX ||
+        if (read->tags == NULL) {
+            read->tags =
+                arena_alloc(ask->http->arena, CONSUL_TAG_FILTERS_MAX * sizeof(*read->tags));
+        }
+        if (read->tags == NULL || read->tag_count == CONSUL_TAG_FILTERS_MAX ||
             http_percent_decode(param.value, HTTP_PLUS_IS_SPACE, ask->http->arena,
                                 &read->tags[read->tag_count]) != ERR_OK) {
             web_refuse(ask->door, ask->http, ERR_BAD_INPUT, "Invalid or too many tags");
@@ -118,7 +151,17 @@ static bool parse_filters(struct consul_read *read)
         }
         read->tag_count++;
     }
-    read->passing = web_flag(ask, "passing");
+    return true;
+}
+
+static bool parse_passing(struct consul_read *read)
+{
+    struct bytes value;
+    read->passing = web_param(&read->ask, "passing", &value);
+    if (read->passing && value.len > 0 && !filter_truth(value, &read->passing)) {
+        web_refuse(read->ask.door, read->ask.http, ERR_BAD_INPUT, "Invalid value for ?passing");
+        return false;
+    }
     return true;
 }
 
@@ -134,7 +177,7 @@ static struct consul_read *new_read(const struct web_ask *ask)
     read->read.ask = &read->ask;
     read->read.answer = answer;
     read->read.consistency = NODE_STALE;
-    if (consul_refuse_scope(ask) || !parse_filters(read)) {
+    if (consul_refuse_scope(ask) || !parse_tags(read) || !parse_passing(read)) {
         return NULL;
     }
     return read;
@@ -152,7 +195,7 @@ struct consul_read *consul_agent_read_new(const struct web_ask *ask)
 struct consul_read *consul_read_new(const struct web_ask *ask)
 {
     struct consul_read *read = new_read(ask);
-    if (read == NULL || !parse_consistency(read) || !parse_blocking(read)) {
+    if (read == NULL || !parse_consistency(read) || !consul_read_blocking(read)) {
         return NULL;
     }
     return read;
@@ -178,7 +221,6 @@ void consul_read_watch(struct consul_read *read, enum table_id table, struct byt
 void consul_read_scans(struct consul_read *read, enum table_id table)
 {
     read->scans = table;
-    web_stream_scans(&read->stream, read->ask.http->arena, table);
 }
 
 void consul_read_start(struct consul_read *read)
@@ -210,39 +252,146 @@ void consul_headers_make(struct consul_headers *headers, const struct consul_rea
     add_header(headers, BYTES_LITERAL("X-Consul-Effective-Consistency"),
                read->read.consistency == NODE_STALE ? BYTES_LITERAL("stale")
                                                     : bytes_of_str(read->label));
+    add_header(headers, BYTES_LITERAL("X-Consul-Query-Backend"), BYTES_LITERAL("blocking-query"));
+    const struct access_holder *who = web_caller(read->ask.http);
+    if (who != NULL) {
+        add_header(headers, BYTES_LITERAL("X-Consul-Default-ACL-Policy"),
+                   access_allows_rest(who) ? BYTES_LITERAL("allow") : BYTES_LITERAL("deny"));
+    }
+    bool is_hit = read->cached && read->read.consistency == NODE_STALE;
+    if (read->cached) {
+        add_header(headers, BYTES_LITERAL("X-Cache"),
+                   is_hit ? BYTES_LITERAL("HIT") : BYTES_LITERAL("MISS"));
+    }
+    if (is_hit) {
+        uint64_t age_s = snapshot->last_contact_ms / 1000;
+        add_header(headers, BYTES_LITERAL("Age"),
+                   text_u64(age_s < INT32_MAX ? age_s : INT32_MAX, headers->age));
+    }
 }
 
-static enum err write_part(struct web_stream *stream, const struct node_snapshot *snapshot)
+/* Who has shown no token is not told that there is more. */
+bool consul_shows(const struct consul_read *read, enum access_resource resource, struct bytes name)
 {
-    struct consul_read *read = CONTAINER_OF(stream, struct consul_read, stream);
+    bool may = web_may(&read->ask, resource, ACCESS_READ, name);
+    const struct access_holder *who = may ? NULL : web_caller(read->ask.http);
+    if (who != NULL && read->shared != NULL &&
+        memcmp(&who->id, &ACCESS_ANONYMOUS, sizeof(who->id)) != 0) {
+        web_shared_remark(read->shared,
+                          (struct http_field){BYTES_LITERAL("X-Consul-Results-Filtered-By-ACLs"),
+                                              BYTES_LITERAL("true")});
+    }
+    return may;
+}
+
+static enum err render_some(struct consul_read *read, const struct node_snapshot *snapshot,
+                            struct json_out *out)
+{
     struct consul_view view = {
         .txn = snapshot->txn,
         .cfg = consul_cfg(&read->ask),
-        .out = &stream->out,
+        .out = out,
         .arena = read->ask.http->arena,
     };
     return read->render(read, &view);
 }
 
+static enum err write_part(struct web_stream *stream, const struct node_snapshot *snapshot)
+{
+    return render_some(CONTAINER_OF(stream, struct consul_read, stream), snapshot, &stream->out);
+}
+
 enum err consul_answer_rendered(struct consul_read *read, const struct node_snapshot *snapshot,
                                 const struct consul_headers *headers)
 {
+    if (read->scans != 0) {
+        web_stream_scans(&read->stream, read->ask.http->arena, read->scans);
+    }
     read->stream.write = write_part;
     return web_stream_start(&read->stream, &read->ask, snapshot, headers->fields, headers->count);
+}
+
+static void refuse_rendering(struct consul_read *read, enum err err)
+{
+    const struct web_ask *ask = &read->ask;
+    if (err == ERR_NOT_FOUND && read->missing != NULL) {
+        char text[512];
+        (void)snprintf(text, sizeof(text), "%s\"%.*s\"", read->missing, BYTES_PRINT(ask->rest));
+        web_refuse(ask->door, ask->http, err, "%s", text);
+    } else if (err == ERR_BAD_INPUT && read->choice != NULL) {
+        web_refuse_status(
+            ask->door, ask->http, 400, "costly_filter",
+            "the filter takes too long; simplify it, above all its regular expressions");
+    } else {
+        web_refuse(ask->door, ask->http, err == ERR_NOT_FOUND ? ERR_CORRUPT : err, NULL);
+    }
+}
+
+struct sharing {
+    struct web_shared shared;
+    struct consul_read *read;
+};
+
+static enum err write_shared(struct web_shared *shared, const struct node_snapshot *snapshot,
+                             struct json_out *out)
+{
+    return render_some(CONTAINER_OF(shared, struct sharing, shared)->read, snapshot, out);
+}
+
+static void on_not_shared(struct web_shared *shared, enum err err)
+{
+    struct consul_read *read = CONTAINER_OF(shared, struct sharing, shared)->read;
+    if (err != ERR_TOO_LARGE) {
+        refuse_rendering(read, err);
+    } else if (read->is_ordered) {
+        web_refuse_status(read->ask.door, read->ask.http, 500, "answer_too_large",
+                          "the answer is too large to be ordered; ask for less, or without near");
+    } else {
+        read->is_shared = false;
+        read->shared = NULL;
+        read->begun = false;
+        read->read.min_index = 0;
+        web_read_start(&read->read);
+    }
+}
+
+static void answer_shared(struct consul_read *read, const struct node_snapshot *snapshot,
+                          uint64_t index)
+{
+    struct sharing *sharing = arena_alloc(read->ask.http->arena, sizeof(*sharing));
+    if (sharing == NULL) {
+        refuse_rendering(read, ERR_FULL);
+        return;
+    }
+    sharing->read = read;
+    sharing->shared = (struct web_shared){
+        .state = index,
+        .is_fleeting = read->is_ordered, /* distances change without an index */
+        .scans = read->scans,
+        .write = write_shared,
+        .failed = on_not_shared,
+        .fields = read->headers.fields,
+        .field_count = read->headers.count,
+    };
+    read->shared = &sharing->shared;
+    web_shared_answer(read->shared, &read->ask, snapshot);
 }
 
 static void answer(struct web_read *web_read, const struct node_snapshot *snapshot, uint64_t index)
 {
     struct consul_read *read = CONTAINER_OF(web_read, struct consul_read, read);
-    struct consul_headers headers;
-    consul_headers_make(&headers, read, snapshot, index);
+    consul_headers_make(&read->headers, read, snapshot, index);
     if (web_read->group == CATALOG_GROUP) {
         web_tell_consistency(&read->ask, snapshot, read->service);
     }
-    enum err err = consul_answer_rendered(read, snapshot, &headers);
-    if (err == ERR_OK) {
+    if (read->is_shared) {
+        answer_shared(read, snapshot, index);
         return;
     }
+    if (read->hash.len > 0) {
+        add_header(&read->headers, BYTES_LITERAL("X-Consul-ContentHash"), read->hash);
+    }
+    enum err err = consul_answer_rendered(read, snapshot, &read->headers);
     if (err == ERR_NOT_FOUND && read->catches_up) {
         /* It may have been registered through another node a moment ago. */
         read->catches_up = false;
@@ -250,14 +399,7 @@ static void answer(struct web_read *web_read, const struct node_snapshot *snapsh
         read->read.consistency = NODE_CONSISTENT;
         read->read.falls_back = true;
         web_read_start(&read->read);
-        return;
+    } else if (err != ERR_OK) {
+        refuse_rendering(read, err);
     }
-    if (err == ERR_NOT_FOUND && read->missing != NULL) {
-        char text[512];
-        (void)snprintf(text, sizeof(text), "%s\"%.*s\"", read->missing,
-                       BYTES_PRINT(read->ask.rest));
-        web_refuse(read->ask.door, read->ask.http, err, "%s", text);
-        return;
-    }
-    web_refuse(read->ask.door, read->ask.http, err == ERR_NOT_FOUND ? ERR_CORRUPT : err, NULL);
 }

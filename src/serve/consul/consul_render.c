@@ -3,6 +3,7 @@
 #include "consul/consul_mesh.h"
 #include "consul/consul_priv.h"
 
+#include <arpa/inet.h>
 #include <inttypes.h>
 #include <stdio.h>
 
@@ -103,12 +104,39 @@ static void write_empty_object(struct json_out *out, const char *key)
     json_out_object_end(out);
 }
 
+enum family {
+    FAMILY_NONE,
+    FAMILY_IPV4,
+    FAMILY_IPV6
+};
+
+/* The tags that Consul's agent gives an address by itself. */
+static const char *const family_tags[][2] = {
+    [FAMILY_IPV4] = {"lan_ipv4", "wan_ipv4"}, [FAMILY_IPV6] = {"lan_ipv6", "wan_ipv6"}};
+
+static enum family family_of(struct bytes address)
+{
+    char text[INET6_ADDRSTRLEN];
+    struct in6_addr ip;
+    if (bytes_to_cstr(address, text, sizeof(text)) != ERR_OK) {
+        return FAMILY_NONE;
+    }
+    if (inet_pton(AF_INET, text, &ip) == 1) {
+        return FAMILY_IPV4;
+    }
+    return inet_pton(AF_INET6, text, &ip) == 1 ? FAMILY_IPV6 : FAMILY_NONE;
+}
+
 static void write_node_addresses(struct json_out *out, struct bytes address)
 {
+    enum family family = family_of(address);
     json_out_key(out, "TaggedAddresses");
     json_out_object(out);
     json_out_field_bytes(out, "lan", address);
     json_out_field_bytes(out, "wan", address);
+    for (size_t i = 0; i < 2 && family != FAMILY_NONE; i++) {
+        json_out_field_bytes(out, family_tags[family][i], address);
+    }
     json_out_object_end(out);
 }
 
@@ -163,19 +191,40 @@ static void write_meta(struct json_out *out, const char *key,
     json_out_object_end(out);
 }
 
+static void write_place(struct json_out *out, const struct registry_tagged *tagged)
+{
+    json_out_key_bytes(out, tagged->tag);
+    json_out_object(out);
+    json_out_field_bytes(out, "Address", tagged->address);
+    json_out_field_u64(out, "Port", tagged->port);
+    json_out_object_end(out);
+}
+
+/* Left out when there are none. */
 static void write_tagged(struct json_out *out, const char *key,
                          const struct registry_instance *instance)
 {
+    bool is_agents = instance->node <= MEMBER_COUNT_MAX;
+    enum family family = is_agents ? family_of(instance->address) : FAMILY_NONE;
+    bool lacks[2] = {family != FAMILY_NONE, family != FAMILY_NONE};
+    if (instance->tagged.count == 0 && family == FAMILY_NONE) {
+        return;
+    }
     json_out_key(out, key);
     json_out_object(out);
     struct registry_list list = instance->tagged;
     struct registry_tagged tagged;
     while (registry_tagged_next(&list, &tagged)) {
-        json_out_key_bytes(out, tagged.tag);
-        json_out_object(out);
-        json_out_field_bytes(out, "Address", tagged.address);
-        json_out_field_u64(out, "Port", tagged.port);
-        json_out_object_end(out);
+        write_place(out, &tagged);
+        for (size_t i = 0; i < 2; i++) {
+            lacks[i] = lacks[i] && !bytes_eq_str(tagged.tag, family_tags[family][i]);
+        }
+    }
+    for (size_t i = 0; i < 2; i++) {
+        if (lacks[i]) {
+            write_place(out, &(struct registry_tagged){bytes_of_str(family_tags[family][i]),
+                                                       instance->address, instance->port});
+        }
     }
     json_out_object_end(out);
 }
@@ -212,8 +261,6 @@ void consul_write_agent_service(struct consul_view *view, const struct registry_
     json_out_object(view->out);
     write_service_fields(view->out, instance);
     consul_write_mesh(view->out, instance, CONSUL_MESH_AGENT);
-    write_indices(view->out, instance->create_index, instance->modify_index);
-    json_out_field_str(view->out, "Datacenter", view->cfg->datacenter);
 }
 
 void consul_write_service(struct consul_view *view, const struct registry_instance *instance)

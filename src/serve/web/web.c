@@ -6,6 +6,7 @@
 #include "web/web_access.h"
 #include "web/web_browser.h"
 #include "web/web_read.h"
+#include "web/web_shared.h"
 #include "web/web_young.h"
 
 #include <stdio.h>
@@ -216,6 +217,7 @@ void web_open(struct web *web, struct node_edge *edge, const struct web_config *
     http_server_lanes(&web->server, lane_of);
     http_server_pieces(&web->server, wants_pieces);
     web_waits_init(web);
+    web_bodies_open(web);
 }
 
 void web_mount(struct web *web, struct bytes prefix, struct web_door *door)
@@ -272,6 +274,7 @@ void web_close(struct web *web, void (*on_closed)(struct web *web))
         give_up(CONTAINER_OF(web->ops.next, struct web_op, link));
     }
     web_waits_done(web);
+    web_bodies_close(web);
     http_server_close(&web->server, on_server_closed);
 }
 

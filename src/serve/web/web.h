@@ -21,6 +21,7 @@
 #include "err/err.h"
 #include "http/http_server.h"
 #include "list/list.h"
+#include "map/map.h"
 #include "node/node.h"
 
 struct web;
@@ -99,6 +100,15 @@ struct web {
     clk_ns turn_until;
     struct loop_timer patience; /* of web_drain */
     bool closing;
+
+    /* Shared answers: web_shared.c. */
+    struct map bodies;
+    struct list kept;
+    size_t kept_bytes;
+    size_t body_bytes; /* these, and those that are only made or sent */
+    struct buf body_key;
+    struct hash_seed body_seed;
+    struct loop_timer sweep;
 
     /* Whose token was looked up last: web_access.c. */
     const struct http_request *caller_of;

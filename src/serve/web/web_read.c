@@ -242,6 +242,14 @@ static void on_read(struct node_reading *reading, enum err err,
         fail(read, err == ERR_NOT_FOUND ? ERR_NO_LEADER : err); /* the replica is not open now */
         return;
     }
+    if (read->stale_max_ms > 0 && snapshot->last_contact_ms > read->stale_max_ms) {
+        read->stale_max_ms = 0;
+        read->falls_back = false;
+        read->consistency = NODE_CONSISTENT;
+        err = node_read(web_of(read)->edge, &read->call, NODE_CONSISTENT, &read->reading);
+        CHECK(err == ERR_OK); /* it has called back */
+        return;
+    }
     judge(read, snapshot);
 }
 

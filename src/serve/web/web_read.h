@@ -51,6 +51,8 @@ struct web_read {
     /* Without a leader, at once or after a second, it is a stale read: `consistency` says so. With
      * one it is never. */
     bool falls_back;
+    /* A stale read is one as long as the leader was heard of within so many ms; 0: always. */
+    uint64_t stale_max_ms;
     raft_group_id group; /* whose tables; 0: the strong map */
     uint64_t min_index;  /* answer only when the index is above; 0: at once */
     uint64_t wait_ms;    /* then answer anyway */

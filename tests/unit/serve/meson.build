@@ -14,6 +14,7 @@ test('serve_zookeeper', executable('test_serve_zookeeper', 'test_zookeeper.c', '
 
 # Those with real nodes run once per backend; 77 (skipped) where io_uring is forbidden.
 web_tests = {'consul': ['doors.c'], 'consul_snapshot': ['doors.c'], 'api': ['doors.c'],
+  'consul_rows': ['doors.c'],
   'web_ops': ['no_discovery.c']}
 foreach t, sources : web_tests
   exe = executable('test_serve_' + t, ['test_' + t + '.c'] + sources, dependencies: [serve_dep, cmocka_dep],

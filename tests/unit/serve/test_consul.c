@@ -266,8 +266,10 @@ static void registered_service_is_seen_in_every_view(void **state)
     expect(0, "GET /v1/agent/services", 200,
            "\"web-1\":{\"ID\":\"web-1\",\"Service\":\"web\",\"Tags\":[\"v1\",\"blue\"],\"Meta\":{"
            "\"Team\":\"a\"},\"Port\":8080,\"Address\":\"10.0.0.1\",\"TaggedAddresses\":{\"lan\":{"
-           "\"Address\":\"10.0.0.1\",\"Port\":8080}},\"Weights\":{\"Passing\":5,\"Warning\":1},"
-           "\"EnableTagOverride\":false");
+           "\"Address\":\"10.0.0.1\",\"Port\":8080},\"lan_ipv4\":{\"Address\":\"10.0.0.1\","
+           "\"Port\":8080},\"wan_ipv4\":{\"Address\":\"10.0.0.1\",\"Port\":8080}},\"Weights\":{"
+           "\"Passing\":5,\"Warning\":1},"
+           "\"EnableTagOverride\":false}");
     expect(1, "GET /v1/agent/services", 200, "{}");
     expect(1, "GET /v1/agent/service/web-1", 200, "\"ContentHash\":\"");
     expect(2, "GET /v1/catalog/services", 200, "\"web\":[\"v1\",\"blue\"]");
@@ -275,8 +277,8 @@ static void registered_service_is_seen_in_every_view(void **state)
     expect(1, "GET /v1/catalog/service/web", 200, "\"ServiceID\":\"web-1\"");
     expect(1, "GET /v1/catalog/service/WEB", 200, "\"ServiceTags\":[\"v1\",\"blue\"]");
     expect(1, "GET /v1/catalog/service/web", 200, "\"ServiceMeta\":{\"Team\":\"a\"}");
-    expect(1, "GET /v1/catalog/node/n1", 200, "\"Services\":{\"web-1\":{\"ID\":\"web-1\"");
-    expect(1, "GET /v1/catalog/node-services/n1", 200, "\"Services\":[{\"ID\":\"web-1\"");
+    expect(1, "GET /v1/catalog/node/n1", 200, "},\"web-1\":{\"ID\":\"web-1\"");
+    expect(1, "GET /v1/catalog/node-services/n1", 200, "},{\"ID\":\"web-1\"");
     expect(1, "GET /v1/health/service/web", 200, "\"Service\":{\"ID\":\"web-1\"");
     expect(1, "GET /v1/health/service/web", 200,
            "\"Checks\":[{\"Node\":\"n1\",\"CheckID\":"
@@ -295,7 +297,6 @@ static void service_is_filtered_by_tag_and_health(void **state)
     expect(0, "GET /v1/catalog/service/web?tag=v1&tag=red", 200, "[]");
     expect(0, "GET /v1/health/service/web?passing", 200, "\"web-1\"");
     expect(0, "GET /v1/health/service/web?node-meta=a:b", 200, "[]");
-    expect(0, "GET /v1/health/service/web?filter=x", 400, "filter expressions");
     expect(1, "PUT /v1/agent/check/warn/service:web-1?note=slow", 200, "");
     doors_until(&doors, 0, "/v1/health/service/web", "\"Output\":\"slow\"");
     expect(0, "GET /v1/health/service/web?passing=true", 200, "[]");
@@ -304,7 +305,7 @@ static void service_is_filtered_by_tag_and_health(void **state)
     expect(0, "PUT /v1/agent/check/pass/service:web-1", 200, "");
     doors_until(&doors, 0, "/v1/health/service/web?passing", "\"web-1\"");
     expect(0, "GET /v1/health/state/any", 200, "\"serfHealth\"");
-    expect(0, "GET /v1/health/state/sick", 400, "state");
+    expect(0, "GET /v1/health/state/sick", 200, "[]");
 }
 
 static void health_wakes_when_a_check_changes(void **state)

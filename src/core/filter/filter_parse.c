@@ -1,0 +1,411 @@
+/* Filters: from the text to terms, each match checked against the rows' type. */
+#include "filter/filter_priv.h"
+
+enum {
+    SHOWN_MAX = 64 /* bytes of a name or value in a note */
+};
+
+#define SHOWN(text)                                                                                \
+    (int)((text).len < SHOWN_MAX ? (text).len : SHOWN_MAX), (const char *)(text).data
+
+struct parser {
+    const struct filter_cfg *cfg;
+    struct bytes text;
+    size_t at;
+    uint32_t depth;
+    uint32_t matches;
+    uint32_t patterns;
+    struct err_note *note;
+};
+
+/* A selector or a value; a selector may stand for a value, too. */
+struct operand {
+    struct bytes text; /* of a selector: its names, with dots between them */
+    size_t count;      /* of names; 0: it is no selector */
+    struct bytes path[FILTER_PATH_MAX];
+};
+
+/* ---- words ----------------------------------------------------------------------------------- */
+
+static enum err refuse_here(const struct parser *p, const char *why)
+{
+    size_t line = 1;
+    size_t column = 1;
+    for (size_t i = 0; i < p->at; i++) {
+        uint8_t c = p->text.data[i];
+        line += c == '\n' ? 1 : 0;
+        column = c == '\n' ? 1 : column + ((c & 0xc0) != 0x80 ? 1 : 0);
+    }
+    (void)err_note_set(p->note, ERR_BAD_INPUT, "%zu:%zu (%zu): %s", line, column, p->at, why);
+    return ERR_BAD_INPUT;
+}
+
+static uint8_t peek(const struct parser *p)
+{
+    return p->at < p->text.len ? p->text.data[p->at] : 0;
+}
+
+static void pass_space(struct parser *p)
+{
+    while (filter_is_space(peek(p))) {
+        p->at++;
+    }
+}
+
+static bool is_figure(uint8_t c)
+{
+    return c >= '0' && c <= '9';
+}
+
+static bool begins_name(uint8_t c)
+{
+    return (c | 0x20) >= 'a' && (c | 0x20) <= 'z';
+}
+
+static bool is_in_name(uint8_t c)
+{
+    return begins_name(c) || is_figure(c) || c == '_' || c == '/';
+}
+
+static struct bytes take_all(struct parser *p, bool (*fits)(uint8_t c))
+{
+    size_t from = p->at;
+    while (fits(peek(p))) {
+        p->at++;
+    }
+    return bytes_of(p->text.data + from, p->at - from);
+}
+
+/* A sign, or a whole word, behind any space. */
+static bool take_word(struct parser *p, const char *word)
+{
+    struct bytes wanted = bytes_of_str(word);
+    pass_space(p);
+    if (!bytes_has_prefix(bytes_from(p->text, p->at), wanted)) {
+        return false;
+    }
+    p->at += wanted.len;
+    if (begins_name(wanted.data[0]) && (is_in_name(peek(p)) || peek(p) == '.')) {
+        p->at -= wanted.len;
+        return false;
+    }
+    return true;
+}
+
+/* ---- operands -------------------------------------------------------------------------------- */
+
+static enum err parse_string(struct parser *p, struct bytes *ret_text)
+{
+    bool is_raw = peek(p) == '`';
+    size_t end = filter_string_end(p->text, p->at);
+    if (end == p->text.len) {
+        p->at = end;
+        return refuse_here(p, "rule \"string\": Unterminated string literal");
+    }
+    *ret_text = bytes_of(p->text.data + p->at + 1, end - p->at - 1);
+    if (!is_raw) {
+        uint8_t *dest = arena_alloc(p->cfg->arena, ret_text->len + 1);
+        if (dest == NULL) {
+            return ERR_FULL;
+        }
+        if (!filter_unescape(*ret_text, dest, ret_text)) {
+            return refuse_here(p, "rule \"string\": invalid syntax");
+        }
+    }
+    p->at = end + 1;
+    return ERR_OK;
+}
+
+static enum err parse_number(struct parser *p, struct bytes *ret_text)
+{
+    size_t from = p->at;
+    p->at += peek(p) == '-' ? 1 : 0;
+    struct bytes whole = take_all(p, is_figure);
+    bool is_good = whole.len == 1 || (whole.len > 1 && whole.data[0] != '0');
+    if (is_good && peek(p) == '.') {
+        p->at++;
+        is_good = take_all(p, is_figure).len > 0;
+    }
+    if (!is_good || (p->at < p->text.len && !filter_is_space(peek(p)) && peek(p) != ')')) {
+        return refuse_here(p, "rule \"number\": Invalid number literal");
+    }
+    *ret_text = bytes_of(p->text.data + from, p->at - from);
+    return ERR_OK;
+}
+
+/* ".name" or "[string]". */
+static enum err parse_step(struct parser *p, struct bytes *ret_name)
+{
+    if (p->text.data[p->at++] == '.') {
+        *ret_name = take_all(p, is_in_name);
+        return ret_name->len > 0 ? ERR_OK : refuse_here(p, "no match found, expected: [a-zA-Z]");
+    }
+    pass_space(p);
+    if (peek(p) != '"' && peek(p) != '`') {
+        return refuse_here(p, "rule \"index\": Invalid index");
+    }
+    enum err err = parse_string(p, ret_name);
+    if (err == ERR_OK && !take_word(p, "]")) {
+        return refuse_here(p, "rule \"index\": Unclosed index expression");
+    }
+    return err;
+}
+
+static enum err parse_selector(struct parser *p, struct operand *operand)
+{
+    operand->path[operand->count++] = take_all(p, is_in_name);
+    size_t size = operand->path[0].len;
+    while (peek(p) == '.' || peek(p) == '[') {
+        if (operand->count == FILTER_PATH_MAX) {
+            return refuse_here(p, "a selector has too many names");
+        }
+        enum err err = parse_step(p, &operand->path[operand->count]);
+        if (err != ERR_OK) {
+            return err;
+        }
+        size += 1 + operand->path[operand->count++].len;
+    }
+    uint8_t *joined = arena_alloc(p->cfg->arena, size + 1);
+    if (joined == NULL) {
+        return ERR_FULL;
+    }
+    operand->text = bytes_of(joined, size);
+    for (size_t i = 0; i < operand->count; i++) {
+        memcpy(joined, operand->path[i].data, operand->path[i].len);
+        joined += operand->path[i].len;
+        *joined++ = '.';
+    }
+    return ERR_OK;
+}
+
+static enum err parse_operand(struct parser *p, struct operand *operand)
+{
+    pass_space(p);
+    uint8_t c = peek(p);
+    if (begins_name(c)) {
+        return parse_selector(p, operand);
+    }
+    if (c == '"' || c == '`') {
+        return parse_string(p, &operand->text);
+    }
+    return c == '-' || is_figure(c)
+               ? parse_number(p, &operand->text)
+               : refuse_here(p, "no match found, expected: a selector, a number or a string");
+}
+
+/* ---- types ----------------------------------------------------------------------------------- */
+
+const struct filter_type *filter_field_of(const struct filter_type *record, struct bytes name)
+{
+    for (const struct filter_field *field = record->fields; field->name != NULL; field++) {
+        if (bytes_eq_str(name, field->name)) {
+            return field->type;
+        }
+    }
+    return NULL;
+}
+
+static enum err find_type(const struct parser *p, const struct operand *selector,
+                          const struct filter_type **ret_type)
+{
+    const struct filter_type *type = p->cfg->row;
+    struct bytes so_far = bytes_of(selector->text.data, 0);
+    for (size_t i = 0; i < selector->count; i++) {
+        so_far.len += selector->path[i].len + (i > 0 ? 1 : 0);
+        type = type->kind == FILTER_LIST ? type->of : type;
+        if (type->kind == FILTER_RECORD) {
+            type = filter_field_of(type, selector->path[i]);
+        } else {
+            type = type->kind == FILTER_MAP ? type->of : NULL;
+        }
+        if (type == NULL) {
+            (void)err_note_set(p->note, ERR_BAD_INPUT, "Selector \"%.*s\" is not valid",
+                               SHOWN(so_far));
+            return ERR_BAD_INPUT;
+        }
+    }
+    *ret_type = type;
+    return ERR_OK;
+}
+
+static bool type_has(const struct filter_type *type, enum filter_op op)
+{
+    switch (type->kind) {
+    case FILTER_TEXT:
+        return true;
+    case FILTER_NUMBER:
+    case FILTER_FLAG:
+        return op == FILTER_OP_EQUAL;
+    case FILTER_MAP:
+        return op == FILTER_OP_IN || op == FILTER_OP_EMPTY;
+    case FILTER_LIST:
+        return op == FILTER_OP_EMPTY || (op == FILTER_OP_IN && type->of->kind == FILTER_TEXT);
+    case FILTER_RECORD:
+    default:
+        return false;
+    }
+}
+
+static enum err compile_pattern(struct parser *p, struct filter_match *match)
+{
+    if (++p->patterns > FILTER_PATTERNS_MAX) {
+        return err_note_set(p->note, ERR_BAD_INPUT, "more than %d regular expressions",
+                            FILTER_PATTERNS_MAX);
+    }
+    enum err err = p->cfg->patterns->compile(match->value, p->cfg->arena, &match->regex, p->note);
+    return err != ERR_BAD_INPUT
+               ? err
+               : err_note_wrap(p->note, err, "Failed to compile regular expression \"%.*s\"",
+                               SHOWN(match->value));
+}
+
+static enum err check_match(struct parser *p, const struct operand *selector,
+                            struct filter_match *match)
+{
+    static const char *const names[][2] = {[FILTER_OP_EQUAL] = {"Equal", "Not Equal"},
+                                           [FILTER_OP_IN] = {"In", "Not In"},
+                                           [FILTER_OP_EMPTY] = {"Is Empty", "Is Not Empty"},
+                                           [FILTER_OP_MATCHES] = {"Matches", "Not Matches"}};
+    const struct filter_type *type = NULL;
+    enum err err = find_type(p, selector, &type);
+    if (err != ERR_OK) {
+        return err;
+    }
+    if (!type_has(type, match->op)) {
+        return err_note_set(p->note, ERR_BAD_INPUT,
+                            "Invalid match operator \"%s\" for selector \"%.*s\"",
+                            names[match->op][match->negated], SHOWN(selector->text));
+    }
+    match->path_len = (uint8_t)selector->count;
+    memcpy(match->path, selector->path, sizeof(match->path));
+    bool is_flag = type->kind == FILTER_FLAG;
+    if (!is_flag && type->kind != FILTER_NUMBER) {
+        return match->op == FILTER_OP_MATCHES ? compile_pattern(p, match) : ERR_OK;
+    }
+    if (is_flag) {
+        err = filter_truth(match->value, &match->flag) ? ERR_OK : ERR_BAD_INPUT;
+    } else {
+        err = filter_number(match->value, &match->number);
+    }
+    if (err == ERR_OK) {
+        return ERR_OK;
+    }
+    return err_note_set(
+        p->note, ERR_BAD_INPUT,
+        "Failed to coerce value \"%.*s\" for selector \"%.*s\": strconv.%s: parsing \"%.*s\": %s",
+        SHOWN(match->value), SHOWN(selector->text), is_flag ? "ParseBool" : "ParseInt",
+        SHOWN(match->value), err == ERR_TOO_LARGE ? "value out of range" : "invalid syntax");
+}
+
+/* ---- terms ----------------------------------------------------------------------------------- */
+
+/* ret_turned: the selector stands on the right. */
+static enum err parse_operator(struct parser *p, struct filter_match *match, bool *ret_turned)
+{
+    match->negated = take_word(p, "!=");
+    if (match->negated || take_word(p, "==")) {
+        match->op = FILTER_OP_EQUAL;
+        return ERR_OK;
+    }
+    bool is = take_word(p, "is");
+    match->negated = take_word(p, "not");
+    if (is) {
+        match->op = FILTER_OP_EMPTY;
+        return take_word(p, "empty") ? ERR_OK
+                                     : refuse_here(p, "no match found, expected: \"empty\"");
+    }
+    *ret_turned = take_word(p, "in");
+    if (*ret_turned || take_word(p, "contains")) {
+        match->op = FILTER_OP_IN;
+        return ERR_OK;
+    }
+    match->op = FILTER_OP_MATCHES;
+    return take_word(p, "matches")
+               ? ERR_OK
+               : refuse_here(p, "no match found, expected: \"!=\", \"==\", \"contains\", \"in\", "
+                                "\"is\", \"matches\" or \"not\"");
+}
+
+static enum err parse_match(struct parser *p, struct filter_term *term)
+{
+    struct operand left = {.count = 0};
+    struct operand right = {.count = 0};
+    bool turned = false;
+    if (++p->matches > FILTER_MATCHES_MAX) {
+        return err_note_set(p->note, ERR_BAD_INPUT, "more than %d comparisons", FILTER_MATCHES_MAX);
+    }
+    struct filter_match *match = arena_alloc(p->cfg->arena, sizeof(*match));
+    if (match == NULL) {
+        return ERR_FULL;
+    }
+    *match = (struct filter_match){.op = FILTER_OP_EQUAL};
+    term->match = match;
+    enum err err = parse_operand(p, &left);
+    err = err == ERR_OK ? parse_operator(p, match, &turned) : err;
+    err = err == ERR_OK && match->op != FILTER_OP_EMPTY ? parse_operand(p, &right) : err;
+    if (err != ERR_OK) {
+        return err;
+    }
+    const struct operand *selector = turned ? &right : &left;
+    match->value = turned ? left.text : right.text;
+    return selector->count > 0 ? check_match(p, selector, match)
+                               : refuse_here(p, "rule \"match\": Invalid selector");
+}
+
+static enum err parse_row(struct parser *p, bool any, struct filter_term *term);
+
+static enum err parse_one(struct parser *p, struct filter_term *term)
+{
+    while (take_word(p, "not")) {
+        term->inverted = !term->inverted;
+    }
+    if (!take_word(p, "(")) {
+        return parse_match(p, term);
+    }
+    if (++p->depth > FILTER_DEPTH_MAX) {
+        return refuse_here(p, "parentheses are nested too deeply");
+    }
+    enum err err = parse_row(p, true, term);
+    p->depth--;
+    if (err == ERR_OK && !take_word(p, ")")) {
+        return refuse_here(p, "rule \"grouping\": Unmatched parentheses");
+    }
+    return err;
+}
+
+static enum err parse_row(struct parser *p, bool any, struct filter_term *term)
+{
+    struct filter_term **last = &term->first;
+    enum err err = ERR_OK;
+    term->any = any;
+    do {
+        struct filter_term *part = arena_alloc(p->cfg->arena, sizeof(*part));
+        if (part == NULL) {
+            return ERR_FULL;
+        }
+        *part = (struct filter_term){.match = NULL};
+        *last = part;
+        last = &part->next;
+        err = any ? parse_row(p, false, part) : parse_one(p, part);
+    } while (err == ERR_OK && take_word(p, any ? "or" : "and"));
+    return err;
+}
+
+enum err filter_compile(struct bytes text, const struct filter_cfg *cfg, struct filter **ret_filter,
+                        struct err_note *note)
+{
+    struct parser p = {.cfg = cfg, .text = text, .note = note};
+    struct filter *filter = arena_alloc(cfg->arena, sizeof(*filter));
+    if (filter == NULL) {
+        return ERR_FULL;
+    }
+    *filter = (struct filter){.cfg = *cfg};
+    enum err err = parse_row(&p, true, &filter->root);
+    if (err == ERR_OK && p.at < text.len) {
+        return refuse_here(&p, "no match found, expected: \"and\", \"or\" or EOF");
+    }
+    if (err == ERR_OK) {
+        *ret_filter = filter;
+    }
+    return err;
+}

@@ -1,0 +1,122 @@
+/* Filters: strings and numbers as Go writes them. */
+#include "filter/filter_priv.h"
+
+#include "text/text.h"
+
+enum {
+    NO_DIGIT = 99,
+    LETTER_MAX = 0x10ffff
+};
+
+size_t filter_string_end(struct bytes text, size_t at)
+{
+    uint8_t quote = text.data[at];
+    for (at++; at < text.len && text.data[at] != quote; at++) {
+        at += quote == '"' && text.data[at] == '\\' ? 1 : 0;
+    }
+    return at < text.len ? at : text.len;
+}
+
+static unsigned digit_of(uint8_t c)
+{
+    uint8_t lower = c | 0x20;
+    if (c >= '0' && c <= '9') {
+        return (unsigned)(c - '0');
+    }
+    return lower >= 'a' && lower <= 'f' ? (unsigned)(lower - 'a' + 10) : NO_DIGIT;
+}
+
+static enum err read_digits(struct bytes digits, unsigned base, uint64_t *ret_value)
+{
+    uint64_t value = 0;
+    for (size_t i = 0; i < digits.len; i++) {
+        unsigned digit = digit_of(digits.data[i]);
+        if (digit >= base) {
+            return ERR_BAD_INPUT;
+        }
+        if (value > ((uint64_t)INT64_MAX - digit) / base) {
+            return ERR_TOO_LARGE;
+        }
+        value = value * base + digit;
+    }
+    *ret_value = value;
+    return digits.len > 0 ? ERR_OK : ERR_BAD_INPUT;
+}
+
+enum err filter_number(struct bytes text, int64_t *ret_number)
+{
+    bool negative = bytes_has_prefix(text, BYTES_LITERAL("-"));
+    text = bytes_from(text, negative || bytes_has_prefix(text, BYTES_LITERAL("+")) ? 1 : 0);
+    unsigned base = 10;
+    if (text.len > 1 && text.data[0] == '0') {
+        uint8_t letter = text.data[1] | 0x20;
+        base = letter == 'x' ? 16 : letter == 'b' ? 2 : 8;
+        text = bytes_from(text, base != 8 || letter == 'o' ? 2 : 1);
+    }
+    uint64_t value = 0;
+    enum err err = read_digits(text, base, &value);
+    if (err == ERR_OK) {
+        *ret_number = negative ? -(int64_t)value : (int64_t)value;
+    }
+    return err;
+}
+
+bool filter_truth(struct bytes text, bool *ret_truth)
+{
+    static const char *const words[] = {"0", "1", "f", "t", "false", "true"};
+    for (size_t i = 0; i < sizeof(words) / sizeof(words[0]); i++) {
+        if (bytes_eq_nocase(text, bytes_of_str(words[i]))) {
+            *ret_truth = i % 2 == 1;
+            return true;
+        }
+    }
+    return false;
+}
+
+/* rest: what follows the backslash. Returns how much of it the escape has; 0: it is none. */
+static size_t put_escaped(struct bytes rest, struct buf *to)
+{
+    static const char named[] = "a\ab\bf\fn\nr\rt\tv\v\\\\\"\"";
+    uint8_t first = rest.data[0];
+    for (size_t i = 0; named[i] != '\0'; i += 2) {
+        if (first == (uint8_t)named[i]) {
+            to->data[to->len++] = (uint8_t)named[i + 1];
+            return 1;
+        }
+    }
+    bool is_letter = first == 'u' || first == 'U';
+    bool is_octal = !is_letter && first != 'x';
+    size_t len = !is_letter ? 3 : first == 'u' ? 5 : 9;
+    uint64_t code = 0;
+    if (rest.len < len || read_digits(bytes_from(bytes_of(rest.data, len), is_octal ? 0 : 1),
+                                      is_octal ? 8 : 16, &code) != ERR_OK) {
+        return 0;
+    }
+    if (!is_letter) {
+        to->data[to->len++] = (uint8_t)code;
+        return code <= UINT8_MAX ? len : 0;
+    }
+    bool is_valid = code <= LETTER_MAX && (code < 0xd800 || code > 0xdfff);
+    return is_valid && text_put_letter((uint32_t)code, to) == ERR_OK ? len : 0;
+}
+
+bool filter_unescape(struct bytes text, uint8_t *dest, struct bytes *ret_text)
+{
+    /* It never grows: no escape stands for more bytes than it has. */
+    struct buf to = {.data = dest, .cap = text.len, .max = text.len};
+    for (size_t at = 0; at < text.len; at++) {
+        uint8_t c = text.data[at];
+        if (c != '\\' && c != '\n') {
+            dest[to.len++] = c;
+            continue;
+        }
+        size_t len =
+            c == '\\' && at + 1 < text.len ? put_escaped(bytes_from(text, at + 1), &to) : 0;
+        if (len == 0) {
+            return false;
+        }
+        at += len;
+    }
+    *ret_text = buf_bytes(&to);
+    return true;
+}

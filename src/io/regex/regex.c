@@ -1,0 +1,106 @@
+/* Regular expressions by PCRE2. Its own match limit begins anew at each place of the text, and does
+ * not see what one item runs over; so steps are counted here, by a callout before every item. */
+#include "regex/regex.h"
+
+#define PCRE2_CODE_UNIT_WIDTH 8
+#include <pcre2.h>
+
+enum {
+    ITEM_STEPS = 32,
+    HEAP_MAX_KIB = 256 /* it doubles on the way there, and an arena takes nothing back */
+};
+
+struct regex {
+    pcre2_code *code;
+    pcre2_match_context *context;
+    pcre2_match_data *data;
+    uint64_t steps; /* left to the search under way */
+    size_t at;      /* where it was at the last item */
+};
+
+static void *take_memory(size_t size, void *arena)
+{
+    return arena_alloc(arena, size);
+}
+
+static void leave_memory(void *memory, void *arena)
+{
+    (void)memory;
+    (void)arena;
+}
+
+static int count_item(pcre2_callout_block *block, void *context)
+{
+    struct regex *regex = context;
+    size_t at = block->current_position;
+    uint64_t cost = ITEM_STEPS + (at > regex->at ? at - regex->at : regex->at - at);
+    if (cost > regex->steps) {
+        regex->steps = 0;
+        return PCRE2_ERROR_CALLOUT;
+    }
+    regex->steps -= cost;
+    regex->at = at;
+    return 0;
+}
+
+static const uint8_t *never_null(struct bytes text)
+{
+    return text.len > 0 ? text.data : (const uint8_t *)"";
+}
+
+static enum err explain(int code, size_t offset, struct err_note *note)
+{
+    uint8_t text[ERR_NOTE_MAX];
+    if (code == PCRE2_ERROR_HEAP_FAILED || pcre2_get_error_message(code, text, sizeof(text)) < 0) {
+        return ERR_FULL;
+    }
+    return err_note_set(note, ERR_BAD_INPUT, "%s at byte %zu", (const char *)text, offset);
+}
+
+enum err regex_compile(struct bytes pattern, struct arena *arena, struct regex **ret_regex,
+                       struct err_note *note)
+{
+    /* An item that never gives back what it has run over would hide that from the count. */
+    const uint32_t options = PCRE2_UTF | PCRE2_MATCH_INVALID_UTF | PCRE2_DOLLAR_ENDONLY |
+                             PCRE2_NEVER_BACKSLASH_C | PCRE2_AUTO_CALLOUT | PCRE2_NO_AUTO_POSSESS;
+    if (pattern.len > REGEX_PATTERN_MAX) {
+        return err_note_set(note, ERR_BAD_INPUT, "more than %d bytes", REGEX_PATTERN_MAX);
+    }
+    struct regex *regex = arena_alloc(arena, sizeof(*regex));
+    pcre2_general_context *memory = pcre2_general_context_create(take_memory, leave_memory, arena);
+    pcre2_compile_context *how = memory == NULL ? NULL : pcre2_compile_context_create(memory);
+    if (regex == NULL || how == NULL) {
+        return ERR_FULL;
+    }
+    int code = 0;
+    size_t offset = 0;
+    *regex = (struct regex){
+        .code = pcre2_compile(never_null(pattern), pattern.len, options, &code, &offset, how),
+        .context = pcre2_match_context_create(memory),
+        .data = pcre2_match_data_create(1, memory),
+    };
+    if (regex->code == NULL) {
+        return explain(code, offset, note);
+    }
+    if (regex->context == NULL || regex->data == NULL) {
+        return ERR_FULL;
+    }
+    (void)pcre2_set_callout(regex->context, count_item, regex);
+    (void)pcre2_set_heap_limit(regex->context, HEAP_MAX_KIB);
+    *ret_regex = regex;
+    return ERR_OK;
+}
+
+enum err regex_search(struct regex *regex, struct bytes text, uint64_t *steps, bool *ret_found)
+{
+    regex->steps = *steps;
+    regex->at = 0;
+    int found =
+        pcre2_match(regex->code, never_null(text), text.len, 0, 0, regex->data, regex->context);
+    *steps = regex->steps;
+    if (found < 0 && found != PCRE2_ERROR_NOMATCH) {
+        return ERR_TOO_LARGE;
+    }
+    *ret_found = found >= 0;
+    return ERR_OK;
+}

@@ -1,0 +1,456 @@
+/* Shared answers: bodies, who makes them and who waits for them. */
+#include "web/web_shared.h"
+
+#include "callers/callers.h"
+#include "check/check.h"
+#include "web/web_access.h"
+
+#include <stdlib.h>
+
+#define ZLIB_CONST
+#include <zlib.h>
+
+#define SWEEP_PAUSE CLK_S(15)
+
+enum {
+    ALL_BODIES_MAX = 4 * WEB_KEPT_MAX,
+    KEY_MAX = HTTP1_START_LINE_MAX + 64,
+    COPIED_MAX = 1024,   /* bytes of a body that costs less to copy than to lend */
+    DEFLATED_MIN = 1400, /* what fits into one packet is not worth it */
+    DEFLATE_PART = 32 * 1024,
+    GZIP_WINDOW = 15 + 16,
+    GZIP_MEMORY = 8
+};
+
+struct ranked {
+    double rank;
+    size_t from;
+    size_t len;
+};
+
+/* What only the making of a body needs. */
+struct making {
+    struct web_slice slice;
+    struct web_body *body;
+    struct web_shared *maker; /* writes; it is among the waiters */
+    struct list waiters;      /* struct web_shared */
+    struct json_out out;
+    struct table_mark mark;
+    struct buf ranks; /* struct ranked */
+    struct buf plain; /* while it is deflated */
+    z_stream zip;
+    bool takes_gzip;
+};
+
+struct web_body {
+    struct web *web;
+    struct map_node node;
+    struct list link;      /* in web->kept, the last used last; unlinked: no request finds it */
+    struct making *making; /* NULL: it is whole */
+    struct buf text;
+    struct http_field remark;
+    size_t counted; /* bytes in the web's sums */
+    uint32_t holders;
+    uint64_t state;
+    uint64_t losses;
+    bool is_used; /* since the last sweep */
+    bool is_deflated;
+    bool is_too_large;
+    size_t key_len;
+    uint8_t key[];
+};
+
+/* ---- what is kept ---------------------------------------------------------------------------- */
+
+static void count_body(struct web_body *body, size_t bytes)
+{
+    struct web *web = body->web;
+    web->body_bytes += bytes - body->counted;
+    web->kept_bytes += list_linked(&body->link) ? bytes - body->counted : 0;
+    body->counted = bytes;
+}
+
+static void let_go_body(struct web_body *body)
+{
+    if (--body->holders == 0) {
+        count_body(body, 0);
+        buf_done(&body->text);
+        mem_free(body);
+    }
+}
+
+static void unlist_body(struct web_body *body)
+{
+    if (list_linked(&body->link)) {
+        list_remove(&body->link);
+        map_remove(&body->web->bodies, &body->node);
+        body->web->kept_bytes -= body->counted;
+        let_go_body(body);
+    }
+}
+
+static struct web_body *oldest_body(const struct web *web)
+{
+    return CONTAINER_OF(web->kept.next, struct web_body, link);
+}
+
+static void on_sweep(struct loop_timer *timer)
+{
+    struct web *web = CONTAINER_OF(timer, struct web, sweep);
+    while (!list_empty(&web->kept) && !oldest_body(web)->is_used) {
+        unlist_body(oldest_body(web));
+    }
+    LIST_FOREACH (link, &web->kept) {
+        CONTAINER_OF(link, struct web_body, link)->is_used = false;
+    }
+    if (!list_empty(&web->kept)) {
+        loop_timer_set(web->loop, timer, loop_now(web->loop) + SWEEP_PAUSE, on_sweep);
+    }
+}
+
+static void use_body(struct web_body *body)
+{
+    body->is_used = true;
+    list_remove(&body->link);
+    list_push_back(&body->web->kept, &body->link);
+}
+
+void web_bodies_open(struct web *web)
+{
+    list_init(&web->kept);
+    buf_init(&web->body_key, KEY_MAX);
+    web->body_seed = (struct hash_seed){rnd_u64(loop_rnd(web->loop)), rnd_u64(loop_rnd(web->loop))};
+}
+
+void web_bodies_close(struct web *web)
+{
+    while (!list_empty(&web->kept)) {
+        unlist_body(oldest_body(web));
+    }
+    loop_timer_cancel(web->loop, &web->sweep);
+    map_done(&web->bodies);
+    buf_done(&web->body_key);
+}
+
+static struct bytes body_key_of(const struct web_ask *ask, bool takes_gzip)
+{
+    struct web *web = ask->door->web;
+    const struct access_holder *who = web_caller(ask->http);
+    struct bytes query = ask->http->query.text;
+    struct http_param param;
+    buf_clear(&web->body_key);
+    struct writer w = writer_of(&web->body_key);
+    write_u8(&w, (uint8_t)((takes_gzip ? 1 : 0) | (web_asks(ask) ? 2 : 0) | (who != NULL ? 4 : 0)));
+    if (who != NULL) {
+        write_u64(&w, callers_generation(web->edge));
+        write_raw(&w, bytes_of(&who->id, sizeof(who->id)));
+    }
+    write_blob(&w, ask->http->path);
+    while (http_query_next(&query, &param)) {
+        if (!bytes_eq_str(param.name, "index") && !bytes_eq_str(param.name, "wait")) {
+            write_raw(&w, param.name);
+            write_raw(&w, param.has_value ? BYTES_LITERAL("=") : BYTES_LITERAL(""));
+            write_raw(&w, param.value);
+            write_u8(&w, '&');
+        }
+    }
+    CHECK(w.err == ERR_OK); /* it is hardly more than the request's first line */
+    return buf_bytes(&web->body_key);
+}
+
+static bool body_has_key(const struct map_node *node, const void *key)
+{
+    const struct web_body *body = CONTAINER_OF_CONST(node, struct web_body, node);
+    return bytes_eq(bytes_of(body->key, body->key_len), *(const struct bytes *)key);
+}
+
+/* ---- sending --------------------------------------------------------------------------------- */
+
+static void on_body_back(struct http_loan *loan)
+{
+    let_go_body(CONTAINER_OF(loan, struct web_shared, loan)->body);
+}
+
+static void send_body(struct web_shared *shared, struct web_body *body)
+{
+    struct http_field fields[WEB_SHARED_FIELDS_MAX + 3];
+    struct http_answer answer = {
+        .status = 200,
+        .content_type = BYTES_LITERAL("application/json"),
+        .fields = fields,
+        .field_count = shared->field_count,
+    };
+    memcpy(fields, shared->fields, shared->field_count * sizeof(fields[0]));
+    fields[answer.field_count++] =
+        (struct http_field){BYTES_LITERAL("Vary"), BYTES_LITERAL("Accept-Encoding")};
+    if (body->is_deflated) {
+        fields[answer.field_count++] =
+            (struct http_field){BYTES_LITERAL("Content-Encoding"), BYTES_LITERAL("gzip")};
+    }
+    if (body->remark.name.len > 0) {
+        fields[answer.field_count++] = body->remark;
+    }
+    if (body->text.len <= COPIED_MAX) {
+        answer.body = buf_bytes(&body->text);
+        http_respond(shared->op.request, &answer);
+        return;
+    }
+    body->holders++;
+    shared->body = body;
+    shared->piece = (struct iovec){body->text.data, body->text.len};
+    shared->loan =
+        (struct http_loan){.pieces = &shared->piece, .count = 1, .returned = on_body_back};
+    http_respond_lent(shared->op.request, &answer, &shared->loan);
+}
+
+/* ---- making ---------------------------------------------------------------------------------- */
+
+enum err web_shared_rank(struct web_shared *shared, size_t from, double rank)
+{
+    const struct buf *text = &shared->body->text;
+    from += text->data[from] == ',' ? 1 : 0;
+    const struct ranked item = {rank, from, text->len - from};
+    enum err err = buf_append(&shared->body->making->ranks, bytes_of(&item, sizeof(item)));
+    return err == ERR_OK ? ERR_OK : ERR_TOO_LARGE;
+}
+
+void web_shared_remark(struct web_shared *shared, struct http_field field)
+{
+    shared->body->remark = field;
+}
+
+static int by_rank(const void *one, const void *other)
+{
+    const struct ranked *a = one;
+    const struct ranked *b = other;
+    if (a->rank < b->rank || a->rank > b->rank) {
+        return a->rank < b->rank ? -1 : 1;
+    }
+    return (a->from > b->from) - (a->from < b->from);
+}
+
+/* The items and their commas fill the same bytes in any order. */
+static void order_items(struct making *making)
+{
+    struct buf *text = &making->body->text;
+    struct ranked *items = (void *)making->ranks.data;
+    size_t count = making->ranks.len / sizeof(*items);
+    if (count < 2) {
+        return;
+    }
+    char *before = mem_dup_bytes(buf_bytes(text));
+    size_t at = items[0].from;
+    qsort(items, count, sizeof(*items), by_rank);
+    for (size_t i = 0; i < count; i++) {
+        if (i > 0) {
+            text->data[at++] = ',';
+        }
+        CHECK(items[i].len <= text->len - at);
+        memcpy(text->data + at, before + items[i].from, items[i].len);
+        at += items[i].len;
+    }
+    mem_free(before);
+}
+
+static void *zip_memory(void *context, unsigned count, unsigned size)
+{
+    (void)context;
+    return mem_resize(NULL, (size_t)count * size);
+}
+
+static void zip_free(void *context, void *memory)
+{
+    (void)context;
+    mem_free(memory);
+}
+
+static enum err begin_deflating(struct making *making)
+{
+    struct web_body *body = making->body;
+    z_stream *zip = &making->zip;
+    *zip = (z_stream){.zalloc = zip_memory, .zfree = zip_free};
+    int status =
+        deflateInit2(zip, Z_BEST_SPEED, Z_DEFLATED, GZIP_WINDOW, GZIP_MEMORY, Z_DEFAULT_STRATEGY);
+    CHECK(status == Z_OK);
+    body->is_deflated = true;
+    making->plain = body->text;
+    buf_init(&body->text, deflateBound(zip, making->plain.len));
+    enum err err = buf_reserve(&body->text, body->text.max);
+    CHECK(err == ERR_OK);
+    zip->next_in = making->plain.data;
+    zip->next_out = body->text.data;
+    zip->avail_out = (unsigned)body->text.max;
+    return ERR_INCOMPLETE;
+}
+
+static enum err deflate_some(struct making *making)
+{
+    z_stream *zip = &making->zip;
+    size_t left = making->plain.len - zip->total_in;
+    zip->avail_in = left < DEFLATE_PART ? (unsigned)left : DEFLATE_PART;
+    int status = deflate(zip, left <= DEFLATE_PART ? Z_FINISH : Z_NO_FLUSH);
+    CHECK(status == Z_OK || status == Z_STREAM_END);
+    making->body->text.len = zip->total_out;
+    return status == Z_OK ? ERR_INCOMPLETE : ERR_OK;
+}
+
+static enum err make_some(struct web_slice *slice, const struct node_snapshot *snapshot)
+{
+    struct making *making = CONTAINER_OF(slice, struct making, slice);
+    struct web_body *body = making->body;
+    if (body->is_deflated) {
+        return deflate_some(making);
+    }
+    snapshot->txn->mark = making->maker->scans != 0 ? &making->mark : NULL;
+    enum err err = making->maker->write(making->maker, snapshot, &making->out);
+    snapshot->txn->mark = NULL;
+    count_body(body, sizeof(*body) + body->key_len + body->text.len + making->ranks.len);
+    body->is_too_large = making->out.err != ERR_OK;
+    if (body->is_too_large || body->web->body_bytes > ALL_BODIES_MAX) {
+        return ERR_TOO_LARGE;
+    }
+    if (err != ERR_OK) {
+        return err;
+    }
+    order_items(making);
+    return making->takes_gzip && body->text.len >= DEFLATED_MIN ? begin_deflating(making) : ERR_OK;
+}
+
+/* Those who wait are in `making` still, which is the caller's to free. */
+static void settle_body(struct making *making, enum err err)
+{
+    struct web_body *body = making->body;
+    struct web *web = body->web;
+    body->making = NULL;
+    if (body->is_deflated) {
+        (void)deflateEnd(&making->zip);
+    }
+    buf_done(&making->plain);
+    buf_done(&making->ranks);
+    if (err != ERR_OK) {
+        buf_done(&body->text);
+    } else if (body->text.len > 0) {
+        body->text.data = mem_resize(body->text.data, body->text.len);
+        body->text.cap = body->text.len;
+    }
+    count_body(body, sizeof(*body) + body->key_len + body->text.len);
+    if ((err != ERR_OK && !body->is_too_large) || making->maker->is_fleeting) {
+        unlist_body(body);
+    }
+    while (web->kept_bytes > WEB_KEPT_MAX) {
+        unlist_body(oldest_body(web));
+    }
+}
+
+static void on_made(struct web_slice *slice, enum err err, const struct node_snapshot *snapshot)
+{
+    (void)snapshot;
+    struct making *making = CONTAINER_OF(slice, struct making, slice);
+    struct list *link;
+    settle_body(making, err);
+    while ((link = list_pop_front(&making->waiters)) != NULL) {
+        struct web_shared *shared = CONTAINER_OF(link, struct web_shared, link);
+        web_op_end(&shared->op);
+        if (err == ERR_OK) {
+            send_body(shared, making->body);
+        } else {
+            shared->failed(shared, err);
+        }
+    }
+    let_go_body(making->body);
+    mem_free(making);
+}
+
+/* A maker goes on for the others when its client has gone: it is given up with the web alone, and
+ * so are they. */
+static void on_waiter_cancel(struct web_op *op)
+{
+    struct web_shared *shared = CONTAINER_OF(op, struct web_shared, op);
+    list_remove(&shared->link);
+    struct making *making = shared->body == NULL ? NULL : shared->body->making;
+    if (making == NULL) {
+        return;
+    }
+    web_slice_cancel(&making->slice);
+    settle_body(making, ERR_STOPPING);
+    while (list_pop_front(&making->waiters) != NULL) {
+    }
+    let_go_body(making->body);
+    mem_free(making);
+}
+
+static void wait_for_body(struct web_shared *shared, struct making *making)
+{
+    shared->op.cancel = on_waiter_cancel;
+    shared->op.for_client_only = shared != making->maker;
+    web_op_begin(&shared->op);
+    list_push_back(&making->waiters, &shared->link);
+}
+
+static struct web_body *new_body(struct web *web, struct bytes key, uint64_t hash, uint64_t state)
+{
+    struct web_body *body = mem_alloc(sizeof(*body) + key.len);
+    body->web = web;
+    body->holders = 2; /* the map, and its making */
+    body->state = state;
+    body->losses = web->losses;
+    body->key_len = key.len;
+    memcpy(body->key, key.data, key.len);
+    buf_init(&body->text, WEB_BODY_MAX);
+    list_init(&body->link);
+    use_body(body);
+    map_insert(&web->bodies, &body->node, hash);
+    if (!loop_timer_is_set(&web->sweep)) {
+        loop_timer_set(web->loop, &web->sweep, loop_now(web->loop) + SWEEP_PAUSE, on_sweep);
+    }
+    return body;
+}
+
+static void make_body(struct web_shared *shared, const struct web_ask *ask, bool takes_gzip,
+                      const struct node_snapshot *snapshot)
+{
+    struct making *making = mem_alloc(sizeof(*making));
+    making->slice = (struct web_slice){.part = make_some, .done = on_made};
+    making->body = shared->body;
+    making->body->making = making;
+    making->maker = shared;
+    making->takes_gzip = takes_gzip;
+    list_init(&making->waiters);
+    json_out_init(&making->out, &making->body->text, web_flag(ask, "pretty"));
+    table_mark_begin(&making->mark, shared->scans);
+    buf_init(&making->ranks, WEB_BODY_MAX);
+    wait_for_body(shared, making);
+    enum err err = web_slice_start(ask->door->web, &making->slice, snapshot);
+    if (err != ERR_INCOMPLETE) {
+        on_made(&making->slice, err, snapshot);
+    }
+}
+
+void web_shared_answer(struct web_shared *shared, const struct web_ask *ask,
+                       const struct node_snapshot *snapshot)
+{
+    CHECK(shared->field_count <= WEB_SHARED_FIELDS_MAX);
+    struct web *web = ask->door->web;
+    bool takes_gzip = http1_takes_gzip(ask->http->head, ask->http->head_data);
+    struct bytes key = body_key_of(ask, takes_gzip);
+    uint64_t hash = hash_bytes(web->body_seed, key);
+    struct map_node *node = map_find(&web->bodies, hash, body_has_key, &key);
+    struct web_body *body = node == NULL ? NULL : CONTAINER_OF(node, struct web_body, node);
+    shared->op = (struct web_op){.door = ask->door, .request = ask->http};
+    if (body == NULL || body->state != shared->state || body->losses != web->losses) {
+        if (body != NULL) {
+            unlist_body(body);
+        }
+        shared->body = new_body(web, key, hash, shared->state);
+        make_body(shared, ask, takes_gzip, snapshot);
+        return;
+    }
+    use_body(body);
+    if (body->making != NULL) {
+        wait_for_body(shared, body->making);
+    } else if (body->is_too_large) {
+        shared->failed(shared, ERR_TOO_LARGE);
+    } else {
+        send_body(shared, body);
+    }
+}
