@@ -13,6 +13,7 @@ foreach module : [
   'gossip',
   'callers',
   'expiry',
+  'locks',
   'beside',
   'releases',
   'mirror',

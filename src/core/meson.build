@@ -27,6 +27,7 @@ foreach module : [
   'access',
   'filter',
   'share',
+  'lock',
   'restore',
   'tidy',
   'machine',

@@ -9,6 +9,7 @@
 #include "check/check.h"
 #include "group/group.h"
 #include "kv/kv.h"
+#include "lock/lock.h"
 #include "machine/machine.h"
 #include "member/member.h"
 #include "registry/registry.h"
@@ -87,6 +88,13 @@ static const uint16_t KINDS[] = {
     SHARE_CMD_PROMOTE,
     SHARE_CMD_WITHDRAW,
     SHARE_CMD_AGAIN,
+    KV_CMD_HOLD,
+    LOCK_CMD_CREATE,
+    LOCK_CMD_END,
+    LOCK_CMD_KEEP,
+    LOCK_CMD_ACQUIRE,
+    LOCK_CMD_RELEASE,
+    LOCK_CMD_AGAIN,
 };
 
 enum {

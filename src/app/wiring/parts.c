@@ -10,6 +10,7 @@
 #include "gossip/gossip.h"
 #include "groups/groups.h"
 #include "health/health.h"
+#include "locks/locks.h"
 #include "loop/loop.h"
 #include "members/members.h"
 #include "mirror/mirror.h"
@@ -39,6 +40,7 @@ struct parts {
     struct answers *answers;
     struct groups *groups;
     struct expiry *expiry;
+    struct locks *locks;
     struct doors *doors;
     struct gateway *gateway;
     struct sessions *sessions;
@@ -292,6 +294,12 @@ static enum err start_groups(struct parts *parts, struct err_note *note)
     return groups_start(parts->node, &parts->groups);
 }
 
+static enum err start_locks(struct parts *parts, struct err_note *note)
+{
+    (void)note;
+    return locks_start(parts->node, &parts->locks);
+}
+
 static enum err start_expiry(struct parts *parts, struct err_note *note)
 {
     (void)note;
@@ -355,6 +363,7 @@ STOP(eureka)
 STOP(mirror)
 STOP(releases)
 STOP(expiry)
+STOP(locks)
 
 static void stop_zookeeper(struct parts *parts)
 {
@@ -432,6 +441,7 @@ static const struct part {
     {"groups",       DUTY, start_groups,      stop_groups,    stop_groups,    NULL},
     {"mirror",       DUTY, start_mirror,      stop_mirror,    stop_mirror,    NULL},
     {"releases",     DUTY, start_releases,    stop_releases,  stop_releases,  NULL},
+    {"locks",        DUTY, start_locks,       stop_locks,     stop_locks,     NULL},
     {"expiry",       DUTY, start_expiry,      stop_expiry,    stop_expiry,    NULL},
     /* clang-format on */
 };

@@ -157,7 +157,7 @@ static void propose_end(struct sessions_keep *keep, const struct session_due *du
     buf_clear(&keep->command);
     uint16_t kind = 0;
     enum err err =
-        sessions_end_encode(node_edge_node(keep->edge), due->id, due->epoch, &keep->command, &kind);
+        keep->encode_end(node_edge_node(keep->edge), due->id, due->epoch, &keep->command, &kind);
     if (err == ERR_OK) {
         err = node_propose(keep->edge, &call, kind, buf_bytes(&keep->command), &end->proposal);
     }
@@ -227,7 +227,8 @@ void sessions_keep_open(struct sessions_keep *keep, struct node_edge *edge,
                         struct sessions_held *held,
                         bool (*on_due)(struct sessions_keep *keep, uint64_t session))
 {
-    *keep = (struct sessions_keep){.edge = edge, .held = held, .on_due = on_due};
+    *keep = (struct sessions_keep){
+        .edge = edge, .held = held, .on_due = on_due, .encode_end = sessions_end_encode};
     session_leases_init(&keep->leases);
     list_init(&keep->ends);
     buf_init(&keep->command, COMMAND_MAX);

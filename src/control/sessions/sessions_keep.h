@@ -13,7 +13,7 @@
 
 struct sessions_held;
 
-/* In the caller's storage. All members but leases are private. */
+/* In the caller's storage. All members but leases and encode_end are private. */
 struct sessions_keep {
     struct session_leases leases;
     struct sessions_held *held; /* NULL: this is the keep of those that no door has */
@@ -25,6 +25,10 @@ struct sessions_keep {
     struct buf command;
     /* Called before the end of a session is proposed; false: it shall go on. */
     bool (*on_due)(struct sessions_keep *keep, uint64_t session);
+    /* sessions_end_encode, unless it is set to that of another kind of sessions. The command comes
+     * again while its result is TREE_UNFINISHED. */
+    enum err (*encode_end)(const struct node *node, uint64_t session, uint64_t epoch,
+                           struct buf *to, uint16_t *ret_kind);
 };
 
 /* held: where the doors of a node say whom they look after; borrowed. */

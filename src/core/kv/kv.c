@@ -4,7 +4,8 @@
  *   put:         key blob | flags u64 | has_cas u8 | cas u64 | value blob
  *   delete:      key blob | has_cas u8 | cas u64
  *   delete tree: prefix blob
- *   remove tree: prefix blob | at once u32 */
+ *   remove tree: prefix blob | at once u32
+ *   hold:        key blob | a record (kv.h), of which the first two indices say nothing */
 #include "kv/kv.h"
 
 #include "check/check.h"
@@ -114,7 +115,19 @@ enum err kv_remove_tree_encode(struct bytes prefix, uint32_t at_once, struct buf
     return err == ERR_OK ? w.err : err;
 }
 
-enum err kv_again_encode(struct bytes key, struct bytes row, struct buf *to)
+enum err kv_hold_encode(struct bytes key, const struct kv_record *record, struct buf *to)
+{
+    enum err err = put_limits(&(struct kv_put){.key = key, .value = record->value});
+    if (err != ERR_OK) {
+        return err;
+    }
+    struct writer w = writer_of(to);
+    write_u8(&w, APPLY_BODY_VERSION);
+    write_blob(&w, key);
+    return w.err == ERR_OK ? kv_record_encode(record, to) : w.err;
+}
+
+enum err kv_again_encode(struct bytes key, struct bytes row, struct buf *to, uint16_t *ret_kind)
 {
     struct kv_record record;
     enum err err = kv_record_decode(row, &record);
@@ -122,7 +135,8 @@ enum err kv_again_encode(struct bytes key, struct bytes row, struct buf *to)
         return ERR_CORRUPT;
     }
     struct kv_put put = {.key = key, .value = record.value, .flags = record.flags};
-    return kv_put_encode(&put, to);
+    *ret_kind = record.lock_index == 0 && record.session.len == 0 ? KV_CMD_PUT : KV_CMD_HOLD;
+    return *ret_kind == KV_CMD_PUT ? kv_put_encode(&put, to) : kv_hold_encode(key, &record, to);
 }
 
 bool kv_command_key(struct bytes body, struct bytes *ret_key)
@@ -169,14 +183,48 @@ static enum err look_up(struct apply *a, struct bytes key, struct found *ret_fou
 static enum err store(struct apply *a, struct bytes key, const struct kv_record *record,
                       const struct found *old)
 {
+    struct kv_held was;
+    struct kv_held is;
+    enum err err = ERR_OK;
+    bool holder_stays = old->exists && bytes_eq(old->record.session, record->session);
+    was.len = 0;
+    kv_held_of(holder_stays ? bytes_of(NULL, 0) : record->session, key, &is);
+    if (old->stored && !holder_stays) {
+        err = kv_held_of_row(key, old->row, &was);
+    }
     buf_clear(a->record);
-    enum err err = kv_record_encode(record, a->record);
+    err = err == ERR_OK ? kv_record_encode(record, a->record) : err;
     if (err == ERR_OK) {
         err = table_put_over(a->txn, TABLE_KV, key, buf_bytes(a->record),
                              old->stored ? &old->row : NULL);
     }
     if (err == ERR_OK) {
         apply_report(a, &(struct apply_change){.table = TABLE_KV, .key = key});
+    }
+    if (err == ERR_OK && was.len + is.len > 0) {
+        err = kv_held_remove(a, &was);
+        err = err == ERR_OK ? kv_held_add(a, &is) : err;
+    }
+    return err;
+}
+
+/* Gives the record its indices, and writes it unless the key says the same. */
+static enum err write_record(struct apply *a, struct bytes key, struct kv_record *record,
+                             const struct found *old)
+{
+    a->result->value = 1;
+    if (old->exists && old->record.flags == record->flags &&
+        bytes_eq(old->record.value, record->value) &&
+        old->record.lock_index == record->lock_index &&
+        bytes_eq(old->record.session, record->session)) {
+        return ERR_OK;
+    }
+    record->create_index = old->exists ? old->record.create_index : a->index;
+    record->modify_index = a->index;
+    enum err err = store(a, key, record, old);
+    if (err == ERR_OK && !old->exists) {
+        err = tomb_remove(a, TABLE_KV, key);
+        err = err == ERR_OK ? kv_note_written(a, key) : err;
     }
     return err;
 }
@@ -191,27 +239,34 @@ static enum err do_put(struct apply *a, const struct kv_put *put)
     if (put->has_cas && put->cas != (old.exists ? old.record.modify_index : 0)) {
         return ERR_OK;
     }
-    a->result->value = 1;
-    if (old.exists && old.record.flags == put->flags && bytes_eq(old.record.value, put->value)) {
-        return ERR_OK;
-    }
-    struct kv_record record = {
-        .create_index = a->index,
-        .modify_index = a->index,
-        .flags = put->flags,
-        .value = put->value,
-    };
+    struct kv_record record = {.flags = put->flags, .value = put->value};
     if (old.exists) {
-        record.create_index = old.record.create_index;
         record.lock_index = old.record.lock_index;
         record.session = old.record.session;
     }
-    err = store(a, put->key, &record, &old);
-    if (err == ERR_OK && !old.exists) {
-        err = tomb_remove(a, TABLE_KV, put->key);
-        err = err == ERR_OK ? kv_note_written(a, put->key) : err;
+    return write_record(a, put->key, &record, &old);
+}
+
+static enum err apply_kv_hold(struct apply *a, struct reader *r)
+{
+    struct kv_record record;
+    struct found old;
+    struct bytes key = read_blob(r, KV_KEY_MAX);
+    if (kv_record_decode(read_raw(r, reader_left(r)), &record) != ERR_OK || key.len == 0) {
+        return refuse_malformed(a);
     }
-    return err;
+    enum err err = look_up(a, key, &old);
+    return err == ERR_OK ? write_record(a, key, &record, &old) : err;
+}
+
+/* The row may be borrowed from the transaction, the key not. */
+static enum err delete_row(struct apply *a, struct bytes key, struct bytes row)
+{
+    struct kv_held held;
+    enum err err = kv_held_of_row(key, row, &held);
+    err = err == ERR_OK ? apply_delete(a, TABLE_KV, key) : err;
+    err = err == ERR_OK ? kv_held_remove(a, &held) : err;
+    return err == ERR_OK ? tomb_add(a, TABLE_KV, key) : err;
 }
 
 static enum err apply_kv_put(struct apply *a, struct reader *r)
@@ -244,10 +299,7 @@ static enum err do_delete(struct apply *a, const struct kv_delete *del)
     if (!old.exists) {
         return ERR_OK;
     }
-    err = apply_delete(a, TABLE_KV, del->key);
-    if (err == ERR_OK) {
-        err = tomb_add(a, TABLE_KV, del->key);
-    }
+    err = delete_row(a, del->key, old.row);
     return err == ERR_OK ? tomb_reap(a) : err;
 }
 
@@ -282,10 +334,8 @@ static enum err delete_scanned(struct apply *a, const struct table_scan *scan, u
         return err;
     }
     memcpy(copy, scan->key.data, scan->key.len);
-    struct bytes key = bytes_of(copy, scan->key.len);
     ++*count;
-    err = apply_delete(a, TABLE_KV, key);
-    return err == ERR_OK ? tomb_add(a, TABLE_KV, key) : err;
+    return delete_row(a, bytes_of(copy, scan->key.len), scan->value);
 }
 
 enum err kv_delete_rows(struct apply *a, struct bytes prefix)
@@ -336,6 +386,8 @@ enum err kv_apply(struct apply *a, uint16_t kind, struct bytes body)
         return apply_kv_delete_tree(a, &r, false);
     case KV_CMD_REMOVE_TREE:
         return apply_kv_delete_tree(a, &r, true);
+    case KV_CMD_HOLD:
+        return apply_kv_hold(a, &r);
     default:
         return ERR_UNSUPPORTED;
     }

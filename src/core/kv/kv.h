@@ -32,14 +32,15 @@ enum {
     KV_CMD_PUT = 0x0101,
     KV_CMD_DELETE = 0x0102,
     KV_CMD_DELETE_TREE = 0x0103,
-    KV_CMD_REMOVE_TREE = 0x0104
+    KV_CMD_REMOVE_TREE = 0x0104,
+    KV_CMD_HOLD = 0x0105
 };
 
 /* Slices are borrowed: from the transaction when read. */
 struct kv_record {
     uint64_t create_index;
     uint64_t modify_index;
-    uint64_t lock_index;  /* how often it was locked; 0 until there are sessions */
+    uint64_t lock_index;  /* how often it was locked (core/lock) */
     uint64_t flags;       /* the client's own */
     struct bytes session; /* that holds the lock; empty: none */
     struct bytes value;
@@ -72,9 +73,15 @@ ERR_CHECKED enum err kv_delete_tree_encode(struct bytes prefix, struct buf *to);
  * bit, and the result value is KV_UNCOUNTED. Refusals: ERR_FULL (KV_REMOVED_MAX). */
 ERR_CHECKED enum err kv_remove_tree_encode(struct bytes prefix, uint32_t at_once, struct buf *to);
 
-/* The body of the put that makes such a row again: for a restore. ERR_CORRUPT: no command writes
- * such a row; ERR_FULL (buffer). */
-ERR_CHECKED enum err kv_again_encode(struct bytes key, struct bytes row, struct buf *to);
+/* A put that also says the record's session and lock index, which others leave as they are. Who may
+ * hold a key is core/lock's to say. */
+ERR_CHECKED enum err kv_hold_encode(struct bytes key, const struct kv_record *record,
+                                    struct buf *to);
+
+/* The command that makes such a row again: for a restore. ERR_CORRUPT: no command writes such a
+ * row; ERR_FULL (buffer). */
+ERR_CHECKED enum err kv_again_encode(struct bytes key, struct bytes row, struct buf *to,
+                                     uint16_t *ret_kind);
 
 /* The key or the prefix that a command of any kind is about; false: its body is malformed. */
 bool kv_command_key(struct bytes body, struct bytes *ret_key);
@@ -82,6 +89,11 @@ bool kv_command_key(struct bytes body, struct bytes *ret_key);
 /* Refusals: ERR_BAD_INPUT, ERR_TOO_LARGE. Changes: TABLE_KV, the key; of a large subtree its
  * prefix (apply_change.below). */
 ERR_CHECKED enum err kv_apply(struct apply *a, uint16_t kind, struct bytes body);
+
+/* For the end of a session: one of the keys that it holds, in dest, and never that one again. It
+ * may have gone with a subtree. ERR_NOT_FOUND: none is left. */
+ERR_CHECKED enum err kv_held_take(struct apply *a, struct bytes session, uint8_t dest[KV_KEY_MAX],
+                                  struct bytes *ret_key);
 
 /* For core/tidy: deletes rows of removed subtrees; what is left of the allowance was not needed. */
 ERR_CHECKED enum err kv_is_untidy(struct table_txn *txn, bool *ret_untidy);

@@ -19,6 +19,17 @@ bool kv_removed_whole(const struct kv_removed *removed, struct bytes key, struct
 /* A new key was written. */
 ERR_CHECKED enum err kv_note_written(struct apply *a, struct bytes key);
 
+/* The key of the row that says who holds a key (kv_held.c); empty: nobody does. */
+struct kv_held {
+    size_t len;
+    uint8_t data[2 + KV_SESSION_MAX + KV_KEY_MAX];
+};
+
+void kv_held_of(struct bytes session, struct bytes key, struct kv_held *ret_held);
+ERR_CHECKED enum err kv_held_of_row(struct bytes key, struct bytes row, struct kv_held *ret_held);
+ERR_CHECKED enum err kv_held_add(struct apply *a, const struct kv_held *held);
+ERR_CHECKED enum err kv_held_remove(struct apply *a, const struct kv_held *held);
+
 /* Deletes the rows below the prefix, with a tombstone for each. */
 ERR_CHECKED enum err kv_delete_rows(struct apply *a, struct bytes prefix);
 ERR_CHECKED enum err kv_apply_remove_tree(struct apply *a, struct bytes prefix, uint32_t at_once);

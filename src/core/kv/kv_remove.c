@@ -276,7 +276,13 @@ static enum err tidy_row(struct apply *a, struct place *place, const struct tabl
     bool is_gone = record.modify_index < place->index;
     memcpy(place->key, scan->key.data, scan->key.len);
     place->key_len = scan->key.len;
-    return is_gone ? table_delete(a->txn, TABLE_KV, bytes_of(place->key, place->key_len)) : ERR_OK;
+    if (!is_gone) {
+        return ERR_OK;
+    }
+    struct kv_held held;
+    kv_held_of(record.session, scan->key, &held);
+    err = table_delete(a->txn, TABLE_KV, bytes_of(place->key, place->key_len));
+    return err == ERR_OK ? kv_held_remove(a, &held) : err;
 }
 
 /* ERR_NOT_FOUND when no rows are left. */

@@ -8,6 +8,7 @@
 #include "group/group.h"
 #include "kv/kv.h"
 #include "level/level.h"
+#include "lock/lock.h"
 #include "machine/machine_priv.h"
 #include "member/member.h"
 #include "registry/registry.h"
@@ -45,6 +46,7 @@ static const struct {
     {TIDY_CMD_STEP >> 8, tidy_apply},
     {ACCESS_CMD_BEGIN >> 8, access_apply},
     {SHARE_CMD_BEGIN >> 8, share_apply},
+    {LOCK_CMD_CREATE >> 8, lock_apply},
 };
 
 static const struct {
@@ -58,6 +60,7 @@ static const struct {
     {KV_CMD_DELETE, 1, "kv_delete"},
     {KV_CMD_DELETE_TREE, 1, "kv_delete_tree"},
     {KV_CMD_REMOVE_TREE, 2, "kv_remove_tree"},
+    {KV_CMD_HOLD, 2, "kv_hold"},
     {REGISTRY_CMD_SERVICE_REGISTER, 1, "service_register"},
     {REGISTRY_CMD_SERVICE_DEREGISTER, 1, "service_deregister"},
     {REGISTRY_CMD_CHECK_REGISTER, 1, "check_register"},
@@ -114,6 +117,12 @@ static const struct {
     {SHARE_CMD_PROMOTE, 2, "share_promote"},
     {SHARE_CMD_WITHDRAW, 2, "share_withdraw"},
     {SHARE_CMD_AGAIN, 2, "share_again"},
+    {LOCK_CMD_CREATE, 2, "lock_create"},
+    {LOCK_CMD_END, 2, "lock_end"},
+    {LOCK_CMD_KEEP, 2, "lock_keep"},
+    {LOCK_CMD_ACQUIRE, 2, "lock_acquire"},
+    {LOCK_CMD_RELEASE, 2, "lock_release"},
+    {LOCK_CMD_AGAIN, 2, "lock_again"},
 };
 
 const char *machine_kind_name(uint16_t kind)

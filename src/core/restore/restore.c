@@ -12,6 +12,7 @@
 #include "access/access.h"
 #include "check/check.h"
 #include "kv/kv.h"
+#include "lock/lock.h"
 #include "registry/registry.h"
 #include "setting/setting.h"
 #include "share/share.h"
@@ -29,6 +30,8 @@ static const struct {
     enum err (*apply)(struct apply *a, uint16_t kind, struct bytes body);
 } makers[] = {
     {KV_CMD_PUT, kv_apply},
+    {KV_CMD_HOLD, kv_apply},
+    {LOCK_CMD_AGAIN, lock_apply},
     {REGISTRY_CMD_SERVICE_REGISTER, registry_apply},
     {REGISTRY_CMD_CHECK_REGISTER, registry_apply},
     {REGISTRY_CMD_MODE, registry_apply},

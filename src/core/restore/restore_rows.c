@@ -3,6 +3,7 @@
 
 #include "access/access.h"
 #include "kv/kv.h"
+#include "lock/lock.h"
 #include "machine/machine.h"
 #include "registry/registry.h"
 #include "setting/setting.h"
@@ -61,8 +62,9 @@ static enum err add_key(struct restore_rows *rows, struct bytes key, struct byte
     if (err != ERR_OK || is_gone) {
         return err;
     }
-    err = kv_again_encode(key, value, &rows->body);
-    return err == ERR_OK ? add_command(rows, KV_CMD_PUT, buf_bytes(&rows->body)) : err;
+    uint16_t kind = 0;
+    err = kv_again_encode(key, value, &rows->body, &kind);
+    return err == ERR_OK ? add_command(rows, kind, buf_bytes(&rows->body)) : err;
 }
 
 /* It comes before all keys. */
@@ -104,6 +106,9 @@ static enum err add_row(struct restore_rows *rows, enum table_id table, struct b
     } else if (table == TABLE_SHARED || table == TABLE_RELEASES) {
         kind = SHARE_CMD_AGAIN;
         err = share_again_encode(table, key, value, &rows->body);
+    } else if (table == TABLE_LOCKS) {
+        err = lock_again_encode(key, value, &rows->body);
+        kind = rows->body.len > 0 ? LOCK_CMD_AGAIN : 0;
     } else if (table == TABLE_ACCESS) {
         err = access_again_encode(key, value, &rows->body, &kind);
     } else {

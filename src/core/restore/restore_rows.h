@@ -1,8 +1,8 @@
 /* Restore: the rows of a backup as the commands that make them again.
  *
  * Place: core; for whoever reads the file. Rows that follow from others (services, secondary
- * indexes, tombstones), those of the cluster itself, and sessions with their ephemeral nodes do not
- * travel. */
+ * indexes, tombstones), those of the cluster itself, and ZooKeeper's sessions with their ephemeral
+ * nodes do not travel. */
 #ifndef RESTORE_RESTORE_ROWS_H
 #define RESTORE_RESTORE_ROWS_H
 

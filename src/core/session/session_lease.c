@@ -18,6 +18,7 @@ struct lease {
     uint64_t epoch;
     clk_ns timeout;
     clk_ns due;
+    bool was_due;
     bool seen; /* by session_leases_adopt */
 };
 
@@ -65,6 +66,7 @@ void session_lease_put(struct session_leases *leases, const struct session *sess
         map_insert(&leases->by_id, &lease->by_id, hash_u64(session->id));
     }
     lease->epoch = session->epoch;
+    lease->was_due = false;
     lease->timeout = CLK_MS(session->timeout_ms);
     lease->due = now + lease->timeout;
     heap_set(&leases->queue, &lease->in_queue, lease->due);
@@ -124,9 +126,16 @@ bool session_lease_due(struct session_leases *leases, clk_ns now, clk_ns again,
         return false;
     }
     lease->due = now + again;
+    lease->was_due = true;
     heap_set(&leases->queue, &lease->in_queue, lease->due);
     *ret_due = (struct session_due){lease->id, lease->epoch};
     return true;
+}
+
+bool session_lease_was_due(const struct session_leases *leases, uint64_t id)
+{
+    const struct lease *lease = find(leases, id);
+    return lease != NULL && lease->was_due;
 }
 
 clk_ns session_lease_next(struct session_leases *leases)

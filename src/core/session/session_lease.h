@@ -45,6 +45,8 @@ struct session_due {
  * forgotten: the command may get lost. */
 bool session_lease_due(struct session_leases *leases, clk_ns now, clk_ns again,
                        struct session_due *ret_due);
+/* Whether it was given so since it was put, whatever has touched it. */
+bool session_lease_was_due(const struct session_leases *leases, uint64_t id);
 /* Not before this time will one be due; CLK_NEVER when there are none. */
 clk_ns session_lease_next(struct session_leases *leases);
 

@@ -127,6 +127,14 @@ static const struct setting_info infos[SETTING_COUNT] = {
             .min = 0,
             .max = 1,
         },
+    [SETTING_SESSION_TTL_MIN_MS] =
+        {
+            .name = "sessions.ttl_min_ms",
+            .help = "Milliseconds of the shortest TTL that a session of Consul's may have.",
+            .fallback = 10ull * 1000,
+            .min = 100,
+            .max = 24ull * 3600 * 1000,
+        },
 };
 
 const struct setting_info *setting_info(enum setting_id id)

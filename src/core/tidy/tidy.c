@@ -2,6 +2,7 @@
 #include "tidy/tidy.h"
 
 #include "kv/kv.h"
+#include "lock/lock.h"
 #include "share/share.h"
 #include "tomb/tomb.h"
 #include "tree/tree.h"
@@ -11,10 +12,8 @@ static const struct {
     enum err (*is_untidy)(struct table_txn *txn, bool *ret_untidy);
     enum err (*tidy)(struct apply *a, struct table_allowance *left);
 } owners[] = {
-    {share_is_joining, share_join_on},
-    {kv_is_untidy, kv_tidy},
-    {tree_is_untidy, tree_tidy},
-    {tomb_is_untidy, tomb_tidy},
+    {share_is_joining, share_join_on}, {lock_is_untidy, lock_tidy}, {kv_is_untidy, kv_tidy},
+    {tree_is_untidy, tree_tidy},       {tomb_is_untidy, tomb_tidy},
 };
 
 enum err tidy_step_encode(uint32_t rows, struct buf *to)

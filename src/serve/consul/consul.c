@@ -2,6 +2,7 @@
 #include "consul/consul.h"
 
 #include "consul/consul_acl.h"
+#include "consul/consul_session.h"
 
 /* The first that fits wins. */
 static const struct web_route routes[] = {
@@ -38,6 +39,12 @@ static const struct web_route routes[] = {
     {"/v1/catalog/register", WEB_PUT, ACCESS_SERVICE, WEB_ASKS, consul_catalog_register},
     {"/v1/catalog/deregister", WEB_PUT, ACCESS_SERVICE, WEB_ASKS, consul_catalog_deregister},
     {"/v1/catalog/connect/*", WEB_GET, ACCESS_SERVICE, WEB_LISTS, consul_empty_list},
+    {"/v1/session/renew/*", WEB_PUT, ACCESS_SESSION, WEB_ASKS, consul_session_renew},
+    {"/v1/session/create", WEB_PUT, ACCESS_SESSION, WEB_ASKS, consul_session_create},
+    {"/v1/session/destroy/*", WEB_PUT, ACCESS_SESSION, WEB_ASKS, consul_session_destroy},
+    {"/v1/session/info/*", WEB_GET, ACCESS_SESSION, WEB_LISTS, consul_session_info},
+    {"/v1/session/node/*", WEB_GET, ACCESS_SESSION, WEB_LISTS, consul_session_node},
+    {"/v1/session/list", WEB_GET, ACCESS_SESSION, WEB_LISTS, consul_session_list},
     {"/v1/acl/bootstrap", WEB_PUT, ACCESS_ACL, WEB_OPEN, consul_acl_bootstrap},
     {"/v1/acl/replication", WEB_GET, ACCESS_ACL, WEB_READS, consul_acl_replication},
     {"/v1/acl/token/self", WEB_GET, ACCESS_ACL, WEB_LISTS, consul_acl_self},
@@ -61,26 +68,11 @@ static const struct web_route routes[] = {
 
 /* Beginnings of Consul's other paths: what exists there and not here deserves a clear word. */
 static const char *const not_built[] = {
-    "/v1/acl/",
-    "/v1/session/",
-    "/v1/txn",
-    "/v1/event/",
-    "/v1/events",
-    "/v1/query",
-    "/v1/operator/",
-    "/v1/coordinate/",
-    "/v1/config",
-    "/v1/connect/",
-    "/v1/peering",
-    "/v1/internal/",
-    "/v1/discovery-chain",
-    "/v1/exported",
-    "/v1/imported",
-    "/v1/partition",
-    "/v1/namespace",
-    "/v1/agent/",
-    "/v1/catalog/",
-    "/v1/health/",
+    "/v1/acl/",     "/v1/txn",       "/v1/event/",      "/v1/events",
+    "/v1/query",    "/v1/operator/", "/v1/coordinate/", "/v1/config",
+    "/v1/connect/", "/v1/peering",   "/v1/internal/",   "/v1/discovery-chain",
+    "/v1/exported", "/v1/imported",  "/v1/partition",   "/v1/namespace",
+    "/v1/agent/",   "/v1/catalog/",  "/v1/health/",
 };
 
 static void on_request(struct web_door *door, struct http_request *request)
@@ -116,5 +108,6 @@ void consul_mount(struct consul *consul, struct web *web)
         .wants_pieces = consul_wants_pieces,
     };
     consul->seed = (struct hash_seed){rnd_u64(loop_rnd(web->loop)), rnd_u64(loop_rnd(web->loop))};
+    locks_renewals_init(&consul->renewals, web->edge);
     web_mount(web, BYTES_LITERAL("/v1/"), &consul->door);
 }

@@ -9,6 +9,7 @@
 #ifndef CONSUL_CONSUL_H
 #define CONSUL_CONSUL_H
 
+#include "locks/locks.h"
 #include "web/web.h"
 
 enum {
@@ -28,6 +29,7 @@ struct consul {
     struct web_door door;
     struct hash_seed seed;
     struct consul_known_index known[CONSUL_KNOWN_INDICES];
+    struct locks_renewals renewals;
 };
 
 /* consul: the caller's storage, stays until the web is closed. */

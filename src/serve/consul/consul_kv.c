@@ -1,11 +1,12 @@
 /* The Consul door: /v1/kv.
  *
- * Source: Consul's HTTP API, "KV Store". Absent: acquire and release, which need sessions. Ours:
- * readers for whom other values were released (core/share) see these, unless they ask ?general. */
+ * Source: Consul's HTTP API, "KV Store". Ours: readers for whom other values were released
+ * (core/share) see these, unless they ask ?general. */
 #include "check/check.h"
-#include "consul/consul_priv.h"
+#include "consul/consul_session.h"
 #include "http/http_query.h"
 #include "kv/kv.h"
+#include "lock/lock.h"
 #include "releases/releases.h"
 #include "text/text.h"
 
@@ -457,23 +458,56 @@ static bool number_param(const struct web_ask *ask, const char *name, bool *ret_
     return true;
 }
 
-static bool refuse_locks(const struct web_ask *ask)
+static void answer_claim(struct web_write *write, const struct node_result *result)
 {
-    if (http_query_has(ask->http->query, "acquire") ||
-        http_query_has(ask->http->query, "release")) {
-        web_refuse_status(ask->door, ask->http, 400, "not_built",
-                          "acquire and release need sessions, which are not built into this "
-                          "version of Flotilla");
-        return true;
+    struct web_ask ask = {.door = write->op.door, .http = write->op.request};
+    struct bytes id;
+    if (result->verdict.value == LOCK_NO_SESSION && web_param(&ask, "acquire", &id)) {
+        web_refuse_status(ask.door, ask.http, 500, "invalid_session", "invalid session \"%.*s\"",
+                          BYTES_PRINT(id));
+    } else {
+        web_answer_text(&ask, 200, "application/json",
+                        result->verdict.value == LOCK_DONE ? "true" : "false");
     }
-    return false;
+}
+
+/* A put with ?acquire or ?release. */
+static void claim_key(const struct web_ask *ask, const struct kv_put *put, bool acquires)
+{
+    struct lock_claim claim = {.key = put->key, .value = put->value, .flags = put->flags};
+    struct bytes id = {NULL, 0};
+    (void)web_param(ask, acquires ? "acquire" : "release", &id);
+    if (put->has_cas || (acquires && http_query_has(ask->http->query, "release"))) {
+        web_refuse(ask->door, ask->http, ERR_BAD_INPUT, "Conflicting flags: %.*s",
+                   BYTES_PRINT(ask->http->query.text));
+        return;
+    }
+    if (!access_id_parse(id, &claim.session)) {
+        if (acquires || id.len == 0) {
+            web_refuse_status(ask->door, ask->http, 500, "invalid_session", "%s",
+                              id.len == 0 ? "missing session" : CONSUL_NO_SESSION_ID);
+        } else {
+            web_answer_text(ask, 200, "application/json", "false");
+        }
+        return;
+    }
+    struct web_write *write = web_op_new(ask->door, ask->http, sizeof(*write));
+    if (write == NULL) {
+        return;
+    }
+    struct buf body;
+    buf_init(&body, COMMAND_MAX);
+    write->done = answer_claim;
+    enum err err = lock_claim_encode(&claim, &body);
+    web_write_start(write, err, acquires ? LOCK_CMD_ACQUIRE : LOCK_CMD_RELEASE, buf_bytes(&body));
+    buf_done(&body);
 }
 
 static void put(const struct web_ask *ask)
 {
     struct kv_put put = {.key = ask->rest, .value = ask->http->body};
     bool has_flags = false;
-    if (refuse_locks(ask) || !number_param(ask, "flags", &has_flags, &put.flags) ||
+    if (!number_param(ask, "flags", &has_flags, &put.flags) ||
         !number_param(ask, "cas", &put.has_cas, &put.cas)) {
         return;
     }
@@ -483,8 +517,15 @@ static void put(const struct web_ask *ask)
                    KV_VALUE_MAX);
         return;
     }
-    struct web_write *write =
-        web_refuse_data(ask) ? NULL : web_op_new(ask->door, ask->http, sizeof(*write));
+    if (web_refuse_data(ask)) {
+        return;
+    }
+    bool acquires = http_query_has(ask->http->query, "acquire");
+    if (acquires || http_query_has(ask->http->query, "release")) {
+        claim_key(ask, &put, acquires);
+        return;
+    }
+    struct web_write *write = web_op_new(ask->door, ask->http, sizeof(*write));
     if (write == NULL) {
         return;
     }

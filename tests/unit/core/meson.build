@@ -13,6 +13,7 @@ core_tests = {
   'machine': ['world.c', 'traffic_rows.c'],
   'machine_all': ['world.c'],
   'kv': ['world.c'],
+  'lock': ['world.c', 'tree_test.c'],
   'restore': ['world.c', 'tree_test.c', 'traffic_rows.c'],
   'session': ['world.c'],
   'session_lease': ['world.c'],

@@ -5,6 +5,7 @@
 #include "access/access_table.h"
 #include "group/group.h"
 #include "kv/kv.h"
+#include "lock/lock.h"
 #include "member/member.h"
 #include "registry/registry.h"
 #include "restore/restore_rows.h"
@@ -802,6 +803,41 @@ static void rows_that_no_command_writes_are_refused(void **state)
     restore_rows_done(&rows);
 }
 
+static uint64_t acquire(struct world *w, uint8_t session, const char *key)
+{
+    const struct lock_claim claim = {.session = {{[7] = session}}, .key = str(key)};
+    assert_int_equal(lock_claim_encode(&claim, &w->body), ERR_OK);
+    assert_int_equal(world_run(w, LOCK_CMD_ACQUIRE), ERR_OK);
+    return w->result.result.value;
+}
+
+static void end_lock_session(struct world *w, uint8_t session)
+{
+    assert_int_equal(lock_end_encode(session, 0, &w->body), ERR_OK);
+    assert_int_equal(world_run(w, LOCK_CMD_END), ERR_OK);
+}
+
+static void locks_come_with_their_sessions_and_delays(void **state)
+{
+    struct world *w = *state;
+    struct world *from = world_new();
+    for (uint8_t i = 1; i <= 3; i++) {
+        const struct lock_session session = {
+            .id = {{[7] = i}}, .node = 1, .delay_ns = i == 2 ? CLK_S(60) : 0};
+        assert_int_equal(lock_create_encode(&session, &from->body), ERR_OK);
+        assert_int_equal(world_run(from, LOCK_CMD_CREATE), ERR_OK);
+    }
+    assert_int_equal(acquire(from, 1, "held"), LOCK_DONE);
+    assert_int_equal(acquire(from, 2, "delayed"), LOCK_DONE);
+    end_lock_session(from, 2);
+    restore(w, from, 5);
+    assert_int_equal(acquire(w, 3, "held"), LOCK_NOT_YOURS);
+    assert_int_equal(acquire(w, 3, "delayed"), LOCK_DELAYED);
+    end_lock_session(w, 1);
+    assert_int_equal(acquire(w, 3, "held"), LOCK_DONE);
+    world_free(from);
+}
+
 int main(void)
 {
     const struct CMUnitTest tests[] = {
@@ -812,6 +848,7 @@ int main(void)
         WORLD_TEST(data_groups_stay),
         WORLD_TEST(a_tree_comes_with_its_stats_and_without_sessions),
         WORLD_TEST(a_join_and_the_history_go_on),
+        WORLD_TEST(locks_come_with_their_sessions_and_delays),
         WORLD_TEST(no_zxid_goes_back),
         WORLD_TEST(nothing_is_seen_before_the_commit),
         WORLD_TEST(one_that_is_given_up_leaves_nothing),

@@ -70,6 +70,7 @@ static void open_doors(struct edge_call *call)
     CHECK(health_start(node->node, NULL, &node->health) == ERR_OK);
     CHECK(members_start(node->node, "0.0.1", &node->members) == ERR_OK);
     CHECK(groups_start(node->node, &node->groups) == ERR_OK);
+    CHECK(locks_start(node->node, &node->locks) == ERR_OK);
     finish(call);
 }
 
@@ -203,6 +204,11 @@ static void stop_groups(struct edge_call *call)
     groups_stop(call->node->groups, finish, call);
 }
 
+static void stop_locks(struct edge_call *call)
+{
+    locks_stop(call->node->locks, finish, call);
+}
+
 static void stop_members(struct edge_call *call)
 {
     members_stop(call->node->members, finish, call);
@@ -215,6 +221,7 @@ void doors_stop_node(struct doors *doors, uint32_t number)
         return;
     }
     on_edge(node, close_web);
+    on_edge(node, stop_locks);
     on_edge(node, stop_groups);
     on_edge(node, stop_members);
     on_edge(node, stop_health);

@@ -16,6 +16,7 @@ test('serve_zookeeper', executable('test_serve_zookeeper', 'test_zookeeper.c', '
 web_tests = {'consul': ['doors.c'], 'consul_snapshot': ['doors.c'], 'api': ['doors.c'],
   'consul_rows': ['doors.c'],
   'web_ops': ['no_discovery.c']}
+web_tests += {'consul_locks': ['doors.c']}
 foreach t, sources : web_tests
   exe = executable('test_serve_' + t, ['test_' + t + '.c'] + sources, dependencies: [serve_dep, cmocka_dep],
     include_directories: test_lib_inc)

@@ -123,8 +123,6 @@ static void bad_kv_requests_are_refused_in_plain_text(void **state)
     expect(0, "PUT /v1/kv/ v", 400, "Missing key name");
     expect(0, "GET /v1/kv/", 400, "Missing key name");
     expect(0, "DELETE /v1/kv/", 400, "Missing key name");
-    expect(0, "PUT /v1/kv/x?acquire=s v", 400, "sessions");
-    expect(0, "PUT /v1/kv/x?release=s v", 400, "sessions");
     expect(0, "POST /v1/kv/x v", 405, "method POST not allowed");
     expect(0, "GET /v1/kv/x?stale&consistent", 400, "conflicting semantics");
     expect(0, "GET /v1/kv/x?index=abc", 400, "Invalid index");
@@ -643,7 +641,7 @@ static void catalog_takes_services_of_members_only(void **state)
 static void what_is_not_built_says_so(void **state)
 {
     (void)state;
-    expect(0, "PUT /v1/session/create {}", 404, "is not built into this version of Flotilla");
+    expect(0, "PUT /v1/config {}", 404, "is not built into this version of Flotilla");
     expect(0, "PUT /v1/txn []", 404, "is not built");
     expect(0, "GET /v1/acl/tokens", 401, "ACL support disabled");
     expect(0, "GET /v1/nonsense", 404, "no such path: /v1/nonsense");

@@ -122,8 +122,18 @@ const cases = {
     assert.deepStrictEqual(await first.health.checks("nothing"), []);
   },
 
-  async what_is_not_built_says_so() {
-    await assert.rejects(first.session.create(), /not found/);
+  async a_lock_has_one_holder_until_its_session_ends() {
+    const mine = (await first.session.create({ name: "mine", ttl: "30s", lockdelay: "0s" })).ID;
+    const yours = (await second.session.create()).ID;
+    assert.strictEqual(await first.kv.set({ key: "lead", value: "me", acquire: mine }), true);
+    assert.strictEqual(await second.kv.set({ key: "lead", value: "you", acquire: yours }), false);
+    assert.strictEqual((await third.session.renew(mine))[0].Name, "mine");
+    assert.strictEqual((await third.session.get(mine)).TTL, "30s");
+    assert.deepStrictEqual((await third.session.node("n2")).map((session) => session.ID), [yours]);
+    await third.session.destroy(mine);
+    assert.strictEqual(await second.kv.set({ key: "lead", value: "you", acquire: yours }), true);
+    assert.strictEqual((await first.kv.get("lead")).LockIndex, 2);
+    assert.strictEqual((await first.session.list()).length, 1);
   },
 };
 

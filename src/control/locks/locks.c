@@ -1,0 +1,394 @@
+/* Locks: the keeper. See locks.h.
+ *
+ * A change is noted as a selection of sessions (lock_sessions), and these are looked at after the
+ * turn: one that has no lease gets one, and one that cannot be gets a lease that is over. So every
+ * end is proposed, and proposed again, in one way. */
+#include "locks/locks.h"
+
+#include "catalog/catalog.h"
+#include "lock/lock.h"
+#include "mem/mem.h"
+#include "node/node_ext.h"
+#include "sessions/sessions_keep.h"
+#include "tree/tree.h"
+
+#define TICK  CLK_S(1)
+#define SOON  CLK_MS(20)
+#define AWAKE CLK_S(1) /* after an election, for who has won it: its term is committed by then */
+/* A member is unseen after 2 s. Consul's gossip takes some 5 s, in which a node starts again. */
+#define UNSEEN_GRACE CLK_S(3)
+
+enum {
+    NOTES_MAX = 256 * 1024, /* bytes; beyond that all sessions are looked at */
+    COMMAND_MAX = 16,
+    TTL_TIMES = 2 /* as in Consul: clients that renew once in a TTL rely on it */
+};
+
+_Static_assert(LOCK_UNFINISHED == TREE_UNFINISHED, "sessions_keep goes on with both");
+
+struct locks {
+    struct node_edge *edge;
+    struct loop *loop;
+    struct loop_timer timer;
+    struct node_watch rows;
+    struct node_watch checks; /* of the catalog, as the next */
+    struct node_watch nodes;
+    struct node_listener listener;
+    struct lanes_handler renewals;
+    struct node_proposal proposal;
+    bool proposes;
+    clk_ns awake_until;
+
+    /* While it is the keeper. */
+    uint64_t epoch; /* 0: it is not */
+    struct sessions_keep keep;
+    struct buf notes; /* selections, as blobs */
+    bool all_noted;
+    clk_ns unseen_since[MEMBER_COUNT_MAX + 1]; /* 0: it is seen; CLK_NEVER: the grace is over */
+
+    /* A change can be told a moment before a snapshot shows it. */
+    uint64_t told;
+    uint64_t told_of_catalog;
+
+    /* During a look. */
+    struct table_txn *strong;
+    struct table_txn *catalog;
+
+    void (*on_stopped)(void *self);
+    void *on_stopped_self;
+};
+
+static void look_after_locks(struct loop_timer *timer);
+
+static void look_at_locks_in(struct locks *locks, clk_ns time)
+{
+    loop_timer_set(locks->loop, &locks->timer, loop_now(locks->loop) + time, look_after_locks);
+}
+
+static void note_sessions(struct locks *locks, struct bytes selection)
+{
+    struct writer w = writer_of(&locks->notes);
+    write_blob(&w, selection);
+    locks->all_noted = locks->all_noted || w.err != ERR_OK;
+}
+
+static void note_bound(struct locks *locks, uint32_t node, struct bytes check_id)
+{
+    struct lock_key key;
+    lock_key_bound(&key, node, check_id);
+    note_sessions(locks, lock_key_bytes(&key));
+}
+
+/* ---- being the keeper ------------------------------------------------------------------------ */
+
+static void resign(struct locks *locks)
+{
+    locks->epoch = 0;
+    session_leases_done(&locks->keep.leases);
+    session_leases_init(&locks->keep.leases);
+    buf_recycle(&locks->notes, 0);
+    memset(locks->unseen_since, 0, sizeof(locks->unseen_since));
+}
+
+static void on_keeping(struct node_proposal *proposal, enum err err,
+                       const struct node_result *result)
+{
+    struct locks *locks = CONTAINER_OF(proposal, struct locks, proposal);
+    locks->proposes = false;
+    if (err == ERR_OK && !result->duplicate && result->verdict.err == ERR_OK) {
+        locks->epoch = result->verdict.value;
+        locks->all_noted = true;
+        look_at_locks_in(locks, 0);
+    }
+}
+
+static void propose_keeping(struct locks *locks)
+{
+    const struct node_call call = {.principal = BYTES_LITERAL("system:sessions")};
+    struct buf body;
+    buf_init(&body, COMMAND_MAX);
+    locks->proposal.done = on_keeping;
+    locks->proposes =
+        lock_keep_encode(node_config(node_edge_node(locks->edge))->id, &body) == ERR_OK &&
+        node_propose(locks->edge, &call, LOCK_CMD_KEEP, buf_bytes(&body), &locks->proposal) ==
+            ERR_OK;
+    buf_done(&body);
+}
+
+static enum err encode_lock_end(const struct node *node, uint64_t number, uint64_t epoch,
+                                struct buf *to, uint16_t *ret_kind)
+{
+    (void)node;
+    *ret_kind = LOCK_CMD_END;
+    return lock_end_encode(number, epoch, to);
+}
+
+static bool may_end_now(struct sessions_keep *keep, uint64_t number)
+{
+    (void)keep;
+    (void)number;
+    return true;
+}
+
+/* A session without a lease is one that has not been looked at yet, and gets a full one later than
+ * this; or the asker's read will not find it. */
+static void on_renewal(struct lanes_handler *handler, struct lanes_at from, struct bytes body)
+{
+    struct locks *locks = CONTAINER_OF(handler, struct locks, renewals);
+    uint8_t answer[2 * sizeof(uint64_t) + 1];
+    struct reader r = reader_of(body);
+    uint64_t tag = read_u64(&r);
+    uint64_t number = read_u64(&r);
+    bool is_ending = session_lease_was_due(&locks->keep.leases, number);
+    if (!is_ending) {
+        sessions_keep_heard(&locks->keep, number);
+    }
+    put_u64(answer, tag);
+    put_u64(answer + sizeof(tag), locks->epoch);
+    answer[sizeof(answer) - 1] = is_ending ? 1 : 0;
+    enum err sent =
+        lanes_send(node_lanes(locks->edge), from, LANES_KEPT, bytes_of(answer, sizeof(answer)));
+    (void)sent; /* else it asks again */
+}
+
+/* ---- looking --------------------------------------------------------------------------------- */
+
+static enum err has_failed(struct locks *locks, const struct lock_session *session,
+                           bool *ret_failed)
+{
+    struct lock_verdict verdict;
+    struct lock_verdict in_log = {.flaw = LOCK_NO_NODE};
+    enum err err = lock_judge(locks->catalog, session, &verdict);
+    if (err == ERR_OK && verdict.flaw >= LOCK_NO_CHECK) {
+        /* After a flood of changes the catalog needs some transactions to have all. */
+        err = lock_judge(locks->strong, session, &in_log);
+    }
+    *ret_failed = verdict.flaw == LOCK_UNSEEN
+                      ? locks->unseen_since[session->node] == CLK_NEVER
+                      : verdict.flaw != LOCK_WELL && in_log.flaw >= LOCK_CRITICAL;
+    return err;
+}
+
+static enum err look_at_session(void *context, const struct lock_session *session)
+{
+    struct locks *locks = context;
+    struct session lease = {.id = lock_number(&session->id), .epoch = locks->epoch};
+    bool failed = false;
+    enum err err = has_failed(locks, session, &failed);
+    if (err != ERR_OK || session_lease_was_due(&locks->keep.leases, lease.id)) {
+        return err;
+    }
+    if (failed || (session->ttl_ms > 0 && !session_lease_has(&locks->keep.leases, lease.id, 0))) {
+        lease.timeout_ms = failed ? 0 : (uint32_t)(session->ttl_ms * TTL_TIMES);
+        sessions_keep_put(&locks->keep, &lease);
+    }
+    return ERR_OK;
+}
+
+static enum err look_at_sight(void *context, const struct member *member)
+{
+    struct locks *locks = context;
+    clk_ns now = loop_now(locks->loop);
+    if (member->node > MEMBER_COUNT_MAX) {
+        return ERR_OK;
+    }
+    clk_ns *since = &locks->unseen_since[member->node];
+    if (member->state == MEMBER_ALIVE) {
+        *since = 0;
+    } else if (*since == 0) {
+        *since = now;
+    } else if (*since != CLK_NEVER && now - *since >= UNSEEN_GRACE) {
+        *since = CLK_NEVER;
+        note_bound(locks, member->node, LOCK_NODE_CHECK);
+    }
+    return ERR_OK;
+}
+
+static enum err is_shown(struct table_txn *txn, uint64_t told)
+{
+    uint64_t applied = 0;
+    enum err err = table_applied(txn, &applied);
+    return err == ERR_OK && applied < told ? ERR_INCOMPLETE : err;
+}
+
+static enum err look_at_noted(void *context, struct table_txn *catalog)
+{
+    struct locks *locks = context;
+    locks->catalog = catalog;
+    enum err err = is_shown(catalog, locks->told_of_catalog);
+    err = err == ERR_OK ? member_each(catalog, look_at_sight, locks) : err;
+    if (err == ERR_OK && locks->all_noted) {
+        return lock_sessions(locks->strong, LOCK_OF_SESSIONS, look_at_session, locks);
+    }
+    struct reader notes = reader_of(buf_bytes(&locks->notes));
+    while (err == ERR_OK && reader_left(&notes) > 0) {
+        err = lock_sessions(locks->strong, read_blob(&notes, LOCK_KEY_MAX), look_at_session, locks);
+    }
+    return err;
+}
+
+static enum err look_as_leader(void *context, struct table_txn *strong)
+{
+    struct locks *locks = context;
+    struct lock_keeper keeper;
+    uint64_t count = 0;
+    locks->strong = strong;
+    enum err err = is_shown(strong, locks->told);
+    err = err == ERR_OK ? lock_keeper_get(strong, &keeper) : err;
+    err = err == ERR_OK ? lock_count(strong, &count) : err;
+    if (err != ERR_OK) {
+        return err;
+    }
+    if (locks->epoch != 0 && locks->epoch == keeper.epoch) {
+        return node_peek(locks->edge, CATALOG_GROUP, look_at_noted, locks);
+    }
+    resign(locks); /* a former leader's command came late, or a backup was restored */
+    if (count > 0 && !locks->proposes) {
+        propose_keeping(locks);
+    }
+    return ERR_OK;
+}
+
+static void look_after_locks(struct loop_timer *timer)
+{
+    struct locks *locks = CONTAINER_OF(timer, struct locks, timer);
+    enum err err = ERR_OK;
+    if (node_is_leader(node_edge_node(locks->edge))) {
+        err = node_peek(locks->edge, 0, look_as_leader, locks);
+    } else if (locks->epoch != 0) {
+        resign(locks);
+    }
+    if (err == ERR_OK) {
+        buf_clear(&locks->notes);
+        locks->all_noted = false;
+    }
+    bool is_awake = locks->epoch == 0 && loop_now(locks->loop) < locks->awake_until;
+    look_at_locks_in(locks, err == ERR_INCOMPLETE       ? CLK_MS(1)
+                            : err != ERR_OK || is_awake ? SOON
+                                                        : TICK);
+}
+
+/* ---- changes --------------------------------------------------------------------------------- */
+
+static void on_lock_row(struct node_watch *watch, const struct apply_change *change)
+{
+    struct locks *locks = CONTAINER_OF(watch, struct locks, rows);
+    locks->told = change->index;
+    if (change->deleted) {
+        session_lease_forget(&locks->keep.leases, lock_number_of_key(change->key));
+        return;
+    }
+    if (locks->epoch != 0 && bytes_has_prefix(change->key, LOCK_OF_SESSIONS)) {
+        note_sessions(locks, change->key);
+    }
+    look_at_locks_in(locks, 0);
+}
+
+static void note_of_catalog(struct locks *locks, const struct apply_change *change, uint32_t node,
+                            struct bytes check_id)
+{
+    if (locks->epoch != 0) {
+        locks->told_of_catalog = change->index;
+        note_bound(locks, node, check_id);
+        look_at_locks_in(locks, 0);
+    }
+}
+
+static void on_bound_check(struct node_watch *watch, const struct apply_change *change)
+{
+    uint32_t node = 0;
+    struct bytes id;
+    if (registry_check_key_parse(change->key, &node, &id)) {
+        note_of_catalog(CONTAINER_OF(watch, struct locks, checks), change, node, id);
+    }
+}
+
+static void on_bound_node(struct node_watch *watch, const struct apply_change *change)
+{
+    if (change->key.len == sizeof(uint32_t)) {
+        note_of_catalog(CONTAINER_OF(watch, struct locks, nodes), change,
+                        get_u32_be(change->key.data), bytes_of(NULL, 0));
+    }
+}
+
+static void on_locks_event(struct node_listener *listener, enum node_event event)
+{
+    struct locks *locks = CONTAINER_OF(listener, struct locks, listener);
+    if (event == NODE_EVENT_LEADER) { /* nobody could renew meanwhile */
+        resign(locks);
+        locks->awake_until = loop_now(locks->loop) + AWAKE;
+    }
+    if (event == NODE_EVENT_LEADER || event == NODE_EVENT_LAGGED) {
+        locks->all_noted = true;
+        locks->told = 0;
+        locks->told_of_catalog = 0;
+        look_at_locks_in(locks, 0);
+    }
+}
+
+/* ---- life ------------------------------------------------------------------------------------ */
+
+static void open_locks(void *self)
+{
+    struct locks *locks = self;
+    const struct bytes all = {NULL, 0};
+    sessions_keep_open(&locks->keep, locks->edge, NULL, may_end_now);
+    locks->keep.encode_end = encode_lock_end;
+    buf_init(&locks->notes, NOTES_MAX);
+    locks->rows = (struct node_watch){.changed = on_lock_row};
+    locks->checks = (struct node_watch){.changed = on_bound_check, .group = CATALOG_GROUP};
+    locks->nodes = (struct node_watch){.changed = on_bound_node, .group = CATALOG_GROUP};
+    enum err err = node_watch_add(locks->edge, &locks->rows, TABLE_LOCKS, all, true);
+    err =
+        err == ERR_OK ? node_watch_add(locks->edge, &locks->checks, TABLE_CHECKS, all, true) : err;
+    err =
+        err == ERR_OK ? node_watch_add(locks->edge, &locks->nodes, TABLE_MEMBERS, all, true) : err;
+    CHECK(err == ERR_OK); /* the duties have a few watches only */
+    locks->listener.event = on_locks_event;
+    node_listen(locks->edge, &locks->listener);
+    locks->renewals.message = on_renewal;
+    lanes_handle(node_lanes(locks->edge), LANES_KEEP, &locks->renewals);
+    look_at_locks_in(locks, 0);
+}
+
+enum err locks_start(struct node *node, struct locks **ret_locks)
+{
+    struct locks *locks = mem_alloc(sizeof(*locks));
+    locks->edge = node_duties(node);
+    locks->loop = node_edge_loop(locks->edge);
+    enum err err = node_edge_post(locks->edge, open_locks, locks);
+    if (err != ERR_OK) {
+        mem_free(locks);
+        return err;
+    }
+    *ret_locks = locks;
+    return ERR_OK;
+}
+
+static void close_locks(void *self)
+{
+    struct locks *locks = self;
+    void (*on_stopped)(void *self) = locks->on_stopped;
+    void *on_stopped_self = locks->on_stopped_self;
+    loop_timer_cancel(locks->loop, &locks->timer);
+    if (locks->proposes) {
+        node_propose_cancel(locks->edge, &locks->proposal);
+    }
+    lanes_handle(node_lanes(locks->edge), LANES_KEEP, NULL);
+    node_unlisten(locks->edge, &locks->listener);
+    node_watch_remove(locks->edge, &locks->rows);
+    node_watch_remove(locks->edge, &locks->checks);
+    node_watch_remove(locks->edge, &locks->nodes);
+    sessions_keep_close(&locks->keep);
+    buf_done(&locks->notes);
+    mem_free(locks);
+    on_stopped(on_stopped_self);
+}
+
+void locks_stop(struct locks *locks, void (*on_stopped)(void *self), void *self)
+{
+    locks->on_stopped = on_stopped;
+    locks->on_stopped_self = self;
+    enum err err = node_edge_post(locks->edge, close_locks, locks);
+    CHECK(err == ERR_OK);
+}

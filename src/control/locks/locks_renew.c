@@ -1,0 +1,96 @@
+/* Locks: a renewal on its way to the keeper and back. See locks.h.
+ *
+ * LANES_KEEP:  tag u64 | number u64
+ * LANES_KEPT:  tag u64 | epoch u64 | is ending u8 */
+#include "locks/locks.h"
+#include "node/node_ext.h"
+
+#define PATIENCE CLK_S(1)   /* with a keeper that is silent: another may lead by then */
+#define PAUSE    CLK_MS(50) /* when there is none just now */
+
+void locks_renew_cancel(struct locks_renewal *renewal)
+{
+    struct locks_renewals *renewals = renewal->renewals;
+    loop_timer_cancel(node_edge_loop(renewals->edge), &renewal->timer);
+    list_remove(&renewal->link);
+    if (list_empty(&renewals->waiting)) {
+        lanes_handle(node_lanes(renewals->edge), LANES_KEPT, NULL);
+    }
+}
+
+static void on_no_answer(struct loop_timer *timer)
+{
+    struct locks_renewal *renewal = CONTAINER_OF(timer, struct locks_renewal, timer);
+    locks_renew_cancel(renewal);
+    renewal->done(renewal, 0, false);
+}
+
+static void give_up_in(struct locks_renewal *renewal, clk_ns time)
+{
+    struct loop *loop = node_edge_loop(renewal->renewals->edge);
+    loop_timer_set(loop, &renewal->timer, loop_now(loop) + time, on_no_answer);
+}
+
+/* Answers come in the order of the questions: the first one that waits is mostly meant. */
+static void on_kept(struct lanes_handler *handler, struct lanes_at from, struct bytes body)
+{
+    struct locks_renewals *renewals = CONTAINER_OF(handler, struct locks_renewals, handler);
+    struct reader r = reader_of(body);
+    uint64_t tag = read_u64(&r);
+    uint64_t epoch = read_u64(&r);
+    bool is_ending = read_u8(&r) != 0;
+    LIST_FOREACH (link, &renewals->waiting) {
+        struct locks_renewal *renewal = CONTAINER_OF(link, struct locks_renewal, link);
+        if (renewal->tag != tag || renewal->keeper != from.node) {
+            continue;
+        }
+        if (epoch == 0 || !reader_ok(&r)) {
+            give_up_in(renewal, PAUSE);
+        } else {
+            locks_renew_cancel(renewal);
+            renewal->done(renewal, epoch, is_ending);
+        }
+        return;
+    }
+}
+
+static void on_keeper_lost(struct lanes_handler *handler, raft_node_id node)
+{
+    struct locks_renewals *renewals = CONTAINER_OF(handler, struct locks_renewals, handler);
+    LIST_FOREACH (link, &renewals->waiting) {
+        struct locks_renewal *renewal = CONTAINER_OF(link, struct locks_renewal, link);
+        if (renewal->keeper == node) {
+            give_up_in(renewal, PAUSE);
+        }
+    }
+}
+
+void locks_renewals_init(struct locks_renewals *renewals, struct node_edge *edge)
+{
+    /* An answer to an earlier life of this process must fit no question of this one. */
+    *renewals = (struct locks_renewals){
+        .edge = edge,
+        .handler = {.message = on_kept, .lost = on_keeper_lost},
+        .last_tag = rnd_below(loop_rnd(node_edge_loop(edge)), UINT64_MAX),
+    };
+    list_init(&renewals->waiting);
+}
+
+void locks_renew(struct locks_renewals *renewals, uint32_t keeper, uint64_t number,
+                 struct locks_renewal *renewal)
+{
+    struct lanes *lanes = node_lanes(renewals->edge);
+    uint8_t body[2 * sizeof(uint64_t)];
+    CHECK(renewal->done != NULL);
+    renewal->renewals = renewals;
+    renewal->keeper = keeper;
+    renewal->tag = ++renewals->last_tag;
+    list_push_back(&renewals->waiting, &renewal->link);
+    lanes_handle(lanes, LANES_KEPT, &renewals->handler);
+    put_u64(body, renewal->tag);
+    put_u64(body + sizeof(uint64_t), number);
+    bool sent = keeper != 0 && keeper <= NODE_ID_MAX &&
+                lanes_send(lanes, (struct lanes_at){keeper, LANES_DUTIES}, LANES_KEEP,
+                           bytes_of(body, sizeof(body))) == ERR_OK;
+    give_up_in(renewal, sent ? PATIENCE : PAUSE);
+}

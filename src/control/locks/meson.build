@@ -1,0 +1,1 @@
+control_sources += files('locks.c', 'locks_renew.c')

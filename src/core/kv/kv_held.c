@@ -1,0 +1,74 @@
+/* Key-values: which keys a session holds.
+ *
+ * Place: core; see kv.h. Whatever writes or deletes a row with a session keeps the index, so that a
+ * session which locks and deletes keys for years leaves nothing behind.
+ *
+ * Rows: TABLE_INDEXES 'h' | length u8 | session | key -> empty. */
+#include "check/check.h"
+#include "kv/kv_priv.h"
+
+void kv_held_of(struct bytes session, struct bytes key, struct kv_held *ret_held)
+{
+    CHECK(session.len <= KV_SESSION_MAX && key.len <= KV_KEY_MAX);
+    ret_held->len = 0;
+    if (session.len == 0) {
+        return;
+    }
+    ret_held->data[0] = APPLY_INDEX_HELD;
+    ret_held->data[1] = (uint8_t)session.len;
+    memcpy(ret_held->data + 2, session.data, session.len);
+    if (key.len > 0) {
+        memcpy(ret_held->data + 2 + session.len, key.data, key.len);
+    }
+    ret_held->len = 2 + session.len + key.len;
+}
+
+enum err kv_held_of_row(struct bytes key, struct bytes row, struct kv_held *ret_held)
+{
+    struct kv_record record;
+    enum err err = kv_record_decode(row, &record);
+    if (err == ERR_OK) {
+        kv_held_of(record.session, key, ret_held);
+    }
+    return err;
+}
+
+enum err kv_held_add(struct apply *a, const struct kv_held *held)
+{
+    return held->len == 0 ? ERR_OK
+                          : table_put(a->txn, TABLE_INDEXES, bytes_of(held->data, held->len),
+                                      bytes_of(NULL, 0));
+}
+
+enum err kv_held_remove(struct apply *a, const struct kv_held *held)
+{
+    enum err err = held->len == 0
+                       ? ERR_OK
+                       : table_delete(a->txn, TABLE_INDEXES, bytes_of(held->data, held->len));
+    return err == ERR_NOT_FOUND ? ERR_OK : err; /* kv_held_take has been here */
+}
+
+enum err kv_held_take(struct apply *a, struct bytes session, uint8_t dest[KV_KEY_MAX],
+                      struct bytes *ret_key)
+{
+    struct kv_held held;
+    struct table_scan scan;
+    size_t len = 0;
+    CHECK(session.len > 0);
+    kv_held_of(session, bytes_of(NULL, 0), &held);
+    enum err err = table_scan(&scan, a->txn, TABLE_INDEXES, bytes_of(held.data, held.len));
+    if (err == ERR_OK) {
+        len = scan.key.len - held.len;
+        err = len > KV_KEY_MAX ? ERR_CORRUPT : ERR_OK;
+    }
+    if (err == ERR_OK) {
+        memcpy(dest, scan.key.data + held.len, len);
+    }
+    table_scan_end(&scan);
+    if (err != ERR_OK) {
+        return err;
+    }
+    *ret_key = bytes_of(dest, len);
+    kv_held_of(session, *ret_key, &held);
+    return kv_held_remove(a, &held);
+}

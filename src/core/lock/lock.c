@@ -1,0 +1,253 @@
+/* Locks: the commands, and how a session is stored.
+ *
+ * Place: core; see lock.h. Bodies, after version u8 = 1:
+ *   create:            the session (lock_read.c)
+ *   end:               number u64 | epoch u64
+ *   keep:              node u32
+ *   acquire, release:  session 16 bytes | key blob | flags u64 | value blob
+ *   again:             key blob | row */
+#include "lock/lock.h"
+
+#include "check/check.h"
+#include "lock/lock_priv.h"
+
+/* ---- bodies ---------------------------------------------------------------------------------- */
+
+static struct writer begin_lock_body(struct buf *to)
+{
+    struct writer w = writer_of(to);
+    write_u8(&w, APPLY_BODY_VERSION);
+    return w;
+}
+
+enum err lock_create_encode(const struct lock_session *session, struct buf *to)
+{
+    struct lock_session same;
+    bool fits = session->name.len <= LOCK_NAME_MAX && session->ttl_text.len <= LOCK_TTL_TEXT_MAX;
+    for (size_t i = 0; i < LOCK_LISTS; i++) {
+        fits = fits && session->checks[i].count <= LOCK_CHECKS_MAX;
+    }
+    if (!fits) {
+        return ERR_TOO_LARGE;
+    }
+    struct writer w = begin_lock_body(to);
+    size_t begin = to->len;
+    lock_session_write(&w, session);
+    if (w.err != ERR_OK) {
+        return w.err;
+    }
+    struct reader r = reader_of(bytes_from(buf_bytes(to), begin));
+    lock_session_read(&r, &same);
+    return apply_body_whole(&r) ? ERR_OK : ERR_BAD_INPUT;
+}
+
+enum err lock_end_encode(uint64_t number, uint64_t epoch, struct buf *to)
+{
+    struct writer w = begin_lock_body(to);
+    write_u64(&w, number);
+    write_u64(&w, epoch);
+    return w.err;
+}
+
+enum err lock_keep_encode(uint32_t node, struct buf *to)
+{
+    struct writer w = begin_lock_body(to);
+    write_u32(&w, node);
+    return w.err;
+}
+
+enum err lock_claim_encode(const struct lock_claim *claim, struct buf *to)
+{
+    if (claim->key.len == 0) {
+        return ERR_BAD_INPUT;
+    }
+    if (claim->key.len > KV_KEY_MAX || claim->value.len > KV_VALUE_MAX) {
+        return ERR_TOO_LARGE;
+    }
+    struct writer w = begin_lock_body(to);
+    write_raw(&w, bytes_of(claim->session.bytes, sizeof(claim->session.bytes)));
+    write_blob(&w, claim->key);
+    write_u64(&w, claim->flags);
+    write_blob(&w, claim->value);
+    return w.err;
+}
+
+enum err lock_again_encode(struct bytes key, struct bytes row, struct buf *to)
+{
+    if (key.len == 0 || (key.data[0] != LOCK_ROW_SESSION && key.data[0] != LOCK_ROW_DELAY)) {
+        return ERR_OK;
+    }
+    struct writer w = begin_lock_body(to);
+    write_blob(&w, key);
+    write_raw(&w, row);
+    return w.err;
+}
+
+/* ---- storing --------------------------------------------------------------------------------- */
+
+enum err lock_u64_put(struct apply *a, struct bytes key, uint64_t value)
+{
+    uint8_t row[sizeof(value)];
+    put_u64(row, value);
+    return table_put(a->txn, TABLE_LOCKS, key, bytes_of(row, sizeof(row)));
+}
+
+/* It is bound while it is alive. A check may be in several lists. */
+static enum err store_binding(struct apply *a, const struct lock_session *session,
+                              struct bytes check_id)
+{
+    struct lock_key key;
+    lock_key_bound(&key, session->node, check_id);
+    put_u64_be(key.data + key.len, lock_number(&session->id));
+    key.len += sizeof(uint64_t);
+    enum err err = session->ended_ms == 0
+                       ? table_put(a->txn, TABLE_LOCKS, lock_key_bytes(&key), bytes_of(NULL, 0))
+                       : table_delete(a->txn, TABLE_LOCKS, lock_key_bytes(&key));
+    return err == ERR_NOT_FOUND ? ERR_OK : err;
+}
+
+enum err lock_session_store(struct apply *a, const struct lock_session *session)
+{
+    struct lock_key key;
+    struct bytes check_id = {NULL, 0};
+    bool ends = session->ended_ms != 0;
+    enum err err = store_binding(a, session, check_id);
+    for (size_t i = 0; i < LOCK_LISTS; i++) {
+        struct registry_list ids = session->checks[i];
+        while (err == ERR_OK && registry_tag_next(&ids, &check_id)) {
+            err = store_binding(a, session, check_id);
+        }
+    }
+    if (err == ERR_OK && ends) {
+        lock_key_numbered(&key, LOCK_ROW_ENDING, lock_number(&session->id));
+        err = table_put(a->txn, TABLE_LOCKS, lock_key_bytes(&key), bytes_of(NULL, 0));
+    }
+    buf_clear(a->record);
+    struct writer w = writer_of(a->record);
+    lock_session_write(&w, session);
+    lock_key_session(&key, lock_number(&session->id));
+    err = err == ERR_OK ? w.err : err;
+    if (err == ERR_OK) {
+        err = table_put(a->txn, TABLE_LOCKS, lock_key_bytes(&key), buf_bytes(a->record));
+    }
+    if (err != ERR_OK) {
+        return err;
+    }
+    apply_report(a, &(struct apply_change){
+                        .table = TABLE_LOCKS, .deleted = ends, .key = lock_key_bytes(&key)});
+    return apply_area_bump(a, APPLY_AREA_LOCKS);
+}
+
+/* ---- commands -------------------------------------------------------------------------------- */
+
+static enum err refuse_lock_body(struct apply *a)
+{
+    return apply_refuse(a, ERR_BAD_INPUT, "the command about a session is malformed");
+}
+
+/* anew: else it comes out of a backup, and may be ending. */
+static enum err add_session(struct apply *a, struct reader *r, bool anew)
+{
+    struct lock_session session;
+    struct lock_session other;
+    uint64_t count = 0;
+    lock_session_read(r, &session);
+    if (!apply_body_whole(r) || (anew && session.ended_ms != 0)) {
+        return refuse_lock_body(a);
+    }
+    enum err err = lock_row_get(a->txn, lock_number(&session.id), &other, NULL);
+    if (err != ERR_NOT_FOUND) {
+        return err == ERR_OK ? apply_refuse(a, ERR_EXISTS, "another session has this id") : err;
+    }
+    err = lock_count(a->txn, &count);
+    if (err == ERR_OK && count >= LOCK_SESSIONS_MAX) {
+        return apply_refuse(a, ERR_FULL, "there are as many sessions as there may be");
+    }
+    session.create_index = a->index;
+    session.ended_ms = session.ended_ms > a->time_ms ? a->time_ms : session.ended_ms;
+    err = err == ERR_OK ? lock_u64_put(a, LOCK_ROW_COUNT, count + 1) : err;
+    return err == ERR_OK ? lock_session_store(a, &session) : err;
+}
+
+static enum err apply_session_end(struct apply *a, struct reader *r)
+{
+    struct table_allowance left = {LOCK_AT_ONCE, LOCK_AT_ONCE_BYTES};
+    struct lock_keeper keeper;
+    uint64_t number = read_u64(r);
+    uint64_t epoch = read_u64(r);
+    if (!apply_body_whole(r)) {
+        return refuse_lock_body(a);
+    }
+    enum err err = lock_keeper_get(a->txn, &keeper);
+    if (err == ERR_OK && epoch != 0 && epoch != keeper.epoch) {
+        return apply_refuse(a, ERR_CONFLICT, "another node keeps the sessions by now");
+    }
+    err = err == ERR_OK ? lock_end(a, number, &left) : err;
+    a->result->value = table_is_spent(&left) ? LOCK_UNFINISHED : 0;
+    return err;
+}
+
+static enum err apply_keeper(struct apply *a, struct reader *r)
+{
+    uint8_t row[sizeof(uint32_t) + sizeof(uint64_t)];
+    uint32_t node = read_u32(r);
+    if (!apply_body_whole(r) || node == 0) {
+        return refuse_lock_body(a);
+    }
+    put_u32(row, node);
+    put_u64(row + sizeof(node), a->index);
+    a->result->value = a->index;
+    return apply_put(a, TABLE_LOCKS, LOCK_OF_KEEPER, bytes_of(row, sizeof(row)));
+}
+
+static enum err apply_claim_body(struct apply *a, uint16_t kind, struct reader *r)
+{
+    struct bytes id = read_raw(r, ACCESS_ID_BYTES);
+    struct lock_claim claim = {.key = read_blob(r, KV_KEY_MAX)};
+    claim.flags = read_u64(r);
+    claim.value = read_blob(r, KV_VALUE_MAX);
+    if (!apply_body_whole(r) || claim.key.len == 0) {
+        return refuse_lock_body(a);
+    }
+    memcpy(claim.session.bytes, id.data, id.len);
+    return lock_apply_claim(a, kind, &claim);
+}
+
+/* The clock of the cluster that made the backup may have been ahead. */
+static enum err apply_row_again(struct apply *a, struct reader *r)
+{
+    struct bytes key = read_blob(r, 1 + KV_KEY_MAX);
+    if (key.len > 1 && key.data[0] == LOCK_ROW_SESSION) {
+        return add_session(a, r, false);
+    }
+    clk_ms until_ms = read_u64(r);
+    clk_ms latest_ms = a->time_ms + LOCK_DELAY_MAX_MS;
+    if (!apply_body_whole(r) || key.len < 2 || key.data[0] != LOCK_ROW_DELAY) {
+        return refuse_lock_body(a);
+    }
+    return lock_delay_set(a, bytes_from(key, 1), until_ms < latest_ms ? until_ms : latest_ms);
+}
+
+enum err lock_apply(struct apply *a, uint16_t kind, struct bytes body)
+{
+    struct reader r;
+    enum err err = apply_body_open(body, &r);
+    if (err != ERR_OK) {
+        return err;
+    }
+    switch (kind) {
+    case LOCK_CMD_CREATE:
+        return add_session(a, &r, true);
+    case LOCK_CMD_END:
+        return apply_session_end(a, &r);
+    case LOCK_CMD_KEEP:
+        return apply_keeper(a, &r);
+    case LOCK_CMD_ACQUIRE:
+    case LOCK_CMD_RELEASE:
+        return apply_claim_body(a, kind, &r);
+    case LOCK_CMD_AGAIN:
+        return apply_row_again(a, &r);
+    default:
+        return ERR_UNSUPPORTED;
+    }
+}

@@ -1,0 +1,152 @@
+/* Locks: the end of a session, some keys at a time.
+ *
+ * Place: core; see lock.h, invariants 2 and 3. */
+#include "check/check.h"
+#include "lock/lock_priv.h"
+
+/* All that letting go of its keys needs of a session: nothing is borrowed. */
+struct parting {
+    char id[ACCESS_ID_TEXT];
+    bool deletes;
+    clk_ms delay_until_ms;
+};
+
+/* A key that ZooKeeper's access lists keep from being deleted is released. */
+static enum err part_with_key(struct apply *a, const struct parting *parting, struct bytes key,
+                              struct table_allowance *left)
+{
+    struct apply_result verdict = {.err = ERR_OK};
+    struct apply apart = *a;
+    struct kv_record record;
+    apart.result = &verdict;
+    table_spend(left, 1, key.len);
+    enum err err = kv_get(a->txn, key, &record);
+    if (err != ERR_OK) {
+        return err == ERR_NOT_FOUND ? ERR_OK : err; /* it went with a subtree */
+    }
+    table_spend(left, 0, record.value.len);
+    if (parting->deletes) {
+        err = lock_key_write(&apart, key, NULL);
+        err = err == ERR_OK ? kv_get(a->txn, key, &record) : err;
+    }
+    if (err == ERR_OK) {
+        verdict.err = ERR_OK;
+        record.session = bytes_of(NULL, 0);
+        err = lock_key_write(&apart, key, &record);
+    }
+    return err == ERR_OK || err == ERR_NOT_FOUND ? lock_delay_set(a, key, parting->delay_until_ms)
+                                                 : err;
+}
+
+static enum err forget_session(struct apply *a, uint64_t number)
+{
+    struct lock_key key;
+    uint64_t count = 0;
+    enum err err = lock_count(a->txn, &count);
+    err = err == ERR_OK ? lock_u64_put(a, LOCK_ROW_COUNT, count - 1) : err;
+    lock_key_numbered(&key, LOCK_ROW_ENDING, number);
+    err = err == ERR_OK ? table_delete(a->txn, TABLE_LOCKS, lock_key_bytes(&key)) : err;
+    lock_key_session(&key, number);
+    return err == ERR_OK ? table_delete(a->txn, TABLE_LOCKS, lock_key_bytes(&key)) : err;
+}
+
+static enum err begin_ending(struct apply *a, struct bytes row, struct lock_session *session)
+{
+    struct buf copy;
+    buf_init(&copy, TABLE_VALUE_MAX);
+    enum err err = buf_append(&copy, row);
+    if (err == ERR_OK) {
+        struct lock_session ending;
+        struct reader r = reader_of(buf_bytes(&copy));
+        lock_session_read(&r, &ending);
+        ending.ended_ms = a->time_ms > 0 ? a->time_ms : 1;
+        session->ended_ms = ending.ended_ms;
+        err = lock_session_store(a, &ending);
+    }
+    buf_done(&copy);
+    return err;
+}
+
+enum err lock_end(struct apply *a, uint64_t number, struct table_allowance *left)
+{
+    struct lock_session session;
+    struct bytes row;
+    CHECK(a->undo == NULL); /* or what core/share refuses would not be taken back */
+    enum err err = lock_row_get(a->txn, number, &session, &row);
+    if (err != ERR_OK) {
+        return err == ERR_NOT_FOUND ? ERR_OK : err;
+    }
+    err = session.ended_ms == 0 ? begin_ending(a, row, &session) : ERR_OK;
+    uint64_t delay_ms = session.delay_ns / CLK_MS(1);
+    struct parting parting = {.deletes = session.deletes,
+                              .delay_until_ms =
+                                  session.ended_ms +
+                                  (delay_ms < LOCK_DELAY_MAX_MS ? delay_ms : LOCK_DELAY_MAX_MS)};
+    access_id_text(&session.id, parting.id);
+    while (err == ERR_OK && !table_is_spent(left)) {
+        uint8_t room[KV_KEY_MAX];
+        struct bytes key;
+        err = kv_held_take(a, bytes_of_str(parting.id), room, &key);
+        if (err == ERR_NOT_FOUND) {
+            return forget_session(a, number);
+        }
+        err = err == ERR_OK ? part_with_key(a, &parting, key, left) : err;
+    }
+    return err;
+}
+
+/* ---- tidying --------------------------------------------------------------------------------- */
+
+/* ERR_NOT_FOUND: none is. */
+static enum err first_ending(struct table_txn *txn, uint64_t *ret_number)
+{
+    const uint8_t letter = LOCK_ROW_ENDING;
+    struct table_scan scan;
+    enum err err = table_scan(&scan, txn, TABLE_LOCKS, bytes_of(&letter, 1));
+    if (err == ERR_OK) {
+        *ret_number = lock_number_of_key(scan.key);
+    }
+    table_scan_end(&scan);
+    return err;
+}
+
+enum err lock_is_untidy(struct table_txn *txn, bool *ret_untidy)
+{
+    uint8_t room[KV_KEY_MAX];
+    struct bytes key;
+    uint64_t number = 0;
+    clk_ms now_ms = 0;
+    enum err err = first_ending(txn, &number);
+    if (err == ERR_NOT_FOUND) {
+        err = table_applied_time(txn, &now_ms);
+        err = err == ERR_OK ? lock_delay_over(txn, now_ms, room, &key) : err;
+    }
+    *ret_untidy = err == ERR_OK;
+    return err == ERR_NOT_FOUND ? ERR_OK : err;
+}
+
+/* ERR_NOT_FOUND: there is nothing to do. */
+static enum err tidy_one_lock(struct apply *a, struct table_allowance *left)
+{
+    uint8_t room[KV_KEY_MAX];
+    struct bytes key;
+    uint64_t number = 0;
+    enum err err = first_ending(a->txn, &number);
+    if (err == ERR_OK) {
+        err = lock_end(a, number, left);
+    } else if (err == ERR_NOT_FOUND) {
+        err = lock_delay_over(a->txn, a->time_ms, room, &key);
+        err = err == ERR_OK ? lock_delay_forget(a, key) : err;
+    }
+    table_spend(left, err == ERR_OK ? 1 : 0, 0);
+    return err;
+}
+
+enum err lock_tidy(struct apply *a, struct table_allowance *left)
+{
+    enum err err = ERR_OK;
+    while (err == ERR_OK && !table_is_spent(left)) {
+        err = tidy_one_lock(a, left);
+    }
+    return err == ERR_NOT_FOUND ? ERR_OK : err;
+}

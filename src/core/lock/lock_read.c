@@ -1,0 +1,230 @@
+/* Locks: the rows of sessions, and the reads.
+ *
+ * Place: core; see lock.h. A session, in its row and in the command that creates it:
+ *   version u8 = 1 | id 16 bytes | node u32 | name blob | TTL blob | ttl_ms u64 | delay_ns u64 |
+ *   deletes u8 | three lists {count u8 | id blob ...} | create u64 | ended_ms u64 */
+#include "check/check.h"
+#include "lock/lock_priv.h"
+#include "member/member.h"
+
+/* ---- keys and rows --------------------------------------------------------------------------- */
+
+void lock_key_numbered(struct lock_key *key, uint8_t letter, uint64_t number)
+{
+    key->data[0] = letter;
+    put_u64_be(key->data + 1, number);
+    key->len = 1 + sizeof(number);
+}
+
+void lock_key_session(struct lock_key *key, uint64_t number)
+{
+    lock_key_numbered(key, LOCK_ROW_SESSION, number);
+}
+
+void lock_key_bound(struct lock_key *key, uint32_t node, struct bytes check_id)
+{
+    CHECK(check_id.len <= REGISTRY_CHECK_ID_MAX);
+    key->data[0] = LOCK_ROW_BOUND;
+    put_u32_be(key->data + 1, node);
+    key->len = 1 + sizeof(node);
+    if (check_id.len > 0) {
+        memcpy(key->data + key->len, check_id.data, check_id.len);
+    }
+    key->len += check_id.len;
+    key->data[key->len++] = 0;
+}
+
+uint64_t lock_number_of_key(struct bytes key)
+{
+    return key.len > sizeof(uint64_t) ? get_u64_be(key.data + key.len - sizeof(uint64_t)) : 0;
+}
+
+void lock_session_write(struct writer *w, const struct lock_session *session)
+{
+    write_u8(w, APPLY_BODY_VERSION);
+    write_raw(w, bytes_of(session->id.bytes, sizeof(session->id.bytes)));
+    write_u32(w, session->node);
+    write_blob(w, session->name);
+    write_blob(w, session->ttl_text);
+    write_u64(w, session->ttl_ms);
+    write_u64(w, session->delay_ns);
+    write_u8(w, session->deletes ? 1 : 0);
+    for (size_t i = 0; i < LOCK_LISTS; i++) {
+        write_u8(w, (uint8_t)session->checks[i].count);
+        write_raw(w, session->checks[i].items);
+    }
+    write_u64(w, session->create_index);
+    write_u64(w, session->ended_ms);
+}
+
+static bool read_check_ids(struct reader *r, struct registry_list *ret_list)
+{
+    uint32_t count = read_u8(r);
+    struct bytes rest = bytes_of(r->at, reader_left(r));
+    bool fits = count <= LOCK_CHECKS_MAX;
+    for (uint32_t i = 0; fits && i < count; i++) {
+        fits = registry_id_ok(read_blob(r, REGISTRY_CHECK_ID_MAX), REGISTRY_CHECK_ID_MAX);
+    }
+    *ret_list = (struct registry_list){bytes_of(rest.data, rest.len - reader_left(r)), count};
+    return fits;
+}
+
+void lock_session_read(struct reader *r, struct lock_session *ret_session)
+{
+    struct lock_session session = {.node = 0};
+    bool fits = read_u8(r) == APPLY_BODY_VERSION;
+    struct bytes id = read_raw(r, sizeof(session.id.bytes));
+    if (reader_ok(r)) {
+        memcpy(session.id.bytes, id.data, id.len);
+    }
+    session.node = read_u32(r);
+    session.name = read_blob(r, LOCK_NAME_MAX);
+    session.ttl_text = read_blob(r, LOCK_TTL_TEXT_MAX);
+    session.ttl_ms = read_u64(r);
+    session.delay_ns = read_u64(r);
+    session.deletes = read_u8(r) != 0;
+    for (size_t i = 0; i < LOCK_LISTS; i++) {
+        fits = read_check_ids(r, &session.checks[i]) && fits;
+    }
+    session.create_index = read_u64(r);
+    session.ended_ms = read_u64(r);
+    if (!fits || session.node == 0 || lock_number(&session.id) == 0 ||
+        session.ttl_ms > LOCK_TTL_MAX_MS) {
+        (void)reader_take(r, SIZE_MAX);
+    }
+    *ret_session = session;
+}
+
+static enum err session_of_row(struct table_txn *txn, struct bytes row,
+                               struct lock_session *ret_session)
+{
+    struct reader r = reader_of(row);
+    lock_session_read(&r, ret_session);
+    ret_session->create_index = table_index_told(txn, ret_session->create_index);
+    return apply_body_whole(&r) ? ERR_OK : ERR_CORRUPT;
+}
+
+enum err lock_row_get(struct table_txn *txn, uint64_t number, struct lock_session *ret_session,
+                      struct bytes *ret_row)
+{
+    struct lock_key key;
+    struct bytes row;
+    lock_key_session(&key, number);
+    enum err err = table_get(txn, TABLE_LOCKS, lock_key_bytes(&key), &row);
+    if (err == ERR_OK && ret_row != NULL) {
+        *ret_row = row;
+    }
+    return err == ERR_OK ? session_of_row(txn, row, ret_session) : err;
+}
+
+enum err lock_u64_get(struct table_txn *txn, struct bytes key, uint64_t *ret_value)
+{
+    struct bytes row;
+    enum err err = table_get(txn, TABLE_LOCKS, key, &row);
+    if (err == ERR_OK && row.len != sizeof(*ret_value)) {
+        return ERR_CORRUPT;
+    }
+    *ret_value = err == ERR_OK ? get_u64(row.data) : 0;
+    return err == ERR_NOT_FOUND ? ERR_OK : err;
+}
+
+/* ---- reads ----------------------------------------------------------------------------------- */
+
+enum err lock_session_get(struct table_txn *txn, const struct access_id *id,
+                          struct lock_session *ret_session)
+{
+    enum err err = lock_row_get(txn, lock_number(id), ret_session, NULL);
+    bool is_other =
+        err == ERR_OK && (ret_session->ended_ms != 0 || !access_id_eq(&ret_session->id, id));
+    return is_other ? ERR_NOT_FOUND : err;
+}
+
+struct session_walk {
+    struct table_txn *txn;
+    lock_session_fn *visit;
+    void *context;
+};
+
+static enum err visit_selected(void *context, struct bytes key, struct bytes row)
+{
+    const struct session_walk *walk = context;
+    struct lock_session session;
+    enum err err = key.data[0] == LOCK_ROW_SESSION
+                       ? session_of_row(walk->txn, row, &session)
+                       : lock_row_get(walk->txn, lock_number_of_key(key), &session, NULL);
+    if (err != ERR_OK) {
+        return err == ERR_NOT_FOUND ? ERR_CORRUPT : err;
+    }
+    return session.ended_ms == 0 ? walk->visit(walk->context, &session) : ERR_OK;
+}
+
+enum err lock_sessions(struct table_txn *txn, struct bytes selection, lock_session_fn *visit,
+                       void *context)
+{
+    struct session_walk walk = {txn, visit, context};
+    CHECK(selection.len > 0);
+    return table_each(txn, TABLE_LOCKS, selection, visit_selected, &walk);
+}
+
+enum err lock_count(struct table_txn *txn, uint64_t *ret_count)
+{
+    return lock_u64_get(txn, LOCK_ROW_COUNT, ret_count);
+}
+
+enum err lock_index(struct table_txn *txn, uint64_t *ret_index)
+{
+    return apply_area_index(txn, APPLY_AREA_LOCKS, ret_index);
+}
+
+enum err lock_keeper_get(struct table_txn *txn, struct lock_keeper *ret_keeper)
+{
+    struct bytes row = {NULL, 0};
+    enum err err = table_get(txn, TABLE_LOCKS, LOCK_OF_KEEPER, &row);
+    struct reader r = reader_of(row);
+    ret_keeper->node = read_u32(&r);
+    ret_keeper->epoch = read_u64(&r);
+    if (err == ERR_OK && !apply_body_whole(&r)) {
+        return ERR_CORRUPT;
+    }
+    return err == ERR_NOT_FOUND ? ERR_OK : err;
+}
+
+/* ---- whether a session can be ---------------------------------------------------------------- */
+
+/* member: NULL for a node that is none. */
+static enum err flaw_of_check(struct table_txn *registry, uint32_t node,
+                              const struct member *member, struct bytes check_id,
+                              enum lock_flaw *ret_flaw)
+{
+    struct registry_check check;
+    if (member != NULL && bytes_eq(check_id, LOCK_NODE_CHECK)) {
+        *ret_flaw = member->state == MEMBER_ALIVE ? LOCK_WELL : LOCK_UNSEEN;
+        return ERR_OK;
+    }
+    enum err err = registry_check_get(registry, node, check_id, &check);
+    *ret_flaw = err != ERR_OK                       ? LOCK_NO_CHECK
+                : check.status == REGISTRY_CRITICAL ? LOCK_CRITICAL
+                                                    : LOCK_WELL;
+    return err == ERR_NOT_FOUND ? ERR_OK : err;
+}
+
+enum err lock_judge(struct table_txn *registry, const struct lock_session *session,
+                    struct lock_verdict *ret_verdict)
+{
+    struct member member;
+    enum err err = member_get(registry, session->node, &member);
+    *ret_verdict = (struct lock_verdict){.flaw = LOCK_WELL};
+    if (err == ERR_NOT_FOUND || (err == ERR_OK && member.state == MEMBER_LEFT)) {
+        ret_verdict->flaw = LOCK_NO_NODE;
+        return ERR_OK;
+    }
+    for (size_t i = 0; i < LOCK_LISTS; i++) {
+        struct registry_list ids = session->checks[i];
+        struct lock_verdict one;
+        while (err == ERR_OK && registry_tag_next(&ids, &one.check_id)) {
+            err = flaw_of_check(registry, session->node, &member, one.check_id, &one.flaw);
+            *ret_verdict = one.flaw > ret_verdict->flaw ? one : *ret_verdict;
+        }
+    }
+    return err;
+}

@@ -1,0 +1,19 @@
+/* The Consul door: /v1/session, and what /v1/kv and /v1/txn share with it.
+ *
+ * Place: serve/consul only. */
+#ifndef CONSUL_CONSUL_SESSION_H
+#define CONSUL_CONSUL_SESSION_H
+
+#include "consul/consul_priv.h"
+
+/* What Consul says of a session's ID that cannot be one, with 500. */
+#define CONSUL_NO_SESSION_ID "failed session lookup: index error: UUID must be 36 characters"
+
+void consul_session_create(const struct web_ask *ask);
+void consul_session_destroy(const struct web_ask *ask);
+void consul_session_renew(const struct web_ask *ask);
+void consul_session_info(const struct web_ask *ask);
+void consul_session_node(const struct web_ask *ask);
+void consul_session_list(const struct web_ask *ask);
+
+#endif

@@ -1,0 +1,294 @@
+/* Tests of core/lock: sessions, who holds a key, delays, and what an end leaves behind. */
+#include "lock/lock.h"
+
+#include "kv/kv.h"
+#include "rnd/rnd.h"
+#include "share/share.h"
+#include "tidy/tidy.h"
+#include "tree_test.h"
+#include "world.h"
+
+#include <stdio.h>
+
+#define OK(call) assert_int_equal((call), ERR_OK)
+
+static struct access_id id_of(uint8_t number)
+{
+    return (struct access_id){{[7] = number, [15] = 0xab}};
+}
+
+static enum err create(struct world *w, uint8_t number, bool deletes, uint64_t delay_ms)
+{
+    const struct lock_session session = {
+        .id = id_of(number),
+        .node = 1,
+        .deletes = deletes,
+        .delay_ns = CLK_MS(delay_ms),
+        .checks = {{BYTES_LITERAL("\1c"), 1}, {BYTES_LITERAL("\1c\1d"), 2}}};
+    OK(lock_create_encode(&session, &w->body));
+    return world_run(w, LOCK_CMD_CREATE);
+}
+
+static enum err end(struct world *w, uint8_t number, uint64_t epoch)
+{
+    OK(lock_end_encode(number, epoch, &w->body));
+    return world_run(w, LOCK_CMD_END);
+}
+
+static uint64_t claim(struct world *w, uint16_t kind, uint8_t number, const char *key)
+{
+    const struct lock_claim claim = {
+        .session = id_of(number), .key = bytes_of_str(key), .value = BYTES_LITERAL("v")};
+    OK(lock_claim_encode(&claim, &w->body));
+    OK(world_run(w, kind));
+    return w->result.result.value;
+}
+
+static uint64_t acquire(struct world *w, uint8_t number, const char *key)
+{
+    return claim(w, LOCK_CMD_ACQUIRE, number, key);
+}
+
+static void remove_tree(struct world *w, const char *prefix, uint32_t at_once)
+{
+    OK(kv_remove_tree_encode(bytes_of_str(prefix), at_once, &w->body));
+    OK(world_run(w, KV_CMD_REMOVE_TREE));
+}
+
+static void tidy_some(struct world *w, uint32_t rows)
+{
+    OK(tidy_step_encode(rows, &w->body));
+    OK(world_run(w, TIDY_CMD_STEP));
+}
+
+static void tidy_all(struct world *w)
+{
+    bool wanted = true;
+    while (wanted) {
+        tidy_some(w, TIDY_ROWS);
+        OK(tidy_is_wanted(&w->txn, &wanted));
+    }
+}
+
+/* The number of who holds it; 0: nobody; -1: there is no such key. */
+static int holder(struct world *w, const char *key)
+{
+    struct kv_record record;
+    struct access_id id;
+    if (kv_get(&w->txn, bytes_of_str(key), &record) != ERR_OK) {
+        return -1;
+    }
+    return access_id_parse(record.session, &id) ? (int)lock_number(&id) : 0;
+}
+
+static enum err count_row(void *context, struct bytes key, struct bytes value)
+{
+    (void)key;
+    (void)value;
+    ++*(size_t *)context;
+    return ERR_OK;
+}
+
+static size_t rows(struct world *w, enum table_id table, const char *prefix)
+{
+    size_t count = 0;
+    OK(table_each(&w->txn, table, bytes_of_str(prefix), count_row, &count));
+    return count;
+}
+
+static void a_key_has_one_holder_and_counts_them(void **state)
+{
+    struct world *w = *state;
+    struct kv_record record;
+    OK(create(w, 1, false, 15000));
+    OK(create(w, 2, false, 15000));
+    assert_int_equal(create(w, 2, false, 0), ERR_EXISTS);
+    assert_int_equal(acquire(w, 3, "k"), LOCK_NO_SESSION);
+    assert_int_equal(acquire(w, 1, "k"), LOCK_DONE);
+    assert_int_equal(acquire(w, 1, "k"), LOCK_DONE);
+    assert_int_equal(world_changes(w, TABLE_KV), 0);
+    assert_int_equal(acquire(w, 2, "k"), LOCK_NOT_YOURS);
+    assert_int_equal(claim(w, LOCK_CMD_RELEASE, 2, "k"), LOCK_NOT_YOURS);
+    OK(kv_put_encode(&(struct kv_put){.key = BYTES_LITERAL("k")}, &w->body));
+    OK(world_run(w, KV_CMD_PUT));
+    assert_int_equal(holder(w, "k"), 1);
+    assert_int_equal(claim(w, LOCK_CMD_RELEASE, 1, "k"), LOCK_DONE);
+    assert_int_equal(claim(w, LOCK_CMD_RELEASE, 1, "k"), LOCK_NOT_YOURS);
+    assert_int_equal(acquire(w, 2, "k"), LOCK_DONE); /* a release has no delay */
+    OK(kv_get(&w->txn, BYTES_LITERAL("k"), &record));
+    assert_int_equal(record.lock_index, 2);
+}
+
+static void the_delay_goes_by_the_times_of_entries_and_is_a_minute_at_most(void **state)
+{
+    struct world *w = *state;
+    OK(create(w, 1, true, 3600000));
+    OK(create(w, 2, false, 0));
+    assert_int_equal(acquire(w, 1, "k"), LOCK_DONE);
+    clk_ms ended = w->time_ms;
+    OK(end(w, 1, 0));
+    assert_int_equal(holder(w, "k"), -1);
+    w->time_ms = ended + LOCK_DELAY_MAX_MS - 1;
+    assert_int_equal(acquire(w, 2, "k"), LOCK_DELAYED);
+    w->time_ms = ended + LOCK_DELAY_MAX_MS;
+    assert_int_equal(acquire(w, 2, "k"), LOCK_DONE);
+}
+
+static void a_former_keeper_ends_nothing(void **state)
+{
+    struct world *w = *state;
+    struct lock_session session;
+    const struct access_id id = id_of(1);
+    OK(create(w, 1, false, 0));
+    OK(lock_keep_encode(1, &w->body));
+    OK(world_run(w, LOCK_CMD_KEEP));
+    uint64_t former = w->result.result.value;
+    OK(lock_keep_encode(2, &w->body));
+    OK(world_run(w, LOCK_CMD_KEEP));
+    uint64_t epoch = w->result.result.value;
+    assert_int_equal(end(w, 1, former), ERR_CONFLICT);
+    OK(lock_session_get(&w->txn, &id, &session));
+    OK(end(w, 1, epoch));
+    assert_int_equal(lock_session_get(&w->txn, &id, &session), ERR_NOT_FOUND);
+}
+
+static void many_keys_are_let_go_in_steps_by_a_session_that_is_none(void **state)
+{
+    struct world *w = *state;
+    char key[16];
+    OK(create(w, 1, false, 0));
+    for (int i = 0; i < 3 * LOCK_AT_ONCE; i++) {
+        (void)snprintf(key, sizeof(key), "k%03d", i);
+        assert_int_equal(acquire(w, 1, key), LOCK_DONE);
+    }
+    OK(end(w, 1, 0));
+    assert_true(w->result.result.value == LOCK_UNFINISHED);
+    assert_int_equal(world_changes(w, TABLE_KV), LOCK_AT_ONCE);
+    assert_int_equal(holder(w, key), 1);
+    assert_int_equal(acquire(w, 1, key), LOCK_NO_SESSION);
+    OK(end(w, 1, 0));
+    assert_int_equal(world_changes(w, TABLE_KV), LOCK_AT_ONCE);
+    tidy_all(w);
+    assert_int_equal(holder(w, key), 0);
+    assert_int_equal(rows(w, TABLE_LOCKS, "s"), 0);
+}
+
+static void znodes_follow_and_their_access_lists_keep_no_lock(void **state)
+{
+    struct world *w = *state;
+    struct buf acl;
+    OK(share_begin_encode(BYTES_LITERAL("c/"), SHARE_KEEP_NEWER, &w->body));
+    OK(world_run(w, SHARE_CMD_BEGIN));
+    OK(create(w, 1, true, 0));
+    assert_int_equal(acquire(w, 1, "c/a/k"), LOCK_DONE);
+    assert_int_equal(acquire(w, 1, "c/b/k"), LOCK_DONE);
+    assert_data(w, "/c/a/k", "v");
+    assert_int_equal(do_op(w, op_set("/c/a/k", "other", -1)), TREE_OK);
+    assert_int_equal(holder(w, "c/a/k"), 1);
+    buf_init(&acl, 100);
+    OK(tree_acl_add(&acl, TREE_READ,
+                    &(struct tree_id){BYTES_LITERAL("world"), BYTES_LITERAL("anyone")}));
+    assert_int_equal(do_op(w, (struct tree_op){.kind = TREE_OP_SET_ACL,
+                                               .path = BYTES_LITERAL("/c/b"),
+                                               .acl = buf_bytes(&acl),
+                                               .version = -1}),
+                     TREE_OK);
+    buf_done(&acl);
+    OK(end(w, 1, 0));
+    assert_false(exists(w, "/c/a/k"));
+    assert_int_equal(holder(w, "c/a/k"), -1);
+    assert_data(w, "/c/b/k", "v");
+    assert_int_equal(holder(w, "c/b/k"), 0);
+}
+
+/* ---- beside a model -------------------------------------------------------------------------- */
+
+enum {
+    SESSIONS = 4,
+    KEYS = 6,
+    STEPS = 4000,
+    DELAY_MS = 50
+};
+
+struct model {
+    bool alive[SESSIONS + 1];
+    int holders[KEYS]; /* as holder() says */
+    clk_ms delays[KEYS];
+};
+
+static void end_in_both(struct world *w, struct model *m, uint8_t number)
+{
+    for (int k = 0; k < KEYS; k++) {
+        if (m->holders[k] == number) {
+            m->holders[k] = number % 2 == 0 ? -1 : 0;
+            m->delays[k] = w->time_ms + DELAY_MS;
+        }
+    }
+    m->alive[number] = false;
+    OK(end(w, number, 0));
+}
+
+static void step_in_both(struct world *w, struct model *m, struct rnd *rnd)
+{
+    uint8_t number = (uint8_t)(1 + rnd_below(rnd, SESSIONS));
+    int k = (int)rnd_below(rnd, KEYS);
+    const char key[] = {(char)('a' + k), '\0'};
+    uint64_t what = rnd_below(rnd, 10);
+    if (what == 0) {
+        end_in_both(w, m, number);
+    } else if (what <= 2) {
+        assert_int_equal(create(w, number, number % 2 == 0, DELAY_MS) == ERR_OK, !m->alive[number]);
+        m->alive[number] = true;
+    } else if (what <= 6) {
+        bool may = m->alive[number] && m->delays[k] <= w->time_ms &&
+                   (m->holders[k] <= 0 || m->holders[k] == number);
+        assert_int_equal(acquire(w, number, key) == LOCK_DONE, may);
+        m->holders[k] = may ? number : m->holders[k];
+    } else if (what == 7) {
+        bool may = m->holders[k] == number;
+        assert_int_equal(claim(w, LOCK_CMD_RELEASE, number, key) == LOCK_DONE, may);
+        m->holders[k] = may ? 0 : m->holders[k];
+    } else if (what == 8) {
+        remove_tree(w, key, (uint32_t)rnd_below(rnd, 2)); /* its row goes now, or later */
+        m->holders[k] = -1;
+    } else {
+        tidy_some(w, 1);
+    }
+}
+
+static void random_claims_agree_with_a_model_and_leave_nothing(void **state)
+{
+    struct world *w = *state;
+    struct model m = {.holders = {-1, -1, -1, -1, -1, -1}};
+    struct rnd rnd;
+    rnd_init(&rnd, 1);
+    for (int i = 0; i < STEPS; i++) {
+        w->time_ms += rnd_below(&rnd, 10);
+        step_in_both(w, &m, &rnd);
+        for (int k = 0; k < KEYS; k++) {
+            assert_int_equal(holder(w, (const char[]){(char)('a' + k), '\0'}), m.holders[k]);
+        }
+    }
+    remove_tree(w, "", 0);
+    tidy_all(w);
+    assert_int_equal(rows(w, TABLE_INDEXES, "h"), 0);
+    for (int number = 1; number <= SESSIONS; number++) {
+        OK(end(w, (uint8_t)number, 0));
+    }
+    w->time_ms += DELAY_MS;
+    tidy_all(w);
+    assert_int_equal(rows(w, TABLE_LOCKS, ""), 1); /* their count */
+}
+
+int main(void)
+{
+    const struct CMUnitTest tests[] = {
+        WORLD_TEST(a_key_has_one_holder_and_counts_them),
+        WORLD_TEST(the_delay_goes_by_the_times_of_entries_and_is_a_minute_at_most),
+        WORLD_TEST(a_former_keeper_ends_nothing),
+        WORLD_TEST(many_keys_are_let_go_in_steps_by_a_session_that_is_none),
+        WORLD_TEST(znodes_follow_and_their_access_lists_keep_no_lock),
+        WORLD_TEST(random_claims_agree_with_a_model_and_leave_nothing),
+    };
+    return cmocka_run_group_tests(tests, NULL, NULL);
+}

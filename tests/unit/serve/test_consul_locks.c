@@ -1,0 +1,191 @@
+/* Tests of serve/consul with control/locks on three real nodes: sessions and locks. */
+#include "doors.h"
+
+#include "loop_test.h"
+
+#include <stdarg.h>
+
+#define NOBODY "00000000-0000-0001-0000-000000000000"
+
+static struct doors doors;
+
+struct session_id {
+    char text[37];
+};
+
+static int open_three(void **state)
+{
+    (void)state;
+    doors_open(&doors, 3);
+    doors_expect(&doors, 0, "PUT /v1/flotilla/settings/sessions.ttl_min_ms {\"value\":\"100\"}",
+                 200, NULL);
+    return 0;
+}
+
+static int close_all(void **state)
+{
+    (void)state;
+    doors_close(&doors);
+    return 0;
+}
+
+/* Good until the next call but one. An apostrophe stands for a quotation mark. */
+__attribute__((format(printf, 1, 2))) static const char *say(const char *format, ...)
+{
+    static char texts[2][2048];
+    static size_t turn;
+    char *text = texts[turn++ % 2];
+    va_list args;
+    va_start(args, format);
+    (void)vsnprintf(text, sizeof(texts[0]), format, args);
+    va_end(args);
+    for (char *at = strchr(text, '\''); at != NULL; at = strchr(at, '\'')) {
+        *at = '"';
+    }
+    return text;
+}
+
+static void expect(uint32_t number, const char *request, int status, const char *body)
+{
+    doors_expect(&doors, number, request, status, body);
+}
+
+static struct session_id create(uint32_t number, const char *body)
+{
+    struct session_id id = {""};
+    struct reply reply = doors_call(&doors, number, "PUT", "/v1/session/create", say("%s", body));
+    if (sscanf(reply.body, "{\"ID\":\"%36[0-9a-f-]\"}", id.text) != 1) {
+        fail_msg("no session of %s: %s", body, reply.body);
+    }
+    reply_done(&reply);
+    return id;
+}
+
+static void until_ended(uint32_t number, struct session_id id)
+{
+    unsigned long long index = 0;
+    for (bool ended = false; !ended;) {
+        struct reply reply = doors_call(
+            &doors, number, "GET", say("/v1/session/info/%s?index=%llu", id.text, index), NULL);
+        ended = strcmp(reply.body, "[]") == 0;
+        index = reply_index(&reply);
+        reply_done(&reply);
+    }
+}
+
+/* ---- sessions -------------------------------------------------------------------------------- */
+
+static void a_session_is_shown_as_it_was_asked_for(void **state)
+{
+    (void)state;
+    struct session_id plain = create(0, "");
+    struct session_id full =
+        create(1, "{'name':'x','Node':'N3','TTL':'90s','LockDelay':5,'Behavior':'delete'}");
+    expect(2, say("GET /v1/session/info/%s", plain.text), 200,
+           say("'Name':'','Node':'n1','LockDelay':15000000000,'Behavior':'release','TTL':'',"
+               "'NodeChecks':['serfHealth'],'ServiceChecks':null,'CreateIndex'"));
+    expect(0, "GET /v1/session/node/n3", 200,
+           say("'Name':'x','Node':'n3','LockDelay':5000000000,'Behavior':'delete','TTL':'90s'"));
+    expect(0, "GET /v1/session/list", 200, plain.text);
+    for (uint32_t i = 0; i < 3; i++) {
+        expect(i, say("PUT /v1/session/renew/%s", full.text), 200, full.text);
+    }
+    expect(1, say("PUT /v1/session/destroy/%s", plain.text), 200, "true");
+    expect(1, say("PUT /v1/session/destroy/%s", full.text), 200, "true");
+    expect(2, say("PUT /v1/session/destroy/%s", full.text), 200, "true");
+    expect(2, say("PUT /v1/session/renew/%s", full.text), 404, "not found");
+    expect(0, "GET /v1/session/list", 200, "[]");
+}
+
+static void bad_sessions_are_refused_as_consul_does(void **state)
+{
+    (void)state;
+    expect(0, say("PUT /v1/session/create {'TTL':'25h'}"), 500, "must be between [100ms=24h0m0s]");
+    expect(0, say("PUT /v1/session/create {'TTL':'x'}"), 500, "Session TTL 'x' invalid");
+    expect(0, say("PUT /v1/session/create {'Behavior':'x'}"), 500, "Invalid Behavior setting 'x'");
+    expect(0, say("PUT /v1/session/create {'Node':'x'}"), 500, "Missing node registration");
+    expect(0, say("PUT /v1/session/create {'Checks':['x']}"), 500, "Missing check 'x'");
+    expect(0, say("PUT /v1/session/create {'Checks':[1]}"), 400, "IDs of checks");
+    expect(0, say("PUT /v1/session/create {'LockDelay':-1}"), 400, "LockDelay");
+    expect(0, "PUT /v1/session/create {", 400, NULL);
+    expect(0, "GET /v1/session/info/", 400, "Missing session");
+    expect(0, "PUT /v1/session/renew/x", 500, "UUID must be 36 characters");
+    expect(0, "PUT /v1/kv/x?acquire= v", 500, "missing session");
+    expect(0, "PUT /v1/kv/x?acquire=" NOBODY " v", 500, "invalid session \"" NOBODY "\"");
+    expect(0, "PUT /v1/kv/x?release=" NOBODY " v", 200, "false");
+    expect(0, "PUT /v1/kv/x?cas=0&acquire=" NOBODY " v", 400, "Conflicting flags");
+}
+
+static void a_silent_session_ends_and_wakes_who_waits_for_its_key(void **state)
+{
+    (void)state;
+    struct session_id other = create(2, "{}");
+    struct session_id silent = create(0, "{'TTL':'750ms'}");
+    expect(0, say("PUT /v1/kv/lead?acquire=%s me", silent.text), 200, "true");
+    struct reply held = doors_call(&doors, 1, "GET", "/v1/kv/lead", NULL);
+    assert_non_null(strstr(held.body, silent.text));
+    struct reply freed =
+        doors_call(&doors, 1, "GET", say("/v1/kv/lead?index=%llu", reply_index(&held)), NULL);
+    assert_null(strstr(freed.body, "Session"));
+    expect(1, say("PUT /v1/session/renew/%s", silent.text), 404, NULL);
+    expect(1, say("PUT /v1/kv/lead?acquire=%s you", other.text), 200, "false"); /* the delay */
+    reply_done(&held);
+    reply_done(&freed);
+}
+
+static void a_session_ends_with_its_check(void **state)
+{
+    (void)state;
+    expect(1, say("PUT /v1/agent/check/register {'Name':'c','TTL':'1h'}"), 200, "");
+    expect(1, say("PUT /v1/session/create {'Checks':['c']}"), 500, "Check 'c' is in critical");
+    expect(1, "PUT /v1/agent/check/pass/c", 200, "");
+    struct session_id failed = create(1, "{'Checks':['c']}");
+    expect(1, "PUT /v1/agent/check/warn/c", 200, "");
+    expect(0, say("PUT /v1/session/renew/%s", failed.text), 200, NULL);
+    expect(1, "PUT /v1/agent/check/fail/c", 200, "");
+    until_ended(0, failed);
+    expect(1, "PUT /v1/agent/check/pass/c", 200, "");
+    struct session_id orphan = create(1, "{'ServiceChecks':[{'ID':'c'}]}");
+    expect(1, "PUT /v1/agent/check/deregister/c", 200, "");
+    until_ended(0, orphan);
+}
+
+/* ---- last: a node is missing from here on ---------------------------------------------------- */
+
+static void renewed_sessions_outlive_the_leader_and_its_own_end(void **state)
+{
+    (void)state;
+    uint32_t leader = doors_leader(&doors);
+    uint32_t other = doors_other(&doors, leader);
+    struct session_id kept = create(other, "{'TTL':'2s'}");
+    struct session_id bound = create(leader, "{'LockDelay':'0s'}");
+    struct session_id unbound = create(leader, "{'Checks':[]}");
+    expect(other, say("PUT /v1/kv/kept?acquire=%s", kept.text), 200, "true");
+    expect(other, say("PUT /v1/kv/bound?acquire=%s", bound.text), 200, "true");
+    struct reply reply = doors_call(&doors, other, "GET", "/v1/kv/bound", NULL);
+    doors_stop_node(&doors, leader);
+    /* That takes longer than the lease, which each round renews. */
+    for (int round = 0; reply.status != 200 || strstr(reply.body, "Session") != NULL; round++) {
+        const char *path = say("/v1/kv/bound?wait=200ms&index=%llu", reply_index(&reply));
+        assert_true(round < 300);
+        reply_done(&reply);
+        reply = doors_call(&doors, other, "GET", path, NULL);
+        expect(other, say("PUT /v1/session/renew/%s", kept.text), 200, NULL);
+    }
+    reply_done(&reply);
+    expect(other, "GET /v1/kv/kept", 200, kept.text);
+    expect(other, say("PUT /v1/kv/bound?acquire=%s", unbound.text), 200, "true");
+}
+
+int main(void)
+{
+    test_skip_without_backend();
+    const struct CMUnitTest tests[] = {
+        cmocka_unit_test(a_session_is_shown_as_it_was_asked_for),
+        cmocka_unit_test(bad_sessions_are_refused_as_consul_does),
+        cmocka_unit_test(a_silent_session_ends_and_wakes_who_waits_for_its_key),
+        cmocka_unit_test(a_session_ends_with_its_check),
+        cmocka_unit_test(renewed_sessions_outlive_the_leader_and_its_own_end),
+    };
+    return cmocka_run_group_tests(tests, open_three, close_all);
+}
