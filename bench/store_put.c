@@ -154,7 +154,8 @@ static void scan_rows(struct bench *b)
     store_reader_free(reader);
 }
 
-static void snapshot_there_and_back(struct bench *b)
+/* what: the snapshot, in words. */
+static void snapshot_there_and_back(struct bench *b, const char *what)
 {
     struct store_reader *reader = NULL;
     struct table_txn view;
@@ -164,7 +165,7 @@ static void snapshot_there_and_back(struct bench *b)
     CHECK(store_read_begin(reader) == ERR_OK);
     store_read_tables(reader, GROUP, &view);
     struct lap from = lap_now();
-    CHECK(snapshot_write(b->snapshots, &view, &meta, NULL, &info, NULL) == ERR_OK);
+    CHECK(snapshot_write_changes(b->snapshots, &view, &meta, NULL, &info, NULL) == ERR_OK);
     print_lap("snapshot written, rows", info.rows, info.rows, from);
     store_reader_free(reader);
     from = lap_now();
@@ -173,6 +174,8 @@ static void snapshot_there_and_back(struct bench *b)
     from = lap_now();
     CHECK(snapshot_load(b->snapshots, info.name, b->store, &info, NULL) == ERR_OK);
     print_lap("snapshot loaded, rows", info.rows, info.rows, from);
+    printf("%s: %llu bytes written, of %llu\n", what, (unsigned long long)info.file_bytes,
+           (unsigned long long)info.size_bytes);
 }
 
 static void print_size(struct bench *b)
@@ -200,7 +203,11 @@ static void run(struct bench *b)
     read_rows(b, 1, b->rows);
     read_rows(b, 100, b->rows);
     scan_rows(b);
-    snapshot_there_and_back(b);
+    snapshot_there_and_back(b, "the first snapshot");
+    put_rows(b, "put, replacing", 100, b->rows / 100);
+    snapshot_there_and_back(b, "the next, after a hundredth as many puts as rows");
+    put_rows(b, "put, replacing", 1000, b->rows);
+    snapshot_there_and_back(b, "the next, after as many puts as rows");
     print_size(b);
 }
 

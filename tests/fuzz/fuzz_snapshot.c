@@ -1,9 +1,10 @@
 /* Fuzz target: no bytes in a snapshot file crash its readers, and they agree about it.
  *
  * The first byte of the input chooses: the rest is a file as it is, or one whose checksums, lengths
- * and counts are put right first (random bytes alone would never get past a checksum). Checked: the
- * verdicts of the verifier, of the tool's reader and of the receiver are the same; what is taken
- * can be loaded into a store, with the digest that the file says. */
+ * and counts are put right first (random bytes alone would never get past a checksum), or such a
+ * one that has the changes since a file that is there. Checked: the verdicts of the verifier, of
+ * the tool's reader and of the receiver are the same; what is taken can be loaded into a store,
+ * with the digest that the file says. */
 #include "crc/crc32c.h"
 #include "store/snapshot_file.h"
 #include "store/store.h"
@@ -21,6 +22,7 @@
 enum {
     /* docs/disk-format.md */
     HEADER_FIXED = 48,
+    HEADER_BASE = 48,
     CHUNK_HEADER = 24,
     TRAILER = 48,
     GROUP_AT = 16,
@@ -37,6 +39,7 @@ int LLVMFuzzerTestOneInput(const uint8_t *data, size_t size);
 struct right {
     uint8_t *file;
     size_t len;
+    const struct snapshot_info *base; /* NULL: it is whole */
     size_t at;
     uint32_t chunks;
     uint64_t rows;
@@ -46,16 +49,25 @@ struct right {
 
 static bool right_header(struct right *right)
 {
-    if (right->len < HEADER_FIXED + 4 + TRAILER) {
+    size_t base_len = right->base != NULL ? HEADER_BASE : 0;
+    if (right->len < HEADER_FIXED + base_len + 4 + TRAILER) {
         return false;
     }
     uint32_t config = get_u32(right->file + 20) % 256;
-    if (config > right->len - HEADER_FIXED - 4 - TRAILER) {
+    if (config > right->len - HEADER_FIXED - base_len - 4 - TRAILER) {
         return false;
     }
     memcpy(right->file, "FLOTSNAP", 8);
-    right->at = HEADER_FIXED + config + 4;
-    put_u32(right->file + 8, 1);
+    right->at = HEADER_FIXED + config + base_len + 4;
+    put_u32(right->file + 8, right->base != NULL ? 2 : 1);
+    if (right->base != NULL) {
+        uint8_t *base = right->file + HEADER_FIXED + config;
+        put_u32(right->file + GROUP_AT, right->base->group);
+        put_u64(base, right->base->meta.index);
+        put_u64(base + 8, right->base->meta.term);
+        put_u64(base + 16, right->base->digest.low);
+        put_u64(base + 24, right->base->digest.high);
+    }
     put_u32(right->file + 12, (uint32_t)right->at);
     put_u32(right->file + 20, config);
     put_u32(right->file + right->at - 4, crc32c(0, right->file, right->at - 4));
@@ -71,7 +83,8 @@ static uint32_t count_rows(struct right *right, struct bytes payload)
     put_u32_be(key, get_u32(right->file + GROUP_AT));
     while (reader_left(&r) > 0) {
         struct bytes tail = read_blob(&r, sizeof(key) - 4);
-        struct bytes value = read_blob(&r, FILE_MAX);
+        bool is_removed = right->base != NULL && read_u8(&r) == 0;
+        struct bytes value = is_removed ? tail : read_blob(&r, FILE_MAX);
         if (!reader_ok(&r)) {
             break;
         }
@@ -122,9 +135,9 @@ static void right_trailer(struct right *right)
     put_u32(tail + 44, crc32c(0, tail, 44));
 }
 
-static void put_right(uint8_t *file, size_t len)
+static void put_right(uint8_t *file, size_t len, const struct snapshot_info *base)
 {
-    struct right right = {.file = file, .len = len};
+    struct right right = {.file = file, .len = len, .base = base};
     if (right_header(&right)) {
         right_chunks(&right);
         right_trailer(&right);
@@ -256,6 +269,44 @@ static enum err receive(const uint8_t *file, size_t len)
     return err;
 }
 
+/* A few rows for changes to rest on. */
+static struct snapshot_info write_base(void)
+{
+    struct raft_snapshot_meta meta = {.index = 1, .term = 1, .config_index = 1};
+    struct table_mem *mem = table_mem_new();
+    struct table_txn txn;
+    struct snapshot_info info;
+    meta.config.count = 1;
+    meta.config.members[0] = (struct raft_member){.node = 1, .role = RAFT_VOTER, .storage_id = 1};
+    table_txn_init(&txn, table_mem_backend(), mem, 1, false);
+    for (uint8_t key = 'a'; key <= 'e'; key++) {
+        CHECK(table_put(&txn, TABLE_KV, bytes_of(&key, 1), bytes_of(&key, 1)) == ERR_OK);
+    }
+    CHECK(table_set_applied(&txn, meta.index, 0) == ERR_OK && table_txn_finish(&txn) == ERR_OK);
+    CHECK(snapshot_write(place.dir, &txn, &meta, NULL, &info, NULL) == ERR_OK);
+    table_mem_free(mem);
+    return info;
+}
+
+/* Whatever the changes say, a peer gets an end of them. */
+static void read_changes(const char *name, uint8_t *file, size_t len)
+{
+    struct snapshot_info base = write_base();
+    struct snapshot_info info;
+    struct snapshot_source *source = NULL;
+    put_right(file, len, &base);
+    save(name, file, len);
+    enum err err = snapshot_read_rows(place.dir, name, NULL, NULL, &info, NULL);
+    if (snapshot_source_open(place.dir, name, &source) == ERR_OK) {
+        size_t got = 0;
+        enum err sent = snapshot_source_read(source, UINT32_MAX, file, len, &got);
+        CHECK(got == 0 && (err != ERR_OK || sent == ERR_OK));
+    }
+    snapshot_source_close(source);
+    forget(name);
+    forget(base.name);
+}
+
 int LLVMFuzzerTestOneInput(const uint8_t *data, size_t size)
 {
     static const char name[] = "anything";
@@ -266,8 +317,13 @@ int LLVMFuzzerTestOneInput(const uint8_t *data, size_t size)
     size_t len = size - 1;
     uint8_t *file = mem_alloc(len + 1);
     memcpy(file, data + 1, len);
+    if (data[0] == 2) {
+        read_changes(name, file, len);
+        mem_free(file);
+        return 0;
+    }
     if ((data[0] & 1u) != 0) {
-        put_right(file, len);
+        put_right(file, len, NULL);
     }
     save(name, file, len);
     struct snapshot_info info;

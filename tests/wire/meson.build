@@ -91,6 +91,9 @@ test('wire_groups', python, args: [files('groups_test.py'), flotilla_exe], env: 
 # Disks that lose bytes while they are used.
 test('wire_scrub', python, args: [files('scrub_test.py'), flotilla_exe], env: wire_env, suite: 'wire',
   protocol: 'tap', timeout: 300)
+# Snapshot files of what changed.
+test('wire_snapshots', python, args: [files('snapshots_test.py'), flotilla_exe], env: wire_env, suite: 'wire',
+  protocol: 'tap', timeout: 300)
 # Nodes with a cluster secret.
 test('wire_secure', python, args: [files('secure_test.py'), flotilla_exe], env: wire_env, suite: 'wire',
   protocol: 'tap', timeout: 300)

@@ -132,6 +132,20 @@ def a_backup_is_taken_of_a_node_without_the_data_groups():
             second.kill()
 
 
+def snapshots_are_whole_files_until_the_level_rises():
+    """The released version reads no others."""
+    def since(node):
+        released.ask(node, "PUT", "/v1/kv/small", b"changed")
+        check(rig.ask(node.http, "GET", "/v1/snapshot", timeout_s=60).status == 200, "a backup writes a file")
+        return int(node.log().rpartition("snapshot_written group=1 ")[2].split("since=")[1].split()[0])
+
+    with kept() as (node, _, _):
+        released.ask(node, "PUT", "/v1/kv/large", bytes(400_000))
+        check(since(node) == 0 and since(node) == 0, "they are whole")
+        check("level 2 of 2" in level(node, "--raise"), "it is raised")
+        check(since(node) > 0, "now it has what changed")
+
+
 def replace(cluster, node, program):
     """By a plain restart, as a supervisor does it."""
     check(node.stop() == 0, "it stops in order")
@@ -194,6 +208,7 @@ def tokens_are_asked_for_when_every_member_knows_them():
 CASES = [the_kept_directory_is_read_whole, the_kept_log_makes_the_same_state, the_kept_backup_is_restored,
          what_was_taken_is_taken_until_the_level_rises, a_backup_with_something_newer_waits_for_the_level,
          a_backup_is_taken_of_a_node_without_the_data_groups,
+         snapshots_are_whole_files_until_the_level_rises,
          nodes_are_replaced_under_load_and_back_until_the_level_is_raised, tokens_are_asked_for_when_every_member_knows_them]
 
 if __name__ == "__main__":

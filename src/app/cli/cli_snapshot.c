@@ -165,6 +165,10 @@ static void info_text(struct inspection *at, const struct snapshot_info *info)
     cli_dump_text(&at->dump, "  %llu bytes, %llu rows, digest %016llx%016llx\n",
                   (unsigned long long)info->size_bytes, (unsigned long long)info->rows,
                   (unsigned long long)info->digest.high, (unsigned long long)info->digest.low);
+    if (info->base != 0) {
+        cli_dump_text(&at->dump, "  this file has what changed since entry %llu, in %llu bytes\n",
+                      (unsigned long long)info->base, (unsigned long long)info->file_bytes);
+    }
     tables_text(at);
 }
 
@@ -182,6 +186,8 @@ static void info_json(struct inspection *at, const struct snapshot_info *info)
     cli_dump_members_json(&at->dump, &info->meta.config);
     json_out_field_u64(out, "bytes", info->size_bytes);
     json_out_field_u64(out, "rows", info->rows);
+    json_out_field_u64(out, "since", info->base);
+    json_out_field_u64(out, "file_bytes", info->file_bytes);
     (void)snprintf(text, sizeof(text), "%016llx%016llx", (unsigned long long)info->digest.high,
                    (unsigned long long)info->digest.low);
     json_out_field_str(out, "digest", text);

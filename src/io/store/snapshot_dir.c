@@ -4,7 +4,7 @@
  * left alone. */
 #include "store/snapshot_file.h"
 
-#include "store/snapshot_priv.h"
+#include "store/snapshot_input_priv.h"
 #include "store/store_priv.h"
 
 #include "check/check.h"
@@ -119,11 +119,18 @@ static enum err remove_suffix(struct snapshot_dir *dir, const char *suffix, raft
     return err;
 }
 
-enum err snapshot_dir_open(const char *path, struct snapshot_dir **ret_dir, struct err_note *note)
+struct snapshot_dir *snapshot_dir_of(int fd, const char *path)
 {
     struct snapshot_dir *dir = mem_alloc(sizeof(*dir));
-    dir->fd = -1;
+    dir->fd = fd;
     dir->path = mem_strdup(path);
+    (void)pthread_mutex_init(&dir->naming, NULL);
+    return dir;
+}
+
+enum err snapshot_dir_open(const char *path, struct snapshot_dir **ret_dir, struct err_note *note)
+{
+    struct snapshot_dir *dir = snapshot_dir_of(-1, path);
     enum err err = fs_open_dir(path, &dir->fd);
     if (err == ERR_OK) {
         err = remove_suffix(dir, SNAPSHOT_TEMP_SUFFIX, 0, NULL);
@@ -145,6 +152,7 @@ void snapshot_dir_close(struct snapshot_dir *dir)
     if (dir->fd >= 0) {
         (void)close(dir->fd);
     }
+    (void)pthread_mutex_destroy(&dir->naming);
     mem_free(dir->path);
     mem_free(dir);
 }
@@ -155,11 +163,21 @@ enum err snapshot_remove_parts(struct snapshot_dir *dir, raft_group_id group, co
     return remove_suffix(dir, SNAPSHOT_PART_SUFFIX, group, keep);
 }
 
-enum err snapshot_publish(struct snapshot_dir *dir, const char *from, const char *name)
+enum err snapshot_publish(struct snapshot_dir *dir, const char *from,
+                          struct snapshot_info *ret_info)
 {
-    if (renameat(dir->fd, from, dir->fd, name) != 0) {
-        return err_from_errno(errno);
+    struct snapshot_info info;
+    (void)pthread_mutex_lock(&dir->naming);
+    enum err err = snapshot_peek(dir, from, &info, NULL);
+    if (err == ERR_OK) {
+        snapshot_name_of(&info, info.name);
+        err = renameat(dir->fd, from, dir->fd, info.name) == 0 ? ERR_OK : err_from_errno(errno);
     }
+    (void)pthread_mutex_unlock(&dir->naming);
+    if (err != ERR_OK) {
+        return err == ERR_CORRUPT ? ERR_CONFLICT : err;
+    }
+    *ret_info = info;
     return fs_sync(dir->fd);
 }
 
@@ -219,9 +237,77 @@ enum err snapshot_newest(struct snapshot_dir *dir, raft_group_id group,
     return ERR_NOT_FOUND;
 }
 
+/* ---- what may go ----------------------------------------------------------------------------- */
+
+/* Where the candidate's base is in the list: behind it. The count: it has none, or that is gone, or
+ * its header is damaged. Any other doubt is an error: then nothing may be removed. */
+static enum err find_base(struct snapshot_dir *dir, raft_group_id group,
+                          const struct candidates *list, size_t of, size_t *ret_at)
+{
+    char name[SNAPSHOT_NAME_MAX];
+    struct snapshot_input in;
+    snapshot_name(group, list->items[of].index, list->items[of].term, "", name);
+    *ret_at = list->count;
+    int fd = openat(dir->fd, name, O_RDONLY | O_CLOEXEC);
+    if (fd < 0) {
+        return errno == ENOENT ? ERR_OK : err_from_errno(errno);
+    }
+    enum err err = snapshot_input_open(&in, fd, name, NULL);
+    snapshot_input_close(&in);
+    for (size_t i = of + 1; err == ERR_OK && i < list->count; i++) {
+        if (list->items[i].index == in.header.base.index &&
+            list->items[i].term == in.header.base.term) {
+            *ret_at = i;
+        }
+    }
+    return err == ERR_CORRUPT || err == ERR_MISMATCH ? ERR_OK : err;
+}
+
+/* Newest first: no file is ever seen without its base. */
+static enum err remove_going(struct snapshot_dir *dir, raft_group_id group,
+                             const struct candidates *list, const bool goes[])
+{
+    enum err err = ERR_OK;
+    for (size_t i = 0; err == ERR_OK && i < list->count; i++) {
+        char name[SNAPSHOT_NAME_MAX];
+        snapshot_name(group, list->items[i].index, list->items[i].term, "", name);
+        err = goes[i] ? fs_remove(dir->fd, name) : ERR_OK;
+    }
+    return err;
+}
+
+/* This one of the group (NULL: each), and those that rest on it. */
+static enum err remove_from(struct snapshot_dir *dir, raft_group_id group,
+                            const struct candidate *first)
+{
+    struct candidates list = {0};
+    bool goes[CANDIDATES_MAX + 1] = {false};
+    (void)pthread_mutex_lock(&dir->naming);
+    enum err err = find_candidates(dir, group, &list);
+    for (size_t i = list.count; err == ERR_OK && i-- > 0;) {
+        const struct candidate *item = &list.items[i];
+        size_t base = list.count;
+        if (first != NULL && item->index > first->index) {
+            err = find_base(dir, group, &list, i, &base);
+        }
+        goes[i] = first == NULL || goes[base] ||
+                  (item->index == first->index && item->term == first->term);
+    }
+    if (err == ERR_OK) {
+        err = remove_going(dir, group, &list, goes);
+    }
+    (void)pthread_mutex_unlock(&dir->naming);
+    return err;
+}
+
 enum err snapshot_remove(struct snapshot_dir *dir, const char *name)
 {
-    return fs_remove(dir->fd, name);
+    raft_group_id group = 0;
+    struct candidate first;
+    enum err err = snapshot_name_parse(name, "", &group, &first.index, &first.term)
+                       ? remove_from(dir, group, &first)
+                       : ERR_OK;
+    return err == ERR_OK ? fs_remove(dir->fd, name) : err;
 }
 
 enum err snapshot_drop_group(struct snapshot_dir *dir, raft_group_id group)
@@ -231,6 +317,9 @@ enum err snapshot_drop_group(struct snapshot_dir *dir, raft_group_id group)
     if (err == ERR_OK) {
         err = remove_suffix(dir, SNAPSHOT_PART_SUFFIX, group, NULL);
     }
+    if (err == ERR_OK) {
+        err = remove_from(dir, group, NULL);
+    }
     return err == ERR_OK ? remove_suffix(dir, "", group, NULL) : err;
 }
 
@@ -238,19 +327,29 @@ enum err snapshot_prune(struct snapshot_dir *dir, raft_group_id group, size_t ke
                         raft_index floor)
 {
     CHECK(keep > 0 && keep <= CANDIDATES_MAX);
-    struct candidates list;
+    struct candidates list = {0};
+    bool goes[CANDIDATES_MAX] = {false};
+    bool is_base[CANDIDATES_MAX + 1] = {false};
+    size_t sound = 0;
+    (void)pthread_mutex_lock(&dir->naming);
     enum err err = find_candidates(dir, group, &list);
-    size_t whole = 0;
     for (size_t i = 0; err == ERR_OK && i < list.count; i++) {
-        char name[SNAPSHOT_NAME_MAX];
-        snapshot_name(group, list.items[i].index, list.items[i].term, "", name);
-        if (whole >= keep && list.items[i].index < floor) {
-            err = fs_remove(dir->fd, name);
+        goes[i] = sound >= keep && list.items[i].index < floor && !is_base[i];
+        if (goes[i]) {
             continue;
         }
         /* A damaged file counts for nothing, but may be looked at until better ones are newer. */
+        char name[SNAPSHOT_NAME_MAX];
         struct snapshot_info info;
-        whole += snapshot_peek(dir, name, &info, NULL) == ERR_OK ? 1 : 0;
+        size_t base = 0;
+        snapshot_name(group, list.items[i].index, list.items[i].term, "", name);
+        sound += snapshot_peek(dir, name, &info, NULL) == ERR_OK ? 1 : 0;
+        err = find_base(dir, group, &list, i, &base);
+        is_base[base] = true;
     }
+    if (err == ERR_OK) {
+        err = remove_going(dir, group, &list, goes);
+    }
+    (void)pthread_mutex_unlock(&dir->naming);
     return err;
 }

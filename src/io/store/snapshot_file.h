@@ -4,14 +4,19 @@
  * file from a read snapshot; a node that lost its state loads one; a follower that is too far
  * behind gets the same bytes from its leader, in chunks, and may resume.
  *
+ * A file has all rows, or only those that changed since an older one, its base (ADR 0031). Such a
+ * chain ends in a whole file. Whoever reads, verifies or sends a snapshot gets the whole state and
+ * need not know.
+ *
  * Invariants:
  *   1. A file has its final name only when its content is complete and synced (temporary name,
  *      fsync, rename, fsync of the directory).
  *   2. Nothing is taken from a file before all its checksums, its order and its counts were
  *      verified.
- *   3. The digest in the trailer is that of the rows in the file: the writer recomputes it and
+ *   3. The digest in the trailer is that of the state's rows: the writer recomputes it and
  *      refuses to write a state that disagrees with its own digest; the loader recomputes it again.
  *   4. At most one file per group is written and one is received at a time (the caller's duty).
+ *   5. No file loses its base: that stays as long as it does, or both go.
  *
  * The byte table is in docs/disk-format.md. Names: snapshot-GROUP-INDEX-TERM (hexadecimal digits,
  * fixed width), with .tmp while written and .part while received. */
@@ -34,7 +39,9 @@ struct store;
 
 enum {
     SNAPSHOT_NAME_MAX = 64, /* with the terminating zero */
-    SNAPSHOT_KEEP = 2       /* newest files that a node keeps per group */
+    SNAPSHOT_KEEP = 2,      /* newest snapshots that a node keeps per group */
+    SNAPSHOT_CHAIN_MAX = 6, /* files of one snapshot */
+    SNAPSHOT_FILES_MAX = 16 /* of a group: two chains, and some that wait for their marks */
 };
 
 /* What a file says of itself. */
@@ -43,7 +50,10 @@ struct snapshot_info {
     struct raft_snapshot_meta meta;
     struct table_digest digest;
     uint64_t rows;
-    uint64_t size_bytes;
+    uint64_t size_bytes; /* as a whole file */
+    uint64_t file_bytes; /* of this one */
+    raft_index base;     /* it has what changed since that snapshot; 0: it is whole */
+    raft_index root;     /* of the whole file that its chain ends in; its own, if it is one */
     char name[SNAPSHOT_NAME_MAX];
 };
 
@@ -69,10 +79,11 @@ ERR_CHECKED enum err snapshot_list(struct snapshot_dir *dir, raft_group_id group
 ERR_CHECKED enum err snapshot_newest(struct snapshot_dir *dir, raft_group_id group,
                                      const struct snapshot_report *report,
                                      struct snapshot_info *ret_info);
-/* Reads the whole file. ERR_CORRUPT, ERR_MISMATCH (a newer format), ERR_NOT_FOUND, ERR_IO. */
+/* Reads the file and those that it rests on. ERR_CORRUPT, ERR_MISMATCH (a newer format),
+ * ERR_NOT_FOUND, ERR_IO. */
 ERR_CHECKED enum err snapshot_verify(struct snapshot_dir *dir, const char *name,
                                      struct snapshot_info *ret_info, struct err_note *note);
-/* The same in parts, from the disk itself and not from the system's cache: for looking at files
+/* One file alone, in parts, from the disk and not from the system's cache: for looking at files
  * that lie there for long, and for taking their rows bit by bit. One thread at a time. Errors as
  * snapshot_verify, of either call. */
 struct snapshot_check;
@@ -88,10 +99,10 @@ ERR_CHECKED enum err snapshot_check_some(struct snapshot_check *check, uint64_t 
 const struct snapshot_info *snapshot_check_info(const struct snapshot_check *check);
 /* Accepts NULL. */
 void snapshot_check_close(struct snapshot_check *check);
-/* Removes one file; it need not be there. ERR_IO. */
+/* Removes a file, which need not be there, and those that rest on it. ERR_IO. */
 ERR_CHECKED enum err snapshot_remove(struct snapshot_dir *dir, const char *name);
 /* Removes all but the newest `keep` files of the group, and those of an index of `floor` or above,
- * which the log may need. Files that are open stay readable. */
+ * which the log may need, and their bases. Files that are open stay readable. */
 ERR_CHECKED enum err snapshot_prune(struct snapshot_dir *dir, raft_group_id group, size_t keep,
                                     raft_index floor);
 
@@ -100,12 +111,23 @@ ERR_CHECKED enum err snapshot_drop_group(struct snapshot_dir *dir, raft_group_id
 
 /* Writes the view's group to a file; blocks on the disk, so: a background thread. No scan may be
  * open on the view; its applied index must be meta->index. progress may be NULL. ERR_CONFLICT
- * (other applied index), ERR_CORRUPT (the state disagrees with its digest: nothing is written),
- * ERR_CANCELED, ERR_NO_SPACE, ERR_IO. No file is left behind on failure. */
+ * (other applied index; its base has gone), ERR_CORRUPT (the state disagrees with its digest:
+ * nothing is written), ERR_CANCELED, ERR_NO_SPACE, ERR_IO. No file is left behind on failure. */
 ERR_CHECKED enum err snapshot_write(struct snapshot_dir *dir, struct table_txn *view,
                                     const struct raft_snapshot_meta *meta,
                                     struct progress *progress, struct snapshot_info *ret_info,
                                     struct err_note *note);
+
+/* The same, but only what changed since an older snapshot, if that pays. Programs of level 1 cannot
+ * read such a file. */
+ERR_CHECKED enum err snapshot_write_changes(struct snapshot_dir *dir, struct table_txn *view,
+                                            const struct raft_snapshot_meta *meta,
+                                            struct progress *progress,
+                                            struct snapshot_info *ret_info, struct err_note *note);
+/* Either. */
+typedef enum err snapshot_write_fn(struct snapshot_dir *dir, struct table_txn *view,
+                                   const struct raft_snapshot_meta *meta, struct progress *progress,
+                                   struct snapshot_info *ret_info, struct err_note *note);
 
 /* Verifies the file, then replaces all rows of its group in the store, in transactions of bounded
  * size: the writing thread, no write transaction open. Until it is finished, readers find the
@@ -179,12 +201,14 @@ enum snapshot_name_kind snapshot_name_kind(const char *name, raft_group_id *ret_
 
 /* ---- sending --------------------------------------------------------------------------------- */
 
-/* Opens a file to be read in pieces; it stays readable when it is pruned meanwhile. The caller has
- * verified it. ERR_NOT_FOUND, ERR_IO. */
+/* Opens a snapshot to be read in pieces, as a whole file; it stays readable when it is pruned
+ * meanwhile. The caller has verified it. ERR_NOT_FOUND, ERR_CORRUPT, ERR_IO. */
 ERR_CHECKED enum err snapshot_source_open(struct snapshot_dir *dir, const char *name,
                                           struct snapshot_source **ret_source);
 uint64_t snapshot_source_size(const struct snapshot_source *source);
-/* Reads up to len bytes at the offset; *ret_len is less only at the end of the file. ERR_IO. */
+/* Reads up to len bytes at the offset; *ret_len is less only at the end of the file. A chain is
+ * read from front to back: to go on where the last call ended costs nothing, any other offset all
+ * that lies before it. ERR_CORRUPT, ERR_IO; ERR_NOT_FOUND (back, in one that was pruned). */
 ERR_CHECKED enum err snapshot_source_read(struct snapshot_source *source, uint64_t offset,
                                           uint8_t *dest, size_t len, size_t *ret_len);
 /* Accepts NULL. */

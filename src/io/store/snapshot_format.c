@@ -11,6 +11,8 @@
 static const uint8_t header_magic[8] = {'F', 'L', 'O', 'T', 'S', 'N', 'A', 'P'};
 
 enum {
+    VERSION_WHOLE = 1,
+    VERSION_CHANGES = 2,
     CHUNK_MAGIC = 0x4b4e4843,   /* "CHNK" */
     TRAILER_MAGIC = 0x4c494154, /* "TAIL" */
     GROUP_DIGITS = 8,
@@ -18,12 +20,32 @@ enum {
 };
 
 _Static_assert(8 + 4 * 4 + 3 * 8 == SNAPSHOT_HEADER_FIXED, "on-disk size");
+_Static_assert(6 * 8 == SNAPSHOT_HEADER_BASE, "on-disk size");
 _Static_assert(6 * 4 == SNAPSHOT_CHUNK_HEADER, "on-disk size");
 _Static_assert(2 * 4 + 2 * 8 + 16 + 2 * 4 == SNAPSHOT_TRAILER, "on-disk size");
 
-enum err snapshot_header_encode(raft_group_id group, const struct raft_snapshot_meta *meta,
-                                struct buf *to)
+static void base_encode(const struct snapshot_header *header, struct writer *w)
 {
+    write_u64(w, header->base.index);
+    write_u64(w, header->base.term);
+    write_u64(w, header->base.digest.low);
+    write_u64(w, header->base.digest.high);
+    write_u64(w, header->rows);
+    write_u64(w, header->size_bytes);
+}
+
+static void base_decode(const uint8_t from[SNAPSHOT_HEADER_BASE], struct snapshot_header *header)
+{
+    header->base = (struct snapshot_base){.index = get_u64(from),
+                                          .term = get_u64(from + 8),
+                                          .digest = {get_u64(from + 16), get_u64(from + 24)}};
+    header->rows = get_u64(from + 32);
+    header->size_bytes = get_u64(from + 40);
+}
+
+enum err snapshot_header_encode(const struct snapshot_header *header, struct buf *to)
+{
+    const struct raft_snapshot_meta *meta = &header->meta;
     buf_clear(to);
     uint8_t fixed[SNAPSHOT_HEADER_FIXED] = {0};
     enum err err = buf_append(to, bytes_of(fixed, sizeof(fixed)));
@@ -33,23 +55,27 @@ enum err snapshot_header_encode(raft_group_id group, const struct raft_snapshot_
     if (err != ERR_OK) {
         return err;
     }
+    size_t config_len = to->len - SNAPSHOT_HEADER_FIXED;
+    struct writer w = writer_of(to);
+    if (header->base.index != 0) {
+        base_encode(header, &w);
+    }
     size_t len = to->len + 4;
     CHECK(len <= SNAPSHOT_HEADER_MAX);
     memcpy(to->data, header_magic, sizeof(header_magic));
-    put_u32(to->data + 8, SNAPSHOT_VERSION);
+    put_u32(to->data + 8, header->base.index != 0 ? VERSION_CHANGES : VERSION_WHOLE);
     put_u32(to->data + 12, (uint32_t)len);
-    put_u32(to->data + 16, group);
-    put_u32(to->data + 20, (uint32_t)(to->len - SNAPSHOT_HEADER_FIXED));
+    put_u32(to->data + 16, header->group);
+    put_u32(to->data + 20, (uint32_t)config_len);
     put_u64(to->data + 24, meta->index);
     put_u64(to->data + 32, meta->term);
     put_u64(to->data + 40, meta->config_index);
-    uint8_t crc[4];
-    put_u32(crc, crc32c(0, to->data, to->len));
-    return buf_append(to, bytes_of(crc, sizeof(crc)));
+    write_u32(&w, crc32c(0, to->data, to->len));
+    return w.err;
 }
 
-enum err snapshot_header_decode(struct bytes from, raft_group_id *ret_group,
-                                struct raft_snapshot_meta *ret_meta, size_t *ret_len)
+enum err snapshot_header_decode(struct bytes from, struct snapshot_header *ret_header,
+                                size_t *ret_len)
 {
     if (from.len < SNAPSHOT_HEADER_FIXED ||
         memcmp(from.data, header_magic, sizeof(header_magic)) != 0) {
@@ -61,22 +87,30 @@ enum err snapshot_header_decode(struct bytes from, raft_group_id *ret_group,
         get_u32(from.data + len - 4) != crc32c(0, from.data, len - 4)) {
         return ERR_CORRUPT;
     }
-    if (get_u32(from.data + 8) != SNAPSHOT_VERSION) {
+    uint32_t version = get_u32(from.data + 8);
+    if (version != VERSION_WHOLE && version != VERSION_CHANGES) {
         return ERR_MISMATCH;
     }
-    uint32_t config_len = get_u32(from.data + 20);
-    if (config_len != len - SNAPSHOT_HEADER_FIXED - 4) {
+    uint64_t config_len = get_u32(from.data + 20);
+    uint64_t base_len = version == VERSION_CHANGES ? SNAPSHOT_HEADER_BASE : 0;
+    if (SNAPSHOT_HEADER_FIXED + config_len + base_len + 4 != len) {
         return ERR_CORRUPT;
     }
-    struct raft_snapshot_meta meta = {.index = get_u64(from.data + 24),
-                                      .term = get_u64(from.data + 32),
-                                      .config_index = get_u64(from.data + 40)};
-    if (raft_config_decode(bytes_of(from.data + SNAPSHOT_HEADER_FIXED, config_len), &meta.config) !=
-        ERR_OK) {
+    struct snapshot_header header = {.group = get_u32(from.data + 16),
+                                     .meta = {.index = get_u64(from.data + 24),
+                                              .term = get_u64(from.data + 32),
+                                              .config_index = get_u64(from.data + 40)}};
+    struct bytes config = bytes_of(from.data + SNAPSHOT_HEADER_FIXED, config_len);
+    if (raft_config_decode(config, &header.meta.config) != ERR_OK) {
         return ERR_CORRUPT;
     }
-    *ret_group = get_u32(from.data + 16);
-    *ret_meta = meta;
+    if (version == VERSION_CHANGES) {
+        base_decode(config.data + config.len, &header);
+        if (header.base.index == 0 || header.base.index >= header.meta.index) {
+            return ERR_CORRUPT;
+        }
+    }
+    *ret_header = header;
     *ret_len = len;
     return ERR_OK;
 }

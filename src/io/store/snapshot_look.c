@@ -6,8 +6,6 @@
 
 #include "store/snapshot_priv.h"
 
-#include "mem/mem.h"
-
 #include <dirent.h>
 #include <errno.h>
 #include <fcntl.h>
@@ -20,10 +18,7 @@ enum err snapshot_dir_look(const char *path, struct snapshot_dir **ret_dir, stru
         enum err err = errno == ENOTDIR ? ERR_BAD_INPUT : err_from_errno(errno);
         return err_note_set(note, err, "%s: %s", path, strerrordesc_np(errno));
     }
-    struct snapshot_dir *dir = mem_alloc(sizeof(*dir));
-    dir->fd = fd;
-    dir->path = mem_strdup(path);
-    *ret_dir = dir;
+    *ret_dir = snapshot_dir_of(fd, path);
     return ERR_OK;
 }
 

@@ -1,4 +1,4 @@
-/* Snapshot files: reading one in pieces for a peer, and putting one together from a peer's pieces.
+/* Snapshot files: putting one together from a peer's pieces.
  *
  * Place: io/store. What arrives is a plain copy of the file; its own checksums are what is trusted,
  * at the end. A part that was cut by a crash is therefore harmless: it is resumed, and refused at
@@ -18,14 +18,7 @@
 #include <unistd.h>
 
 enum {
-    SOURCE_MAGIC = 0x534e5352,
     SINK_MAGIC = 0x534e534b
-};
-
-struct snapshot_source {
-    uint32_t magic;
-    int fd;
-    uint64_t size;
 };
 
 struct snapshot_sink {
@@ -37,55 +30,6 @@ struct snapshot_sink {
     bool failed; /* a write failed: the bytes at the end are uncertain */
     char part[SNAPSHOT_NAME_MAX];
 };
-
-/* ---- sending --------------------------------------------------------------------------------- */
-
-enum err snapshot_source_open(struct snapshot_dir *dir, const char *name,
-                              struct snapshot_source **ret_source)
-{
-    int fd = openat(dir->fd, name, O_RDONLY | O_CLOEXEC);
-    if (fd < 0) {
-        return err_from_errno(errno);
-    }
-    struct stat st;
-    if (fstat(fd, &st) != 0) {
-        enum err err = err_from_errno(errno);
-        (void)close(fd);
-        return err;
-    }
-    struct snapshot_source *source = mem_alloc(sizeof(*source));
-    source->magic = SOURCE_MAGIC;
-    source->fd = fd;
-    source->size = (uint64_t)st.st_size;
-    *ret_source = source;
-    return ERR_OK;
-}
-
-uint64_t snapshot_source_size(const struct snapshot_source *source)
-{
-    CHECK(source->magic == SOURCE_MAGIC);
-    return source->size;
-}
-
-enum err snapshot_source_read(struct snapshot_source *source, uint64_t offset, uint8_t *dest,
-                              size_t len, size_t *ret_len)
-{
-    CHECK(source->magic == SOURCE_MAGIC);
-    return fs_read_at(source->fd, dest, len, offset, ret_len);
-}
-
-void snapshot_source_close(struct snapshot_source *source)
-{
-    if (source == NULL) {
-        return;
-    }
-    CHECK(source->magic == SOURCE_MAGIC);
-    (void)close(source->fd);
-    source->magic = 0;
-    mem_free(source);
-}
-
-/* ---- receiving ------------------------------------------------------------------------------- */
 
 /* Opens the part and finds out how much of it is there; more than the offer is nothing of it. */
 static enum err open_part(struct snapshot_sink *sink)
@@ -175,7 +119,7 @@ static enum err check_part(struct snapshot_sink *sink, struct snapshot_info *ret
         return err;
     }
     if (ret_info->group != sink->offer.group || ret_info->meta.index != sink->offer.index ||
-        ret_info->meta.term != sink->offer.term) {
+        ret_info->meta.term != sink->offer.term || ret_info->base != 0) {
         return err_note_set(note, ERR_CORRUPT, "%s: this is not the snapshot that was offered",
                             sink->part);
     }
@@ -202,12 +146,10 @@ enum err snapshot_sink_finish(struct snapshot_sink *sink, struct snapshot_info *
     if (err != ERR_OK) {
         return err;
     }
-    snapshot_name(info.group, info.meta.index, info.meta.term, "", info.name);
-    err = snapshot_publish(sink->dir, sink->part, info.name);
+    err = snapshot_publish(sink->dir, sink->part, ret_info);
     if (err != ERR_OK) {
         return err_note_set(note, err, "%s: cannot rename: %s", sink->part, err_text(err));
     }
-    *ret_info = info;
     return ERR_OK;
 }
 

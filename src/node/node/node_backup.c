@@ -2,7 +2,7 @@
  *
  * The core thread keeps what is under way; workers do what blocks: finding a file
  * that is new enough, verifying every byte of it, reading a piece. When there is none a snapshot is
- * written first, as for a peer that lags; so a backup is the very file that a node would trust.
+ * written first, as for a peer that lags; so a backup is the very state that a node would trust.
  *
  *   edge: start --> core: job "find" --none--> node_snapshot_write --> job "find" again
  *                              | found                                       |
@@ -10,23 +10,28 @@
  *   edge: next  --> core: job "read" ... until a piece is empty; end, or cancel, closes the file
  *
  * Bounded: BACKUPS_MAX at once per node, one piece in memory for each. One that was not asked for
- * IDLE_NS (its edge had no room to say that the client has gone) makes way for another. */
+ * IDLE_NS (its edge had no room to say that the client has gone) makes way for another.
+ *
+ * The backup of a data group is asked for piece by piece, each with a start and an end. So one that
+ * ends in the middle rests for a while, and the next piece goes on with its open files: a chain of
+ * them is read from front to back. */
 #include "check/check.h"
 #include "mem/mem.h"
 #include "node/node_priv.h"
 
 enum {
-    BACKUPS_MAX = 8,
-    FILES_MAX = 8
+    BACKUPS_MAX = 8
 };
 
 #define IDLE_NS CLK_S(120)
+#define REST_NS CLK_S(30)
 
 struct node_backup_job {
     struct job job;
     struct list link; /* in node->backups */
     struct node *node;
-    uint64_t tag;
+    uint64_t tag; /* 0: it rests */
+    struct loop_timer rest;
     raft_group_id group;
     raft_index at_least;
     raft_index index;               /* of the file; 0: not found yet */
@@ -47,10 +52,10 @@ struct node_backup_job {
 /* The one that was begun, and so verified. */
 static enum err find_same(struct node_backup_job *self, struct snapshot_info *ret_info)
 {
-    struct snapshot_info infos[FILES_MAX];
+    struct snapshot_info infos[SNAPSHOT_FILES_MAX];
     size_t count = 0;
     enum err err =
-        snapshot_list(self->node->snapshots, self->group, NULL, FILES_MAX, infos, &count);
+        snapshot_list(self->node->snapshots, self->group, NULL, SNAPSHOT_FILES_MAX, infos, &count);
     for (size_t i = 0; i < count && err == ERR_OK; i++) {
         if (infos[i].meta.index == self->index) {
             *ret_info = infos[i];
@@ -88,6 +93,7 @@ static void work(struct job *job)
 static void backup_free(struct node_backup_job *self)
 {
     list_remove(&self->link);
+    loop_timer_cancel(self->node->core.loop, &self->rest);
     snapshot_source_close(self->source);
     mem_free(self);
 }
@@ -185,24 +191,48 @@ static bool make_room(struct node *node, clk_ns now)
     for (struct list *link = node->backups.next; link != &node->backups; link = link->next) {
         struct node_backup_job *self = CONTAINER_OF(link, struct node_backup_job, link);
         count++;
-        if (!self->running && !self->waits && now - self->asked > IDLE_NS) {
+        bool is_idle = !self->running && !self->waits && now - self->asked > IDLE_NS;
+        if ((is_idle || self->tag == 0) && (idle == NULL || self->asked < idle->asked)) {
             idle = self;
         }
     }
     if (count < BACKUPS_MAX) {
         return true;
     }
-    if (idle != NULL) {
+    if (idle != NULL && idle->tag == 0) {
+        backup_free(idle);
+    } else if (idle != NULL) {
         fail(idle, ERR_TIMEOUT);
     }
     return idle != NULL;
+}
+
+/* The files of the one that rests where this piece begins, which ends; NULL: none does. */
+static struct snapshot_source *take_resting(struct node *node, raft_group_id group,
+                                            raft_index index, uint64_t offset)
+{
+    LIST_FOREACH (link, &node->backups) {
+        struct node_backup_job *self = CONTAINER_OF(link, struct node_backup_job, link);
+        if (self->tag == 0 && self->group == group && self->index == index &&
+            self->offset == offset) {
+            struct snapshot_source *source = self->source;
+            self->source = NULL;
+            backup_free(self);
+            return source;
+        }
+    }
+    return NULL;
 }
 
 void node_backup_begin(struct node *node, const struct core_msg *msg)
 {
     uint64_t tag = msg->tag;
     clk_ns now = loop_now(node->core.loop);
+    raft_index index = get_u64(msg->bytes);
+    uint64_t offset = get_u64(msg->bytes + sizeof(uint64_t));
+    struct snapshot_source *source = take_resting(node, msg->group, index, offset);
     if (node->core.stopping || !make_room(node, now)) {
+        snapshot_source_close(source);
         node_core_backup_piece(node, tag, node->core.stopping ? ERR_STOPPING : ERR_FULL, 0,
                                (struct bytes){NULL, 0});
         return;
@@ -212,8 +242,9 @@ void node_backup_begin(struct node *node, const struct core_msg *msg)
     self->tag = tag;
     self->group = msg->group;
     self->at_least = msg->index;
-    self->index = get_u64(msg->bytes);
-    self->offset = get_u64(msg->bytes + sizeof(uint64_t));
+    self->index = index;
+    self->offset = offset;
+    self->source = source;
     self->asked = now;
     list_push_back(&node->backups, &self->link);
     run(self);
@@ -234,11 +265,20 @@ void node_backup_more(struct node *node, uint64_t tag)
     run(self);
 }
 
+static void on_rested(struct loop_timer *timer)
+{
+    backup_free(CONTAINER_OF(timer, struct node_backup_job, rest));
+}
+
 void node_backup_end(struct node *node, uint64_t tag)
 {
     struct node_backup_job *self = find_tag(node, tag);
     if (self != NULL && self->running) {
         self->canceled = true;
+    } else if (self != NULL && self->piece_len == sizeof(self->piece) && !node->core.stopping) {
+        self->tag = 0;
+        loop_timer_set(node->core.loop, &self->rest, loop_now(node->core.loop) + REST_NS,
+                       on_rested);
     } else if (self != NULL) {
         backup_free(self);
     }

@@ -667,6 +667,8 @@ void node_scrub_start(struct node *node);
 void node_scrub_stop(struct node *node);
 /* A snapshot file was written. */
 void node_scrub_written(struct node *node, const struct snapshot_info *info);
+/* A file of the group was found damaged, and no whole one is newer yet. */
+bool node_scrub_distrusts(const struct node *node, raft_group_id group);
 /* The group's files have gone. */
 void node_scrub_dropped(struct node *node, raft_group_id group);
 /* Leaves it zero when nothing is read again. */

@@ -12,9 +12,9 @@
  * state is not mended but built anew (node_snapshot_rebuild).
  *
  * A damaged file is worth nothing, but the log behind the last mark may need one like it after a
- * crash: a new one is written at once, of what is applied. When it is durable the damaged one is
- * removed (it may have the very same name: then it is replaced). The state of a running node does
- * not come from files, so no peer is needed for that. */
+ * crash: a whole new one is written at once, of what is applied. When it is durable the damaged one
+ * is removed, with those that rest on it (it may have the very same name: then it is replaced). The
+ * state of a running node does not come from files, so no peer is needed for that. */
 #include "check/check.h"
 #include "log/log.h"
 #include "mem/mem.h"
@@ -192,10 +192,21 @@ void node_scrub_written(struct node *node, const struct snapshot_info *info)
         int order = strcmp(self->bad[i - 1], info->name);
         if (order == 0) {
             forget_bad(self, i - 1);
-        } else if (order < 0 && group_of(self->bad[i - 1]) == info->group) {
+        } else if (order < 0 && info->base == 0 && group_of(self->bad[i - 1]) == info->group) {
             self->covered[i - 1] = true;
         }
     }
+}
+
+bool node_scrub_distrusts(const struct node *node, raft_group_id group)
+{
+    const struct node_scrub *self = node->scrub;
+    for (size_t i = 0; self != NULL && i < self->bad_count; i++) {
+        if (!self->covered[i] && group_of(self->bad[i]) == group) {
+            return true;
+        }
+    }
+    return false;
 }
 
 void node_scrub_dropped(struct node *node, raft_group_id group)

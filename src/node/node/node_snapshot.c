@@ -17,6 +17,7 @@ struct node_snapshot_job {
     struct store_reader *reader;
     struct table_txn view;
     struct raft_snapshot_meta meta;
+    snapshot_write_fn *write;
     struct snapshot_info info;
     raft_index floor; /* older files are needed no more */
     struct err_note note;
@@ -48,7 +49,7 @@ struct drop_job {
 };
 
 enum {
-    FILES_MAX = 8
+    CHANGES_LEVEL = 2 /* whose programs read files of changes */
 };
 
 #define RETRY_AFTER CLK_S(1)
@@ -111,7 +112,7 @@ static void work(struct job *job)
     struct node_snapshot_job *self = CONTAINER_OF(job, struct node_snapshot_job, job);
     struct snapshot_dir *dir = self->node->snapshots;
     self->err =
-        snapshot_write(dir, &self->view, &self->meta, &job->progress, &self->info, &self->note);
+        self->write(dir, &self->view, &self->meta, &job->progress, &self->info, &self->note);
     if (self->err == ERR_OK &&
         snapshot_prune(dir, self->group, SNAPSHOT_KEEP, self->floor) != ERR_OK) {
         return; /* old files stay until the next time */
@@ -121,9 +122,10 @@ static void work(struct job *job)
 static void say_written(const struct node_snapshot_job *self)
 {
     if (self->err == ERR_OK) {
-        log_event(LOG_SNAPSHOT_WRITTEN, "group=%u index=%llu rows=%llu bytes=%llu", self->group,
-                  (unsigned long long)self->info.meta.index, (unsigned long long)self->info.rows,
-                  (unsigned long long)self->info.size_bytes);
+        log_event(LOG_SNAPSHOT_WRITTEN, "group=%u index=%llu rows=%llu bytes=%llu since=%llu",
+                  self->group, (unsigned long long)self->info.meta.index,
+                  (unsigned long long)self->info.rows, (unsigned long long)self->info.file_bytes,
+                  (unsigned long long)self->info.base);
     } else if (self->err != ERR_CANCELED) {
         log_event(LOG_SNAPSHOT_FAILED, "group=%u error=%s detail=%s", self->group,
                   err_name(self->err), self->note.text);
@@ -189,6 +191,13 @@ static enum err begin(struct node_snapshot_job *self)
     return err;
 }
 
+/* The directory's level counts, not the cluster's: it keeps older programs from starting here. */
+static snapshot_write_fn *writer_for(const struct node *node, raft_group_id group)
+{
+    bool may_rest = node->identity.format >= CHANGES_LEVEL && !node_scrub_distrusts(node, group);
+    return may_rest ? snapshot_write_changes : snapshot_write;
+}
+
 static void write_next(struct node *node)
 {
     while (node->snapshot_job == NULL && !node->core.stopping &&
@@ -199,6 +208,7 @@ static void write_next(struct node *node)
         self->node = node;
         self->group = want->group;
         self->floor = engine_snapshot_floor(node->engine, want->group);
+        self->write = writer_for(node, want->group);
         self->job =
             (struct job){.work = work, .done = done, .rank = JOB_SNAPSHOT, .name = "snapshot"};
         mem_free(want);
@@ -346,17 +356,21 @@ void node_snapshot_done(struct node *node)
 
 void node_snapshot_rebuild(struct node *node, const struct node_rebuild *what)
 {
-    struct snapshot_info *infos = mem_alloc_array(FILES_MAX, sizeof(*infos));
+    struct snapshot_info *infos = mem_alloc_array(SNAPSHOT_FILES_MAX, sizeof(*infos));
     size_t count = 0;
-    if (snapshot_list(node->snapshots, what->group, NULL, FILES_MAX, infos, &count) != ERR_OK) {
+    if (snapshot_list(node->snapshots, what->group, NULL, SNAPSHOT_FILES_MAX, infos, &count) !=
+        ERR_OK) {
         count = 0; /* then the next mark shows that they are still there */
     }
+    raft_index floor = engine_snapshot_floor(node->engine, what->group);
+    raft_index root = floor;
     for (size_t i = 0; i < count; i++) {
         raft_index index = infos[i].meta.index;
-        /* The mark's own file stays for the case that the log turns out to be damaged, too, and
-         * does not reach to the received one: if it is wrong, the next marks say so again. */
-        bool stays = index <= what->sound || index == what->received ||
-                     index == engine_snapshot_floor(node->engine, what->group);
+        root = index == floor ? infos[i].root : root;
+        /* The mark's own files stay for the case that the log turns out to be damaged, too, and
+         * does not reach to the received one: if they are wrong, the next marks say so again. */
+        bool stays =
+            index <= what->sound || index == what->received || (index >= root && index <= floor);
         if (!stays && snapshot_remove(node->snapshots, infos[i].name) != ERR_OK) {
             log_event(LOG_SNAPSHOT_FAILED, "detail=%s cannot be removed", infos[i].name);
         }
@@ -368,9 +382,10 @@ void node_snapshot_rebuild(struct node *node, const struct node_rebuild *what)
 enum err node_snapshot_load(struct node *node, const struct node_state_file *file,
                             raft_index *ret_index, struct err_note *note)
 {
-    struct snapshot_info *infos = mem_alloc_array(FILES_MAX, sizeof(*infos));
+    struct snapshot_info *infos = mem_alloc_array(SNAPSHOT_FILES_MAX, sizeof(*infos));
     size_t count = 0;
-    enum err err = snapshot_list(node->snapshots, file->group, NULL, FILES_MAX, infos, &count);
+    enum err err =
+        snapshot_list(node->snapshots, file->group, NULL, SNAPSHOT_FILES_MAX, infos, &count);
     if (err == ERR_OK) {
         err = err_note_set(note, ERR_NOT_FOUND, "no readable snapshot file that fits the log");
     }

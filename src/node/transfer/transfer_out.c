@@ -59,6 +59,11 @@ static enum err open_file(struct transfer_out *out)
         }
     }
     mem_free(infos);
+    if (err == ERR_OK && found == ERR_OK && out->info.meta.index == out->begun) {
+        /* To get there may take longer than the receiver waits for a chunk. */
+        size_t len = 0;
+        err = snapshot_source_read(out->source, out->read_offset, out->frame, 0, &len);
+    }
     return err != ERR_OK ? err : found;
 }
 
@@ -106,6 +111,7 @@ static void note_broken(const struct transfer_out *out, enum err result)
     bool broke = result == ERR_CLOSED || result == ERR_TIMEOUT;
     if (out->to < TRANSFER_PEERS && out->state != OUT_WAITING && out->state != OUT_OPENING) {
         out->transfer->broken[out->to].group = out->group;
+        out->transfer->broken[out->to].offset = out->acked;
         out->transfer->broken[out->to].index = arrived && broke ? out->info.meta.index : 0;
     }
 }
@@ -259,6 +265,7 @@ void transfer_out_start_next(struct transfer *transfer, raft_node_id to)
     first->state = OUT_OPENING;
     if (to < TRANSFER_PEERS && transfer->broken[to].group == first->group) {
         first->begun = transfer->broken[to].index;
+        first->read_offset = transfer->broken[to].offset;
     }
     first->number = ++transfer->last_number;
     first->dir = transfer->cfg.dir;

@@ -77,6 +77,7 @@ struct transfer {
     struct {
         raft_group_id group;
         raft_index index;
+        uint64_t offset; /* that the peer had */
     } broken[TRANSFER_PEERS];
 };
 

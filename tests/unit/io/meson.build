@@ -7,6 +7,7 @@ io_tests = {
   'net': [],
   'proxy': [],
   'snapshot': [],
+  'snapshot_changes': [],
   'secret': [],
   'tls': [],
   'tls_tickets': [declare_dependency(link_args: '-Wl,--wrap=loop_clock')],

@@ -647,7 +647,7 @@ static void newer_version_is_told_from_damage(void **state)
     struct snapshot_info seen;
     struct err_note note;
     size_t len = read_snap(f, info.name, raw, sizeof(raw));
-    put_u32(raw + AT_VERSION, 2);
+    put_u32(raw + AT_VERSION, 3);
     repair_checksums(raw, len);
     write_snap(f, info.name, raw, len);
     assert_int_equal(snapshot_verify(f->dir, info.name, &seen, &note), ERR_MISMATCH);

@@ -1,0 +1,251 @@
+/* The rows of a snapshot, out of its file and those that it rests on; see snapshot_chain_priv.h. */
+#include "store/snapshot_chain_priv.h"
+
+#include "check/check.h"
+#include "mem/mem.h"
+
+#include <errno.h>
+#include <fcntl.h>
+#include <sys/stat.h>
+
+static enum err chain_note(const struct snapshot_chain *chain, const struct snapshot_input *in,
+                           enum err err, struct err_note *note)
+{
+    if (err == ERR_OK) {
+        return ERR_OK;
+    }
+    /* Whoever sent a file knows no path of this node. */
+    const char *path = chain->dir != NULL ? chain->dir->path : "";
+    const char *slash = chain->dir != NULL ? "/" : "";
+    if (in->problem == NULL) {
+        return err_note_set(note, err, "%s%s%s: %s", path, slash, in->name, err_text(err));
+    }
+    return err_note_set(note, err, "%s%s%s: %s (in the part at byte %llu of %llu)", path, slash,
+                        in->name, in->problem, (unsigned long long)in->piece,
+                        (unsigned long long)in->end);
+}
+
+/* ---- opening --------------------------------------------------------------------------------- */
+
+/* Takes the descriptor; -1: errno says why there is none. */
+static enum err chain_add(struct snapshot_chain *chain, int fd, const char *name,
+                          const struct snapshot_part *part, struct err_note *note)
+{
+    if (fd < 0) {
+        return err_note_set(note, err_from_errno(errno), "%s/%s: %s",
+                            chain->dir != NULL ? chain->dir->path : "", name,
+                            strerrordesc_np(errno));
+    }
+    chain->is_taken[chain->count] = true;
+    struct snapshot_input *in = &chain->files[chain->count++];
+    return chain_note(chain, in, snapshot_input_open(in, fd, name, part), note);
+}
+
+static bool was_pruned(const struct snapshot_input *in)
+{
+    struct stat st;
+    return fstat(in->fd, &st) == 0 && st.st_nlink == 0;
+}
+
+static bool is_base(const struct snapshot_input *in, const struct snapshot_header *of)
+{
+    return in->header.group == of->group && in->header.meta.index == of->base.index &&
+           in->header.meta.term == of->base.term &&
+           snapshot_same_digest(&in->trailer.digest, &of->base.digest);
+}
+
+static enum err chain_add_base(struct snapshot_chain *chain, struct err_note *note)
+{
+    struct snapshot_input *above = &chain->files[chain->count - 1];
+    const struct snapshot_header *header = &above->header;
+    char name[SNAPSHOT_NAME_MAX];
+    snapshot_name(header->group, header->base.index, header->base.term, "", name);
+    if (chain->dir == NULL) {
+        return err_note_set(note, ERR_CORRUPT,
+                            "%s has only what changed since %s: flotilla snapshot save makes a "
+                            "whole one",
+                            above->name, name);
+    }
+    if (chain->count == SNAPSHOT_CHAIN_MAX) {
+        enum err err = snapshot_input_corrupt(&chain->files[0], "it rests on too many files");
+        return chain_note(chain, &chain->files[0], err, note);
+    }
+    int fd = openat(chain->dir->fd, name, O_RDONLY | O_CLOEXEC);
+    enum err err = chain_add(chain, fd, name, NULL, note);
+    struct snapshot_input *base = &chain->files[chain->count - 1];
+    if (err == ERR_OK) {
+        err = chain_note(chain, base, snapshot_input_peek(base), note);
+    }
+    if ((err == ERR_NOT_FOUND && !was_pruned(above)) || (err == ERR_OK && !is_base(base, header))) {
+        return err_note_set(note, ERR_CORRUPT, "%s/%s: it has only what changed since %s, which %s",
+                            chain->dir->path, above->name, name,
+                            err == ERR_OK ? "is of another state" : "is not beside it");
+    }
+    return err;
+}
+
+static void chain_describe(struct snapshot_chain *chain)
+{
+    const struct snapshot_input *top = &chain->files[0];
+    struct snapshot_info *info = &chain->info;
+    memcpy(info->name, top->name, sizeof(info->name));
+    info->group = top->header.group;
+    info->meta = top->header.meta;
+    info->base = top->header.base.index;
+    info->root = chain->files[chain->count - 1].header.meta.index;
+    info->file_bytes = top->end - top->begin;
+    info->size_bytes = info->base != 0 ? top->header.size_bytes : info->file_bytes;
+    chain->size = snapshot_size_of(&info->meta);
+}
+
+static enum err chain_new(const struct snapshot_dir *dir, int fd, const char *name,
+                          const struct snapshot_part *part, struct snapshot_chain **ret_chain,
+                          struct err_note *note)
+{
+    int cause = errno;
+    struct snapshot_chain *chain = mem_alloc(sizeof(*chain));
+    chain->dir = dir;
+    chain->verifies = true;
+    errno = cause;
+    enum err err = chain_add(chain, fd, name, part, note);
+    while (err == ERR_OK && chain->files[chain->count - 1].header.base.index != 0) {
+        err = chain_add_base(chain, note);
+    }
+    if (err != ERR_OK) {
+        snapshot_chain_close(chain);
+        return err;
+    }
+    chain_describe(chain);
+    *ret_chain = chain;
+    return ERR_OK;
+}
+
+static void chain_cut(struct snapshot_chain *chain, uint32_t count)
+{
+    while (chain->count > count) {
+        snapshot_input_close(&chain->files[--chain->count]);
+    }
+}
+
+enum err snapshot_chain_open(const struct snapshot_dir *dir, const char *name,
+                             const struct snapshot_part *part, enum snapshot_reading reading,
+                             struct snapshot_chain **ret_chain, struct err_note *note)
+{
+    int fd = openat(dir->fd, name, O_RDONLY | O_CLOEXEC);
+    if (fd >= 0 && reading == SNAPSHOT_READ_FILE) {
+        (void)posix_fadvise(fd, 0, 0, POSIX_FADV_DONTNEED); /* the disk is asked, not the cache */
+    }
+    enum err err = chain_new(dir, fd, name, part, ret_chain, note);
+    if (err == ERR_OK && reading == SNAPSHOT_READ_ROWS) {
+        (*ret_chain)->verifies = false;
+    }
+    if (err == ERR_OK && reading == SNAPSHOT_READ_FILE) {
+        (*ret_chain)->verifies = (*ret_chain)->count == 1;
+        chain_cut(*ret_chain, 1);
+    }
+    return err;
+}
+
+enum err snapshot_chain_of_upload(const struct snapshot_upload *upload,
+                                  const struct snapshot_part *part,
+                                  struct snapshot_chain **ret_chain, struct err_note *note)
+{
+    int fd = fcntl(upload->fd, F_DUPFD_CLOEXEC, 0);
+    return chain_new(NULL, fd, "the backup", part, ret_chain, note);
+}
+
+void snapshot_chain_close(struct snapshot_chain *chain)
+{
+    if (chain != NULL) {
+        chain_cut(chain, 0);
+        mem_free(chain);
+    }
+}
+
+/* ---- rows ------------------------------------------------------------------------------------ */
+
+static void take_trailer(struct snapshot_chain *chain)
+{
+    const struct snapshot_input *top = &chain->files[0];
+    chain->info.digest = top->trailer.digest;
+    chain->info.rows = chain->info.base != 0 ? top->header.rows : top->trailer.rows;
+}
+
+enum err snapshot_chain_peek(struct snapshot_chain *chain, struct err_note *note)
+{
+    enum err err = snapshot_input_peek(&chain->files[0]);
+    take_trailer(chain);
+    return chain_note(chain, &chain->files[0], err, note);
+}
+
+static enum err chain_end(struct snapshot_chain *chain, struct err_note *note)
+{
+    struct snapshot_input *top = &chain->files[0];
+    const struct snapshot_info *info = &chain->info;
+    enum err err = ERR_OK;
+    take_trailer(chain);
+    chain->has_ended = true;
+    if (chain->verifies && !snapshot_same_digest(&chain->digest, &info->digest)) {
+        err = snapshot_input_corrupt(top, "its rows do not have its digest");
+    } else if (chain->verifies && info->base != 0 &&
+               (chain->size.rows != info->rows || chain->size.bytes != info->size_bytes)) {
+        err = snapshot_input_corrupt(top, "its counts are wrong");
+    }
+    return chain_note(chain, top, err, note);
+}
+
+static struct bytes key_in(const struct snapshot_input *in)
+{
+    return bytes_of(in->key, in->key_len);
+}
+
+/* Moves to the next key; *ret_newest: the newest file that has it, NULL at the end. */
+static enum err chain_step(struct snapshot_chain *chain, struct snapshot_input **ret_newest,
+                           struct err_note *note)
+{
+    struct snapshot_input *least = NULL;
+    for (uint32_t i = 0; i < chain->count; i++) {
+        struct snapshot_input *in = &chain->files[i];
+        enum err err = chain->is_taken[i] ? snapshot_input_next(in) : ERR_OK;
+        if (err != ERR_OK) {
+            return chain_note(chain, in, err, note);
+        }
+        int order = 1;
+        if (!in->has_ended) {
+            order = least != NULL ? bytes_cmp(key_in(in), key_in(least)) : -1;
+        }
+        if (order < 0) {
+            memset(chain->is_taken, 0, i * sizeof(chain->is_taken[0]));
+            least = in;
+        }
+        chain->is_taken[i] = order <= 0;
+    }
+    *ret_newest = least;
+    return ERR_OK;
+}
+
+enum err snapshot_chain_next(struct snapshot_chain *chain, struct err_note *note)
+{
+    CHECK(!chain->has_ended);
+    struct snapshot_input *in = NULL;
+    do {
+        enum err err = chain_step(chain, &in, note);
+        if (err != ERR_OK) {
+            return err;
+        }
+    } while (in != NULL && in->is_removed);
+    if (in == NULL) {
+        return chain_end(chain, note);
+    }
+    chain->key = key_in(in);
+    chain->value = in->value;
+    if (!chain->verifies) {
+        return ERR_OK;
+    }
+    snapshot_size_add(&chain->size, chain->key, chain->value);
+    if (table_digest_add_stored(&chain->digest, chain->key, chain->value) != ERR_OK) {
+        enum err err = snapshot_input_corrupt(in, "a row is not one of a table");
+        return chain_note(chain, in, err, note);
+    }
+    return ERR_OK;
+}

@@ -1,0 +1,167 @@
+/* A state beside a snapshot of before; see snapshot_diff_priv.h and ADR 0031. */
+#include "store/snapshot_diff_priv.h"
+
+/* ---- the pass -------------------------------------------------------------------------------- */
+
+struct diff_row {
+    bool has_ended;
+    struct bytes key;
+    struct bytes value;
+};
+
+/* first: else the one after this. */
+static enum err diff_move_now(struct table_txn *view, bool first, struct diff_row *row)
+{
+    uint8_t raw[TABLE_GROUP_BYTES];
+    put_u32_be(raw, view->group);
+    struct bytes prefix = bytes_of(raw, sizeof(raw));
+    enum err err = first ? view->backend->seek(view->self, 0, prefix, &row->key, &row->value)
+                         : view->backend->next(view->self, 0, &row->key, &row->value);
+    row->has_ended = err != ERR_OK || !bytes_has_prefix(row->key, prefix);
+    return err == ERR_NOT_FOUND ? ERR_OK : err;
+}
+
+static enum err diff_move_before(struct snapshot_chain *chain, struct diff_row *row)
+{
+    if (chain != NULL && snapshot_chain_next(chain, NULL) != ERR_OK) {
+        return ERR_IO;
+    }
+    *row = chain != NULL ? (struct diff_row){chain->has_ended, chain->key, chain->value}
+                         : (struct diff_row){.has_ended = true};
+    return ERR_OK;
+}
+
+/* Of the lesser key; one of them has not ended. */
+static struct snapshot_pair diff_pair(const struct diff_row *now, const struct diff_row *before)
+{
+    int order = now->has_ended ? 1 : -1;
+    if (!now->has_ended && !before->has_ended) {
+        order = bytes_cmp(now->key, before->key);
+    }
+    return (struct snapshot_pair){.key = order <= 0 ? now->key : before->key,
+                                  .now = order <= 0 ? &now->value : NULL,
+                                  .before = order >= 0 ? &before->value : NULL,
+                                  .is_same = order == 0 && bytes_eq(now->value, before->value)};
+}
+
+enum err snapshot_diff_run(const struct snapshot_diff *diff)
+{
+    struct diff_row now = {0};
+    struct diff_row before = {0};
+    enum err err = diff_move_now(diff->view, true, &now);
+    if (err == ERR_OK) {
+        err = diff_move_before(diff->before, &before);
+    }
+    while (err == ERR_OK && !(now.has_ended && before.has_ended)) {
+        const struct snapshot_pair pair = diff_pair(&now, &before);
+        err =
+            progress_is_canceled(diff->progress) ? ERR_CANCELED : diff->each(diff->context, &pair);
+        if (err == ERR_OK && pair.now != NULL) {
+            err = diff_move_now(diff->view, false, &now);
+        }
+        if (err == ERR_OK && pair.before != NULL) {
+            err = diff_move_before(diff->before, &before);
+        }
+    }
+    return err;
+}
+
+/* ---- the choice ------------------------------------------------------------------------------ */
+
+/* What a chain has on the disk beyond a whole file of its state is waste: rows that were replaced
+ * or removed since. It may be so large a part of the state, which bounds the disk and the time of a
+ * start. */
+enum {
+    WASTE_PART = 2
+};
+
+struct diff_weight {
+    struct snapshot_size whole;
+    uint64_t waste;
+    uint64_t waste_max; /* by the state of before: with more, the rest need not be looked at */
+};
+
+static enum err diff_weigh_pair(void *context, const struct snapshot_pair *pair)
+{
+    struct diff_weight *weight = context;
+    if (pair->now != NULL) {
+        snapshot_size_add(&weight->whole, pair->key, *pair->now);
+    } else {
+        weight->waste += snapshot_row_size(pair->key, (struct bytes){NULL, 0});
+    }
+    if (pair->before != NULL && !pair->is_same) {
+        weight->waste += snapshot_row_size(pair->key, *pair->before);
+    }
+    return weight->waste <= weight->waste_max ? ERR_OK : ERR_FULL;
+}
+
+/* A pass that writes nothing. It reads every byte that the new file would rest on: damage there
+ * makes a whole file. */
+static bool diff_pays(struct snapshot_diff diff, struct snapshot_header *header)
+{
+    const struct snapshot_chain *chain = diff.before;
+    uint64_t on_disk = 0;
+    for (uint32_t i = 0; i < chain->count; i++) {
+        on_disk += chain->files[i].end;
+    }
+    uint64_t size = chain->info.size_bytes;
+    struct diff_weight weight = {.whole = snapshot_size_of(&header->meta),
+                                 .waste = on_disk > size ? on_disk - size : 0,
+                                 .waste_max = size / WASTE_PART};
+    diff.each = diff_weigh_pair;
+    diff.context = &weight;
+    /* A file of one chunk costs the disk as much as any other. */
+    if (size < SNAPSHOT_CHUNK_BYTES || chain->count == SNAPSHOT_CHAIN_MAX ||
+        snapshot_diff_run(&diff) != ERR_OK || weight.waste > weight.whole.bytes / WASTE_PART) {
+        return false;
+    }
+    header->base = (struct snapshot_base){.index = chain->info.meta.index,
+                                          .term = chain->info.meta.term,
+                                          .digest = chain->info.digest};
+    header->rows = weight.whole.rows;
+    header->size_bytes = weight.whole.bytes;
+    return true;
+}
+
+/* name: is set to that of the whole file that it rests on, "" when it is one. */
+static struct snapshot_chain *diff_try(struct snapshot_dir *dir, char name[SNAPSHOT_NAME_MAX],
+                                       struct snapshot_diff *diff, struct snapshot_header *header)
+{
+    struct snapshot_chain *again = NULL;
+    diff->before = NULL;
+    enum err err = snapshot_chain_open(dir, name, NULL, SNAPSHOT_READ_ROWS, &diff->before, NULL);
+    if (err == ERR_OK) {
+        err = snapshot_chain_open(dir, name, NULL, SNAPSHOT_READ_ROWS, &again, NULL);
+    }
+    name[0] = '\0';
+    if (err == ERR_OK && again->count > 1) {
+        memcpy(name, again->files[again->count - 1].name, SNAPSHOT_NAME_MAX);
+    }
+    if (err != ERR_OK || !diff_pays(*diff, header)) {
+        snapshot_chain_close(again);
+        again = NULL;
+    }
+    snapshot_chain_close(diff->before);
+    return again;
+}
+
+/* The newest snapshot. Else the whole file that it rests on: where the same rows change over and
+ * over, the files between are what is wasted. */
+struct snapshot_chain *snapshot_diff_choose(struct snapshot_dir *dir, struct table_txn *view,
+                                            struct progress *progress,
+                                            struct snapshot_header *header)
+{
+    struct snapshot_info newest;
+    size_t count = 0;
+    /* A newer file may rest on one of this name: it must not come to rest on more. */
+    if (snapshot_list(dir, header->group, NULL, 1, &newest, &count) != ERR_OK || count == 0 ||
+        newest.meta.index >= header->meta.index) {
+        return NULL;
+    }
+    struct snapshot_diff diff = {.view = view, .progress = progress};
+    struct snapshot_chain *base = NULL;
+    while (base == NULL && newest.name[0] != '\0') {
+        base = diff_try(dir, newest.name, &diff, header);
+    }
+    return base;
+}

@@ -1,0 +1,190 @@
+/* One snapshot file, row by row; see snapshot_input_priv.h. */
+#include "store/snapshot_input_priv.h"
+
+#include "store/store_priv.h"
+
+#include "check/check.h"
+#include "crc/crc32c.h"
+
+#include <errno.h>
+#include <sys/stat.h>
+#include <unistd.h>
+
+enum err snapshot_input_corrupt(struct snapshot_input *in, const char *problem)
+{
+    in->problem = problem;
+    return ERR_CORRUPT;
+}
+
+static enum err input_read(struct snapshot_input *in, uint64_t at, void *dest, size_t len)
+{
+    size_t got = 0;
+    enum err err = len > in->end - at ? ERR_OK : fs_read_at(in->fd, dest, len, at, &got);
+    return err == ERR_OK && got < len ? snapshot_input_corrupt(in, "it ends too early") : err;
+}
+
+static enum err input_header(struct snapshot_input *in)
+{
+    uint8_t raw[SNAPSHOT_HEADER_MAX];
+    size_t got = 0;
+    size_t len = 0;
+    enum err err = fs_read_at(in->fd, raw, sizeof(raw), in->begin, &got);
+    if (err != ERR_OK) {
+        return err;
+    }
+    err = snapshot_header_decode(bytes_of(raw, got), &in->header, &len);
+    if (err != ERR_OK) {
+        in->problem = err == ERR_MISMATCH ? "its format is of another version of this program"
+                                          : "its header is damaged";
+        return err;
+    }
+    in->at = in->begin + len;
+    in->seen.file_crc = crc32c(0, raw, len);
+    if (in->end - in->begin < len + SNAPSHOT_TRAILER) {
+        return snapshot_input_corrupt(in, "it ends too early");
+    }
+    return ERR_OK;
+}
+
+enum err snapshot_input_open(struct snapshot_input *in, int fd, const char *name,
+                             const struct snapshot_part *part)
+{
+    struct stat st;
+    *in = (struct snapshot_input){.fd = fd};
+    buf_init(&in->payload, SNAPSHOT_PAYLOAD_MAX);
+    enum err err = bytes_to_cstr(bytes_of_str(name), in->name, sizeof(in->name));
+    CHECK(err == ERR_OK);
+    if (fstat(fd, &st) != 0) {
+        return err_from_errno(errno);
+    }
+    in->begin = part != NULL ? part->offset : 0;
+    in->end = part != NULL ? part->offset + part->size : (uint64_t)st.st_size;
+    return input_header(in);
+}
+
+void snapshot_input_close(struct snapshot_input *in)
+{
+    buf_done(&in->payload);
+    (void)close(in->fd);
+}
+
+enum err snapshot_input_peek(struct snapshot_input *in)
+{
+    uint8_t raw[SNAPSHOT_TRAILER];
+    in->piece = in->end - SNAPSHOT_TRAILER;
+    enum err err = input_read(in, in->piece, raw, sizeof(raw));
+    if (err == ERR_OK && snapshot_trailer_decode(raw, &in->trailer) != ERR_OK) {
+        return snapshot_input_corrupt(in, "its trailer is damaged");
+    }
+    return err;
+}
+
+static enum err input_end(struct snapshot_input *in)
+{
+    if (in->end - in->at < SNAPSHOT_TRAILER) {
+        in->piece = in->at;
+        return snapshot_input_corrupt(in, "it ends too early");
+    }
+    enum err err = snapshot_input_peek(in);
+    if (err != ERR_OK) {
+        return err;
+    }
+    if (in->trailer.chunks != in->seen.chunks || in->trailer.rows != in->seen.rows ||
+        in->trailer.payload_bytes != in->seen.payload_bytes) {
+        return snapshot_input_corrupt(in, "its counts are wrong");
+    }
+    if (in->trailer.file_crc != in->seen.file_crc) {
+        return snapshot_input_corrupt(in, "its checksum is wrong");
+    }
+    in->at = in->end;
+    in->has_ended = true;
+    return ERR_OK;
+}
+
+static enum err input_payload(struct snapshot_input *in, const struct snapshot_chunk *chunk)
+{
+    if (chunk->payload_len > in->end - in->at) {
+        return snapshot_input_corrupt(in, "it ends too early");
+    }
+    buf_clear(&in->payload);
+    enum err err = buf_reserve(&in->payload, chunk->payload_len);
+    if (err == ERR_OK) {
+        err = input_read(in, in->at, in->payload.data, chunk->payload_len);
+    }
+    if (err != ERR_OK) {
+        return err;
+    }
+    in->at += chunk->payload_len;
+    in->payload.len = chunk->payload_len;
+    if (crc32c(0, in->payload.data, in->payload.len) != chunk->payload_crc) {
+        return snapshot_input_corrupt(in, "a chunk's rows are damaged");
+    }
+    return ERR_OK;
+}
+
+static enum err input_chunk(struct snapshot_input *in)
+{
+    uint8_t raw[SNAPSHOT_CHUNK_HEADER];
+    struct snapshot_chunk chunk;
+    in->piece = in->at;
+    enum err err = input_read(in, in->at, raw, sizeof(raw));
+    if (err != ERR_OK) {
+        return err;
+    }
+    if (snapshot_chunk_decode(raw, &chunk) != ERR_OK) {
+        return snapshot_input_corrupt(in, "a chunk's header is damaged");
+    }
+    if (chunk.number != in->seen.chunks || chunk.rows == 0) {
+        return snapshot_input_corrupt(in, "a chunk is missing or out of place");
+    }
+    in->at += sizeof(raw);
+    err = input_payload(in, &chunk);
+    if (err != ERR_OK) {
+        return err;
+    }
+    snapshot_trailer_count(&in->seen, &chunk, raw, buf_bytes(&in->payload));
+    in->rest = reader_of(buf_bytes(&in->payload));
+    in->rows_left = chunk.rows;
+    return ERR_OK;
+}
+
+/* Ascending order is what makes a key unique. */
+static enum err input_row(struct snapshot_input *in)
+{
+    struct reader *r = &in->rest;
+    struct bytes key = read_blob(r, TABLE_STORED_KEY_MAX - TABLE_GROUP_BYTES);
+    uint8_t kind = in->header.base.index != 0 ? read_u8(r) : SNAPSHOT_ROW_PUT;
+    in->is_removed = kind == SNAPSHOT_ROW_REMOVED;
+    in->value = in->is_removed ? (struct bytes){NULL, 0} : read_blob(r, SNAPSHOT_ROW_MAX);
+    if (!reader_ok(r) || key.len == 0 || kind > SNAPSHOT_ROW_PUT) {
+        return snapshot_input_corrupt(in, "a row is malformed");
+    }
+    struct bytes last = bytes_of(in->key, in->key_len);
+    if (in->key_len > 0 && bytes_cmp(bytes_from(last, TABLE_GROUP_BYTES), key) >= 0) {
+        return snapshot_input_corrupt(in, "its rows are out of order");
+    }
+    put_u32_be(in->key, in->header.group);
+    memcpy(in->key + TABLE_GROUP_BYTES, key.data, key.len);
+    in->key_len = TABLE_GROUP_BYTES + key.len;
+    if (--in->rows_left == 0 && reader_left(r) > 0) {
+        return snapshot_input_corrupt(in, "a chunk has bytes behind its rows");
+    }
+    return ERR_OK;
+}
+
+/* Which bytes are the trailer follows from the file's size alone: a damaged length cannot hide
+ * it. */
+bool snapshot_input_is_before_chunk(const struct snapshot_input *in)
+{
+    return in->rows_left == 0 && in->end - in->at > SNAPSHOT_TRAILER;
+}
+
+enum err snapshot_input_next(struct snapshot_input *in)
+{
+    CHECK(!in->has_ended);
+    enum err err = snapshot_input_is_before_chunk(in) ? input_chunk(in) : ERR_OK;
+    if (err != ERR_OK) {
+        return err;
+    }
+    return in->rows_left > 0 ? input_row(in) : input_end(in);
+}
