@@ -46,6 +46,7 @@ class Build:
         # Builds only what the suites run, and the product: not the programs of other suites.
         self.only_needed = only_needed
         self.label = f"{compiler} {profile}"
+        self.ahead = None  # the process of build_ahead
 
 
 PLAN = [
@@ -55,6 +56,7 @@ PLAN = [
     Build("build-tsan", "tsan", "gcc", ["unit", "wire"], threads_in="build-dev", only_needed=True),
     Build("build-clang", "fuzz", "clang", ["fuzz-smoke"], only_needed=True),
 ]
+TESTS_BEGIN_IN = "build-dev"
 NEVER_EMPTY = {"gate", "unit"}
 # Suites that wait more than they compute: so many of their programs run at the same time for each core.
 SIDE_BY_SIDE = {"unit": 2, "wire": 3}
@@ -175,13 +177,32 @@ def targets_of(build, suites):
     return sorted(os.path.relpath(program, ROOT / build.folder) for program in programs)
 
 
+def build_ahead(build, suites):
+    """Begins a build that comes later, with the time that tests leave while they wait. What goes wrong, compile_all will say."""
+    if not configure(build):
+        with open(ROOT / build.folder / "ahead.log", "w") as out:
+            build.ahead = subprocess.Popen(["nice", "-n", "19", "ninja", "-C", build.folder, "-j1", *targets_of(build, suites)],
+                                           cwd=ROOT, stdin=subprocess.DEVNULL, stdout=out, stderr=subprocess.STDOUT)
+
+
+def end_ahead(build):
+    """Returns what it has printed: its warnings count."""
+    if build.ahead is None:
+        return ""
+    build.ahead.terminate()
+    build.ahead.wait()
+    return (ROOT / build.folder / "ahead.log").read_text(errors="replace")
+
+
 def compile_all(build, targets_for):
     """Configures, and builds what targets_for(build) names; a warning is a failure, in every profile and with both compilers."""
     name, started = f"build/{build.folder}", time.monotonic()
+    before = end_ahead(build)
     trouble = configure(build)
     if not trouble:
         status, output = run_logged(["ninja", "-C", build.folder, "-k", "0", f"-j{CORES}", *targets_for(build)],
                                     ROOT / build.folder / "compile.log")
+        output = before + output
         if status or re.search(r"\bwarning: ", output):
             # Not the compiler's command lines: they name every warning.
             wanted = [line for line in output.splitlines()
@@ -378,6 +399,10 @@ def run_planned(args):
             else:
                 built[build.folder] = compile_all(build, lambda build, suites=suites: targets_of(build, suites))
             cases.append(built[build.folder])
+            if build.folder == TESTS_BEGIN_IN and built[build.folder].outcome == "passed":
+                for later, its_suites in rows:
+                    if later.folder not in built and later.only_needed:
+                        build_ahead(later, its_suites)
         # Gates read the sources: they have something to say even when these do not compile.
         for suite in suites:
             if built[build.folder].outcome == "passed" or suite == "gate":

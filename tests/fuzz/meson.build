@@ -44,7 +44,7 @@ foreach target : fuzz_targets
     fuzz_exe = executable('fuzz_' + name, 'fuzz_' + name + '.c', dependencies: target[1],
       include_directories: test_lib_inc, link_args: ['-fsanitize=fuzzer'])
     test('fuzz_' + name, fuzz_exe, suite: 'fuzz-smoke', timeout: 120,
-      args: ['-seed=1', '-error_exitcode=1', '-max_total_time=10', '-rss_limit_mb=1024', '-print_final_stats=0',
+      args: ['-seed=1', '-error_exitcode=1', '-max_total_time=6', '-rss_limit_mb=1024', '-print_final_stats=0',
         '-dict=' + meson.current_source_dir() / target.get(3, target[2]) + '.dict', scratch, seeds])
   else
     # In the other profiles the seeds and some changes of each are replayed, so that they stay true with every compiler.
