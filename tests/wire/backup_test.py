@@ -60,6 +60,9 @@ def lose_the_majority(cluster, clean=False):
         key, value = f"kept/{number}", f"value {number}".encode()
         check(survivor.put(key, value), "a write")
         keys[key] = value
+    check(rig.ask(survivor.http, "PUT", "/v1/flotilla/services/loose/mode", '{"mode": "AP"}').status == 200, "a mode")
+    check(rig.ask(survivor.http, "PUT", "/v1/agent/service/register", '{"Name": "loose", "ID": "loose-1"}').status == 200, "an AP instance")
+    rig.wait_until("it is saved", lambda: any(b"loose-1" in path.read_bytes() for path in survivor.directory.glob("soft")))
     if clean:
         check(survivor.stop() == 0, "a clean stop")
     cluster.kill_all()
@@ -93,6 +96,7 @@ def the_last_survivor_becomes_the_cluster():
         survivor.start()
         rig.wait_until("it leads after a restart, too", survivor.leads)
         check(survivor.get("kept/7") == b"value 7", "with its data")
+        has(rig.ask(survivor.http, "GET", "/v1/catalog/service/loose").text(), "loose-1")
         has(run("recover", "--data", cluster.nodes[1].directory, code=1), "node 2 of cluster")
 
 

@@ -5,6 +5,7 @@
 #include "cli/cli_dump.h"
 #include "cli/cli_priv.h"
 #include "disk/disk.h"
+#include "gossip/gossip.h"
 #include "loop/loop.h"
 #include "mem/mem.h"
 #include "process/process.h"
@@ -292,6 +293,9 @@ static enum err do_it(struct recovery *self, struct loop *loop, struct err_note 
         say(self);
         process_random(&random, sizeof(random));
         err = save_states(self, note);
+    }
+    if (err == ERR_OK) {
+        err = gossip_file_bequeath(disk_loop_base(disk), self->report.identity.cluster_id, note);
     }
     if (err == ERR_OK) {
         err = recover_write(loop, disk_loop_base(disk), &self->report, random, &cluster_id, note);

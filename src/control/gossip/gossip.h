@@ -3,7 +3,7 @@
  * Place: control. It carries the map's messages over the lanes, gives what changes to the catalog
  * (node_soft_show), says there whom this node sees, and keeps the map in the file GOSSIP_FILE.
  *
- * All functions but the first two: on the duties' thread. */
+ * All functions but the first three: on the duties' thread. */
 #ifndef GOSSIP_GOSSIP_H
 #define GOSSIP_GOSSIP_H
 
@@ -12,7 +12,13 @@
 
 #define GOSSIP_FILE "soft"
 
+struct disk;
 struct gossip;
+
+/* Offline, before a directory of that cluster becomes another's: its file, if it has a sound one,
+ * is that of whichever cluster starts on it. ERR_IO. */
+ERR_CHECKED enum err gossip_file_bequeath(struct disk *disk, uint64_t cluster_id,
+                                          struct err_note *note);
 
 /* Returns when what the file has is in the catalog. A damaged file is logged, and what is sound of
  * it taken. Owned by the caller. */

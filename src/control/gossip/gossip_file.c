@@ -54,6 +54,28 @@ void gossip_file_close(struct gossip_file *file)
     buf_done(&file->pieces);
 }
 
+enum err gossip_file_bequeath(struct disk *disk, uint64_t cluster_id, struct err_note *note)
+{
+    uint8_t head[HEAD_BYTES] = {0};
+    uint8_t sound[HEAD_BYTES];
+    struct disk_file *file = NULL;
+    size_t got = 0;
+    enum err err = disk_open(disk, GOSSIP_FILE, &file, note);
+    if (err != ERR_OK) {
+        return err == ERR_NOT_FOUND ? ERR_OK : err;
+    }
+    make_file_head(sound, cluster_id);
+    /* What cannot be read the node complains of when it starts. */
+    if (disk_read(file, 0, head, sizeof(head), &got, note) == ERR_OK &&
+        memcmp(head, sound, sizeof(head)) == 0) {
+        make_file_head(head, 0);
+        err = disk_write(file, 0, bytes_of(head, sizeof(head)), note);
+        err = err == ERR_OK ? disk_sync(file, note) : err;
+    }
+    disk_close(file);
+    return err;
+}
+
 /* ---- loading --------------------------------------------------------------------------------- */
 
 static void complain_of_file(const struct gossip_file *file, const char *detail)
