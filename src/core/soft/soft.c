@@ -69,10 +69,14 @@ clk_ns soft_alive_until(const struct soft *soft, const struct soft_entry *old, u
 
 /* ---- writing --------------------------------------------------------------------------------- */
 
+static bool is_of_incarnation(struct soft_dot dot, struct soft_dot of)
+{
+    return dot.owner == of.owner && dot.incarnation == of.incarnation;
+}
+
 bool soft_owns(const struct soft *soft, const struct soft_record *record)
 {
-    return record->dot.owner == soft->last.owner &&
-           record->dot.incarnation == soft->last.incarnation;
+    return is_of_incarnation(record->dot, soft->last);
 }
 
 static void write_with_next_dot(struct soft *soft, struct soft_entry *old,
@@ -81,6 +85,7 @@ static void write_with_next_dot(struct soft *soft, struct soft_entry *old,
     soft->last.counter++;
     soft->counts.writes++;
     record.dot = soft->last;
+    record.origin = record.origin.counter != 0 ? record.origin : record.dot;
     if (soft_vector_raise(&soft->vector, record.dot)) {
         soft->keeping.orphans = 0;
     }
@@ -242,9 +247,12 @@ static void begin_incarnation(struct soft *soft, uint64_t known)
     uint64_t cursor = 0;
     struct soft_entry *entry;
     while ((entry = soft_after(soft, &cursor)) != NULL && cursor <= end) {
-        const struct soft_dot *dot = &entry->record.dot;
-        if (dot->owner == was.owner && dot->incarnation == was.incarnation) {
-            write_with_next_dot(soft, entry, entry->record, entry->until);
+        struct soft_record record = entry->record;
+        if (is_of_incarnation(record.origin, was)) {
+            record.origin.counter = 0;
+        }
+        if (is_of_incarnation(record.dot, was)) {
+            write_with_next_dot(soft, entry, record, entry->until);
         }
     }
 }
@@ -335,6 +343,11 @@ const struct soft_record *soft_next(struct soft *soft, uint64_t *cursor)
         entry = soft_after(soft, cursor);
     } while (entry != NULL && entry->record.gone);
     return entry != NULL ? &entry->record : NULL;
+}
+
+uint64_t soft_end(const struct soft *soft)
+{
+    return soft->store.arrival;
 }
 
 struct soft_dot soft_last(const struct soft *soft)

@@ -28,11 +28,14 @@
  *      lease: by that node itself if it lives, else by the next living member after it. A node that
  *      starts takes nothing over before it has what the members that it hears have.
  *   5. A node that has had a renewal less than a lease ago, and hears that another has let the
- *      record lapse, confirms what it hears, for the rest of that lease.
+ *      record lapse, confirms what it hears, for the rest of that lease. One that has retired a
+ *      record, and hears that another still keeps it lapsed, retires it again if `due` says so.
  *   6. A member is dead when this node has not heard it for SOFT_SILENCE and all whom it hears say
  *      the same: two say so, unless this node hears nobody.
  *   7. A removal is remembered until every member has had it for longer than a save takes, or there
- *      is no room. Digests per owner find who still has a record that is forgotten so.
+ *      is no room. Digests per owner find who still has a record that is forgotten so. Who has
+ *      confirmed it or taken it over meanwhile brings it back nowhere: it still names its origin,
+ *      which the others have heard of and have not.
  *   8. While a node is paused its leases and the others' silences stand still. */
 #ifndef SOFT_SOFT_H
 #define SOFT_SOFT_H
@@ -74,6 +77,7 @@ struct soft_record {
     struct bytes key;
     struct bytes value; /* of one that is gone: empty, unless it has lapsed */
     struct soft_dot dot;
+    struct soft_dot origin; /* of the write that gave it its value: rule 7 */
     uint64_t stamp;
     uint64_t seen;
     uint32_t term;
@@ -97,7 +101,8 @@ struct soft_env {
     /* What a reader sees of a key is something else: value, lapsed or gone. was: NULL when it was
      * not there, or gone. */
     void (*changed)(void *self, const struct soft_record *is, const struct soft_record *was);
-    /* The lease of a record of this node has ended, or the time that was granted here. 0: it is
+    /* The lease of a record of this node has ended, or the time that was granted here; or, of one
+     * that is retired here and lapsed elsewhere, the time granted there shall. 0: it is
      * retired. Else it stays, lapsed, for so many milliseconds, or SOFT_FOR_EVER. */
     uint64_t (*due)(void *self, const struct soft_record *record);
 };
@@ -123,6 +128,8 @@ const struct soft_record *soft_get(const struct soft *soft, struct bytes key);
 /* For a walk in parts, in the order in which they came: the first record after *cursor (0 at first)
  * that is not gone; NULL: none is left. The map may change between two calls. */
 const struct soft_record *soft_next(struct soft *soft, uint64_t *cursor);
+/* The cursor behind all that has come so far. */
+uint64_t soft_end(const struct soft *soft);
 
 /* A client's write. ERR_TOO_LARGE, ERR_FULL. */
 ERR_CHECKED enum err soft_put(struct soft *soft, struct soft_now now,

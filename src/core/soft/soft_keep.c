@@ -191,11 +191,41 @@ static bool all_have_removals(const struct soft *soft)
     return true;
 }
 
+/* Whether this node has all of the owner's earlier incarnations that any member has. */
+static bool has_all_before(const struct soft *soft, uint32_t owner, uint64_t incarnation)
+{
+    for (uint32_t i = 0; i < soft->member_count; i++) {
+        struct soft_line line = *soft_vector_line(&soft->peers[soft->members[i]]->vector, owner);
+        while (line.count > 0 && line.spans[line.count - 1].incarnation >= incarnation) {
+            line.count--;
+        }
+        if (!soft_line_covers(soft_vector_line(&soft->vector, owner), &line)) {
+            return false;
+        }
+    }
+    return true;
+}
+
+/* A forgotten record is known by its origin, which a stray's owner may have left uncovered for
+ * ever. All have heard each other for long, so no more is to come of any earlier start. */
+static void seal_earlier_starts(struct soft *soft)
+{
+    for (uint32_t i = 0; i <= soft->member_count; i++) {
+        const struct soft_peer *peer = i > 0 ? soft->peers[soft->members[i - 1]] : NULL;
+        const uint32_t owner = peer != NULL ? peer->node : soft->last.owner;
+        const uint64_t incarnation = peer != NULL ? peer->incarnation : soft->last.incarnation;
+        if (has_all_before(soft, owner, incarnation)) {
+            soft->vector_unsaved |= soft_vector_seal(&soft->vector, owner, incarnation);
+        }
+    }
+}
+
 static void forget_removals(struct soft_step *step)
 {
     struct soft *soft = step->soft;
     struct soft_keeping *keeping = &soft->keeping;
     struct list *removals = &soft->store.removals;
+    bool is_sealed = false;
     while (!list_empty(removals) && step_goes_on(step)) {
         struct soft_entry *oldest = CONTAINER_OF(removals->next, struct soft_entry, removal);
         if (oldest->arrival > keeping->forget_end) {
@@ -218,6 +248,10 @@ static void forget_removals(struct soft_step *step)
             return;
         }
         step->work += WRITE_WORK / 4;
+        if (!is_sealed) {
+            seal_earlier_starts(soft);
+            is_sealed = true;
+        }
         soft_drop(soft, oldest);
     }
 }

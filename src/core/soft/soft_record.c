@@ -6,7 +6,9 @@
 enum {
     RECORD_IS_ONE = 1, /* so that 0 can end a row of them */
     RECORD_LAPSED = 2,
-    RECORD_GONE = 4
+    RECORD_GONE = 4,
+    RECORD_HAS_ORIGIN = 8, /* other than its dot */
+    RECORD_CHOICES = RECORD_LAPSED | RECORD_GONE | RECORD_HAS_ORIGIN
 };
 
 bool soft_dot_eq(struct soft_dot a, struct soft_dot b)
@@ -48,9 +50,13 @@ bool soft_dot_read(struct reader *r, struct soft_dot *ret_dot)
 
 void soft_record_write(struct writer *w, const struct soft_record *record)
 {
-    write_u8(w, (uint8_t)(RECORD_IS_ONE | (record->lapsed ? RECORD_LAPSED : 0) |
-                          (record->gone ? RECORD_GONE : 0)));
+    const bool has_origin = !soft_dot_eq(record->origin, record->dot);
+    write_u8(w, (uint8_t)(RECORD_IS_ONE | (has_origin ? RECORD_HAS_ORIGIN : 0) |
+                          (record->lapsed ? RECORD_LAPSED : 0) | (record->gone ? RECORD_GONE : 0)));
     soft_dot_write(w, record->dot);
+    if (has_origin) {
+        soft_dot_write(w, record->origin);
+    }
     write_varint(w, record->stamp);
     write_varint(w, record->seen);
     write_varint(w, record->term);
@@ -65,6 +71,8 @@ bool soft_record_read(struct reader *r, struct soft_record *ret_record)
     struct soft_record record = {.lapsed = (flags & RECORD_LAPSED) != 0,
                                  .gone = (flags & RECORD_GONE) != 0};
     bool has_dot = soft_dot_read(r, &record.dot);
+    record.origin = record.dot;
+    has_dot = has_dot && ((flags & RECORD_HAS_ORIGIN) == 0 || soft_dot_read(r, &record.origin));
     record.stamp = read_varint(r);
     record.seen = read_varint(r);
     uint64_t term = read_varint(r);
@@ -73,6 +81,6 @@ bool soft_record_read(struct reader *r, struct soft_record *ret_record)
     record.key = read_blob(r, SOFT_KEY_MAX);
     record.value = read_blob(r, record.gone && !record.lapsed ? 0 : SOFT_VALUE_MAX);
     *ret_record = record;
-    return reader_ok(r) && has_dot && (flags & ~(RECORD_LAPSED | RECORD_GONE)) == RECORD_IS_ONE &&
+    return reader_ok(r) && has_dot && (flags & ~RECORD_CHOICES) == RECORD_IS_ONE &&
            term <= UINT32_MAX && (record.stamp | record.seen) < SOFT_NUMBER_LIMIT;
 }

@@ -88,7 +88,27 @@ void soft_flush(struct soft *soft)
 static bool follows_forgotten(const struct soft_peer *peer, const struct soft_record *record,
                               const struct soft_entry *old)
 {
+    if (record->stamp < old->record.stamp) {
+        return soft_vector_has(&peer->vector, old->record.origin);
+    }
     return record->stamp == 0 && soft_vector_has(&peer->vector, old->record.dot);
+}
+
+/* The other way round: this node has heard of its value, and has nothing as great. Its keeper has
+ * not heard of the removal, or has started with an older file; an audit will tell it. */
+static bool is_forgotten(const struct soft *soft, const struct soft_record *record,
+                         const struct soft_entry *old)
+{
+    return (old == NULL || old->record.stamp < record->stamp) &&
+           soft_vector_has(&soft->vector, record->origin);
+}
+
+/* Rule 5. */
+static bool is_kept_in_vain(const struct soft *soft, const struct soft_record *record,
+                            const struct soft_entry *old)
+{
+    return old != NULL && old->record.gone && old->record.stamp == record->stamp &&
+           record->lapsed && !record->gone && soft->env.due(soft->env.self, record) == 0;
 }
 
 /* False: there is no room for it. */
@@ -100,12 +120,20 @@ static bool merge_record(struct soft *soft, const struct soft_peer *peer,
         return true;
     }
     struct soft_entry *old = soft_find(soft, record->key);
+    if (is_forgotten(soft, record, old)) {
+        return true;
+    }
     if (old != NULL && !soft_record_beats(record, &old->record) &&
         (soft_dot_eq(record->dot, old->record.dot) || !follows_forgotten(peer, record, old))) {
         return true;
     }
     clk_ns alive = old != NULL ? soft_alive_until(soft, old, record->lease_ms) : 0;
     struct soft_record stays = *record;
+    if (is_kept_in_vain(soft, record, old)) {
+        stays.gone = true;
+        soft_write_kept(soft, old, stays, CLK_NEVER);
+        return true;
+    }
     stays.gone = record->gone && !(alive != 0 && record->lapsed);
     if (!soft_has_room(soft, old, &stays, 2)) {
         soft->counts.refused++;

@@ -101,6 +101,14 @@ static void raise_line_floor(struct soft_line *line, uint64_t floor)
     memmove(line->spans, line->spans + below, line->count * sizeof(line->spans[0]));
 }
 
+bool soft_vector_seal(struct soft_vector *vector, uint32_t owner, uint64_t incarnation)
+{
+    struct soft_line *line = line_to_change(vector, owner);
+    const bool grows = line->floor < incarnation - 1;
+    raise_line_floor(line, incarnation - 1);
+    return grows;
+}
+
 bool soft_vector_raise(struct soft_vector *vector, struct soft_dot dot)
 {
     if (soft_vector_has(vector, dot)) {

@@ -58,6 +58,8 @@ bool soft_vector_covers(const struct soft_vector *vector, const struct soft_vect
 /* It covers the dot from now on, and those of its incarnation before it. True: that incarnation is
  * new to it. */
 bool soft_vector_raise(struct soft_vector *vector, struct soft_dot dot);
+/* It covers all earlier incarnations of the owner from now on. True: it did not. */
+bool soft_vector_seal(struct soft_vector *vector, uint32_t owner, uint64_t incarnation);
 /* True: an incarnation is new to it. */
 bool soft_vector_join(struct soft_vector *vector, const struct soft_vector *other);
 

@@ -14,8 +14,7 @@ static void check_return(const struct host *host, const struct soft_record *is)
 {
     const struct world *world = host->world;
     const struct soft_dot removal = world->versions[value_version(is->value)].removed_by;
-    if (removal.counter != 0 && !world->may_resurrect && !host->is_loading &&
-        soft_covers(host->soft, removal)) {
+    if (removal.counter != 0 && !host->is_loading && soft_covers(host->soft, removal)) {
         world_fail(world, "version %u comes back on n%u, which has heard of its removal",
                    value_version(is->value), host->id);
     }
@@ -58,6 +57,9 @@ uint64_t check_due(void *self, const struct soft_record *record)
     const struct host *host = self;
     const struct world *world = host->world;
     const struct view *view = &host->views[key_number(record->key)];
+    if (record->lapsed && view->version == 0) {
+        return 0; /* it is retired here */
+    }
     if (record->lease_ms == 0 || record->dot.owner != host->id) {
         world_fail(world, "n%u ends a lease that is not its own", host->id);
     }

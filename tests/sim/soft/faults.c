@@ -150,8 +150,6 @@ static void crash_host(struct world *world, struct host *host, enum fault fault)
     } else if (fault == FAULT_CRASH_LOOP) {
         host->crashes_left = 2 * SOFT_INCARNATIONS;
     }
-    /* What it has lost, the others may have forgotten; and it may be alone with what it has. */
-    world->may_resurrect |= fault == FAULT_DAMAGE || fault == FAULT_OLD_FILE;
     bool is_quick = fault == FAULT_CRASH_LOOP || rnd_below(&world->rnd, 2) == 0;
     world_plan(world, &host->life, world_ms_between(world, 10, is_quick ? 500 : 20000));
 }
@@ -242,7 +240,6 @@ void faults_draw(struct world *world)
     world->records_max = profile->records_max;
     world->value_bytes_max = profile->value_bytes_max;
     world->has_long_calms = profile->has_long_calms;
-    world->may_resurrect = profile->records_max != 0;
     world->grant_ms = rnd_below(&world->rnd, 2) * GRANT_MS;
     world->next_fault.run = next_fault;
     for (uint32_t id = 1; id <= HOSTS; id++) {
@@ -295,8 +292,11 @@ void faults_old_file(struct world *world)
     struct host *host = some_host(world, true);
     world_trace(world, "FAULT older file, alone (n%u)", host->id);
     world->coverage->faults[FAULT_OLD_FILE]++;
-    world->calm_since = world->now;
+    world->calm_since = CLK_NEVER;
     host_crash(host);
     copy_file(&host->file, &host->old_file);
+    for (uint32_t id = 1; id <= HOSTS; id++) {
+        world->links[id][host->id].is_cut = world->links[host->id][id].is_cut = true;
+    }
     host_start(host);
 }

@@ -388,6 +388,9 @@ uint64_t sim_run(uint64_t seed, size_t profile, int verbose, struct sim_coverage
         if (world->has_long_calms) {
             world_run_for(world, world_ms_between(world, 40000, 120000));
             faults_old_file(world);
+            world_run_for(world, rnd_below(&world->rnd, 2) * world_ms_between(world, 0, 15000));
+            faults_heal(world);
+            await_equal_maps(world);
             world_run_for(world, CLK_S(6));
         }
     }

@@ -172,7 +172,6 @@ struct world {
     bool clients_rest;   /* they only renew */
     clk_ns parted_since; /* links are sound or cut both ways, as they were then; or CLK_NEVER */
     clk_ns calm_since;   /* CLK_NEVER: a storm */
-    bool may_resurrect;  /* a removal was forgotten that a node had not kept */
 };
 
 /* world.c */
@@ -196,7 +195,7 @@ void faults_draw(struct world *world);
 void faults_begin(struct world *world);
 /* The network is whole, and all members run. */
 void faults_heal(struct world *world);
-/* One node starts with a file of long ago, and nothing else is wrong. */
+/* One node starts with a file of long ago, cut off, and nothing else is wrong. */
 void faults_old_file(struct world *world);
 
 /* clients.c */

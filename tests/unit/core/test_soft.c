@@ -417,6 +417,25 @@ static void the_side_that_hears_an_instance_beats_the_side_that_retired_it(void 
     assert_int_equal(net.hosts[1].lapses_shown, 0);
 }
 
+static void what_one_side_has_retired_the_other_does_not_keep_for_it(void **state)
+{
+    (void)state;
+    begin(3);
+    put(1, "a", "1", LEASE_MS);
+    run(10);
+    cut_off(1);
+    net.grant_ms = 30000;
+    run(LEASE_MS + 100);
+    net.grant_ms = 0;
+    run(3000);
+    assert_true(get(1, "a")->lapsed && get(2, "a") == NULL);
+    const uint32_t changes = net.hosts[2].changes;
+    heal();
+    run(600);
+    assert_true(all_have("a", NULL));
+    assert_int_equal(net.hosts[2].changes, changes);
+}
+
 static void a_renewal_that_was_lost_on_its_way_still_counts(void **state)
 {
     (void)state;
@@ -516,6 +535,52 @@ static void an_old_file_brings_no_forgotten_record_back(void **state)
     assert_int_equal(counts_at(3).dropped, 1);
 }
 
+/* Node 3 starts with its file, is alone until it has made "a" its own, then hears the others. */
+static void assert_that_a_stays_away(void)
+{
+    run(62000);
+    assert_int_equal(counts_at(1).removals, 0);
+    crash(3);
+    cut_off(3);
+    start(3);
+    run(3000);
+    renew(3, "a");
+    const uint32_t changes = net.hosts[1].changes;
+    heal();
+    run(3000);
+    assert_true(all_have("a", NULL));
+    assert_int_equal(net.hosts[1].changes, changes);
+}
+
+static void nor_does_one_that_is_alone_with_it(void **state)
+{
+    (void)state;
+    begin(3);
+    put(1, "a", "1", LEASE_MS);
+    run(10);
+    save(3);
+    take_away(1, "a");
+    assert_that_a_stays_away();
+}
+
+static void nor_one_that_was_written_after_a_gap_that_nobody_can_close(void **state)
+{
+    (void)state;
+    begin(3);
+    cut_off(1);
+    put(1, "lost", "1", 0);
+    run(1);
+    heal();
+    put(1, "a", "1", LEASE_MS);
+    run(1);
+    crash(1);
+    start(1);
+    run(5000);
+    save(3);
+    take_away(2, "a");
+    assert_that_a_stays_away();
+}
+
 static void a_keepers_write_beats_a_removal_that_only_others_remember(void **state)
 {
     (void)state;
@@ -590,6 +655,7 @@ static void a_large_map_comes_in_pages_and_from_one_node_only(void **state)
         count++;
     }
     assert_int_equal(count, 3000);
+    assert_int_equal(cursor, soft_end(at(5)));
 }
 
 static void a_busy_node_pulls_afterwards_what_it_has_passed_over(void **state)
@@ -699,12 +765,15 @@ int main(void)
         CASE(a_lease_ends_when_it_says_and_renewals_write_nothing),
         CASE(the_next_living_member_takes_over_with_a_full_lease),
         CASE(the_side_that_hears_an_instance_beats_the_side_that_retired_it),
+        CASE(what_one_side_has_retired_the_other_does_not_keep_for_it),
         CASE(a_renewal_that_was_lost_on_its_way_still_counts),
         CASE(what_a_keeper_retires_no_renewal_brings_back),
         CASE(a_pause_ends_no_lease_and_kills_nobody),
         CASE(nothing_is_taken_over_from_the_far_end_of_a_chain),
         CASE(a_removal_is_remembered_while_a_member_is_away),
         CASE(an_old_file_brings_no_forgotten_record_back),
+        CASE(nor_does_one_that_is_alone_with_it),
+        CASE(nor_one_that_was_written_after_a_gap_that_nobody_can_close),
         CASE(a_keepers_write_beats_a_removal_that_only_others_remember),
         CASE(a_write_after_a_gap_spreads_although_its_owner_has_died),
         CASE(a_node_without_its_file_and_with_a_slow_clock_is_heard),
