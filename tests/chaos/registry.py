@@ -27,7 +27,6 @@ INSTANCES, APPS = 2000, 40
 LEASE_S, BEAT_S = 6, 2.0
 AGREE_S = 5.0
 TAKE_OVER_S = 3.0  # until a dead node's leases begin anew
-KEPT_S = 30.0  # of self-preservation: on a side that hears few of a service
 EUREKA = 8761
 BATCH, PATIENCE_S, READ_PAUSE_S = 100, 1.0, 0.15  # the last for each node that there is
 FAULT_S = (1.0, 2.0 * LEASE_S)
@@ -80,6 +79,7 @@ class Instance:
         self.node, self.due = node, due  # whom it talks to, and when next
         self.known, self.leaves = False, False
         self.in_doubt = False  # a registration had no answer: a node that was paused may still take it
+        self.posted = 0.0  # until when its last registration was under way
         self.heard = self.heard_by = self.steady = None  # its last answer, from whom; since when it has had one in time
 
     def request(self):
@@ -148,6 +148,9 @@ class World:
                 now = time.monotonic()
                 due = [one for one in self.live.values() if one.node is node and one.due <= now and is_mine(one)]
                 batch = [(one, one.leaves, one.request()) for one in sorted(due, key=lambda one: one.due)[:BATCH]]
+                posting = [one for one, _, request in batch if request.startswith(b"POST")]
+                for instance in posting:
+                    instance.posted = float("inf")
             try:
                 for place in range(min(width, len(batch))):
                     if place not in connections:
@@ -160,9 +163,11 @@ class World:
                         self.answered(node, instance, leaves, status, now)
             except OSError:
                 connections = {}
-                for instance, _, request in batch:
-                    instance.in_doubt |= request.startswith(b"POST")
+                for instance in posting:
+                    instance.in_doubt = True
                 self.turn_away(node)
+            for instance in posting:
+                instance.posted = time.monotonic()
             self.stopping.wait(0.15 if len(due) <= BATCH else 0)
 
     def turn_away(self, node):
@@ -215,7 +220,6 @@ class World:
                 self.judge_missing(node, shown, app, missing, began, side & self.side_of(node))
                 for name in shown & self.dead.keys() if app is None else ():
                     late_s = began - max(self.dead[name], calm_since + AGREE_S + TAKE_OVER_S) - LEASE_S
-                    late_s -= KEPT_S if name in node.kept else 0
                     rig.check(late_s < PATIENCE_S, f"node {node.number} lists {name.decode()} {late_s:.1f} s after its lease")
 
     def judge_missing(self, node, shown, app, missing, began, side):
@@ -233,16 +237,17 @@ class World:
 
     def agree(self):
         """All list the same, and all that beat are among it: returns those. Leases end meanwhile, so the first node is asked before the
-        others and after them. Those that a busy machine has kept from beating come and go, and are not compared."""
+        others and after them. Only one that registers meanwhile can have gone and come between the two."""
         began = time.monotonic()
         with self.lock:
-            living = set(self.live)
+            living = list(self.live.values())
             beating = [(one.id, one.heard) for one in self.live.values() if one.heard is not None and not one.leaves]
         lists = [node.instances() for node in self.nodes + self.nodes[:1]]
         owed = {name for name, heard in beating if time.monotonic() - heard < LEASE_S}
         if None not in lists:
-            least, most = lists[0] & lists[-1], lists[0] | lists[-1] | living
-            if all((least - living) | owed <= one <= most for one in lists):
+            coming = {one.id for one in living if one.posted > began}
+            least, most = lists[0] & lists[-1], lists[0] | lists[-1] | coming
+            if all((least - coming) | owed <= one <= most for one in lists):
                 return least
         self.differed = (began, " ".join("-" if one is None else f"{len(one)} ({len(owed - one)})" for one in lists))
         return None
@@ -361,7 +366,7 @@ def harm(cluster, world, history, args):
 
     def is_over():
         listed, digests = world.agree() or set(), {node.wait_status()["soft"]["digest"] for node in cluster.nodes}
-        return world.failures or world.live.keys() <= listed <= world.live.keys() | cluster.nodes[0].kept and len(digests) == 1
+        return world.failures or world.live.keys() == listed and len(digests) == 1
 
     rig.wait_until("all nodes list those that live and no others, and have the same soft map", is_over, pause_s=0.5)
     rig.check(not world.failures, "; ".join(world.failures))

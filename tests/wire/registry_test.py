@@ -360,6 +360,8 @@ def half_of_a_service_is_kept_when_all_fall_silent():
     name = consul(two, "GET", "catalog/service/silent").json()[0]["ServiceID"]
     equal(two.door.beat("SILENT", name).status, 200)
     wait_until("a heartbeat takes the mark away", lambda: "UP" in outputs(one, "silent"))
+    one.door.register_all([eureka_rig.instance("silent", f"s{port}", port) for port in range(7010, 7015)])
+    wait_until("half are there again, and none is kept", lambda: by_consul(two, "silent") == list(range(7010, 7015)), 15)
 
 
 # ---- a cut ---------------------------------------------------------------------------------------------------------------

@@ -7,7 +7,8 @@
  *
  * Self-preservation: when many fall silent together, the fault is more likely between them and the
  * registry. So one is kept when fewer than half of its service would remain, counting those that
- * have lapsed within the last lease; never one that is known to be dead.
+ * have lapsed within the last lease; never one that is known to be dead. When half are there again,
+ * after a partition for one, that reason is gone, and so are those that were kept.
  *
  * Heartbeat: node u32 | life u64 | lease u64 | id */
 #include "check/check.h"
@@ -33,6 +34,8 @@ struct flock {
     clk_ns until;
     uint32_t others; /* instances of other protocols that pass, as counted a moment ago */
     clk_ns others_until;
+    uint64_t size; /* of the service, when this node kept one of it lately; else 0 */
+    clk_ns kept_until;
 };
 
 /* ---- counting -------------------------------------------------------------------------------- */
@@ -70,6 +73,7 @@ void discovery_lease_changed(struct discovery *d, const struct catalog_about *ab
     struct flock *flock = flock_of(d, about->node);
     if (is_running(about, is)) {
         flock->running++;
+        flock->lapsed -= flock->lapsed > 0 ? 1 : 0; /* one of them is back, or replaced */
         return;
     }
     flock->running--;
@@ -88,7 +92,7 @@ static void forget_flocks(struct discovery *d, bool all)
     while (next != NULL) {
         struct flock *flock = CONTAINER_OF(next, struct flock, by_node);
         next = map_next(&d->flocks, next);
-        if (all || (flock->running == 0 && flock->until <= loop_now(d->loop))) {
+        if (all || (flock->running == 0 && flock->size == 0 && flock->until <= loop_now(d->loop))) {
             map_remove(&d->flocks, &flock->by_node);
             mem_free(flock);
         }
@@ -161,7 +165,13 @@ static bool is_kept(struct discovery *d, const struct catalog_about *about)
         node_peek(d->edge, CATALOG_GROUP, hold_hearing, &hearing) != ERR_OK) {
         return false;
     }
-    return !hearing.is_dead && remain + flock->others < lapsed + 1;
+    if (hearing.is_dead || remain + flock->others >= lapsed + 1) {
+        return false;
+    }
+    const uint64_t size = remain + flock->others + lapsed + 1;
+    flock->size = size > flock->size ? size : flock->size;
+    flock->kept_until = hearing.now + CLK_MS(KEPT_MS);
+    return true;
 }
 
 /* ---- the end of a lease ---------------------------------------------------------------------- */
@@ -204,13 +214,24 @@ static void end_leases(struct loop_call *call)
         if (record == NULL || !record->lapsed || !catalog_key_parse(ended.key, &removal.about)) {
             continue; /* a heartbeat has come */
         }
-        if (node_peek(d->edge, CATALOG_GROUP, propose_removal, &removal) == ERR_NOT_FOUND) {
+        if (removal.about.kind == CATALOG_RECORD_INSTANCE ||
+            node_peek(d->edge, CATALOG_GROUP, propose_removal, &removal) == ERR_NOT_FOUND) {
             soft_retire(map, gossip_now(d->gossip), ended.key);
         } else if (soft_amend(map, gossip_now(d->gossip), &ended) != ERR_OK) {
             break; /* no room: they are due again */
         }
     }
     buf_done(&d->ended);
+}
+
+static enum err end_soon(struct discovery *d, struct bytes key)
+{
+    size_t before = d->ended.len;
+    struct writer w = writer_of(&d->ended);
+    write_blob(&w, key);
+    d->ended.len = w.err == ERR_OK ? d->ended.len : before;
+    loop_defer(d->loop, &d->end_them, end_leases);
+    return w.err;
 }
 
 uint64_t discovery_lease_due(struct discovery *d, const struct catalog_about *about,
@@ -222,12 +243,56 @@ uint64_t discovery_lease_due(struct discovery *d, const struct catalog_about *ab
     if (about->kind == CATALOG_RECORD_INSTANCE) {
         return 0;
     }
-    size_t before = d->ended.len;
-    struct writer w = writer_of(&d->ended);
-    write_blob(&w, record->key);
-    d->ended.len = w.err == ERR_OK ? d->ended.len : before;
-    loop_defer(d->loop, &d->end_them, end_leases);
+    enum err err = end_soon(d, record->key);
+    (void)err; /* it is due again */
     return REMOVE_AGAIN_MS;
+}
+
+struct release {
+    struct discovery *discovery;
+    struct table_txn *txn;
+    uint32_t node;
+};
+
+static enum err release_instance(void *context, const struct registry_instance *instance,
+                                 enum registry_status status)
+{
+    (void)status;
+    uint8_t key[CATALOG_KEY_MAX];
+    const struct release *release = context;
+    struct catalog_where where;
+    enum err err = catalog_where_get(release->txn, instance->node, instance->id, &where);
+    if (err != ERR_OK || where.lease != CATALOG_LEASE_KEPT) {
+        return err;
+    }
+    const struct catalog_about about = {
+        .kind = where.source == CATALOG_SOFT ? CATALOG_RECORD_INSTANCE : CATALOG_RECORD_LEASE,
+        .node = instance->node,
+        .life = instance->create_index,
+        .id = instance->id};
+    return end_soon(release->discovery, catalog_key(&about, key));
+}
+
+static enum err release_flock(void *context, struct table_txn *txn)
+{
+    struct release *release = context;
+    release->txn = txn;
+    return registry_node_instances(txn, release->node, release_instance, release);
+}
+
+/* Those of other protocols count as they did when the last one was kept. */
+static void judge_flocks_again(struct discovery *d)
+{
+    for (struct map_node *node = map_next(&d->flocks, NULL); node != NULL;
+         node = map_next(&d->flocks, node)) {
+        struct flock *flock = CONTAINER_OF(node, struct flock, by_node);
+        struct release release = {.discovery = d, .node = flock->node};
+        flock->size = flock->kept_until > loop_now(d->loop) ? flock->size : 0;
+        if (flock->size != 0 && 2 * ((uint64_t)flock->running + flock->others) >= flock->size) {
+            enum err err = node_peek(d->edge, CATALOG_GROUP, release_flock, &release);
+            (void)err; /* the rest in a second */
+        }
+    }
 }
 
 /* ---- heartbeats ------------------------------------------------------------------------------ */
@@ -290,6 +355,7 @@ void discovery_leases_open(struct discovery *d)
 
 void discovery_leases_tick(struct discovery *d)
 {
+    judge_flocks_again(d);
     forget_flocks(d, false);
 }
 

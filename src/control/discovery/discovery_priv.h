@@ -35,7 +35,7 @@ struct discovery {
     uint32_t proposal_count;
 
     struct map flocks; /* struct flock of discovery_lease.c */
-    struct buf ended;  /* key blobs of leases whose CP instances shall go */
+    struct buf ended;  /* key blobs of lapsed leases whose instances shall go */
     struct loop_call end_them;
     struct map calm; /* struct calm of discovery_calm.c */
 
@@ -49,6 +49,9 @@ struct discovery {
     clk_ns settled_at;      /* from then on a record without its instance is one too many */
     struct table_mark mark; /* of the round under way */
     uint64_t cursor;        /* likewise, in the soft map; its instances are done when it is not 0 */
+    uint64_t aged;          /* a cursor: the records up to it have had their grace */
+    uint64_t ageing;        /* the next such one, */
+    clk_ns ageing_at;       /* from then on */
     uint64_t modes_index;   /* of the log, when a mode changed last; 0: not known */
     struct loop_timer hold; /* set while instances wait for the word of all members */
     bool has_said_hold;

@@ -26,11 +26,11 @@
 #define STEP_EVERY  CLK_MS(5)
 /* After a start or a cut, records come in any order, and before the catalog has them. */
 #define RECORDS_SETTLING CLK_S(10)
+/* A record may come before the registration that it is about: it has at least so long. */
+#define RECORD_GRACE CLK_S(30)
 
 enum {
-    STEP_RECORDS = 256,
-    /* A record may come before the registration that it is about. */
-    RECORD_GRACE_MS = 60000
+    STEP_RECORDS = 256
 };
 
 #define MOVER BYTES_LITERAL("system:mode")
@@ -63,6 +63,11 @@ static uint64_t applied_index(const struct discovery *d)
 void discovery_tend_tick(struct discovery *d)
 {
     soft_mark(gossip_map(d->gossip), applied_index(d));
+    if (loop_now(d->loop) >= d->ageing_at) {
+        d->ageing_at = loop_now(d->loop) + RECORD_GRACE;
+        d->aged = d->ageing;
+        d->ageing = soft_end(gossip_map(d->gossip));
+    }
 }
 
 static bool all_know_the_modes(const struct discovery *d)
@@ -271,11 +276,10 @@ static enum err tend_records(void *context, struct table_txn *txn)
         uint8_t key[CATALOG_KEY_MAX];
         struct catalog_about about;
         const struct soft_record *record = soft_next(map, &d->cursor);
-        if (record == NULL) {
+        if (record == NULL || d->cursor > d->aged) {
             return ERR_OK;
         }
-        if (record->stamp + RECORD_GRACE_MS < loop_wall_ms(d->loop) &&
-            catalog_key_parse(record->key, &about) && about.kind != CATALOG_RECORD_INSTANCE &&
+        if (catalog_key_parse(record->key, &about) && about.kind != CATALOG_RECORD_INSTANCE &&
             discovery_find_subject(&about, txn) == ERR_NOT_FOUND) {
             soft_retire(map, gossip_now(d->gossip), catalog_key(&about, key));
         }
