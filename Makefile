@@ -9,7 +9,7 @@ DESTDIR ?=
 PREFIX ?= /usr/local
 MESON_BUILD = build/build.ninja
 
-.PHONY: all run test bench bench-raft bench-zookeeper bench-registry bench-failover bench-restart bench-restore bench-waiting bench-removals bench-groups witness sim sim-mutants explore \
+.PHONY: all run test bench bench-raft bench-zookeeper bench-registry bench-dns witness-dns bench-failover bench-restart bench-restore bench-waiting bench-removals bench-groups witness sim sim-mutants explore \
 	explore-mutants chaos chaos-gateway chaos-zookeeper chaos-registry chaos-mutants install clean format pages gates check-fresh help
 
 all: $(MESON_BUILD)
@@ -35,6 +35,8 @@ help:
 	@echo 'make bench-raft   writes and reads on three nodes, beside ZooKeeper, etcd and libraft (about 15 minutes)'
 	@echo 'make bench-zookeeper   the ZooKeeper port beside ZooKeeper: writes, reads, watches, sessions, memory'
 	@echo 'make bench-registry   the Eureka port with 10,000 instances: heartbeats, lists, deltas; how soon all protocols show one'
+	@echo 'make bench-dns   DNS answers per CPU second, beside Consul'
+	@echo 'make witness-dns   dig beside Consul, and systemd-resolved'
 	@echo 'make bench-failover   time to the next write after a fault of the leader, beside etcd and ZooKeeper'
 	@echo 'make bench-restart   a node with 256 MB starts after a clean stop and after kill -9'
 	@echo 'make bench-restore   256 MB are restored into three running nodes'
@@ -109,6 +111,22 @@ bench-registry: $(MESON_BUILD)
 	ninja -C build flotilla
 	bench/registry
 	python3 bench/catalog.py
+
+# Debian has no Consul.
+DNS_CONSUL ?= build/dns/bin/consul
+build/dns/bin/consul:
+	micromamba create -y -q -p build/dns -c conda-forge consul
+
+bench-dns: $(MESON_BUILD) $(DNS_CONSUL)
+	ninja -C build flotilla bench/dns_load
+	bench/dns --consul $(DNS_CONSUL)
+
+# systemd-resolved is only unpacked: installed it would become this machine's resolver.
+witness-dns: $(MESON_BUILD) $(DNS_CONSUL)
+	tools/bootstrap --witness
+	ninja -C build flotilla
+	mkdir -p build/resolved && cd build/resolved && apt-get download systemd-resolved libsystemd-shared && for one in *.deb; do dpkg -x $$one .; done
+	CONSUL=$(DNS_CONSUL) RESOLVED=build/resolved python3 tests/witness/dns_witness.py build/flotilla
 
 bench-zookeeper: $(MESON_BUILD)
 	tools/bootstrap --bench

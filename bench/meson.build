@@ -15,6 +15,11 @@ executable('gateway_standalone', 'gateway_standalone.c', '../tests/lib/traffic_t
 nghttp2_dep = dependency('libnghttp2', required: false)
 executable('load', 'load.c', 'load_http.c', 'load_zookeeper.c', nghttp2_dep.found() ? 'load_etcd.c' : 'load_no_etcd.c',
   dependencies: [io_dep, nghttp2_dep])
+executable('dns_load', 'dns_load.c', dependencies: [io_dep])
+ldns_dep = dependency('ldns', required: false, include_type: 'system')
+if ldns_dep.found()
+  executable('dns_codec', 'dns_codec.c', dependencies: [proto_dep, ldns_dep])
+endif
 executable('sync_probe', 'sync_probe.c')
 executable('responder', 'responder.c')
 # By pkg-config, because Meson remembers for ever that a header was missing.

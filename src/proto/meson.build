@@ -2,6 +2,7 @@
 proto_sources = []
 proto_deps = [base_dep]
 foreach module : [
+  'dnsmsg',
   'http1',
   'jute',
 ]

@@ -6,6 +6,7 @@ foreach module : [
   'web',
   'api',
   'consul',
+  'dns',
   'eureka',
   'gateway',
   'zookeeper',

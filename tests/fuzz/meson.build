@@ -2,6 +2,7 @@
 # its name, what it links, its SEEDS, and WORDS if they are another's.
 fuzz_targets = [
   ['http1', [proto_dep], 'http1'],
+  ['dnsmsg', [proto_dep], 'dnsmsg'],
   ['jute', [proto_dep], 'jute'],
   ['proxy', [io_dep], 'proxy'],
   ['command', [core_dep], 'command'],

@@ -92,6 +92,28 @@ static const struct flag FLAGS[] = {
      offsetof(struct config, eureka_tls)},
     {"eureka-peers", FLAG_LIST, "URL,...", "Eureka servers that are told what this node's clients of"
      " Eureka do (default: none)", offsetof(struct config, eureka_peers)},
+    {"dns", FLAG_TEXT, "HOST:PORT", "DNS, by UDP and TCP, or off (default 127.0.0.1:8600)",
+     offsetof(struct config, dns.addr)},
+    {"dns-domain", FLAG_LIST, "NAME,...", "services are NAME.service.DOMAIN (default consul)",
+     offsetof(struct config, dns.domains)},
+    {"dns-recursors", FLAG_LIST, "ADDR[:PORT],...", "name servers that are asked for all other names"
+     " (default: those are refused)", offsetof(struct config, dns.recursors)},
+    {"dns-clients", FLAG_LIST, "ADDR[/BITS],...", "whose datagrams are answered at any size and rate, as"
+     " this machine's are (default: nobody else's)", offsetof(struct config, dns.clients)},
+    {"dns-token-file", FLAG_TEXT, "FILE", "DNS shows what the token with this secret may read (default:"
+     " the anonymous one)", offsetof(struct config, dns.token_file)},
+    {"dns-service-ttl", FLAG_PAIRS, "NAME=TIME,...", "how long answers may be kept, as web=5s,db*=1m,*=1s"
+     " (default 0)", offsetof(struct config, dns.service_ttls)},
+    {"dns-node-ttl", FLAG_SECONDS, "SECONDS", "the same of nodes (default 0)",
+     offsetof(struct config, dns.node_ttl)},
+    {"dns-only-passing", FLAG_SWITCH, NULL, "DNS leaves out instances with a warning, too",
+     offsetof(struct config, dns.only_passing)},
+    {"dns-addresses", FLAG_NUMBER, "N", "addresses of a service in one answer, 0 for all (default 0)",
+     offsetof(struct config, dns.addresses)},
+    {"dns-udp-answers", FLAG_NUMBER, "N", "records of a service in a datagram without EDNS (default 3)",
+     offsetof(struct config, dns.udp_answers)},
+    {"dns-silent-cut", FLAG_SWITCH, NULL, "a datagram that has not all instances does not send its"
+     " client to TCP", offsetof(struct config, dns.silent_cut)},
     {"tls-certificate", FLAG_TEXT, "FILE", "PEM: what clients that speak TLS are shown",
      offsetof(struct config, tls_certificate)},
     {"tls-key", FLAG_TEXT, "FILE", "PEM: the key of this certificate",
@@ -153,6 +175,7 @@ void config_init(struct config *config)
                               .http = "127.0.0.1:8500",
                               .zookeeper_clients = 60,
                               .zookeeper_tick = 2000,
+                              .dns = {.domains = "consul", .udp_answers = DNS_UDP_ANSWERS_DEFAULT},
                               .loop = "auto",
                               .election_priority = RAFT_RELUCTANCE_MAX,
                               .read_lease = "off",
@@ -220,9 +243,7 @@ static enum err plan_door(const struct config *config, const char *flag, const c
                         flag, text, net_addr_port(ret_addr));
 }
 
-/* Where programs use the API. With the cluster's secret it may be anywhere: until there are tokens,
- * whoever calls from elsewhere must prove that they have it. */
-static enum err plan_api(const struct config *config, const char *flag, const char *text,
+enum err config_plan_api(const struct config *config, const char *flag, const char *text,
                          struct net_addr *ret_addr, struct err_note *note)
 {
     return config->secret_file != NULL ? plan_address(flag, text, ret_addr, note)
@@ -238,8 +259,7 @@ bool config_may_advertise(const char *host, const struct net_addr *peer)
     return !net_addr_is_any(&addr) && (net_addr_is_loopback(peer) || !net_addr_is_loopback(&addr));
 }
 
-/* Where other nodes connect; they must be able to dial what is written here. */
-static enum err plan_node_address(const struct config *config, const char *flag, const char *text,
+enum err config_plan_node_address(const struct config *config, const char *flag, const char *text,
                                   struct net_addr *ret_addr, struct err_note *note)
 {
     enum err err = plan_address(flag, text, ret_addr, note);
@@ -270,144 +290,15 @@ static enum err plan_listen(const struct config *config, struct net_addr *ret_ad
     char own[NODE_ADDR_MAX + 8];
     int len = snprintf(own, sizeof(own), "%llu=", (unsigned long long)config->id);
     if (config->peer_listen != NULL) {
-        return plan_node_address(config, "peer-listen", config->peer_listen, ret_addr, note);
+        return config_plan_node_address(config, "peer-listen", config->peer_listen, ret_addr, note);
     }
     for (struct bytes one; text_next_item(&rest, &one);) {
         if (bytes_has_prefix(one, bytes_of(own, (size_t)len)) &&
             bytes_to_cstr(bytes_from(one, (size_t)len), own, sizeof(own)) == ERR_OK) {
-            return plan_node_address(config, "peers", own, ret_addr, note);
+            return config_plan_node_address(config, "peers", own, ret_addr, note);
         }
     }
-    return plan_node_address(config, "peer-listen", PEER_LISTEN_DEFAULT, ret_addr, note);
-}
-
-static enum err plan_one_peer(const struct config *config, struct bytes text, struct node_cfg *cfg,
-                              struct err_note *note)
-{
-    size_t equals = bytes_find(text, '=');
-    uint64_t id = 0;
-    char peer[NODE_ADDR_MAX];
-    if (equals == text.len || text_parse_u64(bytes_of(text.data, equals), &id) != ERR_OK ||
-        id == 0 || id > NODE_ID_MAX ||
-        bytes_to_cstr(bytes_from(text, equals + 1), peer, sizeof(peer)) != ERR_OK) {
-        return err_note_set(note, ERR_BAD_INPUT, "--peers: \"%.*s\" is not like 1=127.0.0.1:8300",
-                            BYTES_PRINT(text));
-    }
-    struct net_addr addr;
-    enum err err = plan_node_address(config, "peers", peer, &addr, note);
-    if (err != ERR_OK) {
-        return err;
-    }
-    (void)net_addr_format(&addr, peer);
-    if (cfg->peer_count == NODE_PEERS_MAX) {
-        return err_note_set(note, ERR_BAD_INPUT, "--peers: a cluster begins with 1, 3 or 5 nodes");
-    }
-    for (uint32_t i = 0; i < cfg->peer_count; i++) {
-        if (cfg->peers[i].id == id || strcmp(cfg->peers[i].peer_addr, peer) == 0) {
-            return err_note_set(note, ERR_BAD_INPUT,
-                                "--peers: node %u or address %s is there twice", (unsigned)id,
-                                peer);
-        }
-    }
-    struct node_peer_cfg *to = &cfg->peers[cfg->peer_count++];
-    to->id = (raft_node_id)id;
-    memcpy(to->peer_addr, peer, sizeof(to->peer_addr));
-    return ERR_OK;
-}
-
-/* Whose address in --peers is this node's own. */
-static enum err plan_own_id(struct node_cfg *cfg, struct err_note *note)
-{
-    for (uint32_t i = 0; i < cfg->peer_count; i++) {
-        if (strcmp(cfg->peers[i].peer_addr, cfg->peer_addr) == 0) {
-            cfg->id = cfg->peers[i].id;
-            return ERR_OK;
-        }
-    }
-    return err_note_set(note, ERR_BAD_INPUT,
-                        "--peers does not name this node (--peer-listen %s): give --id too, or "
-                        "another address",
-                        cfg->peer_addr);
-}
-
-static enum err plan_own_peer(const struct node_cfg *cfg, struct err_note *note)
-{
-    for (uint32_t i = 0; i < cfg->peer_count; i++) {
-        if (cfg->peers[i].id != cfg->id) {
-            continue;
-        }
-        if (strcmp(cfg->peers[i].peer_addr, cfg->peer_addr) == 0) {
-            return ERR_OK;
-        }
-        return err_note_set(note, ERR_BAD_INPUT,
-                            "--peers says that node %u is at %s, --peer-listen %s", cfg->id,
-                            cfg->peers[i].peer_addr, cfg->peer_addr);
-    }
-    return err_note_set(note, ERR_BAD_INPUT, "--peers does not name this node (--id %u)", cfg->id);
-}
-
-static enum err plan_joins(const struct config *config, struct node_cfg *cfg, struct err_note *note)
-{
-    if (config->peers != NULL) {
-        return err_note_set(note, ERR_BAD_INPUT,
-                            "--peers names the first members of a new cluster, --join members of a "
-                            "running one: give one of the two");
-    }
-    cfg->worker = config->worker;
-    struct bytes rest = bytes_of_str(config->join);
-    for (struct bytes one; text_next_item(&rest, &one);) {
-        char text[NODE_ADDR_MAX];
-        struct net_addr addr;
-        if (bytes_to_cstr(one, text, sizeof(text)) != ERR_OK) {
-            return err_note_set(note, ERR_BAD_INPUT, "--join: an address is too long");
-        }
-        enum err err = plan_node_address(config, "join", text, &addr, note);
-        if (err != ERR_OK) {
-            return err;
-        }
-        if (cfg->join_count == NODE_JOINS_MAX) {
-            return err_note_set(note, ERR_BAD_INPUT, "--join: at most %d members", NODE_JOINS_MAX);
-        }
-        if (strcmp(text, cfg->peer_addr) == 0) {
-            return err_note_set(note, ERR_BAD_INPUT,
-                                "--join: %s is where this node itself listens for the others: give "
-                                "it another address with --peer-listen",
-                                text);
-        }
-        (void)net_addr_format(&addr, cfg->joins[cfg->join_count++]);
-    }
-    return ERR_OK;
-}
-
-static enum err plan_peers(const struct config *config, struct node_cfg *cfg, struct err_note *note)
-{
-    if (config->join != NULL) {
-        return plan_joins(config, cfg, note);
-    }
-    if (config->worker) {
-        return err_note_set(note, ERR_BAD_INPUT,
-                            "--worker is for nodes that join: give --join HOST:PORT");
-    }
-    if (config->peers == NULL) {
-        cfg->peer_count = 1;
-        cfg->peers[0].id = cfg->id;
-        memcpy(cfg->peers[0].peer_addr, cfg->peer_addr, sizeof(cfg->peer_addr));
-        return ERR_OK;
-    }
-    struct bytes rest = bytes_of_str(config->peers);
-    enum err err = ERR_OK;
-    for (struct bytes one; err == ERR_OK && text_next_item(&rest, &one);) {
-        err = plan_one_peer(config, one, cfg, note);
-    }
-    if (err != ERR_OK) {
-        return err;
-    }
-    if (cfg->peer_count != 1 && cfg->peer_count != 3 && cfg->peer_count != 5) {
-        return err_note_set(note, ERR_BAD_INPUT,
-                            "--peers: a cluster begins with 1, 3 or 5 nodes, not with %u",
-                            cfg->peer_count);
-    }
-    return cfg->id == 0 ? plan_own_id(cfg, note) : plan_own_peer(cfg, note);
+    return config_plan_node_address(config, "peer-listen", PEER_LISTEN_DEFAULT, ret_addr, note);
 }
 
 static enum err plan_text(const char *flag, const char *text, char *dest, size_t size,
@@ -593,10 +484,7 @@ static enum err plan_eureka(const struct config *config, struct server_plan *pla
     enum err err = plan_tls_door(config, "eureka-tls", config->eureka_tls, config->tls_clients,
                                  &plan->eureka_tls, note);
     if (err == ERR_OK && !text_is_off(bytes_of_str(text))) {
-        err = plan_api(config, "eureka", text, &plan->eureka, note);
-    }
-    if (plan->eureka.len > 0) {
-        (void)net_addr_format(&plan->eureka, plan->node.eureka_addr);
+        err = config_plan_api(config, "eureka", text, &plan->eureka, note);
     }
     if (err != ERR_OK || config->eureka_peers == NULL) {
         return err;
@@ -608,7 +496,7 @@ static enum err plan_eureka(const struct config *config, struct server_plan *pla
     return err == ERR_OK ? err : err_note_wrap(note, err, "--eureka-peers");
 }
 
-static enum err plan_prefixes(const char *flag, const char *text, struct net_prefixes *ret_prefixes,
+enum err config_plan_prefixes(const char *flag, const char *text, struct net_prefixes *ret_prefixes,
                               struct err_note *note)
 {
     if (text == NULL || net_prefixes_parse(bytes_of_str(text), ret_prefixes) == ERR_OK) {
@@ -623,19 +511,19 @@ static enum err plan_prefixes(const char *flag, const char *text, struct net_pre
 static enum err plan_gateway(const struct config *config, struct server_plan *plan,
                              struct err_note *note)
 {
-    enum err err =
-        plan_prefixes("gateway-proxies", config->gateway_proxies, &plan->gateway_proxies, note);
+    enum err err = config_plan_prefixes("gateway-proxies", config->gateway_proxies,
+                                        &plan->gateway_proxies, note);
     if (err == ERR_OK) {
-        err = plan_prefixes("gateway-trusted-proxies", config->gateway_trusted_proxies,
-                            &plan->gateway_trusted_proxies, note);
+        err = config_plan_prefixes("gateway-trusted-proxies", config->gateway_trusted_proxies,
+                                   &plan->gateway_trusted_proxies, note);
     }
     if (err == ERR_OK) {
-        err = plan_prefixes("gateway-tls-proxies", config->gateway_tls_proxies,
-                            &plan->gateway_tls_proxies, note);
+        err = config_plan_prefixes("gateway-tls-proxies", config->gateway_tls_proxies,
+                                   &plan->gateway_tls_proxies, note);
     }
     if (err == ERR_OK) {
-        err =
-            plan_prefixes("gateway-callers", config->gateway_callers, &plan->gateway_callers, note);
+        err = config_plan_prefixes("gateway-callers", config->gateway_callers,
+                                   &plan->gateway_callers, note);
     }
     const char *text = config->gateway != NULL ? config->gateway : GATEWAY_DEFAULT;
     plan->unnamed.gateway = config->gateway == NULL;
@@ -656,11 +544,46 @@ static enum err plan_http_names(const struct config *config, struct node_cfg *cf
                         config->http_names);
 }
 
+/* A door that came after the first release, and that nobody has named, leaves others its port. */
+static enum err plan_apart(struct server_plan *plan, struct net_addr *peer, struct err_note *note)
+{
+    const struct {
+        const char *flag;
+        struct net_addr *addr;
+        bool yields;
+    } all[] = {
+        {"gateway-tls", &plan->gateway_tls, false},
+        {"http", &plan->http, false},
+        {"http-tls", &plan->http_tls, false},
+        {"gateway", &plan->gateway, false},
+        {"peer-listen", peer, false},
+        {"zookeeper", &plan->zookeeper, false},
+        {"zookeeper-tls", &plan->zookeeper_tls, false},
+        {"zookeeper-commands", &plan->zookeeper_commands, false},
+        {"eureka-tls", &plan->eureka_tls, false},
+        {"eureka", &plan->eureka, plan->unnamed.eureka},
+        {"dns", &plan->dns.addr, plan->unnamed.dns},
+    };
+
+    for (size_t i = 0; i < sizeof(all) / sizeof(all[0]); i++) {
+        for (size_t k = 0; k < i && all[i].addr->len > 0; k++) {
+            if (all[i].yields && all[k].addr->len > 0 &&
+                net_addr_port(all[k].addr) == net_addr_port(all[i].addr)) {
+                all[i].addr->len = 0;
+            } else if (net_addr_eq(all[i].addr, all[k].addr)) {
+                return err_note_set(note, ERR_BAD_INPUT, "--%s and --%s need different addresses",
+                                    all[k].flag, all[i].flag);
+            }
+        }
+    }
+    return ERR_OK;
+}
+
 static enum err plan_addresses(const struct config *config, struct server_plan *plan,
                                struct err_note *note)
 {
     struct net_addr peer;
-    enum err err = plan_api(config, "http", config->http, &plan->http, note);
+    enum err err = config_plan_api(config, "http", config->http, &plan->http, note);
     if (err == ERR_OK) {
         err = plan_http_names(config, &plan->node, note);
     }
@@ -680,40 +603,19 @@ static enum err plan_addresses(const struct config *config, struct server_plan *
         err = plan_eureka(config, plan, note);
     }
     if (err == ERR_OK) {
+        err = config_plan_dns(config, plan, note);
+    }
+    if (err == ERR_OK) {
         err = plan_listen(config, &peer, note);
+    }
+    if (err == ERR_OK) {
+        err = plan_apart(plan, &peer, note);
     }
     if (err != ERR_OK) {
         return err;
     }
-
-    const struct {
-        const char *flag;
-        const struct net_addr *addr;
-    } all[] = {
-        {"gateway-tls", &plan->gateway_tls},
-        {"http", &plan->http},
-        {"http-tls", &plan->http_tls},
-        {"gateway", &plan->gateway},
-        {"peer-listen", &peer},
-        {"zookeeper", &plan->zookeeper},
-        {"zookeeper-tls", &plan->zookeeper_tls},
-        {"zookeeper-commands", &plan->zookeeper_commands},
-        {"eureka-tls", &plan->eureka_tls},
-        {"eureka", &plan->eureka},
-    };
-
-    for (size_t i = 0; i < sizeof(all) / sizeof(all[0]); i++) {
-        for (size_t k = 0; k < i; k++) {
-            if (all[i].addr == &plan->eureka && plan->unnamed.eureka && plan->eureka.len > 0 &&
-                all[k].addr->len > 0 &&
-                net_addr_port(all[k].addr) == net_addr_port(&plan->eureka)) {
-                plan->eureka.len = 0; /* another door was given its port */
-                plan->node.eureka_addr[0] = '\0';
-            } else if (all[i].addr->len > 0 && net_addr_eq(all[i].addr, all[k].addr)) {
-                return err_note_set(note, ERR_BAD_INPUT, "--%s and --%s need different addresses",
-                                    all[k].flag, all[i].flag);
-            }
-        }
+    if (plan->eureka.len > 0) {
+        (void)net_addr_format(&plan->eureka, plan->node.eureka_addr);
     }
     (void)net_addr_format(&plan->http, plan->node.http_addr);
     (void)net_addr_format(&plan->gateway, plan->node.gateway_addr);
@@ -790,7 +692,7 @@ enum err config_plan(const struct config *config, struct server_plan *ret_plan,
         err = plan_addresses(config, &plan, note);
     }
     if (err == ERR_OK) {
-        err = plan_peers(config, &plan.node, note);
+        err = config_plan_peers(config, &plan.node, note);
     }
     if (err == ERR_OK) {
         *ret_plan = plan;

@@ -7,6 +7,7 @@
 #ifndef CONFIG_CONFIG_H
 #define CONFIG_CONFIG_H
 
+#include "dns/dns_settings.h"
 #include "flags/flags.h"
 #include "log/log.h"
 #include "mem/mem.h"
@@ -15,6 +16,21 @@
 #include "tls/tls.h"
 
 #define CONFIG_ID_UNSET UINT64_MAX
+
+/* Of the DNS door; a text that is NULL: none. */
+struct config_dns {
+    const char *addr; /* "off" or an address; NULL: nobody has named its port */
+    const char *domains;
+    const char *recursors;
+    const char *clients;
+    const char *token_file;
+    const char *service_ttls;
+    uint64_t node_ttl; /* seconds */
+    uint64_t addresses;
+    uint64_t udp_answers;
+    bool only_passing;
+    bool silent_cut;
+};
 
 /* As given; texts are borrowed from the arguments or from `texts`. */
 struct config {
@@ -48,6 +64,7 @@ struct config {
     const char *eureka;              /* "off" or an address; NULL: nobody has named its port */
     const char *eureka_tls;          /* an address; NULL: none */
     const char *eureka_peers;        /* "URL,..."; NULL: none */
+    struct config_dns dns;
     const char *tls_certificate;
     const char *tls_key;
     const char *tls_clients; /* NULL: clients are asked for no certificate */
@@ -103,6 +120,7 @@ struct server_plan {
     const char *tls_servers;            /* authorities; NULL: the system's; borrowed likewise */
     const char *access_log;             /* NULL: none; borrowed from the config */
     const char *secret_file; /* NULL: none; borrowed from the config; read at start and on SIGHUP */
+    struct dns_cfg dns;
     enum log_level log_level;
     bool take_over; /* from the server that runs on the data directory, if one does */
     clk_ns drain;   /* how long connections may last when another process has taken over */
@@ -115,6 +133,7 @@ struct server_plan {
         bool gateway;
         bool zookeeper;
         bool eureka;
+        bool dns;
         bool peers;
     } unnamed;
 

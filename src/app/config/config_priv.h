@@ -6,5 +6,21 @@
 
 /* ERR_BAD_INPUT with a note that names the flag and its range. */
 ERR_CHECKED enum err config_check_numbers(const struct config *config, struct err_note *note);
+/* Likewise all below. Where other nodes connect: they must be able to dial what is written. */
+ERR_CHECKED enum err config_plan_node_address(const struct config *config, const char *flag,
+                                              const char *text, struct net_addr *ret_addr,
+                                              struct err_note *note);
+/* A door at which tokens count. With the cluster's secret it may be anywhere: until there are
+ * tokens, whoever calls from elsewhere must prove that they have it. */
+ERR_CHECKED enum err config_plan_api(const struct config *config, const char *flag,
+                                     const char *text, struct net_addr *ret_addr,
+                                     struct err_note *note);
+/* text NULL: none. */
+ERR_CHECKED enum err config_plan_prefixes(const char *flag, const char *text,
+                                          struct net_prefixes *ret_prefixes, struct err_note *note);
+ERR_CHECKED enum err config_plan_peers(const struct config *config, struct node_cfg *cfg,
+                                       struct err_note *note);
+ERR_CHECKED enum err config_plan_dns(const struct config *config, struct server_plan *plan,
+                                     struct err_note *note);
 
 #endif

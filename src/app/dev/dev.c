@@ -25,6 +25,8 @@ enum {
     PORT_ZOOKEEPER_KNOWN = 2181, /* with the default base: where its clients look */
     PORT_EUREKA = 261,
     PORT_EUREKA_KNOWN = 8761, /* likewise */
+    PORT_DNS = 400,
+    PORT_DNS_KNOWN = 8600, /* likewise */
     PORT_HTTP = 500,
     PORT_GATEWAY = 80,
     PORT_PEER = 300,
@@ -53,7 +55,7 @@ static const struct flag FLAGS[] = {
     {"no-restart", FLAG_SWITCH, NULL, "leave dead what dies",
      offsetof(struct dev_options, no_restart)},
     {"port-base", FLAG_NUMBER, "N", "HTTP is N+500, gateway N+80, peers N+300, ZooKeeper N+181,"
-     " Eureka N+261 (default 8000, with ZooKeeper at 2181 and Eureka at 8761)",
+     " Eureka N+261, DNS N+400 (default 8000, with ZooKeeper at 2181, Eureka at 8761, DNS at 8600)",
      offsetof(struct dev_options, port_base)},
     {"loop", FLAG_TEXT, "BACKEND", "auto, uring or epoll (default auto)",
      offsetof(struct dev_options, loop)},
@@ -149,33 +151,29 @@ static enum err choose_secret(struct dev *dev, struct err_note *note)
     return err == ERR_EXISTS ? ERR_OK : err;
 }
 
-static enum err check_port(const struct dev *dev, const char *addr_text, const char *what,
-                           uint32_t number, struct err_note *note)
+static enum err check_port(const char *addr_text, bool has_udp, const char *what, uint32_t number,
+                           struct err_note *note)
 {
     struct net_addr addr;
     enum err err = net_addr_parse(bytes_of_str(addr_text), &addr);
     CHECK(err == ERR_OK);
-    err = ports_probe(&addr, note);
+    err = has_udp ? ports_probe_both(&addr, note) : ports_probe(&addr, note);
     if (err == ERR_OK) {
         return ERR_OK;
     }
-    (void)dev;
     return err_note_wrap(note, err, "%s (the %s of n%u; --port-base moves all ports)", addr_text,
                          what, number + 1);
 }
 
-/* Who moves from Eureka has one running at this port: that is no reason not to start. */
-static void choose_eureka(struct dev *dev, uint32_t number)
+/* Who moves from Eureka or Consul has one running at this port: that is no reason not to start. */
+static void choose_if_free(char dest[DEV_ADDR_MAX], unsigned first, bool has_udp, const char *what,
+                           uint32_t number)
 {
-    struct dev_place *place = &dev->places[number];
-    unsigned base = (unsigned)dev->options.port_base;
     struct err_note note = {{0}};
-    (void)snprintf(place->eureka, sizeof(place->eureka), "127.0.0.1:%u",
-                   (base == PORT_BASE ? PORT_EUREKA_KNOWN : base + PORT_EUREKA) +
-                       PORT_STEP * number);
-    if (check_port(dev, place->eureka, "port for Eureka's clients", number, &note) != ERR_OK) {
+    (void)snprintf(dest, DEV_ADDR_MAX, "127.0.0.1:%u", first + PORT_STEP * number);
+    if (check_port(dest, has_udp, what, number, &note) != ERR_OK) {
         (void)fprintf(stderr, "flotilla dev: left out: %s\n", note.text);
-        memcpy(place->eureka, "off", sizeof("off"));
+        memcpy(dest, "off", sizeof("off"));
     }
 }
 
@@ -190,18 +188,22 @@ static enum err choose_place(struct dev *dev, uint32_t number, struct err_note *
                                                        : base + PORT_ZOOKEEPER);
     (void)snprintf(place->peer, sizeof(place->peer), "127.0.0.1:%u", base + PORT_PEER);
     (void)snprintf(place->dir, sizeof(place->dir), "%.200s/n%u", dev->dir, number + 1);
-    enum err err = check_port(dev, place->http, "HTTP API", number, note);
+    enum err err = check_port(place->http, false, "HTTP API", number, note);
     if (err == ERR_OK) {
-        err = check_port(dev, place->gateway, "gateway", number, note);
+        err = check_port(place->gateway, false, "gateway", number, note);
     }
     if (err == ERR_OK) {
-        err = check_port(dev, place->zookeeper, "port for ZooKeeper's clients", number, note);
+        err = check_port(place->zookeeper, false, "port for ZooKeeper's clients", number, note);
     }
     if (err == ERR_OK) {
-        err = check_port(dev, place->peer, "peer port", number, note);
+        err = check_port(place->peer, false, "peer port", number, note);
     }
     if (err == ERR_OK) {
-        choose_eureka(dev, number);
+        unsigned first = (unsigned)dev->options.port_base;
+        choose_if_free(place->eureka, first == PORT_BASE ? PORT_EUREKA_KNOWN : first + PORT_EUREKA,
+                       false, "port for Eureka's clients", number);
+        choose_if_free(place->dns, first == PORT_BASE ? PORT_DNS_KNOWN : first + PORT_DNS, true,
+                       "port for DNS", number);
     }
     return err == ERR_OK ? make_dir(place->dir, note) : err;
 }

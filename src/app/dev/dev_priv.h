@@ -35,6 +35,7 @@ struct dev_place {
     char gateway[DEV_ADDR_MAX];
     char zookeeper[DEV_ADDR_MAX];
     char eureka[DEV_ADDR_MAX]; /* or "off" */
+    char dns[DEV_ADDR_MAX];    /* likewise */
     char peer[DEV_ADDR_MAX];
     char dir[DEV_PATH_MAX];
 };

@@ -16,12 +16,13 @@ enum {
     LINE_BYTES = 512,
     PATH_BYTES = 320,
     STATE_LISTEN = 0x0a, /* TCP_LISTEN of the kernel */
+    STATE_BOUND = 0x07,  /* TCP_CLOSE, as a UDP socket without a peer is */
     GONE_TRIES_MAX = 100,
     GONE_PAUSE_NS = 20 * 1000 * 1000
 };
 
 /* The inode of the listening socket in one of the kernel's tables; 0: none. */
-static uint64_t inode_in(const char *table, uint16_t port)
+static uint64_t inode_in(const char *table, uint16_t port, unsigned wanted)
 {
     FILE *file = fopen(table, "re");
     if (file == NULL) {
@@ -36,7 +37,7 @@ static uint64_t inode_in(const char *table, uint16_t port)
         /* sl local:port remote:port state queues timer retransmits uid timeout inode */
         int got = sscanf(line, "%*s %*[^:]:%x %*s %x %*s %*s %*s %*s %*s %" SCNu64, &local, &state,
                          &inode);
-        if (got == 3 && local == port && state == STATE_LISTEN) {
+        if (got == 3 && local == port && state == wanted) {
             found = inode;
         }
     }
@@ -81,11 +82,12 @@ static void read_name(int pid, char *dest, size_t size)
     (void)fclose(file);
 }
 
-bool ports_find_holder(uint16_t port, struct ports_holder *ret_holder)
+static bool holder_of(uint16_t port, bool udp, struct ports_holder *ret_holder)
 {
-    uint64_t inode = inode_in("/proc/net/tcp", port);
+    unsigned state = udp ? STATE_BOUND : STATE_LISTEN;
+    uint64_t inode = inode_in(udp ? "/proc/net/udp" : "/proc/net/tcp", port, state);
     if (inode == 0) {
-        inode = inode_in("/proc/net/tcp6", port);
+        inode = inode_in(udp ? "/proc/net/udp6" : "/proc/net/tcp6", port, state);
     }
     DIR *dir = inode == 0 ? NULL : opendir("/proc");
     if (dir == NULL) {
@@ -108,19 +110,33 @@ bool ports_find_holder(uint16_t port, struct ports_holder *ret_holder)
     return found;
 }
 
-enum err ports_probe(const struct net_addr *addr, struct err_note *note)
+bool ports_find_holder(uint16_t port, struct ports_holder *ret_holder)
+{
+    return holder_of(port, false, ret_holder);
+}
+
+static enum err try_port(struct net_addr addr, bool udp, struct err_note *note)
+{
+    int fd = -1;
+    enum err err = udp ? net_udp_bind(&addr, &fd, note) : net_settle(&addr, note);
+    if (fd >= 0) {
+        (void)close(fd);
+    }
+    return err;
+}
+
+static enum err probe_port(const struct net_addr *addr, bool udp, struct err_note *note)
 {
     unsigned port = net_addr_port(addr);
     struct ports_holder holder = {.pid = 0};
-    struct net_addr settled = *addr;
-    enum err err = net_settle(&settled, note);
+    enum err err = try_port(*addr, udp, note);
     /* A killed process's ring lets go of its sockets only after the process is gone. */
     for (int i = 0; i < GONE_TRIES_MAX && err == ERR_IN_USE; i++) {
-        if (ports_find_holder((uint16_t)port, &holder)) {
+        if (holder_of((uint16_t)port, udp, &holder)) {
             break;
         }
         (void)nanosleep(&(struct timespec){.tv_nsec = GONE_PAUSE_NS}, NULL);
-        err = net_settle(&settled, note);
+        err = try_port(*addr, udp, note);
     }
     if (err != ERR_IN_USE) {
         return err;
@@ -135,4 +151,16 @@ enum err ports_probe(const struct net_addr *addr, struct err_note *note)
                         "port %u is in use by a process of another user: stop it, or "
                         "choose another port",
                         port);
+}
+
+enum err ports_probe(const struct net_addr *addr, struct err_note *note)
+{
+    return probe_port(addr, false, note);
+}
+
+/* Who hands over the one hands over the other. */
+enum err ports_probe_both(const struct net_addr *addr, struct err_note *note)
+{
+    enum err err = probe_port(addr, false, note);
+    return err == ERR_OK && net_handed(addr) == 0 ? probe_port(addr, true, note) : err;
 }

@@ -11,6 +11,8 @@
  * where the system tells, the process that holds it; other errors as net_listen. Waits up to 2 s
  * for a port that no visible process holds: so it is when a node was killed a moment ago. */
 ERR_CHECKED enum err ports_probe(const struct net_addr *addr, struct err_note *note);
+/* The same of TCP and UDP. */
+ERR_CHECKED enum err ports_probe_both(const struct net_addr *addr, struct err_note *note);
 
 struct ports_holder {
     int pid;

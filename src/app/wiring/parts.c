@@ -4,6 +4,7 @@
 #include "answers/answers.h"
 #include "check/check.h"
 #include "discovery/discovery.h"
+#include "dns/dns.h"
 #include "eureka/eureka.h"
 #include "expiry/expiry.h"
 #include "gateway/gateway.h"
@@ -48,7 +49,8 @@ struct parts {
     struct releases *releases;
     struct zookeeper *zookeeper; /* NULL: there is no such door */
     struct eureka *eureka;
-    size_t started; /* so many of them, from the first on */
+    struct dns *dns; /* NULL: there is no such door */
+    size_t started;  /* so many of them, from the first on */
     bool let_go;
     clk_ns patience; /* with the gateway's clients at the end; 0: none */
     sem_t done;      /* what is being stopped has */
@@ -150,6 +152,17 @@ static enum err start_eureka(struct parts *parts, struct err_note *note)
     if (err == ERR_OK && plan->eureka_tls.len > 0) {
         log_event(LOG_DOOR_LISTENING, "door=eureka-tls addr=%s",
                   net_addr_format(&plan->eureka_tls, addr));
+    }
+    return err;
+}
+
+static enum err start_dns(struct parts *parts, struct err_note *note)
+{
+    const struct dns_cfg *cfg = &parts->cfg.plan->dns;
+    char addr[NET_ADDR_TEXT_MAX];
+    enum err err = cfg->addr.len == 0 ? ERR_OK : dns_start(parts->node, cfg, &parts->dns, note);
+    if (parts->dns != NULL) {
+        log_event(LOG_DOOR_LISTENING, "door=dns addr=%s", net_addr_format(&cfg->addr, addr));
     }
     return err;
 }
@@ -373,6 +386,14 @@ static void stop_zookeeper(struct parts *parts)
     }
 }
 
+static void stop_dns(struct parts *parts)
+{
+    if (parts->dns != NULL) {
+        dns_stop(parts->dns, post, &parts->done);
+        wait_for(&parts->done);
+    }
+}
+
 static void close_edges(struct parts *parts)
 {
     doors_close(parts->doors);
@@ -433,6 +454,7 @@ static const struct part {
     {"gateway",      DOOR, start_gateway,     let_go_gateway, stop_gateway,   NULL},
     {"zookeeper",    DOOR, start_zookeeper,   stop_zookeeper, stop_zookeeper, NULL},
     {"eureka",       DOOR, start_eureka,      stop_eureka,    stop_eureka,    NULL},
+    {"dns",          DOOR, start_dns,         stop_dns,       stop_dns,       NULL},
     /* Last of the doors: it prints the metrics that all others have registered by then. */
     {"http",         DOOR, start_http,        NULL,           NULL,           NULL},
     {"health",       DUTY, start_health,      stop_health,    stop_health,    NULL},
@@ -521,6 +543,7 @@ void parts_stop(struct parts *parts, bool failed)
     gateway_free(parts->gateway);
     zookeeper_free(parts->zookeeper);
     eureka_free(parts->eureka);
+    dns_free(parts->dns);
     certificates_free(&parts->certificates);
     (void)sem_destroy(&parts->done);
     mem_free(parts);

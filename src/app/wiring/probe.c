@@ -15,6 +15,7 @@ struct door {
     bool unnamed;
     struct net_addr *addr;
     char *text; /* as others are told it; NULL: they are not */
+    bool has_udp;
 };
 
 static enum err probe_door(const struct door *door, struct node_cfg *node, struct err_note *note)
@@ -23,7 +24,8 @@ static enum err probe_door(const struct door *door, struct node_cfg *node, struc
     if (door->addr->len == 0) {
         return ERR_OK;
     }
-    enum err err = ports_probe(door->addr, note);
+    enum err err =
+        door->has_udp ? ports_probe_both(door->addr, note) : ports_probe(door->addr, note);
     (void)net_addr_format(door->addr, addr);
     if (err != ERR_IN_USE || !door->unnamed) {
         return err == ERR_OK ? err : err_note_wrap(note, err, "--%s %s", door->name, addr);
@@ -69,13 +71,14 @@ enum err probe_ports(struct server_plan *plan, struct err_note *note)
 {
     struct node_cfg *node = &plan->node;
     const struct door doors[] = {
-        {"http", plan->unnamed.http, &plan->http, node->http_addr},
-        {"http-tls", false, &plan->http_tls, NULL},
-        {"gateway-tls", false, &plan->gateway_tls, NULL},
-        {"gateway", plan->unnamed.gateway, &plan->gateway, node->gateway_addr},
-        {"zookeeper", plan->unnamed.zookeeper, &plan->zookeeper, node->zookeeper_addr},
-        {"eureka", plan->unnamed.eureka, &plan->eureka, node->eureka_addr},
-        {"eureka-tls", false, &plan->eureka_tls, NULL},
+        {"http", plan->unnamed.http, &plan->http, node->http_addr, false},
+        {"http-tls", false, &plan->http_tls, NULL, false},
+        {"gateway-tls", false, &plan->gateway_tls, NULL, false},
+        {"gateway", plan->unnamed.gateway, &plan->gateway, node->gateway_addr, false},
+        {"zookeeper", plan->unnamed.zookeeper, &plan->zookeeper, node->zookeeper_addr, false},
+        {"eureka", plan->unnamed.eureka, &plan->eureka, node->eureka_addr, false},
+        {"eureka-tls", false, &plan->eureka_tls, NULL, false},
+        {"dns", plan->unnamed.dns, &plan->dns.addr, NULL, true},
     };
     for (size_t i = 0; i < sizeof(doors) / sizeof(doors[0]); i++) {
         enum err err = probe_door(&doors[i], node, note);

@@ -5,6 +5,7 @@
  *   catalog_znode.c     znodes become sources
  *   catalog_place.c     where instances are, and how many
  *   catalog_read.c      reads
+ *   catalog_healthy.c   the instances that callers may be sent to
  *   catalog_record.c    keys and values of the soft map
  *
  * TABLE_SOURCES  a key of catalog_record.h -> lapsed u8 | value

@@ -6,6 +6,7 @@ proto_tests = {
   'http1_path': [],
   'http1_trace': [],
   'http1_write': ['http1_feed.c'],
+  'dnsmsg': [],
   'jute': [],
 }
 foreach t, sources : proto_tests

@@ -1,0 +1,103 @@
+/* Load for a name server: keeps 128 questions under way, for svcN.service.consul. Prints how many
+ * answers had records. With `echo` it is the floor instead: a server that sends back what comes.
+ *
+ * usage: dns_load HOST:PORT SECONDS SERVICES TYPE
+ *        dns_load HOST:PORT echo */
+#include "dnsmsg/dnsmsg.h"
+#include "loop/udp.h"
+
+#include <stdio.h>
+#include <stdlib.h>
+
+#define LOST_AFTER CLK_MS(500)
+
+enum {
+    WINDOW = 128
+};
+
+static struct {
+    struct loop *loop;
+    struct udp_socket udp;
+    struct udp_path path;
+    uint64_t services;
+    uint16_t type;
+    uint64_t good;
+    uint64_t bad;
+    clk_ns heard;
+} load;
+
+static void ask(size_t count)
+{
+    for (size_t i = 0; i < count; i++) {
+        char text[64];
+        struct dnsmsg_writer w;
+        struct dnsmsg_query query = {.has_question = true,
+                                     .has_edns = true,
+                                     .question = {.type = load.type, .class = DNSMSG_CLASS_IN}};
+        (void)snprintf(text, sizeof(text), "svc%u.service.consul",
+                       (unsigned)rnd_below(loop_rnd(load.loop), load.services));
+        (void)dnsmsg_name_of_text(bytes_of_str(text), &query.question.name);
+        dnsmsg_write_begin(&w, udp_room(&load.udp, DNSMSG_PLAIN_MAX), DNSMSG_PLAIN_MAX, &query);
+        udp_send(&load.udp, &load.path, dnsmsg_write_end(&w, &(struct dnsmsg_end){.flags = 0}));
+    }
+    load.heard = loop_now(load.loop);
+}
+
+static void on_answers(struct udp_socket *udp, enum err err, const struct udp_datagram *datagrams,
+                       size_t count)
+{
+    (void)udp;
+    (void)err;
+    for (size_t i = 0; i < count; i++) {
+        struct dnsmsg_reader reader;
+        struct dnsmsg_question question;
+        bool is_good = dnsmsg_read_begin(datagrams[i].data, &reader, &question) == ERR_OK &&
+                       ((reader.flags & DNSMSG_QR) == 0 || reader.left[DNSMSG_ANSWER] > 0);
+        *(is_good ? &load.good : &load.bad) += 1;
+    }
+    ask(count);
+}
+
+static void echo(struct udp_socket *udp, enum err err, const struct udp_datagram *datagrams,
+                 size_t count)
+{
+    (void)err;
+    for (size_t i = 0; i < count; i++) {
+        struct bytes data = datagrams[i].data;
+        memcpy(udp_room(udp, data.len), data.data, data.len);
+        udp_send(udp, &datagrams[i].path, data.len);
+    }
+}
+
+int main(int argc, char **argv)
+{
+    struct err_note note = {"usage: dns_load HOST:PORT SECONDS SERVICES TYPE | HOST:PORT echo"};
+    bool echoes = argc == 3;
+    if ((argc != 5 && !echoes) ||
+        net_addr_parse(bytes_of_str(argv[1]), &load.path.peer) != ERR_OK) {
+        (void)fprintf(stderr, "%s\n", note.text);
+        return 2;
+    }
+    struct net_addr own = echoes ? load.path.peer : net_addr_with_port(&load.path.peer, 0);
+    if (loop_new(&(struct loop_config){.seed = 1}, &load.loop, &note) != ERR_OK ||
+        udp_listen(&load.udp, load.loop, &own, &note) != ERR_OK) {
+        (void)fprintf(stderr, "%s\n", note.text);
+        return 1;
+    }
+    udp_recv_start(&load.udp, echoes ? echo : on_answers);
+    if (echoes) {
+        loop_run(load.loop);
+        return 0;
+    }
+    load.services = strtoul(argv[3], NULL, 10);
+    load.type = (uint16_t)strtoul(argv[4], NULL, 10);
+    for (clk_ns end = loop_clock() + CLK_S(strtoul(argv[2], NULL, 10)); loop_clock() < end;) {
+        if (loop_now(load.loop) - load.heard > LOST_AFTER) {
+            ask(WINDOW);
+        }
+        loop_turn(load.loop, LOST_AFTER);
+    }
+    (void)printf("{\"good\":%llu,\"bad\":%llu}\n", (unsigned long long)load.good,
+                 (unsigned long long)load.bad);
+    return 0;
+}

@@ -1,0 +1,92 @@
+/* The catalog: instances that callers may be sent to. See catalog_healthy.h. */
+#include "catalog/catalog_healthy.h"
+
+#include "text/text.h"
+
+struct sifting {
+    struct table_txn *txn;
+    const struct catalog_choice *choice;
+    /* Of one instance: */
+    enum registry_status status;
+    bool watched; /* a check of its own is run by somebody */
+    bool waits;   /* one is not */
+};
+
+static bool is_ignored_check(const struct sifting *s, struct bytes check_id)
+{
+    struct registry_list ignored = s->choice->ignored;
+    for (struct bytes id; registry_tag_next(&ignored, &id);) {
+        if (bytes_eq(id, check_id)) {
+            return true;
+        }
+    }
+    return false;
+}
+
+static enum err sift_check(void *context, const struct registry_check *check)
+{
+    struct sifting *s = context;
+    bool runs = check->instance_id.len > 0 && check->type != REGISTRY_CHECK_NONE;
+    s->watched = s->watched || (runs && check->owner != 0);
+    s->waits = s->waits || (runs && check->owner == 0);
+    if (check->status > s->status && !is_ignored_check(s, check->id)) {
+        s->status = check->status;
+    }
+    return ERR_OK;
+}
+
+static enum err sift_instance(void *context, const struct registry_instance *instance,
+                              enum registry_status status)
+{
+    const struct sifting *all = context;
+    struct sifting s = {.txn = all->txn, .choice = all->choice, .status = status};
+    struct member member = {.node = instance->node, .state = MEMBER_UNSEEN};
+    enum err err = catalog_member(s.txn, instance->node, &member);
+    err = err == ERR_NOT_FOUND ? ERR_OK : err;
+    if (err == ERR_OK && (member.state != MEMBER_ALIVE || s.choice->ignored.count > 0)) {
+        s.status = REGISTRY_PASSING;
+        err = registry_instance_checks(s.txn, instance, sift_check, &s);
+    }
+    const struct catalog_healthy healthy = {instance, &member, s.status, s.watched && !s.waits};
+    bool is_there = member.state == MEMBER_ALIVE || healthy.watched ||
+                    is_ignored_check(&s, BYTES_LITERAL("serfHealth"));
+    if (err != ERR_OK || !is_there ||
+        s.status > (s.choice->only_passing ? REGISTRY_PASSING : REGISTRY_WARNING)) {
+        return err;
+    }
+    return s.choice->visit(s.choice->context, &healthy);
+}
+
+static enum err sift_member(void *context, const struct member *member)
+{
+    const struct sifting *s = context;
+    char host[MEMBER_ADDRESS_MAX + 1];
+    struct registry_instance instance = {.service = BYTES_LITERAL("consul"),
+                                         .id = BYTES_LITERAL("consul"),
+                                         .node = member->node,
+                                         .weight_passing = 1,
+                                         .weight_warning = 1,
+                                         .origin = REGISTRY_ORIGIN_CONSUL,
+                                         .said = REGISTRY_UP,
+                                         .create_index = member->create_index,
+                                         .modify_index = member->modify_index};
+    enum registry_status status = REGISTRY_PASSING;
+    if (text_parse_host_port(member->peer_address, host, sizeof(host), &instance.port) != ERR_OK) {
+        return ERR_OK;
+    }
+    enum err err = registry_instance_status(s->txn, &instance, &status);
+    return err == ERR_OK ? sift_instance(context, &instance, status) : err;
+}
+
+enum err catalog_each_healthy(struct table_txn *txn, const struct catalog_choice *choice)
+{
+    struct sifting s = {.txn = txn, .choice = choice};
+    const struct catalog_ask ask = {
+        .service = choice->service, .visit = sift_instance, .context = &s};
+    struct registry_service service;
+    if (bytes_eq_nocase(choice->service, BYTES_LITERAL("consul")) &&
+        registry_service_get(txn, choice->service, &service) == ERR_NOT_FOUND) {
+        return member_each(txn, sift_member, &s);
+    }
+    return catalog_instances(txn, &ask);
+}

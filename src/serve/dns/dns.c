@@ -1,0 +1,273 @@
+/* The DNS door: its life on all edges, and its numbers. */
+#include "dns/dns.h"
+
+#include "dns/dns_priv.h"
+#include "file/file.h"
+#include "mem/mem.h"
+#include "text/text.h"
+
+#include <semaphore.h>
+#include <stdio.h>
+
+enum {
+    CACHE_BYTES = 4 * 1024 * 1024,
+    CHOSEN_BYTES = 64 * 1024 * 1024,
+    NETWORK_BUCKETS = 1024,
+    TOKEN_FILE_MAX = 4096,
+    LABELS_MAX = 64
+};
+
+static const struct {
+    enum metric_id id;
+    size_t offset;
+} DNS_METRICS[] = {
+    {METRIC_DNS_TRUNCATED, offsetof(struct dns_stats, truncated)},
+    {METRIC_DNS_RENDERED, offsetof(struct dns_stats, rendered)},
+    {METRIC_DNS_CACHED, offsetof(struct dns_stats, cached)},
+    {METRIC_DNS_FORWARDED, offsetof(struct dns_stats, forwarded)},
+    {METRIC_DNS_CONNECTIONS, offsetof(struct dns_stats, connections)},
+};
+
+enum {
+    METRICS_EACH = DNS_OUTCOMES + sizeof(DNS_METRICS) / sizeof(DNS_METRICS[0])
+};
+
+struct dns_metric {
+    struct metric_entry entry;
+    char labels[LABELS_MAX];
+};
+
+struct dns {
+    struct dns_cfg cfg;
+    uint8_t token[ACCESS_HASH_BYTES];
+    uint32_t count;
+    struct dns_edge *edges;
+    struct dns_metric *metrics;
+    _Atomic uint32_t running; /* edges that have not stopped */
+    void (*on_stopped)(void *self);
+    void *on_stopped_self;
+
+    /* The start of one edge. */
+    sem_t done;
+    enum err err;
+    struct err_note note;
+};
+
+/* ---- stopping -------------------------------------------------------------------------------- */
+
+void dns_edge_release(struct dns_edge *edge)
+{
+    struct dns *dns = edge->dns;
+    if (--edge->open > 0) {
+        return;
+    }
+    dns_zone_close(&edge->zone);
+    dns_shelf_clear(&edge->cache);
+    buf_done(&edge->chosen);
+    mem_free(edge->picked);
+    mem_free(edge->message);
+    mem_free(edge->networks.buckets);
+    mem_free(edge->totals.buckets);
+    if (atomic_fetch_sub(&dns->running, 1) == 1) {
+        dns->on_stopped(dns->on_stopped_self);
+    }
+}
+
+static void on_dns_udp_closed(struct udp_socket *udp)
+{
+    dns_edge_release(CONTAINER_OF(udp, struct dns_edge, udp));
+}
+
+static void on_dns_listener_closed(struct tcp_listener *listener)
+{
+    dns_edge_release(CONTAINER_OF(listener, struct dns_edge, listener));
+}
+
+static void stop_dns_edge(void *self)
+{
+    struct dns_edge *edge = self;
+    callers_cancel(&edge->tokens);
+    dns_lookups_end(edge);
+    dns_conns_close(edge);
+    if (edge->has_udp) {
+        udp_close(&edge->udp, on_dns_udp_closed);
+    }
+    if (edge->has_tcp) {
+        tcp_listener_close(&edge->listener, on_dns_listener_closed);
+    }
+    dns_edge_release(edge);
+}
+
+void dns_stop(struct dns *dns, void (*on_stopped)(void *self), void *self)
+{
+    CHECK(on_stopped != NULL && dns->on_stopped == NULL);
+    dns->on_stopped = on_stopped;
+    dns->on_stopped_self = self;
+    for (uint32_t i = 0; i < dns->count; i++) {
+        enum err err = node_edge_post(dns->edges[i].node, stop_dns_edge, &dns->edges[i]);
+        CHECK(err == ERR_OK);
+    }
+}
+
+void dns_free(struct dns *dns)
+{
+    if (dns != NULL) {
+        (void)sem_destroy(&dns->done);
+        mem_free(dns->metrics);
+        mem_free(dns->edges);
+        mem_free(dns);
+    }
+}
+
+/* ---- starting -------------------------------------------------------------------------------- */
+
+static void post_dns_done(void *self)
+{
+    (void)sem_post(&((struct dns *)self)->done);
+}
+
+static void wait_dns_done(struct dns *dns)
+{
+    while (sem_wait(&dns->done) != 0) {
+        /* interrupted */
+    }
+}
+
+/* Until the tokens are known questions wait with the kernel, those of an upgrade's moment too. */
+static void on_tokens_known(struct callers_wait *wait, enum err err)
+{
+    struct dns_edge *edge = CONTAINER_OF(wait, struct dns_edge, tokens);
+    (void)err; /* then the answers say that it is not ready */
+    udp_recv_start(&edge->udp, dns_on_datagrams);
+    if (edge->has_tcp) {
+        tcp_listener_resume(&edge->listener);
+    }
+}
+
+static enum err listen_on_edge(struct dns_edge *edge, struct err_note *note)
+{
+    enum err err = udp_listen(&edge->udp, edge->loop, &edge->cfg->addr, note);
+    edge->has_udp = err == ERR_OK;
+    if (err == ERR_OK && node_edge_number(edge->node) == 0) {
+        err = tcp_listen(&edge->listener, edge->loop, &edge->cfg->addr, false, dns_on_accept, note);
+        edge->has_tcp = err == ERR_OK;
+    }
+    edge->open += (uint32_t)edge->has_udp + (uint32_t)edge->has_tcp;
+    if (edge->has_tcp) {
+        edge->message = mem_resize(NULL, DNSMSG_MESSAGE_MAX);
+        tcp_listener_pause(&edge->listener);
+    }
+    if (err == ERR_OK && callers_table(edge->node) != NULL) {
+        on_tokens_known(&edge->tokens, ERR_OK);
+    } else if (err == ERR_OK) {
+        callers_catch_up(edge->node, &edge->tokens);
+    }
+    return err;
+}
+
+static struct limit_table rates_new(size_t count)
+{
+    return (struct limit_table){.buckets = mem_alloc_array(count, sizeof(struct limit_bucket)),
+                                .count = count};
+}
+
+static void start_dns_edge(void *self)
+{
+    struct dns_edge *edge = self;
+    struct dns *dns = edge->dns;
+    edge->loop = node_edge_loop(edge->node);
+    edge->open = 1; /* until it is stopped */
+    edge->tokens.done = on_tokens_known;
+    edge->networks = rates_new(net_addr_is_loopback(&dns->cfg.addr) ? LIMIT_WAYS : NETWORK_BUCKETS);
+    edge->totals = rates_new(LIMIT_WAYS);
+    edge->picked = mem_resize(NULL, DNS_PICKED_MAX * sizeof(*edge->picked));
+    list_init(&edge->tokens.link);
+    list_init(&edge->conns);
+    list_init(&edge->lookups);
+    buf_init(&edge->chosen, CHOSEN_BYTES);
+    dns_shelf_init(&edge->cache, CACHE_BYTES);
+    enum err err = dns_zone_open(&edge->zone, edge->node, edge->cfg);
+    dns->err = dns->err == ERR_OK ? err : dns->err;
+    dns->err = dns->err == ERR_OK ? listen_on_edge(edge, &dns->note) : dns->err;
+    post_dns_done(dns);
+}
+
+static void add_dns_metrics(struct dns *dns, struct metrics_set *set)
+{
+    dns->metrics = mem_alloc_array((size_t)dns->count * METRICS_EACH, sizeof(*dns->metrics));
+    for (uint32_t i = 0; i < dns->count * METRICS_EACH; i++) {
+        struct dns_metric *metric = &dns->metrics[i];
+        uint32_t edge = i / METRICS_EACH;
+        uint32_t row = i % METRICS_EACH;
+        struct dns_stats *stats = &dns->edges[edge].stats;
+        if (row < DNS_OUTCOMES) {
+            metric->entry = metric_of(METRIC_DNS_QUESTIONS);
+            metric->entry.metric = &stats->outcomes[row];
+            (void)snprintf(metric->labels, LABELS_MAX, "edge=\"%u\",outcome=\"%s\"", edge,
+                           dns_outcome_name((enum dns_outcome)row));
+        } else {
+            metric->entry = metric_of(DNS_METRICS[row - DNS_OUTCOMES].id);
+            metric->entry.metric = (char *)stats + DNS_METRICS[row - DNS_OUTCOMES].offset;
+            (void)snprintf(metric->labels, LABELS_MAX, "edge=\"%u\"", edge);
+        }
+        metric->entry.labels = metric->labels;
+        metrics_add(set, &metric->entry);
+    }
+}
+
+static enum err read_dns_token(const char *path, uint8_t ret_hash[ACCESS_HASH_BYTES],
+                               struct err_note *note)
+{
+    struct buf text;
+    buf_init(&text, TOKEN_FILE_MAX);
+    enum err err = file_read_text(path, &text, note);
+    struct bytes secret = text_trim(buf_bytes(&text));
+    if (err == ERR_OK && (secret.len == 0 || bytes_find(secret, '\n') < secret.len)) {
+        err = err_note_set(note, ERR_BAD_INPUT, "one line is expected: a token's secret");
+    }
+    if (err == ERR_OK) {
+        callers_hash(secret, ret_hash);
+    }
+    buf_done(&text);
+    return err == ERR_OK ? err : err_note_wrap(note, err, "--dns-token-file %s", path);
+}
+
+enum err dns_start(struct node *node, const struct dns_cfg *cfg, struct dns **ret_dns,
+                   struct err_note *note)
+{
+    CHECK(cfg->addr.len > 0 && cfg->domain_count > 0 && cfg->udp_answers > 0);
+    struct dns *dns = mem_alloc(sizeof(*dns));
+    int rc = sem_init(&dns->done, 0, 0);
+    CHECK(rc == 0);
+    enum err err =
+        cfg->token_file == NULL ? ERR_OK : read_dns_token(cfg->token_file, dns->token, note);
+    if (err != ERR_OK) {
+        dns_free(dns);
+        return err;
+    }
+    dns->cfg = *cfg;
+    dns->count = node_edge_count(node);
+    dns->edges = mem_alloc_aligned(64, dns->count * sizeof(*dns->edges));
+    atomic_store(&dns->running, dns->count);
+    for (uint32_t i = 0; i < dns->count; i++) {
+        struct dns_edge *edge = &dns->edges[i];
+        edge->dns = dns;
+        edge->cfg = &dns->cfg;
+        edge->token = cfg->token_file == NULL ? NULL : dns->token;
+        edge->node = node_edge_at(node, i);
+        err = node_edge_post(edge->node, start_dns_edge, edge);
+        CHECK(err == ERR_OK);
+        wait_dns_done(dns);
+    }
+    err = dns->err;
+    if (err != ERR_OK) {
+        *note = dns->note;
+        dns_stop(dns, post_dns_done, dns);
+        wait_dns_done(dns);
+        dns_free(dns);
+        return err_note_wrap(note, err, "dns");
+    }
+    add_dns_metrics(dns, node_metrics(node));
+    *ret_dns = dns;
+    return ERR_OK;
+}

@@ -1,0 +1,262 @@
+/* The DNS door: from a question to its answer, through aliases, and what is said when there is
+ * none. */
+#include "dns/dns_priv.h"
+
+/* RFC 8914 section 4. */
+enum {
+    WHY_OTHER = 0,
+    WHY_NOT_READY = 14,
+    WHY_PROHIBITED = 18,
+    WHY_NOT_AUTHORITATIVE = 20,
+    WHY_NOT_SUPPORTED = 21,
+    WHY_UNREACHABLE = 22,
+    WHY_NOTHING = UINT16_MAX /* the code says all */
+};
+
+/* clang-format off */
+static const struct {
+    const char *name;
+    enum dnsmsg_code code;
+    uint16_t why;
+} OUTCOMES[DNS_OUTCOMES] = {
+    [DNS_ANSWERED] =         {"answered",         DNSMSG_NOERROR,  WHY_NOTHING},
+    [DNS_NO_NAME] =          {"no_name",          DNSMSG_NXDOMAIN, WHY_NOTHING},
+    [DNS_MALFORMED] =        {"malformed",        DNSMSG_FORMERR,  WHY_NOTHING},
+    [DNS_OTHER_EDNS] =       {"other_edns",       DNSMSG_BADVERS,  WHY_NOTHING},
+    [DNS_NOT_BUILT] =        {"not_built",        DNSMSG_NOTIMP,   WHY_NOT_SUPPORTED},
+    [DNS_NO_RECURSORS] =     {"no_recursors",     DNSMSG_REFUSED,  WHY_NOT_AUTHORITATIVE},
+    [DNS_NO_RECURSION] =     {"no_recursion",     DNSMSG_REFUSED,  WHY_PROHIBITED},
+    [DNS_NO_TOKENS_YET] =    {"no_tokens_yet",    DNSMSG_REFUSED,  WHY_PROHIBITED},
+    [DNS_UNKNOWN_TOKEN] =    {"unknown_token",    DNSMSG_SERVFAIL, WHY_PROHIBITED},
+    [DNS_NOT_READY] =        {"not_ready",        DNSMSG_SERVFAIL, WHY_NOT_READY},
+    [DNS_OTHER_DATACENTER] = {"other_datacenter", DNSMSG_SERVFAIL, WHY_UNREACHABLE},
+    [DNS_RECURSORS_FAILED] = {"recursors_failed", DNSMSG_SERVFAIL, WHY_UNREACHABLE},
+    [DNS_BUSY] =             {"busy",             DNSMSG_SERVFAIL, WHY_OTHER},
+    [DNS_SENT_TO_TCP] =      {"sent_to_tcp",      DNSMSG_NOERROR,  WHY_NOTHING},
+    [DNS_DROPPED] =          {"dropped",          DNSMSG_NOERROR,  WHY_NOTHING},
+};
+
+/* clang-format on */
+
+const char *dns_outcome_name(enum dns_outcome outcome)
+{
+    return OUTCOMES[outcome].name;
+}
+
+static bool can_recurse(const struct dns_ask *ask)
+{
+    return ask->may_recurse && ask->edge->cfg->recursor_count > 0;
+}
+
+/* Also to begin anew. */
+static void reply_begin(struct dns_reply *reply, struct dns_ask *ask)
+{
+    reply->ask = ask;
+    reply->flags = DNSMSG_QR | (can_recurse(ask) ? DNSMSG_RA : 0);
+    dnsmsg_write_begin(&reply->w, dns_ask_room(ask), ask->max, &ask->query);
+}
+
+static void reply_end(struct dns_reply *reply, enum dns_outcome outcome)
+{
+    struct dns_stats *stats = &reply->ask->edge->stats;
+    uint16_t why = OUTCOMES[outcome].why;
+    const struct dnsmsg_end end = {.flags = reply->flags,
+                                   .code = OUTCOMES[outcome].code,
+                                   .why = why == WHY_NOTHING ? NULL : OUTCOMES[outcome].name,
+                                   .why_code = why};
+    metric_add(&stats->outcomes[outcome], 1);
+    metric_add(&stats->truncated, (reply->flags & DNSMSG_TC) != 0 ? 1 : 0);
+    dns_ask_send(reply->ask, dnsmsg_write_end(&reply->w, &end));
+}
+
+void dns_answer_bare(struct dns_ask *ask, enum dns_outcome outcome)
+{
+    struct dns_reply reply;
+    reply_begin(&reply, ask);
+    reply.flags |= outcome == DNS_SENT_TO_TCP ? DNSMSG_TC : 0;
+    reply_end(&reply, outcome);
+}
+
+static void write_alias(struct dns_reply *reply, uint32_t number)
+{
+    const struct dns_ask *ask = reply->ask;
+    const struct dnsmsg_name *owner =
+        number == 0 ? &ask->query.question.name : &ask->aliases[number - 1].name;
+    const struct dnsmsg_out alias = {.section = DNSMSG_ANSWER,
+                                     .type = DNSMSG_CNAME,
+                                     .ttl_s = ask->aliases[number].ttl_s,
+                                     .owner = dnsmsg_wire(owner),
+                                     .names = {dnsmsg_wire(&ask->aliases[number].name)}};
+    if (!dnsmsg_write_record(&reply->w, &alias)) {
+        reply->flags |= DNSMSG_TC;
+    }
+}
+
+/* RFC 2181 section 9: what is only additional may be left out without a word. */
+static void copy_foreign(struct dns_reply *reply, struct dnsmsg_reader *reader, uint32_t age_s)
+{
+    struct dnsmsg_record record;
+    while ((reply->flags & DNSMSG_TC) == 0 && dnsmsg_read_record(reader, &record) == ERR_OK) {
+        uint32_t ttl_s = dns_cache_ttl_s(&record);
+        record.ttl_s = ttl_s > age_s ? ttl_s - age_s : 0;
+        if (record.type != DNSMSG_OPT && !dnsmsg_write_copy(&reply->w, &record)) {
+            reply->flags |= record.section == DNSMSG_ADDITIONAL ? 0 : DNSMSG_TC;
+            return;
+        }
+    }
+}
+
+void dns_answer_foreign(struct dns_ask *ask, struct bytes message, uint32_t age_s)
+{
+    struct dns_reply reply;
+    struct dnsmsg_reader reader;
+    struct dnsmsg_question question;
+    enum dns_outcome outcome = ask->alias_count > 0 ? DNS_ANSWERED : DNS_RECURSORS_FAILED;
+    reply_begin(&reply, ask);
+    for (uint32_t i = 0; i < ask->alias_count; i++) {
+        reply.flags |= DNSMSG_AA;
+        write_alias(&reply, i);
+    }
+    if (dnsmsg_read_begin(message, &reader, &question) == ERR_OK) {
+        outcome = (reader.flags & DNSMSG_RCODE) == DNSMSG_NXDOMAIN ? DNS_NO_NAME : DNS_ANSWERED;
+        copy_foreign(&reply, &reader, age_s);
+    }
+    reply_end(&reply, outcome);
+}
+
+/* Whose answers these are. */
+static enum dns_outcome admit_ask(const struct dns_ask *ask, const struct access_holder **ret_who)
+{
+    struct dns_edge *edge = ask->edge;
+    const struct access_table *table = callers_table(edge->node);
+    if (table == NULL) {
+        return DNS_NOT_READY;
+    }
+    if (!access_is_on(table)) {
+        bool is_closed = ask->is_stranger && node_config(node_edge_node(edge->node))->http_closed;
+        *ret_who = NULL;
+        return is_closed ? DNS_NO_TOKENS_YET : DNS_ANSWERED;
+    }
+    *ret_who = edge->token == NULL ? access_anonymous(table)
+                                   : access_by_secret(table, edge->token, loop_wall_ms(edge->loop));
+    return DNS_ANSWERED;
+}
+
+/* The name that is left is not of this zone. */
+static void pass_on(struct dns_reply *reply, const struct dns_subject *subject)
+{
+    struct dns_ask *ask = reply->ask;
+    if (can_recurse(ask)) {
+        dns_lookup_start(ask);
+    } else if (ask->alias_count > 0) {
+        reply_end(reply, DNS_ANSWERED);
+    } else if (subject->about == DNS_REVERSE) {
+        reply_end(reply, DNS_NO_NAME);
+    } else {
+        dns_answer_bare(ask,
+                        ask->edge->cfg->recursor_count > 0 ? DNS_NO_RECURSION : DNS_NO_RECURSORS);
+    }
+}
+
+/* Why the zone says nothing of a subject of its own; DNS_ANSWERED: it does. */
+static enum dns_outcome hindrance_of(const struct dns_reply *reply,
+                                     const struct dns_subject *subject)
+{
+    const struct dns_edge *edge = reply->ask->edge;
+    const char *own = node_config(node_edge_node(edge->node))->datacenter;
+    if (edge->token != NULL && reply->who == NULL && access_is_on(callers_table(edge->node))) {
+        return DNS_UNKNOWN_TOKEN;
+    }
+    bool is_elsewhere = subject->datacenter.len > 0 && subject->about != DNS_ADDRESS &&
+                        subject->about != DNS_NOTHING &&
+                        !bytes_eq_nocase(subject->datacenter, bytes_of_str(own));
+    return is_elsewhere ? DNS_OTHER_DATACENTER : DNS_ANSWERED;
+}
+
+/* As Consul: of any name in the domain. */
+static void answer_of_domain(struct dns_reply *reply, struct bytes domain)
+{
+    bool is_soa = reply->ask->query.question.type == DNSMSG_SOA;
+    if (is_soa) {
+        dns_records_soa(reply, DNSMSG_ANSWER, domain);
+    }
+    dns_records_servers(reply, is_soa ? DNSMSG_AUTHORITY : DNSMSG_ANSWER, domain);
+    reply_end(reply, DNS_ANSWERED);
+}
+
+/* Answers the name that is left. False: that was an alias, and another name is left. */
+static bool answer_name(struct dns_reply *reply)
+{
+    struct dns_ask *ask = reply->ask;
+    uint16_t type = ask->query.question.type;
+    struct dns_subject subject;
+    struct dns_alias alias;
+    const struct dns_owner owner = {DNSMSG_ANSWER, dnsmsg_wire(dns_ask_name(ask)),
+                                    ask->alias_count == 0 ? DNSMSG_HEADER : 0};
+    dns_subject_of(ask->edge->cfg, dns_ask_name(ask), &subject);
+    enum dns_outcome hindrance =
+        subject.about == DNS_FOREIGN ? DNS_ANSWERED : hindrance_of(reply, &subject);
+    bool is_own = subject.about != DNS_FOREIGN && subject.about != DNS_REVERSE;
+    if (hindrance != DNS_ANSWERED) {
+        dns_answer_bare(ask, hindrance);
+        return true;
+    }
+    if (is_own && (type == DNSMSG_SOA || type == DNSMSG_NS)) {
+        answer_of_domain(reply, subject.domain);
+        return true;
+    }
+    size_t len = reply->w.len;
+    enum err err = dns_records_write(reply, &subject, type, &owner, &alias);
+    if (err == ERR_INCOMPLETE && ask->alias_count < DNS_ALIASES_MAX) {
+        ask->aliases[ask->alias_count] = alias;
+        write_alias(reply, ask->alias_count++);
+        if (type != DNSMSG_CNAME && type != DNSMSG_ANY && (reply->flags & DNSMSG_TC) == 0) {
+            return false;
+        }
+    }
+    if (err == ERR_NOT_FOUND && !is_own) {
+        pass_on(reply, &subject);
+    } else if (err != ERR_OK && err != ERR_NOT_FOUND && err != ERR_INCOMPLETE) {
+        dns_answer_bare(ask, DNS_NOT_READY);
+    } else {
+        if (is_own && err != ERR_INCOMPLETE && reply->w.len == len) { /* RFC 2308 section 3 */
+            dns_records_soa(reply, DNSMSG_AUTHORITY, subject.domain);
+        }
+        reply_end(reply, err == ERR_NOT_FOUND ? DNS_NO_NAME : DNS_ANSWERED);
+    }
+    return true;
+}
+
+static enum dns_outcome fault_of_query(const struct dnsmsg_query *query, enum dnsmsg_code code)
+{
+    const struct dnsmsg_question *question = &query->question;
+    if (code != DNSMSG_NOERROR) {
+        return code == DNSMSG_FORMERR   ? DNS_MALFORMED
+               : code == DNSMSG_BADVERS ? DNS_OTHER_EDNS
+                                        : DNS_NOT_BUILT;
+    }
+    bool is_built = question->type != DNSMSG_AXFR && question->type != DNSMSG_IXFR &&
+                    (question->class == DNSMSG_CLASS_IN || question->class == DNSMSG_ANY);
+    return is_built ? DNS_ANSWERED : DNS_NOT_BUILT;
+}
+
+void dns_answer(struct dns_ask *ask, enum dnsmsg_code code)
+{
+    struct dns_edge *edge = ask->edge;
+    struct dns_reply reply;
+    enum dns_outcome outcome = fault_of_query(&ask->query, code);
+    outcome = outcome == DNS_ANSWERED ? admit_ask(ask, &reply.who) : outcome;
+    if (outcome != DNS_ANSWERED) {
+        dns_answer_bare(ask, outcome);
+        return;
+    }
+    uint64_t made = edge->zone.made;
+    ask->alias_count = 0;
+    reply_begin(&reply, ask);
+    reply.flags |= DNSMSG_AA;
+    while (!answer_name(&reply)) {
+        /* at most DNS_ALIASES_MAX times */
+    }
+    metric_add(&edge->stats.rendered, edge->zone.made - made);
+    dns_shelf_trim(&edge->zone.sets);
+}

@@ -1,0 +1,98 @@
+/* The DNS door: what recursors have said. A whole answer is kept for its own question only, so no
+ * record that came along with one is ever believed of another. Source: RFC 2181 section 8, RFC
+ * 2308 section 5. */
+#include "dns/dns_priv.h"
+
+enum {
+    KEEP_MAX_S = 3600,
+    KEEP_ABSENCE_MAX_S = 300,
+    SOA_MINIMUM_AT = 16
+};
+
+struct kept_answer {
+    struct dns_item item;
+    clk_ns since;
+    uint32_t ttl_s;
+    size_t len;
+    uint8_t message[];
+};
+
+struct bytes dns_cache_key(const struct dns_ask *ask, uint8_t dest[DNS_KEY_MAX])
+{
+    const struct dnsmsg_query *query = &ask->query;
+    struct dnsmsg_name name;
+    dnsmsg_name_lower(dns_ask_name(ask), &name);
+    put_u16(dest, query->question.type);
+    put_u16(dest + 2, query->question.class);
+    dest[4] = (uint8_t)((query->flags & DNSMSG_CD) | query->wants_dnssec);
+    memcpy(dest + 5, name.wire, name.len);
+    return bytes_of(dest, 5u + name.len);
+}
+
+uint32_t dns_cache_ttl_s(const struct dnsmsg_record *record)
+{
+    uint32_t ttl_s = record->ttl_s > INT32_MAX ? 0 : record->ttl_s;
+    uint32_t most_s = KEEP_MAX_S;
+    if (record->type == DNSMSG_SOA && record->section == DNSMSG_AUTHORITY) {
+        most_s = get_u32_be(record->after.data + SOA_MINIMUM_AT);
+        most_s = most_s < KEEP_ABSENCE_MAX_S ? most_s : KEEP_ABSENCE_MAX_S;
+    }
+    return ttl_s < most_s ? ttl_s : most_s;
+}
+
+bool dns_cache_answer(struct dns_ask *ask, struct bytes key)
+{
+    struct dns_edge *edge = ask->edge;
+    struct dns_item *item = dns_shelf_find(&edge->cache, key);
+    if (item == NULL) {
+        return false;
+    }
+    const struct kept_answer *kept = CONTAINER_OF(item, struct kept_answer, item);
+    uint64_t age_s = (loop_now(edge->loop) - kept->since) / CLK_S(1);
+    if (age_s >= kept->ttl_s) {
+        dns_shelf_drop(&edge->cache, item);
+        return false;
+    }
+    metric_add(&edge->stats.cached, 1);
+    dns_answer_foreign(ask, bytes_of(kept->message, kept->len), (uint32_t)age_s);
+    return true;
+}
+
+/* That something is not there holds only as long as an SOA says. */
+static enum err time_to_keep(struct bytes message, uint32_t *ret_ttl_s)
+{
+    struct dnsmsg_reader reader;
+    struct dnsmsg_question question;
+    struct dnsmsg_record record;
+    uint32_t least_s = KEEP_MAX_S;
+    bool says = false;
+    enum err err = dnsmsg_read_begin(message, &reader, &question);
+    while (err == ERR_OK && (err = dnsmsg_read_record(&reader, &record)) == ERR_OK) {
+        if (record.type == DNSMSG_OPT && record.ttl_s >> 24 != 0) {
+            return ERR_BAD_INPUT; /* the upper bits of a code */
+        }
+        uint32_t ttl_s = record.type == DNSMSG_OPT ? least_s : dns_cache_ttl_s(&record);
+        least_s = ttl_s < least_s ? ttl_s : least_s;
+        says = says || record.type == DNSMSG_SOA ||
+               (record.section == DNSMSG_ANSWER && record.type == question.type);
+    }
+    *ret_ttl_s = says ? least_s : 0;
+    return err == ERR_NOT_FOUND ? ERR_OK : err;
+}
+
+bool dns_cache_put(struct dns_edge *edge, struct bytes key, struct bytes message)
+{
+    uint32_t ttl_s = 0;
+    if (time_to_keep(message, &ttl_s) != ERR_OK) {
+        return false;
+    }
+    if (ttl_s > 0) {
+        struct kept_answer *kept = dns_shelf_add(&edge->cache, key, sizeof(*kept) + message.len);
+        kept->since = loop_now(edge->loop);
+        kept->ttl_s = ttl_s;
+        kept->len = message.len;
+        memcpy(kept->message, message.data, message.len);
+        dns_shelf_trim(&edge->cache);
+    }
+    return true;
+}

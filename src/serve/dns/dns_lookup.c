@@ -1,0 +1,307 @@
+/* The DNS door: asking recursors.
+ *
+ *   start --> a datagram to one of them --cut--> the same by TCP --> cache, all who wait
+ *                 ^        | no answer in time, refused, a failure       |
+ *                 +-- the next one <-------------------------------------+
+ *
+ * The same questions wait for one lookup, which also ends a circle of forwarders. Each attempt has
+ * a port and an id of its own, both by chance, and believes only an answer to its very question:
+ * RFC 5452 section 9. */
+#include "dns/dns_priv.h"
+
+#include "log/log.h"
+#include "mem/mem.h"
+#include "process/process.h"
+
+#define ATTEMPT_TIME CLK_S(2)
+#define NAMED_EVERY  CLK_S(60)
+
+enum {
+    LENGTH_BYTES = 2,
+    ATTEMPTS_MIN = 2 /* a lone recursor is asked again: a datagram may be lost */
+};
+
+struct waiter {
+    struct list link;
+    struct dns_ask ask;
+};
+
+enum lookup_way {
+    LOOKUP_CLOSED,
+    LOOKUP_UDP,
+    LOOKUP_TCP
+};
+
+struct lookup {
+    struct dns_edge *edge;
+    struct list link; /* until those who wait are answered */
+    struct list waiters;
+    struct dnsmsg_query query;
+    struct bytes key;
+    uint8_t key_bytes[DNS_KEY_MAX];
+    uint32_t recursor;
+    uint32_t attempts_left;
+    enum lookup_way way; /* what is open, and not being closed */
+    bool needs_tcp;
+    struct loop_timer timer;
+    struct udp_socket udp;
+    struct tcp_conn tcp;
+    struct tcp_send_req send;
+    struct iovec iov;
+    uint8_t question[LENGTH_BYTES + DNSMSG_PLAIN_MAX];
+    struct buf in;
+};
+
+static void lookup_go_on(struct lookup *lookup);
+
+static void on_lookup_udp_closed(struct udp_socket *udp)
+{
+    lookup_go_on(CONTAINER_OF(udp, struct lookup, udp));
+}
+
+static void on_lookup_tcp_closed(struct tcp_conn *tcp)
+{
+    lookup_go_on(CONTAINER_OF(tcp, struct lookup, tcp));
+}
+
+/* lookup_go_on follows. */
+static void end_attempt(struct lookup *lookup)
+{
+    loop_timer_cancel(lookup->edge->loop, &lookup->timer);
+    if (lookup->way == LOOKUP_UDP) {
+        udp_close(&lookup->udp, on_lookup_udp_closed);
+    } else if (lookup->way == LOOKUP_TCP) {
+        tcp_close(&lookup->tcp, on_lookup_tcp_closed);
+    }
+    lookup->way = LOOKUP_CLOSED;
+}
+
+static void answer_waiters(struct lookup *lookup, struct bytes message)
+{
+    struct list *link = NULL;
+    list_remove(&lookup->link);
+    while ((link = list_pop_front(&lookup->waiters)) != NULL) {
+        struct waiter *waiter = CONTAINER_OF(link, struct waiter, link);
+        dns_answer_foreign(&waiter->ask, message, 0);
+        if (waiter->ask.conn != NULL) {
+            dns_conn_release(waiter->ask.conn);
+        }
+        lookup->edge->waiter_count--;
+        mem_free(waiter);
+    }
+}
+
+/* why NULL: the recursor is well, and has no answer to this question. */
+static void attempt_failed(struct lookup *lookup, const char *why)
+{
+    struct dns_edge *edge = lookup->edge;
+    clk_ns *named_at = &edge->named_at[lookup->recursor];
+    char addr[NET_ADDR_TEXT_MAX];
+    if (why != NULL && (*named_at == 0 || loop_now(edge->loop) - *named_at > NAMED_EVERY)) {
+        *named_at = loop_now(edge->loop);
+        log_event(LOG_DNS_RECURSOR_FAILING, "addr=%s reason=%s",
+                  net_addr_format(&edge->cfg->recursors[lookup->recursor], addr), why);
+    }
+    lookup->recursor = (lookup->recursor + 1) % edge->cfg->recursor_count;
+    lookup->attempts_left--;
+    lookup->needs_tcp = false;
+    end_attempt(lookup);
+}
+
+/* False: it is no answer to this question. */
+static bool take_recursor_answer(struct lookup *lookup, struct bytes message)
+{
+    const struct dnsmsg_question *asked = &lookup->query.question;
+    struct dnsmsg_reader reader;
+    struct dnsmsg_question question;
+    if (dnsmsg_read_begin(message, &reader, &question) != ERR_OK || reader.id != lookup->query.id ||
+        (reader.flags & (DNSMSG_QR | DNSMSG_OPCODE)) != DNSMSG_QR || question.type != asked->type ||
+        question.class != asked->class ||
+        !bytes_eq_nocase(dnsmsg_wire(&question.name), dnsmsg_wire(&asked->name))) {
+        return false;
+    }
+    unsigned code = reader.flags & DNSMSG_RCODE;
+    bool is_cut = (reader.flags & DNSMSG_TC) != 0 || message.len == UDP_RECV_MAX;
+    if (is_cut && lookup->way == LOOKUP_UDP) {
+        lookup->needs_tcp = true;
+        end_attempt(lookup);
+    } else if (code == DNSMSG_FORMERR && lookup->query.has_edns) { /* RFC 6891 section 7 */
+        lookup->query.has_edns = false;
+        end_attempt(lookup);
+    } else if (code != DNSMSG_NOERROR && code != DNSMSG_NXDOMAIN) {
+        attempt_failed(lookup, code == DNSMSG_SERVFAIL ? NULL : "denied");
+    } else if (!dns_cache_put(lookup->edge, lookup->key, message)) {
+        attempt_failed(lookup, "bad_input");
+    } else {
+        lookup->edge->recursor = lookup->recursor;
+        answer_waiters(lookup, message);
+        end_attempt(lookup);
+    }
+    return true;
+}
+
+static void on_lookup_datagram(struct udp_socket *udp, enum err err,
+                               const struct udp_datagram *datagrams, size_t count)
+{
+    struct lookup *lookup = CONTAINER_OF(udp, struct lookup, udp);
+    if (count == 0) {
+        attempt_failed(lookup, err_name(err));
+    } else {
+        (void)take_recursor_answer(lookup, datagrams[0].data);
+    }
+}
+
+static void on_lookup_bytes(struct tcp_conn *tcp, enum err err, struct bytes data)
+{
+    struct lookup *lookup = CONTAINER_OF(tcp, struct lookup, tcp);
+    err = err == ERR_OK && data.len == 0 ? ERR_CLOSED : err;
+    err = err == ERR_OK ? buf_append(&lookup->in, data) : err;
+    struct bytes all = buf_bytes(&lookup->in);
+    if (err != ERR_OK) {
+        attempt_failed(lookup, err_name(err));
+    } else if (all.len >= LENGTH_BYTES && all.len - LENGTH_BYTES >= dnsmsg_get_u16(all.data) &&
+               !take_recursor_answer(lookup,
+                                     bytes_of(all.data + LENGTH_BYTES, dnsmsg_get_u16(all.data)))) {
+        attempt_failed(lookup, "bad_input");
+    }
+}
+
+static void on_lookup_connect(struct tcp_conn *tcp, enum err err)
+{
+    struct lookup *lookup = CONTAINER_OF(tcp, struct lookup, tcp);
+    if (err != ERR_OK && lookup->way == LOOKUP_TCP) {
+        attempt_failed(lookup, err_name(err));
+    }
+}
+
+/* A failure shows in what is received. */
+static void on_lookup_sent(struct tcp_send_req *req, enum err err)
+{
+    (void)req;
+    (void)err;
+}
+
+static void on_lookup_late(struct loop_timer *timer)
+{
+    attempt_failed(CONTAINER_OF(timer, struct lookup, timer), err_name(ERR_TIMEOUT));
+}
+
+static enum err begin_attempt(struct lookup *lookup)
+{
+    struct loop *loop = lookup->edge->loop;
+    const struct net_addr *addr = &lookup->edge->cfg->recursors[lookup->recursor];
+    uint8_t *question = lookup->question + LENGTH_BYTES;
+    struct dnsmsg_writer w;
+    process_random(&lookup->query.id, sizeof(lookup->query.id));
+    dnsmsg_write_begin(&w, question, DNSMSG_PLAIN_MAX, &lookup->query);
+    size_t len = dnsmsg_write_end(&w, &(struct dnsmsg_end){.code = DNSMSG_NOERROR});
+    if (lookup->needs_tcp) {
+        dnsmsg_put_u16(lookup->question, (uint16_t)len);
+        lookup->iov = (struct iovec){lookup->question, LENGTH_BYTES + len};
+        buf_clear(&lookup->in);
+        tcp_connect(&lookup->tcp, loop, addr, CLK_NEVER, on_lookup_connect);
+        tcp_send(&lookup->tcp, &lookup->send, &lookup->iov, 1, on_lookup_sent);
+        tcp_recv_start(&lookup->tcp, on_lookup_bytes);
+    } else {
+        enum err err = udp_connect(&lookup->udp, loop, addr);
+        if (err != ERR_OK) {
+            return err;
+        }
+        memcpy(udp_room(&lookup->udp, len), question, len);
+        udp_send(&lookup->udp, NULL, len);
+        udp_recv_start(&lookup->udp, on_lookup_datagram);
+    }
+    lookup->way = lookup->needs_tcp ? LOOKUP_TCP : LOOKUP_UDP;
+    metric_add(&lookup->edge->stats.forwarded, 1);
+    loop_timer_set(loop, &lookup->timer, loop_now(loop) + ATTEMPT_TIME, on_lookup_late);
+    return ERR_OK;
+}
+
+/* Nothing is open: the next attempt, or the end. */
+static void lookup_go_on(struct lookup *lookup)
+{
+    struct dns_edge *edge = lookup->edge;
+    while (list_linked(&lookup->link) && lookup->attempts_left > 0) {
+        enum err err = begin_attempt(lookup);
+        if (err == ERR_OK) {
+            return;
+        }
+        attempt_failed(lookup, err_name(err));
+    }
+    answer_waiters(lookup, bytes_of(NULL, 0));
+    buf_done(&lookup->in);
+    mem_free(lookup);
+    edge->lookup_count--;
+    dns_edge_release(edge);
+}
+
+static struct lookup *lookup_new(const struct dns_ask *ask)
+{
+    struct dns_edge *edge = ask->edge;
+    uint32_t recursors = edge->cfg->recursor_count;
+    struct lookup *lookup = mem_alloc(sizeof(*lookup));
+    lookup->edge = edge;
+    lookup->key = dns_cache_key(ask, lookup->key_bytes);
+    lookup->query = (struct dnsmsg_query){.flags = DNSMSG_RD | (ask->query.flags & DNSMSG_CD),
+                                          .has_question = true,
+                                          .has_edns = true,
+                                          .wants_dnssec = ask->query.wants_dnssec,
+                                          .question = ask->query.question};
+    dnsmsg_name_lower(dns_ask_name(ask), &lookup->query.question.name);
+    lookup->recursor = edge->recursor;
+    lookup->attempts_left = recursors > ATTEMPTS_MIN ? recursors : ATTEMPTS_MIN;
+    list_init(&lookup->waiters);
+    buf_init(&lookup->in, 2 * DNSMSG_MESSAGE_MAX);
+    list_push_back(&edge->lookups, &lookup->link);
+    edge->lookup_count++;
+    edge->open++;
+    return lookup;
+}
+
+static struct lookup *lookup_under_way(struct dns_edge *edge, struct bytes key)
+{
+    LIST_FOREACH (link, &edge->lookups) {
+        struct lookup *lookup = CONTAINER_OF(link, struct lookup, link);
+        if (bytes_eq(lookup->key, key)) {
+            return lookup;
+        }
+    }
+    return NULL;
+}
+
+void dns_lookup_start(struct dns_ask *ask)
+{
+    struct dns_edge *edge = ask->edge;
+    uint8_t dest[DNS_KEY_MAX];
+    struct bytes key = dns_cache_key(ask, dest);
+    if (dns_cache_answer(ask, key)) {
+        return;
+    }
+    struct lookup *lookup = lookup_under_way(edge, key);
+    bool is_new = lookup == NULL;
+    if (edge->waiter_count == DNS_WAITERS_MAX ||
+        (is_new && edge->lookup_count == DNS_LOOKUPS_MAX)) {
+        dns_answer_bare(ask, DNS_BUSY);
+        return;
+    }
+    lookup = is_new ? lookup_new(ask) : lookup;
+    struct waiter *waiter = mem_alloc(sizeof(*waiter));
+    waiter->ask = *ask;
+    list_push_back(&lookup->waiters, &waiter->link);
+    edge->waiter_count++;
+    if (ask->conn != NULL) {
+        dns_conn_hold(ask->conn);
+    }
+    if (is_new) {
+        lookup_go_on(lookup);
+    }
+}
+
+void dns_lookups_end(struct dns_edge *edge)
+{
+    while (!list_empty(&edge->lookups)) {
+        struct lookup *lookup = CONTAINER_OF(edge->lookups.next, struct lookup, link);
+        answer_waiters(lookup, bytes_of(NULL, 0));
+        end_attempt(lookup);
+    }
+}

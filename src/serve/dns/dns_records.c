@@ -1,0 +1,351 @@
+/* The DNS door: the records of services, nodes and addresses. */
+#include "dns/dns_priv.h"
+
+enum {
+    SERVERS_MAX = 3,
+    SRV_HEAD = 6,
+    SRV_PRIORITY = 1,
+    /* The numbers of Consul's SOA. */
+    SOA_REFRESH_S = 3600,
+    SOA_RETRY_S = 600,
+    SOA_EXPIRE_S = 86400
+};
+
+/* The targets of a set that one answer may have. */
+struct offer {
+    struct dns_reply *reply;
+    struct dns_set *set;
+    const struct dns_owner *owner;
+    struct bytes domain;
+    bool has_tag;
+    bool hides_nodes; /* the token does not see them all */
+    uint64_t tag;
+    uint32_t left; /* records that it may have yet */
+};
+
+static bool reply_shows(const struct dns_reply *reply, enum access_resource resource,
+                        struct bytes name)
+{
+    return reply->who == NULL || access_may(reply->who, resource, ACCESS_READ, name);
+}
+
+static bool is_offered(void *context, const struct dns_set *set, const struct dns_target *target)
+{
+    const struct offer *offer = context;
+    struct bytes tags = dns_set_text(set, target->tags);
+    bool fits = !offer->has_tag;
+    for (size_t i = 0; i < tags.len && !fits; i += sizeof(offer->tag)) {
+        fits = get_u64(tags.data + i) == offer->tag;
+    }
+    return fits && (!offer->hides_nodes ||
+                    reply_shows(offer->reply, ACCESS_NODE, dns_set_text(set, target->owner)));
+}
+
+/* Good until the next one. */
+static struct dns_list offered(struct offer *offer, enum dns_choice choice)
+{
+    struct dns_list list = offer->set->lists[choice];
+    struct buf *room = &offer->reply->ask->edge->chosen;
+    if (list.count > 0 && (offer->has_tag || offer->hides_nodes)) {
+        enum err err = buf_reserve(room, offer->set->count * sizeof(*list.at));
+        CHECK(err == ERR_OK); /* it may be as large as a set */
+        list.at = (void *)room->data;
+        dns_set_choose(offer->set, choice, is_offered, offer, &list);
+    }
+    return list;
+}
+
+/* Takes one off the list, by chance: Fisher and Yates, as far as the answer goes. */
+static uint32_t draw_target(const struct offer *offer, struct dns_list *list)
+{
+    uint32_t *one = list->at + rnd_below(loop_rnd(offer->reply->ask->edge->loop), list->count);
+    uint32_t target = *one;
+    *one = list->at[0];
+    list->at[0] = target;
+    list->at++;
+    list->count--;
+    return target;
+}
+
+/* Some had no room. */
+static void note_cut(const struct offer *offer)
+{
+    struct dns_reply *reply = offer->reply;
+    bool is_empty = reply->w.counts[DNSMSG_ANSWER] == 0;
+    if (offer->owner->section == DNSMSG_ANSWER && reply->ask->conn == NULL &&
+        (is_empty || !reply->ask->edge->cfg->is_silent)) {
+        reply->flags |= DNSMSG_TC;
+    }
+}
+
+static bool write_ip(struct dns_reply *reply, const struct dns_owner *owner,
+                     const struct dns_ip *ip, uint32_t ttl_s)
+{
+    return dnsmsg_write_record(&reply->w,
+                               &(struct dnsmsg_out){.section = owner->section,
+                                                    .type = ip->len == 4 ? DNSMSG_A : DNSMSG_AAAA,
+                                                    .ttl_s = ttl_s,
+                                                    .owner = owner->name,
+                                                    .owner_at = owner->at,
+                                                    .before = bytes_of(ip->bytes, ip->len)});
+}
+
+static bool write_pointing(struct dns_reply *reply, const struct dns_owner *owner, uint16_t type,
+                           const struct dns_alias *to)
+{
+    return dnsmsg_write_record(&reply->w, &(struct dnsmsg_out){.section = owner->section,
+                                                               .type = type,
+                                                               .ttl_s = to->ttl_s,
+                                                               .owner = owner->name,
+                                                               .owner_at = owner->at,
+                                                               .names = {dnsmsg_wire(&to->name)}});
+}
+
+/* False: with this domain it is too long. */
+static bool name_of_target(const struct offer *offer, const struct dns_target *target,
+                           struct dnsmsg_name *ret_name)
+{
+    struct bytes domain = target->ip.len > 0 ? offer->domain : bytes_of("", 1);
+    return dnsmsg_name_join(dns_set_text(offer->set, target->name), domain, ret_name);
+}
+
+static void write_addresses(struct offer *offer, enum dns_choice choice)
+{
+    struct dns_list list = offered(offer, choice);
+    uint32_t most = offer->reply->ask->edge->cfg->addresses;
+    for (uint32_t i = 0; list.count > 0 && (most == 0 || i < most); i++) {
+        const struct dns_target *target = &offer->set->targets[draw_target(offer, &list)];
+        if (offer->left == 0 ||
+            !write_ip(offer->reply, offer->owner, &target->ip, offer->set->ttl_s)) {
+            note_cut(offer);
+            return;
+        }
+        offer->left--;
+    }
+}
+
+/* ---- SRV ------------------------------------------------------------------------------------- */
+
+/* RFC 2782: "the Additional Data section", for targets that are of this zone. */
+static void write_glue(struct offer *offer, const struct dns_picked *picked)
+{
+    const struct dns_target *target = &offer->set->targets[picked->target];
+    struct dnsmsg_name name;
+    struct dns_subject subject;
+    struct dns_alias alias;
+    (void)name_of_target(offer, target, &name);
+    const struct dns_owner owner = {DNSMSG_ADDITIONAL, dnsmsg_wire(&name), picked->name_at};
+    if (target->ip.len > 0) {
+        (void)write_ip(offer->reply, &owner, &target->ip, offer->set->ttl_s);
+        return;
+    }
+    dns_subject_of(offer->reply->ask->edge->cfg, &name, &subject);
+    if (subject.about == DNS_NODE || subject.about == DNS_SERVICE) {
+        enum err err = dns_records_write(offer->reply, &subject, DNSMSG_ANY, &owner, &alias);
+        (void)err; /* its client asks for what is not here */
+    }
+}
+
+static void write_all_glue(struct offer *offer, struct dns_picked *picked, size_t count)
+{
+    size_t hosts = 0;
+    offer->set->marks++;
+    for (size_t i = 0; i < count; i++) {
+        if (dns_set_mark(offer->set, picked[i].target, DNS_SAME_HOST)) {
+            picked[hosts++] = picked[i];
+        }
+    }
+    for (size_t i = 0; i < hosts; i++) {
+        write_glue(offer, &picked[i]);
+    }
+}
+
+static bool write_place(struct offer *offer, const struct dns_target *target, struct bytes name)
+{
+    uint8_t head[SRV_HEAD];
+    dnsmsg_put_u16(head, SRV_PRIORITY);
+    dnsmsg_put_u16(head + 2, target->weight);
+    dnsmsg_put_u16(head + 4, target->port);
+    return dnsmsg_write_record(&offer->reply->w,
+                               &(struct dnsmsg_out){.section = DNSMSG_ANSWER,
+                                                    .type = DNSMSG_SRV,
+                                                    .ttl_s = offer->set->ttl_s,
+                                                    .owner = offer->owner->name,
+                                                    .owner_at = offer->owner->at,
+                                                    .before = bytes_of(head, sizeof(head)),
+                                                    .names = {name}});
+}
+
+/* In a datagram each keeps room for its address: some clients ask for nothing more. */
+static void write_places(struct offer *offer)
+{
+    struct dnsmsg_writer *w = &offer->reply->w;
+    struct dns_picked *picked = offer->reply->ask->edge->picked;
+    struct dns_list list = offered(offer, DNS_PLACES);
+    size_t room = w->room;
+    size_t count = 0;
+    while (list.count > 0 && count < DNS_PICKED_MAX) {
+        uint32_t number = draw_target(offer, &list);
+        const struct dns_target *target = &offer->set->targets[number];
+        struct dnsmsg_name name;
+        if (!name_of_target(offer, target, &name)) {
+            continue;
+        }
+        size_t glue = 2u + DNSMSG_RECORD_HEAD + target->ip.len;
+        w->room -= offer->reply->ask->conn == NULL && target->ip.len > 0 ? glue : 0;
+        if (count == offer->left || !write_place(offer, target, dnsmsg_wire(&name))) {
+            note_cut(offer);
+            break;
+        }
+        picked[count++] = (struct dns_picked){number, (uint32_t)(w->len - name.len)};
+    }
+    w->room = room;
+    write_all_glue(offer, picked, count);
+}
+
+/* ---- names ----------------------------------------------------------------------------------- */
+
+static enum err offer_open(struct offer *offer, enum dns_about about, struct bytes name)
+{
+    const struct dns_reply *reply = offer->reply;
+    const struct dns_ask *ask = reply->ask;
+    if (about == DNS_SERVICE && !reply_shows(reply, ACCESS_SERVICE, name)) {
+        return ERR_NOT_FOUND;
+    }
+    offer->hides_nodes = reply->who != NULL &&
+                         !access_may_all(reply->who, ACCESS_NODE, ACCESS_READ, bytes_of(NULL, 0));
+    offer->left =
+        ask->conn == NULL && !ask->query.has_edns ? ask->edge->cfg->udp_answers : UINT32_MAX;
+    return dns_zone_find(&ask->edge->zone, about, name, &offer->set);
+}
+
+/* A name has addresses or is an alias, never both: RFC 1034 section 3.6.2. */
+static enum err write_offer(struct offer *offer, uint16_t type, struct dns_alias *ret_alias)
+{
+    size_t len = offer->reply->w.len;
+    if (type == DNSMSG_SRV) {
+        write_places(offer);
+    }
+    if (type == DNSMSG_A || type == DNSMSG_ANY) {
+        write_addresses(offer, DNS_V4);
+    }
+    if (type == DNSMSG_AAAA || type == DNSMSG_ANY) {
+        write_addresses(offer, DNS_V6);
+    }
+    if (offer->reply->w.len > len || offered(offer, DNS_V4).count > 0 ||
+        offered(offer, DNS_V6).count > 0) {
+        return ERR_OK;
+    }
+    struct dns_list named = offered(offer, DNS_NAMED);
+    if (named.count == 0) {
+        return ERR_NOT_FOUND;
+    }
+    if (type != DNSMSG_A && type != DNSMSG_AAAA && type != DNSMSG_ANY && type != DNSMSG_CNAME) {
+        return ERR_OK;
+    }
+    ret_alias->ttl_s = offer->set->ttl_s;
+    (void)name_of_target(offer, &offer->set->targets[draw_target(offer, &named)], &ret_alias->name);
+    return ERR_INCOMPLETE;
+}
+
+/* A node's name if one has the address, else a service's. */
+static enum err write_reverse(struct offer *offer, const struct dns_ip *ip, uint16_t type)
+{
+    const struct dns_set *set = offer->set;
+    size_t low = 0;
+    for (size_t high = set->count; low < high;) {
+        size_t middle = low + (high - low) / 2;
+        bool is_below = memcmp(&set->targets[middle].ip, ip, sizeof(*ip)) < 0;
+        low = is_below ? middle + 1 : low;
+        high = is_below ? high : middle;
+    }
+    for (; low < set->count && memcmp(&set->targets[low].ip, ip, sizeof(*ip)) == 0; low++) {
+        const struct dns_target *target = &set->targets[low];
+        struct dns_alias to = {.ttl_s = set->ttl_s};
+        if (!reply_shows(offer->reply, target->is_service ? ACCESS_SERVICE : ACCESS_NODE,
+                         dns_set_text(set, target->owner)) ||
+            !name_of_target(offer, target, &to.name)) {
+            continue;
+        }
+        if ((type == DNSMSG_PTR || type == DNSMSG_ANY) &&
+            !write_pointing(offer->reply, offer->owner, DNSMSG_PTR, &to)) {
+            note_cut(offer);
+        }
+        return ERR_OK;
+    }
+    return ERR_NOT_FOUND;
+}
+
+enum err dns_records_write(struct dns_reply *reply, const struct dns_subject *subject,
+                           uint16_t type, const struct dns_owner *owner,
+                           struct dns_alias *ret_alias)
+{
+    struct dns_edge *edge = reply->ask->edge;
+    struct offer offer = {.reply = reply, .owner = owner, .domain = subject->domain};
+    if (subject->about == DNS_ADDRESS) {
+        if ((type == DNSMSG_ANY || type == (subject->ip.len == 4 ? DNSMSG_A : DNSMSG_AAAA)) &&
+            !write_ip(reply, owner, &subject->ip, edge->cfg->node_ttl_s)) {
+            note_cut(&offer);
+        }
+        return ERR_OK;
+    }
+    if (subject->about != DNS_SERVICE && subject->about != DNS_NODE &&
+        subject->about != DNS_REVERSE) {
+        return ERR_NOT_FOUND;
+    }
+    enum err err = offer_open(&offer, subject->about, subject->name);
+    if (err != ERR_OK) {
+        return err;
+    }
+    if (subject->about == DNS_REVERSE) {
+        return write_reverse(&offer, &subject->ip, type);
+    }
+    offer.has_tag = subject->tag.len > 0;
+    offer.tag = offer.has_tag ? dns_zone_tag(&edge->zone, subject->tag) : 0;
+    return write_offer(&offer, subject->about == DNS_NODE && type == DNSMSG_SRV ? 0 : type,
+                       ret_alias);
+}
+
+/* ---- the domain ------------------------------------------------------------------------------ */
+
+void dns_records_soa(struct dns_reply *reply, enum dnsmsg_section section, struct bytes domain)
+{
+    struct dnsmsg_name server;
+    struct dnsmsg_name mailbox;
+    uint8_t numbers[20] = {0}; /* the last one: nobody keeps that a name is not there */
+    (void)dnsmsg_name_join(bytes_of("\2ns", sizeof("\2ns")), domain, &server);
+    (void)dnsmsg_name_join(bytes_of("\12hostmaster", sizeof("\12hostmaster")), domain, &mailbox);
+    put_u32_be(numbers, (uint32_t)(loop_wall_ms(reply->ask->edge->loop) / 1000));
+    put_u32_be(numbers + 4, SOA_REFRESH_S);
+    put_u32_be(numbers + 8, SOA_RETRY_S);
+    put_u32_be(numbers + 12, SOA_EXPIRE_S);
+    const struct dnsmsg_out soa = {.section = section,
+                                   .type = DNSMSG_SOA,
+                                   .owner = domain,
+                                   .names = {dnsmsg_wire(&server), dnsmsg_wire(&mailbox)},
+                                   .after = bytes_of(numbers, sizeof(numbers))};
+    if (!dnsmsg_write_record(&reply->w, &soa)) {
+        reply->flags |= DNSMSG_TC;
+    }
+}
+
+void dns_records_servers(struct dns_reply *reply, enum dnsmsg_section section, struct bytes domain)
+{
+    const struct dns_owner owner = {section, domain, 0};
+    struct offer offer = {.reply = reply, .owner = &owner, .domain = domain};
+    struct dns_picked picked[SERVERS_MAX];
+    size_t count = 0;
+    if (offer_open(&offer, DNS_SERVICE, BYTES_LITERAL("consul")) != ERR_OK) {
+        return;
+    }
+    for (struct dns_list list = offered(&offer, DNS_PLACES);
+         list.count > 0 && count < SERVERS_MAX;) {
+        uint32_t number = draw_target(&offer, &list);
+        struct dns_alias to = {.ttl_s = reply->ask->edge->cfg->node_ttl_s};
+        if (name_of_target(&offer, &offer.set->targets[number], &to.name) &&
+            write_pointing(reply, &owner, DNSMSG_NS, &to)) {
+            picked[count++] = (struct dns_picked){number, 0};
+        }
+    }
+    write_all_glue(&offer, picked, count);
+}

@@ -1,0 +1,164 @@
+/* The DNS door: what a name asks for. See dns_subject.h. */
+#include "dns/dns_subject.h"
+
+#include "text/text.h"
+
+#define IN_ADDR_ARPA bytes_of("\7in-addr\4arpa", sizeof("\7in-addr\4arpa"))
+#define IP6_ARPA     bytes_of("\3ip6\4arpa", sizeof("\3ip6\4arpa"))
+
+/* clang-format off */
+static const struct {
+    const char *word;
+    enum dns_about about;
+} KINDS[] = {
+    {"service", DNS_SERVICE}, {"node", DNS_NODE}, {"query", DNS_QUERY}, {"addr", DNS_ADDRESS},
+    {"connect", DNS_NOTHING}, {"ingress", DNS_NOTHING}, {"virtual", DNS_NOTHING},
+};
+
+/* clang-format on */
+
+/* -1: they are no digits. */
+static int byte_of_digits(uint8_t high, uint8_t low)
+{
+    const uint8_t escape[] = {'%', high, low};
+    return text_escape_at(bytes_of(escape, sizeof(escape)), 0);
+}
+
+static bool ip_of_hex(struct bytes text, struct dns_ip *ip)
+{
+    bool fits = text.len == 8 || text.len == 32;
+    ip->len = (uint8_t)(text.len / 2);
+    for (size_t i = 0; fits && i < ip->len; i++) {
+        int byte = byte_of_digits(text.data[2 * i], text.data[2 * i + 1]);
+        ip->bytes[i] = (uint8_t)byte;
+        fits = byte >= 0;
+    }
+    return fits;
+}
+
+static bool ip_of_reverse(const struct dnsmsg_name *name, struct bytes *labels, struct dns_ip *ip)
+{
+    size_t count = 0;
+    bool fits = dnsmsg_name_below(name, IN_ADDR_ARPA, labels, &count) && count == 4;
+    if (fits) {
+        ip->len = 4;
+        for (size_t i = 0; i < 4; i++) {
+            uint64_t byte = 0;
+            fits = fits && text_parse_u64(labels[3 - i], &byte) == ERR_OK && byte <= UINT8_MAX;
+            ip->bytes[i] = (uint8_t)byte;
+        }
+        return fits;
+    }
+    uint8_t digits[32];
+    fits = dnsmsg_name_below(name, IP6_ARPA, labels, &count) && count == sizeof(digits);
+    for (size_t i = 0; fits && i < sizeof(digits); i++) {
+        digits[sizeof(digits) - 1 - i] = labels[i].data[0];
+        fits = labels[i].len == 1;
+    }
+    return fits && ip_of_hex(bytes_of(digits, sizeof(digits)), ip);
+}
+
+/* With dots between them, in the place of their lengths. */
+static struct bytes labels_joined(struct dnsmsg_name *text, const struct bytes *labels,
+                                  size_t count)
+{
+    if (count == 0) {
+        return bytes_of(NULL, 0);
+    }
+    for (size_t i = 1; i < count; i++) {
+        text->wire[labels[i].data - text->wire - 1] = '.';
+    }
+    return bytes_of(labels[0].data,
+                    (size_t)(labels[count - 1].data - labels[0].data) + labels[count - 1].len);
+}
+
+/* Behind the kind: nothing, "DC", or pairs such as "DC.dc" and "default.ns". */
+static bool take_scope(const struct bytes *labels, size_t count, struct dns_subject *subject)
+{
+    if (count == 1) {
+        subject->datacenter = labels[0];
+        return true;
+    }
+    for (size_t i = 0; i + 1 < count; i += 2) {
+        bool is_default = bytes_eq_str(labels[i], "default") &&
+                          (bytes_eq_str(labels[i + 1], "ns") || bytes_eq_str(labels[i + 1], "ap"));
+        if (bytes_eq_str(labels[i + 1], "dc")) {
+            subject->datacenter = labels[i];
+        } else if (!is_default) {
+            return false;
+        }
+    }
+    return count % 2 == 0;
+}
+
+/* What stands in front of the kind. */
+static bool take_subject_name(const struct bytes *labels, size_t count, struct dns_subject *subject)
+{
+    bool is_2782 = count >= 2 && labels[0].data[0] == '_' && labels[count - 1].data[0] == '_';
+    if (subject->about == DNS_ADDRESS) {
+        return count == 1 && ip_of_hex(labels[0], &subject->ip);
+    }
+    if (subject->about == DNS_SERVICE && is_2782 && count == 2) {
+        subject->name = bytes_from(labels[0], 1);
+        subject->tag = bytes_from(labels[1], bytes_eq_str(labels[1], "_tcp") ? labels[1].len : 1);
+    } else if (subject->about == DNS_SERVICE && count > 0) {
+        subject->name = labels[count - 1];
+        subject->tag = labels_joined(&subject->text, labels, count - 1);
+    } else if (subject->about == DNS_QUERY && is_2782) {
+        subject->name = bytes_from(labels_joined(&subject->text, labels, count - 1), 1);
+    } else {
+        subject->name = labels_joined(&subject->text, labels, count);
+    }
+    return subject->name.len > 0;
+}
+
+static bool is_kind_word(struct bytes label, enum dns_about *ret_about)
+{
+    for (size_t i = 0; i < sizeof(KINDS) / sizeof(KINDS[0]); i++) {
+        if (label.data[0] == (uint8_t)KINDS[i].word[0] && bytes_eq_str(label, KINDS[i].word)) {
+            *ret_about = KINDS[i].about;
+            return true;
+        }
+    }
+    return false;
+}
+
+/* The last word that names a kind counts; "_web._tcp" needs none. */
+static bool take_form(const struct bytes *labels, size_t count, struct dns_subject *subject)
+{
+    for (size_t i = count; i > 0; i--) {
+        bool has_word = is_kind_word(labels[i - 1], &subject->about);
+        if (has_word || labels[i - 1].data[0] == '_') {
+            subject->about = has_word ? subject->about : DNS_SERVICE;
+            return take_scope(labels + i, count - i, subject) &&
+                   take_subject_name(labels, has_word ? i - 1 : i, subject);
+        }
+    }
+    return false;
+}
+
+void dns_subject_of(const struct dns_cfg *cfg, const struct dnsmsg_name *name,
+                    struct dns_subject *ret_subject)
+{
+    struct dns_subject *subject = ret_subject;
+    struct bytes labels[DNSMSG_LABELS_MAX];
+    size_t count = 0;
+    memset(subject, 0, offsetof(struct dns_subject, text));
+    dnsmsg_name_lower(name, &subject->text);
+    for (uint32_t i = 0; i < cfg->domain_count; i++) { /* one may be below another */
+        struct bytes domain = dnsmsg_wire(&cfg->domains[i]);
+        size_t below = 0;
+        if (domain.len > subject->domain.len &&
+            dnsmsg_name_below(&subject->text, domain, labels, &below)) {
+            subject->domain = domain;
+            count = below;
+        }
+    }
+    if (subject->domain.len == 0) {
+        subject->about =
+            ip_of_reverse(&subject->text, labels, &subject->ip) ? DNS_REVERSE : DNS_FOREIGN;
+        subject->domain = dnsmsg_wire(&cfg->domains[0]);
+    } else if (!take_form(labels, count, subject)) {
+        subject->about = DNS_NOTHING;
+    }
+}

@@ -1,0 +1,226 @@
+/* The DNS door: connections. Questions may follow each other at once, and are answered as they can
+ * be. Source: RFC 7766. */
+#include "dns/dns_priv.h"
+
+#include "mem/mem.h"
+
+#include <unistd.h>
+
+#define IDLE_TIME CLK_S(10) /* without a whole question, or with answers that are not taken */
+
+enum {
+    CONNS_MAX = 256,
+    PREFIX = 2, /* a message's length */
+    QUESTION_MAX = UDP_RECV_MAX,
+    WAITING_MAX = 8,           /* for recursors; then no more is read */
+    UNSENT_ENOUGH = 16 * 1024, /* likewise */
+    IN_MAX = 1024 * 1024,      /* far above a chunk of the loop and a question */
+    OUT_MAX = UNSENT_ENOUGH + (WAITING_MAX + 1) * (PREFIX + DNSMSG_MESSAGE_MAX)
+};
+
+struct dns_conn {
+    struct dns_edge *edge;
+    struct list link;
+    struct tcp_conn tcp;
+    struct udp_path path;
+    struct loop_timer idle;
+    struct loop_call work;
+    struct buf in;
+    struct buf out;     /* answers behind those that are being sent */
+    struct buf sending; /* empty: none are */
+    struct tcp_send_req send;
+    struct iovec iov;
+    uint32_t waiting;
+    bool has_ended; /* no more questions come */
+    bool is_closed;
+};
+
+static void free_conn_if_done(struct dns_conn *conn)
+{
+    struct dns_edge *edge = conn->edge;
+    if (conn->is_closed && conn->waiting == 0) {
+        loop_call_cancel(&conn->work);
+        buf_done(&conn->in);
+        buf_done(&conn->out);
+        buf_done(&conn->sending);
+        mem_free(conn);
+        dns_edge_release(edge);
+    }
+}
+
+static void on_dns_conn_closed(struct tcp_conn *tcp)
+{
+    struct dns_conn *conn = CONTAINER_OF(tcp, struct dns_conn, tcp);
+    conn->is_closed = true;
+    free_conn_if_done(conn);
+}
+
+static void close_dns_conn(struct dns_conn *conn)
+{
+    struct dns_edge *edge = conn->edge;
+    if (list_linked(&conn->link)) {
+        list_remove(&conn->link);
+        metric_gauge_set(&edge->stats.connections, --edge->conn_count);
+        loop_timer_cancel(edge->loop, &conn->idle);
+        tcp_close(&conn->tcp, on_dns_conn_closed);
+    }
+}
+
+void dns_conns_close(struct dns_edge *edge)
+{
+    while (!list_empty(&edge->conns)) {
+        close_dns_conn(CONTAINER_OF(edge->conns.next, struct dns_conn, link));
+    }
+}
+
+static void on_dns_conn_idle(struct loop_timer *timer)
+{
+    close_dns_conn(CONTAINER_OF(timer, struct dns_conn, idle));
+}
+
+static void note_conn_used(struct dns_conn *conn)
+{
+    struct loop *loop = conn->edge->loop;
+    list_remove(&conn->link);
+    list_push_back(&conn->edge->conns, &conn->link);
+    loop_timer_set(loop, &conn->idle, loop_now(loop) + IDLE_TIME, on_dns_conn_idle);
+}
+
+/* ---- answers --------------------------------------------------------------------------------- */
+
+uint8_t *dns_conn_room(struct dns_conn *conn)
+{
+    return conn->edge->message;
+}
+
+void dns_conn_send(struct dns_conn *conn, size_t len)
+{
+    struct writer w = writer_of(&conn->out);
+    write_u16(&w, __builtin_bswap16((uint16_t)len));
+    write_raw(&w, bytes_of(conn->edge->message, len));
+    CHECK(w.err == ERR_OK); /* see OUT_MAX */
+}
+
+static bool takes_questions(const struct dns_conn *conn)
+{
+    return conn->out.len < UNSENT_ENOUGH && conn->waiting < WAITING_MAX;
+}
+
+static void answer_stream(void *self)
+{
+    struct dns_conn *conn = self;
+    struct bytes rest = buf_bytes(&conn->in);
+    while (takes_questions(conn) && rest.len >= PREFIX) {
+        size_t len = dnsmsg_get_u16(rest.data);
+        if (len <= QUESTION_MAX && rest.len < PREFIX + len) {
+            break;
+        }
+        struct dns_ask ask = {
+            .edge = conn->edge, .conn = conn, .path = conn->path, .max = DNSMSG_MESSAGE_MAX};
+        enum dnsmsg_code code = DNSMSG_NOERROR;
+        if (len > QUESTION_MAX ||
+            !dnsmsg_read_query(bytes_of(rest.data + PREFIX, len), &ask.query, &code)) {
+            metric_add(&conn->edge->stats.outcomes[DNS_DROPPED], 1);
+            conn->has_ended = true;
+            rest.len = 0;
+            break;
+        }
+        rest = bytes_from(rest, PREFIX + len);
+        (void)dns_ask_weigh(&ask);
+        dns_answer(&ask, code);
+    }
+    if (rest.len < conn->in.len) {
+        buf_consume(&conn->in, conn->in.len - rest.len);
+        note_conn_used(conn);
+    }
+}
+
+static void on_dns_conn_work(struct loop_call *call);
+
+static void on_dns_conn_sent(struct tcp_send_req *req, enum err err)
+{
+    struct dns_conn *conn = CONTAINER_OF(req, struct dns_conn, send);
+    buf_recycle(&conn->sending, DNSMSG_PLAIN_MAX);
+    if (err != ERR_OK) {
+        close_dns_conn(conn);
+    }
+    loop_defer(conn->edge->loop, &conn->work, on_dns_conn_work);
+}
+
+static void on_dns_conn_recv(struct tcp_conn *tcp, enum err err, struct bytes data)
+{
+    struct dns_conn *conn = CONTAINER_OF(tcp, struct dns_conn, tcp);
+    if (err != ERR_OK || buf_append(&conn->in, data) != ERR_OK) {
+        close_dns_conn(conn);
+        return;
+    }
+    conn->has_ended = conn->has_ended || data.len == 0;
+    if (data.len == PREFIX) {
+        tcp_recv_awaits_more(tcp);
+    }
+    on_dns_conn_work(&conn->work);
+}
+
+static void on_dns_conn_work(struct loop_call *call)
+{
+    struct dns_conn *conn = CONTAINER_OF(call, struct dns_conn, work);
+    if (!list_linked(&conn->link)) {
+        return;
+    }
+    if (conn->in.len > 0) {
+        dns_zone_look(&conn->edge->zone, answer_stream, conn);
+    }
+    bool wants_more = takes_questions(conn) && !conn->has_ended;
+    if (conn->sending.len == 0 && conn->out.len > 0) {
+        struct buf empty = conn->sending;
+        conn->sending = conn->out;
+        conn->out = empty;
+        conn->iov = (struct iovec){conn->sending.data, conn->sending.len};
+        tcp_send(&conn->tcp, &conn->send, &conn->iov, 1, on_dns_conn_sent);
+    }
+    if (conn->has_ended && conn->sending.len == 0 && conn->waiting == 0) {
+        close_dns_conn(conn);
+    } else if (wants_more) {
+        tcp_recv_start(&conn->tcp, on_dns_conn_recv);
+    } else {
+        tcp_recv_stop(&conn->tcp);
+    }
+}
+
+void dns_conn_hold(struct dns_conn *conn)
+{
+    conn->waiting++;
+}
+
+void dns_conn_release(struct dns_conn *conn)
+{
+    conn->waiting--;
+    loop_defer(conn->edge->loop, &conn->work, on_dns_conn_work);
+    free_conn_if_done(conn);
+}
+
+/* RFC 7766 section 6.2.3: who is idle gives way. */
+void dns_on_accept(struct tcp_listener *listener, int fd)
+{
+    struct dns_edge *edge = CONTAINER_OF(listener, struct dns_edge, listener);
+    struct udp_path path;
+    if (net_peer_addr(fd, &path.peer) != ERR_OK || net_local_addr(fd, &path.local) != ERR_OK) {
+        (void)close(fd);
+        return;
+    }
+    if (edge->conn_count == CONNS_MAX) {
+        close_dns_conn(CONTAINER_OF(edge->conns.next, struct dns_conn, link));
+    }
+    struct dns_conn *conn = mem_alloc(sizeof(*conn));
+    conn->edge = edge;
+    conn->path = path;
+    list_init(&conn->link);
+    buf_init(&conn->in, IN_MAX);
+    buf_init(&conn->out, OUT_MAX);
+    buf_init(&conn->sending, OUT_MAX);
+    edge->open++;
+    metric_gauge_set(&edge->stats.connections, ++edge->conn_count);
+    note_conn_used(conn);
+    tcp_open(&conn->tcp, edge->loop, fd);
+    tcp_recv_start(&conn->tcp, on_dns_conn_recv);
+}

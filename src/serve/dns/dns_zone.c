@@ -1,0 +1,428 @@
+/* The DNS door: rendering the catalog, and following it. See dns_zone.h. */
+#include "dns/dns_zone.h"
+
+#include "catalog/catalog_healthy.h"
+#include "mem/mem.h"
+
+#include <stdio.h>
+#include <stdlib.h>
+
+enum {
+    SETS_BYTES = 16 * 1024 * 1024,
+    DRAFT_BYTES = 64 * 1024 * 1024, /* of targets, and of texts: half a million instances */
+    LARGE_SET = 256,                /* targets */
+    REST_FACTOR = 10
+};
+
+/* A set in the making. */
+struct draft {
+    struct dns_zone *zone;
+    struct writer targets;
+    struct writer texts;
+};
+
+/* ---- targets --------------------------------------------------------------------------------- */
+
+static struct dns_ip ip_of_host(struct bytes host)
+{
+    struct net_addr addr;
+    struct dns_ip ip = {.len = 0};
+    if (net_addr_make(host, 1, &addr) == ERR_OK) {
+        net_addr_unmap(&addr);
+        bool is_v4 = addr.sa.any.sa_family == AF_INET;
+        ip.len = is_v4 ? 4 : 16;
+        memcpy(ip.bytes, is_v4 ? (void *)&addr.sa.v4.sin_addr : (void *)&addr.sa.v6.sin6_addr,
+               ip.len);
+    }
+    return ip;
+}
+
+static struct dns_span draft_text(struct draft *draft, struct bytes text)
+{
+    struct dns_span span = {(uint32_t)draft->texts.to->len, (uint32_t)text.len};
+    write_raw(&draft->texts, text);
+    return span;
+}
+
+/* "NAME.KIND.DC"; false: DNS has no such name. */
+static bool draft_name(struct draft *draft, struct bytes name, const char *kind,
+                       struct dns_target *target)
+{
+    char text[2 * DNSMSG_NAME_MAX];
+    struct dnsmsg_name wire;
+    int len = snprintf(text, sizeof(text), "%.*s.%s.%s", BYTES_PRINT(name), kind,
+                       node_config(node_edge_node(draft->zone->edge))->datacenter);
+    if (len >= (int)sizeof(text) || !dnsmsg_name_of_text(bytes_of(text, (size_t)len), &wire)) {
+        return false;
+    }
+    dnsmsg_name_lower(&wire, &wire);
+    target->name = draft_text(draft, dnsmsg_wire(&wire));
+    return true;
+}
+
+/* Address and name of a target at this host. node: whose address it is; empty: nobody's. */
+static bool draft_host(struct draft *draft, struct bytes host, struct bytes node,
+                       struct dns_target *target)
+{
+    static const char digits[] = "0123456789abcdef";
+    struct dnsmsg_name wire;
+    char hex[2 * sizeof(target->ip.bytes)];
+    target->ip = ip_of_host(host);
+    if (target->ip.len == 0) {
+        bool is_name = dnsmsg_name_of_text(host, &wire);
+        target->name = draft_text(draft, is_name ? dnsmsg_wire(&wire) : bytes_of(NULL, 0));
+        return is_name;
+    }
+    if (node.len > 0 && draft_name(draft, node, "node", target)) {
+        return true;
+    }
+    for (size_t i = 0; i < target->ip.len; i++) {
+        hex[2 * i] = digits[target->ip.bytes[i] >> 4];
+        hex[2 * i + 1] = digits[target->ip.bytes[i] & 15];
+    }
+    return draft_name(draft, bytes_of(hex, 2u * target->ip.len), "addr", target);
+}
+
+static enum err draft_add(struct draft *draft, const struct dns_target *target)
+{
+    write_raw(&draft->targets, bytes_of(target, sizeof(*target)));
+    return draft->targets.err != ERR_OK ? draft->targets.err : draft->texts.err;
+}
+
+/* An instance with an address in each family has the other one among its tagged addresses. */
+static enum err draft_second(struct draft *draft, struct registry_list tagged,
+                             struct dns_target target)
+{
+    const char *tag = target.ip.len == 4 ? "lan_ipv6" : "lan_ipv4";
+    for (struct registry_tagged one; target.ip.len > 0 && registry_tagged_next(&tagged, &one);) {
+        if (bytes_eq_str(one.tag, tag)) {
+            target.ip = ip_of_host(one.address);
+            target.is_second = true;
+            return target.ip.len > 0 ? draft_add(draft, &target) : ERR_OK;
+        }
+    }
+    return ERR_OK;
+}
+
+static enum err draft_instance(void *context, const struct catalog_healthy *healthy)
+{
+    struct draft *draft = context;
+    const struct registry_instance *instance = healthy->instance;
+    bool has_own = instance->address.len > 0;
+    struct dns_target target = {.port = instance->port,
+                                .weight = (uint16_t)(healthy->status == REGISTRY_PASSING
+                                                         ? instance->weight_passing
+                                                         : instance->weight_warning)};
+    if (!draft_host(draft, has_own ? instance->address : member_host(healthy->member),
+                    has_own ? bytes_of(NULL, 0) : healthy->member->name, &target)) {
+        return ERR_OK;
+    }
+    target.owner = draft_text(draft, healthy->member->name);
+    target.tags.at = (uint32_t)draft->texts.to->len;
+    struct registry_list tags = instance->tags;
+    for (struct bytes tag; registry_tag_next(&tags, &tag);) {
+        if (tag.len < DNSMSG_NAME_MAX) {
+            write_u64(&draft->texts, dns_zone_tag(draft->zone, tag));
+            target.tags.len += sizeof(uint64_t);
+        }
+    }
+    enum err err = draft_add(draft, &target);
+    return err == ERR_OK ? draft_second(draft, instance->tagged, target) : err;
+}
+
+static enum err draft_node(void *context, const struct member *member)
+{
+    struct draft *draft = context;
+    struct dns_target target = {.owner = draft_text(draft, member->name)};
+    bool has_host = draft_host(draft, member_host(member), member->name, &target);
+    return has_host ? draft_add(draft, &target) : ERR_OK;
+}
+
+static enum err draft_address(void *context, const struct registry_instance *instance,
+                              enum registry_status status)
+{
+    (void)status;
+    struct draft *draft = context;
+    struct dns_target target = {.ip = ip_of_host(instance->address), .is_service = true};
+    if (target.ip.len == 0 || !draft_name(draft, instance->service, "service", &target)) {
+        return ERR_OK;
+    }
+    target.owner = draft_text(draft, instance->service);
+    return draft_add(draft, &target);
+}
+
+static enum err draft_all(struct draft *draft, enum dns_about about, struct bytes name)
+{
+    struct table_txn *txn = draft->zone->view->txn;
+    if (about == DNS_SERVICE) {
+        const struct catalog_choice choice = {.service = name,
+                                              .only_passing = draft->zone->cfg->only_passing,
+                                              .visit = draft_instance,
+                                              .context = draft};
+        return catalog_each_healthy(txn, &choice);
+    }
+    if (about == DNS_NODE) {
+        struct member member;
+        enum err err = member_find(txn, name, &member);
+        return err == ERR_OK && !member_is_gone(&member) ? draft_node(draft, &member) : err;
+    }
+    enum err err = member_each(txn, draft_node, draft);
+    return err == ERR_OK ? registry_instances(txn, draft_address, draft) : err;
+}
+
+/* ---- sets ------------------------------------------------------------------------------------ */
+
+static int by_address(const struct dns_set *set, const struct dns_target *a,
+                      const struct dns_target *b)
+{
+    int order = memcmp(&a->ip, &b->ip, sizeof(a->ip));
+    return order != 0 || a->ip.len > 0
+               ? order
+               : bytes_cmp(dns_set_text(set, a->name), dns_set_text(set, b->name));
+}
+
+static int by_host(const struct dns_set *set, const struct dns_target *a,
+                   const struct dns_target *b)
+{
+    int order = by_address(set, a, b);
+    order = order != 0 ? order : (int)a->is_service - (int)b->is_service; /* nodes first */
+    return order != 0 ? order : bytes_cmp(dns_set_text(set, a->name), dns_set_text(set, b->name));
+}
+
+static int by_place(const void *left, const void *right, void *set)
+{
+    const struct dns_target *a = left;
+    const struct dns_target *b = right;
+    int order = by_host(set, a, b);
+    return order != 0 ? order : (int)a->port - (int)b->port;
+}
+
+static void order_targets(struct dns_set *set)
+{
+    qsort_r(set->targets, set->count, sizeof(*set->targets), by_place, set);
+    for (uint32_t i = 1; i < set->count; i++) {
+        const struct dns_target *last = &set->targets[i - 1];
+        struct dns_target *target = &set->targets[i];
+        const bool same[DNS_SAMES] = {by_address(set, last, target) == 0,
+                                      by_host(set, last, target) == 0,
+                                      by_place(last, target, set) == 0};
+        for (size_t k = 0; k < DNS_SAMES; k++) {
+            target->first[k] = same[k] ? last->first[k] : i;
+        }
+    }
+}
+
+void dns_set_choose(struct dns_set *set, enum dns_choice choice, dns_fits_fn *fits, void *context,
+                    struct dns_list *list)
+{
+    static const uint8_t ip_lens[] = {[DNS_NAMED] = 0, [DNS_V4] = 4, [DNS_V6] = 16};
+    set->marks++;
+    list->count = 0;
+    for (uint32_t i = 0; i < set->count; i++) {
+        const struct dns_target *target = &set->targets[i];
+        bool is_kind =
+            choice == DNS_PLACES ? !target->is_second : target->ip.len == ip_lens[choice];
+        if (is_kind && (fits == NULL || fits(context, set, target)) &&
+            dns_set_mark(set, i, choice == DNS_PLACES ? DNS_SAME_PLACE : DNS_SAME_ADDRESS)) {
+            list->at[list->count++] = i;
+        }
+    }
+}
+
+/* One block: the set, its targets, their lists, their texts. */
+static struct dns_set *set_of_draft(struct draft *draft, struct bytes key)
+{
+    struct bytes targets = buf_bytes(draft->targets.to);
+    struct bytes texts = buf_bytes(draft->texts.to);
+    size_t count = targets.len / sizeof(struct dns_target);
+    /* A target is in DNS_PLACES and in one other list at most. */
+    size_t lists = 2 * count * sizeof(uint32_t);
+    struct dns_set *set =
+        dns_shelf_add(&draft->zone->sets, key, sizeof(*set) + targets.len + lists + texts.len);
+    set->count = (uint32_t)count;
+    set->targets = (void *)(set + 1);
+    uint32_t *numbers = (void *)(set->targets + count);
+    set->texts = memcpy(numbers + 2 * count, texts.data, texts.len);
+    memcpy(set->targets, targets.data, targets.len);
+    order_targets(set);
+    for (size_t i = 0; i < DNS_CHOICES; i++) {
+        set->lists[i].at = numbers;
+        dns_set_choose(set, (enum dns_choice)i, NULL, NULL, &set->lists[i]);
+        numbers += set->lists[i].count;
+    }
+    return set;
+}
+
+static uint32_t ttl_for_set(const struct dns_cfg *cfg, enum dns_about about, struct bytes name)
+{
+    uint32_t ttl_s = about == DNS_NODE ? cfg->node_ttl_s : 0;
+    if (about == DNS_SERVICE && cfg->service_ttls != NULL) {
+        enum err err = dns_ttl_of(bytes_of_str(cfg->service_ttls), name, &ttl_s, NULL);
+        CHECK(err == ERR_OK); /* checked with the settings */
+    }
+    return ttl_s;
+}
+
+/* key: what it is about, and the name. Nothing is kept of names that are nobody's. */
+static enum err make_set(struct dns_zone *zone, struct bytes key, struct dns_set **ret_set)
+{
+    enum dns_about about = (enum dns_about)key.data[0];
+    struct buf targets;
+    struct buf texts;
+    buf_init(&targets, DRAFT_BYTES);
+    buf_init(&texts, DRAFT_BYTES);
+    struct draft draft = {zone, writer_of(&targets), writer_of(&texts)};
+    clk_ns began = loop_clock();
+    enum err err = draft_all(&draft, about, bytes_from(key, 1));
+    err = err == ERR_OK && targets.len == 0 ? ERR_NOT_FOUND : err;
+    if (err == ERR_OK) {
+        struct dns_set *set = set_of_draft(&draft, key);
+        clk_ns now = loop_clock();
+        set->made_of = zone->view->index;
+        set->told = zone->told;
+        set->rests_until = set->count < LARGE_SET ? 0 : now + REST_FACTOR * (now - began);
+        set->ttl_s = ttl_for_set(zone->cfg, about, bytes_from(key, 1));
+        zone->made++;
+        *ret_set = set;
+    }
+    buf_done(&targets);
+    buf_done(&texts);
+    return err;
+}
+
+static struct bytes key_of_set(enum dns_about about, struct bytes name,
+                               uint8_t dest[1 + DNSMSG_NAME_MAX])
+{
+    size_t len = name.len < DNSMSG_NAME_MAX ? name.len : DNSMSG_NAME_MAX;
+    dest[0] = (uint8_t)about;
+    if (len > 0) {
+        memcpy(dest + 1, name.data, len);
+    }
+    return bytes_of(dest, 1 + len);
+}
+
+static struct dns_set *kept_set(struct dns_zone *zone, struct bytes key)
+{
+    struct dns_item *item = dns_shelf_find(&zone->sets, key);
+    return item == NULL ? NULL : CONTAINER_OF(item, struct dns_set, item);
+}
+
+static bool set_will_do(const struct dns_zone *zone, const struct dns_set *set)
+{
+    uint64_t told = set->item.key.data[0] == DNS_REVERSE ? zone->told : set->told;
+    return (set->made_of >= told && set->made_of >= zone->told_of_nodes) || zone->view == NULL ||
+           set->made_of == zone->view->index ||
+           loop_now(node_edge_loop(zone->edge)) < set->rests_until;
+}
+
+enum err dns_zone_find(struct dns_zone *zone, enum dns_about about, struct bytes name,
+                       struct dns_set **ret_set)
+{
+    uint8_t dest[1 + DNSMSG_NAME_MAX];
+    struct bytes key = key_of_set(about, name, dest);
+    struct dns_set *set = kept_set(zone, key);
+    if (set != NULL && set_will_do(zone, set)) {
+        *ret_set = set;
+        return ERR_OK;
+    }
+    if (set != NULL) {
+        dns_shelf_drop(&zone->sets, &set->item);
+    }
+    return zone->view == NULL ? ERR_FULL : make_set(zone, key, ret_set);
+}
+
+uint64_t dns_zone_tag(const struct dns_zone *zone, struct bytes tag)
+{
+    struct dnsmsg_name text = {.len = (uint8_t)tag.len};
+    CHECK(tag.len <= sizeof(text.wire));
+    if (tag.len > 0) {
+        memcpy(text.wire, tag.data, tag.len);
+    }
+    dnsmsg_name_lower(&text, &text);
+    return hash_bytes(zone->sets.seed, dnsmsg_wire(&text));
+}
+
+/* ---- following ------------------------------------------------------------------------------- */
+
+static void on_zone_service(struct node_watch *watch, const struct apply_change *change)
+{
+    struct dns_zone *zone = CONTAINER_OF(watch, struct dns_zone, services);
+    uint8_t dest[1 + DNSMSG_NAME_MAX];
+    struct dns_set *set = kept_set(zone, key_of_set(DNS_SERVICE, change->key, dest));
+    zone->told = change->index;
+    if (change->below) {
+        zone->told_of_nodes = change->index;
+    } else if (set != NULL) {
+        set->told = change->index;
+    }
+}
+
+static void on_zone_member(struct node_watch *watch, const struct apply_change *change)
+{
+    struct dns_zone *zone = CONTAINER_OF(watch, struct dns_zone, members);
+    zone->told = change->index;
+    zone->told_of_nodes = change->index;
+}
+
+/* What was lost may be of a state that is not shown yet. */
+static void on_zone_event(struct node_listener *listener, enum node_event event)
+{
+    struct dns_zone *zone = CONTAINER_OF(listener, struct dns_zone, listener);
+    if (event == NODE_EVENT_LAGGED) {
+        dns_shelf_clear(&zone->sets);
+        zone->told = UINT64_MAX;
+        zone->told_of_nodes = 0;
+    }
+}
+
+struct zone_look {
+    struct node_reading reading;
+    struct dns_zone *zone;
+    void (*fn)(void *self);
+    void *self;
+};
+
+static void on_zone_view(struct node_reading *reading, enum err err,
+                         const struct node_snapshot *snapshot)
+{
+    struct zone_look *look = CONTAINER_OF(reading, struct zone_look, reading);
+    struct dns_zone *zone = look->zone;
+    zone->view = err == ERR_OK ? snapshot : NULL;
+    if (zone->view != NULL && zone->told == UINT64_MAX) {
+        zone->told = snapshot->index + 1;
+    }
+    look->fn(look->self);
+    zone->view = NULL;
+}
+
+void dns_zone_look(struct dns_zone *zone, void (*fn)(void *self), void *self)
+{
+    static const struct node_call call = {.group = CATALOG_GROUP};
+    struct zone_look look = {{.done = on_zone_view}, zone, fn, self};
+    if (node_read(zone->edge, &call, NODE_STALE, &look.reading) != ERR_OK) {
+        fn(self);
+    }
+}
+
+enum err dns_zone_open(struct dns_zone *zone, struct node_edge *edge, const struct dns_cfg *cfg)
+{
+    const struct bytes all = {NULL, 0};
+    *zone = (struct dns_zone){.edge = edge,
+                              .cfg = cfg,
+                              .told = UINT64_MAX, /* as if changes had been lost */
+                              .services = {.changed = on_zone_service, .group = CATALOG_GROUP},
+                              .members = {.changed = on_zone_member, .group = CATALOG_GROUP},
+                              .listener = {.event = on_zone_event}};
+    dns_shelf_init(&zone->sets, SETS_BYTES);
+    node_listen(edge, &zone->listener);
+    enum err err = node_watch_add(edge, &zone->services, TABLE_SERVICES, all, true);
+    return err == ERR_OK ? node_watch_add(edge, &zone->members, TABLE_MEMBERS, all, true) : err;
+}
+
+void dns_zone_close(struct dns_zone *zone)
+{
+    node_watch_remove(zone->edge, &zone->services);
+    node_watch_remove(zone->edge, &zone->members);
+    node_unlisten(zone->edge, &zone->listener);
+    dns_shelf_clear(&zone->sets);
+}
