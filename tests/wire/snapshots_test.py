@@ -89,6 +89,23 @@ def a_backup_of_chains_is_whole():
         wait_until("it has everything", lambda: has(node, values))
 
 
+def a_backup_in_pieces_reads_the_chain_once():
+    def bytes_read():
+        return int(pathlib.Path(f"/proc/{node.process.pid}/io").read_text().split()[1])
+
+    with rig.Cluster(PROGRAM, 1, start=False) as cluster:
+        node = cluster.nodes[0]
+        node.start = functools.partial(node.start, scrub_rate=0)
+        cluster.start()
+        make_chain(node)
+        first = rig.ask(node.http, "GET", "/v1/flotilla/groups/2/snapshot")
+        newest, before, offset = files(node, 2)[-1], bytes_read(), len(first.body)
+        while piece := rig.ask(node.http, "GET", f"/v1/flotilla/groups/2/snapshot?file={newest['index']}&offset={offset}").body:
+            offset += len(piece)
+        check(offset == newest["bytes"], f"all of it came: {offset}")
+        check(bytes_read() - before < 1.3 * offset, f"{bytes_read() - before} bytes were read")
+
+
 def a_new_member_gets_the_whole_state():
     with rig.Growing(PROGRAM, 2) as cluster:
         first, second = cluster.nodes
@@ -130,6 +147,7 @@ def a_node_stops_in_order_in_the_middle_of_a_backup():
 CASES = [
     a_node_starts_from_a_chain_after_a_crash,
     a_backup_of_chains_is_whole,
+    a_backup_in_pieces_reads_the_chain_once,
     a_new_member_gets_the_whole_state,
     a_damaged_base_is_replaced_with_all_that_rests_on_it,
     a_node_stops_in_order_in_the_middle_of_a_backup,

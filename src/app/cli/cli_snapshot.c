@@ -156,7 +156,8 @@ static void tables_text(struct inspection *at)
 static void info_text(struct inspection *at, const struct snapshot_info *info)
 {
     char members[CLI_SHOWN_MAX];
-    cli_dump_text(&at->dump, "%s/%s: whole\n", at->path, info->name);
+    cli_dump_text(&at->dump, "%s/%s: %s\n", at->path, info->name,
+                  info->base == 0 ? "whole" : "sound, together with the files that it rests on");
     cli_dump_text(&at->dump, "  group %u, up to entry %llu of term %llu\n", info->group,
                   (unsigned long long)info->meta.index, (unsigned long long)info->meta.term);
     cli_dump_text(&at->dump, "  members %s (configuration of entry %llu)\n",

@@ -72,7 +72,8 @@ enum err snapshot_diff_run(const struct snapshot_diff *diff)
  * or removed since. It may be so large a part of the state, which bounds the disk and the time of a
  * start. */
 enum {
-    WASTE_PART = 2
+    WASTE_PART = 2,
+    WASTE_PART_SHORT = 32 /* what is deleted to make room must make it */
 };
 
 struct diff_weight {
@@ -105,14 +106,15 @@ static bool diff_pays(struct snapshot_diff diff, struct snapshot_header *header)
         on_disk += chain->files[i].end;
     }
     uint64_t size = chain->info.size_bytes;
+    uint64_t part = chain->dir->is_short ? WASTE_PART_SHORT : WASTE_PART;
     struct diff_weight weight = {.whole = snapshot_size_of(&header->meta),
                                  .waste = on_disk > size ? on_disk - size : 0,
-                                 .waste_max = size / WASTE_PART};
+                                 .waste_max = size / part};
     diff.each = diff_weigh_pair;
     diff.context = &weight;
     /* A file of one chunk costs the disk as much as any other. */
     if (size < SNAPSHOT_CHUNK_BYTES || chain->count == SNAPSHOT_CHAIN_MAX ||
-        snapshot_diff_run(&diff) != ERR_OK || weight.waste > weight.whole.bytes / WASTE_PART) {
+        snapshot_diff_run(&diff) != ERR_OK || weight.waste > weight.whole.bytes / part) {
         return false;
     }
     header->base = (struct snapshot_base){.index = chain->info.meta.index,

@@ -157,6 +157,11 @@ void snapshot_dir_close(struct snapshot_dir *dir)
     mem_free(dir);
 }
 
+void snapshot_dir_set_short(struct snapshot_dir *dir, bool is_short)
+{
+    dir->is_short = is_short;
+}
+
 enum err snapshot_remove_parts(struct snapshot_dir *dir, raft_group_id group, const char *keep)
 {
     CHECK(group != 0);

@@ -124,7 +124,10 @@ ERR_CHECKED enum err snapshot_write_changes(struct snapshot_dir *dir, struct tab
                                             const struct raft_snapshot_meta *meta,
                                             struct progress *progress,
                                             struct snapshot_info *ret_info, struct err_note *note);
-/* Either. */
+/* While the disk is short of room, such files leave next to nothing on it that is of no more use.
+ * Not while one is written. */
+void snapshot_dir_set_short(struct snapshot_dir *dir, bool is_short);
+/* Either way to write. */
 typedef enum err snapshot_write_fn(struct snapshot_dir *dir, struct table_txn *view,
                                    const struct raft_snapshot_meta *meta, struct progress *progress,
                                    struct snapshot_info *ret_info, struct err_note *note);

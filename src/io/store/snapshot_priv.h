@@ -67,6 +67,7 @@ enum {
 struct snapshot_dir {
     int fd;
     char *path;
+    bool is_short;
     pthread_mutex_t naming; /* held while files get or lose their names: none loses its base */
 };
 

@@ -275,7 +275,7 @@ void node_backup_end(struct node *node, uint64_t tag)
     struct node_backup_job *self = find_tag(node, tag);
     if (self != NULL && self->running) {
         self->canceled = true;
-    } else if (self != NULL && self->piece_len == sizeof(self->piece) && !node->core.stopping) {
+    } else if (self != NULL && self->piece_len > 0 && !node->core.stopping) {
         self->tag = 0;
         loop_timer_set(node->core.loop, &self->rest, loop_now(node->core.loop) + REST_NS,
                        on_rested);

@@ -55,14 +55,15 @@ void node_room_init(struct node *node)
 
 /* ---- snapshots ------------------------------------------------------------------------------- */
 
-/* A few entries of a group at rest keep a whole segment. When they have gone it needs no file. */
+/* A few entries of a group at rest keep a whole segment. When they have gone, or a file covers
+ * them, it needs no other. */
 static void write_if_useful(void *context, raft_group_id group)
 {
     struct node *node = context;
     struct raft_view view;
     enum err err = engine_view(node->engine, group, &view);
     CHECK(err == ERR_OK);
-    if (view.first <= view.applied) {
+    if (view.first <= view.applied && engine_snapshot_floor(node->engine, group) < view.applied) {
         (void)node_snapshot_write(node, group);
     }
 }

@@ -191,6 +191,14 @@ static enum err begin(struct node_snapshot_job *self)
     return err;
 }
 
+static bool is_disk_short(struct node *node)
+{
+    (void)pthread_mutex_lock(&node->status_lock);
+    bool is_short = node->disk_room.seen.disk_is_short;
+    (void)pthread_mutex_unlock(&node->status_lock);
+    return is_short;
+}
+
 /* The directory's level counts, not the cluster's: it keeps older programs from starting here. */
 static snapshot_write_fn *writer_for(const struct node *node, raft_group_id group)
 {
@@ -209,6 +217,7 @@ static void write_next(struct node *node)
         self->group = want->group;
         self->floor = engine_snapshot_floor(node->engine, want->group);
         self->write = writer_for(node, want->group);
+        snapshot_dir_set_short(node->snapshots, is_disk_short(node));
         self->job =
             (struct job){.work = work, .done = done, .rank = JOB_SNAPSHOT, .name = "snapshot"};
         mem_free(want);

@@ -108,7 +108,8 @@ void transfer_out_free(struct transfer_out *out)
 static void note_broken(const struct transfer_out *out, enum err result)
 {
     bool arrived = out->state == OUT_STREAMING && out->acked > 0;
-    bool broke = result == ERR_CLOSED || result == ERR_TIMEOUT;
+    /* A receiver that has waited too long for a chunk refuses it. */
+    bool broke = result == ERR_CLOSED || result == ERR_TIMEOUT || result == ERR_REFUSED;
     if (out->to < TRANSFER_PEERS && out->state != OUT_WAITING && out->state != OUT_OPENING) {
         out->transfer->broken[out->to].group = out->group;
         out->transfer->broken[out->to].offset = out->acked;

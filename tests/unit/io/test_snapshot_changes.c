@@ -286,6 +286,18 @@ static void a_file_is_whole_when_most_has_changed_or_little_is_there(void **stat
     assert_int_equal(write_next(b).base, 0);
 }
 
+static void on_a_short_disk_what_is_deleted_makes_room(void **state)
+{
+    struct bench *b = *state;
+    remove_keys(b, 0, KEYS / 10);
+    assert_int_equal(write_next(b).base, 1);
+    snapshot_dir_set_short(b->dir, true);
+    assert_int_equal(write_next(b).base, 0);
+    struct snapshot_info info = write_next(b);
+    assert_int_equal(snapshot_prune(b->dir, GROUP, SNAPSHOT_KEEP, b->index - 1), ERR_OK);
+    assert_in_range(bytes_of_all(b), 1, info.size_bytes + 1000);
+}
+
 /* It may replace the base of another. */
 static void a_file_that_is_not_the_newest_is_whole(void **state)
 {
@@ -450,6 +462,7 @@ int main(void)
         CASE(rows_that_change_over_and_over_never_make_it_write_the_others),
         CASE(a_chain_has_an_end),
         CASE(a_file_is_whole_when_most_has_changed_or_little_is_there),
+        CASE(on_a_short_disk_what_is_deleted_makes_room),
         CASE(a_file_that_is_not_the_newest_is_whole),
         CASE(a_chain_is_read_from_any_offset_and_after_it_was_removed),
         CASE(pruning_keeps_what_the_kept_ones_rest_on),
