@@ -120,6 +120,35 @@ def either_protocol_wakes_both_once_and_the_same_value_nobody():
     check(events(zk) == [(2, "/config/one/b"), (2, "/config/one/a"), (2, "/config/one")], "a folder goes with its last key")
 
 
+def a_context_that_is_not_there_yet_is_told_of_its_first_key_and_of_its_last():
+    """Spring Cloud Consul watches folders of profiles that nobody has written, and refreshes for an index that it has not seen."""
+    indices = [folder(C, "config/late,dev/")[0]]
+    A.put("config/beside/a", b"1")
+    check(folder(C, "config/late,dev/")[0] == indices[0], "other keys do not move it")
+    for method, values in (("PUT", {"a": b"1"}), ("DELETE", {}), ("PUT", {"a": b"1"})):
+        poll = waiting(C, "config/late,dev/")
+        rig.ask(A.http, method, "/v1/kv/config/late,dev/a", b"1" if values else None)
+        check(poll.result()[1] == values and poll.result()[0] > indices[-1], f"{method}: {poll.result()} after {indices}")
+        indices.append(poll.result()[0])
+
+
+def who_comes_back_is_told_of_the_znodes_that_have_changed_and_no_others():
+    flotilla("config", "set", "config/back/", "a=1", "b=1", "c=1", "d=1")
+    register(B, "back", GREY, Tags=["canary"])
+    flotilla("config", "release", "config/back/", "a=2", "--label", "canary", "--service", "back")
+    zk, paths = link(C, GREY), [f"/config/back/{name}" for name in "abcd"]
+    wait_until("it reads the release", lambda: znode(zk, paths[0]) == b"2")
+    seen = zk.call("exists", paths[0], False).zxid
+    flotilla("config", "release", "config/back/", "a=2", "b=2", "--label", "canary", "--service", "back")
+    flotilla("config", "set", "config/back/", "c=2", "d=1")
+    zk = link(C, GREY)
+    wait_until("it reads both", lambda: znode(zk, paths[2]) == b"2")
+    zk.ask([("set_watches", seen, paths, [], [])])
+    told = events(zk)
+    check(told == [(CHANGED, path) for path in paths[1:3]], f"{told}")
+    flotilla("config", "withdraw", "config/back/")
+
+
 def history_tells_and_a_rollback_is_one_change():
     zk = link(B)
     text = "".join(f"line {i}\n" for i in range(20))
@@ -319,6 +348,8 @@ def tokens_decide_at_each_door():
 CASES = [
     sharing_lists_what_differs_and_wants_a_side,
     either_protocol_wakes_both_once_and_the_same_value_nobody,
+    a_context_that_is_not_there_yet_is_told_of_its_first_key_and_of_its_last,
+    who_comes_back_is_told_of_the_znodes_that_have_changed_and_no_others,
     history_tells_and_a_rollback_is_one_change,
     bad_requests_say_why,
     many_keys_are_joined_deleted_and_brought_back_in_steps,

@@ -193,12 +193,14 @@ struct share_release {
     bool has_readers;  /* they were looked for */
     clk_ms time_ms;
     struct bytes who;
+    struct bytes marks;   /* when each key that is released here, or was, has changed */
     struct bytes readers; /* see share_reader_next */
 };
 
 struct share_reader {
     struct bytes address;
     bool reads;     /* else it did */
+    uint64_t since; /* index from which it does */
     uint64_t index; /* of the last change of its view */
 };
 
@@ -237,7 +239,8 @@ struct share_ask {
 /* Whether a release under this prefix is about what is asked. */
 bool share_concerns(const struct share_ask *ask, struct bytes prefix);
 
-/* What releases make of that; borrowed from the transaction. */
+/* What releases make of that; borrowed from the transaction. Its numbers move with the keys that
+ * are asked for, not with others of the same release. */
 struct share_view {
     uint64_t index; /* when they have changed it last; 0: never */
     size_t count;

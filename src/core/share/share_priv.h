@@ -90,6 +90,16 @@ ERR_CHECKED enum err share_release_overlaps(struct table_txn *txn, struct bytes 
 ERR_CHECKED enum err share_release_decode(struct bytes prefix, struct bytes row,
                                           struct share_release *ret_release);
 bool share_item_find(struct bytes items, struct bytes key, struct share_item *ret_item);
+
+/* The last release that has given the key another value, or has left it out. The empty key stands
+ * for those that are forgotten. */
+struct share_mark {
+    struct bytes key;
+    uint32_t revision;
+    uint64_t index;
+};
+
+bool share_mark_next(struct reader *list, struct share_mark *ret_mark);
 bool share_reader_find(struct bytes readers, struct bytes address, struct share_reader *ret_reader);
 ERR_CHECKED enum err share_release_apply(struct apply *a, uint16_t kind, struct reader *r);
 

@@ -1,8 +1,10 @@
 /* Share: releases begin, get their readers, and end. See share.h.
  *
  * Row of TABLE_RELEASES, by prefix: version u8 = 1 | revision u32 | has readers u8 | time u64 | who
- * blob | label blob | service blob | items blob | {address blob | reads u8 | index u64} ...
- * Those who read come first, then the others, the last to leave first.
+ * blob | label blob | service blob | items blob | marks blob | {reader} ...
+ *   mark:    key blob | revision u32 | index u64; the newest first
+ *   reader:  address blob | reads u8 | since u64 | index u64; those who read come first, then the
+ *            others, the last to leave first
  *
  * Bodies, after version u8 = 1:
  *   release:  prefix blob | label blob | service blob | items
@@ -11,7 +13,9 @@
 
 enum {
     FORMER_MAX = SHARE_READERS_MAX, /* readers that are remembered besides */
-    READERS_BYTES = (SHARE_READERS_MAX + FORMER_MAX) * (SHARE_ADDRESS_MAX + 16),
+    READERS_BYTES = (SHARE_READERS_MAX + FORMER_MAX) * (SHARE_ADDRESS_MAX + 24),
+    FORMER_KEYS_MAX = SHARE_RELEASE_KEYS, /* that keep their marks */
+    MARKS_BYTES = (SHARE_RELEASE_KEYS + FORMER_KEYS_MAX + 1) * (KV_KEY_MAX + 16),
     KEYS_BYTES = 2 * SHARE_RELEASE_KEYS * (KV_KEY_MAX + 4)
 };
 
@@ -42,6 +46,7 @@ struct edit {
     struct share_release release; /* what it becomes; borrows `old` */
     struct buf old;               /* a copy of its row; empty: it has none */
     struct buf readers;           /* what they become */
+    struct buf marks;             /* likewise, when they change */
     struct buf addresses;         /* whose view changes */
     struct buf keys;              /* in which */
 };
@@ -53,6 +58,7 @@ static enum err edit_begin(struct edit *edit, struct apply *a, struct bytes pref
     *edit = (struct edit){.a = a, .release = {.prefix = prefix}};
     buf_init(&edit->old, TABLE_VALUE_MAX);
     buf_init(&edit->readers, READERS_BYTES);
+    buf_init(&edit->marks, MARKS_BYTES);
     buf_init(&edit->addresses, READERS_BYTES);
     buf_init(&edit->keys, KEYS_BYTES);
     enum err err = table_get(a->txn, TABLE_RELEASES, prefix, &row);
@@ -68,6 +74,7 @@ static enum err edit_end(struct edit *edit, enum err err)
 {
     buf_done(&edit->old);
     buf_done(&edit->readers);
+    buf_done(&edit->marks);
     buf_done(&edit->addresses);
     buf_done(&edit->keys);
     return err;
@@ -80,6 +87,7 @@ static void edit_reader(struct edit *edit, const struct share_reader *reader, bo
     struct writer addresses = writer_of(&edit->addresses);
     write_blob(&readers, reader->address);
     write_u8(&readers, reader->reads ? 1 : 0);
+    write_u64(&readers, reader->since);
     write_u64(&readers, is_news ? edit->a->index : reader->index);
     if (is_news) {
         write_blob(&addresses, reader->address);
@@ -123,6 +131,40 @@ static enum err edit_keys(struct edit *edit, struct bytes items, struct bytes un
     return err == ERR_OK ? w.err : err;
 }
 
+static void add_mark(struct edit *edit, const struct share_mark *mark)
+{
+    struct writer w = writer_of(&edit->marks);
+    write_blob(&w, mark->key);
+    write_u32(&w, mark->revision);
+    write_u64(&w, mark->index);
+    CHECK(w.err == ERR_OK); /* they are counted */
+}
+
+/* New marks for edit->keys, before the old ones. From the first one that there is no room for,
+ * all become one. */
+static struct bytes edit_marks(struct edit *edit, const struct share_release *release)
+{
+    struct share_mark mark = {.revision = release->revision, .index = edit->a->index};
+    struct share_item item;
+    uint32_t former = 0;
+    for (struct reader r = reader_of(buf_bytes(&edit->keys)); share_next_name(&r, &mark.key);) {
+        former += share_item_find(release->items, mark.key, &item) ? 0 : 1;
+        add_mark(edit, &mark);
+    }
+    for (struct reader r = reader_of(edit->release.marks); share_mark_next(&r, &mark);) {
+        if (share_list_has(buf_bytes(&edit->keys), mark.key)) {
+            continue;
+        }
+        bool stays = share_item_find(release->items, mark.key, &item) || former++ < FORMER_KEYS_MAX;
+        mark.key.len = stays ? mark.key.len : 0;
+        add_mark(edit, &mark);
+        if (mark.key.len == 0) {
+            break;
+        }
+    }
+    return buf_bytes(&edit->marks);
+}
+
 static enum err edit_store(struct edit *edit)
 {
     struct apply *a = edit->a;
@@ -137,6 +179,7 @@ static enum err edit_store(struct edit *edit)
     write_blob(&w, release->label);
     write_blob(&w, release->service);
     write_blob(&w, release->items);
+    write_blob(&w, release->marks);
     write_raw(&w, buf_bytes(&edit->readers));
     enum err err = w.err;
     if (err == ERR_OK) {
@@ -282,6 +325,7 @@ static enum err open_release(struct edit *edit, struct share_release *release)
     release->has_readers = old->items.len > 0 && old->has_readers;
     release->time_ms = edit->a->time_ms;
     release->who = edit->a->principal;
+    release->marks = edit_marks(edit, release);
     edit->release = *release;
     return edit_store(edit);
 }
@@ -328,7 +372,8 @@ static enum err apply_readers(struct edit *edit, struct reader *r)
     for (struct reader list = reader_of(addresses); share_next_name(&list, &address);) {
         struct share_reader reader;
         bool did = share_reader_find(edit->release.readers, address, &reader) && reader.reads;
-        edit_reader(edit, &(struct share_reader){address, true, did ? reader.index : 0}, !did);
+        reader = did ? reader : (struct share_reader){address, true, edit->a->index, 0};
+        edit_reader(edit, &reader, !did);
     }
     edit_former(edit, addresses, true);
     edit->release.has_readers = true;
@@ -399,9 +444,17 @@ enum err share_release_apply(struct apply *a, uint16_t kind, struct reader *r)
 static enum err put_release_again(struct edit *edit)
 {
     struct share_reader reader;
+    struct share_mark mark = {.revision = edit->release.revision, .index = edit->a->index};
+    struct share_item item;
+    for (struct reader r = reader_of(edit->release.items); share_item_next(&r, &item);) {
+        mark.key = item.key;
+        add_mark(edit, &mark);
+    }
+    edit->release.marks = buf_bytes(&edit->marks);
     struct reader r = reader_of(edit->release.readers);
     for (uint32_t i = 0; i < SHARE_READERS_MAX && share_reader_next(&r, &reader); i++) {
         if (reader.reads) {
+            reader.since = edit->a->index;
             edit_reader(edit, &reader, true);
         }
     }

@@ -21,6 +21,7 @@ enum err share_release_decode(struct bytes prefix, struct bytes row,
     release.label = read_blob(&r, SHARE_LABEL_MAX);
     release.service = read_blob(&r, SHARE_LABEL_MAX);
     release.items = read_blob(&r, SHARE_RELEASE_BYTES);
+    release.marks = read_blob(&r, reader_left(&r));
     release.readers = read_raw(&r, reader_left(&r));
     if (!reader_ok(&r) || prefix.len == 0 || prefix.len > KV_KEY_MAX) {
         return ERR_CORRUPT;
@@ -57,7 +58,19 @@ bool share_reader_next(struct reader *list, struct share_reader *ret_reader)
     }
     ret_reader->address = read_blob(list, SHARE_ADDRESS_MAX);
     ret_reader->reads = read_u8(list) != 0;
+    ret_reader->since = read_u64(list);
     ret_reader->index = read_u64(list);
+    return reader_ok(list);
+}
+
+bool share_mark_next(struct reader *list, struct share_mark *ret_mark)
+{
+    if (reader_left(list) == 0) {
+        return false;
+    }
+    ret_mark->key = read_blob(list, KV_KEY_MAX);
+    ret_mark->revision = read_u32(list);
+    ret_mark->index = read_u64(list);
     return reader_ok(list);
 }
 
@@ -101,23 +114,40 @@ struct viewing {
     struct share_view *view;
 };
 
+/* The newest of those that are about what is asked. False: there is none. */
+static bool find_mark(const struct share_ask *ask, struct bytes marks, struct share_mark *ret_mark)
+{
+    for (struct reader r = reader_of(marks); share_mark_next(&r, ret_mark);) {
+        if (ret_mark->key.len == 0 || (ask->is_prefix ? bytes_has_prefix(ret_mark->key, ask->name)
+                                                      : bytes_eq(ret_mark->key, ask->name))) {
+            return true;
+        }
+    }
+    return false;
+}
+
 static enum err view_release(void *context, const struct share_release *release)
 {
     const struct viewing *viewing = context;
     const struct share_ask *ask = viewing->ask;
     struct share_view *view = viewing->view;
     struct share_reader reader;
+    struct share_mark mark;
     if (release->readers.len == 0 || !share_concerns(ask, release->prefix) ||
+        !find_mark(ask, release->marks, &mark) ||
         !share_reader_find(release->readers, ask->address(ask->context), &reader)) {
         return ERR_OK;
     }
     if (view->count == SHARE_RELEASES_MAX) {
         return ERR_CORRUPT;
     }
-    view->index = reader.index > view->index ? reader.index : view->index;
+    uint64_t index = !reader.reads               ? reader.index
+                     : mark.index > reader.since ? mark.index
+                                                 : reader.since;
+    view->index = index > view->index ? index : view->index;
     if (reader.reads) {
         view->sights[view->count++] =
-            (struct share_sight){release->prefix, release->items, reader.index, release->revision};
+            (struct share_sight){release->prefix, release->items, index, mark.revision};
     }
     return ERR_OK;
 }

@@ -530,6 +530,37 @@ static void who_leaves_a_release_sees_a_change(void **state)
     assert_sees(w, "next", "/c/app/a", "old");
 }
 
+/* A client that comes back compares them, and refreshes for each one that has moved. */
+static void numbers_of_keys_that_a_release_leaves_alone_stay(void **state)
+{
+    struct world *w = released_world(state);
+    const struct seen plain = assert_sees(w, "other", "/c/app/b", "old");
+    const struct seen beside = assert_sees(w, "grey", "/c/app/b", "old");
+    const struct seen before = assert_sees(w, "grey", "/c/app/a", "newer");
+    assert_int_equal(beside.index, plain.index);
+    assert_int_equal(beside.stat.mzxid, plain.stat.mzxid);
+    OK(RELEASE(w, "c/app/", "canary", "c/app/a", "newer", "c/app/b", "newer"));
+    const struct seen after = assert_sees(w, "grey", "/c/app/a", "newer");
+    assert_int_equal(after.index, before.index);
+    assert_int_equal(after.stat.mzxid, before.stat.mzxid);
+    assert_int_equal(after.stat.version, before.stat.version);
+    assert_int_equal(assert_sees(w, "grey", "/c/app/b", "newer").stat.mzxid, w->index);
+}
+
+static void a_key_that_was_released_long_ago_keeps_its_number(void **state)
+{
+    struct world *w = released_world(state);
+    uint64_t left = 0;
+    for (int i = 0; i < 2 * SHARE_RELEASE_KEYS; i++) {
+        char key[32];
+        (void)snprintf(key, sizeof(key), "c/app/k%d", i);
+        OK(put(w, key, "1"));
+        OK(RELEASE(w, "c/app/", "canary", key, "2"));
+        left = left != 0 ? left : w->index;
+    }
+    assert_true(assert_sees(w, "grey", "/c/app/a", "old").index >= left);
+}
+
 static void a_promotion_is_one_change_for_all(void **state)
 {
     struct world *w = released_world(state);
@@ -657,6 +688,8 @@ int main(void)
         WORLD_TEST(the_history_forgets_its_oldest),
         WORLD_TEST(a_release_is_seen_by_its_readers_alone),
         WORLD_TEST(who_leaves_a_release_sees_a_change),
+        WORLD_TEST(numbers_of_keys_that_a_release_leaves_alone_stay),
+        WORLD_TEST(a_key_that_was_released_long_ago_keeps_its_number),
         WORLD_TEST(a_promotion_is_one_change_for_all),
         WORLD_TEST(releases_have_rules_and_a_bound),
         cmocka_unit_test(the_views_never_differ),
