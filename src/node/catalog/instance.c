@@ -82,6 +82,8 @@ enum err instance_document_read(struct bytes data, struct instance_document *ret
     }
     struct bytes address = json_in_text(json_object_get(root, "address"));
     json_int_t port = json_integer_value(json_object_get(root, "port")); /* of null: 0 */
+    json_int_t secure_port = json_integer_value(json_object_get(root, "sslPort"));
+    port = port != 0 ? port : secure_port;
     if (address.len == 0 || port < 0 || port > UINT16_MAX) {
         json_decref(root);
         return ERR_BAD_INPUT;
@@ -94,7 +96,11 @@ enum err instance_document_read(struct bytes data, struct instance_document *ret
         .out_of_service = is_out(metadata) || json_is_false(json_object_get(root, "enabled")),
     };
     buf_init(&ret_doc->meta, INSTANCE_DOCUMENT_MAX * 2);
-    err = read_metadata(metadata, ret_doc);
+    if (port != 0 && port == secure_port && json_object_get(metadata, "secure") == NULL) {
+        const struct registry_pair pair = {BYTES_LITERAL("secure"), BYTES_LITERAL("true")};
+        err = registry_pair_add(&ret_doc->instance.meta, &pair, &ret_doc->meta);
+    }
+    err = err == ERR_OK ? read_metadata(metadata, ret_doc) : err;
     struct bytes class = json_in_text(json_object_get(payload, "@class"));
     if (bytes_has_prefix(class, BYTES_LITERAL("org.apache.dubbo."))) {
         ret_doc->instance.tags = INSTANCE_OF_DUBBO;

@@ -70,6 +70,18 @@ static void an_application_may_say_that_it_is_out_of_service(void **state)
     instance_document_done(&doc);
 }
 
+static void one_that_speaks_tls_alone_has_a_port(void **state)
+{
+    (void)state;
+    struct instance_document doc;
+    struct registry_pair pair;
+    const struct bytes data = BYTES_LITERAL("{\"address\":\"a\",\"port\":null,\"sslPort\":8443}");
+    assert_int_equal(instance_document_read(data, &doc), ERR_OK);
+    assert_int_equal(doc.instance.port, 8443);
+    assert_true(registry_pair_next(&doc.instance.meta, &pair) && bytes_eq_str(pair.key, "secure"));
+    instance_document_done(&doc);
+}
+
 static void a_dubbo_application_has_a_tag(void **state)
 {
     (void)state;
@@ -190,6 +202,7 @@ int main(void)
     const struct CMUnitTest tests[] = {
         cmocka_unit_test(a_spring_application_is_an_instance),
         cmocka_unit_test(an_application_may_say_that_it_is_out_of_service),
+        cmocka_unit_test(one_that_speaks_tls_alone_has_a_port),
         cmocka_unit_test(a_dubbo_application_has_a_tag),
         cmocka_unit_test(metadata_that_has_no_room_is_left_out),
         cmocka_unit_test(what_is_no_document_is_refused),
