@@ -1,10 +1,11 @@
 #!/usr/bin/env python3
 """One registry beside 10,000 instances: how soon all protocols show a new one, and how long a start takes (make bench-registry).
 
-usage: bench/catalog.py [--instances N] [--samples N]
+usage: bench/catalog.py [--instances N] [--samples N] [--large N]
 
 A time runs from the answer to a registration until Consul's list, Eureka's list and a request through the gateway have all
-found it, asked in turn on one node: it includes these three requests. Half of the instances are CP, half AP.
+found it, asked in turn on one node: it includes these three requests. Half of the instances are CP, half AP. Then the same in one
+service that grows to --large instances, all of them DOWN, with the CPU that the three nodes take for it and for the removal.
 """
 
 import argparse
@@ -47,11 +48,12 @@ def finds(connection, path, headers):
     return answer.read() != b"[]" and answer.status == 200
 
 
-def until_shown_ms(cluster, mode, n, sample):
-    service = f"new-{mode}-{n}-{sample}".lower()
+def until_shown_ms(cluster, mode, n, service):
+    """Its instance is called as the service. Of a large one only this is asked for."""
+    listed = (f"/v1/agent/service/{service}", f"/eureka/apps/{service}/{service}") if service == "large" else (
+        f"/v1/health/service/{service}?stale&passing", f"/eureka/apps/{service}")
     asked = [(http.client.HTTPConnection(cluster.hosts[n], cluster.ports[n][port]), path, headers) for port, path, headers in (
-        (API, f"/v1/health/service/{service}?stale&passing", {}), (EUREKA, f"/eureka/apps/{service}", {}),
-        (GATEWAY, "/v1/status/leader", {"Host": service}))]
+        (API, listed[0], {}), (EUREKA, listed[1], {}), (GATEWAY, "/v1/status/leader", {"Host": service}))]
     for connection, _, _ in asked:
         connection.connect()
     cluster.register(mode, service, service, "127.0.0.1", cluster.ports[0][API])
@@ -64,6 +66,20 @@ def until_shown_ms(cluster, mode, n, sample):
     for connection, _, _ in asked:
         connection.close()
     return took_ms
+
+
+def measure_large(cluster, args):
+    door, had = Door(cluster.ports[0][EUREKA]), 0
+    print("\n| In a service of | median, ms | p99 | CPU, ms |\n|---|---|---|---|")
+    for size in (args.large // 100, args.large // 10, args.large):
+        door.register_all([instance("large", str(i), 1 + i, lease=3600, status="DOWN") for i in range(had, size)])
+        door.one("large", "0")
+        had, times, cpu = size, [], cluster.cpu_seconds()
+        for _ in range(args.samples):
+            times.append(until_shown_ms(cluster, "AP", 0, "large"))
+            door.done("DELETE", "/apps/large/large")
+        print(f"| {size:,} | {statistics.median(times):.1f} | {statistics.quantiles(times, n=100)[98]:.1f} | "
+              f"{(cluster.cpu_seconds() - cpu) * 1000 / args.samples:.1f} |")
 
 
 def start_s(cluster, ending):
@@ -81,6 +97,7 @@ def main():
     parser = argparse.ArgumentParser(description=__doc__, formatter_class=argparse.RawDescriptionHelpFormatter)
     parser.add_argument("--instances", type=int, default=10000)
     parser.add_argument("--samples", type=int, default=200)
+    parser.add_argument("--large", type=int, default=2000)
     args = parser.parse_args()
     with Flotilla() as cluster:
         clusters.wait_until("the cluster has its level", lambda: Door(cluster.ports[0][EUREKA]).ask("DELETE", "/apps/NO/body").status == 404)
@@ -90,8 +107,9 @@ def main():
         print("| Registered, then shown everywhere, ms | median | p99 |\n|---|---|---|")
         for mode in ("CP", "AP"):
             for n, where in enumerate(("on that node", "on another")):
-                times = [until_shown_ms(cluster, mode, n, sample) for sample in range(args.samples)]
+                times = [until_shown_ms(cluster, mode, n, f"new-{mode}-{n}-{sample}".lower()) for sample in range(args.samples)]
                 print(f"| {mode}, {where} | {statistics.median(times):.1f} | {statistics.quantiles(times, n=100)[98]:.1f} |")
+        measure_large(cluster, args)
         print(f"\nA node lists all {start_s(cluster, 'terminate'):.1f} s after its start, {start_s(cluster, 'kill'):.1f} s after kill -9.")
 
 

@@ -15,6 +15,8 @@ foreach module : [
   'expiry',
   'locks',
   'beside',
+  'duty',
+  'seats',
   'releases',
   'mirror',
 ]

@@ -74,8 +74,11 @@ struct changes_who {
 struct changes_service {
     struct map_node by_name;
     struct list instances; /* struct changes_instance */
+    struct list met;       /* by the look under way */
     uint32_t look;         /* the last one that has seen it */
-    bool usable;           /* some instance is not critical */
+    size_t well;           /* instances that are not critical */
+    bool was_usable;       /* there were some before that look, */
+    bool is_fresh;         /* and whether it is its first */
     size_t len;
     uint8_t name[];
 };
@@ -112,7 +115,7 @@ struct changes {
     struct node_edge *edge;
     struct changes_lines lines;
     /* what it follows */
-    struct node_watch services;
+    struct node_watch seats;
     struct node_watch instances; /* for who has removed one */
     struct node_watch checks;    /* likewise, for overrides */
     struct node_watch modes;
@@ -138,7 +141,8 @@ struct changes {
     struct hash_seed seed;
     struct map known_services;
     struct map known_instances;
-    struct map authors; /* during a look */
+    struct map authors; /* during a look, as the next */
+    struct list met_services;
     uint32_t look;
     struct changes_member known_members[NODE_ID_MAX + 1];
     struct changes_who members_who;
@@ -154,7 +158,7 @@ void changes_add(struct changes *changes, enum log_id event, const struct log_fi
 void changes_note_start(struct changes *changes);
 void changes_add_who(const struct changes *changes, struct changes_who *who, struct bytes name);
 
-/* The key of an instance or an override is the instance's id. */
+/* The key of an instance or an override is the instance's id; that of TABLE_PLACES is a seat. */
 struct changes_noted {
     enum table_id table;
     struct bytes key;

@@ -1,7 +1,7 @@
 /* Changes: how services and their instances differ from the last look. See changes.h. */
 #include "changes/changes_priv.h"
 
-#include "catalog/catalog.h"
+#include "catalog/catalog_seat.h"
 #include "check/check.h"
 #include "mem/mem.h"
 #include "text/text.h"
@@ -42,7 +42,7 @@ static bool is_instance(const struct map_node *node, const void *key)
            bytes_eq(bytes_of(instance->id, instance->len), place->id);
 }
 
-static struct changes_service *service_of(struct changes *c, struct bytes name)
+static struct changes_service *known_service(struct changes *c, struct bytes name)
 {
     uint64_t hash = hash_bytes(c->seed, name);
     struct map_node *node = map_find(&c->known_services, hash, is_service, &name);
@@ -55,6 +55,26 @@ static struct changes_service *service_of(struct changes *c, struct bytes name)
     list_init(&service->instances);
     map_insert(&c->known_services, &service->by_name, hash);
     return service;
+}
+
+/* The same, for the look under way. */
+static struct changes_service *meet_service(struct changes *c, struct bytes name)
+{
+    struct changes_service *service = known_service(c, name);
+    if (service->look != c->look) {
+        service->is_fresh = service->look == 0;
+        service->was_usable = service->well > 0;
+        service->look = c->look;
+        list_push_back(&c->met_services, &service->met);
+    }
+    return service;
+}
+
+static struct changes_instance *known_instance(const struct changes *c,
+                                               const struct instance_place *place)
+{
+    struct map_node *node = map_find(&c->known_instances, hash_place(c, place), is_instance, place);
+    return node != NULL ? CONTAINER_OF(node, struct changes_instance, by_id) : NULL;
 }
 
 static void drop_instance(struct changes *c, struct changes_instance *instance)
@@ -224,7 +244,6 @@ struct service_look {
     struct changes *changes;
     struct changes_service *service;
     struct table_txn *txn;
-    bool usable;
 };
 
 /* That it has come, fails or is well. */
@@ -322,30 +341,33 @@ static struct changes_instance *add_known(struct changes *c, const struct instan
     return known;
 }
 
+static bool is_well(unsigned marks)
+{
+    return (marks & MARK_CRITICAL) == 0;
+}
+
 static enum err look_at_instance(void *context, const struct registry_instance *instance,
                                  enum registry_status status)
 {
     struct service_look *look = context;
     struct changes *c = look->changes;
-    const struct instance_place place = {look->service, instance->apart ? instance->node : 0,
-                                         instance->id};
-    struct map_node *node =
-        map_find(&c->known_instances, hash_place(c, &place), is_instance, &place);
+    const struct instance_place place = {look->service, catalog_apart(instance), instance->id};
+    struct changes_instance *known = known_instance(c, &place);
+    bool is_new = known == NULL;
     struct sighting s = {.instance = instance, .status = status};
-    look->usable = look->usable || status != REGISTRY_CRITICAL;
     c->met++;
     enum err err = sight_instance(look->txn, &s);
-    if (err != ERR_OK || (node == NULL && c->known_instances.count == CHANGES_INSTANCES_MAX)) {
+    if (err != ERR_OK || (is_new && c->known_instances.count == CHANGES_INSTANCES_MAX)) {
         return err;
     }
-    struct changes_instance *known = node != NULL
-                                         ? CONTAINER_OF(node, struct changes_instance, by_id)
-                                         : add_known(c, &place, instance);
-    bool turned = ((known->marks ^ s.marks) & MARK_CRITICAL) != 0;
+    look->service->well -= !is_new && is_well(known->marks) ? 1 : 0;
+    look->service->well += is_well(s.marks) ? 1 : 0;
+    known = is_new ? add_known(c, &place, instance) : known;
+    bool turned = is_well(known->marks) != is_well(s.marks);
     known->look = c->look;
     known->origin = (uint8_t)instance->origin;
     known->available = s.where.source == CATALOG_SOFT;
-    if (node == NULL) {
+    if (is_new) {
         /* The index of what is AP is its time: older ones are only new to this node. */
         known->available =
             known->available && (c->tells_services || instance->create_index >= c->opened_ms);
@@ -355,12 +377,12 @@ static enum err look_at_instance(void *context, const struct registry_instance *
     }
     tell_marks(c, known, &s);
     enum log_id event = status == REGISTRY_CRITICAL ? LOG_INSTANCE_CRITICAL : LOG_INSTANCE_WELL;
-    return node != NULL && turned ? tell_status(look, known, event, &s) : err;
+    return !is_new && turned ? tell_status(look, known, event, &s) : err;
 }
 
 /* The system removes what has let its lease end, or was critical for too long; a znode's session
  * ends so, too. */
-static void tell_gone(struct changes *c, const struct changes_instance *known)
+static void tell_gone(struct changes *c, struct changes_instance *known)
 {
     struct bytes who = author_of(c, TABLE_INSTANCES, bytes_of(known->id, known->len));
     bool expired = bytes_eq_str(who, "system:lease") || bytes_eq_str(who, "system:health") ||
@@ -372,62 +394,67 @@ static void tell_gone(struct changes *c, const struct changes_instance *known)
         {"who", who},
     };
     tell_of(c, known, LOG_INSTANCE_GONE, FIELDS(fields));
+    known->service->well -= is_well(known->marks) ? 1 : 0;
+    drop_instance(c, known);
 }
 
-static enum err look_at_service(struct changes *c, struct table_txn *txn, struct bytes name)
+static enum err look_at_seat(struct changes *c, struct table_txn *txn, struct bytes key)
 {
-    struct service_look look = {.changes = c, .service = service_of(c, name), .txn = txn};
-    struct changes_service *service = look.service;
-    if (service->look == c->look) {
+    const struct catalog_seat seat = catalog_seat_of(key);
+    struct service_look look = {.changes = c, .service = meet_service(c, seat.service), .txn = txn};
+    struct changes_instance *known =
+        known_instance(c, &(struct instance_place){look.service, seat.apart, seat.id});
+    if (known != NULL && known->look == c->look) {
         return ERR_OK; /* noted more than once */
     }
-    bool fresh = service->look == 0; /* what its instances say is enough */
-    service->look = c->look;
-    name = bytes_of(service->name, service->len);
-    enum err err = registry_service_instances(txn, name, false, look_at_instance, &look);
-    if (err != ERR_OK) {
-        return err;
+    enum err err = catalog_seat_visit(txn, &seat, look_at_instance, &look);
+    if (err == ERR_NOT_FOUND && known != NULL) {
+        tell_gone(c, known);
     }
-    LIST_FOREACH_SAFE (link, after, &service->instances) {
-        struct changes_instance *known = CONTAINER_OF(link, struct changes_instance, link);
-        if (known->look != c->look) {
-            tell_gone(c, known);
-            drop_instance(c, known);
-        }
-    }
-    const struct log_field fields[] = {{"service", name}};
-    bool there = !list_empty(&service->instances);
-    if (there && !fresh && look.usable != service->usable && c->tells_services) {
-        changes_add(c, look.usable ? LOG_SERVICE_UP : LOG_SERVICE_DOWN, FIELDS(fields));
-    }
-    service->usable = look.usable;
-    if (!there) {
-        map_remove(&c->known_services, &service->by_name);
-        mem_free(service);
-    }
-    return ERR_OK;
+    return err == ERR_NOT_FOUND ? ERR_OK : err;
 }
 
-static enum err visit_service(void *context, const struct registry_service *service)
+static enum err look_at_service(void *context, const struct registry_service *service)
 {
-    const struct service_look *all = context;
-    return look_at_service(all->changes, all->txn, service->key);
+    struct service_look *look = context;
+    look->service = meet_service(look->changes, service->key);
+    return registry_service_instances(look->txn, service->key, false, look_at_instance, look);
 }
 
 static enum err look_at_services(struct changes *c, struct table_txn *txn)
 {
-    struct service_look all = {.changes = c, .txn = txn};
-    enum err err = registry_services(txn, visit_service, &all);
-    struct map_node *node = map_next(&c->known_services, NULL);
-    while (node != NULL && err == ERR_OK) {
-        struct changes_service *service = CONTAINER_OF(node, struct changes_service, by_name);
-        if (service->look != c->look) { /* it has gone, and the map changes */
-            err = look_at_service(c, txn, bytes_of(service->name, service->len));
-            node = NULL;
-        }
-        node = map_next(&c->known_services, node);
+    struct service_look look = {.changes = c, .txn = txn};
+    enum err err = registry_services(txn, look_at_service, &look);
+    if (err != ERR_OK) {
+        return err;
     }
-    return err;
+    MAP_FOREACH (node, &c->known_services) {
+        struct changes_service *service = CONTAINER_OF(node, struct changes_service, by_name);
+        (void)meet_service(c, bytes_of(service->name, service->len));
+        LIST_FOREACH_SAFE (link, after, &service->instances) {
+            struct changes_instance *known = CONTAINER_OF(link, struct changes_instance, link);
+            if (known->look != c->look) {
+                tell_gone(c, known);
+            }
+        }
+    }
+    return ERR_OK;
+}
+
+/* Of one that has just come, what its instances say is enough. */
+static void tell_of_services(struct changes *c)
+{
+    for (struct list *link; (link = list_pop_front(&c->met_services)) != NULL;) {
+        struct changes_service *service = CONTAINER_OF(link, struct changes_service, met);
+        const struct log_field fields[] = {{"service", bytes_of(service->name, service->len)}};
+        bool usable = service->well > 0;
+        if (list_empty(&service->instances)) {
+            map_remove(&c->known_services, &service->by_name);
+            mem_free(service);
+        } else if (!service->is_fresh && usable != service->was_usable && c->tells_services) {
+            changes_add(c, usable ? LOG_SERVICE_UP : LOG_SERVICE_DOWN, FIELDS(fields));
+        }
+    }
 }
 
 enum err changes_look_at_catalog(void *context, struct table_txn *txn)
@@ -440,12 +467,14 @@ enum err changes_look_at_catalog(void *context, struct table_txn *txn)
             add_author(c, &one);
         }
     }
+    list_init(&c->met_services);
     enum err err = table_applied_time(txn, &c->time_ms);
     err = err == ERR_OK && c->all_changed ? look_at_services(c, txn) : err;
     notes = reader_of(buf_bytes(&c->noted));
     while (err == ERR_OK && !c->all_changed && changes_next_noted(&notes, &one)) {
-        err = one.table == TABLE_SERVICES ? look_at_service(c, txn, one.key) : ERR_OK;
+        err = one.table == TABLE_PLACES ? look_at_seat(c, txn, one.key) : ERR_OK;
     }
+    tell_of_services(c);
     forget_authors(c);
     c->has_services = c->has_services || err == ERR_OK;
     return err;

@@ -1,7 +1,8 @@
 /* Discovery: the remarks on instances that flap (core/flap), and on those that gateways eject.
  *
- *   a service changes, or has remarks --> this node watches over it? --> each instance: its own
- *   health, the gateways' word --> how many others serve --> remarks are said, or taken back
+ *   an instance changes --> this node watches over its service? --> its own health
+ *   it is accused, or the service has remarks --> each instance: its own health, the gateways' word
+ *   --> how many others serve --> remarks are said, or taken back
  *
  * One of the nodes that see each other watches over a service, so each side of a partition has
  * one, and it knows all that is held of that service. Its remarks are said again each second, and
@@ -11,6 +12,7 @@
 #include "flap/flap.h"
 #include "level/level.h"
 #include "mem/mem.h"
+#include "seats/seats.h"
 #include "setting/setting.h"
 #include "text/text.h"
 
@@ -46,13 +48,14 @@ struct watched {
     struct map_node by_key;
     struct list due;
     struct list suspects;
+    bool accuses; /* at the last survey */
     size_t len;
     uint8_t key[];
 };
 
 struct discovery_watch {
     struct discovery *discovery;
-    struct node_watch changes;
+    struct seats seats;
     struct loop_timer timer;
     clk_ns rest_until;
     struct map services; /* struct watched */
@@ -182,6 +185,7 @@ struct survey {
     struct watched *service;
     struct table_txn *txn;
     clk_ns now;
+    bool is_whole; /* all instances of the service are met */
     size_t met;
     size_t accused; /* suspects that are to have a remark */
     size_t serving; /* others */
@@ -228,7 +232,7 @@ static enum err survey_instance(void *context, const struct registry_instance *i
     if (suspect == NULL) {
         return err;
     }
-    suspect->met = true;
+    suspect->met = s->is_whole;
     suspect->ejected = ejected;
     if (flap_see(&suspect->flap, &w->cfg, failing, s->now)) {
         suspect->held_until_ms =
@@ -292,16 +296,76 @@ static void pass_sentence(const struct survey *s)
     }
 }
 
+/* NULL: it has none, and this node does not watch over it. */
+static struct watched *watched_of(struct discovery_watch *w, struct bytes key)
+{
+    uint64_t hash = hash_bytes(w->discovery->seed, key);
+    struct map_node *node = map_find(&w->services, hash, watched_has_key, &key);
+    if (node != NULL || key.len == 0 || !watches_over(w, key)) {
+        return node != NULL ? CONTAINER_OF(node, struct watched, by_key) : NULL;
+    }
+    struct watched *service = mem_alloc(sizeof(*service) + key.len);
+    service->len = key.len;
+    memcpy(service->key, key.data, key.len);
+    list_init(&service->due);
+    list_init(&service->suspects);
+    map_insert(&w->services, &service->by_key, hash);
+    return service;
+}
+
+static void queue_for_survey(struct discovery_watch *w, struct watched *service)
+{
+    if (!list_linked(&service->due)) {
+        list_push_back(&w->due, &service->due);
+    }
+}
+
+static enum err queue_service(void *context, const struct registry_service *service)
+{
+    struct watched *watched = watched_of(context, service->key);
+    if (watched != NULL) {
+        queue_for_survey(context, watched);
+    }
+    return ERR_OK;
+}
+
+/* While nobody of a service is accused, the one that has changed is all there is to see. */
+static enum err survey_seats(struct survey *s)
+{
+    struct discovery_watch *w = s->watch;
+    struct list due;
+    list_init(&due);
+    enum err err =
+        seats_take(&w->seats, &due) ? registry_services(s->txn, queue_service, w) : ERR_OK;
+    for (struct list *link = due.next; link != &due && err == ERR_OK; link = link->next) {
+        const struct catalog_seat *seat = &CONTAINER_OF(link, struct seats_due, link)->seat;
+        s->service = watched_of(w, seat->service);
+        s->accused = 0;
+        if (s->service == NULL) {
+            continue;
+        }
+        err = catalog_seat_visit(s->txn, seat, survey_instance, s);
+        err = err == ERR_NOT_FOUND ? ERR_OK : err;
+        if (s->accused > 0 || s->service->accuses) {
+            queue_for_survey(w, s->service);
+        }
+        drop_if_idle(w, s->service);
+    }
+    seats_drop(&due);
+    return err;
+}
+
 static enum err survey_due(void *context, struct table_txn *txn)
 {
     struct discovery_watch *w = context;
     struct survey s = {.watch = w, .txn = txn, .now = loop_now(w->discovery->loop)};
-    enum err err = ERR_OK;
+    enum err err = survey_seats(&s);
+    s.is_whole = true;
     LIST_FOREACH_SAFE (link, after, &w->due) {
         s.service = CONTAINER_OF(link, struct watched, due);
         s.accused = 0;
         const struct bytes key = bytes_of(s.service->key, s.service->len);
-        if (watches_over(w, key)) {
+        if (err == ERR_OK && watches_over(w, key)) {
             err = registry_service_instances(txn, key, false, survey_instance, &s);
         }
         err = err == ERR_OK && s.accused > 0 ? survey_serving(&s) : err;
@@ -309,6 +373,7 @@ static enum err survey_due(void *context, struct table_txn *txn)
             break;
         }
         pass_sentence(&s);
+        s.service->accuses = s.accused > 0;
         list_remove(link);
         drop_if_idle(w, s.service);
     }
@@ -323,42 +388,31 @@ static void on_survey(struct loop_timer *timer)
     (void)err; /* what is left is still due, and remarks end by themselves */
 }
 
-static void make_due(struct discovery_watch *w, struct watched *service)
+static void survey_soon(struct discovery_watch *w)
 {
-    if (!list_linked(&service->due)) {
-        list_push_back(&w->due, &service->due);
-    }
     if (!loop_timer_is_set(&w->timer)) {
         loop_timer_set(w->discovery->loop, &w->timer, w->rest_until, on_survey);
     }
 }
 
-static void note_for_survey(struct discovery_watch *w, struct bytes key)
+static void make_due(struct discovery_watch *w, struct watched *service)
 {
-    uint64_t hash = hash_bytes(w->discovery->seed, key);
-    struct map_node *node = map_find(&w->services, hash, watched_has_key, &key);
-    if (node == NULL && key.len > 0 && watches_over(w, key)) {
-        struct watched *service = mem_alloc(sizeof(*service) + key.len);
-        service->len = key.len;
-        memcpy(service->key, key.data, key.len);
-        list_init(&service->due);
-        list_init(&service->suspects);
-        node = &service->by_key;
-        map_insert(&w->services, node, hash);
-    }
-    if (node != NULL) {
-        make_due(w, CONTAINER_OF(node, struct watched, by_key));
-    }
+    queue_for_survey(w, service);
+    survey_soon(w);
 }
 
-static void on_watched_change(struct node_watch *watch, const struct apply_change *change)
+static void on_watched_change(struct seats *seats)
 {
-    note_for_survey(CONTAINER_OF(watch, struct discovery_watch, changes), change->key);
+    survey_soon(CONTAINER_OF(seats, struct discovery_watch, seats));
 }
 
 static void on_ejection(struct discovery_ejections *ejections, struct bytes service_key)
 {
-    note_for_survey(CONTAINER_OF(ejections, struct discovery_watch, ejections), service_key);
+    struct discovery_watch *w = CONTAINER_OF(ejections, struct discovery_watch, ejections);
+    struct watched *service = watched_of(w, service_key);
+    if (service != NULL) {
+        make_due(w, service);
+    }
 }
 
 /* ---- each second ----------------------------------------------------------------------------- */
@@ -449,9 +503,9 @@ void discovery_watch_open(struct discovery *d)
     w->discovery = d;
     w->ejections.seed = d->seed;
     w->ejections.found = on_ejection;
-    w->changes = (struct node_watch){.changed = on_watched_change, .group = CATALOG_GROUP};
+    w->seats.due = on_watched_change;
     list_init(&w->due);
-    enum err err = node_watch_add(d->edge, &w->changes, TABLE_SERVICES, bytes_of(NULL, 0), true);
+    enum err err = seats_open(&w->seats, d->edge);
     CHECK(err == ERR_OK); /* the duties have few */
 }
 
@@ -459,7 +513,7 @@ void discovery_watch_close(struct discovery *d)
 {
     struct discovery_watch *w = d->watch;
     loop_timer_cancel(d->loop, &w->timer);
-    node_watch_remove(d->edge, &w->changes);
+    seats_close(&w->seats);
     review_services(w, true);
     discovery_ejections_forget(&w->ejections);
     map_done(&w->services);

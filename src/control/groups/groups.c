@@ -16,7 +16,7 @@
 struct node_call groups_call(const struct groups *groups)
 {
     return (struct node_call){.principal = BYTES_LITERAL("system:groups"),
-                              .deadline = loop_now(groups->loop) + CLK_S(5)};
+                              .deadline = loop_now(groups->duty.loop) + CLK_S(5)};
 }
 
 /* ---- the look -------------------------------------------------------------------------------- */
@@ -115,17 +115,17 @@ static void on_replicas(struct node_groups_ask *ask, const struct node_group_sta
     struct groups *groups = CONTAINER_OF(ask, struct groups, ask);
     struct comparison all = {.look = {.reading = {.done = on_tables}, .groups = groups}};
     groups->asking = false;
-    node_status_get(groups->edge, &groups->status);
+    node_status_get(groups->duty.edge, &groups->status);
     all.here = mem_alloc((count + 1) * sizeof(*all.here));
     for (; all.count < count; all.count++) {
         all.here[all.count].replica = &list[all.count];
     }
     qsort(all.here, all.count, sizeof(*all.here), by_id);
     struct node_call call = groups_call(groups);
-    enum err err = node_read(groups->edge, &call, NODE_STALE, &all.look.reading);
+    enum err err = node_read(groups->duty.edge, &call, NODE_STALE, &all.look.reading);
     CHECK(err == ERR_OK);
     mem_free(all.here);
-    groups->look_at = loop_now(groups->loop) + (all.look.again ? groups->pause : IDLE);
+    groups->look_at = loop_now(groups->duty.loop) + (all.look.again ? groups->pause : IDLE);
     groups->pause = groups->pause * 2 < PAUSE_MAX ? groups->pause * 2 : PAUSE_MAX;
 }
 
@@ -134,94 +134,68 @@ static void on_replicas(struct node_groups_ask *ask, const struct node_group_sta
 static void on_timer(struct loop_timer *timer)
 {
     struct groups *groups = CONTAINER_OF(timer, struct groups, timer);
-    clk_ns now = loop_now(groups->loop);
-    uint64_t version = node_groups_version(groups->node);
+    clk_ns now = loop_now(groups->duty.loop);
+    uint64_t version = node_groups_version(groups->duty.node);
     bool news = groups->stale || version != groups->version;
     if ((news || now >= groups->look_at) && !groups->asking) {
         groups->ask.done = on_replicas;
-        groups->asking = node_groups_ask(groups->edge, &groups->ask) == ERR_OK;
+        groups->asking = node_groups_ask(groups->duty.edge, &groups->ask) == ERR_OK;
         groups->stale = groups->stale && !groups->asking;
         groups->version = groups->asking ? version : groups->version;
         groups->pause = news ? PAUSE_MIN : groups->pause;
     }
-    loop_timer_set(groups->loop, timer, now + TICK, on_timer);
+    loop_timer_set(groups->duty.loop, timer, now + TICK, on_timer);
 }
 
-static void on_event(struct node_listener *listener, enum node_event event)
+static void on_groups_upset(struct duty *duty, enum node_event event)
 {
     (void)event;
-    CONTAINER_OF(listener, struct groups, listener)->stale = true;
+    CONTAINER_OF(duty, struct groups, duty)->stale = true;
 }
 
-static void on_changed(struct node_watch *watch, const struct apply_change *change)
+static void on_changed(struct duty *duty, const struct apply_change *change)
 {
     (void)change;
-    CONTAINER_OF(watch, struct groups_watch, watch)->groups->stale = true;
+    CONTAINER_OF(duty, struct groups, duty)->stale = true;
 }
 
 /* ---- life ------------------------------------------------------------------------------------ */
 
-static void on_edge(void *self)
+static void open_groups(struct duty *duty)
 {
-    struct groups *groups = self;
-
-    static const enum table_id tables[GROUPS_WATCHES] = {TABLE_GROUPS, TABLE_MEMBERS,
-                                                         TABLE_SETTINGS};
-
-    for (uint32_t i = 0; i < GROUPS_WATCHES; i++) {
-        struct groups_watch *watch = &groups->watches[i];
-        watch->groups = groups;
-        watch->watch.changed = on_changed;
-        enum err err =
-            node_watch_add(groups->edge, &watch->watch, tables[i], (struct bytes){NULL, 0}, true);
-        CHECK(err == ERR_OK); /* among the first ones of this edge */
-    }
-    groups->listener.event = on_event;
-    node_listen(groups->edge, &groups->listener);
+    struct groups *groups = CONTAINER_OF(duty, struct groups, duty);
+    const struct bytes all = {NULL, 0};
+    duty_watch(duty, 0, TABLE_GROUPS, all, on_changed);
+    duty_watch(duty, 0, TABLE_MEMBERS, all, on_changed);
+    duty_watch(duty, 0, TABLE_SETTINGS, all, on_changed);
+    groups->pause = PAUSE_MIN;
+    groups->stale = true;
     on_timer(&groups->timer);
+}
+
+static void close_groups(struct duty *duty)
+{
+    struct groups *groups = CONTAINER_OF(duty, struct groups, duty);
+    loop_timer_cancel(duty->loop, &groups->timer);
+    if (groups->asking) {
+        node_groups_cancel(duty->edge, &groups->ask);
+    }
+    groups_follow_stop(groups);
+    groups_lead_stop(groups);
+    groups_plan_stop(groups);
+    duty_end(duty);
 }
 
 enum err groups_start(struct node *node, struct groups **ret_groups)
 {
+    static const struct duty_kind kind = {open_groups, on_groups_upset, close_groups};
     struct groups *groups = mem_alloc_sparse(sizeof(*groups));
-    groups->node = node;
-    groups->edge = node_duties(node);
-    groups->loop = node_edge_loop(groups->edge);
-    groups->pause = PAUSE_MIN;
-    groups->stale = true;
-    enum err err = node_edge_post(groups->edge, on_edge, groups);
-    if (err != ERR_OK) {
-        mem_free(groups);
-        return err;
-    }
-    *ret_groups = groups;
-    return ERR_OK;
-}
-
-static void on_edge_stop(void *self)
-{
-    struct groups *groups = self;
-    loop_timer_cancel(groups->loop, &groups->timer);
-    if (groups->asking) {
-        node_groups_cancel(groups->edge, &groups->ask);
-    }
-    for (uint32_t i = 0; i < GROUPS_WATCHES; i++) {
-        node_watch_remove(groups->edge, &groups->watches[i].watch);
-    }
-    node_unlisten(groups->edge, &groups->listener);
-    groups_follow_stop(groups);
-    groups_lead_stop(groups);
-    groups_plan_stop(groups);
-    void (*fn)(void *) = groups->on_stopped;
-    void *fn_self = groups->on_stopped_self;
-    mem_free(groups);
-    fn(fn_self);
+    enum err err = duty_start(&groups->duty, node, &kind);
+    *ret_groups = err == ERR_OK ? groups : NULL;
+    return err;
 }
 
 void groups_stop(struct groups *groups, void (*on_stopped)(void *self), void *self)
 {
-    groups->on_stopped = on_stopped;
-    groups->on_stopped_self = self;
-    enum err err = node_edge_post(groups->edge, on_edge_stop, groups);
-    CHECK(err == ERR_OK);
+    duty_stop(&groups->duty, on_stopped, self);
 }

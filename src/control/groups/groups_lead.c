@@ -76,8 +76,8 @@ void groups_lead_end(struct groups_look *look)
     groups->report.done = on_reported;
     groups->reporting =
         group_observed_encode(groups->reports, groups->report_count, &body) == ERR_OK &&
-        node_propose(groups->edge, &call, GROUP_CMD_OBSERVED, buf_bytes(&body), &groups->report) ==
-            ERR_OK;
+        node_propose(groups->duty.edge, &call, GROUP_CMD_OBSERVED, buf_bytes(&body),
+                     &groups->report) == ERR_OK;
     buf_done(&body);
 }
 
@@ -96,7 +96,7 @@ static void hand_over(struct groups *groups, raft_group_id group, raft_node_id t
         if (!transfer->busy) {
             transfer->transfer.done = on_transferred;
             transfer->busy =
-                node_transfer_start(groups->edge, group, to, &transfer->transfer) == ERR_OK;
+                node_transfer_start(groups->duty.edge, group, to, &transfer->transfer) == ERR_OK;
             return;
         }
     }
@@ -118,7 +118,8 @@ void groups_lead(struct groups_look *look, const struct group *row,
     look->again = look->again || verdict != MEMBER_PLAN_DONE;
     if (verdict == MEMBER_PLAN_CHANGE) {
         /* Refused when it comes at a bad moment; the next look asks again. */
-        enum err err = node_change_members(groups->edge, row->id, &target, replica->config_index);
+        enum err err =
+            node_change_members(groups->duty.edge, row->id, &target, replica->config_index);
         CHECK(err == ERR_OK || err == ERR_FULL);
         return;
     }
@@ -133,11 +134,11 @@ void groups_lead(struct groups_look *look, const struct group *row,
 void groups_lead_stop(struct groups *groups)
 {
     if (groups->reporting) {
-        node_propose_cancel(groups->edge, &groups->report);
+        node_propose_cancel(groups->duty.edge, &groups->report);
     }
     for (uint32_t i = 0; i < GROUPS_TRANSFERS_MAX; i++) {
         if (groups->transfers[i].busy) {
-            node_transfer_cancel(groups->edge, &groups->transfers[i].transfer);
+            node_transfer_cancel(groups->duty.edge, &groups->transfers[i].transfer);
         }
     }
 }

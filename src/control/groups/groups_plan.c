@@ -81,7 +81,7 @@ static void propose(struct groups *groups, const struct group_step *steps, size_
         buf_clear(&body);
         enum err err = group_step_encode(&steps[i], &body);
         CHECK(err == ERR_OK);
-        step->busy = node_propose(groups->edge, &call, steps[i].kind, buf_bytes(&body),
+        step->busy = node_propose(groups->duty.edge, &call, steps[i].kind, buf_bytes(&body),
                                   &step->proposal) == ERR_OK;
     }
     buf_done(&body);
@@ -133,7 +133,7 @@ static enum err plan(struct groups_look *look, struct rows *rows)
     struct table_txn *txn = look->snapshot->txn;
     struct group_scene scene = {0};
     struct survey survey = {.config = &groups->status.meta.config,
-                            .now_ms = loop_wall_ms(groups->loop)};
+                            .now_ms = loop_wall_ms(groups->duty.loop)};
     enum err err = read_settings(txn, &scene, &survey.patience_ms);
     if (err == ERR_OK) {
         err = member_each(txn, survey_one, &survey);
@@ -161,7 +161,7 @@ void groups_plan(struct groups_look *look)
     struct groups *groups = look->groups;
     raft_group_id next = 0;
     uint32_t count = 0;
-    if (!node_is_leader(groups->node)) {
+    if (!node_is_leader(groups->duty.node)) {
         /* One that was just elected may plan a moment later, and nothing tells of that. */
         look->again = look->again || groups->status.meta.role == RAFT_LEADER;
         return;
@@ -179,7 +179,7 @@ void groups_plan_stop(struct groups *groups)
 {
     for (uint32_t i = 0; i < GROUPS_STEPS_MAX; i++) {
         if (groups->steps[i].busy) {
-            node_propose_cancel(groups->edge, &groups->steps[i].proposal);
+            node_propose_cancel(groups->duty.edge, &groups->steps[i].proposal);
         }
     }
 }

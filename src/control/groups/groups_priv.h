@@ -7,6 +7,7 @@
 #ifndef GROUPS_GROUPS_PRIV_H
 #define GROUPS_GROUPS_PRIV_H
 
+#include "duty/duty.h"
 #include "group/group_lead.h"
 #include "group/group_plan.h"
 #include "groups/groups.h"
@@ -18,13 +19,7 @@ enum {
     GROUPS_STEPS_MAX = 32,     /* of a plan, proposed at once */
     GROUPS_TRANSFERS_MAX = 16, /* at the same time */
     GROUPS_FOUNDING_MAX = 64,  /* confirmed by one read */
-    GROUPS_BODY_MAX = 32 * 1024,
-    GROUPS_WATCHES = 3
-};
-
-struct groups_watch {
-    struct node_watch watch;
-    struct groups *groups;
+    GROUPS_BODY_MAX = 32 * 1024
 };
 
 struct groups_step {
@@ -39,14 +34,10 @@ struct groups_transfer {
 };
 
 struct groups {
-    struct node *node;
-    struct node_edge *edge;
-    struct loop *loop;
+    struct duty duty;
 
     /* groups.c */
     struct loop_timer timer;
-    struct groups_watch watches[GROUPS_WATCHES];
-    struct node_listener listener;
     struct node_groups_ask ask;
     bool asking;
     bool stale;       /* a table has changed since the last look */
@@ -73,9 +64,6 @@ struct groups {
 
     /* groups_plan.c */
     struct groups_step steps[GROUPS_STEPS_MAX];
-
-    void (*on_stopped)(void *self);
-    void *on_stopped_self;
 };
 
 /* One look at everything. */

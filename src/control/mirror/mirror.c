@@ -2,6 +2,7 @@
 #include "mirror/mirror.h"
 
 #include "beside/beside.h"
+#include "duty/duty.h"
 #include "log/log.h"
 #include "mem/mem.h"
 #include "mirror/mirror_priv.h"
@@ -31,21 +32,14 @@ struct task {
     bool is_under_way;
     uint32_t refusals; /* in a row */
     uint64_t owner;
-    uint64_t told;  /* the catalog's index of its last change */
     size_t key_len; /* 0: only its nodes are known */
     uint8_t key[REGISTRY_NAME_MAX];
 };
 
 struct mirror {
-    struct node *node;
-    struct node_edge *edge;
-    struct loop *loop;
+    struct duty duty;
     struct loop_timer work;
     struct loop_timer tick;
-    struct node_listener listener;
-    struct node_watch of_settings;
-    struct node_watch of_services;
-    uint64_t settings_told;
     bool is_on;     /* this node leads, and there is a root */
     bool all_due;   /* everything is to be looked at */
     uint32_t ticks; /* since then */
@@ -57,8 +51,6 @@ struct mirror {
     struct list resting; /* until the next tick */
     uint32_t under_way;
     struct buf command;
-    void (*on_stopped)(void *self);
-    void *on_stopped_self;
 };
 
 static void on_work(struct loop_timer *timer);
@@ -66,7 +58,8 @@ static void on_work(struct loop_timer *timer);
 static void work_in(struct mirror *mirror, clk_ns time)
 {
     if (!loop_timer_is_set(&mirror->work)) {
-        loop_timer_set(mirror->loop, &mirror->work, loop_now(mirror->loop) + time, on_work);
+        loop_timer_set(mirror->duty.loop, &mirror->work, loop_now(mirror->duty.loop) + time,
+                       on_work);
     }
 }
 
@@ -113,7 +106,7 @@ static void drop_task(struct task *task)
 {
     struct mirror *mirror = task->mirror;
     if (task->is_under_way) {
-        node_propose_cancel(mirror->edge, &task->proposal);
+        node_propose_cancel(mirror->duty.edge, &task->proposal);
         mirror->under_way--;
     }
     list_remove(&task->link);
@@ -152,7 +145,7 @@ static void on_step_done(struct node_proposal *proposal, enum err err,
     work_in(mirror, 0);
 }
 
-static void take_step(struct task *task, struct mirror_plan plan, uint64_t shown)
+static void take_step(struct task *task, struct mirror_plan plan)
 {
     const struct node_call call = {.principal = BYTES_LITERAL("system:mirror")};
     struct mirror *mirror = task->mirror;
@@ -161,7 +154,7 @@ static void take_step(struct task *task, struct mirror_plan plan, uint64_t shown
     task->proposal.done = on_step_done;
     enum err err = mirror_plan_step(&plan);
     if (err == ERR_OK && plan.count > 0) {
-        err = node_propose(mirror->edge, &call, TREE_CMD_CHANGE, buf_bytes(plan.command),
+        err = node_propose(mirror->duty.edge, &call, TREE_CMD_CHANGE, buf_bytes(plan.command),
                            &task->proposal);
         task->is_under_way = err == ERR_OK;
     }
@@ -169,8 +162,6 @@ static void take_step(struct task *task, struct mirror_plan plan, uint64_t shown
         mirror->under_way++;
     } else if (err != ERR_OK || plan.has_kept) {
         queue_task(task, &mirror->resting);
-    } else if (task->told > shown) { /* a change is told before it is shown */
-        queue_task(task, &mirror->due);
     } else {
         drop_task(task);
     }
@@ -220,8 +211,7 @@ static bool has_work(const struct mirror *mirror)
 }
 
 /* Each once at most: it may be queued again. */
-static void take_queue(struct list *queue, const struct mirror_plan *plan, uint64_t shown,
-                       clk_ns until)
+static void take_queue(struct list *queue, const struct mirror_plan *plan, clk_ns until)
 {
     const struct list *last = queue->prev;
     for (bool more = !list_empty(queue); more && loop_clock() < until;) {
@@ -229,7 +219,7 @@ static void take_queue(struct list *queue, const struct mirror_plan *plan, uint6
         struct task *task = CONTAINER_OF(link, struct task, link);
         const struct mirror *mirror = task->mirror;
         more = link != last;
-        take_step(task, *plan, shown);
+        take_step(task, *plan);
         more = more && mirror->under_way < UNDER_WAY_MAX;
     }
 }
@@ -244,19 +234,19 @@ static enum err take_steps(void *context, const struct node_snapshot *strong,
                                .roots = &roots,
                                .command = &mirror->command};
     enum err err = mirror_roots_get(strong->txn, &roots);
-    plan.keeps = roots.any && loop_now(mirror->loop) < mirror->started + BESIDE_SETTLING;
+    plan.keeps = roots.any && loop_now(mirror->duty.loop) < mirror->started + BESIDE_SETTLING;
     mirror->is_on = roots.any;
     if (err == ERR_OK && mirror->all_due) {
         err = make_all_due(mirror, &plan);
-        mirror->all_due = strong->index < mirror->settings_told;
+        mirror->all_due = false;
         mirror->ticks = 0;
     }
     clk_ns until = loop_clock() + TURN;
     if (err == ERR_OK && has_work(mirror)) {
-        take_queue(&mirror->due, &plan, catalog->index, until);
+        take_queue(&mirror->due, &plan, until);
     }
     if (err == ERR_OK && has_work(mirror)) {
-        take_queue(&mirror->unseen, &plan, catalog->index, until);
+        take_queue(&mirror->unseen, &plan, until);
     }
     return err;
 }
@@ -266,15 +256,15 @@ static void on_work(struct loop_timer *timer)
 {
     struct mirror *mirror = CONTAINER_OF(timer, struct mirror, work);
     clk_ns began = loop_clock();
-    if (!node_is_leader(mirror->node) || node_level(mirror->node) < TREE_BODY_NEWEST) {
+    if (!node_is_leader(mirror->duty.node) || node_level(mirror->duty.node) < TREE_BODY_NEWEST) {
         mirror->is_on = false;
         mirror->all_due = true;
         drop_tasks(mirror);
         return;
     }
-    enum err err = beside_look(mirror->edge, take_steps, mirror);
+    enum err err = beside_look(mirror->duty.edge, take_steps, mirror);
     buf_recycle(&mirror->command, 0);
-    if (err == ERR_OK && (mirror->all_due || has_work(mirror))) {
+    if (err == ERR_OK && has_work(mirror)) {
         clk_ns took = loop_clock() - began;
         work_in(mirror, took + (took > SOON ? took : SOON));
     }
@@ -293,7 +283,7 @@ static void on_tick(struct loop_timer *timer)
     if (mirror->all_due || has_work(mirror)) {
         work_in(mirror, 0);
     }
-    loop_timer_set(mirror->loop, timer, loop_now(mirror->loop) + TICK, on_tick);
+    loop_timer_set(mirror->duty.loop, timer, loop_now(mirror->duty.loop) + TICK, on_tick);
 }
 
 static void look_at_all(struct mirror *mirror)
@@ -302,21 +292,19 @@ static void look_at_all(struct mirror *mirror)
     work_in(mirror, SOON);
 }
 
-static void on_root_changed(struct node_watch *watch, const struct apply_change *change)
+static void on_root_changed(struct duty *duty, const struct apply_change *change)
 {
-    struct mirror *mirror = CONTAINER_OF(watch, struct mirror, of_settings);
-    mirror->settings_told = change->index;
-    look_at_all(mirror);
+    (void)change;
+    look_at_all(CONTAINER_OF(duty, struct mirror, duty));
 }
 
-static void on_catalog_changed(struct node_watch *watch, const struct apply_change *change)
+static void on_catalog_changed(struct duty *duty, const struct apply_change *change)
 {
-    struct mirror *mirror = CONTAINER_OF(watch, struct mirror, of_services);
+    struct mirror *mirror = CONTAINER_OF(duty, struct mirror, duty);
     if (mirror->is_on && change->below) {
         look_at_all(mirror);
     } else if (mirror->is_on) {
         struct task *task = task_of_service(mirror, change->key);
-        task->told = change->index;
         if (!task->is_under_way && task->queue != &mirror->due && task->refusals < TRIES_AT_ONCE) {
             queue_task(task, &mirror->due);
         }
@@ -324,75 +312,50 @@ static void on_catalog_changed(struct node_watch *watch, const struct apply_chan
     }
 }
 
-static void on_cluster_event(struct node_listener *listener, enum node_event event)
+static void on_mirror_upset(struct duty *duty, enum node_event event)
 {
-    struct mirror *mirror = CONTAINER_OF(listener, struct mirror, listener);
+    struct mirror *mirror = CONTAINER_OF(duty, struct mirror, duty);
     mirror->looks = event == NODE_EVENT_LEADER ? 0 : mirror->looks;
     look_at_all(mirror);
 }
 
 /* ---- life ------------------------------------------------------------------------------------ */
 
-static void open_mirror(void *self)
+static void open_mirror(struct duty *duty)
 {
-    struct mirror *mirror = self;
-    mirror->started = loop_now(mirror->loop);
-    mirror->of_settings.changed = on_root_changed;
-    mirror->of_services.changed = on_catalog_changed;
-    mirror->of_services.group = CATALOG_GROUP;
-    enum err err = node_watch_add(mirror->edge, &mirror->of_settings, TABLE_SETTINGS,
-                                  BYTES_LITERAL("zookeeper."), true);
-    if (err == ERR_OK) {
-        err = node_watch_add(mirror->edge, &mirror->of_services, TABLE_SERVICES, bytes_of(NULL, 0),
-                             true);
-    }
-    CHECK(err == ERR_OK); /* among the first ones of this edge */
-    mirror->listener.event = on_cluster_event;
-    node_listen(mirror->edge, &mirror->listener);
-    mirror->all_due = true;
-    on_tick(&mirror->tick);
-}
-
-enum err mirror_start(struct node *node, struct mirror **ret_mirror)
-{
-    struct mirror *mirror = mem_alloc(sizeof(*mirror));
-    mirror->node = node;
-    mirror->edge = node_duties(node);
-    mirror->loop = node_edge_loop(mirror->edge);
+    struct mirror *mirror = CONTAINER_OF(duty, struct mirror, duty);
     list_init(&mirror->due);
     list_init(&mirror->unseen);
     list_init(&mirror->resting);
     buf_init(&mirror->command, MIRROR_COMMAND_MAX);
-    enum err err = node_edge_post(mirror->edge, open_mirror, mirror);
-    if (err != ERR_OK) {
-        mem_free(mirror);
-        return err;
-    }
-    *ret_mirror = mirror;
-    return ERR_OK;
+    duty_watch(duty, 0, TABLE_SETTINGS, BYTES_LITERAL("zookeeper."), on_root_changed);
+    duty_watch(duty, CATALOG_GROUP, TABLE_SERVICES, bytes_of(NULL, 0), on_catalog_changed);
+    mirror->started = loop_now(duty->loop);
+    mirror->all_due = true;
+    on_tick(&mirror->tick);
 }
 
-static void close_mirror(void *self)
+static void close_mirror(struct duty *duty)
 {
-    struct mirror *mirror = self;
-    void (*on_stopped)(void *) = mirror->on_stopped;
-    void *on_stopped_self = mirror->on_stopped_self;
-    loop_timer_cancel(mirror->loop, &mirror->work);
-    loop_timer_cancel(mirror->loop, &mirror->tick);
-    node_watch_remove(mirror->edge, &mirror->of_settings);
-    node_watch_remove(mirror->edge, &mirror->of_services);
-    node_unlisten(mirror->edge, &mirror->listener);
+    struct mirror *mirror = CONTAINER_OF(duty, struct mirror, duty);
+    loop_timer_cancel(duty->loop, &mirror->work);
+    loop_timer_cancel(duty->loop, &mirror->tick);
     drop_tasks(mirror);
     map_done(&mirror->tasks);
     buf_done(&mirror->command);
-    mem_free(mirror);
-    on_stopped(on_stopped_self);
+    duty_end(duty);
+}
+
+enum err mirror_start(struct node *node, struct mirror **ret_mirror)
+{
+    static const struct duty_kind kind = {open_mirror, on_mirror_upset, close_mirror};
+    struct mirror *mirror = mem_alloc(sizeof(*mirror));
+    enum err err = duty_start(&mirror->duty, node, &kind);
+    *ret_mirror = err == ERR_OK ? mirror : NULL;
+    return err;
 }
 
 void mirror_stop(struct mirror *mirror, void (*on_stopped)(void *self), void *self)
 {
-    mirror->on_stopped = on_stopped;
-    mirror->on_stopped_self = self;
-    enum err err = node_edge_post(mirror->edge, close_mirror, mirror);
-    CHECK(err == ERR_OK);
+    duty_stop(&mirror->duty, on_stopped, self);
 }

@@ -3,6 +3,7 @@
 
 #include "beside/beside.h"
 #include "catalog/catalog.h"
+#include "duty/duty.h"
 #include "mem/mem.h"
 #include "names/names.h"
 #include "node/node_ext.h"
@@ -32,15 +33,8 @@ struct host {
 };
 
 struct releases {
-    struct node *node;
-    struct node_edge *edge;
-    struct loop *loop;
+    struct duty duty;
     struct loop_timer timer;
-    struct node_listener listener;
-    struct node_watch of_releases;
-    struct node_watch of_services;
-    uint64_t releases_told; /* indices of the last changes */
-    uint64_t services_told;
     bool any_open;
     clk_ns started;
     clk_ns due; /* of the timer */
@@ -50,8 +44,6 @@ struct releases {
     struct names *names; /* NULL: not needed yet */
     struct list hosts;
     size_t host_count;
-    void (*on_stopped)(void *self);
-    void *on_stopped_self;
 };
 
 static void on_due(struct loop_timer *timer);
@@ -59,11 +51,11 @@ static void on_due(struct loop_timer *timer);
 /* Not later than that, and not before it has rested. */
 static void look_within(struct releases *releases, clk_ns time)
 {
-    clk_ns at = loop_now(releases->loop) + time;
+    clk_ns at = loop_now(releases->duty.loop) + time;
     at = at > releases->rests_until ? at : releases->rests_until;
     if (!loop_timer_is_set(&releases->timer) || at < releases->due) {
         releases->due = at;
-        loop_timer_set(releases->loop, &releases->timer, at, on_due);
+        loop_timer_set(releases->duty.loop, &releases->timer, at, on_due);
     }
 }
 
@@ -91,7 +83,7 @@ static void on_host_found(struct names_ask *ask, enum err err, const struct name
 /* Is looked up when that is due. NULL: there are too many. */
 static struct host *host_called(struct releases *releases, struct bytes name)
 {
-    clk_ns now = loop_now(releases->loop);
+    clk_ns now = loop_now(releases->duty.loop);
     struct host *host = NULL;
     LIST_FOREACH (link, &releases->hosts) {
         struct host *other = CONTAINER_OF(link, struct host, link);
@@ -110,7 +102,8 @@ static struct host *host_called(struct releases *releases, struct bytes name)
     }
     clk_ns kept = host->is_known ? NAME_KEPT : RETRY;
     if (!host->is_asked && (host->asked_at == 0 || now >= host->asked_at + kept)) {
-        releases->names = releases->names != NULL ? releases->names : names_new(releases->loop);
+        releases->names =
+            releases->names != NULL ? releases->names : names_new(releases->duty.loop);
         host->is_asked = true;
         host->asked_at = now;
         names_look_up(releases->names, host->name, &host->ask, on_host_found);
@@ -285,7 +278,7 @@ static enum err propose_readers(struct search *search)
                                         buf_bytes(&search->addresses), &body);
     releases->proposal.done = on_readers_set;
     if (err == ERR_OK) {
-        err = node_propose(releases->edge, &call, SHARE_CMD_READERS, buf_bytes(&body),
+        err = node_propose(releases->duty.edge, &call, SHARE_CMD_READERS, buf_bytes(&body),
                            &releases->proposal);
     }
     releases->busy = err == ERR_OK;
@@ -304,7 +297,7 @@ static enum err see_release(void *context, const struct share_release *release)
     search->release = release;
     search->count = 0;
     search->is_asking = false;
-    search->is_unsure = loop_now(releases->loop) < releases->started + BESIDE_SETTLING;
+    search->is_unsure = loop_now(releases->duty.loop) < releases->started + BESIDE_SETTLING;
     if (search->is_unsure) {
         look_within(releases, RETRY);
     }
@@ -323,9 +316,6 @@ static enum err see_all(void *context, const struct node_snapshot *strong,
 {
     struct releases *releases = context;
     struct search search = {.releases = releases, .catalog = catalog->txn, .strong = strong->txn};
-    if (strong->index < releases->releases_told || catalog->index < releases->services_told) {
-        look_within(releases, SOON); /* a change is told before it is shown */
-    }
     releases->any_open = false;
     buf_init(&search.addresses, ADDRESSES_BYTES);
     enum err err = share_releases(strong->txn, see_release, &search);
@@ -336,109 +326,79 @@ static enum err see_all(void *context, const struct node_snapshot *strong,
 static void on_due(struct loop_timer *timer)
 {
     struct releases *releases = CONTAINER_OF(timer, struct releases, timer);
-    clk_ns now = loop_now(releases->loop);
+    clk_ns now = loop_now(releases->duty.loop);
     clk_ns began = loop_clock();
     if (releases->busy) {
         return; /* its result makes it look again */
     }
-    if (node_is_leader(releases->node) &&
-        beside_look(releases->edge, see_all, releases) != ERR_OK) {
+    /* No event tells when one that was elected may act. */
+    if (!node_is_leader(releases->duty.node) ||
+        beside_look(releases->duty.edge, see_all, releases) != ERR_OK) {
         look_within(releases, RETRY);
     }
     forget_hosts(releases, now > 2 * NAME_KEPT ? now - 2 * NAME_KEPT : 0);
     releases->rests_until = now + PAUSE_FACTOR * (loop_clock() - began);
 }
 
-static void on_release_changed(struct node_watch *watch, const struct apply_change *change)
+static void on_release_changed(struct duty *duty, const struct apply_change *change)
 {
-    struct releases *releases = CONTAINER_OF(watch, struct releases, of_releases);
-    releases->releases_told = change->index;
-    look_within(releases, 0);
+    (void)change;
+    look_within(CONTAINER_OF(duty, struct releases, duty), 0);
 }
 
-static void on_service_changed(struct node_watch *watch, const struct apply_change *change)
+static void on_service_changed(struct duty *duty, const struct apply_change *change)
 {
-    struct releases *releases = CONTAINER_OF(watch, struct releases, of_services);
-    releases->services_told = change->index;
+    struct releases *releases = CONTAINER_OF(duty, struct releases, duty);
+    (void)change;
     if (releases->any_open) {
         look_within(releases, SOON);
     }
 }
 
-static void on_node_event(struct node_listener *listener, enum node_event event)
+static void on_releases_upset(struct duty *duty, enum node_event event)
 {
     (void)event;
-    look_within(CONTAINER_OF(listener, struct releases, listener), SOON);
+    look_within(CONTAINER_OF(duty, struct releases, duty), SOON);
 }
 
 /* ---- life ------------------------------------------------------------------------------------ */
 
-static void open_releases(void *self)
+static void open_releases(struct duty *duty)
 {
-    struct releases *releases = self;
+    struct releases *releases = CONTAINER_OF(duty, struct releases, duty);
     const struct bytes all = {NULL, 0};
-    releases->started = loop_now(releases->loop);
-    releases->of_releases.changed = on_release_changed;
-    releases->of_services.changed = on_service_changed;
-    releases->of_services.group = CATALOG_GROUP;
-    enum err err =
-        node_watch_add(releases->edge, &releases->of_releases, TABLE_RELEASES, all, true);
-    if (err == ERR_OK) {
-        err = node_watch_add(releases->edge, &releases->of_services, TABLE_SERVICES, all, true);
-    }
-    CHECK(err == ERR_OK); /* among the first ones of this edge */
-    releases->listener.event = on_node_event;
-    node_listen(releases->edge, &releases->listener);
+    list_init(&releases->hosts);
+    duty_watch(duty, 0, TABLE_RELEASES, all, on_release_changed);
+    duty_watch(duty, CATALOG_GROUP, TABLE_SERVICES, all, on_service_changed);
+    releases->started = loop_now(duty->loop);
     look_within(releases, SOON);
+}
+
+static void close_releases(struct duty *duty)
+{
+    struct releases *releases = CONTAINER_OF(duty, struct releases, duty);
+    loop_timer_cancel(duty->loop, &releases->timer);
+    if (releases->busy) {
+        node_propose_cancel(duty->edge, &releases->proposal);
+    }
+    forget_hosts(releases, CLK_NEVER);
+    if (releases->names != NULL) {
+        names_close(releases->names, duty_end, duty);
+    } else {
+        duty_end(duty);
+    }
 }
 
 enum err releases_start(struct node *node, struct releases **ret_releases)
 {
+    static const struct duty_kind kind = {open_releases, on_releases_upset, close_releases};
     struct releases *releases = mem_alloc(sizeof(*releases));
-    releases->node = node;
-    releases->edge = node_duties(node);
-    releases->loop = node_edge_loop(releases->edge);
-    list_init(&releases->hosts);
-    enum err err = node_edge_post(releases->edge, open_releases, releases);
-    if (err != ERR_OK) {
-        mem_free(releases);
-        return err;
-    }
-    *ret_releases = releases;
-    return ERR_OK;
-}
-
-static void free_releases(void *self)
-{
-    struct releases *releases = self;
-    void (*on_stopped)(void *) = releases->on_stopped;
-    void *on_stopped_self = releases->on_stopped_self;
-    mem_free(releases);
-    on_stopped(on_stopped_self);
-}
-
-static void close_releases(void *self)
-{
-    struct releases *releases = self;
-    loop_timer_cancel(releases->loop, &releases->timer);
-    node_watch_remove(releases->edge, &releases->of_releases);
-    node_watch_remove(releases->edge, &releases->of_services);
-    node_unlisten(releases->edge, &releases->listener);
-    if (releases->busy) {
-        node_propose_cancel(releases->edge, &releases->proposal);
-    }
-    forget_hosts(releases, CLK_NEVER);
-    if (releases->names != NULL) {
-        names_close(releases->names, free_releases, releases);
-    } else {
-        free_releases(releases);
-    }
+    enum err err = duty_start(&releases->duty, node, &kind);
+    *ret_releases = err == ERR_OK ? releases : NULL;
+    return err;
 }
 
 void releases_stop(struct releases *releases, void (*on_stopped)(void *self), void *self)
 {
-    releases->on_stopped = on_stopped;
-    releases->on_stopped_self = self;
-    enum err err = node_edge_post(releases->edge, close_releases, releases);
-    CHECK(err == ERR_OK);
+    duty_stop(&releases->duty, on_stopped, self);
 }

@@ -363,6 +363,11 @@ enum err registry_apply_service_register(struct apply *a, struct reader *r, uint
     if (err == ERR_NOT_FOUND) {
         return apply_refuse_about(a, err, "no service has this id", reg.instance.id);
     }
+    if (err == ERR_OK && reg.instance.origin == REGISTRY_ORIGIN_EUREKA &&
+        registry_instance_on(a->txn, reg.instance.node, reg.instance.id, &known) == ERR_OK &&
+        !bytes_eq_nocase(known.service, reg.instance.service)) {
+        return apply_refuse(a, ERR_CONFLICT, "another service has just taken this id: try again");
+    }
     err = err == ERR_OK ? evict_namesake(a, &reg) : err;
     if (err == ERR_OK) {
         err = store_instance(a, &reg, &was);

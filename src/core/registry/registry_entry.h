@@ -16,6 +16,11 @@ ERR_CHECKED enum err registry_entry_add(const struct registry_check *check, stru
 ERR_CHECKED enum err registry_entry_get(struct table_txn *txn, uint32_t node, struct bytes id,
                                         struct buf *to);
 
+/* The instance of this id that is not apart, on whichever node. Both are within the limits. */
+ERR_CHECKED enum err registry_instance_first(struct table_txn *txn, struct bytes service_key,
+                                             struct bytes id,
+                                             struct registry_instance *ret_instance);
+
 /* Slices are parts of the bytes that it was opened on. */
 struct registry_entry {
     struct registry_instance instance;

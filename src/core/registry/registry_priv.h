@@ -11,7 +11,7 @@
 #define REGISTRY_REGISTRY_PRIV_H
 
 #include "level/level.h"
-#include "registry/registry.h"
+#include "registry/registry_entry.h"
 
 enum {
     /* Of the first level, where other files than registry_limits.c ask. */
@@ -88,11 +88,6 @@ ERR_CHECKED enum err registry_service_row_decode(struct bytes key, struct bytes 
                                                  struct registry_service *ret_service);
 
 /* ---- finding: registry_find.c ---------------------------------------------------------------- */
-
-/* The instance of this id that is not apart, on whichever node. */
-ERR_CHECKED enum err registry_instance_first(struct table_txn *txn, struct bytes service_key,
-                                             struct bytes id,
-                                             struct registry_instance *ret_instance);
 
 /* Where an instance of this id is: on `node`, else the only one. ERR_NOT_FOUND, ERR_CONFLICT. */
 ERR_CHECKED enum err registry_instance_locate(struct table_txn *txn, uint32_t node, struct bytes id,

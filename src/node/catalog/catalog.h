@@ -33,8 +33,15 @@ enum {
     CATALOG_ZOOKEEPER_NODE = MEMBER_COUNT_MAX + 1
 };
 
-/* Likewise that of Eureka's instances: one for each service, since ids belong to their service. */
+/* Likewise that of Eureka's instances. Their ids belong to their service, so it is a hash of that;
+ * but for an instance whose id another service has there already. */
 uint32_t catalog_eureka_node(struct bytes service);
+/* The instance that Eureka's clients have registered with this id. ERR_NOT_FOUND. */
+ERR_CHECKED enum err catalog_eureka_get(struct table_txn *txn, struct bytes service,
+                                        struct bytes id, struct registry_instance *ret_instance);
+/* The node for one that is not there yet. */
+ERR_CHECKED enum err catalog_eureka_free_node(struct table_txn *txn, struct bytes service,
+                                              struct bytes id, uint32_t *ret_node);
 
 /* member_get, which also knows those: the members "zookeeper" and "eureka" are always well. */
 ERR_CHECKED enum err catalog_member(struct table_txn *txn, uint32_t node,

@@ -340,6 +340,22 @@ static bool was_just_made(struct catalog *c, uint32_t node, struct bytes id)
     return was;
 }
 
+/* A check's id is unique on its node: who had it until now loses the check. */
+static enum err tell_losers(struct catalog *c, struct registry_entry entry)
+{
+    struct registry_check check;
+    struct registry_check old;
+    enum err err = ERR_OK;
+    while (err == ERR_OK && registry_entry_next(&entry, &check)) {
+        err = registry_check_get(c->a.txn, check.node, check.id, &old);
+        if (err == ERR_OK && !bytes_eq(old.instance_id, check.instance_id)) {
+            err = catalog_tell(c, old.node, old.instance_id);
+        }
+        err = err == ERR_NOT_FOUND ? ERR_OK : err;
+    }
+    return err;
+}
+
 enum err catalog_make_instance(struct catalog *c, uint32_t node, struct bytes id)
 {
     struct registry_entry source;
@@ -354,8 +370,11 @@ enum err catalog_make_instance(struct catalog *c, uint32_t node, struct bytes id
         return err == ERR_OK ? registry_entry_remove(&c->a, node, id) : err;
     }
     err = err == ERR_OK ? make_entry(c, source, where.lease) : err;
+    const uint64_t made = c->made;
+    err = err == ERR_OK ? tell_losers(c, source) : err;
     err = err == ERR_OK ? registry_entry_store(&c->a, buf_bytes(&c->entry)) : err;
-    return err == ERR_OK ? catalog_place_set(c, &source.instance, where) : err;
+    err = err == ERR_OK ? catalog_place_set(c, &source.instance, where) : err;
+    return err == ERR_OK && c->made != made ? catalog_tell(c, node, id) : err;
 }
 
 static enum err make_instance_of(struct catalog *c, const struct registry_check *check)
@@ -365,11 +384,19 @@ static enum err make_instance_of(struct catalog *c, const struct registry_check 
     return catalog_make_instance(c, check->node, bytes_of(id, check->instance_id.len));
 }
 
-static enum err make_node_check(struct catalog *c, struct registry_check *check)
+/* check NULL: it has gone. */
+static enum err make_node_check(struct catalog *c, uint32_t node, struct bytes check_id,
+                                struct registry_check *check)
 {
-    enum err err = judge_check(c, check);
-    err = err == ERR_OK ? registry_check_keep(check, &c->entry) : err;
-    return err == ERR_OK ? registry_check_set(&c->a, check) : err;
+    const uint64_t made = c->made;
+    enum err err = check != NULL ? judge_check(c, check) : ERR_OK;
+    if (check != NULL) {
+        err = err == ERR_OK ? registry_check_keep(check, &c->entry) : err;
+        err = err == ERR_OK ? registry_check_set(&c->a, check) : err;
+    } else {
+        err = registry_check_unset(&c->a, node, check_id);
+    }
+    return err == ERR_OK && c->made != made ? catalog_tell(c, node, bytes_of(NULL, 0)) : err;
 }
 
 enum err catalog_make_check(struct catalog *c, uint32_t node, struct bytes check_id)
@@ -385,10 +412,11 @@ enum err catalog_make_check(struct catalog *c, uint32_t node, struct bytes check
         err = registry_check_get(c->strong, node, check_id, &check);
     }
     if (err == ERR_OK) {
-        return check.instance_id.len > 0 ? make_instance_of(c, &check) : make_node_check(c, &check);
+        return check.instance_id.len > 0 ? make_instance_of(c, &check)
+                                         : make_node_check(c, node, check_id, &check);
     }
     if (err != ERR_NOT_FOUND) {
         return err;
     }
-    return was_of_node ? registry_check_unset(&c->a, node, check_id) : ERR_OK;
+    return was_of_node ? make_node_check(c, node, check_id, NULL) : ERR_OK;
 }

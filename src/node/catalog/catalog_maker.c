@@ -380,8 +380,12 @@ static void tell_made(struct apply_sink *sink, const struct apply_change *change
 {
     struct catalog *c = CONTAINER_OF(sink, struct catalog, sink);
     c->changed = true;
+    c->made++;
     if (c->changes != NULL) {
         c->changes->change(c->changes, change);
+    }
+    if (change->table == TABLE_INSTANCES && change->deleted) {
+        catalog_tell_removal(c, change->key);
     }
 }
 

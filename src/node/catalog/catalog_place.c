@@ -8,10 +8,7 @@ enum {
     PLACE_TAIL = 1 + 8 + 4 /* between the place and the id */
 };
 
-/* A writer over an array of the caller's, which is large enough. */
-#define FIXED_BUF(array) ((struct buf){.data = (array), .cap = sizeof(array), .max = sizeof(array)})
-
-static void write_lower(struct writer *w, struct bytes text)
+void catalog_write_lower(struct writer *w, struct bytes text)
 {
     for (size_t i = 0; i < text.len; i++) {
         uint8_t c = text.data[i];
@@ -74,14 +71,14 @@ static struct bytes count_key(struct bytes service, struct buf *to)
 {
     struct writer w = writer_of(to);
     write_u8(&w, CATALOG_COUNT);
-    write_lower(&w, service);
+    catalog_write_lower(&w, service);
     return buf_bytes(to);
 }
 
 enum err catalog_count(struct table_txn *txn, struct bytes service, struct catalog_count *ret_count)
 {
     uint8_t room[1 + REGISTRY_NAME_MAX];
-    struct buf key = FIXED_BUF(room);
+    struct buf key = CATALOG_FIXED_BUF(room);
     struct bytes value = {NULL, 0};
     enum err err = service.len > REGISTRY_NAME_MAX
                        ? ERR_NOT_FOUND
@@ -97,7 +94,7 @@ static enum err recount(struct table_txn *txn, struct bytes service, enum catalo
 {
     uint8_t room[1 + REGISTRY_NAME_MAX];
     uint8_t value[2 * sizeof(uint64_t)];
-    struct buf key = FIXED_BUF(room);
+    struct buf key = CATALOG_FIXED_BUF(room);
     struct catalog_count count;
     enum err err = catalog_count(txn, service, &count);
     if (err != ERR_OK) {
@@ -115,10 +112,18 @@ static enum err recount(struct table_txn *txn, struct bytes service, enum catalo
 
 /* ---- places ---------------------------------------------------------------------------------- */
 
+/* Without what tells those at a place apart. */
+static struct bytes place_alone(const struct where_row *row, struct bytes id)
+{
+    size_t tail = PLACE_TAIL + id.len;
+    return bytes_of(row->place.data, row->place.len > tail ? row->place.len - tail : 0);
+}
+
 /* Adds or takes away all that follows from a row, which is not borrowed from the transaction. */
-static enum err enter_row(struct table_txn *txn, struct bytes value, bool more)
+static enum err enter_row(struct catalog *c, struct bytes id, struct bytes value, bool more)
 {
     static const struct bytes nothing = {NULL, 0};
+    struct table_txn *txn = c->a.txn;
     struct where_row row;
     enum err err = where_row_parse(value, &row);
     err = err == ERR_OK ? recount(txn, row.service, row.where.source, more) : err;
@@ -126,14 +131,18 @@ static enum err enter_row(struct table_txn *txn, struct bytes value, bool more)
     if (err != ERR_OK || row.place.len == 0) {
         return err;
     }
-    return more ? table_put(txn, TABLE_PLACES, row.place, nothing)
-                : table_delete(txn, TABLE_PLACES, row.place);
+    err = more ? table_put(txn, TABLE_PLACES, row.place, nothing)
+               : table_delete(txn, TABLE_PLACES, row.place);
+    return err == ERR_OK ? catalog_tell_doubles(c, place_alone(&row, id)) : err;
 }
 
 /* value: the new row; empty: none. */
-static enum err replace_row(struct table_txn *txn, struct bytes key, struct bytes value)
+static enum err replace_row(struct catalog *c, uint32_t node, struct bytes id, struct bytes value)
 {
+    uint8_t room[WHERE_KEY_MAX];
     uint8_t copy[WHERE_ROW_MAX];
+    struct table_txn *txn = c->a.txn;
+    const struct bytes key = where_key(node, id, room);
     struct bytes old = {NULL, 0};
     enum err err = table_get(txn, TABLE_PLACES, key, &old);
     if ((err != ERR_OK && err != ERR_NOT_FOUND) || old.len > sizeof(copy)) {
@@ -143,23 +152,23 @@ static enum err replace_row(struct table_txn *txn, struct bytes key, struct byte
         return ERR_OK;
     }
     err = ERR_OK;
+    c->made++;
     if (old.len > 0) {
         memcpy(copy, old.data, old.len);
-        err = enter_row(txn, bytes_of(copy, old.len), false);
+        err = enter_row(c, id, bytes_of(copy, old.len), false);
     }
     if (err != ERR_OK || value.len == 0) {
         return err == ERR_OK ? table_delete(txn, TABLE_PLACES, key) : err;
     }
-    err = enter_row(txn, value, true);
+    err = enter_row(c, id, value, true);
     return err == ERR_OK ? table_put(txn, TABLE_PLACES, key, value) : err;
 }
 
 enum err catalog_place_set(struct catalog *c, const struct registry_instance *instance,
                            struct catalog_where where)
 {
-    uint8_t key[WHERE_KEY_MAX];
     uint8_t room[WHERE_ROW_MAX];
-    struct buf row = FIXED_BUF(room);
+    struct buf row = CATALOG_FIXED_BUF(room);
     struct writer w = writer_of(&row);
     struct bytes address;
     enum err err = catalog_address(c->a.txn, instance, &address);
@@ -172,9 +181,9 @@ enum err catalog_place_set(struct catalog *c, const struct registry_instance *in
     write_blob(&w, instance->service);
     if (instance->port != 0 && address.len > 0) {
         write_u8(&w, CATALOG_PLACE);
-        write_lower(&w, instance->service);
+        catalog_write_lower(&w, instance->service);
         write_u8(&w, 0);
-        write_lower(&w, address);
+        catalog_write_lower(&w, address);
         write_u8(&w, 0);
         write_u16(&w, instance->port);
         write_u8(&w, (uint8_t)instance->origin);
@@ -183,13 +192,12 @@ enum err catalog_place_set(struct catalog *c, const struct registry_instance *in
         write_raw(&w, instance->id);
     }
     CHECK(w.err == ERR_OK);
-    return replace_row(c->a.txn, where_key(instance->node, instance->id, key), buf_bytes(&row));
+    return replace_row(c, instance->node, instance->id, buf_bytes(&row));
 }
 
 enum err catalog_place_unset(struct catalog *c, uint32_t node, struct bytes id)
 {
-    uint8_t key[WHERE_KEY_MAX];
-    return replace_row(c->a.txn, where_key(node, id, key), (struct bytes){NULL, 0});
+    return replace_row(c, node, id, (struct bytes){NULL, 0});
 }
 
 struct place_walk {
@@ -212,6 +220,13 @@ static enum err visit_placed(void *context, struct bytes key, struct bytes value
     return walk->visit(walk->context, &placed);
 }
 
+enum err catalog_place_walk(struct table_txn *txn, struct bytes place, catalog_placed_fn *visit,
+                            void *context)
+{
+    struct place_walk walk = {place.len, visit, context};
+    return table_each(txn, TABLE_PLACES, place, visit_placed, &walk);
+}
+
 enum err catalog_place_each(struct table_txn *txn, const struct registry_instance *instance,
                             catalog_placed_fn *visit, void *context)
 {
@@ -220,10 +235,9 @@ enum err catalog_place_each(struct table_txn *txn, const struct registry_instanc
     if (err != ERR_OK && err != ERR_NOT_FOUND) {
         return err;
     }
-    if (err == ERR_NOT_FOUND || row.place.len <= PLACE_TAIL + instance->id.len) {
+    if (err == ERR_NOT_FOUND || place_alone(&row, instance->id).len == 0) {
         return visit(context,
                      &(struct catalog_placed){instance->origin, instance->node, instance->id});
     }
-    struct place_walk walk = {row.place.len - PLACE_TAIL - instance->id.len, visit, context};
-    return table_each(txn, TABLE_PLACES, bytes_of(row.place.data, walk.skip), visit_placed, &walk);
+    return catalog_place_walk(txn, place_alone(&row, instance->id), visit, context);
 }

@@ -6,6 +6,7 @@
  *   catalog_place.c     where instances are, and how many
  *   catalog_read.c      reads
  *   catalog_healthy.c   the instances that callers may be sent to
+ *   catalog_seat.c      whom a change concerns
  *   catalog_record.c    keys and values of the soft map
  *
  * TABLE_SOURCES  a key of catalog_record.h -> lapsed u8 | value
@@ -71,6 +72,7 @@ struct catalog {
     struct apply_result result;
     struct apply_sink sink;
     struct apply_sink *changes;
+    uint64_t made; /* counts changes of rows */
     bool changed;
     struct hash_seed seed;           /* another one each time */
     uint64_t recent[CATALOG_RECENT]; /* hashes of instances that were made */
@@ -99,6 +101,10 @@ ERR_CHECKED enum err catalog_look_at_znode(struct catalog *c, enum catalog_layou
 struct bytes catalog_znode_entry_key(struct bytes id, uint8_t dest[1 + REGISTRY_ID_MAX]);
 
 /* catalog_place.c */
+/* A writer over an array of the caller's, which is large enough. */
+#define CATALOG_FIXED_BUF(array)                                                                   \
+    ((struct buf){.data = (array), .cap = sizeof(array), .max = sizeof(array)})
+void catalog_write_lower(struct writer *w, struct bytes text);
 /* Notes where the instance is. Nothing is borrowed from the transaction. */
 ERR_CHECKED enum err catalog_place_set(struct catalog *c, const struct registry_instance *instance,
                                        struct catalog_where where);
@@ -116,5 +122,16 @@ typedef enum err catalog_placed_fn(void *context, const struct catalog_placed *p
 ERR_CHECKED enum err catalog_place_each(struct table_txn *txn,
                                         const struct registry_instance *instance,
                                         catalog_placed_fn *visit, void *context);
+/* place: a 'p' key up to its port. */
+ERR_CHECKED enum err catalog_place_walk(struct table_txn *txn, struct bytes place,
+                                        catalog_placed_fn *visit, void *context);
+
+/* catalog_seat.c: each tells the feed of seats. */
+/* That of this instance, if it is there; with an empty id those of all on the node. */
+ERR_CHECKED enum err catalog_tell(struct catalog *c, uint32_t node, struct bytes id);
+/* Those that may be shown or hidden now that one has come to this place, or gone; empty: none. */
+ERR_CHECKED enum err catalog_tell_doubles(struct catalog *c, struct bytes place);
+/* That of a row of TABLE_INSTANCES which was deleted. */
+void catalog_tell_removal(const struct catalog *c, struct bytes key);
 
 #endif

@@ -2,6 +2,7 @@
 #include "catalog/catalog.h"
 
 #include "catalog/catalog_priv.h"
+#include "catalog/catalog_seat.h"
 
 #define EUREKA_NODES UINT32_C(0x80000000) /* all with this bit */
 
@@ -15,6 +16,36 @@ uint32_t catalog_eureka_node(struct bytes service)
     }
     /* It is in commands and records: the seed never changes. */
     return EUREKA_NODES | (uint32_t)hash_bytes((struct hash_seed){0, 0}, bytes_of(key, len));
+}
+
+enum err catalog_eureka_get(struct table_txn *txn, struct bytes service, struct bytes id,
+                            struct registry_instance *ret_instance)
+{
+    uint32_t node = EUREKA_NODES - 1;
+    enum err err =
+        registry_instance_get(txn, service, catalog_eureka_node(service), id, ret_instance);
+    while (err == ERR_NOT_FOUND) {
+        err = registry_id_node_after(txn, id, node, &node);
+        if (err != ERR_OK) {
+            break;
+        }
+        err = registry_instance_get(txn, service, node, id, ret_instance);
+    }
+    return err;
+}
+
+enum err catalog_eureka_free_node(struct table_txn *txn, struct bytes service, struct bytes id,
+                                  uint32_t *ret_node)
+{
+    struct registry_instance other;
+    uint32_t node = catalog_eureka_node(service);
+    enum err err = registry_instance_on(txn, node, id, &other);
+    while (err == ERR_OK) {
+        node = EUREKA_NODES | (node + 1);
+        err = registry_instance_on(txn, node, id, &other);
+    }
+    *ret_node = node;
+    return err == ERR_NOT_FOUND ? ERR_OK : err;
 }
 
 enum err catalog_member(struct table_txn *txn, uint32_t node, struct member *ret_member)
@@ -68,6 +99,7 @@ struct showing {
     enum registry_origin by;
     const struct registry_instance *instance;
     bool is_first;
+    bool has_shown;
 };
 
 /* ERR_EXISTS: another is shown in its place. */
@@ -94,14 +126,28 @@ static enum err show_unless_double(void *context, const struct registry_instance
     if (err != ERR_OK) {
         return err == ERR_EXISTS ? ERR_OK : err;
     }
+    showing->has_shown = true;
     return showing->ask->visit(showing->ask->context, instance, status);
+}
+
+static struct showing showing_of(struct table_txn *txn, const struct catalog_ask *ask)
+{
+    return (struct showing){
+        .txn = txn, .ask = ask, .by = ask->by != 0 ? ask->by : REGISTRY_ORIGIN_CONSUL};
 }
 
 enum err catalog_instances(struct table_txn *txn, const struct catalog_ask *ask)
 {
-    struct showing showing = {
-        .txn = txn, .ask = ask, .by = ask->by != 0 ? ask->by : REGISTRY_ORIGIN_CONSUL};
+    struct showing showing = showing_of(txn, ask);
     return registry_service_instances(txn, ask->service, false, show_unless_double, &showing);
+}
+
+enum err catalog_seat_shown(struct table_txn *txn, const struct catalog_seat *seat,
+                            const struct catalog_ask *ask)
+{
+    struct showing showing = showing_of(txn, ask);
+    enum err err = catalog_seat_visit(txn, seat, show_unless_double, &showing);
+    return err == ERR_OK && !showing.has_shown ? ERR_NOT_FOUND : err;
 }
 
 struct doubles {

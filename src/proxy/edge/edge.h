@@ -93,8 +93,10 @@ void gateway_edge_retire(struct gateway_edge *edge, clk_ns patience, void (*on_s
 
 /* --- tables --- */
 
+/* An instance. With neither address nor host no request can be sent to it: it is counted. */
 struct gateway_endpoint_def {
-    struct bytes id; /* of the instance: keeps its connections while id and address stay */
+    struct bytes id; /* it keeps its connections while id and address stay */
+    uint32_t apart;  /* tells those with one id from each other */
     struct net_addr addr;
     /* Where it may be reached when nobody listens at addr, and from then on; none: nowhere else. */
     struct net_addr other;
@@ -122,9 +124,14 @@ const struct traffic_table *gateway_edge_traffic(const struct gateway_edge *edge
  * to endpoints that are gone come to their end. No endpoints: requests get no_endpoint. */
 void gateway_edge_set_service(struct gateway_edge *edge, struct bytes name,
                               const struct gateway_endpoint_def *endpoints, size_t count);
-/* How many more instances there are that no request can be sent to, of a service that was set.
- * True: it were others before. */
-bool gateway_edge_set_unusable(struct gateway_edge *edge, struct bytes name, size_t count);
+/* The same for one of them: the others stay as they are, and cost nothing. */
+void gateway_edge_set_instance(struct gateway_edge *edge, struct bytes name,
+                               const struct gateway_endpoint_def *def);
+/* Does nothing when it is not known. */
+void gateway_edge_drop_instance(struct gateway_edge *edge, struct bytes name, struct bytes id,
+                                uint32_t apart);
+/* How many instances of the service no request can be sent to. */
+size_t gateway_edge_unusable(struct gateway_edge *edge, struct bytes name);
 /* The service is not registered any more; does nothing when it is not known. */
 void gateway_edge_drop_service(struct gateway_edge *edge, struct bytes name);
 /* Drops every service for which keep says false. */

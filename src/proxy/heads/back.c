@@ -81,7 +81,7 @@ static bool is_instance(const struct gw_exchange *ex, struct spot spot, uint16_t
     struct net_addr addr;
     return (net_addr_make(spot.host, spot.port, &addr) == ERR_OK &&
             gw_endpoint_is_at(ex->endpoint, &addr)) ||
-           gw_given_has(ex->service->given, spot.host, spot.port) ||
+           gw_given_has(ex->service, spot.host, spot.port) ||
            is_at(spot, rewrite_of(ex)->host, port);
 }
 

@@ -22,6 +22,10 @@ struct gw_endpoint {
     bool gone;            /* in no service's list any more */
     bool never_continues; /* it takes bodies without saying 100 (Continue) before */
     bool down;            /* its checks say so */
+    bool counts_up;       /* in its service's `up`, */
+    bool counts_ejected;  /* and `ejected` */
+    size_t at;            /* in its service's list */
+    struct list sibling;  /* the endpoints of its instance */
     struct gw_breaker breaker;
     struct gw_service *service; /* until it is gone */
     struct gw_tally *tally;     /* NULL: no attempt was made yet */

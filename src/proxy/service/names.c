@@ -1,8 +1,7 @@
-/* Instances that are known by a host name: where they are now.
+/* The instances that services are given, and where those with a host name are now.
  *
- * Place: proxy/service, between service.c and io/names. What a service was given is kept
- * when some of it has a host name; each address of that is an endpoint, and whenever the addresses
- * change, the endpoints of all services with this name do.
+ * Place: proxy/service, between service.c and io/names. Each address of a name is an endpoint, and
+ * whenever the addresses change, the endpoints of all instances with this name do.
  *
  * A name is looked up again when its answer's time is over, but no more often than every PAUSE_MIN
  * and no less often than every PAUSE_MAX: a container that comes back elsewhere is waited for by
@@ -20,8 +19,7 @@
 #include "service/service.h"
 
 enum {
-    NAMES_MAX = 4096, /* per edge; instances with further ones are left out */
-    PLACES_MAX = 4096 /* endpoints of a service */
+    NAMES_MAX = 4096 /* per edge; instances with further ones are unusable */
 };
 
 #define PAUSE_MIN   CLK_S(2)
@@ -32,7 +30,7 @@ enum {
 struct gw_name {
     struct map_node by_host;
     struct gateway_edge *edge;
-    uint32_t refs; /* struct gw_given */
+    struct list users; /* struct gw_given */
     struct names_ask ask;
     struct loop_timer again;
     clk_ns due;    /* of the timer */
@@ -46,60 +44,49 @@ struct gw_name {
     char text[];
 };
 
-struct given_one {
-    struct gateway_endpoint_def def; /* its texts are behind the list */
-    struct gw_name *name;            /* a reference; NULL: its address is known */
-};
-
 struct gw_given {
-    size_t count;
-    struct given_one at[];
+    struct map_node by_id;
+    struct gw_service *service;
+    struct list endpoints;
+    struct gw_name *name; /* NULL: its address is known, or it has none */
+    struct list of_name;
+    bool unusable; /* as its service counts it, as the next */
+    bool unresolved;
+    bool met; /* by gateway_edge_set_service */
+    bool down;
+    uint16_t port;
+    uint32_t weight;
+    uint32_t apart;
+    size_t len;
+    uint8_t id[];
 };
 
 static void look_up(struct gw_name *name);
 
-/* --- services --------------------------------------------------------------------------------- */
+/* --- endpoints -------------------------------------------------------------------------------- */
 
-static void place(struct gw_service *service)
+static void recount(size_t *count, bool *counts, bool is)
 {
-    const struct gw_given *given = service->given;
-    size_t count = 0;
-    size_t room = 0;
-    service->unresolved = 0;
-    for (size_t i = 0; i < given->count; i++) {
-        room += given->at[i].name != NULL ? given->at[i].name->count : 1;
-    }
-    room = room < PLACES_MAX ? room : PLACES_MAX;
-    struct gateway_endpoint_def *defs = mem_alloc_array(room + 1, sizeof(*defs));
-    for (size_t i = 0; i < given->count; i++) {
-        const struct given_one *one = &given->at[i];
-        service->unresolved += one->name != NULL && one->name->count == 0 ? 1 : 0;
-        for (size_t k = 0; k < (one->name != NULL ? one->name->count : 1) && count < room; k++) {
-            defs[count] = one->def;
-            if (one->name != NULL) {
-                defs[count].addr = net_addr_with_port(&one->name->addrs[k], one->def.port);
-                defs[count].other = net_addr_with_port(&one->name->other, one->def.port);
-            }
-            count++;
-        }
-    }
-    gw_service_place(service, defs, count);
-    mem_free(defs);
+    *count -= *counts ? 1 : 0;
+    *count += is ? 1 : 0;
+    *counts = is;
 }
 
-static void place_all(const struct gw_name *name)
+static void place_named(struct gw_given *given)
 {
-    MAP_FOREACH (node, &name->edge->services) {
-        struct gw_service *service = CONTAINER_OF(node, struct gw_service, by_name);
-        const struct gw_given *given = service->given;
-        bool has = false;
-        for (size_t i = 0; given != NULL && i < given->count && !has; i++) {
-            has = given->at[i].name == name;
-        }
-        if (has) {
-            place(service);
-        }
+    const struct gw_name *name = given->name;
+    struct gateway_endpoint_def defs[NAMES_ADDRS_MAX];
+    for (size_t i = 0; i < name->count; i++) {
+        defs[i] =
+            (struct gateway_endpoint_def){.id = bytes_of(given->id, given->len),
+                                          .addr = net_addr_with_port(&name->addrs[i], given->port),
+                                          .other = net_addr_with_port(&name->other, given->port),
+                                          .host = name->host,
+                                          .down = given->down,
+                                          .weight = given->weight};
     }
+    recount(&given->service->unresolved, &given->unresolved, name->count == 0);
+    gw_service_place(given->service, &given->endpoints, defs, name->count);
 }
 
 /* --- names ------------------------------------------------------------------------------------ */
@@ -117,9 +104,11 @@ static void look_at(struct gw_name *name, clk_ns due)
 
 void gw_names_doubt(struct gw_service *service)
 {
-    const struct gw_given *given = service->given;
-    for (size_t i = 0; given != NULL && i < given->count; i++) {
-        struct gw_name *name = given->at[i].name;
+    if (service->named == 0) {
+        return;
+    }
+    MAP_FOREACH (node, &service->given) {
+        struct gw_name *name = CONTAINER_OF(node, struct gw_given, by_id)->name;
         if (name != NULL && loop_timer_is_set(&name->again) &&
             name->due > name->looked + PAUSE_MIN) {
             look_at(name, name->looked + PAUSE_MIN);
@@ -151,7 +140,9 @@ static void set_addrs(struct gw_name *name, const struct names_found *found)
     for (size_t i = 0; i < found->count; i++) {
         name->addrs[i] = found->addrs[i];
     }
-    place_all(name);
+    LIST_FOREACH (link, &name->users) {
+        place_named(CONTAINER_OF(link, struct gw_given, of_name));
+    }
 }
 
 static void note_lost(struct gw_name *name, enum err err)
@@ -206,22 +197,20 @@ static bool host_eq(const struct map_node *node, const void *key)
                     *(const struct bytes *)key);
 }
 
-/* A reference; NULL: there are too many. */
+/* NULL: there are too many. */
 static struct gw_name *name_get(struct gateway_edge *edge, struct bytes host)
 {
     uint64_t hash = hash_bytes(edge->seed, host);
     struct map_node *node = map_find(&edge->names, hash, host_eq, &host);
     if (node != NULL) {
-        struct gw_name *known = CONTAINER_OF(node, struct gw_name, by_host);
-        known->refs++;
-        return known;
+        return CONTAINER_OF(node, struct gw_name, by_host);
     }
     if (edge->names.count >= NAMES_MAX) {
         return NULL;
     }
     struct gw_name *name = mem_alloc(sizeof(*name) + host.len + 1);
     name->edge = edge;
-    name->refs = 1;
+    list_init(&name->users);
     memcpy(name->text, host.data, host.len);
     name->host = bytes_of(name->text, host.len);
     map_insert(&edge->names, &name->by_host, hash);
@@ -229,65 +218,122 @@ static struct gw_name *name_get(struct gateway_edge *edge, struct bytes host)
     return name;
 }
 
-static void name_unref(struct gw_name *name)
+/* name NULL: it has none from now on. */
+static void name_as(struct gw_given *given, struct gw_name *name)
 {
-    if (name != NULL && --name->refs == 0) {
-        loop_timer_cancel(name->edge->loop, &name->again);
-        names_cancel(&name->ask);
-        map_remove(&name->edge->names, &name->by_host);
-        mem_free(name->addrs);
-        mem_free(name);
+    struct gw_name *before = given->name;
+    list_remove(&given->of_name);
+    given->name = name;
+    given->service->named += name != NULL ? 1 : 0;
+    given->service->named -= before != NULL ? 1 : 0;
+    if (name != NULL) {
+        list_push_back(&name->users, &given->of_name);
+    } else {
+        recount(&given->service->unresolved, &given->unresolved, false);
+    }
+    if (before != NULL && list_empty(&before->users)) {
+        loop_timer_cancel(before->edge->loop, &before->again);
+        names_cancel(&before->ask);
+        map_remove(&before->edge->names, &before->by_host);
+        mem_free(before->addrs);
+        mem_free(before);
     }
 }
 
 /* --- what services are given ------------------------------------------------------------------ */
 
-static struct gw_given *given_new(struct gateway_edge *edge,
-                                  const struct gateway_endpoint_def *defs, size_t count)
+static bool given_eq(const struct map_node *node, const void *key)
 {
-    size_t ids = 0;
-    size_t named = 0;
-    for (size_t i = 0; i < count; i++) {
-        named += defs[i].host.len > 0 ? 1 : 0;
-        ids += defs[i].id.len;
+    const struct gw_given *given = CONTAINER_OF_CONST(node, struct gw_given, by_id);
+    const struct gateway_endpoint_def *def = key;
+    return given->apart == def->apart && !given->met &&
+           bytes_eq(bytes_of(given->id, given->len), def->id);
+}
+
+/* One that was met is passed by: a list may name an address twice. */
+static struct gw_given *given_find(const struct gw_service *service,
+                                   const struct gateway_endpoint_def *def)
+{
+    struct map_node *node =
+        map_find(&service->given, hash_bytes(service->edge->seed, def->id), given_eq, def);
+    return node != NULL ? CONTAINER_OF(node, struct gw_given, by_id) : NULL;
+}
+
+static struct gw_given *given_new(struct gw_service *service,
+                                  const struct gateway_endpoint_def *def)
+{
+    struct gw_given *given = mem_alloc(sizeof(*given) + def->id.len);
+    given->service = service;
+    given->apart = def->apart;
+    given->len = def->id.len;
+    if (def->id.len > 0) {
+        memcpy(given->id, def->id.data, def->id.len);
     }
-    if (named == 0) {
-        return NULL;
-    }
-    struct gw_given *given = mem_alloc(sizeof(*given) + count * sizeof(given->at[0]) + ids);
-    uint8_t *text = (uint8_t *)&given->at[count];
-    for (size_t i = 0; i < count; i++) {
-        const struct gateway_endpoint_def *def = &defs[i];
-        struct gw_name *name = def->host.len > 0 ? name_get(edge, def->host) : NULL;
-        if (name == NULL && def->host.len > 0) {
-            continue;
-        }
-        struct given_one *one = &given->at[given->count++];
-        *one = (struct given_one){*def, name};
-        one->def.id = bytes_of(text, def->id.len);
-        one->def.host = name != NULL ? name->host : (struct bytes){NULL, 0};
-        memcpy(text, def->id.data, def->id.len);
-        text += def->id.len;
+    list_init(&given->endpoints);
+    list_init(&given->of_name);
+    map_insert(&service->given, &given->by_id, hash_bytes(service->edge->seed, def->id));
+    return given;
+}
+
+static struct gw_given *give(struct gw_service *service, const struct gateway_endpoint_def *def)
+{
+    struct gw_given *given = given_find(service, def);
+    given = given != NULL ? given : given_new(service, def);
+    given->down = def->down;
+    given->port = def->port;
+    given->weight = def->weight;
+    name_as(given, def->host.len > 0 ? name_get(service->edge, def->host) : NULL);
+    recount(&service->unusable, &given->unusable, given->name == NULL && def->addr.len == 0);
+    if (given->name != NULL) {
+        place_named(given);
+    } else {
+        gw_service_place(service, &given->endpoints, def, given->unusable ? 0 : 1);
     }
     return given;
 }
 
-void gw_given_free(struct gw_given *given)
+static void given_drop(struct gw_given *given)
 {
-    for (size_t i = 0; given != NULL && i < given->count; i++) {
-        name_unref(given->at[i].name);
-    }
+    struct gw_service *service = given->service;
+    gw_service_place(service, &given->endpoints, NULL, 0);
+    name_as(given, NULL);
+    recount(&service->unusable, &given->unusable, false);
+    map_remove(&service->given, &given->by_id);
     mem_free(given);
 }
 
-bool gw_given_has(const struct gw_given *given, struct bytes host, uint16_t port)
+static void drop_unmet(struct gw_service *service)
 {
-    bool has = false;
-    for (size_t i = 0; given != NULL && i < given->count && !has; i++) {
-        const struct gateway_endpoint_def *def = &given->at[i].def;
-        has = def->host.len > 0 && def->port == port && bytes_eq_nocase(def->host, host);
+    for (struct map_node *node = map_next(&service->given, NULL); node != NULL;) {
+        struct gw_given *given = CONTAINER_OF(node, struct gw_given, by_id);
+        node = map_next(&service->given, node);
+        if (given->met) {
+            given->met = false;
+        } else {
+            given_drop(given);
+        }
     }
-    return has;
+}
+
+void gw_given_drop_all(struct gw_service *service)
+{
+    drop_unmet(service);
+    map_done(&service->given);
+}
+
+bool gw_given_has(const struct gw_service *service, struct bytes host, uint16_t port)
+{
+    if (service->named == 0) {
+        return false;
+    }
+    MAP_FOREACH (node, &service->given) {
+        const struct gw_given *given = CONTAINER_OF(node, struct gw_given, by_id);
+        if (given->name != NULL && given->port == port &&
+            bytes_eq_nocase(given->name->host, host)) {
+            return true;
+        }
+    }
+    return false;
 }
 
 void gateway_edge_set_service(struct gateway_edge *edge, struct bytes name,
@@ -295,14 +341,27 @@ void gateway_edge_set_service(struct gateway_edge *edge, struct bytes name,
 {
     CHECK(name.len > 0 && (count == 0 || endpoints != NULL));
     struct gw_service *service = gw_service_get(edge, name);
-    struct gw_given *before = service->given;
-    service->given = given_new(edge, endpoints, count); /* names that stay are not looked up anew */
-    service->unresolved = 0;
-    gw_given_free(before);
-    if (service->given != NULL) {
-        place(service);
-    } else {
-        gw_service_place(service, endpoints, count);
+    for (size_t i = 0; i < count; i++) {
+        give(service, &endpoints[i])->met = true;
+    }
+    drop_unmet(service);
+}
+
+void gateway_edge_set_instance(struct gateway_edge *edge, struct bytes name,
+                               const struct gateway_endpoint_def *def)
+{
+    CHECK(name.len > 0);
+    (void)give(gw_service_get(edge, name), def);
+}
+
+void gateway_edge_drop_instance(struct gateway_edge *edge, struct bytes name, struct bytes id,
+                                uint32_t apart)
+{
+    const struct gateway_endpoint_def def = {.id = id, .apart = apart};
+    const struct gw_service *service = gw_service_find(edge, name);
+    struct gw_given *given = service != NULL ? given_find(service, &def) : NULL;
+    if (given != NULL) {
+        given_drop(given);
     }
 }
 

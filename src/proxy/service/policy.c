@@ -181,7 +181,7 @@ void gw_breaker_changed(struct gw_service *service, struct gw_endpoint *endpoint
         balance_begin(&endpoint->load, loop_now(edge->loop));
     }
     if (endpoint != NULL && !endpoint->gone) {
-        gw_service_count(service);
+        gw_service_count(service, endpoint);
     }
 }
 
@@ -264,7 +264,7 @@ bool gw_order_waits(struct gateway_edge *edge, const struct traffic_order *order
     return waits;
 }
 
-static void obey(struct gw_service *service, struct gw_endpoint *endpoint)
+void gw_service_obey_one(struct gw_service *service, struct gw_endpoint *endpoint)
 {
     struct breaker *breaker = endpoint != NULL ? &endpoint->breaker.own : &service->breaker.own;
     enum breaker_order order = order_for(service, endpoint);
@@ -273,27 +273,28 @@ static void obey(struct gw_service *service, struct gw_endpoint *endpoint)
         breaker_force(breaker, order, loop_now(service->edge->loop));
         gw_breaker_tell(service, endpoint, true);
     }
+    if (endpoint != NULL) {
+        gw_service_count(service, endpoint);
+    }
 }
 
 void gw_service_obey(struct gw_service *service)
 {
-    obey(service, NULL);
+    gw_service_obey_one(service, NULL);
     for (size_t i = 0; i < service->count; i++) {
-        obey(service, endpoint_of(service->endpoints[i]));
+        gw_service_obey_one(service, endpoint_of(service->endpoints[i]));
     }
-    gw_service_count(service);
+    wake_waiting(service);
 }
 
-void gw_service_count(struct gw_service *service)
+void gw_service_count(struct gw_service *service, struct gw_endpoint *endpoint)
 {
-    service->up = 0;
-    service->ejected = 0;
-    for (size_t i = 0; i < service->count; i++) {
-        const struct gw_endpoint *endpoint = endpoint_of(service->endpoints[i]);
-        service->up += endpoint->down ? 0 : 1;
-        service->ejected +=
-            !endpoint->down && endpoint->breaker.own.state != BREAKER_CLOSED ? 1 : 0;
-    }
+    service->up -= endpoint->counts_up ? 1 : 0;
+    service->ejected -= endpoint->counts_ejected ? 1 : 0;
+    endpoint->counts_up = !endpoint->gone && !endpoint->down;
+    endpoint->counts_ejected = endpoint->counts_up && endpoint->breaker.own.state != BREAKER_CLOSED;
+    service->up += endpoint->counts_up ? 1 : 0;
+    service->ejected += endpoint->counts_ejected ? 1 : 0;
     wake_waiting(service);
 }
 

@@ -1,8 +1,8 @@
 /* Services and their endpoints as one edge sees them.
  *
  * Place: proxy/service, under names.c, which knows where instances with host names are. A
- * service's list is replaced as a whole; an endpoint that stays in it (same
- * instance, same address) keeps its object and with it its connections and its count of requests.
+ * service's list changes instance by instance, and is in no order; an endpoint that stays in it
+ * (same instance, same address) keeps its object, its connections and its count of requests.
  *
  * Invariant: an endpoint that is in no list is `gone`: its idle connections are closed, those in
  * use are closed when they are released, and the last reference frees it. */
@@ -40,20 +40,6 @@ struct gw_service *gw_service_find(struct gateway_edge *edge, struct bytes name)
     return node != NULL ? CONTAINER_OF(node, struct gw_service, by_name) : NULL;
 }
 
-static void drop_endpoints(struct balance_node **endpoints, size_t count)
-{
-    for (size_t i = 0; i < count; i++) {
-        if (endpoints[i] != NULL) {
-            struct gw_endpoint *endpoint = endpoint_of(endpoints[i]);
-            endpoint->gone = true;
-            gw_breaker_hush(endpoint->service, endpoint);
-            gw_upstream_close_idle(endpoint);
-            gw_endpoint_unref(endpoint);
-        }
-    }
-    mem_free(endpoints);
-}
-
 void gw_service_unref(struct gw_service *service)
 {
     CHECK(service->refs > 0);
@@ -61,28 +47,10 @@ void gw_service_unref(struct gw_service *service)
     if (service->refs == 0) {
         CHECK(service->bulkhead.in_flight == 0 && service->bulkhead.queued == 0);
         loop_call_cancel(&service->serve);
-        drop_endpoints(service->endpoints, service->count);
-        gw_given_free(service->given);
+        mem_free(service->endpoints);
         gw_tally_drop(service->tally);
         mem_free(service);
     }
-}
-
-/* Takes it out of the old list. */
-static struct gw_endpoint *take_same(struct gw_service *service,
-                                     const struct gateway_endpoint_def *def)
-{
-    for (size_t i = 0; i < service->count; i++) {
-        if (service->endpoints[i] == NULL) {
-            continue;
-        }
-        struct gw_endpoint *endpoint = endpoint_of(service->endpoints[i]);
-        if (gw_endpoint_is_same(endpoint, def)) {
-            service->endpoints[i] = NULL;
-            return endpoint;
-        }
-    }
-    return NULL;
 }
 
 static struct gw_service *service_new(struct gateway_edge *edge, struct bytes name)
@@ -107,38 +75,76 @@ struct gw_service *gw_service_get(struct gateway_edge *edge, struct bytes name)
     return service != NULL ? service : service_new(edge, name);
 }
 
-void gw_service_place(struct gw_service *service, const struct gateway_endpoint_def *endpoints,
-                      size_t count)
+static struct gw_endpoint *add_endpoint(struct gw_service *service,
+                                        const struct gateway_endpoint_def *def)
 {
-    struct balance_node **list = mem_alloc_array(count, sizeof(struct balance_node *));
-    bool has_new = false;
-    for (size_t i = 0; i < count; i++) {
-        struct gw_endpoint *endpoint = take_same(service, &endpoints[i]);
-        if (endpoint == NULL) {
-            endpoint = gw_endpoint_new(service->edge, &endpoints[i]);
-            has_new = has_new || !endpoints[i].down;
-        }
-        endpoint->service = service;
-        gw_endpoint_set_down(endpoint, endpoints[i].down);
-        endpoint->load.weight = endpoints[i].weight > 0 ? endpoints[i].weight : 1;
-        list[i] = &endpoint->load;
+    struct gw_endpoint *endpoint = gw_endpoint_new(service->edge, def);
+    if (service->count == service->room) {
+        service->room = 2 * service->room + 4;
+        service->endpoints =
+            mem_resize(service->endpoints, service->room * sizeof(struct balance_node *));
     }
-    if (has_new) { /* what has failed says nothing of it */
+    endpoint->service = service;
+    endpoint->at = service->count++;
+    service->endpoints[endpoint->at] = &endpoint->load;
+    if (!def->down) { /* what has failed says nothing of it */
         breaker_hint(&service->breaker.own, loop_now(service->edge->loop));
     }
-    drop_endpoints(service->endpoints, service->count);
-    service->endpoints = list;
-    service->count = count;
-    gw_service_obey(service);
+    return endpoint;
 }
 
-bool gateway_edge_set_unusable(struct gateway_edge *edge, struct bytes name, size_t count)
+static void drop_endpoint(struct gw_service *service, struct gw_endpoint *endpoint)
 {
-    struct gw_service *service = gw_service_find(edge, name);
-    CHECK(service != NULL);
-    bool others = service->unusable != count;
-    service->unusable = count;
-    return others;
+    service->endpoints[endpoint->at] = service->endpoints[--service->count];
+    endpoint_of(service->endpoints[endpoint->at])->at = endpoint->at;
+    endpoint->gone = true;
+    gw_service_count(service, endpoint);
+    gw_breaker_hush(service, endpoint);
+    gw_upstream_close_idle(endpoint);
+    gw_endpoint_unref(endpoint);
+}
+
+/* Takes it out of the list. */
+static struct gw_endpoint *take_same(struct list *old, const struct gateway_endpoint_def *def)
+{
+    LIST_FOREACH (link, old) {
+        struct gw_endpoint *endpoint = CONTAINER_OF(link, struct gw_endpoint, sibling);
+        if (gw_endpoint_is_same(endpoint, def)) {
+            list_remove(link);
+            return endpoint;
+        }
+    }
+    return NULL;
+}
+
+void gw_service_place(struct gw_service *service, struct list *own,
+                      const struct gateway_endpoint_def *defs, size_t count)
+{
+    struct list old;
+    list_init(&old);
+    for (struct list *link; (link = list_pop_front(own)) != NULL;) {
+        list_push_back(&old, link);
+    }
+    for (size_t i = 0; i < count; i++) {
+        struct gw_endpoint *endpoint = take_same(&old, &defs[i]);
+        if (endpoint == NULL && service->count == GW_ENDPOINTS_MAX) {
+            continue;
+        }
+        endpoint = endpoint != NULL ? endpoint : add_endpoint(service, &defs[i]);
+        list_push_back(own, &endpoint->sibling);
+        gw_endpoint_set_down(endpoint, defs[i].down);
+        endpoint->load.weight = defs[i].weight > 0 ? defs[i].weight : 1;
+        gw_service_obey_one(service, endpoint);
+    }
+    for (struct list *link; (link = list_pop_front(&old)) != NULL;) {
+        drop_endpoint(service, CONTAINER_OF(link, struct gw_endpoint, sibling));
+    }
+}
+
+size_t gateway_edge_unusable(struct gateway_edge *edge, struct bytes name)
+{
+    const struct gw_service *service = gw_service_find(edge, name);
+    return service != NULL ? service->unusable : 0;
 }
 
 static void service_drop(struct gateway_edge *edge, struct gw_service *service)
@@ -146,12 +152,7 @@ static void service_drop(struct gateway_edge *edge, struct gw_service *service)
     map_remove(&edge->services, &service->by_name);
     gw_breaker_hush(service, NULL);
     gw_service_unlink(service);
-    drop_endpoints(service->endpoints, service->count);
-    gw_given_free(service->given);
-    service->endpoints = NULL;
-    service->given = NULL;
-    service->count = 0;
-    gw_service_count(service);
+    gw_given_drop_all(service);
     gw_service_unref(service);
 }
 

@@ -12,13 +12,14 @@
 
 struct balance_node;
 struct gateway_edge;
-struct gw_given;
+struct gw_endpoint;
 struct gw_tally;
 struct traffic_order;
 struct traffic_service;
 
 enum {
-    GW_SERVICE_NAME_MAX = 128
+    GW_SERVICE_NAME_MAX = 128,
+    GW_ENDPOINTS_MAX = 65536 /* of a service; further ones are left out */
 };
 
 struct gw_service {
@@ -36,8 +37,10 @@ struct gw_service {
     size_t ejected;         /* of these: their breakers are not closed */
     size_t unusable;        /* instances that are no endpoints: no port, or no address */
     size_t unresolved;      /* instances whose host names have no address */
-    struct gw_given *given; /* what it was given, if some of it has a host name; else NULL */
+    size_t named;           /* instances with a host name */
+    struct map given;       /* its instances: see names.c */
     size_t count;
+    size_t room;
     struct balance_node **endpoints; /* owned array of references: struct gw_endpoint.load */
     struct bytes name;
     uint8_t name_data[];
@@ -46,15 +49,18 @@ struct gw_service {
 struct gw_service *gw_service_find(struct gateway_edge *edge, struct bytes name);
 /* Makes it when it is not there. */
 struct gw_service *gw_service_get(struct gateway_edge *edge, struct bytes name);
-/* Its endpoints from now on: each has an address. */
-void gw_service_place(struct gw_service *service, const struct gateway_endpoint_def *endpoints,
-                      size_t count);
+/* The endpoints of one of its instances from now on: each has an address. own: the list of those
+ * that the instance has (struct gw_endpoint.sibling). */
+void gw_service_place(struct gw_service *service, struct list *own,
+                      const struct gateway_endpoint_def *defs, size_t count);
 void gw_service_unref(struct gw_service *service);
 void gw_services_free(struct gateway_edge *edge);
-/* The list of endpoints has changed, or what is said of one. */
-void gw_service_count(struct gw_service *service);
+/* The endpoint has come or gone, or something else is said of it. */
+void gw_service_count(struct gw_service *service, struct gw_endpoint *endpoint);
 /* Does to its breakers what the newest table orders. */
 void gw_service_obey(struct gw_service *service);
+/* Likewise to that of one endpoint, which it counts; NULL: to its own. */
+void gw_service_obey_one(struct gw_service *service, struct gw_endpoint *endpoint);
 /* Whether the service or the instance that it is for is not there. */
 bool gw_order_waits(struct gateway_edge *edge, const struct traffic_order *order);
 

@@ -16,18 +16,12 @@ const char *const EUREKA_ACTION_NAMES[EUREKA_METADATA] = {"Heartbeat", "Register
 
 /* ---- reading the catalog --------------------------------------------------------------------- */
 
-static enum err get_own(struct table_txn *txn, struct bytes app, struct bytes id,
-                        struct registry_instance *ret_instance)
-{
-    return registry_instance_get(txn, app, catalog_eureka_node(app), id, ret_instance);
-}
-
 enum err eureka_own(struct table_txn *txn, struct bytes app, struct bytes id,
                     struct eureka_instance *ret_instance)
 {
     struct registry_instance found;
     struct catalog_state state;
-    enum err err = get_own(txn, app, id, &found);
+    enum err err = catalog_eureka_get(txn, app, id, &found);
     err = err == ERR_OK ? catalog_state_of(txn, &found, &state) : err;
     if (err != ERR_OK || !eureka_document_decode(found.document, ret_instance)) {
         return err != ERR_OK ? err : ERR_NOT_FOUND;
@@ -67,7 +61,7 @@ static enum err get_any(struct table_txn *txn, struct bytes app, struct bytes id
                         struct registry_instance *ret_instance)
 {
     struct other_search search = {txn, id, ret_instance};
-    enum err err = get_own(txn, app, id, ret_instance);
+    enum err err = catalog_eureka_get(txn, app, id, ret_instance);
     if (err != ERR_NOT_FOUND || bytes_find(id, ':') == id.len) {
         return err;
     }
@@ -95,7 +89,7 @@ static enum err judge_heartbeat(struct verdict *verdict, struct table_txn *txn)
 {
     struct eureka_change *change = verdict->change;
     struct registry_instance found;
-    enum err err = get_own(txn, change->app, change->id, &found);
+    enum err err = catalog_eureka_get(txn, change->app, change->id, &found);
     err = err == ERR_OK ? discovery_renew(verdict->edge, &found) : err;
     /* After 404 the client says all about itself again. */
     if (err == ERR_OK && (change->dirty_ms > found.dirty_ms || found.said == REGISTRY_UNKNOWN)) {
@@ -133,7 +127,7 @@ static enum err encode_instance(struct verdict *verdict, const struct eureka_ins
     eureka_room_init(&room);
     enum err err = eureka_to_registry(instance, &room, &made, &left_out);
     made.service = change->app;
-    made.node = change->node = catalog_eureka_node(change->app);
+    made.node = change->node;
     if (err != ERR_OK) {
         err = refuse_change(change, err,
                             "an instance has at most 64 KiB, and 1024 pairs of metadata");
@@ -169,10 +163,15 @@ static enum err judge_registration(struct verdict *verdict, struct table_txn *tx
     struct eureka_instance instance = *change->instance;
     struct eureka_instance was = {.registered_ms = loop_wall_ms(node_edge_loop(verdict->edge))};
     uint64_t now_ms = was.registered_ms;
-    struct registry_instance found = {.dirty_ms = 0};
-    enum err err = get_own(txn, change->app, change->id, &found);
+    struct registry_instance found;
+    enum err err = catalog_eureka_get(txn, change->app, change->id, &found);
     const struct registry_instance *before = err == ERR_OK ? &found : NULL;
-    if (err != ERR_OK && err != ERR_NOT_FOUND) {
+    change->node = before != NULL ? found.node : 0;
+    if (err == ERR_NOT_FOUND) {
+        found.dirty_ms = 0;
+        err = catalog_eureka_free_node(txn, change->app, change->id, &change->node);
+    }
+    if (err != ERR_OK) {
         return err;
     }
     metric_add(&change->door->stats.registrations, 1);

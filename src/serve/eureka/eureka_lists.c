@@ -1,8 +1,8 @@
 /* Lists: everything that is read, answered from the view in rounds.
  *
  *   requests that wait --+
- *                        +--> a round, on one snapshot: look at these services --> answer those
- *   services that changed+
+ *                        +--> a round, on one snapshot: look at these instances --> answer those
+ *   seats that changed --+
  *
  * A request is answered by a round that begins after it has come: so it sees all that was there,
  * and there is no cache to wait for. Only rounds change the view, and only before they answer: so
@@ -12,6 +12,7 @@
 
 #include "eureka/eureka_body.h"
 #include "rnd/rnd.h"
+#include "seats/seats.h"
 #include "web/web_access.h"
 #include "web/web_slice.h"
 
@@ -21,21 +22,11 @@
 #define SLOW_TIME   CLK_S(1)   /* who has had an answer for less is not cut off */
 
 enum {
-    STALE_MAX = 65536, /* then all services are looked at */
     STEPS_AT_ONCE = 256,
     FRONT_MAX = 65535,
     /* Of what only answers on their way hold: above it the slowest clients are cut off, above twice
      * as much no answer is begun. */
     LENT_MAX = 64 * 1024 * 1024
-};
-
-/* A service that is to be looked at. */
-struct stale {
-    struct map_node by_key;
-    struct list link;
-    uint64_t told; /* index of its last change */
-    struct bytes key;
-    uint8_t key_bytes[];
 };
 
 /* In its request's arena. */
@@ -63,28 +54,22 @@ struct eureka_lists {
     struct eureka_view view;
     struct eureka_room room;
     struct buf front;
-    struct hash_seed seed;
-    struct node_watch watch;
-    struct node_listener listener;
     struct loop_timer timer;
     clk_ns timer_at;
     clk_ns used_at[EUREKA_FORMS][2]; /* 0: there are no such pieces */
 
     /* For the next round. */
     struct list waiting; /* struct list_reader */
-    struct list stale;   /* struct stale */
-    struct map stale_by_key;
-    bool all_stale;
-    uint64_t all_told;
+    struct seats seats;
 
     /* The round. */
     struct node_reading reading;
     struct web_slice slice;
     bool in_round;
-    bool ages;    /* changes of the view */
-    bool gathers; /* the names of all services */
-    bool looking; /* at the first of `due` */
-    struct list due;
+    bool ages;       /* changes of the view */
+    bool gathers;    /* the names of all services */
+    bool looking;    /* at the first of `due` */
+    struct list due; /* struct seats_due */
     struct list readers;
     struct table_mark mark;
     struct eureka_look look;
@@ -111,75 +96,18 @@ static void round_within(struct eureka_lists *lists, clk_ns time)
     }
 }
 
-static struct stale *stale_new(struct bytes key, struct list *into)
+static void on_seats_stale(struct seats *seats)
 {
-    struct stale *stale = mem_alloc(sizeof(*stale) + key.len);
-    memcpy(stale->key_bytes, key.data, key.len);
-    stale->key = bytes_of(stale->key_bytes, key.len);
-    list_push_back(into, &stale->link);
-    return stale;
+    round_within(CONTAINER_OF(seats, struct eureka_lists, seats), FOLLOW_TIME);
 }
 
-static void free_stale(struct list *all)
+static void take_stale(struct eureka_lists *lists)
 {
-    for (struct list *link; (link = list_pop_front(all)) != NULL;) {
-        mem_free(CONTAINER_OF(link, struct stale, link));
-    }
-}
-
-static bool is_stale_key(const struct map_node *node, const void *key)
-{
-    return bytes_eq(CONTAINER_OF_CONST(node, struct stale, by_key)->key,
-                    *(const struct bytes *)key);
-}
-
-static void on_service_changed(struct node_watch *watch, const struct apply_change *change)
-{
-    struct eureka_lists *lists = CONTAINER_OF(watch, struct eureka_lists, watch);
-    round_within(lists, FOLLOW_TIME);
-    if (change->below || change->key.len == 0 || lists->stale_by_key.count == STALE_MAX) {
-        lists->all_stale = true;
-        lists->all_told = change->index;
-        return;
-    }
-    uint64_t hash = hash_bytes(lists->seed, change->key);
-    struct map_node *node = map_find(&lists->stale_by_key, hash, is_stale_key, &change->key);
-    if (node == NULL) {
-        node = &stale_new(change->key, &lists->stale)->by_key;
-        map_insert(&lists->stale_by_key, node, hash);
-    }
-    CONTAINER_OF(node, struct stale, by_key)->told = change->index;
-}
-
-static void on_lists_event(struct node_listener *listener, enum node_event event)
-{
-    struct eureka_lists *lists = CONTAINER_OF(listener, struct eureka_lists, listener);
-    if (event == NODE_EVENT_LAGGED) {
-        lists->all_stale = true;
-        round_within(lists, FOLLOW_TIME);
-    }
-}
-
-/* A change can be told a moment before a snapshot shows it: then it is looked at once more. */
-static void take_stale(struct eureka_lists *lists, uint64_t index)
-{
-    LIST_FOREACH_SAFE (link, after, &lists->stale) {
-        struct stale *stale = CONTAINER_OF(link, struct stale, link);
-        if (stale->told > index) {
-            (void)stale_new(stale->key, &lists->due);
-        } else {
-            map_remove(&lists->stale_by_key, &stale->by_key);
-            list_remove(link);
-            list_push_back(&lists->due, link);
-        }
-    }
-    lists->gathers = lists->all_stale;
-    lists->all_stale = lists->all_stale && lists->all_told > index;
+    lists->gathers = seats_take(&lists->seats, &lists->due);
     if (lists->gathers) {
-        free_stale(&lists->due);
         table_mark_begin(&lists->mark, TABLE_SERVICES);
         for (size_t i = 0; i < lists->view.app_count; i++) {
-            (void)stale_new(lists->view.apps[i]->key, &lists->due);
+            seats_add_service(lists->view.apps[i]->key, &lists->due);
         }
     }
 }
@@ -191,7 +119,7 @@ static enum err gather_service(void *context, const struct registry_service *ser
     struct eureka_lists *lists = context;
     size_t at = eureka_view_place(&lists->view, service->key);
     if (at == lists->view.app_count || !bytes_eq(lists->view.apps[at]->key, service->key)) {
-        (void)stale_new(service->key, &lists->due);
+        seats_add_service(service->key, &lists->due);
     }
     return ERR_OK;
 }
@@ -217,7 +145,7 @@ static enum err show_derived(const struct showing *showing,
         return err == ERR_NOT_FOUND ? ERR_OK : err;
     }
     if (eureka_from_registry(instance, &place, &showing->lists->room, &document) == ERR_OK) {
-        (void)eureka_look_show(&showing->lists->look, document, now);
+        (void)eureka_look_show(&showing->lists->look, instance, document, now);
     }
     return ERR_OK;
 }
@@ -238,17 +166,18 @@ static enum err show_instance(void *context, const struct registry_instance *ins
                                    .kept = state.kept,
                                    .dirty_ms = instance->dirty_ms};
     bool shown = instance->origin == REGISTRY_ORIGIN_EUREKA &&
-                 eureka_look_show(&showing->lists->look, instance->document, &now);
+                 eureka_look_show(&showing->lists->look, instance, instance->document, &now);
     return shown ? ERR_OK : show_derived(showing, instance, &now);
 }
 
 static enum err look_some(struct eureka_lists *lists, const struct node_snapshot *snapshot)
 {
-    struct stale *stale = CONTAINER_OF(lists->due.next, struct stale, link);
+    struct seats_due *due = CONTAINER_OF(lists->due.next, struct seats_due, link);
+    struct catalog_seat *seat = &due->seat;
     if (!lists->looking) {
         lists->looking = true;
         lists->look = (struct eureka_look){.view = &lists->view,
-                                           .key = stale->key,
+                                           .at = *seat,
                                            .index = snapshot->index,
                                            .now = loop_now(lists->web->loop),
                                            .wall_ms = loop_wall_ms(lists->web->loop)};
@@ -256,15 +185,21 @@ static enum err look_some(struct eureka_lists *lists, const struct node_snapshot
         eureka_look_begin(&lists->look);
     }
     struct showing showing = {lists, snapshot->txn};
-    const struct catalog_ask ask = {stale->key, REGISTRY_ORIGIN_EUREKA, show_instance, &showing};
-    enum err err = catalog_instances(snapshot->txn, &ask);
-    if (err != ERR_OK) {
+    const struct catalog_ask ask = {seat->service, REGISTRY_ORIGIN_EUREKA, show_instance, &showing};
+    enum err err = seat->id.len > 0 ? catalog_seat_shown(snapshot->txn, seat, &ask)
+                                    : catalog_instances(snapshot->txn, &ask);
+    if (err != ERR_OK && (err != ERR_NOT_FOUND || seat->id.len == 0)) {
         return err;
     }
-    eureka_look_end(&lists->look);
+    bool needs_all = seat->id.len > 0 && eureka_view_has_namesakes(&lists->view, seat->service);
     lists->looking = false;
-    list_remove(&stale->link);
-    mem_free(stale);
+    if (needs_all) {
+        seat->id.len = 0;
+    } else {
+        eureka_look_end(&lists->look);
+        list_remove(&due->link);
+        mem_free(due);
+    }
     return ERR_INCOMPLETE;
 }
 
@@ -589,13 +524,13 @@ static void end_round(struct eureka_lists *lists, enum err err)
             end_reader(CONTAINER_OF(lists->readers.next, struct list_reader, link));
         eureka_refuse(&ask, err == ERR_NOT_FOUND ? ERR_FULL : err, NULL); /* no catalog yet */
     }
-    lists->all_stale = lists->all_stale || lists->gathers || !list_empty(&lists->due);
-    free_stale(&lists->due);
+    lists->seats.all_due = lists->seats.all_due || lists->gathers || !list_empty(&lists->due);
+    seats_drop(&lists->due);
     lists->in_round = lists->gathers = lists->looking = false;
     forget_unused(lists);
     if (!list_empty(&lists->waiting)) {
         round_within(lists, 0);
-    } else if (lists->all_stale || !list_empty(&lists->stale)) {
+    } else if (seats_are_due(&lists->seats)) {
         round_within(lists, FOLLOW_TIME);
     } else if (lists->view.app_count > 0) {
         round_within(lists, TIDY_TIME);
@@ -614,7 +549,7 @@ static void on_round_read(struct node_reading *reading, enum err err,
 {
     struct eureka_lists *lists = CONTAINER_OF(reading, struct eureka_lists, reading);
     if (err == ERR_OK) {
-        take_stale(lists, snapshot->index);
+        take_stale(lists);
         err = web_slice_start(lists->web, &lists->slice, snapshot);
     }
     if (err != ERR_INCOMPLETE) {
@@ -673,23 +608,18 @@ struct eureka_lists *eureka_lists_new(struct eureka_door *door)
     struct web *web = door->door.web;
     lists->door = door;
     lists->web = web;
-    lists->seed = (struct hash_seed){rnd_u64(loop_rnd(web->loop)), rnd_u64(loop_rnd(web->loop))};
-    eureka_view_init(&lists->view, lists->seed);
+    struct rnd *rnd = loop_rnd(web->loop);
+    eureka_view_init(&lists->view, (struct hash_seed){rnd_u64(rnd), rnd_u64(rnd)});
     eureka_room_init(&lists->room);
     buf_init(&lists->front, FRONT_MAX);
     list_init(&lists->waiting);
-    list_init(&lists->stale);
     list_init(&lists->due);
     list_init(&lists->readers);
     list_init(&lists->lent);
     lists->slice = (struct web_slice){.part = round_part, .done = on_round_done};
-    lists->watch = (struct node_watch){.changed = on_service_changed, .group = CATALOG_GROUP};
-    enum err err =
-        node_watch_add(web->edge, &lists->watch, TABLE_SERVICES, bytes_of(NULL, 0), true);
+    lists->seats.due = on_seats_stale;
+    enum err err = seats_open(&lists->seats, web->edge);
     CHECK(err == ERR_OK); /* no client has a watch yet */
-    lists->listener.event = on_lists_event;
-    node_listen(web->edge, &lists->listener);
-    lists->all_stale = true;
     round_within(lists, FOLLOW_TIME);
     return lists;
 }
@@ -698,11 +628,8 @@ void eureka_lists_free(struct eureka_lists *lists)
 {
     web_slice_cancel(&lists->slice);
     loop_timer_cancel(lists->web->loop, &lists->timer);
-    node_watch_remove(lists->web->edge, &lists->watch);
-    node_unlisten(lists->web->edge, &lists->listener);
-    free_stale(&lists->stale);
-    free_stale(&lists->due);
-    map_done(&lists->stale_by_key);
+    seats_close(&lists->seats);
+    seats_drop(&lists->due);
     eureka_view_done(&lists->view);
     eureka_room_done(&lists->room);
     buf_done(&lists->front);

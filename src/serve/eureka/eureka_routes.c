@@ -44,6 +44,15 @@ void eureka_respond(const struct web_ask *ask, const struct eureka_answer *answe
     http_respond(ask->http, &made);
 }
 
+static struct http_field tell_side(const struct web_door *door, struct http_request *request)
+{
+    char *text = arena_alloc(request->arena, DISCOVERY_CONSISTENCY_MAX);
+    return (struct http_field){DISCOVERY_CONSISTENCY_FIELD,
+                               text != NULL
+                                   ? discovery_consistency_of(door->web->edge, REGISTRY_AP, text)
+                                   : BYTES_LITERAL("AP")};
+}
+
 uint16_t eureka_status_of(enum err err)
 {
     return err == ERR_FULL || err == ERR_UNSUPPORTED ? 503 : web_error_status(WEB_ERRORS_JSON, err);
@@ -330,7 +339,10 @@ static void post_batch(const struct web_ask *ask, const struct names_of_path *na
 /* What containers' and balancers' probes ask a server of Spring's. */
 static void get_health(const struct web_ask *ask)
 {
-    web_answer_text(ask, 200, EUREKA_TYPES[EUREKA_JSON], "{\"status\":\"UP\"}");
+    const struct eureka_answer answer = {.status = 200,
+                                         .type = EUREKA_TYPES[EUREKA_JSON],
+                                         .body = BYTES_LITERAL("{\"status\":\"UP\"}")};
+    eureka_respond(ask, &answer);
 }
 
 #define APP  "<app>"
@@ -465,6 +477,7 @@ void eureka_door_mount(struct eureka_door *door, struct web *web)
 {
     door->door = (struct web_door){.errors = WEB_ERRORS_JSON,
                                    .routes = routes,
-                                   .route_count = sizeof(routes) / sizeof(routes[0])};
+                                   .route_count = sizeof(routes) / sizeof(routes[0]),
+                                   .refusal_field = tell_side};
     web_mount(web, BYTES_LITERAL("/"), &door->door);
 }

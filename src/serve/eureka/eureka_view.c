@@ -296,6 +296,7 @@ static void entry_free(struct eureka_view *view, struct eureka_entry *entry)
             (--page->count - at) * sizeof(struct eureka_entry *));
     page->bytes -= entry->len;
     map_remove(&view->entries, &entry->by_id);
+    map_remove(&view->seats, &entry->by_seat);
     list_remove(&entry->recent);
     mem_free(entry);
 }
@@ -352,18 +353,26 @@ static bool shows_the_same(const struct eureka_entry *entry, struct bytes docume
                            const struct eureka_now *now)
 {
     const struct eureka_now *was = &entry->now;
-    return was->news != EUREKA_DELETED && was->status == now->status &&
-           was->override == now->override && was->kept == now->kept &&
+    return was->status == now->status && was->override == now->override && was->kept == now->kept &&
            was->dirty_ms == now->dirty_ms &&
            bytes_eq(bytes_of(entry->document, entry->len), document);
 }
 
-static struct eureka_entry *entry_new(struct eureka_view *view, struct eureka_page *page,
-                                      struct bytes document)
+static uint64_t hash_seat(const struct eureka_view *view, const struct eureka_app *app,
+                          struct bytes id)
 {
-    struct eureka_entry *entry = mem_alloc(sizeof(*entry) + document.len);
+    return hash_bytes(view->seed, id) ^ hash_u64((uint64_t)(uintptr_t)app);
+}
+
+static struct eureka_entry *entry_new(struct eureka_view *view, struct eureka_page *page,
+                                      const struct registry_instance *of, struct bytes document)
+{
+    struct eureka_entry *entry = mem_alloc(sizeof(*entry) + document.len + of->id.len);
     struct eureka_instance instance;
     memcpy(entry->document, document.data, document.len);
+    memcpy(entry->document + document.len, of->id.data, of->id.len);
+    entry->seat_id = bytes_of(entry->document + document.len, of->id.len);
+    entry->apart = catalog_apart(of);
     entry->len = document.len;
     eureka_entry_instance(entry, &instance);
     entry->id = instance.texts[EUREKA_ID];
@@ -375,32 +384,53 @@ static struct eureka_entry *entry_new(struct eureka_view *view, struct eureka_pa
     page->entries[page->count++] = entry;
     page->bytes += document.len;
     map_insert(&view->entries, &entry->by_id, hash_bytes(view->seed, entry->id));
+    map_insert(&view->seats, &entry->by_seat, hash_seat(view, page->app, of->id));
     return entry;
 }
 
 void eureka_look_begin(const struct eureka_look *look)
 {
+    struct eureka_app *app = app_of(look->view, look->at.service);
     look->view->looks++;
+    if (app != NULL && look->at.id.len == 0) {
+        app->has_namesakes = false;
+    }
 }
 
-bool eureka_look_show(const struct eureka_look *look, struct bytes document,
-                      const struct eureka_now *now)
+bool eureka_view_has_namesakes(const struct eureka_view *view, struct bytes key)
+{
+    const struct eureka_app *app = app_of(view, key);
+    return app != NULL && app->has_namesakes;
+}
+
+static bool sits_at(const struct eureka_entry *entry, struct bytes id, uint32_t apart)
+{
+    return entry->apart == apart && bytes_eq(entry->seat_id, id);
+}
+
+bool eureka_look_show(const struct eureka_look *look, const struct registry_instance *instance,
+                      struct bytes document, const struct eureka_now *now)
 {
     struct eureka_view *view = look->view;
-    struct eureka_instance instance;
-    struct bytes key = look->key;
-    if (!eureka_document_decode(document, &instance)) {
+    struct eureka_instance shown;
+    struct bytes key = look->at.service;
+    if (!eureka_document_decode(document, &shown)) {
         return false;
     }
-    const struct wanted_entry wanted = {instance.texts[EUREKA_ID], true, is_this_key, &key};
+    const struct wanted_entry wanted = {shown.texts[EUREKA_ID], true, is_this_key, &key};
     struct eureka_entry *entry = find_entry(view, &wanted);
-    if (entry != NULL && (entry->seen == view->looks || shows_the_same(entry, document, now))) {
+    bool is_there = entry != NULL && is_in_part(entry, EUREKA_ALL);
+    bool is_its = is_there && sits_at(entry, instance->id, catalog_apart(instance));
+    if (is_there && !is_its && (entry->seen == view->looks || look->at.id.len > 0)) {
+        entry->page->app->has_namesakes = true;
+        return true;
+    }
+    if (is_its && shows_the_same(entry, document, now)) {
         entry->seen = view->looks;
         return true;
     }
     struct eureka_page *before = entry == NULL ? NULL : entry->page;
-    uint64_t first_ms =
-        entry != NULL && is_in_part(entry, EUREKA_ALL) ? entry->first_ms : look->wall_ms;
+    uint64_t first_ms = is_there ? entry->first_ms : look->wall_ms;
     if (entry != NULL) {
         entry_free(view, entry);
     }
@@ -408,7 +438,7 @@ bool eureka_look_show(const struct eureka_look *look, struct bytes document,
     bool stays = before != NULL && page_takes(before, document.len); /* so it is never left empty */
     entry = entry_new(
         view, stays ? before : page_for(app != NULL ? app : app_new(view, key), document.len),
-        document);
+        instance, document);
     entry->now = *now;
     entry->first_ms = first_ms;
     entry->seen = view->looks;
@@ -417,28 +447,62 @@ bool eureka_look_show(const struct eureka_look *look, struct bytes document,
     return true;
 }
 
-static void end_page(const struct eureka_look *look, struct eureka_page *page)
+static bool is_missed(const struct eureka_view *view, const struct eureka_entry *entry)
+{
+    return entry->seen != view->looks && is_in_part(entry, EUREKA_ALL);
+}
+
+/* Its page is still to be tidied. */
+static void let_go(const struct eureka_look *look, struct eureka_entry *entry)
 {
     struct eureka_view *view = look->view;
+    if (view->gone_count == EUREKA_GONE_MAX) {
+        entry_free(view, entry);
+        view->version = look->index;
+    } else {
+        tally(view, entry, -1);
+        note_change(look, entry, EUREKA_DELETED);
+    }
+}
+
+static void end_page(const struct eureka_look *look, struct eureka_page *page)
+{
     for (uint32_t i = page->count; i-- > 0;) {
-        struct eureka_entry *entry = page->entries[i];
-        if (entry->seen == view->looks || is_in_part(entry, EUREKA_GONE)) {
-            continue;
-        }
-        if (view->gone_count == EUREKA_GONE_MAX) {
-            entry_free(view, entry);
-            view->version = look->index;
-        } else {
-            tally(view, entry, -1);
-            note_change(look, entry, EUREKA_DELETED);
+        if (is_missed(look->view, page->entries[i])) {
+            let_go(look, page->entries[i]);
         }
     }
-    tidy_page(view, page);
+    tidy_page(look->view, page);
+}
+
+static bool is_missed_at_seat(const struct map_node *node, const void *key)
+{
+    const struct eureka_entry *entry = CONTAINER_OF_CONST(node, struct eureka_entry, by_seat);
+    const struct eureka_look *look = key;
+    return is_missed(look->view, entry) && sits_at(entry, look->at.id, look->at.apart) &&
+           bytes_eq(entry->page->app->key, look->at.service);
+}
+
+static void end_seat(const struct eureka_look *look, const struct eureka_app *app)
+{
+    struct eureka_view *view = look->view;
+    struct map_node *node =
+        map_find(&view->seats, hash_seat(view, app, look->at.id), is_missed_at_seat, look);
+    if (node != NULL) {
+        struct eureka_entry *entry = CONTAINER_OF(node, struct eureka_entry, by_seat);
+        struct eureka_page *page = entry->page;
+        let_go(look, entry);
+        tidy_page(view, page);
+    }
 }
 
 void eureka_look_end(const struct eureka_look *look)
 {
-    struct eureka_app *app = app_of(look->view, look->key);
+    struct eureka_app *app = app_of(look->view, look->at.service);
+    if (app != NULL && look->at.id.len > 0) {
+        end_seat(look, app);
+        return;
+    }
     struct list *link = app == NULL ? NULL : app->pages.next;
     while (link != NULL) {
         struct list *next = link->next == &app->pages ? NULL : link->next; /* the app may go */
@@ -494,6 +558,7 @@ void eureka_view_done(struct eureka_view *view)
     }
     mem_free(view->apps);
     map_done(&view->entries);
+    map_done(&view->seats);
     buf_done(&view->plain);
     buf_done(&view->packed);
 }

@@ -14,10 +14,11 @@
  *   2. An entry is recent for EUREKA_DELTA_TIME after its change; one that has gone stays so long.
  *      To a new view all is recent, so a client that comes with an older list gets it right, or
  *      sees by the hash code that it has not.
- *   3. Ids are unique within an app. */
+ *   3. Ids are unique within an app: of instances that would have one id the first is shown. */
 #ifndef EUREKA_EUREKA_VIEW_H
 #define EUREKA_EUREKA_VIEW_H
 
+#include "catalog/catalog_seat.h"
 #include "clk/clk.h"
 #include "eureka/eureka_instance.h"
 #include "list/list.h"
@@ -49,12 +50,15 @@ struct eureka_piece {
 
 struct eureka_entry {
     struct map_node by_id; /* hashed without its app */
-    struct list recent;    /* not linked: it is not */
+    struct map_node by_seat;
+    struct list recent; /* not linked: it is not */
     struct eureka_page *page;
     clk_ns changed_at;
     uint64_t seen; /* in which look at its app */
     uint64_t first_ms;
     struct eureka_now now;
+    uint32_t apart; /* its seat, with the next, which lies behind the document */
+    struct bytes seat_id;
     struct bytes id; /* these three lie in the document */
     struct bytes vip;
     struct bytes secure_vip;
@@ -76,6 +80,7 @@ struct eureka_app {
     struct list pages;
     struct eureka_counts counts;
     uint32_t in_part[EUREKA_PARTS];
+    bool has_namesakes; /* one is hidden by invariant 3 */
     struct bytes key;
     uint8_t key_bytes[];
 };
@@ -92,6 +97,7 @@ struct eureka_view {
     /* Private. */
     size_t app_room;
     struct map entries;
+    struct map seats;
     struct hash_seed seed;
     struct list recent; /* struct eureka_entry, oldest change first */
     size_t gone_count;
@@ -107,22 +113,24 @@ void eureka_view_done(struct eureka_view *view);
 
 /* ---- following the catalog ------------------------------------------------------------------- */
 
-/* One look at the instances of a service: begin, show each, end. One at a time. */
+/* One look at a seat, or at all of a service: begin, show each, end. One at a time. */
 struct eureka_look {
     struct eureka_view *view;
-    struct bytes key; /* borrowed until the end */
+    struct catalog_seat at; /* empty id: all; borrowed until the end */
     uint64_t index;
     clk_ns now;
     clk_ms wall_ms;
 };
 
 void eureka_look_begin(const struct eureka_look *look);
-/* now: status, override, origin, kept, dirty_ms. Of two with one id the first counts. False: that
- * is no document. */
-bool eureka_look_show(const struct eureka_look *look, struct bytes document,
-                      const struct eureka_now *now);
+/* Of instance only id and seat count, of now status, override, origin, kept and dirty_ms. False:
+ * that is no document. */
+bool eureka_look_show(const struct eureka_look *look, const struct registry_instance *instance,
+                      struct bytes document, const struct eureka_now *now);
 /* What was not shown has gone. */
 void eureka_look_end(const struct eureka_look *look);
+/* Then a look at one seat is not enough: a look at all has to follow. */
+bool eureka_view_has_namesakes(const struct eureka_view *view, struct bytes key);
 
 /* Lets some changes grow old; false: none is due. */
 bool eureka_view_age(struct eureka_view *view, clk_ns now);

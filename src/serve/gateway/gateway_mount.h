@@ -8,12 +8,8 @@
 #include "loop/loop.h"
 #include "news/news.h"
 #include "node/node.h"
-#include "registry/registry.h"
+#include "seats/seats.h"
 #include "web/web.h"
-
-enum {
-    GATEWAY_CHANGED_MAX = 64 /* services noted one by one; more: all are read */
-};
 
 struct web_ask;
 
@@ -25,17 +21,12 @@ struct gateway_mount {
     enum err err; /* of the start */
     struct err_note note;
     /* The tables; see gateway_tables.c. */
-    struct node_watch services;
-    struct node_watch members;
-    struct node_listener listener;
+    struct seats seats;
     struct node_reading reading;
     struct loop_call refresh;
-    bool left;        /* it follows no more */
-    bool given;       /* the configuration has services that need not be registered */
-    bool all_changed; /* services */
-    bool caught_up;   /* the traffic table is complete; the services are with the next read */
-    size_t changed_count;
-    char changed[GATEWAY_CHANGED_MAX][REGISTRY_NAME_MAX + 1];
+    bool left;      /* it follows no more */
+    bool given;     /* the configuration has services that need not be registered */
+    bool caught_up; /* the traffic table is complete; the services are with the next read */
     /* What breakers tell each other; see gateway_talk.c. */
     struct news_listener news;
     struct loop_timer hear;

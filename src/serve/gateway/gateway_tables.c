@@ -1,8 +1,8 @@
 /* Keeps one edge's services as the node's catalog has them.
  *
  * Place: serve/gateway. Changes come by the node's feed and are gathered; once per turn, in a
- * deferred call, one stale read brings those services whose instances or checks changed. An edge
- * that has lost changes reads everything. Routes and policies: gateway_traffic.c.
+ * deferred call, one stale read brings the instances that have changed
+ * (control/seats). Routes and policies: gateway_traffic.c.
  *
  * An instance's address is its own, or its node's when it has none; a host name is followed by
  * service/names.c. */
@@ -15,46 +15,33 @@
 #include "text/text.h"
 #include "traffic/traffic_table.h"
 
-enum {
-    ENDPOINTS_MAX = 4096 /* per service */
-};
+/* --- instances --- */
 
-/* --- services --- */
+/* Gives def its place; none when it has no port or no address. */
+static void locate(struct gateway_endpoint_def *def, struct bytes host, uint16_t port)
+{
+    if (port > 0 && net_addr_make(host, port, &def->addr) == ERR_OK) {
+        def->other = net_addr_other(host, port);
+    } else if (port > 0 && names_is_host(host)) {
+        def->host = host;
+        def->port = port;
+    }
+}
 
 struct collector {
     struct table_txn *txn;
     struct gateway_endpoint_def *list;
     size_t count;
     size_t capacity;
-    size_t unusable; /* instances without a port or an address */
 };
 
 static void collector_add(struct collector *c, const struct gateway_endpoint_def *def)
 {
-    if (c->count == ENDPOINTS_MAX) {
-        return;
-    }
     if (c->count == c->capacity) {
-        c->capacity = c->capacity == 0 ? 16 : c->capacity * 2;
+        c->capacity = 2 * c->capacity + 1;
         c->list = mem_resize(c->list, c->capacity * sizeof(*c->list));
     }
     c->list[c->count++] = *def;
-}
-
-/* def: all but where it is. */
-static void collector_add_at(struct collector *c, struct gateway_endpoint_def def,
-                             struct bytes host, uint16_t port)
-{
-    if (port > 0 && net_addr_make(host, port, &def.addr) == ERR_OK) {
-        def.other = net_addr_other(host, port);
-        collector_add(c, &def);
-    } else if (port > 0 && names_is_host(host)) {
-        def.host = host;
-        def.port = port;
-        collector_add(c, &def);
-    } else {
-        c->unusable++;
-    }
 }
 
 /* What the gateways say themselves does not count: they go on probing whom they have ejected. */
@@ -79,20 +66,31 @@ static enum err collect(void *context, const struct registry_instance *instance,
     if (err != ERR_OK) {
         return err;
     }
-    const struct gateway_endpoint_def def = {
-        .id = instance->id, .down = down, .weight = instance->weight_passing};
-    collector_add_at(c, def, address, instance->port);
+    struct gateway_endpoint_def def = {.id = instance->id,
+                                       .apart = catalog_apart(instance),
+                                       .down = down,
+                                       .weight = instance->weight_passing};
+    locate(&def, address, instance->port);
+    collector_add(c, &def);
     return ERR_OK;
+}
+
+/* --- services --- */
+
+static void tell_unusable(const struct gateway_mount *mount, struct bytes name, size_t before)
+{
+    size_t count = gateway_edge_unusable(mount->proxy, name);
+    if (count != before && count > 0) {
+        log_event(LOG_ENDPOINT_UNUSABLE, "service=%.*s instances=%zu", BYTES_PRINT(name), count);
+    }
 }
 
 /* The edge's, from now on. Frees the list. */
 static void hand_over(struct gateway_mount *mount, struct bytes name, struct collector *c)
 {
+    size_t unusable = gateway_edge_unusable(mount->proxy, name);
     gateway_edge_set_service(mount->proxy, name, c->list, c->count);
-    if (gateway_edge_set_unusable(mount->proxy, name, c->unusable) && c->unusable > 0) {
-        log_event(LOG_ENDPOINT_UNUSABLE, "service=%.*s instances=%zu", BYTES_PRINT(name),
-                  c->unusable);
-    }
+    tell_unusable(mount, name, unusable);
     mem_free(c->list);
 }
 
@@ -107,7 +105,9 @@ static void read_fixed(struct gateway_mount *mount, const struct traffic_service
         if (text_parse_host_port(at, host, sizeof(host), &port) != ERR_OK) {
             port = 0;
         }
-        collector_add_at(&c, (struct gateway_endpoint_def){.id = at}, text_host_of(at), port);
+        struct gateway_endpoint_def def = {.id = at};
+        locate(&def, text_host_of(at), port);
+        collector_add(&c, &def);
     }
     hand_over(mount, traffic->name, &c);
 }
@@ -195,12 +195,37 @@ static enum err read_all_services(struct gateway_mount *mount, struct table_txn 
     return err;
 }
 
-static enum err read_changed_services(struct gateway_mount *mount, struct table_txn *txn)
+static enum err read_seat(struct gateway_mount *mount, struct table_txn *txn,
+                          const struct catalog_seat *seat)
 {
-    enum err err = ERR_OK;
-    for (size_t i = 0; i < mount->changed_count && err == ERR_OK; i++) {
-        err = read_service(mount, txn, bytes_of_str(mount->changed[i]));
+    struct collector c = {.txn = txn};
+    struct registry_service service;
+    const struct catalog_ask ask = {.visit = collect, .context = &c};
+    size_t unusable = gateway_edge_unusable(mount->proxy, seat->service);
+    if (is_fixed(traffic_table_find(gateway_edge_traffic(mount->proxy), seat->service))) {
+        return ERR_OK;
     }
+    enum err err = catalog_seat_shown(txn, seat, &ask);
+    if (err == ERR_OK) {
+        gateway_edge_set_instance(mount->proxy, seat->service, c.list);
+    } else if (err == ERR_NOT_FOUND) {
+        gateway_edge_drop_instance(mount->proxy, seat->service, seat->id, seat->apart);
+        err = registry_service_get(txn, seat->service, &service);
+    }
+    tell_unusable(mount, seat->service, unusable);
+    mem_free(c.list);
+    return err == ERR_NOT_FOUND ? read_service(mount, txn, seat->service) : err;
+}
+
+static enum err read_changes(struct gateway_mount *mount, struct table_txn *txn)
+{
+    struct list due;
+    list_init(&due);
+    enum err err = seats_take(&mount->seats, &due) ? read_all_services(mount, txn) : ERR_OK;
+    for (struct list *link = due.next; link != &due && err == ERR_OK; link = link->next) {
+        err = read_seat(mount, txn, &CONTAINER_OF(link, struct seats_due, link)->seat);
+    }
+    seats_drop(&due);
     return err;
 }
 
@@ -210,19 +235,13 @@ static void on_snapshot(struct node_reading *reading, enum err err,
                         const struct node_snapshot *snapshot)
 {
     struct gateway_mount *mount = CONTAINER_OF(reading, struct gateway_mount, reading);
-    if (err == ERR_OK && mount->all_changed) {
-        err = read_all_services(mount, snapshot->txn);
-    } else if (err == ERR_OK) {
-        err = read_changed_services(mount, snapshot->txn);
-    }
+    err = err == ERR_OK ? read_changes(mount, snapshot->txn) : err;
     if (err != ERR_OK) {
         /* What was not read stays marked and is read with the next change. */
         log_event(LOG_ROUTES_UNREADABLE, "error=%s", err_name(err));
-        mount->all_changed = true;
+        mount->seats.all_due = true;
         return;
     }
-    mount->all_changed = false;
-    mount->changed_count = 0;
     if (mount->caught_up) {
         gateway_edge_learned(mount->proxy);
     }
@@ -247,70 +266,26 @@ static void refresh_later(struct gateway_mount *mount)
 
 void gateway_tables_read_all(struct gateway_mount *mount)
 {
-    mount->all_changed = true;
+    mount->seats.all_due = true;
     refresh_later(mount);
 }
 
-static void note_service(struct gateway_mount *mount, struct bytes name)
+static void on_seats_due(struct seats *seats)
 {
-    for (size_t i = 0; i < mount->changed_count; i++) {
-        if (bytes_eq_str(name, mount->changed[i])) {
-            return;
-        }
-    }
-    if (mount->changed_count == GATEWAY_CHANGED_MAX ||
-        bytes_to_cstr(name, mount->changed[mount->changed_count], sizeof(mount->changed[0])) !=
-            ERR_OK) {
-        mount->all_changed = true;
-        return;
-    }
-    mount->changed_count++;
-}
-
-static void on_services(struct node_watch *watch, const struct apply_change *change)
-{
-    struct gateway_mount *mount = CONTAINER_OF(watch, struct gateway_mount, services);
-    note_service(mount, change->key);
-    refresh_later(mount);
-}
-
-/* A node's address may be that of many instances. */
-static void on_members(struct node_watch *watch, const struct apply_change *change)
-{
-    struct gateway_mount *mount = CONTAINER_OF(watch, struct gateway_mount, members);
-    (void)change;
-    gateway_tables_read_all(mount);
-}
-
-static void on_event(struct node_listener *listener, enum node_event event)
-{
-    struct gateway_mount *mount = CONTAINER_OF(listener, struct gateway_mount, listener);
-    if (event == NODE_EVENT_LAGGED) {
-        gateway_tables_read_all(mount);
-    }
+    refresh_later(CONTAINER_OF(seats, struct gateway_mount, seats));
 }
 
 enum err gateway_tables_follow(struct gateway_mount *mount)
 {
     list_init(&mount->refresh.link);
-    mount->services = (struct node_watch){.changed = on_services, .group = CATALOG_GROUP};
-    mount->members = (struct node_watch){.changed = on_members, .group = CATALOG_GROUP};
-    mount->listener.event = on_event;
-    const struct bytes all = {NULL, 0};
-    enum err err = node_watch_add(mount->edge, &mount->services, TABLE_SERVICES, all, true);
-    if (err == ERR_OK) {
-        err = node_watch_add(mount->edge, &mount->members, TABLE_MEMBERS, all, true);
-    }
-    node_listen(mount->edge, &mount->listener);
-    gateway_tables_read_all(mount);
-    return err;
+    mount->seats.due = on_seats_due;
+    refresh_later(mount);
+    return seats_open(&mount->seats, mount->edge);
 }
 
 void gateway_tables_leave(struct gateway_mount *mount)
 {
     mount->left = true;
     loop_call_cancel(&mount->refresh);
-    node_watch_remove(mount->edge, &mount->services);
-    node_watch_remove(mount->edge, &mount->members);
-    node_unlisten(mount->edge, &mount->listener);
+    seats_close(&mount->seats);
 }

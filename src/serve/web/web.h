@@ -49,6 +49,8 @@ struct web_door {
     uint8_t (*lane_of)(const struct http_request *request);
     /* As http_server_pieces; NULL: bodies come whole, and have a limit. */
     bool (*wants_pieces)(const struct http_request *request);
+    /* One more field for each refusal, in the request's memory; NULL: none. */
+    struct http_field (*refusal_field)(const struct web_door *door, struct http_request *request);
     struct web *web; /* set by web_mount */
 };
 

@@ -8,7 +8,7 @@
 
 enum {
     TEXT_MAX = 1024,
-    FIELDS_MAX = 3
+    FIELDS_MAX = 4
 };
 
 /* Consul answers everything but bad input with 500; what a balancer must be able to tell apart
@@ -96,6 +96,9 @@ static void refuse(const struct web_door *door, struct http_request *request,
     if (refusal->status == 401) {
         fields[count++] = (struct http_field){BYTES_LITERAL("WWW-Authenticate"),
                                               BYTES_LITERAL("Basic realm=\"Flotilla\"")};
+    }
+    if (door->refusal_field != NULL) {
+        fields[count++] = door->refusal_field(door, request);
     }
     write_body(door->errors, request, refusal);
     struct http_answer answer = {

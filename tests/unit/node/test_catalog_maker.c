@@ -3,7 +3,10 @@
 #include "catalog/catalog_maker.h"
 
 #include "catalog/catalog_record.h"
+#include "catalog/catalog_seat.h"
 #include "level/level.h"
+#include "list/list.h"
+#include "map/map.h"
 #include "mem/mem.h"
 #include "metrics/metrics.h"
 #include "rnd/rnd.h"
@@ -43,11 +46,17 @@ struct bed {
     } records[RECORDS_MAX];
 
     size_t record_count;
+    struct apply_sink sink;
+    struct buf told; /* keys of seats, as blobs */
+    bool all_told;
 };
 
 static struct catalog_work work_of(struct bed *bed, struct made *made)
 {
-    return (struct catalog_work){.strong = &bed->w->txn, .own = &made->txn, .now_ms = NOW_MS};
+    return (struct catalog_work){.strong = &bed->w->txn,
+                                 .own = &made->txn,
+                                 .changes = bed->sink.change != NULL ? &bed->sink : NULL,
+                                 .now_ms = NOW_MS};
 }
 
 static void open_made(struct made *made)
@@ -457,6 +466,126 @@ static void following_changes_gives_what_making_it_anew_gives(void **state)
     }
 }
 
+/* ---- seats ----------------------------------------------------------------------------------- */
+
+static void note_seat(struct apply_sink *sink, const struct apply_change *change)
+{
+    struct bed *bed = CONTAINER_OF(sink, struct bed, sink);
+    struct writer w = writer_of(&bed->told);
+    bed->all_told = bed->all_told || change->table == TABLE_MEMBERS;
+    if (change->table == TABLE_PLACES) {
+        write_blob(&w, change->key);
+    }
+}
+
+static bool was_told(const struct bed *bed, const struct catalog_seat *seat)
+{
+    for (struct reader r = reader_of(buf_bytes(&bed->told)); reader_left(&r) > 0;) {
+        const struct catalog_seat told = catalog_seat_of(read_blob(&r, TEXT_MAX));
+        if (bytes_eq(told.service, seat->service) && bytes_eq(told.id, seat->id) &&
+            told.apart == seat->apart) {
+            return true;
+        }
+    }
+    return bed->all_told;
+}
+
+static enum err tell_with_checks(void *context, const struct registry_instance *instance,
+                                 enum registry_status status)
+{
+    const struct telling *telling = context;
+    enum err err = tell_instance(context, instance, status);
+    return err == ERR_OK ? registry_instance_checks(telling->txn, instance, tell_check, context)
+                         : err;
+}
+
+/* A digest of what the clients of each protocol find there. */
+static uint64_t look_at_seat(struct bed *bed, const struct catalog_seat *seat)
+{
+    struct telling telling = {&bed->made.txn, &bed->scratch};
+    buf_clear(&bed->scratch);
+    for (int by = REGISTRY_ORIGIN_CONSUL; by <= REGISTRY_ORIGIN_ZOOKEEPER; by++) {
+        const struct catalog_ask ask = {
+            .by = (enum registry_origin)by, .visit = tell_with_checks, .context = &telling};
+        enum err err = catalog_seat_shown(telling.txn, seat, &ask);
+        assert_true(err == ERR_OK || err == ERR_NOT_FOUND);
+        assert_int_equal(buf_printf(&bed->scratch, "|"), ERR_OK);
+    }
+    return hash_bytes((struct hash_seed){0, 0}, buf_bytes(&bed->scratch));
+}
+
+/* A check of the node, or of an instance, with an id that others have. */
+static void register_any_check(struct bed *bed)
+{
+    const struct registry_instance instance = any_instance(bed);
+    const struct registry_check check = {.node = 1 + below(bed, NODES),
+                                         .id = BYTES_LITERAL("service:a"),
+                                         .name = BYTES_LITERAL("any"),
+                                         .instance_id = bytes_of(instance.id.data, below(bed, 2)),
+                                         .type = REGISTRY_CHECK_NONE,
+                                         .status = REGISTRY_WARNING};
+    run(bed, REGISTRY_CMD_CHECK_REGISTER, registry_check_register_encode(&check, &bed->w->body));
+}
+
+static void every_seat_that_shows_something_else_is_told(void **state)
+{
+    enum {
+        APARTS = NODES + 2,
+        SEATS = 2 * IDS * APARTS
+    };
+
+    struct bed *bed = *state;
+    uint64_t seen[SEATS] = {0};
+    bed->sink.change = note_seat;
+    bed->all_told = true;
+    buf_init(&bed->told, TEXT_MAX);
+    for (int step = 0; step < STEPS; step++) {
+        (below(bed, 10) == 0 ? register_any_check : change_anything)(bed);
+        settle(bed, &bed->made);
+        for (uint32_t i = 0; i < SEATS; i++) {
+            struct catalog_seat seat = {bytes_of_str(i % 2 == 0 ? "web" : "db"),
+                                        bytes_of(&"abcd"[i / 2 % IDS], 1), i / 2 / IDS};
+            seat.apart = seat.apart > NODES ? catalog_eureka_node(seat.service) : seat.apart;
+            uint64_t now = look_at_seat(bed, &seat);
+            if (now != seen[i] && !was_told(bed, &seat)) {
+                fail_msg("step %d: %.*s", step, BYTES_PRINT(buf_bytes(&bed->scratch)));
+            }
+            seen[i] = now;
+        }
+        buf_clear(&bed->told);
+        bed->all_told = false;
+    }
+    buf_done(&bed->told);
+}
+
+static void register_numbered(struct bed *bed, unsigned number)
+{
+    char id[16];
+    struct registry_instance instance = web_on_2;
+    instance.id = bytes_of(id, (size_t)snprintf(id, sizeof(id), "%u", number));
+    instance.address = BYTES_LITERAL("10.0.0.1");
+    instance.port = (uint16_t)(1 + number % 2);
+    register_strongly(bed, &instance, NULL, 0);
+    settle(bed, &bed->made);
+}
+
+static void a_registration_tells_few_seats_however_many_are_at_its_place(void **state)
+{
+    struct bed *bed = *state;
+    size_t count = 0;
+    for (unsigned i = 0; i < 100; i++) {
+        register_numbered(bed, i);
+    }
+    bed->sink.change = note_seat;
+    buf_init(&bed->told, TEXT_MAX);
+    register_numbered(bed, 100);
+    for (struct reader r = reader_of(buf_bytes(&bed->told)); reader_left(&r) > 0; count++) {
+        (void)read_blob(&r, TEXT_MAX);
+    }
+    assert_in_range(count, 1, 3);
+    buf_done(&bed->told);
+}
+
 #define BED_TEST(name) cmocka_unit_test_setup_teardown(name, make_bed, clear_bed)
 
 int main(void)
@@ -465,6 +594,8 @@ int main(void)
         BED_TEST(checks_that_only_their_machine_can_run_wait_for_it),
         BED_TEST(health_counts_for_one_life_and_its_copy_in_the_log_is_no_news),
         BED_TEST(following_changes_gives_what_making_it_anew_gives),
+        BED_TEST(every_seat_that_shows_something_else_is_told),
+        BED_TEST(a_registration_tells_few_seats_however_many_are_at_its_place),
     };
     return cmocka_run_group_tests(tests, NULL, NULL);
 }

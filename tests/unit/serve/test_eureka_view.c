@@ -22,26 +22,41 @@ static int tear_down(void **state)
     return 0;
 }
 
+static struct eureka_look begin_look(const char *app, const char *seat, clk_ns now)
+{
+    const struct eureka_look look = {
+        &view, {bytes_of_str(app), bytes_of_str(seat), 0}, view.version + 1, now, 1000};
+    eureka_look_begin(&look);
+    return look;
+}
+
+/* Who sits there has this number as its id for Eureka's clients. */
+static void show(const struct eureka_look *look, const char *seat, unsigned number, bool down)
+{
+    char id[16];
+    struct buf document;
+    struct eureka_instance instance = EUREKA_DEFAULTS;
+    const struct registry_instance of = {.id = bytes_of_str(seat)};
+    const struct eureka_now is = {.status = down ? REGISTRY_DOWN : REGISTRY_UP,
+                                  .origin = REGISTRY_ORIGIN_EUREKA};
+    instance.texts[EUREKA_ID] = bytes_of(id, (size_t)snprintf(id, sizeof(id), "%u", number));
+    instance.texts[EUREKA_VIP] = bytes_of_str(number % 2 == 0 ? "all, even" : "all");
+    buf_init(&document, EUREKA_DOCUMENT_MAX);
+    assert_int_equal(eureka_document_encode(&instance, &document), ERR_OK);
+    assert_true(eureka_look_show(look, &of, buf_bytes(&document), &is));
+    buf_done(&document);
+}
+
 /* The app has the instances from `first` to before `end`; `down` says so. */
 static void look_at(const char *app, unsigned first, unsigned end, unsigned down, clk_ns now)
 {
-    const struct eureka_look look = {&view, bytes_of_str(app), view.version + 1, now, 1000};
-    struct buf document;
-    buf_init(&document, EUREKA_DOCUMENT_MAX);
-    eureka_look_begin(&look);
+    const struct eureka_look look = begin_look(app, "", now);
     for (unsigned i = first; i < end; i++) {
-        char id[16];
-        struct eureka_instance instance = EUREKA_DEFAULTS;
-        const struct eureka_now is = {.status = i == down ? REGISTRY_DOWN : REGISTRY_UP,
-                                      .origin = REGISTRY_ORIGIN_EUREKA};
-        instance.texts[EUREKA_ID] = bytes_of(id, (size_t)snprintf(id, sizeof(id), "%u", i));
-        instance.texts[EUREKA_VIP] = bytes_of_str(i % 2 == 0 ? "all, even" : "all");
-        buf_clear(&document);
-        assert_int_equal(eureka_document_encode(&instance, &document), ERR_OK);
-        assert_true(eureka_look_show(&look, buf_bytes(&document), &is));
+        char seat[16];
+        (void)snprintf(seat, sizeof(seat), "s%u", i);
+        show(&look, seat, i, i == down);
     }
     eureka_look_end(&look);
-    buf_done(&document);
 }
 
 static void age_until(clk_ns now)
@@ -108,6 +123,27 @@ static void a_change_is_in_the_delta_for_three_minutes(void **state)
     assert_parts(0, 0, 999);
     age_until(CLK_S(300) + EUREKA_DELTA_TIME);
     assert_int_equal(view.app_count, 0);
+}
+
+static void a_look_at_one_seat_leaves_the_others_alone(void **state)
+{
+    (void)state;
+    look_at("web", 0, 3, UINT32_MAX, 0);
+    age_until(EUREKA_DELTA_TIME);
+    struct eureka_look look = begin_look("web", "s0", EUREKA_DELTA_TIME);
+    eureka_look_end(&look);
+    assert_parts(2, 0, 1);
+    look = begin_look("web", "s1", EUREKA_DELTA_TIME);
+    show(&look, "s1", 7, false); /* it has moved to another node, whose name is in its id */
+    eureka_look_end(&look);
+    assert_parts(2, 1, 2);
+    assert_false(eureka_view_has_namesakes(&view, BYTES_LITERAL("web")));
+    look = begin_look("web", "s3", EUREKA_DELTA_TIME);
+    show(&look, "s3", 2, true);
+    assert_true(eureka_view_has_namesakes(&view, BYTES_LITERAL("web")));
+    assert_int_equal(view.apps[0]->counts.of[REGISTRY_DOWN], 0);
+    look_at("web", 2, 3, UINT32_MAX, EUREKA_DELTA_TIME);
+    assert_false(eureka_view_has_namesakes(&view, BYTES_LITERAL("web")));
 }
 
 static void only_so_many_are_remembered_as_gone(void **state)
@@ -182,6 +218,7 @@ int main(void)
 {
     const struct CMUnitTest tests[] = {
         CASE(a_change_is_in_the_delta_for_three_minutes),
+        CASE(a_look_at_one_seat_leaves_the_others_alone),
         CASE(only_so_many_are_remembered_as_gone),
         CASE(a_body_keeps_its_state_and_costs_the_pages_that_changed),
         CASE(gzip_of_pieces_is_the_plain_body),

@@ -1,0 +1,75 @@
+/* Duty: see duty.h. */
+#include "duty/duty.h"
+
+#include "mem/mem.h"
+
+static void on_duty_event(struct node_listener *listener, enum node_event event)
+{
+    struct duty *duty = CONTAINER_OF(listener, struct duty, listener);
+    if (event == NODE_EVENT_LAGGED || event == NODE_EVENT_LEADER) {
+        duty->kind->upset(duty, event);
+    }
+}
+
+static void on_duty_change(struct node_watch *watch, const struct apply_change *change)
+{
+    const struct duty_watch *of = CONTAINER_OF(watch, struct duty_watch, watch);
+    of->changed(of->duty, change);
+}
+
+void duty_watch(struct duty *duty, raft_group_id group, enum table_id table, struct bytes prefix,
+                duty_changed_fn *changed)
+{
+    CHECK(duty->watch_count < DUTY_WATCHES_MAX);
+    struct duty_watch *of = &duty->watches[duty->watch_count++];
+    *of = (struct duty_watch){{.changed = on_duty_change, .group = group}, duty, changed};
+    enum err err = node_watch_add(duty->edge, &of->watch, table, prefix, true);
+    CHECK(err == ERR_OK); /* the duties have few */
+}
+
+static void open_duty(void *self)
+{
+    struct duty *duty = self;
+    duty->listener.event = on_duty_event;
+    node_listen(duty->edge, &duty->listener);
+    duty->kind->open(duty);
+}
+
+enum err duty_start(struct duty *duty, struct node *node, const struct duty_kind *kind)
+{
+    duty->node = node;
+    duty->edge = node_duties(node);
+    duty->loop = node_edge_loop(duty->edge);
+    duty->kind = kind;
+    enum err err = node_edge_post(duty->edge, open_duty, duty);
+    if (err != ERR_OK) {
+        mem_free(duty);
+    }
+    return err;
+}
+
+static void close_duty(void *self)
+{
+    struct duty *duty = self;
+    for (size_t i = 0; i < duty->watch_count; i++) {
+        node_watch_remove(duty->edge, &duty->watches[i].watch);
+    }
+    node_unlisten(duty->edge, &duty->listener);
+    duty->kind->close(duty);
+}
+
+void duty_stop(struct duty *duty, void (*on_stopped)(void *self), void *self)
+{
+    duty->on_stopped = on_stopped;
+    duty->on_stopped_self = self;
+    enum err err = node_edge_post(duty->edge, close_duty, duty);
+    CHECK(err == ERR_OK);
+}
+
+void duty_end(void *duty)
+{
+    void (*on_stopped)(void *) = ((struct duty *)duty)->on_stopped;
+    void *self = ((struct duty *)duty)->on_stopped_self;
+    mem_free(duty);
+    on_stopped(self);
+}

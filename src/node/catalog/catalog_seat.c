@@ -1,0 +1,111 @@
+/* The catalog: which seats a change concerns. See catalog_seat.h.
+ *
+ *   the key of such a change: service key | 0 | apart u32 be | id */
+#include "catalog/catalog_seat.h"
+
+#include "catalog/catalog_priv.h"
+#include "text/text.h"
+
+enum {
+    SEAT_KEY_MAX = REGISTRY_NAME_MAX + 1 + 4 + REGISTRY_ID_MAX,
+    /* Of those at one place the first alone is ever shown to other protocols than its own. The
+     * second may have been the first. */
+    DOUBLES_TOLD = 2
+};
+
+struct catalog_seat catalog_seat_of(struct bytes key)
+{
+    size_t zero = bytes_find(key, 0);
+    CHECK(key.len > zero + 1 + sizeof(uint32_t));
+    return (struct catalog_seat){.service = bytes_of(key.data, zero),
+                                 .id = bytes_from(key, zero + 1 + sizeof(uint32_t)),
+                                 .apart = get_u32_be(key.data + zero + 1)};
+}
+
+enum err catalog_seat_visit(struct table_txn *txn, const struct catalog_seat *seat,
+                            registry_instance_fn *visit, void *context)
+{
+    struct registry_instance instance;
+    enum registry_status status = REGISTRY_CRITICAL;
+    enum err err = seat->apart != 0
+                       ? registry_instance_get(txn, seat->service, seat->apart, seat->id, &instance)
+                       : registry_instance_first(txn, seat->service, seat->id, &instance);
+    err = err == ERR_OK && catalog_apart(&instance) != seat->apart ? ERR_NOT_FOUND : err;
+    err = err == ERR_OK ? registry_instance_status(txn, &instance, &status) : err;
+    return err == ERR_OK ? visit(context, &instance, status) : err;
+}
+
+/* ---- telling --------------------------------------------------------------------------------- */
+
+static void tell_seat(const struct catalog *c, const struct catalog_seat *seat)
+{
+    uint8_t room[SEAT_KEY_MAX];
+    struct buf key = CATALOG_FIXED_BUF(room);
+    struct writer w = writer_of(&key);
+    catalog_write_lower(&w, seat->service);
+    write_u8(&w, 0);
+    write_u32(&w, __builtin_bswap32(seat->apart));
+    write_raw(&w, seat->id);
+    CHECK(w.err == ERR_OK);
+    const struct apply_change change = {
+        .table = TABLE_PLACES, .index = c->a.index, .key = buf_bytes(&key)};
+    if (c->changes != NULL) {
+        c->changes->change(c->changes, &change);
+    }
+}
+
+/* The row's key is service key | 0 | id, and of one that is apart 1 | its node in decimal. */
+void catalog_tell_removal(const struct catalog *c, struct bytes key)
+{
+    struct catalog_seat seat = {.service = bytes_of(key.data, bytes_find(key, 0)),
+                                .id = registry_instance_key_id(key)};
+    size_t end = seat.service.len + 1 + seat.id.len;
+    uint64_t node = 0;
+    enum err err = end < key.len ? text_parse_u64(bytes_from(key, end + 1), &node) : ERR_OK;
+    CHECK(err == ERR_OK);
+    seat.apart = (uint32_t)node;
+    tell_seat(c, &seat);
+}
+
+static enum err tell_seated(void *context, const struct registry_instance *instance,
+                            enum registry_status status)
+{
+    (void)status;
+    tell_seat(context,
+              &(struct catalog_seat){instance->service, instance->id, catalog_apart(instance)});
+    return ERR_OK;
+}
+
+enum err catalog_tell(struct catalog *c, uint32_t node, struct bytes id)
+{
+    struct registry_instance instance;
+    if (c->changes == NULL || id.len == 0) {
+        return c->changes == NULL ? ERR_OK
+                                  : registry_node_instances(c->a.txn, node, tell_seated, c);
+    }
+    enum err err = registry_instance_on(c->a.txn, node, id, &instance);
+    err = err == ERR_OK ? tell_seated(c, &instance, REGISTRY_PASSING) : err;
+    return err == ERR_NOT_FOUND ? ERR_OK : err;
+}
+
+struct telling_doubles {
+    struct catalog *catalog;
+    size_t count;
+};
+
+/* ERR_EXISTS: that was the last one. */
+static enum err tell_double(void *context, const struct catalog_placed *placed)
+{
+    struct telling_doubles *telling = context;
+    enum err err = catalog_tell(telling->catalog, placed->node, placed->id);
+    return err == ERR_OK && ++telling->count == DOUBLES_TOLD ? ERR_EXISTS : err;
+}
+
+enum err catalog_tell_doubles(struct catalog *c, struct bytes place)
+{
+    struct telling_doubles telling = {.catalog = c};
+    enum err err = c->changes == NULL || place.len == 0
+                       ? ERR_OK
+                       : catalog_place_walk(c->a.txn, place, tell_double, &telling);
+    return err == ERR_EXISTS ? ERR_OK : err;
+}
