@@ -119,6 +119,8 @@ def an_instance_comes_back_as_eureka_writes_it():
         check((answer.status, answer.body) == (404, b"") and "X-Flotilla-Consistency" in answer.headers, path)
     same((rig.ask(first.eureka, "GET", "/apps").status, first.door.ask("PUT", "/apps/SHOP").headers["Allow"]), (404, "GET,POST"))
     same(rig.ask(first.eureka, "GET", "/actuator/health").json(), {"status": "UP"})
+    for method, path in (("GET", "/apps"), ("PUT", "/eureka/apps/SHOP"), ("PATCH", "/eureka/apps"), ("GET", "/actuator/health")):
+        check("side=whole" in rig.ask(first.eureka, method, path).headers.get("X-Flotilla-Consistency", ""), f"{method} {path}")
 
 
 def xml_is_spoken_unless_json_is_asked_for():
@@ -257,6 +259,42 @@ def what_is_registered_is_in_the_next_poll_and_deltas_always_add_up():
     check(news.index(("39", "DELETED")) < news.index(("again", "ADDED")), "eureka-js-client knows both by one host and port")
 
 
+def as_python_reads(body):
+    """py-eureka-client knows XML alone, and makes numbers of these."""
+    root = xml.fromstring(body)
+    for one in root.iter("instance"):
+        numbers = [*one.find("leaseInfo"), *map(one.find, ("port", "securePort", "countryId", "lastUpdatedTimestamp", "lastDirtyTimestamp"))]
+        check(all(part.text.isdigit() for part in numbers) and one.find("dataCenterInfo").get("class"), xml.tostring(one))
+    return {"apps__hashcode": root.findtext("apps__hashcode"),
+            "application": [{"name": app.findtext("name"), "instance": [{part.tag: part.text for part in one} for one in app.iter("instance")]}
+                            for app in root.iter("application")]}
+
+
+def the_requests_of_the_java_and_python_clients_get_what_they_need():
+    node, known = nodes()[0], {}
+    for line in (npm_test.SOURCE / "eureka_recorded.txt").read_text().splitlines():
+        if not line[:1].isdigit():
+            continue
+        request = json.loads(line[4:])
+        with socket.create_connection(("127.0.0.1", node.eureka), timeout=rig.ANSWER_S) as connection:
+            connection.sendall(request.encode("latin-1"))
+            answer = http.client.HTTPResponse(connection)
+            answer.begin()
+            body = gzip.decompress(answer.read()) if answer.headers["Content-Encoding"] == "gzip" else answer.read()
+        method, path, _ = request.split(" ", 2)
+        same((answer.status, body if method != "GET" else b""), (int(line[:3]), b""), f"{method} {path}")
+        if method != "GET":
+            continue
+        if "Accept: application/json" in request:
+            listed = json.loads(body)["applications"]
+            check_strictly(listed)
+        else:
+            listed = as_python_reads(body)
+        known = {**(known if path.endswith("delta") else {}), **instances_of(listed)}
+        same(hash_code(one for one in known.values() if one["actionType"] != "DELETED"), listed["apps__hashcode"], path)
+    same([one["actionType"] for (app, _), one in known.items() if app in ("JNETFLIX", "JSPRING", "PYC")], ["DELETED"] * 3)
+
+
 def a_lease_ends_when_it_says_and_self_preservation_is_shown():
     """With Eureka it takes twice the time and a minute; and on a small registry self-preservation keeps everything for ever."""
     first, second, _ = nodes()
@@ -313,6 +351,31 @@ def who_wants_to_be_told_of_one_app_waits_for_it_by_consul():
     first.door.beat("PUSHED", "a")
     first.door.register(instance("pushed", "b", 2))
     same([row["Service"]["ID"] for row in json.load(waiting.getresponse())], ["a", "b"])
+
+
+def apps_whose_names_have_one_hash_keep_their_ids():
+    """catalog_eureka_node is the same for these two."""
+    first, second, _ = nodes()
+    apps = ("APP18152", "APP60353")
+    for port, app in enumerate(apps, 1):
+        first.door.register(instance(app, "host", port))
+    same([second.door.one(app, "host")["port"]["$"] for app in apps], [1, 2])
+    second.door.done("DELETE", f"/apps/{apps[0]}/host")
+    second.door.done("PUT", f"/apps/{apps[1]}/host/metadata?a=b")
+    same([first.door.beat(app, "host").status for app in apps], [404, 200])
+    same([len(consul(first, app)) for app in apps], [0, 1])
+    at_once = first.door.batch([change("Register", instance(app, "racer")) for app in apps])
+    same([first.door.beat(app, "racer").status == 200 for app in apps], [result["statusCode"] == 200 for result in at_once], "none is evicted")
+
+
+def an_id_that_another_protocols_instance_would_have_is_listed_once():
+    node = nodes()[0]
+    same(rig.ask(node.http, "PUT", "/v1/agent/service/register", json.dumps({"Name": "clash", "ID": "a", "Port": 1})).status, 200)
+    same(node.door.one("CLASH", "n1:clash:a")["port"]["$"], 1)
+    node.door.register(instance("clash", "n1:clash:a", 2))
+    same(len(node.door.done("GET", "/apps/CLASH").json()["application"]["instance"]), 1)
+    same(rig.ask(node.http, "PUT", "/v1/agent/service/deregister/a").status, 200)
+    same(node.door.one("CLASH", "n1:clash:a")["port"]["$"], 2)
 
 
 def programs_need_no_token_against_forgery_and_foreign_pages_are_refused():
@@ -493,6 +556,7 @@ def the_password_is_a_token_and_lists_show_what_it_may_read():
                                  ("POST", "/peerreplication/batch")]:
                 answer = door.ask(method, path)
                 check(answer.status == 401 and answer.headers["WWW-Authenticate"].startswith("Basic"), f"{path}: {answer.status}")
+                check("X-Flotilla-Consistency" in answer.headers, path)
         for path in ("/apps", "/apps/delta"):
             listed = mine.listed(path)
             same((list(instances_of(listed)), listed["apps__hashcode"]), ([("MINE", "a")], "UP_1_"))
@@ -594,7 +658,9 @@ def npm(folder):
 CASES = [an_instance_comes_back_as_eureka_writes_it, xml_is_spoken_unless_json_is_asked_for,
          what_clients_leave_out_is_filled_in_and_what_is_wrong_is_named, heartbeats_go_by_timestamps_and_never_into_the_log,
          an_override_outlasts_registrations_and_metadata_is_merged, what_is_registered_is_in_the_next_poll_and_deltas_always_add_up,
+         the_requests_of_the_java_and_python_clients_get_what_they_need,
          a_lease_ends_when_it_says_and_self_preservation_is_shown, consul_and_eureka_see_each_other_with_one_override,
+         apps_whose_names_have_one_hash_keep_their_ids, an_id_that_another_protocols_instance_would_have_is_listed_once,
          who_wants_to_be_told_of_one_app_waits_for_it_by_consul, programs_need_no_token_against_forgery_and_foreign_pages_are_refused,
          a_cluster_of_the_released_version_is_read_and_takes_writes_at_level_2, a_batch_of_a_peer_is_taken_in_its_order,
          real_servers_hear_of_our_clients_and_of_nobody_else,

@@ -73,11 +73,15 @@ def nothing_is_there_until_a_root_is_named_and_nobody_changes_it():
     check("/services/Orders" not in rows, f"it is not read back: {rows}")
 
 
-def curator_finds_them_and_follows_their_health():
+def curator_finds_them_follows_their_health_and_is_found():
     java = zookeeper_test.java(FOLDER, "CuratorFollower", "ZookeeperInstance")
     secure, first, down = "o%2F2 https://127.0.0.5:82", "o1 http://127.0.0.5:81", "down http://127.0.0.5:83"
     with Follower([*java, f"127.0.0.1:{C.zookeeper}", "spring", "/services", "Orders"]) as follower:
         follower.until(f"asked [{secure} UP, {first} UP]")
+        rows = rig.ask(B.http, "GET", "/v1/health/service/follower?passing&consistent").json()
+        check([(row["Service"]["Address"], row["Service"]["Port"]) for row in rows] == [("127.0.0.6", 86)], f"by Consul: {rows}")
+        rows = eureka_rig.instances_of(eureka_rig.Door(EUREKA).listed("/vips/follower")).values()
+        check([(row["ipAddr"], row["port"]["$"], row["status"]) for row in rows] == [("127.0.0.6", 86, "UP")], f"by Eureka: {rows}")
         agent(A, "check/pass/service:down")
         follower.until(f"[{down} UP, {secure} UP, {first} UP]")
         agent(A, "service/maintenance/o1?enable=true")
@@ -145,7 +149,7 @@ def they_outlive_the_leader_and_go_with_the_setting():
     names = [f"m{i}" for i in range(300)]
     switch("plain", "")
     for i, name in enumerate(names):
-        register(A, "many", name, 2000 + i)
+        register(A, "many", name, 2000 + i, Check={"TTL": "1h", "Status": "passing"})  # so that it counts when A is dead
     leader = CLUSTER.wait_leader()
     alive = next(node for node in CLUSTER.nodes if node is not leader)
     become(link(alive), "/services/many", names)
@@ -175,7 +179,7 @@ with zookeeper_rig.Cluster(PROGRAM, start=False) as CLUSTER:
     CLUSTER.wait_table()
     STATUS = rig.run_cases([
         nothing_is_there_until_a_root_is_named_and_nobody_changes_it,
-        curator_finds_them_and_follows_their_health,
+        curator_finds_them_follows_their_health_and_is_found,
         eurekas_instances_are_there_while_they_are_up,
         dubbo_gets_those_that_it_can_call,
         a_process_that_has_its_own_node_gets_no_second_one,

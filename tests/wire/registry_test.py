@@ -10,6 +10,7 @@ import json
 import pathlib
 import subprocess
 import sys
+import urllib.parse
 
 sys.path.insert(0, str(pathlib.Path(__file__).resolve().parent.parent / "lib"))
 import eureka_rig  # noqa: E402
@@ -19,7 +20,7 @@ import upstream  # noqa: E402
 from rig import check, wait_until  # noqa: E402
 
 PROGRAM = pathlib.Path(sys.argv[1] if len(sys.argv) > 1 else "build/flotilla").resolve()
-SIDES, EPHEMERAL = 8, 1
+SIDES, EPHEMERAL, NODE_EXISTS = 8, 1, -110
 
 
 class Cluster(eureka_rig.Cluster):
@@ -181,6 +182,78 @@ def services_of_eureka_may_share_an_id():
         one.door.register(eureka_rig.instance(service, "host", 7001))
     two.door.done("DELETE", "/apps/LEFT/host")
     equal((by_consul(one, "left"), by_consul(one, "right")), ([], [7001]))
+
+
+def dubbo_registers(link, port, started):
+    """What Dubbo 3 writes for a provider of two interfaces: a URL for each, and its application. A node that is there already it
+    takes for that of its last session."""
+    nodes = {}
+    for interface in ("com.shop.Cart", "com.shop.Orders"):
+        url = (f"dubbo://127.0.0.1:{port}/{interface}?application=shop-provider&deprecated=false&dubbo=2.0.2&dynamic=true&generic=false"
+               f"&interface={interface}&methods=find,place&release=3.3.6&side=provider&timestamp={started}")
+        nodes[f"/dubbo/{interface}/providers/{urllib.parse.quote_plus(url)}"] = b"127.0.0.1"
+    place = {"name": "shop-provider", "id": f"127.0.0.1:{port}"}
+    metadata = {"dubbo.endpoints": json.dumps([{"port": port, "protocol": "dubbo"}]), "dubbo.metadata.revision": "5c0d", "timestamp": str(started)}
+    nodes[f"/services/shop-provider/127.0.0.1:{port}"] = json.dumps({
+        **place, "address": "127.0.0.1", "port": port, "sslPort": None, "registrationTimeUTC": started, "serviceType": "DYNAMIC", "uriSpec": None,
+        "payload": {"@class": "org.apache.dubbo.registry.zookeeper.ZookeeperInstance", **place, "metadata": metadata}}).encode()
+    for path, data in nodes.items():
+        for end in range(2, path.count("/") + 1):
+            link.call("create", "/".join(path.split("/")[:end]), b"127.0.0.1", jute.OPEN, 0)
+        if link.call("create", path, data, jute.OPEN, EPHEMERAL).error == NODE_EXISTS:
+            equal([link.call("delete", path, -1).error, link.call("create", path, data, jute.OPEN, EPHEMERAL).error], [0, 0])
+
+
+def a_provider_of_dubbo_is_one_instance_also_beside_its_last_session():
+    old, new = (jute.Link(node.zookeeper) for node in cluster.nodes[:2])
+    for started, link in enumerate((old, new)):
+        link.connect(30000)
+        dubbo_registers(link, 20880, 1700000000000 + started)
+        all_show("shop-provider", [20880])
+    old.call("close")
+    for node in cluster.nodes:
+        equal([row["ServiceTags"] for row in consul(node, "GET", "catalog/service/shop-provider?consistent").json()], [["dubbo"]])
+        equal(by_eureka(node, "shop-provider"), [20880])
+    new.call("close")
+    all_show("shop-provider", [])
+
+
+def a_program_behind_a_balancer_is_one_instance_and_needs_no_node_in_particular():
+    *others, last = cluster.nodes
+    services = ("roaming", "roaming-ap")
+    set_mode(last, "roaming-ap", "AP")
+    for node in cluster.nodes:
+        for service in services:
+            register(node, service, service, 7001, **with_ttl())
+    for service in services:
+        register(last, service, f"{service}-zombie", 7002, **with_ttl())
+        all_show(service, [7001, 7002])
+    last.kill()
+    try:
+        wait_until("the others take writes", lambda: consul(others[0], "PUT", "kv/roaming", 1, None).status == 200)
+        for service in services:
+            consul(others[0], "PUT", f"agent/service/deregister/{service}-zombie")
+            wait_until("a heartbeat is taken", lambda at=service: consul(others[1], "PUT", f"agent/check/pass/service:{at}?note=here", None, None)
+                       and outputs(others[0], at) == ["here"])
+            all_show(service, [7001], others)
+    finally:
+        last.start()
+    cluster.wait_whole()
+    for service in services:
+        all_show(service, [7001])
+
+
+def who_waits_for_a_large_service_is_woken_by_no_other():
+    """Above 682 instances Consul watches whole tables."""
+    one, two, _ = cluster.nodes
+    one.door.register_all([eureka_rig.instance("large", str(number), 1 + number) for number in range(700)])
+    index = consul(one, "GET", "health/service/large").headers["X-Consul-Index"]
+    register(one, "small", "small", 7001, **with_ttl())
+    one.door.register(eureka_rig.instance("small", "0", 7002))
+    equal(consul(one, "GET", "health/service/large").headers["X-Consul-Index"], index)
+    one.door.done("DELETE", "/apps/LARGE/0")
+    all_show("large", list(range(2, 701)), [two])
+    one.door.batch([eureka_rig.change("Cancel", eureka_rig.instance("large", str(number))) for number in range(1, 700)])
 
 
 def who_waits_is_woken_by_its_own_service_alone():
@@ -374,7 +447,10 @@ def both_sides_of_a_cut_go_on_and_agree_after_it():
     register(alone, "free", "gone", 7009)
     register(alone, "probed", "p", app.port, Check={"HTTP": f"http://127.0.0.1:{app.port}/", "Interval": "100ms"})
     all_show("probed", [app.port])
+    keeper = in_znode(next(node for node in cluster.nodes if node is not alone), "kept", "k", 7004)
+    all_show("kept", [7004])
     with cluster.cut(alone) as others:
+        all_show("kept", [7004])
         register(alone, "free", "small", 7001, **with_ttl())
         register(others[0], "free", "large", 7002, **with_ttl())
         consul(alone, "PUT", "agent/service/deregister/gone")
@@ -404,6 +480,7 @@ def both_sides_of_a_cut_go_on_and_agree_after_it():
     for node in cluster.nodes:
         equal(by_consul(node, "free", ""), [7001, 7002, 7003])
         equal(outputs(node, "firm"), ["alone"])
+    keeper.close()
     app.stop()
 
 
@@ -494,6 +571,8 @@ def what_is_soft_outlasts_the_death_of_all_nodes():
 
 CASES = [every_protocol_and_the_gateway_show_the_same_set, a_process_that_is_there_twice_is_shown_once_and_has_one_override,
          a_ghost_gives_way_to_who_has_its_port_now, services_of_eureka_may_share_an_id, who_waits_is_woken_by_its_own_service_alone,
+         who_waits_for_a_large_service_is_woken_by_no_other, a_provider_of_dubbo_is_one_instance_also_beside_its_last_session,
+         a_program_behind_a_balancer_is_one_instance_and_needs_no_node_in_particular,
          commands_mean_the_same_for_an_ap_service_and_stay_out_of_the_log, an_ap_instance_that_stays_critical_is_reaped,
          a_mode_changes_while_nobody_misses_an_instance, an_id_goes_to_a_service_of_the_other_mode,
          an_id_of_a_check_goes_to_who_registers_it_last, what_is_removed_while_its_mode_changes_stays_away, what_is_changed_while_its_mode_changes_stays_so,

@@ -1,4 +1,5 @@
 // Curator, unmodified, follows a part of the tree as Spring Cloud ZooKeeper does, and prints what it is told.
+// One that follows a service as Spring does registers itself, too, as an instance of "follower".
 // usage: CuratorFollower HOST:PORT tree|cache PATH   or   HOST:PORT spring|plain ROOT SERVICE
 
 import java.util.TreeSet;
@@ -58,6 +59,12 @@ public class CuratorFollower {
     static <T> void services(CuratorFramework client, Class<T> payload, String root, String name) throws Exception {
         ServiceDiscovery<T> discovery = ServiceDiscoveryBuilder.builder(payload).client(client).basePath(root).build();
         discovery.start();
+        if (payload == ZookeeperInstance.class) {
+            ZookeeperInstance own = new ZookeeperInstance();
+            own.metadata = java.util.Map.of("instance_status", "UP");
+            discovery.registerService(
+                ServiceInstance.<T>builder().name("follower").address("127.0.0.6").port(86).payload(payload.cast(own)).build());
+        }
         ServiceCache<T> cache = discovery.serviceCacheBuilder().name(name).build();
         cache.addListener(new ServiceCacheListener() {
             public void cacheChanged() {
