@@ -14,6 +14,7 @@ foreach module : [
   'json',
   'metrics',
   'text',
+  'hcl',
   'clk',
   'spsc',
   'ring',

@@ -10,7 +10,7 @@
 #include "access/access_rules.h"
 
 #include "check/check.h"
-#include "text/text.h"
+#include "hcl/hcl.h"
 
 enum {
     PATH_MAX_NAMES = 4,
@@ -70,18 +70,6 @@ bool access_has_no_case(enum access_resource resource)
 
 /* ---- tokens of the text ---------------------------------------------------------------------- */
 
-enum sign {
-    SIGN_END = 0,
-    SIGN_TEXT = 't', /* a word, or a string in quotes */
-    SIGN_OPEN = '{',
-    SIGN_CLOSE = '}',
-    SIGN_LIST = '[',
-    SIGN_LIST_END = ']',
-    SIGN_IS = '=',
-    SIGN_COMMA = ',',
-    SIGN_WRONG = '?'
-};
-
 /* What is open: an object or a list, and how many names the path had before. */
 struct level {
     bool is_list;
@@ -89,14 +77,9 @@ struct level {
 };
 
 struct parser {
-    struct bytes text;
-    size_t at;
-    uint32_t line;
-    struct arena *arena;
+    struct hcl hcl;
     struct err_note *note;
     enum err unknown; /* a resource that this program does not know was met */
-    enum sign sign;   /* the one that is looked at */
-    struct bytes word;
     struct bytes path[PATH_MAX_NAMES];
     size_t names;
     bool has_level; /* the block that is open has said its policy */
@@ -108,158 +91,15 @@ struct parser {
 
 static enum err fail(struct parser *p, const char *why, struct bytes what)
 {
-    return err_note_set(p->note, ERR_BAD_INPUT, "line %u: %s%s%.*s%s", p->line, why,
+    return err_note_set(p->note, ERR_BAD_INPUT, "line %u: %s%s%.*s%s", p->hcl.place.line, why,
                         what.len > 0 ? " \"" : "", BYTES_PRINT(what), what.len > 0 ? "\"" : "");
-}
-
-static uint8_t byte_at(const struct parser *p, size_t at)
-{
-    return at < p->text.len ? p->text.data[at] : 0;
-}
-
-/* Behind white space and comments; false: a comment has no end. */
-static bool skip(struct parser *p)
-{
-    while (p->at < p->text.len) {
-        uint8_t c = byte_at(p, p->at);
-        uint8_t next = byte_at(p, p->at + 1);
-        if (c == '#' || (c == '/' && next == '/')) {
-            p->at += bytes_find(bytes_from(p->text, p->at), '\n');
-        } else if (c == '/' && next == '*') {
-            size_t end = p->at + 2;
-            while (end < p->text.len && !(byte_at(p, end) == '*' && byte_at(p, end + 1) == '/')) {
-                p->line += byte_at(p, end) == '\n' ? 1 : 0;
-                end++;
-            }
-            if (end >= p->text.len) {
-                return false;
-            }
-            p->at = end + 2;
-        } else if (c == ' ' || c == '\t' || c == '\r' || c == '\n') {
-            p->line += c == '\n' ? 1 : 0;
-            p->at++;
-        } else {
-            return true;
-        }
-    }
-    return true;
-}
-
-/* The four digits of \uXXXX as UTF-8; false: they are none, or half of a pair. */
-static bool unicode_escape(struct parser *p, uint8_t *to, size_t *len)
-{
-    uint32_t letter = 0;
-    for (size_t i = 0; i < 4; i++) {
-        uint8_t c = byte_at(p, p->at + 1 + i);
-        uint8_t lower = (uint8_t)(c | 0x20);
-        bool digit = c >= '0' && c <= '9';
-        if (!digit && (lower < 'a' || lower > 'f')) {
-            return false;
-        }
-        letter = letter << 4 | (uint32_t)(digit ? c - '0' : lower - 'a' + 10);
-    }
-    p->at += 4;
-    if (letter == 0 || (letter >= 0xd800 && letter < 0xe000)) {
-        return false;
-    }
-    if (letter < 0x80) {
-        to[(*len)++] = (uint8_t)letter;
-    } else if (letter < 0x800) {
-        to[(*len)++] = (uint8_t)(0xc0 | letter >> 6);
-        to[(*len)++] = (uint8_t)(0x80 | (letter & 0x3f));
-    } else {
-        to[(*len)++] = (uint8_t)(0xe0 | letter >> 12);
-        to[(*len)++] = (uint8_t)(0x80 | (letter >> 6 & 0x3f));
-        to[(*len)++] = (uint8_t)(0x80 | (letter & 0x3f));
-    }
-    return true;
-}
-
-/* One escape behind its backslash. */
-static bool escape(struct parser *p, uint8_t *to, size_t *len)
-{
-    static const char from[] = "\"\\/nrtbf";
-    static const char into[] = "\"\\/\n\r\t\b\f";
-    uint8_t c = byte_at(p, p->at);
-    const char *found = c == 0 ? NULL : memchr(from, c, sizeof(from) - 1);
-    if (found != NULL) {
-        to[(*len)++] = (uint8_t)into[found - from];
-        return true;
-    }
-    return c == 'u' && unicode_escape(p, to, len);
-}
-
-/* A string, behind its first quote. */
-static enum err read_string(struct parser *p)
-{
-    size_t start = p->at;
-    size_t end = start;
-    while (end < p->text.len && byte_at(p, end) != '"' && byte_at(p, end) != '\n') {
-        end += byte_at(p, end) == '\\' ? 2 : 1;
-    }
-    if (end >= p->text.len || byte_at(p, end) != '"') {
-        return fail(p, "a string has no end", NOTHING);
-    }
-    struct bytes raw = bytes_of(p->text.data + start, end - start);
-    p->word = raw;
-    if (bytes_find(raw, '\\') < raw.len) {
-        uint8_t *copy = arena_alloc(p->arena, raw.len);
-        size_t len = 0;
-        if (copy == NULL) {
-            return ERR_FULL;
-        }
-        for (; p->at < end; p->at++) {
-            if (byte_at(p, p->at) != '\\') {
-                copy[len++] = byte_at(p, p->at);
-                continue;
-            }
-            p->at++;
-            if (!escape(p, copy, &len)) {
-                return fail(p, "a string has a malformed escape:", raw);
-            }
-        }
-        p->word = bytes_of(copy, len);
-    }
-    p->at = end + 1;
-    p->sign = SIGN_TEXT;
-    return ERR_OK;
-}
-
-static bool is_word_byte(uint8_t c)
-{
-    return (c >= 'a' && c <= 'z') || (c >= 'A' && c <= 'Z') || (c >= '0' && c <= '9') || c == '_' ||
-           c == '-' || c == '.';
 }
 
 /* Looks at the next sign. */
 static enum err next(struct parser *p)
 {
-    if (!skip(p)) {
-        return fail(p, "a comment has no end", NOTHING);
-    }
-    uint8_t c = byte_at(p, p->at);
-    if (p->at == p->text.len) {
-        p->sign = SIGN_END;
-    } else if (c == '"') {
-        p->at++;
-        return read_string(p);
-    } else if (is_word_byte(c)) {
-        size_t start = p->at;
-        while (is_word_byte(byte_at(p, p->at))) {
-            p->at++;
-        }
-        p->word = bytes_of(p->text.data + start, p->at - start);
-        p->sign = SIGN_TEXT;
-    } else {
-        static const char signs[] = "{}[]=,";
-        p->sign = c == ':' ? SIGN_IS : c == ';' ? SIGN_COMMA : SIGN_WRONG;
-        if (c != 0 && memchr(signs, c, sizeof(signs) - 1) != NULL) {
-            p->sign = (enum sign)c;
-        }
-        p->word = bytes_of(p->text.data + p->at, 1);
-        p->at++;
-    }
-    return p->sign == SIGN_WRONG ? fail(p, "this may not stand here:", p->word) : ERR_OK;
+    enum err err = hcl_next(&p->hcl);
+    return err == ERR_BAD_INPUT ? fail(p, p->hcl.why, p->hcl.word) : err;
 }
 
 /* ---- what stands at a path ------------------------------------------------------------------- */
@@ -373,11 +213,11 @@ static enum err close_level(struct parser *p)
 
 static enum err read_value(struct parser *p)
 {
-    struct bytes word = p->word;
-    if (p->sign == SIGN_OPEN || p->sign == SIGN_LIST) {
-        return open_level(p, p->sign == SIGN_LIST);
+    struct bytes word = p->hcl.word;
+    if (p->hcl.sign == HCL_OPEN || p->hcl.sign == HCL_LIST) {
+        return open_level(p, p->hcl.sign == HCL_LIST);
     }
-    if (p->sign != SIGN_TEXT) {
+    if (!hcl_is_text(&p->hcl)) {
         return fail(p, "a value is missing behind", p->path[p->names - 1]);
     }
     enum err err = take(p, word);
@@ -389,30 +229,30 @@ static enum err read_value(struct parser *p)
 static enum err read_names(struct parser *p)
 {
     enum err err = ERR_OK;
-    while (p->sign == SIGN_TEXT && err == ERR_OK) {
+    while (hcl_is_text(&p->hcl) && err == ERR_OK) {
         if (p->names == PATH_MAX_NAMES) {
             return fail(p, "nothing so deep is known below", p->path[0]);
         }
-        p->path[p->names++] = p->word;
+        p->path[p->names++] = p->hcl.word;
         err = next(p);
     }
-    return err == ERR_OK && p->sign == SIGN_IS ? next(p) : err;
+    return err == ERR_OK && p->hcl.sign == HCL_IS ? next(p) : err;
 }
 
 static enum err step(struct parser *p)
 {
     bool in_list = p->depth > 0 && p->open[p->depth - 1].is_list;
-    if (p->sign == SIGN_COMMA) {
+    if (p->hcl.sign == HCL_COMMA) {
         return next(p);
     }
-    if (p->depth > 0 && p->sign == (in_list ? SIGN_LIST_END : SIGN_CLOSE)) {
+    if (p->depth > 0 && p->hcl.sign == (in_list ? HCL_LIST_END : HCL_CLOSE)) {
         return close_level(p);
     }
     if (in_list) {
         return read_value(p);
     }
-    if (p->sign != SIGN_TEXT) {
-        return fail(p, "a name should stand here", p->sign == SIGN_END ? NOTHING : p->word);
+    if (!hcl_is_text(&p->hcl)) {
+        return fail(p, "a name should stand here", p->hcl.word);
     }
     enum err err = read_names(p);
     return err == ERR_OK ? read_value(p) : err;
@@ -422,13 +262,13 @@ enum err access_rules_read(struct bytes text, struct arena *arena, access_rule_f
                            void *context, struct err_note *note)
 {
     struct parser p = {
-        .text = text, .line = 1, .arena = arena, .note = note, .visit = visit, .context = context};
+        .hcl = hcl_of(text, arena), .note = note, .visit = visit, .context = context};
     enum err err = next(&p);
-    bool is_json = err == ERR_OK && p.sign == SIGN_OPEN;
+    bool is_json = err == ERR_OK && p.hcl.sign == HCL_OPEN;
     if (is_json) {
         err = open_level(&p, false);
     }
-    while (err == ERR_OK && !(p.sign == SIGN_END && p.depth == 0)) {
+    while (err == ERR_OK && !(p.hcl.sign == HCL_END && p.depth == 0)) {
         if (is_json && p.depth == 0) {
             return fail(&p, "nothing may follow the object", NOTHING);
         }

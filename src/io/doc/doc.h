@@ -1,11 +1,11 @@
-/* Documents from outside: YAML, and JSON, which is YAML, as a small tree whose every part knows its
- * line and column.
+/* Documents from outside: YAML, HCL, and JSON, which is both, as a small tree whose every part
+ * knows its line and column.
  *
  * Place: io. Only what configuration needs: texts, lists and mappings of texts to anything.
  * Anchors, tags and second documents are refused. Texts are texts: whether "10" is a number the
  * reader knows, and reads it as people write it (text/text.h). Null is an empty text.
  *
- * Source: YAML 1.1 as libyaml reads it. */
+ * Source: YAML 1.1 as libyaml reads it; HCL, version 1. */
 #ifndef DOC_DOC_H
 #define DOC_DOC_H
 
@@ -42,6 +42,10 @@ ERR_CHECKED enum err doc_utf8(struct bytes file, struct buf *scratch, struct byt
  * nothing in it. ERR_BAD_INPUT with a note: "line 3, column 7: ..."; ERR_TOO_LARGE (arena). */
 ERR_CHECKED enum err doc_parse(struct bytes file, struct arena *arena, const struct doc **ret_root,
                                struct err_note *note);
+/* The same of HCL or JSON, as Consul's files are. The root is a mapping, in which a name may stand
+ * several times; `a "b" { ... }` is `a { b { ... } }`. */
+ERR_CHECKED enum err doc_parse_hcl(struct bytes file, struct arena *arena,
+                                   const struct doc **ret_root, struct err_note *note);
 /* Puts the place before what the note says; returns ERR_BAD_INPUT. */
 enum err doc_refuse(const struct doc *at, struct err_note *note);
 /* The value of this name of a setting (text_same_name) in a mapping; NULL: it is not there. */

@@ -1,0 +1,231 @@
+/* The signs of HCL; see hcl.h. */
+#include "hcl/hcl.h"
+
+struct hcl hcl_of(struct bytes text, struct arena *arena)
+{
+    return (struct hcl){.text = text, .arena = arena, .place = {1, 1}};
+}
+
+static uint8_t hcl_byte(const struct hcl *hcl, size_t at)
+{
+    return at < hcl->text.len ? hcl->text.data[at] : 0;
+}
+
+static enum err hcl_fault(struct hcl *hcl, const char *why, struct bytes what)
+{
+    hcl->why = why;
+    hcl->word = what;
+    return ERR_BAD_INPUT;
+}
+
+static void hcl_count(struct hcl *hcl)
+{
+    for (; hcl->counted < hcl->at; hcl->counted++) {
+        uint8_t c = hcl->text.data[hcl->counted];
+        if (c == '\n') {
+            hcl->place = (struct text_place){hcl->place.line + 1, 1};
+        } else if ((c & 0xc0) != 0x80) {
+            hcl->place.column++;
+        }
+    }
+}
+
+/* Behind white space and comments; false: at a comment that has no end. */
+static bool hcl_skip(struct hcl *hcl)
+{
+    while (hcl->at < hcl->text.len) {
+        struct bytes rest = bytes_from(hcl->text, hcl->at);
+        uint8_t c = rest.data[0];
+        if (c == '#' || bytes_has_prefix(rest, BYTES_LITERAL("//"))) {
+            hcl->at += bytes_find(rest, '\n');
+        } else if (bytes_has_prefix(rest, BYTES_LITERAL("/*"))) {
+            size_t end = 2;
+            while (end + 1 < rest.len && !(rest.data[end] == '*' && rest.data[end + 1] == '/')) {
+                end++;
+            }
+            if (end + 1 >= rest.len) {
+                return false;
+            }
+            hcl->at += end + 2;
+        } else if (c == ' ' || c == '\t' || c == '\r' || c == '\n') {
+            hcl->at++;
+        } else {
+            break;
+        }
+    }
+    return true;
+}
+
+/* ---- strings --------------------------------------------------------------------------------- */
+
+/* Four hexadecimal digits; 0: they are none. */
+static uint32_t hcl_unit(struct reader *r)
+{
+    uint32_t unit = 0;
+    for (size_t i = 0; i < 4; i++) {
+        uint8_t c = read_u8(r);
+        uint8_t lower = (uint8_t)(c | 0x20);
+        bool digit = c >= '0' && c <= '9';
+        if (!digit && (lower < 'a' || lower > 'f')) {
+            return 0;
+        }
+        unit = unit << 4 | (uint32_t)(digit ? c - '0' : lower - 'a' + 10);
+    }
+    return unit;
+}
+
+/* The letter of one escape, behind its backslash; 0: it is none. */
+static uint32_t hcl_escape(struct reader *r)
+{
+    static const char FROM[] = "\"\\/nrtbf";
+    static const char INTO[] = "\"\\/\n\r\t\b\f";
+    uint8_t c = read_u8(r);
+    const char *found = c == 0 ? NULL : memchr(FROM, c, sizeof(FROM) - 1);
+    if (c != 'u') {
+        return found == NULL ? 0 : (uint8_t)INTO[found - FROM];
+    }
+    uint32_t high = hcl_unit(r);
+    if (high < 0xd800 || high >= 0xe000) {
+        return high;
+    }
+    uint32_t low = bytes_eq_str(read_raw(r, 2), "\\u") ? hcl_unit(r) : 0;
+    bool pair = high < 0xdc00 && low >= 0xdc00 && low < 0xe000;
+    return pair ? 0x10000 + ((high - 0xd800) << 10) + (low - 0xdc00) : 0;
+}
+
+/* No escape is shorter than its letter, so the buffer never grows. */
+static enum err hcl_unescape(struct hcl *hcl, struct bytes raw)
+{
+    struct buf plain = {.data = arena_alloc(hcl->arena, raw.len), .cap = raw.len, .max = raw.len};
+    enum err err = plain.data == NULL ? ERR_FULL : ERR_OK;
+    for (struct reader r = reader_of(raw); reader_left(&r) > 0 && err == ERR_OK;) {
+        uint8_t c = read_u8(&r);
+        if (c != '\\') {
+            err = buf_append(&plain, bytes_of(&c, 1));
+            continue;
+        }
+        uint32_t letter = hcl_escape(&r);
+        err = letter == 0 ? hcl_fault(hcl, "a string has a malformed escape:", raw)
+                          : text_put_letter(letter, &plain);
+    }
+    hcl->word = err == ERR_OK ? buf_bytes(&plain) : raw;
+    return err;
+}
+
+static enum err hcl_quoted(struct hcl *hcl)
+{
+    size_t start = hcl->at + 1;
+    size_t end = start;
+    while (end < hcl->text.len && hcl_byte(hcl, end) != '"' && hcl_byte(hcl, end) != '\n') {
+        end += hcl_byte(hcl, end) == '\\' ? 2 : 1;
+    }
+    if (hcl_byte(hcl, end) != '"') {
+        return hcl_fault(hcl, "a string has no end", BYTES_LITERAL(""));
+    }
+    hcl->word = bytes_of(hcl->text.data + start, end - start);
+    hcl->at = end + 1;
+    return bytes_find(hcl->word, '\\') < hcl->word.len ? hcl_unescape(hcl, hcl->word) : ERR_OK;
+}
+
+/* Takes a line off the text; it keeps its end. */
+static struct bytes hcl_line(struct bytes *text)
+{
+    size_t len = bytes_find(*text, '\n');
+    struct bytes line = bytes_of(text->data, len < text->len ? len + 1 : len);
+    *text = bytes_from(*text, line.len);
+    return line;
+}
+
+/* The lines lose the returns of Windows, and up to so many blanks at their beginnings. */
+static enum err hcl_join_lines(struct hcl *hcl, struct bytes lines, size_t indent)
+{
+    uint8_t *to = arena_alloc(hcl->arena, lines.len + 1);
+    size_t len = 0;
+    while (to != NULL && lines.len > 0) {
+        struct bytes line = hcl_line(&lines);
+        size_t i = 0;
+        while (i < indent && i < line.len && (line.data[i] == ' ' || line.data[i] == '\t')) {
+            i++;
+        }
+        for (; i < line.len; i++) {
+            to[len] = line.data[i];
+            len += line.data[i] == '\r' && i + 2 == line.len ? 0 : 1;
+        }
+    }
+    hcl->word = bytes_of(to, len);
+    return to == NULL ? ERR_FULL : ERR_OK;
+}
+
+/* "<<MARK", lines, "MARK"; with "<<-MARK" the lines lose the last one's indentation. */
+static enum err hcl_heredoc(struct hcl *hcl)
+{
+    struct bytes rest = bytes_from(hcl->text, hcl->at + 2);
+    bool indented = hcl_byte(hcl, hcl->at + 2) == '-';
+    struct bytes mark = text_trim(bytes_from(hcl_line(&rest), indented ? 1 : 0));
+    const uint8_t *first = rest.data;
+    while (rest.len > 0 && mark.len > 0) {
+        struct bytes line = hcl_line(&rest);
+        struct bytes bare = text_trim(line);
+        if (bytes_eq(bare, mark)) {
+            hcl->at = hcl->text.len - rest.len;
+            return hcl_join_lines(hcl, bytes_of(first, (size_t)(line.data - first)),
+                                  indented ? (size_t)(bare.data - line.data) : 0);
+        }
+    }
+    return hcl_fault(hcl, "no line ends this text with its mark", mark);
+}
+
+/* ---- any sign -------------------------------------------------------------------------------- */
+
+static bool hcl_is_word_byte(uint8_t c)
+{
+    return (c >= 'a' && c <= 'z') || (c >= 'A' && c <= 'Z') || (c >= '0' && c <= '9') || c == '_' ||
+           c == '-' || c == '.';
+}
+
+static enum err hcl_punctuation(struct hcl *hcl, struct bytes rest)
+{
+    static const char SIGNS[] = "{}[]=,";
+    uint8_t c = rest.data[0] == ':' ? '=' : rest.data[0] == ';' ? ',' : rest.data[0];
+    size_t len = text_letter_len(rest);
+    hcl->word = bytes_of(rest.data, len > 0 ? len : 1);
+    if (bytes_has_prefix(rest, BYTES_LITERAL("\xc2\xa0"))) {
+        return hcl_fault(hcl, "here is a no-break space: write a plain one", BYTES_LITERAL(""));
+    }
+    if (c == '\'' || bytes_has_prefix(rest, BYTES_LITERAL("\xe2\x80\x9c"))) {
+        return hcl_fault(hcl, "a string stands in plain double quotes, not in", hcl->word);
+    }
+    if (c == 0 || memchr(SIGNS, c, sizeof(SIGNS) - 1) == NULL) {
+        return hcl_fault(hcl, "this may not stand here:", hcl->word);
+    }
+    hcl->sign = (enum hcl_sign)c;
+    hcl->at++;
+    return ERR_OK;
+}
+
+enum err hcl_next(struct hcl *hcl)
+{
+    bool ended = hcl_skip(hcl);
+    struct bytes rest = bytes_from(hcl->text, hcl->at);
+    hcl_count(hcl);
+    hcl->word = BYTES_LITERAL("");
+    hcl->sign = HCL_END;
+    if (!ended || rest.len == 0) {
+        return ended ? ERR_OK : hcl_fault(hcl, "a comment has no end", hcl->word);
+    }
+    if (rest.data[0] == '"' || bytes_has_prefix(rest, BYTES_LITERAL("<<"))) {
+        hcl->sign = HCL_STRING;
+        return rest.data[0] == '"' ? hcl_quoted(hcl) : hcl_heredoc(hcl);
+    }
+    size_t len = 0;
+    while (len < rest.len && hcl_is_word_byte(rest.data[len])) {
+        len++;
+    }
+    if (len == 0) {
+        return hcl_punctuation(hcl, rest);
+    }
+    hcl->sign = HCL_WORD;
+    hcl->word = bytes_of(rest.data, len);
+    hcl->at += len;
+    return ERR_OK;
+}

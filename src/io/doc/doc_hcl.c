@@ -1,0 +1,202 @@
+/* Documents: the tree, built off the signs of HCL or JSON.
+ *
+ *   body  = { name ( "=" value | { label } "{" body "}" ) [ "," ] }
+ *   value = text | "{" body "}" | "[" { value "," } [ value ] "]" */
+#include "doc/doc.h"
+
+#include "hcl/hcl.h"
+
+enum {
+    SHOWN_MAX = 40 /* bytes of a word in a sentence */
+};
+
+struct hcl_tree {
+    struct hcl hcl;
+    struct arena *arena;
+    struct err_note *note;
+
+    struct hcl_level {
+        struct doc *doc;
+        struct doc *last;
+        bool labelled; /* it has no bracket of its own: it ends with what is in it */
+    } open[DOC_DEPTH_MAX];
+
+    uint32_t depth;
+    bool in_braces; /* the root, as in JSON */
+};
+
+static enum err tree_refuse(struct hcl_tree *tree, const struct doc *at, const char *why,
+                            struct bytes what)
+{
+    const struct doc here = {.line = tree->hcl.place.line, .column = tree->hcl.place.column};
+    size_t len = 0;
+    while (len < what.len && what.data[len] >= ' ' && what.data[len] != 0x7f &&
+           (len < SHOWN_MAX || (what.data[len] & 0xc0) == 0x80)) {
+        len++;
+    }
+    (void)err_note_set(tree->note, ERR_BAD_INPUT, "%s%s%.*s%s", why, len > 0 ? " \"" : "", (int)len,
+                       len > 0 ? (const char *)what.data : "", len > 0 ? "\"" : "");
+    return doc_refuse(at != NULL ? at : &here, tree->note);
+}
+
+static enum err tree_next(struct hcl_tree *tree)
+{
+    enum err err = hcl_next(&tree->hcl);
+    return err == ERR_BAD_INPUT ? tree_refuse(tree, NULL, tree->hcl.why, tree->hcl.word) : err;
+}
+
+/* Of the sign that is looked at; NULL: the arena is full. */
+static struct doc *tree_node(struct hcl_tree *tree, enum doc_kind kind)
+{
+    struct doc *node = arena_alloc(tree->arena, sizeof(*node));
+    struct bytes text = kind == DOC_TEXT ? tree->hcl.word : BYTES_LITERAL("");
+    uint8_t *copy = arena_dup(tree->arena, text);
+    if (node == NULL || copy == NULL) {
+        return NULL;
+    }
+    *node = (struct doc){.kind = (uint8_t)kind,
+                         .line = tree->hcl.place.line,
+                         .column = tree->hcl.place.column,
+                         .text = bytes_of(copy, text.len)};
+    return node;
+}
+
+/* Into what is open; a list or mapping is open then. */
+static enum err tree_add(struct hcl_tree *tree, const struct doc *name, enum doc_kind kind)
+{
+    struct doc *node = tree_node(tree, kind);
+    if (node == NULL) {
+        return ERR_FULL;
+    }
+    if (kind != DOC_TEXT && tree->depth == DOC_DEPTH_MAX) {
+        return tree_refuse(tree, NULL, "too many things inside each other", BYTES_LITERAL(""));
+    }
+    if (tree->hcl.sign == HCL_WORD && bytes_eq_str(node->text, "null")) {
+        node->null = node->text;
+        node->text.len = 0;
+    }
+    node->name = name;
+    if (tree->depth > 0) {
+        struct hcl_level *level = &tree->open[tree->depth - 1];
+        *(level->last != NULL ? &level->last->next : &level->doc->first) = node;
+        level->last = node;
+        level->doc->count++;
+    }
+    if (kind != DOC_TEXT) {
+        tree->open[tree->depth++] = (struct hcl_level){.doc = node};
+    }
+    return ERR_OK;
+}
+
+/* Behind a value: its comma, which the items of a list must have between them. */
+static enum err tree_end_value(struct hcl_tree *tree)
+{
+    enum err err = tree_next(tree);
+    while (tree->depth > 0 && tree->open[tree->depth - 1].labelled) {
+        tree->depth--;
+    }
+    if (err != ERR_OK || tree->depth == 0) {
+        return err;
+    }
+    if (tree->hcl.sign == HCL_COMMA) {
+        return tree_next(tree);
+    }
+    bool in_list = tree->open[tree->depth - 1].doc->kind == DOC_LIST;
+    return in_list && tree->hcl.sign != HCL_LIST_END && tree->hcl.sign != HCL_END
+               ? tree_refuse(tree, NULL, "a comma or ] is missing before", tree->hcl.word)
+               : ERR_OK;
+}
+
+static enum err tree_value(struct hcl_tree *tree, const struct doc *name)
+{
+    enum hcl_sign sign = tree->hcl.sign;
+    if (sign == HCL_OPEN || sign == HCL_LIST) {
+        enum err err = tree_add(tree, name, sign == HCL_OPEN ? DOC_MAP : DOC_LIST);
+        return err == ERR_OK ? tree_next(tree) : err;
+    }
+    /* A word on the next line is the next name. */
+    bool apart = name != NULL && sign == HCL_WORD && tree->hcl.place.line > name->line;
+    if (name != NULL && (!hcl_is_text(&tree->hcl) || (apart && !tree->in_braces))) {
+        return tree_refuse(tree, name, "a value is missing behind", name->text);
+    }
+    if (!hcl_is_text(&tree->hcl)) {
+        return tree_refuse(tree, NULL, "a value should stand here, not", tree->hcl.word);
+    }
+    enum err err = tree_add(tree, name, DOC_TEXT);
+    return err == ERR_OK ? tree_end_value(tree) : err;
+}
+
+static enum err tree_member(struct hcl_tree *tree)
+{
+    if (!hcl_is_text(&tree->hcl)) {
+        return tree_refuse(tree, NULL, "a name should stand here, not", tree->hcl.word);
+    }
+    const struct doc *first = tree_node(tree, DOC_TEXT);
+    const struct doc *name = first;
+    enum err err = name == NULL ? ERR_FULL : tree_next(tree);
+    if (err == ERR_OK && tree->hcl.sign == HCL_IS) {
+        err = tree_next(tree);
+        return err == ERR_OK ? tree_value(tree, name) : err;
+    }
+    while (err == ERR_OK && hcl_is_text(&tree->hcl)) {
+        err = tree_add(tree, name, DOC_MAP);
+        tree->open[tree->depth - 1].labelled = true;
+        name = tree_node(tree, DOC_TEXT);
+        err = err != ERR_OK ? err : name == NULL ? ERR_FULL : tree_next(tree);
+    }
+    if (err == ERR_OK && tree->hcl.sign != HCL_OPEN) {
+        return tree_refuse(
+            tree, first, tree->in_braces ? "a colon is missing behind" : "= or { is missing behind",
+            first->text);
+    }
+    return err == ERR_OK ? tree_value(tree, name) : err;
+}
+
+static enum err tree_step(struct hcl_tree *tree)
+{
+    const struct doc *open = tree->open[tree->depth - 1].doc;
+    bool bare = tree->depth == 1 && !tree->in_braces;
+    enum hcl_sign end = bare ? HCL_END : open->kind == DOC_LIST ? HCL_LIST_END : HCL_CLOSE;
+    if (tree->hcl.sign == end) {
+        tree->depth--;
+        return tree_end_value(tree);
+    }
+    if (tree->hcl.sign == HCL_END) {
+        return tree_refuse(tree, open, "this bracket is never closed", BYTES_LITERAL(""));
+    }
+    return open->kind == DOC_LIST ? tree_value(tree, NULL) : tree_member(tree);
+}
+
+static enum err tree_read(struct hcl_tree *tree)
+{
+    enum err err = tree_next(tree);
+    tree->in_braces = tree->hcl.sign == HCL_OPEN;
+    err = err == ERR_OK ? tree_add(tree, NULL, DOC_MAP) : err;
+    err = err == ERR_OK && tree->in_braces ? tree_next(tree) : err;
+    while (err == ERR_OK && tree->depth > 0) {
+        err = tree_step(tree);
+    }
+    return err == ERR_OK && tree->hcl.sign != HCL_END
+               ? tree_refuse(tree, NULL, "nothing may follow the last bracket, but here is",
+                             tree->hcl.word)
+               : err;
+}
+
+enum err doc_parse_hcl(struct bytes file, struct arena *arena, const struct doc **ret_root,
+                       struct err_note *note)
+{
+    struct hcl_tree tree = {.arena = arena, .note = note};
+    struct bytes text = {NULL, 0};
+    struct buf scratch;
+    buf_init(&scratch, file.len * 2 + 1);
+    enum err err = doc_utf8(file, &scratch, &text, note);
+    if (err == ERR_OK) {
+        tree.hcl = hcl_of(text, arena);
+        err = tree_read(&tree);
+    }
+    buf_done(&scratch);
+    if (err == ERR_OK) {
+        *ret_root = tree.open[0].doc;
+    }
+    return err == ERR_FULL ? err_note_set(note, ERR_TOO_LARGE, "there is too much in it") : err;
+}
