@@ -10,7 +10,9 @@ foreach module : [
   'client',
   'keeper',
   'zoo',
+  'persona',
   'wiring',
+  'steward',
   'dev',
   'cli',
 ]

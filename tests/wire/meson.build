@@ -111,6 +111,9 @@ foreach name : ['dns', 'dns_far']
   test('wire_' + name, python, args: [files(name + '_test.py'), flotilla_exe], env: wire_env, suite: 'wire',
     protocol: 'tap', timeout: 300)
 endforeach
+# Servers and agents by Consul's flags and files.
+test('wire_persona', python, args: [files('persona_test.py'), flotilla_exe], env: wire_env, suite: 'wire',
+  protocol: 'tap', timeout: 300)
 # Eureka's protocol.
 test('wire_eureka', python, args: [files('eureka_test.py'), flotilla_exe], env: wire_env, suite: 'wire',
   protocol: 'tap', timeout: 300)

@@ -237,11 +237,6 @@ static void take_result(struct eureka_import *self, const json_t *change, const 
     json_decref(name);
 }
 
-static int append_dumped(const char *text, size_t len, void *to)
-{
-    return buf_append(to, bytes_of(text, len)) == ERR_OK ? 0 : -1;
-}
-
 /* Some from *next on, which is moved behind them. */
 static enum err write_changes(const json_t *changes, size_t *next, struct buf *to)
 {
@@ -250,8 +245,7 @@ static enum err write_changes(const json_t *changes, size_t *next, struct buf *t
     for (size_t i = 0;
          *next < json_array_size(changes) && i < BATCH_CHANGES && to->len < BATCH_FULL; i++) {
         write_raw(&w, i > 0 ? BYTES_LITERAL(",") : BYTES_LITERAL(""));
-        if (json_dump_callback(json_array_get(changes, (*next)++), append_dumped, to,
-                               JSON_COMPACT) != 0) {
+        if (json_in_write(json_array_get(changes, (*next)++), to) != ERR_OK) {
             return ERR_TOO_LARGE;
         }
     }

@@ -122,6 +122,8 @@ json_t *cli_ask_members(const struct client *client, const json_t *members, cons
 #define CLI_OTHER_NODE "another node answers at its address"
 /* Says which data groups are lost because this node was removed, if any. client: of the leader. */
 int cli_groups_lost_without(const struct client *client, uint64_t node);
+/* The folder, with all above it. Where that fails, whoever needs it says why. */
+void cli_make_folders(const char *folder);
 /* Less than a second. */
 void cli_pause_ms(long ms);
 
@@ -228,6 +230,7 @@ int cli_secret_rotate(const struct cli_call *call);
 int cli_snapshot_save(const struct cli_call *call);
 int cli_snapshot_restore(const struct cli_call *call);
 int cli_recover(const struct cli_call *call);
+int cli_consul_agent(const struct cli_call *call);
 int cli_server(const struct cli_call *call);
 int cli_upgrade(const struct cli_call *call);
 int cli_dev(const struct cli_call *call);

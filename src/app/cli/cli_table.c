@@ -721,6 +721,15 @@ static const struct cli_command COMMANDS[] = {
      "  flotilla zookeeper -Dflotilla.http=127.0.0.1:8500 zoo.cfg\n"
      "  flotilla secret new /var/lib/zookeeper/flotilla.secret       then copy it to the others\n",
      NO_FLAGS, cli_zookeeper},
+    {"consul agent", "", "run one node, or an agent, in place of Consul's",
+     "Takes Consul's flags and its files, HCL and JSON, and those of flotilla server beside them. What\n"
+     "has no meaning here is named in one warning. SIGHUP and consul reload read services and checks\n"
+     "again. Servers on several machines need a cluster secret in DATA-DIR/flotilla.secret. See\n"
+     "docs/consul-agent.md.\n",
+     "  flotilla consul agent -dev\n"
+     "  flotilla consul agent -config-dir /etc/consul.d\n"
+     "  flotilla consul agent -server -bootstrap-expect 3 -retry-join 10.0.0.1 -data-dir /opt/consul\n",
+     NO_FLAGS, cli_consul_agent},
     {"version", "", "print the version", "",
      "  flotilla version\n",
      FLAGS_OF(FLAGS_COMMON), cli_version},

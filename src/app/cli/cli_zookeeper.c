@@ -2,6 +2,7 @@
  *
  * Place: app/cli. It may be called as the Java machine would be, so that a start script needs
  * nothing but another program: its flags and the name of the class are passed over. */
+#include "cli/cli_priv.h"
 #include "cli/cli_zk.h"
 #include "wiring/server.h"
 #include "zoo/zoo.h"
@@ -55,11 +56,10 @@ static void say(const struct cli_call *call, const struct zoo *zoo, const char *
     }
 }
 
-/* ZooKeeper makes its dataDir, with all above it. Where that fails the node's start says why. */
-static void make_data_dir(const char *data_dir)
+void cli_make_folders(const char *folder)
 {
     char path[PATH_MAX];
-    (void)snprintf(path, sizeof(path), "%s/", data_dir);
+    (void)snprintf(path, sizeof(path), "%s/", folder);
     for (char *slash = strchr(path + 1, '/'); slash != NULL; slash = strchr(slash + 1, '/')) {
         *slash = '\0';
         (void)mkdir(path, 0755);
@@ -102,7 +102,7 @@ int cli_zookeeper(const struct cli_call *call)
         code = cli_usage(call, "%s", note.text[0] == '\0' ? err_text(err) : note.text);
     } else {
         say(call, &zoo, file);
-        make_data_dir(zoo.data_dir);
+        cli_make_folders(zoo.data_dir);
         plan.again.command = "zookeeper";
         plan.again.take_over = "-Dflotilla.take-over=true";
         plan.again.argc = call->argc;

@@ -8,6 +8,7 @@ app_sources += files(
   'cli_changes.c',
   'cli_config.c',
   'cli_config_show.c',
+  'cli_consul.c',
   'cli_dump.c',
   'cli_explain.c',
   'cli_gateway.c',

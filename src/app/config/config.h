@@ -93,6 +93,17 @@ struct config {
     struct arena texts; /* of the file's values */
 };
 
+struct web;
+
+/* What the command that runs a server adds to it. */
+struct server_guest {
+    /* On each edge, when its HTTP port listens: more doors and listeners. An error is final. */
+    enum err (*open)(struct server_guest *guest, struct web *web, struct err_note *note);
+    /* On each edge, when that port is closed; also when it was never opened. */
+    void (*close)(struct server_guest *guest, struct web *web);
+    void (*hang_up)(struct server_guest *guest); /* SIGHUP, on the main thread */
+};
+
 /* What follows from it. */
 struct server_plan {
     struct node_cfg node;
@@ -137,9 +148,12 @@ struct server_plan {
         bool peers;
     } unnamed;
 
+    struct server_guest *guest; /* NULL: none; borrowed */
+
     /* How the same server is started again: set by the command that runs it, borrowed. */
     struct {
         const char *command;
+        const char *word;      /* the second one of the command; NULL: it has one */
         const char *take_over; /* the argument that says so */
         int argc;              /* of the others */
         char **argv;

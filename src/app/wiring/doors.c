@@ -129,6 +129,9 @@ static void on_edge_listen(void *self)
             http_server_listen(&edge->web.server, &doors->plan->http_tls,
                                doors->tls[node_edge_number(edge->edge)], true, &doors->note);
     }
+    if (doors->plan->guest != NULL && doors->err == ERR_OK) {
+        doors->err = doors->plan->guest->open(doors->plan->guest, &edge->web, &doors->note);
+    }
     step_done(edge->doors);
 }
 
@@ -173,6 +176,10 @@ static void on_edge_close(void *self)
 static void on_edge_forget(void *self)
 {
     struct edge_doors *edge = self;
+    struct server_guest *guest = edge->doors->plan->guest;
+    if (guest != NULL) {
+        guest->close(guest, &edge->web);
+    }
     callers_close(edge->edge);
     news_close(edge->edge);
     step_done(edge->doors);

@@ -138,6 +138,9 @@ static void on_signal(struct process_signals *signals, int signal)
     if (server->parts != NULL) {
         parts_reload(server->parts);
     }
+    if (server->plan->guest != NULL) {
+        server->plan->guest->hang_up(server->plan->guest);
+    }
 }
 
 /* ---- starting the next process --------------------------------------------------------------- */
@@ -177,11 +180,12 @@ static enum err start_next(struct server *server, const char *program, struct er
                             "--take-over (flotilla dev does that on SIGHUP)",
                             (int)getppid());
     }
-    const char *argv[ARGS_MAX] = {program, plan->again.command, plan->again.take_over};
-    if (plan->again.argc + 4 > ARGS_MAX) {
+    const char *argv[ARGS_MAX] = {program, plan->again.command, plan->again.word};
+    if (plan->again.argc + 5 > ARGS_MAX) {
         return err_note_set(note, ERR_FULL, "the server has too many arguments");
     }
-    size_t count = 3;
+    size_t count = plan->again.word != NULL ? 3 : 2;
+    argv[count++] = plan->again.take_over;
     for (int i = 0; i < plan->again.argc; i++) {
         if (strcmp(plan->again.argv[i], plan->again.take_over) != 0) {
             argv[count++] = plan->again.argv[i];

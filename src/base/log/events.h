@@ -198,6 +198,20 @@
       "A door accepts clients at the address.")                                                    \
     X(LOG_DOOR_LEFT_OUT, "door_left_out", WARN,                                                    \
       "Another process has a port that no setting names; name one, if the door is wanted.")        \
+    X(LOG_SETTINGS_PASSED_OVER, "settings_passed_over", WARN,                                      \
+      "These flags and keys of Consul have no meaning here.")                                      \
+    X(LOG_SERVERS_AWAITED, "servers_awaited", INFO,                                                \
+      "A server of flotilla consul agent has no cluster yet, and looks for the other servers.")    \
+    X(LOG_SERVER_UNHEARD, "server_unheard", WARN,                                                  \
+      "A server that is looked for, by another one or by an agent, does not answer, or refuses.")  \
+    X(LOG_AGENT_JOINED, "agent_joined", INFO,                                                      \
+      "The cluster has taken this agent's node; it asks the server at the address.")               \
+    X(LOG_FILES_READ, "files_read", INFO,                                                          \
+      "Consul's files were read again: their services, checks and log level count from now on.")   \
+    X(LOG_FILES_REFUSED, "files_refused", ERROR,                                                   \
+      "Consul's files have a mistake, or a file cannot be written. What was read before holds.")   \
+    X(LOG_DEFINITION_REFUSED, "definition_refused", WARN,                                          \
+      "The cluster refuses what Consul's files define; it is asked again every 10 seconds.")       \
     X(LOG_EUREKA_PEER_FAILING, "eureka_peer_failing", WARN,                                        \
       "One of --eureka-peers takes no batches; they wait, and are tried again every second.")      \
     X(LOG_EUREKA_PEER_BACK, "eureka_peer_back", INFO,                                              \

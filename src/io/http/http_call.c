@@ -95,7 +95,8 @@ static void call_start(struct call_fetch *one)
         .timeout = call->timeout,
         .body_max = call->body_max > 0 ? call->body_max : BODY_MAX_DEFAULT,
         .fresh = true,
-        .tls = call->trust != NULL ? one->run->tls : NULL,
+        .tls = call->trust != NULL || call->keys != NULL ? one->run->tls : NULL,
+        .keyed = call->keys != NULL,
         .server_name = call->server_name,
         .take = call->take != NULL ? call_take : NULL,
         .on_done = call_on_done,
@@ -108,6 +109,7 @@ static enum err run_open(struct call_run *run, const struct http_call *calls, st
     struct loop_config config = {.recv_chunks = 8};
     enum err err = ERR_OK;
     for (size_t i = 0; i < run->left && run->tls == NULL && err == ERR_OK; i++) {
+        run->tls = calls[i].keys == NULL ? NULL : tls_context_new(calls[i].keys, 0);
         err = calls[i].trust == NULL ? ERR_OK : tls_context_trust(calls[i].trust, &run->tls, note);
     }
     if (err == ERR_OK) {

@@ -27,8 +27,9 @@ struct http_call {
      * server must prove. NULL: http. */
     const struct tls_trust *trust;
     struct bytes server_name;
-    clk_ns timeout;  /* for everything, > 0 */
-    size_t body_max; /* a longer answer is ERR_TOO_LARGE; 0: 64 MiB */
+    const struct tls_keys *keys; /* instead: TLS by these, likewise the same for all */
+    clk_ns timeout;              /* for everything, > 0 */
+    size_t body_max;             /* a longer answer is ERR_TOO_LARGE; 0: 64 MiB */
     /* Not NULL: gets the body of a 2xx answer piece by piece, and the reply has none; slices are
      * borrowed. Anything but ERR_OK ends the call. */
     enum err (*take)(void *context, struct bytes piece);

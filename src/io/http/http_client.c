@@ -488,6 +488,10 @@ static enum err dial_tls(const struct http_fetch *fetch, struct tls **ret_tls)
     if (fetch->tls == NULL) {
         return ERR_OK;
     }
+    if (fetch->keyed) {
+        *ret_tls = tls_new(fetch->tls, true);
+        return ERR_OK;
+    }
     struct bytes name = fetch->server_name;
     if (name.len == 0) {
         name = bytes_of_str(net_ip_format(&fetch->addr, ip));
@@ -511,7 +515,7 @@ static enum err fetch_begin(struct http_fetch *fetch, bool may_reuse)
     }
     struct tls *tls = NULL;
     enum err err = write_request(&conn->out, fetch);
-    if (err == ERR_OK) {
+    if (err == ERR_OK && made) {
         err = dial_tls(fetch, &tls);
     }
     if (err != ERR_OK) {
@@ -560,7 +564,7 @@ void http_fetch_start(struct http_client *client, struct http_fetch *fetch)
 {
     CHECK(fetch->on_done != NULL && fetch->timeout > 0 && !client->closing);
     CHECK(fetch->method != HTTP1_METHOD_OTHER && fetch->method != HTTP1_METHOD_CONNECT);
-    CHECK(fetch->tls == NULL || fetch->fresh);
+    CHECK(fetch->tls == NULL || fetch->fresh || fetch->keyed);
     fetch->client = client;
     fetch->conn = NULL;
     fetch->retried = false;

@@ -78,6 +78,9 @@ struct http_fetch {
     bool fresh; /* always on a new connection, and not kept afterwards */
     /* https, by tls_context_trust; wants fresh. NULL: http. */
     struct tls_context *tls;
+    /* That context is one of keys (tls_context_new). Its connections are kept as plain ones are:
+     * the client must ask this address in no other way. */
+    bool keyed;
     /* The certificate must be for it; empty: for the address. Borrowed during the start alone. */
     struct bytes server_name;
     bool unverified;          /* any certificate will do */

@@ -57,3 +57,15 @@ struct bytes json_in_text(const json_t *value)
     return json_is_string(value) ? bytes_of(json_string_value(value), json_string_length(value))
                                  : (struct bytes){NULL, 0};
 }
+
+static int append_dumped(const char *text, size_t len, void *to)
+{
+    return buf_append(to, bytes_of(text, len)) == ERR_OK ? 0 : -1;
+}
+
+enum err json_in_write(const json_t *value, struct buf *to)
+{
+    return json_dump_callback(value, append_dumped, to, JSON_COMPACT | JSON_ENCODE_ANY) == 0
+               ? ERR_OK
+               : ERR_FULL;
+}

@@ -16,5 +16,7 @@ ERR_CHECKED enum err json_in_parse(struct bytes text, size_t depth_max, json_t *
                                    struct err_note *note);
 /* The text of a JSON string, borrowed from it; empty of anything else, and of NULL. */
 struct bytes json_in_text(const json_t *value);
+/* Appends such a tree as text again, without white space. ERR_FULL. */
+ERR_CHECKED enum err json_in_write(const json_t *value, struct buf *to);
 
 #endif

@@ -105,12 +105,13 @@ struct node_cfg {
      * initial members above are none (peer_count 0). */
     uint32_t join_count;
     char joins[NODE_JOINS_MAX][NODE_ADDR_MAX];
-    bool script_checks;  /* checks that were registered may start programs here */
-    bool worker;         /* joining: it shall never vote */
-    bool tended;         /* control/members runs: see node_is_young */
-    uint32_t edge_count; /* 0: cores - 1, at least 1 */
-    uint32_t edges_min;  /* whatever edge_count says */
-    int loop_backend;    /* enum loop_backend */
+    bool script_checks;    /* checks that were registered may start programs here */
+    bool scripts_of_files; /* but those alone that this process registers itself */
+    bool worker;           /* joining: it shall never vote */
+    bool tended;           /* control/members runs: see node_is_young */
+    uint32_t edge_count;   /* 0: cores - 1, at least 1 */
+    uint32_t edges_min;    /* whatever edge_count says */
+    int loop_backend;      /* enum loop_backend */
     uint64_t wal_segment_bytes;
     uint64_t state_limit_bytes; /* of the tables: new data is refused above; 0: by the disk alone */
     /* The cluster's, borrowed during node_start; NULL: the nodes' connections are in the clear. */

@@ -12,6 +12,8 @@
 #include "locks/locks.h"
 #include "web/web.h"
 
+#include <jansson.h>
+
 enum {
     CONSUL_KNOWN_INDICES = 2048
 };
@@ -34,5 +36,9 @@ struct consul {
 
 /* consul: the caller's storage, stays until the web is closed. */
 void consul_mount(struct consul *consul, struct web *web);
+/* Whether /v1/agent would take this registration of a service, or of a check, by its form:
+ * ERR_BAD_INPUT, ERR_TOO_LARGE with the sentence of the refusal. */
+ERR_CHECKED enum err consul_judge_definition(const json_t *body, bool is_check,
+                                             struct err_note *note);
 
 #endif

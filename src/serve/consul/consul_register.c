@@ -1,4 +1,5 @@
 /* The Consul door: what /v1/agent changes: services, checks, maintenance, and leases. */
+#include "callers/callers.h"
 #include "check/check.h"
 #include "consul/consul_priv.h"
 #include "http/http_query.h"
@@ -98,7 +99,12 @@ static uint32_t writable_node_of(const struct web_ask *ask, struct bytes id, boo
 static bool refuse_scripts(const struct web_ask *ask, const struct registry_check *checks,
                            uint32_t count)
 {
-    for (uint32_t i = 0; i < count && !consul_cfg(ask)->script_checks; i++) {
+    struct access_id unused;
+    struct bytes vouched = http_request_header(ask->http, BYTES_LITERAL(CALLERS_VOUCHED));
+    bool may = consul_cfg(ask)->scripts_of_files
+                   ? callers_vouched(ask->door->web->node, vouched, &unused)
+                   : consul_cfg(ask)->script_checks;
+    for (uint32_t i = 0; i < count && !may; i++) {
         if (checks[i].type == REGISTRY_CHECK_SCRIPT) {
             web_refuse_status(ask->door, ask->http, 500, "scripts_disabled",
                               "Scripts are disabled on this agent from remote calls; to enable, "

@@ -2,3 +2,4 @@ serve_sources += files('consul.c', 'consul_acl.c', 'consul_acl_change.c', 'consu
   'consul_kv.c', 'consul_agent.c', 'consul_register.c', 'consul_catalog.c', 'consul_catalog_write.c', 'consul_health.c', 'consul_whose.c')
 serve_sources += files('consul_rows.c', 'consul_selectors.c')
 serve_sources += files('consul_session.c')
+serve_sources += files('consul_judge.c')

@@ -28,7 +28,7 @@ struct web;
 struct web_route;
 
 enum {
-    WEB_MOUNTS_MAX = 12,
+    WEB_MOUNTS_MAX = 20,
     WEB_WAITING_MAX = 16384 /* the default of web_config.waiting_max */
 };
 

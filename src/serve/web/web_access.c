@@ -286,7 +286,7 @@ static bool is_stranger(const struct web_ask *ask)
     if (tls != NULL) {
         tls_names(tls, note_name, &has_certificate);
     }
-    if (has_certificate) {
+    if (has_certificate || (tls != NULL && tls_key_id(tls) != NULL)) {
         return false;
     }
     return http_request_is_from_afar(ask->http);

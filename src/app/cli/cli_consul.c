@@ -1,0 +1,123 @@
+/* flotilla consul agent: a node in place of a server of Consul. */
+#include "cli/cli_priv.h"
+
+#include "file/file.h"
+#include "process/process.h"
+#include "steward/host.h"
+#include "text/text.h"
+
+#include <errno.h>
+#include <ftw.h>
+#include <limits.h>
+#include <stdio.h>
+#include <stdlib.h>
+#include <unistd.h>
+
+enum {
+    WALK_FILES_MAX = 8
+};
+
+static int remove_walked(const char *path, const struct stat *about, int kind, struct FTW *walk)
+{
+    (void)about;
+    (void)kind;
+    (void)walk;
+    return remove(path);
+}
+
+/* -dev keeps nothing: its folder goes with it. */
+static enum err make_scratch(char path[PATH_MAX], struct err_note *note)
+{
+    const char *above = getenv("TMPDIR");
+    (void)snprintf(path, PATH_MAX, "%s/flotilla-dev-XXXXXX", above != NULL ? above : "/tmp");
+    if (mkdtemp(path) != NULL) {
+        return ERR_OK;
+    }
+    int cause = errno;
+    enum err err =
+        err_note_set(note, err_from_errno(cause), "-dev: %s: %s", path, strerrordesc_np(cause));
+    path[0] = '\0';
+    return err;
+}
+
+static enum err write_pid(const char *path, struct err_note *note)
+{
+    FILE *file = path == NULL ? NULL : fopen(path, "we");
+    bool written = file != NULL && fprintf(file, "%d", (int)getpid()) > 0;
+    if (path == NULL || (file != NULL && fclose(file) == 0 && written)) {
+        return ERR_OK;
+    }
+    int cause = errno;
+    return err_note_set(note, err_from_errno(cause), "-pid-file %s: %s", path,
+                        strerrordesc_np(cause));
+}
+
+/* Unless it is that of a process which has taken over. */
+static void remove_pid(const char *path)
+{
+    struct err_note note = {{0}};
+    struct buf text;
+    uint64_t pid = 0;
+    buf_init(&text, TEXT_U64_MAX);
+    if (path != NULL && file_read(path, &text, &note) == ERR_OK &&
+        text_parse_u64(buf_bytes(&text), &pid) == ERR_OK && pid == (uint64_t)getpid()) {
+        (void)unlink(path);
+    }
+    buf_done(&text);
+}
+
+static int run_persona(const struct cli_call *call, struct persona *persona,
+                       const struct persona_plan *plan, enum log_level level)
+{
+    struct err_note note = {{0}};
+    log_init(STDERR_FILENO, level);
+    if (persona->passed.len > 0) {
+        log_event(LOG_SETTINGS_PASSED_OVER, "names=%.*s", BYTES_PRINT(buf_bytes(&persona->passed)));
+    }
+    enum err err = write_pid(persona->pid_file, &note);
+    if (err == ERR_OK && persona->data_dir != NULL) {
+        cli_make_folders(persona->data_dir);
+        err = process_become_owner(persona->data_dir, PROCESS_KEEP_PORTS, &note);
+    }
+    if (err != ERR_OK) {
+        (void)fprintf(stderr, "%s: cannot start: %s\n", call->title, note.text);
+        return CLIENT_FAILED;
+    }
+    process_signals_block();
+    process_lift_files();
+    mem_share_heap();
+    int code = host_run(persona, plan, call->argc, call->argv);
+    remove_pid(persona->pid_file);
+    return code;
+}
+
+int cli_consul_agent(const struct cli_call *call)
+{
+    struct persona persona;
+    struct persona_plan plan;
+    struct server_plan server;
+    struct err_note note = {{0}};
+    char scratch[PATH_MAX] = "";
+    persona_init(&persona);
+    enum err err = persona_read(&persona, call->argc, call->argv, &note);
+    if (err == ERR_OK && persona.dev && persona.data_dir == NULL) {
+        err = make_scratch(scratch, &note);
+        persona.data_dir = scratch;
+    }
+    if (err == ERR_OK && !persona.help) {
+        err = persona_plan(&persona, &plan, &note);
+        err = err == ERR_OK ? persona_server_plan(&persona, &server, &note) : err;
+    }
+    if (err == ERR_OK && !persona.help && !persona.server) {
+        err = err_note_set(&note, ERR_UNSUPPORTED, "give -server, or -dev");
+    }
+    int code = persona.help ? cli_help(call)
+               : err != ERR_OK
+                   ? cli_usage(call, "%s", note.text[0] == '\0' ? err_text(err) : note.text)
+                   : run_persona(call, &persona, &plan, server.log_level);
+    if (scratch[0] != '\0') {
+        (void)nftw(scratch, remove_walked, WALK_FILES_MAX, FTW_DEPTH | FTW_PHYS);
+    }
+    persona_done(&persona);
+    return code;
+}

@@ -1,0 +1,103 @@
+/* Consul's flags and files, as the settings of a node or of an agent.
+ *
+ * Place: app, for `flotilla consul agent`. Order of reading: files and folders as they are given,
+ * then -hcl, then the other flags; a later value wins, lists grow. Nothing is dropped without a
+ * word: what has no meaning here is in `passed`, what would make a door more open than its author
+ * meant is refused. Settings of `flotilla server` stand in a block "flotilla", or are given as
+ * flags by their own names.
+ *
+ * Source: Consul's "Agent configuration", "Define services", "Define health checks". */
+#ifndef PERSONA_PERSONA_H
+#define PERSONA_PERSONA_H
+
+#include "config/config.h"
+
+#include <jansson.h>
+
+enum {
+    PERSONA_LIST_MAX = 32,
+    PERSONA_HTTP_MAX = 4, /* addresses of the HTTP port */
+    PERSONA_PATH_MAX = 320,
+    PERSONA_PORT_OFF = -1
+};
+
+struct persona_list {
+    const char *at[PERSONA_LIST_MAX];
+    size_t count;
+};
+
+/* Texts are owned by config.texts; NULL: not said. */
+struct persona {
+    struct config config;
+    bool help;
+    bool dev;
+    bool server;
+    bool bootstrap;
+    uint64_t expects; /* so many servers begin a cluster; 0: this one never does */
+    const char *data_dir;
+    const char *bind;
+    const char *advertise;
+    const char *client;
+    const char *http_host;
+    const char *https_host;
+    const char *dns_host;
+    int32_t http_port;
+    int32_t https_port;
+    int32_t dns_port;
+    int32_t serf_port;
+    int32_t server_port;
+    struct persona_list joins;
+    struct persona_list recursors;
+    const char *domain;
+    const char *alt_domain;
+    json_t *service_ttls;
+    bool truncates;
+    const char *dns_token;
+    const char *encrypt;
+    const char *pid_file;
+    const char *authorities;
+    bool verifies;
+    bool checks_believe; /* the authorities */
+    bool local_scripts;
+    bool leaves; /* on a signal */
+    bool acl;
+    const char *acl_default;
+    const char *first_token;
+    const char *default_token;
+    const char *agent_token;
+    const char *files_token;
+    json_t *meta;      /* of the node */
+    json_t *defined;   /* by "service/ID", "check/ID": {"body": registration, "token": secret} */
+    struct buf passed; /* "NAME, NAME (why)" */
+};
+
+/* What follows from it, beside the settings of the node. */
+struct persona_plan {
+    struct net_addr own;  /* where others reach this machine; with the port for agents */
+    struct net_addr door; /* where a server listens for agents, and for servers that look for it */
+    struct net_addr http[PERSONA_HTTP_MAX];
+    size_t http_count;
+    struct tls_keys keys; /* of that door; count 0: all is on loopback, in the clear */
+};
+
+void persona_init(struct persona *persona);
+void persona_done(struct persona *persona);
+/* The arguments and the files that they name. ERR_BAD_INPUT and others, with a note that names
+ * the flag, or file, line and column. */
+ERR_CHECKED enum err persona_read(struct persona *persona, int argc, char **argv,
+                                  struct err_note *note);
+/* The same of one file's text. */
+ERR_CHECKED enum err persona_read_text(struct persona *persona, struct bytes text,
+                                       struct err_note *note);
+/* Completes persona->config, but for who the other servers are. ERR_BAD_INPUT with a note that says
+ * what to give. Looks at this machine's addresses; with a cluster secret reads it. */
+ERR_CHECKED enum err persona_plan(struct persona *persona, struct persona_plan *ret_plan,
+                                  struct err_note *note);
+/* config_plan of a planned persona, with the doors that Consul has not left shut. */
+ERR_CHECKED enum err persona_server_plan(const struct persona *persona,
+                                         struct server_plan *ret_plan, struct err_note *note);
+/* Where one of `joins` is; blocks for a name. Errors as net_resolve, and ERR_BAD_INPUT. */
+ERR_CHECKED enum err persona_resolve(const char *join, uint16_t port, struct net_addr *ret_addrs,
+                                     size_t max, size_t *ret_count, struct err_note *note);
+
+#endif

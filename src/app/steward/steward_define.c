@@ -1,0 +1,294 @@
+/* What the files define is registered, and what they defined once is removed.
+ *
+ * The names of what was registered are kept in a file, before it is: so a service whose file is
+ * deleted while the process is down goes at the next start. */
+#include "steward/steward_priv.h"
+
+#include "file/file.h"
+#include "log/log.h"
+#include "text/text.h"
+#include "json/json_in.h"
+
+#include <limits.h>
+#include <stdio.h>
+
+#define ASK_TIMEOUT CLK_S(5)
+
+enum {
+    REGISTERED_FILE_MAX = 8 * 1024 * 1024,
+    AGENT_LIST_DEPTH_MAX = 16,
+    ASK_TARGET_MAX = 4096
+};
+
+/* False: it keeps no files. */
+static bool definitions_path(const struct steward *steward, char path[PATH_MAX])
+{
+    const char *dir = steward->cfg.persona->data_dir;
+    (void)snprintf(path, PATH_MAX, "%s/flotilla.defined", dir != NULL ? dir : "");
+    return dir != NULL;
+}
+
+static void definitions_remember(const struct steward *steward)
+{
+    char path[PATH_MAX];
+    struct err_note note = {{0}};
+    struct buf text;
+    buf_init(&text, REGISTERED_FILE_MAX);
+    if (definitions_path(steward, path) && json_in_write(steward->registered, &text) == ERR_OK &&
+        steward_write_file(path, buf_bytes(&text), &note) != ERR_OK) {
+        log_event(LOG_FILES_REFUSED, "detail=%s", note.text);
+    }
+    buf_done(&text);
+}
+
+static void definitions_all_pending(struct steward *steward)
+{
+    (void)json_object_clear(steward->pending);
+    for (void *at = json_object_iter(steward->wanted); at != NULL;
+         at = json_object_iter_next(steward->wanted, at)) {
+        (void)json_object_set_new(steward->pending, json_object_iter_key(at), json_false());
+    }
+}
+
+void steward_definitions_take(struct steward *steward, const struct persona *persona)
+{
+    const char *token = persona->files_token != NULL     ? persona->files_token
+                        : persona->default_token != NULL ? persona->default_token
+                        : persona->agent_token != NULL   ? persona->agent_token
+                                                         : persona->first_token;
+    json_t *wanted = json_deep_copy(persona->defined);
+    json_t *before = json_deep_copy(steward->registered);
+    for (void *at = json_object_iter(wanted); at != NULL; at = json_object_iter_next(wanted, at)) {
+        json_t *entry = json_object_iter_value(at);
+        if (json_object_get(entry, "token") == NULL) {
+            (void)json_object_set_new(entry, "token", json_string(token != NULL ? token : ""));
+        }
+        (void)json_object_set_new(steward->registered, json_object_iter_key(at),
+                                  json_deep_copy(json_object_get(entry, "token")));
+    }
+    if (!json_equal(before, steward->registered)) {
+        definitions_remember(steward);
+    }
+    json_decref(before);
+    (void)pthread_mutex_lock(&steward->lock);
+    json_decref(steward->wanted);
+    steward->wanted = wanted;
+    (void)pthread_mutex_unlock(&steward->lock);
+    definitions_all_pending(steward);
+}
+
+void steward_definitions_open(struct steward *steward)
+{
+    char path[PATH_MAX];
+    struct buf text;
+    buf_init(&text, REGISTERED_FILE_MAX);
+    if (!definitions_path(steward, path) || file_read(path, &text, &steward->trouble) != ERR_OK ||
+        json_in_parse(buf_bytes(&text), 1, &steward->registered, &steward->trouble) != ERR_OK ||
+        !json_is_object(steward->registered)) {
+        json_decref(steward->registered);
+        steward->registered = json_object();
+    }
+    buf_done(&text);
+    steward->pending = json_object();
+    steward->first_token_due = steward->cfg.persona->server && steward->cfg.persona->acl &&
+                               steward->cfg.persona->first_token != NULL;
+    steward_definitions_take(steward, steward->cfg.persona);
+}
+
+/* ---- asking ---------------------------------------------------------------------------------- */
+
+struct definitions_ask {
+    enum http1_method method;
+    const char *path;
+    const char *rest; /* is encoded; NULL: none */
+    const json_t *token;
+    const json_t *body; /* NULL: none */
+};
+
+/* A server asks itself, an agent any server. */
+static bool definitions_door(struct steward *steward, struct net_addr *ret_door)
+{
+    struct net_addr doors[ROSTER_SERVERS_MAX];
+    *ret_door = steward->cfg.plan->door;
+    if (steward->cfg.persona->server) {
+        return !net_addr_is_any(ret_door) ||
+               net_addr_make(BYTES_LITERAL("127.0.0.1"), net_addr_port(ret_door), ret_door) ==
+                   ERR_OK;
+    }
+    size_t count = roster_doors(steward->cfg.roster, true, doors);
+    *ret_door = count > 0 ? doors[loop_clock() / CLK_MS(1) % count] : *ret_door;
+    return count > 0;
+}
+
+/* ERR_OK: 200. ERR_DENIED: the cluster refuses it, for the reason in the note. Others may pass.
+ * The reply is the caller's in any case. */
+static enum err definitions_call(struct steward *steward, const struct definitions_ask *ask,
+                                 struct http_reply *reply, struct err_note *note)
+{
+    const struct tls_keys *keys = &steward->cfg.plan->keys;
+    char vouched[CALLERS_VOUCHED_MAX];
+    (void)pthread_mutex_lock(&steward->lock);
+    memcpy(vouched, steward->vouched, sizeof(vouched));
+    (void)pthread_mutex_unlock(&steward->lock);
+    const struct http_field fields[] = {{BYTES_LITERAL("X-Consul-Token"), json_in_text(ask->token)},
+                                        {BYTES_LITERAL(CALLERS_VOUCHED), bytes_of_str(vouched)}};
+    struct http_call call = {.method = ask->method,
+                             .fields = fields,
+                             .field_count = sizeof(fields) / sizeof(fields[0]),
+                             .keys = keys->count > 0 ? keys : NULL,
+                             .timeout = ASK_TIMEOUT};
+    struct buf target;
+    struct buf body;
+    buf_init(&target, ASK_TARGET_MAX);
+    buf_init(&body, REGISTERED_FILE_MAX);
+    enum err err = buf_append(&target, bytes_of_str(ask->path));
+    if (err == ERR_OK && ask->rest != NULL) {
+        err = text_percent_encode(bytes_of_str(ask->rest), "", &target);
+    }
+    if (err == ERR_OK && ask->body != NULL) {
+        err = json_in_write(ask->body, &body);
+    }
+    call.target = buf_bytes(&target);
+    call.body = buf_bytes(&body);
+    if (err == ERR_OK) {
+        bool can = definitions_door(steward, &call.addr) && !steward_is_stopping(steward);
+        err = can ? http_call(&call, reply, NULL) : ERR_REFUSED;
+    }
+    buf_done(&target);
+    buf_done(&body);
+    if (err != ERR_OK || reply->status == 200) {
+        return err;
+    }
+    return reply->status >= 500 || reply->status == 429
+               ? ERR_NO_LEADER
+               : err_note_set(note, ERR_DENIED, "%.*s", BYTES_PRINT(buf_bytes(&reply->body)));
+}
+
+/* A cluster that has tokens already refuses it, which is as good. */
+static enum err definitions_first_token(struct steward *steward)
+{
+    const struct persona *persona = steward->cfg.persona;
+    struct http_reply reply = {.status = 0};
+    struct err_note note = {{0}};
+    bool denies = persona->acl_default != NULL && strcmp(persona->acl_default, "deny") == 0;
+    json_t *body = json_pack("{ss}", "BootstrapSecret", persona->first_token);
+    const struct definitions_ask ask = {.method = HTTP1_METHOD_PUT,
+                                        .path = denies ? "/v1/acl/bootstrap"
+                                                       : "/v1/acl/bootstrap?default=allow",
+                                        .body = body};
+    enum err err = definitions_call(steward, &ask, &reply, &note);
+    if (err == ERR_DENIED && reply.status != 403) {
+        log_event(LOG_DEFINITION_REFUSED, "what=%s detail=%s", "initial_management", note.text);
+    }
+    steward->first_token_due = err != ERR_OK && err != ERR_DENIED;
+    json_decref(body);
+    http_reply_done(&reply);
+    return steward->first_token_due ? err : ERR_OK;
+}
+
+/* An ID that this node has not would mean another node's, so it looks first. */
+static enum err definitions_remove(struct steward *steward, const char *key, const json_t *token,
+                                   struct err_note *note)
+{
+    bool is_check = key[0] == 'c';
+    const char *id = strchr(key, '/') != NULL ? strchr(key, '/') + 1 : "";
+    struct http_reply reply = {.status = 0};
+    struct definitions_ask ask = {.method = HTTP1_METHOD_GET,
+                                  .path = is_check ? "/v1/agent/checks" : "/v1/agent/services",
+                                  .token = token};
+    json_t *own = NULL;
+    enum err err = definitions_call(steward, &ask, &reply, note);
+    err = err == ERR_OK ? json_in_parse(buf_bytes(&reply.body), AGENT_LIST_DEPTH_MAX, &own, NULL)
+                        : err;
+    http_reply_done(&reply);
+    if (err == ERR_OK && json_object_get(own, id) != NULL) {
+        ask.method = HTTP1_METHOD_PUT;
+        ask.path = is_check ? "/v1/agent/check/deregister/" : "/v1/agent/service/deregister/";
+        ask.rest = id;
+        err = definitions_call(steward, &ask, &reply, note);
+        http_reply_done(&reply);
+    }
+    json_decref(own);
+    return err;
+}
+
+static enum err definitions_register(struct steward *steward, const char *key,
+                                     struct err_note *note)
+{
+    const json_t *entry = json_object_get(steward->wanted, key);
+    struct http_reply reply = {.status = 0};
+    const struct definitions_ask ask = {
+        .method = HTTP1_METHOD_PUT,
+        .path = key[0] == 'c' ? "/v1/agent/check/register"
+                              : "/v1/agent/service/register?replace-existing-checks",
+        .token = json_object_get(entry, "token"),
+        .body = json_object_get(entry, "body")};
+    enum err err = definitions_call(steward, &ask, &reply, note);
+    http_reply_done(&reply);
+    return err;
+}
+
+/* ---- settling -------------------------------------------------------------------------------- */
+
+/* Those whose keys begin so. Goes on behind one that is refused, which is said once. */
+static enum err definitions_register_all(struct steward *steward, char first, struct err_note *note)
+{
+    enum err err = ERR_OK;
+    for (void *at = json_object_iter(steward->pending); at != NULL && err == ERR_OK;) {
+        void *next = json_object_iter_next(steward->pending, at);
+        const char *key = json_object_iter_key(at);
+        err = key[0] == first ? definitions_register(steward, key, note) : ERR_NOT_FOUND;
+        if (err == ERR_OK) {
+            (void)json_object_del(steward->pending, key);
+        } else if (err == ERR_DENIED) {
+            if (json_is_false(json_object_iter_value(at))) {
+                log_event(LOG_DEFINITION_REFUSED, "what=%s detail=%s", key, note->text);
+            }
+            (void)err_note_wrap(note, err, "%s", key);
+            (void)json_object_iter_set_new(steward->pending, at, json_true());
+        }
+        err = err == ERR_DENIED || err == ERR_NOT_FOUND ? ERR_OK : err;
+        at = next;
+    }
+    return err;
+}
+
+/* One that may not be removed is given up. */
+static enum err definitions_remove_all(struct steward *steward, struct err_note *note)
+{
+    size_t before = json_object_size(steward->registered);
+    enum err err = ERR_OK;
+    for (void *at = json_object_iter(steward->registered); at != NULL && err == ERR_OK;) {
+        void *next = json_object_iter_next(steward->registered, at);
+        const char *key = json_object_iter_key(at);
+        if (json_object_get(steward->wanted, key) == NULL) {
+            err = definitions_remove(steward, key, json_object_iter_value(at), note);
+            if (err == ERR_DENIED) {
+                log_event(LOG_DEFINITION_REFUSED, "what=%s detail=%s", key, note->text);
+                err = ERR_OK;
+            }
+            (void)(err == ERR_OK ? json_object_del(steward->registered, key) : 0);
+        }
+        at = next;
+    }
+    if (json_object_size(steward->registered) != before) {
+        definitions_remember(steward);
+    }
+    return err;
+}
+
+bool steward_definitions_settle(struct steward *steward, struct err_note *note)
+{
+    (void)pthread_mutex_lock(&steward->lock);
+    bool anew = steward->anew;
+    steward->anew = false;
+    (void)pthread_mutex_unlock(&steward->lock);
+    if (anew) {
+        definitions_all_pending(steward);
+    }
+    enum err err = steward->first_token_due ? definitions_first_token(steward) : ERR_OK;
+    err = err == ERR_OK ? definitions_register_all(steward, 's', note) : err;
+    err = err == ERR_OK ? definitions_register_all(steward, 'c', note) : err;
+    err = err == ERR_OK ? definitions_remove_all(steward, note) : err;
+    return err == ERR_OK && json_object_size(steward->pending) == 0;
+}

@@ -1,0 +1,33 @@
+/* The Consul door: what it would say of a registration, for who has none to send it to yet. */
+#include "consul/consul.h"
+
+#include "consul/consul_priv.h"
+#include "level/level.h"
+
+enum {
+    JUDGED_BYTES_MAX = 4 * 1024 * 1024
+};
+
+static enum err judge_lone_check(const json_t *body, struct arena *arena, struct err_note *note)
+{
+    struct registry_check check;
+    const char *reason = NULL;
+    enum err err = consul_decode_check(body, true, arena, &check, note);
+    if (err != ERR_OK) {
+        return err;
+    }
+    check.node = 1; /* any */
+    err = registry_check_check(&check, LEVEL_NEWEST, &reason);
+    return err == ERR_OK ? err : err_note_set(note, err, "%s", reason);
+}
+
+enum err consul_judge_definition(const json_t *body, bool is_check, struct err_note *note)
+{
+    struct arena arena;
+    struct consul_registration registration = {.arena = &arena, .level = LEVEL_NEWEST};
+    arena_init(&arena, 4096, JUDGED_BYTES_MAX);
+    enum err err = is_check ? judge_lone_check(body, &arena, note)
+                            : consul_decode_service(body, &registration, note);
+    arena_done(&arena);
+    return err;
+}

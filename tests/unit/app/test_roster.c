@@ -1,0 +1,110 @@
+/* Tests of how servers find their cluster: greetings in random orders, of which some are lost. */
+#include "rnd/rnd.h"
+#include "steward/roster.h"
+#include "test.h"
+
+enum {
+    SERVERS = 5,
+    SEEDS = 60
+};
+
+static struct roster rosters[SERVERS];
+static struct roster_cluster clusters[SERVERS];
+static bool runs[SERVERS];
+
+static struct net_addr address_of(size_t server, uint16_t first_port)
+{
+    struct net_addr addr;
+    assert_int_equal(
+        net_addr_make(BYTES_LITERAL("127.0.0.1"), (uint16_t)(first_port + server), &addr), ERR_OK);
+    return addr;
+}
+
+static void open_rosters(uint32_t expects)
+{
+    for (size_t i = 0; i < SERVERS; i++) {
+        const struct roster_server self = {
+            .door = address_of(i, 100), .peer = address_of(i, 200), .expects = expects};
+        roster_init(&rosters[i], &self, "dc1");
+        runs[i] = false;
+    }
+}
+
+/* One round of a server; those from `alive` on are not there. */
+static void greet_all(size_t server, size_t alive, struct rnd *rnd, clk_ns now)
+{
+    struct net_addr doors[ROSTER_SERVERS_MAX];
+    struct buf greeting;
+    struct buf answer;
+    buf_init(&greeting, ROSTER_MESSAGE_MAX);
+    buf_init(&answer, ROSTER_MESSAGE_MAX);
+    size_t count = roster_doors(&rosters[server], false, doors);
+    assert_int_equal(roster_greet(&rosters[server], now, &greeting), ERR_OK);
+    for (size_t i = 0; i < count; i++) {
+        size_t other = net_addr_port(&doors[i]) - 100U;
+        buf_clear(&answer);
+        if (other < alive) {
+            assert_int_equal(
+                roster_answer(&rosters[other], buf_bytes(&greeting), NULL, now, &answer, NULL),
+                ERR_OK);
+        }
+        answer.len = rnd_below(rnd, 10) == 0 ? 0 : answer.len;
+        assert_int_equal(roster_hear(&rosters[server], &doors[i], buf_bytes(&answer), now, NULL),
+                         ERR_OK);
+    }
+    runs[server] = runs[server] || roster_decide(&rosters[server], now, &clusters[server]);
+    buf_done(&greeting);
+    buf_done(&answer);
+}
+
+/* Each knows one other at first, and all hang together. How many run in the end. */
+static size_t meet(uint64_t seed, uint32_t expects, size_t alive)
+{
+    struct rnd rnd;
+    size_t running = 0;
+    rnd_init(&rnd, seed);
+    open_rosters(expects);
+    for (size_t i = 0; i + 1 < alive; i++) {
+        struct net_addr door = address_of(rnd_range(&rnd, i + 1, alive - 1), 100);
+        roster_add(&rosters[i], &door, 1);
+    }
+    for (clk_ns now = 1; now < CLK_S(10) && running < alive; now += CLK_MS(50)) {
+        size_t server = rnd_below(&rnd, alive);
+        running -= runs[server] ? 1 : 0;
+        greet_all(server, alive, &rnd, now);
+        running += runs[server] ? 1 : 0;
+    }
+    return running;
+}
+
+static void fewer_than_are_expected_begin_nothing(void **state)
+{
+    (void)state;
+    assert_int_equal(meet(1, 3, 2), 0);
+    assert_int_equal(meet(1, 5, 4), 0);
+    assert_int_equal(meet(1, 0, 3), 0);
+}
+
+static void all_agree_on_the_founders_and_the_others_join(void **state)
+{
+    (void)state;
+    for (uint64_t seed = 0; seed < SEEDS; seed++) {
+        size_t alive = 3 + seed % 3;
+        size_t founders = 0;
+        assert_int_equal(meet(seed, 3, alive), alive);
+        for (size_t i = 0; i < alive; i++) {
+            assert_string_equal(clusters[i].founders, clusters[0].founders);
+            founders += clusters[i].joins[0] == '\0' ? 1 : 0;
+        }
+        assert_int_equal(founders, 3);
+    }
+}
+
+int main(void)
+{
+    const struct CMUnitTest tests[] = {
+        cmocka_unit_test(fewer_than_are_expected_begin_nothing),
+        cmocka_unit_test(all_agree_on_the_founders_and_the_others_join),
+    };
+    return cmocka_run_group_tests(tests, NULL, NULL);
+}
