@@ -19,6 +19,7 @@ foreach module : [
   'xml',
   'regex',
   'doc',
+  'archive',
 ]
   subdir(module)
 endforeach

@@ -461,7 +461,7 @@ def a_backup_of_any_node_has_every_acknowledged_write():
         save(cluster.nodes[1], path, "--stale")
         save(cluster.nodes[1], path)
         check(path.stat().st_size > 60 * len(big), "all is in it")
-        answer = rig.ask(cluster.nodes[2].http, "GET", "/v1/snapshot", timeout_s=60)
+        answer = rig.ask(cluster.nodes[2].http, "GET", "/v1/snapshot?format=flotilla", timeout_s=60)
         check(answer.status == 200 and answer.body[:8] == b"FLOTSNAP", "Consul's path gives the same file")
         check(int(answer.headers["X-Consul-Index"]) > 60, "with its index")
         has(rows_of(path), "big/59\n", "round/29\n")
@@ -514,7 +514,7 @@ def clients_that_leave_in_the_middle_leave_nothing():
             check(node.put(f"big/{number}", b"b" * 500000), "a write")
         for _ in range(20):
             with socket.create_connection(("127.0.0.1", node.http)) as client:
-                client.sendall(b"GET /v1/snapshot HTTP/1.1\r\nHost: a\r\n\r\n")
+                client.sendall(b"GET /v1/snapshot?format=flotilla HTTP/1.1\r\nHost: a\r\n\r\n")
                 check(client.recv(1000).startswith(b"HTTP/1.1 200"), "it begins")
         rig.wait_until("there is room for a backup again", lambda: subprocess.run(
             [PROGRAM, "snapshot", "save", cluster.root / "b.snap", "--addr", f"127.0.0.1:{node.http}"],
@@ -530,7 +530,7 @@ def a_node_stops_in_the_middle_of_backups():
             check(node.put(f"big/{number}", b"b" * 500000), "a write")
         clients = [socket.create_connection(("127.0.0.1", node.http)) for _ in range(10)]
         for client in clients:
-            client.sendall(b"GET /v1/snapshot HTTP/1.1\r\nHost: a\r\n\r\n")
+            client.sendall(b"GET /v1/snapshot?format=flotilla HTTP/1.1\r\nHost: a\r\n\r\n")
         heads = [client.recv(12) for client in clients]
         check(heads.count(b"HTTP/1.1 200") == 8 and heads.count(b"HTTP/1.1 429") == 2, f"eight at once: {heads}")
         for client in clients[::2]:

@@ -33,7 +33,7 @@ def run(*arguments, code=0):
 
 
 def backup(node):
-    answer = rig.ask(node.http, "GET", "/v1/snapshot", timeout_s=120)
+    answer = rig.ask(node.http, "GET", "/v1/snapshot?format=flotilla", timeout_s=120)
     check(answer.status == 200, answer.text())
     return answer.body
 

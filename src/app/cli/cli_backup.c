@@ -143,9 +143,9 @@ int cli_snapshot_download(const struct client *client, bool stale, int fd)
     struct http_reply reply = {0};
     struct err_note note = {{0}};
     struct sink sink = {.fd = fd, .err = ERR_OK};
-    struct http_call call =
-        client_call(client, HTTP1_METHOD_GET,
-                    stale ? BYTES_LITERAL("/v1/snapshot?stale") : BYTES_LITERAL("/v1/snapshot"));
+    struct http_call call = client_call(client, HTTP1_METHOD_GET,
+                                        bytes_of_str(stale ? "/v1/snapshot?format=flotilla&stale"
+                                                           : "/v1/snapshot?format=flotilla"));
     call.take = take_piece;
     call.take_context = &sink;
     enum err err = http_call(&call, &reply, &note);
@@ -256,6 +256,11 @@ static int upload(const struct client *client, const char *path, struct bytes bo
     if (code == CLIENT_OK) {
         struct bytes index = http_reply_header(&reply, BYTES_LITERAL("X-Consul-Index"));
         (void)printf("%s: the cluster has this state as of entry %.*s\n", path, BYTES_PRINT(index));
+        struct bytes left = http_reply_header(&reply, BYTES_LITERAL("X-Flotilla-Left-Out"));
+        if (left.len > 0) {
+            (void)printf("left out: %.*s; see restore_left_out in the node's log\n",
+                         BYTES_PRINT(left));
+        }
         code = fflush(stdout) == 0 ? CLIENT_OK : CLIENT_FAILED;
     } else if (bytes_eq_str(http_reply_header(&reply, BYTES_LITERAL("X-Flotilla-Reason")),
                             err_name(ERR_UNKNOWN))) {
@@ -299,7 +304,7 @@ static int restore_online(const struct cli_call *call, const struct cli_recover_
         return cli_usage(call, "the file's path or name, or the timeout, is too long");
     }
     int code = client_open(&client, call->title, options->addr, timeout_s);
-    if (code == CLIENT_OK && verify(&place, &whole, &note) != ERR_OK) {
+    if (code == CLIENT_OK && !cli_is_archive(path) && verify(&place, &whole, &note) != ERR_OK) {
         code = client_fail(&client, CLIENT_FAILED, "%s", note.text);
     }
     whole_done(&whole);
@@ -403,9 +408,15 @@ static enum err found(const struct cli_recover_options *options, const struct pl
     return err;
 }
 
-static int restore(const struct cli_call *call, const struct cli_recover_options *options,
-                   const char *path)
+struct offline_restore {
+    const struct cli_call *call;
+    const struct cli_recover_options *options;
+};
+
+static int restore(void *context, const char *path)
 {
+    const struct cli_call *call = ((struct offline_restore *)context)->call;
+    const struct cli_recover_options *options = ((struct offline_restore *)context)->options;
     struct place place;
     struct whole whole = {.backup = {.node = (raft_node_id)options->id}};
     struct err_note note = {{0}};
@@ -454,5 +465,6 @@ int cli_snapshot_restore(const struct cli_call *call)
     if (options.id == 0 || options.id > NODE_MAX) {
         return cli_usage(call, "which node? --id N, 1 to %d", NODE_MAX);
     }
-    return restore(call, &options, words.at[0]);
+    return cli_with_bare_file(call, words.at[0], restore,
+                              &(struct offline_restore){call, &options});
 }

@@ -5,9 +5,8 @@
  *
  * A copy is a millisecond older than its instance. So the first heartbeat of a client that changes
  * over makes it register, and from then on no word of this command can take it away. */
-#include "cli/cli_priv.h"
-
 #include "cli/cli_dump.h"
+#include "cli/cli_import.h"
 #include "eureka/eureka.h"
 #include "eureka/eureka_instance.h"
 #include "text/text.h"
@@ -21,26 +20,14 @@ enum {
     BATCH_CHANGES = 250,
     BATCH_FULL = 256 * 1024,
     BATCH_MAX = 16 * 1024 * 1024,
-    PAUSE_MAX_MS = 5000,
-    PAUSE_STEP_MS = 100
+    PAUSE_MAX_MS = 5000
 };
 
 struct eureka_import {
-    struct cli_work work;
+    struct cli_import import;
     struct eureka_server server;
     json_t *known;   /* by app and id: what was said of it last */
     json_t *changes; /* that are to be said */
-    bool troubled;   /* the last round has failed, and said why */
-
-    /* Of one round. */
-    struct import_round {
-        size_t instances;
-        size_t registered;
-        size_t removed;
-        size_t refused;
-        size_t lost; /* here, since the round before */
-        uint64_t pause_ms;
-    } round;
 };
 
 /* ---- their list ------------------------------------------------------------------------------ */
@@ -96,7 +83,7 @@ static enum err fetch_list(const struct eureka_import *self, json_t **ret_list,
                              .field_count = server->authorization[0] != '\0' ? 2 : 1,
                              .trust = server->tls ? &trust : NULL,
                              .server_name = bytes_of_str(server->host),
-                             .timeout = CLK_S(self->work.options.timeout_s),
+                             .timeout = CLK_S(self->import.work.options.timeout_s),
                              .body_max = LIST_MAX};
     struct http_reply reply;
     size_t count = 0;
@@ -144,12 +131,9 @@ static json_t *describe_instance(json_t *info, const struct eureka_instance *ins
 static void tell_refused(struct eureka_import *self, const char *app, const char *id,
                          const char *why)
 {
-    char shown[3][CLI_SHOWN_MAX];
-    self->round.refused++;
-    (void)client_fail(&self->work.client, CLIENT_FAILED, "%s/%s is left out: %s",
-                      cli_dump_shown(bytes_of_str(app), shown[0]),
-                      cli_dump_shown(bytes_of_str(id), shown[1]),
-                      cli_dump_shown(bytes_of_str(why), shown[2]));
+    char name[CLI_SHOWN_MAX];
+    (void)snprintf(name, sizeof(name), "%s/%s", app, id);
+    cli_import_left_out(&self->import, bytes_of_str(name), bytes_of_str(why));
 }
 
 static json_t *name_of_instance(const char *app, const char *id)
@@ -174,8 +158,9 @@ static void plan_instance(struct eureka_import *self, json_t *info, json_t *seen
     json_t *name = name_of_instance(app, client_text(about, "id"));
     const json_t *before = json_object_get(self->known, json_string_value(name));
     uint64_t pause_ms = (uint64_t)instance.lease_s * 1000 / 3;
-    self->round.pause_ms = pause_ms < self->round.pause_ms ? pause_ms : self->round.pause_ms;
-    self->round.instances++;
+    self->import.round.pause_ms =
+        pause_ms < self->import.round.pause_ms ? pause_ms : self->import.round.pause_ms;
+    self->import.round.there++;
     int rc = json_object_set(info, "lastDirtyTimestamp", json_object_get(about, "dirty"));
     bool same = json_equal(before, about);
     plan_change(self, about, same ? "Heartbeat" : "Register", same ? NULL : info);
@@ -222,12 +207,12 @@ static void take_result(struct eureka_import *self, const json_t *change, const 
     bool cancels = strcmp(action, "Cancel") == 0;
     /* 409: it has changed over */
     if (status == 200 || status == 409 || (status == 404 && cancels)) {
-        self->round.registered += registers ? 1 : 0;
-        self->round.removed += cancels && status == 200 ? 1 : 0;
+        self->import.round.copied += registers ? 1 : 0;
+        self->import.round.removed += cancels && status == 200 ? 1 : 0;
         return;
     }
     if (status == 404) {
-        self->round.lost++;
+        self->import.round.hurries = true;
     } else {
         tell_refused(self, client_text(change, "appName"), client_text(change, "id"),
                      client_text(result, "error"));
@@ -264,13 +249,14 @@ static enum err send_changes(struct eureka_import *self, size_t *next, json_t *s
     enum err err = write_changes(self->changes, next, &body);
     err = err != ERR_OK
               ? err_note_set(note, err, "an instance is far too large")
-              : client_try(&self->work.client, HTTP1_METHOD_POST, BYTES_LITERAL(EUREKA_IMPORT_PATH),
-                           buf_bytes(&body), &reply, note);
+              : client_try(&self->import.work.client, HTTP1_METHOD_POST,
+                           BYTES_LITERAL(EUREKA_IMPORT_PATH), buf_bytes(&body), &reply, note);
     if (err == ERR_OK &&
         (reply.status != 200 || client_parse(buf_bytes(&reply.body), &answer) != ERR_OK)) {
         char shown[CLI_SHOWN_MAX];
-        err = err_note_set(note, ERR_DENIED, "%s: status %u: %s", self->work.client.addr_text,
-                           reply.status, cli_dump_shown(buf_bytes(&reply.body), shown));
+        err =
+            err_note_set(note, ERR_DENIED, "%s: status %u: %s", self->import.work.client.addr_text,
+                         reply.status, cli_dump_shown(buf_bytes(&reply.body), shown));
     }
     for (size_t i = first; err == ERR_OK && i < *next; i++) {
         take_result(self, json_array_get(self->changes, i),
@@ -282,14 +268,15 @@ static enum err send_changes(struct eureka_import *self, size_t *next, json_t *s
     return err;
 }
 
-static enum err import_once(struct eureka_import *self, struct err_note *note)
+static enum err import_once(struct cli_import *import, struct err_note *note)
 {
+    struct eureka_import *self = CONTAINER_OF(import, struct eureka_import, import);
     json_t *list = NULL;
     enum err err = fetch_list(self, &list, note);
     if (err != ERR_OK) {
         return err;
     }
-    self->round = (struct import_round){.pause_ms = PAUSE_MAX_MS};
+    self->import.round = (struct cli_import_round){.pause_ms = PAUSE_MAX_MS};
     json_t *seen = plan_changes(self, list);
     for (size_t next = 0; err == ERR_OK && next < json_array_size(self->changes);) {
         err = send_changes(self, &next, seen, note);
@@ -301,49 +288,16 @@ static enum err import_once(struct eureka_import *self, struct err_note *note)
     return err;
 }
 
-static int print_round(const struct eureka_import *self)
-{
-    const struct import_round *round = &self->round;
-    char line[160];
-    int len = snprintf(line, sizeof(line),
-                       self->work.options.json
-                           ? "{\"instances\":%zu,\"copied\":%zu,\"removed\":%zu,\"left_out\":%zu}\n"
-                           : "instances there: %zu, copied: %zu, removed: %zu, left out: %zu\n",
-                       round->instances, round->registered, round->removed, round->refused);
-    return client_print(&self->work.client, bytes_of(line, (size_t)len));
-}
-
-/* Either side may be away for a while; meanwhile the leases run. */
-static int follow_eureka(struct eureka_import *self)
-{
-    int code = CLIENT_OK;
-    while (code == CLIENT_OK) {
-        struct err_note note = {{0}};
-        for (uint64_t ms = 0; ms < self->round.pause_ms; ms += PAUSE_STEP_MS) {
-            cli_pause_ms(PAUSE_STEP_MS);
-            ms = self->round.lost > 0 && !self->troubled ? self->round.pause_ms : ms;
-        }
-        enum err err = import_once(self, &note);
-        if (err != ERR_OK && !self->troubled) {
-            (void)client_fail(&self->work.client, CLIENT_FAILED, "%s; trying again", note.text);
-        } else if (err == ERR_OK &&
-                   (self->troubled || self->round.registered + self->round.removed > 0)) {
-            code = print_round(self);
-        }
-        self->troubled = err != ERR_OK;
-    }
-    return code;
-}
-
 int cli_import_eureka(const struct cli_call *call)
 {
-    struct eureka_import self = {.known = NULL};
+    struct eureka_import self = {.import = {.counted = "instances", .once = import_once}};
     struct err_note note = {{0}};
-    int code = cli_begin(call, 1, 1, &self.work);
-    if (self.work.ended) {
+    int code = cli_begin(call, 1, 1, &self.import.work);
+    if (self.import.work.ended) {
         return code;
     }
-    if (eureka_server_parse(bytes_of_str(self.work.words.at[0]), &self.server, &note) != ERR_OK) {
+    if (eureka_server_parse(bytes_of_str(self.import.work.words.at[0]), &self.server, &note) !=
+        ERR_OK) {
         return cli_usage(call, "%s", note.text);
     }
     if (read_login(&self.server) != ERR_OK) {
@@ -351,17 +305,7 @@ int cli_import_eureka(const struct cli_call *call)
     }
     self.known = json_object();
     self.changes = json_array();
-    enum err err = import_once(&self, &note);
-    bool answered = err == ERR_DENIED || err == ERR_BAD_INPUT || err == ERR_TOO_LARGE;
-    code = err == ERR_OK
-               ? print_round(&self)
-               : client_fail(&self.work.client, answered ? CLIENT_FAILED : CLIENT_UNREACHABLE, "%s",
-                             note.text);
-    if (code == CLIENT_OK) {
-        code = self.work.options.follow ? follow_eureka(&self)
-               : self.round.refused > 0 ? CLIENT_FAILED
-                                        : CLIENT_OK;
-    }
+    code = cli_import_run(&self.import);
     json_decref(self.known);
     json_decref(self.changes);
     return code;

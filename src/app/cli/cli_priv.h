@@ -131,6 +131,16 @@ void cli_pause_ms(long ms);
 int cli_snapshot_download(const struct client *client, bool stale, int fd);
 /* cli_backup_groups.c: adds the data groups to a backup that has so many bytes, and its list. */
 int cli_backup_groups(const struct client *client, bool stale, int fd, uint64_t size);
+/* cli_archive.c: whether the file is an archive in Consul's form. */
+bool cli_is_archive(const char *path);
+/* Gives its state to take(), piece by piece; to be believed after ERR_OK. What take() returns ends
+ * it; ERR_CORRUPT and errors of the file with a note. */
+ERR_CHECKED enum err cli_unpack(const char *path,
+                                enum err (*take)(void *context, struct bytes piece), void *context,
+                                struct err_note *note);
+/* run() of the path, or, when that is such an archive, of a temporary file with our state. */
+int cli_with_bare_file(const struct cli_call *call, const char *path,
+                       int (*run)(void *context, const char *path), void *context);
 /* ERR_IO and the like. */
 ERR_CHECKED enum err cli_write_all(int fd, struct bytes bytes);
 
@@ -174,6 +184,7 @@ int cli_kv_ls(const struct cli_call *call);
 int cli_kv_watch(const struct cli_call *call);
 int cli_kv_export(const struct cli_call *call);
 int cli_kv_import(const struct cli_call *call);
+int cli_import_consul(const struct cli_call *call);
 int cli_import_eureka(const struct cli_call *call);
 int cli_services(const struct cli_call *call);
 int cli_service(const struct cli_call *call);

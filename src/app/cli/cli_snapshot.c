@@ -407,6 +407,11 @@ static int inspect_path(struct inspection *at, const char *word)
     return code;
 }
 
+static int inspect_bare(void *at, const char *path)
+{
+    return inspect_path(at, path);
+}
+
 int cli_snapshot_inspect(const struct cli_call *call)
 {
     struct flag_words words;
@@ -419,7 +424,7 @@ int cli_snapshot_inspect(const struct cli_call *call)
         return cli_usage(call, "--prefix chooses rows: --rows --prefix %s", at.options.prefix);
     }
     cli_dump_init(&at.dump, call, at.options.json);
-    code = inspect_path(&at, words.at[0]);
+    code = cli_with_bare_file(call, words.at[0], inspect_bare, &at);
     snapshot_dir_close(at.dir);
     return cli_dump_done(&at.dump, code);
 }

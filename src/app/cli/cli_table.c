@@ -237,7 +237,7 @@ static const struct flag FLAGS_EXPORT[] = {
     {"timeout", FLAG_SECONDS, "SECONDS", "wait at most so long for an answer (default 15)",
      offsetof(struct cli_move_options, timeout_s)}};
 
-static const struct flag FLAGS_IMPORT_EUREKA[] = {
+static const struct flag FLAGS_IMPORT_REGISTRY[] = {
     {"follow", FLAG_SWITCH, NULL, "go on until Ctrl-C: what comes, changes and goes there does so here",
      offsetof(struct cli_options, follow)},
     CLI_FLAGS_COMMON};
@@ -691,6 +691,13 @@ static const struct cli_command COMMANDS[] = {
      "  flotilla zk acl /config\n"
      "  flotilla zk acl /config world:anyone:r,auth::cdrwa --auth me -r\n",
      FLAGS_OF(FLAGS_ZK_ACL), cli_zk_acl},
+    {"import consul", "URL|SNAPSHOT", "copy keys, services, policies and tokens of a Consul here",
+     "From a running one, with CONSUL_HTTP_TOKEN, or from a file of consul snapshot save. What is here\n"
+     "by the same name is replaced. --follow looks every second, and removes what it has copied when\n"
+     "that goes there. Nothing is written there. See docs/consul-agent.md.\n",
+     "  flotilla import consul backup.snap\n"
+     "  flotilla import consul http://consul1:8500 --follow\n",
+     FLAGS_OF(FLAGS_IMPORT_REGISTRY), cli_import_consul},
     {"import eureka", "URL", "copy the instances of a running Eureka here",
      "URL is what its clients have as defaultZone; its login may also be FLOTILLA_EUREKA_AUTH, as\n"
      "USER:PASSWORD. An instance stays for one lease, unless its client changes over in that time, or\n"
@@ -698,7 +705,7 @@ static const struct cli_command COMMANDS[] = {
      "written there. See docs/protocols/eureka.md.\n",
      "  flotilla import eureka http://eureka1:8761/eureka\n"
      "  flotilla import eureka http://eureka1:8761/eureka --follow\n",
-     FLAGS_OF(FLAGS_IMPORT_EUREKA), cli_import_eureka},
+     FLAGS_OF(FLAGS_IMPORT_REGISTRY), cli_import_eureka},
     {"zookeeper import", "--from HOST:PORT,...", "copy the tree of a running ZooKeeper ensemble here",
      "Data, access lists, versions, times and zxids, so that its clients can change over. Ephemeral\n"
      "nodes belong to their clients and are listed. What is here by the same path is replaced, nothing\n"

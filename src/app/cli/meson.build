@@ -1,6 +1,7 @@
 app_sources += files(
   'cli.c',
   'cli_access.c',
+  'cli_archive.c',
   'cli_ask.c',
   'cli_backup.c',
   'cli_backup_groups.c',
@@ -13,6 +14,8 @@ app_sources += files(
   'cli_explain.c',
   'cli_gateway.c',
   'cli_groups.c',
+  'cli_import.c',
+  'cli_import_consul.c',
   'cli_import_eureka.c',
   'cli_kv.c',
   'cli_kv_move.c',

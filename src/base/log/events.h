@@ -212,6 +212,8 @@
       "Consul's files have a mistake, or a file cannot be written. What was read before holds.")   \
     X(LOG_DEFINITION_REFUSED, "definition_refused", WARN,                                          \
       "The cluster refuses what Consul's files define; it is asked again every 10 seconds.")       \
+    X(LOG_RESTORE_LEFT_OUT, "restore_left_out", WARN,                                              \
+      "Something in a snapshot of Consul has no place here; the rest is restored.")                \
     X(LOG_EUREKA_PEER_FAILING, "eureka_peer_failing", WARN,                                        \
       "One of --eureka-peers takes no batches; they wait, and are tried again every second.")      \
     X(LOG_EUREKA_PEER_BACK, "eureka_peer_back", INFO,                                              \

@@ -190,6 +190,15 @@ ERR_CHECKED enum err snapshot_read_rows(struct snapshot_dir *dir, const char *na
                                         const struct snapshot_part *part,
                                         const struct snapshot_rows *rows,
                                         struct snapshot_info *ret_info, struct err_note *note);
+/* What every such file begins with. */
+#define SNAPSHOT_MAGIC BYTES_LITERAL("FLOTSNAP")
+
+/* The term of a backup that begins with these bytes (docs/disk-format.md); 0: they are too few. */
+static inline raft_term snapshot_term_of(struct bytes first)
+{
+    return first.len >= 40 ? get_u64(first.data + 32) : 0;
+}
+
 /* The name that such a file has in a node's directory. */
 void snapshot_name_of(const struct snapshot_info *info, char dest[SNAPSHOT_NAME_MAX]);
 

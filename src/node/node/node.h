@@ -352,6 +352,7 @@ struct node_backup {
      * piece() the index says which file it is. */
     uint64_t index;
     uint64_t offset;
+    uint64_t size; /* of the whole file, inside piece() */
     /* ERR_OK: the next piece, an empty one at the end; then ask on, or cancel (also after the end).
      * Else no more comes: ERR_FULL (too many at once, or a snapshot could not be written a moment
      * ago: try later), ERR_IO, ERR_CORRUPT, ERR_TIMEOUT (not asked for too long), ERR_STOPPING; it

@@ -100,7 +100,7 @@ static void backup_free(struct node_backup_job *self)
 
 static void fail(struct node_backup_job *self, enum err err)
 {
-    node_core_backup_piece(self->node, self->tag, err, 0, (struct bytes){NULL, 0});
+    node_core_backup_piece(self->node, self->tag, err, 0, 0, (struct bytes){NULL, 0});
     backup_free(self);
 }
 
@@ -149,6 +149,7 @@ static void done(struct job *job)
     } else {
         self->offset += self->piece_len;
         node_core_backup_piece(node, self->tag, ERR_OK, self->index,
+                               snapshot_source_size(self->source),
                                bytes_of(self->piece, self->piece_len));
     }
 }
@@ -233,7 +234,7 @@ void node_backup_begin(struct node *node, const struct core_msg *msg)
     struct snapshot_source *source = take_resting(node, msg->group, index, offset);
     if (node->core.stopping || !make_room(node, now)) {
         snapshot_source_close(source);
-        node_core_backup_piece(node, tag, node->core.stopping ? ERR_STOPPING : ERR_FULL, 0,
+        node_core_backup_piece(node, tag, node->core.stopping ? ERR_STOPPING : ERR_FULL, 0, 0,
                                (struct bytes){NULL, 0});
         return;
     }
@@ -257,7 +258,7 @@ void node_backup_more(struct node *node, uint64_t tag)
         return;
     }
     if (self == NULL) {
-        node_core_backup_piece(node, tag, ERR_TIMEOUT, 0, (struct bytes){NULL, 0});
+        node_core_backup_piece(node, tag, ERR_TIMEOUT, 0, 0, (struct bytes){NULL, 0});
         return;
     }
     CHECK(!self->running && !self->waits);
@@ -342,6 +343,7 @@ void node_backup_piece(struct node_edge *edge, const struct edge_msg *msg)
         struct node_backup *backup = CONTAINER_OF(link, struct node_backup, link);
         if (backup->tag == msg->tag) {
             backup->index = msg->index;
+            backup->size = msg->size;
             backup->piece(backup, msg->err, bytes_of(msg->body, msg->body_len));
             return;
         }

@@ -101,12 +101,13 @@ void node_core_frame(struct node *node, raft_node_id from, uint8_t kind, struct 
 }
 
 void node_core_backup_piece(struct node *node, uint64_t tag, enum err err, raft_index index,
-                            struct bytes piece)
+                            uint64_t size, struct bytes piece)
 {
     struct edge_msg *msg = edge_msg_with(EDGE_BACKUP, piece);
     msg->tag = tag;
     msg->err = err;
     msg->index = index;
+    msg->size = size;
     node_core_to_edge(node, edge_of_tag(tag), msg);
 }
 

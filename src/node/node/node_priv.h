@@ -141,6 +141,7 @@ struct edge_msg {
     uint8_t frame_kind;
     uint64_t tag;
     uint64_t index;
+    uint64_t size; /* of a backup's file */
     uint32_t body_len;
     _Alignas(8) uint8_t body[];
 };
@@ -479,7 +480,7 @@ void node_core_to_edge(struct node *node, uint32_t edge, struct edge_msg *msg);
 /* Room for a body of that size. */
 struct edge_msg *node_core_edge_msg_new(enum edge_msg_kind kind, size_t size);
 void node_core_backup_piece(struct node *node, uint64_t tag, enum err err, raft_index index,
-                            struct bytes piece);
+                            uint64_t size, struct bytes piece);
 struct core_msg *node_core_msg_new(enum core_msg_kind kind, size_t extra);
 
 /* node_members.c */

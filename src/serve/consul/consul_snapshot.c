@@ -1,14 +1,17 @@
 /* The Consul door: /v1/snapshot.
  *
- * GET streams a backup of the strong map: transport and consistency as Consul's, content our own
- * (docs/disk-format.md, "Snapshot files"). Nothing is held in memory but one piece. The body's end
- * is that of the chunked encoding: a backup that fails in the middle ends without it, and the
- * file's own trailer tells a cut copy, too.
+ * GET streams a backup of the strong map: transport, consistency and archive as Consul's, the state
+ * in it our own (docs/disk-format.md, "Snapshot files"). Nothing is held in memory but one piece.
+ * The body's end is that of the chunked encoding: a backup that fails in the middle ends without
+ * it, and the file's own trailer tells a cut copy, too.
  *
  * PUT is in consul_restore.c.
  *
  * Source: Consul's HTTP API, "Snapshot". */
+#include "archive/archive.h"
 #include "consul/consul_priv.h"
+#include "level/level.h"
+#include "store/snapshot_file.h"
 
 #include <stdio.h>
 
@@ -17,7 +20,10 @@ struct snapshot_get {
     struct web_op op; /* first */
     struct node_reading reading;
     struct node_backup backup;
-    struct buf held; /* a piece that the client's connection had no room for */
+    bool wraps;
+    struct archive_writer *archive; /* from the first piece on */
+    struct buf held;                /* the piece, until the client's connection has room for it */
+    bool ended;                     /* it is the last one */
     char index[24];
     char contact[24];
     bool known_leader;
@@ -42,6 +48,8 @@ static void leave(struct snapshot_get *get)
     }
     get->started = false;
     get->reads = false;
+    archive_writer_free(get->archive);
+    get->archive = NULL;
     buf_done(&get->held);
 }
 
@@ -81,13 +89,32 @@ static void ask_on(struct snapshot_get *get)
 static void on_room(struct http_request *request)
 {
     struct snapshot_get *get = CONTAINER_OF(request->user, struct snapshot_get, op);
-    enum err err = http_respond_write(request, buf_bytes(&get->held));
-    if (err != ERR_OK) {
+    enum err err = get->held.len > 0 ? http_respond_write(request, buf_bytes(&get->held)) : ERR_OK;
+    if (err == ERR_FULL) {
+        http_respond_on_room(request, on_room);
+    } else if (err != ERR_OK) {
         fail(get, err);
-        return;
+    } else if (get->ended) {
+        leave(get);
+        web_op_end(&get->op);
+        http_respond_end(request);
+    } else {
+        buf_clear(&get->held);
+        ask_on(get);
     }
-    buf_clear(&get->held);
-    ask_on(get);
+}
+
+/* With the meta.json that Consul's programs show. The term stands in the file's header. */
+static struct archive_writer *wrap_backup(const struct node_backup *backup, struct bytes first)
+{
+    char meta[256];
+    unsigned long long index = backup->index;
+    unsigned long long term = snapshot_term_of(first);
+    (void)snprintf(meta, sizeof(meta),
+                   "{\"Version\":1,\"ID\":\"%llu-%llu-flotilla\",\"Index\":%llu,\"Term\":%llu,"
+                   "\"Size\":%llu}\n",
+                   term, index, index, term, (unsigned long long)backup->size);
+    return archive_writer_new(bytes_of_str(meta), backup->size);
 }
 
 static void begin(struct snapshot_get *get)
@@ -98,10 +125,12 @@ static void begin(struct snapshot_get *get)
          get->known_leader ? BYTES_LITERAL("true") : BYTES_LITERAL("false")},
         {BYTES_LITERAL("X-Consul-LastContact"), bytes_of_str(get->contact)},
     };
-    const struct http_answer answer = {.status = 200,
-                                       .content_type = BYTES_LITERAL("application/octet-stream"),
-                                       .fields = fields,
-                                       .field_count = sizeof(fields) / sizeof(fields[0])};
+    const struct http_answer answer = {
+        .status = 200,
+        .content_type =
+            bytes_of_str(get->wraps ? "application/x-gzip" : "application/octet-stream"),
+        .fields = fields,
+        .field_count = sizeof(fields) / sizeof(fields[0])};
     get->begun = true;
     http_respond_begin(get->op.request, &answer);
 }
@@ -115,27 +144,17 @@ static void on_piece(struct node_backup *backup, enum err err, struct bytes piec
         return;
     }
     if (!get->begun) {
+        get->archive = get->wraps ? wrap_backup(backup, piece) : NULL;
         begin(get);
     }
-    if (piece.len == 0) {
-        leave(get);
-        web_op_end(&get->op);
-        http_respond_end(request);
-        return;
-    }
-    err = http_respond_write(request, piece);
-    if (err == ERR_FULL) {
-        err = buf_append(&get->held, piece);
-        if (err == ERR_OK) {
-            http_respond_on_room(request, on_room);
-            return;
-        }
-    }
+    get->ended = piece.len == 0;
+    err =
+        get->wraps ? archive_write(get->archive, piece, &get->held) : buf_append(&get->held, piece);
     if (err != ERR_OK) {
         fail(get, err);
         return;
     }
-    ask_on(get);
+    on_room(request);
 }
 
 static void on_read(struct node_reading *reading, enum err err,
@@ -163,13 +182,25 @@ static void on_read(struct node_reading *reading, enum err err,
     }
 }
 
+/* The first version answered with the bare file, and its programs know nothing else. Its command
+ * line is known by asking with these two fields alone. */
+static bool wants_bare_file(const struct web_ask *ask)
+{
+    struct bytes format = {NULL, 0};
+    struct bytes connection = http_request_header(ask->http, BYTES_LITERAL("Connection"));
+    return consul_level(ask) == LEVEL_FIRST ||
+           (web_param(ask, "format", &format) && bytes_eq_str(format, "flotilla")) ||
+           (ask->http->head->field_count == 2 && bytes_eq_str(connection, "close"));
+}
+
 static void get_snapshot(const struct web_ask *ask)
 {
     struct snapshot_get *get = web_op_new(ask->door, ask->http, sizeof(*get));
     if (get == NULL) {
         return;
     }
-    buf_init(&get->held, NODE_BACKUP_PIECE);
+    buf_init(&get->held, (size_t)NODE_BACKUP_PIECE + ARCHIVE_SLACK);
+    get->wraps = !wants_bare_file(ask);
     get->op.cancel = on_cancel;
     get->op.for_client_only = true;
     get->reading.done = on_read;

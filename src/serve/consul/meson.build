@@ -3,3 +3,5 @@ serve_sources += files('consul.c', 'consul_acl.c', 'consul_acl_change.c', 'consu
 serve_sources += files('consul_rows.c', 'consul_selectors.c')
 serve_sources += files('consul_session.c')
 serve_sources += files('consul_judge.c')
+serve_sources += files('consul_estate.c', 'consul_estate_bring.c', 'consul_estate_state.c')
+serve_deps += dependency('msgpack')

@@ -1,0 +1,154 @@
+/* flotilla import consul: keys, the catalog, policies, roles and tokens of a running Consul, or of
+ * its snapshot, are copied here (consul/consul_estate.h). Only what a round before has copied is
+ * ever removed. */
+#include "cli/cli_import.h"
+
+#include "consul/consul_estate.h"
+#include "store/snapshot_file.h"
+
+#include <stdio.h>
+#include <stdlib.h>
+#include <unistd.h>
+
+enum {
+    FOLLOW_PAUSE_MS = 1000,
+    LEFT_OUT_NAME_MAX = 256
+};
+
+struct consul_import {
+    struct cli_import import;
+    struct estate_report report;
+    const char *source;
+    struct client theirs; /* of a URL */
+    struct http_field token;
+    struct estate known; /* as it was copied last */
+    char marks[ESTATE_AREAS][ESTATE_MARK_MAX];
+};
+
+static void import_on_left_out(struct estate_report *report, const char *what, struct bytes name,
+                               struct bytes why)
+{
+    char text[LEFT_OUT_NAME_MAX];
+    (void)snprintf(text, sizeof(text), "%s %.*s", what, BYTES_PRINT(name));
+    cli_import_left_out(&CONTAINER_OF(report, struct consul_import, report)->import,
+                        bytes_of_str(text), why);
+}
+
+/* The area of `wanted` is what is known afterwards. */
+static enum err import_area(struct consul_import *self, enum estate_area area,
+                            struct estate *wanted, struct err_note *note)
+{
+    const struct client *client = &self->import.work.client;
+    const struct estate_side here = {.call =
+                                         client_call(client, HTTP1_METHOD_GET, BYTES_LITERAL("/"))};
+    const struct estate_move move = {
+        .wanted = wanted, .before = &self->known, .spares_members = true, .report = &self->report};
+    enum err err = estate_bring(&here, area, &move, note);
+    if (err == ERR_OK) {
+        estate_move(wanted, &self->known, area);
+    }
+    self->import.round.there = estate_count(&self->known);
+    self->import.round.copied = self->report.copied;
+    self->import.round.removed = self->report.removed;
+    return err == ERR_OK ? err : err_note_wrap(note, err, "%s", client->addr_text);
+}
+
+/* An area is read when its indices have moved; they are taken first, so no change is missed. */
+static enum err import_living(struct cli_import *import, struct err_note *note)
+{
+    struct consul_import *self = CONTAINER_OF(import, struct consul_import, import);
+    struct estate_side theirs = {
+        .call = client_call(&self->theirs, HTTP1_METHOD_GET, BYTES_LITERAL("/"))};
+    enum err err = ERR_OK;
+    theirs.call.fields = &self->token; /* never ours */
+    theirs.call.field_count = self->token.value.len > 0 ? 1 : 0;
+    import->round =
+        (struct cli_import_round){.there = import->round.there, .pause_ms = FOLLOW_PAUSE_MS};
+    self->report = (struct estate_report){.left_out = import_on_left_out};
+    char marks[ESTATE_AREAS][ESTATE_MARK_MAX];
+    for (size_t area = 0; area < ESTATE_AREAS && err == ERR_OK; area++) {
+        err = estate_mark(&theirs, (enum estate_area)area, marks[area], note);
+    }
+    if (err != ERR_OK) {
+        return err_note_wrap(note, err, "%s%s", self->source,
+                             err == ERR_DENIED ? " (its token is CONSUL_HTTP_TOKEN)" : "");
+    }
+    for (size_t area = 0; area < ESTATE_AREAS && err == ERR_OK; area++) {
+        struct estate wanted;
+        if (strcmp(marks[area], self->marks[area]) == 0) {
+            continue;
+        }
+        estate_init(&wanted);
+        err = estate_read(&theirs, (enum estate_area)area, &wanted, note);
+        err = err == ERR_OK ? import_area(self, (enum estate_area)area, &wanted, note)
+                            : err_note_wrap(note, err, "%s", self->source);
+        if (err == ERR_OK) {
+            memcpy(self->marks[area], marks[area], ESTATE_MARK_MAX);
+        }
+        estate_done(&wanted);
+    }
+    return err;
+}
+
+static enum err import_keep_state(void *state, struct bytes piece)
+{
+    return buf_append(state, piece) == ERR_OK ? ERR_OK : ERR_TOO_LARGE;
+}
+
+static enum err import_saved(struct cli_import *import, struct err_note *note)
+{
+    struct consul_import *self = CONTAINER_OF(import, struct consul_import, import);
+    struct estate wanted;
+    struct buf state;
+    estate_init(&wanted);
+    buf_init(&state, ESTATE_STATE_MAX);
+    self->report.left_out = import_on_left_out;
+    enum err err = cli_unpack(self->source, import_keep_state, &state, note);
+    if (err == ERR_OK && bytes_has_prefix(buf_bytes(&state), SNAPSHOT_MAGIC)) {
+        err = err_note_set(note, ERR_CORRUPT,
+                           "it is one of Flotilla: flotilla snapshot restore takes it");
+    }
+    err = err == ERR_OK ? estate_of_state(buf_bytes(&state), &wanted, &self->report, note) : err;
+    buf_done(&state);
+    if (err != ERR_OK) {
+        err = err_note_wrap(note, err == ERR_TOO_LARGE ? err : ERR_CORRUPT, "%s", self->source);
+    }
+    for (size_t area = 0; area < ESTATE_AREAS && err == ERR_OK; area++) {
+        err = import_area(self, (enum estate_area)area, &wanted, note);
+    }
+    estate_done(&wanted);
+    return err;
+}
+
+int cli_import_consul(const struct cli_call *call)
+{
+    struct consul_import self = {.import = {.counted = "things"}};
+    const char *token = getenv("CONSUL_HTTP_TOKEN");
+    int code = cli_begin(call, 1, 1, &self.import.work);
+    if (self.import.work.ended) {
+        return code;
+    }
+    self.source = self.import.work.words.at[0];
+    bool saved = access(self.source, F_OK) == 0 || strchr(self.source, ':') == NULL;
+    if (saved && self.import.work.options.follow) {
+        return cli_usage(call,
+                         "--follow needs the URL of a running Consul, as http://consul1:8500");
+    }
+    code = saved ? CLIENT_OK
+                 : client_open(&self.theirs, call->title, self.source,
+                               self.import.work.options.timeout_s);
+    if (code != CLIENT_OK) {
+        return code;
+    }
+    if (!saved && net_addr_eq(&self.theirs.addr, &self.import.work.client.addr)) {
+        return cli_usage(call, "%s is where it would be copied to: name a node with --addr",
+                         self.source);
+    }
+    self.token = (struct http_field){BYTES_LITERAL("X-Consul-Token"),
+                                     bytes_of_str(token != NULL ? token : "")};
+    self.import.once = saved ? import_saved : import_living;
+    estate_init(&self.known);
+    code = cli_import_run(&self.import);
+    estate_done(&self.known);
+    return code;
+}

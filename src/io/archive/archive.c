@@ -1,0 +1,360 @@
+/* The archive of Consul's snapshots; see archive.h. */
+#include "archive/archive.h"
+
+#include "mem/mem.h"
+
+#include <limits.h>
+#include <openssl/evp.h>
+#include <stdio.h>
+
+#define ZLIB_CONST
+#include <zlib.h>
+
+enum {
+    TAR_BLOCK = 512,
+    TAR_NAME_BYTES = 100,
+    TAR_SIZE_AT = 124,
+    TAR_SUM_AT = 148,
+    TAR_TYPE_AT = 156,
+    GZIP_WINDOW = 15 + 16,
+    SUM_BYTES = 32,
+    SUM_LINE_MAX = 2 * SUM_BYTES + 16,
+    STEP_BYTES = 64 * 1024,
+    BESIDE_MAX = 1024 * 1024 /* all in an archive but the state */
+};
+
+enum archive_member {
+    MEMBER_META,
+    MEMBER_STATE,
+    MEMBER_SUMS,
+    MEMBER_NONE /* what tar says of a member in blocks of its own */
+};
+
+static const char *const MEMBER_NAMES[] = {"meta.json", "state.bin", "SHA256SUMS"};
+
+struct archive_sums {
+    EVP_MD_CTX *of[MEMBER_SUMS];
+};
+
+static void sums_open(struct archive_sums *sums)
+{
+    for (size_t i = 0; i < MEMBER_SUMS; i++) {
+        sums->of[i] = EVP_MD_CTX_new();
+        CHECK(sums->of[i] != NULL && EVP_DigestInit_ex(sums->of[i], EVP_sha256(), NULL) == 1);
+    }
+}
+
+static void sums_add(struct archive_sums *sums, enum archive_member member, struct bytes piece)
+{
+    int rc = EVP_DigestUpdate(sums->of[member], piece.data, piece.len);
+    CHECK(rc == 1);
+}
+
+/* Once for each. */
+static struct bytes sums_line(struct archive_sums *sums, enum archive_member member,
+                              char dest[SUM_LINE_MAX])
+{
+    uint8_t sum[SUM_BYTES];
+    int rc = EVP_DigestFinal_ex(sums->of[member], sum, NULL);
+    CHECK(rc == 1);
+    for (size_t i = 0; i < SUM_BYTES; i++) {
+        (void)snprintf(dest + 2 * i, 3, "%02x", sum[i]);
+    }
+    (void)snprintf(dest + 2 * sizeof(sum), SUM_LINE_MAX - 2 * sizeof(sum), "  %s\n",
+                   MEMBER_NAMES[member]);
+    return bytes_of_str(dest);
+}
+
+static void sums_close(struct archive_sums *sums)
+{
+    for (size_t i = 0; i < MEMBER_SUMS; i++) {
+        EVP_MD_CTX_free(sums->of[i]);
+    }
+}
+
+/* Of a header, whose own sum counts as blanks. */
+static unsigned tar_sum(const uint8_t head[TAR_BLOCK])
+{
+    unsigned sum = 0;
+    for (size_t i = 0; i < TAR_BLOCK; i++) {
+        sum += i >= TAR_SUM_AT && i < TAR_TYPE_AT ? ' ' : head[i];
+    }
+    return sum;
+}
+
+static size_t tar_padding(uint64_t size)
+{
+    return (TAR_BLOCK - size % TAR_BLOCK) % TAR_BLOCK;
+}
+
+/* ---- writing --------------------------------------------------------------------------------- */
+
+struct archive_writer {
+    z_stream zip;
+    struct archive_sums sums;
+    struct buf plain; /* what stands before the next piece */
+    uint64_t size;
+    uint64_t written;
+};
+
+static void tar_write_head(struct writer *w, enum archive_member member, uint64_t size)
+{
+    uint8_t head[TAR_BLOCK] = {0};
+    char *text = (char *)head;
+    (void)snprintf(text, TAR_NAME_BYTES, "%s", MEMBER_NAMES[member]);
+    (void)snprintf(text + TAR_NAME_BYTES, 8, "%07o", 0600U);
+    if (size < UINT64_C(1) << 33) {
+        (void)snprintf(text + TAR_SIZE_AT, 12, "%011llo", (unsigned long long)size);
+    } else { /* as GNU tar writes what eleven digits cannot say */
+        head[TAR_SIZE_AT] = 0x80;
+        put_u64_be(head + TAR_SIZE_AT + 4, size);
+    }
+    head[TAR_TYPE_AT] = '0';
+    (void)snprintf(text + 257, 6, "ustar");
+    head[263] = '0';
+    head[264] = '0';
+    (void)snprintf(text + TAR_SUM_AT, 8, "%06o", tar_sum(head) & 0777777U);
+    write_raw(w, bytes_of(head, sizeof(head)));
+}
+
+static void tar_write_zeros(struct writer *w, size_t count)
+{
+    for (size_t i = 0; i < count; i++) {
+        write_u8(w, 0);
+    }
+}
+
+struct archive_writer *archive_writer_new(struct bytes meta, uint64_t state_bytes)
+{
+    CHECK(meta.len <= ARCHIVE_META_MAX);
+    struct archive_writer *writer = mem_alloc(sizeof(*writer));
+    int rc =
+        deflateInit2(&writer->zip, Z_BEST_SPEED, Z_DEFLATED, GZIP_WINDOW, 8, Z_DEFAULT_STRATEGY);
+    CHECK(rc == Z_OK);
+    writer->size = state_bytes;
+    sums_open(&writer->sums);
+    sums_add(&writer->sums, MEMBER_META, meta);
+    buf_init(&writer->plain, ARCHIVE_META_MAX + 8 * TAR_BLOCK);
+    struct writer w = writer_of(&writer->plain);
+    tar_write_head(&w, MEMBER_META, meta.len);
+    write_raw(&w, meta);
+    tar_write_zeros(&w, tar_padding(meta.len));
+    tar_write_head(&w, MEMBER_STATE, state_bytes);
+    CHECK(w.err == ERR_OK);
+    return writer;
+}
+
+static enum err archive_pack(struct archive_writer *writer, struct bytes plain, int flush,
+                             struct buf *to)
+{
+    uint8_t step[4096];
+    enum err err = ERR_OK;
+    CHECK(plain.len <= UINT_MAX);
+    writer->zip.next_in = plain.data;
+    writer->zip.avail_in = (uInt)plain.len;
+    do {
+        writer->zip.next_out = step;
+        writer->zip.avail_out = sizeof(step);
+        int rc = deflate(&writer->zip, flush);
+        CHECK(rc != Z_STREAM_ERROR);
+        err = buf_append(to, bytes_of(step, sizeof(step) - writer->zip.avail_out));
+    } while (err == ERR_OK && writer->zip.avail_out == 0);
+    return err;
+}
+
+enum err archive_write(struct archive_writer *writer, struct bytes piece, struct buf *to)
+{
+    writer->written += piece.len;
+    if (piece.len > 0 ? writer->written > writer->size : writer->written != writer->size) {
+        return ERR_CORRUPT;
+    }
+    if (piece.len == 0) {
+        char lines[MEMBER_SUMS][SUM_LINE_MAX];
+        struct bytes meta = sums_line(&writer->sums, MEMBER_META, lines[MEMBER_META]);
+        struct bytes state = sums_line(&writer->sums, MEMBER_STATE, lines[MEMBER_STATE]);
+        struct writer w = writer_of(&writer->plain);
+        tar_write_zeros(&w, tar_padding(writer->size));
+        tar_write_head(&w, MEMBER_SUMS, meta.len + state.len);
+        write_raw(&w, meta);
+        write_raw(&w, state);
+        tar_write_zeros(&w, tar_padding(meta.len + state.len) + (size_t)2 * TAR_BLOCK);
+        CHECK(w.err == ERR_OK);
+        return archive_pack(writer, buf_bytes(&writer->plain), Z_FINISH, to);
+    }
+    enum err err = archive_pack(writer, buf_bytes(&writer->plain), Z_NO_FLUSH, to);
+    buf_clear(&writer->plain);
+    sums_add(&writer->sums, MEMBER_STATE, piece);
+    /* Nothing is held back, so that a piece never becomes much more than itself. */
+    return err == ERR_OK ? archive_pack(writer, piece, Z_SYNC_FLUSH, to) : err;
+}
+
+void archive_writer_free(struct archive_writer *writer)
+{
+    if (writer != NULL) {
+        (void)deflateEnd(&writer->zip);
+        sums_close(&writer->sums);
+        buf_done(&writer->plain);
+        mem_free(writer);
+    }
+}
+
+/* ---- reading --------------------------------------------------------------------------------- */
+
+struct archive_reader {
+    z_stream zip;
+    bool unpacked;       /* gzip's end was read, and its checksum is right */
+    struct bytes packed; /* what is fed, and not zlib's yet */
+    struct archive_sums sums;
+    struct buf said; /* SHA256SUMS */
+    bool seen[MEMBER_NONE + 1];
+    uint64_t beside; /* bytes that were not the state's */
+
+    enum archive_member member; /* whose bytes come, while `left` > 0 */
+    uint64_t left;
+    size_t padding; /* then so many zeros; then a header */
+    size_t head_len;
+    uint8_t head[TAR_BLOCK];
+    uint8_t step[STEP_BYTES];
+};
+
+struct archive_reader *archive_reader_new(void)
+{
+    struct archive_reader *reader = mem_alloc(sizeof(*reader));
+    int rc = inflateInit2(&reader->zip, GZIP_WINDOW);
+    CHECK(rc == Z_OK);
+    sums_open(&reader->sums);
+    buf_init(&reader->said, BESIDE_MAX);
+    return reader;
+}
+
+void archive_feed(struct archive_reader *reader, struct bytes packed)
+{
+    CHECK(reader->packed.len == 0);
+    reader->packed = packed;
+}
+
+static uint64_t tar_number(const uint8_t *field, size_t len)
+{
+    uint64_t number = 0;
+    if (field[0] == 0x80 && len == 12) {
+        return get_u64_be(field + 4);
+    }
+    for (size_t i = 0; i < len; i++) {
+        number = field[i] >= '0' && field[i] <= '7' ? number * 8 + field[i] - '0' : number;
+    }
+    return number;
+}
+
+static enum err tar_read_head(struct archive_reader *reader, struct err_note *note)
+{
+    static const uint8_t ZEROS[TAR_BLOCK];
+    const uint8_t *head = reader->head;
+    struct bytes name = bytes_of(head, strnlen((const char *)head, TAR_NAME_BYTES));
+    reader->head_len = 0;
+    if (memcmp(head, ZEROS, TAR_BLOCK) == 0) {
+        return ERR_OK;
+    }
+    if (tar_number(head + TAR_SUM_AT, 8) != tar_sum(head)) {
+        return err_note_set(note, ERR_CORRUPT, "what is compressed in it is no archive of tar");
+    }
+    reader->member = MEMBER_META;
+    while (reader->member < MEMBER_NONE && !bytes_eq_str(name, MEMBER_NAMES[reader->member])) {
+        reader->member++;
+    }
+    if (head[TAR_TYPE_AT] == 'x' || head[TAR_TYPE_AT] == 'g') {
+        reader->member = MEMBER_NONE;
+    } else if (reader->member == MEMBER_NONE || reader->seen[reader->member]) {
+        return err_note_set(
+            note, ERR_CORRUPT,
+            "the archive has other files than one meta.json, state.bin and SHA256SUMS");
+    }
+    reader->seen[reader->member] = true;
+    reader->left = tar_number(head + TAR_SIZE_AT, 12);
+    reader->padding = tar_padding(reader->left);
+    return ERR_OK;
+}
+
+/* Never more than belongs to the part that is being read. */
+static enum err archive_unpack(struct archive_reader *reader, struct bytes *ret_plain,
+                               struct err_note *note)
+{
+    uint64_t wanted = reader->left > 0      ? reader->left
+                      : reader->padding > 0 ? reader->padding
+                                            : TAR_BLOCK - reader->head_len;
+    uInt room = wanted < STEP_BYTES ? (uInt)wanted : STEP_BYTES;
+    uInt given = reader->packed.len < STEP_BYTES ? (uInt)reader->packed.len : STEP_BYTES;
+    if (reader->unpacked) {
+        return given == 0 ? ERR_INCOMPLETE
+                          : err_note_set(note, ERR_CORRUPT, "something follows the archive's end");
+    }
+    reader->zip.next_in = reader->packed.data;
+    reader->zip.avail_in = given;
+    reader->zip.next_out = reader->step;
+    reader->zip.avail_out = room;
+    int rc = inflate(&reader->zip, Z_NO_FLUSH);
+    reader->packed = bytes_from(reader->packed, given - reader->zip.avail_in);
+    reader->unpacked = rc == Z_STREAM_END;
+    *ret_plain = bytes_of(reader->step, room - reader->zip.avail_out);
+    return rc == Z_OK || rc == Z_STREAM_END ? ERR_OK
+           : rc == Z_BUF_ERROR && given == 0
+               ? ERR_INCOMPLETE
+               : err_note_set(note, ERR_CORRUPT, "the archive is damaged: %s",
+                              reader->zip.msg != NULL ? reader->zip.msg : "it is no gzip");
+}
+
+enum err archive_read(struct archive_reader *reader, struct bytes *ret_state, struct err_note *note)
+{
+    struct bytes plain = {NULL, 0};
+    enum err err = archive_unpack(reader, &plain, note);
+    bool is_state = reader->left > 0 && reader->member == MEMBER_STATE;
+    if (err != ERR_OK) {
+        return err;
+    }
+    reader->beside += is_state ? 0 : plain.len;
+    if (reader->beside > BESIDE_MAX) {
+        return err_note_set(note, ERR_CORRUPT, "the archive has too much beside its state");
+    }
+    *ret_state = is_state ? plain : bytes_of(NULL, 0);
+    if (reader->left > 0) {
+        reader->left -= plain.len;
+        if (reader->member < MEMBER_SUMS) {
+            sums_add(&reader->sums, reader->member, plain);
+        }
+        return reader->member == MEMBER_SUMS ? buf_append(&reader->said, plain) : ERR_OK;
+    }
+    if (reader->padding > 0) {
+        reader->padding -= plain.len;
+        return ERR_OK;
+    }
+    memcpy(reader->head + reader->head_len, reader->step, plain.len);
+    reader->head_len += plain.len;
+    return reader->head_len == TAR_BLOCK ? tar_read_head(reader, note) : ERR_OK;
+}
+
+enum err archive_end(struct archive_reader *reader, struct err_note *note)
+{
+    if (!reader->unpacked || reader->left > 0) {
+        return err_note_set(note, ERR_CORRUPT, "the archive is cut short");
+    }
+    for (enum archive_member member = MEMBER_META; member < MEMBER_SUMS; member++) {
+        char text[SUM_LINE_MAX];
+        struct bytes line = sums_line(&reader->sums, member, text);
+        if (!reader->seen[member] || reader->said.len == 0 ||
+            memmem(reader->said.data, reader->said.len, line.data, line.len) == NULL) {
+            return err_note_set(note, ERR_CORRUPT,
+                                "%s of the archive is missing, or not what SHA256SUMS says",
+                                MEMBER_NAMES[member]);
+        }
+    }
+    return ERR_OK;
+}
+
+void archive_reader_free(struct archive_reader *reader)
+{
+    if (reader != NULL) {
+        (void)inflateEnd(&reader->zip);
+        sums_close(&reader->sums);
+        buf_done(&reader->said);
+        mem_free(reader);
+    }
+}

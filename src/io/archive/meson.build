@@ -1,0 +1,2 @@
+io_sources += files('archive.c')
+io_deps += dependency('zlib')

@@ -1,0 +1,363 @@
+/* The estate: its things, and reading them from an API. */
+#include "consul/consul_estate.h"
+
+#include "consul/consul_estate_priv.h"
+#include "text/text.h"
+#include "json/json_in.h"
+
+#include <stdio.h>
+
+enum {
+    ASK_TEXT_MAX = 64 * 1024 * 1024,
+    ANSWER_DEPTH_MAX = 32
+};
+
+/* The fields that travel. */
+/* clang-format off */
+static const char *const ESTATE_FIELDS[ESTATE_KINDS] = {
+    [ESTATE_KEY]     = "Flags,Value",
+    [ESTATE_NODE]    = "ID,Node,Address,TaggedAddresses,NodeMeta",
+    [ESTATE_SERVICE] = "ID,Service,Kind,Tags,Address,Port,Meta,TaggedAddresses,Weights,"
+                       "EnableTagOverride",
+    [ESTATE_CHECK]   = "CheckID,Name,Status,Notes,Output,ServiceID",
+    [ESTATE_POLICY]  = "ID,Name,Description,Rules,Datacenters",
+    [ESTATE_ROLE]    = "ID,Name,Description,Policies,ServiceIdentities,NodeIdentities,"
+                       "TemplatedPolicies",
+    [ESTATE_TOKEN]   = "AccessorID,SecretID,Description,Policies,Roles,ServiceIdentities,"
+                       "NodeIdentities,TemplatedPolicies,Local,ExpirationTime,Rules",
+};
+
+/* clang-format on */
+
+void estate_init(struct estate *estate)
+{
+    for (size_t i = 0; i < ESTATE_KINDS; i++) {
+        estate->of[i] = json_object();
+    }
+}
+
+void estate_done(struct estate *estate)
+{
+    for (size_t i = 0; i < ESTATE_KINDS; i++) {
+        json_decref(estate->of[i]);
+    }
+}
+
+size_t estate_count(const struct estate *estate)
+{
+    size_t count = 0;
+    for (size_t i = 0; i < ESTATE_KINDS; i++) {
+        count += json_object_size(estate->of[i]);
+    }
+    return count;
+}
+
+void estate_move(struct estate *from, struct estate *to, enum estate_area area)
+{
+    for (size_t i = ESTATE_FIRST[area]; i < ESTATE_FIRST[area + 1]; i++) {
+        json_decref(to->of[i]);
+        to->of[i] = from->of[i];
+        from->of[i] = json_object();
+    }
+}
+
+/* Without those that say nothing, so that all sources give the same. */
+static json_t *estate_pick(const json_t *thing, const char *fields)
+{
+    json_t *picked = json_object();
+    struct bytes rest = bytes_of_str(fields);
+    for (struct bytes name; text_next_item(&rest, &name);) {
+        json_t *value = json_object_getn(thing, (const char *)name.data, name.len);
+        if (json_is_true(value) || json_integer_value(value) != 0 ||
+            json_string_length(value) > 0 || json_array_size(value) > 0 ||
+            json_object_size(value) > 0) {
+            (void)json_object_setn(picked, (const char *)name.data, name.len, value);
+        }
+    }
+    return picked;
+}
+
+const char *estate_text(const json_t *thing, const char *field)
+{
+    const char *text = json_string_value(json_object_get(thing, field));
+    return text != NULL ? text : "";
+}
+
+void estate_add(struct estate *estate, enum estate_kind kind, const json_t *thing,
+                const json_t *node)
+{
+    static const char *const NAMED_BY[ESTATE_KINDS] = {"Key",  "Node", "ID",        "CheckID",
+                                                       "Name", "Name", "AccessorID"};
+    json_t *name = json_incref(json_object_get(thing, NAMED_BY[kind]));
+    json_t *body = estate_pick(thing, ESTATE_FIELDS[kind]);
+    if (kind == ESTATE_NODE && json_object_size(json_object_get(thing, "Meta")) > 0) {
+        (void)json_object_set(body, "NodeMeta", json_object_get(thing, "Meta"));
+    } else if (kind == ESTATE_SERVICE || kind == ESTATE_CHECK) {
+        const char *on = estate_text(node, "Node");
+        json_decref(name);
+        name = json_sprintf("%s/%s", on, estate_text(thing, NAMED_BY[kind]));
+        body = json_pack("{sssbso}", "Node", on, "SkipNodeUpdate", true,
+                         kind == ESTATE_SERVICE ? "Service" : "Check", body);
+    }
+    bool own =
+        (kind == ESTATE_SERVICE && strcmp(estate_text(thing, "Service"), "consul") == 0) ||
+        (kind == ESTATE_POLICY && strcmp(estate_text(thing, "ID"), ESTATE_MANAGEMENT_ID) == 0);
+    if (!own && json_string_length(name) > 0) {
+        (void)json_object_setn_nocheck(estate->of[kind], json_string_value(name),
+                                       json_string_length(name), body);
+    }
+    json_decref(body);
+    json_decref(name);
+}
+
+/* ---- asking ---------------------------------------------------------------------------------- */
+
+enum err estate_refused(const struct http_reply *reply, struct err_note *note)
+{
+    struct bytes text = text_trim(buf_bytes(&reply->body));
+    size_t len = 0;
+    while (len < text.len && len < ERR_NOTE_MAX && text.data[len] >= ' ' && text.data[len] < 0x7f) {
+        len++;
+    }
+    return err_note_set(note, ERR_DENIED, "status %u: %.*s", reply->status, (int)len,
+                        len > 0 ? (const char *)text.data : "");
+}
+
+enum err estate_batch_end(struct estate_batch *batch)
+{
+    struct http_result *results = mem_alloc_array(batch->count, sizeof(*results));
+    if (batch->side->progress != NULL && progress_is_canceled(batch->side->progress)) {
+        batch->err = ERR_CANCELED;
+    }
+    if (batch->err == ERR_OK && batch->count > 0) {
+        http_call_all(batch->calls, batch->count, results);
+    }
+    for (size_t i = 0; i < batch->count; i++) {
+        const struct http_reply *reply = &results[i].reply;
+        if (batch->err == ERR_OK && results[i].err != ERR_OK) {
+            batch->err = err_note_set(batch->note, results[i].err, "%s", results[i].note.text);
+        } else if (batch->err == ERR_OK) {
+            batch->err = (reply->status >= 500 && reply->status != 501) || reply->status == 429
+                             ? estate_refused(reply, batch->note)
+                             : batch->on_answer(batch, batch->about[i], reply);
+        }
+        http_reply_done(&results[i].reply);
+        buf_done(&batch->texts[i]);
+    }
+    mem_free(results);
+    batch->count = 0;
+    return batch->err;
+}
+
+void estate_batch_add(struct estate_batch *batch, const struct estate_ask *ask)
+{
+    struct buf *text = &batch->texts[batch->count];
+    struct http_call *call = &batch->calls[batch->count];
+    if (batch->err != ERR_OK) {
+        return;
+    }
+    buf_init(text, ASK_TEXT_MAX);
+    enum err err = buf_append(text, bytes_of_str(ask->path));
+    err = err == ERR_OK ? text_percent_encode(ask->rest, "", text) : err;
+    err = err == ERR_OK && ask->query != NULL ? buf_append(text, bytes_of_str(ask->query)) : err;
+    size_t target_len = text->len;
+    if (err == ERR_OK) {
+        err = ask->json != NULL ? json_in_write(ask->json, text)
+                                : text_base64_decode(ask->base64, text);
+    }
+    *call = batch->side->call;
+    call->method = ask->method;
+    call->target = bytes_of(text->data, target_len);
+    call->body = bytes_from(buf_bytes(text), target_len);
+    call->body_max = ESTATE_STATE_MAX;
+    batch->about[batch->count++] = ask->about;
+    if (err != ERR_OK) {
+        batch->err =
+            err_note_set(batch->note, ERR_BAD_INPUT, "a value is malformed, or far too large");
+    }
+    if (batch->count == ESTATE_BATCH) {
+        batch->err = estate_batch_end(batch);
+    }
+}
+
+/* jansson's numbers end at 2^63, and flags do not: they become strings. A quote inside of a string
+ * has a backslash before it, so this is found in no string. */
+static enum err estate_quote_flags(struct bytes text, struct buf *to)
+{
+    const struct bytes mark = BYTES_LITERAL("\"Flags\":");
+    struct writer w = writer_of(to);
+    for (const uint8_t *at;
+         text.len > 0 && (at = memmem(text.data, text.len, mark.data, mark.len)) != NULL;) {
+        size_t begin = (size_t)(at - text.data) + mark.len;
+        begin += begin < text.len && text.data[begin] == ' ' ? 1 : 0;
+        size_t end = begin;
+        while (end < text.len && text.data[end] >= '0' && text.data[end] <= '9') {
+            end++;
+        }
+        struct bytes quote = bytes_of("\"", end > begin ? 1 : 0);
+        write_raw(&w, bytes_of(text.data, begin));
+        write_raw(&w, quote);
+        write_raw(&w, bytes_of(text.data + begin, end - begin));
+        write_raw(&w, quote);
+        text = bytes_from(text, end);
+    }
+    write_raw(&w, text);
+    return w.err;
+}
+
+struct estate_getting {
+    struct estate_batch batch;
+    json_t *answers; /* null for what is not there */
+    char *mark;      /* NULL: not wanted */
+};
+
+static enum err estate_on_got(struct estate_batch *batch, struct bytes about,
+                              const struct http_reply *reply)
+{
+    struct estate_getting *getting = CONTAINER_OF(batch, struct estate_getting, batch);
+    struct bytes index = http_reply_header(reply, BYTES_LITERAL("X-Consul-Index"));
+    json_t *json = json_null();
+    if (reply->status != 200 && reply->status != 404 && reply->status != 401) {
+        return estate_refused(reply, batch->note);
+    }
+    if (getting->mark != NULL) {
+        size_t len = strlen(getting->mark);
+        (void)snprintf(getting->mark + len, ESTATE_MARK_MAX - len, "%.*s,", (int)index.len,
+                       index.len > 0 ? (const char *)index.data : "");
+        return reply->status == 401 || index.len > 0
+                   ? ERR_OK
+                   : err_note_set(batch->note, ERR_BAD_INPUT, "its answers are not Consul's");
+    }
+    struct buf text;
+    buf_init(&text, 2 * reply->body.len + 1);
+    bool of_keys = bytes_has_prefix(about, BYTES_LITERAL("/v1/kv/"));
+    enum err err = of_keys ? estate_quote_flags(buf_bytes(&reply->body), &text) : ERR_OK;
+    if (err == ERR_OK && reply->status == 200) {
+        err = json_in_parse(buf_bytes(of_keys ? &text : &reply->body), ANSWER_DEPTH_MAX, &json,
+                            batch->note);
+    }
+    buf_done(&text);
+    (void)(err == ERR_OK ? json_array_append_new(getting->answers, json) : 0);
+    return err;
+}
+
+static struct estate_getting *estate_getting_new(const struct estate_side *side,
+                                                 struct err_note *note)
+{
+    struct estate_getting *getting = mem_alloc(sizeof(*getting));
+    getting->batch.side = side;
+    getting->batch.on_answer = estate_on_got;
+    getting->batch.note = note;
+    getting->answers = json_array();
+    return getting;
+}
+
+static void estate_getting_add(struct estate_getting *getting, const char *path, struct bytes rest)
+{
+    const struct estate_ask ask = {
+        .method = HTTP1_METHOD_GET, .path = path, .rest = rest, .about = bytes_of_str(path)};
+    estate_batch_add(&getting->batch, &ask);
+}
+
+/* Frees. *ret_answers is the caller's, also after an error. */
+static enum err estate_getting_end(struct estate_getting *getting, json_t **ret_answers)
+{
+    enum err err = estate_batch_end(&getting->batch);
+    *ret_answers = getting->answers;
+    mem_free(getting);
+    return err;
+}
+
+enum err estate_get(const struct estate_side *side, const char *target, json_t **ret_json,
+                    struct err_note *note)
+{
+    struct estate_getting *getting = estate_getting_new(side, note);
+    json_t *answers = NULL;
+    estate_getting_add(getting, target, BYTES_LITERAL(""));
+    enum err err = estate_getting_end(getting, &answers);
+    json_t *first = json_array_get(answers, 0);
+    *ret_json = json_is_null(first) ? NULL : json_incref(first);
+    json_decref(answers);
+    return err == ERR_OK ? err : err_note_wrap(note, err, "%s", target);
+}
+
+enum err estate_mark(const struct estate_side *side, enum estate_area area,
+                     char dest[ESTATE_MARK_MAX], struct err_note *note)
+{
+    static const char *const LISTS[ESTATE_AREAS] = {
+        "/v1/kv/?keys&separator=/", "/v1/catalog/nodes,/v1/catalog/services,/v1/health/state/any",
+        "/v1/acl/policies,/v1/acl/roles,/v1/acl/tokens"};
+    struct estate_getting *getting = estate_getting_new(side, note);
+    struct bytes rest = bytes_of_str(LISTS[area]);
+    json_t *answers = NULL;
+    dest[0] = '\0';
+    getting->mark = dest;
+    for (struct bytes one; text_next_item(&rest, &one);) {
+        char target[ESTATE_MARK_MAX];
+        (void)snprintf(target, sizeof(target), "%.*s", BYTES_PRINT(one));
+        const struct estate_ask ask = {.method = HTTP1_METHOD_GET, .path = target};
+        estate_batch_add(&getting->batch, &ask);
+    }
+    enum err err = estate_getting_end(getting, &answers);
+    json_decref(answers);
+    return err;
+}
+
+/* ---- reading --------------------------------------------------------------------------------- */
+
+/* How a kind is read: a list, and perhaps each of its items by one of their fields. */
+static const struct estate_reading {
+    const char *list;
+    const char *item;
+    const char *field;
+} ESTATE_READINGS[ESTATE_KINDS] = {
+    [ESTATE_KEY] = {"/v1/kv/?recurse", NULL, NULL},
+    [ESTATE_NODE] = {"/v1/catalog/nodes", NULL, NULL},
+    [ESTATE_SERVICE] = {"/v1/catalog/nodes", "/v1/catalog/node/", "Node"},
+    [ESTATE_CHECK] = {"/v1/health/state/any", NULL, NULL},
+    [ESTATE_POLICY] = {"/v1/acl/policies", "/v1/acl/policy/", "ID"},
+    [ESTATE_ROLE] = {"/v1/acl/roles", NULL, NULL},
+    [ESTATE_TOKEN] = {"/v1/acl/tokens", "/v1/acl/token/", "AccessorID"},
+};
+
+static enum err estate_read_kind(const struct estate_side *side, enum estate_kind kind,
+                                 struct estate *estate, struct err_note *note)
+{
+    const struct estate_reading *reading = &ESTATE_READINGS[kind];
+    json_t *things = NULL;
+    enum err err = estate_get(side, reading->list, &things, note);
+    if (err == ERR_OK && reading->item != NULL) {
+        struct estate_getting *getting = estate_getting_new(side, note);
+        for (size_t i = 0; i < json_array_size(things); i++) {
+            estate_getting_add(
+                getting, reading->item,
+                json_in_text(json_object_get(json_array_get(things, i), reading->field)));
+        }
+        json_decref(things);
+        err = estate_getting_end(getting, &things);
+    }
+    for (size_t i = 0; err == ERR_OK && i < json_array_size(things); i++) {
+        const json_t *thing = json_array_get(things, i);
+        json_t *services = json_object_get(thing, "Services");
+        for (void *at = json_object_iter(services); at != NULL;
+             at = json_object_iter_next(services, at)) {
+            estate_add(estate, ESTATE_SERVICE, json_object_iter_value(at),
+                       json_object_get(thing, "Node"));
+        }
+        if (kind != ESTATE_SERVICE) {
+            estate_add(estate, kind, thing, thing);
+        }
+    }
+    json_decref(things);
+    return err;
+}
+
+enum err estate_read(const struct estate_side *side, enum estate_area area, struct estate *estate,
+                     struct err_note *note)
+{
+    enum err err = ERR_OK;
+    for (size_t kind = ESTATE_FIRST[area]; kind < ESTATE_FIRST[area + 1] && err == ERR_OK; kind++) {
+        err = estate_read_kind(side, (enum estate_kind)kind, estate, note);
+    }
+    return err;
+}

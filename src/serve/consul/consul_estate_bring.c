@@ -1,0 +1,311 @@
+/* The estate: bringing it here. What is new or differs is written, in the order of the kinds; then
+ * what has gone is removed, in the other order. */
+#include "consul/consul_estate_priv.h"
+#include "json/json_in.h"
+
+#include <stdio.h>
+#include <stdlib.h>
+
+#define ANONYMOUS_ID "00000000-0000-0000-0000-000000000002"
+
+static const char *const KIND_NAMES[ESTATE_KINDS] = {"key",    "node", "service", "check",
+                                                     "policy", "role", "token"};
+static const char *const ACCESS_PATHS[ESTATE_KINDS] = {[ESTATE_POLICY] = "/v1/acl/policy",
+                                                       [ESTATE_ROLE] = "/v1/acl/role",
+                                                       [ESTATE_TOKEN] = "/v1/acl/token"};
+
+struct bringing {
+    struct estate_batch batch;
+    const struct estate_move *move;
+    enum estate_kind kind;
+    bool removes;
+    json_t *members;           /* of the catalog: their names */
+    json_t *ids[ESTATE_KINDS]; /* of access: by its name, what each is called here */
+    json_t *self;              /* likewise: what the node says of itself */
+    json_t *caller;            /* likewise: the token */
+};
+
+static void bring_not(struct bringing *self, struct bytes name, const char *why)
+{
+    self->move->report->left_out(self->move->report, KIND_NAMES[self->kind], name,
+                                 bytes_of_str(why));
+}
+
+static enum err bring_on_answer(struct estate_batch *batch, struct bytes about,
+                                const struct http_reply *reply)
+{
+    struct bringing *self = CONTAINER_OF(batch, struct bringing, batch);
+    struct estate_report *report = self->move->report;
+    if (reply->status == 403) {
+        return estate_refused(reply, batch->note);
+    }
+    if (reply->status == 200) {
+        *(self->removes ? &report->removed : &report->copied) += 1;
+    } else if (!self->removes || reply->status != 404) {
+        report->left_out(report, KIND_NAMES[self->kind], about, buf_bytes(&reply->body));
+    }
+    return ERR_OK;
+}
+
+/* ---- keys and the catalog -------------------------------------------------------------------- */
+
+static void bring_key(struct bringing *self, struct bytes name, const json_t *body)
+{
+    char query[48];
+    (void)snprintf(query, sizeof(query), "?flags=%llu",
+                   strtoull(estate_text(body, "Flags"), NULL, 10));
+    const struct estate_ask ask = {
+        .method = self->removes ? HTTP1_METHOD_DELETE : HTTP1_METHOD_PUT,
+        .path = "/v1/kv/",
+        .rest = name,
+        .query = self->removes ? NULL : query,
+        .base64 = self->removes ? BYTES_LITERAL("") : json_in_text(json_object_get(body, "Value")),
+        .about = name};
+    estate_batch_add(&self->batch, &ask);
+}
+
+/* A member says itself where it is, and how. */
+static void bring_registered(struct bringing *self, struct bytes name, const json_t *body)
+{
+    const char *node = estate_text(body, "Node");
+    const char *check = estate_text(json_object_get(body, "Check"), "CheckID");
+    if (json_object_get(self->members, node) != NULL) {
+        bool spared = self->move->spares_members;
+        if (spared && self->kind == ESTATE_SERVICE && !self->removes) {
+            bring_not(self, name, "its node is one of this cluster: its programs register here");
+        }
+        if (spared || self->kind == ESTATE_NODE || strcmp(check, "serfHealth") == 0) {
+            return;
+        }
+    }
+    json_t *gone = json_pack("{ssssss}", "Node", node, "ServiceID",
+                             estate_text(json_object_get(body, "Service"), "ID"), "CheckID", check);
+    const struct estate_ask ask = {.method = HTTP1_METHOD_PUT,
+                                   .path = self->removes ? "/v1/catalog/deregister"
+                                                         : "/v1/catalog/register",
+                                   .json = self->removes ? gone : body,
+                                   .about = name};
+    estate_batch_add(&self->batch, &ask);
+    json_decref(gone);
+}
+
+/* ---- policies, roles and tokens -------------------------------------------------------------- */
+
+/* Names have no slash here, and Consul's built-in ones do. */
+static json_t *bring_name(const char *name)
+{
+    char *plain = mem_strdup(name);
+    for (char *slash = strchr(plain, '/'); slash != NULL; slash = strchr(slash, '/')) {
+        *slash = '-';
+    }
+    json_t *string = json_string(plain);
+    mem_free(plain);
+    return string;
+}
+
+/* Whether it holds in this data center: one that was kept to others must not hold everywhere. */
+static bool bring_holds_here(const struct bringing *self, const json_t *thing)
+{
+    const json_t *list = json_object_get(thing, "Datacenters");
+    const char *here = estate_text(json_object_get(self->self, "Config"), "Datacenter");
+    bool holds = json_array_size(list) == 0;
+    for (size_t i = 0; i < json_array_size(list); i++) {
+        holds = holds || bytes_eq_str(json_in_text(json_array_get(list, i)), here);
+    }
+    return holds && strcmp(estate_text(thing, "Datacenter"), "") != 0
+               ? strcmp(estate_text(thing, "Datacenter"), here) == 0
+               : holds;
+}
+
+/* Ids are new here, so links go by names. As in Consul, one to what has gone says nothing. */
+static json_t *bring_links(const struct bringing *self, const json_t *links, enum estate_kind kind)
+{
+    json_t *things = self->move->wanted->of[kind];
+    json_t *named = json_array();
+    for (size_t i = 0; i < json_array_size(links); i++) {
+        const char *id = estate_text(json_array_get(links, i), "ID");
+        const char *name = strcmp(id, ESTATE_MANAGEMENT_ID) == 0 ? "global-management" : NULL;
+        for (void *at = json_object_iter(things); at != NULL && name == NULL;
+             at = json_object_iter_next(things, at)) {
+            const json_t *thing = json_object_iter_value(at);
+            bool is_it = strcmp(estate_text(thing, "ID"), id) == 0 && bring_holds_here(self, thing);
+            name = is_it ? json_object_iter_key(at) : NULL;
+        }
+        (void)(name == NULL
+                   ? 0
+                   : json_array_append_new(named, json_pack("{so}", "Name", bring_name(name))));
+    }
+    return named;
+}
+
+static json_t *bring_identities(const struct bringing *self, const json_t *identities)
+{
+    json_t *kept = json_array();
+    for (size_t i = 0; i < json_array_size(identities); i++) {
+        json_t *identity = json_array_get(identities, i);
+        (void)(bring_holds_here(self, identity) ? json_array_append(kept, identity) : 0);
+    }
+    return kept;
+}
+
+/* Why it cannot be made here; NULL: it can. */
+static const char *bring_obstacle(const struct bringing *self, const json_t *body, bool is_there)
+{
+    const char *secret = estate_text(body, "SecretID");
+    if (!bring_holds_here(self, body)) {
+        return "it is for other data centers";
+    }
+    if (json_object_get(body, "TemplatedPolicies") != NULL ||
+        (self->kind == ESTATE_TOKEN && json_object_get(body, "Rules") != NULL)) {
+        return "it has rules or templates of its own: give it policies instead";
+    }
+    return self->kind == ESTATE_TOKEN && !is_there && (secret[0] == '\0' || secret[0] == '<')
+               ? "its secret is not shown: ask with a token that has acl = \"write\""
+               : NULL;
+}
+
+static void bring_access(struct bringing *self, struct bytes name, const json_t *body)
+{
+    static const char *const IDENTITIES[] = {"ServiceIdentities", "NodeIdentities"};
+    char path[32];
+    json_t *called =
+        bring_name(estate_text(body, self->kind == ESTATE_TOKEN ? "AccessorID" : "Name"));
+    struct bytes id =
+        json_in_text(json_object_get(self->ids[self->kind], json_string_value(called)));
+    const char *obstacle = self->removes ? NULL : bring_obstacle(self, body, id.len > 0);
+    bool stays = id.len == 0 || bytes_eq_str(id, estate_text(self->caller, "AccessorID")) ||
+                 (self->kind == ESTATE_TOKEN && bytes_eq_str(id, ANONYMOUS_ID));
+    json_t *made = json_deep_copy(body);
+    (void)json_object_del(made, "ID");
+    (void)(self->kind == ESTATE_TOKEN ? 0 : json_object_set(made, "Name", called));
+    (void)json_object_set_new(made, "Policies",
+                              bring_links(self, json_object_get(body, "Policies"), ESTATE_POLICY));
+    (void)json_object_set_new(made, "Roles",
+                              bring_links(self, json_object_get(body, "Roles"), ESTATE_ROLE));
+    for (size_t i = 0; i < sizeof(IDENTITIES) / sizeof(IDENTITIES[0]); i++) {
+        (void)json_object_set_new(made, IDENTITIES[i],
+                                  bring_identities(self, json_object_get(body, IDENTITIES[i])));
+    }
+    (void)snprintf(path, sizeof(path), "%s%s", ACCESS_PATHS[self->kind], id.len > 0 ? "/" : "");
+    const struct estate_ask ask = {.method = self->removes ? HTTP1_METHOD_DELETE : HTTP1_METHOD_PUT,
+                                   .path = path,
+                                   .rest = id,
+                                   .json = self->removes ? NULL : made,
+                                   .about = name};
+    if (obstacle != NULL) {
+        bring_not(self, name, obstacle);
+    } else if (!self->removes || !stays) {
+        estate_batch_add(&self->batch, &ask);
+    }
+    json_decref(made);
+    json_decref(called);
+}
+
+/* ---- an area --------------------------------------------------------------------------------- */
+
+/* *ret_by: of each item of the list, by one of its fields another one. NULL: tokens are off. */
+static enum err bring_look(struct bringing *self, const char *list, const char *by,
+                           const char *field, json_t **ret_by)
+{
+    json_t *items = NULL;
+    enum err err = estate_get(self->batch.side, list, &items, self->batch.note);
+    *ret_by = items != NULL ? json_object() : NULL;
+    for (size_t i = 0; i < json_array_size(items); i++) {
+        const json_t *item = json_array_get(items, i);
+        (void)json_object_set(*ret_by, estate_text(item, by), json_object_get(item, field));
+    }
+    json_decref(items);
+    return err;
+}
+
+/* ERR_NOT_FOUND: nothing of it can be brought. */
+static enum err bring_look_at_access(struct bringing *self)
+{
+    const struct estate *wanted = self->move->wanted;
+    struct estate_report *report = self->move->report;
+    enum err err =
+        bring_look(self, "/v1/acl/tokens", "AccessorID", "AccessorID", &self->ids[ESTATE_TOKEN]);
+    if (err == ERR_OK && self->ids[ESTATE_TOKEN] == NULL) {
+        if (json_object_size(wanted->of[ESTATE_TOKEN]) > 0) {
+            report->left_out(
+                report, "access", BYTES_LITERAL("(policies, roles, tokens)"),
+                BYTES_LITERAL("this cluster has none: run \"flotilla access init\" first"));
+        }
+        return ERR_NOT_FOUND;
+    }
+    err = err == ERR_OK
+              ? bring_look(self, "/v1/acl/policies", "Name", "ID", &self->ids[ESTATE_POLICY])
+              : err;
+    err = err == ERR_OK ? bring_look(self, "/v1/acl/roles", "Name", "ID", &self->ids[ESTATE_ROLE])
+                        : err;
+    err = err == ERR_OK
+              ? estate_get(self->batch.side, "/v1/agent/self", &self->self, self->batch.note)
+              : err;
+    return err == ERR_OK
+               ? estate_get(self->batch.side, "/v1/acl/token/self", &self->caller, self->batch.note)
+               : err;
+}
+
+/* Whether a policy or role of this name, as it is here, is still wanted. */
+static bool bring_is_renamed(const struct bringing *self, const char *name)
+{
+    json_t *things = self->move->wanted->of[self->kind];
+    bool found = false;
+    for (void *at = json_object_iter(things); at != NULL && !found && self->kind == ESTATE_POLICY;
+         at = json_object_iter_next(things, at)) {
+        json_t *called = bring_name(json_object_iter_key(at));
+        found = bytes_eq_str(json_in_text(called), name);
+        json_decref(called);
+    }
+    return found;
+}
+
+static enum err bring_kind(struct bringing *self, enum estate_kind kind, bool removes)
+{
+    json_t *these = (removes ? self->move->before : self->move->wanted)->of[kind];
+    const json_t *others = (removes ? self->move->wanted : self->move->before)->of[kind];
+    self->kind = kind;
+    self->removes = removes;
+    for (void *at = json_object_iter(these); at != NULL && self->batch.err == ERR_OK;
+         at = json_object_iter_next(these, at)) {
+        const char *key = json_object_iter_key(at);
+        struct bytes name = bytes_of(key, json_object_iter_key_len(at));
+        const json_t *body = json_object_iter_value(at);
+        const json_t *other = json_object_getn(others, key, name.len);
+        if (removes ? other != NULL || bring_is_renamed(self, key) : json_equal(body, other)) {
+            continue;
+        }
+        (kind == ESTATE_KEY     ? bring_key
+         : kind < ESTATE_POLICY ? bring_registered
+                                : bring_access)(self, name, body);
+    }
+    return estate_batch_end(&self->batch);
+}
+
+enum err estate_bring(const struct estate_side *side, enum estate_area area,
+                      const struct estate_move *move, struct err_note *note)
+{
+    struct bringing *self = mem_alloc(sizeof(*self));
+    self->batch.side = side;
+    self->batch.on_answer = bring_on_answer;
+    self->batch.note = note;
+    self->move = move;
+    enum err err = area == ESTATE_CATALOG
+                       ? bring_look(self, "/v1/agent/members", "Name", "Name", &self->members)
+                   : area == ESTATE_ACCESS ? bring_look_at_access(self)
+                                           : ERR_OK;
+    for (size_t kind = ESTATE_FIRST[area]; kind < ESTATE_FIRST[area + 1] && err == ERR_OK; kind++) {
+        err = bring_kind(self, (enum estate_kind)kind, false);
+    }
+    for (size_t kind = ESTATE_FIRST[area + 1]; kind > ESTATE_FIRST[area] && err == ERR_OK; kind--) {
+        err = bring_kind(self, (enum estate_kind)(kind - 1), true);
+    }
+    for (size_t i = 0; i < ESTATE_KINDS; i++) {
+        json_decref(self->ids[i]);
+    }
+    json_decref(self->members);
+    json_decref(self->self);
+    json_decref(self->caller);
+    mem_free(self);
+    return err == ERR_NOT_FOUND ? ERR_OK : err;
+}

@@ -1,0 +1,160 @@
+#!/usr/bin/env python3
+"""Consul's archive around our state; a snapshot of Consul 1.7.3 restored and imported; an import that follows.
+
+consul_move_test.py FLOTILLA: prints TAP. Standard library only. consul-1.7.3.snap has four keys below app/, one of them locked; the nodes old1 with
+web-1 and db1 with db; the policies app and elsewhere (for dc2), the role reader, and the tokens FIRST and READER.
+"""
+
+import gzip
+import hashlib
+import io
+import json
+import os
+import pathlib
+import socket
+import subprocess
+import sys
+import tarfile
+
+sys.path.insert(0, str(pathlib.Path(__file__).resolve().parent.parent / "lib"))
+import persona  # noqa: E402
+import rig  # noqa: E402
+from rig import check  # noqa: E402
+
+PROGRAM = pathlib.Path(sys.argv[1] if len(sys.argv) > 1 else "build/flotilla").resolve()
+REAL = pathlib.Path(__file__).resolve().parent / "consul-1.7.3.snap"
+FIRST, READER = "6b1d2f3a-58a0-4c0e-9b52-7d3e0c9f1a44", "11111111-1111-4111-8111-111111111111"
+
+
+def equal(got, wanted):
+    check(got == wanted, f"{got!r}, and not {wanted!r}")
+
+
+def run(*arguments, code=0, token=""):
+    done = subprocess.run([PROGRAM, *map(str, arguments)], capture_output=True, text=True, env={**os.environ, "FLOTILLA_TOKEN": token},
+                          preexec_fn=rig.die_with_parent)
+    check(done.returncode == code, f"{arguments}: exit status {done.returncode}: {done.stdout}{done.stderr}")
+    return done.stdout + done.stderr
+
+
+def server(yard, name):
+    one = yard.add(name, "-server", "-bootstrap").start()
+    one.wait("it takes a write", lambda: one.get("/v1/status/leader") and one.ask("PUT", f"/v1/kv/of/{name}", b"1").status == 200)
+    return one
+
+
+def unpacked(archive):
+    with tarfile.open(fileobj=io.BytesIO(archive), mode="r:gz") as tar:
+        return {member.name: tar.extractfile(member).read() for member in tar}
+
+
+def packed(files, sums=True):
+    if sums:
+        files = {**files, "SHA256SUMS": "".join(f"{hashlib.sha256(files[name]).hexdigest()}  {name}\n" for name in ("state.bin", "meta.json")).encode()}
+    out = io.BytesIO()
+    with tarfile.open(fileobj=out, mode="w:gz") as tar:
+        for name, content in files.items():
+            member = tarfile.TarInfo(name)
+            member.size = len(content)
+            tar.addfile(member, io.BytesIO(content))
+    return out.getvalue()
+
+
+def our_state_goes_out_and_comes_back_in_consuls_archive():
+    with persona.Yard(PROGRAM) as yard:
+        one = server(yard, "one")
+        equal(one.ask("PUT", "/v1/kv/noise", os.urandom(500000)).status, 200)
+        archive = one.ask("GET", "/v1/snapshot").body
+        files = unpacked(archive)
+        equal(sorted(files["SHA256SUMS"].splitlines()), sorted(unpacked(packed(files))["SHA256SUMS"].splitlines()))
+        meta = json.loads(files["meta.json"])
+        check(meta["Size"] == len(files["state.bin"]) and meta["Index"] > 0 and meta["Term"] > 0, meta)
+        equal(one.ask("GET", "/v1/snapshot?format=flotilla").body[:8], b"FLOTSNAP")
+        with socket.create_connection(("127.0.0.1", one.http)) as client:
+            client.sendall(b"GET /v1/snapshot HTTP/1.1\r\nHost: a\r\nConnection: close\r\n\r\n")
+            check(b"FLOTSNAP" in client.makefile("rb").read(600), "as the command line of the first version asks")
+        (yard.root / "a.snap").write_bytes(archive)
+        run("snapshot", "inspect", yard.root / "a.snap")
+        check("one of Flotilla" in run("import", "consul", yard.root / "a.snap", code=1), "import names the right command")
+        for form in (archive, files["state.bin"]):
+            equal(one.ask("PUT", "/v1/kv/later", b"1").status, 200)
+            one.wait("it is restored", lambda: one.ask("PUT", "/v1/snapshot", form, timeout_s=60).status == 200)
+            equal(one.get("/v1/kv/?keys"), ["noise", "of/one"])
+
+
+def a_damaged_archive_changes_nothing():
+    real = REAL.read_bytes()
+    files = unpacked(real)
+    with persona.Yard(PROGRAM) as yard:
+        one = server(yard, "one")
+        for body in (real[:-1], real[:2000], real + b"x", real[:1000] + bytes([real[1000] ^ 1]) + real[1001:], gzip.compress(b"text" * 500),
+                     gzip.compress(bytes(3000000)), packed({**files, "state.bin": files["state.bin"] + b"\2\x80"}, sums=False),
+                     packed({**files, "more": b""}), packed({**files, "state.bin": files["state.bin"][:-3]}), packed({**files, "state.bin": b""})):
+            answer = one.ask("PUT", "/v1/snapshot", body)
+            check(answer.status == 400 and "nothing was changed" in answer.text(), f"{answer.status} {answer.text()}")
+        equal(one.get("/v1/kv/?keys"), ["of/one"])
+
+
+def check_arrived(one, token):
+    row = one.get("/v1/kv/app/bytes", token)[0]
+    equal((row["Flags"], one.ask("GET", "/v1/kv/app/bytes?raw", token=token).body), (16210313421097356768, bytes(range(256))))
+    equal(one.get("/v1/kv/app/?keys", token), ["app/bytes", "app/empty/", "app/lock", "app/\u00e4 ?"])
+    web, db = one.get("/v1/health/service/web", token)[0], one.get("/v1/health/service/db?passing", token)[0]
+    equal((web["Node"]["Node"], web["Service"]["Tags"], web["Service"]["Meta"], [c["Status"] for c in web["Checks"]]),
+          ("old1", ["a"], {"v": "1"}, ["passing", "warning"]))
+    equal((db["Node"]["Address"], db["Node"]["Meta"], db["Service"]["Port"]), ("192.0.2.7", {"rack": "b"}, 5432))
+
+
+def consuls_snapshot_replaces_what_its_api_shows_and_no_more():
+    with persona.Yard(PROGRAM) as yard:
+        one = server(yard, "one")
+        ours = one.ask("PUT", "/v1/acl/bootstrap").json()["SecretID"]
+        other = one.ask("PUT", "/v1/acl/token", {}, ours).json()["SecretID"]
+        equal(one.ask("PUT", "/v1/agent/service/register", {"Name": "gone"}, ours).status, 200)
+        run("route", "add", "--id", "kept", "--host", "*", "--path", "/kept", "--service", "web", "--addr", f"127.0.0.1:{one.http}", token=ours)
+        equal(one.ask("PUT", "/v1/snapshot", REAL.read_bytes(), other).status, 403)
+        answer = one.ask("PUT", "/v1/snapshot", REAL.read_bytes(), ours, timeout_s=60)
+        check(answer.status == 200 and answer.headers["X-Flotilla-Left-Out"] == "2", f"{answer.text()} {answer.headers} {one.log()[-900:]}")
+        check_arrived(one, FIRST)
+        equal((one.get("/v1/kv/of/one", ours), sorted(one.get("/v1/catalog/services", ours))), (None, ["consul", "db", "web"]))
+        check("kept" in run("route", "ls", "--addr", f"127.0.0.1:{one.http}", token=ours), "the route stays")
+        equal([one.ask(method, "/v1/kv/app/lock", token=token).status for method, token in (("GET", READER), ("PUT", READER), ("GET", other))],
+              [200, 403, 403])
+
+
+def an_import_adds_and_says_what_it_leaves_out():
+    with persona.Yard(PROGRAM) as yard:
+        one = server(yard, "one")
+        said = run("import", "consul", REAL, "--addr", f"127.0.0.1:{one.http}", code=1)
+        check("sessions (1 of them) is left out" in said and "flotilla access init" in said, said)
+        check_arrived(one, None)
+        check(one.get("/v1/kv/of/one"), "what was here stays")
+        check("a snapshot of Consul" in run("snapshot", "inspect", REAL, code=1), "inspect names the right command")
+
+
+def an_import_follows_a_living_cluster():
+    with persona.Yard(PROGRAM) as yard:
+        old, new = server(yard, "old"), server(yard, "new")
+        there, here = (one.ask("PUT", "/v1/acl/bootstrap").json()["SecretID"] for one in (old, new))
+        equal(old.ask("PUT", "/v1/agent/service/register", {"Name": "web", "Check": {"TTL": "1h", "Status": "passing"}}, there).status, 200)
+        policy = old.ask("PUT", "/v1/acl/policy", {"Name": "p", "Rules": 'operator = "read"'}, there).json()
+        check("CONSUL_HTTP_TOKEN" in run("import", "consul", f"http://127.0.0.1:{old.http}", "--addr", f"127.0.0.1:{new.http}", code=1, token=here), "403")
+        with subprocess.Popen([PROGRAM, "import", "consul", f"http://127.0.0.1:{old.http}", "--addr", f"127.0.0.1:{new.http}", "--follow"],
+                              env={**os.environ, "FLOTILLA_TOKEN": here, "CONSUL_HTTP_TOKEN": there}, stdout=subprocess.DEVNULL,
+                              stderr=subprocess.DEVNULL, preexec_fn=rig.die_with_parent) as follower:
+            try:
+                new.wait("all has come", lambda: new.get("/v1/acl/policy/name/p", here) and new.get("/v1/health/service/web?passing", here))
+                old.kill()
+                old.start().wait("it takes a write again", lambda: old.ask("PUT", "/v1/kv/later", b"1", there).status == 200)
+                for method, target in (("DELETE", "/v1/kv/of/old"), ("PUT", "/v1/agent/check/fail/service:web"), ("DELETE", f"/v1/acl/policy/{policy['ID']}")):
+                    equal(old.ask(method, target, token=there).status, 200)
+                new.wait("it has followed", lambda: new.get("/v1/kv/?keys", here) == ["later", "of/new"] and not new.get("/v1/acl/policy/name/p", here)
+                         and new.get("/v1/health/service/web?passing", here) == [])
+            finally:
+                follower.kill()
+
+
+if __name__ == "__main__":
+    sys.exit(rig.run_cases([
+        our_state_goes_out_and_comes_back_in_consuls_archive, a_damaged_archive_changes_nothing
+]))
