@@ -79,7 +79,6 @@ class Instance:
         self.node, self.due = node, due  # whom it talks to, and when next
         self.known, self.leaves = False, False
         self.in_doubt = False  # a registration had no answer: a node that was paused may still take it
-        self.posted = 0.0  # until when its last registration was under way
         self.heard = self.heard_by = self.steady = None  # its last answer, from whom; since when it has had one in time
 
     def request(self):
@@ -105,6 +104,7 @@ class World:
         self.calm_since, self.failures, self.differed = time.monotonic(), [], (0.0, "")
         self.beats = self.late = self.answers = self.registrations = self.gaps = 0
         self.longest_gap = 0.0
+        self.odd = None  # those that have differed in every look since the fault; None: there was no look
         for _ in range(INSTANCES):
             self.add(self.rnd.uniform(0, BEAT_S))
         self.threads = [threading.Thread(target=self.guarded, args=(work, node), daemon=True)
@@ -148,9 +148,6 @@ class World:
                 now = time.monotonic()
                 due = [one for one in self.live.values() if one.node is node and one.due <= now and is_mine(one)]
                 batch = [(one, one.leaves, one.request()) for one in sorted(due, key=lambda one: one.due)[:BATCH]]
-                posting = [one for one, _, request in batch if request.startswith(b"POST")]
-                for instance in posting:
-                    instance.posted = float("inf")
             try:
                 for place in range(min(width, len(batch))):
                     if place not in connections:
@@ -163,11 +160,9 @@ class World:
                         self.answered(node, instance, leaves, status, now)
             except OSError:
                 connections = {}
-                for instance in posting:
-                    instance.in_doubt = True
+                for instance, _, request in batch:
+                    instance.in_doubt |= request.startswith(b"POST")
                 self.turn_away(node)
-            for instance in posting:
-                instance.posted = time.monotonic()
             self.stopping.wait(0.15 if len(due) <= BATCH else 0)
 
     def turn_away(self, node):
@@ -236,20 +231,23 @@ class World:
                                         f"listed it for {gap_s:.1f} s")
 
     def agree(self):
-        """All list the same, and all that beat are among it: returns those. Leases end meanwhile, so the first node is asked before the
-        others and after them. Only one that registers meanwhile can have gone and come between the two."""
+        """All list the same, and all that beat are among it: returns those. Instances come and go meanwhile, so the first node is asked before
+        the others and after them, and each instance by itself must be the same everywhere in one look since the fault."""
         began = time.monotonic()
         with self.lock:
-            living = list(self.live.values())
             beating = [(one.id, one.heard) for one in self.live.values() if one.heard is not None and not one.leaves]
         lists = [node.instances() for node in self.nodes + self.nodes[:1]]
         owed = {name for name, heard in beating if time.monotonic() - heard < LEASE_S}
-        if None not in lists:
-            coming = {one.id for one in living if one.posted > began}
-            least, most = lists[0] & lists[-1], lists[0] | lists[-1] | coming
-            if all((least - coming) | owed <= one <= most for one in lists):
-                return least
-        self.differed = (began, " ".join("-" if one is None else f"{len(one)} ({len(owed - one)})" for one in lists))
+        if None in lists:
+            self.differed = (began, f"node {lists.index(None) % len(self.nodes) + 1} gives no list")
+            return None
+        least, most = lists[0] & lists[-1], lists[0] | lists[-1]
+        odd = set().union(*(((least | owed) - one) | (one - most) for one in lists))
+        self.odd = odd if self.odd is None else odd & self.odd
+        if not self.odd:
+            return least
+        name = min(self.odd)
+        self.differed = (began, f"{len(self.odd)} differ, {name.decode()} as {[name in one for one in lists]}")
         return None
 
 
@@ -339,13 +337,16 @@ class Nemesis(chaos.Nemesis):
 
 def await_agreement(world, fault):
     """Returns how long it took at most."""
-    world.calm_since = time.monotonic()
+    world.calm_since, world.odd = time.monotonic(), None
     with world.lock:
         left, world.left = world.left, {}
-    listed = rig.wait_until(f"all nodes list the same instances after {fault}", world.agree, chaos.PROGRESS_LIMIT_S)
+    try:
+        listed = rig.wait_until("all nodes list the same", world.agree, chaos.PROGRESS_LIMIT_S)
+    except rig.Failure as failure:
+        raise rig.Failure(f"{failure} after {fault}: {world.differed[1]}; {world.late} heartbeats were late") from None
     took_s = time.monotonic() - world.calm_since
     late_s = world.differed[0] - world.calm_since  # not how long this test takes to look, on a busy machine
-    rig.check(late_s <= AGREE_S, f"{late_s:.1f} s after {fault} the nodes list (and lack) {world.differed[1]}")
+    rig.check(late_s <= AGREE_S, f"{late_s:.1f} s after {fault}: {world.differed[1]}; {world.late} heartbeats were late")
     # A node that is killed while it is alone may not have saved what it was told in its last second.
     back = [name for name, (node, starts) in left.items() if name in listed and node.starts == starts]
     rig.check(not back, f"{back} have left, and are back after {fault}")
