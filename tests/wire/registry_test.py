@@ -467,7 +467,7 @@ def both_sides_of_a_cut_go_on_and_agree_after_it():
         consul(alone, "PUT", "agent/check/warn/service:f?note=alone")  # health is soft for all
         equal(outputs(alone, "firm"), ["alone"])
         consul(alone, "PUT", "agent/check/pass/unknown", status=404)
-        consul(alone, "GET", "health/service/firm?consistent", status=500)
+        equal(consistency(consul(alone, "GET", "health/service/firm?consistent", status=500))["side"], "minority")
         seen = consul(alone, "GET", "health/service/firm")
         equal(seen.headers["X-Consul-KnownLeader"], "false")
         check(int(consistency(seen)["age"]) >= 1000 and consistency(seen)["nodes"] == "1/3", f"{seen.headers}")
@@ -501,10 +501,16 @@ def a_service_that_becomes_cp_in_a_cut_loses_nothing_of_the_small_side():
         equal(consistency(register(two, "late", "twice", 7005))["kind"], "CP")
         register(two, "late", "roams", 7006, Address="192.0.2.1", Tags=["moved"])
         consul(one, "PUT", "agent/service/maintenance/twice?enable=true")  # not of its namesake, the only one in the log
+        for name in ("added", "dropped"):
+            consul(one, "PUT", "agent/check/register", {"ID": name, "Name": name, "ServiceID": "twice", "TTL": "1h"})
+        consul(two, "PUT", "agent/check/register", {"ID": "dropped", "Name": "d", "ServiceID": "twice", "TTL": "1h", "Status": "passing"})
+        consul(one, "PUT", "agent/check/deregister/dropped")
     for node in cluster.nodes:
         wait_until("all have moved", lambda node=node: kind(node, "late") == "CP")
         equal((by_consul(node, "late", ""), by_consul(node, "late")), ([7003, 7004, 7005, 7006, 7011], [7005, 7006, 7011]))
         equal(by_consul(node, "late", "&tag=moved"), [7006])
+        checks = consul(node, "GET", "health/checks/late?stale").json()
+        equal(sorted((one["Node"], one["CheckID"]) for one in checks if one["Type"] == "ttl"), [("n1", "added"), ("n2", "dropped")])
 
 
 def mirrored_roots_follow_the_majority_in_a_cut_and_all_after_it():

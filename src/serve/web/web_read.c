@@ -4,6 +4,7 @@
 #include "catalog/catalog.h"
 #include "check/check.h"
 #include "web/web_access.h"
+#include "web/web_write.h"
 
 enum {
     /* A change can be told a moment before a snapshot shows it (node/node.h, promise 2). */
@@ -52,6 +53,9 @@ static void fail(struct web_read *read, enum err err)
 {
     detach(read);
     web_op_end(&read->op);
+    if (read->group == CATALOG_GROUP && read->consistency != NODE_STALE) {
+        web_tell_mode(read->op.door, read->op.request, REGISTRY_CP); /* as it was asked for */
+    }
     web_refuse(read->op.door, read->op.request, err, NULL);
 }
 
