@@ -20,6 +20,7 @@
 #include "tidy/tidy.h"
 #include "traffic/traffic.h"
 #include "tree/tree.h"
+#include "txn/txn.h"
 
 int LLVMFuzzerTestOneInput(const uint8_t *data, size_t size);
 
@@ -30,7 +31,7 @@ enum {
 
 static const uint16_t KINDS[] = {
     MACHINE_CMD_CANCELED,
-    MACHINE_CMD_ALL,
+    TXN_CMD_RUN,
     KV_CMD_PUT,
     KV_CMD_DELETE,
     KV_CMD_DELETE_TREE,
@@ -95,6 +96,7 @@ static const uint16_t KINDS[] = {
     LOCK_CMD_ACQUIRE,
     LOCK_CMD_RELEASE,
     LOCK_CMD_AGAIN,
+    OUTSIDE_CMD_AGAIN,
 };
 
 enum {

@@ -231,18 +231,20 @@ def no_route_lets_anybody_in():
         check(len(known) > 60, f"the tables are read: {len(known)}")
         bodies = {"/v1/agent/service/register": '{"Name":"x"}', "/v1/agent/check/register": '{"Name":"x","TTL":"1h"}',
                   "/v1/catalog/register": '{"Node":"NODE","Service":{"Service":"web"}}', "/v1/agent/check/update/*": '{"Status":"passing"}',
-                  "/v1/catalog/deregister": '{"Node":"NODE","ServiceID":"x"}'}
+                  "/v1/catalog/deregister": '{"Node":"NODE","ServiceID":"x"}', "/v1/txn": '[{"KV":{"Verb":"delete","Key":"x"}}]'}
+        session = done(node, "PUT", "/v1/session/create", {"Name": "secret"}, root)["ID"]
         name = node.members()[0]["name"] if node.status() is None else done(node, "GET", "/v1/flotilla/members", token=root)["members"][0]["name"]
         for path, methods, verb in known:
             for method in methods:
                 target = path.replace("*", {"/v1/flotilla/groups/*": "2/kv/x", "/v1/flotilla/nodes/*": "1/v1/flotilla/members", "/v1/health/state/*": "any",
-                                            "/v1/flotilla/services/*": "x/mode" if method != "GET" else "x"}.get(path, "x"))
+                                            "/v1/flotilla/services/*": "x/mode" if method != "GET" else "x"}.get(path, session if "/session/" in path else "x"))
                 target += "?enable=true" if "maintenance" in path else ""
                 answer = ask(node, method, target, bodies.get(path, "").replace("NODE", name))
                 if verb == "WEB_LISTS":
                     fine = answer.status == 403 or (answer.status == 200 and "web" not in answer.text() and "secret" not in answer.text())
                 else:
                     fine = answer.status == 403 or verb == "WEB_OPEN" or (answer.status == 404 and path.startswith("/commands"))
+                fine = fine or (path == "/v1/txn" and answer.status == 409 and "Permission denied" in answer.text())
                 check(fine, f"{method} {target} ({verb}): {answer.status} {answer.text()[:300]}")
 
 
@@ -398,12 +400,47 @@ def who_has_the_clusters_secret_can_begin_again():
         check(flotilla("kv", "put", "a", "1", token=json.loads(text)["SecretID"], at=node)[0] == 0, "the new token may everything")
 
 
+def sessions_outside_nodes_and_transactions_need_what_they_touch():
+    with rig.Cluster(PROGRAM, size=1) as cluster:
+        node = cluster.wait_leader()
+        root = begin(node)
+        far = {"Node": "far", "Address": "10.0.0.1", "ID": "00000000-0000-0000-0000-00000000000f"}
+        done(node, "PUT", "/v1/catalog/register", {**far, "Service": {"Service": "db"}, "Check": {"Name": "up", "Status": "passing"}}, root)
+        done(node, "PUT", "/v1/kv/theirs", "1", root)
+        theirs = done(node, "PUT", "/v1/session/create", None, root)["ID"]
+        token = make_token(node, root, 'service "web" { policy = "write" } node "mine" { policy = "write" } '
+                                       'key "mine" { policy = "write" } session "far" { policy = "write" }')["SecretID"]
+
+        def txn(what, **op):
+            return ask(node, "PUT", "/v1/txn", json.dumps([{what: op}]), token)
+
+        mine = done(node, "PUT", "/v1/session/create", {"Node": "far", "Checks": []}, token)["ID"]
+        check([row["ID"] for row in done(node, "GET", "/v1/session/list", token=token)] == [mine], "it lists its own")
+        refused(node, "PUT", f"/v1/session/destroy/{theirs}", token=token)
+        refused(node, "PUT", f"/v1/kv/theirs?acquire={mine}", token=token)
+        done(node, "PUT", "/v1/catalog/register", {**far, "Service": {"Service": "web"}, "Check": {"Name": "w", "ServiceID": "web"}}, token)
+        for change in ({"Address": "10.0.0.2"}, {"Node": "mine"}, {"Service": {"Service": "web", "ID": "db"}}, {"Check": {"Name": "up"}},
+                       {"Check": {"Name": "up", "ServiceID": "web"}}):
+            refused(node, "PUT", "/v1/catalog/register", {**far, **change}, token)
+        for change in ({}, {"ServiceID": "db"}, {"CheckID": "up"}):
+            refused(node, "PUT", "/v1/catalog/deregister", {"Node": "far", **change}, token)
+        refused(node, "PUT", "/v1/agent/check/deregister/up", token=token)
+        for answer in (txn("KV", Verb="delete-tree", Key="mine"), txn("Node", Verb="delete", Node={**far, "Node": "mine"}),
+                       txn("Service", Verb="delete", Node="far", Service={"ID": "db"}), txn("Check", Verb="set", Check={"Node": "far", "Name": "x"})):
+            check(answer.status == 409 and "Permission denied" in answer.text(), f"{answer.status} {answer.text()}")
+        for answer in (txn("KV", Verb="get-tree", Key=""), txn("Node", Verb="get", Node=far), txn("Service", Verb="get", Node="far", Service={"ID": "db"}),
+                       txn("Check", Verb="get", Check={"Node": "far", "CheckID": "up"})):
+            check(answer.json()["Results"] == [], f"what it may not read is left out: {answer.text()}")
+        check(txn("KV", Verb="lock", Key="mine", Session=mine).status == 200, "its own key")
+
+
 CASES = [nobody_is_asked_until_it_begins_once, a_token_may_what_its_policy_says_and_lists_leave_out_the_rest, what_is_taken_away_ends_at_once,
          no_route_lets_anybody_in, a_node_that_comes_does_not_let_in_before_it_knows, one_node_asks_another_in_its_callers_name,
          zookeepers_clients_show_a_token_as_their_password, the_command_line_has_tokens_policies_and_roles,
          who_has_the_clusters_secret_can_begin_again, a_token_ends_when_it_was_told_to_and_so_does_its_clone,
          tokens_that_have_ended_are_removed_by_whoever_leads, a_watch_tells_nothing_that_its_token_may_not_read,
-         an_operator_sees_what_is_missing_what_ends_and_who_has_opened, who_waits_is_judged_again_before_the_answer]
+         an_operator_sees_what_is_missing_what_ends_and_who_has_opened, who_waits_is_judged_again_before_the_answer,
+         sessions_outside_nodes_and_transactions_need_what_they_touch]
 
 if __name__ == "__main__":
     sys.exit(rig.run_cases([case for case in CASES if case.__name__ in sys.argv[2:]] or CASES))

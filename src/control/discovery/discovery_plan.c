@@ -18,7 +18,9 @@ enum err discovery_locate(struct table_txn *txn, const struct registry_instance 
                           struct discovery_whereabouts *ret_it)
 {
     struct discovery_whereabouts it = {.mode = REGISTRY_CP};
-    enum err err = catalog_mode_for(txn, instance->service, instance->origin, &it.mode);
+    enum err err = registry_is_outside(instance->node)
+                       ? ERR_OK
+                       : catalog_mode_for(txn, instance->service, instance->origin, &it.mode);
     err = err == ERR_OK ? catalog_where_get(txn, instance->node, instance->id, &it.where) : err;
     it.moves = it.where.in_both || (it.where.source == CATALOG_SOFT) != (it.mode == REGISTRY_AP);
     *ret_it = it;

@@ -367,8 +367,9 @@ static void on_mode(struct node_watch *watch, const struct apply_change *change)
 
 static void on_catalog_member(struct node_watch *watch, const struct apply_change *change)
 {
-    (void)change;
-    unsettle(CONTAINER_OF(watch, struct discovery, members));
+    if (!outside_is_changed(change)) {
+        unsettle(CONTAINER_OF(watch, struct discovery, members));
+    }
 }
 
 static void on_node_event(struct node_listener *listener, enum node_event event)

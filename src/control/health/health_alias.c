@@ -51,7 +51,7 @@ static enum err follow_alias(struct table_txn *txn, struct aliased *aliased)
     const struct registry_check_def *def = &aliased->alias->def;
     struct registry_instance instance;
     struct member member = {.name = def->alias_node};
-    enum err err = def->alias_node.len > 0 ? member_find(txn, def->alias_node, &member)
+    enum err err = def->alias_node.len > 0 ? outside_any_find(txn, def->alias_node, &member)
                                            : catalog_member(txn, aliased->alias->node, &member);
     if (err == ERR_OK && def->alias_service.len > 0) {
         err = registry_instance_on(txn, member.node, def->alias_service, &instance);

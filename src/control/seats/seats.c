@@ -56,8 +56,9 @@ static void on_seat_changed(struct node_watch *watch, const struct apply_change 
 
 static void on_member_changed(struct node_watch *watch, const struct apply_change *change)
 {
-    (void)change;
-    make_all_seats_due(CONTAINER_OF(watch, struct seats, of_members));
+    if (!outside_is_changed(change)) {
+        make_all_seats_due(CONTAINER_OF(watch, struct seats, of_members));
+    }
 }
 
 static void on_seats_event(struct node_listener *listener, enum node_event event)

@@ -131,6 +131,10 @@ ERR_CHECKED enum err lock_apply(struct apply *a, uint16_t kind, struct bytes bod
 ERR_CHECKED enum err lock_apply_claim(struct apply *a, uint16_t kind,
                                       const struct lock_claim *claim);
 
+/* Ends the sessions on an outside node that cannot be any more, as far as the allowance goes. Not
+ * under an undo. */
+ERR_CHECKED enum err lock_end_failed(struct apply *a, uint32_t node, struct table_allowance *left);
+
 /* For core/tidy: the keys of sessions that are ending, and delays that are over. */
 ERR_CHECKED enum err lock_is_untidy(struct table_txn *txn, bool *ret_untidy);
 ERR_CHECKED enum err lock_tidy(struct apply *a, struct table_allowance *left);

@@ -95,6 +95,39 @@ enum err lock_end(struct apply *a, uint64_t number, struct table_allowance *left
     return err;
 }
 
+struct failed_sessions {
+    struct table_txn *txn;
+    uint32_t seen;
+    uint32_t count;
+    uint64_t numbers[LOCK_AT_ONCE];
+};
+
+static enum err note_if_failed(void *context, const struct lock_session *session)
+{
+    struct failed_sessions *failed = context;
+    struct lock_verdict verdict;
+    enum err err = lock_judge(failed->txn, session, &verdict);
+    if (err == ERR_OK && verdict.flaw != LOCK_WELL) {
+        failed->numbers[failed->count++] = lock_number(&session->id);
+    }
+    return err == ERR_OK && ++failed->seen == LOCK_AT_ONCE ? ERR_CANCELED : err;
+}
+
+enum err lock_end_failed(struct apply *a, uint32_t node, struct table_allowance *left)
+{
+    struct failed_sessions failed = {.txn = a->txn};
+    struct lock_key key;
+    CHECK(registry_is_outside(node)); /* the health of a member's checks is not in the log */
+    lock_key_bound(&key, node, bytes_of(NULL, 0));
+    enum err err = lock_sessions(a->txn, lock_key_bytes(&key), note_if_failed, &failed);
+    err = err == ERR_CANCELED ? ERR_OK : err;
+    for (uint32_t i = 0; err == ERR_OK && i < failed.count && !table_is_spent(left); i++) {
+        err = lock_end(a, failed.numbers[i], left);
+        table_spend(left, 1, 0);
+    }
+    return err;
+}
+
 /* ---- tidying --------------------------------------------------------------------------------- */
 
 /* ERR_NOT_FOUND: none is. */

@@ -5,7 +5,7 @@
  *   deletes u8 | three lists {count u8 | id blob ...} | create u64 | ended_ms u64 */
 #include "check/check.h"
 #include "lock/lock_priv.h"
-#include "member/member.h"
+#include "outside/outside.h"
 
 /* ---- keys and rows --------------------------------------------------------------------------- */
 
@@ -191,17 +191,15 @@ enum err lock_keeper_get(struct table_txn *txn, struct lock_keeper *ret_keeper)
 
 /* ---- whether a session can be ---------------------------------------------------------------- */
 
-/* member: NULL for a node that is none. */
-static enum err flaw_of_check(struct table_txn *registry, uint32_t node,
-                              const struct member *member, struct bytes check_id,
-                              enum lock_flaw *ret_flaw)
+static enum err flaw_of_check(struct table_txn *registry, const struct member *member,
+                              struct bytes check_id, enum lock_flaw *ret_flaw)
 {
     struct registry_check check;
-    if (member != NULL && bytes_eq(check_id, LOCK_NODE_CHECK)) {
+    if (!registry_is_outside(member->node) && bytes_eq(check_id, LOCK_NODE_CHECK)) {
         *ret_flaw = member->state == MEMBER_ALIVE ? LOCK_WELL : LOCK_UNSEEN;
         return ERR_OK;
     }
-    enum err err = registry_check_get(registry, node, check_id, &check);
+    enum err err = registry_check_get(registry, member->node, check_id, &check);
     *ret_flaw = err != ERR_OK                       ? LOCK_NO_CHECK
                 : check.status == REGISTRY_CRITICAL ? LOCK_CRITICAL
                                                     : LOCK_WELL;
@@ -212,7 +210,7 @@ enum err lock_judge(struct table_txn *registry, const struct lock_session *sessi
                     struct lock_verdict *ret_verdict)
 {
     struct member member;
-    enum err err = member_get(registry, session->node, &member);
+    enum err err = outside_any_get(registry, session->node, &member);
     *ret_verdict = (struct lock_verdict){.flaw = LOCK_WELL};
     if (err == ERR_NOT_FOUND || (err == ERR_OK && member.state == MEMBER_LEFT)) {
         ret_verdict->flaw = LOCK_NO_NODE;
@@ -222,7 +220,7 @@ enum err lock_judge(struct table_txn *registry, const struct lock_session *sessi
         struct registry_list ids = session->checks[i];
         struct lock_verdict one;
         while (err == ERR_OK && registry_tag_next(&ids, &one.check_id)) {
-            err = flaw_of_check(registry, session->node, &member, one.check_id, &one.flaw);
+            err = flaw_of_check(registry, &member, one.check_id, &one.flaw);
             *ret_verdict = one.flaw > ret_verdict->flaw ? one : *ret_verdict;
         }
     }

@@ -9,8 +9,8 @@
 #include "kv/kv.h"
 #include "level/level.h"
 #include "lock/lock.h"
-#include "machine/machine_priv.h"
 #include "member/member.h"
+#include "outside/outside.h"
 #include "registry/registry.h"
 #include "restore/restore.h"
 #include "session/session.h"
@@ -19,6 +19,7 @@
 #include "tidy/tidy.h"
 #include "traffic/traffic.h"
 #include "tree/tree.h"
+#include "txn/txn.h"
 
 static enum err apply_own(struct apply *a, uint16_t kind, struct bytes body);
 
@@ -47,6 +48,8 @@ static const struct {
     {ACCESS_CMD_BEGIN >> 8, access_apply},
     {SHARE_CMD_BEGIN >> 8, share_apply},
     {LOCK_CMD_CREATE >> 8, lock_apply},
+    {OUTSIDE_CMD_AGAIN >> 8, outside_apply},
+    {TXN_CMD_RUN >> 8, txn_apply},
 };
 
 static const struct {
@@ -55,7 +58,6 @@ static const struct {
     const char *name;
 } kinds[] = {
     {MACHINE_CMD_CANCELED, 1, "canceled"},
-    {MACHINE_CMD_ALL, 2, "all"},
     {KV_CMD_PUT, 1, "kv_put"},
     {KV_CMD_DELETE, 1, "kv_delete"},
     {KV_CMD_DELETE_TREE, 1, "kv_delete_tree"},
@@ -123,6 +125,8 @@ static const struct {
     {LOCK_CMD_ACQUIRE, 2, "lock_acquire"},
     {LOCK_CMD_RELEASE, 2, "lock_release"},
     {LOCK_CMD_AGAIN, 2, "lock_again"},
+    {OUTSIDE_CMD_AGAIN, 2, "outside_again"},
+    {TXN_CMD_RUN, 2, "txn_run"},
 };
 
 const char *machine_kind_name(uint16_t kind)
@@ -148,10 +152,6 @@ uint32_t machine_kind_level(uint16_t kind)
 uint32_t machine_level(uint16_t kind, struct bytes body)
 {
     uint32_t level = machine_kind_level(kind);
-    if (kind == MACHINE_CMD_ALL) {
-        uint32_t highest = machine_parts_level(body);
-        return highest > level ? highest : level;
-    }
     return kind != MACHINE_CMD_CANCELED && body.len > 0 && body.data[0] > level ? body.data[0]
                                                                                 : level;
 }
@@ -290,9 +290,6 @@ void machine_done(struct machine *machine)
 
 static enum err apply_own(struct apply *a, uint16_t kind, struct bytes body)
 {
-    if (kind == MACHINE_CMD_ALL) {
-        return machine_apply_all(a, body);
-    }
     if (kind != MACHINE_CMD_CANCELED) {
         return ERR_UNSUPPORTED;
     }
@@ -300,7 +297,7 @@ static enum err apply_own(struct apply *a, uint16_t kind, struct bytes body)
                          : apply_refuse(a, ERR_BAD_INPUT, "a canceled command has no body");
 }
 
-enum err machine_dispatch(struct apply *a, uint16_t kind, struct bytes body)
+static enum err machine_dispatch(struct apply *a, uint16_t kind, struct bytes body)
 {
     for (size_t i = 0; i < sizeof(families) / sizeof(families[0]); i++) {
         if (families[i].family == kind >> 8) {

@@ -20,7 +20,6 @@ enum {
     MACHINE_COMMAND_MAX = 8 * 1024 * 1024, /* bytes, all together */
     MACHINE_REPLY_MAX = 16 * 1024 * 1024,  /* bytes */
     MACHINE_PRINCIPAL_MAX = 256,
-    MACHINE_PARTS_MAX = 128, /* of one command; Consul takes as many */
     MACHINE_TRACE_BYTES = 16,
     /* The proposer of what is written into a log while no node runs. No node has this id; its
      * incarnation is the entry's index, which always rises. */
@@ -31,10 +30,7 @@ enum {
 enum {
     /* Takes the place of a proposal that was given up: an empty body, only the sequence
      * advances. */
-    MACHINE_CMD_CANCELED = 0x0001,
-    /* Several commands that are done one after the other, each seeing what those before it have
-     * done, or none of them: see machine_part_add. */
-    MACHINE_CMD_ALL = 0x0002
+    MACHINE_CMD_CANCELED = 0x0001
 };
 
 struct machine_proposer {
@@ -62,15 +58,6 @@ const char *machine_kind_name(uint16_t kind);
 uint32_t machine_kind_level(uint16_t kind);
 /* The same of a whole command: a body's version is the level in which that version came. */
 uint32_t machine_level(uint16_t kind, struct bytes body);
-
-/* Adds a command to the body of a MACHINE_CMD_ALL, which is empty at first. Those of keys, services
- * and checks can be parts, but none that may take long.
- *
- * Result value: how many were done. When a part is refused, or a key has another index than it asks
- * for, the command is refused as that part would be (ERR_CONFLICT), and the value is the number of
- * the part, from 0. Reply: the value of each part, u64. ERR_BAD_INPUT (no such part), ERR_FULL
- * (buffer). */
-ERR_CHECKED enum err machine_part_add(uint16_t kind, struct bytes body, struct buf *to);
 
 /* The applying side's scratch memory; one per applying thread, used for one entry at a time. */
 struct machine {

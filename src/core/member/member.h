@@ -83,6 +83,7 @@ struct member {
     /* Name or address at which others reach its machine, if its operator has said so; needs level
      * 2. See member_host. */
     struct bytes advertised;
+    struct bytes outside;       /* empty but of a node that is no member: core/outside */
     struct bytes version;       /* of the program */
     enum member_wish wish;      /* set by apply; of join: what is asked for */
     enum raft_member_role role; /* observed: what the leader saw last */

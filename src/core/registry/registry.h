@@ -9,12 +9,13 @@
  *      instance, unless its address and port are the same; then the instance (with its checks) has
  *      moved there. The same id under another service name on the same node replaces the old
  *      instance. (At the first level an id is unique per service name, and always moves: ADR 0020.)
+ *      Nothing moves to or from an outside node.
  *   3. A check belongs to an instance, or to a node (then it counts for every instance of the
  *      node). Its id is unique per node. An instance is as bad as its worst check.
  *   4. A check has one owner, the node that runs it, with an epoch (the index of the assignment):
  *      what a former owner still reports is refused. From level 2 on node/catalog says who that is.
- *   5. Registering again keeps the status and output that a check has (Consul issue 868). What
- *      changes nothing bumps no index.
+ *   5. Registering again keeps the status and output that a check has (Consul issue 868); from
+ *      version 2 on not of one that nobody runs. What changes nothing bumps no index.
  *   6. A service's index is bumped by every change to its instances and their checks. A change to a
  *      check of a *node* bumps every service with an instance there: one small write for each.
  *   7. Heartbeats never come here: only changes of status or output do.
@@ -72,6 +73,16 @@ enum {
     REGISTRY_CMD_REAP = 0x0208,
     REGISTRY_CMD_MODE = 0x0209
 };
+
+enum {
+    REGISTRY_OUTSIDE_FIRST = 0x10000
+};
+
+/* Whether a node's number is that of a machine outside of the cluster (core/outside). */
+static inline bool registry_is_outside(uint32_t node)
+{
+    return node >= REGISTRY_OUTSIDE_FIRST && node <= INT32_MAX;
+}
 
 enum registry_status {
     REGISTRY_PASSING = 1,

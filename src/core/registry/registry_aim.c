@@ -43,6 +43,17 @@ enum err registry_aim_encode(uint16_t kind, struct bytes body, uint32_t node, st
     return reader_ok(&r) ? w.err : ERR_BAD_INPUT;
 }
 
+enum err registry_command_on(uint32_t node, struct bytes body, struct buf *to)
+{
+    struct reader r = reader_of(body);
+    struct writer w = writer_of(to);
+    write_u8(&w, read_u8(&r));
+    (void)read_u32(&r);
+    write_u32(&w, node);
+    write_raw(&w, read_raw(&r, reader_left(&r)));
+    return reader_ok(&r) ? w.err : ERR_BAD_INPUT;
+}
+
 enum err registry_check_ids(uint16_t kind, struct bytes body, registry_id_fn *visit, void *context)
 {
     struct reader r = reader_of(body);

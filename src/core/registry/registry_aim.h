@@ -12,6 +12,9 @@
 ERR_CHECKED enum err registry_aim_encode(uint16_t kind, struct bytes body, uint32_t node,
                                          struct buf *to);
 
+/* The same command as if it had been given at this node. Errors as above. */
+ERR_CHECKED enum err registry_command_on(uint32_t node, struct bytes body, struct buf *to);
+
 typedef enum err registry_id_fn(void *context, struct bytes id);
 /* The id of each check that it registers. ERR_BAD_INPUT, and what visit returns. */
 ERR_CHECKED enum err registry_check_ids(uint16_t kind, struct bytes body, registry_id_fn *visit,

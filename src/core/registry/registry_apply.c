@@ -146,7 +146,7 @@ static enum err find_twin(struct apply *a, const struct registration *reg,
     const struct registry_instance *instance = &reg->instance;
     struct registry_key prefix;
     struct table_scan scan;
-    if (instance->address.len == 0 ||
+    if (instance->address.len == 0 || registry_is_outside(instance->node) ||
         (!reg->one_machine && text_is_this_machine(instance->address))) {
         return ERR_NOT_FOUND;
     }
@@ -155,7 +155,7 @@ static enum err find_twin(struct apply *a, const struct registration *reg,
     for (; err == ERR_OK; err = table_scan_next(&scan)) {
         uint32_t node = 0;
         err = registry_key_node(scan.key, &node);
-        if (err == ERR_OK && node != instance->node &&
+        if (err == ERR_OK && node != instance->node && !registry_is_outside(node) &&
             bytes_eq(scan.value, registry_key_bytes(&reg->service_key))) {
             err = registry_instance_get(a->txn, scan.value, node, instance->id, ret_twin);
             err = err == ERR_NOT_FOUND ? ERR_CORRUPT : err;
@@ -310,7 +310,8 @@ static enum err upsert_checks(struct apply *a, const struct registration *reg)
     for (uint32_t i = 0; err == ERR_OK && i < reg->check_count; i++) {
         struct named_check named;
         next_check(reg, &r, i + 1, &named);
-        err = registry_check_upsert(a, &named.check, true);
+        err = registry_check_upsert(a, &named.check,
+                                    registry_keeps_status(&named.check, reg->version));
     }
     return err;
 }

@@ -154,7 +154,9 @@ enum err registry_apply_check_register(struct apply *a, struct reader *r, uint8_
     if (check.instance_id.len > 0) {
         err = bind_to_instance(a, &check, is_aimed, &name, &bound);
     }
-    return err == ERR_OK && bound ? registry_check_upsert(a, &check, true) : err;
+    return err == ERR_OK && bound
+               ? registry_check_upsert(a, &check, registry_keeps_status(&check, version))
+               : err;
 }
 
 /* Refuses for a check that is not there or not the only one. */

@@ -58,13 +58,19 @@ enum err registry_entry_get(struct table_txn *txn, uint32_t node, struct bytes i
     return err == ERR_OK ? registry_instance_checks(txn, &instance, add_own_check, to) : err;
 }
 
-static enum err take_check(struct registry_entry *entry, struct registry_check *ret_check)
+enum err registry_entry_take_check(struct reader *from, uint32_t node,
+                                   struct registry_check *ret_check)
 {
     struct registry_key key;
-    struct bytes id = read_blob(&entry->checks, REGISTRY_CHECK_ID_MAX);
-    struct bytes row = take_row(&entry->checks);
-    registry_key_check(&key, entry->instance.node, id);
-    enum err err = registry_check_row_decode(registry_key_bytes(&key), row, ret_check);
+    struct bytes id = read_blob(from, REGISTRY_CHECK_ID_MAX);
+    struct bytes row = take_row(from);
+    registry_key_check(&key, node, id);
+    return registry_check_row_decode(registry_key_bytes(&key), row, ret_check);
+}
+
+static enum err take_check(struct registry_entry *entry, struct registry_check *ret_check)
+{
+    enum err err = registry_entry_take_check(&entry->checks, entry->instance.node, ret_check);
     bool is_its = err == ERR_OK && bytes_eq(ret_check->instance_id, entry->instance.id) &&
                   bytes_eq_nocase(ret_check->service, entry->instance.service);
     return is_its ? ERR_OK : ERR_CORRUPT;

@@ -32,6 +32,10 @@ ERR_CHECKED enum err registry_entry_open(struct bytes from, struct registry_entr
 /* False: none is left. */
 bool registry_entry_next(struct registry_entry *entry, struct registry_check *ret_check);
 
+/* Takes what registry_entry_add has written of any check on this node. ERR_CORRUPT. */
+ERR_CHECKED enum err registry_entry_take_check(struct reader *from, uint32_t node,
+                                               struct registry_check *ret_check);
+
 /* Copies what the check borrows to `to`, which is emptied first. ERR_FULL (buffer). */
 ERR_CHECKED enum err registry_check_keep(struct registry_check *check, struct buf *to);
 
@@ -43,6 +47,8 @@ ERR_CHECKED enum err registry_check_keep(struct registry_check *check, struct bu
 ERR_CHECKED enum err registry_entry_store(struct apply *a, struct bytes entry);
 /* Nothing when this node has no such instance. */
 ERR_CHECKED enum err registry_entry_remove(struct apply *a, uint32_t node, struct bytes id);
+/* The node is another one: so is every service on it. */
+ERR_CHECKED enum err registry_touch_node(struct apply *a, uint32_t node);
 /* A check of a node. */
 ERR_CHECKED enum err registry_check_set(struct apply *a, const struct registry_check *check);
 ERR_CHECKED enum err registry_check_unset(struct apply *a, uint32_t node, struct bytes check_id);

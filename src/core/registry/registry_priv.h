@@ -169,6 +169,12 @@ enum {
 
 enum err registry_malformed(struct apply *a);
 
+/* Who registers a check that nobody runs says how it is. */
+static inline bool registry_keeps_status(const struct registry_check *check, uint8_t version)
+{
+    return version == 1 || check->type != REGISTRY_CHECK_NONE;
+}
+
 /* Inserts or replaces a check of an instance or node; touches what changed. check->owner is the
  * wanted owner. keep_status: of a check that is there already, on the same instance. */
 ERR_CHECKED enum err registry_check_upsert(struct apply *a, struct registry_check *check,

@@ -7,6 +7,7 @@
  *      a node). Every instance row has one row each in 'i' and 'n'.
  *   2. A service row exists exactly while TABLE_INSTANCES has a row under its key. */
 #include "check/check.h"
+#include "registry/registry_entry.h"
 #include "registry/registry_priv.h"
 #include "tomb/tomb.h"
 
@@ -56,8 +57,7 @@ enum err registry_touch_service(struct apply *a, const struct registry_key *serv
     return err == ERR_OK ? tomb_remove(a, TABLE_SERVICES, key) : err;
 }
 
-/* Touches every service with an instance on the node. */
-static enum err touch_node(struct apply *a, uint32_t node)
+enum err registry_touch_node(struct apply *a, uint32_t node)
 {
     static const struct bytes none = {NULL, 0};
     struct registry_key prefix;
@@ -85,7 +85,7 @@ static enum err touch_node(struct apply *a, uint32_t node)
 enum err registry_touch_check(struct apply *a, const struct registry_place *place)
 {
     if (place->service_key.len == 0) {
-        return touch_node(a, place->node);
+        return registry_touch_node(a, place->node);
     }
     return registry_touch_service(a, &place->service_key, (struct bytes){NULL, 0});
 }

@@ -13,6 +13,7 @@
 #include "check/check.h"
 #include "kv/kv.h"
 #include "lock/lock.h"
+#include "outside/outside.h"
 #include "registry/registry.h"
 #include "setting/setting.h"
 #include "share/share.h"
@@ -32,6 +33,7 @@ static const struct {
     {KV_CMD_PUT, kv_apply},
     {KV_CMD_HOLD, kv_apply},
     {LOCK_CMD_AGAIN, lock_apply},
+    {OUTSIDE_CMD_AGAIN, outside_apply},
     {REGISTRY_CMD_SERVICE_REGISTER, registry_apply},
     {REGISTRY_CMD_CHECK_REGISTER, registry_apply},
     {REGISTRY_CMD_MODE, registry_apply},

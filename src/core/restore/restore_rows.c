@@ -5,6 +5,7 @@
 #include "kv/kv.h"
 #include "lock/lock.h"
 #include "machine/machine.h"
+#include "outside/outside.h"
 #include "registry/registry.h"
 #include "setting/setting.h"
 #include "share/share.h"
@@ -109,6 +110,9 @@ static enum err add_row(struct restore_rows *rows, enum table_id table, struct b
     } else if (table == TABLE_LOCKS) {
         err = lock_again_encode(key, value, &rows->body);
         kind = rows->body.len > 0 ? LOCK_CMD_AGAIN : 0;
+    } else if (table == TABLE_NODES) {
+        kind = outside_number_of_key(key) != 0 ? OUTSIDE_CMD_AGAIN : 0;
+        err = buf_append(&rows->body, value);
     } else if (table == TABLE_ACCESS) {
         err = access_again_encode(key, value, &rows->body, &kind);
     } else {

@@ -19,12 +19,13 @@
  *   3. An instance of Eureka has the check "eureka:<id>", whose output begins with what it says of
  *      itself. An override is the maintenance check, in every protocol.
  *   4. A znode that cannot be understood is no instance, and is counted; nor is one that not
- *      everybody may read, or that control/mirror has made of an instance. */
+ *      everybody may read, or that control/mirror has made of an instance.
+ *   5. Outside nodes keep their indices. A change of one is told as one of TABLE_MEMBERS, and of
+ *      the services on it. */
 #ifndef CATALOG_CATALOG_H
 #define CATALOG_CATALOG_H
 
-#include "member/member.h"
-#include "registry/registry.h"
+#include "outside/outside.h"
 
 #define CATALOG_GROUP UINT32_C(0xffffff00)
 
@@ -43,7 +44,7 @@ ERR_CHECKED enum err catalog_eureka_get(struct table_txn *txn, struct bytes serv
 ERR_CHECKED enum err catalog_eureka_free_node(struct table_txn *txn, struct bytes service,
                                               struct bytes id, uint32_t *ret_node);
 
-/* member_get, which also knows those: the members "zookeeper" and "eureka" are always well. */
+/* outside_any_get, which also knows those: the members "zookeeper" and "eureka" are always well. */
 ERR_CHECKED enum err catalog_member(struct table_txn *txn, uint32_t node,
                                     struct member *ret_member);
 /* Where the instance is reached: its own address or, without one, its node's (member_host). Empty:

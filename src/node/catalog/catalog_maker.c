@@ -6,6 +6,7 @@
 #include "list/list.h"
 #include "mem/mem.h"
 #include "process/process.h"
+#include "registry/registry_entry.h"
 #include "tomb/tomb.h"
 #include "tree/tree.h"
 
@@ -21,6 +22,7 @@ enum note_kind {
     NOTE_INSTANCE, /* of TABLE_INSTANCES */
     NOTE_CHECK,    /* of TABLE_CHECKS */
     NOTE_MODE,
+    NOTE_NODE,
     NOTE_CURATOR, /* of TABLE_ZNODES, as the next */
     NOTE_DUBBO,
     NOTE_RECORD /* of the soft map */
@@ -29,10 +31,10 @@ enum note_kind {
 /* Of a pass: see `phases`. */
 enum {
     PHASE_ALL = 0,
-    PHASE_CURATOR = 3,
-    PHASE_DUBBO = 4,
-    PHASE_MEMBERS = 7, /* from here on: what depends on members and modes */
-    PHASE_NONE = 10
+    PHASE_CURATOR = 5,
+    PHASE_DUBBO = 6,
+    PHASE_MEMBERS = 9, /* from here on: what depends on members and modes */
+    PHASE_NONE = 12
 };
 
 static void begin_pass(struct catalog *c, size_t phase)
@@ -94,6 +96,42 @@ static enum err follow_mode(struct catalog *c, struct bytes key)
     return apply_put(&c->a, TABLE_MODES, key, bytes_of(copy, row.len));
 }
 
+/* The strong map's row in c->source. ERR_NOT_FOUND. */
+static enum err copy_node(struct catalog *c, uint32_t number, struct outside_node *ret_node)
+{
+    enum err err = outside_get(c->strong, number, ret_node, NULL);
+    buf_clear(&c->source);
+    err = err == ERR_OK ? outside_encode(ret_node, &c->source) : err;
+    return err == ERR_OK ? outside_decode(buf_bytes(&c->source), ret_node) : err;
+}
+
+static enum err follow_node(struct catalog *c, struct bytes key)
+{
+    uint8_t told[sizeof(uint32_t)];
+    uint32_t number = outside_number_of_key(key);
+    struct outside_node node = {.node = 0};
+    struct outside_node old = {.node = 0};
+    enum err err = copy_node(c, number, &node);
+    err = err == ERR_OK || err == ERR_NOT_FOUND ? outside_get(c->a.txn, number, &old, NULL) : err;
+    if (err != ERR_OK && err != ERR_NOT_FOUND) {
+        return err;
+    }
+    if (node.modify_index == old.modify_index && outside_same(&node, &old)) {
+        return ERR_OK;
+    }
+    if (node.node != 0 && old.node != 0 && !bytes_eq(node.address, old.address)) {
+        begin_pass(c, PHASE_MEMBERS); /* its instances are at other places */
+    }
+    err = node.node != 0 ? outside_store(&c->a, &node) : outside_remove(&c->a, number);
+    err = err == ERR_OK ? registry_touch_node(&c->a, number) : err;
+    err = err == ERR_OK ? catalog_tell(c, number, bytes_of(NULL, 0)) : err;
+    put_u32_be(told, number);
+    apply_report(&c->a, &(struct apply_change){.table = TABLE_MEMBERS,
+                                               .deleted = node.node == 0,
+                                               .key = bytes_of(told, sizeof(told))});
+    return err == ERR_OK ? apply_area_bump(&c->a, APPLY_AREA_MEMBERS) : err;
+}
+
 static enum err follow_curator(struct catalog *c, struct bytes key)
 {
     return catalog_look_at_znode(c, CATALOG_CURATOR, key);
@@ -146,6 +184,8 @@ static const struct phase {
     uint8_t letter; /* that the keys begin with; 0: any */
     follow_fn *follow;
 } phases[PHASE_NONE] = {
+    {true,  TABLE_NODES,   OUTSIDE_ROW_LETTER,           follow_node},
+    {false, TABLE_NODES,   OUTSIDE_ROW_LETTER,           follow_node},
     {true,  TABLE_MODES,   0,                            follow_mode},
     {false, TABLE_MODES,   0,                            follow_mode},
     {false, TABLE_SOURCES, CATALOG_ZNODE_KNOWN,          pass_known_znode},
@@ -298,8 +338,8 @@ void catalog_note(struct catalog *c, const struct apply_change *change, clk_ms t
         }
     } else if (table == TABLE_INSTANCES || table == TABLE_CHECKS) {
         add_note(c, table == TABLE_CHECKS ? NOTE_CHECK : NOTE_INSTANCE, change, time_ms);
-    } else if (table == TABLE_MODES) {
-        add_note(c, NOTE_MODE, change, time_ms);
+    } else if (table == TABLE_MODES || table == TABLE_NODES) {
+        add_note(c, table == TABLE_MODES ? NOTE_MODE : NOTE_NODE, change, time_ms);
     } else if (table == TABLE_MEMBERS) {
         c->members_due = true;
     } else if (table == TABLE_SETTINGS) {
@@ -355,7 +395,8 @@ static enum err follow_notes(struct catalog *c)
     static follow_fn *const follow[] = {
         [NOTE_INSTANCE] = follow_instance, [NOTE_CHECK] = follow_check,
         [NOTE_MODE] = follow_mode,         [NOTE_CURATOR] = follow_curator,
-        [NOTE_DUBBO] = follow_dubbo,       [NOTE_RECORD] = follow_record};
+        [NOTE_DUBBO] = follow_dubbo,       [NOTE_RECORD] = follow_record,
+        [NOTE_NODE] = follow_node};
     enum err err = ERR_OK;
     struct reader notes = reader_of(buf_bytes(&c->notes));
     while (err == ERR_OK && reader_left(&notes) > 0) {

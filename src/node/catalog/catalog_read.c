@@ -50,8 +50,8 @@ enum err catalog_eureka_free_node(struct table_txn *txn, struct bytes service, s
 
 enum err catalog_member(struct table_txn *txn, uint32_t node, struct member *ret_member)
 {
-    if (node <= MEMBER_COUNT_MAX) {
-        return member_get(txn, node, ret_member);
+    if (node <= MEMBER_COUNT_MAX || registry_is_outside(node)) {
+        return outside_any_get(txn, node, ret_member);
     }
     *ret_member = (struct member){
         .node = node,

@@ -3,6 +3,7 @@
 
 #include "consul/consul_acl.h"
 #include "consul/consul_session.h"
+#include "consul/consul_txn.h"
 
 /* The first that fits wins. */
 static const struct web_route routes[] = {
@@ -39,6 +40,7 @@ static const struct web_route routes[] = {
     {"/v1/catalog/register", WEB_PUT, ACCESS_SERVICE, WEB_ASKS, consul_catalog_register},
     {"/v1/catalog/deregister", WEB_PUT, ACCESS_SERVICE, WEB_ASKS, consul_catalog_deregister},
     {"/v1/catalog/connect/*", WEB_GET, ACCESS_SERVICE, WEB_LISTS, consul_empty_list},
+    {"/v1/txn", WEB_PUT, ACCESS_KEY, WEB_ASKS, consul_txn},
     {"/v1/session/renew/*", WEB_PUT, ACCESS_SESSION, WEB_ASKS, consul_session_renew},
     {"/v1/session/create", WEB_PUT, ACCESS_SESSION, WEB_ASKS, consul_session_create},
     {"/v1/session/destroy/*", WEB_PUT, ACCESS_SESSION, WEB_ASKS, consul_session_destroy},
@@ -68,11 +70,11 @@ static const struct web_route routes[] = {
 
 /* Beginnings of Consul's other paths: what exists there and not here deserves a clear word. */
 static const char *const not_built[] = {
-    "/v1/acl/",     "/v1/txn",       "/v1/event/",      "/v1/events",
-    "/v1/query",    "/v1/operator/", "/v1/coordinate/", "/v1/config",
-    "/v1/connect/", "/v1/peering",   "/v1/internal/",   "/v1/discovery-chain",
-    "/v1/exported", "/v1/imported",  "/v1/partition",   "/v1/namespace",
-    "/v1/agent/",   "/v1/catalog/",  "/v1/health/",
+    "/v1/acl/",      "/v1/event/",      "/v1/events",          "/v1/query",
+    "/v1/operator/", "/v1/coordinate/", "/v1/config",          "/v1/connect/",
+    "/v1/peering",   "/v1/internal/",   "/v1/discovery-chain", "/v1/exported",
+    "/v1/imported",  "/v1/partition",   "/v1/namespace",       "/v1/agent/",
+    "/v1/catalog/",  "/v1/health/",
 };
 
 static void on_request(struct web_door *door, struct http_request *request)

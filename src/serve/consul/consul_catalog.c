@@ -36,8 +36,10 @@ static enum err write_node_row(void *context, const struct member *member)
 static enum err render_nodes(struct consul_read *read, struct consul_view *view)
 {
     struct node_list list = {.read = read, .view = view};
-    json_out_array(view->out);
-    enum err err = member_each(view->txn, write_node_row, &list);
+    if (consul_begins(read)) {
+        json_out_array(view->out);
+    }
+    enum err err = outside_any_each(view->txn, write_node_row, &list);
     if (err == ERR_OK) {
         json_out_array_end(view->out);
     }
@@ -55,6 +57,7 @@ void consul_catalog_nodes(const struct web_ask *ask)
     struct consul_read *read = consul_services_read_new(ask);
     if (consul_choose(read, &CONSUL_ROW_NODE, CONSUL_BY_NODES)) {
         read->render = render_nodes;
+        consul_read_scans(read, TABLE_NODES);
         read->read.index = index_of_members;
         consul_read_watch(read, TABLE_MEMBERS, bytes_of(NULL, 0), true);
         consul_read_start(read);
@@ -307,7 +310,7 @@ static enum err render_node(struct consul_read *read, struct consul_view *view)
 {
     struct node_list list = {.read = read, .view = view};
     struct member member;
-    enum err err = member_find(view->txn, read->ask.rest, &member);
+    enum err err = outside_any_find(view->txn, read->ask.rest, &member);
     if (err == ERR_NOT_FOUND || (err == ERR_OK && !consul_shows_node(read, &member))) {
         write_no_node(read, view->out);
         return ERR_OK;
@@ -317,7 +320,7 @@ static enum err render_node(struct consul_read *read, struct consul_view *view)
     }
     if (consul_begins(read)) {
         write_node_begin(read, view, &member);
-        err = write_server(&list, &member);
+        err = registry_is_outside(member.node) ? ERR_OK : write_server(&list, &member);
     }
     if (err == ERR_OK) {
         err = registry_node_instances(view->txn, member.node, write_node_service, &list);

@@ -1,368 +1,327 @@
-/* The Consul door: writes of /v1/catalog, as far as the registry has a place for them.
+/* The Consul door: writes of /v1/catalog.
  *
- * A node is a member of the cluster here, so only members can be named. One request is one command:
- * a service with its checks, or one check. */
-#include "consul/consul_priv.h"
-
-enum {
-    COMMAND_MAX = 1024 * 1024
-};
+ * A request becomes operations (consul_ops.h). Of an outside node they are one transaction. A
+ * member's services may be AP, and its cluster of the first level: each operation is a command of
+ * its own there, after all have been looked at. What the request says of the member itself is left
+ * out, as Consul's agent would undo it.
+ *
+ * Source: Consul's HTTP API, "Catalog". */
+#include "consul/consul_ops.h"
+#include "level/level.h"
 
 #define COUNT_OF(array) (sizeof(array) / sizeof((array)[0]))
 
-/* A body while the node that it names is looked up. */
+/* Made by web_op_new. */
 struct catalog_op {
     struct web_read read; /* first: it begins with the operation */
     struct web_ask ask;
-    struct bytes node_name;
-    struct bytes service_id; /* of deregister */
-    struct bytes check_id;
-    bool deregister;
-    bool has_service;
-    struct registry_check check; /* alone, when there is no service */
-    bool has_check;
-    struct consul_registration registration;
+    struct web_write write;
+    bool deregisters;
+    uint32_t member;    /* 0: the node is none */
+    struct bytes body;  /* of the transaction, in the arena */
+    struct reader left; /* of it: what a member's commands have not done yet */
 };
 
-static void answer_true(struct web_write *write, const struct node_result *result)
+/* ---- doing ----------------------------------------------------------------------------------- */
+
+static void answer_true(const struct catalog_op *op)
+{
+    web_answer_text(&op->ask, 200, "application/json", "true");
+}
+
+static void on_catalog_txn(struct web_write *write, const struct node_result *result)
+{
+    struct catalog_op *op = CONTAINER_OF(write, struct catalog_op, write);
+    struct reader reply = reader_of(result->reply);
+    struct txn_item error;
+    if (result->verdict.value == TXN_UNFINISHED) {
+        web_write_start(write, ERR_OK, TXN_CMD_RUN, op->body);
+    } else if (result->verdict.value == TXN_FAILED && txn_item_next(&reply, &error)) {
+        web_refuse(op->ask.door, op->ask.http, ERR_REFUSED, "%.*s", BYTES_PRINT(error.text));
+    } else {
+        answer_true(op);
+    }
+}
+
+static void go_on_at_member(struct web_write *write, const struct node_result *result)
 {
     (void)result;
-    struct web_ask ask = {.door = write->op.door, .http = write->op.request};
-    web_answer_text(&ask, 200, "application/json", "true");
+    struct catalog_op *op = CONTAINER_OF(write, struct catalog_op, write);
+    struct txn_op next;
+    struct buf body;
+    uint16_t kind = 0;
+    if (!txn_op_next(&op->left, &next)) {
+        answer_true(op);
+        return;
+    }
+    buf_init(&body, op->body.len + REGISTRY_CHECK_ID_MAX);
+    enum err err = txn_op_command(&next, op->member, &body, &kind);
+    web_write_start(write, err, kind, buf_bytes(&body));
+    buf_done(&body);
 }
 
 /* In Consul's catalog, what is not there is as good as removed. */
-static void refused(struct web_write *write, const struct node_result *result)
+static void on_removal_refused(struct web_write *write, const struct node_result *result)
 {
     if (result->verdict.err == ERR_NOT_FOUND) {
-        answer_true(write, result);
+        go_on_at_member(write, result);
     } else {
         web_refuse(write->op.door, write->op.request, result->verdict.err, "%s",
                    result->verdict.reason);
     }
 }
 
-/* ---- the second step: the node is known ------------------------------------------------------ */
-
-static enum err encode(struct catalog_op *op, uint32_t node, struct buf *to, uint16_t *ret_kind)
+/* True: the caller may not do all of it, and was refused. */
+static bool refuse_catalog_caller(const struct consul_ops *ops, struct table_txn *catalog)
 {
-    if (op->deregister && op->service_id.len > 0) {
-        *ret_kind = REGISTRY_CMD_SERVICE_DEREGISTER;
-        return registry_deregister_encode(node, op->service_id, to);
+    struct reader r;
+    struct txn_op op;
+    struct consul_need need;
+    enum err err = apply_body_open(buf_bytes(&ops->body), &r);
+    CHECK(err == ERR_OK);
+    while (txn_op_next(&r, &op)) {
+        if (consul_ops_may(ops, catalog, &op, &need)) {
+            continue;
+        }
+        if (!web_refuse_access(ops->ask, need.resource, ACCESS_WRITE, need.name)) {
+            web_refuse(ops->ask->door, ops->ask->http, ERR_DENIED, NULL);
+        }
+        return true;
     }
-    if (op->deregister) {
-        *ret_kind = REGISTRY_CMD_CHECK_DEREGISTER;
-        return registry_check_deregister_encode(node, op->check_id, to);
-    }
-    if (op->has_service) {
-        struct registry_register reg = {
-            .level = op->registration.level,
-            .instance = &op->registration.instance,
-            .checks = op->registration.checks,
-            .check_count = op->registration.check_count,
-            .one_machine = consul_is_one_machine(&op->ask),
-        };
-        op->registration.instance.node = node;
-        op->registration.instance.document = op->ask.http->body;
-        *ret_kind = REGISTRY_CMD_SERVICE_REGISTER;
-        return registry_register_encode(&reg, to);
-    }
-    op->check.node = node;
-    *ret_kind = REGISTRY_CMD_CHECK_REGISTER;
-    return registry_check_register_encode(&op->check, to);
+    return false;
 }
 
-static void propose(struct catalog_op *op, uint32_t node)
+static void start_ops(struct catalog_op *op, const struct consul_ops *ops)
 {
-    struct web_write *write = web_op_new(op->ask.door, op->ask.http, sizeof(*write));
-    if (write == NULL) {
-        return;
+    op->body = bytes_of(arena_dup(op->ask.http->arena, buf_bytes(&ops->body)), ops->body.len);
+    op->write.op = (struct web_op){.door = op->ask.door, .request = op->ask.http};
+    if (op->body.data == NULL || apply_body_open(op->body, &op->left) != ERR_OK) {
+        web_refuse(op->ask.door, op->ask.http, ERR_TOO_LARGE, NULL);
+    } else if (op->member != 0 || reader_left(&op->left) == 0) {
+        op->write.done = go_on_at_member;
+        op->write.refused = op->deregisters ? on_removal_refused : NULL;
+        go_on_at_member(&op->write, NULL);
+    } else if (consul_level(&op->ask) == LEVEL_FIRST) {
+        web_refuse(op->ask.door, op->ask.http, ERR_UNSUPPORTED,
+                   "nodes from outside can be registered when the cluster's level has risen: "
+                   "flotilla members level");
+    } else if (op->deregisters || !web_refuse_data(&op->ask)) {
+        op->write.done = on_catalog_txn;
+        web_write_start(&op->write, ERR_OK, TXN_CMD_RUN, op->body);
     }
-    struct buf body;
-    buf_init(&body, COMMAND_MAX);
-    uint16_t kind = 0;
-    enum err err = encode(op, node, &body, &kind);
-    write->done = answer_true;
-    write->refused = op->deregister ? refused : NULL;
-    web_write_start(write, err, kind, buf_bytes(&body));
-    buf_done(&body);
 }
 
-/* Whether the node itself has what is to be removed, or given a check: elsewhere the same ID is
- * something else. */
-static enum err find_subject(const struct catalog_op *op, struct table_txn *txn, uint32_t node,
-                             bool *ret_there)
+/* ---- a body as operations -------------------------------------------------------------------- */
+
+/* What a request is about. */
+struct entity {
+    struct consul_ops ops;
+    struct table_txn *catalog;
+    struct outside_node node; /* as the request has it */
+    struct member known;      /* as the catalog has it; node 0: not at all */
+    bool has_service;
+    struct consul_registration registration;
+};
+
+static bool is_of_member(const struct entity *e)
 {
-    struct registry_instance instance;
-    struct registry_check check;
-    struct bytes id = op->deregister ? op->service_id : op->check.instance_id;
-    *ret_there = true;
-    if (op->has_service || (!op->deregister && id.len == 0)) {
+    return e->known.node != 0 && !registry_is_outside(e->known.node);
+}
+
+static enum err add_entity_node(struct entity *e, bool skips_update)
+{
+    struct outside_node known;
+    if (is_of_member(e)) {
         return ERR_OK;
     }
-    enum err err = id.len > 0 ? registry_instance_find(txn, node, id, &instance)
-                              : registry_check_get(txn, node, op->check_id, &check);
-    *ret_there = err == ERR_OK && (id.len == 0 || instance.node == node);
-    return err == ERR_NOT_FOUND || err == ERR_CONFLICT ? ERR_OK : err;
+    if (!skips_update && e->node.address.len == 0) {
+        return err_note_set(&e->ops.note, ERR_REFUSED,
+                            "Must provide address if SkipNodeUpdate is not set");
+    }
+    /* Who leaves the node as it is needs no permission for it. */
+    bool stays =
+        skips_update || (outside_of_member(&e->known, &known) && outside_same(&known, &e->node));
+    const struct txn_op op = {.verb = stays ? TXN_ENSURE : TXN_SET, .node = e->node.name};
+    return consul_ops_set_node(&e->ops, op, &e->node);
 }
 
-/* Whether the caller may not change the services that this is about; true: it was refused. What is
- * there under the same ID is one of them. */
-static bool refuse_caller(const struct catalog_op *op, struct table_txn *txn, uint32_t node)
+static enum err decode_entity_check(struct entity *e, const json_t *object,
+                                    struct registry_check *ret_check)
 {
     struct registry_instance instance;
-    struct registry_check check;
-    struct bytes id = op->deregister ? op->service_id : op->check.instance_id;
-    if (!web_asks(&op->ask)) {
-        return false;
+    struct bytes name = {NULL, 0};
+    enum err err = consul_ops_decode_check(&e->ops, object, ret_check, &name);
+    if (err == ERR_OK && name.len > 0 && !bytes_eq_nocase(name, e->node.name)) {
+        return err_note_set(&e->ops.note, ERR_REFUSED,
+                            "check node \"%.*s\" does not match node \"%.*s\"", BYTES_PRINT(name),
+                            BYTES_PRINT(e->node.name));
     }
-    if (op->has_service) {
-        id = op->registration.instance.id;
-        if (web_refuse_access(&op->ask, ACCESS_SERVICE, ACCESS_WRITE,
-                              op->registration.instance.service)) {
-            return true;
-        }
-    } else if (op->deregister && id.len == 0 &&
-               registry_check_get(txn, node, op->check_id, &check) == ERR_OK) {
-        id = check.instance_id;
-    }
-    if (id.len > 0) {
-        return registry_instance_find(txn, node, id, &instance) == ERR_OK &&
-               instance.node == node &&
-               web_refuse_access(&op->ask, ACCESS_SERVICE, ACCESS_WRITE, instance.service);
-    }
-    return web_refuse_access(&op->ask, ACCESS_NODE, ACCESS_WRITE, op->node_name);
-}
-
-/* The same of what the checks take the place of. */
-static bool refuse_checks(const struct catalog_op *op, uint32_t node)
-{
-    const struct consul_registration *registration = &op->registration;
-    return op->has_service ? consul_refuse_checks(&op->ask, node, registration->instance.id,
-                                                  registration->checks, registration->check_count)
-           : op->has_check
-               ? consul_refuse_checks(&op->ask, node, op->check.instance_id, &op->check, 1)
-               : false;
-}
-
-static void on_member(struct catalog_op *op, struct table_txn *txn, uint32_t node)
-{
-    bool there = false;
-    enum err err = find_subject(op, txn, node, &there);
-    if (err == ERR_OK && (refuse_caller(op, txn, node) || refuse_checks(op, node))) {
-        return;
-    }
-    if (err != ERR_OK) {
-        web_refuse(op->ask.door, op->ask.http, err, NULL);
-    } else if (there && (op->deregister || op->has_service || op->has_check)) {
-        propose(op, node);
-    } else if (there || op->deregister) {
-        web_answer_text(&op->ask, 200, "application/json", "true"); /* so it is already */
-    } else {
-        web_refuse(op->ask.door, op->ask.http, ERR_NOT_FOUND,
-                   "ServiceID \"%.*s\" does not exist on this node",
-                   BYTES_PRINT(op->check.instance_id));
-    }
-}
-
-static void on_node(struct web_read *read, const struct node_snapshot *snapshot, uint64_t index)
-{
-    (void)index;
-    struct catalog_op *op = CONTAINER_OF(read, struct catalog_op, read);
-    struct member member;
-    enum err err = member_find(snapshot->txn, op->node_name, &member);
-    if (err == ERR_NOT_FOUND) {
-        web_refuse_status(op->ask.door, op->ask.http, 501, "unsupported",
-                          "\"%.*s\" is no node of this cluster; nodes from outside cannot be "
-                          "registered in this version of Flotilla",
-                          BYTES_PRINT(op->node_name));
-    } else if (err != ERR_OK) {
-        web_refuse(op->ask.door, op->ask.http, err, NULL);
-    } else {
-        on_member(op, snapshot->txn, member.node);
-    }
-}
-
-/* ---- the first step: the body ---------------------------------------------------------------- */
-
-/* Slices of the tree, which is about to go, into the request's memory. */
-static bool keep(struct catalog_op *op, struct bytes *slice)
-{
-    uint8_t *copy = arena_dup(op->ask.http->arena, *slice);
-    *slice = bytes_of(copy, copy == NULL ? 0 : slice->len);
-    return copy != NULL;
-}
-
-static bool keep_check(struct catalog_op *op, struct registry_check *check)
-{
-    return keep(op, &check->id) && keep(op, &check->name) && keep(op, &check->notes) &&
-           keep(op, &check->output) && keep(op, &check->instance_id) && keep(op, &check->service);
-}
-
-static bool keep_instance(struct catalog_op *op, struct registry_instance *instance)
-{
-    return keep(op, &instance->service) && keep(op, &instance->id) &&
-           keep(op, &instance->address) && keep(op, &instance->kind);
-}
-
-static enum err keep_all(struct catalog_op *op)
-{
-    bool kept = keep(op, &op->node_name) && keep(op, &op->service_id) && keep(op, &op->check_id);
-    if (kept && op->has_service) {
-        kept = keep_instance(op, &op->registration.instance);
-    }
-    for (uint32_t i = 0; kept && i < op->registration.check_count; i++) {
-        kept = keep_check(op, &op->registration.checks[i]);
-    }
-    if (kept && op->has_check) {
-        kept = keep_check(op, &op->check);
-    }
-    return kept ? ERR_OK : ERR_FULL;
-}
-
-/* A check that only says a status: nobody runs it. */
-static enum err take_check(struct catalog_op *op, const json_t *object, struct err_note *note)
-{
-    struct registry_check check;
-    enum err err = consul_decode_check(object, false, op->ask.http->arena, &check, note);
-    if (err != ERR_OK) {
+    struct bytes id = ret_check->instance_id;
+    if (err != ERR_OK || id.len == 0 ||
+        (e->has_service && bytes_eq(id, e->registration.instance.id))) {
         return err;
     }
-    check.def = (struct registry_check_def){.interval_ms = 0};
-    check.id = check.id.len == 0 ? check.name : check.id;
-    check.name = check.name.len == 0 ? check.id : check.name;
-    const char *reason = NULL;
-    err = registry_check_check(&check, op->registration.level, &reason);
-    if (err != ERR_OK || check.id.len == 0) {
-        return err_note_set(note, err == ERR_OK ? ERR_BAD_INPUT : err, "%s",
-                            err == ERR_OK ? "a check needs a CheckID or a Name" : reason);
+    err = registry_instance_on(e->catalog, e->known.node, id, &instance);
+    return err != ERR_NOT_FOUND
+               ? err
+               : err_note_set(&e->ops.note, ERR_REFUSED,
+                              "failed inserting check: Missing service registration on node "
+                              "\"%.*s\"",
+                              BYTES_PRINT(e->node.name));
+}
+
+/* The service comes last, with its own checks: it is never seen without one that fails it. Checks
+ * are `one`, if there is one, and those of the list. */
+static enum err add_entity_checks(struct entity *e, const json_t *one, const json_t *list)
+{
+    struct consul_registration *reg = &e->registration;
+    const struct txn_op op = {.verb = TXN_SET, .node = e->node.name};
+    size_t count = json_array_size(list) + (one != NULL ? 1 : 0);
+    size_t most = consul_level(e->ops.ask) > 1 ? REGISTRY_CHECKS_MAX : REGISTRY_CHECKS_FIRST;
+    if (reg->check_count + count > most) {
+        return err_note_set(&e->ops.note, ERR_TOO_LARGE, "at most %zu checks", most);
     }
-    if (!op->has_service) {
-        if (op->has_check) {
-            return err_note_set(note, ERR_UNSUPPORTED,
-                                "several checks without their service in one request are not "
-                                "built into this version of Flotilla");
+    struct registry_check *own =
+        arena_alloc(e->ops.ask->http->arena, (reg->check_count + count + 1) * sizeof(*own));
+    enum err err = own != NULL ? ERR_OK : ERR_FULL;
+    for (uint32_t i = 0; err == ERR_OK && i < reg->check_count; i++) {
+        if (!is_of_member(e)) {
+            return err_note_set(&e->ops.note, ERR_BAD_INPUT,
+                                "nobody runs checks for a node outside of the cluster: give them "
+                                "beside the service, with a Status");
         }
-        op->check = check;
-        op->has_check = true;
-        return ERR_OK;
+        own[i] = reg->checks[i];
     }
-    if (!bytes_eq(check.instance_id, op->registration.instance.id)) {
-        return err_note_set(note, ERR_UNSUPPORTED,
-                            "checks of something else than the service in one request are not "
-                            "built into this version of Flotilla");
+    reg->checks = own;
+    for (size_t i = 0; err == ERR_OK && i < count; i++) {
+        struct registry_check *check = &own[reg->check_count];
+        err = decode_entity_check(e, i < json_array_size(list) ? json_array_get(list, i) : one,
+                                  check);
+        if (err == ERR_OK && e->has_service && bytes_eq(check->instance_id, reg->instance.id)) {
+            reg->check_count++;
+        } else if (err == ERR_OK) {
+            err = consul_ops_set_check(&e->ops, op, check);
+        }
     }
-    op->registration.checks[op->registration.check_count++] = check;
-    return ERR_OK;
+    return err == ERR_OK && e->has_service ? consul_ops_set_service(&e->ops, op, reg) : err;
 }
 
-/* Room for so many checks more, in a registration that may have some. */
-static enum err make_room(struct consul_registration *registration, size_t more,
-                          struct err_note *note)
+static enum err add_registration(struct entity *e, const json_t *root)
 {
-    size_t count = registration->check_count + more;
-    size_t most = registration->level > 1 ? REGISTRY_CHECKS_MAX : REGISTRY_CHECKS_FIRST;
-    if (count > most) {
-        return err_note_set(note, ERR_TOO_LARGE, "at most %zu checks", most);
-    }
-    struct registry_check *checks = arena_alloc(registration->arena, count * sizeof(*checks));
-    if (checks == NULL) {
-        return ERR_FULL;
-    }
-    for (uint32_t i = 0; i < registration->check_count; i++) {
-        checks[i] = registration->checks[i];
-    }
-    registration->checks = checks;
-    return ERR_OK;
-}
-
-static enum err decode_register(struct catalog_op *op, const json_t *root, struct err_note *note)
-{
-    const json_t *service = NULL;
+    json_t *service = NULL;
     const json_t *check = NULL;
     const json_t *checks = NULL;
+    bool skips_update = false;
     const struct web_field fields[] = {
-        {"node", WEB_STRING, &op->node_name},
         {"service", WEB_OBJECT, &service},
         {"check", WEB_OBJECT, &check},
         {"checks", WEB_ARRAY, &checks},
+        {"skipnodeupdate", WEB_BOOL, &skips_update},
     };
-    enum err err = web_json_fields(root, fields, COUNT_OF(fields), note);
-    if (err == ERR_OK && service != NULL) {
-        op->has_service = true;
-        err = consul_decode_service(service, &op->registration, note);
+    enum err err = web_json_fields(root, fields, COUNT_OF(fields), &e->ops.note);
+    err = err == ERR_OK ? add_entity_node(e, skips_update) : err;
+    e->has_service = service != NULL;
+    if (err == ERR_OK && e->has_service) {
+        err = consul_ops_decode_service(&e->ops, service, &e->registration);
     }
-    if (err == ERR_OK && op->has_service) {
-        err = make_room(&op->registration, 1 + json_array_size(checks), note);
-    }
-    if (err == ERR_OK && check != NULL) {
-        err = take_check(op, check, note);
-    }
-    for (size_t i = 0; err == ERR_OK && i < json_array_size(checks); i++) {
-        err = take_check(op, json_array_get(checks, i), note);
-    }
-    return err;
+    return err == ERR_OK ? add_entity_checks(e, check, checks) : err;
 }
 
-static enum err decode_deregister(struct catalog_op *op, const json_t *root, struct err_note *note)
+/* Nothing for what is not on this very node: elsewhere the same ID is something else. */
+static enum err add_removal_of(struct entity *e, const json_t *root)
 {
-    const struct web_field fields[] = {
-        {"node", WEB_STRING, &op->node_name},
-        {"serviceid", WEB_STRING, &op->service_id},
-        {"checkid", WEB_STRING, &op->check_id},
-    };
-    enum err err = web_json_fields(root, fields, COUNT_OF(fields), note);
-    if (err == ERR_OK && op->service_id.len == 0 && op->check_id.len == 0) {
-        err = err_note_set(note, ERR_UNSUPPORTED,
-                           "ServiceID or CheckID is needed: members of the cluster are not removed "
-                           "through the catalog");
+    struct registry_instance instance;
+    struct registry_check check;
+    struct txn_op op = {.what = TXN_SERVICE, .verb = TXN_DELETE, .node = e->node.name};
+    struct bytes check_id = {NULL, 0};
+    const struct web_field fields[] = {{"serviceid", WEB_STRING, &op.key},
+                                       {"checkid", WEB_STRING, &check_id}};
+    enum err err = web_json_fields(root, fields, COUNT_OF(fields), &e->ops.note);
+    if (err != ERR_OK || e->known.node == 0) {
+        return err;
     }
-    return err;
+    if (op.key.len > 0) {
+        err = registry_instance_on(e->catalog, e->known.node, op.key, &instance);
+    } else if (check_id.len > 0) {
+        op = (struct txn_op){TXN_CHECK, TXN_DELETE, e->node.name, .key = check_id};
+        err = registry_check_get(e->catalog, e->known.node, check_id, &check);
+    } else if (is_of_member(e)) {
+        return err_note_set(&e->ops.note, ERR_UNSUPPORTED,
+                            "ServiceID or CheckID is needed: members of the cluster are not "
+                            "removed through the catalog");
+    } else {
+        op = (struct txn_op){TXN_NODE, TXN_DRAIN, .node = e->node.name};
+    }
+    return err == ERR_OK ? txn_op_add(&op, &e->ops.body) : err == ERR_NOT_FOUND ? ERR_OK : err;
 }
 
-static void start(const struct web_ask *ask, bool deregister)
+static enum err decode_entity(struct entity *e, const json_t *root, bool deregisters)
 {
+    struct bytes datacenter = {NULL, 0};
+    const struct web_field field = {"datacenter", WEB_STRING, &datacenter};
+    enum err err = web_json_fields(root, &field, 1, &e->ops.note);
+    if (err == ERR_OK && datacenter.len > 0 &&
+        !bytes_eq_nocase(datacenter, bytes_of_str(consul_cfg(e->ops.ask)->datacenter))) {
+        return err_note_set(&e->ops.note, ERR_REFUSED, "No path to datacenter");
+    }
+    err = err == ERR_OK ? consul_ops_decode_node(&e->ops, root, "nodemeta", &e->node) : err;
+    if (err != ERR_OK) {
+        return err;
+    }
+    err = outside_any_find(e->catalog, e->node.name, &e->known);
+    if (err == ERR_NOT_FOUND) {
+        e->known = (struct member){.node = 0};
+    } else if (err != ERR_OK) {
+        return err;
+    }
+    return deregisters ? add_removal_of(e, root) : add_registration(e, root);
+}
+
+static void on_catalog_seen(struct web_read *read, const struct node_snapshot *snapshot,
+                            uint64_t index)
+{
+    (void)index;
+    struct catalog_op *op = CONTAINER_OF(read, struct catalog_op, read);
+    struct entity e = {.catalog = snapshot->txn};
     json_t *root = NULL;
-    struct err_note note = {0};
+    consul_ops_init(&e.ops, &op->ask);
+    enum err err = web_json_parse(op->ask.http->body, &root, &e.ops.note);
+    err = err == ERR_OK ? decode_entity(&e, root, op->deregisters) : err;
+    if (err == ERR_OK && read->consistency == NODE_STALE && !is_of_member(&e)) {
+        err = ERR_NO_LEADER; /* and what this node knows of it may be old */
+    }
+    if (err != ERR_OK) {
+        consul_ops_refuse(&e.ops, err);
+    } else if (!refuse_catalog_caller(&e.ops, e.catalog)) {
+        op->member = is_of_member(&e) ? e.known.node : 0;
+        start_ops(op, &e.ops);
+    }
+    json_decref(root);
+    consul_ops_done(&e.ops);
+}
+
+static void start_catalog_write(const struct web_ask *ask, bool deregisters)
+{
     struct catalog_op *op =
         consul_refuse_scope(ask) ? NULL : web_op_new(ask->door, ask->http, sizeof(*op));
     if (op == NULL) {
         return;
     }
     op->ask = *ask;
-    op->registration.arena = ask->http->arena;
-    op->registration.level = consul_level(ask);
-    op->deregister = deregister;
-    enum err err = web_json_parse(ask->http->body, &root, &note);
-    if (err == ERR_OK) {
-        err = deregister ? decode_deregister(op, root, &note) : decode_register(op, root, &note);
-    }
-    if (err == ERR_OK && op->node_name.len == 0) {
-        err = err_note_set(&note, ERR_BAD_INPUT, "Must provide node");
-    }
-    if (err == ERR_OK) {
-        err = keep_all(op);
-    }
-    if (root != NULL) {
-        json_decref(root);
-    }
-    if (err != ERR_OK) {
-        web_refuse(ask->door, ask->http, err, note.text[0] == '\0' ? NULL : "%s", note.text);
-        return;
-    }
+    op->deregisters = deregisters;
     op->read.group = CATALOG_GROUP;
     op->read.consistency = NODE_CONSISTENT;
     op->read.falls_back = true;
-    op->read.answer = on_node;
+    op->read.answer = on_catalog_seen;
     web_read_start(&op->read);
 }
 
 void consul_catalog_register(const struct web_ask *ask)
 {
-    start(ask, false);
+    start_catalog_write(ask, false);
 }
 
 void consul_catalog_deregister(const struct web_ask *ask)
 {
-    start(ask, true);
+    start_catalog_write(ask, true);
 }

@@ -50,8 +50,8 @@ static enum err decode_strings(const json_t *array, const char *name, struct are
     return settle(arena, err, &items, tags);
 }
 
-static enum err decode_meta(const json_t *object, struct arena *arena, struct registry_list *meta,
-                            struct err_note *note)
+enum err consul_decode_pairs(const json_t *object, const char *what, struct arena *arena,
+                             struct registry_list *pairs, struct err_note *note)
 {
     struct buf items;
     enum err err = ERR_OK;
@@ -63,13 +63,13 @@ static enum err decode_meta(const json_t *object, struct arena *arena, struct re
     {
         const struct registry_pair pair = {bytes_of_str(key), text_of(value)};
         err = json_is_string(value)
-                  ? registry_pair_add(meta, &pair, &items)
-                  : err_note_set(note, ERR_BAD_INPUT, "Meta.%.64s must be a string", key);
+                  ? registry_pair_add(pairs, &pair, &items)
+                  : err_note_set(note, ERR_BAD_INPUT, "%s.%.64s must be a string", what, key);
         if (err != ERR_OK) {
             break;
         }
     }
-    return settle(arena, err, &items, meta);
+    return settle(arena, err, &items, pairs);
 }
 
 static enum err decode_tagged(const json_t *object, struct arena *arena, struct registry_list *list,
@@ -467,7 +467,7 @@ enum err consul_decode_service(const json_t *root, struct consul_registration *r
         err = decode_strings(tags, "Tags", registration->arena, &instance->tags, note);
     }
     if (err == ERR_OK) {
-        err = decode_meta(meta, registration->arena, &instance->meta, note);
+        err = consul_decode_pairs(meta, "Meta", registration->arena, &instance->meta, note);
     }
     if (err == ERR_OK) {
         err = decode_tagged(tagged, registration->arena, &instance->tagged, note);

@@ -170,11 +170,18 @@ static struct bytes lower(const struct web_ask *ask)
     return bytes_of(copy, ask->rest.len);
 }
 
+static bool is_of_a_member(struct web_read *read, const struct apply_change *change)
+{
+    (void)read;
+    return !outside_is_changed(change);
+}
+
 void consul_watch_service(struct consul_read *read)
 {
     read->service = read->ask.rest;
     consul_read_watch(read, TABLE_SERVICES, lower(&read->ask), false);
     consul_read_watch(read, TABLE_MEMBERS, bytes_of(NULL, 0), true);
+    read->read.topics[read->read.topic_count - 1].concerns = is_of_a_member;
 }
 
 /* ---- /v1/health/service ---------------------------------------------------------------------- */
@@ -245,7 +252,9 @@ static enum err write_health_row(void *context, const struct registry_instance *
     consul_write_service(view, instance);
     json_out_key(view->out, "Checks");
     json_out_array(view->out);
-    consul_write_serf(view, &member, watched);
+    if (!registry_is_outside(member.node)) {
+        consul_write_serf(view, &member, watched);
+    }
     err = registry_instance_checks(view->txn, instance, write_row_check, row);
     json_out_array_end(view->out);
     json_out_object_end(view->out);
@@ -308,7 +317,7 @@ static enum err write_listed_serf(void *context, const struct member *member)
 {
     const struct check_list *list = context;
     bool wanted = list->read->any_state || consul_serf_status(member, false) == list->read->state;
-    if (!wanted || !consul_node_fits(list->read, member) ||
+    if (!wanted || registry_is_outside(member->node) || !consul_node_fits(list->read, member) ||
         !consul_shows_node(list->read, member)) {
         return ERR_OK;
     }
@@ -372,7 +381,7 @@ static enum err index_of_node(struct web_read *web_read, struct table_txn *txn, 
 {
     struct consul_read *read = CONTAINER_OF(web_read, struct consul_read, read);
     struct member member;
-    enum err err = member_find(txn, read->ask.rest, &member);
+    enum err err = outside_any_find(txn, read->ask.rest, &member);
     read->node = err == ERR_OK ? member.node : 0;
     return err == ERR_OK || err == ERR_NOT_FOUND ? index_of_all(web_read, txn, ret_index) : err;
 }
@@ -405,7 +414,7 @@ static enum err render_node(struct consul_read *read, struct consul_view *view)
     if (begins) {
         json_out_array(view->out);
     }
-    enum err err = member_find(view->txn, read->ask.rest, &member);
+    enum err err = outside_any_find(view->txn, read->ask.rest, &member);
     if (err == ERR_OK && begins) {
         err = write_listed_serf(&list, &member);
     }

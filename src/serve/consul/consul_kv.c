@@ -70,9 +70,8 @@ static bool is_release_for(struct web_read *web_read, const struct apply_change 
 
 /* ---- GET ------------------------------------------------------------------------------------- */
 
-static enum err write_row(void *context, struct bytes key, const struct kv_record *record)
+void consul_write_key(struct json_out *out, struct bytes key, const struct kv_record *record)
 {
-    struct json_out *out = context;
     json_out_object(out);
     json_out_field_u64(out, "LockIndex", record->lock_index);
     json_out_field_bytes(out, "Key", key);
@@ -89,7 +88,6 @@ static enum err write_row(void *context, struct bytes key, const struct kv_recor
     json_out_field_u64(out, "CreateIndex", record->create_index);
     json_out_field_u64(out, "ModifyIndex", record->modify_index);
     json_out_object_end(out);
-    return out->err;
 }
 
 /* One part of a list. */
@@ -131,7 +129,8 @@ static enum err write_tree_row(void *context, struct bytes key, const struct kv_
     struct kv_record seen = *record;
     share_view_key(list->released, key, &seen);
     list->any = true;
-    return write_row(list->out, key, &seen);
+    consul_write_key(list->out, key, &seen);
+    return list->out->err;
 }
 
 /* The row of the key that is asked for, and its name; index_of may have found it a moment ago. */
@@ -189,8 +188,9 @@ static enum err render_key(struct consul_read *read, struct consul_view *view)
     enum err err = find_row(read, view->txn);
     if (err == ERR_OK) {
         json_out_array(view->out);
-        err = write_row(view->out, read->ask.rest, &read->record);
+        consul_write_key(view->out, read->ask.rest, &read->record);
         json_out_array_end(view->out);
+        err = view->out->err;
     }
     return err;
 }

@@ -215,6 +215,9 @@ void consul_write_catalog_row(struct consul_view *view, const struct member *mem
 ERR_CHECKED enum err consul_write_check(struct consul_view *view,
                                         const struct registry_check *check,
                                         const struct registry_instance *instance);
+/* The same of one whose node may be gone by now; instance may be NULL. */
+void consul_write_check_on(struct consul_view *view, const struct registry_check *check,
+                           struct bytes node_name, const struct registry_instance *instance);
 /* The node check that gossip makes in Consul and the member table makes here. watched: somebody
  * else runs the checks of the instance that this is written for. */
 void consul_write_serf(struct consul_view *view, const struct member *member, bool watched);
@@ -236,6 +239,10 @@ struct consul_registration {
 ERR_CHECKED enum err consul_decode_service(const json_t *root,
                                            struct consul_registration *registration,
                                            struct err_note *note);
+/* An object of strings, or NULL; what: its name, for the note. The list is in the arena. */
+ERR_CHECKED enum err consul_decode_pairs(const json_t *object, const char *what,
+                                         struct arena *arena, struct registry_list *pairs,
+                                         struct err_note *note);
 /* run: one that is to be run (agent); else one that only says a status (catalog). */
 ERR_CHECKED enum err consul_decode_check(const json_t *object, bool run, struct arena *arena,
                                          struct registry_check *check, struct err_note *note);
@@ -248,6 +255,7 @@ ERR_CHECKED enum err consul_fit_level(struct registry_check *check, uint32_t lev
 /* ---- the parts of the route table ------------------------------------------------------------ */
 
 void consul_kv(const struct web_ask *ask);
+void consul_write_key(struct json_out *out, struct bytes key, const struct kv_record *record);
 /* Which pipelined requests may be under way together (http_server_lanes). */
 uint8_t consul_kv_lane(const struct http_request *request);
 void consul_snapshot(const struct web_ask *ask);

@@ -97,13 +97,6 @@ static void write_indices(struct json_out *out, uint64_t create, uint64_t modify
     json_out_field_u64(out, "ModifyIndex", modify);
 }
 
-static void write_empty_object(struct json_out *out, const char *key)
-{
-    json_out_key(out, key);
-    json_out_object(out);
-    json_out_object_end(out);
-}
-
 enum family {
     FAMILY_NONE,
     FAMILY_IPV4,
@@ -140,23 +133,46 @@ static void write_node_addresses(struct json_out *out, struct bytes address)
     json_out_object_end(out);
 }
 
-/* ID, Node, Address, Datacenter, TaggedAddresses: common to several rows. */
-static void write_node_head(struct consul_view *view, const struct member *member)
+static void write_pairs(struct json_out *out, const char *key, struct registry_list pairs)
+{
+    struct registry_pair pair;
+    json_out_key(out, key);
+    json_out_object(out);
+    while (registry_pair_next(&pairs, &pair)) {
+        json_out_key_bytes(out, pair.key);
+        json_out_bytes(out, pair.value);
+    }
+    json_out_object_end(out);
+}
+
+/* ID, Node, Address, Datacenter, TaggedAddresses and the metadata: common to several rows. */
+static void write_node_head(struct consul_view *view, const struct member *member,
+                            const char *meta_key)
 {
     struct json_out *out = view->out;
-    consul_write_node_id(out, "ID", member);
+    struct outside_node node;
+    bool is_outside = outside_of_member(member, &node);
+    if (is_outside) {
+        json_out_field_bytes(out, "ID", node.id);
+    } else {
+        consul_write_node_id(out, "ID", member);
+    }
     json_out_field_bytes(out, "Node", member->name);
     json_out_field_bytes(out, "Address", member_host(member));
     json_out_field_str(out, "Datacenter", view->cfg->datacenter);
-    write_node_addresses(out, member_host(member));
+    if (is_outside) {
+        write_pairs(out, "TaggedAddresses", node.tagged);
+    } else {
+        write_node_addresses(out, member_host(member));
+    }
+    write_pairs(out, meta_key, node.meta);
 }
 
 void consul_write_node(struct consul_view *view, const struct member *member)
 {
     struct json_out *out = view->out;
     json_out_object(out);
-    write_node_head(view, member);
-    write_empty_object(out, "Meta");
+    write_node_head(view, member, "Meta");
     write_indices(out, member->create_index, member->modify_index);
     json_out_object_end(out);
 }
@@ -175,20 +191,6 @@ static void write_tags(struct json_out *out, const char *key,
         json_out_bytes(out, tag);
     }
     json_out_array_end(out);
-}
-
-static void write_meta(struct json_out *out, const char *key,
-                       const struct registry_instance *instance)
-{
-    json_out_key(out, key);
-    json_out_object(out);
-    struct registry_list meta = instance->meta;
-    struct registry_pair pair;
-    while (registry_pair_next(&meta, &pair)) {
-        json_out_key_bytes(out, pair.key);
-        json_out_bytes(out, pair.value);
-    }
-    json_out_object_end(out);
 }
 
 static void write_place(struct json_out *out, const struct registry_tagged *tagged)
@@ -248,7 +250,7 @@ static void write_service_fields(struct json_out *out, const struct registry_ins
     json_out_field_bytes(out, "ID", instance->id);
     json_out_field_bytes(out, "Service", instance->service);
     write_tags(out, "Tags", instance);
-    write_meta(out, "Meta", instance);
+    write_pairs(out, "Meta", instance->meta);
     json_out_field_u64(out, "Port", instance->port);
     json_out_field_bytes(out, "Address", instance->address);
     write_tagged(out, "TaggedAddresses", instance);
@@ -279,8 +281,7 @@ void consul_write_catalog_row(struct consul_view *view, const struct member *mem
 {
     struct json_out *out = view->out;
     json_out_object(out);
-    write_node_head(view, member);
-    write_empty_object(out, "NodeMeta");
+    write_node_head(view, member, "NodeMeta");
     json_out_field_bytes(out, "ServiceKind", instance->kind);
     json_out_field_bytes(out, "ServiceID", instance->id);
     json_out_field_bytes(out, "ServiceName", instance->service);
@@ -288,7 +289,7 @@ void consul_write_catalog_row(struct consul_view *view, const struct member *mem
     json_out_field_bytes(out, "ServiceAddress", instance->address);
     write_tagged(out, "ServiceTaggedAddresses", instance);
     write_weights(out, "ServiceWeights", instance);
-    write_meta(out, "ServiceMeta", instance);
+    write_pairs(out, "ServiceMeta", instance->meta);
     json_out_field_u64(out, "ServicePort", instance->port);
     json_out_field_bool(out, "ServiceEnableTagOverride", instance->enable_tag_override);
     consul_write_mesh(out, instance, CONSUL_MESH_ROW);
@@ -411,8 +412,19 @@ static void write_definition(struct json_out *out, const struct registry_check *
     json_out_object_end(out);
 }
 
-static void write_check_fields(struct consul_view *view, const struct registry_check *check,
-                               struct bytes node_name, const struct registry_instance *instance)
+/* One that nobody here runs is what it tells whoever watches it. */
+static enum registry_check_type type_shown(const struct registry_check *check)
+{
+    if (check->type != REGISTRY_CHECK_NONE) {
+        return check->type;
+    }
+    return check->def.http.len > 0  ? REGISTRY_CHECK_HTTP
+           : check->def.tcp.len > 0 ? REGISTRY_CHECK_TCP
+                                    : REGISTRY_CHECK_NONE;
+}
+
+void consul_write_check_on(struct consul_view *view, const struct registry_check *check,
+                           struct bytes node_name, const struct registry_instance *instance)
 {
     struct json_out *out = view->out;
     bool is_maintenance =
@@ -427,8 +439,8 @@ static void write_check_fields(struct consul_view *view, const struct registry_c
     json_out_field_bytes(out, "ServiceID", check->instance_id);
     json_out_field_bytes(out, "ServiceName", check->service);
     write_tags(out, "ServiceTags", instance);
-    json_out_field_str(out, "Type",
-                       is_maintenance ? "maintenance" : registry_check_type_name(check->type));
+    json_out_field_str(
+        out, "Type", is_maintenance ? "maintenance" : registry_check_type_name(type_shown(check)));
     write_duration_or_empty(out, "Interval", check->def.interval_ms);
     write_duration_or_empty(out, "Timeout", check->def.timeout_ms);
     json_out_field_u64(out, "ExposedPort", 0);
@@ -451,7 +463,7 @@ enum err consul_write_check(struct consul_view *view, const struct registry_chec
     }
     if (err == ERR_OK) {
         bool of_node = check->instance_id.len == 0;
-        write_check_fields(view, check, member.name, of_node ? NULL : instance);
+        consul_write_check_on(view, check, member.name, of_node ? NULL : instance);
     }
     return err;
 }
@@ -480,5 +492,5 @@ void consul_write_serf(struct consul_view *view, const struct member *member, bo
         .create_index = member->create_index,
         .modify_index = member->modify_index,
     };
-    write_check_fields(view, &serf, member->name, NULL);
+    consul_write_check_on(view, &serf, member->name, NULL);
 }

@@ -105,8 +105,19 @@ bool consul_is_choosy(const struct consul_read *read)
 
 bool consul_node_fits(const struct consul_read *read, const struct member *member)
 {
-    (void)member;
-    return read->choice == NULL || read->choice->meta_count == 0; /* members have no metadata */
+    struct outside_node node;
+    size_t count = read->choice != NULL ? read->choice->meta_count : 0;
+    bool fits = count == 0 || outside_of_member(member, &node); /* members have no metadata */
+    for (size_t i = 0; fits && i < count; i++) {
+        const struct registry_pair *wanted = &read->choice->metas[i];
+        struct registry_list meta = node.meta;
+        struct registry_pair pair;
+        fits = false;
+        while (!fits && registry_pair_next(&meta, &pair)) {
+            fits = bytes_eq(pair.key, wanted->key) && bytes_eq(pair.value, wanted->value);
+        }
+    }
+    return fits;
 }
 
 static double consul_distance(const struct consul_read *read, const struct member *member)

@@ -166,7 +166,7 @@ static enum err keep_owner(struct owner_read *read, struct table_txn *txn,
         return ERR_OK;
     }
     read->resource = ACCESS_NODE;
-    enum err err = member_get(txn, check->node, &member);
+    enum err err = outside_any_get(txn, check->node, &member);
     if (err == ERR_OK) {
         keep_name(read, member.name);
     }
@@ -311,5 +311,5 @@ bool consul_shows_check(const struct consul_read *read, struct table_txn *txn,
     if (check->instance_id.len > 0) {
         return consul_shows_service(read, check->service);
     }
-    return member_get(txn, check->node, &member) == ERR_OK && consul_shows_node(read, &member);
+    return outside_any_get(txn, check->node, &member) == ERR_OK && consul_shows_node(read, &member);
 }

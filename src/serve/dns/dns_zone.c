@@ -163,10 +163,10 @@ static enum err draft_all(struct draft *draft, enum dns_about about, struct byte
     }
     if (about == DNS_NODE) {
         struct member member;
-        enum err err = member_find(txn, name, &member);
+        enum err err = outside_any_find(txn, name, &member);
         return err == ERR_OK && !member_is_gone(&member) ? draft_node(draft, &member) : err;
     }
-    enum err err = member_each(txn, draft_node, draft);
+    enum err err = outside_any_each(txn, draft_node, draft);
     return err == ERR_OK ? registry_instances(txn, draft_address, draft) : err;
 }
 

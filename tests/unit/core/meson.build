@@ -11,7 +11,7 @@ core_tests = {
   'traffic': ['world.c', 'traffic_rows.c'],
   'registry': ['world.c'],
   'machine': ['world.c', 'traffic_rows.c'],
-  'machine_all': ['world.c'],
+  'txn': ['world.c', 'tree_test.c'],
   'kv': ['world.c'],
   'lock': ['world.c', 'tree_test.c'],
   'restore': ['world.c', 'tree_test.c', 'traffic_rows.c'],

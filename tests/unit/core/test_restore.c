@@ -7,6 +7,7 @@
 #include "kv/kv.h"
 #include "lock/lock.h"
 #include "member/member.h"
+#include "outside/outside.h"
 #include "registry/registry.h"
 #include "restore/restore_rows.h"
 #include "restore/restore_run.h"
@@ -838,6 +839,23 @@ static void locks_come_with_their_sessions_and_delays(void **state)
     world_free(from);
 }
 
+static void outside_nodes_keep_their_numbers(void **state)
+{
+    struct world *w = *state;
+    struct world *from = world_new();
+    struct member member;
+    uint32_t next = 0;
+    const struct outside_node node = {.node = REGISTRY_OUTSIDE_FIRST + 7, .name = str("far")};
+    assert_int_equal(outside_encode(&node, &from->body), ERR_OK);
+    assert_int_equal(world_run(from, OUTSIDE_CMD_AGAIN), ERR_OK);
+    restore(w, from, 5);
+    assert_int_equal(outside_any_find(&w->txn, str("FAR"), &member), ERR_OK);
+    assert_int_equal(member.node, node.node);
+    assert_int_equal(outside_next_number(&w->txn, &next), ERR_OK);
+    assert_int_equal(next, node.node + 1);
+    world_free(from);
+}
+
 int main(void)
 {
     const struct CMUnitTest tests[] = {
@@ -849,6 +867,7 @@ int main(void)
         WORLD_TEST(a_tree_comes_with_its_stats_and_without_sessions),
         WORLD_TEST(a_join_and_the_history_go_on),
         WORLD_TEST(locks_come_with_their_sessions_and_delays),
+        WORLD_TEST(outside_nodes_keep_their_numbers),
         WORLD_TEST(no_zxid_goes_back),
         WORLD_TEST(nothing_is_seen_before_the_commit),
         WORLD_TEST(one_that_is_given_up_leaves_nothing),

@@ -1,4 +1,5 @@
-/* Tests of serve/consul with control/locks on three real nodes: sessions and locks. */
+/* Tests of serve/consul with control/locks on three real nodes: sessions and locks, outside nodes,
+ * transactions. */
 #include "doors.h"
 
 #include "loop_test.h"
@@ -150,6 +151,133 @@ static void a_session_ends_with_its_check(void **state)
     until_ended(0, orphan);
 }
 
+/* ---- outside nodes --------------------------------------------------------------------------- */
+
+static void register_entity(const char *fields)
+{
+    expect(0, say("PUT /v1/catalog/register {%s}", fields), 200, "true");
+}
+
+static void an_outside_node_has_what_its_watcher_says(void **state)
+{
+    (void)state;
+    register_entity("'Node':'Far','Address':'10.0.0.1','NodeMeta':{'external':'yes'},"
+                    "'Service':{'Service':'db','Port':5432,'Weights':{'Passing':0,'Warning':0}},"
+                    "'Checks':[{'Name':'up','Status':'passing'},{'CheckID':'tcp','ServiceID':'db',"
+                    "'Definition':{'TCP':'10.0.0.1:5432','Interval':'5s'}}]");
+    expect(1, "GET /v1/health/service/db", 200, say("'Checks':[{'Node':'Far','CheckID':'up'"));
+    expect(1, "GET /v1/health/checks/db", 200, say("'Interval':'5s','TCP':'10.0.0.1:5432'}"));
+    expect(1, "GET /v1/health/service/db?passing", 200, "[]");
+    register_entity("'Node':'far','SkipNodeUpdate':true,"
+                    "'Check':{'CheckID':'tcp','ServiceID':'db','Status':'passing'}");
+    expect(2, "GET /v1/health/service/db?passing", 200, say("'Node':'Far','Address':'10.0.0.1'"));
+    expect(2, "GET /v1/catalog/service/db?node-meta=external:yes", 200, "5432");
+    expect(2, "GET /v1/catalog/service/db?node-meta=external:no", 200, "[]");
+    expect(2, "GET /v1/catalog/nodes", 200, say("[{'ID':'','Node':'Far'"));
+    expect(2, "GET /v1/catalog/node/FAR", 200, say("'Services':{'db':"));
+
+    struct reply before = doors_call(&doors, 1, "GET", "/v1/catalog/service/db", NULL);
+    struct asked waiting = doors_ask(
+        &doors, 1, "GET", say("/v1/catalog/service/db?index=%llu", reply_index(&before)), NULL);
+    register_entity("'Node':'Far','Address':'10.0.0.2'");
+    struct reply after = doors_reply(&waiting);
+    assert_non_null(strstr(after.body, "10.0.0.2"));
+    reply_done(&before);
+    reply_done(&after);
+
+    struct session_id bound = create(1, "{'Node':'far','Checks':[]}");
+    expect(0, "GET /v1/session/node/far", 200, bound.text);
+    expect(1, say("PUT /v1/catalog/deregister {'Node':'far'}"), 200, "true");
+    expect(0, say("GET /v1/session/info/%s", bound.text), 200, "[]");
+    expect(0, "GET /v1/catalog/service/db", 200, "[]");
+    expect(0, "GET /v1/catalog/node/far", 200, "null");
+    expect(1, say("PUT /v1/catalog/deregister {'Node':'far'}"), 200, "true");
+}
+
+static void many_nodes_are_listed_by_name_with_the_members(void **state)
+{
+    (void)state;
+    char last[16] = "";
+    size_t count = 0;
+    for (int i = 0; i < 150; i++) {
+        expect(0, say("PUT /v1/catalog/register {'Node':'n%dx%d','Address':'a'}", i % 4, i), 200,
+               "true");
+    }
+    struct reply reply = doors_call(&doors, 1, "GET", "/v1/catalog/nodes", NULL);
+    for (const char *at = reply.body; (at = strstr(at + 1, "\"Node\":")) != NULL; count++) {
+        char name[sizeof(last)] = "";
+        assert_int_equal(sscanf(at, "\"Node\":\"%15[^\"]", name), 1);
+        assert_true(strcmp(last, name) < 0);
+        memcpy(last, name, sizeof(last));
+    }
+    assert_int_equal(count, 153);
+    reply_done(&reply);
+}
+
+static void bad_entities_are_refused_whole(void **state)
+{
+    (void)state;
+    static const char *const cases[][2] = {
+        {"'Node':'bad'", "Must provide address"},
+        {"'Node':'bad','Address':'a','Datacenter':'x'", "No path to datacenter"},
+        {"'Node':'bad','Address':'a','ID':'x'", "Bad node ID"},
+        {"'Node':'bad','Address':'a','Service':{'ID':'x'}", "Must provide service name"},
+        {"'Node':'bad','Address':'a','Check':{'Name':'c','ServiceID':'x'}", "Missing service"},
+        {"'Node':'bad','Address':'a','Check':{'Name':'c','Node':'x'}", "does not match"},
+    };
+    for (size_t i = 0; i < sizeof(cases) / sizeof(cases[0]); i++) {
+        expect(0, say("PUT /v1/catalog/register {%s}", cases[i][0]), 500, cases[i][1]);
+    }
+    expect(0, "GET /v1/catalog/node/bad", 200, "null");
+}
+
+/* ---- transactions ---------------------------------------------------------------------------- */
+
+static void a_transaction_answers_with_results_or_errors(void **state)
+{
+    (void)state;
+    struct session_id id = create(0, "{}");
+    expect(
+        1,
+        say("PUT /v1/txn [{'KV':{'Verb':'lock','Key':'t/a','Value':'YQ==','Session':'%s',"
+            "'Flags':18446744073709551615}},{'Node':{'Verb':'set','Node':{'Node':'t','Address':"
+            "'a'}}},{'Service':{'Verb':'set','Node':'t','Service':{'Service':'s','Tags':['x']}}},"
+            "{'Check':{'Verb':'set','Check':{'Node':'t','CheckID':'c','ServiceID':'s'}}}]",
+            id.text),
+        200, say("'ServiceID':'s','ServiceName':'s','ServiceTags':['x']"));
+    expect(2, say("PUT /v1/txn [{'KV':{'Verb':'get-tree','Key':'t/'}}]"), 200,
+           say("{'Results':[{'KV':{'LockIndex':1,'Key':'t/a','Flags':18446744073709551615,"
+               "'Value':'YQ==','Session':'%s'",
+               id.text));
+    expect(0,
+           say("PUT /v1/txn [{'KV':{'Verb':'delete','Key':'t/a'}},"
+               "{'Node':{'Verb':'delete','Node':{'Node':'n1'}}}]"),
+           409, say("{'Results':null,'Errors':[{'OpIndex':1,'What':'node \\'n1\\' is a member"));
+    expect(0, "GET /v1/kv/t/a?raw", 200, "a");
+    expect(0, say("PUT /v1/txn [{'KV':{'Verb':'x','Key':'a'}},{'KV':{'Verb':'set'}}]"), 409,
+           say("unknown KV verb \\'x\\''},{'OpIndex':1,'What':'Must provide key'}"));
+    expect(0, say("PUT /v1/txn [{'KV':{'Verb':'set','Key':'a','Value':'!'}}]"), 400, "base64");
+    expect(0, "PUT /v1/txn {}", 400, "Failed to parse body");
+}
+
+static void an_available_service_is_refused_by_name_unless_it_is_outside(void **state)
+{
+    (void)state;
+    const char *const refusal = "service \\\"soft\\\" is kept AP";
+    expect(0, say("PUT /v1/flotilla/services/soft/mode {'mode':'AP'}"), 200, NULL);
+    expect(0,
+           say("PUT /v1/txn [{'Service':{'Verb':'set','Node':'n1','Service':{'Service':'soft'}}}]"),
+           409, refusal);
+    register_entity("'Node':'n1','Address':'a','Service':{'Service':'soft'},"
+                    "'Check':{'Name':'of the node','Status':'passing'}");
+    expect(0,
+           say("PUT /v1/txn [{'Service':{'Verb':'delete','Node':'n1','Service':{'ID':'soft'}}}]"),
+           409, refusal);
+    expect(0,
+           say("PUT /v1/txn [{'Service':{'Verb':'set','Node':'t','Service':{'Service':'soft'}}}]"),
+           200, NULL);
+}
+
 /* ---- last: a node is missing from here on ---------------------------------------------------- */
 
 static void renewed_sessions_outlive_the_leader_and_its_own_end(void **state)
@@ -185,6 +313,11 @@ int main(void)
         cmocka_unit_test(bad_sessions_are_refused_as_consul_does),
         cmocka_unit_test(a_silent_session_ends_and_wakes_who_waits_for_its_key),
         cmocka_unit_test(a_session_ends_with_its_check),
+        cmocka_unit_test(an_outside_node_has_what_its_watcher_says),
+        cmocka_unit_test(many_nodes_are_listed_by_name_with_the_members),
+        cmocka_unit_test(bad_entities_are_refused_whole),
+        cmocka_unit_test(a_transaction_answers_with_results_or_errors),
+        cmocka_unit_test(an_available_service_is_refused_by_name_unless_it_is_outside),
         cmocka_unit_test(renewed_sessions_outlive_the_leader_and_its_own_end),
     };
     return cmocka_run_group_tests(tests, open_three, close_all);

@@ -1,0 +1,1 @@
+core_sources += files('outside.c', 'outside_any.c')

@@ -1,0 +1,310 @@
+/* Outside: rows, and what is found by name and id.
+ *
+ * Place: core; see outside.h. */
+#include "outside/outside.h"
+
+#include "check/check.h"
+#include "outside/outside_priv.h"
+
+#define COUNTS_KEY BYTES_LITERAL("c")
+
+enum {
+    NUMBER_KEY_BYTES = 1 + sizeof(uint32_t)
+};
+
+/* ---- rows ------------------------------------------------------------------------------------ */
+
+static bool are_pairs(struct registry_list list, uint32_t most)
+{
+    struct reader r = reader_of(list.items);
+    for (uint32_t i = 0; i < list.count && i < most; i++) {
+        (void)read_blob(&r, reader_left(&r));
+        (void)read_blob(&r, reader_left(&r));
+    }
+    return list.count <= most && list.items.len <= OUTSIDE_LIST_BYTES_MAX && apply_body_whole(&r);
+}
+
+enum err outside_check(const struct outside_node *node, const char **ret_reason)
+{
+    if (node->name.len > OUTSIDE_NAME_MAX || node->address.len > REGISTRY_ADDRESS_MAX ||
+        node->id.len > OUTSIDE_ID_MAX) {
+        *ret_reason = "a node's name and address have at most 255 bytes";
+        return ERR_TOO_LARGE;
+    }
+    if (!are_pairs(node->tagged, REGISTRY_TAGGED_MAX) ||
+        !are_pairs(node->meta, REGISTRY_META_MAX)) {
+        *ret_reason = "a node has at most 64 tagged addresses and 256 pairs of metadata, of 64 KiB";
+        return ERR_TOO_LARGE;
+    }
+    bool is_plain = node->address.len == 0 || (registry_id_ok(node->address, node->address.len) &&
+                                               bytes_find(node->address, ' ') == node->address.len);
+    if (!registry_id_ok(node->name, OUTSIDE_NAME_MAX) || !is_plain) {
+        *ret_reason =
+            "a node needs a name without control characters, and no blanks in its address";
+        return ERR_BAD_INPUT;
+    }
+    return ERR_OK;
+}
+
+enum err outside_encode(const struct outside_node *node, struct buf *to)
+{
+    struct writer w = writer_of(to);
+    write_u8(&w, APPLY_BODY_VERSION);
+    write_u32(&w, node->node);
+    write_u64(&w, node->create_index);
+    write_u64(&w, node->modify_index);
+    write_blob(&w, node->name);
+    write_blob(&w, node->id);
+    write_blob(&w, node->address);
+    write_u32(&w, node->tagged.count);
+    write_blob(&w, node->tagged.items);
+    write_u32(&w, node->meta.count);
+    write_blob(&w, node->meta.items);
+    return w.err;
+}
+
+enum err outside_decode(struct bytes row, struct outside_node *ret_node)
+{
+    struct reader r = reader_of(row);
+    uint8_t version = read_u8(&r);
+    struct outside_node node = {.node = read_u32(&r)};
+    node.create_index = read_u64(&r);
+    node.modify_index = read_u64(&r);
+    node.name = read_blob(&r, OUTSIDE_NAME_MAX);
+    node.id = read_blob(&r, OUTSIDE_ID_MAX);
+    node.address = read_blob(&r, REGISTRY_ADDRESS_MAX);
+    node.tagged.count = read_u32(&r);
+    node.tagged.items = read_blob(&r, OUTSIDE_LIST_BYTES_MAX);
+    node.meta.count = read_u32(&r);
+    node.meta.items = read_blob(&r, OUTSIDE_LIST_BYTES_MAX);
+    if (version != APPLY_BODY_VERSION || !apply_body_whole(&r)) {
+        return ERR_CORRUPT;
+    }
+    *ret_node = node;
+    return ERR_OK;
+}
+
+/* In any order: Go's clients keep none. */
+static bool same_pairs(struct registry_list a, struct registry_list b)
+{
+    struct registry_pair one;
+    bool found = a.count == b.count;
+    while (found && !bytes_eq(a.items, b.items) && registry_pair_next(&a, &one)) {
+        struct registry_list others = b;
+        struct registry_pair other;
+        found = false;
+        while (!found && registry_pair_next(&others, &other)) {
+            found = bytes_eq(one.key, other.key) && bytes_eq(one.value, other.value);
+        }
+    }
+    return found;
+}
+
+bool outside_same(const struct outside_node *a, const struct outside_node *b)
+{
+    return bytes_eq(a->name, b->name) && bytes_eq(a->id, b->id) &&
+           bytes_eq(a->address, b->address) && same_pairs(a->tagged, b->tagged) &&
+           same_pairs(a->meta, b->meta);
+}
+
+/* ---- reads ----------------------------------------------------------------------------------- */
+
+struct bytes outside_key_of(struct outside_key *key, uint8_t letter, struct bytes text)
+{
+    CHECK(text.len <= OUTSIDE_NAME_MAX);
+    key->data[0] = letter;
+    for (size_t i = 0; i < text.len; i++) {
+        uint8_t c = text.data[i];
+        key->data[1 + i] = c >= 'A' && c <= 'Z' ? (uint8_t)(c | 0x20) : c;
+    }
+    key->len = 1 + text.len;
+    return bytes_of(key->data, key->len);
+}
+
+static struct bytes key_of_number(uint32_t node, uint8_t dest[NUMBER_KEY_BYTES])
+{
+    dest[0] = OUTSIDE_ROW_LETTER;
+    put_u32_be(dest + 1, node);
+    return bytes_of(dest, NUMBER_KEY_BYTES);
+}
+
+uint32_t outside_number_of_key(struct bytes key)
+{
+    return key.len == NUMBER_KEY_BYTES && key.data[0] == OUTSIDE_ROW_LETTER
+               ? get_u32_be(key.data + 1)
+               : 0;
+}
+
+enum err outside_get(struct table_txn *txn, uint32_t node, struct outside_node *ret_node,
+                     struct bytes *ret_row)
+{
+    uint8_t key[NUMBER_KEY_BYTES];
+    struct bytes row;
+    enum err err = table_get(txn, TABLE_NODES, key_of_number(node, key), &row);
+    err = err == ERR_OK ? outside_decode(row, ret_node) : err;
+    if (err != ERR_OK) {
+        return err;
+    }
+    ret_node->modify_index = table_index_told(txn, ret_node->modify_index);
+    if (ret_row != NULL) {
+        *ret_row = row;
+    }
+    return ERR_OK;
+}
+
+static enum err number_at(struct table_txn *txn, struct bytes key, uint32_t *ret_node)
+{
+    struct bytes row;
+    enum err err = table_get(txn, TABLE_NODES, key, &row);
+    if (err != ERR_OK || row.len != sizeof(*ret_node)) {
+        return err == ERR_OK ? ERR_CORRUPT : err;
+    }
+    *ret_node = get_u32(row.data);
+    return ERR_OK;
+}
+
+enum err outside_number_by_name(struct table_txn *txn, struct bytes name, uint32_t *ret_node)
+{
+    struct outside_key key;
+    return name.len > OUTSIDE_NAME_MAX
+               ? ERR_NOT_FOUND
+               : number_at(txn, outside_key_of(&key, OUTSIDE_BY_NAME, name), ret_node);
+}
+
+enum err outside_number_by_id(struct table_txn *txn, struct bytes id, uint32_t *ret_node)
+{
+    struct outside_key key;
+    return id.len == 0 || id.len > OUTSIDE_ID_MAX
+               ? ERR_NOT_FOUND
+               : number_at(txn, outside_key_of(&key, OUTSIDE_BY_ID, id), ret_node);
+}
+
+/* ---- writing --------------------------------------------------------------------------------- */
+
+struct node_counts {
+    uint32_t highest;
+    uint32_t count;
+};
+
+static enum err counts_get(struct table_txn *txn, struct node_counts *ret_counts)
+{
+    struct bytes row;
+    enum err err = table_get(txn, TABLE_NODES, COUNTS_KEY, &row);
+    *ret_counts = (struct node_counts){.highest = REGISTRY_OUTSIDE_FIRST - 1};
+    if (err != ERR_OK || row.len != 2 * sizeof(uint32_t)) {
+        return err == ERR_OK ? ERR_CORRUPT : err == ERR_NOT_FOUND ? ERR_OK : err;
+    }
+    *ret_counts = (struct node_counts){get_u32(row.data), get_u32(row.data + sizeof(uint32_t))};
+    return ERR_OK;
+}
+
+static enum err count_node(struct apply *a, uint32_t node, bool comes)
+{
+    uint8_t row[2 * sizeof(uint32_t)];
+    struct node_counts counts;
+    enum err err = counts_get(a->txn, &counts);
+    put_u32(row, node > counts.highest ? node : counts.highest);
+    put_u32(row + sizeof(uint32_t), comes ? counts.count + 1 : counts.count - 1);
+    return err == ERR_OK ? table_put(a->txn, TABLE_NODES, COUNTS_KEY, bytes_of(row, sizeof(row)))
+                         : err;
+}
+
+enum err outside_next_number(struct table_txn *txn, uint32_t *ret_node)
+{
+    struct node_counts counts;
+    enum err err = counts_get(txn, &counts);
+    if (err == ERR_OK &&
+        (counts.count >= OUTSIDE_NODES_MAX || !registry_is_outside(counts.highest + 1))) {
+        return ERR_FULL;
+    }
+    *ret_node = counts.highest + 1;
+    return err;
+}
+
+/* Who copies rows in any order may have given its name to another node already. */
+static enum err unlist_if_own(struct apply *a, const struct outside_key *key, uint32_t node)
+{
+    uint32_t listed = 0;
+    enum err err = number_at(a->txn, bytes_of(key->data, key->len), &listed);
+    if (err == ERR_OK && listed == node) {
+        return table_delete(a->txn, TABLE_NODES, bytes_of(key->data, key->len));
+    }
+    return err == ERR_NOT_FOUND ? ERR_OK : err;
+}
+
+/* It is not found by name and id any more. ERR_NOT_FOUND: it is not there. */
+static enum err unlist_node(struct apply *a, uint32_t node)
+{
+    struct outside_node old;
+    struct outside_key name;
+    struct outside_key id;
+    enum err err = outside_get(a->txn, node, &old, NULL);
+    if (err != ERR_OK) {
+        return err;
+    }
+    (void)outside_key_of(&name, OUTSIDE_BY_NAME, old.name);
+    (void)outside_key_of(&id, OUTSIDE_BY_ID, old.id);
+    err = unlist_if_own(a, &name, node);
+    return err == ERR_OK ? unlist_if_own(a, &id, node) : err;
+}
+
+static enum err list_node(struct apply *a, uint8_t letter, struct bytes text, uint32_t node)
+{
+    struct outside_key key;
+    uint8_t row[sizeof(node)];
+    put_u32(row, node);
+    return text.len == 0 ? ERR_OK
+                         : table_put(a->txn, TABLE_NODES, outside_key_of(&key, letter, text),
+                                     bytes_of(row, sizeof(row)));
+}
+
+enum err outside_store(struct apply *a, const struct outside_node *node)
+{
+    uint8_t key[NUMBER_KEY_BYTES];
+    CHECK(registry_is_outside(node->node));
+    enum err err = unlist_node(a, node->node);
+    err = err == ERR_NOT_FOUND ? count_node(a, node->node, true) : err;
+    err = err == ERR_OK ? list_node(a, OUTSIDE_BY_NAME, node->name, node->node) : err;
+    err = err == ERR_OK ? list_node(a, OUTSIDE_BY_ID, node->id, node->node) : err;
+    buf_clear(a->record);
+    err = err == ERR_OK ? outside_encode(node, a->record) : err;
+    return err == ERR_OK
+               ? apply_put(a, TABLE_NODES, key_of_number(node->node, key), buf_bytes(a->record))
+               : err;
+}
+
+enum err outside_remove(struct apply *a, uint32_t node)
+{
+    uint8_t key[NUMBER_KEY_BYTES];
+    enum err err = unlist_node(a, node);
+    if (err != ERR_OK) {
+        return err == ERR_NOT_FOUND ? ERR_OK : err;
+    }
+    err = count_node(a, node, false);
+    return err == ERR_OK ? apply_delete(a, TABLE_NODES, key_of_number(node, key)) : err;
+}
+
+enum err outside_apply(struct apply *a, uint16_t kind, struct bytes body)
+{
+    struct reader r;
+    struct outside_node node;
+    uint32_t other = 0;
+    const char *reason = "the row of a node is malformed";
+    enum err err = kind == OUTSIDE_CMD_AGAIN ? apply_body_open(body, &r) : ERR_UNSUPPORTED;
+    if (err != ERR_OK) {
+        return err;
+    }
+    if (outside_decode(body, &node) != ERR_OK || !registry_is_outside(node.node) ||
+        outside_check(&node, &reason) != ERR_OK) {
+        return apply_refuse(a, ERR_BAD_INPUT, reason);
+    }
+    err = outside_number_by_name(a->txn, node.name, &other);
+    err = err == ERR_NOT_FOUND ? outside_number_by_id(a->txn, node.id, &other) : err;
+    if (err != ERR_NOT_FOUND) {
+        return err == ERR_OK ? apply_refuse_about(a, ERR_EXISTS, "a node is there twice", node.name)
+                             : err;
+    }
+    node.create_index = a->index;
+    node.modify_index = a->index;
+    return outside_store(a, &node);
+}

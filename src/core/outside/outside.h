@@ -1,0 +1,99 @@
+/* Outside: machines that are in the catalog and run no node, such as a hosted database's.
+ *
+ * Place: core, above core/member. Transactions (core/txn) write them; node/catalog keeps a copy.
+ * Each has a number for which registry_is_outside holds, so core/registry keeps its instances and
+ * checks as any others. They are always CP, and nobody here runs their checks.
+ *
+ * Rows of TABLE_NODES:
+ *   'n' | number u32 be      -> version u8 = 1 | number u32 | create u64 | modify u64 | name, id,
+ *                               address blobs | tagged addresses, metadata: count u32 | items blob
+ *   'a' | name, lower case   -> number u32
+ *   'i' | id, lower case     -> number u32
+ *   'c'                      -> highest number so far u32 | how many there are u32 */
+#ifndef OUTSIDE_OUTSIDE_H
+#define OUTSIDE_OUTSIDE_H
+
+#include "member/member.h"
+#include "registry/registry.h"
+
+/* Command kinds. */
+enum {
+    OUTSIDE_CMD_AGAIN = 0x0e01 /* the body is a row */
+};
+
+enum {
+    OUTSIDE_NODES_MAX = 1000000,
+    OUTSIDE_NAME_MAX = 255,
+    OUTSIDE_ID_MAX = 36,
+    OUTSIDE_LIST_BYTES_MAX = 64 * 1024,
+    OUTSIDE_ROW_MAX = 2 * OUTSIDE_LIST_BYTES_MAX + 1024
+};
+
+/* Slices are borrowed: from the transaction when read. */
+struct outside_node {
+    uint32_t node;               /* its number; 0: it has none yet */
+    struct bytes name;           /* unique without regard to case, as the next */
+    struct bytes id;             /* may be empty, as the next */
+    struct bytes address;        /* of its instances that have none */
+    struct registry_list tagged; /* pairs, as the next */
+    struct registry_list meta;
+    uint64_t create_index;
+    uint64_t modify_index;
+};
+
+/* Whether it is well formed, with a sentence that names the rule (borrowed for ever):
+ * ERR_BAD_INPUT, ERR_TOO_LARGE. */
+ERR_CHECKED enum err outside_check(const struct outside_node *node, const char **ret_reason);
+/* Appends its row. ERR_FULL (buffer). */
+ERR_CHECKED enum err outside_encode(const struct outside_node *node, struct buf *to);
+/* Slices are parts of row. ERR_CORRUPT. */
+ERR_CHECKED enum err outside_decode(struct bytes row, struct outside_node *ret_node);
+/* Whether they say the same, numbers and indices aside. */
+bool outside_same(const struct outside_node *a, const struct outside_node *b);
+
+/* ---- writing: nothing may be borrowed from the transaction ----------------------------------- */
+
+/* The number for a new one. ERR_FULL: there are OUTSIDE_NODES_MAX. */
+ERR_CHECKED enum err outside_next_number(struct table_txn *txn, uint32_t *ret_node);
+/* Writes it with its number and indices. Changes: TABLE_NODES, see outside_number_of_key. */
+ERR_CHECKED enum err outside_store(struct apply *a, const struct outside_node *node);
+/* Its own rows alone; nothing when it is not there. */
+ERR_CHECKED enum err outside_remove(struct apply *a, uint32_t node);
+/* For a restore. Refusals: ERR_BAD_INPUT, ERR_EXISTS. */
+ERR_CHECKED enum err outside_apply(struct apply *a, uint16_t kind, struct bytes body);
+
+/* ---- reads: ERR_NOT_FOUND, ERR_CORRUPT, ERR_IO ----------------------------------------------- */
+
+#define OUTSIDE_ROW_LETTER 'n'
+
+/* Of a key of TABLE_NODES; 0: that is not a node's row. */
+uint32_t outside_number_of_key(struct bytes key);
+/* ret_row may be NULL. */
+ERR_CHECKED enum err outside_get(struct table_txn *txn, uint32_t node,
+                                 struct outside_node *ret_node, struct bytes *ret_row);
+ERR_CHECKED enum err outside_number_by_name(struct table_txn *txn, struct bytes name,
+                                            uint32_t *ret_node);
+ERR_CHECKED enum err outside_number_by_id(struct table_txn *txn, struct bytes id,
+                                          uint32_t *ret_node);
+
+/* member_get, member_find and member_each of members and outside nodes alike. An outside node is
+ * alive, and its row is member.outside. A member hides one of its name. */
+ERR_CHECKED enum err outside_any_get(struct table_txn *txn, uint32_t node,
+                                     struct member *ret_member);
+ERR_CHECKED enum err outside_any_find(struct table_txn *txn, struct bytes name,
+                                      struct member *ret_member);
+/* In the order of their names; in parts with a mark for TABLE_NODES. */
+ERR_CHECKED enum err outside_any_each(struct table_txn *txn, member_visit_fn *visit, void *context);
+/* row: its own, which the result borrows, as the node's slices. */
+struct member outside_as_member(const struct outside_node *node, struct bytes row);
+/* What else the node says, if it is an outside one; else false, and all of it is empty. */
+bool outside_of_member(const struct member *member, struct outside_node *ret_node);
+
+/* Whether a change of the catalog's TABLE_MEMBERS is that of an outside node. The services and
+ * seats on it are told of as well, so who follows these need not look. */
+static inline bool outside_is_changed(const struct apply_change *change)
+{
+    return change->key.len == sizeof(uint32_t) && registry_is_outside(get_u32_be(change->key.data));
+}
+
+#endif

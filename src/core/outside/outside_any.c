@@ -1,0 +1,148 @@
+/* Outside: members and outside nodes as one kind of thing, for readers.
+ *
+ * Place: core; see outside.h. */
+#include "check/check.h"
+#include "outside/outside_priv.h"
+
+struct member outside_as_member(const struct outside_node *node, struct bytes row)
+{
+    return (struct member){.node = node->node,
+                           .state = MEMBER_ALIVE,
+                           .name = node->name,
+                           .advertised = node->address,
+                           .outside = row,
+                           .create_index = node->create_index,
+                           .modify_index = node->modify_index};
+}
+
+enum err outside_any_get(struct table_txn *txn, uint32_t node, struct member *ret_member)
+{
+    struct outside_node outside;
+    struct bytes row;
+    if (!registry_is_outside(node)) {
+        return member_get(txn, node, ret_member);
+    }
+    enum err err = outside_get(txn, node, &outside, &row);
+    if (err == ERR_OK) {
+        *ret_member = outside_as_member(&outside, row);
+    }
+    return err;
+}
+
+bool outside_of_member(const struct member *member, struct outside_node *ret_node)
+{
+    *ret_node = (struct outside_node){.node = 0};
+    return member->outside.len > 0 && outside_decode(member->outside, ret_node) == ERR_OK;
+}
+
+enum err outside_any_find(struct table_txn *txn, struct bytes name, struct member *ret_member)
+{
+    uint32_t node = 0;
+    enum err err = member_find(txn, name, ret_member);
+    if (err != ERR_NOT_FOUND) {
+        return err;
+    }
+    err = outside_number_by_name(txn, name, &node);
+    return err == ERR_OK ? outside_any_get(txn, node, ret_member) : err;
+}
+
+/* ---- all, by name ---------------------------------------------------------------------------- */
+
+/* The members whose turn has not come yet, the next one last. */
+struct name_merge {
+    struct table_txn *txn;
+    struct bytes from; /* the first key of this part */
+    member_visit_fn *visit;
+    void *context;
+    size_t count;
+
+    struct waiting_member {
+        uint32_t node;
+        struct bytes name; /* borrowed from the transaction */
+    } members[MEMBER_COUNT_MAX];
+};
+
+/* As bytes_cmp, of its key and this one. */
+static int compare_waiting(const struct waiting_member *member, struct bytes key)
+{
+    struct outside_key room;
+    return bytes_cmp(outside_key_of(&room, OUTSIDE_BY_NAME, member->name), key);
+}
+
+static enum err queue_member(void *context, const struct member *member)
+{
+    struct name_merge *merge = context;
+    struct outside_key room;
+    if (member->name.len > MEMBER_NAME_MAX || merge->count == MEMBER_COUNT_MAX) {
+        return ERR_CORRUPT;
+    }
+    struct bytes key = outside_key_of(&room, OUTSIDE_BY_NAME, member->name);
+    if (bytes_cmp(key, merge->from) < 0) {
+        return ERR_OK;
+    }
+    size_t at = merge->count++;
+    for (; at > 0 && compare_waiting(&merge->members[at - 1], key) < 0; at--) {
+        merge->members[at] = merge->members[at - 1];
+    }
+    merge->members[at] = (struct waiting_member){member->node, member->name};
+    return ERR_OK;
+}
+
+static enum err visit_number(const struct name_merge *merge, uint32_t node)
+{
+    struct member member;
+    enum err err = outside_any_get(merge->txn, node, &member);
+    return err == ERR_OK          ? merge->visit(merge->context, &member)
+           : err == ERR_NOT_FOUND ? ERR_CORRUPT
+                                  : err;
+}
+
+/* key: NULL: all that are left. */
+static enum err visit_members_before(struct name_merge *merge, const struct bytes *key)
+{
+    enum err err = ERR_OK;
+    while (err == ERR_OK && merge->count > 0 &&
+           (key == NULL || compare_waiting(&merge->members[merge->count - 1], *key) < 0)) {
+        err = visit_number(merge, merge->members[--merge->count].node);
+    }
+    return err;
+}
+
+static enum err visit_named(struct name_merge *merge, struct table_mark *mark,
+                            const struct table_scan *scan)
+{
+    enum err err = visit_members_before(merge, &scan->key);
+    if (err != ERR_OK || scan->value.len != sizeof(uint32_t)) {
+        return err == ERR_OK ? ERR_CORRUPT : err;
+    }
+    if (mark != NULL && table_mark_is_due(mark, scan->key)) {
+        table_mark_set(mark, scan->key);
+        return ERR_INCOMPLETE;
+    }
+    bool is_hidden =
+        merge->count > 0 && compare_waiting(&merge->members[merge->count - 1], scan->key) == 0;
+    return is_hidden ? ERR_OK : visit_number(merge, get_u32(scan->value.data));
+}
+
+enum err outside_any_each(struct table_txn *txn, member_visit_fn *visit, void *context)
+{
+    const uint8_t letter = OUTSIDE_BY_NAME;
+    struct table_mark *mark = table_mark_of(txn, TABLE_NODES);
+    struct name_merge merge = {.txn = txn, .visit = visit, .context = context};
+    struct table_scan scan;
+    merge.from = mark != NULL ? bytes_of(mark->key, mark->len) : bytes_of(NULL, 0);
+    enum err err = member_each(txn, queue_member, &merge);
+    if (err != ERR_OK) {
+        return err;
+    }
+    enum err scanned = table_scan_from(&scan, txn, TABLE_NODES, bytes_of(&letter, 1), merge.from);
+    while (err == ERR_OK && scanned == ERR_OK) {
+        err = visit_named(&merge, mark, &scan);
+        scanned = table_scan_next(&scan);
+    }
+    table_scan_end(&scan);
+    if (err != ERR_OK || scanned != ERR_NOT_FOUND) {
+        return err != ERR_OK ? err : scanned;
+    }
+    return visit_members_before(&merge, NULL);
+}

@@ -1,0 +1,165 @@
+/* Transactions: bodies, and running all of one.
+ *
+ * Place: core; see txn.h. */
+#include "txn/txn.h"
+
+#include "apply/undo.h"
+#include "check/check.h"
+#include "lock/lock.h"
+#include "txn/txn_priv.h"
+
+/* ---- bodies ---------------------------------------------------------------------------------- */
+
+bool txn_op_reads(const struct txn_op *op)
+{
+    return op->verb == TXN_GET ||
+           (op->verb >= TXN_GET_OR_EMPTY && op->verb <= TXN_CHECK_NOT_EXISTS);
+}
+
+enum err txn_begin(struct buf *to)
+{
+    struct writer w = writer_of(to);
+    write_u8(&w, APPLY_BODY_VERSION);
+    return w.err;
+}
+
+enum err txn_op_add(const struct txn_op *op, struct buf *to)
+{
+    struct writer w = writer_of(to);
+    write_u8(&w, (uint8_t)op->what);
+    write_u8(&w, (uint8_t)op->verb);
+    write_blob(&w, op->node);
+    write_blob(&w, op->key);
+    write_u64(&w, op->index);
+    write_u64(&w, op->flags);
+    write_blob(&w, op->session);
+    write_blob(&w, op->value);
+    return w.err;
+}
+
+static bool is_known_op(const struct txn_op *op)
+{
+    bool of_all = op->verb >= TXN_GET && op->verb <= TXN_DELETE_CAS;
+    switch (op->what) {
+    case TXN_KEY:
+        return op->verb >= TXN_GET && op->verb <= TXN_DELETE_TREE &&
+               op->value.len <= KV_VALUE_MAX &&
+               (op->key.len > 0 || op->verb == TXN_GET_TREE || op->verb == TXN_DELETE_TREE);
+    case TXN_NODE:
+        return of_all || op->verb == TXN_ENSURE || op->verb == TXN_DRAIN;
+    case TXN_SERVICE:
+        return of_all && op->key.len <= REGISTRY_ID_MAX;
+    case TXN_CHECK:
+        return of_all && op->key.len <= REGISTRY_CHECK_ID_MAX;
+    default:
+        return false;
+    }
+}
+
+bool txn_op_next(struct reader *r, struct txn_op *ret_op)
+{
+    if (reader_left(r) == 0) {
+        return false;
+    }
+    struct txn_op op = {.what = (enum txn_what)read_u8(r)};
+    op.verb = (enum txn_verb)read_u8(r);
+    op.node = read_blob(r, OUTSIDE_NAME_MAX);
+    op.key = read_blob(r, KV_KEY_MAX);
+    op.index = read_u64(r);
+    op.flags = read_u64(r);
+    op.session = read_blob(r, KV_SESSION_MAX);
+    op.value = read_blob(r, reader_left(r));
+    if (!is_known_op(&op)) {
+        (void)reader_take(r, SIZE_MAX);
+    }
+    *ret_op = op;
+    return reader_ok(r);
+}
+
+/* ---- running --------------------------------------------------------------------------------- */
+
+static bool are_ops_whole(struct reader r, bool only_reads)
+{
+    struct txn_op op;
+    for (uint32_t count = 1; txn_op_next(&r, &op); count++) {
+        if (count > TXN_OPS_MAX || (only_reads && !txn_op_reads(&op))) {
+            return false;
+        }
+    }
+    return reader_ok(&r);
+}
+
+static enum err run_ops(struct txn_run *run)
+{
+    struct reader r = run->ops;
+    struct txn_op op;
+    enum err err = ERR_OK;
+    for (; err == ERR_OK && txn_op_next(&r, &op); run->at++) {
+        run->verdict = (struct apply_result){.err = ERR_OK};
+        err = op.what == TXN_KEY    ? txn_do_key(run, &op)
+              : op.what == TXN_NODE ? txn_do_node(run, &op)
+                                    : txn_do_on_node(run, &op);
+        if (err == ERR_OK && run->a.undo != NULL) {
+            err = run->a.undo->err;
+        }
+    }
+    return err;
+}
+
+static enum err end_failed_sessions(struct txn_run *run)
+{
+    struct table_allowance left = {LOCK_AT_ONCE, LOCK_AT_ONCE_BYTES};
+    enum err err = ERR_OK;
+    for (uint32_t i = 0; err == ERR_OK && i < run->at; i++) {
+        if (run->nodes[i] != 0 && (i == 0 || run->nodes[i] != run->nodes[i - 1])) {
+            err = lock_end_failed(&run->a, run->nodes[i], &left);
+        }
+    }
+    return err;
+}
+
+static enum err run_all_or_none(struct txn_run *run)
+{
+    struct apply_undo undo;
+    undo_begin(&undo, &run->a);
+    enum err err = run_ops(run);
+    bool stays = err == ERR_OK && !run->failed;
+    enum err ended = undo_end(&undo, &run->a, stays);
+    if (ended != ERR_OK || !stays) {
+        return ended != ERR_OK ? ended : err;
+    }
+    err = end_failed_sessions(run);
+    return err == ERR_FULL ? ERR_CORRUPT : err; /* it cannot be refused any more */
+}
+
+static enum err run_txn(struct apply *a, struct bytes body, bool only_reads)
+{
+    struct txn_run run = {.a = *a, .rows_left = TXN_ROWS_MAX};
+    run.a.result = &run.verdict;
+    enum err err = apply_body_open(body, &run.ops);
+    if (err != ERR_OK) {
+        return err;
+    }
+    if (!are_ops_whole(run.ops, only_reads)) {
+        return apply_refuse(a, ERR_BAD_INPUT, "the transaction is malformed");
+    }
+    buf_init(&run.scratch, TABLE_VALUE_MAX);
+    err = only_reads ? run_ops(&run) : run_all_or_none(&run);
+    buf_done(&run.scratch);
+    a->result->value = run.failed ? TXN_FAILED : run.unfinished ? TXN_UNFINISHED : TXN_DONE;
+    return err == ERR_FULL
+               ? apply_refuse(a, ERR_TOO_LARGE, "the transaction changes or answers too much")
+               : err;
+}
+
+enum err txn_apply(struct apply *a, uint16_t kind, struct bytes body)
+{
+    return kind == TXN_CMD_RUN ? run_txn(a, body, false) : ERR_UNSUPPORTED;
+}
+
+enum err txn_read(struct table_txn *txn, struct bytes body, struct buf *reply,
+                  struct apply_result *ret_verdict)
+{
+    *ret_verdict = (struct apply_result){.err = ERR_OK};
+    return run_txn(&(struct apply){.txn = txn, .reply = reply, .result = ret_verdict}, body, true);
+}

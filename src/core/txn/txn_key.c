@@ -1,0 +1,190 @@
+/* Transactions: operations on keys. They are written through core/share, so that znodes follow.
+ *
+ * Place: core; see txn.h. */
+#include "check/check.h"
+#include "lock/lock.h"
+#include "share/share.h"
+#include "txn/txn_priv.h"
+
+#include <inttypes.h>
+
+/* The body is in the scratch, unless that has failed with err. */
+static enum err run_key_command(struct txn_run *run, enum err err, uint16_t kind)
+{
+    err = err == ERR_OK ? share_kv_apply(&run->a, kind, buf_bytes(&run->scratch)) : err;
+    return err == ERR_OK && run->verdict.err != ERR_OK ? TXN_FAIL(run, "%s", run->verdict.reason)
+                                                       : err;
+}
+
+/* Only who asks for the value gets it. */
+static enum err give_without_value(struct txn_run *run, struct bytes key)
+{
+    struct kv_record record;
+    enum err err = kv_get(run->a.txn, key, &record);
+    record.value = bytes_of(NULL, 0);
+    return err == ERR_OK ? txn_give_key(run, key, &record) : err;
+}
+
+/* ---- reading --------------------------------------------------------------------------------- */
+
+static enum err give_scanned_key(void *context, struct bytes key, const struct kv_record *record)
+{
+    struct txn_run *run = context;
+    return run->keys_given++ < TXN_KEYS_MAX ? txn_give_key(run, key, record) : ERR_FULL;
+}
+
+static enum err judge_missing_key(struct txn_run *run, const struct txn_op *op)
+{
+    if (op->verb == TXN_GET_OR_EMPTY) {
+        return txn_give_key(run, op->key, &(struct kv_record){.flags = 0});
+    }
+    return op->verb == TXN_CHECK_NOT_EXISTS
+               ? ERR_OK
+               : TXN_FAIL(run, "%skey \"%.*s\" doesn't exist",
+                          op->verb == TXN_CHECK_INDEX     ? "failed to check index, "
+                          : op->verb == TXN_CHECK_SESSION ? "failed to check session, "
+                                                          : "",
+                          BYTES_PRINT(op->key));
+}
+
+/* A session that is ending holds nothing, whether the key has been let go yet or not. */
+static enum err check_holder(struct txn_run *run, const struct txn_op *op, struct bytes holder)
+{
+    struct access_id id;
+    struct lock_session session;
+    enum err err =
+        access_id_parse(holder, &id) ? lock_session_get(run->a.txn, &id, &session) : ERR_NOT_FOUND;
+    if (err != ERR_OK && err != ERR_NOT_FOUND) {
+        return err;
+    }
+    holder = err == ERR_OK ? holder : BYTES_LITERAL("");
+    return bytes_eq_nocase(holder, op->session)
+               ? give_without_value(run, op->key)
+               : TXN_FAIL(run,
+                          "failed session check for key \"%.*s\", current session \"%.*s\" != "
+                          "\"%.*s\"",
+                          BYTES_PRINT(op->key), BYTES_PRINT(holder), BYTES_PRINT(op->session));
+}
+
+static enum err read_key(struct txn_run *run, const struct txn_op *op)
+{
+    struct kv_record record;
+    enum err err = kv_get(run->a.txn, op->key, &record);
+    if (err != ERR_OK) {
+        return err == ERR_NOT_FOUND ? judge_missing_key(run, op) : err;
+    }
+    if (op->verb == TXN_CHECK_NOT_EXISTS) {
+        return TXN_FAIL(run, "key \"%.*s\" exists", BYTES_PRINT(op->key));
+    }
+    if (op->verb == TXN_CHECK_SESSION) {
+        return check_holder(run, op, record.session);
+    }
+    if (op->verb != TXN_CHECK_INDEX) {
+        return txn_give_key(run, op->key, &record);
+    }
+    return record.modify_index == op->index
+               ? give_without_value(run, op->key)
+               : TXN_FAIL(run,
+                          "failed index check for key \"%.*s\", current modify index %" PRIu64
+                          " != %" PRIu64,
+                          BYTES_PRINT(op->key), record.modify_index, op->index);
+}
+
+/* ---- writing --------------------------------------------------------------------------------- */
+
+static enum err change_key(struct txn_run *run, const struct txn_op *op)
+{
+    bool sets = txn_op_sets(op);
+    bool has_cas = op->verb == TXN_CAS || op->verb == TXN_DELETE_CAS;
+    const struct kv_put put = {op->key, op->value, op->flags, has_cas, op->index};
+    const struct kv_delete del = {op->key, has_cas, op->index};
+    buf_clear(&run->scratch);
+    enum err err =
+        sets ? kv_put_encode(&put, &run->scratch) : kv_delete_encode(&del, &run->scratch);
+    err = run_key_command(run, err, sets ? KV_CMD_PUT : KV_CMD_DELETE);
+    if (err != ERR_OK || run->verdict.err != ERR_OK) {
+        return err;
+    }
+    if (run->verdict.value == 0) {
+        return TXN_FAIL(run, "failed to %s key \"%.*s\", index is stale", sets ? "set" : "delete",
+                        BYTES_PRINT(op->key));
+    }
+    return sets ? give_without_value(run, op->key) : ERR_OK;
+}
+
+static enum err claim_in_txn(struct txn_run *run, const struct txn_op *op)
+{
+    struct lock_claim claim = {.key = op->key, .value = op->value, .flags = op->flags};
+    bool locks = op->verb == TXN_LOCK;
+    enum err err = ERR_OK;
+    if (op->session.len == 0) {
+        return TXN_FAIL(run, "missing session");
+    }
+    run->verdict.value = LOCK_NO_SESSION;
+    if (access_id_parse(op->session, &claim.session)) {
+        err = lock_apply_claim(&run->a, locks ? LOCK_CMD_ACQUIRE : LOCK_CMD_RELEASE, &claim);
+    }
+    if (err != ERR_OK || run->verdict.err != ERR_OK) {
+        return err == ERR_OK ? TXN_FAIL(run, "%s", run->verdict.reason) : err;
+    }
+    if (run->verdict.value == LOCK_DONE) {
+        return give_without_value(run, op->key);
+    }
+    if (locks && run->verdict.value == LOCK_NO_SESSION) {
+        return TXN_FAIL(run, "invalid session \"%.*s\"", BYTES_PRINT(op->session));
+    }
+    return TXN_FAIL(run, "failed to %s key \"%.*s\"%s", locks ? "lock" : "unlock",
+                    BYTES_PRINT(op->key),
+                    !locks ? ", lock isn't held, or is held by another session"
+                    : run->verdict.value == LOCK_DELAYED ? " due to lock delay"
+                                                         : ", lock is already held");
+}
+
+/* A large subtree is gone by its index, which is also that of what this transaction has written
+ * there before: these keys are deleted one by one. */
+static enum err delete_own_keys(struct txn_run *run, struct bytes prefix)
+{
+    struct reader r = run->ops;
+    struct txn_op op;
+    enum err err = ERR_OK;
+    for (uint32_t i = 0; err == ERR_OK && i < run->at && txn_op_next(&r, &op); i++) {
+        bool writes = txn_op_sets(&op) || op.verb == TXN_LOCK || op.verb == TXN_UNLOCK;
+        if (op.what == TXN_KEY && writes && bytes_has_prefix(op.key, prefix)) {
+            err = change_key(run, &(struct txn_op){TXN_KEY, TXN_DELETE, .key = op.key});
+        }
+    }
+    return err;
+}
+
+static enum err delete_subtree(struct txn_run *run, struct bytes prefix)
+{
+    uint32_t at_once = run->rows_left < KV_AT_ONCE ? run->rows_left : KV_AT_ONCE;
+    enum err err = delete_own_keys(run, prefix);
+    if (err != ERR_OK || run->verdict.err != ERR_OK) {
+        return err;
+    }
+    buf_clear(&run->scratch);
+    err = kv_remove_tree_encode(prefix, at_once, &run->scratch);
+    err = run_key_command(run, err, KV_CMD_REMOVE_TREE);
+    uint64_t count = run->verdict.value;
+    if (err == ERR_OK && count == SHARE_UNFINISHED) {
+        return TXN_FAIL(run, "\"%.*s\" has more shared keys than a transaction can delete",
+                        BYTES_PRINT(prefix));
+    }
+    run->rows_left -= count < at_once ? (uint32_t)count : at_once;
+    return err;
+}
+
+enum err txn_do_key(struct txn_run *run, const struct txn_op *op)
+{
+    if (op->verb == TXN_GET_TREE) {
+        return run->failed ? ERR_OK : kv_scan(run->a.txn, op->key, give_scanned_key, run);
+    }
+    if (txn_op_reads(op)) {
+        return read_key(run, op);
+    }
+    if (op->verb == TXN_LOCK || op->verb == TXN_UNLOCK) {
+        return claim_in_txn(run, op);
+    }
+    return op->verb == TXN_DELETE_TREE ? delete_subtree(run, op->key) : change_key(run, op);
+}

@@ -1,0 +1,290 @@
+/* Transactions: operations on nodes, services and checks.
+ *
+ * Place: core; see txn.h. A node is named; services and checks are those of this very node. */
+#include "check/check.h"
+#include "registry/registry_aim.h"
+#include "registry/registry_entry.h"
+#include "txn/txn_priv.h"
+
+/* Whether the operation's index is the one that it must be; modify_index 0: nothing is there. */
+static bool is_stale(const struct txn_op *op, uint64_t modify_index)
+{
+    return (op->verb == TXN_CAS && op->index != modify_index) ||
+           (op->verb == TXN_DELETE_CAS && (modify_index == 0 || op->index != modify_index));
+}
+
+/* ---- nodes ----------------------------------------------------------------------------------- */
+
+/* By its id if one is given and known, else by its name; ret_member->node 0: there is none. */
+static enum err find_node(struct txn_run *run, const struct txn_op *op, struct member *ret_member)
+{
+    uint32_t node = 0;
+    bool by_id = op->what == TXN_NODE && op->verb != TXN_ENSURE;
+    enum err err = by_id ? outside_number_by_id(run->a.txn, op->key, &node) : ERR_NOT_FOUND;
+    if (err == ERR_OK) {
+        err = outside_any_get(run->a.txn, node, ret_member);
+    } else if (err == ERR_NOT_FOUND) {
+        err = outside_any_find(run->a.txn, op->node, ret_member);
+    }
+    if (err == ERR_NOT_FOUND) {
+        *ret_member = (struct member){.node = 0};
+    }
+    return err == ERR_NOT_FOUND ? ERR_OK : err;
+}
+
+static enum err give_any_node(struct txn_run *run, const struct member *member)
+{
+    struct outside_node node;
+    (void)outside_of_member(member, &node);
+    node.node = member->node;
+    node.modify_index = member->modify_index;
+    return txn_give_node(run, &node);
+}
+
+static enum err set_node(struct txn_run *run, const struct txn_op *op, const struct member *old)
+{
+    struct outside_node node;
+    struct outside_node was;
+    struct member namesake;
+    const char *reason = "the node is malformed";
+    if (outside_decode(op->value, &node) != ERR_OK || outside_check(&node, &reason) != ERR_OK ||
+        !bytes_eq(node.name, op->node) || !bytes_eq(node.id, op->key)) {
+        return TXN_FAIL(run, "%s", reason);
+    }
+    if (outside_of_member(old, &was) && outside_same(&was, &node)) {
+        return give_any_node(run, old);
+    }
+    enum err err = outside_any_find(run->a.txn, node.name, &namesake);
+    if (err == ERR_OK && namesake.node != old->node) {
+        return TXN_FAIL(run, "Error while renaming Node ID: \"%.*s\": Node name %.*s is reserved",
+                        BYTES_PRINT(node.id), BYTES_PRINT(node.name));
+    }
+    err = err == ERR_NOT_FOUND ? ERR_OK : err;
+    node.node = old->node;
+    node.create_index = old->node != 0 ? old->create_index : run->a.index;
+    node.modify_index = run->a.index;
+    if (err == ERR_OK && node.node == 0) {
+        err = outside_next_number(run->a.txn, &node.node);
+        if (err == ERR_FULL) {
+            return TXN_FAIL(run, "there are as many nodes as there may be");
+        }
+    }
+    err = err == ERR_OK ? outside_store(&run->a, &node) : err;
+    return err == ERR_OK ? txn_give_node(run, &node) : err;
+}
+
+/* The id of something on a node; ERR_CANCELED ends the search. */
+struct first_id {
+    size_t len;
+    uint8_t data[REGISTRY_CHECK_ID_MAX];
+};
+
+static enum err keep_first_id(struct first_id *first, struct bytes id)
+{
+    first->len = id.len;
+    memcpy(first->data, id.data, id.len);
+    return ERR_CANCELED;
+}
+
+static enum err on_first_instance(void *context, const struct registry_instance *instance,
+                                  enum registry_status status)
+{
+    (void)status;
+    return keep_first_id(context, instance->id);
+}
+
+static enum err on_first_check(void *context, const struct registry_check *check)
+{
+    return keep_first_id(context, check->id);
+}
+
+/* Instances go first, with their checks: none is ever seen without a check that fails it.
+ * ERR_NOT_FOUND: nothing is left on the node. */
+static enum err remove_one_on(struct apply *a, uint32_t node)
+{
+    struct first_id id;
+    enum err err = registry_node_instances(a->txn, node, on_first_instance, &id);
+    if (err == ERR_CANCELED) {
+        return registry_entry_remove(a, node, bytes_of(id.data, id.len));
+    }
+    err = err == ERR_OK ? registry_node_checks(a->txn, node, on_first_check, &id) : err;
+    if (err == ERR_CANCELED) {
+        return registry_check_unset(a, node, bytes_of(id.data, id.len));
+    }
+    return err == ERR_OK ? ERR_NOT_FOUND : err;
+}
+
+static enum err delete_node(struct txn_run *run, const struct txn_op *op, uint32_t node)
+{
+    enum err err = ERR_OK;
+    if (op->verb == TXN_DRAIN && run->rows_left > KV_AT_ONCE) {
+        run->rows_left = KV_AT_ONCE;
+    }
+    while ((err = remove_one_on(&run->a, node)) == ERR_OK && run->rows_left > 0) {
+        run->rows_left--;
+    }
+    if (err != ERR_OK) {
+        return err == ERR_NOT_FOUND ? outside_remove(&run->a, node) : err;
+    }
+    run->unfinished = true;
+    return op->verb == TXN_DRAIN
+               ? ERR_OK
+               : TXN_FAIL(run,
+                          "node \"%.*s\" has more services and checks than a transaction can "
+                          "delete: use /v1/catalog/deregister",
+                          BYTES_PRINT(op->node));
+}
+
+enum err txn_do_node(struct txn_run *run, const struct txn_op *op)
+{
+    struct member old;
+    bool sets = txn_op_sets(op);
+    enum err err = find_node(run, op, &old);
+    if (err != ERR_OK) {
+        return err;
+    }
+    if (old.node != 0 && (op->verb == TXN_GET || op->verb == TXN_ENSURE)) {
+        return give_any_node(run, &old);
+    }
+    if (op->verb == TXN_GET) {
+        return TXN_FAIL(run, "node \"%.*s\" doesn't exist", BYTES_PRINT(op->node));
+    }
+    if (old.node != 0 && !registry_is_outside(old.node)) {
+        return TXN_FAIL(run, "node \"%.*s\" is a member of the cluster: see flotilla members",
+                        BYTES_PRINT(op->node));
+    }
+    if (is_stale(op, old.modify_index)) {
+        return TXN_FAIL(run, "failed to %s node \"%.*s\", index is stale", sets ? "set" : "delete",
+                        BYTES_PRINT(op->node));
+    }
+    if (sets) {
+        return set_node(run, op, &old);
+    }
+    run->nodes[run->at] = old.node;
+    return old.node != 0 ? delete_node(run, op, old.node) : ERR_OK;
+}
+
+/* ---- services and checks --------------------------------------------------------------------- */
+
+enum err txn_op_command(const struct txn_op *op, uint32_t node, struct buf *to, uint16_t *ret_kind)
+{
+    bool of_service = op->what == TXN_SERVICE;
+    CHECK((of_service || op->what == TXN_CHECK) && op->verb != TXN_GET && to->len == 0);
+    if (!txn_op_sets(op)) {
+        *ret_kind = of_service ? REGISTRY_CMD_SERVICE_DEREGISTER : REGISTRY_CMD_CHECK_DEREGISTER;
+        return of_service ? registry_deregister_encode(node, op->key, to)
+                          : registry_check_deregister_encode(node, op->key, to);
+    }
+    *ret_kind = of_service ? REGISTRY_CMD_SERVICE_REGISTER : REGISTRY_CMD_CHECK_REGISTER;
+    return registry_command_on(node, op->value, to);
+}
+
+/* Of what the operation names; 0: it is not there. */
+static enum err modify_index_of(struct txn_run *run, const struct txn_op *op, uint32_t node,
+                                uint64_t *ret_index)
+{
+    struct registry_instance instance = {.modify_index = 0};
+    struct registry_check check = {.modify_index = 0};
+    enum err err = node == 0 ? ERR_NOT_FOUND
+                   : op->what == TXN_SERVICE
+                       ? registry_instance_on(run->a.txn, node, op->key, &instance)
+                       : registry_check_get(run->a.txn, node, op->key, &check);
+    *ret_index = err != ERR_OK ? 0 : instance.modify_index + check.modify_index;
+    return err == ERR_NOT_FOUND ? ERR_OK : err;
+}
+
+static enum err give_on_node(struct txn_run *run, const struct txn_op *op, uint32_t node)
+{
+    struct table_txn *txn = run->a.txn;
+    struct registry_instance instance = {.node = 0};
+    struct registry_check check;
+    struct member member;
+    enum err err = ERR_OK;
+    if (op->what == TXN_SERVICE) {
+        err = registry_instance_on(txn, node, op->key, &instance);
+        err = err == ERR_OK ? txn_give_service(run, &instance) : err;
+    } else {
+        err = registry_check_get(txn, node, op->key, &check);
+        if (err == ERR_OK && check.instance_id.len > 0) {
+            err = registry_instance_on(txn, node, check.instance_id, &instance);
+        }
+        err = err == ERR_OK ? outside_any_get(txn, node, &member) : err;
+        err = err == ERR_OK ? txn_give_check(run, &check, member.name, instance.tags) : err;
+    }
+    return err != ERR_NOT_FOUND ? err
+                                : TXN_FAIL(run, "%s \"%.*s\" on node \"%.*s\" doesn't exist",
+                                           op->what == TXN_SERVICE ? "service" : "check",
+                                           BYTES_PRINT(op->key), BYTES_PRINT(op->node));
+}
+
+/* Whether what the operation sets can be on the node; if not, it has failed. */
+static enum err admit_on_node(struct txn_run *run, const struct txn_op *op, uint32_t node,
+                              bool *ret_admitted)
+{
+    struct registry_subject subject;
+    struct registry_instance instance;
+    enum registry_mode mode = REGISTRY_CP;
+    bool of_service = op->what == TXN_SERVICE;
+    enum err err = ERR_OK;
+    *ret_admitted = false;
+    if (node == 0) {
+        return TXN_FAIL(run, "Missing node registration");
+    }
+    if (registry_subject_of(of_service ? REGISTRY_CMD_SERVICE_REGISTER
+                                       : REGISTRY_CMD_CHECK_REGISTER,
+                            op->value, &subject) != ERR_OK ||
+        subject.service.len > REGISTRY_NAME_MAX) {
+        return TXN_FAIL(run, "the registration is malformed");
+    }
+    if (of_service && !registry_is_outside(node)) {
+        err = registry_mode_get(run->a.txn, subject.service, &mode);
+    } else if (!of_service && subject.instance_id.len > 0) {
+        err = registry_instance_on(run->a.txn, node, subject.instance_id, &instance);
+    }
+    if (err == ERR_NOT_FOUND) {
+        return TXN_FAIL(run, "Missing service registration");
+    }
+    if (mode == REGISTRY_AP) {
+        return TXN_FAIL(run, TXN_AP_FORMAT, BYTES_PRINT(subject.service));
+    }
+    *ret_admitted = true;
+    return err;
+}
+
+static enum err change_on_node(struct txn_run *run, const struct txn_op *op, uint32_t node)
+{
+    uint16_t kind = 0;
+    buf_clear(&run->scratch);
+    enum err err = txn_op_command(op, node, &run->scratch, &kind);
+    if (err != ERR_OK) {
+        return TXN_FAIL(run, "the registration is malformed");
+    }
+    run->nodes[run->at] = registry_is_outside(node) ? node : 0;
+    err = registry_apply(&run->a, kind, buf_bytes(&run->scratch));
+    if (err != ERR_OK || run->verdict.err != ERR_OK) {
+        return err == ERR_OK ? TXN_FAIL(run, "%s", run->verdict.reason) : err;
+    }
+    return txn_op_sets(op) ? give_on_node(run, op, node) : ERR_OK;
+}
+
+enum err txn_do_on_node(struct txn_run *run, const struct txn_op *op)
+{
+    struct member member;
+    uint64_t index = 0;
+    bool sets = txn_op_sets(op);
+    enum err err = find_node(run, op, &member);
+    if (err != ERR_OK || op->verb == TXN_GET) {
+        return err == ERR_OK ? give_on_node(run, op, member.node) : err;
+    }
+    err = modify_index_of(run, op, member.node, &index);
+    if (err == ERR_OK && is_stale(op, index)) {
+        return TXN_FAIL(run, "failed to %s %s \"%.*s\" on node \"%.*s\", index is stale",
+                        sets ? "set" : "delete", op->what == TXN_SERVICE ? "service" : "check",
+                        BYTES_PRINT(op->key), BYTES_PRINT(op->node));
+    }
+    bool changes = index != 0;
+    if (err == ERR_OK && sets) {
+        err = admit_on_node(run, op, member.node, &changes);
+    }
+    return err == ERR_OK && changes ? change_on_node(run, op, member.node) : err;
+}

@@ -1,0 +1,306 @@
+/* Tests of core/txn and core/outside: all or nothing, over keys, nodes, services and checks. */
+#include "txn/txn.h"
+
+#include "lock/lock.h"
+#include "registry/registry_aim.h"
+#include "rnd/rnd.h"
+#include "share/share.h"
+#include "tree_test.h"
+#include "world.h"
+
+#include <stdio.h>
+
+#define OK(call) assert_int_equal((call), ERR_OK)
+
+static struct bytes str(const char *text)
+{
+    return bytes_of_str(text);
+}
+
+static void add(struct world *w, struct txn_op op)
+{
+    if (w->body.len == 0) {
+        OK(txn_begin(&w->body));
+    }
+    OK(txn_op_add(&op, &w->body));
+}
+
+static void add_key(struct world *w, enum txn_verb verb, const char *key, uint64_t index)
+{
+    add(w, (struct txn_op){TXN_KEY, verb, .key = str(key), .index = index, .value = str("v")});
+}
+
+/* Takes the value. */
+static void add_set(struct world *w, enum txn_what what, const char *node, const char *id,
+                    struct buf *value)
+{
+    add(w, (struct txn_op){what, TXN_SET, str(node), str(id), .value = buf_bytes(value)});
+    buf_done(value);
+}
+
+static void add_node(struct world *w, const char *name, const char *id)
+{
+    struct buf row;
+    buf_init(&row, OUTSIDE_ROW_MAX);
+    OK(outside_encode(&(struct outside_node){.name = str(name), .id = str(id)}, &row));
+    add_set(w, TXN_NODE, name, id, &row);
+}
+
+static void add_service(struct world *w, const char *node, const char *id)
+{
+    const struct registry_instance instance = {.service = str("db"),
+                                               .id = str(id),
+                                               .node = 1,
+                                               .address = str("10.0.0.1"),
+                                               .port = 5432,
+                                               .origin = REGISTRY_ORIGIN_CONSUL};
+    struct buf body;
+    buf_init(&body, 1024);
+    OK(registry_register_encode(&(struct registry_register){2, .instance = &instance}, &body));
+    add_set(w, TXN_SERVICE, node, id, &body);
+}
+
+static void add_check(struct world *w, const char *node, const char *id,
+                      enum registry_status status)
+{
+    const struct registry_check check = {
+        .node = 1, .id = str(id), .type = REGISTRY_CHECK_NONE, .status = status};
+    struct buf plain;
+    struct buf body;
+    buf_init(&plain, 1024);
+    buf_init(&body, 1024);
+    OK(registry_check_register_encode(&check, &plain));
+    OK(registry_aim_encode(REGISTRY_CMD_CHECK_REGISTER, buf_bytes(&plain), 1, &body));
+    buf_done(&plain);
+    add_set(w, TXN_CHECK, node, id, &body);
+}
+
+static uint64_t run(struct world *w)
+{
+    OK(world_run(w, TXN_CMD_RUN));
+    return w->result.result.value;
+}
+
+/* "0:key 2:" of the reply: the operation and the text of each item. */
+static void assert_reply(const struct world *w, const char *expected)
+{
+    struct reader reply = reader_of(w->result.reply);
+    struct txn_item item;
+    struct buf text;
+    buf_init(&text, 4096);
+    while (txn_item_next(&reply, &item)) {
+        OK(buf_printf(&text, "%s%u:%.*s", text.len > 0 ? " " : "", item.op,
+                      BYTES_PRINT(item.text)));
+    }
+    OK(buf_append(&text, bytes_of("", 1)));
+    assert_string_equal((const char *)text.data, expected);
+    buf_done(&text);
+}
+
+static bool has_key(struct world *w, const char *key)
+{
+    struct kv_record record;
+    return kv_get(&w->txn, str(key), &record) == ERR_OK;
+}
+
+static uint32_t number_of(struct world *w, const char *name)
+{
+    struct member member = {.node = 0};
+    return outside_any_find(&w->txn, str(name), &member) == ERR_OK ? member.node : 0;
+}
+
+static void operations_see_each_other_and_are_one_change(void **state)
+{
+    struct world *w = *state;
+    add_key(w, TXN_CAS, "k", 0);
+    add_key(w, TXN_CHECK_INDEX, "k", w->index + 1);
+    add_node(w, "Far", "");
+    add_service(w, "far", "db");
+    add_check(w, "FAR", "c", REGISTRY_PASSING);
+    add_key(w, TXN_DELETE, "none", 0);
+    assert_int_equal(run(w), TXN_DONE);
+    assert_reply(w, "0:k 1:k 2: 3: 4:Far");
+    assert_int_equal(world_changes(w, TABLE_KV), 1);
+    assert_int_equal(world_changes(w, TABLE_NODES), 1);
+    assert_int_equal(world_changes(w, TABLE_INSTANCES), 1);
+}
+
+static void each_that_fails_is_named_and_nothing_is_done(void **state)
+{
+    struct world *w = *state;
+    OK(share_begin_encode(str("c/"), SHARE_KEEP_NEWER, &w->body));
+    OK(world_run(w, SHARE_CMD_BEGIN));
+    add_key(w, TXN_SET, "c/k", 0);
+    add_key(w, TXN_CAS, "c/k", 1);
+    add_node(w, "far", "");
+    add_service(w, "elsewhere", "db");
+    assert_int_equal(run(w), TXN_FAILED);
+    assert_reply(w, "1:failed to set key \"c/k\", index is stale 3:Missing node registration");
+    assert_int_equal(w->change_count, 0);
+    assert_false(has_key(w, "c/k") || exists(w, "/c/k") || number_of(w, "far") != 0);
+    add_key(w, TXN_SET, "c/k", 0);
+    assert_int_equal(run(w), TXN_DONE);
+    assert_data(w, "/c/k", "v");
+}
+
+static void a_large_subtree_takes_what_was_set_before_it_and_not_after(void **state)
+{
+    struct world *w = *state;
+    char key[16];
+    for (int i = 0; i <= KV_AT_ONCE; i++) {
+        (void)snprintf(key, sizeof(key), "t/%d", i);
+        add_key(w, TXN_SET, key, 0);
+        assert_int_equal(run(w), TXN_DONE);
+    }
+    add_key(w, TXN_SET, "t/before", 0);
+    add_key(w, TXN_DELETE_TREE, "t/", 0);
+    add_key(w, TXN_SET, "t/after", 0);
+    add_key(w, TXN_GET_TREE, "t/", 0);
+    assert_int_equal(run(w), TXN_DONE);
+    assert_reply(w, "0:t/before 2:t/after 3:t/after");
+}
+
+static void too_many_operations_and_writes_on_a_snapshot_are_refused(void **state)
+{
+    struct world *w = *state;
+    struct apply_result verdict;
+    add_key(w, TXN_SET, "k", 0);
+    OK(txn_read(&w->txn, buf_bytes(&w->body), &w->command, &verdict));
+    assert_int_equal(verdict.err, ERR_BAD_INPUT);
+    for (int i = 0; i < TXN_OPS_MAX; i++) {
+        add_key(w, TXN_SET, "k", 0);
+    }
+    assert_int_equal(world_run(w, TXN_CMD_RUN), ERR_BAD_INPUT);
+    assert_false(has_key(w, "k"));
+}
+
+/* ---- outside nodes --------------------------------------------------------------------------- */
+
+static void a_node_is_renamed_by_its_id_and_shares_no_instance(void **state)
+{
+    struct world *w = *state;
+    struct registry_instance instance;
+    add_node(w, "a", "id-a");
+    add_node(w, "b", "");
+    add_service(w, "a", "db");
+    add_service(w, "b", "db"); /* at the same place: between members it would move */
+    assert_int_equal(run(w), TXN_DONE);
+    uint32_t first = number_of(w, "a");
+    add_node(w, "b", "id-a");
+    assert_int_equal(run(w), TXN_FAILED);
+    add_node(w, "c", "ID-A");
+    assert_int_equal(run(w), TXN_DONE);
+    assert_int_equal(number_of(w, "a"), 0);
+    assert_int_equal(number_of(w, "c"), first);
+    OK(registry_instance_on(&w->txn, first, str("db"), &instance));
+    OK(registry_instance_on(&w->txn, number_of(w, "b"), str("db"), &instance));
+}
+
+static void a_large_node_goes_in_steps_and_not_in_a_transaction(void **state)
+{
+    struct world *w = *state;
+    struct registry_service service;
+    char id[16];
+    int steps = 0;
+    add_node(w, "far", "");
+    for (int i = 0; i <= TXN_ROWS_MAX; i++) {
+        (void)snprintf(id, sizeof(id), "db-%d", i);
+        add_service(w, "far", id);
+        assert_int_equal(run(w), TXN_DONE);
+    }
+    add(w, (struct txn_op){TXN_NODE, TXN_DELETE, .node = str("far")});
+    assert_int_equal(run(w), TXN_FAILED);
+    do {
+        add(w, (struct txn_op){TXN_NODE, TXN_DRAIN, .node = str("far")});
+        steps++;
+    } while (run(w) == TXN_UNFINISHED);
+    assert_int_equal(steps, TXN_ROWS_MAX / KV_AT_ONCE);
+    assert_int_equal(number_of(w, "far"), 0);
+    assert_int_equal(registry_service_get(&w->txn, str("db"), &service), ERR_NOT_FOUND);
+}
+
+static void a_session_ends_with_the_transaction_that_fails_its_check(void **state)
+{
+    struct world *w = *state;
+    add_node(w, "far", "");
+    add_check(w, "far", "c", REGISTRY_PASSING);
+    assert_int_equal(run(w), TXN_DONE);
+    struct lock_session session = {
+        .id = {{1}}, .node = number_of(w, "far"), .checks = {{str("\1c"), 1}}};
+    const struct access_id id = session.id;
+    OK(lock_create_encode(&session, &w->body));
+    OK(world_run(w, LOCK_CMD_CREATE));
+    add_check(w, "far", "c", REGISTRY_WARNING);
+    assert_int_equal(run(w), TXN_DONE);
+    add_check(w, "far", "c", REGISTRY_CRITICAL);
+    add_key(w, TXN_GET, "none", 0);
+    assert_int_equal(run(w), TXN_FAILED);
+    OK(lock_session_get(&w->txn, &id, &session));
+    add_check(w, "far", "c", REGISTRY_CRITICAL);
+    assert_int_equal(run(w), TXN_DONE);
+    assert_int_equal(lock_session_get(&w->txn, &id, &session), ERR_NOT_FOUND);
+}
+
+/* ---- at random ------------------------------------------------------------------------------- */
+
+static void add_random(struct world *w, struct rnd *rnd)
+{
+    const char name[] = {(char)('a' + rnd_below(rnd, 3)), '\0'};
+    const char node[] = {(char)('x' + rnd_below(rnd, 2)), '\0'};
+    switch (rnd_below(rnd, 6)) {
+    case 0:
+        add_node(w, node, "");
+        break;
+    case 1:
+        add_service(w, node, name);
+        break;
+    case 2:
+        add_check(w, node, name, REGISTRY_PASSING);
+        break;
+    case 3:
+        add(w, (struct txn_op){(enum txn_what)(TXN_NODE + rnd_below(rnd, 3)), TXN_DELETE, str(node),
+                               .key = str(name)});
+        break;
+    default:
+        add_key(w, (enum txn_verb)(1 + rnd_below(rnd, TXN_DELETE_TREE)), name, 0);
+    }
+}
+
+/* Beside a state that is spared those that fail. */
+static void those_that_fail_leave_no_trace(void **state)
+{
+    struct world *w = *state;
+    struct world *spared = world_new();
+    struct rnd rnd;
+    int failed = 0;
+    rnd_init(&rnd, 1);
+    for (int round = 0; round < 600; round++) {
+        for (uint64_t count = 1 + rnd_below(&rnd, 4); count > 0; count--) {
+            add_random(w, &rnd);
+        }
+        OK(buf_append(&spared->body, buf_bytes(&w->body)));
+        if (run(w) == TXN_FAILED) {
+            spared->body.len = 1;
+            failed++;
+        }
+        assert_int_equal(run(spared), TXN_DONE);
+        assert_true(world_same(w, spared));
+    }
+    assert_in_range(failed, 100, 500);
+    world_free(spared);
+}
+
+int main(void)
+{
+    const struct CMUnitTest tests[] = {
+        WORLD_TEST(operations_see_each_other_and_are_one_change),
+        WORLD_TEST(each_that_fails_is_named_and_nothing_is_done),
+        WORLD_TEST(a_large_subtree_takes_what_was_set_before_it_and_not_after),
+        WORLD_TEST(too_many_operations_and_writes_on_a_snapshot_are_refused),
+        WORLD_TEST(a_node_is_renamed_by_its_id_and_shares_no_instance),
+        WORLD_TEST(a_large_node_goes_in_steps_and_not_in_a_transaction),
+        WORLD_TEST(a_session_ends_with_the_transaction_that_fails_its_check),
+        WORLD_TEST(those_that_fail_leave_no_trace),
+    };
+    return cmocka_run_group_tests(tests, NULL, NULL);
+}
