@@ -30,6 +30,7 @@ foreach module : [
   'share',
   'lock',
   'txn',
+  'event',
   'restore',
   'tidy',
   'machine',

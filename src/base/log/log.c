@@ -4,6 +4,7 @@
  * only state is where lines go and which are wanted. */
 #include "log/log.h"
 
+#include "log/log_tap.h"
 #include "text/text.h"
 
 #include <errno.h>
@@ -41,6 +42,7 @@ static const char *const level_names[LOG_LEVEL_COUNT] = {
 };
 
 struct line {
+    enum log_level level;
     size_t len;
     bool cut;
     bool in_quotes;
@@ -55,9 +57,14 @@ void log_init(int fd, enum log_level least)
     atomic_store_explicit(&log_fd, fd, memory_order_release);
 }
 
-bool log_writes(enum log_level level)
+static bool file_wants(enum log_level level)
 {
     return (int)level >= atomic_load_explicit(&log_least, memory_order_relaxed);
+}
+
+bool log_writes(enum log_level level)
+{
+    return file_wants(level) || log_tap_wants(level);
 }
 
 /* All or nothing, so that an escape is never cut. */
@@ -188,6 +195,12 @@ static void send_line(struct line *line)
         line->len += line->in_quotes ? 4 : 3;
     }
     line->text[line->len++] = '\n';
+    if (log_tap_wants(line->level)) {
+        log_tap_give(line->level, bytes_of(line->text, line->len));
+    }
+    if (!file_wants(line->level)) {
+        return;
+    }
     int fd = atomic_load_explicit(&log_fd, memory_order_acquire);
     ssize_t written;
     do {
@@ -202,6 +215,7 @@ static bool begin_line(struct line *line, enum log_id id)
     if (!log_writes(events[id].level)) {
         return false;
     }
+    line->level = events[id].level;
     line->len = 0;
     line->cut = false;
     line->in_quotes = false;

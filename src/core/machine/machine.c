@@ -5,6 +5,7 @@
 
 #include "access/access.h"
 #include "check/check.h"
+#include "event/event.h"
 #include "group/group.h"
 #include "kv/kv.h"
 #include "level/level.h"
@@ -44,6 +45,7 @@ static const struct {
     {RESTORE_CMD_BEGIN >> 8, restore_apply},
     {SESSION_CMD_OPEN >> 8, session_apply},
     {TREE_CMD_CHANGE >> 8, share_tree_apply},
+    {EVENT_CMD_FIRE >> 8, event_apply},
     {TIDY_CMD_STEP >> 8, tidy_apply},
     {ACCESS_CMD_BEGIN >> 8, access_apply},
     {SHARE_CMD_BEGIN >> 8, share_apply},
@@ -106,6 +108,7 @@ static const struct {
     {TREE_CMD_CHILDREN_AGAIN, 1, "tree_children_again"},
     {TREE_CMD_SEEN, 1, "tree_seen"},
     {TREE_CMD_CLOSE_SESSION, 2, "tree_close_session"},
+    {EVENT_CMD_FIRE, 2, "event_fire"},
     {TIDY_CMD_STEP, 2, "tidy_step"},
     {ACCESS_CMD_BEGIN, 2, "access_begin"},
     {ACCESS_CMD_SET, 2, "access_set"},

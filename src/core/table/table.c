@@ -200,6 +200,7 @@ const char *table_name(enum table_id table)
         [TABLE_NODES] = "nodes",
         [TABLE_QUERIES] = "queries",
         [TABLE_COORDINATES] = "coordinates",
+        [TABLE_EVENTS] = "events",
     };
     return (size_t)table < sizeof(names) / sizeof(names[0]) ? names[table] : NULL;
 }
@@ -315,7 +316,7 @@ bool table_has_side(enum table_id table, struct bytes key)
         return !bytes_eq(key, META_APPLIED) && !bytes_eq(key, META_DIGEST);
     }
     return table != TABLE_PROPOSERS && table != TABLE_MEMBERS && table != TABLE_GROUPS &&
-           table != TABLE_RESTORE;
+           table != TABLE_RESTORE && table != TABLE_EVENTS;
 }
 
 static enum err side_load(struct table_txn *txn)

@@ -62,10 +62,11 @@ enum table_id {
     TABLE_NODES = 27,     /* machines outside of the cluster; see core/outside */
     TABLE_QUERIES = 28,   /* prepared queries; see core/query */
     TABLE_COORDINATES = 29, /* where outside machines are in the network; see core/coordinate */
+    TABLE_EVENTS = 30,      /* what users have fired lately; see core/event */
 };
 
 enum {
-    TABLE_LAST = TABLE_COORDINATES,
+    TABLE_LAST = TABLE_EVENTS,
     TABLE_SIDE_BIT = 0x80,            /* of a stored number */
     TABLE_KEY_MAX = UINT16_MAX,       /* bytes of a full key */
     TABLE_KEY_ORDERED = 474,          /* bytes of a long key that are kept in order */

@@ -51,6 +51,16 @@ bool process_is_told_to_stop(void)
     return sigismember(&set, SIGINT) == 1 || sigismember(&set, SIGTERM) == 1;
 }
 
+void process_tell_stop(void)
+{
+    (void)kill(getpid(), SIGTERM);
+}
+
+void process_tell_reload(void)
+{
+    (void)kill(getpid(), SIGHUP);
+}
+
 static void on_signalfd(struct loop_watch *watch, enum err err)
 {
     struct process_signals *signals = CONTAINER_OF(watch, struct process_signals, watch);

@@ -90,6 +90,9 @@ void process_signals_block(void);
 /* Whether SIGINT or SIGTERM is blocked and waits, for what takes long before there are
  * process_signals. */
 bool process_is_told_to_stop(void);
+/* As if somebody had sent it SIGTERM, and SIGHUP. */
+void process_tell_stop(void);
+void process_tell_reload(void);
 /* on_signal for each blocked signal that arrives, on the loop's thread. ERR_FULL, ERR_IO. */
 ERR_CHECKED enum err process_signals_start(struct process_signals *signals, struct loop *loop,
                                            void (*on_signal)(struct process_signals *signals,

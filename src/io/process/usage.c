@@ -1,11 +1,13 @@
-/* What this process takes of its machine. Source: proc(5). */
+/* What this process takes of its machine, and what that has. Source: proc(5). */
 #include "process/process.h"
 
 #include "file/file.h"
+#include "process/machine.h"
 #include "text/text.h"
 
 #include <string.h>
 #include <sys/resource.h>
+#include <sys/statvfs.h>
 #include <time.h>
 #include <unistd.h>
 
@@ -71,5 +73,29 @@ void process_usage_get(struct process_usage *ret_usage)
     buf_done(&text);
     if (getrusage(RUSAGE_SELF, &usage) == 0) {
         ret_usage->cpu_ms = time_ms(&usage.ru_utime) + time_ms(&usage.ru_stime);
+    }
+}
+
+void process_machine_get(const char *directory, struct process_machine *ret_machine)
+{
+    struct buf text;
+    struct statvfs disk;
+    long processors = sysconf(_SC_NPROCESSORS_ONLN);
+    *ret_machine =
+        (struct process_machine){.uptime_s = clock_ms(CLOCK_BOOTTIME) / 1000,
+                                 .processors = processors > 0 ? (uint64_t)processors : 0};
+    (void)uname(&ret_machine->system);
+    buf_init(&text, PROC_BYTES_MAX);
+    if (file_read("/proc/meminfo", &text, NULL) == ERR_OK) {
+        ret_machine->memory_bytes = kib_of(buf_bytes(&text), "MemTotal:");
+        ret_machine->memory_free_bytes = kib_of(buf_bytes(&text), "MemFree:");
+        ret_machine->memory_available_bytes = kib_of(buf_bytes(&text), "MemAvailable:");
+    }
+    buf_done(&text);
+    if (statvfs(directory, &disk) == 0) {
+        ret_machine->disk_bytes = (uint64_t)disk.f_blocks * disk.f_frsize;
+        ret_machine->disk_free_bytes = (uint64_t)disk.f_bavail * disk.f_frsize;
+        ret_machine->inodes = disk.f_files;
+        ret_machine->inodes_free = disk.f_ffree;
     }
 }

@@ -2,6 +2,7 @@
 #include "api/api.h"
 
 #include "api/api_priv.h"
+#include "web/web_numbers.h"
 
 static void landing(const struct web_ask *ask)
 {
@@ -57,7 +58,7 @@ static const struct web_route routes[] = {
      api_config_release},
     {"/v1/flotilla/config/promote/*", WEB_PUT, ACCESS_KEY, WEB_WRITES, api_config_promote},
     {"/v1/flotilla/znodes", WEB_GET | WEB_PUT, ACCESS_ZNODE, WEB_BY_METHOD, api_znodes},
-    {"/metrics", WEB_GET, ACCESS_AGENT, WEB_READS, api_metrics},
+    {"/metrics", WEB_GET, ACCESS_AGENT, WEB_READS, web_answer_numbers},
     {"/", WEB_GET, ACCESS_OPERATOR, WEB_OPEN, landing},
 };
 

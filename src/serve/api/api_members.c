@@ -12,6 +12,7 @@
 #include "check/check.h"
 #include "text/text.h"
 #include "web/web_json.h"
+#include "web/web_lead.h"
 
 enum {
     HEX_TEXT_MAX = 17,
@@ -183,68 +184,6 @@ void api_member(const struct web_ask *ask)
 
 /* ---- who leads ------------------------------------------------------------------------------- */
 
-/* Made by web_op_new. */
-struct lead {
-    struct web_op op; /* first */
-    struct node_transfer transfer;
-    raft_node_id to;
-};
-
-static void on_lead_cancel(struct web_op *op)
-{
-    struct lead *lead = CONTAINER_OF(op, struct lead, op);
-    node_transfer_cancel(op->door->web->edge, &lead->transfer);
-}
-
-/* to: who was to lead; 0, anybody. self: this node. */
-static const char *why_not(enum err err, raft_node_id to, raft_node_id self)
-{
-    if (err == ERR_CONFLICT && to == 0) {
-        return "no other voter is healthy and has nearly all that this one has";
-    }
-    if (err == ERR_BAD_INPUT && to == self) {
-        return "that node leads already";
-    }
-
-    static const struct {
-        enum err err;
-        const char *text;
-    } reasons[] = {
-        {ERR_NOT_LEADER, "this node does not lead: ask the one that does (GET "
-                         "/v1/flotilla/status)"},
-        {ERR_NOT_FOUND, "there is no such member"},
-        {ERR_BAD_INPUT, "that node has no vote"},
-        {ERR_CONFLICT, "that node is not healthy, or too far behind"},
-        {ERR_FULL, "a transfer or a change of the members is under way: try again in a moment"},
-    };
-
-    for (size_t i = 0; i < sizeof(reasons) / sizeof(reasons[0]); i++) {
-        if (reasons[i].err == err) {
-            return reasons[i].text;
-        }
-    }
-    return err_text(err);
-}
-
-static void on_lead(struct node_transfer *transfer, enum err err)
-{
-    struct lead *lead = CONTAINER_OF(transfer, struct lead, transfer);
-    struct web_ask ask = {.door = lead->op.door, .http = lead->op.request};
-    raft_node_id to = lead->to;
-    web_op_end(&lead->op);
-    if (err != ERR_OK) {
-        web_refuse(ask.door, ask.http, err, "%s",
-                   why_not(err, to, node_config(ask.door->web->node)->id));
-        return;
-    }
-    struct json_out out;
-    web_json_begin(&ask, &out);
-    json_out_object(&out);
-    json_out_field_bool(&out, "begun", true);
-    json_out_object_end(&out);
-    web_answer_json(&ask, &out, NULL, 0);
-}
-
 void api_leader(const struct web_ask *ask)
 {
     json_t *root = NULL;
@@ -266,17 +205,5 @@ void api_leader(const struct web_ask *ask)
         web_refuse(ask->door, ask->http, err, "%s", note.text);
         return;
     }
-    struct lead *lead = web_op_new(ask->door, ask->http, sizeof(*lead));
-    if (lead == NULL) {
-        return;
-    }
-    lead->op.cancel = on_lead_cancel;
-    web_op_begin(&lead->op);
-    lead->transfer.done = on_lead;
-    lead->to = to;
-    err = node_transfer_start(ask->door->web->edge, 1, to, &lead->transfer);
-    if (err != ERR_OK) {
-        web_op_end(&lead->op);
-        web_refuse(ask->door, ask->http, err, NULL);
-    }
+    web_lead(ask, to, "begun");
 }

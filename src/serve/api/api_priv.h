@@ -94,7 +94,6 @@ void api_gateway(const struct web_ask *ask);
 bool api_wants_pieces(const struct http_request *request);
 void api_gateway_versions(const struct web_ask *ask);
 void api_gateway_version(const struct web_ask *ask);
-void api_metrics(const struct web_ask *ask);
 void api_changes(const struct web_ask *ask);
 void api_config(const struct web_ask *ask);
 void api_config_share(const struct web_ask *ask);

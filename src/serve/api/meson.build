@@ -13,7 +13,6 @@ serve_sources += files(
   'api_level.c',
   'api_look.c',
   'api_members.c',
-  'api_metrics.c',
   'api_nodes.c',
   'api_read.c',
   'api_routes.c',

@@ -2,6 +2,7 @@
 #include "consul/consul.h"
 
 #include "consul/consul_acl.h"
+#include "consul/consul_operate.h"
 #include "consul/consul_session.h"
 #include "consul/consul_txn.h"
 
@@ -47,6 +48,35 @@ static const struct web_route routes[] = {
     {"/v1/session/info/*", WEB_GET, ACCESS_SESSION, WEB_LISTS, consul_session_info},
     {"/v1/session/node/*", WEB_GET, ACCESS_SESSION, WEB_LISTS, consul_session_node},
     {"/v1/session/list", WEB_GET, ACCESS_SESSION, WEB_LISTS, consul_session_list},
+    {"/v1/agent/health/service/id/*", WEB_GET, ACCESS_SERVICE, WEB_ASKS, consul_agent_health_by_id},
+    {"/v1/agent/health/service/name/*", WEB_GET, ACCESS_SERVICE, WEB_ASKS,
+     consul_agent_health_by_name},
+    {"/v1/agent/metrics", WEB_GET, ACCESS_AGENT, WEB_READS, consul_agent_metrics},
+    {"/v1/agent/monitor", WEB_GET, ACCESS_AGENT, WEB_READS, consul_agent_monitor},
+    {"/v1/agent/host", WEB_GET, ACCESS_OPERATOR, WEB_READS, consul_agent_host},
+    {"/v1/agent/join/*", WEB_PUT, ACCESS_AGENT, WEB_WRITES, consul_agent_join},
+    {"/v1/agent/leave", WEB_PUT, ACCESS_AGENT, WEB_WRITES, consul_agent_leave},
+    {"/v1/agent/reload", WEB_PUT, ACCESS_AGENT, WEB_WRITES, consul_agent_reload},
+    {"/v1/agent/force-leave/*", WEB_PUT, ACCESS_OPERATOR, WEB_WRITES, consul_agent_force_leave},
+    {"/v1/agent/token/*", WEB_PUT, ACCESS_AGENT, WEB_WRITES, consul_agent_token},
+    {"/v1/event/fire/*", WEB_PUT | WEB_POST, ACCESS_EVENT, WEB_ASKS, consul_event_fire},
+    {"/v1/event/list", WEB_GET, ACCESS_EVENT, WEB_LISTS, consul_event_list},
+    {"/v1/events", WEB_GET, ACCESS_EVENT, WEB_LISTS, consul_event_list},
+    {"/v1/operator/raft/configuration", WEB_GET, ACCESS_OPERATOR, WEB_READS,
+     consul_raft_configuration},
+    {"/v1/operator/raft/peer", WEB_DELETE, ACCESS_OPERATOR, WEB_WRITES, consul_raft_peer},
+    {"/v1/operator/raft/transfer-leader", WEB_POST, ACCESS_OPERATOR, WEB_WRITES,
+     consul_raft_transfer},
+    {"/v1/operator/autopilot/configuration", WEB_GET | WEB_PUT, ACCESS_OPERATOR, WEB_BY_METHOD,
+     consul_autopilot_configuration},
+    {"/v1/operator/autopilot/health", WEB_GET, ACCESS_OPERATOR, WEB_READS, consul_autopilot_health},
+    {"/v1/operator/autopilot/state", WEB_GET, ACCESS_OPERATOR, WEB_READS, consul_autopilot_state},
+    {"/v1/operator/keyring", WEB_GET | WEB_PUT | WEB_POST | WEB_DELETE, ACCESS_KEYRING,
+     WEB_BY_METHOD, consul_keyring},
+    {"/v1/operator/usage", WEB_GET, ACCESS_OPERATOR, WEB_READS, consul_usage},
+    {"/v1/internal/ui/services", WEB_GET, ACCESS_SERVICE, WEB_LISTS, consul_ui_services},
+    {"/v1/internal/ui/nodes", WEB_GET, ACCESS_NODE, WEB_LISTS, consul_ui_nodes},
+    {"/v1/internal/ui/node/*", WEB_GET, ACCESS_NODE, WEB_LISTS, consul_ui_node},
     {"/v1/acl/bootstrap", WEB_PUT, ACCESS_ACL, WEB_OPEN, consul_acl_bootstrap},
     {"/v1/acl/replication", WEB_GET, ACCESS_ACL, WEB_READS, consul_acl_replication},
     {"/v1/acl/token/self", WEB_GET, ACCESS_ACL, WEB_LISTS, consul_acl_self},
@@ -70,11 +100,10 @@ static const struct web_route routes[] = {
 
 /* Beginnings of Consul's other paths: what exists there and not here deserves a clear word. */
 static const char *const not_built[] = {
-    "/v1/acl/",      "/v1/event/",      "/v1/events",          "/v1/query",
-    "/v1/operator/", "/v1/coordinate/", "/v1/config",          "/v1/connect/",
-    "/v1/peering",   "/v1/internal/",   "/v1/discovery-chain", "/v1/exported",
-    "/v1/imported",  "/v1/partition",   "/v1/namespace",       "/v1/agent/",
-    "/v1/catalog/",  "/v1/health/",
+    "/v1/acl/",     "/v1/query",     "/v1/operator/", "/v1/coordinate/",     "/v1/config",
+    "/v1/connect/", "/v1/peering",   "/v1/internal/", "/v1/discovery-chain", "/v1/exported",
+    "/v1/imported", "/v1/partition", "/v1/namespace", "/v1/agent/",          "/v1/catalog/",
+    "/v1/health/",
 };
 
 static void on_request(struct web_door *door, struct http_request *request)

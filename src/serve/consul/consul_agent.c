@@ -42,7 +42,10 @@ static void write_member_tags(struct consul_view *view, const struct member *mem
     json_out_object(out);
     json_out_field_str(out, "role", "consul");
     json_out_field_str(out, "dc", view->cfg->datacenter);
+    consul_write_node_id(out, "id", member);
     json_out_field_str(out, "port", port);
+    json_out_field_str(out, "vsn", "2");
+    json_out_field_str(out, "raft_vsn", "3");
     json_out_field_bytes(out, "build", member->version);
     json_out_object_end(out);
 }
@@ -203,6 +206,7 @@ static enum err render_self(struct consul_read *read, struct consul_view *view)
     write_config(view, &member);
     json_out_key(out, "DebugConfig");
     json_out_object(out);
+    json_out_field_bool(out, "EnableDebug", false); /* "consul debug" wants to know */
     json_out_object_end(out);
     json_out_key(out, "Member");
     write_member(view, &member, member.name);

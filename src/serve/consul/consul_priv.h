@@ -20,6 +20,7 @@
 
 enum {
     CONSUL_DURATION_TEXT_MAX = 48,
+    CONSUL_NODE_ID_TEXT = 40,
     CONSUL_TAG_FILTERS_MAX = 16,
     CONSUL_NAME_MAX = REGISTRY_CHECK_ID_MAX /* of anything that a path may name, but keys */
 };
@@ -201,9 +202,12 @@ void consul_duration_text(uint64_t ms, char dest[CONSUL_DURATION_TEXT_MAX]);
 /* Of "HOST:PORT"; 0: it has none. */
 uint16_t consul_port_of(struct bytes address);
 /* A UUID that is the same in every life of the node, of its storage id and number. */
+void consul_node_id_text(const struct member *member, char id[CONSUL_NODE_ID_TEXT]);
 void consul_write_node_id(struct json_out *out, const char *key, const struct member *member);
 /* The fields of a node: {ID, Node, Address, ...}. */
 void consul_write_node(struct consul_view *view, const struct member *member);
+/* The same, in an object that the caller begins and ends. */
+void consul_write_node_fields(struct consul_view *view, const struct member *member);
 /* As in /agent/services ({ID, Service, ...}), without the braces' end: more may follow. */
 void consul_write_agent_service(struct consul_view *view, const struct registry_instance *instance);
 /* As in /health/service. */

@@ -211,6 +211,31 @@ static bool parse_enable(const struct web_ask *ask, bool *ret_enable)
     return false;
 }
 
+struct standing_reason {
+    struct registry_maintenance *maintenance;
+    struct arena *arena;
+};
+
+/* Who asks for it again keeps the first reason, as in Consul. The name of a state is an override of
+ * Eureka's and no reason: the last one counts. */
+static enum err keep_first_reason(void *context, struct table_txn *txn)
+{
+    const struct standing_reason *standing = context;
+    struct registry_maintenance *maintenance = standing->maintenance;
+    struct registry_check check;
+    enum registry_state state;
+    uint8_t id[REGISTRY_CHECK_ID_MAX];
+    registry_maintenance_check(&check, maintenance->instance_id, maintenance->reason, id);
+    enum err err = registry_check_get(txn, maintenance->node, check.id, &check);
+    if (err == ERR_OK && !registry_state_parse(check.notes, &state) &&
+        !registry_state_parse(maintenance->reason, &state)) {
+        const uint8_t *first = arena_dup(standing->arena, check.notes);
+        maintenance->reason =
+            first != NULL ? bytes_of(first, check.notes.len) : maintenance->reason;
+    }
+    return err;
+}
+
 /* An empty rest: of the node. */
 static void set_maintenance(const struct web_ask *ask)
 {
@@ -232,6 +257,12 @@ static void set_maintenance(const struct web_ask *ask)
     struct buf body;
     buf_init(&body, COMMAND_MAX);
     write->write.refused = refuse_service;
+    if (maintenance.enable && ask->rest.len <= REGISTRY_ID_MAX) {
+        struct standing_reason standing = {&maintenance, ask->http->arena};
+        enum err found =
+            node_peek(ask->door->web->edge, CATALOG_GROUP, keep_first_reason, &standing);
+        (void)found; /* mostly it is the first time */
+    }
     enum err err = registry_maintenance_encode(&maintenance, &body);
     if (err == ERR_OK && machine_level(REGISTRY_CMD_MAINTENANCE, buf_bytes(&body)) >
                              node_level(ask->door->web->node)) {

@@ -72,15 +72,21 @@ enum err consul_member(struct consul_view *view, uint32_t node, struct member *r
     return err == ERR_NOT_FOUND ? unknown_member(view, node, ret_member) : err;
 }
 
-void consul_write_node_id(struct json_out *out, const char *key, const struct member *member)
+void consul_node_id_text(const struct member *member, char id[CONSUL_NODE_ID_TEXT])
 {
-    char id[40] = "";
+    id[0] = '\0';
     if (member->storage_id != 0) {
-        (void)snprintf(id, sizeof(id), "%08x-%04x-%04x-%04x-%012x",
+        (void)snprintf(id, CONSUL_NODE_ID_TEXT, "%08x-%04x-%04x-%04x-%012x",
                        (unsigned)(member->storage_id >> 32),
                        (unsigned)(member->storage_id >> 16 & 0xffff),
                        (unsigned)(member->storage_id & 0xffff), 0u, (unsigned)member->node);
     }
+}
+
+void consul_write_node_id(struct json_out *out, const char *key, const struct member *member)
+{
+    char id[CONSUL_NODE_ID_TEXT];
+    consul_node_id_text(member, id);
     json_out_field_str(out, key, id);
 }
 
@@ -168,13 +174,18 @@ static void write_node_head(struct consul_view *view, const struct member *membe
     write_pairs(out, meta_key, node.meta);
 }
 
-void consul_write_node(struct consul_view *view, const struct member *member)
+void consul_write_node_fields(struct consul_view *view, const struct member *member)
 {
     struct json_out *out = view->out;
-    json_out_object(out);
     write_node_head(view, member, "Meta");
     write_indices(out, member->create_index, member->modify_index);
-    json_out_object_end(out);
+}
+
+void consul_write_node(struct consul_view *view, const struct member *member)
+{
+    json_out_object(view->out);
+    consul_write_node_fields(view, member);
+    json_out_object_end(view->out);
 }
 
 /* ---- services -------------------------------------------------------------------------------- */

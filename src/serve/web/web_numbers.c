@@ -1,6 +1,7 @@
-/* The API door: /metrics, in the Prometheus text format. Beside what the node's parts have
+/* The node's metrics as text. See web_numbers.h. Beside what the node's parts have
  * registered (base/metrics) it tells what a status knows: Raft, members, services, memory. */
-#include "api/api_priv.h"
+#include "web/web_numbers.h"
+
 #include "catalog/catalog.h"
 #include "metrics/metrics.h"
 #include "process/process.h"
@@ -201,12 +202,11 @@ static void on_snapshot(struct node_reading *reading, enum err err,
     put_members(page, snapshot->txn);
 }
 
-void api_metrics(const struct web_ask *ask)
+enum err web_numbers_print(const struct web_ask *ask, struct buf *to)
 {
-    struct page page = {.web = ask->door->web, .out = ask->http->out};
+    struct page page = {.web = ask->door->web, .out = to};
     struct node_call call = web_call(ask->http);
     page.reading.done = on_snapshot;
-    buf_clear(page.out);
     page.err = metrics_print(node_metrics(page.web->node), page.out);
     put_process(&page);
     /* Calls back before it returns. */
@@ -217,14 +217,20 @@ void api_metrics(const struct web_ask *ask)
         err = node_read(page.web->edge, &call, NODE_STALE, &page.reading);
     }
     (void)err; /* no state to look at just now */
-    if (page.err != ERR_OK) {
-        web_refuse(ask->door, ask->http, page.err, NULL);
+    return page.err;
+}
+
+void web_answer_numbers(const struct web_ask *ask)
+{
+    enum err err = web_numbers_print(ask, ask->http->out);
+    if (err != ERR_OK) {
+        web_refuse(ask->door, ask->http, err, NULL);
         return;
     }
     const struct http_answer answer = {
         .status = 200,
         .content_type = BYTES_LITERAL("text/plain; version=0.0.4; charset=utf-8"),
-        .body = buf_bytes(page.out),
+        .body = buf_bytes(ask->http->out),
     };
     http_respond(ask->http, &answer);
 }

@@ -1,0 +1,97 @@
+/* Taps of the log. See log_tap.h. */
+#include "log/log_tap.h"
+
+#include "mem/mem.h"
+
+#include <pthread.h>
+#include <stdatomic.h>
+
+struct tapped_line {
+    enum log_level level;
+    size_t len;
+    char text[LOG_LINE_MAX];
+};
+
+static _Atomic int tapped_least = LOG_LEVEL_COUNT;
+
+static struct {
+    pthread_mutex_t lock;
+    uint32_t open;
+    uint32_t by_level[LOG_LEVEL_COUNT];
+    uint64_t given;
+    struct tapped_line *lines; /* while any is open */
+} taps = {.lock = PTHREAD_MUTEX_INITIALIZER};
+
+static void note_least_tapped(void)
+{
+    int least = 0;
+    while (least < LOG_LEVEL_COUNT && taps.by_level[least] == 0) {
+        least++;
+    }
+    atomic_store_explicit(&tapped_least, least, memory_order_relaxed);
+}
+
+enum err log_tap_open(struct log_tap *tap, enum log_level least)
+{
+    CHECK((unsigned)least < LOG_LEVEL_COUNT);
+    (void)pthread_mutex_lock(&taps.lock);
+    bool has_room = taps.open < LOG_TAPS_MAX;
+    if (has_room) {
+        if (taps.open++ == 0) {
+            taps.lines = mem_alloc_array(LOG_TAP_LINES, sizeof(*taps.lines));
+        }
+        taps.by_level[least]++;
+        note_least_tapped();
+        *tap = (struct log_tap){.least = least, .next = taps.given};
+    }
+    (void)pthread_mutex_unlock(&taps.lock);
+    return has_room ? ERR_OK : ERR_FULL;
+}
+
+void log_tap_close(struct log_tap *tap)
+{
+    (void)pthread_mutex_lock(&taps.lock);
+    CHECK(taps.by_level[tap->least] > 0);
+    taps.by_level[tap->least]--;
+    note_least_tapped();
+    if (--taps.open == 0) {
+        mem_free(taps.lines);
+        taps.lines = NULL;
+    }
+    (void)pthread_mutex_unlock(&taps.lock);
+}
+
+struct bytes log_tap_take(struct log_tap *tap, char dest[LOG_LINE_MAX])
+{
+    size_t len = 0;
+    (void)pthread_mutex_lock(&taps.lock);
+    if (taps.given - tap->next > LOG_TAP_LINES) {
+        tap->missed += taps.given - tap->next - LOG_TAP_LINES;
+        tap->next = taps.given - LOG_TAP_LINES;
+    }
+    while (len == 0 && tap->next < taps.given) {
+        const struct tapped_line *line = &taps.lines[tap->next++ % LOG_TAP_LINES];
+        len = line->level >= tap->least ? line->len : 0;
+        memcpy(dest, line->text, len);
+    }
+    (void)pthread_mutex_unlock(&taps.lock);
+    return bytes_of(dest, len);
+}
+
+bool log_tap_wants(enum log_level level)
+{
+    return (int)level >= atomic_load_explicit(&tapped_least, memory_order_relaxed);
+}
+
+void log_tap_give(enum log_level level, struct bytes line)
+{
+    CHECK(line.len <= LOG_LINE_MAX);
+    (void)pthread_mutex_lock(&taps.lock);
+    if (taps.lines != NULL) {
+        struct tapped_line *kept = &taps.lines[taps.given++ % LOG_TAP_LINES];
+        kept->level = level;
+        kept->len = line.len;
+        memcpy(kept->text, line.data, line.len);
+    }
+    (void)pthread_mutex_unlock(&taps.lock);
+}

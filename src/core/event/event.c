@@ -1,0 +1,159 @@
+/* Events. See event.h. */
+#include "event/event.h"
+
+#include "text/text.h"
+
+enum {
+    EVENT_BODY_VERSION = 2,
+    EVENT_ROW_VERSION = 1,
+    EVENT_KEY_BYTES = 1 + sizeof(uint64_t)
+};
+
+#define LAST_NUMBER BYTES_LITERAL("n")
+
+bool event_is_for(const struct event *event, uint32_t node)
+{
+    for (size_t at = 0; at < event->audience.len; at += sizeof(node)) {
+        if (get_u32(event->audience.data + at) == node) {
+            return true;
+        }
+    }
+    return event_is_for_all(event);
+}
+
+void event_id_text(const struct event *event, char dest[EVENT_ID_TEXT])
+{
+    char digits[2 * 16 + 1];
+    text_hex64(event->nonce, digits);
+    text_hex64(event->nonce ^ event->index, digits + 16);
+    for (size_t from = 0, to = 0; from < sizeof(digits); from++) {
+        if (from == 8 || from == 12 || from == 16 || from == 20) {
+            dest[to++] = '-';
+        }
+        dest[to++] = digits[from];
+    }
+}
+
+static enum err judge_event(const struct event *event)
+{
+    if (event->name.len > EVENT_NAME_MAX || event->payload.len > EVENT_PAYLOAD_MAX ||
+        event->node_filter.len > EVENT_FILTER_MAX || event->service_filter.len > EVENT_FILTER_MAX ||
+        event->tag_filter.len > EVENT_FILTER_MAX ||
+        event->audience.len > EVENT_AUDIENCE_MAX * sizeof(uint32_t)) {
+        return ERR_TOO_LARGE;
+    }
+    return event->name.len > 0 && event->audience.len % sizeof(uint32_t) == 0 ? ERR_OK
+                                                                              : ERR_BAD_INPUT;
+}
+
+static void put_event(struct writer *w, const struct event *event)
+{
+    write_u64(w, event->nonce);
+    write_blob(w, event->name);
+    write_blob(w, event->payload);
+    write_blob(w, event->node_filter);
+    write_blob(w, event->service_filter);
+    write_blob(w, event->tag_filter);
+    write_blob(w, event->audience);
+}
+
+/* To the reader's end. */
+static bool take_event(struct reader *r, struct event *event)
+{
+    event->nonce = read_u64(r);
+    event->name = read_blob(r, EVENT_COMMAND_MAX);
+    event->payload = read_blob(r, EVENT_COMMAND_MAX);
+    event->node_filter = read_blob(r, EVENT_COMMAND_MAX);
+    event->service_filter = read_blob(r, EVENT_COMMAND_MAX);
+    event->tag_filter = read_blob(r, EVENT_COMMAND_MAX);
+    event->audience = read_blob(r, EVENT_COMMAND_MAX);
+    return apply_body_whole(r) && judge_event(event) == ERR_OK;
+}
+
+enum err event_fire_encode(const struct event *event, struct buf *to)
+{
+    enum err err = judge_event(event);
+    if (err != ERR_OK) {
+        return err;
+    }
+    struct writer w = writer_of(to);
+    write_u8(&w, EVENT_BODY_VERSION);
+    put_event(&w, event);
+    return w.err;
+}
+
+static struct bytes key_of_event(uint64_t number, uint8_t dest[EVENT_KEY_BYTES])
+{
+    dest[0] = 'e';
+    put_u64_be(dest + 1, number);
+    return bytes_of(dest, EVENT_KEY_BYTES);
+}
+
+static enum err next_event_number(struct table_txn *txn, uint64_t *ret_number)
+{
+    struct bytes row = {NULL, 0};
+    uint8_t number[sizeof(uint64_t)];
+    enum err err = table_get(txn, TABLE_EVENTS, LAST_NUMBER, &row);
+    if (err != ERR_OK && err != ERR_NOT_FOUND) {
+        return err;
+    }
+    struct reader r = reader_of(row);
+    *ret_number = read_u64(&r) + 1;
+    put_u64(number, *ret_number);
+    return table_put(txn, TABLE_EVENTS, LAST_NUMBER, bytes_of(number, sizeof(number)));
+}
+
+enum err event_apply(struct apply *a, uint16_t kind, struct bytes body)
+{
+    struct reader r;
+    struct event event;
+    uint8_t version = 0;
+    uint8_t key[EVENT_KEY_BYTES];
+    enum err err = apply_body_open_up_to(EVENT_BODY_VERSION, body, &r, &version);
+    if (err != ERR_OK || kind != EVENT_CMD_FIRE) {
+        return ERR_UNSUPPORTED;
+    }
+    if (!take_event(&r, &event)) {
+        return apply_refuse(a, ERR_BAD_INPUT, "the event is malformed");
+    }
+    err = next_event_number(a->txn, &event.number);
+    if (err == ERR_OK && event.number > EVENT_KEPT) {
+        err = table_delete(a->txn, TABLE_EVENTS, key_of_event(event.number - EVENT_KEPT, key));
+    }
+    if (err != ERR_OK) {
+        return err == ERR_NOT_FOUND ? ERR_CORRUPT : err;
+    }
+    buf_clear(a->record);
+    struct writer w = writer_of(a->record);
+    write_u8(&w, EVENT_ROW_VERSION);
+    write_u64(&w, a->index);
+    put_event(&w, &event);
+    a->result->value = event.number;
+    return w.err != ERR_OK
+               ? w.err
+               : apply_put(a, TABLE_EVENTS, key_of_event(event.number, key), buf_bytes(a->record));
+}
+
+struct event_walk {
+    event_visit_fn *visit;
+    void *context;
+};
+
+static enum err visit_event_row(void *context, struct bytes key, struct bytes row)
+{
+    const struct event_walk *walk = context;
+    struct reader r = reader_of(row);
+    uint8_t version = read_u8(&r);
+    struct event event = {.index = read_u64(&r)};
+    if (version != EVENT_ROW_VERSION || key.len != EVENT_KEY_BYTES || !take_event(&r, &event)) {
+        return ERR_CORRUPT;
+    }
+    event.number = get_u64_be(key.data + 1);
+    return walk->visit(walk->context, &event);
+}
+
+enum err event_each(struct table_txn *txn, event_visit_fn *visit, void *context)
+{
+    struct event_walk walk = {visit, context};
+    return table_each(txn, TABLE_EVENTS, BYTES_LITERAL("e"), visit_event_row, &walk);
+}

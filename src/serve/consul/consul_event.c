@@ -1,0 +1,295 @@
+/* The Consul door: /v1/event.
+ *
+ * Source: Consul's HTTP API, "Events". There each agent judges an event's filters when gossip
+ * brings it. Here the node that is asked to fire does, once and for all, on a catalog that has what
+ * was registered before; the event names the nodes that list it. */
+#include "consul/consul_operate.h"
+#include "event/event.h"
+#include "machine/machine.h"
+#include "process/process.h"
+#include "regex/regex.h"
+
+enum {
+    FILTER_STEPS = 50 * 1000 * 1000
+};
+
+static void write_event(struct json_out *out, const struct event *event)
+{
+    char id[EVENT_ID_TEXT];
+    event_id_text(event, id);
+    json_out_object(out);
+    json_out_field_str(out, "ID", id);
+    json_out_field_bytes(out, "Name", event->name);
+    json_out_key(out, "Payload");
+    if (event->payload.len > 0) {
+        json_out_base64(out, event->payload);
+    } else {
+        json_out_null(out);
+    }
+    json_out_field_bytes(out, "NodeFilter", event->node_filter);
+    json_out_field_bytes(out, "ServiceFilter", event->service_filter);
+    json_out_field_bytes(out, "TagFilter", event->tag_filter);
+    json_out_field_u64(out, "Version", 1);
+    json_out_field_u64(out, "LTime", event->number);
+    json_out_object_end(out);
+}
+
+/* ---- who is meant ---------------------------------------------------------------------------- */
+
+/* Made by web_op_new. */
+struct firing {
+    struct web_read read; /* first */
+    struct web_ask ask;
+    struct event event;
+    struct regex *node; /* NULL: any; as the next two */
+    struct regex *service;
+    struct regex *tag;
+    uint64_t steps;
+    struct table_txn *txn;
+    struct buf audience;
+};
+
+static enum err fits_filter(struct firing *firing, struct regex *filter, struct bytes text,
+                            bool *ret_fits)
+{
+    *ret_fits = true;
+    return filter == NULL ? ERR_OK : regex_search(filter, text, &firing->steps, ret_fits);
+}
+
+static enum err choose_member(void *context, const struct member *member)
+{
+    struct firing *firing = context;
+    bool fits = false;
+    enum err err = fits_filter(firing, firing->node, member->name, &fits);
+    if (err != ERR_OK || !fits) {
+        return err;
+    }
+    struct writer w = writer_of(&firing->audience);
+    write_u32(&w, member->node);
+    firing->event.audience = buf_bytes(&firing->audience);
+    return w.err == ERR_OK ? ERR_OK : ERR_TOO_LARGE;
+}
+
+/* Eureka's and ZooKeeper's instances are on no node that could list it. */
+static enum err choose_instance(void *context, const struct registry_instance *instance,
+                                enum registry_status status)
+{
+    struct firing *firing = context;
+    struct registry_list tags = instance->tags;
+    struct bytes tag;
+    struct member member;
+    bool fits = firing->tag == NULL;
+    enum err err = ERR_OK;
+    (void)status;
+    if (instance->origin != REGISTRY_ORIGIN_CONSUL ||
+        event_is_for(&firing->event, instance->node)) {
+        return ERR_OK;
+    }
+    while (err == ERR_OK && !fits && registry_tag_next(&tags, &tag)) {
+        err = fits_filter(firing, firing->tag, tag, &fits);
+    }
+    if (err != ERR_OK || !fits) {
+        return err;
+    }
+    err = catalog_member(firing->txn, instance->node, &member);
+    return err == ERR_OK ? choose_member(firing, &member) : err == ERR_NOT_FOUND ? ERR_OK : err;
+}
+
+static enum err choose_service(void *context, const struct registry_service *service)
+{
+    struct firing *firing = context;
+    bool fits = false;
+    enum err err = fits_filter(firing, firing->service, service->name, &fits);
+    return err == ERR_OK && fits ? registry_service_instances(firing->txn, service->key, false,
+                                                              choose_instance, firing)
+                                 : err;
+}
+
+/* ---- fire ------------------------------------------------------------------------------------ */
+
+/* Made by web_op_new. */
+struct fired {
+    struct web_write write; /* first */
+    struct event event;
+};
+
+static void answer_fired(struct web_write *write, const struct node_result *result)
+{
+    struct event *event = &CONTAINER_OF(write, struct fired, write)->event;
+    const struct web_ask ask = {.door = write->op.door, .http = write->op.request};
+    struct json_out out;
+    event->index = result->index;
+    event->number = result->verdict.value;
+    web_json_begin(&ask, &out);
+    write_event(&out, event);
+    web_answer_json(&ask, &out, NULL, 0);
+}
+
+static void propose_event(const struct web_ask *ask, const struct event *event)
+{
+    struct fired *fired = web_op_new(ask->door, ask->http, sizeof(*fired));
+    if (fired == NULL) {
+        return;
+    }
+    struct buf body;
+    buf_init(&body, EVENT_COMMAND_MAX);
+    fired->event = *event;
+    fired->event.audience = bytes_of(NULL, 0);
+    fired->write.done = answer_fired;
+    enum err err = event_fire_encode(event, &body);
+    web_write_start(&fired->write, err, EVENT_CMD_FIRE, buf_bytes(&body));
+    buf_done(&body);
+}
+
+static void choose_and_fire(struct web_read *read, const struct node_snapshot *snapshot,
+                            uint64_t index)
+{
+    struct firing *firing = CONTAINER_OF(read, struct firing, read);
+    struct buf audience;
+    (void)index;
+    firing->txn = snapshot->txn;
+    firing->steps = FILTER_STEPS;
+    buf_init(&firing->audience, EVENT_AUDIENCE_MAX * sizeof(uint32_t));
+    enum err err = firing->service != NULL ? registry_services(firing->txn, choose_service, firing)
+                                           : member_each(firing->txn, choose_member, firing);
+    audience = firing->audience; /* a refusal takes the request's memory along */
+    if (err == ERR_OK) {
+        propose_event(&firing->ask, &firing->event);
+    } else {
+        web_refuse(read->op.door, read->op.request, err,
+                   err == ERR_TOO_LARGE
+                       ? "the filters cost too much, or choose more than 4096 nodes"
+                       : NULL);
+    }
+    buf_done(&audience);
+}
+
+/* False: refused, with Consul's status. */
+static bool take_filter(const struct web_ask *ask, const char *name, struct bytes *ret_text,
+                        struct regex **ret_regex)
+{
+    struct err_note note = {{0}};
+    if (!web_param(ask, name, ret_text) || ret_text->len == 0) {
+        return true;
+    }
+    enum err err = ret_text->len > EVENT_FILTER_MAX
+                       ? err_note_set(&note, ERR_TOO_LARGE, "it has more than 512 bytes")
+                       : regex_compile(*ret_text, ask->http->arena, ret_regex, &note);
+    if (err != ERR_OK) {
+        web_refuse_status(ask->door, ask->http, 500, "bad_filter", "Invalid %s filter: %s", name,
+                          note.text);
+    }
+    return err == ERR_OK;
+}
+
+static bool refuse_event(const struct web_ask *ask)
+{
+    if (consul_refuse_scope(ask) || consul_refuse_name(ask, "name") ||
+        web_refuse_access(ask, ACCESS_EVENT, ACCESS_WRITE, ask->rest)) {
+        return true;
+    }
+    if (ask->rest.len > EVENT_NAME_MAX || ask->http->body.len > EVENT_PAYLOAD_MAX) {
+        web_refuse(ask->door, ask->http, ERR_TOO_LARGE,
+                   "an event has at most %d bytes of name, and %d of payload", EVENT_NAME_MAX,
+                   EVENT_PAYLOAD_MAX);
+    } else if (bytes_eq_str(ask->rest, "_rexec")) {
+        web_refuse_status(ask->door, ask->http, 400, "not_built",
+                          "remote execution (consul exec) is not built into Flotilla");
+    } else if (consul_level(ask) < machine_kind_level(EVENT_CMD_FIRE)) {
+        web_refuse(ask->door, ask->http, ERR_CONFLICT,
+                   "events begin when all nodes can keep them: flotilla members level");
+    } else {
+        return false;
+    }
+    return true;
+}
+
+void consul_event_fire(const struct web_ask *ask)
+{
+    struct firing *firing =
+        refuse_event(ask) ? NULL : web_op_new(ask->door, ask->http, sizeof(*firing));
+    if (firing == NULL) {
+        return;
+    }
+    struct event *event = &firing->event;
+    firing->ask = *ask;
+    event->name = ask->rest;
+    event->payload = ask->http->body;
+    process_random(&event->nonce, sizeof(event->nonce));
+    if (!take_filter(ask, "node", &event->node_filter, &firing->node) ||
+        !take_filter(ask, "service", &event->service_filter, &firing->service) ||
+        !take_filter(ask, "tag", &event->tag_filter, &firing->tag)) {
+        return;
+    }
+    if (firing->tag != NULL && firing->service == NULL) {
+        web_refuse_status(ask->door, ask->http, 500, "bad_filter",
+                          "Cannot provide tag filter without service filter");
+    } else if (event_is_for_all(event)) {
+        propose_event(ask, event);
+    } else {
+        firing->read.group = CATALOG_GROUP;
+        firing->read.consistency = NODE_CONSISTENT;
+        firing->read.answer = choose_and_fire;
+        web_read_start(&firing->read);
+    }
+}
+
+/* ---- list ------------------------------------------------------------------------------------ */
+
+struct event_list {
+    const struct consul_read *read;
+    struct json_out *out; /* NULL: only the index is looked for */
+    uint64_t index;
+};
+
+static enum err list_event(void *context, const struct event *event)
+{
+    struct event_list *list = context;
+    const struct consul_read *read = list->read;
+    if ((read->ask.rest.len == 0 || bytes_eq(event->name, read->ask.rest)) &&
+        event_is_for(event, read->node) &&
+        web_may(&read->ask, ACCESS_EVENT, ACCESS_READ, event->name)) {
+        list->index = event->index;
+        if (list->out != NULL) {
+            write_event(list->out, event);
+        }
+    }
+    return ERR_OK;
+}
+
+static enum err index_of_events(struct web_read *read, struct table_txn *txn, uint64_t *ret_index)
+{
+    struct event_list list = {.read = CONTAINER_OF(read, struct consul_read, read), .index = 1};
+    enum err err = event_each(txn, list_event, &list);
+    *ret_index = list.index;
+    return err;
+}
+
+static enum err render_events(struct consul_read *read, struct consul_view *view)
+{
+    struct event_list list = {.read = read, .out = view->out};
+    if (consul_begins(read)) {
+        json_out_array(view->out);
+    }
+    enum err err = event_each(view->txn, list_event, &list);
+    if (err == ERR_OK) {
+        json_out_array_end(view->out);
+    }
+    return err;
+}
+
+void consul_event_list(const struct web_ask *ask)
+{
+    struct consul_read *read = consul_read_new(ask);
+    if (read == NULL) {
+        return;
+    }
+    (void)web_param(ask, "name", &read->ask.rest);
+    read->node = consul_self(ask);
+    read->read.falls_back = !http_query_has(ask->http->query, "consistent");
+    read->read.index = index_of_events;
+    read->render = render_events;
+    consul_read_scans(read, TABLE_EVENTS);
+    consul_read_watch(read, TABLE_EVENTS, bytes_of(NULL, 0), true);
+    consul_read_start(read);
+}

@@ -1,0 +1,50 @@
+/* The Consul door: events, and what operators and their pages ask.
+ *
+ * Place: serve/consul only. */
+#ifndef CONSUL_CONSUL_OPERATE_H
+#define CONSUL_CONSUL_OPERATE_H
+
+#include "consul/consul_priv.h"
+
+/* consul_event.c */
+void consul_event_fire(const struct web_ask *ask);
+void consul_event_list(const struct web_ask *ask);
+
+/* consul_operator.c */
+void consul_raft_configuration(const struct web_ask *ask);
+void consul_raft_peer(const struct web_ask *ask);
+void consul_raft_transfer(const struct web_ask *ask);
+void consul_autopilot_configuration(const struct web_ask *ask);
+void consul_autopilot_health(const struct web_ask *ask);
+void consul_autopilot_state(const struct web_ask *ask);
+void consul_keyring(const struct web_ask *ask);
+void consul_agent_join(const struct web_ask *ask);
+void consul_agent_leave(const struct web_ask *ask);
+void consul_agent_force_leave(const struct web_ask *ask);
+void consul_agent_reload(const struct web_ask *ask);
+void consul_agent_token(const struct web_ask *ask);
+
+/* The servers, as this node sees them. */
+struct consul_autopilot {
+    bool is_healthy; /* there is a leader, and every member is alive and near it */
+    uint32_t servers;
+    uint32_t failure_tolerance;
+};
+
+ERR_CHECKED enum err consul_autopilot_get(struct node_edge *edge,
+                                          struct consul_autopilot *ret_autopilot);
+
+/* consul_observe.c */
+void consul_agent_metrics(const struct web_ask *ask);
+void consul_agent_monitor(const struct web_ask *ask);
+void consul_agent_host(const struct web_ask *ask);
+
+/* consul_summary.c */
+void consul_agent_health_by_id(const struct web_ask *ask);
+void consul_agent_health_by_name(const struct web_ask *ask);
+void consul_ui_services(const struct web_ask *ask);
+void consul_ui_nodes(const struct web_ask *ask);
+void consul_ui_node(const struct web_ask *ask);
+void consul_usage(const struct web_ask *ask);
+
+#endif

@@ -1,0 +1,517 @@
+/* The Consul door: /v1/operator, and the calls of /v1/agent that are about members.
+ *
+ * Source: Consul's HTTP API, "Operator" and "Agent". All is a view of Raft's configuration and
+ * the member table as this node has them, so it answers without a leader. */
+#include "consul/consul_acl.h"
+#include "consul/consul_operate.h"
+#include "process/process.h"
+#include "web/web_lead.h"
+
+#include <stdio.h>
+
+enum {
+    TRAILING_MAX = 250,    /* entries behind the leader, of one that is healthy: Consul's default */
+    CONTACT_MAX_MS = 2000, /* then a member is unseen */
+    CONSUL_GOSSIP_PORT = 8301,
+    LEAVE_COMMAND_MAX = 64
+};
+
+/* ---- the servers ----------------------------------------------------------------------------- */
+
+struct servers {
+    struct node_status status;
+    struct consul_autopilot autopilot;
+    uint32_t count;
+
+    struct server_row {
+        struct member member; /* borrowed from the snapshot; only `node` when it has no row yet */
+        char id[CONSUL_NODE_ID_TEXT];
+        bool votes;
+        bool leads;
+        bool is_healthy;
+    } rows[RAFT_MEMBERS_MAX];
+};
+
+static enum err find_servers(struct servers *servers, struct node_edge *edge, struct table_txn *txn)
+{
+    node_status_get(edge, &servers->status);
+    const struct raft_view *meta = &servers->status.meta;
+    bool is_led = meta->leader != 0;
+    uint32_t voters = 0;
+    uint32_t healthy_voters = 0;
+    servers->count = meta->config.count;
+    servers->autopilot = (struct consul_autopilot){.is_healthy = is_led, .servers = servers->count};
+    for (uint32_t i = 0; i < servers->count; i++) {
+        const struct raft_member *seat = &meta->config.members[i];
+        struct server_row *row = &servers->rows[i];
+        row->member = (struct member){.node = seat->node, .state = MEMBER_UNSEEN};
+        enum err err = member_get(txn, seat->node, &row->member);
+        if (err != ERR_OK && err != ERR_NOT_FOUND) {
+            return err;
+        }
+        consul_node_id_text(&row->member, row->id);
+        row->votes = raft_member_votes(seat);
+        row->leads = seat->node == meta->leader;
+        row->is_healthy =
+            is_led && row->member.state == MEMBER_ALIVE && row->member.lag <= TRAILING_MAX;
+        voters += row->votes ? 1 : 0;
+        healthy_voters += row->votes && row->is_healthy ? 1 : 0;
+        servers->autopilot.is_healthy = servers->autopilot.is_healthy && row->is_healthy;
+    }
+    uint32_t majority = voters / 2 + 1;
+    servers->autopilot.failure_tolerance =
+        healthy_voters > majority ? healthy_voters - majority : 0;
+    return ERR_OK;
+}
+
+struct server_look {
+    struct node_edge *edge;
+    const struct web_ask *ask;
+    void (*answer)(const struct web_ask *ask, const struct servers *servers); /* may be NULL */
+    struct consul_autopilot autopilot;
+};
+
+static enum err look_at_servers(void *context, struct table_txn *txn)
+{
+    struct server_look *look = context;
+    struct servers *servers = mem_alloc(sizeof(*servers));
+    enum err err = find_servers(servers, look->edge, txn);
+    look->autopilot = servers->autopilot;
+    if (err == ERR_OK && look->answer != NULL) {
+        look->answer(look->ask, servers);
+    }
+    mem_free(servers);
+    return err;
+}
+
+enum err consul_autopilot_get(struct node_edge *edge, struct consul_autopilot *ret_autopilot)
+{
+    struct server_look look = {.edge = edge};
+    enum err err = node_peek(edge, 0, look_at_servers, &look);
+    *ret_autopilot = look.autopilot;
+    return err;
+}
+
+static void with_servers(const struct web_ask *ask,
+                         void (*answer)(const struct web_ask *ask, const struct servers *servers))
+{
+    struct server_look look = {.edge = ask->door->web->edge, .ask = ask, .answer = answer};
+    enum err err =
+        consul_refuse_scope(ask) ? ERR_OK : node_peek(look.edge, 0, look_at_servers, &look);
+    if (err != ERR_OK) {
+        web_refuse(ask->door, ask->http, err, NULL);
+    }
+}
+
+/* ---- Raft ------------------------------------------------------------------------------------ */
+
+static void answer_configuration(const struct web_ask *ask, const struct servers *servers)
+{
+    struct json_out out;
+    web_json_begin(ask, &out);
+    json_out_object(&out);
+    json_out_key(&out, "Servers");
+    json_out_array(&out);
+    for (const struct server_row *row = servers->rows; row < servers->rows + servers->count;
+         row++) {
+        uint64_t last = servers->status.meta.last;
+        json_out_object(&out);
+        json_out_field_str(&out, "ID", row->id);
+        json_out_field_bytes(&out, "Node", row->member.name);
+        json_out_field_bytes(&out, "Address", row->member.peer_address);
+        json_out_field_bool(&out, "Leader", row->leads);
+        json_out_field_str(&out, "ProtocolVersion", "3");
+        json_out_field_bool(&out, "Voter", row->votes);
+        json_out_field_u64(&out, "LastIndex", last > row->member.lag ? last - row->member.lag : 0);
+        json_out_object_end(&out);
+    }
+    json_out_array_end(&out);
+    json_out_field_u64(&out, "Index", servers->status.meta.config_index);
+    json_out_object_end(&out);
+    web_answer_json(ask, &out, NULL, 0);
+}
+
+void consul_raft_configuration(const struct web_ask *ask)
+{
+    with_servers(ask, answer_configuration);
+}
+
+/* NULL: refused, as Consul does. */
+static const struct server_row *server_by(const struct web_ask *ask, const struct servers *servers,
+                                          bool by_id, struct bytes text)
+{
+    for (const struct server_row *row = servers->rows; row < servers->rows + servers->count;
+         row++) {
+        if (bytes_eq(text, by_id ? bytes_of_str(row->id) : row->member.peer_address)) {
+            return row;
+        }
+    }
+    web_refuse_status(ask->door, ask->http, 500, "no_such_member",
+                      "%s \"%.*s\" was not found in the Raft configuration",
+                      by_id ? "id" : "address", BYTES_PRINT(text));
+    return NULL;
+}
+
+static void answer_removal(struct web_write *write, const struct node_result *result)
+{
+    (void)result;
+    http_respond(write->op.request, &(struct http_answer){.status = 200});
+}
+
+static void remove_server(const struct web_ask *ask, uint32_t node)
+{
+    struct web_write *write = web_op_new(ask->door, ask->http, sizeof(*write));
+    if (write != NULL) {
+        struct buf body;
+        buf_init(&body, LEAVE_COMMAND_MAX);
+        write->done = answer_removal;
+        enum err err = member_leave_encode(node, &body);
+        web_write_start(write, err, MEMBER_CMD_LEAVE, buf_bytes(&body));
+        buf_done(&body);
+    }
+}
+
+static void remove_peer(const struct web_ask *ask, const struct servers *servers)
+{
+    struct bytes id = {NULL, 0};
+    struct bytes address = {NULL, 0};
+    (void)web_param(ask, "id", &id);
+    (void)web_param(ask, "address", &address);
+    if ((id.len > 0) == (address.len > 0)) {
+        web_refuse(ask->door, ask->http, ERR_BAD_INPUT,
+                   "Must specify either ?id with the server's ID or ?address with IP:port of peer "
+                   "to remove");
+        return;
+    }
+    const struct server_row *row = server_by(ask, servers, id.len > 0, id.len > 0 ? id : address);
+    if (row != NULL) {
+        remove_server(ask, row->member.node);
+    }
+}
+
+void consul_raft_peer(const struct web_ask *ask)
+{
+    with_servers(ask, remove_peer);
+}
+
+/* Only the leader can hand over: the client is sent there, where it can be reached. */
+static void refer_to_leader(const struct web_ask *ask, const struct member *leader,
+                            const struct server_row *to)
+{
+    char location[MEMBER_ADDRESS_MAX + 128];
+    struct bytes at = leader->http_address;
+    bool is_reached = at.len > 0 && http_request_tls(ask->http) == NULL &&
+                      (consul_is_one_machine(ask) || !text_is_this_machine(text_host_of(at)));
+    if (!is_reached) {
+        web_refuse_status(ask->door, ask->http, 500, err_name(ERR_NOT_LEADER),
+                          "only the leader can hand over: ask %.*s", BYTES_PRINT(leader->name));
+        return;
+    }
+    (void)snprintf(location, sizeof(location), "http://%.*s/v1/operator/raft/transfer-leader?id=%s",
+                   BYTES_PRINT(at), to == NULL ? "" : to->id);
+    const struct http_field field = {BYTES_LITERAL("Location"), bytes_of_str(location)};
+    http_respond(ask->http,
+                 &(struct http_answer){.status = 307, .fields = &field, .field_count = 1});
+}
+
+static void transfer_lead(const struct web_ask *ask, const struct servers *servers)
+{
+    struct bytes id = {NULL, 0};
+    (void)web_param(ask, "id", &id);
+    const struct server_row *to = id.len > 0 ? server_by(ask, servers, true, id) : NULL;
+    if (id.len > 0 && to == NULL) {
+        return;
+    }
+    for (const struct server_row *row = servers->rows; row < servers->rows + servers->count;
+         row++) {
+        if (row->leads && row->member.node == consul_self(ask)) {
+            web_lead(ask, to == NULL ? 0 : to->member.node, "Success");
+            return;
+        }
+        if (row->leads) {
+            refer_to_leader(ask, &row->member, to);
+            return;
+        }
+    }
+    web_refuse(ask->door, ask->http, ERR_NO_LEADER, NULL);
+}
+
+void consul_raft_transfer(const struct web_ask *ask)
+{
+    with_servers(ask, transfer_lead);
+}
+
+/* ---- autopilot ------------------------------------------------------------------------------- */
+
+/* All as they are, or left out. */
+static void set_autopilot(const struct web_ask *ask)
+{
+    bool cleans = false;
+    uint64_t contact_ms = CONTACT_MAX_MS;
+    uint64_t settling_ms = 0;
+    uint32_t trailing = TRAILING_MAX;
+    uint32_t quorum = 0;
+    const struct web_field fields[] = {
+        {"cleanupdeadservers", WEB_BOOL, &cleans},
+        {"lastcontactthreshold", WEB_DURATION, &contact_ms},
+        {"serverstabilizationtime", WEB_DURATION, &settling_ms},
+        {"maxtrailinglogs", WEB_COUNT, &trailing},
+        {"minquorum", WEB_COUNT, &quorum},
+    };
+    json_t *root = NULL;
+    struct err_note note = {{0}};
+    struct bytes cas = BYTES_LITERAL("1");
+    (void)web_param(ask, "cas", &cas);
+    enum err err = web_json_parse(ask->http->body, &root, &note);
+    err = err == ERR_OK ? web_json_fields(root, fields, sizeof(fields) / sizeof(fields[0]), &note)
+                        : err;
+    json_decref(root);
+    const char *other = cleans                         ? "CleanupDeadServers"
+                        : contact_ms != CONTACT_MAX_MS ? "LastContactThreshold"
+                        : settling_ms != 0             ? "ServerStabilizationTime"
+                        : trailing != TRAILING_MAX     ? "MaxTrailingLogs"
+                        : quorum != 0                  ? "MinQuorum"
+                                                       : NULL;
+    if (err != ERR_OK) {
+        web_refuse(ask->door, ask->http, err, "Error parsing autopilot config: %s", note.text);
+    } else if (other != NULL) {
+        web_refuse_status(ask->door, ask->http, 400, "not_built",
+                          "%s cannot be changed in Flotilla: a server votes when it has the log, "
+                          "and goes when it is removed",
+                          other);
+    } else {
+        web_answer_text(ask, 200, "application/json", bytes_eq_str(cas, "1") ? "true" : "false");
+    }
+}
+
+void consul_autopilot_configuration(const struct web_ask *ask)
+{
+    char contact[CONSUL_DURATION_TEXT_MAX];
+    struct json_out out;
+    if (consul_refuse_scope(ask)) {
+        return;
+    }
+    if (ask->http->method == HTTP1_METHOD_PUT) {
+        set_autopilot(ask);
+        return;
+    }
+    consul_duration_text(CONTACT_MAX_MS, contact);
+    web_json_begin(ask, &out);
+    json_out_object(&out);
+    json_out_field_bool(&out, "CleanupDeadServers", false);
+    json_out_field_str(&out, "LastContactThreshold", contact);
+    json_out_field_u64(&out, "MaxTrailingLogs", TRAILING_MAX);
+    json_out_field_u64(&out, "MinQuorum", 0);
+    json_out_field_str(&out, "ServerStabilizationTime", "0s");
+    json_out_field_str(&out, "RedundancyZoneTag", "");
+    json_out_field_bool(&out, "DisableUpgradeMigration", false);
+    json_out_field_str(&out, "UpgradeVersionTag", "");
+    json_out_field_u64(&out, "CreateIndex", 1);
+    json_out_field_u64(&out, "ModifyIndex", 1);
+    json_out_object_end(&out);
+    web_answer_json(ask, &out, NULL, 0);
+}
+
+/* The object stays open. LastContact is this node's with the server. */
+static void write_server_health(struct json_out *out, const struct node_status *status,
+                                const struct server_row *row, const char *state_key)
+{
+    const struct member *member = &row->member;
+    const struct node_peer_status *peer = node_status_peer(status, member->node);
+    bool was_heard = peer != NULL && peer->last_heard_ms != UINT64_MAX && !row->leads;
+    uint64_t last = status->meta.last;
+    char contact[CONSUL_DURATION_TEXT_MAX];
+    char since[25];
+    consul_duration_text(was_heard ? peer->last_heard_ms : 0, contact);
+    text_utc(member->since_ms, since);
+    json_out_object(out);
+    json_out_field_str(out, "ID", row->id);
+    json_out_field_bytes(out, "Name", member->name);
+    json_out_field_bytes(out, "Address", member->peer_address);
+    json_out_field_str(out, state_key,
+                       member->state == MEMBER_UNSEEN ? "failed"
+                                                      : member_state_name(member->state));
+    json_out_field_str(out, "Version", CONSUL_API_VERSION);
+    json_out_field_str(out, "LastContact", contact);
+    json_out_field_u64(out, "LastTerm", status->meta.term);
+    json_out_field_u64(out, "LastIndex", last > member->lag ? last - member->lag : 0);
+    json_out_field_bool(out, "Healthy", row->is_healthy);
+    json_out_field_str(out, "StableSince", since);
+}
+
+static void begin_autopilot(const struct web_ask *ask, const struct servers *servers,
+                            struct json_out *out)
+{
+    web_json_begin(ask, out);
+    json_out_object(out);
+    json_out_field_bool(out, "Healthy", servers->autopilot.is_healthy);
+    json_out_field_u64(out, "FailureTolerance", servers->autopilot.failure_tolerance);
+    json_out_key(out, "Servers");
+}
+
+static void answer_health(const struct web_ask *ask, const struct servers *servers)
+{
+    struct json_out out;
+    begin_autopilot(ask, servers, &out);
+    json_out_array(&out);
+    for (const struct server_row *row = servers->rows; row < servers->rows + servers->count;
+         row++) {
+        write_server_health(&out, &servers->status, row, "SerfStatus");
+        json_out_field_bool(&out, "Leader", row->leads);
+        json_out_field_bool(&out, "Voter", row->votes);
+        json_out_object_end(&out);
+    }
+    json_out_array_end(&out);
+    json_out_object_end(&out);
+    http_respond(ask->http,
+                 &(struct http_answer){.status = servers->autopilot.is_healthy ? 200 : 429,
+                                       .content_type = BYTES_LITERAL("application/json"),
+                                       .body = buf_bytes(out.to)});
+}
+
+void consul_autopilot_health(const struct web_ask *ask)
+{
+    with_servers(ask, answer_health);
+}
+
+static void answer_state(const struct web_ask *ask, const struct servers *servers)
+{
+    const struct server_row *end = servers->rows + servers->count;
+    const char *leader = "";
+    struct json_out out;
+    begin_autopilot(ask, servers, &out);
+    json_out_object(&out);
+    for (const struct server_row *row = servers->rows; row < end; row++) {
+        leader = row->leads ? row->id : leader;
+        json_out_key(&out, row->id);
+        write_server_health(&out, &servers->status, row, "NodeStatus");
+        json_out_field_bool(&out, "ReadReplica", row->member.wish == MEMBER_WORKER);
+        json_out_field_str(&out, "Status",
+                           row->leads   ? "leader"
+                           : row->votes ? "voter"
+                                        : "non-voter");
+        json_out_key(&out, "Meta");
+        json_out_raw(&out, BYTES_LITERAL("{}"));
+        json_out_field_str(&out, "NodeType",
+                           row->member.wish == MEMBER_WORKER ? "read-replica" : "voter");
+        json_out_object_end(&out);
+    }
+    json_out_object_end(&out);
+    json_out_field_str(&out, "Leader", leader);
+    json_out_key(&out, "Voters");
+    json_out_array(&out);
+    for (const struct server_row *row = servers->rows; row < end; row++) {
+        if (row->votes) {
+            json_out_str(&out, row->id);
+        }
+    }
+    json_out_array_end(&out);
+    json_out_object_end(&out);
+    web_answer_json(ask, &out, NULL, 0);
+}
+
+void consul_autopilot_state(const struct web_ask *ask)
+{
+    with_servers(ask, answer_state);
+}
+
+/* With the status and the first words of a Consul that has no keys. */
+void consul_keyring(const struct web_ask *ask)
+{
+    web_refuse_status(ask->door, ask->http, 500, "no_keyring",
+                      "Keyring is empty: Flotilla's nodes speak TLS by the cluster's secret, which "
+                      "\"flotilla secret rotate\" replaces");
+}
+
+/* ---- coming and going ------------------------------------------------------------------------ */
+
+/* A node chooses its cluster before it has a log: all that is left to say is whether it is that of
+ * this address. */
+static void answer_join(const struct web_ask *ask, const struct servers *servers)
+{
+    struct bytes host = text_host_of(ask->rest);
+    uint16_t port = consul_port_of(ask->rest);
+    for (const struct server_row *row = servers->rows; row < servers->rows + servers->count;
+         row++) {
+        const struct member *member = &row->member;
+        bool is_its_host = bytes_eq_nocase(host, member_host(member)) ||
+                           bytes_eq_nocase(host, text_host_of(member->peer_address)) ||
+                           bytes_eq_nocase(host, member->name);
+        if (is_its_host && !web_flag(ask, "wan") &&
+            (port == 0 || port == CONSUL_GOSSIP_PORT ||
+             port == consul_port_of(member->peer_address))) {
+            web_answer_text(ask, 200, NULL, "");
+            return;
+        }
+    }
+    web_refuse_status(ask->door, ask->http, 500, "not_a_member",
+                      "Failed to join %.*s: it is no member of this cluster. A new node joins when "
+                      "it starts, with an empty directory and --join",
+                      BYTES_PRINT(ask->rest));
+}
+
+void consul_agent_join(const struct web_ask *ask)
+{
+    if (!consul_refuse_name(ask, "address")) {
+        with_servers(ask, answer_join);
+    }
+}
+
+/* One that is alive stays, as in Consul, where it contradicts the rumour. */
+static void force_leave(const struct web_ask *ask, const struct servers *servers)
+{
+    for (const struct server_row *row = servers->rows; row < servers->rows + servers->count;
+         row++) {
+        if (!bytes_eq_nocase(row->member.name, ask->rest)) {
+            continue;
+        }
+        if (row->member.state == MEMBER_UNSEEN) {
+            remove_server(ask, row->member.node);
+        } else {
+            web_answer_text(ask, 200, NULL, "");
+        }
+        return;
+    }
+    web_refuse_status(ask->door, ask->http, 500, "no_such_member",
+                      "agent: No node found with name '%.*s'", BYTES_PRINT(ask->rest));
+}
+
+void consul_agent_force_leave(const struct web_ask *ask)
+{
+    if (!consul_refuse_name(ask, "node name")) {
+        with_servers(ask, force_leave);
+    }
+}
+
+void consul_agent_leave(const struct web_ask *ask)
+{
+    web_answer_text(ask, 200, NULL, "");
+    process_tell_stop();
+}
+
+void consul_agent_reload(const struct web_ask *ask)
+{
+    process_tell_reload();
+    web_answer_text(ask, 200, NULL, "");
+}
+
+/* Nodes need no tokens for their own work, so what these are given for is so already. */
+void consul_agent_token(const struct web_ask *ask)
+{
+    static const char *const needless[] = {"agent", "acl_agent_token",
+                                           "config_file_service_registration", "replication",
+                                           "acl_replication_token"};
+    if (consul_acl_is_off(ask)) {
+        return;
+    }
+    for (size_t i = 0; i < sizeof(needless) / sizeof(needless[0]); i++) {
+        if (bytes_eq_str(ask->rest, needless[i])) {
+            web_answer_text(ask, 200, NULL, "");
+            return;
+        }
+    }
+    web_refuse_status(ask->door, ask->http, 404, "not_built",
+                      "Token \"%.*s\" is unknown: who shows no token may do what the anonymous one "
+                      "may, on every node",
+                      BYTES_PRINT(ask->rest));
+}

@@ -1,0 +1,470 @@
+/* The Consul door: sums over the catalog: a service's health as an HTTP status, for load balancers;
+ * the lists that Consul's page shows (/v1/internal/ui); and how much there is.
+ *
+ * Source: Consul's HTTP API, "Get local service health" and "Usage"; the page's lists are as
+ * Consul 1.7 gives them, with the counts that later pages read. */
+#include "consul/consul_operate.h"
+
+#include <stdio.h>
+#include <stdlib.h>
+
+enum {
+    GATHERED_BYTES_MAX = 16 * 1024 * 1024
+};
+
+/* ---- a service's health on this node --------------------------------------------------------- */
+
+struct local_health {
+    struct consul_view view;
+    const struct registry_instance *instance;
+    uint32_t node;
+    bool in_maintenance; /* the instance at hand */
+    const char *word;    /* of the worst so far; NULL: there is none */
+    enum registry_status worst;
+};
+
+static enum err write_local_check(void *context, const struct registry_check *check)
+{
+    struct local_health *local = context;
+    local->in_maintenance = local->in_maintenance || registry_is_maintenance(check->id) ||
+                            bytes_eq(check->id, REGISTRY_NODE_MAINTENANCE);
+    return consul_write_check(&local->view, check, local->instance);
+}
+
+static enum err write_local_health(void *context, const struct registry_instance *instance,
+                                   enum registry_status status)
+{
+    struct local_health *local = context;
+    struct json_out *out = local->view.out;
+    if (instance->node != local->node) {
+        return ERR_OK;
+    }
+    local->instance = instance;
+    local->in_maintenance = false;
+    json_out_object(out);
+    json_out_key(out, "Service");
+    consul_write_agent_service(&local->view, instance);
+    json_out_object_end(out);
+    json_out_key(out, "Checks");
+    json_out_array(out);
+    enum err err = registry_instance_checks(local->view.txn, instance, write_local_check, local);
+    json_out_array_end(out);
+    const char *word = local->in_maintenance ? "maintenance" : registry_status_name(status);
+    json_out_field_str(out, "AggregatedStatus", word);
+    json_out_object_end(out);
+    if (status > local->worst || local->in_maintenance) {
+        local->worst = status;
+        local->word = word;
+    }
+    return err;
+}
+
+static void respond_with_health(const struct web_ask *ask, const struct local_health *local,
+                                bool by_id)
+{
+    static const uint16_t statuses[] = {
+        [0] = 404, [REGISTRY_PASSING] = 200, [REGISTRY_WARNING] = 429, [REGISTRY_CRITICAL] = 503};
+    char missing[CONSUL_NAME_MAX + 32];
+    struct bytes format = http_request_header(ask->http, BYTES_LITERAL("Accept"));
+    (void)web_param(ask, "format", &format);
+    bool as_text =
+        bytes_eq_str(format, "text") || bytes_has_prefix(format, BYTES_LITERAL("text/plain"));
+    (void)snprintf(missing, sizeof(missing),
+                   by_id ? "ServiceId %.*s not found" : "ServiceName %.*s Not Found",
+                   BYTES_PRINT(ask->rest));
+    struct bytes word = bytes_of_str(local->word != NULL ? local->word : missing);
+    const struct http_field reason = {BYTES_LITERAL("X-Consul-Reason"), word};
+    http_respond(ask->http,
+                 &(struct http_answer){
+                     .status = statuses[local->worst],
+                     .content_type = bytes_of_str(as_text ? "text/plain" : "application/json"),
+                     .fields = &reason,
+                     .field_count = 1,
+                     .body = as_text ? word : buf_bytes(ask->http->out)});
+}
+
+static enum err write_health_by_id(const struct web_ask *ask, struct local_health *local)
+{
+    struct registry_instance instance;
+    enum registry_status status = REGISTRY_CRITICAL;
+    enum err err = registry_instance_on(local->view.txn, local->node, ask->rest, &instance);
+    if (err == ERR_NOT_FOUND ||
+        (err == ERR_OK && !web_may(ask, ACCESS_SERVICE, ACCESS_READ, instance.service))) {
+        json_out_raw(local->view.out, BYTES_LITERAL("{\"AggregatedStatus\":\"critical\","
+                                                    "\"Service\":null,\"Checks\":null}"));
+        return ERR_OK;
+    }
+    err = err == ERR_OK ? registry_instance_status(local->view.txn, &instance, &status) : err;
+    return err == ERR_OK ? write_local_health(local, &instance, status) : err;
+}
+
+struct health_question {
+    const struct web_ask *ask;
+    bool by_id;
+};
+
+static enum err answer_local_health(void *context, struct table_txn *txn)
+{
+    const struct health_question *question = context;
+    const struct web_ask *ask = question->ask;
+    struct json_out out;
+    struct local_health local = {
+        .view = {.txn = txn, .cfg = consul_cfg(ask), .out = &out, .arena = ask->http->arena},
+        .node = consul_self(ask)};
+    enum err err = ERR_OK;
+    web_json_begin(ask, &out);
+    if (question->by_id) {
+        err = write_health_by_id(ask, &local);
+    } else {
+        json_out_array(&out);
+        err = registry_service_instances(txn, ask->rest, false, write_local_health, &local);
+        json_out_array_end(&out);
+    }
+    err = err == ERR_OK ? out.err : err;
+    if (err == ERR_OK) {
+        respond_with_health(ask, &local, question->by_id);
+    }
+    return err;
+}
+
+static void ask_local_health(const struct web_ask *ask, bool by_id)
+{
+    struct health_question question = {ask, by_id};
+    if (consul_refuse_scope(ask) || consul_refuse_name(ask, by_id ? "serviceID" : "service Name") ||
+        (!by_id && web_refuse_access(ask, ACCESS_SERVICE, ACCESS_READ, ask->rest))) {
+        return;
+    }
+    enum err err =
+        registry_id_ok(ask->rest, CONSUL_NAME_MAX)
+            ? node_peek(ask->door->web->edge, CATALOG_GROUP, answer_local_health, &question)
+            : ERR_BAD_INPUT;
+    if (err != ERR_OK) {
+        web_refuse(ask->door, ask->http, err, NULL);
+    }
+}
+
+void consul_agent_health_by_id(const struct web_ask *ask)
+{
+    ask_local_health(ask, true);
+}
+
+void consul_agent_health_by_name(const struct web_ask *ask)
+{
+    ask_local_health(ask, false);
+}
+
+/* ---- the page's services --------------------------------------------------------------------- */
+
+enum gathered {
+    GATHERED_TAGS,
+    GATHERED_NODES,
+    GATHERED_SOURCES,
+    GATHERED_COUNT
+};
+
+struct service_sum {
+    struct consul_read *read;
+    struct consul_view *view;
+    struct buf texts[GATHERED_COUNT]; /* struct bytes, borrowed from the snapshot */
+    struct bytes kind;
+    uint64_t instances;
+    uint64_t checks[REGISTRY_CRITICAL + 1];
+    bool is_watched; /* the instance at hand: another node runs its checks */
+};
+
+static enum err gather_text(struct service_sum *sum, enum gathered list, struct bytes text)
+{
+    return buf_append(&sum->texts[list], bytes_of(&text, sizeof(text)));
+}
+
+static int compare_texts(const void *a, const void *b)
+{
+    return bytes_cmp(*(const struct bytes *)a, *(const struct bytes *)b);
+}
+
+/* Each once, in order. */
+static void write_gathered(struct json_out *out, const char *key, struct buf *list)
+{
+    struct bytes *texts = (struct bytes *)(void *)list->data;
+    size_t count = list->len / sizeof(*texts);
+    if (count > 1) {
+        qsort(texts, count, sizeof(*texts), compare_texts);
+    }
+    json_out_key(out, key);
+    json_out_array(out);
+    for (size_t i = 0; i < count; i++) {
+        if (i == 0 || !bytes_eq(texts[i - 1], texts[i])) {
+            json_out_bytes(out, texts[i]);
+        }
+    }
+    json_out_array_end(out);
+}
+
+static enum err sum_check(void *context, const struct registry_check *check)
+{
+    struct service_sum *sum = context;
+    sum->checks[check->status]++;
+    sum->is_watched = sum->is_watched || (check->instance_id.len > 0 &&
+                                          check->type != REGISTRY_CHECK_NONE && check->owner != 0);
+    return ERR_OK;
+}
+
+static enum err sum_instance(void *context, const struct registry_instance *instance,
+                             enum registry_status status)
+{
+    struct service_sum *sum = context;
+    struct registry_list tags = instance->tags;
+    struct registry_list meta = instance->meta;
+    struct registry_pair pair;
+    struct member member;
+    (void)status;
+    enum err err = consul_member(sum->view, instance->node, &member);
+    if (err != ERR_OK || !consul_shows_node(sum->read, &member)) {
+        return err;
+    }
+    sum->instances++;
+    sum->kind = instance->kind;
+    sum->is_watched = false;
+    err = registry_instance_checks(sum->view->txn, instance, sum_check, sum);
+    sum->checks[consul_serf_status(&member, sum->is_watched)]++;
+    err = err == ERR_OK ? gather_text(sum, GATHERED_NODES, member.name) : err;
+    while (err == ERR_OK && registry_tag_next(&tags, &pair.key)) {
+        err = gather_text(sum, GATHERED_TAGS, pair.key);
+    }
+    while (err == ERR_OK && registry_pair_next(&meta, &pair)) {
+        err = bytes_eq_str(pair.key, "external-source")
+                  ? gather_text(sum, GATHERED_SOURCES, pair.value)
+                  : ERR_OK;
+    }
+    return err;
+}
+
+static enum err sum_server(void *context, const struct member *member)
+{
+    const struct registry_instance instance = consul_server_instance(member);
+    return sum_instance(context, &instance, REGISTRY_PASSING);
+}
+
+static void write_service_sum(struct service_sum *sum, struct bytes name)
+{
+    struct json_out *out = sum->view->out;
+    json_out_object(out);
+    if (sum->kind.len > 0) {
+        json_out_field_bytes(out, "Kind", sum->kind);
+    }
+    json_out_field_bytes(out, "Name", name);
+    json_out_field_str(out, "Datacenter", sum->view->cfg->datacenter);
+    write_gathered(out, "Tags", &sum->texts[GATHERED_TAGS]);
+    write_gathered(out, "Nodes", &sum->texts[GATHERED_NODES]);
+    write_gathered(out, "ExternalSources", &sum->texts[GATHERED_SOURCES]);
+    json_out_field_u64(out, "InstanceCount", sum->instances);
+    json_out_field_u64(out, "ChecksPassing", sum->checks[REGISTRY_PASSING]);
+    json_out_field_u64(out, "ChecksWarning", sum->checks[REGISTRY_WARNING]);
+    json_out_field_u64(out, "ChecksCritical", sum->checks[REGISTRY_CRITICAL]);
+    json_out_object_end(out);
+}
+
+struct page_rows {
+    struct consul_read *read;
+    struct consul_view *view;
+};
+
+/* service NULL: the servers. */
+static enum err sum_service(void *context, const struct registry_service *service)
+{
+    const struct page_rows *rows = context;
+    struct service_sum sum = {.read = rows->read, .view = rows->view};
+    struct bytes name = service != NULL ? service->name : BYTES_LITERAL("consul");
+    const struct catalog_ask ask = {.service = name, .visit = sum_instance, .context = &sum};
+    if (!consul_shows_service(rows->read, name)) {
+        return ERR_OK;
+    }
+    for (size_t i = 0; i < GATHERED_COUNT; i++) {
+        buf_init(&sum.texts[i], GATHERED_BYTES_MAX);
+    }
+    enum err err = service != NULL ? catalog_instances(rows->view->txn, &ask)
+                                   : member_each(rows->view->txn, sum_server, &sum);
+    if (err == ERR_OK && sum.instances > 0) {
+        write_service_sum(&sum, name);
+    }
+    for (size_t i = 0; i < GATHERED_COUNT; i++) {
+        buf_done(&sum.texts[i]);
+    }
+    return err;
+}
+
+static enum err render_page_services(struct consul_read *read, struct consul_view *view)
+{
+    struct page_rows rows = {read, view};
+    struct registry_service own;
+    enum err err = ERR_OK;
+    if (consul_begins(read)) {
+        json_out_array(view->out);
+        err = registry_service_get(view->txn, BYTES_LITERAL("consul"), &own);
+        err = err == ERR_NOT_FOUND ? sum_service(&rows, NULL) : err;
+    }
+    err = err == ERR_OK ? registry_services(view->txn, sum_service, &rows) : err;
+    if (err == ERR_OK) {
+        json_out_array_end(view->out);
+    }
+    return err;
+}
+
+static void start_page_read(const struct web_ask *ask, enum table_id scans,
+                            enum err (*render)(struct consul_read *read, struct consul_view *view))
+{
+    struct bytes filter;
+    if (web_param(ask, "filter", &filter) && filter.len > 0) {
+        web_refuse_status(ask->door, ask->http, 400, "not_built",
+                          "this list has no filter: those of /v1/catalog and /v1/health have");
+        return;
+    }
+    struct consul_read *read = consul_services_read_new(ask);
+    if (read != NULL) {
+        read->render = render;
+        read->shows_checks = true;
+        read->missing = "there is no node ";
+        consul_read_scans(read, scans);
+        consul_start_on_all(read, ask->rest.len > 0);
+    }
+}
+
+void consul_ui_services(const struct web_ask *ask)
+{
+    start_page_read(ask, TABLE_SERVICES, render_page_services);
+}
+
+/* ---- the page's nodes ------------------------------------------------------------------------ */
+
+static enum err write_page_service(void *context, const struct registry_instance *instance,
+                                   enum registry_status status)
+{
+    const struct page_rows *rows = context;
+    (void)status;
+    if (consul_shows_service(rows->read, instance->service)) {
+        consul_write_service(rows->view, instance);
+    }
+    return rows->view->out->err;
+}
+
+static enum err write_page_check(void *context, const struct registry_check *check)
+{
+    const struct page_rows *rows = context;
+    return consul_shows_check(rows->read, rows->view->txn, check)
+               ? consul_write_check(rows->view, check, NULL)
+               : ERR_OK;
+}
+
+static enum err write_page_node(void *context, const struct member *member)
+{
+    const struct page_rows *rows = context;
+    struct consul_view *view = rows->view;
+    const struct registry_instance server = consul_server_instance(member);
+    if (!consul_shows_node(rows->read, member)) {
+        return ERR_OK;
+    }
+    json_out_object(view->out);
+    consul_write_node_fields(view, member);
+    json_out_key(view->out, "Services");
+    json_out_array(view->out);
+    enum err err = write_page_service(context, &server, REGISTRY_PASSING);
+    err = err == ERR_OK
+              ? registry_node_instances(view->txn, member->node, write_page_service, context)
+              : err;
+    json_out_array_end(view->out);
+    json_out_key(view->out, "Checks");
+    json_out_array(view->out);
+    consul_write_serf(view, member, false);
+    err = err == ERR_OK ? registry_node_checks(view->txn, member->node, write_page_check, context)
+                        : err;
+    json_out_array_end(view->out);
+    json_out_object_end(view->out);
+    return err;
+}
+
+static enum err render_page_nodes(struct consul_read *read, struct consul_view *view)
+{
+    struct page_rows rows = {read, view};
+    if (consul_begins(read)) {
+        json_out_array(view->out);
+    }
+    enum err err = member_each(view->txn, write_page_node, &rows);
+    if (err == ERR_OK) {
+        json_out_array_end(view->out);
+    }
+    return err;
+}
+
+void consul_ui_nodes(const struct web_ask *ask)
+{
+    start_page_read(ask, TABLE_NODES, render_page_nodes);
+}
+
+static enum err render_page_node(struct consul_read *read, struct consul_view *view)
+{
+    struct page_rows rows = {read, view};
+    struct member member;
+    enum err err = member_find(view->txn, read->ask.rest, &member);
+    err = err == ERR_OK && !consul_shows_node(read, &member) ? ERR_NOT_FOUND : err;
+    return err == ERR_OK ? write_page_node(&rows, &member) : err;
+}
+
+void consul_ui_node(const struct web_ask *ask)
+{
+    if (!consul_refuse_name(ask, "node name")) {
+        start_page_read(ask, TABLE_NODES, render_page_node);
+    }
+}
+
+/* ---- usage ----------------------------------------------------------------------------------- */
+
+static enum err count_a_node(void *context, const struct member *member)
+{
+    (void)member;
+    (*(uint64_t *)context)++;
+    return ERR_OK;
+}
+
+static enum err count_a_service(void *context, const struct registry_service *service)
+{
+    (void)service;
+    (*(uint64_t *)context)++;
+    return ERR_OK;
+}
+
+/* The servers count as the service "consul", which is not billable. */
+static enum err render_usage(struct consul_read *read, struct consul_view *view)
+{
+    struct json_out *out = view->out;
+    struct catalog_count count = {0, 0};
+    uint64_t servers = 0;
+    uint64_t services = 1;
+    (void)read;
+    enum err err = member_each(view->txn, count_a_node, &servers);
+    err = err == ERR_OK ? registry_services(view->txn, count_a_service, &services) : err;
+    err = err == ERR_OK ? catalog_count(view->txn, bytes_of(NULL, 0), &count) : err;
+    json_out_object(out);
+    json_out_key(out, "Usage");
+    json_out_object(out);
+    json_out_key(out, view->cfg->datacenter);
+    json_out_object(out);
+    json_out_field_u64(out, "Nodes", servers);
+    json_out_field_u64(out, "Services", services);
+    json_out_field_u64(out, "ServiceInstances", count.available + count.consistent + servers);
+    json_out_key(out, "ConnectServiceInstances");
+    json_out_raw(out, BYTES_LITERAL("{}"));
+    json_out_field_u64(out, "BillableServiceInstances", count.available + count.consistent);
+    json_out_object_end(out);
+    json_out_object_end(out);
+    json_out_object_end(out);
+    return err;
+}
+
+void consul_usage(const struct web_ask *ask)
+{
+    struct consul_read *read = consul_services_read_new(ask);
+    if (read != NULL) {
+        read->render = render_usage;
+        consul_start_on_all(read, false);
+    }
+}

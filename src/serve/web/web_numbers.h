@@ -1,0 +1,14 @@
+/* The node's metrics, in the Prometheus text format, for the doors that show them.
+ *
+ * Place: serve/web. */
+#ifndef WEB_WEB_NUMBERS_H
+#define WEB_WEB_NUMBERS_H
+
+#include "web/web_route.h"
+
+/* Appends them. ERR_FULL (buffer), ERR_CORRUPT, ERR_IO. */
+ERR_CHECKED enum err web_numbers_print(const struct web_ask *ask, struct buf *to);
+/* Answers with them, behind what the request's `out` has already. */
+void web_answer_numbers(const struct web_ask *ask);
+
+#endif

@@ -1,0 +1,213 @@
+#!/usr/bin/env python3
+"""Consul's events, and what its operators ask, on three real nodes: operator_test.py PROGRAM. The cases build on each other."""
+
+import base64
+import concurrent.futures
+import contextlib
+import http.client
+import json
+import pathlib
+import sys
+
+sys.path.insert(0, str(pathlib.Path(__file__).resolve().parent.parent / "lib"))
+from rig import Cluster, ask, check, run_cases, wait_until  # noqa: E402
+
+shared = {"token": None}
+
+
+def call(node, request, body=None, status=200, part="", token=None):
+    method, path = request.split(" ")
+    token = token or shared["token"]
+    answer = ask(node.http, method, "/v1/" + path, json.dumps(body) if isinstance(body, dict) else body,
+                 {"X-Consul-Token": token} if token else {})
+    check(status in (None, answer.status) and part in answer.text(), f"{request}: {answer.status} {answer.text()[:500]}")
+    return answer
+
+
+def equal(seen, wanted):
+    check(seen == wanted, f"{seen} is not {wanted}")
+
+
+def names(node, **more):
+    return [event["Name"] for event in call(node, "GET event/list", **more).json()]
+
+
+def index_of(event):
+    """As Consul's own client has it."""
+    digits = event["ID"].replace("-", "")
+    return int(digits[:16], 16) ^ int(digits[16:], 16)
+
+
+def an_event_wakes_who_waits_for_its_name():
+    one, two, three = shared["nodes"]
+    empty = call(two, "GET event/list?name=deploy")
+    equal((empty.json(), empty.headers["X-Consul-Index"]), ([], "1"))
+    with concurrent.futures.ThreadPoolExecutor() as pool:
+        waiting = pool.submit(call, two, "GET event/list?name=deploy&index=1&wait=1m")
+        call(one, "POST event/fire/other")
+        fired = call(three, "PUT event/fire/deploy", b"\0v2").json()
+        woken = waiting.result()
+    equal(woken.json(), [fired])
+    equal((base64.b64decode(fired["Payload"]), fired["LTime"], index_of(fired)), (b"\0v2", 2, int(woken.headers["X-Consul-Index"])))
+    equal([event["Payload"] for event in call(one, "GET events").json()], [None, fired["Payload"]])
+
+
+def filters_choose_nodes_when_it_is_fired():
+    one, two, three = shared["nodes"]
+    call(two, "PUT agent/service/register", {"Name": "web", "Tags": ["blue"], "Meta": {"external-source": "test"},
+                                             "Check": {"TTL": "1h", "Status": "passing"}})
+    call(three, "PUT agent/service/register", {"Name": "web", "Tags": ["green"]})
+    for name, query in (("a", "node=n[13]"), ("b", "service=^w.b$"), ("c", "service=web&tag=ue"), ("d", "service=web&node=3"), ("e", "service=db")):
+        call(one, f"PUT event/fire/{name}?{query}")
+    call(one, "PUT agent/service/register", {"Name": "db"})
+    equal([names(node)[2:] for node in (one, two, three)], [["a"], ["b", "c"], ["a", "b", "d"]])
+    call(one, "PUT event/fire/x?node=(", None, 500, "Invalid node filter")
+    call(one, "PUT event/fire/x?tag=a", None, 500, "Cannot provide tag filter without service filter")
+    call(one, "PUT event/fire/", None, 400, "Missing name")
+    call(one, "PUT event/fire/x", b"x" * 8193, 413)
+    call(one, "PUT event/fire/_rexec", None, 400, "consul exec")
+
+
+def the_last_256_are_kept_also_by_a_restore():
+    one, two, _ = shared["nodes"]
+    backup = call(one, "GET snapshot").body
+    with concurrent.futures.ThreadPoolExecutor(16) as pool:
+        list(pool.map(lambda _: call(one, "PUT event/fire/many"), range(255)))
+    call(one, "PUT event/fire/last")
+    call(one, "PUT snapshot", backup)
+    call(one, "PUT event/fire/after")
+    equal([event["LTime"] for event in call(two, "GET event/list").json()], list(range(9, 265)))
+
+
+def a_services_health_is_a_status():
+    one, two, _ = shared["nodes"]
+    for change, status, word in (("check/warn/service:web", 429, "warning"), ("check/fail/service:web", 503, "critical"),
+                                 ("check/pass/service:web", 200, "passing"), ("service/maintenance/web?enable=true", 503, "maintenance")):
+        call(two, "PUT agent/" + change)
+        equal(call(two, "GET agent/health/service/name/web?format=text", None, status).text(), word)
+        answer = call(two, "GET agent/health/service/id/web", None, status)
+        equal((answer.json()["AggregatedStatus"], answer.headers["X-Consul-Reason"], answer.json()["Service"]["Tags"]), (word, word, ["blue"]))
+    for reason in ("first", "second"):
+        call(one, f"PUT agent/service/maintenance/db?enable=true&reason={reason}")
+    call(one, "GET agent/health/service/id/db", None, 503, '"Notes":"first"')
+    call(one, "GET agent/health/service/id/web", None, 404, '"Service":null')
+    call(one, "GET agent/health/service/name/web", None, 404, "[]")
+    call(one, "GET agent/health/service/name/a%0d%0aX:y", None, 400)
+
+
+def the_pages_lists_sum_up():
+    two = shared["nodes"][1]
+    rows = {row["Name"]: row for row in call(two, "GET internal/ui/services").json()}
+    equal([rows["web"][key] for key in ("Tags", "Nodes", "ExternalSources", "InstanceCount", "ChecksPassing", "ChecksCritical")],
+          [["blue", "green"], ["n2", "n3"], ["test"], 2, 3, 1])
+    equal(rows["consul"]["Nodes"], ["n1", "n2", "n3"])
+    node = call(two, "GET internal/ui/node/n2").json()
+    equal(([row["ID"] for row in node["Services"]], len(node["Checks"])), (["consul", "web"], 3))
+    equal(call(two, "GET internal/ui/nodes").json()[1], node)
+    call(two, "GET internal/ui/node/nobody", None, 404)
+    usage = call(two, "GET operator/usage").json()["Usage"]["dc1"]
+    equal([usage[key] for key in ("Nodes", "Services", "ServiceInstances", "BillableServiceInstances")], [3, 3, 6, 3])
+
+
+def metrics_and_the_machine_are_shown():
+    one = shared["nodes"][0]
+    call(one, "PUT agent/service/register", {"Name": 'a "b\\ c'})
+    call(one, "GET agent/metrics?format=prometheus", None, 200, "consul_autopilot_failure_tolerance ")
+    numbers = call(one, "GET agent/metrics").json()
+    check({"service": 'a "b\\ c', "status": "passing"} in [row["Labels"] for row in numbers["Gauges"]], numbers["Gauges"])
+    check(any(row["Count"] > 0 for row in numbers["Counters"]) and numbers["Samples"][0]["Name"].endswith("_us"), numbers["Samples"])
+    host = call(one, "GET agent/host").json()
+    check(0 < host["Memory"]["used"] < host["Memory"]["total"] and host["Disk"]["total"] > 0 and host["CPU"], host)
+
+
+@contextlib.contextmanager
+def monitor(node, query="", token=None):
+    with contextlib.closing(http.client.HTTPConnection("127.0.0.1", node.http, timeout=30)) as connection:
+        connection.request("GET", "/v1/agent/monitor" + query, headers={"X-Consul-Token": token} if token else {})
+        yield connection.getresponse()
+
+
+def monitors_get_the_log_and_are_bounded():
+    one = shared["nodes"][0]
+    call(one, "GET agent/monitor?loglevel=loud", None, 400, "Unknown log level: loud")
+    with contextlib.ExitStack() as stack:
+        streams = [stack.enter_context(monitor(one, "?loglevel=trace&logjson" if n else "")) for n in range(16)]
+        call(one, "GET agent/monitor", None, 429)
+        shared["token"] = call(one, "PUT acl/bootstrap").json()["SecretID"]
+        for stream in streams:
+            stream.read()  # it ends: nobody may read the log without a token now
+    with monitor(one, "?logjson", shared["token"]) as as_json, monitor(one, "", shared["token"]) as plain:
+        call(one, "PUT acl/policy", {"Name": "some", "Rules": 'event "last" { policy = "read" }'})
+        line = next(line for line in map(json.loads, as_json) if line["@message"].startswith("access_changed change=policy"))
+        equal(line["@level"], "info")
+        check(f"{line['@timestamp']} INFO {line['@message']}\n".encode() in plain, "the same line")
+
+
+def tokens_are_asked():
+    one = shared["nodes"][0]
+    token = call(one, "PUT acl/token", {"Policies": [{"Name": "some"}]}).json()["SecretID"]
+    equal(names(one, token=token), ["last"])
+    equal([call(one, f"GET internal/ui/{what}", token=token).json() for what in ("services", "nodes")], [[], []])
+    call(one, "GET agent/health/service/id/db", None, 404, token=token)
+    for request in ("PUT event/fire/last", "GET operator/raft/configuration", "DELETE operator/raft/peer?id=x", "GET agent/monitor",
+                    "POST operator/raft/transfer-leader", "GET operator/autopilot/health", "GET agent/metrics", "GET agent/host",
+                    "PUT agent/leave", "PUT agent/reload", "PUT agent/force-leave/n2", "GET agent/health/service/name/db", "GET operator/usage"):
+        call(one, request, None, 403, "Permission denied", token)
+
+
+def what_cannot_be_changed_says_so():
+    one, two, _ = shared["nodes"]
+    config = call(one, "GET operator/autopilot/configuration").json()
+    call(one, "PUT operator/autopilot/configuration?cas=1", config, 200, "true")
+    call(one, "PUT operator/autopilot/configuration", {**config, "CleanupDeadServers": True}, 400, "CleanupDeadServers")
+    call(one, "GET operator/keyring", None, 500, "flotilla secret rotate")
+    call(one, f"PUT agent/join/127.0.0.1:{two.peer}")
+    call(one, f"PUT agent/join/127.0.0.1:{two.http}", None, 500, "--join")
+    call(one, "PUT agent/token/agent", {"Token": "x"})
+    call(one, "PUT agent/token/default", {"Token": "x"}, 404, "anonymous")
+    call(one, "PUT agent/reload")
+
+
+def servers(node):
+    return {row["Node"]: row for row in call(node, "GET operator/raft/configuration").json()["Servers"]}
+
+
+def the_lead_is_handed_over_and_a_server_leaves():
+    cluster = shared["cluster"]
+    leader = cluster.wait_leader()
+    heir, other = (node for node in shared["nodes"] if node is not leader)
+    wait_until("all are healthy", lambda: call(other, "GET operator/autopilot/health", status=None).json()["FailureTolerance"] == 1)
+    target = "operator/raft/transfer-leader?id=" + servers(other)[f"n{heir.number}"]["ID"]
+    equal(call(other, "POST " + target, None, 307).headers["Location"], f"http://127.0.0.1:{leader.http}/v1/{target}")
+    equal(call(leader, "POST " + target).json(), {"Success": True})
+    wait_until("it leads", lambda: servers(other)[f"n{heir.number}"]["Leader"])
+    state = call(other, "GET operator/autopilot/state").json()
+    equal((state["Servers"][state["Leader"]]["Name"], len(state["Voters"])), (f"n{heir.number}", 3))
+    call(other, f"PUT agent/force-leave/n{leader.number}")  # alive: it stays
+    call(other, "PUT agent/force-leave/nobody", None, 500, "No node found with name 'nobody'")
+    call(other, "DELETE operator/raft/peer?address=127.0.0.1:1", None, 500, "was not found in the Raft configuration")
+    call(other, "DELETE operator/raft/peer", None, 400, "Must specify either")
+    with monitor(heir, "", shared["token"]):
+        call(heir, "PUT agent/leave")
+        equal(heir.wait_end(), 0)
+    wait_until("it has failed", lambda: '"failed"' in call(other, "GET operator/autopilot/health", status=None).text())
+    equal(call(other, "GET operator/autopilot/health", None, 429).json()["FailureTolerance"], 0)
+    equal(names(other)[-1], "after")
+    call(other, f"PUT agent/force-leave/n{heir.number}")
+    wait_until("it is gone", lambda: f"n{heir.number}" not in servers(other))
+
+
+CASES = [an_event_wakes_who_waits_for_its_name, filters_choose_nodes_when_it_is_fired, the_last_256_are_kept_also_by_a_restore,
+         a_services_health_is_a_status, the_pages_lists_sum_up, metrics_and_the_machine_are_shown, monitors_get_the_log_and_are_bounded,
+         tokens_are_asked, what_cannot_be_changed_says_so, the_lead_is_handed_over_and_a_server_leaves]
+
+
+def main():
+    with Cluster(sys.argv[1]) as cluster:
+        cluster.wait_table()
+        shared.update(cluster=cluster, nodes=cluster.nodes)
+        return run_cases(CASES)
+
+
+if __name__ == "__main__":
+    sys.exit(main())
