@@ -261,6 +261,7 @@ static enum err read_settings(struct catalog *c)
     enum err err = level_in_force(c->strong, &level);
     if (err == ERR_OK && level != c->level) {
         c->level = level;
+        c->is_new_level = true;
         begin_pass(c, PHASE_MEMBERS);
     }
     for (size_t i = 0; i < CATALOG_LAYOUTS && err == ERR_OK; i++) {
@@ -431,11 +432,12 @@ static void tell_made(struct apply_sink *sink, const struct apply_change *change
 }
 
 /* The index of what changes now: catalog.h, rule 1. At the first level each note raises it to that
- * of its entry. */
+ * of its entry. A node that has crashed may come to its level by old entries, and has told later
+ * times than theirs. */
 static enum err choose_index(struct catalog *c, clk_ms now_ms)
 {
     uint64_t last = 0;
-    uint64_t at_least = c->notes.len > 0 ? c->time_ms : now_ms;
+    uint64_t at_least = c->notes.len > 0 && !c->is_new_level ? c->time_ms : now_ms;
     enum err err = table_applied(c->a.txn, &last);
     if (err == ERR_OK && c->level == LEVEL_FIRST) {
         at_least = 0;
@@ -458,7 +460,7 @@ enum err catalog_settle(struct catalog *c, const struct catalog_work *work)
                           .result = &c->result};
     enum err err = c->settings_due ? read_settings(c) : ERR_OK;
     err = err == ERR_OK ? choose_index(c, work->now_ms) : err;
-    if (err == ERR_OK && c->all_at_once) {
+    if (err == ERR_OK && (c->all_at_once || c->is_new_level)) {
         /* Whatever is missing may have been there until now. */
         err = tomb_raise_floor(&c->a, c->a.index);
         err = err == ERR_OK ? apply_area_bump(&c->a, APPLY_AREA_SERVICES) : err;
@@ -472,6 +474,7 @@ enum err catalog_settle(struct catalog *c, const struct catalog_work *work)
         err = table_set_applied(work->own, c->a.index, work->now_ms);
     }
     c->time_ms = 0;
+    c->is_new_level = false;
     buf_recycle(&c->notes, SCRATCH_KEPT);
     buf_recycle(&c->record, SCRATCH_KEPT);
     buf_recycle(&c->source, SCRATCH_KEPT);

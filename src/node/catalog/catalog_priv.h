@@ -63,6 +63,7 @@ struct catalog {
     bool settings_due;
     bool members_due;
     bool all_at_once;
+    bool is_new_level; /* until the catalog is settled */
     size_t phase;      /* of the pass */
     struct buf cursor; /* the key that it has seen last */
 
