@@ -22,6 +22,7 @@ if ldns_dep.found()
 endif
 executable('sync_probe', 'sync_probe.c')
 executable('responder', 'responder.c')
+executable('watchers', 'watchers.c')
 # By pkg-config, because Meson remembers for ever that a header was missing.
 raft_dep = dependency('raft', required: false)
 uv_dep = dependency('libuv', required: false)

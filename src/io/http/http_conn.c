@@ -40,7 +40,7 @@ static struct http_exchange *newest_pending(const struct http_conn *conn)
  * their answers count beforehand. */
 static size_t expected_bytes(const struct http_conn *conn)
 {
-    bool reads = newest_pending(conn)->head.method == HTTP1_METHOD_GET;
+    bool reads = newest_pending(conn)->head->method == HTTP1_METHOD_GET;
     return reads ? conn->pending_count * conn->expected : 0;
 }
 
@@ -287,7 +287,7 @@ static void refuse_by_reason(struct http_exchange *exchange, enum http1_reason r
 static void request_fill(struct http_exchange *exchange)
 {
     struct http_request *request = &exchange->request;
-    const struct http1_head *head = &exchange->head;
+    const struct http1_head *head = exchange->head;
     const uint8_t *data = exchange->head_bytes.data;
     request->head_data = data;
     request->method = (enum http1_method)head->method;
@@ -313,7 +313,7 @@ static void conn_hand_out(struct http_conn *conn)
     list_push_back(&conn->pending, &exchange->link);
     conn->pending_count++;
     exchange->last =
-        !exchange->head.keep_alive || conn->request_count >= server->limits.requests_max;
+        !exchange->head->keep_alive || conn->request_count >= server->limits.requests_max;
     if (exchange->request.in_pieces) {
         conn->taker = exchange;
         conn_enter(conn, HTTP_READ_PIECES);
@@ -364,25 +364,25 @@ static void conn_head_done(struct http_conn *conn, bool more)
         http_refuse(exchange, 503, "busy", "there are too many connections; try again later");
         return;
     }
-    if (exchange->head.method == HTTP1_METHOD_CONNECT) {
+    if (exchange->head->method == HTTP1_METHOD_CONNECT) {
         http_refuse(exchange, 501, "connect_unsupported", "this is not a proxy for tunnels");
         return;
     }
-    http1_body_init(&exchange->body, &exchange->head, &conn->server->limits.http1);
+    http1_body_init(&exchange->body, exchange->head, &conn->server->limits.http1);
     if (exchange->body.done) {
         conn_dispatch(conn);
         return;
     }
-    bool waits = exchange->head.expect_continue && exchange->head.minor_version > 0 && !more;
+    bool waits = exchange->head->expect_continue && exchange->head->minor_version > 0 && !more;
     if (conn_wants_pieces(exchange)) {
-        http1_body_init(&exchange->body, &exchange->head, &conn->server->unlimited);
+        http1_body_init(&exchange->body, exchange->head, &conn->server->unlimited);
         exchange->request.in_pieces = true;
         exchange->wants_continue = waits;
         conn_dispatch(conn);
         return;
     }
-    if (exchange->head.framing == HTTP1_FRAMING_LENGTH &&
-        exchange->head.content_length > conn->server->limits.http1.body_max_bytes) {
+    if (exchange->head->framing == HTTP1_FRAMING_LENGTH &&
+        exchange->head->content_length > conn->server->limits.http1.body_max_bytes) {
         refuse_by_reason(exchange, HTTP1_REASON_BODY_TOO_LARGE);
         return;
     }
@@ -403,9 +403,9 @@ static size_t conn_read_head(struct http_conn *conn, struct bytes data)
     }
     struct http_exchange *exchange = conn->current;
     size_t used = data.len;
-    enum err err = http_head_feed(&exchange->head, &exchange->head_bytes, data, &used);
+    enum err err = http_head_feed(exchange->head, &exchange->head_bytes, data, &used);
     if (err == ERR_BAD_INPUT) {
-        refuse_by_reason(exchange, (enum http1_reason)exchange->head.reason);
+        refuse_by_reason(exchange, (enum http1_reason)exchange->head->reason);
     } else if (err == ERR_OK) {
         conn_head_done(conn, used < data.len);
     }

@@ -22,6 +22,7 @@ static void exchange_free(struct http_exchange *exchange)
     buf_done(&exchange->out_head);
     buf_done(&exchange->out);
     arena_done(&exchange->arena);
+    mem_free(exchange->head);
     mem_free(exchange);
 }
 
@@ -29,8 +30,8 @@ static void exchange_free(struct http_exchange *exchange)
 static size_t exchange_bytes(const struct http_exchange *exchange)
 {
     size_t arena = exchange->arena.first != NULL ? HTTP_KEEP_BYTES : 0; /* at most */
-    return sizeof(*exchange) + exchange->head_bytes.cap + exchange->content.cap +
-           exchange->out_head.cap + exchange->out.cap + arena;
+    return sizeof(*exchange) + sizeof(*exchange->head) + exchange->head_bytes.cap +
+           exchange->content.cap + exchange->out_head.cap + exchange->out.cap + arena;
 }
 
 struct http_exchange *http_exchange_get(struct http_conn *conn)
@@ -47,9 +48,12 @@ struct http_exchange *http_exchange_get(struct http_conn *conn)
     }
     server->exchange_count++;
     exchange->conn = conn;
+    if (exchange->head == NULL) {
+        exchange->head = mem_resize(NULL, sizeof(*exchange->head));
+    }
     exchange->request = (struct http_request){
         .server = server,
-        .head = &exchange->head,
+        .head = exchange->head,
         .arena = &exchange->arena,
         .out = &exchange->out,
     };
@@ -66,8 +70,23 @@ struct http_exchange *http_exchange_get(struct http_conn *conn)
     exchange->no_body = false;
     exchange->stream_in_flight = false;
     exchange->keep_alive = false;
-    http1_head_init_request(&exchange->head, &server->unlimited); /* whose body it is comes later */
+    http1_head_init_request(exchange->head, &server->unlimited); /* whose body it is comes later */
     return exchange;
+}
+
+void http_request_rests(struct http_request *request)
+{
+    struct http_exchange *exchange = CONTAINER_OF(request, struct http_exchange, request);
+    struct http1_head *whole = exchange->head;
+    if (!exchange->head_is_cut) {
+        /* Made anew: the whole one's memory is just what the next request needs. */
+        size_t size =
+            offsetof(struct http1_head, fields) + whole->field_count * sizeof(whole->fields[0]);
+        exchange->head = memcpy(mem_resize(NULL, size), whole, size);
+        exchange->head_is_cut = true;
+        request->head = exchange->head;
+        mem_free(whole);
+    }
 }
 
 static void exchange_clean(struct http_exchange *exchange)
@@ -77,6 +96,11 @@ static void exchange_clean(struct http_exchange *exchange)
         exchange->loan = NULL;
         mem_free(loan->sends);
         loan->returned(loan);
+    }
+    if (exchange->head_is_cut) {
+        mem_free(exchange->head);
+        exchange->head = NULL;
+        exchange->head_is_cut = false;
     }
     buf_recycle(&exchange->head_bytes, HTTP_KEEP_BYTES);
     buf_recycle(&exchange->content, HTTP_KEEP_BYTES);

@@ -90,7 +90,7 @@ struct http_exchange {
     struct http_request request;
     struct list link; /* in conn->sending or server->free_exchanges */
     struct http_conn *conn;
-    struct http1_head head;
+    struct http1_head *head; /* NULL: it waits for reuse, and had one that was cut */
     struct http1_body body;
     struct buf head_bytes;
     struct buf content;  /* the request's body */
@@ -112,6 +112,7 @@ struct http_exchange {
     bool done;           /* ended by the handler, or refused */
     bool wants_continue; /* when the answers before it have gone, or the handler takes it */
     bool told_gone;
+    bool head_is_cut; /* behind its last field: http_request_rests */
     bool streaming;
     bool chunked;
     bool no_body; /* HEAD, 204, 304 */

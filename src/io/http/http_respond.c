@@ -57,7 +57,7 @@ static enum err write_head(struct http_exchange *exchange, const struct http_ans
     write_framing(&w, exchange, answer);
     if (!exchange->keep_alive) {
         http1_write_header(&w, HTTP1_HEADER_CONNECTION, BYTES_LITERAL("close"));
-    } else if (exchange->head.minor_version == 0) {
+    } else if (exchange->head->minor_version == 0) {
         http1_write_header(&w, HTTP1_HEADER_CONNECTION, BYTES_LITERAL("keep-alive"));
     }
     http1_write_end(&w);
@@ -133,7 +133,7 @@ static bool lies_in(const struct buf *buf, struct bytes slice)
 
 static bool answer_has_no_body(const struct http_exchange *exchange, uint16_t status)
 {
-    return exchange->head.method == HTTP1_METHOD_HEAD || status == 204 || status == 304;
+    return exchange->head->method == HTTP1_METHOD_HEAD || status == 204 || status == 304;
 }
 
 /* A whole answer. ERR_FULL, ERR_BAD_INPUT: it cannot be made; nothing was sent. */
@@ -375,8 +375,8 @@ void http_respond_begin(struct http_request *request, const struct http_answer *
     CHECK(exchange->conn->pending_count == 1);
     /* HTTP/1.0 knows no chunks: there the end of the connection ends the body. */
     exchange->chunked =
-        exchange->head.minor_version > 0 && answer->status != 204 && answer->status != 304;
-    exchange->keep_alive = conn_goes_on(exchange) && exchange->head.minor_version > 0;
+        exchange->head->minor_version > 0 && answer->status != 204 && answer->status != 304;
+    exchange->keep_alive = conn_goes_on(exchange) && exchange->head->minor_version > 0;
     exchange->no_body = answer_has_no_body(exchange, answer->status);
     buf_clear(&exchange->out_head);
     buf_clear(&exchange->out);

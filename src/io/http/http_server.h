@@ -176,6 +176,10 @@ void http_server_close(struct http_server *server, void (*on_closed)(struct http
 void http_request_take(struct http_request *request,
                        void (*on_piece)(struct http_request *request, struct bytes piece));
 
+/* For a request that may wait for long: it gives back the room for header fields that it has not,
+ * a third of its memory. request->head is another pointer afterwards. */
+void http_request_rests(struct http_request *request);
+
 /* --- answers --- */
 
 /* The server adds Date, Content-Length and Connection itself; fields must not name these. */

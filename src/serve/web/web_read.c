@@ -271,14 +271,23 @@ static struct web_read *first_of(const struct look *look)
     return CONTAINER_OF(look->now.next, struct web_read, due_link);
 }
 
+/* To the end of the other list, in one step however many they are. */
+static void move_all_due(struct list *from, struct list *to)
+{
+    if (!list_empty(from)) {
+        from->next->prev = to->prev;
+        from->prev->next = to;
+        to->prev->next = from->next;
+        to->prev = from->prev;
+        list_init(from);
+    }
+}
+
 /* Many were woken at once: others are served before the rest of them is. */
 static void look_next_turn(struct look *look)
 {
     struct web *web = look->web;
-    struct list *link;
-    while ((link = list_pop_front(&look->now)) != NULL) {
-        list_push_back(&web->due, link);
-    }
+    move_all_due(&look->now, &web->due);
     loop_timer_set(web->loop, &web->look_later, loop_now(web->loop), on_look_later);
 }
 
@@ -308,11 +317,8 @@ static void look(struct loop_call *call)
     struct web *web = CONTAINER_OF(call, struct web, look);
     struct look now = {
         .reading = {.done = on_look}, .web = web, .until = loop_clock() + WEB_TURN_TIME};
-    struct list *link;
     list_init(&now.now);
-    while ((link = list_pop_front(&web->due)) != NULL) {
-        list_push_back(&now.now, link);
-    }
+    move_all_due(&web->due, &now.now);
     while (!list_empty(&now.now)) {
         struct node_call who = {.principal = BYTES_LITERAL("anonymous"),
                                 .group = first_of(&now)->group};
@@ -402,6 +408,7 @@ void web_read_start(struct web_read *read)
     read->reading.done = on_read;
     enum err err = ERR_OK;
     if (read->min_index > 0 && read->index != NULL) {
+        http_request_rests(read->op.request);
         err = watch_topics(read);
     }
     if (err == ERR_OK) {
