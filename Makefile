@@ -2,6 +2,8 @@
 SEEDS ?= 1000
 MUTANT_SEEDS ?= 5000
 MUTANT_STARTS ?= 3
+STORIES ?= 200
+CONSUL ?= build/consul/bin/consul
 KILLS ?= 20
 MINUTES ?= 10
 MUTANT_MINUTES ?= 2
@@ -9,7 +11,7 @@ DESTDIR ?=
 PREFIX ?= /usr/local
 MESON_BUILD = build/build.ninja
 
-.PHONY: all run test bench bench-raft bench-zookeeper bench-registry bench-dns witness-dns bench-failover bench-restart bench-restore bench-waiting bench-removals bench-groups witness sim sim-mutants explore \
+.PHONY: all run test bench bench-raft bench-zookeeper bench-registry bench-consul consul-stories bench-dns witness-dns bench-failover bench-restart bench-restore bench-waiting bench-removals bench-groups witness sim sim-mutants explore \
 	explore-mutants chaos chaos-gateway chaos-zookeeper chaos-registry chaos-mutants install clean format pages gates check-fresh help
 
 all: $(MESON_BUILD)
@@ -37,6 +39,8 @@ help:
 	@echo 'make bench-registry   the Eureka port with 10,000 instances: heartbeats, lists, deltas; how soon all protocols show one'
 	@echo 'make bench-dns   DNS answers per CPU second, beside Consul'
 	@echo 'make witness-dns   dig beside Consul, and systemd-resolved'
+	@echo 'make bench-consul   the API of Consul beside Consul: queries, 10,000 watchers, memory'
+	@echo 'make consul-stories   STORIES=200 random stories are told to Consul and to three nodes, and their answers compared'
 	@echo 'make bench-failover   time to the next write after a fault of the leader, beside etcd and ZooKeeper'
 	@echo 'make bench-restart   a node with 256 MB starts after a clean stop and after kill -9'
 	@echo 'make bench-restore   256 MB are restored into three running nodes'
@@ -112,27 +116,35 @@ bench-registry: $(MESON_BUILD)
 	bench/registry
 	python3 bench/catalog.py
 
-# Debian has no Consul.
-DNS_CONSUL ?= build/dns/bin/consul
-build/dns/bin/consul:
-	micromamba create -y -q -p build/dns -c conda-forge consul
-
-bench-dns: $(MESON_BUILD) $(DNS_CONSUL)
+bench-dns: $(MESON_BUILD) $(CONSUL)
 	ninja -C build flotilla bench/dns_load
-	bench/dns --consul $(DNS_CONSUL)
+	bench/dns --consul $(CONSUL)
 
 # systemd-resolved is only unpacked: installed it would become this machine's resolver.
-witness-dns: $(MESON_BUILD) $(DNS_CONSUL)
+witness-dns: $(MESON_BUILD) $(CONSUL)
 	tools/bootstrap --witness
 	ninja -C build flotilla
 	mkdir -p build/resolved && cd build/resolved && apt-get download systemd-resolved libsystemd-shared && for one in *.deb; do dpkg -x $$one .; done
-	CONSUL=$(DNS_CONSUL) RESOLVED=build/resolved python3 tests/witness/dns_witness.py build/flotilla
+	CONSUL=$(CONSUL) RESOLVED=build/resolved python3 tests/witness/dns_witness.py build/flotilla
 
 bench-zookeeper: $(MESON_BUILD)
 	tools/bootstrap --bench
 	meson setup --reconfigure build >build/reconfigure.log
 	ninja -C build
 	bench/zookeeper
+
+# Debian has no Consul: conda-forge's is taken, unless CONSUL names another.
+build/consul/bin/consul:
+	if command -v micromamba >/dev/null; then micromamba create -y -q -p build/consul -c conda-forge consul=1.7.3; fi
+
+consul-stories: $(MESON_BUILD) $(CONSUL)
+	ninja -C build flotilla
+	python3 tests/wire/consul_diff.py build/flotilla $(CONSUL) --stories $(STORIES)
+
+bench-consul: $(MESON_BUILD) $(CONSUL)
+	tools/bootstrap --bench
+	ninja -C build flotilla bench/watchers bench/responder
+	bench/consul build --consul $(CONSUL)
 
 bench-failover: $(MESON_BUILD)
 	tools/bootstrap --bench --test
@@ -159,12 +171,14 @@ bench-groups: $(MESON_BUILD)
 	ninja -C build flotilla
 	python3 bench/idle_groups.py build/flotilla
 
-# Debian has neither Traefik nor Spark nor Flink; without micromamba they are left out.
+# Debian has neither Traefik nor Spark nor Flink, and its Prometheus knows no Consul; without micromamba they are left out.
 witness: $(MESON_BUILD)
 	tools/bootstrap --witness
 	ninja -C build flotilla
 	if ! ls build/witness/conda-meta/apache-flink-*.json >/dev/null 2>&1 && command -v micromamba >/dev/null; then \
 	    micromamba create -y -q -p build/witness -c conda-forge python=3.11 traefik pyspark apache-flink; fi
+	if [ ! -x build/witness/bin/prometheus ] && command -v micromamba >/dev/null; then \
+	    micromamba install -y -q -p build/witness -c conda-forge prometheus; fi
 	python3 tests/witness/witness.py build/flotilla build/witness
 
 install: $(MESON_BUILD)

@@ -13,6 +13,7 @@ test('wire_consul', python, args: [files('consul_test.py')], env: wire_env, depe
 test('wire_checks', python, args: [files('checks_test.py'), flotilla_exe], env: wire_env, suite: 'wire',
   protocol: 'tap', timeout: 300)
 test('wire_operator', python, args: [files('operator_test.py'), flotilla_exe], env: wire_env, suite: 'wire',
+  protocol: 'tap', timeout: 300)
 test('wire_consul_index', python, args: [files('consul_index_test.py'), flotilla_exe], env: wire_env, suite: 'wire',
   protocol: 'tap', timeout: 300)
 test('wire_kv', python, args: [files('kv_test.py')], env: wire_env, depends: flotilla_exe,

@@ -65,6 +65,13 @@ enum err consul_decode_pairs(const json_t *object, const char *what, struct aren
         err = json_is_string(value)
                   ? registry_pair_add(pairs, &pair, &items)
                   : err_note_set(note, ERR_BAD_INPUT, "%s.%.64s must be a string", what, key);
+        if (err == ERR_OK && strpbrk(key, " \t\r\n") != NULL) {
+            err = err_note_set(note, ERR_BAD_INPUT,
+                               "Invalid %s: Couldn't load metadata pair ('%.64s', '%.64s'): "
+                               "Key contains invalid characters",
+                               strcmp(what, "Meta") == 0 ? "Service Meta" : what, key,
+                               json_string_value(value));
+        }
         if (err != ERR_OK) {
             break;
         }
@@ -116,7 +123,8 @@ static enum err decode_weights(const json_t *object, struct registry_instance *i
     }
     return instance->weight_passing > 0
                ? ERR_OK
-               : err_note_set(note, ERR_BAD_INPUT, "Passing must be greater than 0");
+               : err_note_set(note, ERR_BAD_INPUT,
+                              "Invalid Weights: Passing must be greater than 0");
 }
 
 /* ---- checks ---------------------------------------------------------------------------------- */
@@ -461,6 +469,7 @@ enum err consul_decode_service(const json_t *root, struct consul_registration *r
     *instance = (struct registry_instance){.origin = REGISTRY_ORIGIN_CONSUL};
     registration->check_count = 0;
     enum err err = web_json_fields(root, fields, COUNT_OF(fields), note);
+    err = err == ERR_OK ? err : err_note_wrap(note, err, "Request decode failed");
     instance->service = instance->service.len == 0 ? service : instance->service;
     instance->id = instance->id.len == 0 ? instance->service : instance->id;
     if (err == ERR_OK) {

@@ -112,7 +112,7 @@ struct consul_read {
     /* Writes the answer's JSON. ERR_INCOMPLETE: there is more, call it again for the rest.
      * ERR_NOT_FOUND: 404 with the text of `missing`. */
     enum err (*render)(struct consul_read *read, struct consul_view *view);
-    const char *missing; /* stands before the quoted rest of the path; NULL: cannot happen */
+    const char *missing; /* stands before the rest of the path; NULL: cannot happen */
     struct consul_headers headers;
     struct web_stream stream;
 };

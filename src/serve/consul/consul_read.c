@@ -7,8 +7,6 @@
 #include "http/http_query.h"
 #include "text/text.h"
 
-#include <stdio.h>
-
 enum {
     WAIT_DEFAULT_MS = 5 * 60 * 1000,
     WAIT_MAX_MS = 10 * 60 * 1000,
@@ -315,9 +313,7 @@ static void refuse_rendering(struct consul_read *read, enum err err)
 {
     const struct web_ask *ask = &read->ask;
     if (err == ERR_NOT_FOUND && read->missing != NULL) {
-        char text[512];
-        (void)snprintf(text, sizeof(text), "%s\"%.*s\"", read->missing, BYTES_PRINT(ask->rest));
-        web_refuse(ask->door, ask->http, err, "%s", text);
+        web_refuse(ask->door, ask->http, err, "%s%.*s", read->missing, BYTES_PRINT(ask->rest));
     } else if (err == ERR_BAD_INPUT && read->choice != NULL) {
         web_refuse_status(
             ask->door, ask->http, 400, "costly_filter",

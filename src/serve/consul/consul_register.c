@@ -236,6 +236,10 @@ static enum err keep_first_reason(void *context, struct table_txn *txn)
     return err;
 }
 
+#define NO_REASON(of)                                                                              \
+    "Maintenance mode is enabled for this " of                                                     \
+    ", but no reason was provided. This is a default message."
+
 /* An empty rest: of the node. */
 static void set_maintenance(const struct web_ask *ask)
 {
@@ -247,6 +251,10 @@ static void set_maintenance(const struct web_ask *ask)
         return;
     }
     (void)web_param(ask, "reason", &maintenance.reason);
+    if (maintenance.reason.len == 0) {
+        maintenance.reason = ask->rest.len > 0 ? BYTES_LITERAL(NO_REASON("service"))
+                                               : BYTES_LITERAL(NO_REASON("node"));
+    }
     if (ask->rest.len > 0) {
         maintenance.node = writable_node_of(ask, ask->rest, false);
     }
@@ -471,7 +479,7 @@ void consul_check_update(const struct web_ask *ask)
     if (err != ERR_OK) {
         web_refuse(ask->door, ask->http, err, "Request decode failed: %s", note.text);
     } else if (!registry_status_parse(status, &parsed)) {
-        web_refuse(ask->door, ask->http, ERR_BAD_INPUT, "Invalid check status: \"%.*s\"",
+        web_refuse(ask->door, ask->http, ERR_BAD_INPUT, "Invalid check status: '%.*s'",
                    BYTES_PRINT(status));
     } else {
         uint8_t *copy = arena_dup(ask->http->arena, output);

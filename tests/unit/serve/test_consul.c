@@ -356,7 +356,7 @@ static void service_id_moves_with_its_client(void **state)
     expect(
         2, "PUT /v1/agent/service/deregister/m1", 404,
         "Unknown service ID \"m1\". Ensure that the service ID is passed, not the service name.");
-    expect(2, "GET /v1/agent/service/m1", 404, "unknown service ID: \"m1\"");
+    expect(2, "GET /v1/agent/service/m1", 404, "unknown service ID: m1");
 }
 
 static void id_belongs_to_its_node(void **state)
