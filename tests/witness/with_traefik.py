@@ -10,19 +10,21 @@ import rig
 
 
 class Instance(http.server.ThreadingHTTPServer):
-    """Says its name."""
+    """Says its name, or a text."""
 
     daemon_threads = True
 
-    def __init__(self, name):
+    def __init__(self, name, text=None):
+        said = (text or name).encode()
+
         class Handler(http.server.BaseHTTPRequestHandler):
             protocol_version = "HTTP/1.1"
 
             def do_GET(self):
                 self.send_response(200)
-                self.send_header("Content-Length", str(len(name)))
+                self.send_header("Content-Length", str(len(said)))
                 self.end_headers()
-                self.wfile.write(name.encode())
+                self.wfile.write(said)
 
             def log_message(self, *_):
                 pass

@@ -10,14 +10,20 @@ import sys
 import time
 
 import bed
+import with_ansible
 import with_clickhouse
 import with_flink
 import with_patroni
+import with_prometheus
 import with_spark
+import with_spring
 import with_traefik
 
 WITNESSES = {
     "traefik": with_traefik.witness,
+    "prometheus": with_prometheus.witness,
+    "ansible": with_ansible.witness,
+    "spring": with_spring.witness,
     "patroni": with_patroni.witness,
     "clickhouse": with_clickhouse.witness,
     "spark": with_spark.witness,
