@@ -13,6 +13,8 @@ foreach module : [
   'gossip',
   'callers',
   'expiry',
+  'coordinates',
+  'queries',
   'locks',
   'beside',
   'duty',

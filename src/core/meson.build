@@ -29,6 +29,8 @@ foreach module : [
   'filter',
   'share',
   'lock',
+  'query',
+  'coordinate',
   'txn',
   'event',
   'restore',

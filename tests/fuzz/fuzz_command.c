@@ -7,11 +7,13 @@
  * the running digest is that of the rows. */
 #include "access/access.h"
 #include "check/check.h"
+#include "coordinate/coordinate.h"
 #include "group/group.h"
 #include "kv/kv.h"
 #include "lock/lock.h"
 #include "machine/machine.h"
 #include "member/member.h"
+#include "query/query.h"
 #include "registry/registry.h"
 #include "restore/restore.h"
 #include "session/session.h"
@@ -97,6 +99,10 @@ static const uint16_t KINDS[] = {
     LOCK_CMD_RELEASE,
     LOCK_CMD_AGAIN,
     OUTSIDE_CMD_AGAIN,
+    QUERY_CMD_CREATE,
+    QUERY_CMD_UPDATE,
+    QUERY_CMD_REMOVE,
+    COORDINATE_CMD_PUT,
 };
 
 enum {

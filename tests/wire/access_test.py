@@ -232,15 +232,18 @@ def no_route_lets_anybody_in():
         bodies = {"/v1/agent/service/register": '{"Name":"x"}', "/v1/agent/check/register": '{"Name":"x","TTL":"1h"}',
                   "/v1/catalog/register": '{"Node":"NODE","Service":{"Service":"web"}}', "/v1/agent/check/update/*": '{"Status":"passing"}',
                   "/v1/catalog/deregister": '{"Node":"NODE","ServiceID":"x"}', "/v1/txn": '[{"KV":{"Verb":"delete","Key":"x"}}]'}
+        bodies.update({"/v1/query": '{"Name":"x"}', "/v1/coordinate/update": '{"Node":"NODE","Coord":{"Vec":[0,0,0,0,0,0,0,0]}}'})
         session = done(node, "PUT", "/v1/session/create", {"Name": "secret"}, root)["ID"]
+        query = done(node, "POST", "/v1/query", {"Name": "secret", "Service": {"Service": "web"}}, root)["ID"]
         name = node.members()[0]["name"] if node.status() is None else done(node, "GET", "/v1/flotilla/members", token=root)["members"][0]["name"]
         for path, methods, verb in known:
             for method in methods:
                 target = path.replace("*", {"/v1/flotilla/groups/*": "2/kv/x", "/v1/flotilla/nodes/*": "1/v1/flotilla/members", "/v1/health/state/*": "any",
+                                            "/v1/query/*": query,
                                             "/v1/flotilla/services/*": "x/mode" if method != "GET" else "x"}.get(path, session if "/session/" in path else "x"))
                 target += "?enable=true" if "maintenance" in path else ""
                 answer = ask(node, method, target, bodies.get(path, "").replace("NODE", name))
-                if verb == "WEB_LISTS":
+                if verb == "WEB_LISTS" or (method, path) == ("GET", "/v1/query"):
                     fine = answer.status == 403 or (answer.status == 200 and "web" not in answer.text() and "secret" not in answer.text())
                 else:
                     fine = answer.status == 403 or verb == "WEB_OPEN" or (answer.status == 404 and path.startswith("/commands"))

@@ -110,8 +110,8 @@ test('wire_restore', python, args: [files('restore_test.py'), flotilla_exe], env
 # From ZooKeeper to here and back: zoo.cfg, import, export, and `flotilla zk`.
 test('wire_zookeeper_move', python, args: [files('zookeeper_move_test.py'), flotilla_exe], env: wire_env, suite: 'wire',
   protocol: 'tap', timeout: 300)
-# DNS.
-foreach name : ['dns', 'dns_far']
+# DNS, prepared queries, coordinates.
+foreach name : ['dns', 'dns_far', 'query']
   test('wire_' + name, python, args: [files(name + '_test.py'), flotilla_exe], env: wire_env, suite: 'wire',
     protocol: 'tap', timeout: 300)
 endforeach

@@ -3,6 +3,7 @@
 
 #include "answers/answers.h"
 #include "check/check.h"
+#include "coordinates/coordinates.h"
 #include "discovery/discovery.h"
 #include "dns/dns.h"
 #include "eureka/eureka.h"
@@ -41,6 +42,7 @@ struct parts {
     struct answers *answers;
     struct groups *groups;
     struct expiry *expiry;
+    struct coordinates *coordinates;
     struct locks *locks;
     struct doors *doors;
     struct gateway *gateway;
@@ -319,6 +321,12 @@ static enum err start_expiry(struct parts *parts, struct err_note *note)
     return expiry_start(parts->node, &parts->expiry);
 }
 
+static enum err start_coordinates(struct parts *parts, struct err_note *note)
+{
+    (void)note;
+    return coordinates_start(parts->node, &parts->coordinates);
+}
+
 /* ---- reading again --------------------------------------------------------------------------- */
 
 /* The step of a rotation that the operator has taken. */
@@ -376,6 +384,7 @@ STOP(eureka)
 STOP(mirror)
 STOP(releases)
 STOP(expiry)
+STOP(coordinates)
 STOP(locks)
 
 static void stop_zookeeper(struct parts *parts)
@@ -450,6 +459,7 @@ static const struct part {
     {"sessions",     BASE, start_sessions,    stop_sessions,  stop_sessions,  NULL},
     {"gossip",       BASE, start_gossip,      stop_gossip,    stop_gossip,    NULL},
     {"discovery",    BASE, start_discovery,   stop_discovery, stop_discovery, NULL},
+    {"coordinates",  BASE, start_coordinates, stop_coordinates, stop_coordinates, NULL},
     {"edges",        DOOR, open_edges,        close_edges,    close_edges,    NULL},
     {"gateway",      DOOR, start_gateway,     let_go_gateway, stop_gateway,   NULL},
     {"zookeeper",    DOOR, start_zookeeper,   stop_zookeeper, stop_zookeeper, NULL},

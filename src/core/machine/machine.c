@@ -5,6 +5,7 @@
 
 #include "access/access.h"
 #include "check/check.h"
+#include "coordinate/coordinate.h"
 #include "event/event.h"
 #include "group/group.h"
 #include "kv/kv.h"
@@ -12,6 +13,7 @@
 #include "lock/lock.h"
 #include "member/member.h"
 #include "outside/outside.h"
+#include "query/query.h"
 #include "registry/registry.h"
 #include "restore/restore.h"
 #include "session/session.h"
@@ -50,6 +52,8 @@ static const struct {
     {ACCESS_CMD_BEGIN >> 8, access_apply},
     {SHARE_CMD_BEGIN >> 8, share_apply},
     {LOCK_CMD_CREATE >> 8, lock_apply},
+    {QUERY_CMD_CREATE >> 8, query_apply},
+    {COORDINATE_CMD_PUT >> 8, coordinate_apply},
     {OUTSIDE_CMD_AGAIN >> 8, outside_apply},
     {TXN_CMD_RUN >> 8, txn_apply},
 };
@@ -122,6 +126,10 @@ static const struct {
     {SHARE_CMD_PROMOTE, 2, "share_promote"},
     {SHARE_CMD_WITHDRAW, 2, "share_withdraw"},
     {SHARE_CMD_AGAIN, 2, "share_again"},
+    {QUERY_CMD_CREATE, 2, "query_create"},
+    {QUERY_CMD_UPDATE, 2, "query_update"},
+    {QUERY_CMD_REMOVE, 2, "query_remove"},
+    {COORDINATE_CMD_PUT, 2, "coordinate_put"},
     {LOCK_CMD_CREATE, 2, "lock_create"},
     {LOCK_CMD_END, 2, "lock_end"},
     {LOCK_CMD_KEEP, 2, "lock_keep"},

@@ -3,6 +3,8 @@
  * Place: core; see outside.h. */
 #include "outside/outside.h"
 
+#include "coordinate/coordinate.h"
+
 #include "check/check.h"
 #include "outside/outside_priv.h"
 
@@ -281,6 +283,7 @@ enum err outside_remove(struct apply *a, uint32_t node)
         return err == ERR_NOT_FOUND ? ERR_OK : err;
     }
     err = count_node(a, node, false);
+    err = err == ERR_OK ? coordinate_forget(a, node) : err;
     return err == ERR_OK ? apply_delete(a, TABLE_NODES, key_of_number(node, key)) : err;
 }
 

@@ -11,9 +11,11 @@
 
 #include "access/access.h"
 #include "check/check.h"
+#include "coordinate/coordinate.h"
 #include "kv/kv.h"
 #include "lock/lock.h"
 #include "outside/outside.h"
+#include "query/query.h"
 #include "registry/registry.h"
 #include "setting/setting.h"
 #include "share/share.h"
@@ -33,6 +35,8 @@ static const struct {
     {KV_CMD_PUT, kv_apply},
     {KV_CMD_HOLD, kv_apply},
     {LOCK_CMD_AGAIN, lock_apply},
+    {QUERY_CMD_CREATE, query_apply},
+    {COORDINATE_CMD_PUT, coordinate_apply},
     {OUTSIDE_CMD_AGAIN, outside_apply},
     {REGISTRY_CMD_SERVICE_REGISTER, registry_apply},
     {REGISTRY_CMD_CHECK_REGISTER, registry_apply},

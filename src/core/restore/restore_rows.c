@@ -2,10 +2,12 @@
 #include "restore/restore_rows.h"
 
 #include "access/access.h"
+#include "coordinate/coordinate.h"
 #include "kv/kv.h"
 #include "lock/lock.h"
 #include "machine/machine.h"
 #include "outside/outside.h"
+#include "query/query.h"
 #include "registry/registry.h"
 #include "setting/setting.h"
 #include "share/share.h"
@@ -113,6 +115,12 @@ static enum err add_row(struct restore_rows *rows, enum table_id table, struct b
     } else if (table == TABLE_NODES) {
         kind = outside_number_of_key(key) != 0 ? OUTSIDE_CMD_AGAIN : 0;
         err = buf_append(&rows->body, value);
+    } else if (table == TABLE_QUERIES) {
+        err = query_again_encode(key, value, &rows->body);
+        kind = rows->body.len > 0 ? QUERY_CMD_CREATE : 0;
+    } else if (table == TABLE_COORDINATES) {
+        err = coordinate_again_encode(key, value, &rows->body);
+        kind = rows->body.len > 0 ? COORDINATE_CMD_PUT : 0;
     } else if (table == TABLE_ACCESS) {
         err = access_again_encode(key, value, &rows->body, &kind);
     } else {

@@ -16,6 +16,7 @@ struct regex {
     pcre2_match_data *data;
     uint64_t steps; /* left to the search under way */
     size_t at;      /* where it was at the last item */
+    size_t groups;  /* that the last search has set, with the whole match */
 };
 
 static void *take_memory(size_t size, void *arena)
@@ -77,7 +78,7 @@ enum err regex_compile(struct bytes pattern, struct arena *arena, struct regex *
     *regex = (struct regex){
         .code = pcre2_compile(never_null(pattern), pattern.len, options, &code, &offset, how),
         .context = pcre2_match_context_create(memory),
-        .data = pcre2_match_data_create(1, memory),
+        .data = pcre2_match_data_create(REGEX_GROUPS_MAX, memory),
     };
     if (regex->code == NULL) {
         return explain(code, offset, note);
@@ -101,6 +102,15 @@ enum err regex_search(struct regex *regex, struct bytes text, uint64_t *steps, b
     if (found < 0 && found != PCRE2_ERROR_NOMATCH) {
         return ERR_TOO_LARGE;
     }
+    regex->groups = found == 0 ? REGEX_GROUPS_MAX : found < 0 ? 0 : (size_t)found;
     *ret_found = found >= 0;
     return ERR_OK;
+}
+
+struct bytes regex_group(const struct regex *regex, struct bytes text, size_t group)
+{
+    const size_t *at = pcre2_get_ovector_pointer(regex->data);
+    bool is_set = group < regex->groups && at[2 * group] < at[2 * group + 1];
+    return is_set ? bytes_of(text.data + at[2 * group], at[2 * group + 1] - at[2 * group])
+                  : bytes_of(NULL, 0);
 }

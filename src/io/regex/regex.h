@@ -9,7 +9,8 @@
 #include "mem/mem.h"
 
 enum {
-    REGEX_PATTERN_MAX = 4096 /* bytes */
+    REGEX_PATTERN_MAX = 4096, /* bytes */
+    REGEX_GROUPS_MAX = 16
 };
 
 struct regex;
@@ -21,5 +22,8 @@ ERR_CHECKED enum err regex_compile(struct bytes pattern, struct arena *arena,
  * nanosecond. ERR_TOO_LARGE: there are too few, or it needs more than 512 KiB of the arena. */
 ERR_CHECKED enum err regex_search(struct regex *regex, struct bytes text, uint64_t *steps,
                                   bool *ret_found);
+/* After a search that has found it in this text: what a group has taken of that, 0 for all; empty
+ * when there is no such group. */
+struct bytes regex_group(const struct regex *regex, struct bytes text, size_t group);
 
 #endif

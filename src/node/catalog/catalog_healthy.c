@@ -57,23 +57,28 @@ static enum err sift_instance(void *context, const struct registry_instance *ins
     return s.choice->visit(s.choice->context, &healthy);
 }
 
+struct registry_instance catalog_member_as_instance(const struct member *member)
+{
+    char host[MEMBER_ADDRESS_MAX + 1];
+    uint16_t port = 0;
+    bool has_port = text_parse_host_port(member->peer_address, host, sizeof(host), &port) == ERR_OK;
+    return (struct registry_instance){.service = BYTES_LITERAL("consul"),
+                                      .id = BYTES_LITERAL("consul"),
+                                      .node = member->node,
+                                      .port = has_port ? port : 0,
+                                      .weight_passing = 1,
+                                      .weight_warning = 1,
+                                      .origin = REGISTRY_ORIGIN_CONSUL,
+                                      .said = REGISTRY_UP,
+                                      .create_index = member->create_index,
+                                      .modify_index = member->modify_index};
+}
+
 static enum err sift_member(void *context, const struct member *member)
 {
     const struct sifting *s = context;
-    char host[MEMBER_ADDRESS_MAX + 1];
-    struct registry_instance instance = {.service = BYTES_LITERAL("consul"),
-                                         .id = BYTES_LITERAL("consul"),
-                                         .node = member->node,
-                                         .weight_passing = 1,
-                                         .weight_warning = 1,
-                                         .origin = REGISTRY_ORIGIN_CONSUL,
-                                         .said = REGISTRY_UP,
-                                         .create_index = member->create_index,
-                                         .modify_index = member->modify_index};
+    const struct registry_instance instance = catalog_member_as_instance(member);
     enum registry_status status = REGISTRY_PASSING;
-    if (text_parse_host_port(member->peer_address, host, sizeof(host), &instance.port) != ERR_OK) {
-        return ERR_OK;
-    }
     enum err err = registry_instance_status(s->txn, &instance, &status);
     return err == ERR_OK ? sift_instance(context, &instance, status) : err;
 }

@@ -15,17 +15,21 @@ struct catalog_healthy {
     bool watched;                /* its node may be away: others run all of its checks */
 };
 
+/* As the visitors of core/registry. */
+typedef enum err catalog_healthy_fn(void *context, const struct catalog_healthy *healthy);
+
 struct catalog_choice {
     struct bytes service;
     bool only_passing;
     struct registry_list ignored; /* as tags: ids of checks that do not count */
-    /* As the visitors of core/registry. */
-    enum err (*visit)(void *context, const struct catalog_healthy *healthy);
+    catalog_healthy_fn *visit;
     void *context;
 };
 
 /* All at once. */
 ERR_CHECKED enum err catalog_each_healthy(struct table_txn *txn,
                                           const struct catalog_choice *choice);
+/* A node as the instance of the service "consul" that it stands for. */
+struct registry_instance catalog_member_as_instance(const struct member *member);
 
 #endif

@@ -5,6 +5,7 @@ node_sources += files(
   'node_ask.c',
   'node_backup.c',
   'node_commit.c',
+  'node_coordinates.c',
   'node_core.c',
   'node_edge.c',
   'node_feed.c',

@@ -7,6 +7,7 @@
  *   node_aside.c     the state that a damaged log has fallen behind
  *   node_ask.c       questions to other nodes
  *   node_backup.c    the state as a file in pieces
+ *   node_coordinates.c  where the members are in the network
  *   node_edge.c      the edges: proposals, the ring's other end, posts, events
  *   node_read.c      stale and consistent reads
  *   node_feed.c      watches
@@ -35,6 +36,7 @@
 #define NODE_NODE_PRIV_H
 
 #include "catalog/catalog_maker.h"
+#include "coordinate/coordinate.h"
 #include "disk/disk.h"
 #include "disk/identity.h"
 #include "jobs/jobs.h"
@@ -455,10 +457,12 @@ struct node {
     struct node_rise rise;               /* likewise */
     struct node_soft_status soft_status; /* likewise */
     struct node_disk_room disk_room;
-    _Atomic uint8_t refuses_data;           /* enum node_lack */
-    _Atomic uint8_t rooms[NODE_ID_MAX + 1]; /* enum node_room_at */
-    struct secret_ring new_secret;          /* under status_lock */
-    atomic_bool has_new_secret;             /* until the core thread has taken it */
+    struct coordinate coordinates[NODE_ID_MAX + 1]; /* under status_lock */
+    bool has_coordinate[NODE_ID_MAX + 1];           /* likewise */
+    _Atomic uint8_t refuses_data;                   /* enum node_lack */
+    _Atomic uint8_t rooms[NODE_ID_MAX + 1];         /* enum node_room_at */
+    struct secret_ring new_secret;                  /* under status_lock */
+    atomic_bool has_new_secret;                     /* until the core thread has taken it */
 };
 
 /* node_open.c */

@@ -3,6 +3,7 @@
 
 #include "consul/consul_acl.h"
 #include "consul/consul_operate.h"
+#include "consul/consul_query.h"
 #include "consul/consul_session.h"
 #include "consul/consul_txn.h"
 
@@ -77,6 +78,12 @@ static const struct web_route routes[] = {
     {"/v1/internal/ui/services", WEB_GET, ACCESS_SERVICE, WEB_LISTS, consul_ui_services},
     {"/v1/internal/ui/nodes", WEB_GET, ACCESS_NODE, WEB_LISTS, consul_ui_nodes},
     {"/v1/internal/ui/node/*", WEB_GET, ACCESS_NODE, WEB_LISTS, consul_ui_node},
+    {"/v1/query/*", WEB_GET | WEB_PUT | WEB_DELETE, ACCESS_QUERY, WEB_ASKS, consul_query},
+    {"/v1/query", WEB_GET | WEB_POST, ACCESS_QUERY, WEB_ASKS, consul_queries},
+    {"/v1/coordinate/nodes", WEB_GET, ACCESS_NODE, WEB_LISTS, consul_coordinate_nodes},
+    {"/v1/coordinate/node/*", WEB_GET, ACCESS_NODE, WEB_ASKS, consul_coordinate_node},
+    {"/v1/coordinate/datacenters", WEB_GET, ACCESS_NODE, WEB_LISTS, consul_coordinate_datacenters},
+    {"/v1/coordinate/update", WEB_PUT, ACCESS_NODE, WEB_ASKS, consul_coordinate_update},
     {"/v1/acl/bootstrap", WEB_PUT, ACCESS_ACL, WEB_OPEN, consul_acl_bootstrap},
     {"/v1/acl/replication", WEB_GET, ACCESS_ACL, WEB_READS, consul_acl_replication},
     {"/v1/acl/token/self", WEB_GET, ACCESS_ACL, WEB_LISTS, consul_acl_self},
@@ -100,10 +107,9 @@ static const struct web_route routes[] = {
 
 /* Beginnings of Consul's other paths: what exists there and not here deserves a clear word. */
 static const char *const not_built[] = {
-    "/v1/acl/",     "/v1/query",     "/v1/operator/", "/v1/coordinate/",     "/v1/config",
-    "/v1/connect/", "/v1/peering",   "/v1/internal/", "/v1/discovery-chain", "/v1/exported",
-    "/v1/imported", "/v1/partition", "/v1/namespace", "/v1/agent/",          "/v1/catalog/",
-    "/v1/health/",
+    "/v1/acl/",      "/v1/operator/",       "/v1/config",   "/v1/connect/", "/v1/peering",
+    "/v1/internal/", "/v1/discovery-chain", "/v1/exported", "/v1/imported", "/v1/partition",
+    "/v1/namespace", "/v1/agent/",          "/v1/catalog/", "/v1/health/",
 };
 
 static void on_request(struct web_door *door, struct http_request *request)

@@ -2,6 +2,7 @@
  *
  * Lists of the agent show what was registered through this node; a single service is found wherever
  * it is. None of this needs a leader. */
+#include "consul/consul_query.h"
 #include "consul/consul_rows.h"
 #include "map/map.h"
 #include "text/text.h"
@@ -208,6 +209,7 @@ static enum err render_self(struct consul_read *read, struct consul_view *view)
     json_out_object(out);
     json_out_field_bool(out, "EnableDebug", false); /* "consul debug" wants to know */
     json_out_object_end(out);
+    consul_write_own_coordinate(&read->ask, out);
     json_out_key(out, "Member");
     write_member(view, &member, member.name);
     write_stats(view, status, &member);

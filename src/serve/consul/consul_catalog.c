@@ -111,7 +111,7 @@ static void write_tags_of(const struct service_tags *all, struct bytes name)
 
 static enum err collect_server(void *context, const struct member *member)
 {
-    const struct registry_instance instance = consul_server_instance(member);
+    const struct registry_instance instance = catalog_member_as_instance(member);
     return collect_tags(context, &instance, REGISTRY_PASSING);
 }
 
@@ -272,7 +272,7 @@ static enum err write_node_service(void *context, const struct registry_instance
 /* Unless a client has registered something under its ID. */
 static enum err write_server(struct node_list *list, const struct member *member)
 {
-    const struct registry_instance server = consul_server_instance(member);
+    const struct registry_instance server = catalog_member_as_instance(member);
     struct registry_instance other;
     enum err err = registry_instance_on(list->view->txn, member->node, server.id, &other);
     return err == ERR_NOT_FOUND ? write_node_service(list, &server, REGISTRY_PASSING) : err;

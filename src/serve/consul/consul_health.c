@@ -111,26 +111,10 @@ struct nodes_as_service {
     void *context;
 };
 
-struct registry_instance consul_server_instance(const struct member *member)
-{
-    return (struct registry_instance){
-        .service = BYTES_LITERAL("consul"),
-        .id = BYTES_LITERAL("consul"),
-        .node = member->node,
-        .port = consul_port_of(member->peer_address),
-        .weight_passing = 1,
-        .weight_warning = 1,
-        .origin = REGISTRY_ORIGIN_CONSUL,
-        .said = REGISTRY_UP,
-        .create_index = member->create_index,
-        .modify_index = member->modify_index,
-    };
-}
-
 static enum err visit_member_as_instance(void *context, const struct member *member)
 {
     const struct nodes_as_service *nodes = context;
-    const struct registry_instance instance = consul_server_instance(member);
+    const struct registry_instance instance = catalog_member_as_instance(member);
     return nodes->visit(nodes->context, &instance, REGISTRY_PASSING);
 }
 
@@ -213,6 +197,24 @@ static enum err write_row_check(void *context, const struct registry_check *chec
     return consul_write_check(row->view, check, row->instance);
 }
 
+enum err consul_write_health(struct consul_view *view, const struct member *member,
+                             const struct registry_instance *instance, bool watched)
+{
+    struct health_row row = {.view = view, .instance = instance};
+    json_out_object(view->out);
+    json_out_key(view->out, "Node");
+    consul_write_node(view, member);
+    json_out_key(view->out, "Service");
+    consul_write_service(view, instance);
+    json_out_key(view->out, "Checks");
+    json_out_array(view->out);
+    consul_write_serf(view, member, watched);
+    enum err err = registry_instance_checks(view->txn, instance, write_row_check, &row);
+    json_out_array_end(view->out);
+    json_out_object_end(view->out);
+    return err;
+}
+
 /* An instance with checks of its own is judged by them, wherever they run: when its node is unseen
  * another one has taken them over. Without any, or with one that only its node can run, that node
  * alone vouches for it. */
@@ -243,21 +245,8 @@ static enum err write_health_row(void *context, const struct registry_instance *
     if (row->read->passing && !passing) {
         return ERR_OK;
     }
-    row->instance = instance;
     const struct consul_row written = consul_row_begin(view, NULL);
-    json_out_object(view->out);
-    json_out_key(view->out, "Node");
-    consul_write_node(view, &member);
-    json_out_key(view->out, "Service");
-    consul_write_service(view, instance);
-    json_out_key(view->out, "Checks");
-    json_out_array(view->out);
-    if (!registry_is_outside(member.node)) {
-        consul_write_serf(view, &member, watched);
-    }
-    err = registry_instance_checks(view->txn, instance, write_row_check, row);
-    json_out_array_end(view->out);
-    json_out_object_end(view->out);
+    err = consul_write_health(view, &member, instance, watched);
     return err == ERR_OK ? consul_row_end(row->read, view, &written, &member) : err;
 }
 

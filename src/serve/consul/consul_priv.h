@@ -4,7 +4,7 @@
 #ifndef CONSUL_CONSUL_PRIV_H
 #define CONSUL_CONSUL_PRIV_H
 
-#include "catalog/catalog.h"
+#include "catalog/catalog_healthy.h"
 #include "kv/kv.h"
 #include "member/member.h"
 #include "registry/registry.h"
@@ -109,6 +109,7 @@ struct consul_read {
     bool catches_up;         /* what is missing here is looked for again after a consistent read */
     enum registry_status state;
     bool any_state;
+    struct execution *execution; /* of a prepared query */
     /* Writes the answer's JSON. ERR_INCOMPLETE: there is more, call it again for the rest.
      * ERR_NOT_FOUND: 404 with the text of `missing`. */
     enum err (*render)(struct consul_read *read, struct consul_view *view);
@@ -309,8 +310,9 @@ void consul_watch_service(struct consul_read *read);
 /* Starts a read that hangs on all of the registry; of_node: on the node that is asked for. */
 void consul_start_on_all(struct consul_read *read, bool of_node);
 bool consul_tags_fit(const struct consul_read *read, const struct registry_instance *instance);
-/* The service "consul" on this member; it borrows nothing. */
-struct registry_instance consul_server_instance(const struct member *member);
+/* A row of /health/service. watched: as for consul_write_serf. */
+ERR_CHECKED enum err consul_write_health(struct consul_view *view, const struct member *member,
+                                         const struct registry_instance *instance, bool watched);
 /* The instances of the service that is asked for. When nobody has registered one of that name,
  * "consul" stands for the nodes themselves. */
 ERR_CHECKED enum err consul_each_instance(struct consul_read *read, struct consul_view *view,

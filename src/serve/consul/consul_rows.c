@@ -3,6 +3,7 @@
  * Source: Consul's HTTP API, "Filtering" and "Agent Caching". */
 #include "consul/consul_rows.h"
 
+#include "coordinates/coordinates.h"
 #include "regex/regex.h"
 
 enum {
@@ -14,9 +15,10 @@ enum {
 };
 
 struct consul_choice {
-    struct filter *filter; /* NULL: none */
-    uint64_t steps;        /* left to it */
-    struct bytes near;     /* a node's name; empty: any order */
+    struct filter *filter;            /* NULL: none */
+    uint64_t steps;                   /* left to it */
+    struct bytes near;                /* a node's name; empty: any order */
+    struct coordinates_origin origin; /* of that node; its edge is NULL until the first row */
     size_t meta_count;
     struct registry_pair metas[];
 };
@@ -120,9 +122,15 @@ bool consul_node_fits(const struct consul_read *read, const struct member *membe
     return fits;
 }
 
-static double consul_distance(const struct consul_read *read, const struct member *member)
+static double consul_distance(const struct consul_read *read, struct table_txn *catalog,
+                              const struct member *member)
 {
-    return bytes_eq_nocase(member->name, read->choice->near) ? 0 : 1;
+    struct consul_choice *choice = read->choice;
+    if (choice->origin.edge == NULL) {
+        choice->origin = coordinates_origin_of(read->ask.door->web->edge, catalog, choice->near,
+                                               bytes_of(NULL, 0));
+    }
+    return coordinates_rank(&choice->origin, member->node);
 }
 
 /* ---- rows ------------------------------------------------------------------------------------ */
@@ -168,7 +176,7 @@ enum err consul_row_end(struct consul_read *read, struct consul_view *view,
         *view->out = row->before;
         view->out->to->len = row->from;
     } else if (err == ERR_OK && read->is_ordered) {
-        err = web_shared_rank(read->shared, row->from, consul_distance(read, member));
+        err = web_shared_rank(read->shared, row->from, consul_distance(read, view->txn, member));
     }
     return err;
 }

@@ -241,7 +241,7 @@ static enum err sum_instance(void *context, const struct registry_instance *inst
 
 static enum err sum_server(void *context, const struct member *member)
 {
-    const struct registry_instance instance = consul_server_instance(member);
+    const struct registry_instance instance = catalog_member_as_instance(member);
     return sum_instance(context, &instance, REGISTRY_PASSING);
 }
 
@@ -359,7 +359,7 @@ static enum err write_page_node(void *context, const struct member *member)
 {
     const struct page_rows *rows = context;
     struct consul_view *view = rows->view;
-    const struct registry_instance server = consul_server_instance(member);
+    const struct registry_instance server = catalog_member_as_instance(member);
     if (!consul_shows_node(rows->read, member)) {
         return ERR_OK;
     }

@@ -52,6 +52,7 @@ static bool can_recurse(const struct dns_ask *ask)
 static void reply_begin(struct dns_reply *reply, struct dns_ask *ask)
 {
     reply->ask = ask;
+    reply->is_for_subnet = false;
     reply->flags = DNSMSG_QR | (can_recurse(ask) ? DNSMSG_RA : 0);
     dnsmsg_write_begin(&reply->w, dns_ask_room(ask), ask->max, &ask->query);
 }
@@ -63,7 +64,8 @@ static void reply_end(struct dns_reply *reply, enum dns_outcome outcome)
     const struct dnsmsg_end end = {.flags = reply->flags,
                                    .code = OUTCOMES[outcome].code,
                                    .why = why == WHY_NOTHING ? NULL : OUTCOMES[outcome].name,
-                                   .why_code = why};
+                                   .why_code = why,
+                                   .is_for_subnet = reply->is_for_subnet};
     metric_add(&stats->outcomes[outcome], 1);
     metric_add(&stats->truncated, (reply->flags & DNSMSG_TC) != 0 ? 1 : 0);
     dns_ask_send(reply->ask, dnsmsg_write_end(&reply->w, &end));
@@ -205,7 +207,7 @@ static bool answer_name(struct dns_reply *reply)
         answer_of_domain(reply, subject.domain);
         return true;
     }
-    size_t len = reply->w.len;
+    size_t count = reply->w.counts[DNSMSG_ANSWER];
     enum err err = dns_records_write(reply, &subject, type, &owner, &alias);
     if (err == ERR_INCOMPLETE && ask->alias_count < DNS_ALIASES_MAX) {
         ask->aliases[ask->alias_count] = alias;
@@ -217,9 +219,10 @@ static bool answer_name(struct dns_reply *reply)
     if (err == ERR_NOT_FOUND && !is_own) {
         pass_on(reply, &subject);
     } else if (err != ERR_OK && err != ERR_NOT_FOUND && err != ERR_INCOMPLETE) {
-        dns_answer_bare(ask, DNS_NOT_READY);
+        dns_answer_bare(ask, err == ERR_DENIED ? DNS_UNKNOWN_TOKEN : DNS_NOT_READY);
     } else {
-        if (is_own && err != ERR_INCOMPLETE && reply->w.len == len) { /* RFC 2308 section 3 */
+        if (is_own && err != ERR_INCOMPLETE &&
+            reply->w.counts[DNSMSG_ANSWER] == count) { /* RFC 2308 section 3 */
             dns_records_soa(reply, DNSMSG_AUTHORITY, subject.domain);
         }
         reply_end(reply, err == ERR_NOT_FOUND ? DNS_NO_NAME : DNS_ANSWERED);

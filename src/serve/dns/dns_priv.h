@@ -149,6 +149,7 @@ struct dns_reply {
     struct dnsmsg_writer w;
     const struct access_holder *who; /* NULL: nobody is asked */
     uint16_t flags;
+    bool is_for_subnet; /* as in dnsmsg_end */
 };
 
 /* Where the records of a name go. */
@@ -159,7 +160,8 @@ struct dns_owner {
 };
 
 /* Writes what the subject has of this type. ERR_NOT_FOUND: there is no such name. ERR_INCOMPLETE:
- * it is an alias, of *ret_alias; nothing was written. Others: the state cannot be read. */
+ * it is an alias, of *ret_alias; nothing was written. ERR_DENIED: the token of a prepared query is
+ * gone. Others: the state cannot be read. */
 ERR_CHECKED enum err dns_records_write(struct dns_reply *reply, const struct dns_subject *subject,
                                        uint16_t type, const struct dns_owner *owner,
                                        struct dns_alias *ret_alias);

@@ -1,5 +1,8 @@
 /* The DNS door: the records of services, nodes and addresses. */
+#include "coordinates/coordinates.h"
 #include "dns/dns_priv.h"
+
+#include <stdlib.h>
 
 enum {
     SERVERS_MAX = 3,
@@ -17,16 +20,17 @@ struct offer {
     struct dns_set *set;
     const struct dns_owner *owner;
     struct bytes domain;
+    const struct access_holder *who;  /* NULL: nobody is asked */
+    struct coordinates_origin origin; /* the nearest to it come first */
     bool has_tag;
     bool hides_nodes; /* the token does not see them all */
     uint64_t tag;
     uint32_t left; /* records that it may have yet */
 };
 
-static bool reply_shows(const struct dns_reply *reply, enum access_resource resource,
-                        struct bytes name)
+static bool offer_shows(const struct offer *offer, enum access_resource resource, struct bytes name)
 {
-    return reply->who == NULL || access_may(reply->who, resource, ACCESS_READ, name);
+    return offer->who == NULL || access_may(offer->who, resource, ACCESS_READ, name);
 }
 
 static bool is_offered(void *context, const struct dns_set *set, const struct dns_target *target)
@@ -38,7 +42,7 @@ static bool is_offered(void *context, const struct dns_set *set, const struct dn
         fits = get_u64(tags.data + i) == offer->tag;
     }
     return fits && (!offer->hides_nodes ||
-                    reply_shows(offer->reply, ACCESS_NODE, dns_set_text(set, target->owner)));
+                    offer_shows(offer, ACCESS_NODE, dns_set_text(set, target->owner)));
 }
 
 /* Good until the next one. */
@@ -55,10 +59,36 @@ static struct dns_list offered(struct offer *offer, enum dns_choice choice)
     return list;
 }
 
-/* Takes one off the list, by chance: Fisher and Yates, as far as the answer goes. */
+static int by_target_rank(const void *left, const void *right, void *context)
+{
+    const struct dns_target *targets = context;
+    uint64_t a = targets[*(const uint32_t *)left].rank;
+    uint64_t b = targets[*(const uint32_t *)right].rank;
+    return (a > b) - (a < b);
+}
+
+/* The same, to be drawn from. */
+static struct dns_list lined_up(struct offer *offer, enum dns_choice choice)
+{
+    struct dns_list list = offered(offer, choice);
+    if (offer->origin.node != 0) {
+        for (uint32_t i = 0; i < list.count; i++) {
+            struct dns_target *target = &offer->set->targets[list.at[i]];
+            target->rank = (uint64_t)coordinates_rank(&offer->origin, target->node) << 32 |
+                           rnd_u64(loop_rnd(offer->reply->ask->edge->loop)) >> 32;
+        }
+        qsort_r(list.at, list.count, sizeof(*list.at), by_target_rank, offer->set->targets);
+    }
+    return list;
+}
+
+/* Takes one off the list: the nearest, or by chance (Fisher and Yates, as far as needed). */
 static uint32_t draw_target(const struct offer *offer, struct dns_list *list)
 {
-    uint32_t *one = list->at + rnd_below(loop_rnd(offer->reply->ask->edge->loop), list->count);
+    uint32_t *one = list->at;
+    if (offer->origin.node == 0) {
+        one += rnd_below(loop_rnd(offer->reply->ask->edge->loop), list->count);
+    }
     uint32_t target = *one;
     *one = list->at[0];
     list->at[0] = target;
@@ -111,7 +141,7 @@ static bool name_of_target(const struct offer *offer, const struct dns_target *t
 
 static void write_addresses(struct offer *offer, enum dns_choice choice)
 {
-    struct dns_list list = offered(offer, choice);
+    struct dns_list list = lined_up(offer, choice);
     uint32_t most = offer->reply->ask->edge->cfg->addresses;
     for (uint32_t i = 0; list.count > 0 && (most == 0 || i < most); i++) {
         const struct dns_target *target = &offer->set->targets[draw_target(offer, &list)];
@@ -122,6 +152,24 @@ static void write_addresses(struct offer *offer, enum dns_choice choice)
         }
         offer->left--;
     }
+}
+
+/* False: not all had room. */
+static bool write_metas(struct offer *offer, const struct dns_owner *owner,
+                        const struct dns_target *target)
+{
+    struct dnsmsg_out text = {.section = owner->section,
+                              .type = DNSMSG_TXT,
+                              .ttl_s = offer->set->ttl_s,
+                              .owner = owner->name,
+                              .owner_at = owner->at};
+    bool fits = true;
+    for (struct reader r = reader_of(dns_set_text(offer->set, target->metas));
+         fits && reader_left(&r) > 0;) {
+        text.before = read_blob(&r, reader_left(&r));
+        fits = dnsmsg_write_record(&offer->reply->w, &text);
+    }
+    return fits;
 }
 
 /* ---- SRV ------------------------------------------------------------------------------------- */
@@ -158,6 +206,15 @@ static void write_all_glue(struct offer *offer, struct dns_picked *picked, size_
     for (size_t i = 0; i < hosts; i++) {
         write_glue(offer, &picked[i]);
     }
+    for (size_t i = 0; i < hosts; i++) { /* with what room is left */
+        const struct dns_target *target = &offer->set->targets[picked[i].target];
+        struct dnsmsg_name name;
+        if (target->metas.len > 0 && name_of_target(offer, target, &name)) {
+            const struct dns_owner owner = {DNSMSG_ADDITIONAL, dnsmsg_wire(&name),
+                                            picked[i].name_at};
+            (void)write_metas(offer, &owner, target);
+        }
+    }
 }
 
 static bool write_place(struct offer *offer, const struct dns_target *target, struct bytes name)
@@ -181,7 +238,7 @@ static void write_places(struct offer *offer)
 {
     struct dnsmsg_writer *w = &offer->reply->w;
     struct dns_picked *picked = offer->reply->ask->edge->picked;
-    struct dns_list list = offered(offer, DNS_PLACES);
+    struct dns_list list = lined_up(offer, DNS_PLACES);
     size_t room = w->room;
     size_t count = 0;
     while (list.count > 0 && count < DNS_PICKED_MAX) {
@@ -205,18 +262,61 @@ static void write_places(struct offer *offer)
 
 /* ---- names ----------------------------------------------------------------------------------- */
 
+/* Where the client is, as its resolver says (RFC 7871) or its datagram. */
+static struct bytes ip_of_asker(const struct dns_ask *ask, char dest[NET_IP_TEXT_MAX])
+{
+    const struct dnsmsg_query *query = &ask->query;
+    struct net_addr addr = ask->path.peer;
+    if (query->subnet_len > 4) {
+        bool is_v4 = query->subnet[1] == 1;
+        addr = (struct net_addr){.len = is_v4 ? sizeof(addr.sa.v4) : sizeof(addr.sa.v6)};
+        addr.sa.any.sa_family = is_v4 ? AF_INET : AF_INET6;
+        memcpy(is_v4 ? (void *)&addr.sa.v4.sin_addr : (void *)&addr.sa.v6.sin6_addr,
+               query->subnet + 4, query->subnet_len - 4u);
+    }
+    net_addr_unmap(&addr);
+    return bytes_of_str(net_ip_format(&addr, dest));
+}
+
+/* A prepared query may have a token and an order of its own. */
+static enum err offer_as_prepared(struct offer *offer)
+{
+    const struct dns_ask *ask = offer->reply->ask;
+    struct dns_edge *edge = ask->edge;
+    const struct dns_prepared *query = &offer->set->query;
+    struct bytes near = dns_set_text(offer->set, query->near);
+    char ip[NET_IP_TEXT_MAX];
+    if (offer->who != NULL && query->has_token) {
+        offer->who = access_by_secret(callers_table_here(edge->node), query->token,
+                                      loop_wall_ms(edge->loop));
+        if (offer->who == NULL) {
+            return ERR_DENIED;
+        }
+    }
+    if (near.len > 0 && edge->zone.view != NULL) {
+        offer->reply->is_for_subnet = bytes_eq_str(near, "_ip");
+        offer->origin =
+            coordinates_origin_of(edge->node, edge->zone.view->txn, near, ip_of_asker(ask, ip));
+    }
+    return offer_shows(offer, ACCESS_SERVICE, dns_set_text(offer->set, query->service))
+               ? ERR_OK
+               : ERR_NOT_FOUND;
+}
+
 static enum err offer_open(struct offer *offer, enum dns_about about, struct bytes name)
 {
-    const struct dns_reply *reply = offer->reply;
-    const struct dns_ask *ask = reply->ask;
-    if (about == DNS_SERVICE && !reply_shows(reply, ACCESS_SERVICE, name)) {
+    const struct dns_ask *ask = offer->reply->ask;
+    offer->who = offer->reply->who;
+    if (about == DNS_SERVICE && !offer_shows(offer, ACCESS_SERVICE, name)) {
         return ERR_NOT_FOUND;
     }
-    offer->hides_nodes = reply->who != NULL &&
-                         !access_may_all(reply->who, ACCESS_NODE, ACCESS_READ, bytes_of(NULL, 0));
+    enum err err = dns_zone_find(&ask->edge->zone, about, name, &offer->set);
+    err = err == ERR_OK && about == DNS_QUERY ? offer_as_prepared(offer) : err;
+    offer->hides_nodes = offer->who != NULL &&
+                         !access_may_all(offer->who, ACCESS_NODE, ACCESS_READ, bytes_of(NULL, 0));
     offer->left =
         ask->conn == NULL && !ask->query.has_edns ? ask->edge->cfg->udp_answers : UINT32_MAX;
-    return dns_zone_find(&ask->edge->zone, about, name, &offer->set);
+    return err;
 }
 
 /* A name has addresses or is an alias, never both: RFC 1034 section 3.6.2. */
@@ -236,7 +336,7 @@ static enum err write_offer(struct offer *offer, uint16_t type, struct dns_alias
         offered(offer, DNS_V6).count > 0) {
         return ERR_OK;
     }
-    struct dns_list named = offered(offer, DNS_NAMED);
+    struct dns_list named = lined_up(offer, DNS_NAMED);
     if (named.count == 0) {
         return ERR_NOT_FOUND;
     }
@@ -246,6 +346,24 @@ static enum err write_offer(struct offer *offer, uint16_t type, struct dns_alias
     ret_alias->ttl_s = offer->set->ttl_s;
     (void)name_of_target(offer, &offer->set->targets[draw_target(offer, &named)], &ret_alias->name);
     return ERR_INCOMPLETE;
+}
+
+/* Its metadata is the answer to TXT, and comes along with its address. */
+static enum err write_node_offer(struct offer *offer, uint16_t type, struct dns_alias *ret_alias)
+{
+    struct dns_owner owner = *offer->owner;
+    size_t len = offer->reply->w.len;
+    enum err err = write_offer(offer, type == DNSMSG_SRV ? 0 : type, ret_alias);
+    if (err != ERR_OK || owner.section != DNSMSG_ANSWER) {
+        return err;
+    }
+    if (type == DNSMSG_TXT || type == DNSMSG_ANY) {
+        offer->reply->flags |= write_metas(offer, &owner, offer->set->targets) ? 0 : DNSMSG_TC;
+    } else if (offer->reply->w.len > len) {
+        owner.section = DNSMSG_ADDITIONAL;
+        (void)write_metas(offer, &owner, offer->set->targets);
+    }
+    return ERR_OK;
 }
 
 /* A node's name if one has the address, else a service's. */
@@ -262,7 +380,7 @@ static enum err write_reverse(struct offer *offer, const struct dns_ip *ip, uint
     for (; low < set->count && memcmp(&set->targets[low].ip, ip, sizeof(*ip)) == 0; low++) {
         const struct dns_target *target = &set->targets[low];
         struct dns_alias to = {.ttl_s = set->ttl_s};
-        if (!reply_shows(offer->reply, target->is_service ? ACCESS_SERVICE : ACCESS_NODE,
+        if (!offer_shows(offer, target->is_service ? ACCESS_SERVICE : ACCESS_NODE,
                          dns_set_text(set, target->owner)) ||
             !name_of_target(offer, target, &to.name)) {
             continue;
@@ -289,8 +407,7 @@ enum err dns_records_write(struct dns_reply *reply, const struct dns_subject *su
         }
         return ERR_OK;
     }
-    if (subject->about != DNS_SERVICE && subject->about != DNS_NODE &&
-        subject->about != DNS_REVERSE) {
+    if (subject->about == DNS_FOREIGN || subject->about == DNS_NOTHING) {
         return ERR_NOT_FOUND;
     }
     enum err err = offer_open(&offer, subject->about, subject->name);
@@ -302,8 +419,8 @@ enum err dns_records_write(struct dns_reply *reply, const struct dns_subject *su
     }
     offer.has_tag = subject->tag.len > 0;
     offer.tag = offer.has_tag ? dns_zone_tag(&edge->zone, subject->tag) : 0;
-    return write_offer(&offer, subject->about == DNS_NODE && type == DNSMSG_SRV ? 0 : type,
-                       ret_alias);
+    return subject->about == DNS_NODE ? write_node_offer(&offer, type, ret_alias)
+                                      : write_offer(&offer, type, ret_alias);
 }
 
 /* ---- the domain ------------------------------------------------------------------------------ */

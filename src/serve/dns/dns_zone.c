@@ -1,8 +1,8 @@
 /* The DNS door: rendering the catalog, and following it. See dns_zone.h. */
 #include "dns/dns_zone.h"
 
-#include "catalog/catalog_healthy.h"
-#include "mem/mem.h"
+#include "queries/queries.h"
+#include "text/text.h"
 
 #include <stdio.h>
 #include <stdlib.h>
@@ -11,7 +11,11 @@ enum {
     SETS_BYTES = 16 * 1024 * 1024,
     DRAFT_BYTES = 64 * 1024 * 1024, /* of targets, and of texts: half a million instances */
     LARGE_SET = 256,                /* targets */
-    REST_FACTOR = 10
+    REST_FACTOR = 10,
+    QUERY_CHUNK = 16 * 1024,
+    QUERY_BYTES = 2 * 1024 * 1024,
+    TEXT_PIECE = 255,       /* RFC 1035 section 3.3 */
+    METAS_BESIDE_MAX = 1024 /* bytes of a node's metadata that a service's answers have */
 };
 
 /* A set in the making. */
@@ -19,6 +23,8 @@ struct draft {
     struct dns_zone *zone;
     struct writer targets;
     struct writer texts;
+    uint32_t ttl_s;
+    struct dns_prepared query;
 };
 
 /* ---- targets --------------------------------------------------------------------------------- */
@@ -83,6 +89,48 @@ static bool draft_host(struct draft *draft, struct bytes host, struct bytes node
     return draft_name(draft, bytes_of(hex, 2u * target->ip.len), "addr", target);
 }
 
+/* "key=value" as in RFC 1464; of a key that begins with "rfc1035-" the value alone. */
+static void draft_pair(struct draft *draft, const struct registry_pair *pair, struct buf *text)
+{
+    bool is_plain = bytes_has_prefix(pair->key, BYTES_LITERAL("rfc1035-"));
+    struct writer w = writer_of(text);
+    buf_clear(text);
+    if (!is_plain) {
+        write_raw(&w, pair->key);
+        write_u8(&w, '=');
+    }
+    for (size_t i = 0; i < pair->value.len; i++) {
+        write_raw(&w, bytes_of("`", !is_plain && pair->value.data[i] == '`' ? 1 : 0));
+        write_u8(&w, pair->value.data[i]);
+    }
+    size_t pieces = text->len == 0 ? 1 : (text->len + TEXT_PIECE - 1) / TEXT_PIECE;
+    write_varint(&draft->texts, text->len + pieces);
+    for (struct bytes rest = buf_bytes(text); pieces > 0; pieces--) {
+        size_t len = rest.len < TEXT_PIECE ? rest.len : TEXT_PIECE;
+        write_u8(&draft->texts, (uint8_t)len);
+        write_raw(&draft->texts, bytes_of(rest.data, len));
+        rest = bytes_from(rest, len);
+    }
+}
+
+/* None when they have more than max bytes. */
+static struct dns_span draft_metas(struct draft *draft, const struct member *member, size_t max)
+{
+    struct dns_span span = {.at = (uint32_t)draft->texts.to->len};
+    struct outside_node node;
+    struct buf text;
+    if (!outside_of_member(member, &node) || node.meta.items.len > max) {
+        return span;
+    }
+    buf_init(&text, 2 * OUTSIDE_LIST_BYTES_MAX);
+    for (struct registry_pair pair; registry_pair_next(&node.meta, &pair);) {
+        draft_pair(draft, &pair, &text);
+    }
+    buf_done(&text);
+    span.len = (uint32_t)draft->texts.to->len - span.at;
+    return span;
+}
+
 static enum err draft_add(struct draft *draft, const struct dns_target *target)
 {
     write_raw(&draft->targets, bytes_of(target, sizeof(*target)));
@@ -110,6 +158,7 @@ static enum err draft_instance(void *context, const struct catalog_healthy *heal
     const struct registry_instance *instance = healthy->instance;
     bool has_own = instance->address.len > 0;
     struct dns_target target = {.port = instance->port,
+                                .node = instance->node,
                                 .weight = (uint16_t)(healthy->status == REGISTRY_PASSING
                                                          ? instance->weight_passing
                                                          : instance->weight_warning)};
@@ -118,6 +167,9 @@ static enum err draft_instance(void *context, const struct catalog_healthy *heal
         return ERR_OK;
     }
     target.owner = draft_text(draft, healthy->member->name);
+    if (!has_own && target.ip.len > 0) {
+        target.metas = draft_metas(draft, healthy->member, METAS_BESIDE_MAX);
+    }
     target.tags.at = (uint32_t)draft->texts.to->len;
     struct registry_list tags = instance->tags;
     for (struct bytes tag; registry_tag_next(&tags, &tag);) {
@@ -130,12 +182,17 @@ static enum err draft_instance(void *context, const struct catalog_healthy *heal
     return err == ERR_OK ? draft_second(draft, instance->tagged, target) : err;
 }
 
-static enum err draft_node(void *context, const struct member *member)
+static enum err draft_member(struct draft *draft, const struct member *member, size_t metas_max)
 {
-    struct draft *draft = context;
     struct dns_target target = {.owner = draft_text(draft, member->name)};
+    target.metas = draft_metas(draft, member, metas_max);
     bool has_host = draft_host(draft, member_host(member), member->name, &target);
     return has_host ? draft_add(draft, &target) : ERR_OK;
+}
+
+static enum err draft_node(void *context, const struct member *member)
+{
+    return draft_member(context, member, 0);
 }
 
 static enum err draft_address(void *context, const struct registry_instance *instance,
@@ -151,10 +208,45 @@ static enum err draft_address(void *context, const struct registry_instance *ins
     return draft_add(draft, &target);
 }
 
+static uint32_t ttl_of_service(const struct dns_cfg *cfg, struct bytes name)
+{
+    uint32_t ttl_s = 0;
+    if (cfg->service_ttls != NULL) {
+        enum err err = dns_ttl_of(bytes_of_str(cfg->service_ttls), name, &ttl_s, NULL);
+        CHECK(err == ERR_OK); /* checked with the settings */
+    }
+    return ttl_s;
+}
+
+static enum err draft_query(struct draft *draft, struct bytes name)
+{
+    struct dns_zone *zone = draft->zone;
+    struct query query;
+    struct err_note note;
+    uint64_t ttl_ms = 0;
+    enum err err = queries_resolve(zone->edge, name, &zone->arena, &query, &note);
+    if (err == ERR_OK) {
+        draft->query.service = draft_text(draft, query.service);
+        draft->query.near = draft_text(draft, query.near);
+        draft->query.has_token = query.has_token;
+        memcpy(draft->query.token, query.token, sizeof(query.token));
+        draft->ttl_s = text_parse_duration_ms(query.ttl, &ttl_ms) != ERR_OK
+                           ? ttl_of_service(zone->cfg, query.service)
+                           : (uint32_t)(ttl_ms / 1000 < INT32_MAX ? ttl_ms / 1000 : INT32_MAX);
+        err = queries_run(zone->view->txn, &query, draft_instance, draft);
+    }
+    arena_reset(&zone->arena);
+    return err == ERR_BAD_INPUT || err == ERR_TOO_LARGE ? ERR_NOT_FOUND : err;
+}
+
 static enum err draft_all(struct draft *draft, enum dns_about about, struct bytes name)
 {
     struct table_txn *txn = draft->zone->view->txn;
+    if (about == DNS_QUERY) {
+        return draft_query(draft, name);
+    }
     if (about == DNS_SERVICE) {
+        draft->ttl_s = ttl_of_service(draft->zone->cfg, name);
         const struct catalog_choice choice = {.service = name,
                                               .only_passing = draft->zone->cfg->only_passing,
                                               .visit = draft_instance,
@@ -163,8 +255,10 @@ static enum err draft_all(struct draft *draft, enum dns_about about, struct byte
     }
     if (about == DNS_NODE) {
         struct member member;
+        draft->ttl_s = draft->zone->cfg->node_ttl_s;
         enum err err = outside_any_find(txn, name, &member);
-        return err == ERR_OK && !member_is_gone(&member) ? draft_node(draft, &member) : err;
+        return err == ERR_OK && !member_is_gone(&member) ? draft_member(draft, &member, SIZE_MAX)
+                                                         : err;
     }
     enum err err = outside_any_each(txn, draft_node, draft);
     return err == ERR_OK ? registry_instances(txn, draft_address, draft) : err;
@@ -253,25 +347,16 @@ static struct dns_set *set_of_draft(struct draft *draft, struct bytes key)
     return set;
 }
 
-static uint32_t ttl_for_set(const struct dns_cfg *cfg, enum dns_about about, struct bytes name)
-{
-    uint32_t ttl_s = about == DNS_NODE ? cfg->node_ttl_s : 0;
-    if (about == DNS_SERVICE && cfg->service_ttls != NULL) {
-        enum err err = dns_ttl_of(bytes_of_str(cfg->service_ttls), name, &ttl_s, NULL);
-        CHECK(err == ERR_OK); /* checked with the settings */
-    }
-    return ttl_s;
-}
-
 /* key: what it is about, and the name. Nothing is kept of names that are nobody's. */
-static enum err make_set(struct dns_zone *zone, struct bytes key, struct dns_set **ret_set)
+static enum err make_set(struct dns_zone *zone, struct bytes key, uint64_t of_queries,
+                         struct dns_set **ret_set)
 {
     enum dns_about about = (enum dns_about)key.data[0];
     struct buf targets;
     struct buf texts;
     buf_init(&targets, DRAFT_BYTES);
     buf_init(&texts, DRAFT_BYTES);
-    struct draft draft = {zone, writer_of(&targets), writer_of(&texts)};
+    struct draft draft = {zone, writer_of(&targets), writer_of(&texts), 0, {.index = of_queries}};
     clk_ns began = loop_clock();
     enum err err = draft_all(&draft, about, bytes_from(key, 1));
     err = err == ERR_OK && targets.len == 0 ? ERR_NOT_FOUND : err;
@@ -281,7 +366,8 @@ static enum err make_set(struct dns_zone *zone, struct bytes key, struct dns_set
         set->made_of = zone->view->index;
         set->told = zone->told;
         set->rests_until = set->count < LARGE_SET ? 0 : now + REST_FACTOR * (now - began);
-        set->ttl_s = ttl_for_set(zone->cfg, about, bytes_from(key, 1));
+        set->ttl_s = draft.ttl_s;
+        set->query = draft.query;
         zone->made++;
         *ret_set = set;
     }
@@ -309,10 +395,15 @@ static struct dns_set *kept_set(struct dns_zone *zone, struct bytes key)
 
 static bool set_will_do(const struct dns_zone *zone, const struct dns_set *set)
 {
-    uint64_t told = set->item.key.data[0] == DNS_REVERSE ? zone->told : set->told;
+    uint64_t told = set->item.key.data[0] == DNS_SERVICE ? set->told : zone->told;
     return (set->made_of >= told && set->made_of >= zone->told_of_nodes) || zone->view == NULL ||
            set->made_of == zone->view->index ||
            loop_now(node_edge_loop(zone->edge)) < set->rests_until;
+}
+
+static enum err peek_query_index(void *context, struct table_txn *txn)
+{
+    return query_index(txn, context);
 }
 
 enum err dns_zone_find(struct dns_zone *zone, enum dns_about about, struct bytes name,
@@ -321,14 +412,18 @@ enum err dns_zone_find(struct dns_zone *zone, enum dns_about about, struct bytes
     uint8_t dest[1 + DNSMSG_NAME_MAX];
     struct bytes key = key_of_set(about, name, dest);
     struct dns_set *set = kept_set(zone, key);
-    if (set != NULL && set_will_do(zone, set)) {
+    uint64_t of_queries = 0;
+    enum err err =
+        about == DNS_QUERY ? node_peek(zone->edge, 0, peek_query_index, &of_queries) : ERR_OK;
+    if (set != NULL && set_will_do(zone, set) &&
+        (err != ERR_OK || set->query.index == of_queries)) {
         *ret_set = set;
         return ERR_OK;
     }
     if (set != NULL) {
         dns_shelf_drop(&zone->sets, &set->item);
     }
-    return zone->view == NULL ? ERR_FULL : make_set(zone, key, ret_set);
+    return zone->view == NULL ? ERR_FULL : make_set(zone, key, of_queries, ret_set);
 }
 
 uint64_t dns_zone_tag(const struct dns_zone *zone, struct bytes tag)
@@ -361,18 +456,15 @@ static void on_zone_member(struct node_watch *watch, const struct apply_change *
 {
     struct dns_zone *zone = CONTAINER_OF(watch, struct dns_zone, members);
     zone->told = change->index;
-    zone->told_of_nodes = change->index;
+    if (!outside_is_changed(change)) {
+        zone->told_of_nodes = change->index;
+    }
 }
 
-/* What was lost may be of a state that is not shown yet. */
 static void on_zone_event(struct node_listener *listener, enum node_event event)
 {
     struct dns_zone *zone = CONTAINER_OF(listener, struct dns_zone, listener);
-    if (event == NODE_EVENT_LAGGED) {
-        dns_shelf_clear(&zone->sets);
-        zone->told = UINT64_MAX;
-        zone->told_of_nodes = 0;
-    }
+    zone->has_lost = zone->has_lost || event == NODE_EVENT_LAGGED;
 }
 
 struct zone_look {
@@ -388,8 +480,11 @@ static void on_zone_view(struct node_reading *reading, enum err err,
     struct zone_look *look = CONTAINER_OF(reading, struct zone_look, reading);
     struct dns_zone *zone = look->zone;
     zone->view = err == ERR_OK ? snapshot : NULL;
-    if (zone->view != NULL && zone->told == UINT64_MAX) {
-        zone->told = snapshot->index + 1;
+    if (zone->view != NULL && zone->has_lost) {
+        dns_shelf_clear(&zone->sets);
+        zone->has_lost = false;
+        zone->told_of_nodes = 0;
+        zone->told = snapshot->index + 1; /* what was lost may not be shown yet */
     }
     look->fn(look->self);
     zone->view = NULL;
@@ -409,11 +504,12 @@ enum err dns_zone_open(struct dns_zone *zone, struct node_edge *edge, const stru
     const struct bytes all = {NULL, 0};
     *zone = (struct dns_zone){.edge = edge,
                               .cfg = cfg,
-                              .told = UINT64_MAX, /* as if changes had been lost */
+                              .has_lost = true, /* those before it watches */
                               .services = {.changed = on_zone_service, .group = CATALOG_GROUP},
                               .members = {.changed = on_zone_member, .group = CATALOG_GROUP},
                               .listener = {.event = on_zone_event}};
     dns_shelf_init(&zone->sets, SETS_BYTES);
+    arena_init(&zone->arena, QUERY_CHUNK, QUERY_BYTES);
     node_listen(edge, &zone->listener);
     enum err err = node_watch_add(edge, &zone->services, TABLE_SERVICES, all, true);
     return err == ERR_OK ? node_watch_add(edge, &zone->members, TABLE_MEMBERS, all, true) : err;
@@ -423,6 +519,7 @@ void dns_zone_close(struct dns_zone *zone)
 {
     node_watch_remove(zone->edge, &zone->services);
     node_watch_remove(zone->edge, &zone->members);
+    arena_done(&zone->arena);
     node_unlisten(zone->edge, &zone->listener);
     dns_shelf_clear(&zone->sets);
 }

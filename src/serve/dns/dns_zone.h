@@ -1,7 +1,7 @@
 /* The zone: what an edge has rendered of the catalog, so that an answer reads no table.
  *
- * Place: serve/dns. A set is made when it is asked for first: of a service, of a node, or of all
- * addresses. The feed says when it is out of date.
+ * Place: serve/dns. A set is made when it is asked for first: of a service, a node, a prepared
+ * query, or of all addresses. The feed says when it is out of date.
  *
  * Invariants:
  *   1. A set is current when the state that it was made of shows the last change that was told for
@@ -13,8 +13,10 @@
 #ifndef DNS_DNS_ZONE_H
 #define DNS_DNS_ZONE_H
 
+#include "access/access.h"
 #include "dns/dns_shelf.h"
 #include "dns/dns_subject.h"
+#include "mem/mem.h"
 #include "node/node.h"
 
 /* Bytes of a set's `texts`. */
@@ -38,11 +40,14 @@ struct dns_target {
     bool is_service;  /* among all addresses: `owner` is a service */
     uint16_t port;
     uint16_t weight;
+    uint32_t node;
+    struct dns_span metas;     /* of the node that `name` names: the data of each TXT, as blobs */
     struct dns_span name;      /* in wire form, without the domain */
     struct dns_span owner;     /* the node's name, as tokens' rules have it */
     struct dns_span tags;      /* dns_zone_tag of each */
     uint32_t first[DNS_SAMES]; /* the first target of the set that is the same */
     uint64_t mark;             /* see dns_set_mark */
+    uint64_t rank;             /* in the answer that is being ordered */
 };
 
 /* Of which targets an answer is made. */
@@ -71,6 +76,15 @@ struct dns_set {
     struct dns_target *targets; /* in the order of their addresses */
     struct dns_list lists[DNS_CHOICES];
     const uint8_t *texts;
+
+    /* Of a prepared query. */
+    struct dns_prepared {
+        uint64_t index; /* of all queries */
+        struct dns_span service;
+        struct dns_span near;
+        bool has_token;
+        uint8_t token[ACCESS_HASH_BYTES];
+    } query;
 };
 
 struct dns_zone {
@@ -83,7 +97,9 @@ struct dns_zone {
     struct node_listener listener;
     uint64_t told;
     uint64_t told_of_nodes;
-    uint64_t made; /* sets so far */
+    bool has_lost;      /* changes: all sets go before the next answer */
+    struct arena arena; /* of the prepared query that a set is being made of */
+    uint64_t made;      /* sets so far */
 };
 
 /* On the edge's thread, as all below. ERR_FULL: the edge has too many watches. */
@@ -93,8 +109,8 @@ void dns_zone_close(struct dns_zone *zone);
 /* Calls fn, for any number of answers, when the zone has been told all that the newest state
  * shows. */
 void dns_zone_look(struct dns_zone *zone, void (*fn)(void *self), void *self);
-/* Of a service, a node, or (DNS_REVERSE) all addresses; good until dns_shelf_trim. ERR_NOT_FOUND;
- * others: the state cannot be read now, and there is no older set. */
+/* Of a service, a node, a query, or (DNS_REVERSE) all addresses; good until dns_shelf_trim.
+ * ERR_NOT_FOUND; others: the state cannot be read now, and there is no older set. */
 ERR_CHECKED enum err dns_zone_find(struct dns_zone *zone, enum dns_about about, struct bytes name,
                                    struct dns_set **ret_set);
 /* What stands for a tag, in any case. */

@@ -13,6 +13,8 @@ core_tests = {
   'machine': ['world.c', 'traffic_rows.c'],
   'txn': ['world.c', 'tree_test.c'],
   'kv': ['world.c'],
+  'coordinate': [],
+  'query': ['world.c'],
   'lock': ['world.c', 'tree_test.c'],
   'restore': ['world.c', 'tree_test.c', 'traffic_rows.c'],
   'session': ['world.c'],

@@ -1,0 +1,218 @@
+/* Coordinates at work: see coordinates.h. */
+#include "coordinates/coordinates.h"
+
+#include "lanes/lanes.h"
+#include "mem/mem.h"
+#include "node/node_coordinates.h"
+#include "node/node_ext.h"
+#include "outside/outside.h"
+
+#define PING_EVERY       CLK_S(1)
+#define PING_EVERY_FIRST CLK_MS(200)
+#define TRIP_MAX         CLK_S(10) /* a longer one tells of a pause, not of the network */
+
+enum {
+    PING,
+    PONG,
+    FIRST_ROUNDS = 50,
+    TRIPS = 3, /* the shortest one counts: a thread that was busy says nothing of the network */
+    WRITTEN_HOLDS_MS = 30000
+};
+
+struct coordinates {
+    struct node_edge *edge;
+    struct loop_timer timer;
+    struct lanes_handler handler;
+    struct coordinate_own own;
+    struct node_status status;
+    uint32_t rounds;
+    uint32_t asked;                            /* last: its place among the peers */
+    uint32_t trips_us[NODE_ID_MAX + 1][TRIPS]; /* the newest first; 0: none */
+    void (*on_stopped)(void *self);
+    void *on_stopped_self;
+};
+
+/* ---- measuring ------------------------------------------------------------------------------- */
+
+static void send_ping(struct coordinates *c, raft_node_id to, uint8_t what, clk_ns asked_at)
+{
+    struct buf body;
+    buf_init(&body, 1 + sizeof(asked_at) + COORDINATE_BYTES);
+    struct writer w = writer_of(&body);
+    write_u8(&w, what);
+    write_u64(&w, asked_at);
+    coordinate_write(&w, &c->own.now);
+    enum err err = lanes_send(node_lanes(c->edge), (struct lanes_at){to, LANES_DUTIES}, LANES_PING,
+                              buf_bytes(&body));
+    (void)err; /* one sample less */
+    buf_done(&body);
+}
+
+static void show_own_coordinate(struct coordinates *c)
+{
+    struct node *node = node_edge_node(c->edge);
+    node_coordinate_set(node, node_config(node)->id, &c->own.now);
+}
+
+static void take_trip(struct coordinates *c, raft_node_id from, const struct coordinate *other,
+                      clk_ns trip)
+{
+    uint32_t *trips = c->trips_us[from];
+    memmove(trips + 1, trips, (TRIPS - 1) * sizeof(*trips));
+    trips[0] = 1 + (uint32_t)(trip / CLK_US(1));
+    uint32_t least_us = trips[0];
+    for (size_t i = 1; i < TRIPS && trips[i] > 0; i++) {
+        least_us = trips[i] < least_us ? trips[i] : least_us;
+    }
+    coordinate_sample(&c->own, other, least_us / 1e6, loop_rnd(node_edge_loop(c->edge)));
+    show_own_coordinate(c);
+}
+
+static void on_ping(struct lanes_handler *handler, struct lanes_at from, struct bytes body)
+{
+    struct coordinates *c = CONTAINER_OF(handler, struct coordinates, handler);
+    struct reader r = reader_of(body);
+    struct coordinate other;
+    uint8_t what = read_u8(&r);
+    clk_ns asked_at = read_u64(&r);
+    clk_ns trip = loop_clock() - asked_at;
+    if (!coordinate_read(&r, &other) || from.node > NODE_ID_MAX) {
+        return;
+    }
+    node_coordinate_set(node_edge_node(c->edge), from.node, &other);
+    if (what == PING) {
+        send_ping(c, from.node, PONG, asked_at);
+    } else if (trip < TRIP_MAX) {
+        take_trip(c, from.node, &other, trip);
+    }
+}
+
+static void on_ping_round(struct loop_timer *timer)
+{
+    struct coordinates *c = CONTAINER_OF(timer, struct coordinates, timer);
+    struct loop *loop = node_edge_loop(c->edge);
+    node_status_get(c->edge, &c->status);
+    for (uint32_t i = 0; i < c->status.peer_count; i++) {
+        c->asked = (c->asked + 1) % c->status.peer_count;
+        const struct node_peer_status *peer = &c->status.peers[c->asked];
+        if (peer->connected && peer->id != c->status.self) {
+            send_ping(c, peer->id, PING, loop_clock());
+            c->rounds += c->rounds < FIRST_ROUNDS ? 1 : 0;
+            break;
+        }
+    }
+    bool is_early = c->rounds < FIRST_ROUNDS && c->status.peer_count > 0;
+    loop_timer_set(loop, timer, loop_now(loop) + (is_early ? PING_EVERY_FIRST : PING_EVERY),
+                   on_ping_round);
+}
+
+static void open_coordinates(void *self)
+{
+    struct coordinates *c = self;
+    lanes_handle(node_lanes(c->edge), LANES_PING, &c->handler);
+    on_ping_round(&c->timer);
+}
+
+enum err coordinates_start(struct node *node, struct coordinates **ret_coordinates)
+{
+    struct coordinates *c = mem_alloc(sizeof(*c));
+    c->edge = node_duties(node);
+    c->handler.message = on_ping;
+    c->own.now = COORDINATE_ORIGIN;
+    show_own_coordinate(c);
+    enum err err = node_edge_post(c->edge, open_coordinates, c);
+    if (err != ERR_OK) {
+        mem_free(c);
+        return err;
+    }
+    *ret_coordinates = c;
+    return ERR_OK;
+}
+
+static void close_coordinates(void *self)
+{
+    struct coordinates *c = self;
+    loop_timer_cancel(node_edge_loop(c->edge), &c->timer);
+    lanes_handle(node_lanes(c->edge), LANES_PING, NULL);
+    c->on_stopped(c->on_stopped_self);
+    mem_free(c);
+}
+
+void coordinates_stop(struct coordinates *coordinates, void (*on_stopped)(void *self), void *self)
+{
+    coordinates->on_stopped = on_stopped;
+    coordinates->on_stopped_self = self;
+    enum err err = node_edge_post(coordinates->edge, close_coordinates, coordinates);
+    CHECK(err == ERR_OK);
+}
+
+/* ---- who is how near ------------------------------------------------------------------------- */
+
+struct written_coordinate {
+    uint32_t node;
+    struct coordinate at;
+    clk_ms when_ms;
+};
+
+static enum err peek_coordinate(void *context, struct table_txn *txn)
+{
+    struct written_coordinate *written = context;
+    return coordinate_get(txn, written->node, &written->at, &written->when_ms);
+}
+
+bool coordinates_of(struct node_edge *edge, uint32_t node, struct coordinate *ret_coordinate)
+{
+    struct written_coordinate written = {.node = node};
+    if (node_peek(edge, 0, peek_coordinate, &written) == ERR_OK &&
+        (registry_is_outside(node) ||
+         loop_wall_ms(node_edge_loop(edge)) < written.when_ms + WRITTEN_HOLDS_MS)) {
+        *ret_coordinate = written.at;
+        return true;
+    }
+    return node_coordinate_get(node_edge_node(edge), node, ret_coordinate);
+}
+
+struct node_at_address {
+    struct bytes ip;
+    uint32_t node;
+};
+
+/* ERR_EXISTS: it is this one. */
+static enum err stop_at_address(void *context, const struct member *member)
+{
+    struct node_at_address *wanted = context;
+    wanted->node = bytes_eq(member_host(member), wanted->ip) ? member->node : 0;
+    return wanted->node == 0 ? ERR_OK : ERR_EXISTS;
+}
+
+struct coordinates_origin coordinates_origin_of(struct node_edge *edge, struct table_txn *catalog,
+                                                struct bytes name, struct bytes ip)
+{
+    struct coordinates_origin origin = {.edge = edge};
+    struct node_at_address wanted = {.ip = ip};
+    struct member member;
+    if (bytes_eq_str(name, "_agent")) {
+        origin.node = node_config(node_edge_node(edge))->id;
+    } else if (bytes_eq_str(name, "_ip")) {
+        /* Members alone: there may be a million others. */
+        bool found = ip.len > 0 && member_each(catalog, stop_at_address, &wanted) == ERR_EXISTS;
+        origin.node = found ? wanted.node : 0;
+    } else if (name.len > 0 && outside_any_find(catalog, name, &member) == ERR_OK) {
+        origin.node = member.node;
+    }
+    origin.has_coordinate = origin.node != 0 && coordinates_of(edge, origin.node, &origin.at);
+    return origin;
+}
+
+uint32_t coordinates_rank(const struct coordinates_origin *origin, uint32_t node)
+{
+    struct coordinate there;
+    if (node == origin->node) {
+        return 0;
+    }
+    if (!origin->has_coordinate || !coordinates_of(origin->edge, node, &there)) {
+        return UINT32_MAX;
+    }
+    double us = coordinate_distance_s(&origin->at, &there) * 1e6;
+    return us < 1 ? 1 : us < UINT32_MAX - 1 ? (uint32_t)us : UINT32_MAX - 1;
+}

@@ -1,0 +1,134 @@
+/* Prepared queries at work: see queries.h. */
+#include "queries/queries.h"
+
+#include "regex/regex.h"
+
+enum {
+    EXPRESSION_STEPS = 200000 /* a fifth of a millisecond, for a name that anybody can choose */
+};
+
+_Static_assert((int)QUERY_GROUPS_MAX <= (int)REGEX_GROUPS_MAX, "all can be had");
+
+enum err queries_fill(struct query *query, struct bytes asked, struct arena *arena,
+                      struct err_note *note)
+{
+    struct query_variables variables = {.asked = asked};
+    struct regex *regex = NULL;
+    uint64_t steps = EXPRESSION_STEPS;
+    bool found = false;
+    enum err err = ERR_OK;
+    if (query->expression.len > 0) {
+        err = regex_compile(query->expression, arena, &regex, note);
+        err = err == ERR_OK ? regex_search(regex, asked, &steps, &found) : err;
+    }
+    if (err == ERR_BAD_INPUT) {
+        return err_note_wrap(note, err, "Bad Regexp");
+    }
+    if (err == ERR_TOO_LARGE) {
+        return err_note_set(note, err, "the template's Regexp takes too long for this name");
+    }
+    for (size_t i = 0; found && i < QUERY_GROUPS_MAX; i++) {
+        variables.groups[i] = regex_group(regex, asked, i);
+    }
+    return err == ERR_OK ? query_fill(query, &variables, arena, note) : err;
+}
+
+struct query_finding {
+    struct bytes asked;
+    struct arena *arena;
+    struct query *query;
+};
+
+static enum err peek_query(void *context, struct table_txn *txn)
+{
+    const struct query_finding *finding = context;
+    struct query *query = finding->query;
+    struct bytes *texts[5 + QUERY_LISTS] = {&query->name, &query->expression, &query->service,
+                                            &query->near, &query->ttl};
+    enum err err = query_find(txn, finding->asked, query);
+    for (size_t i = 0; i < QUERY_LISTS; i++) {
+        texts[5 + i] = &query->lists[i].items;
+    }
+    for (size_t i = 0; i < sizeof(texts) / sizeof(texts[0]) && err == ERR_OK; i++) {
+        texts[i]->data = arena_dup(finding->arena, *texts[i]);
+        err = texts[i]->data == NULL ? ERR_FULL : ERR_OK;
+    }
+    return err;
+}
+
+enum err queries_resolve(struct node_edge *edge, struct bytes asked, struct arena *arena,
+                         struct query *ret_query, struct err_note *note)
+{
+    struct query_finding finding = {asked, arena, ret_query};
+    enum err err = node_peek(edge, 0, peek_query, &finding);
+    if (err == ERR_BAD_INPUT) {
+        return err_note_set(note, err, "prepared query templates can only be resolved up by name");
+    }
+    return err == ERR_OK && ret_query->is_template ? queries_fill(ret_query, asked, arena, note)
+                                                   : err;
+}
+
+/* ---- choosing -------------------------------------------------------------------------------- */
+
+struct query_run {
+    const struct query *query;
+    catalog_healthy_fn *visit;
+    void *context;
+};
+
+static bool has_wanted_tags(struct registry_list wanted, struct registry_list all)
+{
+    for (struct bytes one; registry_tag_next(&wanted, &one);) {
+        bool is_unwanted = bytes_has_prefix(one, BYTES_LITERAL("!"));
+        bool found = false;
+        struct registry_list tags = all;
+        for (struct bytes tag; !found && registry_tag_next(&tags, &tag);) {
+            found = bytes_eq_nocase(tag, bytes_from(one, is_unwanted ? 1 : 0));
+        }
+        if (found == is_unwanted) {
+            return false;
+        }
+    }
+    return true;
+}
+
+static bool has_wanted_pairs(struct registry_list wanted, struct registry_list all)
+{
+    for (struct registry_pair one; registry_pair_next(&wanted, &one);) {
+        bool found = false;
+        struct registry_list pairs = all;
+        for (struct registry_pair pair; !found && registry_pair_next(&pairs, &pair);) {
+            found = bytes_eq(pair.key, one.key) && bytes_eq(pair.value, one.value);
+        }
+        if (!found) {
+            return false;
+        }
+    }
+    return true;
+}
+
+static enum err offer_to_query(void *context, const struct catalog_healthy *healthy)
+{
+    const struct query_run *run = context;
+    const struct registry_list *lists = run->query->lists;
+    struct outside_node node;
+    (void)outside_of_member(healthy->member, &node);
+    bool is_wanted = has_wanted_tags(lists[QUERY_TAGS], healthy->instance->tags) &&
+                     has_wanted_pairs(lists[QUERY_SERVICE_META], healthy->instance->meta) &&
+                     has_wanted_pairs(lists[QUERY_NODE_META], node.meta);
+    return is_wanted ? run->visit(run->context, healthy) : ERR_OK;
+}
+
+enum err queries_run(struct table_txn *catalog, const struct query *query,
+                     catalog_healthy_fn *visit, void *context)
+{
+    struct query_run run = {query, visit, context};
+    const struct catalog_choice choice = {.service = query->service,
+                                          .only_passing = query->only_passing,
+                                          .ignored = query->lists[QUERY_IGNORED],
+                                          .visit = offer_to_query,
+                                          .context = &run};
+    /* There is no mesh, as /health/connect says; and a template may make a name that is none. */
+    bool has_any = !query->connect && registry_id_ok(query->service, REGISTRY_NAME_MAX);
+    return has_any ? catalog_each_healthy(catalog, &choice) : ERR_OK;
+}

@@ -1,0 +1,78 @@
+/* Network coordinates: those that clients have written. See coordinate.h. */
+#include "coordinate/coordinate.h"
+#include "outside/outside.h"
+
+enum err coordinate_put_encode(uint32_t node, const struct coordinate *c, struct buf *to)
+{
+    struct writer w = writer_of(to);
+    write_u8(&w, APPLY_BODY_VERSION);
+    write_u32(&w, node);
+    coordinate_write(&w, c);
+    return w.err;
+}
+
+static enum err coordinate_of_row(struct bytes row, struct coordinate *ret_coordinate,
+                                  clk_ms *ret_written_ms)
+{
+    struct reader r = reader_of(row);
+    *ret_written_ms = read_u64(&r);
+    return coordinate_read(&r, ret_coordinate) && apply_body_whole(&r) ? ERR_OK : ERR_CORRUPT;
+}
+
+enum err coordinate_again_encode(struct bytes key, struct bytes row, struct buf *to)
+{
+    struct coordinate c;
+    clk_ms written_ms = 0;
+    if (key.len != sizeof(uint32_t) || coordinate_of_row(row, &c, &written_ms) != ERR_OK) {
+        return ERR_CORRUPT;
+    }
+    uint32_t node = get_u32_be(key.data);
+    return registry_is_outside(node) ? coordinate_put_encode(node, &c, to) : ERR_OK;
+}
+
+enum err coordinate_get(struct table_txn *txn, uint32_t node, struct coordinate *ret_coordinate,
+                        clk_ms *ret_written_ms)
+{
+    uint8_t key[sizeof(node)];
+    struct bytes row;
+    put_u32_be(key, node);
+    enum err err = table_get(txn, TABLE_COORDINATES, bytes_of(key, sizeof(key)), &row);
+    return err == ERR_OK ? coordinate_of_row(row, ret_coordinate, ret_written_ms) : err;
+}
+
+enum err coordinate_forget(struct apply *a, uint32_t node)
+{
+    uint8_t key[sizeof(node)];
+    put_u32_be(key, node);
+    enum err err = table_delete(a->txn, TABLE_COORDINATES, bytes_of(key, sizeof(key)));
+    return err == ERR_NOT_FOUND ? ERR_OK : err;
+}
+
+enum err coordinate_apply(struct apply *a, uint16_t kind, struct bytes body)
+{
+    struct reader r;
+    struct coordinate c;
+    struct member member;
+    uint8_t key[sizeof(uint32_t)];
+    if (kind != COORDINATE_CMD_PUT || apply_body_open(body, &r) != ERR_OK) {
+        return ERR_UNSUPPORTED;
+    }
+    uint32_t node = read_u32(&r);
+    if (!coordinate_read(&r, &c) || !apply_body_whole(&r)) {
+        return apply_refuse(a, ERR_BAD_INPUT, "the coordinate is malformed");
+    }
+    enum err err = outside_any_get(a->txn, node, &member);
+    if (err == ERR_NOT_FOUND) {
+        return apply_refuse(a, err, "the coordinate's node is not in the catalog");
+    }
+    buf_clear(a->record);
+    struct writer w = writer_of(a->record);
+    write_u64(&w, a->time_ms);
+    coordinate_write(&w, &c);
+    put_u32_be(key, node);
+    err = err == ERR_OK ? w.err : err;
+    err = err == ERR_OK ? apply_area_bump(a, APPLY_AREA_COORDINATES) : err;
+    return err == ERR_OK
+               ? apply_put(a, TABLE_COORDINATES, bytes_of(key, sizeof(key)), buf_bytes(a->record))
+               : err;
+}

@@ -1,0 +1,1 @@
+core_sources += files('coordinate.c', 'coordinate_rows.c')

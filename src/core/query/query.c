@@ -1,0 +1,214 @@
+/* Prepared queries: bodies and reads. See query.h.
+ *
+ * A body: version u8 = 1 | id | session's id | token's hash | flags u8 | nearest u32 | name,
+ * expression, service, near, ttl blobs | the lists: count u16 | items blob */
+#include "query/query.h"
+
+#include "query/query_priv.h"
+
+enum {
+    FLAG_SESSION = 1,
+    FLAG_TOKEN = 2,
+    FLAG_TEMPLATE = 4,
+    FLAG_NO_EMPTY_TAGS = 8,
+    FLAG_PASSING = 16,
+    FLAG_CONNECT = 32,
+    FLAGS_END = 64
+};
+
+void query_key_of_ids(struct query_key *key, uint8_t letter, const struct access_id *id,
+                      const struct access_id *second)
+{
+    key->data[0] = letter;
+    memcpy(key->data + 1, id->bytes, ACCESS_ID_BYTES);
+    key->len = 1 + ACCESS_ID_BYTES;
+    if (second != NULL) {
+        memcpy(key->data + key->len, second->bytes, ACCESS_ID_BYTES);
+        key->len += ACCESS_ID_BYTES;
+    }
+}
+
+void query_key_of_name(struct query_key *key, struct bytes name)
+{
+    key->data[0] = QUERY_ROW_NAME;
+    for (key->len = 1; key->len <= name.len && key->len < sizeof(key->data); key->len++) {
+        uint8_t c = name.data[key->len - 1];
+        key->data[key->len] = c >= 'A' && c <= 'Z' ? (uint8_t)(c | 0x20) : c;
+    }
+}
+
+/* ---- bodies ---------------------------------------------------------------------------------- */
+
+enum err query_put_encode(const struct query *query, struct buf *to)
+{
+    const struct bytes texts[] = {query->name, query->expression, query->service, query->near,
+                                  query->ttl};
+    size_t begin = to->len;
+    struct writer w = writer_of(to);
+    write_u8(&w, APPLY_BODY_VERSION);
+    write_raw(&w, bytes_of(query->id.bytes, ACCESS_ID_BYTES));
+    write_raw(&w, bytes_of(query->session.bytes, ACCESS_ID_BYTES));
+    write_raw(&w, bytes_of(query->token, ACCESS_HASH_BYTES));
+    write_u8(
+        &w,
+        (uint8_t)((query->has_session ? FLAG_SESSION : 0) | (query->has_token ? FLAG_TOKEN : 0) |
+                  (query->is_template ? FLAG_TEMPLATE : 0) |
+                  (query->removes_empty_tags ? FLAG_NO_EMPTY_TAGS : 0) |
+                  (query->only_passing ? FLAG_PASSING : 0) | (query->connect ? FLAG_CONNECT : 0)));
+    write_u32(&w, query->nearest_datacenters);
+    for (size_t i = 0; i < sizeof(texts) / sizeof(texts[0]); i++) {
+        write_blob(&w, texts[i]);
+    }
+    for (size_t i = 0; i < QUERY_LISTS; i++) {
+        write_u16(&w, (uint16_t)query->lists[i].count); /* more would not fit into a body */
+        write_blob(&w, query->lists[i].items);
+    }
+    bool fits = query->name.len <= QUERY_NAME_MAX && to->len - begin <= QUERY_BODY_MAX;
+    return w.err == ERR_OK && !fits ? ERR_TOO_LARGE : w.err;
+}
+
+enum err query_remove_encode(const struct access_id *id, struct buf *to)
+{
+    struct writer w = writer_of(to);
+    write_u8(&w, APPLY_BODY_VERSION);
+    write_raw(&w, bytes_of(id->bytes, ACCESS_ID_BYTES));
+    return w.err;
+}
+
+static void read_query_bytes(struct reader *r, uint8_t *dest, size_t len)
+{
+    const uint8_t *p = reader_take(r, len);
+    if (p != NULL) {
+        memcpy(dest, p, len);
+    }
+}
+
+static bool query_list_is_whole(struct registry_list list, size_t texts_each)
+{
+    struct bytes text;
+    list.count *= (uint32_t)texts_each;
+    while (registry_tag_next(&list, &text)) {
+        /* to its end */
+    }
+    return list.count == 0 && list.items.len == 0;
+}
+
+bool query_body_read(struct bytes body, struct query *ret_query)
+{
+    struct query query = {.create_index = 0};
+    struct reader r = reader_of(body);
+    bool is_whole = read_u8(&r) == APPLY_BODY_VERSION && body.len <= QUERY_BODY_MAX;
+    read_query_bytes(&r, query.id.bytes, ACCESS_ID_BYTES);
+    read_query_bytes(&r, query.session.bytes, ACCESS_ID_BYTES);
+    read_query_bytes(&r, query.token, ACCESS_HASH_BYTES);
+    uint8_t flags = read_u8(&r);
+    query.has_session = (flags & FLAG_SESSION) != 0;
+    query.has_token = (flags & FLAG_TOKEN) != 0;
+    query.is_template = (flags & FLAG_TEMPLATE) != 0;
+    query.removes_empty_tags = (flags & FLAG_NO_EMPTY_TAGS) != 0;
+    query.only_passing = (flags & FLAG_PASSING) != 0;
+    query.connect = (flags & FLAG_CONNECT) != 0;
+    query.nearest_datacenters = read_u32(&r);
+    query.name = read_blob(&r, QUERY_NAME_MAX);
+    query.expression = read_blob(&r, body.len);
+    query.service = read_blob(&r, body.len);
+    query.near = read_blob(&r, body.len);
+    query.ttl = read_blob(&r, body.len);
+    for (size_t i = 0; i < QUERY_LISTS; i++) {
+        query.lists[i].count = read_u16(&r);
+        query.lists[i].items = read_blob(&r, body.len);
+        is_whole = is_whole && query_list_is_whole(query.lists[i], i < QUERY_NODE_META ? 1 : 2);
+    }
+    *ret_query = query;
+    return is_whole && flags < FLAGS_END && apply_body_whole(&r);
+}
+
+static enum err query_of_row(struct bytes row, struct query *ret_query)
+{
+    if (row.len < QUERY_ROW_HEAD || !query_body_read(bytes_from(row, QUERY_ROW_HEAD), ret_query)) {
+        return ERR_CORRUPT;
+    }
+    ret_query->create_index = get_u64(row.data);
+    ret_query->modify_index = get_u64(row.data + sizeof(uint64_t));
+    return ERR_OK;
+}
+
+enum err query_again_encode(struct bytes key, struct bytes row, struct buf *to)
+{
+    struct query query;
+    if (key.len == 0 || key.data[0] != QUERY_ROW_QUERY) {
+        return ERR_OK;
+    }
+    enum err err = query_of_row(row, &query);
+    return err == ERR_OK ? buf_append(to, bytes_from(row, QUERY_ROW_HEAD)) : err;
+}
+
+/* ---- reads ----------------------------------------------------------------------------------- */
+
+enum err query_get(struct table_txn *txn, const struct access_id *id, struct query *ret_query)
+{
+    struct query_key key;
+    struct bytes row;
+    query_key_of_ids(&key, QUERY_ROW_QUERY, id, NULL);
+    enum err err = table_get(txn, TABLE_QUERIES, query_key_bytes(&key), &row);
+    return err == ERR_OK ? query_of_row(row, ret_query) : err;
+}
+
+static enum err query_of_name_key(struct table_txn *txn, const struct query_key *key,
+                                  struct query *ret_query)
+{
+    struct access_id id;
+    struct bytes row;
+    enum err err = table_get(txn, TABLE_QUERIES, query_key_bytes(key), &row);
+    if (err != ERR_OK || row.len != ACCESS_ID_BYTES) {
+        return err == ERR_OK ? ERR_CORRUPT : err;
+    }
+    memcpy(id.bytes, row.data, row.len);
+    return query_get(txn, &id, ret_query);
+}
+
+enum err query_find(struct table_txn *txn, struct bytes asked, struct query *ret_query)
+{
+    struct access_id id;
+    struct query_key key;
+    if (asked.len == 0 || !table_may_have_rows(txn, TABLE_QUERIES)) {
+        return ERR_NOT_FOUND;
+    }
+    enum err err = access_id_parse(asked, &id) ? query_get(txn, &id, ret_query) : ERR_NOT_FOUND;
+    if (err != ERR_NOT_FOUND) {
+        return err == ERR_OK && ret_query->is_template ? ERR_BAD_INPUT : err;
+    }
+    for (query_key_of_name(&key, asked); key.len > 0 && err == ERR_NOT_FOUND; key.len--) {
+        err = query_of_name_key(txn, &key, ret_query);
+        if (err == ERR_OK && !ret_query->is_template && ret_query->name.len != asked.len) {
+            err = ERR_NOT_FOUND;
+        }
+    }
+    return err;
+}
+
+struct query_visit {
+    query_fn *visit;
+    void *context;
+};
+
+static enum err visit_query_row(void *context, struct bytes key, struct bytes row)
+{
+    (void)key;
+    const struct query_visit *visit = context;
+    struct query query;
+    enum err err = query_of_row(row, &query);
+    return err == ERR_OK ? visit->visit(visit->context, &query) : err;
+}
+
+enum err query_each(struct table_txn *txn, query_fn *visit, void *context)
+{
+    static const uint8_t letter = QUERY_ROW_QUERY;
+    struct query_visit each = {visit, context};
+    return table_each(txn, TABLE_QUERIES, bytes_of(&letter, 1), visit_query_row, &each);
+}
+
+enum err query_index(struct table_txn *txn, uint64_t *ret_index)
+{
+    return apply_area_index(txn, APPLY_AREA_QUERIES, ret_index);
+}

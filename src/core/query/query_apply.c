@@ -1,0 +1,221 @@
+/* Prepared queries: applying commands. See query.h. */
+#include "lock/lock.h"
+#include "query/query_priv.h"
+
+#define COUNT_KEY BYTES_LITERAL("c")
+
+/* Consul's sentences have the subject in their middle. */
+static enum err refuse_query(struct apply *a, const char *before, struct bytes subject,
+                             const char *after)
+{
+    struct err_note text = {{0}};
+    (void)err_note_set(&text, ERR_OK, "%s%.*s%s", before, BYTES_PRINT(subject), after);
+    return apply_refuse(a, ERR_REFUSED, text.text);
+}
+
+static enum err refuse_query_id(struct apply *a, const char *before, const struct access_id *id,
+                                const char *after)
+{
+    char text[ACCESS_ID_TEXT];
+    access_id_text(id, text);
+    return refuse_query(a, before, bytes_of_str(text), after);
+}
+
+static enum err refuse_missing_query(struct apply *a, const struct access_id *id)
+{
+    return refuse_query_id(a, "Cannot modify non-existent prepared query: '", id, "'");
+}
+
+static enum err count_queries(struct table_txn *txn, uint32_t *ret_count)
+{
+    struct bytes row = {NULL, 0};
+    enum err err = table_get(txn, TABLE_QUERIES, COUNT_KEY, &row);
+    *ret_count = err == ERR_OK && row.len == sizeof(*ret_count) ? get_u32(row.data) : 0;
+    return err == ERR_NOT_FOUND ? ERR_OK : err;
+}
+
+/* The rows that follow from a query's own: they come, or go. */
+static enum err set_query_rows(struct apply *a, const struct query *query, bool there)
+{
+    struct query_key keys[2] = {{.len = 0}, {.len = 0}};
+    const struct access_id id = query->id; /* a copy, as the keys: writes follow */
+    uint32_t count = 0;
+    uint8_t row[sizeof(count)];
+    if (query_is_named(query)) {
+        query_key_of_name(&keys[0], query->name);
+    }
+    if (query->has_session) {
+        query_key_of_ids(&keys[1], QUERY_ROW_SESSION, &query->session, &id);
+    }
+    enum err err = count_queries(a->txn, &count);
+    for (size_t i = 0; i < 2 && err == ERR_OK; i++) {
+        struct bytes key = query_key_bytes(&keys[i]);
+        struct bytes value = bytes_of(id.bytes, i == 0 ? ACCESS_ID_BYTES : 0);
+        if (key.len > 0) {
+            err = there ? table_put(a->txn, TABLE_QUERIES, key, value)
+                        : table_delete(a->txn, TABLE_QUERIES, key);
+        }
+    }
+    put_u32(row, there ? count + 1 : count - 1);
+    err = err == ERR_OK ? table_put(a->txn, TABLE_QUERIES, COUNT_KEY, bytes_of(row, sizeof(row)))
+                        : err;
+    return err == ERR_OK ? apply_area_bump(a, APPLY_AREA_QUERIES) : err;
+}
+
+/* ERR_NOT_FOUND. */
+static enum err remove_query(struct apply *a, const struct access_id *id)
+{
+    struct query query;
+    struct query_key key;
+    enum err err = query_get(a->txn, id, &query);
+    if (err != ERR_OK) {
+        return err;
+    }
+    query_key_of_ids(&key, QUERY_ROW_QUERY, id, NULL);
+    err = set_query_rows(a, &query, false);
+    err = err == ERR_OK ? apply_delete(a, TABLE_QUERIES, query_key_bytes(&key)) : err;
+    return err == ERR_NOT_FOUND ? ERR_CORRUPT : err;
+}
+
+struct bound_queries {
+    uint32_t count;
+    struct access_id ids[QUERY_OF_SESSION_MAX];
+};
+
+static enum err note_bound_query(void *context, struct bytes key, struct bytes row)
+{
+    (void)row;
+    struct bound_queries *bound = context;
+    if (key.len != 1 + 2 * ACCESS_ID_BYTES || bound->count == QUERY_OF_SESSION_MAX) {
+        return ERR_CORRUPT;
+    }
+    memcpy(bound->ids[bound->count++].bytes, key.data + 1 + ACCESS_ID_BYTES, ACCESS_ID_BYTES);
+    return ERR_OK;
+}
+
+static enum err queries_of_session(struct table_txn *txn, const struct access_id *session,
+                                   struct bound_queries *bound)
+{
+    struct query_key key;
+    bound->count = 0;
+    query_key_of_ids(&key, QUERY_ROW_SESSION, session, NULL);
+    return table_each(txn, TABLE_QUERIES, query_key_bytes(&key), note_bound_query, bound);
+}
+
+enum err query_session_ends(struct apply *a, const struct access_id *session)
+{
+    struct bound_queries bound;
+    enum err err = queries_of_session(a->txn, session, &bound);
+    for (uint32_t i = 0; i < bound.count && err == ERR_OK; i++) {
+        err = remove_query(a, &bound.ids[i]);
+    }
+    return err;
+}
+
+/* These three may refuse. */
+static enum err judge_query_session(struct apply *a, const struct query *query, bool is_new)
+{
+    struct lock_session session;
+    struct bound_queries bound;
+    enum err err = lock_session_get(a->txn, &query->session, &session);
+    if (err == ERR_NOT_FOUND) {
+        return refuse_query_id(a, "invalid session \"", &query->session, "\"");
+    }
+    err = err == ERR_OK ? queries_of_session(a->txn, &query->session, &bound) : err;
+    return err == ERR_OK && is_new && bound.count == QUERY_OF_SESSION_MAX
+               ? apply_refuse(a, ERR_FULL, "a session has at most 256 prepared queries")
+               : err;
+}
+
+static enum err judge_query_name(struct apply *a, const struct query *query)
+{
+    struct query_key key;
+    struct query other;
+    struct access_id id;
+    struct bytes row;
+    query_key_of_name(&key, query->name);
+    enum err err = table_get(a->txn, TABLE_QUERIES, query_key_bytes(&key), &row);
+    if (err == ERR_OK && !bytes_eq(row, bytes_of(query->id.bytes, ACCESS_ID_BYTES))) {
+        return query->name.len == 0
+                   ? apply_refuse(a, ERR_REFUSED,
+                                  "a query template with an empty name already exists")
+                   : refuse_query(a, "name '", query->name, "' aliases an existing query name");
+    }
+    if ((err == ERR_OK || err == ERR_NOT_FOUND) && access_id_parse(query->name, &id)) {
+        err = query_get(a->txn, &id, &other);
+        if (err == ERR_OK) {
+            return refuse_query(a, "name '", query->name, "' aliases an existing query ID");
+        }
+    }
+    return err == ERR_NOT_FOUND ? ERR_OK : err;
+}
+
+/* old NULL: there is none. */
+static enum err judge_query(struct apply *a, const struct query *query, const struct query *old)
+{
+    uint32_t count = 0;
+    enum err err = count_queries(a->txn, &count);
+    if (err == ERR_OK && old == NULL && count >= QUERY_COUNT_MAX) {
+        return apply_refuse(a, ERR_FULL, "there are at most 65536 prepared queries");
+    }
+    if (err == ERR_OK && query_is_named(query)) {
+        err = judge_query_name(a, query);
+    }
+    if (err == ERR_OK && a->result->err == ERR_OK && query->has_session) {
+        bool stays =
+            old != NULL && old->has_session && access_id_eq(&old->session, &query->session);
+        err = judge_query_session(a, query, !stays);
+    }
+    return err;
+}
+
+static enum err put_query(struct apply *a, bool is_update, struct bytes body)
+{
+    struct query query;
+    struct query old = {.create_index = a->index};
+    struct query_key key;
+    if (!query_body_read(body, &query) || (!query_is_named(&query) && !query.has_session)) {
+        return apply_refuse(a, ERR_BAD_INPUT, "the prepared query is malformed");
+    }
+    enum err err = query_get(a->txn, &query.id, &old);
+    if (err == (is_update ? ERR_NOT_FOUND : ERR_OK)) {
+        return is_update ? refuse_missing_query(a, &query.id)
+                         : refuse_query_id(a, "a prepared query has the ID '", &query.id, "'");
+    }
+    if (err == ERR_OK || err == ERR_NOT_FOUND) {
+        err = judge_query(a, &query, is_update ? &old : NULL);
+    }
+    if (err != ERR_OK || a->result->err != ERR_OK) {
+        return err;
+    }
+    err = is_update ? set_query_rows(a, &old, false) : ERR_OK;
+    err = err == ERR_OK ? set_query_rows(a, &query, true) : err;
+    buf_clear(a->record);
+    struct writer w = writer_of(a->record);
+    write_u64(&w, old.create_index);
+    write_u64(&w, a->index);
+    write_raw(&w, body);
+    query_key_of_ids(&key, QUERY_ROW_QUERY, &query.id, NULL);
+    err = err == ERR_OK ? w.err : err;
+    return err == ERR_OK ? apply_put(a, TABLE_QUERIES, query_key_bytes(&key), buf_bytes(a->record))
+                         : err;
+}
+
+enum err query_apply(struct apply *a, uint16_t kind, struct bytes body)
+{
+    struct reader r;
+    struct access_id id;
+    enum err err = apply_body_open(body, &r);
+    if (err != ERR_OK || kind < QUERY_CMD_CREATE || kind > QUERY_CMD_REMOVE) {
+        return ERR_UNSUPPORTED;
+    }
+    if (kind != QUERY_CMD_REMOVE) {
+        return put_query(a, kind == QUERY_CMD_UPDATE, body);
+    }
+    if (body.len != 1 + ACCESS_ID_BYTES) {
+        return apply_refuse(a, ERR_BAD_INPUT, "the ID of the prepared query is malformed");
+    }
+    memcpy(id.bytes, body.data + 1, ACCESS_ID_BYTES);
+    err = remove_query(a, &id);
+    return err == ERR_NOT_FOUND ? refuse_missing_query(a, &id) : err;
+}

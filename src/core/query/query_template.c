@@ -1,0 +1,120 @@
+/* Prepared queries: the variables of templates. See query.h. Of Consul's language for them, HIL,
+ * there is what its manual shows: no operators. */
+#include "query/query.h"
+#include "text/text.h"
+
+struct filling {
+    const struct query_variables *variables;
+    struct bytes prefix;
+    struct arena *arena;
+    struct err_note *note;
+    struct buf text;
+};
+
+/* False: there is no such one. A group that the expression has not is empty. */
+static bool value_of_variable(const struct filling *f, struct bytes name, struct bytes *ret_value)
+{
+    const struct bytes call = BYTES_LITERAL("match(");
+    struct bytes asked = f->variables->asked;
+    uint64_t group = 0;
+    *ret_value = bytes_of(NULL, 0);
+    if (bytes_eq_str(name, "name.full")) {
+        *ret_value = asked;
+    } else if (bytes_eq_str(name, "name.prefix")) {
+        *ret_value = f->prefix;
+    } else if (bytes_eq_str(name, "name.suffix")) {
+        *ret_value = bytes_from(asked, f->prefix.len);
+    } else if (bytes_has_prefix(name, call) && name.data[name.len - 1] == ')') {
+        struct bytes number = text_trim(bytes_of(name.data + call.len, name.len - call.len - 1));
+        if (text_parse_u64(number, &group) != ERR_OK || group >= QUERY_GROUPS_MAX) {
+            return false;
+        }
+        *ret_value = f->variables->groups[group];
+    } else {
+        return bytes_eq_str(name, "agent.segment");
+    }
+    return true;
+}
+
+/* Into f->text. */
+static enum err fill_text(struct filling *f, struct bytes text)
+{
+    enum err err = ERR_OK;
+    buf_clear(&f->text);
+    for (struct bytes rest = text; rest.len > 0 && err == ERR_OK;) {
+        size_t taken = 1 + bytes_find(bytes_from(rest, 1), '$');
+        struct bytes value = bytes_of(rest.data, taken);
+        if (bytes_has_prefix(rest, BYTES_LITERAL("$${"))) {
+            taken = 3;
+            value = BYTES_LITERAL("${");
+        } else if (bytes_has_prefix(rest, BYTES_LITERAL("${"))) {
+            taken = 1 + bytes_find(rest, '}');
+            if (taken > rest.len ||
+                !value_of_variable(f, text_trim(bytes_of(rest.data + 2, taken - 3)), &value)) {
+                return err_note_set(f->note, ERR_BAD_INPUT,
+                                    "Bad evaluation for '%.*s': there are ${name.full}, "
+                                    "${name.prefix}, ${name.suffix}, ${agent.segment} and "
+                                    "${match(0)} to ${match(15)}",
+                                    BYTES_PRINT(text));
+            }
+        }
+        err = buf_append(&f->text, value);
+        rest = bytes_from(rest, taken);
+    }
+    return err;
+}
+
+static enum err keep_filled(struct filling *f, struct bytes text, struct bytes *ret_text)
+{
+    const uint8_t *copy = arena_dup(f->arena, text);
+    *ret_text = bytes_of(copy, copy == NULL ? 0 : text.len);
+    return copy == NULL ? ERR_FULL : ERR_OK;
+}
+
+static enum err fill_field(struct filling *f, struct bytes *field)
+{
+    enum err err = fill_text(f, *field);
+    return err == ERR_OK ? keep_filled(f, buf_bytes(&f->text), field) : err;
+}
+
+/* Of pairs the values alone. */
+static enum err fill_list(struct filling *f, struct query *query, enum query_list which)
+{
+    struct registry_list from = query->lists[which];
+    struct registry_list to = {.count = 0};
+    struct registry_pair pair;
+    struct buf items;
+    bool has_pairs = which >= QUERY_NODE_META;
+    enum err err = ERR_OK;
+    buf_init(&items, QUERY_BODY_MAX);
+    while (err == ERR_OK &&
+           (has_pairs ? registry_pair_next(&from, &pair) : registry_tag_next(&from, &pair.value))) {
+        err = fill_text(f, pair.value);
+        pair.value = buf_bytes(&f->text);
+        if (err == ERR_OK &&
+            (pair.value.len > 0 || which != QUERY_TAGS || !query->removes_empty_tags)) {
+            err = has_pairs ? registry_pair_add(&to, &pair, &items)
+                            : registry_tag_add(&to, pair.value, &items);
+        }
+    }
+    err = err == ERR_OK ? keep_filled(f, buf_bytes(&items), &to.items) : err;
+    query->lists[which] = to;
+    buf_done(&items);
+    return err;
+}
+
+enum err query_fill(struct query *query, const struct query_variables *variables,
+                    struct arena *arena, struct err_note *note)
+{
+    CHECK(variables->asked.len >= query->name.len);
+    struct filling f = {
+        .variables = variables, .prefix = query->name, .arena = arena, .note = note};
+    buf_init(&f.text, QUERY_BODY_MAX);
+    enum err err = fill_field(&f, &query->service);
+    err = err == ERR_OK ? fill_field(&f, &query->near) : err;
+    for (size_t i = 0; i < QUERY_LISTS && err == ERR_OK; i++) {
+        err = fill_list(&f, query, (enum query_list)i);
+    }
+    buf_done(&f.text);
+    return err;
+}

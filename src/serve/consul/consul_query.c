@@ -1,0 +1,439 @@
+/* The Consul door: reading, explaining and executing prepared queries.
+ *
+ * Source: Consul's HTTP API, "Prepared Query"; statuses and sentences as Consul 1.7.3 has them. */
+#include "consul/consul_query.h"
+
+#include "callers/callers.h"
+#include "coordinates/coordinates.h"
+#include "queries/queries.h"
+
+#include <stdlib.h>
+
+enum {
+    ROWS_PER_PART = 32
+};
+
+/* ---- definitions ----------------------------------------------------------------------------- */
+
+static void write_query_list(struct json_out *out, const char *key, const struct query *query,
+                             enum query_list which)
+{
+    struct registry_list list = query->lists[which];
+    struct registry_pair pair;
+    json_out_key(out, key);
+    if (which < QUERY_NODE_META) {
+        json_out_array(out);
+        while (registry_tag_next(&list, &pair.value)) {
+            json_out_bytes(out, pair.value);
+        }
+        json_out_array_end(out);
+        return;
+    }
+    json_out_object(out);
+    while (registry_pair_next(&list, &pair)) {
+        json_out_key_bytes(out, pair.key);
+        json_out_bytes(out, pair.value);
+    }
+    json_out_object_end(out);
+}
+
+static void write_query_dns(struct json_out *out, const struct query *query)
+{
+    json_out_key(out, "DNS");
+    json_out_object(out);
+    json_out_field_bytes(out, "TTL", query->ttl);
+    json_out_object_end(out);
+}
+
+static void write_query(struct json_out *out, const struct query *query)
+{
+    char id[ACCESS_ID_TEXT];
+    json_out_object(out);
+    access_id_text(&query->id, id);
+    json_out_field_str(out, "ID", id);
+    json_out_field_bytes(out, "Name", query->name);
+    access_id_text(&query->session, id);
+    json_out_field_str(out, "Session", query->has_session ? id : "");
+    json_out_field_str(out, "Token", query->has_token ? CONSUL_HIDDEN_TOKEN : "");
+    json_out_key(out, "Template");
+    json_out_object(out);
+    json_out_field_str(out, "Type", query->is_template ? "name_prefix_match" : "");
+    json_out_field_bytes(out, "Regexp", query->expression);
+    json_out_field_bool(out, "RemoveEmptyTags", query->removes_empty_tags);
+    json_out_object_end(out);
+    json_out_key(out, "Service");
+    json_out_object(out);
+    json_out_field_bytes(out, "Service", query->service);
+    json_out_key(out, "Failover");
+    json_out_object(out);
+    json_out_field_u64(out, "NearestN", query->nearest_datacenters);
+    write_query_list(out, "Datacenters", query, QUERY_DATACENTERS);
+    json_out_object_end(out);
+    json_out_field_bool(out, "OnlyPassing", query->only_passing);
+    write_query_list(out, "IgnoreCheckIDs", query, QUERY_IGNORED);
+    json_out_field_bytes(out, "Near", query->near);
+    write_query_list(out, "Tags", query, QUERY_TAGS);
+    write_query_list(out, "NodeMeta", query, QUERY_NODE_META);
+    write_query_list(out, "ServiceMeta", query, QUERY_SERVICE_META);
+    json_out_field_bool(out, "Connect", query->connect);
+    json_out_object_end(out);
+    write_query_dns(out, query);
+    json_out_field_u64(out, "CreateIndex", query->create_index);
+    json_out_field_u64(out, "ModifyIndex", query->modify_index);
+    json_out_object_end(out);
+}
+
+/* To know the id of one without a name is to have it: lists tell it to those who may do all. */
+static bool shows_query(const struct web_ask *ask, const struct query *query)
+{
+    return query_is_named(query) ? web_may(ask, ACCESS_QUERY, ACCESS_READ, query->name)
+                                 : web_may(ask, ACCESS_ACL, ACCESS_WRITE, bytes_of(NULL, 0));
+}
+
+static enum err index_of_queries(struct web_read *read, struct table_txn *txn, uint64_t *ret_index)
+{
+    (void)read;
+    return query_index(txn, ret_index);
+}
+
+struct query_listing {
+    struct consul_read *read;
+    struct json_out *out;
+};
+
+static enum err write_listed_query(void *context, const struct query *query)
+{
+    const struct query_listing *listing = context;
+    if (shows_query(&listing->read->ask, query)) {
+        write_query(listing->out, query);
+    }
+    return ERR_OK;
+}
+
+static enum err render_queries(struct consul_read *read, struct consul_view *view)
+{
+    struct query_listing listing = {read, view->out};
+    if (consul_begins(read)) {
+        json_out_array(view->out);
+    }
+    enum err err = query_each(view->txn, write_listed_query, &listing);
+    if (err == ERR_OK) {
+        json_out_array_end(view->out);
+    }
+    return err;
+}
+
+void consul_queries(const struct web_ask *ask)
+{
+    if (ask->http->method == HTTP1_METHOD_POST) {
+        consul_query_change(ask, NULL);
+        return;
+    }
+    struct consul_read *read = consul_read_new(ask);
+    if (read != NULL) {
+        read->render = render_queries;
+        read->read.index = index_of_queries;
+        consul_read_scans(read, TABLE_QUERIES);
+        consul_read_watch(read, TABLE_QUERIES, bytes_of(NULL, 0), true);
+        consul_read_start(read);
+    }
+}
+
+/* True: that was done. */
+static bool refuse_query_read(const struct web_ask *ask, enum err err, const struct err_note *note)
+{
+    if (err == ERR_NOT_FOUND) {
+        web_refuse(ask->door, ask->http, err, "Query not found");
+    } else if (err != ERR_OK && note != NULL && note->text[0] != '\0') {
+        web_refuse(ask->door, ask->http, ERR_REFUSED, "%s", note->text);
+    } else if (err != ERR_OK) {
+        web_refuse(ask->door, ask->http, err, NULL);
+    }
+    return err != ERR_OK;
+}
+
+static void answer_one_query(struct web_read *web_read, const struct node_snapshot *snapshot,
+                             uint64_t index)
+{
+    struct consul_read *read = CONTAINER_OF(web_read, struct consul_read, read);
+    const struct web_ask *ask = &read->ask;
+    struct access_id id;
+    struct query query;
+    struct json_out out;
+    enum err err =
+        access_id_parse(ask->rest, &id) ? query_get(snapshot->txn, &id, &query) : ERR_NOT_FOUND;
+    if (err != ERR_OK) {
+        (void)refuse_query_read(ask, err, NULL);
+        return;
+    }
+    if (query_is_named(&query) && web_refuse_access(ask, ACCESS_QUERY, ACCESS_READ, query.name)) {
+        return;
+    }
+    consul_headers_make(&read->headers, read, snapshot, index);
+    web_json_begin(ask, &out);
+    json_out_array(&out);
+    write_query(&out, &query);
+    json_out_array_end(&out);
+    web_answer_json(ask, &out, read->headers.fields, read->headers.count);
+}
+
+/* What Consul's answers say again of their headers. */
+static void write_query_meta(struct json_out *out, const struct consul_read *read,
+                             const struct node_snapshot *snapshot)
+{
+    json_out_field_u64(out, "Index", 0);
+    json_out_field_u64(out, "LastContact",
+                       snapshot->had_leader ? CLK_MS(snapshot->last_contact_ms) : 0);
+    json_out_field_bool(out, "KnownLeader", snapshot->known_leader);
+    json_out_field_str(out, "ConsistencyLevel",
+                       read->read.consistency == NODE_STALE ? "stale" : read->label);
+}
+
+static bool resolve_asked_query(const struct web_ask *ask, struct query *ret_query)
+{
+    struct err_note note = {{0}};
+    enum err err =
+        queries_resolve(ask->door->web->edge, ask->rest, ask->http->arena, ret_query, &note);
+    return !refuse_query_read(ask, err, &note);
+}
+
+static void answer_explained(struct web_read *web_read, const struct node_snapshot *snapshot,
+                             uint64_t index)
+{
+    (void)index;
+    struct consul_read *read = CONTAINER_OF(web_read, struct consul_read, read);
+    const struct web_ask *ask = &read->ask;
+    struct query query;
+    struct json_out out;
+    if (!resolve_asked_query(ask, &query) ||
+        (query_is_named(&query)
+             ? web_refuse_access(ask, ACCESS_QUERY, ACCESS_READ, query.name)
+             : web_refuse_access(ask, ACCESS_ACL, ACCESS_WRITE, bytes_of(NULL, 0)))) {
+        return;
+    }
+    consul_headers_make(&read->headers, read, snapshot, snapshot->index);
+    web_json_begin(ask, &out);
+    json_out_object(&out);
+    json_out_key(&out, "Query");
+    write_query(&out, &query);
+    write_query_meta(&out, read, snapshot);
+    json_out_object_end(&out);
+    web_answer_json(ask, &out, read->headers.fields, read->headers.count);
+}
+
+/* ---- executing ------------------------------------------------------------------------------- */
+
+struct chosen_row {
+    uint64_t rank; /* how near, then by chance */
+    uint32_t node;
+    bool watched;
+    struct bytes id;
+};
+
+/* In the request's arena, as its rows. */
+struct execution {
+    struct query query;
+    struct node_snapshot state; /* without its tables */
+    struct chosen_row *rows;
+    size_t count;
+    size_t written;
+    /* While they are chosen. */
+    const struct web_ask *ask;
+    const struct access_holder *who; /* NULL: nobody is asked */
+    struct coordinates_origin origin;
+    struct buf found;
+};
+
+static enum err choose_query_row(void *context, const struct catalog_healthy *healthy)
+{
+    struct execution *run = context;
+    const struct registry_instance *instance = healthy->instance;
+    if (run->who != NULL &&
+        (!access_may(run->who, ACCESS_SERVICE, ACCESS_READ, instance->service) ||
+         !access_may(run->who, ACCESS_NODE, ACCESS_READ, healthy->member->name))) {
+        return ERR_OK;
+    }
+    const struct chosen_row row = {.rank = (uint64_t)coordinates_rank(&run->origin, instance->node)
+                                               << 32 |
+                                           rnd_u64(loop_rnd(run->ask->door->web->loop)) >> 32,
+                                   .node = instance->node,
+                                   .watched = healthy->watched,
+                                   .id = instance->id};
+    return buf_append(&run->found, bytes_of(&row, sizeof(row)));
+}
+
+static int by_row_rank(const void *left, const void *right)
+{
+    const struct chosen_row *a = left;
+    const struct chosen_row *b = right;
+    return (a->rank > b->rank) - (a->rank < b->rank);
+}
+
+/* Who asks by way of a proxy is where that says. */
+static struct bytes ip_of_caller(const struct web_ask *ask, char dest[NET_IP_TEXT_MAX])
+{
+    struct bytes list = http_request_header(ask->http, BYTES_LITERAL("X-Forwarded-For"));
+    struct bytes first;
+    struct net_addr peer = http_request_peer(ask->http);
+    return list.len > 0 && text_next_item(&list, &first) ? first
+                                                         : bytes_of_str(net_ip_format(&peer, dest));
+}
+
+/* Whatever it finds, the answer may have only so much memory. */
+static enum err choose_query_rows(struct execution *run, struct table_txn *catalog, uint64_t limit)
+{
+    const struct web_ask *ask = run->ask;
+    struct bytes near = {NULL, 0};
+    char ip[NET_IP_TEXT_MAX];
+    near = web_param(ask, "near", &near) && near.len > 0 ? near : run->query.near;
+    run->origin = coordinates_origin_of(ask->door->web->edge, catalog, near, ip_of_caller(ask, ip));
+    buf_init(&run->found, TABLE_VALUE_MAX);
+    enum err err = queries_run(catalog, &run->query, choose_query_row, run);
+    run->count = run->found.len / sizeof(*run->rows);
+    if (err == ERR_OK && run->count > 0) {
+        qsort(run->found.data, run->count, sizeof(*run->rows), by_row_rank);
+        run->count = limit > 0 && limit < run->count ? limit : run->count;
+        run->rows = (void *)arena_dup(ask->http->arena,
+                                      bytes_of(run->found.data, run->count * sizeof(*run->rows)));
+        err = run->rows == NULL ? ERR_FULL : ERR_OK;
+    }
+    for (size_t i = 0; err == ERR_OK && i < run->count; i++) {
+        run->rows[i].id.data = arena_dup(ask->http->arena, run->rows[i].id);
+        err = run->rows[i].id.data == NULL ? ERR_FULL : ERR_OK;
+    }
+    buf_done(&run->found);
+    return err;
+}
+
+static enum err write_chosen_row(struct consul_view *view, const struct execution *run,
+                                 const struct chosen_row *row)
+{
+    struct member member;
+    struct registry_instance instance;
+    enum err err = consul_member(view, row->node, &member);
+    err = err == ERR_OK
+              ? registry_instance_get(view->txn, run->query.service, row->node, row->id, &instance)
+              : err;
+    if (err == ERR_NOT_FOUND) {
+        instance = catalog_member_as_instance(&member);
+    } else if (err != ERR_OK) {
+        return err;
+    }
+    return consul_write_health(view, &member, &instance, row->watched);
+}
+
+static enum err render_executed(struct consul_read *read, struct consul_view *view)
+{
+    struct execution *run = read->execution;
+    struct json_out *out = view->out;
+    enum err err = ERR_OK;
+    if (consul_begins(read)) {
+        json_out_object(out);
+        json_out_field_bytes(out, "Service", run->query.service);
+        json_out_key(out, "Nodes");
+        json_out_array(out);
+    }
+    for (size_t i = 0; i < ROWS_PER_PART && run->written < run->count && err == ERR_OK; i++) {
+        err = write_chosen_row(view, run, &run->rows[run->written++]);
+    }
+    if (err != ERR_OK || run->written < run->count) {
+        return err == ERR_OK ? ERR_INCOMPLETE : err;
+    }
+    json_out_array_end(out);
+    write_query_dns(out, &run->query);
+    json_out_field_str(out, "Datacenter", view->cfg->datacenter);
+    json_out_field_u64(out, "Failovers", 0);
+    write_query_meta(out, read, &run->state);
+    json_out_object_end(out);
+    return ERR_OK;
+}
+
+/* Its own token's, else the caller's. False: refused. */
+static bool take_query_rights(struct execution *run)
+{
+    const struct web_ask *ask = run->ask;
+    const struct web *web = ask->door->web;
+    const struct access_table *table = callers_table_here(web->edge);
+    bool has_own = run->query.has_token && access_is_on(table);
+    run->who = has_own ? access_by_secret(table, run->query.token, loop_wall_ms(web->loop))
+                       : web_caller(ask->http);
+    if (run->who == NULL && access_is_on(table)) {
+        web_refuse_status(ask->door, ask->http, 403, "unknown_token", "ACL not found");
+        return false;
+    }
+    return true;
+}
+
+static void answer_executed(struct web_read *web_read, const struct node_snapshot *snapshot,
+                            uint64_t index)
+{
+    (void)index;
+    struct consul_read *read = CONTAINER_OF(web_read, struct consul_read, read);
+    const struct web_ask *ask = &read->ask;
+    struct bytes text = {NULL, 0};
+    uint64_t limit = 0;
+    if (web_param(ask, "limit", &text) && text.len > 0 && text_parse_u64(text, &limit) != ERR_OK) {
+        web_refuse(ask->door, ask->http, ERR_BAD_INPUT, "Bad limit: a number is expected");
+        return;
+    }
+    struct execution *run = arena_alloc(ask->http->arena, sizeof(*run));
+    if (run == NULL) {
+        (void)refuse_query_read(ask, ERR_FULL, NULL);
+        return;
+    }
+    *run = (struct execution){.ask = ask, .state = *snapshot};
+    if (!resolve_asked_query(ask, &run->query) || !take_query_rights(run)) {
+        return;
+    }
+    run->query.connect = run->query.connect || web_flag(ask, "connect");
+    read->execution = run;
+    read->render = render_executed;
+    consul_headers_make(&read->headers, read, snapshot, snapshot->index);
+    web_tell_consistency(ask, snapshot, bytes_of(NULL, 0));
+    enum err err = choose_query_rows(run, snapshot->txn, limit);
+    err = err == ERR_OK ? consul_answer_rendered(read, snapshot, &read->headers) : err;
+    (void)refuse_query_read(ask, err, NULL);
+}
+
+/* ---- paths ----------------------------------------------------------------------------------- */
+
+static bool take_path_end(struct bytes *path, struct bytes end)
+{
+    bool has = path->len >= end.len && bytes_eq(bytes_from(*path, path->len - end.len), end);
+    path->len -= has ? end.len : 0;
+    return has;
+}
+
+void consul_query(const struct web_ask *ask)
+{
+    struct web_ask named = *ask;
+    struct access_id id;
+    bool executes = take_path_end(&named.rest, BYTES_LITERAL("/execute"));
+    bool explains = !executes && take_path_end(&named.rest, BYTES_LITERAL("/explain"));
+    bool changes =
+        ask->http->method == HTTP1_METHOD_PUT || ask->http->method == HTTP1_METHOD_DELETE;
+    if (changes && !access_id_parse(ask->rest, &id)) {
+        web_refuse(ask->door, ask->http, ERR_BAD_INPUT, "a prepared query is changed by its ID");
+        return;
+    }
+    if (changes) {
+        consul_query_change(ask, &id);
+        return;
+    }
+    if (named.rest.len > CONSUL_NAME_MAX && consul_refuse_name(&named, "query's name")) {
+        return;
+    }
+    struct consul_read *read =
+        executes || explains ? consul_services_read_new(&named) : consul_read_new(&named);
+    if (read == NULL || (executes && !consul_read_cached(read))) {
+        return;
+    }
+    read->read.answer = executes ? answer_executed : explains ? answer_explained : answer_one_query;
+    if (executes || explains) {
+        read->read.min_index = 0;
+    } else {
+        read->read.index = index_of_queries;
+        consul_read_watch(read, TABLE_QUERIES, bytes_of(NULL, 0), true);
+    }
+    web_read_start(&read->read);
+}
