@@ -710,6 +710,35 @@ static void weights_are_kept(void **state)
     rig_close();
 }
 
+static void instances_come_and_go_one_by_one(void **state)
+{
+    (void)state;
+    const struct bytes web = BYTES_LITERAL("web");
+    rig_open(2);
+    rig.origins[0].answer = rig.origins[1].answer = OK_ANSWER;
+    rig_traffic("defaults: {balance: round-robin, slow_start: 0s}\nroutes: [{match: /*, to: web}]");
+    struct gateway_endpoint_def def = {.id = BYTES_LITERAL("i"), .addr = rig.origins[0].addr};
+    gateway_edge_set_service(rig.edge, web, &def, 1);
+    def = (struct gateway_endpoint_def){.id = def.id, .apart = 2};
+    gateway_edge_set_instance(rig.edge, web, &def);
+    assert_int_equal(gateway_edge_unusable(rig.edge, web), 1);
+    def.addr = rig.origins[1].addr;
+    gateway_edge_set_instance(rig.edge, web, &def);
+    assert_int_equal(gateway_edge_unusable(rig.edge, web), 0);
+    struct peer *client = rig_client();
+    for (int i = 0; i < 8; i++) {
+        assert_int_equal(ask(client, GET), 200);
+        if (i == 3) {
+            gateway_edge_drop_instance(rig.edge, web, def.id, 0);
+        }
+    }
+    assert_int_equal(answered(0), 2);
+    def.down = true;
+    gateway_edge_set_instance(rig.edge, web, &def);
+    assert_int_equal(ask(client, GET), 503);
+    rig_close();
+}
+
 static void a_hash_sends_a_key_to_one_instance(void **state)
 {
     (void)state;
@@ -1011,6 +1040,7 @@ int main(void)
         cmocka_unit_test(who_has_waited_in_vain_is_refused_by_a_busy_fallback_too),
         cmocka_unit_test(a_cookie_keeps_a_client_with_its_instance),
         cmocka_unit_test(weights_are_kept),
+        cmocka_unit_test(instances_come_and_go_one_by_one),
         cmocka_unit_test(a_hash_sends_a_key_to_one_instance),
         cmocka_unit_test(who_belongs_to_an_instance_probes_no_other),
         cmocka_unit_test(an_instance_comes_back_when_all_clients_belong_to_another),
