@@ -88,6 +88,7 @@ static void renew_instance(struct host *host, struct key *key, bool is_new)
     if ((!is_new && soft_renew(host->soft, host_now(host), name_of(key)) == ERR_OK) ||
         write_version(host, key)) {
         key->touched = host->views[key->number].renewed = world->now;
+        key->version = host->views[key->number].version; /* a removal may have died with its node */
     }
 }
 

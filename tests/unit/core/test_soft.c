@@ -533,6 +533,7 @@ static void an_old_file_brings_no_forgotten_record_back(void **state)
     assert_true(all_have("a", NULL) && all_have("b", "2"));
     assert_int_equal(net.hosts[1].changes, changes);
     assert_int_equal(counts_at(3).dropped, 1);
+    assert_int_equal(counts_at(3).take_overs, 0);
 }
 
 /* Node 3 starts with its file, is alone until it has made "a" its own, then hears the others. */
@@ -584,14 +585,12 @@ static void nor_one_that_was_written_after_a_gap_that_nobody_can_close(void **st
 static void a_keepers_write_beats_a_removal_that_only_others_remember(void **state)
 {
     (void)state;
-    net.records_max = 1;
-    begin(2);
+    begin(3);
+    cut(2, 3);
     take_away(1, "a");
-    run(600);
-    cut_off(1);
-    take_away(1, "b"); /* there is room for one */
+    run(62000);
+    assert_true(counts_at(1).removals == 0 && counts_at(2).removals == 1);
     amend(1, "a", "anew");
-    heal();
     run(3000);
     assert_true(all_have("a", "anew"));
 }
