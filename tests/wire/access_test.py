@@ -184,6 +184,28 @@ def who_waits_is_judged_again_before_the_answer():
                 check(answer.status == 403 and why in answer.text(), f"{why}: {answer.status} {answer.text()[:100]}")
 
 
+def a_shared_answer_is_of_one_token_and_of_its_rules_of_today():
+    with rig.Cluster(PROGRAM, 1, start=False) as cluster:
+        node = cluster.nodes[0]
+        node.start(edges=1)
+        wait_all(cluster)
+        for name in ("web", "db"):
+            done(node, "PUT", "/v1/agent/service/register", {"Name": name})
+        everything = done(node, "GET", "/v1/catalog/services")
+        root = begin(node)
+        token = make_token(node, root, 'service "web" { policy = "read" }')
+
+        def seen(secret):
+            answer = ask(node, "GET", "/v1/catalog/services", token=secret)
+            return answer.json(), answer.headers["X-Consul-Default-ACL-Policy"], answer.headers.get("X-Consul-Results-Filtered-By-ACLs")
+
+        for _ in range(2):
+            check(seen(root) == (everything, "deny", None) and seen(None) == ({}, "deny", None), "all, and nothing")
+            check(seen(token["SecretID"]) == ({"web": []}, "deny", "true"), "its own")
+        done(node, "PUT", f"/v1/acl/policy/{token['Policies'][0]['ID']}", {"Name": "other", "Rules": 'service "db" { policy = "read" }'}, root)
+        check(seen(token["SecretID"])[0] == {"db": []}, "the new rules")
+
+
 def a_token_ends_when_it_was_told_to_and_so_does_its_clone():
     with rig.Cluster(PROGRAM, size=1) as cluster:
         node = cluster.nodes[0]
@@ -443,7 +465,7 @@ CASES = [nobody_is_asked_until_it_begins_once, a_token_may_what_its_policy_says_
          who_has_the_clusters_secret_can_begin_again, a_token_ends_when_it_was_told_to_and_so_does_its_clone,
          tokens_that_have_ended_are_removed_by_whoever_leads, a_watch_tells_nothing_that_its_token_may_not_read,
          an_operator_sees_what_is_missing_what_ends_and_who_has_opened, who_waits_is_judged_again_before_the_answer,
-         sessions_outside_nodes_and_transactions_need_what_they_touch]
+         a_shared_answer_is_of_one_token_and_of_its_rules_of_today, sessions_outside_nodes_and_transactions_need_what_they_touch]
 
 if __name__ == "__main__":
     sys.exit(rig.run_cases([case for case in CASES if case.__name__ in sys.argv[2:]] or CASES))

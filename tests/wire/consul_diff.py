@@ -76,7 +76,7 @@ class Side:
     def name(self, text):
         def known(match):
             return next((f"<{kind} {ids.index(match[0])}>" for kind, ids in self.made.items() if match[0] in ids), "<id>")
-        return UUID.sub(known, text.replace(self.root, "<root>"))
+        return UUID.sub(known, re.sub(r"index \d+ != \d+", "index differs", text.replace(self.root, "<root>")))
 
     def translate(self, value, field, path):
         if isinstance(value, dict):
@@ -88,7 +88,7 @@ class Side:
             return rows if is_ordered else sorted(rows, key=row_name)
         if field in ("CreateIndex", "ModifyIndex", "ContentHash", "LTime"):
             return "some" if value else value
-        return self.name(value) if isinstance(value, str) else value
+        return "some" if field == "LastContact" else self.name(value) if isinstance(value, str) else value
 
     def watch_index(self, port, path, headers, body):
         index = int(headers.get("x-consul-index", 0))

@@ -67,8 +67,8 @@ def comparison(rnd, selectors):
     value = rnd.choice(values)
     value = value if value.isalpha() and rnd.random() < 0.5 else f"`{value}`" if rnd.random() < 0.5 or '"' in value else json.dumps(value)
     forms = [f"{value} {no}in {selector}", f"{selector} {no}contains {value}"]
-    if selector.endswith(("Tags", "Meta", "Addresses")):
-        return rnd.choice(forms + [f"{selector} is {no}empty"] * 2 + [f"{selector} == {value}"] * (rnd.random() < 0.1))
+    if selector.endswith(("Tags", "Meta", "Addresses")):  # the service "consul" has metadata there, and none here
+        return rnd.choice(forms + [f"{selector} is {no}empty"] * 2 * (selector != "Meta") + [f"{selector} == {value}"] * (rnd.random() < 0.1))
     # Of a key that is missing, 1.7.3 says that it matches anything; later ones, and we, that it does not.
     pattern = rnd.choice(["^w", "[0-9]$", "(?i)B|c.*e", "^$", r"\d\.\d"])
     return rnd.choice(forms + [f"{selector} == {value}", f"{selector}!={value}"] + [f"{selector} {no}matches `{pattern}`"] * ("Meta" not in selector))
@@ -194,21 +194,23 @@ def outside(rnd):
 
 
 def operation(rnd):
+    """A service comes with its node: 1.7.3 says "done" of one whose node is missing, and drops it. It drops its tagged addresses, too."""
     key, node = "<root>" + rnd.choice(KEYS), rnd.choice(OUTSIDE)
     if rnd.random() < 0.75:
         verb = rnd.choice(["set"] * 5 + ["cas", "lock", "unlock", "get", "get-tree", "check-index", "check-session", "check-not-exists", "delete",
                                          "delete-tree", "delete-cas"])
-        return {"KV": {"Verb": verb, "Key": key, "Index": rnd.choice([0, f"<index {key}>"]), **some(rnd, {"Value": "eA==", "Flags": 2}),
-                       **({"Session": session_of(rnd)} if "lock" in verb or "session" in verb else {})}}
+        return [{"KV": {"Verb": verb, "Key": key, "Index": rnd.choice([0, f"<index {key}>"]), **some(rnd, {"Value": "eA==", "Flags": 2}),
+                       **({"Session": session_of(rnd)} if "lock" in verb or "session" in verb else {})}}]
     verb = rnd.choice(["set", "set", "get", "delete"])
-    return rnd.choice([{"Node": {"Verb": verb, "Node": node_fields(rnd)}},
-                       {"Service": {"Verb": verb, "Node": node, "Service": outside_service(rnd)}},
-                       {"Check": {"Verb": verb, "Check": {"Node": node, **outside_check(rnd)}}}])
+    its_node = [{"Node": {"Verb": "set", "Node": {**node_fields(rnd), "Node": node}}}] * (verb == "set")
+    return rnd.choice([[{"Node": {"Verb": verb, "Node": node_fields(rnd)}}],
+                       its_node + [{"Service": {"Verb": verb, "Node": node, "Service": {**outside_service(rnd), "TaggedAddresses": None}}}],
+                       [{"Check": {"Verb": verb, "Check": {"Node": node, **outside_check(rnd)}}}]])
 
 
 @theme
 def transactions(rnd):
-    return "PUT", "txn", [operation(rnd) for _ in range(rnd.choice([1, 1, 2, 4]))]
+    return "PUT", "txn", [part for _ in range(rnd.choice([1, 1, 2, 4])) for part in operation(rnd)]
 
 
 @theme
@@ -223,11 +225,11 @@ def queries(rnd):
     query = f"<query {rnd.randrange(3)}>"
     service = {"Service": rnd.choice(SERVICES), **some(rnd, {"OnlyPassing": True, "Tags": [rnd.choice(["a", "!a", "B"])], "NodeMeta": {"rack": "1"},
                                                              "ServiceMeta": {"k": "x"}, "IgnoreCheckIDs": ["c1"]}, 0.25)}
-    body = rnd.choice([{"Service": service, **some(rnd, {"Name": rnd.choice(["q1", "q2"]), "DNS": {"TTL": "10s"}})}] * 4 + [
+    body = rnd.choice([{"Service": service, **some(rnd, {"Name": rnd.choice(["q1", "q2"]), "DNS": {"TTL": "10s"}}, 0.8)}] * 4 + [
         {"Name": "find-", "Template": {"Type": "name_prefix_match", "Regexp": "^find-(.*)$"}, "Service": {**service, "Service": "${match(1)}"}},
         {"Service": {}}])
     asked = rnd.choice([query, "q1", "find-web"])
-    return rnd.choice([("POST", "query", body), ("POST", "query", body), ("PUT", f"query/{query}", body), ("DELETE", f"query/{query}", None),
+    return rnd.choice([("POST", "query", body), ("POST", "query", body), ("PUT", f"query/{query}", {"Name": rnd.choice(["q1", "q2"]), "Service": service}), ("DELETE", f"query/{query}", None),
                        ("GET", rnd.choice(["query", f"query/{query}"]), None), ("GET", f"query/{asked}/execute", None),
                        ("GET", f"query/{asked}/{rnd.choice(['execute', 'explain'])}", None)])
 

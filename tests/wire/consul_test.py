@@ -5,6 +5,7 @@ The program is build/flotilla, or what the environment variable FLOTILLA names.
 """
 
 import base64
+import gzip
 import http.server
 import socket
 import sys
@@ -131,6 +132,8 @@ def lists_of_many_are_whole():
         equal(sorted(row["ServiceID"] for row in node.get("/v1/health/node/n1").json()), sorted([""] + many + single))
         equal(sorted(node.get("/v1/agent/services").json()), sorted(many + single))
         equal(len(node.get("/v1/agent/checks").json()), 300)
+        packed = node.ask("GET", "/v1/health/state/any", headers={"Accept-Encoding": "gzip"})
+        equal((packed.headers["Content-Encoding"], gzip.decompress(packed.body)), ("gzip", node.get("/v1/health/state/any").body))
         equal(sorted(node.get("/v1/catalog/node/n1").json()["Services"]), sorted(many + single + ["consul"]))
         equal(sorted(node.get("/v1/catalog/services").json()), sorted(["consul", "many"] + [name.split("-")[0] for name in single]))
         services = node.get("/v1/flotilla/services").json()["services"]
@@ -538,6 +541,8 @@ def without_a_majority_stale_reads_go_on():
     until(lambda: survivor.ask("GET", "/v1/kv/counter?stale").headers["X-Consul-KnownLeader"] == "false",
           "the leader is known to be gone")
     equal(survivor.get("/v1/status/leader").json(), "")
+    equal(survivor.ask("GET", "/v1/catalog/services?cached").headers["X-Cache"], "HIT")
+    equal([survivor.get("/v1/kv/counter", max_stale=limit).status for limit in ("1h", "1ms")], [200, 500])
     answer = survivor.put("/v1/kv/lonely", "x")
     equal(answer.status, 500)
     assert answer.text == "No cluster leader" or "unknown" in answer.text, answer.text

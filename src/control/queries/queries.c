@@ -62,7 +62,8 @@ enum err queries_resolve(struct node_edge *edge, struct bytes asked, struct aren
     struct query_finding finding = {asked, arena, ret_query};
     enum err err = node_peek(edge, 0, peek_query, &finding);
     if (err == ERR_BAD_INPUT) {
-        return err_note_set(note, err, "prepared query templates can only be resolved up by name");
+        return err_note_set(note, err,
+                            "prepared query templates can only be resolved up by name, not by ID");
     }
     return err == ERR_OK && ret_query->is_template ? queries_fill(ret_query, asked, arena, note)
                                                    : err;

@@ -1,7 +1,8 @@
 /* Registry: finding instances and checks by id alone.
  *
  * Place: core; see registry.h. A client may talk to any node: the one that it asks is looked at
- * first, then the only other one that has such an id. */
+ * first, then the only other one that has such an id. What is on an outside node is meant only by
+ * who names that node. */
 #include "registry/registry_priv.h"
 
 /* The only row of an id index under this prefix. */
@@ -14,9 +15,12 @@ struct only {
 static enum err visit_only(void *context, struct bytes key, struct bytes value)
 {
     struct only *only = context;
-    only->count++;
-    only->value = value;
-    return registry_key_node(key, &only->node);
+    uint32_t node = 0;
+    enum err err = registry_key_node(key, &node);
+    if (err == ERR_OK && !registry_is_outside(node)) {
+        *only = (struct only){.count = only->count + 1, .node = node, .value = value};
+    }
+    return err;
 }
 
 static enum err find_only(struct table_txn *txn, uint8_t prefix, struct bytes id,

@@ -38,7 +38,7 @@ enum {
     HTTP_AHEAD_MAX = 32 * 1024 * 1024,    /* never reached: receiving stops long before */
     HTTP_SENDING_MAX = HTTP_PIPELINE_MAX, /* answers of one connection on their way */
     HTTP_UNSENT_MAX = 256 * 1024,
-    HTTP_ARENA_CHUNK = 2 * 1024,           /* a request of a key needs some hundred bytes */
+    HTTP_ARENA_CHUNK = 1536,               /* all that a read needs while it waits */
     HTTP_FREE_BYTES_MAX = 4 * 1024 * 1024, /* in exchanges that wait for reuse */
     HTTP_FREE_CONNS_MAX = 256,
     HTTP_BUSY_EXTRA = 64, /* connections over the limit that are told so */

@@ -10,7 +10,7 @@
 #define CONSUL_CONSUL_H
 
 #include "locks/locks.h"
-#include "web/web.h"
+#include "web/web_shared.h"
 
 #include <jansson.h>
 
@@ -29,6 +29,7 @@ struct consul_known_index {
 /* One per web; zeroed at first. */
 struct consul {
     struct web_door door;
+    struct http_field fields[WEB_SHARED_FIELDS_MAX]; /* of the answer that is being made */
     struct hash_seed seed;
     struct consul_known_index known[CONSUL_KNOWN_INDICES];
     struct locks_renewals renewals;

@@ -208,7 +208,9 @@ enum err consul_write_health(struct consul_view *view, const struct member *memb
     consul_write_service(view, instance);
     json_out_key(view->out, "Checks");
     json_out_array(view->out);
-    consul_write_serf(view, member, watched);
+    if (!registry_is_outside(member->node)) {
+        consul_write_serf(view, member, watched);
+    }
     enum err err = registry_instance_checks(view->txn, instance, write_row_check, &row);
     json_out_array_end(view->out);
     json_out_object_end(view->out);
@@ -378,6 +380,9 @@ static enum err index_of_node(struct web_read *web_read, struct table_txn *txn, 
 static bool is_on_asked_node(struct web_read *web_read, const struct apply_change *change)
 {
     const struct consul_read *read = CONTAINER_OF(web_read, struct consul_read, read);
+    if (change->table == TABLE_MEMBERS && read->node != 0) {
+        return change->key.len != sizeof(read->node) || get_u32_be(change->key.data) == read->node;
+    }
     return read->node == 0 || registry_change_is_on(change, read->node);
 }
 
@@ -388,10 +393,10 @@ void consul_start_on_all(struct consul_read *read, bool of_node)
     if (read->shows_checks) {
         consul_read_watch(read, TABLE_CHECKS, bytes_of(NULL, 0), true);
     }
+    consul_read_watch(read, TABLE_MEMBERS, bytes_of(NULL, 0), true);
     for (size_t i = 0; of_node && i < read->read.topic_count; i++) {
         read->read.topics[i].concerns = is_on_asked_node;
     }
-    consul_read_watch(read, TABLE_MEMBERS, bytes_of(NULL, 0), true);
     consul_read_start(read);
 }
 

@@ -225,7 +225,7 @@ static void answer_raw(struct consul_read *read, struct table_txn *txn)
         web_refuse(read->ask.door, read->ask.http, err, NULL);
         return;
     }
-    CHECK(headers->count + 2 <= sizeof(headers->fields) / sizeof(headers->fields[0]));
+    CHECK(headers->count + 2 <= WEB_SHARED_FIELDS_MAX);
     headers->fields[headers->count++] =
         (struct http_field){BYTES_LITERAL("X-Content-Type-Options"), BYTES_LITERAL("nosniff")};
     headers->fields[headers->count++] =

@@ -65,7 +65,9 @@ struct consul_headers {
     char index[TEXT_U64_MAX]; /* or the hash that stands for it */
     char contact[TEXT_U64_MAX];
     char age[TEXT_U64_MAX];
-    struct http_field fields[WEB_SHARED_FIELDS_MAX];
+    /* WEB_SHARED_FIELDS_MAX. Thousands of reads wait and one is answered at a time: they are the
+     * door's until the next is, or the request's once consul_answer_rendered has had them. */
+    struct http_field *fields;
     size_t count;
 };
 
@@ -153,7 +155,7 @@ bool consul_refuse_name(const struct web_ask *ask, const char *what);
  * request is still to be answered. */
 ERR_CHECKED enum err consul_answer_rendered(struct consul_read *read,
                                             const struct node_snapshot *snapshot,
-                                            const struct consul_headers *headers);
+                                            struct consul_headers *headers);
 
 /* Whether the answer may show it: lists leave out what their reader may not see. */
 bool consul_shows(const struct consul_read *read, enum access_resource resource, struct bytes name);

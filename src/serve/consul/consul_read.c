@@ -2,6 +2,7 @@
  *
  * Source: Consul's HTTP API, "Blocking Queries" and "Consistency Modes". */
 #include "check/check.h"
+#include "consul/consul.h"
 #include "consul/consul_priv.h"
 #include "filter/filter.h"
 #include "http/http_query.h"
@@ -231,13 +232,14 @@ void consul_read_start(struct consul_read *read)
 
 static void add_header(struct consul_headers *headers, struct bytes name, struct bytes value)
 {
-    CHECK(headers->count < sizeof(headers->fields) / sizeof(headers->fields[0]));
+    CHECK(headers->count < WEB_SHARED_FIELDS_MAX);
     headers->fields[headers->count++] = (struct http_field){name, value};
 }
 
 void consul_headers_make(struct consul_headers *headers, const struct consul_read *read,
                          const struct node_snapshot *snapshot, uint64_t index)
 {
+    headers->fields = CONTAINER_OF(read->ask.door, struct consul, door)->fields;
     headers->count = 0;
     if (read->label == NULL) {
         return;
@@ -299,9 +301,21 @@ static enum err write_part(struct web_stream *stream, const struct node_snapshot
     return render_some(CONTAINER_OF(stream, struct consul_read, stream), snapshot, &stream->out);
 }
 
-enum err consul_answer_rendered(struct consul_read *read, const struct node_snapshot *snapshot,
-                                const struct consul_headers *headers)
+/* For an answer that may leave in a later turn. */
+static bool keep_headers(struct consul_headers *headers, struct arena *arena)
 {
+    void *copy =
+        arena_dup(arena, bytes_of(headers->fields, headers->count * sizeof(*headers->fields)));
+    headers->fields = copy != NULL ? copy : headers->fields;
+    return copy != NULL;
+}
+
+enum err consul_answer_rendered(struct consul_read *read, const struct node_snapshot *snapshot,
+                                struct consul_headers *headers)
+{
+    if (!keep_headers(headers, read->ask.http->arena)) {
+        return ERR_FULL;
+    }
     if (read->scans != 0) {
         web_stream_scans(&read->stream, read->ask.http->arena, read->scans);
     }
@@ -355,7 +369,7 @@ static void answer_shared(struct consul_read *read, const struct node_snapshot *
                           uint64_t index)
 {
     struct sharing *sharing = arena_alloc(read->ask.http->arena, sizeof(*sharing));
-    if (sharing == NULL) {
+    if (sharing == NULL || !keep_headers(&read->headers, read->ask.http->arena)) {
         refuse_rendering(read, ERR_FULL);
         return;
     }

@@ -128,6 +128,11 @@ static void reads_of_a_node_wake_for_that_node_alone(void **state)
     struct asked checks = wait_for_change("/v1/health/node/n1");
     expect(2, "PUT /v1/agent/service/register {\"Name\":\"far\",\"Check\":{\"TTL\":\"1h\"}}", 200,
            "");
+    expect(0,
+           "PUT /v1/catalog/register "
+           "{\"Node\":\"outside\",\"Address\":\"10.0.0.9\",\"Service\":{\"Service\":\"out\"}}",
+           200, "true");
+    expect(0, "PUT /v1/agent/service/deregister/out", 404, "Unknown service ID");
     doors_until(&doors, 0, "/v1/health/service/far", "far");
     assert_false(doors_answers_within(&checks, QUIET_MS));
     expect(0, "PUT /v1/agent/check/warn/service:w1", 200, "");
