@@ -1,7 +1,8 @@
-/* Load for a name server: keeps 128 questions under way, for svcN.service.consul. Prints how many
- * answers had records. With `echo` it is the floor instead: a server that sends back what comes.
+/* Load for a name server: keeps 128 questions under way, for svcN.service.consul, from one
+ * port or from 128. Prints how many answers had records.
+ * With `echo` it is the floor instead: a server that sends back what comes.
  *
- * usage: dns_load HOST:PORT SECONDS SERVICES TYPE
+ * usage: dns_load HOST:PORT SECONDS SERVICES TYPE PORTS
  *        dns_load HOST:PORT echo */
 #include "dnsmsg/dnsmsg.h"
 #include "loop/udp.h"
@@ -17,7 +18,7 @@ enum {
 
 static struct {
     struct loop *loop;
-    struct udp_socket udp;
+    struct udp_socket udps[WINDOW];
     struct udp_path path;
     uint64_t services;
     uint16_t type;
@@ -26,7 +27,7 @@ static struct {
     clk_ns heard;
 } load;
 
-static void ask(size_t count)
+static void ask(struct udp_socket *udp, size_t count)
 {
     for (size_t i = 0; i < count; i++) {
         char text[64];
@@ -37,8 +38,8 @@ static void ask(size_t count)
         (void)snprintf(text, sizeof(text), "svc%u.service.consul",
                        (unsigned)rnd_below(loop_rnd(load.loop), load.services));
         (void)dnsmsg_name_of_text(bytes_of_str(text), &query.question.name);
-        dnsmsg_write_begin(&w, udp_room(&load.udp, DNSMSG_PLAIN_MAX), DNSMSG_PLAIN_MAX, &query);
-        udp_send(&load.udp, &load.path, dnsmsg_write_end(&w, &(struct dnsmsg_end){.flags = 0}));
+        dnsmsg_write_begin(&w, udp_room(udp, DNSMSG_PLAIN_MAX), DNSMSG_PLAIN_MAX, &query);
+        udp_send(udp, &load.path, dnsmsg_write_end(&w, &(struct dnsmsg_end){.flags = 0}));
     }
     load.heard = loop_now(load.loop);
 }
@@ -46,7 +47,6 @@ static void ask(size_t count)
 static void on_answers(struct udp_socket *udp, enum err err, const struct udp_datagram *datagrams,
                        size_t count)
 {
-    (void)udp;
     (void)err;
     for (size_t i = 0; i < count; i++) {
         struct dnsmsg_reader reader;
@@ -55,7 +55,7 @@ static void on_answers(struct udp_socket *udp, enum err err, const struct udp_da
                        ((reader.flags & DNSMSG_QR) == 0 || reader.left[DNSMSG_ANSWER] > 0);
         *(is_good ? &load.good : &load.bad) += 1;
     }
-    ask(count);
+    ask(udp, count);
 }
 
 static void echo(struct udp_socket *udp, enum err err, const struct udp_datagram *datagrams,
@@ -71,20 +71,27 @@ static void echo(struct udp_socket *udp, enum err err, const struct udp_datagram
 
 int main(int argc, char **argv)
 {
-    struct err_note note = {"usage: dns_load HOST:PORT SECONDS SERVICES TYPE | HOST:PORT echo"};
+    struct err_note note = {
+        "usage: dns_load HOST:PORT SECONDS SERVICES TYPE PORTS | HOST:PORT echo"};
     bool echoes = argc == 3;
-    if ((argc != 5 && !echoes) ||
+    size_t ports = argc == 6 && strcmp(argv[5], "1") != 0 ? WINDOW : 1;
+    if ((argc != 6 && !echoes) ||
         net_addr_parse(bytes_of_str(argv[1]), &load.path.peer) != ERR_OK) {
         (void)fprintf(stderr, "%s\n", note.text);
         return 2;
     }
     struct net_addr own = echoes ? load.path.peer : net_addr_with_port(&load.path.peer, 0);
-    if (loop_new(&(struct loop_config){.seed = 1}, &load.loop, &note) != ERR_OK ||
-        udp_listen(&load.udp, load.loop, &own, &note) != ERR_OK) {
+    enum err err = loop_new(&(struct loop_config){.seed = 1}, &load.loop, &note);
+    for (size_t i = 0; i < ports && err == ERR_OK; i++) {
+        err = udp_listen(&load.udps[i], load.loop, &own, &note);
+        if (err == ERR_OK) {
+            udp_recv_start(&load.udps[i], echoes ? echo : on_answers);
+        }
+    }
+    if (err != ERR_OK) {
         (void)fprintf(stderr, "%s\n", note.text);
         return 1;
     }
-    udp_recv_start(&load.udp, echoes ? echo : on_answers);
     if (echoes) {
         loop_run(load.loop);
         return 0;
@@ -92,8 +99,9 @@ int main(int argc, char **argv)
     load.services = strtoul(argv[3], NULL, 10);
     load.type = (uint16_t)strtoul(argv[4], NULL, 10);
     for (clk_ns end = loop_clock() + CLK_S(strtoul(argv[2], NULL, 10)); loop_clock() < end;) {
-        if (loop_now(load.loop) - load.heard > LOST_AFTER) {
-            ask(WINDOW);
+        bool is_lost = loop_now(load.loop) - load.heard > LOST_AFTER;
+        for (size_t i = 0; i < ports && is_lost; i++) {
+            ask(&load.udps[i], WINDOW / ports);
         }
         loop_turn(load.loop, LOST_AFTER);
     }

@@ -12,18 +12,18 @@ import rig
 class Server:
     """Use it in a `with` statement."""
 
-    def __init__(self, program):
-        self.program, self.process = program, None
+    def __init__(self, program, **settings):
+        self.program, self.process, self.more = program, None, settings
         self.root = pathlib.Path(tempfile.mkdtemp(prefix="flotilla-consul-"))
-        self.http, self.peer, self.lan, self.wan = rig.free_ports(4)
+        self.http, self.peer, self.lan, self.wan, self.dns = rig.free_ports(5)
 
     def __enter__(self):
         settings = {
             "node_name": "n1", "server": True, "bootstrap": True, "bind_addr": "127.0.0.1", "data_dir": str(self.root / "data"),
-            "ports": {"http": self.http, "server": self.peer, "serf_lan": self.lan, "serf_wan": self.wan, "dns": -1},
+            "ports": {"http": self.http, "server": self.peer, "serf_lan": self.lan, "serf_wan": self.wan, "dns": self.dns},
             "disable_update_check": True, "log_level": "warn", "performance": {"raft_multiplier": 1},
             "check_update_interval": "0s",  # a new output is in the catalog at once
-            "limits": {"http_max_conns_per_client": 100000},
+            "limits": {"http_max_conns_per_client": 100000}, **self.more,
         }
         (self.root / "consul.json").write_text(json.dumps(settings))
         with open(self.root / "log", "ab") as log:

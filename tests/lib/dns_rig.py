@@ -11,6 +11,7 @@ import socket
 import struct
 import threading
 
+import consul_real
 import rig
 from rig import check
 
@@ -183,6 +184,12 @@ class Node(rig.Node):
         """Of all edges."""
         lines = rig.ask(self.http, "GET", "/metrics", headers=self.headers).text().splitlines()
         return sum(int(line.split()[-1]) for line in lines if line.startswith("flotilla_dns_") and part in line)
+
+
+class Consul(consul_real.Server, Node):
+    """A real one, that is asked as a node is."""
+
+    headers = {}
 
 
 class Cluster(rig.Cluster):

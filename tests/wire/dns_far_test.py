@@ -7,6 +7,7 @@ dns_far_test.py FLOTILLA [CASE...]: prints TAP. Standard library only.
 import contextlib
 import os
 import pathlib
+import signal
 import socket
 import sys
 import time
@@ -63,6 +64,15 @@ def strangers_get_nothing_before_tokens_and_unknown_sources_little():
         same(len(node.ask("web.service.consul", size=4096, host=HERE).data), 40, "its own machine is served")
         restart(insecure_clients="true")
         same(len(ask(KNOWN, "web.service.consul", SECOND).data), 40, "from the address that was asked")
+        for mtu in (1500, 600):  # answers of one size leave as one where the way takes that
+            run("ip", "route", "replace", KNOWN, "dev", "br0", "mtu", mtu)
+            with on(far), dns_rig.datagrams(node.dns, SECOND, KNOWN) as client:
+                node.process.send_signal(signal.SIGSTOP)
+                for number in range(40):
+                    client.send(question("web.service.consul" if number % 3 else "n1.node.consul", size=4096, number=number))
+                node.process.send_signal(signal.SIGCONT)
+                same(sorted((one.number, len(one.data)) for one in (Message(client.recv(65536)) for _ in range(40))),
+                     [(number, 40 if number % 3 else 1) for number in range(40)])
         small = ask(PRIVATE, "web.service.consul")
         check(len(small.raw) <= 512 and "tc" in small.flags and small.data, repr(small.raw))
         same([ask(source, "a.test").why for source in (PRIVATE, KNOWN, PUBLIC)], ["", "", "no_recursion"])

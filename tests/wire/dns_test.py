@@ -263,6 +263,7 @@ def names_are_answered_while_the_leader_dies_and_without_any():
     with Cluster(PROGRAM, 3, loop="epoll") as cluster:
         for node in cluster.nodes:
             node.register("web", f"w{node.number}", f"10.0.0.{node.number}")
+            node.register("checked", f"c{node.number}", f"10.0.1.{node.number}", Check={"TTL": "1h", "Status": "passing"})
         leader = cluster.wait_leader()
         last, other = [node for node in cluster.nodes if node is not leader]
         wait_until("it shows all", lambda: len(last.ask("web.service.consul").data) == len(last.ask("consul", "NS").data) == 3)
@@ -270,11 +271,12 @@ def names_are_answered_while_the_leader_dies_and_without_any():
             dies.kill()
 
             def shows_who_is_left(left=left):
-                answer = last.ask("web.service.consul")
+                answer, _ = last.ask("web.service.consul"), last.ask("checked.service.consul")
                 check(f"10.0.0.{last.number}" in answer.data, answer.code)
                 return answer.data == sorted(f"10.0.0.{node.number}" for node in left)
 
             wait_until("the dead node's instance is left out", shows_who_is_left)
+            wait_until("those whose checks others have taken over stay", lambda: len(last.ask("checked.service.consul").data) == 3)
 
 
 CASES = [services_have_addresses_and_places_in_every_form, nodes_addresses_and_the_domain_have_theirs, what_is_not_there_is_said_as_resolvers_expect,

@@ -14,8 +14,7 @@ import sys
 
 sys.path.insert(0, str(pathlib.Path(__file__).resolve().parent.parent / "lib"))
 import rig  # noqa: E402
-from dns_consul import Consul  # noqa: E402
-from dns_rig import Cluster, reverse, same  # noqa: E402
+from dns_rig import Cluster, Consul, reverse, same  # noqa: E402
 from rig import check, wait_until  # noqa: E402
 
 PROGRAM = pathlib.Path(sys.argv[1] if len(sys.argv) > 1 else "build/flotilla").resolve()

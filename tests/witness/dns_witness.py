@@ -15,8 +15,7 @@ sys.path.insert(0, str(pathlib.Path(__file__).resolve().parent.parent / "lib"))
 import dns_rig  # noqa: E402
 import machines  # noqa: E402
 import rig  # noqa: E402
-from dns_consul import Consul  # noqa: E402
-from dns_rig import same  # noqa: E402
+from dns_rig import Consul, same  # noqa: E402
 from machines import PROGRAM, run  # noqa: E402
 
 CONSUL, ROOT = os.environ["CONSUL"], pathlib.Path(os.environ["RESOLVED"]).resolve()

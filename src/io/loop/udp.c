@@ -1,21 +1,25 @@
-/* UDP on the loop: see udp.h. Source: ip(7) and ipv6(7) for IP_PKTINFO, RFC 3542 section 6. */
+/* UDP on the loop: see udp.h. Source: ip(7) and ipv6(7) for IP_PKTINFO, RFC 3542 section 6; udp(7)
+ * for UDP_SEGMENT. */
 #include "loop/udp.h"
 
 #include "loop/loop_priv.h"
 #include "mem/mem.h"
 
 #include <errno.h>
+#include <netinet/udp.h>
 #include <unistd.h>
 
 enum {
     BATCHES_PER_TURN = 8,
-    OUT_BYTES = 2 * 65536
+    OUT_BYTES = 2 * 65536,
+    SEGMENT_MAX = 1232 /* bytes that any link takes whole, as segments must be */
 };
 
 struct udp_slot {
     struct iovec iov;
-    struct net_addr peer;
-    _Alignas(struct cmsghdr) uint8_t control[CMSG_SPACE(sizeof(struct in6_pktinfo))];
+    struct udp_path path; /* of one that leaves */
+    _Alignas(struct cmsghdr)
+        uint8_t control[CMSG_SPACE(sizeof(struct in6_pktinfo)) + CMSG_SPACE(sizeof(uint16_t))];
 };
 
 struct udp_batches {
@@ -81,12 +85,96 @@ enum err udp_connect(struct udp_socket *socket, struct loop *loop, const struct 
 
 /* ---- sending --------------------------------------------------------------------------------- */
 
+static void add_control(struct msghdr *head, int level, int type, struct bytes data)
+{
+    const struct cmsghdr control = {
+        .cmsg_level = level, .cmsg_type = type, .cmsg_len = CMSG_LEN(data.len)};
+    uint8_t *at = (uint8_t *)head->msg_control + head->msg_controllen;
+    memcpy(at, &control, sizeof(control));
+    memcpy(at + CMSG_LEN(0), data.data, data.len);
+    head->msg_controllen += CMSG_SPACE(data.len);
+}
+
+/* Of the slot's datagram; or of several like it, which the kernel takes apart last of all. */
+static struct msghdr head_for(struct udp_slot *slot, struct iovec *iov, size_t count)
+{
+    const struct net_addr *local = &slot->path.local;
+    const struct in_pktinfo v4 = {.ipi_spec_dst = local->sa.v4.sin_addr};
+    const struct in6_pktinfo v6 = {.ipi6_addr = local->sa.v6.sin6_addr};
+    const uint16_t each = (uint16_t)slot->iov.iov_len;
+    struct msghdr head = {.msg_name = slot->path.peer.len > 0 ? &slot->path.peer.sa : NULL,
+                          .msg_namelen = slot->path.peer.len,
+                          .msg_iov = iov,
+                          .msg_iovlen = count,
+                          .msg_control = slot->control};
+    if (local->len > 0 && local->sa.any.sa_family == AF_INET) {
+        add_control(&head, IPPROTO_IP, IP_PKTINFO, bytes_of(&v4, sizeof(v4)));
+    } else if (local->len > 0) {
+        add_control(&head, IPPROTO_IPV6, IPV6_PKTINFO, bytes_of(&v6, sizeof(v6)));
+    }
+    if (count > 1) {
+        add_control(&head, IPPROTO_UDP, UDP_SEGMENT, bytes_of(&each, sizeof(each)));
+    }
+    return head;
+}
+
+static bool same_end(const struct net_addr *a, const struct net_addr *b)
+{
+    return a->len == b->len && a->sa.v4.sin_port == b->sa.v4.sin_port &&
+           memcmp(&a->sa, &b->sa, a->len) == 0;
+}
+
+static bool go_together(const struct udp_slot *a, const struct udp_slot *b)
+{
+    return a->iov.iov_len == b->iov.iov_len && a->iov.iov_len > 0 &&
+           a->iov.iov_len <= SEGMENT_MAX && same_end(&a->path.peer, &b->path.peer) &&
+           same_end(&a->path.local, &b->path.local);
+}
+
+/* Fills b->out; how many. */
+static unsigned bundle_datagrams(struct udp_batches *b, struct iovec iovs[UDP_BATCH_MAX])
+{
+    struct udp_slot *slots = b->slots + b->size;
+    bool is_taken[UDP_BATCH_MAX] = {false};
+    unsigned count = 0;
+    for (unsigned i = 0; i < b->out_count; i++) {
+        size_t together = 0;
+        for (unsigned k = i; k < b->out_count && !is_taken[i]; k++) {
+            if (k == i || (!is_taken[k] && go_together(&slots[i], &slots[k]))) {
+                iovs[together++] = slots[k].iov;
+                is_taken[k] = k != i;
+            }
+        }
+        if (together > 0) {
+            b->out[count++].msg_hdr = head_for(&slots[i], iovs, together);
+            iovs += together;
+        }
+    }
+    return count;
+}
+
+/* Not every way takes segments: a tunnel, a device without checksums. */
+static void send_apart(struct udp_socket *socket, struct msghdr head)
+{
+    size_t count = head.msg_iovlen;
+    head.msg_controllen -= CMSG_SPACE(sizeof(uint16_t));
+    for (head.msg_iovlen = 1; count > 0; count--, head.msg_iov++) {
+        (void)sendmsg(socket->fd, &head, MSG_NOSIGNAL);
+        socket->loop->stats.syscalls++;
+    }
+}
+
 static void udp_flush(struct udp_socket *socket)
 {
     struct udp_batches *b = socket->batches;
-    for (unsigned done = 0; done < b->out_count;) {
-        int sent = sendmmsg(socket->fd, b->out + done, b->out_count - done, MSG_NOSIGNAL);
+    struct iovec iovs[UDP_BATCH_MAX];
+    unsigned count = bundle_datagrams(b, iovs);
+    for (unsigned done = 0; done < count;) {
+        int sent = sendmmsg(socket->fd, b->out + done, count - done, MSG_NOSIGNAL);
         socket->loop->stats.syscalls++;
+        if (sent <= 0 && errno != EAGAIN && b->out[done].msg_hdr.msg_iovlen > 1) {
+            send_apart(socket, b->out[done].msg_hdr);
+        }
         done += sent > 0 ? (unsigned)sent : 1; /* one that cannot leave holds up no other */
     }
     b->out_count = 0;
@@ -114,38 +202,14 @@ uint8_t *udp_room(struct udp_socket *socket, size_t max)
     return next_out(b);
 }
 
-static void name_source(struct msghdr *head, struct udp_slot *slot, const struct net_addr *local)
-{
-    const struct in_pktinfo v4 = {.ipi_spec_dst = local->sa.v4.sin_addr};
-    const struct in6_pktinfo v6 = {.ipi6_addr = local->sa.v6.sin6_addr};
-    bool is_v4 = local->sa.any.sa_family == AF_INET;
-    size_t len = is_v4 ? sizeof(v4) : sizeof(v6);
-    const struct cmsghdr control = {.cmsg_level = is_v4 ? IPPROTO_IP : IPPROTO_IPV6,
-                                    .cmsg_type = is_v4 ? IP_PKTINFO : IPV6_PKTINFO,
-                                    .cmsg_len = CMSG_LEN(len)};
-    memcpy(slot->control, &control, sizeof(control));
-    memcpy(slot->control + CMSG_LEN(0), is_v4 ? (const void *)&v4 : (const void *)&v6, len);
-    head->msg_control = slot->control;
-    head->msg_controllen = CMSG_SPACE(len);
-}
-
 void udp_send(struct udp_socket *socket, const struct udp_path *path, size_t len)
 {
     struct udp_batches *b = socket->batches;
     CHECK(b->out_count < b->size && len <= b->out_max - b->out_len);
-    struct udp_slot *slot = &b->slots[b->size + b->out_count];
-    struct msghdr *head = &b->out[b->out_count++].msg_hdr;
+    struct udp_slot *slot = &b->slots[b->size + b->out_count++];
     slot->iov = (struct iovec){next_out(b), len};
+    slot->path = path != NULL ? *path : (struct udp_path){.peer = {.len = 0}};
     b->out_len += len;
-    *head = (struct msghdr){.msg_iov = &slot->iov, .msg_iovlen = 1};
-    if (path != NULL) {
-        slot->peer = path->peer;
-        head->msg_name = &slot->peer.sa;
-        head->msg_namelen = slot->peer.len;
-    }
-    if (path != NULL && path->local.len > 0) {
-        name_source(head, slot, &path->local);
-    }
     loop_defer(socket->loop, &socket->flush, on_udp_flush);
 }
 
@@ -177,7 +241,7 @@ static int take_datagrams(struct udp_socket *socket)
         slot->iov = (struct iovec){b->bytes + (size_t)i * UDP_RECV_MAX, UDP_RECV_MAX};
         b->in[i].msg_hdr =
             (struct msghdr){.msg_name = &b->datagrams[i].path.peer.sa,
-                            .msg_namelen = sizeof(slot->peer.sa),
+                            .msg_namelen = sizeof(slot->path.peer.sa),
                             .msg_iov = &slot->iov,
                             .msg_iovlen = 1,
                             .msg_control = slot->control,

@@ -6,7 +6,8 @@
  * Invariants:
  *   1. A socket takes some batches in a turn, then others have theirs.
  *   2. What the kernel has no room for is dropped, as the network may drop it.
- *   3. An answer leaves from the address that its question came to. */
+ *   3. An answer leaves from the address that its question came to.
+ *   4. Datagrams leave in any order: those of one size to one peer pass the kernel as one. */
 #ifndef LOOP_UDP_H
 #define LOOP_UDP_H
 
