@@ -31,6 +31,11 @@ void undo_hold(struct apply_undo *undo, const struct apply_change *change)
     undo->err = undo->err == ERR_OK ? w.err : undo->err;
 }
 
+size_t undo_changes(const struct apply_undo *undo)
+{
+    return undo->tables.len / 2;
+}
+
 static void tell(struct apply_undo *undo, struct apply *a)
 {
     struct reader tables = reader_of(buf_bytes(&undo->tables));

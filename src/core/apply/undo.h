@@ -33,6 +33,9 @@ void undo_begin(struct apply_undo *undo, struct apply *a);
  * ERR_IO. */
 ERR_CHECKED enum err undo_end(struct apply_undo *undo, struct apply *a, bool keep);
 
+/* How many changes wait to be told. */
+size_t undo_changes(const struct apply_undo *undo);
+
 /* For apply_report. */
 void undo_hold(struct apply_undo *undo, const struct apply_change *change);
 

@@ -95,6 +95,9 @@ static enum err run_ops(struct txn_run *run)
     struct txn_op op;
     enum err err = ERR_OK;
     for (; err == ERR_OK && txn_op_next(&r, &op); run->at++) {
+        if (run->a.undo != NULL && undo_changes(run->a.undo) > TXN_CHANGES_MAX) {
+            return ERR_FULL;
+        }
         run->verdict = (struct apply_result){.err = ERR_OK};
         err = op.what == TXN_KEY    ? txn_do_key(run, &op)
               : op.what == TXN_NODE ? txn_do_node(run, &op)

@@ -7,7 +7,7 @@
  *   1. Each operation sees what those before it have done. All are tried, so that each one that
  *      fails is named; then nothing has been written.
  *   2. A transaction takes some milliseconds: beyond TXN_ROWS_MAX rows a subtree goes as in ADR
- *      0021, and a node is too large for it.
+ *      0021, and a node is too large for it. One that changes or scans more in all is refused.
  *   3. Operations that only read give the same on a snapshot (txn_read).
  *   4. Sessions on outside nodes that it has left without their node or check end with it, as far
  *      as one step of core/lock goes; the keeper sees to the rest.
@@ -28,7 +28,9 @@ enum {
 enum {
     TXN_OPS_MAX = 128,
     TXN_ROWS_MAX = 1000,
-    TXN_KEYS_MAX = 20000 /* that its get-trees give */
+    TXN_CHANGES_MAX = 8000,   /* of rows: no operation begins after more */
+    TXN_KEYS_MAX = 20000,     /* that its get-trees give */
+    TXN_SCAN_PARTS_MAX = 2000 /* of their scans (table_mark), which pass over removed keys, too */
 };
 
 enum txn_what {

@@ -33,6 +33,23 @@ static enum err give_scanned_key(void *context, struct bytes key, const struct k
     return run->keys_given++ < TXN_KEYS_MAX ? txn_give_key(run, key, record) : ERR_FULL;
 }
 
+/* In parts, to count the rows that give no key as well. */
+static enum err give_subtree(struct txn_run *run, struct bytes prefix)
+{
+    struct table_txn *txn = run->a.txn;
+    struct table_mark *others = txn->mark;
+    struct table_mark mark;
+    enum err err = ERR_INCOMPLETE;
+    table_mark_begin(&mark, TABLE_KV);
+    txn->mark = &mark;
+    while (err == ERR_INCOMPLETE && run->parts_scanned < TXN_SCAN_PARTS_MAX) {
+        err = kv_scan(txn, prefix, give_scanned_key, run);
+        run->parts_scanned++;
+    }
+    txn->mark = others;
+    return err == ERR_INCOMPLETE ? ERR_FULL : err;
+}
+
 static enum err judge_missing_key(struct txn_run *run, const struct txn_op *op)
 {
     if (op->verb == TXN_GET_OR_EMPTY) {
@@ -178,7 +195,7 @@ static enum err delete_subtree(struct txn_run *run, struct bytes prefix)
 enum err txn_do_key(struct txn_run *run, const struct txn_op *op)
 {
     if (op->verb == TXN_GET_TREE) {
-        return run->failed ? ERR_OK : kv_scan(run->a.txn, op->key, give_scanned_key, run);
+        return run->failed ? ERR_OK : give_subtree(run, op->key);
     }
     if (txn_op_reads(op)) {
         return read_key(run, op);

@@ -13,6 +13,7 @@ struct txn_run {
     bool unfinished;
     uint32_t rows_left;
     uint32_t keys_given;         /* of subtrees */
+    uint32_t parts_scanned;      /* for them */
     struct buf scratch;          /* a part's body, or an item's */
     uint32_t nodes[TXN_OPS_MAX]; /* of each: the outside node that it has changed, or 0 */
 };

@@ -19,8 +19,8 @@ static bool is_stale(const struct txn_op *op, uint64_t modify_index)
 static enum err find_node(struct txn_run *run, const struct txn_op *op, struct member *ret_member)
 {
     uint32_t node = 0;
-    bool by_id = op->what == TXN_NODE && op->verb != TXN_ENSURE;
-    enum err err = by_id ? outside_number_by_id(run->a.txn, op->key, &node) : ERR_NOT_FOUND;
+    enum err err =
+        op->what == TXN_NODE ? outside_number_by_id(run->a.txn, op->key, &node) : ERR_NOT_FOUND;
     if (err == ERR_OK) {
         err = outside_any_get(run->a.txn, node, ret_member);
     } else if (err == ERR_NOT_FOUND) {
@@ -139,11 +139,16 @@ enum err txn_do_node(struct txn_run *run, const struct txn_op *op)
 {
     struct member old;
     bool sets = txn_op_sets(op);
-    enum err err = find_node(run, op, &old);
+    enum err err =
+        op->verb == TXN_ENSURE ? outside_any_find(run->a.txn, op->node, &old) : ERR_NOT_FOUND;
+    if (err == ERR_OK) {
+        return give_any_node(run, &old);
+    }
+    err = err == ERR_NOT_FOUND ? find_node(run, op, &old) : err;
     if (err != ERR_OK) {
         return err;
     }
-    if (old.node != 0 && (op->verb == TXN_GET || op->verb == TXN_ENSURE)) {
+    if (old.node != 0 && op->verb == TXN_GET) {
         return give_any_node(run, &old);
     }
     if (op->verb == TXN_GET) {

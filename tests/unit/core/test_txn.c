@@ -160,6 +160,53 @@ static void a_large_subtree_takes_what_was_set_before_it_and_not_after(void **st
     assert_reply(w, "0:t/before 2:t/after 3:t/after");
 }
 
+/* Keys "<prefix><group>/<number>". */
+static void fill_groups(struct world *w, const char *prefix, int groups, int each)
+{
+    char key[32];
+    for (int i = 0; i < groups * each; i++) {
+        (void)snprintf(key, sizeof(key), "%s%d/%d", prefix, i / each, i % each);
+        add_key(w, TXN_SET, key, 0);
+        assert_int_equal(run(w), TXN_DONE);
+    }
+}
+
+static void rows_that_get_trees_pass_over_are_bounded(void **state)
+{
+    struct world *w = *state;
+    fill_groups(w, "t/", 1, TXN_SCAN_PARTS_MAX);
+    add_key(w, TXN_DELETE_TREE, "t/", 0);
+    add_key(w, TXN_SET, "t/new", 0);
+    add_key(w, TXN_GET_TREE, "t/", 0);
+    assert_int_equal(run(w), TXN_DONE);
+    assert_reply(w, "1:t/new 2:t/new");
+    add_key(w, TXN_SET, "k", 0);
+    for (int i = 1; i < TXN_OPS_MAX; i++) {
+        add_key(w, TXN_GET_TREE, "t/", 0);
+    }
+    assert_int_equal(world_run(w, TXN_CMD_RUN), ERR_TOO_LARGE);
+    assert_false(has_key(w, "k"));
+}
+
+static void many_shared_subtrees_are_too_much_together(void **state)
+{
+    struct world *w = *state;
+    const int groups = 2 + TXN_CHANGES_MAX / SHARE_STEP_KEYS / 2; /* a key and a znode each */
+    char prefix[16];
+    OK(share_begin_encode(str("c/"), SHARE_KEEP_NEWER, &w->body));
+    OK(world_run(w, SHARE_CMD_BEGIN));
+    fill_groups(w, "c/", groups, SHARE_STEP_KEYS);
+    for (int i = 0; i < groups; i++) {
+        (void)snprintf(prefix, sizeof(prefix), "c/%d/", i);
+        add_key(w, TXN_DELETE_TREE, prefix, 0);
+    }
+    assert_int_equal(world_run(w, TXN_CMD_RUN), ERR_TOO_LARGE);
+    assert_true(has_key(w, "c/0/0") && exists(w, "/c/0/0"));
+    add_key(w, TXN_DELETE_TREE, "c/0/", 0);
+    add_key(w, TXN_SET, "c/0/new", 0);
+    assert_int_equal(run(w), TXN_DONE);
+}
+
 static void too_many_operations_and_writes_on_a_snapshot_are_refused(void **state)
 {
     struct world *w = *state;
@@ -194,6 +241,23 @@ static void a_node_is_renamed_by_its_id_and_shares_no_instance(void **state)
     assert_int_equal(number_of(w, "c"), first);
     OK(registry_instance_on(&w->txn, first, str("db"), &instance));
     OK(registry_instance_on(&w->txn, number_of(w, "b"), str("db"), &instance));
+}
+
+/* A backup with two nodes of one id could not be restored. */
+static void a_node_that_is_ensured_takes_no_id_of_another(void **state)
+{
+    struct world *w = *state;
+    struct buf row;
+    add_node(w, "a", "id");
+    assert_int_equal(run(w), TXN_DONE);
+    uint32_t first = number_of(w, "a");
+    buf_init(&row, OUTSIDE_ROW_MAX);
+    OK(outside_encode(&(struct outside_node){.name = str("b"), .id = str("id")}, &row));
+    add(w, (struct txn_op){TXN_NODE, TXN_ENSURE, str("b"), str("id"), .value = buf_bytes(&row)});
+    buf_done(&row);
+    assert_int_equal(run(w), TXN_DONE);
+    assert_int_equal(number_of(w, "a"), 0);
+    assert_int_equal(number_of(w, "b"), first);
 }
 
 static void a_large_node_goes_in_steps_and_not_in_a_transaction(void **state)
@@ -296,8 +360,11 @@ int main(void)
         WORLD_TEST(operations_see_each_other_and_are_one_change),
         WORLD_TEST(each_that_fails_is_named_and_nothing_is_done),
         WORLD_TEST(a_large_subtree_takes_what_was_set_before_it_and_not_after),
+        WORLD_TEST(rows_that_get_trees_pass_over_are_bounded),
+        WORLD_TEST(many_shared_subtrees_are_too_much_together),
         WORLD_TEST(too_many_operations_and_writes_on_a_snapshot_are_refused),
         WORLD_TEST(a_node_is_renamed_by_its_id_and_shares_no_instance),
+        WORLD_TEST(a_node_that_is_ensured_takes_no_id_of_another),
         WORLD_TEST(a_large_node_goes_in_steps_and_not_in_a_transaction),
         WORLD_TEST(a_session_ends_with_the_transaction_that_fails_its_check),
         WORLD_TEST(those_that_fail_leave_no_trace),
