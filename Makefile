@@ -11,7 +11,7 @@ DESTDIR ?=
 PREFIX ?= /usr/local
 MESON_BUILD = build/build.ninja
 
-.PHONY: all run test bench bench-raft bench-zookeeper bench-registry bench-consul consul-stories bench-dns witness-dns bench-failover bench-restart bench-restore bench-waiting bench-removals bench-groups witness sim sim-mutants explore \
+.PHONY: all run test bench bench-raft bench-zookeeper bench-registry bench-consul consul-stories bench-dns witness-dns witness-agent bench-failover bench-restart bench-restore bench-waiting bench-removals bench-groups witness sim sim-mutants explore \
 	explore-mutants chaos chaos-gateway chaos-zookeeper chaos-registry chaos-mutants install clean format pages gates check-fresh help
 
 all: $(MESON_BUILD)
@@ -39,6 +39,7 @@ help:
 	@echo 'make bench-registry   the Eureka port with 10,000 instances: heartbeats, lists, deltas; how soon all protocols show one'
 	@echo 'make bench-dns   DNS answers per CPU second, beside Consul'
 	@echo 'make witness-dns   dig beside Consul, and systemd-resolved'
+	@echo 'make witness-agent   the command line of Consul at flotilla consul agent, an import, 200 agents'
 	@echo 'make bench-consul   the API of Consul beside Consul: queries, 10,000 watchers, memory'
 	@echo 'make consul-stories   STORIES=200 random stories are told to Consul and to three nodes, and their answers compared'
 	@echo 'make bench-failover   time to the next write after a fault of the leader, beside etcd and ZooKeeper'
@@ -126,6 +127,10 @@ witness-dns: $(MESON_BUILD) $(CONSUL)
 	ninja -C build flotilla
 	mkdir -p build/resolved && cd build/resolved && apt-get download systemd-resolved libsystemd-shared && for one in *.deb; do dpkg -x $$one .; done
 	CONSUL=$(CONSUL) RESOLVED=build/resolved python3 tests/witness/dns_witness.py build/flotilla
+
+witness-agent: $(MESON_BUILD) $(CONSUL)
+	ninja -C build flotilla
+	CONSUL=$(CONSUL) python3 tests/witness/agent_witness.py build/flotilla
 
 bench-zookeeper: $(MESON_BUILD)
 	tools/bootstrap --bench

@@ -13,6 +13,7 @@ foreach module : [
   'persona',
   'wiring',
   'steward',
+  'agent',
   'dev',
   'cli',
 ]

@@ -156,5 +156,5 @@ def an_import_follows_a_living_cluster():
 
 if __name__ == "__main__":
     sys.exit(rig.run_cases([
-        our_state_goes_out_and_comes_back_in_consuls_archive, a_damaged_archive_changes_nothing
-]))
+        our_state_goes_out_and_comes_back_in_consuls_archive, a_damaged_archive_changes_nothing,
+        consuls_snapshot_replaces_what_its_api_shows_and_no_more, an_import_adds_and_says_what_it_leaves_out, an_import_follows_a_living_cluster]))

@@ -118,6 +118,8 @@ endforeach
 # Servers and agents by Consul's flags and files.
 test('wire_persona', python, args: [files('persona_test.py'), flotilla_exe], env: wire_env, suite: 'wire',
   protocol: 'tap', timeout: 300)
+test('wire_agent', python, args: [files('agent_test.py'), flotilla_exe], env: wire_env, suite: 'wire',
+  protocol: 'tap', timeout: 300)
 # Consul's archive, its snapshots, and import.
 test('wire_consul_move', python, args: [files('consul_move_test.py'), flotilla_exe], env: wire_env, suite: 'wire',
   protocol: 'tap', timeout: 300)

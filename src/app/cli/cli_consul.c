@@ -1,6 +1,8 @@
-/* flotilla consul agent: a node in place of a server of Consul. */
+/* flotilla consul agent: a node in place of a server of Consul, or an agent in place of its
+ * agent. */
 #include "cli/cli_priv.h"
 
+#include "agent/agent.h"
 #include "file/file.h"
 #include "process/process.h"
 #include "steward/host.h"
@@ -67,10 +69,10 @@ static void remove_pid(const char *path)
 }
 
 static int run_persona(const struct cli_call *call, struct persona *persona,
-                       const struct persona_plan *plan, enum log_level level)
+                       const struct persona_plan *plan, const struct server_plan *settings)
 {
     struct err_note note = {{0}};
-    log_init(STDERR_FILENO, level);
+    log_init(STDERR_FILENO, settings->log_level);
     if (persona->passed.len > 0) {
         log_event(LOG_SETTINGS_PASSED_OVER, "names=%.*s", BYTES_PRINT(buf_bytes(&persona->passed)));
     }
@@ -86,7 +88,8 @@ static int run_persona(const struct cli_call *call, struct persona *persona,
     process_signals_block();
     process_lift_files();
     mem_share_heap();
-    int code = host_run(persona, plan, call->argc, call->argv);
+    int code = persona->server ? host_run(persona, plan, call->argc, call->argv)
+                               : agent_run(persona, plan, settings, call->argc, call->argv);
     remove_pid(persona->pid_file);
     return code;
 }
@@ -108,16 +111,57 @@ int cli_consul_agent(const struct cli_call *call)
         err = persona_plan(&persona, &plan, &note);
         err = err == ERR_OK ? persona_server_plan(&persona, &server, &note) : err;
     }
-    if (err == ERR_OK && !persona.help && !persona.server) {
-        err = err_note_set(&note, ERR_UNSUPPORTED, "give -server, or -dev");
-    }
     int code = persona.help ? cli_help(call)
                : err != ERR_OK
                    ? cli_usage(call, "%s", note.text[0] == '\0' ? err_text(err) : note.text)
-                   : run_persona(call, &persona, &plan, server.log_level);
+                   : run_persona(call, &persona, &plan, &server);
     if (scratch[0] != '\0') {
         (void)nftw(scratch, remove_walked, WALK_FILES_MAX, FTW_DEPTH | FTW_PHYS);
     }
     persona_done(&persona);
     return code;
+}
+
+static void print_validated(const struct persona *persona, const struct persona_plan *plan)
+{
+    char addr[NET_ADDR_TEXT_MAX];
+    (void)printf("%s %s of %s, at %s\n", persona->server ? "server" : "agent", persona->config.name,
+                 persona->config.datacenter, net_ip_format(&plan->own, addr));
+    for (size_t i = 0; i < plan->http_count; i++) {
+        (void)printf("HTTP at %s\n", net_addr_format(&plan->http[i], addr));
+    }
+    for (void *at = json_object_iter(persona->defined); at != NULL;
+         at = json_object_iter_next(persona->defined, at)) {
+        (void)printf("%s ", json_object_iter_key(at)[0] == 'c' ? "check" : "service");
+        (void)json_dumpf(json_object_get(json_object_iter_value(at), "body"), stdout,
+                         JSON_SORT_KEYS);
+        (void)putchar('\n');
+    }
+    if (persona->passed.len > 0) {
+        (void)printf("passed over: %.*s\n", BYTES_PRINT(buf_bytes(&persona->passed)));
+    }
+}
+
+int cli_consul_validate(const struct cli_call *call)
+{
+    struct persona persona;
+    struct persona_plan plan;
+    struct server_plan server;
+    struct err_note note = {{0}};
+    persona_init(&persona);
+    persona.takes_paths = true;
+    enum err err = persona_read(&persona, call->argc, call->argv, &note);
+    bool helps = persona.help || call->argc == 0;
+    err = err == ERR_OK && !helps ? persona_plan(&persona, &plan, &note) : err;
+    err = err == ERR_OK && !helps ? persona_server_plan(&persona, &server, &note) : err;
+    if (err != ERR_OK) {
+        (void)fprintf(stderr, "%s: %s\n", call->title,
+                      note.text[0] == '\0' ? err_text(err) : note.text);
+    } else if (!helps) {
+        print_validated(&persona, &plan);
+    }
+    persona_done(&persona);
+    return helps                                  ? cli_help(call)
+           : err == ERR_OK && fflush(stdout) == 0 ? CLIENT_OK
+                                                  : CLIENT_FAILED;
 }

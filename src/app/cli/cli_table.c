@@ -737,6 +737,10 @@ static const struct cli_command COMMANDS[] = {
      "  flotilla consul agent -config-dir /etc/consul.d\n"
      "  flotilla consul agent -server -bootstrap-expect 3 -retry-join 10.0.0.1 -data-dir /opt/consul\n",
      NO_FLAGS, cli_consul_agent},
+    {"consul validate", "FILE|FOLDER ...", "say what flotilla consul agent would make of Consul's files",
+     "Its flags may stand beside them. Nothing is started. Exit code 1: it would not start.\n",
+     "  flotilla consul validate /etc/consul.d\n",
+     NO_FLAGS, cli_consul_validate},
     {"version", "", "print the version", "",
      "  flotilla version\n",
      FLAGS_OF(FLAGS_COMMON), cli_version},

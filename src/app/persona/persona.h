@@ -21,6 +21,9 @@ enum {
     PERSONA_PORT_OFF = -1
 };
 
+/* RFC 1918, 6598, 4193. */
+#define PERSONA_PRIVATE_NETWORKS "10.0.0.0/8,172.16.0.0/12,192.168.0.0/16,100.64.0.0/10,fc00::/7"
+
 struct persona_list {
     const char *at[PERSONA_LIST_MAX];
     size_t count;
@@ -29,6 +32,7 @@ struct persona_list {
 /* Texts are owned by config.texts; NULL: not said. */
 struct persona {
     struct config config;
+    bool takes_paths; /* set by the caller: a plain word is a file or folder */
     bool help;
     bool dev;
     bool server;

@@ -19,9 +19,7 @@ enum {
     STEP_WORD_MAX = 128
 };
 
-/* RFC 1918, 6598, 4193. */
-#define PRIVATE_NETWORKS "10.0.0.0/8,172.16.0.0/12,192.168.0.0/16,100.64.0.0/10,fc00::/7"
-#define NEAR_NETWORKS    "127.0.0.0/8,169.254.0.0/16,::1,fe80::/10"
+#define NEAR_NETWORKS "127.0.0.0/8,169.254.0.0/16,::1,fe80::/10"
 
 /* What is left of this machine's addresses; IPv4 first. */
 struct picking {
@@ -98,7 +96,7 @@ static bool pick_source(struct picking *picking)
     bool known = strcmp(name, "GetAllInterfaces") == 0;
     pick_all(picking);
     if (is_private || strncmp(name, "GetPublicI", 10) == 0) {
-        known = pick_by(picking, "network", PRIVATE_NETWORKS, is_private) &&
+        known = pick_by(picking, "network", PERSONA_PRIVATE_NETWORKS, is_private) &&
                 pick_by(picking, "network", NEAR_NETWORKS, false);
     } else if (strncmp(name, "GetInterfaceIP", 14) == 0) {
         known = pick_by(picking, "name", picking->words[1], true) &&

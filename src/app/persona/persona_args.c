@@ -106,6 +106,10 @@ static enum err read_pass(struct arguments *args, enum argument_pass pass, int a
     for (int i = 0; i < argc && err == ERR_OK; i++) {
         char name[FLAG_NAME_MAX];
         bool has_value = true;
+        if (argv[i][0] != '-' && args->persona->takes_paths) {
+            err = pass == PASS_FILES ? read_config_path(args, argv[i]) : ERR_OK;
+            continue;
+        }
         if (argv[i][0] != '-') {
             return err_note_set(args->note, ERR_BAD_INPUT, "\"%s\" is no flag", argv[i]);
         }

@@ -351,6 +351,12 @@ static enum err persona_plan_dns(struct persona *persona, struct err_note *note)
 /* What is read, and means something to the other role alone. */
 static void persona_say_idle(struct persona *persona)
 {
+    const struct config_dns *dns = &persona->config.dns;
+    if (!persona->server && (persona->domain != NULL || persona->alt_domain != NULL ||
+                             dns->recursors != NULL || dns->service_ttls != NULL ||
+                             dns->node_ttl > 0 || dns->only_passing || dns->addresses > 0)) {
+        persona_pass(persona, BYTES_LITERAL("settings of DNS"), "those of the servers hold");
+    }
     if (persona->server && persona->acl && persona->first_token == NULL) {
         persona_pass(persona, BYTES_LITERAL("acl.enabled"),
                      "tokens are asked for from \"consul acl bootstrap\" on and not before");
@@ -394,6 +400,8 @@ enum err persona_server_plan(const struct persona *persona, struct server_plan *
                              struct err_note *note)
 {
     struct config config = persona->config;
+    /* An agent's doors beyond loopback were judged by its key. */
+    config.secret_file = !persona->server && persona->encrypt != NULL ? "" : config.secret_file;
     config.gateway = config.gateway != NULL ? config.gateway : NO_GATEWAY;
     config.worker = config.worker && config.join != NULL;
     config.data = config.data != NULL ? config.data : "."; /* an agent has none */

@@ -5,10 +5,12 @@
 #include "steward/host.h"
 
 #include "callers/callers.h"
+#include "consul/consul_agents.h"
 #include "file/file.h"
 #include "log/log.h"
 #include "ports/ports.h"
 #include "process/process.h"
+#include "steward/relay.h"
 #include "steward/steward.h"
 #include "text/text.h"
 #include "web/web_access.h"
@@ -37,6 +39,7 @@ struct host {
     struct steward *steward;
     struct roster_cluster cluster; /* the steward's until `runs` is set */
     atomic_bool runs;
+    struct net_addr dns;
     struct host_edge edges[NODE_EDGES_MAX];
 
     /* While it waits. */
@@ -62,7 +65,7 @@ static void host_meet(struct host *host, struct http_request *request,
                       const struct raft_config *members)
 {
     struct err_note note = {{0}};
-    if (!host_is_kin(host, request)) {
+    if (!host_is_kin(host, request) || consul_agent_of(request).len > 0) {
         steward_refuse(request, 403, "no_key", "this is for servers and agents, at their own port");
         return;
     }
@@ -238,27 +241,57 @@ static void host_on_meeting(const struct web_ask *ask)
     mem_free(status);
 }
 
+static void host_on_dns(const struct web_ask *ask)
+{
+    if (host_is_kin(host_of(ask), ask->http)) {
+        relay_start(ask, &host_of(ask)->dns);
+    } else {
+        web_refuse_status(ask->door, ask->http, 403, "no_key",
+                          "this is for agents, at their own port");
+    }
+}
+
+/* False: it has been answered. An agent only asks whether its caller may. */
+static bool host_is_meant(const struct web_ask *ask)
+{
+    if (web_refuse_access(ask, ACCESS_AGENT, ACCESS_WRITE, consul_self_name(ask))) {
+        return false;
+    }
+    bool is_meant = consul_agent_of(ask->http).len == 0;
+    if (!is_meant) {
+        web_answer_text(ask, 200, NULL, "");
+    }
+    return is_meant;
+}
+
 static void host_on_join(const struct web_ask *ask)
 {
-    host_join(host_of(ask), ask->http, ask->rest);
+    if (host_is_meant(ask)) {
+        host_join(host_of(ask), ask->http, ask->rest);
+    }
 }
 
 static void host_on_reload(const struct web_ask *ask)
 {
-    steward_reload_for(host_of(ask)->steward, ask->http);
+    if (host_is_meant(ask)) {
+        steward_reload_for(host_of(ask)->steward, ask->http);
+    }
 }
 
 static void host_on_leave(const struct web_ask *ask)
 {
-    web_answer_text(ask, 200, NULL, "");
-    (void)kill(getpid(), SIGTERM);
+    if (host_is_meant(ask)) {
+        web_answer_text(ask, 200, NULL, "");
+        process_tell_stop();
+    }
 }
 
 static const struct web_route HOST_ROUTES[] = {
     {ROSTER_PATH, WEB_GET, ACCESS_AGENT, WEB_OPEN, host_on_meeting},
-    {JOIN_PATH "*", WEB_PUT, ACCESS_AGENT, WEB_WRITES, host_on_join},
-    {"/v1/agent/reload", WEB_PUT, ACCESS_AGENT, WEB_WRITES, host_on_reload},
-    {"/v1/agent/leave", WEB_PUT, ACCESS_AGENT, WEB_WRITES, host_on_leave},
+    {RELAY_PATH, WEB_GET, ACCESS_AGENT, WEB_OPEN, host_on_dns},
+    {JOIN_PATH "*", WEB_PUT, ACCESS_AGENT, WEB_ASKS, host_on_join},
+    {"/v1/agent/reload", WEB_PUT, ACCESS_AGENT, WEB_ASKS, host_on_reload},
+    {"/v1/agent/leave", WEB_PUT, ACCESS_AGENT, WEB_ASKS, host_on_leave},
 };
 
 static enum err host_open(struct server_guest *guest, struct web *web, struct err_note *note)
@@ -325,6 +358,7 @@ static enum err host_serve(struct host *host, bool moved, int argc, char **argv,
     config->join = NULL;
     config->peers = NULL;
     if (err == ERR_OK) {
+        host->dns = plan.dns.addr;
         plan.guest = &host->guest;
         plan.again.command = "consul";
         plan.again.word = "agent";

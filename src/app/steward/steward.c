@@ -2,13 +2,13 @@
 #include "steward/steward.h"
 
 #include "log/log.h"
+#include "process/process.h"
 #include "steward/steward_priv.h"
 
 #include <errno.h>
 #include <fcntl.h>
 #include <libgen.h>
 #include <limits.h>
-#include <signal.h>
 #include <stdio.h>
 #include <unistd.h>
 
@@ -218,12 +218,12 @@ void steward_stop(struct steward *steward)
     mem_free(steward);
 }
 
-bool steward_is_stopping(struct steward *steward)
+bool steward_may_ask(struct steward *steward)
 {
     (void)pthread_mutex_lock(&steward->lock);
-    bool stopping = steward->stopping;
+    bool may = steward->serves && !steward->stopping;
     (void)pthread_mutex_unlock(&steward->lock);
-    return stopping;
+    return may;
 }
 
 void steward_wake(struct steward *steward)
@@ -238,6 +238,13 @@ void steward_serve(struct steward *steward, const char *vouched)
     (void)pthread_mutex_unlock(&steward->lock);
     steward_tell(steward, &steward->anew);
     steward_tell(steward, &steward->serves);
+}
+
+void steward_rest(struct steward *steward)
+{
+    (void)pthread_mutex_lock(&steward->lock);
+    steward->serves = false;
+    (void)pthread_mutex_unlock(&steward->lock);
 }
 
 void steward_reload(struct steward *steward)
@@ -313,7 +320,7 @@ void steward_reload_for(struct steward *steward, struct http_request *request)
     (void)pthread_mutex_unlock(&steward->lock);
     request->user = wait;
     request->on_gone = reload_on_gone;
-    (void)kill(getpid(), SIGHUP);
+    process_tell_reload();
     reload_look(&wait->timer);
 }
 

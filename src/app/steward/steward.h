@@ -32,6 +32,8 @@ void steward_wake(struct steward *steward);
 /* The cluster can be asked: all that the files define is registered, also when it has been.
  * vouched: by which a server knows its own steward (callers_vouch); copied. */
 void steward_serve(struct steward *steward, const char *vouched);
+/* Nothing more is registered or removed; returns at once. */
+void steward_rest(struct steward *steward);
 /* Of "HOST" or "HOST:PORT", as one of -retry-join. ERR_FULL, ERR_BAD_INPUT. */
 ERR_CHECKED enum err steward_join(struct steward *steward, struct bytes address);
 
@@ -40,6 +42,11 @@ void steward_reload(struct steward *steward);
 /* Sends this process SIGHUP, which is to lead to steward_reload, and ends the request when that is
  * done. On the thread of the request's loop. */
 void steward_reload_for(struct steward *steward, struct http_request *request);
+
+/* Whether the files define "service/ID" or "check/ID". */
+bool steward_defines(struct steward *steward, struct bytes name);
+/* Whether they have a check of this very command. args: a list of strings. */
+bool steward_defines_script(struct steward *steward, const json_t *args);
 
 /* Ends a request at a port that has no node behind it. reason: as of web_refuse_status. */
 void steward_refuse(struct http_request *request, uint16_t status, const char *reason,

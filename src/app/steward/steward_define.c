@@ -4,6 +4,7 @@
  * deleted while the process is down goes at the next start. */
 #include "steward/steward_priv.h"
 
+#include "consul/consul_agents.h"
 #include "file/file.h"
 #include "log/log.h"
 #include "text/text.h"
@@ -95,6 +96,37 @@ void steward_definitions_open(struct steward *steward)
     steward_definitions_take(steward, steward->cfg.persona);
 }
 
+bool steward_defines(struct steward *steward, struct bytes name)
+{
+    (void)pthread_mutex_lock(&steward->lock);
+    bool defines = json_object_getn(steward->wanted, (const char *)name.data, name.len) != NULL;
+    (void)pthread_mutex_unlock(&steward->lock);
+    return defines;
+}
+
+static bool definitions_run(const json_t *check, const json_t *args)
+{
+    return json_equal(json_object_get(check, "args"), args) ||
+           json_equal(json_object_get(check, "script_args"), args);
+}
+
+bool steward_defines_script(struct steward *steward, const json_t *args)
+{
+    bool defines = false;
+    (void)pthread_mutex_lock(&steward->lock);
+    for (void *at = json_object_iter(steward->wanted); at != NULL && !defines;
+         at = json_object_iter_next(steward->wanted, at)) {
+        const json_t *body = json_object_get(json_object_iter_value(at), "body");
+        const json_t *checks = json_object_get(body, "checks");
+        defines = definitions_run(body, args);
+        for (size_t i = 0; i < json_array_size(checks); i++) {
+            defines = defines || definitions_run(json_array_get(checks, i), args);
+        }
+    }
+    (void)pthread_mutex_unlock(&steward->lock);
+    return defines;
+}
+
 /* ---- asking ---------------------------------------------------------------------------------- */
 
 struct definitions_ask {
@@ -130,8 +162,14 @@ static enum err definitions_call(struct steward *steward, const struct definitio
     (void)pthread_mutex_lock(&steward->lock);
     memcpy(vouched, steward->vouched, sizeof(vouched));
     (void)pthread_mutex_unlock(&steward->lock);
-    const struct http_field fields[] = {{BYTES_LITERAL("X-Consul-Token"), json_in_text(ask->token)},
-                                        {BYTES_LITERAL(CALLERS_VOUCHED), bytes_of_str(vouched)}};
+    const struct persona *persona = steward->cfg.persona;
+    bool scripts = persona->local_scripts || persona->config.enable_script_checks;
+    const struct http_field fields[] = {
+        {BYTES_LITERAL("X-Consul-Token"), json_in_text(ask->token)},
+        {BYTES_LITERAL(CALLERS_VOUCHED), bytes_of_str(vouched)},
+        {BYTES_LITERAL(CONSUL_AGENT_NAME),
+         bytes_of_str(persona->server ? "" : persona->config.name)},
+        {BYTES_LITERAL(CONSUL_AGENT_SCRIPTS), bytes_of_str(scripts ? "1" : "")}};
     struct http_call call = {.method = ask->method,
                              .fields = fields,
                              .field_count = sizeof(fields) / sizeof(fields[0]),
@@ -151,7 +189,7 @@ static enum err definitions_call(struct steward *steward, const struct definitio
     call.target = buf_bytes(&target);
     call.body = buf_bytes(&body);
     if (err == ERR_OK) {
-        bool can = definitions_door(steward, &call.addr) && !steward_is_stopping(steward);
+        bool can = definitions_door(steward, &call.addr) && steward_may_ask(steward);
         err = can ? http_call(&call, reply, NULL) : ERR_REFUSED;
     }
     buf_done(&target);
@@ -159,7 +197,9 @@ static enum err definitions_call(struct steward *steward, const struct definitio
     if (err != ERR_OK || reply->status == 200) {
         return err;
     }
-    return reply->status >= 500 || reply->status == 429
+    bool is_final = bytes_eq_str(http_reply_header(reply, BYTES_LITERAL("X-Flotilla-Reason")),
+                                 "scripts_disabled");
+    return (reply->status >= 500 && !is_final) || reply->status == 429
                ? ERR_NO_LEADER
                : err_note_set(note, ERR_DENIED, "%.*s", BYTES_PRINT(buf_bytes(&reply->body)));
 }

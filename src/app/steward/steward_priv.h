@@ -40,6 +40,6 @@ void steward_definitions_take(struct steward *steward, const struct persona *per
 /* Takes the next steps. False: something is left, the note says why, if it is refused. */
 bool steward_definitions_settle(struct steward *steward, struct err_note *note);
 
-bool steward_is_stopping(struct steward *steward);
+bool steward_may_ask(struct steward *steward);
 
 #endif

@@ -56,7 +56,8 @@ enum err discovery_judge(struct node *node, const struct registry_check *check)
         enum err renewed = soft_renew(map, gossip_now(d->gossip), key_of_instance(check, key));
         (void)renewed; /* it is CP */
     }
-    if (check->type == REGISTRY_CHECK_TTL || check->node == node_config(node)->id) {
+    if (check->type == REGISTRY_CHECK_TTL || check->node == node_config(node)->id ||
+        registry_is_outside(check->node)) {
         return discovery_say(d, &record.write);
     }
     /* What a stand-in sees counts only until the check's own node is heard again. */

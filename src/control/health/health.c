@@ -403,7 +403,7 @@ static void start_check(struct owned *owned, const struct registry_check *check)
         health_touch(owned);
     } else if (owned->type == REGISTRY_CHECK_ALIAS) {
         health_alias_add(owned);
-    } else {
+    } else if (!registry_is_outside(owned->node)) { /* else its agent asks, and reports */
         start_probe(owned, check);
     }
 }

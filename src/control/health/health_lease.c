@@ -194,7 +194,8 @@ static void on_owner_read(struct node_reading *reading, enum err err,
         answer(renewal, err);
         return;
     }
-    if (check.type != REGISTRY_CHECK_TTL) {
+    bool is_an_agents = registry_is_outside(check.node) && prober_runs(check.type);
+    if (check.type != REGISTRY_CHECK_TTL && !is_an_agents) {
         answer(renewal, ERR_DENIED); /* a probe, or who set maintenance, knows better */
         return;
     }

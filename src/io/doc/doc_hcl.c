@@ -131,6 +131,11 @@ static enum err tree_member(struct hcl_tree *tree)
     if (!hcl_is_text(&tree->hcl)) {
         return tree_refuse(tree, NULL, "a name should stand here, not", tree->hcl.word);
     }
+    for (size_t i = 0; i < tree->hcl.word.len; i++) {
+        if (tree->hcl.word.data[i] < ' ') { /* names are shown in sentences */
+            return tree_refuse(tree, NULL, "this name has a control character", BYTES_LITERAL(""));
+        }
+    }
     const struct doc *first = tree_node(tree, DOC_TEXT);
     const struct doc *name = first;
     enum err err = name == NULL ? ERR_FULL : tree_next(tree);
@@ -191,8 +196,13 @@ enum err doc_parse_hcl(struct bytes file, struct arena *arena, const struct doc 
     buf_init(&scratch, file.len * 2 + 1);
     enum err err = doc_utf8(file, &scratch, &text, note);
     if (err == ERR_OK) {
+        /* A comment would take all the rest with it. */
+        bool is_one_line = bytes_find(text, '\n') == text.len;
         tree.hcl = hcl_of(text, arena);
-        err = tree_read(&tree);
+        err = is_one_line && bytes_find(text, '\r') < text.len
+                  ? tree_refuse(&tree, NULL, "its lines end in CR alone: save it with LF",
+                                BYTES_LITERAL(""))
+                  : tree_read(&tree);
     }
     buf_done(&scratch);
     if (err == ERR_OK) {

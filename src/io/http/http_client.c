@@ -567,7 +567,7 @@ void http_fetch_start(struct http_client *client, struct http_fetch *fetch)
     CHECK(fetch->tls == NULL || fetch->fresh || fetch->keyed);
     fetch->client = client;
     fetch->conn = NULL;
-    fetch->retried = false;
+    fetch->retried = fetch->once;
     fetch->connected = false;
     fetch->answer_was_cut = false;
     fetch->reason = HTTP1_REASON_NONE;

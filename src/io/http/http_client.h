@@ -76,6 +76,7 @@ struct http_fetch {
      * fresh, so that no piece comes twice. */
     enum err (*take)(struct http_fetch *fetch, struct bytes piece);
     bool fresh; /* always on a new connection, and not kept afterwards */
+    bool once;  /* not sent again when a kept connection is found closed: it may have been done */
     /* https, by tls_context_trust; wants fresh. NULL: http. */
     struct tls_context *tls;
     /* That context is one of keys (tls_context_new). Its connections are kept as plain ones are:

@@ -29,8 +29,11 @@ static const struct web_route routes[] = {
     {"/v1/agent/service/*", WEB_GET, ACCESS_SERVICE, WEB_ASKS, consul_agent_service},
     {"/v1/agent/services", WEB_GET, ACCESS_SERVICE, WEB_LISTS, consul_agent_services},
     {"/v1/agent/checks", WEB_GET, ACCESS_SERVICE, WEB_LISTS, consul_agent_checks},
-    {"/v1/agent/maintenance", WEB_PUT, ACCESS_NODE, WEB_WRITES, consul_node_maintenance},
-    {"/v1/agent/self", WEB_GET, ACCESS_AGENT, WEB_READS, consul_agent_self},
+    {"/v1/agent/maintenance", WEB_PUT, ACCESS_NODE, WEB_ASKS, consul_node_maintenance},
+    {"/v1/agent/self", WEB_GET, ACCESS_AGENT, WEB_ASKS, consul_agent_self},
+    {CONSUL_AGENT_REPORT "*", WEB_PUT, ACCESS_NODE, WEB_ASKS, consul_agent_report},
+    {CONSUL_AGENT_CHECKS, WEB_GET, ACCESS_NODE, WEB_ASKS, consul_agent_definitions},
+    {CONSUL_AGENT_CLAIM "*", WEB_GET, ACCESS_NODE, WEB_ASKS, consul_agent_claim},
     {"/v1/agent/version", WEB_GET, ACCESS_AGENT, WEB_READS, consul_agent_version},
     {"/v1/agent/members", WEB_GET, ACCESS_NODE, WEB_LISTS, consul_agent_members},
     {"/v1/catalog/service/*", WEB_GET, ACCESS_SERVICE, WEB_LISTS, consul_catalog_service},
@@ -143,6 +146,7 @@ void consul_mount(struct consul *consul, struct web *web)
         .on_request = on_request,
         .lane_of = consul_kv_lane,
         .wants_pieces = consul_wants_pieces,
+        .refuses = consul_refuse_agent,
     };
     consul->seed = (struct hash_seed){rnd_u64(loop_rnd(web->loop)), rnd_u64(loop_rnd(web->loop))};
     locks_renewals_init(&consul->renewals, web->edge);

@@ -5,6 +5,7 @@
 #include "consul/consul_query.h"
 #include "consul/consul_rows.h"
 #include "map/map.h"
+#include "outside/outside.h"
 #include "text/text.h"
 
 #include <stdio.h>
@@ -41,13 +42,15 @@ static void write_member_tags(struct consul_view *view, const struct member *mem
     (void)snprintf(port, sizeof(port), "%u", (unsigned)consul_port_of(member->peer_address));
     json_out_key(out, "Tags");
     json_out_object(out);
-    json_out_field_str(out, "role", "consul");
+    json_out_field_str(out, "role", registry_is_outside(member->node) ? "node" : "consul");
     json_out_field_str(out, "dc", view->cfg->datacenter);
     consul_write_node_id(out, "id", member);
     json_out_field_str(out, "port", port);
     json_out_field_str(out, "vsn", "2");
     json_out_field_str(out, "raft_vsn", "3");
-    json_out_field_bytes(out, "build", member->version);
+    json_out_field_bytes(out, "build",
+                         member->version.len > 0 ? member->version
+                                                 : BYTES_LITERAL(CONSUL_API_VERSION));
     json_out_object_end(out);
 }
 
@@ -74,9 +77,16 @@ struct rows {
     struct consul_view *view;
 };
 
-static enum err visit_member(void *context, const struct member *member)
+/* Of the outside nodes, those that are agents. */
+static enum err visit_member(void *context, const struct member *found)
 {
     const struct rows *rows = context;
+    struct member shown = *found;
+    const struct member *member = &shown;
+    if (registry_is_outside(shown.node) &&
+        (web_flag(&rows->read->ask, "wan") || !consul_agent_is_there(rows->view->txn, &shown))) {
+        return ERR_OK;
+    }
     char wide[MEMBER_NAME_MAX + 1 + NODE_NAME_MAX];
     if (!consul_shows_node(rows->read, member)) {
         return ERR_OK;
@@ -91,8 +101,10 @@ static enum err visit_member(void *context, const struct member *member)
 static enum err render_members(struct consul_read *read, struct consul_view *view)
 {
     struct rows rows = {read, view};
-    json_out_array(view->out);
-    enum err err = member_each(view->txn, visit_member, &rows);
+    if (consul_begins(read)) {
+        json_out_array(view->out);
+    }
+    enum err err = outside_any_each(view->txn, visit_member, &rows);
     if (err == ERR_OK) {
         json_out_array_end(view->out);
     }
@@ -124,7 +136,12 @@ static void start_scan(const struct web_ask *ask, enum table_id table,
 
 void consul_agent_members(const struct web_ask *ask)
 {
-    start(ask, render_members);
+    struct consul_read *read = consul_agent_read_new(ask);
+    if (read != NULL) {
+        read->render = render_members;
+        consul_read_scans(read, TABLE_NODES);
+        consul_read_start(read);
+    }
 }
 
 /* ---- self ------------------------------------------------------------------------------------ */
@@ -156,7 +173,7 @@ static void write_config(struct consul_view *view, const struct member *member)
     json_out_field_str(out, "PrimaryDatacenter", view->cfg->datacenter);
     json_out_field_bytes(out, "NodeName", member->name);
     consul_write_node_id(out, "NodeID", member);
-    json_out_field_bool(out, "Server", true);
+    json_out_field_bool(out, "Server", !registry_is_outside(member->node));
     json_out_field_str(out, "Revision", "");
     json_out_field_str(out, "Version", version);
     json_out_object_end(out);
@@ -177,7 +194,7 @@ static void write_stats(struct consul_view *view, const struct node_status *stat
     json_out_object(out);
     json_out_field_str(out, "leader", status->meta.leader == member->node ? "true" : "false");
     json_out_field_bytes(out, "leader_addr", peer_address(view, status->meta.leader));
-    json_out_field_str(out, "server", "true");
+    json_out_field_str(out, "server", registry_is_outside(member->node) ? "false" : "true");
     json_out_field_str(out, "known_datacenters", "1");
     json_out_object_end(out);
     json_out_key(out, "raft");
@@ -202,6 +219,11 @@ static enum err render_self(struct consul_read *read, struct consul_view *view)
     if (err != ERR_OK || status == NULL) {
         return err == ERR_OK ? ERR_FULL : err;
     }
+    if (member.node == 0) { /* an agent that the cluster has not taken */
+        member = (struct member){
+            .node = INT32_MAX, .name = consul_self_name(&read->ask), .state = MEMBER_UNSEEN};
+    }
+    (void)consul_agent_is_there(view->txn, &member);
     node_status_get(read->ask.door->web->edge, status);
     json_out_object(out);
     write_config(view, &member);
@@ -215,6 +237,12 @@ static enum err render_self(struct consul_read *read, struct consul_view *view)
     write_stats(view, status, &member);
     json_out_key(out, "Meta");
     json_out_object(out);
+    struct outside_node node;
+    (void)outside_of_member(&member, &node);
+    for (struct registry_pair pair; registry_pair_next(&node.meta, &pair);) {
+        json_out_key_bytes(out, pair.key);
+        json_out_bytes(out, pair.value);
+    }
     json_out_object_end(out);
     json_out_object_end(out);
     return ERR_OK;
@@ -222,7 +250,9 @@ static enum err render_self(struct consul_read *read, struct consul_view *view)
 
 void consul_agent_self(const struct web_ask *ask)
 {
-    start(ask, render_self);
+    if (!web_refuse_access(ask, ACCESS_AGENT, ACCESS_READ, consul_self_name(ask))) {
+        start(ask, render_self);
+    }
 }
 
 void consul_agent_version(const struct web_ask *ask)
@@ -275,7 +305,8 @@ void consul_agent_services(const struct web_ask *ask)
 static enum err write_keyed_check(void *context, const struct registry_check *check)
 {
     const struct rows *rows = context;
-    if (!consul_shows_check(rows->read, rows->view->txn, check)) {
+    if (!consul_shows_check(rows->read, rows->view->txn, check) ||
+        bytes_eq_str(check->id, CONSUL_AGENT_BEAT)) {
         return ERR_OK;
     }
     const struct consul_row row = consul_row_begin(rows->view, &check->id);

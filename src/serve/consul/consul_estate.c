@@ -2,6 +2,7 @@
 #include "consul/consul_estate.h"
 
 #include "consul/consul_estate_priv.h"
+#include "map/map.h"
 #include "text/text.h"
 #include "json/json_in.h"
 
@@ -222,8 +223,9 @@ static enum err estate_on_got(struct estate_batch *batch, struct bytes about,
     }
     if (getting->mark != NULL) {
         size_t len = strlen(getting->mark);
-        (void)snprintf(getting->mark + len, ESTATE_MARK_MAX - len, "%.*s,", (int)index.len,
-                       index.len > 0 ? (const char *)index.data : "");
+        /* Not every list's index moves when something goes. */
+        struct hash_seed seed = {hash_bytes((struct hash_seed){0, 0}, index), 0};
+        text_hex64(hash_bytes(seed, buf_bytes(&reply->body)), getting->mark + len);
         return reply->status == 401 || index.len > 0
                    ? ERR_OK
                    : err_note_set(batch->note, ERR_BAD_INPUT, "its answers are not Consul's");

@@ -224,7 +224,7 @@ static void transfer_lead(const struct web_ask *ask, const struct servers *serve
     }
     for (const struct server_row *row = servers->rows; row < servers->rows + servers->count;
          row++) {
-        if (row->leads && row->member.node == consul_self(ask)) {
+        if (row->leads && row->member.node == consul_cfg(ask)->id) {
             web_lead(ask, to == NULL ? 0 : to->member.node, "Success");
             return;
         }

@@ -5,6 +5,7 @@
 #define CONSUL_CONSUL_PRIV_H
 
 #include "catalog/catalog_healthy.h"
+#include "consul/consul_agents.h"
 #include "kv/kv.h"
 #include "member/member.h"
 #include "registry/registry.h"
@@ -28,16 +29,21 @@ enum {
 /* The version of the API that is spoken: clients compare it with what they need. */
 #define CONSUL_API_VERSION "1.15.0"
 
+#define CONSUL_UNKNOWN_SERVICE                                                                     \
+    "Unknown service ID \"%.*s\". Ensure that the service ID is passed, not the service name."
+#define CONSUL_UNKNOWN_CHECK                                                                       \
+    "Unknown check ID \"%.*s\". Ensure that the check ID is passed, not the check name."
+/* Older clients look for these words, also when the check has gone, and then register again. */
+#define CONSUL_NOT_TTL "CheckID \"%.*s\" does not have associated TTL"
+
 static inline const struct node_cfg *consul_cfg(const struct web_ask *ask)
 {
     return node_config(ask->door->web->node);
 }
 
-/* The node that the client talks to. */
-static inline uint32_t consul_self(const struct web_ask *ask)
-{
-    return (uint32_t)consul_cfg(ask)->id;
-}
+/* The node that the client talks to: this one, or the agent that has passed the request on; 0 when
+ * that has none. */
+uint32_t consul_self(const struct web_ask *ask);
 
 /* Whether the nodes reach each other over loopback. */
 static inline bool consul_is_one_machine(const struct web_ask *ask)
@@ -194,6 +200,26 @@ bool consul_refuse_registration(const struct web_ask *ask,
  * node. */
 bool consul_refuse_checks(const struct web_ask *ask, uint32_t node, struct bytes instance_id,
                           const struct registry_check *checks, uint32_t count);
+
+/* ---- agents: consul_agents.c ----------------------------------------------------------------- */
+
+/* Refuses what needs the node of an agent that has none; as web_door.refuses. */
+bool consul_refuse_agent(const struct web_ask *ask);
+/* Whether it is an agent's node; then its state is set. */
+bool consul_agent_is_there(struct table_txn *txn, struct member *member);
+
+enum consul_agent_id {
+    CONSUL_ID_OF_SERVICE,
+    CONSUL_ID_OF_CHECK,
+    CONSUL_ID_OF_TTL
+};
+
+/* consul_node_of for an agent, whose IDs are its own alone. 0: refused, or asked again later. */
+uint32_t consul_agent_node_of(const struct web_ask *ask, struct bytes id,
+                              enum consul_agent_id kind);
+void consul_agent_claim(const struct web_ask *ask);
+void consul_agent_definitions(const struct web_ask *ask);
+void consul_agent_report(const struct web_ask *ask);
 
 /* ---- rows: consul_render.c ------------------------------------------------------------------- */
 

@@ -9,13 +9,6 @@ enum {
     COMMAND_MAX = 1024 * 1024
 };
 
-#define UNKNOWN_SERVICE                                                                            \
-    "Unknown service ID \"%.*s\". Ensure that the service ID is passed, not the service name."
-#define UNKNOWN_CHECK                                                                              \
-    "Unknown check ID \"%.*s\". Ensure that the check ID is passed, not the check name."
-/* Older clients look for these words, also when the check has gone, and then register again. */
-#define NOT_TTL "CheckID \"%.*s\" does not have associated TTL"
-
 /* A write with the thing that it is about, for the text of a refusal. */
 struct agent_write {
     struct web_write write; /* first: it begins with the operation */
@@ -44,7 +37,7 @@ static void refuse_service(struct web_write *write, const struct node_result *re
 {
     struct bytes subject = agent_write_of(write)->subject;
     if (result->verdict.err == ERR_NOT_FOUND) {
-        web_refuse(write->op.door, write->op.request, ERR_NOT_FOUND, UNKNOWN_SERVICE,
+        web_refuse(write->op.door, write->op.request, ERR_NOT_FOUND, CONSUL_UNKNOWN_SERVICE,
                    BYTES_PRINT(subject));
     } else {
         web_refuse(write->op.door, write->op.request, result->verdict.err, "%s",
@@ -56,7 +49,7 @@ static void refuse_check(struct web_write *write, const struct node_result *resu
 {
     struct bytes subject = agent_write_of(write)->subject;
     if (result->verdict.err == ERR_NOT_FOUND) {
-        web_refuse(write->op.door, write->op.request, ERR_NOT_FOUND, UNKNOWN_CHECK,
+        web_refuse(write->op.door, write->op.request, ERR_NOT_FOUND, CONSUL_UNKNOWN_CHECK,
                    BYTES_PRINT(subject));
     } else {
         web_refuse(write->op.door, write->op.request, result->verdict.err, "%s",
@@ -104,6 +97,9 @@ static bool refuse_scripts(const struct web_ask *ask, const struct registry_chec
     bool may = consul_cfg(ask)->scripts_of_files
                    ? callers_vouched(ask->door->web->node, vouched, &unused)
                    : consul_cfg(ask)->script_checks;
+    if (consul_agent_of(ask->http).len > 0) {
+        may = http_request_header(ask->http, BYTES_LITERAL(CONSUL_AGENT_SCRIPTS)).len > 0;
+    }
     for (uint32_t i = 0; i < count && !may; i++) {
         if (checks[i].type == REGISTRY_CHECK_SCRIPT) {
             web_refuse_status(ask->door, ask->http, 500, "scripts_disabled",
@@ -289,7 +285,9 @@ void consul_service_maintenance(const struct web_ask *ask)
 
 void consul_node_maintenance(const struct web_ask *ask)
 {
-    set_maintenance(ask);
+    if (!web_refuse_access(ask, ACCESS_NODE, ACCESS_WRITE, consul_self_name(ask))) {
+        set_maintenance(ask);
+    }
 }
 
 /* ---- checks ---------------------------------------------------------------------------------- */
@@ -343,8 +341,7 @@ void consul_check_register(const struct web_ask *ask)
     }
     if (check.instance_id.len > 0) {
         check.node = writable_node_of(ask, check.instance_id, false);
-    } else if (web_refuse_access(ask, ACCESS_NODE, ACCESS_WRITE,
-                                 bytes_of_str(consul_cfg(ask)->name))) {
+    } else if (web_refuse_access(ask, ACCESS_NODE, ACCESS_WRITE, consul_self_name(ask))) {
         check.node = 0;
     }
     bool refused = check.node == 0 ||
@@ -401,10 +398,10 @@ static void on_renewed(struct web_renew *renew, enum err err)
     } else if (err == ERR_OK) {
         web_answer_text(&ask, 200, NULL, "");
     } else if (err == ERR_NOT_FOUND) {
-        web_refuse(ask.door, ask.http, err, UNKNOWN_CHECK " " NOT_TTL,
+        web_refuse(ask.door, ask.http, err, CONSUL_UNKNOWN_CHECK " " CONSUL_NOT_TTL,
                    BYTES_PRINT(renew->lease.check_id), BYTES_PRINT(renew->lease.check_id));
     } else if (err == ERR_DENIED) {
-        web_refuse_status(ask.door, ask.http, 500, "no_ttl", NOT_TTL,
+        web_refuse_status(ask.door, ask.http, 500, "no_ttl", CONSUL_NOT_TTL,
                           BYTES_PRINT(renew->lease.check_id));
     } else {
         web_refuse(ask.door, ask.http, err, NULL);
@@ -427,12 +424,16 @@ static void renew_lease(const struct web_ask *ask, const struct node_lease *leas
 
 static void renew_check(const struct web_ask *ask, enum registry_status status, struct bytes output)
 {
+    bool of_agent = consul_agent_of(ask->http).len > 0;
     const struct node_lease lease = {
+        .node = of_agent ? consul_agent_node_of(ask, ask->rest, CONSUL_ID_OF_TTL) : 0,
         .check_id = ask->rest,
         .status = (int)status,
         .output = output,
     };
-    renew_lease(ask, &lease);
+    if (!of_agent || lease.node != 0) {
+        renew_lease(ask, &lease);
+    }
 }
 
 static void renew_with_note(const struct web_ask *ask, enum registry_status status)

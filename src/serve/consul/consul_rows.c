@@ -80,7 +80,7 @@ bool consul_choose(struct consul_read *read, const struct filter_type *row, unsi
     }
     if ((by & CONSUL_BY_NEAR) != 0 && web_param(ask, "near", &near) &&
         bytes_eq_str(near, "_agent")) {
-        near = bytes_of_str(consul_cfg(ask)->name);
+        near = consul_self_name(ask);
     }
     if (filter.len == 0 && near.len == 0 && !has_metas) {
         return true;

@@ -456,7 +456,7 @@ static void create_session(struct web_read *read, const struct node_snapshot *sn
     struct session_op *op = CONTAINER_OF(read, struct session_op, read);
     const struct web_ask *ask = &op->ask;
     struct session_wish wish = {.session = {.delay_ns = DELAY_DEFAULT},
-                                .node_name = bytes_of_str(consul_cfg(ask)->name)};
+                                .node_name = consul_self_name(ask)};
     struct err_note note = {0};
     json_t *root = NULL;
     for (size_t i = 0; i < LOCK_LISTS; i++) {

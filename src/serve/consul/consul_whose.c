@@ -115,6 +115,9 @@ static void on_read(struct node_reading *reading, enum err err,
 
 uint32_t consul_node_of(const struct web_ask *ask, struct bytes id, bool of_check)
 {
+    if (consul_agent_of(ask->http).len > 0) {
+        return consul_agent_node_of(ask, id, of_check ? CONSUL_ID_OF_CHECK : CONSUL_ID_OF_SERVICE);
+    }
     struct whose_read read = {
         .reading = {.done = on_read},
         .looking = {.ask = ask, .id = id, .of_check = of_check},

@@ -7,3 +7,4 @@ serve_sources += files('consul_estate.c', 'consul_estate_bring.c', 'consul_estat
 serve_deps += dependency('msgpack')
 serve_sources += files('consul_event.c', 'consul_observe.c', 'consul_operator.c', 'consul_summary.c')
 serve_sources += files('consul_coordinate.c', 'consul_query.c', 'consul_query_change.c')
+serve_sources += files('consul_agents.c')

@@ -25,6 +25,7 @@
 #include "node/node.h"
 
 struct web;
+struct web_ask;
 struct web_route;
 
 enum {
@@ -51,6 +52,8 @@ struct web_door {
     bool (*wants_pieces)(const struct http_request *request);
     /* One more field for each refusal, in the request's memory; NULL: none. */
     struct http_field (*refusal_field)(const struct web_door *door, struct http_request *request);
+    /* Before anybody is asked who they are. True: it has ended the request, or will. NULL: none. */
+    bool (*refuses)(const struct web_ask *ask);
     struct web *web; /* set by web_mount */
 };
 

@@ -280,6 +280,9 @@ static bool is_stranger(const struct web_ask *ask)
 {
     const struct tls *tls = http_request_tls(ask->http);
     bool has_certificate = false;
+    if (http_request_header(ask->http, BYTES_LITERAL(WEB_FROM_AFAR)).len > 0) {
+        return true;
+    }
     if (!node_config(ask->door->web->node)->http_closed) {
         return false;
     }
@@ -332,6 +335,9 @@ void web_admit(const struct web_ask *ask)
 {
     const struct access_table *table = callers_table(ask->door->web->edge);
     bool is_open = ask->route->verb == WEB_OPEN;
+    if (ask->door->refuses != NULL && ask->door->refuses(ask)) {
+        return;
+    }
     if (table != NULL && !access_is_on(table)) {
         if (!web_refuse_stranger(ask)) {
             ask->route->handle(ask);

@@ -17,6 +17,9 @@
 #include "access/access_table.h"
 #include "web/web_route.h"
 
+/* By this field an agent says that its caller is on another machine, and has shown nothing. */
+#define WEB_FROM_AFAR "X-Flotilla-From-Afar"
+
 /* Runs the route's handler, or refuses the request, now or later. ask is copied. */
 void web_admit(const struct web_ask *ask);
 /* For a request that has waited since it was admitted: refuses it when its token is gone, or may

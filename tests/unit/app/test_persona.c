@@ -90,6 +90,7 @@ static void a_mistake_is_named_with_line_and_column(void **state)
         {"a = \"\xc3\xa4\" b = 'x'", "line 1, column 13: a string stands in plain double quotes"},
         {"retry_join = [\"a\" \"b\"]", "line 1, column 19: a comma or ] is missing"},
         {"a = \"b\nc = 1", "line 1, column 5: a string has no end"},
+        {"# why\rserver = true\r", "line 1, column 1: its lines end in CR alone"},
         {"a = <<E\nb\n", "line 1, column 5: no line ends this text"},
         {"{\"a\": 1}\n{}", "line 2, column 1: nothing may follow"},
         {"a = [[[[[[[[[[[[[[[[[[1", "too many things inside each other"},

@@ -1,0 +1,345 @@
+/* The agent's life: its node and its heartbeat, its start and its end.
+ *
+ *   is the name free? --> the node --> its serfHealth, a TTL check --> heartbeats, for ever
+ *           ^------------------------ the servers do not know it ----------+ */
+#include "agent/agent.h"
+
+#include "agent/agent_priv.h"
+#include "log/log.h"
+#include "json/json_in.h"
+
+#include <signal.h>
+#include <stdio.h>
+
+#define BEAT_EVERY CLK_S(2)
+#define JOIN_AGAIN CLK_MS(500)
+#define BEAT_TTL   "8s" /* outlasts a server that hangs, and the next one's answer */
+
+enum {
+    ERRAND_BYTES_MAX = 1024 * 1024,
+    FETCHES_MAX = 8192,
+    KEPT_MAX = 64
+};
+
+/* ---- its node -------------------------------------------------------------------------------- */
+
+static void agent_on_beat_time(struct loop_timer *timer);
+
+/* json is taken; NULL: a GET. */
+static void agent_say(struct agent *agent, const char *target, json_t *json,
+                      void (*on_done)(struct agent_ask *ask, enum err err))
+{
+    struct buf *text = &agent->beat.text;
+    buf_clear(text);
+    enum err err = buf_append(text, bytes_of_str(target));
+    err = err == ERR_OK && json != NULL ? json_in_write(json, text) : err;
+    text->len = err == ERR_OK ? text->len : strlen(target); /* which the server refuses */
+    agent_errand_start(agent, &agent->beat, json != NULL ? HTTP1_METHOD_PUT : HTTP1_METHOD_GET,
+                       strlen(target), on_done);
+    json_decref(json);
+}
+
+static void agent_complain(struct agent *agent, const struct http_fetch *fetch)
+{
+    char addr[NET_ADDR_TEXT_MAX];
+    struct err_note note = {{0}};
+    (void)err_note_set(&note, ERR_DENIED, "%.*s%s", (int)fetch->answer.len,
+                       fetch->answer.len > 0 ? (const char *)fetch->answer.data : "",
+                       fetch->status == 403 ? " (the agent's token is acl.tokens.agent)" : "");
+    if (strcmp(note.text, agent->complaint.text) != 0) {
+        log_event(LOG_SERVER_UNHEARD, "addr=%s detail=%s", net_addr_format(&fetch->addr, addr),
+                  note.text);
+    }
+    agent->complaint = note;
+}
+
+static void agent_on_beaten(struct agent_ask *ask, enum err err)
+{
+    struct agent *agent = CONTAINER_OF(ask, struct agent, beat.ask);
+    bool done = err == ERR_OK && ask->fetch.status == 200;
+    clk_ns pause = !done ? JOIN_AGAIN : agent->step == AGENT_BEATS ? BEAT_EVERY : 0;
+    char addr[NET_ADDR_TEXT_MAX];
+    if (agent->stopping) {
+        return;
+    }
+    if (err == ERR_CANCELED || (err == ERR_OK && ask->fetch.status == 404)) {
+        agent->step = AGENT_ASKS_NAME;
+        agent->is_known = false;
+    } else if (!done && err == ERR_OK) {
+        agent_complain(agent, &ask->fetch);
+        pause = BEAT_EVERY;
+    } else if (done && agent->step != AGENT_BEATS) {
+        agent->step++;
+    } else if (done && !agent->is_known) {
+        log_event(LOG_AGENT_JOINED, "name=%s addr=%s", agent->persona->config.name,
+                  net_addr_format(&ask->fetch.addr, addr));
+        agent->is_known = true;
+        agent->complaint.text[0] = '\0';
+        steward_serve(agent->steward, "");
+    }
+    agent_checks_look(agent);
+    loop_timer_set(agent->loop, &agent->beat_timer, loop_now(agent->loop) + pause,
+                   agent_on_beat_time);
+}
+
+static void agent_on_beat_time(struct loop_timer *timer)
+{
+    struct agent *agent = CONTAINER_OF(timer, struct agent, beat_timer);
+    char ip[NET_IP_TEXT_MAX];
+    char target[sizeof(CONSUL_AGENT_CLAIM) + NET_IP_TEXT_MAX];
+    (void)net_ip_format(&agent->plan->own, ip);
+    (void)snprintf(target, sizeof(target), "%s%s", CONSUL_AGENT_CLAIM, ip);
+    switch (agent->step) {
+    case AGENT_ASKS_NAME:
+        agent_say(agent, target, NULL, agent_on_beaten);
+        break;
+    case AGENT_REGISTERS:
+        agent_say(agent, "/v1/catalog/register",
+                  json_pack("{sssssos{ssss}}", "Node", agent->persona->config.name, "Address", ip,
+                            "NodeMeta", json_deep_copy(agent->persona->meta), "TaggedAddresses",
+                            "lan", ip, "wan", ip),
+                  agent_on_beaten);
+        break;
+    case AGENT_BEGINS_BEAT:
+        agent_say(agent, "/v1/agent/check/register",
+                  json_pack("{ssssssss}", "ID", CONSUL_AGENT_BEAT, "Name", "Serf Health Status",
+                            "TTL", BEAT_TTL, "Status", "passing"),
+                  agent_on_beaten);
+        break;
+    case AGENT_BEATS:
+        agent_errand_report(agent, &agent->beat, BYTES_LITERAL(CONSUL_AGENT_BEAT), REGISTRY_PASSING,
+                            BYTES_LITERAL("Agent alive and reachable"), agent_on_beaten);
+        break;
+    }
+}
+
+void agent_rejoin(struct agent *agent)
+{
+    if (agent->step != AGENT_BEATS || agent->stopping) {
+        return;
+    }
+    agent->step = AGENT_ASKS_NAME;
+    agent->is_known = false;
+    if (agent_ask_is_on(&agent->beat.ask)) {
+        agent_ask_cancel(&agent->beat.ask);
+    } else {
+        loop_timer_set(agent->loop, &agent->beat_timer, 0, agent_on_beat_time);
+    }
+}
+
+/* ---- the steward ----------------------------------------------------------------------------- */
+
+static bool agent_on_round(void *self)
+{
+    struct agent *agent = self;
+    struct net_addr doors[ROSTER_SERVERS_MAX];
+    atomic_store(&agent->told, true);
+    loop_wake(agent->loop);
+    return roster_doors(&agent->roster, true, doors) == 0;
+}
+
+/* It may have registered something, or read other scripts. */
+static void agent_on_turn_end(struct loop_hook *hook)
+{
+    struct agent *agent = CONTAINER_OF(hook, struct agent, hook);
+    if (atomic_exchange(&agent->told, false)) {
+        agent->known[0] = '\0';
+        agent_checks_look(agent);
+    }
+}
+
+/* ---- start and end --------------------------------------------------------------------------- */
+
+void agent_stop(struct agent *agent, bool leaves)
+{
+    agent->stopping = true;
+    agent->leaves = agent->leaves || leaves;
+    loop_stop(agent->loop);
+}
+
+static void agent_on_signal(struct process_signals *signals, int signal)
+{
+    struct agent *agent = CONTAINER_OF(signals, struct agent, signals);
+    if (signal != SIGHUP) {
+        agent_stop(agent, agent->persona->leaves || agent->all_of_files);
+        return;
+    }
+    struct tls_context *fresh = NULL;
+    struct err_note note = {{0}};
+    if (agent->certificate != NULL &&
+        tls_context_open(&agent->settings->tls, &fresh, &note) != ERR_OK) {
+        log_event(LOG_FILES_REFUSED, "detail=%s", note.text);
+    } else if (fresh != NULL) {
+        tls_context_renew(agent->certificate, fresh);
+    }
+    if (!agent->stopping) {
+        steward_reload(agent->steward);
+    }
+}
+
+static enum err agent_listen(struct agent *agent, struct err_note *note)
+{
+    const struct server_plan *settings = agent->settings;
+    char addr[NET_ADDR_TEXT_MAX];
+    enum err err = ERR_OK;
+    for (size_t i = 0; i < agent->plan->http_count && err == ERR_OK; i++) {
+        err = http_server_listen(&agent->http, &agent->plan->http[i], NULL, false, note);
+        if (err == ERR_OK) {
+            log_event(LOG_DOOR_LISTENING, "door=http addr=%s",
+                      net_addr_format(&agent->plan->http[i], addr));
+        }
+    }
+    if (err == ERR_OK && settings->http_tls.len > 0) {
+        err = tls_context_open(&settings->tls, &agent->certificate, note);
+        err = err == ERR_OK ? http_server_listen(&agent->http, &settings->http_tls,
+                                                 agent->certificate, false, note)
+                            : err;
+    }
+    return err == ERR_OK ? agent_dns_open(agent, note) : err;
+}
+
+static void agent_on_parted(struct agent_ask *ask, enum err err)
+{
+    if (err == ERR_OK && ask->fetch.status != 200) {
+        agent_complain(CONTAINER_OF(ask, struct agent, beat.ask), &ask->fetch);
+    }
+}
+
+static void agent_settle(struct agent *agent)
+{
+    while (!list_empty(&agent->asks)) {
+        loop_turn(agent->loop, CLK_NEVER);
+    }
+}
+
+/* What its programs have registered is the cluster's to keep: it fails until the agent is back. */
+static void agent_part(struct agent *agent)
+{
+    loop_timer_cancel(agent->loop, &agent->beat_timer);
+    agent_checks_end(agent);
+    agent_dns_close(agent);
+    LIST_FOREACH (link, &agent->asks) {
+        agent_ask_cancel(CONTAINER_OF(link, struct agent_ask, link));
+    }
+    agent_settle(agent);
+    steward_rest(agent->steward);
+    if (agent->is_known && agent->leaves) {
+        agent_say(agent, "/v1/catalog/deregister",
+                  json_pack("{ss}", "Node", agent->persona->config.name), agent_on_parted);
+    } else if (agent->is_known) {
+        agent_errand_report(agent, &agent->beat, BYTES_LITERAL(CONSUL_AGENT_BEAT),
+                            REGISTRY_CRITICAL, BYTES_LITERAL("The agent was stopped"),
+                            agent_on_parted);
+    }
+    agent_settle(agent);
+}
+
+static void agent_on_closed(void *self)
+{
+    ((struct agent *)self)->open--;
+}
+
+static void agent_on_http_closed(struct http_server *server)
+{
+    agent_on_closed(CONTAINER_OF(server, struct agent, http));
+}
+
+static void agent_on_client_closed(struct http_client *client)
+{
+    agent_on_closed(CONTAINER_OF(client, struct agent, client));
+}
+
+static void agent_on_deaf(struct process_signals *signals)
+{
+    agent_on_closed(CONTAINER_OF(signals, struct agent, signals));
+}
+
+static enum err agent_live(struct agent *agent, const struct steward_cfg *cfg,
+                           struct err_note *note)
+{
+    const struct http_client_limits limits = {
+        .fetches_max = FETCHES_MAX, .kept_max = KEPT_MAX, .kept_timeout = CLK_S(60)};
+    http_server_init(&agent->http, agent->loop, &HTTP_LIMITS_DEFAULT, agent_on_request);
+    http_client_init(&agent->client, agent->loop, &limits);
+    agent->prober = prober_new(agent->loop, agent->trust);
+    enum err err = agent_listen(agent, note);
+    agent->steward = steward_start(cfg);
+    if (err == ERR_OK) {
+        loop_hook_add(agent->loop, &agent->hook, agent_on_turn_end);
+        loop_timer_set(agent->loop, &agent->beat_timer, 0, agent_on_beat_time);
+        loop_run(agent->loop);
+        loop_hook_remove(&agent->hook);
+    }
+    agent->stopping = true;
+    agent_part(agent);
+    agent->open += 4;
+    http_server_close(&agent->http, agent_on_http_closed);
+    http_client_close(&agent->client, agent_on_client_closed);
+    prober_close(agent->prober, agent_on_closed, agent);
+    process_signals_stop(&agent->signals, agent_on_deaf);
+    while (agent->open > 0) {
+        loop_turn(agent->loop, CLK_NEVER);
+    }
+    steward_stop(agent->steward);
+    return err;
+}
+
+static void agent_init(struct agent *agent)
+{
+    const struct persona *persona = agent->persona;
+    const char *token =
+        persona->agent_token != NULL ? persona->agent_token : persona->default_token;
+    const struct roster_server nobody = {.expects = 0};
+    roster_init(&agent->roster, &nobody, persona->config.datacenter);
+    list_init(&agent->asks);
+    list_init(&agent->checks);
+    buf_init(&agent->beat.text, ERRAND_BYTES_MAX);
+    buf_init(&agent->look.text, ERRAND_BYTES_MAX);
+    buf_init(&agent->report.text, ERRAND_BYTES_MAX);
+    agent->default_token =
+        bytes_of_str(persona->default_token != NULL ? persona->default_token : "");
+    agent->keys = agent->plan->keys.count > 0 ? tls_context_new(&agent->plan->keys, 0) : NULL;
+    agent->own_fields[0] =
+        (struct http_field){BYTES_LITERAL(CONSUL_AGENT_NAME), bytes_of_str(persona->config.name)};
+    agent->own_fields[1] = (struct http_field){BYTES_LITERAL("X-Consul-Token"),
+                                               bytes_of_str(token != NULL ? token : "")};
+}
+
+int agent_run(const struct persona *persona, const struct persona_plan *plan,
+              const struct server_plan *settings, int argc, char **argv)
+{
+    struct agent *agent = mem_alloc(sizeof(*agent));
+    struct loop_config loop = {.backend = (enum loop_backend)settings->node.loop_backend,
+                               .recv_chunks = 32};
+    const struct tls_trust trust = {.authorities = settings->tls_servers};
+    const struct steward_cfg cfg = {.persona = persona,
+                                    .plan = plan,
+                                    .roster = &agent->roster,
+                                    .argc = argc,
+                                    .argv = argv,
+                                    .on_round = agent_on_round,
+                                    .self = agent};
+    struct err_note note = {{0}};
+    *agent = (struct agent){.persona = persona, .plan = plan, .settings = settings};
+    agent_init(agent);
+    process_random(&loop.seed, sizeof(loop.seed));
+    enum err err = tls_context_trust(&trust, &agent->trust, &note);
+    err = err == ERR_OK ? loop_new(&loop, &agent->loop, &note) : err;
+    err =
+        err == ERR_OK ? process_signals_start(&agent->signals, agent->loop, agent_on_signal) : err;
+    err = err == ERR_OK ? agent_live(agent, &cfg, &note) : err;
+    if (err != ERR_OK) {
+        (void)fprintf(stderr, "flotilla consul agent: cannot start: %s\n",
+                      note.text[0] == '\0' ? err_text(err) : note.text);
+    }
+    loop_free(agent->loop);
+    tls_context_free(agent->trust);
+    tls_context_free(agent->keys);
+    tls_context_free(agent->certificate);
+    buf_done(&agent->beat.text);
+    buf_done(&agent->look.text);
+    buf_done(&agent->report.text);
+    roster_done(&agent->roster);
+    mem_free(agent);
+    return err == ERR_OK ? 0 : 1;
+}

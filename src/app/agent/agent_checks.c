@@ -1,0 +1,214 @@
+/* The agent's checks: the servers say which its node has, the prober runs them, and what differs
+ * from what the servers show is reported, one at a time. */
+#include "agent/agent_priv.h"
+
+#include "discovery/discovery.h"
+#include "log/log.h"
+#include "registry/registry_entry.h"
+
+struct agent_check {
+    struct list link;
+    struct agent *agent;
+    struct probe *probe;
+    char *id;
+    uint64_t life; /* its create index */
+    bool may_run_script;
+    enum registry_status shown; /* by the servers, as far as it is known */
+    enum registry_status found; /* 0: not yet */
+    struct buf output;
+    bool output_is_new;
+    clk_ns reported_at;
+};
+
+static void checks_drop(struct agent_check *check)
+{
+    list_remove(&check->link);
+    probe_stop(check->probe);
+    buf_done(&check->output);
+    mem_free(check->id);
+    mem_free(check);
+}
+
+static void checks_drop_all(struct list *checks)
+{
+    while (!list_empty(checks)) {
+        checks_drop(CONTAINER_OF(checks->next, struct agent_check, link));
+    }
+}
+
+void agent_checks_end(struct agent *agent)
+{
+    checks_drop_all(&agent->checks);
+}
+
+/* ---- reports --------------------------------------------------------------------------------- */
+
+static void checks_report(struct agent *agent);
+
+/* When one is lost, the next look says what is shown. */
+static void checks_on_reported(struct agent_ask *ask, enum err err)
+{
+    struct agent *agent = CONTAINER_OF(ask, struct agent, report.ask);
+    if (err != ERR_OK || ask->fetch.status != 200) {
+        agent->known[0] = '\0';
+    }
+    if (err == ERR_OK) {
+        checks_report(agent);
+    }
+}
+
+static void checks_report(struct agent *agent)
+{
+    clk_ns now = loop_now(agent->loop);
+    if (agent_ask_is_on(&agent->report.ask) || agent->stopping) {
+        return;
+    }
+    LIST_FOREACH (link, &agent->checks) {
+        struct agent_check *check = CONTAINER_OF(link, struct agent_check, link);
+        bool tells_output = check->output_is_new &&
+                            (check->reported_at == 0 ||
+                             now >= check->reported_at + discovery_output_pause(check->found));
+        if (check->found != 0 && (check->found != check->shown || tells_output)) {
+            check->shown = check->found;
+            check->output_is_new = false;
+            check->reported_at = now;
+            agent->known[0] =
+                '\0'; /* or a status that comes and goes would look as if it had not */
+            agent_errand_report(agent, &agent->report, bytes_of_str(check->id), check->found,
+                                buf_bytes(&check->output), checks_on_reported);
+            return;
+        }
+    }
+}
+
+static void checks_on_verdict(void *self, enum registry_status status, struct bytes output)
+{
+    struct agent_check *check = self;
+    output.len = output.len < REGISTRY_OUTPUT_MAX ? output.len : REGISTRY_OUTPUT_MAX;
+    check->found = status;
+    check->output_is_new = check->output_is_new || !bytes_eq(output, buf_bytes(&check->output));
+    buf_clear(&check->output);
+    enum err err = buf_append(&check->output, output);
+    CHECK(err == ERR_OK);
+    if (status != check->shown || check->output_is_new) {
+        checks_report(check->agent);
+    }
+}
+
+/* ---- which there are ------------------------------------------------------------------------- */
+
+/* Whatever the servers say, a program is run only when this machine's settings allow that very
+ * one. */
+static bool checks_may_run(struct agent *agent, const struct registry_check *row)
+{
+    const struct persona *persona = agent->persona;
+    if (row->type != REGISTRY_CHECK_SCRIPT || persona->config.enable_script_checks ||
+        !persona->local_scripts) {
+        return row->type == REGISTRY_CHECK_SCRIPT && persona->config.enable_script_checks;
+    }
+    json_t *args = json_array();
+    struct registry_list rest = row->def.args;
+    bool whole = true;
+    for (struct bytes one; registry_tag_next(&rest, &one);) {
+        whole = json_array_append_new(
+                    args, json_stringn(one.len > 0 ? (const char *)one.data : "", one.len)) == 0 &&
+                whole;
+    }
+    bool may = whole && steward_defines_script(agent->steward, args);
+    json_decref(args);
+    return may;
+}
+
+/* They come in the same order each time, so it is mostly the first of `before`. */
+static void checks_take(struct agent *agent, struct list *before, const struct registry_check *row)
+{
+    struct agent_check *check = NULL;
+    bool may_run_script = checks_may_run(agent, row);
+    for (struct list *link = before->next; link != before && check == NULL; link = link->next) {
+        struct agent_check *old = CONTAINER_OF(link, struct agent_check, link);
+        check = bytes_eq_str(row->id, old->id) ? old : NULL;
+    }
+    if (check != NULL && check->life == row->create_index &&
+        check->may_run_script == may_run_script && probe_is_like(check->probe, row)) {
+        list_remove(&check->link);
+        probe_adjust(check->probe, row);
+    } else {
+        check = mem_alloc(sizeof(*check));
+        *check = (struct agent_check){.agent = agent,
+                                      .id = mem_dup_bytes(row->id),
+                                      .life = row->create_index,
+                                      .may_run_script = may_run_script};
+        buf_init(&check->output, REGISTRY_OUTPUT_MAX);
+        const struct probe_cfg cfg = {.check = row,
+                                      .may_run_script = may_run_script,
+                                      .on_verdict = checks_on_verdict,
+                                      .self = check};
+        check->probe = probe_start(agent->prober, &cfg);
+    }
+    check->shown = row->status;
+    list_push_back(&agent->checks, &check->link);
+}
+
+static enum err checks_follow(struct agent *agent, struct bytes answer)
+{
+    struct reader r = reader_of(answer);
+    struct registry_check row;
+    struct list before;
+    bool all_of_files = true;
+    for (struct bytes name; (name = read_blob(&r, reader_left(&r))).len > 0;) {
+        all_of_files = all_of_files && steward_defines(agent->steward, name);
+    }
+    for (struct reader walk = r; reader_left(&walk) > 0 || !reader_ok(&walk);) {
+        if (registry_entry_take_check(&walk, REGISTRY_OUTSIDE_FIRST, &row) != ERR_OK ||
+            !reader_ok(&walk) || !prober_runs(row.type)) {
+            return ERR_CORRUPT;
+        }
+    }
+    agent->all_of_files = all_of_files && !agent->look_due;
+    list_init(&before);
+    while (!list_empty(&agent->checks)) {
+        struct list *first = agent->checks.next;
+        list_remove(first);
+        list_push_back(&before, first);
+    }
+    while (reader_left(&r) > 0 &&
+           registry_entry_take_check(&r, REGISTRY_OUTSIDE_FIRST, &row) == ERR_OK) {
+        checks_take(agent, &before, &row);
+    }
+    checks_drop_all(&before);
+    return ERR_OK;
+}
+
+static void checks_on_looked(struct agent_ask *ask, enum err err)
+{
+    struct agent *agent = CONTAINER_OF(ask, struct agent, look.ask);
+    if (agent->stopping) {
+        return;
+    }
+    if (err == ERR_OK && ask->fetch.status == 200) {
+        struct bytes hash = http_fetch_header(&ask->fetch, BYTES_LITERAL("ETag"));
+        if (checks_follow(agent, ask->fetch.answer) != ERR_OK) {
+            log_event(LOG_CHECK_NOT_RUN, "check=%s reason=%s", "all", "servers_are_newer");
+        }
+        if (agent->look_due || bytes_to_cstr(hash, agent->known, sizeof(agent->known)) != ERR_OK) {
+            agent->known[0] = '\0';
+        }
+    }
+    checks_report(agent);
+    if (agent->look_due) {
+        agent_checks_look(agent);
+    }
+}
+
+void agent_checks_look(struct agent *agent)
+{
+    struct buf *text = &agent->look.text;
+    agent->look_due = agent_ask_is_on(&agent->look.ask);
+    if (agent->look_due || agent->stopping || !agent->is_known) {
+        return;
+    }
+    buf_clear(text);
+    enum err err = buf_printf(text, "%s?known=%s", CONSUL_AGENT_CHECKS, agent->known);
+    CHECK(err == ERR_OK);
+    agent_errand_start(agent, &agent->look, HTTP1_METHOD_GET, text->len, checks_on_looked);
+}

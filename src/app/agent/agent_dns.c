@@ -1,0 +1,300 @@
+/* The agent's DNS port: each question goes to a server, which asks its own DNS door by the same
+ * transport (steward/relay.h).
+ *
+ * Anybody can write another's address on a datagram: of other machines only those in private
+ * networks are answered, with 512 bytes at most, and those of -dns-clients in full. */
+#include "agent/agent_priv.h"
+
+#include "dnsmsg/dnsmsg.h"
+#include "log/log.h"
+#include "steward/relay.h"
+
+#include <unistd.h>
+
+#define QUESTION_TIMEOUT CLK_S(5) /* a recursor's, and a little */
+#define CONN_IDLE        CLK_S(10)
+
+enum {
+    QUESTIONS_MAX = 1024,
+    DNS_CONNS_MAX = 128,
+    CONN_AHEAD_MAX = 64 * 1024
+};
+
+/* Its questions are answered one after the other. */
+struct asker {
+    struct conn net;
+    struct list link;
+    struct agent *agent;
+    struct net_addr peer;
+    struct question *question; /* NULL: none is under way */
+    struct buf in;
+    struct buf out; /* not empty: it is being sent */
+    struct iovec iov;
+    struct tcp_send_req send;
+    struct loop_timer idle;
+    bool ended; /* nothing more comes */
+};
+
+struct question {
+    struct agent_ask ask;
+    struct agent *agent;
+    bool by_tcp;
+    struct asker *asker; /* NULL: it has gone, or it is a datagram's */
+    struct udp_path path;
+    size_t max; /* bytes of the answer */
+    struct dnsmsg_query query;
+    struct http_field fields[2];
+    uint8_t message[];
+};
+
+static void asker_answer(struct asker *asker, struct bytes answer);
+
+/* ---- questions ------------------------------------------------------------------------------- */
+
+static void question_answer(struct question *question, struct bytes answer)
+{
+    struct udp_socket *udp = &question->agent->dns.udp;
+    if (question->asker != NULL) {
+        asker_answer(question->asker, answer);
+    } else if (!question->by_tcp && question->agent->dns.is_open) {
+        memcpy(udp_room(udp, answer.len), answer.data, answer.len);
+        udp_send(udp, &question->path, answer.len);
+    }
+    question->agent->dns.question_count--;
+    mem_free(question);
+}
+
+static void question_refuse(struct question *question, enum dnsmsg_code code, uint16_t flags)
+{
+    uint8_t message[DNSMSG_PLAIN_MAX];
+    question_answer(question, relay_bare_answer(&question->query, code, flags, message));
+}
+
+static void question_on_done(struct agent_ask *ask, enum err err)
+{
+    struct question *question = CONTAINER_OF(ask, struct question, ask);
+    if (err != ERR_OK || ask->fetch.status != 200 || ask->fetch.answer.len < DNSMSG_HEADER) {
+        question_refuse(
+            question, err == ERR_OK && ask->fetch.status == 403 ? DNSMSG_REFUSED : DNSMSG_SERVFAIL,
+            0);
+    } else if (ask->fetch.answer.len > question->max) {
+        question_refuse(question, DNSMSG_NOERROR, DNSMSG_TC);
+    } else {
+        question_answer(question, ask->fetch.answer);
+    }
+}
+
+/* False: it is no question, and gets no answer. */
+static bool question_take(struct agent *agent, struct bytes message, struct asker *asker,
+                          const struct udp_path *path)
+{
+    struct question *question = mem_alloc(sizeof(*question) + message.len);
+    struct net_addr peer = path->peer;
+    enum dnsmsg_code code = DNSMSG_NOERROR;
+    net_addr_unmap(&peer);
+    if (!dnsmsg_read_query(message, &question->query, &code)) {
+        mem_free(question);
+        return false;
+    }
+    bool is_near = net_addr_is_loopback(&peer);
+    bool is_known = is_near || net_prefixes_have(&agent->settings->dns.clients, &peer);
+    memcpy(question->message, message.data, message.len);
+    question->agent = agent;
+    question->by_tcp = asker != NULL;
+    question->asker = asker;
+    question->path = *path;
+    question->max = asker != NULL ? DNSMSG_MESSAGE_MAX
+                    : is_known    ? question->query.size
+                                  : DNSMSG_PLAIN_MAX;
+    question->max = asker == NULL && question->max > UDP_RECV_MAX ? UDP_RECV_MAX : question->max;
+    if (asker != NULL) {
+        asker->question = question;
+    }
+    bool is_full = ++agent->dns.question_count > QUESTIONS_MAX;
+    if (code != DNSMSG_NOERROR || is_full ||
+        (!is_known && !net_prefixes_have(&agent->dns.private_networks, &peer))) {
+        question_refuse(question,
+                        code != DNSMSG_NOERROR ? code
+                        : is_full              ? DNSMSG_SERVFAIL
+                                               : DNSMSG_REFUSED,
+                        0);
+        return true;
+    }
+    question->fields[0] = agent->own_fields[0];
+    question->fields[1] = (struct http_field){BYTES_LITERAL(WEB_FROM_AFAR), BYTES_LITERAL("1")};
+    question->ask = (struct agent_ask){
+        .fetch = {.method = HTTP1_METHOD_GET,
+                  .target = bytes_of_str(asker != NULL ? RELAY_PATH "?tcp" : RELAY_PATH),
+                  .fields = question->fields,
+                  .field_count = is_near || agent->persona->config.insecure_clients ? 1 : 2,
+                  .body = bytes_of(question->message, message.len),
+                  .timeout = QUESTION_TIMEOUT,
+                  .body_max = DNSMSG_MESSAGE_MAX},
+        .repeatable = true,
+        .patience = CLK_S(2),
+        .on_done = question_on_done};
+    agent_ask_start(agent, &question->ask);
+    return true;
+}
+
+static void agent_on_datagrams(struct udp_socket *socket, enum err err,
+                               const struct udp_datagram *datagrams, size_t count)
+{
+    struct agent *agent = CONTAINER_OF(socket, struct agent, dns.udp);
+    for (size_t i = 0; i < count && err == ERR_OK; i++) {
+        (void)question_take(agent, datagrams[i].data, NULL, &datagrams[i].path);
+    }
+}
+
+/* ---- connections ----------------------------------------------------------------------------- */
+
+static void asker_on_closed(struct conn *net)
+{
+    struct asker *asker = CONTAINER_OF(net, struct asker, net);
+    asker->agent->open--;
+    asker->agent->dns.asker_count--;
+    buf_done(&asker->in);
+    buf_done(&asker->out);
+    mem_free(asker);
+}
+
+static void asker_close(struct asker *asker)
+{
+    if (conn_is_closing(&asker->net)) {
+        return;
+    }
+    if (asker->question != NULL) {
+        asker->question->asker = NULL;
+    }
+    list_remove(&asker->link);
+    loop_timer_cancel(asker->agent->loop, &asker->idle);
+    conn_close(&asker->net, asker_on_closed);
+}
+
+static void asker_on_idle(struct loop_timer *timer)
+{
+    asker_close(CONTAINER_OF(timer, struct asker, idle));
+}
+
+/* RFC 1035 section 4.2.2: each message has its length before it. */
+static void asker_go_on(struct asker *asker)
+{
+    const struct udp_path path = {.peer = asker->peer};
+    size_t len = asker->in.len >= 2 ? dnsmsg_get_u16(asker->in.data) : 0;
+    if (asker->question != NULL || asker->out.len > 0) {
+        return;
+    }
+    bool is_whole = asker->in.len >= 2 + len;
+    if (is_whole && len <= UDP_RECV_MAX &&
+        question_take(asker->agent, bytes_of(asker->in.data + 2, len), asker, &path)) {
+        buf_consume(&asker->in, 2 + len);
+    } else if (is_whole || asker->ended) {
+        asker_close(asker);
+    }
+}
+
+static void asker_on_sent(struct tcp_send_req *req, enum err err)
+{
+    struct asker *asker = CONTAINER_OF(req, struct asker, send);
+    struct loop *loop = asker->agent->loop;
+    buf_clear(&asker->out);
+    if (err != ERR_OK || conn_is_closing(&asker->net)) {
+        asker_close(asker);
+        return;
+    }
+    loop_timer_set(loop, &asker->idle, loop_now(loop) + CONN_IDLE, asker_on_idle);
+    asker_go_on(asker);
+}
+
+static void asker_answer(struct asker *asker, struct bytes answer)
+{
+    asker->question = NULL;
+    relay_frame(answer, &asker->out);
+    asker->iov = (struct iovec){asker->out.data, asker->out.len};
+    conn_send(&asker->net, &asker->send, &asker->iov, 1, asker_on_sent);
+}
+
+static void asker_on_recv(struct conn *net, enum err err, struct bytes data)
+{
+    struct asker *asker = CONTAINER_OF(net, struct asker, net);
+    asker->ended = data.len == 0;
+    if (err != ERR_OK || buf_append(&asker->in, data) != ERR_OK) {
+        asker_close(asker);
+    } else {
+        asker_go_on(asker);
+    }
+}
+
+static void agent_on_asker(struct tcp_listener *listener, int fd)
+{
+    struct agent *agent = CONTAINER_OF(listener, struct agent, dns.tcp);
+    struct net_addr peer;
+    if (agent->dns.asker_count == DNS_CONNS_MAX || !agent->dns.is_open ||
+        net_peer_addr(fd, &peer) != ERR_OK) {
+        (void)close(fd);
+        return;
+    }
+    struct asker *asker = mem_alloc(sizeof(*asker));
+    asker->agent = agent;
+    asker->peer = peer;
+    agent->open++;
+    agent->dns.asker_count++;
+    list_push_back(&agent->dns.askers, &asker->link);
+    buf_init(&asker->in, CONN_AHEAD_MAX);
+    buf_init(&asker->out, 2 + DNSMSG_MESSAGE_MAX);
+    loop_timer_set(agent->loop, &asker->idle, loop_now(agent->loop) + CONN_IDLE, asker_on_idle);
+    conn_open(&asker->net, agent->loop, fd, NULL);
+    conn_recv_start(&asker->net, asker_on_recv);
+}
+
+/* ---- the port -------------------------------------------------------------------------------- */
+
+static void agent_on_udp_closed(struct udp_socket *socket)
+{
+    CONTAINER_OF(socket, struct agent, dns.udp)->open--;
+}
+
+static void agent_on_tcp_closed(struct tcp_listener *listener)
+{
+    CONTAINER_OF(listener, struct agent, dns.tcp)->open--;
+}
+
+enum err agent_dns_open(struct agent *agent, struct err_note *note)
+{
+    const struct net_addr *addr = &agent->settings->dns.addr;
+    char text[NET_ADDR_TEXT_MAX];
+    enum err err =
+        net_prefixes_parse(BYTES_LITERAL(PERSONA_PRIVATE_NETWORKS), &agent->dns.private_networks);
+    list_init(&agent->dns.askers);
+    if (err != ERR_OK || addr->len == 0) {
+        return err;
+    }
+    err = tcp_listen(&agent->dns.tcp, agent->loop, addr, false, agent_on_asker, note);
+    if (err != ERR_OK) {
+        return err;
+    }
+    agent->open++;
+    err = udp_listen(&agent->dns.udp, agent->loop, addr, note);
+    if (err != ERR_OK) {
+        tcp_listener_close(&agent->dns.tcp, agent_on_tcp_closed);
+        return err;
+    }
+    agent->open++;
+    agent->dns.is_open = true;
+    udp_recv_start(&agent->dns.udp, agent_on_datagrams);
+    log_event(LOG_DOOR_LISTENING, "door=dns addr=%s", net_addr_format(addr, text));
+    return ERR_OK;
+}
+
+void agent_dns_close(struct agent *agent)
+{
+    if (!agent->dns.is_open) {
+        return;
+    }
+    agent->dns.is_open = false;
+    udp_close(&agent->dns.udp, agent_on_udp_closed);
+    tcp_listener_close(&agent->dns.tcp, agent_on_tcp_closed);
+    while (!list_empty(&agent->dns.askers)) {
+        asker_close(CONTAINER_OF(agent->dns.askers.next, struct asker, link));
+    }
+}

@@ -1,0 +1,178 @@
+/* The agent's link: all requests go to one server, and to another one when that fails. A write is
+ * sent again only when it has certainly not been done. */
+#include "agent/agent_priv.h"
+
+#include "text/text.h"
+
+#define CONNECT_TIMEOUT CLK_S(2)
+#define ERRAND_TIMEOUT  CLK_MS(2500)
+#define ASK_PAUSE       CLK_MS(100)
+
+/* At random, so that agents spread; not the one that it has, while there is another. */
+static void link_choose(struct agent *agent)
+{
+    struct net_addr doors[ROSTER_SERVERS_MAX];
+    size_t count = roster_doors(&agent->roster, true, doors);
+    size_t at = count > 0 ? rnd_below(loop_rnd(agent->loop), count) : 0;
+    if (count > 1 && net_addr_eq(&doors[at], &agent->server)) {
+        at = (at + 1) % count;
+    }
+    agent->server = count > 0 ? doors[at] : (struct net_addr){.len = 0};
+}
+
+/* Reads that wait there would not hear that a machine is gone. */
+static void link_lose(struct agent *agent, const struct net_addr *door)
+{
+    if (!net_addr_eq(door, &agent->server)) {
+        return;
+    }
+    enum err err =
+        roster_hear(&agent->roster, door, BYTES_LITERAL(""), loop_now(agent->loop), NULL);
+    CHECK(err == ERR_OK);
+    steward_wake(agent->steward);
+    link_choose(agent);
+    LIST_FOREACH (link, &agent->asks) {
+        struct agent_ask *ask = CONTAINER_OF(link, struct agent_ask, link);
+        if (ask->is_out && ask->repeatable && net_addr_eq(&ask->fetch.addr, door)) {
+            http_fetch_cancel(&ask->fetch);
+        }
+    }
+}
+
+static void link_end(struct agent_ask *ask, enum err err)
+{
+    list_remove(&ask->link);
+    ask->agent = NULL;
+    ask->on_done(ask, err);
+}
+
+static void link_try(struct loop_timer *timer);
+
+/* Whether the server says that it has done nothing, and another one may. */
+static bool link_is_turned_away(struct agent *agent, const struct http_fetch *fetch)
+{
+    struct bytes reason = http_fetch_header(fetch, BYTES_LITERAL("X-Flotilla-Reason"));
+    bool away = bytes_eq_str(reason, err_name(ERR_NO_LEADER)) ||
+                bytes_eq_str(reason, err_name(ERR_STOPPING));
+    bool alone =
+        bytes_eq_str(http_fetch_header(fetch, BYTES_LITERAL("X-Consul-KnownLeader")), "false");
+    if ((away || alone) && net_addr_eq(&fetch->addr, &agent->server)) {
+        link_choose(agent);
+    }
+    if (bytes_eq_str(reason, CONSUL_AGENT_UNKNOWN)) {
+        agent_rejoin(agent);
+        return true;
+    }
+    return away;
+}
+
+static void link_on_done(struct http_fetch *fetch, enum err err)
+{
+    struct agent_ask *ask = CONTAINER_OF(fetch, struct agent_ask, fetch);
+    struct agent *agent = ask->agent;
+    clk_ns now = loop_now(agent->loop);
+    bool own_fault =
+        err == ERR_TOO_LARGE || err == ERR_FULL ||
+        (err == ERR_BAD_INPUT && fetch->reason == HTTP1_REASON_NONE && fetch->refusal[0] == '\0');
+    ask->is_out = false;
+    agent->has_met = agent->has_met || err == ERR_OK;
+    if (ask->canceled || own_fault) {
+        link_end(ask, ask->canceled ? ERR_CANCELED : err);
+        return;
+    }
+    if (err != ERR_OK && err != ERR_CANCELED) {
+        link_lose(agent, &fetch->addr);
+    }
+    if (err != ERR_OK && now - ask->began > ask->patience && ask->on_again != NULL) {
+        ask->until = now + ask->patience; /* it has waited for a change, not for a server */
+    }
+    bool doubt = err != ERR_OK && fetch->connected && !ask->repeatable;
+    if (doubt || (err == ERR_OK && !link_is_turned_away(agent, fetch)) || now >= ask->until) {
+        link_end(ask, err == ERR_OK ? err : doubt ? ERR_UNKNOWN : ERR_REFUSED);
+        return;
+    }
+    if (ask->on_again != NULL) {
+        ask->on_again(ask);
+    }
+    loop_timer_set(agent->loop, &ask->pause, now + (err == ERR_OK ? ASK_PAUSE : 0), link_try);
+}
+
+static void link_try(struct loop_timer *timer)
+{
+    struct agent_ask *ask = CONTAINER_OF(timer, struct agent_ask, pause);
+    struct agent *agent = ask->agent;
+    clk_ns now = loop_now(agent->loop);
+    if (agent->server.len == 0) {
+        link_choose(agent);
+    }
+    if (ask->canceled || (agent->server.len == 0 && now >= ask->until)) {
+        link_end(ask, ask->canceled ? ERR_CANCELED : ERR_REFUSED);
+    } else if (agent->server.len == 0) {
+        loop_timer_set(agent->loop, timer, now + ASK_PAUSE, link_try);
+    } else {
+        ask->fetch.addr = agent->server;
+        ask->began = now;
+        ask->is_out = true;
+        http_fetch_start(&agent->client, &ask->fetch);
+    }
+}
+
+void agent_ask_start(struct agent *agent, struct agent_ask *ask)
+{
+    CHECK(!agent_ask_is_on(ask));
+    ask->agent = agent;
+    ask->canceled = false;
+    ask->until = loop_now(agent->loop) + ask->patience;
+    ask->fetch.tls = agent->keys;
+    ask->fetch.keyed = agent->keys != NULL;
+    ask->fetch.once = !ask->repeatable;
+    ask->fetch.connect_timeout = CONNECT_TIMEOUT;
+    ask->fetch.on_done = link_on_done;
+    list_push_back(&agent->asks, &ask->link);
+    loop_timer_set(agent->loop, &ask->pause, 0, link_try);
+}
+
+void agent_ask_cancel(struct agent_ask *ask)
+{
+    if (!agent_ask_is_on(ask) || ask->canceled) {
+        return;
+    }
+    ask->canceled = true;
+    if (ask->is_out) {
+        http_fetch_cancel(&ask->fetch);
+    } else {
+        loop_timer_set(ask->agent->loop, &ask->pause, 0, link_try);
+    }
+}
+
+void agent_errand_start(struct agent *agent, struct agent_errand *errand, enum http1_method method,
+                        size_t target_len, void (*on_done)(struct agent_ask *ask, enum err err))
+{
+    errand->ask =
+        (struct agent_ask){.fetch = {.method = method,
+                                     .target = bytes_of(errand->text.data, target_len),
+                                     .body = bytes_from(buf_bytes(&errand->text), target_len),
+                                     .fields = agent->own_fields,
+                                     .field_count = agent->own_fields[1].value.len > 0 ? 2 : 1,
+                                     .timeout = ERRAND_TIMEOUT,
+                                     .body_max = CONSUL_AGENT_CHECKS_BYTES_MAX},
+                           .repeatable = true,
+                           .patience = ERRAND_TIMEOUT + CLK_MS(500),
+                           .on_done = on_done};
+    agent_ask_start(agent, &errand->ask);
+}
+
+void agent_errand_report(struct agent *agent, struct agent_errand *errand, struct bytes id,
+                         enum registry_status status, struct bytes output,
+                         void (*on_done)(struct agent_ask *ask, enum err err))
+{
+    struct buf *text = &errand->text;
+    buf_clear(text);
+    enum err err = buf_append(text, BYTES_LITERAL(CONSUL_AGENT_REPORT));
+    err = err == ERR_OK ? text_percent_encode(id, "", text) : err;
+    err = err == ERR_OK ? buf_printf(text, "?status=%s", registry_status_name(status)) : err;
+    size_t target_len = text->len;
+    err = err == ERR_OK ? buf_append(text, output) : err;
+    CHECK(err == ERR_OK);
+    agent_errand_start(agent, errand, HTTP1_METHOD_PUT, target_len, on_done);
+}

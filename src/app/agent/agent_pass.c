@@ -1,0 +1,317 @@
+/* The agent's HTTP port: each request goes to a server as it came, with the agent's name, and the
+ * answer comes back as it is. Who may do what is the server's to say, also of reload, join and
+ * leave, which the agent does itself when the server has said yes. */
+#include "agent/agent_priv.h"
+
+#include "text/text.h"
+#include "web/web_json.h"
+
+#include <stdio.h>
+
+#define PASS_PATIENCE    CLK_S(7) /* as long as Consul holds a request for a leader */
+#define PASS_TIMEOUT     CLK_S(30)
+#define SNAPSHOT_TIMEOUT CLK_S(600)
+#define TOKEN_PATH       BYTES_LITERAL("/v1/agent/token/")
+#define RELOAD_PATH      BYTES_LITERAL("/v1/agent/reload")
+#define JOIN_PATH        BYTES_LITERAL("/v1/agent/join/")
+
+enum {
+    WAIT_DEFAULT_MS = 5 * 60 * 1000,
+    WAIT_MAX_MS = 10 * 60 * 1000,
+    OWN_FIELDS_MAX = 4,
+    WAIT_TEXT_MAX = 32
+};
+
+/* In its request's arena. */
+struct agent_pass {
+    struct agent_ask ask;
+    struct agent *agent;
+    struct http_request *request;
+    char *target;       /* with room for a `wait` of its own */
+    clk_ns waits_until; /* 0: it does not wait for a change */
+};
+
+static bool pass_is_one_of(struct bytes name, const char *names)
+{
+    struct bytes rest = bytes_of_str(names);
+    for (struct bytes one; text_next_item(&rest, &one);) {
+        if (bytes_eq_nocase(name, one)) {
+            return true;
+        }
+    }
+    return false;
+}
+
+/* Those that are not of one connection (RFC 9110 section 7.6.1), nor the agent's to say. */
+static size_t pass_fields(const struct http1_head *head, const uint8_t *data, struct http_field *to)
+{
+    size_t count = 0;
+    for (size_t i = 0; i < head->field_count; i++) {
+        struct bytes name = http1_span_bytes(head->fields[i].name, data);
+        if (!pass_is_one_of(name,
+                            "Connection,Content-Length,Date,Expect,Host,Keep-Alive,TE,Trailer,"
+                            "Transfer-Encoding,Upgrade,Proxy-Connection," CONSUL_AGENT_NAME
+                            "," CONSUL_AGENT_SCRIPTS "," WEB_FROM_AFAR)) {
+            to[count++] = (struct http_field){name, http1_span_bytes(head->fields[i].value, data)};
+        }
+    }
+    return count;
+}
+
+static bool pass_is_below(const struct http_request *request, const char *path)
+{
+    return bytes_has_prefix(request->path, bytes_of_str(path));
+}
+
+/* ---- what the agent does itself -------------------------------------------------------------- */
+
+static bool pass_is_own(const struct http_request *request)
+{
+    return request->method == HTTP1_METHOD_PUT &&
+           (bytes_has_prefix(request->path, JOIN_PATH) ||
+            bytes_has_prefix(request->path, TOKEN_PATH) || bytes_eq(request->path, RELOAD_PATH) ||
+            bytes_eq_str(request->path, "/v1/agent/leave"));
+}
+
+/* Until the process ends. The default one is the agent's own, too, while that has none. */
+static enum err pass_set_token(struct agent *agent, const struct http_request *request)
+{
+    struct bytes which = bytes_from(request->path, TOKEN_PATH.len);
+    bool is_default = pass_is_one_of(which, "default,acl_token");
+    struct bytes secret = BYTES_LITERAL("");
+    const struct web_field field = {"token", WEB_STRING, &secret};
+    struct err_note note = {{0}};
+    char *kept = agent->tokens_set[is_default ? 1 : 0];
+    json_t *root = NULL;
+    if (!is_default && !pass_is_one_of(which, "agent,acl_agent_token")) {
+        return ERR_UNSUPPORTED;
+    }
+    enum err err = web_json_parse(request->body, &root, &note);
+    err = err == ERR_OK ? web_json_fields(root, &field, 1, &note) : err;
+    err = err == ERR_OK && secret.len > 0 && !registry_id_ok(secret, AGENT_TOKEN_MAX - 1)
+              ? ERR_BAD_INPUT
+              : err;
+    err = err == ERR_OK ? bytes_to_cstr(secret, kept, AGENT_TOKEN_MAX) : err;
+    json_decref(root);
+    if (err == ERR_OK && is_default) {
+        agent->default_token = bytes_of_str(kept);
+    }
+    if (err == ERR_OK &&
+        (!is_default || (agent->persona->agent_token == NULL && agent->tokens_set[0][0] == '\0'))) {
+        agent->own_fields[1].value = bytes_of_str(kept);
+    }
+    return err;
+}
+
+static void pass_do_own(struct agent *agent, struct http_request *request)
+{
+    struct bytes address = {NULL, 0};
+    enum err err = ERR_OK;
+    if (bytes_eq(request->path, RELOAD_PATH)) {
+        steward_reload_for(agent->steward, request);
+        return;
+    }
+    if (bytes_has_prefix(request->path, JOIN_PATH)) {
+        err = http_percent_decode(bytes_from(request->path, JOIN_PATH.len), HTTP_PLUS_IS_PLUS,
+                                  request->arena, &address);
+        err = err == ERR_OK ? steward_join(agent->steward, address) : err;
+    } else if (bytes_has_prefix(request->path, TOKEN_PATH)) {
+        err = pass_set_token(agent, request);
+    } else {
+        agent_stop(agent, true);
+    }
+    if (err != ERR_OK) {
+        steward_refuse(request, err == ERR_FULL ? 429 : 400, err_name(err), err_text(err));
+    } else {
+        http_respond(request, &(struct http_answer){.status = 200});
+    }
+}
+
+/* ---- the answer ------------------------------------------------------------------------------ */
+
+static void pass_refuse(struct http_request *request, enum err err)
+{
+    if (err == ERR_CANCELED) {
+        http_request_cancel(request);
+    } else if (err == ERR_REFUSED) {
+        steward_refuse(request, 500, "no_server", "No known Consul servers");
+    } else if (err == ERR_UNKNOWN) {
+        steward_refuse(request, 500, err_name(err),
+                       "the outcome is unknown: the server was lost before it answered");
+    } else if (err == ERR_TOO_LARGE) {
+        steward_refuse(request, 500, err_name(err),
+                       "the answer is too large for an agent: ask a server");
+    } else {
+        steward_refuse(request, err == ERR_FULL ? 429 : 400, err_name(err), err_text(err));
+    }
+}
+
+static void pass_on_done(struct agent_ask *ask, enum err err)
+{
+    struct agent_pass *pass = CONTAINER_OF(ask, struct agent_pass, ask);
+    struct http_request *request = pass->request;
+    struct http_field fields[HTTP1_OWN_COUNT_MAX];
+    request->on_gone = NULL;
+    if (err != ERR_OK) {
+        pass_refuse(request, err);
+        return;
+    }
+    if (ask->fetch.status == 200 && pass_is_own(request)) {
+        pass_do_own(pass->agent, request);
+        return;
+    }
+    if (request->method == HTTP1_METHOD_PUT &&
+        (pass_is_below(request, "/v1/agent/service/") ||
+         pass_is_below(request, "/v1/agent/check/register") ||
+         pass_is_below(request, "/v1/agent/check/deregister/") ||
+         pass_is_below(request, "/v1/agent/maintenance"))) {
+        pass->agent->all_of_files = false;
+        pass->agent->known[0] = '\0';
+        agent_checks_look(pass->agent);
+    }
+    const struct http_answer answer = {
+        .status = ask->fetch.status,
+        .fields = fields,
+        .field_count = pass_fields(ask->fetch.head, ask->fetch.head_data, fields),
+        .body = ask->fetch.answer};
+    http_respond(request, &answer);
+}
+
+/* ---- the request ----------------------------------------------------------------------------- */
+
+/* The next server waits for the rest of the time: of two parameters the first one counts. */
+static void pass_on_again(struct agent_ask *ask)
+{
+    struct agent_pass *pass = CONTAINER_OF(ask, struct agent_pass, ask);
+    const struct http_request *request = pass->request;
+    clk_ns now = loop_now(pass->agent->loop);
+    clk_ns left = pass->waits_until > now ? pass->waits_until - now : 0;
+    int len =
+        snprintf(pass->target, request->path.len + request->query.text.len + WAIT_TEXT_MAX,
+                 "%.*s?wait=%llums&%.*s", BYTES_PRINT(request->path),
+                 (unsigned long long)(left / CLK_MS(1) + 1), BYTES_PRINT(request->query.text));
+    ask->fetch.target = bytes_of(pass->target, (size_t)len);
+}
+
+static void pass_on_gone(struct http_request *request)
+{
+    struct agent_pass *pass = request->user;
+    if (pass->waits_until != 0) {
+        agent_ask_cancel(&pass->ask);
+    }
+}
+
+/* How long it may wait for a change; 0: it does not. */
+static clk_ns pass_wait(const struct http_request *request)
+{
+    struct bytes text = {NULL, 0};
+    uint64_t ms = 0;
+    if (request->method != HTTP1_METHOD_GET ||
+        (!http_query_has(request->query, "index") && !http_query_has(request->query, "hash"))) {
+        return 0;
+    }
+    if (http_query_get(request->query, "wait", request->arena, &text) != ERR_OK ||
+        text_parse_duration_ms(text, &ms) != ERR_OK || ms == 0) {
+        ms = WAIT_DEFAULT_MS;
+    }
+    return CLK_MS(ms < WAIT_MAX_MS ? ms : WAIT_MAX_MS);
+}
+
+/* What says the same when it is said twice. */
+static bool pass_is_repeatable(const struct http_request *request)
+{
+    static const char *const PATHS[] = {"/v1/agent/service/register", "/v1/agent/check/register",
+                                        "/v1/agent/check/pass/",      "/v1/agent/check/warn/",
+                                        "/v1/agent/check/fail/",      "/v1/agent/check/update/",
+                                        "/v1/session/renew/"};
+    bool is = request->method == HTTP1_METHOD_GET || request->method == HTTP1_METHOD_HEAD ||
+              pass_is_own(request);
+    for (size_t i = 0; i < sizeof(PATHS) / sizeof(PATHS[0]); i++) {
+        is = is || pass_is_below(request, PATHS[i]);
+    }
+    return is;
+}
+
+static size_t pass_own_fields(const struct agent *agent, struct http_request *request,
+                              struct http_field *to)
+{
+    const struct persona *persona = agent->persona;
+    size_t count = 0;
+    bool has_token = http_request_header(request, BYTES_LITERAL("X-Consul-Token")).len > 0 ||
+                     http_request_header(request, BYTES_LITERAL("Authorization")).len > 0;
+    bool has_certificate = http_request_tls(request) != NULL && persona->config.tls_clients != NULL;
+    to[count++] = agent->own_fields[0];
+    if (!has_token && agent->default_token.len > 0) {
+        to[count++] = (struct http_field){BYTES_LITERAL("X-Consul-Token"), agent->default_token};
+    }
+    if (persona->config.enable_script_checks) {
+        to[count++] = (struct http_field){BYTES_LITERAL(CONSUL_AGENT_SCRIPTS), BYTES_LITERAL("1")};
+    }
+    if (!persona->config.insecure_clients && !has_certificate &&
+        http_request_is_from_afar(request)) {
+        to[count++] = (struct http_field){BYTES_LITERAL(WEB_FROM_AFAR), BYTES_LITERAL("1")};
+    }
+    return count;
+}
+
+static void pass_start(struct agent *agent, struct http_request *request)
+{
+    const struct http1_head *head = request->head;
+    size_t room = request->path.len + request->query.text.len + WAIT_TEXT_MAX;
+    struct agent_pass *pass = arena_alloc(request->arena, sizeof(*pass));
+    struct http_field *fields =
+        arena_alloc(request->arena, ((size_t)head->field_count + OWN_FIELDS_MAX) * sizeof(*fields));
+    char *target = arena_alloc(request->arena, room);
+    if (pass == NULL || fields == NULL || target == NULL) {
+        pass_refuse(request, ERR_FULL);
+        return;
+    }
+    clk_ns wait = pass_wait(request);
+    size_t count = pass_own_fields(agent, request, fields);
+    /* Who may reload an agent may give it tokens. */
+    struct bytes path = bytes_has_prefix(request->path, TOKEN_PATH) ? RELOAD_PATH : request->path;
+    int len = snprintf(target, room, "%.*s%s%.*s", BYTES_PRINT(path), head->has_query ? "?" : "",
+                       (int)request->query.text.len,
+                       head->has_query ? (const char *)request->query.text.data : "");
+    *pass = (struct agent_pass){.agent = agent,
+                                .request = request,
+                                .target = target,
+                                .waits_until = wait > 0 ? loop_now(agent->loop) + wait : 0};
+    pass->ask.fetch = (struct http_fetch){
+        .method = request->method == HTTP1_METHOD_HEAD ? HTTP1_METHOD_GET : request->method,
+        .target = bytes_of(target, (size_t)len),
+        .host = http1_span_bytes(head->host, request->head_data),
+        .fields = fields,
+        .field_count = count + pass_fields(head, request->head_data, fields + count),
+        .body = request->body,
+        .timeout = pass_is_below(request, "/v1/snapshot") ? SNAPSHOT_TIMEOUT
+                                                          : wait + wait / 16 + PASS_TIMEOUT,
+        .body_max = HTTP_LIMITS_DEFAULT.answer_max_bytes};
+    pass->ask.repeatable = pass_is_repeatable(request);
+    pass->ask.patience = PASS_PATIENCE;
+    pass->ask.on_again = wait > 0 ? pass_on_again : NULL;
+    pass->ask.on_done = pass_on_done;
+    request->user = pass;
+    request->on_gone = pass_on_gone;
+    agent_ask_start(agent, &pass->ask);
+}
+
+void agent_on_request(struct http_request *request)
+{
+    struct agent *agent = CONTAINER_OF(request->server, struct agent, http);
+    bool is_plain = !http_request_is_from_afar(request) &&
+                    http_request_header(request, BYTES_LITERAL("Origin")).len == 0;
+    if (request->method == HTTP1_METHOD_OTHER || request->method == HTTP1_METHOD_CONNECT) {
+        steward_refuse(request, 405, "method_not_allowed", "an agent does not pass this method on");
+    } else if (agent->stopping) {
+        steward_refuse(request, 503, err_name(ERR_STOPPING), "the agent is stopping");
+    } else if (memmem(request->path.data, request->path.len, "/agent/flotilla/", 16) != NULL) {
+        steward_refuse(request, 404, "not_found", "this is the agent's own to ask");
+    } else if (pass_is_below(request, "/v1/agent/monitor")) {
+        steward_refuse(request, 404, "not_built", "an agent's log is its standard error");
+    } else if (!agent->has_met && is_plain && pass_is_own(request)) {
+        pass_do_own(agent, request); /* there is nobody to ask yet */
+    } else {
+        pass_start(agent, request);
+    }
+}
