@@ -238,6 +238,7 @@ def a_program_behind_a_balancer_is_one_instance_and_needs_no_node_in_particular(
             all_show(service, [7001], others)
     finally:
         last.start()
+        last.wait_status()
     cluster.wait_whole()
     for service in services:
         all_show(service, [7001])
@@ -248,8 +249,8 @@ def who_waits_for_a_large_service_is_woken_by_no_other():
     one, two, _ = cluster.nodes
     one.door.register_all([eureka_rig.instance("large", str(number), 1 + number) for number in range(700)])
     index = consul(one, "GET", "health/service/large").headers["X-Consul-Index"]
-    register(one, "small", "small", 7001, **with_ttl())
-    one.door.register(eureka_rig.instance("small", "0", 7002))
+    register(one, "slight", "slight", 7001, **with_ttl())
+    one.door.register(eureka_rig.instance("slight", "0", 7002))
     equal(consul(one, "GET", "health/service/large").headers["X-Consul-Index"], index)
     one.door.done("DELETE", "/apps/LARGE/0")
     all_show("large", list(range(2, 701)), [two])
