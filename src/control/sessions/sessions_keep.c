@@ -12,7 +12,8 @@
 
 enum {
     LATE_MAX = 5, /* times in a row: a thread that is always late must end sessions, too */
-    COMMAND_MAX = 256
+    COMMAND_MAX = 256,
+    ENDS_MAX = 256 /* under way: more would find no room, and wait for AGAIN */
 };
 
 /* ---- whom the doors look after --------------------------------------------------------------- */
@@ -137,6 +138,8 @@ static void on_ended(struct node_proposal *proposal, enum err err, const struct 
     }
     /* What is not known will be due again. */
     list_remove(&end->link);
+    end->keep->end_count--;
+    sessions_keep_arm(end->keep);
     mem_free(end);
 }
 
@@ -163,6 +166,7 @@ static void propose_end(struct sessions_keep *keep, const struct session_due *du
     }
     if (err == ERR_OK) {
         list_push_back(&keep->ends, &end->link);
+        keep->end_count++;
     } else {
         mem_free(end);
     }
@@ -181,7 +185,8 @@ static void on_timer(struct loop_timer *timer)
         loop_timer_set(loop, timer, keep->timer_at, on_timer);
         return;
     }
-    while (session_lease_due(&keep->leases, loop_now(loop), AGAIN, &due)) {
+    while (keep->end_count < ENDS_MAX &&
+           session_lease_due(&keep->leases, loop_now(loop), AGAIN, &due)) {
         if (keep->on_due(keep, due.id)) {
             propose_end(keep, &due);
         }
@@ -192,7 +197,9 @@ static void on_timer(struct loop_timer *timer)
 void sessions_keep_arm(struct sessions_keep *keep)
 {
     clk_ns at = session_lease_next(&keep->leases);
-    if (at != CLK_NEVER && keep->late == 0 &&
+    clk_ns now = loop_now(node_edge_loop(keep->edge));
+    at = at > now ? at : now; /* one that has waited for its turn is no sign of a late thread */
+    if (at != CLK_NEVER && keep->late == 0 && keep->end_count < ENDS_MAX &&
         (!loop_timer_is_set(&keep->timer) || at < keep->timer_at)) {
         keep->timer_at = at;
         loop_timer_set(node_edge_loop(keep->edge), &keep->timer, at, on_timer);

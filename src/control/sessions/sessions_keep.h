@@ -22,6 +22,7 @@ struct sessions_keep {
     clk_ns timer_at;
     uint32_t late;    /* times in a row that the timer was, and is set again */
     struct list ends; /* proposed ends of sessions */
+    uint32_t end_count;
     struct buf command;
     /* Called before the end of a session is proposed; false: it shall go on. */
     bool (*on_due)(struct sessions_keep *keep, uint64_t session);

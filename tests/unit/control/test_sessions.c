@@ -13,7 +13,8 @@
 #include <unistd.h>
 
 enum {
-    TIMEOUT_MS = 3000
+    TIMEOUT_MS = 3000,
+    CROWD = 10000 /* more than there is room for among the proposals */
 };
 
 static struct {
@@ -26,6 +27,8 @@ static struct {
     struct session made;
     _Atomic uint64_t ended; /* the last one */
     _Atomic uint32_t end_count;
+    _Atomic uint32_t due_count;
+    _Atomic bool has_leases;
     sem_t done;
 } world;
 
@@ -42,6 +45,7 @@ static bool on_due(struct sessions_keep *keep, uint64_t session)
 {
     (void)keep;
     (void)session;
+    atomic_fetch_add(&world.due_count, 1);
     return true;
 }
 
@@ -245,6 +249,36 @@ static void zxids_begin_above_those_of_any_earlier_cluster(void **state)
     finish(node);
 }
 
+static void hold_crowd(void *self)
+{
+    (void)self;
+    for (uint64_t id = 1; id <= CROWD; id++) {
+        sessions_keep_put(&world.keep, &(struct session){.id = id, .epoch = 1});
+    }
+}
+
+static void look_at_leases(void *self)
+{
+    (void)self;
+    atomic_store(&world.has_leases, session_lease_next(&world.keep.leases) != CLK_NEVER);
+}
+
+static void many_that_are_due_at_once_end_at_the_first_attempt(void **state)
+{
+    (void)state;
+    struct node *node = start_alone();
+    clk_ns until = loop_clock() + CLK_S(60);
+    atomic_store(&world.due_count, 0);
+    test_on_edge(node, hold_crowd, NULL);
+    do {
+        (void)usleep(10000);
+        test_on_edge(node, look_at_leases, NULL);
+    } while (atomic_load(&world.has_leases) && loop_clock() < until);
+    assert_false(atomic_load(&world.has_leases));
+    assert_in_range(atomic_load(&world.due_count), CROWD, CROWD + CROWD / 10);
+    finish(node);
+}
+
 int main(void)
 {
     test_skip_without_backend();
@@ -252,6 +286,7 @@ int main(void)
         cmocka_unit_test(a_session_that_a_door_takes_over_late_does_not_end),
         cmocka_unit_test(a_session_that_was_there_before_ends),
         cmocka_unit_test(a_thread_that_stands_still_twice_ends_no_session),
+        cmocka_unit_test(many_that_are_due_at_once_end_at_the_first_attempt),
         cmocka_unit_test(zxids_begin_above_those_of_any_earlier_cluster),
     };
     return cmocka_run_group_tests(tests, NULL, NULL);
