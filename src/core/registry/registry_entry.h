@@ -39,6 +39,9 @@ ERR_CHECKED enum err registry_entry_take_check(struct reader *from, uint32_t nod
 /* Copies what the check borrows to `to`, which is emptied first. ERR_FULL (buffer). */
 ERR_CHECKED enum err registry_check_keep(struct registry_check *check, struct buf *to);
 
+/* Where the instance of a change of TABLE_INSTANCES was, and where it is; 0: nowhere. */
+void registry_change_nodes(const struct apply_change *change, uint32_t *ret_was, uint32_t *ret_is);
+
 /* The following write what they are given, with its indices, owners and epochs, where it differs
  * from what is there; a check without a modify index gets the one of now. They tell of changes as
  * commands do. Nothing may be borrowed from the transaction. */

@@ -250,6 +250,14 @@ static void report_instance(struct apply *a, const struct registry_key *key, uin
                                            .more = bytes_of(nodes, sizeof(nodes))});
 }
 
+void registry_change_nodes(const struct apply_change *change, uint32_t *ret_was, uint32_t *ret_is)
+{
+    struct reader more = reader_of(change->more);
+    *ret_is = read_u32(&more);
+    *ret_was = read_u32(&more);
+    CHECK(reader_ok(&more));
+}
+
 bool registry_change_is_on(const struct apply_change *change, uint32_t node)
 {
     struct reader more = reader_of(change->more);

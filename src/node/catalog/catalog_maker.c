@@ -19,7 +19,7 @@ enum {
 
 /* What a note's key is. */
 enum note_kind {
-    NOTE_INSTANCE, /* of TABLE_INSTANCES */
+    NOTE_INSTANCE, /* node u32 be | id */
     NOTE_CHECK,    /* of TABLE_CHECKS */
     NOTE_MODE,
     NOTE_NODE,
@@ -47,23 +47,12 @@ static void begin_pass(struct catalog *c, size_t phase)
 
 /* ---- one key --------------------------------------------------------------------------------- */
 
-static enum err make_with_id(struct catalog *c, struct table_txn *listing, struct bytes id)
-{
-    uint32_t node = 0;
-    enum err err = registry_id_node_after(listing, id, node, &node);
-    while (err == ERR_OK) {
-        err = catalog_make_instance(c, node, id);
-        err = err == ERR_OK ? registry_id_node_after(listing, id, node, &node) : err;
-    }
-    return err == ERR_NOT_FOUND ? ERR_OK : err;
-}
-
-/* The key does not say on which node it is, or was. */
 static enum err follow_instance(struct catalog *c, struct bytes key)
 {
-    struct bytes id = registry_instance_key_id(key);
-    enum err err = make_with_id(c, c->a.txn, id);
-    return err == ERR_OK ? make_with_id(c, c->strong, id) : err;
+    uint32_t node = 0;
+    struct bytes id;
+    return registry_check_key_parse(key, &node, &id) ? catalog_make_instance(c, node, id)
+                                                     : ERR_CORRUPT;
 }
 
 static enum err follow_check(struct catalog *c, struct bytes key)
@@ -165,11 +154,7 @@ static enum err pass_known_znode(struct catalog *c, struct bytes key)
 /* Each of the next two keys is a letter, a node and an id. */
 static enum err pass_instance(struct catalog *c, struct bytes key)
 {
-    uint32_t node = 0;
-    struct bytes id;
-    return registry_check_key_parse(bytes_from(key, 1), &node, &id)
-               ? catalog_make_instance(c, node, id)
-               : ERR_CORRUPT;
+    return follow_instance(c, bytes_from(key, 1));
 }
 
 static enum err pass_node_check(struct catalog *c, struct bytes key)
@@ -328,6 +313,25 @@ static void add_note(struct catalog *c, enum note_kind kind, const struct apply_
     c->time_ms = time_ms > c->time_ms ? time_ms : c->time_ms;
 }
 
+/* Thousands of nodes may have an instance of one id: those alone are looked at that it concerns. */
+static void note_instance(struct catalog *c, const struct apply_change *change, clk_ms time_ms)
+{
+    uint8_t key[sizeof(uint32_t) + REGISTRY_ID_MAX];
+    uint32_t nodes[2];
+    struct bytes id = registry_instance_key_id(change->key);
+    struct apply_change noted = *change;
+    CHECK(id.len > 0 && id.len <= REGISTRY_ID_MAX);
+    registry_change_nodes(change, &nodes[0], &nodes[1]);
+    memcpy(key + sizeof(uint32_t), id.data, id.len);
+    noted.key = bytes_of(key, sizeof(uint32_t) + id.len);
+    for (size_t i = 0; i < 2; i++) {
+        if (nodes[i] != 0 && (i == 0 || nodes[i] != nodes[0])) {
+            put_u32_be(key, nodes[i]);
+            add_note(c, NOTE_INSTANCE, &noted, time_ms);
+        }
+    }
+}
+
 void catalog_note(struct catalog *c, const struct apply_change *change, clk_ms time_ms)
 {
     enum table_id table = change->table;
@@ -337,8 +341,10 @@ void catalog_note(struct catalog *c, const struct apply_change *change, clk_ms t
                 add_note(c, i == CATALOG_CURATOR ? NOTE_CURATOR : NOTE_DUBBO, change, time_ms);
             }
         }
-    } else if (table == TABLE_INSTANCES || table == TABLE_CHECKS) {
-        add_note(c, table == TABLE_CHECKS ? NOTE_CHECK : NOTE_INSTANCE, change, time_ms);
+    } else if (table == TABLE_INSTANCES) {
+        note_instance(c, change, time_ms);
+    } else if (table == TABLE_CHECKS) {
+        add_note(c, NOTE_CHECK, change, time_ms);
     } else if (table == TABLE_MODES || table == TABLE_NODES) {
         add_note(c, table == TABLE_MODES ? NOTE_MODE : NOTE_NODE, change, time_ms);
     } else if (table == TABLE_MEMBERS) {

@@ -15,6 +15,10 @@ static void record_change(struct apply_sink *self, const struct apply_change *ch
     seen->index = change->index;
     seen->key_len = change->key.len < WORLD_KEY_MAX ? change->key.len : WORLD_KEY_MAX;
     memcpy(seen->key, change->key.data, seen->key_len);
+    seen->more_len = change->more.len < sizeof(seen->more) ? change->more.len : sizeof(seen->more);
+    if (seen->more_len > 0) {
+        memcpy(seen->more, change->more.data, seen->more_len);
+    }
 }
 
 static void record_replaced(struct apply_sink *self, uint64_t index)

@@ -18,6 +18,8 @@ struct world_change {
     uint64_t index;
     uint8_t key[WORLD_KEY_MAX]; /* cut when longer */
     size_t key_len;
+    uint8_t more[8]; /* likewise */
+    size_t more_len;
 };
 
 struct world {

@@ -88,8 +88,10 @@ static void run(struct bed *bed, uint16_t kind, enum err encoded)
     (void)world_run(bed->w, kind);
     for (size_t i = 0; i < bed->w->change_count; i++) {
         const struct world_change *seen = &bed->w->changes[i];
-        const struct apply_change change = {
-            .table = seen->table, .index = seen->index, .key = bytes_of(seen->key, seen->key_len)};
+        const struct apply_change change = {.table = seen->table,
+                                            .index = seen->index,
+                                            .key = bytes_of(seen->key, seen->key_len),
+                                            .more = bytes_of(seen->more, seen->more_len)};
         catalog_note(bed->made.catalog, &change, bed->w->time_ms);
     }
 }
