@@ -226,7 +226,9 @@ static enum err sum_instance(void *context, const struct registry_instance *inst
     sum->kind = instance->kind;
     sum->is_watched = false;
     err = registry_instance_checks(sum->view->txn, instance, sum_check, sum);
-    sum->checks[consul_serf_status(&member, sum->is_watched)]++;
+    if (!registry_is_outside(member.node)) {
+        sum->checks[consul_serf_status(&member, sum->is_watched)]++;
+    }
     err = err == ERR_OK ? gather_text(sum, GATHERED_NODES, member.name) : err;
     while (err == ERR_OK && registry_tag_next(&tags, &pair.key)) {
         err = gather_text(sum, GATHERED_TAGS, pair.key);
@@ -367,14 +369,17 @@ static enum err write_page_node(void *context, const struct member *member)
     consul_write_node_fields(view, member);
     json_out_key(view->out, "Services");
     json_out_array(view->out);
-    enum err err = write_page_service(context, &server, REGISTRY_PASSING);
+    bool is_member = !registry_is_outside(member->node);
+    enum err err = is_member ? write_page_service(context, &server, REGISTRY_PASSING) : ERR_OK;
     err = err == ERR_OK
               ? registry_node_instances(view->txn, member->node, write_page_service, context)
               : err;
     json_out_array_end(view->out);
     json_out_key(view->out, "Checks");
     json_out_array(view->out);
-    consul_write_serf(view, member, false);
+    if (is_member) {
+        consul_write_serf(view, member, false);
+    }
     err = err == ERR_OK ? registry_node_checks(view->txn, member->node, write_page_check, context)
                         : err;
     json_out_array_end(view->out);
@@ -388,7 +393,7 @@ static enum err render_page_nodes(struct consul_read *read, struct consul_view *
     if (consul_begins(read)) {
         json_out_array(view->out);
     }
-    enum err err = member_each(view->txn, write_page_node, &rows);
+    enum err err = outside_any_each(view->txn, write_page_node, &rows);
     if (err == ERR_OK) {
         json_out_array_end(view->out);
     }
@@ -404,7 +409,7 @@ static enum err render_page_node(struct consul_read *read, struct consul_view *v
 {
     struct page_rows rows = {read, view};
     struct member member;
-    enum err err = member_find(view->txn, read->ask.rest, &member);
+    enum err err = outside_any_find(view->txn, read->ask.rest, &member);
     err = err == ERR_OK && !consul_shows_node(read, &member) ? ERR_NOT_FOUND : err;
     return err == ERR_OK ? write_page_node(&rows, &member) : err;
 }

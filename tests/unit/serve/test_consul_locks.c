@@ -174,6 +174,7 @@ static void an_outside_node_has_what_its_watcher_says(void **state)
     expect(2, "GET /v1/catalog/service/db?node-meta=external:yes", 200, "5432");
     expect(2, "GET /v1/catalog/service/db?node-meta=external:no", 200, "[]");
     expect(2, "GET /v1/catalog/nodes", 200, say("[{'ID':'','Node':'Far'"));
+    expect(2, "GET /v1/internal/ui/nodes", 200, say("'Checks':[{'Node':'Far','CheckID':'tcp'"));
     expect(2, "GET /v1/catalog/node/FAR", 200, say("'Services':{'db':"));
 
     struct reply before = doors_call(&doors, 1, "GET", "/v1/catalog/service/db", NULL);
