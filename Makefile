@@ -184,6 +184,8 @@ witness: $(MESON_BUILD)
 	    micromamba create -y -q -p build/witness -c conda-forge python=3.11 traefik pyspark apache-flink; fi
 	if [ ! -x build/witness/bin/prometheus ] && command -v micromamba >/dev/null; then \
 	    micromamba install -y -q -p build/witness -c conda-forge prometheus; fi
+	if [ ! -x build/witness/bin/terraform ] && command -v micromamba >/dev/null; then \
+	    micromamba install -y -q -p build/witness -c conda-forge consul terraform; fi
 	python3 tests/witness/witness.py build/flotilla build/witness
 
 install: $(MESON_BUILD)

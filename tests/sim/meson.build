@@ -12,6 +12,7 @@ sim_sources = files(
   'sim_groups.c',
   'sim_level.c',
   'sim_linear.c',
+  'sim_lock.c',
   'sim_main.c',
   'sim_member.c',
   'sim_net.c',

@@ -23,6 +23,7 @@
  *   sim_restore.c  backups become the state
  *   sim_session.c  sessions of ZooKeeper clients: moves, silence, ends
  *   sim_watch.c    what these clients watch
+ *   sim_lock.c     sessions of Consul's clients, and who holds a key
  *   sim_groups.c   data groups come, move and go, as their table says
  *   sim_level.c    programs of two levels
  *   sim_check.c    the invariants, after every step
@@ -189,6 +190,8 @@ struct sim_coverage {
     uint64_t refused;  /* connections, for an old program */
     uint64_t sessions; /* opened */
     uint64_t session_moves;
+    uint64_t locks; /* acquired */
+    uint64_t lock_renewals;
     uint64_t watch_events;
     uint64_t watches_missed; /* events of clients that came back */
     uint64_t undecided;      /* histories that were too wide for the checker */
@@ -569,6 +572,7 @@ struct sim {
     struct sim_session sessions[SIM_SESSIONS_MAX];
     size_t session_count;
     struct sim_watch *watch; /* NULL: nobody watches */
+    struct sim_locks *locks; /* NULL: nobody contends */
     struct sim_split *split; /* NULL: there was none */
     struct sim_op *ops;      /* number - 1 */
     size_t op_count;
@@ -752,6 +756,8 @@ bool sim_restores_rest(struct sim_node *node);
 #define SIM_SESSION_TAG (UINT64_C(1) << 60)
 
 void sim_sessions_start(struct sim *sim);
+/* The body is in sim->scratch. False: there is no room for it. */
+bool sim_session_propose(struct sim_node *node, uint16_t kind, uint64_t tag);
 /* A proposal or read with such a tag has ended; result NULL: by err, or it was a read. False: the
  * tag is none. */
 bool sim_session_told(struct sim_node *node, uint64_t tag, enum err err,
@@ -770,6 +776,19 @@ void sim_sessions_lagged(struct sim_node *node, uint32_t group);
 void sim_sessions_replaced(struct sim *sim);
 /* After healing, the sessions of silent clients end in time. */
 void sim_sessions_prove(struct sim *sim, void (*run_until)(struct sim *sim, clk_ns until));
+
+/* ---- sim_lock.c: wherever there are sessions of ZooKeeper's ---------------------------------- */
+
+void sim_locks_start(struct sim *sim);
+void sim_locks_done(struct sim *sim);
+/* As sim_session_told, of a tag with SIM_SESSION_TAG. */
+bool sim_lock_told(struct sim_node *node, uint64_t tag, enum err err,
+                   const struct machine_result *result, raft_index index);
+/* A command of core/lock was applied for the first time. */
+void sim_lock_applied(struct sim *sim, const struct machine_command *command,
+                      const struct machine_result *result);
+void sim_locks_replaced(struct sim *sim);
+bool sim_locks_are_left(struct sim *sim);
 
 /* ---- sim_watch.c ----------------------------------------------------------------------------- */
 

@@ -1,5 +1,6 @@
 /* The invariants, after every step of a node: Figure 3 of the Raft paper, the promises of the
  * engine and of the state machines, and a model of the keys. See sim.h. */
+#include "lock/lock.h"
 #include "sim.h"
 
 #include <stdio.h>
@@ -100,6 +101,10 @@ static void model_apply(struct sim *sim, uint32_t g, const struct engine_entry *
     }
     if (command.kind >> 8 == SESSION_CMD_OPEN >> 8 || command.kind >> 8 == TREE_CMD_CHANGE >> 8) {
         sim_session_applied(sim, entry, &command, result);
+        return;
+    }
+    if (command.kind >> 8 == LOCK_CMD_END >> 8) {
+        sim_lock_applied(sim, &command, result);
         return;
     }
     uint64_t number = get_u64(command.trace);

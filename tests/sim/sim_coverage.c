@@ -60,6 +60,8 @@ void sim_coverage_print(const struct sim_coverage *c, double took)
     sim_print_counter("old programs refused", c->refused);
     sim_print_counter("sessions", c->sessions);
     sim_print_counter("moves of sessions", c->session_moves);
+    sim_print_counter("locks acquired", c->locks);
+    sim_print_counter("renewals that counted", c->lock_renewals);
     sim_print_counter("events of watches", c->watch_events);
     sim_print_counter("told when back", c->watches_missed);
     sim_print_counter("histories undecided", c->undecided);

@@ -19,7 +19,7 @@ struct profile {
     bool checked;           /* with scrubber and digests */
     clk_ns restore_every;   /* mean time between two that a node begins; 0: never */
     uint32_t moves_percent; /* of the runs without churn have groups that come, move and go */
-    bool sessions;          /* of ZooKeeper clients */
+    bool sessions;          /* of ZooKeeper's and Consul's clients */
     bool votes;             /* are lost by disks (sim_votes.c) */
     bool levels;            /* programs of two levels (sim_level.c) */
 };

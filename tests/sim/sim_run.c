@@ -331,6 +331,7 @@ static void end(struct sim *sim)
     for (uint32_t id = 1; id <= sim->params.nodes; id++) {
         sim_node_done(&sim->nodes[id]);
     }
+    sim_locks_done(sim);
     sim_net_done(sim);
     while ((due = heap_min(&sim->events)) != NULL) {
         heap_remove(&sim->events, due);

@@ -37,8 +37,7 @@ enum ask {
 
 /* ---- proposals ------------------------------------------------------------------------------- */
 
-/* The body is in sim->scratch. */
-static bool propose(struct sim_node *node, uint16_t kind, enum ask ask, uint64_t number)
+bool sim_session_propose(struct sim_node *node, uint16_t kind, uint64_t tag)
 {
     static const uint8_t no_trace[MACHINE_TRACE_BYTES] = {0};
     struct engine_proposal proposal = {.group = 1,
@@ -46,12 +45,17 @@ static bool propose(struct sim_node *node, uint16_t kind, enum ask ask, uint64_t
                                        .principal = BYTES_LITERAL("sim"),
                                        .trace_id = no_trace,
                                        .body = buf_bytes(&node->sim->scratch),
-                                       .tag = SIM_SESSION_TAG | number << TAG_CLIENT_BITS | ask,
+                                       .tag = tag,
                                        .deadline = sim_node_clock(node) + PATIENCE};
     enum err err = engine_propose(node->engine, sim_node_clock(node), &proposal);
     CHECK(err == ERR_OK || err == ERR_FULL);
     sim_node_touch(node);
     return err == ERR_OK;
+}
+
+static bool propose(struct sim_node *node, uint16_t kind, enum ask ask, uint64_t number)
+{
+    return sim_session_propose(node, kind, SIM_SESSION_TAG | number << TAG_CLIENT_BITS | ask);
 }
 
 static void disconnect(struct sim_zk *zk)
@@ -237,6 +241,9 @@ bool sim_session_told(struct sim_node *node, uint64_t tag, enum err err,
 {
     if ((tag & SIM_SESSION_TAG) == 0 || tag >= 2 * SIM_SESSION_TAG) {
         return false;
+    }
+    if (sim_lock_told(node, tag, err, result, index)) {
+        return true;
     }
     enum ask what = (enum ask)(tag & ((1u << TAG_CLIENT_BITS) - 1));
     uint64_t number = (tag & ~SIM_SESSION_TAG) >> TAG_CLIENT_BITS;
@@ -452,6 +459,7 @@ void sim_session_applied(struct sim *sim, const struct engine_entry *entry,
 
 void sim_sessions_replaced(struct sim *sim)
 {
+    sim_locks_replaced(sim);
     for (size_t i = 0; i < sim->session_count; i++) {
         sim->sessions[i].ended = true;
     }
@@ -506,7 +514,7 @@ void sim_sessions_prove(struct sim *sim, void (*run_until)(struct sim *sim, clk_
     if (sim->params.founders > 1) {
         sim_node_crash(away, MEM_DISK_KILLED);
     }
-    while (any_is_left(sim)) {
+    while (any_is_left(sim) || sim_locks_are_left(sim)) {
         if (sim->now > until) {
             sim_violation(sim, "the session of a silent client has not ended");
         }
@@ -521,6 +529,7 @@ void sim_sessions_start(struct sim *sim)
 {
     if (sim->params.sessions > 0) {
         sim_watches_start(sim);
+        sim_locks_start(sim);
     }
     for (uint32_t i = 0; i < sim->params.sessions; i++) {
         sim->zks[i].timeout_ms = (uint32_t)rnd_range(&sim->rnd, TIMEOUT_LOW, TIMEOUT_TOP);

@@ -57,6 +57,9 @@ test('wire_gateway_file', python, args: [files('gateway_file_test.py'), flotilla
 # What an operator sees of the gateway.
 test('wire_observe', python, args: [files('observe_test.py'), flotilla_exe], env: wire_env, suite: 'wire',
   protocol: 'tap', timeout: 300)
+# Consul's sessions and outside nodes.
+test('wire_locks', python, args: [files('locks_test.py'), flotilla_exe], env: wire_env, suite: 'wire',
+  protocol: 'tap', timeout: 300)
 # Tokens and policies.
 test('wire_access', python, args: [files('access_test.py'), flotilla_exe], env: wire_env, suite: 'wire',
   protocol: 'tap', timeout: 300)

@@ -1,4 +1,4 @@
-"""Patroni keeps one primary among two PostgreSQL servers, by a lock in ZooKeeper's tree."""
+"""Patroni keeps one primary among two PostgreSQL servers, by a lock in ZooKeeper's tree or by a session of Consul's."""
 
 import glob
 import json
@@ -10,13 +10,13 @@ import rig
 
 PYTHON = "/usr/bin/python3"  # Debian's, which has Debian's packages
 USER = "postgres"
-LOCK_S = 15
+LOCK_S = 20  # a session of Consul's gets half of it, and needs 10
 
 
 class Server:
     """A PostgreSQL server with its Patroni."""
 
-    def __init__(self, ground, name):
+    def __init__(self, ground, name, store):
         self.ground, self.name = ground, name
         self.port, self.rest = rig.free_ports(2)
         folder = ground.folder(name, USER)
@@ -25,7 +25,7 @@ class Server:
         self.config = ground.root / f"{name}.json"  # JSON is YAML
         self.config.write_text(json.dumps({
             "scope": "witness", "name": name, "restapi": {"listen": f"127.0.0.1:{self.rest}", "connect_address": f"127.0.0.1:{self.rest}"},
-            "zookeeper": {"hosts": ground.zookeeper.split(",")},
+            **store,
             "bootstrap": {"dcs": {"ttl": LOCK_S, "loop_wait": 2, "retry_timeout": 5, "maximum_lag_on_failover": 1 << 20},
                           "initdb": [{"encoding": "UTF8"}, {"auth-local": "trust"}, {"auth-host": "trust"}, "no-sync"],
                           "pg_hba": ["host all all 127.0.0.1/32 trust", "host replication all 127.0.0.1/32 trust"]},
@@ -79,11 +79,22 @@ def follows(server):
 
 
 def witness(ground):
+    return keep_primary(ground, {"zookeeper": {"hosts": ground.zookeeper.split(",")}}, "ZooKeeper's protocol")
+
+
+def witness_by_consul(ground):
+    """Patroni knows one address, and has to live through the death of that node: its session is not bound to it."""
+    ground.nodes.wait_table()
+    store = {"consul": {"host": f"127.0.0.1:{ground.nodes.nodes[0].http}", "checks": [], "register_service": True}}
+    return keep_primary(ground, store, "Consul's sessions")
+
+
+def keep_primary(ground, store, speaks):
     try:
         version = subprocess.run(["/usr/bin/patroni", "--version"], capture_output=True, text=True).stdout.split()[-1]
     except (OSError, IndexError):
         raise bed.Missing("Debian's patroni is not installed") from None
-    servers = [Server(ground, f"pg{number}") for number in range(2)]
+    servers = [Server(ground, f"pg{number}", store) for number in range(2)]
     servers[0].start()
     rig.wait_until("the first server is primary", lambda: primary(servers) is servers[0], bed.PROGRESS_S)
     servers[1].start()
@@ -102,4 +113,4 @@ def witness(ground):
     writer.thread.join()
     kept = int(servers[1].sql("SELECT count(*) FROM kept"))
     rig.check(kept >= writer.done, f"{writer.done} inserts were acknowledged, {kept} are there")
-    return f"Patroni {version}", "ZooKeeper's protocol", f"{writer.done} inserts, none failed and the primary stayed; a switch-over afterwards"
+    return f"Patroni {version}", speaks, f"{writer.done} inserts, none failed and the primary stayed; a switch-over afterwards"

@@ -13,10 +13,12 @@ import bed
 import with_ansible
 import with_clickhouse
 import with_flink
+import with_locks
 import with_patroni
 import with_prometheus
 import with_spark
 import with_spring
+import with_terraform
 import with_traefik
 
 WITNESSES = {
@@ -24,7 +26,10 @@ WITNESSES = {
     "prometheus": with_prometheus.witness,
     "ansible": with_ansible.witness,
     "spring": with_spring.witness,
+    "locks": with_locks.witness,
+    "terraform": with_terraform.witness,
     "patroni": with_patroni.witness,
+    "patroni-consul": with_patroni.witness_by_consul,
     "clickhouse": with_clickhouse.witness,
     "spark": with_spark.witness,
     "flink": with_flink.witness,
