@@ -449,7 +449,7 @@ def sessions_outside_nodes_and_transactions_need_what_they_touch():
             refused(node, "PUT", "/v1/catalog/register", {**far, **change}, token)
         for change in ({}, {"ServiceID": "db"}, {"CheckID": "up"}):
             refused(node, "PUT", "/v1/catalog/deregister", {"Node": "far", **change}, token)
-        refused(node, "PUT", "/v1/agent/check/deregister/up", token=token)
+        check(ask(node, "PUT", "/v1/agent/check/deregister/up", token=token).status == 404, "an ID alone means nothing of an outside node")
         for answer in (txn("KV", Verb="delete-tree", Key="mine"), txn("Node", Verb="delete", Node={**far, "Node": "mine"}),
                        txn("Service", Verb="delete", Node="far", Service={"ID": "db"}), txn("Check", Verb="set", Check={"Node": "far", "Name": "x"})):
             check(answer.status == 409 and "Permission denied" in answer.text(), f"{answer.status} {answer.text()}")
