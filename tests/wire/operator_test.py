@@ -155,6 +155,34 @@ def tokens_are_asked():
         call(one, request, None, 403, "Permission denied", token)
 
 
+def tokens_of_older_clients_and_by_templates_work():
+    one, two, _ = shared["nodes"]
+    rules = 'key "old/" { policy = "write" }\noperator = "read"'
+    old = call(one, "PUT acl/create", {"Name": "old", "Rules": rules}).json()["ID"]
+    call(two, "PUT kv/old/below", b"1", token=old)
+    call(two, "PUT kv/other", b"1", 403, token=old)
+    call(two, "PUT acl/create", {"Type": "management"}, 403, token=old)
+    twin = call(two, f"PUT acl/clone/{old}").json()["ID"]
+    call(one, "PUT acl/update", {"ID": old, "Name": "less"})
+    call(one, "PUT kv/old/below", b"1", 403, token=old)
+    equal([[row[key] for key in ("ID", "Name", "Type", "Rules")] for row in call(one, f"GET acl/info/{twin}").json()],
+          [[twin, "old", "client", rules]])
+    call(one, "PUT acl/create", {"ID": "any text", "Type": "management"}, 200, '"any text"')
+    equal(sorted(row["ID"] for row in call(one, "GET acl/list", token="any text").json()), ["<hidden>"] * 3 + ["anonymous", "any text"])
+    call(one, "PUT acl/create", {"Rules": "key {"}, 400, "compilation failed")
+    call(one, "PUT acl/update", {}, 400, "ACL ID must be set")
+    for secret in (old, twin, "any%20text", "nobody"):
+        call(one, f"PUT acl/destroy/{secret}", None, 200, "true")
+    equal((call(two, f"GET acl/info/{old}").json(), "legacy-" in call(two, "GET acl/policies").text()), ([], False))
+    template = {"TemplateName": "builtin/service", "TemplateVariables": {"Name": "shop"}}
+    equal(call(one, "GET acl/templated-policies").json()["builtin/service"], call(one, "GET acl/templated-policy/name/builtin/service").json())
+    shop = call(one, "PUT acl/token", {"TemplatedPolicies": [template]}).json()["SecretID"]
+    call(one, "PUT agent/service/register", {"Name": "shop"}, token=shop)
+    call(one, "PUT acl/token", {"TemplatedPolicies": [{"TemplateName": "builtin/dns"}]}, 400, "builtin/service and builtin/node")
+    equal(call(one, "GET acl/auth-methods").json(), [])
+    call(one, "POST acl/login", {}, 403, "auth methods")
+
+
 def what_cannot_be_changed_says_so():
     one, two, _ = shared["nodes"]
     config = call(one, "GET operator/autopilot/configuration").json()
@@ -199,7 +227,8 @@ def the_lead_is_handed_over_and_a_server_leaves():
 
 CASES = [an_event_wakes_who_waits_for_its_name, filters_choose_nodes_when_it_is_fired, the_last_256_are_kept_also_by_a_restore,
          a_services_health_is_a_status, the_pages_lists_sum_up, metrics_and_the_machine_are_shown, monitors_get_the_log_and_are_bounded,
-         tokens_are_asked, what_cannot_be_changed_says_so, the_lead_is_handed_over_and_a_server_leaves]
+         tokens_are_asked, tokens_of_older_clients_and_by_templates_work,
+         what_cannot_be_changed_says_so, the_lead_is_handed_over_and_a_server_leaves]
 
 
 def main():

@@ -278,3 +278,75 @@ void consul_acl_replication(const struct web_ask *ask)
         web_answer_text(ask, 200, "application/json", "{\"Enabled\":false,\"Running\":false}");
     }
 }
+
+/* ---- templates, and logins ------------------------------------------------------------------- */
+
+static const char *const templates[][2] = {
+    {"builtin/node", "node \"{{.Name}}\" { policy = \"write\" }\n"
+                     "service_prefix \"\" { policy = \"read\" }\n"},
+    {"builtin/service", "service \"{{.Name}}\" { policy = \"write\" }\n"
+                        "service_prefix \"\" { policy = \"read\" }\n"
+                        "node_prefix \"\" { policy = \"read\" }\n"},
+};
+
+static void write_template(struct json_out *out, const char *const template[2])
+{
+    json_out_object(out);
+    json_out_field_str(out, "TemplateName", template[0]);
+    json_out_field_str(out, "Schema",
+                       "{\"type\":\"object\",\"properties\":{\"name\":{\"type\":\"string\"}},"
+                       "\"required\":[\"name\"]}");
+    json_out_field_str(out, "Template", template[1]);
+    json_out_object_end(out);
+}
+
+void consul_acl_templates(const struct web_ask *ask)
+{
+    const size_t count = sizeof(templates) / sizeof(templates[0]);
+    struct json_out out;
+    size_t asked = 0;
+    if (consul_acl_is_off(ask)) {
+        return;
+    }
+    while (asked < count && !bytes_eq_str(ask->rest, templates[asked][0])) {
+        asked++;
+    }
+    if (asked == count && ask->rest.len > 0) {
+        web_refuse(ask->door, ask->http, ERR_BAD_INPUT, "Invalid templated policy Name: %.*s",
+                   BYTES_PRINT(ask->rest));
+        return;
+    }
+    web_json_begin(ask, &out);
+    if (asked < count) {
+        write_template(&out, templates[asked]);
+    } else {
+        json_out_object(&out);
+        for (size_t i = 0; i < count; i++) {
+            json_out_key(&out, templates[i][0]);
+            write_template(&out, templates[i]);
+        }
+        json_out_object_end(&out);
+    }
+    web_answer_json(ask, &out, NULL, 0);
+}
+
+static enum err render_none(struct consul_read *read, struct consul_view *view)
+{
+    (void)read;
+    json_out_raw(view->out, BYTES_LITERAL("[]"));
+    return ERR_OK;
+}
+
+void consul_acl_no_methods(const struct web_ask *ask)
+{
+    start(ask, ACCESS_ROLE, render_none, false);
+}
+
+void consul_acl_no_login(const struct web_ask *ask)
+{
+    if (!consul_acl_is_off(ask)) {
+        web_refuse_status(ask->door, ask->http, 403, "not_built",
+                          "Permission denied: auth methods are not built into Flotilla, so no "
+                          "token comes by a login");
+    }
+}

@@ -25,8 +25,22 @@ void consul_acl_role_called(const struct web_ask *ask);
 void consul_acl_tokens(const struct web_ask *ask);
 void consul_acl_policies(const struct web_ask *ask);
 void consul_acl_roles(const struct web_ask *ask);
+/* All, or one by its name. */
+void consul_acl_templates(const struct web_ask *ask);
+/* There are no auth methods: their lists, and those of binding rules, are empty. */
+void consul_acl_no_methods(const struct web_ask *ask);
+/* And nobody logs in or out. */
+void consul_acl_no_login(const struct web_ask *ask);
 
 /* PUT and DELETE of these: consul_acl_change.c. */
 void consul_acl_change(const struct web_ask *ask, enum access_kind kind);
+/* A random UUID (RFC 9562, version 4). */
+struct access_id consul_acl_random_id(void);
+/* Logs a change that the request has made. what: "token_created" */
+void consul_acl_note(struct http_request *request, const char *what, const char *id);
+
+/* /acl/info and /list; /acl/create, /update, /clone and /destroy: consul_acl_legacy.c. */
+void consul_acl_legacy_read(const struct web_ask *ask);
+void consul_acl_legacy_change(const struct web_ask *ask);
 
 #endif

@@ -26,13 +26,18 @@ struct acl_write {
 
 /* ---- answers --------------------------------------------------------------------------------- */
 
-static void note_change(const struct acl_write *write)
+void consul_acl_note(struct http_request *request, const char *what, const char *id)
 {
     char from[NET_IP_TEXT_MAX] = "";
-    struct net_addr peer = http_request_peer(write->write.op.request);
-    const struct node_call call = web_call(write->write.op.request);
-    log_event(LOG_ACCESS_CHANGED, "change=%s id=%s who=%.*s from=%s", write->what, write->id,
+    struct net_addr peer = http_request_peer(request);
+    const struct node_call call = web_call(request);
+    log_event(LOG_ACCESS_CHANGED, "change=%s id=%s who=%.*s from=%s", what, id,
               BYTES_PRINT(call.principal), peer.len > 0 ? net_ip_format(&peer, from) : "");
+}
+
+static void note_change(const struct acl_write *write)
+{
+    consul_acl_note(write->write.op.request, write->what, write->id);
 }
 
 struct rendering {
@@ -97,8 +102,7 @@ static struct acl_write *write_new(const struct web_ask *ask, const char *what,
 
 /* ---- ids and secrets ------------------------------------------------------------------------- */
 
-/* A random UUID (RFC 9562, version 4). */
-static struct access_id make_id(void)
+struct access_id consul_acl_random_id(void)
 {
     struct access_id id;
     process_random(id.bytes, sizeof(id.bytes));
@@ -112,7 +116,7 @@ static bool choose_id(const struct web_ask *ask, const char *field, struct bytes
                       struct access_id *ret_id)
 {
     if (given.len == 0) {
-        *ret_id = make_id();
+        *ret_id = consul_acl_random_id();
         return true;
     }
     if (access_id_parse(given, ret_id)) {
@@ -135,6 +139,7 @@ struct acl_body {
     const json_t *roles;
     const json_t *services;
     const json_t *nodes;
+    const json_t *templates;
     uint64_t ttl_ms;
     struct bytes end;
     struct err_note note;
@@ -190,6 +195,30 @@ static enum err take_identity(struct acl_body *body, const json_t *identity, boo
                          : err;
 }
 
+/* The two templates that there are say what the identities say. */
+static enum err take_template(struct acl_body *body, const json_t *object)
+{
+    struct bytes template = {NULL, 0};
+    struct bytes name = {NULL, 0};
+    const json_t *variables = NULL;
+    const struct web_field fields[] = {{"templatename", WEB_STRING, &template},
+                                       {"templatevariables", WEB_OBJECT, &variables}};
+    const struct web_field variable = {"name", WEB_STRING, &name};
+    enum err err = web_json_fields(object, fields, COUNT_OF(fields), &body->note);
+    if (err == ERR_OK && variables != NULL) {
+        err = web_json_fields(variables, &variable, 1, &body->note);
+    }
+    bool is_node = bytes_eq_str(template, "builtin/node");
+    if (err == ERR_OK &&
+        (name.len == 0 || !(is_node || bytes_eq_str(template, "builtin/service")))) {
+        err = err_note_set(&body->note, ERR_BAD_INPUT,
+                           "the templated policies here are builtin/service and builtin/node, "
+                           "each with a Name");
+    }
+    return err == ERR_OK ? add_grant(body, is_node ? ACCESS_GRANT_NODE : ACCESS_GRANT_SERVICE, name)
+                         : err;
+}
+
 static enum err take_grants(struct acl_body *body)
 {
     enum err err = ERR_OK;
@@ -204,6 +233,9 @@ static enum err take_grants(struct acl_body *body)
     }
     for (size_t i = 0; err == ERR_OK && i < json_array_size(body->nodes); i++) {
         err = take_identity(body, json_array_get(body->nodes, i), true);
+    }
+    for (size_t i = 0; err == ERR_OK && i < json_array_size(body->templates); i++) {
+        err = take_template(body, json_array_get(body->templates, i));
     }
     body->object.grants = buf_bytes(&body->grants);
     return err;
@@ -236,6 +268,7 @@ static bool read_body(const struct web_ask *ask, enum access_kind kind, struct a
         {"roles", WEB_ARRAY, &body->roles},
         {"serviceidentities", WEB_ARRAY, &body->services},
         {"nodeidentities", WEB_ARRAY, &body->nodes},
+        {"templatedpolicies", WEB_ARRAY, &body->templates},
         {"local", WEB_BOOL, &body->object.local},
         {"certificatename", WEB_STRING, &body->certificate},
         {"expirationttl", WEB_DURATION, &body->ttl_ms},
@@ -382,8 +415,8 @@ static void on_original(struct node_reading *reading, enum err err,
     if (cloning->err != ERR_OK) {
         return;
     }
-    struct access_id secret = make_id();
-    token.id = make_id();
+    struct access_id secret = consul_acl_random_id();
+    token.id = consul_acl_random_id();
     struct acl_write *write = write_new(cloning->ask, "token_created", &token.id);
     if (write != NULL) {
         set_secret(write, &secret, &token);
@@ -474,7 +507,7 @@ void consul_acl_bootstrap(const struct web_ask *ask)
         err = web_json_parse(ask->http->body, &root, &note);
         err = err == ERR_OK ? web_json_fields(root, &field, 1, &note) : err;
     }
-    token.id = make_id();
+    token.id = consul_acl_random_id();
     (void)web_param(ask, "default", &word);
     struct acl_write *write = NULL;
     if (err != ERR_OK) {
