@@ -200,6 +200,8 @@ def an_alias_follows_a_service_or_a_node():
     put(two, "check/deregister/near")
     add(one, "far", AliasNode="nobody")
     becomes(one, "far", "critical", "Node nobody could not be found")
+    ask(one.http, "PUT", "/v1/catalog/register", json.dumps({"Node": "nobody", "Address": "127.0.0.2"}))
+    becomes(one, "far", "passing", "No checks found.")
     put(one, "check/deregister/far")
 
 

@@ -97,16 +97,27 @@ def a_services_health_is_a_status():
 
 def the_pages_lists_sum_up():
     two = shared["nodes"][1]
+    call(two, "PUT catalog/register", {"Node": "far", "Address": "127.0.0.2", "Service": {"Service": "hosted"}})
     rows = {row["Name"]: row for row in call(two, "GET internal/ui/services").json()}
     equal([rows["web"][key] for key in ("Tags", "Nodes", "ExternalSources", "InstanceCount", "ChecksPassing", "ChecksCritical")],
           [["blue", "green"], ["n2", "n3"], ["test"], 2, 3, 1])
     equal(rows["consul"]["Nodes"], ["n1", "n2", "n3"])
     node = call(two, "GET internal/ui/node/n2").json()
     equal(([row["ID"] for row in node["Services"]], len(node["Checks"])), (["consul", "web"], 3))
-    equal(call(two, "GET internal/ui/nodes").json()[1], node)
+    nodes = {row["Node"]: row for row in call(two, "GET internal/ui/nodes").json()}
+    equal((nodes["n2"], len(nodes["far"]["Services"]), nodes["far"]["Checks"], rows["hosted"]["ChecksPassing"]), (node, 1, [], 0))
     call(two, "GET internal/ui/node/nobody", None, 404)
     usage = call(two, "GET operator/usage").json()["Usage"]["dc1"]
-    equal([usage[key] for key in ("Nodes", "Services", "ServiceInstances", "BillableServiceInstances")], [3, 3, 6, 3])
+    equal([usage[key] for key in ("Nodes", "Services", "ServiceInstances", "BillableServiceInstances")], [4, 4, 7, 4])
+
+
+def an_agent_is_made_to_leave_when_it_has_failed():
+    two = shared["nodes"][1]
+    call(two, "PUT agent/force-leave/far", None, 500, "No node found")
+    for status, left in (("passing", 1), ("critical", 0)):
+        call(two, "PUT catalog/register", {"Node": "far", "Address": "127.0.0.2", "Check": {"Name": "serfHealth", "Status": status}})
+        call(two, "PUT agent/force-leave/far")
+        equal(len(call(two, "GET catalog/service/hosted").json()), left)
 
 
 def metrics_and_the_machine_are_shown():
@@ -226,7 +237,8 @@ def the_lead_is_handed_over_and_a_server_leaves():
 
 
 CASES = [an_event_wakes_who_waits_for_its_name, filters_choose_nodes_when_it_is_fired, the_last_256_are_kept_also_by_a_restore,
-         a_services_health_is_a_status, the_pages_lists_sum_up, metrics_and_the_machine_are_shown, monitors_get_the_log_and_are_bounded,
+         a_services_health_is_a_status, the_pages_lists_sum_up, an_agent_is_made_to_leave_when_it_has_failed,
+         metrics_and_the_machine_are_shown, monitors_get_the_log_and_are_bounded,
          tokens_are_asked, tokens_of_older_clients_and_by_templates_work,
          what_cannot_be_changed_says_so, the_lead_is_handed_over_and_a_server_leaves]
 

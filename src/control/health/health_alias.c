@@ -64,7 +64,7 @@ static enum err follow_alias(struct table_txn *txn, struct aliased *aliased)
                        BYTES_PRINT(def->alias_service), BYTES_PRINT(member.name));
         return ERR_OK;
     }
-    if (err == ERR_OK && def->alias_node.len > 0) {
+    if (err == ERR_OK && def->alias_node.len > 0 && !registry_is_outside(member.node)) {
         weigh(aliased, BYTES_LITERAL("Serf Health Status"),
               member.state == MEMBER_ALIVE ? REGISTRY_PASSING : REGISTRY_CRITICAL,
               BYTES_LITERAL("Agent not live or unreachable"));

@@ -151,7 +151,7 @@ static void choose_and_fire(struct web_read *read, const struct node_snapshot *s
     firing->steps = FILTER_STEPS;
     buf_init(&firing->audience, EVENT_AUDIENCE_MAX * sizeof(uint32_t));
     enum err err = firing->service != NULL ? registry_services(firing->txn, choose_service, firing)
-                                           : member_each(firing->txn, choose_member, firing);
+                                           : outside_any_each(firing->txn, choose_member, firing);
     audience = firing->audience; /* a refusal takes the request's memory along */
     if (err == ERR_OK) {
         propose_event(&firing->ask, &firing->event);

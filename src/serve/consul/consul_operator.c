@@ -5,6 +5,7 @@
 #include "consul/consul_acl.h"
 #include "consul/consul_operate.h"
 #include "process/process.h"
+#include "txn/txn.h"
 #include "web/web_lead.h"
 
 #include <stdio.h>
@@ -13,7 +14,7 @@ enum {
     TRAILING_MAX = 250,    /* entries behind the leader, of one that is healthy: Consul's default */
     CONTACT_MAX_MS = 2000, /* then a member is unseen */
     CONSUL_GOSSIP_PORT = 8301,
-    LEAVE_COMMAND_MAX = 64
+    LEAVE_COMMAND_MAX = 1024
 };
 
 /* ---- the servers ----------------------------------------------------------------------------- */
@@ -457,6 +458,58 @@ void consul_agent_join(const struct web_ask *ask)
     }
 }
 
+/* Made by web_op_new. */
+struct agent_removal {
+    struct web_write write; /* first */
+    struct bytes name;
+};
+
+static void drain_agent(struct agent_removal *removal)
+{
+    const struct txn_op op = {.what = TXN_NODE, .verb = TXN_DRAIN, .node = removal->name};
+    struct buf body;
+    buf_init(&body, LEAVE_COMMAND_MAX);
+    enum err err = txn_begin(&body);
+    err = err == ERR_OK ? txn_op_add(&op, &body) : err;
+    web_write_start(&removal->write, err, TXN_CMD_RUN, buf_bytes(&body));
+    buf_done(&body);
+}
+
+static void on_agent_drained(struct web_write *write, const struct node_result *result)
+{
+    if (result->verdict.value == TXN_UNFINISHED) {
+        drain_agent(CONTAINER_OF(write, struct agent_removal, write));
+    } else if (result->verdict.value == TXN_FAILED) {
+        web_refuse(write->op.door, write->op.request, ERR_CONFLICT, "the node was not removed");
+    } else {
+        answer_removal(write, result);
+    }
+}
+
+/* An agent is an outside node with this check. ERR_NOT_FOUND: there is none of that name. */
+static enum err force_agent_to_leave(void *context, struct table_txn *txn)
+{
+    const struct web_ask *ask = context;
+    struct registry_check beat;
+    uint32_t node = 0;
+    enum err err = outside_number_by_name(txn, ask->rest, &node);
+    err = err == ERR_OK ? registry_check_get(txn, node, BYTES_LITERAL("serfHealth"), &beat) : err;
+    if (err != ERR_OK) {
+        return err;
+    }
+    if (beat.status != REGISTRY_CRITICAL) {
+        web_answer_text(ask, 200, NULL, "");
+        return ERR_OK;
+    }
+    struct agent_removal *removal = web_op_new(ask->door, ask->http, sizeof(*removal));
+    if (removal != NULL) {
+        removal->name = ask->rest;
+        removal->write.done = on_agent_drained;
+        drain_agent(removal);
+    }
+    return ERR_OK;
+}
+
 /* One that is alive stays, as in Consul, where it contradicts the rumour. */
 static void force_leave(const struct web_ask *ask, const struct servers *servers)
 {
@@ -472,8 +525,14 @@ static void force_leave(const struct web_ask *ask, const struct servers *servers
         }
         return;
     }
-    web_refuse_status(ask->door, ask->http, 500, "no_such_member",
-                      "agent: No node found with name '%.*s'", BYTES_PRINT(ask->rest));
+    struct web_ask own = *ask;
+    enum err err = node_peek(ask->door->web->edge, CATALOG_GROUP, force_agent_to_leave, &own);
+    if (err == ERR_NOT_FOUND) {
+        web_refuse_status(ask->door, ask->http, 500, "no_such_member",
+                          "agent: No node found with name '%.*s'", BYTES_PRINT(ask->rest));
+    } else if (err != ERR_OK) {
+        web_refuse(ask->door, ask->http, err, NULL);
+    }
 }
 
 void consul_agent_force_leave(const struct web_ask *ask)

@@ -362,6 +362,7 @@ static enum err write_page_node(void *context, const struct member *member)
     const struct page_rows *rows = context;
     struct consul_view *view = rows->view;
     const struct registry_instance server = catalog_member_as_instance(member);
+    bool is_server = !registry_is_outside(member->node);
     if (!consul_shows_node(rows->read, member)) {
         return ERR_OK;
     }
@@ -369,15 +370,14 @@ static enum err write_page_node(void *context, const struct member *member)
     consul_write_node_fields(view, member);
     json_out_key(view->out, "Services");
     json_out_array(view->out);
-    bool is_member = !registry_is_outside(member->node);
-    enum err err = is_member ? write_page_service(context, &server, REGISTRY_PASSING) : ERR_OK;
+    enum err err = is_server ? write_page_service(context, &server, REGISTRY_PASSING) : ERR_OK;
     err = err == ERR_OK
               ? registry_node_instances(view->txn, member->node, write_page_service, context)
               : err;
     json_out_array_end(view->out);
     json_out_key(view->out, "Checks");
     json_out_array(view->out);
-    if (is_member) {
+    if (is_server) {
         consul_write_serf(view, member, false);
     }
     err = err == ERR_OK ? registry_node_checks(view->txn, member->node, write_page_check, context)
@@ -442,10 +442,12 @@ static enum err render_usage(struct consul_read *read, struct consul_view *view)
 {
     struct json_out *out = view->out;
     struct catalog_count count = {0, 0};
+    uint64_t nodes = 0;
     uint64_t servers = 0;
     uint64_t services = 1;
     (void)read;
     enum err err = member_each(view->txn, count_a_node, &servers);
+    err = err == ERR_OK ? outside_any_each(view->txn, count_a_node, &nodes) : err;
     err = err == ERR_OK ? registry_services(view->txn, count_a_service, &services) : err;
     err = err == ERR_OK ? catalog_count(view->txn, bytes_of(NULL, 0), &count) : err;
     json_out_object(out);
@@ -453,7 +455,7 @@ static enum err render_usage(struct consul_read *read, struct consul_view *view)
     json_out_object(out);
     json_out_key(out, view->cfg->datacenter);
     json_out_object(out);
-    json_out_field_u64(out, "Nodes", servers);
+    json_out_field_u64(out, "Nodes", nodes);
     json_out_field_u64(out, "Services", services);
     json_out_field_u64(out, "ServiceInstances", count.available + count.consistent + servers);
     json_out_key(out, "ConnectServiceInstances");
