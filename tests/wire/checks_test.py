@@ -5,6 +5,7 @@ import http.server
 import json
 import os
 import pathlib
+import signal
 import socket
 import ssl
 import subprocess
@@ -169,6 +170,20 @@ def scripts_are_judged_bounded_and_killed():
     wait_until("it goes with its check", lambda: not is_alive(stopped))
 
 
+def more_scripts_than_may_run_wait_for_their_turn():
+    node, folder = shared["nodes"][0], shared["root"] / "turns"
+    folder.mkdir()
+    script = {"Args": ["sh", "-c", f": >{folder}/$$; exec sleep 600"], "Interval": "200ms", "Timeout": "1h"}
+    put(node, "service/register", {"Name": "crowd", "Checks": [script] * 64})
+    wait_until("all run", lambda: len(list(folder.iterdir())) == 64)
+    add(node, "behind", Args=["echo", "now"], Status="warning", Interval="1ms")
+    judged(({"TCP": shared["plain"].at}, "passing", "Success"))  # others do not wait
+    check(shown(node, "behind")["Status"] == "warning", "it has not been run")
+    put(node, "service/deregister/crowd")
+    becomes(node, "behind", "passing", "now")
+    put(node, "check/deregister/behind")
+
+
 def no_script_runs_where_it_is_not_allowed():
     allows, refuses, mark = shared["nodes"][0], shared["nodes"][1], shared["root"] / "ran"
     script = {"Name": "s", "Args": ["touch", str(mark)], "Interval": "200ms"}
@@ -233,6 +248,22 @@ def what_is_said_for_a_mesh_is_read_back():
     put(node, "service/deregister/p")
 
 
+def a_node_that_stood_still_asks_again():
+    node = shared["nodes"][2]
+    with socket.create_server(("127.0.0.1", free_ports(1)[0])) as server:
+        server.settimeout(30)
+        put(node, "service/register", {"Name": "paused", "Check": {
+            "CheckID": "paused", "HTTP": f"http://127.0.0.1:{server.getsockname()[1]}/", "Interval": "1h", "Timeout": "1s", "Status": "warning"}})
+        with server.accept()[0]:
+            node.process.send_signal(signal.SIGSTOP)
+            time.sleep(1.2)  # longer than its timeout
+            node.process.send_signal(signal.SIGCONT)
+            with server.accept()[0]:
+                check("no answer in time" not in shown(node, "paused")["Output"], "its own pause has counted")
+                becomes(node, "paused", "critical", "no answer in time")
+    put(node, "service/deregister/paused")
+
+
 def nobody_runs_the_script_of_a_dead_node():
     one, _, three = shared["nodes"]
     add(three, "own", Args=["echo", "well"])
@@ -249,9 +280,10 @@ def nobody_runs_the_script_of_a_dead_node():
 
 
 CASES = [http_says_who_asks_and_follows_on_its_host_only, grpc_and_h2ping_plain_and_over_tls, udp_fails_only_when_it_is_refused,
-         scripts_are_judged_bounded_and_killed, no_script_runs_where_it_is_not_allowed, an_alias_follows_a_service_or_a_node,
+         scripts_are_judged_bounded_and_killed, more_scripts_than_may_run_wait_for_their_turn,
+         no_script_runs_where_it_is_not_allowed, an_alias_follows_a_service_or_a_node,
          checks_that_begin_together_spread_over_their_interval, what_is_said_for_a_mesh_is_read_back,
-         nobody_runs_the_script_of_a_dead_node]
+         a_node_that_stood_still_asks_again, nobody_runs_the_script_of_a_dead_node]
 
 
 def main():

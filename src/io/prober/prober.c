@@ -16,12 +16,14 @@ enum {
     PAUSE_MIN_MS = 100, /* whatever interval is registered */
     FIRST_WITHIN_MS = 500,
     FIRSTS_PER_MS = 2,
+    EXCUSES_MAX = 2,
     FIRST_AGAIN_MS = 1000,
     TIMEOUT_MS = 10000, /* unless given; Consul's, as the next */
     SCRIPT_TIMEOUT_MS = 30000
 };
 
 #define LOOKUP_VALID CLK_S(30)
+#define TICK         CLK_MS(100)
 
 static const struct probe_kind *kind_of_check(enum registry_check_type type)
 {
@@ -79,6 +81,7 @@ static void close_when_idle(struct prober *prober)
 {
     if (prober->on_closed != NULL && prober->probes == 0) {
         loop_call_cancel(&prober->next_turn);
+        loop_timer_cancel(prober->loop, &prober->tick);
         http_client_close(&prober->client, on_client_closed);
     }
 }
@@ -134,11 +137,31 @@ static struct probe_turns *turns_of(struct probe *probe)
     return probe->kind == &PROBE_SCRIPT ? &probe->prober->scripts : &probe->prober->askers;
 }
 
+static void on_prober_tick(struct loop_timer *timer);
+
+static void keep_ticking(struct prober *prober)
+{
+    if (prober->askers.free < PROBER_ASKING_MAX && !loop_timer_is_set(&prober->tick)) {
+        prober->tick_due = loop_now(prober->loop) + TICK;
+        loop_timer_set(prober->loop, &prober->tick, prober->tick_due, on_prober_tick);
+    }
+}
+
+static void on_prober_tick(struct loop_timer *timer)
+{
+    struct prober *prober = CONTAINER_OF(timer, struct prober, tick);
+    prober->stalled += loop_now(prober->loop) - prober->tick_due;
+    keep_ticking(prober);
+}
+
 static void take_turn(struct probe *probe)
 {
     struct prober *prober = probe->prober;
     turns_of(probe)->free--;
     prober->unasked -= probe->was_asked ? 0 : 1;
+    keep_ticking(prober);
+    probe->asked_at = loop_now(prober->loop);
+    probe->stalled_before = prober->stalled;
     probe->was_asked = true;
     probe->tried_both = false;
     probe->state = PROBE_ASKING;
@@ -247,6 +270,18 @@ static uint64_t next_pause_ms(struct probe *probe)
     return ms / 2 + rnd_below(loop_rnd(probe->prober->loop), ms);
 }
 
+static bool is_excused(struct probe *probe, enum registry_status status)
+{
+    const struct prober *prober = probe->prober;
+    clk_ns timeout = CLK_MS(probe->def.timeout_ms);
+    bool was_late_here = status == REGISTRY_CRITICAL && probe->kind != &PROBE_SCRIPT &&
+                         loop_now(prober->loop) - probe->asked_at >= timeout &&
+                         prober->stalled - probe->stalled_before >= timeout / 2;
+    probe->excuses =
+        was_late_here && probe->excuses < EXCUSES_MAX ? (uint8_t)(probe->excuses + 1) : 0;
+    return probe->excuses > 0;
+}
+
 void probe_end(struct probe *probe, enum registry_status status, struct bytes output)
 {
     struct prober *prober = probe->prober;
@@ -259,6 +294,8 @@ void probe_end(struct probe *probe, enum registry_status status, struct bytes ou
     }
     if (probe->is_stopped) {
         free_probe(probe);
+    } else if (is_excused(probe, status)) {
+        pause_for(probe, PAUSE_MIN_MS + rnd_below(loop_rnd(prober->loop), FIRST_AGAIN_MS));
     } else {
         bool counts = threshold_reached(probe, &status);
         probe->status = counts ? status : probe->status;

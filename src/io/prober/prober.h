@@ -18,7 +18,9 @@
  *      again after 1 s, 2 s, 4 s, ... up to its interval.
  *   3. Beyond PROBER_ASKING_MAX at once, or PROBER_SCRIPTS_MAX, checks wait for their turn; their
  *      timeout begins with it.
- *   4. No program is started unless may_run_script says so. */
+ *   4. No program is started unless may_run_script says so.
+ *   5. A timeout of which this loop has stood still for half is no verdict, twice in a row at most:
+ *      a process that is overloaded must not take all that it asks for dead. */
 #ifndef PROBER_PROBER_H
 #define PROBER_PROBER_H
 

@@ -34,6 +34,9 @@ struct prober {
     struct probe_turns askers;
     struct probe_turns scripts;
     struct loop_call next_turn;
+    struct loop_timer tick; /* while any is asked */
+    clk_ns tick_due;
+    clk_ns stalled;   /* for how long ticks were late, in all */
     uint32_t probes;  /* not freed yet */
     uint32_t unasked; /* of them those before their first time */
     void (*on_closed)(void *self);
@@ -79,6 +82,9 @@ struct probe {
     struct net_addr addr;  /* with the definition's port */
     struct net_addr other; /* where it may be reached when nobody listens at addr; or none */
     clk_ns known_until;    /* the addresses, of a name */
+    clk_ns asked_at;
+    clk_ns stalled_before; /* the prober's, then */
+    uint8_t excuses;       /* timeouts in a row that did not count */
     uint16_t port;
     uint32_t successes;
     uint32_t failures;
