@@ -12,7 +12,7 @@ PREFIX ?= /usr/local
 MESON_BUILD = build/build.ninja
 
 .PHONY: all run test bench bench-raft bench-zookeeper bench-registry bench-consul consul-stories bench-dns witness-dns witness-agent bench-failover bench-restart bench-restore bench-waiting bench-removals bench-groups witness sim sim-mutants explore \
-	explore-mutants chaos chaos-gateway chaos-zookeeper chaos-registry chaos-mutants install clean format pages gates check-fresh help
+	explore-mutants chaos chaos-gateway chaos-zookeeper chaos-registry chaos-mutants bench-checks install clean format pages gates check-fresh help
 
 all: $(MESON_BUILD)
 	ninja -C build
@@ -46,6 +46,7 @@ help:
 	@echo 'make bench-restart   a node with 256 MB starts after a clean stop and after kill -9'
 	@echo 'make bench-restore   256 MB are restored into three running nodes'
 	@echo 'make bench-waiting   what clients that wait for changes, and readers of large lists, cost the others'
+	@echo 'make bench-checks   what 10,000 HTTP checks every 10 s cost a node, beside a bare loop'
 	@echo 'make bench-removals   what a delete of a million keys, and other large removals, cost a client that writes'
 	@echo 'make bench-groups    what 4000 data groups that nobody uses cost each node'
 	@echo 'make witness    programs made for Consul and ZooKeeper work here while the leader is killed (docs/programs.md)'
@@ -167,6 +168,10 @@ bench-restore: $(MESON_BUILD)
 bench-waiting: $(MESON_BUILD)
 	ninja -C build flotilla bench/load
 	python3 bench/waiting.py build
+
+bench-checks: $(MESON_BUILD)
+	ninja -C build flotilla bench/check_floor
+	python3 bench/checks.py build
 
 bench-removals: $(MESON_BUILD)
 	ninja -C build flotilla bench/load

@@ -7,6 +7,7 @@ executable('tree_apply', 'tree_apply.c', 'measure.c', dependencies: [io_dep])
 executable('traffic_match', 'traffic_match.c', '../tests/lib/traffic_text.c', dependencies: [io_dep],
   include_directories: include_directories('../tests/lib'))
 executable('wal_append', 'wal_append.c', dependencies: [io_dep])
+executable('check_floor', 'check_floor.c')
 executable('upstream', 'upstream.c')
 executable('relay', 'relay.c', dependencies: [io_dep])
 executable('gateway_standalone', 'gateway_standalone.c', '../tests/lib/traffic_text.c', dependencies: [proxy_dep],
