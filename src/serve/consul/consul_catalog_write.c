@@ -8,6 +8,7 @@
  * Source: Consul's HTTP API, "Catalog". */
 #include "consul/consul_ops.h"
 #include "level/level.h"
+#include "registry/registry_aim.h"
 
 #define COUNT_OF(array) (sizeof(array) / sizeof((array)[0]))
 
@@ -49,6 +50,7 @@ static void go_on_at_member(struct web_write *write, const struct node_result *r
     struct catalog_op *op = CONTAINER_OF(write, struct catalog_op, write);
     struct txn_op next;
     struct buf body;
+    struct buf aimed;
     uint16_t kind = 0;
     if (!txn_op_next(&op->left, &next)) {
         answer_true(op);
@@ -56,7 +58,12 @@ static void go_on_at_member(struct web_write *write, const struct node_result *r
     }
     buf_init(&body, op->body.len + REGISTRY_CHECK_ID_MAX);
     enum err err = txn_op_command(&next, op->member, &body, &kind);
-    web_write_start(write, err, kind, buf_bytes(&body));
+    /* What has gone since it was looked at would be taken for another node's of the same ID. */
+    bool aims = err == ERR_OK && op->deregisters && consul_level(&op->ask) > LEVEL_FIRST;
+    buf_init(&aimed, body.max);
+    err = aims ? registry_aim_encode(kind, buf_bytes(&body), op->member, &aimed) : err;
+    web_write_start(write, err, kind, buf_bytes(aims ? &aimed : &body));
+    buf_done(&aimed);
     buf_done(&body);
 }
 
@@ -189,6 +196,11 @@ static enum err add_entity_checks(struct entity *e, const json_t *one, const jso
             return err_note_set(&e->ops.note, ERR_BAD_INPUT,
                                 "nobody runs checks for a node outside of the cluster: give them "
                                 "beside the service, with a Status");
+        }
+        if (reg->checks[i].type == REGISTRY_CHECK_SCRIPT) {
+            return err_note_set(&e->ops.note, ERR_REFUSED,
+                                "Scripts are registered at the node that runs them, through "
+                                "/v1/agent");
         }
         own[i] = reg->checks[i];
     }

@@ -225,11 +225,31 @@ static void bad_entities_are_refused_whole(void **state)
         {"'Node':'bad','Address':'a','Service':{'ID':'x'}", "Must provide service name"},
         {"'Node':'bad','Address':'a','Check':{'Name':'c','ServiceID':'x'}", "Missing service"},
         {"'Node':'bad','Address':'a','Check':{'Name':'c','Node':'x'}", "does not match"},
+        {"'Node':'n1','Service':{'Service':'s','Check':{'Args':['true'],'Interval':'1s'}}",
+         "Scripts are"},
     };
     for (size_t i = 0; i < sizeof(cases) / sizeof(cases[0]); i++) {
         expect(0, say("PUT /v1/catalog/register {%s}", cases[i][0]), 500, cases[i][1]);
     }
     expect(0, "GET /v1/catalog/node/bad", 200, "null");
+}
+
+static void a_removal_that_is_sent_again_spares_the_namesake(void **state)
+{
+    (void)state;
+    struct asked again[8];
+    register_entity("'Node':'n1','Service':{'Service':'twice'}");
+    register_entity("'Node':'n2','Service':{'Service':'twice'}");
+    for (size_t i = 0; i < 8; i++) {
+        again[i] = doors_ask(&doors, 0, "PUT", "/v1/catalog/deregister",
+                             say("{'Node':'n1','ServiceID':'twice'}"));
+    }
+    for (size_t i = 0; i < 8; i++) {
+        struct reply reply = doors_reply(&again[i]);
+        assert_string_equal(reply.body, "true");
+        reply_done(&reply);
+    }
+    expect(0, "GET /v1/catalog/service/twice?consistent", 200, say("'Node':'n2'"));
 }
 
 /* ---- transactions ---------------------------------------------------------------------------- */
@@ -317,6 +337,7 @@ int main(void)
         cmocka_unit_test(an_outside_node_has_what_its_watcher_says),
         cmocka_unit_test(many_nodes_are_listed_by_name_with_the_members),
         cmocka_unit_test(bad_entities_are_refused_whole),
+        cmocka_unit_test(a_removal_that_is_sent_again_spares_the_namesake),
         cmocka_unit_test(a_transaction_answers_with_results_or_errors),
         cmocka_unit_test(an_available_service_is_refused_by_name_unless_it_is_outside),
         cmocka_unit_test(renewed_sessions_outlive_the_leader_and_its_own_end),
