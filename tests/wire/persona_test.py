@@ -112,6 +112,14 @@ def tokens_and_scripts_are_as_the_files_say():
         equal((one.ask("PUT", "/v1/kv/a", b"1").status, one.ask("PUT", "/v1/agent/reload").status), (403, 403))
         answer = one.ask("PUT", "/v1/agent/check/register", {"Name": "x", "Args": ["true"], "Interval": "1s"}, ROOT_TOKEN)
         check(answer.status == 500 and "Scripts are disabled" in answer.text(), answer.text())
+        # A script that is in the state, as one that came through another node or from a backup.
+        one.stop()
+        one.start("-enable-script-checks").wait("it serves", lambda: one.get("/v1/health/service/job?passing", ROOT_TOKEN))
+        equal(one.ask("PUT", "/v1/agent/check/register", {"Name": "x", "Args": ["echo", "x"], "Interval": "1s"}, ROOT_TOKEN).status, 200)
+        one.stop()
+        one.start().wait("only that of the files is run", lambda: {
+            (row["CheckID"], row["Output"][:20]) for row in one.get("/v1/health/node/one", ROOT_TOKEN) or []
+        } >= {("x", "Scripts are disabled"), ("service:job", "")})
 
 
 def dev_keeps_nothing():

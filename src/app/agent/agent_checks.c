@@ -106,17 +106,7 @@ static bool checks_may_run(struct agent *agent, const struct registry_check *row
         !persona->local_scripts) {
         return row->type == REGISTRY_CHECK_SCRIPT && persona->config.enable_script_checks;
     }
-    json_t *args = json_array();
-    struct registry_list rest = row->def.args;
-    bool whole = true;
-    for (struct bytes one; registry_tag_next(&rest, &one);) {
-        whole = json_array_append_new(
-                    args, json_stringn(one.len > 0 ? (const char *)one.data : "", one.len)) == 0 &&
-                whole;
-    }
-    bool may = whole && steward_defines_script(agent->steward, args);
-    json_decref(args);
-    return may;
+    return steward_defines_script(agent->steward, row->def.args);
 }
 
 /* They come in the same order each time, so it is mostly the first of `before`. */

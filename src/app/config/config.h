@@ -9,6 +9,7 @@
 
 #include "dns/dns_settings.h"
 #include "flags/flags.h"
+#include "health/health.h"
 #include "log/log.h"
 #include "mem/mem.h"
 #include "net/net.h"
@@ -102,6 +103,7 @@ struct server_guest {
     /* On each edge, when that port is closed; also when it was never opened. */
     void (*close)(struct server_guest *guest, struct web *web);
     void (*hang_up)(struct server_guest *guest); /* SIGHUP, on the main thread */
+    struct health_files files;
 };
 
 /* What follows from it. */

@@ -338,6 +338,11 @@ static void host_hang_up(struct server_guest *guest)
     steward_reload(CONTAINER_OF(guest, struct host, guest)->steward);
 }
 
+static bool host_has_script(struct health_files *files, struct registry_list args)
+{
+    return steward_defines_script(CONTAINER_OF(files, struct host, guest.files)->steward, args);
+}
+
 /* A node that has moved knows its cluster, and would be somebody else by the founders' list. */
 static enum err host_serve(struct host *host, bool moved, int argc, char **argv, int *ret_code,
                            struct err_note *note)
@@ -426,8 +431,10 @@ int host_run(struct persona *persona, const struct persona_plan *plan, int argc,
     struct err_note note = {{0}};
     int code = 0;
     self.peer = net_addr_with_port(&plan->own, (uint16_t)persona->server_port);
-    host->guest =
-        (struct server_guest){.open = host_open, .close = host_close, .hang_up = host_hang_up};
+    host->guest = (struct server_guest){.open = host_open,
+                                        .close = host_close,
+                                        .hang_up = host_hang_up,
+                                        .files = {host_has_script}};
     host->persona = persona;
     host->plan = plan;
     roster_init(&host->roster, &self, persona->config.datacenter);

@@ -45,8 +45,8 @@ void steward_reload_for(struct steward *steward, struct http_request *request);
 
 /* Whether the files define "service/ID" or "check/ID". */
 bool steward_defines(struct steward *steward, struct bytes name);
-/* Whether they have a check of this very command. args: a list of strings. */
-bool steward_defines_script(struct steward *steward, const json_t *args);
+/* Whether they have a check of this very command. */
+bool steward_defines_script(struct steward *steward, struct registry_list command);
 
 /* Ends a request at a port that has no node behind it. reason: as of web_refuse_status. */
 void steward_refuse(struct http_request *request, uint16_t status, const char *reason,

@@ -110,9 +110,15 @@ static bool definitions_run(const json_t *check, const json_t *args)
            json_equal(json_object_get(check, "script_args"), args);
 }
 
-bool steward_defines_script(struct steward *steward, const json_t *args)
+bool steward_defines_script(struct steward *steward, struct registry_list command)
 {
+    json_t *args = json_array();
+    bool whole = true;
     bool defines = false;
+    for (struct bytes one; whole && registry_tag_next(&command, &one);) {
+        whole = json_array_append_new(
+                    args, json_stringn(one.len > 0 ? (const char *)one.data : "", one.len)) == 0;
+    }
     (void)pthread_mutex_lock(&steward->lock);
     for (void *at = json_object_iter(steward->wanted); at != NULL && !defines;
          at = json_object_iter_next(steward->wanted, at)) {
@@ -124,7 +130,8 @@ bool steward_defines_script(struct steward *steward, const json_t *args)
         }
     }
     (void)pthread_mutex_unlock(&steward->lock);
-    return defines;
+    json_decref(args);
+    return whole && defines;
 }
 
 /* ---- asking ---------------------------------------------------------------------------------- */

@@ -288,7 +288,9 @@ static enum err start_health(struct parts *parts, struct err_note *note)
 {
     (void)note;
     struct tls_context *believed = parts->certificates.believed[node_edge_count(parts->node)];
-    return health_start(parts->node, believed, &parts->health);
+    struct server_guest *guest = parts->cfg.plan->guest;
+    return health_start(parts->node, believed, guest != NULL ? &guest->files : NULL,
+                        &parts->health);
 }
 
 static enum err start_members(struct parts *parts, struct err_note *note)

@@ -379,6 +379,15 @@ static void on_probed(void *self, enum registry_status status, struct bytes outp
     (void)health_verdict(self, status, output, NULL, NULL);
 }
 
+/* The row may have come through any node, or from a backup. */
+static bool may_run_here(const struct owned *owned, const struct registry_check *script)
+{
+    const struct node_cfg *cfg = node_config(owned->health->node);
+    struct health_files *files = owned->health->files;
+    return cfg->script_checks && owned->node == cfg->id &&
+           (!cfg->scripts_of_files || files->have_script(files, script->def.args));
+}
+
 /* A check that says it is local comes only from a node of the same machine. Of other names only a
  * look-up shows that they lead to the loopback: the wrong one, unless all nodes share it. */
 static void start_probe(struct owned *owned, const struct registry_check *check)
@@ -389,7 +398,7 @@ static void start_probe(struct owned *owned, const struct registry_check *check)
                       !text_is_this_machine(text_host_of(bytes_of_str(cfg->peer_addr)));
     const struct probe_cfg probe = {
         .check = check,
-        .may_run_script = cfg->script_checks && owned->node == cfg->id,
+        .may_run_script = check->type == REGISTRY_CHECK_SCRIPT && may_run_here(owned, check),
         .not_here = is_foreign ? "The node that runs this check is not seen by the others" : NULL,
         .on_verdict = on_probed,
         .self = owned,
@@ -607,11 +616,13 @@ static void on_edge(void *self)
     loop_defer(health->loop, &health->sync, on_sync);
 }
 
-enum err health_start(struct node *node, struct tls_context *trust, struct health **ret_health)
+enum err health_start(struct node *node, struct tls_context *trust, struct health_files *files,
+                      struct health **ret_health)
 {
     struct health *health = mem_alloc(sizeof(*health));
     health->node = node;
     health->trust = trust;
+    health->files = files;
     health->edge = node_duties(node);
     health->loop = node_edge_loop(health->edge);
     map_init(&health->checks, 64);

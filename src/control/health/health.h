@@ -16,7 +16,7 @@
 #ifndef HEALTH_HEALTH_H
 #define HEALTH_HEALTH_H
 
-#include "err/err.h"
+#include "registry/registry.h"
 
 struct health;
 struct node;
@@ -27,10 +27,15 @@ enum {
     HEALTH_RENEWALS_MAX = 65536 /* under way at other nodes */
 };
 
+/* What a node with scripts_of_files asks before it runs a program; on the duties' thread. */
+struct health_files {
+    bool (*have_script)(struct health_files *files, struct registry_list args);
+};
+
 /* Starts on the duties' thread. Owned by the caller. trust: by tls_context_trust, for checks over
- * TLS; borrowed until on_stopped. ERR_FULL. */
+ * TLS; files: NULL without scripts_of_files; both borrowed until on_stopped. ERR_FULL. */
 ERR_CHECKED enum err health_start(struct node *node, struct tls_context *trust,
-                                  struct health **ret_health);
+                                  struct health_files *files, struct health **ret_health);
 /* Ends probes and timers; on_stopped comes on the duties' thread, then the memory is gone. */
 void health_stop(struct health *health, void (*on_stopped)(void *self), void *self);
 

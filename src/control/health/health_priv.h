@@ -49,6 +49,7 @@ struct owned {
 struct health {
     struct node *node;
     struct tls_context *trust; /* of probes over TLS */
+    struct health_files *files;
     struct node_edge *edge;
     struct loop *loop;
     struct prober *prober;

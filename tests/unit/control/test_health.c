@@ -36,7 +36,7 @@ static void start_parts(struct node *node, struct parts *parts)
 {
     assert_int_equal(gossip_start(node, &parts->gossip), ERR_OK);
     assert_int_equal(discovery_start(node, parts->gossip, &parts->discovery), ERR_OK);
-    assert_int_equal(health_start(node, NULL, &parts->health), ERR_OK);
+    assert_int_equal(health_start(node, NULL, NULL, &parts->health), ERR_OK);
     assert_int_equal(members_start(node, "test", &parts->members), ERR_OK);
 }
 
@@ -162,7 +162,7 @@ static void start_renew(void *self)
 {
     struct renew_call *call = self;
     struct node_lease lease = {.check_id = bytes_of_str(call->check_id),
-                               .status = call->status,
+                               .status = (int)call->status,
                                .output = bytes_of_str(call->output)};
     struct node_call who = {.principal = BYTES_LITERAL("test")};
     call->update.done = on_renewed;
@@ -354,7 +354,7 @@ static void a_failure_that_was_noted_before_a_crash_ends_too(void **state)
     assert_int_equal(register_web(node, 60000), ERR_OK);
     assert_int_equal(node_edge_post(node_duties(node), leave_note, node), ERR_OK);
     wait_for_output(node, "It fails");
-    assert_int_equal(health_start(node, NULL, &parts.health), ERR_OK);
+    assert_int_equal(health_start(node, NULL, NULL, &parts.health), ERR_OK);
     renew_until_accepted(node);
     wait_for_output(node, "fine");
     assert_int_equal(members_start(node, "test", &parts.members), ERR_OK);
