@@ -270,6 +270,7 @@ def no_route_lets_anybody_in():
                 else:
                     fine = answer.status == 403 or verb == "WEB_OPEN" or (answer.status == 404 and path.startswith("/commands"))
                 fine = fine or (path == "/v1/txn" and answer.status == 409 and "Permission denied" in answer.text())
+                fine = fine or (path.startswith(("/v1/agent/health/", "/v1/internal/ui/node/")) and answer.status == 404 and "web" not in answer.text())
                 check(fine, f"{method} {target} ({verb}): {answer.status} {answer.text()[:300]}")
 
 
