@@ -253,7 +253,15 @@ def answers_show_what_the_token_may_read_and_an_upgrade_loses_no_question():
         print(secret, file=file, flush=True)
         before, node.process = node.process, None
         node.start(take_over="true", dns_token_file=file.name)
-        wait_until("it has taken over", lambda: same(node.ask("web.service.consul").data, ["10.0.0.1"]) or before.poll() is not None, pause_s=0.002)
+
+        def asks_until_the_old_one_has_gone():
+            try:
+                same(node.ask("web.service.consul").data, ["10.0.0.1"])
+            except OSError as error:
+                raise rig.Failure(f"a question was lost: {error}") from None
+            return before.poll() is not None
+
+        wait_until("it has taken over", asks_until_the_old_one_has_gone, pause_s=0.002)
         same((before.returncode, shown(), node.ask("db.service.consul", tcp=True).data), (0, [True] * 5, ["10.0.0.2"]))
         node.call("DELETE", f"acl/token/{token['AccessorID']}")
         wait_until("its token is gone", lambda: node.ask("web.service.consul", size=512).why == "unknown_token")
