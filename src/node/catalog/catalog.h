@@ -113,6 +113,12 @@ ERR_CHECKED enum err catalog_count(struct table_txn *txn, struct bytes service,
 
 bool catalog_is_remark(const struct registry_check *check, struct bytes name);
 
+/* Whether the instance is judged by its checks alone while its node is away: it has some of its
+ * own, and other nodes run them all. Else that node alone vouches for it. */
+ERR_CHECKED enum err catalog_is_watched(struct table_txn *txn,
+                                        const struct registry_instance *instance,
+                                        bool *ret_watched);
+
 /* An instance in the five states that every protocol is derived from. */
 struct catalog_state {
     enum registry_state state;    /* what callers go by */

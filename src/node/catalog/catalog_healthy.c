@@ -6,10 +6,7 @@
 struct sifting {
     struct table_txn *txn;
     const struct catalog_choice *choice;
-    /* Of one instance: */
-    enum registry_status status;
-    bool watched; /* a check of its own is run by somebody */
-    bool waits;   /* one is not */
+    enum registry_status status; /* of one instance */
 };
 
 static bool is_ignored_check(const struct sifting *s, struct bytes check_id)
@@ -26,9 +23,6 @@ static bool is_ignored_check(const struct sifting *s, struct bytes check_id)
 static enum err sift_check(void *context, const struct registry_check *check)
 {
     struct sifting *s = context;
-    bool runs = check->instance_id.len > 0 && check->type != REGISTRY_CHECK_NONE;
-    s->watched = s->watched || (runs && check->owner != 0);
-    s->waits = s->waits || (runs && check->owner == 0);
     if (check->status > s->status && !is_ignored_check(s, check->id)) {
         s->status = check->status;
     }
@@ -43,11 +37,14 @@ static enum err sift_instance(void *context, const struct registry_instance *ins
     struct member member = {.node = instance->node, .state = MEMBER_UNSEEN};
     enum err err = catalog_member(s.txn, instance->node, &member);
     err = err == ERR_NOT_FOUND ? ERR_OK : err;
-    if (err == ERR_OK && (member.state != MEMBER_ALIVE || s.choice->ignored.count > 0)) {
+    if (err == ERR_OK && s.choice->ignored.count > 0) {
         s.status = REGISTRY_PASSING;
         err = registry_instance_checks(s.txn, instance, sift_check, &s);
     }
-    const struct catalog_healthy healthy = {instance, &member, s.status, s.watched && !s.waits};
+    struct catalog_healthy healthy = {instance, &member, s.status, false};
+    if (err == ERR_OK && member.state != MEMBER_ALIVE) {
+        err = catalog_is_watched(s.txn, instance, &healthy.watched);
+    }
     bool is_there = member.state == MEMBER_ALIVE || healthy.watched ||
                     is_ignored_check(&s, BYTES_LITERAL("serfHealth"));
     if (err != ERR_OK || !is_there ||

@@ -182,11 +182,33 @@ bool catalog_is_remark(const struct registry_check *check, struct bytes name)
            bytes_eq(check->id, registry_named_id(name, check->instance_id, id));
 }
 
+struct care {
+    bool watched; /* a check of its own is run by somebody */
+    bool waits;   /* one is not */
+};
+
+static enum err look_after(void *context, const struct registry_check *check)
+{
+    struct care *care = context;
+    bool runs = check->instance_id.len > 0 && check->type != REGISTRY_CHECK_NONE;
+    care->watched = care->watched || (runs && check->owner != 0);
+    care->waits = care->waits || (runs && check->owner == 0);
+    return ERR_OK;
+}
+
+enum err catalog_is_watched(struct table_txn *txn, const struct registry_instance *instance,
+                            bool *ret_watched)
+{
+    struct care care = {.watched = false};
+    enum err err = registry_instance_checks(txn, instance, look_after, &care);
+    *ret_watched = care.watched && !care.waits;
+    return err;
+}
+
 struct weighing {
     const struct registry_instance *instance;
     enum registry_state override;
-    bool fails;   /* a check other than what it says of itself */
-    bool watched; /* one of its own is run by somebody */
+    bool fails; /* a check other than what it says of itself */
 };
 
 static enum err weigh_check(void *context, const struct registry_check *check)
@@ -201,8 +223,6 @@ static enum err weigh_check(void *context, const struct registry_check *check)
         /* These states have no warning, and an ejection is there to keep callers away. */
         w->fails = w->fails || check->status == REGISTRY_CRITICAL ||
                    catalog_is_remark(check, CATALOG_EJECTED);
-        w->watched = w->watched || (check->instance_id.len > 0 &&
-                                    check->type != REGISTRY_CHECK_NONE && check->owner != 0);
     }
     return ERR_OK;
 }
@@ -225,13 +245,15 @@ enum err catalog_state_of(struct table_txn *txn, const struct registry_instance 
     if (err != ERR_OK && err != ERR_NOT_FOUND) {
         return err;
     }
+    bool is_there = member.state == MEMBER_ALIVE;
+    err = is_there ? ERR_OK : catalog_is_watched(txn, instance, &is_there);
     enum registry_state state = where.lease == CATALOG_LEASE_ENDED ? REGISTRY_DOWN : instance->said;
     if (w.override != 0 && state != REGISTRY_DOWN && state != REGISTRY_STARTING) {
         state = w.override;
-    } else if (state == REGISTRY_UP && (w.fails || (member.state != MEMBER_ALIVE && !w.watched))) {
+    } else if (state == REGISTRY_UP && (w.fails || !is_there)) {
         state = REGISTRY_DOWN;
     }
     *ret_state = (struct catalog_state){
         .state = state, .override = w.override, .kept = where.lease == CATALOG_LEASE_KEPT};
-    return ERR_OK;
+    return err;
 }

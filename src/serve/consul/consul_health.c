@@ -176,21 +176,6 @@ struct health_row {
     const struct registry_instance *instance;
 };
 
-/* Whether others look after the instance while its node is away. */
-struct care {
-    bool watched; /* a check of its own is run by another node */
-    bool waits;   /* one is not */
-};
-
-static enum err look_after(void *context, const struct registry_check *check)
-{
-    struct care *care = context;
-    bool runs = check->instance_id.len > 0 && check->type != REGISTRY_CHECK_NONE;
-    care->watched = care->watched || (runs && check->owner != 0);
-    care->waits = care->waits || (runs && check->owner == 0);
-    return ERR_OK;
-}
-
 static enum err write_row_check(void *context, const struct registry_check *check)
 {
     const struct health_row *row = context;
@@ -217,16 +202,13 @@ enum err consul_write_health(struct consul_view *view, const struct member *memb
     return err;
 }
 
-/* An instance with checks of its own is judged by them, wherever they run: when its node is unseen
- * another one has taken them over. Without any, or with one that only its node can run, that node
- * alone vouches for it. */
 static enum err write_health_row(void *context, const struct registry_instance *instance,
                                  enum registry_status status)
 {
     struct health_row *row = context;
     struct consul_view *view = row->view;
     struct member member;
-    struct care care = {.watched = false};
+    bool watched = false;
     if (!consul_tags_fit(row->read, instance)) {
         return ERR_OK;
     }
@@ -235,13 +217,12 @@ static enum err write_health_row(void *context, const struct registry_instance *
         (!consul_node_fits(row->read, &member) || !consul_shows_node(row->read, &member))) {
         return ERR_OK;
     }
-    if (err == ERR_OK) {
-        err = registry_instance_checks(view->txn, instance, look_after, &care);
+    if (err == ERR_OK && member.state != MEMBER_ALIVE) {
+        err = catalog_is_watched(view->txn, instance, &watched);
     }
     if (err != ERR_OK) {
         return err;
     }
-    bool watched = care.watched && !care.waits;
     bool passing =
         status == REGISTRY_PASSING && consul_serf_status(&member, watched) == REGISTRY_PASSING;
     if (row->read->passing && !passing) {

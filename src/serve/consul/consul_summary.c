@@ -169,7 +169,6 @@ struct service_sum {
     struct bytes kind;
     uint64_t instances;
     uint64_t checks[REGISTRY_CRITICAL + 1];
-    bool is_watched; /* the instance at hand: another node runs its checks */
 };
 
 static enum err gather_text(struct service_sum *sum, enum gathered list, struct bytes text)
@@ -204,8 +203,6 @@ static enum err sum_check(void *context, const struct registry_check *check)
 {
     struct service_sum *sum = context;
     sum->checks[check->status]++;
-    sum->is_watched = sum->is_watched || (check->instance_id.len > 0 &&
-                                          check->type != REGISTRY_CHECK_NONE && check->owner != 0);
     return ERR_OK;
 }
 
@@ -224,10 +221,11 @@ static enum err sum_instance(void *context, const struct registry_instance *inst
     }
     sum->instances++;
     sum->kind = instance->kind;
-    sum->is_watched = false;
+    bool watched = false;
     err = registry_instance_checks(sum->view->txn, instance, sum_check, sum);
-    if (!registry_is_outside(member.node)) {
-        sum->checks[consul_serf_status(&member, sum->is_watched)]++;
+    if (err == ERR_OK && !registry_is_outside(member.node)) {
+        err = catalog_is_watched(sum->view->txn, instance, &watched);
+        sum->checks[consul_serf_status(&member, watched)]++;
     }
     err = err == ERR_OK ? gather_text(sum, GATHERED_NODES, member.name) : err;
     while (err == ERR_OK && registry_tag_next(&tags, &pair.key)) {
