@@ -132,6 +132,7 @@ witness-dns: $(MESON_BUILD) $(CONSUL)
 witness-agent: $(MESON_BUILD) $(CONSUL)
 	ninja -C build flotilla
 	CONSUL=$(CONSUL) python3 tests/witness/agent_witness.py build/flotilla
+	python3 tests/witness/agent_machines.py build/flotilla
 
 bench-zookeeper: $(MESON_BUILD)
 	tools/bootstrap --bench

@@ -106,7 +106,9 @@ def its_services_fail_when_it_dies_and_come_back_without_its_disk():
     one = agent("d", files={"kept.json": {"service": {"name": "kept"}}})
     register(one, {"Name": "db", "Check": {"TCP": f"127.0.0.1:{SERVERS[0].http}", "Interval": "1s"}})
     one.wait("it passes", lambda: passing("db") == ["d"])
+    session = one.ask("PUT", "/v1/session/create").json()["ID"]
     one.kill()
+    SERVERS[0].wait("its session ends", lambda: SERVERS[0].get(f"/v1/session/info/{session}") == [])
     SERVERS[0].wait("it has failed", lambda: passing("db") == [] and passing("kept") == [] and members()["d"] == ("node", FAILED))
     shutil.rmtree(one.data)
     one.start().wait("it is back", lambda: passing("db") == ["d"])

@@ -189,7 +189,7 @@ static void pass_on_again(struct agent_ask *ask)
     int len =
         snprintf(pass->target, request->path.len + request->query.text.len + WAIT_TEXT_MAX,
                  "%.*s?wait=%llums&%.*s", BYTES_PRINT(request->path),
-                 (unsigned long long)(left / CLK_MS(1) + 1), BYTES_PRINT(request->query.text));
+                 (unsigned long long)(left / CLK_MS(1)) + 1, BYTES_PRINT(request->query.text));
     ask->fetch.target = bytes_of(pass->target, (size_t)len);
 }
 

@@ -123,11 +123,14 @@ void consul_agent_claim(const struct web_ask *ask)
 /* Refuses all but an agent that may write its node; true: refused. */
 static bool agent_refuse_other(const struct web_ask *ask)
 {
+    if (web_refuse_access(ask, ACCESS_NODE, ACCESS_WRITE, consul_self_name(ask))) {
+        return true;
+    }
     if (consul_agent_of(ask->http).len == 0) {
         web_refuse(ask->door, ask->http, ERR_BAD_INPUT, "this is for agents");
         return true;
     }
-    return web_refuse_access(ask, ACCESS_NODE, ACCESS_WRITE, consul_self_name(ask));
+    return false;
 }
 
 struct agent_listing {
