@@ -132,9 +132,11 @@ def a_wait_goes_on_while_each_server_dies_or_hangs():
         used = rig.wait_until("it waits at one", lambda: next((server for server in SERVERS if waits(server)), None))
         used.process.send_signal(signal.SIGSTOP)
         other = next(server for server in SERVERS if server is not used)
-        other.wait("a write is done", lambda: other.ask("PUT", "/v1/kv/watched", b"2", timeout_s=30).status == 200)
-        equal((waiting.result().status, waiting.result().body), (200, b"2"))
-        used.process.send_signal(signal.SIGCONT)
+        try:
+            other.wait("a write is done", lambda: other.ask("PUT", "/v1/kv/watched", b"2", timeout_s=30).status == 200)
+            equal((waiting.result().status, waiting.result().body), (200, b"2"))
+        finally:
+            used.process.send_signal(signal.SIGCONT)
     equal((passing("steady", one), one.stop()), (["e"], 0))
 
 

@@ -83,8 +83,8 @@ static void link_on_done(struct http_fetch *fetch, enum err err)
     if (err != ERR_OK && err != ERR_CANCELED) {
         link_lose(agent, &fetch->addr);
     }
-    if (err != ERR_OK && now - ask->began > ask->patience && ask->on_again != NULL) {
-        ask->until = now + ask->patience; /* it has waited for a change, not for a server */
+    if (fetch->connected && ask->began < ask->waits_until) {
+        ask->until += now - ask->began; /* it has waited for a change, not for a server */
     }
     bool doubt = err != ERR_OK && fetch->connected && !ask->repeatable;
     if (doubt || (err == ERR_OK && !link_is_turned_away(agent, fetch)) || now >= ask->until) {

@@ -27,8 +27,7 @@ struct agent_pass {
     struct agent_ask ask;
     struct agent *agent;
     struct http_request *request;
-    char *target;       /* with room for a `wait` of its own */
-    clk_ns waits_until; /* 0: it does not wait for a change */
+    char *target; /* with room for a `wait` of its own */
 };
 
 static bool pass_is_one_of(struct bytes name, const char *names)
@@ -185,7 +184,7 @@ static void pass_on_again(struct agent_ask *ask)
     struct agent_pass *pass = CONTAINER_OF(ask, struct agent_pass, ask);
     const struct http_request *request = pass->request;
     clk_ns now = loop_now(pass->agent->loop);
-    clk_ns left = pass->waits_until > now ? pass->waits_until - now : 0;
+    clk_ns left = pass->ask.waits_until > now ? pass->ask.waits_until - now : 0;
     int len =
         snprintf(pass->target, request->path.len + request->query.text.len + WAIT_TEXT_MAX,
                  "%.*s?wait=%llums&%.*s", BYTES_PRINT(request->path),
@@ -196,7 +195,7 @@ static void pass_on_again(struct agent_ask *ask)
 static void pass_on_gone(struct http_request *request)
 {
     struct agent_pass *pass = request->user;
-    if (pass->waits_until != 0) {
+    if (pass->ask.waits_until != 0) {
         agent_ask_cancel(&pass->ask);
     }
 }
@@ -273,10 +272,8 @@ static void pass_start(struct agent *agent, struct http_request *request)
     int len = snprintf(target, room, "%.*s%s%.*s", BYTES_PRINT(path), head->has_query ? "?" : "",
                        (int)request->query.text.len,
                        head->has_query ? (const char *)request->query.text.data : "");
-    *pass = (struct agent_pass){.agent = agent,
-                                .request = request,
-                                .target = target,
-                                .waits_until = wait > 0 ? loop_now(agent->loop) + wait : 0};
+    *pass = (struct agent_pass){.agent = agent, .request = request, .target = target};
+    pass->ask.waits_until = wait > 0 ? loop_now(agent->loop) + wait : 0;
     pass->ask.fetch = (struct http_fetch){
         .method = request->method == HTTP1_METHOD_HEAD ? HTTP1_METHOD_GET : request->method,
         .target = bytes_of(target, (size_t)len),

@@ -27,7 +27,8 @@ enum {
 struct agent_ask {
     struct http_fetch fetch; /* the caller sets method, target, host, fields, body, limits */
     bool repeatable;         /* it does no harm when it is done twice */
-    clk_ns patience;         /* for finding a server that takes it, each time that one is lost */
+    clk_ns patience;         /* for finding a server that takes it */
+    clk_ns waits_until;      /* for a change; 0: it does not */
     /* Before each further attempt; NULL: nothing is to be changed. */
     void (*on_again)(struct agent_ask *ask);
     /* Once. ERR_OK: the fetch has an answer. ERR_REFUSED: no server took it. ERR_UNKNOWN: one may
