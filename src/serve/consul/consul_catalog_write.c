@@ -108,10 +108,6 @@ static void start_ops(struct catalog_op *op, const struct consul_ops *ops)
         op->write.done = go_on_at_member;
         op->write.refused = op->deregisters ? on_removal_refused : NULL;
         go_on_at_member(&op->write, NULL);
-    } else if (consul_level(&op->ask) == LEVEL_FIRST) {
-        web_refuse(op->ask.door, op->ask.http, ERR_UNSUPPORTED,
-                   "nodes from outside can be registered when the cluster's level has risen: "
-                   "flotilla members level");
     } else if (op->deregisters || !web_refuse_data(&op->ask)) {
         op->write.done = on_catalog_txn;
         web_write_start(&op->write, ERR_OK, TXN_CMD_RUN, op->body);
