@@ -361,7 +361,9 @@ void web_waits_init(struct web *web)
 void web_waits_done(struct web *web)
 {
     CHECK(list_empty(&web->waits));
-    CHECK(list_empty(&web->slices));
+    while (!list_empty(&web->slices)) { /* a door's own: those of requests have gone with them */
+        web_slice_cancel(CONTAINER_OF(web->slices.next, struct web_slice, link));
+    }
     node_unlisten(web->edge, &web->listener);
     loop_call_cancel(&web->look);
     loop_timer_cancel(web->loop, &web->look_later);

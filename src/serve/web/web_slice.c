@@ -77,6 +77,9 @@ enum err web_slice_start(struct web *web, struct web_slice *slice,
                          const struct node_snapshot *snapshot)
 {
     CHECK(slice->part != NULL && slice->done != NULL && slice->held == NULL);
+    if (web->closing) {
+        return ERR_STOPPING;
+    }
     slice->web = web;
     list_init(&slice->link);
     list_push_back(&web->slices, &slice->link);

@@ -33,7 +33,8 @@ struct web_slice {
 
 /* Inside of a node_reading's callback, with its snapshot. ERR_OK: all parts were done, done() is
  * not called. ERR_INCOMPLETE: it goes on later, and done() comes. Else what part() gave, or
- * ERR_FULL (too much is under way): done() is not called either. */
+ * ERR_FULL (too much is under way), or ERR_STOPPING: done() is not called either. web_close cancels
+ * those that are under way. */
 ERR_CHECKED enum err web_slice_start(struct web *web, struct web_slice *slice,
                                      const struct node_snapshot *snapshot);
 /* Inside part() or later: no more parts until it is resumed. */

@@ -856,6 +856,19 @@ static void no_answer_keeps_its_snapshot_for_ever(void **state)
     assert_int_equal(fake.holders, 0);
 }
 
+/* As the rounds of Eureka's door, which no request has asked for. */
+static void closing_ends_a_slice_that_is_no_requests(void **state)
+{
+    (void)state;
+    struct resting resting = {.reading = {.done = start_resting},
+                              .slice = {.part = rest, .done = on_rested}};
+    show(&resting.reading);
+    web_slice_resume(&resting.slice);
+    close_web();
+    assert_false(resting.ended);
+    assert_int_equal(web_slice_start(&web, &resting.slice, NULL), ERR_STOPPING);
+}
+
 static void stopping_node_answers_what_waits(void **state)
 {
     (void)state;
@@ -1151,6 +1164,7 @@ int main(void)
         OPS_TEST(others_are_served_while_an_index_is_looked_for),
         OPS_TEST(long_answer_is_made_in_slices),
         OPS_TEST(no_answer_keeps_its_snapshot_for_ever),
+        OPS_TEST(closing_ends_a_slice_that_is_no_requests),
         OPS_TEST(short_answer_has_its_length),
         OPS_TEST(long_look_that_finds_nothing_says_so),
         OPS_TEST(client_that_leaves_ends_its_long_answer),
