@@ -13,9 +13,9 @@ from child import bounded
 class Process:
     """A server or an agent, with a folder of files. Its ports are in a file there, as they would be for Consul."""
 
-    def __init__(self, program, root, name, *flags):
+    def __init__(self, program, root, name, *flags, ports=None):
         self.program, self.name, self.flags, self.process = program, name, flags, None
-        self.http, self.dns, self.serf, self.server = rig.free_ports(4)
+        self.http, self.dns, self.serf, self.server = ports or rig.free_ports(4)
         self.files, self.data, self.log_path = root / f"{name}.d", root / name, root / f"{name}.log"
         self.files.mkdir()
         self.write("00-ports.hcl", f"ports {{\n  http = {self.http}\n  dns = {self.dns}\n  serf_lan = {self.serf}\n  server = {self.server}\n}}\n")
@@ -75,8 +75,8 @@ class Yard:
         self.folder = tempfile.TemporaryDirectory(prefix="flotilla-persona-")
         self.root = pathlib.Path(self.folder.name)
 
-    def add(self, name, *flags):
-        self.all.append(Process(self.program, self.root, name, *flags))
+    def add(self, name, *flags, ports=None):
+        self.all.append(Process(self.program, self.root, name, *flags, ports=ports))
         return self.all[-1]
 
     def servers(self, *flags):

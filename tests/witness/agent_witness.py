@@ -100,10 +100,12 @@ def cpu_s(processes):
 
 
 def many_agents_outlive_a_server_and_the_dead_ones_fail():
-    many = [YARD.add(f"m{number}", "-encrypt", KEY, "-retry-join", SERVERS[0].door()) for number in range(AGENTS)]
-    for one in many:
-        one.write("many.json", {"service": {"name": "many", "check": {"tcp": f"127.0.0.1:{one.http}", "interval": "10s"}}})
-        one.start()
+    ports, many = rig.free_ports(4), []
+    for number in range(AGENTS):
+        address = f"127.1.{number // 250}.{number % 250 + 1}"
+        many.append(YARD.add(f"m{number}", "-encrypt", KEY, "-retry-join", SERVERS[0].door(), "-bind", address, "-client", address, ports=ports))
+        many[-1].write("many.json", {"service": {"name": "many", "check": {"tcp": f"{address}:{ports[0]}", "interval": "10s"}}})
+        many[-1].start().wait("it has joined", lambda: "agent_joined" in many[-1].log())
     rig.wait_until("all pass", lambda: passing("many") == AGENTS, 300, 1)
     SERVERS[0].kill()
     before, least, until = (cpu_s(SERVERS[1:]), cpu_s(many)), AGENTS, time.monotonic() + 20
@@ -116,15 +118,17 @@ def many_agents_outlive_a_server_and_the_dead_ones_fail():
     for one in many[:10]:
         one.kill()
     rig.wait_until("those fail", lambda: passing("many") == AGENTS - 10, pause_s=0.5)
-    consul(many[-1], "force-leave", "m0")
-    members = consul(many[-1], "members")
+    consul(SERVERS[1], "force-leave", "m0")
+    members = consul(SERVERS[1], "members")
     check(members.count(" failed ") == 10 and "m0 " not in members, members)  # nine of them, and the server
 
+
+CASES = [the_command_line_works_at_an_agent, snapshots_are_saved_inspected_and_restored,
+         a_real_consul_is_followed_and_its_snapshot_restored, many_agents_outlive_a_server_and_the_dead_ones_fail]
 
 if __name__ == "__main__":
     KEY = subprocess.run([CONSUL, "keygen"], capture_output=True, text=True, check=True).stdout.strip()
     with persona.Yard(PROGRAM) as YARD:
         SERVERS = YARD.servers("-encrypt", KEY)
-        status = rig.run_cases([the_command_line_works_at_an_agent, snapshots_are_saved_inspected_and_restored,
-                                a_real_consul_is_followed_and_its_snapshot_restored, many_agents_outlive_a_server_and_the_dead_ones_fail])
+        status = rig.run_cases([case for case in CASES if not sys.argv[2:] or case.__name__ in sys.argv[2:]])
     sys.exit(status)

@@ -29,8 +29,10 @@ static void link_lose(struct agent *agent, const struct net_addr *door)
     enum err err =
         roster_hear(&agent->roster, door, BYTES_LITERAL(""), loop_now(agent->loop), NULL);
     CHECK(err == ERR_OK);
-    steward_wake(agent->steward);
     link_choose(agent);
+    if (agent->server.len == 0) { /* not before: servers that are slow need no greetings of all */
+        steward_wake(agent->steward);
+    }
     LIST_FOREACH (link, &agent->asks) {
         struct agent_ask *ask = CONTAINER_OF(link, struct agent_ask, link);
         if (ask->is_out && ask->repeatable && net_addr_eq(&ask->fetch.addr, door)) {
@@ -80,7 +82,10 @@ static void link_on_done(struct http_fetch *fetch, enum err err)
         link_end(ask, ask->canceled ? ERR_CANCELED : err);
         return;
     }
-    if (err != ERR_OK && err != ERR_CANCELED) {
+    struct net_addr doors[ROSTER_SERVERS_MAX];
+    bool is_slow_and_last =
+        err == ERR_TIMEOUT && fetch->connected && roster_doors(&agent->roster, true, doors) == 1;
+    if (err != ERR_OK && err != ERR_CANCELED && !is_slow_and_last) {
         link_lose(agent, &fetch->addr);
     }
     if (fetch->connected && ask->began < ask->waits_until) {

@@ -14,6 +14,7 @@
 
 #define GREETING_TIMEOUT CLK_S(2)
 #define PAUSE_SHORT      CLK_MS(250)
+#define PAUSE_GROWN      CLK_S(2)
 #define PAUSE_LONG       CLK_S(10)
 #define RELOAD_LOOK      CLK_MS(20)
 
@@ -155,7 +156,16 @@ static clk_ns steward_round(struct steward *steward, bool reloads, bool serves)
         log_event(LOG_SERVER_UNHEARD, "detail=%s", trouble.text);
     }
     steward->trouble = soon ? trouble : (struct err_note){{0}};
-    return soon || (!settled && note.text[0] == '\0') ? PAUSE_SHORT : PAUSE_LONG;
+    if (!soon && (settled || note.text[0] != '\0')) {
+        steward->pause = 0;
+        return PAUSE_LONG;
+    }
+    /* Hundreds of agents miss their servers at the same moment. */
+    bool grows = !steward->cfg.persona->server && steward->pause > 0;
+    steward->pause = !grows                         ? PAUSE_SHORT
+                     : steward->pause < PAUSE_GROWN ? 2 * steward->pause
+                                                    : PAUSE_GROWN;
+    return steward->pause + loop_clock() % (steward->pause / 2);
 }
 
 static void *steward_run(void *self)

@@ -30,6 +30,7 @@ struct steward {
     json_t *pending;    /* by the same keys: what is to be registered; true: it was complained of */
     json_t *registered; /* by the same keys: its token. Also in a file */
     bool first_token_due;
+    clk_ns pause;            /* after the last round, which has left something to do; else 0 */
     struct err_note trouble; /* of greetings: what was said last */
 };
 
