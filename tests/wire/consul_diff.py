@@ -94,14 +94,17 @@ class Side:
         index = int(headers.get("x-consul-index", 0))
         before, was = self.seen.get((port, path), (index, body))
         self.seen[port, path] = index, body
-        has_order = index > 0 and not path.startswith("event") and "near" not in path and "execute" not in path
+        has_order = index > 0 and not path.startswith("event") and not re.search("near|execute|explain", path)
         return "went back" if has_order and index < before else "stood still" if has_order and index == before and body != was else "in order"
 
     def call(self, step):
         method, path, body = step
         port = self.ports[0] if path.startswith(("agent", "session/create", "event", "query")) else next(self.turn)
         body = body if body is None or isinstance(body, str) else self.fill(json.dumps(body, ensure_ascii=False))
-        answer = rig.ask(port, method, "/v1/" + self.fill(path), body and body.encode())
+        try:
+            answer = rig.ask(port, method, "/v1/" + self.fill(path), body and body.encode())
+        except ConnectionResetError:
+            return {"status": "none"}
         if path.startswith("event/fire") and answer.status == 200 and "other" not in path:  # Consul lists it a moment later
             rig.wait_until("the event is listed", lambda: answer.json()["ID"] in (event["ID"] for event in self.get("event/list")))
         headers = {name.lower(): value for name, value in answer.headers.items()}

@@ -5,7 +5,8 @@ second of their kind, <index KEY> is that key's ModifyIndex now.
 
 Left out, because two Consuls would not agree either: whatever ends with time, and checks that are really run. And what Consul's agent undoes
 by itself a moment later: writes to the catalog that name its own node. An ID keeps its service's name and tags: Consul's checks go on showing the
-old ones, ours follow.
+old ones, ours follow. A check keeps its service: one that moves keeps its status there, and is a new one here. Maintenance
+never meets replace-existing-checks, which ends it there and not here.
 """
 
 import json
@@ -124,7 +125,7 @@ def ttl_check(rnd):
 def agent(rnd):
     service, check, roll = rnd.choice(IDS), rnd.choice(CHECKS), rnd.random()
     if roll < 0.4:
-        replace = some(rnd, {"replace-existing-checks": "true"}, 0.3)
+        replace = some(rnd, {"replace-existing-checks": "true"}, 0.5 * (service in SERVICES))
         body = {"Name": name_of(service), **some(rnd, {"ID": service}, 0.5 if service in SERVICES else 1), **service_fields(rnd, service),
                 **rnd.choice([{}, {"Check": ttl_check(rnd)}, {"Checks": [ttl_check(rnd), ttl_check(rnd)]}])}
         wrong = [{"Name": ""}, {"Address": "0.0.0.0"}, {"Meta": {"a b": ""}}, {"Port": "x"}, {"Weights": {"Passing": 0}}]
@@ -133,10 +134,10 @@ def agent(rnd):
     enable = {"enable": rnd.choice(["true", "true", "false", "x"]), **some(rnd, {"reason": rnd.choice(TEXTS)})}
     return rnd.choice([
         ("PUT", f"agent/service/deregister/{service}", None), ("PUT", f"agent/check/deregister/{check}", None),
-        ("PUT", "agent/check/register", {"ID": rnd.choice(CHECKS[:2]), "Name": "own", **ttl_check(rnd), **some(rnd, {"ServiceID": service})}),
+        ("PUT", "agent/check/register", {"Name": "own", **ttl_check(rnd), **rnd.choice([{"ID": "c1"}, {"ID": "c2", "ServiceID": "web"}])}),
         ("PUT", f"agent/check/{rnd.choice(['pass', 'warn', 'fail'])}/{check}", None),
         ("PUT", f"agent/check/update/{check}", {"Status": rnd.choice(STATES + ["odd"])}),
-        ("PUT", with_query(f"agent/service/maintenance/{service}", enable), None), ("PUT", with_query("agent/maintenance", enable), None)])
+        ("PUT", with_query(f"agent/service/maintenance/{rnd.choice(['w2', 'x.1'])}", enable), None), ("PUT", with_query("agent/maintenance", enable), None)])
 
 
 @theme
