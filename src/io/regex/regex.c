@@ -1,5 +1,6 @@
 /* Regular expressions by PCRE2. Its own match limit begins anew at each place of the text, and does
- * not see what one item runs over; so steps are counted here, by a callout before every item. */
+ * not see what one item runs over; so steps are counted here, by a callout before every item.
+ * What works where no callout sees it is refused; Go has none of it. */
 #include "regex/regex.h"
 
 #define PCRE2_CODE_UNIT_WIDTH 8
@@ -7,16 +8,19 @@
 
 enum {
     ITEM_STEPS = 32,
-    HEAP_MAX_KIB = 256 /* it doubles on the way there, and an arena takes nothing back */
+    BYTES_PER_STEP = 4, /* of an item: a class may compare a letter with each of its parts */
+    HEAP_MAX_KIB = 256  /* it doubles on the way there, and an arena takes nothing back */
 };
 
 struct regex {
     pcre2_code *code;
     pcre2_match_context *context;
     pcre2_match_data *data;
-    uint64_t steps; /* left to the search under way */
-    size_t at;      /* where it was at the last item */
-    size_t groups;  /* that the last search has set, with the whole match */
+    struct bytes pattern;
+    uint64_t weight; /* of the last item: steps for each byte that it has run over */
+    uint64_t steps;  /* left to the search under way */
+    size_t at;       /* where it was at the last item */
+    size_t groups;   /* that the last search has set, with the whole match */
 };
 
 static void *take_memory(size_t size, void *arena)
@@ -30,12 +34,33 @@ static void leave_memory(void *memory, void *arena)
     (void)arena;
 }
 
+/* An item with "{N" may run over so many letters and fail: then no callout sees where it was. */
+static uint64_t run_of_item(struct bytes item, uint64_t left)
+{
+    uint64_t most = 0;
+    uint64_t count = 0;
+    bool counts = false;
+    for (size_t i = 0; i < item.len && most < left; i++) {
+        uint8_t c = item.data[i];
+        bool is_digit = counts && c >= '0' && c <= '9';
+        count = is_digit ? 10 * count + (uint64_t)(c - '0') : 0;
+        counts = is_digit || c == '{' || (counts && (c == ' ' || c == '\t'));
+        most = count > most ? count : most;
+    }
+    return most < left ? most : left;
+}
+
 static int count_item(pcre2_callout_block *block, void *context)
 {
     struct regex *regex = context;
     size_t at = block->current_position;
-    uint64_t cost = ITEM_STEPS + (at > regex->at ? at - regex->at : regex->at - at);
-    if (cost > regex->steps) {
+    struct bytes item = bytes_from(regex->pattern, block->pattern_position);
+    item.len = block->next_item_length < item.len ? block->next_item_length : item.len;
+    uint64_t cost =
+        ITEM_STEPS + (at > regex->at ? (at - regex->at) * regex->weight : regex->at - at);
+    regex->weight = 1 + item.len / BYTES_PER_STEP;
+    cost += regex->weight * (1 + run_of_item(item, block->subject_length - at));
+    if (cost > regex->steps || bytes_has_prefix(item, BYTES_LITERAL("(*"))) {
         regex->steps = 0;
         return PCRE2_ERROR_CALLOUT;
     }
@@ -56,6 +81,16 @@ static enum err explain(int code, size_t offset, struct err_note *note)
         return ERR_FULL;
     }
     return err_note_set(note, ERR_BAD_INPUT, "%s at byte %zu", (const char *)text, offset);
+}
+
+/* \b looks at the one letter before it. */
+static bool looks_back(const pcre2_code *code)
+{
+    uint32_t group = 0;
+    uint32_t letters = 0;
+    (void)pcre2_pattern_info(code, PCRE2_INFO_BACKREFMAX, &group);
+    (void)pcre2_pattern_info(code, PCRE2_INFO_MAXLOOKBEHIND, &letters);
+    return group > 0 || letters > 1;
 }
 
 enum err regex_compile(struct bytes pattern, struct arena *arena, struct regex **ret_regex,
@@ -79,12 +114,16 @@ enum err regex_compile(struct bytes pattern, struct arena *arena, struct regex *
         .code = pcre2_compile(never_null(pattern), pattern.len, options, &code, &offset, how),
         .context = pcre2_match_context_create(memory),
         .data = pcre2_match_data_create(REGEX_GROUPS_MAX, memory),
+        .pattern = {arena_dup(arena, pattern), pattern.len},
     };
     if (regex->code == NULL) {
         return explain(code, offset, note);
     }
-    if (regex->context == NULL || regex->data == NULL) {
+    if (regex->context == NULL || regex->data == NULL || regex->pattern.data == NULL) {
         return ERR_FULL;
+    }
+    if (looks_back(regex->code)) {
+        return err_note_set(note, ERR_BAD_INPUT, "there are no back references and no lookbehind");
     }
     (void)pcre2_set_callout(regex->context, count_item, regex);
     (void)pcre2_set_heap_limit(regex->context, HEAP_MAX_KIB);
@@ -96,6 +135,7 @@ enum err regex_search(struct regex *regex, struct bytes text, uint64_t *steps, b
 {
     regex->steps = *steps;
     regex->at = 0;
+    regex->weight = 1;
     int found =
         pcre2_match(regex->code, never_null(text), text.len, 0, 0, regex->data, regex->context);
     *steps = regex->steps;

@@ -145,6 +145,26 @@ static void judging_ends_when_its_steps_do(void **state)
     assert_int_equal(judge("Name matches `a*+b`", bytes_of_str(row), &fits), ERR_TOO_LARGE);
 }
 
+static void what_one_item_runs_over_counts(void **state)
+{
+    (void)state;
+    static const char *const costly[] = {
+        "Name matches `.{9000}|\\s`",
+        "Name matches `[^\\p{Lu}\\p{Lt}\\p{Lm}\\p{Lo}\\p{Nd}\\p{Nl}\\p{No}]{1,100}+\\s`",
+        "Name matches `^(*sr:.*)\\s`"};
+    static char row[4096] = "{\"Name\":\"";
+    bool fits = false;
+    memset(row + strlen(row), 'a', 3000);
+    memcpy(row + strlen(row), "\"}", 2);
+    for (size_t i = 0; i < sizeof(costly) / sizeof(costly[0]); i++) {
+        assert_int_equal(judge(costly[i], bytes_of_str(row), &fits), ERR_TOO_LARGE);
+    }
+    assert_int_equal(judge("Name matches `[a-f]{16}\\b`", bytes_of_str(row), &fits), ERR_OK);
+    assert_true(fits);
+    expect_refusal("Name matches `(a*)\\1`", "no back references");
+    expect_refusal("Name matches `(?<=.{9000})`", "no lookbehind");
+}
+
 int main(void)
 {
     const struct CMUnitTest tests[] = {
@@ -157,6 +177,7 @@ int main(void)
         cmocka_unit_test(malformed_text_is_refused_with_its_place),
         cmocka_unit_test(size_has_limits),
         cmocka_unit_test(judging_ends_when_its_steps_do),
+        cmocka_unit_test(what_one_item_runs_over_counts),
     };
     arena_init(&arena, 4096, ARENA_MAX);
     return cmocka_run_group_tests(tests, NULL, NULL);
