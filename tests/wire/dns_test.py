@@ -109,11 +109,12 @@ def the_next_answer_shows_what_was_acknowledged_and_others_render_nothing():
         for word, weights in (("pass", ["7"]), ("warn", ["3"]), ("fail", [])):
             node.call("PUT", f"agent/check/{word}/service:j")
             same([one.split()[1] for one in node.ask("job.service.consul", "SRV").data], weights, word)
-    node.call("PUT", "agent/check/pass/service:j")
-    before = node.metric("rendered")
-    for _ in range(50):
-        same(node.ask("job.service.consul").data, ["10.0.1.1"])
-    check(node.metric("rendered") <= before + 4, "once or twice on each edge")
+    for word, data in (("warn", ["10.0.1.1"]), ("fail", []), ("pass", ["10.0.1.1"])):
+        before = node.metric("rendered")
+        node.call("PUT", f"agent/check/{word}/service:j")
+        for _ in range(50):
+            same(node.ask("job.service.consul").data, data)
+        check(before < node.metric("rendered") <= before + 4, f"{word}: kept, once or twice on each edge")
     for enable, data in (("true", []), ("false", ["10.0.1.1"])):
         node.call("PUT", f"agent/maintenance?enable={enable}")
         same(node.ask("job.service.consul").data, data, "the node's maintenance")

@@ -25,6 +25,7 @@ struct draft {
     struct writer texts;
     uint32_t ttl_s;
     struct dns_prepared query;
+    bool has_service; /* that has instances, healthy or not */
 };
 
 /* ---- targets --------------------------------------------------------------------------------- */
@@ -218,6 +219,12 @@ static uint32_t ttl_of_service(const struct dns_cfg *cfg, struct bytes name)
     return ttl_s;
 }
 
+static void note_service(struct draft *draft, struct bytes name)
+{
+    struct registry_service service;
+    draft->has_service = registry_service_get(draft->zone->view->txn, name, &service) == ERR_OK;
+}
+
 static enum err draft_query(struct draft *draft, struct bytes name)
 {
     struct dns_zone *zone = draft->zone;
@@ -233,6 +240,7 @@ static enum err draft_query(struct draft *draft, struct bytes name)
         draft->ttl_s = text_parse_duration_ms(query.ttl, &ttl_ms) != ERR_OK
                            ? ttl_of_service(zone->cfg, query.service)
                            : (uint32_t)(ttl_ms / 1000 < INT32_MAX ? ttl_ms / 1000 : INT32_MAX);
+        note_service(draft, query.service);
         err = queries_run(zone->view->txn, &query, draft_instance, draft);
     }
     arena_reset(&zone->arena);
@@ -251,6 +259,7 @@ static enum err draft_all(struct draft *draft, enum dns_about about, struct byte
                                               .only_passing = draft->zone->cfg->only_passing,
                                               .visit = draft_instance,
                                               .context = draft};
+        note_service(draft, name);
         return catalog_each_healthy(txn, &choice);
     }
     if (about == DNS_NODE) {
@@ -336,8 +345,13 @@ static struct dns_set *set_of_draft(struct draft *draft, struct bytes key)
     set->count = (uint32_t)count;
     set->targets = (void *)(set + 1);
     uint32_t *numbers = (void *)(set->targets + count);
-    set->texts = memcpy(numbers + 2 * count, texts.data, texts.len);
-    memcpy(set->targets, targets.data, targets.len);
+    set->texts = (void *)(numbers + 2 * count);
+    if (texts.len > 0) {
+        memcpy(numbers + 2 * count, texts.data, texts.len);
+    }
+    if (count > 0) {
+        memcpy(set->targets, targets.data, targets.len);
+    }
     order_targets(set);
     for (size_t i = 0; i < DNS_CHOICES; i++) {
         set->lists[i].at = numbers;
@@ -347,7 +361,8 @@ static struct dns_set *set_of_draft(struct draft *draft, struct bytes key)
     return set;
 }
 
-/* key: what it is about, and the name. Nothing is kept of names that are nobody's. */
+/* key: what it is about, and the name. Nothing is kept of names that are nobody's; but that none of
+ * a service's instances will do is: they were all looked at, and its clients ask most just then. */
 static enum err make_set(struct dns_zone *zone, struct bytes key, uint64_t of_queries,
                          struct dns_set **ret_set)
 {
@@ -356,10 +371,13 @@ static enum err make_set(struct dns_zone *zone, struct bytes key, uint64_t of_qu
     struct buf texts;
     buf_init(&targets, DRAFT_BYTES);
     buf_init(&texts, DRAFT_BYTES);
-    struct draft draft = {zone, writer_of(&targets), writer_of(&texts), 0, {.index = of_queries}};
+    struct draft draft = {.zone = zone,
+                          .targets = writer_of(&targets),
+                          .texts = writer_of(&texts),
+                          .query = {.index = of_queries}};
     clk_ns began = loop_clock();
     enum err err = draft_all(&draft, about, bytes_from(key, 1));
-    err = err == ERR_OK && targets.len == 0 ? ERR_NOT_FOUND : err;
+    err = err == ERR_OK && targets.len == 0 && !draft.has_service ? ERR_NOT_FOUND : err;
     if (err == ERR_OK) {
         struct dns_set *set = set_of_draft(&draft, key);
         clk_ns now = loop_clock();
