@@ -171,6 +171,9 @@ def tokens_rule_queries_and_a_query_may_lend_its_own():
 
         reader = token("reader", 'service "web" { policy = "read" } node_prefix "" { policy = "read" }')
         writer = {"X-Consul-Token": token("writer", 'query_prefix "my" { policy = "write" }')["SecretID"]}
+        node.headers = {"X-Consul-Token": token("blind", 'service "web" { policy = "read" }')["SecretID"]}
+        same([list(node.call("GET", f"catalog/services?{terms}").json()) for terms in ("", "filter=Node==n1")], [["web"], []], "no filter tells of a hidden node")
+        node.headers = root
         other, unnamed = create(node, "other"), create(node, "", more={"Session": node.call("PUT", "session/create").json()["ID"]})
         node.headers = writer
         lends = create(node, "my-lends", more={"Token": reader["SecretID"]})

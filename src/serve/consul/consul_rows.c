@@ -187,7 +187,9 @@ enum err consul_instance_fits(struct consul_read *read, struct consul_view *view
     struct member member;
     *ret_fits = !consul_is_choosy(read);
     enum err err = *ret_fits ? ERR_OK : consul_member(view, instance->node, &member);
-    if (*ret_fits || err != ERR_OK || !consul_node_fits(read, &member)) {
+    /* What fits would tell of a node that the token hides. */
+    if (*ret_fits || err != ERR_OK || !consul_shows_node(read, &member) ||
+        !consul_node_fits(read, &member)) {
         return err;
     }
     struct json_out out;
