@@ -7,6 +7,7 @@ web-1 and db1 with db; the policies app and elsewhere (for dc2), the role reader
 
 import gzip
 import hashlib
+import http.server
 import io
 import json
 import os
@@ -15,6 +16,7 @@ import socket
 import subprocess
 import sys
 import tarfile
+import threading
 
 sys.path.insert(0, str(pathlib.Path(__file__).resolve().parent.parent / "lib"))
 import persona  # noqa: E402
@@ -89,7 +91,8 @@ def a_damaged_archive_changes_nothing():
         one = server(yard, "one")
         for body in (real[:-1], real[:2000], real + b"x", real[:1000] + bytes([real[1000] ^ 1]) + real[1001:], gzip.compress(b"text" * 500),
                      gzip.compress(bytes(3000000)), packed({**files, "state.bin": files["state.bin"] + b"\2\x80"}, sums=False),
-                     packed({**files, "more": b""}), packed({**files, "state.bin": files["state.bin"][:-3]}), packed({**files, "state.bin": b""})):
+                     packed({**files, "more": b""}), packed({**files, "state.bin": files["state.bin"][:-3]}), packed({**files, "state.bin": b""}),
+                     packed({**files, "state.bin": files["state.bin"] + b"\0\xdd\0\4\0\0" + b"\x80" * 0x40000})):
             answer = one.ask("PUT", "/v1/snapshot", body)
             check(answer.status == 400 and "nothing was changed" in answer.text(), f"{answer.status} {answer.text()}")
         equal(one.get("/v1/kv/?keys"), ["of/one"])
@@ -122,6 +125,14 @@ def consuls_snapshot_replaces_what_its_api_shows_and_no_more():
               [200, 403, 403])
 
 
+def a_restore_does_not_freeze_a_members_check():
+    with persona.Yard(PROGRAM) as yard:
+        one = server(yard, "old1")
+        equal(one.ask("PUT", "/v1/agent/service/register", {"Name": "web", "ID": "web-1", "Check": {"TTL": "1h", "Status": "passing"}}).status, 200)
+        equal(one.ask("PUT", "/v1/snapshot", REAL.read_bytes(), timeout_s=60).status, 200)
+        equal([(row["Type"], row["Status"]) for row in one.get("/v1/health/checks/web")], [("ttl", "passing")])
+
+
 def an_import_adds_and_says_what_it_leaves_out():
     with persona.Yard(PROGRAM) as yard:
         one = server(yard, "one")
@@ -130,6 +141,21 @@ def an_import_adds_and_says_what_it_leaves_out():
         check_arrived(one, None)
         check(one.get("/v1/kv/of/one"), "what was here stays")
         check("a snapshot of Consul" in run("snapshot", "inspect", REAL, code=1), "inspect names the right command")
+
+
+def a_source_that_asks_for_a_password_is_not_an_empty_one():
+    class Proxy(http.server.BaseHTTPRequestHandler):
+        def do_GET(self):
+            self.send_error(401)
+
+        def log_message(self, *rest):
+            pass
+
+    with http.server.ThreadingHTTPServer(("127.0.0.1", 0), Proxy) as proxy:
+        threading.Thread(target=proxy.serve_forever, daemon=True).start()
+        said = run("import", "consul", f"http://127.0.0.1:{proxy.server_port}", "--addr", f"127.0.0.1:{rig.free_ports(1)[0]}", code=1)
+        proxy.shutdown()
+    check("status 401" in said, said)
 
 
 def an_import_follows_a_living_cluster():
@@ -157,4 +183,5 @@ def an_import_follows_a_living_cluster():
 if __name__ == "__main__":
     sys.exit(rig.run_cases([
         our_state_goes_out_and_comes_back_in_consuls_archive, a_damaged_archive_changes_nothing,
-        consuls_snapshot_replaces_what_its_api_shows_and_no_more, an_import_adds_and_says_what_it_leaves_out, an_import_follows_a_living_cluster]))
+        consuls_snapshot_replaces_what_its_api_shows_and_no_more, an_import_adds_and_says_what_it_leaves_out, an_import_follows_a_living_cluster,
+        a_restore_does_not_freeze_a_members_check, a_source_that_asks_for_a_password_is_not_an_empty_one]))

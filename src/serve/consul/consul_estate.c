@@ -218,7 +218,9 @@ static enum err estate_on_got(struct estate_batch *batch, struct bytes about,
     struct estate_getting *getting = CONTAINER_OF(batch, struct estate_getting, batch);
     struct bytes index = http_reply_header(reply, BYTES_LITERAL("X-Consul-Index"));
     json_t *json = json_null();
-    if (reply->status != 200 && reply->status != 404 && reply->status != 401) {
+    /* Consul has no tokens. Elsewhere it is a proxy's word, and does not mean that all has gone. */
+    bool is_off = reply->status == 401 && bytes_has_prefix(about, BYTES_LITERAL("/v1/acl/"));
+    if (reply->status != 200 && reply->status != 404 && !is_off) {
         return estate_refused(reply, batch->note);
     }
     if (getting->mark != NULL) {
@@ -226,7 +228,7 @@ static enum err estate_on_got(struct estate_batch *batch, struct bytes about,
         /* Not every list's index moves when something goes. */
         struct hash_seed seed = {hash_bytes((struct hash_seed){0, 0}, index), 0};
         text_hex64(hash_bytes(seed, buf_bytes(&reply->body)), getting->mark + len);
-        return reply->status == 401 || index.len > 0
+        return is_off || index.len > 0
                    ? ERR_OK
                    : err_note_set(batch->note, ERR_BAD_INPUT, "its answers are not Consul's");
     }
@@ -297,7 +299,7 @@ enum err estate_mark(const struct estate_side *side, enum estate_area area,
     for (struct bytes one; text_next_item(&rest, &one);) {
         char target[ESTATE_MARK_MAX];
         (void)snprintf(target, sizeof(target), "%.*s", BYTES_PRINT(one));
-        const struct estate_ask ask = {.method = HTTP1_METHOD_GET, .path = target};
+        const struct estate_ask ask = {.method = HTTP1_METHOD_GET, .path = target, .about = one};
         estate_batch_add(&getting->batch, &ask);
     }
     enum err err = estate_getting_end(getting, &answers);

@@ -62,7 +62,7 @@ size_t estate_count(const struct estate *estate);
 /* The area of `from` becomes that of `to`, which loses its own. */
 void estate_move(struct estate *from, struct estate *to, enum estate_area area);
 
-/* Adds what Consul's state.bin has. ERR_CORRUPT with a note. */
+/* Adds what Consul's state.bin has. ERR_CORRUPT or ERR_TOO_LARGE, with a note. */
 ERR_CHECKED enum err estate_of_state(struct bytes state, struct estate *estate,
                                      struct estate_report *report, struct err_note *note);
 /* A text that changes with the area. Errors as the next. */

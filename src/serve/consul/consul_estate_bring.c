@@ -64,7 +64,8 @@ static void bring_key(struct bringing *self, struct bytes name, const json_t *bo
     estate_batch_add(&self->batch, &ask);
 }
 
-/* A member says itself where it is, and how. */
+/* A member says itself where it is, and how. A check that it has would become a status that nobody
+ * ever changes. */
 static void bring_registered(struct bringing *self, struct bytes name, const json_t *body)
 {
     const char *node = estate_text(body, "Node");
@@ -74,7 +75,10 @@ static void bring_registered(struct bringing *self, struct bytes name, const jso
         if (spared && self->kind == ESTATE_SERVICE && !self->removes) {
             bring_not(self, name, "its node is one of this cluster: its programs register here");
         }
-        if (spared || self->kind == ESTATE_NODE || strcmp(check, "serfHealth") == 0) {
+        bool has_check = self->kind == ESTATE_CHECK && !self->removes &&
+                         json_object_getn(self->move->before->of[ESTATE_CHECK],
+                                          (const char *)name.data, name.len) != NULL;
+        if (spared || has_check || self->kind == ESTATE_NODE || strcmp(check, "serfHealth") == 0) {
             return;
         }
     }

@@ -14,7 +14,11 @@ enum {
     RECORD_TOKEN = 17,
     RECORD_POLICY = 19,
     RECORD_ROLE = 23,
-    GO_TIME_BYTES = 15
+    GO_TIME_BYTES = 15,
+    RECORD_BYTES_MAX = 16 * 1024 * 1024,
+    /* A value may be one byte there, and is up to 250 here. A key has about 7, a service 50. */
+    RECORD_VALUES_MAX = 100000,
+    STATE_VALUES_MAX = 16000000
 };
 
 #define GO_YEAR_1970_S UINT64_C(62135596800)
@@ -107,6 +111,19 @@ static const msgpack_object *packed_field(const msgpack_object *map, const char 
     return &NOTHING;
 }
 
+/* As deep as packed_json. */
+static size_t packed_count(const msgpack_object *value)
+{
+    size_t count = 1;
+    for (size_t i = 0; value->type == MSGPACK_OBJECT_ARRAY && i < value->via.array.size; i++) {
+        count += packed_count(&value->via.array.ptr[i]);
+    }
+    for (size_t i = 0; value->type == MSGPACK_OBJECT_MAP && i < value->via.map.size; i++) {
+        count += packed_count(&value->via.map.ptr[i].val);
+    }
+    return count;
+}
+
 static json_t *packed_key(const msgpack_object *record)
 {
     const msgpack_object *flags = packed_field(record, "Flags");
@@ -157,26 +174,41 @@ static void estate_tell_left(const size_t counts[UINT8_MAX + 1], struct estate_r
     }
 }
 
+static bool packed_next(struct bytes state, size_t *at, msgpack_unpacked *ret_one)
+{
+    const char *data = state.len > 0 ? (const char *)state.data : "";
+    size_t end = state.len - *at > RECORD_BYTES_MAX ? *at + RECORD_BYTES_MAX : state.len;
+    return msgpack_unpack_next(ret_one, data, end, at) == MSGPACK_UNPACK_SUCCESS;
+}
+
 enum err estate_of_state(struct bytes state, struct estate *estate, struct estate_report *report,
                          struct err_note *note)
 {
     size_t counts[UINT8_MAX + 1] = {0};
-    const char *data = state.len > 0 ? (const char *)state.data : "";
     size_t at = 0;
+    size_t values = 0;
     msgpack_unpacked one;
     msgpack_unpacked_init(&one);
-    bool sound = msgpack_unpack_next(&one, data, state.len, &at) == MSGPACK_UNPACK_SUCCESS &&
+    bool sound = packed_next(state, &at, &one) &&
                  packed_field(&one.data, "LastIndex")->type != MSGPACK_OBJECT_NIL;
     while (sound && at < state.len) {
         uint8_t type = state.data[at++];
-        sound = msgpack_unpack_next(&one, data, state.len, &at) == MSGPACK_UNPACK_SUCCESS;
+        bool travels = type == RECORD_REGISTER || type == RECORD_KEY || type == RECORD_TOKEN ||
+                       type == RECORD_POLICY || type == RECORD_ROLE;
+        sound = packed_next(state, &at, &one);
+        size_t more = sound && travels ? packed_count(&one.data) : 0;
+        values += more;
+        sound = sound && more <= RECORD_VALUES_MAX && values <= STATE_VALUES_MAX;
         counts[type]++;
-        if (sound && (type == RECORD_REGISTER || type == RECORD_KEY || type == RECORD_TOKEN ||
-                      type == RECORD_POLICY || type == RECORD_ROLE)) {
+        if (sound && travels) {
             estate_take_record(estate, type, &one.data);
         }
     }
     msgpack_unpacked_destroy(&one);
+    if (values > STATE_VALUES_MAX) {
+        return err_note_set(note, ERR_TOO_LARGE, "Consul's state has more than %d values",
+                            STATE_VALUES_MAX);
+    }
     if (!sound) {
         return err_note_set(note, ERR_CORRUPT,
                             "its state is neither Consul's nor Flotilla's, near byte %zu", at);
