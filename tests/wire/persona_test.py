@@ -122,6 +122,15 @@ def tokens_and_scripts_are_as_the_files_say():
         } >= {("x", "Scripts are disabled"), ("service:job", "")})
 
 
+def a_later_deny_is_put_in_force():
+    with persona.Yard(PROGRAM) as yard:
+        one = yard.add("one", "-server", "-bootstrap", "-hcl", f'acl {{ enabled = true, tokens {{ master = "{ROOT_TOKEN}" }} }}').start()
+        one.wait("it has tokens, and allows", lambda: one.get("/v1/acl/token/self", ROOT_TOKEN) and one.ask("PUT", "/v1/kv/a", b"1").status == 200)
+        one.stop()
+        one.start("-hcl", 'acl { default_policy = "deny" }')
+        one.wait("it denies", lambda: one.get("/v1/kv/a", ROOT_TOKEN) and one.ask("PUT", "/v1/kv/a", b"1").status == 403)
+
+
 def dev_keeps_nothing():
     with persona.Yard(PROGRAM) as yard:
         one = yard.add("one")
@@ -138,4 +147,4 @@ def dev_keeps_nothing():
 if __name__ == "__main__":
     sys.exit(rig.run_cases([
         servers_wait_for_as_many_as_they_expect_and_later_ones_join, a_server_with_another_key_or_data_center_is_told_so,
-        files_are_read_again_and_a_mistake_changes_nothing, tokens_and_scripts_are_as_the_files_say, dev_keeps_nothing]))
+        files_are_read_again_and_a_mistake_changes_nothing, tokens_and_scripts_are_as_the_files_say, a_later_deny_is_put_in_force, dev_keeps_nothing]))

@@ -29,6 +29,12 @@ struct persona_list {
     size_t count;
 };
 
+enum persona_said {
+    PERSONA_UNSAID,
+    PERSONA_NO,
+    PERSONA_YES
+};
+
 /* Texts are owned by config.texts; NULL: not said. */
 struct persona {
     struct config config;
@@ -61,10 +67,20 @@ struct persona {
     const char *pid_file;
     const char *authorities;
     bool verifies;
+    bool verifies_https;
+
+    struct {
+        const char *certificate;
+        const char *key;
+        const char *authorities;
+        enum persona_said verifies;
+    } https; /* wins over what is said of all ports, wherever it stands */
+
     bool checks_believe; /* the authorities */
     bool local_scripts;
     bool leaves; /* on a signal */
-    bool acl;
+    enum persona_said acl;
+    const char *acl_datacenter; /* the older way to say yes */
     const char *acl_default;
     const char *first_token;
     const char *default_token;

@@ -15,6 +15,7 @@ enum {
 enum setting_kind {
     AS_TEXT,
     AS_SWITCH,
+    AS_SAID, /* a switch that knows whether it was set */
     AS_NUMBER,
     AS_SECONDS,
     AS_PORT,
@@ -86,20 +87,21 @@ static const struct setting_row SETTINGS[] = {
 
     {"cert_file",                  NULL,                  AS_TEXT,   AT(config.tls_certificate)},
     {"tls.defaults.cert_file",     NULL,                  AS_TEXT,   AT(config.tls_certificate)},
-    {"tls.https.cert_file",        NULL,                  AS_TEXT,   AT(config.tls_certificate)},
+    {"tls.https.cert_file",        NULL,                  AS_TEXT,   AT(https.certificate)},
     {"key_file",                   NULL,                  AS_TEXT,   AT(config.tls_key)},
     {"tls.defaults.key_file",      NULL,                  AS_TEXT,   AT(config.tls_key)},
-    {"tls.https.key_file",         NULL,                  AS_TEXT,   AT(config.tls_key)},
+    {"tls.https.key_file",         NULL,                  AS_TEXT,   AT(https.key)},
     {"ca_file",                    NULL,                  AS_TEXT,   AT(authorities)},
     {"tls.defaults.ca_file",       NULL,                  AS_TEXT,   AT(authorities)},
-    {"tls.https.ca_file",          NULL,                  AS_TEXT,   AT(authorities)},
+    {"tls.https.ca_file",          NULL,                  AS_TEXT,   AT(https.authorities)},
     {"verify_incoming",            NULL,                  AS_SWITCH, AT(verifies)},
-    {"verify_incoming_https",      NULL,                  AS_SWITCH, AT(verifies)},
+    {"verify_incoming_https",      NULL,                  AS_SWITCH, AT(verifies_https)},
     {"tls.defaults.verify_incoming", NULL,                AS_SWITCH, AT(verifies)},
-    {"tls.https.verify_incoming",  NULL,                  AS_SWITCH, AT(verifies)},
+    {"tls.https.verify_incoming",  NULL,                  AS_SAID,   AT(https.verifies)},
     {"enable_agent_tls_for_checks", NULL,                 AS_SWITCH, AT(checks_believe)},
 
-    {"acl.enabled",                NULL,                  AS_SWITCH, AT(acl)},
+    {"acl.enabled",                NULL,                  AS_SAID,   AT(acl)},
+    {"acl_datacenter",             NULL,                  AS_TEXT,   AT(acl_datacenter)},
     {"acl.default_policy",         NULL,                  AS_TEXT,   AT(acl_default)},
     {"acl_default_policy",         NULL,                  AS_TEXT,   AT(acl_default)},
     {"acl.tokens.initial_management", NULL,               AS_TEXT,   AT(first_token)},
@@ -211,6 +213,22 @@ static enum err setting_port(struct bytes text, int32_t *ret_port, struct err_no
     return ERR_OK;
 }
 
+static enum err setting_switch(struct bytes text, bool *ret_on, struct err_note *note)
+{
+    *ret_on = bytes_eq_str(text, "1");
+    return *ret_on || bytes_eq_str(text, "0") || text_read_flag(text, ret_on) == ERR_OK
+               ? ERR_OK
+               : err_note_set(note, ERR_BAD_INPUT, "it is true or false");
+}
+
+static enum err setting_said(struct bytes text, enum persona_said *ret_said, struct err_note *note)
+{
+    bool on = false;
+    enum err err = setting_switch(text, &on, note);
+    *ret_said = on ? PERSONA_YES : PERSONA_NO;
+    return err;
+}
+
 static enum err setting_seconds(struct bytes text, uint64_t *ret_seconds, struct err_note *note)
 {
     uint64_t ms = 0;
@@ -253,13 +271,11 @@ static enum err setting_take(struct persona *persona, const struct setting_row *
                              struct bytes text, struct err_note *note)
 {
     void *field = (uint8_t *)persona + row->offset;
-    bool digit = bytes_eq_str(text, "0") || bytes_eq_str(text, "1");
     switch ((int)row->kind) {
     case AS_SWITCH:
-        *(bool *)field = bytes_eq_str(text, "1");
-        return digit || text_read_flag(text, field) == ERR_OK
-                   ? ERR_OK
-                   : err_note_set(note, ERR_BAD_INPUT, "it is true or false");
+        return setting_switch(text, field, note);
+    case AS_SAID:
+        return setting_said(text, field, note);
     case AS_NUMBER:
         return text_read_count(text, field) == ERR_OK
                    ? ERR_OK

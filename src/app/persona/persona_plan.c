@@ -1,6 +1,7 @@
 /* From Consul's settings to those of a node or an agent. */
 #include "persona/persona_priv.h"
 
+#include "access/access_table.h"
 #include "secret/secret.h"
 #include "text/text.h"
 
@@ -79,14 +80,30 @@ static enum err persona_plan_role(struct persona *persona, struct err_note *note
     if (persona->serf_port < 0 || persona->server_port < 0) {
         return err_note_set(note, ERR_BAD_INPUT, "ports.serf_lan and ports.server cannot be off");
     }
-    if (persona->acl_default != NULL && strcmp(persona->acl_default, "allow") != 0 &&
-        strcmp(persona->acl_default, "deny") != 0) {
-        return err_note_set(note, ERR_BAD_INPUT, "acl.default_policy is allow or deny");
-    }
     persona->expects = persona->bootstrap || persona->dev ? 1 : persona->expects;
     persona->expects = persona->config.worker ? 0 : persona->expects;
     if (persona->config.name == NULL && gethostname(host, sizeof(host) - 1) == 0) {
         persona->config.name = persona_keep(persona, bytes_of_str(host));
+    }
+    return ERR_OK;
+}
+
+/* A first token that the cluster would refuse would leave it open to everybody. */
+static enum err persona_plan_acl(struct persona *persona, struct err_note *note)
+{
+    struct access_id secret;
+    if (persona->acl == PERSONA_UNSAID && persona->acl_datacenter != NULL) {
+        persona->acl = PERSONA_YES;
+    }
+    if (persona->acl_default != NULL && strcmp(persona->acl_default, "allow") != 0 &&
+        strcmp(persona->acl_default, "deny") != 0) {
+        return err_note_set(note, ERR_BAD_INPUT, "acl.default_policy is allow or deny");
+    }
+    if (persona->server && persona->acl == PERSONA_YES && persona->first_token != NULL &&
+        !access_id_parse(bytes_of_str(persona->first_token), &secret)) {
+        return err_note_set(note, ERR_BAD_INPUT,
+                            "acl.tokens.initial_management (master): a UUID is expected, as "
+                            "\"uuidgen\" makes one");
     }
     return ERR_OK;
 }
@@ -290,22 +307,34 @@ static enum err persona_plan_door(struct persona *persona, const char *host, int
     return err;
 }
 
+static const char *persona_either(const char *first, const char *second)
+{
+    return first != NULL ? first : second;
+}
+
 static enum err persona_plan_tls(struct persona *persona, struct err_note *note)
 {
     struct config *config = &persona->config;
     bool wanted = persona->https_port > 0;
+    bool verifies = persona->https.verifies == PERSONA_UNSAID
+                        ? persona->verifies || persona->verifies_https
+                        : persona->https.verifies == PERSONA_YES;
+    const char *clients = persona_either(persona->https.authorities, persona->authorities);
+    config->tls_certificate = persona_either(persona->https.certificate, config->tls_certificate);
+    config->tls_key = persona_either(persona->https.key, config->tls_key);
     if (wanted && (config->tls_certificate == NULL || config->tls_key == NULL)) {
         return err_note_set(note, ERR_BAD_INPUT, "ports.https needs cert_file and key_file");
     }
-    if (wanted && persona->verifies && persona->authorities == NULL) {
+    if (wanted && verifies && clients == NULL) {
         return err_note_set(note, ERR_BAD_INPUT, "verify_incoming needs ca_file");
     }
-    if (!wanted && (persona->verifies || config->tls_certificate != NULL)) {
+    if (!wanted && (verifies || config->tls_certificate != NULL)) {
         persona_pass(persona, BYTES_LITERAL("certificates"),
                      "they are for ports.https: nodes know each other by their keys");
     }
-    config->tls_clients = wanted && persona->verifies ? persona->authorities : config->tls_clients;
-    config->tls_servers = persona->checks_believe ? persona->authorities : config->tls_servers;
+    config->tls_clients = wanted && verifies ? clients : config->tls_clients;
+    config->tls_servers = persona->checks_believe ? persona_either(persona->authorities, clients)
+                                                  : config->tls_servers;
     return persona_plan_door(persona, persona->https_host, persona->https_port, &config->http_tls,
                              note);
 }
@@ -357,7 +386,7 @@ static void persona_say_idle(struct persona *persona)
                              dns->node_ttl > 0 || dns->only_passing || dns->addresses > 0)) {
         persona_pass(persona, BYTES_LITERAL("settings of DNS"), "those of the servers hold");
     }
-    if (persona->server && persona->acl && persona->first_token == NULL) {
+    if (persona->server && persona->acl == PERSONA_YES && persona->first_token == NULL) {
         persona_pass(persona, BYTES_LITERAL("acl.enabled"),
                      "tokens are asked for from \"consul acl bootstrap\" on and not before");
     }
@@ -380,6 +409,7 @@ enum err persona_plan(struct persona *persona, struct persona_plan *ret_plan, st
     struct persona_plan plan = {.http_count = 0};
     struct config *config = &persona->config;
     enum err err = persona_plan_role(persona, note);
+    err = err == ERR_OK ? persona_plan_acl(persona, note) : err;
     err = err == ERR_OK ? persona_plan_keys(persona, &plan.keys, note) : err;
     err = err == ERR_OK ? persona_plan_own(persona, &plan, note) : err;
     err = err == ERR_OK ? persona_plan_http(persona, &plan, note) : err;

@@ -91,7 +91,8 @@ void steward_definitions_open(struct steward *steward)
     }
     buf_done(&text);
     steward->pending = json_object();
-    steward->first_token_due = steward->cfg.persona->server && steward->cfg.persona->acl &&
+    steward->first_token_due = steward->cfg.persona->server &&
+                               steward->cfg.persona->acl == PERSONA_YES &&
                                steward->cfg.persona->first_token != NULL;
     steward_definitions_take(steward, steward->cfg.persona);
 }
@@ -211,7 +212,26 @@ static enum err definitions_call(struct steward *steward, const struct definitio
                : err_note_set(note, ERR_DENIED, "%.*s", BYTES_PRINT(buf_bytes(&reply->body)));
 }
 
-/* A cluster that has tokens already refuses it, which is as good. */
+/* Of a cluster that has begun with "allow", while the files say "deny" by now. */
+static enum err definitions_deny(struct steward *steward)
+{
+    struct http_reply reply = {.status = 0};
+    struct err_note note = {{0}};
+    json_t *token = json_string(steward->cfg.persona->first_token);
+    json_t *body = json_pack("{ss}", "default", "deny");
+    const struct definitions_ask ask = {
+        .method = HTTP1_METHOD_PUT, .path = "/v1/flotilla/access", .token = token, .body = body};
+    enum err err = definitions_call(steward, &ask, &reply, &note);
+    if (err == ERR_DENIED) {
+        log_event(LOG_DEFINITION_REFUSED, "what=%s detail=%s", "default_policy", note.text);
+    }
+    json_decref(token);
+    json_decref(body);
+    http_reply_done(&reply);
+    return err;
+}
+
+/* A cluster that has tokens already refuses it. */
 static enum err definitions_first_token(struct steward *steward)
 {
     const struct persona *persona = steward->cfg.persona;
@@ -226,6 +246,8 @@ static enum err definitions_first_token(struct steward *steward)
     enum err err = definitions_call(steward, &ask, &reply, &note);
     if (err == ERR_DENIED && reply.status != 403) {
         log_event(LOG_DEFINITION_REFUSED, "what=%s detail=%s", "initial_management", note.text);
+    } else if (err == ERR_DENIED && denies) {
+        err = definitions_deny(steward);
     }
     steward->first_token_due = err != ERR_OK && err != ERR_DENIED;
     json_decref(body);

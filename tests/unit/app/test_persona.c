@@ -140,6 +140,23 @@ static void a_template_picks_an_address_of_this_machine(void **state)
     assert_int_equal(plan.http_count, 2);
 }
 
+static void what_guards_a_door_is_not_lost_by_order_or_age(void **state)
+{
+    (void)state;
+    assert_int_equal(plan_line("-https-port=8501^-hcl=cert_file = \"c\", key_file = \"k\", tls { "
+                               "https { verify_incoming = true, ca_file = \"few\" } "
+                               "defaults { verify_incoming = false, ca_file = \"all\" } }"),
+                     ERR_OK);
+    assert_non_null(persona.config.tls_clients);
+    assert_string_equal(persona.config.tls_clients, "few");
+    assert_int_equal(plan_line("-https-port=8501^-hcl=cert_file = \"c\", key_file = \"k\", "
+                               "verify_incoming_https = true, verify_incoming = false"),
+                     ERR_BAD_INPUT);
+    assert_says("verify_incoming needs ca_file");
+    assert_int_equal(plan_line("-hcl=acl_datacenter = \"dc1\""), ERR_OK);
+    assert_int_equal(persona.acl, PERSONA_YES);
+}
+
 static void what_cannot_run_says_what_to_give(void **state)
 {
     static const char *const CASES[][2] = {
@@ -152,6 +169,8 @@ static void what_cannot_run_says_what_to_give(void **state)
          "needs a cluster secret"},
         {"-retry-join=192.0.2.1", "give the servers' -encrypt key"},
         {"-server^-data-dir=/x^-client=0.0.0.0", "give -insecure-clients"},
+        {"-server^-data-dir=/x^-hcl=acl { enabled = true, tokens { master = \"root\" } }",
+         "a UUID"},
         {"-encrypt=secret", "consul keygen"},
         {"-retry-join=provider=aws tag_key=a", "clouds are not asked"},
         {"-bind={{ GetInterfaceIP \"nosuch\" }}", "no address of this machine fits"},
@@ -175,6 +194,7 @@ int main(void)
         CASE(a_mistake_is_named_with_line_and_column),
         CASE(flags_win_over_files_and_lists_grow),
         CASE(a_template_picks_an_address_of_this_machine),
+        CASE(what_guards_a_door_is_not_lost_by_order_or_age),
         CASE(what_cannot_run_says_what_to_give),
     };
     return cmocka_run_group_tests(tests, NULL, NULL);
