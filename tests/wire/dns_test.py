@@ -115,9 +115,11 @@ def the_next_answer_shows_what_was_acknowledged_and_others_render_nothing():
         for _ in range(50):
             same(node.ask("job.service.consul").data, data)
         check(before < node.metric("rendered") <= before + 4, f"{word}: kept, once or twice on each edge")
-    for enable, data in (("true", []), ("false", ["10.0.1.1"])):
+    for enable, data in (("true", []), ("false", ["10.0.1.1"])) * 2:
         node.call("PUT", f"agent/maintenance?enable={enable}")
         same(node.ask("job.service.consul").data, data, "the node's maintenance")
+        same({len(node.ask("consul.service.consul").data) for _ in range(8)}, {len(data)}, "of the members, too")
+        same({len(node.call("GET", "health/service/consul?passing").json()) for _ in range(8)}, {len(data)}, "and by HTTP")
     node.call("PUT", "agent/service/deregister/j")
     absent(node.ask("job.service.consul"))
 

@@ -107,6 +107,7 @@ bool consul_tags_fit(const struct consul_read *read, const struct registry_insta
 }
 
 struct nodes_as_service {
+    struct table_txn *txn;
     registry_instance_fn *visit;
     void *context;
 };
@@ -115,7 +116,9 @@ static enum err visit_member_as_instance(void *context, const struct member *mem
 {
     const struct nodes_as_service *nodes = context;
     const struct registry_instance instance = catalog_member_as_instance(member);
-    return nodes->visit(nodes->context, &instance, REGISTRY_PASSING);
+    enum registry_status status = REGISTRY_PASSING;
+    enum err err = registry_instance_status(nodes->txn, &instance, &status);
+    return err == ERR_OK ? nodes->visit(nodes->context, &instance, status) : err;
 }
 
 enum err consul_each_instance(struct consul_read *read, struct consul_view *view,
@@ -134,7 +137,7 @@ enum err consul_each_instance(struct consul_read *read, struct consul_view *view
     if (bytes_eq_nocase(read->ask.rest, BYTES_LITERAL("consul"))) {
         err = registry_service_get(view->txn, read->ask.rest, &service);
         if (err == ERR_NOT_FOUND) {
-            struct nodes_as_service nodes = {.visit = visit, .context = context};
+            struct nodes_as_service nodes = {.txn = view->txn, .visit = visit, .context = context};
             return member_each(view->txn, visit_member_as_instance, &nodes);
         }
     }

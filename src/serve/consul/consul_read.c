@@ -373,9 +373,11 @@ static void answer_shared(struct consul_read *read, const struct node_snapshot *
         refuse_rendering(read, ERR_FULL);
         return;
     }
+    /* The members as a service have no row whose index their nodes' checks would raise. */
+    bool is_of_members = bytes_eq_nocase(read->service, BYTES_LITERAL("consul"));
     sharing->read = read;
     sharing->shared = (struct web_shared){
-        .state = index,
+        .state = is_of_members ? snapshot->index : index,
         .is_fleeting = read->is_ordered, /* distances change without an index */
         .scans = read->scans,
         .write = write_shared,

@@ -26,6 +26,7 @@ struct draft {
     uint32_t ttl_s;
     struct dns_prepared query;
     bool has_service; /* that has instances, healthy or not */
+    bool is_of_members;
 };
 
 /* ---- targets --------------------------------------------------------------------------------- */
@@ -223,6 +224,7 @@ static void note_service(struct draft *draft, struct bytes name)
 {
     struct registry_service service;
     draft->has_service = registry_service_get(draft->zone->view->txn, name, &service) == ERR_OK;
+    draft->is_of_members = !draft->has_service && bytes_eq_nocase(name, BYTES_LITERAL("consul"));
 }
 
 static enum err draft_query(struct draft *draft, struct bytes name)
@@ -384,6 +386,7 @@ static enum err make_set(struct dns_zone *zone, struct bytes key, uint64_t of_qu
         set->made_of = zone->view->index;
         set->told = zone->told;
         set->rests_until = set->count < LARGE_SET ? 0 : now + REST_FACTOR * (now - began);
+        set->is_of_members = draft.is_of_members;
         set->ttl_s = draft.ttl_s;
         set->query = draft.query;
         zone->made++;
@@ -414,8 +417,8 @@ static struct dns_set *kept_set(struct dns_zone *zone, struct bytes key)
 static bool set_will_do(const struct dns_zone *zone, const struct dns_set *set)
 {
     uint64_t told = set->item.key.data[0] == DNS_SERVICE ? set->told : zone->told;
-    return (set->made_of >= told && set->made_of >= zone->told_of_nodes) || zone->view == NULL ||
-           set->made_of == zone->view->index ||
+    return (!set->is_of_members && set->made_of >= told && set->made_of >= zone->told_of_nodes) ||
+           zone->view == NULL || set->made_of == zone->view->index ||
            loop_now(node_edge_loop(zone->edge)) < set->rests_until;
 }
 

@@ -71,6 +71,7 @@ struct dns_set {
     uint64_t told;
     clk_ns rests_until;
     uint64_t marks;
+    bool is_of_members; /* the service "consul", of whose nodes' checks nothing is told */
     uint32_t ttl_s;
     uint32_t count;
     struct dns_target *targets; /* in the order of their addresses */
