@@ -19,7 +19,8 @@ fuzz_targets = [
   ['news', [control_dep], 'news'],
   ['peer', [node_dep, declare_dependency(sources: files('../lib/mem_disk.c'))], 'peer'],
   ['gateway', [proxy_dep, declare_dependency(sources: files('../lib/traffic_text.c'))], 'gateway', 'http1'],
-  ['zookeeper', [serve_dep, declare_dependency(sources: files('../lib/mem_node.c'))], 'zookeeper', 'jute'],
+  ['zookeeper', [serve_dep, declare_dependency(sources: files('../lib/mem_node.c', '../lib/no_discovery.c'))],
+    'zookeeper', 'jute'],
 ]
 
 # The parser of Node.js as an oracle, where Debian's package node-llhttp is installed. Not ours: not checked.

@@ -10,12 +10,13 @@ endforeach
 
 # The ZooKeeper door, with a node in memory.
 test('serve_zookeeper', executable('test_serve_zookeeper', 'test_zookeeper.c', '../../lib/mem_node.c',
+  '../../lib/no_discovery.c',
   dependencies: [serve_dep, cmocka_dep], include_directories: test_lib_inc), suite: 'unit', protocol: 'exitcode', timeout: 60)
 
 # Those with real nodes run once per backend; 77 (skipped) where io_uring is forbidden.
 web_tests = {'consul': ['doors.c'], 'consul_snapshot': ['doors.c'], 'api': ['doors.c'],
   'consul_rows': ['doors.c'],
-  'web_ops': ['no_discovery.c']}
+  'web_ops': ['../../lib/no_discovery.c']}
 web_tests += {'consul_locks': ['doors.c']}
 foreach t, sources : web_tests
   exe = executable('test_serve_' + t, ['test_' + t + '.c'] + sources, dependencies: [serve_dep, cmocka_dep],

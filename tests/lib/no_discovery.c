@@ -1,4 +1,4 @@
-/* Stands in for control/discovery in test_web_ops.c, where nothing writes to the registry. */
+/* Stands in for control/discovery beside a node that is no real one: nothing writes services. */
 #include "discovery/discovery.h"
 
 #include <stdio.h>
