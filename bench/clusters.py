@@ -165,9 +165,11 @@ class Flotilla(Cluster):
         http_port, gateway, peer = self.ports[n][:3]
         host = self.hosts[n]
         peers = ",".join(f"{k + 1}={self.hosts[k]}:{self.ports[k][2]}" for k in range(NODES))
+        known = subprocess.run([self.build / "flotilla", "server", "--help"], stdout=subprocess.PIPE, text=True, check=False).stdout
+        doors = [f"{flag}=off" for flag in ("--zookeeper", "--eureka", "--dns") if flag in known]  # another version may have fewer
         return [str(self.build / "flotilla"), "server", f"--id={n + 1}", f"--data={self.root}/n{n + 1}",
                 f"--http={host}:{http_port}", f"--gateway={host}:{gateway}", f"--peer-listen={host}:{peer}",
-                f"--peers={peers}", "--zookeeper=off", "--eureka=off", "--dns=off", "--log-level=warn", *self.options]
+                f"--peers={peers}", *doors, "--log-level=warn", *self.options]
 
     def leads(self, n):
         return json.loads(ask(self.hosts[n], self.ports[n][0], "GET", "/v1/flotilla/status"))["role"] == "leader"
