@@ -2,7 +2,7 @@
 #include "expiry/expiry.h"
 
 #include "access/access_table.h"
-#include "check/check.h"
+#include "duty/duty.h"
 #include "log/log.h"
 #include "loop/loop.h"
 #include "mem/mem.h"
@@ -24,10 +24,7 @@ struct removal {
 };
 
 struct expiry {
-    struct node_edge *edge;
-    struct loop *loop;
-    struct node_watch watch;
-    struct node_listener listener;
+    struct duty duty;
     struct node_reading reading;
     struct loop_timer timer;
     bool is_soon;  /* the timer is set for SOON_MS */
@@ -39,9 +36,6 @@ struct expiry {
     struct removal *removals; /* AT_ONCE of them; NULL while none is under way */
     uint32_t found;
     uint32_t under_way;
-
-    void (*on_stopped)(void *self);
-    void *on_stopped_self;
 };
 
 static const struct node_call who = {
@@ -53,7 +47,7 @@ static void look_in(struct expiry *expiry, uint64_t ms)
 {
     ms = ms < SOON_MS ? SOON_MS : ms < LATEST_MS ? ms : LATEST_MS;
     expiry->is_soon = ms == SOON_MS;
-    loop_timer_set(expiry->loop, &expiry->timer, loop_now(expiry->loop) + CLK_MS(ms),
+    loop_timer_set(expiry->duty.loop, &expiry->timer, loop_now(expiry->duty.loop) + CLK_MS(ms),
                    look_for_ended);
 }
 
@@ -91,7 +85,7 @@ static void propose_removals(struct expiry *expiry)
         removal->proposal.done = on_removed;
         buf_clear(&command);
         if (access_remove_encode(ACCESS_TOKEN, &removal->id, &command) != ERR_OK ||
-            node_propose(expiry->edge, &who, ACCESS_CMD_REMOVE, buf_bytes(&command),
+            node_propose(expiry->duty.edge, &who, ACCESS_CMD_REMOVE, buf_bytes(&command),
                          &removal->proposal) != ERR_OK) {
             break; /* the next look finds them again */
         }
@@ -140,13 +134,13 @@ static void look_for_ended(struct loop_timer *timer)
         look_in(expiry, SOON_MS);
         return;
     }
-    expiry->now_ms = loop_wall_ms(expiry->loop);
+    expiry->now_ms = loop_wall_ms(expiry->duty.loop);
     expiry->first_end_ms = UINT64_MAX;
     expiry->found = 0;
-    if (node_read(expiry->edge, &who, NODE_STALE, &expiry->reading) != ERR_OK) {
+    if (node_read(expiry->duty.edge, &who, NODE_STALE, &expiry->reading) != ERR_OK) {
         expiry->first_end_ms = 0;
     }
-    if (node_is_leader(node_edge_node(expiry->edge))) {
+    if (node_is_leader(expiry->duty.node)) {
         propose_removals(expiry);
     }
     free_when_done(expiry);
@@ -165,71 +159,53 @@ static void look_soon(struct expiry *expiry)
     }
 }
 
-static void on_token_change(struct node_watch *watch, const struct apply_change *change)
+static void on_token_change(struct duty *duty, const struct apply_change *change)
 {
-    struct expiry *expiry = CONTAINER_OF(watch, struct expiry, watch);
+    struct expiry *expiry = CONTAINER_OF(duty, struct expiry, duty);
     expiry->told = change->index;
     look_soon(expiry);
 }
 
-static void on_lagged(struct node_listener *listener, enum node_event event)
+static void on_expiry_upset(struct duty *duty, enum node_event event)
 {
     if (event == NODE_EVENT_LAGGED) {
-        look_soon(CONTAINER_OF(listener, struct expiry, listener));
+        look_soon(CONTAINER_OF(duty, struct expiry, duty));
     }
 }
 
 /* ---- life ------------------------------------------------------------------------------------ */
 
-static void open_expiry(void *self)
+static void open_expiry(struct duty *duty)
 {
-    struct expiry *expiry = self;
-    expiry->watch.changed = on_token_change;
-    expiry->listener.event = on_lagged;
+    struct expiry *expiry = CONTAINER_OF(duty, struct expiry, duty);
     expiry->reading.done = on_tokens;
-    node_listen(expiry->edge, &expiry->listener);
-    enum err err =
-        node_watch_add(expiry->edge, &expiry->watch, TABLE_ACCESS, (struct bytes){NULL, 0}, true);
-    CHECK(err == ERR_OK); /* the duties have a few watches only */
+    duty_watch(duty, 0, TABLE_ACCESS, (struct bytes){NULL, 0}, on_token_change);
     look_soon(expiry);
+}
+
+static void close_expiry(struct duty *duty)
+{
+    struct expiry *expiry = CONTAINER_OF(duty, struct expiry, duty);
+    loop_timer_cancel(duty->loop, &expiry->timer);
+    for (uint32_t i = 0; expiry->removals != NULL && i < expiry->found; i++) {
+        if (expiry->removals[i].expiry != NULL) {
+            node_propose_cancel(duty->edge, &expiry->removals[i].proposal);
+        }
+    }
+    mem_free(expiry->removals);
+    duty_end(duty);
 }
 
 enum err expiry_start(struct node *node, struct expiry **ret_expiry)
 {
+    static const struct duty_kind kind = {open_expiry, on_expiry_upset, close_expiry};
     struct expiry *expiry = mem_alloc(sizeof(*expiry));
-    expiry->edge = node_duties(node);
-    expiry->loop = node_edge_loop(expiry->edge);
-    enum err err = node_edge_post(expiry->edge, open_expiry, expiry);
-    if (err != ERR_OK) {
-        mem_free(expiry);
-        return err;
-    }
-    *ret_expiry = expiry;
-    return ERR_OK;
-}
-
-static void close_expiry(void *self)
-{
-    struct expiry *expiry = self;
-    void (*on_stopped)(void *self) = expiry->on_stopped;
-    void *on_stopped_self = expiry->on_stopped_self;
-    loop_timer_cancel(expiry->loop, &expiry->timer);
-    for (uint32_t i = 0; expiry->removals != NULL && i < expiry->found; i++) {
-        if (expiry->removals[i].expiry != NULL) {
-            node_propose_cancel(expiry->edge, &expiry->removals[i].proposal);
-        }
-    }
-    node_unlisten(expiry->edge, &expiry->listener);
-    node_watch_remove(expiry->edge, &expiry->watch);
-    mem_free(expiry->removals);
-    mem_free(expiry);
-    on_stopped(on_stopped_self);
+    enum err err = duty_start(&expiry->duty, node, &kind);
+    *ret_expiry = err == ERR_OK ? expiry : NULL;
+    return err;
 }
 
 void expiry_stop(struct expiry *expiry, void (*on_stopped)(void *self), void *self)
 {
-    expiry->on_stopped = on_stopped;
-    expiry->on_stopped_self = self;
-    enum err err = node_edge_post(expiry->edge, close_expiry, expiry);
-    CHECK(err == ERR_OK);
+    duty_stop(&expiry->duty, on_stopped, self);
 }

@@ -6,6 +6,7 @@
 #include "locks/locks.h"
 
 #include "catalog/catalog.h"
+#include "duty/duty.h"
 #include "lock/lock.h"
 #include "mem/mem.h"
 #include "node/node_ext.h"
@@ -27,13 +28,8 @@ enum {
 _Static_assert(LOCK_UNFINISHED == TREE_UNFINISHED, "sessions_keep goes on with both");
 
 struct locks {
-    struct node_edge *edge;
-    struct loop *loop;
+    struct duty duty;
     struct loop_timer timer;
-    struct node_watch rows;
-    struct node_watch checks; /* of the catalog, as the next */
-    struct node_watch nodes;
-    struct node_listener listener;
     struct lanes_handler renewals;
     struct node_proposal proposal;
     bool proposes;
@@ -53,16 +49,14 @@ struct locks {
     /* During a look. */
     struct table_txn *strong;
     struct table_txn *catalog;
-
-    void (*on_stopped)(void *self);
-    void *on_stopped_self;
 };
 
 static void look_after_locks(struct loop_timer *timer);
 
 static void look_at_locks_in(struct locks *locks, clk_ns time)
 {
-    loop_timer_set(locks->loop, &locks->timer, loop_now(locks->loop) + time, look_after_locks);
+    loop_timer_set(locks->duty.loop, &locks->timer, loop_now(locks->duty.loop) + time,
+                   look_after_locks);
 }
 
 static void note_sessions(struct locks *locks, struct bytes selection)
@@ -108,10 +102,9 @@ static void propose_keeping(struct locks *locks)
     struct buf body;
     buf_init(&body, COMMAND_MAX);
     locks->proposal.done = on_keeping;
-    locks->proposes =
-        lock_keep_encode(node_config(node_edge_node(locks->edge))->id, &body) == ERR_OK &&
-        node_propose(locks->edge, &call, LOCK_CMD_KEEP, buf_bytes(&body), &locks->proposal) ==
-            ERR_OK;
+    locks->proposes = lock_keep_encode(node_config(locks->duty.node)->id, &body) == ERR_OK &&
+                      node_propose(locks->duty.edge, &call, LOCK_CMD_KEEP, buf_bytes(&body),
+                                   &locks->proposal) == ERR_OK;
     buf_done(&body);
 }
 
@@ -146,8 +139,8 @@ static void on_renewal(struct lanes_handler *handler, struct lanes_at from, stru
     put_u64(answer, tag);
     put_u64(answer + sizeof(tag), locks->epoch);
     answer[sizeof(answer) - 1] = is_ending ? 1 : 0;
-    enum err sent =
-        lanes_send(node_lanes(locks->edge), from, LANES_KEPT, bytes_of(answer, sizeof(answer)));
+    enum err sent = lanes_send(node_lanes(locks->duty.edge), from, LANES_KEPT,
+                               bytes_of(answer, sizeof(answer)));
     (void)sent; /* else it asks again */
 }
 
@@ -188,7 +181,7 @@ static enum err look_at_session(void *context, const struct lock_session *sessio
 static enum err look_at_sight(void *context, const struct member *member)
 {
     struct locks *locks = context;
-    clk_ns now = loop_now(locks->loop);
+    clk_ns now = loop_now(locks->duty.loop);
     if (member->node > MEMBER_COUNT_MAX) {
         return ERR_OK;
     }
@@ -240,7 +233,7 @@ static enum err look_as_leader(void *context, struct table_txn *strong)
         return err;
     }
     if (locks->epoch != 0 && locks->epoch == keeper.epoch) {
-        return node_peek(locks->edge, CATALOG_GROUP, look_at_noted, locks);
+        return node_peek(locks->duty.edge, CATALOG_GROUP, look_at_noted, locks);
     }
     resign(locks); /* a former leader's command came late, or a backup was restored */
     if (count > 0 && !locks->proposes) {
@@ -253,8 +246,8 @@ static void look_after_locks(struct loop_timer *timer)
 {
     struct locks *locks = CONTAINER_OF(timer, struct locks, timer);
     enum err err = ERR_OK;
-    if (node_is_leader(node_edge_node(locks->edge))) {
-        err = node_peek(locks->edge, 0, look_as_leader, locks);
+    if (node_is_leader(locks->duty.node)) {
+        err = node_peek(locks->duty.edge, 0, look_as_leader, locks);
     } else if (locks->epoch != 0) {
         resign(locks);
     }
@@ -262,7 +255,7 @@ static void look_after_locks(struct loop_timer *timer)
         buf_clear(&locks->notes);
         locks->all_noted = false;
     }
-    bool is_awake = locks->epoch == 0 && loop_now(locks->loop) < locks->awake_until;
+    bool is_awake = locks->epoch == 0 && loop_now(locks->duty.loop) < locks->awake_until;
     look_at_locks_in(locks, err == ERR_INCOMPLETE       ? CLK_MS(1)
                             : err != ERR_OK || is_awake ? SOON
                                                         : TICK);
@@ -270,9 +263,9 @@ static void look_after_locks(struct loop_timer *timer)
 
 /* ---- changes --------------------------------------------------------------------------------- */
 
-static void on_lock_row(struct node_watch *watch, const struct apply_change *change)
+static void on_lock_row(struct duty *duty, const struct apply_change *change)
 {
-    struct locks *locks = CONTAINER_OF(watch, struct locks, rows);
+    struct locks *locks = CONTAINER_OF(duty, struct locks, duty);
     locks->told = change->index;
     if (change->deleted) {
         session_lease_forget(&locks->keep.leases, lock_number_of_key(change->key));
@@ -294,101 +287,76 @@ static void note_of_catalog(struct locks *locks, const struct apply_change *chan
     }
 }
 
-static void on_bound_check(struct node_watch *watch, const struct apply_change *change)
+static void on_bound_check(struct duty *duty, const struct apply_change *change)
 {
     uint32_t node = 0;
     struct bytes id;
     if (registry_check_key_parse(change->key, &node, &id)) {
-        note_of_catalog(CONTAINER_OF(watch, struct locks, checks), change, node, id);
+        note_of_catalog(CONTAINER_OF(duty, struct locks, duty), change, node, id);
     }
 }
 
-static void on_bound_node(struct node_watch *watch, const struct apply_change *change)
+static void on_bound_node(struct duty *duty, const struct apply_change *change)
 {
     if (change->key.len == sizeof(uint32_t)) {
-        note_of_catalog(CONTAINER_OF(watch, struct locks, nodes), change,
+        note_of_catalog(CONTAINER_OF(duty, struct locks, duty), change,
                         get_u32_be(change->key.data), bytes_of(NULL, 0));
     }
 }
 
-static void on_locks_event(struct node_listener *listener, enum node_event event)
+static void on_locks_upset(struct duty *duty, enum node_event event)
 {
-    struct locks *locks = CONTAINER_OF(listener, struct locks, listener);
+    struct locks *locks = CONTAINER_OF(duty, struct locks, duty);
     if (event == NODE_EVENT_LEADER) { /* nobody could renew meanwhile */
         resign(locks);
-        locks->awake_until = loop_now(locks->loop) + AWAKE;
+        locks->awake_until = loop_now(duty->loop) + AWAKE;
     }
-    if (event == NODE_EVENT_LEADER || event == NODE_EVENT_LAGGED) {
-        locks->all_noted = true;
-        locks->told = 0;
-        locks->told_of_catalog = 0;
-        look_at_locks_in(locks, 0);
-    }
+    locks->all_noted = true;
+    locks->told = 0;
+    locks->told_of_catalog = 0;
+    look_at_locks_in(locks, 0);
 }
 
 /* ---- life ------------------------------------------------------------------------------------ */
 
-static void open_locks(void *self)
+static void open_locks(struct duty *duty)
 {
-    struct locks *locks = self;
+    struct locks *locks = CONTAINER_OF(duty, struct locks, duty);
     const struct bytes all = {NULL, 0};
-    sessions_keep_open(&locks->keep, locks->edge, NULL, may_end_now);
+    sessions_keep_open(&locks->keep, duty->edge, NULL, may_end_now);
     locks->keep.encode_end = encode_lock_end;
     buf_init(&locks->notes, NOTES_MAX);
-    locks->rows = (struct node_watch){.changed = on_lock_row};
-    locks->checks = (struct node_watch){.changed = on_bound_check, .group = CATALOG_GROUP};
-    locks->nodes = (struct node_watch){.changed = on_bound_node, .group = CATALOG_GROUP};
-    enum err err = node_watch_add(locks->edge, &locks->rows, TABLE_LOCKS, all, true);
-    err =
-        err == ERR_OK ? node_watch_add(locks->edge, &locks->checks, TABLE_CHECKS, all, true) : err;
-    err =
-        err == ERR_OK ? node_watch_add(locks->edge, &locks->nodes, TABLE_MEMBERS, all, true) : err;
-    CHECK(err == ERR_OK); /* the duties have a few watches only */
-    locks->listener.event = on_locks_event;
-    node_listen(locks->edge, &locks->listener);
+    duty_watch(duty, 0, TABLE_LOCKS, all, on_lock_row);
+    duty_watch(duty, CATALOG_GROUP, TABLE_CHECKS, all, on_bound_check);
+    duty_watch(duty, CATALOG_GROUP, TABLE_MEMBERS, all, on_bound_node);
     locks->renewals.message = on_renewal;
-    lanes_handle(node_lanes(locks->edge), LANES_KEEP, &locks->renewals);
+    lanes_handle(node_lanes(duty->edge), LANES_KEEP, &locks->renewals);
     look_at_locks_in(locks, 0);
+}
+
+static void close_locks(struct duty *duty)
+{
+    struct locks *locks = CONTAINER_OF(duty, struct locks, duty);
+    loop_timer_cancel(duty->loop, &locks->timer);
+    if (locks->proposes) {
+        node_propose_cancel(duty->edge, &locks->proposal);
+    }
+    lanes_handle(node_lanes(duty->edge), LANES_KEEP, NULL);
+    sessions_keep_close(&locks->keep);
+    buf_done(&locks->notes);
+    duty_end(duty);
 }
 
 enum err locks_start(struct node *node, struct locks **ret_locks)
 {
+    static const struct duty_kind kind = {open_locks, on_locks_upset, close_locks};
     struct locks *locks = mem_alloc(sizeof(*locks));
-    locks->edge = node_duties(node);
-    locks->loop = node_edge_loop(locks->edge);
-    enum err err = node_edge_post(locks->edge, open_locks, locks);
-    if (err != ERR_OK) {
-        mem_free(locks);
-        return err;
-    }
-    *ret_locks = locks;
-    return ERR_OK;
-}
-
-static void close_locks(void *self)
-{
-    struct locks *locks = self;
-    void (*on_stopped)(void *self) = locks->on_stopped;
-    void *on_stopped_self = locks->on_stopped_self;
-    loop_timer_cancel(locks->loop, &locks->timer);
-    if (locks->proposes) {
-        node_propose_cancel(locks->edge, &locks->proposal);
-    }
-    lanes_handle(node_lanes(locks->edge), LANES_KEEP, NULL);
-    node_unlisten(locks->edge, &locks->listener);
-    node_watch_remove(locks->edge, &locks->rows);
-    node_watch_remove(locks->edge, &locks->checks);
-    node_watch_remove(locks->edge, &locks->nodes);
-    sessions_keep_close(&locks->keep);
-    buf_done(&locks->notes);
-    mem_free(locks);
-    on_stopped(on_stopped_self);
+    enum err err = duty_start(&locks->duty, node, &kind);
+    *ret_locks = err == ERR_OK ? locks : NULL;
+    return err;
 }
 
 void locks_stop(struct locks *locks, void (*on_stopped)(void *self), void *self)
 {
-    locks->on_stopped = on_stopped;
-    locks->on_stopped_self = self;
-    enum err err = node_edge_post(locks->edge, close_locks, locks);
-    CHECK(err == ERR_OK);
+    duty_stop(&locks->duty, on_stopped, self);
 }
