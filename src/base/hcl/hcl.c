@@ -1,6 +1,8 @@
 /* The signs of HCL; see hcl.h. */
 #include "hcl/hcl.h"
 
+#include "text/text.h"
+
 struct hcl hcl_of(struct bytes text, struct arena *arena)
 {
     return (struct hcl){.text = text, .arena = arena, .place = {1, 1}};
@@ -63,13 +65,11 @@ static uint32_t hcl_unit(struct reader *r)
 {
     uint32_t unit = 0;
     for (size_t i = 0; i < 4; i++) {
-        uint8_t c = read_u8(r);
-        uint8_t lower = (uint8_t)(c | 0x20);
-        bool digit = c >= '0' && c <= '9';
-        if (!digit && (lower < 'a' || lower > 'f')) {
+        int digit = text_hex_digit(read_u8(r));
+        if (digit < 0) {
             return 0;
         }
-        unit = unit << 4 | (uint32_t)(digit ? c - '0' : lower - 'a' + 10);
+        unit = unit << 4 | (uint32_t)digit;
     }
     return unit;
 }

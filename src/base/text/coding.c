@@ -6,7 +6,7 @@
 #include "text/text.h"
 
 /* The value of a hexadecimal digit, or -1. */
-static int hex_value(uint8_t digit)
+int text_hex_digit(uint8_t digit)
 {
     if (digit >= '0' && digit <= '9') {
         return digit - '0';
@@ -20,8 +20,8 @@ int text_escape_at(struct bytes text, size_t at)
     if (text.len - at < 3) {
         return -1;
     }
-    int high = hex_value(text.data[at + 1]);
-    int low = hex_value(text.data[at + 2]);
+    int high = text_hex_digit(text.data[at + 1]);
+    int low = text_hex_digit(text.data[at + 2]);
     return high < 0 || low < 0 ? -1 : high * 16 + low;
 }
 

@@ -31,6 +31,8 @@ struct bytes text_host_of(struct bytes address);
 /* Whether a host, without brackets, means the machine of whoever looks: an address of loopback, an
  * unspecified one, or localhost and the names below it (RFC 6761 section 6.3). */
 bool text_is_this_machine(struct bytes host);
+/* 0 to 15, in either case; -1: it is none. */
+int text_hex_digit(uint8_t digit);
 /* The byte that the escape %XX at this place stands for; -1: it is none. */
 int text_escape_at(struct bytes text, size_t at);
 /* Appends the decoded form of %XX (and + as space when plus_is_space); a bad escape is refused. */

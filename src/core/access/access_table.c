@@ -8,6 +8,7 @@
 #include "check/check.h"
 #include "list/list.h"
 #include "map/map.h"
+#include "text/text.h"
 
 enum {
     ARENA_CHUNK = 64 * 1024,
@@ -79,12 +80,6 @@ void access_id_text(const struct access_id *id, char dest[ACCESS_ID_TEXT])
     *at = '\0';
 }
 
-static int digit_of(uint8_t c)
-{
-    uint8_t lower = (uint8_t)(c | 0x20);
-    return c >= '0' && c <= '9' ? c - '0' : lower >= 'a' && lower <= 'f' ? lower - 'a' + 10 : -1;
-}
-
 bool access_id_parse(struct bytes text, struct access_id *ret_id)
 {
     struct access_id id = {{0}};
@@ -96,8 +91,8 @@ bool access_id_parse(struct bytes text, struct access_id *ret_id)
         if (dash_before(i) && *at++ != '-') {
             return false;
         }
-        int high = digit_of(*at++);
-        int low = digit_of(*at++);
+        int high = text_hex_digit(*at++);
+        int low = text_hex_digit(*at++);
         if (high < 0 || low < 0) {
             return false;
         }

@@ -4,7 +4,6 @@
 #include "text/text.h"
 
 enum {
-    NO_DIGIT = 99,
     LETTER_MAX = 0x10ffff
 };
 
@@ -17,20 +16,11 @@ size_t filter_string_end(struct bytes text, size_t at)
     return at < text.len ? at : text.len;
 }
 
-static unsigned digit_of(uint8_t c)
-{
-    uint8_t lower = c | 0x20;
-    if (c >= '0' && c <= '9') {
-        return (unsigned)(c - '0');
-    }
-    return lower >= 'a' && lower <= 'f' ? (unsigned)(lower - 'a' + 10) : NO_DIGIT;
-}
-
 static enum err read_digits(struct bytes digits, unsigned base, uint64_t *ret_value)
 {
     uint64_t value = 0;
     for (size_t i = 0; i < digits.len; i++) {
-        unsigned digit = digit_of(digits.data[i]);
+        unsigned digit = (unsigned)text_hex_digit(digits.data[i]); /* none: above any base */
         if (digit >= base) {
             return ERR_BAD_INPUT;
         }

@@ -1,15 +1,7 @@
 /* Queries and paths: splitting first, decoding afterwards. */
 #include "http/http_query.h"
 
-/* The value of a hexadecimal digit, or -1. */
-static int hex_digit(uint8_t c)
-{
-    if (c >= '0' && c <= '9') {
-        return c - '0';
-    }
-    uint8_t lower = c | 0x20;
-    return lower >= 'a' && lower <= 'f' ? lower - 'a' + 10 : -1;
-}
+#include "text/text.h"
 
 /* Decodes the byte at *at, which is moved behind it; -1: a malformed escape. */
 static int decode_one(struct bytes raw, size_t *at, enum http_plus plus)
@@ -24,8 +16,8 @@ static int decode_one(struct bytes raw, size_t *at, enum http_plus plus)
     if (raw.len - *at < 2) {
         return -1;
     }
-    int high = hex_digit(raw.data[*at]);
-    int low = hex_digit(raw.data[*at + 1]);
+    int high = text_hex_digit(raw.data[*at]);
+    int low = text_hex_digit(raw.data[*at + 1]);
     *at += 2;
     return high < 0 || low < 0 ? -1 : high * 16 + low;
 }

@@ -17,21 +17,15 @@ static const struct {
 
 /* clang-format on */
 
-/* -1: they are no digits. */
-static int byte_of_digits(uint8_t high, uint8_t low)
-{
-    const uint8_t escape[] = {'%', high, low};
-    return text_escape_at(bytes_of(escape, sizeof(escape)), 0);
-}
-
 static bool ip_of_hex(struct bytes text, struct dns_ip *ip)
 {
     bool fits = text.len == 8 || text.len == 32;
     ip->len = (uint8_t)(text.len / 2);
     for (size_t i = 0; fits && i < ip->len; i++) {
-        int byte = byte_of_digits(text.data[2 * i], text.data[2 * i + 1]);
-        ip->bytes[i] = (uint8_t)byte;
-        fits = byte >= 0;
+        int high = text_hex_digit(text.data[2 * i]);
+        int low = text_hex_digit(text.data[2 * i + 1]);
+        ip->bytes[i] = (uint8_t)(high * 16 + low);
+        fits = high >= 0 && low >= 0;
     }
     return fits;
 }
