@@ -767,7 +767,7 @@ enum err table_check_some(struct table_txn *view, struct table_check *check, uin
     struct table_digest kept;
     *ret_done = true;
     err = table_digest(view, &kept);
-    bool same = kept.low == check->seen.low && kept.high == check->seen.high;
+    bool same = table_digest_eq(&kept, &check->seen);
     return err == ERR_OK && !same ? ERR_CORRUPT : err;
 }
 

@@ -80,6 +80,11 @@ struct table_digest {
     uint64_t high;
 };
 
+static inline bool table_digest_eq(const struct table_digest *a, const struct table_digest *b)
+{
+    return a->low == b->low && a->high == b->high;
+}
+
 /* What a store must implement; keys and values are stored (encoded) ones. */
 struct table_backend {
     /* ERR_OK, ERR_NOT_FOUND, ERR_CORRUPT, ERR_IO */

@@ -51,7 +51,7 @@ static bool is_base(const struct snapshot_input *in, const struct snapshot_heade
 {
     return in->header.group == of->group && in->header.meta.index == of->base.index &&
            in->header.meta.term == of->base.term &&
-           snapshot_same_digest(&in->trailer.digest, &of->base.digest);
+           table_digest_eq(&in->trailer.digest, &of->base.digest);
 }
 
 static enum err chain_add_base(struct snapshot_chain *chain, struct err_note *note)
@@ -95,7 +95,9 @@ static void chain_describe(struct snapshot_chain *chain)
     info->root = chain->files[chain->count - 1].header.meta.index;
     info->file_bytes = top->end - top->begin;
     info->size_bytes = info->base != 0 ? top->header.size_bytes : info->file_bytes;
-    chain->size = snapshot_size_of(&info->meta);
+    if (info->base != 0) { /* a whole file's size needs no proof */
+        chain->size = snapshot_size_of(&info->meta);
+    }
 }
 
 static enum err chain_new(const struct snapshot_dir *dir, int fd, const char *name,
@@ -185,7 +187,7 @@ static enum err chain_end(struct snapshot_chain *chain, struct err_note *note)
     enum err err = ERR_OK;
     take_trailer(chain);
     chain->has_ended = true;
-    if (chain->verifies && !snapshot_same_digest(&chain->digest, &info->digest)) {
+    if (chain->verifies && !table_digest_eq(&chain->digest, &info->digest)) {
         err = snapshot_input_corrupt(top, "its rows do not have its digest");
     } else if (chain->verifies && info->base != 0 &&
                (chain->size.rows != info->rows || chain->size.bytes != info->size_bytes)) {
@@ -242,7 +244,9 @@ enum err snapshot_chain_next(struct snapshot_chain *chain, struct err_note *note
     if (!chain->verifies) {
         return ERR_OK;
     }
-    snapshot_size_add(&chain->size, chain->key, chain->value);
+    if (chain->info.base != 0) {
+        snapshot_size_add(&chain->size, chain->key, chain->value);
+    }
     if (table_digest_add_stored(&chain->digest, chain->key, chain->value) != ERR_OK) {
         enum err err = snapshot_input_corrupt(in, "a row is not one of a table");
         return chain_note(chain, in, err, note);

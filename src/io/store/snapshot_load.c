@@ -65,7 +65,7 @@ static enum err check_digest(struct load *load, const struct snapshot_info *info
     struct table_txn fresh;
     store_write_tables(load->bulk.store, load->bulk.group, &fresh);
     enum err err = table_digest(&fresh, &kept);
-    if (err == ERR_OK && (kept.low != info->digest.low || kept.high != info->digest.high)) {
+    if (err == ERR_OK && !table_digest_eq(&kept, &info->digest)) {
         err = err_note_set(load->bulk.note, ERR_CORRUPT,
                            "its rows do not have the digest of its state");
     }

@@ -100,11 +100,6 @@ struct snapshot_trailer {
     uint32_t file_crc;
 };
 
-static inline bool snapshot_same_digest(const struct table_digest *a, const struct table_digest *b)
-{
-    return a->low == b->low && a->high == b->high;
-}
-
 /* ---- bytes and names (snapshot_format.c) ----------------------------------------------------- */
 
 /* Replaces the buffer's content. */

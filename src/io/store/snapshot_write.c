@@ -100,8 +100,8 @@ static enum err put_all(struct output *out, struct table_txn *view)
         err = snapshot_diff_run(&diff);
     }
     if (err == ERR_OK) {
-        err = snapshot_same_digest(&kept, &out->digest) ? snapshot_pack_end(&out->pack, &kept)
-                                                        : ERR_CORRUPT;
+        err = table_digest_eq(&kept, &out->digest) ? snapshot_pack_end(&out->pack, &kept)
+                                                   : ERR_CORRUPT;
     }
     if (err == ERR_OK) {
         err = put_ready(out);
