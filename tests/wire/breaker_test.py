@@ -139,7 +139,7 @@ def a_gateway_without_a_majority_judges_by_itself():
     finally:
         for node in others:
             node.start()
-        for node in others:
+        for node in CLUSTER.nodes:  # the two may have a leader before the lone one hears of it
             CLUSTER.wait_caught_up(node)
     found = re.findall(r'transitions_total\{.*scope="service",from="(\w+)",to="(\w+)",reason="answers"\} [1-9]',
                        rig.ask(lone.http, "GET", "/metrics").text())
