@@ -206,6 +206,31 @@ def voters_that_are_needed_are_not_let_go():
         cluster.wait_roles([a, alive])
 
 
+def autopilot_delays_votes_and_removes_the_dead():
+    def set_pilot(**fields):
+        answer = rig.ask(a.http, "PUT", "/v1/operator/autopilot/configuration", json.dumps({"CleanupDeadServers": True, **fields}))
+        return answer.text() == "true"
+
+    with Growing(PROGRAM, 4) as cluster:
+        a, b, c, worker = cluster.nodes
+        wait_until("the level allows it", lambda: set_pilot(ServerStabilizationTime="3s", MinQuorum=3))
+        subprocess.run([PROGRAM, "settings", "set", "groups.patience_ms", "1000", "--addr", f"127.0.0.1:{a.http}"], check=True, capture_output=True)
+        cluster.join(worker, worker="true")
+        cluster.join(b)
+        cluster.wait_roles([a], [b, worker])
+        began = time.monotonic()
+        cluster.join(c)
+        cluster.wait_roles([a, b, c], [worker])
+        check(time.monotonic() - began >= 3, "it has voted before it had settled")
+        dead, alive = (b, c) if c.leads() else (c, b)
+        dead.kill()
+        wait_until("it is missed", lambda: cluster.row(dead)["state"] == "unseen", 30)
+        worker.kill()
+        cluster.wait_roles([a, b, c])  # the worker has gone, and the voter that died before it has not
+        wait_until("two are enough", lambda: set_pilot(MinQuorum=2))
+        cluster.wait_roles([a, alive])
+
+
 def the_status_tells_of_a_dead_member_what_the_table_knows():
     with rig.Cluster(PROGRAM) as cluster:
         cluster.wait_table()
@@ -586,7 +611,7 @@ def who_waits_for_a_cluster_to_join_can_be_stopped():
 
 
 CASES = [one_three_five_three_under_load, who_was_removed_hears_it_and_can_come_back, a_worker_serves_and_never_votes,
-         a_worker_that_was_removed_comes_back_as_one,
+         a_worker_that_was_removed_comes_back_as_one, autopilot_delays_votes_and_removes_the_dead,
          a_lone_voter_has_nobody_to_hand_over_to, voters_that_are_needed_are_not_let_go, the_status_tells_of_a_dead_member_what_the_table_knows,
          a_node_that_answers_for_another_one_is_not_taken_for_it, nobody_is_let_go_because_a_dead_one_counted_as_alive, what_is_shown_without_a_leader_is_marked_as_old,
          frozen_nodes_cost_the_status_one_wait_together, a_node_that_was_removed_while_it_was_dead_says_so,

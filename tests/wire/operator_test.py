@@ -196,15 +196,29 @@ def tokens_of_older_clients_and_by_templates_work():
 
 def what_cannot_be_changed_says_so():
     one, two, _ = shared["nodes"]
-    config = call(one, "GET operator/autopilot/configuration").json()
-    call(one, "PUT operator/autopilot/configuration?cas=1", config, 200, "true")
-    call(one, "PUT operator/autopilot/configuration", {**config, "CleanupDeadServers": True}, 400, "CleanupDeadServers")
-    call(one, "GET operator/keyring", None, 500, "flotilla secret rotate")
+    call(one, "GET operator/keyring", None, 500, "4 errors occurred:\n\t* dc1 (LAN) error: 3/3 nodes reported failure\n\t* n1: Keyring is empty (enc")
+    call(one, "POST operator/keyring", {"Key": ""}, 500, "n3: No keyring to modify (encryption not enabled)")
+    call(one, "PUT operator/keyring?local-only=true", {}, 400, "only be set for list requests")
+    call(one, "GET operator/keyring?relay-factor=6", None, 400, "[0, 5]")
     call(one, f"PUT agent/join/127.0.0.1:{two.peer}")
     call(one, f"PUT agent/join/127.0.0.1:{two.http}", None, 500, "--join")
     call(one, "PUT agent/token/agent", {"Token": "x"})
     call(one, "PUT agent/token/default", {"Token": "x"}, 404, "anonymous")
     call(one, "PUT agent/reload")
+
+
+PILOT = "operator/autopilot/configuration"
+
+
+def autopilot_is_set_by_who_has_read_it_last():
+    one, two, _ = shared["nodes"]
+    first = call(one, "GET " + PILOT).json()
+    wanted = {**first, "MinQuorum": 3, "LastContactThreshold": "200ms", "RedundancyZoneTag": "az"}
+    call(one, f"PUT {PILOT}?cas={first['ModifyIndex']}", wanted, 200, "true")
+    call(two, f"PUT {PILOT}?cas={first['ModifyIndex']}", first, 200, "false")
+    equal({**call(two, "GET " + PILOT).json(), "ModifyIndex": first["ModifyIndex"]}, wanted)
+    call(one, f"PUT {PILOT}?cas=x", first, 400, "Error parsing cas value")
+    call(one, "PUT " + PILOT, {"RedundancyZoneTag": "x" * 257}, 400, "too long")
 
 
 def servers(node):
@@ -240,7 +254,7 @@ CASES = [an_event_wakes_who_waits_for_its_name, filters_choose_nodes_when_it_is_
          a_services_health_is_a_status, the_pages_lists_sum_up, an_agent_is_made_to_leave_when_it_has_failed,
          metrics_and_the_machine_are_shown, monitors_get_the_log_and_are_bounded,
          tokens_are_asked, tokens_of_older_clients_and_by_templates_work,
-         what_cannot_be_changed_says_so, the_lead_is_handed_over_and_a_server_leaves]
+         what_cannot_be_changed_says_so, autopilot_is_set_by_who_has_read_it_last, the_lead_is_handed_over_and_a_server_leaves]
 
 
 def main():

@@ -141,6 +141,9 @@ static void propose_verdict(struct members *members, struct table_txn *txn,
     } else if (judged->stays != 0) {
         kind = MEMBER_CMD_WISH;
         err = member_wish_encode(judged->node, judged->stays, true, &body);
+    } else if (judged->is_dead) {
+        kind = MEMBER_CMD_LEAVE;
+        err = member_leave_encode(judged->node, &body);
     } else {
         err = member_state_encode(judged->node, judged->boot_count, judged->state, &body);
     }

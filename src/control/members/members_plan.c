@@ -4,7 +4,9 @@
 
 #include "check/check.h"
 #include "group/group.h"
+#include "member/member_pilot.h"
 #include "member/member_plan.h"
+#include "setting/setting.h"
 
 /* A removal is called off only so soon after it. Who has died counts as alive for a third of that;
  * if it led, a new leader looks only as long after its election. Who is away later is no reason. */
@@ -33,6 +35,9 @@ struct survey {
     struct judged removed;
     uint32_t staying;
     uint32_t staying_alive;
+    struct member_pilot pilot;
+    uint64_t patience_ms;
+    uint32_t dead[2]; /* a member that is unseen for so long: one without a vote, a voter; or 0 */
 };
 
 static const struct raft_peer_view *progress_of(const struct node_status *status, raft_node_id node)
@@ -125,6 +130,45 @@ static void call_off(struct members *members, const struct survey *survey)
     }
 }
 
+/* ---- the pilot ------------------------------------------------------------------------------- */
+
+static void note_dead(struct survey *survey, const struct member *member, bool healthy)
+{
+    if (member->state == MEMBER_UNSEEN && !healthy &&
+        survey->now_ms >= member->since_ms + survey->patience_ms) {
+        survey->dead[member->role == RAFT_VOTER ? 1 : 0] = member->node;
+    }
+}
+
+/* Only a leader that has missed it for all that time: after an outage of all, the one that starts
+ * last is not dead. One voter at a time, so that the next is judged by those who are left. */
+static void remove_dead(struct members *members, const struct survey *survey)
+{
+    const struct raft_config *config = &survey->status->meta.config;
+    uint32_t voters = 0;
+    for (uint32_t i = 0; i < config->count; i++) {
+        voters += raft_member_votes(&config->members[i]) ? 1 : 0;
+    }
+    bool may_lose_voter = voters == survey->staying && voters > survey->pilot.voters_min &&
+                          survey->staying_alive * 2 > voters;
+    uint32_t node = survey->dead[1] != 0 && may_lose_voter ? survey->dead[1] : survey->dead[0];
+    if (survey->pilot.removes_dead && node != 0 && members->found_count < MEMBERS_JUDGED_MAX &&
+        loop_now(members->loop) - members->leads_since >= CLK_MS(survey->patience_ms)) {
+        members->found[members->found_count++] = (struct judged){.node = node, .is_dead = true};
+    }
+}
+
+/* A learner that has not been alive for long enough to get a vote. */
+static bool is_settling(const struct survey *survey, const struct member *member)
+{
+    const struct raft_member *present =
+        raft_config_find(&survey->status->meta.config, member->node);
+    return survey->pilot.settling_ms > 0 && (present == NULL || present->role == RAFT_LEARNER) &&
+           survey->now_ms < member->since_ms + survey->pilot.settling_ms;
+}
+
+/* ---- the look -------------------------------------------------------------------------------- */
+
 static enum err survey_one(void *context, const struct member *member)
 {
     struct survey *survey = context;
@@ -140,12 +184,14 @@ static enum err survey_one(void *context, const struct member *member)
         return err;
     }
     count_voter(survey, member, healthy);
+    note_dead(survey, member, healthy);
     if (!gone && survey->count < MEMBER_COUNT_MAX) {
         survey->seats[survey->count++] = (struct member_seat){
             .node = member->node,
             .storage_id = disk_of(status, member),
             .leaves = leaves,
-            .wants_vote = member->wish == MEMBER_VOTER && member->storage_id != 0,
+            .wants_vote = member->wish == MEMBER_VOTER && member->storage_id != 0 &&
+                          !is_settling(survey, member),
             .healthy = healthy,
         };
     }
@@ -207,11 +253,14 @@ void members_plan_look(struct members *members, const struct node_snapshot *snap
         members->report_lag_at = now + REPORT_LAG_EVERY;
     }
     /* All rows: what one that has left was seen to be may be older than the configuration. */
-    if (member_each_row(snapshot->txn, survey_one, &survey) != ERR_OK) {
+    if (member_pilot_get(snapshot->txn, &survey.pilot) != ERR_OK ||
+        setting_u64(snapshot->txn, SETTING_GROUP_PATIENCE_MS, &survey.patience_ms) != ERR_OK ||
+        member_each_row(snapshot->txn, survey_one, &survey) != ERR_OK) {
         return;
     }
     report(members, &survey);
     call_off(members, &survey);
+    remove_dead(members, &survey);
     enum member_plan_verdict verdict =
         member_plan(&view->config, survey.seats, survey.count, &target, &why);
     if (verdict != MEMBER_PLAN_WAITS && survey.emptied != 0) {

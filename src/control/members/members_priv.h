@@ -33,6 +33,7 @@ struct judged {
     enum member_state state; /* to be proposed */
     bool reassign;           /* its checks need another owner */
     enum member_wish stays;  /* not 0: it was removed too early, and this is its wish again */
+    bool is_dead;            /* the pilot removes it */
 };
 
 /* One who has asked, while the command is under way. */

@@ -12,6 +12,7 @@
 #include "level/level.h"
 #include "lock/lock.h"
 #include "member/member.h"
+#include "member/member_pilot.h"
 #include "outside/outside.h"
 #include "query/query.h"
 #include "registry/registry.h"
@@ -85,6 +86,7 @@ static const struct {
     {MEMBER_CMD_WISH, 1, "member_wish"},
     {MEMBER_CMD_OBSERVED, 1, "member_observed"},
     {MEMBER_CMD_ALONE, 1, "member_alone"},
+    {MEMBER_CMD_PILOT, 2, "member_pilot"},
     {TRAFFIC_CMD_CHANGE, 1, "traffic_change"},
     {TRAFFIC_CMD_ROLLBACK, 1, "traffic_rollback"},
     {TRAFFIC_CMD_ORDER, 1, "traffic_order"},

@@ -10,6 +10,7 @@
  * The others are in member_ask.c. */
 #include "member/member.h"
 
+#include "member/member_pilot.h"
 #include "member/member_priv.h"
 
 #include "check/check.h"
@@ -507,6 +508,8 @@ enum err member_apply(struct apply *a, uint16_t kind, struct bytes body)
         return member_apply_wish(a, &r);
     case MEMBER_CMD_OBSERVED:
         return member_apply_observed(a, &r);
+    case MEMBER_CMD_PILOT:
+        return member_pilot_apply(a, &r);
     case MEMBER_CMD_ALONE:
         return member_apply_alone(a, &r);
     default:

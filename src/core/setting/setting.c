@@ -251,7 +251,7 @@ enum err setting_again_encode(struct bytes name, struct bytes row, struct buf *t
     return setting_put_encode(name, value, to);
 }
 
-static enum err apply_setting_put(struct apply *a, struct bytes name, struct bytes value)
+enum err setting_store(struct apply *a, struct bytes name, struct bytes value)
 {
     buf_clear(a->record);
     struct writer w = writer_of(a->record);
@@ -298,8 +298,7 @@ enum err setting_apply(struct apply *a, uint16_t kind, struct bytes body)
     if (err != ERR_OK) {
         return apply_refuse(a, err, "the setting's name or value is not allowed");
     }
-    return kind == SETTING_CMD_PUT ? apply_setting_put(a, name, value)
-                                   : apply_setting_remove(a, name);
+    return kind == SETTING_CMD_PUT ? setting_store(a, name, value) : apply_setting_remove(a, name);
 }
 
 enum err setting_store_u64(struct apply *a, enum setting_id id, uint64_t value)
@@ -307,7 +306,7 @@ enum err setting_store_u64(struct apply *a, enum setting_id id, uint64_t value)
     struct err_note text = {{0}};
     CHECK(value <= setting_info(id)->max);
     (void)err_note_set(&text, ERR_OK, "%llu", (unsigned long long)value);
-    return apply_setting_put(a, bytes_of_str(setting_info(id)->name), bytes_of_str(text.text));
+    return setting_store(a, bytes_of_str(setting_info(id)->name), bytes_of_str(text.text));
 }
 
 enum err setting_text(struct table_txn *txn, struct bytes name, struct bytes *ret_text)

@@ -69,7 +69,9 @@ ERR_CHECKED enum err setting_again_encode(struct bytes name, struct bytes row, s
 /* Refusals: ERR_BAD_INPUT, ERR_TOO_LARGE, ERR_NOT_FOUND (remove). */
 ERR_CHECKED enum err setting_apply(struct apply *a, uint16_t kind, struct bytes body);
 
-/* For the commands of other modules that change one. Not above the setting's range. */
+/* For the commands of other modules that keep something here. The result's value becomes 1. */
+ERR_CHECKED enum err setting_store(struct apply *a, struct bytes name, struct bytes value);
+/* The same for a known number. Not above the setting's range. */
 ERR_CHECKED enum err setting_store_u64(struct apply *a, enum setting_id id, uint64_t value);
 
 /* What a row says, whether this program knows the setting or not; borrowed from the transaction.

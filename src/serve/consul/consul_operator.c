@@ -4,6 +4,8 @@
  * the member table as this node has them, so it answers without a leader. */
 #include "consul/consul_acl.h"
 #include "consul/consul_operate.h"
+#include "filter/filter.h"
+#include "member/member_pilot.h"
 #include "process/process.h"
 #include "txn/txn.h"
 #include "web/web_lead.h"
@@ -11,8 +13,8 @@
 #include <stdio.h>
 
 enum {
-    TRAILING_MAX = 250,    /* entries behind the leader, of one that is healthy: Consul's default */
-    CONTACT_MAX_MS = 2000, /* then a member is unseen */
+    RELAY_FACTOR_MAX = 5,
+    KEYRING_TEXT_MAX = 16 * 1024,
     CONSUL_GOSSIP_PORT = 8301,
     LEAVE_COMMAND_MAX = 1024
 };
@@ -40,13 +42,18 @@ static enum err find_servers(struct servers *servers, struct node_edge *edge, st
     bool is_led = meta->leader != 0;
     uint32_t voters = 0;
     uint32_t healthy_voters = 0;
+    struct member_pilot pilot;
+    enum err err = member_pilot_get(txn, &pilot);
+    if (err != ERR_OK) {
+        return err;
+    }
     servers->count = meta->config.count;
     servers->autopilot = (struct consul_autopilot){.is_healthy = is_led, .servers = servers->count};
     for (uint32_t i = 0; i < servers->count; i++) {
         const struct raft_member *seat = &meta->config.members[i];
         struct server_row *row = &servers->rows[i];
         row->member = (struct member){.node = seat->node, .state = MEMBER_UNSEEN};
-        enum err err = member_get(txn, seat->node, &row->member);
+        err = member_get(txn, seat->node, &row->member);
         if (err != ERR_OK && err != ERR_NOT_FOUND) {
             return err;
         }
@@ -54,7 +61,7 @@ static enum err find_servers(struct servers *servers, struct node_edge *edge, st
         row->votes = raft_member_votes(seat);
         row->leads = seat->node == meta->leader;
         row->is_healthy =
-            is_led && row->member.state == MEMBER_ALIVE && row->member.lag <= TRAILING_MAX;
+            is_led && row->member.state == MEMBER_ALIVE && row->member.lag <= pilot.trailing_max;
         voters += row->votes ? 1 : 0;
         healthy_voters += row->votes && row->is_healthy ? 1 : 0;
         servers->autopilot.is_healthy = servers->autopilot.is_healthy && row->is_healthy;
@@ -244,73 +251,97 @@ void consul_raft_transfer(const struct web_ask *ask)
 
 /* ---- autopilot ------------------------------------------------------------------------------- */
 
-/* All as they are, or left out. */
+static void answer_autopilot_set(struct web_write *write, const struct node_result *result)
+{
+    const struct web_ask ask = {.door = write->op.door, .http = write->op.request};
+    web_answer_text(&ask, 200, "application/json", result->verdict.value != 0 ? "true" : "false");
+}
+
+/* As in Consul, what is left out is zero. */
 static void set_autopilot(const struct web_ask *ask)
 {
-    bool cleans = false;
-    uint64_t contact_ms = CONTACT_MAX_MS;
-    uint64_t settling_ms = 0;
-    uint32_t trailing = TRAILING_MAX;
-    uint32_t quorum = 0;
+    struct member_pilot pilot = {.removes_dead = false};
     const struct web_field fields[] = {
-        {"cleanupdeadservers", WEB_BOOL, &cleans},
-        {"lastcontactthreshold", WEB_DURATION, &contact_ms},
-        {"serverstabilizationtime", WEB_DURATION, &settling_ms},
-        {"maxtrailinglogs", WEB_COUNT, &trailing},
-        {"minquorum", WEB_COUNT, &quorum},
+        {"cleanupdeadservers", WEB_BOOL, &pilot.removes_dead},
+        {"lastcontactthreshold", WEB_DURATION, &pilot.contact_ms},
+        {"serverstabilizationtime", WEB_DURATION, &pilot.settling_ms},
+        {"maxtrailinglogs", WEB_COUNT, &pilot.trailing_max},
+        {"minquorum", WEB_COUNT, &pilot.voters_min},
+        {"redundancyzonetag", WEB_STRING, &pilot.zone_tag},
+        {"disableupgrademigration", WEB_BOOL, &pilot.no_migration},
+        {"upgradeversiontag", WEB_STRING, &pilot.version_tag},
     };
     json_t *root = NULL;
-    struct err_note note = {{0}};
-    struct bytes cas = BYTES_LITERAL("1");
-    (void)web_param(ask, "cas", &cas);
+    struct err_note note = {.text = "a tag is too long"};
+    struct bytes cas = {NULL, 0};
+    bool compares = web_param(ask, "cas", &cas);
+    if (compares && text_parse_u64(cas, &pilot.modify_index) != ERR_OK) {
+        web_refuse(ask->door, ask->http, ERR_BAD_INPUT, "Error parsing cas value: \"%.*s\"",
+                   BYTES_PRINT(cas));
+        return;
+    }
+    struct buf body;
+    buf_init(&body, LEAVE_COMMAND_MAX);
     enum err err = web_json_parse(ask->http->body, &root, &note);
     err = err == ERR_OK ? web_json_fields(root, fields, sizeof(fields) / sizeof(fields[0]), &note)
                         : err;
+    err = err == ERR_OK ? member_pilot_encode(&pilot, compares, &body) : err;
     json_decref(root);
-    const char *other = cleans                         ? "CleanupDeadServers"
-                        : contact_ms != CONTACT_MAX_MS ? "LastContactThreshold"
-                        : settling_ms != 0             ? "ServerStabilizationTime"
-                        : trailing != TRAILING_MAX     ? "MaxTrailingLogs"
-                        : quorum != 0                  ? "MinQuorum"
-                                                       : NULL;
+    struct web_write *write = NULL;
     if (err != ERR_OK) {
-        web_refuse(ask->door, ask->http, err, "Error parsing autopilot config: %s", note.text);
-    } else if (other != NULL) {
-        web_refuse_status(ask->door, ask->http, 400, "not_built",
-                          "%s cannot be changed in Flotilla: a server votes when it has the log, "
-                          "and goes when it is removed",
-                          other);
+        web_refuse(ask->door, ask->http, ERR_BAD_INPUT, "Error parsing autopilot config: %s",
+                   note.text);
     } else {
-        web_answer_text(ask, 200, "application/json", bytes_eq_str(cas, "1") ? "true" : "false");
+        write = web_op_new(ask->door, ask->http, sizeof(*write));
     }
+    if (write != NULL) {
+        write->done = answer_autopilot_set;
+        web_write_start(write, ERR_OK, MEMBER_CMD_PILOT, buf_bytes(&body));
+    }
+    buf_done(&body);
+}
+
+static enum err render_autopilot(struct consul_read *read, struct consul_view *view)
+{
+    char duration[CONSUL_DURATION_TEXT_MAX];
+    struct json_out *out = view->out;
+    struct member_pilot pilot;
+    (void)read;
+    enum err err = member_pilot_get(view->txn, &pilot);
+    if (err != ERR_OK) {
+        return err;
+    }
+    json_out_object(out);
+    json_out_field_bool(out, "CleanupDeadServers", pilot.removes_dead);
+    consul_duration_text(pilot.contact_ms, duration);
+    json_out_field_str(out, "LastContactThreshold", duration);
+    json_out_field_u64(out, "MaxTrailingLogs", pilot.trailing_max);
+    json_out_field_u64(out, "MinQuorum", pilot.voters_min);
+    consul_duration_text(pilot.settling_ms, duration);
+    json_out_field_str(out, "ServerStabilizationTime", duration);
+    json_out_field_bytes(out, "RedundancyZoneTag", pilot.zone_tag);
+    json_out_field_bool(out, "DisableUpgradeMigration", pilot.no_migration);
+    json_out_field_bytes(out, "UpgradeVersionTag", pilot.version_tag);
+    json_out_field_u64(out, "CreateIndex", 1);
+    json_out_field_u64(out, "ModifyIndex", pilot.modify_index);
+    json_out_object_end(out);
+    return ERR_OK;
 }
 
 void consul_autopilot_configuration(const struct web_ask *ask)
 {
-    char contact[CONSUL_DURATION_TEXT_MAX];
-    struct json_out out;
-    if (consul_refuse_scope(ask)) {
-        return;
-    }
     if (ask->http->method == HTTP1_METHOD_PUT) {
-        set_autopilot(ask);
+        if (!consul_refuse_scope(ask)) {
+            set_autopilot(ask);
+        }
         return;
     }
-    consul_duration_text(CONTACT_MAX_MS, contact);
-    web_json_begin(ask, &out);
-    json_out_object(&out);
-    json_out_field_bool(&out, "CleanupDeadServers", false);
-    json_out_field_str(&out, "LastContactThreshold", contact);
-    json_out_field_u64(&out, "MaxTrailingLogs", TRAILING_MAX);
-    json_out_field_u64(&out, "MinQuorum", 0);
-    json_out_field_str(&out, "ServerStabilizationTime", "0s");
-    json_out_field_str(&out, "RedundancyZoneTag", "");
-    json_out_field_bool(&out, "DisableUpgradeMigration", false);
-    json_out_field_str(&out, "UpgradeVersionTag", "");
-    json_out_field_u64(&out, "CreateIndex", 1);
-    json_out_field_u64(&out, "ModifyIndex", 1);
-    json_out_object_end(&out);
-    web_answer_json(ask, &out, NULL, 0);
+    struct consul_read *read = consul_read_new(ask);
+    if (read != NULL) {
+        read->read.falls_back = !http_query_has(ask->http->query, "consistent");
+        read->render = render_autopilot;
+        consul_read_start(read);
+    }
 }
 
 /* The object stays open. LastContact is this node's with the server. */
@@ -416,12 +447,64 @@ void consul_autopilot_state(const struct web_ask *ask)
     with_servers(ask, answer_state);
 }
 
-/* With the status and the first words of a Consul that has no keys. */
+/* ---- the keyring ----------------------------------------------------------------------------- */
+
+static bool lists_keys(const struct web_ask *ask)
+{
+    return ask->http->method == HTTP1_METHOD_GET || ask->http->method == HTTP1_METHOD_HEAD;
+}
+
+/* There is no gossip to encrypt: the answer is that of a Consul without keys, word for word. */
+static void answer_no_keyring(const struct web_ask *ask, const struct servers *servers)
+{
+    struct buf text;
+    buf_init(&text, KEYRING_TEXT_MAX);
+    enum err err =
+        buf_printf(&text, "%u errors occurred:\n\t* %s (LAN) error: %u/%u nodes reported failure\n",
+                   servers->count + 1, consul_cfg(ask)->datacenter, servers->count, servers->count);
+    for (uint32_t i = 0; err == ERR_OK && i < servers->count; i++) {
+        err = buf_printf(&text, "\t* %.*s: %s (encryption not enabled)\n",
+                         BYTES_PRINT(servers->rows[i].member.name),
+                         lists_keys(ask) ? "Keyring is empty" : "No keyring to modify");
+    }
+    web_refuse_status(ask->door, ask->http, 500, "no_keyring", "%.*s\n",
+                      BYTES_PRINT(buf_bytes(&text)));
+    buf_done(&text);
+}
+
+static enum err check_keyring_call(const struct web_ask *ask, struct err_note *note)
+{
+    struct bytes text = {NULL, 0};
+    uint64_t factor = 0;
+    bool is_local = false;
+    json_t *root = NULL;
+    if (!lists_keys(ask) && web_json_parse(ask->http->body, &root, note) != ERR_OK) {
+        return err_note_wrap(note, ERR_BAD_INPUT, "Request decode failed");
+    }
+    json_decref(root);
+    if (web_param(ask, "relay-factor", &text) && text.len > 0 &&
+        (text_parse_u64(text, &factor) != ERR_OK || factor > RELAY_FACTOR_MAX)) {
+        return err_note_set(note, ERR_BAD_INPUT,
+                            "Invalid relay-factor: Relay factor must be in range: [0, 5]");
+    }
+    if (web_param(ask, "local-only", &text) && text.len > 0 && !filter_truth(text, &is_local)) {
+        return err_note_set(note, ERR_BAD_INPUT, "Error parsing local-only: it is true or false");
+    }
+    return is_local && !lists_keys(ask)
+               ? err_note_set(
+                     note, ERR_BAD_INPUT,
+                     "Invalid use of local-only: local-only can only be set for list requests")
+               : ERR_OK;
+}
+
 void consul_keyring(const struct web_ask *ask)
 {
-    web_refuse_status(ask->door, ask->http, 500, "no_keyring",
-                      "Keyring is empty: Flotilla's nodes speak TLS by the cluster's secret, which "
-                      "\"flotilla secret rotate\" replaces");
+    struct err_note note = {{0}};
+    if (check_keyring_call(ask, &note) == ERR_OK) {
+        with_servers(ask, answer_no_keyring);
+    } else {
+        web_refuse(ask->door, ask->http, ERR_BAD_INPUT, "%s", note.text);
+    }
 }
 
 /* ---- coming and going ------------------------------------------------------------------------ */
