@@ -131,6 +131,38 @@ def a_later_deny_is_put_in_force():
         one.wait("it denies", lambda: one.get("/v1/kv/a", ROOT_TOKEN) and one.ask("PUT", "/v1/kv/a", b"1").status == 403)
 
 
+def with_tokens_asked_for_nobody_is_served_before_there_are_any():
+    acl = 'acl { enabled = true, default_policy = "%s", tokens { agent_recovery = "spare" } }'
+    with persona.Yard(PROGRAM) as yard:
+        one, mild = (yard.add(policy, "-server", "-bootstrap", "-hcl", acl % policy).start() for policy in ("deny", "allow"))
+        waiting, agent = (yard.add(name, *flags, "-hcl", acl % "deny").start() for name, *flags in (("waiting", "-server"), ("agent",)))
+        one.wait("it leads", lambda: one.get("/v1/status/leader"))
+        equal([one.ask(method, "/v1/kv/a").status for method in ("PUT", "GET")], [403, 403])
+        for server, status in ((one, 403), (mild, 200)):
+            server.wait("it leads", lambda: server.get("/v1/status/leader"))
+            root = server.ask("PUT", "/v1/acl/bootstrap").json()["SecretID"]
+            equal([server.ask("PUT", "/v1/kv/a", token=token).status for token in (root, None)], [200, status])
+        for process in (waiting, agent):
+            process.wait("it listens", lambda: "door_listening" in process.log() or "servers_awaited" in process.log())
+        equal([waiting.ask("PUT", f"/v1/agent/join/{waiting.door()}", token=token).status for token in (None, "other", "spare")], [403, 403, 200])
+        equal([agent.ask("PUT", target, {"Token": "mine"}).status for target in ("/v1/agent/token/agent", "/v1/agent/leave")], [403, 403])
+        equal((agent.ask("PUT", "/v1/agent/leave", token="spare").status, agent.process.wait(30)), (200, 0))
+
+
+def nobody_gets_in_before_the_first_token_of_the_files():
+    def statuses(server):
+        try:
+            return {server.ask("PUT", target).status for target in ("/v1/kv/a", "/v1/acl/bootstrap")}
+        except (ConnectionError, rig.Failure):
+            return set()
+
+    with persona.Yard(PROGRAM) as yard:
+        one = yard.add("one", "-server", "-bootstrap", "-hcl", f'acl {{ enabled = true, default_policy = "deny", tokens {{ master = "{ROOT_TOKEN}" }} }}').start()
+        seen = set()
+        rig.wait_until("it has tokens", lambda: seen.update(statuses(one)) or 200 in seen or "change=begun" in one.log(), pause_s=0.001)
+        check(200 not in seen and one.ask("PUT", "/v1/kv/a", token=ROOT_TOKEN).status == 200, seen)
+
+
 def dev_keeps_nothing():
     with persona.Yard(PROGRAM) as yard:
         one = yard.add("one")
@@ -147,4 +179,5 @@ def dev_keeps_nothing():
 if __name__ == "__main__":
     sys.exit(rig.run_cases([
         servers_wait_for_as_many_as_they_expect_and_later_ones_join, a_server_with_another_key_or_data_center_is_told_so,
-        files_are_read_again_and_a_mistake_changes_nothing, tokens_and_scripts_are_as_the_files_say, a_later_deny_is_put_in_force, dev_keeps_nothing]))
+        files_are_read_again_and_a_mistake_changes_nothing, tokens_and_scripts_are_as_the_files_say, a_later_deny_is_put_in_force,
+        with_tokens_asked_for_nobody_is_served_before_there_are_any, nobody_gets_in_before_the_first_token_of_the_files, dev_keeps_nothing]))

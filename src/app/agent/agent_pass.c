@@ -306,8 +306,11 @@ void agent_on_request(struct http_request *request)
         steward_refuse(request, 404, "not_found", "this is the agent's own to ask");
     } else if (pass_is_below(request, "/v1/agent/monitor")) {
         steward_refuse(request, 404, "not_built", "an agent's log is its standard error");
-    } else if (!agent->has_met && is_plain && pass_is_own(request)) {
-        pass_do_own(agent, request); /* there is nobody to ask yet */
+    } else if (is_plain && pass_is_own(request) && steward_admits(agent->persona, request) &&
+               (!agent->has_met || agent->persona->acl == PERSONA_YES)) {
+        pass_do_own(agent, request); /* there is nobody to ask yet, or no need */
+    } else if (!agent->has_met && pass_is_own(request) && agent->persona->acl == PERSONA_YES) {
+        steward_refuse(request, 403, err_name(ERR_DENIED), STEWARD_NOT_ADMITTED);
     } else {
         pass_start(agent, request);
     }

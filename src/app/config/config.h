@@ -98,6 +98,8 @@ struct web;
 
 /* What the command that runs a server adds to it. */
 struct server_guest {
+    /* On each edge, before any door listens. */
+    void (*prepare)(struct server_guest *guest, struct web *web);
     /* On each edge, when its HTTP port listens: more doors and listeners. An error is final. */
     enum err (*open)(struct server_guest *guest, struct web *web, struct err_note *note);
     /* On each edge, when that port is closed; also when it was never opened. */

@@ -85,6 +85,7 @@ struct persona {
     const char *first_token;
     const char *default_token;
     const char *agent_token;
+    const char *recovery_token;
     const char *files_token;
     json_t *meta;      /* of the node */
     json_t *defined;   /* by "service/ID", "check/ID": {"body": registration, "token": secret} */

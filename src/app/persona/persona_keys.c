@@ -111,6 +111,9 @@ static const struct setting_row SETTINGS[] = {
     {"acl_token",                  NULL,                  AS_TEXT,   AT(default_token)},
     {"acl.tokens.agent",           NULL,                  AS_TEXT,   AT(agent_token)},
     {"acl_agent_token",            NULL,                  AS_TEXT,   AT(agent_token)},
+    {"acl.tokens.agent_recovery",  NULL,                  AS_TEXT,   AT(recovery_token)},
+    {"acl.tokens.agent_master",    NULL,                  AS_TEXT,   AT(recovery_token)},
+    {"acl_agent_master_token",     NULL,                  AS_TEXT,   AT(recovery_token)},
     {"acl.tokens.config_file_service_registration", NULL, AS_TEXT,   AT(files_token)},
 
     {"http_config.block_endpoints", NULL, AS_REFUSED, WHY("those paths would be served")},

@@ -386,10 +386,6 @@ static void persona_say_idle(struct persona *persona)
                              dns->node_ttl > 0 || dns->only_passing || dns->addresses > 0)) {
         persona_pass(persona, BYTES_LITERAL("settings of DNS"), "those of the servers hold");
     }
-    if (persona->server && persona->acl == PERSONA_YES && persona->first_token == NULL) {
-        persona_pass(persona, BYTES_LITERAL("acl.enabled"),
-                     "tokens are asked for from \"consul acl bootstrap\" on and not before");
-    }
     if (persona->server && json_object_size(persona->meta) > 0) {
         persona_pass(persona, BYTES_LITERAL("node_meta"), "of a server");
     }

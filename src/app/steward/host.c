@@ -112,7 +112,11 @@ static void lobby_on_request(struct http_request *request)
                http_request_header(request, BYTES_LITERAL("Origin")).len == 0 &&
                http_percent_decode(bytes_from(path, strlen(JOIN_PATH)), HTTP_PLUS_IS_PLUS,
                                    request->arena, &address) == ERR_OK) {
-        host_join(host, request, address);
+        if (steward_admits(host->persona, request)) {
+            host_join(host, request, address);
+        } else {
+            steward_refuse(request, 403, err_name(ERR_DENIED), STEWARD_NOT_ADMITTED);
+        }
     } else {
         steward_refuse(request, 500, err_name(ERR_NO_LEADER),
                        "No cluster leader: this server waits for the others");
@@ -294,6 +298,20 @@ static const struct web_route HOST_ROUTES[] = {
     {"/v1/agent/leave", WEB_PUT, ACCESS_AGENT, WEB_ASKS, host_on_leave},
 };
 
+static void host_prepare(struct server_guest *guest, struct web *web)
+{
+    const struct persona *persona = CONTAINER_OF(guest, struct host, guest)->persona;
+    bool denies = persona->acl_default != NULL && strcmp(persona->acl_default, "deny") == 0;
+    struct callers_demand demand = {
+        .denies = denies, .allows = !denies, .has_first = persona->first_token != NULL};
+    if (demand.has_first) {
+        callers_hash(bytes_of_str(persona->first_token), demand.first);
+    }
+    if (persona->acl == PERSONA_YES) {
+        callers_demand(web->edge, &demand);
+    }
+}
+
 static enum err host_open(struct server_guest *guest, struct web *web, struct err_note *note)
 {
     struct host *host = CONTAINER_OF(guest, struct host, guest);
@@ -431,7 +449,8 @@ int host_run(struct persona *persona, const struct persona_plan *plan, int argc,
     struct err_note note = {{0}};
     int code = 0;
     self.peer = net_addr_with_port(&plan->own, (uint16_t)persona->server_port);
-    host->guest = (struct server_guest){.open = host_open,
+    host->guest = (struct server_guest){.prepare = host_prepare,
+                                        .open = host_open,
                                         .close = host_close,
                                         .hang_up = host_hang_up,
                                         .files = {host_has_script}};

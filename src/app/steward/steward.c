@@ -4,6 +4,7 @@
 #include "log/log.h"
 #include "process/process.h"
 #include "steward/steward_priv.h"
+#include "web/web_token.h"
 
 #include <errno.h>
 #include <fcntl.h>
@@ -332,6 +333,25 @@ void steward_reload_for(struct steward *steward, struct http_request *request)
     request->on_gone = reload_on_gone;
     process_tell_reload();
     reload_look(&wait->timer);
+}
+
+/* By their hashes, so that the time tells nothing. */
+static bool steward_is_secret(struct bytes shown, const char *secret)
+{
+    uint8_t hashes[2][ACCESS_HASH_BYTES];
+    if (shown.len == 0 || secret == NULL) {
+        return false;
+    }
+    callers_hash(shown, hashes[0]);
+    callers_hash(bytes_of_str(secret), hashes[1]);
+    return memcmp(hashes[0], hashes[1], sizeof(hashes[0])) == 0;
+}
+
+bool steward_admits(const struct persona *persona, const struct http_request *request)
+{
+    struct bytes shown = web_token_shown(request, true);
+    return persona->acl != PERSONA_YES || steward_is_secret(shown, persona->recovery_token) ||
+           steward_is_secret(shown, persona->first_token);
 }
 
 void steward_refuse(struct http_request *request, uint16_t status, const char *reason,

@@ -48,6 +48,12 @@ bool steward_defines(struct steward *steward, struct bytes name);
 /* Whether they have a check of this very command. */
 bool steward_defines_script(struct steward *steward, struct registry_list command);
 
+#define STEWARD_NOT_ADMITTED                                                                       \
+    "Permission denied: before a cluster is known, give acl.tokens.agent_recovery of the files"
+
+/* For what a process does itself while it has no cluster to ask: whether its files ask for no
+ * token, or the request has the one that they name for that, or their first. */
+bool steward_admits(const struct persona *persona, const struct http_request *request);
 /* Ends a request at a port that has no node behind it. reason: as of web_refuse_status. */
 void steward_refuse(struct http_request *request, uint16_t status, const char *reason,
                     const char *text);

@@ -89,6 +89,9 @@ static void on_edge_prepare(void *self)
     api_mount(&edge->api, &edge->web);
     consul_mount(&edge->consul, &edge->web);
     web_metrics(&edge->web, node_metrics(edge->doors->node));
+    if (edge->doors->plan->guest != NULL) {
+        edge->doors->plan->guest->prepare(edge->doors->plan->guest, &edge->web);
+    }
     step_done(edge->doors);
 }
 

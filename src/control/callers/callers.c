@@ -1,6 +1,7 @@
 /* Callers: following the rows, and those who wait. See callers.h. */
 #include "callers/callers.h"
 
+#include "access/access_shut.h"
 #include "check/check.h"
 #include "log/log.h"
 #include "loop/loop.h"
@@ -18,6 +19,9 @@ struct callers {
     struct node_edge *edge;
     struct access_table *table; /* as the state had it last; NULL: not read yet */
     bool believed;              /* it is not from before the start */
+    bool has_tokens;            /* the state, whatever the table says */
+    bool has_denied;            /* likewise, at any time since the start */
+    struct callers_demand demand;
     /* index of the last change; 0: all that there was is in the table */
     uint64_t told;
     uint64_t generation;
@@ -39,6 +43,14 @@ static const struct node_call who = {.principal = {(const uint8_t *)"system:acce
 
 /* ---- compiling ------------------------------------------------------------------------------- */
 
+/* An operator may go back to "allow" once the state has denied. */
+static void meet_demand(struct callers *c)
+{
+    if ((c->demand.has_first && !c->has_tokens) || (c->demand.denies && !c->has_denied)) {
+        c->table = access_table_shut(c->table);
+    }
+}
+
 /* False: the rows make no table. */
 static bool take_snapshot(struct callers *c, const struct node_snapshot *snapshot)
 {
@@ -51,6 +63,10 @@ static bool take_snapshot(struct callers *c, const struct node_snapshot *snapsho
     }
     access_table_free(c->table);
     c->table = table;
+    c->has_tokens = access_is_on(table);
+    c->has_denied =
+        c->has_denied || (c->has_tokens && !access_allows_rest(access_anonymous(table)));
+    meet_demand(c);
     c->generation++;
     c->told = snapshot->index >= c->told ? 0 : c->told;
     return true;
@@ -182,9 +198,24 @@ const struct access_table *callers_table(struct node_edge *edge)
     if (c == NULL) {
         return &ACCESS_OFF;
     }
-    bool holds = c->table != NULL &&
-                 (c->believed || access_is_on(c->table) || node_is_cut_off(node_edge_node(edge)));
+    bool holds = c->has_tokens ||
+                 (!c->demand.has_first && (c->believed || node_is_cut_off(node_edge_node(edge))));
     return holds ? c->table : NULL;
+}
+
+void callers_demand(struct node_edge *edge, const struct callers_demand *demand)
+{
+    struct callers *c = node_callers(edge);
+    c->demand = *demand;
+    c->generation++;
+    meet_demand(c);
+}
+
+const struct callers_demand *callers_unmet(struct node_edge *edge)
+{
+    const struct callers *c = node_callers(edge);
+    return c != NULL && !c->has_tokens && (c->demand.denies || c->demand.allows) ? &c->demand
+                                                                                 : NULL;
 }
 
 uint64_t callers_generation(struct node_edge *edge)

@@ -31,6 +31,20 @@ const struct access_table *callers_table(struct node_edge *edge);
  * its client's own. Never NULL. */
 const struct access_table *callers_table_here(struct node_edge *edge);
 
+/* What this node's own settings say of tokens. It holds until the state says as much: so no door
+ * serves anybody as if there were none, before the first one is made. */
+struct callers_demand {
+    bool denies;    /* what no rule speaks of */
+    bool allows;    /* likewise; neither: the settings do not ask for tokens */
+    bool has_first; /* nothing is known until the token with this secret is made */
+    uint8_t first[ACCESS_HASH_BYTES];
+};
+
+/* After callers_open, before the doors listen. Copied. */
+void callers_demand(struct node_edge *edge, const struct callers_demand *demand);
+/* What is demanded, while the state has no tokens; else NULL. */
+const struct callers_demand *callers_unmet(struct node_edge *edge);
+
 /* Another number whenever the table is another. */
 uint64_t callers_generation(struct node_edge *edge);
 

@@ -5,6 +5,7 @@
  * hangs on: every rule between a prefix and a name that has it has that prefix, too. */
 #include "access/access_table.h"
 
+#include "access/access_shut.h"
 #include "check/check.h"
 #include "list/list.h"
 #include "map/map.h"
@@ -420,6 +421,22 @@ enum err access_table_build(struct table_txn *txn, struct access_table **ret_tab
     }
     *ret_table = table;
     return ERR_OK;
+}
+
+struct access_table *access_table_shut(struct access_table *table)
+{
+    const struct access_object nobody = {.kind = ACCESS_TOKEN, .id = ACCESS_ANONYMOUS};
+    if (table == NULL) {
+        table = mem_alloc(sizeof(*table));
+        arena_init(&table->arena, ARENA_CHUNK, ARENA_MAX);
+    }
+    if (!table->state.on) {
+        enum err err = add_token(table, &nobody);
+        CHECK(err == ERR_OK); /* its arena is empty */
+    }
+    table->state.on = true;
+    table->state.allow = false;
+    return table;
 }
 
 void access_table_free(struct access_table *table)

@@ -489,6 +489,20 @@ static bool refuse_level(const struct web_ask *ask)
     return true;
 }
 
+/* Where the node's settings name the first token, nobody gets in before it with another one. */
+static bool refuse_other_first(const struct web_ask *ask, struct bytes given)
+{
+    const struct callers_demand *demand = callers_unmet(ask->door->web->edge);
+    uint8_t hash[ACCESS_HASH_BYTES];
+    callers_hash(given.len > 0 ? given : BYTES_LITERAL(""), hash);
+    if (demand == NULL || !demand->has_first || memcmp(hash, demand->first, sizeof(hash)) == 0) {
+        return false;
+    }
+    web_refuse(ask->door, ask->http, ERR_DENIED,
+               "Permission denied: ACL bootstrap no longer allowed");
+    return true;
+}
+
 void consul_acl_bootstrap(const struct web_ask *ask)
 {
     struct bytes given = {NULL, 0};
@@ -508,11 +522,15 @@ void consul_acl_bootstrap(const struct web_ask *ask)
         err = err == ERR_OK ? web_json_fields(root, &field, 1, &note) : err;
     }
     token.id = consul_acl_random_id();
-    (void)web_param(ask, "default", &word);
+    const struct callers_demand *demand = callers_unmet(ask->door->web->edge);
+    if (!web_param(ask, "default", &word) && demand != NULL && demand->allows) {
+        word = BYTES_LITERAL("allow");
+    }
     struct acl_write *write = NULL;
     if (err != ERR_OK) {
         web_refuse(ask->door, ask->http, err, "Request decode failed: %s", note.text);
-    } else if (choose_id(ask, "BootstrapSecret", given, &secret)) {
+    } else if (!refuse_other_first(ask, given) &&
+               choose_id(ask, "BootstrapSecret", given, &secret)) {
         write = write_new(ask, "begun", &token.id);
     }
     if (write != NULL) {

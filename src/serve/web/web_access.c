@@ -6,6 +6,7 @@
 #include "http/http_query.h"
 #include "text/text.h"
 #include "tls/tls.h"
+#include "web/web_token.h"
 
 /* ---- who ------------------------------------------------------------------------------------- */
 
@@ -37,20 +38,22 @@ static struct bytes password_of(const struct http_request *request)
     return password;
 }
 
-struct bytes web_secret(const struct http_request *request)
+struct bytes web_token_shown(const struct http_request *request, bool in_query)
 {
-    const struct web *web = CONTAINER_OF_CONST(request->server, struct web, server);
     struct bytes secret = {NULL, 0};
-    if (!web->config.passwords && http_query_may_have(request->query, "token") &&
+    if (in_query && http_query_may_have(request->query, "token") &&
         http_query_get(request->query, "token", request->arena, &secret) == ERR_OK &&
         secret.len > 0) {
         return secret;
     }
     secret = http_request_header(request, BYTES_LITERAL("X-Consul-Token"));
-    if (secret.len > 0) {
-        return secret;
-    }
-    secret = credentials(request, BYTES_LITERAL("Bearer "));
+    return secret.len > 0 ? secret : credentials(request, BYTES_LITERAL("Bearer "));
+}
+
+struct bytes web_secret(const struct http_request *request)
+{
+    const struct web *web = CONTAINER_OF_CONST(request->server, struct web, server);
+    struct bytes secret = web_token_shown(request, !web->config.passwords);
     return secret.len == 0 && web->config.passwords ? password_of(request) : secret;
 }
 
@@ -298,7 +301,7 @@ static bool is_stranger(const struct web_ask *ask)
 bool web_refuse_stranger(const struct web_ask *ask)
 {
     const struct web *web = ask->door->web;
-    if (!is_stranger(ask) || web_asks(ask)) {
+    if (!is_stranger(ask) || (web_asks(ask) && callers_unmet(web->edge) == NULL)) {
         return false;
     }
     struct bytes proof = http_request_header(ask->http, BYTES_LITERAL(CALLERS_PROOF));
@@ -338,7 +341,8 @@ void web_admit(const struct web_ask *ask)
     if (ask->door->refuses != NULL && ask->door->refuses(ask)) {
         return;
     }
-    if (table != NULL && !access_is_on(table)) {
+    if (table != NULL &&
+        (!access_is_on(table) || (is_open && callers_unmet(ask->door->web->edge) != NULL))) {
         if (!web_refuse_stranger(ask)) {
             ask->route->handle(ask);
         }
