@@ -206,6 +206,21 @@ def a_shared_answer_is_of_one_token_and_of_its_rules_of_today():
         check(seen(token["SecretID"])[0] == {"db": []}, "the new rules")
 
 
+def a_token_is_as_its_maker_has_said():
+    with rig.Cluster(PROGRAM, size=1) as cluster:
+        node, secret = cluster.nodes[0], "DEADBEEF-0000-4000-8000-00000000000A"
+        root = begin(node)
+        token = done(node, "PUT", "/v1/acl/token", {"SecretID": secret, "Description": "first"}, root)
+        check(done(node, "GET", "/v1/acl/token/self", token=secret)["AccessorID"] == token["AccessorID"], "its secret has capitals")
+        path = f"/v1/acl/token/{token['AccessorID']}"
+        named = [done(node, "PUT", f"{path}/clone", body, root)["Description"] for body in (None, {"Description": "second"})]
+        check(named == ["first", "second"], named)
+        done(node, "DELETE", path, token=root)
+        refused(node, "GET", path, token=root, why="ACL not found")
+        check(ask(node, "GET", "/v1/acl/policy/x", token=root).status == 400, "that is no ID")
+        check(done(node, "GET", "/v1/acl/token/00000000-0000-0000-0000-000000000002", token=root)["SecretID"] == "anonymous", "no secret")
+
+
 def a_token_ends_when_it_was_told_to_and_so_does_its_clone():
     with rig.Cluster(PROGRAM, size=1) as cluster:
         node = cluster.nodes[0]
@@ -463,7 +478,7 @@ def sessions_outside_nodes_and_transactions_need_what_they_touch():
 CASES = [nobody_is_asked_until_it_begins_once, a_token_may_what_its_policy_says_and_lists_leave_out_the_rest, what_is_taken_away_ends_at_once,
          no_route_lets_anybody_in, a_node_that_comes_does_not_let_in_before_it_knows, one_node_asks_another_in_its_callers_name,
          zookeepers_clients_show_a_token_as_their_password, the_command_line_has_tokens_policies_and_roles,
-         who_has_the_clusters_secret_can_begin_again, a_token_ends_when_it_was_told_to_and_so_does_its_clone,
+         who_has_the_clusters_secret_can_begin_again, a_token_is_as_its_maker_has_said, a_token_ends_when_it_was_told_to_and_so_does_its_clone,
          tokens_that_have_ended_are_removed_by_whoever_leads, a_watch_tells_nothing_that_its_token_may_not_read,
          an_operator_sees_what_is_missing_what_ends_and_who_has_opened, who_waits_is_judged_again_before_the_answer,
          a_shared_answer_is_of_one_token_and_of_its_rules_of_today, sessions_outside_nodes_and_transactions_need_what_they_touch]

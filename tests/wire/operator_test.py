@@ -107,7 +107,9 @@ def the_pages_lists_sum_up():
     nodes = {row["Node"]: row for row in call(two, "GET internal/ui/nodes").json()}
     equal((nodes["n2"], len(nodes["far"]["Services"]), nodes["far"]["Checks"], rows["hosted"]["ChecksPassing"]), (node, 1, [], 0))
     call(two, "GET internal/ui/node/nobody", None, 404)
-    usage = call(two, "GET operator/usage").json()["Usage"]["dc1"]
+    usage = call(two, "GET operator/usage", None, 200, '"KnownLeader":true').json()["Usage"]["dc1"]
+    for path in ("health/ingress/db", "catalog/gateway-services/db"):
+        equal(call(two, f"GET {path}").json(), [])
     equal([usage[key] for key in ("Nodes", "Services", "ServiceInstances", "BillableServiceInstances")], [4, 4, 7, 4])
 
 
@@ -179,7 +181,7 @@ def tokens_of_older_clients_and_by_templates_work():
     equal([[row[key] for key in ("ID", "Name", "Type", "Rules")] for row in call(one, f"GET acl/info/{twin}").json()],
           [[twin, "old", "client", rules]])
     call(one, "PUT acl/create", {"ID": "any text", "Type": "management"}, 200, '"any text"')
-    equal(sorted(row["ID"] for row in call(one, "GET acl/list", token="any text").json()), ["<hidden>"] * 3 + ["anonymous", "any text"])
+    equal(sorted(row["ID"] for row in call(one, "GET acl/list", token="any text").json()), ["<hidden>"] * 3 + ["any text"])
     call(one, "PUT acl/create", {"Rules": "key {"}, 400, "compilation failed")
     call(one, "PUT acl/update", {}, 400, "ACL ID must be set")
     for secret in (old, twin, "any%20text", "nobody"):

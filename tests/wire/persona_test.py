@@ -18,7 +18,7 @@ from rig import check  # noqa: E402
 
 PROGRAM = pathlib.Path(sys.argv[1] if len(sys.argv) > 1 else "build/flotilla").resolve()
 KEY = "pUqJrVyVRj5jsiYEkM/tFQYfWyJIv4s3XkvDwy7Cu5s="
-ROOT_TOKEN = "6b1d2f3a-58a0-4c0e-9b52-7d3e0c9f1a44"
+ROOT_TOKEN = "Root"  # any text, as in Consul
 
 
 def equal(got, wanted):
@@ -76,7 +76,7 @@ def a_server_with_another_key_or_data_center_is_told_so():
 
 def files_are_read_again_and_a_mistake_changes_nothing():
     with persona.Yard(PROGRAM) as yard:
-        one = yard.add("one", "-server", "-bootstrap-expect=1", "-ui", f"-pid-file={yard.root}/pid")
+        one = yard.add("one", "-server", "-bootstrap-expect=1", "-ui", f"-pid-file={yard.root}/one/pid")
         one.write("main.json", {"ui_config": {"enabled": True}, "ports": {"grpc": 8502}, "log_level": "INFO"})
         one.write("web.hcl", f'service {{\n  name = "web"\n  port = 80\n  check {{\n    tcp = "127.0.0.1:{one.http}"\n    interval = "1s"\n  }}\n}}\n')
         one.write("db.json", {"services": [{"name": "db"}, {"name": "cache"}], "check": {"id": "disk", "ttl": "1h", "status": "passing"}})
@@ -96,9 +96,9 @@ def files_are_read_again_and_a_mistake_changes_nothing():
         equal(sorted(one.get("/v1/agent/checks")), ["service:web"])
 
         one.write("queue.hcl", 'service { name = "queue" }')
-        os.kill(int((yard.root / "pid").read_text()), signal.SIGHUP)
+        os.kill(int((one.data / "pid").read_text()), signal.SIGHUP)
         one.wait("SIGHUP reads the new file", lambda: "queue" in own_services(one))
-        equal((one.ask("PUT", "/v1/agent/leave").status, one.process.wait(30), (yard.root / "pid").exists()), (200, 0, False))
+        equal((one.ask("PUT", "/v1/agent/leave").status, one.process.wait(30), (one.data / "pid").exists()), (200, 0, False))
         (one.files / "web.hcl").unlink()
         one.start().wait("what was deleted meanwhile goes", lambda: own_services(one) == ["by-hand", "db", "queue"])
 

@@ -76,9 +76,11 @@ static int run_persona(const struct cli_call *call, struct persona *persona,
     if (persona->passed.len > 0) {
         log_event(LOG_SETTINGS_PASSED_OVER, "names=%.*s", BYTES_PRINT(buf_bytes(&persona->passed)));
     }
+    if (persona->data_dir != NULL) {
+        cli_make_folders(persona->data_dir); /* the file may lie in one of them */
+    }
     enum err err = write_pid(persona->pid_file, &note);
     if (err == ERR_OK && persona->data_dir != NULL) {
-        cli_make_folders(persona->data_dir);
         err = process_become_owner(persona->data_dir, PROCESS_KEEP_PORTS, &note);
     }
     if (err != ERR_OK) {

@@ -1,7 +1,7 @@
 /* From Consul's settings to those of a node or an agent. */
 #include "persona/persona_priv.h"
 
-#include "access/access_table.h"
+#include "consul/consul_agents.h"
 #include "secret/secret.h"
 #include "text/text.h"
 
@@ -91,7 +91,6 @@ static enum err persona_plan_role(struct persona *persona, struct err_note *note
 /* A first token that the cluster would refuse would leave it open to everybody. */
 static enum err persona_plan_acl(struct persona *persona, struct err_note *note)
 {
-    struct access_id secret;
     if (persona->acl == PERSONA_UNSAID && persona->acl_datacenter != NULL) {
         persona->acl = PERSONA_YES;
     }
@@ -100,10 +99,9 @@ static enum err persona_plan_acl(struct persona *persona, struct err_note *note)
         return err_note_set(note, ERR_BAD_INPUT, "acl.default_policy is allow or deny");
     }
     if (persona->server && persona->acl == PERSONA_YES && persona->first_token != NULL &&
-        !access_id_parse(bytes_of_str(persona->first_token), &secret)) {
+        !consul_first_token_fits(bytes_of_str(persona->first_token))) {
         return err_note_set(note, ERR_BAD_INPUT,
-                            "acl.tokens.initial_management (master): a UUID is expected, as "
-                            "\"uuidgen\" makes one");
+                            "acl.tokens.initial_management (master): " CONSUL_FIRST_TOKEN_RULE);
     }
     return ERR_OK;
 }
@@ -322,6 +320,12 @@ static enum err persona_plan_tls(struct persona *persona, struct err_note *note)
     const char *clients = persona_either(persona->https.authorities, persona->authorities);
     config->tls_certificate = persona_either(persona->https.certificate, config->tls_certificate);
     config->tls_key = persona_either(persona->https.key, config->tls_key);
+    /* So Consul's own test server is configured; nobody gets through that port of Consul. */
+    if (wanted && !verifies && config->tls_certificate == NULL && config->tls_key == NULL) {
+        persona_pass(persona, BYTES_LITERAL("ports.https"), "it stays shut without cert_file");
+        persona->https_port = PERSONA_PORT_OFF;
+        wanted = false;
+    }
     if (wanted && (config->tls_certificate == NULL || config->tls_key == NULL)) {
         return err_note_set(note, ERR_BAD_INPUT, "ports.https needs cert_file and key_file");
     }

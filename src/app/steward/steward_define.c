@@ -238,7 +238,7 @@ static enum err definitions_first_token(struct steward *steward)
     struct http_reply reply = {.status = 0};
     struct err_note note = {{0}};
     bool denies = persona->acl_default != NULL && strcmp(persona->acl_default, "deny") == 0;
-    json_t *body = json_pack("{ss}", "BootstrapSecret", persona->first_token);
+    json_t *body = json_pack("{ss}", "InitialManagement", persona->first_token);
     const struct definitions_ask ask = {.method = HTTP1_METHOD_PUT,
                                         .path = denies ? "/v1/acl/bootstrap"
                                                        : "/v1/acl/bootstrap?default=allow",

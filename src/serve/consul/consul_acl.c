@@ -97,6 +97,7 @@ void consul_acl_write(struct json_out *out, struct table_txn *txn,
     json_out_object(out);
     write_id(out, is_token ? "AccessorID" : "ID", &object->id);
     if (is_token) {
+        secret = access_id_eq(&object->id, &ACCESS_ANONYMOUS) ? BYTES_LITERAL("anonymous") : secret;
         json_out_field_bytes(out, "SecretID", secret.len > 0 ? secret : BYTES_LITERAL("<hidden>"));
     } else {
         json_out_field_bytes(out, "Name", object->name);
@@ -145,6 +146,7 @@ static void start(const struct web_ask *ask, enum access_kind kind,
     if (read != NULL) {
         read->acl_kind = kind;
         read->keys = is_name;
+        read->missing_is_denied = kind == ACCESS_TOKEN;
         read->render = render;
         read->missing = kind == ACCESS_TOKEN    ? "ACL not found: there is no token "
                         : kind == ACCESS_POLICY ? "ACL not found: there is no policy "
@@ -156,10 +158,12 @@ static void start(const struct web_ask *ask, enum access_kind kind,
 static void get_or_change(const struct web_ask *ask, enum access_kind kind)
 {
     bool reads = ask->http->method == HTTP1_METHOD_GET || ask->http->method == HTTP1_METHOD_HEAD;
+    struct access_id id;
     if (!reads) {
         consul_acl_change(ask, kind);
-    } else if (!consul_acl_is_off(ask) && ask->rest.len == 0) {
-        web_refuse(ask->door, ask->http, ERR_BAD_INPUT, "Missing %s ID", word_of(kind));
+    } else if (!consul_acl_is_off(ask) && !access_id_parse(ask->rest, &id)) {
+        web_refuse(ask->door, ask->http, ERR_BAD_INPUT, "Missing %s ID: a UUID is expected",
+                   word_of(kind));
     } else if (web_asks(ask)) {
         start(ask, kind, render_one, false);
     }

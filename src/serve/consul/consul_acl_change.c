@@ -5,6 +5,7 @@
 #include "access/access_rules.h"
 #include "callers/callers.h"
 #include "consul/consul_acl.h"
+#include "consul/consul_agents.h"
 #include "log/log.h"
 #include "machine/machine.h"
 #include "process/process.h"
@@ -21,7 +22,7 @@ struct acl_write {
     struct web_write write; /* first */
     const char *what;       /* for the log: "token_created" */
     char id[ACCESS_ID_TEXT];
-    char secret[ACCESS_ID_TEXT]; /* of a token that is made; else "" */
+    char secret[CONSUL_FIRST_TOKEN_MAX + 1]; /* of a token that is made; else "" */
 };
 
 /* ---- answers --------------------------------------------------------------------------------- */
@@ -308,10 +309,16 @@ static void propose(struct acl_write *write, enum access_mode mode,
     buf_done(&command);
 }
 
-static void set_secret(struct acl_write *write, const struct access_id *secret,
-                       struct access_object *token)
+/* given: letter for letter as it will be shown, and judged already; empty: anything. */
+static void set_secret(struct acl_write *write, struct bytes given, struct access_object *token)
 {
-    access_id_text(secret, write->secret);
+    if (given.len == 0) {
+        const struct access_id made = consul_acl_random_id();
+        access_id_text(&made, write->secret);
+    } else {
+        enum err err = bytes_to_cstr(given, write->secret, sizeof(write->secret));
+        CHECK(err == ERR_OK);
+    }
     callers_hash(bytes_of_str(write->secret), token->secret);
 }
 
@@ -355,7 +362,7 @@ static void create(const struct web_ask *ask, enum access_kind kind)
             if (body.certificate.len > 0) {
                 callers_hash_name(body.certificate, body.object.secret);
             } else {
-                set_secret(write, &secret, &body.object);
+                set_secret(write, body.secret, &body.object);
             }
         }
         propose(write, ACCESS_CREATE, &body.object);
@@ -402,6 +409,7 @@ struct cloning {
     struct node_reading reading;
     const struct web_ask *ask;
     struct access_id id;
+    struct bytes description; /* empty: that of the original */
     enum err err;
 };
 
@@ -415,11 +423,11 @@ static void on_original(struct node_reading *reading, enum err err,
     if (cloning->err != ERR_OK) {
         return;
     }
-    struct access_id secret = consul_acl_random_id();
+    token.description = cloning->description.len > 0 ? cloning->description : token.description;
     token.id = consul_acl_random_id();
     struct acl_write *write = write_new(cloning->ask, "token_created", &token.id);
     if (write != NULL) {
-        set_secret(write, &secret, &token);
+        set_secret(write, bytes_of(NULL, 0), &token);
         propose(write, ACCESS_CREATE, &token);
     }
 }
@@ -428,8 +436,14 @@ static void clone_token(const struct web_ask *ask, const struct access_id *id)
 {
     struct cloning cloning = {.reading = {.done = on_original}, .ask = ask, .id = *id};
     struct node_call call = web_call(ask->http);
+    struct acl_body body = {.root = NULL};
+    if (ask->http->body.len > 0 && !read_body(ask, ACCESS_TOKEN, &body)) {
+        return;
+    }
+    cloning.description = body.object.description;
     enum err err = node_read(ask->door->web->edge, &call, NODE_STALE, &cloning.reading);
     err = err == ERR_OK ? cloning.err : err;
+    body_done(&body);
     if (err != ERR_OK) {
         web_refuse(ask->door, ask->http, err,
                    err == ERR_NOT_FOUND ? "ACL not found: there is no such token" : NULL);
@@ -466,6 +480,16 @@ void consul_acl_change(const struct web_ask *ask, enum access_kind kind)
 }
 
 /* ---- the beginning --------------------------------------------------------------------------- */
+
+bool consul_first_token_fits(struct bytes text)
+{
+    for (size_t i = 0; i < text.len; i++) {
+        if (text.data[i] <= ' ' || text.data[i] > '~') {
+            return false;
+        }
+    }
+    return text.len > 0 && text.len <= CONSUL_FIRST_TOKEN_MAX && !bytes_eq_str(text, "anonymous");
+}
 
 /* Consul's clients look for the first words. */
 static void refuse_second(struct web_write *write, const struct node_result *result)
@@ -506,20 +530,29 @@ static bool refuse_other_first(const struct web_ask *ask, struct bytes given)
 void consul_acl_bootstrap(const struct web_ask *ask)
 {
     struct bytes given = {NULL, 0};
+    struct bytes initial = {NULL, 0}; /* our own, for the token of Consul's files: any text */
     struct bytes word = {NULL, 0};
     struct access_id secret;
     struct err_note note = {{0}};
     json_t *root = NULL;
     struct access_object token = {
         .kind = ACCESS_TOKEN, .description = BYTES_LITERAL("Bootstrap Token (Global Management)")};
-    const struct web_field field = {"bootstrapsecret", WEB_STRING, &given};
+    const struct web_field fields[] = {{"bootstrapsecret", WEB_STRING, &given},
+                                       {"initialmanagement", WEB_STRING, &initial}};
     enum err err = ERR_OK;
     if (refuse_level(ask)) {
         return;
     }
     if (ask->http->body.len > 0) {
         err = web_json_parse(ask->http->body, &root, &note);
-        err = err == ERR_OK ? web_json_fields(root, &field, 1, &note) : err;
+        err = err == ERR_OK ? web_json_fields(root, fields, COUNT_OF(fields), &note) : err;
+    }
+    if (err == ERR_OK && initial.len > 0) {
+        given = initial;
+        token.description = BYTES_LITERAL("Initial Management Token");
+        err = consul_first_token_fits(initial)
+                  ? ERR_OK
+                  : err_note_set(&note, ERR_BAD_INPUT, CONSUL_FIRST_TOKEN_RULE);
     }
     token.id = consul_acl_random_id();
     const struct callers_demand *demand = callers_unmet(ask->door->web->edge);
@@ -530,13 +563,13 @@ void consul_acl_bootstrap(const struct web_ask *ask)
     if (err != ERR_OK) {
         web_refuse(ask->door, ask->http, err, "Request decode failed: %s", note.text);
     } else if (!refuse_other_first(ask, given) &&
-               choose_id(ask, "BootstrapSecret", given, &secret)) {
+               (initial.len > 0 || choose_id(ask, "BootstrapSecret", given, &secret))) {
         write = write_new(ask, "begun", &token.id);
     }
     if (write != NULL) {
         struct buf command;
         buf_init(&command, COMMAND_MAX);
-        set_secret(write, &secret, &token);
+        set_secret(write, given, &token);
         write->write.refused = refuse_second;
         struct bytes proof = http_request_header(ask->http, BYTES_LITERAL(CALLERS_PROOF));
         err = access_begin_encode(

@@ -135,7 +135,7 @@ static enum err write_legacy_row(void *context, const struct access_object *toke
     struct legacy_token found;
     arena_reset(&rows->scratch);
     enum err err = view_as_legacy(rows->view->txn, token, &rows->scratch, &found);
-    if (err == ERR_OK && (found.has_policy || found.manages || is_anonymous)) {
+    if (err == ERR_OK && (found.has_policy || found.manages)) {
         bool is_own = who != NULL && access_id_eq(&who->id, &token->id);
         write_legacy(rows->view->out, &found,
                      is_anonymous ? BYTES_LITERAL("anonymous")

@@ -34,4 +34,13 @@ struct bytes consul_agent_of(struct http_request *request);
 /* That, or else this node's. */
 struct bytes consul_self_name(const struct web_ask *ask);
 
+/* The secret that a server's files name goes to /v1/acl/bootstrap as "InitialManagement": unlike
+ * other secrets it need be no UUID. */
+enum {
+    CONSUL_FIRST_TOKEN_MAX = 256
+};
+
+#define CONSUL_FIRST_TOKEN_RULE "up to 256 signs of ASCII without spaces, and not \"anonymous\""
+bool consul_first_token_fits(struct bytes text);
+
 #endif

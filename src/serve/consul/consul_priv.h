@@ -117,6 +117,7 @@ struct consul_read {
     bool catches_up;         /* what is missing here is looked for again after a consistent read */
     enum registry_status state;
     bool any_state;
+    bool missing_is_denied;      /* 403, as Consul says of a token */
     struct execution *execution; /* of a prepared query */
     /* Writes the answer's JSON. ERR_INCOMPLETE: there is more, call it again for the rest.
      * ERR_NOT_FOUND: 404 with the text of `missing`. */

@@ -327,7 +327,8 @@ static void refuse_rendering(struct consul_read *read, enum err err)
 {
     const struct web_ask *ask = &read->ask;
     if (err == ERR_NOT_FOUND && read->missing != NULL) {
-        web_refuse(ask->door, ask->http, err, "%s%.*s", read->missing, BYTES_PRINT(ask->rest));
+        web_refuse_status(ask->door, ask->http, read->missing_is_denied ? 403 : 404, err_name(err),
+                          "%s%.*s", read->missing, BYTES_PRINT(ask->rest));
     } else if (err == ERR_BAD_INPUT && read->choice != NULL) {
         web_refuse_status(
             ask->door, ask->http, 400, "costly_filter",

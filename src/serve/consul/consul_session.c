@@ -90,9 +90,12 @@ static bool refuse_session_id(const struct web_ask *ask, struct access_id *ret_i
         web_refuse(ask->door, ask->http, ERR_BAD_INPUT, "Missing session");
         return true;
     }
-    if (!access_id_parse(ask->rest, ret_id)) {
+    if (ask->rest.len != ACCESS_ID_TEXT - 1) {
         web_refuse_status(ask->door, ask->http, 500, "invalid_session", CONSUL_NO_SESSION_ID);
         return true;
+    }
+    if (!access_id_parse(ask->rest, ret_id)) {
+        *ret_id = (struct access_id){{0}}; /* nobody's: Consul does not mind where dashes are */
     }
     return false;
 }

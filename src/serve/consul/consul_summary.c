@@ -443,7 +443,6 @@ static enum err render_usage(struct consul_read *read, struct consul_view *view)
     uint64_t nodes = 0;
     uint64_t servers = 0;
     uint64_t services = 1;
-    (void)read;
     enum err err = member_each(view->txn, count_a_node, &servers);
     err = err == ERR_OK ? outside_any_each(view->txn, count_a_node, &nodes) : err;
     err = err == ERR_OK ? registry_services(view->txn, count_a_service, &services) : err;
@@ -461,6 +460,7 @@ static enum err render_usage(struct consul_read *read, struct consul_view *view)
     json_out_field_u64(out, "BillableServiceInstances", count.available + count.consistent);
     json_out_object_end(out);
     json_out_object_end(out);
+    json_out_field_bool(out, "KnownLeader", !node_is_cut_off(read->ask.door->web->node));
     json_out_object_end(out);
     return err;
 }

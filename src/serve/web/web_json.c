@@ -81,8 +81,8 @@ static bool take_duration(const json_t *value, uint64_t *ret_ms)
     if (!whole_number(value, INT64_MAX, &ns)) {
         return false;
     }
-    *ret_ms = ns / NS_PER_MS;
-    return ns == 0 || ns >= NS_PER_MS; /* less was meant as seconds */
+    *ret_ms = (ns + NS_PER_MS - 1) / NS_PER_MS;
+    return true;
 }
 
 /* Writes the value to the field's place; false: it has another type. */

@@ -25,7 +25,7 @@ enum web_type {
     WEB_BOOL,     /* bool */
     WEB_COUNT,    /* uint32_t, a whole number >= 0 */
     WEB_PORT,     /* uint16_t */
-    WEB_DURATION, /* uint64_t in ms: "10s", or nanoseconds as Go writes them: 0, or at least 1 ms */
+    WEB_DURATION, /* uint64_t in ms: "10s", or nanoseconds as Go writes them; rounded up */
     WEB_OBJECT,   /* const json_t * */
     WEB_ARRAY,    /* const json_t * */
     WEB_ANY       /* const json_t * */

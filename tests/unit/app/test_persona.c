@@ -140,6 +140,16 @@ static void a_template_picks_an_address_of_this_machine(void **state)
     assert_int_equal(plan.http_count, 2);
 }
 
+static void the_files_of_consuls_own_test_server_are_taken(void **state)
+{
+    (void)state;
+    assert_int_equal(plan_line("-dev^-data-dir=/x^-https-port=8501^-hcl=acl_datacenter = \"dc1\", "
+                               "acl_master_token = \"root\""),
+                     ERR_OK);
+    assert_null(persona.config.http_tls);
+    assert_true(bytes_has_prefix(buf_bytes(&persona.passed), BYTES_LITERAL("ports.https (")));
+}
+
 static void what_guards_a_door_is_not_lost_by_order_or_age(void **state)
 {
     (void)state;
@@ -169,13 +179,13 @@ static void what_cannot_run_says_what_to_give(void **state)
          "needs a cluster secret"},
         {"-retry-join=192.0.2.1", "give the servers' -encrypt key"},
         {"-server^-data-dir=/x^-client=0.0.0.0", "give -insecure-clients"},
-        {"-server^-data-dir=/x^-hcl=acl { enabled = true, tokens { master = \"root\" } }",
-         "a UUID"},
+        {"-server^-data-dir=/x^-hcl=acl { enabled = true, tokens { master = \"a b\" } }",
+         "without spaces"},
         {"-encrypt=secret", "consul keygen"},
         {"-retry-join=provider=aws tag_key=a", "clouds are not asked"},
         {"-bind={{ GetInterfaceIP \"nosuch\" }}", "no address of this machine fits"},
         {"-bind={{ GetAllInterfaces | math \"address\" \"+1\" }}", "\"math\" of this template"},
-        {"-https-port=8501", "needs cert_file and key_file"},
+        {"-https-port=8501^-hcl=verify_incoming = true", "needs cert_file and key_file"},
         {"-config-dir=/nowhere", "/nowhere: No such file"},
     };
     (void)state;
@@ -194,6 +204,7 @@ int main(void)
         CASE(a_mistake_is_named_with_line_and_column),
         CASE(flags_win_over_files_and_lists_grow),
         CASE(a_template_picks_an_address_of_this_machine),
+        CASE(the_files_of_consuls_own_test_server_are_taken),
         CASE(what_guards_a_door_is_not_lost_by_order_or_age),
         CASE(what_cannot_run_says_what_to_give),
     };

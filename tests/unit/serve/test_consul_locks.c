@@ -111,6 +111,8 @@ static void bad_sessions_are_refused_as_consul_does(void **state)
     expect(0, "PUT /v1/session/create {", 400, NULL);
     expect(0, "GET /v1/session/info/", 400, "Missing session");
     expect(0, "PUT /v1/session/renew/x", 500, "UUID must be 36 characters");
+    expect(0, "PUT /v1/session/renew/111111111111111111111111111111111111", 404, NULL);
+    expect(0, "GET /v1/session/info/111111111111111111111111111111111111", 200, "[]");
     expect(0, "PUT /v1/kv/x?acquire= v", 500, "missing session");
     expect(0, "PUT /v1/kv/x?acquire=" NOBODY " v", 500, "invalid session \"" NOBODY "\"");
     expect(0, "PUT /v1/kv/x?release=" NOBODY " v", 200, "false");

@@ -68,7 +68,6 @@ static void wrong_types_are_refused_by_name(void **state)
         "{\"ServiceName\":1}", "{\"Flag\":\"true\"}", "{\"Count\":-1}",    "{\"Port\":65536}",
         "{\"Port\":\"80\"}",   "{\"Port\":80.5}",     "{\"TTL\":\"10\"}",  "{\"TTL\":-5}",
         "{\"Object\":[]}",     "{\"Array\":{}}",      "{\"Count\":1e300}", "{\"Flag\":0}",
-        "{\"TTL\":10}",
     };
     for (size_t i = 0; i < sizeof(bad) / sizeof(bad[0]); i++) {
         struct taken taken;
@@ -93,6 +92,8 @@ static void numbers_and_durations_have_their_forms(void **state)
     /* Go writes its durations as nanoseconds. */
     assert_int_equal(take("{\"ttl\":10000000000}", &taken, &note), ERR_OK);
     assert_int_equal(taken.ms, 10000);
+    assert_int_equal(take("{\"ttl\":10}", &taken, &note), ERR_OK);
+    assert_int_equal(taken.ms, 1);
     assert_int_equal(take("{\"ttl\":\"\"}", &taken, &note), ERR_OK);
     assert_int_equal(taken.ms, 0);
 }
