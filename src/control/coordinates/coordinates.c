@@ -1,6 +1,7 @@
 /* Coordinates at work: see coordinates.h. */
 #include "coordinates/coordinates.h"
 
+#include "duty/duty.h"
 #include "lanes/lanes.h"
 #include "mem/mem.h"
 #include "node/node_coordinates.h"
@@ -20,7 +21,7 @@ enum {
 };
 
 struct coordinates {
-    struct node_edge *edge;
+    struct duty duty;
     struct loop_timer timer;
     struct lanes_handler handler;
     struct coordinate_own own;
@@ -28,8 +29,6 @@ struct coordinates {
     uint32_t rounds;
     uint32_t asked;                            /* last: its place among the peers */
     uint32_t trips_us[NODE_ID_MAX + 1][TRIPS]; /* the newest first; 0: none */
-    void (*on_stopped)(void *self);
-    void *on_stopped_self;
 };
 
 /* ---- measuring ------------------------------------------------------------------------------- */
@@ -42,16 +41,10 @@ static void send_ping(struct coordinates *c, raft_node_id to, uint8_t what, clk_
     write_u8(&w, what);
     write_u64(&w, asked_at);
     coordinate_write(&w, &c->own.now);
-    enum err err = lanes_send(node_lanes(c->edge), (struct lanes_at){to, LANES_DUTIES}, LANES_PING,
-                              buf_bytes(&body));
+    enum err err = lanes_send(node_lanes(c->duty.edge), (struct lanes_at){to, LANES_DUTIES},
+                              LANES_PING, buf_bytes(&body));
     (void)err; /* one sample less */
     buf_done(&body);
-}
-
-static void show_own_coordinate(struct coordinates *c)
-{
-    struct node *node = node_edge_node(c->edge);
-    node_coordinate_set(node, node_config(node)->id, &c->own.now);
 }
 
 static void take_trip(struct coordinates *c, raft_node_id from, const struct coordinate *other,
@@ -64,8 +57,8 @@ static void take_trip(struct coordinates *c, raft_node_id from, const struct coo
     for (size_t i = 1; i < TRIPS && trips[i] > 0; i++) {
         least_us = trips[i] < least_us ? trips[i] : least_us;
     }
-    coordinate_sample(&c->own, other, least_us / 1e6, loop_rnd(node_edge_loop(c->edge)));
-    show_own_coordinate(c);
+    coordinate_sample(&c->own, other, least_us / 1e6, loop_rnd(c->duty.loop));
+    node_coordinate_set(c->duty.node, node_config(c->duty.node)->id, &c->own.now);
 }
 
 static void on_ping(struct lanes_handler *handler, struct lanes_at from, struct bytes body)
@@ -79,7 +72,7 @@ static void on_ping(struct lanes_handler *handler, struct lanes_at from, struct 
     if (!coordinate_read(&r, &other) || from.node > NODE_ID_MAX) {
         return;
     }
-    node_coordinate_set(node_edge_node(c->edge), from.node, &other);
+    node_coordinate_set(c->duty.node, from.node, &other);
     if (what == PING) {
         send_ping(c, from.node, PONG, asked_at);
     } else if (trip < TRIP_MAX) {
@@ -90,8 +83,8 @@ static void on_ping(struct lanes_handler *handler, struct lanes_at from, struct 
 static void on_ping_round(struct loop_timer *timer)
 {
     struct coordinates *c = CONTAINER_OF(timer, struct coordinates, timer);
-    struct loop *loop = node_edge_loop(c->edge);
-    node_status_get(c->edge, &c->status);
+    struct loop *loop = c->duty.loop;
+    node_status_get(c->duty.edge, &c->status);
     for (uint32_t i = 0; i < c->status.peer_count; i++) {
         c->asked = (c->asked + 1) % c->status.peer_count;
         const struct node_peer_status *peer = &c->status.peers[c->asked];
@@ -106,44 +99,35 @@ static void on_ping_round(struct loop_timer *timer)
                    on_ping_round);
 }
 
-static void open_coordinates(void *self)
+static void open_coordinates(struct duty *duty)
 {
-    struct coordinates *c = self;
-    lanes_handle(node_lanes(c->edge), LANES_PING, &c->handler);
+    struct coordinates *c = CONTAINER_OF(duty, struct coordinates, duty);
+    lanes_handle(node_lanes(duty->edge), LANES_PING, &c->handler);
     on_ping_round(&c->timer);
+}
+
+static void close_coordinates(struct duty *duty)
+{
+    loop_timer_cancel(duty->loop, &CONTAINER_OF(duty, struct coordinates, duty)->timer);
+    lanes_handle(node_lanes(duty->edge), LANES_PING, NULL);
+    duty_end(duty);
 }
 
 enum err coordinates_start(struct node *node, struct coordinates **ret_coordinates)
 {
+    static const struct duty_kind kind = {.open = open_coordinates, .close = close_coordinates};
     struct coordinates *c = mem_alloc(sizeof(*c));
-    c->edge = node_duties(node);
     c->handler.message = on_ping;
     c->own.now = COORDINATE_ORIGIN;
-    show_own_coordinate(c);
-    enum err err = node_edge_post(c->edge, open_coordinates, c);
-    if (err != ERR_OK) {
-        mem_free(c);
-        return err;
-    }
-    *ret_coordinates = c;
-    return ERR_OK;
-}
-
-static void close_coordinates(void *self)
-{
-    struct coordinates *c = self;
-    loop_timer_cancel(node_edge_loop(c->edge), &c->timer);
-    lanes_handle(node_lanes(c->edge), LANES_PING, NULL);
-    c->on_stopped(c->on_stopped_self);
-    mem_free(c);
+    node_coordinate_set(node, node_config(node)->id, &c->own.now);
+    enum err err = duty_start(&c->duty, node, &kind);
+    *ret_coordinates = err == ERR_OK ? c : NULL;
+    return err;
 }
 
 void coordinates_stop(struct coordinates *coordinates, void (*on_stopped)(void *self), void *self)
 {
-    coordinates->on_stopped = on_stopped;
-    coordinates->on_stopped_self = self;
-    enum err err = node_edge_post(coordinates->edge, close_coordinates, coordinates);
-    CHECK(err == ERR_OK);
+    duty_stop(&coordinates->duty, on_stopped, self);
 }
 
 /* ---- who is how near ------------------------------------------------------------------------- */

@@ -6,7 +6,7 @@
 static void on_duty_event(struct node_listener *listener, enum node_event event)
 {
     struct duty *duty = CONTAINER_OF(listener, struct duty, listener);
-    if (event == NODE_EVENT_LAGGED || event == NODE_EVENT_LEADER) {
+    if (duty->kind->upset != NULL && (event == NODE_EVENT_LAGGED || event == NODE_EVENT_LEADER)) {
         duty->kind->upset(duty, event);
     }
 }

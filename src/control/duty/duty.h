@@ -20,7 +20,8 @@ typedef void duty_changed_fn(struct duty *duty, const struct apply_change *chang
 
 struct duty_kind {
     void (*open)(struct duty *duty);
-    /* Changes were lost, or another node leads: everything is to be looked at. */
+    /* Changes were lost, or another node leads: everything is to be looked at. NULL for a part
+     * that follows no table. */
     void (*upset)(struct duty *duty, enum node_event event);
     /* Nothing is told any more. Calls duty_end, now or later. */
     void (*close)(struct duty *duty);
