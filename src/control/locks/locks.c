@@ -2,7 +2,10 @@
  *
  * A change is noted as a selection of sessions (lock_sessions), and these are looked at after the
  * turn: one that has no lease gets one, and one that cannot be gets a lease that is over. So every
- * end is proposed, and proposed again, in one way. */
+ * end is proposed, and proposed again, in one way. A selection may have all sessions: the look
+ * takes a millisecond of each turn, and goes on in the state of the next.
+ *
+ *   change --> notes --when all that are due have been looked at--> due */
 #include "locks/locks.h"
 
 #include "catalog/catalog.h"
@@ -14,6 +17,7 @@
 #include "tree/tree.h"
 
 #define TICK  CLK_S(1)
+#define TURN  CLK_MS(1)
 #define SOON  CLK_MS(20)
 #define AWAKE CLK_S(1) /* after an election, for who has won it: its term is committed by then */
 /* A member is unseen after 2 s. Consul's gossip takes some 5 s, in which a node starts again. */
@@ -40,6 +44,9 @@ struct locks {
     struct sessions_keep keep;
     struct buf notes; /* selections, as blobs */
     bool all_noted;
+    struct buf due; /* the same */
+    size_t due_at;  /* the first one that is left, and in it: */
+    struct table_mark mark;
     clk_ns unseen_since[MEMBER_COUNT_MAX + 1]; /* 0: it is seen; CLK_NEVER: the grace is over */
 
     /* A change can be told a moment before a snapshot shows it. */
@@ -81,6 +88,9 @@ static void resign(struct locks *locks)
     session_leases_done(&locks->keep.leases);
     session_leases_init(&locks->keep.leases);
     buf_recycle(&locks->notes, 0);
+    buf_recycle(&locks->due, 0);
+    locks->due_at = 0;
+    locks->all_noted = false;
     memset(locks->unseen_since, 0, sizeof(locks->unseen_since));
 }
 
@@ -204,18 +214,54 @@ static enum err is_shown(struct table_txn *txn, uint64_t told)
     return err == ERR_OK && applied < told ? ERR_INCOMPLETE : err;
 }
 
+static bool has_looks_left(const struct locks *locks)
+{
+    return locks->epoch != 0 &&
+           (locks->due_at < locks->due.len || locks->notes.len > 0 || locks->all_noted);
+}
+
+static void make_notes_due(struct locks *locks)
+{
+    if (locks->all_noted) {
+        buf_clear(&locks->notes);
+        locks->all_noted = false;
+        note_sessions(locks, LOCK_OF_SESSIONS);
+    }
+    struct buf done = locks->due;
+    locks->due = locks->notes;
+    locks->due_at = 0;
+    locks->notes = done;
+    buf_clear(&locks->notes);
+    table_mark_begin(&locks->mark, TABLE_LOCKS);
+}
+
+static enum err look_at_part(struct locks *locks)
+{
+    struct reader due = reader_of(bytes_from(buf_bytes(&locks->due), locks->due_at));
+    locks->strong->mark = &locks->mark;
+    enum err err =
+        lock_sessions(locks->strong, read_blob(&due, LOCK_KEY_MAX), look_at_session, locks);
+    locks->strong->mark = NULL;
+    if (err == ERR_OK) {
+        locks->due_at = locks->due.len - reader_left(&due);
+        table_mark_begin(&locks->mark, TABLE_LOCKS);
+    }
+    return err == ERR_INCOMPLETE ? ERR_OK : err;
+}
+
 static enum err look_at_noted(void *context, struct table_txn *catalog)
 {
     struct locks *locks = context;
+    const clk_ns until = loop_clock() + TURN;
     locks->catalog = catalog;
     enum err err = is_shown(catalog, locks->told_of_catalog);
     err = err == ERR_OK ? member_each(catalog, look_at_sight, locks) : err;
-    if (err == ERR_OK && locks->all_noted) {
-        return lock_sessions(locks->strong, LOCK_OF_SESSIONS, look_at_session, locks);
-    }
-    struct reader notes = reader_of(buf_bytes(&locks->notes));
-    while (err == ERR_OK && reader_left(&notes) > 0) {
-        err = lock_sessions(locks->strong, read_blob(&notes, LOCK_KEY_MAX), look_at_session, locks);
+    for (bool has_time = true; err == ERR_OK && has_time && has_looks_left(locks);) {
+        if (locks->due_at == locks->due.len) {
+            make_notes_due(locks);
+        }
+        err = look_at_part(locks);
+        has_time = loop_clock() < until;
     }
     return err;
 }
@@ -251,13 +297,10 @@ static void look_after_locks(struct loop_timer *timer)
     } else if (locks->epoch != 0) {
         resign(locks);
     }
-    if (err == ERR_OK) {
-        buf_clear(&locks->notes);
-        locks->all_noted = false;
-    }
     bool is_awake = locks->epoch == 0 && loop_now(locks->duty.loop) < locks->awake_until;
     look_at_locks_in(locks, err == ERR_INCOMPLETE       ? CLK_MS(1)
                             : err != ERR_OK || is_awake ? SOON
+                            : has_looks_left(locks)     ? 0
                                                         : TICK);
 }
 
@@ -326,6 +369,7 @@ static void open_locks(struct duty *duty)
     sessions_keep_open(&locks->keep, duty->edge, NULL, may_end_now);
     locks->keep.encode_end = encode_lock_end;
     buf_init(&locks->notes, NOTES_MAX);
+    buf_init(&locks->due, NOTES_MAX);
     duty_watch(duty, 0, TABLE_LOCKS, all, on_lock_row);
     duty_watch(duty, CATALOG_GROUP, TABLE_CHECKS, all, on_bound_check);
     duty_watch(duty, CATALOG_GROUP, TABLE_MEMBERS, all, on_bound_node);
@@ -344,6 +388,7 @@ static void close_locks(struct duty *duty)
     lanes_handle(node_lanes(duty->edge), LANES_KEEP, NULL);
     sessions_keep_close(&locks->keep);
     buf_done(&locks->notes);
+    buf_done(&locks->due);
     duty_end(duty);
 }
 

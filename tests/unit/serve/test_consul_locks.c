@@ -155,6 +155,22 @@ static void a_session_ends_with_its_check(void **state)
 
 /* ---- outside nodes --------------------------------------------------------------------------- */
 
+/* More than one part of the keeper's look has. */
+static void many_sessions_end_with_one_check(void **state)
+{
+    (void)state;
+    struct session_id ids[3 * TABLE_PART_ROWS];
+    expect(0, say("PUT /v1/agent/check/register {'Name':'all','TTL':'1h','Status':'passing'}"), 200,
+           "");
+    for (size_t i = 0; i < sizeof(ids) / sizeof(ids[0]); i++) {
+        ids[i] = create(0, "{'Checks':['all']}");
+    }
+    expect(0, "PUT /v1/agent/check/deregister/all", 200, "");
+    for (size_t i = 0; i < sizeof(ids) / sizeof(ids[0]); i++) {
+        until_ended(0, ids[i]);
+    }
+}
+
 static void register_entity(const char *fields)
 {
     expect(0, say("PUT /v1/catalog/register {%s}", fields), 200, "true");
@@ -336,6 +352,7 @@ int main(void)
         cmocka_unit_test(bad_sessions_are_refused_as_consul_does),
         cmocka_unit_test(a_silent_session_ends_and_wakes_who_waits_for_its_key),
         cmocka_unit_test(a_session_ends_with_its_check),
+        cmocka_unit_test(many_sessions_end_with_one_check),
         cmocka_unit_test(an_outside_node_has_what_its_watcher_says),
         cmocka_unit_test(many_nodes_are_listed_by_name_with_the_members),
         cmocka_unit_test(bad_entities_are_refused_whole),
