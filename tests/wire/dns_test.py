@@ -168,6 +168,22 @@ def a_connection_takes_many_questions_and_idle_ones_give_way():
         same(Message(read_framed(idle[-1].makefile("rb"))).data, ["127.0.0.1"])
 
 
+def connections_that_take_no_answers_are_bounded_together():
+    recursor = Recursor(lambda asked, tcp: [response(asked, [record(ASKED, "A", 60, bytes(4))] * (4000 if tcp else 0), cut=not tcp)])
+    with Cluster(PROGRAM, edges=1, dns_recursors=recursor.address) as cluster, contextlib.ExitStack() as stack:
+        node = cluster.nodes[0]
+        modest = stack.enter_context(socket.create_connection(("127.0.0.1", node.dns), rig.ANSWER_S))
+        same(len(node.ask("huge.test", tcp=True).answers), 4000)
+        for _ in range(200):
+            client = stack.enter_context(socket.socket())
+            client.setsockopt(socket.SOL_SOCKET, socket.SO_RCVBUF, 4096)
+            client.connect(("127.0.0.1", node.dns))
+            client.sendall(framed(question("huge.test")) * 100)
+        wait_until("some have given way", lambda: node.metric('"dropped"') >= 30, 5)
+        modest.sendall(framed(question("n1.node.consul")))
+        same(Message(read_framed(modest.makefile("rb"))).data, ["127.0.0.1"], "who holds nothing stays")
+
+
 def internet(asked, tcp):
     address = functools.partial(record, ASKED, "A")
     soa = record(wire("test"), "SOA", 900, wire("ns.test") + ASKED + struct.pack(">5I", 1, 2, 3, 4, 30))
@@ -292,7 +308,7 @@ def names_are_answered_while_the_leader_dies_and_without_any():
 
 CASES = [services_have_addresses_and_places_in_every_form, nodes_addresses_and_the_domain_have_theirs, what_is_not_there_is_said_as_resolvers_expect,
          host_names_are_aliases, the_next_answer_shows_what_was_acknowledged_and_others_render_nothing, a_datagram_has_what_fits_and_says_so,
-         bad_messages_get_an_error_or_nothing, a_connection_takes_many_questions_and_idle_ones_give_way,
+         bad_messages_get_an_error_or_nothing, a_connection_takes_many_questions_and_idle_ones_give_way, connections_that_take_no_answers_are_bounded_together,
          other_names_go_to_recursors_and_are_kept_as_long_as_they_say, settings_change_domains_times_and_sizes,
          answers_show_what_the_token_may_read_and_an_upgrade_loses_no_question, names_are_answered_while_the_leader_dies_and_without_any]
 

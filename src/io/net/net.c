@@ -229,6 +229,11 @@ enum err net_peer_addr(int fd, struct net_addr *ret_addr)
     return ERR_OK;
 }
 
+void net_bound_unsent(int fd, int bytes)
+{
+    set_option(fd, SOL_SOCKET, SO_SNDBUF, bytes / 2); /* which Linux doubles */
+}
+
 void net_set_keepalive(int fd, unsigned idle_s)
 {
     enum {

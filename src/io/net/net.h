@@ -131,6 +131,8 @@ enum err net_err_from_errno(int errno_value);
 
 ERR_CHECKED enum err net_local_addr(int fd, struct net_addr *ret_addr);
 ERR_CHECKED enum err net_peer_addr(int fd, struct net_addr *ret_addr);
+/* The kernel keeps about so many bytes that the peer has not taken, not megabytes. */
+void net_bound_unsent(int fd, int bytes);
 /* Finds a dead peer by probes after idle_s seconds without traffic, within about idle_s more (TCP
  * keep-alive and TCP_USER_TIMEOUT). Failures are ignored. */
 void net_set_keepalive(int fd, unsigned idle_s);

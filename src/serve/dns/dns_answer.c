@@ -219,7 +219,9 @@ static bool answer_name(struct dns_reply *reply)
     if (err == ERR_NOT_FOUND && !is_own) {
         pass_on(reply, &subject);
     } else if (err != ERR_OK && err != ERR_NOT_FOUND && err != ERR_INCOMPLETE) {
-        dns_answer_bare(ask, err == ERR_DENIED ? DNS_UNKNOWN_TOKEN : DNS_NOT_READY);
+        dns_answer_bare(ask, err == ERR_DENIED    ? DNS_UNKNOWN_TOKEN
+                             : err == ERR_TIMEOUT ? DNS_BUSY
+                                                  : DNS_NOT_READY);
     } else {
         if (is_own && err != ERR_INCOMPLETE &&
             reply->w.counts[DNSMSG_ANSWER] == count) { /* RFC 2308 section 3 */

@@ -76,7 +76,8 @@ struct dns_edge {
 
     struct list conns; /* the one that has been idle longest first */
     uint32_t conn_count;
-    uint8_t *message; /* where an answer for one of them is written */
+    size_t conn_bytes; /* of their buffers */
+    uint8_t *message;  /* where an answer for one of them is written */
 
     struct dns_shelf cache;
     struct list lookups;
@@ -161,7 +162,7 @@ struct dns_owner {
 
 /* Writes what the subject has of this type. ERR_NOT_FOUND: there is no such name. ERR_INCOMPLETE:
  * it is an alias, of *ret_alias; nothing was written. ERR_DENIED: the token of a prepared query is
- * gone. Others: the state cannot be read. */
+ * gone. Others: as dns_zone_find. */
 ERR_CHECKED enum err dns_records_write(struct dns_reply *reply, const struct dns_subject *subject,
                                        uint16_t type, const struct dns_owner *owner,
                                        struct dns_alias *ret_alias);

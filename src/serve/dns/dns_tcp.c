@@ -1,5 +1,8 @@
 /* The DNS door: connections. Questions may follow each other at once, and are answered as they can
- * be. Source: RFC 7766. */
+ * be. Source: RFC 7766.
+ *
+ * Each has bounds, and all together HELD_MAX: beyond it those that hold more than their share are
+ * closed, the one that has been idle longest first. */
 #include "dns/dns_priv.h"
 
 #include "mem/mem.h"
@@ -10,7 +13,9 @@
 
 enum {
     CONNS_MAX = 256,
-    PREFIX = 2, /* a message's length */
+    HELD_MAX = 8 * 1024 * 1024, /* bytes of all their buffers */
+    KERNEL_HELD = 128 * 1024,   /* of each */
+    PREFIX = 2,                 /* a message's length */
     QUESTION_MAX = UDP_RECV_MAX,
     WAITING_MAX = 8,           /* for recursors; then no more is read */
     UNSENT_ENOUGH = 16 * 1024, /* likewise */
@@ -30,6 +35,7 @@ struct dns_conn {
     struct buf sending; /* empty: none are */
     struct tcp_send_req send;
     struct iovec iov;
+    size_t held; /* bytes of these three, as the edge counts them */
     uint32_t waiting;
     bool has_ended; /* no more questions come */
     bool is_closed;
@@ -61,8 +67,12 @@ static void close_dns_conn(struct dns_conn *conn)
     if (list_linked(&conn->link)) {
         list_remove(&conn->link);
         metric_gauge_set(&edge->stats.connections, --edge->conn_count);
+        edge->conn_bytes -= conn->held;
+        buf_done(&conn->in);
+        buf_done(&conn->out);
         loop_timer_cancel(edge->loop, &conn->idle);
-        tcp_close(&conn->tcp, on_dns_conn_closed);
+        /* The kernel shall not go on keeping what is not taken. */
+        (conn->sending.len > 0 ? tcp_abort : tcp_close)(&conn->tcp, on_dns_conn_closed);
     }
 }
 
@@ -86,6 +96,24 @@ static void note_conn_used(struct dns_conn *conn)
     loop_timer_set(loop, &conn->idle, loop_now(loop) + IDLE_TIME, on_dns_conn_idle);
 }
 
+/* It goes on itself: it may be in the middle of its questions. */
+static void count_conn_buffers(struct dns_conn *conn)
+{
+    struct dns_edge *edge = conn->edge;
+    edge->conn_bytes -= conn->held;
+    conn->held = conn->in.cap + conn->out.cap + conn->sending.cap;
+    edge->conn_bytes += conn->held;
+    for (struct list *link = edge->conns.next;
+         edge->conn_bytes > HELD_MAX && link != &edge->conns;) {
+        struct dns_conn *other = CONTAINER_OF(link, struct dns_conn, link);
+        link = link->next;
+        if (other != conn && other->held > HELD_MAX / CONNS_MAX) {
+            metric_add(&edge->stats.outcomes[DNS_DROPPED], 1);
+            close_dns_conn(other);
+        }
+    }
+}
+
 /* ---- answers --------------------------------------------------------------------------------- */
 
 uint8_t *dns_conn_room(struct dns_conn *conn)
@@ -95,10 +123,14 @@ uint8_t *dns_conn_room(struct dns_conn *conn)
 
 void dns_conn_send(struct dns_conn *conn, size_t len)
 {
+    if (!list_linked(&conn->link)) {
+        return; /* a recursor's answer has come too late */
+    }
     struct writer w = writer_of(&conn->out);
     write_u16(&w, __builtin_bswap16((uint16_t)len));
     write_raw(&w, bytes_of(conn->edge->message, len));
     CHECK(w.err == ERR_OK); /* see OUT_MAX */
+    count_conn_buffers(conn);
 }
 
 static bool takes_questions(const struct dns_conn *conn)
@@ -178,6 +210,10 @@ static void on_dns_conn_work(struct loop_call *call)
         conn->iov = (struct iovec){conn->sending.data, conn->sending.len};
         tcp_send(&conn->tcp, &conn->send, &conn->iov, 1, on_dns_conn_sent);
     }
+    if (conn->in.len == 0) {
+        buf_recycle(&conn->in, DNSMSG_PLAIN_MAX);
+    }
+    count_conn_buffers(conn);
     if (conn->has_ended && conn->sending.len == 0 && conn->waiting == 0) {
         close_dns_conn(conn);
     } else if (wants_more) {
@@ -221,6 +257,7 @@ void dns_on_accept(struct tcp_listener *listener, int fd)
     edge->open++;
     metric_gauge_set(&edge->stats.connections, ++edge->conn_count);
     note_conn_used(conn);
+    net_bound_unsent(fd, KERNEL_HELD);
     tcp_open(&conn->tcp, edge->loop, fd);
     tcp_recv_start(&conn->tcp, on_dns_conn_recv);
 }

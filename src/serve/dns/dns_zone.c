@@ -7,10 +7,12 @@
 #include <stdio.h>
 #include <stdlib.h>
 
+#define QUERIES_BURST CLK_S(1) /* of rest that large queries may owe */
+
 enum {
     SETS_BYTES = 16 * 1024 * 1024,
     DRAFT_BYTES = 64 * 1024 * 1024, /* of targets, and of texts: half a million instances */
-    LARGE_SET = 256,                /* targets */
+    LARGE_SET = 256,                /* targets, or instances */
     REST_FACTOR = 10,
     QUERY_CHUNK = 16 * 1024,
     QUERY_BYTES = 2 * 1024 * 1024,
@@ -27,6 +29,7 @@ struct draft {
     struct dns_prepared query;
     bool has_service; /* that has instances, healthy or not */
     bool is_of_members;
+    uint64_t instances; /* that were looked at: a query may take few of many */
 };
 
 /* ---- targets --------------------------------------------------------------------------------- */
@@ -224,7 +227,16 @@ static void note_service(struct draft *draft, struct bytes name)
 {
     struct registry_service service;
     draft->has_service = registry_service_get(draft->zone->view->txn, name, &service) == ERR_OK;
+    struct catalog_count count;
+    if (draft->has_service && catalog_count(draft->zone->view->txn, name, &count) == ERR_OK) {
+        draft->instances = count.available + count.consistent;
+    }
     draft->is_of_members = !draft->has_service && bytes_eq_nocase(name, BYTES_LITERAL("consul"));
+}
+
+static bool queries_must_rest(const struct dns_zone *zone)
+{
+    return zone->queries_rest_until > loop_clock() + QUERIES_BURST;
 }
 
 static enum err draft_query(struct draft *draft, struct bytes name)
@@ -243,7 +255,9 @@ static enum err draft_query(struct draft *draft, struct bytes name)
                            ? ttl_of_service(zone->cfg, query.service)
                            : (uint32_t)(ttl_ms / 1000 < INT32_MAX ? ttl_ms / 1000 : INT32_MAX);
         note_service(draft, query.service);
-        err = queries_run(zone->view->txn, &query, draft_instance, draft);
+        err = draft->instances >= LARGE_SET && queries_must_rest(zone)
+                  ? ERR_TIMEOUT
+                  : queries_run(zone->view->txn, &query, draft_instance, draft);
     }
     arena_reset(&zone->arena);
     return err == ERR_BAD_INPUT || err == ERR_TOO_LARGE ? ERR_NOT_FOUND : err;
@@ -385,7 +399,12 @@ static enum err make_set(struct dns_zone *zone, struct bytes key, uint64_t of_qu
         clk_ns now = loop_clock();
         set->made_of = zone->view->index;
         set->told = zone->told;
-        set->rests_until = set->count < LARGE_SET ? 0 : now + REST_FACTOR * (now - began);
+        bool is_large = set->count >= LARGE_SET || draft.instances >= LARGE_SET;
+        set->rests_until = is_large ? now + REST_FACTOR * (now - began) : 0;
+        if (is_large && about == DNS_QUERY) {
+            clk_ns from = zone->queries_rest_until > now ? zone->queries_rest_until : now;
+            zone->queries_rest_until = from + (set->rests_until - now);
+        }
         set->is_of_members = draft.is_of_members;
         set->ttl_s = draft.ttl_s;
         set->query = draft.query;
@@ -419,7 +438,8 @@ static bool set_will_do(const struct dns_zone *zone, const struct dns_set *set)
     uint64_t told = set->item.key.data[0] == DNS_SERVICE ? set->told : zone->told;
     return (!set->is_of_members && set->made_of >= told && set->made_of >= zone->told_of_nodes) ||
            zone->view == NULL || set->made_of == zone->view->index ||
-           loop_now(node_edge_loop(zone->edge)) < set->rests_until;
+           loop_now(node_edge_loop(zone->edge)) < set->rests_until ||
+           (set->rests_until > 0 && set->item.key.data[0] == DNS_QUERY && queries_must_rest(zone));
 }
 
 static enum err peek_query_index(void *context, struct table_txn *txn)

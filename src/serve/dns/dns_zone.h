@@ -8,7 +8,8 @@
  *      it: a change is told a moment before a state shows it.
  *   2. A set that is not current is made anew before it is used. A large one is used as it is until
  *      ten times as long as its making took has passed: a service of thousands that changes all the
- *      time takes a tenth of an edge.
+ *      time takes a tenth of an edge. So do all prepared queries of such services together: a
+ *      template has any number of names.
  *   3. What a token may see is not in it: that is asked with each answer. */
 #ifndef DNS_DNS_ZONE_H
 #define DNS_DNS_ZONE_H
@@ -98,6 +99,7 @@ struct dns_zone {
     struct node_listener listener;
     uint64_t told;
     uint64_t told_of_nodes;
+    clk_ns queries_rest_until;
     bool has_lost;      /* changes: all sets go before the next answer */
     struct arena arena; /* of the prepared query that a set is being made of */
     uint64_t made;      /* sets so far */
@@ -111,7 +113,8 @@ void dns_zone_close(struct dns_zone *zone);
  * shows. */
 void dns_zone_look(struct dns_zone *zone, void (*fn)(void *self), void *self);
 /* Of a service, a node, a query, or (DNS_REVERSE) all addresses; good until dns_shelf_trim.
- * ERR_NOT_FOUND; others: the state cannot be read now, and there is no older set. */
+ * ERR_NOT_FOUND; ERR_TIMEOUT: queries have had their time (invariant 2); others: the state cannot
+ * be read now, and there is no older set. */
 ERR_CHECKED enum err dns_zone_find(struct dns_zone *zone, enum dns_about about, struct bytes name,
                                    struct dns_set **ret_set);
 /* What stands for a tag, in any case. */
