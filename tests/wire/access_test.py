@@ -475,13 +475,39 @@ def sessions_outside_nodes_and_transactions_need_what_they_touch():
         check(txn("KV", Verb="lock", Key="mine", Session=mine).status == 200, "its own key")
 
 
+def an_alias_sees_what_its_token_may_read_today():
+    with rig.Cluster(PROGRAM, size=1) as cluster:
+        node = cluster.wait_leader()
+        root = begin(node)
+        done(node, "PUT", "/v1/agent/service/register", {"Name": "db", "Check": {"TTL": "1h"}}, root)
+        done(node, "PUT", "/v1/agent/check/warn/service:db?note=secret", token=root)
+        own = 'service "mine" { policy = "write" } '
+        token = make_token(node, root, own)
+        policy = done(node, "GET", f"/v1/acl/policy/{token['Policies'][0]['ID']}", token=root)
+        aliases = [{"AliasService": "db"}, {"AliasService": "db", "AliasNode": "n1"}]
+        done(node, "PUT", "/v1/agent/service/register", {"Name": "mine", "Checks": aliases}, token["SecretID"])
+
+        def until_shown(*parts):
+            wait_until(f"they say {parts}", lambda: all(part in one["Output"] for part, one in zip(parts, done(node, "GET", "/v1/health/checks/mine", token=root))))
+
+        hidden = "could not be found on node n1 with the token"
+        until_shown(hidden, hidden)
+        for rules, parts in (('service "db" { policy = "read" }', ("secret", hidden)),
+                             ('service "db" { policy = "read" } node "n1" { policy = "read" }', ("secret", "secret"))):
+            done(node, "PUT", f"/v1/acl/policy/{policy['ID']}", {**policy, "Rules": own + rules}, root)
+            until_shown(*parts)
+        done(node, "DELETE", f"/v1/acl/token/{token['AccessorID']}", token=root)
+        until_shown(hidden, hidden)
+
+
 CASES = [nobody_is_asked_until_it_begins_once, a_token_may_what_its_policy_says_and_lists_leave_out_the_rest, what_is_taken_away_ends_at_once,
          no_route_lets_anybody_in, a_node_that_comes_does_not_let_in_before_it_knows, one_node_asks_another_in_its_callers_name,
          zookeepers_clients_show_a_token_as_their_password, the_command_line_has_tokens_policies_and_roles,
          who_has_the_clusters_secret_can_begin_again, a_token_is_as_its_maker_has_said, a_token_ends_when_it_was_told_to_and_so_does_its_clone,
          tokens_that_have_ended_are_removed_by_whoever_leads, a_watch_tells_nothing_that_its_token_may_not_read,
          an_operator_sees_what_is_missing_what_ends_and_who_has_opened, who_waits_is_judged_again_before_the_answer,
-         a_shared_answer_is_of_one_token_and_of_its_rules_of_today, sessions_outside_nodes_and_transactions_need_what_they_touch]
+         a_shared_answer_is_of_one_token_and_of_its_rules_of_today, sessions_outside_nodes_and_transactions_need_what_they_touch,
+         an_alias_sees_what_its_token_may_read_today]
 
 if __name__ == "__main__":
     sys.exit(rig.run_cases([case for case in CASES if case.__name__ in sys.argv[2:]] or CASES))

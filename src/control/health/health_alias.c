@@ -2,9 +2,14 @@
  * alone, as this node's catalog shows them.
  *
  * All of them are looked at together, a moment after something has changed; the more there are, the
- * longer the moment. An alias does not count for itself. */
+ * longer the moment. An alias does not count for itself.
+ *
+ * It sees what the token that has registered it may read today; what is hidden is missing. The
+ * duties know the tokens only while there are aliases that have one. */
+#include "callers/callers.h"
 #include "catalog/catalog.h"
 #include "health/health_priv.h"
+#include "node/node_ext.h"
 
 #include <stdio.h>
 
@@ -13,10 +18,20 @@
 
 struct aliased {
     const struct registry_check *alias;
+    bool is_asked;                   /* whether it may */
+    const struct access_holder *who; /* NULL: its token is gone */
+    bool sees_node;
     bool any;
     enum registry_status status;
     char output[REGISTRY_OUTPUT_MAX + 1];
 };
+
+static bool alias_may_read(const struct aliased *aliased, enum access_resource resource,
+                           struct bytes name)
+{
+    return !aliased->is_asked ||
+           (aliased->who != NULL && access_may(aliased->who, resource, ACCESS_READ, name));
+}
 
 static void weigh(struct aliased *aliased, struct bytes name, enum registry_status status,
                   struct bytes output)
@@ -34,7 +49,8 @@ static void weigh(struct aliased *aliased, struct bytes name, enum registry_stat
 static enum err weigh_check(void *context, const struct registry_check *check)
 {
     struct aliased *aliased = context;
-    if (check->node != aliased->alias->node || !bytes_eq(check->id, aliased->alias->id)) {
+    bool is_itself = check->node == aliased->alias->node && bytes_eq(check->id, aliased->alias->id);
+    if (!is_itself && (check->instance_id.len > 0 || aliased->sees_node)) {
         weigh(aliased, check->name, check->status,
               check->type == REGISTRY_CHECK_ALIAS ? BYTES_LITERAL("an alias") : check->output);
     }
@@ -53,15 +69,22 @@ static enum err follow_alias(struct table_txn *txn, struct aliased *aliased)
     struct member member = {.name = def->alias_node};
     enum err err = def->alias_node.len > 0 ? outside_any_find(txn, def->alias_node, &member)
                                            : catalog_member(txn, aliased->alias->node, &member);
+    aliased->sees_node = alias_may_read(aliased, ACCESS_NODE, member.name);
+    err = err == ERR_OK && def->alias_node.len > 0 && !aliased->sees_node ? ERR_NOT_FOUND : err;
     if (err == ERR_OK && def->alias_service.len > 0) {
         err = registry_instance_on(txn, member.node, def->alias_service, &instance);
+        err = err == ERR_OK && !alias_may_read(aliased, ACCESS_SERVICE, instance.service)
+                  ? ERR_NOT_FOUND
+                  : err;
     }
     if (err == ERR_NOT_FOUND) {
         aliased->status = REGISTRY_CRITICAL;
         (void)snprintf(aliased->output, sizeof(aliased->output),
-                       def->alias_service.len > 0 ? "Service %.*s could not be found on node %.*s"
-                                                  : "Node %.*s%.*s could not be found",
-                       BYTES_PRINT(def->alias_service), BYTES_PRINT(member.name));
+                       def->alias_service.len > 0 ? "Service %.*s could not be found on node %.*s%s"
+                                                  : "Node %.*s%.*s could not be found%s",
+                       BYTES_PRINT(def->alias_service),
+                       BYTES_PRINT(def->alias_node.len > 0 ? def->alias_node : member.name),
+                       aliased->is_asked ? " with the token that has registered this check" : "");
         return ERR_OK;
     }
     if (err == ERR_OK && def->alias_node.len > 0 && !registry_is_outside(member.node)) {
@@ -77,6 +100,26 @@ static enum err follow_alias(struct table_txn *txn, struct aliased *aliased)
                : registry_node_checks(txn, member.node, weigh_check_of_node, aliased);
 }
 
+/* False: the tokens are not known yet. */
+static bool take_alias_rights(struct health *health, struct aliased *aliased)
+{
+    struct bytes token = aliased->alias->def.alias_token;
+    struct access_id id = {{0}};
+    if (token.len == 0) {
+        return true;
+    }
+    health->aliases_ask = true;
+    const struct access_table *table =
+        node_callers(health->edge) == NULL ? NULL : callers_table(health->edge);
+    memcpy(id.bytes, token.data, token.len < sizeof(id.bytes) ? token.len : sizeof(id.bytes));
+    aliased->is_asked = table != NULL && access_is_on(table);
+    aliased->who = aliased->is_asked ? access_by_id(table, &id, loop_wall_ms(health->loop)) : NULL;
+    if (table == NULL) {
+        health_alias_look(health);
+    }
+    return table != NULL;
+}
+
 static enum err judge_aliases(void *context, struct table_txn *txn)
 {
     struct health *health = context;
@@ -85,8 +128,9 @@ static enum err judge_aliases(void *context, struct table_txn *txn)
         struct registry_check alias;
         struct aliased aliased = {.alias = &alias, .status = REGISTRY_PASSING};
         if (registry_check_get(txn, owned->node, bytes_of_str(owned->id), &alias) != ERR_OK ||
-            alias.type != REGISTRY_CHECK_ALIAS || follow_alias(txn, &aliased) != ERR_OK) {
-            continue; /* it is about to go */
+            alias.type != REGISTRY_CHECK_ALIAS || !take_alias_rights(health, &aliased) ||
+            follow_alias(txn, &aliased) != ERR_OK) {
+            continue; /* it is about to go, or is looked at again */
         }
         struct bytes output = bytes_of_str(aliased.status != REGISTRY_PASSING ? aliased.output
                                            : aliased.any ? "All checks passing."
@@ -102,10 +146,26 @@ static enum err judge_aliases(void *context, struct table_txn *txn)
     return ERR_OK;
 }
 
+static enum err peek_tokens_shown(void *context, struct table_txn *txn)
+{
+    struct health *health = context;
+    uint64_t applied = 0;
+    enum err err = table_applied(txn, &applied);
+    health->told_of_tokens = applied >= health->told_of_tokens ? 0 : health->told_of_tokens;
+    return err;
+}
+
 static void on_alias_time(struct loop_timer *timer)
 {
     struct health *health = CONTAINER_OF(timer, struct health, alias_timer);
-    if (node_peek(health->edge, CATALOG_GROUP, judge_aliases, health) != ERR_OK) {
+    /* A change of tokens may be shown late, and is compiled after that: one more look follows. */
+    bool again = health->told_of_tokens > 0;
+    enum err err = again ? node_peek(health->edge, 0, peek_tokens_shown, health) : ERR_OK;
+    err = err == ERR_OK ? node_peek(health->edge, CATALOG_GROUP, judge_aliases, health) : err;
+    if (health->aliases_ask && node_callers(health->edge) == NULL) {
+        callers_open(health->edge);
+    }
+    if (err != ERR_OK || again) {
         health_alias_look(health);
     }
 }
@@ -121,17 +181,19 @@ void health_alias_look(struct health *health)
 
 static void on_aliased_change(struct node_watch *watch, const struct apply_change *change)
 {
-    (void)change;
-    health_alias_look(CONTAINER_OF(watch, struct alias_watch, watch)->health);
+    struct health *health = CONTAINER_OF(watch, struct alias_watch, watch)->health;
+    health->told_of_tokens = change->table == TABLE_ACCESS ? change->index : health->told_of_tokens;
+    health_alias_look(health);
 }
 
 void health_alias_add(struct owned *owned)
 {
-    static const enum table_id tables[] = {TABLE_INSTANCES, TABLE_MEMBERS};
+    static const enum table_id tables[] = {TABLE_INSTANCES, TABLE_MEMBERS, TABLE_ACCESS};
     struct health *health = owned->health;
     for (size_t i = 0; health->alias_count == 0 && i < sizeof(tables) / sizeof(tables[0]); i++) {
         struct alias_watch *own = &health->alias_watches[i];
-        *own = (struct alias_watch){{.changed = on_aliased_change, .group = CATALOG_GROUP}, health};
+        raft_group_id group = tables[i] == TABLE_ACCESS ? 0 : CATALOG_GROUP;
+        *own = (struct alias_watch){{.changed = on_aliased_change, .group = group}, health};
         enum err err =
             node_watch_add(health->edge, &own->watch, tables[i], bytes_of(NULL, 0), true);
         CHECK(err == ERR_OK); /* no client watches on this edge */
@@ -148,6 +210,9 @@ void health_alias_remove(struct owned *owned)
     if (--health->alias_count == 0) {
         node_watch_remove(health->edge, &health->alias_watches[0].watch);
         node_watch_remove(health->edge, &health->alias_watches[1].watch);
+        node_watch_remove(health->edge, &health->alias_watches[2].watch);
+        callers_close(health->edge);
+        health->aliases_ask = false;
         loop_timer_cancel(health->loop, &health->alias_timer);
     }
 }

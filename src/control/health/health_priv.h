@@ -62,11 +62,13 @@ struct health {
     bool all_dirty;
     struct list aliases; /* struct owned */
     uint32_t alias_count;
+    bool aliases_ask;        /* one of them has a token */
+    uint64_t told_of_tokens; /* index of their last change; 0: it is shown */
 
     struct alias_watch {
         struct node_watch watch;
         struct health *health;
-    } alias_watches[2]; /* while there are any */
+    } alias_watches[3]; /* while there are any */
     struct loop_timer alias_timer;
     struct list remotes; /* renewals under way at other nodes */
     uint32_t remote_count;

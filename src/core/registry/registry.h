@@ -261,6 +261,7 @@ struct registry_check_def {
     struct registry_list args;        /* of a script, as tags; the first is the program */
     struct bytes alias_node;          /* its name; empty: the check's own */
     struct bytes alias_service;       /* an instance's id there; empty: the node itself */
+    struct bytes alias_token;         /* id of the one that has registered it; empty: none had to */
 };
 
 struct registry_check {

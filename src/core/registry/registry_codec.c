@@ -15,7 +15,7 @@
  *             of version 2 also: body blob | stays u8 | failures before warning, output max
  *             varints | TLS, any certificate u8 | server name blob
  *             of the types after TCP also: target blob | argument count varint, blobs |
- *             alias node, alias service blobs
+ *             alias node, alias service blobs; of an alias also: its token's id, blob
  *
  *   instance row: version u8 | node u32 | create u64 | modify u64 | instance
  *                 version 1, or 2 for one that is apart
@@ -264,6 +264,9 @@ void registry_check_write(struct writer *w, const struct registry_check *check, 
         write_blob(w, check->def.alias_node);
         write_blob(w, check->def.alias_service);
     }
+    if (check->type == REGISTRY_CHECK_ALIAS) {
+        write_blob(w, check->def.alias_token);
+    }
 }
 
 void registry_check_read(struct reader *r, uint8_t version, struct registry_check *ret_check)
@@ -304,6 +307,7 @@ void registry_check_read(struct reader *r, uint8_t version, struct registry_chec
     check->def.args = more ? read_list(r, 1, 0) : (struct registry_list){.count = 0};
     check->def.alias_node = more ? read_any(r) : (struct bytes){NULL, 0};
     check->def.alias_service = more ? read_any(r) : (struct bytes){NULL, 0};
+    check->def.alias_token = type == REGISTRY_CHECK_ALIAS ? read_any(r) : (struct bytes){NULL, 0};
     check->apart = false;
 }
 

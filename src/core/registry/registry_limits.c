@@ -245,6 +245,7 @@ static const char *check_size_fault(const struct registry_check *c, uint32_t lev
     hold(&sizes, LIMIT_ARGS, c->def.args.items.len);
     hold(&sizes, LIMIT_ADDRESS, c->def.alias_node.len);
     hold(&sizes, LIMIT_ID, c->def.alias_service.len);
+    hold(&sizes, LIMIT_ID, c->def.alias_token.len);
     hold(&sizes, LIMIT_BODY, c->def.body.len);
     hold(&sizes, LIMIT_HEADERS, c->def.headers.count);
     struct registry_list list = c->def.headers;

@@ -435,7 +435,7 @@ static struct probe *new_probe(struct registry_check_def def)
         slices[i]->data = at;
         at += slices[i]->len;
     }
-    def.alias_node = def.alias_service = bytes_of(NULL, 0);
+    def.alias_node = def.alias_service = def.alias_token = bytes_of(NULL, 0);
     probe->def = def;
     return probe;
 }

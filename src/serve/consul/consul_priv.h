@@ -202,6 +202,9 @@ bool consul_refuse_registration(const struct web_ask *ask,
 bool consul_refuse_checks(const struct web_ask *ask, uint32_t node, struct bytes instance_id,
                           const struct registry_check *checks, uint32_t count);
 
+/* Aliases among them will see what the caller's token may read. Encode them in this turn. */
+void consul_lend_token(const struct web_ask *ask, struct registry_check *checks, uint32_t count);
+
 /* ---- agents: consul_agents.c ----------------------------------------------------------------- */
 
 /* Refuses what needs the node of an agent that has none; as web_door.refuses. */

@@ -162,6 +162,7 @@ void consul_service_register(const struct web_ask *ask)
             !consul_refuse_checks(ask, instance->node, instance->id, registration.checks,
                                   registration.check_count) &&
             !refuse_scripts(ask, registration.checks, registration.check_count)) {
+            consul_lend_token(ask, registration.checks, registration.check_count);
             propose_registration(ask, &registration);
         }
     } else {
@@ -356,6 +357,7 @@ void consul_check_register(const struct web_ask *ask)
             subject == NULL ? bytes_of(NULL, 0) : bytes_of(subject, check.instance_id.len);
         write->write.done = answer_registered;
         write->write.refused = refuse_check_registration;
+        consul_lend_token(ask, &check, 1);
         err = registry_check_register_encode(&check, &body);
         web_write_start(&write->write, err, REGISTRY_CMD_CHECK_REGISTER, buf_bytes(&body));
         buf_done(&body);

@@ -304,6 +304,16 @@ bool consul_refuse_checks(const struct web_ask *ask, uint32_t node, struct bytes
     return false;
 }
 
+void consul_lend_token(const struct web_ask *ask, struct registry_check *checks, uint32_t count)
+{
+    const struct access_holder *who = web_caller(ask->http);
+    for (uint32_t i = 0; who != NULL && i < count; i++) {
+        if (checks[i].type == REGISTRY_CHECK_ALIAS) {
+            checks[i].def.alias_token = bytes_of(who->id.bytes, sizeof(who->id.bytes));
+        }
+    }
+}
+
 bool consul_shows_check(const struct consul_read *read, struct table_txn *txn,
                         const struct registry_check *check)
 {
