@@ -16,6 +16,8 @@ test('wire_operator', python, args: [files('operator_test.py'), flotilla_exe], e
   protocol: 'tap', timeout: 300)
 test('wire_consul_index', python, args: [files('consul_index_test.py'), flotilla_exe], env: wire_env, suite: 'wire',
   protocol: 'tap', timeout: 300)
+test('wire_consul_waits', python, args: [files('consul_waits_test.py'), flotilla_exe], env: wire_env, suite: 'wire',
+  protocol: 'tap', timeout: 300)
 test('wire_kv', python, args: [files('kv_test.py')], env: wire_env, depends: flotilla_exe,
   suite: 'wire', protocol: 'tap', timeout: 300)
 test('wire_consul_npm', python, args: [files('npm_test.py'), meson.current_build_dir() / 'clients'], env: wire_env,

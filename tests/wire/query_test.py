@@ -69,6 +69,17 @@ def a_query_is_kept_changed_and_deleted():
     same(node.ask("other.name.query.consul").code, "NXDOMAIN")
 
 
+def there_is_nowhere_to_fail_over_to():
+    node = shared()
+    for number, failover in enumerate(({"NearestN": 2}, {"Datacenters": ["dc2"]}, {"NearestN": 1, "Datacenters": ["dc1", "dc2"]})):
+        create(node, f"over{number}", "nothing", Failover=failover)
+        answer = node.call("GET", f"query/over{number}/execute").json()
+        same([answer[key] for key in ("Service", "Nodes", "Datacenter", "Failovers")], ["nothing", [], "dc1", 0])
+        same(node.ask(f"over{number}.query.consul").code, "NXDOMAIN")
+    same(node.call("POST", "query", {"Name": "over", "Service": {"Service": "x", "Failover": {"NearestN": -1}}}, 500).text(),
+         "Invalid prepared query: Bad NearestN '-1', must be >= 0")
+
+
 def a_query_chooses_by_health_tags_and_metadata():
     node = shared()
     for number, (terms, wanted) in enumerate((({}, "123"), ({"OnlyPassing": True}, "13"), ({"IgnoreCheckIDs": ["c4"]}, "1234"), ({"Tags": ["BLUE", "!v2"]}, "1"),
@@ -226,7 +237,8 @@ def members_measure_their_coordinates_and_queries_need_no_leader():
         same(last.ask("here.query.consul").data, [f"10.0.0.{last.number}"])
 
 
-ANYWHERE = [a_query_is_kept_changed_and_deleted, a_query_chooses_by_health_tags_and_metadata, the_template_with_the_longest_name_is_filled,
+ANYWHERE = [a_query_is_kept_changed_and_deleted, there_is_nowhere_to_fail_over_to,
+            a_query_chooses_by_health_tags_and_metadata, the_template_with_the_longest_name_is_filled,
             a_query_goes_with_its_session, what_is_wrong_is_said_in_consuls_words, a_machine_without_a_node_has_its_metadata_in_dns,
             written_coordinates_order_what_is_near]
 CASES = ANYWHERE + ([] if REAL else [tokens_rule_queries_and_a_query_may_lend_its_own, members_measure_their_coordinates_and_queries_need_no_leader])

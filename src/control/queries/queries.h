@@ -17,7 +17,8 @@ ERR_CHECKED enum err queries_fill(struct query *query, struct bytes asked, struc
 ERR_CHECKED enum err queries_resolve(struct node_edge *edge, struct bytes asked,
                                      struct arena *arena, struct query *ret_query,
                                      struct err_note *note);
-/* Those of its service that are healthy and that it wants, in no order. */
+/* Those of its service that are healthy and that it wants, in no order; in parts with a mark for
+ * TABLE_INSTANCES. */
 ERR_CHECKED enum err queries_run(struct table_txn *catalog, const struct query *query,
                                  catalog_healthy_fn *visit, void *context);
 

@@ -212,24 +212,25 @@ enum err access_get(struct table_txn *txn, enum access_kind kind, const struct a
     return err == ERR_OK ? access_row_decode(key, row, ret_object) : err;
 }
 
+struct object_walk {
+    access_visit_fn *visit;
+    void *context;
+};
+
+static enum err visit_object_row(void *context, struct bytes key, struct bytes row)
+{
+    const struct object_walk *walk = context;
+    struct access_object object;
+    enum err err = access_row_decode(key, row, &object);
+    return err == ERR_OK ? walk->visit(walk->context, &object) : err;
+}
+
 enum err access_each(struct table_txn *txn, enum access_kind kind, access_visit_fn *visit,
                      void *context)
 {
     uint8_t prefix = (uint8_t)kind;
-    struct access_object object;
-    struct table_scan scan;
-    enum err err = table_scan(&scan, txn, TABLE_ACCESS, bytes_of(&prefix, 1));
-    while (err == ERR_OK) {
-        err = access_row_decode(scan.key, scan.value, &object);
-        if (err == ERR_OK) {
-            err = visit(context, &object);
-        }
-        if (err == ERR_OK) {
-            err = table_scan_next(&scan);
-        }
-    }
-    table_scan_end(&scan);
-    return err == ERR_NOT_FOUND ? ERR_OK : err;
+    struct object_walk walk = {visit, context};
+    return table_each(txn, TABLE_ACCESS, bytes_of(&prefix, 1), visit_object_row, &walk);
 }
 
 struct finding {

@@ -153,7 +153,7 @@ ERR_CHECKED enum err access_get(struct table_txn *txn, enum access_kind kind,
 ERR_CHECKED enum err access_find(struct table_txn *txn, enum access_kind kind, struct bytes name,
                                  struct access_object *ret_object);
 typedef enum err access_visit_fn(void *context, const struct access_object *object);
-/* In the order of ids. */
+/* In the order of ids; in parts with a mark for TABLE_ACCESS. */
 ERR_CHECKED enum err access_each(struct table_txn *txn, enum access_kind kind,
                                  access_visit_fn *visit, void *context);
 

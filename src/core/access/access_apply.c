@@ -161,6 +161,7 @@ static enum err object_put(struct apply *a, const struct access_object *object)
         err = table_put(a->txn, TABLE_ACCESS, hash_key(object->secret, hash),
                         bytes_of(object->id.bytes, sizeof(object->id.bytes)));
     }
+    err = err == ERR_OK ? apply_area_bump(a, APPLY_AREA_ACCESS) : err;
     return err == ERR_OK ? apply_put(a, TABLE_ACCESS, access_key(object->kind, &object->id, key),
                                      buf_bytes(a->record))
                          : err;
@@ -362,6 +363,7 @@ static enum err remove_object(struct apply *a, enum access_kind kind, const stru
     if (err == ERR_OK) {
         err = apply_delete(a, TABLE_ACCESS, access_key(kind, id, key));
     }
+    err = err == ERR_OK ? apply_area_bump(a, APPLY_AREA_ACCESS) : err;
     if (err != ERR_OK) {
         return err;
     }

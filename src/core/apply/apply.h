@@ -74,6 +74,7 @@ struct apply {
     struct buf *record;         /* scratch for one encoded record; limit TABLE_VALUE_MAX */
     struct buf *reply;          /* empty: for what the proposer is told beyond a number */
     struct apply_result *result;
+    bool is_derived; /* the tables are this node's own: no replica compares them */
 };
 
 /* Refuses the command; returns ERR_OK, so that `return apply_refuse(...)` reads straight. */
@@ -116,7 +117,9 @@ enum apply_area {
     APPLY_AREA_GROUPS = 5,
     APPLY_AREA_LOCKS = 6,
     APPLY_AREA_QUERIES = 7,
-    APPLY_AREA_COORDINATES = 8
+    APPLY_AREA_COORDINATES = 8,
+    APPLY_AREA_ACCESS = 9,
+    APPLY_AREA_MEMBER_CHECKS = 10 /* those of members themselves; in derived tables only */
 };
 
 /* First bytes of the keys in TABLE_INDEXES: who owns which rows. */

@@ -111,6 +111,8 @@ enum err lock_session_store(struct apply *a, const struct lock_session *session)
     struct lock_key key;
     struct bytes check_id = {NULL, 0};
     bool ends = session->ended_ms != 0;
+    uint8_t node[sizeof(session->node)];
+    put_u32(node, session->node);
     enum err err = store_binding(a, session, check_id);
     for (size_t i = 0; i < LOCK_LISTS; i++) {
         struct registry_list ids = session->checks[i];
@@ -133,8 +135,10 @@ enum err lock_session_store(struct apply *a, const struct lock_session *session)
     if (err != ERR_OK) {
         return err;
     }
-    apply_report(a, &(struct apply_change){
-                        .table = TABLE_LOCKS, .deleted = ends, .key = lock_key_bytes(&key)});
+    apply_report(a, &(struct apply_change){.table = TABLE_LOCKS,
+                                           .deleted = ends,
+                                           .key = lock_key_bytes(&key),
+                                           .more = bytes_of(node, sizeof(node))});
     return apply_area_bump(a, APPLY_AREA_LOCKS);
 }
 

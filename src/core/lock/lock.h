@@ -22,7 +22,9 @@
  *   'd' | key                                    -> u64: not acquired before this time
  *   'e' | that time u64 be | key                 -> empty
  *   'k'                                          -> node u32 | epoch u64: the keeper
- *   'n'                                          -> u64: how many sessions there are */
+ *   'n'                                          -> u64: how many sessions there are
+ *
+ * The change of a session has its node as `more`, u32. */
 #ifndef LOCK_LOCK_H
 #define LOCK_LOCK_H
 

@@ -264,7 +264,11 @@ enum err outside_store(struct apply *a, const struct outside_node *node)
 {
     uint8_t key[NUMBER_KEY_BYTES];
     CHECK(registry_is_outside(node->node));
-    enum err err = unlist_node(a, node->node);
+    struct outside_node old;
+    bool is_renamed =
+        outside_get(a->txn, node->node, &old, NULL) == ERR_OK && !bytes_eq(old.name, node->name);
+    enum err err = is_renamed ? coordinate_forget(a, node->node) : ERR_OK;
+    err = err == ERR_OK ? unlist_node(a, node->node) : err;
     err = err == ERR_NOT_FOUND ? count_node(a, node->node, true) : err;
     err = err == ERR_OK ? list_node(a, OUTSIDE_BY_NAME, node->name, node->node) : err;
     err = err == ERR_OK ? list_node(a, OUTSIDE_BY_ID, node->id, node->node) : err;

@@ -25,6 +25,10 @@ enum {
 };
 
 enum {
+    QUERY_ROW_QUERY = 'q' /* the rows whose changes are told */
+};
+
+enum {
     QUERY_COUNT_MAX = 65536,
     QUERY_OF_SESSION_MAX = 256, /* they go with it in one command */
     QUERY_NAME_MAX = 255,

@@ -5,7 +5,6 @@
 #include "query/query.h"
 
 enum {
-    QUERY_ROW_QUERY = 'q',
     QUERY_ROW_NAME = 'n',
     QUERY_ROW_SESSION = 's',
     QUERY_ROW_HEAD = 16 /* bytes in front of the body */

@@ -85,7 +85,9 @@ enum err registry_touch_node(struct apply *a, uint32_t node)
 enum err registry_touch_check(struct apply *a, const struct registry_place *place)
 {
     if (place->service_key.len == 0) {
-        return registry_touch_node(a, place->node);
+        bool tells = a->is_derived && !registry_is_outside(place->node);
+        enum err err = tells ? apply_area_bump(a, APPLY_AREA_MEMBER_CHECKS) : ERR_OK;
+        return err == ERR_OK ? registry_touch_node(a, place->node) : err;
     }
     return registry_touch_service(a, &place->service_key, (struct bytes){NULL, 0});
 }

@@ -227,6 +227,7 @@ ERR_CHECKED enum err table_each(struct table_txn *txn, enum table_id table, stru
  * say ERR_INCOMPLETE as well, of any row but the first one of a part: it is given that row
  * again. */
 enum {
+    TABLE_PART_ROWS = 64,     /* well below a millisecond, also when much is looked up for each */
     TABLE_MARK_KEY_MAX = 2048 /* no part ends at a longer one */
 };
 

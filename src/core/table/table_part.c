@@ -4,10 +4,6 @@
 #include "check/check.h"
 #include "table/table.h"
 
-enum {
-    PART_ROWS = 64 /* well below a millisecond, also when much is looked up for each */
-};
-
 void table_mark_begin(struct table_mark *mark, enum table_id table)
 {
     mark->table = table;
@@ -25,7 +21,7 @@ void table_mark_set(struct table_mark *mark, struct bytes key)
 
 bool table_mark_is_due(struct table_mark *mark, struct bytes key)
 {
-    return mark->rows++ >= PART_ROWS && key.len <= sizeof(mark->key);
+    return mark->rows++ >= TABLE_PART_ROWS && key.len <= sizeof(mark->key);
 }
 
 struct table_mark *table_mark_of(const struct table_txn *txn, enum table_id table)

@@ -65,6 +65,8 @@ struct catalog_ask {
 
 /* In parts with a mark for TABLE_INSTANCES. */
 ERR_CHECKED enum err catalog_instances(struct table_txn *txn, const struct catalog_ask *ask);
+/* The same for all services, one after the other; ask->service is not looked at. */
+ERR_CHECKED enum err catalog_all_instances(struct table_txn *txn, const struct catalog_ask *ask);
 /* All that are at the place of this instance, it included. */
 ERR_CHECKED enum err catalog_doubles(struct table_txn *txn,
                                      const struct registry_instance *instance,

@@ -26,7 +26,7 @@ struct catalog_choice {
     void *context;
 };
 
-/* All at once. */
+/* In parts with a mark for TABLE_INSTANCES. */
 ERR_CHECKED enum err catalog_each_healthy(struct table_txn *txn,
                                           const struct catalog_choice *choice);
 /* A node as the instance of the service "consul" that it stands for. */

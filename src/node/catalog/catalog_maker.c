@@ -463,7 +463,8 @@ enum err catalog_settle(struct catalog *c, const struct catalog_work *work)
                           .time_ms = work->now_ms,
                           .changes = &c->sink,
                           .record = &c->record,
-                          .result = &c->result};
+                          .result = &c->result,
+                          .is_derived = true};
     enum err err = c->settings_due ? read_settings(c) : ERR_OK;
     err = err == ERR_OK ? choose_index(c, work->now_ms) : err;
     if (err == ERR_OK && (c->all_at_once || c->is_new_level)) {

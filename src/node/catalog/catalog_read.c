@@ -142,6 +142,12 @@ enum err catalog_instances(struct table_txn *txn, const struct catalog_ask *ask)
     return registry_service_instances(txn, ask->service, false, show_unless_double, &showing);
 }
 
+enum err catalog_all_instances(struct table_txn *txn, const struct catalog_ask *ask)
+{
+    struct showing showing = showing_of(txn, ask);
+    return registry_instances(txn, show_unless_double, &showing);
+}
+
 enum err catalog_seat_shown(struct table_txn *txn, const struct catalog_seat *seat,
                             const struct catalog_ask *ask)
 {

@@ -138,6 +138,29 @@ static enum err render_one(struct consul_read *read, struct consul_view *view)
     return err;
 }
 
+static enum err index_of_access(struct web_read *read, struct table_txn *txn, uint64_t *ret_index)
+{
+    (void)read;
+    return apply_area_index(txn, APPLY_AREA_ACCESS, ret_index);
+}
+
+/* Tokens show the names of their roles, and both those of their policies. */
+void consul_acl_read_start(struct consul_read *read, bool by_id)
+{
+    static const uint8_t kinds[] = {ACCESS_POLICY, ACCESS_ROLE, ACCESS_TOKEN};
+    size_t own = 0;
+    for (; kinds[own] != read->acl_kind; own++) {
+        consul_read_watch(read, TABLE_ACCESS, bytes_of(&kinds[own], 1), true);
+    }
+    if (by_id) {
+        consul_read_watch_id(read, TABLE_ACCESS, kinds[own], read->ask.rest);
+    } else {
+        consul_read_watch(read, TABLE_ACCESS, bytes_of(&kinds[own], 1), true);
+    }
+    read->read.index = index_of_access;
+    consul_read_start(read);
+}
+
 static void start(const struct web_ask *ask, enum access_kind kind,
                   enum err (*render)(struct consul_read *read, struct consul_view *view),
                   bool is_name)
@@ -151,7 +174,10 @@ static void start(const struct web_ask *ask, enum access_kind kind,
         read->missing = kind == ACCESS_TOKEN    ? "ACL not found: there is no token "
                         : kind == ACCESS_POLICY ? "ACL not found: there is no policy "
                                                 : "ACL not found: there is no role ";
-        consul_read_start(read);
+        if (render != render_one) {
+            consul_read_scans(read, TABLE_ACCESS);
+        }
+        consul_acl_read_start(read, render == render_one && !is_name);
     }
 }
 
@@ -207,7 +233,7 @@ void consul_acl_self(const struct web_ask *ask)
         read->acl_kind = ACCESS_TOKEN;
         read->render = render_one;
         read->missing = "ACL not found: there is no token ";
-        consul_read_start(read);
+        consul_acl_read_start(read, true);
     }
 }
 
@@ -254,9 +280,13 @@ static enum err render_list(struct consul_read *read, struct consul_view *view)
         (void)web_param(&read->ask, "policy", &list.policy);
         (void)web_param(&read->ask, "role", &list.role);
     }
-    json_out_array(view->out);
+    if (consul_begins(read)) {
+        json_out_array(view->out);
+    }
     enum err err = access_each(view->txn, read->acl_kind, write_row, &list);
-    json_out_array_end(view->out);
+    if (err == ERR_OK) {
+        json_out_array_end(view->out);
+    }
     return err;
 }
 

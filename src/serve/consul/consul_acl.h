@@ -17,6 +17,9 @@ void consul_acl_bootstrap(const struct web_ask *ask);
 void consul_acl_self(const struct web_ask *ask);
 void consul_acl_replication(const struct web_ask *ask);
 /* One token, policy or role by its id: GET, PUT, DELETE; without an id: PUT makes one. */
+/* Starts a read of read->acl_kind that may block; by_id: about the one whose id is ask.rest. */
+void consul_acl_read_start(struct consul_read *read, bool by_id);
+
 void consul_acl_token(const struct web_ask *ask);
 void consul_acl_policy(const struct web_ask *ask);
 void consul_acl_role(const struct web_ask *ask);

@@ -149,9 +149,13 @@ static enum err render_legacy_list(struct consul_read *read, struct consul_view 
 {
     struct legacy_rows rows = {.read = read, .view = view};
     arena_init(&rows.scratch, ACCESS_RULES_MAX, LEGACY_COMMAND_MAX);
-    json_out_array(view->out);
+    if (consul_begins(read)) {
+        json_out_array(view->out);
+    }
     enum err err = access_each(view->txn, ACCESS_TOKEN, write_legacy_row, &rows);
-    json_out_array_end(view->out);
+    if (err == ERR_OK) {
+        json_out_array_end(view->out);
+    }
     arena_done(&rows.scratch);
     return err;
 }
@@ -162,7 +166,11 @@ void consul_acl_legacy_read(const struct web_ask *ask)
     struct consul_read *read = consul_acl_is_off(ask) ? NULL : consul_read_new(ask);
     if (read != NULL) {
         read->render = lists ? render_legacy_list : render_legacy_info;
-        consul_read_start(read);
+        read->acl_kind = ACCESS_TOKEN;
+        if (lists) {
+            consul_read_scans(read, TABLE_ACCESS);
+        }
+        consul_acl_read_start(read, false);
     }
 }
 

@@ -1,9 +1,6 @@
 /* The Consul door: reads of /v1/catalog. */
 #include "consul/consul_rows.h"
-
-enum {
-    SERVICE_TAGS_MAX = 4096 /* different tags of one service in /catalog/services */
-};
+#include "consul/consul_sums.h"
 
 void consul_catalog_datacenters(const struct web_ask *ask)
 {
@@ -66,91 +63,50 @@ void consul_catalog_nodes(const struct web_ask *ask)
 
 /* ---- services -------------------------------------------------------------------------------- */
 
-/* The tags of one service, each once. */
 struct service_tags {
-    struct consul_read *read;
-    struct consul_view *view;
-    struct bytes *tags; /* SERVICE_TAGS_MAX */
-    size_t count;
+    struct consul_sums sums;
     bool is_there; /* an instance fits */
 };
 
-static enum err collect_tags(void *context, const struct registry_instance *instance,
-                             enum registry_status status)
+static enum err collect_tags(struct consul_sums *sums, const struct registry_instance *instance)
 {
-    (void)status;
-    struct service_tags *all = context;
     struct registry_list tags = instance->tags;
     struct bytes tag;
     bool fits = false;
-    enum err err = consul_instance_fits(all->read, all->view, instance, &fits);
-    all->is_there = all->is_there || fits;
-    while (fits && registry_tag_next(&tags, &tag)) {
-        size_t n = 0;
-        while (n < all->count && !bytes_eq(all->tags[n], tag)) {
-            n++;
-        }
-        if (n == all->count && all->count < SERVICE_TAGS_MAX) {
-            all->tags[all->count++] = tag;
-        }
+    enum err err = consul_instance_fits(sums->read, sums->view, instance, &fits);
+    CONTAINER_OF(sums, struct service_tags, sums)->is_there |= fits;
+    while (err == ERR_OK && fits && registry_tag_next(&tags, &tag)) {
+        err = consul_sums_keep(sums, 0, tag);
     }
     return err;
 }
 
-static void write_tags_of(const struct service_tags *all, struct bytes name)
+static void write_tags_of(struct consul_sums *sums)
 {
-    if (all->is_there) {
-        json_out_key_bytes(all->view->out, name);
-        json_out_array(all->view->out);
-        for (size_t i = 0; i < all->count; i++) {
-            json_out_bytes(all->view->out, all->tags[i]);
+    struct service_tags *all = CONTAINER_OF(sums, struct service_tags, sums);
+    struct json_out *out = sums->view->out;
+    if (all->is_there || !consul_is_choosy(sums->read)) {
+        json_out_key_bytes(out, sums->name);
+        json_out_array(out);
+        for (size_t i = 0; i < sums->count; i++) {
+            json_out_bytes(out, bytes_of(sums->texts[i].data, sums->texts[i].len));
         }
-        json_out_array_end(all->view->out);
+        json_out_array_end(out);
     }
-}
-
-static enum err collect_server(void *context, const struct member *member)
-{
-    const struct registry_instance instance = catalog_member_as_instance(member);
-    return collect_tags(context, &instance, REGISTRY_PASSING);
-}
-
-static enum err write_service_tags(void *context, const struct registry_service *service)
-{
-    struct service_tags *all = context;
-    const struct catalog_ask ask = {
-        .service = service->key,
-        .visit = collect_tags,
-        .context = all,
-    };
-    if (!consul_shows_service(all->read, service->name)) {
-        return ERR_OK;
-    }
-    all->count = 0;
     all->is_there = false;
-    enum err err = catalog_instances(all->view->txn, &ask);
-    if (err == ERR_OK && !bytes_eq_str(service->key, "consul")) {
-        write_tags_of(all, service->name);
-    }
-    return err;
 }
 
 static enum err render_services(struct consul_read *read, struct consul_view *view)
 {
-    if (read->scratch == NULL) {
-        read->scratch = arena_alloc(view->arena, SERVICE_TAGS_MAX * sizeof(*read->scratch));
-    }
-    struct service_tags all = {.read = read, .view = view, .tags = read->scratch};
-    enum err err = read->scratch == NULL ? ERR_FULL : ERR_OK;
+    struct consul_sums *sums = consul_sums_of(read, view, sizeof(struct service_tags));
+    enum err err = sums == NULL ? ERR_FULL : ERR_OK;
     if (err == ERR_OK && consul_begins(read)) {
+        sums->add = collect_tags;
+        sums->write = write_tags_of;
         json_out_object(view->out);
-        if (consul_shows_service(read, BYTES_LITERAL("consul"))) {
-            all.is_there = !consul_is_choosy(read);
-            err = member_each(view->txn, collect_server, &all);
-            write_tags_of(&all, BYTES_LITERAL("consul"));
-        }
+        err = consul_sum_members(sums);
     }
-    err = err == ERR_OK ? registry_services(view->txn, write_service_tags, &all) : err;
+    err = err == ERR_OK ? consul_sum_services(sums) : err;
     if (err == ERR_OK) {
         json_out_object_end(view->out);
     }
@@ -174,7 +130,7 @@ void consul_catalog_services(const struct web_ask *ask)
     struct consul_read *read = consul_services_read_new(ask);
     if (consul_choose(read, &CONSUL_ROW_CATALOG, CONSUL_BY_NODE_META | CONSUL_BY_CACHE)) {
         read->render = render_services;
-        consul_read_scans(read, TABLE_SERVICES);
+        consul_read_scans(read, TABLE_INSTANCES);
         read->read.index = index_of_services;
         consul_read_watch(read, TABLE_INSTANCES, bytes_of(NULL, 0), true);
         consul_read_watch(read, TABLE_MEMBERS, bytes_of(NULL, 0), true);

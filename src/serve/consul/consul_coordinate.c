@@ -107,21 +107,43 @@ static enum err render_one_coordinate(struct consul_read *read, struct consul_vi
     return err;
 }
 
-static enum err index_of_coordinates(struct web_read *web_read, struct table_txn *txn,
+/* Positions in the log, so that no clock and no other node takes it back. What members measure is
+ * not there, and raises nothing. */
+static enum err index_of_coordinates(struct web_read *read, struct table_txn *txn,
                                      uint64_t *ret_index)
 {
-    const struct consul_read *read = CONTAINER_OF(web_read, struct consul_read, read);
+    (void)read;
+    uint64_t of_members = 0;
     enum err err = apply_area_index(txn, APPLY_AREA_COORDINATES, ret_index);
-    *ret_index += loop_wall_ms(read->ask.door->web->loop) / TELL_EVERY_MS;
+    err = err == ERR_OK ? member_index(txn, &of_members) : err;
+    *ret_index = of_members > *ret_index ? of_members : *ret_index;
     return err;
+}
+
+static enum err index_of_one_coordinate(struct web_read *web_read, struct table_txn *txn,
+                                        uint64_t *ret_index)
+{
+    bool stays = false;
+    enum err err =
+        consul_read_find_node(CONTAINER_OF(web_read, struct consul_read, read), txn, &stays);
+    return err == ERR_OK && !stays ? index_of_coordinates(web_read, txn, ret_index) : err;
+}
+
+/* Keys of both tables are the numbers of nodes. */
+static bool is_of_placed_node(struct web_read *web_read, const struct apply_change *change)
+{
+    uint32_t node = CONTAINER_OF(web_read, struct consul_read, read)->node;
+    return node == 0 || change->key.len != sizeof(node) || get_u32_be(change->key.data) == node;
 }
 
 static void start_on_coordinates(struct consul_read *read)
 {
-    read->read.index = index_of_coordinates;
     read->read.falls_back = !http_query_has(read->ask.http->query, "consistent");
     read->read.wait_ms = read->read.wait_ms < TELL_EVERY_MS ? read->read.wait_ms : TELL_EVERY_MS;
     consul_read_watch(read, TABLE_COORDINATES, bytes_of(NULL, 0), true);
+    consul_read_watch(read, TABLE_MEMBERS, bytes_of(NULL, 0), true);
+    read->read.topics[0].concerns = is_of_placed_node;
+    read->read.topics[1].concerns = is_of_placed_node;
     consul_read_start(read);
 }
 
@@ -130,6 +152,7 @@ void consul_coordinate_nodes(const struct web_ask *ask)
     struct consul_read *read = consul_read_new(ask);
     if (read != NULL) {
         read->render = render_coordinates;
+        read->read.index = index_of_coordinates;
         consul_read_scans(read, TABLE_NODES);
         start_on_coordinates(read);
     }
@@ -144,6 +167,7 @@ void consul_coordinate_node(const struct web_ask *ask)
     struct consul_read *read = consul_read_new(ask);
     if (read != NULL) {
         read->render = render_one_coordinate;
+        read->read.index = index_of_one_coordinate;
         read->missing = "no coordinate of the node ";
         start_on_coordinates(read);
     }

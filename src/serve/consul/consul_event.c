@@ -47,6 +47,11 @@ struct firing {
     uint64_t steps;
     struct table_txn *txn;
     struct buf audience;
+    struct bytes service_name; /* at hand; borrowed from the snapshot */
+    bool service_fits;
+    struct web_op op; /* while the choice takes several turns */
+    struct web_slice slice;
+    struct table_mark mark;
 };
 
 static enum err fits_filter(struct firing *firing, struct regex *filter, struct bytes text,
@@ -81,9 +86,13 @@ static enum err choose_instance(void *context, const struct registry_instance *i
     bool fits = firing->tag == NULL;
     enum err err = ERR_OK;
     (void)status;
-    if (instance->origin != REGISTRY_ORIGIN_CONSUL ||
+    if (!bytes_eq(instance->service, firing->service_name)) {
+        firing->service_name = instance->service;
+        err = fits_filter(firing, firing->service, instance->service, &firing->service_fits);
+    }
+    if (err != ERR_OK || !firing->service_fits || instance->origin != REGISTRY_ORIGIN_CONSUL ||
         event_is_for(&firing->event, instance->node)) {
-        return ERR_OK;
+        return err;
     }
     while (err == ERR_OK && !fits && registry_tag_next(&tags, &tag)) {
         err = fits_filter(firing, firing->tag, tag, &fits);
@@ -95,14 +104,16 @@ static enum err choose_instance(void *context, const struct registry_instance *i
     return err == ERR_OK ? choose_member(firing, &member) : err == ERR_NOT_FOUND ? ERR_OK : err;
 }
 
-static enum err choose_service(void *context, const struct registry_service *service)
+static enum err choose_audience(struct web_slice *slice, const struct node_snapshot *snapshot)
 {
-    struct firing *firing = context;
-    bool fits = false;
-    enum err err = fits_filter(firing, firing->service, service->name, &fits);
-    return err == ERR_OK && fits ? registry_service_instances(firing->txn, service->key, false,
-                                                              choose_instance, firing)
-                                 : err;
+    struct firing *firing = CONTAINER_OF(slice, struct firing, slice);
+    firing->txn = snapshot->txn;
+    firing->txn->mark = &firing->mark;
+    enum err err = firing->service != NULL
+                       ? registry_instances(firing->txn, choose_instance, firing)
+                       : outside_any_each(firing->txn, choose_member, firing);
+    firing->txn->mark = NULL;
+    return err;
 }
 
 /* ---- fire ------------------------------------------------------------------------------------ */
@@ -141,27 +152,47 @@ static void propose_event(const struct web_ask *ask, const struct event *event)
     buf_done(&body);
 }
 
-static void choose_and_fire(struct web_read *read, const struct node_snapshot *snapshot,
-                            uint64_t index)
+static void fire_at_chosen(struct web_slice *slice, enum err err,
+                           const struct node_snapshot *snapshot)
 {
-    struct firing *firing = CONTAINER_OF(read, struct firing, read);
-    struct buf audience;
-    (void)index;
-    firing->txn = snapshot->txn;
-    firing->steps = FILTER_STEPS;
-    buf_init(&firing->audience, EVENT_AUDIENCE_MAX * sizeof(uint32_t));
-    enum err err = firing->service != NULL ? registry_services(firing->txn, choose_service, firing)
-                                           : outside_any_each(firing->txn, choose_member, firing);
-    audience = firing->audience; /* a refusal takes the request's memory along */
+    (void)snapshot;
+    struct firing *firing = CONTAINER_OF(slice, struct firing, slice);
+    struct buf audience = firing->audience; /* a refusal takes the request's memory along */
+    web_op_end(&firing->op);
     if (err == ERR_OK) {
         propose_event(&firing->ask, &firing->event);
     } else {
-        web_refuse(read->op.door, read->op.request, err,
+        web_refuse(firing->ask.door, firing->ask.http, err,
                    err == ERR_TOO_LARGE
                        ? "the filters cost too much, or choose more than 4096 nodes"
                        : NULL);
     }
     buf_done(&audience);
+}
+
+static void on_firing_cancel(struct web_op *op)
+{
+    struct firing *firing = CONTAINER_OF(op, struct firing, op);
+    web_slice_cancel(&firing->slice);
+    buf_done(&firing->audience);
+}
+
+static void choose_and_fire(struct web_read *read, const struct node_snapshot *snapshot,
+                            uint64_t index)
+{
+    struct firing *firing = CONTAINER_OF(read, struct firing, read);
+    (void)index;
+    firing->steps = FILTER_STEPS;
+    firing->slice = (struct web_slice){.part = choose_audience, .done = fire_at_chosen};
+    firing->op = (struct web_op){
+        .door = firing->ask.door, .request = firing->ask.http, .cancel = on_firing_cancel};
+    buf_init(&firing->audience, EVENT_AUDIENCE_MAX * sizeof(uint32_t));
+    table_mark_begin(&firing->mark, firing->service != NULL ? TABLE_INSTANCES : TABLE_NODES);
+    web_op_begin(&firing->op);
+    enum err err = web_slice_start(firing->ask.door->web, &firing->slice, snapshot);
+    if (err != ERR_INCOMPLETE) {
+        fire_at_chosen(&firing->slice, err, snapshot);
+    }
 }
 
 /* False: refused, with Consul's status. */
@@ -239,13 +270,17 @@ void consul_event_fire(const struct web_ask *ask)
 struct event_list {
     const struct consul_read *read;
     struct json_out *out; /* NULL: only the index is looked for */
-    uint64_t index;
+    uint64_t index;       /* of the newest one that is listed; 0: none is */
+    uint64_t forgotten;   /* none that is kept no longer had a higher one; 0: not known yet */
 };
 
 static enum err list_event(void *context, const struct event *event)
 {
     struct event_list *list = context;
     const struct consul_read *read = list->read;
+    if (list->forgotten == 0) {
+        list->forgotten = event->number > 1 ? event->index - 1 : 1;
+    }
     if ((read->ask.rest.len == 0 || bytes_eq(event->name, read->ask.rest)) &&
         event_is_for(event, read->node) &&
         web_may(&read->ask, ACCESS_EVENT, ACCESS_READ, event->name)) {
@@ -257,11 +292,15 @@ static enum err list_event(void *context, const struct event *event)
     return ERR_OK;
 }
 
+/* When the last one of a list has been pushed out, its index does not fall. Nor is that news for
+ * who waits. */
 static enum err index_of_events(struct web_read *read, struct table_txn *txn, uint64_t *ret_index)
 {
-    struct event_list list = {.read = CONTAINER_OF(read, struct consul_read, read), .index = 1};
+    struct event_list list = {.read = CONTAINER_OF(read, struct consul_read, read)};
     enum err err = event_each(txn, list_event, &list);
-    *ret_index = list.index;
+    uint64_t of_none = list.forgotten > 0 ? list.forgotten : 1;
+    of_none = read->min_index > 0 && read->min_index < of_none ? read->min_index : of_none;
+    *ret_index = list.index > 0 ? list.index : of_none;
     return err;
 }
 

@@ -55,6 +55,12 @@ static enum err newest_node(struct consul_read *read, struct table_txn *txn, uin
     return err;
 }
 
+/* They have no row as a service, whose index their own checks would raise. */
+static bool asks_for_members(const struct consul_read *read)
+{
+    return bytes_eq_nocase(read->ask.rest, BYTES_LITERAL("consul"));
+}
+
 /* The service's own index and its nodes' rows, which the answer shows, too. Any of them may grow,
  * none goes back: what disappears from the set has bumped the service. The instances are looked at
  * only when a node has changed after the service, and then once for all who ask. */
@@ -69,9 +75,16 @@ enum err consul_index_of_service(struct web_read *web_read, struct table_txn *tx
     if (err != ERR_OK) {
         return err;
     }
-    if (now.of_members <= now.of_service ||
-        bytes_eq_nocase(read->ask.rest, BYTES_LITERAL("consul"))) {
-        *ret_index = now.of_members > now.of_service ? now.of_members : now.of_service;
+    if (asks_for_members(read)) {
+        struct newest newest = {.index = now.of_service};
+        err = apply_area_index(txn, APPLY_AREA_MEMBER_CHECKS, &now.index);
+        raise_to(&newest, now.index);
+        raise_to(&newest, now.of_members);
+        *ret_index = newest.index;
+        return err;
+    }
+    if (now.of_members <= now.of_service) {
+        *ret_index = now.of_service;
         return ERR_OK;
     }
     now.name_hash = hash_bytes(consul->seed, read->ask.rest);
@@ -134,7 +147,7 @@ enum err consul_each_instance(struct consul_read *read, struct consul_view *view
     if (!consul_shows_service(read, read->ask.rest)) {
         return ERR_OK;
     }
-    if (bytes_eq_nocase(read->ask.rest, BYTES_LITERAL("consul"))) {
+    if (asks_for_members(read)) {
         err = registry_service_get(view->txn, read->ask.rest, &service);
         if (err == ERR_NOT_FOUND) {
             struct nodes_as_service nodes = {.txn = view->txn, .visit = visit, .context = context};
@@ -169,6 +182,9 @@ void consul_watch_service(struct consul_read *read)
     consul_read_watch(read, TABLE_SERVICES, lower(&read->ask), false);
     consul_read_watch(read, TABLE_MEMBERS, bytes_of(NULL, 0), true);
     read->read.topics[read->read.topic_count - 1].concerns = is_of_a_member;
+    if (asks_for_members(read)) {
+        consul_read_watch(read, TABLE_CHECKS, bytes_of(NULL, 0), true);
+    }
 }
 
 /* ---- /v1/health/service ---------------------------------------------------------------------- */
@@ -355,10 +371,9 @@ static enum err index_of_all(struct web_read *read, struct table_txn *txn, uint6
 static enum err index_of_node(struct web_read *web_read, struct table_txn *txn, uint64_t *ret_index)
 {
     struct consul_read *read = CONTAINER_OF(web_read, struct consul_read, read);
-    struct member member;
-    enum err err = outside_any_find(txn, read->ask.rest, &member);
-    read->node = err == ERR_OK ? member.node : 0;
-    return err == ERR_OK || err == ERR_NOT_FOUND ? index_of_all(web_read, txn, ret_index) : err;
+    bool stays = false;
+    enum err err = consul_read_find_node(read, txn, &stays);
+    return err == ERR_OK && !stays ? index_of_all(web_read, txn, ret_index) : err;
 }
 
 static bool is_on_asked_node(struct web_read *web_read, const struct apply_change *change)

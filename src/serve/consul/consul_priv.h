@@ -108,17 +108,16 @@ struct consul_read {
     bool begun;          /* of kv: the list has */
     bool any;            /* and something is in it */
     /* of kv: how far the index of many keys is, and that of the tidy ones */
-    enum table_id scans;   /* see consul_read_scans */
-    uint64_t newest;       /* of a service: how far its index is */
-    struct bytes *scratch; /* render()'s own, over all parts */
+    enum table_id scans; /* see consul_read_scans */
+    uint64_t newest;     /* of a service: how far its index is */
+    void *progress;      /* render()'s own, over all parts */
     struct kv_highest *runs;
     bool has_record;         /* of kv: index() has found the row that answer() shows */
     struct kv_record record; /* borrowed from the snapshot of both */
     bool catches_up;         /* what is missing here is looked for again after a consistent read */
     enum registry_status state;
     bool any_state;
-    bool missing_is_denied;      /* 403, as Consul says of a token */
-    struct execution *execution; /* of a prepared query */
+    bool missing_is_denied; /* 403, as Consul says of a token */
     /* Writes the answer's JSON. ERR_INCOMPLETE: there is more, call it again for the rest.
      * ERR_NOT_FOUND: 404 with the text of `missing`. */
     enum err (*render)(struct consul_read *read, struct consul_view *view);
@@ -140,6 +139,13 @@ bool consul_read_blocking(struct consul_read *read);
 bool consul_read_cached(struct consul_read *read);
 void consul_read_watch(struct consul_read *read, enum table_id table, struct bytes key,
                        bool prefix);
+/* The row whose key is this letter and the id that `text` is; nothing when that is none. */
+void consul_read_watch_id(struct consul_read *read, enum table_id table, uint8_t letter,
+                          struct bytes text);
+/* For the index() of a read about the node that its path names: sets read->node, 0 when there is
+ * none. *ret_still_missing: it has waited for one already; then its index is to stay. */
+ERR_CHECKED enum err consul_read_find_node(struct consul_read *read, struct table_txn *txn,
+                                           bool *ret_still_missing);
 void consul_read_start(struct consul_read *read);
 /* What render() writes, and index() looks at, grows with this table: scans of it go in parts. */
 void consul_read_scans(struct consul_read *read, enum table_id table);

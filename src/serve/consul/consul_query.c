@@ -7,10 +7,10 @@
 #include "coordinates/coordinates.h"
 #include "queries/queries.h"
 
-#include <stdlib.h>
-
 enum {
-    ROWS_PER_PART = 32
+    ROWS_PER_PART = 32,
+    ORDERED_PER_PART = 1024,
+    CHOSEN_MAX = 100000 /* rows of an answer: they fit into a request's memory */
 };
 
 /* ---- definitions ----------------------------------------------------------------------------- */
@@ -227,22 +227,60 @@ struct chosen_row {
     uint64_t rank; /* how near, then by chance */
     uint32_t node;
     bool watched;
-    struct bytes id;
+    struct bytes id; /* borrowed from the snapshot */
 };
 
-/* In the request's arena, as its rows. */
+/* In the request's arena, as its rows. Each step takes as many parts as it needs:
+ *
+ *   chosen (rows are a heap, the last one on top) --> ordered (it shrinks) --> written */
 struct execution {
     struct query query;
     struct node_snapshot state; /* without its tables */
-    struct chosen_row *rows;
-    size_t count;
-    size_t written;
-    /* While they are chosen. */
     const struct web_ask *ask;
-    const struct access_holder *who; /* NULL: nobody is asked */
+    const struct access_holder *who; /* in this part; NULL: nobody is asked */
     struct coordinates_origin origin;
-    struct buf found;
+    struct chosen_row *rows;
+    size_t room;
+    size_t limit; /* 0: all are wanted */
+    size_t count;
+    size_t heaped;
+    size_t written;
+    bool is_chosen;
 };
+
+/* The row takes the place of the heap's top, or one below. */
+static void sink_chosen_row(struct execution *run, struct chosen_row row)
+{
+    size_t at = 0;
+    for (size_t below = 1; below < run->heaped; below = 2 * at + 1) {
+        bool is_right =
+            below + 1 < run->heaped && run->rows[below + 1].rank > run->rows[below].rank;
+        below += is_right ? 1 : 0;
+        if (run->rows[below].rank <= row.rank) {
+            break;
+        }
+        run->rows[at] = run->rows[below];
+        at = below;
+    }
+    run->rows[at] = row;
+}
+
+static enum err keep_chosen_row(struct execution *run, struct chosen_row row)
+{
+    if (run->count == run->room) {
+        if (run->count == run->limit && row.rank < run->rows[0].rank) {
+            sink_chosen_row(run, row);
+        }
+        return run->count == run->limit ? ERR_OK : ERR_TOO_LARGE;
+    }
+    size_t at = run->count++;
+    for (; at > 0 && run->rows[(at - 1) / 2].rank < row.rank; at = (at - 1) / 2) {
+        run->rows[at] = run->rows[(at - 1) / 2];
+    }
+    run->rows[at] = row;
+    run->heaped = run->count;
+    return ERR_OK;
+}
 
 static enum err choose_query_row(void *context, const struct catalog_healthy *healthy)
 {
@@ -253,20 +291,43 @@ static enum err choose_query_row(void *context, const struct catalog_healthy *he
          !access_may(run->who, ACCESS_NODE, ACCESS_READ, healthy->member->name))) {
         return ERR_OK;
     }
-    const struct chosen_row row = {.rank = (uint64_t)coordinates_rank(&run->origin, instance->node)
-                                               << 32 |
-                                           rnd_u64(loop_rnd(run->ask->door->web->loop)) >> 32,
-                                   .node = instance->node,
-                                   .watched = healthy->watched,
-                                   .id = instance->id};
-    return buf_append(&run->found, bytes_of(&row, sizeof(row)));
+    uint64_t near = coordinates_rank(&run->origin, instance->node);
+    uint64_t chance = rnd_u64(loop_rnd(run->ask->door->web->loop));
+    return keep_chosen_row(run, (struct chosen_row){.rank = near << 32 | chance >> 32,
+                                                    .node = instance->node,
+                                                    .watched = healthy->watched,
+                                                    .id = instance->id});
 }
 
-static int by_row_rank(const void *left, const void *right)
+/* Its own token's, else the caller's. False: that is nobody's. */
+static bool take_query_rights(struct execution *run)
 {
-    const struct chosen_row *a = left;
-    const struct chosen_row *b = right;
-    return (a->rank > b->rank) - (a->rank < b->rank);
+    const struct web *web = run->ask->door->web;
+    const struct access_table *table = callers_table_here(web->edge);
+    bool has_own = run->query.has_token && access_is_on(table);
+    run->who = has_own ? access_by_secret(table, run->query.token, loop_wall_ms(web->loop))
+                       : web_caller(run->ask->http);
+    return run->who != NULL || !access_is_on(table);
+}
+
+/* ERR_INCOMPLETE: there is more to do. */
+static enum err choose_query_rows(struct execution *run, struct table_txn *catalog)
+{
+    if (!run->is_chosen) {
+        enum err err = take_query_rights(run)
+                           ? queries_run(catalog, &run->query, choose_query_row, run)
+                           : ERR_DENIED;
+        if (err != ERR_OK) {
+            return err;
+        }
+        run->is_chosen = true;
+    }
+    for (size_t i = 0; i < ORDERED_PER_PART && run->heaped > 1; i++) {
+        const struct chosen_row last = run->rows[--run->heaped];
+        run->rows[run->heaped] = run->rows[0];
+        sink_chosen_row(run, last);
+    }
+    return run->heaped > 1 ? ERR_INCOMPLETE : ERR_OK;
 }
 
 /* Who asks by way of a proxy is where that says. */
@@ -279,30 +340,24 @@ static struct bytes ip_of_caller(const struct web_ask *ask, char dest[NET_IP_TEX
                                                          : bytes_of_str(net_ip_format(&peer, dest));
 }
 
-/* Whatever it finds, the answer may have only so much memory. */
-static enum err choose_query_rows(struct execution *run, struct table_txn *catalog, uint64_t limit)
+static enum err begin_execution(struct execution *run, struct table_txn *catalog)
 {
     const struct web_ask *ask = run->ask;
     struct bytes near = {NULL, 0};
     char ip[NET_IP_TEXT_MAX];
+    struct catalog_count count;
     near = web_param(ask, "near", &near) && near.len > 0 ? near : run->query.near;
     run->origin = coordinates_origin_of(ask->door->web->edge, catalog, near, ip_of_caller(ask, ip));
-    buf_init(&run->found, TABLE_VALUE_MAX);
-    enum err err = queries_run(catalog, &run->query, choose_query_row, run);
-    run->count = run->found.len / sizeof(*run->rows);
-    if (err == ERR_OK && run->count > 0) {
-        qsort(run->found.data, run->count, sizeof(*run->rows), by_row_rank);
-        run->count = limit > 0 && limit < run->count ? limit : run->count;
-        run->rows = (void *)arena_dup(ask->http->arena,
-                                      bytes_of(run->found.data, run->count * sizeof(*run->rows)));
-        err = run->rows == NULL ? ERR_FULL : ERR_OK;
+    enum err err = catalog_count(catalog, run->query.service, &count);
+    if (err != ERR_OK) {
+        return err;
     }
-    for (size_t i = 0; err == ERR_OK && i < run->count; i++) {
-        run->rows[i].id.data = arena_dup(ask->http->arena, run->rows[i].id);
-        err = run->rows[i].id.data == NULL ? ERR_FULL : ERR_OK;
-    }
-    buf_done(&run->found);
-    return err;
+    uint64_t most = count.available + count.consistent;
+    most = most == 0 ? MEMBER_COUNT_MAX : most; /* it may be "consul" */
+    most = run->limit > 0 && run->limit < most ? run->limit : most;
+    run->room = most < CHOSEN_MAX ? most : CHOSEN_MAX;
+    run->rows = arena_alloc(ask->http->arena, run->room * sizeof(*run->rows));
+    return run->rows == NULL ? ERR_FULL : ERR_OK;
 }
 
 static enum err write_chosen_row(struct consul_view *view, const struct execution *run,
@@ -324,9 +379,12 @@ static enum err write_chosen_row(struct consul_view *view, const struct executio
 
 static enum err render_executed(struct consul_read *read, struct consul_view *view)
 {
-    struct execution *run = read->execution;
+    struct execution *run = read->progress;
     struct json_out *out = view->out;
-    enum err err = ERR_OK;
+    enum err err = choose_query_rows(run, view->txn);
+    if (err != ERR_OK) {
+        return err;
+    }
     if (consul_begins(read)) {
         json_out_object(out);
         json_out_field_bytes(out, "Service", run->query.service);
@@ -342,26 +400,10 @@ static enum err render_executed(struct consul_read *read, struct consul_view *vi
     json_out_array_end(out);
     write_query_dns(out, &run->query);
     json_out_field_str(out, "Datacenter", view->cfg->datacenter);
-    json_out_field_u64(out, "Failovers", 0);
+    json_out_field_u64(out, "Failovers", 0); /* data centers that nobody knows are not tried */
     write_query_meta(out, read, &run->state);
     json_out_object_end(out);
     return ERR_OK;
-}
-
-/* Its own token's, else the caller's. False: refused. */
-static bool take_query_rights(struct execution *run)
-{
-    const struct web_ask *ask = run->ask;
-    const struct web *web = ask->door->web;
-    const struct access_table *table = callers_table_here(web->edge);
-    bool has_own = run->query.has_token && access_is_on(table);
-    run->who = has_own ? access_by_secret(table, run->query.token, loop_wall_ms(web->loop))
-                       : web_caller(ask->http);
-    if (run->who == NULL && access_is_on(table)) {
-        web_refuse_status(ask->door, ask->http, 403, "unknown_token", "ACL not found");
-        return false;
-    }
-    return true;
 }
 
 static void answer_executed(struct web_read *web_read, const struct node_snapshot *snapshot,
@@ -381,16 +423,21 @@ static void answer_executed(struct web_read *web_read, const struct node_snapsho
         (void)refuse_query_read(ask, ERR_FULL, NULL);
         return;
     }
-    *run = (struct execution){.ask = ask, .state = *snapshot};
-    if (!resolve_asked_query(ask, &run->query) || !take_query_rights(run)) {
+    *run = (struct execution){.ask = ask, .state = *snapshot, .limit = limit};
+    if (!resolve_asked_query(ask, &run->query)) {
+        return;
+    }
+    if (!take_query_rights(run)) {
+        web_refuse_status(ask->door, ask->http, 403, "unknown_token", "ACL not found");
         return;
     }
     run->query.connect = run->query.connect || web_flag(ask, "connect");
-    read->execution = run;
+    read->progress = run;
+    consul_read_scans(read, TABLE_INSTANCES);
     read->render = render_executed;
     consul_headers_make(&read->headers, read, snapshot, snapshot->index);
     web_tell_consistency(ask, snapshot, bytes_of(NULL, 0));
-    enum err err = choose_query_rows(run, snapshot->txn, limit);
+    enum err err = begin_execution(run, snapshot->txn);
     err = err == ERR_OK ? consul_answer_rendered(read, snapshot, &read->headers) : err;
     (void)refuse_query_read(ask, err, NULL);
 }
@@ -433,7 +480,7 @@ void consul_query(const struct web_ask *ask)
         read->read.min_index = 0;
     } else {
         read->read.index = index_of_queries;
-        consul_read_watch(read, TABLE_QUERIES, bytes_of(NULL, 0), true);
+        consul_read_watch_id(read, TABLE_QUERIES, QUERY_ROW_QUERY, named.rest);
     }
     web_read_start(&read->read);
 }

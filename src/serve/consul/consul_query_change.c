@@ -50,12 +50,20 @@ static enum err decode_query_service(const json_t *object, struct query_wish *wi
         {"samenessgroup", WEB_STRING, &wish->sameness},
         {"peer", WEB_STRING, &wish->sameness},
     };
+    const json_t *nearest = NULL;
+    const struct web_field as_given[] = {{"nearestn", WEB_ANY, &nearest}};
     const struct web_field of_failover[] = {
         {"nearestn", WEB_COUNT, &query->nearest_datacenters},
         {"datacenters", WEB_ARRAY, &wish->lists[QUERY_DATACENTERS]},
         {"targets", WEB_ARRAY, &wish->targets},
     };
     enum err err = FIELDS(object, of_service, note);
+    err = err == ERR_OK ? FIELDS(failover, as_given, note) : err;
+    if (err == ERR_OK && json_integer_value(nearest) < 0) {
+        return err_note_set(note, ERR_REFUSED,
+                            "Invalid prepared query: Bad NearestN '%lld', must be >= 0",
+                            (long long)json_integer_value(nearest));
+    }
     err = err == ERR_OK ? FIELDS(failover, of_failover, note) : err;
     if (err == ERR_OK && (wish->sameness.len > 0 || json_array_size(wish->targets) > 0)) {
         return err_note_set(note, ERR_BAD_INPUT,

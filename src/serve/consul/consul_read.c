@@ -217,6 +217,30 @@ void consul_read_watch(struct consul_read *read, enum table_id table, struct byt
         (struct web_topic){.table = table, .key = key, .prefix = prefix};
 }
 
+void consul_read_watch_id(struct consul_read *read, enum table_id table, uint8_t letter,
+                          struct bytes text)
+{
+    struct access_id id;
+    uint8_t *key = arena_alloc(read->ask.http->arena, 1 + sizeof(id.bytes));
+    if (key == NULL) {
+        consul_read_watch(read, table, bytes_of(NULL, 0), true);
+    } else if (access_id_parse(text, &id)) {
+        key[0] = letter;
+        memcpy(key + 1, id.bytes, sizeof(id.bytes));
+        consul_read_watch(read, table, bytes_of(key, 1 + sizeof(id.bytes)), false);
+    }
+}
+
+enum err consul_read_find_node(struct consul_read *read, struct table_txn *txn,
+                               bool *ret_still_missing)
+{
+    struct member member;
+    enum err err = outside_any_find(txn, read->ask.rest, &member);
+    *ret_still_missing = err == ERR_NOT_FOUND && read->node == 0 && read->read.found > 0;
+    read->node = err == ERR_OK ? member.node : 0;
+    return err == ERR_NOT_FOUND ? ERR_OK : err;
+}
+
 void consul_read_scans(struct consul_read *read, enum table_id table)
 {
     read->scans = table;
@@ -374,11 +398,9 @@ static void answer_shared(struct consul_read *read, const struct node_snapshot *
         refuse_rendering(read, ERR_FULL);
         return;
     }
-    /* The members as a service have no row whose index their nodes' checks would raise. */
-    bool is_of_members = bytes_eq_nocase(read->service, BYTES_LITERAL("consul"));
     sharing->read = read;
     sharing->shared = (struct web_shared){
-        .state = is_of_members ? snapshot->index : index,
+        .state = index,
         .is_fleeting = read->is_ordered, /* distances change without an index */
         .scans = read->scans,
         .write = write_shared,

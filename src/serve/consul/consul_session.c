@@ -209,6 +209,21 @@ void consul_session_info(const struct web_ask *ask)
     }
 }
 
+static enum err index_of_node_sessions(struct web_read *web_read, struct table_txn *txn,
+                                       uint64_t *ret_index)
+{
+    bool stays = false;
+    enum err err =
+        consul_read_find_node(CONTAINER_OF(web_read, struct consul_read, read), txn, &stays);
+    return err == ERR_OK && !stays ? lock_index(txn, ret_index) : err;
+}
+
+static bool is_session_of_node(struct web_read *web_read, const struct apply_change *change)
+{
+    uint32_t node = CONTAINER_OF(web_read, struct consul_read, read)->node;
+    return node == 0 || change->more.len != sizeof(node) || get_u32(change->more.data) == node;
+}
+
 static void list_sessions(const struct web_ask *ask, bool of_node)
 {
     struct consul_read *read = sessions_read_new(ask);
@@ -216,6 +231,10 @@ static void list_sessions(const struct web_ask *ask, bool of_node)
         read->render = of_node ? render_node_sessions : render_all_sessions;
         consul_read_scans(read, TABLE_LOCKS);
         consul_read_watch(read, TABLE_LOCKS, LOCK_OF_SESSIONS, true);
+        if (of_node) {
+            read->read.index = index_of_node_sessions;
+            read->read.topics[0].concerns = is_session_of_node;
+        }
         consul_read_start(read);
     }
 }

@@ -4,12 +4,13 @@
  * Source: Consul's HTTP API, "Get local service health" and "Usage"; the page's lists are as
  * Consul 1.7 gives them, with the counts that later pages read. */
 #include "consul/consul_operate.h"
+#include "consul/consul_sums.h"
 
 #include <stdio.h>
 #include <stdlib.h>
 
 enum {
-    GATHERED_BYTES_MAX = 16 * 1024 * 1024
+    PAGE_NODES_MAX = TABLE_PART_ROWS + MEMBER_COUNT_MAX /* that one part of their scan gives */
 };
 
 /* ---- a service's health on this node --------------------------------------------------------- */
@@ -158,42 +159,31 @@ void consul_agent_health_by_name(const struct web_ask *ask)
 enum gathered {
     GATHERED_TAGS,
     GATHERED_NODES,
-    GATHERED_SOURCES,
-    GATHERED_COUNT
+    GATHERED_SOURCES
 };
 
 struct service_sum {
-    struct consul_read *read;
-    struct consul_view *view;
-    struct buf texts[GATHERED_COUNT]; /* struct bytes, borrowed from the snapshot */
+    struct consul_sums sums;
     struct bytes kind;
     uint64_t instances;
     uint64_t checks[REGISTRY_CRITICAL + 1];
 };
 
-static enum err gather_text(struct service_sum *sum, enum gathered list, struct bytes text)
+static int compare_texts(const void *left, const void *right)
 {
-    return buf_append(&sum->texts[list], bytes_of(&text, sizeof(text)));
+    const struct consul_sum_text *a = left;
+    const struct consul_sum_text *b = right;
+    return bytes_cmp(bytes_of(a->data, a->len), bytes_of(b->data, b->len));
 }
 
-static int compare_texts(const void *a, const void *b)
+static void write_gathered(const struct consul_sums *sums, const char *key, enum gathered list)
 {
-    return bytes_cmp(*(const struct bytes *)a, *(const struct bytes *)b);
-}
-
-/* Each once, in order. */
-static void write_gathered(struct json_out *out, const char *key, struct buf *list)
-{
-    struct bytes *texts = (struct bytes *)(void *)list->data;
-    size_t count = list->len / sizeof(*texts);
-    if (count > 1) {
-        qsort(texts, count, sizeof(*texts), compare_texts);
-    }
+    struct json_out *out = sums->view->out;
     json_out_key(out, key);
     json_out_array(out);
-    for (size_t i = 0; i < count; i++) {
-        if (i == 0 || !bytes_eq(texts[i - 1], texts[i])) {
-            json_out_bytes(out, texts[i]);
+    for (size_t i = 0; i < sums->count; i++) {
+        if (sums->texts[i].list == list) {
+            json_out_bytes(out, bytes_of(sums->texts[i].data, sums->texts[i].len));
         }
     }
     json_out_array_end(out);
@@ -206,104 +196,73 @@ static enum err sum_check(void *context, const struct registry_check *check)
     return ERR_OK;
 }
 
-static enum err sum_instance(void *context, const struct registry_instance *instance,
-                             enum registry_status status)
+static enum err sum_instance(struct consul_sums *sums, const struct registry_instance *instance)
 {
-    struct service_sum *sum = context;
+    struct service_sum *sum = CONTAINER_OF(sums, struct service_sum, sums);
     struct registry_list tags = instance->tags;
     struct registry_list meta = instance->meta;
     struct registry_pair pair;
     struct member member;
-    (void)status;
-    enum err err = consul_member(sum->view, instance->node, &member);
-    if (err != ERR_OK || !consul_shows_node(sum->read, &member)) {
+    enum err err = consul_member(sums->view, instance->node, &member);
+    if (err != ERR_OK || !consul_shows_node(sums->read, &member)) {
         return err;
     }
     sum->instances++;
     sum->kind = instance->kind;
     bool watched = false;
-    err = registry_instance_checks(sum->view->txn, instance, sum_check, sum);
+    err = registry_instance_checks(sums->view->txn, instance, sum_check, sum);
     if (err == ERR_OK && !registry_is_outside(member.node)) {
-        err = catalog_is_watched(sum->view->txn, instance, &watched);
+        err = catalog_is_watched(sums->view->txn, instance, &watched);
         sum->checks[consul_serf_status(&member, watched)]++;
     }
-    err = err == ERR_OK ? gather_text(sum, GATHERED_NODES, member.name) : err;
+    err = err == ERR_OK ? consul_sums_keep(sums, GATHERED_NODES, member.name) : err;
     while (err == ERR_OK && registry_tag_next(&tags, &pair.key)) {
-        err = gather_text(sum, GATHERED_TAGS, pair.key);
+        err = consul_sums_keep(sums, GATHERED_TAGS, pair.key);
     }
     while (err == ERR_OK && registry_pair_next(&meta, &pair)) {
         err = bytes_eq_str(pair.key, "external-source")
-                  ? gather_text(sum, GATHERED_SOURCES, pair.value)
+                  ? consul_sums_keep(sums, GATHERED_SOURCES, pair.value)
                   : ERR_OK;
     }
     return err;
 }
 
-static enum err sum_server(void *context, const struct member *member)
+static void write_service_sum(struct consul_sums *sums)
 {
-    const struct registry_instance instance = catalog_member_as_instance(member);
-    return sum_instance(context, &instance, REGISTRY_PASSING);
-}
-
-static void write_service_sum(struct service_sum *sum, struct bytes name)
-{
-    struct json_out *out = sum->view->out;
+    struct service_sum *sum = CONTAINER_OF(sums, struct service_sum, sums);
+    struct json_out *out = sums->view->out;
+    if (sum->instances == 0) {
+        return;
+    }
+    qsort(sums->texts, sums->count, sizeof(*sums->texts), compare_texts);
     json_out_object(out);
     if (sum->kind.len > 0) {
         json_out_field_bytes(out, "Kind", sum->kind);
     }
-    json_out_field_bytes(out, "Name", name);
-    json_out_field_str(out, "Datacenter", sum->view->cfg->datacenter);
-    write_gathered(out, "Tags", &sum->texts[GATHERED_TAGS]);
-    write_gathered(out, "Nodes", &sum->texts[GATHERED_NODES]);
-    write_gathered(out, "ExternalSources", &sum->texts[GATHERED_SOURCES]);
+    json_out_field_bytes(out, "Name", sums->name);
+    json_out_field_str(out, "Datacenter", sums->view->cfg->datacenter);
+    write_gathered(sums, "Tags", GATHERED_TAGS);
+    write_gathered(sums, "Nodes", GATHERED_NODES);
+    write_gathered(sums, "ExternalSources", GATHERED_SOURCES);
     json_out_field_u64(out, "InstanceCount", sum->instances);
     json_out_field_u64(out, "ChecksPassing", sum->checks[REGISTRY_PASSING]);
     json_out_field_u64(out, "ChecksWarning", sum->checks[REGISTRY_WARNING]);
     json_out_field_u64(out, "ChecksCritical", sum->checks[REGISTRY_CRITICAL]);
     json_out_object_end(out);
-}
-
-struct page_rows {
-    struct consul_read *read;
-    struct consul_view *view;
-};
-
-/* service NULL: the servers. */
-static enum err sum_service(void *context, const struct registry_service *service)
-{
-    const struct page_rows *rows = context;
-    struct service_sum sum = {.read = rows->read, .view = rows->view};
-    struct bytes name = service != NULL ? service->name : BYTES_LITERAL("consul");
-    const struct catalog_ask ask = {.service = name, .visit = sum_instance, .context = &sum};
-    if (!consul_shows_service(rows->read, name)) {
-        return ERR_OK;
-    }
-    for (size_t i = 0; i < GATHERED_COUNT; i++) {
-        buf_init(&sum.texts[i], GATHERED_BYTES_MAX);
-    }
-    enum err err = service != NULL ? catalog_instances(rows->view->txn, &ask)
-                                   : member_each(rows->view->txn, sum_server, &sum);
-    if (err == ERR_OK && sum.instances > 0) {
-        write_service_sum(&sum, name);
-    }
-    for (size_t i = 0; i < GATHERED_COUNT; i++) {
-        buf_done(&sum.texts[i]);
-    }
-    return err;
+    *sum = (struct service_sum){.sums = *sums};
 }
 
 static enum err render_page_services(struct consul_read *read, struct consul_view *view)
 {
-    struct page_rows rows = {read, view};
-    struct registry_service own;
-    enum err err = ERR_OK;
-    if (consul_begins(read)) {
+    struct consul_sums *sums = consul_sums_of(read, view, sizeof(struct service_sum));
+    enum err err = sums == NULL ? ERR_FULL : ERR_OK;
+    if (err == ERR_OK && consul_begins(read)) {
+        sums->add = sum_instance;
+        sums->write = write_service_sum;
         json_out_array(view->out);
-        err = registry_service_get(view->txn, BYTES_LITERAL("consul"), &own);
-        err = err == ERR_NOT_FOUND ? sum_service(&rows, NULL) : err;
+        err = consul_sum_members(sums);
     }
-    err = err == ERR_OK ? registry_services(view->txn, sum_service, &rows) : err;
+    err = err == ERR_OK ? consul_sum_services(sums) : err;
     if (err == ERR_OK) {
         json_out_array_end(view->out);
     }
@@ -331,10 +290,22 @@ static void start_page_read(const struct web_ask *ask, enum table_id scans,
 
 void consul_ui_services(const struct web_ask *ask)
 {
-    start_page_read(ask, TABLE_SERVICES, render_page_services);
+    start_page_read(ask, TABLE_INSTANCES, render_page_services);
 }
 
 /* ---- the page's nodes ------------------------------------------------------------------------ */
+
+/* Over all parts: a node with thousands of services takes many. */
+struct page_rows {
+    struct consul_read *read;
+    struct consul_view *view;
+    struct table_mark of_rows; /* of the node at hand: which table says how far it is */
+    bool has_more;             /* nodes than these */
+    bool is_inside;            /* of the node at hand */
+    size_t count;
+    size_t written;
+    struct member nodes[PAGE_NODES_MAX];
+};
 
 static enum err write_page_service(void *context, const struct registry_instance *instance,
                                    enum registry_status status)
@@ -355,47 +326,96 @@ static enum err write_page_check(void *context, const struct registry_check *che
                : ERR_OK;
 }
 
-static enum err write_page_node(void *context, const struct member *member)
+static enum err begin_page_node(struct page_rows *rows, const struct member *member)
 {
-    const struct page_rows *rows = context;
-    struct consul_view *view = rows->view;
     const struct registry_instance server = catalog_member_as_instance(member);
-    bool is_server = !registry_is_outside(member->node);
-    if (!consul_shows_node(rows->read, member)) {
-        return ERR_OK;
+    json_out_object(rows->view->out);
+    consul_write_node_fields(rows->view, member);
+    json_out_key(rows->view->out, "Services");
+    json_out_array(rows->view->out);
+    table_mark_begin(&rows->of_rows, TABLE_INDEXES);
+    rows->is_inside = true;
+    return registry_is_outside(member->node) ? ERR_OK
+                                             : write_page_service(rows, &server, REGISTRY_PASSING);
+}
+
+/* ERR_INCOMPLETE: it has more. */
+static enum err write_page_node(struct page_rows *rows, const struct member *member)
+{
+    struct consul_view *view = rows->view;
+    enum err err = rows->is_inside ? ERR_OK : begin_page_node(rows, member);
+    view->txn->mark = &rows->of_rows;
+    if (err == ERR_OK && rows->of_rows.table == TABLE_INDEXES) {
+        err = registry_node_instances(view->txn, member->node, write_page_service, rows);
     }
-    json_out_object(view->out);
-    consul_write_node_fields(view, member);
-    json_out_key(view->out, "Services");
-    json_out_array(view->out);
-    enum err err = is_server ? write_page_service(context, &server, REGISTRY_PASSING) : ERR_OK;
-    err = err == ERR_OK
-              ? registry_node_instances(view->txn, member->node, write_page_service, context)
-              : err;
-    json_out_array_end(view->out);
-    json_out_key(view->out, "Checks");
-    json_out_array(view->out);
-    if (is_server) {
-        consul_write_serf(view, member, false);
+    if (err == ERR_OK && rows->of_rows.table == TABLE_INDEXES) {
+        json_out_array_end(view->out);
+        json_out_key(view->out, "Checks");
+        json_out_array(view->out);
+        if (!registry_is_outside(member->node)) {
+            consul_write_serf(view, member, false);
+        }
+        table_mark_begin(&rows->of_rows, TABLE_CHECKS);
     }
-    err = err == ERR_OK ? registry_node_checks(view->txn, member->node, write_page_check, context)
-                        : err;
-    json_out_array_end(view->out);
-    json_out_object_end(view->out);
+    err =
+        err == ERR_OK ? registry_node_checks(view->txn, member->node, write_page_check, rows) : err;
+    if (err == ERR_OK) {
+        json_out_array_end(view->out);
+        json_out_object_end(view->out);
+        rows->is_inside = false;
+    }
     return err;
+}
+
+static enum err queue_page_node(void *context, const struct member *member)
+{
+    struct page_rows *rows = context;
+    if (rows->count == PAGE_NODES_MAX) {
+        return ERR_FULL; /* the request had no memory for a mark */
+    }
+    if (consul_shows_node(rows->read, member)) {
+        rows->nodes[rows->count++] = *member;
+    }
+    return ERR_OK;
+}
+
+/* NULL: no memory. */
+static struct page_rows *page_rows_of(struct consul_read *read, struct consul_view *view)
+{
+    struct page_rows *rows = read->progress;
+    if (rows == NULL && (rows = arena_alloc(view->arena, sizeof(*rows))) != NULL) {
+        *rows = (struct page_rows){.read = read, .has_more = true};
+        read->progress = rows;
+    }
+    if (rows != NULL) {
+        rows->view = view;
+    }
+    return rows;
 }
 
 static enum err render_page_nodes(struct consul_read *read, struct consul_view *view)
 {
-    struct page_rows rows = {read, view};
+    struct page_rows *rows = page_rows_of(read, view);
+    if (rows == NULL) {
+        return ERR_FULL;
+    }
     if (consul_begins(read)) {
         json_out_array(view->out);
     }
-    enum err err = outside_any_each(view->txn, write_page_node, &rows);
-    if (err == ERR_OK) {
+    enum err err = ERR_OK;
+    if (rows->written < rows->count) {
+        err = write_page_node(rows, &rows->nodes[rows->written]);
+        rows->written += err == ERR_OK ? 1 : 0;
+    } else if (rows->has_more) {
+        rows->count = 0;
+        rows->written = 0;
+        err = outside_any_each(view->txn, queue_page_node, rows);
+        rows->has_more = err == ERR_INCOMPLETE;
+    } else {
         json_out_array_end(view->out);
+        return ERR_OK;
     }
-    return err;
+    return err == ERR_OK ? ERR_INCOMPLETE : err;
 }
 
 void consul_ui_nodes(const struct web_ask *ask)
@@ -405,11 +425,11 @@ void consul_ui_nodes(const struct web_ask *ask)
 
 static enum err render_page_node(struct consul_read *read, struct consul_view *view)
 {
-    struct page_rows rows = {read, view};
+    struct page_rows *rows = page_rows_of(read, view);
     struct member member;
-    enum err err = outside_any_find(view->txn, read->ask.rest, &member);
+    enum err err = rows == NULL ? ERR_FULL : outside_any_find(view->txn, read->ask.rest, &member);
     err = err == ERR_OK && !consul_shows_node(read, &member) ? ERR_NOT_FOUND : err;
-    return err == ERR_OK ? write_page_node(&rows, &member) : err;
+    return err == ERR_OK ? write_page_node(rows, &member) : err;
 }
 
 void consul_ui_node(const struct web_ask *ask)
@@ -435,25 +455,54 @@ static enum err count_a_service(void *context, const struct registry_service *se
     return ERR_OK;
 }
 
+/* Over all parts. */
+struct usage_count {
+    struct table_mark mark;
+    uint64_t nodes;
+    uint64_t services;
+};
+
+static enum err count_usage(struct usage_count *so_far, struct table_txn *txn)
+{
+    txn->mark = &so_far->mark;
+    if (so_far->mark.table == TABLE_SERVICES) {
+        return registry_services(txn, count_a_service, &so_far->services);
+    }
+    enum err err = outside_any_each(txn, count_a_node, &so_far->nodes);
+    if (err == ERR_OK) {
+        table_mark_begin(&so_far->mark, TABLE_SERVICES);
+    }
+    return err == ERR_OK ? ERR_INCOMPLETE : err;
+}
+
 /* The servers count as the service "consul", which is not billable. */
 static enum err render_usage(struct consul_read *read, struct consul_view *view)
 {
     struct json_out *out = view->out;
     struct catalog_count count = {0, 0};
-    uint64_t nodes = 0;
     uint64_t servers = 0;
-    uint64_t services = 1;
-    enum err err = member_each(view->txn, count_a_node, &servers);
-    err = err == ERR_OK ? outside_any_each(view->txn, count_a_node, &nodes) : err;
-    err = err == ERR_OK ? registry_services(view->txn, count_a_service, &services) : err;
+    struct usage_count *so_far = read->progress;
+    if (so_far == NULL) {
+        read->progress = so_far = arena_alloc(view->arena, sizeof(*so_far));
+        if (so_far == NULL) {
+            return ERR_FULL;
+        }
+        *so_far = (struct usage_count){.services = 1};
+        table_mark_begin(&so_far->mark, TABLE_NODES);
+    }
+    enum err err = count_usage(so_far, view->txn);
+    err = err == ERR_OK ? member_each(view->txn, count_a_node, &servers) : err;
     err = err == ERR_OK ? catalog_count(view->txn, bytes_of(NULL, 0), &count) : err;
+    if (err != ERR_OK) {
+        return err;
+    }
     json_out_object(out);
     json_out_key(out, "Usage");
     json_out_object(out);
     json_out_key(out, view->cfg->datacenter);
     json_out_object(out);
-    json_out_field_u64(out, "Nodes", nodes);
-    json_out_field_u64(out, "Services", services);
+    json_out_field_u64(out, "Nodes", so_far->nodes);
+    json_out_field_u64(out, "Services", so_far->services);
     json_out_field_u64(out, "ServiceInstances", count.available + count.consistent + servers);
     json_out_key(out, "ConnectServiceInstances");
     json_out_raw(out, BYTES_LITERAL("{}"));
@@ -462,7 +511,7 @@ static enum err render_usage(struct consul_read *read, struct consul_view *view)
     json_out_object_end(out);
     json_out_field_bool(out, "KnownLeader", !node_is_cut_off(read->ask.door->web->node));
     json_out_object_end(out);
-    return err;
+    return ERR_OK;
 }
 
 void consul_usage(const struct web_ask *ask)
