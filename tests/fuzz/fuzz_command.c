@@ -103,6 +103,8 @@ static const uint16_t KINDS[] = {
     QUERY_CMD_UPDATE,
     QUERY_CMD_REMOVE,
     COORDINATE_CMD_PUT,
+    RESTORE_CMD_COMMIT_SPARING,
+    RESTORE_CMD_MERGE,
 };
 
 enum {

@@ -16,6 +16,8 @@ fuzz_targets = [
   ['persona', [app_dep], 'persona'],
   ['instance', [node_dep], 'instance'],
   ['eureka', [serve_dep], 'eureka'],
+  ['archive', [io_dep], 'archive'],
+  ['consul_state', [serve_dep], 'consul_state'],
   ['news', [control_dep], 'news'],
   ['peer', [node_dep, declare_dependency(sources: files('../lib/mem_disk.c'))], 'peer'],
   ['gateway', [proxy_dep, declare_dependency(sources: files('../lib/traffic_text.c'))], 'gateway', 'http1'],
@@ -34,6 +36,9 @@ if import('fs').is_file(llhttp_sources / 'llhttp.c')
   fuzz_targets += [['http1_oracle', [proto_dep, llhttp_dep], 'http1']]
 endif
 
+# How long new inputs are tried, where that is not 6 s.
+fuzz_seconds = {'archive': 2, 'consul_state': 3}
+
 foreach target : fuzz_targets
   name = target[0]
   seeds = meson.current_source_dir() / 'corpus' / target[2]
@@ -47,7 +52,8 @@ foreach target : fuzz_targets
     fuzz_exe = executable('fuzz_' + name, 'fuzz_' + name + '.c', dependencies: target[1],
       include_directories: test_lib_inc, link_args: ['-fsanitize=fuzzer'])
     test('fuzz_' + name, fuzz_exe, suite: 'fuzz-smoke', timeout: 120,
-      args: ['-seed=1', '-error_exitcode=1', '-max_total_time=6', '-rss_limit_mb=1024', '-print_final_stats=0',
+      args: ['-seed=1', '-error_exitcode=1', '-max_total_time=@0@'.format(fuzz_seconds.get(name, 6)),
+        '-rss_limit_mb=1024', '-print_final_stats=0',
         '-dict=' + meson.current_source_dir() / target.get(3, target[2]) + '.dict', scratch, seeds])
   else
     # In the other profiles the seeds and some changes of each are replayed, so that they stay true with every compiler.

@@ -5,6 +5,7 @@ consul_move_test.py FLOTILLA: prints TAP. Standard library only. consul-1.7.3.sn
 web-1 and db1 with db; the policies app and elsewhere (for dc2), the role reader, and the tokens FIRST and READER.
 """
 
+import concurrent.futures
 import gzip
 import hashlib
 import http.server
@@ -25,6 +26,7 @@ from rig import check  # noqa: E402
 
 PROGRAM = pathlib.Path(sys.argv[1] if len(sys.argv) > 1 else "build/flotilla").resolve()
 REAL = pathlib.Path(__file__).resolve().parent / "consul-1.7.3.snap"
+SESSION, QUERY = "a2d742f7-f4a9-ac78-cd1a-b3bb87d4c3c0", "22222222-1111-4111-8111-111111111111"
 FIRST, READER = "6b1d2f3a-58a0-4c0e-9b52-7d3e0c9f1a44", "11111111-1111-4111-8111-111111111111"
 
 
@@ -62,6 +64,21 @@ def packed(files, sums=True):
     return out.getvalue()
 
 
+def message(value):
+    """As MessagePack, in its longest forms."""
+    if isinstance(value, (dict, list)):
+        items = [item for pair in value.items() for item in pair] if isinstance(value, dict) else value
+        return (b"\xdf" if isinstance(value, dict) else b"\xdd") + len(value).to_bytes(4, "big") + b"".join(map(message, items))
+    if isinstance(value, int):
+        return b"\xcf" + value.to_bytes(8, "big")
+    return b"\xdb" + len(value.encode()).to_bytes(4, "big") + value.encode()
+
+
+def real_with(*records):
+    files = unpacked(REAL.read_bytes())
+    return packed({**files, "state.bin": files["state.bin"] + b"".join(bytes([kind]) + message(record) for kind, record in records)})
+
+
 def our_state_goes_out_and_comes_back_in_consuls_archive():
     with persona.Yard(PROGRAM) as yard:
         one = server(yard, "one")
@@ -92,9 +109,12 @@ def a_damaged_archive_changes_nothing():
         for body in (real[:-1], real[:2000], real + b"x", real[:1000] + bytes([real[1000] ^ 1]) + real[1001:], gzip.compress(b"text" * 500),
                      gzip.compress(bytes(3000000)), packed({**files, "state.bin": files["state.bin"] + b"\2\x80"}, sums=False),
                      packed({**files, "more": b""}), packed({**files, "state.bin": files["state.bin"][:-3]}), packed({**files, "state.bin": b""}),
-                     packed({**files, "state.bin": files["state.bin"] + b"\0\xdd\0\4\0\0" + b"\x80" * 0x40000})):
+                     packed({**files, "state.bin": files["state.bin"] + b"\0\xdd\0\4\0\0" + b"\x80" * 0x40000}),
+                     packed({**files, "state.bin": files["state.bin"] + b"\2\xdd\xff\xff\xff\xff"})):
             answer = one.ask("PUT", "/v1/snapshot", body)
             check(answer.status == 400 and "nothing was changed" in answer.text(), f"{answer.status} {answer.text()}")
+        crowded = real_with(*[(0, {"Node": "db1", "Service": {"Service": "s"}})] * 1000, *[(0, {"Node": "DB1", "Check": {"Name": "c"}})] * 1000)
+        equal(one.ask("PUT", "/v1/snapshot", crowded).status, 413)
         equal(one.get("/v1/kv/?keys"), ["of/one"])
 
 
@@ -113,16 +133,81 @@ def consuls_snapshot_replaces_what_its_api_shows_and_no_more():
         one = server(yard, "one")
         ours = one.ask("PUT", "/v1/acl/bootstrap").json()["SecretID"]
         other = one.ask("PUT", "/v1/acl/token", {}, ours).json()["SecretID"]
-        equal(one.ask("PUT", "/v1/agent/service/register", {"Name": "gone"}, ours).status, 200)
+        equal(one.ask("PUT", "/v1/agent/service/register", {"Name": "own"}, ours).status, 200)
+        equal(one.ask("PUT", "/v1/catalog/register", {"Node": "far", "Address": "192.0.2.1", "Service": {"Service": "gone"}}, ours).status, 200)
         run("route", "add", "--id", "kept", "--host", "*", "--path", "/kept", "--service", "web", "--addr", f"127.0.0.1:{one.http}", token=ours)
         equal(one.ask("PUT", "/v1/snapshot", REAL.read_bytes(), other).status, 403)
         answer = one.ask("PUT", "/v1/snapshot", REAL.read_bytes(), ours, timeout_s=60)
-        check(answer.status == 200 and answer.headers["X-Flotilla-Left-Out"] == "2", f"{answer.text()} {answer.headers} {one.log()[-900:]}")
+        check(answer.status == 200 and answer.headers["X-Flotilla-Left-Out"] == "1", f"{answer.text()} {answer.headers} {one.log()[-900:]}")
         check_arrived(one, FIRST)
-        equal((one.get("/v1/kv/of/one", ours), sorted(one.get("/v1/catalog/services", ours))), (None, ["consul", "db", "web"]))
+        equal((one.get("/v1/kv/of/one", ours), sorted(one.get("/v1/catalog/services", ours))), (None, ["consul", "db", "own", "web"]))
         check("kept" in run("route", "ls", "--addr", f"127.0.0.1:{one.http}", token=ours), "the route stays")
         equal([one.ask(method, "/v1/kv/app/lock", token=token).status for method, token in (("GET", READER), ("PUT", READER), ("GET", other))],
               [200, 403, 403])
+
+
+def sessions_locks_and_queries_are_restored_with_their_ids():
+    brief = "33333333-1111-4111-8111-111111111111"
+    archive = real_with((7, {"ID": QUERY, "Name": "data", "Service": {"Service": "db"}}),
+                        (3, {"ID": brief, "Node": "db1", "TTL": "1s", "Behavior": "delete"}), (2, {"Key": "brief", "Session": brief, "LockIndex": 1}),
+                        (2, {"Key": "orphan", "Session": QUERY, "LockIndex": 1}))
+    with persona.Yard(PROGRAM) as yard:
+        one = server(yard, "one")
+        before = one.ask("PUT", "/v1/session/create").json()["ID"]
+        equal(one.ask("POST", "/v1/query", {"Name": "gone", "Service": {"Service": "db"}}).status, 200)
+        for _ in range(2):
+            equal(one.ask("PUT", "/v1/snapshot", archive, timeout_s=60).status, 200)
+            held = one.get("/v1/kv/app/lock")[0]
+            equal((held.get("Session"), held["LockIndex"], one.get(f"/v1/session/info/{SESSION}")[0]["Node"]), (SESSION, 1, "old1"))
+        equal((one.get(f"/v1/session/info/{before}"), one.get("/v1/kv/orphan")[0].get("Session")), ([], None))
+        equal(([query["ID"] for query in one.get("/v1/query")], len(one.get("/v1/query/data/execute")["Nodes"])), ([QUERY], 1))
+        one.wait("a session that nobody renews ends", lambda: one.get("/v1/kv/brief") is None)
+        equal((one.ask("PUT", f"/v1/session/destroy/{SESSION}").status, one.get("/v1/kv/app/lock")[0].get("Session")), (200, None))
+
+
+def restores_of_consul_are_whole_also_two_at_once():
+    archives = [real_with(*((2, {"Key": f"{name}/{number}", "Value": "x" * 1000}) for number in range(600))) for name in "ab"]
+    with persona.Yard(PROGRAM) as yard, concurrent.futures.ThreadPoolExecutor() as pool:
+        one = server(yard, "one")
+        puts = [pool.submit(one.ask, "PUT", "/v1/snapshot", archive, timeout_s=60) for archive in archives]
+        seen = set()
+        rig.wait_until("both are answered", lambda: [all(put.done() for put in puts), seen.add(len(one.get("/v1/kv/?keys")))][0], pause_s=0.01)
+        check(sorted(put.result().status for put in puts) in ([200, 200], [200, 409]), [put.result().text() for put in puts])
+        check(seen <= {1, 604} and len({row["CreateIndex"] for row in one.get("/v1/kv/?recurse")}) == 1, seen)
+
+
+def shared_keys_stay_their_znodes():
+    with persona.Yard(PROGRAM) as yard:
+        one = server(yard, "one")
+        here = ("--addr", f"127.0.0.1:{one.http}")
+        run("config", "share", "app/", *here)
+        equal(one.ask("PUT", "/v1/kv/app/before", b"1").status, 200)
+        equal(one.ask("PUT", "/v1/snapshot", REAL.read_bytes(), timeout_s=60).status, 200)
+        run("config", "unshare", "app/", *here)
+        run("config", "share", "app/", *here)  # which is refused when they differ
+
+
+def what_servers_and_agents_have_outlives_a_restore_of_either_kind():
+    def catalog():
+        return sorted((row["Node"], row["CheckID"], row["Status"]) for row in one.get("/v1/health/state/any") if row["Node"] in ("one", "agent"))
+
+    with persona.Yard(PROGRAM) as yard:
+        one = server(yard, "one")
+        equal(one.ask("PUT", "/v1/catalog/register", {"Node": "far", "Address": "192.0.2.1", "Service": {"Service": "db"}}).status, 200)
+        ours = one.ask("GET", "/v1/snapshot").body
+        agent = yard.add("agent", "-join", one.door()).start()
+        for process in (one, agent):
+            process.wait("it serves", lambda: process.get("/v1/agent/services") is not None)
+            process.write("a.json", {"service": {"name": "filed", "check": {"tcp": f"127.0.0.1:{one.http}", "interval": "1s"}}})
+            process.wait("it reads its files", lambda: process.ask("PUT", "/v1/agent/reload").status == 200)
+            equal(process.ask("PUT", "/v1/agent/service/register", {"Name": "asked", "Check": {"TTL": "1h"}}).status, 200)
+            equal(process.ask("PUT", "/v1/agent/check/pass/service:asked").status, 200)
+        wanted = [(node, name, "passing") for node in ("agent", "one") for name in ("serfHealth", "service:asked", "service:filed")]
+        one.wait("all pass", lambda: catalog() == wanted)
+        for archive in (REAL.read_bytes(), ours):
+            equal(one.ask("PUT", "/v1/snapshot", archive, timeout_s=60).status, 200)
+            equal(catalog(), wanted)
+        equal([row["Node"] for row in one.get("/v1/catalog/service/db")], ["far"])
 
 
 def a_restore_does_not_freeze_a_members_check():
@@ -136,9 +221,11 @@ def a_restore_does_not_freeze_a_members_check():
 def an_import_adds_and_says_what_it_leaves_out():
     with persona.Yard(PROGRAM) as yard:
         one = server(yard, "one")
-        said = run("import", "consul", REAL, "--addr", f"127.0.0.1:{one.http}", code=1)
+        (yard.root / "a.snap").write_bytes(real_with((7, {"ID": QUERY, "Name": "data", "Service": {"Service": "db"}})))
+        said = run("import", "consul", yard.root / "a.snap", "--addr", f"127.0.0.1:{one.http}", code=1)
         check("sessions (1 of them) is left out" in said and "flotilla access init" in said, said)
         check_arrived(one, None)
+        equal(len(one.get("/v1/query/data/execute")["Nodes"]), 1)
         check(one.get("/v1/kv/of/one"), "what was here stays")
         check("a snapshot of Consul" in run("snapshot", "inspect", REAL, code=1), "inspect names the right command")
 
@@ -166,9 +253,10 @@ def an_import_follows_a_living_cluster():
         policy = old.ask("PUT", "/v1/acl/policy", {"Name": "p", "Rules": 'operator = "read"'}, there).json()
         check("CONSUL_HTTP_TOKEN" in run("import", "consul", f"http://127.0.0.1:{old.http}", "--addr", f"127.0.0.1:{new.http}", code=1, token=here), "403")
         with subprocess.Popen([PROGRAM, "import", "consul", f"http://127.0.0.1:{old.http}", "--addr", f"127.0.0.1:{new.http}", "--follow"],
-                              env={**os.environ, "FLOTILLA_TOKEN": here, "CONSUL_HTTP_TOKEN": there}, stdout=subprocess.DEVNULL,
+                              env={**os.environ, "FLOTILLA_TOKEN": here, "CONSUL_HTTP_TOKEN": there}, stdout=subprocess.PIPE,
                               stderr=subprocess.DEVNULL, preexec_fn=rig.die_with_parent) as follower:
             try:
+                follower.stdout.readline()
                 new.wait("all has come", lambda: new.get("/v1/acl/policy/name/p", here) and new.get("/v1/health/service/web?passing", here))
                 old.kill()
                 old.start().wait("it takes a write again", lambda: old.ask("PUT", "/v1/kv/later", b"1", there).status == 200)
@@ -180,8 +268,33 @@ def an_import_follows_a_living_cluster():
                 follower.kill()
 
 
+def what_was_left_out_is_not_removed_later():
+    with persona.Yard(PROGRAM) as yard:
+        old, new = server(yard, "old"), server(yard, "new")
+        there = old.ask("PUT", "/v1/acl/bootstrap").json()["SecretID"]
+        policy = old.ask("PUT", "/v1/acl/policy", {"Name": "p", "Rules": 'operator = "read"'}, there).json()
+        query = old.ask("POST", "/v1/query", {"Name": "q", "Service": {"Service": "db"}}, there).json()
+        here = "44444444-1111-4111-8111-111111111111"
+        with subprocess.Popen([PROGRAM, "import", "consul", f"http://127.0.0.1:{old.http}", "--addr", f"127.0.0.1:{new.http}", "--follow"],
+                              env={**os.environ, "FLOTILLA_TOKEN": here, "CONSUL_HTTP_TOKEN": there}, stdout=subprocess.PIPE,
+                              stderr=subprocess.DEVNULL, preexec_fn=rig.die_with_parent) as follower:
+            try:
+                check(b"left out: 1" in follower.stdout.readline(), "tokens are, since there are none here")
+                equal(new.ask("PUT", "/v1/acl/bootstrap", {"BootstrapSecret": here}).status, 200)
+                equal(new.ask("PUT", "/v1/acl/policy", {"Name": "p", "Rules": 'operator = "write"'}, here).status, 200)
+                equal(old.ask("DELETE", f"/v1/acl/policy/{policy['ID']}", token=there).status, 200)
+                follower.stdout.readline()
+                check(new.get("/v1/acl/policy/name/p", here) and new.get("/v1/query", here), "the namesake stays")
+                equal(old.ask("DELETE", f"/v1/query/{query['ID']}", token=there).status, 200)
+                new.wait("a query that was copied goes", lambda: new.get("/v1/query", here) == [])
+            finally:
+                follower.kill()
+
+
 if __name__ == "__main__":
     sys.exit(rig.run_cases([
         our_state_goes_out_and_comes_back_in_consuls_archive, a_damaged_archive_changes_nothing,
         consuls_snapshot_replaces_what_its_api_shows_and_no_more, an_import_adds_and_says_what_it_leaves_out, an_import_follows_a_living_cluster,
-        a_restore_does_not_freeze_a_members_check, a_source_that_asks_for_a_password_is_not_an_empty_one]))
+        a_restore_does_not_freeze_a_members_check, a_source_that_asks_for_a_password_is_not_an_empty_one,
+        sessions_locks_and_queries_are_restored_with_their_ids, restores_of_consul_are_whole_also_two_at_once, shared_keys_stay_their_znodes,
+        what_servers_and_agents_have_outlives_a_restore_of_either_kind, what_was_left_out_is_not_removed_later]))

@@ -1,6 +1,6 @@
-/* flotilla import consul: keys, the catalog, policies, roles and tokens of a running Consul, or of
- * its snapshot, are copied here (consul/consul_estate.h). Only what a round before has copied is
- * ever removed. */
+/* flotilla import consul: keys, the catalog, queries, policies, roles and tokens of a running
+ * Consul, or of its snapshot, are copied here (consul/consul_estate.h). Only what a round before
+ * has copied is ever removed. */
 #include "cli/cli_import.h"
 
 #include "consul/consul_estate.h"
@@ -12,7 +12,8 @@
 
 enum {
     FOLLOW_PAUSE_MS = 1000,
-    LEFT_OUT_NAME_MAX = 256
+    LEFT_OUT_NAME_MAX = 256,
+    SAVED_VALUES_MAX = 8000000 /* of a snapshot, which is in memory */
 };
 
 struct consul_import {
@@ -21,7 +22,10 @@ struct consul_import {
     const char *source;
     struct client theirs; /* of a URL */
     struct http_field token;
-    struct estate known; /* as it was copied last */
+    struct estate copied;
+    struct estate told;
+    size_t there[ESTATE_AREAS];
+    bool has_looked; /* for sessions */
     char marks[ESTATE_AREAS][ESTATE_MARK_MAX];
 };
 
@@ -34,20 +38,22 @@ static void import_on_left_out(struct estate_report *report, const char *what, s
                         bytes_of_str(text), why);
 }
 
-/* The area of `wanted` is what is known afterwards. */
+static void import_tell_sessions(struct consul_import *self, size_t count)
+{
+    estate_tell_many(&self->report, "sessions", count,
+                     "their locks are free here; consul snapshot restore brings both");
+}
+
 static enum err import_area(struct consul_import *self, enum estate_area area,
-                            struct estate *wanted, struct err_note *note)
+                            const struct estate *wanted, struct err_note *note)
 {
     const struct client *client = &self->import.work.client;
-    const struct estate_side here = {.call =
-                                         client_call(client, HTTP1_METHOD_GET, BYTES_LITERAL("/"))};
+    const struct http_call here = client_call(client, HTTP1_METHOD_GET, BYTES_LITERAL("/"));
     const struct estate_move move = {
-        .wanted = wanted, .before = &self->known, .spares_members = true, .report = &self->report};
+        .wanted = wanted, .copied = &self->copied, .told = &self->told, .report = &self->report};
     enum err err = estate_bring(&here, area, &move, note);
-    if (err == ERR_OK) {
-        estate_move(wanted, &self->known, area);
-    }
-    self->import.round.there = estate_count(&self->known);
+    self->import.round.there += estate_count(wanted, area) - self->there[area];
+    self->there[area] = estate_count(wanted, area);
     self->import.round.copied = self->report.copied;
     self->import.round.removed = self->report.removed;
     return err == ERR_OK ? err : err_note_wrap(note, err, "%s", client->addr_text);
@@ -57,17 +63,22 @@ static enum err import_area(struct consul_import *self, enum estate_area area,
 static enum err import_living(struct cli_import *import, struct err_note *note)
 {
     struct consul_import *self = CONTAINER_OF(import, struct consul_import, import);
-    struct estate_side theirs = {
-        .call = client_call(&self->theirs, HTTP1_METHOD_GET, BYTES_LITERAL("/"))};
+    struct http_call theirs = client_call(&self->theirs, HTTP1_METHOD_GET, BYTES_LITERAL("/"));
+    size_t sessions = 0;
     enum err err = ERR_OK;
-    theirs.call.fields = &self->token; /* never ours */
-    theirs.call.field_count = self->token.value.len > 0 ? 1 : 0;
+    theirs.fields = &self->token; /* never ours */
+    theirs.field_count = self->token.value.len > 0 ? 1 : 0;
     import->round =
         (struct cli_import_round){.there = import->round.there, .pause_ms = FOLLOW_PAUSE_MS};
     self->report = (struct estate_report){.left_out = import_on_left_out};
     char marks[ESTATE_AREAS][ESTATE_MARK_MAX];
     for (size_t area = 0; area < ESTATE_AREAS && err == ERR_OK; area++) {
         err = estate_mark(&theirs, (enum estate_area)area, marks[area], note);
+    }
+    if (err == ERR_OK && !self->has_looked) {
+        err = estate_count_sessions(&theirs, &sessions, note);
+        self->has_looked = err == ERR_OK;
+        import_tell_sessions(self, sessions);
     }
     if (err != ERR_OK) {
         return err_note_wrap(note, err, "%s%s", self->source,
@@ -90,33 +101,62 @@ static enum err import_living(struct cli_import *import, struct err_note *note)
     return err;
 }
 
-static enum err import_keep_state(void *state, struct bytes piece)
+struct saved_import {
+    struct estate_sink sink;
+    struct estate_reader *reader;
+    struct estate wanted;
+    struct err_note *note;
+    size_t sessions;
+    size_t values;
+    bool has_begun;
+};
+
+static enum err import_keep_record(struct estate_sink *sink, const struct estate_record *record,
+                                   struct err_note *note)
 {
-    return buf_append(state, piece) == ERR_OK ? ERR_OK : ERR_TOO_LARGE;
+    struct saved_import *saved = CONTAINER_OF(sink, struct saved_import, sink);
+    saved->values += record->values;
+    if (saved->values > SAVED_VALUES_MAX) {
+        return err_note_set(note, ERR_TOO_LARGE,
+                            "it has more than %d values, too many for an import", SAVED_VALUES_MAX);
+    }
+    if (record->kind == ESTATE_SESSION) {
+        saved->sessions++;
+    } else {
+        estate_add_record(&saved->wanted, record);
+    }
+    return ERR_OK;
+}
+
+static enum err import_read_state(void *context, struct bytes piece)
+{
+    struct saved_import *saved = context;
+    if (!saved->has_begun && bytes_has_prefix(piece, SNAPSHOT_MAGIC)) {
+        return err_note_set(saved->note, ERR_CORRUPT,
+                            "it is one of Flotilla: flotilla snapshot restore takes it");
+    }
+    saved->has_begun = saved->has_begun || piece.len > 0;
+    return estate_reader_feed(saved->reader, piece, saved->note);
 }
 
 static enum err import_saved(struct cli_import *import, struct err_note *note)
 {
     struct consul_import *self = CONTAINER_OF(import, struct consul_import, import);
-    struct estate wanted;
-    struct buf state;
-    estate_init(&wanted);
-    buf_init(&state, ESTATE_STATE_MAX);
+    struct saved_import saved = {.sink = {import_keep_record}, .note = note};
+    saved.reader = estate_reader_new(&saved.sink);
+    estate_init(&saved.wanted);
     self->report.left_out = import_on_left_out;
-    enum err err = cli_unpack(self->source, import_keep_state, &state, note);
-    if (err == ERR_OK && bytes_has_prefix(buf_bytes(&state), SNAPSHOT_MAGIC)) {
-        err = err_note_set(note, ERR_CORRUPT,
-                           "it is one of Flotilla: flotilla snapshot restore takes it");
-    }
-    err = err == ERR_OK ? estate_of_state(buf_bytes(&state), &wanted, &self->report, note) : err;
-    buf_done(&state);
+    enum err err = cli_unpack(self->source, import_read_state, &saved, note);
+    err = err == ERR_OK ? estate_reader_end(saved.reader, &self->report, note) : err;
+    estate_reader_free(saved.reader);
     if (err != ERR_OK) {
         err = err_note_wrap(note, err == ERR_TOO_LARGE ? err : ERR_CORRUPT, "%s", self->source);
     }
+    import_tell_sessions(self, err == ERR_OK ? saved.sessions : 0);
     for (size_t area = 0; area < ESTATE_AREAS && err == ERR_OK; area++) {
-        err = import_area(self, (enum estate_area)area, &wanted, note);
+        err = import_area(self, (enum estate_area)area, &saved.wanted, note);
     }
-    estate_done(&wanted);
+    estate_done(&saved.wanted);
     return err;
 }
 
@@ -147,8 +187,10 @@ int cli_import_consul(const struct cli_call *call)
     self.token = (struct http_field){BYTES_LITERAL("X-Consul-Token"),
                                      bytes_of_str(token != NULL ? token : "")};
     self.import.once = saved ? import_saved : import_living;
-    estate_init(&self.known);
+    estate_init(&self.copied);
+    estate_init(&self.told);
     code = cli_import_run(&self.import);
-    estate_done(&self.known);
+    estate_done(&self.copied);
+    estate_done(&self.told);
     return code;
 }

@@ -90,6 +90,7 @@ static void on_edge_prepare(void *self)
     consul_mount(&edge->consul, &edge->web);
     web_metrics(&edge->web, node_metrics(edge->doors->node));
     if (edge->doors->plan->guest != NULL) {
+        edge->consul.is_agent = true;
         edge->doors->plan->guest->prepare(edge->doors->plan->guest, &edge->web);
     }
     step_done(edge->doors);

@@ -9,6 +9,7 @@
 #include "lock/lock.h"
 
 #include "check/check.h"
+#include "lock/lock_aim.h"
 #include "lock/lock_priv.h"
 
 /* ---- bodies ---------------------------------------------------------------------------------- */
@@ -39,6 +40,18 @@ enum err lock_create_encode(const struct lock_session *session, struct buf *to)
     struct reader r = reader_of(bytes_from(buf_bytes(to), begin));
     lock_session_read(&r, &same);
     return apply_body_whole(&r) ? ERR_OK : ERR_BAD_INPUT;
+}
+
+enum err lock_create_on(uint32_t node, struct bytes body, struct buf *to)
+{
+    struct reader r;
+    struct lock_session session;
+    if (apply_body_open(body, &r) != ERR_OK) {
+        return ERR_BAD_INPUT;
+    }
+    lock_session_read(&r, &session);
+    session.node = node;
+    return apply_body_whole(&r) ? lock_create_encode(&session, to) : ERR_BAD_INPUT;
 }
 
 enum err lock_end_encode(uint64_t number, uint64_t epoch, struct buf *to)

@@ -105,6 +105,8 @@ static const struct {
     {RESTORE_CMD_GIVE_UP, 1, "restore_give_up"},
     {RESTORE_CMD_CLEAR, 1, "restore_clear"},
     {RESTORE_CMD_ANEW, 2, "restore_anew"},
+    {RESTORE_CMD_COMMIT_SPARING, 2, "restore_commit_sparing"},
+    {RESTORE_CMD_MERGE, 2, "restore_merge"},
     {SESSION_CMD_OPEN, 1, "session_open"},
     {SESSION_CMD_ATTACH, 1, "session_attach"},
     {TREE_CMD_CHANGE, 1, "tree_change"},

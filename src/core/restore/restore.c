@@ -3,7 +3,7 @@
  * Place: core; see restore.h. Bodies, after version u8 = 1:
  *   begin:    id u64
  *   rows:     id u64 | number u64 | {kind u16, body blob} ...
- *   commit:   id u64 | count u64
+ *   commit:   id u64 | count u64; of all three kinds
  *   give up:  id u64 | next u64
  *   clear:    nothing
  *   anew:     id u64 */
@@ -17,6 +17,7 @@
 #include "outside/outside.h"
 #include "query/query.h"
 #include "registry/registry.h"
+#include "restore/restore_priv.h"
 #include "setting/setting.h"
 #include "share/share.h"
 #include "traffic/traffic.h"
@@ -322,11 +323,22 @@ static enum err keep_all(struct apply *a)
     return err == ERR_OK ? tree_keep_zxid(a) : err;
 }
 
-static enum err commit(struct apply *a, const struct restore *last, uint64_t id, uint64_t count)
+/* The end of a merge's reply. */
+static enum err tell_left_out(struct apply *a, uint16_t kind, const struct restore *restore)
+{
+    struct writer w = writer_of(a->reply);
+    if (kind == RESTORE_CMD_MERGE) {
+        write_u64(&w, restore->next);
+    }
+    return w.err;
+}
+
+static enum err commit(struct apply *a, const struct restore *last, uint16_t kind, uint64_t id,
+                       uint64_t count)
 {
     if (last->id == id && last->phase == RESTORE_DONE) {
         a->result->value = last->index;
-        return ERR_OK;
+        return tell_left_out(a, kind, last);
     }
     if (!is_filling(last, id)) {
         return refuse_late(a, last, id);
@@ -339,12 +351,16 @@ static enum err commit(struct apply *a, const struct restore *last, uint64_t id,
     restore.index = a->index;
     restore.reason = (struct bytes){NULL, 0};
     a->result->value = a->index;
-    enum err err = keep_all(a);
+    bool merges = kind == RESTORE_CMD_MERGE;
+    enum err err = merges ? restore_merge(a, count, &restore.next) : keep_all(a);
+    if (err == ERR_OK && !merges) {
+        err = restore_spare(a, kind == RESTORE_CMD_COMMIT_SPARING);
+    }
     if (err == ERR_OK) {
         err = store(a, &restore);
     }
     if (err == ERR_OK) {
-        err = table_swap(a->txn, a->index);
+        err = merges ? tell_left_out(a, kind, &restore) : table_swap(a->txn, a->index);
     }
     if (err == ERR_OK && a->changes != NULL) {
         a->changes->replaced(a->changes, a->index);
@@ -391,7 +407,7 @@ static enum err apply_to(struct apply *a, const struct restore *last, uint16_t k
 {
     uint64_t id = kind == RESTORE_CMD_CLEAR ? 1 : read_u64(r);
     bool numbered =
-        kind == RESTORE_CMD_ROWS || kind == RESTORE_CMD_COMMIT || kind == RESTORE_CMD_GIVE_UP;
+        kind != RESTORE_CMD_BEGIN && kind != RESTORE_CMD_CLEAR && kind != RESTORE_CMD_ANEW;
     uint64_t number = numbered ? read_u64(r) : 0;
     if (!reader_ok(r) || id == 0 || (kind != RESTORE_CMD_ROWS && reader_left(r) > 0)) {
         return apply_refuse(a, ERR_BAD_INPUT, "the restore command is malformed");
@@ -402,7 +418,9 @@ static enum err apply_to(struct apply *a, const struct restore *last, uint16_t k
     case RESTORE_CMD_ROWS:
         return take_rows(a, last, id, number, r);
     case RESTORE_CMD_COMMIT:
-        return commit(a, last, id, number);
+    case RESTORE_CMD_COMMIT_SPARING:
+    case RESTORE_CMD_MERGE:
+        return commit(a, last, kind, id, number);
     case RESTORE_CMD_GIVE_UP:
         return give_up(a, last, id, number);
     case RESTORE_CMD_CLEAR:
@@ -419,7 +437,7 @@ enum err restore_apply(struct apply *a, uint16_t kind, struct bytes body)
     struct reader r;
     struct restore last;
     enum err err = apply_body_open(body, &r);
-    if (err == ERR_OK && (kind < RESTORE_CMD_BEGIN || kind > RESTORE_CMD_ANEW)) {
+    if (err == ERR_OK && (kind < RESTORE_CMD_BEGIN || kind > RESTORE_CMD_MERGE)) {
         err = ERR_UNSUPPORTED;
     }
     if (err == ERR_OK) {

@@ -7,6 +7,8 @@
  *   rows 0, 1 ...  ordinary commands (a put, a registration ...) that are applied to the other
  *                  side: nobody sees it, and nothing gets in that a client could not have written
  *   commit         the sides are swapped: this is the restore, whatever the state's size
+ *   or sparing     the same, and members keep Consul's services and checks, as agents always do
+ *   or merge       the rows were a list of changes, which are made now (restore_merge.h)
  *   clear ...      what was the state, or a restore that was given up, is deleted bit by bit
  *   anew ...       gives up what there is, clears it away, and begins: where nobody else does that
  *
@@ -35,7 +37,9 @@ enum {
     RESTORE_CMD_COMMIT = 0x0703,
     RESTORE_CMD_GIVE_UP = 0x0704,
     RESTORE_CMD_CLEAR = 0x0705,
-    RESTORE_CMD_ANEW = 0x0706
+    RESTORE_CMD_ANEW = 0x0706,
+    RESTORE_CMD_COMMIT_SPARING = 0x0707, /* these two have the body of a commit */
+    RESTORE_CMD_MERGE = 0x0708
 };
 
 enum {
@@ -54,10 +58,10 @@ enum restore_phase {
 struct restore {
     uint64_t id; /* 0: there was none */
     enum restore_phase phase;
-    bool clear;          /* the other side is empty */
-    uint64_t next;       /* number of the rows that are wanted */
-    uint64_t index;      /* of the commit; 0: not DONE */
-    enum err why;        /* GIVEN_UP: ERR_OK, or why a row was refused */
+    bool clear;     /* the other side is empty */
+    uint64_t next;  /* number of the rows that are wanted; DONE by a merge: what was left out */
+    uint64_t index; /* of the commit; 0: not DONE */
+    enum err why;   /* GIVEN_UP: ERR_OK, or why a row was refused */
     struct bytes reason; /* of that; borrowed from the transaction */
 };
 

@@ -15,7 +15,7 @@ enum err restore_run_encode(const struct restore_run *run, struct bytes commands
         *ret_kind = RESTORE_CMD_ROWS;
         return restore_rows_encode(run->id, run->number, commands, to);
     }
-    *ret_kind = RESTORE_CMD_COMMIT;
+    *ret_kind = run->commit != 0 ? run->commit : (uint16_t)RESTORE_CMD_COMMIT;
     return restore_commit_encode(run->id, run->number, to);
 }
 

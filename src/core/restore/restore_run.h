@@ -31,8 +31,9 @@ enum restore_next {
 };
 
 struct restore_run {
-    uint64_t id; /* a random number, not 0 */
-    bool anew;   /* of a data group */
+    uint64_t id;     /* a random number, not 0 */
+    bool anew;       /* of a data group */
+    uint16_t commit; /* its kind; 0: RESTORE_CMD_COMMIT */
     enum restore_step step;
     uint64_t number; /* of the rows that are being sent */
     uint64_t index;  /* of the commit */

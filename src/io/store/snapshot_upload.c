@@ -2,7 +2,7 @@
  *
  * Place: io/store. The file loses its name as soon as it is there, so nobody takes it for one of
  * the node's own, and no crash leaves it behind. */
-#include "store/snapshot_file.h"
+#include "store/snapshot_upload.h"
 
 #include "store/snapshot_priv.h"
 #include "store/store_priv.h"
@@ -56,6 +56,19 @@ enum err snapshot_upload_write(struct snapshot_upload *upload, struct bytes piec
         return err_note_set(note, err, "%s: cannot write: %s", upload->dir->path, err_text(err));
     }
     upload->size = size;
+    return ERR_OK;
+}
+
+enum err snapshot_upload_read(struct snapshot_upload *upload, uint64_t offset, size_t len,
+                              struct buf *to, struct err_note *note)
+{
+    size_t read = 0;
+    enum err err = buf_reserve(to, len);
+    err = err == ERR_OK ? fs_read_at(upload->fd, to->data + to->len, len, offset, &read) : err;
+    if (err != ERR_OK) {
+        return err_note_set(note, err, "%s: cannot read: %s", upload->dir->path, err_text(err));
+    }
+    to->len += read;
     return ERR_OK;
 }
 

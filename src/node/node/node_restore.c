@@ -6,6 +6,8 @@
  *             of each data group in it, and then of the strong map
  *   LEAVING   nobody waits any more: what was begun is given up
  *
+ * Of a merge the file has the list that the pieces have become, which needs no CHECKING.
+ *
  * What to say next, and when to say it again,
  * core/restore decides. Bounded: RESTORES_MAX per edge; a piece, a chunk of the file and a command
  * in memory for each. */
@@ -13,11 +15,14 @@
 #include "group/group.h"
 #include "log/log.h"
 #include "mem/mem.h"
+#include "node/node_merge.h"
 #include "node/node_priv.h"
 #include "process/process.h"
 #include "restore/restore.h"
+#include "restore/restore_merge.h"
 #include "restore/restore_rows.h"
 #include "restore/restore_run.h"
+#include "store/snapshot_upload.h"
 
 #include <string.h>
 
@@ -50,6 +55,9 @@ struct node_restore_run {
     uint32_t part;                /* that is at work; the first one comes last */
     struct snapshot_check *check; /* where it is read */
     struct restore_rows rows;
+    struct node_merge *merge; /* NULL: it is a backup */
+    uint64_t merge_sent;      /* bytes of its list */
+    uint16_t commit;          /* as of struct restore_run */
 
     struct restore_run run;
     bool begun; /* others may have heard of it */
@@ -70,14 +78,28 @@ static void on_work(struct job *job)
     self->err = self->work(self);
 }
 
+/* rows.commands is free until the file is complete. */
+static enum err write_items(struct node_restore_run *self, struct bytes piece)
+{
+    struct buf *list = &self->rows.commands;
+    enum err err = self->merge->translate(self->merge, piece, list, &self->note);
+    if (err == ERR_OK) {
+        err = snapshot_upload_write(self->upload, buf_bytes(list), &self->note);
+    }
+    buf_clear(list);
+    return err;
+}
+
 static enum err write_piece(struct node_restore_run *self)
 {
     enum err err = ERR_OK;
     if (self->upload == NULL) {
         err = snapshot_upload_new(self->edge->node->snapshots, &self->upload, &self->note);
     }
-    if (err == ERR_OK) {
+    if (err == ERR_OK && self->merge == NULL) {
         err = snapshot_upload_write(self->upload, buf_bytes(&self->piece), &self->note);
+    } else if (err == ERR_OK && self->piece.len > 0) {
+        err = write_items(self, buf_bytes(&self->piece));
     }
     buf_clear(&self->piece);
     return err;
@@ -157,6 +179,30 @@ static enum err verify(struct node_restore_run *self)
     return err == ERR_OK ? open_check(self) : err;
 }
 
+static enum err end_items(struct node_restore_run *self)
+{
+    enum err err = write_piece(self);
+    self->groups = mem_alloc(sizeof(*self->groups));
+    self->groups[0] = META_GROUP;
+    return err == ERR_OK ? write_items(self, bytes_of(NULL, 0)) : err;
+}
+
+/* The next piece of the list; none at the end. */
+static enum err read_items(struct node_restore_run *self)
+{
+    uint64_t number = self->merge_sent / RESTORE_PIECE_MAX;
+    restore_rows_clear(&self->rows);
+    buf_clear(&self->piece);
+    enum err err = snapshot_upload_read(self->upload, self->merge_sent, RESTORE_PIECE_MAX,
+                                        &self->piece, &self->note);
+    if (err != ERR_OK || self->piece.len == 0) {
+        return err;
+    }
+    self->merge_sent += self->piece.len;
+    self->rows.count = 1;
+    return restore_piece_encode(number, buf_bytes(&self->piece), &self->rows.commands);
+}
+
 /* The next rows that make a command; none at the end. */
 static enum err read_rows(struct node_restore_run *self)
 {
@@ -181,6 +227,9 @@ static void restore_free(struct node_restore_run *self)
 {
     jobs_stop(&self->job);
     list_remove(&self->link);
+    if (self->merge != NULL) {
+        self->merge->release(self->merge);
+    }
     snapshot_check_close(self->check);
     snapshot_parts_done(&self->parts);
     mem_free(self->groups);
@@ -326,7 +375,8 @@ static void on_rows(struct node_restore_run *self)
 static void begin_part(struct node_restore_run *self)
 {
     self->progress_at = loop_now(self->edge->loop);
-    self->run = (struct restore_run){.anew = self->part > 0};
+    self->run =
+        (struct restore_run){.anew = self->part > 0, .commit = self->part == 0 ? self->commit : 0};
     process_random(&self->run.id, sizeof(self->run.id));
     self->run.id |= 1; /* not 0 */
     say(self);
@@ -384,7 +434,7 @@ static void told(struct node_restore_run *self, enum err err, const struct apply
         break;
     case RESTORE_READ:
         self->progress_at = loop_now(self->edge->loop);
-        start(self, read_rows, on_rows);
+        start(self, self->merge != NULL ? read_items : read_rows, on_rows);
         break;
     case RESTORE_END:
         part_done(self);
@@ -399,6 +449,10 @@ static void on_said(struct node_proposal *proposal, enum err err, const struct n
 {
     struct node_restore_run *self = CONTAINER_OF(proposal, struct node_restore_run, proposal);
     self->proposing = false;
+    if (self->merge != NULL && self->run.step == RESTORE_COMMIT && err == ERR_OK &&
+        !result->duplicate && result->verdict.err == ERR_OK) {
+        self->merge->replied(self->merge, result->reply);
+    }
     told(self, err, err == ERR_OK && !result->duplicate ? &result->verdict : NULL);
 }
 
@@ -531,9 +585,21 @@ bool node_restore_write(struct node_restore *restore, struct bytes piece)
     return false;
 }
 
+void node_restore_spare_members(struct node_restore *restore)
+{
+    restore->run->commit = RESTORE_CMD_COMMIT_SPARING;
+}
+
+void node_restore_merge(struct node_restore *restore, struct node_merge *merge)
+{
+    restore->run->merge = merge;
+    restore->run->commit = RESTORE_CMD_MERGE;
+}
+
 void node_restore_end(struct node_restore *restore)
 {
-    start(restore->run, verify, on_verified);
+    bool merges = restore->run->merge != NULL;
+    start(restore->run, merges ? end_items : verify, merges ? begin_part : on_verified);
 }
 
 void node_restore_cancel(struct node_restore *restore)

@@ -29,6 +29,7 @@ struct consul_known_index {
 /* One per web; zeroed at first. */
 struct consul {
     struct web_door door;
+    bool is_agent; /* in place of Consul's: what is registered at members outlives a restore */
     struct http_field fields[WEB_SHARED_FIELDS_MAX]; /* of the answer that is being made */
     struct hash_seed seed;
     struct consul_known_index known[CONSUL_KNOWN_INDICES];

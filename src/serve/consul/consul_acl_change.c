@@ -6,10 +6,12 @@
 #include "callers/callers.h"
 #include "consul/consul_acl.h"
 #include "consul/consul_agents.h"
+#include "consul/consul_estate_items.h"
 #include "log/log.h"
 #include "machine/machine.h"
 #include "process/process.h"
 #include "text/text.h"
+#include "json/json_in.h"
 
 enum {
     COMMAND_MAX = ACCESS_RULES_MAX + ACCESS_GRANTS_MAX * (ACCESS_NAME_MAX + 3) + 4096
@@ -255,10 +257,10 @@ static enum err check_rules(struct acl_body *body, struct arena *arena)
     return err == ERR_UNSUPPORTED ? ERR_BAD_INPUT : err;
 }
 
-/* Fields of tokens, policies and roles. False: refused; then nothing is left to be freed. */
-static bool read_body(const struct web_ask *ask, enum access_kind kind, struct acl_body *body)
+/* Fields of tokens, policies and roles. */
+static enum err decode_body(struct acl_body *body, struct arena *arena)
 {
-    *body = (struct acl_body){.object = {.kind = kind}};
+    enum access_kind kind = body->object.kind;
     const struct web_field fields[] = {
         {kind == ACCESS_TOKEN ? "accessorid" : "id", WEB_STRING, &body->id},
         {"secretid", WEB_STRING, &body->secret},
@@ -275,22 +277,52 @@ static bool read_body(const struct web_ask *ask, enum access_kind kind, struct a
         {"expirationttl", WEB_DURATION, &body->ttl_ms},
         {"expirationtime", WEB_STRING, &body->end},
     };
-    buf_init(&body->grants, ACCESS_GRANTS_MAX * (ACCESS_NAME_MAX + 3));
-    enum err err = web_json_parse(ask->http->body, &body->root, &body->note);
-    if (err == ERR_OK) {
-        err = web_json_fields(body->root, fields, COUNT_OF(fields), &body->note);
-    }
+    enum err err = web_json_fields(body->root, fields, COUNT_OF(fields), &body->note);
     if (err == ERR_OK) {
         err = take_grants(body);
     }
     if (err == ERR_OK && kind == ACCESS_POLICY) {
-        err = check_rules(body, ask->http->arena);
+        err = check_rules(body, arena);
     }
+    return err;
+}
+
+/* False: refused; then nothing is left to be freed. */
+static bool read_body(const struct web_ask *ask, enum access_kind kind, struct acl_body *body)
+{
+    *body = (struct acl_body){.object = {.kind = kind}};
+    buf_init(&body->grants, ACCESS_GRANTS_MAX * (ACCESS_NAME_MAX + 3));
+    enum err err = web_json_parse(ask->http->body, &body->root, &body->note);
+    err = err == ERR_OK ? decode_body(body, ask->http->arena) : err;
     if (err != ERR_OK) {
         web_refuse(ask->door, ask->http, err, "Request decode failed: %s", body->note.text);
         body_done(body);
     }
     return err == ERR_OK;
+}
+
+enum err consul_acl_restored(const json_t *root, enum access_kind kind, const char *datacenter,
+                             struct arena *arena, struct buf *to, struct err_note *note)
+{
+    struct acl_body body = {.root = json_deep_copy(root), .object = {.kind = kind}};
+    struct access_object *object = &body.object;
+    struct bytes created = json_in_text(json_object_get(root, "CreateTime"));
+    buf_init(&body.grants, ACCESS_GRANTS_MAX * (ACCESS_NAME_MAX + 3));
+    enum err err = decode_body(&body, arena);
+    err = err == ERR_OK && !access_id_parse(body.id, &object->id) ? ERR_BAD_INPUT : err;
+    err = err == ERR_OK && body.end.len > 0 ? text_parse_utc(body.end, &object->expires_ms) : err;
+    err = err == ERR_OK && created.len > 0 ? text_parse_utc(created, &object->created_ms) : err;
+    if (body.secret.len > 0 && !access_id_eq(&object->id, &ACCESS_ANONYMOUS)) {
+        callers_hash(body.secret, object->secret);
+    }
+    if (err == ERR_OK && access_fault(object) != NULL) {
+        err = err_note_set(&body.note, ERR_BAD_INPUT, "%s", access_fault(object));
+    }
+    err = err == ERR_OK ? access_put_encode(ACCESS_AGAIN, object, to) : err;
+    *note = body.note;
+    body_done(&body);
+    (void)datacenter;
+    return err;
 }
 
 /* ---- proposals ------------------------------------------------------------------------------- */

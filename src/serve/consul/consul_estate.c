@@ -10,6 +10,7 @@
 
 enum {
     ASK_TEXT_MAX = 64 * 1024 * 1024,
+    ANSWER_BYTES_MAX = 512 * 1024 * 1024,
     ANSWER_DEPTH_MAX = 32
 };
 
@@ -26,6 +27,7 @@ static const char *const ESTATE_FIELDS[ESTATE_KINDS] = {
                        "TemplatedPolicies",
     [ESTATE_TOKEN]   = "AccessorID,SecretID,Description,Policies,Roles,ServiceIdentities,"
                        "NodeIdentities,TemplatedPolicies,Local,ExpirationTime,Rules",
+    [ESTATE_QUERY]   = "Name,Session,Token,Template,Service,DNS",
 };
 
 /* clang-format on */
@@ -44,29 +46,28 @@ void estate_done(struct estate *estate)
     }
 }
 
-size_t estate_count(const struct estate *estate)
+size_t estate_count(const struct estate *estate, enum estate_area area)
 {
     size_t count = 0;
-    for (size_t i = 0; i < ESTATE_KINDS; i++) {
+    for (size_t i = ESTATE_FIRST[area]; i < ESTATE_FIRST[area + 1]; i++) {
         count += json_object_size(estate->of[i]);
     }
     return count;
 }
 
-void estate_move(struct estate *from, struct estate *to, enum estate_area area)
+void estate_tell_many(struct estate_report *report, const char *what, size_t count, const char *why)
 {
-    for (size_t i = ESTATE_FIRST[area]; i < ESTATE_FIRST[area + 1]; i++) {
-        json_decref(to->of[i]);
-        to->of[i] = from->of[i];
-        from->of[i] = json_object();
+    char number[TEXT_U64_MAX + 16];
+    (void)snprintf(number, sizeof(number), "(%zu of them)", count);
+    if (count > 0) {
+        report->left_out(report, what, bytes_of_str(number), bytes_of_str(why));
     }
 }
 
-/* Without those that say nothing, so that all sources give the same. */
-static json_t *estate_pick(const json_t *thing, const char *fields)
+json_t *estate_pick(enum estate_kind kind, const json_t *thing)
 {
     json_t *picked = json_object();
-    struct bytes rest = bytes_of_str(fields);
+    struct bytes rest = bytes_of_str(ESTATE_FIELDS[kind]);
     for (struct bytes name; text_next_item(&rest, &name);) {
         json_t *value = json_object_getn(thing, (const char *)name.data, name.len);
         if (json_is_true(value) || json_integer_value(value) != 0 ||
@@ -84,13 +85,24 @@ const char *estate_text(const json_t *thing, const char *field)
     return text != NULL ? text : "";
 }
 
-void estate_add(struct estate *estate, enum estate_kind kind, const json_t *thing,
-                const json_t *node)
+bool estate_is_own(enum estate_kind kind, const json_t *thing)
 {
-    static const char *const NAMED_BY[ESTATE_KINDS] = {"Key",  "Node", "ID",        "CheckID",
-                                                       "Name", "Name", "AccessorID"};
+    return (kind == ESTATE_SERVICE && strcmp(estate_text(thing, "Service"), "consul") == 0) ||
+           (kind == ESTATE_POLICY && strcmp(estate_text(thing, "ID"), ESTATE_MANAGEMENT_ID) == 0);
+}
+
+/* As Consul's API has it. node: of a service. A key's Flags are a string, its Value is base64. */
+static void estate_add(struct estate *estate, enum estate_kind kind, const json_t *thing,
+                       const json_t *node)
+{
+    static const char *const NAMED_BY[ESTATE_KINDS] = {"Key",  "Node", "ID",         "CheckID",
+                                                       "Name", "Name", "AccessorID", "ID"};
     json_t *name = json_incref(json_object_get(thing, NAMED_BY[kind]));
-    json_t *body = estate_pick(thing, ESTATE_FIELDS[kind]);
+    json_t *body = estate_pick(kind, thing);
+    if (kind == ESTATE_QUERY && json_object_get(body, "Session") == NULL) {
+        json_decref(name); /* the template for all names has none */
+        name = json_sprintf("\"%s\"", estate_text(thing, "Name"));
+    }
     if (kind == ESTATE_NODE && json_object_size(json_object_get(thing, "Meta")) > 0) {
         (void)json_object_set(body, "NodeMeta", json_object_get(thing, "Meta"));
     } else if (kind == ESTATE_SERVICE || kind == ESTATE_CHECK) {
@@ -100,15 +112,82 @@ void estate_add(struct estate *estate, enum estate_kind kind, const json_t *thin
         body = json_pack("{sssbso}", "Node", on, "SkipNodeUpdate", true,
                          kind == ESTATE_SERVICE ? "Service" : "Check", body);
     }
-    bool own =
-        (kind == ESTATE_SERVICE && strcmp(estate_text(thing, "Service"), "consul") == 0) ||
-        (kind == ESTATE_POLICY && strcmp(estate_text(thing, "ID"), ESTATE_MANAGEMENT_ID) == 0);
-    if (!own && json_string_length(name) > 0) {
+    if (!estate_is_own(kind, thing) && json_string_length(name) > 0) {
         (void)json_object_setn_nocheck(estate->of[kind], json_string_value(name),
                                        json_string_length(name), body);
     }
     json_decref(body);
     json_decref(name);
+}
+
+void estate_add_record(struct estate *estate, const struct estate_record *record)
+{
+    struct buf value;
+    if (record->kind != ESTATE_KEY) {
+        estate_add(estate, record->kind, record->thing, record->node);
+        return;
+    }
+    buf_init(&value, 2 * record->of_key.value.len + 4);
+    enum err err = text_base64_encode(record->of_key.value, &value);
+    CHECK(err == ERR_OK);
+    json_t *key =
+        json_pack("{sososo}", "Key",
+                  json_stringn_nocheck(record->key.len > 0 ? (const char *)record->key.data : "",
+                                       record->key.len),
+                  "Flags", json_sprintf("%llu", (unsigned long long)record->of_key.flags), "Value",
+                  json_stringn_nocheck(value.len > 0 ? (const char *)value.data : "", value.len));
+    estate_add(estate, ESTATE_KEY, key, NULL);
+    json_decref(key);
+    buf_done(&value);
+}
+
+/* ---- policies, roles and tokens -------------------------------------------------------------- */
+
+/* Names have no slash here, and Consul's built-in ones do. */
+json_t *estate_access_name(const char *name)
+{
+    char *plain = mem_strdup(name);
+    for (char *slash = strchr(plain, '/'); slash != NULL; slash = strchr(slash, '/')) {
+        *slash = '-';
+    }
+    json_t *string = json_string(plain);
+    mem_free(plain);
+    return string;
+}
+
+/* One that was kept to others must not hold everywhere. */
+bool estate_holds_in(const json_t *thing, const char *datacenter)
+{
+    const json_t *list = json_object_get(thing, "Datacenters");
+    const char *one = estate_text(thing, "Datacenter");
+    bool holds = json_array_size(list) == 0;
+    for (size_t i = 0; i < json_array_size(list); i++) {
+        holds = holds || bytes_eq_str(json_in_text(json_array_get(list, i)), datacenter);
+    }
+    return holds && (one[0] == '\0' || strcmp(one, datacenter) == 0);
+}
+
+json_t *estate_access_here(enum estate_kind kind, const json_t *body, const char *datacenter,
+                           const char **ret_why)
+{
+    static const char *const LISTS[] = {"ServiceIdentities", "NodeIdentities", "TemplatedPolicies"};
+    json_t *made = json_deep_copy(body);
+    if (kind != ESTATE_TOKEN) {
+        (void)json_object_set_new(made, "Name", estate_access_name(estate_text(body, "Name")));
+    }
+    for (size_t i = 0; i < sizeof(LISTS) / sizeof(LISTS[0]); i++) {
+        json_t *list = json_object_get(made, LISTS[i]);
+        for (size_t k = json_array_size(list); k > 0; k--) {
+            (void)(estate_holds_in(json_array_get(list, k - 1), datacenter)
+                       ? 0
+                       : json_array_remove(list, k - 1));
+        }
+    }
+    *ret_why = !estate_holds_in(body, datacenter) ? "it is for other data centers"
+               : kind == ESTATE_TOKEN && json_object_get(body, "Rules") != NULL
+                   ? "it has rules of its own: give it policies instead"
+                   : NULL;
+    return made;
 }
 
 /* ---- asking ---------------------------------------------------------------------------------- */
@@ -124,12 +203,17 @@ enum err estate_refused(const struct http_reply *reply, struct err_note *note)
                         len > 0 ? (const char *)text.data : "");
 }
 
+/* Consul refuses much with 500; ours says when that is for good. */
+static bool estate_may_pass(const struct http_reply *reply)
+{
+    struct bytes reason = http_reply_header(reply, BYTES_LITERAL("X-Flotilla-Reason"));
+    return reply->status == 429 || (reply->status >= 500 && reply->status != 501 &&
+                                    !bytes_eq_str(reason, err_name(ERR_REFUSED)));
+}
+
 enum err estate_batch_end(struct estate_batch *batch)
 {
     struct http_result *results = mem_alloc_array(batch->count, sizeof(*results));
-    if (batch->side->progress != NULL && progress_is_canceled(batch->side->progress)) {
-        batch->err = ERR_CANCELED;
-    }
     if (batch->err == ERR_OK && batch->count > 0) {
         http_call_all(batch->calls, batch->count, results);
     }
@@ -138,9 +222,8 @@ enum err estate_batch_end(struct estate_batch *batch)
         if (batch->err == ERR_OK && results[i].err != ERR_OK) {
             batch->err = err_note_set(batch->note, results[i].err, "%s", results[i].note.text);
         } else if (batch->err == ERR_OK) {
-            batch->err = (reply->status >= 500 && reply->status != 501) || reply->status == 429
-                             ? estate_refused(reply, batch->note)
-                             : batch->on_answer(batch, batch->about[i], reply);
+            batch->err = estate_may_pass(reply) ? estate_refused(reply, batch->note)
+                                                : batch->on_answer(batch, batch->about[i], reply);
         }
         http_reply_done(&results[i].reply);
         buf_done(&batch->texts[i]);
@@ -166,11 +249,11 @@ void estate_batch_add(struct estate_batch *batch, const struct estate_ask *ask)
         err = ask->json != NULL ? json_in_write(ask->json, text)
                                 : text_base64_decode(ask->base64, text);
     }
-    *call = batch->side->call;
+    *call = *batch->side;
     call->method = ask->method;
     call->target = bytes_of(text->data, target_len);
     call->body = bytes_from(buf_bytes(text), target_len);
-    call->body_max = ESTATE_STATE_MAX;
+    call->body_max = ANSWER_BYTES_MAX;
     batch->about[batch->count++] = ask->about;
     if (err != ERR_OK) {
         batch->err =
@@ -245,7 +328,7 @@ static enum err estate_on_got(struct estate_batch *batch, struct bytes about,
     return err;
 }
 
-static struct estate_getting *estate_getting_new(const struct estate_side *side,
+static struct estate_getting *estate_getting_new(const struct http_call *side,
                                                  struct err_note *note)
 {
     struct estate_getting *getting = mem_alloc(sizeof(*getting));
@@ -272,7 +355,7 @@ static enum err estate_getting_end(struct estate_getting *getting, json_t **ret_
     return err;
 }
 
-enum err estate_get(const struct estate_side *side, const char *target, json_t **ret_json,
+enum err estate_get(const struct http_call *side, const char *target, json_t **ret_json,
                     struct err_note *note)
 {
     struct estate_getting *getting = estate_getting_new(side, note);
@@ -285,12 +368,12 @@ enum err estate_get(const struct estate_side *side, const char *target, json_t *
     return err == ERR_OK ? err : err_note_wrap(note, err, "%s", target);
 }
 
-enum err estate_mark(const struct estate_side *side, enum estate_area area,
+enum err estate_mark(const struct http_call *side, enum estate_area area,
                      char dest[ESTATE_MARK_MAX], struct err_note *note)
 {
     static const char *const LISTS[ESTATE_AREAS] = {
         "/v1/kv/?keys&separator=/", "/v1/catalog/nodes,/v1/catalog/services,/v1/health/state/any",
-        "/v1/acl/policies,/v1/acl/roles,/v1/acl/tokens"};
+        "/v1/acl/policies,/v1/acl/roles,/v1/acl/tokens", "/v1/query"};
     struct estate_getting *getting = estate_getting_new(side, note);
     struct bytes rest = bytes_of_str(LISTS[area]);
     json_t *answers = NULL;
@@ -322,9 +405,10 @@ static const struct estate_reading {
     [ESTATE_POLICY] = {"/v1/acl/policies", "/v1/acl/policy/", "ID"},
     [ESTATE_ROLE] = {"/v1/acl/roles", NULL, NULL},
     [ESTATE_TOKEN] = {"/v1/acl/tokens", "/v1/acl/token/", "AccessorID"},
+    [ESTATE_QUERY] = {"/v1/query", NULL, NULL},
 };
 
-static enum err estate_read_kind(const struct estate_side *side, enum estate_kind kind,
+static enum err estate_read_kind(const struct http_call *side, enum estate_kind kind,
                                  struct estate *estate, struct err_note *note)
 {
     const struct estate_reading *reading = &ESTATE_READINGS[kind];
@@ -356,7 +440,17 @@ static enum err estate_read_kind(const struct estate_side *side, enum estate_kin
     return err;
 }
 
-enum err estate_read(const struct estate_side *side, enum estate_area area, struct estate *estate,
+enum err estate_count_sessions(const struct http_call *side, size_t *ret_count,
+                               struct err_note *note)
+{
+    json_t *sessions = NULL;
+    enum err err = estate_get(side, "/v1/session/list", &sessions, note);
+    *ret_count = json_array_size(sessions);
+    json_decref(sessions);
+    return err;
+}
+
+enum err estate_read(const struct http_call *side, enum estate_area area, struct estate *estate,
                      struct err_note *note)
 {
     enum err err = ERR_OK;

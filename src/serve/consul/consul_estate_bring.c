@@ -9,7 +9,7 @@
 #define ANONYMOUS_ID "00000000-0000-0000-0000-000000000002"
 
 static const char *const KIND_NAMES[ESTATE_KINDS] = {"key",    "node", "service", "check",
-                                                     "policy", "role", "token"};
+                                                     "policy", "role", "token",   "query"};
 static const char *const ACCESS_PATHS[ESTATE_KINDS] = {[ESTATE_POLICY] = "/v1/acl/policy",
                                                        [ESTATE_ROLE] = "/v1/acl/role",
                                                        [ESTATE_TOKEN] = "/v1/acl/token"};
@@ -20,15 +20,31 @@ struct bringing {
     enum estate_kind kind;
     bool removes;
     json_t *members;           /* of the catalog: their names */
-    json_t *ids[ESTATE_KINDS]; /* of access: by its name, what each is called here */
-    json_t *self;              /* likewise: what the node says of itself */
+    json_t *ids[ESTATE_KINDS]; /* of access and queries: by its name, what each is called here */
+    json_t *self;              /* of access: what the node says of itself */
     json_t *caller;            /* likewise: the token */
 };
 
-static void bring_not(struct bringing *self, struct bytes name, const char *why)
+static void bring_forget(const struct bringing *self, struct estate *from, struct bytes name)
 {
-    self->move->report->left_out(self->move->report, KIND_NAMES[self->kind], name,
-                                 bytes_of_str(why));
+    (void)json_object_deln(from->of[self->kind], (const char *)name.data, name.len);
+}
+
+/* Whether `to` has had it so already. */
+static bool bring_note(const struct bringing *self, struct estate *to, struct bytes name)
+{
+    const char *key = (const char *)name.data;
+    json_t *body = json_object_getn(self->move->wanted->of[self->kind], key, name.len);
+    bool had = json_equal(body, json_object_getn(to->of[self->kind], key, name.len));
+    (void)json_object_setn_nocheck(to->of[self->kind], key, name.len, body);
+    return had;
+}
+
+static void bring_not(struct bringing *self, struct bytes name, struct bytes why)
+{
+    if (self->removes || !bring_note(self, self->move->told, name)) {
+        self->move->report->left_out(self->move->report, KIND_NAMES[self->kind], name, why);
+    }
 }
 
 static enum err bring_on_answer(struct estate_batch *batch, struct bytes about,
@@ -42,7 +58,13 @@ static enum err bring_on_answer(struct estate_batch *batch, struct bytes about,
     if (reply->status == 200) {
         *(self->removes ? &report->removed : &report->copied) += 1;
     } else if (!self->removes || reply->status != 404) {
-        report->left_out(report, KIND_NAMES[self->kind], about, buf_bytes(&reply->body));
+        bring_not(self, about, buf_bytes(&reply->body));
+    }
+    if (self->removes) {
+        bring_forget(self, self->move->copied, about);
+    } else if (reply->status == 200) {
+        (void)bring_note(self, self->move->copied, about);
+        bring_forget(self, self->move->told, about);
     }
     return ERR_OK;
 }
@@ -64,23 +86,18 @@ static void bring_key(struct bringing *self, struct bytes name, const json_t *bo
     estate_batch_add(&self->batch, &ask);
 }
 
-/* A member says itself where it is, and how. A check that it has would become a status that nobody
- * ever changes. */
+/* A member says itself where it is, and how; what was copied for it is its own from then on. */
 static void bring_registered(struct bringing *self, struct bytes name, const json_t *body)
 {
     const char *node = estate_text(body, "Node");
     const char *check = estate_text(json_object_get(body, "Check"), "CheckID");
     if (json_object_get(self->members, node) != NULL) {
-        bool spared = self->move->spares_members;
-        if (spared && self->kind == ESTATE_SERVICE && !self->removes) {
-            bring_not(self, name, "its node is one of this cluster: its programs register here");
+        if (self->kind == ESTATE_SERVICE && !self->removes) {
+            bring_not(self, name,
+                      BYTES_LITERAL("its node is one of this cluster: its programs register here"));
         }
-        bool has_check = self->kind == ESTATE_CHECK && !self->removes &&
-                         json_object_getn(self->move->before->of[ESTATE_CHECK],
-                                          (const char *)name.data, name.len) != NULL;
-        if (spared || has_check || self->kind == ESTATE_NODE || strcmp(check, "serfHealth") == 0) {
-            return;
-        }
+        bring_forget(self, self->move->copied, name);
+        return;
     }
     json_t *gone = json_pack("{ssssss}", "Node", node, "ServiceID",
                              estate_text(json_object_get(body, "Service"), "ID"), "CheckID", check);
@@ -95,33 +112,13 @@ static void bring_registered(struct bringing *self, struct bytes name, const jso
 
 /* ---- policies, roles and tokens -------------------------------------------------------------- */
 
-/* Names have no slash here, and Consul's built-in ones do. */
-static json_t *bring_name(const char *name)
+static const char *bring_datacenter(const struct bringing *self)
 {
-    char *plain = mem_strdup(name);
-    for (char *slash = strchr(plain, '/'); slash != NULL; slash = strchr(slash, '/')) {
-        *slash = '-';
-    }
-    json_t *string = json_string(plain);
-    mem_free(plain);
-    return string;
+    return estate_text(json_object_get(self->self, "Config"), "Datacenter");
 }
 
-/* Whether it holds in this data center: one that was kept to others must not hold everywhere. */
-static bool bring_holds_here(const struct bringing *self, const json_t *thing)
-{
-    const json_t *list = json_object_get(thing, "Datacenters");
-    const char *here = estate_text(json_object_get(self->self, "Config"), "Datacenter");
-    bool holds = json_array_size(list) == 0;
-    for (size_t i = 0; i < json_array_size(list); i++) {
-        holds = holds || bytes_eq_str(json_in_text(json_array_get(list, i)), here);
-    }
-    return holds && strcmp(estate_text(thing, "Datacenter"), "") != 0
-               ? strcmp(estate_text(thing, "Datacenter"), here) == 0
-               : holds;
-}
-
-/* Ids are new here, so links go by names. As in Consul, one to what has gone says nothing. */
+/* Ids are new here, so links go by names. One to what has not come says nothing: a namesake
+ * here is not meant. */
 static json_t *bring_links(const struct bringing *self, const json_t *links, enum estate_kind kind)
 {
     json_t *things = self->move->wanted->of[kind];
@@ -132,77 +129,73 @@ static json_t *bring_links(const struct bringing *self, const json_t *links, enu
         for (void *at = json_object_iter(things); at != NULL && name == NULL;
              at = json_object_iter_next(things, at)) {
             const json_t *thing = json_object_iter_value(at);
-            bool is_it = strcmp(estate_text(thing, "ID"), id) == 0 && bring_holds_here(self, thing);
+            bool is_it = strcmp(estate_text(thing, "ID"), id) == 0 &&
+                         json_object_get(self->move->copied->of[kind], json_object_iter_key(at));
             name = is_it ? json_object_iter_key(at) : NULL;
         }
-        (void)(name == NULL
-                   ? 0
-                   : json_array_append_new(named, json_pack("{so}", "Name", bring_name(name))));
+        (void)(name == NULL ? 0
+                            : json_array_append_new(
+                                  named, json_pack("{so}", "Name", estate_access_name(name))));
     }
     return named;
 }
 
-static json_t *bring_identities(const struct bringing *self, const json_t *identities)
-{
-    json_t *kept = json_array();
-    for (size_t i = 0; i < json_array_size(identities); i++) {
-        json_t *identity = json_array_get(identities, i);
-        (void)(bring_holds_here(self, identity) ? json_array_append(kept, identity) : 0);
-    }
-    return kept;
-}
-
-/* Why it cannot be made here; NULL: it can. */
-static const char *bring_obstacle(const struct bringing *self, const json_t *body, bool is_there)
-{
-    const char *secret = estate_text(body, "SecretID");
-    if (!bring_holds_here(self, body)) {
-        return "it is for other data centers";
-    }
-    if (json_object_get(body, "TemplatedPolicies") != NULL ||
-        (self->kind == ESTATE_TOKEN && json_object_get(body, "Rules") != NULL)) {
-        return "it has rules or templates of its own: give it policies instead";
-    }
-    return self->kind == ESTATE_TOKEN && !is_there && (secret[0] == '\0' || secret[0] == '<')
-               ? "its secret is not shown: ask with a token that has acl = \"write\""
-               : NULL;
-}
-
 static void bring_access(struct bringing *self, struct bytes name, const json_t *body)
 {
-    static const char *const IDENTITIES[] = {"ServiceIdentities", "NodeIdentities"};
     char path[32];
-    json_t *called =
-        bring_name(estate_text(body, self->kind == ESTATE_TOKEN ? "AccessorID" : "Name"));
-    struct bytes id =
-        json_in_text(json_object_get(self->ids[self->kind], json_string_value(called)));
-    const char *obstacle = self->removes ? NULL : bring_obstacle(self, body, id.len > 0);
+    const char *why = NULL;
+    const char *secret = estate_text(body, "SecretID");
+    json_t *made = estate_access_here(self->kind, body, bring_datacenter(self), &why);
+    const char *called = estate_text(made, self->kind == ESTATE_TOKEN ? "AccessorID" : "Name");
+    struct bytes id = json_in_text(json_object_get(self->ids[self->kind], called));
     bool stays = id.len == 0 || bytes_eq_str(id, estate_text(self->caller, "AccessorID")) ||
                  (self->kind == ESTATE_TOKEN && bytes_eq_str(id, ANONYMOUS_ID));
-    json_t *made = json_deep_copy(body);
+    if (self->kind == ESTATE_TOKEN && id.len == 0 && (secret[0] == '\0' || secret[0] == '<')) {
+        why = "its secret is not shown: ask with a token that has acl = \"write\"";
+    }
     (void)json_object_del(made, "ID");
-    (void)(self->kind == ESTATE_TOKEN ? 0 : json_object_set(made, "Name", called));
     (void)json_object_set_new(made, "Policies",
                               bring_links(self, json_object_get(body, "Policies"), ESTATE_POLICY));
     (void)json_object_set_new(made, "Roles",
                               bring_links(self, json_object_get(body, "Roles"), ESTATE_ROLE));
-    for (size_t i = 0; i < sizeof(IDENTITIES) / sizeof(IDENTITIES[0]); i++) {
-        (void)json_object_set_new(made, IDENTITIES[i],
-                                  bring_identities(self, json_object_get(body, IDENTITIES[i])));
-    }
     (void)snprintf(path, sizeof(path), "%s%s", ACCESS_PATHS[self->kind], id.len > 0 ? "/" : "");
     const struct estate_ask ask = {.method = self->removes ? HTTP1_METHOD_DELETE : HTTP1_METHOD_PUT,
                                    .path = path,
                                    .rest = id,
                                    .json = self->removes ? NULL : made,
                                    .about = name};
-    if (obstacle != NULL) {
-        bring_not(self, name, obstacle);
-    } else if (!self->removes || !stays) {
+    if (self->removes && stays) {
+        bring_forget(self, self->move->copied, name);
+    } else if (!self->removes && why != NULL) {
+        bring_not(self, name, bytes_of_str(why));
+    } else {
         estate_batch_add(&self->batch, &ask);
     }
     json_decref(made);
-    json_decref(called);
+}
+
+/* ---- prepared queries ------------------------------------------------------------------------ */
+
+static void bring_query(struct bringing *self, struct bytes name, const json_t *body)
+{
+    struct bytes id =
+        json_in_text(json_object_get(self->ids[ESTATE_QUERY], estate_text(body, "Name")));
+    const struct estate_ask ask = {.method = self->removes ? HTTP1_METHOD_DELETE
+                                             : id.len > 0  ? HTTP1_METHOD_PUT
+                                                           : HTTP1_METHOD_POST,
+                                   .path = id.len > 0 ? "/v1/query/" : "/v1/query",
+                                   .rest = id,
+                                   .json = self->removes ? NULL : body,
+                                   .about = name};
+    if (self->removes && id.len == 0) {
+        bring_forget(self, self->move->copied, name);
+    } else if (json_object_get(body, "Session") != NULL) {
+        bring_not(self, name, BYTES_LITERAL("it lives with a session, which stays there"));
+    } else if (estate_text(body, "Token")[0] == '<') {
+        bring_not(self, name, BYTES_LITERAL("its token is not shown"));
+    } else {
+        estate_batch_add(&self->batch, &ask);
+    }
 }
 
 /* ---- an area --------------------------------------------------------------------------------- */
@@ -216,7 +209,9 @@ static enum err bring_look(struct bringing *self, const char *list, const char *
     *ret_by = items != NULL ? json_object() : NULL;
     for (size_t i = 0; i < json_array_size(items); i++) {
         const json_t *item = json_array_get(items, i);
-        (void)json_object_set(*ret_by, estate_text(item, by), json_object_get(item, field));
+        if (estate_text(item, "Session")[0] == '\0') { /* such a query is its session's */
+            (void)json_object_set(*ret_by, estate_text(item, by), json_object_get(item, field));
+        }
     }
     json_decref(items);
     return err;
@@ -257,7 +252,7 @@ static bool bring_is_renamed(const struct bringing *self, const char *name)
     bool found = false;
     for (void *at = json_object_iter(things); at != NULL && !found && self->kind == ESTATE_POLICY;
          at = json_object_iter_next(things, at)) {
-        json_t *called = bring_name(json_object_iter_key(at));
+        json_t *called = estate_access_name(json_object_iter_key(at));
         found = bytes_eq_str(json_in_text(called), name);
         json_decref(called);
     }
@@ -266,8 +261,10 @@ static bool bring_is_renamed(const struct bringing *self, const char *name)
 
 static enum err bring_kind(struct bringing *self, enum estate_kind kind, bool removes)
 {
-    json_t *these = (removes ? self->move->before : self->move->wanted)->of[kind];
-    const json_t *others = (removes ? self->move->wanted : self->move->before)->of[kind];
+    /* Answers change what is copied, while the batch borrows its names. */
+    json_t *these = removes ? json_copy(self->move->copied->of[kind])
+                            : json_incref(self->move->wanted->of[kind]);
+    const json_t *others = (removes ? self->move->wanted : self->move->copied)->of[kind];
     self->kind = kind;
     self->removes = removes;
     for (void *at = json_object_iter(these); at != NULL && self->batch.err == ERR_OK;
@@ -281,12 +278,29 @@ static enum err bring_kind(struct bringing *self, enum estate_kind kind, bool re
         }
         (kind == ESTATE_KEY     ? bring_key
          : kind < ESTATE_POLICY ? bring_registered
-                                : bring_access)(self, name, body);
+         : kind < ESTATE_QUERY  ? bring_access
+                                : bring_query)(self, name, body);
     }
-    return estate_batch_end(&self->batch);
+    enum err err = estate_batch_end(&self->batch);
+    json_decref(these);
+    return err;
 }
 
-enum err estate_bring(const struct estate_side *side, enum estate_area area,
+/* Of what has gone there, nothing is remembered. */
+static void bring_forget_told(const struct estate_move *move, enum estate_kind kind)
+{
+    json_t *told = move->told->of[kind];
+    for (void *at = json_object_iter(told), *next = NULL; at != NULL; at = next) {
+        const char *key = json_object_iter_key(at);
+        size_t len = json_object_iter_key_len(at);
+        next = json_object_iter_next(told, at);
+        if (json_object_getn(move->wanted->of[kind], key, len) == NULL) {
+            (void)json_object_deln(told, key, len);
+        }
+    }
+}
+
+enum err estate_bring(const struct http_call *side, enum estate_area area,
                       const struct estate_move *move, struct err_note *note)
 {
     struct bringing *self = mem_alloc(sizeof(*self));
@@ -297,8 +311,11 @@ enum err estate_bring(const struct estate_side *side, enum estate_area area,
     enum err err = area == ESTATE_CATALOG
                        ? bring_look(self, "/v1/agent/members", "Name", "Name", &self->members)
                    : area == ESTATE_ACCESS ? bring_look_at_access(self)
-                                           : ERR_OK;
+                   : area == ESTATE_QUERIES
+                       ? bring_look(self, "/v1/query", "Name", "ID", &self->ids[ESTATE_QUERY])
+                       : ERR_OK;
     for (size_t kind = ESTATE_FIRST[area]; kind < ESTATE_FIRST[area + 1] && err == ERR_OK; kind++) {
+        bring_forget_told(move, (enum estate_kind)kind);
         err = bring_kind(self, (enum estate_kind)kind, false);
     }
     for (size_t kind = ESTATE_FIRST[area + 1]; kind > ESTATE_FIRST[area] && err == ERR_OK; kind--) {

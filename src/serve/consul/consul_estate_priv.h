@@ -14,19 +14,27 @@ enum {
 
 /* The first kind of each area, and the end. */
 static const uint8_t ESTATE_FIRST[ESTATE_AREAS + 1] = {ESTATE_KEY, ESTATE_NODE, ESTATE_POLICY,
-                                                       ESTATE_KINDS};
+                                                       ESTATE_QUERY, ESTATE_KINDS};
 
 /* A field that is a string; else "". Borrowed. */
 const char *estate_text(const json_t *thing, const char *field);
-/* Adds one, as Consul's API or its snapshot has it; what is the cluster's own is passed over. node:
- * of a service. A key's Flags are a string, its Value is base64. */
-void estate_add(struct estate *estate, enum estate_kind kind, const json_t *thing,
-                const json_t *node);
+/* Whether each cluster has it by itself. */
+bool estate_is_own(enum estate_kind kind, const json_t *thing);
+/* The fields of it that travel, without those that say nothing; owned by the caller. */
+json_t *estate_pick(enum estate_kind kind, const json_t *thing);
+/* Whether a policy or identity holds in this data center. */
+bool estate_holds_in(const json_t *thing, const char *datacenter);
+/* A policy's or role's name as it is here; owned by the caller. */
+json_t *estate_access_name(const char *name);
+/* The same of a whole policy, role or token: without identities for other data centers. *ret_why:
+ * why it cannot be here; NULL: it can. */
+json_t *estate_access_here(enum estate_kind kind, const json_t *body, const char *datacenter,
+                           const char **ret_why);
 
 /* Requests that are made together. Zeroed, with a side and on_answer, to begin. */
 struct estate_batch {
-    const struct estate_side *side;
-    /* Of a status below 500 but 429. Anything but ERR_OK ends the work. */
+    const struct http_call *side;
+    /* Of what was done or refused for good. Anything but ERR_OK ends the work. */
     enum err (*on_answer)(struct estate_batch *batch, struct bytes about,
                           const struct http_reply *reply);
     struct err_note *note;
@@ -52,8 +60,8 @@ void estate_batch_add(struct estate_batch *batch, const struct estate_ask *ask);
 /* Makes those that wait. The batch's first error. */
 ERR_CHECKED enum err estate_batch_end(struct estate_batch *batch);
 /* One GET. *ret_json: the caller's; NULL for 404, and for 401, by which tokens are off. */
-ERR_CHECKED enum err estate_get(const struct estate_side *side, const char *target,
-                                json_t **ret_json, struct err_note *note);
+ERR_CHECKED enum err estate_get(const struct http_call *side, const char *target, json_t **ret_json,
+                                struct err_note *note);
 /* ERR_DENIED, with the answer in the note. */
 enum err estate_refused(const struct http_reply *reply, struct err_note *note);
 

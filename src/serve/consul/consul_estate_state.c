@@ -3,35 +3,54 @@
  *
  * Source: the snapshots of Consul 1.7.3, and the numbers of its message types. */
 #include "consul/consul_estate_priv.h"
+#include "mem/mem.h"
 #include "text/text.h"
 
 #include <msgpack.h>
-#include <stdio.h>
 
 enum {
     RECORD_REGISTER = 0,
-    RECORD_KEY = 2,
-    RECORD_TOKEN = 17,
-    RECORD_POLICY = 19,
-    RECORD_ROLE = 23,
     GO_TIME_BYTES = 15,
     RECORD_BYTES_MAX = 16 * 1024 * 1024,
-    /* A value may be one byte there, and is up to 250 here. A key has about 7, a service 50. */
-    RECORD_VALUES_MAX = 100000,
-    STATE_VALUES_MAX = 16000000
+    /* A value may be one byte there, and is up to 250 here. A key has about 15, a service 100. */
+    RECORD_VALUES_MAX = 20000
 };
 
 #define GO_YEAR_1970_S UINT64_C(62135596800)
+#define GO_YEAR_9999_S UINT64_C(315506361600)
 
-/* What Consul's API shows and does not travel. The other types are its bookkeeping. */
+/* What Consul's API shows. The other types are its bookkeeping. */
 static const struct {
     uint8_t type;
-    const char *what;
-} RECORDS_LEFT[] = {
-    {3, "sessions"},         {4, "tokens of before Consul 1.4"},
-    {7, "prepared queries"}, {12, "intentions"},
-    {22, "config entries"},  {25, "binding rules"},
-    {27, "auth methods"},
+    uint8_t kind;     /* enum estate_kind */
+    const char *left; /* what it is, if it does not travel */
+} RECORDS[] = {
+    {RECORD_REGISTER, ESTATE_NODE, NULL},
+    {2, ESTATE_KEY, NULL},
+    {3, ESTATE_SESSION, NULL},
+    {7, ESTATE_QUERY, NULL},
+    {17, ESTATE_TOKEN, NULL},
+    {19, ESTATE_POLICY, NULL},
+    {23, ESTATE_ROLE, NULL},
+    {4, ESTATE_KINDS, "tokens of before Consul 1.4"},
+    {12, ESTATE_KINDS, "intentions"},
+    {22, ESTATE_KINDS, "config entries"},
+    {25, ESTATE_KINDS, "binding rules"},
+    {27, ESTATE_KINDS, "auth methods"},
+};
+
+#define RECORD_TYPES (sizeof(RECORDS) / sizeof(RECORDS[0]))
+
+struct estate_reader {
+    struct estate_sink *sink;
+    struct buf pending; /* begins with a record */
+    uint64_t passed;    /* bytes before that */
+    bool has_header;
+    /* Of that record: */
+    uint64_t measured; /* bytes, which may be more than have come */
+    uint64_t values;   /* that were announced */
+    uint64_t awaited;  /* of these */
+    size_t counts[RECORD_TYPES];
 };
 
 /* Older encoders have one type for texts and for bytes. */
@@ -42,14 +61,13 @@ static struct bytes packed_bytes(const msgpack_object *value)
                                                : BYTES_LITERAL("");
 }
 
-/* By one of the codings of base/text. */
-static json_t *packed_coded(struct bytes raw, enum err (*code)(struct bytes raw, struct buf *to))
+static json_t *packed_latin1(struct bytes raw)
 {
     struct buf text;
     buf_init(&text, 2 * raw.len + 4);
-    enum err err = code(raw, &text);
+    enum err err = text_from_latin1(raw, &text);
     CHECK(err == ERR_OK);
-    json_t *string = json_stringn_nocheck(text.len > 0 ? (const char *)text.data : "", text.len);
+    json_t *string = json_stringn_nocheck((const char *)text.data, text.len);
     buf_done(&text);
     return string;
 }
@@ -60,8 +78,7 @@ static json_t *packed_time(struct bytes raw)
     char text[25];
     uint64_t seconds = raw.len >= GO_TIME_BYTES ? get_u64_be(raw.data + 1) : 0;
     bool none = raw.len == 0 || (raw.len >= GO_TIME_BYTES && seconds == 0);
-    seconds =
-        seconds < GO_YEAR_1970_S || seconds > UINT64_MAX / 1000 ? 0 : seconds - GO_YEAR_1970_S;
+    seconds = seconds <= GO_YEAR_1970_S || seconds >= GO_YEAR_9999_S ? 1 : seconds - GO_YEAR_1970_S;
     text_utc(seconds * 1000, text); /* what cannot be read is long over */
     return none ? json_null() : json_string(text);
 }
@@ -80,7 +97,7 @@ static json_t *packed_json(const msgpack_object *value)
     case MSGPACK_OBJECT_STR:
     case MSGPACK_OBJECT_BIN:
         json = json_stringn(raw.len > 0 ? (const char *)raw.data : "", raw.len);
-        return json != NULL ? json : packed_coded(raw, text_from_latin1);
+        return json != NULL ? json : packed_latin1(raw);
     case MSGPACK_OBJECT_ARRAY:
         json = json_array();
         for (size_t i = 0; i < value->via.array.size; i++) {
@@ -111,108 +128,179 @@ static const msgpack_object *packed_field(const msgpack_object *map, const char 
     return &NOTHING;
 }
 
-/* As deep as packed_json. */
-static size_t packed_count(const msgpack_object *value)
+static uint64_t packed_number(const msgpack_object *value)
 {
-    size_t count = 1;
-    for (size_t i = 0; value->type == MSGPACK_OBJECT_ARRAY && i < value->via.array.size; i++) {
-        count += packed_count(&value->via.array.ptr[i]);
-    }
-    for (size_t i = 0; value->type == MSGPACK_OBJECT_MAP && i < value->via.map.size; i++) {
-        count += packed_count(&value->via.map.ptr[i].val);
-    }
-    return count;
+    return value->type == MSGPACK_OBJECT_POSITIVE_INTEGER ? value->via.u64 : 0;
 }
 
-static json_t *packed_key(const msgpack_object *record)
-{
-    const msgpack_object *flags = packed_field(record, "Flags");
-    struct bytes key = packed_bytes(packed_field(record, "Key"));
-    unsigned long long number = flags->type == MSGPACK_OBJECT_POSITIVE_INTEGER ? flags->via.u64 : 0;
-    return json_pack("{sososo}", "Key",
-                     json_stringn_nocheck(key.len > 0 ? (const char *)key.data : "", key.len),
-                     "Flags", json_sprintf("%llu", number), "Value",
-                     packed_coded(packed_bytes(packed_field(record, "Value")), text_base64_encode));
-}
+/* ---- records --------------------------------------------------------------------------------- */
 
-static void estate_take_record(struct estate *estate, uint8_t type, const msgpack_object *record)
+static enum err estate_take_record(struct estate_reader *reader, enum estate_kind kind,
+                                   const msgpack_object *packed, struct err_note *note)
 {
-    json_t *thing = type == RECORD_KEY ? packed_key(record) : packed_json(record);
-    const json_t *service = json_object_get(thing, "Service");
-    const json_t *check = json_object_get(thing, "Check");
-    if (type == RECORD_TOKEN) {
-        (void)json_object_set_new(
-            thing, "ExpirationTime",
-            packed_time(packed_bytes(packed_field(record, "ExpirationTime"))));
+    static const char *const TIMES[] = {"CreateTime", "ExpirationTime"};
+    json_t *thing = kind == ESTATE_KEY ? NULL : packed_json(packed);
+    struct estate_record record = {
+        .kind = kind, .thing = thing, .node = thing, .values = (size_t)reader->values};
+    for (size_t i = 0; i < 2 && kind == ESTATE_TOKEN; i++) {
+        (void)json_object_set_new(thing, TIMES[i],
+                                  packed_time(packed_bytes(packed_field(packed, TIMES[i]))));
     }
-    if (type != RECORD_REGISTER) {
-        estate_add(estate,
-                   type == RECORD_KEY      ? ESTATE_KEY
-                   : type == RECORD_TOKEN  ? ESTATE_TOKEN
-                   : type == RECORD_POLICY ? ESTATE_POLICY
-                                           : ESTATE_ROLE,
-                   thing, NULL);
-    } else if (json_is_object(service)) {
-        estate_add(estate, ESTATE_SERVICE, service, thing);
-    } else if (json_is_object(check)) {
-        estate_add(estate, ESTATE_CHECK, check, thing);
-    } else {
-        estate_add(estate, ESTATE_NODE, thing, NULL);
+    if (kind == ESTATE_KEY) {
+        record.key = packed_bytes(packed_field(packed, "Key"));
+        record.of_key =
+            (struct kv_record){.lock_index = packed_number(packed_field(packed, "LockIndex")),
+                               .flags = packed_number(packed_field(packed, "Flags")),
+                               .session = packed_bytes(packed_field(packed, "Session")),
+                               .value = packed_bytes(packed_field(packed, "Value"))};
+    } else if (kind == ESTATE_NODE && json_is_object(json_object_get(thing, "Service"))) {
+        record.kind = ESTATE_SERVICE;
+        record.thing = json_object_get(thing, "Service");
+    } else if (kind == ESTATE_NODE && json_is_object(json_object_get(thing, "Check"))) {
+        record.kind = ESTATE_CHECK;
+        record.thing = json_object_get(thing, "Check");
     }
+    enum err err = estate_is_own(record.kind, record.thing)
+                       ? ERR_OK
+                       : reader->sink->take(reader->sink, &record, note);
     json_decref(thing);
+    return err;
 }
 
-static void estate_tell_left(const size_t counts[UINT8_MAX + 1], struct estate_report *report)
+static enum err estate_refuse_state(const struct estate_reader *reader, struct err_note *note)
 {
-    for (size_t i = 0; i < sizeof(RECORDS_LEFT) / sizeof(RECORDS_LEFT[0]); i++) {
-        char number[TEXT_U64_MAX + 16];
-        (void)snprintf(number, sizeof(number), "(%zu of them)", counts[RECORDS_LEFT[i].type]);
-        if (counts[RECORDS_LEFT[i].type] > 0) {
-            report->left_out(report, RECORDS_LEFT[i].what, bytes_of_str(number),
-                             BYTES_LITERAL("such things do not travel"));
-        }
+    return err_note_set(note, ERR_CORRUPT,
+                        "its state is neither Consul's nor Flotilla's, near byte %llu",
+                        (unsigned long long)reader->passed);
+}
+
+/* One that is whole; the header has no type. */
+static enum err estate_read_record(struct estate_reader *reader, struct bytes record,
+                                   struct err_note *note)
+{
+    size_t which = 0;
+    size_t at = reader->has_header ? 1 : 0;
+    while (which < RECORD_TYPES && RECORDS[which].type != record.data[0]) {
+        which++;
     }
-}
-
-static bool packed_next(struct bytes state, size_t *at, msgpack_unpacked *ret_one)
-{
-    const char *data = state.len > 0 ? (const char *)state.data : "";
-    size_t end = state.len - *at > RECORD_BYTES_MAX ? *at + RECORD_BYTES_MAX : state.len;
-    return msgpack_unpack_next(ret_one, data, end, at) == MSGPACK_UNPACK_SUCCESS;
-}
-
-enum err estate_of_state(struct bytes state, struct estate *estate, struct estate_report *report,
-                         struct err_note *note)
-{
-    size_t counts[UINT8_MAX + 1] = {0};
-    size_t at = 0;
-    size_t values = 0;
+    if (reader->has_header && (which == RECORD_TYPES || RECORDS[which].left != NULL)) {
+        (void)(which < RECORD_TYPES ? reader->counts[which]++ : 0);
+        return ERR_OK;
+    }
     msgpack_unpacked one;
     msgpack_unpacked_init(&one);
-    bool sound = packed_next(state, &at, &one) &&
-                 packed_field(&one.data, "LastIndex")->type != MSGPACK_OBJECT_NIL;
-    while (sound && at < state.len) {
-        uint8_t type = state.data[at++];
-        bool travels = type == RECORD_REGISTER || type == RECORD_KEY || type == RECORD_TOKEN ||
-                       type == RECORD_POLICY || type == RECORD_ROLE;
-        sound = packed_next(state, &at, &one);
-        size_t more = sound && travels ? packed_count(&one.data) : 0;
-        values += more;
-        sound = sound && more <= RECORD_VALUES_MAX && values <= STATE_VALUES_MAX;
-        counts[type]++;
-        if (sound && travels) {
-            estate_take_record(estate, type, &one.data);
-        }
+    bool sound =
+        reader->values <= RECORD_VALUES_MAX &&
+        msgpack_unpack_next(&one, (const char *)record.data, record.len, &at) ==
+            MSGPACK_UNPACK_SUCCESS &&
+        one.data.type == MSGPACK_OBJECT_MAP &&
+        (reader->has_header || packed_field(&one.data, "LastIndex")->type != MSGPACK_OBJECT_NIL);
+    enum err err = sound ? ERR_OK : estate_refuse_state(reader, note);
+    if (sound && reader->has_header) {
+        err = estate_take_record(reader, (enum estate_kind)RECORDS[which].kind, &one.data, note);
     }
+    reader->has_header = true;
     msgpack_unpacked_destroy(&one);
-    if (values > STATE_VALUES_MAX) {
-        return err_note_set(note, ERR_TOO_LARGE, "Consul's state has more than %d values",
-                            STATE_VALUES_MAX);
+    return err;
+}
+
+/* The library takes memory for as many values as a list announces, so a record is measured before
+ * it gets there. False: the beginning of its next value has not come. Source: MessagePack's
+ * "Formats". */
+static bool packed_measure(struct estate_reader *reader, struct bytes rest)
+{
+    /* From 0xc0 on: the bytes of a length, and those that follow beside that many. */
+    static const uint8_t LENGTH[32] = {0, 0, 0, 0, 1, 2, 4, 1, 2, 4, 0, 0, 0, 0, 0, 0,
+                                       0, 0, 0, 0, 0, 0, 0, 0, 0, 1, 2, 4, 2, 4, 2, 4};
+    static const uint8_t FIXED[32] = {0, 0, 0, 0, 0, 0, 0, 1, 1,  1, 4, 8, 1, 2, 4, 8,
+                                      1, 2, 4, 8, 2, 3, 5, 9, 17, 0, 0, 0, 0, 0, 0, 0};
+    uint8_t first = rest.data[0];
+    bool is_long = first >= 0xc0 && first < 0xe0;
+    size_t head = 1 + (is_long ? LENGTH[first - 0xc0] : 0U);
+    uint64_t count = first < 0x80 || first >= 0xc0 ? 0U : first & (first < 0xa0 ? 0x0fU : 0x1fU);
+    if (rest.len < head) {
+        return false;
     }
-    if (!sound) {
-        return err_note_set(note, ERR_CORRUPT,
-                            "its state is neither Consul's nor Flotilla's, near byte %zu", at);
+    for (size_t i = 1; i < head; i++) {
+        count = count << 8 | rest.data[i];
     }
-    estate_tell_left(counts, report);
+    bool is_map = (first >= 0x80 && first < 0x90) || first == 0xde || first == 0xdf;
+    bool is_list = (first >= 0x90 && first < 0xa0) || first == 0xdc || first == 0xdd;
+    uint64_t inside = is_map ? 2 * count : is_list ? count : 0;
+    reader->measured +=
+        head + (is_long ? FIXED[first - 0xc0] : 0U) + (is_map || is_list ? 0 : count);
+    reader->values += inside;
+    reader->awaited += inside - 1;
+    return true;
+}
+
+/* Takes those that are whole off the bytes. */
+static enum err estate_read_records(struct estate_reader *reader, struct bytes *rest,
+                                    struct err_note *note)
+{
+    enum err err = ERR_OK;
+    while (err == ERR_OK && rest->len > 0) {
+        if (reader->values == 0) {
+            reader->measured = reader->has_header ? 1 : 0;
+            reader->values = 1;
+            reader->awaited = 1;
+        }
+        while (reader->awaited > 0 && reader->measured < rest->len &&
+               packed_measure(reader, bytes_from(*rest, (size_t)reader->measured))) {
+        }
+        if (reader->measured + reader->awaited > RECORD_BYTES_MAX) {
+            return estate_refuse_state(reader, note);
+        }
+        if (reader->awaited > 0 || reader->measured > rest->len) {
+            break;
+        }
+        err = estate_read_record(reader, bytes_of(rest->data, (size_t)reader->measured), note);
+        *rest = bytes_from(*rest, (size_t)reader->measured);
+        reader->passed += reader->measured;
+        reader->values = 0;
+    }
+    return err;
+}
+
+struct estate_reader *estate_reader_new(struct estate_sink *sink)
+{
+    struct estate_reader *reader = mem_alloc(sizeof(*reader));
+    reader->sink = sink;
+    buf_init(&reader->pending, ESTATE_STATE_MAX);
+    return reader;
+}
+
+enum err estate_reader_feed(struct estate_reader *reader, struct bytes piece, struct err_note *note)
+{
+    if (reader->passed + reader->pending.len + piece.len > ESTATE_STATE_MAX) {
+        return err_note_set(note, ERR_TOO_LARGE, "Consul's state has more than %d MiB",
+                            ESTATE_STATE_MAX >> 20);
+    }
+    enum err err = buf_append(&reader->pending, piece);
+    struct bytes rest = buf_bytes(&reader->pending);
+    err = err == ERR_OK ? estate_read_records(reader, &rest, note) : err;
+    if (rest.len < reader->pending.len) {
+        buf_consume(&reader->pending, reader->pending.len - rest.len);
+    }
+    return err;
+}
+
+enum err estate_reader_end(struct estate_reader *reader, struct estate_report *report,
+                           struct err_note *note)
+{
+    if (!reader->has_header || reader->pending.len > 0) {
+        return estate_refuse_state(reader, note);
+    }
+    for (size_t i = 0; i < RECORD_TYPES; i++) {
+        estate_tell_many(report, RECORDS[i].left, reader->counts[i], "such things do not travel");
+    }
     return ERR_OK;
+}
+
+void estate_reader_free(struct estate_reader *reader)
+{
+    if (reader != NULL) {
+        buf_done(&reader->pending);
+        mem_free(reader);
+    }
 }

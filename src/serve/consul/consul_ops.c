@@ -16,7 +16,13 @@ enum {
 
 void consul_ops_init(struct consul_ops *ops, const struct web_ask *ask)
 {
-    *ops = (struct consul_ops){.ask = ask};
+    consul_ops_init_apart(ops, ask->http->arena, consul_level(ask));
+    ops->ask = ask;
+}
+
+void consul_ops_init_apart(struct consul_ops *ops, struct arena *arena, uint32_t level)
+{
+    *ops = (struct consul_ops){.arena = arena, .level = level};
     buf_init(&ops->body, MACHINE_COMMAND_MAX / 2);
     buf_init(&ops->value, MACHINE_COMMAND_MAX / 2);
     enum err err = txn_begin(&ops->body);
@@ -40,7 +46,7 @@ void consul_ops_refuse(const struct consul_ops *ops, enum err err)
 enum err consul_ops_decode_node(struct consul_ops *ops, const json_t *object,
                                 const char *meta_field, struct outside_node *ret_node)
 {
-    struct arena *arena = ops->ask->http->arena;
+    struct arena *arena = ops->arena;
     struct access_id id;
     const json_t *tagged = NULL;
     const json_t *meta = NULL;
@@ -82,7 +88,7 @@ static enum err keep_document(struct consul_ops *ops, json_t *object, struct byt
     (void)json_object_del(object, "CreateIndex");
     (void)json_object_del(object, "ModifyIndex");
     size_t len = json_dumpb(object, NULL, 0, flags);
-    char *text = arena_alloc(ops->ask->http->arena, len);
+    char *text = arena_alloc(ops->arena, len);
     if (text == NULL) {
         return ERR_FULL;
     }
@@ -98,8 +104,7 @@ enum err consul_ops_decode_service(struct consul_ops *ops, json_t *object,
     if (json_is_integer(passing) && json_integer_value(passing) == 0) {
         (void)json_object_del(object, "Weights"); /* so Go's client says that it has none */
     }
-    *ret_registration = (struct consul_registration){.arena = ops->ask->http->arena,
-                                                     .level = consul_level(ops->ask)};
+    *ret_registration = (struct consul_registration){.arena = ops->arena, .level = ops->level};
     enum err err = consul_decode_service(object, ret_registration, &ops->note);
     if (err == ERR_BAD_INPUT && instance->service.len == 0 && instance->id.len > 0) {
         return err_note_set(&ops->note, ERR_REFUSED, "Must provide service name with ID");
@@ -110,9 +115,9 @@ enum err consul_ops_decode_service(struct consul_ops *ops, json_t *object,
 enum err consul_ops_decode_check(struct consul_ops *ops, const json_t *object,
                                  struct registry_check *ret_check, struct bytes *ret_node)
 {
-    struct arena *arena = ops->ask->http->arena;
+    struct arena *arena = ops->arena;
     struct registry_check defined = {.node = 0};
-    uint32_t level = consul_level(ops->ask);
+    uint32_t level = ops->level;
     const json_t *definition = NULL;
     const char *reason = NULL;
     const struct web_field fields[] = {{"node", WEB_STRING, ret_node},
@@ -161,7 +166,7 @@ enum err consul_ops_set_service(struct consul_ops *ops, struct txn_op op,
         .instance = &registration->instance,
         .checks = registration->checks,
         .check_count = registration->check_count,
-        .one_machine = consul_is_one_machine(ops->ask),
+        .one_machine = ops->ask != NULL && consul_is_one_machine(ops->ask),
     };
     registration->instance.node = ANY_NODE;
     op.what = TXN_SERVICE;
@@ -174,7 +179,7 @@ enum err consul_ops_set_check(struct consul_ops *ops, struct txn_op op,
                               struct registry_check *check)
 {
     struct buf plain;
-    bool is_first = consul_level(ops->ask) == LEVEL_FIRST;
+    bool is_first = ops->level == LEVEL_FIRST;
     buf_init(&plain, ops->value.max);
     check->node = ANY_NODE;
     enum err err = registry_check_register_encode(check, is_first ? &ops->value : &plain);

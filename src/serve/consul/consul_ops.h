@@ -10,13 +10,17 @@
 
 /* A transaction while it is made. */
 struct consul_ops {
-    const struct web_ask *ask;
+    const struct web_ask *ask; /* NULL: it is only made */
+    struct arena *arena;
+    uint32_t level;
     struct buf body;
     struct buf value; /* of the operation that is being added */
     struct err_note note;
 };
 
 void consul_ops_init(struct consul_ops *ops, const struct web_ask *ask);
+/* Without a request. arena is borrowed. */
+void consul_ops_init_apart(struct consul_ops *ops, struct arena *arena, uint32_t level);
 void consul_ops_done(struct consul_ops *ops);
 /* Ends the request with the note, if there is one. */
 void consul_ops_refuse(const struct consul_ops *ops, enum err err);

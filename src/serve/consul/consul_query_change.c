@@ -1,6 +1,7 @@
 /* The Consul door: creating, changing and deleting prepared queries. ERR_REFUSED here is what
  * Consul says with 500. */
 #include "callers/callers.h"
+#include "consul/consul_estate_items.h"
 #include "consul/consul_query.h"
 #include "process/process.h"
 #include "queries/queries.h"
@@ -129,6 +130,27 @@ static enum err decode_query(const json_t *root, struct query_wish *wish, struct
     }
     query->is_template = wish->type.len > 0;
     query->has_session = wish->session.len > 0;
+    return err;
+}
+
+enum err consul_query_restored(const json_t *root, struct buf *to, struct err_note *note)
+{
+    struct query_wish wish = {.query = {.has_token = false}};
+    struct query *query = &wish.query;
+    for (size_t i = 0; i < QUERY_LISTS; i++) {
+        buf_init(&wish.room[i], QUERY_BODY_MAX);
+    }
+    enum err err = decode_query(root, &wish, note);
+    query->has_token = wish.token.len > 0;
+    if (query->has_token) {
+        callers_hash(wish.token, query->token);
+    }
+    bool has_ids = access_id_parse(wish.id, &query->id) &&
+                   (!query->has_session || access_id_parse(wish.session, &query->session));
+    err = err != ERR_OK ? err : has_ids ? query_put_encode(query, to) : ERR_BAD_INPUT;
+    for (size_t i = 0; i < QUERY_LISTS; i++) {
+        buf_done(&wish.room[i]);
+    }
     return err;
 }
 

@@ -4,39 +4,32 @@
  * Consul. It is taken in pieces, at the pace of this node's disk. Nothing changes before all of it
  * has come and was verified, nor by a client that leaves before.
  *
- * Ours: the answer comes when the state is the backup's, on a majority and here
- * (docs/adr/0010-restore-into-a-running-cluster.md). Consul's: a worker brings its estate here, by
- * this node's own API and as the caller (docs/adr/0037-consuls-snapshots.md).
+ * The answer comes when the state is the snapshot's, on a majority and here: all of it by ours
+ * (docs/adr/0010-restore-into-a-running-cluster.md), what Consul's API shows by Consul's
+ * (docs/adr/0041-consuls-snapshot-is-merged-at-one-entry.md).
  *
  * Source: Consul's HTTP API, "Snapshot". */
 #include "archive/archive.h"
-#include "callers/callers.h"
-#include "consul/consul_estate.h"
+#include "consul/consul.h"
+#include "consul/consul_estate_items.h"
 #include "consul/consul_priv.h"
-#include "jobs/jobs.h"
+#include "level/level.h"
 #include "log/log.h"
-#include "node/node_ext.h"
+#include "node/node_merge.h"
+#include "restore/restore_merge.h"
 #include "store/snapshot_file.h"
 
-#define ASK_TIMEOUT CLK_S(60)
-
 enum {
-    LEFT_OUT_SAID_MAX = 100 /* in the log */
+    LEFT_OUT_SAID_MAX = 100, /* in the log */
+    LEFT_OUT_NAME_MAX = 256
 };
 
-/* The estate of a real Consul, in a worker's hands. It outlives a client that leaves. */
-struct estate_job {
-    struct job job;
-    struct snapshot_put *put; /* NULL: nobody waits any more */
-    struct buf state;
-    struct estate_side side;
-    struct http_field vouched;
-    char vouched_text[CALLERS_VOUCHED_MAX];
+/* The state of a real Consul. It is the node's, and outlives a client that leaves. */
+struct foreign_state {
+    struct node_merge merge;
+    struct estate_items *items;
     struct estate_report report;
-    size_t left_out;
-    bool begun; /* something may have changed */
-    enum err err;
-    struct err_note note;
+    uint64_t left_out;
 };
 
 /* Made by web_op_new. */
@@ -46,9 +39,8 @@ struct snapshot_put {
     bool any;                       /* something has come */
     struct archive_reader *archive; /* NULL: it is the bare file */
     struct buf packed;              /* the piece that is being read */
-    struct buf state;               /* until it is known to be ours; all of Consul's */
-    bool is_ours;
-    struct estate_job *job;
+    bool has_state;
+    struct foreign_state *foreign; /* NULL: it is ours; borrowed until the restore is done */
 };
 
 static void put_leave(struct snapshot_put *put)
@@ -57,10 +49,6 @@ static void put_leave(struct snapshot_put *put)
     archive_reader_free(put->archive);
     put->archive = NULL;
     buf_done(&put->packed);
-    buf_done(&put->state);
-    if (put->job != NULL) {
-        put->job->put = NULL;
-    }
 }
 
 static void on_cancel(struct web_op *op)
@@ -68,7 +56,7 @@ static void on_cancel(struct web_op *op)
     put_leave(CONTAINER_OF(op, struct snapshot_put, op));
 }
 
-static void answer_done(struct http_request *request, uint64_t index, size_t left_out)
+static void answer_done(struct http_request *request, uint64_t index, uint64_t left_out)
 {
     char texts[2][TEXT_U64_MAX];
     const struct http_field fields[] = {
@@ -94,7 +82,7 @@ static void put_refuse(struct snapshot_put *put, enum err err, const char *why)
     }
 }
 
-static void put_end(struct snapshot_put *put, uint64_t index, size_t left_out)
+static void put_end(struct snapshot_put *put, uint64_t index, uint64_t left_out)
 {
     struct http_request *request = put->op.request;
     put_leave(put);
@@ -104,10 +92,11 @@ static void put_end(struct snapshot_put *put, uint64_t index, size_t left_out)
 
 /* ---- a real Consul's ------------------------------------------------------------------------- */
 
-static void estate_on_left_out(struct estate_report *report, const char *what, struct bytes name,
-                               struct bytes why)
+static void foreign_on_left_out(struct estate_report *report, const char *what, struct bytes name,
+                                struct bytes why)
 {
-    struct estate_job *self = CONTAINER_OF(report, struct estate_job, report);
+    struct foreign_state *self = CONTAINER_OF(report, struct foreign_state, report);
+    name.len = name.len < LEFT_OUT_NAME_MAX ? name.len : LEFT_OUT_NAME_MAX;
     const struct log_field fields[] = {
         {"what", bytes_of_str(what)}, {"name", name}, {"detail", why}};
     if (self->left_out++ < LEFT_OUT_SAID_MAX) {
@@ -115,84 +104,48 @@ static void estate_on_left_out(struct estate_report *report, const char *what, s
     }
 }
 
-/* Tokens come last, since the caller's may change. A snapshot without any leaves ours alone. */
-static void estate_work(struct job *job)
+static enum err foreign_translate(struct node_merge *merge, struct bytes piece, struct buf *list,
+                                  struct err_note *note)
 {
-    struct estate_job *self = CONTAINER_OF(job, struct estate_job, job);
-    struct estate wanted;
-    estate_init(&wanted);
-    self->err = estate_of_state(buf_bytes(&self->state), &wanted, &self->report, &self->note);
-    buf_done(&self->state);
-    size_t areas = json_object_size(wanted.of[ESTATE_TOKEN]) > 0 ? ESTATE_AREAS : ESTATE_ACCESS;
-    for (size_t area = 0; area < areas && self->err == ERR_OK; area++) {
-        struct estate here;
-        const struct estate_move move = {
-            .wanted = &wanted, .before = &here, .report = &self->report};
-        estate_init(&here);
-        self->err = estate_read(&self->side, (enum estate_area)area, &here, &self->note);
-        if (self->err == ERR_OK) {
-            self->begun = true;
-            self->err = estate_bring(&self->side, (enum estate_area)area, &move, &self->note);
-        }
-        estate_done(&here);
-    }
-    estate_done(&wanted);
+    return estate_items_feed(CONTAINER_OF(merge, struct foreign_state, merge)->items, piece, list,
+                             note);
 }
 
-static void estate_on_done(struct job *job)
+static void foreign_on_replied(struct node_merge *merge, struct bytes reply)
 {
-    struct estate_job *self = CONTAINER_OF(job, struct estate_job, job);
-    struct snapshot_put *put = self->put;
-    if (put != NULL && self->err == ERR_OK) {
-        struct node_status *status = mem_alloc(sizeof(*status));
-        node_status_get(put->op.door->web->edge, status);
-        put_end(put, status->applied, self->left_out);
-        mem_free(status);
-    } else if (put != NULL && self->begun) {
-        (void)err_note_wrap(&self->note, self->err, "a part of it was restored; send it again");
-        put_refuse(put, ERR_UNKNOWN, self->note.text);
-    } else if (put != NULL) {
-        put_refuse(put, self->err, self->note.text);
+    struct foreign_state *self = CONTAINER_OF(merge, struct foreign_state, merge);
+    struct reader told;
+    uint64_t left_out = self->left_out + restore_reply_open(reply, &told);
+    for (struct restore_item item; restore_told_next(&told, &item);) {
+        foreign_on_left_out(&self->report, restore_thing_name(item.thing), item.name, item.body);
     }
-    buf_done(&self->state);
+    self->left_out = left_out;
+}
+
+static void foreign_release(struct node_merge *merge)
+{
+    struct foreign_state *self = CONTAINER_OF(merge, struct foreign_state, merge);
+    estate_items_free(self->items);
     mem_free(self);
 }
 
-static void estate_start(struct snapshot_put *put)
+static enum err foreign_begin(struct snapshot_put *put, struct err_note *note)
 {
-    struct web *web = put->op.door->web;
+    struct node *node = put->op.door->web->node;
     const struct access_holder *caller = web_caller(put->op.request);
-    struct net_addr own;
-    if (net_addr_parse(bytes_of_str(node_config(web->node)->http_addr), &own) != ERR_OK ||
-        (net_addr_is_any(&own) &&
-         net_addr_make(BYTES_LITERAL("127.0.0.1"), net_addr_port(&own), &own) != ERR_OK)) {
-        put_refuse(put, ERR_UNSUPPORTED,
-                   "a snapshot of Consul is for a node that has its plain HTTP port");
-        return;
+    if (node_level(node) == LEVEL_FIRST) {
+        return err_note_set(note, ERR_MISMATCH,
+                            "a snapshot of Consul needs level 2 of the cluster: raise it first "
+                            "(flotilla members level --raise)");
     }
-    struct estate_job *self = mem_alloc(sizeof(*self));
-    self->job = (struct job){
-        .work = estate_work, .done = estate_on_done, .rank = JOB_RESTORE, .name = "restore"};
-    self->put = put;
-    self->state = put->state;
-    self->err = ERR_CANCELED;
-    self->report.left_out = estate_on_left_out;
-    self->side = (struct estate_side){.call = {.addr = own, .timeout = ASK_TIMEOUT},
-                                      .progress = &self->job.progress};
-    if (caller != NULL) {
-        callers_vouch(web->node, bytes_of_str(caller->text), self->vouched_text);
-        self->vouched =
-            (struct http_field){BYTES_LITERAL(CALLERS_VOUCHED), bytes_of_str(self->vouched_text)};
-        self->side.call.fields = &self->vouched;
-        self->side.call.field_count = 1;
-    }
-    buf_init(&put->state, 1);
-    put->job = self;
-    enum err err = jobs_run(node_jobs(web->edge), &self->job);
-    if (err != ERR_OK) {
-        self->err = err;
-        estate_on_done(&self->job);
-    }
+    struct foreign_state *self = mem_alloc(sizeof(*self));
+    self->merge = (struct node_merge){foreign_translate, foreign_on_replied, foreign_release};
+    self->report.left_out = foreign_on_left_out;
+    self->items = estate_items_new(node_config(node)->datacenter,
+                                   caller != NULL ? &caller->id : NULL, &self->report);
+    put->foreign = self;
+    node_restore_merge(&put->restore, &self->merge);
+    return ERR_OK;
 }
 
 /* ---- taking it ------------------------------------------------------------------------------- */
@@ -203,16 +156,12 @@ static void on_piece(struct http_request *request, struct bytes piece);
 static enum err take_state(struct snapshot_put *put, struct bytes state, bool *ret_waits,
                            struct err_note *note)
 {
-    if (!put->is_ours && buf_append(&put->state, state) != ERR_OK) {
-        return err_note_set(note, ERR_TOO_LARGE, "Consul's state has more than %d MiB",
-                            ESTATE_STATE_MAX >> 20);
-    }
-    if (!put->is_ours && bytes_has_prefix(buf_bytes(&put->state), SNAPSHOT_MAGIC)) {
-        put->is_ours = true;
-        state = buf_bytes(&put->state);
-    }
-    *ret_waits = put->is_ours && !node_restore_write(&put->restore, state);
-    return ERR_OK;
+    /* Consul's begins with a map, which no letter does. */
+    bool is_foreign = !put->has_state && state.len > 0 && state.data[0] != SNAPSHOT_MAGIC.data[0];
+    enum err err = is_foreign ? foreign_begin(put, note) : ERR_OK;
+    put->has_state = put->has_state || state.len > 0;
+    *ret_waits = err == ERR_OK && !node_restore_write(&put->restore, state);
+    return err;
 }
 
 static void go_on(struct snapshot_put *put)
@@ -237,10 +186,8 @@ static void go_on(struct snapshot_put *put)
     }
     if (err != ERR_OK) {
         put_refuse(put, err, note.text);
-    } else if (put->archive == NULL || put->is_ours) {
-        node_restore_end(&put->restore);
     } else {
-        estate_start(put);
+        node_restore_end(&put->restore);
     }
 }
 
@@ -271,7 +218,7 @@ static void on_done(struct node_restore *restore, enum err err, uint64_t index, 
 {
     struct snapshot_put *put = CONTAINER_OF(restore, struct snapshot_put, restore);
     if (err == ERR_OK) {
-        put_end(put, index, 0);
+        put_end(put, index, put->foreign != NULL ? put->foreign->left_out : 0);
     } else {
         put_refuse(put, err, why);
     }
@@ -298,11 +245,13 @@ void consul_restore(const struct web_ask *ask)
     put->restore.room = on_room;
     put->restore.done = on_done;
     buf_init(&put->packed, SIZE_MAX / 2); /* the server's pieces are bounded */
-    buf_init(&put->state, ESTATE_STATE_MAX);
     enum err err = node_restore_start(ask->door->web->edge, &put->restore);
     if (err != ERR_OK) {
         web_refuse(ask->door, ask->http, err, NULL);
         return;
+    }
+    if (CONTAINER_OF(ask->door, struct consul, door)->is_agent && consul_level(ask) > LEVEL_FIRST) {
+        node_restore_spare_members(&put->restore);
     }
     web_op_begin(&put->op);
     go_on(put);

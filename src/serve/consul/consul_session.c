@@ -4,6 +4,7 @@
 #include "consul/consul_session.h"
 
 #include "consul/consul.h"
+#include "consul/consul_estate_items.h"
 #include "lock/lock.h"
 #include "process/process.h"
 #include "setting/setting.h"
@@ -378,6 +379,34 @@ static enum err decode_session(const json_t *root, struct session_wish *wish, st
         err = decode_lock_delay(delay, &wish->session.delay_ns, note);
     }
     return err == ERR_OK ? decode_session_checks(lists, wish, note) : err;
+}
+
+/* A snapshot has null for a list without checks. */
+enum err consul_session_restored(const json_t *root, struct buf *to, struct err_note *note)
+{
+    struct session_wish wish = {.session = {.node = 1}};
+    struct lock_session *session = &wish.session;
+    struct bytes id = {NULL, 0};
+    json_t *exact = json_deep_copy(root);
+    if (!json_is_array(json_object_get(exact, "NodeChecks"))) {
+        (void)json_object_set_new(exact, "NodeChecks", json_array());
+    }
+    for (size_t i = 0; i < LOCK_LISTS; i++) {
+        buf_init(&wish.lists[i], LIST_BYTES_MAX);
+    }
+    enum err err = web_json_fields(exact, &(struct web_field){"id", WEB_STRING, &id}, 1, note);
+    err = err == ERR_OK ? decode_session(exact, &wish, note) : err;
+    session->deletes = bytes_eq_str(wish.behavior, "delete");
+    if (err == ERR_OK && session->ttl_text.len > 0) {
+        err = text_parse_duration_ms(session->ttl_text, &session->ttl_ms);
+    }
+    err = err == ERR_OK && !access_id_parse(id, &session->id) ? ERR_BAD_INPUT : err;
+    err = err == ERR_OK ? lock_create_encode(session, to) : err;
+    for (size_t i = 0; i < LOCK_LISTS; i++) {
+        buf_done(&wish.lists[i]);
+    }
+    json_decref(exact);
+    return err;
 }
 
 static enum err read_ttl_min(void *context, struct table_txn *txn)

@@ -1,0 +1,449 @@
+/* Restore of a part; see restore_merge.h. */
+#include "restore/restore_merge.h"
+
+#include "access/access_table.h"
+#include "lock/lock_aim.h"
+#include "query/query.h"
+#include "restore/restore_priv.h"
+#include "share/share.h"
+#include "txn/txn.h"
+
+enum {
+    MERGE_SHOWN_MAX = 256 /* of a name in the reply */
+};
+
+/* ---- the list -------------------------------------------------------------------------------- */
+
+enum err restore_item_add(const struct restore_item *item, struct buf *list)
+{
+    size_t before = list->len;
+    struct writer w = writer_of(list);
+    write_u32(&w, 0);
+    write_u8(&w, (uint8_t)item->thing);
+    write_blob(&w, item->name);
+    write_blob(&w, item->node);
+    write_raw(&w, item->body);
+    enum err err = list->len - before > RESTORE_ITEM_MAX ? ERR_TOO_LARGE : w.err;
+    if (err == ERR_OK) {
+        put_u32(list->data + before, (uint32_t)(list->len - before - sizeof(uint32_t)));
+    } else {
+        list->len = before;
+    }
+    return err;
+}
+
+const char *restore_thing_name(enum restore_thing thing)
+{
+    static const char *const NAMES[] = {"item",    "item", "node",  "service", "check",
+                                        "session", "key",  "query", "access"};
+    return NAMES[thing <= RESTORE_ACCESS ? thing : 0];
+}
+
+enum err restore_piece_encode(uint64_t number, struct bytes piece, struct buf *to)
+{
+    uint8_t key[sizeof(number)];
+    struct buf body;
+    struct writer w = writer_of(to);
+    put_u64_be(key, number);
+    buf_init(&body, RESTORE_ITEM_MAX);
+    enum err err =
+        kv_put_encode(&(struct kv_put){.key = bytes_of(key, sizeof(key)), .value = piece}, &body);
+    write_u16(&w, KV_CMD_PUT);
+    write_blob(&w, buf_bytes(&body));
+    buf_done(&body);
+    return err == ERR_OK ? w.err : err;
+}
+
+uint64_t restore_reply_open(struct bytes reply, struct reader *ret_told)
+{
+    size_t len = reply.len < sizeof(uint64_t) ? 0 : reply.len - sizeof(uint64_t);
+    struct reader count = reader_of(bytes_from(reply, len));
+    *ret_told = reader_of(bytes_of(reply.data, len));
+    return read_u64(&count);
+}
+
+bool restore_told_next(struct reader *told, struct restore_item *ret_item)
+{
+    *ret_item = (struct restore_item){.thing = (enum restore_thing)read_u8(told)};
+    ret_item->name = read_blob(told, MERGE_SHOWN_MAX);
+    ret_item->body = read_blob(told, APPLY_REASON_MAX);
+    return reader_ok(told);
+}
+
+/* ---- commands inside of this one ------------------------------------------------------------- */
+
+struct merging {
+    struct apply a; /* for them */
+    struct apply_result verdict;
+    struct buf reply;
+    struct buf body;
+    struct writer told;
+    uint64_t left_out;
+    struct access_id caller;
+    struct buf callers_token; /* the body that puts it again */
+    bool has_access;          /* there was an item of it */
+    bool takes_access;
+};
+
+typedef enum err merge_apply_fn(struct apply *a, uint16_t kind, struct bytes body);
+
+/* The body is in self->body, unless that has failed with err: then it is refused. */
+static enum err merge_run(struct merging *self, enum err err, merge_apply_fn *apply, uint16_t kind)
+{
+    self->verdict = (struct apply_result){.err = ERR_OK};
+    buf_clear(&self->reply);
+    err = err == ERR_OK ? apply(&self->a, kind, buf_bytes(&self->body))
+                        : apply_refuse(&self->a, err, err_text(err));
+    buf_clear(&self->body);
+    return err;
+}
+
+static enum err merge_leave_out(struct merging *self, const struct restore_item *item,
+                                struct bytes why)
+{
+    if (self->left_out++ < RESTORE_TOLD_MAX) {
+        write_u8(&self->told, (uint8_t)item->thing);
+        write_blob(&self->told,
+                   bytes_of(item->name.data,
+                            item->name.len < MERGE_SHOWN_MAX ? item->name.len : MERGE_SHOWN_MAX));
+        write_blob(&self->told,
+                   bytes_of(why.data, why.len < APPLY_REASON_MAX ? why.len : APPLY_REASON_MAX));
+    }
+    return self->told.err;
+}
+
+/* The same for an item, which is left out when it is refused. */
+static enum err merge_run_item(struct merging *self, const struct restore_item *item, enum err err,
+                               merge_apply_fn *apply, uint16_t kind)
+{
+    err = merge_run(self, err, apply, kind);
+    struct reader reply = reader_of(buf_bytes(&self->reply));
+    struct txn_item error;
+    if (err == ERR_OK && self->verdict.err != ERR_OK) {
+        return merge_leave_out(self, item, bytes_of_str(self->verdict.reason));
+    }
+    bool failed = err == ERR_OK && kind == TXN_CMD_RUN && self->verdict.value == TXN_FAILED &&
+                  txn_item_next(&reply, &error);
+    return failed ? merge_leave_out(self, item, error.text) : err;
+}
+
+/* ---- what goes ------------------------------------------------------------------------------- */
+
+/* For shared keys, of which the tree may keep some. */
+static enum err merge_delete_each_key(struct merging *self)
+{
+    uint8_t key[KV_KEY_MAX];
+    struct table_scan scan;
+    enum err err = table_scan(&scan, self->a.txn, TABLE_KV, bytes_of(NULL, 0));
+    while (err == ERR_OK && scan.key.len <= sizeof(key)) {
+        const struct restore_item item = {.thing = RESTORE_KEY,
+                                          .name = bytes_of(key, scan.key.len)};
+        memcpy(key, scan.key.data, scan.key.len);
+        table_scan_end(&scan);
+        err = merge_run_item(self, &item,
+                             kv_delete_encode(&(struct kv_delete){.key = item.name}, &self->body),
+                             share_kv_apply, KV_CMD_DELETE);
+        if (err != ERR_OK) {
+            return err;
+        }
+        err = table_scan_from(&scan, self->a.txn, TABLE_KV, bytes_of(NULL, 0), item.name);
+        err = err == ERR_OK && bytes_eq(scan.key, item.name) ? table_scan_next(&scan) : err;
+    }
+    table_scan_end(&scan);
+    return err == ERR_NOT_FOUND ? ERR_OK : err;
+}
+
+static enum err merge_remove_keys(struct merging *self)
+{
+    enum err err = ERR_OK;
+    do {
+        err = merge_run(self, kv_remove_tree_encode(bytes_of(NULL, 0), KV_AT_ONCE, &self->body),
+                        share_kv_apply, KV_CMD_REMOVE_TREE);
+    } while (err == ERR_OK && self->verdict.err == ERR_OK &&
+             self->verdict.value == SHARE_UNFINISHED);
+    return err == ERR_OK && self->verdict.err != ERR_OK ? merge_delete_each_key(self) : err;
+}
+
+/* These three keep an id, and end the search. */
+static enum err merge_first_session(void *id, const struct lock_session *session)
+{
+    *(struct access_id *)id = session->id;
+    return ERR_CANCELED;
+}
+
+static enum err merge_first_query(void *id, const struct query *query)
+{
+    *(struct access_id *)id = query->id;
+    return ERR_CANCELED;
+}
+
+static enum err merge_first_access(void *id, const struct access_object *object)
+{
+    const struct access_id *stays = object->kind == ACCESS_TOKEN    ? &ACCESS_ANONYMOUS
+                                    : object->kind == ACCESS_POLICY ? &ACCESS_MANAGEMENT
+                                                                    : NULL;
+    *(struct access_id *)id = object->id;
+    return stays != NULL && access_id_eq(&object->id, stays) ? ERR_OK : ERR_CANCELED;
+}
+
+/* None is left that is ending: its id may come again. */
+static enum err merge_end_sessions(struct merging *self)
+{
+    struct table_allowance all = {UINT32_MAX, UINT64_MAX};
+    struct access_id id;
+    enum err err = lock_tidy(&self->a, &all);
+    while (err == ERR_OK) {
+        err = lock_sessions(self->a.txn, LOCK_OF_SESSIONS, merge_first_session, &id);
+        if (err != ERR_CANCELED) {
+            break;
+        }
+        do {
+            err = merge_run(self, lock_end_encode(lock_number(&id), 0, &self->body), lock_apply,
+                            LOCK_CMD_END);
+        } while (err == ERR_OK && self->verdict.value == LOCK_UNFINISHED);
+    }
+    return err;
+}
+
+static enum err merge_remove_queries(struct merging *self)
+{
+    struct access_id id;
+    enum err err = ERR_OK;
+    while (err == ERR_OK) {
+        err = query_each(self->a.txn, merge_first_query, &id);
+        if (err != ERR_CANCELED) {
+            break;
+        }
+        err = merge_run(self, query_remove_encode(&id, &self->body), query_apply, QUERY_CMD_REMOVE);
+        err = err == ERR_OK && self->verdict.err != ERR_OK ? ERR_CORRUPT : err;
+    }
+    return err;
+}
+
+static enum err merge_remove_node(struct merging *self, uint32_t number)
+{
+    struct outside_node node;
+    enum err err = ERR_OK;
+    do {
+        err = outside_get(self->a.txn, number, &node, NULL);
+        if (err != ERR_OK) {
+            return err == ERR_NOT_FOUND ? ERR_OK : err;
+        }
+        const struct txn_op op = {
+            .what = TXN_NODE, .verb = TXN_DRAIN, .node = node.name, .key = node.id};
+        err = txn_begin(&self->body);
+        err = merge_run(self, err == ERR_OK ? txn_op_add(&op, &self->body) : err, txn_apply,
+                        TXN_CMD_RUN);
+    } while (err == ERR_OK && self->verdict.err == ERR_OK && self->verdict.value == TXN_UNFINISHED);
+    return err;
+}
+
+static enum err merge_remove_nodes(struct merging *self)
+{
+    enum err err = ERR_OK;
+    for (uint32_t node = 0; err == ERR_OK;) {
+        bool is_agent = false;
+        err = restore_node_after(self->a.txn, node, &node);
+        err = err == ERR_OK ? restore_is_agent(self->a.txn, node, &is_agent) : err;
+        err = err == ERR_OK && !is_agent ? merge_remove_node(self, node) : err;
+    }
+    return err == ERR_NOT_FOUND ? ERR_OK : err;
+}
+
+static enum err merge_remove_access(struct merging *self, enum access_kind kind)
+{
+    struct access_id id;
+    enum err err = ERR_OK;
+    while (err == ERR_OK) {
+        err = access_each(self->a.txn, kind, merge_first_access, &id);
+        if (err != ERR_CANCELED) {
+            break;
+        }
+        err = merge_run(self, access_remove_encode(kind, &id, &self->body), access_apply,
+                        ACCESS_CMD_REMOVE);
+        err = err == ERR_OK && self->verdict.err != ERR_OK ? ERR_CORRUPT : err;
+    }
+    return err;
+}
+
+/* ---- what comes ------------------------------------------------------------------------------ */
+
+/* The caller's token goes, too, and comes last: the snapshot may have its id or its secret. */
+static enum err merge_begin_access(struct merging *self)
+{
+    const struct restore_item all = {.thing = RESTORE_ACCESS,
+                                     .name = BYTES_LITERAL("(policies, roles, tokens)")};
+    struct access_state state;
+    struct access_object token;
+    enum err err = access_state_get(self->a.txn, &state);
+    self->has_access = true;
+    self->takes_access = err == ERR_OK && state.on;
+    if (!self->takes_access) {
+        return err != ERR_OK ? err
+                             : merge_leave_out(self, &all,
+                                               BYTES_LITERAL("this cluster has none: run "
+                                                             "\"flotilla access init\" first"));
+    }
+    err = access_get(self->a.txn, ACCESS_TOKEN, &self->caller, &token);
+    err = err == ERR_OK ? access_put_encode(ACCESS_CREATE, &token, &self->callers_token) : err;
+    err = err == ERR_NOT_FOUND ? ERR_OK : err;
+    err = err == ERR_OK ? merge_remove_access(self, ACCESS_TOKEN) : err;
+    err = err == ERR_OK ? merge_remove_access(self, ACCESS_ROLE) : err;
+    return err == ERR_OK ? merge_remove_access(self, ACCESS_POLICY) : err;
+}
+
+static enum err merge_access(struct merging *self, const struct restore_item *item)
+{
+    enum err err = self->has_access ? ERR_OK : merge_begin_access(self);
+    return err == ERR_OK && self->takes_access
+               ? merge_run_item(self, item, buf_append(&self->body, item->body), access_apply,
+                                ACCESS_CMD_PUT)
+               : err;
+}
+
+static enum err merge_registered(struct merging *self, const struct restore_item *item)
+{
+    struct member node;
+    struct registry_instance instance;
+    bool is_agent = false;
+    enum err err = outside_any_find(self->a.txn, item->node, &node);
+    bool is_member = err == ERR_OK && !registry_is_outside(node.node);
+    err = err == ERR_OK ? restore_is_agent(self->a.txn, node.node, &is_agent) : err;
+    if (err != ERR_OK && err != ERR_NOT_FOUND) {
+        return err;
+    }
+    if (!is_member && !is_agent) {
+        return merge_run_item(self, item, buf_append(&self->body, item->body), txn_apply,
+                              TXN_CMD_RUN);
+    }
+    err = item->thing == RESTORE_SERVICE && registry_id_ok(item->name, REGISTRY_ID_MAX)
+              ? registry_instance_on(self->a.txn, node.node, item->name, &instance)
+              : ERR_OK;
+    return err == ERR_NOT_FOUND
+               ? merge_leave_out(
+                     self, item,
+                     BYTES_LITERAL("its node is one of this cluster: its programs register here"))
+               : err;
+}
+
+static enum err merge_session(struct merging *self, const struct restore_item *item)
+{
+    struct member node;
+    enum err err = outside_any_find(self->a.txn, item->node, &node);
+    if (err != ERR_OK) {
+        return err == ERR_NOT_FOUND
+                   ? merge_leave_out(self, item, BYTES_LITERAL("its node is not there"))
+                   : err;
+    }
+    return merge_run_item(self, item, lock_create_on(node.node, item->body, &self->body),
+                          lock_apply, LOCK_CMD_CREATE);
+}
+
+/* Nobody would ever let go of a key whose session has not come. */
+static enum err merge_key(struct merging *self, const struct restore_item *item)
+{
+    struct kv_record record;
+    struct access_id id;
+    struct lock_session session;
+    if (kv_record_decode(item->body, &record) != ERR_OK) {
+        return merge_leave_out(self, item, BYTES_LITERAL("it is malformed"));
+    }
+    enum err err = access_id_parse(record.session, &id)
+                       ? lock_session_get(self->a.txn, &id, &session)
+                       : ERR_NOT_FOUND;
+    if (err != ERR_OK && err != ERR_NOT_FOUND) {
+        return err;
+    }
+    record.session.len = err == ERR_OK ? record.session.len : 0;
+    return merge_run_item(self, item, kv_hold_encode(item->name, &record, &self->body),
+                          share_kv_apply, KV_CMD_HOLD);
+}
+
+static enum err merge_item(struct merging *self, struct bytes text)
+{
+    struct reader r = reader_of(text);
+    struct restore_item item = {.thing = (enum restore_thing)read_u8(&r)};
+    item.name = read_blob(&r, reader_left(&r));
+    item.node = read_blob(&r, OUTSIDE_NAME_MAX);
+    item.body = read_raw(&r, reader_left(&r));
+    switch (reader_ok(&r) ? (int)item.thing : 0) {
+    case RESTORE_CALLER:
+        if (item.body.len == sizeof(self->caller.bytes)) {
+            memcpy(self->caller.bytes, item.body.data, item.body.len);
+        }
+        return ERR_OK;
+    case RESTORE_NODE:
+    case RESTORE_SERVICE:
+    case RESTORE_CHECK:
+        return merge_registered(self, &item);
+    case RESTORE_SESSION:
+        return merge_session(self, &item);
+    case RESTORE_KEY:
+        return merge_key(self, &item);
+    case RESTORE_QUERY:
+        return merge_run_item(self, &item, buf_append(&self->body, item.body), query_apply,
+                              QUERY_CMD_CREATE);
+    case RESTORE_ACCESS:
+        return merge_access(self, &item);
+    default:
+        return merge_leave_out(self, &item, BYTES_LITERAL("it is malformed"));
+    }
+}
+
+/* Takes the items that are whole off the list. ERR_NOT_FOUND, ERR_FULL: nobody has made such a
+ * piece, and the list ends. */
+static enum err merge_piece(struct merging *self, uint64_t number, struct buf *list)
+{
+    uint8_t key[sizeof(number)];
+    struct kv_record piece;
+    put_u64_be(key, number);
+    table_turn(self->a.txn, true);
+    enum err err = kv_get(self->a.txn, bytes_of(key, sizeof(key)), &piece);
+    table_turn(self->a.txn, false);
+    err = err == ERR_OK ? buf_append(list, piece.value) : err;
+    struct bytes rest = buf_bytes(list);
+    while (err == ERR_OK && rest.len >= sizeof(uint32_t) &&
+           rest.len - sizeof(uint32_t) >= get_u32(rest.data)) {
+        struct bytes item = bytes_of(rest.data + sizeof(uint32_t), get_u32(rest.data));
+        rest = bytes_from(rest, sizeof(uint32_t) + item.len);
+        err = merge_item(self, item);
+    }
+    buf_consume(list, list->len - rest.len);
+    return err;
+}
+
+static enum err merge_all(struct merging *self, uint64_t pieces)
+{
+    struct buf list;
+    enum err err = merge_remove_keys(self);
+    err = err == ERR_OK ? merge_end_sessions(self) : err;
+    err = err == ERR_OK ? merge_remove_queries(self) : err;
+    err = err == ERR_OK ? merge_remove_nodes(self) : err;
+    buf_init(&list, RESTORE_ITEM_MAX + RESTORE_PIECE_MAX);
+    for (uint64_t number = 0; number < pieces && err == ERR_OK; number++) {
+        err = merge_piece(self, number, &list);
+    }
+    buf_done(&list);
+    err = err == ERR_NOT_FOUND || err == ERR_FULL ? ERR_OK : err;
+    return err == ERR_OK && self->callers_token.len > 0
+               ? merge_run(self, buf_append(&self->body, buf_bytes(&self->callers_token)),
+                           access_apply, ACCESS_CMD_PUT)
+               : err;
+}
+
+enum err restore_merge(struct apply *a, uint64_t pieces, uint64_t *ret_left_out)
+{
+    struct merging self = {.a = *a, .told = writer_of(a->reply)};
+    self.a.changes = NULL;
+    self.a.result = &self.verdict;
+    self.a.reply = &self.reply;
+    buf_init(&self.reply, TABLE_VALUE_MAX);
+    buf_init(&self.body, TABLE_VALUE_MAX);
+    buf_init(&self.callers_token, RESTORE_ITEM_MAX);
+    enum err err = merge_all(&self, pieces);
+    *ret_left_out = self.left_out;
+    buf_done(&self.reply);
+    buf_done(&self.body);
+    buf_done(&self.callers_token);
+    return err;
+}

@@ -1,0 +1,157 @@
+/* Restore: what agents have outlives it.
+ *
+ * Place: core; see restore.h. Consul's agents put their services and checks back after a restore.
+ * Ours keep nothing (ADR 0036), so the commit takes theirs along: none is missing for a moment.
+ * They go by transactions, which find a node by its name, since its number may be another's in
+ * the backup. What the backup has more on such a node comes, too. */
+#include "restore/restore_priv.h"
+
+#include "level/level.h"
+#include "lock/lock.h"
+#include "registry/registry_aim.h"
+#include "txn/txn.h"
+
+enum {
+    SPARED_BYTES_MAX = 256 * 1024 * 1024 /* of one node; it registers the rest again */
+};
+
+/* Nothing may be written while the state is read, so what a node has is gathered first. */
+struct sparing {
+    struct member node;
+    struct buf gathered; /* bodies of transactions, as blobs */
+    struct buf body;
+    struct buf value;
+    struct buf plain;
+};
+
+enum err restore_is_agent(struct table_txn *txn, uint32_t node, bool *ret_is)
+{
+    struct registry_check beat;
+    enum err err = registry_check_get(txn, node, LOCK_NODE_CHECK, &beat);
+    *ret_is = err == ERR_OK && beat.type == REGISTRY_CHECK_TTL;
+    return err == ERR_NOT_FOUND ? ERR_OK : err;
+}
+
+enum err restore_node_after(struct table_txn *txn, uint32_t node, uint32_t *ret_node)
+{
+    uint8_t from[1 + sizeof(node)] = {OUTSIDE_ROW_LETTER};
+    struct table_scan scan;
+    put_u32_be(from + 1, node + 1);
+    enum err err =
+        table_scan_from(&scan, txn, TABLE_NODES, bytes_of(from, 1), bytes_of(from, sizeof(from)));
+    if (err == ERR_OK) {
+        *ret_node = outside_number_of_key(scan.key);
+    }
+    table_scan_end(&scan);
+    return err == ERR_OK && *ret_node <= node ? ERR_CORRUPT : err;
+}
+
+/* Its value is in self->value, unless that has failed with err. */
+static enum err spare_gather(struct sparing *self, enum err err, enum txn_what what,
+                             struct bytes key)
+{
+    const struct txn_op op = {.what = what,
+                              .verb = TXN_SET,
+                              .node = self->node.name,
+                              .key = key,
+                              .value = buf_bytes(&self->value)};
+    size_t before = self->gathered.len;
+    struct writer w = writer_of(&self->gathered);
+    buf_clear(&self->body);
+    err = err == ERR_OK ? txn_begin(&self->body) : err;
+    err = err == ERR_OK ? txn_op_add(&op, &self->body) : err;
+    write_blob(&w, buf_bytes(&self->body));
+    self->gathered.len = err == ERR_OK && w.err == ERR_OK ? self->gathered.len : before;
+    buf_clear(&self->value);
+    return ERR_OK;
+}
+
+static enum err spare_instance(void *context, const struct registry_instance *instance,
+                               enum registry_status status)
+{
+    (void)status;
+    struct sparing *self = context;
+    const struct registry_register reg = {.level = LEVEL_FIRST + 1, .instance = instance};
+    return instance->origin != REGISTRY_ORIGIN_CONSUL
+               ? ERR_OK
+               : spare_gather(self, registry_register_encode(&reg, &self->value), TXN_SERVICE,
+                              instance->id);
+}
+
+static enum err spare_check(void *context, const struct registry_check *check)
+{
+    struct sparing *self = context;
+    buf_clear(&self->plain);
+    enum err err = registry_check_register_encode(check, &self->plain);
+    if (err == ERR_OK) {
+        err = registry_aim_encode(REGISTRY_CMD_CHECK_REGISTER, buf_bytes(&self->plain), check->node,
+                                  &self->value);
+    }
+    return spare_gather(self, err, TXN_CHECK, check->id);
+}
+
+static enum err spare_node(struct apply *a, struct sparing *self, uint32_t node)
+{
+    struct outside_node outside;
+    struct apply_result verdict;
+    struct apply apart = *a;
+    buf_clear(&self->gathered);
+    enum err err = outside_any_get(a->txn, node, &self->node);
+    if (err == ERR_OK && outside_of_member(&self->node, &outside)) {
+        err = spare_gather(self, outside_encode(&outside, &self->value), TXN_NODE, outside.id);
+    }
+    err = err == ERR_OK ? registry_node_instances(a->txn, node, spare_instance, self) : err;
+    err = err == ERR_OK ? registry_node_checks(a->txn, node, spare_check, self) : err;
+    apart.changes = NULL;
+    apart.result = &verdict;
+    apart.reply = &self->plain;
+    table_turn(a->txn, true);
+    for (struct reader r = reader_of(buf_bytes(&self->gathered));
+         err == ERR_OK && reader_left(&r) > 0;) {
+        verdict = (struct apply_result){.err = ERR_OK};
+        buf_clear(&self->plain);
+        err = txn_apply(&apart, TXN_CMD_RUN, read_blob(&r, reader_left(&r)));
+    }
+    table_turn(a->txn, false);
+    return err;
+}
+
+static enum err spare_note_member(void *numbers, const struct member *member)
+{
+    struct writer w = writer_of(numbers);
+    write_u32(&w, member->node);
+    return w.err;
+}
+
+static enum err spare_members(struct apply *a, struct sparing *self)
+{
+    struct buf numbers;
+    buf_init(&numbers, REGISTRY_OUTSIDE_FIRST * sizeof(uint32_t));
+    enum err err = member_each(a->txn, spare_note_member, &numbers);
+    for (struct reader r = reader_of(buf_bytes(&numbers)); err == ERR_OK && reader_left(&r) > 0;) {
+        err = spare_node(a, self, read_u32(&r));
+    }
+    buf_done(&numbers);
+    return err;
+}
+
+enum err restore_spare(struct apply *a, bool members_too)
+{
+    struct sparing self;
+    buf_init(&self.gathered, SPARED_BYTES_MAX);
+    buf_init(&self.body, TABLE_VALUE_MAX);
+    buf_init(&self.value, TABLE_VALUE_MAX);
+    buf_init(&self.plain, TABLE_VALUE_MAX);
+    enum err err = members_too ? spare_members(a, &self) : ERR_OK;
+    for (uint32_t node = 0; err == ERR_OK;) {
+        bool is_agent = false;
+        err = restore_node_after(a->txn, node, &node);
+        err = err == ERR_OK ? restore_is_agent(a->txn, node, &is_agent) : err;
+        err = err == ERR_OK && is_agent ? spare_node(a, &self, node) : err;
+    }
+    buf_done(&self.gathered);
+    buf_done(&self.body);
+    buf_done(&self.value);
+    buf_done(&self.plain);
+    return err == ERR_NOT_FOUND ? ERR_OK : err;
+}

@@ -1,0 +1,33 @@
+/* The estate of a snapshot as the list of a merge (core/restore/restore_merge.h). Each thing is
+ * decoded as the request would be that makes it, and keeps its id.
+ *
+ * Place: serve/consul; any thread. */
+#ifndef CONSUL_CONSUL_ESTATE_ITEMS_H
+#define CONSUL_CONSUL_ESTATE_ITEMS_H
+
+#include "access/access.h"
+#include "consul/consul_estate.h"
+
+struct estate_items;
+
+/* Owned by the caller. datacenter is copied; report hears of what has no place here, and is
+ * borrowed. caller: whose token stays; NULL: nobody's. */
+struct estate_items *estate_items_new(const char *datacenter, const struct access_id *caller,
+                                      struct estate_report *report);
+/* Appends what the next piece of state.bin completes; an empty one is the end. Errors as
+ * estate_reader_feed. */
+ERR_CHECKED enum err estate_items_feed(struct estate_items *items, struct bytes piece,
+                                       struct buf *list, struct err_note *note);
+void estate_items_free(struct estate_items *items);
+
+/* For it, beside the requests' own decoders: each appends the body of a command, or says in the
+ * note why it cannot. */
+ERR_CHECKED enum err consul_acl_restored(const json_t *root, enum access_kind kind,
+                                         const char *datacenter, struct arena *arena,
+                                         struct buf *to, struct err_note *note);
+ERR_CHECKED enum err consul_session_restored(const json_t *root, struct buf *to,
+                                             struct err_note *note);
+ERR_CHECKED enum err consul_query_restored(const json_t *root, struct buf *to,
+                                           struct err_note *note);
+
+#endif
