@@ -13,6 +13,8 @@ import io
 import json
 import os
 import pathlib
+import shutil
+import signal
 import socket
 import subprocess
 import sys
@@ -210,6 +212,23 @@ def what_servers_and_agents_have_outlives_a_restore_of_either_kind():
         equal([row["Node"] for row in one.get("/v1/catalog/service/db")], ["far"])
 
 
+def an_agent_registers_its_files_at_servers_that_come_back_older():
+    with persona.Yard(PROGRAM) as yard:
+        one = server(yard, "one")
+        agent = yard.add("agent", "-join", one.door()).start()
+        agent.wait("it has joined", lambda: "agent_joined" in agent.log())
+        one.process.send_signal(signal.SIGSTOP)
+        shutil.copytree(one.data, yard.root / "older", ignore=shutil.ignore_patterns("*.sock", "state"))
+        one.process.send_signal(signal.SIGCONT)
+        agent.write("a.json", {"service": {"name": "filed"}})
+        agent.wait("it is registered", lambda: agent.ask("PUT", "/v1/agent/reload").status == 200 and one.get("/v1/catalog/service/filed"))
+        one.kill()
+        shutil.rmtree(one.data)
+        (yard.root / "older").rename(one.data)
+        agent.wait("it misses the server", lambda: "takes the heartbeat" in agent.log())
+        one.start().wait("it is registered again", lambda: one.get("/v1/catalog/service/filed"))
+
+
 def a_restore_does_not_freeze_a_members_check():
     with persona.Yard(PROGRAM) as yard:
         one = server(yard, "old1")
@@ -297,4 +316,5 @@ if __name__ == "__main__":
         consuls_snapshot_replaces_what_its_api_shows_and_no_more, an_import_adds_and_says_what_it_leaves_out, an_import_follows_a_living_cluster,
         a_restore_does_not_freeze_a_members_check, a_source_that_asks_for_a_password_is_not_an_empty_one,
         sessions_locks_and_queries_are_restored_with_their_ids, restores_of_consul_are_whole_also_two_at_once, shared_keys_stay_their_znodes,
-        what_servers_and_agents_have_outlives_a_restore_of_either_kind, what_was_left_out_is_not_removed_later]))
+        what_servers_and_agents_have_outlives_a_restore_of_either_kind, what_was_left_out_is_not_removed_later,
+        an_agent_registers_its_files_at_servers_that_come_back_older]))

@@ -68,6 +68,8 @@ static void agent_on_beaten(struct agent_ask *ask, enum err err)
     } else if (!done && err == ERR_OK) {
         agent_complain(agent, &ask->fetch);
         pause = BEAT_EVERY;
+    } else if (err == ERR_REFUSED && agent->is_known && !agent->was_alone) {
+        log_event(LOG_SERVER_UNHEARD, "detail=%s", "no server takes the heartbeat");
     } else if (done && agent->step != AGENT_BEATS) {
         agent->step++;
     } else if (done && !agent->is_known) {
@@ -76,7 +78,10 @@ static void agent_on_beaten(struct agent_ask *ask, enum err err)
         agent->is_known = true;
         agent->complaint.text[0] = '\0';
         steward_serve(agent->steward, "");
+    } else if (done && agent->was_alone) {
+        steward_serve(agent->steward, ""); /* the servers may have come back from a backup */
     }
+    agent->was_alone = err == ERR_REFUSED || (agent->was_alone && !done);
     agent_checks_look(agent);
     loop_timer_set(agent->loop, &agent->beat_timer, loop_now(agent->loop) + pause,
                    agent_on_beat_time);

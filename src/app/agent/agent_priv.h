@@ -105,6 +105,7 @@ struct agent {
     struct loop_timer beat_timer;
     bool has_met;              /* a server has answered, ever */
     bool is_known;             /* now, as far as it can tell */
+    bool was_alone;            /* no server has taken the last heartbeat */
     struct err_note complaint; /* that was said last */
 
     /* Its clients. */
