@@ -6,20 +6,23 @@
  * Source: go-sockaddr's templates. Absent: sorting, arithmetic, and Go's own actions. */
 #include "persona/persona_priv.h"
 
+#include "file/file.h"
 #include "text/text.h"
 
 #include <ifaddrs.h>
 #include <net/if.h>
 #include <regex.h>
-#include <strings.h>
 
 enum {
     OWN_MAX = 256,
     STEP_WORDS_MAX = 3,
-    STEP_WORD_MAX = 128
+    STEP_WORD_MAX = 128,
+    ROUTES_BYTES_MAX = 1024 * 1024
 };
 
-#define NEAR_NETWORKS "127.0.0.0/8,169.254.0.0/16,::1,fe80::/10"
+#define LOOPBACK_NETWORKS "127.0.0.0/8,::1"
+#define LINK_NETWORKS     "169.254.0.0/16,fe80::/10"
+#define NEAR_NETWORKS     LOOPBACK_NETWORKS "," LINK_NETWORKS
 
 /* What is left of this machine's addresses; IPv4 first. */
 struct picking {
@@ -56,22 +59,47 @@ static void pick_all(struct picking *picking)
     freeifaddrs(all);
 }
 
-/* Keeps those that fit, or those that do not. False: no such selector, or a malformed value. */
-static bool pick_by(struct picking *picking, const char *selector, const char *value, bool fitting)
+/* Those of this interface come first, each kind in its order. */
+static void pick_prefer(struct picking *picking, struct bytes name)
+{
+    for (size_t i = 0, first = 0; i < picking->count; i++) {
+        struct own_address own = picking->at[i];
+        if (bytes_eq_str(name, own.name)) {
+            memmove(&picking->at[first + 1], &picking->at[first], (i - first) * sizeof(own));
+            picking->at[first++] = own;
+        }
+    }
+}
+
+/* A bridge of containers has a private address, too, which no other machine reaches. Source:
+ * proc_net(5); the kernel lists the route that it prefers first. */
+static void pick_prefer_default_route(struct picking *picking)
+{
+    struct buf routes;
+    struct err_note note = {{0}};
+    buf_init(&routes, ROUTES_BYTES_MAX);
+    struct bytes rest = file_read("/proc/net/route", &routes, &note) == ERR_OK ? buf_bytes(&routes)
+                                                                               : BYTES_LITERAL("");
+    while (rest.len > 0) {
+        struct bytes line = bytes_of(rest.data, bytes_find(rest, '\n'));
+        size_t tab = bytes_find(line, '\t');
+        rest = bytes_from(rest, line.len < rest.len ? line.len + 1 : line.len);
+        if (bytes_has_prefix(bytes_from(line, tab), BYTES_LITERAL("\t00000000\t"))) {
+            pick_prefer(picking, bytes_of(line.data, tab));
+            break;
+        }
+    }
+    buf_done(&routes);
+}
+
+/* Keeps those that fit, or those that do not. False: the value is malformed. */
+static bool pick_by(struct picking *picking, bool by_name, const char *value, bool fitting)
 {
     struct net_prefixes networks;
     regex_t names;
-    bool by_name = strcmp(selector, "name") == 0;
-    if (strcmp(selector, "type") == 0 || strncmp(selector, "flag", 4) == 0) {
-        value = strcasecmp(value, "ipv4") == 0       ? "0.0.0.0/0"
-                : strcasecmp(value, "ipv6") == 0     ? "::/0"
-                : strcasecmp(value, "loopback") == 0 ? "127.0.0.0/8,::1"
-                                                     : "";
-    } else if (!by_name && strcmp(selector, "network") != 0) {
-        return false;
-    }
-    if (by_name ? regcomp(&names, value, REG_EXTENDED | REG_NOSUB) != 0
-                : net_prefixes_parse(bytes_of_str(value), &networks) != ERR_OK) {
+    if (value[0] == '\0' ||
+        (by_name ? regcomp(&names, value, REG_EXTENDED | REG_NOSUB) != 0
+                 : net_prefixes_parse(bytes_of_str(value), &networks) != ERR_OK)) {
         return false;
     }
     size_t kept = 0;
@@ -88,19 +116,75 @@ static bool pick_by(struct picking *picking, const char *selector, const char *v
     return true;
 }
 
+/* An address fits when it is of all these kinds; all that are looked at are up. */
+static bool pick_by_kinds(struct picking *picking, struct bytes kinds, bool fitting)
+{
+    static const struct {
+        const char *name;
+        const char *networks;
+        bool is_inside;
+    } KINDS[] = {{"ipv4", "0.0.0.0/0", true},
+                 {"ipv6", "0.0.0.0/0", false},
+                 {"loopback", LOOPBACK_NETWORKS, true},
+                 {"forwardable", NEAR_NETWORKS, false},
+                 {"link-local unicast", LINK_NETWORKS, true},
+                 {"up", "0.0.0.0/0,::/0", true}};
+
+    const size_t count = sizeof(KINDS) / sizeof(KINDS[0]);
+    bool known = kinds.len > 0 && (fitting || bytes_find(kinds, ',') == kinds.len);
+    for (struct bytes kind; known && text_next_item(&kinds, &kind);) {
+        size_t i = 0;
+        while (i < count && !bytes_eq_nocase(kind, bytes_of_str(KINDS[i].name))) {
+            i++;
+        }
+        known =
+            i < count && pick_by(picking, false, KINDS[i].networks, KINDS[i].is_inside == fitting);
+    }
+    return known;
+}
+
+/* include and exclude. But in a name, which is an expression, a bar stands between the items. */
+static bool pick_select(struct picking *picking, bool fitting)
+{
+    const char *selector = picking->words[1];
+    char *value = picking->words[2];
+    if (strcmp(selector, "name") == 0) {
+        return pick_by(picking, true, value, fitting);
+    }
+    bool several = strchr(value, '|') != NULL;
+    for (char *bar = strchr(value, '|'); bar != NULL; bar = strchr(bar, '|')) {
+        *bar = ',';
+    }
+    if (strcmp(selector, "network") == 0) {
+        return pick_by(picking, false, value, fitting);
+    }
+    return (strcmp(selector, "flag") == 0 || strcmp(selector, "flags") == 0 ||
+            (strcmp(selector, "type") == 0 && !several)) &&
+           pick_by_kinds(picking, bytes_of_str(value), fitting);
+}
+
+static bool pick_is_called(const char *name, const char *stem, bool has_list)
+{
+    const char *end = strncmp(name, stem, strlen(stem)) == 0 ? name + strlen(stem) : "";
+    return strcmp(end, "IP") == 0 || strcmp(end, "IPs") == 0 ||
+           (has_list && strcmp(end, "Interfaces") == 0);
+}
+
 /* Get(All|Private|Public|Interface)(Interfaces|IPs|IP). */
 static bool pick_source(struct picking *picking)
 {
     const char *name = picking->words[0];
-    bool is_private = strncmp(name, "GetPrivateI", 11) == 0;
+    bool is_private = pick_is_called(name, "GetPrivate", true);
     bool known = strcmp(name, "GetAllInterfaces") == 0;
     pick_all(picking);
-    if (is_private || strncmp(name, "GetPublicI", 10) == 0) {
-        known = pick_by(picking, "network", PERSONA_PRIVATE_NETWORKS, is_private) &&
-                pick_by(picking, "network", NEAR_NETWORKS, false);
-    } else if (strncmp(name, "GetInterfaceIP", 14) == 0) {
-        known = pick_by(picking, "name", picking->words[1], true) &&
-                pick_by(picking, "network", "169.254.0.0/16,fe80::/10", false);
+    if (is_private || pick_is_called(name, "GetPublic", true)) {
+        known = pick_by(picking, false, PERSONA_PRIVATE_NETWORKS, is_private) &&
+                pick_by(picking, false, NEAR_NETWORKS, false);
+        pick_prefer_default_route(picking);
+    } else if (pick_is_called(name, "GetInterface", false)) {
+        known = pick_by(picking, true, picking->words[1], true) &&
+                pick_by(picking, false, LINK_NETWORKS, false);
+        pick_prefer(picking, bytes_of_str(picking->words[1])); /* "eth0" fits "veth0a", too */
     }
     if (name[strlen(name) - 1] == 'P' && picking->count > 1) {
         picking->count = 1;
@@ -116,7 +200,7 @@ static bool pick_step(struct picking *picking)
         return pick_source(picking);
     }
     if (strcmp(verb, "include") == 0 || strcmp(verb, "exclude") == 0) {
-        return pick_by(picking, picking->words[1], picking->words[2], verb[0] == 'i');
+        return pick_select(picking, verb[0] == 'i');
     }
     bool of_address = strcmp(picking->words[1], "address") == 0;
     if ((strcmp(verb, "attr") == 0 && of_address) ||
@@ -153,8 +237,11 @@ static bool pick_words(struct picking *picking, struct bytes *text)
 
 static enum err pick_template(struct picking *picking, struct bytes text, struct err_note *note)
 {
+    /* Go's marks for trimming white space. */
+    struct bytes rest = bytes_from(text, bytes_has_prefix(text, BYTES_LITERAL("- ")) ? 1 : 0);
+    rest.len -= rest.len > 1 && memcmp(rest.data + rest.len - 2, " -", 2) == 0 ? 1 : 0;
     picking->count = 0;
-    for (struct bytes rest = text; rest.len > 0;) {
+    while (rest.len > 0) {
         if (!pick_words(picking, &rest) || !pick_step(picking)) {
             return err_note_set(note, ERR_BAD_INPUT,
                                 "\"%s\" of this template is not known here: give the address, or "

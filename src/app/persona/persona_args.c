@@ -2,6 +2,7 @@
 #include "persona/persona_priv.h"
 
 #include "file/file.h"
+#include "text/text.h"
 
 #include <dirent.h>
 #include <errno.h>
@@ -34,6 +35,12 @@ static enum err read_config_file(struct arguments *args, const char *path)
     struct buf text;
     buf_init(&text, CONFIG_FILE_MAX);
     enum err err = file_read(path, &text, args->note);
+    const char *end = strrchr(path, '.');
+    /* As a failed write leaves it; its tokens and services would be missing without a word. */
+    if (err == ERR_OK && end != NULL && strcmp(end, ".json") == 0 &&
+        text_trim(buf_bytes(&text)).len == 0) {
+        err = err_note_set(args->note, ERR_BAD_INPUT, "it is empty: write {} or remove it");
+    }
     if (err == ERR_OK) {
         err = persona_read_text(args->persona, buf_bytes(&text), args->note);
     }

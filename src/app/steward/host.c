@@ -444,7 +444,9 @@ static enum err host_live(struct host *host, int argc, char **argv, int *ret_cod
 int host_run(struct persona *persona, const struct persona_plan *plan, int argc, char **argv)
 {
     struct host *host = mem_alloc(sizeof(*host));
-    struct roster_server self = {.door = plan->own, .expects = (uint32_t)persona->expects};
+    struct roster_server self = {.door = plan->own,
+                                 .expects = (uint32_t)persona->expects,
+                                 .never_votes = persona->config.worker};
     const struct loop_config loop = {.backend = LOOP_BACKEND_EPOLL, .recv_chunks = 8};
     struct err_note note = {{0}};
     int code = 0;

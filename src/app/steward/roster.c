@@ -134,7 +134,8 @@ static enum err roster_write(const struct roster *roster, const char *founders, 
         json_out_field_str(&out, "peer", net_addr_format(&roster->self.peer, text));
         json_out_field_u64(&out, "expects", roster->self.expects);
         json_out_field_bool(&out, "runs", roster->self.runs);
-        json_out_field_str(&out, "choice", net_addr_format(&choice, text));
+        json_out_field_str(&out, "choice",
+                           roster->self.never_votes ? "" : net_addr_format(&choice, text));
         json_out_field_str(&out, "founders", founders);
         json_out_key(&out, "hears");
         json_out_array(&out);

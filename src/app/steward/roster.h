@@ -32,6 +32,7 @@ struct roster_server {
     struct net_addr door; /* of an agent itself: len 0 */
     struct net_addr peer;
     uint32_t expects;
+    bool never_votes; /* known of this one alone: it chooses nobody, so it is no founder */
     bool runs;
     bool chooses_us;
     bool asked;    /* at least once */
@@ -56,7 +57,7 @@ struct roster {
     struct roster_cluster cluster;
 };
 
-/* self: door, peer and expects. datacenter is borrowed. */
+/* self: door, peer, expects and never_votes. datacenter is borrowed. */
 void roster_init(struct roster *roster, const struct roster_server *self, const char *datacenter);
 void roster_done(struct roster *roster);
 /* A server may be there. */

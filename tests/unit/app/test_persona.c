@@ -138,6 +138,11 @@ static void a_template_picks_an_address_of_this_machine(void **state)
                      ERR_OK);
     assert_string_equal(persona.config.peer_listen, "127.0.0.1:8300");
     assert_int_equal(plan.http_count, 2);
+    assert_int_equal(plan_line("-dev^-data-dir=/x^-bind={{- GetAllInterfaces | include \"flags\" "
+                               "\"up|loopback\" | exclude \"type\" \"IPv6\" | include \"network\" "
+                               "\"192.0.2.0/24|127.0.0.0/8\" | attr \"address\" -}}"),
+                     ERR_OK);
+    assert_string_equal(persona.config.peer_listen, "127.0.0.1:8300");
 }
 
 static void the_files_of_consuls_own_test_server_are_taken(void **state)
@@ -186,6 +191,10 @@ static void what_cannot_run_says_what_to_give(void **state)
         {"-bind={{ GetInterfaceIP \"nosuch\" }}", "no address of this machine fits"},
         {"-bind={{ GetAllInterfaces | math \"address\" \"+1\" }}", "\"math\" of this template"},
         {"-https-port=8501^-hcl=verify_incoming = true", "needs cert_file and key_file"},
+        {"-bind={{ GetInterfaceIP }}", "\"GetInterfaceIP\" of this template"},
+        {"-bind={{ GetPrivateIPv6 }}", "\"GetPrivateIPv6\" of this template"},
+        {"-bind={{ GetAllInterfaces | exclude \"flags\" \"odd\" }}",
+         "\"exclude\" of this template"},
         {"-config-dir=/nowhere", "/nowhere: No such file"},
     };
     (void)state;

@@ -11,6 +11,7 @@ enum {
 static struct roster rosters[SERVERS];
 static struct roster_cluster clusters[SERVERS];
 static bool runs[SERVERS];
+static size_t replica = SERVERS; /* which of them is one */
 
 static struct net_addr address_of(size_t server, uint16_t first_port)
 {
@@ -23,8 +24,10 @@ static struct net_addr address_of(size_t server, uint16_t first_port)
 static void open_rosters(uint32_t expects)
 {
     for (size_t i = 0; i < SERVERS; i++) {
-        const struct roster_server self = {
-            .door = address_of(i, 100), .peer = address_of(i, 200), .expects = expects};
+        const struct roster_server self = {.door = address_of(i, 100),
+                                           .peer = address_of(i, 200),
+                                           .expects = i == replica ? 0 : expects,
+                                           .never_votes = i == replica};
         roster_init(&rosters[i], &self, "dc1");
         runs[i] = false;
     }
@@ -100,11 +103,22 @@ static void all_agree_on_the_founders_and_the_others_join(void **state)
     }
 }
 
+static void a_read_replica_is_no_founder(void **state)
+{
+    (void)state;
+    replica = 1;
+    assert_int_equal(meet(1, 3, 3), 0);
+    assert_int_equal(meet(1, 3, 4), 4);
+    assert_string_not_equal(clusters[replica].joins, "");
+    replica = SERVERS;
+}
+
 int main(void)
 {
     const struct CMUnitTest tests[] = {
         cmocka_unit_test(fewer_than_are_expected_begin_nothing),
         cmocka_unit_test(all_agree_on_the_founders_and_the_others_join),
+        cmocka_unit_test(a_read_replica_is_no_founder),
     };
     return cmocka_run_group_tests(tests, NULL, NULL);
 }
