@@ -269,13 +269,7 @@ void soft_outlive_dot(struct soft *soft, struct soft_dot dot)
 
 void soft_outlive_vector(struct soft *soft, const struct soft_vector *vector)
 {
-    const struct soft_line *line = soft_vector_line(vector, soft->cfg.node);
-    struct soft_dot newest = {soft->cfg.node, line->floor, UINT64_MAX};
-    if (line->count > 0) {
-        newest.incarnation = line->spans[line->count - 1].incarnation;
-        newest.counter = line->spans[line->count - 1].counter;
-    }
-    soft_outlive_dot(soft, newest);
+    soft_outlive_dot(soft, soft_line_newest(soft_vector_line(vector, soft->cfg.node)));
 }
 
 /* ---- life ------------------------------------------------------------------------------------ */

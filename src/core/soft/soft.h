@@ -35,7 +35,8 @@
  *   7. A removal is remembered until every member has had it for longer than a save takes, or there
  *      is no room. Digests per owner find who still has a record that is forgotten so. Who has
  *      confirmed it or taken it over meanwhile brings it back nowhere: it still names its origin,
- *      which the others have heard of and have not.
+ *      which the others have heard of and have not. An origin beyond a gap counts as heard of by
+ *      then, whether its writer has started again or has left.
  *   8. While a node is paused its leases and the others' silences stand still. */
 #ifndef SOFT_SOFT_H
 #define SOFT_SOFT_H

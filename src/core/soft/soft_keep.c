@@ -144,15 +144,16 @@ static bool can_be_pulled(const struct soft *soft, struct soft_dot dot)
 {
     for (uint32_t i = 0; i < soft->member_count; i++) {
         const struct soft_peer *peer = soft->peers[soft->members[i]];
-        if (soft->sights[peer->node] == SOFT_HEARD && soft_vector_has(&peer->vector, dot)) {
+        if (soft->sights[peer->node] == SOFT_HEARD && soft_set_has(&peer->hears, soft->cfg.node) &&
+            soft_vector_has(&peer->vector, dot)) {
             return true;
         }
     }
     return false;
 }
 
-/* When the writes before a stray have died with their owner, no vector ever covers it, and nobody
- * would pull it from here. */
+/* When the writes before a stray have died with their owner, or that hears no question, no vector
+ * covers it, and nobody would pull it from here. */
 static void adopt_strays(struct soft_step *step)
 {
     struct soft *soft = step->soft;
@@ -220,12 +221,28 @@ static void seal_earlier_starts(struct soft *soft)
     }
 }
 
+/* Nor of one that has left. Its last start is covered only as far as the members had seen of it
+ * when their wait began: it may still run, and be taken back. */
+static void seal_former_members(struct soft *soft)
+{
+    const struct soft_vector *known = &soft->keeping.forget_vector;
+    for (uint32_t i = 0; i < known->count; i++) {
+        const struct soft_dot last = soft_line_newest(&known->lines[i]);
+        if (last.incarnation == 0 || soft_is_member(soft, last.owner) ||
+            !has_all_before(soft, last.owner, last.incarnation + 1)) {
+            continue;
+        }
+        soft->vector_unsaved |= soft_vector_seal(&soft->vector, last.owner, last.incarnation) ||
+                                !soft_vector_has(&soft->vector, last);
+        (void)soft_vector_raise(&soft->vector, last);
+    }
+}
+
 static void forget_removals(struct soft_step *step)
 {
     struct soft *soft = step->soft;
     struct soft_keeping *keeping = &soft->keeping;
     struct list *removals = &soft->store.removals;
-    bool is_sealed = false;
     while (!list_empty(removals) && step_goes_on(step)) {
         struct soft_entry *oldest = CONTAINER_OF(removals->next, struct soft_entry, removal);
         if (oldest->arrival > keeping->forget_end) {
@@ -243,15 +260,19 @@ static void forget_removals(struct soft_step *step)
         }
         if (keeping->forget_at == 0) {
             keeping->forget_at = soft->now + REMEMBERED_FOR;
+            keeping->is_sealed = false;
+            (void)soft_vector_join_names(&keeping->forget_vector, &soft->vector);
+        }
+        /* Half way, so that every member knows the origins before any has forgotten. */
+        if (!keeping->is_sealed && soft->now >= keeping->forget_at - REMEMBERED_FOR / 2) {
+            seal_earlier_starts(soft);
+            seal_former_members(soft);
+            keeping->is_sealed = true;
         }
         if (soft->now < keeping->forget_at) {
             return;
         }
         step->work += WRITE_WORK / 4;
-        if (!is_sealed) {
-            seal_earlier_starts(soft);
-            is_sealed = true;
-        }
         soft_drop(soft, oldest);
     }
 }

@@ -32,6 +32,7 @@ void soft_set_members(struct soft *soft, struct soft_now now, const uint32_t *no
             soft_peer_free(*peer);
             *peer = NULL;
             soft->sights[node] = SOFT_UNKNOWN;
+            soft->keeping.forget_at = 0; /* its last writes have their time to spread */
         }
         if (belongs) {
             soft->members[soft->member_count++] = (uint8_t)node;
@@ -249,6 +250,7 @@ bool soft_take_beat(struct soft *soft, struct soft_peer *peer, struct reader *r)
     peer->unsure = unsure;
     peer->digest = sum;
     soft_outlive_vector(soft, &peer->vector);
+    soft->vector_unsaved |= soft_vector_join_names(&soft->vector, &peer->vector);
     soft_pull_if_behind(soft, peer, &before);
     soft_audit_if_odd(soft, peer, &odd);
     return true;

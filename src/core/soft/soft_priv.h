@@ -119,6 +119,7 @@ struct soft_keeping {
     uint64_t forget_end;
     struct soft_vector forget_vector; /* this node's, when they had arrived */
     clk_ns forget_at;                 /* 0: not every member has them */
+    bool is_sealed;                   /* in this wait */
 };
 
 struct soft {

@@ -171,6 +171,7 @@ void soft_install(struct soft *soft, struct soft_entry *old, const struct soft_r
     }
     map_insert(&store->by_key, &entry->by_key, hash);
     give_slot(store, entry);
+    (void)soft_vector_name(&soft->vector, record->origin);
     count_record(soft, record, 1);
     entry->until = until;
     if (record->gone) {

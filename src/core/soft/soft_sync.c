@@ -84,12 +84,13 @@ void soft_flush(struct soft *soft)
 
 /* A keeper's write of a key that it does not know has the stamp 0, and loses against everything.
  * But when the sender has heard of what is here and has this instead, it has forgotten a removal,
- * and this came after it. */
-static bool follows_forgotten(const struct soft_peer *peer, const struct soft_record *record,
-                              const struct soft_entry *old)
+ * and this came after it; unless its value is known here, and so comes from an old file. */
+static bool follows_forgotten(const struct soft *soft, const struct soft_peer *peer,
+                              const struct soft_record *record, const struct soft_entry *old)
 {
     if (record->stamp < old->record.stamp) {
-        return soft_vector_has(&peer->vector, old->record.origin);
+        return soft_vector_has(&peer->vector, old->record.origin) &&
+               !soft_vector_has(&soft->vector, record->origin);
     }
     return record->stamp == 0 && soft_vector_has(&peer->vector, old->record.dot);
 }
@@ -124,7 +125,8 @@ static bool merge_record(struct soft *soft, const struct soft_peer *peer,
         return true;
     }
     if (old != NULL && !soft_record_beats(record, &old->record) &&
-        (soft_dot_eq(record->dot, old->record.dot) || !follows_forgotten(peer, record, old))) {
+        (soft_dot_eq(record->dot, old->record.dot) ||
+         !follows_forgotten(soft, peer, record, old))) {
         return true;
     }
     clk_ns alive = old != NULL ? soft_alive_until(soft, old, record->lease_ms) : 0;

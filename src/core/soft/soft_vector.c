@@ -4,6 +4,10 @@
 #include "mem/mem.h"
 #include "soft/soft_vector_priv.h"
 
+enum {
+    LINE_HAS_NAME = 0x80 /* in the byte of its count */
+};
+
 bool soft_set_is_empty(const struct soft_set *set)
 {
     const struct soft_set none = {{0}};
@@ -135,6 +139,48 @@ bool soft_vector_raise(struct soft_vector *vector, struct soft_dot dot)
     return true;
 }
 
+static struct soft_dot dot_of_span(const struct soft_line *line, struct soft_span span)
+{
+    return (struct soft_dot){line->owner, span.incarnation, span.counter};
+}
+
+static bool is_later_span(struct soft_span a, struct soft_span b)
+{
+    return a.incarnation != b.incarnation ? a.incarnation > b.incarnation : a.counter > b.counter;
+}
+
+static bool line_has_name(const struct soft_line *line)
+{
+    return soft_line_counter(line, line->named.incarnation) < line->named.counter;
+}
+
+bool soft_vector_name(struct soft_vector *vector, struct soft_dot dot)
+{
+    const struct soft_span span = {dot.incarnation, dot.counter};
+    if (soft_vector_has(vector, dot) ||
+        !is_later_span(span, soft_vector_line(vector, dot.owner)->named)) {
+        return false;
+    }
+    line_to_change(vector, dot.owner)->named = span;
+    return true;
+}
+
+bool soft_vector_join_names(struct soft_vector *vector, const struct soft_vector *other)
+{
+    bool grew = false;
+    for (uint32_t i = 0; i < other->count; i++) {
+        grew |= soft_vector_name(vector, dot_of_span(&other->lines[i], other->lines[i].named));
+    }
+    return grew;
+}
+
+struct soft_dot soft_line_newest(const struct soft_line *line)
+{
+    const struct soft_span covered = line->count > 0 ? line->spans[line->count - 1]
+                                                     : (struct soft_span){line->floor, UINT64_MAX};
+    return dot_of_span(line, is_later_span(line->named, covered) ? line->named : covered);
+}
+
 bool soft_vector_join(struct soft_vector *vector, const struct soft_vector *other)
 {
     bool grew = false;
@@ -142,12 +188,17 @@ bool soft_vector_join(struct soft_vector *vector, const struct soft_vector *othe
         const struct soft_line *line = &other->lines[i];
         raise_line_floor(line_to_change(vector, line->owner), line->floor);
         for (uint32_t j = 0; j < line->count; j++) {
-            const struct soft_span *span = &line->spans[j];
-            grew |= soft_vector_raise(
-                vector, (struct soft_dot){line->owner, span->incarnation, span->counter});
+            grew |= soft_vector_raise(vector, dot_of_span(line, line->spans[j]));
         }
     }
+    (void)soft_vector_join_names(vector, other);
     return grew;
+}
+
+static void write_vector_span(struct writer *w, struct soft_span span)
+{
+    write_u64(w, span.incarnation);
+    write_varint(w, span.counter);
 }
 
 void soft_vector_write(struct writer *w, const struct soft_vector *vector)
@@ -157,32 +208,41 @@ void soft_vector_write(struct writer *w, const struct soft_vector *vector)
         const struct soft_line *line = &vector->lines[i];
         write_u8(w, (uint8_t)line->owner);
         write_varint(w, line->floor);
-        write_u8(w, (uint8_t)line->count);
+        write_u8(w, (uint8_t)(line->count | (line_has_name(line) ? LINE_HAS_NAME : 0)));
         for (uint32_t j = 0; j < line->count; j++) {
-            write_u64(w, line->spans[j].incarnation);
-            write_varint(w, line->spans[j].counter);
+            write_vector_span(w, line->spans[j]);
+        }
+        if (line_has_name(line)) {
+            write_vector_span(w, line->named);
         }
     }
+}
+
+static bool read_vector_span(struct reader *r, uint64_t above, struct soft_span *span)
+{
+    span->incarnation = read_u64(r);
+    span->counter = read_varint(r);
+    return span->incarnation > above && span->counter != 0 &&
+           (span->incarnation | span->counter) < SOFT_NUMBER_LIMIT;
 }
 
 static bool read_vector_line(struct reader *r, struct soft_line *line)
 {
     uint64_t before = line->floor = read_varint(r);
-    uint32_t count = read_u8(r);
+    const uint32_t byte = read_u8(r);
+    const uint32_t count = byte & ~(uint32_t)LINE_HAS_NAME;
     if (count > SOFT_INCARNATIONS) {
         return false;
     }
     for (line->count = 0; line->count < count; line->count++) {
         struct soft_span *span = &line->spans[line->count];
-        span->incarnation = read_u64(r);
-        span->counter = read_varint(r);
-        if (span->incarnation <= before || span->counter == 0 ||
-            span->counter >= SOFT_NUMBER_LIMIT) {
+        if (!read_vector_span(r, before, span)) {
             return false;
         }
         before = span->incarnation;
     }
-    return before < SOFT_NUMBER_LIMIT;
+    return before < SOFT_NUMBER_LIMIT &&
+           (byte == count || read_vector_span(r, line->floor, &line->named));
 }
 
 bool soft_vector_read(struct reader *r, struct soft_vector *vector)

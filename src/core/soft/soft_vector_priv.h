@@ -1,7 +1,9 @@
 /* Vectors: which dots a node has heard of. And sets of nodes.
  *
  * Place: core/soft. A vector has a line for each owner that has written; a line has the newest
- * SOFT_INCARNATIONS incarnations that did, each with the counter up to which nothing is missing. */
+ * SOFT_INCARNATIONS incarnations that did, each with the counter up to which nothing is missing.
+ * It also names the owner's newest write that was seen beyond a gap: the gap may never close, and
+ * the record be removed, and then nothing else tells that the write has been. */
 #ifndef SOFT_SOFT_VECTOR_PRIV_H
 #define SOFT_SOFT_VECTOR_PRIV_H
 
@@ -37,6 +39,8 @@ struct soft_line {
         uint64_t incarnation;
         uint64_t counter;
     } spans[SOFT_INCARNATIONS]; /* the oldest first, all above the floor */
+
+    struct soft_span named; /* says nothing when the line covers it */
 };
 
 /* Zeroed: it covers nothing. */
@@ -60,7 +64,13 @@ bool soft_vector_covers(const struct soft_vector *vector, const struct soft_vect
 bool soft_vector_raise(struct soft_vector *vector, struct soft_dot dot);
 /* It covers all earlier incarnations of the owner from now on. True: it did not. */
 bool soft_vector_seal(struct soft_vector *vector, uint32_t owner, uint64_t incarnation);
-/* True: an incarnation is new to it. */
+/* Some node has had that write. True: it is named from now on. */
+bool soft_vector_name(struct soft_vector *vector, struct soft_dot dot);
+/* Likewise for all that the other names. */
+bool soft_vector_join_names(struct soft_vector *vector, const struct soft_vector *other);
+/* The newest write that the line covers or names; its counter is UINT64_MAX at the floor. */
+struct soft_dot soft_line_newest(const struct soft_line *line);
+/* Names too. True: an incarnation is new to it. */
 bool soft_vector_join(struct soft_vector *vector, const struct soft_vector *other);
 
 void soft_vector_write(struct writer *w, const struct soft_vector *vector);

@@ -20,6 +20,20 @@ static void check_return(const struct host *host, const struct soft_record *is)
     }
 }
 
+/* Its dot will be covered with the whole start that wrote it, though nobody has heard of it. */
+void forget_lost_removals(struct world *world)
+{
+    for (uint32_t version = 1; version <= world->version_count; version++) {
+        struct soft_dot *removal = &world->versions[version].removed_by;
+        bool is_known = removal->counter == 0;
+        for (uint32_t id = 1; id <= HOSTS && !is_known; id++) {
+            const struct soft *soft = world->hosts[id].soft;
+            is_known = soft != NULL && soft_covers(soft, *removal);
+        }
+        removal->counter = is_known ? removal->counter : 0;
+    }
+}
+
 void check_change(void *self, const struct soft_record *is, const struct soft_record *was)
 {
     struct host *host = self;

@@ -5,13 +5,13 @@
 #define CUTS       (BIT(PARTITION) | BIT(BRIDGE) | BIT(CHAIN) | BIT(ONE_WAY) | BIT(MEND))
 #define NETWORK    (CUTS | BIT(LOSS) | BIT(DELAY) | BIT(STALL) | BIT(BUSY))
 #define PROCESSES  (BIT(PAUSE) | BIT(CRASH) | BIT(WIPE) | BIT(CLOCK))
-#define MEMBERS    (BIT(JOIN) | BIT(LEAVE))
+#define MEMBERS    (BIT(JOIN) | BIT(LEAVE) | BIT(FADE))
 #define ALL        ((1u << FAULTS) - 1)
 
 const char *const FAULT_NAMES[FAULTS] = {
-    "partition", "bridge", "chain",      "one-way cut", "loss",         "delay",
-    "stall",     "mend",   "pause",      "busy",        "crash",        "crash loop",
-    "wiped",     "damage", "older file", "clock jump",  "member joins", "member leaves"};
+    "partition",  "bridge",     "chain",        "one-way cut",   "loss",        "delay", "stall",
+    "mend",       "pause",      "busy",         "crash",         "crash loop",  "wiped", "damage",
+    "older file", "clock jump", "member joins", "member leaves", "member fades"};
 
 static const struct profile {
     const char *name;
@@ -28,6 +28,7 @@ static const struct profile {
     {"members",    MEMBERS | CUTS | BIT(CRASH),                    0,            0,     false},
     {"pages",      NETWORK | PROCESSES | BIT(DAMAGE),              0,            60000, false},
     {"memory",     CUTS | BIT(CRASH) | BIT(PAUSE),                 0,            0,     true},
+    {"leavers",    MEMBERS | CUTS | BIT(LOSS) | BIT(CRASH) | BIT(WIPE), 0,       0,     true},
     {"room",       NETWORK | PROCESSES,                            KEYS / 2,     0,     false},
     {"everything", ALL,                                            0,            0,     false},
     /* clang-format on */
@@ -122,6 +123,13 @@ static void copy_file(struct buf *to, const struct buf *from)
     CHECK(err == ERR_OK);
 }
 
+static void back_files_up(struct world *world)
+{
+    for (uint32_t id = 1; id <= HOSTS; id++) {
+        copy_file(&world->hosts[id].old_file, &world->hosts[id].file);
+    }
+}
+
 static void next_life(struct world *world, struct event *event)
 {
     struct host *host = CONTAINER_OF(event, struct host, life);
@@ -162,9 +170,18 @@ static void jump_clock(struct world *world, struct host *host)
     world_trace(world, "  by %lld ms", (long long)host->skew_ms);
 }
 
-static void change_members(struct world *world, bool joins)
+/* Its last writes come with gaps, and nobody can ask it for the rest. */
+static void fade(struct world *world, uint32_t id)
 {
-    struct host *host = some_host(world, !joins);
+    world->fading = id;
+    for (uint32_t other = 1; other <= HOSTS; other++) {
+        world->links[other][id].is_cut = true;
+        world->links[id][other].loss_ppm = 500000;
+    }
+}
+
+static void change_members(struct world *world, struct host *host, bool joins)
+{
     uint32_t count = 0;
     for (uint32_t id = 1; id <= HOSTS; id++) {
         count += world->hosts[id].is_member;
@@ -176,8 +193,10 @@ static void change_members(struct world *world, bool joins)
     host->is_member = joins;
     host->crashes_left = 0;
     host_crash(host);
-    buf_clear(&host->file);
-    buf_clear(&host->old_file);
+    if (joins && rnd_below(&world->rnd, 2) == 0) { /* else it is taken back, on its disk */
+        buf_clear(&host->file);
+        buf_clear(&host->old_file);
+    }
     heap_remove(&world->events, &host->life.node);
     if (joins) {
         world_plan(world, &host->life, world_ms_between(world, 0, 3000));
@@ -208,8 +227,12 @@ static void strike(struct world *world, enum fault fault, struct host *host)
         crash_host(world, host, fault);
     } else if (fault == FAULT_CLOCK) {
         jump_clock(world, host);
+    } else if (fault == FAULT_FADE) {
+        fade(world, host->id);
+    } else if (fault == FAULT_JOIN) {
+        change_members(world, some_host(world, false), true);
     } else {
-        change_members(world, fault == FAULT_JOIN);
+        change_members(world, host, false);
     }
 }
 
@@ -220,9 +243,17 @@ static void next_fault(struct world *world, struct event *event)
         fault = (enum fault)rnd_below(&world->rnd, FAULTS);
     } while ((world->fault_set >> fault & 1) == 0);
     struct host *host = some_host(world, true);
+    if (world->fading != 0) {
+        fault = FAULT_LEAVE;
+        host = &world->hosts[world->fading];
+        world->fading = 0;
+    }
     world_trace(world, "FAULT %s (n%u)", FAULT_NAMES[fault], host->id);
     world->coverage->faults[fault]++;
     strike(world, fault, host);
+    if (rnd_below(&world->rnd, 4) == 0) {
+        back_files_up(world);
+    }
     bool has_cuts_only = (world->fault_set & ~CUTS) == 0;
     world->parted_since = has_cuts_only && fault <= FAULT_CHAIN ? world->now : CLK_NEVER;
     /* Some last: much shows only when a whole lease passes in them. */
@@ -250,11 +281,8 @@ void faults_draw(struct world *world)
 void faults_begin(struct world *world)
 {
     world->calm_since = CLK_NEVER;
-    for (uint32_t id = 1; id <= HOSTS; id++) {
-        struct host *host = &world->hosts[id];
-        if (host->old_file.len == 0) {
-            copy_file(&host->old_file, &host->file);
-        }
+    if (some_host(world, true)->old_file.len == 0) {
+        back_files_up(world);
     }
     world_plan(world, &world->next_fault, 0);
 }
@@ -266,6 +294,7 @@ void faults_heal(struct world *world)
     mend_links(world);
     world->parted_since = CLK_NEVER;
     world->calm_since = world->now;
+    world->fading = 0;
     for (uint32_t id = 1; id <= HOSTS; id++) {
         struct host *host = &world->hosts[id];
         host->paused_until = host->busy_until = 0;

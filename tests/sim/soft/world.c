@@ -297,6 +297,7 @@ void host_crash(struct host *host)
     world->fingerprint += counts.digest;
     soft_free(host->soft);
     host->soft = NULL;
+    forget_lost_removals(world);
     host->paused_until = host->busy_until = 0;
     host->has_file = host->is_rewriting = false;
     memset(host->views, 0, sizeof(host->views));

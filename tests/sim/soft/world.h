@@ -50,6 +50,7 @@ enum fault {
     FAULT_CLOCK,
     FAULT_JOIN,
     FAULT_LEAVE,
+    FAULT_FADE,
     FAULTS
 };
 
@@ -169,6 +170,7 @@ struct world {
     struct key keys[KEYS];
     struct version *versions;
     uint32_t version_count;
+    uint32_t fading;     /* leaves with the next fault; 0: nobody */
     bool clients_rest;   /* they only renew */
     clk_ns parted_since; /* links are sound or cut both ways, as they were then; or CLK_NEVER */
     clk_ns calm_since;   /* CLK_NEVER: a storm */
@@ -207,6 +209,8 @@ const struct soft_record *host_get(const struct host *host, uint32_t key);
 /* checks.c */
 void check_change(void *self, const struct soft_record *is, const struct soft_record *was);
 uint64_t check_due(void *self, const struct soft_record *record);
+/* After a crash: a removal that no running node has may be lost. */
+void forget_lost_removals(struct world *world);
 /* After each turn of a node. */
 void check_host(struct host *host);
 void check_often(struct world *world, struct event *event);

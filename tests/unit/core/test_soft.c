@@ -27,6 +27,7 @@ struct host {
 static struct {
     struct host hosts[NODES_MAX + 1];
     uint32_t count;
+    uint32_t left; /* so many of the first are no members any more */
     uint32_t records_max;
     uint32_t starts;
     clk_ns now;
@@ -81,9 +82,14 @@ static uint64_t on_due(void *self, const struct soft_record *record)
     return record->lapsed ? 0 : net.grant_ms;
 }
 
-static void start(uint32_t id)
+static void tell_members(uint32_t id)
 {
     static const uint32_t all[] = {1, 2, 3, 4, 5};
+    soft_set_members(at(id), now_at(id), all + net.left, net.count - net.left);
+}
+
+static void start(uint32_t id)
+{
     struct host *host = &net.hosts[id];
     const struct soft_cfg cfg = {id, {++net.starts, 7}, net.records_max, 0};
     const struct soft_env env = {host, on_send, on_changed, on_due};
@@ -92,7 +98,7 @@ static void start(uint32_t id)
     while (reader_left(&r) > 0) {
         assert_int_equal(soft_load(host->soft, now_at(id), read_blob(&r, SIZE_MAX), false), ERR_OK);
     }
-    soft_set_members(host->soft, now_at(id), all, net.count);
+    tell_members(id);
 }
 
 static void save(uint32_t id)
@@ -181,6 +187,14 @@ static void cut_off(uint32_t id)
 static void heal(void)
 {
     memset(net.cut, 0, sizeof(net.cut));
+}
+
+static void set_left(uint32_t left)
+{
+    net.left = left;
+    for (uint32_t id = left + 1; id <= net.count; id++) {
+        tell_members(id);
+    }
 }
 
 static enum err try_put(uint32_t id, const char *key, const char *value, uint64_t lease_ms)
@@ -540,17 +554,17 @@ static void an_old_file_brings_no_forgotten_record_back(void **state)
 static void assert_that_a_stays_away(void)
 {
     run(62000);
-    assert_int_equal(counts_at(1).removals, 0);
+    assert_int_equal(counts_at(2).removals, 0);
     crash(3);
     cut_off(3);
     start(3);
     run(3000);
     renew(3, "a");
-    const uint32_t changes = net.hosts[1].changes;
+    const uint32_t changes = net.hosts[2].changes;
     heal();
     run(3000);
     assert_true(all_have("a", NULL));
-    assert_int_equal(net.hosts[1].changes, changes);
+    assert_int_equal(net.hosts[2].changes, changes);
 }
 
 static void nor_does_one_that_is_alone_with_it(void **state)
@@ -564,9 +578,8 @@ static void nor_does_one_that_is_alone_with_it(void **state)
     assert_that_a_stays_away();
 }
 
-static void nor_one_that_was_written_after_a_gap_that_nobody_can_close(void **state)
+static void write_a_after_a_gap_and_die(void)
 {
-    (void)state;
     begin(3);
     cut_off(1);
     put(1, "lost", "1", 0);
@@ -575,11 +588,100 @@ static void nor_one_that_was_written_after_a_gap_that_nobody_can_close(void **st
     put(1, "a", "1", LEASE_MS);
     run(1);
     crash(1);
+}
+
+static void nor_one_that_was_written_after_a_gap_that_nobody_can_close(void **state)
+{
+    (void)state;
+    write_a_after_a_gap_and_die();
     start(1);
     run(5000);
     save(3);
     take_away(2, "a");
     assert_that_a_stays_away();
+}
+
+static void nor_when_its_writer_comes_back_below_its_earlier_start(void **state)
+{
+    (void)state;
+    write_a_after_a_gap_and_die();
+    run(5000);
+    net.hosts[1].skew_ms = -86400000;
+    start(1);
+    save(3);
+    take_away(2, "a");
+    assert_that_a_stays_away();
+}
+
+/* By then no node that has seen the record runs, and no file but the old one has it. */
+static void nor_when_its_writer_has_left_the_cluster(void **state)
+{
+    (void)state;
+    write_a_after_a_gap_and_die();
+    run(5000);
+    save(3);
+    take_away(2, "a");
+    run(1000);
+    crash(2);
+    start(2);
+    run(1000);
+    save(2);
+    const struct buf old_file = net.hosts[3].file;
+    crash(2);
+    crash(3);
+    net.hosts[3].file.len = 0;
+    start(2);
+    start(3);
+    net.hosts[3].file = old_file;
+    set_left(1);
+    assert_that_a_stays_away();
+}
+
+static void a_member_that_is_taken_back_brings_what_is_new_and_nothing_removed(void **state)
+{
+    (void)state;
+    begin(3);
+    put(1, "a", "1", 0);
+    run(10);
+    cut_off(1);
+    put(1, "b", "2", 0);
+    take_away(2, "a");
+    set_left(1);
+    run(62000);
+    assert_int_equal(counts_at(2).removals, 0);
+    heal();
+    set_left(0);
+    run(3000);
+    assert_true(all_have("a", NULL) && all_have("b", "2"));
+}
+
+/* Node 3 hears of the removal from one that has forgotten it, then meets one that has not. */
+static void nor_on_a_node_that_remembers_the_removal_longer(void **state)
+{
+    (void)state;
+    begin(3);
+    put(1, "a", "1", LEASE_MS);
+    run(10);
+    save(3);
+    cut(1, 3);
+    take_away(1, "a");
+    run(62000);
+    assert_true(counts_at(1).removals == 1 && counts_at(2).removals == 0);
+    crash(3);
+    cut_off(3);
+    start(3);
+    run(3000);
+    renew(3, "a");
+    run(1);
+    soft_set_busy(at(2), true);
+    net.cut[2][3] = net.cut[3][2] = false;
+    run(1000);
+    const uint32_t changes = net.hosts[1].changes;
+    heal();
+    soft_set_busy(at(2), false);
+    run(3000);
+    assert_true(all_have("a", NULL));
+    assert_int_equal(net.hosts[1].changes, changes);
 }
 
 static void a_keepers_write_beats_a_removal_that_only_others_remember(void **state)
@@ -606,6 +708,19 @@ static void a_write_after_a_gap_spreads_although_its_owner_has_died(void **state
     put(1, "a", "2", 0);
     run(1);
     crash(1);
+    run(5000);
+    assert_true(all_have("a", "2"));
+}
+
+static void and_although_its_owner_is_heard_and_cannot_be_asked(void **state)
+{
+    (void)state;
+    begin(3);
+    cut_off(1);
+    put(1, "lost", "1", 0);
+    run(1);
+    net.cut[1][2] = false;
+    put(1, "a", "2", 0);
     run(5000);
     assert_true(all_have("a", "2"));
 }
@@ -773,8 +888,13 @@ int main(void)
         CASE(an_old_file_brings_no_forgotten_record_back),
         CASE(nor_does_one_that_is_alone_with_it),
         CASE(nor_one_that_was_written_after_a_gap_that_nobody_can_close),
+        CASE(nor_when_its_writer_comes_back_below_its_earlier_start),
+        CASE(nor_when_its_writer_has_left_the_cluster),
+        CASE(a_member_that_is_taken_back_brings_what_is_new_and_nothing_removed),
+        CASE(nor_on_a_node_that_remembers_the_removal_longer),
         CASE(a_keepers_write_beats_a_removal_that_only_others_remember),
         CASE(a_write_after_a_gap_spreads_although_its_owner_has_died),
+        CASE(and_although_its_owner_is_heard_and_cannot_be_asked),
         CASE(a_node_without_its_file_and_with_a_slow_clock_is_heard),
         CASE(a_large_map_comes_in_pages_and_from_one_node_only),
         CASE(a_busy_node_pulls_afterwards_what_it_has_passed_over),
