@@ -298,11 +298,11 @@ def names_are_answered_while_the_leader_dies_and_without_any():
             dies.kill()
 
             def shows_who_is_left(left=left):
-                answer, _ = last.ask("web.service.consul"), last.ask("checked.service.consul")
-                check(f"10.0.0.{last.number}" in answer.data, answer.code)
-                return answer.data == sorted(f"10.0.0.{node.number}" for node in left)
+                count = len(last.ask("consul.service.consul", "SRV").data)
+                same(len(last.ask("web.service.consul").data), 3)  # their machine lives
+                return count == len(left)
 
-            wait_until("the dead node's instance is left out", shows_who_is_left)
+            wait_until("the dead node is left out", shows_who_is_left)
             wait_until("those whose checks others have taken over stay", lambda: len(last.ask("checked.service.consul").data) == 3)
 
 

@@ -233,8 +233,9 @@ def members_measure_their_coordinates_and_queries_need_no_leader():
             same((found(node, "here")[0], node.ask("here.query.consul").answers[0].data), (f"w{node.number}", f"10.0.0.{node.number}"))
         leader.kill()
         other.kill()
-        wait_until("it alone is found", lambda: found(last, "here") == [f"w{last.number}"])
-        same(last.ask("here.query.consul").data, [f"10.0.0.{last.number}"])
+        wait_until("it has missed the others", lambda: len(last.call("GET", "health/state/critical").json()) == 2)
+        same((found(last, "here")[0], len(found(last, "here"))), (f"w{last.number}", 3))  # their machine lives
+        same(last.ask("here.query.consul").answers[0].data, f"10.0.0.{last.number}")
 
 
 ANYWHERE = [a_query_is_kept_changed_and_deleted, there_is_nowhere_to_fail_over_to,

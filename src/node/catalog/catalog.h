@@ -115,8 +115,9 @@ ERR_CHECKED enum err catalog_count(struct table_txn *txn, struct bytes service,
 
 bool catalog_is_remark(const struct registry_check *check, struct bytes name);
 
-/* Whether the instance is judged by its checks alone while its node is away: it has some of its
- * own, and other nodes run them all. Else that node alone vouches for it. */
+/* Whether others stand in for the instance's node while that is away: they run all of its checks
+ * or, when it has none, one is on its machine. If not, a check of the instance is critical and says
+ * so: whoever goes by its checks alone comes to the same. */
 ERR_CHECKED enum err catalog_is_watched(struct table_txn *txn,
                                         const struct registry_instance *instance,
                                         bool *ret_watched);

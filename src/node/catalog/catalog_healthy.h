@@ -2,7 +2,8 @@
  *
  * Place: node/catalog. For DNS and prepared queries. An instance with checks of its own is judged
  * by them, wherever they run; without any, or with one that only its node can run, that node must
- * be alive, too. When nobody has registered a service "consul", that name stands for the nodes. */
+ * be alive, too (catalog_is_watched). When nobody has registered a service "consul", that name
+ * stands for the nodes. */
 #ifndef CATALOG_CATALOG_HEALTHY_H
 #define CATALOG_CATALOG_HEALTHY_H
 
@@ -12,7 +13,7 @@ struct catalog_healthy {
     const struct registry_instance *instance;
     const struct member *member;
     enum registry_status status; /* passing or warning */
-    bool watched;                /* its node may be away: others run all of its checks */
+    bool watched;                /* its node may be away: others stand in for it */
 };
 
 /* As the visitors of core/registry. */

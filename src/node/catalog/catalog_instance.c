@@ -176,7 +176,7 @@ static enum err add_node_check(struct catalog *c, const struct registry_instance
     if (next_alive(c, node, &host) != 0) {
         return ERR_OK;
     }
-    check.id = registry_named_id(BYTES_LITERAL("node"), instance->id, id);
+    check.id = registry_named_id(CATALOG_NODE_CHECK, instance->id, id);
     check.name = BYTES_LITERAL("Node");
     check.status = REGISTRY_CRITICAL;
     check.output = BYTES_LITERAL("It has no check of its own, and its node is not seen");

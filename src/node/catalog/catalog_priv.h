@@ -39,6 +39,9 @@ enum {
     CATALOG_PLACE_MAX = 32 + REGISTRY_NAME_MAX + REGISTRY_ADDRESS_MAX + REGISTRY_ID_MAX
 };
 
+/* The name of the check that an instance gets when nobody vouches for it. */
+#define CATALOG_NODE_CHECK BYTES_LITERAL("node")
+
 /* Both kinds of roots. */
 enum catalog_layout {
     CATALOG_CURATOR,

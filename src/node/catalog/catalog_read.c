@@ -188,27 +188,32 @@ bool catalog_is_remark(const struct registry_check *check, struct bytes name)
            bytes_eq(check->id, registry_named_id(name, check->instance_id, id));
 }
 
-struct care {
-    bool watched; /* a check of its own is run by somebody */
-    bool waits;   /* one is not */
-};
-
-static enum err look_after(void *context, const struct registry_check *check)
+/* ERR_EXISTS: nobody runs this one, or it says that nobody vouches for its instance. */
+static enum err find_neglect(void *context, const struct registry_check *check)
 {
-    struct care *care = context;
-    bool runs = check->instance_id.len > 0 && check->type != REGISTRY_CHECK_NONE;
-    care->watched = care->watched || (runs && check->owner != 0);
-    care->waits = care->waits || (runs && check->owner == 0);
-    return ERR_OK;
+    uint8_t id[REGISTRY_CHECK_ID_MAX];
+    (void)context;
+    if (check->instance_id.len == 0) {
+        return ERR_OK;
+    }
+    if (check->type != REGISTRY_CHECK_NONE) {
+        return check->owner == 0 ? ERR_EXISTS : ERR_OK;
+    }
+    const bool tells =
+        check->status == REGISTRY_CRITICAL &&
+        bytes_eq(check->id, registry_named_id(CATALOG_NODE_CHECK, check->instance_id, id));
+    return tells ? ERR_EXISTS : ERR_OK;
 }
 
 enum err catalog_is_watched(struct table_txn *txn, const struct registry_instance *instance,
                             bool *ret_watched)
 {
-    struct care care = {.watched = false};
-    enum err err = registry_instance_checks(txn, instance, look_after, &care);
-    *ret_watched = care.watched && !care.waits;
-    return err;
+    struct registry_instance registered; /* else it stands for the node itself */
+    enum err err =
+        registry_instance_get(txn, instance->service, instance->node, instance->id, &registered);
+    err = err == ERR_OK ? registry_instance_checks(txn, instance, find_neglect, NULL) : err;
+    *ret_watched = err == ERR_OK;
+    return err == ERR_EXISTS || err == ERR_NOT_FOUND ? ERR_OK : err;
 }
 
 struct weighing {
@@ -233,33 +238,28 @@ static enum err weigh_check(void *context, const struct registry_check *check)
     return ERR_OK;
 }
 
-/* Eureka's order: what an instance says of being DOWN or STARTING, an override, what else it says.
- * One without checks is as well as its node. */
+/* Eureka's order: what an instance says of being DOWN or STARTING, an override, what else it says. */
 enum err catalog_state_of(struct table_txn *txn, const struct registry_instance *instance,
                           struct catalog_state *ret_state)
 {
     struct weighing w = {.instance = instance};
     struct catalog_where where = {.lease = CATALOG_LEASE_RUNS};
-    struct member member = {.state = MEMBER_UNSEEN};
     enum err err = registry_instance_checks(txn, instance, weigh_check, &w);
     if (err == ERR_OK) {
         err = instance->origin == REGISTRY_ORIGIN_EUREKA
                   ? catalog_where_get(txn, instance->node, instance->id, &where)
                   : ERR_OK;
     }
-    err = err == ERR_OK ? catalog_member(txn, instance->node, &member) : err;
     if (err != ERR_OK && err != ERR_NOT_FOUND) {
         return err;
     }
-    bool is_there = member.state == MEMBER_ALIVE;
-    err = is_there ? ERR_OK : catalog_is_watched(txn, instance, &is_there);
     enum registry_state state = where.lease == CATALOG_LEASE_ENDED ? REGISTRY_DOWN : instance->said;
     if (w.override != 0 && state != REGISTRY_DOWN && state != REGISTRY_STARTING) {
         state = w.override;
-    } else if (state == REGISTRY_UP && (w.fails || !is_there)) {
+    } else if (state == REGISTRY_UP && w.fails) {
         state = REGISTRY_DOWN;
     }
     *ret_state = (struct catalog_state){
         .state = state, .override = w.override, .kept = where.lease == CATALOG_LEASE_KEPT};
-    return err;
+    return ERR_OK;
 }

@@ -262,7 +262,7 @@ ERR_CHECKED enum err consul_write_check(struct consul_view *view,
 void consul_write_check_on(struct consul_view *view, const struct registry_check *check,
                            struct bytes node_name, const struct registry_instance *instance);
 /* The node check that gossip makes in Consul and the member table makes here. watched: somebody
- * else runs the checks of the instance that this is written for. */
+ * else looks after the instance that this is written for. */
 void consul_write_serf(struct consul_view *view, const struct member *member, bool watched);
 enum registry_status consul_serf_status(const struct member *member, bool watched);
 

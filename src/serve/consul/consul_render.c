@@ -490,7 +490,7 @@ void consul_write_serf(struct consul_view *view, const struct member *member, bo
     if (member->state == MEMBER_ALIVE) {
         output = BYTES_LITERAL("Agent alive and reachable");
     } else if (watched) {
-        output = BYTES_LITERAL("The node is unseen; another one runs the checks of this service");
+        output = BYTES_LITERAL("The node is unseen; another one looks after this service");
     }
     struct registry_check serf = {
         .node = member->node,

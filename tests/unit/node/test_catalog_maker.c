@@ -1,5 +1,6 @@
 /* Tests of node/catalog on tables in memory: who runs which check, and that following changes gives
  * what making it anew gives. */
+#include "catalog/catalog_healthy.h"
 #include "catalog/catalog_maker.h"
 
 #include "catalog/catalog_record.h"
@@ -255,6 +256,47 @@ static void checks_that_only_their_machine_can_run_wait_for_it(void **state)
     settle(bed, &bed->made);
     assert_int_equal(shown_check(bed, 2, cases[0].asks).owner, 2);
     assert_int_equal(shown_check(bed, 2, cases[0].asks).status, REGISTRY_PASSING);
+}
+
+static enum err count_healthy(void *context, const struct catalog_healthy *healthy)
+{
+    (void)healthy;
+    (*(uint32_t *)context)++;
+    return ERR_OK;
+}
+
+static void assert_web_on_2_serves(struct bed *bed, bool serves)
+{
+    struct table_txn *txn = &bed->made.txn;
+    struct registry_instance instance;
+    struct catalog_state for_eureka;
+    enum registry_status for_gateway = REGISTRY_CRITICAL;
+    uint32_t for_dns = 0;
+    bool for_consul = false;
+    const struct catalog_choice choice = {
+        .service = web_on_2.service, .visit = count_healthy, .context = &for_dns};
+    settle(bed, &bed->made);
+    assert_int_equal(registry_instance_on(txn, 2, web_on_2.id, &instance), ERR_OK);
+    assert_int_equal(registry_instance_status(txn, &instance, &for_gateway), ERR_OK);
+    assert_int_equal(catalog_state_of(txn, &instance, &for_eureka), ERR_OK);
+    assert_int_equal(catalog_each_healthy(txn, &choice), ERR_OK);
+    assert_int_equal(catalog_is_watched(txn, &instance, &for_consul), ERR_OK);
+    assert_int_equal(for_gateway == REGISTRY_PASSING, serves);
+    assert_int_equal(for_eureka.state == REGISTRY_UP, serves);
+    assert_int_equal(for_dns, serves);
+    assert_int_equal(for_consul, serves);
+}
+
+static void an_instance_without_checks_is_as_well_as_its_machine_for_all(void **state)
+{
+    struct bed *bed = *state;
+    register_strongly(bed, &web_on_2, NULL, 0);
+    bed->sights[2] = CATALOG_DEAD;
+    assert_web_on_2_serves(bed, false);
+    add_member(bed, 4, "10.0.0.2:8310");
+    assert_web_on_2_serves(bed, true);
+    bed->sights[4] = CATALOG_DEAD;
+    assert_web_on_2_serves(bed, false);
 }
 
 static void health_counts_for_one_life_and_its_copy_in_the_log_is_no_news(void **state)
@@ -594,6 +636,7 @@ int main(void)
 {
     const struct CMUnitTest tests[] = {
         BED_TEST(checks_that_only_their_machine_can_run_wait_for_it),
+        BED_TEST(an_instance_without_checks_is_as_well_as_its_machine_for_all),
         BED_TEST(health_counts_for_one_life_and_its_copy_in_the_log_is_no_news),
         BED_TEST(following_changes_gives_what_making_it_anew_gives),
         BED_TEST(every_seat_that_shows_something_else_is_told),

@@ -671,10 +671,12 @@ static void leader_may_stop_and_nothing_is_lost(void **state)
     assert_string_equal(reply.body, "done");
     reply_done(&reply);
     expect(other, "GET /v1/kv/before?raw", 200, "v");
-    /* Its node is unseen: what has checks is judged by them, what has none goes down with it. */
+    /* Its node is unseen: what has checks is judged by them, and for what has none the other
+     * nodes on its machine vouch, as for the gateway. */
     doors_until(&doors, other, "/v1/health/state/critical", "\"serfHealth\"");
     expect(other, "GET /v1/health/service/kept?passing", 200, "\"kept\"");
-    expect(other, "GET /v1/health/service/alone?passing", 200, "[]");
+    expect(other, "GET /v1/health/service/alone?passing", 200, "\"alone\"");
+    expect(other, "GET /v1/health/service/consul", 200, "Agent not live");
     expect(other, "PUT /v1/agent/check/pass/service:kept", 200, "");
     expect(other, "PUT /v1/agent/service/deregister/alone", 200, "");
 }
