@@ -558,6 +558,36 @@ def the_side_that_hears_an_instance_wins_after_a_cut():
     cluster.wait_whole()
 
 
+def apps_with_one_hash_keep_their_ids_when_they_meet_after_a_cut():
+    """catalog_eureka_node is the same for these two. No heartbeat comes that would mend anything."""
+    alone, one, _ = cluster.nodes
+    small, large = "app18152", "app60353"
+    set_mode(one, large, "CP")
+    with cluster.cut(alone):
+        one.door.register(eureka_rig.instance(large, "strong", 7003))
+        alone.door.register(eureka_rig.instance(small, "strong", 7001))
+    all_show(small, [7001])
+    all_show(large, [7003])
+    set_mode(one, large, "AP")
+    with cluster.cut(alone):
+        one.door.register(eureka_rig.instance(large, "soft", 7004))
+        alone.door.register(eureka_rig.instance(small, "soft", 7002))
+    for mode in ("AP", "CP"):
+        for app in (small, large):
+            set_mode(one, app, mode)
+            wait_until("all have moved", lambda app=app, mode=mode: all(kind(node, app) == mode for node in cluster.nodes))
+        all_show(small, [7001, 7002])
+        all_show(large, [7003, 7004])
+        for app, left in ((small, 7001), (large, 7003)):
+            equal(alone.door.beat(app, "soft").status, 200)
+            alone.door.done("PUT", f"/apps/{app}/soft/status?value=OUT_OF_SERVICE")
+            all_show(app, [left])
+            one.door.done("DELETE", f"/apps/{app}/soft/status")
+    one.door.done("DELETE", f"/apps/{small}/soft")
+    all_show(small, [7001])
+    all_show(large, [7003, 7004])
+
+
 def what_is_soft_outlasts_the_death_of_all_nodes():
     one = cluster.nodes[0]
     set_mode(one, "lasting", "AP")
@@ -587,7 +617,7 @@ CASES = [every_protocol_and_the_gateway_show_the_same_set, a_process_that_is_the
          leases_of_a_cp_service_end_too, half_of_a_service_is_kept_when_all_fall_silent,
          both_sides_of_a_cut_go_on_and_agree_after_it, a_service_that_becomes_cp_in_a_cut_loses_nothing_of_the_small_side,
          mirrored_roots_follow_the_majority_in_a_cut_and_all_after_it, the_side_that_hears_an_instance_wins_after_a_cut,
-         what_is_soft_outlasts_the_death_of_all_nodes]
+         apps_with_one_hash_keep_their_ids_when_they_meet_after_a_cut, what_is_soft_outlasts_the_death_of_all_nodes]
 
 if __name__ == "__main__":
     with Cluster(PROGRAM) as cluster:

@@ -89,8 +89,9 @@ static inline clk_ns discovery_output_pause(enum registry_status status)
 /* What the cluster itself says about an instance: one more check of it, "<name>:<id>", in the
  * catalog of every node. */
 struct discovery_remark {
-    uint32_t node; /* the instance's, with its id */
+    uint32_t node; /* the instance's, with its id and service */
     struct bytes id;
+    struct bytes service;
     struct bytes name; /* "gateway" */
     enum registry_status status;
     struct bytes output;

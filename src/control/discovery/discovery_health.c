@@ -22,8 +22,10 @@ static void make_health_record(const struct registry_check *check, struct health
 static struct bytes key_of_instance(const struct registry_check *check,
                                     uint8_t dest[CATALOG_KEY_MAX])
 {
-    const struct catalog_about about = {
-        .kind = CATALOG_RECORD_INSTANCE, .node = check->node, .id = check->instance_id};
+    const struct catalog_about about = {.kind = CATALOG_RECORD_INSTANCE,
+                                        .node = check->node,
+                                        .id = check->instance_id,
+                                        .service = check->service};
     return catalog_key(&about, dest);
 }
 

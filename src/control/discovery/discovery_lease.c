@@ -10,7 +10,7 @@
  * have lapsed within the last lease; never one that is known to be dead. When half are there again,
  * after a partition for one, that reason is gone, and so are those that were kept.
  *
- * Heartbeat: node u32 | life u64 | lease u64 | id */
+ * Heartbeat: node u32 | life u64 | lease u64 | service blob | id */
 #include "check/check.h"
 #include "discovery/discovery_priv.h"
 #include "mem/mem.h"
@@ -18,7 +18,7 @@
 enum {
     KEPT_MS = 30000,
     REMOVE_AGAIN_MS = 2000,
-    HEARTBEAT_HEAD = 4 + 8 + 8,
+    HEARTBEAT_MAX = 4 + 8 + 8 + 2 + REGISTRY_NAME_MAX + REGISTRY_ID_MAX,
     ENDED_MAX = 1024 * 1024 /* bytes; more are asked for again */
 };
 
@@ -136,13 +136,13 @@ static enum err hold_hearing(void *context, struct table_txn *txn)
     struct hearing *hearing = context;
     const struct catalog_about *about = hearing->about;
     struct registry_check ejected;
-    enum err err = registry_instance_on(txn, about->node, about->id, &hearing->instance);
+    enum err err = discovery_instance_of(txn, about, &hearing->instance);
     if (err != ERR_OK) {
         return err;
     }
     hearing->is_dead =
-        registry_check_get(txn, about->node, registry_named_id(CATALOG_EJECTED, about->id, id),
-                           &ejected) == ERR_OK;
+        registry_check_get(txn, hearing->instance.node,
+                           registry_named_id(CATALOG_EJECTED, about->id, id), &ejected) == ERR_OK;
     err = catalog_doubles(txn, &hearing->instance, find_witness, hearing);
     if (err != ERR_OK || hearing->flock->others_until > hearing->now) {
         return err;
@@ -265,11 +265,8 @@ static enum err release_instance(void *context, const struct registry_instance *
     if (err != ERR_OK || where.lease != CATALOG_LEASE_KEPT) {
         return err;
     }
-    const struct catalog_about about = {
-        .kind = where.source == CATALOG_SOFT ? CATALOG_RECORD_INSTANCE : CATALOG_RECORD_LEASE,
-        .node = instance->node,
-        .life = instance->create_index,
-        .id = instance->id};
+    const struct catalog_about about = catalog_about_instance(
+        where.source == CATALOG_SOFT ? CATALOG_RECORD_INSTANCE : CATALOG_RECORD_LEASE, instance);
     return end_soon(release->discovery, catalog_key(&about, key));
 }
 
@@ -299,15 +296,18 @@ static void judge_flocks_again(struct discovery *d)
 
 enum err discovery_renew(struct node_edge *edge, const struct registry_instance *instance)
 {
-    uint8_t message[HEARTBEAT_HEAD + REGISTRY_ID_MAX];
+    uint8_t room[HEARTBEAT_MAX];
+    struct buf message = {.data = room, .cap = sizeof(room), .max = sizeof(room)};
+    struct writer w = writer_of(&message);
     const struct lanes_at duties = {node_config(node_edge_node(edge))->id, LANES_DUTIES};
-    CHECK(instance->origin == REGISTRY_ORIGIN_EUREKA && instance->id.len <= REGISTRY_ID_MAX);
-    put_u32(message, instance->node);
-    put_u64(message + 4, instance->create_index);
-    put_u64(message + 12, instance->lease_ms);
-    memcpy(message + HEARTBEAT_HEAD, instance->id.data, instance->id.len);
-    return lanes_send(node_lanes(edge), duties, LANES_RENEW,
-                      bytes_of(message, HEARTBEAT_HEAD + instance->id.len));
+    CHECK(instance->origin == REGISTRY_ORIGIN_EUREKA);
+    write_u32(&w, instance->node);
+    write_u64(&w, instance->create_index);
+    write_u64(&w, instance->lease_ms);
+    write_blob(&w, instance->service);
+    write_raw(&w, instance->id);
+    CHECK(w.err == ERR_OK);
+    return lanes_send(node_lanes(edge), duties, LANES_RENEW, buf_bytes(&message));
 }
 
 static void on_heartbeat(struct lanes_handler *handler, struct lanes_at from, struct bytes body)
@@ -319,6 +319,7 @@ static void on_heartbeat(struct lanes_handler *handler, struct lanes_at from, st
     struct catalog_about about = {.kind = CATALOG_RECORD_INSTANCE, .node = read_u32(&r)};
     about.life = read_u64(&r);
     struct soft_write lease = {.lease_ms = read_u64(&r)};
+    about.service = read_blob(&r, REGISTRY_NAME_MAX);
     about.id = read_raw(&r, reader_left(&r));
     if (from.node != node_config(d->node)->id ||
         soft_renew(map, gossip_now(d->gossip), catalog_key(&about, key)) == ERR_OK) {

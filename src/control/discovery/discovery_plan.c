@@ -42,8 +42,8 @@ static struct bytes copy_behind(uint8_t **at, struct bytes slice)
 struct discovery_part *discovery_part_new(const struct discovery_command *command,
                                           enum discovery_role role, enum registry_mode map)
 {
-    struct discovery_part *part =
-        mem_alloc(sizeof(*part) + command->body.len + command->who.len + command->id.len);
+    struct discovery_part *part = mem_alloc(sizeof(*part) + command->body.len + command->who.len +
+                                            command->id.len + command->service.len);
     uint8_t *at = part->bytes;
     part->role = role;
     part->map = map;
@@ -51,6 +51,7 @@ struct discovery_part *discovery_part_new(const struct discovery_command *comman
     part->command.body = copy_behind(&at, command->body);
     part->command.who = copy_behind(&at, command->who);
     part->command.id = copy_behind(&at, command->id);
+    part->command.service = copy_behind(&at, command->service);
     return part;
 }
 
@@ -124,18 +125,19 @@ static bool stays_strong(const struct discovery_whereabouts *it)
 
 /* The instance is removed or, when one is named, this check of it. */
 static enum err add_removal(struct planning *p, const struct discovery_whereabouts *it,
-                            struct bytes instance_id, struct bytes check_id)
+                            const struct registry_instance *instance, struct bytes check_id)
 {
     struct buf body;
     struct discovery_command command = p->command;
     buf_init(&body, SMALL_BODY_MAX);
     enum err err = check_id.len > 0
                        ? registry_check_deregister_encode(command.node, check_id, &body)
-                       : registry_deregister_encode(command.node, instance_id, &body);
+                       : registry_deregister_encode(command.node, instance->id, &body);
     command.kind =
         check_id.len > 0 ? REGISTRY_CMD_CHECK_DEREGISTER : REGISTRY_CMD_SERVICE_DEREGISTER;
     command.body = buf_bytes(&body);
-    command.id = instance_id;
+    command.id = instance->id;
+    command.service = instance->service;
     err = err == ERR_OK ? add_parts_for(p, &command, it) : err;
     buf_done(&body);
     return err;
@@ -146,7 +148,7 @@ static enum err free_check_id(void *context, struct bytes check_id)
 {
     struct planning *p = context;
     struct registry_check check;
-    struct registry_instance holder;
+    struct registry_instance holder = {.node = 0};
     struct discovery_whereabouts it = {.mode = REGISTRY_CP}; /* as checks of nodes are */
     enum err err = registry_check_get(p->txn, p->command.node, check_id, &check);
     if (err != ERR_OK || bytes_eq(check.instance_id, p->command.id)) {
@@ -158,7 +160,7 @@ static enum err free_check_id(void *context, struct bytes check_id)
     }
     return err != ERR_OK || (p->is_strong_alone && stays_strong(&it))
                ? err
-               : add_removal(p, &it, check.instance_id, check_id);
+               : add_removal(p, &it, &holder, check_id);
 }
 
 /* ---- the command itself ---------------------------------------------------------------------- */
@@ -197,7 +199,7 @@ static enum err plan_registration(struct planning *p)
         return add_command(p, &it);
     }
     if (err == ERR_OK && (it.moves || it.mode != anew.mode)) {
-        err = add_removal(p, &it, old.id, bytes_of(NULL, 0));
+        err = add_removal(p, &it, &old, bytes_of(NULL, 0));
     }
     return err == ERR_OK || err == ERR_NOT_FOUND ? add_command(p, &anew) : err;
 }
@@ -216,6 +218,7 @@ static enum err add_override(void *context, const struct registry_instance *inst
     }
     maintenance.node = command.node = instance->node;
     maintenance.instance_id = command.id = instance->id;
+    command.service = instance->service;
     buf_init(&body, SMALL_BODY_MAX);
     enum err err = registry_maintenance_encode(&maintenance, &body);
     command.body = buf_bytes(&body);
@@ -261,6 +264,7 @@ static enum err make_plan(void *context, struct table_txn *txn)
     }
     p->command.node = instance.node;
     p->command.id = instance.id;
+    p->command.service = instance.service;
     note_service(p, instance.service, instance.origin, it.mode);
     err = add_command(p, &it);
     return err == ERR_OK && p->command.kind == REGISTRY_CMD_MAINTENANCE
@@ -281,6 +285,7 @@ enum err discovery_plan(struct node_edge *edge, const struct discovery_command *
     }
     p.command.node = p.subject.node;
     p.command.id = p.subject.instance_id;
+    p.command.service = p.subject.service;
     err = node_peek(edge, CATALOG_GROUP, make_plan, &p);
     for (const struct discovery_part *part = plan->parts; part != NULL; part = part->next) {
         err = err == ERR_OK && p.is_cut_off && part->map == REGISTRY_CP ? ERR_NO_LEADER : err;

@@ -74,7 +74,8 @@ struct discovery_command {
     struct bytes who;
     uint32_t node; /* the instance's */
     struct bytes id;
-    bool moves_in; /* without a record, the instance is taken from the strong map */
+    struct bytes service; /* empty: no instance is known */
+    bool moves_in;        /* without a record, the instance is taken from the strong map */
 };
 
 /* The verdict is in *ret_result, as that of the log would be. */
@@ -177,6 +178,9 @@ enum discovery_ejected discovery_ejected_at(const struct discovery_ejections *al
 void discovery_tend_open(struct discovery *d);
 void discovery_tend_tick(struct discovery *d);
 void discovery_tend_close(struct discovery *d);
+/* The instance of a record that is not one of health. ERR_NOT_FOUND. */
+ERR_CHECKED enum err discovery_instance_of(struct table_txn *txn, const struct catalog_about *about,
+                                           struct registry_instance *ret_instance);
 /* Whether the catalog has what the record is about: ERR_OK, ERR_NOT_FOUND. context: its about. */
 ERR_CHECKED enum err discovery_find_subject(void *context, struct table_txn *txn);
 

@@ -22,9 +22,13 @@ struct scratch {
     size_t count;
 };
 
-static struct bytes instance_key(uint32_t node, struct bytes id, uint8_t dest[CATALOG_KEY_MAX])
+static struct bytes instance_key(uint32_t node, const struct discovery_command *command,
+                                 uint8_t dest[CATALOG_KEY_MAX])
 {
-    const struct catalog_about about = {.kind = CATALOG_RECORD_INSTANCE, .node = node, .id = id};
+    const struct catalog_about about = {.kind = CATALOG_RECORD_INSTANCE,
+                                        .node = node,
+                                        .id = command->id,
+                                        .service = command->service};
     return catalog_key(&about, dest);
 }
 
@@ -55,7 +59,7 @@ static enum err load_instance(struct scratch *s, uint32_t node)
     uint8_t key[CATALOG_KEY_MAX];
     struct registry_entry entry;
     const struct soft_record *record =
-        soft_get(gossip_map(s->discovery->gossip), instance_key(node, s->command->id, key));
+        soft_get(gossip_map(s->discovery->gossip), instance_key(node, s->command, key));
     struct bytes held = record != NULL ? catalog_held_parse(record->value).entry : bytes_of("", 0);
     bool is_there = registry_entry_open(held, &entry) == ERR_OK;
     if (is_there || node == s->command->node) {
@@ -64,8 +68,11 @@ static enum err load_instance(struct scratch *s, uint32_t node)
     if (!is_there) {
         return ERR_OK;
     }
-    return node == s->command->node ? registry_entry_store(&s->apply, held)
-                                    : load_health(s, &entry);
+    if (node == s->command->node && node == entry.instance.node) {
+        return registry_entry_store(&s->apply, held);
+    }
+    entry.instance.node = node; /* one of Eureka may have had to take another number */
+    return load_health(s, &entry);
 }
 
 static enum err load_from_strong(void *context, struct table_txn *strong)
@@ -98,7 +105,7 @@ static enum err save_instance(struct scratch *s, uint32_t node)
 {
     uint8_t room[CATALOG_KEY_MAX];
     struct gossip *gossip = s->discovery->gossip;
-    struct soft_write write = {.key = instance_key(node, s->command->id, room)};
+    struct soft_write write = {.key = instance_key(node, s->command, room)};
     struct catalog_held held = {.who = s->command->who};
     struct registry_entry entry;
     enum err err = registry_entry_get(&s->txn, node, s->command->id, &s->entry);
@@ -200,7 +207,8 @@ static struct bytes remark_key(const struct discovery_remark *remark, uint8_t de
     const struct catalog_about about = {.kind = CATALOG_RECORD_REMARK,
                                         .node = remark->node,
                                         .id = remark->id,
-                                        .name = remark->name};
+                                        .name = remark->name,
+                                        .service = remark->service};
     CHECK(remark->name.len > 0 && remark->name.len <= CATALOG_REMARK_NAME_MAX);
     return catalog_key(&about, dest);
 }

@@ -103,6 +103,7 @@ static enum err encode_registration(struct tending *t, struct bytes held)
     struct registry_register reg = {
         .level = LEVEL_NEWEST, .instance = &entry.instance, .checks = checks};
     enum err err = registry_entry_open(held, &entry);
+    entry.instance.node = t->instance->node; /* one of Eureka may have had to take another number */
     while (err == ERR_OK && reg.check_count <= REGISTRY_CHECKS_MAX &&
            registry_entry_next(&entry, &checks[reg.check_count])) {
         struct registry_check *check = &checks[reg.check_count++];
@@ -186,10 +187,7 @@ static enum err ensure_lease(struct tending *t)
 {
     uint8_t key[CATALOG_KEY_MAX];
     struct gossip *gossip = t->discovery->gossip;
-    const struct catalog_about about = {.kind = CATALOG_RECORD_LEASE,
-                                        .node = t->instance->node,
-                                        .life = t->instance->create_index,
-                                        .id = t->instance->id};
+    const struct catalog_about about = catalog_about_instance(CATALOG_RECORD_LEASE, t->instance);
     const struct soft_write lease = {.key = catalog_key(&about, key),
                                      .lease_ms = t->instance->lease_ms};
     return soft_get(gossip_map(gossip), lease.key) == NULL
@@ -214,8 +212,7 @@ static enum err tend_instance(void *context, const struct registry_instance *ins
     (void)status;
     uint8_t key[CATALOG_KEY_MAX];
     struct tending *t = context;
-    const struct catalog_about about = {
-        .kind = CATALOG_RECORD_INSTANCE, .node = instance->node, .id = instance->id};
+    const struct catalog_about about = catalog_about_instance(CATALOG_RECORD_INSTANCE, instance);
     struct discovery_whereabouts it;
     enum err err = discovery_locate(t->txn, instance, &it);
     if (err != ERR_OK) {
@@ -248,6 +245,14 @@ static enum err tend_instances(void *context, struct table_txn *txn)
 
 /* ---- records --------------------------------------------------------------------------------- */
 
+enum err discovery_instance_of(struct table_txn *txn, const struct catalog_about *about,
+                               struct registry_instance *ret_instance)
+{
+    return about->kind != CATALOG_RECORD_LEASE && about->node >= CATALOG_EUREKA_NODES
+               ? catalog_eureka_get(txn, about->service, about->id, ret_instance)
+               : registry_instance_on(txn, about->node, about->id, ret_instance);
+}
+
 enum err discovery_find_subject(void *context, struct table_txn *txn)
 {
     const struct catalog_about *about = context;
@@ -258,7 +263,7 @@ enum err discovery_find_subject(void *context, struct table_txn *txn)
         enum err err = registry_check_get(txn, about->node, about->id, &check);
         return err == ERR_OK && check.epoch != about->life ? ERR_NOT_FOUND : err;
     }
-    enum err err = registry_instance_on(txn, about->node, about->id, &instance);
+    enum err err = discovery_instance_of(txn, about, &instance);
     if (err != ERR_OK || about->kind != CATALOG_RECORD_LEASE) {
         return err;
     }

@@ -142,12 +142,13 @@ static bool watches_over(const struct discovery_watch *w, struct bytes key)
 /* ---- remarks --------------------------------------------------------------------------------- */
 
 /* text NULL: it is taken back. */
-static void remark_on(const struct discovery_watch *w, struct suspect *suspect, bool held,
-                      const char *text)
+static void remark_on(const struct discovery_watch *w, const struct watched *service,
+                      struct suspect *suspect, bool held, const char *text)
 {
     bool *said = held ? &suspect->said_held : &suspect->said_ejected;
     const struct discovery_remark remark = {.node = suspect->node,
                                             .id = bytes_of(suspect->id, suspect->len),
+                                            .service = bytes_of(service->key, service->len),
                                             .name = held ? CATALOG_FLAPPING : CATALOG_EJECTED,
                                             .status = held ? REGISTRY_CRITICAL : REGISTRY_WARNING,
                                             .output = bytes_of_str(text == NULL ? "" : text),
@@ -286,8 +287,8 @@ static void pass_sentence(const struct survey *s)
                      flap_may_hold(held, s->serving);
         bool ejects = suspect->met && suspect->ejected != DISCOVERY_NOT_EJECTED && s->serving > 0;
         held += holds ? 1 : 0;
-        remark_on(w, suspect, true, holds ? why_held(w, suspect, text) : NULL);
-        remark_on(w, suspect, false, ejects ? why_ejected(suspect) : NULL);
+        remark_on(w, s->service, suspect, true, holds ? why_held(w, suspect, text) : NULL);
+        remark_on(w, s->service, suspect, false, ejects ? why_ejected(suspect) : NULL);
         if (suspect->met) {
             suspect->met = false;
         } else {

@@ -31,16 +31,25 @@
 
 enum {
     /* The "node" of instances in znodes: they are on none of the cluster's. */
-    CATALOG_ZOOKEEPER_NODE = MEMBER_COUNT_MAX + 1
+    CATALOG_ZOOKEEPER_NODE = MEMBER_COUNT_MAX + 1,
+    CATALOG_EUREKA_BLOCK = 256
 };
 
-/* Likewise that of Eureka's instances. Their ids belong to their service, so it is a hash of that;
- * but for an instance whose id another service has there already. */
+#define CATALOG_EUREKA_NODES UINT32_C(0x80000000) /* this one, and all above */
+
+/* The first of the numbers that the instances of a service may have, by any of them. */
+static inline uint32_t catalog_eureka_block(uint32_t node)
+{
+    return node - node % CATALOG_EUREKA_BLOCK;
+}
+
+/* The "node" of Eureka's instances. Their ids belong to their service, so it is a hash of that;
+ * but for an instance whose id another service has there already (catalog_eureka.c). */
 uint32_t catalog_eureka_node(struct bytes service);
 /* The instance that Eureka's clients have registered with this id. ERR_NOT_FOUND. */
 ERR_CHECKED enum err catalog_eureka_get(struct table_txn *txn, struct bytes service,
                                         struct bytes id, struct registry_instance *ret_instance);
-/* The node for one that is not there yet. */
+/* The node for one that is not there yet. ERR_FULL: the whole block has this id. */
 ERR_CHECKED enum err catalog_eureka_free_node(struct table_txn *txn, struct bytes service,
                                               struct bytes id, uint32_t *ret_node);
 

@@ -219,8 +219,7 @@ static enum err make_entry(struct catalog *c, struct registry_entry source,
 {
     uint8_t prefix[CATALOG_KEY_MAX];
     const struct registry_instance *instance = &source.instance;
-    const struct catalog_about about = {
-        .kind = CATALOG_RECORD_REMARK, .node = instance->node, .id = instance->id};
+    const struct catalog_about about = catalog_about_instance(CATALOG_RECORD_REMARK, instance);
     struct remarks remarks = {.catalog = c, .instance = instance};
     struct registry_check check;
     bool is_checked = false;
@@ -262,16 +261,17 @@ static enum err open_znodes(struct catalog *c, struct bytes id, struct registry_
 }
 
 /* Records come from other nodes: one that makes no sense is none. */
-static enum err open_soft(struct catalog *c, const struct catalog_about *about,
+static enum err open_soft(struct catalog *c, const struct catalog_about *about, struct bytes row,
                           struct registry_entry *ret_entry, enum catalog_lease *ret_lease)
 {
-    struct source_row row;
-    enum err err = source_get(c, about, &row);
-    if (err != ERR_OK) {
-        return err;
+    if (row.len == 0) {
+        return ERR_NOT_FOUND;
     }
-    *ret_lease = row.lapsed ? CATALOG_LEASE_KEPT : CATALOG_LEASE_RUNS;
-    err = open_copy(c, catalog_held_parse(row.value).entry, ret_entry);
+    *ret_lease = row.data[0] != 0 ? CATALOG_LEASE_KEPT : CATALOG_LEASE_RUNS;
+    enum err err = open_copy(c, catalog_held_parse(bytes_from(row, 1)).entry, ret_entry);
+    if (err == ERR_OK && about->node >= CATALOG_EUREKA_NODES) {
+        ret_entry->instance.node = about->node;
+    }
     return err == ERR_OK && ret_entry->instance.node == about->node &&
                    bytes_eq(ret_entry->instance.id, about->id)
                ? ERR_OK
@@ -301,7 +301,7 @@ static enum err open_strong(struct catalog *c, struct catalog_about about,
 }
 
 /* While its service changes its mode both maps have it: then that of the mode counts. */
-static enum err open_source(struct catalog *c, uint32_t node, struct bytes id,
+static enum err open_source(struct catalog *c, uint32_t node, struct bytes id, struct bytes row,
                             struct registry_entry *ret_entry, struct catalog_where *ret_where)
 {
     const struct catalog_about about = {.kind = CATALOG_RECORD_INSTANCE, .node = node, .id = id};
@@ -312,7 +312,7 @@ static enum err open_source(struct catalog *c, uint32_t node, struct bytes id,
         return open_znodes(c, id, ret_entry);
     }
     ret_where->source = CATALOG_SOFT;
-    enum err err = open_soft(c, &about, ret_entry, &ret_where->lease);
+    enum err err = open_soft(c, &about, row, ret_entry, &ret_where->lease);
     if (err == ERR_OK) {
         const struct registry_instance *soft = &ret_entry->instance;
         ret_where->in_both = registry_instance_on(c->strong, node, id, &other) == ERR_OK;
@@ -356,18 +356,20 @@ static enum err tell_losers(struct catalog *c, struct registry_entry entry)
     return err;
 }
 
-enum err catalog_make_instance(struct catalog *c, uint32_t node, struct bytes id)
+static enum err unmake_instance(struct catalog *c, uint32_t node, struct bytes id)
+{
+    enum err err = catalog_place_unset(c, node, id);
+    return err == ERR_OK ? registry_entry_remove(&c->a, node, id) : err;
+}
+
+/* row: of its record in TABLE_SOURCES; empty: it has none. */
+static enum err make_of_sources(struct catalog *c, uint32_t node, struct bytes id, struct bytes row)
 {
     struct registry_entry source;
     struct catalog_where where;
-    /* The sources of those in znodes change while the notes are followed. */
-    if (node != CATALOG_ZOOKEEPER_NODE && was_just_made(c, node, id)) {
-        return ERR_OK;
-    }
-    enum err err = open_source(c, node, id, &source, &where);
+    enum err err = open_source(c, node, id, row, &source, &where);
     if (err == ERR_NOT_FOUND) {
-        err = catalog_place_unset(c, node, id);
-        return err == ERR_OK ? registry_entry_remove(&c->a, node, id) : err;
+        return unmake_instance(c, node, id);
     }
     err = err == ERR_OK ? make_entry(c, source, where.lease) : err;
     const uint64_t made = c->made;
@@ -375,6 +377,43 @@ enum err catalog_make_instance(struct catalog *c, uint32_t node, struct bytes id
     err = err == ERR_OK ? registry_entry_store(&c->a, buf_bytes(&c->entry)) : err;
     err = err == ERR_OK ? catalog_place_set(c, &source.instance, where) : err;
     return err == ERR_OK && c->made != made ? catalog_tell(c, node, id) : err;
+}
+
+/* One that comes or goes may give others another number. Those leave first: else they would be
+ * there twice for a moment, and come back in another seat. */
+static enum err make_eureka_block(struct catalog *c, uint32_t first, struct bytes id)
+{
+    struct catalog_block block;
+    uint32_t stale = 0;
+    enum err err = catalog_number_block(c, first, id, &block);
+    while (err == ERR_OK && (err = catalog_find_stale(c, first, id, &block, &stale)) == ERR_OK) {
+        err = unmake_instance(c, stale, id);
+        err = err == ERR_OK ? catalog_number_block(c, first, id, &block) : err;
+    }
+    err = err == ERR_NOT_FOUND ? ERR_OK : err;
+    for (uint32_t at = block.low; at < block.high && err == ERR_OK; at++) {
+        if (block.at[at].service.len > 0) {
+            err = at > block.low ? catalog_number_block(c, first, id, &block) : ERR_OK;
+            err = err == ERR_OK ? make_of_sources(c, first + at, id, block.at[at].row) : err;
+        }
+    }
+    return err;
+}
+
+enum err catalog_make_instance(struct catalog *c, uint32_t node, struct bytes id)
+{
+    uint8_t key[CATALOG_KEY_MAX];
+    const struct catalog_about about = {.kind = CATALOG_RECORD_INSTANCE, .node = node, .id = id};
+    struct bytes row = {NULL, 0};
+    /* The sources of those in znodes change while the notes are followed. */
+    if (node != CATALOG_ZOOKEEPER_NODE && was_just_made(c, node, id)) {
+        return ERR_OK;
+    }
+    if (node >= CATALOG_EUREKA_NODES) {
+        return make_eureka_block(c, catalog_eureka_block(node), id);
+    }
+    enum err err = table_get(c->a.txn, TABLE_SOURCES, catalog_key(&about, key), &row);
+    return err == ERR_OK || err == ERR_NOT_FOUND ? make_of_sources(c, node, id, row) : err;
 }
 
 static enum err make_instance_of(struct catalog *c, const struct registry_check *check)

@@ -177,7 +177,7 @@ static const struct phase {
     [PHASE_CURATOR] = {true, TABLE_ZNODES, 0,            follow_curator},
     [PHASE_DUBBO]   = {true, TABLE_ZNODES, 0,            follow_dubbo},
     {true,  TABLE_INDEXES, APPLY_INDEX_INSTANCE_BY_NODE, pass_instance},
-    {false, TABLE_SOURCES, CATALOG_RECORD_INSTANCE,      pass_instance},
+    {false, TABLE_SOURCES, CATALOG_RECORD_INSTANCE,      follow_record},
     [PHASE_MEMBERS] = {false, TABLE_PLACES, CATALOG_WHERE, pass_instance},
     {false, TABLE_INDEXES, APPLY_INDEX_CHECK_OF_NODE,    pass_node_check},
     {true,  TABLE_INDEXES, APPLY_INDEX_CHECK_OF_NODE,    pass_node_check},

@@ -2,6 +2,7 @@
  *
  *   catalog_maker.c     notes and passes: what is looked at when
  *   catalog_instance.c  an instance or a check of a node, made of its source and the soft map
+ *   catalog_eureka.c    which number an instance of Eureka has as its node
  *   catalog_znode.c     znodes become sources
  *   catalog_place.c     where instances are, and how many
  *   catalog_read.c      reads
@@ -97,6 +98,25 @@ struct catalog {
 ERR_CHECKED enum err catalog_make_instance(struct catalog *c, uint32_t node, struct bytes id);
 /* The instance that has this check, or had it; or the check itself, when it is one of the node. */
 ERR_CHECKED enum err catalog_make_check(struct catalog *c, uint32_t node, struct bytes check_id);
+
+/* catalog_eureka.c: who has an id, by the numbers of a block from `first` on. Borrowed until the
+ * next write. */
+struct catalog_block {
+    uint32_t low; /* all below, and all from `high` on, are free */
+    uint32_t high;
+
+    struct catalog_numbered {
+        struct bytes service; /* empty: it is free */
+        struct bytes row;     /* of TABLE_SOURCES; empty: the strong map alone has it */
+    } at[CATALOG_EUREKA_BLOCK];
+};
+
+/* As the sources say now. */
+ERR_CHECKED enum err catalog_number_block(struct catalog *c, uint32_t first, struct bytes id,
+                                          struct catalog_block *block);
+/* A number under which the catalog still shows somebody else. ERR_NOT_FOUND. */
+ERR_CHECKED enum err catalog_find_stale(struct catalog *c, uint32_t first, struct bytes id,
+                                        const struct catalog_block *block, uint32_t *ret_node);
 
 /* catalog_znode.c: the znode of this key has changed, or may have. */
 ERR_CHECKED enum err catalog_look_at_znode(struct catalog *c, enum catalog_layout layout,

@@ -4,50 +4,6 @@
 #include "catalog/catalog_priv.h"
 #include "catalog/catalog_seat.h"
 
-#define EUREKA_NODES UINT32_C(0x80000000) /* all with this bit */
-
-uint32_t catalog_eureka_node(struct bytes service)
-{
-    uint8_t key[REGISTRY_NAME_MAX];
-    size_t len = service.len < sizeof(key) ? service.len : sizeof(key);
-    for (size_t i = 0; i < len; i++) {
-        uint8_t c = service.data[i];
-        key[i] = c >= 'A' && c <= 'Z' ? (uint8_t)(c | 0x20) : c;
-    }
-    /* It is in commands and records: the seed never changes. */
-    return EUREKA_NODES | (uint32_t)hash_bytes((struct hash_seed){0, 0}, bytes_of(key, len));
-}
-
-enum err catalog_eureka_get(struct table_txn *txn, struct bytes service, struct bytes id,
-                            struct registry_instance *ret_instance)
-{
-    uint32_t node = EUREKA_NODES - 1;
-    enum err err =
-        registry_instance_get(txn, service, catalog_eureka_node(service), id, ret_instance);
-    while (err == ERR_NOT_FOUND) {
-        err = registry_id_node_after(txn, id, node, &node);
-        if (err != ERR_OK) {
-            break;
-        }
-        err = registry_instance_get(txn, service, node, id, ret_instance);
-    }
-    return err;
-}
-
-enum err catalog_eureka_free_node(struct table_txn *txn, struct bytes service, struct bytes id,
-                                  uint32_t *ret_node)
-{
-    struct registry_instance other;
-    uint32_t node = catalog_eureka_node(service);
-    enum err err = registry_instance_on(txn, node, id, &other);
-    while (err == ERR_OK) {
-        node = EUREKA_NODES | (node + 1);
-        err = registry_instance_on(txn, node, id, &other);
-    }
-    *ret_node = node;
-    return err == ERR_NOT_FOUND ? ERR_OK : err;
-}
-
 enum err catalog_member(struct table_txn *txn, uint32_t node, struct member *ret_member)
 {
     if (node <= MEMBER_COUNT_MAX || registry_is_outside(node)) {
@@ -238,7 +194,8 @@ static enum err weigh_check(void *context, const struct registry_check *check)
     return ERR_OK;
 }
 
-/* Eureka's order: what an instance says of being DOWN or STARTING, an override, what else it says. */
+/* Eureka's order: what an instance says of being DOWN or STARTING, an override, what else it
+ * says. */
 enum err catalog_state_of(struct table_txn *txn, const struct registry_instance *instance,
                           struct catalog_state *ret_state)
 {

@@ -1,37 +1,56 @@
 /* The registry's records in the soft map. See catalog_record.h. */
 #include "catalog/catalog_record.h"
 
+#include "catalog/catalog_priv.h"
 #include "machine/machine.h"
+
+#include <assert.h>
+
+static_assert(CATALOG_KEY_MAX >= 1 + 4 + 8 + REGISTRY_CHECK_ID_MAX, "the key of health fits, too");
 
 static bool has_life(enum catalog_record_kind kind)
 {
     return kind == CATALOG_RECORD_LEASE || kind == CATALOG_RECORD_HEALTH;
 }
 
-static size_t add_to_key(uint8_t dest[CATALOG_KEY_MAX], size_t len, struct bytes part)
+static bool has_service(const struct catalog_about *about)
 {
-    CHECK(part.len <= CATALOG_KEY_MAX - len);
-    if (part.len > 0) {
-        memcpy(dest + len, part.data, part.len);
-    }
-    return len + part.len;
+    return !has_life(about->kind) && about->node >= CATALOG_EUREKA_NODES;
 }
 
 struct bytes catalog_key(const struct catalog_about *about, uint8_t dest[CATALOG_KEY_MAX])
 {
-    size_t len = 1 + sizeof(about->node);
-    dest[0] = (uint8_t)about->kind;
-    put_u32_be(dest + 1, about->node);
+    struct buf key = {.data = dest, .cap = CATALOG_KEY_MAX, .max = CATALOG_KEY_MAX};
+    struct writer w = writer_of(&key);
+    const uint32_t node = has_service(about) ? catalog_eureka_block(about->node) : about->node;
+    write_u8(&w, (uint8_t)about->kind);
+    write_u32(&w, __builtin_bswap32(node));
     if (has_life(about->kind)) {
-        put_u64(dest + len, about->life);
-        len += sizeof(about->life);
+        write_u64(&w, about->life);
     }
-    len = add_to_key(dest, len, about->id);
+    write_raw(&w, about->id);
+    if (has_service(about)) {
+        write_u8(&w, 0);
+        catalog_write_lower(&w, about->service);
+    }
     if (about->kind == CATALOG_RECORD_REMARK) {
-        len = add_to_key(dest, len, bytes_of("", 1));
-        len = add_to_key(dest, len, about->name);
+        write_u8(&w, 0);
+        write_raw(&w, about->name);
     }
-    return bytes_of(dest, len);
+    CHECK(w.err == ERR_OK);
+    return buf_bytes(&key);
+}
+
+/* Takes the last part, and the 0 before it, from `parts`. Empty: there is one only. */
+static struct bytes take_last_part(struct bytes *parts)
+{
+    size_t begin = parts->len;
+    while (begin > 0 && parts->data[begin - 1] != 0) {
+        begin--;
+    }
+    const struct bytes last = bytes_from(*parts, begin > 0 ? begin : parts->len);
+    parts->len = begin > 0 ? begin - 1 : parts->len;
+    return last;
 }
 
 bool catalog_key_parse(struct bytes key, struct catalog_about *ret_about)
@@ -46,16 +65,21 @@ bool catalog_key_parse(struct bytes key, struct catalog_about *ret_about)
     about.node = __builtin_bswap32(read_u32(&r));
     about.life = has_life(about.kind) ? read_u64(&r) : 0;
     about.id = read_raw(&r, reader_left(&r));
-    size_t zero = bytes_find(about.id, 0);
-    if (kind == CATALOG_RECORD_REMARK && zero < about.id.len) {
-        about.name = bytes_from(about.id, zero + 1);
-        about.id.len = zero;
+    bool is_sound = reader_ok(&r) && about.node != 0;
+    if (is_sound && kind == CATALOG_RECORD_REMARK) {
+        about.name = take_last_part(&about.id);
+        is_sound = registry_id_ok(about.name, CATALOG_REMARK_NAME_MAX);
+    }
+    if (is_sound && has_service(&about)) {
+        const uint32_t block = about.node;
+        about.service = take_last_part(&about.id);
+        about.node = catalog_eureka_node(about.service);
+        is_sound = registry_id_ok(about.service, REGISTRY_NAME_MAX) &&
+                   catalog_eureka_block(about.node) == block;
     }
     size_t most = kind == CATALOG_RECORD_HEALTH ? REGISTRY_CHECK_ID_MAX : REGISTRY_ID_MAX;
-    bool named = registry_id_ok(about.name, CATALOG_REMARK_NAME_MAX);
     *ret_about = about;
-    return reader_ok(&r) && about.node != 0 && registry_id_ok(about.id, most) &&
-           named == (kind == CATALOG_RECORD_REMARK);
+    return is_sound && registry_id_ok(about.id, most);
 }
 
 struct bytes catalog_verdict_value(const struct catalog_verdict *verdict,

@@ -8,6 +8,9 @@
  *   'h' | node u32 be | life u64 | check id health: status u8 | output; a TTL is its lease
  *   'r' | node u32 be | id | 0 | name       a remark on an instance: status u8 | output
  *
+ * Of an instance of Eureka 'i' and 'r' have the first number of its block as node, and after the id
+ * 0 | its service's key: no two services share a key, whatever numbers they were given.
+ *
  * A life is the create index of the instance, or the epoch of the check: what was said of an
  * earlier one of the same id, or before it moved to another node and back, does not count. */
 #ifndef CATALOG_CATALOG_RECORD_H
@@ -24,7 +27,7 @@ enum catalog_record_kind {
 
 enum {
     CATALOG_REMARK_NAME_MAX = 32,
-    CATALOG_KEY_MAX = 1 + 4 + 8 + REGISTRY_CHECK_ID_MAX,
+    CATALOG_KEY_MAX = 1 + 4 + REGISTRY_ID_MAX + 1 + REGISTRY_NAME_MAX + 1 + CATALOG_REMARK_NAME_MAX,
     CATALOG_VERDICT_MAX = 1 + REGISTRY_OUTPUT_MAX,
     CATALOG_ENTRY_MAX = 1024 * 1024 /* of an AP instance with its checks */
 };
@@ -36,6 +39,9 @@ struct catalog_about {
     uint64_t life;     /* of leases and health */
     struct bytes id;   /* of health: the check's */
     struct bytes name; /* of a remark; empty: a prefix of all on the instance */
+    /* Of an instance or a remark; counts for Eureka's alone, whose parsed node is the service's own
+     * number. Empty: a prefix of all instances of the block with this id. */
+    struct bytes service;
 };
 
 /* The parts are within the registry's limits. In dest. */
@@ -47,6 +53,17 @@ static inline struct catalog_about catalog_about_health(const struct registry_ch
 {
     return (struct catalog_about){
         .kind = CATALOG_RECORD_HEALTH, .node = check->node, .life = check->epoch, .id = check->id};
+}
+
+/* Its own record, its lease, or its remarks. */
+static inline struct catalog_about catalog_about_instance(enum catalog_record_kind kind,
+                                                          const struct registry_instance *instance)
+{
+    return (struct catalog_about){.kind = kind,
+                                  .node = instance->node,
+                                  .life = instance->create_index,
+                                  .id = instance->id,
+                                  .service = instance->service};
 }
 
 /* The value of health and remarks. */

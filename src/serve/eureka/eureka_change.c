@@ -171,6 +171,9 @@ static enum err judge_registration(struct verdict *verdict, struct table_txn *tx
         found.dirty_ms = 0;
         err = catalog_eureka_free_node(txn, change->app, change->id, &change->node);
     }
+    if (err == ERR_FULL) {
+        return refuse_change(change, err, "too many other apps have an instance with this id");
+    }
     if (err != ERR_OK) {
         return err;
     }

@@ -331,6 +331,8 @@ static void health_counts_for_one_life_and_its_copy_in_the_log_is_no_news(void *
 
 /* ---- random histories ------------------------------------------------------------------------ */
 
+static const char *const SERVICES[] = {"app18152", "app60353"}; /* their hashes are the same */
+
 static uint32_t below(struct bed *bed, uint32_t bound)
 {
     return (uint32_t)rnd_below(&bed->rnd, bound);
@@ -338,9 +340,8 @@ static uint32_t below(struct bed *bed, uint32_t bound)
 
 static struct registry_instance any_instance(struct bed *bed)
 {
-    static const char *const services[] = {"web", "db"};
     static const char *const ids[IDS] = {"a", "b", "c", "d"};
-    struct registry_instance instance = {.service = bytes_of_str(services[below(bed, 2)]),
+    struct registry_instance instance = {.service = bytes_of_str(SERVICES[below(bed, 2)]),
                                          .id = bytes_of_str(ids[below(bed, IDS)]),
                                          .node = 1 + below(bed, NODES),
                                          .port = (uint16_t)below(bed, 3),
@@ -350,7 +351,7 @@ static struct registry_instance any_instance(struct bed *bed)
     instance.address = below(bed, 2) == 0 ? BYTES_LITERAL("10.0.0.1") : instance.address;
     if (below(bed, 3) == 0) {
         instance.origin = REGISTRY_ORIGIN_EUREKA;
-        instance.node = catalog_eureka_node(instance.service);
+        instance.node = catalog_eureka_node(instance.service) ^ below(bed, 2);
         instance.said = (enum registry_state)(REGISTRY_UP + below(bed, 2));
         instance.lease_ms = 1000;
     }
@@ -374,8 +375,7 @@ static void change_softly(struct bed *bed, const struct registry_instance *insta
 {
     uint8_t id[REGISTRY_CHECK_ID_MAX];
     const struct registry_check check = check_for(instance, id);
-    struct catalog_about about = {
-        .kind = CATALOG_RECORD_INSTANCE, .node = instance->node, .id = instance->id};
+    struct catalog_about about = catalog_about_instance(CATALOG_RECORD_INSTANCE, instance);
     struct buf entry;
     struct registry_check shown;
     buf_init(&entry, CATALOG_ENTRY_MAX);
@@ -465,8 +465,8 @@ static enum err tell_instance(void *context, const struct registry_instance *ins
 /* All but indices, in an order that does not depend on who came first. */
 static void tell_all(struct table_txn *txn, struct buf *to)
 {
-    const uint32_t nodes[] = {1, 2, 3, catalog_eureka_node(BYTES_LITERAL("web")),
-                              catalog_eureka_node(BYTES_LITERAL("db"))};
+    const uint32_t own = catalog_eureka_node(bytes_of_str(SERVICES[0]));
+    const uint32_t nodes[] = {1, 2, 3, own, own ^ 1, catalog_eureka_block(own)};
     struct telling telling = {txn, to};
     struct catalog_count count;
     buf_init(to, TEXT_MAX);
@@ -474,10 +474,29 @@ static void tell_all(struct table_txn *txn, struct buf *to)
         assert_int_equal(registry_node_instances(txn, nodes[i], tell_instance, &telling), ERR_OK);
     }
     assert_int_equal(registry_checks(txn, tell_check, &telling), ERR_OK);
-    assert_int_equal(catalog_count(txn, BYTES_LITERAL("web"), &count), ERR_OK);
+    assert_int_equal(catalog_count(txn, bytes_of_str(SERVICES[0]), &count), ERR_OK);
     assert_int_equal(buf_printf(to, "\n%llu %llu%c", (unsigned long long)count.available,
                                 (unsigned long long)count.consistent, 0),
                      ERR_OK);
+}
+
+static void assert_every_record_of_eureka_is_shown(struct bed *bed)
+{
+    for (size_t i = 0; i < bed->record_count; i++) {
+        const struct kept_record *kept = &bed->records[i];
+        struct catalog_about about;
+        struct registry_entry entry;
+        struct registry_instance shown;
+        assert_true(catalog_key_parse(buf_bytes(&kept->key), &about));
+        if (about.kind == CATALOG_RECORD_INSTANCE && about.service.len > 0 &&
+            registry_entry_open(catalog_held_parse(buf_bytes(&kept->value)).entry, &entry) ==
+                ERR_OK &&
+            bytes_eq(entry.instance.service, about.service) &&
+            bytes_eq(entry.instance.id, about.id)) {
+            assert_int_equal(catalog_eureka_get(&bed->made.txn, about.service, about.id, &shown),
+                             ERR_OK);
+        }
+    }
 }
 
 static void following_changes_gives_what_making_it_anew_gives(void **state)
@@ -488,6 +507,7 @@ static void following_changes_gives_what_making_it_anew_gives(void **state)
             change_anything(bed);
         }
         settle(bed, &bed->made);
+        assert_every_record_of_eureka_is_shown(bed);
         if (step % 5 != 0) {
             continue;
         }
@@ -587,7 +607,7 @@ static void every_seat_that_shows_something_else_is_told(void **state)
         (below(bed, 10) == 0 ? register_any_check : change_anything)(bed);
         settle(bed, &bed->made);
         for (uint32_t i = 0; i < SEATS; i++) {
-            struct catalog_seat seat = {bytes_of_str(i % 2 == 0 ? "web" : "db"),
+            struct catalog_seat seat = {bytes_of_str(SERVICES[i % 2]),
                                         bytes_of(&"abcd"[i / 2 % IDS], 1), i / 2 / IDS};
             seat.apart = seat.apart > NODES ? catalog_eureka_node(seat.service) : seat.apart;
             uint64_t now = look_at_seat(bed, &seat);

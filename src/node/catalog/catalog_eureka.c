@@ -1,0 +1,156 @@
+/* The catalog: the "nodes" of Eureka's instances. See catalog.h.
+ *
+ * An instance is known by its node and its id, and an id of Eureka belongs to its service. So a
+ * service has a number, its hash, and an instance whose id another service has there takes another
+ * number of the same block. Nodes that do not hear each other may choose the same one: the keys of
+ * their records differ by the service all the same, and each catalog tells the two apart alike, by
+ * its sources alone:
+ *
+ *   1. instances of the strong map have their numbers; so has a record of the same service
+ *   2. records have the numbers that they were registered with, the first key first
+ *   3. the rest takes the lowest that are free */
+#include "catalog/catalog_priv.h"
+
+uint32_t catalog_eureka_node(struct bytes service)
+{
+    uint8_t room[REGISTRY_NAME_MAX];
+    struct buf key = CATALOG_FIXED_BUF(room);
+    struct writer w = writer_of(&key);
+    catalog_write_lower(&w, service);
+    /* It is in commands and records: the seed never changes. */
+    return CATALOG_EUREKA_NODES | (uint32_t)hash_bytes((struct hash_seed){0, 0}, buf_bytes(&key));
+}
+
+/* Moves *node to the next one of the block that has this id; from 0 to the first. ERR_NOT_FOUND. */
+static enum err next_in_block(struct table_txn *txn, uint32_t block, struct bytes id,
+                              uint32_t *node)
+{
+    enum err err = registry_id_node_after(txn, id, *node != 0 ? *node : block - 1, node);
+    return err == ERR_OK && catalog_eureka_block(*node) != block ? ERR_NOT_FOUND : err;
+}
+
+enum err catalog_eureka_get(struct table_txn *txn, struct bytes service, struct bytes id,
+                            struct registry_instance *ret_instance)
+{
+    const uint32_t own = catalog_eureka_node(service);
+    uint32_t node = 0;
+    enum err err = registry_instance_get(txn, service, own, id, ret_instance);
+    while (err == ERR_NOT_FOUND &&
+           (err = next_in_block(txn, catalog_eureka_block(own), id, &node)) == ERR_OK) {
+        err = registry_instance_get(txn, service, node, id, ret_instance);
+    }
+    return err;
+}
+
+enum err catalog_eureka_free_node(struct table_txn *txn, struct bytes service, struct bytes id,
+                                  uint32_t *ret_node)
+{
+    const uint32_t own = catalog_eureka_node(service);
+    for (uint32_t step = 0; step < CATALOG_EUREKA_BLOCK; step++) {
+        struct registry_instance other;
+        const uint32_t node = catalog_eureka_block(own) + (own + step) % CATALOG_EUREKA_BLOCK;
+        enum err err = registry_instance_on(txn, node, id, &other);
+        if (err != ERR_OK) {
+            *ret_node = node;
+            return err == ERR_NOT_FOUND ? ERR_OK : err;
+        }
+    }
+    return ERR_FULL;
+}
+
+/* ---- who has which number -------------------------------------------------------------------- */
+
+struct numbering {
+    struct catalog_block *block;
+    bool takes_any; /* step 3 */
+    bool has_rest;  /* for it */
+};
+
+/* NULL: it has none. */
+static struct catalog_numbered *numbered_of(struct catalog_block *block, struct bytes service)
+{
+    for (uint32_t i = block->low; i < block->high; i++) {
+        if (bytes_eq_nocase(block->at[i].service, service)) {
+            return &block->at[i];
+        }
+    }
+    return NULL;
+}
+
+static void give_number(struct catalog_block *block, uint32_t at, struct catalog_numbered to)
+{
+    block->at[at] = to;
+    block->low = at < block->low ? at : block->low;
+    block->high = at >= block->high ? at + 1 : block->high;
+}
+
+/* Records come from other nodes: one that makes no sense is none. */
+static enum err number_record(void *context, struct bytes key, struct bytes row)
+{
+    struct numbering *n = context;
+    struct catalog_block *block = n->block;
+    struct catalog_about about;
+    struct registry_entry entry;
+    if (row.len == 0 || !catalog_key_parse(key, &about) ||
+        registry_entry_open(catalog_held_parse(bytes_from(row, 1)).entry, &entry) != ERR_OK ||
+        !bytes_eq(entry.instance.id, about.id) ||
+        !bytes_eq_nocase(entry.instance.service, about.service)) {
+        return ERR_OK;
+    }
+    struct catalog_numbered *has = numbered_of(block, about.service);
+    if (has != NULL) {
+        has->row = row;
+        return ERR_OK;
+    }
+    uint32_t at = n->takes_any ? 0 : entry.instance.node % CATALOG_EUREKA_BLOCK;
+    while (n->takes_any && at + 1 < CATALOG_EUREKA_BLOCK && block->at[at].service.len > 0) {
+        at++;
+    }
+    if (block->at[at].service.len == 0) {
+        give_number(block, at, (struct catalog_numbered){entry.instance.service, row});
+    } else {
+        n->has_rest = true;
+    }
+    return ERR_OK;
+}
+
+enum err catalog_number_block(struct catalog *c, uint32_t first, struct bytes id,
+                              struct catalog_block *block)
+{
+    uint8_t room[CATALOG_KEY_MAX];
+    const struct catalog_about all = {.kind = CATALOG_RECORD_INSTANCE, .node = first, .id = id};
+    const struct bytes prefix = catalog_key(&all, room);
+    struct numbering n = {.block = block};
+    struct registry_instance strong;
+    uint32_t node = 0;
+    enum err err;
+    *block = (struct catalog_block){.low = CATALOG_EUREKA_BLOCK};
+    while ((err = next_in_block(c->strong, first, id, &node)) == ERR_OK &&
+           (err = registry_instance_on(c->strong, node, id, &strong)) == ERR_OK) {
+        give_number(block, node - first, (struct catalog_numbered){.service = strong.service});
+    }
+    if (err != ERR_NOT_FOUND) {
+        return err;
+    }
+    err = table_each(c->a.txn, TABLE_SOURCES, prefix, number_record, &n);
+    n.takes_any = true;
+    return err == ERR_OK && n.has_rest
+               ? table_each(c->a.txn, TABLE_SOURCES, prefix, number_record, &n)
+               : err;
+}
+
+enum err catalog_find_stale(struct catalog *c, uint32_t first, struct bytes id,
+                            const struct catalog_block *block, uint32_t *ret_node)
+{
+    struct registry_instance shown;
+    uint32_t node = 0;
+    enum err err;
+    while ((err = next_in_block(c->a.txn, first, id, &node)) == ERR_OK &&
+           (err = registry_instance_on(c->a.txn, node, id, &shown)) == ERR_OK) {
+        if (!bytes_eq_nocase(shown.service, block->at[node - first].service)) {
+            *ret_node = node;
+            break;
+        }
+    }
+    return err;
+}
