@@ -11,7 +11,7 @@ DESTDIR ?=
 PREFIX ?= /usr/local
 MESON_BUILD = build/build.ninja
 
-.PHONY: all run test bench bench-raft bench-zookeeper bench-registry bench-consul consul-stories bench-dns witness-dns witness-agent bench-failover bench-restart bench-restore bench-waiting bench-removals bench-groups witness sim sim-mutants explore \
+.PHONY: all run test bench bench-raft bench-zookeeper bench-registry bench-consul consul-stories bench-dns witness-dns witness-agent witness-dubbo bench-failover bench-restart bench-restore bench-waiting bench-removals bench-groups witness sim sim-mutants explore \
 	explore-mutants chaos chaos-gateway chaos-zookeeper chaos-registry chaos-mutants bench-checks install clean format pages gates check-fresh help
 
 all: $(MESON_BUILD)
@@ -40,6 +40,7 @@ help:
 	@echo 'make bench-dns   DNS answers per CPU second, beside Consul'
 	@echo 'make witness-dns   dig beside Consul, and systemd-resolved'
 	@echo 'make witness-agent   the command line of Consul at flotilla consul agent, an import, 200 agents'
+	@echo 'make witness-dubbo   providers of Dubbo for Node.js are called, and seen from Consul and Eureka'
 	@echo 'make bench-consul   the API of Consul beside Consul: queries, 10,000 watchers, memory'
 	@echo 'make consul-stories   STORIES=200 random stories are told to Consul and to three nodes, and their answers compared'
 	@echo 'make bench-failover   time to the next write after a fault of the leader, beside etcd and ZooKeeper'
@@ -133,6 +134,13 @@ witness-agent: $(MESON_BUILD) $(CONSUL)
 	ninja -C build flotilla
 	CONSUL=$(CONSUL) python3 tests/witness/agent_witness.py build/flotilla
 	python3 tests/witness/agent_machines.py build/flotilla
+
+# Its registry compiles ZooKeeper's C client, against the headers of the installed Node.js.
+witness-dubbo: $(MESON_BUILD)
+	ninja -C build flotilla
+	npm_config_nodedir=/usr npm install --no-audit --no-fund --prefix build/dubbo \
+	    apache-dubbo-registry@0.0.2 apache-dubbo-service@0.0.1 apache-dubbo-consumer@4.0.0
+	NODE_PATH=build/dubbo/node_modules python3 tests/witness/dubbo_witness.py build/flotilla
 
 bench-zookeeper: $(MESON_BUILD)
 	tools/bootstrap --bench

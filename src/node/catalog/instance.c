@@ -147,6 +147,7 @@ enum err instance_provider_read(struct bytes url, struct buf *text,
     if (bytes_find(authority, '@') < authority.len) {
         (void)cut(&authority, '@');
     }
+    provider.application = place; /* Dubbo for Node.js names none */
     while (query.len > 0) {
         struct bytes value = cut(&query, '&');
         struct bytes name = cut(&value, '=');

@@ -51,7 +51,7 @@ void instance_document_done(struct instance_document *doc);
 
 /* A provider of an interface. */
 struct instance_provider {
-    struct bytes application; /* borrowed from `text` */
+    struct bytes application; /* without one the interface; borrowed from `text` */
     char host[REGISTRY_ADDRESS_MAX + 1];
     uint16_t port;
     bool disabled;

@@ -152,6 +152,9 @@ static void a_provider_is_read_from_its_name(void **state)
     assert_int_equal(instance_provider_read(other, &text, &provider), ERR_OK);
     assert_string_equal(provider.host, "::1");
     assert_true(provider.disabled);
+    const struct bytes nameless = BYTES_LITERAL("dubbo%3A%2F%2Fa%3A1%2Fcom.shop.Cart%3Fgroup%3D");
+    assert_int_equal(instance_provider_read(nameless, &text, &provider), ERR_OK);
+    assert_true(bytes_eq_str(provider.application, "com.shop.Cart"));
     buf_done(&text);
 }
 
@@ -162,7 +165,7 @@ static void what_is_no_url_is_refused(void **state)
         "",
         "dubbo",
         "dubbo%3A%2F%2F",
-        "dubbo%3A%2F%2Fa%3A1%2Fi",
+        "dubbo%3A%2F%2Fa%3A1%2F",
         "a%3A%2F%2Fb%3Fapplication%3Dc",
         "%zz",
         "%3A%2F%2F%3F%26%3D",
