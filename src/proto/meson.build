@@ -3,6 +3,7 @@ proto_sources = []
 proto_deps = [base_dep]
 foreach module : [
   'dnsmsg',
+  'grpc',
   'http1',
   'jute',
 ]

@@ -3,6 +3,7 @@
 fuzz_targets = [
   ['http1', [proto_dep], 'http1'],
   ['dnsmsg', [proto_dep], 'dnsmsg'],
+  ['grpc', [proto_dep], 'grpc'],
   ['jute', [proto_dep], 'jute'],
   ['proxy', [io_dep], 'proxy'],
   ['command', [core_dep], 'command'],

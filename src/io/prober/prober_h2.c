@@ -1,10 +1,9 @@
 /* The prober: gRPC's health service, and the PING of HTTP/2. Framing is nghttp2's.
  *
  * Sources: RFC 9113 (section 6.7: PING; 3.3: no upgrade, with prior knowledge); "gRPC over HTTP2"
- * and "GRPC Health Checking Protocol" of the gRPC project:
- *
- *   POST /grpc.health.v1.Health/Check   0 | length u32, big-endian | field 1: the service's name
- *   200, trailer grpc-status: 0         0 | length u32             | field 1: 1 is SERVING */
+ * and "GRPC Health Checking Protocol" of the gRPC project: POST /grpc.health.v1.Health/Check is
+ * answered with 200 and the trailer grpc-status: 0. The two messages are proto/grpc's. */
+#include "grpc/grpc_health.h"
 #include "mem/mem.h"
 #include "prober/prober_priv.h"
 #include "text/text.h"
@@ -16,11 +15,7 @@ enum {
     HEARD_MAX = 256 * 1024, /* bytes of a server before it has answered */
     SAID_MAX = 64 * 1024,
     MESSAGE_MAX = 4096,
-    MESSAGE_HEAD = 5,
-    WHY_MAX = 320,
-    TAG_TEXT_1 = 0x0a, /* protobuf: field 1, with a length */
-    TAG_NUMBER_1 = 0x08,
-    SERVING = 1
+    WHY_MAX = 320
 };
 
 struct h2_asking {
@@ -92,32 +87,6 @@ static void on_h2_timeout(struct loop_timer *timer)
 
 /* ---- gRPC's answer --------------------------------------------------------------------------- */
 
-/* A field that has its default, UNKNOWN, is left out; fields that come later are passed over. */
-static bool read_serving(struct bytes message, uint64_t *ret_serving)
-{
-    static const uint8_t fixed_sizes[8] = {[1] = 8, [5] = 4};
-    if (message.len < MESSAGE_HEAD || message.data[0] != 0 ||
-        get_u32_be(message.data + 1) != message.len - MESSAGE_HEAD) {
-        return false;
-    }
-    struct reader r = reader_of(bytes_from(message, MESSAGE_HEAD));
-    *ret_serving = 0;
-    while (reader_left(&r) > 0) {
-        uint64_t tag = read_varint(&r);
-        if (tag % 8 == 0) {
-            uint64_t value = read_varint(&r);
-            *ret_serving = tag == TAG_NUMBER_1 ? value : *ret_serving;
-        } else if (tag % 8 == 2) {
-            (void)read_blob(&r, MESSAGE_MAX);
-        } else if (fixed_sizes[tag % 8] > 0) {
-            (void)read_raw(&r, fixed_sizes[tag % 8]);
-        } else {
-            return false;
-        }
-    }
-    return reader_ok(&r);
-}
-
 static void judge_call(struct h2_asking *h2, uint32_t reset)
 {
     static const char *const states[] = {"UNKNOWN", "SERVING", "NOT_SERVING", "SERVICE_UNKNOWN"};
@@ -135,10 +104,10 @@ static void judge_call(struct h2_asking *h2, uint32_t reset)
     } else if (!h2->has_grpc_status && reset != NGHTTP2_NO_ERROR) {
         (void)snprintf(why, sizeof(why), "the call was reset: %s", nghttp2_http2_strerror(reset));
     } else if (!h2->has_grpc_status || h2->http_status != 200 ||
-               !read_serving(buf_bytes(&h2->message), &serving)) {
+               grpc_health_read(buf_bytes(&h2->message), &serving) != ERR_OK) {
         (void)snprintf(why, sizeof(why), "the answer (HTTP %u) is not that of a health service",
                        (unsigned)h2->http_status);
-    } else if (serving != SERVING) {
+    } else if (serving != GRPC_SERVING) {
         (void)snprintf(why, sizeof(why), "serving status: %s",
                        states[serving < sizeof(states) / sizeof(states[0]) ? serving : 0]);
     }
@@ -282,15 +251,8 @@ static bool submit_call(struct h2_asking *h2)
     const struct registry_check_def *def = &h2->probe->def;
     struct bytes authority = bytes_of(def->target.data, bytes_find(def->target, '/'));
     struct bytes service = bytes_from(def->target, authority.len);
-    struct writer w = writer_of(&h2->request);
-    write_u8(&w, 0);
-    write_u32(&w, 0);
-    if (service.len > 1) {
-        write_u8(&w, TAG_TEXT_1);
-        write_blob(&w, bytes_from(service, 1));
-    }
-    CHECK(w.err == ERR_OK);
-    put_u32_be(h2->request.data + 1, (uint32_t)(h2->request.len - MESSAGE_HEAD));
+    enum err err = grpc_health_write(bytes_from(service, service.len > 0 ? 1 : 0), &h2->request);
+    CHECK(err == ERR_OK);
     const nghttp2_nv fields[] = {
         h2_field(":method", BYTES_LITERAL("POST")),
         h2_field(":scheme", bytes_of_str(def->tcp_tls ? "https" : "http")),

@@ -1,0 +1,1 @@
+proto_sources += files('grpc_health.c')
