@@ -4,6 +4,7 @@ MUTANT_SEEDS ?= 5000
 MUTANT_STARTS ?= 3
 STORIES ?= 200
 CONSUL ?= build/consul/bin/consul
+PROGRAMS ?=
 KILLS ?= 20
 MINUTES ?= 10
 MUTANT_MINUTES ?= 2
@@ -38,7 +39,7 @@ help:
 	@echo 'make bench-zookeeper   the ZooKeeper port beside ZooKeeper: writes, reads, watches, sessions, memory'
 	@echo 'make bench-registry   the Eureka port with 10,000 instances: heartbeats, lists, deltas; how soon all protocols show one'
 	@echo 'make bench-dns   DNS answers per CPU second, beside Consul'
-	@echo 'make witness-dns   dig beside Consul, and systemd-resolved'
+	@echo 'make witness-dns   dig beside Consul; dig, glibc and systemd-resolved while the leader is killed'
 	@echo 'make witness-agent   the command line of Consul at flotilla consul agent, an import, 200 agents'
 	@echo 'make witness-dubbo   providers of Dubbo for Node.js are called, and seen from Consul and Eureka'
 	@echo 'make bench-consul   the API of Consul beside Consul: queries, 10,000 watchers, memory'
@@ -50,7 +51,7 @@ help:
 	@echo 'make bench-checks   what 10,000 HTTP checks every 10 s cost a node, beside a bare loop'
 	@echo 'make bench-removals   what a delete of a million keys, and other large removals, cost a client that writes'
 	@echo 'make bench-groups    what 4000 data groups that nobody uses cost each node'
-	@echo 'make witness    programs made for Consul and ZooKeeper work here while the leader is killed (docs/programs.md)'
+	@echo 'make witness    programs made for Consul and ZooKeeper work here while the leader is killed (docs/programs.md); PROGRAMS="npm vault": these only'
 	@echo 'make install    the release build into PREFIX=/usr/local'
 	@echo 'make check-fresh   ./run and ./test inside a minimal Debian 12'
 
@@ -198,9 +199,9 @@ witness: $(MESON_BUILD)
 	    micromamba create -y -q -p build/witness -c conda-forge python=3.11 traefik pyspark apache-flink; fi
 	if [ ! -x build/witness/bin/prometheus ] && command -v micromamba >/dev/null; then \
 	    micromamba install -y -q -p build/witness -c conda-forge prometheus; fi
-	if [ ! -x build/witness/bin/terraform ] && command -v micromamba >/dev/null; then \
-	    micromamba install -y -q -p build/witness -c conda-forge consul terraform; fi
-	python3 tests/witness/witness.py build/flotilla build/witness
+	if [ ! -x build/witness/bin/vault ] && command -v micromamba >/dev/null; then \
+	    micromamba install -y -q -p build/witness -c conda-forge consul=1.7.3 terraform vault; fi
+	python3 tests/witness/witness.py build/flotilla build/witness $(PROGRAMS)
 
 install: $(MESON_BUILD)
 	meson configure build -Dprefix=$(PREFIX)

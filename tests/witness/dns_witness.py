@@ -1,5 +1,5 @@
 #!/usr/bin/env python3
-"""DNS as others see it: dig gets the same from a real Consul and from a node, and systemd-resolved finds services while the leader dies.
+"""DNS as others see it: dig gets the same from a real Consul and from a node, and dig, glibc and systemd-resolved find services while the leader dies.
 
 CONSUL=PROGRAM RESOLVED=DIR dns_witness.py FLOTILLA [CASE...]: prints TAP. DIR: where Debian's systemd-resolved and libsystemd-shared are unpacked; installed they would
 become this machine's resolver. All runs in a network namespace of its own, systemd-resolved with its own /run and /etc too.
@@ -10,6 +10,7 @@ import pathlib
 import re
 import subprocess
 import sys
+import time
 
 sys.path.insert(0, str(pathlib.Path(__file__).resolve().parent.parent / "lib"))
 import dns_rig  # noqa: E402
@@ -32,7 +33,7 @@ QUESTIONS = [f"{name}.consul {kind}" for name in NAMES for kind in ("A", "AAAA",
 DIFFERENT = {
     r"web\.service\.consul TXT|addr\.dc1\.consul (AAAA|SRV|MX)": "Consul 1.7 answers with addresses of another type",
     r"^n1\.node.* (AAAA|SRV|MX)": "an empty answer has its SOA: RFC 2308",
-    r"^n1\.node.* ANY": "members have no metadata",
+    r"^n1\.node.* ANY": "a member has only the metadata that its files give",
     r"^no\.node\.consul (SRV|MX)": "a name that is not there is not there for any type",
     r"^both\.service\.consul (SRV|ANY)": "Consul prefers the tagged IPv6 address to the instance's own",
     r"\.dc2\.": "a failure is not authoritative",
@@ -81,6 +82,37 @@ def dig_gets_the_same_as_from_consul():
         rig.check(not unlike, "\n".join(unlike))
 
 
+def dig_and_glibc_find_services_while_the_leader_dies():
+    with dns_rig.Cluster(PROGRAM, 3) as cluster:
+        cluster.kill_all()
+        for node in cluster.nodes:
+            node.flags = {"dns": f"127.0.0.{node.number}:53"}  # glibc knows no other port
+            node.start()
+        settings, addresses = cluster.root / "resolv.conf", set()
+        settings.write_text("".join(f"nameserver 127.0.0.{node.number}\n" for node in cluster.nodes) + "search service.consul\noptions timeout:1\n")
+
+        def glibc():
+            said = run("unshare", "-m", "sh", "-c", 'mount --bind "$0" /etc/resolv.conf && exec getent -A -s dns ahosts web', settings, expected=None)
+            return {line.split()[0] for line in said.splitlines()}
+
+        def dig_at(node, *flags):
+            return set(run("dig", f"@127.0.0.{node.number}", "+short", "web.service.consul", *flags).split())
+
+        for number in range(1, 4):
+            leader = cluster.wait_leader()
+            others = [node for node in cluster.nodes if node is not leader]
+            cluster.wait_table()
+            others[0].register("web", f"w{number}", f"10.1.0.{number}", Check={"TTL": "1h", "Status": "passing"})
+            addresses.add(f"10.1.0.{number}")
+            rig.wait_until("all know it", lambda: all(dig_at(node) == addresses for node in cluster.nodes))
+            leader.kill()
+            until = time.monotonic() + 5  # beyond the election, and the moment at which the dead one is missed
+            while time.monotonic() < until:
+                same([glibc(), dig_at(others[0]), dig_at(others[1], "+tcp")], [addresses] * 3)
+            leader.start()
+            cluster.wait_caught_up(leader)
+
+
 RESOLVED = """set -e
 mount -t tmpfs none /run && mount -t tmpfs none /etc && mkdir /etc/systemd /run/systemd
 echo 'systemd-resolve:x:0:0::/:/bin/false' >/etc/passwd && echo 0123456789abcdef0123456789abcdef >/etc/machine-id
@@ -115,4 +147,5 @@ def systemd_resolved_finds_services_while_the_leader_dies():
 
 
 if __name__ == "__main__":
-    sys.exit(machines.run_cases([dig_gets_the_same_as_from_consul, systemd_resolved_finds_services_while_the_leader_dies]))
+    sys.exit(machines.run_cases([dig_gets_the_same_as_from_consul, dig_and_glibc_find_services_while_the_leader_dies,
+                                 systemd_resolved_finds_services_while_the_leader_dies]))

@@ -12,22 +12,28 @@ import time
 import bed
 import with_ansible
 import with_clickhouse
+import with_commands
 import with_flink
 import with_locks
+import with_npm
 import with_patroni
 import with_prometheus
 import with_spark
 import with_spring
 import with_terraform
 import with_traefik
+import with_vault
 
 WITNESSES = {
     "traefik": with_traefik.witness,
     "prometheus": with_prometheus.witness,
     "ansible": with_ansible.witness,
     "spring": with_spring.witness,
+    "npm": with_npm.witness,
+    "commands": with_commands.witness,
     "locks": with_locks.witness,
     "terraform": with_terraform.witness,
+    "vault": with_vault.witness,
     "patroni": with_patroni.witness,
     "patroni-consul": with_patroni.witness_by_consul,
     "clickhouse": with_clickhouse.witness,

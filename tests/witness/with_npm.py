@@ -1,0 +1,41 @@
+"""The npm client `consul` at every node: locks, transactions, heartbeats and watches (tests/wire/clients/consul_npm_worker.js)."""
+
+import json
+import pathlib
+import sys
+
+import bed
+import rig
+
+sys.path.insert(0, str(pathlib.Path(__file__).resolve().parent.parent / "wire"))
+import npm_test  # noqa: E402
+
+WORKER = "consul_npm_worker.js"
+
+
+def witness(ground):
+    folder = ground.folder("npm")
+    trouble = npm_test.install(folder, WORKER)
+    if trouble:
+        raise bed.Missing(trouble)
+    version = json.loads((folder / "node_modules/consul/package.json").read_text())["version"]
+    ground.nodes.wait_table()
+    for node in ground.nodes.nodes:
+        ground.start(f"npm-{node.number}", ["node", folder / WORKER, node.http])
+
+    def said(word):
+        """The numbers behind this word, of each worker."""
+        logs = (log.read_text().split("\n")[:-1] for log in sorted(ground.root.glob("npm-*.log")))
+        return [[int(line.split()[1]) for line in lines if line.startswith(word)] for lines in logs]
+
+    def counted():
+        return sum(said("counted"), [])
+
+    rig.wait_until("all count", lambda: all(said("counted")), bed.PROGRESS_S)
+    ground.kill_leaders(lambda: len(counted()))
+    numbers = counted()
+    rig.wait_until("all watches have caught up", lambda: all(seen[-1] >= max(numbers) for seen in said("saw")), bed.PROGRESS_S)
+    rig.check(len(set(numbers)) == len(numbers), "two have held the lock at once")
+    rig.check(all(seen == sorted(seen) for seen in said("saw")), "a watch has gone back")
+    rig.wait_until("all see all", lambda: [seen[-1] for seen in said("workers")] == [3, 3, 3], bed.PROGRESS_S)
+    return f"npm `consul` {version}", "Consul's services, sessions and transactions", f"three count to {max(numbers)} under a lock, no number twice; no watch goes back"
