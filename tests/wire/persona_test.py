@@ -165,6 +165,20 @@ def nobody_gets_in_before_the_first_token_of_the_files():
         check(200 not in seen and one.ask("PUT", "/v1/kv/a", token=ROOT_TOKEN).status == 200, seen)
 
 
+def a_process_describes_itself_before_it_has_a_cluster_and_a_server_has_metadata():
+    with persona.Yard(PROGRAM) as yard:
+        one, agent = yard.add("one", "-server", "-node-meta=rack:7").start(), yard.add("a").start()
+        for process, is_server in ((one, True), (agent, False)):
+            said = process.wait("it says who it is", lambda: process.get("/v1/agent/self"))
+            equal((said["Config"]["Server"], [row["Name"] for row in process.get("/v1/agent/members")]), (is_server, [process.name]))
+        equal(rig.ask(one.http, "GET", "/v1/agent/self", None, {"Host": "elsewhere.test"}).status, 500)
+        one.stop()
+        one.start("-bootstrap").wait("it is found by its metadata", lambda: one.get("/v1/catalog/service/consul?node-meta=rack:7"))
+        equal((one.get("/v1/catalog/nodes")[0]["Meta"], one.get("/v1/catalog/nodes?node-meta=rack:8")), ({"rack": "7"}, []))
+        equal(agent.ask("PUT", f"/v1/agent/join/{one.door()}").status, 200)
+        equal([row["Name"] for row in one.get("/v1/agent/members")], ["a", "one"])
+
+
 def dev_keeps_nothing():
     with persona.Yard(PROGRAM) as yard:
         one = yard.add("one")
@@ -182,4 +196,5 @@ if __name__ == "__main__":
     sys.exit(rig.run_cases([
         servers_wait_for_as_many_as_they_expect_and_later_ones_join, a_server_with_another_key_or_data_center_is_told_so,
         files_are_read_again_and_a_mistake_changes_nothing, tokens_and_scripts_are_as_the_files_say, a_later_deny_is_put_in_force,
-        with_tokens_asked_for_nobody_is_served_before_there_are_any, nobody_gets_in_before_the_first_token_of_the_files, dev_keeps_nothing]))
+        with_tokens_asked_for_nobody_is_served_before_there_are_any, nobody_gets_in_before_the_first_token_of_the_files,
+        a_process_describes_itself_before_it_has_a_cluster_and_a_server_has_metadata, dev_keeps_nothing]))

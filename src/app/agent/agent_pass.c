@@ -10,6 +10,7 @@
 
 #define PASS_PATIENCE    CLK_S(7) /* as long as Consul holds a request for a leader */
 #define PASS_TIMEOUT     CLK_S(30)
+#define JOIN_PAUSE       CLK_MS(20)
 #define SNAPSHOT_TIMEOUT CLK_S(600)
 #define TOKEN_PATH       BYTES_LITERAL("/v1/agent/token/")
 #define RELOAD_PATH      BYTES_LITERAL("/v1/agent/reload")
@@ -102,18 +103,59 @@ static enum err pass_set_token(struct agent *agent, const struct http_request *r
     return err;
 }
 
-static void pass_do_own(struct agent *agent, struct http_request *request)
+/* In its request's arena. */
+struct agent_joining {
+    struct loop_timer timer;
+    struct agent *agent;
+    struct http_request *request;
+    clk_ns until;
+};
+
+/* Who has been told that the agent has joined finds it among the members. */
+static void pass_on_joining(struct loop_timer *timer)
+{
+    struct agent_joining *joining = CONTAINER_OF(timer, struct agent_joining, timer);
+    struct agent *agent = joining->agent;
+    clk_ns now = loop_now(agent->loop);
+    if (agent->step != AGENT_BEATS && !agent->stopping && now < joining->until) {
+        loop_timer_set(agent->loop, timer, now + JOIN_PAUSE, pass_on_joining);
+    } else if (agent->has_met) {
+        http_respond(joining->request, &(struct http_answer){.status = 200});
+    } else {
+        steward_refuse(joining->request, 500, "no_server",
+                       "Failed to join: no server has answered yet; the agent goes on trying");
+    }
+}
+
+static enum err pass_join(struct agent *agent, struct http_request *request)
 {
     struct bytes address = {NULL, 0};
+    struct agent_joining *joining = arena_alloc(request->arena, sizeof(*joining));
+    enum err err = joining == NULL
+                       ? ERR_FULL
+                       : http_percent_decode(bytes_from(request->path, JOIN_PATH.len),
+                                             HTTP_PLUS_IS_PLUS, request->arena, &address);
+    err = err == ERR_OK ? steward_join(agent->steward, address) : err;
+    if (err == ERR_OK) {
+        *joining = (struct agent_joining){
+            .agent = agent, .request = request, .until = loop_now(agent->loop) + PASS_PATIENCE};
+        pass_on_joining(&joining->timer);
+    }
+    return err;
+}
+
+static void pass_do_own(struct agent *agent, struct http_request *request)
+{
     enum err err = ERR_OK;
     if (bytes_eq(request->path, RELOAD_PATH)) {
         steward_reload_for(agent->steward, request);
         return;
     }
     if (bytes_has_prefix(request->path, JOIN_PATH)) {
-        err = http_percent_decode(bytes_from(request->path, JOIN_PATH.len), HTTP_PLUS_IS_PLUS,
-                                  request->arena, &address);
-        err = err == ERR_OK ? steward_join(agent->steward, address) : err;
+        err = pass_join(agent, request);
+        if (err == ERR_OK) {
+            return;
+        }
     } else if (bytes_has_prefix(request->path, TOKEN_PATH)) {
         err = pass_set_token(agent, request);
     } else {
@@ -306,6 +348,8 @@ void agent_on_request(struct http_request *request)
         steward_refuse(request, 404, "not_found", "this is the agent's own to ask");
     } else if (pass_is_below(request, "/v1/agent/monitor")) {
         steward_refuse(request, 404, "not_built", "an agent's log is its standard error");
+    } else if (is_plain && !agent->has_met && steward_is_about_self(request)) {
+        steward_describe_alone(agent->persona, agent->plan, request);
     } else if (is_plain && pass_is_own(request) && steward_admits(agent->persona, request) &&
                (!agent->has_met || agent->persona->acl == PERSONA_YES)) {
         pass_do_own(agent, request); /* there is nobody to ask yet, or no need */

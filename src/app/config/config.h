@@ -106,6 +106,7 @@ struct server_guest {
     void (*close)(struct server_guest *guest, struct web *web);
     void (*hang_up)(struct server_guest *guest); /* SIGHUP, on the main thread */
     struct health_files files;
+    struct bytes meta; /* of its member */
 };
 
 /* What follows from it. */

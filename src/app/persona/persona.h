@@ -87,7 +87,8 @@ struct persona {
     const char *agent_token;
     const char *recovery_token;
     const char *files_token;
-    json_t *meta;      /* of the node */
+    json_t *meta;             /* of the node */
+    struct bytes member_meta; /* the same of a server, as core/member has it; planned */
     json_t *defined;   /* by "service/ID", "check/ID": {"body": registration, "token": secret} */
     struct buf passed; /* "NAME, NAME (why)" */
 };

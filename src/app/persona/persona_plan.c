@@ -2,8 +2,10 @@
 #include "persona/persona_priv.h"
 
 #include "consul/consul_agents.h"
+#include "member/member.h"
 #include "secret/secret.h"
 #include "text/text.h"
+#include "json/json_in.h"
 
 #include <limits.h>
 #include <stdio.h>
@@ -104,6 +106,25 @@ static enum err persona_plan_acl(struct persona *persona, struct err_note *note)
                             "acl.tokens.initial_management (master): " CONSUL_FIRST_TOKEN_RULE);
     }
     return ERR_OK;
+}
+
+static enum err persona_plan_meta(struct persona *persona, struct err_note *note)
+{
+    struct buf pairs;
+    buf_init(&pairs, MEMBER_META_MAX);
+    struct writer w = writer_of(&pairs);
+    for (void *at = json_object_iter(persona->meta); at != NULL && persona->server;
+         at = json_object_iter_next(persona->meta, at)) {
+        write_blob(&w, bytes_of_str(json_object_iter_key(at)));
+        write_blob(&w, json_in_text(json_object_iter_value(at)));
+    }
+    const void *kept = pairs.len > 0 ? arena_dup(&persona->config.texts, buf_bytes(&pairs)) : NULL;
+    persona->member_meta = bytes_of(kept, kept != NULL ? pairs.len : 0);
+    bool is_whole = w.err == ERR_OK && persona->member_meta.len == pairs.len;
+    buf_done(&pairs);
+    return is_whole ? ERR_OK
+                    : err_note_set(note, ERR_BAD_INPUT,
+                                   "node_meta of a server has at most %d bytes", MEMBER_META_MAX);
 }
 
 /* NULL: there is no such folder. */
@@ -390,9 +411,6 @@ static void persona_say_idle(struct persona *persona)
                              dns->node_ttl > 0 || dns->only_passing || dns->addresses > 0)) {
         persona_pass(persona, BYTES_LITERAL("settings of DNS"), "those of the servers hold");
     }
-    if (persona->server && json_object_size(persona->meta) > 0) {
-        persona_pass(persona, BYTES_LITERAL("node_meta"), "of a server");
-    }
     if (persona->server && persona->default_token != NULL) {
         persona_pass(
             persona, BYTES_LITERAL("acl.tokens.default"),
@@ -410,6 +428,7 @@ enum err persona_plan(struct persona *persona, struct persona_plan *ret_plan, st
     struct config *config = &persona->config;
     enum err err = persona_plan_role(persona, note);
     err = err == ERR_OK ? persona_plan_acl(persona, note) : err;
+    err = err == ERR_OK ? persona_plan_meta(persona, note) : err;
     err = err == ERR_OK ? persona_plan_keys(persona, &plan.keys, note) : err;
     err = err == ERR_OK ? persona_plan_own(persona, &plan, note) : err;
     err = err == ERR_OK ? persona_plan_http(persona, &plan, note) : err;

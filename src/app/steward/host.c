@@ -107,6 +107,8 @@ static void lobby_on_request(struct http_request *request)
                      &(struct http_answer){.status = 200,
                                            .content_type = BYTES_LITERAL("application/json"),
                                            .body = bytes_of_str(leader ? "\"\"" : "[]")});
+    } else if (near && steward_is_about_self(request)) {
+        steward_describe_alone(host->persona, host->plan, request);
     } else if (near && request->method == HTTP1_METHOD_PUT &&
                bytes_has_prefix(path, BYTES_LITERAL(JOIN_PATH)) &&
                http_request_header(request, BYTES_LITERAL("Origin")).len == 0 &&
@@ -455,7 +457,8 @@ int host_run(struct persona *persona, const struct persona_plan *plan, int argc,
                                         .open = host_open,
                                         .close = host_close,
                                         .hang_up = host_hang_up,
-                                        .files = {host_has_script}};
+                                        .files = {host_has_script},
+                                        .meta = persona->member_meta};
     host->persona = persona;
     host->plan = plan;
     roster_init(&host->roster, &self, persona->config.datacenter);

@@ -54,6 +54,11 @@ bool steward_defines_script(struct steward *steward, struct registry_list comman
 /* For what a process does itself while it has no cluster to ask: whether its files ask for no
  * token, or the request has the one that they name for that, or their first. */
 bool steward_admits(const struct persona *persona, const struct http_request *request);
+/* Whether it reads /v1/agent/self or /members, by which programs wait for a process to come up. */
+bool steward_is_about_self(const struct http_request *request);
+/* Ends such a request while no cluster is known: the process is the only member. */
+void steward_describe_alone(const struct persona *persona, const struct persona_plan *plan,
+                            struct http_request *request);
 /* Ends a request at a port that has no node behind it. reason: as of web_refuse_status. */
 void steward_refuse(struct http_request *request, uint16_t status, const char *reason,
                     const char *text);

@@ -296,7 +296,9 @@ static enum err start_health(struct parts *parts, struct err_note *note)
 static enum err start_members(struct parts *parts, struct err_note *note)
 {
     (void)note;
-    return members_start(parts->node, SERVER_VERSION, &parts->members);
+    const struct server_guest *guest = parts->cfg.plan->guest;
+    return members_start(parts->node, SERVER_VERSION,
+                         guest != NULL ? guest->meta : bytes_of(NULL, 0), &parts->members);
 }
 
 static enum err start_answers(struct parts *parts, struct err_note *note)

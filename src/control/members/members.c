@@ -65,6 +65,7 @@ static void put_self(struct members *members)
     members->put_level = node_level(members->node);
     if (members->put_level > LEVEL_FIRST) {
         self.advertised = bytes_of_str(cfg->advertised);
+        self.meta = members->meta;
     }
     struct buf body;
     buf_init(&body, MEMBERS_BODY_MAX);
@@ -238,13 +239,15 @@ static void on_edge(void *self)
     loop_timer_set(members->loop, &members->timer, loop_now(members->loop), on_timer);
 }
 
-enum err members_start(struct node *node, const char *version, struct members **ret_members)
+enum err members_start(struct node *node, const char *version, struct bytes meta,
+                       struct members **ret_members)
 {
     struct members *members = mem_alloc_sparse(sizeof(*members));
     members->node = node;
     members->edge = node_duties(node);
     members->loop = node_edge_loop(members->edge);
     members->version = version;
+    members->meta = meta;
     enum err err = node_edge_post(members->edge, on_edge, members);
     if (err != ERR_OK) {
         mem_free(members);

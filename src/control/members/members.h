@@ -18,13 +18,15 @@
 #ifndef MEMBERS_MEMBERS_H
 #define MEMBERS_MEMBERS_H
 
+#include "bytes/bytes.h"
 #include "err/err.h"
 
 struct members;
 struct node;
 
-/* Starts on the duties' thread. version: of the program, borrowed. */
-ERR_CHECKED enum err members_start(struct node *node, const char *version,
+/* Starts on the duties' thread. version: of the program; meta: of this member (core/member); both
+ * borrowed. */
+ERR_CHECKED enum err members_start(struct node *node, const char *version, struct bytes meta,
                                    struct members **ret_members);
 /* on_stopped comes on the duties' thread; then the memory is gone. */
 void members_stop(struct members *members, void (*on_stopped)(void *self), void *self);

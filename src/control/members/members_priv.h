@@ -49,6 +49,7 @@ struct members {
     struct node_edge *edge;
     struct loop *loop;
     const char *version;
+    struct bytes meta;
     struct loop_timer timer;
     struct node_proposal put;
     bool putting;

@@ -4,7 +4,7 @@
  *
  *   put       node u32 | storage id u64 | boot count u64 | state u8 | name, peer, http, gateway,
  *             version blobs | zookeeper blob, only if there is one
- *             version 2, for a member that is advertised: | advertised blob
+ *             version 2, if it has one of them: | advertised blob | meta blob, if there is one
  *   state     node u32 | boot count u64 | state u8
  *
  * The others are in member_ask.c. */
@@ -97,18 +97,33 @@ static bool address_ok(struct bytes address)
     return true;
 }
 
+static bool meta_ok(struct bytes meta)
+{
+    struct reader r = reader_of(meta);
+    while (reader_ok(&r) && reader_left(&r) > 0) {
+        (void)read_blob(&r, MEMBER_META_MAX);
+        (void)read_blob(&r, MEMBER_META_MAX);
+    }
+    return reader_ok(&r);
+}
+
+static bool needs_version_2(const struct member *m)
+{
+    return m->advertised.len > 0 || m->meta.len > 0;
+}
+
 enum err member_limits(const struct member *m)
 {
     if (m->name.len > MEMBER_NAME_MAX || m->peer_address.len > MEMBER_ADDRESS_MAX ||
         m->http_address.len > MEMBER_ADDRESS_MAX || m->gateway_address.len > MEMBER_ADDRESS_MAX ||
         m->zookeeper_address.len > MEMBER_ADDRESS_MAX || m->advertised.len > MEMBER_ADDRESS_MAX ||
-        m->version.len > MEMBER_VERSION_MAX) {
+        m->version.len > MEMBER_VERSION_MAX || m->meta.len > MEMBER_META_MAX) {
         return ERR_TOO_LARGE;
     }
     bool ok = m->node > 0 && name_ok(m->name) && state_ok((uint8_t)m->state) &&
               address_ok(m->peer_address) && address_ok(m->http_address) &&
               address_ok(m->gateway_address) && address_ok(m->zookeeper_address) &&
-              address_ok(m->advertised) && address_ok(m->version);
+              address_ok(m->advertised) && address_ok(m->version) && meta_ok(m->meta);
     return ok ? ERR_OK : ERR_BAD_INPUT;
 }
 
@@ -135,11 +150,14 @@ void member_read_blobs(struct reader *r, struct member *ret_member)
  * know it. */
 static void write_more(struct writer *w, const struct member *m)
 {
-    if (m->zookeeper_address.len > 0 || m->advertised.len > 0) {
+    if (m->zookeeper_address.len > 0 || needs_version_2(m)) {
         write_blob(w, m->zookeeper_address);
     }
-    if (m->advertised.len > 0) {
+    if (needs_version_2(m)) {
         write_blob(w, m->advertised);
+    }
+    if (m->meta.len > 0) {
+        write_blob(w, m->meta);
     }
 }
 
@@ -151,6 +169,9 @@ static void read_more(struct reader *r, struct member *ret_member)
     if (reader_left(r) > 0) {
         ret_member->advertised = read_blob(r, reader_left(r));
     }
+    if (reader_left(r) > 0) {
+        ret_member->meta = read_blob(r, reader_left(r));
+    }
 }
 
 enum err member_put_encode(const struct member *member, struct buf *to)
@@ -160,7 +181,7 @@ enum err member_put_encode(const struct member *member, struct buf *to)
         return err == ERR_OK ? ERR_BAD_INPUT : err;
     }
     struct writer w = writer_of(to);
-    write_u8(&w, member->advertised.len > 0 ? PUT_VERSION_2 : APPLY_BODY_VERSION);
+    write_u8(&w, needs_version_2(member) ? PUT_VERSION_2 : APPLY_BODY_VERSION);
     write_u32(&w, member->node);
     write_u64(&w, member->storage_id);
     write_u64(&w, member->boot_count);
@@ -372,7 +393,8 @@ static bool same(const struct member *a, const struct member *b)
            bytes_eq(a->http_address, b->http_address) &&
            bytes_eq(a->gateway_address, b->gateway_address) &&
            bytes_eq(a->zookeeper_address, b->zookeeper_address) &&
-           bytes_eq(a->advertised, b->advertised) && bytes_eq(a->version, b->version);
+           bytes_eq(a->advertised, b->advertised) && bytes_eq(a->meta, b->meta) &&
+           bytes_eq(a->version, b->version);
 }
 
 enum err member_store(struct apply *a, struct member *m)
@@ -447,9 +469,8 @@ static enum err apply_member_put(struct apply *a, struct reader *r, uint8_t vers
     uint8_t state = read_u8(r);
     member_read_blobs(r, &m);
     read_more(r, &m);
-    bool more = m.advertised.len > 0;
     if (!apply_body_whole(r) || !state_ok(state) || state == MEMBER_LEFT ||
-        more != (version == PUT_VERSION_2)) {
+        needs_version_2(&m) != (version == PUT_VERSION_2)) {
         return apply_refuse(a, ERR_BAD_INPUT, "the member command is malformed");
     }
     m.state = (enum member_state)state;

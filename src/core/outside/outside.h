@@ -86,7 +86,7 @@ ERR_CHECKED enum err outside_any_find(struct table_txn *txn, struct bytes name,
 ERR_CHECKED enum err outside_any_each(struct table_txn *txn, member_visit_fn *visit, void *context);
 /* row: its own, which the result borrows, as the node's slices. */
 struct member outside_as_member(const struct outside_node *node, struct bytes row);
-/* What else the node says, if it is an outside one; else false, and all of it is empty. */
+/* What else the node says, if it is an outside one; else false, and all but meta is empty. */
 bool outside_of_member(const struct member *member, struct outside_node *ret_node);
 
 /* Whether a change of the catalog's TABLE_MEMBERS is that of an outside node. The services and

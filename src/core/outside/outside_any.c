@@ -31,7 +31,12 @@ enum err outside_any_get(struct table_txn *txn, uint32_t node, struct member *re
 
 bool outside_of_member(const struct member *member, struct outside_node *ret_node)
 {
-    *ret_node = (struct outside_node){.node = 0};
+    *ret_node = (struct outside_node){.meta = {.items = member->meta}};
+    for (struct reader r = reader_of(member->meta); reader_ok(&r) && reader_left(&r) > 0;) {
+        (void)read_blob(&r, MEMBER_META_MAX);
+        (void)read_blob(&r, MEMBER_META_MAX);
+        ret_node->meta.count++;
+    }
     return member->outside.len > 0 && outside_decode(member->outside, ret_node) == ERR_OK;
 }
 

@@ -15,6 +15,9 @@
 
 #include "web/web_route.h"
 
+/* The version of the API that is spoken: clients compare it with what they need. */
+#define CONSUL_API_VERSION "1.15.0"
+
 #define CONSUL_AGENT_NAME    "X-Flotilla-Agent"
 #define CONSUL_AGENT_SCRIPTS "X-Flotilla-Scripts" /* the agent would run this script */
 #define CONSUL_AGENT_UNKNOWN "unknown_agent"      /* the reason of a refusal: it has no node */

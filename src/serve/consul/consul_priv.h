@@ -26,9 +26,6 @@ enum {
     CONSUL_NAME_MAX = REGISTRY_CHECK_ID_MAX /* of anything that a path may name, but keys */
 };
 
-/* The version of the API that is spoken: clients compare it with what they need. */
-#define CONSUL_API_VERSION "1.15.0"
-
 #define CONSUL_UNKNOWN_SERVICE                                                                     \
     "Unknown service ID \"%.*s\". Ensure that the service ID is passed, not the service name."
 #define CONSUL_UNKNOWN_CHECK                                                                       \

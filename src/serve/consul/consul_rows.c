@@ -109,7 +109,10 @@ bool consul_node_fits(const struct consul_read *read, const struct member *membe
 {
     struct outside_node node;
     size_t count = read->choice != NULL ? read->choice->meta_count : 0;
-    bool fits = count == 0 || outside_of_member(member, &node); /* members have no metadata */
+    bool fits = true;
+    if (count > 0) {
+        (void)outside_of_member(member, &node);
+    }
     for (size_t i = 0; fits && i < count; i++) {
         const struct registry_pair *wanted = &read->choice->metas[i];
         struct registry_list meta = node.meta;

@@ -124,7 +124,8 @@ static struct dns_span draft_metas(struct draft *draft, const struct member *mem
     struct dns_span span = {.at = (uint32_t)draft->texts.to->len};
     struct outside_node node;
     struct buf text;
-    if (!outside_of_member(member, &node) || node.meta.items.len > max) {
+    (void)outside_of_member(member, &node);
+    if (node.meta.count == 0 || node.meta.items.len > max) {
         return span;
     }
     buf_init(&text, 2 * OUTSIDE_LIST_BYTES_MAX);

@@ -138,7 +138,7 @@ static const char *type_name(enum web_type type)
         [WEB_BOOL] = "true or false",
         [WEB_COUNT] = "a whole number",
         [WEB_PORT] = "a port (0 to 65535)",
-        [WEB_DURATION] = "a duration such as \"10s\" (a number means nanoseconds)",
+        [WEB_DURATION] = "a duration such as \"10s\" or nanoseconds: invalid duration",
         [WEB_OBJECT] = "an object",
         [WEB_ARRAY] = "an array",
         [WEB_ANY] = "a value",

@@ -261,7 +261,7 @@ static void a_founding_that_was_cut_short_is_made_good(void **state)
     test_cluster_start_all(&cluster);
     struct node *node = cluster.nodes[0];
     tell_until(node, NODE_GROUP_OPEN, true); /* without a configuration, like after that crash */
-    assert_int_equal(members_start(node, "test", &members), ERR_OK);
+    assert_int_equal(members_start(node, "test", bytes_of(NULL, 0), &members), ERR_OK);
     assert_int_equal(groups_start(node, &groups), ERR_OK);
     for (int i = 0; test_group(node, GROUP, &status) && !status.closed; i++) {
         assert_true(i < TRIES); /* another one takes its place */

@@ -37,7 +37,7 @@ static void start_parts(struct node *node, struct parts *parts)
     assert_int_equal(gossip_start(node, &parts->gossip), ERR_OK);
     assert_int_equal(discovery_start(node, parts->gossip, &parts->discovery), ERR_OK);
     assert_int_equal(health_start(node, NULL, NULL, &parts->health), ERR_OK);
-    assert_int_equal(members_start(node, "test", &parts->members), ERR_OK);
+    assert_int_equal(members_start(node, "test", bytes_of(NULL, 0), &parts->members), ERR_OK);
 }
 
 static void post(void *self)
@@ -357,7 +357,7 @@ static void a_failure_that_was_noted_before_a_crash_ends_too(void **state)
     assert_int_equal(health_start(node, NULL, NULL, &parts.health), ERR_OK);
     renew_until_accepted(node);
     wait_for_output(node, "fine");
-    assert_int_equal(members_start(node, "test", &parts.members), ERR_OK);
+    assert_int_equal(members_start(node, "test", bytes_of(NULL, 0), &parts.members), ERR_OK);
     stop_parts(&parts);
     test_cluster_done(&cluster);
 }

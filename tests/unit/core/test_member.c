@@ -327,6 +327,19 @@ static void advertised_host_is_that_of_the_member(void **state)
     assert_true(bytes_eq_str(member_host(&member), "10.0.0.1"));
 }
 
+static void metadata_is_kept_when_it_is_whole_pairs(void **state)
+{
+    struct world *w = *state;
+    struct member member = node(1, "n1");
+    member.meta = str("\4rack\0017");
+    assert_int_equal(member_put_encode(&member, &w->body), ERR_OK);
+    assert_int_equal(w->body.data[0], 2); /* the level that it needs */
+    assert_int_equal(world_run(w, MEMBER_CMD_PUT), ERR_OK);
+    assert_true(bytes_eq(get(w, 1).meta, member.meta));
+    member.meta = str("\4rack");
+    assert_int_equal(member_put_encode(&member, &w->body), ERR_BAD_INPUT);
+}
+
 static void state_change_is_for_one_life_of_the_node(void **state)
 {
     struct world *w = *state;
@@ -565,6 +578,7 @@ int main(void)
         WORLD_TEST(member_is_put_found_and_leaves),
         WORLD_TEST(address_for_zookeeper_clients_is_kept),
         WORLD_TEST(advertised_host_is_that_of_the_member),
+        WORLD_TEST(metadata_is_kept_when_it_is_whole_pairs),
         WORLD_TEST(state_change_is_for_one_life_of_the_node),
         WORLD_TEST(joining_gives_an_id_once_for_each_disk),
         WORLD_TEST(ids_of_the_gone_are_given_when_there_are_no_others),

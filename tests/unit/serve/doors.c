@@ -68,7 +68,7 @@ static void open_doors(struct edge_call *call)
     CHECK(net_addr_make(BYTES_LITERAL("127.0.0.1"), node->port, &addr) == ERR_OK);
     CHECK(http_server_listen(&node->web.server, &addr, NULL, false, &note) == ERR_OK);
     CHECK(health_start(node->node, NULL, NULL, &node->health) == ERR_OK);
-    CHECK(members_start(node->node, "0.0.1", &node->members) == ERR_OK);
+    CHECK(members_start(node->node, "0.0.1", bytes_of(NULL, 0), &node->members) == ERR_OK);
     CHECK(groups_start(node->node, &node->groups) == ERR_OK);
     CHECK(locks_start(node->node, &node->locks) == ERR_OK);
     finish(call);
