@@ -191,7 +191,16 @@ def tokens_of_older_clients_and_by_templates_work():
     equal(call(one, "GET acl/templated-policies").json()["builtin/service"], call(one, "GET acl/templated-policy/name/builtin/service").json())
     shop = call(one, "PUT acl/token", {"TemplatedPolicies": [template]}).json()["SecretID"]
     call(one, "PUT agent/service/register", {"Name": "shop"}, token=shop)
-    call(one, "PUT acl/token", {"TemplatedPolicies": [{"TemplateName": "builtin/dns"}]}, 400, "builtin/service and builtin/node")
+    made = call(one, "PUT acl/token", {"TemplatedPolicies": [{"TemplateName": "builtin/dns"}, template]}).json()
+    equal(made["TemplatedPolicies"], [{"TemplateName": "builtin/dns"}, {**template, "TemplateVariables": {"name": "shop"}}])
+    nomad = call(one, "PUT acl/token", {"TemplatedPolicies": [{"TemplateName": "builtin/nomad-server"}]}).json()["SecretID"]
+    rules = call(one, "POST acl/templated-policy/preview/builtin/node", {"Name": "n7"}, token=nomad).json()["Rules"]
+    equal(rules, 'node "n7" { policy = "write" }\nservice_prefix "" { policy = "read" }\n')
+    call(one, "POST acl/templated-policy/preview/builtin/dns", None, 403, token=shop)
+    call(one, "POST acl/templated-policy/preview/builtin/node", {"Name": 'a" {'}, 400, "validation error")
+    call(one, "PUT acl/token", {"TemplatedPolicies": [{"TemplateName": "builtin/api-gateway"}]}, 400, "no such ACL templated policy")
+    call(one, "PUT acl/token", {"ServiceIdentities": [{"ServiceName": "shop", "Datacenters": ["dc2"]}]}, 400, "other data centers")
+    call(one, "PUT acl/policy", {"Name": "far", "Datacenters": ["dc2"]}, 400, "other data centers")
     equal(call(one, "GET acl/auth-methods").json(), [])
     call(one, "POST acl/login", {}, 403, "auth methods")
 

@@ -105,7 +105,7 @@ static const char *grants_fault(struct bytes grants)
     uint32_t count = 0;
     while (access_grant_next(&grants, &grant)) {
         bool by_id = grant.kind == ACCESS_GRANT_POLICY || grant.kind == ACCESS_GRANT_ROLE;
-        if (grant.kind < ACCESS_GRANT_POLICY || grant.kind > ACCESS_GRANT_ROLE_CALLED ||
+        if (grant.kind < ACCESS_GRANT_POLICY || grant.kind > ACCESS_GRANT_TEMPLATE ||
             grant.text.len == 0 || (by_id && grant.text.len != ACCESS_ID_BYTES)) {
             return "a grant is malformed";
         }

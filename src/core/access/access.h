@@ -61,7 +61,8 @@ enum access_grant_kind {
     ACCESS_GRANT_SERVICE = 3,       /* text: the service whose instance this is */
     ACCESS_GRANT_NODE = 4,          /* text: the machine's name, for agents on it */
     ACCESS_GRANT_POLICY_CALLED = 5, /* text: a name; in commands only */
-    ACCESS_GRANT_ROLE_CALLED = 6
+    ACCESS_GRANT_ROLE_CALLED = 6,
+    ACCESS_GRANT_TEMPLATE = 7 /* text: its number u8 | the name for it; see access_template.h */
 };
 
 struct access_grant {

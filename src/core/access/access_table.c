@@ -6,6 +6,7 @@
 #include "access/access_table.h"
 
 #include "access/access_shut.h"
+#include "access/access_template.h"
 #include "check/check.h"
 #include "list/list.h"
 #include "map/map.h"
@@ -273,18 +274,11 @@ static enum err add_role(void *context, const struct access_object *object)
     return ERR_OK;
 }
 
-/* What Consul gives whoever stands for a service, or for a node. */
-static struct access_policy *identity(struct access_table *table, const struct access_grant *grant)
+static struct access_policy *fill_in(struct access_table *table, enum access_template template,
+                                     struct bytes name)
 {
-    static const struct bytes all = {NULL, 0};
-    const struct access_rule of_service[] = {{ACCESS_SERVICE, ACCESS_WRITE, false, grant->text},
-                                             {ACCESS_SERVICE, ACCESS_READ, true, all},
-                                             {ACCESS_NODE, ACCESS_READ, true, all}};
-    const struct access_rule of_node[] = {{ACCESS_NODE, ACCESS_WRITE, false, grant->text},
-                                          {ACCESS_SERVICE, ACCESS_READ, true, all}};
-    bool service = grant->kind == ACCESS_GRANT_SERVICE;
-    const struct access_rule *rules = service ? of_service : of_node;
-    size_t count = service ? 3 : 2;
+    struct access_rule rules[ACCESS_TEMPLATE_RULES_MAX];
+    size_t count = access_template_rules(template, name, rules);
     struct compiling c = {.table = table, .policy = policy_new(table)};
     for (size_t i = 0; i < count; i++) {
         if (c.policy == NULL || add_rule(&c, &rules[i]) != ERR_OK) {
@@ -322,10 +316,12 @@ static enum err hold(struct access_table *table, struct access_holder *holder,
                      const struct access_grant *grant)
 {
     const struct access_policy *policy = NULL;
+    struct bytes name;
+    enum access_template template = access_template_of(grant, &name);
     if (grant->kind == ACCESS_GRANT_POLICY) {
         policy = find_policy(table, grant->text);
-    } else if (grant->kind == ACCESS_GRANT_SERVICE || grant->kind == ACCESS_GRANT_NODE) {
-        policy = identity(table, grant);
+    } else if (template != ACCESS_TEMPLATE_NONE) {
+        policy = fill_in(table, template, name);
         if (policy == NULL) {
             return ERR_FULL;
         }

@@ -1,1 +1,1 @@
-core_sources += files('access.c', 'access_apply.c', 'access_rules.c', 'access_table.c')
+core_sources += files('access.c', 'access_apply.c', 'access_rules.c', 'access_table.c', 'access_template.c')

@@ -4,6 +4,7 @@
  * shows it; nobody else can be told. Absent: auth methods, binding rules, login. */
 #include "consul/consul_acl.h"
 
+#include "access/access_template.h"
 #include "text/text.h"
 
 static const char *word_of(enum access_kind kind)
@@ -68,6 +69,37 @@ static void write_identities(struct json_out *out, struct bytes grants, enum acc
     json_out_array_end(out);
 }
 
+/* Left out when there are none: older clients do not know the field. */
+static void write_templated(struct json_out *out, struct bytes grants)
+{
+    struct access_grant grant;
+    struct bytes name;
+    bool any = false;
+    while (access_grant_next(&grants, &grant)) {
+        enum access_template template = access_template_of(&grant, &name);
+        if (grant.kind != ACCESS_GRANT_TEMPLATE || template == ACCESS_TEMPLATE_NONE) {
+            continue;
+        }
+        if (!any) {
+            json_out_key(out, "TemplatedPolicies");
+            json_out_array(out);
+        }
+        any = true;
+        json_out_object(out);
+        json_out_field_str(out, "TemplateName", access_template_info(template)->name);
+        if (name.len > 0) {
+            json_out_key(out, "TemplateVariables");
+            json_out_object(out);
+            json_out_field_bytes(out, "name", name);
+            json_out_object_end(out);
+        }
+        json_out_object_end(out);
+    }
+    if (any) {
+        json_out_array_end(out);
+    }
+}
+
 static void write_grants(struct json_out *out, struct table_txn *txn,
                          const struct access_object *object)
 {
@@ -81,6 +113,7 @@ static void write_grants(struct json_out *out, struct table_txn *txn,
     write_identities(out, object->grants, ACCESS_GRANT_SERVICE);
     json_out_key(out, "NodeIdentities");
     write_identities(out, object->grants, ACCESS_GRANT_NODE);
+    write_templated(out, object->grants);
 }
 
 static void write_time(struct json_out *out, const char *key, clk_ms time_ms)
@@ -313,56 +346,7 @@ void consul_acl_replication(const struct web_ask *ask)
     }
 }
 
-/* ---- templates, and logins ------------------------------------------------------------------- */
-
-static const char *const templates[][2] = {
-    {"builtin/node", "node \"{{.Name}}\" { policy = \"write\" }\n"
-                     "service_prefix \"\" { policy = \"read\" }\n"},
-    {"builtin/service", "service \"{{.Name}}\" { policy = \"write\" }\n"
-                        "service_prefix \"\" { policy = \"read\" }\n"
-                        "node_prefix \"\" { policy = \"read\" }\n"},
-};
-
-static void write_template(struct json_out *out, const char *const template[2])
-{
-    json_out_object(out);
-    json_out_field_str(out, "TemplateName", template[0]);
-    json_out_field_str(out, "Schema",
-                       "{\"type\":\"object\",\"properties\":{\"name\":{\"type\":\"string\"}},"
-                       "\"required\":[\"name\"]}");
-    json_out_field_str(out, "Template", template[1]);
-    json_out_object_end(out);
-}
-
-void consul_acl_templates(const struct web_ask *ask)
-{
-    const size_t count = sizeof(templates) / sizeof(templates[0]);
-    struct json_out out;
-    size_t asked = 0;
-    if (consul_acl_is_off(ask)) {
-        return;
-    }
-    while (asked < count && !bytes_eq_str(ask->rest, templates[asked][0])) {
-        asked++;
-    }
-    if (asked == count && ask->rest.len > 0) {
-        web_refuse(ask->door, ask->http, ERR_BAD_INPUT, "Invalid templated policy Name: %.*s",
-                   BYTES_PRINT(ask->rest));
-        return;
-    }
-    web_json_begin(ask, &out);
-    if (asked < count) {
-        write_template(&out, templates[asked]);
-    } else {
-        json_out_object(&out);
-        for (size_t i = 0; i < count; i++) {
-            json_out_key(&out, templates[i][0]);
-            write_template(&out, templates[i]);
-        }
-        json_out_object_end(&out);
-    }
-    web_answer_json(ask, &out, NULL, 0);
-}
+/* ---- logins ---------------------------------------------------------------------------------- */
 
 static enum err render_none(struct consul_read *read, struct consul_view *view)
 {

@@ -28,8 +28,6 @@ void consul_acl_role_called(const struct web_ask *ask);
 void consul_acl_tokens(const struct web_ask *ask);
 void consul_acl_policies(const struct web_ask *ask);
 void consul_acl_roles(const struct web_ask *ask);
-/* All, or one by its name. */
-void consul_acl_templates(const struct web_ask *ask);
 /* There are no auth methods: their lists, and those of binding rules, are empty. */
 void consul_acl_no_methods(const struct web_ask *ask);
 /* And nobody logs in or out. */
@@ -41,6 +39,17 @@ void consul_acl_change(const struct web_ask *ask, enum access_kind kind);
 struct access_id consul_acl_random_id(void);
 /* Logs a change that the request has made. what: "token_created" */
 void consul_acl_note(struct http_request *request, const char *what, const char *id);
+
+/* consul_acl_template.c: all; one by its name; the policy that it makes. */
+void consul_acl_templates(const struct web_ask *ask);
+void consul_acl_template(const struct web_ask *ask);
+void consul_acl_template_preview(const struct web_ask *ask);
+/* Appends a line of a policy. ERR_FULL. */
+ERR_CHECKED enum err consul_acl_rule_text(const struct access_rule *rule, struct buf *to);
+
+#define CONSUL_TEMPLATE_NEEDS_NAME                                                                 \
+    "validation error for templated policy \"%.*s\": its Name has small letters and digits, with " \
+    "- and _ between them"
 
 /* /acl/info and /list; /acl/create, /update, /clone and /destroy: consul_acl_legacy.c. */
 void consul_acl_legacy_read(const struct web_ask *ask);

@@ -2,7 +2,7 @@
  *
  * A secret is made here, or given by the caller, and goes no further than into the answer: the
  * command has its hash. Names of policies and roles are looked up where the command is applied. */
-#include "access/access_rules.h"
+#include "access/access_template.h"
 #include "callers/callers.h"
 #include "consul/consul_acl.h"
 #include "consul/consul_agents.h"
@@ -133,6 +133,7 @@ static bool choose_id(const struct web_ask *ask, const char *field, struct bytes
 
 struct acl_body {
     json_t *root;
+    const char *datacenter;
     struct access_object object;
     struct buf grants;
     struct bytes id;
@@ -186,6 +187,25 @@ static enum err take_link(struct acl_body *body, const json_t *link, bool is_rol
                : err_note_set(&body->note, ERR_BAD_INPUT, "a link needs an ID or a Name");
 }
 
+/* What is meant for other data centers alone must not hold here. */
+static enum err check_datacenters(struct acl_body *body, const json_t *object)
+{
+    const json_t *list = NULL;
+    struct bytes one = {NULL, 0};
+    const struct web_field fields[] = {{"datacenters", WEB_ARRAY, &list},
+                                       {"datacenter", WEB_STRING, &one}};
+    enum err err = web_json_fields(object, fields, COUNT_OF(fields), &body->note);
+    bool holds = json_array_size(list) == 0;
+    for (size_t i = 0; i < json_array_size(list); i++) {
+        holds = holds || bytes_eq_str(json_in_text(json_array_get(list, i)), body->datacenter);
+    }
+    if (err == ERR_OK && (!holds || (one.len > 0 && !bytes_eq_str(one, body->datacenter)))) {
+        return err_note_set(&body->note, ERR_BAD_INPUT,
+                            "it is for other data centers, and there is only %s", body->datacenter);
+    }
+    return err;
+}
+
 static enum err take_identity(struct acl_body *body, const json_t *identity, bool is_node)
 {
     struct bytes name = {NULL, 0};
@@ -194,32 +214,38 @@ static enum err take_identity(struct acl_body *body, const json_t *identity, boo
     if (err == ERR_OK && name.len == 0) {
         err = err_note_set(&body->note, ERR_BAD_INPUT, "an identity needs a name");
     }
+    err = err == ERR_OK ? check_datacenters(body, identity) : err;
     return err == ERR_OK ? add_grant(body, is_node ? ACCESS_GRANT_NODE : ACCESS_GRANT_SERVICE, name)
                          : err;
 }
 
-/* The two templates that there are say what the identities say. */
 static enum err take_template(struct acl_body *body, const json_t *object)
 {
-    struct bytes template = {NULL, 0};
+    struct bytes called = {NULL, 0};
     struct bytes name = {NULL, 0};
     const json_t *variables = NULL;
-    const struct web_field fields[] = {{"templatename", WEB_STRING, &template},
+    const struct web_field fields[] = {{"templatename", WEB_STRING, &called},
                                        {"templatevariables", WEB_OBJECT, &variables}};
     const struct web_field variable = {"name", WEB_STRING, &name};
     enum err err = web_json_fields(object, fields, COUNT_OF(fields), &body->note);
     if (err == ERR_OK && variables != NULL) {
         err = web_json_fields(variables, &variable, 1, &body->note);
     }
-    bool is_node = bytes_eq_str(template, "builtin/node");
-    if (err == ERR_OK &&
-        (name.len == 0 || !(is_node || bytes_eq_str(template, "builtin/service")))) {
-        err = err_note_set(&body->note, ERR_BAD_INPUT,
-                           "the templated policies here are builtin/service and builtin/node, "
-                           "each with a Name");
+    err = err == ERR_OK ? check_datacenters(body, object) : err;
+    if (err != ERR_OK) {
+        return err;
     }
-    return err == ERR_OK ? add_grant(body, is_node ? ACCESS_GRANT_NODE : ACCESS_GRANT_SERVICE, name)
-                         : err;
+    enum access_template template = access_template_called(called);
+    if (template == ACCESS_TEMPLATE_NONE) {
+        return err_note_set(&body->note, ERR_BAD_INPUT,
+                            "no such ACL templated policy with Name \"%.*s\"", BYTES_PRINT(called));
+    }
+    err = access_template_grant(&body->grants, template, name);
+    if (err == ERR_BAD_INPUT) {
+        return err_note_set(&body->note, err, CONSUL_TEMPLATE_NEEDS_NAME, BYTES_PRINT(called));
+    }
+    return err == ERR_OK ? err
+                         : err_note_set(&body->note, ERR_BAD_INPUT, "too many templated policies");
 }
 
 static enum err take_grants(struct acl_body *body)
@@ -282,7 +308,8 @@ static enum err decode_body(struct acl_body *body, struct arena *arena)
         err = take_grants(body);
     }
     if (err == ERR_OK && kind == ACCESS_POLICY) {
-        err = check_rules(body, arena);
+        err = check_datacenters(body, body->root);
+        err = err == ERR_OK ? check_rules(body, arena) : err;
     }
     return err;
 }
@@ -290,7 +317,7 @@ static enum err decode_body(struct acl_body *body, struct arena *arena)
 /* False: refused; then nothing is left to be freed. */
 static bool read_body(const struct web_ask *ask, enum access_kind kind, struct acl_body *body)
 {
-    *body = (struct acl_body){.object = {.kind = kind}};
+    *body = (struct acl_body){.datacenter = consul_cfg(ask)->datacenter, .object = {.kind = kind}};
     buf_init(&body->grants, ACCESS_GRANTS_MAX * (ACCESS_NAME_MAX + 3));
     enum err err = web_json_parse(ask->http->body, &body->root, &body->note);
     err = err == ERR_OK ? decode_body(body, ask->http->arena) : err;
@@ -304,7 +331,8 @@ static bool read_body(const struct web_ask *ask, enum access_kind kind, struct a
 enum err consul_acl_restored(const json_t *root, enum access_kind kind, const char *datacenter,
                              struct arena *arena, struct buf *to, struct err_note *note)
 {
-    struct acl_body body = {.root = json_deep_copy(root), .object = {.kind = kind}};
+    struct acl_body body = {
+        .root = json_deep_copy(root), .datacenter = datacenter, .object = {.kind = kind}};
     struct access_object *object = &body.object;
     struct bytes created = json_in_text(json_object_get(root, "CreateTime"));
     buf_init(&body.grants, ACCESS_GRANTS_MAX * (ACCESS_NAME_MAX + 3));
@@ -321,7 +349,6 @@ enum err consul_acl_restored(const json_t *root, enum access_kind kind, const ch
     err = err == ERR_OK ? access_put_encode(ACCESS_AGAIN, object, to) : err;
     *note = body.note;
     body_done(&body);
-    (void)datacenter;
     return err;
 }
 

@@ -238,18 +238,9 @@ static void put_legacy_token(struct web_write *write, const struct node_result *
 
 static enum err translate_rule(void *context, const struct access_rule *rule)
 {
-    struct buf *to = context;
-    struct json_out name;
-    const char *resource = access_resource_name(rule->resource);
-    const char *level = access_level_name(rule->level);
-    if (!access_has_names(rule->resource)) {
-        return buf_printf(to, "%s = \"%s\"\n", resource, level);
-    }
-    enum err err = buf_printf(to, "%s_prefix ", resource);
-    json_out_init(&name, to, false);
-    json_out_bytes(&name, rule->name);
-    err = err == ERR_OK ? name.err : err;
-    return err == ERR_OK ? buf_printf(to, " { policy = \"%s\" }\n", level) : err;
+    struct access_rule about_all = *rule;
+    about_all.is_prefix = true;
+    return consul_acl_rule_text(&about_all, context);
 }
 
 static void put_legacy_policy(struct legacy_call *call)

@@ -5,6 +5,7 @@ serve_sources += files('consul_session.c', 'consul_ops.c', 'consul_txn.c', 'cons
 serve_sources += files('consul_judge.c')
 serve_sources += files('consul_estate.c', 'consul_estate_bring.c', 'consul_estate_items.c', 'consul_estate_state.c')
 serve_deps += dependency('msgpack')
+serve_sources += files('consul_acl_template.c')
 serve_sources += files('consul_acl_legacy.c', 'consul_event.c', 'consul_observe.c', 'consul_operator.c', 'consul_summary.c')
 serve_sources += files('consul_coordinate.c', 'consul_query.c', 'consul_query_change.c')
 serve_sources += files('consul_agents.c')
