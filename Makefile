@@ -12,7 +12,7 @@ DESTDIR ?=
 PREFIX ?= /usr/local
 MESON_BUILD = build/build.ninja
 
-.PHONY: all run test bench bench-raft bench-zookeeper bench-registry bench-consul consul-stories bench-dns witness-dns witness-agent witness-dubbo bench-failover bench-restart bench-restore bench-waiting bench-removals bench-groups witness sim sim-mutants explore \
+.PHONY: all run test bench bench-raft bench-zookeeper bench-registry bench-consul consul-stories bench-dns witness-dns witness-agent witness-login witness-dubbo bench-failover bench-restart bench-restore bench-waiting bench-removals bench-groups witness sim sim-mutants explore \
 	explore-mutants chaos chaos-gateway chaos-zookeeper chaos-registry chaos-mutants bench-checks install clean format pages gates check-fresh help
 
 all: $(MESON_BUILD)
@@ -42,6 +42,7 @@ help:
 	@echo 'make witness-dns   dig beside Consul; dig, glibc and systemd-resolved while the leader is killed'
 	@echo 'make witness-agent   the command line of Consul at flotilla consul agent, an import, 200 agents'
 	@echo 'make witness-dubbo   providers of Dubbo for Node.js are called, and seen from Consul and Eureka'
+	@echo 'make witness-login   the command line of Consul logs in here and at Consul; its auth methods are imported'
 	@echo 'make bench-consul   the API of Consul beside Consul: queries, 10,000 watchers, memory'
 	@echo 'make consul-stories   STORIES=200 random stories are told to Consul and to three nodes, and their answers compared'
 	@echo 'make bench-failover   time to the next write after a fault of the leader, beside etcd and ZooKeeper'
@@ -142,6 +143,10 @@ witness-dubbo: $(MESON_BUILD)
 	npm_config_nodedir=/usr npm install --no-audit --no-fund --prefix build/dubbo \
 	    apache-dubbo-registry@0.0.2 apache-dubbo-service@0.0.1 apache-dubbo-consumer@4.0.0
 	NODE_PATH=build/dubbo/node_modules python3 tests/witness/dubbo_witness.py build/flotilla
+
+witness-login: $(MESON_BUILD) $(CONSUL)
+	ninja -C build flotilla
+	CONSUL=$(CONSUL) python3 tests/witness/login_witness.py build/flotilla
 
 bench-zookeeper: $(MESON_BUILD)
 	tools/bootstrap --bench

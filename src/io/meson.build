@@ -16,6 +16,7 @@ foreach module : [
   'conn',
   'prober',
   'json',
+  'jwt',
   'xml',
   'regex',
   'doc',

@@ -13,6 +13,7 @@
 #include "lock/lock.h"
 #include "machine/machine.h"
 #include "member/member.h"
+#include "member/member_pilot.h"
 #include "query/query.h"
 #include "registry/registry.h"
 #include "restore/restore.h"
@@ -105,6 +106,8 @@ static const uint16_t KINDS[] = {
     COORDINATE_CMD_PUT,
     RESTORE_CMD_COMMIT_SPARING,
     RESTORE_CMD_MERGE,
+    ACCESS_CMD_LOGIN,
+    MEMBER_CMD_PILOT,
 };
 
 enum {

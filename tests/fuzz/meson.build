@@ -10,6 +10,7 @@ fuzz_targets = [
   ['soft', [core_dep], 'soft'],
   ['access', [core_dep], 'access'],
   ['filter', [io_dep], 'filter'],
+  ['jwt', [io_dep], 'jwt'],
   ['restore', [core_dep], 'restore'],
   ['wal', [io_dep, declare_dependency(sources: files('../lib/mem_disk.c'))], 'wal'],
   ['snapshot', [io_dep], 'snapshot'],

@@ -12,6 +12,8 @@ test('wire_consul', python, args: [files('consul_test.py')], env: wire_env, depe
   suite: 'wire', protocol: 'exitcode', timeout: 300)
 test('wire_checks', python, args: [files('checks_test.py'), flotilla_exe], env: wire_env, suite: 'wire',
   protocol: 'tap', timeout: 300)
+test('wire_login', python, args: [files('login_test.py'), flotilla_exe], env: wire_env, suite: 'wire',
+  protocol: 'tap', timeout: 300)
 test('wire_operator', python, args: [files('operator_test.py'), flotilla_exe], env: wire_env, suite: 'wire',
   protocol: 'tap', timeout: 300)
 test('wire_consul_index', python, args: [files('consul_index_test.py'), flotilla_exe], env: wire_env, suite: 'wire',

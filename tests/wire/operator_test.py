@@ -201,8 +201,6 @@ def tokens_of_older_clients_and_by_templates_work():
     call(one, "PUT acl/token", {"TemplatedPolicies": [{"TemplateName": "builtin/api-gateway"}]}, 400, "no such ACL templated policy")
     call(one, "PUT acl/token", {"ServiceIdentities": [{"ServiceName": "shop", "Datacenters": ["dc2"]}]}, 400, "other data centers")
     call(one, "PUT acl/policy", {"Name": "far", "Datacenters": ["dc2"]}, 400, "other data centers")
-    equal(call(one, "GET acl/auth-methods").json(), [])
-    call(one, "POST acl/login", {}, 403, "auth methods")
 
 
 def what_cannot_be_changed_says_so():

@@ -87,7 +87,7 @@ bool access_read_fields(struct reader *r, struct access_object *object)
 }
 
 /* As Consul has them. */
-static bool name_ok(struct bytes name)
+bool access_name_ok(struct bytes name)
 {
     for (size_t i = 0; i < name.len; i++) {
         uint8_t c = name.data[i];
@@ -120,12 +120,13 @@ const char *access_fault(const struct access_object *object)
         return "the description is too long";
     }
     if (object->kind == ACCESS_TOKEN) {
-        return grants_fault(object->grants);
+        return object->name.len > ACCESS_NAME_MAX ? "the name of its method is too long"
+                                                  : grants_fault(object->grants);
     }
-    if (object->kind != ACCESS_POLICY && object->kind != ACCESS_ROLE) {
+    if (!access_is_kind(object->kind)) {
         return "there is no such kind of object";
     }
-    if (!name_ok(object->name)) {
+    if (!access_name_ok(object->name)) {
         return "a name has letters, digits, - and _, at most 256";
     }
     if (object->rules.len > ACCESS_RULES_MAX) {

@@ -3,13 +3,14 @@
  * Place: core, above apply. core/machine runs its commands; who asks for a decision uses the
  * compiled form (access_table.h), never these rows. Apply itself refuses nobody: what a caller may
  * not do never becomes an entry. The model is Consul's: a token has policies, directly and by
- * roles.
+ * roles. An auth method says whose word counts at a login, and its binding rules what the token of
+ * one gets; to this module both are texts with a name, and they go together with those tokens.
  *
  * No secret is ever here: a token is known by a hash of it, which whoever proposes makes.
  *
  * Rows of TABLE_ACCESS:
  *   's'                       -> the state: see access_apply.c
- *   't', 'p', 'r' | id        -> version u8 = 1 | create u64 | modify u64 | the object's fields
+ *   kind u8 | id              -> version u8 = 1 | create u64 | modify u64 | the object's fields
  *   'h' | hash of the secret  -> id of the token */
 #ifndef ACCESS_ACCESS_H
 #define ACCESS_ACCESS_H
@@ -21,7 +22,8 @@ enum {
     ACCESS_CMD_BEGIN = 0x0b01,
     ACCESS_CMD_SET = 0x0b02,
     ACCESS_CMD_PUT = 0x0b03,
-    ACCESS_CMD_REMOVE = 0x0b04
+    ACCESS_CMD_REMOVE = 0x0b04,
+    ACCESS_CMD_LOGIN = 0x0b05
 };
 
 enum {
@@ -33,13 +35,20 @@ enum {
     ACCESS_GRANTS_MAX = 64, /* of one token or role */
     ACCESS_TOKENS_MAX = 16384,
     ACCESS_POLICIES_MAX = 1024,
-    ACCESS_ROLES_MAX = 1024
+    ACCESS_ROLES_MAX = 1024,
+    ACCESS_METHODS_MAX = 256,
+    ACCESS_BINDINGS_MAX = 1024,
+    ACCESS_LOGINS_UP_TO = 12288 /* tokens of all kinds: the rest is kept for who may write them */
 };
+
+#define ACCESS_LOGINS_FULL "there are too many tokens for a login: log out, or set a MaxTokenTTL"
 
 enum access_kind {
     ACCESS_TOKEN = 't',
     ACCESS_POLICY = 'p',
-    ACCESS_ROLE = 'r'
+    ACCESS_ROLE = 'r',
+    ACCESS_METHOD = 'm',
+    ACCESS_BINDING = 'b'
 };
 
 struct access_id {
@@ -75,14 +84,14 @@ ERR_CHECKED enum err access_grant_add(struct buf *grants, const struct access_gr
 /* Takes the first grant off the list; false: it is empty, or no encoder made it. */
 bool access_grant_next(struct bytes *grants, struct access_grant *ret_grant);
 
-/* A token, policy or role. Slices are borrowed. */
+/* One of any kind. Slices are borrowed. */
 struct access_object {
     enum access_kind kind;
     struct access_id id;
-    struct bytes name; /* of a policy or role */
+    struct bytes name; /* of a binding rule, and of a token that came by a login: its method's */
     struct bytes description;
-    struct bytes rules;                /* of a policy: text, see access_rules.h */
-    struct bytes grants;               /* of a token or role */
+    struct bytes rules;  /* of a policy: see access_rules.h; of methods and bindings: JSON */
+    struct bytes grants; /* of a token or role */
     uint8_t secret[ACCESS_HASH_BYTES]; /* of a token */
     bool local;                        /* of a token: Consul's word for one data center's own */
     clk_ms created_ms;
@@ -91,6 +100,8 @@ struct access_object {
     uint64_t modify_index;
 };
 
+/* Whether a policy, role or method may be called so. */
+bool access_name_ok(struct bytes name);
 /* Why the object may not be stored, as a sentence; NULL: it may. */
 const char *access_fault(const struct access_object *object);
 
@@ -98,16 +109,21 @@ const char *access_fault(const struct access_object *object);
 
 enum access_mode {
     ACCESS_CREATE = 1, /* refused when it is there */
-    ACCESS_UPDATE = 2, /* refused when it is not; a token keeps its secret and times */
+    ACCESS_UPDATE = 2, /* refused when it is not; a token keeps its secret, times and method */
     ACCESS_AGAIN = 3   /* as it says, for a restore */
 };
 
 /* Body of a PUT; the indices are not used. Refusals: ERR_BAD_INPUT, ERR_EXISTS, ERR_NOT_FOUND
- * (also: of a policy or role that is named), ERR_FULL (too many), ERR_DENIED (ACCESS_MANAGEMENT).
- * The reply of a PUT and a BEGIN is the row: access_row_decode. */
+ * (also: of a policy, role or method that is named), ERR_FULL (too many), ERR_DENIED
+ * (ACCESS_MANAGEMENT). The reply of a PUT, LOGIN and BEGIN is the row: access_reply_decode. */
 ERR_CHECKED enum err access_put_encode(enum access_mode mode, const struct access_object *object,
                                        struct buf *to);
-/* Refusals: ERR_NOT_FOUND, ERR_DENIED (one of the two above). */
+/* A token as ACCESS_CREATE makes it, if its method still has this modify index (else ERR_CONFLICT),
+ * and there are fewer than ACCESS_LOGINS_UP_TO. The token has no fault. */
+ERR_CHECKED enum err access_login_encode(const struct access_object *token, uint64_t method_index,
+                                         struct buf *to);
+/* A method takes its binding rules and tokens along; one change is reported for each kind.
+ * Refusals: ERR_NOT_FOUND, ERR_DENIED (one of the two above). */
 ERR_CHECKED enum err access_remove_encode(enum access_kind kind, const struct access_id *id,
                                           struct buf *to);
 
@@ -150,7 +166,7 @@ ERR_CHECKED enum err access_reply_decode(struct bytes reply, struct access_objec
 /* ERR_NOT_FOUND. Slices are borrowed from the transaction. */
 ERR_CHECKED enum err access_get(struct table_txn *txn, enum access_kind kind,
                                 const struct access_id *id, struct access_object *ret_object);
-/* Of a policy or role; without case. */
+/* Of a policy, role or method; without case. */
 ERR_CHECKED enum err access_find(struct table_txn *txn, enum access_kind kind, struct bytes name,
                                  struct access_object *ret_object);
 typedef enum err access_visit_fn(void *context, const struct access_object *object);

@@ -4,6 +4,7 @@
  *   begin:  id | allow u8 | proof u64 | the token's fields
  *   set:    on u8 | allow u8 | since u64 | proof u64
  *   put:    mode u8 | kind u8 | id | the object's fields
+ *   login:  modify index of the method u64 | id | the token's fields
  *   remove: kind u8 | id
  * Row of the state: version u8 = 1 | as the body of set | counts of tokens, policies, roles u32 */
 #include "access/access.h"
@@ -44,6 +45,18 @@ enum err access_put_encode(enum access_mode mode, const struct access_object *ob
     write_u8(&w, (uint8_t)object->kind);
     write_id(&w, &object->id);
     access_write_fields(&w, object);
+    return w.err;
+}
+
+enum err access_login_encode(const struct access_object *token, uint64_t method_index,
+                             struct buf *to)
+{
+    struct writer w = writer_of(to);
+    CHECK(token->kind == ACCESS_TOKEN && access_fault(token) == NULL);
+    write_u8(&w, APPLY_BODY_VERSION);
+    write_u64(&w, method_index);
+    write_id(&w, &token->id);
+    access_write_fields(&w, token);
     return w.err;
 }
 
@@ -112,6 +125,7 @@ static enum err state_put(struct apply *a, const struct access_state *state)
                            : w.err;
 }
 
+/* NULL: the state does not count these. */
 static uint32_t *count_of(struct access_state *state, enum access_kind kind, uint32_t *ret_most)
 {
     switch (kind) {
@@ -122,10 +136,26 @@ static uint32_t *count_of(struct access_state *state, enum access_kind kind, uin
         *ret_most = ACCESS_POLICIES_MAX;
         return &state->policies;
     case ACCESS_ROLE:
-    default:
         *ret_most = ACCESS_ROLES_MAX;
         return &state->roles;
+    case ACCESS_METHOD:
+    case ACCESS_BINDING:
+    default:
+        *ret_most = kind == ACCESS_METHOD ? ACCESS_METHODS_MAX : ACCESS_BINDINGS_MAX;
+        return NULL;
     }
+}
+
+static enum err count_object(void *context, const struct access_object *object)
+{
+    (void)object;
+    (*(uint32_t *)context)++;
+    return ERR_OK;
+}
+
+static bool has_method(const struct access_object *object)
+{
+    return object->kind == ACCESS_BINDING || (object->kind == ACCESS_TOKEN && object->name.len > 0);
 }
 
 static struct bytes hash_key(const uint8_t secret[ACCESS_HASH_BYTES],
@@ -235,7 +265,9 @@ static enum err look_for_twin(const struct putting *put, const char **ret_fault)
         *ret_fault = other ? "a token with this secret is there already" : NULL;
         return err == ERR_NOT_FOUND ? ERR_OK : err;
     }
-    enum err err = access_find(put->a->txn, object->kind, object->name, &twin);
+    enum err err = object->kind == ACCESS_BINDING
+                       ? ERR_NOT_FOUND
+                       : access_find(put->a->txn, object->kind, object->name, &twin);
     *ret_fault = err == ERR_OK && !access_id_eq(&twin.id, &object->id)
                      ? "one of this name is there already"
                      : NULL;
@@ -271,6 +303,8 @@ static void keep_old(struct putting *put)
         put->object->create_index = put->old.create_index;
     }
     if (put->mode == ACCESS_UPDATE) {
+        bool renames = put->object->kind == ACCESS_POLICY || put->object->kind == ACCESS_ROLE;
+        put->object->name = renames ? put->object->name : put->old.name;
         put->object->local = put->old.local;
         put->object->created_ms = put->old.created_ms;
         put->object->expires_ms = put->old.expires_ms;
@@ -283,11 +317,20 @@ static enum err store(struct putting *put)
     struct apply *a = put->a;
     uint32_t most = 0;
     uint32_t *count = count_of(&put->state, put->object->kind, &most);
+    uint32_t counted = 0;
+    enum err err = ERR_OK;
+    if (count == NULL) {
+        count = &counted;
+        err = access_each(a->txn, put->object->kind, count_object, count);
+    }
+    if (err != ERR_OK) {
+        return err;
+    }
     if (!put->is_there && *count >= most) {
         return apply_refuse(a, ERR_FULL, "there are as many as there can be: remove some first");
     }
     a->result->value = 1;
-    enum err err = object_put(a, put->object);
+    err = object_put(a, put->object);
     if (err == ERR_OK && put->mode != ACCESS_AGAIN) {
         err = reply(a, put->object);
     }
@@ -310,6 +353,15 @@ static enum err put_resolved(struct putting *put)
     fault = judge(put, &why);
     if (fault != NULL) {
         return apply_refuse(put->a, why, fault);
+    }
+    if (put->mode == ACCESS_CREATE && has_method(put->object)) {
+        struct access_object method;
+        err = access_find(put->a->txn, ACCESS_METHOD, put->object->name, &method);
+        if (err != ERR_OK) {
+            return err != ERR_NOT_FOUND ? err
+                                        : apply_refuse_about(put->a, err, "No such ACL auth method",
+                                                             put->object->name);
+        }
     }
     keep_old(put);
     err = look_for_twin(put, &fault);
@@ -339,6 +391,61 @@ static enum err put_object(struct apply *a, enum access_mode mode, struct access
 
 /* ---- the others ------------------------------------------------------------------------------ */
 
+static enum err log_in(struct apply *a, struct access_object *token, uint64_t method_index)
+{
+    struct access_object method;
+    struct access_state state;
+    enum err err = access_state_get(a->txn, &state);
+    err = err == ERR_OK ? access_find(a->txn, ACCESS_METHOD, token->name, &method) : err;
+    if (err == ERR_NOT_FOUND || (err == ERR_OK && method.modify_index != method_index)) {
+        return apply_refuse(a, ERR_CONFLICT, "the auth method has changed meanwhile: log in again");
+    }
+    if (err == ERR_OK && state.tokens >= ACCESS_LOGINS_UP_TO) {
+        return apply_refuse(a, ERR_FULL, ACCESS_LOGINS_FULL);
+    }
+    return err == ERR_OK ? put_object(a, ACCESS_CREATE, token) : err;
+}
+
+/* What goes with a method: at once, since no token may outlive it. */
+struct following {
+    struct table_txn *txn;
+    uint8_t name[ACCESS_NAME_MAX];
+    size_t name_len;
+    uint32_t tokens; /* that are left */
+};
+
+static enum err follow_method(void *context, const struct access_object *object)
+{
+    struct following *following = context;
+    uint8_t key[ACCESS_KEY_BYTES];
+    uint8_t hash[ACCESS_HASH_KEY_BYTES];
+    if (!bytes_eq_nocase(object->name, bytes_of(following->name, following->name_len))) {
+        following->tokens += object->kind == ACCESS_TOKEN ? 1 : 0;
+        return ERR_OK;
+    }
+    enum err err =
+        table_delete(following->txn, TABLE_ACCESS, access_key(object->kind, &object->id, key));
+    return err == ERR_OK && has_secret(object)
+               ? table_delete(following->txn, TABLE_ACCESS, hash_key(object->secret, hash))
+               : err;
+}
+
+static enum err remove_what_follows(struct apply *a, struct bytes method,
+                                    struct access_state *state)
+{
+    static const uint8_t kinds[] = {ACCESS_BINDING, ACCESS_TOKEN};
+    struct following following = {.txn = a->txn, .name_len = method.len};
+    memcpy(following.name, method.data, method.len);
+    enum err err = access_each(a->txn, ACCESS_BINDING, follow_method, &following);
+    err = err == ERR_OK ? access_each(a->txn, ACCESS_TOKEN, follow_method, &following) : err;
+    state->tokens = following.tokens;
+    for (size_t i = 0; i < sizeof(kinds); i++) {
+        apply_report(a, &(struct apply_change){
+                            .table = TABLE_ACCESS, .below = true, .key = bytes_of(&kinds[i], 1)});
+    }
+    return err;
+}
+
 static enum err remove_object(struct apply *a, enum access_kind kind, const struct access_id *id)
 {
     uint8_t key[ACCESS_KEY_BYTES];
@@ -357,6 +464,9 @@ static enum err remove_object(struct apply *a, enum access_kind kind, const stru
     if (err == ERR_OK) {
         err = access_state_get(a->txn, &state);
     }
+    if (err == ERR_OK && kind == ACCESS_METHOD) {
+        err = remove_what_follows(a, old.name, &state);
+    }
     if (err == ERR_OK && has_secret(&old)) {
         err = table_delete(a->txn, TABLE_ACCESS, hash_key(old.secret, hash));
     }
@@ -369,7 +479,9 @@ static enum err remove_object(struct apply *a, enum access_kind kind, const stru
     }
     a->result->value = 1;
     uint32_t *count = count_of(&state, kind, &most);
-    *count -= *count > 0 ? 1 : 0;
+    if (count != NULL && *count > 0) {
+        (*count)--;
+    }
     return state_put(a, &state);
 }
 
@@ -481,6 +593,7 @@ static enum err apply_object(struct apply *a, uint16_t kind, struct reader *r)
         mode = (enum access_mode)read_u8(r);
         object.kind = (enum access_kind)read_u8(r);
     }
+    uint64_t method_index = kind == ACCESS_CMD_LOGIN ? read_u64(r) : 0;
     object.id = read_id(r);
     bool allow = kind == ACCESS_CMD_BEGIN && read_u8(r) != 0;
     uint64_t proof = kind == ACCESS_CMD_BEGIN ? read_u64(r) : 0;
@@ -490,6 +603,9 @@ static enum err apply_object(struct apply *a, uint16_t kind, struct reader *r)
     const char *fault = access_fault(&object);
     if (fault != NULL) {
         return apply_refuse(a, ERR_BAD_INPUT, fault);
+    }
+    if (kind == ACCESS_CMD_LOGIN) {
+        return log_in(a, &object, method_index);
     }
     return kind == ACCESS_CMD_PUT ? put_object(a, mode, &object) : begin(a, &object, allow, proof);
 }
@@ -505,6 +621,7 @@ enum err access_apply(struct apply *a, uint16_t kind, struct bytes body)
     switch (kind) {
     case ACCESS_CMD_BEGIN:
     case ACCESS_CMD_PUT:
+    case ACCESS_CMD_LOGIN:
         return apply_object(a, kind, &r);
     case ACCESS_CMD_SET:
         return access_read_state(&r, &state) && apply_body_whole(&r) ? set(a, &state)
@@ -512,8 +629,8 @@ enum err access_apply(struct apply *a, uint16_t kind, struct bytes body)
     case ACCESS_CMD_REMOVE: {
         enum access_kind what = (enum access_kind)read_u8(&r);
         struct access_id id = read_id(&r);
-        bool known = what == ACCESS_TOKEN || what == ACCESS_POLICY || what == ACCESS_ROLE;
-        return apply_body_whole(&r) && known ? remove_object(a, what, &id) : refuse_malformed(a);
+        return apply_body_whole(&r) && access_is_kind(what) ? remove_object(a, what, &id)
+                                                            : refuse_malformed(a);
     }
     default:
         return ERR_UNSUPPORTED;

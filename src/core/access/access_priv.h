@@ -14,6 +14,12 @@ enum {
 
 #define ACCESS_STATE_KEY BYTES_LITERAL("s")
 
+static inline bool access_is_kind(enum access_kind kind)
+{
+    return kind == ACCESS_TOKEN || kind == ACCESS_POLICY || kind == ACCESS_ROLE ||
+           kind == ACCESS_METHOD || kind == ACCESS_BINDING;
+}
+
 /* The key of an object's row. */
 struct bytes access_key(enum access_kind kind, const struct access_id *id,
                         uint8_t dest[ACCESS_KEY_BYTES]);

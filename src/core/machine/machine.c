@@ -122,6 +122,7 @@ static const struct {
     {ACCESS_CMD_SET, 2, "access_set"},
     {ACCESS_CMD_PUT, 2, "access_put"},
     {ACCESS_CMD_REMOVE, 2, "access_remove"},
+    {ACCESS_CMD_LOGIN, 2, "access_login"},
     {SHARE_CMD_BEGIN, 2, "share_begin"},
     {SHARE_CMD_END, 2, "share_end"},
     {SHARE_CMD_CHANGE, 2, "share_change"},

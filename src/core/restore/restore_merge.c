@@ -285,9 +285,13 @@ static enum err merge_begin_access(struct merging *self)
                                                              "\"flotilla access init\" first"));
     }
     err = access_get(self->a.txn, ACCESS_TOKEN, &self->caller, &token);
-    err = err == ERR_OK ? access_put_encode(ACCESS_CREATE, &token, &self->callers_token) : err;
+    /* That of a login stays also when its method does not come again. */
+    enum access_mode mode = err == ERR_OK && token.name.len > 0 ? ACCESS_AGAIN : ACCESS_CREATE;
+    err = err == ERR_OK ? access_put_encode(mode, &token, &self->callers_token) : err;
     err = err == ERR_NOT_FOUND ? ERR_OK : err;
     err = err == ERR_OK ? merge_remove_access(self, ACCESS_TOKEN) : err;
+    err = err == ERR_OK ? merge_remove_access(self, ACCESS_BINDING) : err;
+    err = err == ERR_OK ? merge_remove_access(self, ACCESS_METHOD) : err;
     err = err == ERR_OK ? merge_remove_access(self, ACCESS_ROLE) : err;
     return err == ERR_OK ? merge_remove_access(self, ACCESS_POLICY) : err;
 }

@@ -6,8 +6,8 @@
  * that are its keys 0, 1 ...; RESTORE_CMD_MERGE removes what the state has and applies them to it,
  * by the commands that clients have. That entry takes as long as the list is: hence its limits.
  *
- *   1. Keys, sessions, queries and outside nodes go. Policies, roles and tokens go if there is an
- *      item of these; the caller's own token stays.
+ *   1. Keys, sessions, queries and outside nodes go. All of core/access goes if there is an
+ *      item of it; the caller's own token stays.
  *   2. What is on members and agents is theirs, and neither removed nor written.
  *   3. An item that the state refuses is left out, and told of.
  *

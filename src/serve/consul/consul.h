@@ -15,7 +15,8 @@
 #include <jansson.h>
 
 enum {
-    CONSUL_KNOWN_INDICES = 2048
+    CONSUL_KNOWN_INDICES = 2048,
+    CONSUL_LOGIN_ACCOUNTS = 256
 };
 
 /* The index of a service's answers, as it was found last: consul_health.c. */
@@ -34,6 +35,9 @@ struct consul {
     struct hash_seed seed;
     struct consul_known_index known[CONSUL_KNOWN_INDICES];
     struct locks_renewals renewals;
+    /* When the logins so far will have had their time: all, and those of some addresses. */
+    clk_ns logins_paid;
+    clk_ns logins_paid_by[CONSUL_LOGIN_ACCOUNTS];
 };
 
 /* consul: the caller's storage, stays until the web is closed. */

@@ -1,15 +1,19 @@
 /* The Consul door: reads of /v1/acl.
  *
  * Source: Consul's HTTP API, "ACLs". A token's secret is known to whoever made it and to whoever
- * shows it; nobody else can be told. Absent: auth methods, binding rules, login. */
+ * shows it; nobody else can be told. */
 #include "consul/consul_acl.h"
 
 #include "access/access_template.h"
 #include "text/text.h"
 
-static const char *word_of(enum access_kind kind)
+const char *consul_acl_word(enum access_kind kind)
 {
-    return kind == ACCESS_TOKEN ? "token" : kind == ACCESS_POLICY ? "policy" : "role";
+    return kind == ACCESS_TOKEN    ? "token"
+           : kind == ACCESS_POLICY ? "policy"
+           : kind == ACCESS_ROLE   ? "role"
+           : kind == ACCESS_METHOD ? "auth_method"
+                                   : "binding_rule";
 }
 
 bool consul_acl_is_off(const struct web_ask *ask)
@@ -124,22 +128,32 @@ static void write_time(struct json_out *out, const char *key, clk_ms time_ms)
 }
 
 void consul_acl_write(struct json_out *out, struct table_txn *txn,
-                      const struct access_object *object, struct bytes secret, bool whole)
+                      const struct access_object *object, struct bytes secret,
+                      enum consul_acl_detail detail)
 {
     bool is_token = object->kind == ACCESS_TOKEN;
     json_out_object(out);
-    write_id(out, is_token ? "AccessorID" : "ID", &object->id);
+    if (object->kind == ACCESS_METHOD) {
+        consul_method_write(out, object, detail);
+    } else {
+        write_id(out, is_token ? "AccessorID" : "ID", &object->id);
+    }
     if (is_token) {
         secret = access_id_eq(&object->id, &ACCESS_ANONYMOUS) ? BYTES_LITERAL("anonymous") : secret;
         json_out_field_bytes(out, "SecretID", secret.len > 0 ? secret : BYTES_LITERAL("<hidden>"));
-    } else {
+    } else if (object->kind == ACCESS_BINDING) {
+        consul_binding_write(out, object);
+    } else if (object->kind != ACCESS_METHOD) {
         json_out_field_bytes(out, "Name", object->name);
     }
     json_out_field_bytes(out, "Description", object->description);
-    if (object->kind != ACCESS_POLICY) {
+    if (is_token || object->kind == ACCESS_ROLE) {
         write_grants(out, txn, object);
-    } else if (whole) {
+    } else if (object->kind == ACCESS_POLICY && detail != CONSUL_ACL_BRIEF) {
         json_out_field_bytes(out, "Rules", object->rules);
+    }
+    if (is_token && object->name.len > 0) {
+        json_out_field_bytes(out, "AuthMethod", object->name);
     }
     if (is_token) {
         json_out_field_bool(out, "Local", object->local);
@@ -166,7 +180,9 @@ static enum err render_one(struct consul_read *read, struct consul_view *view)
         err = access_get(view->txn, read->acl_kind, &id, &object);
     }
     if (err == ERR_OK) {
-        consul_acl_write(view->out, view->txn, &object, read->secret, true);
+        bool writes = web_may(&read->ask, ACCESS_ACL, ACCESS_WRITE, bytes_of(NULL, 0));
+        consul_acl_write(view->out, view->txn, &object, read->secret,
+                         writes ? CONSUL_ACL_SECRETS : CONSUL_ACL_WHOLE);
     }
     return err;
 }
@@ -180,8 +196,9 @@ static enum err index_of_access(struct web_read *read, struct table_txn *txn, ui
 /* Tokens show the names of their roles, and both those of their policies. */
 void consul_acl_read_start(struct consul_read *read, bool by_id)
 {
-    static const uint8_t kinds[] = {ACCESS_POLICY, ACCESS_ROLE, ACCESS_TOKEN};
-    size_t own = 0;
+    static const uint8_t kinds[] = {ACCESS_POLICY, ACCESS_ROLE, ACCESS_TOKEN, ACCESS_METHOD,
+                                    ACCESS_BINDING};
+    size_t own = read->acl_kind == ACCESS_METHOD ? 3 : read->acl_kind == ACCESS_BINDING ? 4 : 0;
     for (; kinds[own] != read->acl_kind; own++) {
         consul_read_watch(read, TABLE_ACCESS, bytes_of(&kinds[own], 1), true);
     }
@@ -206,12 +223,19 @@ static void start(const struct web_ask *ask, enum access_kind kind,
         read->render = render;
         read->missing = kind == ACCESS_TOKEN    ? "ACL not found: there is no token "
                         : kind == ACCESS_POLICY ? "ACL not found: there is no policy "
-                                                : "ACL not found: there is no role ";
+                        : kind == ACCESS_ROLE   ? "ACL not found: there is no role "
+                        : kind == ACCESS_METHOD ? "ACL not found: there is no auth method "
+                                                : "ACL not found: there is no binding rule ";
         if (render != render_one) {
             consul_read_scans(read, TABLE_ACCESS);
         }
         consul_acl_read_start(read, render == render_one && !is_name);
     }
+}
+
+void consul_acl_get(const struct web_ask *ask, enum access_kind kind)
+{
+    start(ask, kind, render_one, kind == ACCESS_METHOD);
 }
 
 static void get_or_change(const struct web_ask *ask, enum access_kind kind)
@@ -222,9 +246,9 @@ static void get_or_change(const struct web_ask *ask, enum access_kind kind)
         consul_acl_change(ask, kind);
     } else if (!consul_acl_is_off(ask) && !access_id_parse(ask->rest, &id)) {
         web_refuse(ask->door, ask->http, ERR_BAD_INPUT, "Missing %s ID: a UUID is expected",
-                   word_of(kind));
+                   consul_acl_word(kind));
     } else if (web_asks(ask)) {
-        start(ask, kind, render_one, false);
+        consul_acl_get(ask, kind);
     }
 }
 
@@ -277,6 +301,7 @@ struct acl_list {
     struct consul_view *view;
     struct bytes policy; /* only tokens that have it; its id, empty: all */
     struct bytes role;
+    struct bytes method; /* only tokens and binding rules of it; empty: all */
 };
 
 static bool has_grant(struct bytes grants, enum access_grant_kind kind, struct bytes id_text)
@@ -299,9 +324,11 @@ static enum err write_row(void *context, const struct access_object *object)
     const struct acl_list *list = context;
     clk_ms now_ms = loop_wall_ms(list->read->ask.door->web->loop);
     bool gone = object->expires_ms > 0 && object->expires_ms <= now_ms;
-    if (!gone && has_grant(object->grants, ACCESS_GRANT_POLICY, list->policy) &&
+    bool of_method = list->method.len == 0 || bytes_eq_nocase(list->method, object->name);
+    if (!gone && of_method && has_grant(object->grants, ACCESS_GRANT_POLICY, list->policy) &&
         has_grant(object->grants, ACCESS_GRANT_ROLE, list->role)) {
-        consul_acl_write(list->view->out, list->view->txn, object, bytes_of(NULL, 0), false);
+        consul_acl_write(list->view->out, list->view->txn, object, bytes_of(NULL, 0),
+                         CONSUL_ACL_BRIEF);
     }
     return list->view->out->err;
 }
@@ -309,8 +336,13 @@ static enum err write_row(void *context, const struct access_object *object)
 static enum err render_list(struct consul_read *read, struct consul_view *view)
 {
     struct acl_list list = {.read = read, .view = view};
-    if (read->acl_kind == ACCESS_TOKEN) {
+    if (read->acl_kind == ACCESS_TOKEN || read->acl_kind == ACCESS_ROLE) {
         (void)web_param(&read->ask, "policy", &list.policy);
+    }
+    if (read->acl_kind == ACCESS_TOKEN || read->acl_kind == ACCESS_BINDING) {
+        (void)web_param(&read->ask, "authmethod", &list.method);
+    }
+    if (read->acl_kind == ACCESS_TOKEN) {
         (void)web_param(&read->ask, "role", &list.role);
     }
     if (consul_begins(read)) {
@@ -338,33 +370,20 @@ void consul_acl_roles(const struct web_ask *ask)
     start(ask, ACCESS_ROLE, render_list, false);
 }
 
+void consul_acl_methods(const struct web_ask *ask)
+{
+    start(ask, ACCESS_METHOD, render_list, false);
+}
+
+void consul_acl_bindings(const struct web_ask *ask)
+{
+    start(ask, ACCESS_BINDING, render_list, false);
+}
+
 /* There is one data center: nothing is copied from another one. */
 void consul_acl_replication(const struct web_ask *ask)
 {
     if (!consul_acl_is_off(ask)) {
         web_answer_text(ask, 200, "application/json", "{\"Enabled\":false,\"Running\":false}");
-    }
-}
-
-/* ---- logins ---------------------------------------------------------------------------------- */
-
-static enum err render_none(struct consul_read *read, struct consul_view *view)
-{
-    (void)read;
-    json_out_raw(view->out, BYTES_LITERAL("[]"));
-    return ERR_OK;
-}
-
-void consul_acl_no_methods(const struct web_ask *ask)
-{
-    start(ask, ACCESS_ROLE, render_none, false);
-}
-
-void consul_acl_no_login(const struct web_ask *ask)
-{
-    if (!consul_acl_is_off(ask)) {
-        web_refuse_status(ask->door, ask->http, 403, "not_built",
-                          "Permission denied: auth methods are not built into Flotilla, so no "
-                          "token comes by a login");
     }
 }

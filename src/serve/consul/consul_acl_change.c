@@ -13,6 +13,8 @@
 #include "text/text.h"
 #include "json/json_in.h"
 
+#include <stdio.h>
+
 enum {
     COMMAND_MAX = ACCESS_RULES_MAX + ACCESS_GRANTS_MAX * (ACCESS_NAME_MAX + 3) + 4096
 };
@@ -22,7 +24,7 @@ enum {
 /* A change under way; made by web_op_new. */
 struct acl_write {
     struct web_write write; /* first */
-    const char *what;       /* for the log: "token_created" */
+    char what[32];          /* for the log: "token_created" */
     char id[ACCESS_ID_TEXT];
     char secret[CONSUL_FIRST_TOKEN_MAX + 1]; /* of a token that is made; else "" */
 };
@@ -55,7 +57,7 @@ static void on_names_read(struct node_reading *reading, enum err err,
 {
     struct rendering *r = CONTAINER_OF(reading, struct rendering, reading);
     if (err == ERR_OK) {
-        consul_acl_write(&r->out, snapshot->txn, r->object, r->secret, true);
+        consul_acl_write(&r->out, snapshot->txn, r->object, r->secret, CONSUL_ACL_SECRETS);
     }
     r->out.err = err != ERR_OK ? err : r->out.err;
 }
@@ -90,13 +92,14 @@ static void answer_removed(struct web_write *web_write, const struct node_result
     web_answer_text(&ask, 200, "application/json", "true");
 }
 
-/* NULL: refused. */
-static struct acl_write *write_new(const struct web_ask *ask, const char *what,
+/* of: "token", or "". NULL: refused. */
+static struct acl_write *write_new(const struct web_ask *ask, const char *of, const char *what,
                                    const struct access_id *id)
 {
     struct acl_write *write = web_op_new(ask->door, ask->http, sizeof(*write));
     if (write != NULL) {
-        write->what = what;
+        (void)snprintf(write->what, sizeof(write->what), "%s%s%s", of, of[0] != '\0' ? "_" : "",
+                       what);
         write->write.done = answer_object;
         access_id_text(id, write->id);
     }
@@ -290,7 +293,7 @@ static enum err decode_body(struct acl_body *body, struct arena *arena)
     const struct web_field fields[] = {
         {kind == ACCESS_TOKEN ? "accessorid" : "id", WEB_STRING, &body->id},
         {"secretid", WEB_STRING, &body->secret},
-        {"name", WEB_STRING, &body->object.name},
+        {kind == ACCESS_TOKEN ? "authmethod" : "name", WEB_STRING, &body->object.name},
         {"description", WEB_STRING, &body->object.description},
         {"rules", WEB_STRING, &body->object.rules},
         {"policies", WEB_ARRAY, &body->policies},
@@ -408,14 +411,19 @@ static void create(const struct web_ask *ask, enum access_kind kind)
     if (!read_body(ask, kind, &body)) {
         return;
     }
-    const char *what = kind == ACCESS_TOKEN    ? "token_created"
-                       : kind == ACCESS_POLICY ? "policy_created"
-                                               : "role_created";
+    /* One that moves here from a Consul stays its method's. */
+    if (kind == ACCESS_TOKEN && body.object.name.len > 0 && !web_flag(ask, "imported")) {
+        web_refuse(ask->door, ask->http, ERR_REFUSED,
+                   "AuthMethod field is disallowed outside of Login");
+        body_done(&body);
+        return;
+    }
     struct bytes id = kind == ACCESS_TOKEN ? body.id : bytes_of(NULL, 0);
     bool is_sound = choose_id(ask, "AccessorID", id, &body.object.id) &&
                     choose_id(ask, "SecretID", body.secret, &secret) &&
                     (kind != ACCESS_TOKEN || choose_end(ask, &body));
-    struct acl_write *write = is_sound ? write_new(ask, what, &body.object.id) : NULL;
+    struct acl_write *write =
+        is_sound ? write_new(ask, consul_acl_word(kind), "created", &body.object.id) : NULL;
     if (write != NULL) {
         if (kind == ACCESS_TOKEN) {
             if (body.certificate.len > 0) {
@@ -429,35 +437,63 @@ static void create(const struct web_ask *ask, enum access_kind kind)
     body_done(&body);
 }
 
+void consul_acl_put(const struct web_ask *ask, enum access_mode mode,
+                    const struct access_object *object)
+{
+    struct acl_write *write = write_new(ask, consul_acl_word(object->kind),
+                                        mode == ACCESS_CREATE ? "created" : "updated", &object->id);
+    if (write != NULL) {
+        propose(write, mode, object);
+    }
+}
+
 static void update(const struct web_ask *ask, enum access_kind kind, const struct access_id *id)
 {
     struct acl_body body;
-    if (!read_body(ask, kind, &body)) {
-        return;
-    }
-    const char *what = kind == ACCESS_TOKEN    ? "token_updated"
-                       : kind == ACCESS_POLICY ? "policy_updated"
-                                               : "role_updated";
-    struct acl_write *write = write_new(ask, what, id);
-    if (write != NULL) {
+    if (read_body(ask, kind, &body)) {
         body.object.id = *id;
-        propose(write, ACCESS_UPDATE, &body.object);
+        consul_acl_put(ask, ACCESS_UPDATE, &body.object);
+        body_done(&body);
     }
-    body_done(&body);
 }
 
-static void remove_one(const struct web_ask *ask, enum access_kind kind, const struct access_id *id)
+/* As in Consul, to remove a method or a rule that is not there is no error. */
+static void answer_not_removed(struct web_write *write, const struct node_result *result)
 {
-    const char *what = kind == ACCESS_TOKEN    ? "token_removed"
-                       : kind == ACCESS_POLICY ? "policy_removed"
-                                               : "role_removed";
-    struct acl_write *write = write_new(ask, what, id);
+    const struct web_ask ask = {.door = write->op.door, .http = write->op.request};
+    if (result->verdict.err == ERR_NOT_FOUND) {
+        web_answer_text(&ask, 200, "application/json", "true");
+    } else {
+        web_refuse(ask.door, ask.http, result->verdict.err, "%s", result->verdict.reason);
+    }
+}
+
+void consul_acl_remove(const struct web_ask *ask, enum access_kind kind, const struct access_id *id)
+{
+    struct acl_write *write = write_new(ask, consul_acl_word(kind), "removed", id);
     struct buf command;
     buf_init(&command, COMMAND_MAX);
     if (write != NULL) {
         write->write.done = answer_removed;
+        write->write.refused =
+            kind == ACCESS_METHOD || kind == ACCESS_BINDING ? answer_not_removed : NULL;
         enum err err = access_remove_encode(kind, id, &command);
         web_write_start(&write->write, err, ACCESS_CMD_REMOVE, buf_bytes(&command));
+    }
+    buf_done(&command);
+}
+
+void consul_acl_log_in(const struct web_ask *ask, struct access_object *token,
+                       uint64_t method_index)
+{
+    token->id = consul_acl_random_id();
+    struct acl_write *write = write_new(ask, "", "login", &token->id);
+    struct buf command;
+    buf_init(&command, COMMAND_MAX);
+    if (write != NULL) {
+        set_secret(write, bytes_of(NULL, 0), token);
+        enum err err = access_login_encode(token, method_index, &command);
+        web_write_start(&write->write, err, ACCESS_CMD_LOGIN, buf_bytes(&command));
     }
     buf_done(&command);
 }
@@ -482,9 +518,14 @@ static void on_original(struct node_reading *reading, enum err err,
     if (cloning->err != ERR_OK) {
         return;
     }
+    if (token.name.len > 0) {
+        web_refuse(cloning->ask->door, cloning->ask->http, ERR_REFUSED,
+                   "Cannot clone a token created from an auth method");
+        return;
+    }
     token.description = cloning->description.len > 0 ? cloning->description : token.description;
     token.id = consul_acl_random_id();
-    struct acl_write *write = write_new(cloning->ask, "token_created", &token.id);
+    struct acl_write *write = write_new(cloning->ask, "token", "created", &token.id);
     if (write != NULL) {
         set_secret(write, bytes_of(NULL, 0), &token);
         propose(write, ACCESS_CREATE, &token);
@@ -530,7 +571,7 @@ void consul_acl_change(const struct web_ask *ask, enum access_kind kind)
         web_refuse(ask->door, ask->http, ERR_BAD_INPUT, "\"%.*s\" is not a valid UUID",
                    BYTES_PRINT(rest));
     } else if (ask->http->method != HTTP1_METHOD_PUT) {
-        remove_one(ask, kind, &id);
+        consul_acl_remove(ask, kind, &id);
     } else if (clones) {
         clone_token(ask, &id);
     } else {
@@ -623,7 +664,7 @@ void consul_acl_bootstrap(const struct web_ask *ask)
         web_refuse(ask->door, ask->http, err, "Request decode failed: %s", note.text);
     } else if (!refuse_other_first(ask, given) &&
                (initial.len > 0 || choose_id(ask, "BootstrapSecret", given, &secret))) {
-        write = write_new(ask, "begun", &token.id);
+        write = write_new(ask, "", "begun", &token.id);
     }
     if (write != NULL) {
         struct buf command;

@@ -25,8 +25,11 @@ static const char *const ESTATE_FIELDS[ESTATE_KINDS] = {
     [ESTATE_POLICY]  = "ID,Name,Description,Rules,Datacenters",
     [ESTATE_ROLE]    = "ID,Name,Description,Policies,ServiceIdentities,NodeIdentities,"
                        "TemplatedPolicies",
+    [ESTATE_METHOD]  = "Name,Type,DisplayName,Description,MaxTokenTTL,TokenLocality,Config,"
+                       "NamespaceRules",
+    [ESTATE_BINDING] = "ID,Description,AuthMethod,Selector,BindType,BindName,BindVars",
     [ESTATE_TOKEN]   = "AccessorID,SecretID,Description,Policies,Roles,ServiceIdentities,"
-                       "NodeIdentities,TemplatedPolicies,Local,ExpirationTime,Rules",
+                       "NodeIdentities,TemplatedPolicies,Local,ExpirationTime,Rules,AuthMethod",
     [ESTATE_QUERY]   = "Name,Session,Token,Template,Service,DNS",
 };
 
@@ -95,8 +98,8 @@ bool estate_is_own(enum estate_kind kind, const json_t *thing)
 static void estate_add(struct estate *estate, enum estate_kind kind, const json_t *thing,
                        const json_t *node)
 {
-    static const char *const NAMED_BY[ESTATE_KINDS] = {"Key",  "Node", "ID",         "CheckID",
-                                                       "Name", "Name", "AccessorID", "ID"};
+    static const char *const NAMED_BY[ESTATE_KINDS] = {"Key",  "Node", "ID", "CheckID",    "Name",
+                                                       "Name", "Name", "ID", "AccessorID", "ID"};
     json_t *name = json_incref(json_object_get(thing, NAMED_BY[kind]));
     json_t *body = estate_pick(kind, thing);
     if (kind == ESTATE_QUERY && json_object_get(body, "Session") == NULL) {
@@ -172,7 +175,7 @@ json_t *estate_access_here(enum estate_kind kind, const json_t *body, const char
 {
     static const char *const LISTS[] = {"ServiceIdentities", "NodeIdentities", "TemplatedPolicies"};
     json_t *made = json_deep_copy(body);
-    if (kind != ESTATE_TOKEN) {
+    if (kind == ESTATE_POLICY || kind == ESTATE_ROLE) {
         (void)json_object_set_new(made, "Name", estate_access_name(estate_text(body, "Name")));
     }
     for (size_t i = 0; i < sizeof(LISTS) / sizeof(LISTS[0]); i++) {
@@ -373,7 +376,8 @@ enum err estate_mark(const struct http_call *side, enum estate_area area,
 {
     static const char *const LISTS[ESTATE_AREAS] = {
         "/v1/kv/?keys&separator=/", "/v1/catalog/nodes,/v1/catalog/services,/v1/health/state/any",
-        "/v1/acl/policies,/v1/acl/roles,/v1/acl/tokens", "/v1/query"};
+        "/v1/acl/policies,/v1/acl/roles,/v1/acl/auth-methods,/v1/acl/binding-rules,/v1/acl/tokens",
+        "/v1/query"};
     struct estate_getting *getting = estate_getting_new(side, note);
     struct bytes rest = bytes_of_str(LISTS[area]);
     json_t *answers = NULL;
@@ -404,6 +408,8 @@ static const struct estate_reading {
     [ESTATE_CHECK] = {"/v1/health/state/any", NULL, NULL},
     [ESTATE_POLICY] = {"/v1/acl/policies", "/v1/acl/policy/", "ID"},
     [ESTATE_ROLE] = {"/v1/acl/roles", NULL, NULL},
+    [ESTATE_METHOD] = {"/v1/acl/auth-methods", "/v1/acl/auth-method/", "Name"},
+    [ESTATE_BINDING] = {"/v1/acl/binding-rules", NULL, NULL},
     [ESTATE_TOKEN] = {"/v1/acl/tokens", "/v1/acl/token/", "AccessorID"},
     [ESTATE_QUERY] = {"/v1/query", NULL, NULL},
 };

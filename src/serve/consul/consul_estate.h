@@ -20,6 +20,8 @@ enum estate_kind {
     ESTATE_CHECK,
     ESTATE_POLICY,
     ESTATE_ROLE,
+    ESTATE_METHOD,
+    ESTATE_BINDING,
     ESTATE_TOKEN,
     ESTATE_QUERY,
     ESTATE_KINDS,
@@ -37,7 +39,7 @@ enum estate_area {
 
 enum {
     ESTATE_STATE_MAX = 256 * 1024 * 1024, /* of a snapshot's state.bin */
-    ESTATE_MARK_MAX = 80
+    ESTATE_MARK_MAX = 96
 };
 
 /* Objects of jansson: by its name (a key, "NODE/ID", an accessor), the body that makes it. */

@@ -8,10 +8,13 @@
 
 #define ANONYMOUS_ID "00000000-0000-0000-0000-000000000002"
 
-static const char *const KIND_NAMES[ESTATE_KINDS] = {"key",    "node", "service", "check",
-                                                     "policy", "role", "token",   "query"};
+static const char *const KIND_NAMES[ESTATE_KINDS] = {
+    "key",  "node",        "service",      "check", "policy",
+    "role", "auth method", "binding rule", "token", "query"};
 static const char *const ACCESS_PATHS[ESTATE_KINDS] = {[ESTATE_POLICY] = "/v1/acl/policy",
                                                        [ESTATE_ROLE] = "/v1/acl/role",
+                                                       [ESTATE_METHOD] = "/v1/acl/auth-method",
+                                                       [ESTATE_BINDING] = "/v1/acl/binding-rule",
                                                        [ESTATE_TOKEN] = "/v1/acl/token"};
 
 struct bringing {
@@ -146,14 +149,24 @@ static void bring_access(struct bringing *self, struct bytes name, const json_t 
     const char *why = NULL;
     const char *secret = estate_text(body, "SecretID");
     json_t *made = estate_access_here(self->kind, body, bring_datacenter(self), &why);
-    const char *called = estate_text(made, self->kind == ESTATE_TOKEN ? "AccessorID" : "Name");
+    const char *called = estate_text(made, self->kind == ESTATE_TOKEN     ? "AccessorID"
+                                           : self->kind == ESTATE_BINDING ? "ID"
+                                                                          : "Name");
     struct bytes id = json_in_text(json_object_get(self->ids[self->kind], called));
-    bool stays = id.len == 0 || bytes_eq_str(id, estate_text(self->caller, "AccessorID")) ||
-                 (self->kind == ESTATE_TOKEN && bytes_eq_str(id, ANONYMOUS_ID));
+    bool stays =
+        id.len == 0 || bytes_eq_str(id, estate_text(self->caller, "AccessorID")) ||
+        (self->kind == ESTATE_TOKEN && bytes_eq_str(id, ANONYMOUS_ID)) ||
+        (self->kind == ESTATE_METHOD && bytes_eq_str(id, estate_text(self->caller, "AuthMethod")));
     if (self->kind == ESTATE_TOKEN && id.len == 0 && (secret[0] == '\0' || secret[0] == '<')) {
         why = "its secret is not shown: ask with a token that has acl = \"write\"";
     }
-    (void)json_object_del(made, "ID");
+    /* A namesake here is not meant: it believes others. */
+    const char *method = estate_text(body, "AuthMethod");
+    if (method[0] != '\0' &&
+        json_object_get(self->move->copied->of[ESTATE_METHOD], method) == NULL) {
+        why = "its auth method has not come";
+    }
+    (void)(self->kind == ESTATE_BINDING ? 0 : json_object_del(made, "ID"));
     (void)json_object_set_new(made, "Policies",
                               bring_links(self, json_object_get(body, "Policies"), ESTATE_POLICY));
     (void)json_object_set_new(made, "Roles",
@@ -162,6 +175,7 @@ static void bring_access(struct bringing *self, struct bytes name, const json_t 
     const struct estate_ask ask = {.method = self->removes ? HTTP1_METHOD_DELETE : HTTP1_METHOD_PUT,
                                    .path = path,
                                    .rest = id,
+                                   .query = "?imported",
                                    .json = self->removes ? NULL : made,
                                    .about = name};
     if (self->removes && stays) {
@@ -237,6 +251,12 @@ static enum err bring_look_at_access(struct bringing *self)
               : err;
     err = err == ERR_OK ? bring_look(self, "/v1/acl/roles", "Name", "ID", &self->ids[ESTATE_ROLE])
                         : err;
+    err = err == ERR_OK
+              ? bring_look(self, "/v1/acl/auth-methods", "Name", "Name", &self->ids[ESTATE_METHOD])
+              : err;
+    err = err == ERR_OK
+              ? bring_look(self, "/v1/acl/binding-rules", "ID", "ID", &self->ids[ESTATE_BINDING])
+              : err;
     err = err == ERR_OK
               ? estate_get(self->batch.side, "/v1/agent/self", &self->self, self->batch.note)
               : err;

@@ -106,6 +106,13 @@ static enum err items_encode(struct estate_items *self, const struct estate_reco
     case ESTATE_QUERY:
         item->thing = RESTORE_QUERY;
         return consul_query_restored(record->thing, &self->body, why);
+    case ESTATE_METHOD:
+        item->thing = RESTORE_ACCESS;
+        item->name = json_in_text(json_object_get(record->thing, "Name"));
+        return consul_method_restored(record->thing, &self->body, why);
+    case ESTATE_BINDING:
+        item->thing = RESTORE_ACCESS;
+        return consul_binding_restored(record->thing, &self->body, why);
     default:
         return record->kind < ESTATE_POLICY ? items_registered(self, record, item, why)
                                             : items_access(self, record, item, why);

@@ -25,6 +25,10 @@ void estate_items_free(struct estate_items *items);
 ERR_CHECKED enum err consul_acl_restored(const json_t *root, enum access_kind kind,
                                          const char *datacenter, struct arena *arena,
                                          struct buf *to, struct err_note *note);
+ERR_CHECKED enum err consul_method_restored(const json_t *root, struct buf *to,
+                                            struct err_note *note);
+ERR_CHECKED enum err consul_binding_restored(const json_t *root, struct buf *to,
+                                             struct err_note *note);
 ERR_CHECKED enum err consul_session_restored(const json_t *root, struct buf *to,
                                              struct err_note *note);
 ERR_CHECKED enum err consul_query_restored(const json_t *root, struct buf *to,

@@ -32,11 +32,11 @@ static const struct {
     {17, ESTATE_TOKEN, NULL},
     {19, ESTATE_POLICY, NULL},
     {23, ESTATE_ROLE, NULL},
+    {25, ESTATE_BINDING, NULL},
+    {27, ESTATE_METHOD, NULL},
     {4, ESTATE_KINDS, "tokens of before Consul 1.4"},
     {12, ESTATE_KINDS, "intentions"},
     {22, ESTATE_KINDS, "config entries"},
-    {25, ESTATE_KINDS, "binding rules"},
-    {27, ESTATE_KINDS, "auth methods"},
 };
 
 #define RECORD_TYPES (sizeof(RECORDS) / sizeof(RECORDS[0]))
@@ -94,6 +94,10 @@ static json_t *packed_json(const msgpack_object *value)
     case MSGPACK_OBJECT_POSITIVE_INTEGER:
     case MSGPACK_OBJECT_NEGATIVE_INTEGER:
         return json_integer(value->via.i64);
+    case MSGPACK_OBJECT_FLOAT32:
+    case MSGPACK_OBJECT_FLOAT64:
+        json = json_real(value->via.f64);
+        return json != NULL ? json : json_null();
     case MSGPACK_OBJECT_STR:
     case MSGPACK_OBJECT_BIN:
         json = json_stringn(raw.len > 0 ? (const char *)raw.data : "", raw.len);

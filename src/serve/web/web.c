@@ -7,6 +7,7 @@
 #include "web/web_browser.h"
 #include "web/web_read.h"
 #include "web/web_shared.h"
+#include "web/web_visit.h"
 #include "web/web_young.h"
 
 #include <stdio.h>
@@ -261,8 +262,7 @@ void web_metrics(struct web *web, struct metrics_set *set)
 
 static void on_server_closed(struct http_server *server)
 {
-    struct web *web = CONTAINER_OF(server, struct web, server);
-    web->on_closed(web);
+    web_visits_close(CONTAINER_OF(server, struct web, server));
 }
 
 void web_close(struct web *web, void (*on_closed)(struct web *web))

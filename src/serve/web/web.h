@@ -119,6 +119,8 @@ struct web {
     const struct http_request *caller_of;
     struct access_id caller;
 
+    struct web_visits *visits; /* web_visit.c; NULL: there was none yet */
+
     struct loop_call look;
     struct loop_timer look_later;
     struct node_listener listener;

@@ -374,6 +374,45 @@ static void a_removed_token_gives_its_secret_back(void **state)
     assert_int_equal(now.tokens, 2); /* the first one and the anonymous one */
 }
 
+static enum err log_in(struct world *w, uint32_t n, uint64_t method_index)
+{
+    struct access_object token = {.kind = ACCESS_TOKEN, .name = BYTES_LITERAL("pods")};
+    put_u32_be(token.id.bytes + 4, n);
+    put_u32_be(token.secret + 4, n);
+    assert_int_equal(access_login_encode(&token, method_index, &w->body), ERR_OK);
+    return world_run(w, ACCESS_CMD_LOGIN);
+}
+
+static void logins_leave_room_and_go_with_their_method(void **state)
+{
+    struct world *w = *state;
+    struct access_object method = {
+        .kind = ACCESS_METHOD, .id = id_of(1), .name = BYTES_LITERAL("pods")};
+    struct access_object rule = {.kind = ACCESS_BINDING, .id = id_of(2), .name = method.name};
+    const struct access_object by_hand = token_of(9);
+    struct access_state now;
+    uint64_t index = 0;
+    assert_int_equal(begin(w, SECRET, 0), ERR_OK);
+    assert_int_equal(put(w, ACCESS_CREATE, &rule), ERR_NOT_FOUND);
+    assert_int_equal(put(w, ACCESS_CREATE, &method), ERR_OK);
+    assert_int_equal(apply_area_index(&w->txn, APPLY_AREA_ACCESS, &index), ERR_OK);
+    assert_int_equal(put(w, ACCESS_CREATE, &rule), ERR_OK);
+    assert_int_equal(log_in(w, 1, index - 1), ERR_CONFLICT);
+    for (uint32_t n = 2; n < ACCESS_LOGINS_UP_TO; n++) {
+        assert_int_equal(log_in(w, n, index), ERR_OK);
+    }
+    assert_int_equal(log_in(w, 1, index), ERR_FULL);
+    assert_int_equal(put(w, ACCESS_CREATE, &by_hand), ERR_OK);
+    assert_int_equal(access_remove_encode(ACCESS_METHOD, &method.id, &w->body), ERR_OK);
+    assert_int_equal(world_run(w, ACCESS_CMD_REMOVE), ERR_OK);
+    assert_int_equal(access_state_get(&w->txn, &now), ERR_OK);
+    assert_int_equal(now.tokens, 3);
+    assert_int_equal(access_get(&w->txn, ACCESS_BINDING, &rule.id, &rule), ERR_NOT_FOUND);
+    assert_int_equal(put(w, ACCESS_CREATE, &method), ERR_OK);
+    assert_int_equal(apply_area_index(&w->txn, APPLY_AREA_ACCESS, &index), ERR_OK);
+    assert_int_equal(log_in(w, 2, index), ERR_OK);
+}
+
 int main(void)
 {
     static const struct CMUnitTest tests[] = {
@@ -388,6 +427,7 @@ int main(void)
         WORLD_TEST(an_update_keeps_secret_and_times),
         WORLD_TEST(what_is_built_in_stays),
         WORLD_TEST(a_removed_token_gives_its_secret_back),
+        WORLD_TEST(logins_leave_room_and_go_with_their_method),
     };
     return cmocka_run_group_tests(tests, NULL, NULL);
 }

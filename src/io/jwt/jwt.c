@@ -1,0 +1,178 @@
+/* JSON Web Tokens: their form and their claims. See jwt.h. */
+#include "jwt/jwt.h"
+
+#include "jwt/jwt_priv.h"
+#include "text/text.h"
+
+enum {
+    CLAIMS_DEPTH_MAX = 16,
+    CLAIM_NAME_MAX = 256
+};
+
+/* ---- reading --------------------------------------------------------------------------------- */
+
+bool jwt_decode(struct bytes text, struct buf *to)
+{
+    struct buf plain;
+    buf_init(&plain, text.len + 4);
+    struct writer w = writer_of(&plain);
+    for (size_t i = 0; i < text.len; i++) {
+        uint8_t c = text.data[i];
+        bool is_foreign = c == '+' || c == '/' || c == '=';
+        write_u8(&w, is_foreign ? '!' : c == '-' ? '+' : c == '_' ? '/' : c);
+    }
+    write_raw(&w, bytes_of("===", (4 - text.len % 4) % 4));
+    bool ok = w.err == ERR_OK && text_base64_decode(buf_bytes(&plain), to) == ERR_OK;
+    buf_done(&plain);
+    return ok;
+}
+
+static bool read_part(struct bytes coded, json_t **ret_object)
+{
+    struct err_note unused;
+    struct buf text;
+    buf_init(&text, JWT_TEXT_MAX);
+    bool ok = jwt_decode(coded, &text) && text.len > 0 &&
+              json_in_parse(buf_bytes(&text), CLAIMS_DEPTH_MAX, ret_object, &unused) == ERR_OK;
+    buf_done(&text);
+    return ok && json_is_object(*ret_object);
+}
+
+enum err jwt_read(struct bytes text, struct jwt *jwt, struct err_note *note)
+{
+    *jwt = (struct jwt){.header = NULL};
+    buf_init(&jwt->signature, JWT_TEXT_MAX);
+    if (text.len > JWT_TEXT_MAX) {
+        return err_note_set(note, ERR_BAD_INPUT, "it has more than %d bytes", JWT_TEXT_MAX);
+    }
+    size_t first = bytes_find(text, '.');
+    size_t second =
+        first < text.len ? first + 1 + bytes_find(bytes_from(text, first + 1), '.') : first;
+    if (second >= text.len) {
+        return err_note_set(note, ERR_BAD_INPUT, "compact JWS format must have three parts");
+    }
+    jwt->signed_text = bytes_of(text.data, second);
+    if (!read_part(bytes_of(text.data, first), &jwt->header) ||
+        !read_part(bytes_from(jwt->signed_text, first + 1), &jwt->claims) ||
+        !jwt_decode(bytes_from(text, second + 1), &jwt->signature)) {
+        return err_note_set(note, ERR_BAD_INPUT,
+                            "its parts are not JSON objects and a signature in base64url");
+    }
+    /* RFC 7515 section 4.1.11: what is critical must be understood, and no extension is here. */
+    return json_object_get(jwt->header, "crit") != NULL
+               ? err_note_set(note, ERR_BAD_INPUT, "it has critical extensions")
+               : ERR_OK;
+}
+
+void jwt_done(struct jwt *jwt)
+{
+    json_decref(jwt->header);
+    json_decref(jwt->claims);
+    buf_done(&jwt->signature);
+}
+
+/* ---- claims ---------------------------------------------------------------------------------- */
+
+static const json_t *step_into(const json_t *value, struct bytes step)
+{
+    char name[CLAIM_NAME_MAX];
+    size_t len = 0;
+    uint64_t index = 0;
+    if (json_is_array(value)) {
+        return text_parse_u64(step, &index) == ERR_OK ? json_array_get(value, index) : NULL;
+    }
+    if (step.len > sizeof(name)) {
+        return NULL;
+    }
+    for (size_t i = 0; i < step.len; i++) {
+        bool escapes = step.data[i] == '~' && i + 1 < step.len;
+        i += escapes ? 1 : 0;
+        name[len++] = (char)(!escapes ? step.data[i] : step.data[i] == '1' ? '/' : '~');
+    }
+    return json_object_getn(value, name, len);
+}
+
+const json_t *jwt_claim(const struct jwt *jwt, struct bytes name)
+{
+    const json_t *value = jwt->claims;
+    if (!bytes_has_prefix(name, BYTES_LITERAL("/"))) {
+        return json_object_getn(value, (const char *)name.data, name.len);
+    }
+    while (name.len > 0 && value != NULL) {
+        name = bytes_from(name, 1);
+        size_t end = bytes_find(name, '/');
+        value = step_into(value, bytes_of(name.data, end));
+        name = bytes_from(name, end);
+    }
+    return value;
+}
+
+static bool is_among(const json_t *value, const json_t *list)
+{
+    for (size_t i = 0; json_is_string(value) && i < json_array_size(list); i++) {
+        if (json_equal(value, json_array_get(list, i))) {
+            return true;
+        }
+    }
+    return false;
+}
+
+/* RFC 7519 section 4.1.3: one, or a list. */
+static const char *audience_fault(const json_t *named, const struct jwt_demands *demands)
+{
+    if (json_array_size(demands->audiences) == 0) {
+        bool names_none = named == NULL || json_is_null(named) ||
+                          (json_is_array(named) && json_array_size(named) == 0);
+        return names_none || demands->any_audience
+                   ? NULL
+                   : "audience claim found in JWT but no audiences are bound";
+    }
+    bool fits = is_among(named, demands->audiences);
+    for (size_t i = 0; i < json_array_size(named); i++) {
+        fits = fits || is_among(json_array_get(named, i), demands->audiences);
+    }
+    return fits ? NULL : "aud claim does not match any bound audience";
+}
+
+static const char *time_fault(const json_t *claims, const struct jwt_demands *demands,
+                              clk_ms now_ms)
+{
+    const json_t *issued = json_object_get(claims, "iat");
+    const json_t *begins = json_object_get(claims, "nbf");
+    const json_t *ends = json_object_get(claims, "exp");
+    if ((issued != NULL && !json_is_number(issued)) ||
+        (begins != NULL && !json_is_number(begins)) || (ends != NULL && !json_is_number(ends))) {
+        return "a time is no number";
+    }
+    if (issued == NULL && begins == NULL && ends == NULL) {
+        return "no issue time, notbefore, or expiration time encoded in token";
+    }
+    double issued_ms = json_number_value(issued) * 1000;
+    double begins_ms = json_number_value(begins) * 1000;
+    double from_ms = begins_ms > issued_ms ? begins_ms : issued_ms;
+    double until_ms =
+        ends != NULL ? json_number_value(ends) * 1000 : from_ms + (double)demands->life_ms;
+    if (issued == NULL && begins == NULL) {
+        from_ms = until_ms - (double)demands->lead_ms;
+    }
+    if ((double)now_ms + (double)demands->skew_ms < from_ms) {
+        return "token not valid yet (nbf)";
+    }
+    return (double)now_ms - (double)demands->skew_ms > until_ms ? "token is expired (exp)" : NULL;
+}
+
+enum err jwt_judge(const struct jwt *jwt, const struct jwt_demands *demands, clk_ms now_ms,
+                   struct err_note *note)
+{
+    const char *fault = time_fault(jwt->claims, demands, now_ms);
+    if (json_array_size(demands->algorithms) > 0 &&
+        !is_among(json_object_get(jwt->header, "alg"), demands->algorithms)) {
+        fault = "its algorithm is not among those supported (alg)";
+    } else if (demands->issuer.len > 0 &&
+               !bytes_eq(jwt_member(jwt->claims, "iss"), demands->issuer)) {
+        fault = "invalid issuer claim (iss)";
+    } else if (fault == NULL) {
+        fault = audience_fault(json_object_get(jwt->claims, "aud"), demands);
+    }
+    return fault == NULL ? ERR_OK : err_note_set(note, ERR_DENIED, "%s", fault);
+}

@@ -1,0 +1,276 @@
+/* JSON Web Tokens: keys and signatures, by OpenSSL. See jwt.h. */
+#include "jwt/jwt_priv.h"
+
+#include <openssl/core_names.h>
+#include <openssl/ec.h>
+#include <openssl/err.h>
+#include <openssl/evp.h>
+#include <openssl/param_build.h>
+#include <openssl/pem.h>
+#include <openssl/rsa.h>
+#include <openssl/x509.h>
+
+enum {
+    RSA_BITS_MIN = 2048, /* RFC 7518 section 3.3 */
+    RSA_BITS_MAX = 8192,
+    NUMBER_BYTES_MAX = RSA_BITS_MAX / 8 + 1,
+    CURVE_NAME_MAX = 32
+};
+
+struct algorithm {
+    const char *name;
+    const char *type; /* of its keys, as OpenSSL calls it */
+    const char *digest;
+    const char *curve;
+    size_t half_bytes; /* of a signature on that curve */
+    int padding;
+};
+
+/* clang-format off */
+static const struct algorithm algorithms[] = {
+    {"RS256", "RSA",     "SHA256", NULL,         0,  RSA_PKCS1_PADDING},
+    {"RS384", "RSA",     "SHA384", NULL,         0,  RSA_PKCS1_PADDING},
+    {"RS512", "RSA",     "SHA512", NULL,         0,  RSA_PKCS1_PADDING},
+    {"PS256", "RSA",     "SHA256", NULL,         0,  RSA_PKCS1_PSS_PADDING},
+    {"PS384", "RSA",     "SHA384", NULL,         0,  RSA_PKCS1_PSS_PADDING},
+    {"PS512", "RSA",     "SHA512", NULL,         0,  RSA_PKCS1_PSS_PADDING},
+    {"ES256", "EC",      "SHA256", "prime256v1", 32, 0},
+    {"ES384", "EC",      "SHA384", "secp384r1",  48, 0},
+    {"ES512", "EC",      "SHA512", "secp521r1",  66, 0},
+    {"EdDSA", "ED25519", NULL,     NULL,         0,  0},
+};
+/* clang-format on */
+
+#define ALGORITHMS_END (algorithms + sizeof(algorithms) / sizeof(algorithms[0]))
+
+static const struct algorithm *algorithm_called(struct bytes name)
+{
+    for (const struct algorithm *one = algorithms; one < ALGORITHMS_END; one++) {
+        if (bytes_eq_str(name, one->name)) {
+            return one;
+        }
+    }
+    return NULL;
+}
+
+bool jwt_knows_algorithm(struct bytes name)
+{
+    return algorithm_called(name) != NULL;
+}
+
+/* RFC 8725 section 3.1. */
+static bool is_key_for(const EVP_PKEY *key, const struct algorithm *algorithm)
+{
+    char curve[CURVE_NAME_MAX] = "";
+    if (key == NULL || EVP_PKEY_is_a(key, algorithm->type) != 1) {
+        return false;
+    }
+    if (algorithm->curve != NULL) {
+        return EVP_PKEY_get_group_name(key, curve, sizeof(curve), NULL) == 1 &&
+               strcmp(curve, algorithm->curve) == 0;
+    }
+    int bits = EVP_PKEY_get_bits(key);
+    return algorithm->padding == 0 || (bits >= RSA_BITS_MIN && bits <= RSA_BITS_MAX);
+}
+
+/* ---- keys in PEM ----------------------------------------------------------------------------- */
+
+/* Of its first block; NULL: that is none. */
+static EVP_PKEY *key_of_pem(struct bytes pem, bool certified_only)
+{
+    BIO *text = pem.len > 0 ? BIO_new_mem_buf(pem.data, (int)pem.len) : NULL;
+    char *name = NULL;
+    char *header = NULL;
+    unsigned char *der = NULL;
+    long len = 0;
+    EVP_PKEY *key = NULL;
+    if (text != NULL && PEM_read_bio(text, &name, &header, &der, &len) == 1) {
+        const unsigned char *at = der;
+        if (strcmp(name, PEM_STRING_X509) == 0) {
+            X509 *certificate = d2i_X509(NULL, &at, len);
+            key = certificate != NULL ? X509_get_pubkey(certificate) : NULL;
+            X509_free(certificate);
+        } else if (!certified_only) {
+            key = d2i_PUBKEY(NULL, &at, len);
+        }
+    }
+    OPENSSL_free(name);
+    OPENSSL_free(header);
+    OPENSSL_free(der);
+    (void)BIO_free(text);
+    ERR_clear_error();
+    return key;
+}
+
+bool jwt_is_key(struct bytes pem)
+{
+    EVP_PKEY *key = key_of_pem(pem, false);
+    bool serves = false;
+    for (const struct algorithm *one = algorithms; one < ALGORITHMS_END; one++) {
+        serves = serves || is_key_for(key, one);
+    }
+    EVP_PKEY_free(key);
+    ERR_clear_error();
+    return serves;
+}
+
+bool jwt_is_certificate(struct bytes pem)
+{
+    EVP_PKEY *key = key_of_pem(pem, true);
+    bool is_one = key != NULL;
+    EVP_PKEY_free(key);
+    return is_one;
+}
+
+/* ---- JSON Web Keys --------------------------------------------------------------------------- */
+
+static EVP_PKEY *key_of_parameters(const char *type, OSSL_PARAM *parameters)
+{
+    EVP_PKEY *key = NULL;
+    EVP_PKEY_CTX *maker = EVP_PKEY_CTX_new_from_name(NULL, type, NULL);
+    if (maker != NULL && parameters != NULL && EVP_PKEY_fromdata_init(maker) == 1) {
+        (void)EVP_PKEY_fromdata(maker, &key, EVP_PKEY_PUBLIC_KEY, parameters);
+    }
+    EVP_PKEY_CTX_free(maker);
+    return key;
+}
+
+static BIGNUM *number_of(const json_t *jwk, const char *name)
+{
+    struct buf raw;
+    buf_init(&raw, NUMBER_BYTES_MAX);
+    bool ok = jwt_decode(jwt_member(jwk, name), &raw) && raw.len > 0;
+    BIGNUM *number = ok ? BN_bin2bn(raw.data, (int)raw.len, NULL) : NULL;
+    buf_done(&raw);
+    return number;
+}
+
+static EVP_PKEY *rsa_key_of(const json_t *jwk)
+{
+    BIGNUM *modulus = number_of(jwk, "n");
+    BIGNUM *exponent = number_of(jwk, "e");
+    OSSL_PARAM_BLD *builder = OSSL_PARAM_BLD_new();
+    /* With the exponent 1 everybody can sign; a long one costs too much. */
+    bool ok = modulus != NULL && exponent != NULL && builder != NULL &&
+              BN_num_bits(exponent) >= 2 && BN_num_bits(exponent) <= 64 &&
+              OSSL_PARAM_BLD_push_BN(builder, OSSL_PKEY_PARAM_RSA_N, modulus) == 1 &&
+              OSSL_PARAM_BLD_push_BN(builder, OSSL_PKEY_PARAM_RSA_E, exponent) == 1;
+    OSSL_PARAM *parameters = ok ? OSSL_PARAM_BLD_to_param(builder) : NULL;
+    EVP_PKEY *key = key_of_parameters("RSA", parameters);
+    OSSL_PARAM_free(parameters);
+    OSSL_PARAM_BLD_free(builder);
+    BN_free(modulus);
+    BN_free(exponent);
+    return key;
+}
+
+/* OpenSSL knows the curves by these names, too, and refuses a point that is not on its own. */
+static EVP_PKEY *curve_key_of(const json_t *jwk, bool is_edwards)
+{
+    char curve[CURVE_NAME_MAX];
+    struct buf point;
+    EVP_PKEY *key = NULL;
+    buf_init(&point, NUMBER_BYTES_MAX);
+    bool ok = bytes_to_cstr(jwt_member(jwk, "crv"), curve, sizeof(curve)) == ERR_OK &&
+              (is_edwards || buf_append(&point, BYTES_LITERAL("\x04")) == ERR_OK) &&
+              jwt_decode(jwt_member(jwk, "x"), &point);
+    if (ok && is_edwards && strcmp(curve, "Ed25519") == 0) {
+        key = EVP_PKEY_new_raw_public_key(EVP_PKEY_ED25519, NULL, point.data, point.len);
+    } else if (ok && !is_edwards && jwt_decode(jwt_member(jwk, "y"), &point)) {
+        OSSL_PARAM parameters[] = {
+            OSSL_PARAM_construct_utf8_string(OSSL_PKEY_PARAM_GROUP_NAME, curve, 0),
+            OSSL_PARAM_construct_octet_string(OSSL_PKEY_PARAM_PUB_KEY, point.data, point.len),
+            OSSL_PARAM_construct_end()};
+        key = key_of_parameters("EC", parameters);
+    }
+    buf_done(&point);
+    return key;
+}
+
+static EVP_PKEY *key_of_jwk(const json_t *jwk)
+{
+    struct bytes type = jwt_member(jwk, "kty");
+    bool is_edwards = bytes_eq_str(type, "OKP");
+    return bytes_eq_str(type, "RSA")                ? rsa_key_of(jwk)
+           : is_edwards || bytes_eq_str(type, "EC") ? curve_key_of(jwk, is_edwards)
+                                                    : NULL;
+}
+
+/* By what it says of itself: RFC 7517 section 4. */
+static bool is_meant_for(const json_t *jwk, const struct jwt *jwt)
+{
+    struct bytes use = jwt_member(jwk, "use");
+    struct bytes algorithm = jwt_member(jwk, "alg");
+    struct bytes id = jwt_member(jwt->header, "kid");
+    return (use.len == 0 || bytes_eq_str(use, "sig")) &&
+           (algorithm.len == 0 || bytes_eq(algorithm, jwt_member(jwt->header, "alg"))) &&
+           (id.len == 0 || bytes_eq(id, jwt_member(jwk, "kid")));
+}
+
+/* ---- signatures ------------------------------------------------------------------------------ */
+
+static bool verifies(EVP_PKEY *key, const struct algorithm *algorithm, struct bytes text,
+                     struct bytes signature)
+{
+    EVP_MD_CTX *digest = EVP_MD_CTX_new();
+    EVP_PKEY_CTX *options = NULL;
+    bool ok =
+        digest != NULL && signature.len > 0 &&
+        EVP_DigestVerifyInit_ex(digest, &options, algorithm->digest, NULL, NULL, key, NULL) == 1 &&
+        (algorithm->padding == 0 ||
+         EVP_PKEY_CTX_set_rsa_padding(options, algorithm->padding) == 1) &&
+        EVP_DigestVerify(digest, signature.data, signature.len, text.data, text.len) == 1;
+    EVP_MD_CTX_free(digest);
+    return ok;
+}
+
+/* RFC 7518 section 3.4: R and S stand side by side; OpenSSL wants them in DER. */
+static bool verifies_on_curve(EVP_PKEY *key, const struct algorithm *algorithm,
+                              const struct jwt *jwt)
+{
+    size_t half = algorithm->half_bytes;
+    if (jwt->signature.len != 2 * half) {
+        return false;
+    }
+    ECDSA_SIG *pair = ECDSA_SIG_new();
+    BIGNUM *r = BN_bin2bn(jwt->signature.data, (int)half, NULL);
+    BIGNUM *s = BN_bin2bn(jwt->signature.data + half, (int)half, NULL);
+    unsigned char *der = NULL;
+    int len = 0;
+    if (pair != NULL && ECDSA_SIG_set0(pair, r, s) == 1) {
+        len = i2d_ECDSA_SIG(pair, &der);
+    } else {
+        BN_free(r);
+        BN_free(s);
+    }
+    bool ok = len > 0 && verifies(key, algorithm, jwt->signed_text, bytes_of(der, (size_t)len));
+    OPENSSL_free(der);
+    ECDSA_SIG_free(pair);
+    return ok;
+}
+
+bool jwt_is_signed(const struct jwt *jwt, const json_t *keys, uint32_t *tried)
+{
+    const struct algorithm *algorithm = algorithm_called(jwt_member(jwt->header, "alg"));
+    uint32_t count = 0;
+    bool is_signed = false;
+    for (size_t i = 0;
+         algorithm != NULL && !is_signed && count < JWT_KEYS_MAX && i < json_array_size(keys);
+         i++) {
+        const json_t *given = json_array_get(keys, i);
+        if (!json_is_string(given) && !is_meant_for(given, jwt)) {
+            continue;
+        }
+        EVP_PKEY *key =
+            json_is_string(given) ? key_of_pem(json_in_text(given), false) : key_of_jwk(given);
+        count++;
+        is_signed = is_key_for(key, algorithm) &&
+                    (algorithm->curve != NULL
+                         ? verifies_on_curve(key, algorithm, jwt)
+                         : verifies(key, algorithm, jwt->signed_text, buf_bytes(&jwt->signature)));
+        EVP_PKEY_free(key);
+    }
+    ERR_clear_error();
+    *tried += count;
+    return is_signed;
+}

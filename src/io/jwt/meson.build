@@ -1,0 +1,1 @@
+io_sources += files('jwt.c', 'jwt_key.c')
