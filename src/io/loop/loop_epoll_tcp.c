@@ -23,7 +23,7 @@ void epoll_tcp_attach(struct tcp_conn *conn)
 
 void epoll_tcp_connect(struct tcp_conn *conn)
 {
-    int rc = connect(conn->fd, &conn->peer.sa.any, conn->peer.len);
+    int rc = connect(conn->fd, &conn->dial->peer.sa.any, conn->dial->peer.len);
     conn->loop->stats.syscalls++;
     if (rc != 0 && errno != EINPROGRESS) {
         tcp_connected(conn, net_err_from_errno(errno));

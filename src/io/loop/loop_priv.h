@@ -142,6 +142,14 @@ static inline void loop_ready(struct loop *loop, struct loop_call *call)
 
 void loop_watch_ended(struct loop_watch *watch, enum err err);
 
+/* What a connection needs only while it connects. */
+struct tcp_dial {
+    struct tcp_conn *conn;
+    struct net_addr peer; /* io_uring reads it after the call has returned */
+    struct loop_timer timer;
+    tcp_connect_fn on_connect;
+};
+
 enum tcp_flags {
     TCP_CONNECTING = 1u << 0,
     TCP_CONNECT_DONE = 1u << 1, /* on_connect is due */

@@ -33,7 +33,7 @@ void uring_tcp_attach(struct tcp_conn *conn)
 void uring_tcp_connect(struct tcp_conn *conn)
 {
     struct io_uring_sqe *sqe = uring_sqe(conn->loop);
-    io_uring_prep_connect(sqe, conn->fd, &conn->peer.sa.any, conn->peer.len);
+    io_uring_prep_connect(sqe, conn->fd, &conn->dial->peer.sa.any, conn->dial->peer.len);
     uring_tag(sqe, conn, URING_CONNECT);
     conn->in_flight++;
 }

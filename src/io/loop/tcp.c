@@ -6,6 +6,7 @@
 #include "loop/tcp.h"
 
 #include "loop/loop_priv.h"
+#include "mem/mem.h"
 
 #include <errno.h>
 #include <fcntl.h>
@@ -47,7 +48,7 @@ void tcp_open(struct tcp_conn *conn, struct loop *loop, int fd)
 
 static void connect_timed_out(struct loop_timer *timer)
 {
-    struct tcp_conn *conn = CONTAINER_OF(timer, struct tcp_conn, timer);
+    struct tcp_conn *conn = CONTAINER_OF(timer, struct tcp_dial, timer)->conn;
     CHECK((conn->flags & TCP_CONNECTING) != 0);
     conn->connect_err = ERR_TIMEOUT;
     conn->loop->ops->tcp_connect_cancel(conn);
@@ -59,8 +60,8 @@ void tcp_connect(struct tcp_conn *conn, struct loop *loop, const struct net_addr
     CHECK(on_connect != NULL && addr->len > 0);
     CHECK(timeout > 0);
     conn_init(conn, loop, -1);
-    conn->on_connect = on_connect;
-    conn->peer = *addr;
+    conn->dial = mem_alloc(sizeof(*conn->dial));
+    *conn->dial = (struct tcp_dial){.conn = conn, .peer = *addr, .on_connect = on_connect};
     conn->flags |= TCP_CONNECTING;
     int fd = -1;
     enum err err = net_socket(addr, &fd);
@@ -71,7 +72,7 @@ void tcp_connect(struct tcp_conn *conn, struct loop *loop, const struct net_addr
     conn->fd = fd;
     loop->stats.syscalls += 2;
     if (timeout < CLK_NEVER - loop->now) {
-        loop_timer_set(loop, &conn->timer, loop->now + timeout, connect_timed_out);
+        loop_timer_set(loop, &conn->dial->timer, loop->now + timeout, connect_timed_out);
     }
     loop->ops->tcp_connect(conn);
 }
@@ -81,7 +82,7 @@ void tcp_connected(struct tcp_conn *conn, enum err err)
     if ((conn->flags & TCP_CONNECTING) == 0) {
         return;
     }
-    loop_timer_cancel(conn->loop, &conn->timer);
+    loop_timer_cancel(conn->loop, &conn->dial->timer);
     conn->flags &= ~(uint32_t)TCP_CONNECTING;
     conn->flags |= TCP_CONNECT_DONE;
     if ((conn->flags & TCP_CLOSING) != 0) {
@@ -413,7 +414,10 @@ static void tcp_run_ready(struct loop_call *call)
     struct tcp_conn *conn = CONTAINER_OF(call, struct tcp_conn, ready);
     if ((conn->flags & TCP_CONNECT_DONE) != 0) {
         conn->flags &= ~(uint32_t)TCP_CONNECT_DONE;
-        conn->on_connect(conn, (enum err)conn->connect_err);
+        tcp_connect_fn on_connect = conn->dial->on_connect;
+        mem_free(conn->dial);
+        conn->dial = NULL;
+        on_connect(conn, (enum err)conn->connect_err);
     }
     tcp_report_sent(conn);
     if ((conn->flags & TCP_CLOSING) == 0) {

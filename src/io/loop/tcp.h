@@ -23,6 +23,7 @@
 
 struct tcp_conn;
 struct tcp_chunk;
+struct tcp_dial;
 
 typedef void (*tcp_connect_fn)(struct tcp_conn *conn, enum err err);
 typedef void (*tcp_recv_fn)(struct tcp_conn *conn, enum err err, struct bytes data);
@@ -38,11 +39,9 @@ struct tcp_conn {
     struct list sent;         /* completed ones whose callback has not run */
     struct tcp_chunk *parked; /* bytes that arrived while receiving was stopped, oldest first */
     struct tcp_chunk *parked_last;
-    struct loop_timer timer; /* of connecting */
+    struct tcp_dial *dial; /* until on_connect; connections that were accepted have none */
     tcp_recv_fn on_recv;
-    tcp_connect_fn on_connect;
     tcp_closed_fn on_closed;
-    struct net_addr peer; /* of a connect, until it is done */
     size_t unsent;
     uint64_t acked; /* as tcp_is_taken saw it last */
     int fd;

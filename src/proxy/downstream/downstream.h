@@ -51,14 +51,13 @@ struct gw_downstream {
     const struct gw_protocol *protocol;
     struct gateway_edge *edge;
     const struct gw_peer *peer;
-    struct gw_exchange *exchange;  /* NULL: no request is under way */
-    struct gw_partial *partial;    /* a head or trailers that have begun */
-    struct http1_body body;        /* the request's, as far as it has come */
-    clk_ns since;                  /* the request's first byte */
-    clk_ns keepalive_timeout;      /* as its last request's service has it */
-    bool ended;                    /* the client has finished sending */
-    bool recv_stopped;             /* it is held up */
-    char told_ip[NET_IP_TEXT_MAX]; /* of this request, by a proxy that is trusted */
+    struct gw_exchange *exchange; /* NULL: no request is under way */
+    struct gw_partial *partial;   /* a head or trailers that have begun */
+    struct http1_body body;       /* the request's, as far as it has come */
+    clk_ns since;                 /* the request's first byte */
+    clk_ns keepalive_timeout;     /* as its last request's service has it */
+    bool ended;                   /* the client has finished sending */
+    bool recv_stopped;            /* it is held up */
 };
 
 static inline struct gw_flow gw_downstream_flow(struct gw_downstream *downstream)

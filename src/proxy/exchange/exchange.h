@@ -13,6 +13,7 @@
 #include "exchange/reason.h"
 #include "http1/http1_body.h"
 #include "limit/limit.h"
+#include "net/net.h"
 #include "traffic/traffic_table.h"
 
 struct gateway_edge;
@@ -85,7 +86,7 @@ struct gw_exchange {
     struct bytes request_id;
     struct bytes trace_id;
     struct bytes service_name;
-    struct bytes ip;         /* the client's, as text; perhaps in downstream */
+    struct bytes ip;         /* the client's, as text; the peer's, or told_ip */
     struct bytes none_match; /* If-None-Match, where the route compresses; likewise */
     struct bytes origin;     /* that may read the answer: the route's text; empty: none is told */
     struct http1_limits body_limits; /* the route's, where it has a body_max */
@@ -106,30 +107,31 @@ struct gw_exchange {
     bool proxied;   /* the client takes the gateway for its proxy: it names a whole URL */
     bool head_only; /* HEAD */
     bool idempotent;
-    bool expect_continue;   /* the client may wait for 100 before the body */
-    uint8_t continued;      /* enum gw_continued */
-    uint8_t mirrors;        /* bits of those of the route that get a copy */
-    bool copy_cut;          /* the body was too long for one */
-    bool te_trailers;       /* the client takes trailers */
-    bool takes_gzip;        /* and gzip, which the route wants */
-    bool gzip_varies;       /* who does not would get this answer otherwise */
-    bool gzip_said;         /* the answer's head is that of a compressed one */
-    bool upgrade;           /* the client asks for a WebSocket */
-    bool tunnel;            /* it has one */
-    bool chunked_request;   /* towards the upstream */
-    bool chunked_answer;    /* towards the client */
-    bool close_marks_end;   /* towards the client: HTTP/1.0 and no length */
-    bool answer_keep_alive; /* the upstream's connection may go on afterwards */
-    bool body_taken;        /* a byte of the request's body was consumed */
-    bool lent;              /* this attempt probes another instance than the client's own */
-    bool reused;            /* this attempt runs on a pooled connection */
-    bool head_unsent;       /* sending the head failed as a whole */
-    bool send_failed;       /* the upstream takes no more: the rest of the body is dropped */
-    bool answer_begun;      /* a byte of the answer's head was passed on */
-    bool got_bytes;         /* from the upstream, in this attempt */
-    bool trace_is_ours;     /* what came had none */
-    bool sampled;           /* the trace's flag */
-    char id_text[32];       /* an id of ours: the request's, or the trace's, or both */
+    bool expect_continue;          /* the client may wait for 100 before the body */
+    uint8_t continued;             /* enum gw_continued */
+    uint8_t mirrors;               /* bits of those of the route that get a copy */
+    bool copy_cut;                 /* the body was too long for one */
+    bool te_trailers;              /* the client takes trailers */
+    bool takes_gzip;               /* and gzip, which the route wants */
+    bool gzip_varies;              /* who does not would get this answer otherwise */
+    bool gzip_said;                /* the answer's head is that of a compressed one */
+    bool upgrade;                  /* the client asks for a WebSocket */
+    bool tunnel;                   /* it has one */
+    bool chunked_request;          /* towards the upstream */
+    bool chunked_answer;           /* towards the client */
+    bool close_marks_end;          /* towards the client: HTTP/1.0 and no length */
+    bool answer_keep_alive;        /* the upstream's connection may go on afterwards */
+    bool body_taken;               /* a byte of the request's body was consumed */
+    bool lent;                     /* this attempt probes another instance than the client's own */
+    bool reused;                   /* this attempt runs on a pooled connection */
+    bool head_unsent;              /* sending the head failed as a whole */
+    bool send_failed;              /* the upstream takes no more: the rest of the body is dropped */
+    bool answer_begun;             /* a byte of the answer's head was passed on */
+    bool got_bytes;                /* from the upstream, in this attempt */
+    bool trace_is_ours;            /* what came had none */
+    bool sampled;                  /* the trace's flag */
+    char id_text[32];              /* an id of ours: the request's, or the trace's, or both */
+    char told_ip[NET_IP_TEXT_MAX]; /* the client's, by a proxy that is trusted */
 };
 
 /* What came is refused with the parser's own code; nothing of an answer was passed on. */

@@ -84,7 +84,7 @@ static bool step(struct gw_exchange *ex, struct bytes node)
     if (!read_node(node, &addr)) {
         return false;
     }
-    ex->ip = bytes_of_str(net_ip_format(&addr, ex->downstream->told_ip));
+    ex->ip = bytes_of_str(net_ip_format(&addr, ex->told_ip));
     ex->inside = net_prefixes_have(&ex->edge->callers, &addr);
     return net_prefixes_have(&ex->edge->trusted, &addr);
 }
