@@ -33,17 +33,20 @@ void *mem_alloc(size_t size)
     return memory;
 }
 
-/* calloc clears what it takes from the heap by writing; pages that are dropped read as zeros,
- * too. */
-void *mem_alloc_sparse(size_t size)
+/* Memory from the heap is cleared by writing; pages that are dropped read as zeros, too. */
+static void *drop_pages(uint8_t *memory, size_t size)
 {
-    uint8_t *memory = mem_alloc(size);
     size_t page = (size_t)sysconf(_SC_PAGESIZE);
     size_t before = (page - (uintptr_t)memory % page) % page;
     if (size >= before + page) {
         (void)madvise(memory + before, (size - before) / page * page, MADV_DONTNEED);
     }
     return memory;
+}
+
+void *mem_alloc_sparse(size_t size)
+{
+    return drop_pages(mem_alloc(size), size);
 }
 
 void *mem_alloc_aligned(size_t alignment, size_t size)
@@ -59,7 +62,7 @@ void *mem_alloc_aligned(size_t alignment, size_t size)
     if (memory == NULL) {
         out_of_memory(size);
     }
-    return memset(memory, 0, rounded);
+    return drop_pages(memset(memory, 0, rounded), rounded);
 }
 
 void *mem_alloc_array(size_t count, size_t size)

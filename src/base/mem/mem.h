@@ -15,7 +15,8 @@
 
 /* Zeroed memory, owned by the caller, freed by mem_free. size > 0. */
 void *mem_alloc(size_t size) __attribute__((malloc, alloc_size(1), returns_nonnull));
-/* Zeroed memory aligned to `alignment` (a power of two >= 16), for objects with cache lines. */
+/* Zeroed memory aligned to `alignment` (a power of two >= 16), for objects with cache lines.
+ * These live long, so it is sparse as below. */
 void *mem_alloc_aligned(size_t alignment, size_t size)
     __attribute__((malloc, alloc_size(2), returns_nonnull));
 /* As mem_alloc, but its pages count only once they are written: for large tables that are made once

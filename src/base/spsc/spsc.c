@@ -16,7 +16,7 @@ void spsc_init(struct spsc *queue, size_t capacity)
     while (rounded < capacity) {
         rounded *= 2;
     }
-    queue->slots = mem_alloc_array(rounded, sizeof(void *));
+    queue->slots = mem_alloc_sparse(rounded * sizeof(void *));
     queue->mask = rounded - 1;
     queue->head_copy = 0;
     queue->tail_copy = 0;

@@ -109,7 +109,7 @@ static void watch_wake_fd(struct loop *loop)
 
 static enum err uring_open(struct loop *loop, struct err_note *note)
 {
-    struct uring *u = mem_alloc(sizeof(*u));
+    struct uring *u = mem_alloc_sparse(sizeof(*u));
     list_init(&u->want_send);
     list_init(&u->want_recv);
     int rc = open_ring(u);

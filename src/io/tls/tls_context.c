@@ -115,7 +115,7 @@ SSL_CTX *tls_handshakes_new(void)
 
 struct tls_context *tls_context_make(enum tls_kind kind)
 {
-    struct tls_context *context = mem_alloc(sizeof(*context));
+    struct tls_context *context = mem_alloc_sparse(sizeof(*context));
     context->kind = kind;
     context->records_per_key = RECORDS_PER_KEY;
     /* The machine's openssl.cnf has no say in what is allowed here. */

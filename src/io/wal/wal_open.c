@@ -430,7 +430,7 @@ struct wal *wal_make(struct disk *disk, const struct wal_config *config)
     struct wal *wal = mem_alloc_sparse(sizeof(*wal));
     wal->config = *config;
     wal->disk = disk;
-    wal->groups = mem_alloc_array(config->groups_max, sizeof(struct wal_group *));
+    wal->groups = mem_alloc_sparse(config->groups_max * sizeof(struct wal_group *));
     wal->prepare.retry_at = CLK_NEVER;
     wal->scrub.next_at = config->scrub_bytes_per_s > 0 ? 0 : CLK_NEVER;
     wal->zeros = mem_alloc_sparse(WAL_ZERO_BYTES);

@@ -83,6 +83,8 @@ static void pass_end(struct wal *wal)
     struct wal_scrub *scrub = &wal->scrub;
     scrub->number = 0;
     scrub->inside = false;
+    mem_free(scrub->piece);
+    scrub->piece = NULL;
     scrub->stats.passes++;
     scrub->stats.last_pass = wal->now;
     scrub->next_at = wal->now + wal->config.scrub_every;

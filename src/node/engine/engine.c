@@ -68,16 +68,18 @@ static struct raft_host *new_host(const struct engine_cfg *cfg)
     return raft_host_new(&raft_cfg);
 }
 
-static void init_peers(struct engine *engine)
+/* Most ids are never used, and their pages never written. */
+struct engine_peer *engine_peer_of(struct engine *engine, raft_node_id node)
 {
-    for (uint32_t i = 0; i < NODE_IDS; i++) {
-        struct engine_peer *peer = &engine->peers[i];
+    struct engine_peer *peer = &engine->peers[node];
+    if (peer->engine == NULL) {
         peer->engine = engine;
-        peer->id = i;
+        peer->id = node;
         buf_init(&peer->frame, 2u * ENGINE_FRAME_MAX);
         buf_init(&peer->gated, 2u * ENGINE_FRAME_MAX);
         list_init(&peer->fetches);
     }
+    return peer;
 }
 
 enum err engine_open(const struct engine_cfg *cfg, const struct engine_env *env,
@@ -95,7 +97,6 @@ enum err engine_open(const struct engine_cfg *cfg, const struct engine_env *env,
     engine->start_seq = wal_durable_sequence(start->wal);
     cfg_defaults(&engine->cfg);
     buf_init(&engine->message, 2u * ENGINE_FRAME_MAX);
-    init_peers(engine);
     engine->raft = new_host(&engine->cfg);
     engine->bootstrap_at = CLK_NEVER;
     list_init(&engine->busy);
@@ -118,6 +119,9 @@ void engine_close(struct engine *engine)
     engine_groups_done(engine);
     for (uint32_t i = 0; i < NODE_IDS; i++) {
         struct engine_peer *peer = &engine->peers[i];
+        if (peer->engine == NULL) {
+            continue;
+        }
         engine_send_drop(peer);
         buf_done(&peer->frame);
         buf_done(&peer->gated);
@@ -245,7 +249,7 @@ enum err engine_peer_up(struct engine *engine, clk_ns now, const struct engine_h
                             "start a newer one there",
                             engine->level, hello->node, hello->level);
     }
-    struct engine_peer *peer = &engine->peers[hello->node];
+    struct engine_peer *peer = engine_peer_of(engine, hello->node);
     bool trusted = !engine_trust_lost(peer, hello, note);
     struct raft_input up = {.kind = RAFT_IN_PEER_UP,
                             .node = hello->node,

@@ -164,7 +164,7 @@ struct fetch {
 };
 
 struct engine_peer {
-    struct engine *engine;
+    struct engine *engine; /* NULL before engine_peer_of: it is not up, and has no buffers */
     raft_node_id id;
     bool up;
     bool trusted;
@@ -230,6 +230,9 @@ struct engine {
 
 /* Stops everything and tells the environment; only the first call counts. */
 void engine_fail(struct engine *engine, enum err why, const char *text);
+
+/* With its buffers and lists ready for use. */
+struct engine_peer *engine_peer_of(struct engine *engine, raft_node_id node);
 
 /* engine_effects.c: drains core/raft until it is quiet or the WAL is full. */
 void engine_effects_run(struct engine *engine);

@@ -301,7 +301,7 @@ static raft_index fetch_last(const struct raft_effect *effect)
 static void send_append(struct engine *engine, struct engine_group *group,
                         const struct raft_effect *effect)
 {
-    struct engine_peer *peer = &engine->peers[effect->msg.to];
+    struct engine_peer *peer = engine_peer_of(engine, effect->msg.to);
     raft_index last = 0;
     uint64_t bytes = 0;
     if (engine_cache_at(&group->cache, effect->first) == NULL || peer->fetch_count > 0) {
