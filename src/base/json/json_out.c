@@ -8,14 +8,15 @@
 
 #include <stdio.h>
 
-static void put(struct json_out *out, struct bytes slice)
+static inline __attribute__((always_inline)) void put(struct json_out *out, struct bytes slice)
 {
     if (out->err == ERR_OK) {
         out->err = buf_append(out->to, slice);
     }
 }
 
-static void put_str(struct json_out *out, const char *text)
+/* Inlined, so that the length of a literal is a constant, and its copy no call. */
+static inline __attribute__((always_inline)) void put_str(struct json_out *out, const char *text)
 {
     put(out, bytes_of_str(text));
 }
@@ -154,6 +155,10 @@ static size_t plain_run(struct bytes text, bool yaml)
         uint8_t byte = text.data[at];
         if (byte < 0x20 || byte == '"' || byte == '\\') {
             break;
+        }
+        if (byte < 0x7f) {
+            at++;
+            continue;
         }
         size_t step = byte < 0x80 ? 1 : text_letter_len(bytes_from(text, at));
         if (step == 0 || (yaml && yaml_special(bytes_from(text, at)) != 0)) {

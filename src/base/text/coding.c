@@ -92,6 +92,15 @@ enum err text_percent_encode(struct bytes text, const char *keep, struct buf *to
 static const char base64_digits[] =
     "ABCDEFGHIJKLMNOPQRSTUVWXYZabcdefghijklmnopqrstuvwxyz0123456789+/";
 
+static inline void put_group(const uint8_t three[3], uint8_t four[4])
+{
+    uint32_t group = (uint32_t)three[0] << 16 | (uint32_t)three[1] << 8 | three[2];
+    four[0] = (uint8_t)base64_digits[group >> 18];
+    four[1] = (uint8_t)base64_digits[group >> 12 & 63];
+    four[2] = (uint8_t)base64_digits[group >> 6 & 63];
+    four[3] = (uint8_t)base64_digits[group & 63];
+}
+
 enum err text_base64_encode(struct bytes raw, struct buf *to)
 {
     if (raw.len > SIZE_MAX / 2) {
@@ -101,17 +110,21 @@ enum err text_base64_encode(struct bytes raw, struct buf *to)
     if (err != ERR_OK) {
         return err;
     }
-    for (size_t i = 0; i < raw.len; i += 3) {
-        size_t count = raw.len - i < 3 ? raw.len - i : 3;
-        uint32_t group = 0;
-        for (size_t k = 0; k < 3; k++) {
-            group = group << 8 | (k < count ? raw.data[i + k] : 0);
-        }
-        for (size_t k = 0; k < 4; k++) {
-            char digit = k <= count ? base64_digits[group >> (18 - 6 * k) & 63] : '=';
-            to->data[to->len++] = (uint8_t)digit;
-        }
+    size_t whole = raw.len / 3 * 3;
+    uint8_t *data = to->data;
+    size_t len = to->len; /* a copy: bytes that are written might be `to` itself, for all C knows */
+    for (size_t i = 0; i < whole; i += 3, len += 4) {
+        put_group(raw.data + i, data + len);
     }
+    if (whole < raw.len) {
+        uint8_t last[3] = {0};
+        size_t count = raw.len - whole;
+        memcpy(last, raw.data + whole, count);
+        put_group(last, data + len);
+        memset(data + len + count + 1, '=', 3 - count);
+        len += 4;
+    }
+    to->len = len;
     return ERR_OK;
 }
 
