@@ -47,6 +47,8 @@ c_args = warnings + always_errors + hardening + ['-D_GNU_SOURCE']
 link_args = ['-Wl,-z,relro,-z,now']
 if profile == 'release'
   c_args += ['-U_FORTIFY_SOURCE', '-D_FORTIFY_SOURCE=3']
+  # Meson compiles static libraries as if for a shared one, where no exported function may be inlined in its own file.
+  c_args += ['-fno-semantic-interposition', '-fno-plt']
 elif profile == 'dev'
   c_args += ['-Werror', '-O1', '-fsanitize=address,undefined', '-fno-sanitize-recover=all']
   link_args += ['-fsanitize=address,undefined']
