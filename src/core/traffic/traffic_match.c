@@ -138,6 +138,7 @@ static struct host *host_at(struct traffic_index *index, struct bytes name)
     host->len = (uint8_t)name.len;
     memcpy(host->name, name.data, name.len);
     map_insert(&index->hosts, &host->by_name, hash);
+    index->named = index->named || name.len > 0;
     index->wildcards = index->wildcards || (name.len > 0 && name.data[0] == '*');
     return host;
 }
@@ -304,7 +305,7 @@ bool traffic_index_match(const struct traffic_index *index, const struct traffic
                          struct traffic_match *ret_match)
 {
     uint8_t lower[ROUTE_HOST_MAX];
-    struct bytes host = lower_host(ask->host, lower);
+    struct bytes host = index->named ? lower_host(ask->host, lower) : (struct bytes){NULL, 0};
     struct prefixes prefixes;
     hash_path(ask->path, index->depth, &prefixes);
     if (host.len > 0 && match_host(index, host, traffic_hash(host), ask, &prefixes, ret_match)) {

@@ -13,6 +13,7 @@ struct traffic_index {
     struct map hosts;
     struct map spots;
     uint32_t depth; /* the most slashes that a prefix has */
+    bool named;     /* there are routes for a host */
     bool wildcards; /* there are hosts with one */
 };
 

@@ -115,11 +115,6 @@ void conn_keep_apart(struct conn *conn, size_t (*first_len)(struct bytes plain))
     }
 }
 
-size_t conn_unsent(const struct conn *conn)
-{
-    return tcp_unsent(&conn->tcp) + (conn->sealed == NULL ? 0 : sealed_unsent(conn));
-}
-
 bool conn_is_taken(struct conn *conn)
 {
     return tcp_is_taken(&conn->tcp);

@@ -57,7 +57,14 @@ void conn_send(struct conn *conn, struct tcp_send_req *req, struct iovec *iov, i
  * already: no record gets bytes of two messages. first_len: the length of the first message in what
  * is to be sent, from 1 to plain.len. Does nothing without TLS. */
 void conn_keep_apart(struct conn *conn, size_t (*first_len)(struct bytes plain));
-size_t conn_unsent(const struct conn *conn);
+
+size_t conn_sealed_unsent(const struct conn *conn); /* private */
+
+static inline size_t conn_unsent(const struct conn *conn)
+{
+    return tcp_unsent(&conn->tcp) + (conn->sealed == NULL ? 0 : conn_sealed_unsent(conn));
+}
+
 bool conn_is_taken(struct conn *conn);
 void conn_shutdown(struct conn *conn);
 

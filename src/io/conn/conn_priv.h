@@ -16,7 +16,6 @@ void sealed_recv_stop(struct conn *conn);
 void sealed_recv_awaits_more(struct conn *conn);
 void sealed_send(struct conn *conn, struct tcp_send_req *req);
 void sealed_keep_apart(struct conn *conn, size_t (*first_len)(struct bytes plain));
-size_t sealed_unsent(const struct conn *conn);
 void sealed_shutdown(struct conn *conn);
 const struct tls *sealed_tls(const struct conn *conn);
 

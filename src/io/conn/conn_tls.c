@@ -445,7 +445,7 @@ void sealed_keep_apart(struct conn *conn, size_t (*first_len)(struct bytes plain
     conn->sealed->first_len = first_len;
 }
 
-size_t sealed_unsent(const struct conn *conn)
+size_t conn_sealed_unsent(const struct conn *conn)
 {
     return conn->sealed->unsealed;
 }

@@ -5,13 +5,6 @@
 
 #include "http1/http1_priv.h"
 
-void http1_field_set_add_name(struct http1_field_set *set, const struct http1_head *head,
-                              enum http1_header id)
-{
-    for (uint8_t i = head->first[id]; i != HTTP1_NO_FIELD; i = head->fields[i].next)
-        http1_field_set_add(set, i);
-}
-
 void http1_field_set_add_token(struct http1_field_set *set, const struct http1_head *head,
                                const uint8_t *data, struct bytes name)
 {

@@ -31,8 +31,12 @@ static inline bool http1_field_set_has(const struct http1_field_set *set, size_t
 }
 
 /* Adds every field of that well-known name. */
-void http1_field_set_add_name(struct http1_field_set *set, const struct http1_head *head,
-                              enum http1_header id);
+static inline void http1_field_set_add_name(struct http1_field_set *set,
+                                            const struct http1_head *head, enum http1_header id)
+{
+    for (uint8_t i = head->first[id]; i != HTTP1_NO_FIELD; i = head->fields[i].next)
+        http1_field_set_add(set, i);
+}
 
 /* The same for any name: a token, without case. */
 void http1_field_set_add_token(struct http1_field_set *set, const struct http1_head *head,

@@ -204,15 +204,6 @@ bool http1_is_field_value(struct bytes text)
                              http1_scan_text(text.data, 0, text.len) == text.len);
 }
 
-struct bytes http1_trim(struct bytes text)
-{
-    while (text.len > 0 && (text.data[0] == ' ' || text.data[0] == '\t'))
-        text = bytes_from(text, 1);
-    while (text.len > 0 && (text.data[text.len - 1] == ' ' || text.data[text.len - 1] == '\t'))
-        --text.len;
-    return text;
-}
-
 bool http1_list_next(struct bytes *rest, struct bytes *ret_element)
 {
     while (rest->len > 0) {

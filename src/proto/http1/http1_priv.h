@@ -12,12 +12,18 @@
 static inline bool http1_token_eq(const uint8_t *a, const uint8_t *b, size_t len)
 {
     const uint64_t bit5 = UINT64_C(0x2020202020202020);
-    size_t at = 0;
-    for (; at + 8 <= len; at += 8) {
-        if ((get_u64(a + at) | bit5) != (get_u64(b + at) | bit5))
-            return false;
+    if (len >= 8) {
+        /* The last word may overlap the one before it. */
+        uint64_t unlike = get_u64(a + len - 8) ^ get_u64(b + len - 8);
+        for (size_t at = 0; at + 8 < len; at += 8)
+            unlike |= get_u64(a + at) ^ get_u64(b + at);
+        return (unlike & ~bit5) == 0;
     }
-    for (; at < len; ++at) {
+    if (len >= 4) {
+        uint32_t unlike = (get_u32(a) ^ get_u32(b)) | (get_u32(a + len - 4) ^ get_u32(b + len - 4));
+        return (unlike & ~bit5) == 0;
+    }
+    for (size_t at = 0; at < len; ++at) {
         if ((a[at] | 0x20) != (b[at] | 0x20))
             return false;
     }
@@ -41,7 +47,14 @@ enum {
 uint8_t http1_header_flags(enum http1_header header);
 
 /* Without SP and HTAB at both ends. */
-struct bytes http1_trim(struct bytes text);
+static inline struct bytes http1_trim(struct bytes text)
+{
+    while (text.len > 0 && (text.data[0] == ' ' || text.data[0] == '\t'))
+        text = (struct bytes){text.data + 1, text.len - 1};
+    while (text.len > 0 && (text.data[text.len - 1] == ' ' || text.data[text.len - 1] == '\t'))
+        --text.len;
+    return text;
+}
 
 /* Takes the next element off a comma list (trimmed; empty elements are skipped, RFC 9110 section
  * 5.6.1.2); false at the end. */

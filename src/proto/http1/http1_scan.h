@@ -58,22 +58,29 @@ static inline size_t http1_scan_text_portable(const uint8_t *data, size_t at, si
 }
 
 #if defined(__SSE2__)
-/* The same, 16 bytes at a time: no TEXT are the bytes up to 0x1f except HTAB, and DEL. */
+/* A bit for each of 16 bytes that is no TEXT: those up to 0x1f except HTAB, and DEL. */
+static inline unsigned http1_no_text_sse2(const uint8_t *sixteen)
+{
+    __m128i block;
+    memcpy(&block, sixteen, sizeof(block));
+    __m128i control = _mm_cmpeq_epi8(_mm_min_epu8(block, _mm_set1_epi8(0x1f)), block);
+    __m128i bad = _mm_andnot_si128(_mm_cmpeq_epi8(block, _mm_set1_epi8('\t')), control);
+    __m128i del = _mm_cmpeq_epi8(block, _mm_set1_epi8(0x7f));
+    return (unsigned)_mm_movemask_epi8(_mm_or_si128(bad, del));
+}
+
+/* The same, 16 bytes at a time. The last 16 may begin before `at`, though not before data. */
 static inline size_t http1_scan_text_sse2(const uint8_t *data, size_t at, size_t end)
 {
-    const __m128i last_control = _mm_set1_epi8(0x1f);
-    const __m128i tab = _mm_set1_epi8('\t');
-    const __m128i del = _mm_set1_epi8(0x7f);
     for (; at + 16 <= end; at += 16) {
-        __m128i block;
-        memcpy(&block, data + at, sizeof(block));
-        __m128i control = _mm_cmpeq_epi8(_mm_min_epu8(block, last_control), block);
-        __m128i bad = _mm_andnot_si128(_mm_cmpeq_epi8(block, tab), control);
-        int mask = _mm_movemask_epi8(_mm_or_si128(bad, _mm_cmpeq_epi8(block, del)));
-        if (mask != 0)
-            return at + (size_t)__builtin_ctz((unsigned)mask);
+        unsigned bad = http1_no_text_sse2(data + at);
+        if (bad != 0)
+            return at + (size_t)__builtin_ctz(bad);
     }
-    return http1_scan_text_portable(data, at, end);
+    if (end < 16 || at >= end)
+        return http1_scan_text_portable(data, at, end);
+    unsigned bad = http1_no_text_sse2(data + end - 16) >> (16 - (end - at));
+    return bad != 0 ? at + (size_t)__builtin_ctz(bad) : end;
 }
 #endif
 

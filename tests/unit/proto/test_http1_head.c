@@ -829,9 +829,11 @@ static void the_fast_scan_stops_where_the_portable_one_does(void **state)
             memset(text, 'a', sizeof(text));
             text[at] = (uint8_t)byte;
             text[at + 20] = '\n';
-            for (size_t begin = 0; begin < 18; ++begin)
-                assert_int_equal(http1_scan_text(text, begin, 59),
-                                 http1_scan_text_portable(text, begin, 59));
+            for (size_t begin = 0; begin < 18; ++begin) {
+                for (size_t end = begin; end < 60; end += 3)
+                    assert_int_equal(http1_scan_text(text, begin, end),
+                                     http1_scan_text_portable(text, begin, end));
+            }
         }
     }
     assert_int_equal(http1_scan_text_portable((const uint8_t *)"a\t\x80\x7f", 0, 4), 3);
