@@ -215,6 +215,7 @@ def a_token_is_as_its_maker_has_said():
         path = f"/v1/acl/token/{token['AccessorID']}"
         named = [done(node, "PUT", f"{path}/clone", body, root)["Description"] for body in (None, {"Description": "second"})]
         check(named == ["first", "second"], named)
+        check(done(node, "PUT", path, {"Description": "other"}, root)["Hash"] != token["Hash"], "its hash is that of what it says")
         done(node, "DELETE", path, token=root)
         refused(node, "GET", path, token=root, why="ACL not found")
         check(ask(node, "GET", "/v1/acl/policy/x", token=root).status == 400, "that is no ID")

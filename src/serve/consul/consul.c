@@ -47,6 +47,7 @@ static const struct web_route routes[] = {
     {"/v1/catalog/deregister", WEB_PUT, ACCESS_SERVICE, WEB_ASKS, consul_catalog_deregister},
     {"/v1/catalog/connect/*", WEB_GET, ACCESS_SERVICE, WEB_LISTS, consul_empty_list},
     {"/v1/catalog/gateway-services/*", WEB_GET, ACCESS_SERVICE, WEB_LISTS, consul_empty_list},
+    {"/v1/kv", WEB_GET, ACCESS_KEY, WEB_ASKS, consul_kv}, /* Consul redirects it to /v1/kv/ */
     {"/v1/txn", WEB_PUT, ACCESS_KEY, WEB_ASKS, consul_txn},
     {"/v1/session/renew/*", WEB_PUT, ACCESS_SESSION, WEB_ASKS, consul_session_renew},
     {"/v1/session/create", WEB_PUT, ACCESS_SESSION, WEB_ASKS, consul_session_create},

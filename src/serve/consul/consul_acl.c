@@ -5,6 +5,7 @@
 #include "consul/consul_acl.h"
 
 #include "access/access_template.h"
+#include "map/map.h"
 #include "text/text.h"
 
 const char *consul_acl_word(enum access_kind kind)
@@ -127,6 +128,20 @@ static void write_time(struct json_out *out, const char *key, clk_ms time_ms)
     json_out_field_str(out, key, text);
 }
 
+/* Of what it says, never of a secret: clients compare it, and typed ones insist on it. */
+static void write_acl_hash(struct json_out *out, const struct access_object *object)
+{
+    const struct bytes parts[] = {object->name, object->description, object->rules, object->grants};
+    uint64_t hash = 0;
+    uint8_t raw[sizeof(hash)];
+    for (size_t i = 0; i < sizeof(parts) / sizeof(parts[0]); i++) {
+        hash = hash_bytes((struct hash_seed){hash, i}, parts[i]);
+    }
+    put_u64_be(raw, hash);
+    json_out_key(out, "Hash");
+    json_out_base64(out, bytes_of(raw, sizeof(raw)));
+}
+
 void consul_acl_write(struct json_out *out, struct table_txn *txn,
                       const struct access_object *object, struct bytes secret,
                       enum consul_acl_detail detail)
@@ -162,6 +177,7 @@ void consul_acl_write(struct json_out *out, struct table_txn *txn,
             write_time(out, "ExpirationTime", object->expires_ms);
         }
     }
+    write_acl_hash(out, object);
     json_out_field_u64(out, "CreateIndex", object->create_index);
     json_out_field_u64(out, "ModifyIndex", object->modify_index);
     json_out_object_end(out);
@@ -384,6 +400,10 @@ void consul_acl_bindings(const struct web_ask *ask)
 void consul_acl_replication(const struct web_ask *ask)
 {
     if (!consul_acl_is_off(ask)) {
-        web_answer_text(ask, 200, "application/json", "{\"Enabled\":false,\"Running\":false}");
+        web_answer_text(ask, 200, "application/json",
+                        "{\"Enabled\":false,\"Running\":false,\"SourceDatacenter\":\"\","
+                        "\"ReplicationType\":\"\",\"ReplicatedIndex\":0,\"ReplicatedRoleIndex\":0,"
+                        "\"ReplicatedTokenIndex\":0,\"LastSuccess\":\"0001-01-01T00:00:00Z\","
+                        "\"LastError\":\"0001-01-01T00:00:00Z\"}");
     }
 }

@@ -206,6 +206,8 @@ static void write_stats(struct consul_view *view, const struct node_status *stat
     json_out_field_str(out, "commit_index", number);
     (void)snprintf(number, sizeof(number), "%llu", (unsigned long long)status->applied);
     json_out_field_str(out, "applied_index", number);
+    (void)snprintf(number, sizeof(number), "%llu", (unsigned long long)status->meta.last);
+    json_out_field_str(out, "last_log_index", number);
     json_out_object_end(out);
     json_out_object_end(out);
 }

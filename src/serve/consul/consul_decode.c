@@ -20,7 +20,13 @@ enum {
 /* Empty for anything else. */
 static struct bytes text_of(const json_t *value)
 {
-    return json_is_string(value) ? web_json_text(value) : (struct bytes){NULL, 0};
+    return json_is_string(value) ? web_json_text(value) : BYTES_LITERAL("");
+}
+
+/* Go reads null as "", and Java's clients write it for a value that was not set. */
+static bool is_text_or_null(const json_t *value)
+{
+    return json_is_string(value) || json_is_null(value);
 }
 
 /* The list, which lies in `from`, moves into the request's memory. */
@@ -44,8 +50,8 @@ static enum err decode_strings(const json_t *array, const char *name, struct are
     buf_init(&items, LIST_BYTES_MAX);
     for (size_t i = 0; err == ERR_OK && i < json_array_size(array); i++) {
         const json_t *tag = json_array_get(array, i);
-        err = json_is_string(tag) ? registry_tag_add(tags, web_json_text(tag), &items)
-                                  : err_note_set(note, ERR_BAD_INPUT, "%s must be strings", name);
+        err = is_text_or_null(tag) ? registry_tag_add(tags, text_of(tag), &items)
+                                   : err_note_set(note, ERR_BAD_INPUT, "%s must be strings", name);
     }
     return settle(arena, err, &items, tags);
 }
@@ -62,7 +68,7 @@ enum err consul_decode_pairs(const json_t *object, const char *what, struct aren
     json_object_foreach(tree, key, value)
     {
         const struct registry_pair pair = {bytes_of_str(key), text_of(value)};
-        err = json_is_string(value)
+        err = is_text_or_null(value)
                   ? registry_pair_add(pairs, &pair, &items)
                   : err_note_set(note, ERR_BAD_INPUT, "%s.%.64s must be a string", what, key);
         if (err == ERR_OK && strpbrk(key, " \t\r\n") != NULL) {
@@ -70,7 +76,7 @@ enum err consul_decode_pairs(const json_t *object, const char *what, struct aren
                                "Invalid %s: Couldn't load metadata pair ('%.64s', '%.64s'): "
                                "Key contains invalid characters",
                                strcmp(what, "Meta") == 0 ? "Service Meta" : what, key,
-                               json_string_value(value));
+                               json_is_null(value) ? "" : json_string_value(value));
         }
         if (err != ERR_OK) {
             break;

@@ -79,6 +79,17 @@ static void bad_and_costly_filters_are_refused(void **state)
            "the filter takes too long");
 }
 
+static void null_is_an_empty_text_and_the_keys_need_no_slash(void **state)
+{
+    (void)state;
+    expect(0,
+           "PUT /v1/agent/service/register {\"Name\":\"j\",\"Tags\":[null],\"Meta\":{\"a\":null}}",
+           200, NULL);
+    expect(0, "GET /v1/agent/service/j", 200, "\"Tags\":[\"\"],\"Meta\":{\"a\":\"\"}");
+    expect(0, "PUT /v1/agent/service/deregister/j", 200, NULL);
+    expect(0, "GET /v1/kv?keys", 200, "[");
+}
+
 static void near_puts_the_named_node_first(void **state)
 {
     (void)state;
@@ -208,6 +219,7 @@ int main(void)
     const struct CMUnitTest tests[] = {
         cmocka_unit_test(every_list_takes_a_filter),
         cmocka_unit_test(bad_and_costly_filters_are_refused),
+        cmocka_unit_test(null_is_an_empty_text_and_the_keys_need_no_slash),
         cmocka_unit_test(near_puts_the_named_node_first),
         cmocka_unit_test(cached_reads_ask_no_leader),
         cmocka_unit_test(reads_of_a_node_wake_for_that_node_alone),
