@@ -87,7 +87,7 @@ static void write_with_next_dot(struct soft *soft, struct soft_entry *old,
     record.dot = soft->last;
     record.origin = record.origin.counter != 0 ? record.origin : record.dot;
     if (soft_vector_raise(&soft->vector, record.dot)) {
-        soft->keeping.orphans = 0;
+        soft_keep_look_again(soft);
     }
     soft_push(soft, &record);
     soft_install(soft, old, &record, record.lease_ms != 0 ? until : CLK_NEVER);

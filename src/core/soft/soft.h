@@ -53,7 +53,7 @@ enum {
     SOFT_MESSAGE_MAX = 3 * 1024 * 1024,
     SOFT_RECORDS_MAX = 500000,          /* the defaults of struct soft_cfg */
     SOFT_BYTES_MAX = 256 * 1024 * 1024, /* of keys and values */
-    SOFT_INCARNATIONS = 8 /* of one owner in a vector; all older ones count as covered */
+    SOFT_INCARNATIONS = 8 /* of one owner in a vector, besides those that are covered altogether */
 };
 
 #define SOFT_ROUND    CLK_MS(250) /* between two beats to each member */

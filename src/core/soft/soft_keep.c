@@ -114,8 +114,8 @@ static void take_record_over(struct soft_step *step, struct soft_entry *entry)
     soft_write_kept(soft, entry, entry->record, soft->now + soft_lease_ns(entry->record.lease_ms));
 }
 
-/* One without a lease needs no keeper, only a new dot before its incarnation sinks below the
- * floor. */
+/* One without a lease needs no keeper, only a new dot before its incarnation leaves the
+ * vector, when every node would give it one. */
 static bool is_orphan(const struct soft *soft, const struct soft_record *record)
 {
     const struct soft_dot *dot = &record->dot;
@@ -275,6 +275,12 @@ static void forget_removals(struct soft_step *step)
         step->work += WRITE_WORK / 4;
         soft_drop(soft, oldest);
     }
+}
+
+void soft_keep_look_again(struct soft *soft)
+{
+    soft->keeping.orphans = 0;
+    soft->keeping.strays = 0;
 }
 
 clk_ns soft_keep_turn(struct soft *soft)

@@ -5,8 +5,9 @@
  * Invariants:
  *   1. For each dot that the vector covers, the map has a record of that key that is at least as
  *      great, or has forgotten its removal.
- *   2. A record's dot need not be covered: it came after a gap, or in a page before the last. It is
- *      a stray until the vector follows, or this node makes it its own (soft_keep.c).
+ *   2. A record's dot need not be covered: it came after a gap, or in a page before the last, or
+ *      its incarnation has no room in the vector. It is a stray until the vector follows, or this
+ *      node makes it its own (soft_keep.c).
  *   3. A record is never changed: another takes its place, with the next arrival number.
  *
  * Two times: `real` runs always, `now` stands still in a pause. In both, 0 is longer ago than any
@@ -260,6 +261,8 @@ bool soft_take_verdict(struct soft *soft, struct soft_peer *peer, struct reader 
 
 /* ---- soft_keep.c ----------------------------------------------------------------------------- */
 
+/* The vector has a new incarnation: any record may be an orphan or a stray now. */
+void soft_keep_look_again(struct soft *soft);
 /* Returns when it is wanted next, as a time `now`. */
 clk_ns soft_keep_turn(struct soft *soft);
 

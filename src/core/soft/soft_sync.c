@@ -234,7 +234,7 @@ void soft_join_said(struct soft *soft)
     soft_outlive_vector(soft, &soft->said);
     soft->vector_unsaved |= !soft_vector_covers(&soft->vector, &soft->said);
     if (soft_vector_join(&soft->vector, &soft->said)) {
-        soft->keeping.orphans = 0;
+        soft_keep_look_again(soft);
     }
 }
 
@@ -345,7 +345,7 @@ static bool take_page(struct soft *soft, struct soft_peer *peer, struct reader *
 
 /* ---- pushes ---------------------------------------------------------------------------------- */
 
-/* An incarnation that would push another below the floor waits for a pull, which brings the rest of
+/* An incarnation that would take the place of another waits for a pull, which brings the rest of
  * that other one. */
 static bool is_next_dot(const struct soft *soft, struct soft_dot dot)
 {
@@ -365,7 +365,7 @@ static bool take_push(struct soft *soft, struct soft_peer *peer, struct reader *
         if (merge_record(soft, peer, &record) && is_next_dot(soft, record.dot)) {
             soft->vector_unsaved = true;
             if (soft_vector_raise(&soft->vector, record.dot)) {
-                soft->keeping.orphans = 0;
+                soft_keep_look_again(soft);
             }
         }
         has_gap |= !soft_vector_has(&soft->vector, record.dot);

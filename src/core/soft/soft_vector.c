@@ -66,10 +66,24 @@ uint64_t soft_line_counter(const struct soft_line *line, uint64_t incarnation)
     return incarnation <= line->floor ? UINT64_MAX : 0;
 }
 
+/* Which span of a full line gives way. The one just above the floor stays: it ran when removals
+ * were forgotten last, and its records are known by nothing else. */
+static uint32_t span_to_drop(const struct soft_line *line)
+{
+    return line->spans[0].incarnation == line->floor + 1 ? 1 : 0;
+}
+
+static bool has_no_room_for(const struct soft_line *line, uint64_t incarnation)
+{
+    return line->count == SOFT_INCARNATIONS && incarnation != line->floor + 1 &&
+           incarnation < line->spans[span_to_drop(line)].incarnation;
+}
+
 bool soft_line_covers(const struct soft_line *line, const struct soft_line *other)
 {
     for (uint32_t i = 0; i < other->count; i++) {
-        if (soft_line_counter(line, other->spans[i].incarnation) < other->spans[i].counter) {
+        if (soft_line_counter(line, other->spans[i].incarnation) < other->spans[i].counter &&
+            !has_no_room_for(line, other->spans[i].incarnation)) {
             return false;
         }
     }
@@ -115,7 +129,8 @@ bool soft_vector_seal(struct soft_vector *vector, uint32_t owner, uint64_t incar
 
 bool soft_vector_raise(struct soft_vector *vector, struct soft_dot dot)
 {
-    if (soft_vector_has(vector, dot)) {
+    if (soft_vector_has(vector, dot) ||
+        has_no_room_for(soft_vector_line(vector, dot.owner), dot.incarnation)) {
         return false;
     }
     struct soft_line *line = line_to_change(vector, dot.owner);
@@ -128,10 +143,11 @@ bool soft_vector_raise(struct soft_vector *vector, struct soft_dot dot)
         return false;
     }
     if (line->count == SOFT_INCARNATIONS) {
-        raise_line_floor(line, at > 0 ? line->spans[0].incarnation : dot.incarnation);
-        if (at-- == 0) {
-            return true;
-        }
+        const uint32_t drop = span_to_drop(line);
+        line->count--;
+        memmove(line->spans + drop, line->spans + drop + 1,
+                (line->count - drop) * sizeof(line->spans[0]));
+        at -= at > drop ? 1 : 0;
     }
     memmove(line->spans + at + 1, line->spans + at, (line->count - at) * sizeof(line->spans[0]));
     line->spans[at] = (struct soft_span){dot.incarnation, dot.counter};

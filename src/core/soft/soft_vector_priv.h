@@ -2,6 +2,7 @@
  *
  * Place: core/soft. A vector has a line for each owner that has written; a line has the newest
  * SOFT_INCARNATIONS incarnations that did, each with the counter up to which nothing is missing.
+ * One that has no room any more is not covered any more: its records are strays, and get new dots.
  * It also names the owner's newest write that was seen beyond a gap: the gap may never close, and
  * the record be removed, and then nothing else tells that the write has been. */
 #ifndef SOFT_SOFT_VECTOR_PRIV_H
@@ -56,11 +57,12 @@ void soft_vector_clear(struct soft_vector *vector);
 const struct soft_line *soft_vector_line(const struct soft_vector *vector, uint32_t owner);
 /* Up to where that incarnation is covered; UINT64_MAX: all of it. */
 uint64_t soft_line_counter(const struct soft_line *line, uint64_t incarnation);
+/* But for incarnations that it has no room for. */
 bool soft_line_covers(const struct soft_line *line, const struct soft_line *other);
 bool soft_vector_has(const struct soft_vector *vector, struct soft_dot dot);
 bool soft_vector_covers(const struct soft_vector *vector, const struct soft_vector *other);
 /* It covers the dot from now on, and those of its incarnation before it. True: that incarnation is
- * new to it. */
+ * new to it, and may have taken the place of another. */
 bool soft_vector_raise(struct soft_vector *vector, struct soft_dot dot);
 /* It covers all earlier incarnations of the owner from now on. True: it did not. */
 bool soft_vector_seal(struct soft_vector *vector, uint32_t owner, uint64_t incarnation);

@@ -28,7 +28,7 @@ static const struct profile {
     {"members",    MEMBERS | CUTS | BIT(CRASH),                    0,            0,     false},
     {"pages",      NETWORK | PROCESSES | BIT(DAMAGE),              0,            60000, false},
     {"memory",     CUTS | BIT(CRASH) | BIT(PAUSE),                 0,            0,     true},
-    {"leavers",    MEMBERS | CUTS | BIT(LOSS) | BIT(CRASH) | BIT(WIPE), 0,       0,     true},
+    {"leavers",    MEMBERS | CUTS | BIT(LOSS) | BIT(CRASH) | BIT(CRASH_LOOP) | BIT(WIPE), 0, 0,     true},
     {"room",       NETWORK | PROCESSES,                            KEYS / 2,     0,     false},
     {"everything", ALL,                                            0,            0,     false},
     /* clang-format on */

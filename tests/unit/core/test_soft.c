@@ -655,6 +655,45 @@ static void a_member_that_is_taken_back_brings_what_is_new_and_nothing_removed(v
     assert_true(all_have("a", NULL) && all_have("b", "2"));
 }
 
+static void start_again_and_again(uint32_t id)
+{
+    for (int i = 0; i < SOFT_INCARNATIONS + 2; i++) {
+        crash(id);
+        start(id);
+        put(id, "again", "1", 0);
+        run(600);
+    }
+}
+
+static void nor_after_more_starts_of_its_writer_than_a_vector_holds(void **state)
+{
+    (void)state;
+    begin(3);
+    put(1, "a", "1", LEASE_MS);
+    run(10);
+    save(3);
+    take_away(1, "a");
+    run(62000);
+    start_again_and_again(1);
+    assert_that_a_stays_away();
+}
+
+static void nor_do_so_many_starts_lose_what_a_node_that_is_cut_off_has(void **state)
+{
+    (void)state;
+    begin(3);
+    cut(1, 2);
+    cut(2, 3);
+    put(1, "a", "1", 0);
+    run(10);
+    cut_off(3);
+    net.cut[1][2] = net.cut[2][1] = false;
+    start_again_and_again(1);
+    heal();
+    run(5000);
+    assert_true(all_have("a", "1"));
+}
+
 /* Node 3 hears of the removal from one that has forgotten it, then meets one that has not. */
 static void nor_on_a_node_that_remembers_the_removal_longer(void **state)
 {
@@ -891,6 +930,8 @@ int main(void)
         CASE(nor_when_its_writer_comes_back_below_its_earlier_start),
         CASE(nor_when_its_writer_has_left_the_cluster),
         CASE(a_member_that_is_taken_back_brings_what_is_new_and_nothing_removed),
+        CASE(nor_after_more_starts_of_its_writer_than_a_vector_holds),
+        CASE(nor_do_so_many_starts_lose_what_a_node_that_is_cut_off_has),
         CASE(nor_on_a_node_that_remembers_the_removal_longer),
         CASE(a_keepers_write_beats_a_removal_that_only_others_remember),
         CASE(a_write_after_a_gap_spreads_although_its_owner_has_died),
