@@ -4,6 +4,7 @@
 CONSUL=PROGRAM [AGENTS=200] agent_witness.py FLOTILLA: prints TAP.
 """
 
+import concurrent.futures
 import os
 import pathlib
 import subprocess
@@ -77,10 +78,13 @@ def a_real_consul_is_followed_and_its_snapshot_restored():
     for first in range(0, 2048, 64):
         check(real.ask("PUT", "/v1/txn", [{"KV": {"Verb": "set", "Key": f"old/{n}", "Value": "MQ=="}} for n in range(first, first + 64)]).status == 200, "keys")
     consul(real, "services", "register", "-name", "old", "-port", "1")
+    session = real.ask("PUT", "/v1/session/create", {"TTL": "5m"}).json()["ID"]
+    check(real.ask("PUT", f"/v1/kv/old/0?acquire={session}", b"1").json(), "a key is held")
+    query = real.ask("POST", "/v1/query", {"Name": "any-", "Template": {"Type": "name_prefix_match"}, "Service": {"Service": "${name.suffix}"}}).json()["ID"]
     with subprocess.Popen([PROGRAM, "import", "consul", f"http://127.0.0.1:{real.http}", "--addr", f"127.0.0.1:{SERVERS[2].http}", "--follow"],
                           stdout=subprocess.DEVNULL, preexec_fn=rig.die_with_parent) as follower:
         try:
-            real.wait("all has come", lambda: len(SERVERS[2].get("/v1/kv/old/?keys") or []) == 2048 and passing("old") == 1)
+            real.wait("all has come", lambda: len(SERVERS[2].get("/v1/kv/old/?keys") or []) == 2048 and passing("old") == 1 and SERVERS[2].get("/v1/query/any-old/execute"))
             consul(real, "snapshot", "save", YARD.root / "real.snap")
             SERVERS[0].kill()
             consul(real, "kv", "delete", "-recurse", "old/1")
@@ -91,7 +95,26 @@ def a_real_consul_is_followed_and_its_snapshot_restored():
     SERVERS[0].start().wait("it is back", lambda: SERVERS[0].get("/v1/kv/old/0"))
     has(consul(SERVERS[1], "snapshot", "restore", YARD.root / "real.snap"), "Restored snapshot")
     check(len(SERVERS[2].get("/v1/kv/?keys")) == 2048 and passing("old") == 1, "it is as the snapshot says, and no more")
+    check([row["ID"] for row in SERVERS[0].get("/v1/query")] == [query] and SERVERS[0].get("/v1/query/any-old/execute")["Nodes"], "the query is there")
+    check(SERVERS[0].get("/v1/kv/old/0")[0]["Session"] == session and SERVERS[2].ask("PUT", f"/v1/session/renew/{session}").status == 200, "so is the lock")
     real.kill()
+
+
+def its_snapshot_comes_whole_or_not_at_all_while_the_leader_dies():
+    archive = (YARD.root / "real.snap").read_bytes()
+    with concurrent.futures.ThreadPoolExecutor() as pool:
+        for after_ms in range(0, 60, 10):
+            SERVERS[0].wait("there is one key", lambda: all(SERVERS[0].ask(method, f"/v1/kv/{rest}").status == 200
+                                                            for method, rest in (("DELETE", "?recurse"), ("PUT", "one"))))
+            leader = next(one for one in SERVERS if SERVERS[0].get("/v1/status/leader").endswith(f":{one.server}"))
+            other = next(one for one in SERVERS if one is not leader)
+            put = pool.submit(other.ask, "PUT", "/v1/snapshot", archive, timeout_s=120)
+            time.sleep(after_ms / 1000)
+            leader.kill()
+            wanted = 2048 if put.result().status == 200 else 1
+            leader.start()
+            for one in SERVERS:
+                check(len(one.wait("it answers", lambda: one.get("/v1/kv/?keys"))) == wanted, put.result().text())
 
 
 def cpu_s(processes):
@@ -124,7 +147,8 @@ def many_agents_outlive_a_server_and_the_dead_ones_fail():
 
 
 CASES = [the_command_line_works_at_an_agent, snapshots_are_saved_inspected_and_restored,
-         a_real_consul_is_followed_and_its_snapshot_restored, many_agents_outlive_a_server_and_the_dead_ones_fail]
+         a_real_consul_is_followed_and_its_snapshot_restored, its_snapshot_comes_whole_or_not_at_all_while_the_leader_dies,
+         many_agents_outlive_a_server_and_the_dead_ones_fail]
 
 if __name__ == "__main__":
     KEY = subprocess.run([CONSUL, "keygen"], capture_output=True, text=True, check=True).stdout.strip()
