@@ -140,6 +140,18 @@ def a_wait_goes_on_while_each_server_dies_or_hangs():
     equal((passing("steady", one), one.stop()), (["e"], 0))
 
 
+def servers_that_started_without_names_tell_of_each_other():
+    for server in SERVERS:
+        server.kill()
+    for server in SERVERS:
+        server.start()
+    one = agent("h")
+    SERVERS[0].kill()
+    one.wait("it goes on at another one", lambda: one.ask("PUT", "/v1/kv/other", b"2", timeout_s=30).status == 200)
+    SERVERS[0].start().wait("it is back", lambda: SERVERS[0].get("/v1/kv/other"))
+    equal(one.stop(), 0)
+
+
 def waits(server):
     return any(line.startswith("flotilla_http_waiting") and not line.endswith(" 0") for line in server.ask("GET", "/metrics").text().splitlines())
 
@@ -167,5 +179,5 @@ if __name__ == "__main__":
         status = rig.run_cases([
             an_agent_is_a_node_with_its_own_services_and_ids, it_runs_the_checks_of_its_machine_and_only_scripts_of_its_files,
             its_services_fail_when_it_dies_and_come_back_without_its_disk, a_wait_goes_on_while_each_server_dies_or_hangs,
-            tokens_decide_as_at_a_server])
+            servers_that_started_without_names_tell_of_each_other, tokens_decide_as_at_a_server])
     sys.exit(status)

@@ -140,7 +140,7 @@ static bool agent_on_round(void *self)
     struct net_addr doors[ROSTER_SERVERS_MAX];
     atomic_store(&agent->told, true);
     loop_wake(agent->loop);
-    return roster_doors(&agent->roster, true, doors) == 0;
+    return roster_doors(&agent->roster, true, doors) == 0 || roster_lacks_spare(&agent->roster);
 }
 
 /* It may have registered something, or read other scripts. */

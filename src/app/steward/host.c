@@ -1,7 +1,9 @@
 /* A server of `flotilla consul agent`; see host.h.
  *
  * How it has found its cluster is in the file "founding" of the node's directory, before the node
- * starts: three lines, the founders, whom it joins, and its own address at that time. */
+ * starts: three lines, the founders, whom it joins, and its own address at that time. The file
+ * "doors" has those of the other servers, a line each: without it a server that has no -retry-join
+ * could not tell its agents of them after a start. */
 #include "steward/host.h"
 
 #include "callers/callers.h"
@@ -39,6 +41,7 @@ struct host {
     struct steward *steward;
     struct roster_cluster cluster; /* the steward's until `runs` is set */
     atomic_bool runs;
+    struct buf doors; /* the steward's: as in their file */
     struct net_addr dns;
     struct host_edge edges[NODE_EDGES_MAX];
 
@@ -174,6 +177,55 @@ static enum err lobby_run(struct host *host, struct err_note *note)
     return err;
 }
 
+/* ---- the cluster ----------------------------------------------------------------------------- */
+
+static const char *founding_path(const struct host *host, const char *name, char path[PATH_MAX])
+{
+    (void)snprintf(path, PATH_MAX, "%s/%s", host->persona->config.data, name);
+    return path;
+}
+
+static void doors_write(struct host *host)
+{
+    char path[PATH_MAX];
+    char addr[NET_ADDR_TEXT_MAX];
+    struct net_addr doors[ROSTER_SERVERS_MAX];
+    struct err_note note = {{0}};
+    struct buf text;
+    size_t count = roster_doors(&host->roster, false, doors);
+    enum err err = ERR_OK;
+    buf_init(&text, host->doors.max);
+    for (size_t i = 0; i < count && err == ERR_OK; i++) {
+        err = buf_printf(&text, "%s\n", net_addr_format(&doors[i], addr));
+    }
+    if (err != ERR_OK || bytes_eq(buf_bytes(&text), buf_bytes(&host->doors))) {
+        buf_done(&text);
+        return;
+    }
+    (void)mkdir(host->persona->config.data, 0700);
+    if (steward_write_file(founding_path(host, "doors", path), buf_bytes(&text), &note) != ERR_OK) {
+        log_event(LOG_FILES_REFUSED, "detail=%s", note.text);
+    }
+    buf_done(&host->doors);
+    host->doors = text;
+}
+
+/* A hint: what cannot be read is passed over. */
+static void doors_read(struct host *host)
+{
+    char path[PATH_MAX];
+    struct err_note note = {{0}};
+    enum err err = file_read(founding_path(host, "doors", path), &host->doors, &note);
+    for (struct bytes rest = buf_bytes(&host->doors); err == ERR_OK && rest.len > 0;) {
+        struct bytes line = bytes_of(rest.data, bytes_find(rest, '\n'));
+        struct net_addr door;
+        rest = bytes_from(rest, line.len < rest.len ? line.len + 1 : line.len);
+        if (net_addr_parse(line, &door) == ERR_OK) {
+            roster_add(&host->roster, &door, loop_clock());
+        }
+    }
+}
+
 static bool host_on_round(void *self)
 {
     struct host *host = self;
@@ -181,15 +233,10 @@ static bool host_on_round(void *self)
         atomic_store(&host->runs, true);
         loop_stop(host->loop);
     }
+    if (atomic_load(&host->runs)) {
+        doors_write(host);
+    }
     return !atomic_load(&host->runs);
-}
-
-/* ---- the cluster ----------------------------------------------------------------------------- */
-
-static const char *founding_path(const struct host *host, const char *name, char path[PATH_MAX])
-{
-    (void)snprintf(path, PATH_MAX, "%s/%s", host->persona->config.data, name);
-    return path;
 }
 
 static enum err founding_write(const struct host *host, struct err_note *note)
@@ -226,6 +273,7 @@ static enum err founding_read(struct host *host, bool *ret_moved, struct err_not
     *ret_moved = has_node && strcmp(own, host->persona->config.peer_listen) != 0;
     if (err == ERR_OK || has_node) {
         roster_recall(&host->roster, &host->cluster);
+        doors_read(host);
         atomic_store(&host->runs, true);
     }
     *note = (struct err_note){{0}};
@@ -461,6 +509,7 @@ int host_run(struct persona *persona, const struct persona_plan *plan, int argc,
                                         .meta = persona->member_meta};
     host->persona = persona;
     host->plan = plan;
+    buf_init(&host->doors, (size_t)ROSTER_SERVERS_MAX * (NET_ADDR_TEXT_MAX + 1));
     roster_init(&host->roster, &self, persona->config.datacenter);
     enum err err = loop_new(&loop, &host->loop, &note);
     err = err == ERR_OK ? host_live(host, argc, argv, &code, &note) : err;
@@ -469,6 +518,7 @@ int host_run(struct persona *persona, const struct persona_plan *plan, int argc,
                       note.text[0] == '\0' ? err_text(err) : note.text);
     }
     loop_free(host->loop);
+    buf_done(&host->doors);
     roster_done(&host->roster);
     mem_free(host);
     return err == ERR_OK ? code : 1;

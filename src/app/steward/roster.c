@@ -83,9 +83,19 @@ size_t roster_doors(struct roster *roster, bool running,
     return count;
 }
 
+bool roster_lacks_spare(struct roster *roster)
+{
+    (void)pthread_mutex_lock(&roster->lock);
+    bool lacks = roster->count == 1 && roster->servers[0].has_others;
+    (void)pthread_mutex_unlock(&roster->lock);
+    return lacks;
+}
+
+/* One that has greeted counts until it is asked: rounds of a server that runs are far apart. */
 static bool roster_hears(const struct roster_server *server, clk_ns now)
 {
-    return server->answered || (server->heard != 0 && now < server->heard + HEARD_LATELY);
+    return server->answered ||
+           (server->heard != 0 && (!server->asked || now < server->heard + HEARD_LATELY));
 }
 
 /* Who shall begin the cluster; len 0: nobody may. */
@@ -134,6 +144,7 @@ static enum err roster_write(const struct roster *roster, const char *founders, 
         json_out_field_str(&out, "peer", net_addr_format(&roster->self.peer, text));
         json_out_field_u64(&out, "expects", roster->self.expects);
         json_out_field_bool(&out, "runs", roster->self.runs);
+        json_out_field_bool(&out, "has_others", roster->self.has_others);
         json_out_field_str(&out, "choice",
                            roster->self.never_votes ? "" : net_addr_format(&choice, text));
         json_out_field_str(&out, "founders", founders);
@@ -191,6 +202,7 @@ static struct roster_server *roster_learn(struct roster *roster, const json_t *m
     server->peer = peer;
     server->expects = (uint32_t)json_integer_value(json_object_get(message, "expects"));
     server->runs = json_is_true(json_object_get(message, "runs"));
+    server->has_others = json_is_true(json_object_get(message, "has_others"));
     server->chooses_us = choice.len > 0 && net_addr_eq(&choice, &roster->self.door);
     server->heard = now;
     for (size_t i = 0; i < json_array_size(hears); i++) {
@@ -219,6 +231,7 @@ enum err roster_answer(struct roster *roster, struct bytes greeting,
     }
     (void)pthread_mutex_lock(&roster->lock);
     const struct roster_server *server = roster_learn(roster, message, now);
+    roster->self.has_others = members != NULL && members->count > 1;
     const char *founders = roster->self.runs ? roster->cluster.founders : "";
     uint32_t id = server == NULL ? 0 : roster_founder(bytes_of_str(founders), &server->peer);
     /* A founder that was removed comes back as anybody else. */

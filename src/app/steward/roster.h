@@ -35,10 +35,11 @@ struct roster_server {
     bool never_votes; /* known of this one alone: it chooses nobody, so it is no founder */
     bool runs;
     bool chooses_us;
-    bool asked;    /* at least once */
-    bool answered; /* the last time */
-    clk_ns heard;  /* 0: never */
-    clk_ns named;  /* when anybody last did */
+    bool has_others; /* its cluster has more members */
+    bool asked;      /* at least once */
+    bool answered;   /* the last time */
+    clk_ns heard;    /* 0: never */
+    clk_ns named;    /* when anybody last did */
 };
 
 /* How a node finds its cluster: as --peers and --join have it. */
@@ -65,6 +66,9 @@ void roster_add(struct roster *roster, const struct net_addr *door, clk_ns now);
 /* Whom to greet, or those alone that run and have answered; how many. */
 size_t roster_doors(struct roster *roster, bool running,
                     struct net_addr ret_doors[ROSTER_SERVERS_MAX]);
+
+/* Whether it knows one server alone, which says that there are more. */
+bool roster_lacks_spare(struct roster *roster);
 
 /* Appends a greeting. ERR_FULL. */
 ERR_CHECKED enum err roster_greet(struct roster *roster, clk_ns now, struct buf *to);

@@ -113,12 +113,45 @@ static void a_read_replica_is_no_founder(void **state)
     replica = SERVERS;
 }
 
+/* Server 0 has started again and knows nobody; the last roster is an agent's. */
+static void an_agent_learns_of_all_that_have_greeted_its_server(void **state)
+{
+    (void)state;
+    const struct net_addr door = address_of(0, 100);
+    const struct raft_config three = {.count = 3};
+    struct net_addr doors[ROSTER_SERVERS_MAX];
+    struct roster *agent = &rosters[SERVERS - 1];
+    struct buf greeting;
+    struct buf answer;
+    open_rosters(3);
+    roster_init(agent, &(struct roster_server){.expects = 0}, "dc1");
+    roster_recall(&rosters[0], &(struct roster_cluster){"", ""});
+    roster_add(agent, &door, 1);
+    buf_init(&greeting, ROSTER_MESSAGE_MAX);
+    buf_init(&answer, ROSTER_MESSAGE_MAX);
+    for (size_t turn = 0; turn < 3; turn++) {
+        struct roster *from = turn == 1 ? &rosters[1] : agent;
+        clk_ns now = 1 + turn * CLK_S(5);
+        buf_clear(&greeting);
+        buf_clear(&answer);
+        assert_int_equal(roster_greet(from, now, &greeting), ERR_OK);
+        assert_int_equal(
+            roster_answer(&rosters[0], buf_bytes(&greeting), &three, now, &answer, NULL), ERR_OK);
+        assert_int_equal(roster_hear(from, &door, buf_bytes(&answer), now, NULL), ERR_OK);
+        assert_int_equal(roster_lacks_spare(agent), turn < 2);
+    }
+    assert_int_equal(roster_doors(agent, false, doors), 2);
+    buf_done(&greeting);
+    buf_done(&answer);
+}
+
 int main(void)
 {
     const struct CMUnitTest tests[] = {
         cmocka_unit_test(fewer_than_are_expected_begin_nothing),
         cmocka_unit_test(all_agree_on_the_founders_and_the_others_join),
         cmocka_unit_test(a_read_replica_is_no_founder),
+        cmocka_unit_test(an_agent_learns_of_all_that_have_greeted_its_server),
     };
     return cmocka_run_group_tests(tests, NULL, NULL);
 }
