@@ -2,10 +2,14 @@
 """Auth methods, binding rules and logins on three real nodes: login_test.py PROGRAM. The cases build on each other."""
 
 import concurrent.futures
+import contextlib
 import hashlib
 import hmac
+import http.client
 import json
+import os
 import pathlib
+import signal
 import sys
 import tempfile
 import time
@@ -220,6 +224,26 @@ def who_floods_is_refused_and_others_are_not():
     check(any(login("costly", good, None, source=f"127.0.0.{n}").status == 200 for n in (3, 4, 5)), "others are refused, too")
 
 
+def logins_that_come_together_are_counted_together():
+    body = json.dumps({"AuthMethod": "costly", "BearerToken": unsigned(claims(), alg="EdDSA")})
+    with Cluster(sys.argv[1], 1, start=False) as alone, contextlib.ExitStack() as stack:
+        node = alone.nodes[0]
+        node.start(prefix=["taskset", "-c", str(min(os.sched_getaffinity(0)))])  # one thread serves
+        node.wait_status()
+        root = wait_until("tokens", lambda: (answer := ask(node.http, "PUT", "/v1/acl/bootstrap")).status == 200 and answer.json()["SecretID"])
+        ask(node.http, "PUT", "/v1/acl/auth-method", call("GET acl/auth-method/costly").body, {"X-Consul-Token": root})
+        callers = [stack.enter_context(contextlib.closing(http.client.HTTPConnection("127.0.0.1", node.http, timeout=60))) for _ in range(300)]
+        for caller in callers:
+            caller.request("GET", "/v1/status/leader")
+            caller.getresponse().read()
+        node.process.send_signal(signal.SIGSTOP)
+        for caller in callers:
+            caller.request("POST", "/v1/acl/login", body)
+        node.process.send_signal(signal.SIGCONT)
+        statuses = [caller.getresponse().status for caller in callers]
+        check(set(statuses) == {429, 500} and statuses.count(500) < 120, f"{statuses.count(500)} were checked")
+
+
 def logins_go_on_when_the_leader_stops_in_the_middle_of_one():
     cluster, issuer = shared["cluster"], shared["issuer"]
     leader = cluster.wait_leader()
@@ -236,7 +260,8 @@ def logins_go_on_when_the_leader_stops_in_the_middle_of_one():
 CASES = [each_algorithm_counts_with_its_own_kind_of_key, an_issuer_is_asked_where_its_keys_are, times_issuer_and_audience_are_judged,
          what_cannot_work_is_refused, rules_give_what_the_claims_select, kubernetes_is_asked_and_its_secret_is_for_writers,
          a_login_does_not_outlast_a_change_of_its_method, tokens_end_by_logout_by_time_and_with_their_method,
-         who_floods_is_refused_and_others_are_not, logins_go_on_when_the_leader_stops_in_the_middle_of_one]
+         who_floods_is_refused_and_others_are_not, logins_that_come_together_are_counted_together,
+         logins_go_on_when_the_leader_stops_in_the_middle_of_one]
 
 
 def main():

@@ -38,6 +38,8 @@ struct consul {
     /* When the logins so far will have had their time: all, and those of some addresses. */
     clk_ns logins_paid;
     clk_ns logins_paid_by[CONSUL_LOGIN_ACCOUNTS];
+    clk_ns login_turn; /* of the loop, and what logins have cost in it */
+    clk_ns login_turn_cost;
 };
 
 /* consul: the caller's storage, stays until the web is closed. */

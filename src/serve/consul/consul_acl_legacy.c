@@ -123,11 +123,9 @@ struct legacy_rows {
     const struct consul_read *read;
     struct consul_view *view;
     struct arena scratch;
-    const struct access_id *first; /* is written before the others; NULL: none is */
 };
 
-/* Those that this form can describe. Of the secrets only the caller's is known; those that are
- * known stand in their order, as in Consul. */
+/* Those that this form can describe. Of the secrets only the caller's is known. */
 static enum err write_legacy_row(void *context, const struct access_object *token)
 {
     struct legacy_rows *rows = context;
@@ -135,9 +133,6 @@ static enum err write_legacy_row(void *context, const struct access_object *toke
     const struct access_holder *who = web_caller(request);
     bool is_anonymous = access_id_eq(&token->id, &ACCESS_ANONYMOUS);
     struct legacy_token found;
-    if (rows->first != NULL && access_id_eq(rows->first, &token->id)) {
-        return ERR_OK;
-    }
     arena_reset(&rows->scratch);
     enum err err = view_as_legacy(rows->view->txn, token, &rows->scratch, &found);
     if (err == ERR_OK && (found.has_policy || found.manages)) {
@@ -154,19 +149,10 @@ static enum err render_legacy_list(struct consul_read *read, struct consul_view 
 {
     struct legacy_rows rows = {.read = read, .view = view};
     arena_init(&rows.scratch, ACCESS_RULES_MAX, LEGACY_COMMAND_MAX);
-    const struct access_holder *who = web_caller(read->ask.http);
-    bool own_is_first =
-        who != NULL && bytes_cmp(web_secret(read->ask.http), BYTES_LITERAL("anonymous")) < 0;
-    struct access_object own;
-    enum err err = ERR_OK;
     if (consul_begins(read)) {
         json_out_array(view->out);
-        if (own_is_first && access_get(view->txn, ACCESS_TOKEN, &who->id, &own) == ERR_OK) {
-            err = write_legacy_row(&rows, &own);
-        }
     }
-    rows.first = own_is_first ? &who->id : NULL;
-    err = err == ERR_OK ? access_each(view->txn, ACCESS_TOKEN, write_legacy_row, &rows) : err;
+    enum err err = access_each(view->txn, ACCESS_TOKEN, write_legacy_row, &rows);
     if (err == ERR_OK) {
         json_out_array_end(view->out);
     }

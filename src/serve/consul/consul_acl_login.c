@@ -24,6 +24,7 @@
 #define COST_OF_TOKEN 1000 /* ns, of each that there is: a new one has the table compiled anew */
 #define COST_OF_BYTE  20   /* ns, of JSON */
 #define COSTS_AHEAD   CLK_S(8)
+#define COSTS_OF_TURN CLK_MS(10) /* then other clients are served */
 #define KEYS_AGE_MAX  CLK_S(300)
 #define KEYS_AGE_MIN  CLK_S(1) /* when none of them fits, the issuer may have a new one */
 
@@ -71,15 +72,36 @@ static clk_ns *account_of_caller(const struct web_ask *ask)
 static void charge_login(const struct web_ask *ask, clk_ns cost)
 {
     clk_ns now = loop_now(ask->door->web->loop);
-    clk_ns *all = &consul_of_login(ask)->logins_paid;
+    struct consul *consul = consul_of_login(ask);
+    clk_ns *all = &consul->logins_paid;
     clk_ns *one = account_of_caller(ask);
     *all = (*all > now ? *all : now) + cost * SHARE_OF_ALL;
     *one = (*one > now ? *one : now) + cost * SHARE_OF_ONE;
+    consul->login_turn_cost = cost + (consul->login_turn == now ? consul->login_turn_cost : 0);
+    consul->login_turn = now;
+}
+
+static bool is_turn_spent(const struct web_ask *ask)
+{
+    const struct consul *consul = consul_of_login(ask);
+    return consul->login_turn == loop_now(ask->door->web->loop) &&
+           consul->login_turn_cost > COSTS_OF_TURN;
 }
 
 static void refuse_busy(const struct web_ask *ask)
 {
     web_refuse(ask->door, ask->http, ERR_FULL, "too many logins at once: try again in a moment");
+}
+
+/* True: refused. */
+static bool refuse_in_debt(const struct web_ask *ask)
+{
+    clk_ns latest = loop_now(ask->door->web->loop) + COSTS_AHEAD;
+    bool owes = consul_of_login(ask)->logins_paid > latest || *account_of_caller(ask) > latest;
+    if (owes) {
+        refuse_busy(ask);
+    }
+    return owes;
 }
 
 /* ---- ends ------------------------------------------------------------------------------------ */
@@ -471,6 +493,14 @@ static void on_method_state(struct web_read *read, const struct node_snapshot *s
     struct consul_method method = {.root = NULL};
     struct access_object stored;
     (void)index;
+    /* Asked again: many may have come in together, before any had cost much. */
+    if (refuse_in_debt(&login->ask)) {
+        return;
+    }
+    if (is_turn_spent(&login->ask)) {
+        web_read_start(read); /* a consistent read is answered in a later turn */
+        return;
+    }
     enum err err = access_find(snapshot->txn, ACCESS_METHOD, login->method_name, &stored);
     if (err != ERR_OK) {
         web_refuse(login->ask.door, login->ask.http, err == ERR_NOT_FOUND ? ERR_DENIED : err,
@@ -530,12 +560,7 @@ static bool read_login(struct login *login)
 
 void consul_acl_login(const struct web_ask *ask)
 {
-    clk_ns latest = loop_now(ask->door->web->loop) + COSTS_AHEAD;
-    if (consul_acl_is_off(ask) || consul_refuse_scope(ask)) {
-        return;
-    }
-    if (consul_of_login(ask)->logins_paid > latest || *account_of_caller(ask) > latest) {
-        refuse_busy(ask);
+    if (consul_acl_is_off(ask) || consul_refuse_scope(ask) || refuse_in_debt(ask)) {
         return;
     }
     charge_login(ask, COST_OF_CALL);
