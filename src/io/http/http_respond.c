@@ -7,6 +7,8 @@
 #include <stdio.h>
 
 enum {
+    JOINED_MAX = 1024, /* bytes of a body that costs less to copy than to send as a second piece */
+    HEAD_MOSTLY = 512,
     TEXT_MAX = 1024
 };
 
@@ -142,11 +144,14 @@ static enum err try_answer(struct http_exchange *exchange, const struct http_ans
     struct http_answer made = *answer;
     exchange->no_body = answer_has_no_body(exchange, made.status);
     buf_clear(&exchange->out_head);
-    enum err err = write_head(exchange, &made);
+    bool is_copied =
+        !exchange->no_body && (made.body.len <= JOINED_MAX || !lies_in(&exchange->out, made.body));
+    enum err err = buf_reserve(&exchange->out_head, HEAD_MOSTLY);
+    err = err == ERR_OK ? write_head(exchange, &made) : err;
     if (err == ERR_OK && made.body.len > exchange->request.server->limits.answer_max_bytes) {
         err = ERR_FULL;
     }
-    if (err == ERR_OK && !exchange->no_body && !lies_in(&exchange->out, made.body)) {
+    if (err == ERR_OK && is_copied) {
         buf_clear(&exchange->out);
         err = buf_append(&exchange->out_head, made.body); /* then all is one piece to send */
         made.body.len = 0;
