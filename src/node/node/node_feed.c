@@ -178,8 +178,10 @@ static void tell_set(struct node_edge *edge, struct watch_set *set,
             list_remove(&keep);
         }
     }
-    while ((link = list_pop_front(&told)) != NULL) {
-        list_push_back(&set->watches, link);
+    if (!list_empty(&told)) {
+        /* The set is empty: it takes the place of the other head, without a second walk. */
+        list_push_back(&told, &set->watches);
+        list_remove(&told);
     }
 }
 
