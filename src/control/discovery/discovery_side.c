@@ -1,7 +1,6 @@
 /* Discovery: what an answer says of itself (docs/consistency.md). */
 #include "discovery/discovery_priv.h"
-
-#include <stdio.h>
+#include "text/text.h"
 
 /* age_ms: of what is CP in it. */
 static struct bytes describe_side(struct node_edge *edge, struct catalog_count count,
@@ -19,12 +18,21 @@ static struct bytes describe_side(struct node_edge *edge, struct catalog_count c
     const char *which = node_is_cut_off(node) || 2 * side.heard <= side.members ? "minority"
                         : side.heard < side.members                             ? "majority"
                                                                                 : "whole";
-    int len = snprintf(dest, DISCOVERY_CONSISTENCY_MAX, "%s; side=%s; nodes=%u/%u; age=%llu",
-                       !consistent  ? "AP"
-                       : !available ? "CP"
-                                    : "AP+CP",
-                       which, side.heard, side.members, (unsigned long long)age_ms);
-    return bytes_of(dest, (size_t)len);
+    char digits[TEXT_U64_MAX];
+    struct buf text = {.data = (uint8_t *)dest,
+                       .cap = DISCOVERY_CONSISTENCY_MAX,
+                       .max = DISCOVERY_CONSISTENCY_MAX};
+    struct writer w = writer_of(&text); /* in every answer: printf would be felt */
+    write_raw(&w, bytes_of_str(!consistent ? "AP" : !available ? "CP" : "AP+CP"));
+    write_raw(&w, BYTES_LITERAL("; side="));
+    write_raw(&w, bytes_of_str(which));
+    write_raw(&w, BYTES_LITERAL("; nodes="));
+    write_raw(&w, text_u64(side.heard, digits));
+    write_u8(&w, '/');
+    write_raw(&w, text_u64(side.members, digits));
+    write_raw(&w, BYTES_LITERAL("; age="));
+    write_raw(&w, text_u64(age_ms, digits));
+    return buf_bytes(&text);
 }
 
 static struct catalog_count count_of_mode(enum registry_mode mode)
