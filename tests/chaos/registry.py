@@ -243,6 +243,9 @@ class World:
             return None
         least, most = lists[0] & lists[-1], lists[0] | lists[-1]
         odd = set().union(*(((least | owed) - one) | (one - most) for one in lists))
+        with self.lock:  # who has not beaten in time may have gone and come back between two lists
+            odd -= {one.id for one in self.live.values()
+                    if one.heard is not None and (one.steady > began or time.monotonic() - one.heard > LEASE_S - PATIENCE_S)}
         self.odd = odd if self.odd is None else odd & self.odd
         if not self.odd:
             return least
