@@ -4,7 +4,7 @@
  * Input: the size of the pieces u8, then the file. */
 #include "access/access_table.h"
 #include "check/check.h"
-#include "consul/consul_estate_items.h"
+#include "consul/consul_migration_items.h"
 #include "machine/machine.h"
 #include "restore/restore.h"
 #include "restore/restore_merge.h"
@@ -24,7 +24,7 @@ struct run {
     uint64_t index;
 };
 
-static void on_left_out(struct estate_report *report, const char *what, struct bytes name,
+static void on_left_out(struct migration_report *report, const char *what, struct bytes name,
                         struct bytes why)
 {
     (void)report;
@@ -34,18 +34,18 @@ static void on_left_out(struct estate_report *report, const char *what, struct b
 
 static enum err translate(struct bytes state, size_t step, struct buf *list)
 {
-    struct estate_report report = {.left_out = on_left_out};
-    struct estate_items *items = estate_items_new("dc1", &ACCESS_MANAGEMENT, &report);
+    struct migration_report report = {.left_out = on_left_out};
+    struct migration_items *items = migration_items_new("dc1", &ACCESS_MANAGEMENT, &report);
     struct err_note note = {{0}};
     enum err err = ERR_OK;
     for (bool ended = false; err == ERR_OK && !ended;) {
         struct bytes piece = bytes_of(state.data, step < state.len ? step : state.len);
         state = bytes_from(state, piece.len);
         ended = piece.len == 0;
-        err = estate_items_feed(items, piece, list, &note);
+        err = migration_items_feed(items, piece, list, &note);
     }
     CHECK(err == ERR_OK || ((err == ERR_CORRUPT || err == ERR_TOO_LARGE) && note.text[0] != '\0'));
-    estate_items_free(items);
+    migration_items_free(items);
     return err;
 }
 

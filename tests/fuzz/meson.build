@@ -15,7 +15,7 @@ fuzz_targets = [
   ['wal', [io_dep, declare_dependency(sources: files('../lib/mem_disk.c'))], 'wal'],
   ['snapshot', [io_dep], 'snapshot'],
   ['traffic', [io_dep, declare_dependency(sources: files('../lib/traffic_text.c'))], 'traffic'],
-  ['persona', [app_dep], 'persona'],
+  ['agent_conf', [app_dep], 'agent_conf'],
   ['instance', [node_dep], 'instance'],
   ['eureka', [serve_dep], 'eureka'],
   ['archive', [io_dep], 'archive'],

@@ -13,7 +13,7 @@ import struct
 import sys
 
 sys.path.insert(0, str(pathlib.Path(__file__).resolve().parent.parent / "lib"))
-import persona  # noqa: E402
+import consul_agent  # noqa: E402
 import rig  # noqa: E402
 from rig import check  # noqa: E402
 
@@ -174,7 +174,7 @@ def tokens_decide_as_at_a_server():
 
 
 if __name__ == "__main__":
-    with persona.Yard(PROGRAM) as YARD:
+    with consul_agent.Yard(PROGRAM) as YARD:
         SERVERS = YARD.servers("-encrypt", KEY)
         status = rig.run_cases([
             an_agent_is_a_node_with_its_own_services_and_ids, it_runs_the_checks_of_its_machine_and_only_scripts_of_its_files,

@@ -22,7 +22,7 @@ import tarfile
 import threading
 
 sys.path.insert(0, str(pathlib.Path(__file__).resolve().parent.parent / "lib"))
-import persona  # noqa: E402
+import consul_agent  # noqa: E402
 import rig  # noqa: E402
 from rig import check  # noqa: E402
 
@@ -82,7 +82,7 @@ def real_with(*records):
 
 
 def our_state_goes_out_and_comes_back_in_consuls_archive():
-    with persona.Yard(PROGRAM) as yard:
+    with consul_agent.Yard(PROGRAM) as yard:
         one = server(yard, "one")
         equal(one.ask("PUT", "/v1/kv/noise", os.urandom(500000)).status, 200)
         archive = one.ask("GET", "/v1/snapshot").body
@@ -106,7 +106,7 @@ def our_state_goes_out_and_comes_back_in_consuls_archive():
 def a_damaged_archive_changes_nothing():
     real = REAL.read_bytes()
     files = unpacked(real)
-    with persona.Yard(PROGRAM) as yard:
+    with consul_agent.Yard(PROGRAM) as yard:
         one = server(yard, "one")
         for body in (real[:-1], real[:2000], real + b"x", real[:1000] + bytes([real[1000] ^ 1]) + real[1001:], gzip.compress(b"text" * 500),
                      gzip.compress(bytes(3000000)), packed({**files, "state.bin": files["state.bin"] + b"\2\x80"}, sums=False),
@@ -131,7 +131,7 @@ def check_arrived(one, token):
 
 
 def consuls_snapshot_replaces_what_its_api_shows_and_no_more():
-    with persona.Yard(PROGRAM) as yard:
+    with consul_agent.Yard(PROGRAM) as yard:
         one = server(yard, "one")
         ours = one.ask("PUT", "/v1/acl/bootstrap").json()["SecretID"]
         other = one.ask("PUT", "/v1/acl/token", {}, ours).json()["SecretID"]
@@ -153,7 +153,7 @@ def sessions_locks_and_queries_are_restored_with_their_ids():
     archive = real_with((7, {"ID": QUERY, "Name": "data", "Service": {"Service": "db"}}),
                         (3, {"ID": brief, "Node": "db1", "TTL": "1s", "Behavior": "delete"}), (2, {"Key": "brief", "Session": brief, "LockIndex": 1}),
                         (2, {"Key": "orphan", "Session": QUERY, "LockIndex": 1}))
-    with persona.Yard(PROGRAM) as yard:
+    with consul_agent.Yard(PROGRAM) as yard:
         one = server(yard, "one")
         before = one.ask("PUT", "/v1/session/create").json()["ID"]
         equal(one.ask("POST", "/v1/query", {"Name": "gone", "Service": {"Service": "db"}}).status, 200)
@@ -169,7 +169,7 @@ def sessions_locks_and_queries_are_restored_with_their_ids():
 
 def restores_of_consul_are_whole_also_two_at_once():
     archives = [real_with(*((2, {"Key": f"{name}/{number}", "Value": "x" * 1000}) for number in range(600))) for name in "ab"]
-    with persona.Yard(PROGRAM) as yard, concurrent.futures.ThreadPoolExecutor() as pool:
+    with consul_agent.Yard(PROGRAM) as yard, concurrent.futures.ThreadPoolExecutor() as pool:
         one = server(yard, "one")
         puts = [pool.submit(one.ask, "PUT", "/v1/snapshot", archive, timeout_s=60) for archive in archives]
         seen = set()
@@ -179,7 +179,7 @@ def restores_of_consul_are_whole_also_two_at_once():
 
 
 def shared_keys_stay_their_znodes():
-    with persona.Yard(PROGRAM) as yard:
+    with consul_agent.Yard(PROGRAM) as yard:
         one = server(yard, "one")
         here = ("--addr", f"127.0.0.1:{one.http}")
         run("config", "share", "app/", *here)
@@ -193,7 +193,7 @@ def what_servers_and_agents_have_outlives_a_restore_of_either_kind():
     def catalog():
         return sorted((row["Node"], row["CheckID"], row["Status"]) for row in one.get("/v1/health/state/any") if row["Node"] in ("one", "agent"))
 
-    with persona.Yard(PROGRAM) as yard:
+    with consul_agent.Yard(PROGRAM) as yard:
         one = server(yard, "one")
         equal(one.ask("PUT", "/v1/catalog/register", {"Node": "far", "Address": "192.0.2.1", "Service": {"Service": "db"}}).status, 200)
         ours = one.ask("GET", "/v1/snapshot").body
@@ -213,7 +213,7 @@ def what_servers_and_agents_have_outlives_a_restore_of_either_kind():
 
 
 def an_agent_registers_its_files_at_servers_that_come_back_older():
-    with persona.Yard(PROGRAM) as yard:
+    with consul_agent.Yard(PROGRAM) as yard:
         one = server(yard, "one")
         agent = yard.add("agent", "-join", one.door()).start()
         agent.wait("it has joined", lambda: "agent_joined" in agent.log())
@@ -230,7 +230,7 @@ def an_agent_registers_its_files_at_servers_that_come_back_older():
 
 
 def a_restore_does_not_freeze_a_members_check():
-    with persona.Yard(PROGRAM) as yard:
+    with consul_agent.Yard(PROGRAM) as yard:
         one = server(yard, "old1")
         equal(one.ask("PUT", "/v1/agent/service/register", {"Name": "web", "ID": "web-1", "Check": {"TTL": "1h", "Status": "passing"}}).status, 200)
         equal(one.ask("PUT", "/v1/snapshot", REAL.read_bytes(), timeout_s=60).status, 200)
@@ -238,7 +238,7 @@ def a_restore_does_not_freeze_a_members_check():
 
 
 def an_import_adds_and_says_what_it_leaves_out():
-    with persona.Yard(PROGRAM) as yard:
+    with consul_agent.Yard(PROGRAM) as yard:
         one = server(yard, "one")
         (yard.root / "a.snap").write_bytes(real_with((7, {"ID": QUERY, "Name": "data", "Service": {"Service": "db"}})))
         said = run("import", "consul", yard.root / "a.snap", "--addr", f"127.0.0.1:{one.http}", code=1)
@@ -265,7 +265,7 @@ def a_source_that_asks_for_a_password_is_not_an_empty_one():
 
 
 def an_import_follows_a_living_cluster():
-    with persona.Yard(PROGRAM) as yard:
+    with consul_agent.Yard(PROGRAM) as yard:
         old, new = server(yard, "old"), server(yard, "new")
         there, here = (one.ask("PUT", "/v1/acl/bootstrap").json()["SecretID"] for one in (old, new))
         equal(old.ask("PUT", "/v1/agent/service/register", {"Name": "web", "Check": {"TTL": "1h", "Status": "passing"}}, there).status, 200)
@@ -288,7 +288,7 @@ def an_import_follows_a_living_cluster():
 
 
 def what_was_left_out_is_not_removed_later():
-    with persona.Yard(PROGRAM) as yard:
+    with consul_agent.Yard(PROGRAM) as yard:
         old, new = server(yard, "old"), server(yard, "new")
         there = old.ask("PUT", "/v1/acl/bootstrap").json()["SecretID"]
         policy = old.ask("PUT", "/v1/acl/policy", {"Name": "p", "Rules": 'operator = "read"'}, there).json()

@@ -123,7 +123,7 @@ foreach name : ['dns', 'dns_far', 'query']
     protocol: 'tap', timeout: 300)
 endforeach
 # Servers and agents by Consul's flags and files.
-test('wire_persona', python, args: [files('persona_test.py'), flotilla_exe], env: wire_env, suite: 'wire',
+test('wire_consul_agent', python, args: [files('consul_agent_test.py'), flotilla_exe], env: wire_env, suite: 'wire',
   protocol: 'tap', timeout: 300)
 test('wire_agent', python, args: [files('agent_test.py'), flotilla_exe], env: wire_env, suite: 'wire',
   protocol: 'tap', timeout: 300)

@@ -12,7 +12,7 @@ import sys
 import time
 
 sys.path.insert(0, str(pathlib.Path(__file__).resolve().parent.parent / "lib"))
-import persona  # noqa: E402
+import consul_agent  # noqa: E402
 import rig  # noqa: E402
 from rig import check  # noqa: E402
 
@@ -152,7 +152,7 @@ CASES = [the_command_line_works_at_an_agent, snapshots_are_saved_inspected_and_r
 
 if __name__ == "__main__":
     KEY = subprocess.run([CONSUL, "keygen"], capture_output=True, text=True, check=True).stdout.strip()
-    with persona.Yard(PROGRAM) as YARD:
+    with consul_agent.Yard(PROGRAM) as YARD:
         SERVERS = YARD.servers("-encrypt", KEY)
         status = rig.run_cases([case for case in CASES if not sys.argv[2:] or case.__name__ in sys.argv[2:]])
     sys.exit(status)

@@ -73,13 +73,13 @@ static void agent_on_beaten(struct agent_ask *ask, enum err err)
     } else if (done && agent->step != AGENT_BEATS) {
         agent->step++;
     } else if (done && !agent->is_known) {
-        log_event(LOG_AGENT_JOINED, "name=%s addr=%s", agent->persona->config.name,
+        log_event(LOG_AGENT_JOINED, "name=%s addr=%s", agent->conf->config.name,
                   net_addr_format(&ask->fetch.addr, addr));
         agent->is_known = true;
         agent->complaint.text[0] = '\0';
-        steward_serve(agent->steward, "");
+        agent_sync_serve(agent->syncer, "");
     } else if (done && agent->was_alone) {
-        steward_serve(agent->steward, ""); /* the servers may have come back from a backup */
+        agent_sync_serve(agent->syncer, ""); /* the servers may have come back from a backup */
     }
     agent->was_alone = err == ERR_REFUSED || (agent->was_alone && !done);
     agent_checks_look(agent);
@@ -100,9 +100,9 @@ static void agent_on_beat_time(struct loop_timer *timer)
         break;
     case AGENT_REGISTERS:
         agent_say(agent, "/v1/catalog/register",
-                  json_pack("{sssssos{ssss}}", "Node", agent->persona->config.name, "Address", ip,
-                            "NodeMeta", json_deep_copy(agent->persona->meta), "TaggedAddresses",
-                            "lan", ip, "wan", ip),
+                  json_pack("{sssssos{ssss}}", "Node", agent->conf->config.name, "Address", ip,
+                            "NodeMeta", json_deep_copy(agent->conf->meta), "TaggedAddresses", "lan",
+                            ip, "wan", ip),
                   agent_on_beaten);
         break;
     case AGENT_BEGINS_BEAT:
@@ -132,7 +132,7 @@ void agent_rejoin(struct agent *agent)
     }
 }
 
-/* ---- the steward ----------------------------------------------------------------------------- */
+/* ---- the syncer ------------------------------------------------------------------------------ */
 
 static bool agent_on_round(void *self)
 {
@@ -166,7 +166,7 @@ static void agent_on_signal(struct process_signals *signals, int signal)
 {
     struct agent *agent = CONTAINER_OF(signals, struct agent, signals);
     if (signal != SIGHUP) {
-        agent_stop(agent, agent->persona->leaves || agent->all_of_files);
+        agent_stop(agent, agent->conf->leaves || agent->all_of_files);
         return;
     }
     struct tls_context *fresh = NULL;
@@ -178,7 +178,7 @@ static void agent_on_signal(struct process_signals *signals, int signal)
         tls_context_renew(agent->certificate, fresh);
     }
     if (!agent->stopping) {
-        steward_reload(agent->steward);
+        agent_sync_reload(agent->syncer);
     }
 }
 
@@ -227,10 +227,10 @@ static void agent_part(struct agent *agent)
         agent_ask_cancel(CONTAINER_OF(link, struct agent_ask, link));
     }
     agent_settle(agent);
-    steward_rest(agent->steward);
+    agent_sync_rest(agent->syncer);
     if (agent->is_known && agent->leaves) {
         agent_say(agent, "/v1/catalog/deregister",
-                  json_pack("{ss}", "Node", agent->persona->config.name), agent_on_parted);
+                  json_pack("{ss}", "Node", agent->conf->config.name), agent_on_parted);
     } else if (agent->is_known) {
         agent_errand_report(agent, &agent->beat, BYTES_LITERAL(CONSUL_AGENT_BEAT),
                             REGISTRY_CRITICAL, BYTES_LITERAL("The agent was stopped"),
@@ -259,7 +259,7 @@ static void agent_on_deaf(struct process_signals *signals)
     agent_on_closed(CONTAINER_OF(signals, struct agent, signals));
 }
 
-static enum err agent_live(struct agent *agent, const struct steward_cfg *cfg,
+static enum err agent_live(struct agent *agent, const struct agent_sync_cfg *cfg,
                            struct err_note *note)
 {
     const struct http_client_limits limits = {
@@ -268,7 +268,7 @@ static enum err agent_live(struct agent *agent, const struct steward_cfg *cfg,
     http_client_init(&agent->client, agent->loop, &limits);
     agent->prober = prober_new(agent->loop, agent->trust);
     enum err err = agent_listen(agent, note);
-    agent->steward = steward_start(cfg);
+    agent->syncer = agent_sync_start(cfg);
     if (err == ERR_OK) {
         loop_hook_add(agent->loop, &agent->hook, agent_on_turn_end);
         loop_timer_set(agent->loop, &agent->beat_timer, 0, agent_on_beat_time);
@@ -285,47 +285,45 @@ static enum err agent_live(struct agent *agent, const struct steward_cfg *cfg,
     while (agent->open > 0) {
         loop_turn(agent->loop, CLK_NEVER);
     }
-    steward_stop(agent->steward);
+    agent_sync_stop(agent->syncer);
     return err;
 }
 
 static void agent_init(struct agent *agent)
 {
-    const struct persona *persona = agent->persona;
-    const char *token =
-        persona->agent_token != NULL ? persona->agent_token : persona->default_token;
+    const struct agent_conf *conf = agent->conf;
+    const char *token = conf->agent_token != NULL ? conf->agent_token : conf->default_token;
     const struct roster_server nobody = {.expects = 0};
-    roster_init(&agent->roster, &nobody, persona->config.datacenter);
+    roster_init(&agent->roster, &nobody, conf->config.datacenter);
     list_init(&agent->asks);
     list_init(&agent->checks);
     buf_init(&agent->beat.text, ERRAND_BYTES_MAX);
     buf_init(&agent->look.text, ERRAND_BYTES_MAX);
     buf_init(&agent->report.text, ERRAND_BYTES_MAX);
-    agent->default_token =
-        bytes_of_str(persona->default_token != NULL ? persona->default_token : "");
+    agent->default_token = bytes_of_str(conf->default_token != NULL ? conf->default_token : "");
     agent->keys = agent->plan->keys.count > 0 ? tls_context_new(&agent->plan->keys, 0) : NULL;
     agent->own_fields[0] =
-        (struct http_field){BYTES_LITERAL(CONSUL_AGENT_NAME), bytes_of_str(persona->config.name)};
+        (struct http_field){BYTES_LITERAL(CONSUL_AGENT_NAME), bytes_of_str(conf->config.name)};
     agent->own_fields[1] = (struct http_field){BYTES_LITERAL("X-Consul-Token"),
                                                bytes_of_str(token != NULL ? token : "")};
 }
 
-int agent_run(const struct persona *persona, const struct persona_plan *plan,
+int agent_run(const struct agent_conf *conf, const struct agent_conf_plan *plan,
               const struct server_plan *settings, int argc, char **argv)
 {
     struct agent *agent = mem_alloc(sizeof(*agent));
     struct loop_config loop = {.backend = (enum loop_backend)settings->node.loop_backend,
                                .recv_chunks = 32};
     const struct tls_trust trust = {.authorities = settings->tls_servers};
-    const struct steward_cfg cfg = {.persona = persona,
-                                    .plan = plan,
-                                    .roster = &agent->roster,
-                                    .argc = argc,
-                                    .argv = argv,
-                                    .on_round = agent_on_round,
-                                    .self = agent};
+    const struct agent_sync_cfg cfg = {.conf = conf,
+                                       .plan = plan,
+                                       .roster = &agent->roster,
+                                       .argc = argc,
+                                       .argv = argv,
+                                       .on_round = agent_on_round,
+                                       .self = agent};
     struct err_note note = {{0}};
-    *agent = (struct agent){.persona = persona, .plan = plan, .settings = settings};
+    *agent = (struct agent){.conf = conf, .plan = plan, .settings = settings};
     agent_init(agent);
     process_random(&loop.seed, sizeof(loop.seed));
     enum err err = tls_context_trust(&trust, &agent->trust, &note);

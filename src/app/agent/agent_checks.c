@@ -101,12 +101,12 @@ static void checks_on_verdict(void *self, enum registry_status status, struct by
  * one. */
 static bool checks_may_run(struct agent *agent, const struct registry_check *row)
 {
-    const struct persona *persona = agent->persona;
-    if (row->type != REGISTRY_CHECK_SCRIPT || persona->config.enable_script_checks ||
-        !persona->local_scripts) {
-        return row->type == REGISTRY_CHECK_SCRIPT && persona->config.enable_script_checks;
+    const struct agent_conf *conf = agent->conf;
+    if (row->type != REGISTRY_CHECK_SCRIPT || conf->config.enable_script_checks ||
+        !conf->local_scripts) {
+        return row->type == REGISTRY_CHECK_SCRIPT && conf->config.enable_script_checks;
     }
-    return steward_defines_script(agent->steward, row->def.args);
+    return agent_sync_defines_script(agent->syncer, row->def.args);
 }
 
 /* They come in the same order each time, so it is mostly the first of `before`. */
@@ -146,7 +146,7 @@ static enum err checks_follow(struct agent *agent, struct bytes answer)
     struct list before;
     bool all_of_files = true;
     for (struct bytes name; (name = read_blob(&r, reader_left(&r))).len > 0;) {
-        all_of_files = all_of_files && steward_defines(agent->steward, name);
+        all_of_files = all_of_files && agent_sync_defines(agent->syncer, name);
     }
     for (struct reader walk = r; reader_left(&walk) > 0 || !reader_ok(&walk);) {
         if (registry_entry_take_check(&walk, REGISTRY_OUTSIDE_FIRST, &row) != ERR_OK ||

@@ -1,13 +1,13 @@
 /* The agent's DNS port: each question goes to a server, which asks its own DNS door by the same
- * transport (steward/relay.h).
+ * transport (agent_sync/relay.h).
  *
  * Anybody can write another's address on a datagram: of other machines only those in private
  * networks are answered, with 512 bytes at most, and those of -dns-clients in full. */
 #include "agent/agent_priv.h"
 
+#include "agent_sync/relay.h"
 #include "dnsmsg/dnsmsg.h"
 #include "log/log.h"
-#include "steward/relay.h"
 
 #include <unistd.h>
 
@@ -126,7 +126,7 @@ static bool question_take(struct agent *agent, struct bytes message, struct aske
         .fetch = {.method = HTTP1_METHOD_GET,
                   .target = bytes_of_str(asker != NULL ? RELAY_PATH "?tcp" : RELAY_PATH),
                   .fields = question->fields,
-                  .field_count = is_near || agent->persona->config.insecure_clients ? 1 : 2,
+                  .field_count = is_near || agent->conf->config.insecure_clients ? 1 : 2,
                   .body = bytes_of(question->message, message.len),
                   .timeout = QUESTION_TIMEOUT,
                   .body_max = DNSMSG_MESSAGE_MAX},
@@ -263,8 +263,8 @@ enum err agent_dns_open(struct agent *agent, struct err_note *note)
 {
     const struct net_addr *addr = &agent->settings->dns.addr;
     char text[NET_ADDR_TEXT_MAX];
-    enum err err =
-        net_prefixes_parse(BYTES_LITERAL(PERSONA_PRIVATE_NETWORKS), &agent->dns.private_networks);
+    enum err err = net_prefixes_parse(BYTES_LITERAL(AGENT_CONF_PRIVATE_NETWORKS),
+                                      &agent->dns.private_networks);
     list_init(&agent->dns.askers);
     if (err != ERR_OK || addr->len == 0) {
         return err;

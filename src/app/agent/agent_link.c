@@ -31,7 +31,7 @@ static void link_lose(struct agent *agent, const struct net_addr *door)
     CHECK(err == ERR_OK);
     link_choose(agent);
     if (agent->server.len == 0) { /* not before: servers that are slow need no greetings of all */
-        steward_wake(agent->steward);
+        agent_sync_wake(agent->syncer);
     }
     LIST_FOREACH (link, &agent->asks) {
         struct agent_ask *ask = CONTAINER_OF(link, struct agent_ask, link);

@@ -97,7 +97,7 @@ static enum err pass_set_token(struct agent *agent, const struct http_request *r
         agent->default_token = bytes_of_str(kept);
     }
     if (err == ERR_OK &&
-        (!is_default || (agent->persona->agent_token == NULL && agent->tokens_set[0][0] == '\0'))) {
+        (!is_default || (agent->conf->agent_token == NULL && agent->tokens_set[0][0] == '\0'))) {
         agent->own_fields[1].value = bytes_of_str(kept);
     }
     return err;
@@ -122,8 +122,8 @@ static void pass_on_joining(struct loop_timer *timer)
     } else if (agent->has_met) {
         http_respond(joining->request, &(struct http_answer){.status = 200});
     } else {
-        steward_refuse(joining->request, 500, "no_server",
-                       "Failed to join: no server has answered yet; the agent goes on trying");
+        agent_sync_refuse(joining->request, 500, "no_server",
+                          "Failed to join: no server has answered yet; the agent goes on trying");
     }
 }
 
@@ -135,7 +135,7 @@ static enum err pass_join(struct agent *agent, struct http_request *request)
                        ? ERR_FULL
                        : http_percent_decode(bytes_from(request->path, JOIN_PATH.len),
                                              HTTP_PLUS_IS_PLUS, request->arena, &address);
-    err = err == ERR_OK ? steward_join(agent->steward, address) : err;
+    err = err == ERR_OK ? agent_sync_join(agent->syncer, address) : err;
     if (err == ERR_OK) {
         *joining = (struct agent_joining){
             .agent = agent, .request = request, .until = loop_now(agent->loop) + PASS_PATIENCE};
@@ -148,7 +148,7 @@ static void pass_do_own(struct agent *agent, struct http_request *request)
 {
     enum err err = ERR_OK;
     if (bytes_eq(request->path, RELOAD_PATH)) {
-        steward_reload_for(agent->steward, request);
+        agent_sync_reload_for(agent->syncer, request);
         return;
     }
     if (bytes_has_prefix(request->path, JOIN_PATH)) {
@@ -162,7 +162,7 @@ static void pass_do_own(struct agent *agent, struct http_request *request)
         agent_stop(agent, true);
     }
     if (err != ERR_OK) {
-        steward_refuse(request, err == ERR_FULL ? 429 : 400, err_name(err), err_text(err));
+        agent_sync_refuse(request, err == ERR_FULL ? 429 : 400, err_name(err), err_text(err));
     } else {
         http_respond(request, &(struct http_answer){.status = 200});
     }
@@ -175,15 +175,15 @@ static void pass_refuse(struct http_request *request, enum err err)
     if (err == ERR_CANCELED) {
         http_request_cancel(request);
     } else if (err == ERR_REFUSED) {
-        steward_refuse(request, 500, "no_server", "No known Consul servers");
+        agent_sync_refuse(request, 500, "no_server", "No known Consul servers");
     } else if (err == ERR_UNKNOWN) {
-        steward_refuse(request, 500, err_name(err),
-                       "the outcome is unknown: the server was lost before it answered");
+        agent_sync_refuse(request, 500, err_name(err),
+                          "the outcome is unknown: the server was lost before it answered");
     } else if (err == ERR_TOO_LARGE) {
-        steward_refuse(request, 500, err_name(err),
-                       "the answer is too large for an agent: ask a server");
+        agent_sync_refuse(request, 500, err_name(err),
+                          "the answer is too large for an agent: ask a server");
     } else {
-        steward_refuse(request, err == ERR_FULL ? 429 : 400, err_name(err), err_text(err));
+        agent_sync_refuse(request, err == ERR_FULL ? 429 : 400, err_name(err), err_text(err));
     }
 }
 
@@ -276,20 +276,19 @@ static bool pass_is_repeatable(const struct http_request *request)
 static size_t pass_own_fields(const struct agent *agent, struct http_request *request,
                               struct http_field *to)
 {
-    const struct persona *persona = agent->persona;
+    const struct agent_conf *conf = agent->conf;
     size_t count = 0;
     bool has_token = http_request_header(request, BYTES_LITERAL("X-Consul-Token")).len > 0 ||
                      http_request_header(request, BYTES_LITERAL("Authorization")).len > 0;
-    bool has_certificate = http_request_tls(request) != NULL && persona->config.tls_clients != NULL;
+    bool has_certificate = http_request_tls(request) != NULL && conf->config.tls_clients != NULL;
     to[count++] = agent->own_fields[0];
     if (!has_token && agent->default_token.len > 0) {
         to[count++] = (struct http_field){BYTES_LITERAL("X-Consul-Token"), agent->default_token};
     }
-    if (persona->config.enable_script_checks) {
+    if (conf->config.enable_script_checks) {
         to[count++] = (struct http_field){BYTES_LITERAL(CONSUL_AGENT_SCRIPTS), BYTES_LITERAL("1")};
     }
-    if (!persona->config.insecure_clients && !has_certificate &&
-        http_request_is_from_afar(request)) {
+    if (!conf->config.insecure_clients && !has_certificate && http_request_is_from_afar(request)) {
         to[count++] = (struct http_field){BYTES_LITERAL(WEB_FROM_AFAR), BYTES_LITERAL("1")};
     }
     return count;
@@ -341,20 +340,21 @@ void agent_on_request(struct http_request *request)
     bool is_plain = !http_request_is_from_afar(request) &&
                     http_request_header(request, BYTES_LITERAL("Origin")).len == 0;
     if (request->method == HTTP1_METHOD_OTHER || request->method == HTTP1_METHOD_CONNECT) {
-        steward_refuse(request, 405, "method_not_allowed", "an agent does not pass this method on");
+        agent_sync_refuse(request, 405, "method_not_allowed",
+                          "an agent does not pass this method on");
     } else if (agent->stopping) {
-        steward_refuse(request, 503, err_name(ERR_STOPPING), "the agent is stopping");
+        agent_sync_refuse(request, 503, err_name(ERR_STOPPING), "the agent is stopping");
     } else if (memmem(request->path.data, request->path.len, "/agent/flotilla/", 16) != NULL) {
-        steward_refuse(request, 404, "not_found", "this is the agent's own to ask");
+        agent_sync_refuse(request, 404, "not_found", "this is the agent's own to ask");
     } else if (pass_is_below(request, "/v1/agent/monitor")) {
-        steward_refuse(request, 404, "not_built", "an agent's log is its standard error");
-    } else if (is_plain && !agent->has_met && steward_is_about_self(request)) {
-        steward_describe_alone(agent->persona, agent->plan, request);
-    } else if (is_plain && pass_is_own(request) && steward_admits(agent->persona, request) &&
-               (!agent->has_met || agent->persona->acl == PERSONA_YES)) {
+        agent_sync_refuse(request, 404, "not_built", "an agent's log is its standard error");
+    } else if (is_plain && !agent->has_met && agent_sync_is_about_self(request)) {
+        agent_sync_describe_alone(agent->conf, agent->plan, request);
+    } else if (is_plain && pass_is_own(request) && agent_sync_admits(agent->conf, request) &&
+               (!agent->has_met || agent->conf->acl == AGENT_CONF_YES)) {
         pass_do_own(agent, request); /* there is nobody to ask yet, or no need */
-    } else if (!agent->has_met && pass_is_own(request) && agent->persona->acl == PERSONA_YES) {
-        steward_refuse(request, 403, err_name(ERR_DENIED), STEWARD_NOT_ADMITTED);
+    } else if (!agent->has_met && pass_is_own(request) && agent->conf->acl == AGENT_CONF_YES) {
+        agent_sync_refuse(request, 403, err_name(ERR_DENIED), AGENT_SYNC_NOT_ADMITTED);
     } else {
         pass_start(agent, request);
     }

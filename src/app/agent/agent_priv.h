@@ -5,12 +5,12 @@
 #define AGENT_AGENT_PRIV_H
 
 #include "agent/agent.h"
+#include "agent_sync/agent_sync.h"
 #include "consul/consul_agents.h"
 #include "http/http_client.h"
 #include "loop/udp.h"
 #include "prober/prober.h"
 #include "process/process.h"
-#include "steward/steward.h"
 #include "web/web_access.h"
 
 #include <stdatomic.h>
@@ -77,14 +77,14 @@ enum agent_step {
 };
 
 struct agent {
-    const struct persona *persona;
-    const struct persona_plan *plan;
+    const struct agent_conf *conf;
+    const struct agent_conf_plan *plan;
     const struct server_plan *settings;
     struct loop *loop;
     struct process_signals signals;
     struct roster roster;
-    struct steward *steward;
-    atomic_bool told; /* the steward has had a round */
+    struct agent_sync *syncer;
+    atomic_bool told; /* the syncer has had a round */
     struct loop_hook hook;
     unsigned open; /* what is still to be closed */
     bool stopping;

@@ -3,9 +3,9 @@
 #include "cli/cli_priv.h"
 
 #include "agent/agent.h"
+#include "agent_server/host.h"
 #include "file/file.h"
 #include "process/process.h"
-#include "steward/host.h"
 #include "text/text.h"
 
 #include <errno.h>
@@ -68,20 +68,20 @@ static void remove_pid(const char *path)
     buf_done(&text);
 }
 
-static int run_persona(const struct cli_call *call, struct persona *persona,
-                       const struct persona_plan *plan, const struct server_plan *settings)
+static int run_agent_conf(const struct cli_call *call, struct agent_conf *conf,
+                          const struct agent_conf_plan *plan, const struct server_plan *settings)
 {
     struct err_note note = {{0}};
     log_init(STDERR_FILENO, settings->log_level);
-    if (persona->passed.len > 0) {
-        log_event(LOG_SETTINGS_PASSED_OVER, "names=%.*s", BYTES_PRINT(buf_bytes(&persona->passed)));
+    if (conf->passed.len > 0) {
+        log_event(LOG_SETTINGS_PASSED_OVER, "names=%.*s", BYTES_PRINT(buf_bytes(&conf->passed)));
     }
-    if (persona->data_dir != NULL) {
-        cli_make_folders(persona->data_dir); /* the file may lie in one of them */
+    if (conf->data_dir != NULL) {
+        cli_make_folders(conf->data_dir); /* the file may lie in one of them */
     }
-    enum err err = write_pid(persona->pid_file, &note);
-    if (err == ERR_OK && persona->data_dir != NULL) {
-        err = process_become_owner(persona->data_dir, PROCESS_KEEP_PORTS, &note);
+    enum err err = write_pid(conf->pid_file, &note);
+    if (err == ERR_OK && conf->data_dir != NULL) {
+        err = process_become_owner(conf->data_dir, PROCESS_KEEP_PORTS, &note);
     }
     if (err != ERR_OK) {
         (void)fprintf(stderr, "%s: cannot start: %s\n", call->title, note.text);
@@ -90,79 +90,79 @@ static int run_persona(const struct cli_call *call, struct persona *persona,
     process_signals_block();
     process_lift_files();
     mem_share_heap();
-    int code = persona->server ? host_run(persona, plan, call->argc, call->argv)
-                               : agent_run(persona, plan, settings, call->argc, call->argv);
-    remove_pid(persona->pid_file);
+    int code = conf->server ? host_run(conf, plan, call->argc, call->argv)
+                            : agent_run(conf, plan, settings, call->argc, call->argv);
+    remove_pid(conf->pid_file);
     return code;
 }
 
 int cli_consul_agent(const struct cli_call *call)
 {
-    struct persona persona;
-    struct persona_plan plan;
+    struct agent_conf conf;
+    struct agent_conf_plan plan;
     struct server_plan server;
     struct err_note note = {{0}};
     char scratch[PATH_MAX] = "";
-    persona_init(&persona);
-    enum err err = persona_read(&persona, call->argc, call->argv, &note);
-    if (err == ERR_OK && persona.dev && persona.data_dir == NULL) {
+    agent_conf_init(&conf);
+    enum err err = agent_conf_read(&conf, call->argc, call->argv, &note);
+    if (err == ERR_OK && conf.dev && conf.data_dir == NULL) {
         err = make_scratch(scratch, &note);
-        persona.data_dir = scratch;
+        conf.data_dir = scratch;
     }
-    if (err == ERR_OK && !persona.help) {
-        err = persona_plan(&persona, &plan, &note);
-        err = err == ERR_OK ? persona_server_plan(&persona, &server, &note) : err;
+    if (err == ERR_OK && !conf.help) {
+        err = agent_conf_plan(&conf, &plan, &note);
+        err = err == ERR_OK ? agent_conf_server_plan(&conf, &server, &note) : err;
     }
-    int code = persona.help ? cli_help(call)
+    int code = conf.help ? cli_help(call)
                : err != ERR_OK
                    ? cli_usage(call, "%s", note.text[0] == '\0' ? err_text(err) : note.text)
-                   : run_persona(call, &persona, &plan, &server);
+                   : run_agent_conf(call, &conf, &plan, &server);
     if (scratch[0] != '\0') {
         (void)nftw(scratch, remove_walked, WALK_FILES_MAX, FTW_DEPTH | FTW_PHYS);
     }
-    persona_done(&persona);
+    agent_conf_done(&conf);
     return code;
 }
 
-static void print_validated(const struct persona *persona, const struct persona_plan *plan)
+static void print_validated(const struct agent_conf *conf, const struct agent_conf_plan *plan)
 {
     char addr[NET_ADDR_TEXT_MAX];
-    (void)printf("%s %s of %s, at %s\n", persona->server ? "server" : "agent", persona->config.name,
-                 persona->config.datacenter, net_ip_format(&plan->own, addr));
+    (void)printf("%s %s of %s, at %s\n", conf->server ? "server" : "agent", conf->config.name,
+                 conf->config.datacenter, net_ip_format(&plan->own, addr));
     for (size_t i = 0; i < plan->http_count; i++) {
         (void)printf("HTTP at %s\n", net_addr_format(&plan->http[i], addr));
     }
-    for (void *at = json_object_iter(persona->defined); at != NULL;
-         at = json_object_iter_next(persona->defined, at)) {
+    for (void *at = json_object_iter(conf->defined); at != NULL;
+         at = json_object_iter_next(conf->defined, at)) {
         (void)printf("%s ", json_object_iter_key(at)[0] == 'c' ? "check" : "service");
         (void)json_dumpf(json_object_get(json_object_iter_value(at), "body"), stdout,
                          JSON_SORT_KEYS);
         (void)putchar('\n');
     }
-    if (persona->passed.len > 0) {
-        (void)printf("passed over: %.*s\n", BYTES_PRINT(buf_bytes(&persona->passed)));
+    if (conf->passed.len > 0) {
+        (void)printf("passed over: %.*s\n", BYTES_PRINT(buf_bytes(&conf->passed)));
     }
 }
 
 int cli_consul_validate(const struct cli_call *call)
 {
-    struct persona persona;
-    struct persona_plan plan;
+    struct agent_conf conf;
+    struct agent_conf_plan plan;
     struct server_plan server;
     struct err_note note = {{0}};
-    persona_init(&persona);
-    persona.takes_paths = true;
-    enum err err = persona_read(&persona, call->argc, call->argv, &note);
-    bool helps = persona.help || call->argc == 0;
-    err = err == ERR_OK && !helps ? persona_plan(&persona, &plan, &note) : err;
-    err = err == ERR_OK && !helps ? persona_server_plan(&persona, &server, &note) : err;
+    agent_conf_init(&conf);
+    conf.takes_paths = true;
+    enum err err = agent_conf_read(&conf, call->argc, call->argv, &note);
+    bool helps = conf.help || call->argc == 0;
+    err = err == ERR_OK && !helps ? agent_conf_plan(&conf, &plan, &note) : err;
+    err = err == ERR_OK && !helps ? agent_conf_server_plan(&conf, &server, &note) : err;
     if (err != ERR_OK) {
         (void)fprintf(stderr, "%s: %s\n", call->title,
                       note.text[0] == '\0' ? err_text(err) : note.text);
     } else if (!helps) {
-        print_validated(&persona, &plan);
+        print_validated(&conf, &plan);
     }
-    persona_done(&persona);
+    agent_conf_done(&conf);
     return helps                                  ? cli_help(call)
            : err == ERR_OK && fflush(stdout) == 0 ? CLIENT_OK
                                                   : CLIENT_FAILED;

@@ -1,9 +1,9 @@
 /* flotilla import consul: keys, the catalog, queries, policies, roles and tokens of a running
- * Consul, or of its snapshot, are copied here (consul/consul_estate.h). Only what a round before
+ * Consul, or of its snapshot, are copied here (consul/consul_migration.h). Only what a round before
  * has copied is ever removed. */
 #include "cli/cli_import.h"
 
-#include "consul/consul_estate.h"
+#include "consul/consul_migration.h"
 #include "store/snapshot_file.h"
 
 #include <stdio.h>
@@ -18,18 +18,18 @@ enum {
 
 struct consul_import {
     struct cli_import import;
-    struct estate_report report;
+    struct migration_report report;
     const char *source;
     struct client theirs; /* of a URL */
     struct http_field token;
-    struct estate copied;
-    struct estate told;
-    size_t there[ESTATE_AREAS];
+    struct migration copied;
+    struct migration told;
+    size_t there[MIGRATION_AREAS];
     bool has_looked; /* for sessions */
-    char marks[ESTATE_AREAS][ESTATE_MARK_MAX];
+    char marks[MIGRATION_AREAS][MIGRATION_MARK_MAX];
 };
 
-static void import_on_left_out(struct estate_report *report, const char *what, struct bytes name,
+static void import_on_left_out(struct migration_report *report, const char *what, struct bytes name,
                                struct bytes why)
 {
     char text[LEFT_OUT_NAME_MAX];
@@ -40,20 +40,20 @@ static void import_on_left_out(struct estate_report *report, const char *what, s
 
 static void import_tell_sessions(struct consul_import *self, size_t count)
 {
-    estate_tell_many(&self->report, "sessions", count,
-                     "their locks are free here; consul snapshot restore brings both");
+    migration_tell_many(&self->report, "sessions", count,
+                        "their locks are free here; consul snapshot restore brings both");
 }
 
-static enum err import_area(struct consul_import *self, enum estate_area area,
-                            const struct estate *wanted, struct err_note *note)
+static enum err import_area(struct consul_import *self, enum migration_area area,
+                            const struct migration *wanted, struct err_note *note)
 {
     const struct client *client = &self->import.work.client;
     const struct http_call here = client_call(client, HTTP1_METHOD_GET, BYTES_LITERAL("/"));
-    const struct estate_move move = {
+    const struct migration_move move = {
         .wanted = wanted, .copied = &self->copied, .told = &self->told, .report = &self->report};
-    enum err err = estate_bring(&here, area, &move, note);
-    self->import.round.there += estate_count(wanted, area) - self->there[area];
-    self->there[area] = estate_count(wanted, area);
+    enum err err = migration_bring(&here, area, &move, note);
+    self->import.round.there += migration_count(wanted, area) - self->there[area];
+    self->there[area] = migration_count(wanted, area);
     self->import.round.copied = self->report.copied;
     self->import.round.removed = self->report.removed;
     return err == ERR_OK ? err : err_note_wrap(note, err, "%s", client->addr_text);
@@ -70,13 +70,13 @@ static enum err import_living(struct cli_import *import, struct err_note *note)
     theirs.field_count = self->token.value.len > 0 ? 1 : 0;
     import->round =
         (struct cli_import_round){.there = import->round.there, .pause_ms = FOLLOW_PAUSE_MS};
-    self->report = (struct estate_report){.left_out = import_on_left_out};
-    char marks[ESTATE_AREAS][ESTATE_MARK_MAX];
-    for (size_t area = 0; area < ESTATE_AREAS && err == ERR_OK; area++) {
-        err = estate_mark(&theirs, (enum estate_area)area, marks[area], note);
+    self->report = (struct migration_report){.left_out = import_on_left_out};
+    char marks[MIGRATION_AREAS][MIGRATION_MARK_MAX];
+    for (size_t area = 0; area < MIGRATION_AREAS && err == ERR_OK; area++) {
+        err = migration_mark(&theirs, (enum migration_area)area, marks[area], note);
     }
     if (err == ERR_OK && !self->has_looked) {
-        err = estate_count_sessions(&theirs, &sessions, note);
+        err = migration_count_sessions(&theirs, &sessions, note);
         self->has_looked = err == ERR_OK;
         import_tell_sessions(self, sessions);
     }
@@ -84,35 +84,35 @@ static enum err import_living(struct cli_import *import, struct err_note *note)
         return err_note_wrap(note, err, "%s%s", self->source,
                              err == ERR_DENIED ? " (its token is CONSUL_HTTP_TOKEN)" : "");
     }
-    for (size_t area = 0; area < ESTATE_AREAS && err == ERR_OK; area++) {
-        struct estate wanted;
+    for (size_t area = 0; area < MIGRATION_AREAS && err == ERR_OK; area++) {
+        struct migration wanted;
         if (strcmp(marks[area], self->marks[area]) == 0) {
             continue;
         }
-        estate_init(&wanted);
-        err = estate_read(&theirs, (enum estate_area)area, &wanted, note);
-        err = err == ERR_OK ? import_area(self, (enum estate_area)area, &wanted, note)
+        migration_init(&wanted);
+        err = migration_read(&theirs, (enum migration_area)area, &wanted, note);
+        err = err == ERR_OK ? import_area(self, (enum migration_area)area, &wanted, note)
                             : err_note_wrap(note, err, "%s", self->source);
         if (err == ERR_OK) {
-            memcpy(self->marks[area], marks[area], ESTATE_MARK_MAX);
+            memcpy(self->marks[area], marks[area], MIGRATION_MARK_MAX);
         }
-        estate_done(&wanted);
+        migration_done(&wanted);
     }
     return err;
 }
 
 struct saved_import {
-    struct estate_sink sink;
-    struct estate_reader *reader;
-    struct estate wanted;
+    struct migration_sink sink;
+    struct migration_reader *reader;
+    struct migration wanted;
     struct err_note *note;
     size_t sessions;
     size_t values;
     bool has_begun;
 };
 
-static enum err import_keep_record(struct estate_sink *sink, const struct estate_record *record,
-                                   struct err_note *note)
+static enum err import_keep_record(struct migration_sink *sink,
+                                   const struct migration_record *record, struct err_note *note)
 {
     struct saved_import *saved = CONTAINER_OF(sink, struct saved_import, sink);
     saved->values += record->values;
@@ -120,10 +120,10 @@ static enum err import_keep_record(struct estate_sink *sink, const struct estate
         return err_note_set(note, ERR_TOO_LARGE,
                             "it has more than %d values, too many for an import", SAVED_VALUES_MAX);
     }
-    if (record->kind == ESTATE_SESSION) {
+    if (record->kind == MIGRATION_SESSION) {
         saved->sessions++;
     } else {
-        estate_add_record(&saved->wanted, record);
+        migration_add_record(&saved->wanted, record);
     }
     return ERR_OK;
 }
@@ -136,27 +136,27 @@ static enum err import_read_state(void *context, struct bytes piece)
                             "it is one of Flotilla: flotilla snapshot restore takes it");
     }
     saved->has_begun = saved->has_begun || piece.len > 0;
-    return estate_reader_feed(saved->reader, piece, saved->note);
+    return migration_reader_feed(saved->reader, piece, saved->note);
 }
 
 static enum err import_saved(struct cli_import *import, struct err_note *note)
 {
     struct consul_import *self = CONTAINER_OF(import, struct consul_import, import);
     struct saved_import saved = {.sink = {import_keep_record}, .note = note};
-    saved.reader = estate_reader_new(&saved.sink);
-    estate_init(&saved.wanted);
+    saved.reader = migration_reader_new(&saved.sink);
+    migration_init(&saved.wanted);
     self->report.left_out = import_on_left_out;
     enum err err = cli_unpack(self->source, import_read_state, &saved, note);
-    err = err == ERR_OK ? estate_reader_end(saved.reader, &self->report, note) : err;
-    estate_reader_free(saved.reader);
+    err = err == ERR_OK ? migration_reader_end(saved.reader, &self->report, note) : err;
+    migration_reader_free(saved.reader);
     if (err != ERR_OK) {
         err = err_note_wrap(note, err == ERR_TOO_LARGE ? err : ERR_CORRUPT, "%s", self->source);
     }
     import_tell_sessions(self, err == ERR_OK ? saved.sessions : 0);
-    for (size_t area = 0; area < ESTATE_AREAS && err == ERR_OK; area++) {
-        err = import_area(self, (enum estate_area)area, &saved.wanted, note);
+    for (size_t area = 0; area < MIGRATION_AREAS && err == ERR_OK; area++) {
+        err = import_area(self, (enum migration_area)area, &saved.wanted, note);
     }
-    estate_done(&saved.wanted);
+    migration_done(&saved.wanted);
     return err;
 }
 
@@ -187,10 +187,10 @@ int cli_import_consul(const struct cli_call *call)
     self.token = (struct http_field){BYTES_LITERAL("X-Consul-Token"),
                                      bytes_of_str(token != NULL ? token : "")};
     self.import.once = saved ? import_saved : import_living;
-    estate_init(&self.copied);
-    estate_init(&self.told);
+    migration_init(&self.copied);
+    migration_init(&self.told);
     code = cli_import_run(&self.import);
-    estate_done(&self.copied);
-    estate_done(&self.told);
+    migration_done(&self.copied);
+    migration_done(&self.told);
     return code;
 }

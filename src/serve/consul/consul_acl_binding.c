@@ -4,7 +4,7 @@
  * alone. A new rule is tried on an identity whose texts are all "fake". */
 #include "access/access_template.h"
 #include "consul/consul_acl_auth.h"
-#include "consul/consul_estate_items.h"
+#include "consul/consul_migration_items.h"
 #include "filter/filter.h"
 #include "regex/regex.h"
 #include "json/json_in.h"

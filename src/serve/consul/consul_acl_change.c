@@ -6,7 +6,7 @@
 #include "callers/callers.h"
 #include "consul/consul_acl.h"
 #include "consul/consul_agents.h"
-#include "consul/consul_estate_items.h"
+#include "consul/consul_migration_items.h"
 #include "log/log.h"
 #include "machine/machine.h"
 #include "process/process.h"

@@ -3,7 +3,7 @@
  * Source: Consul's HTTP API, "ACL Auth Methods", and its pages on the types jwt and kubernetes.
  * Absent, as in its free edition: oidc. */
 #include "consul/consul_acl_auth.h"
-#include "consul/consul_estate_items.h"
+#include "consul/consul_migration_items.h"
 #include "web/web_visit.h"
 #include "json/json_in.h"
 

@@ -1,7 +1,7 @@
 /* The Consul door: creating, changing and deleting prepared queries. ERR_REFUSED here is what
  * Consul says with 500. */
 #include "callers/callers.h"
-#include "consul/consul_estate_items.h"
+#include "consul/consul_migration_items.h"
 #include "consul/consul_query.h"
 #include "process/process.h"
 #include "queries/queries.h"

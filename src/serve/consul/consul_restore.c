@@ -11,7 +11,7 @@
  * Source: Consul's HTTP API, "Snapshot". */
 #include "archive/archive.h"
 #include "consul/consul.h"
-#include "consul/consul_estate_items.h"
+#include "consul/consul_migration_items.h"
 #include "consul/consul_priv.h"
 #include "level/level.h"
 #include "log/log.h"
@@ -27,8 +27,8 @@ enum {
 /* The state of a real Consul. It is the node's, and outlives a client that leaves. */
 struct foreign_state {
     struct node_merge merge;
-    struct estate_items *items;
-    struct estate_report report;
+    struct migration_items *items;
+    struct migration_report report;
     uint64_t left_out;
 };
 
@@ -92,8 +92,8 @@ static void put_end(struct snapshot_put *put, uint64_t index, uint64_t left_out)
 
 /* ---- a real Consul's ------------------------------------------------------------------------- */
 
-static void foreign_on_left_out(struct estate_report *report, const char *what, struct bytes name,
-                                struct bytes why)
+static void foreign_on_left_out(struct migration_report *report, const char *what,
+                                struct bytes name, struct bytes why)
 {
     struct foreign_state *self = CONTAINER_OF(report, struct foreign_state, report);
     name.len = name.len < LEFT_OUT_NAME_MAX ? name.len : LEFT_OUT_NAME_MAX;
@@ -107,8 +107,8 @@ static void foreign_on_left_out(struct estate_report *report, const char *what, 
 static enum err foreign_translate(struct node_merge *merge, struct bytes piece, struct buf *list,
                                   struct err_note *note)
 {
-    return estate_items_feed(CONTAINER_OF(merge, struct foreign_state, merge)->items, piece, list,
-                             note);
+    return migration_items_feed(CONTAINER_OF(merge, struct foreign_state, merge)->items, piece,
+                                list, note);
 }
 
 static void foreign_on_replied(struct node_merge *merge, struct bytes reply)
@@ -125,7 +125,7 @@ static void foreign_on_replied(struct node_merge *merge, struct bytes reply)
 static void foreign_release(struct node_merge *merge)
 {
     struct foreign_state *self = CONTAINER_OF(merge, struct foreign_state, merge);
-    estate_items_free(self->items);
+    migration_items_free(self->items);
     mem_free(self);
 }
 
@@ -141,8 +141,8 @@ static enum err foreign_begin(struct snapshot_put *put, struct err_note *note)
     struct foreign_state *self = mem_alloc(sizeof(*self));
     self->merge = (struct node_merge){foreign_translate, foreign_on_replied, foreign_release};
     self->report.left_out = foreign_on_left_out;
-    self->items = estate_items_new(node_config(node)->datacenter,
-                                   caller != NULL ? &caller->id : NULL, &self->report);
+    self->items = migration_items_new(node_config(node)->datacenter,
+                                      caller != NULL ? &caller->id : NULL, &self->report);
     put->foreign = self;
     node_restore_merge(&put->restore, &self->merge);
     return ERR_OK;

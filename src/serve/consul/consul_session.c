@@ -4,7 +4,7 @@
 #include "consul/consul_session.h"
 
 #include "consul/consul.h"
-#include "consul/consul_estate_items.h"
+#include "consul/consul_migration_items.h"
 #include "lock/lock.h"
 #include "process/process.h"
 #include "setting/setting.h"

@@ -1,6 +1,6 @@
 /* Tests of how servers find their cluster: greetings in random orders, of which some are lost. */
+#include "agent_sync/roster.h"
 #include "rnd/rnd.h"
-#include "steward/roster.h"
 #include "test.h"
 
 enum {

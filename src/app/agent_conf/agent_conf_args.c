@@ -1,0 +1,158 @@
+/* The arguments, as Go's programs take them, and the files that they name. */
+#include "agent_conf/agent_conf_priv.h"
+
+#include "file/file.h"
+#include "text/text.h"
+
+#include <dirent.h>
+#include <errno.h>
+#include <limits.h>
+#include <stdio.h>
+#include <strings.h>
+#include <sys/stat.h>
+
+enum {
+    CONFIG_FILE_MAX = 4 * 1024 * 1024,
+    FLAG_NAME_MAX = 64
+};
+
+/* Each is a pass over the arguments. */
+enum argument_pass {
+    PASS_FORMAT,
+    PASS_FILES,
+    PASS_HCL,
+    PASS_FLAGS
+};
+
+struct arguments {
+    struct agent_conf *conf;
+    bool any_name; /* -config-format: files of a folder are read whatever their names end in */
+    struct err_note *note;
+};
+
+static enum err read_config_file(struct arguments *args, const char *path)
+{
+    struct buf text;
+    buf_init(&text, CONFIG_FILE_MAX);
+    enum err err = file_read(path, &text, args->note);
+    const char *end = strrchr(path, '.');
+    /* As a failed write leaves it; its tokens and services would be missing without a word. */
+    if (err == ERR_OK && end != NULL && strcmp(end, ".json") == 0 &&
+        text_trim(buf_bytes(&text)).len == 0) {
+        err = err_note_set(args->note, ERR_BAD_INPUT, "it is empty: write {} or remove it");
+    }
+    if (err == ERR_OK) {
+        err = agent_conf_read_text(args->conf, buf_bytes(&text), args->note);
+    }
+    buf_done(&text);
+    return err == ERR_OK ? err : err_note_wrap(args->note, err, "%s", path);
+}
+
+static int by_bytes_of_name(const struct dirent **a, const struct dirent **b)
+{
+    return strcmp((*a)->d_name, (*b)->d_name);
+}
+
+/* A file, or those of a folder in the order of their names; folders in it are not looked into. */
+static enum err read_config_path(struct arguments *args, const char *path)
+{
+    struct dirent **entries = NULL;
+    int count = scandir(path, &entries, NULL, by_bytes_of_name);
+    if (count < 0) {
+        int cause = errno;
+        return cause == ENOTDIR ? read_config_file(args, path)
+                                : err_note_set(args->note, err_from_errno(cause), "%s: %s", path,
+                                               strerrordesc_np(cause));
+    }
+    enum err err = ERR_OK;
+    for (int i = 0; i < count; i++) {
+        char file[PATH_MAX];
+        struct stat about;
+        const char *end = strrchr(entries[i]->d_name, '.');
+        bool named = end != NULL && (strcmp(end, ".json") == 0 || strcmp(end, ".hcl") == 0);
+        (void)snprintf(file, sizeof(file), "%s/%s", path, entries[i]->d_name);
+        bool folder = stat(file, &about) == 0 && S_ISDIR(about.st_mode);
+        if (err == ERR_OK && (named || args->any_name) && !folder) {
+            err = read_config_file(args, file);
+        }
+        mem_free(entries[i]);
+    }
+    mem_free((void *)entries);
+    return err;
+}
+
+static enum argument_pass pass_of_flag(const char *name)
+{
+    return strcmp(name, "config-format") == 0                                    ? PASS_FORMAT
+           : strcmp(name, "config-file") == 0 || strcmp(name, "config-dir") == 0 ? PASS_FILES
+           : strcmp(name, "hcl") == 0                                            ? PASS_HCL
+                                                                                 : PASS_FLAGS;
+}
+
+static enum err take_argument(struct arguments *args, const char *name, const char *value)
+{
+    enum argument_pass pass = pass_of_flag(name);
+    if (pass == PASS_FORMAT) {
+        args->any_name = true;
+        return strcmp(value, "hcl") == 0 || strcmp(value, "json") == 0
+                   ? ERR_OK
+                   : err_note_set(args->note, ERR_BAD_INPUT, "-config-format: it is hcl or json");
+    }
+    if (pass == PASS_HCL) {
+        enum err err = agent_conf_read_text(args->conf, bytes_of_str(value), args->note);
+        return err == ERR_OK ? err : err_note_wrap(args->note, err, "-hcl");
+    }
+    return pass == PASS_FILES ? read_config_path(args, value)
+                              : agent_conf_flag_set(args->conf, name, value, args->note);
+}
+
+/* -name, --name, -name=VALUE, -name VALUE. Consul lets true or false follow a switch. */
+static enum err read_pass(struct arguments *args, enum argument_pass pass, int argc, char **argv)
+{
+    enum err err = ERR_OK;
+    for (int i = 0; i < argc && err == ERR_OK; i++) {
+        char name[FLAG_NAME_MAX];
+        bool has_value = true;
+        if (argv[i][0] != '-' && args->conf->takes_paths) {
+            err = pass == PASS_FILES ? read_config_path(args, argv[i]) : ERR_OK;
+            continue;
+        }
+        if (argv[i][0] != '-') {
+            return err_note_set(args->note, ERR_BAD_INPUT, "\"%s\" is no flag", argv[i]);
+        }
+        const char *word = argv[i] + (argv[i][1] == '-' ? 2 : 1);
+        const char *value = strchr(word, '=');
+        (void)snprintf(name, sizeof(name), "%.*s", (int)strcspn(word, "="), word);
+        if (pass_of_flag(name) == PASS_FLAGS &&
+            agent_conf_flag_find(name, &has_value, args->note) != ERR_OK) {
+            return ERR_BAD_INPUT;
+        }
+        const char *next = i + 1 < argc ? argv[i + 1] : NULL;
+        if (value == NULL && has_value && next == NULL) {
+            return err_note_set(args->note, ERR_BAD_INPUT, "-%s needs a value", name);
+        }
+        bool follows = has_value ||
+                       (next != NULL && (strcmp(next, "true") == 0 || strcmp(next, "false") == 0));
+        value = value != NULL ? value + 1 : follows ? argv[++i] : "true";
+        err = pass_of_flag(name) == pass ? take_argument(args, name, value) : ERR_OK;
+    }
+    return err;
+}
+
+enum err agent_conf_read(struct agent_conf *conf, int argc, char **argv, struct err_note *note)
+{
+    struct arguments args = {.conf = conf, .note = note};
+    enum err err = ERR_OK;
+    for (int i = 0; i < argc; i++) {
+        conf->help = conf->help || strcmp(argv[i], "-h") == 0 || strcmp(argv[i], "-help") == 0 ||
+                     strcmp(argv[i], "--help") == 0;
+    }
+    for (int pass = PASS_FORMAT; pass <= PASS_FLAGS && err == ERR_OK && !conf->help; pass++) {
+        err = read_pass(&args, (enum argument_pass)pass, argc, argv);
+    }
+    const char *level = conf->config.log_level;
+    conf->config.log_level = strcasecmp(level, "trace") == 0 ? "debug"
+                             : strcasecmp(level, "err") == 0 ? "error"
+                                                             : level;
+    return err;
+}

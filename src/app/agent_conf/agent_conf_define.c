@@ -1,0 +1,291 @@
+/* Services and checks of files become the bodies that /v1/agent takes. Texts have no types in a
+ * document, so a table says which are numbers. */
+#include "agent_conf/agent_conf_priv.h"
+
+#include "consul/consul.h"
+#include "text/text.h"
+
+enum {
+    DEFINED_MAX = 4096
+};
+
+enum part_kind {
+    PART_TEXT,
+    PART_NUMBER,
+    PART_SWITCH,
+    PART_TEXTS,
+    PART_PAIRS,
+    PART_HEADERS, /* names with lists of texts */
+    PART_WEIGHTS,
+    PART_ADDRESSES,
+    PART_CHECKS,
+    PART_NOTHING
+};
+
+struct part {
+    const char *name; /* NULL: the table's end */
+    enum part_kind kind;
+};
+
+/* clang-format off */
+static const struct part SERVICE_PARTS[] = {
+    {"id", PART_TEXT}, {"name", PART_TEXT}, {"address", PART_TEXT}, {"port", PART_NUMBER},
+    {"kind", PART_TEXT}, {"token", PART_TEXT}, {"tags", PART_TEXTS}, {"meta", PART_PAIRS},
+    {"enable_tag_override", PART_SWITCH}, {"weights", PART_WEIGHTS},
+    {"tagged_addresses", PART_ADDRESSES}, {"check", PART_CHECKS}, {"checks", PART_CHECKS},
+    {"connect", PART_NOTHING}, {"proxy", PART_NOTHING}, {"namespace", PART_NOTHING},
+    {"partition", PART_NOTHING}, {"locality", PART_NOTHING}, {"socket_path", PART_NOTHING},
+    {NULL, PART_TEXT}};
+static const struct part CHECK_PARTS[] = {
+    {"id", PART_TEXT}, {"check_id", PART_TEXT}, {"name", PART_TEXT}, {"notes", PART_TEXT},
+    {"service_id", PART_TEXT}, {"token", PART_TEXT}, {"status", PART_TEXT}, {"ttl", PART_TEXT},
+    {"interval", PART_TEXT}, {"timeout", PART_TEXT}, {"http", PART_TEXT}, {"method", PART_TEXT},
+    {"header", PART_HEADERS}, {"body", PART_TEXT}, {"disable_redirects", PART_SWITCH},
+    {"tcp", PART_TEXT}, {"tcp_use_tls", PART_SWITCH}, {"udp", PART_TEXT}, {"grpc", PART_TEXT},
+    {"grpc_use_tls", PART_SWITCH}, {"h2ping", PART_TEXT}, {"h2ping_use_tls", PART_SWITCH},
+    {"tls_server_name", PART_TEXT}, {"tls_skip_verify", PART_SWITCH}, {"alias_node", PART_TEXT},
+    {"alias_service", PART_TEXT}, {"args", PART_TEXTS}, {"script_args", PART_TEXTS},
+    {"script", PART_TEXT}, {"docker_container_id", PART_TEXT}, {"shell", PART_TEXT},
+    {"os_service", PART_TEXT}, {"output_max_size", PART_NUMBER},
+    {"success_before_passing", PART_NUMBER}, {"failures_before_warning", PART_NUMBER},
+    {"failures_before_critical", PART_NUMBER}, {"deregister_critical_service_after", PART_TEXT},
+    {"namespace", PART_NOTHING}, {"partition", PART_NOTHING},
+    {NULL, PART_TEXT}};
+static const struct part WEIGHT_PARTS[] = {
+    {"passing", PART_NUMBER}, {"warning", PART_NUMBER}, {NULL, PART_TEXT}};
+static const struct part ADDRESS_PARTS[] = {
+    {"address", PART_TEXT}, {"port", PART_NUMBER}, {NULL, PART_TEXT}};
+
+/* clang-format on */
+
+struct defining {
+    struct agent_conf *conf;
+    struct err_note *note;
+};
+
+static enum err define_expected(const struct doc *at, const char *what, struct err_note *note)
+{
+    (void)err_note_set(note, ERR_BAD_INPUT, "%s is expected here", what);
+    return doc_refuse(at, note);
+}
+
+/* The items of a list, or the value alone; NULL behind the last. */
+static const struct doc *define_item(const struct doc *value, const struct doc *before)
+{
+    if (value->kind == DOC_LIST) {
+        return before == NULL ? value->first : before->next;
+    }
+    return before == NULL && value->null.len == 0 ? value : NULL;
+}
+
+static json_t *define_string(const struct doc *value)
+{
+    return json_stringn(value->text.len > 0 ? (const char *)value->text.data : "", value->text.len);
+}
+
+/* The list or object of this name, which is made when it is not there. Borrowed. */
+static json_t *define_inside(json_t *object, struct bytes name, bool is_list)
+{
+    const char *key = name.len > 0 ? (const char *)name.data : "";
+    if (json_object_getn(object, key, name.len) == NULL) {
+        int rc =
+            json_object_setn_new(object, key, name.len, is_list ? json_array() : json_object());
+        CHECK(rc == 0);
+    }
+    return json_object_getn(object, key, name.len);
+}
+
+static enum err define_texts(const struct doc *value, json_t *to, struct err_note *note)
+{
+    for (const struct doc *one = NULL; (one = define_item(value, one)) != NULL;) {
+        if (one->kind != DOC_TEXT || json_array_append_new(to, define_string(one)) != 0) {
+            return define_expected(one, "a text", note);
+        }
+    }
+    return ERR_OK;
+}
+
+enum err agent_conf_pairs(const struct doc *value, json_t *to, struct err_note *note)
+{
+    for (const struct doc *block = NULL; (block = define_item(value, block)) != NULL;) {
+        if (block->kind != DOC_MAP) {
+            return define_expected(block, "a block { ... }", note);
+        }
+        for (const struct doc *one = block->first; one != NULL; one = one->next) {
+            if (one->kind != DOC_TEXT ||
+                json_object_setn_new(to, (const char *)one->name->text.data, one->name->text.len,
+                                     define_string(one)) != 0) {
+                return define_expected(one, "a text", note);
+            }
+        }
+    }
+    return ERR_OK;
+}
+
+static enum err define_scalar(const struct part *part, const struct doc *value, json_t *to,
+                              struct err_note *note)
+{
+    uint64_t number = 0;
+    bool on = false;
+    if (part->kind == PART_NUMBER &&
+        (text_read_count(value->text, &number) != ERR_OK || number > UINT32_MAX)) {
+        return define_expected(value, "a whole number", note);
+    }
+    if (part->kind == PART_SWITCH && text_read_flag(value->text, &on) != ERR_OK) {
+        return define_expected(value, "true or false", note);
+    }
+    json_t *made = part->kind == PART_NUMBER   ? json_integer((json_int_t)number)
+                   : part->kind == PART_SWITCH ? json_boolean(on)
+                   : value->kind == DOC_TEXT   ? define_string(value)
+                                               : NULL;
+    return json_object_set_new(to, part->name, made) == 0 ? ERR_OK
+                                                          : define_expected(value, "a text", note);
+}
+
+static enum err define_block(struct defining *self, const struct doc *block,
+                             const struct part *parts, json_t *to);
+
+/* One block of a part that has blocks. */
+static enum err define_nested(struct defining *self, const struct part *part,
+                              const struct doc *block, json_t *to)
+{
+    if (part->kind == PART_CHECKS) {
+        json_t *check = json_object();
+        enum err err = define_block(self, block, CHECK_PARTS, check);
+        if (json_object_size(check) > 0) {
+            int rc = json_array_append(define_inside(to, BYTES_LITERAL("checks"), true), check);
+            CHECK(rc == 0);
+        }
+        json_decref(check);
+        return err;
+    }
+    json_t *inside = define_inside(to, bytes_of_str(part->name), false);
+    if (part->kind == PART_WEIGHTS || block->kind != DOC_MAP) {
+        return define_block(self, block, WEIGHT_PARTS, inside);
+    }
+    enum err err = ERR_OK;
+    for (const struct doc *one = block->first; one != NULL && err == ERR_OK; one = one->next) {
+        json_t *named = define_inside(inside, one->name->text, part->kind == PART_HEADERS);
+        err = part->kind == PART_HEADERS ? define_texts(one, named, self->note)
+                                         : define_block(self, one, ADDRESS_PARTS, named);
+    }
+    return err;
+}
+
+static enum err define_part(struct defining *self, const struct part *part, const struct doc *value,
+                            json_t *to)
+{
+    struct bytes name = bytes_of_str(part->name);
+    enum err err = ERR_OK;
+    if (part->kind == PART_NOTHING) {
+        agent_conf_pass(self->conf, name, "of a service");
+    } else if (part->kind == PART_TEXTS) {
+        err = define_texts(value, define_inside(to, name, true), self->note);
+    } else if (part->kind == PART_PAIRS) {
+        err = agent_conf_pairs(value, define_inside(to, name, false), self->note);
+    } else if (part->kind < PART_TEXTS) {
+        err = define_scalar(part, value, to, self->note);
+    } else {
+        for (const struct doc *one = NULL;
+             err == ERR_OK && (one = define_item(value, one)) != NULL;) {
+            err = define_nested(self, part, one, to);
+        }
+    }
+    return err;
+}
+
+static enum err define_unknown(const struct doc *name, const struct part *parts,
+                               struct err_note *note)
+{
+    while (parts->name != NULL && !text_resembles(name->text, bytes_of_str(parts->name))) {
+        parts++;
+    }
+    bool near = parts->name != NULL;
+    (void)err_note_set(note, ERR_BAD_INPUT, "unknown key \"%.*s\"%s%s%s", BYTES_PRINT(name->text),
+                       near ? ": did you mean \"" : "", near ? parts->name : "", near ? "\"?" : "");
+    return doc_refuse(name, note);
+}
+
+/* As deep as the tables: a service, its check, the check's header. */
+static enum err define_block(struct defining *self, const struct doc *block,
+                             const struct part *parts, json_t *to)
+{
+    block = block->kind == DOC_LIST && block->count == 1 ? block->first : block;
+    if (block->kind != DOC_MAP) {
+        return define_expected(block, "a block { ... }", self->note);
+    }
+    enum err err = ERR_OK;
+    for (const struct doc *value = block->first; value != NULL && err == ERR_OK;
+         value = value->next) {
+        const struct part *part = parts;
+        while (part->name != NULL && !agent_conf_same_name(value->name->text, part->name)) {
+            part++;
+        }
+        err = part->name == NULL    ? define_unknown(value->name, parts, self->note)
+              : value->null.len > 0 ? ERR_OK
+                                    : define_part(self, part, value, to);
+    }
+    return err;
+}
+
+/* The first of these fields that says something; NULL: none does. */
+static const char *define_first(const json_t *object, const char *a, const char *b, const char *c)
+{
+    const char *names[] = {a, b, c};
+    for (size_t i = 0; i < sizeof(names) / sizeof(names[0]); i++) {
+        if (json_string_length(json_object_get(object, names[i])) > 0) {
+            return json_string_value(json_object_get(object, names[i]));
+        }
+    }
+    return NULL;
+}
+
+/* As in Consul the last definition of an ID counts. */
+static enum err define_keep(struct defining *self, json_t *body, bool is_check)
+{
+    const char *id = define_first(body, "check_id", "id", "name");
+    if (is_check && id != NULL && define_first(body, "name", "", "") == NULL) {
+        int rc = json_object_set_new(body, "name", json_string(id)); /* a file may leave it out */
+        CHECK(rc == 0);
+    }
+    enum err err = consul_judge_definition(body, is_check, self->note);
+    if (err != ERR_OK || id == NULL) {
+        return err != ERR_OK ? err : err_note_set(self->note, ERR_BAD_INPUT, "Missing check name");
+    }
+    if (!is_check && strcmp(define_first(body, "name", "id", ""), "consul") == 0) {
+        agent_conf_pass(self->conf, BYTES_LITERAL("service consul"),
+                        "the servers are that already");
+        return ERR_OK;
+    }
+    if (json_object_size(self->conf->defined) == DEFINED_MAX) {
+        return err_note_set(self->note, ERR_BAD_INPUT, "at most %d services and checks",
+                            DEFINED_MAX);
+    }
+    json_t *key = json_sprintf("%s/%s", is_check ? "check" : "service", id);
+    json_t *entry =
+        json_pack("{sOss*}", "body", body, "token", define_first(body, "token", "", ""));
+    int rc = json_object_set_new(self->conf->defined, json_string_value(key), entry);
+    CHECK(rc == 0);
+    (void)json_object_del(body, "token"); /* the cluster keeps the body as it comes */
+    for (size_t i = 0; i < json_array_size(json_object_get(body, "checks")); i++) {
+        (void)json_object_del(json_array_get(json_object_get(body, "checks"), i), "token");
+    }
+    json_decref(key);
+    return ERR_OK;
+}
+
+enum err agent_conf_define(struct agent_conf *conf, const struct doc *value, bool is_check,
+                           struct err_note *note)
+{
+    struct defining self = {conf, note};
+    enum err err = ERR_OK;
+    for (const struct doc *one = NULL; err == ERR_OK && (one = define_item(value, one)) != NULL;) {
+        json_t *body = json_object();
+        err = define_block(&self, one, is_check ? CHECK_PARTS : SERVICE_PARTS, body);
+        if (err == ERR_OK && define_keep(&self, body, is_check) != ERR_OK) {
+            err = doc_refuse(one, note);
+        }
+        json_decref(body);
+    }
+    return err;
+}

@@ -1,0 +1,500 @@
+/* Consul's settings, one by one: as keys of files and as flags. */
+#include "agent_conf/agent_conf_priv.h"
+
+#include "text/text.h"
+
+#include <stdio.h>
+#include <strings.h>
+
+enum {
+    KEY_PATH_MAX = 128,
+    PASSED_MAX = 1536,
+    FILE_TREE_MAX = 32 * 1024 * 1024
+};
+
+enum setting_kind {
+    AS_TEXT,
+    AS_SWITCH,
+    AS_SAID, /* a switch that knows whether it was set */
+    AS_NUMBER,
+    AS_SECONDS,
+    AS_PORT,
+    AS_LIST,
+    AS_PAIRS,
+    AS_SERVICE,
+    AS_CHECK,
+    AS_NOTHING, /* named in the warning, with `why` */
+    AS_REFUSED  /* when it says anything, with `why` */
+};
+
+struct setting_row {
+    const char *key;  /* in files, with dots between its blocks; NULL: it is a flag only */
+    const char *flag; /* NULL: it is in files only */
+    enum setting_kind kind;
+    size_t offset;
+    const char *why;
+};
+
+#define AT(field) offsetof(struct agent_conf, field), NULL
+#define WHY(text) 0, text
+
+/* clang-format off */
+static const struct setting_row SETTINGS[] = {
+    {NULL,                         "dev",                 AS_SWITCH, AT(dev)},
+    {"server",                     "server",              AS_SWITCH, AT(server)},
+    {"bootstrap",                  "bootstrap",           AS_SWITCH, AT(bootstrap)},
+    {"bootstrap_expect",           "bootstrap-expect",    AS_NUMBER, AT(expects)},
+    {"non_voting_server",          "non-voting-server",   AS_SWITCH, AT(config.worker)},
+    {"read_replica",               "read-replica",        AS_SWITCH, AT(config.worker)},
+    {"data_dir",                   "data-dir",            AS_TEXT,   AT(data_dir)},
+    {"node_name",                  "node",                AS_TEXT,   AT(config.name)},
+    {"node_meta",                  "node-meta",           AS_PAIRS,  AT(meta)},
+    {"datacenter",                 "datacenter",          AS_TEXT,   AT(config.datacenter)},
+    {"log_level",                  "log-level",           AS_TEXT,   AT(config.log_level)},
+    {"pid_file",                   "pid-file",            AS_TEXT,   AT(pid_file)},
+    {"bind_addr",                  "bind",                AS_TEXT,   AT(bind)},
+    {"advertise_addr",             "advertise",           AS_TEXT,   AT(advertise)},
+    {"client_addr",                "client",              AS_TEXT,   AT(client)},
+    {"addresses.http",             NULL,                  AS_TEXT,   AT(http_host)},
+    {"addresses.https",            NULL,                  AS_TEXT,   AT(https_host)},
+    {"addresses.dns",              NULL,                  AS_TEXT,   AT(dns_host)},
+    {"ports.http",                 "http-port",           AS_PORT,   AT(http_port)},
+    {"ports.https",                "https-port",          AS_PORT,   AT(https_port)},
+    {"ports.dns",                  "dns-port",            AS_PORT,   AT(dns_port)},
+    {"ports.serf_lan",             "serf-lan-port",       AS_PORT,   AT(serf_port)},
+    {"ports.server",               "server-port",         AS_PORT,   AT(server_port)},
+    {"retry_join",                 "retry-join",          AS_LIST,   AT(joins)},
+    {"start_join",                 "join",                AS_LIST,   AT(joins)},
+    {"encrypt",                    "encrypt",             AS_TEXT,   AT(encrypt)},
+    {"leave_on_terminate",         NULL,                  AS_SWITCH, AT(leaves)},
+    {"enable_script_checks",       "enable-script-checks", AS_SWITCH, AT(config.enable_script_checks)},
+    {"enable_local_script_checks", "enable-local-script-checks", AS_SWITCH, AT(local_scripts)},
+    {"service",                    NULL,                  AS_SERVICE, 0, NULL},
+    {"services",                   NULL,                  AS_SERVICE, 0, NULL},
+    {"check",                      NULL,                  AS_CHECK,  0, NULL},
+    {"checks",                     NULL,                  AS_CHECK,  0, NULL},
+
+    {"domain",                     "domain",              AS_TEXT,   AT(domain)},
+    {"alt_domain",                 "alt-domain",          AS_TEXT,   AT(alt_domain)},
+    {"recursors",                  "recursor",            AS_LIST,   AT(recursors)},
+    {"dns_config.service_ttl",     NULL,                  AS_PAIRS,  AT(service_ttls)},
+    {"dns_config.node_ttl",        NULL,                  AS_SECONDS, AT(config.dns.node_ttl)},
+    {"dns_config.only_passing",    NULL,                  AS_SWITCH, AT(config.dns.only_passing)},
+    {"dns_config.a_record_limit",  NULL,                  AS_NUMBER, AT(config.dns.addresses)},
+    {"dns_config.udp_answer_limit", NULL,                 AS_NUMBER, AT(config.dns.udp_answers)},
+    {"dns_config.enable_truncate", NULL,                  AS_SWITCH, AT(truncates)},
+    {"acl.tokens.dns",             NULL,                  AS_TEXT,   AT(dns_token)},
+
+    {"cert_file",                  NULL,                  AS_TEXT,   AT(config.tls_certificate)},
+    {"tls.defaults.cert_file",     NULL,                  AS_TEXT,   AT(config.tls_certificate)},
+    {"tls.https.cert_file",        NULL,                  AS_TEXT,   AT(https.certificate)},
+    {"key_file",                   NULL,                  AS_TEXT,   AT(config.tls_key)},
+    {"tls.defaults.key_file",      NULL,                  AS_TEXT,   AT(config.tls_key)},
+    {"tls.https.key_file",         NULL,                  AS_TEXT,   AT(https.key)},
+    {"ca_file",                    NULL,                  AS_TEXT,   AT(authorities)},
+    {"tls.defaults.ca_file",       NULL,                  AS_TEXT,   AT(authorities)},
+    {"tls.https.ca_file",          NULL,                  AS_TEXT,   AT(https.authorities)},
+    {"verify_incoming",            NULL,                  AS_SWITCH, AT(verifies)},
+    {"verify_incoming_https",      NULL,                  AS_SWITCH, AT(verifies_https)},
+    {"tls.defaults.verify_incoming", NULL,                AS_SWITCH, AT(verifies)},
+    {"tls.https.verify_incoming",  NULL,                  AS_SAID,   AT(https.verifies)},
+    {"enable_agent_tls_for_checks", NULL,                 AS_SWITCH, AT(checks_believe)},
+
+    {"acl.enabled",                NULL,                  AS_SAID,   AT(acl)},
+    {"acl_datacenter",             NULL,                  AS_TEXT,   AT(acl_datacenter)},
+    {"acl.default_policy",         NULL,                  AS_TEXT,   AT(acl_default)},
+    {"acl_default_policy",         NULL,                  AS_TEXT,   AT(acl_default)},
+    {"acl.tokens.initial_management", NULL,               AS_TEXT,   AT(first_token)},
+    {"acl.tokens.master",          NULL,                  AS_TEXT,   AT(first_token)},
+    {"acl_master_token",           NULL,                  AS_TEXT,   AT(first_token)},
+    {"acl.tokens.default",         NULL,                  AS_TEXT,   AT(default_token)},
+    {"acl_token",                  NULL,                  AS_TEXT,   AT(default_token)},
+    {"acl.tokens.agent",           NULL,                  AS_TEXT,   AT(agent_token)},
+    {"acl_agent_token",            NULL,                  AS_TEXT,   AT(agent_token)},
+    {"acl.tokens.agent_recovery",  NULL,                  AS_TEXT,   AT(recovery_token)},
+    {"acl.tokens.agent_master",    NULL,                  AS_TEXT,   AT(recovery_token)},
+    {"acl_agent_master_token",     NULL,                  AS_TEXT,   AT(recovery_token)},
+    {"acl.tokens.config_file_service_registration", NULL, AS_TEXT,   AT(files_token)},
+
+    {"http_config.block_endpoints", NULL, AS_REFUSED, WHY("those paths would be served")},
+    {"http_config.allow_write_http_from", "allow-write-http-from", AS_REFUSED,
+                                          WHY("others could write, too; use tokens")},
+    {"watches",          NULL,             AS_NOTHING, WHY("run consul watch for each")},
+    {"log_file",         "log-file",       AS_NOTHING, WHY("the log is standard error")},
+    {"retry_join_wan",   "retry-join-wan", AS_NOTHING, WHY("there is one data center")},
+    {"start_join_wan",   "join-wan",       AS_NOTHING, WHY("there is one data center")},
+    {"ports.serf_wan",   "serf-wan-port",  AS_NOTHING, 0, NULL},
+};
+
+/* Flags without meaning here; a "=" stands behind those with a value. */
+static const char *const IDLE_FLAGS[] = {
+    "advertise-wan=", "auto-reload-config", "check_output_max_size=",
+    "default-query-time=", "disable-host-node-id", "disable-keyring-file", "grpc-port=",
+    "grpc-tls-port=", "log-json", "log-rotate-bytes=", "log-rotate-duration=",
+    "log-rotate-max-files=", "max-query-time=", "node-id=", "primary-gateway=", "protocol=",
+    "raft-protocol=", "rejoin", "retry-interval=", "retry-interval-wan=", "retry-max=",
+    "retry-max-wan=", "segment=", "serf-lan-allowed-cidrs=", "serf-lan-bind=",
+    "serf-wan-allowed-cidrs=", "serf-wan-bind=", "syslog", "ui", "ui-content-path=", "ui-dir=",
+};
+
+/* clang-format on */
+
+#define SETTING_COUNT (sizeof(SETTINGS) / sizeof(SETTINGS[0]))
+
+void agent_conf_init(struct agent_conf *conf)
+{
+    *conf = (struct agent_conf){.http_port = 8500,
+                                .https_port = AGENT_CONF_PORT_OFF,
+                                .dns_port = 8600,
+                                .serf_port = 8301,
+                                .server_port = 8300,
+                                .truncates = true,
+                                .service_ttls = json_object(),
+                                .meta = json_object(),
+                                .defined = json_object()};
+    config_init(&conf->config);
+    buf_init(&conf->passed, PASSED_MAX);
+}
+
+void agent_conf_done(struct agent_conf *conf)
+{
+    config_done(&conf->config);
+    json_decref(conf->service_ttls);
+    json_decref(conf->meta);
+    json_decref(conf->defined);
+    buf_done(&conf->passed);
+}
+
+const char *agent_conf_keep(struct agent_conf *conf, struct bytes text)
+{
+    char *copy = arena_alloc(&conf->config.texts, text.len + 1);
+    return copy != NULL && bytes_to_cstr(text, copy, text.len + 1) == ERR_OK ? copy : NULL;
+}
+
+void agent_conf_pass(struct agent_conf *conf, struct bytes name, const char *why)
+{
+    struct buf *passed = &conf->passed;
+    struct bytes said = buf_bytes(passed);
+    char line[KEY_PATH_MAX * 2];
+    int len = snprintf(line, sizeof(line), "%.*s%s%s%s", BYTES_PRINT(name), why == NULL ? "" : " (",
+                       why == NULL ? "" : why, why == NULL ? "" : ")");
+    for (struct bytes one; said.len > 0 && text_next_item(&said, &one);) {
+        if (bytes_eq_str(one, line) || bytes_eq_str(one, "...")) {
+            return;
+        }
+    }
+    bool fits = len > 0 && passed->len + strlen(line) + sizeof(", , ...") < PASSED_MAX;
+    enum err err = buf_printf(passed, "%s%s", passed->len > 0 ? ", " : "", fits ? line : "...");
+    CHECK(err == ERR_OK);
+}
+
+bool agent_conf_same_name(struct bytes name, const char *known)
+{
+    size_t at = 0;
+    for (;; at++, known++) {
+        while (at < name.len && name.data[at] == '_') {
+            at++;
+        }
+        known += *known == '_' ? 1 : 0;
+        if (at == name.len || *known == '\0' ||
+            !bytes_eq_nocase(bytes_of(name.data + at, 1), bytes_of(known, 1))) {
+            return at == name.len && *known == '\0';
+        }
+    }
+}
+
+/* ---- one value ------------------------------------------------------------------------------- */
+
+static enum err setting_port(struct bytes text, int32_t *ret_port, struct err_note *note)
+{
+    uint64_t port = 0;
+    bool off = text.len > 0 && text.data[0] == '-';
+    if (text_parse_u64(bytes_from(text, off ? 1 : 0), &port) != ERR_OK || port > UINT16_MAX) {
+        return err_note_set(note, ERR_BAD_INPUT, "a port is from 1 to 65535, or -1 for none");
+    }
+    *ret_port = off || port == 0 ? AGENT_CONF_PORT_OFF : (int32_t)port;
+    return ERR_OK;
+}
+
+static enum err setting_switch(struct bytes text, bool *ret_on, struct err_note *note)
+{
+    *ret_on = bytes_eq_str(text, "1");
+    return *ret_on || bytes_eq_str(text, "0") || text_read_flag(text, ret_on) == ERR_OK
+               ? ERR_OK
+               : err_note_set(note, ERR_BAD_INPUT, "it is true or false");
+}
+
+static enum err setting_said(struct bytes text, enum agent_conf_said *ret_said,
+                             struct err_note *note)
+{
+    bool on = false;
+    enum err err = setting_switch(text, &on, note);
+    *ret_said = on ? AGENT_CONF_YES : AGENT_CONF_NO;
+    return err;
+}
+
+static enum err setting_seconds(struct bytes text, uint64_t *ret_seconds, struct err_note *note)
+{
+    uint64_t ms = 0;
+    if (text_read_time_ms(text, &ms) != ERR_OK) {
+        return err_note_set(note, ERR_BAD_INPUT, "it is a time like \"30s\"");
+    }
+    *ret_seconds = ms / 1000;
+    return ERR_OK;
+}
+
+static enum err setting_text(struct agent_conf *conf, const struct setting_row *row,
+                             struct bytes text, struct err_note *note)
+{
+    void *field = (uint8_t *)conf + row->offset;
+    struct agent_conf_list *list = field;
+    const char *copy = text.len == 0 ? NULL : agent_conf_keep(conf, text);
+    if (text.len == 0) {
+        return ERR_OK; /* as in Consul: the default */
+    }
+    if (copy == NULL || (row->kind == AS_LIST && list->count == AGENT_CONF_LIST_MAX)) {
+        return err_note_set(note, ERR_BAD_INPUT, "this is too much: a list has at most %d items",
+                            AGENT_CONF_LIST_MAX);
+    }
+    *(row->kind == AS_LIST ? &list->at[list->count++] : (const char **)field) = copy;
+    return ERR_OK;
+}
+
+/* "KEY:VALUE" of a flag. */
+static enum err setting_meta(struct agent_conf *conf, struct bytes text, struct err_note *note)
+{
+    size_t colon = bytes_find(text, ':');
+    struct bytes value = bytes_from(text, colon < text.len ? colon + 1 : colon);
+    json_t *string = json_stringn((const char *)value.data, value.len);
+    return json_object_setn_new(conf->meta, (const char *)text.data, colon, string) == 0
+               ? ERR_OK
+               : err_note_set(note, ERR_BAD_INPUT, "it is not UTF-8");
+}
+
+static enum err setting_take(struct agent_conf *conf, const struct setting_row *row,
+                             struct bytes text, struct err_note *note)
+{
+    void *field = (uint8_t *)conf + row->offset;
+    switch ((int)row->kind) {
+    case AS_SWITCH:
+        return setting_switch(text, field, note);
+    case AS_SAID:
+        return setting_said(text, field, note);
+    case AS_NUMBER:
+        return text_read_count(text, field) == ERR_OK
+                   ? ERR_OK
+                   : err_note_set(note, ERR_BAD_INPUT, "it is a whole number");
+    case AS_PORT:
+        return setting_port(text, field, note);
+    case AS_SECONDS:
+        return setting_seconds(text, field, note);
+    case AS_PAIRS:
+        return setting_meta(conf, text, note);
+    case AS_REFUSED:
+        return err_note_set(note, ERR_BAD_INPUT, "it cannot be honoured: %s", row->why);
+    default:
+        return setting_text(conf, row, text, note);
+    }
+}
+
+static enum err setting_of_ours(struct agent_conf *conf, const char *name, struct bytes text,
+                                struct err_note *note)
+{
+    const char *copy = agent_conf_keep(conf, text);
+    if (strcmp(name, "config") == 0 || strcmp(name, "peers") == 0 || strcmp(name, "join") == 0 ||
+        strcmp(name, "http") == 0 || strcmp(name, "peer-listen") == 0) {
+        return err_note_set(note, ERR_BAD_INPUT, "Consul's own settings say that");
+    }
+    return copy == NULL ? err_note_set(note, ERR_BAD_INPUT, "this is too much")
+                        : flags_set(CONFIG_FLAGS, name, copy, &conf->config, note);
+}
+
+/* ---- flags ----------------------------------------------------------------------------------- */
+
+static const struct setting_row *setting_of_flag(const char *name)
+{
+    for (size_t i = 0; i < SETTING_COUNT; i++) {
+        if (SETTINGS[i].flag != NULL && strcmp(SETTINGS[i].flag, name) == 0) {
+            return &SETTINGS[i];
+        }
+    }
+    return NULL;
+}
+
+/* What stands behind its name in the table; NULL: it is not there. */
+static const char *idle_flag(const char *name)
+{
+    size_t len = strlen(name);
+    for (size_t i = 0; i < sizeof(IDLE_FLAGS) / sizeof(IDLE_FLAGS[0]); i++) {
+        if (strcspn(IDLE_FLAGS[i], "=") == len && strncmp(IDLE_FLAGS[i], name, len) == 0) {
+            return IDLE_FLAGS[i] + len;
+        }
+    }
+    return NULL;
+}
+
+enum err agent_conf_flag_find(const char *name, bool *ret_has_value, struct err_note *note)
+{
+    const struct setting_row *row = setting_of_flag(name);
+    const char *idle = idle_flag(name);
+    const struct flag *ours = flags_find(CONFIG_FLAGS, name, NULL);
+    if (row != NULL || idle != NULL || ours != NULL) {
+        *ret_has_value = row != NULL    ? row->kind != AS_SWITCH
+                         : idle != NULL ? idle[0] == '='
+                                        : ours->kind != FLAG_SWITCH;
+        return ERR_OK;
+    }
+    for (size_t i = 0; i < SETTING_COUNT; i++) {
+        const char *known = SETTINGS[i].flag;
+        if (known != NULL && text_resembles(bytes_of_str(name), bytes_of_str(known))) {
+            return err_note_set(note, ERR_NOT_FOUND, "unknown flag -%s: did you mean -%s?", name,
+                                known);
+        }
+    }
+    return err_note_set(note, ERR_NOT_FOUND, "unknown flag -%s", name);
+}
+
+enum err agent_conf_flag_set(struct agent_conf *conf, const char *name, const char *value,
+                             struct err_note *note)
+{
+    const struct setting_row *row = setting_of_flag(name);
+    enum err err = ERR_OK;
+    if (row != NULL ? row->kind == AS_NOTHING : idle_flag(name) != NULL) {
+        char shown[KEY_PATH_MAX];
+        (void)snprintf(shown, sizeof(shown), "-%s", name);
+        agent_conf_pass(conf, bytes_of_str(shown), row != NULL ? row->why : NULL);
+    } else {
+        err = row != NULL ? setting_take(conf, row, bytes_of_str(value), note)
+                          : setting_of_ours(conf, name, bytes_of_str(value), note);
+    }
+    return err == ERR_OK ? err : err_note_wrap(note, ERR_BAD_INPUT, "-%s", name);
+}
+
+/* ---- files ----------------------------------------------------------------------------------- */
+
+static enum err setting_refuse(const struct doc *at, const char *path, struct err_note *note)
+{
+    (void)err_note_wrap(note, ERR_BAD_INPUT, "%s", path);
+    return doc_refuse(at, note);
+}
+
+static enum err setting_from_doc(struct agent_conf *conf, const struct setting_row *row,
+                                 const struct doc *value, struct err_note *note)
+{
+    if (row->kind == AS_SERVICE || row->kind == AS_CHECK) {
+        return agent_conf_define(conf, value, row->kind == AS_CHECK, note);
+    }
+    if (row->kind == AS_PAIRS) {
+        void *field = (uint8_t *)conf + row->offset;
+        return agent_conf_pairs(value, *(json_t **)field, note);
+    }
+    if (row->kind == AS_NOTHING) {
+        agent_conf_pass(conf, bytes_of_str(row->key), row->why);
+        return ERR_OK;
+    }
+    bool several = value->kind == DOC_LIST && (row->kind == AS_LIST || row->kind == AS_REFUSED);
+    for (const struct doc *one = several ? value->first : value; one != NULL;
+         one = several ? one->next : NULL) {
+        enum err err = one->kind == DOC_TEXT
+                           ? setting_take(conf, row, one->text, note)
+                           : err_note_set(note, ERR_BAD_INPUT, "one value is expected here");
+        if (err != ERR_OK) {
+            return setting_refuse(one, row->key, note);
+        }
+    }
+    return ERR_OK;
+}
+
+static enum err setting_block_of_ours(struct agent_conf *conf, const struct doc *block,
+                                      struct err_note *note)
+{
+    for (const struct doc *value = block->first; value != NULL; value = value->next) {
+        char name[KEY_PATH_MAX];
+        (void)snprintf(name, sizeof(name), "%.*s", BYTES_PRINT(value->name->text));
+        const struct flag *flag = flags_find(CONFIG_FLAGS, name, note);
+        enum err err = flag == NULL ? ERR_BAD_INPUT
+                       : value->kind == DOC_TEXT
+                           ? setting_of_ours(conf, flag->name, value->text, note)
+                           : err_note_set(note, ERR_BAD_INPUT, "a list is one text, with commas");
+        if (err != ERR_OK) {
+            return setting_refuse(value->name, "flotilla", note);
+        }
+    }
+    return ERR_OK;
+}
+
+/* Consul has hundreds of keys, and more with each version: only one that is a single slip away from
+ * a key with a meaning is taken for a mistake. */
+static enum err setting_unknown(struct agent_conf *conf, const struct doc *value, const char *path,
+                                struct err_note *note)
+{
+    for (size_t i = 0; i < SETTING_COUNT; i++) {
+        const char *known = SETTINGS[i].key;
+        if (known != NULL && text_distance(bytes_of_str(path), bytes_of_str(known)) == 1) {
+            (void)err_note_set(note, ERR_BAD_INPUT, "unknown key: did you mean \"%s\"?", known);
+            return setting_refuse(value->name, path, note);
+        }
+    }
+    agent_conf_pass(conf, bytes_of_str(path), NULL);
+    return ERR_OK;
+}
+
+/* The row of this key; NULL, and *ret_block: it has keys with a meaning in it. */
+static const struct setting_row *setting_of_key(const char *path, bool *ret_block)
+{
+    size_t len = strlen(path);
+    *ret_block = strcmp(path, "flotilla") == 0;
+    for (size_t i = 0; i < SETTING_COUNT; i++) {
+        const char *key = SETTINGS[i].key;
+        if (key != NULL && agent_conf_same_name(bytes_of_str(path), key)) {
+            return &SETTINGS[i];
+        }
+        *ret_block =
+            *ret_block || (key != NULL && strncasecmp(key, path, len) == 0 && key[len] == '.');
+    }
+    return NULL;
+}
+
+/* A block, or, as tools write them in JSON, a list of blocks. As deep as the table's keys. */
+static enum err setting_block(struct agent_conf *conf, const struct doc *block, const char *above,
+                              struct err_note *note)
+{
+    if (block->kind == DOC_TEXT) {
+        (void)err_note_set(note, ERR_BAD_INPUT, "a block { ... } is expected");
+        return setting_refuse(block, above, note);
+    }
+    if (block->kind == DOC_MAP && strcmp(above, "flotilla") == 0) {
+        return setting_block_of_ours(conf, block, note);
+    }
+    enum err err = ERR_OK;
+    for (const struct doc *value = block->first; value != NULL && err == ERR_OK;
+         value = value->next) {
+        char path[KEY_PATH_MAX];
+        bool is_block = false;
+        if (block->kind == DOC_LIST) {
+            err = setting_block(conf, value, above, note);
+            continue;
+        }
+        (void)snprintf(path, sizeof(path), "%s%s%.*s", above, above[0] == '\0' ? "" : ".",
+                       BYTES_PRINT(value->name->text));
+        const struct setting_row *row = setting_of_key(path, &is_block);
+        err = value->null.len > 0 ? ERR_OK
+              : row != NULL       ? setting_from_doc(conf, row, value, note)
+              : is_block          ? setting_block(conf, value, path, note)
+                                  : setting_unknown(conf, value, path, note);
+    }
+    return err;
+}
+
+enum err agent_conf_read_text(struct agent_conf *conf, struct bytes text, struct err_note *note)
+{
+    struct arena arena;
+    const struct doc *root = NULL;
+    arena_init(&arena, 16 * 1024, FILE_TREE_MAX);
+    enum err err = doc_parse_hcl(text, &arena, &root, note);
+    if (err == ERR_OK) {
+        err = setting_block(conf, root, "", note);
+    }
+    arena_done(&arena);
+    return err;
+}

@@ -1,0 +1,468 @@
+/* From Consul's settings to those of a node or an agent. */
+#include "agent_conf/agent_conf_priv.h"
+
+#include "consul/consul_agents.h"
+#include "member/member.h"
+#include "secret/secret.h"
+#include "text/text.h"
+#include "json/json_in.h"
+
+#include <limits.h>
+#include <stdio.h>
+#include <unistd.h>
+
+enum {
+    GOSSIP_KEY_MIN = 16,
+    DNS_LIST_MAX = 32 * 1024,
+    JOIN_HOST_MAX = 256
+};
+
+#define NO_GATEWAY "127.0.0.1:1" /* for config_plan, which knows no node without one */
+
+static const char *agent_conf_address_text(struct agent_conf *conf, const struct net_addr *addr,
+                                           int32_t port)
+{
+    char text[NET_ADDR_TEXT_MAX];
+    struct net_addr whole = net_addr_with_port(addr, (uint16_t)port);
+    return agent_conf_keep(conf, bytes_of_str(net_addr_format(&whole, text)));
+}
+
+static enum err agent_conf_one_address(const char *flag, const char *text,
+                                       struct net_addr *ret_addr, struct err_note *note)
+{
+    size_t count = 0;
+    enum err err = agent_conf_addresses(text, ret_addr, 1, &count, note);
+    return err == ERR_OK ? err : err_note_wrap(note, err, "-%s", flag);
+}
+
+enum err agent_conf_resolve(const char *join, uint16_t port, struct net_addr *ret_addrs, size_t max,
+                            size_t *ret_count, struct err_note *note)
+{
+    char host[JOIN_HOST_MAX];
+    struct bytes text = text_trim(bytes_of_str(join));
+    if (strstr(join, "provider=") != NULL) {
+        return err_note_set(note, ERR_BAD_INPUT,
+                            "clouds are not asked for their machines: give the servers' addresses, "
+                            "or a name that leads to them");
+    }
+    *ret_count = 1;
+    if (net_addr_make(text, port, ret_addrs) == ERR_OK) {
+        return ERR_OK;
+    }
+    enum err err = bytes_find(text, ':') < text.len
+                       ? text_parse_host_port(text, host, sizeof(host), &port)
+                       : bytes_to_cstr(text, host, sizeof(host));
+    if (err != ERR_OK || port == 0 || strpbrk(host, " ,{/") != NULL) {
+        return err_note_set(note, ERR_BAD_INPUT, "\"%s\" is not HOST or HOST:PORT", join);
+    }
+    return net_addr_make(bytes_of_str(host), port, ret_addrs) == ERR_OK
+               ? ERR_OK
+               : net_resolve(host, port, ret_addrs, max, ret_count, note);
+}
+
+/* ---- what it is ------------------------------------------------------------------------------ */
+
+static enum err agent_conf_plan_role(struct agent_conf *conf, struct err_note *note)
+{
+    char host[HOST_NAME_MAX + 1] = "";
+    conf->server = conf->server || conf->dev;
+    if (!conf->server && (conf->bootstrap || conf->expects > 0)) {
+        return err_note_set(note, ERR_BAD_INPUT, "-bootstrap and -bootstrap-expect need -server");
+    }
+    if (conf->bootstrap && conf->expects > 1) {
+        return err_note_set(
+            note, ERR_BAD_INPUT,
+            "-bootstrap begins a cluster alone, -bootstrap-expect with others: give "
+            "one of the two");
+    }
+    if (conf->server && conf->data_dir == NULL) {
+        return err_note_set(note, ERR_BAD_INPUT,
+                            "-data-dir is missing: where the server keeps everything");
+    }
+    if (conf->serf_port < 0 || conf->server_port < 0) {
+        return err_note_set(note, ERR_BAD_INPUT, "ports.serf_lan and ports.server cannot be off");
+    }
+    conf->expects = conf->bootstrap || conf->dev ? 1 : conf->expects;
+    conf->expects = conf->config.worker ? 0 : conf->expects;
+    if (conf->config.name == NULL && gethostname(host, sizeof(host) - 1) == 0) {
+        conf->config.name = agent_conf_keep(conf, bytes_of_str(host));
+    }
+    return ERR_OK;
+}
+
+/* A first token that the cluster would refuse would leave it open to everybody. */
+static enum err agent_conf_plan_acl(struct agent_conf *conf, struct err_note *note)
+{
+    if (conf->acl == AGENT_CONF_UNSAID && conf->acl_datacenter != NULL) {
+        conf->acl = AGENT_CONF_YES;
+    }
+    if (conf->acl_default != NULL && strcmp(conf->acl_default, "allow") != 0 &&
+        strcmp(conf->acl_default, "deny") != 0) {
+        return err_note_set(note, ERR_BAD_INPUT, "acl.default_policy is allow or deny");
+    }
+    if (conf->server && conf->acl == AGENT_CONF_YES && conf->first_token != NULL &&
+        !consul_first_token_fits(bytes_of_str(conf->first_token))) {
+        return err_note_set(note, ERR_BAD_INPUT,
+                            "acl.tokens.initial_management (master): " CONSUL_FIRST_TOKEN_RULE);
+    }
+    return ERR_OK;
+}
+
+static enum err agent_conf_plan_meta(struct agent_conf *conf, struct err_note *note)
+{
+    struct buf pairs;
+    buf_init(&pairs, MEMBER_META_MAX);
+    struct writer w = writer_of(&pairs);
+    for (void *at = json_object_iter(conf->meta); at != NULL && conf->server;
+         at = json_object_iter_next(conf->meta, at)) {
+        write_blob(&w, bytes_of_str(json_object_iter_key(at)));
+        write_blob(&w, json_in_text(json_object_iter_value(at)));
+    }
+    const void *kept = pairs.len > 0 ? arena_dup(&conf->config.texts, buf_bytes(&pairs)) : NULL;
+    conf->member_meta = bytes_of(kept, kept != NULL ? pairs.len : 0);
+    bool is_whole = w.err == ERR_OK && conf->member_meta.len == pairs.len;
+    buf_done(&pairs);
+    return is_whole ? ERR_OK
+                    : err_note_set(note, ERR_BAD_INPUT,
+                                   "node_meta of a server has at most %d bytes", MEMBER_META_MAX);
+}
+
+/* NULL: there is no such folder. */
+static const char *agent_conf_file(struct agent_conf *conf, const char *name)
+{
+    char path[PATH_MAX];
+    (void)snprintf(path, sizeof(path), "%s/%s", conf->data_dir != NULL ? conf->data_dir : "", name);
+    return conf->data_dir == NULL ? NULL : agent_conf_keep(conf, bytes_of_str(path));
+}
+
+/* ---- the key of the agents' door ------------------------------------------------------------- */
+
+/* What `consul keygen` makes is random, as a secret has to be. */
+static enum err agent_conf_gossip_key(const char *text, struct secret_ring *ret_ring,
+                                      struct err_note *note)
+{
+    struct buf key = {.data = ret_ring->at[0].bytes, .cap = SECRET_BYTES, .max = SECRET_BYTES};
+    if (text_base64_decode(text_trim(bytes_of_str(text)), &key) != ERR_OK ||
+        key.len < GOSSIP_KEY_MIN || key.len % 8 != 0) {
+        return err_note_set(note, ERR_BAD_INPUT,
+                            "-encrypt: 16, 24 or 32 random bytes in base64 are expected, as "
+                            "\"consul keygen\" or \"openssl rand -base64 32\" makes them");
+    }
+    ret_ring->count = 1;
+    return ERR_OK;
+}
+
+static enum err agent_conf_plan_keys(struct agent_conf *conf, struct tls_keys *keys,
+                                     struct err_note *note)
+{
+    struct secret_ring ring = {.count = 0};
+    struct config *config = &conf->config;
+    const char *beside = agent_conf_file(conf, "flotilla.secret");
+    if (config->secret_file == NULL && beside != NULL && access(beside, F_OK) == 0) {
+        config->secret_file = beside;
+    }
+    enum err err = conf->encrypt != NULL ? agent_conf_gossip_key(conf->encrypt, &ring, note)
+                   : config->secret_file != NULL
+                       ? secret_file_read(config->secret_file, &ring, note)
+                       : ERR_OK;
+    keys->count = ring.count;
+    for (uint32_t i = 0; i < ring.count; i++) {
+        secret_derive(&ring.at[i], "flotilla 1 agents tls key", keys->at[i].key, TLS_KEY_BYTES);
+        secret_derive(&ring.at[i], "flotilla 1 agents tls id", keys->at[i].id, TLS_ID_BYTES);
+    }
+    secret_forget(&ring);
+    return err;
+}
+
+static enum err agent_conf_needs_secret(const struct agent_conf *conf, const char *flag,
+                                        const struct net_addr *addr, struct err_note *note)
+{
+    char ip[NET_IP_TEXT_MAX];
+    if (!conf->server) {
+        return err_note_set(note, ERR_BAD_INPUT,
+                            "-%s: %s is not on loopback: give the servers' -encrypt key, or, if "
+                            "they have none, their cluster secret with -secret-file FILE",
+                            flag, net_ip_format(addr, ip));
+    }
+    return err_note_set(note, ERR_BAD_INPUT,
+                        "-%s: %s is not on loopback: that needs a cluster secret; make it with "
+                        "\"flotilla secret new %s/flotilla.secret\" and copy the file to the "
+                        "-data-dir of each server",
+                        flag, net_ip_format(addr, ip), conf->dev ? "DIR" : conf->data_dir);
+}
+
+/* ---- addresses ------------------------------------------------------------------------------- */
+
+/* *ret_far: the first that is on another machine; len 0: none that is known by now. */
+static enum err agent_conf_plan_joins(const struct agent_conf *conf, struct net_addr *ret_far,
+                                      struct err_note *note)
+{
+    *ret_far = (struct net_addr){.len = 0};
+    for (size_t i = 0; i < conf->joins.count; i++) {
+        struct net_addr addr;
+        size_t count = 0;
+        enum err err = agent_conf_resolve(conf->joins.at[i], (uint16_t)conf->serf_port, &addr, 1,
+                                          &count, note);
+        if (err == ERR_BAD_INPUT) {
+            return err_note_wrap(note, err, "-retry-join");
+        }
+        if (err == ERR_OK && ret_far->len == 0 && !net_addr_is_loopback(&addr)) {
+            *ret_far = addr;
+        }
+    }
+    *note = (struct err_note){{0}}; /* a name may come later */
+    return ERR_OK;
+}
+
+/* Consul takes the machine's private address when it is told none. So it is here for who may listen
+ * beyond loopback, but the way to the others is the better guess. */
+static enum err agent_conf_guess_own(struct agent_conf *conf, const struct net_addr *far,
+                                     bool guarded, struct net_addr *ret_own, struct err_note *note)
+{
+    if (far->len > 0 && net_addr_toward(far, ret_own) == ERR_OK) {
+        return ERR_OK;
+    }
+    if (guarded && !conf->dev &&
+        agent_conf_one_address("bind", "{{ GetPrivateIP }}", ret_own, NULL) == ERR_OK) {
+        return ERR_OK;
+    }
+    if (conf->bind != NULL && !guarded) {
+        agent_conf_pass(conf, BYTES_LITERAL("bind_addr"),
+                        "without a cluster secret it is 127.0.0.1");
+    }
+    return agent_conf_one_address("bind", "127.0.0.1", ret_own, note);
+}
+
+static enum err agent_conf_plan_own(struct agent_conf *conf, struct agent_conf_plan *plan,
+                                    struct err_note *note)
+{
+    struct net_addr far;
+    bool guarded = conf->server ? conf->config.secret_file != NULL : plan->keys.count > 0;
+    enum err err = agent_conf_plan_joins(conf, &far, note);
+    if (err == ERR_OK) {
+        err = agent_conf_one_address("bind", conf->bind != NULL ? conf->bind : "0.0.0.0",
+                                     &plan->door, note);
+    }
+    if (err != ERR_OK || (far.len > 0 && !guarded)) {
+        return err != ERR_OK ? err : agent_conf_needs_secret(conf, "retry-join", &far, note);
+    }
+    plan->own = plan->door;
+    if (conf->advertise != NULL) {
+        err = agent_conf_one_address("advertise", conf->advertise, &plan->own, note);
+    } else if (net_addr_is_any(&plan->door)) {
+        err = agent_conf_guess_own(conf, &far, guarded, &plan->own, note);
+    }
+    if (err == ERR_OK && net_addr_is_any(&plan->own)) {
+        return err_note_set(note, ERR_BAD_INPUT, "-advertise: nobody reaches this machine there");
+    }
+    if (err == ERR_OK && conf->server && !guarded && !net_addr_is_loopback(&plan->own)) {
+        return agent_conf_needs_secret(conf, conf->advertise != NULL ? "advertise" : "bind",
+                                       &plan->own, note);
+    }
+    plan->door = net_addr_is_loopback(&plan->own) ? plan->own : plan->door;
+    conf->config.peer_everywhere = !net_addr_eq(&plan->door, &plan->own);
+    conf->config.peer_listen = agent_conf_address_text(conf, &plan->own, conf->server_port);
+    plan->own = net_addr_with_port(&plan->own, (uint16_t)conf->serf_port);
+    plan->door = net_addr_with_port(&plan->door, (uint16_t)conf->serf_port);
+    return err;
+}
+
+/* host: of this door alone, or NULL. */
+static enum err agent_conf_client_addresses(const struct agent_conf *conf, const char *host,
+                                            struct net_addr *ret_addrs, size_t *ret_count,
+                                            struct err_note *note)
+{
+    const char *text = host != NULL ? host : conf->client != NULL ? conf->client : "127.0.0.1";
+    enum err err = agent_conf_addresses(text, ret_addrs, AGENT_CONF_HTTP_MAX, ret_count, note);
+    return err == ERR_OK ? err : err_note_wrap(note, err, host != NULL ? "addresses" : "-client");
+}
+
+static enum err agent_conf_plan_http(struct agent_conf *conf, struct agent_conf_plan *plan,
+                                     struct err_note *note)
+{
+    const struct config *config = &conf->config;
+    char ip[NET_IP_TEXT_MAX];
+    if (conf->http_port < 0) {
+        return ERR_OK;
+    }
+    enum err err =
+        agent_conf_client_addresses(conf, conf->http_host, plan->http, &plan->http_count, note);
+    bool guarded = conf->server ? config->secret_file != NULL : plan->keys.count > 0;
+    for (size_t i = 0; err == ERR_OK && i < plan->http_count; i++) {
+        plan->http[i] = net_addr_with_port(&plan->http[i], (uint16_t)conf->http_port);
+        if (!net_addr_is_loopback(&plan->http[i]) && !guarded && !config->insecure_clients) {
+            return err_note_set(note, ERR_BAD_INPUT,
+                                "-client: %s is not on loopback: give -insecure-clients to serve "
+                                "whoever reaches it, or %s to serve other machines once there are "
+                                "tokens",
+                                net_ip_format(&plan->http[i], ip),
+                                conf->server ? "-secret-file FILE (flotilla secret new FILE)"
+                                             : "the servers' -encrypt key");
+        }
+    }
+    if (err == ERR_OK) {
+        conf->config.http = agent_conf_address_text(conf, &plan->http[0], conf->http_port);
+    }
+    return err;
+}
+
+/* A door that has one address. *ret_text stays when the port is off. */
+static enum err agent_conf_plan_door(struct agent_conf *conf, const char *host, int32_t port,
+                                     const char **ret_text, struct err_note *note)
+{
+    struct net_addr addrs[AGENT_CONF_HTTP_MAX];
+    size_t count = 0;
+    enum err err = port < 0 ? ERR_OK : agent_conf_client_addresses(conf, host, addrs, &count, note);
+    if (err == ERR_OK && count > 0) {
+        *ret_text = agent_conf_address_text(conf, &addrs[0], port);
+    }
+    if (count > 1) {
+        agent_conf_pass(conf, BYTES_LITERAL("client_addr"),
+                        "HTTPS and DNS are at the first address");
+    }
+    return err;
+}
+
+static const char *agent_conf_either(const char *first, const char *second)
+{
+    return first != NULL ? first : second;
+}
+
+static enum err agent_conf_plan_tls(struct agent_conf *conf, struct err_note *note)
+{
+    struct config *config = &conf->config;
+    bool wanted = conf->https_port > 0;
+    bool verifies = conf->https.verifies == AGENT_CONF_UNSAID
+                        ? conf->verifies || conf->verifies_https
+                        : conf->https.verifies == AGENT_CONF_YES;
+    const char *clients = agent_conf_either(conf->https.authorities, conf->authorities);
+    config->tls_certificate = agent_conf_either(conf->https.certificate, config->tls_certificate);
+    config->tls_key = agent_conf_either(conf->https.key, config->tls_key);
+    /* So Consul's own test server is configured; nobody gets through that port of Consul. */
+    if (wanted && !verifies && config->tls_certificate == NULL && config->tls_key == NULL) {
+        agent_conf_pass(conf, BYTES_LITERAL("ports.https"), "it stays shut without cert_file");
+        conf->https_port = AGENT_CONF_PORT_OFF;
+        wanted = false;
+    }
+    if (wanted && (config->tls_certificate == NULL || config->tls_key == NULL)) {
+        return err_note_set(note, ERR_BAD_INPUT, "ports.https needs cert_file and key_file");
+    }
+    if (wanted && verifies && clients == NULL) {
+        return err_note_set(note, ERR_BAD_INPUT, "verify_incoming needs ca_file");
+    }
+    if (!wanted && (verifies || config->tls_certificate != NULL)) {
+        agent_conf_pass(conf, BYTES_LITERAL("certificates"),
+                        "they are for ports.https: nodes know each other by their keys");
+    }
+    config->tls_clients = wanted && verifies ? clients : config->tls_clients;
+    config->tls_servers =
+        conf->checks_believe ? agent_conf_either(conf->authorities, clients) : config->tls_servers;
+    return agent_conf_plan_door(conf, conf->https_host, conf->https_port, &config->http_tls, note);
+}
+
+/* What is in the buffer behind its first byte, a comma; the buffer is emptied. */
+static void agent_conf_take_list(struct agent_conf *conf, struct buf *list, const char **ret_text)
+{
+    *ret_text = list->len > 0 ? agent_conf_keep(conf, bytes_from(buf_bytes(list), 1)) : *ret_text;
+    buf_clear(list);
+}
+
+static enum err agent_conf_plan_dns(struct agent_conf *conf, struct err_note *note)
+{
+    struct config_dns *dns = &conf->config.dns;
+    struct buf list;
+    enum err err = ERR_OK;
+    buf_init(&list, DNS_LIST_MAX);
+    if (conf->domain != NULL || conf->alt_domain != NULL) {
+        err = buf_printf(&list, ",%s%s%s", conf->domain != NULL ? conf->domain : dns->domains,
+                         conf->alt_domain != NULL ? "," : "",
+                         conf->alt_domain != NULL ? conf->alt_domain : "");
+    }
+    agent_conf_take_list(conf, &list, &dns->domains);
+    for (size_t i = 0; i < conf->recursors.count && err == ERR_OK; i++) {
+        err = buf_printf(&list, ",%s", conf->recursors.at[i]);
+    }
+    agent_conf_take_list(conf, &list, &dns->recursors);
+    for (void *at = json_object_iter(conf->service_ttls); at != NULL && err == ERR_OK;
+         at = json_object_iter_next(conf->service_ttls, at)) {
+        err = buf_printf(&list, ",%s=%s", json_object_iter_key(at),
+                         json_string_value(json_object_iter_value(at)));
+    }
+    agent_conf_take_list(conf, &list, &dns->service_ttls);
+    buf_done(&list);
+    dns->silent_cut = dns->silent_cut || !conf->truncates;
+    dns->addr = dns->addr != NULL ? dns->addr : "off";
+    conf->dns_token = conf->dns_token != NULL ? conf->dns_token : conf->default_token;
+    return err == ERR_OK
+               ? agent_conf_plan_door(conf, conf->dns_host, conf->dns_port, &dns->addr, note)
+               : err_note_set(note, ERR_BAD_INPUT, "the settings of DNS are too long");
+}
+
+/* What is read, and means something to the other role alone. */
+static void agent_conf_say_idle(struct agent_conf *conf)
+{
+    const struct config_dns *dns = &conf->config.dns;
+    if (!conf->server && (conf->domain != NULL || conf->alt_domain != NULL ||
+                          dns->recursors != NULL || dns->service_ttls != NULL ||
+                          dns->node_ttl > 0 || dns->only_passing || dns->addresses > 0)) {
+        agent_conf_pass(conf, BYTES_LITERAL("settings of DNS"), "those of the servers hold");
+    }
+    if (conf->server && conf->default_token != NULL) {
+        agent_conf_pass(
+            conf, BYTES_LITERAL("acl.tokens.default"),
+            "a server has it for DNS and its files: callers without a token are anonymous");
+    }
+    if (conf->server && conf->leaves) {
+        agent_conf_pass(conf, BYTES_LITERAL("leave_on_terminate"),
+                        "a server stays a member until flotilla members remove");
+    }
+}
+
+enum err agent_conf_plan(struct agent_conf *conf, struct agent_conf_plan *ret_plan,
+                         struct err_note *note)
+{
+    struct agent_conf_plan plan = {.http_count = 0};
+    struct config *config = &conf->config;
+    enum err err = agent_conf_plan_role(conf, note);
+    err = err == ERR_OK ? agent_conf_plan_acl(conf, note) : err;
+    err = err == ERR_OK ? agent_conf_plan_meta(conf, note) : err;
+    err = err == ERR_OK ? agent_conf_plan_keys(conf, &plan.keys, note) : err;
+    err = err == ERR_OK ? agent_conf_plan_own(conf, &plan, note) : err;
+    err = err == ERR_OK ? agent_conf_plan_http(conf, &plan, note) : err;
+    err = err == ERR_OK ? agent_conf_plan_tls(conf, note) : err;
+    err = err == ERR_OK ? agent_conf_plan_dns(conf, note) : err;
+    if (err != ERR_OK) {
+        return err;
+    }
+    config->data = config->data != NULL ? config->data : agent_conf_file(conf, "flotilla");
+    config->zookeeper = config->zookeeper != NULL ? config->zookeeper : "off";
+    config->eureka = config->eureka != NULL ? config->eureka : "off";
+    agent_conf_say_idle(conf);
+    *ret_plan = plan;
+    return ERR_OK;
+}
+
+enum err agent_conf_server_plan(const struct agent_conf *conf, struct server_plan *ret_plan,
+                                struct err_note *note)
+{
+    struct config config = conf->config;
+    /* An agent's doors beyond loopback were judged by its key. */
+    config.secret_file = !conf->server && conf->encrypt != NULL ? "" : config.secret_file;
+    config.gateway = config.gateway != NULL ? config.gateway : NO_GATEWAY;
+    config.worker = config.worker && config.join != NULL;
+    config.data = config.data != NULL ? config.data : "."; /* an agent has none */
+    enum err err = config_plan(&config, ret_plan, note);
+    if (err == ERR_OK && conf->config.gateway == NULL) {
+        ret_plan->gateway.len = 0;
+        ret_plan->node.gateway_addr[0] = '\0';
+    }
+    if (err == ERR_OK && conf->local_scripts && !config.enable_script_checks) {
+        ret_plan->node.script_checks = true;
+        ret_plan->node.scripts_of_files = true;
+    }
+    if (err == ERR_OK && conf->http_port < 0) {
+        ret_plan->http.len = 0;
+        ret_plan->node.http_addr[0] = '\0';
+    }
+    return err;
+}

@@ -1,0 +1,526 @@
+/* A server of `flotilla consul agent`; see host.h.
+ *
+ * How it has found its cluster is in the file "founding" of the node's directory, before the node
+ * starts: three lines, the founders, whom it joins, and its own address at that time. The file
+ * "doors" has those of the other servers, a line each: without it a server that has no -retry-join
+ * could not tell its agents of them after a start. */
+#include "agent_server/host.h"
+
+#include "agent_sync/agent_sync.h"
+#include "agent_sync/relay.h"
+#include "callers/callers.h"
+#include "consul/consul_agents.h"
+#include "file/file.h"
+#include "log/log.h"
+#include "ports/ports.h"
+#include "process/process.h"
+#include "text/text.h"
+#include "web/web_access.h"
+#include "wiring/server.h"
+
+#include <limits.h>
+#include <signal.h>
+#include <stdatomic.h>
+#include <stdio.h>
+#include <sys/stat.h>
+#include <unistd.h>
+
+#define JOIN_PATH "/v1/agent/join/"
+
+struct host_edge {
+    struct web_door door;
+    struct host *host;
+    struct tls_context *tls; /* NULL: in the clear */
+};
+
+struct host {
+    struct server_guest guest;
+    struct agent_conf *conf;
+    const struct agent_conf_plan *plan;
+    struct roster roster;
+    struct agent_sync *syncer;
+    struct roster_cluster cluster; /* the syncer's until `runs` is set */
+    atomic_bool runs;
+    struct buf doors; /* the syncer's: as in their file */
+    struct net_addr dns;
+    struct host_edge edges[NODE_EDGES_MAX];
+
+    /* While it waits. */
+    struct loop *loop;
+    struct http_server lobby;
+    struct process_signals signals;
+    unsigned open; /* of these two */
+    bool stopped;
+};
+
+/* ---- what it answers, waiting or running ----------------------------------------------------- */
+
+static bool host_is_kin(const struct host *host, struct http_request *request)
+{
+    const struct tls *tls = http_request_tls(request);
+    return host->plan->keys.count > 0
+               ? tls != NULL && tls_key_id(tls) != NULL
+               : !http_request_is_from_afar(request) &&
+                     http_request_header(request, BYTES_LITERAL("Origin")).len == 0;
+}
+
+static void host_meet(struct host *host, struct http_request *request,
+                      const struct raft_config *members)
+{
+    struct err_note note = {{0}};
+    if (!host_is_kin(host, request) || consul_agent_of(request).len > 0) {
+        agent_sync_refuse(request, 403, "no_key",
+                          "this is for servers and agents, at their own port");
+        return;
+    }
+    enum err err =
+        roster_answer(&host->roster, request->body, members, loop_clock(), request->out, &note);
+    if (err != ERR_OK) {
+        agent_sync_refuse(request, 400, err_name(err), note.text);
+        return;
+    }
+    http_respond(request, &(struct http_answer){.status = 200,
+                                                .content_type = BYTES_LITERAL("application/json"),
+                                                .body = buf_bytes(request->out)});
+}
+
+static void host_join(struct host *host, struct http_request *request, struct bytes address)
+{
+    enum err err = agent_sync_join(host->syncer, address);
+    if (err != ERR_OK) {
+        agent_sync_refuse(request, err == ERR_FULL ? 429 : 400, err_name(err), err_text(err));
+    } else {
+        http_respond(request, &(struct http_answer){.status = 200});
+    }
+}
+
+/* ---- waiting --------------------------------------------------------------------------------- */
+
+/* Nobody has tokens yet, so nobody from elsewhere is served. */
+static void lobby_on_request(struct http_request *request)
+{
+    struct host *host = CONTAINER_OF(request->server, struct host, lobby);
+    struct bytes path = request->path;
+    struct bytes address = {NULL, 0};
+    bool leader = bytes_eq_str(path, "/v1/status/leader");
+    bool near = !http_request_is_from_afar(request) || host->conf->config.insecure_clients;
+    if (bytes_eq_str(path, ROSTER_PATH)) {
+        host_meet(host, request, NULL);
+    } else if (leader || bytes_eq_str(path, "/v1/status/peers")) {
+        http_respond(request,
+                     &(struct http_answer){.status = 200,
+                                           .content_type = BYTES_LITERAL("application/json"),
+                                           .body = bytes_of_str(leader ? "\"\"" : "[]")});
+    } else if (near && agent_sync_is_about_self(request)) {
+        agent_sync_describe_alone(host->conf, host->plan, request);
+    } else if (near && request->method == HTTP1_METHOD_PUT &&
+               bytes_has_prefix(path, BYTES_LITERAL(JOIN_PATH)) &&
+               http_request_header(request, BYTES_LITERAL("Origin")).len == 0 &&
+               http_percent_decode(bytes_from(path, strlen(JOIN_PATH)), HTTP_PLUS_IS_PLUS,
+                                   request->arena, &address) == ERR_OK) {
+        if (agent_sync_admits(host->conf, request)) {
+            host_join(host, request, address);
+        } else {
+            agent_sync_refuse(request, 403, err_name(ERR_DENIED), AGENT_SYNC_NOT_ADMITTED);
+        }
+    } else {
+        agent_sync_refuse(request, 500, err_name(ERR_NO_LEADER),
+                          "No cluster leader: this server waits for the others");
+    }
+}
+
+static void lobby_on_signal(struct process_signals *signals, int signal)
+{
+    struct host *host = CONTAINER_OF(signals, struct host, signals);
+    if (signal == SIGHUP) {
+        agent_sync_reload(host->syncer);
+    } else {
+        host->stopped = true;
+        loop_stop(host->loop);
+    }
+}
+
+static void lobby_on_closed(struct http_server *server)
+{
+    CONTAINER_OF(server, struct host, lobby)->open--;
+}
+
+static void lobby_on_deaf(struct process_signals *signals)
+{
+    CONTAINER_OF(signals, struct host, signals)->open--;
+}
+
+/* Until the syncer has decided, or a signal comes. */
+static enum err lobby_run(struct host *host, struct err_note *note)
+{
+    const struct agent_conf_plan *plan = host->plan;
+    struct tls_context *tls = plan->keys.count > 0 ? tls_context_new(&plan->keys, 0) : NULL;
+    http_server_init(&host->lobby, host->loop, &HTTP_LIMITS_DEFAULT, lobby_on_request);
+    enum err err = process_signals_start(&host->signals, host->loop, lobby_on_signal);
+    host->open = err == ERR_OK ? 2 : 1;
+    err = err == ERR_OK ? http_server_listen(&host->lobby, &plan->door, tls, false, note) : err;
+    for (size_t i = 0; i < plan->http_count && err == ERR_OK; i++) {
+        err = http_server_listen(&host->lobby, &plan->http[i], NULL, false, note);
+    }
+    if (err == ERR_OK) {
+        log_event(LOG_SERVERS_AWAITED, "expects=%llu joins=%zu",
+                  (unsigned long long)host->conf->expects, host->conf->joins.count);
+        loop_run(host->loop);
+    }
+    if (host->open == 2) {
+        process_signals_stop(&host->signals, lobby_on_deaf);
+    }
+    http_server_close(&host->lobby, lobby_on_closed);
+    while (host->open > 0) {
+        loop_turn(host->loop, CLK_NEVER);
+    }
+    tls_context_free(tls);
+    return err;
+}
+
+/* ---- the cluster ----------------------------------------------------------------------------- */
+
+static const char *founding_path(const struct host *host, const char *name, char path[PATH_MAX])
+{
+    (void)snprintf(path, PATH_MAX, "%s/%s", host->conf->config.data, name);
+    return path;
+}
+
+static void doors_write(struct host *host)
+{
+    char path[PATH_MAX];
+    char addr[NET_ADDR_TEXT_MAX];
+    struct net_addr doors[ROSTER_SERVERS_MAX];
+    struct err_note note = {{0}};
+    struct buf text;
+    size_t count = roster_doors(&host->roster, false, doors);
+    enum err err = ERR_OK;
+    buf_init(&text, host->doors.max);
+    for (size_t i = 0; i < count && err == ERR_OK; i++) {
+        err = buf_printf(&text, "%s\n", net_addr_format(&doors[i], addr));
+    }
+    if (err != ERR_OK || bytes_eq(buf_bytes(&text), buf_bytes(&host->doors))) {
+        buf_done(&text);
+        return;
+    }
+    (void)mkdir(host->conf->config.data, 0700);
+    if (agent_sync_write_file(founding_path(host, "doors", path), buf_bytes(&text), &note) !=
+        ERR_OK) {
+        log_event(LOG_FILES_REFUSED, "detail=%s", note.text);
+    }
+    buf_done(&host->doors);
+    host->doors = text;
+}
+
+/* A hint: what cannot be read is passed over. */
+static void doors_read(struct host *host)
+{
+    char path[PATH_MAX];
+    struct err_note note = {{0}};
+    enum err err = file_read(founding_path(host, "doors", path), &host->doors, &note);
+    for (struct bytes rest = buf_bytes(&host->doors); err == ERR_OK && rest.len > 0;) {
+        struct bytes line = bytes_of(rest.data, bytes_find(rest, '\n'));
+        struct net_addr door;
+        rest = bytes_from(rest, line.len < rest.len ? line.len + 1 : line.len);
+        if (net_addr_parse(line, &door) == ERR_OK) {
+            roster_add(&host->roster, &door, loop_clock());
+        }
+    }
+}
+
+static bool host_on_round(void *self)
+{
+    struct host *host = self;
+    if (!atomic_load(&host->runs) && roster_decide(&host->roster, loop_clock(), &host->cluster)) {
+        atomic_store(&host->runs, true);
+        loop_stop(host->loop);
+    }
+    if (atomic_load(&host->runs)) {
+        doors_write(host);
+    }
+    return !atomic_load(&host->runs);
+}
+
+static enum err founding_write(const struct host *host, struct err_note *note)
+{
+    char path[PATH_MAX];
+    char text[sizeof(host->cluster) + NET_ADDR_TEXT_MAX + 4];
+    (void)snprintf(text, sizeof(text), "%s\n%s\n%s\n", host->cluster.founders, host->cluster.joins,
+                   host->conf->config.peer_listen);
+    (void)mkdir(host->conf->config.data, 0700); /* where that fails, the next step says why */
+    return agent_sync_write_file(founding_path(host, "founding", path), bytes_of_str(text), note);
+}
+
+/* Sets `runs` when the directory has a cluster. *ret_moved: the node had another address then. */
+static enum err founding_read(struct host *host, bool *ret_moved, struct err_note *note)
+{
+    char path[PATH_MAX];
+    char own[NET_ADDR_TEXT_MAX] = "";
+    char *const lines[] = {host->cluster.founders, host->cluster.joins, own};
+    struct buf text;
+    buf_init(&text, sizeof(host->cluster) + sizeof(own) + 4);
+    enum err err = file_read(founding_path(host, "founding", path), &text, note);
+    struct reader r = reader_of(buf_bytes(&text));
+    for (size_t i = 0; i < 3 && err == ERR_OK; i++) {
+        struct bytes line = read_raw(&r, bytes_find(bytes_of(r.at, reader_left(&r)), '\n'));
+        err = read_u8(&r) == '\n'
+                  ? bytes_to_cstr(line, lines[i], i < 2 ? ROSTER_LIST_MAX : sizeof(own))
+                  : ERR_CORRUPT;
+    }
+    buf_done(&text);
+    if (err != ERR_OK && err != ERR_NOT_FOUND) {
+        return err_note_wrap(note, err, "%s", path);
+    }
+    bool has_node = access(founding_path(host, "identity", path), F_OK) == 0;
+    *ret_moved = has_node && strcmp(own, host->conf->config.peer_listen) != 0;
+    if (err == ERR_OK || has_node) {
+        roster_recall(&host->roster, &host->cluster);
+        doors_read(host);
+        atomic_store(&host->runs, true);
+    }
+    *note = (struct err_note){{0}};
+    return ERR_OK;
+}
+
+/* ---- running --------------------------------------------------------------------------------- */
+
+static struct host *host_of(const struct web_ask *ask)
+{
+    return CONTAINER_OF(ask->door, struct host_edge, door)->host;
+}
+
+static void host_on_meeting(const struct web_ask *ask)
+{
+    struct node_status *status = mem_alloc(sizeof(*status));
+    node_status_get(ask->door->web->edge, status);
+    host_meet(host_of(ask), ask->http, status->meta.commit > 0 ? &status->meta.config : NULL);
+    mem_free(status);
+}
+
+static void host_on_dns(const struct web_ask *ask)
+{
+    if (host_is_kin(host_of(ask), ask->http)) {
+        relay_start(ask, &host_of(ask)->dns);
+    } else {
+        web_refuse_status(ask->door, ask->http, 403, "no_key",
+                          "this is for agents, at their own port");
+    }
+}
+
+/* False: it has been answered. An agent only asks whether its caller may. */
+static bool host_is_meant(const struct web_ask *ask)
+{
+    if (web_refuse_access(ask, ACCESS_AGENT, ACCESS_WRITE, consul_self_name(ask))) {
+        return false;
+    }
+    bool is_meant = consul_agent_of(ask->http).len == 0;
+    if (!is_meant) {
+        web_answer_text(ask, 200, NULL, "");
+    }
+    return is_meant;
+}
+
+static void host_on_join(const struct web_ask *ask)
+{
+    if (host_is_meant(ask)) {
+        host_join(host_of(ask), ask->http, ask->rest);
+    }
+}
+
+static void host_on_reload(const struct web_ask *ask)
+{
+    if (host_is_meant(ask)) {
+        agent_sync_reload_for(host_of(ask)->syncer, ask->http);
+    }
+}
+
+static void host_on_leave(const struct web_ask *ask)
+{
+    if (host_is_meant(ask)) {
+        web_answer_text(ask, 200, NULL, "");
+        process_tell_stop();
+    }
+}
+
+static const struct web_route HOST_ROUTES[] = {
+    {ROSTER_PATH, WEB_GET, ACCESS_AGENT, WEB_OPEN, host_on_meeting},
+    {RELAY_PATH, WEB_GET, ACCESS_AGENT, WEB_OPEN, host_on_dns},
+    {JOIN_PATH "*", WEB_PUT, ACCESS_AGENT, WEB_ASKS, host_on_join},
+    {"/v1/agent/reload", WEB_PUT, ACCESS_AGENT, WEB_ASKS, host_on_reload},
+    {"/v1/agent/leave", WEB_PUT, ACCESS_AGENT, WEB_ASKS, host_on_leave},
+};
+
+static void host_prepare(struct server_guest *guest, struct web *web)
+{
+    const struct agent_conf *conf = CONTAINER_OF(guest, struct host, guest)->conf;
+    bool denies = conf->acl_default != NULL && strcmp(conf->acl_default, "deny") == 0;
+    struct callers_demand demand = {
+        .denies = denies, .allows = !denies, .has_first = conf->first_token != NULL};
+    if (demand.has_first) {
+        callers_hash(bytes_of_str(conf->first_token), demand.first);
+    }
+    if (conf->acl == AGENT_CONF_YES) {
+        callers_demand(web->edge, &demand);
+    }
+}
+
+static enum err host_open(struct server_guest *guest, struct web *web, struct err_note *note)
+{
+    struct host *host = CONTAINER_OF(guest, struct host, guest);
+    const struct agent_conf_plan *plan = host->plan;
+    struct host_edge *edge = &host->edges[node_edge_number(web->edge)];
+    *edge =
+        (struct host_edge){.door = {.errors = WEB_ERRORS_PLAIN,
+                                    .routes = HOST_ROUTES,
+                                    .route_count = sizeof(HOST_ROUTES) / sizeof(HOST_ROUTES[0])},
+                           .host = host,
+                           .tls = plan->keys.count > 0 ? tls_context_new(&plan->keys, 0) : NULL};
+    for (size_t i = 0; i < edge->door.route_count; i++) {
+        const char *path = HOST_ROUTES[i].path;
+        web_mount(web, bytes_of(path, strcspn(path, "*")), &edge->door);
+    }
+    enum err err = http_server_listen(&web->server, &plan->door, edge->tls, true, note);
+    for (size_t i = 1; i < plan->http_count && err == ERR_OK; i++) {
+        err = http_server_listen(&web->server, &plan->http[i], NULL, true, note);
+    }
+    if (err == ERR_OK && node_edge_number(web->edge) == 0) {
+        char addr[NET_ADDR_TEXT_MAX];
+        log_event(LOG_DOOR_LISTENING, "door=agents addr=%s", net_addr_format(&plan->door, addr));
+        char anonymous[ACCESS_ID_TEXT];
+        char vouched[CALLERS_VOUCHED_MAX];
+        access_id_text(&ACCESS_ANONYMOUS, anonymous);
+        callers_vouch(web->node, bytes_of_str(anonymous), vouched);
+        agent_sync_serve(host->syncer, vouched);
+    }
+    return err;
+}
+
+static void host_close(struct server_guest *guest, struct web *web)
+{
+    struct host_edge *edge =
+        &CONTAINER_OF(guest, struct host, guest)->edges[node_edge_number(web->edge)];
+    tls_context_free(edge->tls);
+    edge->tls = NULL;
+}
+
+static void host_hang_up(struct server_guest *guest)
+{
+    agent_sync_reload(CONTAINER_OF(guest, struct host, guest)->syncer);
+}
+
+static bool host_has_script(struct health_files *files, struct registry_list args)
+{
+    return agent_sync_defines_script(CONTAINER_OF(files, struct host, guest.files)->syncer, args);
+}
+
+/* A node that has moved knows its cluster, and would be somebody else by the founders' list. */
+static enum err host_serve(struct host *host, bool moved, int argc, char **argv, int *ret_code,
+                           struct err_note *note)
+{
+    struct config *config = &host->conf->config;
+    struct server_plan plan;
+    bool joins = host->cluster.joins[0] != '\0';
+    config->join = joins && !moved ? host->cluster.joins : NULL;
+    config->peers = !joins && !moved ? host->cluster.founders : NULL;
+    char token_file[PATH_MAX];
+    enum err err = ERR_OK;
+    if (host->conf->dns_token != NULL && config->dns.token_file == NULL) {
+        config->dns.token_file = founding_path(host, "dns-token", token_file);
+        err = agent_sync_write_file(token_file, bytes_of_str(host->conf->dns_token), note);
+    }
+    err = err == ERR_OK ? agent_conf_server_plan(host->conf, &plan, note) : err;
+    config->dns.token_file = NULL;
+    config->join = NULL;
+    config->peers = NULL;
+    if (err == ERR_OK) {
+        host->dns = plan.dns.addr;
+        plan.guest = &host->guest;
+        plan.again.command = "consul";
+        plan.again.word = "agent";
+        plan.again.take_over = "-take-over";
+        plan.again.argc = argc;
+        plan.again.argv = argv;
+        *ret_code = server_run(&plan);
+    }
+    return err;
+}
+
+/* The edges share the ports, so the kernel would not tell that another server has them. */
+static enum err host_probe(const struct host *host, struct err_note *note)
+{
+    if (host->conf->config.take_over) {
+        return ERR_OK;
+    }
+    enum err err = ports_probe(&host->plan->door, note);
+    if (err != ERR_OK) {
+        return err_note_wrap(note, err, "ports.serf_lan");
+    }
+    for (size_t i = 0; i < host->plan->http_count && err == ERR_OK; i++) {
+        err = ports_probe(&host->plan->http[i], note);
+    }
+    return err == ERR_OK ? err : err_note_wrap(note, err, "ports.http");
+}
+
+static enum err host_live(struct host *host, int argc, char **argv, int *ret_code,
+                          struct err_note *note)
+{
+    bool moved = false;
+    enum err err = host_probe(host, note);
+    err = err == ERR_OK ? founding_read(host, &moved, note) : err;
+    if (err != ERR_OK) {
+        return err;
+    }
+    bool waits = !atomic_load(&host->runs);
+    const struct agent_sync_cfg cfg = {.conf = host->conf,
+                                       .plan = host->plan,
+                                       .roster = &host->roster,
+                                       .argc = argc,
+                                       .argv = argv,
+                                       .on_round = host_on_round,
+                                       .self = host};
+    host->syncer = agent_sync_start(&cfg);
+    if (waits) {
+        err = lobby_run(host, note);
+    }
+    bool runs = err == ERR_OK && atomic_load(&host->runs);
+    if (runs && waits) {
+        err = founding_write(host, note);
+    }
+    if (runs && err == ERR_OK && !host->stopped) {
+        err = host_serve(host, moved, argc, argv, ret_code, note);
+    }
+    agent_sync_stop(host->syncer);
+    return err;
+}
+
+int host_run(struct agent_conf *conf, const struct agent_conf_plan *plan, int argc, char **argv)
+{
+    struct host *host = mem_alloc(sizeof(*host));
+    struct roster_server self = {
+        .door = plan->own, .expects = (uint32_t)conf->expects, .never_votes = conf->config.worker};
+    const struct loop_config loop = {.backend = LOOP_BACKEND_EPOLL, .recv_chunks = 8};
+    struct err_note note = {{0}};
+    int code = 0;
+    self.peer = net_addr_with_port(&plan->own, (uint16_t)conf->server_port);
+    host->guest = (struct server_guest){.prepare = host_prepare,
+                                        .open = host_open,
+                                        .close = host_close,
+                                        .hang_up = host_hang_up,
+                                        .files = {host_has_script},
+                                        .meta = conf->member_meta};
+    host->conf = conf;
+    host->plan = plan;
+    buf_init(&host->doors, (size_t)ROSTER_SERVERS_MAX * (NET_ADDR_TEXT_MAX + 1));
+    roster_init(&host->roster, &self, conf->config.datacenter);
+    enum err err = loop_new(&loop, &host->loop, &note);
+    err = err == ERR_OK ? host_live(host, argc, argv, &code, &note) : err;
+    if (err != ERR_OK) {
+        (void)fprintf(stderr, "flotilla consul agent: cannot start: %s\n",
+                      note.text[0] == '\0' ? err_text(err) : note.text);
+    }
+    loop_free(host->loop);
+    buf_done(&host->doors);
+    roster_done(&host->roster);
+    mem_free(host);
+    return err == ERR_OK ? code : 1;
+}

@@ -1,0 +1,389 @@
+/* The syncer's thread: rounds of greetings, and reloads. */
+#include "agent_sync/agent_sync.h"
+
+#include "agent_sync/agent_sync_priv.h"
+#include "log/log.h"
+#include "process/process.h"
+#include "web/web_token.h"
+
+#include <errno.h>
+#include <fcntl.h>
+#include <libgen.h>
+#include <limits.h>
+#include <stdio.h>
+#include <unistd.h>
+
+#define GREETING_TIMEOUT CLK_S(2)
+#define PAUSE_SHORT      CLK_MS(250)
+#define PAUSE_GROWN      CLK_S(2)
+#define PAUSE_LONG       CLK_S(10)
+#define RELOAD_LOOK      CLK_MS(20)
+
+enum {
+    JOIN_ADDRS_MAX = 16, /* of one name */
+    JOIN_TEXT_MAX = 300
+};
+
+/* ---- greetings ------------------------------------------------------------------------------- */
+
+/* Names are looked up each time: they are how servers with new addresses are found. */
+static void agent_sync_look_up(struct agent_sync *syncer, struct err_note *note)
+{
+    (void)pthread_mutex_lock(&syncer->lock);
+    json_t *joins = json_deep_copy(syncer->joins);
+    (void)pthread_mutex_unlock(&syncer->lock);
+    for (size_t i = 0; i < json_array_size(joins); i++) {
+        struct net_addr addrs[JOIN_ADDRS_MAX];
+        size_t count = 0;
+        enum err err = agent_conf_resolve(json_string_value(json_array_get(joins, i)),
+                                          net_addr_port(&syncer->cfg.plan->own), addrs,
+                                          JOIN_ADDRS_MAX, &count, note);
+        for (size_t k = 0; err == ERR_OK && k < count; k++) {
+            roster_add(syncer->cfg.roster, &addrs[k], loop_clock());
+        }
+    }
+    json_decref(joins);
+}
+
+static void agent_sync_hear(struct agent_sync *syncer, const struct net_addr *door,
+                            const struct http_result *result, struct err_note *note)
+{
+    char text[NET_ADDR_TEXT_MAX];
+    struct bytes body = result->err == ERR_OK ? buf_bytes(&result->reply.body) : BYTES_LITERAL("");
+    bool answered = result->err == ERR_OK && result->reply.status == 200;
+    enum err err = roster_hear(syncer->cfg.roster, door, answered ? body : BYTES_LITERAL(""),
+                               loop_clock(), note);
+    (void)net_addr_format(door, text);
+    if (result->err == ERR_DENIED || result->err == ERR_MISMATCH || result->err == ERR_BAD_INPUT) {
+        (void)err_note_set(note, result->err,
+                           "%s has another -encrypt key or cluster secret, or is no server of "
+                           "flotilla consul agent",
+                           text);
+    } else if (result->err != ERR_OK && note->text[0] == '\0') {
+        *note = result->note;
+    } else if (result->err == ERR_OK && !answered) {
+        (void)err_note_set(note, ERR_DENIED, "%s says: %.*s", text, BYTES_PRINT(body));
+    } else if (err != ERR_OK) {
+        (void)err_note_wrap(note, err, "%s", text);
+    }
+}
+
+/* note: why somebody does not answer. */
+static void agent_sync_greet(struct agent_sync *syncer, struct err_note *note)
+{
+    struct net_addr doors[ROSTER_SERVERS_MAX];
+    const struct tls_keys *keys = &syncer->cfg.plan->keys;
+    struct buf greeting;
+    agent_sync_look_up(syncer, note);
+    size_t count = roster_doors(syncer->cfg.roster, false, doors);
+    if (count == 0) {
+        return;
+    }
+    buf_init(&greeting, ROSTER_MESSAGE_MAX);
+    enum err err = roster_greet(syncer->cfg.roster, loop_clock(), &greeting);
+    CHECK(err == ERR_OK);
+    struct http_call *calls = mem_alloc_array(count, sizeof(*calls));
+    struct http_result *results = mem_alloc_array(count, sizeof(*results));
+    size_t called = 0;
+    for (size_t i = 0; i < count; i++) {
+        const struct http_result refused = {
+            .err = ERR_REFUSED,
+            .note = {"a server on another machine is not asked without a key: give -encrypt"}};
+        if (keys->count == 0 && !net_addr_is_loopback(&doors[i])) {
+            agent_sync_hear(syncer, &doors[i], &refused, note);
+            continue;
+        }
+        calls[called++] = (struct http_call){.addr = doors[i],
+                                             .method = HTTP1_METHOD_GET,
+                                             .target = BYTES_LITERAL(ROSTER_PATH),
+                                             .body = buf_bytes(&greeting),
+                                             .keys = keys->count > 0 ? keys : NULL,
+                                             .timeout = GREETING_TIMEOUT,
+                                             .body_max = ROSTER_MESSAGE_MAX};
+    }
+    http_call_all(calls, called, results);
+    for (size_t i = 0; i < called; i++) {
+        agent_sync_hear(syncer, &calls[i].addr, &results[i], note);
+        http_reply_done(&results[i].reply);
+    }
+    mem_free(results);
+    mem_free(calls);
+    buf_done(&greeting);
+}
+
+/* ---- the thread ------------------------------------------------------------------------------ */
+
+static enum err agent_sync_read_again(struct agent_sync *syncer, struct err_note *note)
+{
+    struct agent_conf *conf = mem_alloc(sizeof(*conf));
+    enum log_level level = LOG_LEVEL_INFO;
+    agent_conf_init(conf);
+    enum err err = agent_conf_read(conf, syncer->cfg.argc, syncer->cfg.argv, note);
+    if (err == ERR_OK && log_level_parse(bytes_of_str(conf->config.log_level), &level) != ERR_OK) {
+        err = err_note_set(note, ERR_BAD_INPUT, "log_level is debug, info, warn or error");
+    }
+    if (err == ERR_OK) {
+        log_init(STDERR_FILENO, level);
+        agent_sync_definitions_take(syncer, conf);
+        log_event(LOG_FILES_READ, "definitions=%zu passed_over=%.*s",
+                  json_object_size(conf->defined), (int)conf->passed.len,
+                  conf->passed.len > 0 ? (char *)conf->passed.data : "");
+    } else {
+        log_event(LOG_FILES_REFUSED, "detail=%s", note->text);
+    }
+    agent_conf_done(conf);
+    mem_free(conf);
+    return err;
+}
+
+/* How long until the next one. */
+static clk_ns agent_sync_round(struct agent_sync *syncer, bool reloads, bool serves)
+{
+    struct err_note note = {{0}};
+    struct err_note trouble = {{0}};
+    bool read = !reloads || agent_sync_read_again(syncer, &note) == ERR_OK;
+    bool settled = !serves || agent_sync_definitions_settle(syncer, read ? &note : &trouble);
+    if (reloads) {
+        (void)pthread_mutex_lock(&syncer->lock);
+        syncer->reloads_ended++;
+        syncer->reload_note = note;
+        (void)pthread_mutex_unlock(&syncer->lock);
+    }
+    trouble.text[0] = '\0';
+    agent_sync_greet(syncer, &trouble);
+    bool soon = syncer->cfg.on_round(syncer->cfg.self);
+    if (soon && trouble.text[0] != '\0' && strcmp(trouble.text, syncer->trouble.text) != 0) {
+        log_event(LOG_SERVER_UNHEARD, "detail=%s", trouble.text);
+    }
+    syncer->trouble = soon ? trouble : (struct err_note){{0}};
+    if (!soon && (settled || note.text[0] != '\0')) {
+        syncer->pause = 0;
+        return PAUSE_LONG;
+    }
+    /* Hundreds of agents miss their servers at the same moment. */
+    bool grows = !syncer->cfg.conf->server && syncer->pause > 0;
+    syncer->pause = !grows                        ? PAUSE_SHORT
+                    : syncer->pause < PAUSE_GROWN ? 2 * syncer->pause
+                                                  : PAUSE_GROWN;
+    return syncer->pause + loop_clock() % (syncer->pause / 2);
+}
+
+static void *agent_sync_run(void *self)
+{
+    struct agent_sync *syncer = self;
+    (void)pthread_mutex_lock(&syncer->lock);
+    while (!syncer->stopping) {
+        bool reloads = syncer->reload_due;
+        bool serves = syncer->serves;
+        syncer->reloads_begun += reloads ? 1 : 0;
+        syncer->reload_due = false;
+        syncer->due = false;
+        (void)pthread_mutex_unlock(&syncer->lock);
+        clk_ns pause = agent_sync_round(syncer, reloads, serves);
+        clk_ns until = loop_clock() + pause;
+        const struct timespec at = {(time_t)(until / CLK_S(1)), (long)(until % CLK_S(1))};
+        (void)pthread_mutex_lock(&syncer->lock);
+        while (!syncer->due &&
+               pthread_cond_clockwait(&syncer->woken, &syncer->lock, CLOCK_MONOTONIC, &at) == 0) {
+        }
+    }
+    (void)pthread_mutex_unlock(&syncer->lock);
+    return NULL;
+}
+
+struct agent_sync *agent_sync_start(const struct agent_sync_cfg *cfg)
+{
+    struct agent_sync *syncer = mem_alloc(sizeof(*syncer));
+    *syncer = (struct agent_sync){.cfg = *cfg,
+                                  .lock = PTHREAD_MUTEX_INITIALIZER,
+                                  .woken = PTHREAD_COND_INITIALIZER,
+                                  .joins = json_array()};
+    for (size_t i = 0; i < cfg->conf->joins.count; i++) {
+        (void)json_array_append_new(syncer->joins, json_string(cfg->conf->joins.at[i]));
+    }
+    agent_sync_definitions_open(syncer);
+    int rc = pthread_create(&syncer->thread, NULL, agent_sync_run, syncer);
+    CHECK(rc == 0);
+    return syncer;
+}
+
+/* Sets a flag that the lock guards, and begins a round. */
+static void agent_sync_tell(struct agent_sync *syncer, bool *flag)
+{
+    (void)pthread_mutex_lock(&syncer->lock);
+    *flag = true;
+    syncer->due = true;
+    (void)pthread_cond_signal(&syncer->woken);
+    (void)pthread_mutex_unlock(&syncer->lock);
+}
+
+void agent_sync_stop(struct agent_sync *syncer)
+{
+    agent_sync_tell(syncer, &syncer->stopping);
+    (void)pthread_join(syncer->thread, NULL);
+    json_decref(syncer->joins);
+    json_decref(syncer->wanted);
+    json_decref(syncer->pending);
+    json_decref(syncer->registered);
+    mem_free(syncer);
+}
+
+bool agent_sync_may_ask(struct agent_sync *syncer)
+{
+    (void)pthread_mutex_lock(&syncer->lock);
+    bool may = syncer->serves && !syncer->stopping;
+    (void)pthread_mutex_unlock(&syncer->lock);
+    return may;
+}
+
+void agent_sync_wake(struct agent_sync *syncer)
+{
+    agent_sync_tell(syncer, &syncer->due);
+}
+
+void agent_sync_serve(struct agent_sync *syncer, const char *vouched)
+{
+    (void)pthread_mutex_lock(&syncer->lock);
+    (void)snprintf(syncer->vouched, sizeof(syncer->vouched), "%s", vouched);
+    (void)pthread_mutex_unlock(&syncer->lock);
+    agent_sync_tell(syncer, &syncer->anew);
+    agent_sync_tell(syncer, &syncer->serves);
+}
+
+void agent_sync_rest(struct agent_sync *syncer)
+{
+    (void)pthread_mutex_lock(&syncer->lock);
+    syncer->serves = false;
+    (void)pthread_mutex_unlock(&syncer->lock);
+}
+
+void agent_sync_reload(struct agent_sync *syncer)
+{
+    agent_sync_tell(syncer, &syncer->reload_due);
+}
+
+enum err agent_sync_join(struct agent_sync *syncer, struct bytes address)
+{
+    json_t *text = address.len == 0 || address.len > JOIN_TEXT_MAX
+                       ? NULL
+                       : json_stringn((const char *)address.data, address.len);
+    bool known = false;
+    (void)pthread_mutex_lock(&syncer->lock);
+    for (size_t i = 0; i < json_array_size(syncer->joins); i++) {
+        known = known || json_equal(json_array_get(syncer->joins, i), text);
+    }
+    enum err err = known                                                  ? ERR_OK
+                   : json_array_size(syncer->joins) == ROSTER_SERVERS_MAX ? ERR_FULL
+                   : json_array_append(syncer->joins, text) == 0          ? ERR_OK
+                                                                          : ERR_BAD_INPUT;
+    json_decref(text);
+    (void)pthread_mutex_unlock(&syncer->lock);
+    agent_sync_wake(syncer);
+    return err;
+}
+
+/* ---- consul reload --------------------------------------------------------------------------- */
+
+/* In its request's arena. It looks by a timer, so that the syncer needs no way to a loop that may
+ * be gone. */
+struct reload_wait {
+    struct loop_timer timer;
+    struct agent_sync *syncer;
+    struct http_request *request;
+    uint64_t number; /* of the reload that it waits for */
+};
+
+static void reload_on_gone(struct http_request *request)
+{
+    struct reload_wait *wait = request->user;
+    loop_timer_cancel(request->server->loop, &wait->timer);
+    http_request_cancel(request);
+}
+
+static void reload_look(struct loop_timer *timer)
+{
+    struct reload_wait *wait = CONTAINER_OF(timer, struct reload_wait, timer);
+    struct loop *loop = wait->request->server->loop;
+    (void)pthread_mutex_lock(&wait->syncer->lock);
+    bool ended = wait->syncer->reloads_ended >= wait->number;
+    struct err_note note = wait->syncer->reload_note;
+    (void)pthread_mutex_unlock(&wait->syncer->lock);
+    if (!ended) {
+        loop_timer_set(loop, timer, loop_now(loop) + RELOAD_LOOK, reload_look);
+    } else if (note.text[0] == '\0') {
+        http_respond(wait->request, &(struct http_answer){.status = 200});
+    } else {
+        agent_sync_refuse(wait->request, 500, "reload_failed", note.text);
+    }
+}
+
+void agent_sync_reload_for(struct agent_sync *syncer, struct http_request *request)
+{
+    struct reload_wait *wait = arena_alloc(request->arena, sizeof(*wait));
+    if (wait == NULL) {
+        agent_sync_refuse(request, 429, err_name(ERR_FULL), err_text(ERR_FULL));
+        return;
+    }
+    (void)pthread_mutex_lock(&syncer->lock);
+    *wait = (struct reload_wait){
+        .syncer = syncer, .request = request, .number = syncer->reloads_begun + 1};
+    (void)pthread_mutex_unlock(&syncer->lock);
+    request->user = wait;
+    request->on_gone = reload_on_gone;
+    process_tell_reload();
+    reload_look(&wait->timer);
+}
+
+/* By their hashes, so that the time tells nothing. */
+static bool agent_sync_is_secret(struct bytes shown, const char *secret)
+{
+    uint8_t hashes[2][ACCESS_HASH_BYTES];
+    if (shown.len == 0 || secret == NULL) {
+        return false;
+    }
+    callers_hash(shown, hashes[0]);
+    callers_hash(bytes_of_str(secret), hashes[1]);
+    return memcmp(hashes[0], hashes[1], sizeof(hashes[0])) == 0;
+}
+
+bool agent_sync_admits(const struct agent_conf *conf, const struct http_request *request)
+{
+    struct bytes shown = web_token_shown(request, true);
+    return conf->acl != AGENT_CONF_YES || agent_sync_is_secret(shown, conf->recovery_token) ||
+           agent_sync_is_secret(shown, conf->first_token);
+}
+
+void agent_sync_refuse(struct http_request *request, uint16_t status, const char *reason,
+                       const char *text)
+{
+    request->also = (struct http_field){BYTES_LITERAL("X-Flotilla-Reason"), bytes_of_str(reason)};
+    http_respond_text(request, status, "%s", text);
+}
+
+/* ---- files ----------------------------------------------------------------------------------- */
+
+static bool agent_sync_sync_and_close(int fd)
+{
+    bool synced = fd >= 0 && fsync(fd) == 0;
+    int cause = errno;
+    if (fd >= 0) {
+        (void)close(fd);
+    }
+    errno = cause;
+    return synced;
+}
+
+enum err agent_sync_write_file(const char *path, struct bytes text, struct err_note *note)
+{
+    char fresh[PATH_MAX];
+    (void)snprintf(fresh, sizeof(fresh), "%s.new", path);
+    int fd = open(fresh, O_WRONLY | O_CREAT | O_TRUNC | O_NOFOLLOW | O_CLOEXEC, 0600);
+    errno = fd >= 0 ? ENOSPC : errno; /* of a short write */
+    bool written = fd >= 0 && write(fd, text.data, text.len) == (ssize_t)text.len;
+    if (agent_sync_sync_and_close(fd) && written && rename(fresh, path) == 0 &&
+        agent_sync_sync_and_close(open(dirname(fresh), O_RDONLY | O_DIRECTORY | O_CLOEXEC))) {
+        return ERR_OK;
+    }
+    int cause = errno;
+    return err_note_set(note, err_from_errno(cause), "%s: %s", path, strerrordesc_np(cause));
+}

@@ -1,0 +1,73 @@
+/* What a server or an agent says of itself while it knows no cluster: the fields of
+ * /v1/agent/self and /v1/agent/members that need none.
+ *
+ * Place: app/agent_sync; see agent_sync.h. */
+#include "agent_sync/agent_sync.h"
+
+#include "consul/consul_agents.h"
+#include "text/text.h"
+
+#define SELF_PATH "/v1/agent/self"
+
+enum {
+    STATUS_ALIVE = 1,
+    SERF_PROTOCOL = 2
+};
+
+bool agent_sync_is_about_self(const struct http_request *request)
+{
+    /* Not for a page that has made its own name lead here. */
+    struct bytes host = text_host_of(http1_span_bytes(request->head->host, request->head_data));
+    struct net_addr addr;
+    return request->method == HTTP1_METHOD_GET &&
+           (text_is_this_machine(host) || net_addr_make(host, 1, &addr) == ERR_OK) &&
+           http_request_header(request, BYTES_LITERAL("Origin")).len == 0 &&
+           (bytes_eq_str(request->path, SELF_PATH) ||
+            bytes_eq_str(request->path, "/v1/agent/members"));
+}
+
+static json_t *alone_as_member(const struct agent_conf *conf, const struct agent_conf_plan *plan)
+{
+    char ip[NET_IP_TEXT_MAX];
+    return json_pack("{ss ss si si si s{ss ss ss ss}}", "Name", conf->config.name, "Addr",
+                     net_ip_format(&plan->own, ip), "Port", conf->serf_port, "Status", STATUS_ALIVE,
+                     "ProtocolCur", SERF_PROTOCOL, "Tags", "role", conf->server ? "consul" : "node",
+                     "dc", conf->config.datacenter, "vsn", "2", "build", CONSUL_API_VERSION);
+}
+
+/* Takes the member. */
+static json_t *alone_as_self(const struct agent_conf *conf, json_t *member)
+{
+    const struct config *config = &conf->config;
+    return json_pack("{s{ss ss ss ss sb ss ss} s{} sn so s{s{ss ss}} so}", "Config", "Datacenter",
+                     config->datacenter, "PrimaryDatacenter", config->datacenter, "NodeName",
+                     config->name, "NodeID", "", "Server", conf->server, "Revision", "", "Version",
+                     CONSUL_API_VERSION "+flotilla", "DebugConfig", "Coord", "Member", member,
+                     "Stats", "consul", "server", conf->server ? "true" : "false", "known_servers",
+                     "0", "Meta", json_deep_copy(conf->meta));
+}
+
+void agent_sync_describe_alone(const struct agent_conf *conf, const struct agent_conf_plan *plan,
+                               struct http_request *request)
+{
+    if (!agent_sync_admits(conf, request)) {
+        agent_sync_refuse(request, 403, err_name(ERR_DENIED), AGENT_SYNC_NOT_ADMITTED);
+        return;
+    }
+    json_t *member = alone_as_member(conf, plan);
+    json_t *root = bytes_eq_str(request->path, SELF_PATH) ? alone_as_self(conf, member)
+                                                          : json_pack("[o]", member);
+    size_t len = json_dumpb(root, NULL, 0, JSON_COMPACT);
+    char *text = len > 0 ? arena_alloc(request->arena, len) : NULL;
+    if (text == NULL) {
+        agent_sync_refuse(request, 500, err_name(ERR_TOO_LARGE),
+                          "its name or node_meta cannot be shown");
+    } else {
+        const struct http_answer answer = {
+            .status = 200,
+            .content_type = BYTES_LITERAL("application/json"),
+            .body = bytes_of(text, json_dumpb(root, text, len, JSON_COMPACT))};
+        http_respond(request, &answer);
+    }
+    json_decref(root);
+}

@@ -1,0 +1,362 @@
+/* What the files define is registered, and what they defined once is removed.
+ *
+ * The names of what was registered are kept in a file, before it is: so a service whose file is
+ * deleted while the process is down goes at the next start. */
+#include "agent_sync/agent_sync_priv.h"
+
+#include "consul/consul_agents.h"
+#include "file/file.h"
+#include "log/log.h"
+#include "text/text.h"
+#include "json/json_in.h"
+
+#include <limits.h>
+#include <stdio.h>
+
+#define ASK_TIMEOUT CLK_S(5)
+
+enum {
+    REGISTERED_FILE_MAX = 8 * 1024 * 1024,
+    AGENT_LIST_DEPTH_MAX = 16,
+    ASK_TARGET_MAX = 4096
+};
+
+/* False: it keeps no files. */
+static bool definitions_path(const struct agent_sync *syncer, char path[PATH_MAX])
+{
+    const char *dir = syncer->cfg.conf->data_dir;
+    (void)snprintf(path, PATH_MAX, "%s/flotilla.defined", dir != NULL ? dir : "");
+    return dir != NULL;
+}
+
+static void definitions_remember(const struct agent_sync *syncer)
+{
+    char path[PATH_MAX];
+    struct err_note note = {{0}};
+    struct buf text;
+    buf_init(&text, REGISTERED_FILE_MAX);
+    if (definitions_path(syncer, path) && json_in_write(syncer->registered, &text) == ERR_OK &&
+        agent_sync_write_file(path, buf_bytes(&text), &note) != ERR_OK) {
+        log_event(LOG_FILES_REFUSED, "detail=%s", note.text);
+    }
+    buf_done(&text);
+}
+
+static void definitions_all_pending(struct agent_sync *syncer)
+{
+    (void)json_object_clear(syncer->pending);
+    for (void *at = json_object_iter(syncer->wanted); at != NULL;
+         at = json_object_iter_next(syncer->wanted, at)) {
+        (void)json_object_set_new(syncer->pending, json_object_iter_key(at), json_false());
+    }
+}
+
+void agent_sync_definitions_take(struct agent_sync *syncer, const struct agent_conf *conf)
+{
+    const char *token = conf->files_token != NULL     ? conf->files_token
+                        : conf->default_token != NULL ? conf->default_token
+                        : conf->agent_token != NULL   ? conf->agent_token
+                                                      : conf->first_token;
+    json_t *wanted = json_deep_copy(conf->defined);
+    json_t *before = json_deep_copy(syncer->registered);
+    for (void *at = json_object_iter(wanted); at != NULL; at = json_object_iter_next(wanted, at)) {
+        json_t *entry = json_object_iter_value(at);
+        if (json_object_get(entry, "token") == NULL) {
+            (void)json_object_set_new(entry, "token", json_string(token != NULL ? token : ""));
+        }
+        (void)json_object_set_new(syncer->registered, json_object_iter_key(at),
+                                  json_deep_copy(json_object_get(entry, "token")));
+    }
+    if (!json_equal(before, syncer->registered)) {
+        definitions_remember(syncer);
+    }
+    json_decref(before);
+    (void)pthread_mutex_lock(&syncer->lock);
+    json_decref(syncer->wanted);
+    syncer->wanted = wanted;
+    (void)pthread_mutex_unlock(&syncer->lock);
+    definitions_all_pending(syncer);
+}
+
+void agent_sync_definitions_open(struct agent_sync *syncer)
+{
+    char path[PATH_MAX];
+    struct buf text;
+    buf_init(&text, REGISTERED_FILE_MAX);
+    if (!definitions_path(syncer, path) || file_read(path, &text, &syncer->trouble) != ERR_OK ||
+        json_in_parse(buf_bytes(&text), 1, &syncer->registered, &syncer->trouble) != ERR_OK ||
+        !json_is_object(syncer->registered)) {
+        json_decref(syncer->registered);
+        syncer->registered = json_object();
+    }
+    buf_done(&text);
+    syncer->pending = json_object();
+    syncer->first_token_due = syncer->cfg.conf->server && syncer->cfg.conf->acl == AGENT_CONF_YES &&
+                              syncer->cfg.conf->first_token != NULL;
+    agent_sync_definitions_take(syncer, syncer->cfg.conf);
+}
+
+bool agent_sync_defines(struct agent_sync *syncer, struct bytes name)
+{
+    (void)pthread_mutex_lock(&syncer->lock);
+    bool defines = json_object_getn(syncer->wanted, (const char *)name.data, name.len) != NULL;
+    (void)pthread_mutex_unlock(&syncer->lock);
+    return defines;
+}
+
+static bool definitions_run(const json_t *check, const json_t *args)
+{
+    return json_equal(json_object_get(check, "args"), args) ||
+           json_equal(json_object_get(check, "script_args"), args);
+}
+
+bool agent_sync_defines_script(struct agent_sync *syncer, struct registry_list command)
+{
+    json_t *args = json_array();
+    bool whole = true;
+    bool defines = false;
+    for (struct bytes one; whole && registry_tag_next(&command, &one);) {
+        whole = json_array_append_new(
+                    args, json_stringn(one.len > 0 ? (const char *)one.data : "", one.len)) == 0;
+    }
+    (void)pthread_mutex_lock(&syncer->lock);
+    for (void *at = json_object_iter(syncer->wanted); at != NULL && !defines;
+         at = json_object_iter_next(syncer->wanted, at)) {
+        const json_t *body = json_object_get(json_object_iter_value(at), "body");
+        const json_t *checks = json_object_get(body, "checks");
+        defines = definitions_run(body, args);
+        for (size_t i = 0; i < json_array_size(checks); i++) {
+            defines = defines || definitions_run(json_array_get(checks, i), args);
+        }
+    }
+    (void)pthread_mutex_unlock(&syncer->lock);
+    json_decref(args);
+    return whole && defines;
+}
+
+/* ---- asking ---------------------------------------------------------------------------------- */
+
+struct definitions_ask {
+    enum http1_method method;
+    const char *path;
+    const char *rest; /* is encoded; NULL: none */
+    const json_t *token;
+    const json_t *body; /* NULL: none */
+};
+
+/* A server asks itself, an agent any server. */
+static bool definitions_door(struct agent_sync *syncer, struct net_addr *ret_door)
+{
+    struct net_addr doors[ROSTER_SERVERS_MAX];
+    *ret_door = syncer->cfg.plan->door;
+    if (syncer->cfg.conf->server) {
+        return !net_addr_is_any(ret_door) ||
+               net_addr_make(BYTES_LITERAL("127.0.0.1"), net_addr_port(ret_door), ret_door) ==
+                   ERR_OK;
+    }
+    size_t count = roster_doors(syncer->cfg.roster, true, doors);
+    *ret_door = count > 0 ? doors[loop_clock() / CLK_MS(1) % count] : *ret_door;
+    return count > 0;
+}
+
+/* ERR_OK: 200. ERR_DENIED: the cluster refuses it, for the reason in the note. Others may pass.
+ * The reply is the caller's in any case. */
+static enum err definitions_call(struct agent_sync *syncer, const struct definitions_ask *ask,
+                                 struct http_reply *reply, struct err_note *note)
+{
+    const struct tls_keys *keys = &syncer->cfg.plan->keys;
+    char vouched[CALLERS_VOUCHED_MAX];
+    (void)pthread_mutex_lock(&syncer->lock);
+    memcpy(vouched, syncer->vouched, sizeof(vouched));
+    (void)pthread_mutex_unlock(&syncer->lock);
+    const struct agent_conf *conf = syncer->cfg.conf;
+    bool scripts = conf->local_scripts || conf->config.enable_script_checks;
+    const struct http_field fields[] = {
+        {BYTES_LITERAL("X-Consul-Token"), json_in_text(ask->token)},
+        {BYTES_LITERAL(CALLERS_VOUCHED), bytes_of_str(vouched)},
+        {BYTES_LITERAL(CONSUL_AGENT_NAME), bytes_of_str(conf->server ? "" : conf->config.name)},
+        {BYTES_LITERAL(CONSUL_AGENT_SCRIPTS), bytes_of_str(scripts ? "1" : "")}};
+    struct http_call call = {.method = ask->method,
+                             .fields = fields,
+                             .field_count = sizeof(fields) / sizeof(fields[0]),
+                             .keys = keys->count > 0 ? keys : NULL,
+                             .timeout = ASK_TIMEOUT};
+    struct buf target;
+    struct buf body;
+    buf_init(&target, ASK_TARGET_MAX);
+    buf_init(&body, REGISTERED_FILE_MAX);
+    enum err err = buf_append(&target, bytes_of_str(ask->path));
+    if (err == ERR_OK && ask->rest != NULL) {
+        err = text_percent_encode(bytes_of_str(ask->rest), "", &target);
+    }
+    if (err == ERR_OK && ask->body != NULL) {
+        err = json_in_write(ask->body, &body);
+    }
+    call.target = buf_bytes(&target);
+    call.body = buf_bytes(&body);
+    if (err == ERR_OK) {
+        bool can = definitions_door(syncer, &call.addr) && agent_sync_may_ask(syncer);
+        err = can ? http_call(&call, reply, NULL) : ERR_REFUSED;
+    }
+    buf_done(&target);
+    buf_done(&body);
+    if (err != ERR_OK || reply->status == 200) {
+        return err;
+    }
+    bool is_final = bytes_eq_str(http_reply_header(reply, BYTES_LITERAL("X-Flotilla-Reason")),
+                                 "scripts_disabled");
+    return (reply->status >= 500 && !is_final) || reply->status == 429
+               ? ERR_NO_LEADER
+               : err_note_set(note, ERR_DENIED, "%.*s", BYTES_PRINT(buf_bytes(&reply->body)));
+}
+
+/* Of a cluster that has begun with "allow", while the files say "deny" by now. */
+static enum err definitions_deny(struct agent_sync *syncer)
+{
+    struct http_reply reply = {.status = 0};
+    struct err_note note = {{0}};
+    json_t *token = json_string(syncer->cfg.conf->first_token);
+    json_t *body = json_pack("{ss}", "default", "deny");
+    const struct definitions_ask ask = {
+        .method = HTTP1_METHOD_PUT, .path = "/v1/flotilla/access", .token = token, .body = body};
+    enum err err = definitions_call(syncer, &ask, &reply, &note);
+    if (err == ERR_DENIED) {
+        log_event(LOG_DEFINITION_REFUSED, "what=%s detail=%s", "default_policy", note.text);
+    }
+    json_decref(token);
+    json_decref(body);
+    http_reply_done(&reply);
+    return err;
+}
+
+/* A cluster that has tokens already refuses it. */
+static enum err definitions_first_token(struct agent_sync *syncer)
+{
+    const struct agent_conf *conf = syncer->cfg.conf;
+    struct http_reply reply = {.status = 0};
+    struct err_note note = {{0}};
+    bool denies = conf->acl_default != NULL && strcmp(conf->acl_default, "deny") == 0;
+    json_t *body = json_pack("{ss}", "InitialManagement", conf->first_token);
+    const struct definitions_ask ask = {.method = HTTP1_METHOD_PUT,
+                                        .path = denies ? "/v1/acl/bootstrap"
+                                                       : "/v1/acl/bootstrap?default=allow",
+                                        .body = body};
+    enum err err = definitions_call(syncer, &ask, &reply, &note);
+    if (err == ERR_DENIED && reply.status != 403) {
+        log_event(LOG_DEFINITION_REFUSED, "what=%s detail=%s", "initial_management", note.text);
+    } else if (err == ERR_DENIED && denies) {
+        err = definitions_deny(syncer);
+    }
+    syncer->first_token_due = err != ERR_OK && err != ERR_DENIED;
+    json_decref(body);
+    http_reply_done(&reply);
+    return syncer->first_token_due ? err : ERR_OK;
+}
+
+/* An ID that this node has not would mean another node's, so it looks first. */
+static enum err definitions_remove(struct agent_sync *syncer, const char *key, const json_t *token,
+                                   struct err_note *note)
+{
+    bool is_check = key[0] == 'c';
+    const char *id = strchr(key, '/') != NULL ? strchr(key, '/') + 1 : "";
+    struct http_reply reply = {.status = 0};
+    struct definitions_ask ask = {.method = HTTP1_METHOD_GET,
+                                  .path = is_check ? "/v1/agent/checks" : "/v1/agent/services",
+                                  .token = token};
+    json_t *own = NULL;
+    enum err err = definitions_call(syncer, &ask, &reply, note);
+    err = err == ERR_OK ? json_in_parse(buf_bytes(&reply.body), AGENT_LIST_DEPTH_MAX, &own, NULL)
+                        : err;
+    http_reply_done(&reply);
+    if (err == ERR_OK && json_object_get(own, id) != NULL) {
+        ask.method = HTTP1_METHOD_PUT;
+        ask.path = is_check ? "/v1/agent/check/deregister/" : "/v1/agent/service/deregister/";
+        ask.rest = id;
+        err = definitions_call(syncer, &ask, &reply, note);
+        http_reply_done(&reply);
+    }
+    json_decref(own);
+    return err;
+}
+
+static enum err definitions_register(struct agent_sync *syncer, const char *key,
+                                     struct err_note *note)
+{
+    const json_t *entry = json_object_get(syncer->wanted, key);
+    struct http_reply reply = {.status = 0};
+    const struct definitions_ask ask = {
+        .method = HTTP1_METHOD_PUT,
+        .path = key[0] == 'c' ? "/v1/agent/check/register"
+                              : "/v1/agent/service/register?replace-existing-checks",
+        .token = json_object_get(entry, "token"),
+        .body = json_object_get(entry, "body")};
+    enum err err = definitions_call(syncer, &ask, &reply, note);
+    http_reply_done(&reply);
+    return err;
+}
+
+/* ---- settling -------------------------------------------------------------------------------- */
+
+/* Those whose keys begin so. Goes on behind one that is refused, which is said once. */
+static enum err definitions_register_all(struct agent_sync *syncer, char first,
+                                         struct err_note *note)
+{
+    enum err err = ERR_OK;
+    for (void *at = json_object_iter(syncer->pending); at != NULL && err == ERR_OK;) {
+        void *next = json_object_iter_next(syncer->pending, at);
+        const char *key = json_object_iter_key(at);
+        err = key[0] == first ? definitions_register(syncer, key, note) : ERR_NOT_FOUND;
+        if (err == ERR_OK) {
+            (void)json_object_del(syncer->pending, key);
+        } else if (err == ERR_DENIED) {
+            if (json_is_false(json_object_iter_value(at))) {
+                log_event(LOG_DEFINITION_REFUSED, "what=%s detail=%s", key, note->text);
+            }
+            (void)err_note_wrap(note, err, "%s", key);
+            (void)json_object_iter_set_new(syncer->pending, at, json_true());
+        }
+        err = err == ERR_DENIED || err == ERR_NOT_FOUND ? ERR_OK : err;
+        at = next;
+    }
+    return err;
+}
+
+/* One that may not be removed is given up. */
+static enum err definitions_remove_all(struct agent_sync *syncer, struct err_note *note)
+{
+    size_t before = json_object_size(syncer->registered);
+    enum err err = ERR_OK;
+    for (void *at = json_object_iter(syncer->registered); at != NULL && err == ERR_OK;) {
+        void *next = json_object_iter_next(syncer->registered, at);
+        const char *key = json_object_iter_key(at);
+        if (json_object_get(syncer->wanted, key) == NULL) {
+            err = definitions_remove(syncer, key, json_object_iter_value(at), note);
+            if (err == ERR_DENIED) {
+                log_event(LOG_DEFINITION_REFUSED, "what=%s detail=%s", key, note->text);
+                err = ERR_OK;
+            }
+            (void)(err == ERR_OK ? json_object_del(syncer->registered, key) : 0);
+        }
+        at = next;
+    }
+    if (json_object_size(syncer->registered) != before) {
+        definitions_remember(syncer);
+    }
+    return err;
+}
+
+bool agent_sync_definitions_settle(struct agent_sync *syncer, struct err_note *note)
+{
+    (void)pthread_mutex_lock(&syncer->lock);
+    bool anew = syncer->anew;
+    syncer->anew = false;
+    (void)pthread_mutex_unlock(&syncer->lock);
+    if (anew) {
+        definitions_all_pending(syncer);
+    }
+    enum err err = syncer->first_token_due ? definitions_first_token(syncer) : ERR_OK;
+    err = err == ERR_OK ? definitions_register_all(syncer, 's', note) : err;
+    err = err == ERR_OK ? definitions_register_all(syncer, 'c', note) : err;
+    err = err == ERR_OK ? definitions_remove_all(syncer, note) : err;
+    return err == ERR_OK && json_object_size(syncer->pending) == 0;
+}

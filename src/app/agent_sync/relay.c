@@ -1,0 +1,185 @@
+/* The relay; see relay.h. Each question has a socket of its own, which outlives its request. */
+#include "agent_sync/relay.h"
+
+#include "loop/udp.h"
+
+#define RELAY_TIMEOUT CLK_MS(4500)
+
+struct relay_op {
+    struct web_op op; /* first */
+    struct relay *relay;
+};
+
+struct relay {
+    struct relay_op *op;
+    struct loop *loop;
+    struct dnsmsg_query query;
+    bool by_tcp;
+    struct udp_socket udp;
+    struct conn tcp;
+    struct tcp_send_req send;
+    struct iovec iov;
+    struct buf out;
+    struct buf in;
+    struct loop_timer timer;
+};
+
+struct bytes relay_bare_answer(const struct dnsmsg_query *query, enum dnsmsg_code code,
+                               uint16_t flags, uint8_t dest[DNSMSG_PLAIN_MAX])
+{
+    struct dnsmsg_writer w;
+    const struct dnsmsg_end end = {.code = code, .flags = flags};
+    dnsmsg_write_begin(&w, dest, DNSMSG_PLAIN_MAX, query);
+    return bytes_of(dest, dnsmsg_write_end(&w, &end));
+}
+
+void relay_frame(struct bytes message, struct buf *to)
+{
+    struct writer w = writer_of(to);
+    write_u8(&w, (uint8_t)(message.len >> 8));
+    write_u8(&w, (uint8_t)message.len);
+    write_raw(&w, message);
+    CHECK(w.err == ERR_OK);
+}
+
+static void relay_on_udp_closed(struct udp_socket *socket)
+{
+    mem_free(CONTAINER_OF(socket, struct relay, udp));
+}
+
+static void relay_on_tcp_closed(struct conn *conn)
+{
+    struct relay *relay = CONTAINER_OF(conn, struct relay, tcp);
+    buf_done(&relay->out);
+    buf_done(&relay->in);
+    mem_free(relay);
+}
+
+static void relay_cancel(struct web_op *op)
+{
+    struct relay *relay = CONTAINER_OF(op, struct relay_op, op)->relay;
+    relay->op = NULL;
+    loop_timer_cancel(relay->loop, &relay->timer);
+    if (relay->by_tcp) {
+        conn_abort(&relay->tcp, relay_on_tcp_closed);
+    } else {
+        udp_close(&relay->udp, relay_on_udp_closed);
+    }
+}
+
+static void relay_end(struct relay *relay, enum err err, struct bytes answer)
+{
+    if (relay->op == NULL) {
+        return;
+    }
+    struct web_op *op = &relay->op->op;
+    relay_cancel(op);
+    web_op_end(op);
+    if (err != ERR_OK) {
+        web_refuse(op->door, op->request, err, NULL);
+        return;
+    }
+    http_respond(op->request,
+                 &(struct http_answer){.status = 200,
+                                       .content_type = BYTES_LITERAL("application/dns-message"),
+                                       .body = answer});
+}
+
+static void relay_on_timeout(struct loop_timer *timer)
+{
+    relay_end(CONTAINER_OF(timer, struct relay, timer), ERR_TIMEOUT, BYTES_LITERAL(""));
+}
+
+/* One that fills the room may have been cut: then the client is sent to TCP. */
+static void relay_on_datagram(struct udp_socket *socket, enum err err,
+                              const struct udp_datagram *datagrams, size_t count)
+{
+    struct relay *relay = CONTAINER_OF(socket, struct relay, udp);
+    uint8_t bare[DNSMSG_PLAIN_MAX];
+    struct bytes answer = count > 0 ? datagrams[0].data : BYTES_LITERAL("");
+    relay_end(relay, err,
+              answer.len < UDP_RECV_MAX
+                  ? answer
+                  : relay_bare_answer(&relay->query, DNSMSG_NOERROR, DNSMSG_TC, bare));
+}
+
+static void relay_on_recv(struct conn *conn, enum err err, struct bytes data)
+{
+    struct relay *relay = CONTAINER_OF(conn, struct relay, tcp);
+    err = err != ERR_OK ? err : data.len == 0 ? ERR_CLOSED : buf_append(&relay->in, data);
+    if (err != ERR_OK) {
+        relay_end(relay, err, BYTES_LITERAL(""));
+    } else if (relay->in.len >= 2 && relay->in.len - 2 >= dnsmsg_get_u16(relay->in.data)) {
+        relay_end(relay, err, bytes_from(buf_bytes(&relay->in), 2));
+    }
+}
+
+static void relay_on_sent(struct tcp_send_req *req, enum err err)
+{
+    if (err != ERR_OK) {
+        relay_end(CONTAINER_OF(req, struct relay, send), err, BYTES_LITERAL(""));
+    }
+}
+
+static void relay_on_connect(struct conn *conn, enum err err)
+{
+    struct relay *relay = CONTAINER_OF(conn, struct relay, tcp);
+    if (err != ERR_OK || relay->op == NULL) {
+        relay_end(relay, err, BYTES_LITERAL(""));
+        return;
+    }
+    relay->iov = (struct iovec){relay->out.data, relay->out.len};
+    conn_recv_start(conn, relay_on_recv);
+    conn_send(conn, &relay->send, &relay->iov, 1, relay_on_sent);
+}
+
+static enum err relay_send(struct relay *relay, struct net_addr door, struct bytes question)
+{
+    enum dnsmsg_code code = DNSMSG_NOERROR;
+    if (question.len > UDP_RECV_MAX || !dnsmsg_read_query(question, &relay->query, &code)) {
+        return ERR_BAD_INPUT;
+    }
+    enum err err = door.len == 0 ? ERR_UNSUPPORTED
+                   : net_addr_is_any(&door)
+                       ? net_addr_make(BYTES_LITERAL("127.0.0.1"), net_addr_port(&door), &door)
+                       : ERR_OK;
+    if (err == ERR_OK && relay->by_tcp) {
+        buf_init(&relay->out, 2 + DNSMSG_MESSAGE_MAX);
+        buf_init(&relay->in, 2 + DNSMSG_MESSAGE_MAX);
+        relay_frame(question, &relay->out);
+        conn_connect(&relay->tcp, relay->loop, &door, NULL, RELAY_TIMEOUT, relay_on_connect);
+        return ERR_OK;
+    }
+    err = err == ERR_OK ? udp_connect(&relay->udp, relay->loop, &door) : err;
+    if (err == ERR_OK) {
+        memcpy(udp_room(&relay->udp, question.len), question.data, question.len);
+        udp_send(&relay->udp, NULL, question.len);
+        udp_recv_start(&relay->udp, relay_on_datagram);
+    }
+    return err;
+}
+
+void relay_start(const struct web_ask *ask, const struct net_addr *door)
+{
+    struct relay_op *op = web_op_new(ask->door, ask->http, sizeof(*op));
+    if (op == NULL) {
+        return;
+    }
+    struct relay *relay = mem_alloc(sizeof(*relay));
+    relay->op = op;
+    relay->loop = ask->door->web->loop;
+    relay->by_tcp = web_flag(ask, "tcp");
+    enum err err = relay_send(relay, *door, ask->http->body);
+    if (err != ERR_OK) {
+        mem_free(relay);
+        web_refuse(ask->door, ask->http, err,
+                   err == ERR_UNSUPPORTED ? "this server's ports.dns is off" : NULL);
+        return;
+    }
+    op->relay = relay;
+    op->op.cancel = relay_cancel;
+    op->op.for_client_only = true;
+    web_op_begin(&op->op);
+    loop_timer_set(relay->loop, &relay->timer, loop_now(relay->loop) + RELAY_TIMEOUT,
+                   relay_on_timeout);
+}

@@ -1,0 +1,354 @@
+/* The roster; see roster.h. */
+#include "agent_sync/roster.h"
+
+#include "text/text.h"
+#include "json/json_in.h"
+#include "json/json_out.h"
+
+#include <stdio.h>
+#include <stdlib.h>
+
+#define HEARD_LATELY CLK_S(3)
+#define FORGOTTEN    CLK_S(3600)
+
+enum {
+    FOUNDERS_MAX = 5
+};
+
+void roster_init(struct roster *roster, const struct roster_server *self, const char *datacenter)
+{
+    *roster =
+        (struct roster){.lock = PTHREAD_MUTEX_INITIALIZER, .self = *self, .datacenter = datacenter};
+}
+
+void roster_done(struct roster *roster)
+{
+    (void)pthread_mutex_destroy(&roster->lock);
+}
+
+static int roster_order(const void *a, const void *b)
+{
+    char first[NET_ADDR_TEXT_MAX];
+    char second[NET_ADDR_TEXT_MAX];
+    return strcmp(net_addr_format(a, first), net_addr_format(b, second));
+}
+
+static struct roster_server *roster_find(struct roster *roster, const struct net_addr *door)
+{
+    for (size_t i = 0; i < roster->count; i++) {
+        if (net_addr_eq(&roster->servers[i].door, door)) {
+            return &roster->servers[i];
+        }
+    }
+    return NULL;
+}
+
+/* NULL: it is this one, nobody's address, or there is no room. */
+static struct roster_server *roster_enter(struct roster *roster, const struct net_addr *door,
+                                          clk_ns now)
+{
+    struct roster_server *server = roster_find(roster, door);
+    bool out_of_reach = net_addr_is_loopback(&roster->self.peer) && !net_addr_is_loopback(door);
+    if (door->len == 0 || net_addr_eq(door, &roster->self.door) ||
+        (server == NULL &&
+         (roster->count == ROSTER_SERVERS_MAX || (out_of_reach && roster->self.door.len > 0)))) {
+        return NULL;
+    }
+    if (server == NULL) {
+        server = &roster->servers[roster->count++];
+        *server = (struct roster_server){.door = *door};
+    }
+    server->named = now;
+    return server;
+}
+
+void roster_add(struct roster *roster, const struct net_addr *door, clk_ns now)
+{
+    (void)pthread_mutex_lock(&roster->lock);
+    (void)roster_enter(roster, door, now);
+    (void)pthread_mutex_unlock(&roster->lock);
+}
+
+size_t roster_doors(struct roster *roster, bool running,
+                    struct net_addr ret_doors[ROSTER_SERVERS_MAX])
+{
+    size_t count = 0;
+    (void)pthread_mutex_lock(&roster->lock);
+    for (size_t i = 0; i < roster->count; i++) {
+        if (!running || (roster->servers[i].runs && roster->servers[i].answered)) {
+            ret_doors[count++] = roster->servers[i].door;
+        }
+    }
+    (void)pthread_mutex_unlock(&roster->lock);
+    return count;
+}
+
+bool roster_lacks_spare(struct roster *roster)
+{
+    (void)pthread_mutex_lock(&roster->lock);
+    bool lacks = roster->count == 1 && roster->servers[0].has_others;
+    (void)pthread_mutex_unlock(&roster->lock);
+    return lacks;
+}
+
+/* One that has greeted counts until it is asked: rounds of a server that runs are far apart. */
+static bool roster_hears(const struct roster_server *server, clk_ns now)
+{
+    return server->answered ||
+           (server->heard != 0 && (!server->asked || now < server->heard + HEARD_LATELY));
+}
+
+/* Who shall begin the cluster; len 0: nobody may. */
+static struct net_addr roster_choice(const struct roster *roster, clk_ns now)
+{
+    struct net_addr choice =
+        roster->self.expects > 0 ? roster->self.door : (struct net_addr){.len = 0};
+    for (size_t i = 0; i < roster->count; i++) {
+        const struct roster_server *server = &roster->servers[i];
+        if (roster_hears(server, now) && server->expects > 0 &&
+            (choice.len == 0 || roster_order(&server->door, &choice) < 0)) {
+            choice = server->door;
+        }
+    }
+    return choice;
+}
+
+/* The number of the founder at this address; 0: none is there. */
+static uint32_t roster_founder(struct bytes founders, const struct net_addr *peer)
+{
+    uint32_t id = 1;
+    for (struct bytes one; founders.len > 0 && text_next_item(&founders, &one); id++) {
+        struct net_addr addr;
+        size_t equals = bytes_find(one, '=');
+        if (equals < one.len && net_addr_parse(bytes_from(one, equals + 1), &addr) == ERR_OK &&
+            net_addr_eq(&addr, peer)) {
+            return id;
+        }
+    }
+    return 0;
+}
+
+/* ---- messages -------------------------------------------------------------------------------- */
+
+static enum err roster_write(const struct roster *roster, const char *founders, clk_ns now,
+                             struct buf *to)
+{
+    char text[NET_ADDR_TEXT_MAX];
+    struct net_addr choice = roster_choice(roster, now);
+    struct json_out out;
+    json_out_init(&out, to, false);
+    json_out_object(&out);
+    json_out_field_str(&out, "datacenter", roster->datacenter);
+    if (roster->self.door.len > 0) {
+        json_out_field_str(&out, "door", net_addr_format(&roster->self.door, text));
+        json_out_field_str(&out, "peer", net_addr_format(&roster->self.peer, text));
+        json_out_field_u64(&out, "expects", roster->self.expects);
+        json_out_field_bool(&out, "runs", roster->self.runs);
+        json_out_field_bool(&out, "has_others", roster->self.has_others);
+        json_out_field_str(&out, "choice",
+                           roster->self.never_votes ? "" : net_addr_format(&choice, text));
+        json_out_field_str(&out, "founders", founders);
+        json_out_key(&out, "hears");
+        json_out_array(&out);
+        for (size_t i = 0; i < roster->count; i++) {
+            if (roster_hears(&roster->servers[i], now)) {
+                json_out_str(&out, net_addr_format(&roster->servers[i].door, text));
+            }
+        }
+        json_out_array_end(&out);
+    }
+    json_out_object_end(&out);
+    return out.err;
+}
+
+/* len 0: it is none. */
+static struct net_addr roster_address(const json_t *value)
+{
+    struct net_addr addr;
+    return net_addr_parse(json_in_text(value), &addr) == ERR_OK && !net_addr_is_any(&addr)
+               ? addr
+               : (struct net_addr){.len = 0};
+}
+
+static enum err roster_parse(const struct roster *roster, struct bytes text, json_t **ret_message,
+                             struct err_note *note)
+{
+    enum err err = text.len > ROSTER_MESSAGE_MAX
+                       ? err_note_set(note, ERR_BAD_INPUT, "it is too long")
+                       : json_in_parse(text, 2, ret_message, note);
+    if (err != ERR_OK) {
+        return err;
+    }
+    struct bytes theirs = json_in_text(json_object_get(*ret_message, "datacenter"));
+    if (!bytes_eq_nocase(theirs, bytes_of_str(roster->datacenter))) {
+        err = err_note_set(note, ERR_MISMATCH, "the data center is \"%s\" here, and \"%.*s\" there",
+                           roster->datacenter, BYTES_PRINT(theirs));
+        json_decref(*ret_message);
+    }
+    return err;
+}
+
+/* What a server says of itself and of others. NULL: it is not in the roster. */
+static struct roster_server *roster_learn(struct roster *roster, const json_t *message, clk_ns now)
+{
+    const json_t *hears = json_object_get(message, "hears");
+    struct net_addr door = roster_address(json_object_get(message, "door"));
+    struct net_addr peer = roster_address(json_object_get(message, "peer"));
+    struct net_addr choice = roster_address(json_object_get(message, "choice"));
+    struct roster_server *server = peer.len == 0 ? NULL : roster_enter(roster, &door, now);
+    if (server == NULL) {
+        return NULL;
+    }
+    server->peer = peer;
+    server->expects = (uint32_t)json_integer_value(json_object_get(message, "expects"));
+    server->runs = json_is_true(json_object_get(message, "runs"));
+    server->has_others = json_is_true(json_object_get(message, "has_others"));
+    server->chooses_us = choice.len > 0 && net_addr_eq(&choice, &roster->self.door);
+    server->heard = now;
+    for (size_t i = 0; i < json_array_size(hears); i++) {
+        struct net_addr other = roster_address(json_array_get(hears, i));
+        (void)roster_enter(roster, &other, now);
+    }
+    return server;
+}
+
+enum err roster_greet(struct roster *roster, clk_ns now, struct buf *to)
+{
+    (void)pthread_mutex_lock(&roster->lock);
+    enum err err = roster_write(roster, "", now, to);
+    (void)pthread_mutex_unlock(&roster->lock);
+    return err;
+}
+
+enum err roster_answer(struct roster *roster, struct bytes greeting,
+                       const struct raft_config *members, clk_ns now, struct buf *to,
+                       struct err_note *note)
+{
+    json_t *message = NULL;
+    enum err err = roster_parse(roster, greeting, &message, note);
+    if (err != ERR_OK) {
+        return err;
+    }
+    (void)pthread_mutex_lock(&roster->lock);
+    const struct roster_server *server = roster_learn(roster, message, now);
+    roster->self.has_others = members != NULL && members->count > 1;
+    const char *founders = roster->self.runs ? roster->cluster.founders : "";
+    uint32_t id = server == NULL ? 0 : roster_founder(bytes_of_str(founders), &server->peer);
+    /* A founder that was removed comes back as anybody else. */
+    bool removed = id != 0 && members != NULL && members->count > 0 &&
+                   raft_config_find(members, (raft_node_id)id) == NULL;
+    err = roster_write(roster, removed ? "" : founders, now, to);
+    (void)pthread_mutex_unlock(&roster->lock);
+    json_decref(message);
+    return err;
+}
+
+enum err roster_hear(struct roster *roster, const struct net_addr *door, struct bytes answer,
+                     clk_ns now, struct err_note *note)
+{
+    json_t *message = NULL;
+    enum err err = answer.len == 0 ? ERR_OK : roster_parse(roster, answer, &message, note);
+    bool heard = answer.len > 0 && err == ERR_OK;
+    (void)pthread_mutex_lock(&roster->lock);
+    struct roster_server *asked = roster_find(roster, door);
+    struct roster_server *server = heard ? roster_learn(roster, message, now) : NULL;
+    if (server != NULL) {
+        server->asked = true;
+        server->answered = true;
+        struct bytes founders = json_in_text(json_object_get(message, "founders"));
+        if (server->runs && !roster->self.runs && founders.len > 0 &&
+            founders.len < ROSTER_LIST_MAX) {
+            (void)snprintf(roster->cluster.founders, ROSTER_LIST_MAX, "%.*s",
+                           BYTES_PRINT(founders));
+        }
+    }
+    if (asked != NULL && asked != server) {
+        asked->asked = true;
+        asked->answered = false;
+        /* Another address of a server, or of this one; or one that has gone for good. */
+        if (heard || now > asked->named + FORGOTTEN) {
+            *asked = roster->servers[--roster->count];
+        }
+    }
+    (void)pthread_mutex_unlock(&roster->lock);
+    json_decref(heard ? message : NULL);
+    return err;
+}
+
+/* ---- deciding -------------------------------------------------------------------------------- */
+
+static void roster_append(char list[ROSTER_LIST_MAX], size_t id, const struct net_addr *peer)
+{
+    char text[NET_ADDR_TEXT_MAX];
+    char number[8] = "";
+    size_t len = strlen(list);
+    if (id > 0) {
+        (void)snprintf(number, sizeof(number), "%u=", (unsigned)(uint8_t)id);
+    }
+    (void)snprintf(list + len, ROSTER_LIST_MAX - len, "%s%s%s", len > 0 ? "," : "", number,
+                   net_addr_format(peer, text));
+}
+
+/* True: there is a cluster. */
+static bool roster_follow(struct roster *roster)
+{
+    struct roster_cluster *cluster = &roster->cluster;
+    size_t count = 0;
+    if (roster_founder(bytes_of_str(cluster->founders), &roster->self.peer) != 0) {
+        return true;
+    }
+    for (size_t i = 0; i < roster->count && count < NODE_JOINS_MAX; i++) {
+        if (roster->servers[i].runs && roster->servers[i].answered) {
+            roster_append(cluster->joins, 0, &roster->servers[i].peer);
+            count++;
+        }
+    }
+    return count > 0;
+}
+
+/* Everybody who was named has been asked, and nobody was ever heard to run. */
+static bool roster_found(struct roster *roster, clk_ns now)
+{
+    struct net_addr peers[ROSTER_SERVERS_MAX];
+    struct net_addr choice = roster_choice(roster, now);
+    uint32_t expects = roster->self.expects;
+    size_t count = 0;
+    for (size_t i = 0; i < roster->count; i++) {
+        const struct roster_server *server = &roster->servers[i];
+        if (!server->asked || server->runs) {
+            return false;
+        }
+        if (server->answered && server->chooses_us) {
+            peers[count++] = server->peer;
+        }
+    }
+    if (expects == 0 || count + 1 < expects ||
+        (expects > 1 && !net_addr_eq(&choice, &roster->self.door))) {
+        return false;
+    }
+    size_t founders = expects >= FOUNDERS_MAX ? FOUNDERS_MAX : expects >= 3 ? 3 : 1;
+    qsort(peers, count, sizeof(peers[0]), roster_order);
+    roster->cluster.founders[0] = '\0';
+    for (size_t i = 0; i < founders; i++) {
+        roster_append(roster->cluster.founders, i + 1, i == 0 ? &roster->self.peer : &peers[i - 1]);
+    }
+    return true;
+}
+
+bool roster_decide(struct roster *roster, clk_ns now, struct roster_cluster *ret_cluster)
+{
+    (void)pthread_mutex_lock(&roster->lock);
+    bool decided = !roster->self.runs && (roster_follow(roster) || roster_found(roster, now));
+    roster->self.runs = roster->self.runs || decided;
+    *ret_cluster = roster->cluster;
+    (void)pthread_mutex_unlock(&roster->lock);
+    return decided;
+}
+
+void roster_recall(struct roster *roster, const struct roster_cluster *cluster)
+{
+    (void)pthread_mutex_lock(&roster->lock);
+    roster->cluster = *cluster;
+    roster->self.runs = true;
+    (void)pthread_mutex_unlock(&roster->lock);
+}

@@ -1,0 +1,124 @@
+/* A migration: what Consul's API shows of a cluster, on its way from a Consul to this one. It is
+ * read from a snapshot or from an API, Consul's or ours. An import brings it here by the requests
+ * that any client could make; a restore makes a list of it (consul_migration_items.h).
+ *
+ * Place: serve/consul, for PUT /v1/snapshot and `flotilla import consul`. Calls of an API block.
+ * Why: docs/adr/0037-consuls-snapshots.md. */
+#ifndef CONSUL_CONSUL_MIGRATION_H
+#define CONSUL_CONSUL_MIGRATION_H
+
+#include "http/http_call.h"
+#include "kv/kv.h"
+
+#include <jansson.h>
+
+/* Each may need those before it. */
+enum migration_kind {
+    MIGRATION_KEY,
+    MIGRATION_NODE,
+    MIGRATION_SERVICE,
+    MIGRATION_CHECK,
+    MIGRATION_POLICY,
+    MIGRATION_ROLE,
+    MIGRATION_METHOD,
+    MIGRATION_BINDING,
+    MIGRATION_TOKEN,
+    MIGRATION_QUERY,
+    MIGRATION_KINDS,
+    MIGRATION_SESSION /* of a snapshot alone: no request makes one with its id */
+};
+
+/* Kinds that are read and brought together. */
+enum migration_area {
+    MIGRATION_KEYS,
+    MIGRATION_CATALOG,
+    MIGRATION_ACCESS,
+    MIGRATION_QUERIES,
+    MIGRATION_AREAS
+};
+
+enum {
+    MIGRATION_STATE_MAX = 256 * 1024 * 1024, /* of a snapshot's state.bin */
+    MIGRATION_MARK_MAX = 96
+};
+
+/* Objects of jansson: by its name (a key, "NODE/ID", an accessor), the body that makes it. */
+struct migration {
+    json_t *of[MIGRATION_KINDS];
+};
+
+struct migration_report {
+    /* Something has no place here. what: "key"; name is raw. */
+    void (*left_out)(struct migration_report *report, const char *what, struct bytes name,
+                     struct bytes why);
+    size_t copied;
+    size_t removed;
+};
+
+void migration_init(struct migration *migration);
+void migration_done(struct migration *migration);
+size_t migration_count(const struct migration *migration, enum migration_area area);
+/* "WHAT (COUNT of them)" are left out, if there are any. */
+void migration_tell_many(struct migration_report *report, const char *what, size_t count,
+                         const char *why);
+
+/* ---- Consul's state.bin, piece by piece ------------------------------------------------------ */
+
+/* All is borrowed during the call. */
+struct migration_record {
+    enum migration_kind kind;
+    const json_t *thing; /* as its API has it; NULL: a key */
+    const json_t *node;  /* of a service or check */
+    struct bytes key;
+    struct kv_record of_key;
+    size_t values; /* that it is made of */
+};
+
+struct migration_sink {
+    /* An error, with a note, ends the reading. */
+    enum err (*take)(struct migration_sink *sink, const struct migration_record *record,
+                     struct err_note *note);
+};
+
+/* It holds one record at a time, of at most 16 MiB. Owned by the caller; sink is borrowed. */
+struct migration_reader *migration_reader_new(struct migration_sink *sink);
+/* Both: ERR_CORRUPT or ERR_TOO_LARGE with a note, after which it is only freed. */
+ERR_CHECKED enum err migration_reader_feed(struct migration_reader *reader, struct bytes piece,
+                                           struct err_note *note);
+ERR_CHECKED enum err migration_reader_end(struct migration_reader *reader,
+                                          struct migration_report *report, struct err_note *note);
+/* Accepts NULL. */
+void migration_reader_free(struct migration_reader *reader);
+/* Of any kind below MIGRATION_KINDS. */
+void migration_add_record(struct migration *migration, const struct migration_record *record);
+
+/* ---- an API: a side is where it is, and with which token ------------------------------------- */
+
+/* How many sessions it has. Errors as migration_read. */
+ERR_CHECKED enum err migration_count_sessions(const struct http_call *side, size_t *ret_count,
+                                              struct err_note *note);
+/* A text that changes with the area. Errors as the next. */
+ERR_CHECKED enum err migration_mark(const struct http_call *side, enum migration_area area,
+                                    char dest[MIGRATION_MARK_MAX], struct err_note *note);
+/* Adds what the API shows of the area. ERR_DENIED: it refuses; ERR_BAD_INPUT: it is none of
+ * Consul's kind; others as http_call; all with a note. */
+ERR_CHECKED enum err migration_read(const struct http_call *side, enum migration_area area,
+                                    struct migration *migration, struct err_note *note);
+
+struct migration_move {
+    const struct migration *wanted;
+    /* What has arrived here, as it was then; follows each answer. What differs from it is written;
+     * what it has more is removed. */
+    struct migration *copied;
+    struct migration
+        *told; /* what was left out: it is tried again, and told again when it differs */
+    struct migration_report *report;
+};
+
+/* One that is refused for what it is, is left out. What is on the cluster's own nodes and agents is
+ * not touched, nor is the caller's own token removed. Errors as migration_read; then a part is
+ * done, and the same call does the rest. */
+ERR_CHECKED enum err migration_bring(const struct http_call *side, enum migration_area area,
+                                     const struct migration_move *move, struct err_note *note);
+
+#endif

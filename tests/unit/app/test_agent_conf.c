@@ -1,0 +1,221 @@
+/* Tests of Consul's flags and files. */
+#include "agent_conf/agent_conf.h"
+#include "test.h"
+#include "json/json_in.h"
+
+#include <stdio.h>
+
+static struct agent_conf conf;
+static struct agent_conf_plan plan;
+static struct err_note note;
+
+static int open_agent_conf(void **state)
+{
+    (void)state;
+    agent_conf_init(&conf);
+    note = (struct err_note){{0}};
+    return 0;
+}
+
+static int close_agent_conf(void **state)
+{
+    (void)state;
+    agent_conf_done(&conf);
+    return 0;
+}
+
+/* Reads and plans a command line with carets between its words. */
+static enum err plan_line(const char *line)
+{
+    char text[512];
+    char *argv[32];
+    char *rest = text;
+    int argc = 0;
+    (void)close_agent_conf(NULL);
+    (void)open_agent_conf(NULL);
+    (void)snprintf(text, sizeof(text), "%s", line);
+    while (rest != NULL) {
+        argv[argc++] = strsep(&rest, "^");
+    }
+    enum err err = agent_conf_read(&conf, argc, argv, &note);
+    return err == ERR_OK ? agent_conf_plan(&conf, &plan, &note) : err;
+}
+
+static void assert_says(const char *wanted)
+{
+    if (strstr(note.text, wanted) == NULL) {
+        fail_msg("\"%s\" lacks \"%s\"", note.text, wanted);
+    }
+}
+
+static void assert_defined(const char *key, const char *wanted)
+{
+    json_t *expected = NULL;
+    assert_int_equal(json_in_parse(bytes_of_str(wanted), 8, &expected, &note), ERR_OK);
+    assert_true(json_equal(json_object_get(conf.defined, key), expected));
+    json_decref(expected);
+}
+
+static void hcl_and_json_say_the_same(void **state)
+{
+    static const char *const TEXTS[] = {
+        "service {\r\n name = \"web\" # why\r\n port = 80, token = \"t\"\r\n enableTagOverride = "
+        "true\r\n"
+        " tagged_addresses \"lan\" { port = 81 }\r\n /* one */ check { ttl = \"1s\"\r\n notes = "
+        "<<-E\r\n"
+        "   \xc3\xa4\r\n    \xf0\x9f\x98\x80\r\n   E\r\n }\r\n}\r\n",
+        "\xef\xbb\xbf{\"services\": [{\"name\": \"web\", \"port\": \"80\", \"token\": \"t\", "
+        "\"tags\": null,"
+        " \"enable_tag_override\": true, \"tagged_addresses\": [{\"lan\": [{\"port\": 81}]}],"
+        " \"checks\": [{\"ttl\": \"1s\", \"notes\": \"\\u00e4\\n \\ud83d\\ude00\\n\"}]}]}"};
+    for (size_t i = 0; i < 2; i++) {
+        (void)close_agent_conf(state);
+        (void)open_agent_conf(state);
+        assert_int_equal(agent_conf_read_text(&conf, bytes_of_str(TEXTS[i]), &note), ERR_OK);
+        assert_defined(
+            "service/web",
+            "{\"token\": \"t\", \"body\": {\"name\": \"web\", \"port\": 80,"
+            " \"enable_tag_override\": true, \"tagged_addresses\": {\"lan\": {\"port\": 81}},"
+            " \"checks\": [{\"ttl\": \"1s\", \"notes\": \"\\u00e4\\n \\ud83d\\ude00\\n\"}]}}");
+    }
+}
+
+static void a_mistake_is_named_with_line_and_column(void **state)
+{
+    static const char *const CASES[][2] = {
+        {"a = 1\nports {\n  http = 1\n", "line 2, column 7: this bracket is never closed"},
+        {"server true\nnode_name = \"a\"", "line 1, column 1: = or { is missing behind \"server\""},
+        {"node_name =\nserver = true", "line 1, column 1: a value is missing behind \"node_name\""},
+        {"\xc3\xa4 = 1", "line 1, column 1: this may not stand here: \"\xc3\xa4\""},
+        {"a = \"\xc3\xa4\" b = 'x'", "line 1, column 13: a string stands in plain double quotes"},
+        {"retry_join = [\"a\" \"b\"]", "line 1, column 19: a comma or ] is missing"},
+        {"a = \"b\nc = 1", "line 1, column 5: a string has no end"},
+        {"# why\rserver = true\r", "line 1, column 1: its lines end in CR alone"},
+        {"a = <<E\nb\n", "line 1, column 5: no line ends this text"},
+        {"{\"a\": 1}\n{}", "line 2, column 1: nothing may follow"},
+        {"a = [[[[[[[[[[[[[[[[[[1", "too many things inside each other"},
+        {"a b c d e f g h i j k l m n o p q r s {}", "too many things inside each other"},
+        {"\nsever = true", "line 2, column 1: sever: unknown key: did you mean \"server\"?"},
+        {"ports { http = 70000 }", "line 1, column 16: ports.http: a port is from"},
+        {"ports = 1", "line 1, column 9: ports: a block { ... } is expected"},
+        {"server = maybe", "line 1, column 10: server: it is true or false"},
+        {"service { port = 1 }", "line 1, column 9: Missing service name"},
+        {"check { name = \"a\", http = \"http://a/\" }", "line 1, column 7: "},
+        {"flotilla { edge = 1 }", "did you mean \"edges\"?"},
+        {"http_config { block_endpoints = [\"/v1/kv\"] }", "it cannot be honoured"},
+    };
+    (void)state;
+    for (size_t i = 0; i < sizeof(CASES) / sizeof(CASES[0]); i++) {
+        assert_int_equal(agent_conf_read_text(&conf, bytes_of_str(CASES[i][0]), &note),
+                         ERR_BAD_INPUT);
+        assert_says(CASES[i][1]);
+    }
+}
+
+static void flags_win_over_files_and_lists_grow(void **state)
+{
+    (void)state;
+    assert_int_equal(
+        plan_line("--node=b^-server^true^-join^127.0.0.2^-data-dir^/nowhere^-ui^-hcl^"
+                  "node_name = \"a\", retry_join = [\"127.0.0.3:1\"], telemetry { a = 1 }, "
+                  "ports { server = 9, grpc = 1 }^-log-level=TRACE^-edges^3"),
+        ERR_OK);
+    assert_string_equal(conf.config.name, "b");
+    assert_int_equal(conf.joins.count, 2);
+    assert_string_equal(conf.config.peer_listen, "127.0.0.1:9");
+    assert_string_equal(conf.config.data, "/nowhere/flotilla");
+    assert_string_equal(conf.config.log_level, "debug");
+    assert_int_equal(conf.config.edges, 3);
+    assert_true(bytes_eq_str(buf_bytes(&conf.passed), "telemetry, ports.grpc, -ui"));
+}
+
+static void a_template_picks_an_address_of_this_machine(void **state)
+{
+    (void)state;
+    assert_int_equal(plan_line("-dev^-data-dir=/x^-bind={{ GetInterfaceIP \"lo\" "
+                               "}}^-client=127.0.0.2 {{GetAllInterfaces"
+                               "|include \"network\" \"127.0.0.0/8\" | attr \"address\"}}"),
+                     ERR_OK);
+    assert_string_equal(conf.config.peer_listen, "127.0.0.1:8300");
+    assert_int_equal(plan.http_count, 2);
+    assert_int_equal(plan_line("-dev^-data-dir=/x^-bind={{- GetAllInterfaces | include \"flags\" "
+                               "\"up|loopback\" | exclude \"type\" \"IPv6\" | include \"network\" "
+                               "\"192.0.2.0/24|127.0.0.0/8\" | attr \"address\" -}}"),
+                     ERR_OK);
+    assert_string_equal(conf.config.peer_listen, "127.0.0.1:8300");
+}
+
+static void the_files_of_consuls_own_test_server_are_taken(void **state)
+{
+    (void)state;
+    assert_int_equal(plan_line("-dev^-data-dir=/x^-https-port=8501^-hcl=acl_datacenter = \"dc1\", "
+                               "acl_master_token = \"root\""),
+                     ERR_OK);
+    assert_null(conf.config.http_tls);
+    assert_true(bytes_has_prefix(buf_bytes(&conf.passed), BYTES_LITERAL("ports.https (")));
+}
+
+static void what_guards_a_door_is_not_lost_by_order_or_age(void **state)
+{
+    (void)state;
+    assert_int_equal(plan_line("-https-port=8501^-hcl=cert_file = \"c\", key_file = \"k\", tls { "
+                               "https { verify_incoming = true, ca_file = \"few\" } "
+                               "defaults { verify_incoming = false, ca_file = \"all\" } }"),
+                     ERR_OK);
+    assert_non_null(conf.config.tls_clients);
+    assert_string_equal(conf.config.tls_clients, "few");
+    assert_int_equal(plan_line("-https-port=8501^-hcl=cert_file = \"c\", key_file = \"k\", "
+                               "verify_incoming_https = true, verify_incoming = false"),
+                     ERR_BAD_INPUT);
+    assert_says("verify_incoming needs ca_file");
+    assert_int_equal(plan_line("-hcl=acl_datacenter = \"dc1\""), ERR_OK);
+    assert_int_equal(conf.acl, AGENT_CONF_YES);
+}
+
+static void what_cannot_run_says_what_to_give(void **state)
+{
+    static const char *const CASES[][2] = {
+        {"-server", "-data-dir is missing"},
+        {"-bootstrap-expect=3", "need -server"},
+        {"-sever", "did you mean -server?"},
+        {"-node", "-node needs a value"},
+        {"-server^-data-dir=/x^-bind=192.0.2.1", "flotilla secret new /x/flotilla.secret"},
+        {"-server^-data-dir=/x^-retry-join=192.0.2.1^-encrypt=AAAAAAAAAAAAAAAAAAAAAA==",
+         "needs a cluster secret"},
+        {"-retry-join=192.0.2.1", "give the servers' -encrypt key"},
+        {"-server^-data-dir=/x^-client=0.0.0.0", "give -insecure-clients"},
+        {"-server^-data-dir=/x^-hcl=acl { enabled = true, tokens { master = \"a b\" } }",
+         "without spaces"},
+        {"-encrypt=secret", "consul keygen"},
+        {"-retry-join=provider=aws tag_key=a", "clouds are not asked"},
+        {"-bind={{ GetInterfaceIP \"nosuch\" }}", "no address of this machine fits"},
+        {"-bind={{ GetAllInterfaces | math \"address\" \"+1\" }}", "\"math\" of this template"},
+        {"-https-port=8501^-hcl=verify_incoming = true", "needs cert_file and key_file"},
+        {"-bind={{ GetInterfaceIP }}", "\"GetInterfaceIP\" of this template"},
+        {"-bind={{ GetPrivateIPv6 }}", "\"GetPrivateIPv6\" of this template"},
+        {"-bind={{ GetAllInterfaces | exclude \"flags\" \"odd\" }}",
+         "\"exclude\" of this template"},
+        {"-config-dir=/nowhere", "/nowhere: No such file"},
+    };
+    (void)state;
+    for (size_t i = 0; i < sizeof(CASES) / sizeof(CASES[0]); i++) {
+        assert_int_not_equal(plan_line(CASES[i][0]), ERR_OK);
+        assert_says(CASES[i][1]);
+    }
+}
+
+#define CASE(name) cmocka_unit_test_setup_teardown(name, open_agent_conf, close_agent_conf)
+
+int main(void)
+{
+    const struct CMUnitTest tests[] = {
+        CASE(hcl_and_json_say_the_same),
+        CASE(a_mistake_is_named_with_line_and_column),
+        CASE(flags_win_over_files_and_lists_grow),
+        CASE(a_template_picks_an_address_of_this_machine),
+        CASE(the_files_of_consuls_own_test_server_are_taken),
+        CASE(what_guards_a_door_is_not_lost_by_order_or_age),
+        CASE(what_cannot_run_says_what_to_give),
+    };
+    return cmocka_run_group_tests(tests, NULL, NULL);
+}
