@@ -165,6 +165,13 @@ def nobody_gets_in_before_the_first_token_of_the_files():
         check(200 not in seen and one.ask("PUT", "/v1/kv/a", token=ROOT_TOKEN).status == 200, seen)
 
 
+def a_server_that_names_its_leader_takes_the_first_token():
+    with persona.Yard(PROGRAM) as yard:
+        one = yard.add("one", "-server", "-bootstrap", "-hcl", f'acl {{ enabled = true, tokens {{ master = "{ROOT_TOKEN}" }} }}').start()
+        rig.wait_until("it names a leader", lambda: one.get("/v1/status/leader"), pause_s=0)
+        equal(one.ask("PUT", "/v1/kv/a", token=ROOT_TOKEN).status, 200)
+
+
 def a_process_describes_itself_before_it_has_a_cluster_and_a_server_has_metadata():
     with consul_agent.Yard(PROGRAM) as yard:
         one, agent = yard.add("one", "-server", "-node-meta=rack:7").start(), yard.add("a").start()
@@ -197,4 +204,4 @@ if __name__ == "__main__":
         servers_wait_for_as_many_as_they_expect_and_later_ones_join, a_server_with_another_key_or_data_center_is_told_so,
         files_are_read_again_and_a_mistake_changes_nothing, tokens_and_scripts_are_as_the_files_say, a_later_deny_is_put_in_force,
         with_tokens_asked_for_nobody_is_served_before_there_are_any, nobody_gets_in_before_the_first_token_of_the_files,
-        a_process_describes_itself_before_it_has_a_cluster_and_a_server_has_metadata, dev_keeps_nothing]))
+        a_server_that_names_its_leader_takes_the_first_token, a_process_describes_itself_before_it_has_a_cluster_and_a_server_has_metadata, dev_keeps_nothing]))

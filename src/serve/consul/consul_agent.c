@@ -2,6 +2,7 @@
  *
  * Lists of the agent show what was registered through this node; a single service is found wherever
  * it is. None of this needs a leader. */
+#include "callers/callers.h"
 #include "consul/consul_query.h"
 #include "consul/consul_rows.h"
 #include "map/map.h"
@@ -420,7 +421,10 @@ static enum err render_leader(struct consul_read *read, struct consul_view *view
         return ERR_FULL;
     }
     node_status_get(read->ask.door->web->edge, status);
-    json_out_bytes(view->out, peer_address(view, status->meta.leader));
+    /* Clients wait for this to begin, and would be refused until the files' first token is made. */
+    const struct callers_demand *demand = callers_unmet(read->ask.door->web->edge);
+    bool serves = demand == NULL || !demand->has_first;
+    json_out_bytes(view->out, peer_address(view, serves ? status->meta.leader : 0));
     return ERR_OK;
 }
 
