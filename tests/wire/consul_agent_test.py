@@ -166,7 +166,7 @@ def nobody_gets_in_before_the_first_token_of_the_files():
 
 
 def a_server_that_names_its_leader_takes_the_first_token():
-    with persona.Yard(PROGRAM) as yard:
+    with consul_agent.Yard(PROGRAM) as yard:
         one = yard.add("one", "-server", "-bootstrap", "-hcl", f'acl {{ enabled = true, tokens {{ master = "{ROOT_TOKEN}" }} }}').start()
         rig.wait_until("it names a leader", lambda: one.get("/v1/status/leader"), pause_s=0)
         equal(one.ask("PUT", "/v1/kv/a", token=ROOT_TOKEN).status, 200)
