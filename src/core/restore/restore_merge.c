@@ -296,13 +296,31 @@ static enum err merge_begin_access(struct merging *self)
     return err == ERR_OK ? merge_remove_access(self, ACCESS_POLICY) : err;
 }
 
+/* The last place for a token is the caller's: an item that has taken it goes again. */
+static enum err merge_keep_last_place(struct merging *self, const struct restore_item *item)
+{
+    struct access_state state;
+    struct access_id id;
+    enum err err = access_state_get(self->a.txn, &state);
+    if (err != ERR_OK || state.tokens < ACCESS_TOKENS_MAX || !access_id_parse(item->name, &id)) {
+        return err;
+    }
+    err = merge_run(self, access_remove_encode(ACCESS_TOKEN, &id, &self->body), access_apply,
+                    ACCESS_CMD_REMOVE);
+    return err == ERR_OK
+               ? merge_leave_out(self, item, BYTES_LITERAL("there are as many as there can be"))
+               : err;
+}
+
 static enum err merge_access(struct merging *self, const struct restore_item *item)
 {
     enum err err = self->has_access ? ERR_OK : merge_begin_access(self);
-    return err == ERR_OK && self->takes_access
-               ? merge_run_item(self, item, buf_append(&self->body, item->body), access_apply,
-                                ACCESS_CMD_PUT)
-               : err;
+    if (err != ERR_OK || !self->takes_access) {
+        return err;
+    }
+    err = merge_run_item(self, item, buf_append(&self->body, item->body), access_apply,
+                         ACCESS_CMD_PUT);
+    return err == ERR_OK && self->callers_token.len > 0 ? merge_keep_last_place(self, item) : err;
 }
 
 static enum err merge_registered(struct merging *self, const struct restore_item *item)

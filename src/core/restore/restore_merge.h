@@ -40,7 +40,7 @@ enum restore_thing {
 
 struct restore_item {
     enum restore_thing thing;
-    struct bytes name; /* the key; the id of a service or check; else for people */
+    struct bytes name; /* the key; the id of a service, check or token; else for people */
     struct bytes node; /* the name of the one that it is, or is on */
     struct bytes body;
 };

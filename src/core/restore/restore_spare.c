@@ -18,7 +18,7 @@ enum {
 /* Nothing may be written while the state is read, so what a node has is gathered first. */
 struct sparing {
     struct member node;
-    struct buf gathered; /* bodies of transactions, as blobs */
+    struct buf gathered; /* commands: {kind u16, body blob} ... */
     struct buf body;
     struct buf value;
     struct buf plain;
@@ -46,24 +46,31 @@ enum err restore_node_after(struct table_txn *txn, uint32_t node, uint32_t *ret_
     return err == ERR_OK && *ret_node <= node ? ERR_CORRUPT : err;
 }
 
-/* Its value is in self->value, unless that has failed with err. */
+/* Unless making the body has failed with err. */
+static enum err spare_command(struct sparing *self, enum err err, uint16_t kind, struct buf *body)
+{
+    size_t before = self->gathered.len;
+    struct writer w = writer_of(&self->gathered);
+    write_u16(&w, kind);
+    write_blob(&w, buf_bytes(body));
+    self->gathered.len = err == ERR_OK && w.err == ERR_OK ? self->gathered.len : before;
+    buf_clear(body);
+    return ERR_OK;
+}
+
+/* Its value is in self->value, unless that has failed with err. The backup's check goes first: one
+ * that is registered again would keep the status that it had then. */
 static enum err spare_gather(struct sparing *self, enum err err, enum txn_what what,
                              struct bytes key)
 {
-    const struct txn_op op = {.what = what,
-                              .verb = TXN_SET,
-                              .node = self->node.name,
-                              .key = key,
-                              .value = buf_bytes(&self->value)};
-    size_t before = self->gathered.len;
-    struct writer w = writer_of(&self->gathered);
-    buf_clear(&self->body);
+    struct txn_op op = {.what = what, .verb = TXN_DELETE, .node = self->node.name, .key = key};
     err = err == ERR_OK ? txn_begin(&self->body) : err;
+    err = err == ERR_OK && what == TXN_CHECK ? txn_op_add(&op, &self->body) : err;
+    op.verb = TXN_SET;
+    op.value = buf_bytes(&self->value);
     err = err == ERR_OK ? txn_op_add(&op, &self->body) : err;
-    write_blob(&w, buf_bytes(&self->body));
-    self->gathered.len = err == ERR_OK && w.err == ERR_OK ? self->gathered.len : before;
     buf_clear(&self->value);
-    return ERR_OK;
+    return spare_command(self, err, TXN_CMD_RUN, &self->body);
 }
 
 static enum err spare_instance(void *context, const struct registry_instance *instance,
@@ -72,10 +79,14 @@ static enum err spare_instance(void *context, const struct registry_instance *in
     (void)status;
     struct sparing *self = context;
     const struct registry_register reg = {.level = LEVEL_FIRST + 1, .instance = instance};
-    return instance->origin != REGISTRY_ORIGIN_CONSUL
-               ? ERR_OK
-               : spare_gather(self, registry_register_encode(&reg, &self->value), TXN_SERVICE,
-                              instance->id);
+    if (instance->origin != REGISTRY_ORIGIN_CONSUL) {
+        return ERR_OK;
+    }
+    enum err err = registry_register_encode(&reg, &self->value);
+    /* A member has its number on both sides, and a transaction would refuse what is AP there. */
+    return registry_is_outside(instance->node)
+               ? spare_gather(self, err, TXN_SERVICE, instance->id)
+               : spare_command(self, err, REGISTRY_CMD_SERVICE_REGISTER, &self->value);
 }
 
 static enum err spare_check(void *context, const struct registry_check *check)
@@ -110,7 +121,9 @@ static enum err spare_node(struct apply *a, struct sparing *self, uint32_t node)
          err == ERR_OK && reader_left(&r) > 0;) {
         verdict = (struct apply_result){.err = ERR_OK};
         buf_clear(&self->plain);
-        err = txn_apply(&apart, TXN_CMD_RUN, read_blob(&r, reader_left(&r)));
+        uint16_t kind = read_u16(&r);
+        struct bytes body = read_blob(&r, reader_left(&r));
+        err = (kind == TXN_CMD_RUN ? txn_apply : registry_apply)(&apart, kind, body);
     }
     table_turn(a->txn, false);
     return err;

@@ -9,6 +9,7 @@
 #include "member/member.h"
 #include "outside/outside.h"
 #include "registry/registry.h"
+#include "restore/restore_merge.h"
 #include "restore/restore_rows.h"
 #include "restore/restore_run.h"
 #include "rnd/rnd.h"
@@ -856,6 +857,114 @@ static void outside_nodes_keep_their_numbers(void **state)
     world_free(from);
 }
 
+static void restore_sparing(struct world *w, struct world *from)
+{
+    struct restore_run run = {.id = 5, .commit = RESTORE_CMD_COMMIT_SPARING};
+    stage(w, from, &run);
+    commit(w, &run);
+    check_digest(w);
+    world_free(from);
+}
+
+static void add_check(struct world *w, uint32_t node, enum registry_status status)
+{
+    const struct registry_check check = {.node = node,
+                                         .id = LOCK_NODE_CHECK,
+                                         .name = str("beat"),
+                                         .type = REGISTRY_CHECK_TTL,
+                                         .status = status,
+                                         .def = {.ttl_ms = 8000}};
+    assert_int_equal(registry_check_register_encode(&check, &w->body), ERR_OK);
+    assert_int_equal(world_run(w, REGISTRY_CMD_CHECK_REGISTER), ERR_OK);
+}
+
+static void a_check_that_stays_has_its_status_and_not_the_backups(void **state)
+{
+    struct world *w = *state;
+    struct world *from = world_new();
+    struct world *both[] = {w, from};
+    struct registry_check check;
+    const struct outside_node agent = {.node = REGISTRY_OUTSIDE_FIRST + 7, .name = str("agent")};
+    for (size_t i = 0; i < 2; i++) {
+        add_member(both[i], 1, "one");
+        add_check(both[i], 1, i == 0 ? REGISTRY_PASSING : REGISTRY_CRITICAL);
+        assert_int_equal(outside_encode(&agent, &both[i]->body), ERR_OK);
+        assert_int_equal(world_run(both[i], OUTSIDE_CMD_AGAIN), ERR_OK);
+        add_check(both[i], agent.node, i == 0 ? REGISTRY_CRITICAL : REGISTRY_PASSING);
+    }
+    restore_sparing(w, from);
+    assert_int_equal(registry_check_get(&w->txn, agent.node, LOCK_NODE_CHECK, &check), ERR_OK);
+    assert_int_equal(check.status, REGISTRY_CRITICAL);
+    assert_int_equal(registry_check_get(&w->txn, 1, LOCK_NODE_CHECK, &check), ERR_OK);
+    assert_int_equal(check.status, REGISTRY_PASSING);
+}
+
+static void a_members_service_stays_though_the_backup_says_ap(void **state)
+{
+    struct world *w = *state;
+    struct world *from = world_new();
+    struct registry_instance instance;
+    struct registry_check check;
+    add_member(w, 1, "one");
+    add_service(w, "web", "web-1", 1);
+    assert_int_equal(registry_mode_encode(str("web"), REGISTRY_AP, &from->body), ERR_OK);
+    assert_int_equal(world_run(from, REGISTRY_CMD_MODE), ERR_OK);
+    restore_sparing(w, from);
+    assert_int_equal(registry_instance_on(&w->txn, 1, str("web-1"), &instance), ERR_OK);
+    assert_int_equal(registry_check_get(&w->txn, 1, str("service:web-1"), &check), ERR_OK);
+}
+
+/* Returns how many of its items were left out. */
+static uint64_t merge(struct world *w, struct bytes list)
+{
+    struct restore_run run = {.id = 5, .commit = RESTORE_CMD_MERGE};
+    struct restore_rows rows;
+    struct reader told;
+    restore_rows_init(&rows);
+    assert_int_equal(say(w, &run, &rows), RESTORE_READ);
+    for (uint64_t number = 0; list.len > 0; number++) {
+        size_t len = list.len < RESTORE_PIECE_MAX ? list.len : RESTORE_PIECE_MAX;
+        assert_int_equal(restore_piece_encode(number, bytes_of(list.data, len), &rows.commands),
+                         ERR_OK);
+        rows.count = 1;
+        send_rows(w, &run, &rows);
+        list = bytes_from(list, len);
+    }
+    restore_run_rows(&run, false);
+    restore_rows_done(&rows);
+    commit(w, &run);
+    return restore_reply_open(w->result.reply, &told);
+}
+
+static void the_callers_token_stays_among_more_than_there_is_room_for(void **state)
+{
+    struct world *w = *state;
+    const struct access_id caller = {{1}};
+    struct restore_item item = {RESTORE_CALLER, .body = bytes_of(caller.bytes, ACCESS_ID_BYTES)};
+    struct buf list;
+    struct buf body;
+    buf_init(&list, RESTORE_ITEMS_BYTES_MAX);
+    buf_init(&body, RESTORE_ITEM_MAX);
+    ask_who_calls(w, 1);
+    assert_int_equal(restore_item_add(&item, &list), ERR_OK);
+    for (uint32_t i = 0; i < ACCESS_TOKENS_MAX; i++) {
+        struct access_object token = {.kind = ACCESS_TOKEN, .id = {{2}}, .secret = {2}};
+        char id[ACCESS_ID_TEXT];
+        put_u32_be(token.id.bytes + 1, i);
+        put_u32_be(token.secret + 1, i);
+        access_id_text(&token.id, id);
+        buf_clear(&body);
+        assert_int_equal(access_put_encode(ACCESS_AGAIN, &token, &body), ERR_OK);
+        item = (struct restore_item){RESTORE_ACCESS, str(id), .body = buf_bytes(&body)};
+        assert_int_equal(restore_item_add(&item, &list), ERR_OK);
+    }
+    uint64_t left_out = merge(w, buf_bytes(&list));
+    buf_done(&list);
+    buf_done(&body);
+    assert_true(rules(w, 1));
+    assert_int_equal(left_out, 2); /* for it, and for the anonymous one */
+}
+
 int main(void)
 {
     const struct CMUnitTest tests[] = {
@@ -868,6 +977,9 @@ int main(void)
         WORLD_TEST(a_join_and_the_history_go_on),
         WORLD_TEST(locks_come_with_their_sessions_and_delays),
         WORLD_TEST(outside_nodes_keep_their_numbers),
+        WORLD_TEST(a_check_that_stays_has_its_status_and_not_the_backups),
+        WORLD_TEST(a_members_service_stays_though_the_backup_says_ap),
+        WORLD_TEST(the_callers_token_stays_among_more_than_there_is_room_for),
         WORLD_TEST(no_zxid_goes_back),
         WORLD_TEST(nothing_is_seen_before_the_commit),
         WORLD_TEST(one_that_is_given_up_leaves_nothing),
