@@ -249,6 +249,19 @@ def an_import_adds_and_says_what_it_leaves_out():
         check("a snapshot of Consul" in run("snapshot", "inspect", REAL, code=1), "inspect names the right command")
 
 
+def a_check_comes_with_its_definition_for_whoever_watches_it():
+    definition = {"HTTP": "http://192.0.2.7/up", "Interval": 30 * 10**9, "TCP": "", "Timeout": 0, "TTL": 0}
+    archive = real_with((0, {"Node": "db1", "Check": {"CheckID": "up", "Name": "up", "Definition": definition}}))
+    with consul_agent.Yard(PROGRAM) as yard:
+        one = server(yard, "one")
+        (yard.root / "a.snap").write_bytes(archive)
+        for bring in (lambda: run("import", "consul", yard.root / "a.snap", "--addr", f"127.0.0.1:{one.http}", code=1),
+                      lambda: equal(one.ask("PUT", "/v1/snapshot", archive, timeout_s=60).status, 200)):
+            bring()
+            shown = [row["Definition"] for row in one.get("/v1/health/node/db1") if row["CheckID"] == "up"]
+            equal([(row.get("HTTP"), row.get("Interval")) for row in shown], [(definition["HTTP"], "30s")])
+
+
 def a_source_that_asks_for_a_password_is_not_an_empty_one():
     class Proxy(http.server.BaseHTTPRequestHandler):
         def do_GET(self):
@@ -317,4 +330,4 @@ if __name__ == "__main__":
         a_restore_does_not_freeze_a_members_check, a_source_that_asks_for_a_password_is_not_an_empty_one,
         sessions_locks_and_queries_are_restored_with_their_ids, restores_of_consul_are_whole_also_two_at_once, shared_keys_stay_their_znodes,
         what_servers_and_agents_have_outlives_a_restore_of_either_kind, what_was_left_out_is_not_removed_later,
-        an_agent_registers_its_files_at_servers_that_come_back_older]))
+        an_agent_registers_its_files_at_servers_that_come_back_older, a_check_comes_with_its_definition_for_whoever_watches_it]))

@@ -21,7 +21,7 @@ static const char *const MIGRATION_FIELDS[MIGRATION_KINDS] = {
     [MIGRATION_NODE]    = "ID,Node,Address,TaggedAddresses,NodeMeta",
     [MIGRATION_SERVICE] = "ID,Service,Kind,Tags,Address,Port,Meta,TaggedAddresses,Weights,"
                           "EnableTagOverride",
-    [MIGRATION_CHECK]   = "CheckID,Name,Status,Notes,Output,ServiceID",
+    [MIGRATION_CHECK]   = "CheckID,Name,Status,Notes,Output,ServiceID,Definition",
     [MIGRATION_POLICY]  = "ID,Name,Description,Rules,Datacenters",
     [MIGRATION_ROLE]    = "ID,Name,Description,Policies,ServiceIdentities,NodeIdentities,"
                           "TemplatedPolicies",
