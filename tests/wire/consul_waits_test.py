@@ -7,8 +7,10 @@ consul_waits_test.py FLOTILLA [CASE...]: prints TAP. Standard library only.
 import concurrent.futures
 import contextlib
 import functools
+import itertools
 import pathlib
 import sys
+import time
 import urllib.parse
 
 sys.path.insert(0, str(pathlib.Path(__file__).resolve().parent.parent / "lib"))
@@ -170,9 +172,21 @@ def the_names_of_a_template_share_a_tenth_of_the_time_of_dns():
     node = crowded()
     node.call("POST", "query", {"Name": "any-", "Template": {"Type": "name_prefix_match"}, "Token": node.headers["X-Consul-Token"],
                                 "Service": {"Service": "many", "Tags": ["t1-0"]}})
+    numbers = itertools.count(1)
+
+    def flood():
+        check(any(node.ask(f"any-{next(numbers)}.query.consul", size=512).why == "busy" for _ in range(500)), "each has gone through all instances")
+
+    began = time.monotonic()
     same(node.ask("any-0.query.consul").data, ["10.0.0.1"])
-    check(any(node.ask(f"any-{number}.query.consul", size=512).why == "busy" for number in range(1, 500)), "each has gone through all instances")
+    rested = began + 12 * (time.monotonic() - began)
+    flood()
     same(node.ask("any-0.query.consul").data, ["10.0.0.1"], "what was rendered is answered")
+    machine("box1", Service={"ID": "m1", "Service": "many", "Address": "10.0.0.2", "Tags": [f"t1-{n}" for n in range(5)] + ["all"]})
+    while time.monotonic() < rested:
+        flood()
+    flood()
+    same(node.ask("any-0.query.consul").data, ["10.0.0.2"], "new names keep a known one out of date")
 
 
 def sums_over_a_large_service_are_whole():
@@ -194,8 +208,8 @@ def sums_over_a_large_service_are_whole():
 
 CASES = [the_servers_wake_for_their_own_checks, a_node_that_is_missing_is_waited_for, coordinates_have_positions_in_the_log,
          a_query_and_the_sessions_of_a_node_wake_for_themselves, tokens_policies_and_roles_block, the_index_of_events_stays_when_they_are_pushed_out,
-         a_query_chooses_in_parts, others_are_served_while_a_filter_goes_through_one_service, sums_over_a_large_service_are_whole,
-         the_names_of_a_template_share_a_tenth_of_the_time_of_dns]
+         a_query_chooses_in_parts, others_are_served_while_a_filter_goes_through_one_service,
+         sums_over_a_large_service_are_whole, the_names_of_a_template_share_a_tenth_of_the_time_of_dns]
 
 if __name__ == "__main__":
     with STACK:

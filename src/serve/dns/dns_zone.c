@@ -7,13 +7,15 @@
 #include <stdio.h>
 #include <stdlib.h>
 
-#define QUERIES_BURST CLK_S(1) /* of rest that large queries may owe */
+#define NEW_BURST   CLK_S(1) /* of rest that the new names of large queries may owe */
+#define KNOWN_BURST CLK_S(4) /* and the known ones, for the oldest of them */
 
 enum {
     SETS_BYTES = 16 * 1024 * 1024,
     DRAFT_BYTES = 64 * 1024 * 1024, /* of targets, and of texts: half a million instances */
     LARGE_SET = 256,                /* targets, or instances */
     REST_FACTOR = 10,
+    AGE_PER_OWED = 8,
     QUERY_CHUNK = 16 * 1024,
     QUERY_BYTES = 2 * 1024 * 1024,
     TEXT_PIECE = 255,       /* RFC 1035 section 3.3 */
@@ -27,6 +29,7 @@ struct draft {
     struct writer texts;
     uint32_t ttl_s;
     struct dns_prepared query;
+    bool is_known;    /* a large query that has had its turn */
     bool has_service; /* that has instances, healthy or not */
     bool is_of_members;
     uint64_t instances; /* that were looked at: a query may take few of many */
@@ -235,11 +238,6 @@ static void note_service(struct draft *draft, struct bytes name)
     draft->is_of_members = !draft->has_service && bytes_eq_nocase(name, BYTES_LITERAL("consul"));
 }
 
-static bool queries_must_rest(const struct dns_zone *zone)
-{
-    return zone->queries_rest_until > loop_clock() + QUERIES_BURST;
-}
-
 static enum err draft_query(struct draft *draft, struct bytes name)
 {
     struct dns_zone *zone = draft->zone;
@@ -256,7 +254,8 @@ static enum err draft_query(struct draft *draft, struct bytes name)
                            ? ttl_of_service(zone->cfg, query.service)
                            : (uint32_t)(ttl_ms / 1000 < INT32_MAX ? ttl_ms / 1000 : INT32_MAX);
         note_service(draft, query.service);
-        err = draft->instances >= LARGE_SET && queries_must_rest(zone)
+        bool must_rest = !draft->is_known && zone->new_rest_until > loop_clock() + NEW_BURST;
+        err = draft->instances >= LARGE_SET && must_rest
                   ? ERR_TIMEOUT
                   : queries_run(zone->view->txn, &query, draft_instance, draft);
     }
@@ -381,7 +380,7 @@ static struct dns_set *set_of_draft(struct draft *draft, struct bytes key)
 /* key: what it is about, and the name. Nothing is kept of names that are nobody's; but that none of
  * a service's instances will do is: they were all looked at, and its clients ask most just then. */
 static enum err make_set(struct dns_zone *zone, struct bytes key, uint64_t of_queries,
-                         struct dns_set **ret_set)
+                         bool is_known, struct dns_set **ret_set)
 {
     enum dns_about about = (enum dns_about)key.data[0];
     struct buf targets;
@@ -391,7 +390,8 @@ static enum err make_set(struct dns_zone *zone, struct bytes key, uint64_t of_qu
     struct draft draft = {.zone = zone,
                           .targets = writer_of(&targets),
                           .texts = writer_of(&texts),
-                          .query = {.index = of_queries}};
+                          .query = {.index = of_queries},
+                          .is_known = is_known};
     clk_ns began = loop_clock();
     enum err err = draft_all(&draft, about, bytes_from(key, 1));
     err = err == ERR_OK && targets.len == 0 && !draft.has_service ? ERR_NOT_FOUND : err;
@@ -400,11 +400,12 @@ static enum err make_set(struct dns_zone *zone, struct bytes key, uint64_t of_qu
         clk_ns now = loop_clock();
         set->made_of = zone->view->index;
         set->told = zone->told;
+        set->made_at = now;
         bool is_large = set->count >= LARGE_SET || draft.instances >= LARGE_SET;
         set->rests_until = is_large ? now + REST_FACTOR * (now - began) : 0;
         if (is_large && about == DNS_QUERY) {
-            clk_ns from = zone->queries_rest_until > now ? zone->queries_rest_until : now;
-            zone->queries_rest_until = from + (set->rests_until - now);
+            clk_ns *until = is_known ? &zone->known_rest_until : &zone->new_rest_until;
+            *until = (*until > now ? *until : now) + (set->rests_until - now);
         }
         set->is_of_members = draft.is_of_members;
         set->ttl_s = draft.ttl_s;
@@ -434,13 +435,26 @@ static struct dns_set *kept_set(struct dns_zone *zone, struct bytes key)
     return item == NULL ? NULL : CONTAINER_OF(item, struct dns_set, item);
 }
 
+static bool is_large_query(const struct dns_set *set)
+{
+    return set->rests_until > 0 && set->item.key.data[0] == DNS_QUERY;
+}
+
+/* The older a set is, the more rest all may owe when it is made anew. */
+static bool waits_for_its_turn(const struct dns_zone *zone, const struct dns_set *set)
+{
+    clk_ns now = loop_clock();
+    clk_ns owed = (now - set->made_at) / AGE_PER_OWED;
+    return zone->known_rest_until > now + (owed < KNOWN_BURST ? owed : KNOWN_BURST);
+}
+
 static bool set_will_do(const struct dns_zone *zone, const struct dns_set *set)
 {
     uint64_t told = set->item.key.data[0] == DNS_SERVICE ? set->told : zone->told;
     return (!set->is_of_members && set->made_of >= told && set->made_of >= zone->told_of_nodes) ||
            zone->view == NULL || set->made_of == zone->view->index ||
            loop_now(node_edge_loop(zone->edge)) < set->rests_until ||
-           (set->rests_until > 0 && set->item.key.data[0] == DNS_QUERY && queries_must_rest(zone));
+           (is_large_query(set) && waits_for_its_turn(zone, set));
 }
 
 static enum err peek_query_index(void *context, struct table_txn *txn)
@@ -462,10 +476,13 @@ enum err dns_zone_find(struct dns_zone *zone, enum dns_about about, struct bytes
         *ret_set = set;
         return ERR_OK;
     }
+    /* When a query has changed, no older answer will do: then it is known while there is time. */
+    bool is_known =
+        set != NULL && is_large_query(set) && zone->known_rest_until <= loop_clock() + KNOWN_BURST;
     if (set != NULL) {
         dns_shelf_drop(&zone->sets, &set->item);
     }
-    return zone->view == NULL ? ERR_FULL : make_set(zone, key, of_queries, ret_set);
+    return zone->view == NULL ? ERR_FULL : make_set(zone, key, of_queries, is_known, ret_set);
 }
 
 uint64_t dns_zone_tag(const struct dns_zone *zone, struct bytes tag)

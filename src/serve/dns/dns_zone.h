@@ -8,8 +8,9 @@
  *      it: a change is told a moment before a state shows it.
  *   2. A set that is not current is made anew before it is used. A large one is used as it is until
  *      ten times as long as its making took has passed: a service of thousands that changes all the
- *      time takes a tenth of an edge. So do all prepared queries of such services together: a
- *      template has any number of names.
+ *      time takes a tenth of an edge. So do all known names of prepared queries of such services
+ *      together, the oldest first, and apart from them all new ones: a template has any number of
+ *      names, and neither these nor one that is asked for often may keep another out of date.
  *   3. What a token may see is not in it: that is asked with each answer. */
 #ifndef DNS_DNS_ZONE_H
 #define DNS_DNS_ZONE_H
@@ -70,6 +71,7 @@ struct dns_set {
     struct dns_item item;
     uint64_t made_of; /* index of the catalog */
     uint64_t told;
+    clk_ns made_at;
     clk_ns rests_until;
     uint64_t marks;
     bool is_of_members; /* the service "consul", of whose nodes' checks nothing is told */
@@ -99,7 +101,8 @@ struct dns_zone {
     struct node_listener listener;
     uint64_t told;
     uint64_t told_of_nodes;
-    clk_ns queries_rest_until;
+    clk_ns new_rest_until; /* of large prepared queries: invariant 2 */
+    clk_ns known_rest_until;
     bool has_lost;      /* changes: all sets go before the next answer */
     struct arena arena; /* of the prepared query that a set is being made of */
     uint64_t made;      /* sets so far */
