@@ -95,6 +95,24 @@ def a_query_and_the_sessions_of_a_node_wake_for_themselves():
     wakes("session/node/holder", lambda: node.call("PUT", "session/create", {"Node": "holder", "Checks": []}), lambda: node.call("PUT", "session/create"))
 
 
+def a_node_that_is_registered_anew_is_still_waited_for():
+    node = shared()
+
+    def anew(name):
+        node.call("PUT", "catalog/deregister", {"Node": name})
+        machine(name)
+
+    for path, change, body in (("session/node", "session/create", {"Checks": []}), ("coordinate/node", "coordinate/update", {"Coord": PLACE})):
+        name = f"back-{path[0]}"
+        machine(name)
+        before = index_of("session/list" if path == "session/node" else "coordinate/nodes")
+        waits = POOL.submit(node.call, "GET", f"{path}/{name}?index={before}&wait=1m")
+        check(not concurrent.futures.wait([waits], QUIET_S).done, f"{path} has not waited")
+        anew(name)
+        node.call("PUT", change, {"Node": name, **body})
+        same([row["Node"] for row in waits.result(timeout=5).json()], [name])
+
+
 def tokens_policies_and_roles_block():
     node = shared()
 
@@ -208,7 +226,7 @@ def sums_over_a_large_service_are_whole():
 
 CASES = [the_servers_wake_for_their_own_checks, a_node_that_is_missing_is_waited_for, coordinates_have_positions_in_the_log,
          a_query_and_the_sessions_of_a_node_wake_for_themselves, tokens_policies_and_roles_block, the_index_of_events_stays_when_they_are_pushed_out,
-         a_query_chooses_in_parts, others_are_served_while_a_filter_goes_through_one_service,
+         a_node_that_is_registered_anew_is_still_waited_for, a_query_chooses_in_parts, others_are_served_while_a_filter_goes_through_one_service,
          sums_over_a_large_service_are_whole, the_names_of_a_template_share_a_tenth_of_the_time_of_dns]
 
 if __name__ == "__main__":

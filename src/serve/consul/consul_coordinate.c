@@ -129,21 +129,13 @@ static enum err index_of_one_coordinate(struct web_read *web_read, struct table_
     return err == ERR_OK && !stays ? index_of_coordinates(web_read, txn, ret_index) : err;
 }
 
-/* Keys of both tables are the numbers of nodes. */
-static bool is_of_placed_node(struct web_read *web_read, const struct apply_change *change)
-{
-    uint32_t node = CONTAINER_OF(web_read, struct consul_read, read)->node;
-    return node == 0 || change->key.len != sizeof(node) || get_u32_be(change->key.data) == node;
-}
-
 static void start_on_coordinates(struct consul_read *read)
 {
     read->read.falls_back = !http_query_has(read->ask.http->query, "consistent");
     read->read.wait_ms = read->read.wait_ms < TELL_EVERY_MS ? read->read.wait_ms : TELL_EVERY_MS;
     consul_read_watch(read, TABLE_COORDINATES, bytes_of(NULL, 0), true);
-    consul_read_watch(read, TABLE_MEMBERS, bytes_of(NULL, 0), true);
-    read->read.topics[0].concerns = is_of_placed_node;
-    read->read.topics[1].concerns = is_of_placed_node;
+    read->read.topics[0].concerns = consul_is_of_found_node;
+    consul_read_watch_node(read);
     consul_read_start(read);
 }
 

@@ -143,6 +143,11 @@ void consul_read_watch_id(struct consul_read *read, enum table_id table, uint8_t
  * none. *ret_still_missing: it has waited for one already; then its index is to stay. */
 ERR_CHECKED enum err consul_read_find_node(struct consul_read *read, struct table_txn *txn,
                                            bool *ret_still_missing);
+/* For such a read of the log's tables: two topics, by which it looks for the node anew when that
+ * has changed. One that is removed and registered again has another number. */
+void consul_read_watch_node(struct consul_read *read);
+/* A topic's concerns(), for tables whose keys are numbers of nodes: whether it is read->node. */
+bool consul_is_of_found_node(struct web_read *web_read, const struct apply_change *change);
 void consul_read_start(struct consul_read *read);
 /* What render() writes, and index() looks at, grows with this table: scans of it go in parts. */
 void consul_read_scans(struct consul_read *read, enum table_id table);

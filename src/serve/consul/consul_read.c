@@ -241,6 +241,25 @@ enum err consul_read_find_node(struct consul_read *read, struct table_txn *txn,
     return err == ERR_NOT_FOUND ? ERR_OK : err;
 }
 
+bool consul_is_of_found_node(struct web_read *web_read, const struct apply_change *change)
+{
+    uint32_t node = CONTAINER_OF(web_read, struct consul_read, read)->node;
+    uint32_t changed = change->table == TABLE_NODES      ? outside_number_of_key(change->key)
+                       : change->key.len == sizeof(node) ? get_u32_be(change->key.data)
+                                                         : 0;
+    return node == 0 || changed == 0 || changed == node;
+}
+
+void consul_read_watch_node(struct consul_read *read)
+{
+    static const enum table_id tables[] = {TABLE_MEMBERS, TABLE_NODES};
+
+    for (size_t i = 0; i < sizeof(tables) / sizeof(tables[0]); i++) {
+        consul_read_watch(read, tables[i], bytes_of(NULL, 0), true);
+        read->read.topics[read->read.topic_count - 1].concerns = consul_is_of_found_node;
+    }
+}
+
 void consul_read_scans(struct consul_read *read, enum table_id table)
 {
     read->scans = table;

@@ -235,6 +235,7 @@ static void list_sessions(const struct web_ask *ask, bool of_node)
         if (of_node) {
             read->read.index = index_of_node_sessions;
             read->read.topics[0].concerns = is_session_of_node;
+            consul_read_watch_node(read);
         }
         consul_read_start(read);
     }
