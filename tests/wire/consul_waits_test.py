@@ -129,6 +129,15 @@ def tokens_policies_and_roles_block():
     same(len({one["AccessorID"] for one in node.call("GET", "acl/tokens").json()}), 154, "in several parts")
 
 
+def a_token_that_is_removed_while_it_reads_itself_is_refused():
+    node = shared()
+    own = node.call("PUT", "acl/token", {}).json()
+    waits = POOL.submit(rig.ask, node.http, "GET", f"/v1/acl/token/self?index={index_of('acl/tokens')}", headers={"X-Consul-Token": own["SecretID"]})
+    check(not concurrent.futures.wait([waits], QUIET_S).done, "it has not waited")
+    node.call("DELETE", f"acl/token/{own['AccessorID']}")
+    same(waits.result().status, 403)
+
+
 def the_index_of_events_stays_when_they_are_pushed_out():
     node, path = shared(), "event/list?name=rare"
     node.call("PUT", "event/fire/rare")
@@ -224,10 +233,20 @@ def sums_over_a_large_service_are_whole():
         same(len(node.call("GET", f"event/list?name={tag}").json()), count)
 
 
+def one_service_with_too_many_tags_does_not_end_the_list_of_all():
+    node, tags = shared(), [[f"{number}-{n}" for n in range(1000)] for number in range(66)]
+    for number, own in enumerate(tags):
+        machine("tagged", Service={"ID": f"t{number}", "Service": "tagged", "Tags": own})
+    machine("tagged", Service={"Service": "then", "Tags": ["0-0"]})
+    services = node.call("GET", "catalog/services").json()
+    same((set(services["tagged"]) == set(itertools.chain(*tags)), services["then"]), (True, ["0-0"]))
+
+
 CASES = [the_servers_wake_for_their_own_checks, a_node_that_is_missing_is_waited_for, coordinates_have_positions_in_the_log,
          a_query_and_the_sessions_of_a_node_wake_for_themselves, tokens_policies_and_roles_block, the_index_of_events_stays_when_they_are_pushed_out,
          a_node_that_is_registered_anew_is_still_waited_for, a_query_chooses_in_parts, others_are_served_while_a_filter_goes_through_one_service,
-         sums_over_a_large_service_are_whole, the_names_of_a_template_share_a_tenth_of_the_time_of_dns]
+         sums_over_a_large_service_are_whole, the_names_of_a_template_share_a_tenth_of_the_time_of_dns,
+         a_token_that_is_removed_while_it_reads_itself_is_refused, one_service_with_too_many_tags_does_not_end_the_list_of_all]
 
 if __name__ == "__main__":
     with STACK:

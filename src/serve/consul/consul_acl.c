@@ -308,6 +308,7 @@ void consul_acl_self(const struct web_ask *ask)
         read->acl_kind = ACCESS_TOKEN;
         read->render = render_one;
         read->missing = "ACL not found: there is no token ";
+        read->missing_is_denied = true;
         consul_acl_read_start(read, true);
     }
 }

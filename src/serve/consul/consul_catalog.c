@@ -65,33 +65,55 @@ void consul_catalog_nodes(const struct web_ask *ask)
 
 struct service_tags {
     struct consul_sums sums;
-    bool is_there; /* an instance fits */
+    bool is_there; /* an instance fits: the list of its tags has begun */
 };
 
-static enum err collect_tags(struct consul_sums *sums, const struct registry_instance *instance)
+static void begin_tags_of(struct consul_sums *sums)
+{
+    struct service_tags *all = CONTAINER_OF(sums, struct service_tags, sums);
+    if (!all->is_there) {
+        all->is_there = true;
+        json_out_key_bytes(sums->view->out, sums->name);
+        json_out_array(sums->view->out);
+    }
+}
+
+/* Of more than can be remembered some are told twice: one service shall not cost all the list. */
+static enum err write_if_new(struct consul_sums *sums, struct bytes tag)
+{
+    uint32_t before = sums->count;
+    enum err err = consul_sums_keep(sums, 0, tag);
+    if (err == ERR_TOO_LARGE) {
+        consul_sums_forget(sums);
+        err = consul_sums_keep(sums, 0, tag);
+    }
+    if (sums->count != before) {
+        json_out_bytes(sums->view->out, tag);
+    }
+    return err;
+}
+
+static enum err write_tags_of(struct consul_sums *sums, const struct registry_instance *instance)
 {
     struct registry_list tags = instance->tags;
     struct bytes tag;
     bool fits = false;
     enum err err = consul_instance_fits(sums->read, sums->view, instance, &fits);
-    CONTAINER_OF(sums, struct service_tags, sums)->is_there |= fits;
+    if (fits) {
+        begin_tags_of(sums);
+    }
     while (err == ERR_OK && fits && registry_tag_next(&tags, &tag)) {
-        err = consul_sums_keep(sums, 0, tag);
+        err = write_if_new(sums, tag);
     }
     return err;
 }
 
-static void write_tags_of(struct consul_sums *sums)
+static void end_tags_of(struct consul_sums *sums)
 {
     struct service_tags *all = CONTAINER_OF(sums, struct service_tags, sums);
-    struct json_out *out = sums->view->out;
     if (all->is_there || !consul_is_choosy(sums->read)) {
-        json_out_key_bytes(out, sums->name);
-        json_out_array(out);
-        for (size_t i = 0; i < sums->count; i++) {
-            json_out_bytes(out, bytes_of(sums->texts[i].data, sums->texts[i].len));
-        }
-        json_out_array_end(out);
+        begin_tags_of(sums);
+        json_out_array_end(sums->view->out);
     }
     all->is_there = false;
 }
@@ -101,8 +123,8 @@ static enum err render_services(struct consul_read *read, struct consul_view *vi
     struct consul_sums *sums = consul_sums_of(read, view, sizeof(struct service_tags));
     enum err err = sums == NULL ? ERR_FULL : ERR_OK;
     if (err == ERR_OK && consul_begins(read)) {
-        sums->add = collect_tags;
-        sums->write = write_tags_of;
+        sums->add = write_tags_of;
+        sums->write = end_tags_of;
         json_out_object(view->out);
         err = consul_sum_members(sums);
     }

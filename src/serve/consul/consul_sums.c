@@ -48,14 +48,15 @@ static enum err widen_texts(struct consul_sums *sums)
         struct arena *arena = sums->view->arena;
         struct consul_sum_text *texts =
             wanted > CONSUL_SUM_TEXTS_MAX ? NULL : arena_alloc(arena, wanted * sizeof(*texts));
-        sums->slots = texts == NULL ? NULL : arena_alloc(arena, sizeof(uint32_t) * 2 * wanted);
-        if (sums->slots == NULL) {
+        uint32_t *slots = texts == NULL ? NULL : arena_alloc(arena, sizeof(*slots) * 2 * wanted);
+        if (slots == NULL) {
             return ERR_TOO_LARGE;
         }
         for (uint32_t i = 0; i < sums->count; i++) {
             texts[i] = sums->texts[i];
         }
         sums->texts = texts;
+        sums->slots = slots;
         sums->room = wanted;
     }
     sums->in_use = 2 * wanted;
@@ -80,6 +81,12 @@ enum err consul_sums_keep(struct consul_sums *sums, uint32_t list, struct bytes 
     return err;
 }
 
+void consul_sums_forget(struct consul_sums *sums)
+{
+    sums->count = 0;
+    sums->in_use = 0;
+}
+
 /* ---- services -------------------------------------------------------------------------------- */
 
 static void end_sum(struct consul_sums *sums)
@@ -89,8 +96,7 @@ static void end_sum(struct consul_sums *sums)
     }
     sums->name = bytes_of(NULL, 0);
     sums->is_shown = false;
-    sums->count = 0;
-    sums->in_use = 0;
+    consul_sums_forget(sums);
 }
 
 static enum err add_member_to_sum(void *context, const struct member *member)

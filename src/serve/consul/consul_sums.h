@@ -23,7 +23,7 @@ struct consul_sum_text {
 /* Begins what read->progress points to; zeroed at first. */
 struct consul_sums {
     enum err (*add)(struct consul_sums *sums, const struct registry_instance *instance);
-    /* The service is whole: writes its row, if it has one, and forgets what add() has counted. */
+    /* The service is whole: ends its row, if it has one, and forgets what add() has counted. */
     void (*write)(struct consul_sums *sums);
     struct consul_read *read;
     struct consul_view *view;
@@ -42,6 +42,8 @@ struct consul_sums {
 struct consul_sums *consul_sums_of(struct consul_read *read, struct consul_view *view, size_t size);
 /* Inside add(). ERR_TOO_LARGE. */
 ERR_CHECKED enum err consul_sums_keep(struct consul_sums *sums, uint32_t list, struct bytes text);
+/* Inside add(): no text is kept any more. */
+void consul_sums_forget(struct consul_sums *sums);
 /* The members as the service "consul", unless somebody has registered one of that name. */
 ERR_CHECKED enum err consul_sum_members(struct consul_sums *sums);
 /* ERR_INCOMPLETE: there is more. */
