@@ -323,6 +323,33 @@ def what_was_left_out_is_not_removed_later():
                 follower.kill()
 
 
+def a_token_gets_a_policy_that_comes_after_it():
+    """Both were made between the reading of the policies and that of the tokens."""
+    policy, token = {"ID": QUERY, "Name": "p"}, {"AccessorID": SESSION, "SecretID": READER, "Policies": [{"ID": QUERY, "Name": "p"}]}
+    shown = {"/v1/acl/tokens": [token], f"/v1/acl/token/{SESSION}": token, f"/v1/acl/policy/{QUERY}": policy}
+
+    class Source(http.server.BaseHTTPRequestHandler):
+        def do_GET(self):
+            body = json.dumps(shown.get(self.path, [])).encode()
+            self.wfile.write(b"HTTP/1.0 200 OK\r\nX-Consul-Index: 1\r\nContent-Length: %d\r\n\r\n" % len(body) + body)
+
+    with consul_agent.Yard(PROGRAM) as yard, http.server.ThreadingHTTPServer(("127.0.0.1", 0), Source) as old:
+        threading.Thread(target=old.serve_forever, daemon=True).start()
+        new = server(yard, "new")
+        here = new.ask("PUT", "/v1/acl/bootstrap").json()["SecretID"]
+        with subprocess.Popen([PROGRAM, "import", "consul", f"http://127.0.0.1:{old.server_port}", "--addr", f"127.0.0.1:{new.http}", "--follow"],
+                              env={**os.environ, "FLOTILLA_TOKEN": here}, stdout=subprocess.PIPE, stderr=subprocess.DEVNULL,
+                              preexec_fn=rig.die_with_parent) as follower:
+            try:
+                check(b"copied: 1," in follower.stdout.readline(), "the token has come")
+                shown["/v1/acl/policies"] = [policy]
+                follower.stdout.readline()
+                equal([link["Name"] for link in new.get(f"/v1/acl/token/{SESSION}", here).get("Policies") or []], ["p"])
+            finally:
+                follower.kill()
+                old.shutdown()
+
+
 if __name__ == "__main__":
     sys.exit(rig.run_cases([
         our_state_goes_out_and_comes_back_in_consuls_archive, a_damaged_archive_changes_nothing,
@@ -330,4 +357,5 @@ if __name__ == "__main__":
         a_restore_does_not_freeze_a_members_check, a_source_that_asks_for_a_password_is_not_an_empty_one,
         sessions_locks_and_queries_are_restored_with_their_ids, restores_of_consul_are_whole_also_two_at_once, shared_keys_stay_their_znodes,
         what_servers_and_agents_have_outlives_a_restore_of_either_kind, what_was_left_out_is_not_removed_later,
-        an_agent_registers_its_files_at_servers_that_come_back_older, a_check_comes_with_its_definition_for_whoever_watches_it]))
+        an_agent_registers_its_files_at_servers_that_come_back_older, a_check_comes_with_its_definition_for_whoever_watches_it,
+        a_token_gets_a_policy_that_comes_after_it]))

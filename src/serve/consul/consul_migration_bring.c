@@ -51,6 +51,33 @@ static void bring_not(struct bringing *self, struct bytes name, struct bytes why
     }
 }
 
+/* What was copied before this policy or role had come lacks its link: it differs from now on. */
+static void bring_links_again(const struct bringing *self, struct bytes name,
+                              enum migration_kind of)
+{
+    const char *key = (const char *)name.data;
+    const char *id =
+        migration_text(json_object_getn(self->move->wanted->of[self->kind], key, name.len), "ID");
+    json_t *things = self->move->copied->of[of];
+    if (json_object_getn(self->move->copied->of[self->kind], key, name.len) != NULL) {
+        return;
+    }
+    for (void *at = json_object_iter(things); at != NULL; at = json_object_iter_next(things, at)) {
+        json_t *thing = json_object_iter_value(at);
+        const json_t *links =
+            json_object_get(thing, self->kind == MIGRATION_POLICY ? "Policies" : "Roles");
+        bool lacks = false;
+        for (size_t i = 0; i < json_array_size(links); i++) {
+            lacks = lacks || strcmp(migration_text(json_array_get(links, i), "ID"), id) == 0;
+        }
+        if (lacks) {
+            json_t *stale = json_copy(thing);
+            (void)json_object_set_new(stale, "LacksLink", json_true());
+            (void)json_object_iter_set_new(things, at, stale);
+        }
+    }
+}
+
 static enum err bring_on_answer(struct migration_batch *batch, struct bytes about,
                                 const struct http_reply *reply)
 {
@@ -67,6 +94,10 @@ static enum err bring_on_answer(struct migration_batch *batch, struct bytes abou
     if (self->removes) {
         bring_forget(self, self->move->copied, about);
     } else if (reply->status == 200) {
+        if (self->kind == MIGRATION_POLICY || self->kind == MIGRATION_ROLE) {
+            bring_links_again(self, about, MIGRATION_ROLE);
+            bring_links_again(self, about, MIGRATION_TOKEN);
+        }
         (void)bring_note(self, self->move->copied, about);
         bring_forget(self, self->move->told, about);
     }
