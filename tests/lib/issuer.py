@@ -62,7 +62,7 @@ class Handler(http.server.BaseHTTPRequestHandler):
         pass
 
     def answer(self, status, value):
-        body = json.dumps(value).encode()
+        body = self.server.issuer.instead.get(self.path) or json.dumps(value).encode()
         self.send_response(status)
         self.send_header("Content-Type", "application/json")
         self.send_header("Content-Length", str(len(body)))
@@ -101,6 +101,7 @@ class Issuer:
         files = certificate(folder, "issuer", others="IP:127.0.0.1,DNS:localhost")
         self.authority, self.authority_file = files["pem"].read_text(), files["pem"]
         self.account, self.users, self.keys, self.asked = unsigned({"sub": "reviewer"}), {}, [], []
+        self.instead = {}  # bodies by path
         self.goes_on = threading.Event()  # cleared: reviews hang
         self.goes_on.set()
         context = ssl.SSLContext(ssl.PROTOCOL_TLS_SERVER)

@@ -102,6 +102,24 @@ def an_issuer_is_asked_where_its_keys_are():
     login("found", quick(claims()), 500, "cannot be asked")
 
 
+def what_an_issuer_has_mended_counts_at_once():
+    issuer, page = shared["issuer"], "/.well-known/openid-configuration"
+    for number, (path, wrong) in enumerate((("/keys", b"<html>closed</html>"), (page, b"{}"),
+                                            (page, json.dumps({"issuer": issuer.url, "jwks_uri": issuer.url + "/moved"}).encode()))):
+        put_jwt("found", OIDCDiscoveryURL=issuer.url, OIDCDiscoveryCACert=issuer.authority + "\n" * (number + 1))  # nothing is kept for it
+        body = json.dumps({"AuthMethod": "found", "BearerToken": quick(claims(iss=issuer.url))})
+        with contextlib.closing(http.client.HTTPConnection("127.0.0.1", shared["nodes"][0].http, timeout=60)) as caller:  # one thread's
+            def status():
+                caller.request("POST", "/v1/acl/login", body)
+                answer = caller.getresponse()
+                return answer.read() and answer.status
+
+            issuer.instead[path] = wrong
+            equal(status(), 500)
+            issuer.instead.clear()
+            wait_until(f"{wrong} is forgotten", lambda: status() == 200, pause_s=0.2)
+
+
 def times_issuer_and_audience_are_judged():
     now, keys = int(time.time()), [shared["keys"]["Ed25519"].pem]
     put_jwt("times", JWTValidationPubKeys=keys)
@@ -158,6 +176,15 @@ def rules_give_what_the_claims_select():
     equal(call("PUT acl/binding-rule/" + rule["ID"], {**rule, "Description": "new"}).json()["CreateIndex"], rule["CreateIndex"])
 
 
+def a_claim_that_is_missing_is_not_in_value():
+    """The two rules by which Nomad's services and tasks log in."""
+    call("PUT acl/auth-method", {"Name": "nomad", "Type": "jwt", "Config": {
+        "JWTValidationPubKeys": [shared["keys"]["Ed25519"].pem], "ClaimMappings": {"nomad_service": "nomad_service"}}})
+    bind("nomad", "service", "${value.nomad_service}", '"nomad_service" in value')
+    bind("nomad", "service", "task${value.nomad_service}", '"nomad_service" not in value')
+    equal([services(login("nomad", quick(claims(**said)))) for said in ({"nomad_service": "web"}, {}, {"nomad_service": None})], [["web"], ["task"], ["task"]])
+
+
 def kubernetes_is_asked_and_its_secret_is_for_writers():
     issuer = shared["issuer"]
     call("PUT acl/auth-method", {"Name": "pods", "Type": "kubernetes", "Config": issuer.config()})
@@ -170,7 +197,7 @@ def kubernetes_is_asked_and_its_secret_is_for_writers():
     reader = call("PUT acl/token", {"Policies": [{"Name": "auditor"}]}).json()["SecretID"]
     equal(call("GET acl/auth-method/pods").json()["Config"], issuer.config())
     equal(call("GET acl/auth-method/pods", token=reader).json()["Config"], {**issuer.config(), "ServiceAccountJWT": "<hidden>"})
-    check("Config" not in call("GET acl/auth-methods", token=reader).text(), "lists have no Config")
+    check(not any({"Config", "Hash"} & one.keys() for one in call("GET acl/auth-methods", token=reader).json()), "lists tell nothing of a Config")
     call("DELETE acl/auth-method/pods", None, 403, token=reader)
     call("POST acl/logout", None, 403, "Permission denied", reader)
 
@@ -199,6 +226,8 @@ def tokens_end_by_logout_by_time_and_with_their_method():
     call("POST acl/logout", None, 403, "ACL not found", first["SecretID"], at=2)
     equal(call("PUT acl/token/" + second["AccessorID"], {"Description": "mine"}).json()["AuthMethod"], "pods")
     call(f"PUT acl/token/{second['AccessorID']}/clone", None, 500, "Cannot clone")
+    call(f"DELETE acl/token/{second['AccessorID']}/clone", None, 400)
+    put_jwt("brief", frame={"MaxTokenTTL": 2 ** 63 - 1}, JWTValidationPubKeys=[shared["keys"]["Ed25519"].pem])  # Go's "for ever"
     put_jwt("brief", frame={"MaxTokenTTL": "300ms"}, JWTValidationPubKeys=[shared["keys"]["Ed25519"].pem])
     brief = login("brief", quick(claims()))
     wait_until("it has ended", lambda: call("GET acl/token/self", None, None, token=brief["SecretID"]).status == 403)
@@ -257,8 +286,9 @@ def logins_go_on_when_the_leader_stops_in_the_middle_of_one():
         check(not any(secret in node.log() for secret in (issuer.account, *issuer.users)), "a secret is in the log")
 
 
-CASES = [each_algorithm_counts_with_its_own_kind_of_key, an_issuer_is_asked_where_its_keys_are, times_issuer_and_audience_are_judged,
-         what_cannot_work_is_refused, rules_give_what_the_claims_select, kubernetes_is_asked_and_its_secret_is_for_writers,
+CASES = [each_algorithm_counts_with_its_own_kind_of_key, an_issuer_is_asked_where_its_keys_are, what_an_issuer_has_mended_counts_at_once,
+         times_issuer_and_audience_are_judged, what_cannot_work_is_refused, rules_give_what_the_claims_select,
+         a_claim_that_is_missing_is_not_in_value, kubernetes_is_asked_and_its_secret_is_for_writers,
          a_login_does_not_outlast_a_change_of_its_method, tokens_end_by_logout_by_time_and_with_their_method,
          who_floods_is_refused_and_others_are_not, logins_that_come_together_are_counted_together,
          logins_go_on_when_the_leader_stops_in_the_middle_of_one]

@@ -178,7 +178,9 @@ void consul_acl_write(struct json_out *out, struct table_txn *txn,
         }
     }
     if (object->kind != ACCESS_METHOD && object->kind != ACCESS_BINDING) {
-        write_acl_hash(out, object);
+        if (object->kind != ACCESS_METHOD && object->kind != ACCESS_BINDING) {
+            write_acl_hash(out, object);
+        }
     }
     json_out_field_u64(out, "CreateIndex", object->create_index);
     json_out_field_u64(out, "ModifyIndex", object->modify_index);

@@ -5,7 +5,7 @@
  *   bearer token --method--> identity --binding rules--> grants --the log--> token
  *
  * An identity is JSON, with what selectors and ${...} may speak of:
- *   jwt:         {"value": {NAME: text}, "list": {NAME: [text]}}
+ *   jwt:         {"value": {NAME: text}, "list": {NAME: [text]}}, of the claims that it has
  *   kubernetes:  {"serviceaccount": {"namespace", "name", "uid"}}
  *
  * What core/access has no field for is JSON in the object's `rules`, in the API's own words. */
@@ -47,7 +47,7 @@ ERR_CHECKED enum err consul_method_url(const struct consul_method *method, struc
 struct consul_binder {
     struct table_txn *txn;
     struct bytes method_name;
-    bool is_jwt;
+    const struct consul_method *method;
     struct bytes identity;
     struct buf *grants;
     uint64_t cost_ns;

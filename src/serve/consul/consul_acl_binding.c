@@ -73,7 +73,7 @@ static const struct filter_field OF_KUBERNETES[] = {{"serviceaccount", &ACCOUNT}
 /* Rules at work. */
 struct binding_run {
     struct consul_binder *binder;
-    json_t *identity;
+    json_t *variables; /* the identity; a claim that it has not is empty */
     uint64_t steps;
 };
 
@@ -89,7 +89,7 @@ static enum err selects(struct binding_run *run, struct bytes selector, bool *re
 {
     static const struct filter_patterns patterns = {regex_compile, regex_search};
     const struct filter_type row = {.kind = FILTER_RECORD,
-                                    .fields = run->binder->is_jwt ? OF_JWT : OF_KUBERNETES};
+                                    .fields = run->binder->method->is_jwt ? OF_JWT : OF_KUBERNETES};
     struct arena arena;
     const struct filter_cfg cfg = {.row = &row, .patterns = &patterns, .arena = &arena};
     struct filter *filter = NULL;
@@ -109,6 +109,24 @@ static enum err selects(struct binding_run *run, struct bytes selector, bool *re
 
 /* ---- names ----------------------------------------------------------------------------------- */
 
+/* All that ${...} may speak of, with this text. */
+static json_t *variables_of(const struct consul_method *method, const char *text)
+{
+    if (!method->is_jwt) {
+        return json_pack("{s{ssssss}}", "serviceaccount", "namespace", text, "name", text, "uid",
+                         text);
+    }
+    json_t *mappings = json_deep_copy(method->values);
+    json_t *values = json_object();
+    for (void *at = json_object_iter(mappings); at != NULL;
+         at = json_object_iter_next(mappings, at)) {
+        (void)json_object_set_new(values, json_string_value(json_object_iter_value(at)),
+                                  json_string(text));
+    }
+    json_decref(mappings);
+    return json_pack("{so}", "value", values);
+}
+
 /* As in Consul, what is filled in has small letters only. */
 static enum err fill_in_name(const struct binding_run *run, struct bytes pattern, struct buf *to)
 {
@@ -124,7 +142,7 @@ static enum err fill_in_name(const struct binding_run *run, struct bytes pattern
         size_t dot = bytes_find(path, '.');
         struct bytes key = bytes_from(path, dot < path.len ? dot + 1 : dot);
         const json_t *value =
-            json_object_getn(json_object_getn(run->identity, (const char *)path.data, dot),
+            json_object_getn(json_object_getn(run->variables, (const char *)path.data, dot),
                              (const char *)key.data, key.len);
         if (!json_is_string(value)) {
             return err_note_set(&run->binder->note, ERR_BAD_INPUT,
@@ -237,11 +255,16 @@ static enum err bind_by(void *context, const struct access_object *object)
 
 enum err consul_bind(struct consul_binder *binder)
 {
-    struct binding_run run = {.binder = binder, .steps = BINDING_STEPS};
-    enum err err = web_json_parse(binder->identity, &run.identity, &binder->note);
+    struct binding_run run = {
+        .binder = binder, .variables = variables_of(binder->method, ""), .steps = BINDING_STEPS};
+    json_t *identity = NULL;
+    enum err err = web_json_parse(binder->identity, &identity, &binder->note);
+    err = err == ERR_OK && json_object_update_recursive(run.variables, identity) != 0 ? ERR_FULL
+                                                                                      : err;
+    json_decref(identity);
     err = err == ERR_OK ? access_each(binder->txn, ACCESS_BINDING, bind_by, &run) : err;
     binder->cost_ns = BINDING_STEPS - run.steps;
-    json_decref(run.identity);
+    json_decref(run.variables);
     return err == ERR_TOO_LARGE || err == ERR_FULL
                ? err_note_set(&binder->note, ERR_BAD_INPUT, "they take too long, or give too much")
                : err;
@@ -249,36 +272,21 @@ enum err consul_bind(struct consul_binder *binder)
 
 /* ---- changes --------------------------------------------------------------------------------- */
 
-static json_t *fake_identity(const struct consul_method *method)
-{
-    if (!method->is_jwt) {
-        return json_pack("{s{ssssss}}", "serviceaccount", "namespace", "fake", "name", "fake",
-                         "uid", "fake");
-    }
-    json_t *mappings = json_deep_copy(method->values);
-    json_t *values = json_object();
-    for (void *at = json_object_iter(mappings); at != NULL;
-         at = json_object_iter_next(mappings, at)) {
-        (void)json_object_set_new(values, json_string_value(json_object_iter_value(at)),
-                                  json_string("fake"));
-    }
-    json_decref(mappings);
-    return json_pack("{so}", "value", values);
-}
-
 static enum err try_binding(const struct binding *rule, struct table_txn *txn,
                             struct bytes of_method, struct err_note *note)
 {
     struct consul_method method;
     struct buf grants;
-    struct consul_binder binder = {
-        .txn = txn, .identity = BYTES_LITERAL("{}"), .grants = &grants, .note = {"it is too long"}};
+    struct consul_binder binder = {.txn = txn,
+                                   .method = &method,
+                                   .identity = BYTES_LITERAL("{}"),
+                                   .grants = &grants,
+                                   .note = {"it is too long"}};
     struct binding_run run = {.binder = &binder, .steps = BINDING_STEPS};
     bool fits = false;
     buf_init(&grants, ACCESS_TEXT_MAX);
     enum err err = consul_method_read(of_method, &method, note);
-    binder.is_jwt = method.is_jwt;
-    run.identity = fake_identity(&method);
+    run.variables = variables_of(&method, "fake");
     if (err == ERR_OK && selects(&run, rule->selector, &fits) != ERR_OK) {
         err = err_note_set(note, ERR_BAD_INPUT, "invalid Binding Rule: Selector is invalid: %s",
                            binder.note.text);
@@ -288,7 +296,7 @@ static enum err try_binding(const struct binding *rule, struct table_txn *txn,
     } else if (err == ERR_OK && grant_by(&run, rule) != ERR_OK) {
         err = err_note_set(note, ERR_BAD_INPUT, "Invalid Binding Rule: %s", binder.note.text);
     }
-    json_decref(run.identity);
+    json_decref(run.variables);
     json_decref(method.root);
     buf_done(&grants);
     return err;

@@ -564,8 +564,8 @@ void consul_acl_change(const struct web_ask *ask, enum access_kind kind)
         create(ask, kind);
         return;
     }
-    bool clones = kind == ACCESS_TOKEN && rest.len > clone.len &&
-                  bytes_eq(bytes_from(rest, rest.len - clone.len), clone);
+    bool clones = kind == ACCESS_TOKEN && ask->http->method == HTTP1_METHOD_PUT &&
+                  rest.len > clone.len && bytes_eq(bytes_from(rest, rest.len - clone.len), clone);
     rest.len -= clones ? clone.len : 0;
     if (!access_id_parse(rest, &id)) {
         web_refuse(ask->door, ask->http, ERR_BAD_INPUT, "\"%.*s\" is not a valid UUID",

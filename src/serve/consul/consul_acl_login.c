@@ -26,7 +26,7 @@
 #define COSTS_AHEAD   CLK_S(8)
 #define COSTS_OF_TURN CLK_MS(10) /* then other clients are served */
 #define KEYS_AGE_MAX  CLK_S(300)
-#define KEYS_AGE_MIN  CLK_S(1) /* when none of them fits, the issuer may have a new one */
+#define KEYS_AGE_MIN  CLK_S(1) /* when what is kept does not do: the issuer may have mended it */
 
 #define ACCOUNT_PREFIX "system:serviceaccount:"
 
@@ -46,8 +46,8 @@ struct login {
     struct bytes method_name;
     struct bytes method_text; /* as it was when the login began */
     uint64_t method_index;
-    struct bytes keys_url;
-    bool asks_again; /* for the keys */
+    bool used_kept;  /* an answer from before it began */
+    bool asks_again; /* since that did not do */
     struct bytes identity;
     /* What to do with the answer of the visit. It ends the request, or goes on. */
     void (*next)(struct login *login, const struct consul_method *method, const json_t *answer);
@@ -130,7 +130,7 @@ static void make_login_token(const struct login *login, const struct consul_meth
     struct buf grants;
     struct consul_binder binder = {.txn = txn,
                                    .method_name = login->method_name,
-                                   .is_jwt = method->is_jwt,
+                                   .method = method,
                                    .identity = login->identity,
                                    .grants = &grants};
     buf_init(&grants, (size_t)ACCESS_GRANTS_MAX * (ACCESS_NAME_MAX + 3));
@@ -200,6 +200,24 @@ static void go_on_as(struct login *login, const struct json_out *out)
 
 /* ---- asking other servers -------------------------------------------------------------------- */
 
+static void find_keys(struct login *login, const struct consul_method *method);
+
+/* False: nothing that it has used was old, and the caller refuses. */
+static bool begins_anew(struct login *login, const struct consul_method *method)
+{
+    if (!login->used_kept || login->asks_again) {
+        return false;
+    }
+    login->asks_again = true;
+    find_keys(login, method);
+    return true;
+}
+
+static clk_ns age_that_does(const struct login *login)
+{
+    return login->asks_again ? KEYS_AGE_MIN : KEYS_AGE_MAX;
+}
+
 static void on_login_visit(struct web_visit *visit, enum err err, struct bytes answer,
                            struct err_note *note)
 {
@@ -207,14 +225,17 @@ static void on_login_visit(struct web_visit *visit, enum err err, struct bytes a
     struct consul_method method = {.root = NULL};
     json_t *root = NULL;
     charge_login(&login->ask, answer.len * COST_OF_BYTE);
+    login->used_kept = login->used_kept || visit->was_kept;
     if (err == ERR_FULL) {
         refuse_busy(&login->ask);
-    } else if (err != ERR_OK || web_json_parse(answer, &root, note) != ERR_OK) {
-        web_refuse_status(login->ask.door, login->ask.http, 500, "login_unchecked",
-                          "the auth method's server cannot be asked: %s",
-                          err != ERR_OK ? note->text : "its answer is no JSON");
     } else if (method_of_login(login, &method)) {
-        login->next(login, &method, root);
+        if (err == ERR_OK && web_json_parse(answer, &root, note) == ERR_OK) {
+            login->next(login, &method, root);
+        } else if (!begins_anew(login, &method)) {
+            web_refuse_status(login->ask.door, login->ask.http, 500, "login_unchecked",
+                              "the auth method's server cannot be asked: %s",
+                              err != ERR_OK ? note->text : "its answer is no JSON");
+        }
     }
     json_decref(method.root);
     json_decref(root);
@@ -238,11 +259,12 @@ static void visit_below(struct login *login, const struct consul_method *method,
     struct buf url;
     buf_init(&url, WEB_VISIT_URL_MAX);
     if (consul_method_url(method, &url) == ERR_OK && buf_append(&url, path) == ERR_OK) {
-        visit_for_login(login, &(struct web_errand){.url = buf_bytes(&url),
-                                                    .authorities = method->authorities,
-                                                    .bearer = method->account,
-                                                    .body = body,
-                                                    .age_max = method->is_jwt ? KEYS_AGE_MAX : 0});
+        visit_for_login(login,
+                        &(struct web_errand){.url = buf_bytes(&url),
+                                             .authorities = method->authorities,
+                                             .bearer = method->account,
+                                             .body = body,
+                                             .age_max = method->is_jwt ? age_that_does(login) : 0});
     } else {
         refuse_login(login, "lookup failed", "the URL is too long");
     }
@@ -350,7 +372,7 @@ static bool write_claim(struct json_out *out, const json_t *claim)
         json_out_str(out, json_is_true(claim) ? "true" : "false");
     } else {
         json_out_bytes(out, json_in_text(claim));
-        return claim == NULL || json_is_string(claim);
+        return json_is_string(claim);
     }
     return true;
 }
@@ -359,7 +381,7 @@ static bool write_claim(struct json_out *out, const json_t *claim)
 static bool write_claim_list(struct json_out *out, const json_t *claim)
 {
     json_out_array(out);
-    bool ok = claim == NULL || json_is_array(claim) || write_claim(out, claim);
+    bool ok = json_is_array(claim) || write_claim(out, claim);
     for (size_t i = 0; ok && i < json_array_size(claim); i++) {
         ok = write_claim(out, json_array_get(claim, i));
     }
@@ -367,7 +389,7 @@ static bool write_claim_list(struct json_out *out, const json_t *claim)
     return ok;
 }
 
-/* A claim that is not there is empty. */
+/* A claim that is not there is left out: selectors ask `NAME in value`. */
 static bool write_mapped(struct json_out *out, const struct jwt *jwt, const json_t *mappings,
                          bool (*write)(struct json_out *out, const json_t *claim))
 {
@@ -376,8 +398,10 @@ static bool write_mapped(struct json_out *out, const struct jwt *jwt, const json
     json_out_object(out);
     for (void *at = json_object_iter(own); ok && at != NULL; at = json_object_iter_next(own, at)) {
         const json_t *claim = jwt_claim(jwt, bytes_of_str(json_object_iter_key(at)));
-        json_out_key_bytes(out, json_in_text(json_object_iter_value(at)));
-        ok = write(out, json_is_null(claim) ? NULL : claim);
+        if (claim != NULL && !json_is_null(claim)) {
+            json_out_key_bytes(out, json_in_text(json_object_iter_value(at)));
+            ok = write(out, claim);
+        }
     }
     json_out_object_end(out);
     json_decref(own);
@@ -411,8 +435,6 @@ static void take_claims(struct login *login, const struct consul_method *method,
     buf_done(&identity);
 }
 
-static void ask_for_keys(struct login *login, const struct consul_method *method);
-
 static void check_by_keys(struct login *login, const struct consul_method *method,
                           const json_t *keys)
 {
@@ -424,10 +446,7 @@ static void check_by_keys(struct login *login, const struct consul_method *metho
     charge_login(&login->ask, tried * COST_OF_KEY);
     if (is_signed) {
         take_claims(login, method, &jwt);
-    } else if (login->visit.was_kept && !login->asks_again) {
-        login->asks_again = true;
-        ask_for_keys(login, method);
-    } else {
+    } else if (!begins_anew(login, method)) {
         refuse_login(login, "error verifying token",
                      "no known key successfully validated the token signature");
     }
@@ -439,13 +458,12 @@ static void take_keys(struct login *login, const struct consul_method *method, c
     check_by_keys(login, method, json_object_get(answer, "keys"));
 }
 
-static void ask_for_keys(struct login *login, const struct consul_method *method)
+static void ask_for_keys(struct login *login, const struct consul_method *method, struct bytes url)
 {
     login->next = take_keys;
-    visit_for_login(
-        login, &(struct web_errand){.url = login->keys_url,
-                                    .authorities = method->authorities,
-                                    .age_max = login->asks_again ? KEYS_AGE_MIN : KEYS_AGE_MAX});
+    visit_for_login(login, &(struct web_errand){.url = url,
+                                                .authorities = method->authorities,
+                                                .age_max = age_that_does(login)});
 }
 
 static void take_issuer(struct login *login, const struct consul_method *method,
@@ -453,13 +471,29 @@ static void take_issuer(struct login *login, const struct consul_method *method,
 {
     const struct bytes secure = BYTES_LITERAL("https://");
     struct bytes url = text_at(answer, "jwks_uri");
+    const char *fault = NULL;
     if (!bytes_eq(text_at(answer, "issuer"), method->url)) {
-        refuse_login(login, "error checking OIDCDiscoveryURL", "its page names another issuer");
+        fault = "its page names another issuer";
     } else if (bytes_has_prefix(method->url, secure) && !bytes_has_prefix(url, secure)) {
-        refuse_login(login, "error checking OIDCDiscoveryURL",
-                     "its keys are not at a URL of https");
-    } else if (keep_for_login(login, url, &login->keys_url)) {
-        ask_for_keys(login, method);
+        fault = "its keys are not at a URL of https";
+    }
+    if (fault == NULL) {
+        ask_for_keys(login, method, url);
+    } else if (!begins_anew(login, method)) {
+        refuse_login(login, "error checking OIDCDiscoveryURL", fault);
+    }
+}
+
+static void find_keys(struct login *login, const struct consul_method *method)
+{
+    if (method->discovers) {
+        login->next = take_issuer;
+        visit_below(login, method, BYTES_LITERAL("/.well-known/openid-configuration"),
+                    bytes_of(NULL, 0));
+    } else if (method->url.len > 0) {
+        ask_for_keys(login, method, method->url);
+    } else {
+        check_by_keys(login, method, method->keys);
     }
 }
 
@@ -475,14 +509,8 @@ static void begin_checking(struct login *login, const struct consul_method *meth
         refuse_login(login, "failed to parse and validate JWT", note.text);
     } else if (!method->is_jwt) {
         ask_for_review(login, method);
-    } else if (method->discovers) {
-        login->next = take_issuer;
-        visit_below(login, method, BYTES_LITERAL("/.well-known/openid-configuration"),
-                    bytes_of(NULL, 0));
-    } else if (method->url.len == 0) {
-        check_by_keys(login, method, method->keys);
-    } else if (keep_for_login(login, method->url, &login->keys_url)) {
-        ask_for_keys(login, method);
+    } else {
+        find_keys(login, method);
     }
 }
 

@@ -69,19 +69,20 @@ static bool whole_number(const json_t *value, uint64_t max, uint64_t *ret_number
 
 static bool take_duration(const json_t *value, uint64_t *ret_ms)
 {
+    const uint64_t longest_ms = INT64_MAX / NS_PER_MS; /* that can be written and read again */
+    uint64_t ms = 0;
+    uint64_t ns = 0;
     if (json_is_string(value)) {
         struct bytes text = web_json_text(value);
-        if (text.len == 0) {
-            *ret_ms = 0;
-            return true;
+        if (text.len > 0 && text_parse_duration_ms(text, &ms) != ERR_OK) {
+            return false;
         }
-        return text_parse_duration_ms(text, ret_ms) == ERR_OK;
-    }
-    uint64_t ns = 0;
-    if (!whole_number(value, INT64_MAX, &ns)) {
+    } else if (whole_number(value, INT64_MAX, &ns)) {
+        ms = (ns + NS_PER_MS - 1) / NS_PER_MS;
+    } else {
         return false;
     }
-    *ret_ms = (ns + NS_PER_MS - 1) / NS_PER_MS;
+    *ret_ms = ms < longest_ms ? ms : longest_ms;
     return true;
 }
 
