@@ -27,9 +27,14 @@ struct entry {
     struct bytes name;
 };
 
-struct access_policy {
-    struct access_policy *next;
+/* A policy or role in its map. */
+struct known {
+    struct map_node by_id;
     struct access_id id;
+};
+
+struct access_policy {
+    struct known known;
     bool all; /* ACCESS_MANAGEMENT */
     struct entry *entries;
     uint32_t count;
@@ -37,9 +42,8 @@ struct access_policy {
 };
 
 struct role {
-    struct role *next;
-    struct access_id id;
-    struct bytes grants;
+    struct known known;
+    struct access_holder gives; /* compiled once, for all who have it */
 };
 
 struct token {
@@ -54,8 +58,8 @@ struct access_table {
     struct access_state state;
     struct map by_secret; /* struct token */
     struct map by_id;
-    struct access_policy *policies;
-    struct role *roles;
+    struct map policies;
+    struct map roles;
     const struct access_holder *anonymous;
 };
 
@@ -228,11 +232,35 @@ static void link_prefixes(struct access_policy *policy)
 
 /* ---- building -------------------------------------------------------------------------------- */
 
+/* Ids and secrets are as good as random: nobody but who may write tokens chooses one. */
+static uint64_t hash_of(const uint8_t *bytes)
+{
+    return get_u64(bytes) ^ get_u64(bytes + 8);
+}
+
+static void make_known(struct map *map, struct known *known, const struct access_id *id)
+{
+    known->id = *id;
+    map_insert(map, &known->by_id, hash_of(id->bytes));
+}
+
+static bool is_known_as(const struct map_node *node, const void *key)
+{
+    return memcmp(CONTAINER_OF_CONST(node, struct known, by_id)->id.bytes, key, ACCESS_ID_BYTES) ==
+           0;
+}
+
+/* NULL: it has been removed. */
+static const struct map_node *find_known(const struct map *map, struct bytes id)
+{
+    return id.len == ACCESS_ID_BYTES ? map_find(map, hash_of(id.data), is_known_as, id.data) : NULL;
+}
+
 static struct access_policy *policy_new(struct access_table *table)
 {
     struct access_policy *policy = arena_alloc(&table->arena, sizeof(*policy));
     if (policy != NULL) {
-        *policy = (struct access_policy){.next = NULL};
+        *policy = (struct access_policy){.all = false};
     }
     return policy;
 }
@@ -245,7 +273,6 @@ static enum err add_policy(void *context, const struct access_object *object)
     if (c.policy == NULL) {
         return ERR_FULL;
     }
-    c.policy->id = object->id;
     c.policy->all = access_id_eq(&object->id, &ACCESS_MANAGEMENT);
     enum err err = access_rules_read(object->rules, &table->arena, add_rule, &c, &note);
     if (err == ERR_FULL) {
@@ -255,22 +282,7 @@ static enum err add_policy(void *context, const struct access_object *object)
         c.policy->count = 0; /* nobody who checks stores such a text; it allows nothing */
     }
     link_prefixes(c.policy);
-    c.policy->next = table->policies;
-    table->policies = c.policy;
-    return ERR_OK;
-}
-
-static enum err add_role(void *context, const struct access_object *object)
-{
-    struct access_table *table = context;
-    struct role *role = arena_alloc(&table->arena, sizeof(*role));
-    const uint8_t *grants = arena_dup(&table->arena, object->grants);
-    if (role == NULL || grants == NULL) {
-        return ERR_FULL;
-    }
-    *role = (struct role){
-        .next = table->roles, .id = object->id, .grants = bytes_of(grants, object->grants.len)};
-    table->roles = role;
+    make_known(&table->policies, &c.policy->known, &object->id);
     return ERR_OK;
 }
 
@@ -289,27 +301,16 @@ static struct access_policy *fill_in(struct access_table *table, enum access_tem
     return c.policy;
 }
 
-static bool is_id(struct bytes text, const struct access_id *id)
+/* Nothing for other grants, and for those of a role: a role has no roles. */
+static const struct access_holder *role_given(const struct access_table *table,
+                                              const struct access_object *object,
+                                              const struct access_grant *grant)
 {
-    return bytes_eq(text, bytes_of(id->bytes, sizeof(id->bytes)));
-}
-
-static const struct access_policy *find_policy(const struct access_table *table, struct bytes id)
-{
-    const struct access_policy *policy = table->policies;
-    while (policy != NULL && !is_id(id, &policy->id)) {
-        policy = policy->next;
-    }
-    return policy;
-}
-
-static struct bytes role_grants(const struct access_table *table, struct bytes id)
-{
-    const struct role *role = table->roles;
-    while (role != NULL && !is_id(id, &role->id)) {
-        role = role->next;
-    }
-    return role == NULL ? bytes_of(NULL, 0) : role->grants;
+    static const struct access_holder nothing = {.policy_count = 0};
+    const struct map_node *node = grant->kind == ACCESS_GRANT_ROLE && object->kind == ACCESS_TOKEN
+                                      ? find_known(&table->roles, grant->text)
+                                      : NULL;
+    return node == NULL ? &nothing : &CONTAINER_OF_CONST(node, struct role, known.by_id)->gives;
 }
 
 static enum err hold(struct access_table *table, struct access_holder *holder,
@@ -319,7 +320,8 @@ static enum err hold(struct access_table *table, struct access_holder *holder,
     struct bytes name;
     enum access_template template = access_template_of(grant, &name);
     if (grant->kind == ACCESS_GRANT_POLICY) {
-        policy = find_policy(table, grant->text);
+        const struct map_node *node = find_known(&table->policies, grant->text);
+        policy = node == NULL ? NULL : CONTAINER_OF_CONST(node, struct access_policy, known.by_id);
     } else if (template != ACCESS_TEMPLATE_NONE) {
         policy = fill_in(table, template, name);
         if (policy == NULL) {
@@ -332,46 +334,36 @@ static enum err hold(struct access_table *table, struct access_holder *holder,
     return ERR_OK;
 }
 
-static size_t count_grants(const struct access_table *table, struct bytes grants)
+static enum err hold_all(struct access_table *table, struct access_holder *holder,
+                         const struct access_object *object)
 {
     struct access_grant grant;
     size_t count = 0;
-    while (access_grant_next(&grants, &grant)) {
-        struct bytes more =
-            grant.kind == ACCESS_GRANT_ROLE ? role_grants(table, grant.text) : bytes_of(NULL, 0);
-        count++;
-        for (struct access_grant one; access_grant_next(&more, &one);) {
-            count++;
+    for (struct bytes left = object->grants; access_grant_next(&left, &grant);) {
+        count += 1 + (size_t)role_given(table, object, &grant)->policy_count;
+    }
+    holder->policies = arena_alloc(&table->arena, (count + 1) * sizeof(void *));
+    enum err err = holder->policies == NULL ? ERR_FULL : ERR_OK;
+    for (struct bytes left = object->grants; err == ERR_OK && access_grant_next(&left, &grant);) {
+        const struct access_holder *role = role_given(table, object, &grant);
+        for (uint32_t i = 0; i < role->policy_count; i++) {
+            holder->policies[holder->policy_count++] = role->policies[i];
         }
-    }
-    return count;
-}
-
-static enum err hold_all(struct access_table *table, struct access_holder *holder,
-                         struct bytes grants)
-{
-    struct access_grant grant;
-    enum err err = ERR_OK;
-    holder->policies =
-        arena_alloc(&table->arena, (count_grants(table, grants) + 1) * sizeof(void *));
-    if (holder->policies == NULL) {
-        return ERR_FULL;
-    }
-    while (err == ERR_OK && access_grant_next(&grants, &grant)) {
-        struct bytes more =
-            grant.kind == ACCESS_GRANT_ROLE ? role_grants(table, grant.text) : bytes_of(NULL, 0);
         err = hold(table, holder, &grant);
-        for (struct access_grant one; err == ERR_OK && access_grant_next(&more, &one);) {
-            err = hold(table, holder, &one);
-        }
     }
     return err;
 }
 
-/* Both are as good as random: nobody but who may write tokens can choose one. */
-static uint64_t hash_of(const uint8_t *bytes)
+static enum err add_role(void *context, const struct access_object *object)
 {
-    return get_u64(bytes) ^ get_u64(bytes + 8);
+    struct access_table *table = context;
+    struct role *role = arena_alloc(&table->arena, sizeof(*role));
+    if (role == NULL) {
+        return ERR_FULL;
+    }
+    *role = (struct role){.gives = {.table = table}};
+    make_known(&table->roles, &role->known, &object->id);
+    return hold_all(table, &role->gives, object);
 }
 
 static enum err add_token(void *context, const struct access_object *object)
@@ -390,7 +382,7 @@ static enum err add_token(void *context, const struct access_object *object)
     if (access_id_eq(&object->id, &ACCESS_ANONYMOUS)) {
         table->anonymous = &token->holder;
     }
-    return hold_all(table, &token->holder, object->grants);
+    return hold_all(table, &token->holder, object);
 }
 
 enum err access_table_build(struct table_txn *txn, struct access_table **ret_table)
@@ -440,6 +432,8 @@ void access_table_free(struct access_table *table)
     if (table != NULL) {
         map_done(&table->by_secret);
         map_done(&table->by_id);
+        map_done(&table->policies);
+        map_done(&table->roles);
         arena_done(&table->arena);
         mem_free(table);
     }

@@ -278,6 +278,30 @@ static void roles_and_identities_give_what_they_stand_for(void **state)
     access_table_free(table);
 }
 
+/* Else each login would compile the identities of a role for all who have it. */
+static void holders_of_a_role_share_what_it_gives(void **state)
+{
+    struct world *w = *state;
+    const struct access_object inner = {
+        .kind = ACCESS_ROLE, .id = id_of(1), .name = BYTES_LITERAL("inner")};
+    const struct access_object role = {
+        .kind = ACCESS_ROLE, .id = id_of(2), .name = BYTES_LITERAL("ops")};
+    const struct access_grant of_inner = {ACCESS_GRANT_SERVICE, BYTES_LITERAL("db")};
+    const struct access_grant of_role[] = {{ACCESS_GRANT_SERVICE, BYTES_LITERAL("web")},
+                                           {ACCESS_GRANT_ROLE_CALLED, inner.name}};
+    const struct access_grant of_token = {ACCESS_GRANT_ROLE_CALLED, role.name};
+    const struct access_object tokens[] = {token_of(8), token_of(9)};
+    assert_int_equal(begin(w, SECRET, 0), ERR_OK);
+    assert_int_equal(put_with(w, &inner, &of_inner, 1), ERR_OK);
+    assert_int_equal(put_with(w, &role, of_role, 2), ERR_OK);
+    assert_int_equal(put_with(w, &tokens[0], &of_token, 1), ERR_OK);
+    assert_int_equal(put_with(w, &tokens[1], &of_token, 1), ERR_OK);
+    struct access_table *table = build(w);
+    assert_int_equal(holder(table, 8)->policy_count, 1); /* a role in a role gives nothing */
+    assert_ptr_equal(holder(table, 8)->policies[0], holder(table, 9)->policies[0]);
+    access_table_free(table);
+}
+
 static void an_expired_token_is_nobodys(void **state)
 {
     struct world *w = *state;
@@ -421,6 +445,7 @@ int main(void)
         WORLD_TEST(the_exact_rule_counts_else_the_longest_prefix_and_deny_before_write),
         WORLD_TEST(a_whole_subtree_needs_that_no_rule_below_says_less),
         WORLD_TEST(roles_and_identities_give_what_they_stand_for),
+        WORLD_TEST(holders_of_a_role_share_what_it_gives),
         WORLD_TEST(an_expired_token_is_nobodys),
         WORLD_TEST(without_a_beginning_nobody_is_asked),
         WORLD_TEST(it_begins_once_or_again_with_a_newer_proof),
