@@ -133,6 +133,19 @@ def a_later_deny_is_put_in_force():
         one.wait("it denies", lambda: one.get("/v1/kv/a", ROOT_TOKEN) and one.ask("PUT", "/v1/kv/a", b"1").status == 403)
 
 
+def a_later_deny_needs_no_token_in_the_files():
+    with consul_agent.Yard(PROGRAM) as yard:
+        one = yard.add("one", "-server", "-bootstrap", "-hcl", "acl { enabled = true }").start()
+        one.wait("it leads", lambda: one.get("/v1/status/leader"))
+        root = one.ask("PUT", "/v1/acl/bootstrap").json()["SecretID"]
+        one.stop()
+        one.start("-hcl", 'acl { default_policy = "deny" }')
+        one.wait("the cluster denies", lambda: (one.get("/v1/flotilla/access", root) or {}).get("default") == "deny")
+        equal(one.ask("PUT", "/v1/kv/a").status, 403)
+        one.wait("it allows again", lambda: one.ask("PUT", "/v1/flotilla/access", {"default": "allow"}, token=root).status == 200
+                 and one.ask("PUT", "/v1/kv/a").status == 200)
+
+
 def with_tokens_asked_for_nobody_is_served_before_there_are_any():
     acl = 'acl { enabled = true, default_policy = "%s", tokens { agent_recovery = "spare" } }'
     with consul_agent.Yard(PROGRAM) as yard:
@@ -203,5 +216,6 @@ if __name__ == "__main__":
     sys.exit(rig.run_cases([
         servers_wait_for_as_many_as_they_expect_and_later_ones_join, a_server_with_another_key_or_data_center_is_told_so,
         files_are_read_again_and_a_mistake_changes_nothing, tokens_and_scripts_are_as_the_files_say, a_later_deny_is_put_in_force,
+        a_later_deny_needs_no_token_in_the_files,
         with_tokens_asked_for_nobody_is_served_before_there_are_any, nobody_gets_in_before_the_first_token_of_the_files,
         a_server_that_names_its_leader_takes_the_first_token, a_process_describes_itself_before_it_has_a_cluster_and_a_server_has_metadata, dev_keeps_nothing]))

@@ -210,25 +210,6 @@ static enum err definitions_call(struct agent_sync *syncer, const struct definit
                : err_note_set(note, ERR_DENIED, "%.*s", BYTES_PRINT(buf_bytes(&reply->body)));
 }
 
-/* Of a cluster that has begun with "allow", while the files say "deny" by now. */
-static enum err definitions_deny(struct agent_sync *syncer)
-{
-    struct http_reply reply = {.status = 0};
-    struct err_note note = {{0}};
-    json_t *token = json_string(syncer->cfg.conf->first_token);
-    json_t *body = json_pack("{ss}", "default", "deny");
-    const struct definitions_ask ask = {
-        .method = HTTP1_METHOD_PUT, .path = "/v1/flotilla/access", .token = token, .body = body};
-    enum err err = definitions_call(syncer, &ask, &reply, &note);
-    if (err == ERR_DENIED) {
-        log_event(LOG_DEFINITION_REFUSED, "what=%s detail=%s", "default_policy", note.text);
-    }
-    json_decref(token);
-    json_decref(body);
-    http_reply_done(&reply);
-    return err;
-}
-
 /* A cluster that has tokens already refuses it. */
 static enum err definitions_first_token(struct agent_sync *syncer)
 {
@@ -244,8 +225,6 @@ static enum err definitions_first_token(struct agent_sync *syncer)
     enum err err = definitions_call(syncer, &ask, &reply, &note);
     if (err == ERR_DENIED && reply.status != 403) {
         log_event(LOG_DEFINITION_REFUSED, "what=%s detail=%s", "initial_management", note.text);
-    } else if (err == ERR_DENIED && denies) {
-        err = definitions_deny(syncer);
     }
     syncer->first_token_due = err != ERR_OK && err != ERR_DENIED;
     json_decref(body);

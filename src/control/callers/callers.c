@@ -15,13 +15,19 @@
 /* Then who waits is told that there is no leader, as every other request is. */
 #define PATIENCE CLK_S(10)
 
+enum {
+    DENIAL_MAX = 64
+};
+
 struct callers {
     struct node_edge *edge;
     struct access_table *table; /* as the state had it last; NULL: not read yet */
     bool believed;              /* it is not from before the start */
     bool has_tokens;            /* the state, whatever the table says */
-    bool has_denied;            /* likewise, at any time since the start */
+    bool has_denied;            /* likewise, at any time since it is believed */
     struct callers_demand demand;
+    struct node_proposal denial;
+    bool proposes;
     /* index of the last change; 0: all that there was is in the table */
     uint64_t told;
     uint64_t generation;
@@ -43,11 +49,29 @@ static const struct node_call who = {.principal = {(const uint8_t *)"system:acce
 
 /* ---- compiling ------------------------------------------------------------------------------- */
 
+static void on_next_attempt(struct loop_timer *timer);
+
 /* An operator may go back to "allow" once the state has denied. */
+static bool owes_denial(const struct callers *c)
+{
+    return c->demand.denies && !c->has_denied;
+}
+
+static void ask_in_a_while(struct callers *c)
+{
+    struct loop *loop = node_edge_loop(c->edge);
+    if (!c->asks && !loop_timer_is_set(&c->next_attempt)) {
+        loop_timer_set(loop, &c->next_attempt, loop_now(loop) + PAUSE, on_next_attempt);
+    }
+}
+
 static void meet_demand(struct callers *c)
 {
-    if ((c->demand.has_first && !c->has_tokens) || (c->demand.denies && !c->has_denied)) {
+    if ((c->demand.has_first && !c->has_tokens) || owes_denial(c)) {
         c->table = access_table_shut(c->table);
+    }
+    if (c->has_tokens && owes_denial(c)) {
+        ask_in_a_while(c);
     }
 }
 
@@ -64,8 +88,8 @@ static bool take_snapshot(struct callers *c, const struct node_snapshot *snapsho
     access_table_free(c->table);
     c->table = table;
     c->has_tokens = access_is_on(table);
-    c->has_denied =
-        c->has_denied || (c->has_tokens && !access_allows_rest(access_anonymous(table)));
+    c->has_denied = c->has_denied ||
+                    (c->believed && c->has_tokens && !access_allows_rest(access_anonymous(table)));
     meet_demand(c);
     c->generation++;
     c->told = snapshot->index >= c->told ? 0 : c->told;
@@ -137,17 +161,47 @@ static void on_next_attempt(struct loop_timer *timer)
     ask(CONTAINER_OF(timer, struct callers, next_attempt));
 }
 
+static void on_denied(struct node_proposal *proposal, enum err err,
+                      const struct node_result *result)
+{
+    if (err == ERR_OK && result->verdict.err == ERR_OK) {
+        log_event(LOG_ACCESS_CHANGED, "change=default_deny who=%.*s", BYTES_PRINT(who.principal));
+    }
+    CONTAINER_OF(proposal, struct callers, denial)->proposes = false;
+}
+
+/* Of a cluster that allows, while this node's settings deny. txn: as the leader has it. */
+static void propose_denial(struct callers *c, struct table_txn *txn)
+{
+    struct access_state state;
+    struct buf body;
+    if (c->proposes || access_state_get(txn, &state) != ERR_OK || !state.on || !state.allow) {
+        return;
+    }
+    state.allow = false;
+    c->denial.done = on_denied;
+    buf_init(&body, DENIAL_MAX);
+    c->proposes =
+        access_set_encode(&state, &body) == ERR_OK &&
+        node_propose(c->edge, &who, ACCESS_CMD_SET, buf_bytes(&body), &c->denial) == ERR_OK;
+    buf_done(&body);
+}
+
 static void on_answer(struct node_reading *reading, enum err err,
                       const struct node_snapshot *snapshot)
 {
     struct callers *c = CONTAINER_OF(reading, struct callers, asking);
     struct loop *loop = node_edge_loop(c->edge);
     bool alone = err != ERR_OK && node_is_cut_off(node_edge_node(c->edge));
-    c->asks = false;
-    if (err == ERR_OK && (c->told > 0 || !c->believed)) {
+    bool is_news = err == ERR_OK && (c->told > 0 || !c->believed);
+    c->believed = c->believed || err == ERR_OK;
+    if (is_news) {
         (void)take_snapshot(c, snapshot);
     }
-    c->believed = c->believed || err == ERR_OK;
+    c->asks = false;
+    if (err == ERR_OK && owes_denial(c)) {
+        propose_denial(c, snapshot->txn);
+    }
     c->since = c->since == 0 ? loop_now(loop) : c->since;
     if (err != ERR_OK && err != ERR_STOPPING && !alone && loop_now(loop) - c->since < PATIENCE) {
         loop_timer_set(loop, &c->next_attempt, loop_now(loop) + PAUSE, on_next_attempt);
@@ -162,6 +216,8 @@ static void on_answer(struct node_reading *reading, enum err err,
     if (!list_empty(&c->waits) || (!c->believed && !alone && err != ERR_STOPPING)) {
         loop_timer_set(loop, &c->next_attempt, loop_now(loop) + (err == ERR_OK ? 0 : PAUSE),
                        on_next_attempt);
+    } else if (c->has_tokens && owes_denial(c) && err != ERR_STOPPING) {
+        ask_in_a_while(c);
     }
 }
 
@@ -266,6 +322,9 @@ void callers_close(struct node_edge *edge)
     loop_timer_cancel(loop, &c->next_attempt);
     if (c->asks) {
         node_read_cancel(edge, &c->asking);
+    }
+    if (c->proposes) {
+        node_propose_cancel(edge, &c->denial);
     }
     node_unlisten(edge, &c->listener);
     node_watch_remove(edge, &c->watch);

@@ -32,7 +32,8 @@ const struct access_table *callers_table(struct node_edge *edge);
 const struct access_table *callers_table_here(struct node_edge *edge);
 
 /* What this node's own settings say of tokens. It holds until the state says as much: so no door
- * serves anybody as if there were none, before the first one is made. */
+ * serves anybody as if there were none, before the first one is made. A state that allows where
+ * the settings deny is made to deny, once after each start. */
 struct callers_demand {
     bool denies;    /* what no rule speaks of */
     bool allows;    /* likewise; neither: the settings do not ask for tokens */
