@@ -164,7 +164,8 @@ static bool is_settling(const struct survey *survey, const struct member *member
     const struct raft_member *present =
         raft_config_find(&survey->status->meta.config, member->node);
     return survey->pilot.settling_ms > 0 && (present == NULL || present->role == RAFT_LEARNER) &&
-           survey->now_ms < member->since_ms + survey->pilot.settling_ms;
+           (member->state != MEMBER_ALIVE ||
+            survey->now_ms < member->since_ms + survey->pilot.settling_ms);
 }
 
 /* ---- the look -------------------------------------------------------------------------------- */
