@@ -279,7 +279,7 @@ def no_route_lets_anybody_in():
                 target = path.replace("*", {"/v1/flotilla/groups/*": "2/kv/x", "/v1/flotilla/nodes/*": "1/v1/flotilla/members", "/v1/health/state/*": "any",
                                             "/v1/query/*": query,
                                             "/v1/flotilla/services/*": "x/mode" if method != "GET" else "x"}.get(path, session if "/session/" in path else "x"))
-                target += "?enable=true" if "maintenance" in path else ""
+                target += "?enable=true" if "maintenance" in path else "?recurse" if path == "/v1/kv" else ""
                 answer = ask(node, method, target, bodies.get(path, "").replace("NODE", name))
                 if verb == "WEB_LISTS" or (method, path) == ("GET", "/v1/query"):
                     fine = answer.status == 403 or (answer.status == 200 and "web" not in answer.text() and "secret" not in answer.text())
@@ -287,6 +287,7 @@ def no_route_lets_anybody_in():
                     fine = answer.status == 403 or verb == "WEB_OPEN" or (answer.status == 404 and path.startswith("/commands"))
                 fine = fine or (path == "/v1/txn" and answer.status == 409 and "Permission denied" in answer.text())
                 fine = fine or (path.startswith(("/v1/agent/health/", "/v1/internal/ui/node/")) and answer.status == 404 and "web" not in answer.text())
+                fine = fine or (path == "/v1/kv" and (answer.status, answer.text()) == (404, ""))
                 check(fine, f"{method} {target} ({verb}): {answer.status} {answer.text()[:300]}")
 
 
