@@ -111,6 +111,9 @@ def the_pages_lists_sum_up():
     for path in ("health/ingress/db", "catalog/gateway-services/db"):
         equal(call(two, f"GET {path}").json(), [])
     equal([usage[key] for key in ("Nodes", "Services", "ServiceInstances", "BillableServiceInstances")], [4, 4, 7, 4])
+    call(two, "PUT agent/service/register", {"ID": "namesake", "Name": "consul"})
+    equal(call(two, "GET operator/usage").json()["Usage"]["dc1"]["Services"], 4)
+    call(two, "PUT agent/service/deregister/namesake")
 
 
 def an_agent_is_made_to_leave_when_it_has_failed():

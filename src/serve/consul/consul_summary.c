@@ -450,8 +450,7 @@ static enum err count_a_node(void *context, const struct member *member)
 
 static enum err count_a_service(void *context, const struct registry_service *service)
 {
-    (void)service;
-    (*(uint64_t *)context)++;
+    *(uint64_t *)context += bytes_eq_str(service->key, "consul") ? 0 : 1; /* counted already */
     return ERR_OK;
 }
 
