@@ -14,8 +14,15 @@
 
 enum {
     ARENA_CHUNK = 64 * 1024,
-    ARENA_MAX = 256 * 1024 * 1024
+    POLICY_BYTES_MAX = 16 * ACCESS_RULES_MAX, /* compiled, with the lists that it has outgrown */
+    GRANT_BYTES_MAX = 4096                    /* likewise an identity or a template */
 };
+
+/* All that the limits of access.h let into the rows has room: were a table not built, a token that
+ * was removed would go on working. Only what is used is allocated. */
+#define ARENA_MAX                                                                                  \
+    ((size_t)ACCESS_POLICIES_MAX * POLICY_BYTES_MAX +                                              \
+     (size_t)(ACCESS_TOKENS_MAX + ACCESS_ROLES_MAX) * ACCESS_GRANTS_MAX * GRANT_BYTES_MAX)
 
 #define NOTHING UINT32_MAX
 

@@ -49,7 +49,7 @@ static enum err put_with(struct world *w, const struct access_object *object,
 {
     struct buf list;
     struct access_object copy = *object;
-    buf_init(&list, 4096);
+    buf_init(&list, ACCESS_RULES_MAX);
     for (size_t i = 0; i < count; i++) {
         assert_int_equal(access_grant_add(&list, &grants[i]), ERR_OK);
     }
@@ -302,6 +302,28 @@ static void holders_of_a_role_share_what_it_gives(void **state)
     access_table_free(table);
 }
 
+/* Else a token that is removed would go on working. These take more than 256 MiB. */
+static void tokens_within_the_limits_make_a_table(void **state)
+{
+    struct world *w = *state;
+    struct access_grant grants[ACCESS_GRANTS_MAX];
+    uint8_t names[ACCESS_GRANTS_MAX][128];
+    for (size_t i = 0; i < ACCESS_GRANTS_MAX; i++) {
+        memset(names[i], 'a', sizeof(names[i]));
+        names[i][0] = (uint8_t)('a' + i / 8);
+        names[i][1] = (uint8_t)('a' + i % 8);
+        grants[i] = (struct access_grant){ACCESS_GRANT_SERVICE, bytes_of(names[i], 128)};
+    }
+    assert_int_equal(begin(w, SECRET, 0), ERR_OK);
+    for (uint32_t n = 1; n <= ACCESS_LOGINS_UP_TO; n++) {
+        struct access_object token = {.kind = ACCESS_TOKEN};
+        put_u32_be(token.id.bytes + 4, n);
+        put_u32_be(token.secret + 4, n);
+        assert_int_equal(put_with(w, &token, grants, ACCESS_GRANTS_MAX), ERR_OK);
+    }
+    access_table_free(build(w));
+}
+
 static void an_expired_token_is_nobodys(void **state)
 {
     struct world *w = *state;
@@ -446,6 +468,7 @@ int main(void)
         WORLD_TEST(a_whole_subtree_needs_that_no_rule_below_says_less),
         WORLD_TEST(roles_and_identities_give_what_they_stand_for),
         WORLD_TEST(holders_of_a_role_share_what_it_gives),
+        WORLD_TEST(tokens_within_the_limits_make_a_table),
         WORLD_TEST(an_expired_token_is_nobodys),
         WORLD_TEST(without_a_beginning_nobody_is_asked),
         WORLD_TEST(it_begins_once_or_again_with_a_newer_proof),
