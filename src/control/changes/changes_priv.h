@@ -91,6 +91,7 @@ struct changes_instance {
     struct map_node by_id;
     struct list link;
     struct changes_service *service;
+    char *outside; /* the name of its node, if that is an outside one; else NULL */
     uint32_t node; /* of an id that others have, too; else 0 */
     uint32_t look;
     uint64_t modify_index;

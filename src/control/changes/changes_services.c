@@ -4,6 +4,7 @@
 #include "catalog/catalog_seat.h"
 #include "check/check.h"
 #include "mem/mem.h"
+#include "outside/outside.h"
 #include "text/text.h"
 
 #include <stdio.h>
@@ -81,6 +82,7 @@ static void drop_instance(struct changes *c, struct changes_instance *instance)
 {
     map_remove(&c->known_instances, &instance->by_id);
     list_remove(&instance->link);
+    mem_free(instance->outside);
     mem_free(instance);
 }
 
@@ -341,6 +343,19 @@ static struct changes_instance *add_known(struct changes *c, const struct instan
     return known;
 }
 
+static enum err note_outside_node(struct table_txn *txn, struct changes_instance *known,
+                                  uint32_t number)
+{
+    struct outside_node node;
+    char name[OUTSIDE_NAME_MAX + 1];
+    enum err err =
+        registry_is_outside(number) ? outside_get(txn, number, &node, NULL) : ERR_NOT_FOUND;
+    err = err == ERR_OK ? bytes_to_cstr(node.name, name, sizeof(name)) : err;
+    mem_free(known->outside);
+    known->outside = err == ERR_OK ? mem_strdup(name) : NULL;
+    return err == ERR_NOT_FOUND ? ERR_OK : err;
+}
+
 static bool is_well(unsigned marks)
 {
     return (marks & MARK_CRITICAL) == 0;
@@ -376,6 +391,7 @@ static enum err look_at_instance(void *context, const struct registry_instance *
         tell_parts(c, known, instance);
     }
     tell_marks(c, known, &s);
+    err = err == ERR_OK ? note_outside_node(look->txn, known, instance->node) : err;
     enum log_id event = status == REGISTRY_CRITICAL ? LOG_INSTANCE_CRITICAL : LOG_INSTANCE_WELL;
     return !is_new && turned ? tell_status(look, known, event, &s) : err;
 }
@@ -414,11 +430,63 @@ static enum err look_at_seat(struct changes *c, struct table_txn *txn, struct by
     return err == ERR_NOT_FOUND ? ERR_OK : err;
 }
 
+/* Of one on an outside node: changes_instance.node, by the name of that. ERR_NOT_FOUND. */
+static enum err apart_by_name(struct table_txn *txn, const struct changes_instance *known,
+                              uint32_t *ret_apart)
+{
+    struct registry_instance instance;
+    uint32_t node = 0;
+    enum err err = outside_number_by_name(txn, bytes_of_str(known->outside), &node);
+    err = err == ERR_OK
+              ? registry_instance_on(txn, node, bytes_of(known->id, known->len), &instance)
+              : err;
+    if (err == ERR_OK) {
+        *ret_apart = catalog_apart(&instance);
+    }
+    return err;
+}
+
+/* A restore gives outside nodes other numbers, and may set another one of namesakes apart: they are
+ * the same instances. All leave their places before any takes its new one. */
+static enum err follow_outside_nodes(struct changes *c, struct table_txn *txn,
+                                     struct changes_service *service)
+{
+    struct list moving;
+    enum err err = ERR_OK;
+    list_init(&moving);
+    LIST_FOREACH_SAFE (link, after, &service->instances) {
+        struct changes_instance *known = CONTAINER_OF(link, struct changes_instance, link);
+        uint32_t apart = known->node;
+        err = err == ERR_OK && known->outside != NULL ? apart_by_name(txn, known, &apart) : err;
+        err = err == ERR_NOT_FOUND ? ERR_OK : err;
+        if (apart != known->node) {
+            map_remove(&c->known_instances, &known->by_id);
+            list_remove(link);
+            list_push_back(&moving, link);
+            known->node = apart;
+        }
+    }
+    for (struct list *link; (link = list_pop_front(&moving)) != NULL;) {
+        struct changes_instance *known = CONTAINER_OF(link, struct changes_instance, link);
+        const struct instance_place place = {service, known->node, bytes_of(known->id, known->len)};
+        struct changes_instance *ousted = known_instance(c, &place);
+        if (ousted != NULL) {
+            tell_gone(c, ousted);
+        }
+        map_insert(&c->known_instances, &known->by_id, hash_place(c, &place));
+        list_push_back(&service->instances, link);
+    }
+    return err;
+}
+
 static enum err look_at_service(void *context, const struct registry_service *service)
 {
     struct service_look *look = context;
     look->service = meet_service(look->changes, service->key);
-    return registry_service_instances(look->txn, service->key, false, look_at_instance, look);
+    enum err err = follow_outside_nodes(look->changes, look->txn, look->service);
+    return err == ERR_OK
+               ? registry_service_instances(look->txn, service->key, false, look_at_instance, look)
+               : err;
 }
 
 static enum err look_at_services(struct changes *c, struct table_txn *txn)
