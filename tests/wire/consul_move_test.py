@@ -323,6 +323,53 @@ def what_was_left_out_is_not_removed_later():
                 follower.kill()
 
 
+def nobody_arrives_without_a_policy_that_holds_them_back():
+    def id_of(number):
+        return f"{number:08}-2222-4222-8222-222222222222"
+
+    def links(*numbers):
+        return [{"ID": id_of(number)} for number in numbers]
+
+    tokens = {11: {"Policies": links(1, 2)}, 12: {"Policies": links(1), "Roles": links(9)}, 13: {"Policies": links(1, 4)},
+              14: {"Policies": links(1, 3, 8)}, 15: {"Policies": links(1, 5)}}
+    policies = {1: {"Name": "a-b", "Rules": 'key_prefix "" { policy = "write" }'},
+                2: {"Name": "long", "Rules": 'key "s" { policy = "deny" }\n' * 2000},
+                3: {"Name": "gives", "Rules": 'key "s" { policy = "write" }\n' * 2000},
+                4: {"Name": "far", "Rules": 'key "s" { policy = "read" }', "Datacenters": ["dc1x"]},
+                5: {"Name": "idle", "Rules": 'key "s" { policy = "deny" }', "Datacenters": ["dc2"]}}
+    records = [(0, {"Node": "n", "Address": "192.0.2.1", "Datacenter": "dc1x"}),
+               *((17, {"AccessorID": id_of(number), "SecretID": id_of(number + 10), **more}) for number, more in tokens.items()),
+               *((19, {"ID": id_of(number), **more}) for number, more in policies.items()), (23, {"ID": id_of(9), "Name": "r", "Policies": links(2)})]
+    archive = packed({**unpacked(REAL.read_bytes()),
+                      "state.bin": message({"LastIndex": 1}) + b"".join(bytes([kind]) + message(record) for kind, record in records)})
+    with consul_agent.Yard(PROGRAM) as yard:
+        one = server(yard, "one")
+        ours = one.ask("PUT", "/v1/acl/bootstrap").json()["SecretID"]
+        (yard.root / "a.snap").write_bytes(archive)
+        for bring in (lambda: run("import", "consul", yard.root / "a.snap", "--addr", f"127.0.0.1:{one.http}", code=1, token=ours),):
+            said = bring()
+            equal([one.ask("PUT", "/v1/kv/s", b"1", id_of(number + 10)).status for number in tokens], [403, 403, 403, 200, 200])
+            equal((one.get("/v1/acl/roles", ours), said.count("it might do more")), ([], 4))
+
+
+def an_instance_that_a_restore_brings_again_has_no_history_of_it():
+    def web(node):
+        return {"Node": node, "Address": f"192.0.2.{len(node)}", "Service": {"ID": "twin", "Service": "twin"}}
+
+    def history():
+        return run("service", "history", "twin", "--addr", f"127.0.0.1:{one.http}", "--json")
+
+    archive = real_with(*((0, record) for node in ("a", "bb", "ccc", "eeeee") for record in ({**web(node), "Service": 0}, web(node))))
+    with consul_agent.Yard(PROGRAM) as yard:
+        one = server(yard, "one")
+        for node in ("dddd", "ccc", "bb", "a"):
+            equal(one.ask("PUT", "/v1/catalog/register", web(node)).status, 200)
+        one.wait("four have come", lambda: history().count("instance_came") == 4)
+        equal(one.ask("PUT", "/v1/snapshot", archive, timeout_s=60).status, 200)
+        one.wait("one has gone, one has come", lambda: "instance_gone" in history() and "192.0.2.5" in history())
+        equal([history().count(f"instance_{what}") for what in ("came", "gone", "changed")], [5, 1, 0])
+
+
 def a_token_gets_a_policy_that_comes_after_it():
     """Both were made between the reading of the policies and that of the tokens."""
     policy, token = {"ID": QUERY, "Name": "p"}, {"AccessorID": SESSION, "SecretID": READER, "Policies": [{"ID": QUERY, "Name": "p"}]}
@@ -341,7 +388,7 @@ def a_token_gets_a_policy_that_comes_after_it():
                               env={**os.environ, "FLOTILLA_TOKEN": here}, stdout=subprocess.PIPE, stderr=subprocess.DEVNULL,
                               preexec_fn=rig.die_with_parent) as follower:
             try:
-                check(b"copied: 1," in follower.stdout.readline(), "the token has come")
+                check(b"copied: 0," in follower.stdout.readline(), "the token waits: nobody knows what its policy denies")
                 shown["/v1/acl/policies"] = [policy]
                 follower.stdout.readline()
                 equal([link["Name"] for link in new.get(f"/v1/acl/token/{SESSION}", here).get("Policies") or []], ["p"])
@@ -358,4 +405,5 @@ if __name__ == "__main__":
         sessions_locks_and_queries_are_restored_with_their_ids, restores_of_consul_are_whole_also_two_at_once, shared_keys_stay_their_znodes,
         what_servers_and_agents_have_outlives_a_restore_of_either_kind, what_was_left_out_is_not_removed_later,
         an_agent_registers_its_files_at_servers_that_come_back_older, a_check_comes_with_its_definition_for_whoever_watches_it,
-        a_token_gets_a_policy_that_comes_after_it]))
+        a_token_gets_a_policy_that_comes_after_it, nobody_arrives_without_a_policy_that_holds_them_back,
+        an_instance_that_a_restore_brings_again_has_no_history_of_it]))

@@ -20,6 +20,7 @@ struct consul_import {
     struct cli_import import;
     struct migration_report report;
     const char *source;
+    bool is_saved;
     struct client theirs; /* of a URL */
     struct http_field token;
     struct migration copied;
@@ -49,8 +50,11 @@ static enum err import_area(struct consul_import *self, enum migration_area area
 {
     const struct client *client = &self->import.work.client;
     const struct http_call here = client_call(client, HTTP1_METHOD_GET, BYTES_LITERAL("/"));
-    const struct migration_move move = {
-        .wanted = wanted, .copied = &self->copied, .told = &self->told, .report = &self->report};
+    const struct migration_move move = {.wanted = wanted,
+                                        .is_of_one_moment = self->is_saved,
+                                        .copied = &self->copied,
+                                        .told = &self->told,
+                                        .report = &self->report};
     enum err err = migration_bring(&here, area, &move, note);
     self->import.round.there += migration_count(wanted, area) - self->there[area];
     self->there[area] = migration_count(wanted, area);
@@ -186,6 +190,7 @@ int cli_import_consul(const struct cli_call *call)
     }
     self.token = (struct http_field){BYTES_LITERAL("X-Consul-Token"),
                                      bytes_of_str(token != NULL ? token : "")};
+    self.is_saved = saved;
     self.import.once = saved ? import_saved : import_living;
     migration_init(&self.copied);
     migration_init(&self.told);

@@ -26,6 +26,8 @@ enum {
     RESTORE_TOLD_MAX = 100
 };
 
+#define RESTORE_LACKS "a policy or role of it has not come, without which it might do more"
+
 /* Stable numbers; with what the body is. Each comes after those that it needs. */
 enum restore_thing {
     RESTORE_CALLER = 1, /* the id of a token */

@@ -1,6 +1,7 @@
 /* A migration: its things, and reading them from an API. */
 #include "consul/consul_migration.h"
 
+#include "access/access_rules.h"
 #include "consul/consul_migration_priv.h"
 #include "map/map.h"
 #include "text/text.h"
@@ -11,7 +12,9 @@
 enum {
     ASK_TEXT_MAX = 64 * 1024 * 1024,
     ANSWER_BYTES_MAX = 512 * 1024 * 1024,
-    ANSWER_DEPTH_MAX = 32
+    ANSWER_DEPTH_MAX = 32,
+    RULES_ARENA_CHUNK = 4096,
+    RULES_ARENA_MAX = 4 * 1024 * 1024
 };
 
 /* The fields that travel. */
@@ -22,7 +25,7 @@ static const char *const MIGRATION_FIELDS[MIGRATION_KINDS] = {
     [MIGRATION_SERVICE] = "ID,Service,Kind,Tags,Address,Port,Meta,TaggedAddresses,Weights,"
                           "EnableTagOverride",
     [MIGRATION_CHECK]   = "CheckID,Name,Status,Notes,Output,ServiceID,Definition",
-    [MIGRATION_POLICY]  = "ID,Name,Description,Rules,Datacenters",
+    [MIGRATION_POLICY]  = "ID,Name,Description,Rules,Datacenters,Idle",
     [MIGRATION_ROLE]    = "ID,Name,Description,Policies,ServiceIdentities,NodeIdentities,"
                           "TemplatedPolicies",
     [MIGRATION_METHOD]  = "Name,Type,DisplayName,Description,MaxTokenTTL,TokenLocality,Config,"
@@ -172,11 +175,39 @@ bool migration_holds_in(const json_t *thing, const char *datacenter)
     return holds && (one[0] == '\0' || strcmp(one, datacenter) == 0);
 }
 
+void migration_note_idle(json_t *policy, const char *datacenter)
+{
+    bool idle = datacenter[0] != '\0' && !migration_holds_in(policy, datacenter);
+    (void)json_object_set_new(policy, "Idle", json_boolean(idle));
+}
+
+/* Also "read" does: it counts before a "write" with a shorter prefix, and before default_policy. */
+static enum err migration_rule_gives_all(void *context, const struct access_rule *rule)
+{
+    (void)context;
+    return rule->level == ACCESS_WRITE ? ERR_OK : ERR_DENIED;
+}
+
+bool migration_restricts(const json_t *policy)
+{
+    struct arena arena;
+    struct err_note note = {{0}};
+    if (json_is_true(json_object_get(policy, "Idle"))) {
+        return false;
+    }
+    arena_init(&arena, RULES_ARENA_CHUNK, RULES_ARENA_MAX);
+    enum err err = access_rules_read(json_in_text(json_object_get(policy, "Rules")), &arena,
+                                     migration_rule_gives_all, NULL, &note);
+    arena_done(&arena);
+    return err != ERR_OK;
+}
+
 json_t *migration_access_here(enum migration_kind kind, const json_t *body, const char *datacenter,
                               const char **ret_why)
 {
     static const char *const LISTS[] = {"ServiceIdentities", "NodeIdentities", "TemplatedPolicies"};
     json_t *made = json_deep_copy(body);
+    (void)json_object_del(made, "Idle");
     if (kind == MIGRATION_POLICY || kind == MIGRATION_ROLE) {
         (void)json_object_set_new(made, "Name",
                                   migration_access_name(migration_text(body, "Name")));
@@ -419,6 +450,20 @@ static const struct migration_reading {
     [MIGRATION_QUERY] = {"/v1/query", NULL, NULL},
 };
 
+/* Of data centers the nearest is named first, which is its own. */
+static enum err migration_note_all_idle(const struct http_call *side, json_t *policies,
+                                        struct err_note *note)
+{
+    json_t *names = NULL;
+    enum err err = migration_get(side, "/v1/catalog/datacenters", &names, note);
+    const char *own = json_string_value(json_array_get(names, 0));
+    for (size_t i = 0; i < json_array_size(policies); i++) {
+        migration_note_idle(json_array_get(policies, i), own != NULL ? own : "");
+    }
+    json_decref(names);
+    return err;
+}
+
 static enum err migration_read_kind(const struct http_call *side, enum migration_kind kind,
                                     struct migration *migration, struct err_note *note)
 {
@@ -435,6 +480,8 @@ static enum err migration_read_kind(const struct http_call *side, enum migration
         json_decref(things);
         err = migration_getting_end(getting, &things);
     }
+    err = err == ERR_OK && kind == MIGRATION_POLICY ? migration_note_all_idle(side, things, note)
+                                                    : err;
     for (size_t i = 0; err == ERR_OK && i < json_array_size(things); i++) {
         const json_t *thing = json_array_get(things, i);
         json_t *services = json_object_get(thing, "Services");

@@ -107,6 +107,7 @@ ERR_CHECKED enum err migration_read(const struct http_call *side, enum migration
 
 struct migration_move {
     const struct migration *wanted;
+    bool is_of_one_moment; /* so a link to what it does not have is to something removed */
     /* What has arrived here, as it was then; follows each answer. What differs from it is written;
      * what it has more is removed. */
     struct migration *copied;

@@ -1,6 +1,7 @@
 /* A migration: bringing it here. What is new or differs is written, in the order of the kinds; then
  * what has gone is removed, in the other order. */
 #include "consul/consul_migration_priv.h"
+#include "restore/restore_merge.h"
 #include "json/json_in.h"
 
 #include <stdio.h>
@@ -177,6 +178,32 @@ static json_t *bring_links(const struct bringing *self, const json_t *links,
     return named;
 }
 
+/* Whether one of these has not come as it is there, and its holder might do more without it. */
+static bool bring_lacks(const struct bringing *self, const json_t *links, enum migration_kind kind)
+{
+    json_t *things = self->move->wanted->of[kind];
+    bool lacks = false;
+    for (size_t i = 0; i < json_array_size(links); i++) {
+        const char *id = migration_text(json_array_get(links, i), "ID");
+        void *at = json_object_iter(things);
+        if (strcmp(id, MIGRATION_MANAGEMENT_ID) == 0) {
+            return false;
+        }
+        while (at != NULL && strcmp(migration_text(json_object_iter_value(at), "ID"), id) != 0) {
+            at = json_object_iter_next(things, at);
+        }
+        if (at == NULL) {
+            lacks = lacks || !self->move->is_of_one_moment;
+        } else if (!json_equal(
+                       json_object_iter_value(at),
+                       json_object_get(self->move->copied->of[kind], json_object_iter_key(at)))) {
+            lacks =
+                lacks || kind == MIGRATION_ROLE || migration_restricts(json_object_iter_value(at));
+        }
+    }
+    return lacks;
+}
+
 static void bring_access(struct bringing *self, struct bytes name, const json_t *body)
 {
     char path[32];
@@ -193,6 +220,11 @@ static void bring_access(struct bringing *self, struct bytes name, const json_t 
                   bytes_eq_str(id, migration_text(self->caller, "AuthMethod")));
     if (self->kind == MIGRATION_TOKEN && id.len == 0 && (secret[0] == '\0' || secret[0] == '<')) {
         why = "its secret is not shown: ask with a token that has acl = \"write\"";
+    }
+    if (why == NULL && !self->removes &&
+        (bring_lacks(self, json_object_get(body, "Policies"), MIGRATION_POLICY) ||
+         bring_lacks(self, json_object_get(body, "Roles"), MIGRATION_ROLE))) {
+        why = RESTORE_LACKS;
     }
     /* A namesake here is not meant: it believes others. */
     const char *method = migration_text(body, "AuthMethod");

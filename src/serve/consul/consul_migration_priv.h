@@ -24,6 +24,10 @@ bool migration_is_own(enum migration_kind kind, const json_t *thing);
 json_t *migration_pick(enum migration_kind kind, const json_t *thing);
 /* Whether a policy or identity holds in this data center. */
 bool migration_holds_in(const json_t *thing, const char *datacenter);
+/* Notes in a policy that it did not hold where it comes from; datacenter "": that is not known. */
+void migration_note_idle(json_t *policy, const char *datacenter);
+/* Whether who has this policy might do more without it. */
+bool migration_restricts(const json_t *policy);
 /* A policy's or role's name as it is here; owned by the caller. */
 json_t *migration_access_name(const char *name);
 /* The same of a whole policy, role or token: without identities for other data centers. *ret_why:

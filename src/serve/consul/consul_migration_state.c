@@ -46,6 +46,7 @@ struct migration_reader {
     struct buf pending; /* begins with a record */
     uint64_t passed;    /* bytes before that */
     bool has_header;
+    json_t *datacenter; /* as its nodes say; NULL: none has */
     /* Of that record: */
     uint64_t measured; /* bytes, which may be more than have come */
     uint64_t values;   /* that were announced */
@@ -149,6 +150,13 @@ static enum err migration_take_record(struct migration_reader *reader, enum migr
     for (size_t i = 0; i < 2 && kind == MIGRATION_TOKEN; i++) {
         (void)json_object_set_new(thing, TIMES[i],
                                   packed_time(packed_bytes(packed_field(packed, TIMES[i]))));
+    }
+    if (kind == MIGRATION_NODE && reader->datacenter == NULL &&
+        migration_text(thing, "Datacenter")[0] != '\0') {
+        reader->datacenter = json_incref(json_object_get(thing, "Datacenter"));
+    } else if (kind == MIGRATION_POLICY) {
+        migration_note_idle(
+            thing, reader->datacenter != NULL ? json_string_value(reader->datacenter) : "");
     }
     if (kind == MIGRATION_KEY) {
         record.key = packed_bytes(packed_field(packed, "Key"));
@@ -308,6 +316,7 @@ void migration_reader_free(struct migration_reader *reader)
 {
     if (reader != NULL) {
         buf_done(&reader->pending);
+        json_decref(reader->datacenter);
         mem_free(reader);
     }
 }
