@@ -127,6 +127,8 @@ test('wire_consul_agent', python, args: [files('consul_agent_test.py'), flotilla
   protocol: 'tap', timeout: 300)
 test('wire_agent', python, args: [files('agent_test.py'), flotilla_exe], env: wire_env, suite: 'wire',
   protocol: 'tap', timeout: 300)
+test('wire_keyring', python, args: [files('keyring_test.py'), flotilla_exe], env: wire_env, suite: 'wire',
+  protocol: 'tap', timeout: 300)
 # Consul's archive, its snapshots, and import.
 test('wire_consul_move', python, args: [files('consul_move_test.py'), flotilla_exe], env: wire_env, suite: 'wire',
   protocol: 'tap', timeout: 300)

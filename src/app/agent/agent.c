@@ -315,18 +315,20 @@ int agent_run(const struct agent_conf *conf, const struct agent_conf_plan *plan,
     struct loop_config loop = {.backend = (enum loop_backend)settings->node.loop_backend,
                                .recv_chunks = 32};
     const struct tls_trust trust = {.authorities = settings->tls_servers};
-    const struct agent_sync_cfg cfg = {.conf = conf,
-                                       .plan = plan,
-                                       .roster = &agent->roster,
-                                       .argc = argc,
-                                       .argv = argv,
-                                       .on_round = agent_on_round,
-                                       .self = agent};
+    struct agent_sync_cfg cfg = {.conf = conf,
+                                 .plan = plan,
+                                 .roster = &agent->roster,
+                                 .argc = argc,
+                                 .argv = argv,
+                                 .on_round = agent_on_round,
+                                 .self = agent};
     struct err_note note = {{0}};
     *agent = (struct agent){.conf = conf, .plan = plan, .settings = settings};
     agent_init(agent);
     process_random(&loop.seed, sizeof(loop.seed));
     enum err err = tls_context_trust(&trust, &agent->trust, &note);
+    err = err == ERR_OK ? keyring_open(conf, plan, &agent->keyring, &note) : err;
+    cfg.keyring = agent->keyring;
     err = err == ERR_OK ? loop_new(&loop, &agent->loop, &note) : err;
     err =
         err == ERR_OK ? process_signals_start(&agent->signals, agent->loop, agent_on_signal) : err;
@@ -343,6 +345,7 @@ int agent_run(const struct agent_conf *conf, const struct agent_conf_plan *plan,
     buf_done(&agent->look.text);
     buf_done(&agent->report.text);
     roster_done(&agent->roster);
+    keyring_close(agent->keyring);
     mem_free(agent);
     return err == ERR_OK ? 0 : 1;
 }

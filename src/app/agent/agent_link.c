@@ -128,6 +128,10 @@ void agent_ask_start(struct agent *agent, struct agent_ask *ask)
     ask->agent = agent;
     ask->canceled = false;
     ask->until = loop_now(agent->loop) + ask->patience;
+    if (agent->keys != NULL) {
+        const struct tls_keys keys = keyring_keys(agent->keyring);
+        tls_context_set_keys(agent->keys, &keys);
+    }
     ask->fetch.tls = agent->keys;
     ask->fetch.keyed = agent->keys != NULL;
     ask->fetch.once = !ask->repeatable;

@@ -92,6 +92,7 @@ struct agent {
 
     /* The link. */
     struct http_client client;
+    struct keyring *keyring;
     struct tls_context *keys; /* NULL: in the clear */
     struct net_addr server;   /* len 0: one is to be chosen */
     struct list asks;

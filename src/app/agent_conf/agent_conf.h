@@ -118,6 +118,9 @@ ERR_CHECKED enum err agent_conf_plan(struct agent_conf *conf, struct agent_conf_
 /* config_plan of a planned configuration, with the doors that Consul has not left shut. */
 ERR_CHECKED enum err agent_conf_server_plan(const struct agent_conf *conf,
                                             struct server_plan *ret_plan, struct err_note *note);
+/* The key of the agents' door for a text as `encrypt` has it. ERR_BAD_INPUT with a note. */
+ERR_CHECKED enum err agent_conf_gossip_key(struct bytes text, struct tls_key *ret_key,
+                                           struct err_note *note);
 /* Where one of `joins` is; blocks for a name. Errors as net_resolve, and ERR_BAD_INPUT. */
 ERR_CHECKED enum err agent_conf_resolve(const char *join, uint16_t port, struct net_addr *ret_addrs,
                                         size_t max, size_t *ret_count, struct err_note *note);

@@ -137,19 +137,27 @@ static const char *agent_conf_file(struct agent_conf *conf, const char *name)
 
 /* ---- the key of the agents' door ------------------------------------------------------------- */
 
-/* What `consul keygen` makes is random, as a secret has to be. */
-static enum err agent_conf_gossip_key(const char *text, struct secret_ring *ret_ring,
-                                      struct err_note *note)
+static void agent_conf_derive(const struct secret *secret, struct tls_key *ret_key)
 {
-    struct buf key = {.data = ret_ring->at[0].bytes, .cap = SECRET_BYTES, .max = SECRET_BYTES};
-    if (text_base64_decode(text_trim(bytes_of_str(text)), &key) != ERR_OK ||
-        key.len < GOSSIP_KEY_MIN || key.len % 8 != 0) {
-        return err_note_set(note, ERR_BAD_INPUT,
-                            "-encrypt: 16, 24 or 32 random bytes in base64 are expected, as "
-                            "\"consul keygen\" or \"openssl rand -base64 32\" makes them");
+    secret_derive(secret, "flotilla 1 agents tls key", ret_key->key, TLS_KEY_BYTES);
+    secret_derive(secret, "flotilla 1 agents tls id", ret_key->id, TLS_ID_BYTES);
+}
+
+/* What `consul keygen` makes is random, as a secret has to be. */
+enum err agent_conf_gossip_key(struct bytes text, struct tls_key *ret_key, struct err_note *note)
+{
+    struct secret_ring ring = {.count = 1};
+    struct buf key = {.data = ring.at[0].bytes, .cap = SECRET_BYTES, .max = SECRET_BYTES};
+    bool is_key = text_base64_decode(text_trim(text), &key) == ERR_OK &&
+                  key.len >= GOSSIP_KEY_MIN && key.len % 8 == 0;
+    if (is_key) {
+        agent_conf_derive(&ring.at[0], ret_key);
     }
-    ret_ring->count = 1;
-    return ERR_OK;
+    secret_forget(&ring);
+    return is_key ? ERR_OK
+                  : err_note_set(note, ERR_BAD_INPUT,
+                                 "16, 24 or 32 random bytes in base64 are expected, as "
+                                 "\"consul keygen\" or \"openssl rand -base64 32\" makes them");
 }
 
 static enum err agent_conf_plan_keys(struct agent_conf *conf, struct tls_keys *keys,
@@ -161,14 +169,17 @@ static enum err agent_conf_plan_keys(struct agent_conf *conf, struct tls_keys *k
     if (config->secret_file == NULL && beside != NULL && access(beside, F_OK) == 0) {
         config->secret_file = beside;
     }
-    enum err err = conf->encrypt != NULL ? agent_conf_gossip_key(conf->encrypt, &ring, note)
-                   : config->secret_file != NULL
-                       ? secret_file_read(config->secret_file, &ring, note)
-                       : ERR_OK;
+    if (conf->encrypt != NULL) {
+        keys->count = 1;
+        return agent_conf_gossip_key(bytes_of_str(conf->encrypt), &keys->at[0], note) == ERR_OK
+                   ? ERR_OK
+                   : err_note_wrap(note, ERR_BAD_INPUT, "-encrypt");
+    }
+    enum err err =
+        config->secret_file != NULL ? secret_file_read(config->secret_file, &ring, note) : ERR_OK;
     keys->count = ring.count;
     for (uint32_t i = 0; i < ring.count; i++) {
-        secret_derive(&ring.at[i], "flotilla 1 agents tls key", keys->at[i].key, TLS_KEY_BYTES);
-        secret_derive(&ring.at[i], "flotilla 1 agents tls id", keys->at[i].id, TLS_ID_BYTES);
+        agent_conf_derive(&ring.at[i], &keys->at[i]);
     }
     secret_forget(&ring);
     return err;

@@ -6,6 +6,7 @@
  * could not tell its agents of them after a start. */
 #include "agent_server/host.h"
 
+#include "agent_server/host_keyring.h"
 #include "agent_sync/agent_sync.h"
 #include "agent_sync/relay.h"
 #include "callers/callers.h"
@@ -30,7 +31,7 @@
 struct host_edge {
     struct web_door door;
     struct host *host;
-    struct tls_context *tls; /* NULL: in the clear */
+    struct host_keys keys;
 };
 
 struct host {
@@ -38,6 +39,9 @@ struct host {
     struct agent_conf *conf;
     const struct agent_conf_plan *plan;
     struct roster roster;
+    struct keyring *keyring;
+    bool founds; /* its cluster is new: nobody can have greeted others alone */
+    clk_ns serves_since;
     struct agent_sync *syncer;
     struct roster_cluster cluster; /* the syncer's until `runs` is set */
     atomic_bool runs;
@@ -79,7 +83,12 @@ static void host_meet(struct host *host, struct http_request *request,
         agent_sync_refuse(request, 400, err_name(err), note.text);
         return;
     }
+    char ring[KEYRING_TEXT_MAX];
+    keyring_answer(host->keyring, request, ring);
+    const struct http_field field = {BYTES_LITERAL(KEYRING_FIELD), bytes_of_str(ring)};
     http_respond(request, &(struct http_answer){.status = 200,
+                                                .fields = &field,
+                                                .field_count = 1,
                                                 .content_type = BYTES_LITERAL("application/json"),
                                                 .body = buf_bytes(request->out)});
 }
@@ -154,11 +163,13 @@ static void lobby_on_deaf(struct process_signals *signals)
 static enum err lobby_run(struct host *host, struct err_note *note)
 {
     const struct agent_conf_plan *plan = host->plan;
-    struct tls_context *tls = plan->keys.count > 0 ? tls_context_new(&plan->keys, 0) : NULL;
+    struct host_keys keys;
     http_server_init(&host->lobby, host->loop, &HTTP_LIMITS_DEFAULT, lobby_on_request);
+    host_keys_open(&keys, host->keyring, &host->lobby, host->conf->encrypt != NULL);
     enum err err = process_signals_start(&host->signals, host->loop, lobby_on_signal);
     host->open = err == ERR_OK ? 2 : 1;
-    err = err == ERR_OK ? http_server_listen(&host->lobby, &plan->door, tls, false, note) : err;
+    err =
+        err == ERR_OK ? http_server_listen(&host->lobby, &plan->door, keys.tls, false, note) : err;
     for (size_t i = 0; i < plan->http_count && err == ERR_OK; i++) {
         err = http_server_listen(&host->lobby, &plan->http[i], NULL, false, note);
     }
@@ -174,7 +185,7 @@ static enum err lobby_run(struct host *host, struct err_note *note)
     while (host->open > 0) {
         loop_turn(host->loop, CLK_NEVER);
     }
-    tls_context_free(tls);
+    host_keys_close(&keys);
     return err;
 }
 
@@ -342,12 +353,22 @@ static void host_on_leave(const struct web_ask *ask)
     }
 }
 
+static void host_on_keyring(const struct web_ask *ask)
+{
+    const struct host *host = host_of(ask);
+    host_keyring_serve(ask, host->keyring,
+                       host->serves_since + (host->founds ? CLK_S(1) : KEYRING_LATELY));
+}
+
+/* The last one is for a server with `encrypt`. */
 static const struct web_route HOST_ROUTES[] = {
     {ROSTER_PATH, WEB_GET, ACCESS_AGENT, WEB_OPEN, host_on_meeting},
     {RELAY_PATH, WEB_GET, ACCESS_AGENT, WEB_OPEN, host_on_dns},
     {JOIN_PATH "*", WEB_PUT, ACCESS_AGENT, WEB_ASKS, host_on_join},
     {"/v1/agent/reload", WEB_PUT, ACCESS_AGENT, WEB_ASKS, host_on_reload},
     {"/v1/agent/leave", WEB_PUT, ACCESS_AGENT, WEB_ASKS, host_on_leave},
+    {"/v1/operator/keyring", WEB_GET | WEB_PUT | WEB_POST | WEB_DELETE, ACCESS_KEYRING,
+     WEB_BY_METHOD, host_on_keyring},
 };
 
 static void host_prepare(struct server_guest *guest, struct web *web)
@@ -369,17 +390,18 @@ static enum err host_open(struct server_guest *guest, struct web *web, struct er
     struct host *host = CONTAINER_OF(guest, struct host, guest);
     const struct agent_conf_plan *plan = host->plan;
     struct host_edge *edge = &host->edges[node_edge_number(web->edge)];
-    *edge =
-        (struct host_edge){.door = {.errors = WEB_ERRORS_PLAIN,
-                                    .routes = HOST_ROUTES,
-                                    .route_count = sizeof(HOST_ROUTES) / sizeof(HOST_ROUTES[0])},
-                           .host = host,
-                           .tls = plan->keys.count > 0 ? tls_context_new(&plan->keys, 0) : NULL};
+    bool rotates = host->conf->encrypt != NULL;
+    *edge = (struct host_edge){
+        .door = {.errors = WEB_ERRORS_PLAIN,
+                 .routes = HOST_ROUTES,
+                 .route_count = sizeof(HOST_ROUTES) / sizeof(HOST_ROUTES[0]) - (rotates ? 0 : 1)},
+        .host = host};
+    host_keys_open(&edge->keys, host->keyring, &web->server, rotates);
     for (size_t i = 0; i < edge->door.route_count; i++) {
         const char *path = HOST_ROUTES[i].path;
         web_mount(web, bytes_of(path, strcspn(path, "*")), &edge->door);
     }
-    enum err err = http_server_listen(&web->server, &plan->door, edge->tls, true, note);
+    enum err err = http_server_listen(&web->server, &plan->door, edge->keys.tls, true, note);
     for (size_t i = 1; i < plan->http_count && err == ERR_OK; i++) {
         err = http_server_listen(&web->server, &plan->http[i], NULL, true, note);
     }
@@ -399,8 +421,7 @@ static void host_close(struct server_guest *guest, struct web *web)
 {
     struct host_edge *edge =
         &CONTAINER_OF(guest, struct host, guest)->edges[node_edge_number(web->edge)];
-    tls_context_free(edge->tls);
-    edge->tls = NULL;
+    host_keys_close(&edge->keys);
 }
 
 static void host_hang_up(struct server_guest *guest)
@@ -434,6 +455,7 @@ static enum err host_serve(struct host *host, bool moved, int argc, char **argv,
     config->peers = NULL;
     if (err == ERR_OK) {
         host->dns = plan.dns.addr;
+        host->serves_since = loop_clock();
         plan.guest = &host->guest;
         plan.again.command = "consul";
         plan.again.word = "agent";
@@ -466,6 +488,7 @@ static enum err host_live(struct host *host, int argc, char **argv, int *ret_cod
 {
     bool moved = false;
     enum err err = host_probe(host, note);
+    err = err == ERR_OK ? keyring_open(host->conf, host->plan, &host->keyring, note) : err;
     err = err == ERR_OK ? founding_read(host, &moved, note) : err;
     if (err != ERR_OK) {
         return err;
@@ -474,6 +497,7 @@ static enum err host_live(struct host *host, int argc, char **argv, int *ret_cod
     const struct agent_sync_cfg cfg = {.conf = host->conf,
                                        .plan = host->plan,
                                        .roster = &host->roster,
+                                       .keyring = host->keyring,
                                        .argc = argc,
                                        .argv = argv,
                                        .on_round = host_on_round,
@@ -484,6 +508,7 @@ static enum err host_live(struct host *host, int argc, char **argv, int *ret_cod
     }
     bool runs = err == ERR_OK && atomic_load(&host->runs);
     if (runs && waits) {
+        host->founds = host->cluster.joins[0] == '\0';
         err = founding_write(host, note);
     }
     if (runs && err == ERR_OK && !host->stopped) {
@@ -521,6 +546,7 @@ int host_run(struct agent_conf *conf, const struct agent_conf_plan *plan, int ar
     loop_free(host->loop);
     buf_done(&host->doors);
     roster_done(&host->roster);
+    keyring_close(host->keyring);
     mem_free(host);
     return err == ERR_OK ? code : 1;
 }

@@ -1,1 +1,1 @@
-app_sources += files('host.c')
+app_sources += files('host.c', 'host_keyring.c')

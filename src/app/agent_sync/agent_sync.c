@@ -15,6 +15,7 @@
 
 #define GREETING_TIMEOUT CLK_S(2)
 #define PAUSE_SHORT      CLK_MS(250)
+#define PAUSE_TURNING    CLK_S(1)
 #define PAUSE_GROWN      CLK_S(2)
 #define PAUSE_LONG       CLK_S(10)
 #define RELOAD_LOOK      CLK_MS(20)
@@ -54,6 +55,10 @@ static void agent_sync_hear(struct agent_sync *syncer, const struct net_addr *do
     enum err err = roster_hear(syncer->cfg.roster, door, answered ? body : BYTES_LITERAL(""),
                                loop_clock(), note);
     (void)net_addr_format(door, text);
+    if (answered) {
+        keyring_hear(syncer->cfg.keyring,
+                     http_reply_header(&result->reply, BYTES_LITERAL(KEYRING_FIELD)));
+    }
     if (result->err == ERR_DENIED || result->err == ERR_MISMATCH || result->err == ERR_BAD_INPUT) {
         (void)err_note_set(note, result->err,
                            "%s has another -encrypt key or cluster secret, or is no server of "
@@ -68,16 +73,19 @@ static void agent_sync_hear(struct agent_sync *syncer, const struct net_addr *do
     }
 }
 
-/* note: why somebody does not answer. */
-static void agent_sync_greet(struct agent_sync *syncer, struct err_note *note)
+/* note: why somebody does not answer. True: it has heard of more servers. */
+static bool agent_sync_greet(struct agent_sync *syncer, struct err_note *note)
 {
     struct net_addr doors[ROSTER_SERVERS_MAX];
-    const struct tls_keys *keys = &syncer->cfg.plan->keys;
+    const struct tls_keys keys = keyring_keys(syncer->cfg.keyring);
+    char ring[KEYRING_TEXT_MAX];
+    keyring_greet(syncer->cfg.keyring, ring);
+    const struct http_field field = {BYTES_LITERAL(KEYRING_FIELD), bytes_of_str(ring)};
     struct buf greeting;
     agent_sync_look_up(syncer, note);
     size_t count = roster_doors(syncer->cfg.roster, false, doors);
     if (count == 0) {
-        return;
+        return false;
     }
     buf_init(&greeting, ROSTER_MESSAGE_MAX);
     enum err err = roster_greet(syncer->cfg.roster, loop_clock(), &greeting);
@@ -89,7 +97,7 @@ static void agent_sync_greet(struct agent_sync *syncer, struct err_note *note)
         const struct http_result refused = {
             .err = ERR_REFUSED,
             .note = {"a server on another machine is not asked without a key: give -encrypt"}};
-        if (keys->count == 0 && !net_addr_is_loopback(&doors[i])) {
+        if (keys.count == 0 && !net_addr_is_loopback(&doors[i])) {
             agent_sync_hear(syncer, &doors[i], &refused, note);
             continue;
         }
@@ -97,7 +105,9 @@ static void agent_sync_greet(struct agent_sync *syncer, struct err_note *note)
                                              .method = HTTP1_METHOD_GET,
                                              .target = BYTES_LITERAL(ROSTER_PATH),
                                              .body = buf_bytes(&greeting),
-                                             .keys = keys->count > 0 ? keys : NULL,
+                                             .fields = &field,
+                                             .field_count = 1,
+                                             .keys = keys.count > 0 ? &keys : NULL,
                                              .timeout = GREETING_TIMEOUT,
                                              .body_max = ROSTER_MESSAGE_MAX};
     }
@@ -109,6 +119,7 @@ static void agent_sync_greet(struct agent_sync *syncer, struct err_note *note)
     mem_free(results);
     mem_free(calls);
     buf_done(&greeting);
+    return roster_doors(syncer->cfg.roster, false, doors) > count;
 }
 
 /* ---- the thread ------------------------------------------------------------------------------ */
@@ -150,7 +161,7 @@ static clk_ns agent_sync_round(struct agent_sync *syncer, bool reloads, bool ser
         (void)pthread_mutex_unlock(&syncer->lock);
     }
     trouble.text[0] = '\0';
-    agent_sync_greet(syncer, &trouble);
+    bool knows_more = agent_sync_greet(syncer, &trouble);
     bool soon = syncer->cfg.on_round(syncer->cfg.self);
     if (soon && trouble.text[0] != '\0' && strcmp(trouble.text, syncer->trouble.text) != 0) {
         log_event(LOG_SERVER_UNHEARD, "detail=%s", trouble.text);
@@ -158,7 +169,9 @@ static clk_ns agent_sync_round(struct agent_sync *syncer, bool reloads, bool ser
     syncer->trouble = soon ? trouble : (struct err_note){{0}};
     if (!soon && (settled || note.text[0] != '\0')) {
         syncer->pause = 0;
-        return PAUSE_LONG;
+        return knows_more                                ? PAUSE_SHORT
+               : keyring_is_turning(syncer->cfg.keyring) ? PAUSE_TURNING
+                                                         : PAUSE_LONG;
     }
     /* Hundreds of agents miss their servers at the same moment. */
     bool grows = !syncer->cfg.conf->server && syncer->pause > 0;

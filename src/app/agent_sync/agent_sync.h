@@ -7,6 +7,7 @@
 #define AGENT_SYNC_AGENT_SYNC_H
 
 #include "agent_conf/agent_conf.h"
+#include "agent_sync/keyring.h"
 #include "agent_sync/roster.h"
 
 struct agent_sync;
@@ -17,6 +18,7 @@ struct agent_sync_cfg {
     const struct agent_conf *conf; /* planned */
     const struct agent_conf_plan *plan;
     struct roster *roster;
+    struct keyring *keyring;
     int argc; /* from which the configuration was read */
     char **argv;
     /* On the syncer's thread, after each round of greetings. True: the next one is wanted soon. */

@@ -164,7 +164,7 @@ static bool definitions_door(struct agent_sync *syncer, struct net_addr *ret_doo
 static enum err definitions_call(struct agent_sync *syncer, const struct definitions_ask *ask,
                                  struct http_reply *reply, struct err_note *note)
 {
-    const struct tls_keys *keys = &syncer->cfg.plan->keys;
+    const struct tls_keys keys = keyring_keys(syncer->cfg.keyring);
     char vouched[CALLERS_VOUCHED_MAX];
     (void)pthread_mutex_lock(&syncer->lock);
     memcpy(vouched, syncer->vouched, sizeof(vouched));
@@ -179,7 +179,7 @@ static enum err definitions_call(struct agent_sync *syncer, const struct definit
     struct http_call call = {.method = ask->method,
                              .fields = fields,
                              .field_count = sizeof(fields) / sizeof(fields[0]),
-                             .keys = keys->count > 0 ? keys : NULL,
+                             .keys = keys.count > 0 ? &keys : NULL,
                              .timeout = ASK_TIMEOUT};
     struct buf target;
     struct buf body;

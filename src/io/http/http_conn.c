@@ -52,7 +52,7 @@ static bool conn_may_begin(const struct http_conn *conn)
         return false;
     }
     return conn->pending_count == 0 ||
-           (conn->pending_count < HTTP_PIPELINE_MAX && !conn->server->draining &&
+           (conn->pending_count < HTTP_PIPELINE_MAX && !conn->draining &&
             lane_of(newest_pending(conn)) != HTTP_LANE_ALONE &&
             expected_bytes(conn) <= HTTP_UNSENT_MAX);
 }
@@ -601,7 +601,7 @@ static bool conn_is_over(const struct http_conn *conn)
         /* Nobody will complete what is not complete, and nobody listens for FIN. */
         return conn->ahead.len == 0;
     }
-    return conn->server->draining && http_conn_is_idle(conn);
+    return conn->draining && http_conn_is_idle(conn);
 }
 
 void http_conn_settle(struct http_conn *conn)

@@ -19,7 +19,7 @@ static bool conn_goes_on(const struct http_exchange *exchange)
     const struct http_conn *conn = exchange->conn;
     bool newest = conn->current == NULL && conn->pending.prev == &exchange->link;
     return exchange->handed_out && !exchange->last && conn->taker != exchange &&
-           !(newest && conn->server->draining);
+           !(newest && conn->draining);
 }
 
 static void write_framing(struct writer *w, const struct http_exchange *exchange,

@@ -2,6 +2,7 @@
 #include "http/http_server.h"
 
 #include "http/http_priv.h"
+#include "http/http_server_keys.h"
 #include "http1/http1_write.h"
 
 #include <string.h>
@@ -178,6 +179,30 @@ static void close_listeners(struct http_server *server)
     server->listener_count = 0;
 }
 
+static void drain_conn(struct http_conn *conn)
+{
+    conn->draining = true;
+    http_conn_wake(conn);
+}
+
+void http_server_keep_keys(struct http_server *server, const struct tls_keys *keys, bool at_once)
+{
+    LIST_FOREACH (link, &server->conns) {
+        struct http_conn *conn = CONTAINER_OF(link, struct http_conn, link);
+        const struct tls *tls = conn_tls(&conn->net);
+        const uint8_t *id = tls == NULL ? NULL : tls_key_id(tls);
+        bool stays = id == NULL;
+        for (uint32_t i = 0; i < keys->count && !stays; i++) {
+            stays = memcmp(id, keys->at[i].id, TLS_ID_BYTES) == 0;
+        }
+        if (!stays && at_once) {
+            http_conn_close(conn);
+        } else if (!stays) {
+            drain_conn(conn);
+        }
+    }
+}
+
 void http_server_drain(struct http_server *server, void (*on_drained)(struct http_server *server))
 {
     CHECK(!server->draining && !server->closing);
@@ -185,7 +210,7 @@ void http_server_drain(struct http_server *server, void (*on_drained)(struct htt
     server->on_drained = on_drained;
     close_listeners(server);
     LIST_FOREACH (link, &server->conns) {
-        http_conn_wake(CONTAINER_OF(link, struct http_conn, link));
+        drain_conn(CONTAINER_OF(link, struct http_conn, link));
     }
     http_server_check_end(server);
 }

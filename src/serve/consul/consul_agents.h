@@ -37,6 +37,9 @@ struct bytes consul_agent_of(struct http_request *request);
 /* That, or else this node's. */
 struct bytes consul_self_name(const struct web_ask *ask);
 
+/* Judges a call of /v1/operator/keyring, at any door, but for its key. True: refused. */
+bool consul_refuse_keyring_call(const struct web_ask *ask, bool *ret_is_local);
+
 /* The secret that a server's files name goes to /v1/acl/bootstrap as "InitialManagement": unlike
  * other secrets it need be no UUID. */
 enum {

@@ -454,7 +454,7 @@ static bool lists_keys(const struct web_ask *ask)
     return ask->http->method == HTTP1_METHOD_GET || ask->http->method == HTTP1_METHOD_HEAD;
 }
 
-/* There is no gossip to encrypt: the answer is that of a Consul without keys, word for word. */
+/* A node without `encrypt`: the answer is that of a Consul without keys, word for word. */
 static void answer_no_keyring(const struct web_ask *ask, const struct servers *servers)
 {
     struct buf text;
@@ -472,11 +472,10 @@ static void answer_no_keyring(const struct web_ask *ask, const struct servers *s
     buf_done(&text);
 }
 
-static enum err check_keyring_call(const struct web_ask *ask, struct err_note *note)
+static enum err check_keyring_call(const struct web_ask *ask, bool *is_local, struct err_note *note)
 {
     struct bytes text = {NULL, 0};
     uint64_t factor = 0;
-    bool is_local = false;
     json_t *root = NULL;
     if (!lists_keys(ask) && web_json_parse(ask->http->body, &root, note) != ERR_OK) {
         return err_note_wrap(note, ERR_BAD_INPUT, "Request decode failed");
@@ -487,23 +486,31 @@ static enum err check_keyring_call(const struct web_ask *ask, struct err_note *n
         return err_note_set(note, ERR_BAD_INPUT,
                             "Invalid relay-factor: Relay factor must be in range: [0, 5]");
     }
-    if (web_param(ask, "local-only", &text) && text.len > 0 && !filter_truth(text, &is_local)) {
+    if (web_param(ask, "local-only", &text) && text.len > 0 && !filter_truth(text, is_local)) {
         return err_note_set(note, ERR_BAD_INPUT, "Error parsing local-only: it is true or false");
     }
-    return is_local && !lists_keys(ask)
+    return *is_local && !lists_keys(ask)
                ? err_note_set(
                      note, ERR_BAD_INPUT,
                      "Invalid use of local-only: local-only can only be set for list requests")
                : ERR_OK;
 }
 
-void consul_keyring(const struct web_ask *ask)
+bool consul_refuse_keyring_call(const struct web_ask *ask, bool *ret_is_local)
 {
     struct err_note note = {{0}};
-    if (check_keyring_call(ask, &note) == ERR_OK) {
-        with_servers(ask, answer_no_keyring);
-    } else {
+    if (check_keyring_call(ask, ret_is_local, &note) != ERR_OK) {
         web_refuse(ask->door, ask->http, ERR_BAD_INPUT, "%s", note.text);
+        return true;
+    }
+    return consul_refuse_scope(ask);
+}
+
+void consul_keyring(const struct web_ask *ask)
+{
+    bool is_local = false;
+    if (!consul_refuse_keyring_call(ask, &is_local)) {
+        with_servers(ask, answer_no_keyring);
     }
 }
 

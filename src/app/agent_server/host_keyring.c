@@ -1,0 +1,155 @@
+/* A server's part in `consul keyring`; see host_keyring.h. */
+#include "agent_server/host_keyring.h"
+
+#include "agent_sync/agent_sync.h"
+#include "consul/consul_agents.h"
+#include "http/http_server_keys.h"
+#include "text/text.h"
+#include "web/web_json.h"
+
+#define KEYS_LOOK       CLK_MS(250)
+#define CHANGE_PATIENCE CLK_S(28) /* an agent waits for 30 */
+#define CUT_AFTER       CLK_S(30) /* the request that removes a key may have come by it */
+
+/* ---- the listener ---------------------------------------------------------------------------- */
+
+static void host_keys_look(struct loop_timer *timer)
+{
+    struct host_keys *keys = CONTAINER_OF(timer, struct host_keys, look);
+    const struct tls_keys ring = keyring_keys(keys->keyring);
+    clk_ns now = loop_now(keys->server->loop);
+    if (memcmp(&ring, &keys->keys, sizeof(ring)) != 0) {
+        keys->keys = ring;
+        keys->cuts_at = now + CUT_AFTER;
+        tls_context_set_keys(keys->tls, &ring);
+        http_server_keep_keys(keys->server, &ring, false);
+    } else if (keys->cuts_at != 0 && now >= keys->cuts_at) {
+        keys->cuts_at = 0;
+        http_server_keep_keys(keys->server, &ring, true);
+    }
+    loop_timer_set(keys->server->loop, timer, now + KEYS_LOOK, host_keys_look);
+}
+
+void host_keys_open(struct host_keys *keys, struct keyring *keyring, struct http_server *server,
+                    bool rotates)
+{
+    *keys = (struct host_keys){.keyring = keyring, .server = server, .keys = keyring_keys(keyring)};
+    keys->tls = keys->keys.count > 0 ? tls_context_new(&keys->keys, 0) : NULL;
+    if (rotates) {
+        host_keys_look(&keys->look);
+    }
+}
+
+void host_keys_close(struct host_keys *keys)
+{
+    if (loop_timer_is_set(&keys->look)) {
+        loop_timer_cancel(keys->server->loop, &keys->look);
+    }
+    tls_context_free(keys->tls);
+    keys->tls = NULL;
+}
+
+/* ---- the route ------------------------------------------------------------------------------- */
+
+/* In its request's arena. */
+struct key_change {
+    struct loop_timer timer;
+    struct keyring *keyring;
+    struct http_request *request;
+    enum keyring_step step;
+    char key[KEYRING_TEXT_MAX];
+    clk_ns from;
+    clk_ns until;
+    bool is_made;
+    unsigned agreed; /* looks in a row: the others' listeners follow by a look of their own */
+};
+
+static void key_change_on_gone(struct http_request *request)
+{
+    struct key_change *change = request->user;
+    loop_timer_cancel(request->server->loop, &change->timer);
+    http_request_cancel(request);
+}
+
+static void key_change_look(struct loop_timer *timer)
+{
+    struct key_change *change = CONTAINER_OF(timer, struct key_change, timer);
+    struct loop *loop = change->request->server->loop;
+    struct err_note note = {.text = "not all have been heard yet"};
+    bool is_agreed = loop_now(loop) >= change->from && keyring_is_agreed(change->keyring, &note);
+    enum err err = ERR_OK;
+    change->agreed = is_agreed && change->is_made ? change->agreed + 1 : 0;
+    if (change->is_made && !keyring_shows(change->keyring, change->step, change->key)) {
+        err = err_note_set(&note, ERR_CONFLICT, "another change was made at the same time");
+    } else if (change->agreed > 2) {
+        http_respond(change->request, &(struct http_answer){.status = 200});
+        return;
+    } else if (!is_agreed && loop_now(loop) >= change->until) {
+        err = err_note_wrap(&note, ERR_TIMEOUT, "%s",
+                            change->is_made ? "it has not reached everybody" : "nothing was done");
+    } else if (is_agreed && !change->is_made) {
+        err = keyring_change(change->keyring, change->step, change->key, &note);
+        change->is_made = true;
+    }
+    if (err != ERR_OK) {
+        agent_sync_refuse(change->request, 500, err_name(err), note.text);
+    } else {
+        loop_timer_set(loop, timer, loop_now(loop) + KEYS_LOOK, key_change_look);
+    }
+}
+
+static void key_change_start(const struct web_ask *ask, struct keyring *keyring, clk_ns known_from)
+{
+    struct http_request *request = ask->http;
+    struct key_change *change = arena_alloc(request->arena, sizeof(*change));
+    struct bytes text = BYTES_LITERAL("");
+    const struct web_field field = {"key", WEB_STRING, &text};
+    struct err_note note = {{0}};
+    struct tls_key key;
+    json_t *root = NULL;
+    if (change == NULL) {
+        web_refuse(ask->door, request, ERR_FULL, NULL);
+        return;
+    }
+    *change = (struct key_change){.keyring = keyring,
+                                  .request = request,
+                                  .step = request->method == HTTP1_METHOD_POST  ? KEYRING_INSTALL
+                                          : request->method == HTTP1_METHOD_PUT ? KEYRING_USE
+                                                                                : KEYRING_REMOVE,
+                                  .from = known_from,
+                                  .until = request->since + CHANGE_PATIENCE};
+    enum err err = web_json_parse(request->body, &root, &note);
+    err = err == ERR_OK ? web_json_fields(root, &field, 1, &note) : err;
+    uint16_t status = err == ERR_OK ? 500 : 400;
+    err = err == ERR_OK ? agent_conf_gossip_key(text, &key, &note) : err;
+    err = err == ERR_OK ? bytes_to_cstr(text_trim(text), change->key, sizeof(change->key)) : err;
+    json_decref(root);
+    if (err != ERR_OK) {
+        agent_sync_refuse(request, status, err_name(err), note.text);
+        return;
+    }
+    request->user = change;
+    request->on_gone = key_change_on_gone;
+    key_change_look(&change->timer);
+}
+
+void host_keyring_serve(const struct web_ask *ask, struct keyring *keyring, clk_ns known_from)
+{
+    bool is_local = false;
+    struct json_out out;
+    if (consul_refuse_keyring_call(ask, &is_local)) {
+        return;
+    }
+    if (ask->http->method != HTTP1_METHOD_GET && ask->http->method != HTTP1_METHOD_HEAD) {
+        key_change_start(ask, keyring, known_from);
+        return;
+    }
+    web_json_begin(ask, &out);
+    json_out_array(&out);
+    if (!is_local) {
+        keyring_write(keyring, true, &out);
+    }
+    keyring_write(keyring, false, &out);
+    json_out_array_end(&out);
+    web_answer_json(ask, &out, NULL, 0);
+}

@@ -1,0 +1,391 @@
+/* The keys of the agents' door; see keyring.h.
+ *
+ * A ring, in the file and in answers: "VERSION,KEY[,KEY]", first the one to dial with.
+ * In greetings: "s" or "a" (server, agent), a mark for each place of the ring, the name. */
+#include "agent_sync/keyring.h"
+
+#include "agent_sync/agent_sync.h"
+#include "file/file.h"
+#include "http/http_server.h"
+#include "log/log.h"
+#include "text/text.h"
+
+#include <limits.h>
+#include <stdio.h>
+#include <sys/stat.h>
+
+enum {
+    KEY_TEXT_MAX = 48,
+    MARK_LEN = 16,
+    MARKS_LEN = TLS_KEYS_MAX * MARK_LEN,
+    HEARD_MAX = 16384
+};
+
+struct gossip_ring {
+    uint64_t version;
+    struct tls_keys keys;
+    char texts[TLS_KEYS_MAX][KEY_TEXT_MAX];
+};
+
+struct keyring {
+    const struct agent_conf *conf;
+    char path[PATH_MAX];  /* "": nothing is kept */
+    pthread_mutex_t lock; /* guards what follows */
+    struct gossip_ring ring;
+    clk_ns turns_until;
+    json_t *heard; /* by name: [when, role and marks] */
+};
+
+/* ---- rings ----------------------------------------------------------------------------------- */
+
+/* keys->count: it is not there. */
+static uint32_t keyring_place(const struct tls_keys *keys, const uint8_t id[TLS_ID_BYTES])
+{
+    uint32_t place = 0;
+    while (place < keys->count && memcmp(keys->at[place].id, id, TLS_ID_BYTES) != 0) {
+        place++;
+    }
+    return place;
+}
+
+static enum err keyring_add(struct gossip_ring *ring, struct bytes text, struct err_note *note)
+{
+    struct tls_key key;
+    uint32_t count = ring->keys.count;
+    enum err err = agent_conf_gossip_key(text, &key, note);
+    if (err != ERR_OK || keyring_place(&ring->keys, key.id) < count) {
+        return err;
+    }
+    if (count == TLS_KEYS_MAX) {
+        return err_note_set(note, ERR_FULL, "a keyring has at most %d keys: remove one first",
+                            TLS_KEYS_MAX);
+    }
+    ring->keys.at[ring->keys.count++] = key;
+    return bytes_to_cstr(text_trim(text), ring->texts[count], KEY_TEXT_MAX);
+}
+
+static bool keyring_parse(struct bytes text, struct gossip_ring *ret_ring)
+{
+    struct gossip_ring ring = {.version = 0};
+    struct err_note note = {{0}};
+    struct bytes item = {NULL, 0};
+    bool is_sound = text_next_item(&text, &item) && text_parse_u64(item, &ring.version) == ERR_OK;
+    while (is_sound && text_next_item(&text, &item)) {
+        is_sound = keyring_add(&ring, item, &note) == ERR_OK;
+    }
+    is_sound = is_sound && ring.keys.count > 0 && ring.version < INT64_MAX;
+    if (is_sound) {
+        *ret_ring = ring;
+    }
+    return is_sound;
+}
+
+static void keyring_format(const struct gossip_ring *ring, char dest[KEYRING_TEXT_MAX])
+{
+    int len = snprintf(dest, KEYRING_TEXT_MAX, "%llu", (unsigned long long)ring->version);
+    for (uint32_t i = 0; i < ring->keys.count; i++) {
+        len += snprintf(dest + len, KEYRING_TEXT_MAX - (size_t)len, ",%s", ring->texts[i]);
+    }
+}
+
+/* Of the keys' ids, which are public. */
+static void keyring_marks(const struct tls_keys *keys, char dest[MARKS_LEN + 1])
+{
+    for (size_t i = 0; i < TLS_KEYS_MAX; i++) {
+        text_hex64(i < keys->count ? get_u64(keys->at[i].id) : 0, dest + i * MARK_LEN);
+    }
+}
+
+/* Under the lock. */
+static enum err keyring_take(struct keyring *keyring, const struct gossip_ring *ring,
+                             struct err_note *note)
+{
+    char text[KEYRING_TEXT_MAX];
+    enum err err = ERR_OK;
+    keyring_format(ring, text);
+    if (keyring->path[0] != '\0') {
+        (void)mkdir(keyring->conf->data_dir, 0700); /* where that fails, the next step says why */
+        err = agent_sync_write_file(keyring->path, bytes_of_str(text), note);
+    }
+    if (err == ERR_OK) {
+        keyring->ring = *ring;
+        keyring->turns_until = loop_clock() + KEYRING_LATELY;
+        log_event(LOG_ACCESS_CHANGED, "change=keyring version=%llu keys=%u detail=%s",
+                  (unsigned long long)ring->version, ring->keys.count,
+                  "of ports.serf_lan alone: the cluster secret stays as it is");
+    }
+    return err;
+}
+
+static enum err keyring_read(struct keyring *keyring, struct err_note *note)
+{
+    struct buf text;
+    buf_init(&text, KEYRING_TEXT_MAX);
+    enum err err = file_read(keyring->path, &text, note);
+    if (err == ERR_OK && !keyring_parse(text_trim(buf_bytes(&text)), &keyring->ring)) {
+        err = err_note_set(note, ERR_CORRUPT,
+                           "%s is no keyring: remove it, and give the key that is in use with "
+                           "-encrypt",
+                           keyring->path);
+    } else if (err == ERR_OK) {
+        log_event(LOG_ACCESS_CHANGED, "change=keyring version=%llu keys=%u detail=%s",
+                  (unsigned long long)keyring->ring.version, keyring->ring.keys.count,
+                  "the file keyring of the data directory counts, and not -encrypt");
+    } else if (err == ERR_NOT_FOUND) {
+        *note = (struct err_note){{0}};
+        err = ERR_OK;
+    }
+    buf_done(&text);
+    return err;
+}
+
+enum err keyring_open(const struct agent_conf *conf, const struct agent_conf_plan *plan,
+                      struct keyring **ret_keyring, struct err_note *note)
+{
+    struct keyring *keyring = mem_alloc(sizeof(*keyring));
+    *keyring =
+        (struct keyring){.conf = conf, .lock = PTHREAD_MUTEX_INITIALIZER, .heard = json_object()};
+    enum err err = ERR_OK;
+    if (conf->encrypt == NULL) {
+        keyring->ring.keys = plan->keys;
+    } else {
+        err = keyring_add(&keyring->ring, bytes_of_str(conf->encrypt), note);
+    }
+    if (err == ERR_OK && conf->encrypt != NULL && conf->data_dir != NULL && !conf->dev) {
+        (void)snprintf(keyring->path, sizeof(keyring->path), "%s/keyring", conf->data_dir);
+        err = keyring_read(keyring, note);
+    }
+    if (err != ERR_OK) {
+        keyring_close(keyring);
+        return err;
+    }
+    *ret_keyring = keyring;
+    return ERR_OK;
+}
+
+void keyring_close(struct keyring *keyring)
+{
+    if (keyring != NULL) {
+        json_decref(keyring->heard);
+        mem_free(keyring);
+    }
+}
+
+struct tls_keys keyring_keys(struct keyring *keyring)
+{
+    (void)pthread_mutex_lock(&keyring->lock);
+    struct tls_keys keys = keyring->ring.keys;
+    (void)pthread_mutex_unlock(&keyring->lock);
+    return keys;
+}
+
+bool keyring_is_turning(struct keyring *keyring)
+{
+    (void)pthread_mutex_lock(&keyring->lock);
+    bool turns = loop_clock() < keyring->turns_until;
+    (void)pthread_mutex_unlock(&keyring->lock);
+    return turns;
+}
+
+/* ---- greetings ------------------------------------------------------------------------------- */
+
+void keyring_greet(struct keyring *keyring, char dest[KEYRING_TEXT_MAX])
+{
+    char marks[MARKS_LEN + 1];
+    const struct agent_conf *conf = keyring->conf;
+    const struct tls_keys keys = keyring_keys(keyring);
+    keyring_marks(&keys, marks);
+    dest[0] = '\0';
+    if (conf->encrypt != NULL) {
+        (void)snprintf(dest, KEYRING_TEXT_MAX, "%c%s%s", conf->server ? 's' : 'a', marks,
+                       conf->config.name);
+    }
+}
+
+/* Under the lock. */
+static void keyring_forget_silent(struct keyring *keyring)
+{
+    clk_ns now = loop_clock();
+    for (void *at = json_object_iter(keyring->heard); at != NULL;) {
+        void *next = json_object_iter_next(keyring->heard, at);
+        clk_ns when = (clk_ns)json_integer_value(json_array_get(json_object_iter_value(at), 0));
+        if (when + KEYRING_LATELY < now) {
+            (void)json_object_del(keyring->heard, json_object_iter_key(at));
+        }
+        at = next;
+    }
+}
+
+/* Under the lock. */
+static void keyring_note(struct keyring *keyring, struct bytes said)
+{
+    char name[KEYRING_TEXT_MAX];
+    if (said.len <= 1 + MARKS_LEN ||
+        bytes_to_cstr(bytes_from(said, 1 + MARKS_LEN), name, sizeof(name)) != ERR_OK ||
+        strcmp(name, keyring->conf->config.name) == 0) {
+        return;
+    }
+    if (json_object_size(keyring->heard) == HEARD_MAX) {
+        keyring_forget_silent(keyring);
+    }
+    if (json_object_size(keyring->heard) < HEARD_MAX) {
+        (void)json_object_set_new(
+            keyring->heard, name,
+            json_pack("[Is#]", (json_int_t)loop_clock(), said.data, 1 + MARKS_LEN));
+    }
+}
+
+void keyring_answer(struct keyring *keyring, const struct http_request *greeting,
+                    char dest[KEYRING_TEXT_MAX])
+{
+    const struct tls *tls = http_request_tls(greeting);
+    const uint8_t *id = tls == NULL ? NULL : tls_key_id(tls);
+    const struct tls_keys *keys = &keyring->ring.keys;
+    dest[0] = '\0';
+    (void)pthread_mutex_lock(&keyring->lock);
+    if (keyring->conf->encrypt != NULL && id != NULL && keyring_place(keys, id) < keys->count) {
+        keyring_note(keyring, http_request_header(greeting, BYTES_LITERAL(KEYRING_FIELD)));
+        keyring_format(&keyring->ring, dest);
+    }
+    (void)pthread_mutex_unlock(&keyring->lock);
+}
+
+/* Of two changes that were made at once, all choose the same. */
+void keyring_hear(struct keyring *keyring, struct bytes answer)
+{
+    char own[KEYRING_TEXT_MAX];
+    struct gossip_ring ring;
+    struct err_note note = {{0}};
+    if (keyring->conf->encrypt == NULL || !keyring_parse(answer, &ring)) {
+        return;
+    }
+    (void)pthread_mutex_lock(&keyring->lock);
+    keyring_format(&keyring->ring, own);
+    bool is_newer = ring.version == keyring->ring.version ? bytes_cmp(answer, bytes_of_str(own)) > 0
+                                                          : ring.version > keyring->ring.version;
+    if (is_newer && keyring_take(keyring, &ring, &note) != ERR_OK) {
+        log_event(LOG_FILES_REFUSED, "detail=%s", note.text);
+    }
+    (void)pthread_mutex_unlock(&keyring->lock);
+}
+
+/* ---- the operator ---------------------------------------------------------------------------- */
+
+static const char *keyring_said(void *at)
+{
+    return json_string_value(json_array_get(json_object_iter_value(at), 1));
+}
+
+bool keyring_is_agreed(struct keyring *keyring, struct err_note *note)
+{
+    char marks[MARKS_LEN + 1];
+    (void)pthread_mutex_lock(&keyring->lock);
+    keyring_marks(&keyring->ring.keys, marks);
+    keyring_forget_silent(keyring);
+    void *at = json_object_iter(keyring->heard);
+    while (at != NULL && strcmp(keyring_said(at) + 1, marks) == 0) {
+        at = json_object_iter_next(keyring->heard, at);
+    }
+    if (at != NULL) {
+        (void)err_note_set(note, ERR_TIMEOUT, "%s has other keys", json_object_iter_key(at));
+    }
+    (void)pthread_mutex_unlock(&keyring->lock);
+    return at == NULL;
+}
+
+/* The version grows if anything changes. */
+static enum err keyring_step(struct gossip_ring *ring, enum keyring_step step, const char *text,
+                             struct err_note *note)
+{
+    const struct gossip_ring old = *ring;
+    struct tls_key key;
+    enum err err = agent_conf_gossip_key(bytes_of_str(text), &key, note);
+    if (err != ERR_OK) {
+        return err;
+    }
+    uint32_t place = keyring_place(&old.keys, key.id);
+    bool is_there = place < old.keys.count;
+    if (step == KEYRING_USE && !is_there) {
+        return err_note_set(note, ERR_NOT_FOUND, "Requested key is not in the keyring");
+    }
+    if (step == KEYRING_REMOVE && place == 0) {
+        return err_note_set(note, ERR_CONFLICT, "Removing the primary key is not allowed");
+    }
+    if (step == KEYRING_INSTALL ? is_there : !is_there || place == 0) {
+        return ERR_OK;
+    }
+    *ring = (struct gossip_ring){.version = old.version + 1};
+    err = step == KEYRING_USE ? keyring_add(ring, bytes_of_str(text), note) : ERR_OK;
+    for (uint32_t i = 0; i < old.keys.count && err == ERR_OK; i++) {
+        err = i != place ? keyring_add(ring, bytes_of_str(old.texts[i]), note) : ERR_OK;
+    }
+    return err == ERR_OK && !is_there ? keyring_add(ring, bytes_of_str(text), note) : err;
+}
+
+enum err keyring_change(struct keyring *keyring, enum keyring_step step, const char *key,
+                        struct err_note *note)
+{
+    (void)pthread_mutex_lock(&keyring->lock);
+    struct gossip_ring ring = keyring->ring;
+    enum err err = keyring_step(&ring, step, key, note);
+    if (err == ERR_OK && ring.version > keyring->ring.version) {
+        err = keyring_take(keyring, &ring, note);
+    }
+    (void)pthread_mutex_unlock(&keyring->lock);
+    return err;
+}
+
+bool keyring_shows(struct keyring *keyring, enum keyring_step step, const char *key)
+{
+    struct err_note note = {{0}};
+    (void)pthread_mutex_lock(&keyring->lock);
+    struct gossip_ring ring = keyring->ring;
+    (void)pthread_mutex_unlock(&keyring->lock);
+    uint64_t version = ring.version;
+    return keyring_step(&ring, step, key, &note) == ERR_OK && ring.version == version;
+}
+
+/* Under the lock: this process, and those of the others that have the mark in one of their first
+ * `places`. mark NULL: all. */
+static uint64_t keyring_count(struct keyring *keyring, bool of_servers, const char *mark,
+                              size_t places)
+{
+    uint64_t count = 1;
+    for (void *at = json_object_iter(keyring->heard); at != NULL;
+         at = json_object_iter_next(keyring->heard, at)) {
+        const char *said = keyring_said(at);
+        bool has = mark == NULL;
+        for (size_t i = 0; i < places && !has; i++) {
+            has = memcmp(said + 1 + i * MARK_LEN, mark, MARK_LEN) == 0;
+        }
+        count += has && (!of_servers || said[0] == 's') ? 1 : 0;
+    }
+    return count;
+}
+
+void keyring_write(struct keyring *keyring, bool of_servers, struct json_out *out)
+{
+    char marks[MARKS_LEN + 1];
+    const struct gossip_ring *ring = &keyring->ring;
+    (void)pthread_mutex_lock(&keyring->lock);
+    keyring_marks(&ring->keys, marks);
+    keyring_forget_silent(keyring);
+    json_out_object(out);
+    json_out_field_bool(out, "WAN", of_servers);
+    json_out_field_str(out, "Datacenter", keyring->conf->config.datacenter);
+    json_out_field_str(out, "Segment", "");
+    json_out_key(out, "Keys");
+    json_out_object(out);
+    for (size_t i = 0; i < ring->keys.count; i++) {
+        json_out_field_u64(out, ring->texts[i],
+                           keyring_count(keyring, of_servers, marks + i * MARK_LEN, TLS_KEYS_MAX));
+    }
+    json_out_object_end(out);
+    json_out_key(out, "PrimaryKeys");
+    json_out_object(out);
+    json_out_field_u64(out, ring->texts[0], keyring_count(keyring, of_servers, marks, 1));
+    json_out_object_end(out);
+    json_out_field_u64(out, "NumNodes", keyring_count(keyring, of_servers, NULL, 0));
+    json_out_object_end(out);
+    (void)pthread_mutex_unlock(&keyring->lock);
+}
