@@ -118,7 +118,7 @@ static void decide(const struct rules *rules, struct bytes text)
     anonymous.grants = buf_bytes(&grants);
     CHECK(access_put_encode(ACCESS_UPDATE, &anonymous, &body) == ERR_OK);
     run(&txn, &machine, ACCESS_CMD_PUT, &body);
-    CHECK(access_table_build(&txn, &table) == ERR_OK);
+    CHECK(access_table_build(&txn, "dc1", &table) == ERR_OK);
     compare(rules, table);
     access_table_free(table);
     machine_done(&machine);

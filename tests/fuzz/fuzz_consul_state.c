@@ -86,7 +86,7 @@ static void merge(struct run *run, uint64_t id, struct bytes list)
     (void)say(run, restore_commit_encode(id, count, &run->body), RESTORE_CMD_MERGE);
     while (say(run, restore_clear_encode(&run->body), RESTORE_CMD_CLEAR) == 1) {
     }
-    CHECK(access_table_build(&run->txn, &table) == ERR_OK);
+    CHECK(access_table_build(&run->txn, "dc1", &table) == ERR_OK);
     access_table_free(table);
     buf_done(&rows);
 }

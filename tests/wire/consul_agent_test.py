@@ -199,6 +199,24 @@ def a_process_describes_itself_before_it_has_a_cluster_and_a_server_has_metadata
         equal([row["Name"] for row in one.get("/v1/agent/members")], ["a", "one"])
 
 
+def a_server_has_a_default_token_and_a_file_resets_the_first():
+    with consul_agent.Yard(PROGRAM) as yard:
+        acl = f'acl {{ enabled = true, default_policy = "deny", tokens {{ master = "{ROOT_TOKEN}", default = "{ROOT_TOKEN}" }} }}'
+        one = yard.add("one", "-server", "-bootstrap", "-hcl", acl).start()
+        one.wait("it leads", lambda: one.get("/v1/status/leader"))
+        for secret, status in ((None, 200), ("", 403), ("nobody's", 403), (ROOT_TOKEN, 200)):
+            if secret is not None:
+                equal(one.ask("PUT", "/v1/agent/token/default", {"Token": secret}, "anonymous").status, 403)
+                equal(one.ask("PUT", "/v1/agent/token/default", {"Token": secret}, ROOT_TOKEN).status, 200)
+            equal(one.ask("PUT", "/v1/kv/a", b"1").status, status)
+        equal(one.ask("PUT", "/v1/flotilla/access", {"default": "allow"}).status, 403)
+        equal(rig.ask(one.http, "GET", "/v1/acl/tokens", None, {"X-Flotilla-Agent": "a"}).status == 200, False)
+        index = int(one.ask("PUT", "/v1/acl/bootstrap").text().split("(reset index: ")[1].split(")")[0])
+        for written, status in ((index + 1, 403), (index, 200), (index, 403)):
+            (one.data / "acl-bootstrap-reset").write_text(f" {written}\n")
+            equal((one.ask("PUT", "/v1/acl/bootstrap").status, (one.data / "acl-bootstrap-reset").exists()), (status, status != 200))
+
+
 def dev_keeps_nothing():
     with consul_agent.Yard(PROGRAM) as yard:
         one = yard.add("one")
@@ -218,4 +236,5 @@ if __name__ == "__main__":
         files_are_read_again_and_a_mistake_changes_nothing, tokens_and_scripts_are_as_the_files_say, a_later_deny_is_put_in_force,
         a_later_deny_needs_no_token_in_the_files,
         with_tokens_asked_for_nobody_is_served_before_there_are_any, nobody_gets_in_before_the_first_token_of_the_files,
-        a_server_that_names_its_leader_takes_the_first_token, a_process_describes_itself_before_it_has_a_cluster_and_a_server_has_metadata, dev_keeps_nothing]))
+        a_server_that_names_its_leader_takes_the_first_token, a_process_describes_itself_before_it_has_a_cluster_and_a_server_has_metadata,
+        a_server_has_a_default_token_and_a_file_resets_the_first, dev_keeps_nothing]))

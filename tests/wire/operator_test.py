@@ -202,8 +202,39 @@ def tokens_of_older_clients_and_by_templates_work():
     call(one, "POST acl/templated-policy/preview/builtin/dns", None, 403, token=shop)
     call(one, "POST acl/templated-policy/preview/builtin/node", {"Name": 'a" {'}, 400, "validation error")
     call(one, "PUT acl/token", {"TemplatedPolicies": [{"TemplateName": "builtin/api-gateway"}]}, 400, "no such ACL templated policy")
-    call(one, "PUT acl/token", {"ServiceIdentities": [{"ServiceName": "shop", "Datacenters": ["dc2"]}]}, 400, "other data centers")
-    call(one, "PUT acl/policy", {"Name": "far", "Datacenters": ["dc2"]}, 400, "other data centers")
+
+
+def what_is_for_other_data_centers_is_kept_and_does_not_hold():
+    one = shared["nodes"][0]
+    for places, status in ((["dc2"], 403), (["dc2", "dc1"], 200)):
+        policy = call(one, "PUT acl/policy", {"Name": f"in{status}", "Rules": 'key "a" { policy = "write" }', "Datacenters": places}).json()
+        equal([row["Datacenters"] for row in call(one, "GET acl/policies").json() if row["ID"] == policy["ID"]], [places])
+        grants = {"ServiceIdentities": [{"ServiceName": "limited", "Datacenters": places}, {"ServiceName": "free"}],
+                  "NodeIdentities": [{"NodeName": "far", "Datacenter": places[-1]}],
+                  "TemplatedPolicies": [{"TemplateName": "builtin/nomad-server", "Datacenters": ["dc2"]}]}
+        role = call(one, "PUT acl/role", {"Name": f"in{status}", **grants}).json()
+        equal({key: role[key] for key in grants}, grants)
+        for how in (grants, {"Roles": [{"ID": role["ID"]}]}):
+            token = call(one, "PUT acl/token", {"Policies": [{"ID": policy["ID"]}], **how}).json()["SecretID"]
+            call(one, "PUT kv/a", b"1", status, token=token)
+            call(one, "PUT agent/service/register", {"Name": "limited"}, status, token=token)
+            call(one, "PUT agent/service/register", {"Name": "free"}, token=token)
+            call(one, "PUT catalog/register", {"Node": "far", "Address": "192.0.2.1"}, status, token=token)
+            call(one, "GET acl/tokens", None, 403, token=token)
+    for places in ([""], [7], ["x" * 65], ["x"] * 257):
+        call(one, "PUT acl/policy", {"Name": "odd", "Datacenters": places}, 400)
+    call(one, "PUT acl/token", {"ServiceIdentities": [{"ServiceName": "a", "Datacenter": "dc2"}]}, 400, "all else Datacenters")
+
+
+def old_rules_are_translated():
+    one = shared["nodes"][0]
+    old, new = 'agent "" { policy = "write" }\noperator = "read"', 'agent_prefix "" {\n  policy = "write"\n}\n\noperator = "read"'
+    equal(call(one, "POST acl/rules/translate", old.encode()).text(), new)
+    call(one, "POST acl/rules/translate", b"key {", 400, "Failed to parse rules")
+    secret = call(one, "PUT acl/create", {"Rules": old}).json()["ID"]
+    equal(call(one, "GET acl/rules/translate/" + call(one, "GET acl/token/self", token=secret).json()["AccessorID"]).text(), new)
+    call(one, "GET acl/rules/translate/" + call(one, "GET acl/token/self").json()["AccessorID"], None, 500, "does not have any rules")
+    call(one, "GET acl/rules/translate/nobody", None, 403, "ACL not found")
 
 
 def what_cannot_be_changed_says_so():
@@ -266,7 +297,8 @@ CASES = [an_event_wakes_who_waits_for_its_name, filters_choose_nodes_when_it_is_
          a_services_health_is_a_status, the_pages_lists_sum_up, an_agent_is_made_to_leave_when_it_has_failed,
          metrics_and_the_machine_are_shown, monitors_get_the_log_and_are_bounded,
          tokens_are_asked, tokens_of_older_clients_and_by_templates_work,
-         what_cannot_be_changed_says_so, autopilot_is_set_by_who_has_read_it_last, the_lead_is_handed_over_and_a_server_leaves]
+         what_is_for_other_data_centers_is_kept_and_does_not_hold, old_rules_are_translated,
+            what_cannot_be_changed_says_so, autopilot_is_set_by_who_has_read_it_last, the_lead_is_handed_over_and_a_server_leaves]
 
 
 def main():

@@ -45,6 +45,7 @@ struct agent_conf {
     bool bootstrap;
     uint64_t expects; /* so many servers begin a cluster; 0: this one never does */
     const char *data_dir;
+    bool is_scratch; /* -dev has made that up */
     const char *bind;
     const char *advertise;
     const char *client;

@@ -418,11 +418,6 @@ static void agent_conf_say_idle(struct agent_conf *conf)
                           dns->node_ttl > 0 || dns->only_passing || dns->addresses > 0)) {
         agent_conf_pass(conf, BYTES_LITERAL("settings of DNS"), "those of the servers hold");
     }
-    if (conf->server && conf->default_token != NULL) {
-        agent_conf_pass(
-            conf, BYTES_LITERAL("acl.tokens.default"),
-            "a server has it for DNS and its files: callers without a token are anonymous");
-    }
     if (conf->server && conf->leaves) {
         agent_conf_pass(conf, BYTES_LITERAL("leave_on_terminate"),
                         "a server stays a member until flotilla members remove");

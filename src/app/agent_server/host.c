@@ -9,7 +9,7 @@
 #include "agent_server/host_keyring.h"
 #include "agent_sync/agent_sync.h"
 #include "agent_sync/relay.h"
-#include "callers/callers.h"
+#include "callers/callers_local.h"
 #include "consul/consul_agents.h"
 #include "file/file.h"
 #include "log/log.h"
@@ -17,6 +17,7 @@
 #include "process/process.h"
 #include "text/text.h"
 #include "web/web_access.h"
+#include "web/web_json.h"
 #include "wiring/server.h"
 
 #include <limits.h>
@@ -39,6 +40,7 @@ struct host {
     struct agent_conf *conf;
     const struct agent_conf_plan *plan;
     struct roster roster;
+    struct callers_local local;
     struct keyring *keyring;
     bool founds; /* its cluster is new: nobody can have greeted others alone */
     clk_ns serves_since;
@@ -353,6 +355,33 @@ static void host_on_leave(const struct web_ask *ask)
     }
 }
 
+/* Until the process ends. */
+static void host_on_default_token(const struct web_ask *ask)
+{
+    struct bytes secret = BYTES_LITERAL("");
+    const struct web_field field = {"token", WEB_STRING, &secret};
+    struct err_note note = {{0}};
+    json_t *root = NULL;
+    if (!web_asks(ask)) {
+        web_refuse_status(ask->door, ask->http, 401, "acl_disabled", "ACL support disabled");
+        return;
+    }
+    if (!host_is_meant(ask)) {
+        return;
+    }
+    enum err err = web_json_parse(ask->http->body, &root, &note);
+    err = err == ERR_OK ? web_json_fields(root, &field, 1, &note) : err;
+    if (err == ERR_OK) {
+        const struct node_call call = web_call(ask->http);
+        log_event(LOG_ACCESS_CHANGED, "change=default_token who=%.*s", BYTES_PRINT(call.principal));
+        callers_default_set(&host_of(ask)->local, secret);
+        web_answer_text(ask, 200, NULL, "");
+    } else {
+        web_refuse(ask->door, ask->http, err, "Request decode failed: %s", note.text);
+    }
+    json_decref(root);
+}
+
 static void host_on_keyring(const struct web_ask *ask)
 {
     const struct host *host = host_of(ask);
@@ -367,13 +396,17 @@ static const struct web_route HOST_ROUTES[] = {
     {JOIN_PATH "*", WEB_PUT, ACCESS_AGENT, WEB_ASKS, host_on_join},
     {"/v1/agent/reload", WEB_PUT, ACCESS_AGENT, WEB_ASKS, host_on_reload},
     {"/v1/agent/leave", WEB_PUT, ACCESS_AGENT, WEB_ASKS, host_on_leave},
+    {"/v1/agent/token/default", WEB_PUT, ACCESS_AGENT, WEB_ASKS, host_on_default_token},
+    {"/v1/agent/token/acl_token", WEB_PUT, ACCESS_AGENT, WEB_ASKS, host_on_default_token},
     {"/v1/operator/keyring", WEB_GET | WEB_PUT | WEB_POST | WEB_DELETE, ACCESS_KEYRING,
      WEB_BY_METHOD, host_on_keyring},
 };
 
 static void host_prepare(struct server_guest *guest, struct web *web)
 {
-    const struct agent_conf *conf = CONTAINER_OF(guest, struct host, guest)->conf;
+    struct host *host = CONTAINER_OF(guest, struct host, guest);
+    const struct agent_conf *conf = host->conf;
+    callers_local_attach(web->edge, &host->local);
     bool denies = conf->acl_default != NULL && strcmp(conf->acl_default, "deny") == 0;
     struct callers_demand demand = {
         .denies = denies, .allows = !denies, .has_first = conf->first_token != NULL};
@@ -535,6 +568,10 @@ int host_run(struct agent_conf *conf, const struct agent_conf_plan *plan, int ar
                                         .meta = conf->member_meta};
     host->conf = conf;
     host->plan = plan;
+    host->local = (struct callers_local){.directory = conf->is_scratch ? "." : conf->data_dir,
+                                         .lock = PTHREAD_MUTEX_INITIALIZER};
+    callers_default_set(&host->local,
+                        bytes_of_str(conf->default_token != NULL ? conf->default_token : ""));
     buf_init(&host->doors, (size_t)ROSTER_SERVERS_MAX * (NET_ADDR_TEXT_MAX + 1));
     roster_init(&host->roster, &self, conf->config.datacenter);
     enum err err = loop_new(&loop, &host->loop, &note);

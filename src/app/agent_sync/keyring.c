@@ -151,7 +151,7 @@ enum err keyring_open(const struct agent_conf *conf, const struct agent_conf_pla
     } else {
         err = keyring_add(&keyring->ring, bytes_of_str(conf->encrypt), note);
     }
-    if (err == ERR_OK && conf->encrypt != NULL && conf->data_dir != NULL && !conf->dev) {
+    if (err == ERR_OK && conf->encrypt != NULL && conf->data_dir != NULL) {
         (void)snprintf(keyring->path, sizeof(keyring->path), "%s/keyring", conf->data_dir);
         err = keyring_read(keyring, note);
     }

@@ -108,6 +108,7 @@ int cli_consul_agent(const struct cli_call *call)
     if (err == ERR_OK && conf.dev && conf.data_dir == NULL) {
         err = make_scratch(scratch, &note);
         conf.data_dir = scratch;
+        conf.is_scratch = true;
     }
     if (err == ERR_OK && !conf.help) {
         err = agent_conf_plan(&conf, &plan, &note);

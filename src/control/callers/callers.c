@@ -2,6 +2,7 @@
 #include "callers/callers.h"
 
 #include "access/access_shut.h"
+#include "callers/callers_local.h"
 #include "check/check.h"
 #include "log/log.h"
 #include "loop/loop.h"
@@ -26,6 +27,7 @@ struct callers {
     bool has_tokens;            /* the state, whatever the table says */
     bool has_denied;            /* likewise, at any time since it is believed */
     struct callers_demand demand;
+    struct callers_local *local;
     struct node_proposal denial;
     bool proposes;
     /* index of the last change; 0: all that there was is in the table */
@@ -79,7 +81,8 @@ static void meet_demand(struct callers *c)
 static bool take_snapshot(struct callers *c, const struct node_snapshot *snapshot)
 {
     struct access_table *table = NULL;
-    enum err err = access_table_build(snapshot->txn, &table);
+    enum err err =
+        access_table_build(snapshot->txn, node_config(node_edge_node(c->edge))->datacenter, &table);
     if (err != ERR_OK) {
         /* What held goes on to hold: nobody gets more by it. */
         log_event(LOG_ACCESS_UNREADABLE, "error=%s", err_name(err));
@@ -272,6 +275,40 @@ const struct callers_demand *callers_unmet(struct node_edge *edge)
     const struct callers *c = node_callers(edge);
     return c != NULL && !c->has_tokens && (c->demand.denies || c->demand.allows) ? &c->demand
                                                                                  : NULL;
+}
+
+void callers_local_attach(struct node_edge *edge, struct callers_local *local)
+{
+    struct callers *c = node_callers(edge);
+    c->local = local;
+}
+
+struct callers_local *callers_local(struct node_edge *edge)
+{
+    const struct callers *c = node_callers(edge);
+    return c == NULL ? NULL : c->local;
+}
+
+void callers_default_set(struct callers_local *local, struct bytes secret)
+{
+    bool is_token = secret.len > 0 && !bytes_eq_str(secret, "anonymous");
+    (void)pthread_mutex_lock(&local->lock);
+    if (is_token) {
+        callers_hash(secret, local->hash);
+    }
+    atomic_store(&local->has_default, is_token);
+    (void)pthread_mutex_unlock(&local->lock);
+}
+
+bool callers_default_get(struct callers_local *local, uint8_t ret_hash[ACCESS_HASH_BYTES])
+{
+    if (local == NULL || !atomic_load(&local->has_default)) {
+        return false;
+    }
+    (void)pthread_mutex_lock(&local->lock);
+    memcpy(ret_hash, local->hash, sizeof(local->hash));
+    (void)pthread_mutex_unlock(&local->lock);
+    return true;
 }
 
 uint64_t callers_generation(struct node_edge *edge)

@@ -47,6 +47,29 @@ bool access_grant_next(struct bytes *grants, struct access_grant *ret_grant)
     return reader_ok(&r);
 }
 
+bool access_place_next(struct bytes *grants, struct bytes *ret_place)
+{
+    struct bytes left = *grants;
+    struct access_grant grant;
+    if (!access_grant_next(&left, &grant) || grant.kind != ACCESS_GRANT_ONLY_IN) {
+        return false;
+    }
+    *grants = left;
+    *ret_place = grant.text;
+    return true;
+}
+
+bool access_holds_in(struct bytes grants, const char *datacenter)
+{
+    bool is_limited = false;
+    for (struct bytes place; access_place_next(&grants, &place); is_limited = true) {
+        if (bytes_eq_nocase(place, bytes_of_str(datacenter))) {
+            return true;
+        }
+    }
+    return !is_limited;
+}
+
 /* ---- objects --------------------------------------------------------------------------------- */
 
 struct bytes access_key(enum access_kind kind, const struct access_id *id,
@@ -103,13 +126,18 @@ static const char *grants_fault(struct bytes grants)
 {
     struct access_grant grant;
     uint32_t count = 0;
+    uint32_t places = 0;
     while (access_grant_next(&grants, &grant)) {
         bool by_id = grant.kind == ACCESS_GRANT_POLICY || grant.kind == ACCESS_GRANT_ROLE;
-        if (grant.kind < ACCESS_GRANT_POLICY || grant.kind > ACCESS_GRANT_TEMPLATE ||
+        if (grant.kind < ACCESS_GRANT_POLICY || grant.kind > ACCESS_GRANT_ONLY_IN ||
             grant.text.len == 0 || (by_id && grant.text.len != ACCESS_ID_BYTES)) {
             return "a grant is malformed";
         }
-        count++;
+        if (grant.kind != ACCESS_GRANT_ONLY_IN) {
+            count++;
+        } else if (++places > ACCESS_PLACES_MAX || grant.text.len > ACCESS_PLACE_MAX) {
+            return "at most 256 data centers are named in all, each by at most 64 bytes";
+        }
     }
     return count > ACCESS_GRANTS_MAX ? "at most 64 policies, roles and identities each" : NULL;
 }

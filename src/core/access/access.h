@@ -32,7 +32,11 @@ enum {
     ACCESS_NAME_MAX = 256, /* bytes of a policy's or role's: letters, digits, - and _ */
     ACCESS_TEXT_MAX = 1024,
     ACCESS_RULES_MAX = 32 * 1024,
-    ACCESS_GRANTS_MAX = 64, /* of one token or role */
+    ACCESS_GRANTS_MAX = 64,  /* of one token or role */
+    ACCESS_PLACES_MAX = 256, /* ACCESS_GRANT_ONLY_IN beside those */
+    ACCESS_PLACE_MAX = 64,   /* bytes of each */
+    ACCESS_GRANTS_BYTES_MAX =
+        ACCESS_GRANTS_MAX * (ACCESS_NAME_MAX + 3) + ACCESS_PLACES_MAX * (ACCESS_PLACE_MAX + 2),
     ACCESS_TOKENS_MAX = 16384,
     ACCESS_POLICIES_MAX = 1024,
     ACCESS_ROLES_MAX = 1024,
@@ -71,7 +75,10 @@ enum access_grant_kind {
     ACCESS_GRANT_NODE = 4,          /* text: the machine's name, for agents on it */
     ACCESS_GRANT_POLICY_CALLED = 5, /* text: a name; in commands only */
     ACCESS_GRANT_ROLE_CALLED = 6,
-    ACCESS_GRANT_TEMPLATE = 7 /* text: its number u8 | the name for it; see access_template.h */
+    ACCESS_GRANT_TEMPLATE = 7, /* text: its number u8 | the name for it; see access_template.h */
+    /* text: a data center. The identity or template before them holds in these alone; so does a
+     * policy, which has no other grants. */
+    ACCESS_GRANT_ONLY_IN = 8
 };
 
 struct access_grant {
@@ -84,6 +91,11 @@ ERR_CHECKED enum err access_grant_add(struct buf *grants, const struct access_gr
 /* Takes the first grant off the list; false: it is empty, or no encoder made it. */
 bool access_grant_next(struct bytes *grants, struct access_grant *ret_grant);
 
+/* Takes the first one off if it is an ACCESS_GRANT_ONLY_IN. */
+bool access_place_next(struct bytes *grants, struct bytes *ret_place);
+/* Whether the list begins with none of those, or with this one among them. */
+bool access_holds_in(struct bytes grants, const char *datacenter);
+
 /* One of any kind. Slices are borrowed. */
 struct access_object {
     enum access_kind kind;
@@ -91,7 +103,7 @@ struct access_object {
     struct bytes name; /* of a binding rule, and of a token that came by a login: its method's */
     struct bytes description;
     struct bytes rules;  /* of a policy: see access_rules.h; of methods and bindings: JSON */
-    struct bytes grants; /* of a token or role */
+    struct bytes grants; /* of a token, role or policy */
     uint8_t secret[ACCESS_HASH_BYTES]; /* of a token */
     bool local;                        /* of a token: Consul's word for one data center's own */
     clk_ms created_ms;

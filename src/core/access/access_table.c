@@ -63,7 +63,8 @@ struct token {
 struct access_table {
     struct arena arena;
     struct access_state state;
-    struct map by_secret; /* struct token */
+    const char *datacenter; /* while it is built */
+    struct map by_secret;   /* struct token */
     struct map by_id;
     struct map policies;
     struct map roles;
@@ -275,6 +276,9 @@ static struct access_policy *policy_new(struct access_table *table)
 static enum err add_policy(void *context, const struct access_object *object)
 {
     struct access_table *table = context;
+    if (!access_holds_in(object->grants, table->datacenter)) {
+        return ERR_OK;
+    }
     struct compiling c = {.table = table, .policy = policy_new(table)};
     struct err_note note = {{0}};
     if (c.policy == NULL) {
@@ -356,7 +360,7 @@ static enum err hold_all(struct access_table *table, struct access_holder *holde
         for (uint32_t i = 0; i < role->policy_count; i++) {
             holder->policies[holder->policy_count++] = role->policies[i];
         }
-        err = hold(table, holder, &grant);
+        err = access_holds_in(left, table->datacenter) ? hold(table, holder, &grant) : ERR_OK;
     }
     return err;
 }
@@ -392,10 +396,12 @@ static enum err add_token(void *context, const struct access_object *object)
     return hold_all(table, &token->holder, object);
 }
 
-enum err access_table_build(struct table_txn *txn, struct access_table **ret_table)
+enum err access_table_build(struct table_txn *txn, const char *datacenter,
+                            struct access_table **ret_table)
 {
     struct access_table *table = mem_alloc(sizeof(*table));
     arena_init(&table->arena, ARENA_CHUNK, ARENA_MAX);
+    table->datacenter = datacenter;
     enum err err = access_state_get(txn, &table->state);
     if (err == ERR_OK && table->state.on) {
         err = access_each(txn, ACCESS_POLICY, add_policy, table);

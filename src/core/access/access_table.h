@@ -34,8 +34,9 @@ bool access_id_parse(struct bytes text, struct access_id *ret_id);
 
 /* Nobody is asked. For ever. */
 extern const struct access_table ACCESS_OFF;
-/* Owned by the caller. ERR_CORRUPT, ERR_IO. */
-ERR_CHECKED enum err access_table_build(struct table_txn *txn, struct access_table **ret_table);
+/* Of what holds in this data center. Owned by the caller. ERR_CORRUPT, ERR_IO. */
+ERR_CHECKED enum err access_table_build(struct table_txn *txn, const char *datacenter,
+                                        struct access_table **ret_table);
 /* Accepts NULL. */
 void access_table_free(struct access_table *table);
 

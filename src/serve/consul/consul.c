@@ -120,6 +120,8 @@ static const struct web_route routes[] = {
     {"/v1/acl/binding-rule", WEB_PUT, ACCESS_ACL, WEB_WRITES, consul_acl_binding},
     {"/v1/acl/login", WEB_POST, ACCESS_ACL, WEB_OPEN, consul_acl_login},
     {"/v1/acl/logout", WEB_POST, ACCESS_ACL, WEB_ASKS, consul_acl_logout},
+    {"/v1/acl/rules/translate", WEB_POST, ACCESS_ACL, WEB_READS, consul_acl_translate},
+    {"/v1/acl/rules/translate/*", WEB_GET, ACCESS_ACL, WEB_READS, consul_acl_translate_token},
     {"/v1/acl/list", WEB_GET, ACCESS_ACL, WEB_WRITES, consul_acl_legacy_read},
     {"/v1/acl/info/*", WEB_GET, ACCESS_ACL, WEB_LISTS, consul_acl_legacy_read},
     {"/v1/acl/create", WEB_PUT, ACCESS_ACL, WEB_WRITES, consul_acl_legacy_change},

@@ -59,6 +59,25 @@ static void write_links(struct json_out *out, struct table_txn *txn, struct byte
     json_out_array_end(out);
 }
 
+/* Those with which the grants begin; left out when there are none. */
+static void write_places(struct json_out *out, struct bytes grants, bool is_one)
+{
+    struct bytes place;
+    if (!access_place_next(&grants, &place)) {
+        return;
+    }
+    if (is_one) {
+        json_out_field_bytes(out, "Datacenter", place);
+        return;
+    }
+    json_out_key(out, "Datacenters");
+    json_out_array(out);
+    do {
+        json_out_bytes(out, place);
+    } while (access_place_next(&grants, &place));
+    json_out_array_end(out);
+}
+
 static void write_identities(struct json_out *out, struct bytes grants, enum access_grant_kind kind)
 {
     struct access_grant grant;
@@ -68,6 +87,7 @@ static void write_identities(struct json_out *out, struct bytes grants, enum acc
             json_out_object(out);
             json_out_field_bytes(out, kind == ACCESS_GRANT_SERVICE ? "ServiceName" : "NodeName",
                                  grant.text);
+            write_places(out, grants, kind == ACCESS_GRANT_NODE);
             json_out_object_end(out);
         }
     }
@@ -92,6 +112,7 @@ static void write_templated(struct json_out *out, struct bytes grants)
         any = true;
         json_out_object(out);
         json_out_field_str(out, "TemplateName", access_template_info(template)->name);
+        write_places(out, grants, false);
         if (name.len > 0) {
             json_out_key(out, "TemplateVariables");
             json_out_object(out);
@@ -166,6 +187,9 @@ void consul_acl_write(struct json_out *out, struct table_txn *txn,
         write_grants(out, txn, object);
     } else if (object->kind == ACCESS_POLICY && detail != CONSUL_ACL_BRIEF) {
         json_out_field_bytes(out, "Rules", object->rules);
+    }
+    if (object->kind == ACCESS_POLICY) {
+        write_places(out, object->grants, false);
     }
     if (is_token && object->name.len > 0) {
         json_out_field_bytes(out, "AuthMethod", object->name);

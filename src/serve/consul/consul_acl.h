@@ -81,5 +81,8 @@ ERR_CHECKED enum err consul_acl_rule_text(const struct access_rule *rule, struct
 /* /acl/info and /list; /acl/create, /update, /clone and /destroy: consul_acl_legacy.c. */
 void consul_acl_legacy_read(const struct web_ask *ask);
 void consul_acl_legacy_change(const struct web_ask *ask);
+/* /acl/rules/translate: of the body, and of such a token. */
+void consul_acl_translate(const struct web_ask *ask);
+void consul_acl_translate_token(const struct web_ask *ask);
 
 #endif

@@ -4,19 +4,23 @@
  * command has its hash. Names of policies and roles are looked up where the command is applied. */
 #include "access/access_template.h"
 #include "callers/callers.h"
+#include "callers/callers_local.h"
 #include "consul/consul_acl.h"
 #include "consul/consul_agents.h"
 #include "consul/consul_migration_items.h"
+#include "file/file.h"
 #include "log/log.h"
 #include "machine/machine.h"
 #include "process/process.h"
 #include "text/text.h"
 #include "json/json_in.h"
 
+#include <limits.h>
 #include <stdio.h>
+#include <unistd.h>
 
 enum {
-    COMMAND_MAX = ACCESS_RULES_MAX + ACCESS_GRANTS_MAX * (ACCESS_NAME_MAX + 3) + 4096
+    COMMAND_MAX = ACCESS_RULES_MAX + ACCESS_GRANTS_BYTES_MAX + 4096
 };
 
 #define COUNT_OF(array) (sizeof(array) / sizeof((array)[0]))
@@ -136,7 +140,6 @@ static bool choose_id(const struct web_ask *ask, const char *field, struct bytes
 
 struct acl_body {
     json_t *root;
-    const char *datacenter;
     struct access_object object;
     struct buf grants;
     struct bytes id;
@@ -190,21 +193,23 @@ static enum err take_link(struct acl_body *body, const json_t *link, bool is_rol
                : err_note_set(&body->note, ERR_BAD_INPUT, "a link needs an ID or a Name");
 }
 
-/* What is meant for other data centers alone must not hold here. */
-static enum err check_datacenters(struct acl_body *body, const json_t *object)
+/* The data centers in which alone it holds; a node is in one. */
+static enum err take_places(struct acl_body *body, const json_t *object, bool is_one)
 {
     const json_t *list = NULL;
     struct bytes one = {NULL, 0};
     const struct web_field fields[] = {{"datacenters", WEB_ARRAY, &list},
                                        {"datacenter", WEB_STRING, &one}};
     enum err err = web_json_fields(object, fields, COUNT_OF(fields), &body->note);
-    bool holds = json_array_size(list) == 0;
-    for (size_t i = 0; i < json_array_size(list); i++) {
-        holds = holds || bytes_eq_str(json_in_text(json_array_get(list, i)), body->datacenter);
+    if (err == ERR_OK && (is_one ? json_array_size(list) : one.len) > 0) {
+        err = err_note_set(&body->note, ERR_BAD_INPUT,
+                           "a node identity has a Datacenter, all else Datacenters");
     }
-    if (err == ERR_OK && (!holds || (one.len > 0 && !bytes_eq_str(one, body->datacenter)))) {
-        return err_note_set(&body->note, ERR_BAD_INPUT,
-                            "it is for other data centers, and there is only %s", body->datacenter);
+    err = err == ERR_OK && one.len > 0 ? add_grant(body, ACCESS_GRANT_ONLY_IN, one) : err;
+    for (size_t i = 0; err == ERR_OK && i < json_array_size(list); i++) {
+        struct bytes place = json_in_text(json_array_get(list, i));
+        err = place.len > 0 ? add_grant(body, ACCESS_GRANT_ONLY_IN, place)
+                            : err_note_set(&body->note, ERR_BAD_INPUT, "Datacenters are names");
     }
     return err;
 }
@@ -217,9 +222,9 @@ static enum err take_identity(struct acl_body *body, const json_t *identity, boo
     if (err == ERR_OK && name.len == 0) {
         err = err_note_set(&body->note, ERR_BAD_INPUT, "an identity needs a name");
     }
-    err = err == ERR_OK ? check_datacenters(body, identity) : err;
-    return err == ERR_OK ? add_grant(body, is_node ? ACCESS_GRANT_NODE : ACCESS_GRANT_SERVICE, name)
-                         : err;
+    err = err == ERR_OK ? add_grant(body, is_node ? ACCESS_GRANT_NODE : ACCESS_GRANT_SERVICE, name)
+                        : err;
+    return err == ERR_OK ? take_places(body, identity, is_node) : err;
 }
 
 static enum err take_template(struct acl_body *body, const json_t *object)
@@ -234,7 +239,6 @@ static enum err take_template(struct acl_body *body, const json_t *object)
     if (err == ERR_OK && variables != NULL) {
         err = web_json_fields(variables, &variable, 1, &body->note);
     }
-    err = err == ERR_OK ? check_datacenters(body, object) : err;
     if (err != ERR_OK) {
         return err;
     }
@@ -247,7 +251,7 @@ static enum err take_template(struct acl_body *body, const json_t *object)
     if (err == ERR_BAD_INPUT) {
         return err_note_set(&body->note, err, CONSUL_TEMPLATE_NEEDS_NAME, BYTES_PRINT(called));
     }
-    return err == ERR_OK ? err
+    return err == ERR_OK ? take_places(body, object, false)
                          : err_note_set(&body->note, ERR_BAD_INPUT, "too many templated policies");
 }
 
@@ -269,7 +273,6 @@ static enum err take_grants(struct acl_body *body)
     for (size_t i = 0; err == ERR_OK && i < json_array_size(body->templates); i++) {
         err = take_template(body, json_array_get(body->templates, i));
     }
-    body->object.grants = buf_bytes(&body->grants);
     return err;
 }
 
@@ -307,21 +310,21 @@ static enum err decode_body(struct acl_body *body, struct arena *arena)
         {"expirationtime", WEB_STRING, &body->end},
     };
     enum err err = web_json_fields(body->root, fields, COUNT_OF(fields), &body->note);
-    if (err == ERR_OK) {
+    if (err == ERR_OK && kind == ACCESS_POLICY) {
+        err = take_places(body, body->root, false);
+        err = err == ERR_OK ? check_rules(body, arena) : err;
+    } else if (err == ERR_OK) {
         err = take_grants(body);
     }
-    if (err == ERR_OK && kind == ACCESS_POLICY) {
-        err = check_datacenters(body, body->root);
-        err = err == ERR_OK ? check_rules(body, arena) : err;
-    }
+    body->object.grants = buf_bytes(&body->grants);
     return err;
 }
 
 /* False: refused; then nothing is left to be freed. */
 static bool read_body(const struct web_ask *ask, enum access_kind kind, struct acl_body *body)
 {
-    *body = (struct acl_body){.datacenter = consul_cfg(ask)->datacenter, .object = {.kind = kind}};
-    buf_init(&body->grants, ACCESS_GRANTS_MAX * (ACCESS_NAME_MAX + 3));
+    *body = (struct acl_body){.object = {.kind = kind}};
+    buf_init(&body->grants, ACCESS_GRANTS_BYTES_MAX);
     enum err err = web_json_parse(ask->http->body, &body->root, &body->note);
     err = err == ERR_OK ? decode_body(body, ask->http->arena) : err;
     if (err != ERR_OK) {
@@ -331,14 +334,13 @@ static bool read_body(const struct web_ask *ask, enum access_kind kind, struct a
     return err == ERR_OK;
 }
 
-enum err consul_acl_restored(const json_t *root, enum access_kind kind, const char *datacenter,
-                             struct arena *arena, struct buf *to, struct err_note *note)
+enum err consul_acl_restored(const json_t *root, enum access_kind kind, struct arena *arena,
+                             struct buf *to, struct err_note *note)
 {
-    struct acl_body body = {
-        .root = json_deep_copy(root), .datacenter = datacenter, .object = {.kind = kind}};
+    struct acl_body body = {.root = json_deep_copy(root), .object = {.kind = kind}};
     struct access_object *object = &body.object;
     struct bytes created = json_in_text(json_object_get(root, "CreateTime"));
-    buf_init(&body.grants, ACCESS_GRANTS_MAX * (ACCESS_NAME_MAX + 3));
+    buf_init(&body.grants, ACCESS_GRANTS_BYTES_MAX);
     enum err err = decode_body(&body, arena);
     err = err == ERR_OK && !access_id_parse(body.id, &object->id) ? ERR_BAD_INPUT : err;
     err = err == ERR_OK && body.end.len > 0 ? text_parse_utc(body.end, &object->expires_ms) : err;
@@ -591,11 +593,65 @@ bool consul_first_token_fits(struct bytes text)
     return text.len > 0 && text.len <= CONSUL_FIRST_TOKEN_MAX && !bytes_eq_str(text, "anonymous");
 }
 
-/* Consul's clients look for the first words. */
+struct state_reading {
+    struct node_reading reading;
+    struct access_state state;
+};
+
+static void on_access_state(struct node_reading *reading, enum err err,
+                            const struct node_snapshot *snapshot)
+{
+    struct access_state *state = &CONTAINER_OF(reading, struct state_reading, reading)->state;
+    state->on = err == ERR_OK && access_state_get(snapshot->txn, state) == ERR_OK && state->on;
+}
+
+/* As this node has it; not on when it cannot be read. */
+static struct access_state access_state_here(const struct web_ask *ask)
+{
+    struct state_reading r = {.reading = {.done = on_access_state}};
+    struct node_call call = web_call(ask->http);
+    enum err err = node_read(ask->door->web->edge, &call, NODE_STALE, &r.reading);
+    r.state.on = r.state.on && err == ERR_OK;
+    return r.state;
+}
+
+/* Consul's clients look for the first words, and for the number. */
 static void refuse_second(struct web_write *write, const struct node_result *result)
 {
-    web_refuse(write->op.door, write->op.request, result->verdict.err, "Permission denied: %s",
-               result->verdict.reason);
+    const struct web_ask ask = {.door = write->op.door, .http = write->op.request};
+    const struct access_state state = access_state_here(&ask);
+    if (result->verdict.err == ERR_DENIED && state.on) {
+        web_refuse(ask.door, ask.http, ERR_DENIED, "Permission denied: %s (reset index: %llu)",
+                   result->verdict.reason, (unsigned long long)state.since);
+    } else {
+        web_refuse(ask.door, ask.http, result->verdict.err, "Permission denied: %s",
+                   result->verdict.reason);
+    }
+}
+
+/* Who can write to a node's directory can read the state, and the cluster's secret: the reset index
+ * in a file there is as good as a proof, once. 0: there is none. */
+static uint64_t proof_of_reset_file(const struct web_ask *ask)
+{
+    char path[PATH_MAX];
+    struct buf text;
+    uint64_t index = 0;
+    struct err_note note = {{0}};
+    const struct callers_local *local = callers_local(ask->door->web->edge);
+    if (local == NULL) {
+        return 0;
+    }
+    const struct access_state state = access_state_here(ask);
+    (void)snprintf(path, sizeof(path), "%s/acl-bootstrap-reset", local->directory);
+    buf_init(&text, ACCESS_TEXT_MAX);
+    bool resets = state.on && file_read(path, &text, &note) == ERR_OK &&
+                  text_parse_u64(text_trim(buf_bytes(&text)), &index) == ERR_OK &&
+                  index == state.since;
+    buf_done(&text);
+    if (resets) {
+        (void)unlink(path); /* one that stays has an old index from now on */
+    }
+    return resets ? state.proof + 1 : 0;
 }
 
 /* During an upgrade: older programs would not ask anybody. */
@@ -672,10 +728,10 @@ void consul_acl_bootstrap(const struct web_ask *ask)
         set_secret(write, given, &token);
         write->write.refused = refuse_second;
         struct bytes proof = http_request_header(ask->http, BYTES_LITERAL(CALLERS_PROOF));
-        err = access_begin_encode(
-            &token, bytes_eq_str(word, "allow"),
-            callers_proved(ask->door->web->node, proof, loop_wall_ms(ask->door->web->loop)),
-            &command);
+        uint64_t proved =
+            callers_proved(ask->door->web->node, proof, loop_wall_ms(ask->door->web->loop));
+        proved = proved > 0 || initial.len > 0 ? proved : proof_of_reset_file(ask);
+        err = access_begin_encode(&token, bytes_eq_str(word, "allow"), proved, &command);
         web_write_start(&write->write, err, ACCESS_CMD_BEGIN, buf_bytes(&command));
         buf_done(&command);
     }

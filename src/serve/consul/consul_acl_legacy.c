@@ -398,3 +398,84 @@ void consul_acl_legacy_change(const struct web_ask *ask)
         web_read_start(&call->read);
     }
 }
+
+/* ---- their rules in today's words ------------------------------------------------------------ */
+
+/* Laid out as Consul prints it: clients compare the text. */
+static enum err print_translated(void *context, const struct access_rule *rule)
+{
+    struct buf *to = context;
+    struct json_out name;
+    const char *level = access_level_name(rule->level);
+    enum err err =
+        buf_printf(to, "%s%s", to->len > 0 ? "\n\n" : "", access_resource_name(rule->resource));
+    if (!access_has_names(rule->resource)) {
+        return err == ERR_OK ? buf_printf(to, " = \"%s\"", level) : err;
+    }
+    err = err == ERR_OK ? buf_append(to, BYTES_LITERAL("_prefix ")) : err;
+    json_out_init(&name, to, false);
+    json_out_bytes(&name, rule->name);
+    err = err == ERR_OK ? name.err : err;
+    return err == ERR_OK ? buf_printf(to, " {\n  policy = \"%s\"\n}", level) : err;
+}
+
+static void answer_translated(const struct web_ask *ask, struct bytes rules)
+{
+    struct err_note note = {.text = "the rules are too long"};
+    struct buf text;
+    buf_init(&text, LEGACY_COMMAND_MAX);
+    if (rules.len > ACCESS_RULES_MAX ||
+        access_rules_read(rules, ask->http->arena, print_translated, &text, &note) != ERR_OK) {
+        web_refuse(ask->door, ask->http, ERR_BAD_INPUT, "Failed to parse rules: %s", note.text);
+    } else {
+        http_respond(ask->http, &(struct http_answer){
+                                    .status = 200,
+                                    .content_type = BYTES_LITERAL("text/plain; charset=utf-8"),
+                                    .body = buf_bytes(&text)});
+    }
+    buf_done(&text);
+}
+
+void consul_acl_translate(const struct web_ask *ask)
+{
+    if (!consul_acl_is_off(ask) && !consul_refuse_scope(ask)) {
+        answer_translated(ask, ask->http->body);
+    }
+}
+
+static void on_rules_wanted(struct web_read *read, const struct node_snapshot *snapshot,
+                            uint64_t index)
+{
+    const struct web_ask *ask = &CONTAINER_OF(read, struct legacy_call, read)->ask;
+    struct legacy_token view = {.manages = false};
+    struct access_object token;
+    struct access_id id;
+    (void)index;
+    enum err err = access_id_parse(ask->rest, &id)
+                       ? access_get(snapshot->txn, ACCESS_TOKEN, &id, &token)
+                       : ERR_NOT_FOUND;
+    err = err == ERR_OK ? view_as_legacy(snapshot->txn, &token, ask->http->arena, &view) : err;
+    if (err != ERR_OK) {
+        web_refuse(ask->door, ask->http, err == ERR_NOT_FOUND ? ERR_DENIED : err,
+                   err == ERR_NOT_FOUND ? "ACL not found" : NULL);
+    } else if (view.rules.len == 0) {
+        web_refuse(ask->door, ask->http, ERR_REFUSED,
+                   "The specified token does not have any rules set");
+    } else {
+        answer_translated(ask, view.rules);
+    }
+}
+
+void consul_acl_translate_token(const struct web_ask *ask)
+{
+    if (consul_acl_is_off(ask) || consul_refuse_scope(ask) || consul_refuse_name(ask, "token ID")) {
+        return;
+    }
+    struct legacy_call *call = web_op_new(ask->door, ask->http, sizeof(*call));
+    if (call != NULL) {
+        call->ask = *ask;
+        call->read.consistency = NODE_CONSISTENT;
+        call->read.answer = on_rules_wanted;
+        web_read_start(&call->read);
+    }
+}

@@ -13,12 +13,12 @@
 #ifndef CONSUL_CONSUL_AGENTS_H
 #define CONSUL_CONSUL_AGENTS_H
 
-#include "web/web_route.h"
+#include "web/web_access.h"
 
 /* The version of the API that is spoken: clients compare it with what they need. */
 #define CONSUL_API_VERSION "1.15.0"
 
-#define CONSUL_AGENT_NAME    "X-Flotilla-Agent"
+#define CONSUL_AGENT_NAME    WEB_BY_AGENT
 #define CONSUL_AGENT_SCRIPTS "X-Flotilla-Scripts" /* the agent would run this script */
 #define CONSUL_AGENT_UNKNOWN "unknown_agent"      /* the reason of a refusal: it has no node */
 #define CONSUL_AGENT_BEAT    "serfHealth"

@@ -205,22 +205,15 @@ bool migration_restricts(const json_t *policy)
 json_t *migration_access_here(enum migration_kind kind, const json_t *body, const char *datacenter,
                               const char **ret_why)
 {
-    static const char *const LISTS[] = {"ServiceIdentities", "NodeIdentities", "TemplatedPolicies"};
     json_t *made = json_deep_copy(body);
     (void)json_object_del(made, "Idle");
     if (kind == MIGRATION_POLICY || kind == MIGRATION_ROLE) {
         (void)json_object_set_new(made, "Name",
                                   migration_access_name(migration_text(body, "Name")));
     }
-    for (size_t i = 0; i < sizeof(LISTS) / sizeof(LISTS[0]); i++) {
-        json_t *list = json_object_get(made, LISTS[i]);
-        for (size_t k = json_array_size(list); k > 0; k--) {
-            (void)(migration_holds_in(json_array_get(list, k - 1), datacenter)
-                       ? 0
-                       : json_array_remove(list, k - 1));
-        }
-    }
-    *ret_why = !migration_holds_in(body, datacenter) ? "it is for other data centers"
+    /* One that held there would arrive, and no longer hold anybody back. */
+    bool is_idle = json_is_true(json_object_get(body, "Idle"));
+    *ret_why = !is_idle && !migration_holds_in(body, datacenter) ? "it is for other data centers"
                : kind == MIGRATION_TOKEN && json_object_get(body, "Rules") != NULL
                    ? "it has rules of its own: give it policies instead"
                    : NULL;

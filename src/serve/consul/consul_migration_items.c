@@ -80,9 +80,9 @@ static enum err items_access(struct migration_items *self, const struct migratio
     (void)json_object_set(body, "CreateTime", json_object_get(record->thing, "CreateTime"));
     item->thing = RESTORE_ACCESS;
     item->name = json_in_text(json_object_get(record->thing, is_token ? "AccessorID" : "Name"));
-    enum err err = obstacle != NULL ? err_note_set(why, ERR_BAD_INPUT, "%s", obstacle)
-                                    : consul_acl_restored(body, kind, self->datacenter,
-                                                          &self->arena, &self->body, why);
+    enum err err = obstacle != NULL
+                       ? err_note_set(why, ERR_BAD_INPUT, "%s", obstacle)
+                       : consul_acl_restored(body, kind, &self->arena, &self->body, why);
     json_decref(picked);
     json_decref(body);
     return err;

@@ -23,8 +23,8 @@ void migration_items_free(struct migration_items *items);
 /* For it, beside the requests' own decoders: each appends the body of a command, or says in the
  * note why it cannot. */
 ERR_CHECKED enum err consul_acl_restored(const json_t *root, enum access_kind kind,
-                                         const char *datacenter, struct arena *arena,
-                                         struct buf *to, struct err_note *note);
+                                         struct arena *arena, struct buf *to,
+                                         struct err_note *note);
 ERR_CHECKED enum err consul_method_restored(const json_t *root, struct buf *to,
                                             struct err_note *note);
 ERR_CHECKED enum err consul_binding_restored(const json_t *root, struct buf *to,

@@ -30,8 +30,7 @@ void migration_note_idle(json_t *policy, const char *datacenter);
 bool migration_restricts(const json_t *policy);
 /* A policy's or role's name as it is here; owned by the caller. */
 json_t *migration_access_name(const char *name);
-/* The same of a whole policy, role or token: without identities for other data centers. *ret_why:
- * why it cannot be here; NULL: it can. */
+/* The same of a whole policy, role or token. *ret_why: why it cannot be here; NULL: it can. */
 json_t *migration_access_here(enum migration_kind kind, const json_t *body, const char *datacenter,
                               const char **ret_why);
 

@@ -2,6 +2,7 @@
 #include "web/web_access.h"
 
 #include "callers/callers.h"
+#include "callers/callers_local.h"
 #include "check/check.h"
 #include "http/http_query.h"
 #include "text/text.h"
@@ -74,8 +75,18 @@ static void on_name(void *self, enum tls_name kind, struct bytes name)
     }
 }
 
-/* Whoever shows no secret: the holder of a certificate, one for whom another node vouches, or
- * nobody. */
+/* A server's default token is for its own clients of Consul's API: an agent has one of its own. */
+static bool may_have_default(const struct http_request *request)
+{
+    const struct tls *tls = http_request_tls(request);
+    return bytes_has_prefix(request->path, BYTES_LITERAL("/v1/")) &&
+           !bytes_has_prefix(request->path, BYTES_LITERAL("/v1/flotilla/")) &&
+           (tls == NULL || tls_key_id(tls) == NULL) && web_secret(request).len == 0 &&
+           http_request_header(request, BYTES_LITERAL(WEB_BY_AGENT)).len == 0;
+}
+
+/* Whoever shows no secret: the holder of a certificate, one for whom another node vouches, the
+ * holder of the default token, or nobody. */
 static const struct access_holder *without_secret(const struct access_table *table,
                                                   const struct http_request *request, clk_ms now_ms)
 {
@@ -88,6 +99,11 @@ static const struct access_holder *without_secret(const struct access_table *tab
     }
     if (http_request_tls(request) != NULL) {
         tls_names(http_request_tls(request), on_name, &names);
+    }
+    uint8_t hash[ACCESS_HASH_BYTES];
+    if (names.found == NULL && callers_default_get(callers_local(web->edge), hash) &&
+        may_have_default(request)) {
+        return access_by_secret(table, hash, now_ms);
     }
     return names.found != NULL ? names.found : access_anonymous(table);
 }

@@ -19,6 +19,8 @@
 
 /* By this field an agent says that its caller is on another machine, and has shown nothing. */
 #define WEB_FROM_AFAR "X-Flotilla-From-Afar"
+/* By this one it says its name. */
+#define WEB_BY_AGENT "X-Flotilla-Agent"
 
 /* Runs the route's handler, or refuses the request, now or later. ask is copied. */
 void web_admit(const struct web_ask *ask);

@@ -62,7 +62,7 @@ static enum err put_with(struct world *w, const struct access_object *object,
 static struct access_table *build(struct world *w)
 {
     struct access_table *table = NULL;
-    assert_int_equal(access_table_build(&w->txn, &table), ERR_OK);
+    assert_int_equal(access_table_build(&w->txn, "dc1", &table), ERR_OK);
     return table;
 }
 

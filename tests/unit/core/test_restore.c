@@ -278,7 +278,7 @@ static bool rules(struct world *w, uint8_t n)
 {
     const uint8_t secret[ACCESS_HASH_BYTES] = {n};
     struct access_table *table = NULL;
-    assert_int_equal(access_table_build(&w->txn, &table), ERR_OK);
+    assert_int_equal(access_table_build(&w->txn, "dc1", &table), ERR_OK);
     assert_true(access_is_on(table));
     const struct access_holder *who = access_by_secret(table, secret, 1);
     bool may = who != NULL && access_may(who, ACCESS_ACL, ACCESS_WRITE, (struct bytes){NULL, 0});
