@@ -131,6 +131,7 @@ def metrics_and_the_machine_are_shown():
     call(one, "GET agent/metrics?format=prometheus", None, 200, "consul_autopilot_failure_tolerance ")
     numbers = call(one, "GET agent/metrics").json()
     check({"service": 'a "b\\ c', "status": "passing"} in [row["Labels"] for row in numbers["Gauges"]], numbers["Gauges"])
+    check(any(row["Name"] == "consul.runtime.alloc_bytes" and row["Value"] > 0 for row in numbers["Gauges"]), numbers["Gauges"])
     check(any(row["Count"] > 0 for row in numbers["Counters"]) and numbers["Samples"][0]["Name"].endswith("_us"), numbers["Samples"])
     host = call(one, "GET agent/host").json()
     check(0 < host["Memory"]["used"] < host["Memory"]["total"] and host["Disk"]["total"] > 0 and host["CPU"], host)

@@ -5,6 +5,7 @@
 #include "consul/consul_operate.h"
 #include "log/log_tap.h"
 #include "process/machine.h"
+#include "process/process.h"
 #include "web/web_numbers.h"
 
 #include <stdio.h>
@@ -31,7 +32,9 @@ static void put_consuls_numbers(const struct web_ask *ask, struct json_out *out)
         return; /* no state to look at just now */
     }
     struct node_status *status = mem_alloc(sizeof(*status));
+    struct process_usage usage;
     node_status_get(edge, status);
+    process_usage_get(&usage);
 
     const struct {
         const char *group;
@@ -44,6 +47,8 @@ static void put_consuls_numbers(const struct web_ask *ask, struct json_out *out)
         {"server", "isLeader", status->meta.role == RAFT_LEADER ? 1 : 0},
         {"raft", "last_index", status->meta.last},
         {"raft", "applied_index", status->applied},
+        {"runtime", "alloc_bytes", usage.private_bytes},
+        {"runtime", "sys_bytes", usage.resident_bytes},
     };
 
     mem_free(status);
