@@ -266,6 +266,12 @@ static enum err pick_next(struct picking *picking, struct bytes *text, struct er
         return pick_template(picking, word, note);
     }
     *text = bytes_from(*text, word.len);
+    if (bytes_has_prefix(word, BYTES_LITERAL("unix://"))) {
+        return err_note_set(
+            note, ERR_BAD_INPUT,
+            "Unix sockets are not served: give an IP address such as 127.0.0.1, and "
+            "let tokens say who may call");
+    }
     picking->count = 1;
     return net_addr_make(word, 0, &picking->at[0].addr) == ERR_OK
                ? ERR_OK

@@ -186,6 +186,7 @@ static void what_cannot_run_says_what_to_give(void **state)
         {"-server^-data-dir=/x^-client=0.0.0.0", "give -insecure-clients"},
         {"-server^-data-dir=/x^-hcl=acl { enabled = true, tokens { master = \"a b\" } }",
          "without spaces"},
+        {"-hcl=addresses { http = \"unix:///run/consul.sock\" }", "Unix sockets are not served"},
         {"-encrypt=secret", "consul keygen"},
         {"-retry-join=provider=aws tag_key=a", "clouds are not asked"},
         {"-bind={{ GetInterfaceIP \"nosuch\" }}", "no address of this machine fits"},
