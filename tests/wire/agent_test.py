@@ -5,11 +5,13 @@ agent_test.py FLOTILLA: prints TAP. Standard library only.
 """
 
 import concurrent.futures
+import json
 import pathlib
 import shutil
 import signal
 import socket
 import struct
+import subprocess
 import sys
 
 sys.path.insert(0, str(pathlib.Path(__file__).resolve().parent.parent / "lib"))
@@ -19,7 +21,7 @@ from rig import check  # noqa: E402
 
 PROGRAM = pathlib.Path(sys.argv[1] if len(sys.argv) > 1 else "build/flotilla").resolve()
 KEY = "pUqJrVyVRj5jsiYEkM/tFQYfWyJIv4s3XkvDwy7Cu5s="
-ALIVE, FAILED = 1, 4
+ALIVE, LEFT, FAILED = 1, 3, 4
 
 
 def equal(got, wanted):
@@ -79,8 +81,60 @@ def an_agent_is_a_node_with_its_own_services_and_ids():
     twin = YARD.add("twin", "-encrypt", KEY, "-join", SERVERS[1].door(), "-node", "a").start()
     twin.wait("a name that lives elsewhere is refused", lambda: "give another -node" in twin.log())
     equal((twin.stop(), a.ask("PUT", "/v1/agent/leave").status, a.process.wait(30), b.stop()), (0, 200, 0, 0))
-    SERVERS[0].wait("who leaves is gone; who has what no file says has failed", lambda: "a" not in members() and members()["b"] == ("node", FAILED))
+    SERVERS[0].wait("who has what no file says has failed", lambda: (members().get("a"), members()["b"]) == (("node", LEFT), ("node", FAILED)))
     SERVERS[0].wait("its session has ended", lambda: SERVERS[0].get(f"/v1/session/info/{session}") == [])
+
+
+def who_has_left_is_listed_so_until_it_is_back_or_pruned():
+    server = SERVERS[0]
+    one = YARD.add("leaver", "-encrypt", KEY).start()
+    one.wait("it listens", lambda: "door_listening" in one.log())
+    equal([one.ask("PUT", f"/v1/agent/{what}").status for what in (f"join/{server.door()}", "leave")], [200, 200])
+    equal(server.ask("GET", "/v1/catalog/node/leaver?consistent").json(), None)
+    equal((members().get("leaver"), one.process.wait(30)), (("node", LEFT), 0))
+    SERVERS[2].kill()
+    SERVERS[2].start().wait("a server knows it after its start", lambda: SERVERS[2].get("/v1/status/leader") and members(SERVERS[2]).get("leaver") == ("node", LEFT))
+    one.start("-join", server.door()).wait("it is back", lambda: members().get("leaver") == ("node", ALIVE))
+    equal([row["Name"] for row in server.get("/v1/agent/members")].count("leaver"), 1)
+    register(one, {"Name": "stays"})
+    equal(one.stop(), 0)
+    server.wait("it has failed", lambda: members()["leaver"] == ("node", FAILED))
+    for target, after in (("leaver", ("node", LEFT)), ("leaver", ("node", LEFT)), ("leaver?prune", None), ("b?prune", None)):
+        equal((server.ask("PUT", f"/v1/agent/force-leave/{target}").status, members().get(target.split("?")[0])), (200, after))
+
+
+def each_process_tells_its_own_settings():
+    one = YARD.add("told", "-encrypt", KEY, "-bind", "127.0.0.8", "-domain", "lan.", "-alt-domain", "other").start()
+    alone = one.wait("it answers", lambda: one.get("/v1/agent/self"))["DebugConfig"]
+    equal(one.ask("PUT", f"/v1/agent/join/{SERVERS[0].door()}").status, 200)
+    equal(one.get("/v1/agent/self?pretty")["DebugConfig"], alone)
+    for process, ip, more in ((one, "127.0.0.8", {"ServerMode": False, "BootstrapExpect": 0, "DNSDomain": "lan."}),
+                              (SERVERS[0], "127.0.0.1", {"ServerMode": True, "BootstrapExpect": 3, "DNSDomain": "consul."})):
+        told = process.get("/v1/agent/self")["DebugConfig"]
+        wanted = {"SerfAdvertiseAddrLAN": f"tcp://{ip}:{process.serf}", "BindAddr": ip, "HTTPAddrs": [f"tcp://127.0.0.1:{process.http}"],
+                  "DNSPort": process.dns, "HTTPSPort": -1, "NodeName": process.name, "EnableDebug": False, "ConnectEnabled": False, **more}
+        equal({key: told.get(key) for key in wanted}, wanted)
+        check(KEY not in json.dumps(told), "the key is not told")
+    equal(one.stop(), 0)
+
+
+def the_version_is_told_as_scripts_read_it():
+    plain, as_json, odd = (subprocess.run([PROGRAM, "consul", "version", *flags], capture_output=True, text=True)
+                           for flags in ([], ["-format", "json"], ["-format=xml"]))
+    version = SERVERS[0].get("/v1/agent/self")["Config"]["Version"].split("+")[0]
+    equal((plain.returncode, plain.stdout.split("\n")[0]), (0, f"Consul v{version}"))
+    equal((json.loads(as_json.stdout)["Version"], odd.returncode), (version, 2))
+
+
+def an_empty_file_is_taken_with_a_warning():
+    one = agent("empty", files={"first.json": "", "later.json": {"service": {"name": "later"}}})
+    one.wait("its service is there", lambda: one.get("/v1/agent/services"))
+    one.write("first.json", {"service": {"name": "first"}})
+    one.write("later.json", "\n")
+    equal((one.ask("PUT", "/v1/agent/reload").status, list(one.get("/v1/agent/services"))), (200, ["first"]))
+    equal([line.split(" ", 1)[1] for line in one.log().splitlines() if "it is empty" in line],
+          [f'WARN settings_passed_over names="{name}.json (it is empty)"' for name in ("first", "later")])
+    equal(one.stop(), 0)
 
 
 def it_runs_the_checks_of_its_machine_and_only_scripts_of_its_files():
@@ -177,7 +231,9 @@ if __name__ == "__main__":
     with consul_agent.Yard(PROGRAM) as YARD:
         SERVERS = YARD.servers("-encrypt", KEY)
         status = rig.run_cases([
-            an_agent_is_a_node_with_its_own_services_and_ids, it_runs_the_checks_of_its_machine_and_only_scripts_of_its_files,
+            an_agent_is_a_node_with_its_own_services_and_ids, who_has_left_is_listed_so_until_it_is_back_or_pruned,
+            each_process_tells_its_own_settings, the_version_is_told_as_scripts_read_it, an_empty_file_is_taken_with_a_warning,
+            it_runs_the_checks_of_its_machine_and_only_scripts_of_its_files,
             its_services_fail_when_it_dies_and_come_back_without_its_disk, a_wait_goes_on_while_each_server_dies_or_hangs,
             servers_that_started_without_names_tell_of_each_other, tokens_decide_as_at_a_server])
     sys.exit(status)

@@ -89,8 +89,6 @@ def files_are_read_again_and_a_mistake_changes_nothing():
         one.write("db.json", '{"service": {\n  "name": "db", "prot": 1}}')
         answer = one.ask("PUT", "/v1/agent/reload")
         check(answer.status == 500 and 'db.json: line 2, column 17: unknown key "prot": did you mean "port"?' in answer.text(), answer.text())
-        one.write("db.json", "")
-        check("db.json: it is empty" in one.ask("PUT", "/v1/agent/reload").text(), "an empty file is no JSON")
         equal(own_services(one), ["by-hand", "cache", "db", "web"])
         one.write("db.json", {"service": {"name": "db", "port": 5432}})
         equal(one.ask("PUT", "/v1/agent/reload").status, 200)

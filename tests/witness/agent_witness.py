@@ -55,7 +55,7 @@ def the_command_line_works_at_an_agent():
     has(consul(one, "watch", "-type", "service", "-service", "web"), '"Node": "a"')
     has(consul(one, "info"), "server = false")
     has(consul(one, "leave"), "Graceful leave complete")
-    check(one.process.wait(30) == 0 and "a " not in consul(SERVERS[0], "members").splitlines()[1], "it has left")
+    check(one.process.wait(30) == 0 and consul(SERVERS[0], "members", "-status", "left").splitlines()[1].startswith("a "), "it has left")
 
 
 def snapshots_are_saved_inspected_and_restored():
@@ -143,7 +143,7 @@ def many_agents_outlive_a_server_and_the_dead_ones_fail():
     rig.wait_until("those fail", lambda: passing("many") == AGENTS - 10, pause_s=0.5)
     consul(SERVERS[1], "force-leave", "m0")
     members = consul(SERVERS[1], "members")
-    check(members.count(" failed ") == 10 and "m0 " not in members, members)  # nine of them, and the server
+    check(members.count(" failed ") == 10 and any(line.startswith("m0 ") and " left " in line for line in members.splitlines()), members)  # nine of them, and the server
 
 
 CASES = [the_command_line_works_at_an_agent, snapshots_are_saved_inspected_and_restored,

@@ -228,15 +228,19 @@ static void agent_part(struct agent *agent)
     }
     agent_settle(agent);
     agent_sync_rest(agent->syncer);
-    if (agent->is_known && agent->leaves) {
+    if (agent->step > AGENT_REGISTERS && agent->leaves) {
         agent_say(agent, "/v1/catalog/deregister",
                   json_pack("{ss}", "Node", agent->conf->config.name), agent_on_parted);
-    } else if (agent->is_known) {
+    } else if (agent->step == AGENT_BEATS) {
         agent_errand_report(agent, &agent->beat, BYTES_LITERAL(CONSUL_AGENT_BEAT),
                             REGISTRY_CRITICAL, BYTES_LITERAL("The agent was stopped"),
                             agent_on_parted);
     }
     agent_settle(agent);
+    if (agent->farewell != NULL) {
+        http_respond(agent->farewell, &(struct http_answer){.status = 200});
+        loop_turn(agent->loop, 0); /* it is sent */
+    }
 }
 
 static void agent_on_closed(void *self)

@@ -160,6 +160,10 @@ static void pass_do_own(struct agent *agent, struct http_request *request)
         err = pass_set_token(agent, request);
     } else {
         agent_stop(agent, true);
+        if (agent->farewell == NULL) {
+            agent->farewell = request;
+            return;
+        }
     }
     if (err != ERR_OK) {
         agent_sync_refuse(request, err == ERR_FULL ? 429 : 400, err_name(err), err_text(err));
@@ -187,6 +191,22 @@ static void pass_refuse(struct http_request *request, enum err err)
     }
 }
 
+/* The server knows all of the agent but its settings. */
+static struct bytes pass_own_settings(const struct agent *agent, struct http_request *request,
+                                      struct bytes said)
+{
+    size_t form = http_query_has(request->query, "pretty") ? JSON_INDENT(4) : JSON_COMPACT;
+    json_t *root = json_loadb((const char *)said.data, said.len, 0, NULL);
+    json_t *settings = agent_sync_settings_json(agent->conf, agent->plan);
+    size_t len = json_object_set_new(root, "DebugConfig", settings) == 0
+                     ? json_dumpb(root, NULL, 0, form)
+                     : 0;
+    char *text = len > 0 ? arena_alloc(request->arena, len) : NULL;
+    struct bytes own = text != NULL ? bytes_of(text, json_dumpb(root, text, len, form)) : said;
+    json_decref(root);
+    return own;
+}
+
 static void pass_on_done(struct agent_ask *ask, enum err err)
 {
     struct agent_pass *pass = CONTAINER_OF(ask, struct agent_pass, ask);
@@ -210,11 +230,13 @@ static void pass_on_done(struct agent_ask *ask, enum err err)
         pass->agent->known[0] = '\0';
         agent_checks_look(pass->agent);
     }
+    bool is_self = ask->fetch.status == 200 && bytes_eq_str(request->path, "/v1/agent/self");
     const struct http_answer answer = {
         .status = ask->fetch.status,
         .fields = fields,
         .field_count = pass_fields(ask->fetch.head, ask->fetch.head_data, fields),
-        .body = ask->fetch.answer};
+        .body = is_self ? pass_own_settings(pass->agent, request, ask->fetch.answer)
+                        : ask->fetch.answer};
     http_respond(request, &answer);
 }
 

@@ -89,6 +89,7 @@ struct agent {
     unsigned open; /* what is still to be closed */
     bool stopping;
     bool leaves;
+    struct http_request *farewell; /* that told it to leave: answered when it has */
 
     /* The link. */
     struct http_client client;

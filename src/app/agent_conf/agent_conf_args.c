@@ -36,10 +36,11 @@ static enum err read_config_file(struct arguments *args, const char *path)
     buf_init(&text, CONFIG_FILE_MAX);
     enum err err = file_read(path, &text, args->note);
     const char *end = strrchr(path, '.');
-    /* As a failed write leaves it; its tokens and services would be missing without a word. */
+    /* Consul takes it. But a failed write leaves it so, and its services would be missing. */
     if (err == ERR_OK && end != NULL && strcmp(end, ".json") == 0 &&
         text_trim(buf_bytes(&text)).len == 0) {
-        err = err_note_set(args->note, ERR_BAD_INPUT, "it is empty: write {} or remove it");
+        const char *slash = strrchr(path, '/');
+        agent_conf_pass(args->conf, bytes_of_str(slash != NULL ? slash + 1 : path), "it is empty");
     }
     if (err == ERR_OK) {
         err = agent_conf_read_text(args->conf, buf_bytes(&text), args->note);

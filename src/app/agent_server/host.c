@@ -560,12 +560,16 @@ int host_run(struct agent_conf *conf, const struct agent_conf_plan *plan, int ar
     struct err_note note = {{0}};
     int code = 0;
     self.peer = net_addr_with_port(&plan->own, (uint16_t)conf->server_port);
+    struct buf settings;
+    buf_init(&settings, AGENT_SYNC_SETTINGS_MAX);
+    agent_sync_settings(conf, plan, &settings);
     host->guest = (struct server_guest){.prepare = host_prepare,
                                         .open = host_open,
                                         .close = host_close,
                                         .hang_up = host_hang_up,
                                         .files = {host_has_script},
-                                        .meta = conf->member_meta};
+                                        .meta = conf->member_meta,
+                                        .settings = buf_bytes(&settings)};
     host->conf = conf;
     host->plan = plan;
     host->local = (struct callers_local){.directory = conf->is_scratch ? "." : conf->data_dir,
@@ -581,6 +585,7 @@ int host_run(struct agent_conf *conf, const struct agent_conf_plan *plan, int ar
                       note.text[0] == '\0' ? err_text(err) : note.text);
     }
     loop_free(host->loop);
+    buf_done(&settings);
     buf_done(&host->doors);
     roster_done(&host->roster);
     keyring_close(host->keyring);

@@ -136,9 +136,11 @@ static enum err agent_sync_read_again(struct agent_sync *syncer, struct err_note
     if (err == ERR_OK) {
         log_init(STDERR_FILENO, level);
         agent_sync_definitions_take(syncer, conf);
-        log_event(LOG_FILES_READ, "definitions=%zu passed_over=%.*s",
-                  json_object_size(conf->defined), (int)conf->passed.len,
-                  conf->passed.len > 0 ? (char *)conf->passed.data : "");
+        if (conf->passed.len > 0) {
+            log_event(LOG_SETTINGS_PASSED_OVER, "names=%.*s",
+                      BYTES_PRINT(buf_bytes(&conf->passed)));
+        }
+        log_event(LOG_FILES_READ, "definitions=%zu", json_object_size(conf->defined));
     } else {
         log_event(LOG_FILES_REFUSED, "detail=%s", note->text);
     }

@@ -61,6 +61,16 @@ bool agent_sync_is_about_self(const struct http_request *request);
 /* Ends such a request while no cluster is known: the process is the only member. */
 void agent_sync_describe_alone(const struct agent_conf *conf, const struct agent_conf_plan *plan,
                                struct http_request *request);
+
+enum {
+    AGENT_SYNC_SETTINGS_MAX = 64 * 1024
+};
+
+/* Appends "DebugConfig" of /v1/agent/self, as JSON, to a buffer of that limit. */
+void agent_sync_settings(const struct agent_conf *conf, const struct agent_conf_plan *plan,
+                         struct buf *to);
+/* The same as a value, which is the caller's. */
+json_t *agent_sync_settings_json(const struct agent_conf *conf, const struct agent_conf_plan *plan);
 /* Ends a request at a port that has no node behind it. reason: as of web_refuse_status. */
 void agent_sync_refuse(struct http_request *request, uint16_t status, const char *reason,
                        const char *text);

@@ -36,15 +36,17 @@ static json_t *alone_as_member(const struct agent_conf *conf, const struct agent
 }
 
 /* Takes the member. */
-static json_t *alone_as_self(const struct agent_conf *conf, json_t *member)
+static json_t *alone_as_self(const struct agent_conf *conf, const struct agent_conf_plan *plan,
+                             json_t *member)
 {
     const struct config *config = &conf->config;
-    return json_pack("{s{ss ss ss ss sb ss ss} s{} sn so s{s{ss ss}} so}", "Config", "Datacenter",
+    return json_pack("{s{ss ss ss ss sb ss ss} so sn so s{s{ss ss}} so}", "Config", "Datacenter",
                      config->datacenter, "PrimaryDatacenter", config->datacenter, "NodeName",
                      config->name, "NodeID", "", "Server", conf->server, "Revision", "", "Version",
-                     CONSUL_API_VERSION "+flotilla", "DebugConfig", "Coord", "Member", member,
-                     "Stats", "consul", "server", conf->server ? "true" : "false", "known_servers",
-                     "0", "Meta", json_deep_copy(conf->meta));
+                     CONSUL_API_VERSION "+flotilla", "DebugConfig",
+                     agent_sync_settings_json(conf, plan), "Coord", "Member", member, "Stats",
+                     "consul", "server", conf->server ? "true" : "false", "known_servers", "0",
+                     "Meta", json_deep_copy(conf->meta));
 }
 
 void agent_sync_describe_alone(const struct agent_conf *conf, const struct agent_conf_plan *plan,
@@ -55,7 +57,7 @@ void agent_sync_describe_alone(const struct agent_conf *conf, const struct agent
         return;
     }
     json_t *member = alone_as_member(conf, plan);
-    json_t *root = bytes_eq_str(request->path, SELF_PATH) ? alone_as_self(conf, member)
+    json_t *root = bytes_eq_str(request->path, SELF_PATH) ? alone_as_self(conf, plan, member)
                                                           : json_pack("[o]", member);
     size_t len = json_dumpb(root, NULL, 0, JSON_COMPACT);
     char *text = len > 0 ? arena_alloc(request->arena, len) : NULL;

@@ -4,9 +4,11 @@
 
 #include "agent/agent.h"
 #include "agent_server/host.h"
+#include "consul/consul_agents.h"
 #include "file/file.h"
 #include "process/process.h"
 #include "text/text.h"
+#include "wiring/server.h"
 
 #include <errno.h>
 #include <ftw.h>
@@ -167,4 +169,32 @@ int cli_consul_validate(const struct cli_call *call)
     return helps                                  ? cli_help(call)
            : err == ERR_OK && fflush(stdout) == 0 ? CLIENT_OK
                                                   : CLIENT_FAILED;
+}
+
+/* Scripts take the second word of the first line, often as three numbers: nothing follows these. */
+int cli_consul_version(const struct cli_call *call)
+{
+    const char *format = "pretty";
+    for (int i = 0; i < call->argc; i++) {
+        const char *flag = call->argv[i] + (strncmp(call->argv[i], "--", 2) == 0 ? 1 : 0);
+        if (strcmp(flag, "-h") == 0 || strcmp(flag, "-help") == 0) {
+            return cli_help(call);
+        }
+        bool follows = strcmp(flag, "-format") == 0 && i + 1 < call->argc;
+        if (!follows && strncmp(flag, "-format=", strlen("-format=")) != 0) {
+            return cli_usage(call, "\"%s\": only -format=pretty|json is taken", call->argv[i]);
+        }
+        format = follows ? call->argv[++i] : flag + strlen("-format=");
+    }
+    if (strcmp(format, "json") == 0) {
+        (void)printf("{\"Version\": \"%s\", \"Revision\": \"\", \"Prerelease\": \"\", "
+                     "\"Flotilla\": \"%s\"}\n",
+                     CONSUL_API_VERSION, SERVER_VERSION);
+    } else if (strcmp(format, "pretty") == 0) {
+        (void)printf("Consul v%s\nIts API is spoken by flotilla %s\n", CONSUL_API_VERSION,
+                     SERVER_VERSION);
+    } else {
+        return cli_usage(call, "-format: it is pretty or json");
+    }
+    return fflush(stdout) == 0 ? CLIENT_OK : CLIENT_FAILED;
 }

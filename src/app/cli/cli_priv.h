@@ -243,6 +243,7 @@ int cli_snapshot_restore(const struct cli_call *call);
 int cli_recover(const struct cli_call *call);
 int cli_consul_agent(const struct cli_call *call);
 int cli_consul_validate(const struct cli_call *call);
+int cli_consul_version(const struct cli_call *call);
 int cli_server(const struct cli_call *call);
 int cli_upgrade(const struct cli_call *call);
 int cli_dev(const struct cli_call *call);

@@ -106,7 +106,8 @@ struct server_guest {
     void (*close)(struct server_guest *guest, struct web *web);
     void (*hang_up)(struct server_guest *guest); /* SIGHUP, on the main thread */
     struct health_files files;
-    struct bytes meta; /* of its member */
+    struct bytes meta;     /* of its member */
+    struct bytes settings; /* as struct consul has them */
 };
 
 /* What follows from it. */

@@ -91,6 +91,7 @@ static void on_edge_prepare(void *self)
     web_metrics(&edge->web, node_metrics(edge->doors->node));
     if (edge->doors->plan->guest != NULL) {
         edge->consul.is_agent = true;
+        edge->consul.settings = edge->doors->plan->guest->settings;
         edge->doors->plan->guest->prepare(edge->doors->plan->guest, &edge->web);
     }
     step_done(edge->doors);

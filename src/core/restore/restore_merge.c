@@ -3,6 +3,7 @@
 
 #include "access/access_table.h"
 #include "lock/lock_aim.h"
+#include "outside/outside_left.h"
 #include "query/query.h"
 #include "restore/restore_priv.h"
 #include "share/share.h"
@@ -244,7 +245,7 @@ static enum err merge_remove_nodes(struct merging *self)
     for (uint32_t node = 0; err == ERR_OK;) {
         bool is_agent = false;
         err = restore_node_after(self->a.txn, node, &node);
-        err = err == ERR_OK ? restore_is_agent(self->a.txn, node, &is_agent) : err;
+        err = err == ERR_OK ? outside_is_agent(self->a.txn, node, &is_agent) : err;
         err = err == ERR_OK && !is_agent ? merge_remove_node(self, node) : err;
     }
     return err == ERR_NOT_FOUND ? ERR_OK : err;
@@ -330,7 +331,7 @@ static enum err merge_registered(struct merging *self, const struct restore_item
     bool is_agent = false;
     enum err err = outside_any_find(self->a.txn, item->node, &node);
     bool is_member = err == ERR_OK && !registry_is_outside(node.node);
-    err = err == ERR_OK ? restore_is_agent(self->a.txn, node.node, &is_agent) : err;
+    err = err == ERR_OK ? outside_is_agent(self->a.txn, node.node, &is_agent) : err;
     if (err != ERR_OK && err != ERR_NOT_FOUND) {
         return err;
     }

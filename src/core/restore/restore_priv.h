@@ -13,8 +13,6 @@ ERR_CHECKED enum err restore_merge(struct apply *a, uint64_t pieces, uint64_t *r
 
 /* restore_spare.c: what agents have, and perhaps members, is on the other side, too. */
 ERR_CHECKED enum err restore_spare(struct apply *a, bool members_too);
-/* Whether this outside node is an agent's: one that reports by a TTL that it is alive. */
-ERR_CHECKED enum err restore_is_agent(struct table_txn *txn, uint32_t node, bool *ret_is);
 /* The outside node with the next higher number. ERR_NOT_FOUND. */
 ERR_CHECKED enum err restore_node_after(struct table_txn *txn, uint32_t node, uint32_t *ret_node);
 

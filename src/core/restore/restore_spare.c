@@ -7,7 +7,7 @@
 #include "restore/restore_priv.h"
 
 #include "level/level.h"
-#include "lock/lock.h"
+#include "outside/outside_left.h"
 #include "registry/registry_aim.h"
 #include "txn/txn.h"
 
@@ -23,14 +23,6 @@ struct sparing {
     struct buf value;
     struct buf plain;
 };
-
-enum err restore_is_agent(struct table_txn *txn, uint32_t node, bool *ret_is)
-{
-    struct registry_check beat;
-    enum err err = registry_check_get(txn, node, LOCK_NODE_CHECK, &beat);
-    *ret_is = err == ERR_OK && beat.type == REGISTRY_CHECK_TTL;
-    return err == ERR_NOT_FOUND ? ERR_OK : err;
-}
 
 enum err restore_node_after(struct table_txn *txn, uint32_t node, uint32_t *ret_node)
 {
@@ -159,7 +151,7 @@ enum err restore_spare(struct apply *a, bool members_too)
     for (uint32_t node = 0; err == ERR_OK;) {
         bool is_agent = false;
         err = restore_node_after(a->txn, node, &node);
-        err = err == ERR_OK ? restore_is_agent(a->txn, node, &is_agent) : err;
+        err = err == ERR_OK ? outside_is_agent(a->txn, node, &is_agent) : err;
         err = err == ERR_OK && is_agent ? spare_node(a, &self, node) : err;
     }
     buf_done(&self.gathered);

@@ -2,6 +2,7 @@
  *
  * Place: core; see txn.h. A node is named; services and checks are those of this very node. */
 #include "check/check.h"
+#include "outside/outside_left.h"
 #include "registry/registry_aim.h"
 #include "registry/registry_entry.h"
 #include "txn/txn_priv.h"
@@ -114,6 +115,14 @@ static enum err remove_one_on(struct apply *a, uint32_t node)
     return err == ERR_OK ? ERR_NOT_FOUND : err;
 }
 
+/* An agent whose node is drained has left. That is noted first: its check goes before its node. */
+static enum err note_if_agent(struct apply *a, uint32_t node)
+{
+    bool is_agent = false;
+    enum err err = outside_is_agent(a->txn, node, &is_agent);
+    return err == ERR_OK && is_agent ? outside_left_note(a, node) : err;
+}
+
 static enum err delete_node(struct txn_run *run, const struct txn_op *op, uint32_t node)
 {
     enum err err = ERR_OK;
@@ -166,7 +175,10 @@ enum err txn_do_node(struct txn_run *run, const struct txn_op *op)
         return set_node(run, op, &old);
     }
     run->nodes[run->at] = old.node;
-    return old.node != 0 ? delete_node(run, op, old.node) : ERR_OK;
+    err = op->verb != TXN_DRAIN ? outside_left_forget(&run->a, op->node)
+          : old.node != 0       ? note_if_agent(&run->a, old.node)
+                                : ERR_OK;
+    return err == ERR_OK && old.node != 0 ? delete_node(run, op, old.node) : err;
 }
 
 /* ---- services and checks --------------------------------------------------------------------- */

@@ -5,6 +5,7 @@
 #include "level/level.h"
 #include "list/list.h"
 #include "mem/mem.h"
+#include "outside/outside_left.h"
 #include "process/process.h"
 #include "registry/registry_entry.h"
 #include "tomb/tomb.h"
@@ -23,6 +24,7 @@ enum note_kind {
     NOTE_CHECK,    /* of TABLE_CHECKS */
     NOTE_MODE,
     NOTE_NODE,
+    NOTE_LEFT,
     NOTE_CURATOR, /* of TABLE_ZNODES, as the next */
     NOTE_DUBBO,
     NOTE_RECORD /* of the soft map */
@@ -31,10 +33,10 @@ enum note_kind {
 /* Of a pass: see `phases`. */
 enum {
     PHASE_ALL = 0,
-    PHASE_CURATOR = 5,
-    PHASE_DUBBO = 6,
-    PHASE_MEMBERS = 9, /* from here on: what depends on members and modes */
-    PHASE_NONE = 12
+    PHASE_CURATOR = 7,
+    PHASE_DUBBO = 8,
+    PHASE_MEMBERS = 11, /* from here on: what depends on members and modes */
+    PHASE_NONE = 14
 };
 
 static void begin_pass(struct catalog *c, size_t phase)
@@ -121,6 +123,19 @@ static enum err follow_node(struct catalog *c, struct bytes key)
     return err == ERR_OK ? apply_area_bump(&c->a, APPLY_AREA_MEMBERS) : err;
 }
 
+/* Nobody waits for these. */
+static enum err follow_left(struct catalog *c, struct bytes key)
+{
+    struct bytes row;
+    enum err err = table_get(c->strong, TABLE_NODES, key, &row);
+    if (err == ERR_NOT_FOUND) {
+        return outside_left_forget(&c->a, bytes_from(key, 1));
+    }
+    buf_clear(&c->source);
+    err = err == ERR_OK ? buf_append(&c->source, row) : err;
+    return err == ERR_OK ? table_put(c->a.txn, TABLE_NODES, key, buf_bytes(&c->source)) : err;
+}
+
 static enum err follow_curator(struct catalog *c, struct bytes key)
 {
     return catalog_look_at_znode(c, CATALOG_CURATOR, key);
@@ -171,6 +186,8 @@ static const struct phase {
 } phases[PHASE_NONE] = {
     {true,  TABLE_NODES,   OUTSIDE_ROW_LETTER,           follow_node},
     {false, TABLE_NODES,   OUTSIDE_ROW_LETTER,           follow_node},
+    {true,  TABLE_NODES,   OUTSIDE_LEFT_LETTER,          follow_left},
+    {false, TABLE_NODES,   OUTSIDE_LEFT_LETTER,          follow_left},
     {true,  TABLE_MODES,   0,                            follow_mode},
     {false, TABLE_MODES,   0,                            follow_mode},
     {false, TABLE_SOURCES, CATALOG_ZNODE_KNOWN,          pass_known_znode},
@@ -345,6 +362,8 @@ void catalog_note(struct catalog *c, const struct apply_change *change, clk_ms t
         note_instance(c, change, time_ms);
     } else if (table == TABLE_CHECKS) {
         add_note(c, NOTE_CHECK, change, time_ms);
+    } else if (table == TABLE_NODES && change->key.data[0] == OUTSIDE_LEFT_LETTER) {
+        add_note(c, NOTE_LEFT, change, time_ms);
     } else if (table == TABLE_MODES || table == TABLE_NODES) {
         add_note(c, table == TABLE_MODES ? NOTE_MODE : NOTE_NODE, change, time_ms);
     } else if (table == TABLE_MEMBERS) {
@@ -403,7 +422,7 @@ static enum err follow_notes(struct catalog *c)
         [NOTE_INSTANCE] = follow_instance, [NOTE_CHECK] = follow_check,
         [NOTE_MODE] = follow_mode,         [NOTE_CURATOR] = follow_curator,
         [NOTE_DUBBO] = follow_dubbo,       [NOTE_RECORD] = follow_record,
-        [NOTE_NODE] = follow_node};
+        [NOTE_NODE] = follow_node,         [NOTE_LEFT] = follow_left};
     enum err err = ERR_OK;
     struct reader notes = reader_of(buf_bytes(&c->notes));
     while (err == ERR_OK && reader_left(&notes) > 0) {

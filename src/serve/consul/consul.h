@@ -31,6 +31,7 @@ struct consul_known_index {
 struct consul {
     struct web_door door;
     bool is_agent; /* in place of Consul's: what is registered at members outlives a restore */
+    struct bytes settings; /* then: "DebugConfig" of /v1/agent/self, as JSON; borrowed */
     struct http_field fields[WEB_SHARED_FIELDS_MAX]; /* of the answer that is being made */
     struct hash_seed seed;
     struct consul_known_index known[CONSUL_KNOWN_INDICES];

@@ -3,10 +3,11 @@
  * Lists of the agent show what was registered through this node; a single service is found wherever
  * it is. None of this needs a leader. */
 #include "callers/callers.h"
+#include "consul/consul.h"
 #include "consul/consul_query.h"
 #include "consul/consul_rows.h"
 #include "map/map.h"
-#include "outside/outside.h"
+#include "outside/outside_left.h"
 #include "text/text.h"
 
 #include <stdio.h>
@@ -85,7 +86,8 @@ static enum err visit_member(void *context, const struct member *found)
     struct member shown = *found;
     const struct member *member = &shown;
     if (registry_is_outside(shown.node) &&
-        (web_flag(&rows->read->ask, "wan") || !consul_agent_is_there(rows->view->txn, &shown))) {
+        (web_flag(&rows->read->ask, "wan") ||
+         (shown.state != MEMBER_LEFT && !consul_agent_is_there(rows->view->txn, &shown)))) {
         return ERR_OK;
     }
     char wide[MEMBER_NAME_MAX + 1 + NODE_NAME_MAX];
@@ -106,6 +108,8 @@ static enum err render_members(struct consul_read *read, struct consul_view *vie
         json_out_array(view->out);
     }
     enum err err = outside_any_each(view->txn, visit_member, &rows);
+    clk_ms now_ms = loop_wall_ms(read->ask.door->web->loop);
+    err = err == ERR_OK ? outside_left_each(view->txn, now_ms, visit_member, &rows) : err;
     if (err == ERR_OK) {
         json_out_array_end(view->out);
     }
@@ -231,9 +235,9 @@ static enum err render_self(struct consul_read *read, struct consul_view *view)
     json_out_object(out);
     write_config(view, &member);
     json_out_key(out, "DebugConfig");
-    json_out_object(out);
-    json_out_field_bool(out, "EnableDebug", false); /* "consul debug" wants to know */
-    json_out_object_end(out);
+    struct bytes settings = CONTAINER_OF(read->ask.door, struct consul, door)->settings;
+    /* "consul debug" wants to know this one. */
+    json_out_raw(out, settings.len > 0 ? settings : BYTES_LITERAL("{\"EnableDebug\":false}"));
     consul_write_own_coordinate(&read->ask, out);
     json_out_key(out, "Member");
     write_member(view, &member, member.name);

@@ -6,6 +6,7 @@
 #include "consul/consul_operate.h"
 #include "filter/filter.h"
 #include "member/member_pilot.h"
+#include "outside/outside_left.h"
 #include "process/process.h"
 #include "txn/txn.h"
 #include "web/web_lead.h"
@@ -552,11 +553,12 @@ void consul_agent_join(const struct web_ask *ask)
 struct agent_removal {
     struct web_write write; /* first */
     struct bytes name;
+    bool prunes; /* still to come: it is not remembered as one that has left */
 };
 
-static void drain_agent(struct agent_removal *removal)
+static void remove_agent(struct agent_removal *removal, enum txn_verb verb)
 {
-    const struct txn_op op = {.what = TXN_NODE, .verb = TXN_DRAIN, .node = removal->name};
+    const struct txn_op op = {.what = TXN_NODE, .verb = verb, .node = removal->name};
     struct buf body;
     buf_init(&body, LEAVE_COMMAND_MAX);
     enum err err = txn_begin(&body);
@@ -567,10 +569,14 @@ static void drain_agent(struct agent_removal *removal)
 
 static void on_agent_drained(struct web_write *write, const struct node_result *result)
 {
+    struct agent_removal *removal = CONTAINER_OF(write, struct agent_removal, write);
     if (result->verdict.value == TXN_UNFINISHED) {
-        drain_agent(CONTAINER_OF(write, struct agent_removal, write));
+        remove_agent(removal, TXN_DRAIN);
     } else if (result->verdict.value == TXN_FAILED) {
         web_refuse(write->op.door, write->op.request, ERR_CONFLICT, "the node was not removed");
+    } else if (removal->prunes) {
+        removal->prunes = false;
+        remove_agent(removal, TXN_DELETE);
     } else {
         answer_removal(write, result);
     }
@@ -583,11 +589,18 @@ static enum err force_agent_to_leave(void *context, struct table_txn *txn)
     struct registry_check beat;
     uint32_t node = 0;
     enum err err = outside_number_by_name(txn, ask->rest, &node);
-    err = err == ERR_OK ? registry_check_get(txn, node, BYTES_LITERAL("serfHealth"), &beat) : err;
+    bool is_there = err == ERR_OK;
+    bool prunes = web_flag(ask, "prune");
+    if (is_there) {
+        err = registry_check_get(txn, node, BYTES_LITERAL("serfHealth"), &beat);
+    } else if (err == ERR_NOT_FOUND) {
+        struct member left;
+        err = outside_left_find(txn, ask->rest, loop_wall_ms(ask->door->web->loop), &left);
+    }
     if (err != ERR_OK) {
         return err;
     }
-    if (beat.status != REGISTRY_CRITICAL) {
+    if (is_there ? beat.status != REGISTRY_CRITICAL : !prunes) {
         web_answer_text(ask, 200, NULL, "");
         return ERR_OK;
     }
@@ -595,7 +608,8 @@ static enum err force_agent_to_leave(void *context, struct table_txn *txn)
     if (removal != NULL) {
         removal->name = ask->rest;
         removal->write.done = on_agent_drained;
-        drain_agent(removal);
+        removal->prunes = prunes && is_there;
+        remove_agent(removal, is_there ? TXN_DRAIN : TXN_DELETE);
     }
     return ERR_OK;
 }

@@ -2,6 +2,7 @@
 #include "txn/txn.h"
 
 #include "lock/lock.h"
+#include "outside/outside_left.h"
 #include "registry/registry_aim.h"
 #include "rnd/rnd.h"
 #include "share/share.h"
@@ -60,19 +61,25 @@ static void add_service(struct world *w, const char *node, const char *id)
     add_set(w, TXN_SERVICE, node, id, &body);
 }
 
+static void add_this_check(struct world *w, const char *node, const char *id,
+                           const struct registry_check *check)
+{
+    struct buf plain;
+    struct buf body;
+    buf_init(&plain, 1024);
+    buf_init(&body, 1024);
+    OK(registry_check_register_encode(check, &plain));
+    OK(registry_aim_encode(REGISTRY_CMD_CHECK_REGISTER, buf_bytes(&plain), 1, &body));
+    buf_done(&plain);
+    add_set(w, TXN_CHECK, node, id, &body);
+}
+
 static void add_check(struct world *w, const char *node, const char *id,
                       enum registry_status status)
 {
     const struct registry_check check = {
         .node = 1, .id = str(id), .type = REGISTRY_CHECK_NONE, .status = status};
-    struct buf plain;
-    struct buf body;
-    buf_init(&plain, 1024);
-    buf_init(&body, 1024);
-    OK(registry_check_register_encode(&check, &plain));
-    OK(registry_aim_encode(REGISTRY_CMD_CHECK_REGISTER, buf_bytes(&plain), 1, &body));
-    buf_done(&plain);
-    add_set(w, TXN_CHECK, node, id, &body);
+    add_this_check(w, node, id, &check);
 }
 
 static uint64_t run(struct world *w)
@@ -283,6 +290,53 @@ static void a_large_node_goes_in_steps_and_not_in_a_transaction(void **state)
     assert_int_equal(registry_service_get(&w->txn, str("db"), &service), ERR_NOT_FOUND);
 }
 
+static void let_agent_leave(struct world *w, const char *name)
+{
+    const struct registry_check beat = {.node = 1,
+                                        .id = LOCK_NODE_CHECK,
+                                        .type = REGISTRY_CHECK_TTL,
+                                        .def = {.ttl_ms = 8000},
+                                        .status = REGISTRY_PASSING};
+    add_node(w, name, "");
+    add_this_check(w, name, "serfHealth", &beat);
+    assert_int_equal(run(w), TXN_DONE);
+    add(w, (struct txn_op){TXN_NODE, TXN_DRAIN, .node = str(name)});
+    assert_int_equal(run(w), TXN_DONE);
+}
+
+static bool has_left(struct world *w, const char *name, clk_ms later_ms)
+{
+    struct member member;
+    return outside_left_find(&w->txn, str(name), w->time_ms + later_ms, &member) == ERR_OK;
+}
+
+static void the_last_agents_that_have_left_are_remembered_for_a_day(void **state)
+{
+    struct world *w = *state;
+    char name[16];
+    add_node(w, "far", "");
+    add(w, (struct txn_op){TXN_NODE, TXN_DRAIN, .node = str("far")});
+    assert_int_equal(run(w), TXN_DONE);
+    assert_false(has_left(w, "far", 0));
+    let_agent_leave(w, "oldest");
+    for (int i = 0; i < OUTSIDE_LEFT_MAX; i++) {
+        assert_true(has_left(w, "OLDEST", 0));
+        (void)snprintf(name, sizeof(name), "a%d", i);
+        let_agent_leave(w, name);
+    }
+    assert_false(has_left(w, "oldest", 0));
+    assert_true(has_left(w, "a0", 0));
+    assert_false(has_left(w, "a0", OUTSIDE_LEFT_MS));
+    add(w, (struct txn_op){TXN_NODE, TXN_DELETE, .node = str("a1")});
+    add(w, (struct txn_op){TXN_KEY, TXN_GET, .key = str("missing")});
+    assert_int_equal(run(w), TXN_FAILED);
+    assert_true(has_left(w, "a1", 0));
+    add(w, (struct txn_op){TXN_NODE, TXN_DELETE, .node = str("a1")});
+    add_node(w, "a2", "");
+    assert_int_equal(run(w), TXN_DONE);
+    assert_false(has_left(w, "a1", 0) || has_left(w, "a2", 0));
+}
+
 static void a_session_ends_with_the_transaction_that_fails_its_check(void **state)
 {
     struct world *w = *state;
@@ -366,6 +420,7 @@ int main(void)
         WORLD_TEST(a_node_is_renamed_by_its_id_and_shares_no_instance),
         WORLD_TEST(a_node_that_is_ensured_takes_no_id_of_another),
         WORLD_TEST(a_large_node_goes_in_steps_and_not_in_a_transaction),
+        WORLD_TEST(the_last_agents_that_have_left_are_remembered_for_a_day),
         WORLD_TEST(a_session_ends_with_the_transaction_that_fails_its_check),
         WORLD_TEST(those_that_fail_leave_no_trace),
     };

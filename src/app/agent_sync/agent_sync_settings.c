@@ -1,0 +1,131 @@
+/* "DebugConfig" of /v1/agent/self: those of Consul's settings that hold here, and that programs
+ * read to find an agent's ports and role. No secret is among them, and none changes by a reload.
+ *
+ * Place: app/agent_sync; see agent_sync.h. */
+#include "agent_sync/agent_sync.h"
+
+#include "consul/consul_agents.h"
+#include "json/json_out.h"
+
+#include <limits.h>
+#include <stdio.h>
+
+static void settings_url(struct json_out *out, const char *scheme, const struct net_addr *addr)
+{
+    char text[NET_ADDR_TEXT_MAX];
+    char url[sizeof("tcp://") + NET_ADDR_TEXT_MAX];
+    (void)snprintf(url, sizeof(url), "%s://%s", scheme, net_addr_format(addr, text));
+    json_out_str(out, url);
+}
+
+/* Of the port for agents, or the one for servers. */
+static void settings_place(struct json_out *out, const char *key, const struct net_addr *addr,
+                           int32_t port)
+{
+    const struct net_addr whole = net_addr_with_port(addr, (uint16_t)port);
+    json_out_key(out, key);
+    settings_url(out, "tcp", &whole);
+}
+
+static void settings_port(struct json_out *out, const char *key, int32_t port)
+{
+    json_out_key(out, key);
+    json_out_i64(out, port);
+}
+
+static void settings_of_clients(struct json_out *out, const struct agent_conf *conf,
+                                const struct agent_conf_plan *plan)
+{
+    const char *dns_text = conf->config.dns.addr;
+    const char *https_text = conf->config.http_tls;
+    struct net_addr dns;
+    struct net_addr https;
+    bool has_dns = net_addr_parse(bytes_of_str(dns_text), &dns) == ERR_OK;
+    bool has_https =
+        https_text != NULL && net_addr_parse(bytes_of_str(https_text), &https) == ERR_OK;
+    json_out_key(out, "HTTPAddrs");
+    json_out_array(out);
+    for (size_t i = 0; i < plan->http_count; i++) {
+        settings_url(out, "tcp", &plan->http[i]);
+    }
+    json_out_array_end(out);
+    json_out_key(out, "HTTPSAddrs");
+    json_out_array(out);
+    if (has_https) {
+        settings_url(out, "tcp", &https);
+    }
+    json_out_array_end(out);
+    json_out_key(out, "DNSAddrs");
+    json_out_array(out);
+    if (has_dns) {
+        settings_url(out, "tcp", &dns);
+        settings_url(out, "udp", &dns);
+    }
+    json_out_array_end(out);
+    settings_port(out, "HTTPPort", conf->http_port);
+    settings_port(out, "HTTPSPort", has_https ? net_addr_port(&https) : AGENT_CONF_PORT_OFF);
+    settings_port(out, "DNSPort", has_dns ? net_addr_port(&dns) : AGENT_CONF_PORT_OFF);
+    settings_port(out, "GRPCPort", AGENT_CONF_PORT_OFF);
+    settings_port(out, "GRPCTLSPort", AGENT_CONF_PORT_OFF);
+}
+
+static void settings_of_cluster(struct json_out *out, const struct agent_conf *conf,
+                                const struct agent_conf_plan *plan)
+{
+    char ip[NET_IP_TEXT_MAX];
+    json_out_field_str(out, "BindAddr", net_ip_format(&plan->door, ip));
+    json_out_field_str(out, "AdvertiseAddrLAN", net_ip_format(&plan->own, ip));
+    json_out_field_str(out, "AdvertiseAddrWAN", ip);
+    settings_place(out, "SerfBindAddrLAN", &plan->door, conf->serf_port);
+    settings_place(out, "SerfAdvertiseAddrLAN", &plan->own, conf->serf_port);
+    settings_place(out, "RPCBindAddr", &plan->door, conf->server_port);
+    settings_place(out, "RPCAdvertiseAddr", &plan->own, conf->server_port);
+    settings_port(out, "SerfPortLAN", conf->serf_port);
+    settings_port(out, "SerfPortWAN", AGENT_CONF_PORT_OFF);
+    settings_port(out, "ServerPort", conf->server_port);
+    json_out_field_bool(out, "ServerMode", conf->server);
+    json_out_field_bool(out, "DevMode", conf->dev);
+    /* Consul makes -bootstrap of -bootstrap-expect 1. */
+    json_out_field_bool(out, "Bootstrap", conf->expects == 1 && !conf->dev);
+    json_out_field_u64(out, "BootstrapExpect", conf->expects > 1 ? conf->expects : 0);
+}
+
+void agent_sync_settings(const struct agent_conf *conf, const struct agent_conf_plan *plan,
+                         struct buf *to)
+{
+    const struct config *config = &conf->config;
+    struct json_out out;
+    char domain[NAME_MAX + sizeof(".")];
+    int len = (int)strcspn(config->dns.domains, ",");
+    len -= len > 0 && config->dns.domains[len - 1] == '.' ? 1 : 0;
+    (void)snprintf(domain, sizeof(domain), "%.*s.", len, config->dns.domains);
+    json_out_init(&out, to, false);
+    json_out_object(&out);
+    json_out_field_str(&out, "NodeName", config->name);
+    json_out_field_str(&out, "Datacenter", config->datacenter);
+    json_out_field_str(&out, "PrimaryDatacenter", config->datacenter);
+    json_out_field_str(&out, "Version", CONSUL_API_VERSION);
+    json_out_field_str(&out, "DataDir", conf->data_dir != NULL ? conf->data_dir : "");
+    json_out_field_str(&out, "DNSDomain", domain);
+    json_out_field_bool(&out, "ACLsEnabled", conf->acl == AGENT_CONF_YES);
+    json_out_field_str(&out, "ACLDefaultPolicy",
+                       conf->acl_default != NULL ? conf->acl_default : "allow");
+    json_out_field_bool(&out, "EnableRemoteScriptChecks", config->enable_script_checks);
+    json_out_field_bool(&out, "EnableLocalScriptChecks",
+                        config->enable_script_checks || conf->local_scripts);
+    json_out_field_bool(&out, "EnableDebug", false);
+    json_out_field_bool(&out, "ConnectEnabled", false);
+    settings_of_clients(&out, conf, plan);
+    settings_of_cluster(&out, conf, plan);
+    json_out_object_end(&out);
+}
+
+json_t *agent_sync_settings_json(const struct agent_conf *conf, const struct agent_conf_plan *plan)
+{
+    struct buf text;
+    buf_init(&text, AGENT_SYNC_SETTINGS_MAX);
+    agent_sync_settings(conf, plan, &text);
+    json_t *json = json_loadb((const char *)text.data, text.len, 0, NULL);
+    buf_done(&text);
+    return json;
+}

@@ -1,0 +1,139 @@
+/* Outside: agents that have left.
+ *
+ * Place: core; see outside_left.h. */
+#include "outside/outside_left.h"
+
+#include "lock/lock.h"
+#include "outside/outside_priv.h"
+
+static const uint8_t LEFT_PREFIX[] = {OUTSIDE_LEFT_LETTER};
+
+enum err outside_is_agent(struct table_txn *txn, uint32_t node, bool *ret_is)
+{
+    struct registry_check beat;
+    enum err err = registry_check_get(txn, node, LOCK_NODE_CHECK, &beat);
+    *ret_is = err == ERR_OK && beat.type == REGISTRY_CHECK_TTL;
+    return err == ERR_NOT_FOUND ? ERR_OK : err;
+}
+
+static enum err left_decode(struct bytes row, clk_ms *ret_time_ms, struct outside_node *ret_node)
+{
+    struct reader r = reader_of(row);
+    *ret_time_ms = read_u64(&r);
+    return row.len >= sizeof(uint64_t) ? outside_decode(bytes_from(row, sizeof(uint64_t)), ret_node)
+                                       : ERR_CORRUPT;
+}
+
+static enum err left_keep_bound(struct apply *a)
+{
+    struct outside_key oldest = {.len = 0};
+    uint64_t lowest = UINT64_MAX;
+    size_t count = 0;
+    struct table_scan scan;
+    enum err err = table_scan(&scan, a->txn, TABLE_NODES, bytes_of(LEFT_PREFIX, 1));
+    while (err == ERR_OK) {
+        struct outside_node node;
+        clk_ms time_ms = 0;
+        err = left_decode(scan.value, &time_ms, &node);
+        if (err == ERR_OK && node.modify_index < lowest) {
+            lowest = node.modify_index;
+            (void)outside_key_of(&oldest, OUTSIDE_LEFT_LETTER, node.name);
+        }
+        count++;
+        err = err == ERR_OK ? table_scan_next(&scan) : err;
+    }
+    table_scan_end(&scan);
+    if (err != ERR_NOT_FOUND) {
+        return err;
+    }
+    return count > OUTSIDE_LEFT_MAX
+               ? apply_delete(a, TABLE_NODES, bytes_of(oldest.data, oldest.len))
+               : ERR_OK;
+}
+
+enum err outside_left_note(struct apply *a, uint32_t node)
+{
+    struct outside_node old;
+    struct outside_key key;
+    enum err err = outside_get(a->txn, node, &old, NULL);
+    if (err != ERR_OK) {
+        return err;
+    }
+    const struct outside_node bare = {.node = node,
+                                      .name = old.name,
+                                      .id = old.id,
+                                      .address = old.address,
+                                      .modify_index = a->index};
+    buf_clear(a->record);
+    struct writer w = writer_of(a->record);
+    write_u64(&w, a->time_ms);
+    err = w.err == ERR_OK ? outside_encode(&bare, a->record) : w.err;
+    struct bytes name = outside_key_of(&key, OUTSIDE_LEFT_LETTER, old.name);
+    err = err == ERR_OK ? apply_put(a, TABLE_NODES, name, buf_bytes(a->record)) : err;
+    return err == ERR_OK ? left_keep_bound(a) : err;
+}
+
+static enum err left_get(struct table_txn *txn, struct bytes name, struct outside_key *key,
+                         struct bytes *ret_row)
+{
+    return name.len > OUTSIDE_NAME_MAX
+               ? ERR_NOT_FOUND
+               : table_get(txn, TABLE_NODES, outside_key_of(key, OUTSIDE_LEFT_LETTER, name),
+                           ret_row);
+}
+
+enum err outside_left_forget(struct apply *a, struct bytes name)
+{
+    struct outside_key key;
+    struct bytes row;
+    enum err err = left_get(a->txn, name, &key, &row);
+    if (err != ERR_OK) {
+        return err == ERR_NOT_FOUND ? ERR_OK : err;
+    }
+    return apply_delete(a, TABLE_NODES, bytes_of(key.data, key.len));
+}
+
+/* ERR_NOT_FOUND: it is too long ago, or somebody has its name. */
+static enum err left_as_member(struct table_txn *txn, struct bytes row, clk_ms now_ms,
+                               struct member *ret_member)
+{
+    struct outside_node node;
+    struct member heir;
+    clk_ms time_ms = 0;
+    enum err err = left_decode(row, &time_ms, &node);
+    if (err != ERR_OK || now_ms >= time_ms + OUTSIDE_LEFT_MS) {
+        return err == ERR_OK ? ERR_NOT_FOUND : err;
+    }
+    err = outside_any_find(txn, node.name, &heir);
+    if (err != ERR_NOT_FOUND) {
+        return err == ERR_OK ? ERR_NOT_FOUND : err;
+    }
+    *ret_member = outside_as_member(&node, bytes_from(row, sizeof(uint64_t)));
+    ret_member->state = MEMBER_LEFT;
+    return ERR_OK;
+}
+
+enum err outside_left_find(struct table_txn *txn, struct bytes name, clk_ms now_ms,
+                           struct member *ret_member)
+{
+    struct outside_key key;
+    struct bytes row;
+    enum err err = left_get(txn, name, &key, &row);
+    return err == ERR_OK ? left_as_member(txn, row, now_ms, ret_member) : err;
+}
+
+enum err outside_left_each(struct table_txn *txn, clk_ms now_ms, member_visit_fn *visit,
+                           void *context)
+{
+    struct table_scan scan;
+    enum err err = ERR_OK;
+    enum err scanned = table_scan(&scan, txn, TABLE_NODES, bytes_of(LEFT_PREFIX, 1));
+    while (err == ERR_OK && scanned == ERR_OK) {
+        struct member member;
+        err = left_as_member(txn, scan.value, now_ms, &member);
+        err = err == ERR_OK ? visit(context, &member) : err == ERR_NOT_FOUND ? ERR_OK : err;
+        scanned = table_scan_next(&scan);
+    }
+    table_scan_end(&scan);
+    return err != ERR_OK || scanned == ERR_NOT_FOUND ? err : scanned;
+}
