@@ -231,6 +231,17 @@ def an_agent_registers_its_files_at_servers_that_come_back_older():
         one.start().wait("it is registered again", lambda: one.get("/v1/catalog/service/filed"))
 
 
+def a_join_fails_where_no_server_answers():
+    with consul_agent.Yard(PROGRAM) as yard, concurrent.futures.ThreadPoolExecutor() as pool, socket.socket() as dead:
+        dead.bind(("127.0.0.1", 0))
+        one = server(yard, "one")
+        agent = yard.add("agent", "-join", one.door()).start()
+        agent.wait("it has joined", lambda: "agent_joined" in agent.log())
+        joins = [pool.submit(process.ask, "PUT", f"/v1/agent/join/{door}", timeout_s=30)
+                 for door in (f"127.0.0.1:{dead.getsockname()[1]}", one.door(), f"localhost:{one.serf}") for process in (agent, one)]
+        equal([join.result().status for join in joins], [500, 500, 200, 200, 200, 200])
+
+
 def a_restore_does_not_freeze_a_members_check():
     with consul_agent.Yard(PROGRAM) as yard:
         one = server(yard, "old1")
@@ -348,7 +359,8 @@ def nobody_arrives_without_a_policy_that_holds_them_back():
         one = server(yard, "one")
         ours = one.ask("PUT", "/v1/acl/bootstrap").json()["SecretID"]
         (yard.root / "a.snap").write_bytes(archive)
-        for bring in (lambda: run("import", "consul", yard.root / "a.snap", "--addr", f"127.0.0.1:{one.http}", code=1, token=ours),):
+        for bring in (lambda: run("import", "consul", yard.root / "a.snap", "--addr", f"127.0.0.1:{one.http}", code=1, token=ours),
+                      lambda: (equal(one.ask("PUT", "/v1/snapshot", archive, ours, timeout_s=60).status, 200), one.log())[1]):
             said = bring()
             equal([one.ask("PUT", "/v1/kv/s", b"1", id_of(number + 10)).status for number in tokens], [403, 403, 403, 200, 200])
             equal((one.get("/v1/acl/roles", ours), said.count("it might do more")), ([], 4))
@@ -408,4 +420,4 @@ if __name__ == "__main__":
         what_servers_and_agents_have_outlives_a_restore_of_either_kind, what_was_left_out_is_not_removed_later,
         an_agent_registers_its_files_at_servers_that_come_back_older, a_check_comes_with_its_definition_for_whoever_watches_it,
         a_token_gets_a_policy_that_comes_after_it, nobody_arrives_without_a_policy_that_holds_them_back,
-        an_instance_that_a_restore_brings_again_has_no_history_of_it]))
+        an_instance_that_a_restore_brings_again_has_no_history_of_it, a_join_fails_where_no_server_answers]))

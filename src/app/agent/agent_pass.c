@@ -10,7 +10,6 @@
 
 #define PASS_PATIENCE    CLK_S(7) /* as long as Consul holds a request for a leader */
 #define PASS_TIMEOUT     CLK_S(30)
-#define JOIN_PAUSE       CLK_MS(20)
 #define SNAPSHOT_TIMEOUT CLK_S(600)
 #define TOKEN_PATH       BYTES_LITERAL("/v1/agent/token/")
 #define RELOAD_PATH      BYTES_LITERAL("/v1/agent/reload")
@@ -103,45 +102,20 @@ static enum err pass_set_token(struct agent *agent, const struct http_request *r
     return err;
 }
 
-/* In its request's arena. */
-struct agent_joining {
-    struct loop_timer timer;
-    struct agent *agent;
-    struct http_request *request;
-    clk_ns until;
-};
-
 /* Who has been told that the agent has joined finds it among the members. */
-static void pass_on_joining(struct loop_timer *timer)
+static bool pass_has_joined(void *self)
 {
-    struct agent_joining *joining = CONTAINER_OF(timer, struct agent_joining, timer);
-    struct agent *agent = joining->agent;
-    clk_ns now = loop_now(agent->loop);
-    if (agent->step != AGENT_BEATS && !agent->stopping && now < joining->until) {
-        loop_timer_set(agent->loop, timer, now + JOIN_PAUSE, pass_on_joining);
-    } else if (agent->has_met) {
-        http_respond(joining->request, &(struct http_answer){.status = 200});
-    } else {
-        agent_sync_refuse(joining->request, 500, "no_server",
-                          "Failed to join: no server has answered yet; the agent goes on trying");
-    }
+    const struct agent *agent = self;
+    return agent->step == AGENT_BEATS || agent->stopping;
 }
 
 static enum err pass_join(struct agent *agent, struct http_request *request)
 {
     struct bytes address = {NULL, 0};
-    struct agent_joining *joining = arena_alloc(request->arena, sizeof(*joining));
-    enum err err = joining == NULL
-                       ? ERR_FULL
-                       : http_percent_decode(bytes_from(request->path, JOIN_PATH.len),
-                                             HTTP_PLUS_IS_PLUS, request->arena, &address);
-    err = err == ERR_OK ? agent_sync_join(agent->syncer, address) : err;
-    if (err == ERR_OK) {
-        *joining = (struct agent_joining){
-            .agent = agent, .request = request, .until = loop_now(agent->loop) + PASS_PATIENCE};
-        pass_on_joining(&joining->timer);
-    }
-    return err;
+    enum err err = http_percent_decode(bytes_from(request->path, JOIN_PATH.len), HTTP_PLUS_IS_PLUS,
+                                       request->arena, &address);
+    return err == ERR_OK ? agent_sync_join_for(agent->syncer, request, address, pass_has_joined)
+                         : err;
 }
 
 static void pass_do_own(struct agent *agent, struct http_request *request)

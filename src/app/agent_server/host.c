@@ -95,12 +95,15 @@ static void host_meet(struct host *host, struct http_request *request,
                                                 .body = buf_bytes(request->out)});
 }
 
+/* One that waits for the others answers at once: its port closes when they are found. */
 static void host_join(struct host *host, struct http_request *request, struct bytes address)
 {
-    enum err err = agent_sync_join(host->syncer, address);
+    bool waits = request->server == &host->lobby;
+    enum err err = waits ? agent_sync_join(host->syncer, address)
+                         : agent_sync_join_for(host->syncer, request, address, NULL);
     if (err != ERR_OK) {
         agent_sync_refuse(request, err == ERR_FULL ? 429 : 400, err_name(err), err_text(err));
-    } else {
+    } else if (waits) {
         http_respond(request, &(struct http_answer){.status = 200});
     }
 }

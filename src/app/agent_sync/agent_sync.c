@@ -19,6 +19,8 @@
 #define PAUSE_GROWN      CLK_S(2)
 #define PAUSE_LONG       CLK_S(10)
 #define RELOAD_LOOK      CLK_MS(20)
+#define JOIN_LOOK        CLK_MS(20)
+#define JOIN_PATIENCE    CLK_S(7)
 
 enum {
     JOIN_ADDRS_MAX = 16, /* of one name */
@@ -27,20 +29,47 @@ enum {
 
 /* ---- greetings ------------------------------------------------------------------------------- */
 
+static void agent_sync_note_joined(struct agent_sync *syncer, const char *door)
+{
+    json_t *joins = json_object_get(syncer->joins_at, door);
+    (void)pthread_mutex_lock(&syncer->lock);
+    for (void *at = json_object_iter(joins); at != NULL; at = json_object_iter_next(joins, at)) {
+        (void)json_object_set_new(syncer->joined, json_object_iter_key(at),
+                                  json_integer((json_int_t)loop_clock()));
+    }
+    (void)pthread_mutex_unlock(&syncer->lock);
+}
+
+/* A server does not greet itself. */
+static void agent_sync_note_named(struct agent_sync *syncer, const struct net_addr *door,
+                                  const char *join)
+{
+    char text[NET_ADDR_TEXT_MAX];
+    if (json_object_get(syncer->joins_at, net_addr_format(door, text)) == NULL) {
+        (void)json_object_set_new(syncer->joins_at, text, json_object());
+    }
+    (void)json_object_set_new(json_object_get(syncer->joins_at, text), join, json_true());
+    if (syncer->cfg.conf->server && net_addr_eq(door, &syncer->cfg.plan->own)) {
+        agent_sync_note_joined(syncer, text);
+    }
+}
+
 /* Names are looked up each time: they are how servers with new addresses are found. */
 static void agent_sync_look_up(struct agent_sync *syncer, struct err_note *note)
 {
     (void)pthread_mutex_lock(&syncer->lock);
     json_t *joins = json_deep_copy(syncer->joins);
     (void)pthread_mutex_unlock(&syncer->lock);
+    (void)json_object_clear(syncer->joins_at);
     for (size_t i = 0; i < json_array_size(joins); i++) {
+        const char *join = json_string_value(json_array_get(joins, i));
         struct net_addr addrs[JOIN_ADDRS_MAX];
         size_t count = 0;
-        enum err err = agent_conf_resolve(json_string_value(json_array_get(joins, i)),
-                                          net_addr_port(&syncer->cfg.plan->own), addrs,
+        enum err err = agent_conf_resolve(join, net_addr_port(&syncer->cfg.plan->own), addrs,
                                           JOIN_ADDRS_MAX, &count, note);
         for (size_t k = 0; err == ERR_OK && k < count; k++) {
             roster_add(syncer->cfg.roster, &addrs[k], loop_clock());
+            agent_sync_note_named(syncer, &addrs[k], join);
         }
     }
     json_decref(joins);
@@ -70,6 +99,8 @@ static void agent_sync_hear(struct agent_sync *syncer, const struct net_addr *do
         (void)err_note_set(note, ERR_DENIED, "%s says: %.*s", text, BYTES_PRINT(body));
     } else if (err != ERR_OK) {
         (void)err_note_wrap(note, err, "%s", text);
+    } else if (answered) {
+        agent_sync_note_joined(syncer, text);
     }
 }
 
@@ -212,7 +243,9 @@ struct agent_sync *agent_sync_start(const struct agent_sync_cfg *cfg)
     *syncer = (struct agent_sync){.cfg = *cfg,
                                   .lock = PTHREAD_MUTEX_INITIALIZER,
                                   .woken = PTHREAD_COND_INITIALIZER,
-                                  .joins = json_array()};
+                                  .joins = json_array(),
+                                  .joined = json_object(),
+                                  .joins_at = json_object()};
     for (size_t i = 0; i < cfg->conf->joins.count; i++) {
         (void)json_array_append_new(syncer->joins, json_string(cfg->conf->joins.at[i]));
     }
@@ -237,6 +270,8 @@ void agent_sync_stop(struct agent_sync *syncer)
     agent_sync_tell(syncer, &syncer->stopping);
     (void)pthread_join(syncer->thread, NULL);
     json_decref(syncer->joins);
+    json_decref(syncer->joined);
+    json_decref(syncer->joins_at);
     json_decref(syncer->wanted);
     json_decref(syncer->pending);
     json_decref(syncer->registered);
@@ -294,6 +329,65 @@ enum err agent_sync_join(struct agent_sync *syncer, struct bytes address)
     json_decref(text);
     (void)pthread_mutex_unlock(&syncer->lock);
     agent_sync_wake(syncer);
+    return err;
+}
+
+/* ---- consul join ----------------------------------------------------------------------------- */
+
+/* In its request's arena. It looks by a timer, as a reload does. */
+struct join_wait {
+    struct loop_timer timer;
+    struct agent_sync *syncer;
+    struct http_request *request;
+    struct bytes address;
+    bool (*is_member)(void *self);
+    clk_ns began;
+};
+
+static void join_wait_on_gone(struct http_request *request)
+{
+    struct join_wait *wait = request->user;
+    loop_timer_cancel(request->server->loop, &wait->timer);
+    http_request_cancel(request);
+}
+
+static void join_wait_look(struct loop_timer *timer)
+{
+    struct join_wait *wait = CONTAINER_OF(timer, struct join_wait, timer);
+    struct agent_sync *syncer = wait->syncer;
+    struct loop *loop = wait->request->server->loop;
+    (void)pthread_mutex_lock(&syncer->lock);
+    bool answered =
+        (clk_ns)json_integer_value(json_object_getn(
+            syncer->joined, (const char *)wait->address.data, wait->address.len)) >= wait->began;
+    (void)pthread_mutex_unlock(&syncer->lock);
+    bool is_done = answered && (wait->is_member == NULL || wait->is_member(syncer->cfg.self));
+    if (!is_done && loop_clock() < wait->began + JOIN_PATIENCE) {
+        loop_timer_set(loop, timer, loop_now(loop) + JOIN_LOOK, join_wait_look);
+    } else if (answered) {
+        http_respond(wait->request, &(struct http_answer){.status = 200});
+    } else {
+        agent_sync_refuse(wait->request, 500, "no_server",
+                          "Failed to join: no server has answered there yet; it is tried again");
+    }
+}
+
+enum err agent_sync_join_for(struct agent_sync *syncer, struct http_request *request,
+                             struct bytes address, bool (*is_member)(void *self))
+{
+    struct join_wait *wait = arena_alloc(request->arena, sizeof(*wait));
+    clk_ns began = loop_clock();
+    enum err err = wait == NULL ? ERR_FULL : agent_sync_join(syncer, address);
+    if (err == ERR_OK) {
+        *wait = (struct join_wait){.syncer = syncer,
+                                   .request = request,
+                                   .address = address,
+                                   .is_member = is_member,
+                                   .began = began};
+        request->user = wait;
+        request->on_gone = join_wait_on_gone;
+        join_wait_look(&wait->timer);
+    }
     return err;
 }
 

@@ -38,6 +38,11 @@ void agent_sync_serve(struct agent_sync *syncer, const char *vouched);
 void agent_sync_rest(struct agent_sync *syncer);
 /* Of "HOST" or "HOST:PORT", as one of -retry-join. ERR_FULL, ERR_BAD_INPUT. */
 ERR_CHECKED enum err agent_sync_join(struct agent_sync *syncer, struct bytes address);
+/* The same; unless it fails, it ends the request: when a server has answered at that address and
+ * is_member (NULL: always) holds of cfg.self, or after some seconds. On the thread of the request's
+ * loop; address is borrowed as long. */
+ERR_CHECKED enum err agent_sync_join_for(struct agent_sync *syncer, struct http_request *request,
+                                         struct bytes address, bool (*is_member)(void *self));
 
 /* Reads the files again. A mistake in them changes nothing. */
 void agent_sync_reload(struct agent_sync *syncer);

@@ -24,11 +24,13 @@ struct agent_sync {
     uint64_t reloads_ended;
     struct err_note reload_note; /* of the last one; empty: all is well */
     json_t *joins;               /* texts */
+    json_t *joined;              /* by those texts: when a server last answered there */
     json_t *wanted; /* as agent_conf.defined, each with its token; changed by the thread */
 
     /* The thread's own. */
     json_t *pending;    /* by the same keys: what is to be registered; true: it was complained of */
     json_t *registered; /* by the same keys: its token. Also in a file */
+    json_t *joins_at;   /* by a door: the joins that name it in this round, as keys */
     bool first_token_due;
     clk_ns pause;            /* after the last round, which has left something to do; else 0 */
     struct err_note trouble; /* of greetings: what was said last */

@@ -17,6 +17,7 @@
 #include "outside/outside.h"
 #include "query/query.h"
 #include "registry/registry.h"
+#include "restore/restore_needs.h"
 #include "restore/restore_priv.h"
 #include "setting/setting.h"
 #include "share/share.h"
@@ -346,13 +347,17 @@ static enum err commit(struct apply *a, const struct restore *last, uint16_t kin
     if (last->next != count) {
         return apply_refuse(a, ERR_INCOMPLETE, "rows of the backup are missing");
     }
+    bool merges = kind == RESTORE_CMD_MERGE;
+    enum err err = merges ? restore_weigh_replaced(a->txn) : ERR_OK;
+    if (err != ERR_OK) {
+        return err != ERR_TOO_LARGE ? err : apply_refuse(a, err, RESTORE_REPLACED_TOO_MANY);
+    }
     struct restore restore = *last;
     restore.phase = RESTORE_DONE;
     restore.index = a->index;
     restore.reason = (struct bytes){NULL, 0};
     a->result->value = a->index;
-    bool merges = kind == RESTORE_CMD_MERGE;
-    enum err err = merges ? restore_merge(a, count, &restore.next) : keep_all(a);
+    err = merges ? restore_merge(a, count, &restore.next) : keep_all(a);
     if (err == ERR_OK && !merges) {
         err = restore_spare(a, kind == RESTORE_CMD_COMMIT_SPARING);
     }

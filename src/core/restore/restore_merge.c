@@ -5,6 +5,7 @@
 #include "lock/lock_aim.h"
 #include "outside/outside_left.h"
 #include "query/query.h"
+#include "restore/restore_needs.h"
 #include "restore/restore_priv.h"
 #include "share/share.h"
 #include "txn/txn.h"
@@ -84,6 +85,7 @@ struct merging {
     struct buf callers_token; /* the body that puts it again */
     bool has_access;          /* there was an item of it */
     bool takes_access;
+    struct restore_lacked lacked;
 };
 
 typedef enum err merge_apply_fn(struct apply *a, uint16_t kind, struct bytes body);
@@ -324,6 +326,67 @@ static enum err merge_access(struct merging *self, const struct restore_item *it
     return err == ERR_OK && self->callers_token.len > 0 ? merge_keep_last_place(self, item) : err;
 }
 
+static enum err merge_needed(struct merging *self, const struct restore_item *item)
+{
+    struct access_id id;
+    if (item->body.len != 1 + sizeof(id.bytes)) {
+        return merge_leave_out(self, item, BYTES_LITERAL("it is malformed"));
+    }
+    memcpy(id.bytes, item->body.data + 1, sizeof(id.bytes));
+    return restore_need(&self->lacked, self->a.txn,
+                        item->body.data[0] == ACCESS_ROLE ? ACCESS_ROLE : ACCESS_POLICY, &id);
+}
+
+/* The anonymous token always stays. Where all else is allowed, it does least with what it has. */
+static enum err merge_strip_anonymous(struct merging *self, struct access_object token)
+{
+    struct access_state state;
+    enum err err = access_state_get(self->a.txn, &state);
+    token.grants.len = 0;
+    return err != ERR_OK || state.allow
+               ? err
+               : merge_run(self, access_put_encode(ACCESS_AGAIN, &token, &self->body), access_apply,
+                           ACCESS_CMD_PUT);
+}
+
+static enum err merge_take_back(struct merging *self, enum access_kind kind,
+                                const struct access_id *id)
+{
+    char text[ACCESS_ID_TEXT];
+    struct access_object holder;
+    enum err err = access_get(self->a.txn, kind, id, &holder);
+    if (err != ERR_OK) {
+        return err;
+    }
+    access_id_text(id, text);
+    const struct restore_item item = {
+        .thing = RESTORE_ACCESS, .name = kind == ACCESS_ROLE ? holder.name : bytes_of_str(text)};
+    err = merge_leave_out(self, &item, BYTES_LITERAL(RESTORE_LACKS));
+    if (err == ERR_OK && kind == ACCESS_TOKEN && access_id_eq(id, &ACCESS_ANONYMOUS)) {
+        return merge_strip_anonymous(self, holder);
+    }
+    err = err == ERR_OK ? merge_run(self, access_remove_encode(kind, id, &self->body), access_apply,
+                                    ACCESS_CMD_REMOVE)
+                        : err;
+    return err == ERR_OK && kind == ACCESS_ROLE ? restore_need(&self->lacked, self->a.txn, kind, id)
+                                                : err;
+}
+
+static enum err merge_take_back_lacking(struct merging *self, enum access_kind kind)
+{
+    struct buf ids;
+    buf_init(&ids, (size_t)ACCESS_TOKENS_MAX * ACCESS_ID_BYTES);
+    enum err err =
+        self->takes_access ? restore_lacking(&self->lacked, self->a.txn, kind, &ids) : ERR_OK;
+    for (size_t at = 0; err == ERR_OK && at < ids.len; at += ACCESS_ID_BYTES) {
+        struct access_id id;
+        memcpy(id.bytes, ids.data + at, sizeof(id.bytes));
+        err = merge_take_back(self, kind, &id);
+    }
+    buf_done(&ids);
+    return err;
+}
+
 static enum err merge_registered(struct merging *self, const struct restore_item *item)
 {
     struct member node;
@@ -408,6 +471,8 @@ static enum err merge_item(struct merging *self, struct bytes text)
                               QUERY_CMD_CREATE);
     case RESTORE_ACCESS:
         return merge_access(self, &item);
+    case RESTORE_NEEDED:
+        return merge_needed(self, &item);
     default:
         return merge_leave_out(self, &item, BYTES_LITERAL("it is malformed"));
     }
@@ -448,6 +513,8 @@ static enum err merge_all(struct merging *self, uint64_t pieces)
     }
     buf_done(&list);
     err = err == ERR_NOT_FOUND || err == ERR_FULL ? ERR_OK : err;
+    err = err == ERR_OK ? merge_take_back_lacking(self, ACCESS_ROLE) : err;
+    err = err == ERR_OK ? merge_take_back_lacking(self, ACCESS_TOKEN) : err;
     return err == ERR_OK && self->callers_token.len > 0
                ? merge_run(self, buf_append(&self->body, buf_bytes(&self->callers_token)),
                            access_apply, ACCESS_CMD_PUT)

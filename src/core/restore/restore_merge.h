@@ -9,7 +9,8 @@
  *   1. Keys, sessions, queries and outside nodes go. All of core/access goes if there is an
  *      item of it; the caller's own token stays.
  *   2. What is on members and agents is theirs, and neither removed nor written.
- *   3. An item that the state refuses is left out, and told of.
+ *   3. An item that the state refuses is left out, and told of. So are, at the end, the roles and
+ *      tokens that link to what is needed and has not come.
  *
  *   item:  length u32 | thing u8 | name blob | node blob | body
  *   reply: {thing u8 | name blob | reason blob} of the first ones left out | their number u64 */
@@ -20,12 +21,16 @@
 
 enum {
     RESTORE_ITEMS_MAX = 1000000,
+    RESTORE_REPLACED_MAX = 100000, /* outside nodes that go, with their services and checks */
     RESTORE_ITEMS_BYTES_MAX = 256 * 1024 * 1024,
     RESTORE_ITEM_MAX = 2 * 1024 * 1024,
     RESTORE_PIECE_MAX = 512 * 1024,
     RESTORE_TOLD_MAX = 100
 };
 
+#define RESTORE_REPLACED_TOO_MANY                                                                  \
+    "this cluster has more than 100000 outside nodes, services and checks, which a restore "       \
+    "removes at once: deregister some, or use flotilla import consul"
 #define RESTORE_LACKS "a policy or role of it has not come, without which it might do more"
 
 /* Stable numbers; with what the body is. Each comes after those that it needs. */
@@ -37,7 +42,8 @@ enum restore_thing {
     RESTORE_SESSION, /* of LOCK_CMD_CREATE, on whichever node */
     RESTORE_KEY,     /* its record */
     RESTORE_QUERY,   /* of QUERY_CMD_CREATE */
-    RESTORE_ACCESS   /* of ACCESS_CMD_PUT */
+    RESTORE_ACCESS,  /* of ACCESS_CMD_PUT */
+    RESTORE_NEEDED   /* kind u8 | id of a policy or role; after its item, if it has one */
 };
 
 struct restore_item {

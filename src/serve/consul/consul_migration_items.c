@@ -1,6 +1,7 @@
 /* A migration as the list of a merge; see consul_migration_items.h. */
 #include "consul/consul_migration_items.h"
 
+#include "access/access_table.h"
 #include "consul/consul_migration_priv.h"
 #include "consul/consul_ops.h"
 #include "level/level.h"
@@ -138,6 +139,24 @@ static uint64_t items_weigh(struct migration_items *self, const struct migration
     return ITEMS_CATALOG_WEIGHT + (touches_all ? self->services_on[hash] : 0);
 }
 
+/* Whether it comes is known to the state alone, and tokens are before it in a snapshot. */
+static enum err items_tell_needed(struct migration_items *self,
+                                  const struct migration_record *record)
+{
+    struct access_id id;
+    uint8_t body[1 + ACCESS_ID_BYTES] = {record->kind == MIGRATION_ROLE ? ACCESS_ROLE
+                                                                        : ACCESS_POLICY};
+    bool is_needed = record->kind == MIGRATION_ROLE ||
+                     (record->kind == MIGRATION_POLICY && migration_restricts(record->thing));
+    if (!is_needed || !access_id_parse(json_in_text(json_object_get(record->thing, "ID")), &id)) {
+        return ERR_OK;
+    }
+    memcpy(body + 1, id.bytes, sizeof(id.bytes));
+    const struct restore_item item = {.thing = RESTORE_NEEDED,
+                                      .body = bytes_of(body, sizeof(body))};
+    return restore_item_add(&item, self->list);
+}
+
 static enum err items_take(struct migration_sink *sink, const struct migration_record *record,
                            struct err_note *note)
 {
@@ -150,6 +169,7 @@ static enum err items_take(struct migration_sink *sink, const struct migration_r
     enum err refusal = items_encode(self, record, &item, &why);
     item.body = buf_bytes(&self->body);
     enum err err = refusal == ERR_OK ? restore_item_add(&item, self->list) : ERR_OK;
+    err = err == ERR_OK ? items_tell_needed(self, record) : err;
     if (refusal != ERR_OK) {
         self->report->left_out(self->report, restore_thing_name(item.thing), item.name,
                                bytes_of_str(why.text[0] != '\0' ? why.text : err_text(refusal)));

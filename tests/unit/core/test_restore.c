@@ -15,6 +15,7 @@
 #include "rnd/rnd.h"
 #include "setting/setting.h"
 #include "share/share.h"
+#include "text/text.h"
 #include "tidy/tidy.h"
 #include "traffic/traffic_table.h"
 #include "traffic_rows.h"
@@ -965,6 +966,28 @@ static void the_callers_token_stays_among_more_than_there_is_room_for(void **sta
     assert_int_equal(left_out, 2); /* for it, and for the anonymous one */
 }
 
+static void a_merge_that_would_remove_too_much_is_refused(void **state)
+{
+    struct world *w = *state;
+    struct restore_run run = {.id = 5, .commit = RESTORE_CMD_MERGE};
+    struct restore_rows none;
+    struct member member;
+    for (uint32_t i = 0; i <= RESTORE_REPLACED_MAX; i++) {
+        char name[TEXT_U64_MAX];
+        const struct outside_node node = {.node = REGISTRY_OUTSIDE_FIRST + i,
+                                          .name = text_u64(i, name)};
+        assert_int_equal(outside_encode(&node, &w->body), ERR_OK);
+        assert_int_equal(world_run(w, OUTSIDE_CMD_AGAIN), ERR_OK);
+    }
+    restore_rows_init(&none);
+    assert_int_equal(say(w, &run, &none), RESTORE_READ);
+    restore_run_rows(&run, false);
+    assert_int_equal(say(w, &run, &none), RESTORE_FAIL);
+    assert_int_equal(w->result.result.err, ERR_TOO_LARGE);
+    assert_int_equal(outside_any_find(&w->txn, str("0"), &member), ERR_OK);
+    restore_rows_done(&none);
+}
+
 int main(void)
 {
     const struct CMUnitTest tests[] = {
@@ -980,6 +1003,7 @@ int main(void)
         WORLD_TEST(a_check_that_stays_has_its_status_and_not_the_backups),
         WORLD_TEST(a_members_service_stays_though_the_backup_says_ap),
         WORLD_TEST(the_callers_token_stays_among_more_than_there_is_room_for),
+        WORLD_TEST(a_merge_that_would_remove_too_much_is_refused),
         WORLD_TEST(no_zxid_goes_back),
         WORLD_TEST(nothing_is_seen_before_the_commit),
         WORLD_TEST(one_that_is_given_up_leaves_nothing),
