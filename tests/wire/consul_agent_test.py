@@ -215,6 +215,15 @@ def a_server_has_a_default_token_and_a_file_resets_the_first():
             equal((one.ask("PUT", "/v1/acl/bootstrap").status, (one.data / "acl-bootstrap-reset").exists()), (status, status != 200))
 
 
+def the_port_for_agents_has_no_default_token():
+    with consul_agent.Yard(PROGRAM) as yard:
+        acl = f'acl {{ enabled = true, default_policy = "deny", tokens {{ master = "{ROOT_TOKEN}", default = "{ROOT_TOKEN}" }} }}'
+        one = yard.add("one", "-server", "-bootstrap", "-http-port=-1", "-hcl", acl).start()
+        one.http = one.serf  # in the clear, since there is no key
+        one.wait("it has tokens", lambda: one.get("/v1/acl/tokens", ROOT_TOKEN))
+        equal(one.ask("GET", "/v1/acl/tokens").status, 403)
+
+
 def dev_keeps_nothing():
     with consul_agent.Yard(PROGRAM) as yard:
         one = yard.add("one")
@@ -235,4 +244,4 @@ if __name__ == "__main__":
         a_later_deny_needs_no_token_in_the_files,
         with_tokens_asked_for_nobody_is_served_before_there_are_any, nobody_gets_in_before_the_first_token_of_the_files,
         a_server_that_names_its_leader_takes_the_first_token, a_process_describes_itself_before_it_has_a_cluster_and_a_server_has_metadata,
-        a_server_has_a_default_token_and_a_file_resets_the_first, dev_keeps_nothing]))
+        a_server_has_a_default_token_and_a_file_resets_the_first, the_port_for_agents_has_no_default_token, dev_keeps_nothing]))

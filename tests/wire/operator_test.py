@@ -207,7 +207,7 @@ def tokens_of_older_clients_and_by_templates_work():
 
 def what_is_for_other_data_centers_is_kept_and_does_not_hold():
     one = shared["nodes"][0]
-    for places, status in ((["dc2"], 403), (["dc2", "dc1"], 200)):
+    for places, status in ((["dc2", "DC1"], 403), (["dc2", "dc1"], 200)):
         policy = call(one, "PUT acl/policy", {"Name": f"in{status}", "Rules": 'key "a" { policy = "write" }', "Datacenters": places}).json()
         equal([row["Datacenters"] for row in call(one, "GET acl/policies").json() if row["ID"] == policy["ID"]], [places])
         grants = {"ServiceIdentities": [{"ServiceName": "limited", "Datacenters": places}, {"ServiceName": "free"}],
@@ -299,7 +299,7 @@ CASES = [an_event_wakes_who_waits_for_its_name, filters_choose_nodes_when_it_is_
          metrics_and_the_machine_are_shown, monitors_get_the_log_and_are_bounded,
          tokens_are_asked, tokens_of_older_clients_and_by_templates_work,
          what_is_for_other_data_centers_is_kept_and_does_not_hold, old_rules_are_translated,
-            what_cannot_be_changed_says_so, autopilot_is_set_by_who_has_read_it_last, the_lead_is_handed_over_and_a_server_leaves]
+         what_cannot_be_changed_says_so, autopilot_is_set_by_who_has_read_it_last, the_lead_is_handed_over_and_a_server_leaves]
 
 
 def main():

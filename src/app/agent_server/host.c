@@ -576,6 +576,7 @@ int host_run(struct agent_conf *conf, const struct agent_conf_plan *plan, int ar
     host->conf = conf;
     host->plan = plan;
     host->local = (struct callers_local){.directory = conf->is_scratch ? "." : conf->data_dir,
+                                         .has_http = plan->http_count > 0,
                                          .lock = PTHREAD_MUTEX_INITIALIZER};
     callers_default_set(&host->local,
                         bytes_of_str(conf->default_token != NULL ? conf->default_token : ""));

@@ -11,6 +11,7 @@
 
 struct callers_local {
     const char *directory; /* Consul's data_dir */
+    bool has_http;         /* else whoever speaks in the clear is at the port for agents */
     /* Private; the lock is PTHREAD_MUTEX_INITIALIZER at first. */
     pthread_mutex_t lock;
     atomic_bool has_default;

@@ -59,11 +59,22 @@ bool access_place_next(struct bytes *grants, struct bytes *ret_place)
     return true;
 }
 
+/* Consul puts its own name into lower case, and then compares exactly: "DC1" is not dc1. */
+static bool place_names(struct bytes place, const char *datacenter)
+{
+    bool has_capital = false;
+    for (size_t i = 0; i < place.len; i++) {
+        has_capital = has_capital || (place.data[i] >= 'A' && place.data[i] <= 'Z');
+    }
+    return has_capital ? bytes_eq_str(place, datacenter)
+                       : bytes_eq_nocase(place, bytes_of_str(datacenter));
+}
+
 bool access_holds_in(struct bytes grants, const char *datacenter)
 {
     bool is_limited = false;
     for (struct bytes place; access_place_next(&grants, &place); is_limited = true) {
-        if (bytes_eq_nocase(place, bytes_of_str(datacenter))) {
+        if (place_names(place, datacenter)) {
             return true;
         }
     }

@@ -76,12 +76,13 @@ static void on_name(void *self, enum tls_name kind, struct bytes name)
 }
 
 /* A server's default token is for its own clients of Consul's API: an agent has one of its own. */
-static bool may_have_default(const struct http_request *request)
+static bool may_have_default(const struct callers_local *local, const struct http_request *request)
 {
     const struct tls *tls = http_request_tls(request);
     return bytes_has_prefix(request->path, BYTES_LITERAL("/v1/")) &&
            !bytes_has_prefix(request->path, BYTES_LITERAL("/v1/flotilla/")) &&
-           (tls == NULL || tls_key_id(tls) == NULL) && web_secret(request).len == 0 &&
+           (tls == NULL ? local->has_http : tls_key_id(tls) == NULL) &&
+           web_secret(request).len == 0 &&
            http_request_header(request, BYTES_LITERAL(WEB_BY_AGENT)).len == 0;
 }
 
@@ -101,8 +102,9 @@ static const struct access_holder *without_secret(const struct access_table *tab
         tls_names(http_request_tls(request), on_name, &names);
     }
     uint8_t hash[ACCESS_HASH_BYTES];
-    if (names.found == NULL && callers_default_get(callers_local(web->edge), hash) &&
-        may_have_default(request)) {
+    struct callers_local *local = callers_local(web->edge);
+    if (names.found == NULL && callers_default_get(local, hash) &&
+        may_have_default(local, request)) {
         return access_by_secret(table, hash, now_ms);
     }
     return names.found != NULL ? names.found : access_anonymous(table);
