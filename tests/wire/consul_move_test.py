@@ -343,13 +343,16 @@ def nobody_arrives_without_a_policy_that_holds_them_back():
     def links(*numbers):
         return [{"ID": id_of(number)} for number in numbers]
 
+    management = {"ID": "00000000-0000-0000-0000-000000000001"}
     tokens = {11: {"Policies": links(1, 2)}, 12: {"Policies": links(1), "Roles": links(9)}, 13: {"Policies": links(1, 4)},
-              14: {"Policies": links(1, 3, 8)}, 15: {"Policies": links(1, 5)}}
+              14: {"Policies": links(1, 3, 8)}, 15: {"Policies": links(1, 5)},
+              16: {"Policies": [management, *links(2)]}, 17: {"Policies": [management, *links(6)]}, 18: {"Policies": [management, *links(3)]}}
     policies = {1: {"Name": "a-b", "Rules": 'key_prefix "" { policy = "write" }'},
                 2: {"Name": "long", "Rules": 'key "s" { policy = "deny" }\n' * 2000},
                 3: {"Name": "gives", "Rules": 'key "s" { policy = "write" }\n' * 2000},
                 4: {"Name": "far", "Rules": 'key "s" { policy = "read" }', "Datacenters": ["dc1x"]},
-                5: {"Name": "idle", "Rules": 'key "s" { policy = "deny" }', "Datacenters": ["dc2"]}}
+                5: {"Name": "idle", "Rules": 'key "s" { policy = "deny" }', "Datacenters": ["dc2"]},
+                6: {"Name": "short", "Rules": 'key "s" { policy = "deny" }'}}
     records = [(0, {"Node": "n", "Address": "192.0.2.1", "Datacenter": "dc1x"}),
                *((17, {"AccessorID": id_of(number), "SecretID": id_of(number + 10), **more}) for number, more in tokens.items()),
                *((19, {"ID": id_of(number), **more}) for number, more in policies.items()), (23, {"ID": id_of(9), "Name": "r", "Policies": links(2)})]
@@ -362,8 +365,8 @@ def nobody_arrives_without_a_policy_that_holds_them_back():
         for bring in (lambda: run("import", "consul", yard.root / "a.snap", "--addr", f"127.0.0.1:{one.http}", code=1, token=ours),
                       lambda: (equal(one.ask("PUT", "/v1/snapshot", archive, ours, timeout_s=60).status, 200), one.log())[1]):
             said = bring()
-            equal([one.ask("PUT", "/v1/kv/s", b"1", id_of(number + 10)).status for number in tokens], [403, 403, 403, 200, 200])
-            equal((one.get("/v1/acl/roles", ours), said.count("it might do more")), ([], 4))
+            equal([one.ask("PUT", "/v1/kv/s", b"1", id_of(number + 10)).status for number in tokens], [403, 403, 403, 200, 200, 403, 403, 200])
+            equal((one.get("/v1/acl/roles", ours), said.count("it might do more")), ([], 5))
 
 
 def an_instance_that_a_restore_brings_again_has_no_history_of_it():

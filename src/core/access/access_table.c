@@ -42,7 +42,6 @@ struct known {
 
 struct access_policy {
     struct known known;
-    bool all; /* ACCESS_MANAGEMENT */
     struct entry *entries;
     uint32_t count;
     uint32_t room;
@@ -268,9 +267,23 @@ static struct access_policy *policy_new(struct access_table *table)
 {
     struct access_policy *policy = arena_alloc(&table->arena, sizeof(*policy));
     if (policy != NULL) {
-        *policy = (struct access_policy){.all = false};
+        *policy = (struct access_policy){.count = 0};
     }
     return policy;
+}
+
+/* As in Consul these are rules like any: another policy of the same token may hold it back. */
+static enum err add_management_rules(struct compiling *c)
+{
+    enum err err = ERR_OK;
+    for (int i = 0; i < ACCESS_RESOURCES && err == ERR_OK; i++) {
+        const struct access_rule rule = {.resource = (enum access_resource)i,
+                                         .level = ACCESS_WRITE,
+                                         .is_prefix = access_has_names((enum access_resource)i),
+                                         .name = BYTES_LITERAL("")};
+        err = add_rule(c, &rule);
+    }
+    return err;
 }
 
 static enum err add_policy(void *context, const struct access_object *object)
@@ -284,8 +297,9 @@ static enum err add_policy(void *context, const struct access_object *object)
     if (c.policy == NULL) {
         return ERR_FULL;
     }
-    c.policy->all = access_id_eq(&object->id, &ACCESS_MANAGEMENT);
-    enum err err = access_rules_read(object->rules, &table->arena, add_rule, &c, &note);
+    enum err err = access_id_eq(&object->id, &ACCESS_MANAGEMENT)
+                       ? add_management_rules(&c)
+                       : access_rules_read(object->rules, &table->arena, add_rule, &c, &note);
     if (err == ERR_FULL) {
         return err;
     }
@@ -544,24 +558,11 @@ static bool is_enough(const struct access_holder *who, enum access_resource reso
     return has != ACCESS_DENY && has >= need;
 }
 
-static bool may_everything(const struct access_holder *who)
-{
-    for (uint32_t i = 0; i < who->policy_count; i++) {
-        if (who->policies[i]->all) {
-            return true;
-        }
-    }
-    return false;
-}
-
 bool access_may(const struct access_holder *who, enum access_resource resource,
                 enum access_level need, struct bytes name)
 {
     const struct access_rule about = {.resource = resource, .name = name};
     struct best best = {0, ACCESS_NONE};
-    if (may_everything(who)) {
-        return true;
-    }
     for (uint32_t i = 0; i < who->policy_count; i++) {
         look_at_policy(who->policies[i], &about, &best);
     }
@@ -601,9 +602,6 @@ bool access_may_all(const struct access_holder *who, enum access_resource resour
 {
     const struct access_rule about = {.resource = resource, .is_prefix = true, .name = prefix};
     struct best best = {0, ACCESS_NONE};
-    if (may_everything(who)) {
-        return true;
-    }
     for (uint32_t i = 0; i < who->policy_count; i++) {
         look_at_policy(who->policies[i], &about, &best);
         if (!lets_below(who, who->policies[i], resource, need, prefix)) {

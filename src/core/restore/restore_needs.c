@@ -43,9 +43,6 @@ static enum err needs_visit_holder(void *context, const struct access_object *ho
             continue;
         }
         memcpy(id.bytes, grant.text.data, sizeof(id.bytes));
-        if (!is_role && access_id_eq(&id, &ACCESS_MANAGEMENT)) {
-            return ERR_OK;
-        }
         enum err err = access_get(search->txn, is_role ? ACCESS_ROLE : ACCESS_POLICY, &id, &linked);
         if (err != ERR_OK && err != ERR_NOT_FOUND) {
             return err;

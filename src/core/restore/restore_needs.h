@@ -20,7 +20,7 @@ struct restore_lacked {
 /* Adds this one, unless it is there. */
 ERR_CHECKED enum err restore_need(struct restore_lacked *lacked, struct table_txn *txn,
                                   enum access_kind kind, const struct access_id *id);
-/* Appends the ids of the roles or tokens that link to one of them, and not to ACCESS_MANAGEMENT. */
+/* Appends the ids of the roles or tokens that link to one of them. */
 ERR_CHECKED enum err restore_lacking(const struct restore_lacked *lacked, struct table_txn *txn,
                                      enum access_kind kind, struct buf *ids);
 

@@ -187,7 +187,7 @@ static bool bring_lacks(const struct bringing *self, const json_t *links, enum m
         const char *id = migration_text(json_array_get(links, i), "ID");
         void *at = json_object_iter(things);
         if (strcmp(id, MIGRATION_MANAGEMENT_ID) == 0) {
-            return false;
+            continue;
         }
         while (at != NULL && strcmp(migration_text(json_object_iter_value(at), "ID"), id) != 0) {
             at = json_object_iter_next(things, at);
