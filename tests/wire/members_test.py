@@ -452,14 +452,21 @@ def a_busy_heir_is_asked_again():
     with rig.Cluster(PROGRAM) as cluster:
         leader = cluster.wait_leader()
         cluster.wait_table()
-        wait_until("nothing is left to be done, so that the heir does not lag", lambda: is_settled(leader), 30)
         heir = next(node for node in cluster.nodes if node is not leader)
-        heir.process.send_signal(signal.SIGSTOP)
-        command = subprocess.Popen([PROGRAM, "members", "transfer", f"n{heir.number}", "--addr", f"127.0.0.1:{leader.http}",
-                                    "--timeout", "60"], stdin=subprocess.DEVNULL, stdout=subprocess.DEVNULL)
-        time.sleep(1)  # it is to miss the first call
-        heir.process.send_signal(signal.SIGCONT)
-        check(command.wait(90) == 0 and heir.leads(), "it leads")
+
+        def transfer():
+            """None: the command was so slow to start that the heir counted as unhealthy, and was never called."""
+            wait_until("nothing is left to be done, so that the heir does not lag", lambda: is_settled(leader), 30)
+            heir.process.send_signal(signal.SIGSTOP)
+            command = subprocess.Popen([PROGRAM, "members", "transfer", f"n{heir.number}", "--addr", f"127.0.0.1:{leader.http}",
+                                        "--timeout", "60"], stdin=subprocess.DEVNULL, stdout=subprocess.DEVNULL, stderr=subprocess.PIPE)
+            time.sleep(1)  # it is to miss the first call
+            heir.process.send_signal(signal.SIGCONT)
+            said = command.communicate(timeout=90)[1]
+            return None if b"not healthy" in said else (command.returncode, said)
+
+        code, said = wait_until("the heir is called", transfer, 60)
+        check(code == 0 and heir.leads(), f"it leads: {said}")
 
 
 def leadership_goes_where_it_is_sent():

@@ -274,11 +274,14 @@ def a_session_belongs_to_who_knows_its_password_and_came_last():
 
 
 def who_has_seen_more_than_there_is_gets_no_answer():
-    before = link(NODE)
-    for _ in range(100):
-        check(jute.Link(NODE.zookeeper).connect(last_zxid=1 << 60) is None, "it comes from another ensemble")
-    entries = link(NODE).welcome.session - before.welcome.session  # ids have the index of their entry
-    check(entries < 50, f"{entries} entries in the log: it may try for ever")
+    """On a node of its own: the sessions of other cases end in entries, too."""
+    with zookeeper_rig.Cluster(PROGRAM, 1) as cluster:
+        node = cluster.leader()
+        before = link(node)
+        for _ in range(100):
+            check(jute.Link(node.zookeeper).connect(last_zxid=1 << 60) is None, "it comes from another ensemble")
+        entries = link(node).welcome.session - before.welcome.session  # ids have the index of their entry
+        check(entries < 50, f"{entries} entries in the log: it may try for ever")
 
 
 def who_comes_from_a_node_that_is_ahead_is_served():
