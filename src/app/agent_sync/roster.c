@@ -130,8 +130,10 @@ static uint32_t roster_founder(struct bytes founders, const struct net_addr *pee
 
 /* ---- messages -------------------------------------------------------------------------------- */
 
-static enum err roster_write(const struct roster *roster, const char *founders, clk_ns now,
-                             struct buf *to)
+/* An agent is told of silent servers, too: they may have missed each other at a start, and it must
+ * not be left with one. Servers are not, or they would keep each other from forgetting any. */
+static enum err roster_write(const struct roster *roster, const char *founders, bool to_agent,
+                             clk_ns now, struct buf *to)
 {
     char text[NET_ADDR_TEXT_MAX];
     struct net_addr choice = roster_choice(roster, now);
@@ -151,7 +153,7 @@ static enum err roster_write(const struct roster *roster, const char *founders, 
         json_out_key(&out, "hears");
         json_out_array(&out);
         for (size_t i = 0; i < roster->count; i++) {
-            if (roster_hears(&roster->servers[i], now)) {
+            if (to_agent || roster_hears(&roster->servers[i], now)) {
                 json_out_str(&out, net_addr_format(&roster->servers[i].door, text));
             }
         }
@@ -215,7 +217,7 @@ static struct roster_server *roster_learn(struct roster *roster, const json_t *m
 enum err roster_greet(struct roster *roster, clk_ns now, struct buf *to)
 {
     (void)pthread_mutex_lock(&roster->lock);
-    enum err err = roster_write(roster, "", now, to);
+    enum err err = roster_write(roster, "", false, now, to);
     (void)pthread_mutex_unlock(&roster->lock);
     return err;
 }
@@ -237,7 +239,8 @@ enum err roster_answer(struct roster *roster, struct bytes greeting,
     /* A founder that was removed comes back as anybody else. */
     bool removed = id != 0 && members != NULL && members->count > 0 &&
                    raft_config_find(members, (raft_node_id)id) == NULL;
-    err = roster_write(roster, removed ? "" : founders, now, to);
+    bool to_agent = json_object_get(message, "door") == NULL;
+    err = roster_write(roster, removed ? "" : founders, to_agent, now, to);
     (void)pthread_mutex_unlock(&roster->lock);
     json_decref(message);
     return err;

@@ -145,6 +145,33 @@ static void an_agent_learns_of_all_that_have_greeted_its_server(void **state)
     buf_done(&answer);
 }
 
+/* All have started again at once, and missed each other's first greeting. */
+static void an_agent_learns_of_those_that_its_server_only_remembers(void **state)
+{
+    (void)state;
+    const struct net_addr door = address_of(0, 100);
+    const struct net_addr other = address_of(1, 100);
+    struct net_addr doors[ROSTER_SERVERS_MAX];
+    struct roster *agent = &rosters[SERVERS - 1];
+    struct buf greeting;
+    struct buf answer;
+    open_rosters(3);
+    roster_init(agent, &(struct roster_server){.expects = 0}, "dc1");
+    roster_recall(&rosters[0], &(struct roster_cluster){"", ""});
+    roster_add(&rosters[0], &other, 1);
+    assert_int_equal(roster_hear(&rosters[0], &other, BYTES_LITERAL(""), 1, NULL), ERR_OK);
+    roster_add(agent, &door, 1);
+    buf_init(&greeting, ROSTER_MESSAGE_MAX);
+    buf_init(&answer, ROSTER_MESSAGE_MAX);
+    assert_int_equal(roster_greet(agent, 2, &greeting), ERR_OK);
+    assert_int_equal(roster_answer(&rosters[0], buf_bytes(&greeting), NULL, 2, &answer, NULL),
+                     ERR_OK);
+    assert_int_equal(roster_hear(agent, &door, buf_bytes(&answer), 2, NULL), ERR_OK);
+    assert_int_equal(roster_doors(agent, false, doors), 2);
+    buf_done(&greeting);
+    buf_done(&answer);
+}
+
 int main(void)
 {
     const struct CMUnitTest tests[] = {
@@ -152,6 +179,7 @@ int main(void)
         cmocka_unit_test(all_agree_on_the_founders_and_the_others_join),
         cmocka_unit_test(a_read_replica_is_no_founder),
         cmocka_unit_test(an_agent_learns_of_all_that_have_greeted_its_server),
+        cmocka_unit_test(an_agent_learns_of_those_that_its_server_only_remembers),
     };
     return cmocka_run_group_tests(tests, NULL, NULL);
 }
