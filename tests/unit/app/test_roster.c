@@ -113,6 +113,22 @@ static void a_read_replica_is_no_founder(void **state)
     replica = SERVERS;
 }
 
+/* One greeting of server 0, and its answer. */
+static void greet_first(struct roster *from, const struct raft_config *members, clk_ns now)
+{
+    const struct net_addr door = address_of(0, 100);
+    struct buf greeting;
+    struct buf answer;
+    buf_init(&greeting, ROSTER_MESSAGE_MAX);
+    buf_init(&answer, ROSTER_MESSAGE_MAX);
+    assert_int_equal(roster_greet(from, now, &greeting), ERR_OK);
+    assert_int_equal(roster_answer(&rosters[0], buf_bytes(&greeting), members, now, &answer, NULL),
+                     ERR_OK);
+    assert_int_equal(roster_hear(from, &door, buf_bytes(&answer), now, NULL), ERR_OK);
+    buf_done(&greeting);
+    buf_done(&answer);
+}
+
 /* Server 0 has started again and knows nobody; the last roster is an agent's. */
 static void an_agent_learns_of_all_that_have_greeted_its_server(void **state)
 {
@@ -121,28 +137,15 @@ static void an_agent_learns_of_all_that_have_greeted_its_server(void **state)
     const struct raft_config three = {.count = 3};
     struct net_addr doors[ROSTER_SERVERS_MAX];
     struct roster *agent = &rosters[SERVERS - 1];
-    struct buf greeting;
-    struct buf answer;
     open_rosters(3);
     roster_init(agent, &(struct roster_server){.expects = 0}, "dc1");
     roster_recall(&rosters[0], &(struct roster_cluster){"", ""});
     roster_add(agent, &door, 1);
-    buf_init(&greeting, ROSTER_MESSAGE_MAX);
-    buf_init(&answer, ROSTER_MESSAGE_MAX);
     for (size_t turn = 0; turn < 3; turn++) {
-        struct roster *from = turn == 1 ? &rosters[1] : agent;
-        clk_ns now = 1 + turn * CLK_S(5);
-        buf_clear(&greeting);
-        buf_clear(&answer);
-        assert_int_equal(roster_greet(from, now, &greeting), ERR_OK);
-        assert_int_equal(
-            roster_answer(&rosters[0], buf_bytes(&greeting), &three, now, &answer, NULL), ERR_OK);
-        assert_int_equal(roster_hear(from, &door, buf_bytes(&answer), now, NULL), ERR_OK);
+        greet_first(turn == 1 ? &rosters[1] : agent, &three, 1 + turn * CLK_S(5));
         assert_int_equal(roster_lacks_spare(agent), turn < 2);
     }
     assert_int_equal(roster_doors(agent, false, doors), 2);
-    buf_done(&greeting);
-    buf_done(&answer);
 }
 
 /* All have started again at once, and missed each other's first greeting. */
@@ -153,23 +156,14 @@ static void an_agent_learns_of_those_that_its_server_only_remembers(void **state
     const struct net_addr other = address_of(1, 100);
     struct net_addr doors[ROSTER_SERVERS_MAX];
     struct roster *agent = &rosters[SERVERS - 1];
-    struct buf greeting;
-    struct buf answer;
     open_rosters(3);
     roster_init(agent, &(struct roster_server){.expects = 0}, "dc1");
     roster_recall(&rosters[0], &(struct roster_cluster){"", ""});
     roster_add(&rosters[0], &other, 1);
     assert_int_equal(roster_hear(&rosters[0], &other, BYTES_LITERAL(""), 1, NULL), ERR_OK);
     roster_add(agent, &door, 1);
-    buf_init(&greeting, ROSTER_MESSAGE_MAX);
-    buf_init(&answer, ROSTER_MESSAGE_MAX);
-    assert_int_equal(roster_greet(agent, 2, &greeting), ERR_OK);
-    assert_int_equal(roster_answer(&rosters[0], buf_bytes(&greeting), NULL, 2, &answer, NULL),
-                     ERR_OK);
-    assert_int_equal(roster_hear(agent, &door, buf_bytes(&answer), 2, NULL), ERR_OK);
+    greet_first(agent, NULL, 2);
     assert_int_equal(roster_doors(agent, false, doors), 2);
-    buf_done(&greeting);
-    buf_done(&answer);
 }
 
 int main(void)
