@@ -3,7 +3,7 @@
 
 #include "agent_sync/agent_sync.h"
 #include "consul/consul_agents.h"
-#include "http/http_server_keys.h"
+#include "http/http_server.h"
 #include "text/text.h"
 #include "web/web_json.h"
 

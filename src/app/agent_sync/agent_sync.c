@@ -4,7 +4,7 @@
 #include "agent_sync/agent_sync_priv.h"
 #include "log/log.h"
 #include "process/process.h"
-#include "web/web_token.h"
+#include "web/web_access.h"
 
 #include <errno.h>
 #include <fcntl.h>

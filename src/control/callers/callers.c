@@ -1,7 +1,7 @@
 /* Callers: following the rows, and those who wait. See callers.h. */
 #include "callers/callers.h"
 
-#include "access/access_shut.h"
+#include "access/access_table.h"
 #include "callers/callers_local.h"
 #include "check/check.h"
 #include "log/log.h"

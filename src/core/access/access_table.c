@@ -5,7 +5,6 @@
  * hangs on: every rule between a prefix and a name that has it has that prefix, too. */
 #include "access/access_table.h"
 
-#include "access/access_shut.h"
 #include "access/access_template.h"
 #include "check/check.h"
 #include "list/list.h"

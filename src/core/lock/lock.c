@@ -9,7 +9,6 @@
 #include "lock/lock.h"
 
 #include "check/check.h"
-#include "lock/lock_aim.h"
 #include "lock/lock_priv.h"
 
 /* ---- bodies ---------------------------------------------------------------------------------- */

@@ -201,4 +201,7 @@ struct lock_verdict {
 ERR_CHECKED enum err lock_judge(struct table_txn *registry, const struct lock_session *session,
                                 struct lock_verdict *ret_verdict);
 
+/* The same body of LOCK_CMD_CREATE for this node. Errors as lock_create_encode. */
+ERR_CHECKED enum err lock_create_on(uint32_t node, struct bytes body, struct buf *to);
+
 #endif

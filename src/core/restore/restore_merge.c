@@ -2,7 +2,7 @@
 #include "restore/restore_merge.h"
 
 #include "access/access_table.h"
-#include "lock/lock_aim.h"
+#include "lock/lock.h"
 #include "outside/outside_left.h"
 #include "query/query.h"
 #include "restore/restore_needs.h"

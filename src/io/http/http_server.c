@@ -2,7 +2,6 @@
 #include "http/http_server.h"
 
 #include "http/http_priv.h"
-#include "http/http_server_keys.h"
 #include "http1/http1_write.h"
 
 #include <string.h>

@@ -248,4 +248,8 @@ struct net_addr http_request_peer(struct http_request *request);
  * address that it has reached. */
 bool http_request_is_from_afar(struct http_request *request);
 
+/* Connections that were opened by another key than these end as by http_server_drain, or at once.
+ * Those without a key stay. */
+void http_server_keep_keys(struct http_server *server, const struct tls_keys *keys, bool at_once);
+
 #endif

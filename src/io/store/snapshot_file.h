@@ -283,4 +283,9 @@ enum {
     SNAPSHOT_UPLOAD_ROOM = 4
 };
 
+/* Appends so many of the bytes that were written, fewer at their end. ERR_IO with a note; ERR_FULL
+ * (buffer). */
+ERR_CHECKED enum err snapshot_upload_read(struct snapshot_upload *upload, uint64_t offset,
+                                          size_t len, struct buf *to, struct err_note *note);
+
 #endif

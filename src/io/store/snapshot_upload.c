@@ -2,7 +2,7 @@
  *
  * Place: io/store. The file loses its name as soon as it is there, so nobody takes it for one of
  * the node's own, and no crash leaves it behind. */
-#include "store/snapshot_upload.h"
+#include "store/snapshot_file.h"
 
 #include "store/snapshot_priv.h"
 #include "store/store_priv.h"

@@ -22,7 +22,7 @@
 #include "restore/restore_merge.h"
 #include "restore/restore_rows.h"
 #include "restore/restore_run.h"
-#include "store/snapshot_upload.h"
+#include "store/snapshot_file.h"
 
 #include <string.h>
 

@@ -87,7 +87,7 @@ struct gw_exchange {
     struct bytes trace_id;
     struct bytes service_name;
     struct bytes ip;         /* the client's, as text; the peer's, or told_ip */
-    struct bytes none_match; /* If-None-Match, where the route compresses; likewise */
+    struct bytes none_match; /* If-None-Match, where the route compresses */
     struct bytes origin;     /* that may read the answer: the route's text; empty: none is told */
     struct http1_limits body_limits; /* the route's, where it has a body_max */
     const char *reason;              /* stable name, NULL: none */

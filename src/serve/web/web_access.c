@@ -7,7 +7,6 @@
 #include "http/http_query.h"
 #include "text/text.h"
 #include "tls/tls.h"
-#include "web/web_token.h"
 
 /* ---- who ------------------------------------------------------------------------------------- */
 

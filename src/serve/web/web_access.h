@@ -58,4 +58,8 @@ const struct access_holder *web_caller(const struct http_request *request);
 /* The token's secret as it was sent; empty: none. Borrowed from the request. */
 struct bytes web_secret(const struct http_request *request);
 
+/* As web_secret, without passwords, also at ports that have no web behind them.
+ * in_query: ?token= counts. */
+struct bytes web_token_shown(const struct http_request *request, bool in_query);
+
 #endif
