@@ -40,7 +40,7 @@ static const struct {
 } families[] = {
     {MACHINE_CMD_CANCELED >> 8, apply_own},
     {KV_CMD_PUT >> 8, share_kv_apply},
-    {REGISTRY_CMD_SERVICE_REGISTER >> 8, registry_apply},
+    {REGISTRY_CMD_SERVICE_REGISTER >> 8, outside_registry_apply},
     {MEMBER_CMD_PUT >> 8, member_apply},
     {TRAFFIC_CMD_CHANGE >> 8, traffic_apply},
     {SETTING_CMD_PUT >> 8, setting_apply},

@@ -315,3 +315,18 @@ enum err outside_apply(struct apply *a, uint16_t kind, struct bytes body)
     node.modify_index = a->index;
     return outside_store(a, &node);
 }
+
+enum err outside_registry_apply(struct apply *a, uint16_t kind, struct bytes body)
+{
+    struct reader r = reader_of(body);
+    struct outside_node found;
+    (void)read_u8(&r); /* the version */
+    uint32_t node = read_u32(&r);
+    bool registers = kind == REGISTRY_CMD_SERVICE_REGISTER || kind == REGISTRY_CMD_CHECK_REGISTER;
+    enum err err =
+        registers && registry_is_outside(node) ? outside_get(a->txn, node, &found, NULL) : ERR_OK;
+    if (err == ERR_NOT_FOUND) {
+        return apply_refuse(a, err, "its node has just been removed");
+    }
+    return err == ERR_OK ? registry_apply(a, kind, body) : err;
+}

@@ -96,4 +96,8 @@ static inline bool outside_is_changed(const struct apply_change *change)
     return change->key.len == sizeof(uint32_t) && registry_is_outside(get_u32_be(change->key.data));
 }
 
+/* registry_apply for commands of the log. An agent's node can be removed while a registration of it
+ * is on its way: that is refused with ERR_NOT_FOUND, or it would stay on no node for ever. */
+ERR_CHECKED enum err outside_registry_apply(struct apply *a, uint16_t kind, struct bytes body);
+
 #endif

@@ -1,4 +1,5 @@
 /* Tests of core/txn and core/outside: all or nothing, over keys, nodes, services and checks. */
+#include "level/level.h"
 #include "txn/txn.h"
 
 #include "lock/lock.h"
@@ -408,6 +409,20 @@ static void those_that_fail_leave_no_trace(void **state)
     world_free(spared);
 }
 
+static void nothing_is_registered_on_a_node_that_is_gone(void **state)
+{
+    struct world *w = *state;
+    const struct registry_instance instance = {.service = BYTES_LITERAL("web"),
+                                               .id = BYTES_LITERAL("web"),
+                                               .origin = REGISTRY_ORIGIN_CONSUL,
+                                               .weight_passing = 1,
+                                               .weight_warning = 1,
+                                               .node = REGISTRY_OUTSIDE_FIRST};
+    const struct registry_register reg = {.level = LEVEL_NEWEST, .instance = &instance};
+    assert_int_equal(registry_register_encode(&reg, &w->body), ERR_OK);
+    assert_int_equal(world_run(w, REGISTRY_CMD_SERVICE_REGISTER), ERR_NOT_FOUND);
+}
+
 int main(void)
 {
     const struct CMUnitTest tests[] = {
@@ -423,6 +438,7 @@ int main(void)
         WORLD_TEST(the_last_agents_that_have_left_are_remembered_for_a_day),
         WORLD_TEST(a_session_ends_with_the_transaction_that_fails_its_check),
         WORLD_TEST(those_that_fail_leave_no_trace),
+        WORLD_TEST(nothing_is_registered_on_a_node_that_is_gone),
     };
     return cmocka_run_group_tests(tests, NULL, NULL);
 }
