@@ -6,6 +6,7 @@ foreach module : [
   'grpc',
   'http1',
   'jute',
+  'natsmsg',
 ]
   subdir(module)
 endforeach

@@ -5,6 +5,7 @@ fuzz_targets = [
   ['dnsmsg', [proto_dep], 'dnsmsg'],
   ['grpc', [proto_dep], 'grpc'],
   ['jute', [proto_dep], 'jute'],
+  ['natsmsg', [proto_dep], 'natsmsg'],
   ['proxy', [io_dep], 'proxy'],
   ['command', [core_dep], 'command'],
   ['soft', [core_dep], 'soft'],
@@ -39,7 +40,7 @@ if import('fs').is_file(llhttp_sources / 'llhttp.c')
 endif
 
 # How long new inputs are tried, where that is not 6 s.
-fuzz_seconds = {'archive': 2, 'consul_state': 3}
+fuzz_seconds = {'archive': 2, 'consul_state': 3, 'natsmsg': 2}
 
 foreach target : fuzz_targets
   name = target[0]

@@ -8,6 +8,7 @@ proto_tests = {
   'http1_write': ['http1_feed.c'],
   'dnsmsg': [],
   'jute': [],
+  'natsmsg': [],
 }
 foreach t, sources : proto_tests
   test('proto_' + t, executable('test_proto_' + t, ['test_' + t + '.c'] + sources,

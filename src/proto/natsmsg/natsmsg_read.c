@@ -1,0 +1,240 @@
+/* The parser; see natsmsg.h. A line is gone through once, eight bytes at a time. */
+#include "natsmsg/natsmsg.h"
+
+enum {
+    FIELDS_MAX = 5, /* of HMSG */
+    DIGITS_MAX = 9
+};
+
+struct verb {
+    char name[8];
+    uint8_t len;
+    enum natsmsg_verb verb;
+    bool has_headers;
+    bool needs_blank;
+};
+
+/* The most frequent first. */
+static const struct verb VERBS[] = {
+    {"pub", 3, NATSMSG_PUB, false, true},    {"hpub", 4, NATSMSG_PUB, true, true},
+    {"msg", 3, NATSMSG_MSG, false, true},    {"hmsg", 4, NATSMSG_MSG, true, true},
+    {"sub", 3, NATSMSG_SUB, false, true},    {"unsub", 5, NATSMSG_UNSUB, false, true},
+    {"ping", 4, NATSMSG_PING, false, false}, {"pong", 4, NATSMSG_PONG, false, false},
+    {"+ok", 3, NATSMSG_OK, false, false},    {"-err", 4, NATSMSG_ERR, false, true},
+    {"info", 4, NATSMSG_INFO, false, false}, {"connect", 7, NATSMSG_CONNECT, false, false},
+};
+
+struct line {
+    struct bytes fields[FIELDS_MAX];
+    size_t count; /* may be more than were kept */
+    const uint8_t *end;
+};
+
+static inline bool parts_fields(uint8_t byte)
+{
+    return byte == ' ' || byte == '\t' || byte == '\r';
+}
+
+/* NATSMSG_MORE: the input may still become this verb. */
+static enum natsmsg_result match_verb(struct bytes input, const struct verb *verb)
+{
+    for (size_t i = 0; i < verb->len; i++) {
+        if (i == input.len) {
+            return NATSMSG_MORE;
+        }
+        uint8_t byte = input.data[i];
+        if ((byte >= 'A' && byte <= 'Z' ? byte | 0x20 : byte) != verb->name[i]) {
+            return NATSMSG_UNKNOWN;
+        }
+    }
+    if (!verb->needs_blank) {
+        return NATSMSG_WHOLE;
+    }
+    if (input.len == verb->len) {
+        return NATSMSG_MORE;
+    }
+    uint8_t next = input.data[verb->len];
+    return next == ' ' || next == '\t' ? NATSMSG_WHOLE : NATSMSG_UNKNOWN;
+}
+
+static inline enum natsmsg_result find_verb(struct bytes input, const struct verb **ret_verb)
+{
+    if (input.len >= 4 && memcmp(input.data, "PUB ", 4) == 0) {
+        *ret_verb = &VERBS[0];
+        return NATSMSG_WHOLE;
+    }
+    for (size_t i = 0; i < sizeof(VERBS) / sizeof(VERBS[0]); i++) {
+        enum natsmsg_result result = match_verb(input, &VERBS[i]);
+        if (result != NATSMSG_UNKNOWN) {
+            *ret_verb = &VERBS[i];
+            return result;
+        }
+    }
+    return NATSMSG_UNKNOWN;
+}
+
+/* The first byte that is a space or below; `end` when there is none. */
+static inline const uint8_t *next_low_byte(const uint8_t *at, const uint8_t *end)
+{
+    for (; end - at >= 8; at += 8) {
+        uint64_t word = get_u64(at);
+        /* A borrow can mark bytes behind the first that is low, never one before it. */
+        uint64_t low = (word - 0x2121212121212121U) & ~word & 0x8080808080808080U;
+        if (low != 0) {
+            return at + __builtin_ctzll(low) / 8;
+        }
+    }
+    while (at<end && * at> ' ') {
+        at++;
+    }
+    return at;
+}
+
+/* false: the line does not end before `end`. */
+static inline bool split_line(const uint8_t *at, const uint8_t *end, struct line *line)
+{
+    const uint8_t *start = at;
+    line->count = 0;
+    for (; (at = next_low_byte(at, end)) < end; at++) {
+        if (*at != '\n' && !parts_fields(*at)) {
+            continue;
+        }
+        if (at > start && line->count++ < FIELDS_MAX) {
+            line->fields[line->count - 1] = bytes_of(start, (size_t)(at - start));
+        }
+        start = at + 1;
+        if (*at == '\r' && start < end && *start == '\n') {
+            at++;
+        }
+        if (*at == '\n') {
+            line->end = at + 1;
+            return true;
+        }
+    }
+    return false;
+}
+
+static inline bool read_size(struct bytes field, size_t *ret_size)
+{
+    size_t size = 0;
+    for (size_t i = 0; i < field.len; i++) {
+        unsigned digit = field.data[i] - (unsigned)'0';
+        if (digit > 9 || i == DIGITS_MAX) {
+            return false;
+        }
+        size = size * 10 + digit;
+    }
+    *ret_size = size;
+    return true;
+}
+
+/* `rest` follows the line. *ret_size counts from there. */
+static inline enum natsmsg_result read_message(const struct line *line, struct bytes rest,
+                                               size_t payload_max, struct natsmsg_op *op,
+                                               size_t *ret_size)
+{
+    size_t names = op->verb == NATSMSG_MSG ? 2 : 1;
+    size_t least = names + (op->has_headers ? 2 : 1);
+    size_t total = 0;
+    size_t headers = 0;
+    if (line->count < least || line->count > least + 1 ||
+        !read_size(line->fields[line->count - 1], &total) ||
+        (op->has_headers && !read_size(line->fields[line->count - 2], &headers)) ||
+        headers > total) {
+        return NATSMSG_BAD_ARGUMENTS;
+    }
+    if (total > payload_max) {
+        return NATSMSG_LARGE_PAYLOAD;
+    }
+    *ret_size = total + 2;
+    if (rest.len < total + 2) {
+        return rest.len > total && rest.data[total] != '\r' ? NATSMSG_UNKNOWN : NATSMSG_MORE;
+    }
+    if (memcmp(rest.data + total, "\r\n", 2) != 0) {
+        return NATSMSG_UNKNOWN;
+    }
+    op->subject = line->fields[0];
+    if (op->verb == NATSMSG_MSG) {
+        op->sid = line->fields[1];
+    }
+    if (line->count > least) {
+        op->reply = line->fields[names];
+    }
+    op->headers = bytes_of(rest.data, headers);
+    op->data = bytes_of(rest.data + headers, total - headers);
+    return NATSMSG_WHOLE;
+}
+
+/* What is between the verb and the line's end, as one text. */
+static struct bytes line_text(const uint8_t *at, const struct line *line, bool is_quoted)
+{
+    const uint8_t *end = line->end - 1;
+    while (at < end && parts_fields(*at)) {
+        at++;
+    }
+    while (at < end && parts_fields(end[-1])) {
+        end--;
+    }
+    if (is_quoted && end - at >= 2 && *at == '\'' && end[-1] == '\'') {
+        at++;
+        end--;
+    }
+    return bytes_of(at, (size_t)(end - at));
+}
+
+static enum natsmsg_result read_other(const uint8_t *at, const struct line *line,
+                                      struct natsmsg_op *op)
+{
+    size_t max = 0;
+    if (op->verb == NATSMSG_SUB) {
+        if (line->count < 2 || line->count > 3) {
+            return NATSMSG_BAD_ARGUMENTS;
+        }
+        op->subject = line->fields[0];
+        op->queue = line->count == 3 ? line->fields[1] : op->queue;
+        op->sid = line->fields[line->count - 1];
+    } else if (op->verb == NATSMSG_UNSUB) {
+        if (line->count < 1 || line->count > 2) {
+            return NATSMSG_BAD_ARGUMENTS;
+        }
+        op->sid = line->fields[0];
+        /* To nats-server a count that is no number is none. */
+        op->max = line->count == 2 && read_size(line->fields[1], &max) ? max : 0;
+    } else if (op->verb == NATSMSG_CONNECT || op->verb == NATSMSG_INFO || op->verb == NATSMSG_ERR) {
+        op->data = line_text(at, line, op->verb == NATSMSG_ERR);
+    }
+    return NATSMSG_WHOLE;
+}
+
+enum natsmsg_result natsmsg_parse(struct bytes input, const struct natsmsg_limits *limits,
+                                  struct natsmsg_op *ret_op, size_t *ret_size)
+{
+    const struct verb *verb = NULL;
+    struct line line;
+    *ret_size = 0;
+    enum natsmsg_result result = find_verb(input, &verb);
+    if (result != NATSMSG_WHOLE) {
+        return result;
+    }
+    size_t most = verb->len + limits->line_max + sizeof(" \r\n") - 1;
+    const uint8_t *at = input.data + verb->len;
+    if (!split_line(at, input.data + (input.len < most ? input.len : most), &line)) {
+        return input.len < most ? NATSMSG_MORE : NATSMSG_LONG_LINE;
+    }
+    const struct bytes none = {0};
+    /* Field by field: the whole would be cleared by an instruction that is slow to begin. */
+    ret_op->verb = verb->verb;
+    ret_op->has_headers = verb->has_headers;
+    ret_op->subject = ret_op->reply = ret_op->headers = ret_op->data = none;
+    ret_op->queue = ret_op->sid = none;
+    ret_op->max = 0;
+    size_t line_len = (size_t)(line.end - input.data);
+    if (verb->verb == NATSMSG_PUB || verb->verb == NATSMSG_MSG) {
+        struct bytes rest = bytes_of(line.end, input.len - line_len);
+        result = read_message(&line, rest, limits->payload_max, ret_op, ret_size);
+    } else {
+        result = read_other(at, &line, ret_op);
+    }
+    *ret_size += line_len;
+    return result;
+}

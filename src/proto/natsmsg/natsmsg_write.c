@@ -1,0 +1,135 @@
+/* The writers; see natsmsg.h. */
+#include "natsmsg/natsmsg.h"
+
+#include "text/text.h"
+
+/* Most fields are a few bytes, for which a call costs more than the copy. */
+static inline uint8_t *put_run(uint8_t *at, struct bytes run)
+{
+    if (run.len > 16) {
+        memcpy(at, run.data, run.len);
+    } else if (run.len >= 8) {
+        memcpy(at, run.data, 8);
+        memcpy(at + run.len - 8, run.data + run.len - 8, 8);
+    } else if (run.len >= 4) {
+        memcpy(at, run.data, 4);
+        memcpy(at + run.len - 4, run.data + run.len - 4, 4);
+    } else if (run.len > 0) {
+        at[0] = run.data[0];
+        at[run.len / 2] = run.data[run.len / 2];
+        at[run.len - 1] = run.data[run.len - 1];
+    }
+    return at + run.len;
+}
+
+static inline uint8_t *put_word(uint8_t *at, struct bytes word)
+{
+    at = put_run(at, word);
+    *at = ' ';
+    return at + 1;
+}
+
+static inline uint8_t *put_size(uint8_t *at, size_t size)
+{
+    size_t digits = 1;
+    CHECK(size < 1000000000);
+    for (size_t above = 10; size >= above; above *= 10) {
+        digits++;
+    }
+    for (size_t i = digits; i > 0; i--, size /= 10) {
+        at[i - 1] = (uint8_t)('0' + size % 10);
+    }
+    return at + digits;
+}
+
+/* What follows the subject or sid. */
+static inline uint8_t *put_rest_of_message(uint8_t *at, const struct natsmsg_op *op)
+{
+    if (op->reply.len > 0) {
+        at = put_word(at, op->reply);
+    }
+    if (op->headers.len > 0) {
+        at = put_size(at, op->headers.len);
+        *at++ = ' ';
+    }
+    at = put_size(at, op->headers.len + op->data.len);
+    at = put_run(at, BYTES_LITERAL("\r\n"));
+    at = put_run(at, op->headers);
+    at = put_run(at, op->data);
+    return put_run(at, BYTES_LITERAL("\r\n"));
+}
+
+uint8_t *natsmsg_put_msg(uint8_t *at, const struct natsmsg_op *op)
+{
+    if (op->headers.len > 0) {
+        *at++ = 'H';
+    }
+    at = put_run(at, BYTES_LITERAL("MSG "));
+    at = put_word(at, op->subject);
+    at = put_word(at, op->sid);
+    return put_rest_of_message(at, op);
+}
+
+static void write_message(struct writer *w, const struct natsmsg_op *op)
+{
+    uint8_t *at = writer_take(w, natsmsg_msg_room(op));
+    if (at == NULL) {
+        return;
+    }
+    if (op->verb == NATSMSG_MSG) {
+        at = natsmsg_put_msg(at, op);
+    } else {
+        at = put_word(at, op->headers.len > 0 ? BYTES_LITERAL("HPUB") : BYTES_LITERAL("PUB"));
+        at = put_rest_of_message(put_word(at, op->subject), op);
+    }
+    w->to->len = (size_t)(at - w->to->data);
+}
+
+/* Those that are empty are left out. */
+static void write_words(struct writer *w, const char *verb, struct bytes first, struct bytes second,
+                        struct bytes third)
+{
+    const struct bytes words[] = {first, second, third};
+    write_raw(w, bytes_of_str(verb));
+    for (size_t i = 0; i < 3; i++) {
+        if (words[i].len > 0) {
+            write_u8(w, ' ');
+            write_raw(w, words[i]);
+        }
+    }
+    write_raw(w, BYTES_LITERAL("\r\n"));
+}
+
+void natsmsg_write(struct writer *w, const struct natsmsg_op *op)
+{
+    const struct bytes none = {0};
+    char digits[TEXT_U64_MAX];
+    switch (op->verb) {
+    case NATSMSG_PUB:
+    case NATSMSG_MSG:
+        write_message(w, op);
+        break;
+    case NATSMSG_SUB:
+        write_words(w, "SUB", op->subject, op->queue, op->sid);
+        break;
+    case NATSMSG_UNSUB:
+        write_words(w, "UNSUB", op->sid, op->max > 0 ? text_u64(op->max, digits) : none, none);
+        break;
+    case NATSMSG_CONNECT:
+    case NATSMSG_INFO:
+        write_words(w, op->verb == NATSMSG_INFO ? "INFO" : "CONNECT", op->data, none, none);
+        break;
+    case NATSMSG_PING:
+    case NATSMSG_PONG:
+        write_words(w, op->verb == NATSMSG_PING ? "PING" : "PONG", none, none, none);
+        break;
+    case NATSMSG_OK:
+        write_words(w, "+OK", none, none, none);
+        break;
+    case NATSMSG_ERR:
+        write_raw(w, BYTES_LITERAL("-ERR '"));
+        write_raw(w, op->data);
+        write_raw(w, BYTES_LITERAL("'\r\n"));
+        break;
+    }
+}
