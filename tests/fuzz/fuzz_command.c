@@ -141,7 +141,8 @@ static void count_replaced(struct apply_sink *self, uint64_t index)
 
 static void run_init(struct run *run)
 {
-    *run = (struct run){.sink = {count_change, count_replaced}, .mem = table_mem_new()};
+    *run = (struct run){.sink = {.change = count_change, .replaced = count_replaced},
+                        .mem = table_mem_new()};
     table_txn_init(&run->txn, table_mem_backend(), run->mem, GROUP, false);
     machine_init(&run->machine);
     buf_init(&run->command, MACHINE_COMMAND_MAX);

@@ -44,6 +44,14 @@ struct apply_change {
     struct bytes who;  /* the principal of the entry's command; borrowed during the call */
 };
 
+/* A message that a stream has stored. Rows say that it is there; its bytes are in none. */
+struct apply_message {
+    uint64_t stream; /* its id */
+    uint64_t born;   /* as in struct stream */
+    uint64_t seq;
+    struct bytes bytes; /* subject, headers and data (core/stream); borrowed during the call */
+};
+
 /* Takes the changes in the order in which they were made. It cannot fail: a receiver that cannot
  * follow deals with that itself. */
 struct apply_sink {
@@ -51,6 +59,8 @@ struct apply_sink {
     /* The whole state is another one as of this entry: who follows changes must look at everything
      * anew. */
     void (*replaced)(struct apply_sink *self, uint64_t index);
+    /* Those of one stream come in order of their sequences. NULL: nobody keeps them. */
+    void (*message)(struct apply_sink *self, const struct apply_message *message);
 };
 
 /* What the proposer of a command is told. */

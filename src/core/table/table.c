@@ -201,6 +201,10 @@ const char *table_name(enum table_id table)
         [TABLE_QUERIES] = "queries",
         [TABLE_COORDINATES] = "coordinates",
         [TABLE_EVENTS] = "events",
+        [TABLE_STREAM_NAMES] = "stream_names",
+        [TABLE_STREAMS] = "streams",
+        [TABLE_STREAM_PARTS] = "stream_parts",
+        [TABLE_CONSUMERS] = "consumers",
     };
     return (size_t)table < sizeof(names) / sizeof(names[0]) ? names[table] : NULL;
 }

@@ -61,12 +61,16 @@ enum table_id {
     TABLE_LOCKS = 26,     /* Consul's sessions, and keys under a lock delay; see core/lock */
     TABLE_NODES = 27,     /* machines outside of the cluster; see core/outside */
     TABLE_QUERIES = 28,   /* prepared queries; see core/query */
-    TABLE_COORDINATES = 29, /* where outside machines are in the network; see core/coordinate */
-    TABLE_EVENTS = 30,      /* what users have fired lately; see core/event */
+    TABLE_COORDINATES = 29,  /* where outside machines are in the network; see core/coordinate */
+    TABLE_EVENTS = 30,       /* what users have fired lately; see core/event */
+    TABLE_STREAM_NAMES = 31, /* name -> a stream's id, group and configuration; see core/stream */
+    TABLE_STREAMS = 32,      /* of data groups: stream id -> what it holds */
+    TABLE_STREAM_PARTS = 33, /* ranges of messages, subjects, and what else streams keep */
+    TABLE_CONSUMERS = 34,    /* (stream id, ...) -> consumers, and what they wait for */
 };
 
 enum {
-    TABLE_LAST = TABLE_EVENTS,
+    TABLE_LAST = TABLE_CONSUMERS,
     TABLE_SIDE_BIT = 0x80,            /* of a stored number */
     TABLE_KEY_MAX = UINT16_MAX,       /* bytes of a full key */
     TABLE_KEY_ORDERED = 474,          /* bytes of a long key that are kept in order */
