@@ -220,6 +220,8 @@
       "That peer takes batches again.")                                                            \
     X(LOG_DNS_RECURSOR_FAILING, "dns_recursor_failing", WARN,                                      \
       "One of --dns-recursors gave no answer, and the next was asked. Said once a minute.")        \
+    X(LOG_STREAM_UNLISTED, "stream_unlisted", WARN,                                                \
+      "A data group has a stream that the directory does not name. It is kept, and not served.")   \
     X(LOG_MIRROR_REFUSED, "mirror_refused", WARN,                                                  \
       "A service cannot be shown as znodes: a quota, or an ephemeral node in a folder's place.")   \
     X(LOG_ENDPOINT_UNUSABLE, "endpoint_unusable", WARN,                                            \

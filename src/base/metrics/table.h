@@ -55,6 +55,9 @@
       "",                                                                                          \
       "How long ago this node has heard of a leader; missing: never. Some seconds mean that"       \
       " it is cut off.")                                                                           \
+    X(METRIC_WAL_SYNCS, COUNTER, "flotilla_wal_syncs_total",                                       \
+      "",                                                                                          \
+      "Syncs of the write-ahead log. One carries all that came during the one before.")            \
     X(METRIC_WAL_BYTES, GAUGE, "flotilla_wal_bytes",                                               \
       "",                                                                                          \
       "What the write-ahead log takes on the disk.")                                               \
@@ -337,6 +340,58 @@
     X(METRIC_EUREKA_WAITING, GAUGE, "flotilla_eureka_peer_waiting",                                \
       "",                                                                                          \
       "Changes that wait for --eureka-peers.")                                                     \
+    G("streams")                                                                                   \
+    X(METRIC_QUEUE_PUBLISHED, COUNTER, "flotilla_queue_published_total",                           \
+      "edge",                                                                                      \
+      "Messages of this edge's clients that streams have stored. A million times the rate of "     \
+      "flotilla_wal_syncs_total by this one's is the syncs per million messages.")                 \
+    X(METRIC_QUEUE_PUBLISHED_BYTES, COUNTER, "flotilla_queue_published_bytes_total",               \
+      "edge",                                                                                      \
+      "Their subjects, headers and data.")                                                         \
+    X(METRIC_QUEUE_REFUSED, COUNTER, "flotilla_queue_refused_total",                               \
+      "edge",                                                                                      \
+      "Messages that were certainly not stored: by a stream's rules, or for want of a leader "     \
+      "or of disk.")                                                                               \
+    X(METRIC_QUEUE_UNKNOWN, COUNTER, "flotilla_queue_unknown_total",                               \
+      "edge",                                                                                      \
+      "Messages that got no answer, because nobody knows whether they were stored.")               \
+    X(METRIC_QUEUE_ENTRIES, COUNTER, "flotilla_queue_entries_total",                               \
+      "edge",                                                                                      \
+      "Entries of the log that carried this edge's messages, deliveries and acknowledgements.")    \
+    X(METRIC_QUEUE_HELD, COUNTER, "flotilla_queue_held_total",                                     \
+      "edge",                                                                                      \
+      "How often a publisher was not read for a moment, because the disks were behind.")           \
+    X(METRIC_QUEUE_DELIVERED, COUNTER, "flotilla_queue_delivered_total",                           \
+      "edge",                                                                                      \
+      "Messages sent to consumers, by the homes on this edge.")                                    \
+    X(METRIC_QUEUE_REDELIVERED, COUNTER, "flotilla_queue_redelivered_total",                       \
+      "edge",                                                                                      \
+      "Those of them that had been sent before: workers fail, or take longer than ack_wait.")      \
+    X(METRIC_QUEUE_ACKED, COUNTER, "flotilla_queue_acked_total",                                   \
+      "edge",                                                                                      \
+      "Acknowledgements of consumers.")                                                            \
+    X(METRIC_QUEUE_DEAD, COUNTER, "flotilla_queue_dead_letters_total",                             \
+      "edge",                                                                                      \
+      "Messages that became dead letters.")                                                        \
+    X(METRIC_QUEUE_API, COUNTER, "flotilla_queue_api_requests_total",                              \
+      "edge",                                                                                      \
+      "Requests to JetStream's API.")                                                              \
+    X(METRIC_QUEUE_API_ERRORS, COUNTER, "flotilla_queue_api_errors_total",                         \
+      "edge",                                                                                      \
+      "Requests that were answered with an error.")                                                \
+    X(METRIC_QUEUE_MESSAGES, GAUGE, "flotilla_queue_stream_messages",                              \
+      "stream",                                                                                    \
+      "Messages that a stream has. Told by the node that leads it, as are those below, for "       \
+      "the 256 fullest streams of each edge, and at most 2 s old.")                                \
+    X(METRIC_QUEUE_BYTES, GAUGE, "flotilla_queue_stream_bytes",                                    \
+      "stream",                                                                                    \
+      "Their size, as JetStream counts it.")                                                       \
+    X(METRIC_QUEUE_OLDEST, GAUGE, "flotilla_queue_stream_oldest_seconds",                          \
+      "stream",                                                                                    \
+      "Age of its oldest message. Of a work queue: how far its workers are behind.")               \
+    X(METRIC_QUEUE_LAST, COUNTER, "flotilla_queue_stream_stored_total",                            \
+      "stream",                                                                                    \
+      "Its last sequence: the rate is that of its messages.")                                      \
     G("ZooKeeper's clients")                                                                       \
     X(METRIC_ZK_ACCEPTED, COUNTER, "flotilla_zookeeper_connections_total",                         \
       "edge",                                                                                      \

@@ -135,6 +135,15 @@ static const struct setting_info infos[SETTING_COUNT] = {
             .min = 100,
             .max = 24ull * 3600 * 1000,
         },
+    [SETTING_QUEUE_MIN_REPLICAS] =
+        {
+            .name = "queue.min_replicas",
+            .help = "Nodes that keep a stream, if there are so many, though its client asks for "
+                    "fewer; 2 counts as 3, and 4 as 5.",
+            .fallback = 3,
+            .min = 1,
+            .max = 5,
+        },
 };
 
 const struct setting_info *setting_info(enum setting_id id)

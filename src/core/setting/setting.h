@@ -40,6 +40,7 @@ enum setting_id {
     SETTING_FLAP_HOLD_MS,
     SETTING_SHOW_EJECTED, /* 1: what the gateways eject, callers of every protocol avoid */
     SETTING_SESSION_TTL_MIN_MS,
+    SETTING_QUEUE_MIN_REPLICAS,
     SETTING_COUNT
 };
 

@@ -536,6 +536,7 @@ struct node_status {
     struct raft_view meta; /* group 1 as the engine saw it last (at most 50 ms old) */
     uint64_t applied;      /* by the store */
     uint64_t wal_bytes;
+    uint64_t wal_syncs;
     uint64_t wal_durable_seq;
     uint64_t snapshot_index;
     const char *backend; /* "io_uring" or "epoll" */

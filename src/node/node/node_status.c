@@ -91,6 +91,7 @@ void node_status_publish(struct node *node)
     status->applied = atomic_load_explicit(&node->committed, memory_order_relaxed);
     status->wal_durable_seq = wal_durable_sequence(node->wal);
     status->wal_bytes = wal_stats(node->wal).segments * node->cfg.wal_segment_bytes;
+    status->wal_syncs = wal_stats(node->wal).writes;
     status->backend = loop_backend_name(node->core.loop);
     enum err err = engine_view(node->engine, META_GROUP, &status->meta);
     CHECK(err == ERR_OK);

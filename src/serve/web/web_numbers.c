@@ -77,6 +77,7 @@ static void put_raft(struct page *page, const struct node_status *status,
     put(page, METRIC_RAFT_COMMIT, meta->commit);
     put(page, METRIC_RAFT_APPLIED, status->applied);
     put(page, METRIC_RAFT_LAG, meta->commit > status->applied ? meta->commit - status->applied : 0);
+    put(page, METRIC_WAL_SYNCS, status->wal_syncs);
     put(page, METRIC_WAL_BYTES, status->wal_bytes);
     if (snapshot->had_leader) {
         put_seconds(page, METRIC_RAFT_CONTACT, snapshot->last_contact_ms);
