@@ -521,6 +521,9 @@ static enum err begin(struct apply *a, struct access_object *token, bool allow, 
     if (state.on && proof <= state.proof) {
         return apply_refuse(a, ERR_DENIED, "ACL bootstrap no longer allowed");
     }
+    if (has_method(token) || access_id_eq(&token->id, &ACCESS_ANONYMOUS)) {
+        return apply_refuse(a, ERR_BAD_INPUT, "the first token is of no login, nor anonymous");
+    }
     err = access_get(a->txn, ACCESS_TOKEN, &token->id, &there);
     if (err == ERR_NOT_FOUND) {
         err = table_get(a->txn, TABLE_ACCESS, hash_key(token->secret, hash), &id);

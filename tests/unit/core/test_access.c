@@ -365,6 +365,19 @@ static void it_begins_once_or_again_with_a_newer_proof(void **state)
     access_table_free(table);
 }
 
+static void a_beginning_that_is_refused_asks_nobody_for_a_token(void **state)
+{
+    struct world *w = *state;
+    struct access_object firsts[] = {token_of(SECRET), token_of(SECRET)};
+    firsts[0].name = BYTES_LITERAL("method");
+    firsts[1].id = ACCESS_ANONYMOUS;
+    for (size_t i = 0; i < 2; i++) {
+        assert_int_equal(access_begin_encode(&firsts[i], false, 0, &w->body), ERR_OK);
+        assert_int_equal(world_run(w, ACCESS_CMD_BEGIN), ERR_BAD_INPUT);
+    }
+    without_a_beginning_nobody_is_asked(state);
+}
+
 static void an_update_keeps_secret_and_times(void **state)
 {
     struct world *w = *state;
@@ -472,6 +485,7 @@ int main(void)
         WORLD_TEST(an_expired_token_is_nobodys),
         WORLD_TEST(without_a_beginning_nobody_is_asked),
         WORLD_TEST(it_begins_once_or_again_with_a_newer_proof),
+        WORLD_TEST(a_beginning_that_is_refused_asks_nobody_for_a_token),
         WORLD_TEST(an_update_keeps_secret_and_times),
         WORLD_TEST(what_is_built_in_stays),
         WORLD_TEST(a_removed_token_gives_its_secret_back),
