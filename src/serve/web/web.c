@@ -46,6 +46,7 @@ const struct web_config WEB_CONFIG_DEFAULT = {
         },
     .waiting_max = WEB_WAITING_MAX,
     .held_max = CLK_S(120),
+    .turn_time = CLK_MS(1),
 };
 
 /* ---- dispatch -------------------------------------------------------------------------------- */

@@ -70,6 +70,7 @@ struct web_config {
     struct http_limits http;
     size_t waiting_max; /* requests that wait for a change */
     clk_ns held_max;    /* how long an answer may keep its snapshot; then its client is too slow */
+    clk_ns turn_time;   /* of a turn: for all slices, and once more for waits that are looked at */
     bool passwords;     /* a token may come as the password of Basic authentication: web_access.h */
 };
 

@@ -316,7 +316,7 @@ static void look(struct loop_call *call)
 {
     struct web *web = CONTAINER_OF(call, struct web, look);
     struct look now = {
-        .reading = {.done = on_look}, .web = web, .until = loop_clock() + WEB_TURN_TIME};
+        .reading = {.done = on_look}, .web = web, .until = loop_clock() + web->config.turn_time};
     list_init(&now.now);
     move_all_due(&web->due, &now.now);
     while (!list_empty(&now.now)) {

@@ -13,7 +13,7 @@ static bool has_time(struct web *web)
     clk_ns now = loop_clock();
     if (web->turn != loop_now(web->loop)) {
         web->turn = loop_now(web->loop);
-        web->turn_until = now + WEB_TURN_TIME;
+        web->turn_until = now + web->config.turn_time;
     }
     return now < web->turn_until;
 }

@@ -13,9 +13,6 @@
 
 #include "web/web.h"
 
-/* Of each turn: for all slices together, and once more for waiting requests that are looked at. */
-#define WEB_TURN_TIME CLK_MS(1)
-
 /* In the caller's object; zeroed at first. */
 struct web_slice {
     /* Does some of the work. ERR_INCOMPLETE: there is more. */

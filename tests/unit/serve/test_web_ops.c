@@ -673,6 +673,7 @@ static void waiting_reads_share_one_look_per_turn(void **state)
     struct client second = ask("/read?wait");
     until_waiting(2);
     uint32_t before = fake.reads;
+    web.config.turn_time = CLK_S(60); /* however slow this machine is */
     fake.shown = 11;
     fake.resource = 11;
     tell_change(11);
