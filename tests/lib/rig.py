@@ -48,14 +48,15 @@ def check_calm(condition, text):
 def wait_until(what, condition, limit_s=30.0, pause_s=0.02):
     """Returns the first true value of condition(); a Failure that names `what` when it stays false.
 
-    A server that is starting refuses connections at first, and one that is busy answers late: that is "not yet", whatever the
+    A server that is starting refuses connections at first, and one that is busy answers late. The ports of one that was killed take connections
+    for some milliseconds more, and reset them: the kernel takes its io_uring down after the process has ended. All that is "not yet", whatever the
     condition asks it."""
     deadline = time.monotonic() + limit_s
     while True:
         refusal = ""
         try:
             value = condition()
-        except (ConnectionRefusedError, TimeoutError) as error:
+        except (ConnectionRefusedError, ConnectionResetError, TimeoutError) as error:
             value, refusal = None, f" ({error})"
         if value:
             return value
