@@ -322,7 +322,8 @@ enum err outside_registry_apply(struct apply *a, uint16_t kind, struct bytes bod
     struct outside_node found;
     (void)read_u8(&r); /* the version */
     uint32_t node = read_u32(&r);
-    bool registers = kind == REGISTRY_CMD_SERVICE_REGISTER || kind == REGISTRY_CMD_CHECK_REGISTER;
+    bool registers = kind == REGISTRY_CMD_SERVICE_REGISTER || kind == REGISTRY_CMD_CHECK_REGISTER ||
+                     kind == REGISTRY_CMD_MAINTENANCE;
     enum err err =
         registers && registry_is_outside(node) ? outside_get(a->txn, node, &found, NULL) : ERR_OK;
     if (err == ERR_NOT_FOUND) {

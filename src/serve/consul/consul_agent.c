@@ -226,9 +226,9 @@ static enum err render_self(struct consul_read *read, struct consul_view *view)
     if (err != ERR_OK || status == NULL) {
         return err == ERR_OK ? ERR_FULL : err;
     }
-    if (member.node == 0) { /* an agent that the cluster has not taken */
+    if (member.node == CONSUL_NO_NODE) { /* an agent that the cluster has not taken */
         member = (struct member){
-            .node = INT32_MAX, .name = consul_self_name(&read->ask), .state = MEMBER_UNSEEN};
+            .node = CONSUL_NO_NODE, .name = consul_self_name(&read->ask), .state = MEMBER_UNSEEN};
     }
     (void)consul_agent_is_there(view->txn, &member);
     node_status_get(read->ask.door->web->edge, status);

@@ -43,7 +43,7 @@ uint32_t consul_self(const struct web_ask *ask)
     }
     return node_peek(ask->door->web->edge, CATALOG_GROUP, agent_find, &lookup) == ERR_OK
                ? lookup.node
-               : 0;
+               : CONSUL_NO_NODE;
 }
 
 bool consul_refuse_agent(const struct web_ask *ask)
@@ -56,7 +56,7 @@ bool consul_refuse_agent(const struct web_ask *ask)
     for (size_t i = 0; i < sizeof(NEED_NODE) / sizeof(NEED_NODE[0]) && name.len > 0; i++) {
         needs = needs || bytes_has_prefix(ask->http->path, bytes_of_str(NEED_NODE[i]));
     }
-    if (!needs || consul_self(ask) != 0) {
+    if (!needs || consul_self(ask) != CONSUL_NO_NODE) {
         return false;
     }
     if (!ask->caught_up) {

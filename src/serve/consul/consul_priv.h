@@ -38,8 +38,11 @@ static inline const struct node_cfg *consul_cfg(const struct web_ask *ask)
     return node_config(ask->door->web->node);
 }
 
-/* The node that the client talks to: this one, or the agent that has passed the request on; 0 when
- * that has none. */
+/* Of an agent whose node is not there, or not any more: a number that none has, for 0 would mean
+ * "whichever" to leases and commands. */
+#define CONSUL_NO_NODE ((uint32_t)INT32_MAX)
+
+/* The node that the client talks to: this one, or the agent that has passed the request on. */
 uint32_t consul_self(const struct web_ask *ask);
 
 /* Whether the nodes reach each other over loopback. */

@@ -421,6 +421,9 @@ static void nothing_is_registered_on_a_node_that_is_gone(void **state)
     const struct registry_register reg = {.level = LEVEL_NEWEST, .instance = &instance};
     assert_int_equal(registry_register_encode(&reg, &w->body), ERR_OK);
     assert_int_equal(world_run(w, REGISTRY_CMD_SERVICE_REGISTER), ERR_NOT_FOUND);
+    const struct registry_maintenance of_node = {.node = REGISTRY_OUTSIDE_FIRST, .enable = true};
+    assert_int_equal(registry_maintenance_encode(&of_node, &w->body), ERR_OK);
+    assert_int_equal(world_run(w, REGISTRY_CMD_MAINTENANCE), ERR_NOT_FOUND);
 }
 
 int main(void)
