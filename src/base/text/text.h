@@ -14,7 +14,8 @@
 #include <stdint.h>
 
 enum {
-    TEXT_U64_MAX = 20 /* digits of the largest */
+    TEXT_U64_MAX = 20, /* digits of the largest */
+    TEXT_DURATION_MAX = 48
 };
 
 /* Decimal digits only. */
@@ -22,6 +23,8 @@ ERR_CHECKED enum err text_parse_u64(struct bytes text, uint64_t *ret_value);
 /* Go-style durations as Consul takes them: "10s", "1m30s", "250ms", "1.5h", "0"; in ms, rounded up;
  * ERR_TOO_LARGE over 2^63 - 1 ns (292 years), as in Go. No sign is accepted. */
 ERR_CHECKED enum err text_parse_duration_ms(struct bytes text, uint64_t *ret_ms);
+/* The other way, as Go writes them: "1m30s", "250ms"; zero-terminated. */
+void text_duration(uint64_t ms, char dest[TEXT_DURATION_MAX]);
 /* "HOST:PORT", "[v6]:PORT"; host is copied without brackets, zero-terminated (ERR_TOO_LARGE when it
  * does not fit in host_size). Port 0 is accepted: the caller knows whether it makes sense. */
 ERR_CHECKED enum err text_parse_host_port(struct bytes text, char *host, size_t host_size,

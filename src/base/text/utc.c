@@ -1,13 +1,19 @@
-/* Points in time as text.
+/* Points in time, and lengths of it, as text.
  *
  * Place: base. Own arithmetic instead of gmtime_r, which takes a lock in the C library: access logs
  * stamp every request on every thread. Source: the Gregorian rules of RFC 3339 appendix C, with
  * years counted from March, so that the leap day is a year's last day. */
 #include "text/text.h"
 
+#include <inttypes.h>
+#include <stdio.h>
+
 #define UTC_LAST_MS UINT64_C(253402300799999) /* 9999-12-31T23:59:59.999Z */
 
 enum {
+    MS_PER_S = 1000,
+    S_PER_MINUTE = 60,
+    MINUTES_PER_HOUR = 60,
     DAYS_PER_ERA = 146097, /* 400 Gregorian years */
     DAYS_PER_CENTURY = 36524,
     DAYS_PER_4_YEARS = 1461,
@@ -143,4 +149,31 @@ enum err text_parse_utc(struct bytes text, uint64_t *ret_unix_ms)
     }
     *ret_unix_ms = (uint64_t)ms;
     return ERR_OK;
+}
+
+void text_duration(uint64_t ms, char dest[TEXT_DURATION_MAX])
+{
+    uint64_t s = ms / MS_PER_S;
+    uint64_t rest = ms % MS_PER_S;
+    if (ms < MS_PER_S) {
+        (void)snprintf(dest, TEXT_DURATION_MAX, ms == 0 ? "0s" : "%" PRIu64 "ms", ms);
+        return;
+    }
+    char seconds[24];
+    int len = snprintf(seconds, sizeof(seconds), "%" PRIu64, s % S_PER_MINUTE);
+    if (rest > 0) {
+        len += snprintf(seconds + len, sizeof(seconds) - (size_t)len, ".%03" PRIu64, rest);
+        while (seconds[len - 1] == '0') {
+            seconds[--len] = '\0';
+        }
+    }
+    uint64_t minutes = s / S_PER_MINUTE;
+    if (minutes == 0) {
+        (void)snprintf(dest, TEXT_DURATION_MAX, "%ss", seconds);
+    } else if (minutes < MINUTES_PER_HOUR) {
+        (void)snprintf(dest, TEXT_DURATION_MAX, "%" PRIu64 "m%ss", minutes, seconds);
+    } else {
+        (void)snprintf(dest, TEXT_DURATION_MAX, "%" PRIu64 "h%" PRIu64 "m%ss",
+                       minutes / MINUTES_PER_HOUR, minutes % MINUTES_PER_HOUR, seconds);
+    }
 }

@@ -4,6 +4,7 @@
  * Absent, as in its free edition: oidc. */
 #include "consul/consul_acl_auth.h"
 #include "consul/consul_migration_items.h"
+#include "text/text.h"
 #include "web/web_visit.h"
 #include "json/json_in.h"
 
@@ -328,12 +329,12 @@ static enum err judge_method(struct consul_method *method, struct err_note *note
 static json_t *object_of_method(const struct consul_method *method, const struct access_object *old,
                                 struct access_object *ret_object)
 {
-    char ttl[CONSUL_DURATION_TEXT_MAX];
+    char ttl[TEXT_DURATION_MAX];
     *ret_object = (struct access_object){.kind = ACCESS_METHOD,
                                          .id = old != NULL ? old->id : consul_acl_random_id(),
                                          .name = method->name,
                                          .description = method->description};
-    consul_duration_text(method->ttl_ms, ttl);
+    text_duration(method->ttl_ms, ttl);
     return json_pack("{sosososssO}", "Type", consul_auth_text(method->type), "DisplayName",
                      consul_auth_text(method->display_name), "TokenLocality",
                      consul_auth_text(method->locality), "MaxTokenTTL", ttl, "Config",
@@ -437,7 +438,7 @@ static void write_config(struct json_out *out, const struct consul_method *metho
 void consul_method_write(struct json_out *out, const struct access_object *object,
                          enum consul_acl_detail detail)
 {
-    char ttl[CONSUL_DURATION_TEXT_MAX];
+    char ttl[TEXT_DURATION_MAX];
     struct consul_method method;
     struct err_note unused;
     if (consul_method_read(object->rules, &method, &unused) != ERR_OK) {
@@ -449,7 +450,7 @@ void consul_method_write(struct json_out *out, const struct access_object *objec
         json_out_field_bytes(out, "DisplayName", method.display_name);
     }
     if (method.ttl_ms > 0) {
-        consul_duration_text(method.ttl_ms, ttl);
+        text_duration(method.ttl_ms, ttl);
         json_out_field_str(out, "MaxTokenTTL", ttl);
     }
     if (method.locality.len > 0) {

@@ -8,6 +8,7 @@
 #include "member/member_pilot.h"
 #include "outside/outside_left.h"
 #include "process/process.h"
+#include "text/text.h"
 #include "txn/txn.h"
 #include "web/web_lead.h"
 
@@ -304,7 +305,7 @@ static void set_autopilot(const struct web_ask *ask)
 
 static enum err render_autopilot(struct consul_read *read, struct consul_view *view)
 {
-    char duration[CONSUL_DURATION_TEXT_MAX];
+    char duration[TEXT_DURATION_MAX];
     struct json_out *out = view->out;
     struct member_pilot pilot;
     (void)read;
@@ -314,11 +315,11 @@ static enum err render_autopilot(struct consul_read *read, struct consul_view *v
     }
     json_out_object(out);
     json_out_field_bool(out, "CleanupDeadServers", pilot.removes_dead);
-    consul_duration_text(pilot.contact_ms, duration);
+    text_duration(pilot.contact_ms, duration);
     json_out_field_str(out, "LastContactThreshold", duration);
     json_out_field_u64(out, "MaxTrailingLogs", pilot.trailing_max);
     json_out_field_u64(out, "MinQuorum", pilot.voters_min);
-    consul_duration_text(pilot.settling_ms, duration);
+    text_duration(pilot.settling_ms, duration);
     json_out_field_str(out, "ServerStabilizationTime", duration);
     json_out_field_bytes(out, "RedundancyZoneTag", pilot.zone_tag);
     json_out_field_bool(out, "DisableUpgradeMigration", pilot.no_migration);
@@ -353,9 +354,9 @@ static void write_server_health(struct json_out *out, const struct node_status *
     const struct node_peer_status *peer = node_status_peer(status, member->node);
     bool was_heard = peer != NULL && peer->last_heard_ms != UINT64_MAX && !row->leads;
     uint64_t last = status->meta.last;
-    char contact[CONSUL_DURATION_TEXT_MAX];
+    char contact[TEXT_DURATION_MAX];
     char since[25];
-    consul_duration_text(was_heard ? peer->last_heard_ms : 0, contact);
+    text_duration(was_heard ? peer->last_heard_ms : 0, contact);
     text_utc(member->since_ms, since);
     json_out_object(out);
     json_out_field_str(out, "ID", row->id);

@@ -20,7 +20,6 @@
 #include "json/json_out.h"
 
 enum {
-    CONSUL_DURATION_TEXT_MAX = 48,
     CONSUL_NODE_ID_TEXT = 40,
     CONSUL_TAG_FILTERS_MAX = 16,
     CONSUL_NAME_MAX = REGISTRY_CHECK_ID_MAX /* of anything that a path may name, but keys */
@@ -241,8 +240,6 @@ void consul_agent_report(const struct web_ask *ask);
 /* The member; one that has not told about itself yet is called "node-N". */
 ERR_CHECKED enum err consul_member(struct consul_view *view, uint32_t node,
                                    struct member *ret_member);
-/* Go's form: "1m30s", "250ms". */
-void consul_duration_text(uint64_t ms, char dest[CONSUL_DURATION_TEXT_MAX]);
 /* Of "HOST:PORT"; 0: it has none. */
 uint16_t consul_port_of(struct bytes address);
 /* A UUID that is the same in every life of the node, of its storage id and number. */

@@ -2,48 +2,17 @@
 #include "check/check.h"
 #include "consul/consul_mesh.h"
 #include "consul/consul_priv.h"
+#include "text/text.h"
 
 #include <arpa/inet.h>
 #include <inttypes.h>
 #include <stdio.h>
 
 enum {
-    MS_PER_S = 1000,
-    S_PER_MINUTE = 60,
-    MINUTES_PER_HOUR = 60,
     NODE_NAME_TEXT_MAX = 32
 };
 
 static const struct bytes no_bytes = {NULL, 0};
-
-/* ---- small forms ----------------------------------------------------------------------------- */
-
-void consul_duration_text(uint64_t ms, char dest[CONSUL_DURATION_TEXT_MAX])
-{
-    uint64_t s = ms / MS_PER_S;
-    uint64_t rest = ms % MS_PER_S;
-    if (ms < MS_PER_S) {
-        (void)snprintf(dest, CONSUL_DURATION_TEXT_MAX, ms == 0 ? "0s" : "%" PRIu64 "ms", ms);
-        return;
-    }
-    char seconds[24];
-    int len = snprintf(seconds, sizeof(seconds), "%" PRIu64, s % S_PER_MINUTE);
-    if (rest > 0) {
-        len += snprintf(seconds + len, sizeof(seconds) - (size_t)len, ".%03" PRIu64, rest);
-        while (seconds[len - 1] == '0') {
-            seconds[--len] = '\0';
-        }
-    }
-    uint64_t minutes = s / S_PER_MINUTE;
-    if (minutes == 0) {
-        (void)snprintf(dest, CONSUL_DURATION_TEXT_MAX, "%ss", seconds);
-    } else if (minutes < MINUTES_PER_HOUR) {
-        (void)snprintf(dest, CONSUL_DURATION_TEXT_MAX, "%" PRIu64 "m%ss", minutes, seconds);
-    } else {
-        (void)snprintf(dest, CONSUL_DURATION_TEXT_MAX, "%" PRIu64 "h%" PRIu64 "m%ss",
-                       minutes / MINUTES_PER_HOUR, minutes % MINUTES_PER_HOUR, seconds);
-    }
-}
 
 /* A member that is not in the table (yet): what can be said of it. */
 static enum err unknown_member(struct consul_view *view, uint32_t node, struct member *ret_member)
@@ -312,8 +281,8 @@ void consul_write_catalog_row(struct consul_view *view, const struct member *mem
 
 static void write_duration(struct json_out *out, const char *key, uint64_t ms)
 {
-    char text[CONSUL_DURATION_TEXT_MAX];
-    consul_duration_text(ms, text);
+    char text[TEXT_DURATION_MAX];
+    text_duration(ms, text);
     json_out_field_str(out, key, text);
 }
 

@@ -2,6 +2,7 @@
  *
  * Source: Consul's HTTP API, "Session"; statuses and sentences as Consul 1.7.3 has them. */
 #include "consul/consul_session.h"
+#include "text/text.h"
 
 #include "consul/consul.h"
 #include "consul/consul_migration_items.h"
@@ -420,7 +421,7 @@ static enum err take_terms(const struct web_ask *ask, struct session_wish *wish,
                            struct err_note *note)
 {
     struct lock_session *session = &wish->session;
-    char least[CONSUL_DURATION_TEXT_MAX];
+    char least[TEXT_DURATION_MAX];
     uint64_t least_ms = 0;
     session->deletes = bytes_eq_str(wish->behavior, "delete");
     if (!session->deletes && wish->behavior.len > 0 && !bytes_eq_str(wish->behavior, "release")) {
@@ -441,7 +442,7 @@ static enum err take_terms(const struct web_ask *ask, struct session_wish *wish,
         (session->ttl_ms >= least_ms && session->ttl_ms <= LOCK_TTL_MAX_MS)) {
         return err;
     }
-    consul_duration_text(least_ms, least);
+    text_duration(least_ms, least);
     return err_note_set(note, ERR_REFUSED,
                         "Invalid Session TTL '%" PRIu64 "', must be between [%s=24h0m0s]",
                         (uint64_t)CLK_MS(session->ttl_ms), least);
