@@ -10,6 +10,7 @@ foreach module : [
   'discovery',
   'changes',
   'news',
+  'broker',
   'gossip',
   'callers',
   'expiry',

@@ -24,6 +24,7 @@ foreach module : [
   'session',
   'tree',
   'watch',
+  'subject',
   'soft',
   'access',
   'filter',

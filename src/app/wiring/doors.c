@@ -5,6 +5,7 @@
 #include "wiring/doors.h"
 
 #include "api/api.h"
+#include "broker/broker.h"
 #include "callers/callers.h"
 #include "changes/changes.h"
 #include "check/check.h"
@@ -85,6 +86,7 @@ static void on_edge_prepare(void *self)
     struct edge_doors *edge = self;
     news_open(edge->edge);
     callers_open(edge->edge);
+    broker_open(edge->edge);
     web_open(&edge->web, edge->edge, &WEB_CONFIG_DEFAULT);
     api_mount(&edge->api, &edge->web);
     consul_mount(&edge->consul, &edge->web);
@@ -185,6 +187,7 @@ static void on_edge_forget(void *self)
     if (guest != NULL) {
         guest->close(guest, &edge->web);
     }
+    broker_close(edge->edge);
     callers_close(edge->edge);
     news_close(edge->edge);
     step_done(edge->doors);

@@ -392,6 +392,16 @@
     X(METRIC_QUEUE_LAST, COUNTER, "flotilla_queue_stream_stored_total",                            \
       "stream",                                                                                    \
       "Its last sequence: the rate is that of its messages.")                                      \
+    G("subjects")                                                                                  \
+    X(METRIC_BROKER_FILTERS, GAUGE, "flotilla_broker_filters",                                     \
+      "edge",                                                                                      \
+      "Different filters and queue groups that the edge knows, its own and others'.")              \
+    X(METRIC_BROKER_PASSED, COUNTER, "flotilla_broker_passed_total",                               \
+      "edge",                                                                                      \
+      "Messages passed to other edges and nodes.")                                                 \
+    X(METRIC_BROKER_DROPPED, COUNTER, "flotilla_broker_dropped_total",                             \
+      "edge",                                                                                      \
+      "Messages not passed because 64 MiB were waiting for the other edge.")                       \
     G("ZooKeeper's clients")                                                                       \
     X(METRIC_ZK_ACCEPTED, COUNTER, "flotilla_zookeeper_connections_total",                         \
       "edge",                                                                                      \

@@ -22,6 +22,10 @@ static const struct lanes_row ROWS[LANES_KINDS] = {
     [LANES_KEEP]   = {"keep",   2,    64,              256 * 1024},
     [LANES_KEPT]   = {"kept",   2,    64,              512 * 1024},
     [LANES_PING]   = {"ping",   2,    256,             16 * 1024},
+    [LANES_BROKER] = {"broker", 2,    9 * 1024 * 1024, 20 * 1024 * 1024},
+    [LANES_STREAM] = {"stream", 2,    9 * 1024 * 1024, 24 * 1024 * 1024},
+    [LANES_PAYLOAD] = {"payload", 2,  9 * 1024 * 1024, 20 * 1024 * 1024},
+    [LANES_PULL]   = {"pull",   2,    9 * 1024 * 1024, 24 * 1024 * 1024},
 };
 
 /* clang-format on */
@@ -48,6 +52,16 @@ static void tell(struct lanes *lanes, const struct lanes_head *head, struct byte
     if (handler != NULL) {
         handler->message(handler, (struct lanes_at){head->node, head->from}, body);
     }
+}
+
+static uint32_t edge_meant(const struct lanes *lanes, uint32_t edge)
+{
+    if (edge == LANES_DUTIES) {
+        return lanes->cfg.duties;
+    }
+    /* The duties have the last edge. */
+    return edge >= LANES_SPREAD && lanes->cfg.duties > 0 ? (edge - LANES_SPREAD) % lanes->cfg.duties
+                                                         : edge;
 }
 
 /* ---- writing to an edge ---------------------------------------------------------------------- */
@@ -134,7 +148,7 @@ enum err lanes_send(struct lanes *lanes, struct lanes_at to, enum lanes_kind kin
         struct lanes_conn *conn = to.node <= RAFT_NODE_ID_MAX ? lanes->to[to.node] : NULL;
         return conn != NULL ? lanes_conn_send(conn, to.edge, kind, body) : ERR_CLOSED;
     }
-    uint32_t edge = to.edge == LANES_DUTIES ? lanes->cfg.duties : to.edge;
+    uint32_t edge = edge_meant(lanes, to.edge);
     CHECK(edge < lanes->edge_count);
     const struct lanes_head head = {
         .node = to.node, .from = (uint8_t)lanes->cfg.edge, .kind = (uint8_t)kind};
@@ -150,7 +164,7 @@ enum err lanes_send(struct lanes *lanes, struct lanes_at to, enum lanes_kind kin
 void lanes_arrived(struct lanes *lanes, uint32_t edge, const struct lanes_head *head,
                    struct bytes body)
 {
-    edge = edge == LANES_DUTIES ? lanes->cfg.duties : edge;
+    edge = edge_meant(lanes, edge);
     if (edge >= lanes->edge_count) {
         return; /* there is none with that number here */
     }
@@ -266,6 +280,16 @@ void lanes_tell_lost(struct lanes *lanes, raft_node_id node)
         struct lanes_handler *handler = lanes->handlers[kind];
         if (handler != NULL && handler->lost != NULL) {
             handler->lost(handler, node);
+        }
+    }
+}
+
+void lanes_tell_found(struct lanes *lanes, raft_node_id node)
+{
+    for (uint32_t kind = LANES_OWN + 1; kind < LANES_KINDS; kind++) {
+        struct lanes_handler *handler = lanes->handlers[kind];
+        if (handler != NULL && handler->found != NULL) {
+            handler->found(handler, node);
         }
     }
 }

@@ -34,7 +34,10 @@ struct lanes;
 
 enum {
     LANES_EDGES_MAX = 17, /* 16 for clients, one for the duties */
-    LANES_DUTIES = 255    /* as the number of an edge: the one that has the duties of its node */
+    /* Plus n < 64, as the number of an edge: that for clients whose number is n modulo how many its
+     * node has. */
+    LANES_SPREAD = 128,
+    LANES_DUTIES = 255 /* as the number of an edge: the one that has the duties of its node */
 };
 
 /* On the wire: never change the meaning of a number. */
@@ -51,6 +54,10 @@ enum lanes_kind {
     LANES_KEEP,
     LANES_KEPT,
     LANES_PING,
+    LANES_BROKER,
+    LANES_STREAM,
+    LANES_PAYLOAD,
+    LANES_PULL,
     LANES_KINDS
 };
 
@@ -78,6 +85,8 @@ struct lanes_handler {
     /* The connection with that node has ended: what was sent may have arrived or not. NULL: the
      * same to the sender. */
     void (*lost)(struct lanes_handler *handler, raft_node_id node);
+    /* There is a connection with that node now. May be NULL. */
+    void (*found)(struct lanes_handler *handler, raft_node_id node);
 };
 
 struct lanes_cfg {

@@ -39,8 +39,8 @@ enum {
     SLICE = FRAME_MAX - FRAME_HEAD - HEAD,
     MORE = 1,
     CREDIT_BYTES = 9,
-    KEEP = 64 * 1024, /* buffers over this are given back when they are empty */
-    OUT_MAX = 64 * 1024 * 1024
+    KEEP = 64 * 1024,           /* buffers over this are given back when they are empty */
+    OUT_MAX = 256 * 1024 * 1024 /* more than all windows together */
 };
 
 #define ALIVE_EVERY CLK_S(1)
@@ -494,6 +494,9 @@ void lanes_take(struct lanes *lanes, const struct peers_lane *lane)
     } else {
         begin_frame(conn); /* the other side waits for it */
         lanes_turn_again(lanes);
+    }
+    if (lanes->to[lane->node] == conn) {
+        lanes_tell_found(lanes, lane->node);
     }
 }
 

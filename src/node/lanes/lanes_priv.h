@@ -85,6 +85,7 @@ bool lanes_are_behind(const struct lanes *lanes);
 /* To that node; kinds: a bit for each. */
 void lanes_tell_room(struct lanes *lanes, raft_node_id node, uint32_t kinds);
 void lanes_tell_lost(struct lanes *lanes, raft_node_id node);
+void lanes_tell_found(struct lanes *lanes, raft_node_id node);
 /* A connection has gone. */
 void lanes_maybe_closed(struct lanes *lanes);
 

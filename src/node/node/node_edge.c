@@ -525,6 +525,16 @@ struct callers *node_callers(const struct node_edge *edge)
     return edge->callers;
 }
 
+void node_broker_set(struct node_edge *edge, struct broker *broker)
+{
+    edge->broker = broker;
+}
+
+struct broker *node_broker(const struct node_edge *edge)
+{
+    return edge->broker;
+}
+
 struct lanes *node_lanes(const struct node_edge *edge)
 {
     return edge->lanes;

@@ -172,6 +172,10 @@ struct news *node_news(const struct node_edge *edge);
 struct callers;
 void node_callers_set(struct node_edge *edge, struct callers *callers);
 struct callers *node_callers(const struct node_edge *edge);
+/* The same for control/broker. */
+struct broker;
+void node_broker_set(struct node_edge *edge, struct broker *broker);
+struct broker *node_broker(const struct node_edge *edge);
 
 /* To the other edges, of this node and of others (lanes/lanes.h). */
 struct lanes;

@@ -244,6 +244,7 @@ struct node_edge {
     struct changes *changes;
     struct news *news;
     struct callers *callers;
+    struct broker *broker;
     struct lanes *lanes;
     struct list backups; /* struct node_backup */
     uint64_t next_backup;

@@ -2,7 +2,7 @@
 
 # Whole nodes, once per backend; 77 (skipped) where io_uring is forbidden.
 node_test_inc = include_directories('../node')
-foreach t : ['health', 'groups', 'sessions', 'news', 'gossip']
+foreach t : ['health', 'groups', 'sessions', 'news', 'gossip', 'broker']
   exe = executable('test_control_' + t, ['test_' + t + '.c', '../node/node_test.c'], dependencies: [control_dep, cmocka_dep],
     include_directories: [test_lib_inc, node_test_inc])
   foreach backend : node_backends

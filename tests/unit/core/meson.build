@@ -25,6 +25,7 @@ core_tests = {
   'tree_quota': ['world.c', 'tree_test.c'],
   'table': [],
   'watch': [],
+  'subject': [],
   'soft': [],
   'balance': [],
   'breaker': [],

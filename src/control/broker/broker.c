@@ -1,0 +1,326 @@
+/* The broker: see broker.h. Its life, and the way of a message.
+ *
+ * What a subject matches is copied onto a stack before anybody is called, and an interest that ends
+ * meanwhile is freed when the outermost message is through: so subscribers may do anything. */
+#include "broker/broker.h"
+
+#include "broker/broker_priv.h"
+#include "mem/mem.h"
+#include "node/node_ext.h"
+
+#include <stdio.h>
+#include <stdlib.h>
+
+enum {
+    MISSES_MAX = 3
+};
+
+/* One message on its way. */
+struct delivery {
+    const struct broker_msg *msg;
+    struct broker_client *from;
+    struct broker_client *outer; /* the publisher before it */
+    size_t first;                /* its interests on the stack: the plain ones, */
+    size_t queues;               /* from here on those with a queue */
+    size_t end;
+};
+
+/* ---- life ------------------------------------------------------------------------------------ */
+
+static void add_broker_metrics(struct broker *broker, struct metrics_set *set)
+{
+    const enum metric_id ids[] = {METRIC_BROKER_FILTERS, METRIC_BROKER_PASSED,
+                                  METRIC_BROKER_DROPPED};
+
+    const void *const metrics[] = {&broker->filters, &broker->passed, &broker->dropped};
+    (void)snprintf(broker->labels, sizeof(broker->labels), "edge=\"%u\"", broker->self.edge);
+    for (size_t i = 0; i < sizeof(ids) / sizeof(ids[0]); i++) {
+        broker->entries[i] = metric_of(ids[i]);
+        broker->entries[i].labels = broker->labels;
+        broker->entries[i].metric = metrics[i];
+        metrics_add(set, &broker->entries[i]);
+    }
+}
+
+void broker_open(struct node_edge *edge)
+{
+    struct node *node = node_edge_node(edge);
+    struct broker *broker = mem_alloc(sizeof(*broker));
+    broker->loop = node_edge_loop(edge);
+    broker->lanes = node_lanes(edge);
+    broker->self = (struct lanes_at){node_config(node)->id, node_edge_number(edge)};
+    broker->edge_count = node_edge_count(node);
+    struct rnd *rnd = loop_rnd(broker->loop);
+    broker->seed = (struct hash_seed){rnd_u64(rnd), rnd_u64(rnd)};
+    broker->tree = subject_tree_new(broker->seed);
+    broker->watches = subject_tree_new(broker->seed);
+    list_init(&broker->own);
+    list_init(&broker->due);
+    list_init(&broker->dead);
+    add_broker_metrics(broker, node_metrics(node));
+    node_broker_set(edge, broker);
+    broker_peers_open(broker);
+}
+
+void broker_close(struct node_edge *edge)
+{
+    struct broker *broker = node_broker(edge);
+    if (broker == NULL) {
+        return;
+    }
+    broker_peers_close(broker);
+    CHECK(broker->depth == 0 && broker->interests.count == 0);
+    for (size_t i = 0; i < sizeof(broker->entries) / sizeof(broker->entries[0]); i++) {
+        list_remove(&broker->entries[i].link);
+    }
+    loop_call_cancel(&broker->tell_watches);
+    subject_tree_free(broker->tree);
+    subject_tree_free(broker->watches);
+    map_done(&broker->interests);
+    mem_free(broker->matched);
+    mem_free(broker);
+    node_broker_set(edge, NULL);
+}
+
+struct broker *broker_of(struct node_edge *edge)
+{
+    struct broker *broker = node_broker(edge);
+    CHECK(broker != NULL);
+    return broker;
+}
+
+/* ---- the stack ------------------------------------------------------------------------------- */
+
+static int compare_queues(const void *a, const void *b)
+{
+    return bytes_cmp(broker_queue_of(*(struct broker_interest *const *)a),
+                     broker_queue_of(*(struct broker_interest *const *)b));
+}
+
+static inline struct delivery begin_delivery(struct broker *broker, struct broker_client *from,
+                                             const struct broker_msg *msg)
+{
+    struct subject_found found = subject_tree_match(broker->tree, msg->subject);
+    size_t first = broker->matched_count;
+    size_t end = first + found.count;
+    if (end > broker->matched_cap) {
+        broker->matched_cap = 2 * end;
+        broker->matched = mem_resize(broker->matched, broker->matched_cap * sizeof(void *));
+    }
+    size_t plain = first;
+    size_t queues = end;
+    for (size_t i = 0; i < found.count; i++) {
+        struct broker_interest *interest =
+            CONTAINER_OF(found.entries[i], struct broker_interest, entry);
+        broker->matched[interest->queue_len == 0 ? plain++ : --queues] = interest;
+    }
+    if (end - queues > 1) {
+        qsort(broker->matched + queues, end - queues, sizeof(void *), compare_queues);
+    }
+    const struct delivery delivery = {msg, from, broker->publisher, first, queues, end};
+    broker->matched_count = end;
+    broker->publisher = from;
+    broker->depth++;
+    return delivery;
+}
+
+static inline void end_delivery(struct broker *broker, const struct delivery *delivery)
+{
+    broker->matched_count = delivery->first;
+    broker->publisher = delivery->outer;
+    broker->depth--;
+    struct list *link = NULL;
+    while (broker->depth == 0 && (link = list_pop_front(&broker->dead)) != NULL) {
+        mem_free(CONTAINER_OF(link, struct broker_interest, link));
+    }
+}
+
+/* ---- subscriptions of this edge -------------------------------------------------------------- */
+
+static inline bool offer(struct broker_sub *sub, const struct delivery *delivery)
+{
+    if (delivery->from == NULL ? sub->local
+                               : sub->client == delivery->from && sub->client->no_echo) {
+        return false;
+    }
+    return sub->deliver(sub, delivery->msg);
+}
+
+static inline bool offer_to_all(struct broker *broker, const struct delivery *delivery)
+{
+    bool taken = false;
+    struct broker_cursor cursor = {.outer = broker->cursor};
+    broker->cursor = &cursor;
+    for (size_t i = delivery->first; i < delivery->queues; i++) {
+        struct list *subs = &broker->matched[i]->subs;
+        for (struct list *link = subs->next; link != subs; link = cursor.next) {
+            cursor.next = link->next;
+            taken |= offer(CONTAINER_OF(link, struct broker_sub, link), delivery);
+        }
+    }
+    broker->cursor = cursor.outer;
+    return taken;
+}
+
+/* Members take turns. */
+static bool offer_to_one(struct broker_interest *interest, const struct delivery *delivery)
+{
+    for (uint32_t left = interest->sub_count; left > 0 && interest->sub_count > 0; left--) {
+        struct list *link = list_pop_front(&interest->subs);
+        list_push_back(&interest->subs, link);
+        if (offer(CONTAINER_OF(link, struct broker_sub, link), delivery)) {
+            return true;
+        }
+    }
+    return false;
+}
+
+/* ---- queue groups ---------------------------------------------------------------------------- */
+
+/* Where on the stack the group that begins at `first` ends. */
+static size_t end_of_group(const struct broker *broker, size_t first, size_t end)
+{
+    size_t at = first + 1;
+    while (at < end && compare_queues(&broker->matched[first], &broker->matched[at]) == 0) {
+        at++;
+    }
+    return at;
+}
+
+/* The edge that has this one of the members on other edges; NULL: there are not so many. */
+static struct broker_peer *peer_of_member(const struct broker_interest *interest, uint64_t member)
+{
+    LIST_FOREACH (link, &interest->claims) {
+        const struct broker_claim *claim = CONTAINER_OF(link, struct broker_claim, of_interest);
+        if (member < claim->count) {
+            return claim->peer;
+        }
+        member -= claim->count;
+    }
+    return NULL;
+}
+
+/* The members of a group that are in question. */
+struct members {
+    size_t first; /* on the stack */
+    size_t end;
+    bool here_only;
+    uint8_t misses;
+};
+
+static uint64_t weight_in(const struct members *members, const struct broker_interest *interest)
+{
+    return members->here_only ? interest->sub_count : interest->weight;
+}
+
+/* Each member has the same chance, wherever it is. When those here decline, any other will do. */
+static bool offer_to_group(struct broker *broker, const struct delivery *delivery,
+                           struct members members)
+{
+    uint64_t total = 0;
+    for (size_t i = members.first; i < members.end; i++) {
+        total += weight_in(&members, broker->matched[i]);
+    }
+    if (total == 0) {
+        return false;
+    }
+    uint64_t member = total > 1 ? rnd_below(loop_rnd(broker->loop), total) : 0;
+    size_t at = members.first;
+    while (member >= weight_in(&members, broker->matched[at])) {
+        member -= weight_in(&members, broker->matched[at++]);
+    }
+    for (size_t left = members.end - members.first; left > 0; left--) {
+        struct broker_interest *interest = broker->matched[at];
+        bool is_here = member < interest->sub_count;
+        member = is_here ? 0 : member - interest->sub_count;
+        if (is_here && offer_to_one(interest, delivery)) {
+            return true;
+        }
+        struct broker_peer *peer = members.here_only ? NULL : peer_of_member(interest, member);
+        if (peer != NULL) {
+            const struct broker_aim aim = {broker_queue_of(interest), members.misses};
+            broker_pass(broker, peer, delivery->msg, aim);
+            return true;
+        }
+        member = 0;
+        at = at + 1 < members.end ? at + 1 : members.first;
+    }
+    return false;
+}
+
+/* ---- messages -------------------------------------------------------------------------------- */
+
+static inline bool pass_to_all(struct broker *broker, const struct delivery *delivery)
+{
+    bool passed = false;
+    broker->stamp++;
+    for (size_t i = delivery->first; i < delivery->queues; i++) {
+        LIST_FOREACH (link, &broker->matched[i]->claims) {
+            struct broker_peer *peer = CONTAINER_OF(link, struct broker_claim, of_interest)->peer;
+            if (peer->stamp != broker->stamp) {
+                peer->stamp = broker->stamp;
+                broker_pass(broker, peer, delivery->msg, (struct broker_aim){0});
+                passed = true;
+            }
+        }
+    }
+    return passed;
+}
+
+bool broker_publish(struct broker *broker, struct broker_client *from, const struct broker_msg *msg)
+{
+    const struct delivery delivery = begin_delivery(broker, from, msg);
+    bool taken = pass_to_all(broker, &delivery);
+    taken |= offer_to_all(broker, &delivery);
+    for (size_t first = delivery.queues, end = 0; first < delivery.end; first = end) {
+        end = end_of_group(broker, first, delivery.end);
+        taken |= offer_to_group(broker, &delivery, (struct members){.first = first, .end = end});
+    }
+    end_delivery(broker, &delivery);
+    return taken;
+}
+
+void broker_arrived(struct broker *broker, const struct broker_msg *msg, struct broker_aim aim)
+{
+    struct bytes queue = aim.queue;
+    const struct delivery delivery = begin_delivery(broker, NULL, msg);
+    if (queue.len == 0) {
+        (void)offer_to_all(broker, &delivery);
+    }
+    for (size_t first = delivery.queues, end = 0; queue.len > 0 && first < delivery.end;
+         first = end) {
+        end = end_of_group(broker, first, delivery.end);
+        if (bytes_eq(broker_queue_of(broker->matched[first]), queue) &&
+            !offer_to_group(broker, &delivery, (struct members){first, end, true, 0}) &&
+            aim.misses < MISSES_MAX) {
+            const struct members elsewhere = {first, end, false, (uint8_t)(aim.misses + 1)};
+            (void)offer_to_group(broker, &delivery, elsewhere);
+        }
+    }
+    end_delivery(broker, &delivery);
+}
+
+static struct broker_sub *sub_of_client(const struct broker_interest *interest,
+                                        const struct broker_client *client)
+{
+    LIST_FOREACH (link, &interest->subs) {
+        struct broker_sub *sub = CONTAINER_OF(link, struct broker_sub, link);
+        if (sub->client == client) {
+            return sub;
+        }
+    }
+    return NULL;
+}
+
+void broker_tell(struct broker *broker, const struct broker_client *client,
+                 const struct broker_msg *msg)
+{
+    const struct delivery delivery = begin_delivery(broker, NULL, msg);
+    for (size_t i = delivery.first; i < delivery.end; i++) {
+        struct broker_sub *sub = sub_of_client(broker->matched[i], client);
+        if (sub != NULL && sub->deliver(sub, msg)) {
+            break;
+        }
+    }
+    end_delivery(broker, &delivery);
+}

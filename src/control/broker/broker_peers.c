@@ -1,0 +1,539 @@
+/* The broker: what edges tell each other, and clients that wait for them.
+ *
+ * A message of the kind LANES_BROKER is a batch of records, each a type u8 and:
+ *
+ *   HELLO     edges u8, asks u8    the sender's node has so many edges; all its interests follow.
+ *                                  asks: it knows nothing of the receiver, who shall greet back
+ *   INTEREST  count u32, lengths u16 of filter and queue, these two; count 0: it has ended
+ *   WHOLE                          what was not said since HELLO has ended
+ *   MARK      change u64           to be confirmed by
+ *   SEEN      change u64
+ *   MESSAGE   lengths u16 of queue, subject, shown and reply, u32 of headers and data, misses u8;
+ *             those six
+ *
+ * An edge greets edge 0 of a node when it opens or gets a lane, and the others when it hears how
+ * many there are. Who loses a lane forgets that node and begins again, so nothing is ever resent.
+ * A mark travels behind all that was sent before it, so it confirms messages as well. */
+#include "broker/broker_priv.h"
+
+#include "mem/mem.h"
+
+enum record {
+    RECORD_HELLO = 1,
+    RECORD_INTEREST,
+    RECORD_WHOLE,
+    RECORD_MARK,
+    RECORD_SEEN,
+    RECORD_MESSAGE
+};
+
+enum {
+    MESSAGE_HEAD = 17,   /* after the type */
+    BATCH_BYTES = 16000, /* lanes carry so much without an allocation */
+    /* Of a peer's backlog: */
+    BACKLOG_WAIT = 256 * 1024,       /* publishers wait */
+    BACKLOG_DROP = 64 * 1024 * 1024, /* messages are dropped */
+    BACKLOG_MAX = 128 * 1024 * 1024  /* all is dropped, and it is greeted again */
+};
+
+#define PATIENCE CLK_S(1)
+
+struct late_batch {
+    struct list link;
+    size_t len;
+    uint8_t data[];
+};
+
+/* ---- clients that wait ----------------------------------------------------------------------- */
+
+static void on_wake(struct loop_call *call);
+
+static void wake_clients(struct broker *broker)
+{
+    if (!list_empty(&broker->waiting)) {
+        loop_defer(broker->loop, &broker->wake, on_wake);
+    }
+}
+
+static void on_patience_over(struct loop_timer *timer)
+{
+    wake_clients(CONTAINER_OF(timer, struct broker, patience));
+}
+
+/* The last change that all edges know who answer. */
+static uint64_t settled_change(struct broker *broker)
+{
+    uint64_t settled = broker->change;
+    clk_ns now = loop_now(broker->loop);
+    clk_ns first_asked = now;
+    LIST_FOREACH (link, &broker->peers) {
+        const struct broker_peer *peer = CONTAINER_OF(link, struct broker_peer, link);
+        clk_ns asked_at = peer->seen < peer->marked ? peer->asked_at : now;
+        if (peer->is_heard && peer->seen < broker->change && now - asked_at < PATIENCE) {
+            settled = peer->seen < settled ? peer->seen : settled;
+            first_asked = asked_at < first_asked ? asked_at : first_asked;
+        }
+    }
+    if (settled < broker->change) {
+        loop_timer_set(broker->loop, &broker->patience, first_asked + PATIENCE, on_patience_over);
+    }
+    return settled;
+}
+
+static bool is_kept_waiting(const struct broker_client *client, uint64_t settled)
+{
+    return client->change > settled ||
+           (client->full != NULL && client->full->backlog_bytes > BACKLOG_WAIT / 2);
+}
+
+static void move_client(struct broker_client *client, struct list *to)
+{
+    broker_leave(client);
+    list_push_back(to, &client->link);
+}
+
+static void on_wake(struct loop_call *call)
+{
+    struct broker *broker = CONTAINER_OF(call, struct broker, wake);
+    uint64_t settled = settled_change(broker);
+    struct list ready;
+    list_init(&ready);
+    LIST_FOREACH_SAFE (link, after, &broker->waiting) {
+        struct broker_client *client = CONTAINER_OF(link, struct broker_client, link);
+        if (!is_kept_waiting(client, settled)) {
+            move_client(client, &ready);
+        }
+    }
+    struct list *link = NULL;
+    while ((link = list_pop_front(&ready)) != NULL) {
+        struct broker_client *client = CONTAINER_OF(link, struct broker_client, link);
+        client->resume(client);
+    }
+}
+
+bool broker_wait(struct broker *broker, struct broker_client *client)
+{
+    CHECK(client->resume != NULL);
+    if (client->is_held) {
+        return true;
+    }
+    if (is_kept_waiting(client, settled_change(broker))) {
+        move_client(client, &broker->waiting);
+        return true;
+    }
+    client->may_wait = false;
+    client->change = 0;
+    client->full = NULL;
+    return false;
+}
+
+void broker_leave(struct broker_client *client)
+{
+    if (client->link.next != NULL) {
+        list_remove(&client->link);
+    }
+    client->is_held = false;
+}
+
+void broker_hold(struct broker *broker, struct broker_gate *gate)
+{
+    struct broker_client *client = broker->publisher;
+    if (client == NULL || client->is_held || client->resume == NULL) {
+        return;
+    }
+    if (gate->held.next == NULL) {
+        list_init(&gate->held);
+    }
+    move_client(client, &gate->held);
+    client->is_held = true;
+    client->may_wait = true;
+}
+
+void broker_release(struct broker *broker, struct broker_gate *gate)
+{
+    while (gate->held.next != NULL && !list_empty(&gate->held)) {
+        move_client(CONTAINER_OF(gate->held.next, struct broker_client, link), &broker->waiting);
+        wake_clients(broker);
+    }
+}
+
+/* ---- sending --------------------------------------------------------------------------------- */
+
+static void drop_backlog(struct broker_peer *peer)
+{
+    struct list *link = NULL;
+    while ((link = list_pop_front(&peer->backlog)) != NULL) {
+        mem_free(CONTAINER_OF(link, struct late_batch, link));
+    }
+    peer->backlog_bytes = 0;
+}
+
+/* False: no room. Where there is no lane, lost() has come and found() will. */
+static bool hand_to_lane(struct broker *broker, const struct broker_peer *peer, struct bytes batch)
+{
+    return lanes_send(broker->lanes, peer->at, LANES_BROKER, batch) != ERR_FULL;
+}
+
+static void send_backlog(struct broker *broker, struct broker_peer *peer)
+{
+    LIST_FOREACH_SAFE (link, after, &peer->backlog) {
+        struct late_batch *late = CONTAINER_OF(link, struct late_batch, link);
+        if (!hand_to_lane(broker, peer, bytes_of(late->data, late->len))) {
+            return;
+        }
+        peer->backlog_bytes -= late->len;
+        list_remove(link);
+        mem_free(late);
+    }
+}
+
+static void end_batch(struct broker *broker, struct broker_peer *peer)
+{
+    struct bytes batch = buf_bytes(&peer->batch);
+    if (batch.len > 0 && (peer->backlog_bytes > 0 || !hand_to_lane(broker, peer, batch))) {
+        struct late_batch *late = mem_resize(NULL, sizeof(*late) + batch.len);
+        late->len = batch.len;
+        memcpy(late->data, batch.data, batch.len);
+        list_push_back(&peer->backlog, &late->link);
+        peer->backlog_bytes += batch.len;
+    }
+    buf_recycle(&peer->batch, 4 * BATCH_BYTES);
+}
+
+static void on_flush(struct loop_call *call);
+
+/* Room for what follows the type. */
+static inline uint8_t *add_record(struct broker *broker, struct broker_peer *peer, enum record type,
+                                  size_t len)
+{
+    if (peer->batch.len + 1 + len > BATCH_BYTES) {
+        end_batch(broker, peer);
+    }
+    if (peer->batch.len == 0) {
+        loop_defer(broker->loop, &broker->flush, on_flush);
+    }
+    struct writer out = writer_of(&peer->batch);
+    uint8_t *at = writer_take(&out, 1 + len);
+    CHECK(at != NULL);
+    at[0] = (uint8_t)type;
+    return at + 1;
+}
+
+static inline uint8_t *put_text(uint8_t *at, struct bytes text)
+{
+    if (text.len > 0) {
+        memcpy(at, text.data, text.len);
+    }
+    return at + text.len;
+}
+
+static void add_interest(struct broker *broker, struct broker_peer *peer,
+                         const struct broker_interest *interest)
+{
+    struct bytes text =
+        bytes_of(interest->text, (size_t)interest->filter_len + interest->queue_len);
+    uint8_t *at = add_record(broker, peer, RECORD_INTEREST, 8 + text.len);
+    put_u32(at, interest->queue_len > 0 || interest->sub_count == 0 ? interest->sub_count : 1);
+    put_u16(at + 4, interest->filter_len);
+    put_u16(at + 6, interest->queue_len);
+    (void)put_text(at + 8, text);
+}
+
+static void greet(struct broker *broker, struct broker_peer *peer, bool asks)
+{
+    uint8_t *at = add_record(broker, peer, RECORD_HELLO, 2);
+    at[0] = (uint8_t)broker->edge_count;
+    at[1] = asks;
+    LIST_FOREACH (link, &broker->own) {
+        add_interest(broker, peer, CONTAINER_OF(link, struct broker_interest, link));
+    }
+    (void)add_record(broker, peer, RECORD_WHOLE, 0);
+    peer->is_greeted = true;
+    peer->marked = peer->seen; /* a mark or its answer may be lost */
+}
+
+static void on_flush(struct loop_call *call)
+{
+    struct broker *broker = CONTAINER_OF(call, struct broker, flush);
+    LIST_FOREACH (link, &broker->peers) {
+        struct broker_peer *peer = CONTAINER_OF(link, struct broker_peer, link);
+        if (peer->backlog_bytes > BACKLOG_MAX) {
+            drop_backlog(peer);
+            buf_clear(&peer->batch);
+            greet(broker, peer, true);
+        }
+        if (peer->is_greeted && peer->marked < broker->change) {
+            peer->asked_at = peer->seen < peer->marked ? peer->asked_at : loop_now(broker->loop);
+            peer->marked = broker->change;
+            put_u64(add_record(broker, peer, RECORD_MARK, 8), peer->marked);
+        }
+        end_batch(broker, peer);
+    }
+}
+
+void broker_flush(struct broker *broker, struct broker_client *client)
+{
+    if (client->has_passed) {
+        client->has_passed = false;
+        client->change = ++broker->change;
+        client->may_wait = true;
+        loop_defer(broker->loop, &broker->flush, on_flush);
+    }
+}
+
+void broker_announce(struct broker *broker, const struct broker_interest *interest)
+{
+    broker->change++;
+    LIST_FOREACH (link, &broker->peers) {
+        struct broker_peer *peer = CONTAINER_OF(link, struct broker_peer, link);
+        if (peer->is_greeted) {
+            add_interest(broker, peer, interest);
+        }
+    }
+}
+
+void broker_pass(struct broker *broker, struct broker_peer *peer, const struct broker_msg *msg,
+                 struct broker_aim aim)
+{
+    struct bytes queue = aim.queue;
+    size_t payload = msg->headers.len + msg->data.len;
+    struct broker_client *publisher = broker->publisher;
+    if (publisher != NULL) {
+        publisher->has_passed = true;
+        if (peer->backlog_bytes > BACKLOG_WAIT) {
+            publisher->may_wait = true;
+            publisher->full = peer;
+        }
+    }
+    if (peer->backlog_bytes > BACKLOG_DROP || payload > BROKER_PAYLOAD_MAX ||
+        (msg->subject.len | msg->shown.len | msg->reply.len) > UINT16_MAX) {
+        metric_add(&broker->dropped, 1);
+        return;
+    }
+    size_t names = queue.len + msg->subject.len + msg->shown.len + msg->reply.len;
+    uint8_t *at = add_record(broker, peer, RECORD_MESSAGE, MESSAGE_HEAD + names + payload);
+    put_u16(at, (uint16_t)queue.len);
+    put_u16(at + 2, (uint16_t)msg->subject.len);
+    put_u16(at + 4, (uint16_t)msg->shown.len);
+    put_u16(at + 6, (uint16_t)msg->reply.len);
+    put_u32(at + 8, (uint32_t)msg->headers.len);
+    put_u32(at + 12, (uint32_t)msg->data.len);
+    at[16] = aim.misses;
+    at = put_text(put_text(at + MESSAGE_HEAD, queue), msg->subject);
+    at = put_text(put_text(at, msg->shown), msg->reply);
+    (void)put_text(put_text(at, msg->headers), msg->data);
+    metric_add(&broker->passed, 1);
+}
+
+/* ---- peers ----------------------------------------------------------------------------------- */
+
+static struct broker_peer *obtain_peer(struct broker *broker, struct lanes_at at)
+{
+    LIST_FOREACH (link, &broker->peers) {
+        struct broker_peer *peer = CONTAINER_OF(link, struct broker_peer, link);
+        if (peer->at.node == at.node && peer->at.edge == at.edge) {
+            return peer;
+        }
+    }
+    struct broker_peer *peer = mem_alloc(sizeof(*peer));
+    peer->at = at;
+    list_init(&peer->claims);
+    list_init(&peer->backlog);
+    buf_init(&peer->batch, lanes_row(LANES_BROKER)->max);
+    list_push_back(&broker->peers, &peer->link);
+    return peer;
+}
+
+/* Those of its first edges that were not greeted yet. */
+static void greet_node(struct broker *broker, raft_node_id node, uint32_t edges)
+{
+    for (uint32_t edge = 0; edge < edges; edge++) {
+        if (node != broker->self.node || edge != broker->self.edge) {
+            struct broker_peer *peer = obtain_peer(broker, (struct lanes_at){node, edge});
+            if (!peer->is_greeted) {
+                greet(broker, peer, true);
+            }
+        }
+    }
+}
+
+static void forget_peer(struct broker *broker, struct broker_peer *peer)
+{
+    peer->is_heard = false;
+    peer->is_greeted = false;
+    peer->round++;
+    broker_claims_sweep(broker, peer);
+    drop_backlog(peer);
+    buf_done(&peer->batch);
+}
+
+static void on_lane_lost(struct lanes_handler *handler, raft_node_id node)
+{
+    struct broker *broker = CONTAINER_OF(handler, struct broker, handler);
+    LIST_FOREACH (link, &broker->peers) {
+        struct broker_peer *peer = CONTAINER_OF(link, struct broker_peer, link);
+        if (peer->at.node == node) {
+            forget_peer(broker, peer);
+        }
+    }
+    wake_clients(broker);
+}
+
+/* What was said to it while there was no lane has gone nowhere. */
+static void on_lane_found(struct lanes_handler *handler, raft_node_id node)
+{
+    struct broker *broker = CONTAINER_OF(handler, struct broker, handler);
+    LIST_FOREACH (link, &broker->peers) {
+        struct broker_peer *peer = CONTAINER_OF(link, struct broker_peer, link);
+        if (peer->at.node == node && peer->is_greeted) {
+            greet(broker, peer, true);
+        }
+    }
+    greet_node(broker, node, 1);
+}
+
+static void on_lane_room(struct lanes_handler *handler, raft_node_id node)
+{
+    struct broker *broker = CONTAINER_OF(handler, struct broker, handler);
+    LIST_FOREACH (link, &broker->peers) {
+        struct broker_peer *peer = CONTAINER_OF(link, struct broker_peer, link);
+        if (peer->at.node == node) {
+            send_backlog(broker, peer);
+        }
+    }
+    wake_clients(broker);
+}
+
+/* ---- receiving ------------------------------------------------------------------------------- */
+
+static void take_hello(struct broker *broker, struct broker_peer *peer, struct reader *in)
+{
+    uint8_t edges = read_u8(in);
+    bool asks = read_u8(in) != 0;
+    if (!reader_ok(in) || edges > LANES_EDGES_MAX) {
+        return;
+    }
+    peer->is_heard = true;
+    peer->round++;
+    peer->marked = peer->seen; /* an answer may be lost */
+    loop_defer(broker->loop, &broker->flush, on_flush);
+    if (asks || !peer->is_greeted) {
+        greet(broker, peer, false);
+    }
+    greet_node(broker, peer->at.node, edges);
+}
+
+static void take_interest(struct broker *broker, struct broker_peer *peer, struct reader *in)
+{
+    uint32_t count = read_u32(in);
+    uint16_t filter_len = read_u16(in);
+    uint16_t queue_len = read_u16(in);
+    struct bytes filter = read_raw(in, filter_len);
+    struct bytes queue = read_raw(in, queue_len);
+    if (reader_ok(in) && peer->is_heard && subject_is_filter(filter)) {
+        broker_claim_set(broker, peer, filter, queue, count);
+    }
+}
+
+static inline struct bytes next_text(const uint8_t **at, size_t len)
+{
+    *at += len;
+    return bytes_of(*at - len, len);
+}
+
+static void take_passed(struct broker *broker, struct reader *in)
+{
+    const uint8_t *head = reader_take(in, MESSAGE_HEAD);
+    if (head == NULL) {
+        return;
+    }
+    size_t names =
+        (size_t)get_u16(head) + get_u16(head + 2) + get_u16(head + 4) + get_u16(head + 6);
+    const uint8_t *at = reader_take(in, names + get_u32(head + 8) + get_u32(head + 12));
+    if (at == NULL) {
+        return;
+    }
+    struct bytes queue = next_text(&at, get_u16(head));
+    struct broker_msg msg;
+    msg.subject = next_text(&at, get_u16(head + 2));
+    msg.shown = next_text(&at, get_u16(head + 4));
+    msg.reply = next_text(&at, get_u16(head + 6));
+    msg.headers = next_text(&at, get_u32(head + 8));
+    msg.data = next_text(&at, get_u32(head + 12));
+    broker_arrived(broker, &msg, (struct broker_aim){queue, head[16]});
+}
+
+static void take_seen(struct broker *broker, struct broker_peer *peer, uint64_t change)
+{
+    if (change > peer->seen && change <= peer->marked) {
+        peer->seen = change;
+        peer->asked_at = loop_now(broker->loop);
+        wake_clients(broker);
+    }
+}
+
+static void on_batch(struct lanes_handler *handler, struct lanes_at from, struct bytes body)
+{
+    struct broker *broker = CONTAINER_OF(handler, struct broker, handler);
+    struct broker_peer *peer = obtain_peer(broker, from);
+    struct reader in = reader_of(body);
+    while (reader_left(&in) > 0) {
+        switch (read_u8(&in)) {
+        case RECORD_MESSAGE:
+            take_passed(broker, &in);
+            break;
+        case RECORD_HELLO:
+            take_hello(broker, peer, &in);
+            break;
+        case RECORD_INTEREST:
+            take_interest(broker, peer, &in);
+            break;
+        case RECORD_WHOLE:
+            broker_claims_sweep(broker, peer);
+            break;
+        case RECORD_MARK:
+            put_u64(add_record(broker, peer, RECORD_SEEN, 8), read_u64(&in));
+            break;
+        case RECORD_SEEN:
+            take_seen(broker, peer, read_u64(&in));
+            break;
+        default:
+            return;
+        }
+    }
+}
+
+/* ---- life ------------------------------------------------------------------------------------ */
+
+void broker_peers_open(struct broker *broker)
+{
+    list_init(&broker->peers);
+    list_init(&broker->waiting);
+    broker->handler = (struct lanes_handler){
+        .message = on_batch, .room = on_lane_room, .lost = on_lane_lost, .found = on_lane_found};
+    lanes_handle(broker->lanes, LANES_BROKER, &broker->handler);
+    greet_node(broker, broker->self.node, broker->edge_count);
+    for (raft_node_id node = 1; node <= RAFT_NODE_ID_MAX; node++) {
+        /* An empty batch says nothing, but shows whether there is a lane. */
+        if (node != broker->self.node && lanes_send(broker->lanes, (struct lanes_at){node, 0},
+                                                    LANES_BROKER, (struct bytes){0}) == ERR_OK) {
+            greet_node(broker, node, 1);
+        }
+    }
+}
+
+void broker_peers_close(struct broker *broker)
+{
+    CHECK(list_empty(&broker->waiting));
+    lanes_handle(broker->lanes, LANES_BROKER, NULL);
+    struct list *link = NULL;
+    while ((link = list_pop_front(&broker->peers)) != NULL) {
+        struct broker_peer *peer = CONTAINER_OF(link, struct broker_peer, link);
+        end_batch(broker, peer); /* the last subscriptions have just ended */
+        forget_peer(broker, peer);
+        mem_free(peer);
+    }
+    loop_call_cancel(&broker->flush);
+    loop_call_cancel(&broker->wake);
+    loop_timer_cancel(broker->loop, &broker->patience);
+}

@@ -1,0 +1,1 @@
+control_sources += files('broker.c', 'broker_interest.c', 'broker_peers.c')

@@ -1,0 +1,1 @@
+core_sources += files('subject.c', 'subject_tree.c')

@@ -1,0 +1,26 @@
+/* What the files of core/subject share.
+ *
+ * Place: core/subject, private. */
+#ifndef SUBJECT_SUBJECT_PRIV_H
+#define SUBJECT_SUBJECT_PRIV_H
+
+#include "bytes/bytes.h"
+
+static inline bool subject_token_is(struct bytes token, uint8_t wildcard)
+{
+    return token.len == 1 && token.data[0] == wildcard;
+}
+
+static inline bool subject_has_empty_token(struct bytes text)
+{
+    uint8_t before = '.';
+    for (size_t i = 0; i < text.len; i++) {
+        if (text.data[i] == '.' && before == '.') {
+            return true;
+        }
+        before = text.data[i];
+    }
+    return before == '.';
+}
+
+#endif

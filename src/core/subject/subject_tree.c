@@ -1,0 +1,295 @@
+/* The tree of filters: see subject.h.
+ *
+ * A node is a token below its parent; one map has all that are no wildcards. A search goes level by
+ * level, so that the longest subject needs no stack. Before it stands a cache with one place for
+ * each subject, which any change makes void: who chooses subjects that collide there gets a search,
+ * no more. */
+#include "subject/subject.h"
+
+#include "crc/crc32c.h"
+#include "mem/mem.h"
+#include "subject/subject_priv.h"
+
+enum {
+    CACHE_SLOTS = 256,
+    CACHED_SUBJECT_MAX = 116,
+    CACHED_ENTRIES_MAX = 16 /* with more of them the search is the smaller part of the work */
+};
+
+struct subject_node {
+    struct map_node by_token;
+    struct subject_node *parent;
+    struct subject_node *one;  /* the child `*` */
+    struct subject_node *rest; /* the child `>` */
+    struct list children;      /* the others */
+    struct list sibling;
+    struct list entries;
+    size_t len;
+    uint8_t token[];
+};
+
+struct cached {
+    uint64_t version;
+    uint16_t len;
+    uint16_t count;
+    uint8_t subject[CACHED_SUBJECT_MAX];
+    struct subject_entry *entries[CACHED_ENTRIES_MAX];
+};
+
+struct subject_tree {
+    struct hash_seed seed;
+    struct map nodes;
+    struct subject_node *root;
+    uint64_t version;
+    /* Of a search: the nodes that it has reached, level after level, and what it has found. Neither
+     * is ever longer than the tree is large. */
+    struct subject_node **reached;
+    size_t reached_count;
+    size_t reached_cap;
+    struct subject_entry **found;
+    size_t found_count;
+    size_t found_cap;
+    struct cached cache[CACHE_SLOTS];
+};
+
+static struct subject_node *new_token_node(struct subject_node *parent, struct bytes token)
+{
+    struct subject_node *node = mem_alloc(sizeof(*node) + token.len);
+    node->parent = parent;
+    node->len = token.len;
+    memcpy(node->token, token.data, token.len);
+    list_init(&node->children);
+    list_init(&node->sibling);
+    list_init(&node->entries);
+    return node;
+}
+
+struct subject_tree *subject_tree_new(struct hash_seed seed)
+{
+    struct subject_tree *tree = mem_alloc(sizeof(*tree));
+    tree->seed = seed;
+    tree->root = new_token_node(NULL, BYTES_LITERAL(""));
+    tree->version = 1;
+    return tree;
+}
+
+static bool is_bare(const struct subject_node *node)
+{
+    return list_empty(&node->entries) && list_empty(&node->children) && node->one == NULL &&
+           node->rest == NULL;
+}
+
+void subject_tree_free(struct subject_tree *tree)
+{
+    if (tree != NULL) {
+        CHECK(is_bare(tree->root));
+        map_done(&tree->nodes);
+        mem_free(tree->root);
+        mem_free(tree->reached);
+        mem_free(tree->found);
+        mem_free(tree);
+    }
+}
+
+/* ---- changes --------------------------------------------------------------------------------- */
+
+struct token_key {
+    const struct subject_node *parent;
+    struct bytes token;
+};
+
+static bool has_token_key(const struct map_node *link, const void *wanted)
+{
+    const struct subject_node *node = CONTAINER_OF_CONST(link, struct subject_node, by_token);
+    const struct token_key *key = wanted;
+    return node->parent == key->parent && bytes_eq(bytes_of(node->token, node->len), key->token);
+}
+
+static uint64_t hash_token_key(const struct subject_tree *tree, struct token_key key)
+{
+    return hash_bytes(tree->seed, key.token) ^ hash_u64((uintptr_t)key.parent);
+}
+
+static struct subject_node *literal_child(const struct subject_tree *tree,
+                                          const struct subject_node *parent, struct bytes token)
+{
+    if (list_empty(&parent->children)) {
+        return NULL;
+    }
+    if (parent->children.next == parent->children.prev) { /* one alone: no hash is needed */
+        struct subject_node *only =
+            CONTAINER_OF(parent->children.next, struct subject_node, sibling);
+        return bytes_eq(bytes_of(only->token, only->len), token) ? only : NULL;
+    }
+    const struct token_key key = {parent, token};
+    struct map_node *link = map_find(&tree->nodes, hash_token_key(tree, key), has_token_key, &key);
+    return link != NULL ? CONTAINER_OF(link, struct subject_node, by_token) : NULL;
+}
+
+static struct subject_node *grow_child(struct subject_tree *tree, struct subject_node *parent,
+                                       struct bytes token)
+{
+    if (subject_token_is(token, '*') || subject_token_is(token, '>')) {
+        struct subject_node **place = token.data[0] == '*' ? &parent->one : &parent->rest;
+        if (*place == NULL) {
+            *place = new_token_node(parent, token);
+        }
+        return *place;
+    }
+    struct subject_node *child = literal_child(tree, parent, token);
+    if (child == NULL) {
+        child = new_token_node(parent, token);
+        list_push_back(&parent->children, &child->sibling);
+        map_insert(&tree->nodes, &child->by_token,
+                   hash_token_key(tree, (struct token_key){parent, token}));
+    }
+    return child;
+}
+
+void subject_tree_add(struct subject_tree *tree, struct subject_entry *entry, struct bytes filter)
+{
+    CHECK(subject_is_filter(filter));
+    struct subject_node *node = tree->root;
+    struct bytes token;
+    while (subject_next_token(&filter, &token)) {
+        node = grow_child(tree, node, token);
+    }
+    entry->node = node;
+    list_push_back(&node->entries, &entry->link);
+    tree->version++;
+}
+
+void subject_tree_remove(struct subject_tree *tree, struct subject_entry *entry)
+{
+    struct subject_node *node = entry->node;
+    CHECK(node != NULL);
+    list_remove(&entry->link);
+    entry->node = NULL;
+    tree->version++;
+    while (node != tree->root && is_bare(node)) {
+        struct subject_node *parent = node->parent;
+        if (parent->one == node) {
+            parent->one = NULL;
+        } else if (parent->rest == node) {
+            parent->rest = NULL;
+        } else {
+            list_remove(&node->sibling);
+            map_remove(&tree->nodes, &node->by_token);
+        }
+        mem_free(node);
+        node = parent;
+    }
+}
+
+/* ---- searches -------------------------------------------------------------------------------- */
+
+static void reach(struct subject_tree *tree, struct subject_node *node)
+{
+    if (node == NULL) {
+        return;
+    }
+    if (tree->reached_count == tree->reached_cap) {
+        tree->reached_cap = tree->reached_cap * 2 + 16;
+        tree->reached = mem_resize(tree->reached, tree->reached_cap * sizeof(void *));
+    }
+    tree->reached[tree->reached_count++] = node;
+}
+
+static void reach_children(struct subject_tree *tree, const struct subject_node *node)
+{
+    LIST_FOREACH (link, &node->children) {
+        reach(tree, CONTAINER_OF(link, struct subject_node, sibling));
+    }
+}
+
+static void take_entries(struct subject_tree *tree, const struct subject_node *node)
+{
+    LIST_FOREACH (link, &node->entries) {
+        if (tree->found_count == tree->found_cap) {
+            tree->found_cap = tree->found_cap * 2 + 16;
+            tree->found = mem_resize(tree->found, tree->found_cap * sizeof(void *));
+        }
+        tree->found[tree->found_count++] = CONTAINER_OF(link, struct subject_entry, link);
+    }
+}
+
+static void begin_search(struct subject_tree *tree)
+{
+    tree->reached_count = 0;
+    tree->found_count = 0;
+    reach(tree, tree->root);
+}
+
+/* With the entries of the nodes that were reached from `level` on. */
+static struct subject_found end_search(struct subject_tree *tree, size_t level)
+{
+    for (size_t i = level; i < tree->reached_count; i++) {
+        take_entries(tree, tree->reached[i]);
+    }
+    return (struct subject_found){tree->found, tree->found_count};
+}
+
+static struct subject_found search_filters(struct subject_tree *tree, struct bytes subject)
+{
+    if (subject_has_empty_token(subject)) {
+        return (struct subject_found){0};
+    }
+    begin_search(tree);
+    size_t level = 0;
+    struct bytes token;
+    while (level < tree->reached_count && subject_next_token(&subject, &token)) {
+        for (size_t end = tree->reached_count; level < end; level++) {
+            const struct subject_node *node = tree->reached[level];
+            if (node->rest != NULL) {
+                take_entries(tree, node->rest);
+            }
+            reach(tree, node->one);
+            reach(tree, literal_child(tree, node, token));
+        }
+    }
+    return end_search(tree, level);
+}
+
+struct subject_found subject_tree_match(struct subject_tree *tree, struct bytes subject)
+{
+    if (subject.len == 0 || subject.len > CACHED_SUBJECT_MAX) {
+        return search_filters(tree, subject);
+    }
+    struct cached *slot = &tree->cache[crc32c(0, subject.data, subject.len) % CACHE_SLOTS];
+    if (slot->version == tree->version && slot->len == subject.len &&
+        memcmp(slot->subject, subject.data, subject.len) == 0) {
+        return (struct subject_found){slot->entries, slot->count};
+    }
+    struct subject_found found = search_filters(tree, subject);
+    if (found.count <= CACHED_ENTRIES_MAX) {
+        slot->version = tree->version;
+        slot->len = (uint16_t)subject.len;
+        slot->count = (uint16_t)found.count;
+        memcpy(slot->subject, subject.data, subject.len);
+        for (size_t i = 0; i < found.count; i++) {
+            slot->entries[i] = found.entries[i];
+        }
+    }
+    return found;
+}
+
+struct subject_found subject_tree_under(struct subject_tree *tree, struct bytes filter)
+{
+    begin_search(tree);
+    size_t level = 0;
+    struct bytes token;
+    while (subject_next_token(&filter, &token)) {
+        bool is_rest = subject_token_is(token, '>');
+        for (size_t end = tree->reached_count; level < end; level++) {
+            if (is_rest || subject_token_is(token, '*')) {
+                reach_children(tree, tree->reached[level]);
+            } else {
+                reach(tree, literal_child(tree, tree->reached[level], token));
+            }
+        }
+        for (size_t i = level; is_rest && i < tree->reached_count; i++) {
+            reach_children(tree, tree->reached[i]);
+        }
+    }
+    return end_search(tree, level);
+}
