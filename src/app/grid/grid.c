@@ -1,6 +1,8 @@
 /* Collecting cells, then printing them as wide as the widest of their column. */
 #include "grid/grid.h"
 
+#include "text/text.h"
+
 #include <stdarg.h>
 #include <stdio.h>
 
@@ -50,11 +52,7 @@ static void add_cell(struct grid *grid, const char *text)
     }
     uint8_t *to = grid->cells.data + grid->cells.len;
     memcpy(to, text, len + 1);
-    for (size_t i = 0; i < len; i++) {
-        if (to[i] < 0x20 || to[i] == 0x7f) {
-            to[i] = '?';
-        }
-    }
+    text_hide_controls(to, len);
     grid->cells.len += len + 1;
     size_t column = grid->cell_count++ % grid->columns;
     size_t width = text_width(to, len);

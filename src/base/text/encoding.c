@@ -116,3 +116,27 @@ enum err text_from_latin1(struct bytes text, struct buf *to)
     }
     return err;
 }
+
+size_t text_shown_len(struct bytes text)
+{
+    size_t len = text_letter_len(text);
+    const uint8_t *at = text.data;
+    bool is_control =
+        len == 1 ? at[0] < 0x20 || at[0] == 0x7f : len == 2 && at[0] == 0xc2 && at[1] < 0xa0;
+    /* U+202A to U+202E, U+2066 to U+2069 */
+    bool turns = len == 3 && at[0] == 0xe2 &&
+                 ((at[1] == 0x80 && at[2] >= 0xaa && at[2] <= 0xae) ||
+                  (at[1] == 0x81 && at[2] >= 0xa6 && at[2] <= 0xa9));
+    return is_control || turns ? 0 : len;
+}
+
+void text_hide_controls(uint8_t *text, size_t len)
+{
+    for (size_t at = 0; at < len;) {
+        size_t shown = text_shown_len(bytes_of(text + at, len - at));
+        if (shown == 0) {
+            text[at++] = '?';
+        }
+        at += shown;
+    }
+}

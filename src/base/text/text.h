@@ -51,6 +51,8 @@ void text_utc(uint64_t unix_ms, char dest[25]);
 /* The other way, with "Z" or an offset like "+01:00", and any fraction, of which milliseconds
  * count. ERR_BAD_INPUT, also for what is before 1970. */
 ERR_CHECKED enum err text_parse_utc(struct bytes text, uint64_t *ret_unix_ms);
+/* The same in nanoseconds. ERR_TOO_LARGE: after the year 2554. */
+ERR_CHECKED enum err text_parse_utc_ns(struct bytes text, uint64_t *ret_unix_ns);
 /* Decimal, without leading zeros: the end of dest, which the result borrows. */
 struct bytes text_u64(uint64_t value, char dest[TEXT_U64_MAX]);
 /* Lower-case hexadecimal, 16 digits, zero-terminated. */
@@ -100,6 +102,10 @@ ERR_CHECKED enum err text_to_utf8(struct bytes file, struct buf *scratch, struct
 
 /* Bytes of the letter of UTF-8 that the text, which is not empty, begins with; 0: there is none. */
 size_t text_letter_len(struct bytes text);
+/* The same, but 0 also for a letter that a terminal obeys: controls, and changes of direction. */
+size_t text_shown_len(struct bytes text);
+/* Each byte that belongs to no such letter becomes '?'. */
+void text_hide_controls(uint8_t *text, size_t len);
 /* Appends the letter with this number (up to 0x10ffff) as UTF-8. ERR_FULL. */
 ERR_CHECKED enum err text_put_letter(uint32_t letter, struct buf *to);
 

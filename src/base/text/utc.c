@@ -119,7 +119,7 @@ static bool read_zone(struct bytes text, int64_t *ret_minutes)
     return digits_at(text, 1, 2) < 24 && digits_at(text, 4, 2) < 60;
 }
 
-enum err text_parse_utc(struct bytes text, uint64_t *ret_unix_ms)
+static enum err read_utc(struct bytes text, uint64_t *ret_unix_s, uint64_t *ret_ns)
 {
     static const char form[] = "0000-00-00T00:00:00";
     if (!has_form(text, form)) {
@@ -130,11 +130,12 @@ enum err text_parse_utc(struct bytes text, uint64_t *ret_unix_ms)
     int64_t minute = digits_at(text, 14, 2);
     int64_t second = digits_at(text, 17, 2);
     struct bytes rest = bytes_from(text, sizeof(form) - 1);
-    int64_t ms = 0;
+    unsigned ns = 0;
     if (has_form(rest, ".0")) {
         rest = bytes_from(rest, 1);
-        for (unsigned unit = 100; has_form(rest, "0"); unit /= 10, rest = bytes_from(rest, 1)) {
-            ms += unit * digits_at(rest, 0, 1);
+        for (unsigned unit = 100000000; has_form(rest, "0");
+             unit /= 10, rest = bytes_from(rest, 1)) {
+            ns += unit * digits_at(rest, 0, 1);
         }
     }
     unsigned days = 0;
@@ -143,11 +144,35 @@ enum err text_parse_utc(struct bytes text, uint64_t *ret_unix_ms)
         !read_zone(rest, &ahead)) {
         return ERR_BAD_INPUT;
     }
-    ms += ((((int64_t)days * 24 + hour) * 60 + minute - ahead) * 60 + second) * 1000;
-    if (ms < 0) {
+    int64_t seconds = (((int64_t)days * 24 + hour) * 60 + minute - ahead) * 60 + second;
+    if (seconds < 0) {
         return ERR_BAD_INPUT;
     }
-    *ret_unix_ms = (uint64_t)ms;
+    *ret_unix_s = (uint64_t)seconds;
+    *ret_ns = ns;
+    return ERR_OK;
+}
+
+enum err text_parse_utc(struct bytes text, uint64_t *ret_unix_ms)
+{
+    uint64_t seconds = 0;
+    uint64_t ns = 0;
+    enum err err = read_utc(text, &seconds, &ns);
+    if (err == ERR_OK) {
+        *ret_unix_ms = seconds * 1000 + ns / 1000000;
+    }
+    return err;
+}
+
+enum err text_parse_utc_ns(struct bytes text, uint64_t *ret_unix_ns)
+{
+    uint64_t seconds = 0;
+    uint64_t ns = 0;
+    enum err err = read_utc(text, &seconds, &ns);
+    if (err != ERR_OK || seconds >= UINT64_MAX / 1000000000) {
+        return err != ERR_OK ? err : ERR_TOO_LARGE;
+    }
+    *ret_unix_ns = seconds * 1000000000 + ns;
     return ERR_OK;
 }
 

@@ -559,6 +559,25 @@ static void times_are_read_with_their_zone(void **state)
     }
 }
 
+static void times_are_read_to_the_nanosecond(void **state)
+{
+    (void)state;
+    uint64_t ns = 0;
+    assert_int_equal(text_parse_utc_ns(BYTES_LITERAL("2026-11-23T05:33:43.1234567891+01:00"), &ns),
+                     ERR_OK);
+    assert_int_equal(ns, UINT64_C(1795408423123456789));
+    assert_int_equal(text_parse_utc_ns(BYTES_LITERAL("2600-01-01T00:00:00Z"), &ns), ERR_TOO_LARGE);
+    assert_int_equal(text_parse_utc_ns(BYTES_LITERAL("0001-01-01T00:00:00Z"), &ns), ERR_BAD_INPUT);
+}
+
+static void what_a_terminal_would_obey_is_hidden(void **state)
+{
+    (void)state;
+    char text[] = "a\x1b[\x7f\xc2\x9b \xe4\xb8\xad\xc2\xa0\xff\xe2\x80\xae!\xe2\x80\xac\xe4\xb8";
+    text_hide_controls((uint8_t *)text, sizeof(text) - 1);
+    assert_string_equal(text, "a?[??? \xe4\xb8\xad\xc2\xa0?\??\?!?????");
+}
+
 static void times_are_utc_with_milliseconds(void **state)
 {
     (void)state;
@@ -652,6 +671,8 @@ int main(void)
         cmocka_unit_test(random_bytes_survive_each_coding),
         cmocka_unit_test(decimal_has_no_leading_zeros),
         cmocka_unit_test(hexadecimal_has_sixteen_digits),
+        cmocka_unit_test(times_are_read_to_the_nanosecond),
+        cmocka_unit_test(what_a_terminal_would_obey_is_hidden),
         cmocka_unit_test(times_are_utc_with_milliseconds),
         cmocka_unit_test(times_are_read_with_their_zone),
         cmocka_unit_test(every_day_to_2500_agrees_with_the_c_library),
