@@ -34,6 +34,7 @@ foreach module : [
   'coordinate',
   'txn',
   'event',
+  'stream',
   'restore',
   'tidy',
   'machine',

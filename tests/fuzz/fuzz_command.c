@@ -20,6 +20,7 @@
 #include "session/session.h"
 #include "setting/setting.h"
 #include "share/share.h"
+#include "stream/stream.h"
 #include "tidy/tidy.h"
 #include "traffic/traffic.h"
 #include "tree/tree.h"
@@ -108,6 +109,11 @@ static const uint16_t KINDS[] = {
     RESTORE_CMD_MERGE,
     ACCESS_CMD_LOGIN,
     MEMBER_CMD_PILOT,
+    STREAM_CMD_CREATE,
+    STREAM_CMD_UPDATE,
+    STREAM_CMD_DELETE,
+    STREAM_CMD_FORGET,
+    STREAM_CMD_BATCH,
 };
 
 enum {

@@ -20,12 +20,14 @@
 #include "session/session.h"
 #include "setting/setting.h"
 #include "share/share.h"
+#include "stream/stream_work.h"
 #include "tidy/tidy.h"
 #include "traffic/traffic.h"
 #include "tree/tree.h"
 #include "txn/txn.h"
 
 static enum err apply_own(struct apply *a, uint16_t kind, struct bytes body);
+static enum err apply_streams(struct apply *a, uint16_t kind, struct bytes body);
 
 enum {
     ROW_VERSION = 1,
@@ -57,6 +59,7 @@ static const struct {
     {COORDINATE_CMD_PUT >> 8, coordinate_apply},
     {OUTSIDE_CMD_AGAIN >> 8, outside_apply},
     {TXN_CMD_RUN >> 8, txn_apply},
+    {STREAM_CMD_CREATE >> 8, apply_streams},
 };
 
 static const struct {
@@ -143,6 +146,11 @@ static const struct {
     {LOCK_CMD_AGAIN, 2, "lock_again"},
     {OUTSIDE_CMD_AGAIN, 2, "outside_again"},
     {TXN_CMD_RUN, 2, "txn_run"},
+    {STREAM_CMD_CREATE, 2, "stream_create"},
+    {STREAM_CMD_UPDATE, 2, "stream_update"},
+    {STREAM_CMD_DELETE, 2, "stream_delete"},
+    {STREAM_CMD_FORGET, 2, "stream_forget"},
+    {STREAM_CMD_BATCH, 2, "stream_batch"},
 };
 
 const char *machine_kind_name(uint16_t kind)
@@ -311,6 +319,11 @@ static enum err apply_own(struct apply *a, uint16_t kind, struct bytes body)
     }
     return body.len == 0 ? ERR_OK
                          : apply_refuse(a, ERR_BAD_INPUT, "a canceled command has no body");
+}
+
+static enum err apply_streams(struct apply *a, uint16_t kind, struct bytes body)
+{
+    return stream_apply(a, kind, body, NULL, NULL);
 }
 
 static enum err machine_dispatch(struct apply *a, uint16_t kind, struct bytes body)

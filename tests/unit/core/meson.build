@@ -26,6 +26,7 @@ core_tests = {
   'table': [],
   'watch': [],
   'subject': [],
+  'stream_model': ['world.c', 'stream_test.c'],
   'soft': [],
   'balance': [],
   'breaker': [],

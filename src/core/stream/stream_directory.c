@@ -1,0 +1,406 @@
+/* Streams: the directory, in group 1. See stream.h, and stream_priv.h for the rows.
+ *
+ * Bodies, after version u8 = 1:
+ *   create:  group u32 | configuration
+ *   update:  configuration
+ *   delete:  name blob
+ *   forget:  name blob | id u64 */
+#include "group/group.h"
+#include "stream/stream_priv.h"
+#include "subject/subject.h"
+
+/* ---- bodies ---------------------------------------------------------------------------------- */
+
+static struct writer directory_body(struct buf *to)
+{
+    struct writer w = writer_of(to);
+    write_u8(&w, APPLY_BODY_VERSION);
+    return w;
+}
+
+static enum err end_with_config(struct writer *w, const struct stream_config *config)
+{
+    if (config->name.len > STREAM_NAME_MAX || config->subjects.len > STREAM_SUBJECTS_BYTES ||
+        config->extra.len > STREAM_EXTRA_MAX) {
+        return ERR_TOO_LARGE;
+    }
+    stream_config_write(w, config);
+    return w->err;
+}
+
+enum err stream_create_encode(const struct stream_config *config, uint32_t group, struct buf *to)
+{
+    struct writer w = directory_body(to);
+    write_u32(&w, group);
+    return end_with_config(&w, config);
+}
+
+enum err stream_update_encode(const struct stream_config *config, struct buf *to)
+{
+    struct writer w = directory_body(to);
+    return end_with_config(&w, config);
+}
+
+enum err stream_delete_encode(struct bytes name, struct buf *to)
+{
+    struct writer w = directory_body(to);
+    write_blob(&w, name);
+    return name.len > STREAM_NAME_MAX ? ERR_TOO_LARGE : w.err;
+}
+
+enum err stream_forget_encode(struct bytes name, uint64_t id, struct buf *to)
+{
+    struct writer w = {to, stream_delete_encode(name, to)};
+    write_u64(&w, id);
+    return w.err;
+}
+
+/* ---- reads ----------------------------------------------------------------------------------- */
+
+enum err stream_entry_get(struct table_txn *txn, struct bytes name, struct stream_entry *ret_entry)
+{
+    struct bytes row = {NULL, 0};
+    enum err err =
+        name.len > STREAM_NAME_MAX ? ERR_NOT_FOUND : table_get(txn, TABLE_STREAM_NAMES, name, &row);
+    return err == ERR_OK && !stream_entry_decode(row, ret_entry) ? ERR_CORRUPT : err;
+}
+
+struct entry_walk {
+    stream_entry_fn *visit;
+    void *context;
+};
+
+static enum err visit_entry_row(void *context, struct bytes key, struct bytes value)
+{
+    const struct entry_walk *walk = context;
+    struct stream_entry entry;
+    (void)key;
+    return stream_entry_decode(value, &entry) ? walk->visit(walk->context, &entry) : ERR_CORRUPT;
+}
+
+enum err stream_entry_each(struct table_txn *txn, stream_entry_fn *visit, void *context)
+{
+    struct entry_walk walk = {visit, context};
+    return table_each(txn, TABLE_STREAM_NAMES, bytes_of(NULL, 0), visit_entry_row, &walk);
+}
+
+/* A row that is one u64; 0 when it is not there. */
+static enum err figure_get(struct table_txn *txn, struct bytes key, uint64_t *ret_figure)
+{
+    struct bytes row = {NULL, 0};
+    enum err err = table_get(txn, TABLE_STREAM_PARTS, key, &row);
+    if (err == ERR_OK && row.len != sizeof(uint64_t)) {
+        return ERR_CORRUPT;
+    }
+    *ret_figure = err == ERR_OK ? get_u64(row.data) : 0;
+    return err == ERR_NOT_FOUND ? ERR_OK : err;
+}
+
+static enum err figure_put(struct table_txn *txn, struct bytes key, uint64_t figure)
+{
+    uint8_t row[sizeof(figure)];
+    put_u64(row, figure);
+    return figure > 0 ? table_put(txn, TABLE_STREAM_PARTS, key, bytes_of(row, sizeof(row)))
+                      : table_delete(txn, TABLE_STREAM_PARTS, key);
+}
+
+enum err stream_entry_count(struct table_txn *txn, uint32_t group, uint32_t *ret_count)
+{
+    struct stream_key key;
+    uint64_t count = 0;
+    stream_key_part(&key, STREAM_PART_COUNT);
+    enum err err = figure_get(txn, stream_key_u32(&key, group), &count);
+    *ret_count = (uint32_t)count;
+    return err;
+}
+
+/* ---- who takes which subjects ---------------------------------------------------------------- */
+
+struct rival_search {
+    struct bytes name; /* of the stream that asks */
+    struct bytes subject;
+};
+
+static enum err visit_taken(void *context, struct bytes key, struct bytes owner)
+{
+    const struct rival_search *search = context;
+    bool rival =
+        !bytes_eq(owner, search->name) && subject_overlaps(bytes_from(key, 1), search->subject);
+    return rival ? ERR_EXISTS : ERR_OK;
+}
+
+static enum err search_taken(struct table_txn *txn, struct rival_search *search, struct bytes stem,
+                             const char *then)
+{
+    struct stream_key key;
+    stream_key_part(&key, STREAM_PART_TAKEN);
+    stream_key_text(&key, stem);
+    return table_each(txn, TABLE_STREAM_PARTS, stream_key_text(&key, bytes_of_str(then)),
+                      visit_taken, search);
+}
+
+/* ERR_EXISTS: another stream takes some of these. What overlaps with a subject begins with all of
+ * its stem, or with some tokens of it and then a wildcard. */
+static enum err search_rivals(struct table_txn *txn, const struct stream_config *config)
+{
+    struct rival_search search = {.name = config->name};
+    struct bytes list = config->subjects;
+    enum err err = ERR_OK;
+    while (err == ERR_OK && stream_list_next(&list, &search.subject)) {
+        struct bytes stem = stream_filter_stem(search.subject);
+        err = search_taken(txn, &search, stem, "");
+        for (size_t at = 0; at < stem.len && err == ERR_OK;) {
+            err = search_taken(txn, &search, bytes_of(stem.data, at), "*");
+            err = err == ERR_OK ? search_taken(txn, &search, bytes_of(stem.data, at), ">") : err;
+            at += bytes_find(bytes_from(stem, at), '.') + 1;
+        }
+    }
+    return err;
+}
+
+static enum err take_subjects(struct table_txn *txn, const struct stream_config *config, bool take)
+{
+    struct stream_key key;
+    struct bytes list = config->subjects;
+    struct bytes subject;
+    enum err err = ERR_OK;
+    while (err == ERR_OK && stream_list_next(&list, &subject)) {
+        stream_key_part(&key, STREAM_PART_TAKEN);
+        struct bytes where = stream_key_text(&key, subject);
+        err = take ? table_put(txn, TABLE_STREAM_PARTS, where, config->name)
+                   : table_delete(txn, TABLE_STREAM_PARTS, where);
+    }
+    return err;
+}
+
+/* ---- commands -------------------------------------------------------------------------------- */
+
+struct directory_change {
+    struct apply *a;
+    struct stream_result result;
+    struct buf text;
+    struct buf copy; /* of the row that there was */
+    bool found;
+    struct stream_entry old;
+};
+
+static enum err find_entry(struct directory_change *c, struct bytes name)
+{
+    struct bytes row = {NULL, 0};
+    enum err err = table_get(c->a->txn, TABLE_STREAM_NAMES, name, &row);
+    err = err == ERR_OK ? buf_append(&c->copy, row) : err;
+    c->found = err == ERR_OK;
+    if (c->found && !stream_entry_decode(buf_bytes(&c->copy), &c->old)) {
+        return ERR_CORRUPT;
+    }
+    return err == ERR_NOT_FOUND ? ERR_OK : err;
+}
+
+/* Into a->record, which is `more` of the result. */
+static enum err answer_entry(struct directory_change *c, const struct stream_entry *entry)
+{
+    buf_clear(c->a->record);
+    struct writer w = writer_of(c->a->record);
+    stream_entry_write(&w, entry);
+    c->result.value = entry->id;
+    c->result.more = buf_bytes(c->a->record);
+    return w.err;
+}
+
+static enum err put_entry(struct directory_change *c, const struct stream_entry *entry)
+{
+    enum err err = answer_entry(c, entry);
+    c->result.flag = true;
+    return err == ERR_OK ? apply_put(c->a, TABLE_STREAM_NAMES, entry->config.name, c->result.more)
+                         : err;
+}
+
+static enum err count_entry(struct table_txn *txn, uint32_t group, bool comes)
+{
+    const uint32_t groups[] = {0, group};
+    enum err err = ERR_OK;
+    for (size_t i = 0; i < 2 && err == ERR_OK; i++) {
+        struct stream_key key;
+        uint64_t count = 0;
+        stream_key_part(&key, STREAM_PART_COUNT);
+        struct bytes where = stream_key_u32(&key, groups[i]);
+        err = figure_get(txn, where, &count);
+        err = err == ERR_OK ? figure_put(txn, where, comes ? count + 1 : count - 1) : err;
+    }
+    return err;
+}
+
+static enum err refuse_overlap(struct directory_change *c, enum err searched)
+{
+    return searched != ERR_EXISTS ? searched
+                                  : stream_refuse(&c->result, 400, STREAM_E_OVERLAP,
+                                                  "subjects overlap with an existing stream");
+}
+
+/* The id is given here, unless the entry has one. */
+static enum err add_entry(struct directory_change *c, struct stream_entry *entry)
+{
+    struct table_txn *txn = c->a->txn;
+    struct stream_key key;
+    struct bytes where = stream_key_part(&key, STREAM_PART_HIGHEST);
+    uint64_t highest = 0;
+    uint32_t count = 0;
+    enum err err = stream_entry_count(txn, 0, &count);
+    if (err == ERR_OK && count >= STREAM_COUNT_MAX) {
+        return stream_refuse(&c->result, 400, STREAM_E_STREAMS_LIMIT,
+                             "maximum number of streams reached");
+    }
+    err = err == ERR_OK ? figure_get(txn, where, &highest) : err;
+    err = err == ERR_OK && !entry->deleting ? search_rivals(txn, &entry->config) : err;
+    if (err != ERR_OK) {
+        return refuse_overlap(c, err);
+    }
+    /* By the index, no id comes back when an older state is restored. */
+    entry->id = entry->id > 0 ? entry->id : stream_max(highest + 1, c->a->index);
+    err = figure_put(txn, where, stream_max(highest, entry->id));
+    err = err == ERR_OK ? count_entry(txn, entry->group, true) : err;
+    err = err == ERR_OK && !entry->deleting ? take_subjects(txn, &entry->config, true) : err;
+    return err == ERR_OK ? put_entry(c, entry) : err;
+}
+
+/* The answer is the entry that there is, with this configuration; *ret_same: it has just that. */
+static enum err answer_as_old(struct directory_change *c, const struct stream_config *config,
+                              bool *ret_same)
+{
+    struct stream_entry entry = c->old;
+    entry.config = *config;
+    enum err err = answer_entry(c, &entry);
+    *ret_same = bytes_eq(c->result.more, buf_bytes(&c->copy));
+    return err;
+}
+
+static enum err create_stream(struct directory_change *c, struct stream_config *config,
+                              uint32_t group_id)
+{
+    if (!stream_config_settle(config, &c->text)) {
+        return stream_refuse_printed(&c->result, 500, STREAM_E_CONFIG, &c->text, ERR_OK);
+    }
+    if (config->sealed) {
+        return stream_refuse(&c->result, 500, STREAM_E_CONFIG,
+                             "stream configuration for create can not be sealed");
+    }
+    if (c->found && c->old.deleting) {
+        return stream_refuse(&c->result, 503, STREAM_E_UNAVAILABLE,
+                             "a stream of this name is being deleted");
+    }
+    if (c->found) {
+        bool same = false;
+        enum err err = answer_as_old(c, config, &same);
+        return err != ERR_OK || same
+                   ? err
+                   : stream_refuse(&c->result, 400, STREAM_E_NAME_IN_USE,
+                                   "stream name already in use with a different configuration");
+    }
+    struct group group;
+    enum err err =
+        group_id < GROUP_FIRST_ID ? ERR_NOT_FOUND : group_get(c->a->txn, group_id, &group);
+    if (err == ERR_NOT_FOUND || (err == ERR_OK && group.state != GROUP_SERVING)) {
+        return stream_refuse(&c->result, 503, STREAM_E_UNAVAILABLE,
+                             "the stream's data group does not serve");
+    }
+    struct stream_entry entry = {
+        .group = group_id, .version = 1, .created_ms = c->a->time_ms, .config = *config};
+    return err == ERR_OK ? add_entry(c, &entry) : err;
+}
+
+static enum err update_stream(struct directory_change *c, struct stream_config *config)
+{
+    if (!stream_config_settle(config, &c->text)) {
+        return stream_refuse_printed(&c->result, 500, STREAM_E_CONFIG, &c->text, ERR_OK);
+    }
+    if (!c->found || c->old.deleting) {
+        return stream_refuse_missing(&c->result);
+    }
+    if (config->sealed) {
+        config->max_age_ns = 0;
+        config->discard_new = config->deny_delete = config->deny_purge = true;
+        config->allow_rollup = false;
+    }
+    const char *hindrance = stream_config_hindrance(&c->old.config, config);
+    if (hindrance != NULL) {
+        return stream_refuse(&c->result, 500, STREAM_E_CONFIG, hindrance);
+    }
+    bool same = false;
+    enum err err = answer_as_old(c, config, &same);
+    err = err == ERR_OK && !same ? search_rivals(c->a->txn, config) : err;
+    if (err != ERR_OK || same) {
+        return refuse_overlap(c, err);
+    }
+    struct stream_entry entry = c->old;
+    entry.config = *config;
+    entry.version++;
+    err = take_subjects(c->a->txn, &c->old.config, false);
+    err = err == ERR_OK ? take_subjects(c->a->txn, config, true) : err;
+    return err == ERR_OK ? put_entry(c, &entry) : err;
+}
+
+static enum err delete_stream(struct directory_change *c)
+{
+    if (!c->found) {
+        return stream_refuse_missing(&c->result);
+    }
+    if (c->old.deleting) {
+        return answer_entry(c, &c->old);
+    }
+    c->old.deleting = true;
+    enum err err = take_subjects(c->a->txn, &c->old.config, false);
+    return err == ERR_OK ? put_entry(c, &c->old) : err;
+}
+
+static enum err forget_stream(struct directory_change *c, uint64_t id)
+{
+    if (!c->found || c->old.id != id) {
+        return ERR_OK;
+    }
+    if (!c->old.deleting) {
+        return stream_refuse(&c->result, 500, STREAM_E_GENERAL, "the stream is not being deleted");
+    }
+    enum err err = count_entry(c->a->txn, c->old.group, false);
+    return err == ERR_OK ? apply_delete(c->a, TABLE_STREAM_NAMES, c->old.config.name) : err;
+}
+
+static enum err run_directory_command(struct directory_change *c, uint16_t kind, struct reader *r)
+{
+    struct stream_config config = {.replicas = 0};
+    uint32_t group = kind == STREAM_CMD_CREATE ? read_u32(r) : 0;
+    if (kind == STREAM_CMD_CREATE || kind == STREAM_CMD_UPDATE) {
+        config = stream_config_read(r);
+    } else {
+        config.name = read_blob(r, STREAM_NAME_MAX);
+    }
+    uint64_t id = kind == STREAM_CMD_FORGET ? read_u64(r) : 0;
+    if (!apply_body_whole(r)) {
+        return apply_refuse(c->a, ERR_BAD_INPUT, "the command about a stream is malformed");
+    }
+    enum err err = find_entry(c, config.name);
+    if (err != ERR_OK) {
+        return err;
+    }
+    switch (kind) {
+    case STREAM_CMD_CREATE:
+        return create_stream(c, &config, group);
+    case STREAM_CMD_UPDATE:
+        return update_stream(c, &config);
+    case STREAM_CMD_DELETE:
+        return delete_stream(c);
+    default:
+        return forget_stream(c, id);
+    }
+}
+
+enum err stream_directory_apply(struct apply *a, uint16_t kind, struct reader *r)
+{
+    struct directory_change c = {.a = a};
+    buf_init(&c.text, STREAM_TEXT_MAX);
+    buf_init(&c.copy, TABLE_VALUE_MAX);
+    struct writer w = {a->reply, run_directory_command(&c, kind, r)};
+    stream_result_write(&w, &c.result);
+    buf_done(&c.text);
+    buf_done(&c.copy);
+    return w.err;
+}

@@ -1,0 +1,493 @@
+/* Streams: what their rows say. See stream.h. */
+#include "stream/stream_priv.h"
+#include "subject/subject.h"
+
+/* ---- streams --------------------------------------------------------------------------------- */
+
+enum err stream_get(struct table_txn *txn, uint64_t id, struct stream *ret_stream)
+{
+    struct stream_row row;
+    enum err err = stream_row_get(txn, id, &row);
+    if (err == ERR_OK) {
+        *ret_stream = row.stream;
+    }
+    return err;
+}
+
+enum err stream_get_entry(struct table_txn *txn, uint64_t id, struct stream_entry *ret_entry)
+{
+    struct stream_key key;
+    struct bytes row;
+    enum err err =
+        table_get(txn, TABLE_STREAM_PARTS, stream_key_own(&key, id, STREAM_OWN_ENTRY), &row);
+    return err == ERR_OK && !stream_entry_decode(row, ret_entry) ? ERR_CORRUPT : err;
+}
+
+enum err stream_get_after(struct table_txn *txn, uint64_t id, struct stream *ret_stream)
+{
+    uint8_t from[sizeof(id) + 1] = {0};
+    struct table_scan scan;
+    struct stream_row row;
+    put_u64_be(from, id);
+    enum err err =
+        table_scan_from(&scan, txn, TABLE_STREAMS, bytes_of(NULL, 0), bytes_of(from, sizeof(from)));
+    err = err == ERR_OK && !stream_row_decode(scan.key, scan.value, &row) ? ERR_CORRUPT : err;
+    table_scan_end(&scan);
+    if (err == ERR_OK) {
+        *ret_stream = row.stream;
+    }
+    return err;
+}
+
+enum err stream_each(struct table_txn *txn, stream_visit_fn *visit, void *context)
+{
+    struct stream stream = {.id = 0};
+    enum err err = ERR_OK;
+    while (err == ERR_OK) {
+        err = stream_get_after(txn, stream.id, &stream);
+        if (err == ERR_NOT_FOUND) {
+            return ERR_OK;
+        }
+        err = err == ERR_OK ? visit(context, &stream) : err;
+    }
+    return err;
+}
+
+/* ---- subjects -------------------------------------------------------------------------------- */
+
+enum err stream_subject_name(struct table_txn *txn, const struct stream *stream, uint32_t subject,
+                             struct bytes *ret_name)
+{
+    struct stream_key key;
+    stream_key_shelf(&key, stream, STREAM_SHELF_NAME);
+    enum err err = table_get(txn, TABLE_STREAM_PARTS, stream_key_u32(&key, subject), ret_name);
+    return err == ERR_OK && (ret_name->len == 0 || ret_name->len > STREAM_SUBJECT_MAX) ? ERR_CORRUPT
+                                                                                       : err;
+}
+
+enum err stream_subject_get(struct table_txn *txn, const struct stream *stream, struct bytes name,
+                            struct stream_subject *ret_subject)
+{
+    struct stream_key key;
+    struct bytes row;
+    if (name.len > STREAM_SUBJECT_MAX) {
+        return ERR_NOT_FOUND;
+    }
+    stream_key_shelf(&key, stream, STREAM_SHELF_TOPIC);
+    enum err err = table_get(txn, TABLE_STREAM_PARTS, stream_key_text(&key, name), &row);
+    if (err != ERR_OK) {
+        return err;
+    }
+    ret_subject->name = name;
+    return stream_subject_decode(row, ret_subject) ? ERR_OK : ERR_CORRUPT;
+}
+
+struct subject_walk {
+    struct bytes filter;
+    stream_subject_fn *visit;
+    void *context;
+};
+
+static enum err visit_subject_row(void *context, struct bytes key, struct bytes value)
+{
+    const struct subject_walk *walk = context;
+    struct stream_subject subject = {.name = bytes_from(key, STREAM_SHELF_BYTES)};
+    if (walk->filter.len > 0 && !subject_matches(walk->filter, subject.name)) {
+        return ERR_OK;
+    }
+    return stream_subject_decode(value, &subject) ? walk->visit(walk->context, &subject)
+                                                  : ERR_CORRUPT;
+}
+
+enum err stream_subject_each(struct table_txn *txn, const struct stream *stream,
+                             struct bytes filter, stream_subject_fn *visit, void *context)
+{
+    struct bytes stem = stream_filter_stem(filter);
+    if (stem.len > STREAM_SUBJECT_MAX) {
+        return ERR_OK;
+    }
+    if (filter.len > 0 && stem.len == filter.len) {
+        struct stream_subject subject;
+        enum err err = stream_subject_get(txn, stream, filter, &subject);
+        return err == ERR_OK ? visit(context, &subject) : (err == ERR_NOT_FOUND ? ERR_OK : err);
+    }
+    struct stream_key key;
+    struct subject_walk walk = {filter, visit, context};
+    stream_key_shelf(&key, stream, STREAM_SHELF_TOPIC);
+    return table_each(txn, TABLE_STREAM_PARTS, stream_key_text(&key, stem), visit_subject_row,
+                      &walk);
+}
+
+static enum err note_last(void *context, const struct stream_subject *subject)
+{
+    uint64_t *last = context;
+    *last = stream_max(*last, subject->last);
+    return ERR_OK;
+}
+
+enum err stream_last_of(struct table_txn *txn, const struct stream *stream, struct bytes filter,
+                        uint64_t *ret_sequence)
+{
+    struct stream_item item;
+    uint64_t last = stream->last;
+    enum err err = stream_is_covered(stream, filter) ? stream_item_get(txn, stream, last, &item)
+                                                     : ERR_NOT_FOUND;
+    if (err == ERR_NOT_FOUND) {
+        last = 0;
+        err = stream_subject_each(txn, stream, filter, note_last, &last);
+    }
+    if (err != ERR_OK || last == 0) {
+        return err == ERR_OK ? ERR_NOT_FOUND : err;
+    }
+    *ret_sequence = last;
+    return ERR_OK;
+}
+
+/* ---- ranges ---------------------------------------------------------------------------------- */
+
+static enum err range_from(struct table_txn *txn, const struct stream *stream, uint64_t from,
+                           struct stream_range *range)
+{
+    uint64_t number = 0;
+    struct bytes row;
+    enum err err = stream_range_seek(txn, stream, from, &number, &row);
+    return err == ERR_OK && !stream_range_decode(number, row, range) ? ERR_CORRUPT : err;
+}
+
+enum err stream_item_get(struct table_txn *txn, const struct stream *stream, uint64_t sequence,
+                         struct stream_item *ret_item)
+{
+    struct stream_range range;
+    enum err err = range_from(txn, stream, sequence / STREAM_RANGE, &range);
+    if (err != ERR_OK) {
+        return err;
+    }
+    if (range.number != sequence / STREAM_RANGE ||
+        !stream_range_has(&range, sequence % STREAM_RANGE)) {
+        return ERR_NOT_FOUND;
+    }
+    *ret_item = stream_range_item(&range, sequence % STREAM_RANGE);
+    return ERR_OK;
+}
+
+enum err stream_first_at(struct table_txn *txn, const struct stream *stream, uint64_t time_ns,
+                         uint64_t *ret_sequence)
+{
+    uint64_t found = stream->last + 1;
+    uint64_t low = stream->first / STREAM_RANGE;
+    uint64_t high = stream->last / STREAM_RANGE + 1;
+    while (low < high) {
+        struct stream_range range;
+        uint64_t middle = low + (high - low) / 2;
+        enum err err = range_from(txn, stream, middle, &range);
+        if (err != ERR_OK && err != ERR_NOT_FOUND) {
+            return err;
+        }
+        uint64_t at = err == ERR_OK ? stream_range_next(&range, 0) : STREAM_RANGE;
+        while (at < STREAM_RANGE && range.times_ns[at] < time_ns) {
+            at = stream_range_next(&range, at + 1);
+        }
+        if (err == ERR_OK && at == STREAM_RANGE) {
+            low = range.number + 1;
+        } else {
+            found = err == ERR_OK ? range.number * STREAM_RANGE + at : found;
+            high = middle;
+        }
+    }
+    *ret_sequence = found;
+    return ERR_OK;
+}
+
+/* Gets the live bits of 64 sequences from `begin` on; false: that is enough. */
+typedef bool bits_fn(void *context, uint64_t begin, uint64_t bits);
+
+/* Bits below `from` are cleared. */
+static enum err each_word(struct table_txn *txn, const struct stream *stream, uint64_t from,
+                          bits_fn *visit, void *context)
+{
+    struct stream_key key;
+    struct table_scan scan;
+    struct bytes prefix = stream_key_shelf(&key, stream, STREAM_SHELF_RANGE);
+    enum err err = table_scan_from(&scan, txn, TABLE_STREAM_PARTS, prefix,
+                                   stream_key_u64(&key, from / STREAM_RANGE));
+    while (err == ERR_OK) {
+        if (scan.key.len != key.len || scan.value.len < STREAM_RANGE / 8) {
+            err = ERR_CORRUPT;
+        }
+        for (uint64_t word = 0; word < STREAM_RANGE / 64 && err == ERR_OK; word++) {
+            uint64_t begin = get_u64_be(scan.key.data + prefix.len) * STREAM_RANGE + word * 64;
+            uint64_t below = stream_max(from, begin) - begin;
+            uint64_t bits = below < 64 ? get_u64(scan.value.data + word * 8) >> below << below : 0;
+            err = visit(context, begin, bits) ? ERR_OK : ERR_NOT_FOUND;
+        }
+        err = err == ERR_OK ? table_scan_next(&scan) : err;
+    }
+    table_scan_end(&scan);
+    return err == ERR_NOT_FOUND ? ERR_OK : err;
+}
+
+struct live_window {
+    uint64_t first;
+    uint64_t mask; /* 0: nothing yet */
+};
+
+static bool fill_window(void *context, uint64_t begin, uint64_t bits)
+{
+    struct live_window *window = context;
+    if (window->mask != 0) {
+        window->mask |= begin - window->first < 64 ? bits << (begin - window->first) : 0;
+        return false;
+    }
+    if (bits != 0) {
+        window->first = begin + (uint64_t)__builtin_ctzll(bits);
+        window->mask = bits >> (window->first - begin);
+    }
+    return true;
+}
+
+enum err stream_live(struct table_txn *txn, const struct stream *stream, uint64_t from,
+                     uint64_t *ret_first, uint64_t *ret_mask)
+{
+    struct live_window window = {0, 0};
+    enum err err = each_word(txn, stream, from, fill_window, &window);
+    if (err != ERR_OK || window.mask == 0) {
+        return err == ERR_OK ? ERR_NOT_FOUND : err;
+    }
+    *ret_first = window.first;
+    *ret_mask = window.mask;
+    return ERR_OK;
+}
+
+/* ---- cursors --------------------------------------------------------------------------------- */
+
+/* Within the stream, and without filters that leave nothing out. */
+static struct stream_choice settle_choice(const struct stream *stream,
+                                          const struct stream_choice *asked)
+{
+    struct stream_choice choice = *asked;
+    struct bytes list = asked->filters;
+    struct bytes filter;
+    choice.from = stream_max(stream_max(choice.from, stream->first), 1);
+    choice.to = choice.to > 0 ? stream_min(choice.to, stream->last) : stream->last;
+    choice.lasts_to = stream_min(choice.lasts_to, stream->last);
+    if (choice.lasts_to < choice.from || stream->messages == stream->subjects) {
+        choice.lasts_to = 0;
+    }
+    while (choice.filters.len > 0 && stream_list_next(&list, &filter)) {
+        choice.filters.len = stream_is_covered(stream, filter) ? 0 : choice.filters.len;
+    }
+    return choice;
+}
+
+void stream_cursor_init(struct stream_cursor *cursor, struct table_txn *txn,
+                        const struct stream *stream, const struct stream_choice *choice)
+{
+    cursor->choice = settle_choice(stream, choice);
+    cursor->next = cursor->choice.from;
+    cursor->effort = UINT32_MAX;
+    cursor->txn = txn;
+    cursor->stream = stream;
+    cursor->begun = cursor->loaded = false;
+    cursor->only = 0;
+    cursor->end = cursor->choice.to;
+    memset(cursor->memo_subject, 0, sizeof(cursor->memo_subject));
+}
+
+/* One subject's row says where its messages are. */
+static enum err cursor_narrow(struct stream_cursor *cursor)
+{
+    struct stream_choice *choice = &cursor->choice;
+    struct stream_subject subject = {.last = 0};
+    cursor->begun = true;
+    if (!subject_is_literal(choice->filters)) {
+        return ERR_OK;
+    }
+    enum err err = stream_subject_get(cursor->txn, cursor->stream, choice->filters, &subject);
+    uint64_t lasts = choice->lasts_to > 0 ? stream_min(subject.last, choice->lasts_to + 1) : 0;
+    uint64_t first = stream_min(stream_max(subject.first, lasts), choice->to + 1);
+    cursor->only = subject.number;
+    cursor->next = stream_max(cursor->next, first);
+    cursor->end = stream_min(cursor->end, subject.last);
+    return err == ERR_NOT_FOUND ? ERR_OK : err;
+}
+
+static enum err cursor_learn(struct stream_cursor *cursor, uint32_t number)
+{
+    const struct stream_choice *choice = &cursor->choice;
+    struct stream_subject subject = {.last = 0};
+    struct bytes name;
+    if (cursor->effort == 0) {
+        return ERR_INCOMPLETE;
+    }
+    cursor->effort--;
+    enum err err = stream_subject_name(cursor->txn, cursor->stream, number, &name);
+    bool matches = err == ERR_OK && stream_list_matches(choice->filters, name);
+    if (matches && choice->lasts_to > 0) {
+        err = stream_subject_get(cursor->txn, cursor->stream, name, &subject);
+    }
+    cursor->memo_subject[number % STREAM_MEMO] = number;
+    cursor->memo_from[number % STREAM_MEMO] =
+        matches ? stream_min(subject.last, choice->lasts_to + 1) : UINT64_MAX;
+    return err == ERR_NOT_FOUND ? ERR_CORRUPT : err;
+}
+
+/* Of the message at `next`. */
+static enum err cursor_chooses(struct stream_cursor *cursor, uint32_t subject, bool *ret_chosen)
+{
+    if (cursor->only != 0 || (cursor->choice.filters.len == 0 && cursor->choice.lasts_to == 0)) {
+        *ret_chosen = cursor->only == 0 || cursor->only == subject;
+        return ERR_OK;
+    }
+    bool known = subject != 0 && cursor->memo_subject[subject % STREAM_MEMO] == subject;
+    enum err err = known ? ERR_OK : cursor_learn(cursor, subject);
+    *ret_chosen = err == ERR_OK && cursor->next >= cursor->memo_from[subject % STREAM_MEMO];
+    return err;
+}
+
+/* Moves `next` to a live message, or towards one; *ret_there: it is at one. */
+static enum err cursor_advance(struct stream_cursor *cursor, bool *ret_there)
+{
+    struct stream_range *range = &cursor->range;
+    if (!cursor->loaded || range->number < cursor->next / STREAM_RANGE) {
+        if (cursor->effort == 0) {
+            return ERR_INCOMPLETE;
+        }
+        cursor->effort--;
+        enum err err = range_from(cursor->txn, cursor->stream, cursor->next / STREAM_RANGE, range);
+        cursor->loaded = err == ERR_OK;
+        if (err != ERR_OK) {
+            return err;
+        }
+    }
+    uint64_t begin = range->number * STREAM_RANGE;
+    uint64_t at = stream_range_next(range, stream_max(cursor->next, begin) - begin);
+    cursor->next = stream_min(begin + at, cursor->end + 1);
+    *ret_there = at < STREAM_RANGE && cursor->next <= cursor->end;
+    return ERR_OK;
+}
+
+enum err stream_cursor_next(struct stream_cursor *cursor, struct stream_item *ret_item)
+{
+    enum err err = cursor->begun ? ERR_OK : cursor_narrow(cursor);
+    while (err == ERR_OK && cursor->next <= cursor->end) {
+        bool there = false;
+        bool chosen = false;
+        err = cursor_advance(cursor, &there);
+        uint64_t at = cursor->next % STREAM_RANGE;
+        if (err == ERR_OK && there) {
+            err = cursor_chooses(cursor, cursor->range.subjects[at], &chosen);
+            cursor->next += err == ERR_OK ? 1 : 0;
+        }
+        if (chosen) {
+            *ret_item = stream_range_item(&cursor->range, at);
+            return ERR_OK;
+        }
+    }
+    if (err != ERR_OK && err != ERR_NOT_FOUND) {
+        return err;
+    }
+    cursor->next = stream_max(cursor->next, cursor->choice.to + 1);
+    return ERR_NOT_FOUND;
+}
+
+/* ---- counting -------------------------------------------------------------------------------- */
+
+struct counting {
+    struct stream_choice choice;
+    struct bytes earlier; /* filters whose subjects are counted */
+    uint64_t count;
+};
+
+static bool count_bits(void *context, uint64_t begin, uint64_t bits)
+{
+    struct counting *c = context;
+    if (begin > c->choice.to) {
+        return false;
+    }
+    uint64_t beyond = 63 - stream_min(c->choice.to - begin, 63);
+    c->count += (uint64_t)__builtin_popcountll(bits << beyond);
+    return true;
+}
+
+static enum err count_live(struct table_txn *txn, const struct stream *stream, struct counting *c)
+{
+    uint64_t from = c->choice.from;
+    uint64_t span = stream->last - stream->first + 1;
+    if (span == stream->messages) {
+        c->count = c->choice.to - from + 1;
+        return ERR_OK;
+    }
+    if (c->choice.to - from < span / 2) {
+        return each_word(txn, stream, from, count_bits, c);
+    }
+    struct counting before = {.choice.to = from - 1};
+    struct counting after = {.choice.to = stream->last};
+    enum err err = each_word(txn, stream, stream->first, count_bits, &before);
+    err = err == ERR_OK ? each_word(txn, stream, c->choice.to + 1, count_bits, &after) : err;
+    c->count = stream->messages - before.count - after.count;
+    return err;
+}
+
+/* ERR_UNKNOWN: some of its messages are chosen, perhaps. */
+static enum err count_subject(void *context, const struct stream_subject *subject)
+{
+    struct counting *c = context;
+    const struct stream_choice *choice = &c->choice;
+    bool alone = subject->messages == 1 || subject->last <= choice->lasts_to;
+    uint64_t first = alone ? subject->last : subject->first;
+    if (subject->last < choice->from || first > choice->to ||
+        (c->earlier.len > 0 && stream_list_matches(c->earlier, subject->name))) {
+        return ERR_OK;
+    }
+    c->count += alone ? 1 : subject->messages;
+    bool whole = first >= choice->from && subject->last <= choice->to;
+    return alone || (whole && first > choice->lasts_to) ? ERR_OK : ERR_UNKNOWN;
+}
+
+static enum err count_by_subjects(struct table_txn *txn, const struct stream *stream,
+                                  struct counting *c)
+{
+    struct bytes all = c->choice.filters.len > 0 ? c->choice.filters : BYTES_LITERAL(">");
+    struct bytes list = all;
+    struct bytes filter;
+    bool few = stream->subjects <= c->choice.to - c->choice.from + 1;
+    /* A subject's `first` may be before the stream's. */
+    c->choice.from = c->choice.from > stream->first ? c->choice.from : 0;
+    enum err err = ERR_OK;
+    while (err == ERR_OK && stream_list_next(&list, &filter)) {
+        c->earlier = bytes_of(all.data, (size_t)(filter.data - all.data));
+        err = few || subject_is_literal(filter)
+                  ? stream_subject_each(txn, stream, filter, count_subject, c)
+                  : ERR_UNKNOWN;
+    }
+    return err;
+}
+
+static enum err count_by_cursor(struct table_txn *txn, const struct stream *stream,
+                                struct counting *c)
+{
+    struct stream_cursor cursor;
+    struct stream_item item;
+    enum err err = ERR_OK;
+    stream_cursor_init(&cursor, txn, stream, &c->choice);
+    for (c->count = 0; (err = stream_cursor_next(&cursor, &item)) == ERR_OK;) {
+        c->count++;
+    }
+    return err == ERR_NOT_FOUND ? ERR_OK : err;
+}
+
+enum err stream_count(struct table_txn *txn, const struct stream *stream,
+                      const struct stream_choice *choice, uint64_t *ret_count)
+{
+    struct counting c = {.choice = settle_choice(stream, choice)};
+    enum err err = ERR_OK;
+    if (stream->messages > 0 && c.choice.from <= c.choice.to) {
+        bool all = c.choice.filters.len == 0 && c.choice.lasts_to == 0;
+        err = all ? count_live(txn, stream, &c) : count_by_subjects(txn, stream, &c);
+        err = err == ERR_UNKNOWN ? count_by_cursor(txn, stream, &c) : err;
+    }
+    if (err == ERR_OK) {
+        *ret_count = c.count;
+    }
+    return err;
+}

@@ -1,0 +1,337 @@
+/* Streams: how messages go: one, all, those over a limit, those that consumers are done with.
+ *
+ * Place: core; see stream_priv.h. */
+#include "stream/stream_priv.h"
+
+enum {
+    /* What JetStream's two kinds of storage count beyond subject, headers and data. */
+    WEIGHT_IN_FILES = 30,
+    WEIGHT_OF_HEADERS = 4,
+    WEIGHT_IN_MEMORY = 16,
+    FEW_MESSAGES = 8 /* are removed faster than a shelf is */
+};
+
+uint64_t stream_weight(const struct stream_open *open, uint32_t size)
+{
+    uint64_t own = size / 2 - STREAM_STORED_HEAD;
+    return open->config.in_memory
+               ? own + WEIGHT_IN_MEMORY
+               : own + WEIGHT_IN_FILES + (uint64_t)(size % 2) * WEIGHT_OF_HEADERS;
+}
+
+uint32_t stream_heads_wanted(const struct stream_open *open)
+{
+    return (uint32_t)stream_min(open->config.max_per_subject, STREAM_HEADS - 1) + 1;
+}
+
+/* ---- one message ----------------------------------------------------------------------------- */
+
+enum err stream_oldest_of(struct stream_open *open, struct stream_held *held,
+                          uint64_t *ret_sequence)
+{
+    struct stream_topic *topic = &held->topic;
+    uint64_t wanted = topic->head_count > 0 ? 0 : stream_heads_wanted(open);
+    uint64_t from = stream_max(topic->rest, open->row.stream.first);
+    while (topic->head_count < stream_min(wanted, topic->messages)) {
+        struct stream_item item = {.sequence = topic->last, .subject = topic->number};
+        bool only_the_last = topic->head_count + 1 == topic->messages;
+        enum err err = only_the_last ? ERR_OK : stream_next_live(open, from, &item);
+        if (err != ERR_OK) {
+            return err == ERR_NOT_FOUND ? ERR_CORRUPT : err;
+        }
+        from = item.sequence + 1;
+        if (item.subject == topic->number) {
+            topic->heads[topic->head_count++] = item.sequence;
+            topic->rest = from;
+        }
+    }
+    *ret_sequence = topic->heads[0];
+    return ERR_OK;
+}
+
+/* Its last message has gone, and it has others. */
+static enum err find_last_of(struct stream_open *open, struct stream_topic *topic)
+{
+    if (topic->head_count == topic->messages) {
+        topic->last = topic->heads[topic->head_count - 1];
+        return ERR_OK;
+    }
+    for (uint64_t end = topic->last / STREAM_RANGE + 1; end > 0;) {
+        struct stream_slot *slot = NULL;
+        enum err err = stream_slot_up_to(open, end - 1, &slot);
+        if (err != ERR_OK) {
+            return err == ERR_NOT_FOUND ? ERR_CORRUPT : err;
+        }
+        end = slot->range.number;
+        for (uint64_t at = STREAM_RANGE; at-- > 0;) {
+            if (stream_range_has(&slot->range, at) && slot->range.subjects[at] == topic->number) {
+                topic->last = end * STREAM_RANGE + at;
+                return ERR_OK;
+            }
+        }
+    }
+    return ERR_CORRUPT;
+}
+
+static enum err leave_topic(struct stream_open *open, struct stream_topic *topic, uint64_t sequence)
+{
+    uint32_t at = 0;
+    while (at < topic->head_count && topic->heads[at] != sequence) {
+        at++;
+    }
+    if (at < topic->head_count) {
+        topic->head_count--;
+        memmove(&topic->heads[at], &topic->heads[at + 1],
+                (topic->head_count - at) * sizeof(topic->heads[0]));
+    } else if (sequence == topic->rest || sequence < open->row.stream.first) {
+        topic->rest = sequence + 1;
+    }
+    if (--topic->messages == 0) {
+        topic->last = topic->floor = 0;
+        open->row.stream.subjects--;
+        return ERR_OK;
+    }
+    return sequence == topic->last ? find_last_of(open, topic) : ERR_OK;
+}
+
+static enum err find_first(struct stream_open *open)
+{
+    struct stream *stream = &open->row.stream;
+    struct stream_item item = {.sequence = stream->last + 1};
+    enum err err = stream->messages > 0 ? stream_next_live(open, stream->first, &item) : ERR_OK;
+    stream->first = item.sequence;
+    stream->first_ns = item.time_ns;
+    return err == ERR_NOT_FOUND ? ERR_CORRUPT : err;
+}
+
+static enum err remove_of(struct stream_open *open, struct stream_held *held, uint64_t sequence,
+                          bool by_consumers)
+{
+    struct stream *stream = &open->row.stream;
+    uint32_t size = 0;
+    enum err err = stream_held_change(open, held);
+    err = err == ERR_OK ? stream_slot_clear(open, sequence, &size) : err;
+    if (err != ERR_OK) {
+        return err;
+    }
+    stream_note(open, STREAM_CHANGE_REMOVED);
+    open->work->effort--;
+    stream->messages--;
+    stream->bytes -= stream_weight(open, size);
+    if (sequence == stream->first) {
+        err = find_first(open);
+    } else if (!by_consumers) {
+        stream->erased++;
+    }
+    return err == ERR_OK ? leave_topic(open, &held->topic, sequence) : err;
+}
+
+enum err stream_remove(struct stream_open *open, const struct stream_item *item, bool by_consumers)
+{
+    struct stream_held *held = NULL;
+    enum err err = stream_make_room(open->work);
+    err = err == ERR_OK ? stream_held_by_number(open, item->subject, &held) : err;
+    return err == ERR_OK ? remove_of(open, held, item->sequence, by_consumers) : err;
+}
+
+static enum err remove_first(struct stream_open *open)
+{
+    struct stream_item item;
+    enum err err = stream_next_live(open, open->row.stream.first, &item);
+    return err == ERR_OK ? stream_remove(open, &item, false)
+                         : (err == ERR_NOT_FOUND ? ERR_CORRUPT : err);
+}
+
+enum err stream_remove_all(struct stream_open *open)
+{
+    struct stream *stream = &open->row.stream;
+    enum err err = ERR_OK;
+    if (stream->messages <= FEW_MESSAGES) {
+        while (err == ERR_OK && stream->messages > 0) {
+            err = remove_first(open);
+        }
+        return err;
+    }
+    struct stream_key key;
+    stream_key_own(&key, stream->id, STREAM_OWN_SHELF);
+    stream_open_forget(open);
+    stream_note(open, STREAM_CHANGE_REMOVED);
+    stream->messages = stream->bytes = stream->subjects = stream->first_ns = 0;
+    stream->first = stream->last + 1;
+    open->row.sweep = open->row.review_to = 0;
+    return stream_garbage_add(open->work->a->txn, TABLE_STREAM_PARTS,
+                              stream_key_u64(&key, stream->shelf++));
+}
+
+void stream_skip_to(struct stream_open *open, uint64_t last)
+{
+    struct stream *stream = &open->row.stream;
+    if (last > stream->last) {
+        stream->last = last;
+        stream->first = stream->messages > 0 ? stream->first : last + 1;
+        stream_note(open, 0);
+    }
+}
+
+/* ---- limits ---------------------------------------------------------------------------------- */
+
+bool stream_is_over_limits(const struct stream_open *open)
+{
+    const struct stream *stream = &open->row.stream;
+    const struct stream_config *config = &open->config;
+    uint64_t now_ns = open->work->now_ns;
+    return stream->messages > 0 &&
+           ((config->max_messages > 0 && stream->messages > config->max_messages) ||
+            (config->max_bytes > 0 && stream->bytes > config->max_bytes) ||
+            (config->max_age_ns > 0 && now_ns > stream->first_ns &&
+             now_ns - stream->first_ns >= config->max_age_ns));
+}
+
+enum err stream_trim(struct stream_open *open, int64_t least)
+{
+    enum err err = ERR_OK;
+    for (bool may = true; err == ERR_OK && may && stream_is_over_limits(open);) {
+        err = remove_first(open);
+        may = open->work->effort > least;
+    }
+    return err;
+}
+
+enum err stream_trim_subject(struct stream_open *open, struct stream_held *held, int64_t least)
+{
+    struct stream_topic *topic = &held->topic;
+    uint64_t most = open->config.max_per_subject > 0 ? open->config.max_per_subject : UINT64_MAX;
+    for (bool may = true; topic->messages > most || topic->floor > 0;) {
+        uint64_t oldest = 0;
+        if (!may) {
+            uint64_t sweep = open->row.sweep > 0 ? open->row.sweep : UINT64_MAX;
+            open->row.sweep = stream_min(sweep, topic->number);
+            return ERR_OK;
+        }
+        enum err err = stream_held_change(open, held);
+        err = err == ERR_OK ? stream_oldest_of(open, held, &oldest) : err;
+        if (err == ERR_OK && (topic->messages > most || oldest < topic->floor)) {
+            err = remove_of(open, held, oldest, false);
+        } else {
+            topic->floor = 0;
+        }
+        if (err != ERR_OK) {
+            return err;
+        }
+        may = open->work->effort > least || (topic->messages == 1 && topic->last >= topic->floor);
+    }
+    return ERR_OK;
+}
+
+/* The next subject of the sweep. Its rows are written: no subject comes meanwhile. */
+static enum err sweep_one(struct stream_open *open)
+{
+    struct stream_key key;
+    struct bytes rest = {NULL, 0};
+    struct bytes name = {NULL, 0};
+    struct stream_held *held = NULL;
+    enum err err = stream_make_room(open->work);
+    stream_key_shelf(&key, &open->row.stream, STREAM_SHELF_NAME);
+    struct bytes from = stream_key_u32(&key, (uint32_t)open->row.sweep);
+    if (err == ERR_OK) {
+        err = stream_seek(open->work->a->txn, from, STREAM_SHELF_BYTES, &rest, &name);
+    }
+    open->work->effort -= STREAM_EFFORT_READ;
+    if (err == ERR_NOT_FOUND) {
+        open->row.sweep = 0;
+        return ERR_OK;
+    }
+    if (err != ERR_OK || rest.len != sizeof(uint32_t)) {
+        return err == ERR_OK ? ERR_CORRUPT : err;
+    }
+    uint32_t number = get_u32_be(rest.data);
+    open->row.sweep = (uint32_t)(number + 1);
+    err = stream_held_by_number(open, number, &held);
+    return err == ERR_OK ? stream_trim_subject(open, held, 0) : err;
+}
+
+/* ---- what consumers are done with ------------------------------------------------------------ */
+
+enum err stream_is_needed(struct stream_open *open, uint64_t sequence, struct bytes subject,
+                          bool *ret_needed)
+{
+    struct stream_work *work = open->work;
+    *ret_needed = false;
+    if (work->hooks == NULL) {
+        return ERR_OK;
+    }
+    work->asking = true;
+    enum err err = work->hooks->needs(work->self, open, sequence, subject, ret_needed);
+    work->asking = false;
+    return err;
+}
+
+static enum err remove_unless_needed(struct stream_open *open, const struct stream_item *item)
+{
+    struct stream_held *held = NULL;
+    bool needed = false;
+    enum err err = stream_make_room(open->work);
+    err = err == ERR_OK ? stream_held_by_number(open, item->subject, &held) : err;
+    if (err == ERR_OK) {
+        err = stream_is_needed(open, item->sequence, stream_held_name(held), &needed);
+    }
+    return err == ERR_OK && !needed ? remove_of(open, held, item->sequence, true) : err;
+}
+
+enum err stream_release(struct stream_open *open, uint64_t sequence)
+{
+    struct stream_item item;
+    if (open->config.retention == STREAM_LIMITS) {
+        return ERR_OK;
+    }
+    enum err err = stream_peek(open, sequence, &item, NULL);
+    if (err != ERR_OK) {
+        return err == ERR_NOT_FOUND ? ERR_OK : err;
+    }
+    return open->config.retention == STREAM_WORK_QUEUE ? stream_remove(open, &item, true)
+                                                       : remove_unless_needed(open, &item);
+}
+
+static enum err review_on(struct stream_open *open)
+{
+    struct stream_row *row = &open->row;
+    enum err err = ERR_OK;
+    while (err == ERR_OK && row->review_to > 0 && open->work->effort > 0) {
+        struct stream_item item;
+        err = stream_next_live(open, row->review_from, &item);
+        if (err == ERR_NOT_FOUND || (err == ERR_OK && item.sequence > row->review_to)) {
+            row->review_from = row->review_to = 0;
+            return ERR_OK;
+        }
+        if (err == ERR_OK) {
+            row->review_from = item.sequence + 1;
+            open->work->effort -= 4;
+            err = remove_unless_needed(open, &item);
+        }
+    }
+    return err;
+}
+
+enum err stream_review(struct stream_open *open, uint64_t from, uint64_t to)
+{
+    struct stream_row *row = &open->row;
+    to = stream_min(to, row->stream.last);
+    if (open->config.retention == STREAM_LIMITS || from > to || to == 0) {
+        return ERR_OK;
+    }
+    row->review_from = row->review_to > 0 ? stream_min(row->review_from, from) : from;
+    row->review_to = stream_max(row->review_to, to);
+    stream_note(open, 0);
+    return review_on(open);
+}
+
+enum err stream_catch_up(struct stream_open *open)
+{
+    enum err err = open->row.sweep > 0 ? stream_flush(open) : ERR_OK;
+    stream_note(open, 0);
+    while (err == ERR_OK && open->row.sweep > 0 && open->work->effort > 0) {
+        err = sweep_one(open);
+    }
+    err = err == ERR_OK ? stream_trim(open, 0) : err;
+    return err == ERR_OK ? review_on(open) : err;
+}

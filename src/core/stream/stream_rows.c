@@ -1,0 +1,292 @@
+/* Streams: keys and rows as bytes. See stream_priv.h. */
+#include "stream/stream_priv.h"
+
+#include <stddef.h>
+
+/* ---- keys ------------------------------------------------------------------------------------ */
+
+struct bytes stream_key_text(struct stream_key *key, struct bytes text)
+{
+    CHECK(text.len <= sizeof(key->data) - key->len);
+    if (text.len > 0) {
+        memcpy(key->data + key->len, text.data, text.len);
+    }
+    key->len += text.len;
+    return bytes_of(key->data, key->len);
+}
+
+struct bytes stream_key_u32(struct stream_key *key, uint32_t number)
+{
+    uint8_t raw[sizeof(number)];
+    put_u32_be(raw, number);
+    return stream_key_text(key, bytes_of(raw, sizeof(raw)));
+}
+
+struct bytes stream_key_u64(struct stream_key *key, uint64_t number)
+{
+    uint8_t raw[sizeof(number)];
+    put_u64_be(raw, number);
+    return stream_key_text(key, bytes_of(raw, sizeof(raw)));
+}
+
+struct bytes stream_key_part(struct stream_key *key, enum stream_part part)
+{
+    key->data[0] = (uint8_t)part;
+    key->len = 1;
+    return bytes_of(key->data, key->len);
+}
+
+struct bytes stream_key_own(struct stream_key *key, uint64_t id, uint8_t what)
+{
+    stream_key_part(key, STREAM_PART_OWN);
+    stream_key_u64(key, id);
+    return stream_key_text(key, bytes_of(&what, 1));
+}
+
+struct bytes stream_key_shelf(struct stream_key *key, const struct stream *stream, uint8_t what)
+{
+    stream_key_own(key, stream->id, STREAM_OWN_SHELF);
+    stream_key_u64(key, stream->shelf);
+    return stream_key_text(key, bytes_of(&what, 1));
+}
+
+enum err stream_seek(struct table_txn *txn, struct bytes key, size_t fixed, struct bytes *ret_rest,
+                     struct bytes *ret_value)
+{
+    struct table_scan scan;
+    enum err err = table_scan_from(&scan, txn, TABLE_STREAM_PARTS, bytes_of(key.data, fixed), key);
+    if (err == ERR_OK) {
+        *ret_rest = bytes_from(scan.key, fixed);
+        *ret_value = scan.value;
+    }
+    table_scan_end(&scan);
+    return err;
+}
+
+/* ---- a stream's own row: version u8 | these | common blob ------------------------------------ */
+
+static const size_t row_numbers[] = {
+    offsetof(struct stream_row, stream.born),
+    offsetof(struct stream_row, stream.messages),
+    offsetof(struct stream_row, stream.bytes),
+    offsetof(struct stream_row, stream.first),
+    offsetof(struct stream_row, stream.last),
+    offsetof(struct stream_row, stream.first_ns),
+    offsetof(struct stream_row, stream.last_ns),
+    offsetof(struct stream_row, stream.subjects),
+    offsetof(struct stream_row, stream.erased),
+    offsetof(struct stream_row, stream.shelf),
+    offsetof(struct stream_row, numbered),
+    offsetof(struct stream_row, due_ms),
+    offsetof(struct stream_row, sweep),
+    offsetof(struct stream_row, review_from),
+    offsetof(struct stream_row, review_to),
+    offsetof(struct stream_row, generation),
+    offsetof(struct stream_row, generation_ms),
+    offsetof(struct stream_row, ids),
+    offsetof(struct stream_row, ids_before),
+    offsetof(struct stream_row, last_id_len),
+    offsetof(struct stream_row, own),
+};
+
+void stream_row_encode(const struct stream_row *row, struct writer *w)
+{
+    write_u8(w, STREAM_ROW_VERSION);
+    for (size_t i = 0; i < sizeof(row_numbers) / sizeof(row_numbers[0]); i++) {
+        write_varint(w, get_u64((const uint8_t *)row + row_numbers[i]));
+    }
+    write_blob(w, bytes_of(row->stream.common, row->stream.common_len));
+}
+
+bool stream_row_decode(struct bytes key, struct bytes value, struct stream_row *ret_row)
+{
+    struct reader r = reader_of(value);
+    struct stream_row row = {.numbered = 0};
+    uint8_t version = read_u8(&r);
+    for (size_t i = 0; i < sizeof(row_numbers) / sizeof(row_numbers[0]); i++) {
+        put_u64((uint8_t *)&row + row_numbers[i], read_varint(&r));
+    }
+    struct bytes common = read_blob(&r, STREAM_COMMON_MAX);
+    if (key.len != sizeof(uint64_t) || version != STREAM_ROW_VERSION || !apply_body_whole(&r)) {
+        return false;
+    }
+    row.stream.id = get_u64_be(key.data);
+    row.stream.common_len = (uint8_t)common.len;
+    memcpy(row.stream.common, common.data, common.len);
+    *ret_row = row;
+    return true;
+}
+
+enum err stream_row_get(struct table_txn *txn, uint64_t id, struct stream_row *ret_row)
+{
+    uint8_t raw[sizeof(id)];
+    put_u64_be(raw, id);
+    struct bytes key = bytes_of(raw, sizeof(raw));
+    struct bytes value;
+    enum err err = table_get(txn, TABLE_STREAMS, key, &value);
+    return err == ERR_OK && !stream_row_decode(key, value, ret_row) ? ERR_CORRUPT : err;
+}
+
+/* ---- ranges ---------------------------------------------------------------------------------- */
+
+/* The live places, in order. */
+static size_t places_of(const struct stream_range *range, uint8_t places[STREAM_RANGE])
+{
+    size_t count = 0;
+    for (unsigned word = 0; word < STREAM_RANGE / 64; word++) {
+        for (uint64_t bits = range->live[word]; bits != 0; bits &= bits - 1) {
+            places[count++] = (uint8_t)(word * 64 + (unsigned)__builtin_ctzll(bits));
+        }
+    }
+    return count;
+}
+
+static void column_write(struct writer *w, const uint64_t *values, size_t count)
+{
+    uint64_t low = UINT64_MAX;
+    uint64_t high = 0;
+    for (size_t i = 0; i < count; i++) {
+        low = stream_min(low, values[i]);
+        high = stream_max(high, values[i]);
+    }
+    size_t width = high == low ? 0 : 1;
+    while (width > 0 && width < sizeof(uint64_t) && (high - low) >> (8 * width) != 0) {
+        width *= 2;
+    }
+    write_varint(w, low);
+    write_u8(w, (uint8_t)width);
+    /* Each is written whole, and the next one over its high bytes. */
+    uint8_t packed[(STREAM_RANGE + 1) * sizeof(uint64_t)];
+    for (size_t i = 0; i < count && width > 0; i++) {
+        put_u64(packed + i * width, values[i] - low);
+    }
+    write_raw(w, bytes_of(packed, count * width));
+}
+
+static bool column_read(struct reader *r, uint64_t *values, size_t count)
+{
+    uint64_t low = read_varint(r);
+    size_t width = read_u8(r);
+    const uint8_t *at = reader_take(r, count * width);
+    if (at == NULL || width > sizeof(uint64_t) || (width & (width - 1)) != 0) {
+        return false;
+    }
+    for (size_t i = 0; i < count; i++, at += width) {
+        values[i] = low + (width == 0   ? 0
+                           : width == 1 ? *at
+                           : width == 2 ? get_u16(at)
+                           : width == 4 ? get_u32(at)
+                                        : get_u64(at));
+    }
+    return true;
+}
+
+void stream_range_encode(const struct stream_range *range, struct writer *w)
+{
+    uint8_t places[STREAM_RANGE];
+    uint64_t columns[3][STREAM_RANGE];
+    size_t count = places_of(range, places);
+    CHECK(count > 0);
+    for (size_t i = 0; i < count; i++) {
+        columns[0][i] = range->subjects[places[i]];
+        columns[1][i] = range->sizes[places[i]];
+        columns[2][i] = range->times_ns[places[i]];
+    }
+    write_u64(w, range->live[0]);
+    write_u64(w, range->live[1]);
+    for (size_t i = 0; i < 3; i++) {
+        column_write(w, columns[i], count);
+    }
+}
+
+bool stream_range_decode(uint64_t number, struct bytes value, struct stream_range *range)
+{
+    uint8_t places[STREAM_RANGE];
+    uint64_t columns[3][STREAM_RANGE];
+    struct reader r = reader_of(value);
+    range->number = number;
+    range->live[0] = read_u64(&r);
+    range->live[1] = read_u64(&r);
+    size_t count = places_of(range, places);
+    for (size_t i = 0; i < 3; i++) {
+        if (!column_read(&r, columns[i], count)) {
+            return false;
+        }
+    }
+    for (size_t i = 0; i < count; i++) {
+        range->subjects[places[i]] = (uint32_t)columns[0][i];
+        range->sizes[places[i]] = (uint32_t)columns[1][i];
+        range->times_ns[places[i]] = columns[2][i];
+    }
+    return count > 0 && apply_body_whole(&r);
+}
+
+enum err stream_range_seek(struct table_txn *txn, const struct stream *stream, uint64_t from,
+                           uint64_t *ret_number, struct bytes *ret_value)
+{
+    struct stream_key key;
+    struct bytes rest;
+    stream_key_shelf(&key, stream, STREAM_SHELF_RANGE);
+    enum err err =
+        stream_seek(txn, stream_key_u64(&key, from), STREAM_SHELF_BYTES, &rest, ret_value);
+    if (err != ERR_OK || rest.len != sizeof(uint64_t)) {
+        return err == ERR_OK ? ERR_CORRUPT : err;
+    }
+    *ret_number = get_u64_be(rest.data);
+    return ERR_OK;
+}
+
+/* ---- subjects -------------------------------------------------------------------------------- */
+
+/* number | messages | last | the first listed, or `rest` | floor | how many are listed | the steps
+ * from each of them to the next, and to `rest` */
+void stream_topic_encode(const struct stream_topic *topic, struct writer *w)
+{
+    write_varint(w, topic->number);
+    write_varint(w, topic->messages);
+    write_varint(w, topic->last);
+    write_varint(w, topic->head_count > 0 ? topic->heads[0] : topic->rest);
+    write_varint(w, topic->floor);
+    write_u8(w, (uint8_t)topic->head_count);
+    for (uint32_t i = 1; i <= topic->head_count; i++) {
+        uint64_t next = i < topic->head_count ? topic->heads[i] : topic->rest;
+        write_varint(w, next - topic->heads[i - 1]);
+    }
+}
+
+static bool subject_read(struct reader *r, struct stream_subject *subject)
+{
+    uint64_t number = read_varint(r);
+    subject->number = (uint32_t)number;
+    subject->messages = read_varint(r);
+    subject->last = read_varint(r);
+    subject->first = read_varint(r);
+    return reader_ok(r) && number > 0 && number <= UINT32_MAX && subject->messages > 0;
+}
+
+bool stream_subject_decode(struct bytes value, struct stream_subject *subject)
+{
+    struct reader r = reader_of(value);
+    return subject_read(&r, subject);
+}
+
+bool stream_topic_decode(struct bytes value, struct stream_topic *topic)
+{
+    struct reader r = reader_of(value);
+    struct stream_subject subject;
+    bool sound = subject_read(&r, &subject);
+    topic->number = subject.number;
+    topic->messages = subject.messages;
+    topic->last = subject.last;
+    topic->rest = subject.first;
+    topic->floor = read_varint(&r);
+    topic->head_count = read_u8(&r);
+    if (!sound || topic->head_count > stream_min(STREAM_HEADS, topic->messages)) {
+        return false;
+    }
+    for (uint32_t i = 0; i < topic->head_count; i++) {
+        topic->heads[i] = topic->rest;
+        topic->rest += read_varint(&r);
+    }
+    return apply_body_whole(&r);
+}

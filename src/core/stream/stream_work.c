@@ -1,0 +1,265 @@
+/* Streams: a batch is applied, operation by operation; streams come and go.
+ *
+ * Place: core; see stream_work.h. */
+#include "stream/stream_work.h"
+
+#include "stream/stream_priv.h"
+
+enum {
+    RESULT_BYTES = STREAM_TEXT_MAX + 32, /* kept free in the reply for each operation */
+    /* So long a stream that was dropped cannot be made again by a proposal that is late. */
+    DROPPED_MS = 60 * 60 * 1000
+};
+
+size_t stream_reply_room(const struct stream_open *open)
+{
+    const struct buf *reply = open->work->a->reply;
+    size_t kept = (size_t)(STREAM_BATCH_OPS - open->work->ops) * RESULT_BYTES;
+    return reply->max - reply->len - kept + STREAM_TEXT_MAX;
+}
+
+/* ---- streams come and go --------------------------------------------------------------------- */
+
+static struct bytes dropped_key(struct stream_key *key, uint64_t id)
+{
+    stream_key_part(key, STREAM_PART_DROPPED);
+    return stream_key_u64(key, id);
+}
+
+/* ERR_NOT_FOUND: it was not. */
+static enum err was_dropped(struct table_txn *txn, uint64_t id)
+{
+    struct stream_key key;
+    struct bytes row;
+    return table_get(txn, TABLE_STREAM_PARTS, dropped_key(&key, id), &row);
+}
+
+static struct stream_open *make_stream(struct stream_work *work, const struct stream_entry *entry)
+{
+    struct stream_row row = {.stream = {.id = entry->id, .born = work->a->index},
+                             .due_ms = UINT64_MAX};
+    struct stream_open *open = stream_open_new(work, &row);
+    stream_skip_to(open, stream_max(entry->config.first_sequence, 1) - 1);
+    return open;
+}
+
+static enum err configure_stream(struct stream_work *work, uint64_t id, struct bytes body,
+                                 struct stream_result *result)
+{
+    struct stream_entry entry;
+    struct stream_open *open = NULL;
+    if (!stream_entry_decode(body, &entry) || entry.id != id || entry.version == 0) {
+        return stream_refuse_malformed(result);
+    }
+    enum err err = stream_open_get(work, id, &open);
+    if (err == ERR_NOT_FOUND) {
+        err = was_dropped(work->a->txn, id);
+        if (err != ERR_NOT_FOUND || entry.deleting) {
+            return err == ERR_OK || err == ERR_NOT_FOUND ? stream_refuse_missing(result) : err;
+        }
+        open = make_stream(work, &entry);
+    } else if (err != ERR_OK || entry.version <= open->version) {
+        return err;
+    } else if (entry.config.in_memory != open->config.in_memory) {
+        return stream_refuse_malformed(result); /* its bytes are counted already */
+    }
+    uint64_t most = open->config.max_per_subject;
+    if (entry.config.max_per_subject > 0 && (most == 0 || entry.config.max_per_subject < most)) {
+        open->row.sweep = 1;
+    }
+    struct stream_key key;
+    stream_open_configure(open, &entry);
+    stream_note(open, STREAM_CHANGE_CONFIGURED);
+    result->flag = true;
+    err = table_put(work->a->txn, TABLE_STREAM_PARTS, stream_key_own(&key, id, STREAM_OWN_ENTRY),
+                    body);
+    return err == ERR_OK ? stream_catch_up(open) : err;
+}
+
+static enum err finish_consumers(struct stream_work *work)
+{
+    return work->hooks != NULL ? work->hooks->finish(work->self) : ERR_OK;
+}
+
+static enum err discard_stream(struct stream_open *open)
+{
+    struct apply *a = open->work->a;
+    struct stream_key key;
+    enum err err = finish_consumers(open->work);
+    stream_open_forget(open);
+    open->gone = true;
+    struct bytes entry = stream_key_own(&key, open->row.stream.id, STREAM_OWN_ENTRY);
+    struct bytes own = bytes_of(entry.data, entry.len - 1);
+    struct bytes id = bytes_from(own, 1);
+    err = err == ERR_OK ? table_delete(a->txn, TABLE_STREAM_PARTS, entry) : err;
+    err = err == ERR_OK ? stream_garbage_add(a->txn, TABLE_STREAM_PARTS, own) : err;
+    err = err == ERR_OK ? stream_garbage_add(a->txn, TABLE_CONSUMERS, id) : err;
+    err = err == ERR_OK ? table_delete(a->txn, TABLE_STREAMS, id) : err;
+    apply_report(a, &(struct apply_change){.table = TABLE_STREAMS, .deleted = true, .key = id});
+    return err == ERR_NOT_FOUND ? ERR_OK : err; /* it was made in this entry */
+}
+
+static enum err drop_stream(struct stream_work *work, uint64_t id, struct stream_result *result)
+{
+    struct table_txn *txn = work->a->txn;
+    struct stream_open *open = NULL;
+    struct stream_key key;
+    enum err err = was_dropped(txn, id);
+    if (err != ERR_NOT_FOUND) {
+        return err;
+    }
+    err = stream_open_get(work, id, &open);
+    result->flag = err == ERR_OK;
+    err = err == ERR_OK ? discard_stream(open) : (err == ERR_NOT_FOUND ? ERR_OK : err);
+    if (err == ERR_OK) {
+        err = table_put(txn, TABLE_STREAM_PARTS, dropped_key(&key, id), bytes_of(NULL, 0));
+    }
+    clk_ms due_ms = result->flag ? open->row.due_ms : UINT64_MAX;
+    return err == ERR_OK ? stream_due_move(txn, id, due_ms, work->a->time_ms + DROPPED_MS) : err;
+}
+
+static enum err close_stream(struct stream_open *open)
+{
+    struct stream_work *work = open->work;
+    struct stream_key key;
+    if (open->gone || !open->dirty) {
+        return ERR_OK;
+    }
+    struct bytes last_id = stream_key_own(&key, open->row.stream.id, STREAM_OWN_LAST_ID);
+    struct bytes id = bytes_of(last_id.data + 1, sizeof(uint64_t));
+    enum err err = stream_flush(open);
+    err = err == ERR_OK ? stream_schedule(open, false) : err;
+    if (err == ERR_OK && open->has_new_id) {
+        err = table_put(work->a->txn, TABLE_STREAM_PARTS, last_id, buf_bytes(&open->last_id));
+    }
+    buf_clear(&work->row);
+    struct writer w = {&work->row, err};
+    stream_row_encode(&open->row, &w);
+    err = w.err == ERR_OK ? table_put(work->a->txn, TABLE_STREAMS, id, buf_bytes(w.to)) : w.err;
+    apply_report(work->a,
+                 &(struct apply_change){.table = TABLE_STREAMS, .what = open->changes, .key = id});
+    return err;
+}
+
+/* ---- the batch ------------------------------------------------------------------------------- */
+
+struct operation {
+    uint8_t op;
+    uint64_t stream;
+    struct bytes body;
+};
+
+static struct operation operation_read(struct reader *r)
+{
+    struct operation o = {.op = read_u8(r)};
+    o.stream = read_varint(r);
+    o.body.len = read_u32(r);
+    o.body.data = reader_take(r, o.body.len);
+    return o;
+}
+
+static bool batch_is_sound(struct reader r)
+{
+    uint32_t count = 0;
+    for (; reader_left(&r) > 0; count++) {
+        (void)operation_read(&r);
+    }
+    return reader_ok(&r) && count > 0 && count <= STREAM_BATCH_OPS;
+}
+
+static enum err operate_on(struct stream_open *open, const struct operation *o,
+                           struct stream_result *result)
+{
+    const struct stream_work *work = open->work;
+    switch (o->op) {
+    case STREAM_OP_PUBLISH:
+        return stream_publish_apply(open, o->body, result);
+    case STREAM_OP_PURGE:
+        return stream_purge_apply(open, o->body, result);
+    case STREAM_OP_ERASE:
+        return stream_erase_apply(open, o->body, result);
+    case STREAM_OP_SKIP:
+        return stream_skip_apply(open, o->body, result);
+    default:
+        return o->op >= STREAM_OP_CONSUMER && work->hooks != NULL
+                   ? work->hooks->operate(work->self, open, o->op, o->body, result)
+                   : stream_refuse_malformed(result);
+    }
+}
+
+static enum err run_operation(struct stream_work *work, const struct operation *o,
+                              struct stream_result *result)
+{
+    struct stream_open *open = NULL;
+    if (o->op == STREAM_OP_CONFIGURE) {
+        return configure_stream(work, o->stream, o->body, result);
+    }
+    if (o->op == STREAM_OP_TICK || o->op == STREAM_OP_DROP) {
+        if (o->body.len > 0 || (o->stream == 0) != (o->op == STREAM_OP_TICK)) {
+            return stream_refuse_malformed(result);
+        }
+        return o->op == STREAM_OP_TICK ? stream_tick_apply(work, result)
+                                       : drop_stream(work, o->stream, result);
+    }
+    enum err err = stream_open_get(work, o->stream, &open);
+    if (err == ERR_NOT_FOUND) {
+        return stream_refuse_missing(result);
+    }
+    return err == ERR_OK ? operate_on(open, o, result) : err;
+}
+
+static enum err run_batch(struct stream_work *work, struct reader *r)
+{
+    struct writer reply = writer_of(work->a->reply);
+    for (; reply.err == ERR_OK && reader_left(r) > 0; work->ops++) {
+        struct operation o = operation_read(r);
+        struct stream_result result = {.error = 0};
+        reply.err = run_operation(work, &o, &result);
+        stream_result_write(&reply, &result);
+    }
+    enum err err = reply.err == ERR_OK ? finish_consumers(work) : reply.err;
+    LIST_FOREACH (link, &work->opened) {
+        err = err == ERR_OK ? close_stream(CONTAINER_OF(link, struct stream_open, link)) : err;
+    }
+    work->a->result->value = work->ops;
+    return err == ERR_OK ? stream_garbage_collect(work) : err;
+}
+
+static enum err apply_batch(struct apply *a, struct reader *r, const struct stream_hooks *hooks,
+                            void *self)
+{
+    if (!batch_is_sound(*r)) {
+        return apply_refuse(a, ERR_BAD_INPUT, "the batch of operations on streams is malformed");
+    }
+    struct stream_work work = {.a = a,
+                               .hooks = hooks,
+                               .self = self,
+                               .now_ns = a->time_ms * STREAM_NS_PER_MS,
+                               .effort = STREAM_EFFORT};
+    list_init(&work.opened);
+    buf_init(&work.row, TABLE_KEY_MAX);
+    buf_init(&work.text, STREAM_TEXT_MAX + STREAM_SUBJECT_MAX);
+    buf_init(&work.letter, STREAM_STORED_MAX);
+    enum err err = run_batch(&work, r);
+    LIST_FOREACH_SAFE (link, after, &work.opened) {
+        stream_open_free(CONTAINER_OF(link, struct stream_open, link));
+    }
+    map_done(&work.by_id);
+    buf_done(&work.row);
+    buf_done(&work.text);
+    buf_done(&work.letter);
+    return err;
+}
+
+enum err stream_apply(struct apply *a, uint16_t kind, struct bytes body,
+                      const struct stream_hooks *hooks, void *self)
+{
+    struct reader r;
+    bool known = kind >= STREAM_CMD_CREATE && kind <= STREAM_CMD_BATCH;
+    enum err err = known ? apply_body_open(body, &r) : ERR_UNSUPPORTED;
+    if (err != ERR_OK) {
+        return err;
+    }
+    return kind == STREAM_CMD_BATCH ? apply_batch(a, &r, hooks, self)
+                                    : stream_directory_apply(a, kind, &r);
+}
