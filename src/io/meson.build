@@ -11,6 +11,7 @@ foreach module : [
   'store',
   'disk',
   'wal',
+  'blocks',
   'secret',
   'tls',
   'conn',

@@ -1,0 +1,217 @@
+/* Blocks as bytes; no disk. Little-endian:
+ *
+ *   head    magic 8 | first u64 | last u64 | index at u32 | stretches u32 | index crc u32 | crc u32
+ *   record  crc u32 | size u32 | sequence u64 | message
+ *   index   stretches x (first u64 | mask u64 | offset u32 | bytes u32)
+ *
+ * The head is zeroes until the file is sealed. Every checksum begins with that of the shelf's
+ * key. */
+#include "blocks/blocks_priv.h"
+#include "crc/crc32c.h"
+#include "mem/mem.h"
+
+#define BLOCK_MAGIC "FLBLOCK1"
+
+enum {
+    HEAD_CRC_AT = BLOCK_HEAD_BYTES - 4,
+    /* Behind damage, checksums are tried over at most so many times what is there: messages can
+     * look like any number of records. */
+    TRIES_TIMES = 8
+};
+
+uint64_t blocks_span_at(struct blocks_span span, uint64_t first)
+{
+    if (span.first >= first) {
+        return span.first - first < BLOCKS_SPAN ? span.mask << (span.first - first) : 0;
+    }
+    return first - span.first < BLOCKS_SPAN ? span.mask >> (first - span.first) : 0;
+}
+
+/* ---- records --------------------------------------------------------------------------------- */
+
+uint32_t block_seed(const struct blocks_key *key)
+{
+    uint8_t name[20];
+    put_u32(name, key->group);
+    put_u64(name + 4, key->stream);
+    put_u64(name + 12, key->born);
+    return crc32c(0, name, sizeof(name));
+}
+
+void block_record_write(struct writer *w, uint32_t seed, const struct blocks_message *message)
+{
+    size_t size = message->bytes.len;
+    CHECK(message->seq > 0 && size <= BLOCKS_MESSAGE_MAX);
+    uint8_t *to = writer_take(w, BLOCKS_RECORD_HEAD + size);
+    if (to == NULL) {
+        return;
+    }
+    put_u32(to + 4, (uint32_t)size);
+    put_u64(to + 8, message->seq);
+    if (size > 0) {
+        memcpy(to + BLOCKS_RECORD_HEAD, message->bytes.data, size);
+    }
+    put_u32(to, crc32c(seed, to + 4, BLOCKS_RECORD_HEAD - 4 + size));
+}
+
+bool block_record_next(struct bytes from, uint32_t seed, size_t *at, struct blocks_message *ret)
+{
+    size_t tried = 0;
+    for (size_t i = *at; i + BLOCKS_RECORD_HEAD <= from.len; i++) {
+        const uint8_t *record = from.data + i;
+        size_t size = get_u32(record + 4);
+        uint64_t seq = get_u64(record + 8);
+        bool affordable = size < BLOCK_STRETCH_BYTES / 16 || tried <= TRIES_TIMES * from.len;
+        if (seq == 0 || size > from.len - i - BLOCKS_RECORD_HEAD || !affordable) {
+            continue;
+        }
+        tried += size;
+        if (get_u32(record) == crc32c(seed, record + 4, BLOCKS_RECORD_HEAD - 4 + size)) {
+            *ret = (struct blocks_message){seq, bytes_of(record + BLOCKS_RECORD_HEAD, size)};
+            *at = i + BLOCKS_RECORD_HEAD + size;
+            return true;
+        }
+    }
+    return false;
+}
+
+enum err blocks_record_encode(const struct blocks_key *key, const struct blocks_message *message,
+                              struct buf *to)
+{
+    struct writer w = writer_of(to);
+    block_record_write(&w, block_seed(key), message);
+    return w.err;
+}
+
+uint64_t blocks_record_bytes(const uint8_t head[BLOCKS_RECORD_HEAD])
+{
+    return BLOCKS_RECORD_HEAD + (uint64_t)get_u32(head + 4);
+}
+
+bool blocks_record_decode(const struct blocks_key *key, struct bytes record,
+                          struct blocks_message *ret_message)
+{
+    size_t at = 0;
+    return block_record_next(record, block_seed(key), &at, ret_message) &&
+           BLOCKS_RECORD_HEAD + ret_message->bytes.len == record.len;
+}
+
+/* ---- heads ----------------------------------------------------------------------------------- */
+
+void block_head_put(uint8_t to[BLOCK_HEAD_BYTES], uint32_t seed, const struct block_head *head)
+{
+    memcpy(to, BLOCK_MAGIC, sizeof(BLOCK_MAGIC) - 1);
+    put_u64(to + 8, head->first);
+    put_u64(to + 16, head->last);
+    put_u32(to + 24, head->index_at);
+    put_u32(to + 28, head->stretches);
+    put_u32(to + 32, head->index_crc);
+    put_u32(to + HEAD_CRC_AT, crc32c(seed, to, HEAD_CRC_AT));
+}
+
+bool block_head_get(const uint8_t from[BLOCK_HEAD_BYTES], uint32_t seed, struct block_head *ret)
+{
+    const struct block_head head = {.first = get_u64(from + 8),
+                                    .last = get_u64(from + 16),
+                                    .index_at = get_u32(from + 24),
+                                    .stretches = get_u32(from + 28),
+                                    .index_crc = get_u32(from + 32)};
+    if (memcmp(from, BLOCK_MAGIC, sizeof(BLOCK_MAGIC) - 1) != 0 ||
+        get_u32(from + HEAD_CRC_AT) != crc32c(seed, from, HEAD_CRC_AT) ||
+        head.index_at + (uint64_t)head.stretches * sizeof(struct block_stretch) > BLOCK_BYTES_MAX) {
+        return false;
+    }
+    *ret = head;
+    return true;
+}
+
+/* ---- indexes --------------------------------------------------------------------------------- */
+
+/* The first stretch that begins at seq or later. */
+static uint32_t stretch_from(const struct block_index *index, uint64_t seq)
+{
+    uint32_t low = 0;
+    uint32_t high = index->count;
+    while (low < high) {
+        uint32_t middle = low + (high - low) / 2;
+        if (index->at[middle].span.first < seq) {
+            low = middle + 1;
+        } else {
+            high = middle;
+        }
+    }
+    return low;
+}
+
+/* The first that may have seq, or a later one. */
+static uint32_t stretch_near(const struct block_index *index, uint64_t seq)
+{
+    return stretch_from(index, seq < BLOCKS_SPAN ? 0 : seq - (BLOCKS_SPAN - 1));
+}
+
+static bool stretch_takes(const struct block_stretch *stretch, uint64_t seq, uint32_t offset,
+                          uint32_t bytes)
+{
+    uint64_t bit = seq - stretch->span.first;
+    return seq > stretch->span.first && bit < BLOCKS_SPAN && stretch->span.mask >> bit == 0 &&
+           stretch->offset + stretch->bytes == offset &&
+           stretch->bytes + bytes <= BLOCK_STRETCH_BYTES;
+}
+
+void block_note(struct block *block, const struct blocks_message *message, uint32_t offset)
+{
+    struct block_index *index = &block->index;
+    uint64_t seq = message->seq;
+    uint32_t bytes = (uint32_t)(BLOCKS_RECORD_HEAD + message->bytes.len);
+    if (index->count == 0 || !stretch_takes(&index->at[index->newest], seq, offset, bytes)) {
+        if (index->count == index->size) {
+            index->size = index->size == 0 ? 2 : index->size * 2;
+            index->at = mem_resize(index->at, index->size * sizeof(index->at[0]));
+        }
+        uint32_t at = stretch_from(index, seq);
+        memmove(&index->at[at + 1], &index->at[at], (index->count - at) * sizeof(index->at[0]));
+        index->at[at] = (struct block_stretch){.span.first = seq, .offset = offset};
+        index->newest = at;
+        index->count++;
+    }
+    struct block_stretch *stretch = &index->at[index->newest];
+    stretch->span.mask |= UINT64_C(1) << (seq - stretch->span.first);
+    stretch->bytes += bytes;
+    block->head.first = index->at[0].span.first;
+    block->head.last = seq > block->head.last ? seq : block->head.last;
+}
+
+struct bytes block_index_bytes(const struct block_index *index)
+{
+    return bytes_of(index->at, index->count * sizeof(index->at[0]));
+}
+
+uint64_t block_index_mask(const struct block_index *index, uint64_t first)
+{
+    uint64_t mask = 0;
+    for (uint32_t i = stretch_near(index, first); i < index->count; i++) {
+        struct blocks_span span = index->at[i].span;
+        if (span.first > first && span.first - first >= BLOCKS_SPAN) {
+            break;
+        }
+        mask |= blocks_span_at(span, first);
+    }
+    return mask;
+}
+
+struct block_stretch *block_index_find(const struct block_index *index, uint64_t seq)
+{
+    for (uint32_t i = stretch_near(index, seq); i < index->count && index->at[i].span.first <= seq;
+         i++) {
+        if ((blocks_span_at(index->at[i].span, seq) & 1) != 0) {
+            return &index->at[i];
+        }
+    }
+    return NULL;
+}
+
+void block_index_done(struct block_index *index)
+{
+    mem_free(index->at);
+    *index = (struct block_index){0};
+}

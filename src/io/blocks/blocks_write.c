@@ -1,0 +1,226 @@
+/* Blocks: append, sync, seal. A file gets its index and its head only after its records were
+ * synced, so a sealed one has no torn record; those two need no sync, for without them the records
+ * are read. */
+#include "blocks/blocks_priv.h"
+#include "crc/crc32c.h"
+#include "mem/mem.h"
+
+enum {
+    WRITE_BYTES = 256 * 1024 /* with so many a write takes no further record */
+};
+
+/* ---- appending ------------------------------------------------------------------------------- */
+
+struct appending {
+    struct shelf *shelf;
+    enum blocks_age age;
+    const struct blocks_message *next;
+    const struct blocks_message *end;
+    struct buf records;
+};
+
+static enum err open_for_append(struct appending *a, struct disk_file **ret_file,
+                                struct err_note *note)
+{
+    struct shelf *shelf = a->shelf;
+    struct block *block = shelf->open[a->age];
+    if (block != NULL) {
+        enum err err = block_file(shelf, block, false, ret_file, note);
+        if (err == ERR_OK || err == ERR_FULL) {
+            return err;
+        }
+        block_distrust(shelf, block);
+    }
+    block = block_new(shelf, ++shelf->blocks->numbers);
+    enum err err = block_file(shelf, block, true, ret_file, note);
+    if (err != ERR_OK) {
+        block_remove(shelf, block);
+        return err;
+    }
+    shelf->blocks->names++;
+    block->state = BLOCK_OPEN;
+    shelf->open[a->age] = block;
+    return ERR_OK;
+}
+
+static enum err append_some(struct appending *a, struct block *block, struct disk_file *file,
+                            struct err_note *note)
+{
+    static const uint8_t no_head[BLOCK_HEAD_BYTES];
+    struct blocks *blocks = a->shelf->blocks;
+    buf_clear(&a->records);
+    struct writer w = writer_of(&a->records);
+    write_raw(&w, bytes_of(no_head, block->bytes == 0 ? sizeof(no_head) : 0));
+    uint32_t offset = block->bytes + (uint32_t)a->records.len;
+    const struct blocks_message *upto = a->next;
+    while (upto < a->end && a->records.len < WRITE_BYTES &&
+           block->bytes + a->records.len < blocks->file_bytes) {
+        block_record_write(&w, a->shelf->seed, upto++);
+    }
+    CHECK(w.err == ERR_OK);
+    enum err err = disk_write(file, block->bytes, buf_bytes(&a->records), note);
+    if (err != ERR_OK) {
+        return err;
+    }
+    for (; a->next < upto; a->next++) {
+        block_note(block, a->next, offset);
+        offset += (uint32_t)(BLOCKS_RECORD_HEAD + a->next->bytes.len);
+    }
+    blocks->written += a->records.len;
+    block_resize(a->shelf, block, offset);
+    return ERR_OK;
+}
+
+static enum err append_to_one(struct appending *a, struct err_note *note)
+{
+    struct shelf *shelf = a->shelf;
+    struct disk_file *file = NULL;
+    enum err err = open_for_append(a, &file, note);
+    if (err != ERR_OK) {
+        return err;
+    }
+    struct block *block = shelf->open[a->age];
+    while (err == ERR_OK && a->next < a->end && block->bytes < shelf->blocks->file_bytes) {
+        err = append_some(a, block, file, note);
+    }
+    disk_close(file);
+    if (block->bytes == 0) {
+        block_remove(shelf, block);
+    } else if (err != ERR_OK || block->bytes >= shelf->blocks->file_bytes) {
+        block_close(shelf, block);
+    }
+    return err;
+}
+
+enum err blocks_append(struct blocks *blocks, const struct blocks_key *key, enum blocks_age age,
+                       const struct blocks_message *messages, size_t count, struct err_note *note)
+{
+    CHECK(key->group != 0);
+    if (count == 0) {
+        return ERR_OK;
+    }
+    struct appending a = {.shelf = shelf_take(blocks, key, true),
+                          .age = age,
+                          .next = messages,
+                          .end = messages + count};
+    buf_init(&a.records, WRITE_BYTES + BLOCKS_RECORD_HEAD + BLOCKS_MESSAGE_MAX);
+    enum err err = ERR_OK;
+    while (err == ERR_OK && a.next < a.end) {
+        err = append_to_one(&a, note);
+    }
+    shelf_give(a.shelf);
+    buf_done(&a.records);
+    return err;
+}
+
+/* ---- syncing --------------------------------------------------------------------------------- */
+
+/* When it cannot be done now, the next sync tries again. */
+static void block_seal(struct shelf *shelf, struct block *block)
+{
+    struct bytes index = block_index_bytes(&block->index);
+    struct disk_file *file = NULL;
+    uint8_t head[BLOCK_HEAD_BYTES];
+    block->head.index_at = block->bytes;
+    block->head.stretches = block->index.count;
+    block->head.index_crc = crc32c(shelf->seed, index.data, index.len);
+    block_head_put(head, shelf->seed, &block->head);
+    enum err err = block_file(shelf, block, false, &file, NULL);
+    err = err == ERR_OK ? disk_write(file, block->bytes, index, NULL) : err;
+    err = err == ERR_OK ? disk_write(file, 0, bytes_of(head, sizeof(head)), NULL) : err;
+    disk_close(file);
+    if (err == ERR_OK) {
+        shelf->blocks->written += index.len + sizeof(head);
+        block_resize(shelf, block, block->bytes + (uint32_t)index.len);
+        block->synced = block->bytes;
+        block->state = BLOCK_SEALED;
+        block_rest(block);
+    }
+}
+
+/* The block may be gone afterwards. */
+static enum err block_sync(struct shelf *shelf, struct block *block, struct err_note *note)
+{
+    uint64_t number = block->number;
+    uint32_t bytes = block->bytes;
+    struct disk_file *file = NULL;
+    enum err err = block_file(shelf, block, false, &file, note);
+    if (err == ERR_FULL) {
+        return err;
+    }
+    if (err == ERR_OK) {
+        shelf_unlock(shelf);
+        err = disk_sync(file, note);
+        disk_close(file);
+        shelf_lock(shelf);
+        shelf->blocks->syncs++;
+    }
+    if (err != ERR_OK) {
+        shelf->blocks->poisoned = true;
+        return ERR_POISONED;
+    }
+    block = shelf_after(shelf, number - 1);
+    if (block != NULL && block->number == number && block->synced < bytes) {
+        block->synced = bytes;
+    }
+    return ERR_OK;
+}
+
+enum err shelf_sync(struct shelf *shelf, struct err_note *note)
+{
+    uint64_t highest = shelf->blocks->numbers;
+    struct block *block = shelf_after(shelf, 0);
+    while (block != NULL && block->number <= highest) {
+        if (block->synced == block->bytes) {
+            block = block->link.next == &shelf->files ? NULL : BLOCK_OF(block->link.next);
+            continue;
+        }
+        uint64_t number = block->number;
+        enum err err = block_sync(shelf, block, note);
+        if (err != ERR_OK) {
+            return err;
+        }
+        block = shelf_after(shelf, number);
+    }
+    LIST_FOREACH (link, &shelf->files) {
+        block = BLOCK_OF(link);
+        if (block->state == BLOCK_CLOSED && !block->damaged && block->synced == block->bytes) {
+            block_seal(shelf, block);
+        }
+    }
+    return ERR_OK;
+}
+
+enum err blocks_sync_names(struct blocks *blocks, struct err_note *note)
+{
+    uint64_t names = blocks->names;
+    if (blocks->poisoned) {
+        return err_note_set(note, ERR_POISONED, "a sync of a block has failed");
+    }
+    if (names == blocks->names_synced) {
+        return ERR_OK;
+    }
+    if (disk_sync_dir(blocks->disk, note) != ERR_OK) {
+        blocks->poisoned = true;
+        return ERR_POISONED;
+    }
+    blocks->names_synced = names;
+    return ERR_OK;
+}
+
+enum err blocks_sync(struct blocks *blocks, uint32_t group, struct err_note *note)
+{
+    size_t count = 0;
+    struct blocks_key *keys = blocks_keys(blocks, &count);
+    enum err err = ERR_OK;
+    for (size_t i = 0; i < count && err == ERR_OK; i++) {
+        bool is_meant = group == 0 || keys[i].group == group;
+        struct shelf *shelf = is_meant ? shelf_take(blocks, &keys[i], false) : NULL;
+        if (shelf != NULL) {
+            err = shelf_sync(shelf, note);
+            shelf_give(shelf);
+        }
+    }
+    mem_free(keys);
+    return err == ERR_OK ? blocks_sync_names(blocks, note) : err;
+}
