@@ -35,6 +35,7 @@ foreach module : [
   'txn',
   'event',
   'stream',
+  'consumer',
   'restore',
   'tidy',
   'machine',

@@ -5,6 +5,7 @@
 
 #include "access/access.h"
 #include "check/check.h"
+#include "consumer/consumer.h"
 #include "coordinate/coordinate.h"
 #include "event/event.h"
 #include "group/group.h"
@@ -20,14 +21,12 @@
 #include "session/session.h"
 #include "setting/setting.h"
 #include "share/share.h"
-#include "stream/stream_work.h"
 #include "tidy/tidy.h"
 #include "traffic/traffic.h"
 #include "tree/tree.h"
 #include "txn/txn.h"
 
 static enum err apply_own(struct apply *a, uint16_t kind, struct bytes body);
-static enum err apply_streams(struct apply *a, uint16_t kind, struct bytes body);
 
 enum {
     ROW_VERSION = 1,
@@ -59,7 +58,7 @@ static const struct {
     {COORDINATE_CMD_PUT >> 8, coordinate_apply},
     {OUTSIDE_CMD_AGAIN >> 8, outside_apply},
     {TXN_CMD_RUN >> 8, txn_apply},
-    {STREAM_CMD_CREATE >> 8, apply_streams},
+    {STREAM_CMD_CREATE >> 8, consumer_apply},
 };
 
 static const struct {
@@ -319,11 +318,6 @@ static enum err apply_own(struct apply *a, uint16_t kind, struct bytes body)
     }
     return body.len == 0 ? ERR_OK
                          : apply_refuse(a, ERR_BAD_INPUT, "a canceled command has no body");
-}
-
-static enum err apply_streams(struct apply *a, uint16_t kind, struct bytes body)
-{
-    return stream_apply(a, kind, body, NULL, NULL);
 }
 
 static enum err machine_dispatch(struct apply *a, uint16_t kind, struct bytes body)

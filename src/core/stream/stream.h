@@ -311,6 +311,7 @@ struct stream {
     uint64_t subjects; /* that have messages */
     /* Rises when a message goes that is not the first, nor released or reviewed. */
     uint64_t erased;
+    uint64_t cut; /* the same for the first */
     /* The rest is this module's own. */
     uint64_t shelf;
     uint8_t common_len;

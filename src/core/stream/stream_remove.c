@@ -119,6 +119,7 @@ static enum err remove_of(struct stream_open *open, struct stream_held *held, ui
     stream->messages--;
     stream->bytes -= stream_weight(open, size);
     if (sequence == stream->first) {
+        stream->cut += !by_consumers;
         err = find_first(open);
     } else if (!by_consumers) {
         stream->erased++;
@@ -158,6 +159,7 @@ enum err stream_remove_all(struct stream_open *open)
     stream_note(open, STREAM_CHANGE_REMOVED);
     stream->messages = stream->bytes = stream->subjects = stream->first_ns = 0;
     stream->first = stream->last + 1;
+    stream->cut++;
     open->row.sweep = open->row.review_to = 0;
     return stream_garbage_add(open->work->a->txn, TABLE_STREAM_PARTS,
                               stream_key_u64(&key, stream->shelf++));

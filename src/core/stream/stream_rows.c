@@ -75,6 +75,7 @@ static const size_t row_numbers[] = {
     offsetof(struct stream_row, stream.last_ns),
     offsetof(struct stream_row, stream.subjects),
     offsetof(struct stream_row, stream.erased),
+    offsetof(struct stream_row, stream.cut),
     offsetof(struct stream_row, stream.shelf),
     offsetof(struct stream_row, numbered),
     offsetof(struct stream_row, due_ms),

@@ -13,6 +13,8 @@ core_tests = {
   'machine': ['world.c', 'traffic_rows.c'],
   'txn': ['world.c', 'tree_test.c'],
   'kv': ['world.c'],
+  'consumer': ['consumer_rig.c'],
+  'consumer_model': ['consumer_rig.c'],
   'coordinate': [],
   'query': ['world.c'],
   'lock': ['world.c', 'tree_test.c'],

@@ -1,0 +1,150 @@
+/* Consumers: what is said of a message that is out.
+ *
+ * Place: core/consumer. Each of these may come late or twice: about a message that is no longer
+ * out it does nothing. */
+#include "consumer/consumer_priv.h"
+
+#define DELAY_MAX_MS (UINT64_MAX / CLK_MS(1))
+
+enum {
+    BURY_AGAIN_MS = 5000
+};
+
+static enum err end_entry(struct consumer_slot *slot, struct consumer_entry *entry)
+{
+    entry->state = CONSUMER_ENDED;
+    slot->page.is_dirty = true;
+    slot->is_dirty = true;
+    return stream_release(slot->open, entry->seq);
+}
+
+static void note_answered(struct consumer_work *work, const struct consumer_config *config,
+                          const struct consumer_entry *entry)
+{
+    work->outcome->verdict = CONSUMER_DONE;
+    work->outcome->value = entry->deliveries;
+    work->outcome->sampled_ms = 0;
+    if (entry->consumer_seq % 100 < config->sample_percent) {
+        clk_ms anew_ms = consumer_deadline(config, entry->deliveries, work->a->time_ms);
+        work->outcome->sampled_ms = 1 + (anew_ms > entry->due_ms ? anew_ms - entry->due_ms : 0);
+    }
+}
+
+/* Page by page from the oldest. A release asks this consumer about that message alone: the page
+ * stays. */
+static enum err ack_up_to(struct consumer_work *work, struct consumer_slot *slot, uint64_t seq)
+{
+    struct apply *a = work->a;
+    struct consumer_page *page = &slot->page;
+    for (;;) {
+        struct consumer_head head;
+        enum err err = consumer_page_store(a, &slot->consumer, page);
+        err = err == ERR_OK ? consumer_head_seek(a->txn, &slot->consumer, 0, &head) : err;
+        if (err != ERR_OK || head.first_seq > seq) {
+            return err == ERR_NOT_FOUND ? ERR_OK : err;
+        }
+        err = consumer_page_read(&head, page);
+        for (uint32_t i = 0; err == ERR_OK && i < page->count && page->entries[i].seq <= seq; i++) {
+            note_answered(work, &slot->consumer.config, &page->entries[i]);
+            err = end_entry(slot, &page->entries[i]);
+        }
+        if (err != ERR_OK) {
+            return err;
+        }
+    }
+}
+
+static enum err store_letter(struct consumer_slot *slot, const struct consumer_letter *letter,
+                             bool *ret_stored)
+{
+    struct stream_open *target;
+    struct stream_result result = {0};
+    struct stream_publish publish = {.message = {letter->subject, letter->headers, letter->data}};
+    enum err err = stream_open_other(slot->open, letter->stream, &target);
+    err = err == ERR_OK ? stream_store(target, &publish, &result) : err;
+    *ret_stored = err == ERR_OK && result.error == 0;
+    return err == ERR_NOT_FOUND ? ERR_OK : err;
+}
+
+static enum err bury_message(struct consumer_work *work, struct consumer_slot *slot,
+                             const struct consumer_op *op)
+{
+    bool is_safe = true;
+    struct consumer_entry *entry = NULL;
+    enum err err = op->letter.stream == 0 ? ERR_OK : store_letter(slot, &op->letter, &is_safe);
+    /* Storing may have asked this consumer about another message, and changed its page. */
+    if (err == ERR_OK) {
+        err = consumer_page_find(work->a->txn, work->a, &slot->consumer, &slot->page, op->seq,
+                                 &entry);
+    }
+    if (err != ERR_OK) {
+        return err;
+    }
+    if (is_safe) {
+        return end_entry(slot, entry);
+    }
+    if (!consumer_is_exhausted(&slot->consumer, entry)) {
+        entry->state = CONSUMER_TERMINATED;
+    }
+    entry->due_ms = work->a->time_ms + BURY_AGAIN_MS;
+    slot->page.is_dirty = true;
+    slot->is_dirty = true;
+    work->outcome->verdict = CONSUMER_LETTER_REFUSED;
+    return ERR_OK;
+}
+
+/* False: it is about an earlier delivery, or the message is dying. */
+static bool reschedule_entry(const struct consumer *consumer, struct consumer_entry *entry,
+                             const struct consumer_op *op, clk_ms now_ms)
+{
+    bool is_newest = op->consumer_seq == 0 || op->consumer_seq == entry->consumer_seq;
+    if (entry->state != CONSUMER_OUT || entry->deliveries == 0) {
+        return false;
+    }
+    if (op->kind == CONSUMER_OP_PROGRESS) {
+        entry->due_ms = consumer_deadline(&consumer->config, entry->deliveries, now_ms);
+    } else if (op->kind == CONSUMER_OP_TERM) {
+        entry->state = CONSUMER_TERMINATED;
+        entry->due_ms = now_ms;
+    } else if (!is_newest) {
+        return false;
+    } else if (op->kind == CONSUMER_OP_RETURN) {
+        entry->deliveries--;
+        entry->due_ms = now_ms;
+    } else {
+        uint64_t delay_ms = op->delay_ms < DELAY_MAX_MS ? op->delay_ms : DELAY_MAX_MS;
+        entry->due_ms = now_ms + (consumer_is_exhausted(consumer, entry) ? 0 : delay_ms);
+    }
+    return true;
+}
+
+enum err consumer_answer(struct consumer_work *work, struct consumer_slot *slot,
+                         const struct consumer_op *op)
+{
+    const struct consumer *consumer = &slot->consumer;
+    work->outcome->verdict = CONSUMER_NOT_PENDING;
+    if (op->kind == CONSUMER_OP_ACK && consumer->config.acks != CONSUMER_ACKS_EXPLICIT) {
+        return ack_up_to(work, slot, op->seq);
+    }
+    struct consumer_entry *entry;
+    enum err err =
+        consumer_page_find(work->a->txn, work->a, consumer, &slot->page, op->seq, &entry);
+    if (err != ERR_OK || entry->state == CONSUMER_HELD) {
+        return err == ERR_NOT_FOUND ? ERR_OK : err;
+    }
+    note_answered(work, &consumer->config, entry);
+    bool keeps_dead = consumer->config.dead != CONSUMER_DEAD_NONE;
+    if (op->kind == CONSUMER_OP_ACK || (op->kind == CONSUMER_OP_TERM && !keeps_dead)) {
+        return end_entry(slot, entry);
+    }
+    if (op->kind == CONSUMER_OP_BURY) {
+        return bury_message(work, slot, op);
+    }
+    if (!reschedule_entry(consumer, entry, op, work->a->time_ms)) {
+        work->outcome->verdict = CONSUMER_NOT_PENDING;
+        return ERR_OK;
+    }
+    slot->page.is_dirty = true;
+    slot->is_dirty = true;
+    return ERR_OK;
+}

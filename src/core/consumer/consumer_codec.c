@@ -1,0 +1,222 @@
+/* Consumers: configurations, operations and their results as bytes.
+ *
+ * Place: core/consumer. The layouts are in consumer_priv.h. */
+#include "consumer/consumer_priv.h"
+
+#include "subject/subject.h"
+
+#include <stddef.h>
+
+#define AT(field) offsetof(struct consumer_config, field)
+
+/* In the order of their bytes. */
+static const size_t config_texts[] = {
+    AT(name),          AT(description),  AT(filters), AT(deliver_subject),
+    AT(deliver_group), AT(dead_subject), AT(sample),  AT(metadata)};
+static const size_t config_flags[] = {AT(is_durable),     AT(is_named),     AT(has_filter_list),
+                                      AT(flow_control),   AT(headers_only), AT(mem_storage),
+                                      AT(replay_original)};
+static const size_t config_numbers[] = {
+    AT(start_seq),   AT(start_time_ns),  AT(ack_wait_ns),    AT(max_deliver), AT(max_ack_pending),
+    AT(max_waiting), AT(max_batch),      AT(max_expires_ns), AT(max_bytes),   AT(heartbeat_ns),
+    AT(inactive_ns), AT(rate_limit_bps), AT(sample_percent), AT(replicas),    AT(key_tokens)};
+
+#define FIELDS(table) (sizeof(table) / sizeof((table)[0]))
+
+static void write_consumer_config(struct writer *w, const struct consumer_config *config)
+{
+    const char *base = (const char *)config;
+    write_u8(w, CONSUMER_ROW_VERSION);
+    for (size_t i = 0; i < FIELDS(config_texts); i++) {
+        write_blob(w, *(const struct bytes *)(const void *)(base + config_texts[i]));
+    }
+    uint64_t flags = 0;
+    for (size_t i = 0; i < FIELDS(config_flags); i++) {
+        flags |= (uint64_t) * (const bool *)(base + config_flags[i]) << i;
+    }
+    write_varint(w, flags);
+    write_u8(w, (uint8_t)config->start);
+    write_u8(w, (uint8_t)config->acks);
+    write_u8(w, (uint8_t)config->dead);
+    for (size_t i = 0; i < FIELDS(config_numbers); i++) {
+        write_varint(w, *(const uint64_t *)(const void *)(base + config_numbers[i]));
+    }
+    write_varint(w, config->backoff_count);
+    for (uint32_t i = 0; i < config->backoff_count && i < CONSUMER_BACKOFF_MAX; i++) {
+        write_varint(w, config->backoff_ns[i]);
+    }
+}
+
+bool consumer_config_read(struct bytes bytes, struct consumer_config *config)
+{
+    char *base = (char *)config;
+    struct reader r = reader_of(bytes);
+    uint8_t version = read_u8(&r);
+    for (size_t i = 0; i < FIELDS(config_texts); i++) {
+        *(struct bytes *)(void *)(base + config_texts[i]) = read_blob(&r, CONSUMER_CONFIG_MAX);
+    }
+    uint64_t flags = read_varint(&r);
+    for (size_t i = 0; i < FIELDS(config_flags); i++) {
+        *(bool *)(base + config_flags[i]) = (flags >> i & 1) != 0;
+    }
+    config->start = (enum consumer_start)read_u8(&r);
+    config->acks = (enum consumer_acks)read_u8(&r);
+    config->dead = (enum consumer_dead)read_u8(&r);
+    for (size_t i = 0; i < FIELDS(config_numbers); i++) {
+        *(uint64_t *)(void *)(base + config_numbers[i]) = read_varint(&r);
+    }
+    uint64_t steps = read_varint(&r);
+    if (steps > CONSUMER_BACKOFF_MAX) {
+        return false;
+    }
+    config->backoff_count = (uint32_t)steps;
+    for (uint32_t i = 0; i < config->backoff_count; i++) {
+        config->backoff_ns[i] = read_varint(&r);
+    }
+    return version == CONSUMER_ROW_VERSION && flags >> FIELDS(config_flags) == 0 &&
+           config->start <= CONSUMER_START_LAST_PER_SUBJECT &&
+           config->acks <= CONSUMER_ACKS_EXPLICIT && config->dead <= CONSUMER_DEAD_SUBJECT &&
+           apply_body_whole(&r);
+}
+
+bool consumer_config_is_valid(const struct consumer_config *config)
+{
+    struct bytes rest = config->filters;
+    struct bytes filter;
+    for (size_t count = 1; stream_list_next(&rest, &filter); count++) {
+        if (count > CONSUMER_FILTERS_MAX || !subject_is_filter(filter)) {
+            return false;
+        }
+    }
+    bool is_explicit = config->acks == CONSUMER_ACKS_EXPLICIT;
+    return config->name.len > 0 && config->name.len <= CONSUMER_NAME_MAX &&
+           (is_explicit || (config->key_tokens == 0 && config->dead == CONSUMER_DEAD_NONE));
+}
+
+static void write_op_fields(struct writer *w, const struct consumer_op *op)
+{
+    if (op->kind == CONSUMER_OP_PUT) {
+        write_u8(w, (uint8_t)op->put);
+        write_consumer_config(w, op->config);
+        return;
+    }
+    write_varint(w, op->seq);
+    if (op->kind == CONSUMER_OP_DELIVER) {
+        write_varint(w, op->count);
+        write_varint(w, op->overhead);
+        write_varint(w, op->bytes);
+    } else if (op->kind == CONSUMER_OP_BURY) {
+        write_varint(w, op->letter.stream);
+        write_blob(w, op->letter.subject);
+        write_blob(w, op->letter.headers);
+        write_blob(w, op->letter.data);
+    } else if (op->kind != CONSUMER_OP_ACK) {
+        write_varint(w, op->consumer_seq);
+        write_varint(w, op->delay_ms);
+    }
+}
+
+enum err consumer_write(struct stream_batch *batch, uint64_t stream, const struct consumer_op *op)
+{
+    if (op->name.len > CONSUMER_NAME_MAX || op->count > CONSUMER_BATCH_MAX) {
+        return ERR_TOO_LARGE;
+    }
+    /* All but two kinds fit here: an acknowledgement allocates nothing. */
+    uint8_t small[CONSUMER_NAME_MAX + 64];
+    struct buf body = {.data = small, .cap = sizeof(small), .max = sizeof(small)};
+    bool is_large = op->kind == CONSUMER_OP_PUT || op->kind == CONSUMER_OP_BURY;
+    if (is_large) {
+        buf_init(&body, op->kind == CONSUMER_OP_PUT ? CONSUMER_CONFIG_MAX : STREAM_BATCH_BYTES);
+    }
+    struct writer w = writer_of(&body);
+    write_blob(&w, op->name);
+    write_varint(&w, op->id);
+    write_op_fields(&w, op);
+    uint8_t number = (uint8_t)(STREAM_OP_CONSUMER + op->kind);
+    enum err err =
+        w.err == ERR_OK ? stream_write(batch, number, stream, buf_bytes(&body)) : ERR_TOO_LARGE;
+    if (is_large) {
+        buf_done(&body);
+    }
+    return err;
+}
+
+static bool read_op_fields(struct reader *r, struct consumer_op *op, struct bytes *ret_config)
+{
+    if (op->kind == CONSUMER_OP_PUT) {
+        op->put = (enum consumer_put)read_u8(r);
+        *ret_config = read_raw(r, reader_left(r));
+        return op->put <= CONSUMER_PUT_UPDATE && ret_config->len <= CONSUMER_CONFIG_MAX;
+    }
+    op->seq = read_varint(r);
+    if (op->kind == CONSUMER_OP_DELIVER) {
+        uint64_t count = read_varint(r);
+        uint64_t overhead = read_varint(r);
+        op->count = (uint32_t)count;
+        op->overhead = (uint32_t)overhead;
+        op->bytes = read_varint(r);
+        return count <= CONSUMER_BATCH_MAX && overhead <= UINT32_MAX;
+    }
+    if (op->kind == CONSUMER_OP_BURY) {
+        op->letter.stream = read_varint(r);
+        op->letter.subject = read_blob(r, TABLE_VALUE_MAX);
+        op->letter.headers = read_blob(r, TABLE_VALUE_MAX);
+        op->letter.data = read_blob(r, TABLE_VALUE_MAX);
+    } else if (op->kind != CONSUMER_OP_ACK) {
+        op->consumer_seq = read_varint(r);
+        op->delay_ms = read_varint(r);
+    }
+    return true;
+}
+
+bool consumer_op_read(uint8_t number, struct bytes body, struct consumer_op *op,
+                      struct bytes *ret_config)
+{
+    struct reader r = reader_of(body);
+    *op = (struct consumer_op){.kind = (enum consumer_op_kind)(number - STREAM_OP_CONSUMER)};
+    op->name = read_blob(&r, CONSUMER_NAME_MAX);
+    op->id = read_varint(&r);
+    return op->kind >= CONSUMER_OP_PUT && op->kind <= CONSUMER_OP_MOVE &&
+           read_op_fields(&r, op, ret_config) && apply_body_whole(&r);
+}
+
+enum err consumer_result_write(const struct consumer_outcome *outcome, struct buf *to)
+{
+    buf_clear(to);
+    struct writer w = writer_of(to);
+    write_u8(&w, (uint8_t)outcome->verdict);
+    write_varint(&w, outcome->value);
+    write_varint(&w, outcome->sampled_ms);
+    for (uint32_t i = 0; i < outcome->count; i++) {
+        write_varint(&w, outcome->deliveries[i].seq);
+        write_varint(&w, outcome->deliveries[i].consumer_seq);
+        write_varint(&w, outcome->deliveries[i].deliveries);
+    }
+    return w.err;
+}
+
+enum err consumer_result_decode(struct bytes bytes, struct consumer_result *ret_result)
+{
+    struct reader r = reader_of(bytes);
+    uint8_t verdict = read_u8(&r);
+    uint64_t value = read_varint(&r);
+    uint64_t sampled_ms = read_varint(&r);
+    if (!reader_ok(&r) || verdict > CONSUMER_LETTER_REFUSED) {
+        return ERR_BAD_INPUT;
+    }
+    *ret_result = (struct consumer_result){(enum consumer_verdict)verdict, value, sampled_ms, r};
+    return ERR_OK;
+}
+
+bool consumer_result_next(struct consumer_result *result, struct consumer_delivery *ret_delivery)
+{
+    struct consumer_delivery delivery;
+    delivery.seq = read_varint(&result->deliveries);
+    delivery.consumer_seq = read_varint(&result->deliveries);
+    delivery.deliveries = read_varint(&result->deliveries);
+    if (!reader_ok(&result->deliveries)) {
+        return false;
+    }
+    *ret_delivery = delivery;
+    return true;
+}

@@ -1,0 +1,187 @@
+/* Consumers: which of them can get a subject, for streams whose retention depends on that.
+ *
+ * Place: core/consumer. A filter is kept under its tokens before the first wildcard, so a subject
+ * finds those that can match with one look-up for each of its tokens, however many others there
+ * are. */
+#include "consumer/consumer_priv.h"
+
+#include "subject/subject.h"
+
+enum {
+    FILTER_PREFIX_MAX = 200,
+    FILTER_SUFFIX = 1 + 8 + 2
+};
+
+/* Whole tokens, each with a dot behind it. */
+struct filter_prefix {
+    size_t len;
+    uint8_t data[FILTER_PREFIX_MAX + FILTER_SUFFIX];
+};
+
+static bool prefix_take_token(struct filter_prefix *prefix, struct bytes *rest)
+{
+    struct bytes token;
+    if (!subject_next_token(rest, &token) || bytes_eq_str(token, "*") || bytes_eq_str(token, ">") ||
+        token.len == 0 || prefix->len + token.len >= FILTER_PREFIX_MAX) {
+        return false;
+    }
+    memcpy(prefix->data + prefix->len, token.data, token.len);
+    prefix->len += token.len;
+    prefix->data[prefix->len++] = '.';
+    return true;
+}
+
+static struct bytes filter_row_key(struct consumer_key *key, const struct consumer *consumer,
+                                   struct bytes filter, uint16_t place)
+{
+    struct filter_prefix prefix = {0};
+    while (prefix_take_token(&prefix, &filter)) {
+    }
+    put_u64_be(prefix.data + prefix.len + 1, consumer->id);
+    put_u16(prefix.data + prefix.len + 9, __builtin_bswap16(place));
+    return consumer_key_of(key, consumer->stream, CONSUMER_ROW_FILTER,
+                           bytes_of(prefix.data, prefix.len + FILTER_SUFFIX));
+}
+
+static struct bytes filters_or_all(const struct consumer_config *config)
+{
+    return config->filters.len > 0 ? config->filters : BYTES_LITERAL(">");
+}
+
+enum err consumer_index_add(struct apply *a, const struct consumer *consumer)
+{
+    struct bytes rest = filters_or_all(&consumer->config);
+    struct bytes filter;
+    enum err err = ERR_OK;
+    for (uint16_t place = 0; err == ERR_OK && stream_list_next(&rest, &filter); place++) {
+        buf_clear(a->record);
+        struct writer w = writer_of(a->record);
+        write_u8(&w, CONSUMER_ROW_VERSION);
+        write_blob(&w, filter);
+        write_raw(&w, consumer->config.name);
+        struct consumer_key room;
+        struct bytes key = filter_row_key(&room, consumer, filter, place);
+        err =
+            w.err == ERR_OK ? table_put(a->txn, TABLE_CONSUMERS, key, buf_bytes(a->record)) : w.err;
+    }
+    return err;
+}
+
+enum err consumer_index_remove(struct apply *a, const struct consumer *consumer)
+{
+    struct bytes rest = filters_or_all(&consumer->config);
+    struct bytes filter;
+    enum err err = ERR_OK;
+    for (uint16_t place = 0; err == ERR_OK && stream_list_next(&rest, &filter); place++) {
+        struct consumer_key key;
+        err = table_delete(a->txn, TABLE_CONSUMERS, filter_row_key(&key, consumer, filter, place));
+    }
+    return err == ERR_NOT_FOUND ? ERR_CORRUPT : err;
+}
+
+static enum err read_filter_row(struct bytes row, struct bytes *ret_filter, struct bytes *ret_name)
+{
+    struct reader r = reader_of(row);
+    uint8_t version = read_u8(&r);
+    *ret_filter = read_blob(&r, CONSUMER_CONFIG_MAX);
+    *ret_name = read_raw(&r, reader_left(&r));
+    bool is_row = version == CONSUMER_ROW_VERSION && ret_name->len <= CONSUMER_NAME_MAX;
+    return is_row && reader_ok(&r) ? ERR_OK : ERR_CORRUPT;
+}
+
+/* Both visitors end their scan with ERR_EXISTS when they have found what they look for. */
+static enum err found_or_not(enum err err, bool *ret_found)
+{
+    if (err != ERR_OK && err != ERR_EXISTS) {
+        return err;
+    }
+    *ret_found = err == ERR_EXISTS;
+    return ERR_OK;
+}
+
+static enum err visit_for_overlap(void *context, struct bytes key, struct bytes value)
+{
+    (void)key;
+    const struct consumer_config *const *config = context;
+    struct bytes other;
+    struct bytes name;
+    enum err err = read_filter_row(value, &other, &name);
+    if (err != ERR_OK || bytes_eq(name, (*config)->name)) {
+        return err;
+    }
+    struct bytes rest = filters_or_all(*config);
+    struct bytes filter;
+    while (stream_list_next(&rest, &filter)) {
+        if (subject_overlaps(filter, other)) {
+            return ERR_EXISTS;
+        }
+    }
+    return ERR_OK;
+}
+
+enum err consumer_index_overlaps(struct table_txn *txn, uint64_t stream,
+                                 const struct consumer_config *config, bool *ret_overlaps)
+{
+    struct consumer_key key;
+    struct bytes prefix = consumer_key_of(&key, stream, CONSUMER_ROW_FILTER, (struct bytes){0});
+    return found_or_not(table_each(txn, TABLE_CONSUMERS, prefix, visit_for_overlap, &config),
+                        ret_overlaps);
+}
+
+struct need {
+    struct consumer_work *work;
+    const struct stream *stream;
+    uint64_t seq;
+    struct bytes subject;
+};
+
+/* ERR_NOT_FOUND: it is done with the message. */
+static enum err still_wanted_by(const struct need *need, struct bytes name)
+{
+    struct apply *a = need->work->a;
+    struct consumer_entry *entry;
+    struct consumer_slot *slot = consumer_slot_of(need->work, need->stream->id, name);
+    if (slot != NULL) {
+        return need->seq > slot->consumer.delivered.seq
+                   ? ERR_OK
+                   : consumer_page_find(a->txn, a, &slot->consumer, &slot->page, need->seq, &entry);
+    }
+    struct consumer consumer;
+    struct consumer_page page;
+    page.count = 0;
+    enum err err = consumer_state_get(a->txn, need->stream->id, name, &consumer);
+    if (err != ERR_OK || need->seq > consumer.delivered.seq) {
+        return err == ERR_NOT_FOUND ? ERR_CORRUPT : err;
+    }
+    return consumer_page_find(a->txn, NULL, &consumer, &page, need->seq, &entry);
+}
+
+static enum err visit_for_need(void *context, struct bytes key, struct bytes value)
+{
+    (void)key;
+    const struct need *need = context;
+    struct bytes filter;
+    struct bytes name;
+    enum err err = read_filter_row(value, &filter, &name);
+    if (err != ERR_OK || !subject_matches(filter, need->subject)) {
+        return err;
+    }
+    err = need->seq > need->stream->last ? ERR_OK : still_wanted_by(need, name);
+    return err == ERR_OK ? ERR_EXISTS : err == ERR_NOT_FOUND ? ERR_OK : err;
+}
+
+enum err consumer_needs(void *self, struct stream_open *open, uint64_t sequence,
+                        struct bytes subject, bool *ret_needed)
+{
+    struct need need = {self, stream_state(open), sequence, subject};
+    struct filter_prefix prefix = {0};
+    struct bytes rest = subject;
+    enum err err;
+    do {
+        struct consumer_key room;
+        struct bytes key = consumer_key_of(&room, need.stream->id, CONSUMER_ROW_FILTER,
+                                           bytes_of(prefix.data, prefix.len + 1));
+        err = table_each(need.work->a->txn, TABLE_CONSUMERS, key, visit_for_need, &need);
+    } while (err == ERR_OK && prefix_take_token(&prefix, &rest));
+    return found_or_not(err, ret_needed);
+}

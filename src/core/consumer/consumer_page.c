@@ -1,0 +1,266 @@
+/* Consumers: pending messages, in pages of some six bytes for each.
+ *
+ * Place: core/consumer; the layout is in consumer_priv.h. An acknowledgement marks its entry in the
+ * page that is in memory; the row is written when another page is wanted, or the entry of the log
+ * ends. */
+#include "consumer/consumer_priv.h"
+
+#define OPEN_TOP UINT64_MAX
+
+enum {
+    PAGE_PREFIX = CONSUMER_KEY_HEAD + 8
+};
+
+static struct bytes page_key(struct consumer_key *key, const struct consumer *consumer,
+                             uint64_t top)
+{
+    uint8_t rest[16];
+    put_u64_be(rest, consumer->id);
+    put_u64_be(rest + 8, top);
+    return consumer_key_of(key, consumer->stream, CONSUMER_ROW_PAGE, bytes_of(rest, sizeof(rest)));
+}
+
+static enum err read_page_head(struct bytes key, struct bytes value, struct consumer_head *ret_head)
+{
+    struct reader r = reader_of(value);
+    struct consumer_head head;
+    uint8_t version = read_u8(&r);
+    head.count = read_varint(&r);
+    head.held = read_varint(&r);
+    head.redelivered = read_varint(&r);
+    head.first_seq = read_varint(&r);
+    head.first_consumer_seq = read_varint(&r);
+    head.due_ms = read_varint(&r);
+    head.entries = read_raw(&r, reader_left(&r));
+    if (!reader_ok(&r) || version != CONSUMER_ROW_VERSION || key.len != PAGE_PREFIX + 8 ||
+        head.count == 0 || head.count > CONSUMER_PAGE_ENTRIES) {
+        return ERR_CORRUPT;
+    }
+    head.top = get_u64_be(key.data + PAGE_PREFIX);
+    *ret_head = head;
+    return ERR_OK;
+}
+
+enum err consumer_head_seek(struct table_txn *txn, const struct consumer *consumer, uint64_t seq,
+                            struct consumer_head *ret_head)
+{
+    struct consumer_key key;
+    struct bytes from = page_key(&key, consumer, seq);
+    struct table_scan scan;
+    enum err err =
+        table_scan_from(&scan, txn, TABLE_CONSUMERS, bytes_of(from.data, PAGE_PREFIX), from);
+    if (err == ERR_OK) {
+        err = read_page_head(scan.key, scan.value, ret_head);
+    }
+    table_scan_end(&scan);
+    return err;
+}
+
+enum err consumer_head_next(struct table_txn *txn, const struct consumer *consumer,
+                            struct consumer_head *head)
+{
+    return head->top == OPEN_TOP ? ERR_NOT_FOUND
+                                 : consumer_head_seek(txn, consumer, head->top + 1, head);
+}
+
+/* Differences of either sign, small ones as small numbers. */
+static void write_step(struct writer *w, uint64_t from, uint64_t to)
+{
+    uint64_t step = to - from;
+    write_varint(w, step << 1 ^ (0 - (step >> 63)));
+}
+
+static uint64_t read_step(struct reader *r, uint64_t from)
+{
+    uint64_t folded = read_varint(r);
+    return from + (folded >> 1 ^ (0 - (folded & 1)));
+}
+
+enum err consumer_page_read(const struct consumer_head *head, struct consumer_page *page)
+{
+    struct reader r = reader_of(head->entries);
+    struct consumer_entry entry = {.seq = head->first_seq};
+    for (uint32_t i = 0; i < head->count; i++) {
+        entry.seq += read_varint(&r);
+        entry.consumer_seq = read_step(&r, entry.consumer_seq);
+        entry.first_consumer_seq = read_step(&r, entry.consumer_seq);
+        entry.due_ms = read_step(&r, entry.due_ms);
+        uint64_t both = read_varint(&r);
+        entry.deliveries = both >> 2;
+        entry.state = (enum consumer_state)(both & 3);
+        entry.key = (uint32_t)read_varint(&r);
+        page->entries[i] = entry;
+    }
+    page->top = head->top;
+    page->count = (uint32_t)head->count;
+    page->is_stored = true;
+    page->is_dirty = false;
+    return apply_body_whole(&r) ? ERR_OK : ERR_CORRUPT;
+}
+
+static void drop_ended(struct consumer_page *page)
+{
+    uint32_t kept = 0;
+    for (uint32_t i = 0; i < page->count; i++) {
+        if (page->entries[i].state != CONSUMER_ENDED) {
+            page->entries[kept++] = page->entries[i];
+        }
+    }
+    page->count = kept;
+}
+
+static void write_page_head(struct writer *w, const struct consumer_page *page)
+{
+    struct consumer_head head = {.due_ms = CLK_NEVER};
+    for (uint32_t i = 0; i < page->count; i++) {
+        const struct consumer_entry *entry = &page->entries[i];
+        head.redelivered += entry->deliveries > 1;
+        if (entry->state == CONSUMER_HELD) {
+            head.held++;
+        } else if (entry->due_ms < head.due_ms) {
+            head.due_ms = entry->due_ms;
+        }
+    }
+    write_u8(w, CONSUMER_ROW_VERSION);
+    write_varint(w, page->count);
+    write_varint(w, head.held);
+    write_varint(w, head.redelivered);
+    write_varint(w, page->entries[0].seq);
+    write_varint(w, page->entries[0].first_consumer_seq);
+    write_varint(w, head.due_ms);
+}
+
+static enum err encode_pending_page(const struct consumer_page *page, struct buf *to)
+{
+    buf_clear(to);
+    struct writer w = writer_of(to);
+    write_page_head(&w, page);
+    struct consumer_entry before = {.seq = page->entries[0].seq};
+    for (uint32_t i = 0; i < page->count; i++) {
+        const struct consumer_entry *entry = &page->entries[i];
+        write_varint(&w, entry->seq - before.seq);
+        write_step(&w, before.consumer_seq, entry->consumer_seq);
+        write_step(&w, entry->consumer_seq, entry->first_consumer_seq);
+        write_step(&w, before.due_ms, entry->due_ms);
+        write_varint(&w, entry->deliveries << 2 | entry->state);
+        write_varint(&w, entry->key);
+        before = *entry;
+    }
+    return w.err;
+}
+
+enum err consumer_page_store(struct apply *a, const struct consumer *consumer,
+                             struct consumer_page *page)
+{
+    if (!page->is_dirty) {
+        return ERR_OK;
+    }
+    drop_ended(page);
+    struct consumer_key room;
+    struct bytes key = page_key(&room, consumer, page->top);
+    bool was_stored = page->is_stored;
+    page->is_dirty = false;
+    page->is_stored = page->count > 0;
+    if (page->count == 0) {
+        return was_stored ? table_delete(a->txn, TABLE_CONSUMERS, key) : ERR_OK;
+    }
+    enum err err = encode_pending_page(page, a->record);
+    return err == ERR_OK ? table_put(a->txn, TABLE_CONSUMERS, key, buf_bytes(a->record)) : err;
+}
+
+static struct consumer_entry *entry_in_page(struct consumer_page *page, uint64_t seq)
+{
+    uint32_t low = 0;
+    uint32_t high = page->count;
+    while (low < high) {
+        uint32_t middle = (low + high) / 2;
+        if (page->entries[middle].seq < seq) {
+            low = middle + 1;
+        } else {
+            high = middle;
+        }
+    }
+    bool is_there = low < page->count && page->entries[low].seq == seq;
+    return is_there && page->entries[low].state != CONSUMER_ENDED ? &page->entries[low] : NULL;
+}
+
+enum err consumer_page_find(struct table_txn *txn, struct apply *a, const struct consumer *consumer,
+                            struct consumer_page *page, uint64_t seq,
+                            struct consumer_entry **ret_entry)
+{
+    if (seq <= consumer->floor.seq || seq > consumer->delivered.seq) {
+        return ERR_NOT_FOUND;
+    }
+    if (page->count == 0 || seq < page->entries[0].seq || seq > page->top) {
+        struct consumer_head head;
+        enum err err = a == NULL ? ERR_OK : consumer_page_store(a, consumer, page);
+        err = err == ERR_OK ? consumer_head_seek(txn, consumer, seq, &head) : err;
+        err = err == ERR_OK && seq < head.first_seq ? ERR_NOT_FOUND : err;
+        err = err == ERR_OK ? consumer_page_read(&head, page) : err;
+        if (err != ERR_OK) {
+            return err;
+        }
+    }
+    struct consumer_entry *entry = entry_in_page(page, seq);
+    if (entry == NULL) {
+        return ERR_NOT_FOUND;
+    }
+    *ret_entry = entry;
+    return ERR_OK;
+}
+
+static enum err load_open_page(struct apply *a, const struct consumer *consumer,
+                               struct consumer_page *page)
+{
+    struct consumer_head head;
+    enum err err = consumer_page_store(a, consumer, page);
+    err = err == ERR_OK ? consumer_head_seek(a->txn, consumer, OPEN_TOP, &head) : err;
+    if (err != ERR_NOT_FOUND) {
+        return err == ERR_OK ? consumer_page_read(&head, page) : err;
+    }
+    page->top = OPEN_TOP;
+    page->count = 0;
+    page->is_stored = false;
+    return ERR_OK;
+}
+
+/* The full page gets a row of its own. The open one's is written anew with the next message. */
+static enum err seal_open_page(struct apply *a, const struct consumer *consumer,
+                               struct consumer_page *page)
+{
+    bool was_stored = page->is_stored;
+    page->top = page->entries[page->count - 1].seq;
+    page->is_dirty = true;
+    enum err err = consumer_page_store(a, consumer, page);
+    page->top = OPEN_TOP;
+    page->count = 0;
+    page->is_stored = was_stored;
+    return err;
+}
+
+enum err consumer_page_append(struct apply *a, const struct consumer *consumer,
+                              struct consumer_page *page, const struct consumer_entry *entry)
+{
+    enum err err = page->top == OPEN_TOP ? ERR_OK : load_open_page(a, consumer, page);
+    if (err == ERR_OK && page->count == CONSUMER_PAGE_ENTRIES) {
+        drop_ended(page);
+        err = page->count == CONSUMER_PAGE_ENTRIES ? seal_open_page(a, consumer, page) : ERR_OK;
+    }
+    if (err == ERR_OK) {
+        page->entries[page->count++] = *entry;
+        page->is_dirty = true;
+    }
+    return err;
+}
+
+enum err consumer_pages_delete(struct apply *a, const struct consumer *consumer)
+{
+    struct consumer_head head;
+    enum err err = consumer_head_seek(a->txn, consumer, 0, &head);
+    while (err == ERR_OK) {
+        struct consumer_key key;
+        err = table_delete(a->txn, TABLE_CONSUMERS, page_key(&key, consumer, head.top));
+        err = err == ERR_OK ? consumer_head_next(a->txn, consumer, &head) : err;
+    }
+    return err == ERR_NOT_FOUND ? ERR_OK : err;
+}

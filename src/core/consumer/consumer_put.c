@@ -1,0 +1,270 @@
+/* Consumers: made, changed, moved and deleted.
+ *
+ * Place: core/consumer. What depends on the stream or on its other consumers is judged here; what a
+ * configuration may say by itself, at the door. Source: the answers of nats-server 2.9.10. */
+#include "consumer/consumer_priv.h"
+
+static bool depends_on_consumers(const struct stream_open *open)
+{
+    return stream_rules(open)->retention != STREAM_LIMITS;
+}
+
+/* A consumer no longer wants what it did. A work queue keeps that for the next one. */
+static enum err review_interest(struct stream_open *open)
+{
+    const struct stream *stream = stream_state(open);
+    bool by_interest = stream_rules(open)->retention == STREAM_INTEREST;
+    return by_interest && stream->messages > 0 ? stream_review(open, stream->first, stream->last)
+                                               : ERR_OK;
+}
+
+/* others: how many consumers of other names the stream has. */
+static enum err judge_for_queue(struct consumer_work *work, struct stream_open *open,
+                                const struct consumer_config *config, uint64_t others)
+{
+    enum consumer_verdict *verdict = &work->outcome->verdict;
+    if (stream_rules(open)->retention != STREAM_WORK_QUEUE) {
+        return ERR_OK;
+    }
+    bool overlaps = false;
+    enum err err = consumer_index_overlaps(work->a->txn, stream_state(open)->id, config, &overlaps);
+    if (config->acks != CONSUMER_ACKS_EXPLICIT) {
+        *verdict = CONSUMER_QUEUE_NEEDS_ACKS;
+    } else if (others > 0 && config->filters.len == 0) {
+        *verdict = CONSUMER_QUEUE_UNFILTERED;
+    } else if (overlaps) {
+        *verdict = CONSUMER_QUEUE_OVERLAP;
+    } else if (config->start != CONSUMER_START_ALL) {
+        *verdict = CONSUMER_QUEUE_NEEDS_ALL;
+    }
+    return err;
+}
+
+static enum err last_of_filters(struct table_txn *txn, const struct stream *stream,
+                                struct bytes filters, uint64_t *ret_seq)
+{
+    struct bytes rest = filters.len > 0 ? filters : BYTES_LITERAL(">");
+    struct bytes filter;
+    uint64_t highest = 0;
+    while (stream_list_next(&rest, &filter)) {
+        uint64_t seq = 0;
+        enum err err = stream_last_of(txn, stream, filter, &seq);
+        if (err != ERR_OK && err != ERR_NOT_FOUND) {
+            return err;
+        }
+        highest = seq > highest ? seq : highest;
+    }
+    *ret_seq = highest == 0 ? stream->last + 1 : highest;
+    return ERR_OK;
+}
+
+static enum err choose_start(struct table_txn *txn, struct stream_open *open,
+                             struct consumer *consumer)
+{
+    const struct stream *stream = stream_state(open);
+    const struct consumer_config *config = &consumer->config;
+    uint64_t next = stream->first;
+    enum err err = stream_flush(open);
+    if (err != ERR_OK) {
+        return err;
+    }
+    switch (config->start) {
+    case CONSUMER_START_ALL:
+        break;
+    case CONSUMER_START_LAST:
+        err = last_of_filters(txn, stream, config->filters, &next);
+        break;
+    case CONSUMER_START_NEW:
+        next = stream->last + 1;
+        break;
+    case CONSUMER_START_SEQUENCE:
+        next = config->start_seq;
+        break;
+    case CONSUMER_START_TIME:
+        err = stream_first_at(txn, stream, config->start_time_ns, &next);
+        break;
+    case CONSUMER_START_LAST_PER_SUBJECT:
+        consumer->lasts_upto = stream->messages > stream->subjects ? stream->last : 0;
+        break;
+    }
+    next = next < stream->first ? stream->first : next;
+    consumer->delivered.seq = next > stream->last ? stream->last : next - (next > 0);
+    return err;
+}
+
+static enum err store_definition(struct apply *a, struct stream_open *open,
+                                 const struct consumer *consumer, struct bytes config_row)
+{
+    struct consumer_key room;
+    struct bytes key =
+        consumer_key_of(&room, consumer->stream, CONSUMER_ROW_CONFIG, consumer->config.name);
+    enum err err = table_put(a->txn, TABLE_CONSUMERS, key, config_row);
+    err = err == ERR_OK && depends_on_consumers(open) ? consumer_index_add(a, consumer) : err;
+    return err == ERR_OK ? consumer_state_put(a, consumer) : err;
+}
+
+static enum err create_consumer(struct consumer_work *work, struct stream_open *open,
+                                const struct consumer_config *config, struct bytes config_row)
+{
+    struct apply *a = work->a;
+    const struct stream *stream = stream_state(open);
+    uint64_t most = stream_rules(open)->max_consumers;
+    struct consumer_totals totals;
+    enum err err = consumer_totals_get(a->txn, stream->id, &totals);
+    if (err == ERR_OK &&
+        (totals.count >= CONSUMER_PER_STREAM_MAX || (most > 0 && totals.count >= most))) {
+        work->outcome->verdict = CONSUMER_TOO_MANY;
+        return ERR_OK;
+    }
+    err = err == ERR_OK ? judge_for_queue(work, open, config, totals.count) : err;
+    if (err != ERR_OK || work->outcome->verdict != CONSUMER_DONE) {
+        return err;
+    }
+    bool has_no_acks = config->acks == CONSUMER_ACKS_NONE;
+    struct consumer consumer = {.stream = stream->id,
+                                .id = ++totals.last_id,
+                                .version = 1,
+                                .created_ms = a->time_ms,
+                                .config = *config,
+                                .erased = stream->erased,
+                                .is_cursor = has_no_acks && !config->is_durable &&
+                                             !depends_on_consumers(open),
+                                .sender_acks = has_no_acks && depends_on_consumers(open)};
+    totals.count++;
+    work->outcome->verdict = CONSUMER_CREATED;
+    work->outcome->value = consumer.id;
+    err = choose_start(a->txn, open, &consumer);
+    err = err == ERR_OK ? consumer_totals_put(a, stream->id, &totals) : err;
+    return err == ERR_OK ? store_definition(a, open, &consumer, config_row) : err;
+}
+
+static enum consumer_fixed fixed_difference(const struct consumer_config *old,
+                                            const struct consumer_config *config)
+{
+    const bool differs[] = {
+        [CONSUMER_FIXED_DURABLE] = old->is_durable != config->is_durable,
+        [CONSUMER_FIXED_START] = old->start != config->start,
+        [CONSUMER_FIXED_START_SEQ] = old->start_seq != config->start_seq,
+        [CONSUMER_FIXED_START_TIME] = old->start_time_ns != config->start_time_ns,
+        [CONSUMER_FIXED_ACKS] = old->acks != config->acks,
+        [CONSUMER_FIXED_REPLAY] = old->replay_original != config->replay_original,
+        [CONSUMER_FIXED_HEARTBEAT] = old->heartbeat_ns != config->heartbeat_ns,
+        [CONSUMER_FIXED_FLOW_CONTROL] = old->flow_control != config->flow_control,
+        [CONSUMER_FIXED_MAX_WAITING] =
+            old->max_waiting != config->max_waiting ||
+            (old->deliver_subject.len == 0) != (config->deliver_subject.len == 0),
+        [CONSUMER_FIXED_KEYS] = old->key_tokens != config->key_tokens};
+    for (size_t i = 0; i < sizeof(differs); i++) {
+        if (differs[i]) {
+            return (enum consumer_fixed)i;
+        }
+    }
+    return CONSUMER_FIXED_NOTHING;
+}
+
+static enum err update_consumer(struct consumer_work *work, struct consumer_slot *slot,
+                                const struct consumer_config *config, struct bytes config_row)
+{
+    struct stream_open *open = slot->open;
+    enum consumer_fixed fixed = fixed_difference(&slot->consumer.config, config);
+    if (fixed != CONSUMER_FIXED_NOTHING) {
+        work->outcome->verdict = CONSUMER_FIXED;
+        work->outcome->value = fixed;
+        return ERR_OK;
+    }
+    struct consumer_totals totals;
+    enum err err = consumer_totals_get(work->a->txn, slot->consumer.stream, &totals);
+    err = err == ERR_OK ? judge_for_queue(work, open, config, totals.count - 1) : err;
+    if (err != ERR_OK || work->outcome->verdict != CONSUMER_DONE) {
+        return err;
+    }
+    bool has_other_filters = !bytes_eq(slot->consumer.config.filters, config->filters);
+    err = depends_on_consumers(open) ? consumer_index_remove(work->a, &slot->consumer) : ERR_OK;
+    err = err == ERR_OK ? consumer_slot_close(work, slot) : err;
+    struct consumer consumer = slot->consumer;
+    consumer.config = *config;
+    consumer.version++;
+    err = err == ERR_OK ? store_definition(work->a, open, &consumer, config_row) : err;
+    return err == ERR_OK && has_other_filters ? review_interest(open) : err;
+}
+
+enum err consumer_put(struct consumer_work *work, struct stream_open *open,
+                      const struct consumer_op *op, struct bytes config_row)
+{
+    struct consumer_outcome *outcome = work->outcome;
+    struct consumer_config config;
+    if (!consumer_config_read(config_row, &config) || !consumer_config_is_valid(&config)) {
+        outcome->verdict = CONSUMER_MALFORMED;
+        return ERR_OK;
+    }
+    struct consumer_slot *slot;
+    enum err err = consumer_slot_open(work, open, config.name, &slot);
+    if (err == ERR_NOT_FOUND && op->put == CONSUMER_PUT_UPDATE) {
+        outcome->verdict = CONSUMER_NOT_FOUND;
+        return ERR_OK;
+    }
+    if (err != ERR_OK) {
+        return err == ERR_NOT_FOUND ? create_consumer(work, open, &config, config_row) : err;
+    }
+    outcome->value = slot->consumer.id;
+    if (bytes_eq(buf_bytes(&slot->config_row), config_row)) {
+        return ERR_OK;
+    }
+    if (op->put == CONSUMER_PUT_CREATE) {
+        outcome->verdict = CONSUMER_EXISTS;
+        return ERR_OK;
+    }
+    return update_consumer(work, slot, &config, config_row);
+}
+
+enum err consumer_delete(struct consumer_work *work, struct consumer_slot *slot)
+{
+    struct apply *a = work->a;
+    struct stream_open *open = slot->open;
+    const struct consumer *consumer = &slot->consumer;
+    struct consumer_key room;
+    struct consumer_totals totals;
+    slot->open = NULL;
+    enum err err = consumer_totals_get(a->txn, consumer->stream, &totals);
+    if (err != ERR_OK) {
+        return err;
+    }
+    totals.count--;
+    err = consumer_totals_put(a, consumer->stream, &totals);
+    err = err == ERR_OK ? consumer_pages_delete(a, consumer) : err;
+    err = err == ERR_OK && depends_on_consumers(open) ? consumer_index_remove(a, consumer) : err;
+    struct bytes key =
+        consumer_key_of(&room, consumer->stream, CONSUMER_ROW_CONFIG, consumer->config.name);
+    err = err == ERR_OK ? table_delete(a->txn, TABLE_CONSUMERS, key) : err;
+    key = consumer_key_of(&room, consumer->stream, CONSUMER_ROW_STATE, consumer->config.name);
+    err = err == ERR_OK ? apply_delete(a, TABLE_CONSUMERS, key) : err;
+    return err == ERR_OK ? review_interest(open) : err;
+}
+
+enum err consumer_move(struct consumer_work *work, struct consumer_slot *slot,
+                       const struct consumer_op *op)
+{
+    struct consumer *consumer = &slot->consumer;
+    struct consumer_position *delivered = &consumer->delivered;
+    if (op->seq == 0 || op->seq > INT64_MAX || op->consumer_seq > INT64_MAX) {
+        work->outcome->verdict = CONSUMER_MALFORMED;
+        return ERR_OK;
+    }
+    struct consumer_position place = {.consumer_seq = op->consumer_seq, .seq = op->seq - 1};
+    if (consumer->is_cursor) {
+        place.time_ms =
+            place.consumer_seq > delivered->consumer_seq ? work->a->time_ms : delivered->time_ms;
+        if (place.seq >= delivered->seq && place.consumer_seq >= delivered->consumer_seq) {
+            *delivered = place;
+        }
+    } else if (delivered->time_ms == 0) {
+        *delivered = place;
+        consumer->floor = place;
+        consumer->version++; /* it has passed messages without taking them: tallies count anew */
+    } else {
+        work->outcome->verdict = CONSUMER_EXISTS;
+        return ERR_OK;
+    }
+    slot->is_dirty = true;
+    return ERR_OK;
+}

@@ -1,0 +1,351 @@
+/* Consumers: their rows; what comes next for one, and how much.
+ *
+ * Place: core/consumer; the layouts are in consumer_priv.h. */
+#include "consumer/consumer_priv.h"
+
+enum {
+    STATE_IS_CURSOR = 1,
+    STATE_SENDER_ACKS = 2
+};
+
+struct bytes consumer_key_of(struct consumer_key *key, uint64_t stream, uint8_t row,
+                             struct bytes rest)
+{
+    CHECK(rest.len <= CONSUMER_NAME_MAX);
+    put_u64_be(key->data, stream);
+    key->data[CONSUMER_KEY_HEAD - 1] = row;
+    if (rest.len > 0) {
+        memcpy(key->data + CONSUMER_KEY_HEAD, rest.data, rest.len);
+    }
+    key->len = CONSUMER_KEY_HEAD + rest.len;
+    return bytes_of(key->data, key->len);
+}
+
+bool consumer_of_change(struct bytes key, uint64_t *ret_stream, struct bytes *ret_name)
+{
+    if (key.len <= CONSUMER_KEY_HEAD || key.data[CONSUMER_KEY_HEAD - 1] != CONSUMER_ROW_STATE) {
+        return false;
+    }
+    *ret_stream = get_u64_be(key.data);
+    *ret_name = bytes_from(key, CONSUMER_KEY_HEAD);
+    return true;
+}
+
+static enum err get_named_row(struct table_txn *txn, uint64_t stream, uint8_t row,
+                              struct bytes name, struct bytes *ret_value)
+{
+    struct consumer_key key;
+    if (name.len > CONSUMER_NAME_MAX) {
+        return ERR_NOT_FOUND;
+    }
+    return table_get(txn, TABLE_CONSUMERS, consumer_key_of(&key, stream, row, name), ret_value);
+}
+
+static void read_consumer_position(struct reader *r, struct consumer_position *position)
+{
+    position->consumer_seq = read_varint(r);
+    position->seq = read_varint(r);
+    position->time_ms = read_varint(r);
+}
+
+static void write_consumer_position(struct writer *w, const struct consumer_position *position)
+{
+    write_varint(w, position->consumer_seq);
+    write_varint(w, position->seq);
+    write_varint(w, position->time_ms);
+}
+
+enum err consumer_state_get(struct table_txn *txn, uint64_t stream, struct bytes name,
+                            struct consumer *consumer)
+{
+    struct bytes row;
+    enum err err = get_named_row(txn, stream, CONSUMER_ROW_STATE, name, &row);
+    if (err != ERR_OK) {
+        return err;
+    }
+    struct reader r = reader_of(row);
+    uint8_t version = read_u8(&r);
+    uint8_t flags = read_u8(&r);
+    consumer->stream = stream;
+    consumer->is_cursor = (flags & STATE_IS_CURSOR) != 0;
+    consumer->sender_acks = (flags & STATE_SENDER_ACKS) != 0;
+    consumer->id = read_varint(&r);
+    consumer->version = read_varint(&r);
+    consumer->created_ms = read_varint(&r);
+    read_consumer_position(&r, &consumer->delivered);
+    read_consumer_position(&r, &consumer->floor);
+    consumer->lasts_upto = read_varint(&r);
+    consumer->taken = read_varint(&r);
+    consumer->erased = read_varint(&r);
+    return version == CONSUMER_ROW_VERSION && apply_body_whole(&r) ? ERR_OK : ERR_CORRUPT;
+}
+
+enum err consumer_state_put(struct apply *a, const struct consumer *consumer)
+{
+    buf_clear(a->record);
+    struct writer w = writer_of(a->record);
+    write_u8(&w, CONSUMER_ROW_VERSION);
+    write_u8(&w, (uint8_t)((consumer->is_cursor ? STATE_IS_CURSOR : 0) |
+                           (consumer->sender_acks ? STATE_SENDER_ACKS : 0)));
+    write_varint(&w, consumer->id);
+    write_varint(&w, consumer->version);
+    write_varint(&w, consumer->created_ms);
+    write_consumer_position(&w, &consumer->delivered);
+    write_consumer_position(&w, &consumer->floor);
+    write_varint(&w, consumer->lasts_upto);
+    write_varint(&w, consumer->taken);
+    write_varint(&w, consumer->erased);
+    struct consumer_key room;
+    struct bytes key =
+        consumer_key_of(&room, consumer->stream, CONSUMER_ROW_STATE, consumer->config.name);
+    return w.err == ERR_OK ? apply_put(a, TABLE_CONSUMERS, key, buf_bytes(a->record)) : w.err;
+}
+
+enum err consumer_config_row(struct table_txn *txn, uint64_t stream, struct bytes name,
+                             struct bytes *ret_row)
+{
+    enum err err = get_named_row(txn, stream, CONSUMER_ROW_CONFIG, name, ret_row);
+    return err == ERR_NOT_FOUND ? ERR_CORRUPT : err;
+}
+
+enum err consumer_get(struct table_txn *view, uint64_t stream, struct bytes name,
+                      struct consumer *ret_consumer)
+{
+    struct stream state;
+    struct consumer consumer;
+    struct bytes row = {0};
+    /* The rows of a dropped stream's consumers lie there for a while. */
+    enum err err = stream_get(view, stream, &state);
+    err = err == ERR_OK ? consumer_state_get(view, stream, name, &consumer) : err;
+    err = err == ERR_OK ? consumer_config_row(view, stream, name, &row) : err;
+    if (err != ERR_OK) {
+        return err;
+    }
+    if (!consumer_config_read(row, &consumer.config)) {
+        return ERR_CORRUPT;
+    }
+    *ret_consumer = consumer;
+    return ERR_OK;
+}
+
+struct name_visit {
+    consumer_name_fn *visit;
+    void *context;
+};
+
+static enum err visit_consumer_row(void *context, struct bytes key, struct bytes value)
+{
+    (void)value;
+    const struct name_visit *names = context;
+    return names->visit(names->context, bytes_from(key, CONSUMER_KEY_HEAD));
+}
+
+enum err consumer_each(struct table_txn *view, uint64_t stream, consumer_name_fn *visit,
+                       void *context)
+{
+    struct stream state;
+    struct consumer_key key;
+    struct bytes prefix = consumer_key_of(&key, stream, CONSUMER_ROW_STATE, (struct bytes){0});
+    struct name_visit names = {visit, context};
+    enum err err = stream_get(view, stream, &state);
+    return err == ERR_OK ? table_each(view, TABLE_CONSUMERS, prefix, visit_consumer_row, &names)
+                         : err;
+}
+
+enum err consumer_totals_get(struct table_txn *txn, uint64_t stream,
+                             struct consumer_totals *ret_totals)
+{
+    struct bytes row;
+    struct consumer_totals totals = {0};
+    enum err err = get_named_row(txn, stream, CONSUMER_ROW_TOTALS, (struct bytes){0}, &row);
+    if (err == ERR_OK) {
+        struct reader r = reader_of(row);
+        uint8_t version = read_u8(&r);
+        totals.count = read_varint(&r);
+        totals.last_id = read_varint(&r);
+        err = version == CONSUMER_ROW_VERSION && apply_body_whole(&r) ? ERR_OK : ERR_CORRUPT;
+    }
+    if (err != ERR_OK && err != ERR_NOT_FOUND) {
+        return err;
+    }
+    *ret_totals = totals;
+    return ERR_OK;
+}
+
+enum err consumer_totals_put(struct apply *a, uint64_t stream, const struct consumer_totals *totals)
+{
+    buf_clear(a->record);
+    struct writer w = writer_of(a->record);
+    write_u8(&w, CONSUMER_ROW_VERSION);
+    write_varint(&w, totals->count);
+    write_varint(&w, totals->last_id);
+    struct consumer_key room;
+    struct bytes key = consumer_key_of(&room, stream, CONSUMER_ROW_TOTALS, (struct bytes){0});
+    return w.err == ERR_OK ? table_put(a->txn, TABLE_CONSUMERS, key, buf_bytes(a->record)) : w.err;
+}
+
+enum err consumer_total(struct table_txn *view, uint64_t stream, uint64_t *ret_total)
+{
+    struct consumer_totals totals;
+    enum err err = consumer_totals_get(view, stream, &totals);
+    if (err == ERR_OK) {
+        *ret_total = totals.count;
+    }
+    return err;
+}
+
+static struct stream_choice choice_after(const struct consumer *consumer, uint64_t after,
+                                         uint64_t to)
+{
+    return (struct stream_choice){.filters = consumer->config.filters,
+                                  .from = after + 1,
+                                  .to = to,
+                                  .lasts_to =
+                                      after < consumer->lasts_upto ? consumer->lasts_upto : 0};
+}
+
+void consumer_search(struct stream_cursor *cursor, struct table_txn *txn,
+                     const struct stream *stream, const struct consumer *consumer, uint64_t after,
+                     uint64_t to)
+{
+    struct stream_choice choice = choice_after(consumer, after, to);
+    stream_cursor_init(cursor, txn, stream, &choice);
+    cursor->effort = CONSUMER_SEARCH_ROWS;
+}
+
+enum err consumer_search_end(const struct stream_cursor *cursor, enum err err,
+                             struct consumer_position *position, enum consumer_stop *ret_stop)
+{
+    if (err != ERR_NOT_FOUND && err != ERR_INCOMPLETE) {
+        return err;
+    }
+    if (cursor->next > position->seq + 1) {
+        position->seq = cursor->next - 1;
+    }
+    *ret_stop = err == ERR_NOT_FOUND ? CONSUMER_STOP_END : CONSUMER_STOP_SCAN;
+    return ERR_OK;
+}
+
+bool consumer_fits(const struct stream_item *item, uint32_t overhead, uint64_t *bytes_left)
+{
+    uint64_t size = (uint64_t)item->size - STREAM_STORED_HEAD + overhead;
+    if (size > *bytes_left) {
+        return false;
+    }
+    *bytes_left -= size;
+    return true;
+}
+
+enum err consumer_cursor_next(struct table_txn *view, const struct consumer *consumer,
+                              struct consumer_position *cursor, struct consumer_take *take)
+{
+    struct stream stream;
+    enum err err = stream_get(view, consumer->stream, &stream);
+    if (err != ERR_OK) {
+        return err;
+    }
+    struct stream_cursor search;
+    consumer_search(&search, view, &stream, consumer, cursor->seq, take->seq_max);
+    uint64_t bytes_left = take->bytes == 0 ? UINT64_MAX : take->bytes;
+    take->stop = CONSUMER_STOP_COUNT;
+    for (take->taken = 0; take->taken < take->count; take->taken++) {
+        struct stream_item item;
+        err = stream_cursor_next(&search, &item);
+        if (err != ERR_OK) {
+            return consumer_search_end(&search, err, cursor, &take->stop);
+        }
+        if (!consumer_fits(&item, take->overhead, &bytes_left)) {
+            take->stop = CONSUMER_STOP_BYTES;
+            break;
+        }
+        cursor->seq = item.sequence;
+        cursor->consumer_seq++;
+        take->deliveries[take->taken] =
+            (struct consumer_delivery){item.sequence, cursor->consumer_seq, 1};
+    }
+    return ERR_OK;
+}
+
+/* Message by message: for short stretches. */
+static enum err count_stretch(struct table_txn *view, const struct stream *stream,
+                              const struct consumer *consumer, uint64_t after, uint64_t to,
+                              uint64_t *ret_count)
+{
+    uint64_t count = 0;
+    enum err err = ERR_NOT_FOUND;
+    if (after < to) {
+        struct stream_cursor search;
+        struct stream_item item;
+        consumer_search(&search, view, stream, consumer, after, to);
+        search.effort = UINT32_MAX;
+        while ((err = stream_cursor_next(&search, &item)) == ERR_OK) {
+            count++;
+        }
+    }
+    *ret_count = count;
+    return err == ERR_NOT_FOUND ? ERR_OK : err;
+}
+
+/* Acknowledgements never take a message that a consumer has yet to get, and the stream does not
+ * count them in `cut` or `erased`. */
+static bool tally_holds(const struct consumer_tally *tally, const struct stream *stream,
+                        const struct consumer *consumer, uint64_t after)
+{
+    if (tally->born != stream->born || tally->id != consumer->id ||
+        tally->version != consumer->version || after < tally->after || after >= tally->upto ||
+        tally->upto > stream->last) {
+        return false;
+    }
+    bool front_came = tally->cut != stream->cut && stream->first > tally->after + 1;
+    bool hole_came = tally->erased != stream->erased;
+    /* A new message makes the one before it no longer the last of its subject. */
+    bool lasts_changed = tally->after < consumer->lasts_upto && tally->upto != stream->last;
+    return !front_came && !hole_came && !lasts_changed;
+}
+
+static enum err tally_follow(struct table_txn *view, const struct stream *stream,
+                             const struct consumer *consumer, uint64_t after,
+                             struct consumer_tally *tally)
+{
+    bool holds = tally_holds(tally, stream, consumer, after);
+    uint64_t passed = consumer->taken - tally->taken;
+    uint64_t uncounted = 0;
+    enum err err = ERR_OK;
+    if (holds && consumer->is_cursor) {
+        err = count_stretch(view, stream, consumer, tally->after, after, &passed);
+    }
+    struct stream_choice choice = choice_after(consumer, holds ? tally->upto : after, 0);
+    if (err == ERR_OK && choice.from <= stream->last) {
+        err = stream_count(view, stream, &choice, &uncounted);
+    }
+    if (err == ERR_OK) {
+        *tally = (struct consumer_tally){.born = stream->born,
+                                         .id = consumer->id,
+                                         .version = consumer->version,
+                                         .after = after,
+                                         .upto = stream->last,
+                                         .wanted = (holds ? tally->wanted - passed : 0) + uncounted,
+                                         .taken = consumer->taken,
+                                         .cut = stream->cut,
+                                         .erased = stream->erased};
+    }
+    return err;
+}
+
+enum err consumer_count(struct table_txn *view, const struct consumer *consumer, uint64_t after,
+                        struct consumer_tally *tally, uint64_t *ret_count)
+{
+    struct stream stream;
+    /* The row says how many were taken up to where it stands, so the tally stands there. */
+    uint64_t base = consumer->is_cursor ? after : consumer->delivered.seq;
+    uint64_t before = 0;
+    uint64_t beyond = 0;
+    enum err err = stream_get(view, consumer->stream, &stream);
+    err = err == ERR_OK ? tally_follow(view, &stream, consumer, base, tally) : err;
+    err = err == ERR_OK ? count_stretch(view, &stream, consumer, after, base, &before) : err;
+    err = err == ERR_OK ? count_stretch(view, &stream, consumer, base, after, &beyond) : err;
+    if (err == ERR_OK) {
+        *ret_count = tally->wanted + before - beyond;
+    }
+    return err;
+}

@@ -1,0 +1,11 @@
+core_sources += files(
+  'consumer_ack.c',
+  'consumer_codec.c',
+  'consumer_deliver.c',
+  'consumer_index.c',
+  'consumer_look.c',
+  'consumer_page.c',
+  'consumer_put.c',
+  'consumer_read.c',
+  'consumer_work.c',
+)

@@ -1,0 +1,381 @@
+/* core/consumer: its rules one by one, and what it costs. Random stories: test_consumer_model.c. */
+#include "consumer_rig.h"
+
+#include <stdio.h>
+
+#define NAME BYTES_LITERAL("c")
+
+static struct consumer_config worker(const char *name, const char *filters)
+{
+    return (struct consumer_config){.name = bytes_of_str(name),
+                                    .filters = bytes_of_str(filters),
+                                    .is_durable = true,
+                                    .acks = CONSUMER_ACKS_EXPLICIT,
+                                    .ack_wait_ns = CLK_S(1)};
+}
+
+static enum consumer_verdict put_worker(struct rig *r, const char *name, const char *filters)
+{
+    struct consumer_config config = worker(name, filters);
+    return rig_put(r, &config).verdict;
+}
+
+static void publish_many(struct rig *r, const char *subject, int count)
+{
+    for (int i = 0; i < count; i++) {
+        rig_publish(r, subject, 10);
+        if (i % 1000 == 999 || i == count - 1) {
+            rig_run(r);
+        }
+    }
+}
+
+static struct consumer_result pull(struct rig *r, uint32_t count)
+{
+    return rig_do(r,
+                  &(struct consumer_op){.kind = CONSUMER_OP_DELIVER, .name = NAME, .count = count});
+}
+
+static enum consumer_verdict say(struct rig *r, enum consumer_op_kind kind, uint64_t seq)
+{
+    return rig_do(r, &(struct consumer_op){.kind = kind, .name = NAME, .seq = seq}).verdict;
+}
+
+/* "1 3x2 !4": sequences; x: so often delivered; !: given up. */
+static void expect_pull(struct rig *r, uint32_t count, const char *expected)
+{
+    struct consumer_result result = pull(r, count);
+    struct consumer_delivery d;
+    struct buf text;
+    buf_init(&text, 1024);
+    while (consumer_result_next(&result, &d)) {
+        assert_int_equal(buf_printf(&text, "%s%s%d", text.len > 0 ? " " : "",
+                                    d.consumer_seq == 0 ? "!" : "", (int)d.seq),
+                         ERR_OK);
+        assert_int_equal(d.deliveries > 1 ? buf_printf(&text, "x%d", (int)d.deliveries) : ERR_OK,
+                         ERR_OK);
+    }
+    assert_int_equal(buf_append(&text, bytes_of("", 1)), ERR_OK);
+    assert_string_equal((const char *)text.data, expected);
+    buf_done(&text);
+}
+
+static enum err count_row(void *context, struct bytes key, struct bytes value)
+{
+    (void)key;
+    (void)value;
+    ++*(size_t *)context;
+    return ERR_OK;
+}
+
+static size_t consumer_rows(struct rig *r)
+{
+    size_t rows = 0;
+    assert_int_equal(table_each(&r->txn, TABLE_CONSUMERS, (struct bytes){0}, count_row, &rows),
+                     ERR_OK);
+    return rows;
+}
+
+static void create_and_update_mean_what_they_say(void **state)
+{
+    struct rig *r = *state;
+    rig_stream(r, RIG_STREAM, (struct stream_config){.max_consumers = 1});
+    struct consumer_config config = worker("c", "");
+    struct consumer_op op = {
+        .kind = CONSUMER_OP_PUT, .config = &config, .put = CONSUMER_PUT_UPDATE};
+    assert_int_equal(rig_do(r, &op).verdict, CONSUMER_NOT_FOUND);
+    op.put = CONSUMER_PUT_CREATE;
+    assert_int_equal(rig_do(r, &op).verdict, CONSUMER_CREATED);
+    assert_int_equal(rig_do(r, &op).verdict, CONSUMER_DONE);
+    assert_int_equal(rig_cost.consumer_writes, 0);
+    config.max_deliver = 3;
+    assert_int_equal(rig_do(r, &op).verdict, CONSUMER_EXISTS);
+    assert_int_equal(rig_put(r, &config).verdict, CONSUMER_DONE);
+    assert_int_equal(rig_consumer(r, NAME).config.max_deliver, 3);
+    config.key_tokens = 1;
+    struct consumer_result result = rig_put(r, &config);
+    assert_int_equal(result.verdict, CONSUMER_FIXED);
+    assert_int_equal(result.value, CONSUMER_FIXED_KEYS);
+    assert_int_equal(put_worker(r, "other", ""), CONSUMER_TOO_MANY);
+    assert_int_equal(put_worker(r, "c", "s..a"), CONSUMER_MALFORMED);
+}
+
+static void an_operation_for_a_deleted_consumer_spares_its_namesake(void **state)
+{
+    struct rig *r = *state;
+    rig_stream(r, RIG_STREAM, (struct stream_config){0});
+    put_worker(r, "c", "");
+    struct consumer_op op = {
+        .kind = CONSUMER_OP_DELETE, .name = NAME, .id = rig_consumer(r, NAME).id};
+    assert_int_equal(rig_do(r, &op).verdict, CONSUMER_DONE);
+    put_worker(r, "c", "");
+    assert_int_equal(rig_do(r, &op).verdict, CONSUMER_NOT_FOUND);
+}
+
+static void a_work_queue_gives_a_subject_to_one_consumer(void **state)
+{
+    struct rig *r = *state;
+    rig_stream(r, RIG_STREAM, (struct stream_config){.retention = STREAM_WORK_QUEUE});
+    struct consumer_config config = worker("c", "s.a s.b.*");
+    config.acks = CONSUMER_ACKS_ALL;
+    assert_int_equal(rig_put(r, &config).verdict, CONSUMER_QUEUE_NEEDS_ACKS);
+    config.acks = CONSUMER_ACKS_EXPLICIT;
+    config.start = CONSUMER_START_NEW;
+    assert_int_equal(rig_put(r, &config).verdict, CONSUMER_QUEUE_NEEDS_ALL);
+    assert_int_equal(put_worker(r, "c", "s.a s.b.*"), CONSUMER_CREATED);
+    assert_int_equal(put_worker(r, "d", ""), CONSUMER_QUEUE_UNFILTERED);
+    assert_int_equal(put_worker(r, "d", "s.*.x"), CONSUMER_QUEUE_OVERLAP);
+    assert_int_equal(put_worker(r, "c", "s.a s.b"), CONSUMER_DONE);
+    assert_int_equal(put_worker(r, "d", "s.*.x"), CONSUMER_CREATED);
+}
+
+static void the_floor_follows_the_oldest_that_is_out(void **state)
+{
+    struct rig *r = *state;
+    rig_stream(r, RIG_STREAM, (struct stream_config){0});
+    publish_many(r, "s.other", 2);
+    publish_many(r, "s.a", 3);
+    put_worker(r, "c", "s.a");
+    expect_pull(r, 5, "3 4 5");
+    say(r, CONSUMER_OP_ACK, 4);
+    assert_int_equal(rig_look(r, NAME).floor.seq, 0);
+    say(r, CONSUMER_OP_ACK, 3);
+    assert_int_equal(rig_look(r, NAME).floor.seq, 4);
+    assert_int_equal(rig_look(r, NAME).floor.consumer_seq, 2);
+    assert_int_equal(say(r, CONSUMER_OP_ACK, 3), CONSUMER_NOT_PENDING);
+}
+
+static void a_start_by_time_begins_with_the_first_that_is_not_older(void **state)
+{
+    struct rig *r = *state;
+    rig_stream(r, RIG_STREAM, (struct stream_config){0});
+    publish_many(r, "s.a", 2);
+    r->now_ms += 10;
+    publish_many(r, "s.a", 1);
+    struct consumer_config config = worker("c", "");
+    config.start = CONSUMER_START_TIME;
+    config.start_time_ns = CLK_MS(r->now_ms);
+    rig_put(r, &config);
+    expect_pull(r, 5, "3");
+}
+
+static void back_off_spaces_deliveries_until_the_last(void **state)
+{
+    struct rig *r = *state;
+    rig_stream(r, RIG_STREAM, (struct stream_config){.retention = STREAM_WORK_QUEUE});
+    struct consumer_config config = worker("c", "");
+    config.max_deliver = 3;
+    config.backoff_count = 2;
+    config.backoff_ns[0] = CLK_MS(10);
+    config.backoff_ns[1] = CLK_MS(50);
+    rig_put(r, &config);
+    publish_many(r, "s.a", 1);
+    expect_pull(r, 1, "1");
+    r->now_ms += 9;
+    expect_pull(r, 1, "");
+    r->now_ms += 1;
+    expect_pull(r, 1, "1x2");
+    assert_int_equal(rig_look(r, NAME).due_ms, r->now_ms + 50);
+    r->now_ms += 50;
+    expect_pull(r, 1, "1x3");
+    r->now_ms += 50;
+    expect_pull(r, 0, "!1x3");
+    assert_int_equal(rig_state(r, RIG_STREAM).messages, 1);
+}
+
+static void a_letter_that_finds_no_room_loses_nothing(void **state)
+{
+    struct rig *r = *state;
+    rig_stream(r, RIG_STREAM, (struct stream_config){.retention = STREAM_WORK_QUEUE});
+    rig_stream(r, RIG_DEAD, (struct stream_config){.max_messages = 1, .discard_new = true});
+    struct consumer_config config = worker("c", "");
+    config.dead = CONSUMER_DEAD_STREAM;
+    rig_put(r, &config);
+    publish_many(r, "s.a", 2);
+    expect_pull(r, 2, "1 2");
+    struct consumer_op bury = {.kind = CONSUMER_OP_BURY,
+                               .name = NAME,
+                               .seq = 1,
+                               .letter = {.stream = RIG_DEAD, .subject = BYTES_LITERAL("dead.c")}};
+    assert_int_equal(rig_do(r, &bury).verdict, CONSUMER_DONE);
+    assert_int_equal(rig_do(r, &bury).verdict, CONSUMER_NOT_PENDING);
+    bury.seq = 2;
+    assert_int_equal(rig_do(r, &bury).verdict, CONSUMER_LETTER_REFUSED);
+    assert_int_equal(rig_state(r, RIG_STREAM).messages, 1);
+    assert_false(rig_look(r, NAME).can_bury);
+
+    r->now_ms = rig_look(r, NAME).due_ms;
+    expect_pull(r, 2, "");
+    struct consumer consumer = rig_consumer(r, NAME);
+    struct consumer_pending dying;
+    assert_int_equal(consumer_dying(&r->txn, &consumer, r->now_ms, 0, &dying), ERR_OK);
+    assert_int_equal(dying.cause, CONSUMER_CAUSE_TERMINATED);
+    rig_stream(r, RIG_DEAD, (struct stream_config){0});
+    assert_int_equal(rig_do(r, &bury).verdict, CONSUMER_DONE);
+    assert_int_equal(rig_state(r, RIG_STREAM).messages, 0);
+    assert_int_equal(rig_state(r, RIG_DEAD).messages, 2);
+}
+
+static void a_busy_key_holds_up_its_own_messages_only(void **state)
+{
+    struct rig *r = *state;
+    rig_stream(r, RIG_STREAM, (struct stream_config){0});
+    struct consumer_config config = worker("c", "");
+    config.key_tokens = UINT64_MAX;
+    config.max_ack_pending = 2;
+    rig_put(r, &config);
+    publish_many(r, "s.a", 1000);
+    publish_many(r, "s.b", 1);
+    expect_pull(r, 9, "1 1001");
+    say(r, CONSUMER_OP_NAK, 1);
+    expect_pull(r, 9, "1x2");
+    assert_int_equal(say(r, CONSUMER_OP_ACK, 2), CONSUMER_NOT_PENDING);
+    say(r, CONSUMER_OP_ACK, 1);
+    expect_pull(r, 9, "2");
+
+    publish_many(r, "s.a", CONSUMER_HELD_MAX);
+    say(r, CONSUMER_OP_ACK, 1001);
+    assert_int_equal(pull(r, 9).value, CONSUMER_STOP_PENDING);
+    assert_int_equal(rig_look(r, NAME).held, CONSUMER_HELD_MAX);
+    assert_false(rig_look(r, NAME).can_deliver);
+}
+
+static void a_place_can_be_given_until_the_first_delivery(void **state)
+{
+    struct rig *r = *state;
+    rig_stream(r, RIG_STREAM, (struct stream_config){0});
+    put_worker(r, "c", "");
+    publish_many(r, "s.a", 5);
+    assert_int_equal(say(r, CONSUMER_OP_MOVE, 5), CONSUMER_DONE);
+    assert_int_equal(say(r, CONSUMER_OP_MOVE, 4), CONSUMER_DONE);
+    expect_pull(r, 9, "4 5");
+    assert_int_equal(say(r, CONSUMER_OP_MOVE, 1), CONSUMER_EXISTS);
+}
+
+static void nothing_is_left_of_deleted_consumers_and_streams(void **state)
+{
+    struct rig *r = *state;
+    rig_stream(r, RIG_STREAM, (struct stream_config){.retention = STREAM_INTEREST});
+    put_worker(r, "c", "s.a s.b.*");
+    publish_many(r, "s.a", 500);
+    pull(r, 500);
+    say(r, CONSUMER_OP_DELETE, 0);
+    assert_int_equal(rig_state(r, RIG_STREAM).messages, 0);
+    assert_int_equal(consumer_rows(r), 1);
+
+    put_worker(r, "c", "");
+    publish_many(r, "s.a", 5);
+    rig_add(r, &(struct consumer_op){.kind = CONSUMER_OP_DELIVER, .name = NAME, .count = 5});
+    assert_int_equal(stream_write_drop(&r->batch, RIG_STREAM), ERR_OK);
+    assert_int_equal(stream_write_tick(&r->batch), ERR_OK);
+    rig_run(r);
+    assert_int_equal(consumer_rows(r), 0);
+}
+
+static void operations_cut_short_or_unknown_are_refused(void **state)
+{
+    struct rig *r = *state;
+    rig_stream(r, RIG_STREAM, (struct stream_config){0});
+    struct consumer_config config = worker("c", "s.a");
+    struct stream_batch whole;
+    stream_batch_init(&whole);
+    for (unsigned kind = 0; kind <= CONSUMER_OP_MOVE + 1; kind++) {
+        struct consumer_op op = {
+            .kind = (enum consumer_op_kind)kind, .name = NAME, .config = &config};
+        stream_batch_clear(&whole);
+        assert_int_equal(consumer_write(&whole, RIG_STREAM, &op), ERR_OK);
+        struct bytes body = bytes_from(buf_bytes(&whole.body), 7); /* behind the batch's heads */
+        size_t cuts = body.len + (kind == 0 || kind > CONSUMER_OP_MOVE);
+        for (size_t len = 0; len < cuts; len++) {
+            uint8_t number = (uint8_t)(STREAM_OP_CONSUMER + kind);
+            assert_int_equal(stream_write(&r->batch, number, RIG_STREAM, bytes_of(body.data, len)),
+                             ERR_OK);
+            rig_run(r);
+            assert_int_equal(rig_result(r).verdict, CONSUMER_MALFORMED);
+        }
+    }
+    stream_batch_done(&whole);
+}
+
+static void ten_thousand_consumers_cost_a_publish_no_more_than_one(void **state)
+{
+    struct rig *r = *state;
+    rig_stream(r, RIG_STREAM, (struct stream_config){.retention = STREAM_INTEREST});
+    put_worker(r, "c", "s.c.*");
+    publish_many(r, "s.c.x", 1);
+    publish_many(r, "s.c.x", 10);
+    struct rig_cost alone = rig_cost;
+    for (int i = 0; i < 10000; i++) {
+        char filter[32];
+        (void)snprintf(filter, sizeof(filter), "s.%05d.*", i);
+        struct consumer_config config = worker(filter, filter);
+        rig_add(r, &(struct consumer_op){.kind = CONSUMER_OP_PUT, .config = &config});
+        if (i % 1000 == 999) {
+            rig_run(r);
+        }
+    }
+    publish_many(r, "s.c.x", 10);
+    assert_int_equal(rig_cost.reads, alone.reads);
+    assert_int_equal(rig_cost.writes, alone.writes);
+    assert_int_equal(rig_cost.consumer_writes, 0);
+}
+
+static void a_batch_writes_each_row_once(void **state)
+{
+    struct rig *r = *state;
+    rig_stream(r, RIG_STREAM, (struct stream_config){0});
+    put_worker(r, "c", "");
+    publish_many(r, "s.a", 1000);
+    pull(r, 1000);
+    assert_int_equal(rig_cost.consumer_writes, 8 + 1);
+    assert_in_range(rig_cost.consumer_bytes, 1, 6500);
+    for (uint64_t seq = 1; seq <= 1000; seq++) {
+        rig_add(r, &(struct consumer_op){.kind = CONSUMER_OP_ACK, .name = NAME, .seq = seq});
+    }
+    rig_run(r);
+    assert_int_equal(rig_cost.consumer_writes, 8 + 1);
+    assert_int_equal(rig_look(r, NAME).floor.seq, 1000);
+}
+
+static void a_tally_does_not_count_a_backlog_twice(void **state)
+{
+    struct rig *r = *state;
+    rig_stream(r, RIG_STREAM, (struct stream_config){.retention = STREAM_WORK_QUEUE});
+    put_worker(r, "c", "s.*.x");
+    publish_many(r, "s.other", 10000);
+    publish_many(r, "s.a.x", 10000);
+    struct consumer_tally tally = {0};
+    for (uint64_t round = 1; round <= 3; round++) {
+        pull(r, 1);
+        say(r, CONSUMER_OP_ACK, 10000 + round);
+        publish_many(r, "s.b.x", 2);
+        struct consumer consumer = rig_consumer(r, NAME);
+        uint64_t count;
+        rig_cost.reads = 0;
+        assert_int_equal(consumer_count(&r->txn, &consumer, consumer.delivered.seq, &tally, &count),
+                         ERR_OK);
+        assert_int_equal(count, 10000 + round);
+        assert_true(round == 1 || rig_cost.reads < 12);
+    }
+}
+
+int main(void)
+{
+    const struct CMUnitTest tests[] = {
+        RIG_TEST(create_and_update_mean_what_they_say),
+        RIG_TEST(an_operation_for_a_deleted_consumer_spares_its_namesake),
+        RIG_TEST(a_work_queue_gives_a_subject_to_one_consumer),
+        RIG_TEST(the_floor_follows_the_oldest_that_is_out),
+        RIG_TEST(a_start_by_time_begins_with_the_first_that_is_not_older),
+        RIG_TEST(back_off_spaces_deliveries_until_the_last),
+        RIG_TEST(a_letter_that_finds_no_room_loses_nothing),
+        RIG_TEST(a_busy_key_holds_up_its_own_messages_only),
+        RIG_TEST(a_place_can_be_given_until_the_first_delivery),
+        RIG_TEST(nothing_is_left_of_deleted_consumers_and_streams),
+        RIG_TEST(operations_cut_short_or_unknown_are_refused),
+        RIG_TEST(ten_thousand_consumers_cost_a_publish_no_more_than_one),
+        RIG_TEST(a_batch_writes_each_row_once),
+        RIG_TEST(a_tally_does_not_count_a_backlog_twice),
+    };
+    return cmocka_run_group_tests(tests, NULL, NULL);
+}
