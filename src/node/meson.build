@@ -9,6 +9,7 @@ foreach module : [
   'recover',
   'engine',
   'catalog',
+  'payloads',
   'node',
 ]
   subdir(module)

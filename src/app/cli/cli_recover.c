@@ -8,6 +8,7 @@
 #include "gossip/gossip.h"
 #include "loop/loop.h"
 #include "mem/mem.h"
+#include "payloads/payloads_node.h"
 #include "process/process.h"
 #include "recover/recover.h"
 #include "store/snapshot_file.h"
@@ -293,6 +294,9 @@ static enum err do_it(struct recovery *self, struct loop *loop, struct err_note 
         say(self);
         process_random(&random, sizeof(random));
         err = save_states(self, note);
+    }
+    if (err == ERR_OK) {
+        err = payloads_doubt(self->options.data, note);
     }
     if (err == ERR_OK) {
         err = gossip_file_bequeath(disk_loop_base(disk), self->report.identity.cluster_id, note);

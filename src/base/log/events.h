@@ -64,6 +64,18 @@
       "A snapshot file is damaged, as the scrubber found: a new one is written. Look at the disk.")\
     X(LOG_SNAPSHOT_UNUSABLE, "snapshot_unusable", ERROR,                                           \
       "No snapshot file fits a group's log: the other nodes send its state anew, if there are any.")\
+    X(LOG_BLOCK_DAMAGED, "block_damaged", ERROR,                                                   \
+      "Messages on this disk cannot be read: they are fetched anew. Look at the disk.")            \
+    X(LOG_BLOCKS_FAILED, "blocks_failed", WARN,                                                    \
+      "Messages could not be written to their blocks; the log has them, and it is tried again.")   \
+    X(LOG_MESSAGES_MISSING, "messages_missing", ERROR,                                             \
+      "Neither this node nor a replica that answers has these messages; their readers wait.")      \
+    X(LOG_MESSAGES_FETCHED, "messages_fetched", INFO,                                              \
+      "A replica that lacked messages has fetched them from the others, and has all now.")         \
+    X(LOG_MESSAGES_REFUSED, "messages_refused", ERROR,                                             \
+      "That node's disk is nearly full: streams that it keeps take no publishes.")                 \
+    X(LOG_MESSAGES_ACCEPTED, "messages_accepted", INFO,                                            \
+      "That node holds up no publishes any more.")                                                 \
     X(LOG_DAMAGE_MENDED, "damage_mended", INFO,                                                    \
       "What was damaged on the disk is needed no more, and gone.")                                 \
     X(LOG_STATE_RESTORED, "state_restored", WARN,                                                  \

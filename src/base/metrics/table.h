@@ -141,7 +141,7 @@
       "limit.")                                                                                    \
     X(METRIC_SCRUB_BYTES, COUNTER, "flotilla_scrub_bytes_total",                                   \
       "",                                                                                          \
-      "Bytes of log and snapshot files that were read again, to find damage.")                     \
+      "Bytes of log, snapshot files and blocks that were read again, to find damage.")             \
     X(METRIC_SCRUB_PASSES, COUNTER, "flotilla_scrub_passes_total",                                 \
       "",                                                                                          \
       "How often all of it was read.")                                                             \
@@ -156,6 +156,32 @@
     X(METRIC_SCRUB_LAST, GAUGE, "flotilla_scrub_last_pass_seconds",                                \
       "",                                                                                          \
       "When the last pass ended, in seconds since 1970; 0: none has.")                             \
+    G("the streams' messages on this disk")                                                        \
+    X(METRIC_BLOCKS_BYTES, GAUGE, "flotilla_blocks_bytes",                                         \
+      "",                                                                                          \
+      "Size of the files that have them; after a start, of those that have been looked at.")       \
+    X(METRIC_BLOCKS_FILES, GAUGE, "flotilla_blocks_files",                                         \
+      "",                                                                                          \
+      "How many files these are.")                                                                 \
+    X(METRIC_BLOCKS_WRITTEN, COUNTER, "flotilla_blocks_written_bytes_total",                       \
+      "",                                                                                          \
+      "Bytes written to them: published, fetched, or moved by compaction.")                        \
+    X(METRIC_BLOCKS_SYNCS, COUNTER, "flotilla_blocks_syncs_total",                                 \
+      "",                                                                                          \
+      "Syncs of them. No client waits for one.")                                                   \
+    X(METRIC_BLOCKS_TAIL, GAUGE, "flotilla_blocks_tail_bytes",                                     \
+      "",                                                                                          \
+      "Memory of the newest messages, which are in the log and in no block yet.")                  \
+    X(METRIC_BLOCKS_FETCHED, COUNTER, "flotilla_blocks_fetched_bytes_total",                       \
+      "",                                                                                          \
+      "Bytes of messages that were missing or damaged here, and came from other replicas.")        \
+    X(METRIC_BLOCKS_DOUBTS, GAUGE, "flotilla_blocks_incomplete_replicas",                          \
+      "",                                                                                          \
+      "Replicas that lack messages, or have not been checked since a start or a snapshot. "        \
+      "Wait for 0 before another node is wiped.")                                                  \
+    X(METRIC_BLOCKS_UNREADABLE, COUNTER, "flotilla_blocks_unreadable_total",                       \
+      "",                                                                                          \
+      "Times that a client wanted a message that no replica gave.")                                \
     G("the HTTP port")                                                                             \
     X(METRIC_HTTP_CONNECTIONS, COUNTER, "flotilla_http_connections_total",                         \
       "edge",                                                                                      \

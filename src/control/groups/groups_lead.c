@@ -3,6 +3,7 @@
 #include "groups/groups_priv.h"
 
 #include "check/check.h"
+#include "payloads/payloads_node.h"
 
 /* ---- the report ------------------------------------------------------------------------------ */
 
@@ -102,6 +103,40 @@ static void hand_over(struct groups *groups, raft_group_id group, raft_node_id t
     }
 }
 
+static bool is_there(const struct groups_look *look, const struct raft_member *member)
+{
+    for (uint32_t i = 0; i < look->peer_count; i++) {
+        const struct group_peer *peer = &look->peers[i];
+        if (peer->node == member->node) {
+            return peer->healthy && peer->storage_id == member->storage_id;
+        }
+    }
+    return false;
+}
+
+/* A snapshot has rows and no messages: a replica that is there goes only when those that stay have
+ * fetched them. */
+static bool drops_too_early(const struct groups_look *look, const struct node_group_status *replica,
+                            const struct raft_config *target)
+{
+    bool drops = false;
+    bool whole = true;
+    for (uint32_t i = 0; i < replica->config.count; i++) {
+        const struct raft_member *member = &replica->config.members[i];
+        drops = drops || (raft_config_find(target, member->node) == NULL &&
+                          member->role == RAFT_VOTER && is_there(look, member));
+    }
+    for (uint32_t i = 0; drops && i < target->count; i++) {
+        const struct raft_member *member = &target->members[i];
+        if (member->role == RAFT_VOTER && is_there(look, member) &&
+            !payloads_are_at(look->groups->duty.edge, member->node, replica->group,
+                             replica->config_index)) {
+            whole = false;
+        }
+    }
+    return !whole;
+}
+
 void groups_lead(struct groups_look *look, const struct group *row,
                  const struct node_group_status *replica)
 {
@@ -116,6 +151,9 @@ void groups_lead(struct groups_look *look, const struct group *row,
     enum member_plan_verdict verdict =
         group_lead_plan(row, &replica->config, look->peers, look->peer_count, &target, &why);
     look->again = look->again || verdict != MEMBER_PLAN_DONE;
+    if (verdict == MEMBER_PLAN_CHANGE && drops_too_early(look, replica, &target)) {
+        return;
+    }
     if (verdict == MEMBER_PLAN_CHANGE) {
         /* Refused when it comes at a bad moment; the next look asks again. */
         enum err err =

@@ -101,6 +101,7 @@ struct members {
 
     /* members_room.c */
     enum node_lack told_lack;
+    bool told_crowded;
 
     void (*on_stopped)(void *self);
     void *on_stopped_self;

@@ -39,6 +39,31 @@ static void tell(struct members *members, enum node_lack lack)
     }
 }
 
+static void on_crowded(void *context, const struct news_fact *fact)
+{
+    bool *crowded = context;
+    if (fact->node <= NODE_ID_MAX) {
+        crowded[fact->node] = true;
+    }
+}
+
+/* The streams give way before that: node_refuses_messages. */
+static void look_for_crowded(struct members *members)
+{
+    const struct bytes nothing = {NULL, 0};
+    bool crowded[NODE_ID_MAX + 1] = {false};
+    bool is_crowded = members->status.room.budget.owes[BUDGET_STREAMS] > 0;
+    if (is_crowded && !members->told_crowded) {
+        members->told_crowded = news_put(members->edge, NEWS_CROWDED, nothing, nothing) == ERR_OK;
+    } else if (!is_crowded && members->told_crowded) {
+        members->told_crowded = false;
+        news_drop(members->edge, NEWS_CROWDED, nothing);
+    }
+    news_each(members->edge, NEWS_CROWDED, on_crowded, crowded);
+    crowded[members->status.self] = is_crowded;
+    node_note_crowded(members->edge, crowded);
+}
+
 /* Of a joint configuration all voters count alike: the change ends soon. */
 static enum node_lack voters_lack_room(const struct members *members)
 {
@@ -67,4 +92,5 @@ void members_room_tick(struct members *members)
     rooms[members->status.self] = room_of(lack);
     node_note_rooms(members->edge, rooms);
     node_refuse_data(members->edge, voters_lack_room(members));
+    look_for_crowded(members);
 }

@@ -30,7 +30,8 @@ enum news_topic {
     NEWS_BREAKERS = 1, /* serve/gateway */
     NEWS_RATES = 2,
     /* control/members: the node is short of room; no key; of what: enum node_lack, u8 */
-    NEWS_ROOM = 3
+    NEWS_ROOM = 3,
+    NEWS_CROWDED = 4 /* likewise: its disk has no room for messages; no key, no value */
 };
 
 enum {

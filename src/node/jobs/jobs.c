@@ -14,7 +14,8 @@ static const struct {
     bool patient; /* the other threads of the process go first */
 } ranks[JOB_RANKS] = {
     [JOB_SHORT] = {1, false},   [JOB_SNAPSHOT] = {1, false}, [JOB_COPY] = {2, false},
-    [JOB_RESTORE] = {1, false}, [JOB_LOOK] = {2, true},
+    [JOB_RESTORE] = {1, false}, [JOB_LOOK] = {2, true},      [JOB_MESSAGES] = {2, false},
+    [JOB_BLOCKS] = {1, false},
 };
 
 enum {

@@ -38,6 +38,8 @@ enum job_rank {
     JOB_COPY,     /* whole files are read, for other nodes and for operators */
     JOB_RESTORE,  /* an operator's file becomes the state: of several one can win */
     JOB_LOOK,     /* long looks at the state, and at old files: clients' requests go first */
+    JOB_MESSAGES, /* the streams' messages are read from blocks, or written there */
+    JOB_BLOCKS,   /* blocks are compared with the rows, compacted, read again */
     JOB_RANKS
 };
 

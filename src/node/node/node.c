@@ -80,6 +80,7 @@ static enum err start_threads(struct node *node, struct err_note *note)
         node_edges_meet(node);
         node_pass_start(node);
         for (uint32_t i = 0; i < node->edge_count; i++) {
+            payloads_join(node->payloads, &node->edges[i]);
             node_edge_run(&node->edges[i]);
         }
     }
@@ -153,6 +154,7 @@ static void join_edges(struct node *node)
     }
     for (uint32_t i = 0; i < node->edge_count; i++) {
         (void)pthread_join(node->edges[i].thread, NULL);
+        payloads_leave(node->payloads, &node->edges[i]);
     }
 }
 
@@ -196,6 +198,11 @@ static void close_data(struct node *node, bool clean)
         clean = clean && wal_status(node->wal, NULL) == ERR_OK && wal_idle(node->wal);
         wal_free(node->wal);
     }
+    if (clean && payloads_sync(node->payloads, 0, &note) != ERR_OK) {
+        log_event(LOG_NODE_STOPPING, "state=unclean detail=%s", note.text);
+        clean = false;
+    }
+    payloads_close(node->payloads);
     if (store_close(node->store, clean, &note) != ERR_OK) {
         log_event(LOG_NODE_STOPPING, "state=unclean detail=%s", note.text);
     }
@@ -235,6 +242,7 @@ void node_stop(struct node *node)
         close_data(node, clean);
     }
     catalog_free(node->apply.catalog);
+    payloads_free(node->payloads);
     node_sides_free(node);
     workers_free(node->workers);
     (void)pthread_mutex_destroy(&node->status_lock);
@@ -255,6 +263,11 @@ const struct node_cfg *node_config(const struct node *node)
 struct jobs *node_jobs(const struct node_edge *edge)
 {
     return edge->jobs;
+}
+
+struct payloads *node_payloads(const struct node *node)
+{
+    return node->payloads;
 }
 
 struct disk *node_disk(const struct node *node)

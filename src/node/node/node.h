@@ -186,6 +186,9 @@ enum node_lack node_refuses_data(const struct node *node);
 /* Of what most of these voters, which are there, have too little. For the writes that add data to a
  * data group: others vote there than on the cluster's own state. Any thread. */
 enum node_lack node_lacks_room(const struct node *node, const raft_node_id *voters, uint32_t count);
+/* Whether publishes to a group with these voters are refused: the disk of one of them has no room
+ * for more messages (core/budget), or node_lacks_room says so. Any thread. */
+bool node_refuses_messages(const struct node *node, const raft_node_id *voters, uint32_t count);
 /* Why a write is refused, and what would help, for people. Borrowed for ever. */
 const char *node_lack_text(enum node_lack lack);
 

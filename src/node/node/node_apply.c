@@ -91,8 +91,17 @@ static void on_replaced(struct apply_sink *sink, uint64_t index)
     struct node *node = CONTAINER_OF(apply, struct node, apply);
     log_event(LOG_STATE_RESTORED, "group=%u index=%llu", apply->bound, (unsigned long long)index);
     put_replaced(node, apply->bound, index);
+    apply->replaced = true;
     if (apply->bound == META_GROUP) {
         catalog_note_all(apply->catalog);
+    }
+}
+
+static void on_stored(struct apply_sink *sink, const struct apply_message *message)
+{
+    struct node_apply *apply = CONTAINER_OF(sink, struct node_apply, sink);
+    if (apply->bound != META_GROUP) {
+        payloads_put(CONTAINER_OF(apply, struct node, apply)->payloads, apply->bound, message);
     }
 }
 
@@ -229,8 +238,12 @@ static void publish(struct node *node)
     node_soft_publish(node);
     wake_edges(node);
     for (size_t i = 0; i < apply->done_count; i++) {
+        if (apply->replaced) {
+            payloads_compare(node->payloads, apply->done[i].group);
+        }
         tell_applied(node, apply->done[i].group, apply->done[i].index);
     }
+    apply->replaced = false;
     apply->done_count = 0;
 }
 
@@ -418,6 +431,8 @@ static enum err run_install(struct node *node, struct err_note *note)
     }
     put_replaced(node, group, index);
     push_batches(node, store_number(node->store) + 1);
+    payloads_compare(node->payloads, group);
+    apply->replaced = true;
     /* This file and not the newest one: another may have arrived since, which core/raft has not
      * taken. */
     struct node_state_file file = {.group = group, .fits = is_wanted, .context = apply->work};
@@ -444,6 +459,7 @@ static void drop_some(struct node *node, struct err_note *note)
     if (err != ERR_OK) {
         die(node, err, "remove a group's rows", note);
     } else if (empty) {
+        payloads_drop(node->payloads, node->apply.dropping);
         put_replaced(node, node->apply.dropping, 0);
         push_batches(node, store_number(node->store));
         publish(node);
@@ -462,6 +478,7 @@ static void run_entries(struct node *node, struct err_note *note)
     enum err err = run_transaction(node, APPLY_ENTRIES_PER_TXN, note);
     if (err == ERR_OK) {
         publish(node);
+        err = payloads_make_room(node->payloads, note);
     }
     if (err == ERR_CORRUPT && note->text[0] == '\0') {
         (void)err_note_set(note, err, "a row of the state cannot be read");
@@ -567,6 +584,7 @@ enum err node_apply_start(struct node *node, struct err_note *note)
     machine_init(&apply->machine);
     apply->sink.change = on_change;
     apply->sink.replaced = on_replaced;
+    apply->sink.message = on_stored;
     for (uint32_t i = 0; i < EDGES_MAX; i++) {
         list_init(&apply->waiting[i]);
     }

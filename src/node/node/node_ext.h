@@ -109,6 +109,8 @@ enum node_room_at {
 
 /* What node_lacks_room goes by from now on: enum node_room_at, by id. */
 void node_note_rooms(struct node_edge *edge, const uint8_t rooms[NODE_ID_MAX + 1]);
+/* What node_refuses_messages goes by from now on: whose disk owes for BUDGET_STREAMS, by id. */
+void node_note_crowded(struct node_edge *edge, const bool crowded[NODE_ID_MAX + 1]);
 /* What node_refuses_data says from now on. */
 void node_refuse_data(struct node_edge *edge, enum node_lack lack);
 
@@ -183,6 +185,9 @@ struct lanes *node_lanes(const struct node_edge *edge);
 /* For work that blocks (jobs/jobs.h); its end is told on this edge. */
 struct jobs;
 struct jobs *node_jobs(const struct node_edge *edge);
+/* The bytes of the streams' messages (payloads/payloads_node.h). */
+struct payloads;
+struct payloads *node_payloads(const struct node *node);
 /* The data directory (disk/disk.h), for blocking calls on a part's own files; until node_let_go. */
 struct disk;
 struct disk *node_disk(const struct node *node);

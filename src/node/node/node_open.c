@@ -3,6 +3,7 @@
  *   identity, lock, WAL segments   (io/disk, io/wal)
  *   state/                         (io/store)
  *   snapshots/                     (io/store/snapshot_file)
+ *   blocks/                        (io/blocks, node/payloads)
  *
  * Order: lock -> identity (boot count) -> WAL -> store -> engine. What the log says counts: of each
  * group the state goes on from where it is, or is made anew of a snapshot file, and what is left of
@@ -336,6 +337,11 @@ static enum err open_engine(struct node *node, struct err_note *note)
                        &node->engine, note);
 }
 
+static bool keeps_replica(const struct node *node, raft_group_id group)
+{
+    return wal_has_replica(node->wal, group);
+}
+
 enum err node_open(struct node *node, struct err_note *note)
 {
     enum err err = disk_loop_open(node->core.loop, node->cfg.data_dir, true, &node->disk, note);
@@ -352,6 +358,10 @@ enum err node_open(struct node *node, struct err_note *note)
         err = open_engine(node, note);
     }
     raft_index applied = 0; /* the engine has had the state filled */
+    if (err == ERR_OK) {
+        const struct payloads_cfg cfg = {node, node->store, keeps_replica};
+        err = payloads_open(&cfg, &node->payloads, note);
+    }
     if (err == ERR_OK) {
         atomic_store(&node->young, node->cfg.tended && node->identity.boot_count == 1);
         err = node_level_look(node, note);

@@ -47,6 +47,7 @@
 #include "metrics/metrics.h"
 #include "node/node.h"
 #include "node/node_ext.h"
+#include "payloads/payloads_node.h"
 #include "peers/peers.h"
 #include "secret/secret.h"
 #include "store/snapshot_file.h"
@@ -316,6 +317,7 @@ struct node_apply {
     size_t done_size;
     clk_ns until;           /* the running transaction takes no further entry */
     raft_group_id dropping; /* its rows are being deleted; 0: none */
+    bool replaced;          /* one of `done` has another state, by a restore or a snapshot */
     bool level_stale;       /* what is committed next may have another level */
     bool running;           /* its thread was started */
     bool dead;
@@ -407,6 +409,7 @@ struct node {
     struct wal *wal;
     struct store *store;
     struct snapshot_dir *snapshots;
+    struct payloads *payloads;
     struct engine *engine;
     struct peers *peers;
     uint8_t *sides; /* the mapped cuts_file, or NULL */
@@ -462,6 +465,7 @@ struct node {
     bool has_coordinate[NODE_ID_MAX + 1];           /* likewise */
     _Atomic uint8_t refuses_data;                   /* enum node_lack */
     _Atomic uint8_t rooms[NODE_ID_MAX + 1];         /* enum node_room_at */
+    atomic_bool crowded[NODE_ID_MAX + 1];           /* see node_note_crowded */
     struct secret_ring new_secret;                  /* under status_lock */
     atomic_bool has_new_secret;                     /* until the core thread has taken it */
 };

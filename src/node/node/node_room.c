@@ -149,6 +149,7 @@ enum node_lack node_room_look(struct node_edge *edge)
         look_at_disk(node, &fs, &room);
     }
     publish(node, &room);
+    payloads_set_short(node->payloads, room.budget.owes[BUDGET_STREAMS] > 0);
     if (room.disk_is_short) {
         ask_to_tidy(edge, room.free_bytes, room.state_bytes);
         return NODE_LACKS_DISK;
@@ -181,6 +182,28 @@ enum node_lack node_lacks_room(const struct node *node, const raft_node_id *vote
         return NODE_LACKS_NOTHING;
     }
     return full * 2 > here - roomy ? NODE_LACKS_STATE : NODE_LACKS_DISK;
+}
+
+void node_note_crowded(struct node_edge *edge, const bool crowded[NODE_ID_MAX + 1])
+{
+    for (uint32_t id = 0; id <= NODE_ID_MAX; id++) {
+        if (atomic_exchange_explicit(&edge->node->crowded[id], crowded[id], memory_order_relaxed) !=
+            crowded[id]) {
+            log_event(crowded[id] ? LOG_MESSAGES_REFUSED : LOG_MESSAGES_ACCEPTED, "node=%u", id);
+        }
+    }
+}
+
+/* Not most of them, as for rows: messages fill a disk within minutes, and its node would stop. */
+bool node_refuses_messages(const struct node *node, const raft_node_id *voters, uint32_t count)
+{
+    for (uint32_t i = 0; i < count; i++) {
+        CHECK(voters[i] <= NODE_ID_MAX);
+        if (atomic_load_explicit(&node->crowded[voters[i]], memory_order_relaxed)) {
+            return true;
+        }
+    }
+    return node_lacks_room(node, voters, count) != NODE_LACKS_NOTHING;
 }
 
 const char *node_lack_text(enum node_lack lack)

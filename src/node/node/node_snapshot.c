@@ -111,8 +111,14 @@ static void work(struct job *job)
 {
     struct node_snapshot_job *self = CONTAINER_OF(job, struct node_snapshot_job, job);
     struct snapshot_dir *dir = self->node->snapshots;
-    self->err =
-        self->write(dir, &self->view, &self->meta, &job->progress, &self->info, &self->note);
+    /* A start may use the file as soon as it has its name. */
+    self->err = self->group == META_GROUP
+                    ? ERR_OK
+                    : payloads_sync(self->node->payloads, self->group, &self->note);
+    if (self->err == ERR_OK) {
+        self->err =
+            self->write(dir, &self->view, &self->meta, &job->progress, &self->info, &self->note);
+    }
     if (self->err == ERR_OK &&
         snapshot_prune(dir, self->group, SNAPSHOT_KEEP, self->floor) != ERR_OK) {
         return; /* old files stay until the next time */
@@ -146,6 +152,9 @@ static void done(struct job *job)
         node_snapshot_rebuild(node, &(struct node_rebuild){.group = self->group,
                                                            .sound = UINT64_MAX,
                                                            .text = self->note.text});
+    }
+    if (self->err == ERR_POISONED) {
+        node_core_fatal(node, self->err, self->note.text);
     }
     if (!node->core.stopping) {
         if (ok) {

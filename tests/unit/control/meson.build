@@ -10,3 +10,8 @@ foreach t : ['health', 'groups', 'sessions', 'news', 'gossip', 'broker']
       suite: 'unit', protocol: 'exitcode', timeout: 600)
   endforeach
 endforeach
+
+# Mostly waiting, and nothing in it depends on the backend.
+test('control_payloads', executable('test_control_payloads', 'test_payloads.c', '../node/node_test.c',
+  dependencies: [control_dep, cmocka_dep], include_directories: [test_lib_inc, node_test_inc]),
+  env: ['FLOTILLA_TEST_LOOP=epoll'], suite: 'unit', protocol: 'exitcode', timeout: 600)

@@ -198,7 +198,12 @@ static enum err propose(struct proposing *call)
 
 enum err test_propose(struct node *node, uint16_t kind, struct bytes body)
 {
-    struct proposing call = {.node = node, .kind = kind, .body = body};
+    return test_propose_in(node, 0, kind, body);
+}
+
+enum err test_propose_in(struct node *node, raft_group_id group, uint16_t kind, struct bytes body)
+{
+    struct proposing call = {.node = node, .group = group, .kind = kind, .body = body};
     return propose(&call);
 }
 

@@ -42,6 +42,8 @@ void test_cluster_raise(struct test_cluster *cluster);
 
 /* How a command ends that is proposed on edge 0. */
 enum err test_propose(struct node *node, uint16_t kind, struct bytes body);
+/* The same in a group. */
+enum err test_propose_in(struct node *node, raft_group_id group, uint16_t kind, struct bytes body);
 /* One put through the node; the index of its entry in *ret_index (may be NULL). */
 enum err test_put(struct node *node, const char *key, const char *value, uint64_t *ret_index);
 /* Reads a key into dest (zero-terminated); "" and ERR_NOT_FOUND when it is missing. */

@@ -1,0 +1,9 @@
+node_sources += files(
+  'payloads.c',
+  'payloads_care.c',
+  'payloads_lane.c',
+  'payloads_mend.c',
+  'payloads_read.c',
+  'payloads_rows.c',
+  'payloads_tail.c',
+)

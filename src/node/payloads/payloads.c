@@ -1,0 +1,270 @@
+/* Payloads: their life with the node, and their numbers. See payloads_node.h. */
+#include "payloads/payloads.h"
+
+#include "log/log.h"
+#include "payloads/payloads_priv.h"
+
+#include <stdio.h>
+
+enum {
+    PATH_BYTES = 4096 + 16
+};
+
+/* An empty file among the blocks: see payloads_doubt. */
+#define DOUBTED "doubted"
+
+void payloads_lock(struct payloads *payloads)
+{
+    int rc = pthread_mutex_lock(&payloads->lock);
+    CHECK(rc == 0);
+}
+
+void payloads_unlock(struct payloads *payloads)
+{
+    int rc = pthread_mutex_unlock(&payloads->lock);
+    CHECK(rc == 0);
+}
+
+struct payloads_edge *payloads_of(struct node_edge *edge)
+{
+    struct payloads_edge *at = &node_payloads(node_edge_node(edge))->edges[node_edge_number(edge)];
+    CHECK(at->edge == edge);
+    return at;
+}
+
+void payloads_drop(struct payloads *payloads, raft_group_id group)
+{
+    payloads_tail_drop(payloads, group);
+    blocks_forget_group(payloads->blocks, group);
+    payloads_doubts_drop(payloads, group);
+}
+
+void payloads_set_short(struct payloads *payloads, bool is_short)
+{
+    payloads->is_short = is_short;
+}
+
+/* ---- numbers --------------------------------------------------------------------------------- */
+
+static const enum metric_id payloads_metrics[PAYLOADS_METRICS] = {
+    METRIC_BLOCKS_BYTES, METRIC_BLOCKS_FILES,   METRIC_BLOCKS_WRITTEN, METRIC_BLOCKS_SYNCS,
+    METRIC_BLOCKS_TAIL,  METRIC_BLOCKS_FETCHED, METRIC_BLOCKS_DOUBTS,  METRIC_BLOCKS_UNREADABLE};
+
+void payloads_count(struct payloads *payloads)
+{
+    struct blocks_stats blocks = blocks_stats(payloads->blocks);
+    uint64_t doubts = 0;
+    payloads_lock(payloads);
+    uint64_t tail = payloads->tail_bytes;
+    LIST_FOREACH (link, &payloads->doubts) {
+        doubts++;
+    }
+    payloads_unlock(payloads);
+    const uint64_t values[PAYLOADS_METRICS] = {blocks.bytes,   blocks.files,
+                                               blocks.written, blocks.syncs,
+                                               tail,           payloads->fetched_bytes,
+                                               doubts,         payloads->unreadable};
+    for (size_t i = 0; i < PAYLOADS_METRICS; i++) {
+        metric_add(&payloads->counters[i], values[i] - metric_get(&payloads->counters[i]));
+        metric_gauge_set(&payloads->gauges[i], (int64_t)values[i]);
+    }
+    if (blocks.damages != payloads->damages) {
+        log_event(LOG_BLOCK_DAMAGED, "places=%llu files=%llu",
+                  (unsigned long long)(blocks.damages - payloads->damages),
+                  (unsigned long long)blocks.damaged_files);
+    } else if (blocks.damages > 0 && blocks.damaged_files == 0 && payloads->damaged_files > 0) {
+        log_event(LOG_DAMAGE_MENDED, "detail=the damaged blocks are needed no more, and gone");
+    }
+    payloads->damages = blocks.damages;
+    payloads->damaged_files = blocks.damaged_files;
+}
+
+void payloads_scrubbed(const struct payloads *payloads, struct node_scrub_status *status)
+{
+    status->bytes += payloads->scrub_bytes;
+    status->damages += payloads->damages;
+    status->damaged_now += payloads->damages > 0 ? payloads->damaged_files : 0; /* else: torn */
+}
+
+static void add_payloads_metrics(struct payloads *payloads)
+{
+    for (size_t i = 0; i < PAYLOADS_METRICS; i++) {
+        struct metric_entry *entry = &payloads->entries[i];
+        *entry = metric_of(payloads_metrics[i]);
+        entry->metric = entry->kind == METRIC_GAUGE ? (const void *)&payloads->gauges[i]
+                                                    : (const void *)&payloads->counters[i];
+        metrics_add(node_metrics(payloads->node), entry);
+    }
+}
+
+/* ---- the directory --------------------------------------------------------------------------- */
+
+enum err payloads_dir_open(const char *data_dir, struct disk_loop **ret_disk, struct err_note *note)
+{
+    char path[PATH_BYTES];
+    (void)snprintf(path, sizeof(path), "%s/blocks", data_dir);
+    return disk_loop_open(NULL, path, true, ret_disk, note);
+}
+
+enum err payloads_doubt(const char *data_dir, struct err_note *note)
+{
+    struct disk_loop *disk = NULL;
+    enum err err = payloads_dir_open(data_dir, &disk, note);
+    if (err == ERR_OK) {
+        err = disk_replace(disk_loop_base(disk), DOUBTED, bytes_of(NULL, 0), note);
+    }
+    disk_loop_close(disk);
+    return err;
+}
+
+struct cut {
+    struct blocks *blocks;
+    const struct blocks_key *key;
+    struct err_note *note;
+};
+
+/* What the log still has is applied again, and so comes back. */
+static enum err cut_shelf(void *context, struct table_txn *txn)
+{
+    const struct cut *cut = context;
+    struct payloads_rows rows;
+    uint64_t applied = 0;
+    enum err err = table_applied(txn, &applied);
+    payloads_rows_init(&rows, txn, cut->key);
+    if (err != ERR_OK || (rows.fate != PAYLOADS_THERE && applied >= cut->key->born)) {
+        return err;
+    }
+    return blocks_cut(cut->blocks, cut->key, rows.fate == PAYLOADS_THERE ? rows.stream.last : 0,
+                      cut->note);
+}
+
+static enum err meet_shelves(struct payloads *payloads, const struct payloads_cfg *cfg,
+                             struct err_note *note)
+{
+    struct disk *disk = disk_loop_base(payloads->disk);
+    struct disk_file *mark = NULL;
+    bool doubted = disk_open(disk, DOUBTED, &mark, NULL) == ERR_OK;
+    disk_close(mark);
+    size_t count = 0;
+    struct blocks_key *keys = blocks_keys(payloads->blocks, &count);
+    enum err err = ERR_OK;
+    for (size_t i = 0; i < count && err == ERR_OK; i++) {
+        struct cut cut = {payloads->blocks, &keys[i], note};
+        if (!cfg->has_replica(cfg->node, keys[i].group)) {
+            blocks_forget(payloads->blocks, &keys[i]);
+        } else if (doubted) {
+            err = store_look(payloads->store, keys[i].group, cut_shelf, &cut);
+        }
+    }
+    mem_free(keys);
+    if (doubted) {
+        err = err == ERR_OK ? blocks_sync(payloads->blocks, 0, note) : err;
+        err = err == ERR_OK ? disk_remove(disk, DOUBTED, note) : err;
+        err = err == ERR_OK ? disk_sync_dir(disk, note) : err;
+    }
+    return err;
+}
+
+/* Those that have no streams yet get all their messages from the log. */
+static enum err doubt_replicas(struct payloads *payloads)
+{
+    struct store_reader *view = payloads->writer_view;
+    uint32_t group = GROUP_FIRST_ID - 1;
+    enum err err = store_read_begin(view);
+    if (err != ERR_OK) {
+        return err;
+    }
+    while ((err = store_next_group(view, group, &group)) == ERR_OK) {
+        struct table_txn txn;
+        struct stream any;
+        store_read_tables(view, group, &txn);
+        if (stream_get_after(&txn, 0, &any) != ERR_NOT_FOUND) {
+            payloads_compare(payloads, group);
+        }
+    }
+    store_read_end(view);
+    return err == ERR_NOT_FOUND ? ERR_OK : err;
+}
+
+/* ---- life ------------------------------------------------------------------------------------ */
+
+enum err payloads_open(const struct payloads_cfg *cfg, struct payloads **ret_payloads,
+                       struct err_note *note)
+{
+    struct payloads *payloads = mem_alloc(sizeof(*payloads));
+    payloads->node = cfg->node;
+    payloads->store = cfg->store;
+    (void)pthread_mutex_init(&payloads->writing, NULL);
+    (void)pthread_mutex_init(&payloads->lock, NULL);
+    list_init(&payloads->tail_list);
+    list_init(&payloads->doubts);
+    enum err err = payloads_dir_open(node_config(cfg->node)->data_dir, &payloads->disk, note);
+    if (err == ERR_OK) {
+        err =
+            blocks_open(disk_loop_base(payloads->disk), BLOCKS_FILE_BYTES, &payloads->blocks, note);
+    }
+    if (err == ERR_OK && blocks_stats(payloads->blocks).files == 0) {
+        err = disk_sync_dir(node_disk(cfg->node), note); /* it may be new */
+    }
+    err = err == ERR_OK ? store_reader_new(cfg->store, &payloads->writer_view) : err;
+    err = err == ERR_OK ? meet_shelves(payloads, cfg, note) : err;
+    err = err == ERR_OK ? doubt_replicas(payloads) : err;
+    if (err != ERR_OK) {
+        payloads_close(payloads);
+        payloads_free(payloads);
+        return err;
+    }
+    add_payloads_metrics(payloads);
+    *ret_payloads = payloads;
+    return ERR_OK;
+}
+
+void payloads_join(struct payloads *payloads, struct node_edge *edge)
+{
+    struct payloads_edge *at = &payloads->edges[node_edge_number(edge)];
+    *at = (struct payloads_edge){.payloads = payloads, .edge = edge};
+    list_init(&at->runs);
+    list_init(&at->waiting);
+    list_init(&at->servings);
+    payloads_lane_start(at);
+    if (edge == node_duties(payloads->node)) {
+        payloads_mend_start(payloads);
+        payloads_care_start(payloads);
+    }
+}
+
+void payloads_leave(struct payloads *payloads, struct node_edge *edge)
+{
+    struct payloads_edge *at = &payloads->edges[node_edge_number(edge)];
+    if (at->edge == NULL) {
+        return;
+    }
+    if (edge == node_duties(payloads->node)) {
+        payloads_care_stop(payloads);
+        payloads_mend_stop(payloads);
+    }
+    payloads_lane_stop(at);
+    payloads_reads_stop(at);
+    at->edge = NULL;
+}
+
+void payloads_close(struct payloads *payloads)
+{
+    if (payloads != NULL) {
+        payloads_tail_drop(payloads, 0);
+        payloads_doubts_drop(payloads, 0);
+        map_done(&payloads->tails);
+        store_reader_free(payloads->writer_view);
+        blocks_close(payloads->blocks);
+        disk_loop_close(payloads->disk);
+    }
+}
+
+void payloads_free(struct payloads *payloads)
+{
+    if (payloads != NULL) {
+        (void)pthread_mutex_destroy(&payloads->writing);
+        (void)pthread_mutex_destroy(&payloads->lock);
+        mem_free(payloads);
+    }
+}

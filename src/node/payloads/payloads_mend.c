@@ -1,0 +1,362 @@
+/* Payloads: what a replica lacks is found and fetched. One replica at a time, each stream from its
+ * newest message to its oldest:
+ *
+ *   a worker compares a window of the rows with tail and blocks --> what lacks is read, which
+ *   brings it from the others --> a pause, by the bytes --> the next window ... --> sync
+ *
+ * What was fetched is in blocks, so after a stop the same comparison goes on where it was. */
+#include "log/log.h"
+#include "payloads/payloads_priv.h"
+
+enum {
+    WINDOW_SPANS = 1024,
+    WINDOW_SEQS = WINDOW_SPANS * BLOCKS_SPAN, /* so many sequences always fit */
+    BATCH_SPANS = PAYLOADS_READ_MAX / BLOCKS_SPAN,
+    FETCH_BYTES_PER_S = 64 * 1024 * 1024,
+    MESSAGE_COST = 128,          /* as bytes, beside its own */
+    SYNC_BYTES = 8 * 1024 * 1024 /* a sync of much more would hold up those of the log */
+};
+
+#define AGAIN_SOON  CLK_S(2)
+#define AGAIN_LATER CLK_S(30)
+
+struct payloads_mend {
+    struct payloads *payloads;
+    struct node_edge *edge;
+    struct job job;
+    struct loop_timer pause;
+    uint64_t version;      /* of the doubt; 0: no replica is at work */
+    struct blocks_key key; /* stream 0: before the first */
+    uint64_t below;        /* from here up it has been compared; 0: the whole stream has */
+    uint64_t width;        /* of the next window */
+    bool over;
+    bool failed;
+    uint64_t unsynced;
+    uint64_t fetched;
+    uint64_t lacking;
+    bool unheard;
+    size_t span_count; /* that lack */
+    struct blocks_span spans[WINDOW_SPANS];
+    struct payloads_read read;
+    struct payloads_item items[PAYLOADS_READ_MAX];
+};
+
+/* ---- doubts ---------------------------------------------------------------------------------- */
+
+static struct payloads_doubt *doubt_of(struct payloads *payloads, raft_group_id group)
+{
+    LIST_FOREACH (link, &payloads->doubts) {
+        if (CONTAINER_OF(link, struct payloads_doubt, link)->group == group) {
+            return CONTAINER_OF(link, struct payloads_doubt, link);
+        }
+    }
+    return NULL;
+}
+
+void payloads_compare(struct payloads *payloads, raft_group_id group)
+{
+    if (group < GROUP_FIRST_ID) {
+        return;
+    }
+    payloads_lock(payloads);
+    struct payloads_doubt *doubt = doubt_of(payloads, group);
+    if (doubt == NULL) {
+        doubt = mem_alloc(sizeof(*doubt));
+        doubt->group = group;
+        list_push_back(&payloads->doubts, &doubt->link);
+    }
+    doubt->version = ++payloads->doubt_versions;
+    doubt->due = 0;
+    doubt->hopeless = false;
+    payloads_unlock(payloads);
+}
+
+void payloads_doubts_drop(struct payloads *payloads, raft_group_id group)
+{
+    payloads_lock(payloads);
+    LIST_FOREACH_SAFE (link, after, &payloads->doubts) {
+        struct payloads_doubt *doubt = CONTAINER_OF(link, struct payloads_doubt, link);
+        if (group == 0 || doubt->group == group) {
+            list_remove(link);
+            mem_free(doubt);
+        }
+    }
+    payloads_unlock(payloads);
+}
+
+bool payloads_is_whole(struct payloads *payloads, raft_group_id group, bool or_hopeless)
+{
+    payloads_lock(payloads);
+    const struct payloads_doubt *doubt = doubt_of(payloads, group);
+    bool whole = (doubt == NULL || (or_hopeless && doubt->hopeless)) &&
+                 blocks_stats(payloads->blocks).doubts == payloads->blocks_doubts;
+    payloads_unlock(payloads);
+    return whole;
+}
+
+/* Damage is rare enough to have all replicas compared. */
+static void look_for_damage(struct payloads *payloads)
+{
+    uint64_t doubts = blocks_stats(payloads->blocks).doubts;
+    if (doubts == payloads->blocks_doubts) {
+        return;
+    }
+    size_t count = 0;
+    struct blocks_key *keys = blocks_keys(payloads->blocks, &count);
+    for (size_t i = 0; i < count; i++) {
+        payloads_compare(payloads, keys[i].group);
+    }
+    mem_free(keys);
+    payloads_lock(payloads);
+    payloads->blocks_doubts = doubts;
+    payloads_unlock(payloads);
+}
+
+/* ---- comparing: a worker --------------------------------------------------------------------- */
+
+/* The live messages from `low` to before `below`. ERR_FULL: they are too many. */
+static enum err list_window(struct payloads_mend *mend, struct table_txn *txn,
+                            const struct stream *stream, uint64_t low)
+{
+    mend->span_count = 0;
+    for (uint64_t from = low; from < mend->below;) {
+        struct blocks_span span;
+        enum err err = stream_live(txn, stream, from, &span.first, &span.mask);
+        if (err != ERR_OK || span.first >= mend->below) {
+            return err == ERR_NOT_FOUND ? ERR_OK : err;
+        }
+        if (mend->span_count == WINDOW_SPANS) {
+            return ERR_FULL;
+        }
+        uint64_t room = mend->below - span.first;
+        span.mask &= room < BLOCKS_SPAN ? (UINT64_C(1) << room) - 1 : UINT64_MAX;
+        mend->spans[mend->span_count++] = span;
+        from = room < BLOCKS_SPAN ? mend->below : span.first + BLOCKS_SPAN;
+    }
+    return ERR_OK;
+}
+
+static enum err compare_window(struct payloads_mend *mend, struct table_txn *txn,
+                               const struct stream *stream)
+{
+    uint64_t low = mend->below > mend->width ? mend->below - mend->width : 1;
+    enum err err = list_window(mend, txn, stream, low);
+    size_t listed = mend->span_count;
+    mend->span_count = 0;
+    if (err == ERR_FULL) {
+        mend->width /= 2;
+        return ERR_OK;
+    }
+    mend->width *= listed < WINDOW_SPANS / 4 && mend->width < UINT64_MAX / 2 ? 2 : 1;
+    mend->below = low > stream->first ? low : 0;
+    payloads_tail_lacks(mend->payloads, &mend->key, mend->spans, listed);
+    err =
+        err == ERR_OK ? blocks_lacks(mend->payloads->blocks, &mend->key, mend->spans, listed) : err;
+    for (size_t i = 0; i < listed && err == ERR_OK; i++) {
+        if (mend->spans[i].mask != 0) {
+            mend->spans[mend->span_count++] = mend->spans[i];
+        }
+    }
+    return err;
+}
+
+static enum err compare_next(struct payloads_mend *mend, struct table_txn *txn)
+{
+    struct stream stream;
+    if (mend->below == 0) {
+        enum err err = stream_get_after(txn, mend->key.stream, &stream);
+        mend->over = err == ERR_NOT_FOUND;
+        if (err != ERR_OK) {
+            return mend->over ? ERR_OK : err;
+        }
+        mend->key.stream = stream.id;
+        mend->key.born = stream.born;
+        mend->below = stream.messages > 0 ? stream.last + 1 : 0;
+        mend->width = WINDOW_SEQS;
+        return ERR_OK;
+    }
+    enum err err = stream_get(txn, mend->key.stream, &stream);
+    if (err == ERR_NOT_FOUND || (err == ERR_OK && stream.born != mend->key.born)) {
+        mend->below = 0;
+        return ERR_OK;
+    }
+    return err == ERR_OK ? compare_window(mend, txn, &stream) : err;
+}
+
+static enum err compare_some(void *context, struct table_txn *txn)
+{
+    struct payloads_mend *mend = context;
+    clk_ns until = loop_clock() + PAYLOADS_STEP;
+    uint64_t applied = 0;
+    enum err err = table_applied(txn, &applied);
+    err = err == ERR_OK && applied == 0 ? ERR_INCOMPLETE : err; /* its rows are being loaded */
+    while (err == ERR_OK && !mend->over && mend->span_count + mend->read.count == 0 &&
+           loop_clock() < until) {
+        err = compare_next(mend, txn);
+    }
+    return err;
+}
+
+/* The first sync is for the tail of a replica whose log a snapshot has replaced. */
+static void mend_work(struct job *job)
+{
+    struct payloads_mend *mend = CONTAINER_OF(job, struct payloads_mend, job);
+    struct payloads *payloads = mend->payloads;
+    enum err err = mend->key.stream == 0 ? payloads_sync(payloads, mend->key.group, NULL) : ERR_OK;
+    err = err == ERR_OK ? store_look(payloads->store, mend->key.group, compare_some, mend) : err;
+    if (err == ERR_OK && (mend->over || mend->unsynced >= SYNC_BYTES)) {
+        mend->unsynced = 0;
+        err = blocks_sync(payloads->blocks, mend->key.group, NULL);
+    }
+    mend->failed = err != ERR_OK;
+}
+
+/* ---- fetching: the duties -------------------------------------------------------------------- */
+
+static void mend_go_on(struct loop_timer *timer);
+
+static void mend_after(struct payloads_mend *mend, clk_ns pause)
+{
+    struct loop *loop = node_edge_loop(mend->edge);
+    loop_timer_set(loop, &mend->pause, loop_now(loop) + pause, mend_go_on);
+}
+
+/* What lacks is told when it did so twice: just after a start the rows are behind the blocks. */
+static void mend_end(struct payloads_mend *mend)
+{
+    struct payloads *payloads = mend->payloads;
+    bool whole = !mend->failed && mend->lacking == 0;
+    bool again = false;
+    payloads_lock(payloads);
+    struct payloads_doubt *doubt = doubt_of(payloads, mend->key.group);
+    if (doubt != NULL && doubt->version == mend->version && whole) {
+        list_remove(&doubt->link);
+        mem_free(doubt);
+    } else if (doubt != NULL && doubt->version == mend->version) {
+        again = doubt->lacking > 0 && mend->lacking > 0;
+        doubt->hopeless = again && !mend->failed && !mend->unheard;
+        doubt->lacking = mend->failed ? doubt->lacking : mend->lacking;
+        doubt->due = loop_now(node_edge_loop(mend->edge)) + (again ? AGAIN_LATER : AGAIN_SOON);
+    }
+    payloads_unlock(payloads);
+    if (again) {
+        log_event(LOG_MESSAGES_MISSING, "group=%u count=%llu all_asked=%s", mend->key.group,
+                  (unsigned long long)mend->lacking, mend->unheard ? "no" : "yes");
+    } else if (whole && mend->fetched > 0) {
+        log_event(LOG_MESSAGES_FETCHED, "group=%u count=%llu", mend->key.group,
+                  (unsigned long long)mend->fetched);
+    }
+    mend->version = 0;
+    mend_after(mend, 0);
+}
+
+static void on_fetched(struct payloads_read *read)
+{
+    struct payloads_mend *mend = CONTAINER_OF(read, struct payloads_mend, read);
+    uint64_t bytes = 0;
+    for (uint32_t i = 0; i < read->got; i++) {
+        bool lacks = read->items[i].err == ERR_CORRUPT;
+        bytes += MESSAGE_COST + read->items[i].message.len;
+        mend->lacking += lacks ? 1 : 0;
+        mend->unheard = mend->unheard || (lacks && read->run->unheard);
+    }
+    mend->fetched += read->run->fetched_count;
+    mend->unsynced += bytes;
+    mend->failed = mend->payloads->is_short;
+    read->items += read->got;
+    read->count -= read->got;
+    payloads_read_end(read);
+    mend_after(mend, CLK_S(1) * bytes / FETCH_BYTES_PER_S);
+}
+
+static void take_batch(struct payloads_mend *mend)
+{
+    size_t from = mend->span_count > BATCH_SPANS ? mend->span_count - BATCH_SPANS : 0;
+    mend->read = (struct payloads_read){.group = mend->key.group,
+                                        .stream = mend->key.stream,
+                                        .born = mend->key.born,
+                                        .items = mend->items,
+                                        .done = on_fetched};
+    for (size_t i = from; i < mend->span_count; i++) {
+        for (uint64_t left = mend->spans[i].mask; left != 0; left &= left - 1) {
+            mend->items[mend->read.count++].seq =
+                mend->spans[i].first + (uint64_t)__builtin_ctzll(left);
+        }
+    }
+    mend->span_count = from;
+}
+
+static void on_compared(struct job *job)
+{
+    mend_after(CONTAINER_OF(job, struct payloads_mend, job), 0);
+}
+
+static bool mend_begin(struct payloads_mend *mend)
+{
+    struct payloads *payloads = mend->payloads;
+    clk_ns now = loop_now(node_edge_loop(mend->edge));
+    payloads_lock(payloads);
+    LIST_FOREACH (link, &payloads->doubts) {
+        const struct payloads_doubt *doubt = CONTAINER_OF(link, struct payloads_doubt, link);
+        if (doubt->due <= now) {
+            mend->version = doubt->version;
+            mend->key = (struct blocks_key){.group = doubt->group};
+            list_remove(link);
+            list_push_back(&payloads->doubts, link);
+            break;
+        }
+    }
+    payloads_unlock(payloads);
+    mend->below = mend->fetched = mend->lacking = mend->span_count = mend->read.count = 0;
+    mend->over = mend->failed = mend->unheard = false;
+    return mend->version != 0;
+}
+
+static void mend_go_on(struct loop_timer *timer)
+{
+    struct payloads_mend *mend = CONTAINER_OF(timer, struct payloads_mend, pause);
+    if (mend->version == 0 && !mend_begin(mend)) {
+        return;
+    }
+    if (mend->read.count == 0 && mend->span_count > 0) {
+        take_batch(mend);
+    }
+    if (mend->failed || mend->over) {
+        mend_end(mend);
+    } else if (mend->read.count > 0 && mend->unsynced < SYNC_BYTES) {
+        if (payloads_read_for(payloads_of(mend->edge), PAYLOADS_FOR_MEND, &mend->read)) {
+            on_fetched(&mend->read);
+        }
+    } else if (jobs_run(node_jobs(mend->edge), &mend->job) != ERR_OK) {
+        mend_after(mend, AGAIN_SOON);
+    }
+}
+
+/* ---- life ------------------------------------------------------------------------------------ */
+
+void payloads_mend_tick(struct payloads *payloads)
+{
+    look_for_damage(payloads);
+    if (payloads->mend->version == 0) {
+        mend_after(payloads->mend, 0);
+    }
+}
+
+void payloads_mend_start(struct payloads *payloads)
+{
+    struct payloads_mend *mend = mem_alloc_sparse(sizeof(*mend));
+    mend->payloads = payloads;
+    mend->edge = node_duties(payloads->node);
+    mend->job = (struct job){.work = mend_work, .done = on_compared, .rank = JOB_BLOCKS};
+    payloads->mend = mend;
+}
+
+void payloads_mend_stop(struct payloads *payloads)
+{
+    struct payloads_mend *mend = payloads->mend;
+    loop_timer_cancel(node_edge_loop(mend->edge), &mend->pause);
+    jobs_stop(&mend->job);
+    payloads_read_end(&mend->read);
+    mem_free(mend);
+    payloads->mend = NULL;
+}

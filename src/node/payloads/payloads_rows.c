@@ -1,0 +1,70 @@
+/* Payloads: which messages the rows want. Whatever they cannot tell is wanted. */
+#include "payloads/payloads_priv.h"
+#include "restore/restore.h"
+
+/* The sequences above `last` of the span that begins at `first`. */
+static uint64_t mask_above(uint64_t last, uint64_t first)
+{
+    if (last < first) {
+        return UINT64_MAX;
+    }
+    return last - first < BLOCKS_SPAN - 1 ? UINT64_MAX << (last - first + 1) : 0;
+}
+
+static bool rows_next(struct blocks_judge *judge, uint64_t from, struct blocks_span *ret_span)
+{
+    struct payloads_rows *rows = CONTAINER_OF(judge, struct payloads_rows, judge);
+    struct blocks_span span = {from, UINT64_MAX};
+    if (rows->fate == PAYLOADS_THERE && from <= rows->stream.last) {
+        enum err err = stream_live(rows->txn, &rows->stream, from, &span.first, &span.mask);
+        if (err != ERR_OK) {
+            span.first = err == ERR_NOT_FOUND ? rows->stream.last + 1 : from;
+            span.mask = UINT64_MAX;
+        }
+        span.mask |= mask_above(rows->stream.last, span.first);
+    }
+    *ret_span = span;
+    return rows->fate != PAYLOADS_GONE;
+}
+
+/* ERR_NOT_FOUND: no restore that is under way has made it. */
+static enum err find_restored(struct table_txn *txn, const struct blocks_key *key)
+{
+    struct restore restore;
+    struct stream stream;
+    enum err err = restore_get(txn, &restore);
+    if (err != ERR_OK || restore.id == 0 || restore.phase != RESTORE_FILLING) {
+        return err == ERR_OK ? ERR_NOT_FOUND : err;
+    }
+    table_turn(txn, true);
+    err = stream_get(txn, key->stream, &stream);
+    table_turn(txn, false);
+    return err == ERR_OK && stream.born != key->born ? ERR_NOT_FOUND : err;
+}
+
+void payloads_rows_init(struct payloads_rows *rows, struct table_txn *txn,
+                        const struct blocks_key *key)
+{
+    uint64_t applied = 0;
+    *rows = (struct payloads_rows){.judge.next = rows_next, .txn = txn, .fate = PAYLOADS_UNKNOWN};
+    if (table_applied(txn, &applied) != ERR_OK || applied < key->born) {
+        return;
+    }
+    enum err err = stream_get(txn, key->stream, &rows->stream);
+    if (err == ERR_OK && rows->stream.born == key->born) {
+        rows->fate = PAYLOADS_THERE;
+    } else if ((err == ERR_OK || err == ERR_NOT_FOUND) &&
+               find_restored(txn, key) == ERR_NOT_FOUND) {
+        rows->fate = PAYLOADS_GONE;
+    }
+}
+
+bool payloads_rows_want(struct payloads_rows *rows, struct blocks_span *known, uint64_t seq)
+{
+    if (known->first == 0 || seq < known->first || seq - known->first >= BLOCKS_SPAN) {
+        struct blocks_span next;
+        known->first = seq;
+        known->mask = rows->judge.next(&rows->judge, seq, &next) ? blocks_span_at(next, seq) : 0;
+    }
+    return (blocks_span_at(*known, seq) & 1) != 0;
+}

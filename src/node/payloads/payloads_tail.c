@@ -1,0 +1,306 @@
+/* Payloads: the tail. Apply adds at its end; whoever holds `writing` takes from its front, and so
+ * may use a message without the lock. */
+#include "payloads/payloads_priv.h"
+
+enum {
+    KEPT_COST = 24, /* the allocator's, and a pointer */
+    WRITE_MESSAGES = 2048
+};
+
+struct kept {
+    uint64_t seq;
+    uint64_t at;          /* put_bytes before it */
+    uint64_t transaction; /* that has made its rows */
+    size_t size;
+    uint8_t bytes[];
+};
+
+/* Of one stream; never empty. */
+struct tail {
+    struct map_node by_key;
+    struct list link;
+    struct blocks_key key;
+    struct kept **kept; /* ascending, from `begin` to before `end` */
+    size_t begin;
+    size_t end;
+    size_t size;
+};
+
+static uint64_t cost_of(const struct kept *kept)
+{
+    return sizeof(*kept) + kept->size + KEPT_COST;
+}
+
+static bool tail_is(const struct map_node *node, const void *key)
+{
+    return blocks_key_eq(&CONTAINER_OF_CONST(node, struct tail, by_key)->key, key);
+}
+
+static struct tail *tail_find(struct payloads *payloads, const struct blocks_key *key)
+{
+    if (payloads->last_tail == NULL || !blocks_key_eq(&payloads->last_tail->key, key)) {
+        struct map_node *node = map_find(&payloads->tails, blocks_key_hash(key), tail_is, key);
+        payloads->last_tail = node == NULL ? NULL : CONTAINER_OF(node, struct tail, by_key);
+    }
+    return payloads->last_tail;
+}
+
+/* The place of the first message from seq on. */
+static size_t tail_seek(const struct tail *tail, uint64_t seq)
+{
+    size_t low = tail->begin;
+    size_t high = tail->end;
+    uint64_t dense = seq - tail->kept[low]->seq;
+    if (dense < high - low && tail->kept[low + dense]->seq == seq) {
+        return low + dense;
+    }
+    while (low < high) {
+        size_t middle = low + (high - low) / 2;
+        if (tail->kept[middle]->seq < seq) {
+            low = middle + 1;
+        } else {
+            high = middle;
+        }
+    }
+    return low;
+}
+
+/* ---- adding ---------------------------------------------------------------------------------- */
+
+static void tail_push(struct tail *tail, struct kept *kept)
+{
+    if (tail->end == tail->size) {
+        size_t count = tail->end - tail->begin;
+        if (count > 0) {
+            memmove(tail->kept, tail->kept + tail->begin, count * sizeof(struct kept *));
+        }
+        tail->begin = 0;
+        tail->end = count;
+        tail->size = 2 * count + 2;
+        tail->kept = mem_resize(tail->kept, tail->size * sizeof(struct kept *));
+    }
+    tail->kept[tail->end++] = kept;
+}
+
+void payloads_put(struct payloads *payloads, raft_group_id group,
+                  const struct apply_message *message)
+{
+    const struct blocks_key key = {group, message->stream, message->born};
+    struct kept *kept = mem_resize(NULL, sizeof(*kept) + message->bytes.len);
+    *kept = (struct kept){.seq = message->seq,
+                          .transaction = store_write_number(payloads->store),
+                          .size = message->bytes.len};
+    if (kept->size > 0) {
+        memcpy(kept->bytes, message->bytes.data, kept->size);
+    }
+    payloads_lock(payloads);
+    struct tail *tail = tail_find(payloads, &key);
+    if (tail == NULL) {
+        tail = mem_alloc(sizeof(*tail));
+        tail->key = key;
+        map_insert(&payloads->tails, &tail->by_key, blocks_key_hash(&key));
+        list_push_back(&payloads->tail_list, &tail->link);
+    }
+    /* Else the log is applied a second time, to a snapshot that has taken the state's place. */
+    bool is_new = tail->end == 0 || tail->kept[tail->end - 1]->seq < kept->seq;
+    if (is_new) {
+        kept->at = payloads->put_bytes;
+        payloads->put_bytes += cost_of(kept);
+        payloads->tail_bytes += cost_of(kept);
+        tail_push(tail, kept);
+    }
+    payloads_unlock(payloads);
+    mem_free(is_new ? NULL : kept);
+}
+
+/* ---- looking --------------------------------------------------------------------------------- */
+
+bool payloads_tail_get(struct payloads *payloads, const struct blocks_key *key, uint64_t seq,
+                       struct arena *to, struct bytes *ret_message)
+{
+    const struct tail *tail = tail_find(payloads, key);
+    if (tail == NULL || seq < tail->kept[tail->begin]->seq) {
+        return false;
+    }
+    size_t at = tail_seek(tail, seq);
+    if (at == tail->end || tail->kept[at]->seq != seq) {
+        return false;
+    }
+    const struct kept *kept = tail->kept[at];
+    if (to != NULL) {
+        *ret_message = bytes_of(arena_dup(to, bytes_of(kept->bytes, kept->size)), kept->size);
+    }
+    return true;
+}
+
+void payloads_tail_lacks(struct payloads *payloads, const struct blocks_key *key,
+                         struct blocks_span *spans, size_t count)
+{
+    for (size_t i = 0; i < count; i++) {
+        payloads_lock(payloads);
+        const struct tail *tail = tail_find(payloads, key);
+        for (size_t at = tail != NULL ? tail_seek(tail, spans[i].first) : 0;
+             tail != NULL && at < tail->end && tail->kept[at]->seq - spans[i].first < BLOCKS_SPAN;
+             at++) {
+            spans[i].mask &= ~(UINT64_C(1) << (tail->kept[at]->seq - spans[i].first));
+        }
+        payloads_unlock(payloads);
+    }
+}
+
+/* ---- taking ---------------------------------------------------------------------------------- */
+
+struct writing {
+    struct payloads *payloads;
+    uint64_t upto;
+    uint64_t committed;
+    size_t count;
+    struct kept *kept[WRITE_MESSAGES];
+    struct blocks_message messages[WRITE_MESSAGES];
+};
+
+static void writing_begin(struct payloads *payloads)
+{
+    int rc = pthread_mutex_lock(&payloads->writing);
+    CHECK(rc == 0);
+}
+
+static void writing_end(struct payloads *payloads)
+{
+    int rc = pthread_mutex_unlock(&payloads->writing);
+    CHECK(rc == 0);
+}
+
+static void choose_front(struct writing *w, const struct tail *tail)
+{
+    w->count = 0;
+    payloads_lock(w->payloads);
+    for (size_t i = tail->begin; i < tail->end && w->count < WRITE_MESSAGES; i++) {
+        if (tail->kept[i]->at >= w->upto || tail->kept[i]->transaction > w->committed) {
+            break;
+        }
+        w->kept[w->count++] = tail->kept[i];
+    }
+    payloads_unlock(w->payloads);
+}
+
+/* False: the tail has gone with them. */
+static bool remove_front(struct writing *w, struct tail *tail)
+{
+    struct payloads *payloads = w->payloads;
+    uint64_t cost = 0;
+    for (size_t i = 0; i < w->count; i++) {
+        cost += cost_of(w->kept[i]);
+    }
+    payloads_lock(payloads);
+    payloads->tail_bytes -= cost;
+    tail->begin += w->count;
+    bool stays = tail->begin < tail->end;
+    if (!stays) {
+        payloads->last_tail = NULL;
+        map_remove(&payloads->tails, &tail->by_key);
+        list_remove(&tail->link);
+    }
+    payloads_unlock(payloads);
+    for (size_t i = 0; i < w->count; i++) {
+        mem_free(w->kept[i]);
+    }
+    if (!stays) {
+        mem_free(tail->kept);
+        mem_free(tail);
+    }
+    return stays;
+}
+
+static enum err write_front(struct writing *w, const struct blocks_key *key, struct err_note *note)
+{
+    struct table_txn txn;
+    struct payloads_rows rows;
+    struct blocks_span known = {0};
+    size_t live = 0;
+    store_read_tables(w->payloads->writer_view, key->group, &txn);
+    payloads_rows_init(&rows, &txn, key);
+    for (size_t i = 0; i < w->count; i++) {
+        const struct kept *kept = w->kept[i];
+        if (payloads_rows_want(&rows, &known, kept->seq)) {
+            w->messages[live++] =
+                (struct blocks_message){kept->seq, bytes_of(kept->bytes, kept->size)};
+        }
+    }
+    return blocks_append(w->payloads->blocks, key, BLOCKS_NEW, w->messages, live, note);
+}
+
+/* The next of the group (0: of any) behind that link; NULL: none. */
+static struct tail *tail_after(struct payloads *payloads, struct list *link, raft_group_id group)
+{
+    struct tail *tail = NULL;
+    payloads_lock(payloads);
+    for (link = link->next; link != &payloads->tail_list && tail == NULL; link = link->next) {
+        tail = CONTAINER_OF(link, struct tail, link);
+        tail = group == 0 || tail->key.group == group ? tail : NULL;
+    }
+    payloads_unlock(payloads);
+    return tail;
+}
+
+/* keeps: what is live goes into blocks first. */
+static enum err take_all(struct writing *w, raft_group_id group, bool keeps, struct err_note *note)
+{
+    enum err err = ERR_OK;
+    struct tail *next = tail_after(w->payloads, &w->payloads->tail_list, group);
+    while (next != NULL && err == ERR_OK) {
+        struct tail *tail = next;
+        next = tail_after(w->payloads, &tail->link, group);
+        do {
+            choose_front(w, tail);
+            err = keeps && w->count > 0 ? write_front(w, &tail->key, note) : ERR_OK;
+        } while (err == ERR_OK && w->count > 0 && remove_front(w, tail));
+    }
+    return err;
+}
+
+enum err payloads_tail_write(struct payloads *payloads, raft_group_id group, uint64_t upto,
+                             struct err_note *note)
+{
+    struct writing *w = mem_resize(NULL, sizeof(*w));
+    w->payloads = payloads;
+    w->upto = upto;
+    writing_begin(payloads);
+    enum err err = store_read_begin(payloads->writer_view);
+    if (err == ERR_OK) {
+        w->committed = store_read_number(payloads->writer_view);
+        err = take_all(w, group, true, note);
+        store_read_end(payloads->writer_view);
+    }
+    writing_end(payloads);
+    mem_free(w);
+    return err;
+}
+
+void payloads_tail_drop(struct payloads *payloads, raft_group_id group)
+{
+    struct writing *w = mem_resize(NULL, sizeof(*w));
+    w->payloads = payloads;
+    w->upto = w->committed = UINT64_MAX;
+    writing_begin(payloads);
+    enum err err = take_all(w, group, false, NULL);
+    CHECK(err == ERR_OK);
+    writing_end(payloads);
+    mem_free(w);
+}
+
+enum err payloads_make_room(struct payloads *payloads, struct err_note *note)
+{
+    payloads_lock(payloads);
+    bool full = payloads->tail_bytes >= PAYLOADS_TAIL_MAX;
+    uint64_t upto = payloads->put_bytes - PAYLOADS_TAIL_MAX + PAYLOADS_TAIL_BYTES;
+    payloads_unlock(payloads);
+    return full ? payloads_tail_write(payloads, 0, upto, note) : ERR_OK;
+}
+
+enum err payloads_sync(struct payloads *payloads, raft_group_id group, struct err_note *note)
+{
+    enum err err = payloads_tail_write(payloads, group, UINT64_MAX, note);
+    err = err == ERR_OK ? blocks_sync(payloads->blocks, group, note) : err;
+    return err == ERR_OK ? ERR_OK : err_note_wrap(note, err, "the streams' blocks");
+}
