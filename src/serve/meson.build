@@ -1,7 +1,7 @@
 # Layer serve: may use all above, never another door; web is what the HTTP doors share.
 serve_sources = []
 serve_deps = [base_dep, core_dep, proto_dep, io_dep, proxy_dep, node_dep, control_dep, dependency('jansson'),
-  dependency('zlib', version: '>=1.2.12')]
+  dependency('zlib', version: '>=1.2.12'), dependency('libxcrypt')]
 foreach module : [
   'web',
   'api',
@@ -9,6 +9,7 @@ foreach module : [
   'dns',
   'eureka',
   'gateway',
+  'nats',
   'zookeeper',
 ]
   subdir(module)

@@ -132,6 +132,9 @@ test('wire_keyring', python, args: [files('keyring_test.py'), flotilla_exe], env
 # Consul's archive, its snapshots, and import.
 test('wire_consul_move', python, args: [files('consul_move_test.py'), flotilla_exe], env: wire_env, suite: 'wire',
   protocol: 'tap', timeout: 300)
+# The NATS door.
+test('wire_nats_door', python, args: [files('nats_door_test.py'), flotilla_exe], env: wire_env, suite: 'wire',
+  protocol: 'tap', timeout: 300)
 # Eureka's protocol.
 test('wire_eureka', python, args: [files('eureka_test.py'), flotilla_exe], env: wire_env, suite: 'wire',
   protocol: 'tap', timeout: 300)

@@ -443,6 +443,7 @@ enum err agent_conf_plan(struct agent_conf *conf, struct agent_conf_plan *ret_pl
     config->data = config->data != NULL ? config->data : agent_conf_file(conf, "flotilla");
     config->zookeeper = config->zookeeper != NULL ? config->zookeeper : "off";
     config->eureka = config->eureka != NULL ? config->eureka : "off";
+    config->nats.addr = config->nats.addr != NULL ? config->nats.addr : "off";
     agent_conf_say_idle(conf);
     *ret_plan = plan;
     return ERR_OK;

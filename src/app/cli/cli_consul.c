@@ -102,7 +102,7 @@ int cli_consul_agent(const struct cli_call *call)
 {
     struct agent_conf conf;
     struct agent_conf_plan plan;
-    struct server_plan server;
+    struct server_plan *server = mem_alloc(sizeof(*server));
     struct err_note note = {{0}};
     char scratch[PATH_MAX] = "";
     agent_conf_init(&conf);
@@ -114,16 +114,17 @@ int cli_consul_agent(const struct cli_call *call)
     }
     if (err == ERR_OK && !conf.help) {
         err = agent_conf_plan(&conf, &plan, &note);
-        err = err == ERR_OK ? agent_conf_server_plan(&conf, &server, &note) : err;
+        err = err == ERR_OK ? agent_conf_server_plan(&conf, server, &note) : err;
     }
     int code = conf.help ? cli_help(call)
                : err != ERR_OK
                    ? cli_usage(call, "%s", note.text[0] == '\0' ? err_text(err) : note.text)
-                   : run_agent_conf(call, &conf, &plan, &server);
+                   : run_agent_conf(call, &conf, &plan, server);
     if (scratch[0] != '\0') {
         (void)nftw(scratch, remove_walked, WALK_FILES_MAX, FTW_DEPTH | FTW_PHYS);
     }
     agent_conf_done(&conf);
+    mem_free(server);
     return code;
 }
 

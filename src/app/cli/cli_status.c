@@ -363,7 +363,9 @@ static const struct listed_door {
     const char *protocol;
     const char *before;
     const char *behind;
-} LISTED_DOORS[] = {{"zookeeper", "ZooKeeper", "", ""}, {"eureka", "Eureka", "http://", "/eureka"}};
+} LISTED_DOORS[] = {{"zookeeper", "ZooKeeper", "", ""},
+                    {"eureka", "Eureka", "http://", "/eureka"},
+                    {"nats", "NATS", "nats://", ""}};
 
 /* Nothing when no node has that door. */
 static enum err add_servers(const json_t *rows, const struct listed_door *listed, struct buf *to)

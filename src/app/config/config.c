@@ -114,6 +114,38 @@ static const struct flag FLAGS[] = {
      offsetof(struct config, dns.udp_answers)},
     {"dns-silent-cut", FLAG_SWITCH, NULL, "a datagram that has not all instances does not send its"
      " client to TCP", offsetof(struct config, dns.silent_cut)},
+    {"nats", FLAG_TEXT, "HOST:PORT", "for NATS's clients, or off (default 127.0.0.1:4222)",
+     offsetof(struct config, nats.addr)},
+    {"nats-monitor", FLAG_TEXT, "HOST:PORT", "/varz, /connz, /jsz and the like, or off (default"
+     " 127.0.0.1:8222; none when --nats is given)", offsetof(struct config, nats.monitor)},
+    {"nats-monitor-tls", FLAG_SWITCH, NULL, "that port speaks TLS",
+     offsetof(struct config, nats.monitor_tls)},
+    {"nats-advertise", FLAG_TEXT, "HOST:PORT", "where the clients of all nodes are told to find this"
+     " one, or off (default: where it listens)", offsetof(struct config, nats.advertise)},
+    {"nats-tls", FLAG_TEXT, "MODE", "off; on: NATS's clients begin TLS after INFO; optional: they may;"
+     " first: before INFO (default off)", offsetof(struct config, nats.tls)},
+    {"nats-max-payload", FLAG_BYTES, "SIZE", "of a message, up to 8MiB (default 1MiB)",
+     offsetof(struct config, nats.limits.payload_max)},
+    {"nats-max-line", FLAG_BYTES, "SIZE", "of an operation's line (default 4096)",
+     offsetof(struct config, nats.limits.line_max)},
+    {"nats-max-pending", FLAG_BYTES, "SIZE", "what may wait for one client, before it is cut off"
+     " (default 64MiB)", offsetof(struct config, nats.limits.pending_max)},
+    {"nats-memory", FLAG_BYTES, "SIZE", "the buffers of all clients together: who holds most is cut"
+     " off (default 512MiB)", offsetof(struct config, nats.limits.memory_max)},
+    {"nats-clients", FLAG_NUMBER, "N", "connections (default 65536)",
+     offsetof(struct config, nats.limits.clients_max)},
+    {"nats-subscriptions", FLAG_NUMBER, "N", "of one connection, 0 for any number (default 0)",
+     offsetof(struct config, nats.limits.subscriptions_max)},
+    {"nats-ping", FLAG_MS, "TIME", "of silence before a client gets a PING (default 2min)",
+     offsetof(struct config, nats.limits.ping_ms)},
+    {"nats-pings", FLAG_NUMBER, "N", "without an answer, before it is stale (default 2)",
+     offsetof(struct config, nats.limits.pings_max)},
+    {"nats-write-deadline", FLAG_MS, "TIME", "in which a client has to take some of what waits for it"
+     " (default 10s)", offsetof(struct config, nats.limits.write_ms)},
+    {"nats-connect-timeout", FLAG_MS, "TIME", "in which a client has to show its credentials; as much"
+     " again for TLS (default 2s)", offsetof(struct config, nats.limits.hello_ms)},
+    {"nats-lame-duck", FLAG_MS, "TIME", "over which SIGUSR2 sends the clients away, before the node"
+     " stops (default 2min)", offsetof(struct config, nats.limits.lame_duck_ms)},
     {"tls-certificate", FLAG_TEXT, "FILE", "PEM: what clients that speak TLS are shown",
      offsetof(struct config, tls_certificate)},
     {"tls-key", FLAG_TEXT, "FILE", "PEM: the key of this certificate",
@@ -176,6 +208,7 @@ void config_init(struct config *config)
                               .zookeeper_clients = 60,
                               .zookeeper_tick = 2000,
                               .dns = {.domains = "consul", .udp_answers = DNS_UDP_ANSWERS_DEFAULT},
+                              .nats = {.tls = "off", .limits = NATS_LIMITS_DEFAULT},
                               .loop = "auto",
                               .election_priority = RAFT_RELUCTANCE_MAX,
                               .read_lease = "off",
@@ -210,7 +243,7 @@ enum err config_read(struct config *config, int argc, char **argv, struct flag_w
 
 /* ---- checks ---------------------------------------------------------------------------------- */
 
-static enum err plan_address(const char *flag, const char *text, struct net_addr *ret_addr,
+enum err config_plan_address(const char *flag, const char *text, struct net_addr *ret_addr,
                              struct err_note *note)
 {
     char host[NET_IP_TEXT_MAX];
@@ -232,7 +265,7 @@ static enum err plan_address(const char *flag, const char *text, struct net_addr
 static enum err plan_door(const struct config *config, const char *flag, const char *text,
                           struct net_addr *ret_addr, struct err_note *note)
 {
-    enum err err = plan_address(flag, text, ret_addr, note);
+    enum err err = config_plan_address(flag, text, ret_addr, note);
     if (err != ERR_OK || config->insecure_clients || net_addr_is_loopback(ret_addr)) {
         return err;
     }
@@ -246,7 +279,7 @@ static enum err plan_door(const struct config *config, const char *flag, const c
 enum err config_plan_api(const struct config *config, const char *flag, const char *text,
                          struct net_addr *ret_addr, struct err_note *note)
 {
-    return config->secret_file != NULL ? plan_address(flag, text, ret_addr, note)
+    return config->secret_file != NULL ? config_plan_address(flag, text, ret_addr, note)
                                        : plan_door(config, flag, text, ret_addr, note);
 }
 
@@ -262,7 +295,7 @@ bool config_may_advertise(const char *host, const struct net_addr *peer)
 enum err config_plan_node_address(const struct config *config, const char *flag, const char *text,
                                   struct net_addr *ret_addr, struct err_note *note)
 {
-    enum err err = plan_address(flag, text, ret_addr, note);
+    enum err err = config_plan_address(flag, text, ret_addr, note);
     if (err != ERR_OK || net_addr_is_loopback(ret_addr)) {
         return err;
     }
@@ -371,31 +404,36 @@ static enum err plan_host(const struct config *config, struct node_cfg *cfg, str
 }
 
 /* Some clients go there and nowhere else, so it must lead all of them here. */
+enum err config_plan_advertised(const char *flag, const char *text, const struct net_addr *peer,
+                                char dest[NODE_HOST_PORT_MAX], struct err_note *note)
+{
+    char host[NODE_HOST_PORT_MAX];
+    uint16_t port = 0;
+    enum err err = text_parse_host_port(bytes_of_str(text), host, sizeof(host), &port);
+    if (err != ERR_OK || port == 0 || text[strspn(text, NAME_CHARS ":[]")] != '\0') {
+        return err_note_set(note, ERR_BAD_INPUT, "--%s: \"%s\" is not like n1.example.com:PORT",
+                            flag, text);
+    }
+    if (!config_may_advertise(host, peer)) {
+        return err_note_set(note, ERR_BAD_INPUT,
+                            "--%s: clients on other machines do not reach this node at %s", flag,
+                            text);
+    }
+    return plan_text(flag, text, dest, NODE_HOST_PORT_MAX, note);
+}
+
 static enum err plan_advertised(const struct config *config, struct node_cfg *cfg,
                                 struct err_note *note)
 {
-    const char *text = config->zookeeper_advertise;
-    char host[NODE_HOST_PORT_MAX];
-    uint16_t port = 0;
     struct net_addr peer;
-    if (text == NULL) {
+    if (config->zookeeper_advertise == NULL) {
         return ERR_OK;
     }
-    enum err err = text_parse_host_port(bytes_of_str(text), host, sizeof(host), &port);
-    if (err != ERR_OK || port == 0 || text[strspn(text, NAME_CHARS ":[]")] != '\0') {
-        return err_note_set(note, ERR_BAD_INPUT,
-                            "--zookeeper-advertise: \"%s\" is not like zk1.example.com:2181", text);
-    }
-    err = plan_listen(config, &peer, note);
-    if (err == ERR_OK && !config_may_advertise(host, &peer)) {
-        return err_note_set(note, ERR_BAD_INPUT,
-                            "--zookeeper-advertise: clients on other machines do not reach this "
-                            "node at %s",
-                            text);
-    }
-    return err == ERR_OK ? plan_text("zookeeper-advertise", text, cfg->zookeeper_advertised,
-                                     sizeof(cfg->zookeeper_advertised), note)
-                         : err;
+    enum err err = plan_listen(config, &peer, note);
+    return err == ERR_OK
+               ? config_plan_advertised("zookeeper-advertise", config->zookeeper_advertise, &peer,
+                                        cfg->zookeeper_advertised, note)
+               : err;
 }
 
 static enum err plan_zookeeper(const struct config *config, struct server_plan *plan,
@@ -445,7 +483,7 @@ static enum err plan_tls_door(const struct config *config, const char *flag, con
                             flag);
     }
     return clients == NULL ? plan_door(config, flag, text, ret_addr, note)
-                           : plan_address(flag, text, ret_addr, note);
+                           : config_plan_address(flag, text, ret_addr, note);
 }
 
 static enum err plan_tls(const struct config *config, struct server_plan *plan,
@@ -563,6 +601,8 @@ static enum err plan_apart(struct server_plan *plan, struct net_addr *peer, stru
         {"eureka-tls", &plan->eureka_tls, false},
         {"eureka", &plan->eureka, plan->unnamed.eureka},
         {"dns", &plan->dns.addr, plan->unnamed.dns},
+        {"nats", &plan->nats.addr, plan->unnamed.nats},
+        {"nats-monitor", &plan->nats.monitor, plan->unnamed.nats_monitor},
     };
 
     for (size_t i = 0; i < sizeof(all) / sizeof(all[0]); i++) {
@@ -606,10 +646,16 @@ static enum err plan_addresses(const struct config *config, struct server_plan *
         err = config_plan_dns(config, plan, note);
     }
     if (err == ERR_OK) {
+        err = config_plan_nats(config, plan, note);
+    }
+    if (err == ERR_OK) {
         err = plan_listen(config, &peer, note);
     }
     if (err == ERR_OK) {
         err = plan_apart(plan, &peer, note);
+    }
+    if (err == ERR_OK) {
+        err = config_advertise_nats(config, plan, &peer, note);
     }
     if (err != ERR_OK) {
         return err;

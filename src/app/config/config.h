@@ -12,6 +12,7 @@
 #include "health/health.h"
 #include "log/log.h"
 #include "mem/mem.h"
+#include "nats/nats_settings.h"
 #include "net/net.h"
 #include "node/node.h"
 #include "tls/tls.h"
@@ -31,6 +32,16 @@ struct config_dns {
     uint64_t udp_answers;
     bool only_passing;
     bool silent_cut;
+};
+
+/* Of the NATS door. */
+struct config_nats {
+    const char *addr;      /* "off" or an address; NULL: nobody has named its port */
+    const char *monitor;   /* likewise */
+    const char *advertise; /* HOST:PORT or "off"; NULL: where it listens */
+    const char *tls;
+    bool monitor_tls;
+    struct nats_limits limits;
 };
 
 /* As given; texts are borrowed from the arguments or from `texts`. */
@@ -66,6 +77,7 @@ struct config {
     const char *eureka_tls;          /* an address; NULL: none */
     const char *eureka_peers;        /* "URL,..."; NULL: none */
     struct config_dns dns;
+    struct config_nats nats;
     const char *tls_certificate;
     const char *tls_key;
     const char *tls_clients; /* NULL: clients are asked for no certificate */
@@ -138,6 +150,7 @@ struct server_plan {
     const char *access_log;             /* NULL: none; borrowed from the config */
     const char *secret_file; /* NULL: none; borrowed from the config; read at start and on SIGHUP */
     struct dns_cfg dns;
+    struct nats_cfg nats;
     enum log_level log_level;
     bool take_over; /* from the server that runs on the data directory, if one does */
     clk_ns drain;   /* how long connections may last when another process has taken over */
@@ -151,6 +164,8 @@ struct server_plan {
         bool zookeeper;
         bool eureka;
         bool dns;
+        bool nats;
+        bool nats_monitor;
         bool peers;
     } unnamed;
 

@@ -6,7 +6,14 @@
 
 /* ERR_BAD_INPUT with a note that names the flag and its range. */
 ERR_CHECKED enum err config_check_numbers(const struct config *config, struct err_note *note);
-/* Likewise all below. Where other nodes connect: they must be able to dial what is written. */
+/* Likewise all below. Any address to listen on. */
+ERR_CHECKED enum err config_plan_address(const char *flag, const char *text,
+                                         struct net_addr *ret_addr, struct err_note *note);
+/* HOST:PORT that clients are told of a node whose peers dial it at `peer`. */
+ERR_CHECKED enum err config_plan_advertised(const char *flag, const char *text,
+                                            const struct net_addr *peer,
+                                            char dest[NODE_HOST_PORT_MAX], struct err_note *note);
+/* Where other nodes connect: they must be able to dial what is written. */
 ERR_CHECKED enum err config_plan_node_address(const struct config *config, const char *flag,
                                               const char *text, struct net_addr *ret_addr,
                                               struct err_note *note);
@@ -22,5 +29,10 @@ ERR_CHECKED enum err config_plan_peers(const struct config *config, struct node_
                                        struct err_note *note);
 ERR_CHECKED enum err config_plan_dns(const struct config *config, struct server_plan *plan,
                                      struct err_note *note);
+ERR_CHECKED enum err config_plan_nats(const struct config *config, struct server_plan *plan,
+                                      struct err_note *note);
+/* When it is settled that there is such a door. */
+ERR_CHECKED enum err config_advertise_nats(const struct config *config, struct server_plan *plan,
+                                           const struct net_addr *peer, struct err_note *note);
 
 #endif

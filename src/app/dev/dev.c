@@ -27,6 +27,9 @@ enum {
     PORT_EUREKA_KNOWN = 8761, /* likewise */
     PORT_DNS = 400,
     PORT_DNS_KNOWN = 8600, /* likewise */
+    PORT_NATS = 122,
+    PORT_NATS_KNOWN = 4222, /* likewise */
+    PORT_NATS_MONITOR = 222,
     PORT_HTTP = 500,
     PORT_GATEWAY = 80,
     PORT_PEER = 300,
@@ -55,7 +58,8 @@ static const struct flag FLAGS[] = {
     {"no-restart", FLAG_SWITCH, NULL, "leave dead what dies",
      offsetof(struct dev_options, no_restart)},
     {"port-base", FLAG_NUMBER, "N", "HTTP is N+500, gateway N+80, peers N+300, ZooKeeper N+181,"
-     " Eureka N+261, DNS N+400 (default 8000, with ZooKeeper at 2181, Eureka at 8761, DNS at 8600)",
+     " Eureka N+261, DNS N+400, NATS N+122 and N+222 (default 8000, with ZooKeeper at 2181, Eureka at"
+     " 8761, DNS at 8600, NATS at 4222)",
      offsetof(struct dev_options, port_base)},
     {"loop", FLAG_TEXT, "BACKEND", "auto, uring or epoll (default auto)",
      offsetof(struct dev_options, loop)},
@@ -165,7 +169,7 @@ static enum err check_port(const char *addr_text, bool has_udp, const char *what
                          what, number + 1);
 }
 
-/* Who moves from Eureka or Consul has one running at this port: that is no reason not to start. */
+/* Who moves from Eureka, Consul or NATS has one at this port: that is no reason not to start. */
 static void choose_if_free(char dest[DEV_ADDR_MAX], unsigned first, bool has_udp, const char *what,
                            uint32_t number)
 {
@@ -204,6 +208,13 @@ static enum err choose_place(struct dev *dev, uint32_t number, struct err_note *
                        false, "port for Eureka's clients", number);
         choose_if_free(place->dns, first == PORT_BASE ? PORT_DNS_KNOWN : first + PORT_DNS, true,
                        "port for DNS", number);
+        choose_if_free(place->nats, first == PORT_BASE ? PORT_NATS_KNOWN : first + PORT_NATS, false,
+                       "port for NATS's clients", number);
+        memcpy(place->nats_monitor, "off", sizeof("off"));
+        if (strcmp(place->nats, "off") != 0) {
+            choose_if_free(place->nats_monitor, first + PORT_NATS_MONITOR, false,
+                           "monitoring port of NATS", number);
+        }
     }
     return err == ERR_OK ? make_dir(place->dir, note) : err;
 }

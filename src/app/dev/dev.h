@@ -15,7 +15,8 @@ struct dev_options {
     uint64_t exit_after_s; /* 0: until a signal */
     bool no_restart;
     bool no_secret; /* the nodes' connections are in the clear */
-    /* HTTP is 500 above, the gateway 80, peers 300, ZooKeeper 181, Eureka 261, DNS 400 */
+    /* HTTP is 500 above, the gateway 80, peers 300, ZooKeeper 181, Eureka 261, DNS 400, NATS 122
+     * and its monitoring 222 */
     uint64_t port_base;
     const char *loop;
     const char *log_level;

@@ -34,8 +34,10 @@ struct dev_place {
     char http[DEV_ADDR_MAX];
     char gateway[DEV_ADDR_MAX];
     char zookeeper[DEV_ADDR_MAX];
-    char eureka[DEV_ADDR_MAX]; /* or "off" */
-    char dns[DEV_ADDR_MAX];    /* likewise */
+    char eureka[DEV_ADDR_MAX];       /* or "off" */
+    char dns[DEV_ADDR_MAX];          /* likewise */
+    char nats[DEV_ADDR_MAX];         /* likewise */
+    char nats_monitor[DEV_ADDR_MAX]; /* likewise */
     char peer[DEV_ADDR_MAX];
     char dir[DEV_PATH_MAX];
 };

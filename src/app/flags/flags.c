@@ -66,6 +66,9 @@ static enum err read_number(const struct flag *flag, const char *text, uint64_t 
     } else if (err != ERR_OK && flag->kind == FLAG_MIB) {
         why = "is no size in whole MiB such as 8 or 8MiB";
         err = divide(text_read_size(value, &number), 1024 * 1024, &number);
+    } else if (err != ERR_OK && flag->kind == FLAG_BYTES) {
+        why = "is no size such as 4096, 64KiB or 8MiB";
+        err = text_read_size(value, &number);
     } else if (err != ERR_OK && flag->kind == FLAG_PERCENT) {
         why = "is no whole percentage such as 10 or 10%";
         err = divide(text_read_share(value, &number), 10, &number);

@@ -22,6 +22,7 @@ enum flag_kind {
     FLAG_SECONDS, /* the same; "30", "30s" or "1 min" */
     FLAG_MS,      /* the same; "2000", "2000ms" or "2s" */
     FLAG_MIB,     /* the same; "8" or "8MiB" */
+    FLAG_BYTES,   /* the same; "4096" or "4KiB" */
     FLAG_PERCENT, /* the same; "10" or "10%" */
     FLAG_SWITCH,  /* bool */
     FLAG_TEXTS,   /* struct flag_texts: may be given several times */

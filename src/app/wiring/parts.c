@@ -16,6 +16,7 @@
 #include "loop/loop.h"
 #include "members/members.h"
 #include "mirror/mirror.h"
+#include "nats/nats.h"
 #include "releases/releases.h"
 #include "secret/secret.h"
 #include "sessions/sessions.h"
@@ -51,8 +52,9 @@ struct parts {
     struct releases *releases;
     struct zookeeper *zookeeper; /* NULL: there is no such door */
     struct eureka *eureka;
-    struct dns *dns; /* NULL: there is no such door */
-    size_t started;  /* so many of them, from the first on */
+    struct dns *dns;   /* NULL: there is no such door */
+    struct nats *nats; /* likewise */
+    size_t started;    /* so many of them, from the first on */
     bool let_go;
     clk_ns patience; /* with the gateway's clients at the end; 0: none */
     sem_t done;      /* what is being stopped has */
@@ -169,6 +171,23 @@ static enum err start_dns(struct parts *parts, struct err_note *note)
     return err;
 }
 
+static enum err start_nats(struct parts *parts, struct err_note *note)
+{
+    const struct nats_cfg *cfg = &parts->cfg.plan->nats;
+    const struct nats_beside beside = {.tls = parts->certificates.shown};
+    char addr[NET_ADDR_TEXT_MAX];
+    enum err err =
+        cfg->addr.len == 0 ? ERR_OK : nats_start(parts->node, cfg, &beside, &parts->nats, note);
+    if (parts->nats != NULL) {
+        log_event(LOG_DOOR_LISTENING, "door=nats addr=%s", net_addr_format(&cfg->addr, addr));
+    }
+    if (parts->nats != NULL && cfg->monitor.len > 0) {
+        log_event(LOG_DOOR_LISTENING, "door=nats-monitor addr=%s",
+                  net_addr_format(&cfg->monitor, addr));
+    }
+    return err;
+}
+
 static enum err start_node(struct parts *parts, struct err_note *note)
 {
     const struct server_plan *plan = parts->cfg.plan;
@@ -184,6 +203,7 @@ static enum err start_node(struct parts *parts, struct err_note *note)
     }
     uint32_t handed = net_handed(&plan->gateway);
     handed = handed > 0 ? handed : net_handed(&plan->zookeeper); /* there may be no gateway */
+    handed = handed > 0 ? handed : net_handed(&plan->nats.addr);
     /* Each socket needs an edge that accepts from it. */
     cfg.edges_min = handed < NODE_EDGES_MAX ? handed : NODE_EDGES_MAX;
     enum err err = node_start(&cfg, &parts->node, note);
@@ -227,7 +247,7 @@ static enum err start_gateway(struct parts *parts, struct err_note *note)
 static bool speaks_tls(const struct server_plan *plan)
 {
     return plan->http_tls.len > 0 || plan->zookeeper_tls.len > 0 || plan->gateway_tls.len > 0 ||
-           plan->eureka_tls.len > 0;
+           plan->eureka_tls.len > 0 || plan->nats.tls != NATS_TLS_OFF || plan->nats.monitor_tls;
 }
 
 static enum err open_certificates(struct parts *parts, struct err_note *note)
@@ -367,6 +387,14 @@ static void reload_certificates(struct parts *parts)
     }
 }
 
+static void reload_nats(struct parts *parts)
+{
+    struct err_note note = {{0}};
+    if (parts->nats != NULL && nats_reload(parts->nats, &note) != ERR_OK) {
+        log_event(LOG_NATS_USERS_UNUSABLE, "detail=%s", note.text);
+    }
+}
+
 /* ---- stopping -------------------------------------------------------------------------------- */
 
 /* stop_NAME: NAME_stop, and waits for it. */
@@ -403,6 +431,14 @@ static void stop_dns(struct parts *parts)
 {
     if (parts->dns != NULL) {
         dns_stop(parts->dns, post, &parts->done);
+        wait_for(&parts->done);
+    }
+}
+
+static void stop_nats(struct parts *parts)
+{
+    if (parts->nats != NULL) {
+        nats_stop(parts->nats, post, &parts->done);
         wait_for(&parts->done);
     }
 }
@@ -469,6 +505,7 @@ static const struct part {
     {"zookeeper",    DOOR, start_zookeeper,   stop_zookeeper, stop_zookeeper, NULL},
     {"eureka",       DOOR, start_eureka,      stop_eureka,    stop_eureka,    NULL},
     {"dns",          DOOR, start_dns,         stop_dns,       stop_dns,       NULL},
+    {"nats",         DOOR, start_nats,        stop_nats,      stop_nats,      reload_nats},
     /* Last of the doors: it prints the metrics that all others have registered by then. */
     {"http",         DOOR, start_http,        NULL,           NULL,           NULL},
     {"health",       DUTY, start_health,      stop_health,    stop_health,    NULL},
@@ -540,6 +577,15 @@ void parts_reload(struct parts *parts)
     }
 }
 
+void parts_drain(struct parts *parts, void (*on_empty)(void *self), void *self)
+{
+    if (parts->nats != NULL) {
+        nats_drain(parts->nats, on_empty, self);
+    } else {
+        on_empty(self);
+    }
+}
+
 void parts_let_go(struct parts *parts)
 {
     node_hand_over(parts->node);
@@ -558,6 +604,7 @@ void parts_stop(struct parts *parts, bool failed)
     zookeeper_free(parts->zookeeper);
     eureka_free(parts->eureka);
     dns_free(parts->dns);
+    nats_free(parts->nats);
     certificates_free(&parts->certificates);
     (void)sem_destroy(&parts->done);
     mem_free(parts);

@@ -36,5 +36,7 @@ void parts_retire(struct parts *parts, clk_ns patience);
 
 /* Reads the secret and the certificate again. A file that cannot be used changes nothing. */
 void parts_reload(struct parts *parts);
+/* Sends NATS's clients away bit by bit; then on_empty is called, on any thread. */
+void parts_drain(struct parts *parts, void (*on_empty)(void *self), void *self);
 
 #endif

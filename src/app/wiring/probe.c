@@ -79,11 +79,17 @@ enum err probe_ports(struct server_plan *plan, struct err_note *note)
         {"eureka", plan->unnamed.eureka, &plan->eureka, node->eureka_addr, false},
         {"eureka-tls", false, &plan->eureka_tls, NULL, false},
         {"dns", plan->unnamed.dns, &plan->dns.addr, NULL, true},
+        {"nats", plan->unnamed.nats, &plan->nats.addr, node->nats_addr, false},
+        {"nats-monitor", plan->unnamed.nats_monitor, &plan->nats.monitor, NULL, false},
     };
     for (size_t i = 0; i < sizeof(doors) / sizeof(doors[0]); i++) {
         enum err err = probe_door(&doors[i], node, note);
         if (err != ERR_OK) {
             return err;
+        }
+        if (plan->nats.addr.len == 0) { /* what goes with it */
+            plan->nats.monitor.len = 0;
+            node->nats_advertised[0] = '\0';
         }
     }
     return probe_peers(plan, note);

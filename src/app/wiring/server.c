@@ -126,10 +126,23 @@ static void reopen_access_log(struct server *server)
     (void)close(fd);
 }
 
+/* Any thread. */
+static void on_drained(void *self)
+{
+    (void)self;
+    (void)kill(getpid(), SIGTERM);
+}
+
 static void on_signal(struct process_signals *signals, int signal)
 {
     struct server *server = CONTAINER_OF(signals, struct server, signals);
-    if (signal != SIGHUP) {
+    if (signal == SIGUSR2 && server->parts != NULL) {
+        log_event(LOG_NATS_LAME_DUCK, "ms=%llu",
+                  (unsigned long long)server->plan->nats.limits.lame_duck_ms);
+        parts_drain(server->parts, on_drained, server);
+        return;
+    }
+    if (signal != SIGHUP && signal != SIGUSR1) {
         server->stopping = true;
         loop_stop(server->loop);
         return;

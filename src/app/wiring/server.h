@@ -15,8 +15,8 @@ extern const char SERVER_VERSION[];
 
 /* Runs until SIGINT or SIGTERM: 0. 1: it could not start, or the node stopped by itself (failed
  * disk, full disk); one sentence on standard error says why and where. SIGHUP opens the access log
- * anew, and reads the secret and the certificate again. Also 0: another process has taken over
- * (upgrade.h). */
+ * anew, and reads the secret and the certificate again; so does SIGUSR1. SIGUSR2 sends NATS's
+ * clients away bit by bit, then stops. Also 0: another process has taken over (upgrade.h). */
 int server_run(const struct server_plan *plan);
 
 #endif

@@ -121,6 +121,7 @@ void zoo_init(struct zoo *zoo)
     config_init(&zoo->config);
     zoo->config.zookeeper_tick = 3000; /* what ZooKeeper takes when nothing is said */
     zoo->config.eureka = "off";
+    zoo->config.nats.addr = "off";
     zoo->config.dns.addr = "off";
     buf_init(&zoo->unknown, ZOO_SAID_MAX);
     buf_init(&zoo->said, ZOO_SAID_MAX);

@@ -210,6 +210,12 @@
       "A door accepts clients at the address.")                                                    \
     X(LOG_DOOR_LEFT_OUT, "door_left_out", WARN,                                                    \
       "Another process has a port that no setting names; name one, if the door is wanted.")        \
+    X(LOG_NATS_CLIENT_CLOSED, "nats_client_closed", WARN,                                          \
+      "A client of NATS was sent away for this reason; at most ten lines a second and thread.")    \
+    X(LOG_NATS_LAME_DUCK, "nats_lame_duck", INFO,                                                  \
+      "SIGUSR2: the clients of NATS are sent away one after the other, then the node stops.")      \
+    X(LOG_NATS_USERS_UNUSABLE, "nats_users_unusable", WARN,                                        \
+      "The file of a nats-server could not be read again; its users stay as they were.")           \
     X(LOG_SETTINGS_PASSED_OVER, "settings_passed_over", WARN,                                      \
       "These flags and keys of Consul have no meaning here.")                                      \
     X(LOG_SERVERS_AWAITED, "servers_awaited", INFO,                                                \

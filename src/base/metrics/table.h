@@ -428,6 +428,40 @@
     X(METRIC_BROKER_DROPPED, COUNTER, "flotilla_broker_dropped_total",                             \
       "edge",                                                                                      \
       "Messages not passed because 64 MiB were waiting for the other edge.")                       \
+    G("NATS's clients")                                                                            \
+    X(METRIC_NATS_ACCEPTED, COUNTER, "flotilla_nats_connections_total",                            \
+      "edge",                                                                                      \
+      "Connections of clients.")                                                                   \
+    X(METRIC_NATS_REFUSED, COUNTER, "flotilla_nats_refused_total",                                 \
+      "edge",                                                                                      \
+      "Connections that were closed for their credentials, their input or a limit.")               \
+    X(METRIC_NATS_SLOW, COUNTER, "flotilla_nats_slow_consumers_total",                             \
+      "edge",                                                                                      \
+      "Connections that were cut off because they did not take their messages.")                   \
+    X(METRIC_NATS_DENIED, COUNTER, "flotilla_nats_denied_total",                                   \
+      "edge",                                                                                      \
+      "Messages and subscriptions that their clients had no permission for.")                      \
+    X(METRIC_NATS_IN_MSGS, COUNTER, "flotilla_nats_received_messages_total",                       \
+      "edge",                                                                                      \
+      "Messages that clients have published.")                                                     \
+    X(METRIC_NATS_IN_BYTES, COUNTER, "flotilla_nats_received_bytes_total",                         \
+      "edge",                                                                                      \
+      "Their headers and data.")                                                                   \
+    X(METRIC_NATS_OUT_MSGS, COUNTER, "flotilla_nats_sent_messages_total",                          \
+      "edge",                                                                                      \
+      "Messages to clients.")                                                                      \
+    X(METRIC_NATS_OUT_BYTES, COUNTER, "flotilla_nats_sent_bytes_total",                            \
+      "edge",                                                                                      \
+      "Their headers and data.")                                                                   \
+    X(METRIC_NATS_CONNECTIONS, GAUGE, "flotilla_nats_connections",                                 \
+      "edge",                                                                                      \
+      "Open connections.")                                                                         \
+    X(METRIC_NATS_SUBSCRIPTIONS, GAUGE, "flotilla_nats_subscriptions",                             \
+      "edge",                                                                                      \
+      "Their subscriptions.")                                                                      \
+    X(METRIC_NATS_MEMORY, GAUGE, "flotilla_nats_memory_bytes",                                     \
+      "edge",                                                                                      \
+      "Their buffers and subscriptions.")                                                          \
     G("ZooKeeper's clients")                                                                       \
     X(METRIC_ZK_ACCEPTED, COUNTER, "flotilla_zookeeper_connections_total",                         \
       "edge",                                                                                      \

@@ -66,6 +66,7 @@ static void put_self(struct members *members)
     if (members->put_level > LEVEL_FIRST) {
         self.advertised = bytes_of_str(cfg->advertised);
         self.meta = members->meta;
+        self.nats_address = bytes_of_str(cfg->nats_advertised);
     }
     struct buf body;
     buf_init(&body, MEMBERS_BODY_MAX);

@@ -609,3 +609,17 @@ bool access_may_all(const struct access_holder *who, enum access_resource resour
     }
     return is_enough(who, resource, need, best.level);
 }
+
+bool access_may_some(const struct access_holder *who, enum access_resource resource)
+{
+    for (uint32_t i = 0; i < who->policy_count; i++) {
+        const struct access_policy *policy = who->policies[i];
+        for (uint32_t k = 0; k < policy->count; k++) {
+            if (policy->entries[k].resource == resource &&
+                policy->entries[k].level != ACCESS_DENY) {
+                return true;
+            }
+        }
+    }
+    return is_enough(who, resource, ACCESS_READ, ACCESS_NONE);
+}

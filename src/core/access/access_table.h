@@ -59,6 +59,9 @@ bool access_may(const struct access_holder *who, enum access_resource resource,
 bool access_may_all(const struct access_holder *who, enum access_resource resource,
                     enum access_level need, struct bytes prefix);
 
+/* False: no rule and no default lets them do anything to any of its names. */
+bool access_may_some(const struct access_holder *who, enum access_resource resource);
+
 /* For its owner, before anybody decides by it: everybody is asked, and what no rule allows is
  * denied. NULL: one without tokens is made. Returns it. */
 struct access_table *access_table_shut(struct access_table *table);

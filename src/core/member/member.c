@@ -109,7 +109,7 @@ static bool meta_ok(struct bytes meta)
 
 static bool needs_version_2(const struct member *m)
 {
-    return m->advertised.len > 0 || m->meta.len > 0;
+    return m->advertised.len > 0 || m->meta.len > 0 || m->nats_address.len > 0;
 }
 
 enum err member_limits(const struct member *m)
@@ -117,13 +117,15 @@ enum err member_limits(const struct member *m)
     if (m->name.len > MEMBER_NAME_MAX || m->peer_address.len > MEMBER_ADDRESS_MAX ||
         m->http_address.len > MEMBER_ADDRESS_MAX || m->gateway_address.len > MEMBER_ADDRESS_MAX ||
         m->zookeeper_address.len > MEMBER_ADDRESS_MAX || m->advertised.len > MEMBER_ADDRESS_MAX ||
-        m->version.len > MEMBER_VERSION_MAX || m->meta.len > MEMBER_META_MAX) {
+        m->version.len > MEMBER_VERSION_MAX || m->meta.len > MEMBER_META_MAX ||
+        m->nats_address.len > MEMBER_ADDRESS_MAX) {
         return ERR_TOO_LARGE;
     }
     bool ok = m->node > 0 && name_ok(m->name) && state_ok((uint8_t)m->state) &&
               address_ok(m->peer_address) && address_ok(m->http_address) &&
               address_ok(m->gateway_address) && address_ok(m->zookeeper_address) &&
-              address_ok(m->advertised) && address_ok(m->version) && meta_ok(m->meta);
+              address_ok(m->advertised) && address_ok(m->version) && meta_ok(m->meta) &&
+              address_ok(m->nats_address);
     return ok ? ERR_OK : ERR_BAD_INPUT;
 }
 
@@ -156,8 +158,11 @@ static void write_more(struct writer *w, const struct member *m)
     if (needs_version_2(m)) {
         write_blob(w, m->advertised);
     }
-    if (m->meta.len > 0) {
+    if (m->meta.len > 0 || m->nats_address.len > 0) {
         write_blob(w, m->meta);
+    }
+    if (m->nats_address.len > 0) {
+        write_blob(w, m->nats_address);
     }
 }
 
@@ -171,6 +176,9 @@ static void read_more(struct reader *r, struct member *ret_member)
     }
     if (reader_left(r) > 0) {
         ret_member->meta = read_blob(r, reader_left(r));
+    }
+    if (reader_left(r) > 0) {
+        ret_member->nats_address = read_blob(r, reader_left(r));
     }
 }
 
@@ -394,7 +402,7 @@ static bool same(const struct member *a, const struct member *b)
            bytes_eq(a->gateway_address, b->gateway_address) &&
            bytes_eq(a->zookeeper_address, b->zookeeper_address) &&
            bytes_eq(a->advertised, b->advertised) && bytes_eq(a->meta, b->meta) &&
-           bytes_eq(a->version, b->version);
+           bytes_eq(a->nats_address, b->nats_address) && bytes_eq(a->version, b->version);
 }
 
 enum err member_store(struct apply *a, struct member *m)

@@ -19,7 +19,7 @@
  *
  * Row: TABLE_MEMBERS node u32 be -> version u8 = 2 | storage_id u64 | boot_count u64 | state u8 |
  * since_ms u64 | create u64 | modify u64 | wish u8 | name, peer, http, gateway, version blobs |
- * zookeeper, advertised and meta blobs, each only if there is one or more follows.
+ * zookeeper, advertised, meta and nats blobs, each only if there is one or more follows.
  * Version 1 lacks the wish: a voter. What is observed is no change of the table (nobody who watches
  * the members is woken by it): TABLE_INDEXES 'm' node u32 be -> version u8 = 1 | role u8 | lag
  * u64. */
@@ -85,6 +85,7 @@ struct member {
      * 2. See member_host. */
     struct bytes advertised;
     struct bytes meta;          /* its operator's pairs: key blob | value blob; needs level 2 */
+    struct bytes nats_address;  /* as zookeeper_address, of NATS's clients; needs level 2 */
     struct bytes outside;       /* empty but of a node that is no member: core/outside */
     struct bytes version;       /* of the program */
     enum member_wish wish;      /* set by apply; of join: what is asked for */

@@ -33,6 +33,8 @@ struct jwt {
  * nothing of the text. */
 ERR_CHECKED enum err jwt_read(struct bytes text, struct jwt *jwt, struct err_note *note);
 void jwt_done(struct jwt *jwt);
+/* Appends what base64url without padding stands for (RFC 7515 section 2); false: it is none. */
+bool jwt_decode(struct bytes text, struct buf *to);
 
 /* "RS256", "EdDSA": whether signatures of this name can be checked. */
 bool jwt_knows_algorithm(struct bytes name);

@@ -84,8 +84,8 @@ struct process_signals {
     void (*on_closed)(struct process_signals *signals);
 };
 
-/* Blocks SIGINT, SIGTERM, SIGHUP in the calling thread and ignores SIGPIPE: call in main before any
- * thread is made, so that all inherit it. */
+/* Blocks SIGINT, SIGTERM, SIGHUP, SIGUSR1 and SIGUSR2 in the calling thread and ignores SIGPIPE:
+ * call in main before any thread is made, so that all inherit it. */
 void process_signals_block(void);
 /* Whether SIGINT or SIGTERM is blocked and waits, for what takes long before there are
  * process_signals. */

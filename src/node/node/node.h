@@ -92,7 +92,9 @@ struct node_cfg {
     char zookeeper_addr[NODE_ADDR_MAX]; /* for ZooKeeper's clients; "": none */
     /* HOST:PORT at which all of them reach it, also by name; "": not said. */
     char zookeeper_advertised[NODE_HOST_PORT_MAX];
-    char eureka_addr[NODE_ADDR_MAX]; /* for Eureka's clients; "": none */
+    char eureka_addr[NODE_ADDR_MAX];          /* for Eureka's clients; "": none */
+    char nats_addr[NODE_ADDR_MAX];            /* for NATS's clients; "": none */
+    char nats_advertised[NODE_HOST_PORT_MAX]; /* as they are told it; "": they are not */
     /* Doors that it has not, because another process has their ports; for the status. */
     struct node_door left_out[NODE_DOORS_MAX];
     uint32_t left_out_count;

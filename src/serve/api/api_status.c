@@ -127,6 +127,7 @@ static void write_self(const struct status_rows *rows)
     json_out_field_str(out, "backend", rows->status->backend);
     json_out_field_str(out, "zookeeper", rows->cfg->zookeeper_addr);
     json_out_field_str(out, "eureka", rows->cfg->eureka_addr);
+    json_out_field_str(out, "nats", rows->cfg->nats_addr);
     write_left_out(rows);
     api_write_hex(out, "storage_id", rows->status->storage_id);
     json_out_field_u64(out, "boot_count", rows->status->boot_count);

@@ -1,0 +1,232 @@
+/* Mounts the door on all edges of a node, and takes it down again. */
+#include "nats/nats.h"
+
+#include "nats/nats_priv.h"
+
+#include <stdio.h>
+
+const struct nats_limits NATS_LIMITS_DEFAULT = {
+    .payload_max = NATSMSG_PAYLOAD_MAX,
+    .line_max = NATSMSG_LINE_MAX,
+    .pending_max = 64 << 20,
+    .memory_max = 512 << 20,
+    .clients_max = 65536,
+    .ping_ms = 120000,
+    .pings_max = 2,
+    .write_ms = 10000,
+    .hello_ms = 2000,
+    .lame_duck_ms = 120000,
+};
+
+static const struct {
+    enum metric_id id;
+    size_t offset;
+} COUNTED[NATS_METRICS] = {
+    {METRIC_NATS_ACCEPTED, offsetof(struct nats_metrics, accepted)},
+    {METRIC_NATS_REFUSED, offsetof(struct nats_metrics, refused)},
+    {METRIC_NATS_SLOW, offsetof(struct nats_metrics, slow)},
+    {METRIC_NATS_DENIED, offsetof(struct nats_metrics, denied)},
+    {METRIC_NATS_IN_MSGS, offsetof(struct nats_metrics, in_msgs)},
+    {METRIC_NATS_IN_BYTES, offsetof(struct nats_metrics, in_bytes)},
+    {METRIC_NATS_OUT_MSGS, offsetof(struct nats_metrics, out_msgs)},
+    {METRIC_NATS_OUT_BYTES, offsetof(struct nats_metrics, out_bytes)},
+    {METRIC_NATS_CONNECTIONS, offsetof(struct nats_metrics, connections)},
+    {METRIC_NATS_SUBSCRIPTIONS, offsetof(struct nats_metrics, subscriptions)},
+    {METRIC_NATS_MEMORY, offsetof(struct nats_metrics, memory)},
+};
+
+void nats_users_free(struct nats_users *users)
+{
+    if (users != NULL) {
+        arena_done(&users->arena);
+        mem_free(users);
+    }
+}
+
+static void post_to_edge(struct nats_edge *edge, void (*fn)(void *self))
+{
+    enum err err = node_edge_post(edge->node, fn, edge);
+    CHECK(err == ERR_OK); /* posts are not bounded: they are the node's own few */
+}
+
+static void nats_answered(void *self)
+{
+    (void)sem_post(&((struct nats *)self)->answered);
+}
+
+static void await_answer(struct nats *nats)
+{
+    while (sem_wait(&nats->answered) != 0) {
+        /* interrupted */
+    }
+}
+
+/* One after the other; fn ends with nats_answered. */
+static void run_on_edges(struct nats *nats, void (*fn)(void *self))
+{
+    for (uint32_t i = 0; i < nats->count; i++) {
+        post_to_edge(&nats->edges[i], fn);
+        await_answer(nats);
+    }
+}
+
+/* ---- start ----------------------------------------------------------------------------------- */
+
+static void open_on_edge(void *self)
+{
+    struct nats_edge *edge = self;
+    struct nats *nats = edge->nats;
+    if (edge == &nats->edges[0]) {
+        uint64_t random = rnd_u64(loop_rnd(node_edge_loop(edge->node)));
+        nats->start_ms = loop_wall_clock();
+        (void)snprintf(nats->id, sizeof(nats->id), "N%011llX%016llX",
+                       (unsigned long long)nats->start_ms, (unsigned long long)random);
+    }
+    nats_edge_open(edge);
+    nats_answered(nats);
+}
+
+/* When all edges are there to be asked. */
+static void open_monitor(void *self)
+{
+    struct nats *nats = ((struct nats_edge *)self)->nats;
+    nats->err = nats_monitor_open(nats, &nats->note);
+    nats_answered(nats);
+}
+
+static void register_metrics(struct nats_edge *edge, struct metrics_set *set)
+{
+    (void)snprintf(edge->label, sizeof(edge->label), "edge=\"%u\"", node_edge_number(edge->node));
+    for (size_t i = 0; i < NATS_METRICS; i++) {
+        edge->entries[i] = metric_of(COUNTED[i].id);
+        edge->entries[i].labels = edge->label;
+        edge->entries[i].metric = (char *)&edge->metrics + COUNTED[i].offset;
+        metrics_add(set, &edge->entries[i]);
+    }
+}
+
+enum err nats_start(struct node *node, const struct nats_cfg *cfg, const struct nats_beside *beside,
+                    struct nats **ret_nats, struct err_note *note)
+{
+    struct nats *nats = mem_alloc_aligned(64, sizeof(*nats));
+    int rc = sem_init(&nats->answered, 0, 0);
+    CHECK(rc == 0);
+    nats->node = node;
+    nats->cfg = *cfg;
+    nats->beside = *beside;
+    enum err err = net_settle(&nats->cfg.addr, note);
+    if (err == ERR_OK && cfg->users != NULL) {
+        err = cfg->users->read(cfg->users, &nats->users, note);
+    }
+    if (err != ERR_OK) {
+        nats_free(nats);
+        return err_note_wrap(note, err, "nats");
+    }
+    nats->count = node_edge_count(node);
+    atomic_store(&nats->running, nats->count);
+    atomic_store(&nats->filled, nats->count);
+    for (uint32_t i = 0; i < nats->count; i++) {
+        nats->edges[i].nats = nats;
+        nats->edges[i].node = node_edge_at(node, i);
+    }
+    run_on_edges(nats, open_on_edge);
+    if (nats->err == ERR_OK && cfg->monitor.len > 0) {
+        post_to_edge(&nats->edges[0], open_monitor);
+        await_answer(nats);
+    }
+    err = nats->err;
+    if (err != ERR_OK) {
+        *note = nats->note;
+        nats_stop(nats, nats_answered, nats);
+        await_answer(nats);
+        nats_free(nats);
+        return err_note_wrap(note, err, "nats");
+    }
+    for (uint32_t i = 0; i < nats->count; i++) {
+        register_metrics(&nats->edges[i], node_metrics(node));
+    }
+    *ret_nats = nats;
+    return ERR_OK;
+}
+
+/* ---- other users ----------------------------------------------------------------------------- */
+
+static void take_users(void *self)
+{
+    struct nats_edge *edge = self;
+    edge->users = edge->nats->users;
+    edge->users_ms = loop_wall_ms(edge->loop);
+    LIST_FOREACH (link, &edge->conns) {
+        nats_judge_anew(CONTAINER_OF(link, struct nats_conn, link));
+    }
+    nats_answered(edge->nats);
+}
+
+enum err nats_reload(struct nats *nats, struct err_note *note)
+{
+    const struct nats_users_source *source = nats->cfg.users;
+    struct nats_users *before = nats->users;
+    enum err err = source == NULL ? ERR_OK : source->read(source, &nats->users, note);
+    if (nats->users != before) {
+        run_on_edges(nats, take_users);
+        nats_users_free(before);
+    }
+    return err;
+}
+
+/* ---- stop ------------------------------------------------------------------------------------ */
+
+static void drain_on_edge(void *self)
+{
+    struct nats_edge *edge = self;
+    nats_edge_drain(edge, CLK_MS(edge->limits->lame_duck_ms));
+}
+
+void nats_drain(struct nats *nats, void (*on_empty)(void *self), void *self)
+{
+    if (nats->on_empty != NULL || nats->on_stopped != NULL) {
+        return;
+    }
+    nats->on_empty = on_empty;
+    nats->on_empty_self = self;
+    for (uint32_t i = 0; i < nats->count; i++) {
+        post_to_edge(&nats->edges[i], drain_on_edge);
+    }
+}
+
+static void stop_on_edge(void *self)
+{
+    nats_edge_stop(self);
+}
+
+void nats_stop(struct nats *nats, void (*on_stopped)(void *self), void *self)
+{
+    CHECK(on_stopped != NULL && nats->on_stopped == NULL);
+    nats->on_stopped = on_stopped;
+    nats->on_stopped_self = self;
+    for (uint32_t i = 0; i < nats->count; i++) {
+        post_to_edge(&nats->edges[i], stop_on_edge);
+    }
+}
+
+void nats_free(struct nats *nats)
+{
+    if (nats == NULL) {
+        return;
+    }
+    for (uint32_t i = 0; i < nats->count; i++) {
+        struct nats_edge *edge = &nats->edges[i];
+        for (size_t k = 0; k < NATS_BLOCK_SIZES; k++) {
+            pool_done(&edge->blocks[k]);
+        }
+        for (size_t k = 0; edge->ended != NULL && k < NATS_ENDED_KEPT; k++) {
+            buf_done(&edge->ended[k].texts);
+        }
+        mem_free(edge->ended);
+        buf_done(&edge->line);
+        buf_done(&edge->urls);
+    }
+    nats_users_free(nats->users);
+    (void)sem_destroy(&nats->answered);
+    mem_free(nats);
+}

@@ -1,0 +1,309 @@
+/* Who a client is: a user of this node's file, else the holder of a token, else nobody.
+ *
+ * A token's secret comes as auth_token or as the password of any user; or the token names the
+ * client's certificate. The connection keeps the secret's hash, so it is judged again whenever the
+ * tokens change, also when they are first asked for. */
+#include "nats/nats_priv.h"
+
+#include "process/process.h"
+#include "text/text.h"
+
+#define LOGIN_PATIENCE CLK_S(15)
+
+/* ---- users of the file ----------------------------------------------------------------------- */
+
+static const struct nats_user *user_called(const struct nats_users *users, struct bytes name,
+                                           bool is_key)
+{
+    const struct nats_user *user = users == NULL ? NULL : users->first;
+    while (user != NULL && (user->is_key != is_key || !bytes_eq(user->name, name))) {
+        user = user->next;
+    }
+    return user;
+}
+
+struct certified {
+    const struct nats_conn *conn;
+    const struct access_table *table; /* NULL: users are looked for */
+    const struct nats_user *user;
+    const struct access_holder *holder;
+};
+
+static void on_certified_name(void *self, enum tls_name kind, struct bytes name)
+{
+    struct certified *found = self;
+    const struct nats_edge *edge = found->conn->edge;
+    uint8_t hash[ACCESS_HASH_BYTES];
+    (void)kind;
+    if (found->table == NULL && found->user == NULL && name.len > 0) {
+        found->user = user_called(edge->users, name, false);
+    } else if (found->table != NULL && found->holder == NULL && name.len <= ACCESS_NAME_MAX) {
+        callers_hash_name(name, hash);
+        found->holder = access_by_secret(found->table, hash, loop_wall_ms(edge->loop));
+    }
+}
+
+static struct certified by_certificate(const struct nats_conn *conn,
+                                       const struct access_table *table)
+{
+    struct certified found = {.conn = conn, .table = table};
+    if (conn_tls(&conn->net) != NULL) {
+        tls_names(conn_tls(&conn->net), on_certified_name, &found);
+    }
+    return found;
+}
+
+/* Whom the client has proved to be; NULL: nobody. *ret_slow: its password is still to be tried. */
+static const struct nats_user *user_shown(const struct nats_conn *conn,
+                                          const struct nats_shown *shown, bool *ret_slow)
+{
+    const struct nats_users *users = conn->edge->users;
+    const struct nats_user *user = NULL;
+    if (users->by_certificate) {
+        return by_certificate(conn, NULL).user;
+    }
+    if (shown->key.len > 0) {
+        user = user_called(users, shown->key, true);
+        struct bytes nonce = bytes_of_str(conn->who.nonce);
+        return user != NULL && nats_is_signed(shown->key, nonce, shown->signature) ? user : NULL;
+    }
+    if (shown->user.len == 0 && shown->token.len == 0) {
+        return shown->password.len == 0 ? users->nameless : NULL;
+    }
+    user = user_called(users, shown->token.len > 0 ? bytes_of(NULL, 0) : shown->user, false);
+    *ret_slow = user != NULL && nats_is_hashed(user->secret);
+    struct bytes secret = shown->token.len > 0 ? shown->token : shown->password;
+    return user != NULL && (*ret_slow || nats_is_same_secret(user->secret, secret)) ? user : NULL;
+}
+
+/* ---- tokens ---------------------------------------------------------------------------------- */
+
+/* From another machine, at a node that serves nobody there before tokens are asked for. */
+static bool is_nats_stranger(const struct nats_conn *conn)
+{
+    const struct nats_cfg *cfg = &conn->edge->nats->cfg;
+    const struct net_addr *peer = &conn->facts.peer;
+    struct net_addr here;
+    if (!node_config(conn->edge->nats->node)->http_closed || cfg->verifies ||
+        (peer->len > 0 && net_addr_is_loopback(peer))) {
+        return false;
+    }
+    if (peer->len == 0 || conn_local_addr(&conn->net, &here) != ERR_OK) {
+        return true;
+    }
+    here = net_addr_with_port(&here, net_addr_port(peer));
+    return !net_addr_eq(&here, peer);
+}
+
+static const struct access_holder *holder_shown(const struct nats_conn *conn,
+                                                const struct access_table *table)
+{
+    if (conn->who.has_secret) {
+        return access_by_secret(table, conn->who.secret, loop_wall_ms(conn->edge->loop));
+    }
+    const struct access_holder *holder = by_certificate(conn, table).holder;
+    if (holder != NULL || conn->edge->users != NULL) {
+        return holder;
+    }
+    holder = access_anonymous(table);
+    return access_may_some(holder, ACCESS_SUBJECT) ? holder : NULL;
+}
+
+/* False: it is not let in. */
+static bool take_token(struct nats_conn *conn)
+{
+    const struct nats_edge *edge = conn->edge;
+    const struct access_table *table = callers_table_here(edge->node);
+    bool is_on = access_is_on(table);
+    const struct access_holder *holder = is_on ? holder_shown(conn, table) : NULL;
+    if ((!is_on || callers_unmet(edge->node) != NULL) && is_nats_stranger(conn)) {
+        return false;
+    }
+    if (holder == NULL && (is_on || edge->users != NULL)) {
+        return false;
+    }
+    conn->who.has_token = holder != NULL;
+    conn->who.expires_ms = holder != NULL ? holder->expires_ms : 0;
+    if (holder != NULL) {
+        conn->who.token = holder->id;
+    }
+    return true;
+}
+
+const struct access_holder *nats_holder(const struct nats_conn *conn)
+{
+    const struct nats_edge *edge = conn->edge;
+    return conn->who.has_token ? access_by_id(callers_table_here(edge->node), &conn->who.token,
+                                              loop_wall_ms(edge->loop))
+                               : NULL;
+}
+
+struct bytes nats_principal(const struct nats_conn *conn)
+{
+    const struct access_holder *holder = nats_holder(conn);
+    if (conn->who.user != NULL && conn->who.is_in) {
+        return conn->who.user->name;
+    }
+    return bytes_of_str(holder != NULL ? holder->text : "");
+}
+
+/* ---- coming in ------------------------------------------------------------------------------- */
+
+bool nats_asks(const struct nats_edge *edge)
+{
+    return edge->users != NULL || access_is_on(callers_table_here(edge->node));
+}
+
+static void make_nonce(struct nats_conn *conn)
+{
+    uint64_t random = 0;
+    const struct nats_user *user = conn->edge->users == NULL ? NULL : conn->edge->users->first;
+    while (user != NULL && !user->is_key) {
+        user = user->next;
+    }
+    if (user != NULL) {
+        process_random(&random, sizeof(random));
+        text_hex64(random, conn->who.nonce);
+    }
+}
+
+void nats_access_begin(struct nats_conn *conn)
+{
+    const struct nats_edge *edge = conn->edge;
+    enum nats_tls tls = edge->nats->cfg.tls;
+    clk_ns time = CLK_MS(edge->limits->hello_ms);
+    conn->who.is_in = conn->who.publishes_all = !nats_asks(edge) && !is_nats_stranger(conn);
+    if (!conn->who.is_in || tls == NATS_TLS_REQUIRED || tls == NATS_TLS_FIRST) {
+        conn->hello_by = loop_now(edge->loop) + (tls == NATS_TLS_OFF ? time : 2 * time);
+    }
+    make_nonce(conn);
+}
+
+void nats_login_end(struct nats_conn *conn, bool is_in)
+{
+    if (conn->is_waiting) {
+        nats_conn_resume(conn);
+    }
+    conn->is_waiting = false;
+    conn->hello_by = 0;
+    if (!is_in) {
+        nats_conn_leave(conn, NATS_END_DENIED);
+        return;
+    }
+    conn->who.is_in = true;
+    conn->who.publishes_all = nats_publishes_all(conn);
+    nats_conn_set_timer(conn);
+    if (conn->verbose) {
+        nats_say(conn, BYTES_LITERAL("+OK\r\n"));
+    }
+    if (conn->takes_info && conn->told_change != conn->edge->changes) {
+        nats_tell_info(conn);
+    }
+}
+
+static void on_tokens_known(struct callers_wait *wait, enum err err)
+{
+    struct nats_conn *conn = CONTAINER_OF(wait, struct nats_conn, wait);
+    bool is_in = conn->state == NATS_OPEN && take_token(conn);
+    if (!is_in && err != ERR_OK) {
+        nats_conn_leave(conn, NATS_END_NO_LEADER);
+    } else {
+        nats_login_end(conn, is_in);
+    }
+}
+
+static void let_login_wait(struct nats_conn *conn)
+{
+    conn->is_waiting = true;
+    conn->hello_by = loop_now(conn->edge->loop) + LOGIN_PATIENCE;
+    nats_conn_set_timer(conn);
+}
+
+void nats_login(struct nats_conn *conn, const struct nats_shown *shown)
+{
+    struct nats_who *who = &conn->who;
+    struct bytes secret = shown->token.len > 0 ? shown->token : shown->password;
+    bool is_slow = false;
+    if (nats_asks(conn->edge)) { /* it may be another one than before */
+        nats_subs_end(conn);
+        nats_answers_forget(conn);
+    }
+    who->is_in = who->has_token = false;
+    who->expires_ms = 0;
+    who->has_secret = secret.len > 0 && secret.data[0] != 0; /* callers_hash_name */
+    if (who->has_secret) {
+        callers_hash(secret, who->secret);
+    }
+    who->user = conn->edge->users == NULL ? NULL : user_shown(conn, shown, &is_slow);
+    if (is_slow) {
+        let_login_wait(conn);
+        nats_try_password(conn, secret);
+    } else if (who->user != NULL || take_token(conn)) {
+        nats_login_end(conn, true);
+    } else if (access_is_on(callers_table_here(conn->edge->node))) {
+        let_login_wait(conn); /* another node may have made its token a moment ago */
+        conn->wait.done = on_tokens_known;
+        callers_catch_up(conn->edge->node, &conn->wait);
+    } else {
+        nats_login_end(conn, false);
+    }
+}
+
+/* ---- staying in ------------------------------------------------------------------------------ */
+
+static void judge_subscriptions(struct nats_conn *conn)
+{
+    LIST_FOREACH_SAFE (link, after, &conn->subs) {
+        struct nats_sub *sub = CONTAINER_OF(link, struct nats_sub, link);
+        struct bytes filter = broker_sub_filter(&sub->sub);
+        struct bytes queue = broker_sub_queue(&sub->sub);
+        enum nats_sight sight = nats_may_subscribe(conn, filter, queue);
+        sub->is_sifted = sight == NATS_SEES_SOME;
+        if (sight == NATS_SEES_NONE) {
+            nats_refuse_sub(conn, filter, queue, bytes_of(sub->sid, sub->sid_len));
+            nats_sub_end(conn, sub);
+        }
+    }
+}
+
+/* False: the file has it no more, or with another secret. */
+static bool follow_user(struct nats_conn *conn)
+{
+    const struct nats_users *users = conn->edge->users;
+    const struct nats_user *was = conn->who.user;
+    if (was == NULL) {
+        bool is_nameless =
+            users != NULL && conn->who.is_in && !conn->who.has_secret && !conn->who.has_token;
+        conn->who.user = is_nameless ? users->nameless : NULL;
+        return true;
+    }
+    const struct nats_user *user = user_called(users, was->name, was->is_key);
+    conn->who.user = user != NULL && bytes_eq(user->secret, was->secret) ? user : NULL;
+    return conn->who.user != NULL || (users == NULL && conn->who.is_in);
+}
+
+void nats_judge_anew(struct nats_conn *conn)
+{
+    struct nats_who *who = &conn->who;
+    if (!follow_user(conn)) {
+        nats_conn_leave(conn, NATS_END_DENIED);
+    }
+    if (conn->state != NATS_OPEN || !who->is_in) {
+        return;
+    }
+    if (who->user == NULL && !take_token(conn)) {
+        bool is_over = who->expires_ms > 0 && who->expires_ms <= loop_wall_ms(conn->edge->loop);
+        enum nats_end end = is_over ? NATS_END_EXPIRED : NATS_END_REVOKED;
+        nats_conn_leave(conn, who->has_token ? end : NATS_END_DENIED);
+        return;
+    }
+    who->publishes_all = nats_publishes_all(conn);
+    judge_subscriptions(conn);
+}
+
+void nats_access_end(struct nats_conn *conn)
+{
+    callers_cancel(&conn->wait);
+    nats_password_forget(conn);
+    nats_answers_forget(conn);
+}

@@ -1,0 +1,436 @@
+/* A connection: its life, its input, its timer.
+ *
+ * Operations are done where the loop has received them. Only the one that a chunk ends in is
+ * copied, and the rest of a chunk when the connection has to wait. */
+#include "log/log.h"
+#include "nats/nats_priv.h"
+
+#include <unistd.h>
+
+/* A socket that is closed before its peer has stopped sending is reset, and its last words may be
+ * lost (RFC 9293, section 3.6.1). */
+#define LINGER      CLK_S(2)
+#define LINGER_STOP CLK_MS(300)
+
+enum {
+    IN_KEPT = 1024,
+    IN_SLACK = 128 * 1024, /* beside a message: its line, and a chunk */
+    REFUSED_MAX = 1024,    /* over the limit, while they are told so */
+    LOGS_PER_S = 10,
+    TLS_HANDSHAKE = 0x16 /* RFC 8446, section 5.1 */
+};
+
+enum blame {
+    NOBODY,
+    SLOW,
+    REFUSED
+};
+
+/* Clients give up for good at an -ERR that they do not know: where nats-server has none, there is
+ * none. */
+static const struct {
+    const char *code;
+    enum blame blame;
+    const char *text;
+    const char *error;
+} ENDS[] = {
+    /* clang-format off */
+    [NATS_END_NONE]       = {"", NOBODY, "", NULL},
+    [NATS_END_CLIENT]     = {"", NOBODY, "Client Closed", NULL},
+    [NATS_END_READ]       = {"", NOBODY, "Read Error", NULL},
+    [NATS_END_WRITE]      = {"", NOBODY, "Write Error", NULL},
+    [NATS_END_SHUTDOWN]   = {"", NOBODY, "Server Shutdown", NULL},
+    [NATS_END_PENDING]    = {"too_much_pending", SLOW, "Slow Consumer (Pending Bytes)", NULL},
+    [NATS_END_MEMORY]     = {"memory_full", SLOW, "Slow Consumer (Pending Bytes)", NULL},
+    [NATS_END_DEADLINE]   = {"write_deadline", SLOW, "Slow Consumer (Write Deadline)", NULL},
+    [NATS_END_STALE]      = {"stale", REFUSED, "Stale Connection", "Stale Connection"},
+    [NATS_END_CLIENTS]    = {"too_many_clients", REFUSED, "Maximum Connections Exceeded",
+                             "maximum connections exceeded"},
+    [NATS_END_NO_LEADER]  = {"no_leader", REFUSED, "Authentication Timeout", NULL},
+    [NATS_END_BUSY]       = {"busy", REFUSED, "Authentication Timeout", NULL},
+    [NATS_END_TLS_NEEDED] = {"tls_needed", REFUSED, "TLS Handshake Failure",
+                             "Secure Connection - TLS Required"},
+    [NATS_END_TLS]        = {"tls_failed", REFUSED, "TLS Handshake Failure", NULL},
+    [NATS_END_HELLO_LATE] = {"no_connect", REFUSED, "Authentication Timeout",
+                             "Authentication Timeout"},
+    [NATS_END_DENIED]     = {"denied", REFUSED, "Authentication Failure",
+                             "Authorization Violation"},
+    [NATS_END_REVOKED]    = {"revoked", REFUSED, "Credentials Revoked",
+                             "User Authentication Revoked"},
+    [NATS_END_EXPIRED]    = {"expired", REFUSED, "Authentication Expired",
+                             "User Authentication Expired"},
+    [NATS_END_VERB]       = {"unknown_operation", REFUSED, "Protocol Violation",
+                             "Unknown Protocol Operation"},
+    [NATS_END_ARGUMENTS]  = {"bad_arguments", REFUSED, "Protocol Violation", NULL},
+    [NATS_END_LINE]       = {"line_too_long", REFUSED, "Maximum Control Line Exceeded",
+                             "maximum control line exceeded"},
+    [NATS_END_PAYLOAD]    = {"payload_too_large", REFUSED, "Maximum Message Payload Exceeded",
+                             "Maximum Payload Violation"},
+    [NATS_END_PROTOCOL]   = {"bad_protocol", REFUSED, "Bad Client Protocol Version",
+                             "invalid client protocol"},
+    [NATS_END_HEADERS]    = {"headers_not_agreed", REFUSED, "Message Header Violation",
+                             "message headers not supported"},
+    [NATS_END_RESPONDERS] = {"headers_not_agreed", REFUSED, "No Responders Requires Headers",
+                             "no responders requires headers support"},
+    /* clang-format on */
+};
+
+const char *nats_end_text(enum nats_end end)
+{
+    return ENDS[end].text;
+}
+
+/* ---- the end --------------------------------------------------------------------------------- */
+
+static void note_end(struct nats_conn *conn, enum nats_end end)
+{
+    struct nats_edge *edge = conn->edge;
+    struct nats_facts *facts = &conn->facts;
+    if (facts->end != NATS_END_NONE) {
+        return;
+    }
+    facts->end = end;
+    facts->stop_ms = loop_wall_ms(edge->loop);
+    facts->pending = nats_out_pending(conn);
+    facts->subs = conn->subs_by_sid.count;
+    if (ENDS[end].blame == NOBODY) {
+        return;
+    }
+    metric_add(ENDS[end].blame == SLOW ? &edge->metrics.slow : &edge->metrics.refused, 1);
+    if (loop_now(edge->loop) >= edge->logs_until) {
+        edge->logs_until = loop_now(edge->loop) + CLK_S(1);
+        edge->logs = 0;
+    }
+    if (edge->logs++ < LOGS_PER_S) {
+        char peer[NET_ADDR_TEXT_MAX];
+        struct reader texts = reader_of(buf_bytes(&facts->texts));
+        struct bytes name = read_blob(&texts, NATS_TEXT_MAX);
+        log_event(LOG_NATS_CLIENT_CLOSED, "reason=%s cid=%llu from=%s name=%.*s", ENDS[end].code,
+                  (unsigned long long)facts->cid, net_addr_format(&facts->peer, peer),
+                  (int)name.len, name.len > 0 ? (const char *)name.data : "");
+    }
+}
+
+static void on_client_closed(struct conn *net)
+{
+    struct nats_conn *conn = CONTAINER_OF(net, struct nats_conn, net);
+    struct nats_edge *edge = conn->edge;
+    CHECK(conn->out.sending == 0 && conn->memory == 0);
+    nats_subs_end(conn);
+    broker_leave(&conn->client);
+    nats_access_end(conn);
+    loop_call_cancel(&conn->resume);
+    list_remove(&conn->dirty);
+    list_remove(&conn->link);
+    if (edge->ended == NULL) {
+        edge->ended = mem_alloc_array(NATS_ENDED_KEPT, sizeof(*edge->ended));
+    }
+    struct nats_facts *kept = &edge->ended[edge->ended_count++ % NATS_ENDED_KEPT];
+    buf_done(&kept->texts);
+    *kept = conn->facts;
+    map_done(&conn->subs_by_sid);
+    buf_done(&conn->in);
+    mem_free(conn);
+    edge->conn_count--;
+    atomic_fetch_sub(&edge->nats->clients, 1);
+    nats_edge_check_end(edge);
+}
+
+void nats_conn_cut(struct nats_conn *conn, enum nats_end end)
+{
+    if (conn->state == NATS_CLOSING) {
+        return;
+    }
+    note_end(conn, end);
+    conn->state = NATS_CLOSING;
+    loop_timer_cancel(conn->edge->loop, &conn->timer);
+    nats_out_end(conn, true);
+    (void)nats_memory_count(conn, 0);
+    if (ENDS[end].blame == SLOW) {
+        conn_abort(&conn->net, on_client_closed); /* the kernel keeps nothing for it either */
+    } else {
+        conn_close(&conn->net, on_client_closed);
+    }
+}
+
+static void on_linger_over(struct loop_timer *timer)
+{
+    nats_conn_cut(CONTAINER_OF(timer, struct nats_conn, timer), NATS_END_WRITE);
+}
+
+void nats_conn_leave(struct nats_conn *conn, enum nats_end end)
+{
+    struct nats_edge *edge = conn->edge;
+    if (conn->state < NATS_LEAVING && ENDS[end].error != NULL) {
+        nats_say_error(conn, bytes_of_str(ENDS[end].error));
+    }
+    if (conn->state >= NATS_LEAVING) {
+        return;
+    }
+    note_end(conn, end);
+    conn->state = NATS_LEAVING;
+    nats_out_end(conn, false);
+    nats_edge_touch(conn);
+    clk_ns linger = edge->is_stopping ? LINGER_STOP : LINGER;
+    loop_timer_set(edge->loop, &conn->timer, loop_now(edge->loop) + linger, on_linger_over);
+}
+
+/* ---- input ----------------------------------------------------------------------------------- */
+
+static void on_client_bytes(struct conn *net, enum err err, struct bytes data);
+
+static void set_receiving(struct nats_conn *conn, bool on)
+{
+    if (conn->is_stopped != on || conn->has_ended || conn->state == NATS_CLOSING) {
+        return;
+    }
+    conn->is_stopped = !on;
+    if (on) {
+        conn_recv_start(&conn->net, on_client_bytes);
+    } else {
+        conn_recv_stop(&conn->net);
+    }
+}
+
+static void keep_input(struct nats_conn *conn, struct bytes data)
+{
+    size_t before = conn->in.cap;
+    if (conn->state != NATS_OPEN) {
+        return;
+    }
+    enum err err = buf_append(&conn->in, data);
+    CHECK(err == ERR_OK); /* the parser has refused what is longer */
+    if (conn->in.cap > before) {
+        (void)nats_memory_count(conn, 1);
+    }
+}
+
+/* False: the connection has to wait. */
+static bool run_kept(struct nats_conn *conn)
+{
+    bool waits = false;
+    if (conn->in.len > 0 && conn->in.len >= conn->need) {
+        buf_consume(&conn->in, nats_run(conn, buf_bytes(&conn->in), &waits));
+    }
+    return !waits;
+}
+
+static void rest_or_wait(struct nats_conn *conn, bool goes_on)
+{
+    if (conn->in.len == 0 && conn->in.cap > IN_KEPT) {
+        buf_done(&conn->in);
+        (void)nats_memory_count(conn, 0);
+    }
+    set_receiving(conn, goes_on || conn->state != NATS_OPEN);
+}
+
+static void take_input(struct nats_conn *conn, struct bytes data)
+{
+    bool waits = false;
+    size_t came = data.len;
+    while (conn->in.len > 0 && data.len > 0 && !waits && conn->state == NATS_OPEN) {
+        size_t len = conn->need > 0 ? conn->need - conn->in.len : bytes_find(data, '\n') + 1;
+        len = len < data.len ? len : data.len;
+        keep_input(conn, bytes_of(data.data, len));
+        data = bytes_from(data, len);
+        waits = !run_kept(conn);
+    }
+    if (!waits && data.len > 0) {
+        data = bytes_from(data, nats_run(conn, data, &waits));
+    }
+    keep_input(conn, data);
+    /* A client that writes a small message in parts; larger ones fill segments. */
+    if (!waits && conn->in.len > 0 && came < IN_KEPT && conn->state == NATS_OPEN) {
+        conn_recv_awaits_more(&conn->net);
+    }
+    rest_or_wait(conn, !waits);
+}
+
+static void go_on_reading(struct loop_call *call)
+{
+    struct nats_conn *conn = CONTAINER_OF(call, struct nats_conn, resume);
+    if (conn->state == NATS_OPEN) {
+        rest_or_wait(conn, run_kept(conn));
+    }
+}
+
+void nats_conn_resume(struct nats_conn *conn)
+{
+    loop_defer(conn->edge->loop, &conn->resume, go_on_reading);
+}
+
+static void on_broker_room(struct broker_client *client)
+{
+    nats_conn_resume(CONTAINER_OF(client, struct nats_conn, client));
+}
+
+static struct tls *new_session(const struct nats_edge *edge)
+{
+    return tls_new(edge->nats->beside.tls[node_edge_number(edge->node)], false);
+}
+
+static void take_first_bytes(struct nats_conn *conn, struct bytes data)
+{
+    conn->may_secure = false;
+    if (data.data[0] != TLS_HANDSHAKE && conn->edge->nats->cfg.tls == NATS_TLS_REQUIRED) {
+        nats_conn_leave(conn, NATS_END_TLS_NEEDED);
+    } else if (data.data[0] != TLS_HANDSHAKE) {
+        take_input(conn, data);
+    } else {
+        conn_secure(&conn->net, new_session(conn->edge), data);
+    }
+}
+
+static void on_client_bytes(struct conn *net, enum err err, struct bytes data)
+{
+    struct nats_conn *conn = CONTAINER_OF(net, struct nats_conn, net);
+    const struct tls *tls = conn_tls(net);
+    if (err != ERR_OK) {
+        bool shook = tls == NULL || conn->has_connected || err == ERR_CLOSED;
+        nats_conn_cut(conn, shook ? NATS_END_READ : NATS_END_TLS);
+    } else if (data.len == 0) {
+        conn->has_ended = true;
+        nats_conn_leave(conn, NATS_END_CLIENT);
+        nats_edge_touch(conn);
+    } else if (conn->state == NATS_OPEN && conn->may_secure) {
+        take_first_bytes(conn, data);
+    } else if (conn->state == NATS_OPEN) {
+        conn->is_heard = true;
+        conn->facts.active_ms = loop_wall_ms(conn->edge->loop);
+        take_input(conn, data);
+    }
+}
+
+void nats_conn_settle(struct nats_conn *conn)
+{
+    if (conn->state == NATS_CLOSING) {
+        return;
+    }
+    nats_out_flush(conn);
+    if (conn->may_secure && conn->out.sending == 0) {
+        set_receiving(conn, true); /* TLS begins behind INFO */
+    }
+    if (conn->state != NATS_LEAVING) {
+        return;
+    }
+    nats_subs_end(conn);
+    set_receiving(conn, true);
+    if (conn->out.sending == 0 && conn->has_ended) {
+        nats_conn_cut(conn, NATS_END_CLIENT);
+    } else if (conn->out.sending == 0 && !conn->is_shut) {
+        conn->is_shut = true;
+        conn_shutdown(&conn->net);
+    }
+}
+
+/* ---- time ------------------------------------------------------------------------------------ */
+
+static void ping_if_silent(struct nats_conn *conn, clk_ns now)
+{
+    const struct nats_limits *limits = conn->edge->limits;
+    bool is_silent = !conn->is_heard && !conn->is_stopped && conn->who.is_in && !conn->may_secure;
+    conn->is_heard = false;
+    conn->ping_at = now + CLK_MS(limits->ping_ms);
+    if (is_silent && conn->pings++ >= limits->pings_max) {
+        nats_conn_leave(conn, NATS_END_STALE);
+    } else if (is_silent) {
+        conn->pinged_at = now;
+        nats_say(conn, BYTES_LITERAL("PING\r\n"));
+    }
+}
+
+static void on_client_timer(struct loop_timer *timer)
+{
+    struct nats_conn *conn = CONTAINER_OF(timer, struct nats_conn, timer);
+    struct loop *loop = conn->edge->loop;
+    if (conn->hello_by > 0 && loop_now(loop) >= conn->hello_by) {
+        nats_conn_leave(conn, NATS_END_HELLO_LATE);
+    } else if (conn->who.expires_ms > 0 && loop_wall_ms(loop) >= conn->who.expires_ms) {
+        nats_judge_anew(conn);
+    } else if (loop_now(loop) >= conn->ping_at) {
+        ping_if_silent(conn, loop_now(loop));
+    }
+    nats_conn_set_timer(conn);
+}
+
+void nats_conn_set_timer(struct nats_conn *conn)
+{
+    struct loop *loop = conn->edge->loop;
+    clk_ns at = conn->ping_at;
+    if (conn->state != NATS_OPEN) {
+        return;
+    }
+    if (conn->hello_by > 0 && conn->hello_by < at) {
+        at = conn->hello_by;
+    }
+    clk_ms now_ms = loop_wall_ms(loop);
+    clk_ms ends_ms = conn->who.expires_ms;
+    if (ends_ms > 0 && ends_ms < now_ms + conn->edge->limits->ping_ms) {
+        clk_ns ends = loop_now(loop) + CLK_MS(ends_ms > now_ms ? ends_ms - now_ms : 0);
+        at = ends < at ? ends : at;
+    }
+    loop_timer_set(loop, &conn->timer, at, on_client_timer);
+}
+
+/* ---- the beginning --------------------------------------------------------------------------- */
+
+static void greet_client(struct callers_wait *wait, enum err err)
+{
+    struct nats_conn *conn = CONTAINER_OF(wait, struct nats_conn, wait);
+    struct nats_edge *edge = conn->edge;
+    if (conn->state != NATS_NEW) {
+        return;
+    }
+    if (err != ERR_OK || callers_table(edge->node) == NULL) {
+        nats_conn_cut(conn, NATS_END_NO_LEADER);
+        return;
+    }
+    conn->state = NATS_OPEN;
+    conn->ping_at = loop_now(edge->loop) + CLK_MS(edge->limits->ping_ms);
+    nats_access_begin(conn);
+    nats_tell_info(conn);
+    nats_conn_set_timer(conn);
+    set_receiving(conn, !conn->may_secure);
+}
+
+void nats_conn_open(struct nats_edge *edge, int fd)
+{
+    struct nats *nats = edge->nats;
+    uint64_t others = atomic_fetch_add(&nats->clients, 1);
+    if (others >= edge->limits->clients_max + REFUSED_MAX || edge->is_lame) {
+        atomic_fetch_sub(&nats->clients, 1);
+        metric_add(&edge->metrics.refused, 1);
+        (void)close(fd);
+        return;
+    }
+    struct nats_conn *conn = mem_alloc(sizeof(*conn));
+    conn->edge = edge;
+    conn->client.resume = on_broker_room;
+    conn->verbose = conn->pedantic = conn->is_stopped = true;
+    conn->may_secure = nats->cfg.tls == NATS_TLS_REQUIRED || nats->cfg.tls == NATS_TLS_OPTIONAL;
+    conn->facts.cid = atomic_fetch_add(&nats->last_cid, 1) + 1;
+    conn->facts.start_ms = conn->facts.active_ms = loop_wall_ms(edge->loop);
+    if (net_peer_addr(fd, &conn->facts.peer) != ERR_OK) {
+        conn->facts.peer.len = 0; /* it has gone again */
+    }
+    buf_init(&conn->in, edge->limits->payload_max + edge->limits->line_max + IN_SLACK);
+    list_init(&conn->subs);
+    list_init(&conn->dirty);
+    list_init(&conn->wait.link);
+    list_init(&conn->who.answers_by_age);
+    nats_out_init(conn);
+    list_push_back(&edge->conns, &conn->link);
+    edge->conn_count++;
+    metric_add(&edge->metrics.accepted, 1);
+    conn_open(&conn->net, edge->loop, fd,
+              nats->cfg.tls == NATS_TLS_FIRST ? new_session(edge) : NULL);
+    conn->wait.done = greet_client;
+    if (others >= edge->limits->clients_max) {
+        nats_tell_info(conn);
+        nats_conn_leave(conn, NATS_END_CLIENTS);
+    } else if (callers_table(edge->node) == NULL) {
+        callers_catch_up(edge->node, &conn->wait);
+    } else {
+        greet_client(&conn->wait, ERR_OK);
+    }
+}

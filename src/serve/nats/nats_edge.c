@@ -1,0 +1,275 @@
+/* The door on one edge: listening, following tokens and members, the turn's end, lame duck. */
+#include "member/member.h"
+#include "nats/nats_priv.h"
+#include "json/json_out.h"
+
+/* Clients that were told to go are served so long: answers that are on their way still arrive. */
+#define GRACE      CLK_MS(200)
+#define GRACE_MAX  CLK_S(10)
+#define LAME_STEP  CLK_MS(20)
+#define LOOK_AGAIN CLK_MS(100)
+
+enum {
+    LINE_BYTES_MAX = 128 * 1024,
+    URLS_BYTES_MAX = MEMBER_COUNT_MAX * (MEMBER_ADDRESS_MAX + 3) + 2
+};
+
+static void tell_all_info(struct nats_edge *edge)
+{
+    edge->changes++;
+    LIST_FOREACH (link, &edge->conns) {
+        struct nats_conn *conn = CONTAINER_OF(link, struct nats_conn, link);
+        if (conn->takes_info && conn->who.is_in) {
+            nats_tell_info(conn);
+        }
+    }
+}
+
+/* ---- where else clients can go --------------------------------------------------------------- */
+
+struct listing {
+    const struct nats_edge *edge;
+    struct json_out out;
+};
+
+static enum err list_member(void *context, const struct member *member)
+{
+    struct listing *listing = context;
+    const struct nats_edge *edge = listing->edge;
+    bool is_self = member->node == node_config(edge->nats->node)->id;
+    if (member->nats_address.len > 0 &&
+        (is_self ? !edge->is_lame : member->state == MEMBER_ALIVE)) {
+        json_out_bytes(&listing->out, member->nats_address);
+    }
+    return ERR_OK;
+}
+
+static enum err list_members(void *context, struct table_txn *txn)
+{
+    return member_each(txn, list_member, context);
+}
+
+static void on_urls_due(struct loop_timer *timer);
+
+/* True: they are others now. */
+static bool read_urls(struct nats_edge *edge)
+{
+    struct listing listing = {.edge = edge};
+    struct buf urls;
+    buf_init(&urls, URLS_BYTES_MAX);
+    json_out_init(&listing.out, &urls, false);
+    json_out_array(&listing.out);
+    enum err err = node_peek(edge->node, 0, list_members, &listing);
+    json_out_array_end(&listing.out);
+    if (err != ERR_OK) {
+        loop_timer_set(edge->loop, &edge->look_later, loop_now(edge->loop) + LOOK_AGAIN,
+                       on_urls_due);
+    }
+    if (bytes_eq_str(buf_bytes(&urls), "[]") || listing.out.err != ERR_OK) {
+        buf_clear(&urls);
+    }
+    if (err != ERR_OK || bytes_eq(buf_bytes(&urls), buf_bytes(&edge->urls))) {
+        buf_done(&urls);
+        return false;
+    }
+    buf_done(&edge->urls);
+    edge->urls = urls;
+    return true;
+}
+
+static void on_urls_due(struct loop_timer *timer)
+{
+    struct nats_edge *edge = CONTAINER_OF(timer, struct nats_edge, look_later);
+    if (read_urls(edge)) {
+        tell_all_info(edge);
+    }
+}
+
+/* A change can be told a moment before a snapshot shows it: so there is a second look. */
+static void look_at_members(struct loop_call *call)
+{
+    struct nats_edge *edge = CONTAINER_OF(call, struct nats_edge, look);
+    on_urls_due(&edge->look_later);
+    loop_timer_set(edge->loop, &edge->look_later, loop_now(edge->loop) + LOOK_AGAIN, on_urls_due);
+}
+
+static void on_members_changed(struct node_watch *watch, const struct apply_change *change)
+{
+    struct nats_edge *edge = CONTAINER_OF(watch, struct nats_edge, members);
+    (void)change;
+    loop_defer(edge->loop, &edge->look, look_at_members);
+}
+
+static void on_nats_node_event(struct node_listener *listener, enum node_event event)
+{
+    if (event == NODE_EVENT_LAGGED) {
+        on_members_changed(&CONTAINER_OF(listener, struct nats_edge, events)->members, NULL);
+    }
+}
+
+/* ---- turns ----------------------------------------------------------------------------------- */
+
+/* It has brought about a turn, whose end does the rest. */
+static void stay_awake(struct loop_call *call)
+{
+    (void)call;
+}
+
+void nats_edge_touch(struct nats_conn *conn)
+{
+    struct nats_edge *edge = conn->edge;
+    if (!list_linked(&conn->dirty)) {
+        list_push_back(&edge->dirty, &conn->dirty);
+        loop_defer(edge->loop, &edge->awake, stay_awake); /* hooks behind ours deliver, too */
+    }
+}
+
+static void end_nats_turn(struct loop_hook *hook)
+{
+    struct nats_edge *edge = CONTAINER_OF(hook, struct nats_edge, hook);
+    uint64_t generation = callers_generation(edge->node);
+    struct list *link = NULL;
+    if (generation != edge->generation) {
+        edge->generation = generation;
+        LIST_FOREACH (each, &edge->conns) {
+            nats_judge_anew(CONTAINER_OF(each, struct nats_conn, link));
+        }
+    }
+    while ((link = list_pop_front(&edge->dirty)) != NULL) {
+        nats_conn_settle(CONTAINER_OF(link, struct nats_conn, dirty));
+    }
+    loop_call_cancel(&edge->awake);
+    metric_gauge_set(&edge->metrics.connections, (int64_t)edge->conn_count);
+    metric_gauge_set(&edge->metrics.subscriptions, (int64_t)edge->sub_count);
+    metric_gauge_set(&edge->metrics.memory, (int64_t)(edge->memory + edge->subs_bytes));
+}
+
+/* ---- life ------------------------------------------------------------------------------------ */
+
+static void on_nats_accept(struct tcp_listener *listener, int fd)
+{
+    nats_conn_open(CONTAINER_OF(listener, struct nats_edge, listener), fd);
+}
+
+void nats_edge_open(struct nats_edge *edge)
+{
+    struct nats *nats = edge->nats;
+    const struct nats_limits *limits = &nats->cfg.limits;
+    edge->loop = node_edge_loop(edge->node);
+    edge->broker = broker_of(edge->node);
+    edge->limits = limits;
+    edge->parsing = (struct natsmsg_limits){limits->line_max, limits->payload_max};
+    edge->users = nats->users;
+    edge->users_ms = nats->start_ms;
+    edge->seed = (struct hash_seed){rnd_u64(loop_rnd(edge->loop)), rnd_u64(loop_rnd(edge->loop))};
+    edge->generation = callers_generation(edge->node);
+    list_init(&edge->conns);
+    list_init(&edge->dirty);
+    buf_init(&edge->line, LINE_BYTES_MAX);
+    nats_out_open(edge);
+    edge->events.event = on_nats_node_event;
+    node_listen(edge->node, &edge->events);
+    loop_hook_add(edge->loop, &edge->hook, end_nats_turn);
+    edge->members.changed = on_members_changed;
+    if (nats->err == ERR_OK) {
+        nats->err =
+            node_watch_add(edge->node, &edge->members, TABLE_MEMBERS, bytes_of(NULL, 0), true);
+    }
+    if (nats->err == ERR_OK) {
+        look_at_members(&edge->look);
+        nats->err = tcp_listen(&edge->listener, edge->loop, &nats->cfg.addr, true, on_nats_accept,
+                               &nats->note);
+        edge->is_listening = nats->err == ERR_OK;
+    }
+}
+
+static void end_nats_edge(struct loop_call *call)
+{
+    struct nats_edge *edge = CONTAINER_OF(call, struct nats_edge, end);
+    struct nats *nats = edge->nats;
+    loop_timer_cancel(edge->loop, &edge->lame);
+    loop_timer_cancel(edge->loop, &edge->look_later);
+    loop_call_cancel(&edge->look);
+    loop_call_cancel(&edge->awake);
+    loop_hook_remove(&edge->hook);
+    nats_passwords_end(edge);
+    node_unlisten(edge->node, &edge->events);
+    node_watch_remove(edge->node, &edge->members);
+    if (atomic_fetch_sub(&nats->running, 1) == 1) {
+        nats->on_stopped(nats->on_stopped_self);
+    }
+}
+
+void nats_edge_check_end(struct nats_edge *edge)
+{
+    struct nats *nats = edge->nats;
+    if (!edge->is_lame || edge->is_listening || edge->conn_count > 0) {
+        return;
+    }
+    if (!edge->is_stopping && !edge->is_empty) {
+        edge->is_empty = true;
+        if (atomic_fetch_sub(&nats->filled, 1) == 1) {
+            nats->on_empty(nats->on_empty_self);
+        }
+    }
+    bool monitors = edge == &nats->edges[0] && (nats->monitor.is_open || nats->monitor.tours > 0);
+    if (edge->is_stopping && !monitors) {
+        loop_defer(edge->loop, &edge->end, end_nats_edge);
+    }
+}
+
+static void on_nats_listener_closed(struct tcp_listener *listener)
+{
+    struct nats_edge *edge = CONTAINER_OF(listener, struct nats_edge, listener);
+    edge->is_listening = false;
+    nats_edge_check_end(edge);
+}
+
+/* Evenly over the time that is left, so that the other nodes do not get all of them at once. */
+static void send_some_away(struct loop_timer *timer)
+{
+    struct nats_edge *edge = CONTAINER_OF(timer, struct nats_edge, lame);
+    clk_ns now = loop_now(edge->loop);
+    clk_ns left = edge->lame_until > now ? edge->lame_until - now : 0;
+    size_t steps = left / LAME_STEP + 1;
+    size_t count = (edge->conn_count + steps - 1) / steps;
+    LIST_FOREACH (link, &edge->conns) {
+        struct nats_conn *conn = CONTAINER_OF(link, struct nats_conn, link);
+        if (count == 0) {
+            break;
+        }
+        count -= conn->state < NATS_LEAVING ? 1 : 0;
+        nats_conn_leave(conn, NATS_END_SHUTDOWN);
+    }
+    if (edge->conn_count > 0) {
+        clk_ns pause = left / edge->conn_count;
+        pause = pause < LAME_STEP ? LAME_STEP : pause > CLK_S(1) ? CLK_S(1) : pause;
+        loop_timer_set(edge->loop, timer, now + pause, send_some_away);
+    }
+}
+
+void nats_edge_drain(struct nats_edge *edge, clk_ns within)
+{
+    clk_ns now = loop_now(edge->loop);
+    clk_ns grace = within / 10 < GRACE ? GRACE : within / 10 > GRACE_MAX ? GRACE_MAX : within / 10;
+    edge->lame_until = now + within;
+    loop_timer_set(edge->loop, &edge->lame, now + grace, send_some_away);
+    if (!edge->is_lame) {
+        edge->is_lame = true;
+        (void)read_urls(edge);
+        tell_all_info(edge);
+        if (edge->is_listening) {
+            tcp_listener_close(&edge->listener, on_nats_listener_closed);
+        }
+    }
+    nats_edge_check_end(edge);
+}
+
+void nats_edge_stop(struct nats_edge *edge)
+{
+    edge->is_stopping = true;
+    if (edge == &edge->nats->edges[0]) {
+        nats_monitor_close(edge->nats);
+    }
+    nats_edge_drain(edge, 0);
+}

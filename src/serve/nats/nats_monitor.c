@@ -1,0 +1,291 @@
+/* The monitoring port: /varz, /healthz, /routez and the index; /connz and /subsz are nats_tour.c's.
+ *
+ * Source: the answers of nats-server 2.9.10. What has no meaning here is left out. */
+#include "member/member.h"
+#include "nats/nats_priv.h"
+#include "node/node_ext.h"
+#include "text/text.h"
+#include "web/web_route.h"
+#include "json/json_out.h"
+
+#include <stdio.h>
+#include <sys/resource.h>
+#include <unistd.h>
+
+static struct nats *nats_asked(const struct web_ask *ask)
+{
+    return CONTAINER_OF(ask->door, struct nats, monitor.door);
+}
+
+void nats_field_time(struct json_out *out, const char *key, clk_ms time_ms)
+{
+    char text[25];
+    text_utc(time_ms, text);
+    json_out_field_str(out, key, text);
+}
+
+void nats_field_age(struct json_out *out, const char *key, clk_ms from_ms, clk_ms to_ms)
+{
+    unsigned long long seconds = to_ms > from_ms ? (to_ms - from_ms) / 1000 : 0;
+    char all[64];
+    (void)snprintf(all, sizeof(all), "%llud%lluh%llum%llus", seconds / 86400, seconds / 3600 % 24,
+                   seconds / 60 % 60, seconds % 60);
+    const char *text = all;
+    while (text[0] == '0' && text[1] != 's') {
+        text += 2;
+    }
+    json_out_field_str(out, key, text);
+}
+
+/* ---- the other nodes ------------------------------------------------------------------------- */
+
+struct routing {
+    struct node *node;
+    struct json_out *out; /* NULL: they are counted */
+    uint64_t count;
+};
+
+static enum err add_route(void *context, const struct member *member)
+{
+    struct routing *routing = context;
+    char host[MEMBER_ADDRESS_MAX + 1];
+    uint16_t port = 0;
+    if (member->node == node_config(routing->node)->id || member->state != MEMBER_ALIVE ||
+        text_parse_host_port(member->peer_address, host, sizeof(host), &port) != ERR_OK) {
+        return ERR_OK;
+    }
+    routing->count++;
+    if (routing->out != NULL) {
+        json_out_object(routing->out);
+        json_out_field_u64(routing->out, "rid", member->node);
+        json_out_field_bytes(routing->out, "remote_id", member->name);
+        json_out_field_bytes(routing->out, "remote_name", member->name);
+        json_out_field_str(routing->out, "ip", host);
+        json_out_field_u64(routing->out, "port", port);
+        json_out_object_end(routing->out);
+    }
+    return ERR_OK;
+}
+
+static enum err add_routes(void *context, struct table_txn *txn)
+{
+    return member_each(txn, add_route, context);
+}
+
+static uint64_t count_routes(const struct web_ask *ask, struct json_out *out)
+{
+    struct routing routing = {.node = ask->door->web->node, .out = out};
+    return node_peek(ask->door->web->edge, 0, add_routes, &routing) == ERR_OK ? routing.count : 0;
+}
+
+static void answer_routez(const struct web_ask *ask)
+{
+    struct json_out out;
+    nats_answer_begin(ask, &out);
+    json_out_key(&out, "routes");
+    json_out_array(&out);
+    uint64_t count = count_routes(ask, &out);
+    json_out_array_end(&out);
+    json_out_field_u64(&out, "num_routes", count);
+    json_out_object_end(&out);
+    web_answer_json(ask, &out, NULL, 0);
+}
+
+/* ---- /varz ----------------------------------------------------------------------------------- */
+
+void nats_answer_begin(const struct web_ask *ask, struct json_out *ret_out)
+{
+    json_out_init(ret_out, ask->http->out, true);
+    json_out_object(ret_out);
+    json_out_field_str(ret_out, "server_id", nats_asked(ask)->id);
+    nats_field_time(ret_out, "now", loop_wall_ms(ask->door->web->loop));
+}
+
+static uint64_t resident_bytes(void)
+{
+    char text[128] = "";
+    uint64_t pages = 0;
+    FILE *file = fopen("/proc/self/statm", "re");
+    if (file == NULL) {
+        return 0;
+    }
+    const char *second = fgets(text, sizeof(text), file) == NULL ? NULL : strchr(text, ' ');
+    (void)fclose(file);
+    if (second == NULL ||
+        text_parse_u64(bytes_of(second + 1, strcspn(second + 1, " ")), &pages) != ERR_OK) {
+        return 0;
+    }
+    return pages * (uint64_t)sysconf(_SC_PAGESIZE);
+}
+
+/* Percent of one core, since the last look that is a second ago or more. */
+static double cpu_percent(struct nats_monitor *monitor, clk_ns now)
+{
+    struct rusage usage;
+    if (now - monitor->cpu_at >= CLK_S(1) && getrusage(RUSAGE_SELF, &usage) == 0) {
+        clk_ns used = CLK_S(usage.ru_utime.tv_sec + usage.ru_stime.tv_sec) +
+                      CLK_US(usage.ru_utime.tv_usec + usage.ru_stime.tv_usec);
+        monitor->cpu = 100.0 * (double)(used - monitor->cpu_used) / (double)(now - monitor->cpu_at);
+        monitor->cpu_used = used;
+        monitor->cpu_at = now;
+    }
+    return monitor->cpu;
+}
+
+static void write_door_limits(const struct nats_cfg *cfg, struct json_out *out)
+{
+    const struct nats_limits *limits = &cfg->limits;
+    char host[NET_IP_TEXT_MAX];
+    json_out_field_u64(out, "max_connections", limits->clients_max);
+    if (limits->subscriptions_max > 0) {
+        json_out_field_u64(out, "max_subscriptions", limits->subscriptions_max);
+    }
+    json_out_field_u64(out, "ping_interval", CLK_MS(limits->ping_ms));
+    json_out_field_u64(out, "ping_max", limits->pings_max);
+    json_out_field_str(out, "http_host", net_ip_format(&cfg->monitor, host));
+    json_out_field_u64(out, "http_port", cfg->monitor_tls ? 0 : net_addr_port(&cfg->monitor));
+    json_out_field_str(out, "http_base_path", "");
+    json_out_field_u64(out, "https_port", cfg->monitor_tls ? net_addr_port(&cfg->monitor) : 0);
+    json_out_key(out, "auth_timeout");
+    json_out_double(out, (double)limits->hello_ms / 1000);
+    json_out_key(out, "tls_timeout");
+    json_out_double(out, (double)limits->hello_ms / 1000);
+    json_out_field_u64(out, "max_control_line", limits->line_max);
+    json_out_field_u64(out, "max_pending", limits->pending_max);
+    json_out_field_u64(out, "write_deadline", CLK_MS(limits->write_ms));
+}
+
+static void write_door_counts(const struct nats *nats, struct json_out *out)
+{
+    static const struct {
+        const char *name;
+        size_t offset;
+    } COUNTERS[] = {
+        {"total_connections", offsetof(struct nats_metrics, accepted)},
+        {"in_msgs", offsetof(struct nats_metrics, in_msgs)},
+        {"out_msgs", offsetof(struct nats_metrics, out_msgs)},
+        {"in_bytes", offsetof(struct nats_metrics, in_bytes)},
+        {"out_bytes", offsetof(struct nats_metrics, out_bytes)},
+        {"slow_consumers", offsetof(struct nats_metrics, slow)},
+    };
+
+    int64_t subscriptions = 0;
+    for (size_t k = 0; k < sizeof(COUNTERS) / sizeof(COUNTERS[0]); k++) {
+        uint64_t sum = 0;
+        for (uint32_t i = 0; i < nats->count; i++) {
+            const void *counter = (const char *)&nats->edges[i].metrics + COUNTERS[k].offset;
+            sum += metric_get(counter);
+        }
+        json_out_field_u64(out, COUNTERS[k].name, sum);
+    }
+    for (uint32_t i = 0; i < nats->count; i++) {
+        subscriptions += metric_gauge_get(&nats->edges[i].metrics.subscriptions);
+    }
+    json_out_field_u64(out, "connections", atomic_load(&nats->clients));
+    json_out_field_u64(out, "subscriptions", (uint64_t)subscriptions);
+}
+
+static void answer_varz(const struct web_ask *ask)
+{
+    struct nats *nats = nats_asked(ask);
+    struct loop *loop = ask->door->web->loop;
+    uint64_t routes = count_routes(ask, NULL);
+    struct json_out out;
+    nats_answer_begin(ask, &out);
+    nats_describe(&nats->edges[0], &out);
+    write_door_limits(&nats->cfg, &out);
+    json_out_key(&out, "cluster");
+    json_out_object(&out);
+    json_out_field_str(&out, "name", node_config(nats->node)->datacenter);
+    json_out_object_end(&out);
+    json_out_key(&out, "jetstream");
+    json_out_object(&out);
+    json_out_key(&out, "config");
+    json_out_object(&out);
+    json_out_field_str(&out, "store_dir", node_config(nats->node)->data_dir);
+    json_out_field_bool(&out, "sync_always", true);
+    json_out_object_end(&out);
+    json_out_object_end(&out);
+    nats_field_time(&out, "start", nats->start_ms);
+    nats_field_time(&out, "config_load_time", nats->edges[0].users_ms);
+    nats_field_age(&out, "uptime", nats->start_ms, loop_wall_ms(loop));
+    json_out_field_u64(&out, "mem", resident_bytes());
+    json_out_field_u64(&out, "cores", (uint64_t)sysconf(_SC_NPROCESSORS_ONLN));
+    json_out_key(&out, "cpu");
+    json_out_double(&out, cpu_percent(&nats->monitor, loop_now(loop)));
+    json_out_field_u64(&out, "routes", routes);
+    json_out_field_u64(&out, "remotes", routes);
+    json_out_field_u64(&out, "leafnodes", 0);
+    write_door_counts(nats, &out);
+    json_out_object_end(&out);
+    web_answer_json(ask, &out, NULL, 0);
+}
+
+/* ---- the rest -------------------------------------------------------------------------------- */
+
+/* A probe of life names one of the two parameters: it is about this process alone. */
+static void answer_healthz(const struct web_ask *ask)
+{
+    struct nats *nats = nats_asked(ask);
+    struct node_status status;
+    const char *text = NULL;
+    node_status_get(ask->door->web->edge, &status);
+    if (web_flag(ask, "js-enabled-only") || web_flag(ask, "js-enabled") ||
+        web_flag(ask, "js-server-only")) {
+        text = NULL;
+    } else if (nats->edges[0].is_lame) {
+        text = "{\"status\":\"unavailable\",\"error\":\"the server is in lame duck mode\"}";
+    } else if (status.meta.leader == 0) {
+        text = "{\"status\":\"unavailable\",\"error\":\"JetStream has not established contact with "
+               "a meta leader\"}";
+    }
+    web_answer_text(ask, text == NULL ? 200 : 503, "application/json",
+                    text == NULL ? "{\"status\":\"ok\"}" : text);
+}
+
+static void answer_monitor_index(const struct web_ask *ask)
+{
+    web_answer_text(ask, 200, "text/plain", "/varz\n/connz\n/subsz\n/routez\n/jsz\n/healthz\n");
+}
+
+enum err nats_monitor_open(struct nats *nats, struct err_note *note)
+{
+    static const struct web_route ROUTES[] = {
+        {"/varz", WEB_GET, ACCESS_AGENT, WEB_READS, answer_varz},
+        {"/connz", WEB_GET, ACCESS_AGENT, WEB_READS, nats_answer_connz},
+        {"/subsz", WEB_GET, ACCESS_AGENT, WEB_READS, nats_answer_subsz},
+        {"/subscriptionsz", WEB_GET, ACCESS_AGENT, WEB_READS, nats_answer_subsz},
+        {"/routez", WEB_GET, ACCESS_AGENT, WEB_READS, answer_routez},
+        {"/healthz", WEB_GET, ACCESS_AGENT, WEB_OPEN, answer_healthz},
+        {"/", WEB_GET, ACCESS_AGENT, WEB_OPEN, answer_monitor_index},
+    };
+    struct nats_monitor *monitor = &nats->monitor;
+    struct web_config config = WEB_CONFIG_DEFAULT;
+    config.passwords = true; /* its tools take a URL and nothing else */
+    web_open(&monitor->web, nats->edges[0].node, &config);
+    monitor->is_open = true;
+    monitor->cpu_at = loop_now(monitor->web.loop);
+    monitor->door = (struct web_door){.errors = WEB_ERRORS_PLAIN,
+                                      .routes = ROUTES,
+                                      .route_count = sizeof(ROUTES) / sizeof(ROUTES[0])};
+    web_mount(&monitor->web, BYTES_LITERAL("/"), &monitor->door);
+    if (nats->beside.mount != NULL) {
+        nats->beside.mount(nats->beside.self, &monitor->web, nats->id);
+    }
+    struct tls_context *tls = nats->cfg.monitor_tls ? nats->beside.tls[0] : NULL;
+    return http_server_listen(&monitor->web.server, &nats->cfg.monitor, tls, false, note);
+}
+
+static void on_monitor_closed(struct web *web)
+{
+    struct nats *nats = CONTAINER_OF(web, struct nats, monitor.web);
+    nats->monitor.is_open = false;
+    nats_edge_check_end(&nats->edges[0]);
+}
+
+void nats_monitor_close(struct nats *nats)
+{
+    if (nats->monitor.is_open) {
+        web_drain(&nats->monitor.web, on_monitor_closed);
+    }
+}

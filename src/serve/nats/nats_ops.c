@@ -1,0 +1,321 @@
+/* A client's operations, and deliveries to its subscriptions. */
+#include "nats/nats_priv.h"
+#include "natsmsg/natsmsg_header.h"
+
+/* Whoever answers there acknowledges a consumer's message. */
+#define RESERVED_REPLY BYTES_LITERAL("$JS.ACK.")
+
+static void say_ok(struct nats_conn *conn)
+{
+    if (conn->verbose) {
+        nats_say(conn, BYTES_LITERAL("+OK\r\n"));
+    }
+}
+
+/* ---- refusals that leave the connection open ------------------------------------------------- */
+
+/* Clients find the subject by a regular expression. */
+static void write_quoted(struct writer *w, const char *before, struct bytes text)
+{
+    write_raw(w, bytes_of_str(before));
+    write_u8(w, '"');
+    for (size_t i = 0; i < text.len; i++) {
+        if (text.data[i] == '"' || text.data[i] == '\\') {
+            write_u8(w, '\\');
+        }
+        write_u8(w, text.data[i]);
+    }
+    write_u8(w, '"');
+}
+
+static struct writer begin_violation(struct nats_conn *conn, const char *what, struct bytes subject)
+{
+    buf_clear(&conn->edge->line);
+    struct writer w = writer_of(&conn->edge->line);
+    metric_add(&conn->edge->metrics.denied, 1);
+    write_raw(&w, BYTES_LITERAL("Permissions Violation for "));
+    write_quoted(&w, what, subject);
+    return w;
+}
+
+static void refuse_publish(struct nats_conn *conn, const char *what, struct bytes subject)
+{
+    nats_say_error(conn, buf_bytes(begin_violation(conn, what, subject).to));
+}
+
+void nats_refuse_sub(struct nats_conn *conn, struct bytes filter, struct bytes queue,
+                     struct bytes sid)
+{
+    struct writer w = begin_violation(conn, "Subscription to ", filter);
+    if (queue.len > 0) {
+        write_quoted(&w, " using queue ", queue);
+    }
+    if (sid.len > 0) {
+        write_quoted(&w, " (sid ", sid);
+        write_u8(&w, ')');
+    }
+    nats_say_error(conn, buf_bytes(w.to));
+}
+
+/* ---- subscriptions --------------------------------------------------------------------------- */
+
+void nats_sub_end(struct nats_conn *conn, struct nats_sub *sub)
+{
+    struct nats_edge *edge = conn->edge;
+    broker_unsubscribe(edge->broker, &sub->sub);
+    map_remove(&conn->subs_by_sid, &sub->by_sid);
+    list_remove(&sub->link);
+    edge->sub_count--;
+    edge->subs_bytes -= sub->bytes;
+    mem_free(sub);
+}
+
+void nats_subs_end(struct nats_conn *conn)
+{
+    while (!list_empty(&conn->subs)) {
+        nats_sub_end(conn, CONTAINER_OF(conn->subs.next, struct nats_sub, link));
+    }
+}
+
+static bool deliver_to_client(struct broker_sub *to, const struct broker_msg *msg)
+{
+    struct nats_sub *sub = CONTAINER_OF(to, struct nats_sub, sub);
+    struct nats_conn *conn = CONTAINER_OF(to->client, struct nats_conn, client);
+    struct nats_metrics *metrics = &conn->edge->metrics;
+    struct natsmsg_op op; /* what a MSG has of it */
+    if (sub->is_sifted &&
+        nats_may_subscribe(conn, msg->subject, broker_sub_queue(to)) != NATS_SEES_ALL) {
+        return false;
+    }
+    op.subject = msg->shown.len > 0 ? msg->shown : msg->subject;
+    op.sid = bytes_of(sub->sid, sub->sid_len);
+    op.reply = msg->reply;
+    op.headers = bytes_of(msg->headers.data, conn->has_headers ? msg->headers.len : 0);
+    op.data = msg->data;
+    uint8_t *at = nats_out_room(conn, natsmsg_msg_room(&op));
+    if (at == NULL) {
+        return false;
+    }
+    conn->out.at = natsmsg_put_msg(at, &op);
+    conn->facts.out_msgs++;
+    conn->facts.out_bytes += op.headers.len + op.data.len;
+    metric_add(&metrics->out_msgs, 1);
+    metric_add(&metrics->out_bytes, op.headers.len + op.data.len);
+    if (!conn->who.publishes_all && msg->reply.len > 0) {
+        nats_may_answer(conn, msg->reply);
+    }
+    if (++sub->delivered == sub->max) {
+        nats_sub_end(conn, sub);
+    }
+    return true;
+}
+
+static bool has_sid(const struct map_node *node, const void *key)
+{
+    const struct nats_sub *sub = CONTAINER_OF_CONST(node, struct nats_sub, by_sid);
+    return bytes_eq(bytes_of(sub->sid, sub->sid_len), *(const struct bytes *)key);
+}
+
+static struct nats_sub *find_sub(const struct nats_conn *conn, struct bytes sid)
+{
+    struct map_node *node =
+        map_find(&conn->subs_by_sid, hash_bytes(conn->edge->seed, sid), has_sid, &sid);
+    return node == NULL ? NULL : CONTAINER_OF(node, struct nats_sub, by_sid);
+}
+
+static enum err add_sub(struct nats_conn *conn, const struct natsmsg_op *op, bool is_sifted)
+{
+    struct nats_edge *edge = conn->edge;
+    uint64_t most = edge->limits->subscriptions_max;
+    size_t bytes = sizeof(struct nats_sub) + op->sid.len + op->subject.len + op->queue.len;
+    if ((most > 0 && conn->subs_by_sid.count >= most) ||
+        edge->subs_bytes + bytes > NATS_SUBS_BYTES_MAX) {
+        return ERR_FULL;
+    }
+    struct nats_sub *sub = mem_alloc(sizeof(*sub) + op->sid.len);
+    sub->sub = (struct broker_sub){.deliver = deliver_to_client, .client = &conn->client};
+    sub->is_sifted = is_sifted;
+    sub->bytes = (uint32_t)bytes;
+    sub->sid_len = (uint32_t)op->sid.len;
+    memcpy(sub->sid, op->sid.data, op->sid.len);
+    enum err err = broker_subscribe(edge->broker, &sub->sub, op->subject, op->queue);
+    if (err != ERR_OK) {
+        mem_free(sub);
+        return err;
+    }
+    map_insert(&conn->subs_by_sid, &sub->by_sid, hash_bytes(edge->seed, op->sid));
+    list_push_back(&conn->subs, &sub->link);
+    edge->sub_count++;
+    edge->subs_bytes += bytes;
+    return ERR_OK;
+}
+
+static void subscribe_client(struct nats_conn *conn, const struct natsmsg_op *op)
+{
+    enum nats_sight sight = nats_may_subscribe(conn, op->subject, op->queue);
+    if (sight == NATS_SEES_NONE) {
+        nats_refuse_sub(conn, op->subject, op->queue, bytes_of(NULL, 0));
+        return;
+    }
+    /* A sid that is in use keeps what it has. */
+    enum err err =
+        find_sub(conn, op->sid) != NULL ? ERR_OK : add_sub(conn, op, sight == NATS_SEES_SOME);
+    if (err == ERR_OK) {
+        say_ok(conn);
+    } else if (err == ERR_FULL) {
+        nats_say_error(conn, BYTES_LITERAL("maximum subscriptions exceeded"));
+    } else {
+        nats_say_error(conn, BYTES_LITERAL("Invalid Subject"));
+    }
+}
+
+static void unsubscribe_client(struct nats_conn *conn, const struct natsmsg_op *op)
+{
+    struct nats_sub *sub = find_sub(conn, op->sid);
+    if (sub != NULL && op->max > sub->delivered) {
+        sub->max = op->max;
+    } else if (sub != NULL) {
+        nats_sub_end(conn, sub);
+    }
+    say_ok(conn);
+}
+
+/* ---- publishing ------------------------------------------------------------------------------ */
+
+/* All that is rare. False: it is refused. */
+static bool admit_message(struct nats_conn *conn, const struct natsmsg_op *op)
+{
+    if (op->has_headers && !conn->has_headers) {
+        nats_conn_leave(conn, NATS_END_HEADERS);
+        return false;
+    }
+    if (op->subject.len > BROKER_SUBJECT_MAX || op->reply.len > BROKER_SUBJECT_MAX) {
+        nats_conn_leave(conn, NATS_END_LINE);
+        return false;
+    }
+    if (conn->pedantic && !subject_is_literal(op->subject)) {
+        nats_say_error(conn, BYTES_LITERAL("Invalid Publish Subject")); /* it goes all the same */
+    }
+    if (!conn->who.publishes_all && !nats_may_publish(conn, op->subject)) {
+        refuse_publish(conn, "Publish to ", op->subject);
+        return false;
+    }
+    if (op->reply.len > RESERVED_REPLY.len && op->reply.data[0] == '$' &&
+        bytes_has_prefix(op->reply, RESERVED_REPLY)) {
+        refuse_publish(conn, "Publish with Reply of ", op->reply);
+        return false;
+    }
+    say_ok(conn);
+    return true;
+}
+
+static void publish_message(struct nats_conn *conn, const struct natsmsg_op *op)
+{
+    struct nats_edge *edge = conn->edge;
+    conn->facts.in_msgs++;
+    conn->facts.in_bytes += op->headers.len + op->data.len;
+    metric_add(&edge->metrics.in_msgs, 1);
+    metric_add(&edge->metrics.in_bytes, op->headers.len + op->data.len);
+    if (!admit_message(conn, op)) {
+        return;
+    }
+    const struct broker_msg msg = {
+        .subject = op->subject, .reply = op->reply, .headers = op->headers, .data = op->data};
+    if (!broker_publish(edge->broker, &conn->client, &msg) && op->reply.len > 0 &&
+        conn->no_responders) {
+        const struct broker_msg none = {.subject = op->reply, .headers = NATSMSG_NO_RESPONDERS};
+        broker_tell(edge->broker, &conn->client, &none);
+    }
+}
+
+/* ---- one after the other --------------------------------------------------------------------- */
+
+static void do_other_operation(struct nats_conn *conn, const struct natsmsg_op *op)
+{
+    switch (op->verb) {
+    case NATSMSG_SUB:
+        subscribe_client(conn, op);
+        break;
+    case NATSMSG_UNSUB:
+        unsubscribe_client(conn, op);
+        break;
+    case NATSMSG_CONNECT:
+        nats_connect(conn, op->data);
+        break;
+    case NATSMSG_PING:
+        nats_say(conn, BYTES_LITERAL("PONG\r\n"));
+        break;
+    case NATSMSG_PONG:
+        if (conn->pings > 0) {
+            conn->facts.rtt = loop_now(conn->edge->loop) - conn->pinged_at;
+        }
+        conn->pings = 0;
+        break;
+    case NATSMSG_ERR:
+        nats_conn_leave(conn, NATS_END_CLIENT);
+        break;
+    case NATSMSG_MSG:
+        nats_conn_leave(conn, NATS_END_VERB);
+        break;
+    case NATSMSG_INFO:
+    case NATSMSG_OK:
+    case NATSMSG_PUB:
+        break;
+    }
+}
+
+static void refuse_input(struct nats_conn *conn, enum natsmsg_result result)
+{
+    enum nats_end end = result == NATSMSG_BAD_ARGUMENTS   ? NATS_END_ARGUMENTS
+                        : result == NATSMSG_LONG_LINE     ? NATS_END_LINE
+                        : result == NATSMSG_LARGE_PAYLOAD ? NATS_END_PAYLOAD
+                                                          : NATS_END_VERB;
+    nats_conn_leave(conn, end);
+}
+
+size_t nats_run(struct nats_conn *conn, struct bytes input, bool *ret_waits)
+{
+    struct nats_edge *edge = conn->edge;
+    size_t done = 0;
+    bool waits = false;
+    conn->need = 0;
+    while (done < input.len && conn->state == NATS_OPEN) {
+        struct natsmsg_op op;
+        size_t size = 0;
+        if (conn->is_waiting) {
+            waits = true;
+            break;
+        }
+        /* CONNECT is the only verb with a C: no stranger's message is kept. */
+        if (!conn->who.is_in && (input.data[done] | 0x20) != 'c') {
+            nats_conn_leave(conn, NATS_END_DENIED);
+            break;
+        }
+        enum natsmsg_result result = natsmsg_parse(bytes_of(input.data + done, input.len - done),
+                                                   &edge->parsing, &op, &size);
+        if (result == NATSMSG_MORE) {
+            conn->need = size;
+            break;
+        }
+        if (result != NATSMSG_WHOLE) {
+            refuse_input(conn, result);
+            break;
+        }
+        if (op.verb == NATSMSG_PING) {
+            broker_flush(edge->broker, &conn->client);
+        }
+        if ((op.verb == NATSMSG_PUB || op.verb == NATSMSG_PING) &&
+            broker_must_wait(edge->broker, &conn->client)) {
+            waits = true;
+            break;
+        }
+        if (op.verb == NATSMSG_PUB) {
+            publish_message(conn, &op);
+        } else {
+            do_other_operation(conn, &op);
+        }
+        done += size;
+    }
+    *ret_waits = waits;
+    return done;
+}

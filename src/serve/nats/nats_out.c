@@ -1,0 +1,300 @@
+/* Bytes on their way to a client, and what happens when it does not take them.
+ *
+ * Deliveries write into blocks, which leave in one send when the turn ends. An idle connection has
+ * none; the more waits, the larger the next block. All limits are looked at when a block is taken,
+ * so that a message that fits the last one costs a comparison.
+ *
+ * A client for which much waits holds up the publishers on its edge, as long as it goes on reading:
+ * else a burst that is faster than it would cut it off. One that takes nothing for a tick, or too
+ * little for a second, lets them go until twice as much waits, and at the limit it is cut off. */
+#include "nats/nats_priv.h"
+
+#define HOLD_TICK CLK_MS(100)
+#define HOLD_MAX  CLK_S(1)
+
+enum {
+    SEND_BYTES = 1024 * 1024, /* in one send, unless a message is larger */
+    HOLD_ABOVE = 2 * 1024 * 1024,
+    DEADLINE_LOOKS = 4
+};
+
+static const struct {
+    size_t bytes; /* with its head */
+    size_t kept;  /* free ones, by an edge */
+} SIZES[NATS_BLOCK_SIZES] = {{1024, 256}, {8 * 1024, 64}, {64 * 1024, 96}};
+
+struct nats_block {
+    struct list link;
+    struct nats_conn *conn;
+    struct tcp_send_req req;
+    struct iovec iov;
+    size_t bytes; /* with this head */
+    size_t len;
+    uint8_t data[];
+};
+
+void nats_out_open(struct nats_edge *edge)
+{
+    /* A message of the largest size has room to come in and to go out. */
+    size_t least = 4 * (edge->limits->payload_max + SIZES[NATS_BLOCK_SIZES - 1].bytes);
+    size_t share = edge->limits->memory_max / edge->nats->count;
+    edge->memory_max = share > least ? share : least;
+    for (size_t i = 0; i < NATS_BLOCK_SIZES; i++) {
+        pool_init(&edge->blocks[i], SIZES[i].bytes, SIZE_MAX, SIZES[i].kept);
+    }
+}
+
+static size_t first_hold(const struct nats_conn *conn)
+{
+    size_t half = conn->edge->limits->pending_max / 2;
+    return half < HOLD_ABOVE ? half : HOLD_ABOVE;
+}
+
+void nats_out_init(struct nats_conn *conn)
+{
+    list_init(&conn->out.blocks);
+    conn->out.hold_above = first_hold(conn);
+}
+
+/* ---- memory ---------------------------------------------------------------------------------- */
+
+static struct nats_conn *who_holds_most(struct nats_edge *edge)
+{
+    struct nats_conn *most = NULL;
+    LIST_FOREACH (link, &edge->conns) {
+        struct nats_conn *conn = CONTAINER_OF(link, struct nats_conn, link);
+        most = most == NULL || conn->memory > most->memory ? conn : most;
+    }
+    CHECK(most != NULL && most->memory > 0);
+    return most;
+}
+
+bool nats_memory_count(struct nats_conn *conn, size_t more)
+{
+    struct nats_edge *edge = conn->edge;
+    /* What a closing one has is freed within a turn or two. */
+    size_t memory = conn->state == NATS_CLOSING ? 0 : conn->out.memory + conn->in.cap + more;
+    edge->memory = edge->memory - conn->memory + memory;
+    conn->memory = memory;
+    while (more > 0 && edge->memory > edge->memory_max) {
+        nats_conn_cut(who_holds_most(edge), NATS_END_MEMORY);
+    }
+    return conn->state != NATS_CLOSING;
+}
+
+static void free_block(struct nats_block *block)
+{
+    struct nats_conn *conn = block->conn;
+    conn->out.memory -= block->bytes;
+    conn->out.queued -= block->len;
+    for (size_t i = 0; i < NATS_BLOCK_SIZES; i++) {
+        if (block->bytes == SIZES[i].bytes) {
+            pool_put(&conn->edge->blocks[i], block);
+            return;
+        }
+    }
+    mem_free(block);
+}
+
+static struct nats_block *last_block(const struct nats_out *out)
+{
+    return CONTAINER_OF(out->blocks.prev, struct nats_block, link);
+}
+
+size_t nats_out_pending(const struct nats_conn *conn)
+{
+    const struct nats_out *out = &conn->out;
+    return out->queued + (out->at == NULL ? 0 : (size_t)(out->at - last_block(out)->data));
+}
+
+static void close_last_block(struct nats_out *out)
+{
+    if (out->at != NULL) {
+        struct nats_block *block = last_block(out);
+        block->len = (size_t)(out->at - block->data);
+        out->queued += block->len;
+        out->at = out->end = NULL;
+    }
+}
+
+/* ---- publishers that are held ---------------------------------------------------------------- */
+
+static void let_held_go(struct nats_conn *conn)
+{
+    if (loop_timer_is_set(&conn->out.hold)) {
+        loop_timer_cancel(conn->edge->loop, &conn->out.hold);
+        broker_release(conn->edge->broker, &conn->out.gate);
+    }
+}
+
+/* The kernel may want no more for long, while the client reads what it has. */
+static clk_ns time_unmoved(struct nats_conn *conn)
+{
+    clk_ns now = loop_now(conn->edge->loop);
+    if (conn_is_taken(&conn->net)) {
+        conn->out.moved_at = now;
+    }
+    return now - conn->out.moved_at;
+}
+
+static void on_hold_tick(struct loop_timer *timer)
+{
+    struct nats_conn *conn = CONTAINER_OF(timer, struct nats_conn, out.hold);
+    clk_ns now = loop_now(conn->edge->loop);
+    if (time_unmoved(conn) < HOLD_TICK && now - conn->out.held_since < HOLD_MAX) {
+        loop_timer_set(conn->edge->loop, timer, now + HOLD_TICK, on_hold_tick);
+        return;
+    }
+    conn->out.hold_above *= 2;
+    broker_release(conn->edge->broker, &conn->out.gate);
+}
+
+static void hold_publisher(struct nats_conn *conn)
+{
+    struct loop *loop = conn->edge->loop;
+    if (!loop_timer_is_set(&conn->out.hold)) {
+        conn->out.held_since = loop_now(loop);
+        loop_timer_set(loop, &conn->out.hold, loop_now(loop) + HOLD_TICK, on_hold_tick);
+    }
+    broker_hold(conn->edge->broker, &conn->out.gate);
+}
+
+/* ---- writing --------------------------------------------------------------------------------- */
+
+uint8_t *nats_out_grow(struct nats_conn *conn, size_t len)
+{
+    struct nats_edge *edge = conn->edge;
+    struct nats_out *out = &conn->out;
+    if (conn->state >= NATS_LEAVING) {
+        return NULL;
+    }
+    close_last_block(out);
+    if (out->queued > 0 && out->queued + len > edge->limits->pending_max) {
+        nats_conn_cut(conn, NATS_END_PENDING);
+        return NULL;
+    }
+    size_t bytes = sizeof(struct nats_block) + len;
+    size_t size = 0;
+    while (size + 1 < NATS_BLOCK_SIZES && SIZES[size].bytes < bytes + 2 * out->queued) {
+        size++;
+    }
+    bytes = bytes > SIZES[size].bytes ? bytes : SIZES[size].bytes;
+    if (!nats_memory_count(conn, bytes)) {
+        return NULL;
+    }
+    struct nats_block *block =
+        bytes == SIZES[size].bytes ? pool_get(&edge->blocks[size]) : mem_resize(NULL, bytes);
+    *block = (struct nats_block){.conn = conn, .bytes = bytes};
+    list_push_back(&out->blocks, &block->link);
+    out->memory += bytes;
+    out->at = block->data;
+    out->end = (uint8_t *)block + bytes;
+    nats_edge_touch(conn);
+    if (out->queued > out->hold_above) {
+        hold_publisher(conn);
+    }
+    return out->at;
+}
+
+void nats_say(struct nats_conn *conn, struct bytes text)
+{
+    uint8_t *at = nats_out_room(conn, text.len);
+    if (at != NULL) {
+        memcpy(at, text.data, text.len);
+        conn->out.at = at + text.len;
+    }
+}
+
+void nats_say_error(struct nats_conn *conn, struct bytes text)
+{
+    size_t room = text.len + sizeof("-ERR ''\r\n");
+    struct buf line = {.data = nats_out_room(conn, room), .cap = room, .max = room};
+    if (line.data != NULL) {
+        struct writer w = writer_of(&line);
+        natsmsg_write(&w, &(struct natsmsg_op){.verb = NATSMSG_ERR, .data = text});
+        conn->out.at += line.len;
+    }
+}
+
+/* ---- sending --------------------------------------------------------------------------------- */
+
+static void on_write_deadline(struct loop_timer *timer)
+{
+    struct nats_conn *conn = CONTAINER_OF(timer, struct nats_conn, out.deadline);
+    struct loop *loop = conn->edge->loop;
+    clk_ns patience = CLK_MS(conn->edge->limits->write_ms);
+    if (conn->out.sending == 0) {
+        return;
+    }
+    if (time_unmoved(conn) >= patience) {
+        nats_conn_cut(conn, NATS_END_DEADLINE);
+    } else {
+        loop_timer_set(loop, timer, loop_now(loop) + patience / DEADLINE_LOOKS, on_write_deadline);
+    }
+}
+
+static void on_block_sent(struct tcp_send_req *req, enum err err)
+{
+    struct nats_block *block = CONTAINER_OF(req, struct nats_block, req);
+    struct nats_conn *conn = block->conn;
+    struct nats_out *out = &conn->out;
+    free_block(block);
+    out->sending--;
+    if (err != ERR_OK) {
+        nats_conn_cut(conn, NATS_END_WRITE);
+    }
+    if (!nats_memory_count(conn, 0)) {
+        return;
+    }
+    out->moved_at = loop_now(conn->edge->loop);
+    size_t first = first_hold(conn);
+    if (out->queued + first / 2 <= out->hold_above) {
+        let_held_go(conn);
+    }
+    if (out->queued == 0) {
+        out->hold_above = first;
+    }
+    bool goes_on = !list_empty(&out->blocks) || conn->state == NATS_LEAVING || conn->may_secure;
+    if (out->sending == 0 && goes_on) {
+        nats_edge_touch(conn);
+    }
+}
+
+void nats_out_flush(struct nats_conn *conn)
+{
+    struct loop *loop = conn->edge->loop;
+    struct nats_out *out = &conn->out;
+    if (out->sending > 0 || list_empty(&out->blocks)) {
+        return;
+    }
+    for (size_t bytes = 0; bytes < SEND_BYTES && !list_empty(&out->blocks);) {
+        struct nats_block *block = CONTAINER_OF(out->blocks.next, struct nats_block, link);
+        if (block == last_block(out)) {
+            close_last_block(out);
+        }
+        list_remove(&block->link);
+        bytes += block->len;
+        block->iov = (struct iovec){block->data, block->len};
+        out->sending++;
+        conn_send(&conn->net, &block->req, &block->iov, 1, on_block_sent);
+    }
+    out->moved_at = loop_now(loop);
+    conn->facts.active_ms = loop_wall_ms(loop);
+    if (!loop_timer_is_set(&out->deadline)) {
+        clk_ns look = CLK_MS(conn->edge->limits->write_ms) / DEADLINE_LOOKS;
+        loop_timer_set(loop, &out->deadline, loop_now(loop) + look, on_write_deadline);
+    }
+}
+
+void nats_out_end(struct nats_conn *conn, bool drop)
+{
+    struct list *link = NULL;
+    close_last_block(&conn->out);
+    let_held_go(conn);
+    if (drop) {
+        loop_timer_cancel(conn->edge->loop, &conn->out.deadline);
+    }
+    while (drop && (link = list_pop_front(&conn->out.blocks)) != NULL) {
+        free_block(CONTAINER_OF(link, struct nats_block, link));
+    }
+}

@@ -1,0 +1,186 @@
+"""Our nodes with their NATS port, Debian's nats-server in the same words, and a client that shows every operation. Standard library only."""
+
+import collections
+import json
+import pathlib
+import shutil
+import socket
+import subprocess
+import sys
+import tempfile
+
+import rig
+
+SERVER = shutil.which("nats-server", path="/usr/sbin:/usr/bin:/usr/local/bin")
+
+Msg = collections.namedtuple("Msg", "subject sid reply headers data")  # headers: the block as text, or ""
+
+
+class Link:
+    """One connection. What comes is a Msg or the text of a line."""
+
+    def __init__(self, port, timeout_s=30, **options):
+        self.socket = socket.create_connection(("127.0.0.1", port), timeout=timeout_s)
+        self.socket.setsockopt(socket.IPPROTO_TCP, socket.TCP_NODELAY, 1)
+        self.file = self.socket.makefile("rb")
+        self.info = json.loads(self.file.readline()[5:] or "null")
+        if self.info is None:
+            raise ConnectionResetError("closed before INFO")
+        self.send(f"CONNECT {json.dumps({'verbose': False, 'headers': True, 'no_responders': True, **options})}\r\n")
+        self.inbox, self.asked, self.others = f"_INBOX.{port}_{self.socket.getsockname()[1]}", 0, []
+
+    def close(self):
+        self.file.close()
+        self.socket.close()
+
+    def __enter__(self):
+        return self
+
+    def __exit__(self, *_):
+        self.close()
+
+    def send(self, data):
+        self.socket.sendall(data.encode() if isinstance(data, str) else data)
+
+    def publish(self, subject, data=b"", reply="", headers=None):
+        """data: bytes, text, or something to be written as JSON."""
+        data = data if isinstance(data, bytes) else (data if isinstance(data, str) else json.dumps(data)).encode()
+        head = f"{subject} {reply} " if reply else f"{subject} "
+        if headers:
+            block = ("NATS/1.0\r\n" + "".join(f"{name}: {value}\r\n" for name, value in headers.items()) + "\r\n").encode()
+            self.send(f"HPUB {head}{len(block)} {len(block) + len(data)}\r\n".encode() + block + data + b"\r\n")
+        else:
+            self.send(f"PUB {head}{len(data)}\r\n".encode() + data + b"\r\n")
+
+    def hear(self):
+        """None: closed."""
+        line = self.file.readline().decode(errors="replace").rstrip("\r\n")
+        verb, *fields = line.split() or [None]
+        if verb == "PING":
+            self.send("PONG\r\n")
+            return self.hear()
+        if verb not in ("MSG", "HMSG"):
+            return line or None
+        body = self.file.read(int(fields.pop()) + 2)[:-2]
+        size = int(fields.pop()) if verb == "HMSG" else 0
+        return Msg(fields[0], fields[1], "".join(fields[2:]), body[:size].decode(errors="replace"), body[size:])
+
+    def flush(self):
+        """All that comes before the answer to a PING, and was not taken by a request."""
+        self.send("PING\r\n")
+        heard, self.others = self.others, []
+        while (one := self.hear()) not in ("PONG", None):
+            heard.append(one)
+        return heard if one else heard + ["closed"]
+
+    def ask(self, subject, data=b"", headers=None):
+        """A request, whose answers are next_answer's."""
+        if self.asked == 0:
+            self.send(f"SUB {self.inbox}.* inbox\r\n")
+        self.asked += 1
+        self.publish(subject, data, f"{self.inbox}.{self.asked}", headers)
+
+    def next_answer(self):
+        while not (isinstance(one := self.hear(), Msg) and one.sid == "inbox"):
+            if one is None:
+                raise ConnectionResetError("closed before the answer")
+            self.others.append(one)
+        return one
+
+    def request(self, subject, data=b"", headers=None):
+        self.ask(subject, data, headers)
+        return self.next_answer()
+
+    def api(self, suffix, data=b""):
+        """The JSON that $JS.API answers; {}: a status."""
+        return json.loads(self.request(f"$JS.API.{suffix}", data).data or "{}")
+
+
+def wait_serving(ports, streams=True):
+    """Until what is published at any of them reaches all, and each can make a stream."""
+    links = [rig.wait_until("the NATS port is open", lambda port=port: Link(port), rig.START_LIMIT_S) for port in ports]
+
+    def all_hear():
+        for link in links:
+            link.publish("rig.hello")
+            link.others = link.flush()
+        return [len(link.flush()) for link in links] == [len(links)] * len(links)
+
+    def has_streams(link):
+        try:
+            return "config" in link.api("STREAM.CREATE.rig", {"name": "rig"}) and link.api("STREAM.DELETE.rig").get("success")
+        except TimeoutError:  # nats-server is silent without a leader
+            return False
+
+    for link in links:
+        link.send("SUB rig.hello hello\r\n")
+    rig.wait_until("all nodes hear each other", all_hear, rig.START_LIMIT_S)
+    for port in ports if streams else ():
+        def ready(port=port):
+            with Link(port, timeout_s=2) as link:
+                return has_streams(link)
+        rig.wait_until("JetStream serves", ready, rig.START_LIMIT_S)
+    for link in links:
+        link.close()
+
+
+class Node(rig.Node):
+    def __init__(self, program, number, ports, directory, peers, more):
+        super().__init__(program, number, ports[:3], directory, peers)
+        self.nats, self.more = ports[3], more  # more flags, for every start
+
+    def arguments(self, **changes):
+        return super().arguments(**{"nats": f"{self.host}:{self.nats}", **self.more, **changes})
+
+
+class Cluster(rig.Cluster):
+    def __init__(self, program, size=3, start=True, **flags):
+        super().__init__(program, size, start)
+        self.flags = {"edges": 2, **flags}
+
+    def lay_out(self):
+        ports = rig.free_ports(4 * self.size)
+        peers = ",".join(f"{i + 1}=127.0.0.1:{ports[4 * i + 2]}" for i in range(self.size))
+        self.nodes = [Node(self.program, i + 1, ports[4 * i:4 * i + 4], self.root / f"n{i + 1}", peers, dict(self.flags))
+                      for i in range(self.size)]
+
+    def wait_ready(self, streams=True):
+        self.wait_leader()
+        wait_serving([node.nats for node in self.nodes], streams)
+
+
+class RealNode(rig.Node):
+    def __init__(self, number, ports, directory, routes):
+        super().__init__(SERVER, number, (None, None, ports[1]), directory, routes)
+        self.nats = ports[0]
+
+    def arguments(self):
+        cluster = ["--cluster_name=real", f"--cluster=nats://{self.host}:{self.peer}", f"--routes={self.peers}"] if self.peers else []
+        return [SERVER, "-js", f"-sd={self.directory}", f"-a={self.host}", f"-p={self.nats}", f"-n=n{self.number}", *cluster]
+
+
+class Real:
+    """nats-server with JetStream, alone or as a cluster: the oracle. Use it in a `with` statement."""
+
+    def __init__(self, size=1):
+        self.root = pathlib.Path(tempfile.mkdtemp(prefix="nats-test-"))
+        ports = rig.free_ports(2 * size)
+        routes = ",".join(f"nats://127.0.0.1:{port}" for port in ports[1::2]) if size > 1 else None
+        self.nodes = [RealNode(i + 1, ports[2 * i:2 * i + 2], self.root / f"n{i + 1}", routes) for i in range(size)]
+
+    def __enter__(self):
+        for node in self.nodes:
+            node.start()
+        return self
+
+    def wait_ready(self, streams=True):
+        for node in self.nodes:
+            rig.wait_until("nats-server is ready", lambda node=node: "Server is ready" in node.log(), rig.START_LIMIT_S)
+        wait_serving([node.nats for node in self.nodes], streams)
+
+    def __exit__(self, kind, *_):
+        for node in self.nodes:
+            node.kill()
+            if kind is not None:
+                print(f"--- nats-server {node.number}:\n{node.log()[-1500:]}", file=sys.stderr)
+        shutil.rmtree(self.root, ignore_errors=True)
