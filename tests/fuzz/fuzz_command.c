@@ -114,6 +114,7 @@ static const uint16_t KINDS[] = {
     STREAM_CMD_DELETE,
     STREAM_CMD_FORGET,
     STREAM_CMD_BATCH,
+    STREAM_CMD_AGAIN,
 };
 
 enum {

@@ -150,6 +150,8 @@ static const struct {
     {STREAM_CMD_DELETE, 2, "stream_delete"},
     {STREAM_CMD_FORGET, 2, "stream_forget"},
     {STREAM_CMD_BATCH, 2, "stream_batch"},
+    {STREAM_CMD_AGAIN, 2, "stream_again"},
+    {STREAM_CMD_MESSAGE_AGAIN, 2, "stream_message_again"},
 };
 
 const char *machine_kind_name(uint16_t kind)

@@ -21,6 +21,7 @@
 #include "restore/restore_priv.h"
 #include "setting/setting.h"
 #include "share/share.h"
+#include "stream/stream.h"
 #include "traffic/traffic.h"
 #include "tree/tree.h"
 
@@ -51,6 +52,8 @@ static const struct {
     {ACCESS_CMD_PUT, access_apply},
     {ACCESS_CMD_SET, access_apply},
     {SHARE_CMD_AGAIN, share_apply},
+    {STREAM_CMD_AGAIN, stream_again_apply},
+    {STREAM_CMD_MESSAGE_AGAIN, stream_again_apply},
 };
 
 /* ---- bodies ---------------------------------------------------------------------------------- */
@@ -223,12 +226,12 @@ static enum err make_rows(struct apply *a, struct reader *r, struct apply_result
     struct apply apart = *a;
     enum err err = ERR_OK;
     *ret_verdict = (struct apply_result){.err = ERR_OK};
-    apart.changes = NULL;
     apart.result = ret_verdict;
     table_turn(a->txn, true);
     while (reader_left(r) > 0 && err == ERR_OK && ret_verdict->err == ERR_OK) {
         uint16_t kind = read_u16(r);
         struct bytes body = read_blob(r, reader_left(r));
+        apart.changes = kind == STREAM_CMD_MESSAGE_AGAIN ? a->changes : NULL; /* it writes no row */
         err = reader_ok(r) ? make_row(&apart, kind, body)
                            : apply_refuse(&apart, ERR_BAD_INPUT, "the rows are malformed");
     }

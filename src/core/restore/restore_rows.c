@@ -11,11 +11,12 @@
 #include "registry/registry.h"
 #include "setting/setting.h"
 #include "share/share.h"
+#include "stream/stream.h"
 #include "traffic/traffic.h"
 #include "tree/tree.h"
 
 enum {
-    BODY_MAX = 2 * 1024 * 1024, /* of the command that makes one row */
+    BODY_MAX = STREAM_STORED_MAX + 64, /* of the command that makes one row, or message */
     REMOVED_MAX = KV_REMOVED_MAX * (KV_KEY_MAX + 16)
 };
 
@@ -70,6 +71,18 @@ static enum err add_key(struct restore_rows *rows, struct bytes key, struct byte
     return err == ERR_OK ? add_command(rows, kind, buf_bytes(&rows->body)) : err;
 }
 
+static enum err add_stream_row(struct restore_rows *rows, enum table_id table, struct bytes key,
+                               struct bytes value)
+{
+    uint32_t weight = 0;
+    enum err err = stream_again_encode(table, key, value, &rows->body, &weight);
+    if (err != ERR_OK || weight == 0) {
+        return err;
+    }
+    rows->count += weight - 1;
+    return add_command(rows, STREAM_CMD_AGAIN, buf_bytes(&rows->body));
+}
+
 /* It comes before all keys. */
 static enum err note_removed(struct restore_rows *rows, struct bytes key, struct bytes value)
 {
@@ -89,6 +102,9 @@ static enum err add_row(struct restore_rows *rows, enum table_id table, struct b
     }
     if (table == TABLE_KV) {
         return add_key(rows, key, value);
+    }
+    if (table >= TABLE_STREAM_NAMES && table <= TABLE_CONSUMERS) {
+        return add_stream_row(rows, table, key, value);
     }
     if (table == TABLE_SETTINGS && !bytes_has_prefix(key, bytes_of_str(SETTING_OF_CLUSTER))) {
         kind = SETTING_CMD_PUT;
@@ -142,4 +158,13 @@ enum err restore_rows_add(struct restore_rows *rows, enum table_id stored, struc
         return err == ERR_OK ? add_command(rows, TREE_CMD_SEEN, buf_bytes(&rows->body)) : err;
     }
     return table_in_state(stored, rows->side, &table) ? add_row(rows, table, key, value) : ERR_OK;
+}
+
+enum err restore_rows_add_message(struct restore_rows *rows, uint64_t stream, uint64_t sequence,
+                                  struct bytes stored)
+{
+    buf_clear(&rows->body);
+    enum err err = stream_message_again_encode(stream, sequence, stored, &rows->body);
+    return err == ERR_OK ? add_command(rows, STREAM_CMD_MESSAGE_AGAIN, buf_bytes(&rows->body))
+                         : err;
 }

@@ -14,13 +14,14 @@ enum {
     /* Of one rows command: some milliseconds of work for the state machine. */
     RESTORE_ROWS_ENOUGH = 1000,
     RESTORE_BYTES_ENOUGH = 768 * 1024,
-    /* And a chunk of a snapshot file more, which has at most 256 KiB and one row. */
-    RESTORE_COMMANDS_MAX = 4 * 1024 * 1024
+    /* And a chunk of a snapshot file more, which has at most 256 KiB and one row; or one
+     * message of a stream. */
+    RESTORE_COMMANDS_MAX = 8 * 1024 * 1024 - 1024
 };
 
 struct restore_rows {
     struct buf commands; /* for restore_rows_encode */
-    uint32_t count;      /* rows in it */
+    uint32_t count;      /* rows in it; some count for several */
     uint32_t level;      /* the highest of any command that there was (core/level) */
     /* Private. */
     struct buf body;
@@ -39,5 +40,8 @@ bool restore_rows_enough(const struct restore_rows *rows);
  * such a row; ERR_FULL: more than a node's file has at once. */
 ERR_CHECKED enum err restore_rows_add(struct restore_rows *rows, enum table_id stored,
                                       struct bytes key, struct bytes value);
+/* After all rows: a message that they say is live, in its stored form (core/stream). ERR_FULL. */
+ERR_CHECKED enum err restore_rows_add_message(struct restore_rows *rows, uint64_t stream,
+                                              uint64_t sequence, struct bytes stored);
 
 #endif

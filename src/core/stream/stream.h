@@ -1,6 +1,6 @@
 /* Streams: messages in order, each with a subject, kept by rules. The state machine of the queue.
  *
- * Place: core, above core/subject and below core/consumer.
+ * Place: core, above core/subject and below core/consumer (ADR 0044).
  *
  *   the directory  group 1: which streams there are, with which configuration, in which data group
  *   the streams    data groups: changed by batches of operations, each judged on its own
@@ -28,7 +28,9 @@ enum {
     STREAM_CMD_UPDATE = 0x1802,
     STREAM_CMD_DELETE = 0x1803,
     STREAM_CMD_FORGET = 0x1804,
-    STREAM_CMD_BATCH = 0x1805 /* of a data group */
+    STREAM_CMD_BATCH = 0x1805, /* of a data group */
+    STREAM_CMD_AGAIN = 0x1806, /* these two: inside of a restore, and without a reply */
+    STREAM_CMD_MESSAGE_AGAIN = 0x1807
 };
 
 enum {
@@ -132,7 +134,7 @@ bool stream_list_matches(struct bytes filters, struct bytes subject);
 struct stream_entry {
     uint64_t id;
     uint32_t group;
-    uint64_t version; /* of the configuration, from 1 */
+    uint64_t version; /* of the configuration: rises with each change */
     clk_ms created_ms;
     bool deleting; /* it is gone for clients, and its subjects are free; its name is not yet */
     struct stream_config config; /* with its defaults filled in */
@@ -419,5 +421,16 @@ void stream_cursor_init(struct stream_cursor *cursor, struct table_txn *txn,
                         const struct stream *stream, const struct stream_choice *choice);
 /* ERR_NOT_FOUND: there is no more; ERR_INCOMPLETE: the effort is spent. */
 ERR_CHECKED enum err stream_cursor_next(struct stream_cursor *cursor, struct stream_item *ret_item);
+
+/* ---- for core/restore ------------------------------------------------------------------------ */
+
+/* A row of the three tables of streams, or of TABLE_CONSUMERS. *ret_rows: for how many rows its
+ * work counts; 0: it follows from others, and nothing is written. ERR_CORRUPT, ERR_FULL. */
+ERR_CHECKED enum err stream_again_encode(enum table_id table, struct bytes key, struct bytes value,
+                                         struct buf *to, uint32_t *ret_rows);
+/* A live message, after all rows: it changes none, and goes to apply_sink.message. */
+ERR_CHECKED enum err stream_message_again_encode(uint64_t stream, uint64_t sequence,
+                                                 struct bytes stored, struct buf *to);
+ERR_CHECKED enum err stream_again_apply(struct apply *a, uint16_t kind, struct bytes body);
 
 #endif

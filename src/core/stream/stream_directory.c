@@ -333,7 +333,8 @@ static enum err update_stream(struct directory_change *c, struct stream_config *
     }
     struct stream_entry entry = c->old;
     entry.config = *config;
-    entry.version++;
+    /* By the index: a backup may have a group's streams as of a later moment than their entries. */
+    entry.version = stream_max(entry.version + 1, c->a->index);
     err = take_subjects(c->a->txn, &c->old.config, false);
     err = err == ERR_OK ? take_subjects(c->a->txn, config, true) : err;
     return err == ERR_OK ? put_entry(c, &entry) : err;
@@ -403,4 +404,32 @@ enum err stream_directory_apply(struct apply *a, uint16_t kind, struct reader *r
     buf_done(&c.text);
     buf_done(&c.copy);
     return w.err;
+}
+
+/* ---- restores -------------------------------------------------------------------------------- */
+
+enum err stream_entry_again(struct apply *a, struct bytes value)
+{
+    struct directory_change c = {.a = a};
+    struct stream_entry entry;
+    buf_init(&c.text, STREAM_TEXT_MAX);
+    buf_init(&c.copy, TABLE_VALUE_MAX);
+    bool sound = stream_entry_decode(value, &entry) && entry.group >= GROUP_FIRST_ID &&
+                 entry.id < STREAM_SEQUENCE_MAX / 2 && stream_config_settle(&entry.config, &c.text);
+    enum err err = sound ? find_entry(&c, entry.config.name) : ERR_BAD_INPUT;
+    err = err == ERR_OK && !c.found ? add_entry(&c, &entry) : err;
+    buf_done(&c.text);
+    buf_done(&c.copy);
+    return err == ERR_OK && !c.result.flag ? ERR_BAD_INPUT : err;
+}
+
+enum err stream_highest_again(struct table_txn *txn, struct bytes value)
+{
+    struct stream_key key;
+    struct bytes where = stream_key_part(&key, STREAM_PART_HIGHEST);
+    uint64_t highest = 0;
+    uint64_t said = value.len == sizeof(said) ? get_u64(value.data) : 0;
+    enum err err = said > 0 && said < STREAM_SEQUENCE_MAX / 2 ? figure_get(txn, where, &highest)
+                                                              : ERR_BAD_INPUT;
+    return err == ERR_OK ? figure_put(txn, where, stream_max(highest, said)) : err;
 }

@@ -77,6 +77,7 @@ enum {
     STREAM_OWN_LAST_ID = 'l',
     STREAM_OWN_IDS = 'm',
     STREAM_OWN_SHELF = 's',
+    STREAM_OWN_ASIDE = 't', /* see stream_again.c */
     STREAM_SHELF_RANGE = 'r',
     STREAM_SHELF_TOPIC = 's',
     STREAM_SHELF_NAME = 'n',
@@ -205,6 +206,9 @@ void stream_purging_write(struct writer *w, const struct stream_purging *purging
 bool stream_purging_decode(struct bytes body, struct stream_purging *ret_purging);
 
 ERR_CHECKED enum err stream_directory_apply(struct apply *a, uint16_t kind, struct reader *r);
+/* These two rows of a backup. ERR_BAD_INPUT: the directory cannot have such a one. */
+ERR_CHECKED enum err stream_entry_again(struct apply *a, struct bytes value);
+ERR_CHECKED enum err stream_highest_again(struct table_txn *txn, struct bytes value);
 
 /* ---- stream_open.c: rows in memory while an entry lasts -------------------------------------- */
 
@@ -278,6 +282,10 @@ static inline void stream_note(struct stream_open *open, uint8_t change)
     open->changes |= change;
 }
 
+/* Of stream_work.c. Unless err is one, what has changed is written. */
+void stream_work_begin(struct stream_work *work, struct apply *a);
+ERR_CHECKED enum err stream_work_end(struct stream_work *work, enum err err);
+
 /* ERR_NOT_FOUND. */
 ERR_CHECKED enum err stream_open_get(struct stream_work *work, uint64_t id,
                                      struct stream_open **ret_open);
@@ -342,6 +350,9 @@ ERR_CHECKED enum err stream_catch_up(struct stream_open *open);
 
 ERR_CHECKED enum err stream_publish_apply(struct stream_open *open, struct bytes body,
                                           struct stream_result *result);
+/* No later message is live. size: as in a range. */
+ERR_CHECKED enum err stream_append(struct stream_open *open, struct stream_held *held,
+                                   uint64_t sequence, uint32_t size, uint64_t time_ns);
 /* When the generation of ids ends; UINT64_MAX: no id is known. */
 clk_ms stream_ids_due(const struct stream_open *open);
 /* Begins the next one if it is time. */

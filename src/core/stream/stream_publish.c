@@ -108,14 +108,14 @@ static enum err id_note(struct stream_open *open, struct bytes id)
 
 static enum err id_of_last(struct stream_open *open, struct bytes *ret_id)
 {
+    *ret_id = open->has_new_id ? buf_bytes(&open->last_id) : BYTES_LITERAL("");
     if (open->row.last_id_len == 0 || open->has_new_id) {
-        *ret_id = open->has_new_id ? buf_bytes(&open->last_id) : BYTES_LITERAL("");
         return ERR_OK;
     }
     struct stream_key key;
     enum err err = table_get(open->work->a->txn, TABLE_STREAM_PARTS,
                              stream_key_own(&key, open->row.stream.id, STREAM_OWN_LAST_ID), ret_id);
-    return err == ERR_NOT_FOUND ? ERR_CORRUPT : err;
+    return err == ERR_NOT_FOUND ? ERR_OK : err;
 }
 
 /* ---- whether it is taken: each leaves the result alone if so --------------------------------- */
@@ -289,37 +289,44 @@ static void join_topic(struct stream_open *open, struct stream_held *held, uint6
     topic->last = sequence;
 }
 
-/* It gets the sequence after the last. */
-static enum err append_message(const struct arrival *m, uint64_t time_ns)
+enum err stream_append(struct stream_open *open, struct stream_held *held, uint64_t sequence,
+                       uint32_t size, uint64_t time_ns)
 {
-    struct stream_open *open = m->open;
     struct stream *stream = &open->row.stream;
-    struct apply_sink *sink = open->work->a->changes;
     struct stream_slot *slot = NULL;
-    uint64_t sequence = stream->last + 1;
     uint64_t at = sequence % STREAM_RANGE;
-    enum err err = stream_held_change(open, m->held);
+    enum err err = stream_held_change(open, held);
     err = err == ERR_OK ? stream_slot_last(open, sequence / STREAM_RANGE, &slot) : err;
     if (err != ERR_OK) {
         return err;
     }
     slot->dirty = true;
     slot->range.live[at / 64] |= UINT64_C(1) << at % 64;
-    slot->range.subjects[at] = m->held->topic.number;
-    slot->range.sizes[at] = m->size;
+    slot->range.subjects[at] = held->topic.number;
+    slot->range.sizes[at] = size;
     slot->range.times_ns[at] = time_ns;
-    join_topic(open, m->held, sequence);
+    join_topic(open, held, sequence);
     if (stream->messages++ == 0) {
         stream->first = sequence;
         stream->first_ns = time_ns;
     }
-    stream->bytes += stream_weight(open, m->size);
-    stream->last = sequence;
+    stream->bytes += stream_weight(open, size);
+    stream->last = stream_max(stream->last, sequence);
     stream_note(open, STREAM_CHANGE_STORED);
-    if (sink != NULL && sink->message != NULL) {
-        sink->message(sink, &(struct apply_message){stream->id, stream->born, sequence, m->stored});
-    }
     return ERR_OK;
+}
+
+/* It gets the sequence after the last. */
+static enum err append_message(const struct arrival *m, uint64_t time_ns)
+{
+    const struct stream *stream = &m->open->row.stream;
+    struct apply_sink *sink = m->open->work->a->changes;
+    const struct apply_message message = {stream->id, stream->born, stream->last + 1, m->stored};
+    enum err err = stream_append(m->open, m->held, message.seq, m->size, time_ns);
+    if (err == ERR_OK && sink != NULL && sink->message != NULL) {
+        sink->message(sink, &message);
+    }
+    return err;
 }
 
 static enum err keep_message(struct arrival *m, uint64_t time_ns)

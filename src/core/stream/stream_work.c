@@ -141,6 +141,31 @@ static enum err close_stream(struct stream_open *open)
     return err;
 }
 
+void stream_work_begin(struct stream_work *work, struct apply *a)
+{
+    *work = (struct stream_work){
+        .a = a, .now_ns = a->time_ms * STREAM_NS_PER_MS, .effort = STREAM_EFFORT};
+    list_init(&work->opened);
+    buf_init(&work->row, TABLE_KEY_MAX);
+    buf_init(&work->text, STREAM_TEXT_MAX + STREAM_SUBJECT_MAX);
+    buf_init(&work->letter, STREAM_STORED_MAX);
+}
+
+enum err stream_work_end(struct stream_work *work, enum err err)
+{
+    LIST_FOREACH_SAFE (link, after, &work->opened) {
+        struct stream_open *open = CONTAINER_OF(link, struct stream_open, link);
+        err = err == ERR_OK ? close_stream(open) : err;
+        stream_open_free(open);
+    }
+    err = err == ERR_OK ? stream_garbage_collect(work) : err;
+    map_done(&work->by_id);
+    buf_done(&work->row);
+    buf_done(&work->text);
+    buf_done(&work->letter);
+    return err;
+}
+
 /* ---- the batch ------------------------------------------------------------------------------- */
 
 struct operation {
@@ -217,12 +242,8 @@ static enum err run_batch(struct stream_work *work, struct reader *r)
         reply.err = run_operation(work, &o, &result);
         stream_result_write(&reply, &result);
     }
-    enum err err = reply.err == ERR_OK ? finish_consumers(work) : reply.err;
-    LIST_FOREACH (link, &work->opened) {
-        err = err == ERR_OK ? close_stream(CONTAINER_OF(link, struct stream_open, link)) : err;
-    }
     work->a->result->value = work->ops;
-    return err == ERR_OK ? stream_garbage_collect(work) : err;
+    return reply.err == ERR_OK ? finish_consumers(work) : reply.err;
 }
 
 static enum err apply_batch(struct apply *a, struct reader *r, const struct stream_hooks *hooks,
@@ -231,29 +252,19 @@ static enum err apply_batch(struct apply *a, struct reader *r, const struct stre
     if (!batch_is_sound(*r)) {
         return apply_refuse(a, ERR_BAD_INPUT, "the batch of operations on streams is malformed");
     }
-    struct stream_work work = {.a = a,
-                               .hooks = hooks,
-                               .self = self,
-                               .now_ns = a->time_ms * STREAM_NS_PER_MS,
-                               .effort = STREAM_EFFORT};
-    list_init(&work.opened);
-    buf_init(&work.row, TABLE_KEY_MAX);
-    buf_init(&work.text, STREAM_TEXT_MAX + STREAM_SUBJECT_MAX);
-    buf_init(&work.letter, STREAM_STORED_MAX);
-    enum err err = run_batch(&work, r);
-    LIST_FOREACH_SAFE (link, after, &work.opened) {
-        stream_open_free(CONTAINER_OF(link, struct stream_open, link));
-    }
-    map_done(&work.by_id);
-    buf_done(&work.row);
-    buf_done(&work.text);
-    buf_done(&work.letter);
-    return err;
+    struct stream_work work;
+    stream_work_begin(&work, a);
+    work.hooks = hooks;
+    work.self = self;
+    return stream_work_end(&work, run_batch(&work, r));
 }
 
 enum err stream_apply(struct apply *a, uint16_t kind, struct bytes body,
                       const struct stream_hooks *hooks, void *self)
 {
+    if (kind == STREAM_CMD_AGAIN || kind == STREAM_CMD_MESSAGE_AGAIN) {
+        return stream_again_apply(a, kind, body);
+    }
     struct reader r;
     bool known = kind >= STREAM_CMD_CREATE && kind <= STREAM_CMD_BATCH;
     enum err err = known ? apply_body_open(body, &r) : ERR_UNSUPPORTED;

@@ -28,6 +28,7 @@ core_tests = {
   'table': [],
   'watch': [],
   'subject': [],
+  'stream': ['world.c', 'stream_test.c'],
   'stream_model': ['world.c', 'stream_test.c'],
   'soft': [],
   'balance': [],

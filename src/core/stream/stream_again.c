@@ -1,0 +1,301 @@
+/* Streams: the rows of a backup become a state again.
+ *
+ * Place: core; see stream.h. Only what follows from nothing else is believed: entries, sequences,
+ * ranges, names of subjects, ids of messages. The messages of each range are stored anew, and so
+ * counts, subjects and indexes are made by the code that always makes them. The rows come in the
+ * order of their keys, which is the order in which they are needed:
+ *
+ *   a stream's row  is put aside ('p' id 't' 0), until
+ *   its entry       makes the stream, without messages
+ *   names           are put aside ('p' id 't' number), for
+ *   ranges
+ *
+ * What was put aside is garbage. Rows of shelves, generations and streams that were garbage in the
+ * backup are passed by. Those of consumers are taken as they are.
+ *
+ * Bodies, after version u8 = 1:
+ *   again:    table u8 | key blob | value
+ *   message:  stream u64 | sequence u64 | the stored form */
+#include "stream/stream_priv.h"
+#include "subject/subject.h"
+
+enum {
+    ID_BYTES = sizeof(uint64_t),
+    ASIDE_BYTES = STREAM_OWN_BYTES + sizeof(uint32_t),
+    RANGE_WEIGHT = 32 /* rows that a range counts for */
+};
+
+/* ---- bodies ---------------------------------------------------------------------------------- */
+
+enum err stream_again_encode(enum table_id table, struct bytes key, struct bytes value,
+                             struct buf *to, uint32_t *ret_rows)
+{
+    bool is_part = table == TABLE_STREAM_PARTS;
+    if (key.len == 0) {
+        return ERR_CORRUPT;
+    }
+    if (is_part && key.data[0] != STREAM_PART_OWN && key.data[0] != STREAM_PART_HIGHEST) {
+        *ret_rows = 0;
+        return ERR_OK;
+    }
+    struct writer w = writer_of(to);
+    write_u8(&w, APPLY_BODY_VERSION);
+    write_u8(&w, (uint8_t)table);
+    write_blob(&w, key);
+    write_raw(&w, value);
+    bool is_range = is_part && key.len == STREAM_SHELF_BYTES + ID_BYTES &&
+                    key.data[STREAM_SHELF_BYTES - 1] == STREAM_SHELF_RANGE;
+    *ret_rows = is_range ? RANGE_WEIGHT : 1;
+    return w.err;
+}
+
+enum err stream_message_again_encode(uint64_t stream, uint64_t sequence, struct bytes stored,
+                                     struct buf *to)
+{
+    struct writer w = writer_of(to);
+    write_u8(&w, APPLY_BODY_VERSION);
+    write_u64(&w, stream);
+    write_u64(&w, sequence);
+    write_raw(&w, stored);
+    return w.err;
+}
+
+/* ---- rows: ERR_BAD_INPUT says that no stream has such a one ---------------------------------- */
+
+static struct bytes aside_key(uint8_t key[ASIDE_BYTES], uint64_t id, uint32_t number)
+{
+    key[0] = STREAM_PART_OWN;
+    put_u64_be(key + 1, id);
+    key[STREAM_OWN_BYTES - 1] = STREAM_OWN_ASIDE;
+    put_u32_be(key + STREAM_OWN_BYTES, number);
+    return bytes_of(key, ASIDE_BYTES);
+}
+
+static enum err stream_made_again(struct stream_work *work, uint64_t id, struct bytes value)
+{
+    struct table_txn *txn = work->a->txn;
+    uint8_t raw[ASIDE_BYTES];
+    struct stream_key key;
+    struct stream_entry entry;
+    struct stream_row row;
+    struct bytes put_aside;
+    struct bytes aside = aside_key(raw, id, 0);
+    enum err err = stream_row_get(txn, id, &row);
+    if (err != ERR_NOT_FOUND) {
+        return err == ERR_OK ? ERR_BAD_INPUT : err;
+    }
+    err = table_get(txn, TABLE_STREAM_PARTS, aside, &put_aside);
+    if (err != ERR_OK) {
+        return err == ERR_NOT_FOUND ? ERR_BAD_INPUT : err;
+    }
+    if (!stream_row_decode(bytes_of(aside.data + 1, ID_BYTES), put_aside, &row) ||
+        row.stream.last > 2 * STREAM_SEQUENCE_MAX || !stream_entry_decode(value, &entry) ||
+        entry.id != id) {
+        return ERR_BAD_INPUT;
+    }
+    row.stream.born = work->a->index;
+    row.stream.messages = row.stream.bytes = row.stream.subjects = row.stream.first_ns = 0;
+    row.stream.first = row.stream.last > 0 ? row.stream.last + 1 : 0;
+    row.numbered = 0;
+    row.sweep = row.sweep > 0 ? 1 : 0;
+    row.due_ms = UINT64_MAX;
+    struct stream_open *open = stream_open_new(work, &row);
+    stream_open_configure(open, &entry);
+    stream_note(open, 0);
+    err = stream_garbage_add(txn, TABLE_STREAM_PARTS, bytes_of(raw, STREAM_OWN_BYTES));
+    return err == ERR_OK ? table_put(txn, TABLE_STREAM_PARTS,
+                                     stream_key_own(&key, id, STREAM_OWN_ENTRY), value)
+                         : err;
+}
+
+static enum err message_stored_again(struct stream_open *open, const struct stream_range *range,
+                                     uint64_t at)
+{
+    struct stream_item item = stream_range_item(range, at);
+    struct stream_held *held = NULL;
+    uint8_t key[ASIDE_BYTES];
+    struct bytes name = {NULL, 0};
+    enum err err = stream_make_room(open->work);
+    if (err == ERR_OK) {
+        err = table_get(open->work->a->txn, TABLE_STREAM_PARTS,
+                        aside_key(key, open->row.stream.id, item.subject), &name);
+    }
+    if (err != ERR_OK || item.sequence == 0 || item.subject == 0 ||
+        item.sequence > open->row.stream.last || item.size < STREAM_STORED_HEAD + name.len ||
+        item.size > STREAM_STORED_MAX) {
+        return err == ERR_OK || err == ERR_NOT_FOUND ? ERR_BAD_INPUT : err;
+    }
+    err = stream_held_by_name(open, name, &held);
+    return err == ERR_OK ? stream_append(open, held, item.sequence, range->sizes[at], item.time_ns)
+                         : err;
+}
+
+static enum err range_again(struct stream_open *open, uint64_t number, struct bytes value)
+{
+    struct stream_range range;
+    struct stream_slot *later = NULL;
+    enum err err = stream_slot_from(open, number, &later);
+    if (err != ERR_NOT_FOUND || number > open->row.stream.last / STREAM_RANGE ||
+        !stream_range_decode(number, value, &range)) {
+        return err == ERR_OK || err == ERR_NOT_FOUND ? ERR_BAD_INPUT : err;
+    }
+    err = ERR_OK;
+    for (uint64_t at = stream_range_next(&range, 0); at < STREAM_RANGE && err == ERR_OK;
+         at = stream_range_next(&range, at + 1)) {
+        err = message_stored_again(open, &range, at);
+    }
+    return err;
+}
+
+/* All of it follows from the ranges, but for a roll-up that is not finished. */
+static enum err topic_again(struct stream_open *open, struct bytes name, struct bytes value)
+{
+    struct stream_topic topic;
+    struct stream_held *held = NULL;
+    if (name.len == 0 || name.len > STREAM_SUBJECT_MAX || !stream_topic_decode(value, &topic)) {
+        return ERR_BAD_INPUT;
+    }
+    enum err err = topic.floor > 0 ? stream_held_by_name(open, name, &held) : ERR_OK;
+    if (err != ERR_OK || held == NULL) {
+        return err;
+    }
+    if (topic.floor > held->topic.last) {
+        return ERR_BAD_INPUT;
+    }
+    held->topic.floor = topic.floor;
+    open->row.sweep = 1;
+    stream_note(open, 0);
+    return stream_held_change(open, held);
+}
+
+static enum err shelf_row_again(struct stream_open *open, struct bytes rest, struct bytes value)
+{
+    uint8_t key[ASIDE_BYTES];
+    uint8_t what = rest.len > 0 ? rest.data[0] : 0;
+    if (what == STREAM_SHELF_NAME && rest.len == 1 + sizeof(uint32_t) &&
+        get_u32_be(rest.data + 1) > 0 && value.len <= STREAM_SUBJECT_MAX &&
+        subject_is_filter(value)) {
+        return table_put(open->work->a->txn, TABLE_STREAM_PARTS,
+                         aside_key(key, open->row.stream.id, get_u32_be(rest.data + 1)), value);
+    }
+    if (what == STREAM_SHELF_RANGE && rest.len == 1 + ID_BYTES) {
+        return range_again(open, get_u64_be(rest.data + 1), value);
+    }
+    return what == STREAM_SHELF_TOPIC ? topic_again(open, bytes_from(rest, 1), value)
+                                      : ERR_BAD_INPUT;
+}
+
+static enum err own_row_again(struct stream_open *open, struct bytes key, struct bytes value)
+{
+    struct stream_row *row = &open->row;
+    uint8_t what = key.data[STREAM_OWN_BYTES - 1];
+    struct bytes rest = bytes_from(key, STREAM_OWN_BYTES);
+    if (what == STREAM_OWN_ASIDE) {
+        return ERR_OK;
+    }
+    if (what == STREAM_OWN_LAST_ID && rest.len == 0 && value.len <= STREAM_MSG_ID_MAX) {
+        return table_put(open->work->a->txn, TABLE_STREAM_PARTS, key, value);
+    }
+    if (rest.len <= ID_BYTES || (what != STREAM_OWN_IDS && what != STREAM_OWN_SHELF)) {
+        return ERR_BAD_INPUT;
+    }
+    uint64_t number = get_u64_be(rest.data);
+    if (what == STREAM_OWN_SHELF) {
+        return number == row->stream.shelf
+                   ? shelf_row_again(open, bytes_from(rest, ID_BYTES), value)
+                   : ERR_OK;
+    }
+    struct reader r = reader_of(value);
+    (void)read_varint(&r);
+    (void)read_varint(&r);
+    if (!apply_body_whole(&r)) {
+        return ERR_BAD_INPUT;
+    }
+    return row->generation - number < 2
+               ? table_put(open->work->a->txn, TABLE_STREAM_PARTS, key, value)
+               : ERR_OK;
+}
+
+static enum err data_row_again(struct stream_work *work, unsigned table, struct bytes key,
+                               struct bytes value)
+{
+    uint8_t aside[ASIDE_BYTES];
+    struct stream_open *open = NULL;
+    bool is_own = table == TABLE_STREAM_PARTS && key.len >= STREAM_OWN_BYTES &&
+                  key.data[0] == STREAM_PART_OWN;
+    if (!is_own && !(table == TABLE_STREAMS && key.len == ID_BYTES) &&
+        !(table == TABLE_CONSUMERS && key.len > ID_BYTES)) {
+        return ERR_BAD_INPUT;
+    }
+    uint64_t id = get_u64_be(key.data + (is_own ? 1 : 0));
+    if (table == TABLE_STREAMS) {
+        return table_put(work->a->txn, TABLE_STREAM_PARTS, aside_key(aside, id, 0), value);
+    }
+    if (is_own && key.data[STREAM_OWN_BYTES - 1] == STREAM_OWN_ENTRY) {
+        return stream_made_again(work, id, value);
+    }
+    enum err err = stream_open_get(work, id, &open);
+    if (err != ERR_OK) {
+        return err == ERR_NOT_FOUND ? ERR_OK : err;
+    }
+    return is_own ? own_row_again(open, key, value)
+                  : table_put(work->a->txn, TABLE_CONSUMERS, key, value);
+}
+
+static enum err row_again(struct apply *a, struct reader *r)
+{
+    unsigned table = read_u8(r);
+    struct bytes key = read_blob(r, TABLE_KEY_MAX);
+    struct bytes value = read_raw(r, reader_left(r));
+    if (!reader_ok(r) || key.len == 0) {
+        return ERR_BAD_INPUT;
+    }
+    if (table == TABLE_STREAM_NAMES) {
+        return stream_entry_again(a, value);
+    }
+    if (table == TABLE_STREAM_PARTS && key.len == 1 && key.data[0] == STREAM_PART_HIGHEST) {
+        return stream_highest_again(a->txn, value);
+    }
+    struct stream_work work;
+    stream_work_begin(&work, a);
+    return stream_work_end(&work, data_row_again(&work, table, key, value));
+}
+
+static enum err message_again(struct apply *a, struct reader *r)
+{
+    struct apply_message message = {.stream = read_u64(r)};
+    struct stream_message parts;
+    struct stream stream;
+    struct stream_item item = {.size = 0};
+    message.seq = read_u64(r);
+    message.bytes = read_raw(r, reader_left(r));
+    enum err err = stream_get(a->txn, message.stream, &stream);
+    err = err == ERR_OK ? stream_item_get(a->txn, &stream, message.seq, &item) : err;
+    if (err != ERR_OK || !stream_message_decode(message.bytes, &parts) ||
+        item.size != message.bytes.len) {
+        return err == ERR_OK || err == ERR_NOT_FOUND ? ERR_BAD_INPUT : err;
+    }
+    message.born = stream.born;
+    if (a->changes != NULL && a->changes->message != NULL) {
+        a->changes->message(a->changes, &message);
+    }
+    return ERR_OK;
+}
+
+enum err stream_again_apply(struct apply *a, uint16_t kind, struct bytes body)
+{
+    struct reader r;
+    enum err err = apply_body_open(body, &r);
+    if (err != ERR_OK) {
+        return err;
+    }
+    if (!a->txn->other) {
+        return apply_refuse(a, ERR_BAD_INPUT, "rows of streams are taken in a restore only");
+    }
+    bool is_row = kind == STREAM_CMD_AGAIN;
+    err = is_row ? row_again(a, &r) : message_again(a, &r);
+    return err != ERR_BAD_INPUT ? err
+                                : apply_refuse(a, err,
+                                               is_row ? "a row of a stream does not fit the others"
+                                                      : "no row of its stream speaks of a message");
+}

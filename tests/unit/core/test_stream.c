@@ -1,0 +1,602 @@
+/* Tests of core/stream that test_stream_model.c cannot make: the directory, refusals, work that
+ * takes more than one entry, copies, restores, and the bytes. */
+#include "stream/stream.h"
+
+#include "restore/restore.h"
+#include "restore/restore_rows.h"
+#include "stream_test.h"
+
+#include <stdio.h>
+
+enum {
+    ID = STREAM_TEST_ID,
+    OTHER = ID + 1,
+    MANY = 60000 /* messages: more than one entry takes away */
+};
+
+static struct bytes str(const char *text)
+{
+    return bytes_of_str(text);
+}
+
+static void assert_refused(struct stream_result result, uint16_t error, const char *text)
+{
+    char got[300] = "";
+    assert_int_equal(bytes_to_cstr(result.more, got, sizeof(got)), ERR_OK);
+    assert_string_equal(got, text);
+    assert_int_equal(result.error, error);
+}
+
+/* ---- the directory --------------------------------------------------------------------------- */
+
+static struct stream_result ask(struct world *w, uint16_t kind, enum err encoded)
+{
+    struct stream_result result = {.error = 0};
+    assert_int_equal(encoded, ERR_OK);
+    assert_int_equal(world_run(w, kind), ERR_OK);
+    struct reader reply = reader_of(w->result.reply);
+    assert_true(stream_result_next(&reply, &result));
+    return result;
+}
+
+static struct stream_result create(struct world *w, struct stream_config config)
+{
+    return ask(w, STREAM_CMD_CREATE, stream_create_encode(&config, 2, &w->body));
+}
+
+static struct stream_result create_on(struct world *w, const char *name, const char *subjects)
+{
+    return create(w, (struct stream_config){.name = str(name), .subjects = str(subjects)});
+}
+
+static struct stream_result update(struct world *w, struct stream_config config)
+{
+    return ask(w, STREAM_CMD_UPDATE, stream_update_encode(&config, &w->body));
+}
+
+static struct stream_result mark(struct world *w, const char *name)
+{
+    return ask(w, STREAM_CMD_DELETE, stream_delete_encode(str(name), &w->body));
+}
+
+static struct stream_result forget(struct world *w, const char *name, uint64_t id)
+{
+    return ask(w, STREAM_CMD_FORGET, stream_forget_encode(str(name), id, &w->body));
+}
+
+static struct stream_entry entry_of(struct world *w, const char *name)
+{
+    struct stream_entry entry = {.id = 0};
+    assert_int_equal(stream_entry_get(&w->txn, str(name), &entry), ERR_OK);
+    return entry;
+}
+
+static uint32_t entries_in(struct world *w, uint32_t group)
+{
+    uint32_t count = 0;
+    assert_int_equal(stream_entry_count(&w->txn, group, &count), ERR_OK);
+    return count;
+}
+
+static void a_stream_is_created_once_and_its_id_never_comes_back(void **state)
+{
+    struct world *w = *state;
+    assert_int_equal(create_on(w, "A", "").error, STREAM_E_UNAVAILABLE);
+    assert_int_equal(stream_test_group(w), 2);
+    assert_true(create_on(w, "A", "").flag);
+    assert_int_equal(world_changes_of(w, TABLE_STREAM_NAMES, str("A")), 1);
+    struct stream_entry entry = entry_of(w, "A");
+    assert_true(bytes_eq_str(entry.config.subjects, "A"));
+    assert_int_equal(entry.config.duplicate_window_ns, CLK_S(120));
+    struct stream_result again = create_on(w, "A", "A");
+    assert_true(again.error == 0 && !again.flag && again.value == entry.id);
+    assert_int_equal(create_on(w, "A", "b").error, STREAM_E_NAME_IN_USE);
+    assert_int_equal(forget(w, "A", entry.id).error, STREAM_E_GENERAL);
+
+    assert_true(mark(w, "A").flag);
+    assert_false(mark(w, "A").flag);
+    assert_int_equal(create_on(w, "A", "").error, STREAM_E_UNAVAILABLE);
+    assert_true(create_on(w, "B", "A").flag);
+    assert_int_equal(entries_in(w, 2), 2);
+    assert_int_equal(forget(w, "A", entry.id).error, 0);
+    assert_int_equal(entries_in(w, 0), 1);
+    assert_int_equal(mark(w, "A").error, STREAM_E_NOT_FOUND);
+    assert_true(create_on(w, "A", "a").value > entry.id);
+    assert_int_equal(forget(w, "A", entry.id).error, 0);
+    assert_false(entry_of(w, "A").deleting);
+}
+
+static void no_two_streams_take_one_subject(void **state)
+{
+    static const char *const rivals[] = {">",     "*.*.*", "a.>",   "a.b.c", "a.*.c", "x.k.z",
+                                         "x.*.*", "t.u.v", "t.u.*", "k.end", "k.*",   "q a.b.c"};
+    struct world *w = *state;
+    (void)stream_test_group(w);
+    assert_true(create_on(w, "A", "a.b.c x.*.z t.u.> *.end").flag);
+    for (size_t i = 0; i < sizeof(rivals) / sizeof(rivals[0]); i++) {
+        assert_int_equal(create_on(w, "B", rivals[i]).error, STREAM_E_OVERLAP);
+    }
+    assert_true(create_on(w, "B", "a.b a.b.cc a.b.c.> x.*.y t").flag);
+    assert_int_equal(
+        update(w, (struct stream_config){.name = str("A"), .subjects = str("t")}).error,
+        STREAM_E_OVERLAP);
+    assert_true(update(w, (struct stream_config){.name = str("A"), .subjects = str("t.u")}).flag);
+    assert_true(create_on(w, "C", "a.b.c").flag);
+    assert_int_equal(create_on(w, "D", "*.u").error, STREAM_E_OVERLAP);
+}
+
+static void unsound_configurations_are_refused_in_words_that_clients_know(void **state)
+{
+    struct world *w = *state;
+
+    const struct {
+        struct stream_config config;
+        const char *text;
+    } cases[] = {
+        {{.subjects = str("b b")}, "duplicate subjects detected"},
+        {{.subjects = str("b.* b.c")}, "subject \"b.*\" overlaps with \"b.c\""},
+        {{.subjects = str("$JS.API.x")}, "subjects overlap with jetstream api"},
+        {{.subjects = str("b..")}, "invalid subject"},
+        {{.max_age_ns = 1000}, "max age needs to be >= 100ms"},
+        {{.max_age_ns = CLK_S(1), .duplicate_window_ns = CLK_S(2)},
+         "duplicates window can not be larger then max age"},
+        {{.sealed = true}, "stream configuration for create can not be sealed"},
+        {{.replicas = 6}, "maximum replicas is 5"},
+        {{.deny_purge = true, .allow_rollup = true}, "roll-ups require the purge permission"},
+        {{.first_sequence = UINT64_MAX}, "first sequence is too high"},
+    };
+
+    (void)stream_test_group(w);
+    for (size_t i = 0; i < sizeof(cases) / sizeof(cases[0]); i++) {
+        struct stream_config config = cases[i].config;
+        config.name = str("B");
+        assert_refused(create(w, config), STREAM_E_CONFIG, cases[i].text);
+    }
+    assert_int_equal(create_on(w, "a.b", "c").error, STREAM_E_CONFIG);
+    assert_int_equal(create_on(w, "", "c").error, STREAM_E_CONFIG);
+    assert_int_equal(entries_in(w, 0), 0);
+}
+
+static void a_seal_is_for_ever(void **state)
+{
+    struct world *w = *state;
+    struct stream_config config = {.name = str("A"), .max_age_ns = CLK_S(5)};
+    (void)stream_test_group(w);
+    assert_true(create(w, config).flag);
+    assert_false(update(w, config).flag);
+    config.retention = STREAM_INTEREST;
+    assert_int_equal(update(w, config).error, STREAM_E_CONFIG);
+    config.retention = STREAM_LIMITS;
+    config.sealed = true;
+    assert_true(update(w, config).flag);
+    struct stream_entry entry = entry_of(w, "A");
+    assert_true(entry.version > 1 && entry.config.max_age_ns == 0 && entry.config.deny_purge);
+    config.max_messages = 1;
+    assert_int_equal(update(w, config).error, STREAM_E_CONFIG);
+    config.sealed = false;
+    assert_refused(update(w, config), STREAM_E_CONFIG,
+                   "stream configuration update can not unseal a sealed stream");
+}
+
+/* ---- operations ------------------------------------------------------------------------------ */
+
+static struct stream_publish on(const char *subject)
+{
+    return (struct stream_publish){.message = {.subject = str(subject), .data = str("data")}};
+}
+
+static struct stream_result publish_with(struct world *w, const char *name, const char *value)
+{
+    struct stream_publish publish = on("s.0");
+    stream_publish_header(&publish, str(name), str(value));
+    return stream_test_publish(w, ID, &publish);
+}
+
+static struct stream_result erase(struct world *w, uint64_t sequence)
+{
+    struct stream_batch batch;
+    stream_batch_init(&batch);
+    assert_int_equal(stream_write_erase(&batch, ID, sequence), ERR_OK);
+    return stream_test_one(w, &batch);
+}
+
+/* To its end; *ret_steps may be NULL. */
+static struct stream_result purge(struct world *w, struct stream_purge what, uint32_t *ret_steps)
+{
+    struct stream_batch batch;
+    stream_batch_init(&batch);
+    assert_int_equal(stream_write_purge(&batch, ID, &what), ERR_OK);
+    for (uint32_t steps = 1;; steps++) {
+        struct stream_result result = stream_test_one(w, &batch);
+        if (!result.flag) {
+            *(ret_steps != NULL ? ret_steps : &steps) = steps;
+            return result;
+        }
+        stream_batch_init(&batch);
+        assert_int_equal(stream_write(&batch, STREAM_OP_PURGE, ID, result.more), ERR_OK);
+    }
+}
+
+static void headers_are_conditions(void **state)
+{
+    struct world *w = *state;
+    assert_int_equal(publish_with(w, "A", "b").error, STREAM_E_NOT_FOUND);
+    stream_test_configure(w, ID, (struct stream_config){.first_sequence = 10});
+    assert_int_equal(publish_with(w, "Nats-Msg-Id", "one").value, 10);
+    assert_true(publish_with(w, "Nats-Msg-Id", "one").flag);
+    assert_int_equal(w->change_count, 0);
+    assert_refused(publish_with(w, "Nats-Expected-Last-Msg-Id", "two"), STREAM_E_WRONG_MSG_ID,
+                   "wrong last msg ID: one");
+    assert_refused(publish_with(w, "Nats-Expected-Stream", "T"), STREAM_E_WRONG_STREAM,
+                   "expected stream does not match");
+    assert_refused(publish_with(w, "Nats-Expected-Last-Sequence", "ten"), STREAM_E_WRONG_SEQUENCE,
+                   "wrong last sequence: 10");
+    assert_refused(publish_with(w, "Nats-Expected-Last-Subject-Sequence", "0"),
+                   STREAM_E_WRONG_SEQUENCE, "wrong last sequence: 10");
+    assert_refused(publish_with(w, "Nats-Rollup", "sub"), STREAM_E_ROLLUP_FAILED,
+                   "rollup not permitted");
+    assert_int_equal(publish_with(w, "Nats-Expected-Stream", "S").value, 11);
+    stream_test_configure(w, ID, (struct stream_config){.allow_rollup = true});
+    assert_int_equal(publish_with(w, "Nats-Rollup", "some").error, STREAM_E_ROLLUP_FAILED);
+    assert_int_equal(publish_with(w, "Nats-Rollup", "ALL").value, 12);
+    assert_int_equal(stream_test_get(w, ID).messages, 1);
+}
+
+static void rules_of_the_stream_refuse(void **state)
+{
+    struct world *w = *state;
+    struct stream_publish spaced = on("a b");
+    stream_test_configure(w, ID, (struct stream_config){.max_message_size = 3});
+    assert_int_equal(publish_with(w, "", "").error, STREAM_E_MESSAGE_SIZE);
+    assert_int_equal(stream_test_publish(w, ID, &spaced).error, STREAM_E_BAD_REQUEST);
+    stream_test_configure(w, ID, (struct stream_config){.max_bytes = 36});
+    assert_refused(publish_with(w, "", ""), STREAM_E_STORE_FAILED, "maximum bytes exceeded");
+    stream_test_configure(w, ID, (struct stream_config){.deny_delete = true, .deny_purge = true});
+    assert_int_equal(publish_with(w, "", "").value, 1);
+    assert_int_equal(stream_test_get(w, ID).bytes, 37);
+    assert_int_equal(erase(w, 1).error, STREAM_E_DELETE_FAILED);
+    assert_int_equal(purge(w, (struct stream_purge){.keep = 0}, NULL).error, STREAM_E_PURGE_FAILED);
+    stream_test_configure(w, ID, (struct stream_config){.sealed = true});
+    assert_int_equal(publish_with(w, "", "").error, STREAM_E_SEALED);
+    assert_int_equal(erase(w, 1).error, STREAM_E_SEALED);
+    assert_int_equal(purge(w, (struct stream_purge){.keep = 0}, NULL).error, STREAM_E_SEALED);
+}
+
+static void late_configurations_change_nothing(void **state)
+{
+    struct world *w = *state;
+    struct stream_entry old = {
+        .id = ID, .version = 1, .config = {.name = str("S"), .sealed = true}};
+    struct stream_batch batch;
+    stream_test_fill(w, ID, 1, 1);
+    stream_test_configure(w, ID, (struct stream_config){.max_bytes = 0});
+    stream_batch_init(&batch);
+    assert_int_equal(stream_write_configure(&batch, &old), ERR_OK);
+    assert_false(stream_test_one(w, &batch).flag);
+    assert_int_equal(publish_with(w, "", "").value, 1);
+    stream_batch_init(&batch);
+    assert_int_equal(stream_write_drop(&batch, ID), ERR_OK);
+    assert_true(stream_test_one(w, &batch).flag);
+    assert_true(w->change_count == 1 && w->changes[0].deleted);
+    (void)stream_test_settle(w);
+    stream_batch_init(&batch);
+    assert_int_equal(stream_write_configure(&batch, &old), ERR_OK);
+    assert_int_equal(stream_test_one(w, &batch).error, STREAM_E_NOT_FOUND);
+}
+
+static void a_batch_writes_few_rows_and_reports_once(void **state)
+{
+    struct world *w = *state;
+    stream_test_configure(w, ID, (struct stream_config){.max_messages = 1280});
+    stream_test_fill(w, ID, STREAM_BATCH_OPS, 2);
+    assert_int_equal(w->change_count, 1);
+    assert_int_equal(w->changes[0].what, STREAM_CHANGE_STORED | STREAM_CHANGE_REMOVED);
+    assert_int_equal(stream_test_rows(w, TABLE_STREAM_PARTS), 1 + 11 + 2 * 2);
+}
+
+static void a_full_batch_takes_nothing_more_and_a_broken_one_does_nothing(void **state)
+{
+    struct world *w = *state;
+    struct stream_batch batch;
+    struct stream_publish publish = on("a");
+    stream_test_configure(w, ID, (struct stream_config){.max_bytes = 0});
+    stream_batch_init(&batch);
+    for (uint32_t i = 0; i < STREAM_BATCH_OPS; i++) {
+        assert_int_equal(stream_write_publish(&batch, ID, &publish), ERR_OK);
+    }
+    size_t len = batch.body.len;
+    assert_int_equal(stream_write_tick(&batch), ERR_FULL);
+    publish.message.data.len = STREAM_MESSAGE_MAX + 1;
+    assert_int_equal(stream_write_publish(&batch, ID, &publish), ERR_TOO_LARGE);
+    assert_int_equal(batch.body.len, len);
+    assert_int_equal(buf_append(&w->body, bytes_of(batch.body.data, len - 1)), ERR_OK);
+    assert_int_equal(world_run(w, STREAM_CMD_BATCH), ERR_BAD_INPUT);
+    assert_int_equal(stream_test_get(w, ID).last, 0);
+    stream_batch_done(&batch);
+}
+
+/* ---- work of more than one entry ------------------------------------------------------------- */
+
+static void long_purges_go_in_steps(void **state)
+{
+    struct world *w = *state;
+    uint32_t steps = 0;
+    stream_test_configure(w, ID, (struct stream_config){.max_bytes = 0});
+    stream_test_fill(w, ID, 3 * MANY, 3);
+    assert_int_equal(purge(w, (struct stream_purge){str("s.1"), 0, 5}, &steps).value, MANY - 5);
+    assert_true(steps > 1);
+    assert_int_equal(purge(w, (struct stream_purge){str("s.*"), 0, MANY}, &steps).value, MANY + 5);
+    assert_true(steps > 1);
+    assert_int_equal(stream_test_get(w, ID).messages, MANY);
+    assert_int_equal(purge(w, (struct stream_purge){str("s.>"), 0, 0}, &steps).value, MANY);
+    assert_int_equal(steps, 1);
+    assert_int_equal(stream_test_get(w, ID).first, 3 * MANY + 1);
+    assert_true(stream_test_settle(w) > 0);
+    assert_int_equal(stream_test_rows(w, TABLE_STREAM_PARTS), 1);
+    assert_int_equal(purge(w, (struct stream_purge){.below = 1000000}, NULL).value, 0);
+    assert_int_equal(publish_with(w, "", "").value, 1000000);
+}
+
+static void ticks_finish_what_new_limits_ask_for(void **state)
+{
+    struct world *w = *state;
+    stream_test_configure(w, ID, (struct stream_config){.max_bytes = 0});
+    stream_test_fill(w, ID, 2 * MANY, 2);
+    stream_test_configure(w, ID, (struct stream_config){.max_messages = MANY});
+    assert_true(stream_test_settle(w) > 0);
+    assert_int_equal(stream_test_get(w, ID).first, MANY + 1);
+    stream_test_configure(w, ID, (struct stream_config){.max_per_subject = 3});
+    assert_true(stream_test_settle(w) > 0);
+    assert_int_equal(stream_test_get(w, ID).first, 2 * MANY - 5);
+    assert_int_equal(stream_test_get(w, ID).messages, 6);
+}
+
+static void old_messages_and_ids_go_by_ticks(void **state)
+{
+    struct world *w = *state;
+    clk_ms due_ms = 0;
+    stream_test_configure(
+        w, ID, (struct stream_config){.max_age_ns = CLK_S(9), .duplicate_window_ns = CLK_S(2)});
+    stream_test_fill(w, ID, MANY, 1);
+    assert_int_equal(stream_due(&w->txn, &due_ms), ERR_OK);
+    assert_in_range(due_ms - w->time_ms, 9000, 9060);
+    w->time_ms += 1000;
+    assert_int_equal(publish_with(w, "Nats-Msg-Id", "one").value, MANY + 1);
+    w->time_ms += 8500;
+    assert_true(stream_test_settle(w) > 1);
+    assert_int_equal(stream_test_get(w, ID).messages, 1);
+    w->time_ms += 2000;
+    (void)stream_test_settle(w);
+    assert_int_equal(stream_due(&w->txn, &due_ms), ERR_OK);
+    assert_int_equal(due_ms, UINT64_MAX);
+    assert_int_equal(stream_test_rows(w, TABLE_STREAM_PARTS), 2); /* its entry and last id */
+}
+
+static void the_longest_subjects_are_kept_apart(void **state)
+{
+    struct world *w = *state;
+    static char subject[STREAM_SUBJECT_MAX + 1];
+    stream_test_configure(w, ID, (struct stream_config){.max_per_subject = 1});
+    memset(subject, 'x', STREAM_SUBJECT_MAX);
+    for (int i = 0; i < 40; i++) {
+        subject[STREAM_SUBJECT_MAX - 1] = (char)('a' + i % 20);
+        struct stream_publish publish = on(subject);
+        assert_int_equal(stream_test_publish(w, ID, &publish).error, 0);
+    }
+    assert_int_equal(stream_test_get(w, ID).subjects, 20);
+    assert_int_equal(purge(w, (struct stream_purge){.filter = str(subject)}, NULL).value, 1);
+    assert_int_equal(purge(w, (struct stream_purge){.keep = 0}, NULL).value, 19);
+    (void)stream_test_settle(w);
+    assert_int_equal(stream_test_rows(w, TABLE_STREAM_PARTS), 1);
+}
+
+static void more_subjects_than_an_entry_holds_are_all_counted(void **state)
+{
+    struct world *w = *state;
+    stream_test_configure(w, ID, (struct stream_config){.max_messages = 3000});
+    stream_test_fill(w, ID, 3 * STREAM_BATCH_OPS, 5000);
+    assert_int_equal(stream_test_get(w, ID).subjects, 3000);
+    assert_int_equal(stream_test_rows(w, TABLE_STREAM_PARTS), 1 + 25 + 2 * 3000);
+}
+
+/* ---- copies and moves ------------------------------------------------------------------------ */
+
+static void copies_keep_sequence_and_time_until_the_stream_has_its_own(void **state)
+{
+    struct world *w = *state;
+    struct stream_publish copy = on("a");
+    stream_test_configure(w, ID, (struct stream_config){.retention = STREAM_INTEREST});
+    copy.copy_sequence = UINT64_C(1) << 40;
+    copy.copy_time_ns = 12345;
+    assert_int_equal(stream_test_publish(w, ID, &copy).value, copy.copy_sequence);
+    assert_true(stream_test_publish(w, ID, &copy).flag);
+    struct stream stream = stream_test_get(w, ID);
+    assert_true(stream.first == copy.copy_sequence && stream.first_ns == 12345);
+    copy.copy_sequence += 1000;
+    copy.expects_last = true;
+    assert_int_equal(stream_test_publish(w, ID, &copy).error, STREAM_E_WRONG_SEQUENCE);
+    copy.expects_last = false;
+    assert_int_equal(publish_with(w, "", "").value, stream.last + 1);
+    assert_refused(stream_test_publish(w, ID, &copy), STREAM_E_WRONG_SEQUENCE,
+                   "the stream has messages of its own");
+}
+
+static void a_message_that_is_moved_is_in_one_stream(void **state)
+{
+    struct world *w = *state;
+    struct stream_publish move = on("a");
+    stream_test_configure(w, ID, (struct stream_config){.max_messages = 1, .discard_new = true});
+    stream_test_configure(w, OTHER, (struct stream_config){.max_bytes = 0});
+    stream_test_fill(w, OTHER, 3, 1);
+    move.take_stream = OTHER;
+    move.take_sequence = 2;
+    assert_int_equal(stream_test_publish(w, ID, &move).value, 1);
+    assert_int_equal(stream_test_publish(w, ID, &move).error, STREAM_E_SEQUENCE_NOT_FOUND);
+    move.take_sequence = 3;
+    assert_int_equal(stream_test_publish(w, ID, &move).error, STREAM_E_STORE_FAILED);
+    assert_int_equal(stream_test_publish(w, OTHER, &move).error, STREAM_E_BAD_REQUEST);
+    assert_int_equal(stream_test_get(w, OTHER).messages, 2);
+}
+
+/* ---- restores -------------------------------------------------------------------------------- */
+
+/* Of all rows but number `without` (from 1; 0: none is left out). */
+static void rows_of(struct world *from, struct restore_rows *rows, size_t without)
+{
+    const struct table_backend *backend = table_mem_backend();
+    struct bytes key;
+    struct bytes value;
+    restore_rows_init(rows);
+    enum err err = backend->seek(from->mem, 0, bytes_of(NULL, 0), &key, &value);
+    for (size_t count = 0; err == ERR_OK; err = backend->next(from->mem, 0, &key, &value)) {
+        enum table_id table;
+        assert_int_equal(table_split_stored(key, value, &table, &key, &value), ERR_OK);
+        if (table >= TABLE_STREAM_NAMES && ++count != without) {
+            assert_int_equal(restore_rows_add(rows, table, key, value), ERR_OK);
+        }
+    }
+}
+
+/* False: a row was refused. */
+static bool restore(struct world *w, struct restore_rows *rows)
+{
+    assert_int_equal(restore_begin_encode(1, &w->body), ERR_OK);
+    assert_int_equal(world_run(w, RESTORE_CMD_BEGIN), ERR_OK);
+    assert_int_equal(restore_rows_encode(1, 0, buf_bytes(&rows->commands), &w->body), ERR_OK);
+    assert_int_equal(world_run(w, RESTORE_CMD_ROWS), ERR_OK);
+    assert_int_equal(world_changes(w, TABLE_STREAMS), 0);
+    restore_rows_done(rows);
+    assert_int_equal(restore_commit_encode(1, 1, &w->body), ERR_OK);
+    return world_run(w, RESTORE_CMD_COMMIT) == ERR_OK;
+}
+
+/* With gaps, ids, an old shelf, a dropped stream and one that is being deleted. */
+static void make_past(struct world *w)
+{
+    struct stream_batch batch;
+    (void)stream_test_group(w);
+    assert_true(create_on(w, "A", "a.*").flag);
+    assert_true(create_on(w, "B", "b").flag);
+    assert_true(mark(w, "B").flag);
+    assert_true(create_on(w, "C", "b").flag);
+    stream_test_configure(w, OTHER, (struct stream_config){.max_bytes = 0});
+    stream_test_fill(w, OTHER, 20, 2);
+    stream_batch_init(&batch);
+    assert_int_equal(stream_write_drop(&batch, OTHER), ERR_OK);
+    assert_true(stream_test_one(w, &batch).flag);
+    stream_test_configure(w, ID, (struct stream_config){.max_age_ns = CLK_S(200)});
+    stream_test_fill(w, ID, 50, 2);
+    assert_int_equal(purge(w, (struct stream_purge){.keep = 0}, NULL).value, 50);
+    stream_test_fill(w, ID, 300, 3);
+    assert_int_equal(purge(w, (struct stream_purge){str("s.1"), 0, 2}, NULL).value, 98);
+    assert_int_equal(publish_with(w, "Nats-Msg-Id", "one").value, 351);
+}
+
+static uint64_t born_of_message;
+
+static void note_message(struct apply_sink *self, const struct apply_message *message)
+{
+    (void)self;
+    assert_true(message->stream == ID && message->seq == 351);
+    born_of_message = message->born;
+}
+
+static void a_restore_brings_streams_with_their_messages(void **state)
+{
+    static const char stored[] = "\3\0\0\0s.0data";
+    struct world *w = *state;
+    struct world *from = world_new();
+    struct restore_rows rows;
+    make_past(from);
+    rows_of(from, &rows, 0);
+    assert_int_equal(restore_rows_add_message(&rows, ID, 351, bytes_of(stored, sizeof(stored) - 1)),
+                     ERR_OK);
+    w->sink.message = note_message;
+    assert_true(restore(w, &rows));
+    w->sink.message = NULL;
+    struct stream was = stream_test_get(from, ID);
+    struct stream is = stream_test_get(w, ID);
+    assert_true(is.born != was.born && is.born == born_of_message);
+    assert_true(is.messages == was.messages && is.bytes == was.bytes && is.first == was.first);
+    assert_true(is.last == was.last && is.first_ns == was.first_ns && is.subjects == 3);
+    assert_true(publish_with(w, "Nats-Msg-Id", "one").flag);
+    assert_int_equal(publish_with(w, "Nats-Expected-Last-Msg-Id", "one").value, 352);
+    assert_int_equal(purge(w, (struct stream_purge){.filter = str("s.1")}, NULL).value, 2);
+
+    (void)stream_test_group(w);
+    assert_int_equal(entries_in(w, 2), 3);
+    assert_int_equal(create_on(w, "D", "a.b").error, STREAM_E_OVERLAP);
+    assert_true(create_on(w, "D", "d").value > entry_of(from, "C").id);
+    w->time_ms += 201000;
+    (void)stream_test_settle(w);
+    assert_int_equal(stream_test_get(w, ID).messages, 0);
+    world_free(from);
+}
+
+static void a_backup_that_lacks_a_row_is_refused_or_makes_sound_streams(void **state)
+{
+    struct world *from = *state;
+    size_t refused = 0;
+    make_past(from);
+    for (size_t without = 1; without <= 5 + stream_test_rows(from, TABLE_STREAM_PARTS); without++) {
+        struct world *w = world_new();
+        struct restore_rows rows;
+        rows_of(from, &rows, without);
+        refused += restore(w, &rows) ? 0 : 1;
+        (void)publish_with(w, "Nats-Expected-Last-Msg-Id", "one");
+        (void)purge(w, (struct stream_purge){str("s.*"), 0, 1}, NULL);
+        w->time_ms += 201000;
+        (void)stream_test_settle(w);
+        world_free(w);
+    }
+    assert_int_equal(refused, 4); /* the stream's row, and the names of its three subjects */
+}
+
+/* ---- bytes ----------------------------------------------------------------------------------- */
+
+static void batches_replies_and_rows_have_golden_bytes(void **state)
+{
+    static const uint8_t body[] = {1, 1, 7, 12, 0,   0,   0,   4,   1,  'i',
+                                   1, 0, 0, 0,  'a', 'd', 'a', 't', 'a'};
+    static const uint8_t reply[] = {0, 1};
+    struct world *w = *state;
+    struct stream_publish publish = on("a");
+    struct stream_batch batch;
+    stream_test_configure(w, ID, (struct stream_config){.max_bytes = 0});
+    publish.msg_id = str("i");
+    stream_batch_init(&batch);
+    assert_int_equal(stream_write_publish(&batch, ID, &publish), ERR_OK);
+    assert_true(bytes_eq(buf_bytes(&batch.body), bytes_of(body, sizeof(body))));
+    (void)stream_test_one(w, &batch);
+    assert_true(bytes_eq(w->result.reply, bytes_of(reply, sizeof(reply))));
+    world_free(w);
+    w = *state = world_new();
+    make_past(w);
+    assert_int_equal(world_digest(w).low, UINT64_C(0x931f0160294feaf));
+}
+
+int main(void)
+{
+    const struct CMUnitTest tests[] = {
+        WORLD_TEST(a_stream_is_created_once_and_its_id_never_comes_back),
+        WORLD_TEST(no_two_streams_take_one_subject),
+        WORLD_TEST(unsound_configurations_are_refused_in_words_that_clients_know),
+        WORLD_TEST(a_seal_is_for_ever),
+        WORLD_TEST(headers_are_conditions),
+        WORLD_TEST(rules_of_the_stream_refuse),
+        WORLD_TEST(late_configurations_change_nothing),
+        WORLD_TEST(a_batch_writes_few_rows_and_reports_once),
+        WORLD_TEST(a_full_batch_takes_nothing_more_and_a_broken_one_does_nothing),
+        WORLD_TEST(long_purges_go_in_steps),
+        WORLD_TEST(ticks_finish_what_new_limits_ask_for),
+        WORLD_TEST(old_messages_and_ids_go_by_ticks),
+        WORLD_TEST(the_longest_subjects_are_kept_apart),
+        WORLD_TEST(more_subjects_than_an_entry_holds_are_all_counted),
+        WORLD_TEST(copies_keep_sequence_and_time_until_the_stream_has_its_own),
+        WORLD_TEST(a_message_that_is_moved_is_in_one_stream),
+        WORLD_TEST(a_restore_brings_streams_with_their_messages),
+        WORLD_TEST(a_backup_that_lacks_a_row_is_refused_or_makes_sound_streams),
+        WORLD_TEST(batches_replies_and_rows_have_golden_bytes),
+    };
+    return cmocka_run_group_tests(tests, NULL, NULL);
+}
