@@ -208,7 +208,7 @@ static void keep_input(struct nats_conn *conn, struct bytes data)
 /* False: the connection has to wait. */
 static bool run_kept(struct nats_conn *conn)
 {
-    bool waits = false;
+    bool waits = conn->is_waiting;
     if (conn->in.len > 0 && conn->in.len >= conn->need) {
         buf_consume(&conn->in, nats_run(conn, buf_bytes(&conn->in), &waits));
     }

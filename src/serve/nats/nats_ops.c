@@ -279,13 +279,9 @@ size_t nats_run(struct nats_conn *conn, struct bytes input, bool *ret_waits)
     size_t done = 0;
     bool waits = false;
     conn->need = 0;
-    while (done < input.len && conn->state == NATS_OPEN) {
+    while (done < input.len && conn->state == NATS_OPEN && !conn->is_waiting) {
         struct natsmsg_op op;
         size_t size = 0;
-        if (conn->is_waiting) {
-            waits = true;
-            break;
-        }
         /* CONNECT is the only verb with a C: no stranger's message is kept. */
         if (!conn->who.is_in && (input.data[done] | 0x20) != 'c') {
             nats_conn_leave(conn, NATS_END_DENIED);
@@ -316,6 +312,6 @@ size_t nats_run(struct nats_conn *conn, struct bytes input, bool *ret_waits)
         }
         done += size;
     }
-    *ret_waits = waits;
+    *ret_waits = waits || conn->is_waiting;
     return done;
 }
