@@ -10,6 +10,7 @@ foreach module : [
   'eureka',
   'gateway',
   'nats',
+  'jetstream',
   'zookeeper',
 ]
   subdir(module)

@@ -12,6 +12,7 @@
 #include "gossip/gossip.h"
 #include "groups/groups.h"
 #include "health/health.h"
+#include "jetstream/jetstream.h"
 #include "locks/locks.h"
 #include "loop/loop.h"
 #include "members/members.h"
@@ -46,6 +47,7 @@ struct parts {
     struct coordinates *coordinates;
     struct locks *locks;
     struct doors *doors;
+    struct jetstream *jetstream;
     struct gateway *gateway;
     struct sessions *sessions;
     struct mirror *mirror;
@@ -171,10 +173,16 @@ static enum err start_dns(struct parts *parts, struct err_note *note)
     return err;
 }
 
+static void mount_jetstream(void *self, struct web *web, const char *server_id)
+{
+    jetstream_mount(self, web, server_id);
+}
+
 static enum err start_nats(struct parts *parts, struct err_note *note)
 {
     const struct nats_cfg *cfg = &parts->cfg.plan->nats;
-    const struct nats_beside beside = {.tls = parts->certificates.shown};
+    const struct nats_beside beside = {
+        .tls = parts->certificates.shown, .mount = mount_jetstream, .self = parts->jetstream};
     char addr[NET_ADDR_TEXT_MAX];
     enum err err =
         cfg->addr.len == 0 ? ERR_OK : nats_start(parts->node, cfg, &beside, &parts->nats, note);
@@ -265,6 +273,13 @@ static enum err open_edges(struct parts *parts, struct err_note *note)
 {
     (void)note;
     parts->doors = doors_new(parts->node, parts->cfg.plan);
+    return ERR_OK;
+}
+
+static enum err start_jetstream(struct parts *parts, struct err_note *note)
+{
+    (void)note;
+    parts->jetstream = jetstream_start(parts->node);
     return ERR_OK;
 }
 
@@ -448,6 +463,11 @@ static void close_edges(struct parts *parts)
     doors_close(parts->doors);
 }
 
+static void stop_jetstream(struct parts *parts)
+{
+    jetstream_stop(parts->jetstream);
+}
+
 static void let_go_gateway(struct parts *parts)
 {
     gateway_let_go(parts->gateway);
@@ -501,6 +521,7 @@ static const struct part {
     {"discovery",    BASE, start_discovery,   stop_discovery, stop_discovery, NULL},
     {"coordinates",  BASE, start_coordinates, stop_coordinates, stop_coordinates, NULL},
     {"edges",        DOOR, open_edges,        close_edges,    close_edges,    NULL},
+    {"jetstream",    DOOR, start_jetstream,   stop_jetstream, stop_jetstream, NULL},
     {"gateway",      DOOR, start_gateway,     let_go_gateway, stop_gateway,   NULL},
     {"zookeeper",    DOOR, start_zookeeper,   stop_zookeeper, stop_zookeeper, NULL},
     {"eureka",       DOOR, start_eureka,      stop_eureka,    stop_eureka,    NULL},
@@ -600,6 +621,7 @@ void parts_stop(struct parts *parts, bool failed)
     }
     end_all(parts, false);
     /* The edges' threads may have been in there until the node had stopped. */
+    jetstream_free(parts->jetstream);
     gateway_free(parts->gateway);
     zookeeper_free(parts->zookeeper);
     eureka_free(parts->eureka);

@@ -26,7 +26,7 @@ foreach t, sources : web_tests
       suite: 'unit', protocol: 'exitcode', timeout: 180)
   endforeach
 endforeach
-foreach t : ['web', 'eureka_view']
+foreach t : ['web', 'eureka_view', 'js_batch']
   test('serve_' + t, executable('test_serve_' + t, 'test_' + t + '.c', dependencies: [serve_dep, cmocka_dep],
     include_directories: test_lib_inc), suite: 'unit', protocol: 'exitcode', timeout: 60)
 endforeach

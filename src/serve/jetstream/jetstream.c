@@ -1,0 +1,111 @@
+/* JetStream: the door's life on all edges. See jetstream.h. */
+#include "jetstream/jetstream.h"
+
+#include "jetstream/js_hold.h"
+#include "jetstream/js_home.h"
+#include "jetstream/js_metrics.h"
+#include "jetstream/js_streams.h"
+#include "jetstream/js_survey.h"
+#include "mem/mem.h"
+#include "process/process.h"
+
+#include <errno.h>
+#include <semaphore.h>
+
+enum {
+    JS_SCRATCH_MAX = 1024 * 1024,
+    JS_LETTER_MAX = JS_ANSWER_MAX + 256 * 1024
+};
+
+struct jetstream {
+    uint32_t count;
+    struct js_edge *edges;
+    struct js_metrics *metrics;
+    sem_t done; /* a step on one edge */
+};
+
+static void open_js_edge(void *self)
+{
+    struct js_edge *edge = self;
+    edge->loop = node_edge_loop(edge->node_edge);
+    edge->broker = broker_of(edge->node_edge);
+    process_random(&edge->seed, sizeof(edge->seed));
+    buf_init(&edge->answer, JS_ANSWER_MAX);
+    buf_init(&edge->scratch, JS_SCRATCH_MAX);
+    buf_init(&edge->letter, JS_LETTER_MAX);
+    list_init(&edge->held);
+    list_init(&edge->gets);
+    list_init(&edge->surveys);
+    js_api_open(edge);
+    js_pass_open(edge);
+    js_directory_open(edge);
+    (void)sem_post(&edge->door->done);
+}
+
+static void close_js_edge(void *self)
+{
+    struct js_edge *edge = self;
+    edge->closing = true;
+    js_pass_close(edge);
+    js_surveys_close(edge);
+    js_gets_close(edge);
+    js_hold_close(edge);
+    js_directory_close(edge);
+    js_api_close(edge);
+    broker_leave(&edge->client);
+    buf_done(&edge->answer);
+    buf_done(&edge->scratch);
+    buf_done(&edge->letter);
+    (void)sem_post(&edge->door->done);
+}
+
+static void on_each_js_edge(struct jetstream *jetstream, void (*step)(void *self))
+{
+    for (uint32_t i = 0; i < jetstream->count; i++) {
+        enum err err = node_edge_post(jetstream->edges[i].node_edge, step, &jetstream->edges[i]);
+        CHECK(err == ERR_OK);
+        while (sem_wait(&jetstream->done) != 0) {
+            CHECK(errno == EINTR);
+        }
+    }
+}
+
+struct jetstream *jetstream_start(struct node *node)
+{
+    struct jetstream *jetstream = mem_alloc(sizeof(*jetstream));
+    int rc = sem_init(&jetstream->done, 0, 0);
+    CHECK(rc == 0);
+    jetstream->count = node_edge_count(node);
+    jetstream->edges = mem_alloc_aligned(64, jetstream->count * sizeof(*jetstream->edges));
+    for (uint32_t i = 0; i < jetstream->count; i++) {
+        struct js_edge *edge = &jetstream->edges[i];
+        edge->door = jetstream;
+        edge->node = node;
+        edge->node_edge = node_edge_at(node, i);
+        edge->self = (struct lanes_at){node_config(node)->id, i};
+    }
+    jetstream->metrics = js_metrics_new(jetstream->edges, jetstream->count, node_metrics(node));
+    on_each_js_edge(jetstream, open_js_edge);
+    return jetstream;
+}
+
+void jetstream_mount(struct jetstream *jetstream, struct web *web, const char *server_id)
+{
+    CHECK(node_edge_number(web->edge) < jetstream->count);
+    js_monitor_mount(&jetstream->edges[node_edge_number(web->edge)], web, server_id);
+}
+
+void jetstream_stop(struct jetstream *jetstream)
+{
+    on_each_js_edge(jetstream, close_js_edge);
+}
+
+void jetstream_free(struct jetstream *jetstream)
+{
+    if (jetstream != NULL) {
+        js_metrics_free(jetstream->metrics);
+        (void)sem_destroy(&jetstream->done);
+        mem_free(jetstream->edges);
+        mem_free(jetstream);
+    }
+}

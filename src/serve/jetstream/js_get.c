@@ -1,0 +1,244 @@
+/* JetStream: one message of a stream: STREAM.MSG.GET, and DIRECT.GET, by which key-value buckets
+ * are read. Both at the home and after a consistent read, so they see all that was acknowledged. */
+#include "jetstream/js_hold.h"
+#include "jetstream/js_home.h"
+#include "jetstream/js_streams.h"
+#include "mem/mem.h"
+#include "natsmsg/natsmsg_header.h"
+#include "payloads/payloads.h"
+#include "subject/subject.h"
+
+enum get_fault {
+    GET_FINE,
+    GET_EMPTY,
+    GET_MALFORMED,
+    GET_BAD,
+    GET_NO_MESSAGE
+};
+
+/* clang-format off */
+static const struct {
+    enum js_error error;
+    unsigned status;
+    const char *text;
+} GET_FAULTS[] = {
+    [GET_EMPTY]      = {JS_ERR_BAD_REQUEST,  408, "Empty Request"},
+    [GET_MALFORMED]  = {JS_ERR_INVALID_JSON, 408, "Malformed Request"},
+    [GET_BAD]        = {JS_ERR_BAD_REQUEST,  408, "Bad Request"},
+    [GET_NO_MESSAGE] = {JS_ERR_NO_MESSAGE,   404, "Message Not Found"},
+};
+
+/* clang-format on */
+
+struct get_wish {
+    uint64_t sequence;
+    struct bytes last_of;
+    struct bytes next_of;
+};
+
+struct message_get {
+    struct list link; /* in the edge's gets */
+    struct js_held *held;
+    uint64_t time_ns;
+    struct payloads_item item;
+    struct payloads_read read;
+};
+
+static bool is_direct_get(const struct js_request *request)
+{
+    return request->route->type == NULL;
+}
+
+static void refuse_get(const struct js_request *request, enum get_fault fault)
+{
+    if (!is_direct_get(request)) {
+        js_refuse(request, GET_FAULTS[fault].error, NULL);
+        return;
+    }
+    struct buf *block = js_command_begin(request->edge);
+    struct writer w = writer_of(block);
+    natsmsg_header_begin(&w, GET_FAULTS[fault].status, GET_FAULTS[fault].text);
+    natsmsg_header_end(&w);
+    js_answer_raw(request, buf_bytes(block), bytes_of(NULL, 0));
+}
+
+static void answer_direct(const struct message_get *get, const struct stream_message *message)
+{
+    const struct js_request *request = get->held->request;
+    char time[JS_TIME_MAX];
+    struct buf *block = js_command_begin(request->edge);
+    struct writer w = writer_of(block);
+    struct natsmsg_field field;
+    natsmsg_header_begin(&w, 0, "");
+    /* A message that was republished has such fields of its own; clients take the first. */
+    for (size_t at = 0; natsmsg_next_field(message->headers, &at, &field);) {
+        if (!bytes_eq_str(field.name, "Nats-Stream") && !bytes_eq_str(field.name, "Nats-Subject") &&
+            !bytes_eq_str(field.name, "Nats-Sequence") &&
+            !bytes_eq_str(field.name, "Nats-Time-Stamp")) {
+            natsmsg_header_field(&w, field.name, field.value);
+        }
+    }
+    natsmsg_header_field(&w, BYTES_LITERAL("Nats-Stream"), request->stream_name);
+    natsmsg_header_field(&w, BYTES_LITERAL("Nats-Subject"), message->subject);
+    natsmsg_header_number(&w, BYTES_LITERAL("Nats-Sequence"), get->item.seq);
+    natsmsg_header_field(&w, BYTES_LITERAL("Nats-Time-Stamp"), js_time_text(get->time_ns, time));
+    natsmsg_header_end(&w);
+    js_answer_raw(request, buf_bytes(block), message->data);
+}
+
+static void answer_stored(const struct message_get *get, const struct stream_message *message)
+{
+    struct json_out *out = js_answer_begin(get->held->request);
+    json_out_key(out, "message");
+    json_out_object(out);
+    json_out_field_bytes(out, "subject", message->subject);
+    json_out_field_u64(out, "seq", get->item.seq);
+    if (message->headers.len > 0) {
+        json_out_key(out, "hdrs");
+        json_out_base64(out, message->headers);
+    }
+    if (message->data.len > 0) {
+        json_out_key(out, "data");
+        json_out_base64(out, message->data);
+    }
+    js_out_time(out, "time", get->time_ns);
+    json_out_object_end(out);
+    js_answer_end(get->held->request);
+}
+
+static void free_message_get(struct message_get *get)
+{
+    payloads_read_end(&get->read);
+    list_remove(&get->link);
+    js_held_free(get->held);
+    mem_free(get);
+}
+
+static void on_payload_got(struct payloads_read *read)
+{
+    struct message_get *get = CONTAINER_OF(read, struct message_get, read);
+    const struct js_request *request = get->held->request;
+    struct stream_message message;
+    if (get->item.err == ERR_NOT_FOUND && loop_now(request->edge->loop) < request->until) {
+        js_pass_named(request); /* a newer one may have taken its place */
+    } else if (get->item.err != ERR_OK || !stream_message_decode(get->item.message, &message)) {
+        js_refuse(request, JS_ERR_UNAVAILABLE, NULL);
+    } else if (is_direct_get(request)) {
+        answer_direct(get, &message);
+    } else {
+        answer_stored(get, &message);
+    }
+    free_message_get(get);
+}
+
+static enum err find_wished(struct table_txn *txn, const struct stream *stream,
+                            const struct get_wish *wish, struct stream_item *ret_item)
+{
+    uint64_t sequence = wish->sequence;
+    if (wish->next_of.len > 0) {
+        struct stream_cursor cursor;
+        const struct stream_choice choice = {.filters = wish->next_of, .from = sequence};
+        stream_cursor_init(&cursor, txn, stream, &choice);
+        return stream_cursor_next(&cursor, ret_item);
+    }
+    enum err err =
+        wish->last_of.len > 0 ? stream_last_of(txn, stream, wish->last_of, &sequence) : ERR_OK;
+    return err == ERR_OK ? stream_item_get(txn, stream, sequence, ret_item) : err;
+}
+
+static void get_wished(const struct js_request *request, const struct get_wish *wish)
+{
+    struct js_edge *edge = request->edge;
+    struct bytes filter = wish->next_of.len > 0 ? wish->next_of : wish->last_of;
+    struct stream stream;
+    struct stream_item item;
+    enum err err =
+        filter.len == 0 || (subject_is_filter(filter) && filter.len <= STREAM_SUBJECT_MAX)
+            ? stream_get(request->txn, request->stream->id, &stream)
+            : ERR_NOT_FOUND;
+    err = err == ERR_OK ? find_wished(request->txn, &stream, wish, &item) : err;
+    if (err == ERR_NOT_FOUND) {
+        refuse_get(request, GET_NO_MESSAGE);
+        return;
+    }
+    if (err != ERR_OK) {
+        js_refuse_err(request, err);
+        return;
+    }
+    struct js_held *held = js_held_new(request);
+    if (held == NULL) {
+        return;
+    }
+    struct message_get *get = mem_alloc(sizeof(*get));
+    get->held = held;
+    get->time_ns = item.time_ns;
+    get->item.seq = item.sequence;
+    get->read = (struct payloads_read){.group = request->stream->group,
+                                       .stream = stream.id,
+                                       .born = stream.born,
+                                       .items = &get->item,
+                                       .count = 1,
+                                       .done = on_payload_got};
+    list_push_back(&edge->gets, &get->link);
+    if (payloads_read(edge->node_edge, &get->read)) {
+        on_payload_got(&get->read);
+    }
+}
+
+static enum get_fault read_get_wish(json_t *root, struct get_wish *wish)
+{
+    /* Of later servers: an answer without them would be another one than was asked for. */
+    static const char *const lacking[] = {"batch", "multi_last", "start_time", "up_to_seq"};
+    bool ok = root != NULL;
+    js_field_count(root, "seq", &wish->sequence, &ok);
+    js_field_text(root, "last_by_subj", &wish->last_of, &ok);
+    js_field_text(root, "next_by_subj", &wish->next_of, &ok);
+    if (!ok) {
+        return GET_MALFORMED;
+    }
+    for (size_t i = 0; i < sizeof(lacking) / sizeof(lacking[0]); i++) {
+        if (!js_is_default(json_object_get(root, lacking[i]))) {
+            return GET_BAD;
+        }
+    }
+    bool has_other = wish->sequence > 0 || wish->next_of.len > 0;
+    if (wish->last_of.len > 0) {
+        return has_other ? GET_BAD : GET_FINE;
+    }
+    return has_other ? GET_FINE : GET_EMPTY;
+}
+
+void js_on_get(const struct js_request *request)
+{
+    struct get_wish wish = {.sequence = 0};
+    json_t *root = js_body_parse(request->msg.data);
+    enum get_fault fault = read_get_wish(root, &wish);
+    if (fault == GET_FINE) {
+        get_wished(request, &wish);
+    } else {
+        refuse_get(request, fault);
+    }
+    json_decref(root);
+}
+
+void js_on_direct(const struct js_request *request)
+{
+    if (!request->stream->config.allow_direct) {
+        js_refuse(request, JS_ERR_UNAVAILABLE, NULL);
+    } else if (request->rest.len == 0) {
+        js_on_get(request);
+    } else if (request->msg.data.len > 0) {
+        refuse_get(request, GET_BAD);
+    } else {
+        get_wished(request, &(struct get_wish){.last_of = request->rest});
+    }
+}
+
+void js_gets_close(struct js_edge *edge)
+{
+    LIST_FOREACH_SAFE (link, after, &edge->gets) {
+        struct message_get *get = CONTAINER_OF(link, struct message_get, link);
+        js_refuse_err(get->held->request, ERR_STOPPING);
+        free_message_get(get);
+    }
+}

@@ -1,0 +1,100 @@
+/* JetStream: in which data group a new stream lives (ADR 0009). See js_streams.h.
+ *
+ * A group has one size for all of its streams. Of those with the right one, the one with the fewest
+ * streams is taken. A group without streams is given another size when there is none, or fewer than
+ * nodes and each has a stream; when all have streams, one more is made. */
+#include "jetstream/js_hold.h"
+#include "jetstream/js_streams.h"
+#include "setting/setting.h"
+
+struct placing_stream {
+    struct js_edge *edge;
+    uint32_t size;
+    uint32_t sized;  /* groups of that size */
+    uint32_t coming; /* groups that form, or grow or shrink to that size */
+    raft_group_id best;
+    uint32_t best_streams;
+    raft_group_id empty; /* of the usual size */
+    struct table_txn *txn;
+};
+
+uint32_t js_replicas_kept(const struct js_edge *edge, uint32_t asked)
+{
+    uint32_t least = (uint32_t)edge->directory.min_replicas;
+    return (asked > least ? asked : least) | 1;
+}
+
+uint32_t js_replicas_of(const struct js_edge *edge, const struct group *row)
+{
+    uint32_t size = row->size != 0 ? row->size : (uint32_t)edge->directory.group_replicas;
+    return (size - 1) | 1;
+}
+
+/* It has as many voters as it can have of so many; and no more, if it is to have one. */
+static bool has_its_size(const struct js_edge *edge, const struct group *row, uint32_t size)
+{
+    uint32_t most = (edge->directory.members - 1) | 1;
+    uint32_t voters = 0;
+    for (uint32_t i = 0; i < row->seen.member_count; i++) {
+        voters += row->seen.members[i].role == RAFT_VOTER;
+    }
+    return voters >= (size < most ? size : most) && (size > 1 || voters == 1);
+}
+
+static enum err weigh_for_stream(void *context, const struct group *row)
+{
+    struct placing_stream *placing = context;
+    struct js_edge *edge = placing->edge;
+    uint32_t size = js_replicas_of(edge, row);
+    uint32_t streams = 0;
+    /* More than was asked for will do, where the operator wants all groups so. */
+    bool fits =
+        size == placing->size || (row->size == 0 && size > placing->size && placing->size > 1);
+    if (row->state != GROUP_SERVING || (fits && !has_its_size(edge, row, size))) {
+        placing->coming++;
+        return ERR_OK;
+    }
+    if (!js_group_is_there(edge, row)) {
+        return ERR_OK;
+    }
+    enum err err = stream_entry_count(placing->txn, row->id, &streams);
+    placing->sized += fits;
+    if (fits && (placing->best == 0 || streams < placing->best_streams)) {
+        placing->best = row->id;
+        placing->best_streams = streams;
+    } else if (!fits && streams == 0 && row->size == 0) {
+        placing->empty = row->id; /* the last: other streams take the first */
+    }
+    return err;
+}
+
+enum err js_place(struct js_edge *edge, struct table_txn *txn, uint32_t asked,
+                  raft_group_id *ret_group)
+{
+    struct placing_stream placing = {
+        .edge = edge, .size = js_replicas_kept(edge, asked), .txn = txn};
+    raft_group_id next = 0;
+    uint32_t count = 0;
+    uint64_t wanted = 0;
+    enum err err = group_each(txn, weigh_for_stream, &placing);
+    err = err == ERR_OK ? group_numbers(txn, &next, &count) : err;
+    err = err == ERR_OK ? setting_u64(txn, SETTING_GROUPS, &wanted) : err;
+    if (err != ERR_OK) {
+        return err;
+    }
+    bool needs_one =
+        placing.best == 0 || (placing.best_streams > 0 && placing.sized < edge->directory.members);
+    if (needs_one && placing.coming == 0 && placing.empty != 0) {
+        js_command_end(edge, GROUP_CMD_SIZE,
+                       group_size_encode(placing.empty, placing.size, js_command_begin(edge)));
+    } else if (placing.best == 0 && placing.coming == 0 && wanted <= count &&
+               edge->directory.added_to != next) {
+        edge->directory.added_to = next; /* once, however many requests wait for it */
+        js_command_end(edge, GROUP_CMD_ADD, group_add_encode(1, js_command_begin(edge)));
+    }
+    if (placing.best == 0) {
+        return ERR_NOT_FOUND;
+    }
+    *ret_group = placing.best;
+    return ERR_OK;
+}

@@ -1,0 +1,215 @@
+/* JetStream: the states of many streams. See js_survey.h. */
+#include "jetstream/js_survey.h"
+
+#include "consumer/consumer.h"
+#include "jetstream/js_home.h"
+#include "mem/mem.h"
+
+#include <stdlib.h>
+
+enum {
+    SURVEYED_MAX = 4 * STREAM_COUNT_MAX, /* in all surveys of an edge, each one more */
+    STATE_BYTES = offsetof(struct js_state, is_known),
+    /* A reply subject that no client can have: a blank, and the survey's number. */
+    SURVEY_REPLY_BYTES = 9
+};
+
+#define SURVEY_TIME CLK_S(2)
+
+enum err js_state_read(struct table_txn *txn, uint64_t id, struct stream *ret_stream,
+                       struct js_state *ret_state)
+{
+    uint64_t consumers = 0;
+    enum err err = stream_get(txn, id, ret_stream);
+    err = err == ERR_OK ? consumer_total(txn, id, &consumers) : err;
+    if (err == ERR_OK) {
+        *ret_state = (struct js_state){.id = id,
+                                       .messages = ret_stream->messages,
+                                       .bytes = ret_stream->bytes,
+                                       .first = ret_stream->first,
+                                       .last = ret_stream->last,
+                                       .first_ns = ret_stream->first_ns,
+                                       .last_ns = ret_stream->last_ns,
+                                       .subjects = ret_stream->subjects,
+                                       .consumers = consumers,
+                                       .is_known = true};
+    }
+    return err;
+}
+
+void js_on_states(const struct js_request *request)
+{
+    struct reader r = reader_of(request->msg.data);
+    struct buf answer;
+    buf_init(&answer, JS_ANSWER_MAX);
+    struct writer w = writer_of(&answer);
+    while (reader_left(&r) > 0) {
+        uint32_t place = read_u32(&r);
+        struct stream stream;
+        struct js_state state;
+        if (js_state_read(request->txn, read_u64(&r), &stream, &state) == ERR_OK) {
+            write_u32(&w, place);
+            write_raw(&w, bytes_of(&state, STATE_BYTES));
+        }
+    }
+    js_answer_raw(request, bytes_of(NULL, 0), buf_bytes(&answer));
+    buf_done(&answer);
+}
+
+/* ---- asking ---------------------------------------------------------------------------------- */
+
+static void unlist_survey(struct js_survey *survey)
+{
+    list_remove(&survey->link);
+    loop_timer_cancel(survey->edge->loop, &survey->timer);
+    survey->edge->surveyed -= survey->count + 1;
+}
+
+static void end_survey(struct loop_timer *timer)
+{
+    struct js_survey *survey = CONTAINER_OF(timer, struct js_survey, timer);
+    struct js_state *states = survey->states;
+    unlist_survey(survey);
+    survey->done(survey);
+    mem_free(states);
+}
+
+static void count_survey_down(struct js_survey *survey)
+{
+    if (--survey->awaited == 0) {
+        loop_timer_set(survey->edge->loop, &survey->timer, 0, end_survey);
+    }
+}
+
+bool js_survey_hear(struct js_edge *edge, struct bytes to, struct bytes data)
+{
+    if (to.len != SURVEY_REPLY_BYTES || to.data[0] != ' ') {
+        return false;
+    }
+    LIST_FOREACH (link, &edge->surveys) {
+        struct js_survey *survey = CONTAINER_OF(link, struct js_survey, link);
+        struct reader r = reader_of(data);
+        if (survey->number != get_u64(to.data + 1)) {
+            continue;
+        }
+        while (reader_left(&r) > 0) {
+            uint32_t place = read_u32(&r);
+            struct bytes state = read_raw(&r, STATE_BYTES);
+            if (reader_ok(&r) && place < survey->count) {
+                memcpy(&survey->states[place], state.data, state.len);
+                survey->states[place].is_known = true;
+            }
+        }
+        count_survey_down(survey);
+    }
+    return true;
+}
+
+struct surveyed_stream {
+    const struct js_stream *stream;
+    uint32_t place;
+};
+
+static int by_group_of_stream(const void *a, const void *b)
+{
+    raft_group_id left = ((const struct surveyed_stream *)a)->stream->group;
+    raft_group_id right = ((const struct surveyed_stream *)b)->stream->group;
+    return (left > right) - (left < right);
+}
+
+static void ask_for_states(struct js_survey *survey, const struct js_stream *any,
+                           struct bytes question)
+{
+    uint8_t reply[SURVEY_REPLY_BYTES] = {' '};
+    put_u64(reply + 1, survey->number);
+    const struct js_msg msg = {.subject = BYTES_LITERAL(JS_STATES_SUBJECT),
+                               .reply = bytes_of(reply, sizeof(reply)),
+                               .data = question};
+    struct js_request request;
+    if (js_group_is_there(survey->edge, &any->place->row) &&
+        js_request_read(survey->edge, &msg, &request)) {
+        survey->awaited++;
+        js_home_pass(&request, any);
+    }
+}
+
+static void ask_homes(struct js_survey *survey)
+{
+    struct surveyed_stream *all = mem_alloc_array(survey->count, sizeof(*all));
+    size_t count = 0;
+    for (uint32_t i = 0; i < survey->count; i++) {
+        all[count] = (struct surveyed_stream){js_stream_of(survey->edge, survey->states[i].id), i};
+        count += all[count].stream != NULL;
+    }
+    qsort(all, count, sizeof(*all), by_group_of_stream);
+    struct buf question;
+    buf_init(&question, SIZE_MAX);
+    struct writer w = writer_of(&question);
+    for (size_t i = 0; i < count; i++) {
+        write_u32(&w, all[i].place);
+        write_u64(&w, all[i].stream->id);
+        if (i + 1 == count || all[i + 1].stream->group != all[i].stream->group) {
+            ask_for_states(survey, all[i].stream, buf_bytes(&question));
+            buf_clear(&question);
+        }
+    }
+    buf_done(&question);
+    mem_free(all);
+}
+
+bool js_survey_start(struct js_survey *survey)
+{
+    struct js_edge *edge = survey->edge;
+    if (edge->closing || edge->surveyed + survey->count >= SURVEYED_MAX) {
+        mem_free(survey->states);
+        return false;
+    }
+    edge->surveyed += survey->count + 1;
+    survey->number = rnd_u64(loop_rnd(edge->loop));
+    survey->awaited = 1;
+    list_push_back(&edge->surveys, &survey->link);
+    loop_timer_set(edge->loop, &survey->timer, loop_now(edge->loop) + SURVEY_TIME, end_survey);
+    ask_homes(survey);
+    count_survey_down(survey);
+    return true;
+}
+
+void js_survey_all(struct js_survey *survey)
+{
+    const struct map *streams = &survey->edge->directory.by_id;
+    survey->states = mem_alloc_array(streams->count, sizeof(*survey->states));
+    survey->count = 0;
+    MAP_FOREACH (node, streams) {
+        const struct js_stream *stream = CONTAINER_OF(node, struct js_stream, by_id);
+        if (!stream->deleting) {
+            survey->states[survey->count++].id = stream->id;
+        }
+    }
+}
+
+void js_survey_cancel(struct js_survey *survey)
+{
+    unlist_survey(survey);
+    mem_free(survey->states);
+}
+
+void js_surveys_close(struct js_edge *edge)
+{
+    while (!list_empty(&edge->surveys)) {
+        end_survey(&CONTAINER_OF(edge->surveys.next, struct js_survey, link)->timer);
+    }
+}
+
+struct js_totals js_survey_totals(const struct js_survey *survey)
+{
+    struct js_totals totals = {.memory = 0};
+    for (size_t i = 0; i < survey->count; i++) {
+        const struct js_state *state = &survey->states[i];
+        const struct js_stream *stream = js_stream_of(survey->edge, state->id);
+        *(stream != NULL && stream->config.in_memory ? &totals.memory : &totals.storage) +=
+            state->bytes;
+        totals.messages += state->messages;
+        totals.consumers += state->consumers;
+    }
+    return totals;
+}

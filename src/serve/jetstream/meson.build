@@ -1,0 +1,4 @@
+serve_sources += files('jetstream.c', 'js_api.c', 'js_batch.c', 'js_change.c', 'js_config.c',
+  'js_directory.c', 'js_error.c', 'js_get.c', 'js_hold.c', 'js_home.c', 'js_info.c', 'js_mapping.c',
+  'js_metrics.c', 'js_monitor.c', 'js_pass.c', 'js_place.c', 'js_publish.c', 'js_request.c', 'js_survey.c',
+  'js_tend.c')
