@@ -85,6 +85,9 @@ test('wire_tidy', python, args: [files('tidy_test.py'), flotilla_exe], env: wire
 # Disks that stall, fail or are full.
 test('wire_disk', python, args: [files('disk_test.py'), flotilla_exe, faultfs_lib], env: wire_env, suite: 'wire',
   protocol: 'tap', timeout: 300)
+# The streams' messages on such disks, and in backups.
+test('wire_blocks', python, args: [files('blocks_test.py'), flotilla_exe, faultfs_lib], env: wire_env, suite: 'wire',
+  protocol: 'tap', timeout: 300)
 # Members that come and go.
 test('wire_members', python, args: [files('members_test.py'), flotilla_exe], env: wire_env, suite: 'wire',
   protocol: 'tap', timeout: 400)

@@ -10,6 +10,7 @@
 #include "group/group.h"
 #include "loop/loop.h"
 #include "mem/mem.h"
+#include "payloads/payloads_backup.h"
 #include "process/process.h"
 #include "recover/recover.h"
 #include "store/snapshot_file.h"
@@ -96,8 +97,8 @@ static enum err verify(const struct place *place, struct whole *whole, struct er
         whole->infos = mem_alloc_array(whole->parts.count, sizeof(*whole->infos));
     }
     for (uint32_t i = 0; err == ERR_OK && i < whole->parts.count; i++) {
-        err = snapshot_read_rows(dir, place->base, &whole->parts.list[i], i == 0 ? &rows : NULL,
-                                 &whole->infos[i], note);
+        const struct payloads_backup_part part = {dir, place->base, &whole->parts.list[i]};
+        err = payloads_backup_read(&part, i == 0 ? &rows : NULL, NULL, &whole->infos[i], note);
         bool meta = err == ERR_OK && whole->infos[i].group == META_GROUP;
         if (err == ERR_OK && (!meta || whole->infos[i].meta.index == 0) && i == 0) {
             err =
@@ -352,6 +353,10 @@ static enum err copy(const struct place *from, const char *data, const struct sn
     }
     if (err == ERR_OK) {
         err = snapshot_sink_finish(sink, &copied, note);
+    }
+    if (err == ERR_OK && part->messages > 0) {
+        const struct payloads_backup_part whole = {source_dir, from->base, part};
+        err = payloads_backup_read(&whole, NULL, data, &copied, note);
     }
     mem_free(piece);
     snapshot_sink_close(sink);

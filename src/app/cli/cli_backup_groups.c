@@ -21,6 +21,7 @@ struct taking {
     int fd;
     uint64_t group;
     uint64_t size;
+    uint64_t rows_size;          /* of that, the snapshot file; the rest are messages */
     char file[TEXT_U64_MAX + 1]; /* "": the first piece is not there yet */
     uint16_t status;
     bool gone; /* somebody has removed the group meanwhile */
@@ -64,6 +65,10 @@ static int take_piece(struct taking *taking, bool *ret_done)
         code = client_fail(taking->client, CLIENT_FAILED, "the backup cannot be written here");
     }
     taking->size += piece.len;
+    if (text_parse_u64(http_reply_header(&reply, BYTES_LITERAL("X-Flotilla-Size")),
+                       &taking->rows_size) != ERR_OK) {
+        taking->rows_size = taking->size;
+    }
     *ret_done = piece.len == 0;
     http_reply_done(&reply);
     return code;
@@ -95,6 +100,10 @@ static int take_group(struct taking *taking, uint64_t begin, bool *ret_known)
             break;
         }
     }
+    if (code != CLIENT_OK && taking->status == 409) {
+        code = client_fail(taking->client, code, "group %llu: its backup broke off %d times",
+                           (unsigned long long)taking->group, TRIES_MAX);
+    }
     *ret_known = taking->gone || is_known(taking->status);
     return taking->gone && go_back(taking->fd, begin) ? CLIENT_OK : code;
 }
@@ -124,8 +133,11 @@ int cli_backup_groups(const struct client *client, bool stale, int fd, uint64_t 
             code = take_group(&taking, size, &known);
         }
         if (taking.size > 0 && !taking.gone) {
-            snapshot_parts_add(&parts, taking.size);
+            snapshot_parts_add(&parts, taking.rows_size);
             size += taking.size;
+        }
+        if (taking.size > taking.rows_size && !taking.gone) {
+            snapshot_parts_add(&parts, taking.size - taking.rows_size);
         }
     }
     json_decref(table);

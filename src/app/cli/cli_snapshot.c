@@ -7,6 +7,7 @@
 #include "cli/cli_priv.h"
 #include "grid/grid.h"
 #include "mem/mem.h"
+#include "payloads/payloads_backup.h"
 #include "store/snapshot_file.h"
 
 #include <errno.h>
@@ -241,7 +242,10 @@ static void inspect_part(struct inspection *at, const char *name, const struct s
     struct snapshot_info info;
     struct err_note note = {{0}};
     memset(at->sums, 0, sizeof(at->sums));
-    enum err err = snapshot_read_rows(at->dir, name, part, &rows, &info, &note);
+    /* Only a backup has messages: a node's own files rest on its blocks. */
+    const struct payloads_backup_part backed_up = {at->dir, name, part};
+    enum err err = part->offset > 0 ? payloads_backup_read(&backed_up, &rows, NULL, &info, &note)
+                                    : snapshot_read_rows(at->dir, name, part, &rows, &info, &note);
     if (err == ERR_OK) {
         err = name_check(at, &info, &note);
     }
@@ -259,6 +263,10 @@ static void inspect_part(struct inspection *at, const char *name, const struct s
         info_json(at, &info);
     } else {
         info_text(at, &info);
+    }
+    if (part->messages > 0) {
+        cli_dump_text(&at->dump, "  and the messages of its streams, whole: %llu bytes\n",
+                      (unsigned long long)part->messages);
     }
     if (at->options.rows) {
         show_rows(at, name, part);

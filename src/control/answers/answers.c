@@ -39,7 +39,7 @@ struct answers {
 
 /* What of an answer's head is of use to whoever asks. */
 static const char *const passed_on[] = {"Content-Type", "Retry-After", "X-Flotilla-Index",
-                                        "X-Flotilla-Reason"};
+                                        "X-Flotilla-Size", "X-Flotilla-Reason"};
 
 enum {
     PASSED_ON = sizeof(passed_on) / sizeof(passed_on[0]),

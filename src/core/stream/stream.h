@@ -286,6 +286,22 @@ ERR_CHECKED enum err stream_write_tick(struct stream_batch *batch);
  * or two: for the home, after each change of TABLE_STREAMS and each tick. */
 ERR_CHECKED enum err stream_due(struct table_txn *txn, clk_ms *ret_due_ms);
 
+/* ---- rows of whole files: for backups -------------------------------------------------------- */
+
+struct stream;
+
+/* Which of STREAM_RANGE sequences are live, if the stream still has this shelf. */
+struct stream_live_row {
+    uint64_t id;
+    uint64_t shelf;
+    uint64_t first;
+    uint64_t live[2];
+};
+
+/* Out of a row of TABLE_STREAMS, and of TABLE_STREAM_PARTS; false: it is no such row. */
+bool stream_of_row(struct bytes key, struct bytes value, struct stream *ret_stream);
+bool stream_live_of_row(struct bytes key, struct bytes value, struct stream_live_row *ret_row);
+
 /* ---- reading a stream: data groups ----------------------------------------------------------- */
 
 /* Changes: TABLE_STREAMS, id u64 be, once for each stream and entry; `deleted`: it was dropped;

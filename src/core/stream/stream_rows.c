@@ -237,6 +237,32 @@ enum err stream_range_seek(struct table_txn *txn, const struct stream *stream, u
     return ERR_OK;
 }
 
+bool stream_of_row(struct bytes key, struct bytes value, struct stream *ret_stream)
+{
+    struct stream_row row;
+    if (!stream_row_decode(key, value, &row)) {
+        return false;
+    }
+    *ret_stream = row.stream;
+    return true;
+}
+
+bool stream_live_of_row(struct bytes key, struct bytes value, struct stream_live_row *ret_row)
+{
+    if (key.len != STREAM_SHELF_BYTES + sizeof(uint64_t) || key.data[0] != STREAM_PART_OWN ||
+        key.data[STREAM_OWN_BYTES - 1] != STREAM_OWN_SHELF ||
+        key.data[STREAM_SHELF_BYTES - 1] != STREAM_SHELF_RANGE ||
+        value.len < sizeof(ret_row->live)) {
+        return false;
+    }
+    *ret_row = (struct stream_live_row){
+        .id = get_u64_be(key.data + 1),
+        .shelf = get_u64_be(key.data + STREAM_OWN_BYTES),
+        .first = get_u64_be(key.data + STREAM_SHELF_BYTES) * STREAM_RANGE,
+        .live = {get_u64(value.data), get_u64(value.data + sizeof(uint64_t))}};
+    return true;
+}
+
 /* ---- subjects -------------------------------------------------------------------------------- */
 
 /* number | messages | last | the first listed, or `rest` | floor | how many are listed | the steps

@@ -115,10 +115,11 @@ struct blocks_judge {
      * none is. What it has once not wanted it never wants. */
     bool (*next)(struct blocks_judge *judge, uint64_t from, struct blocks_span *ret_span);
     bool whole; /* nothing is lacking: damaged files are of no more use to whoever rescues */
+    bool busy;  /* set: a file has gone, and nothing else was done: call again */
     bool again; /* set: another call may give more back, though nothing else changes */
 };
 
-/* Removes the files of which nothing is wanted. Weighs a few of the others, each time the next
+/* Removes a file of which nothing is wanted. If there is none, weighs a few, each time the next
  * ones: of one that is sparse and has come to rest, or damaged, or one of many small ones, what is
  * wanted is moved. Errors as those of append, read and sync; nothing is lost by them. */
 ERR_CHECKED enum err blocks_tidy(struct blocks *blocks, const struct blocks_key *key,

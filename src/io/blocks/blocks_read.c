@@ -283,6 +283,16 @@ enum err blocks_read(struct blocks *blocks, const struct blocks_key *key,
     return err;
 }
 
+/* Before, so that the disk is read and not the system's memory; after, so that it is not filled. */
+static void block_uncache(const struct shelf *shelf, const struct block *block)
+{
+    struct disk_file *file = NULL;
+    if (block_file(shelf, block, false, &file, NULL) == ERR_OK) {
+        disk_uncache(file);
+        disk_close(file);
+    }
+}
+
 enum err blocks_scrub(struct blocks *blocks, const struct blocks_key *key,
                       struct blocks_scrub *scrub, size_t bytes)
 {
@@ -295,6 +305,9 @@ enum err blocks_scrub(struct blocks *blocks, const struct blocks_key *key,
         if (scrub->over) {
             break;
         }
+        if (scrub->stretch == 0) {
+            block_uncache(r.shelf, block);
+        }
         err = block_wake(r.shelf, block);
         while (err == ERR_OK && scrub->bytes < until && scrub->stretch < block->index.count) {
             struct block_stretch *stretch = &block->index.at[scrub->stretch++];
@@ -302,6 +315,7 @@ enum err blocks_scrub(struct blocks *blocks, const struct blocks_key *key,
             err = stretch_read(&r, block, stretch);
         }
         if (err == ERR_OK && scrub->stretch >= block->index.count) {
+            block_uncache(r.shelf, block);
             scrub->file = block->number;
             scrub->stretch = 0;
         }

@@ -128,21 +128,28 @@ static bool block_is_small(const struct shelf *shelf, const struct block *block)
     return block->state != BLOCK_OPEN && block->bytes < shelf->blocks->file_bytes / SMALL_PART;
 }
 
-/* Returns how many small ones are left. */
-static uint32_t remove_unwanted(struct shelf *shelf, struct blocks_judge *judge)
+static bool shelf_is_crowded(struct shelf *shelf)
 {
     uint32_t small = 0;
-    LIST_FOREACH_SAFE (link, after, &shelf->files) {
+    LIST_FOREACH (link, &shelf->files) {
+        small += block_is_small(shelf, BLOCK_OF(link)) ? 1 : 0;
+    }
+    return small > SMALL_FILES;
+}
+
+/* One only: that takes milliseconds, in which nobody else has the shelf. */
+static bool remove_unwanted(struct shelf *shelf, struct blocks_judge *judge)
+{
+    LIST_FOREACH (link, &shelf->files) {
         struct block *block = BLOCK_OF(link);
         struct blocks_span wanted = {0};
         if ((!block->damaged || judge->whole) &&
             (!judge->next(judge, block->head.first, &wanted) || wanted.first > block->head.last)) {
             block_remove(shelf, block);
-        } else {
-            small += block_is_small(shelf, block) ? 1 : 0;
+            return true;
         }
     }
-    return small;
+    return false;
 }
 
 static enum err block_tidy(struct shelf *shelf, struct block *block, struct blocks_judge *judge,
@@ -181,9 +188,10 @@ enum err blocks_tidy(struct blocks *blocks, const struct blocks_key *key,
 {
     struct shelf *shelf = shelf_take(blocks, key, true);
     enum err err = shelf_see(shelf);
-    bool crowded = err == ERR_OK && remove_unwanted(shelf, judge) > SMALL_FILES;
+    bool crowded = shelf_is_crowded(shelf);
+    judge->busy = err == ERR_OK && remove_unwanted(shelf, judge);
     judge->again = true;
-    for (int i = 0; i < WEIGH_FILES && err == ERR_OK; i++) {
+    for (int i = 0; i < WEIGH_FILES && err == ERR_OK && !judge->busy; i++) {
         struct block *block = shelf_after(shelf, shelf->weighed);
         shelf->weighed = block != NULL ? block->number : 0;
         if (block == NULL) {
@@ -193,7 +201,7 @@ enum err blocks_tidy(struct blocks *blocks, const struct blocks_key *key,
         }
         err = block_tidy(shelf, block, judge, crowded, note);
     }
-    if (err == ERR_OK && shelf_has_unsealed(shelf)) {
+    if (err == ERR_OK && !judge->busy && shelf_has_unsealed(shelf)) {
         err = shelf_sync(shelf, note);
     }
     shelf_give(shelf);

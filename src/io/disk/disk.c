@@ -135,6 +135,13 @@ enum err disk_sync(struct disk_file *file, struct err_note *note)
     return file->disk->ops->sync(file, note);
 }
 
+void disk_uncache(struct disk_file *file)
+{
+    if (file->disk->ops->uncache != NULL) {
+        file->disk->ops->uncache(file);
+    }
+}
+
 enum err disk_remove(struct disk *disk, const char *name, struct err_note *note)
 {
     name_check(name);

@@ -93,6 +93,7 @@ struct disk_ops {
                        struct err_note *note);
     enum err (*sync_dir)(struct disk *disk, struct err_note *note);
     void (*start)(struct disk *disk, struct disk_op *op);
+    void (*uncache)(struct disk_file *file); /* NULL: it has no cache */
 };
 
 /* ---- blocking: start, stop and tools; all notes name the file and the errno ------------------ */
@@ -125,6 +126,8 @@ ERR_CHECKED enum err disk_read_all(struct disk *disk, const char *name, struct b
 ERR_CHECKED enum err disk_write(struct disk_file *file, uint64_t offset, struct bytes from,
                                 struct err_note *note);
 ERR_CHECKED enum err disk_sync(struct disk_file *file, struct err_note *note);
+/* The next reads are from the disk itself, as far as the system can. */
+void disk_uncache(struct disk_file *file);
 /* Short. ERR_NOT_FOUND, ERR_IO. Open files stay readable. */
 ERR_CHECKED enum err disk_remove(struct disk *disk, const char *name, struct err_note *note);
 /* Short. Replaces a file of that name; the file's name changes with it. */

@@ -201,6 +201,11 @@ static void forget_cached(const struct disk_op *op)
     (void)posix_fadvise(op->file_op.fd, (off_t)op->offset, (off_t)bytes, POSIX_FADV_DONTNEED);
 }
 
+static void real_uncache(struct disk_file *file)
+{
+    (void)posix_fadvise(file_of(file)->fd, 0, 0, POSIX_FADV_DONTNEED);
+}
+
 static void on_file_done(struct file_op *file_op, enum err err, size_t bytes)
 {
     struct disk_op *op = CONTAINER_OF(file_op, struct disk_op, file_op);
@@ -257,6 +262,7 @@ static const struct disk_ops real_ops = {
     .rename = real_rename,
     .sync_dir = real_sync_dir,
     .start = real_start,
+    .uncache = real_uncache,
 };
 
 static enum err dir_open(const char *path, bool create, int *ret_fd, struct err_note *note)

@@ -162,10 +162,14 @@ struct snapshot_rows {
 struct snapshot_part {
     uint64_t offset;
     uint64_t size;
+    uint64_t messages; /* bytes behind it, with those of its streams (node/payloads); 0: none */
 };
 
+/* What those begin with. In the list of a backup they are an entry of their own. */
+#define SNAPSHOT_MESSAGES_MAGIC BYTES_LITERAL("FLOTMSGS")
+
 enum {
-    SNAPSHOT_PARTS_MAX = 5000
+    SNAPSHOT_PARTS_MAX = 8100
 };
 
 /* Zeroed at first; list is owned. */

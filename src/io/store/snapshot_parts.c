@@ -67,6 +67,28 @@ static bool read_sizes(struct bytes sizes, uint64_t all, struct snapshot_parts *
     return left == 0;
 }
 
+/* Messages belong to the snapshot before them. */
+static enum err join_messages(int fd, struct snapshot_parts *parts)
+{
+    uint32_t count = 1;
+    enum err err = ERR_OK;
+    for (uint32_t i = 1; i < parts->count && err == ERR_OK; i++) {
+        const struct snapshot_part part = parts->list[i];
+        uint8_t first[MAGIC_BYTES];
+        size_t got = 0;
+        err =
+            fs_read_at(fd, first, part.size < sizeof(first) ? 0 : sizeof(first), part.offset, &got);
+        if (count > 1 && parts->list[count - 1].messages == 0 &&
+            bytes_eq(bytes_of(first, got), SNAPSHOT_MESSAGES_MAGIC)) {
+            parts->list[count - 1].messages = part.size;
+        } else {
+            parts->list[count++] = part;
+        }
+    }
+    parts->count = count;
+    return err;
+}
+
 static enum err parts_of(int fd, struct snapshot_parts *ret_parts)
 {
     uint8_t end[END_BYTES];
@@ -99,7 +121,8 @@ static enum err parts_of(int fd, struct snapshot_parts *ret_parts)
                  crc32c(0, bytes, got) == get_u32(end + 4) &&
                  read_sizes(bytes_of(bytes, list), at, &parts);
     mem_free(bytes);
-    if (!whole) {
+    err = whole ? join_messages(fd, &parts) : err;
+    if (!whole || err != ERR_OK) {
         snapshot_parts_done(&parts);
         return err == ERR_OK ? ERR_CORRUPT : err;
     }

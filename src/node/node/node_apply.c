@@ -431,12 +431,12 @@ static enum err run_install(struct node *node, struct err_note *note)
     }
     put_replaced(node, group, index);
     push_batches(node, store_number(node->store) + 1);
-    payloads_compare(node->payloads, group);
-    apply->replaced = true;
+    payloads_loading(node->payloads, group);
     /* This file and not the newest one: another may have arrived since, which core/raft has not
      * taken. */
     struct node_state_file file = {.group = group, .fits = is_wanted, .context = apply->work};
     enum err err = node_snapshot_load(node, &file, &index, note);
+    payloads_loading(node->payloads, 0);
     if (err == ERR_OK && group == META_GROUP) {
         apply->level_stale = true;
         catalog_note_all(apply->catalog);

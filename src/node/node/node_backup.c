@@ -14,10 +14,12 @@
  *
  * The backup of a data group is asked for piece by piece, each with a start and an end. So one that
  * ends in the middle rests for a while, and the next piece goes on with its open files: a chain of
- * them is read from front to back. */
+ * them is read from front to back. Behind the file come the messages of its streams, which are kept
+ * for as long: such a backup cannot go on once its rest is over. */
 #include "check/check.h"
 #include "mem/mem.h"
 #include "node/node_priv.h"
+#include "payloads/payloads_backup.h"
 
 enum {
     BACKUPS_MAX = 8
@@ -34,8 +36,9 @@ struct node_backup_job {
     struct loop_timer rest;
     raft_group_id group;
     raft_index at_least;
-    raft_index index;               /* of the file; 0: not found yet */
-    struct snapshot_source *source; /* NULL: not found yet */
+    raft_index index;                 /* of the file; 0: not found yet */
+    struct snapshot_source *source;   /* NULL: not found yet */
+    struct payloads_export *messages; /* NULL: of group 1, or it has not looked yet */
     uint64_t offset;
     clk_ns asked;
     bool running;  /* a job is under way: it is freed by its end at the earliest */
@@ -65,24 +68,58 @@ static enum err find_same(struct node_backup_job *self, struct snapshot_info *re
     return err == ERR_OK ? ERR_CONFLICT : err;
 }
 
+static enum err not_before_now(void *context, struct table_txn *txn)
+{
+    struct node_backup_job *self = context;
+    raft_index applied = 0;
+    enum err err = table_applied(txn, &applied);
+    self->at_least = applied > self->at_least ? applied : self->at_least;
+    return err;
+}
+
+/* Of an older file some may have gone already. */
+static enum err keep_messages(struct node_backup_job *self)
+{
+    if (self->group == META_GROUP || self->messages != NULL) {
+        return ERR_OK;
+    }
+    self->messages = payloads_export_new(self->node->payloads, self->group);
+    return self->index != 0 ? ERR_OK
+                            : store_look(self->node->store, self->group, not_before_now, self);
+}
+
 static enum err find(struct node_backup_job *self)
 {
     struct snapshot_dir *dir = self->node->snapshots;
     struct snapshot_info info;
-    enum err err =
+    enum err err = keep_messages(self);
+    if (err != ERR_OK) {
+        return err;
+    }
+    err =
         self->index != 0 ? find_same(self, &info) : snapshot_newest(dir, self->group, NULL, &info);
     if (err == ERR_OK && info.meta.index < self->at_least) {
         return ERR_NOT_FOUND;
     }
+    bool any = false;
+    err = err == ERR_OK ? snapshot_source_open(dir, info.name, &self->source) : err;
+    if (err == ERR_OK && self->messages != NULL) {
+        err = payloads_export_choose(self->messages, dir, info.name, &any);
+        err = err == ERR_NOT_FOUND || (any && self->index != 0) ? ERR_CONFLICT : err;
+    }
     self->index = err == ERR_OK ? info.meta.index : self->index;
-    return err == ERR_OK ? snapshot_source_open(dir, info.name, &self->source) : err;
+    return err;
 }
 
 static void work(struct job *job)
 {
     struct node_backup_job *self = CONTAINER_OF(job, struct node_backup_job, job);
     self->err = self->source == NULL ? find(self) : ERR_OK;
-    if (self->err == ERR_OK) {
+    if (self->err == ERR_OK && self->messages != NULL &&
+        self->offset >= snapshot_source_size(self->source)) {
+        self->err = payloads_export_read(self->messages, self->piece, sizeof(self->piece),
+                                         &self->piece_len);
+    } else if (self->err == ERR_OK) {
         self->err = snapshot_source_read(self->source, self->offset, self->piece,
                                          sizeof(self->piece), &self->piece_len);
     }
@@ -95,6 +132,7 @@ static void backup_free(struct node_backup_job *self)
     list_remove(&self->link);
     loop_timer_cancel(self->node->core.loop, &self->rest);
     snapshot_source_close(self->source);
+    payloads_export_free(self->messages);
     mem_free(self);
 }
 
@@ -208,18 +246,15 @@ static bool make_room(struct node *node, clk_ns now)
     return idle != NULL;
 }
 
-/* The files of the one that rests where this piece begins, which ends; NULL: none does. */
-static struct snapshot_source *take_resting(struct node *node, raft_group_id group,
+/* The one that rests where this piece begins, or is about to; NULL: none does. */
+static struct node_backup_job *find_resting(struct node *node, raft_group_id group,
                                             raft_index index, uint64_t offset)
 {
     LIST_FOREACH (link, &node->backups) {
         struct node_backup_job *self = CONTAINER_OF(link, struct node_backup_job, link);
-        if (self->tag == 0 && self->group == group && self->index == index &&
-            self->offset == offset) {
-            struct snapshot_source *source = self->source;
-            self->source = NULL;
-            backup_free(self);
-            return source;
+        bool rests = self->tag == 0 || (group != META_GROUP && !self->running && !self->waits);
+        if (rests && self->group == group && self->index == index && self->offset == offset) {
+            return self;
         }
     }
     return NULL;
@@ -231,23 +266,24 @@ void node_backup_begin(struct node *node, const struct core_msg *msg)
     clk_ns now = loop_now(node->core.loop);
     raft_index index = get_u64(msg->bytes);
     uint64_t offset = get_u64(msg->bytes + sizeof(uint64_t));
-    struct snapshot_source *source = take_resting(node, msg->group, index, offset);
-    if (node->core.stopping || !make_room(node, now)) {
-        snapshot_source_close(source);
+    struct node_backup_job *self = find_resting(node, msg->group, index, offset);
+    if (node->core.stopping || (self == NULL && !make_room(node, now))) {
         node_core_backup_piece(node, tag, node->core.stopping ? ERR_STOPPING : ERR_FULL, 0, 0,
                                (struct bytes){NULL, 0});
         return;
     }
-    struct node_backup_job *self = mem_alloc(sizeof(*self));
+    if (self == NULL) {
+        self = mem_alloc(sizeof(*self));
+        list_push_back(&node->backups, &self->link);
+    }
+    loop_timer_cancel(node->core.loop, &self->rest);
     self->node = node;
     self->tag = tag;
     self->group = msg->group;
     self->at_least = msg->index;
     self->index = index;
     self->offset = offset;
-    self->source = source;
     self->asked = now;
-    list_push_back(&node->backups, &self->link);
     run(self);
 }
 

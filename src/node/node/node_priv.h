@@ -317,7 +317,7 @@ struct node_apply {
     size_t done_size;
     clk_ns until;           /* the running transaction takes no further entry */
     raft_group_id dropping; /* its rows are being deleted; 0: none */
-    bool replaced;          /* one of `done` has another state, by a restore or a snapshot */
+    bool replaced;          /* one of `done` has another state, by a restore */
     bool level_stale;       /* what is committed next may have another level */
     bool running;           /* its thread was started */
     bool dead;

@@ -3,7 +3,7 @@
  *   TAKING    its pieces go to a file          (background: write)
  *   CHECKING  every byte and row is verified   (background); until here nobody else hears of it
  *   SENDING   its rows as commands             (background: read; then the log, one at a time)
- *             of each data group in it, and then of the strong map
+ *             of each data group in it, with its streams' messages, and then of the strong map
  *   LEAVING   nobody waits any more: what was begun is given up
  *
  * Of a merge the file has the list that the pieces have become, which needs no CHECKING.
@@ -17,6 +17,7 @@
 #include "mem/mem.h"
 #include "node/node_merge.h"
 #include "node/node_priv.h"
+#include "payloads/payloads_backup.h"
 #include "process/process.h"
 #include "restore/restore.h"
 #include "restore/restore_merge.h"
@@ -51,9 +52,12 @@ struct node_restore_run {
     struct buf piece;
     struct snapshot_upload *upload;
     struct snapshot_parts parts;
-    raft_group_id *groups;        /* that the parts are restored to; the first is META_GROUP */
-    uint32_t part;                /* that is at work; the first one comes last */
-    struct snapshot_check *check; /* where it is read */
+    raft_group_id *groups;            /* that the parts are restored to; the first is META_GROUP */
+    uint32_t part;                    /* that is at work; the first one comes last */
+    struct snapshot_check *check;     /* where it is read */
+    struct payloads_import *messages; /* of that part; NULL: all have been read */
+    raft_group_id backed_up;          /* the group that it was */
+    bool *has_streams;                /* of each part */
     struct restore_rows rows;
     struct node_merge *merge; /* NULL: it is a backup */
     uint64_t merge_sent;      /* bytes of its list */
@@ -109,7 +113,35 @@ static enum err take_row(void *context, enum table_id stored, struct bytes key, 
 {
     struct node_restore_run *self = context;
     enum err err = restore_rows_add(&self->rows, stored, key, value);
+    err = err == ERR_OK ? payloads_import_row(self->messages, stored, key, value) : err;
     return err == ERR_FULL ? ERR_CORRUPT : err; /* no node puts so much into a chunk */
+}
+
+static enum err read_upload(void *context, uint64_t offset, size_t len, struct buf *to,
+                            struct err_note *note)
+{
+    const struct node_restore_run *self = context;
+    return snapshot_upload_read(self->upload, offset, len, to, note);
+}
+
+/* After all rows: the next messages that make a command. */
+static enum err take_messages(struct node_restore_run *self)
+{
+    enum err err = ERR_OK;
+    while (self->messages != NULL && err == ERR_OK && !restore_rows_enough(&self->rows)) {
+        struct blocks_key key;
+        struct blocks_message message;
+        err = payloads_import_next(self->messages, self->backed_up, &key, &message, &self->note);
+        if (err == ERR_NOT_FOUND) {
+            payloads_import_free(self->messages);
+            self->messages = NULL;
+            return ERR_OK;
+        }
+        if (err == ERR_OK) {
+            err = restore_rows_add_message(&self->rows, key.stream, message.seq, message.bytes);
+        }
+    }
+    return err;
 }
 
 static enum err check_level(struct node_restore_run *self)
@@ -130,6 +162,9 @@ static enum err open_check(struct node_restore_run *self)
     self->check = NULL;
     restore_rows_done(&self->rows);
     restore_rows_init(&self->rows);
+    payloads_import_free(self->messages);
+    self->messages = payloads_import_new(&(struct payloads_backup_file){read_upload, self},
+                                         &self->parts.list[self->part]);
     return snapshot_upload_check(self->upload, &self->parts.list[self->part], &self->check,
                                  &self->note);
 }
@@ -154,7 +189,13 @@ static enum err verify_part(struct node_restore_run *self)
         }
     }
     if (err == ERR_OK) {
-        self->groups[self->part] = snapshot_check_info(self->check)->group;
+        self->groups[self->part] = self->backed_up = snapshot_check_info(self->check)->group;
+        self->has_streams[self->part] = payloads_import_has_streams(self->messages);
+    }
+    while (err == ERR_OK && self->messages != NULL) {
+        err = progress_is_canceled(&self->job.progress) ? ERR_CANCELED : take_messages(self);
+        progress_add(&self->job.progress, self->rows.commands.len);
+        restore_rows_clear(&self->rows);
     }
     bool meta = err == ERR_OK && self->groups[self->part] == META_GROUP;
     if (err == ERR_OK && meta != (self->part == 0)) {
@@ -171,6 +212,7 @@ static enum err verify(struct node_restore_run *self)
     }
     if (err == ERR_OK) {
         self->groups = mem_alloc_array(self->parts.count, sizeof(*self->groups));
+        self->has_streams = mem_alloc_array(self->parts.count, sizeof(*self->has_streams));
     }
     for (self->part = 0; err == ERR_OK && self->part < self->parts.count; self->part++) {
         err = verify_part(self);
@@ -214,11 +256,12 @@ static enum err read_rows(struct node_restore_run *self)
         bool done = false;
         err = snapshot_check_some(self->check, 1, &rows, &read, &done, &self->note);
         if (done) {
+            self->backed_up = snapshot_check_info(self->check)->group;
             snapshot_check_close(self->check);
             self->check = NULL;
         }
     }
-    return err;
+    return err == ERR_OK && self->check == NULL ? take_messages(self) : err;
 }
 
 /* ---- the end --------------------------------------------------------------------------------- */
@@ -233,6 +276,8 @@ static void restore_free(struct node_restore_run *self)
     snapshot_check_close(self->check);
     snapshot_parts_done(&self->parts);
     mem_free(self->groups);
+    mem_free(self->has_streams);
+    payloads_import_free(self->messages);
     snapshot_upload_close(self->upload);
     restore_rows_done(&self->rows);
     buf_done(&self->piece);
@@ -512,6 +557,12 @@ static void on_groups(struct node_reading *reading, enum err err,
     for (uint32_t part = 1; part < self->parts.count && mapping->err == ERR_OK; part++) {
         struct group group;
         bool there = group_get(snapshot->txn, self->groups[part], &group) == ERR_OK;
+        if (!there && self->has_streams[part]) { /* the directory says where a stream is */
+            mapping->err = err_note_set(&self->note, ERR_CONFLICT,
+                                        "the backup has streams in data group %u, which the "
+                                        "cluster has not: restore it as a new cluster (--data)",
+                                        self->groups[part]);
+        }
         mapping->lacking += !there && used == mapping->free_count ? 1 : 0;
         if (!there && used < mapping->free_count) {
             self->groups[part] = mapping->free[used++];

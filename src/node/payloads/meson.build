@@ -1,5 +1,6 @@
 node_sources += files(
   'payloads.c',
+  'payloads_backup.c',
   'payloads_care.c',
   'payloads_lane.c',
   'payloads_mend.c',

@@ -53,7 +53,7 @@ static const enum metric_id payloads_metrics[PAYLOADS_METRICS] = {
 void payloads_count(struct payloads *payloads)
 {
     struct blocks_stats blocks = blocks_stats(payloads->blocks);
-    uint64_t doubts = 0;
+    uint64_t doubts = payloads->loading != 0 ? 1 : 0;
     payloads_lock(payloads);
     uint64_t tail = payloads->tail_bytes;
     LIST_FOREACH (link, &payloads->doubts) {
@@ -198,6 +198,7 @@ enum err payloads_open(const struct payloads_cfg *cfg, struct payloads **ret_pay
     (void)pthread_mutex_init(&payloads->lock, NULL);
     list_init(&payloads->tail_list);
     list_init(&payloads->doubts);
+    list_init(&payloads->exports);
     enum err err = payloads_dir_open(node_config(cfg->node)->data_dir, &payloads->disk, note);
     if (err == ERR_OK) {
         err =

@@ -1,7 +1,7 @@
 /* Payloads: the duties' care. Three jobs, the last two in steps:
  *
  *   the tail is written when it is long, or its messages are old
- *   all shelves are tidied, at most a fiftieth of the time
+ *   all shelves are tidied, with pauses by what that takes
  *   all are read again, at the scrubber's pace */
 #include "log/log.h"
 #include "payloads/payloads_priv.h"
@@ -16,7 +16,7 @@ enum {
 #define TICK       CLK_MS(100)
 #define TAIL_AGE   CLK_S(5) /* up to twice that a message stays in memory */
 #define PAUSE_MIN  CLK_S(1)
-#define PAUSE_MAX  CLK_S(30)
+#define PAUSE_MAX  CLK_S(10)
 #define SCRUB_WAIT CLK_S(1)
 
 /* A job that goes through all shelves. */
@@ -46,6 +46,7 @@ struct payloads_care {
     struct round tidy;
     clk_ns spent;
     bool again;
+    bool removes;     /* what it did last */
     uint64_t changes; /* of store and blocks when the last round began */
     enum err tidy_err;
     struct err_note tidy_note;
@@ -140,46 +141,54 @@ static enum err tidy_shelf(void *context, struct table_txn *txn)
     struct payloads *payloads = care->payloads;
     const struct blocks_key *key = &care->tidy.keys[care->tidy.at];
     struct payloads_rows rows;
+    struct blocks_span any;
     payloads_rows_init(&rows, txn, key);
-    if (rows.fate == PAYLOADS_GONE) {
+    payloads_rows_mind_backups(&rows, payloads);
+    care->again = care->again || rows.backups != NULL;
+    if (!rows.judge.next(&rows.judge, 1, &any)) {
         blocks_forget(payloads->blocks, key);
+        care->removes = true;
+        care->tidy.at++;
         return ERR_OK;
     }
     rows.judge.whole =
         rows.fate == PAYLOADS_THERE && payloads_is_whole(payloads, key->group, false);
     enum err err = blocks_tidy(payloads->blocks, key, &rows.judge, &care->tidy_note);
     care->again = care->again || rows.judge.again;
+    care->removes = rows.judge.busy;
+    care->tidy.at += care->removes ? 0 : 1;
     return err;
 }
 
+/* What removes files is not counted as time spent: it does not come again. */
 static void tidy_some(struct job *job)
 {
     struct payloads_care *care = CONTAINER_OF(job, struct payloads_care, tidy.job);
     struct round *round = &care->tidy;
-    clk_ns begun = loop_clock();
-    bool more = true;
+    clk_ns now = loop_clock();
     care->tidy_err = ERR_OK;
-    while (more && care->tidy_err == ERR_OK && loop_clock() - begun < PAYLOADS_STEP) {
-        if (blocks_sweep(care->payloads->blocks)) {
-            care->again = true;
-        } else if (round->at < round->count) {
+    for (clk_ns until = now + PAYLOADS_STEP; now < until && care->tidy_err == ERR_OK;) {
+        clk_ns before = now;
+        care->removes = blocks_sweep(care->payloads->blocks);
+        if (!care->removes && round->at == round->count) {
+            return;
+        }
+        if (!care->removes) {
             care->tidy_err =
                 store_look(care->payloads->store, round->keys[round->at].group, tidy_shelf, care);
-            round->at++;
-        } else {
-            more = false;
         }
+        now = loop_clock();
+        care->spent += care->removes ? 0 : now - before;
     }
-    care->again = care->again || more;
-    care->spent += loop_clock() - begun;
 }
 
 static void on_tidied(struct job *job)
 {
     struct payloads_care *care = CONTAINER_OF(job, struct payloads_care, tidy.job);
     clk_ns pause = care->spent * TIDY_PART;
-    pause = pause < PAUSE_MIN || care->again || care->payloads->is_short ? PAUSE_MIN : pause;
-    if (round_ends(&care->tidy)) {
+    pause = pause < PAUSE_MIN || care->payloads->is_short ? PAUSE_MIN : pause;
+    care->tidy.working = false;
+    if (!care->removes && round_ends(&care->tidy)) {
         care->tidy.due = care_now(care) + (pause < PAUSE_MAX ? pause : PAUSE_MAX);
     }
     if (care->tidy_err != ERR_OK) {

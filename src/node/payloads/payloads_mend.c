@@ -71,6 +71,12 @@ void payloads_compare(struct payloads *payloads, raft_group_id group)
     payloads_unlock(payloads);
 }
 
+void payloads_loading(struct payloads *payloads, raft_group_id group)
+{
+    payloads_compare(payloads, payloads->loading);
+    payloads->loading = group >= GROUP_FIRST_ID ? group : 0;
+}
+
 void payloads_doubts_drop(struct payloads *payloads, raft_group_id group)
 {
     payloads_lock(payloads);
@@ -88,7 +94,8 @@ bool payloads_is_whole(struct payloads *payloads, raft_group_id group, bool or_h
 {
     payloads_lock(payloads);
     const struct payloads_doubt *doubt = doubt_of(payloads, group);
-    bool whole = (doubt == NULL || (or_hopeless && doubt->hopeless)) &&
+    bool whole = payloads->loading != group &&
+                 (doubt == NULL || (or_hopeless && doubt->hopeless)) &&
                  blocks_stats(payloads->blocks).doubts == payloads->blocks_doubts;
     payloads_unlock(payloads);
     return whole;
@@ -187,9 +194,7 @@ static enum err compare_some(void *context, struct table_txn *txn)
 {
     struct payloads_mend *mend = context;
     clk_ns until = loop_clock() + PAYLOADS_STEP;
-    uint64_t applied = 0;
-    enum err err = table_applied(txn, &applied);
-    err = err == ERR_OK && applied == 0 ? ERR_INCOMPLETE : err; /* its rows are being loaded */
+    enum err err = ERR_OK;
     while (err == ERR_OK && !mend->over && mend->span_count + mend->read.count == 0 &&
            loop_clock() < until) {
         err = compare_next(mend, txn);

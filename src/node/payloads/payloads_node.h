@@ -55,7 +55,9 @@ void payloads_put(struct payloads *payloads, raft_group_id group,
 /* Between two transactions. ERR_NO_SPACE, ERR_IO, ERR_FULL: the tail is full and cannot be
  * written. */
 ERR_CHECKED enum err payloads_make_room(struct payloads *payloads, struct err_note *note);
-/* The group's rows are about to be other ones, or have become so: see invariant 4. Any thread. */
+/* The group's rows are loaded from a snapshot, until the next call; 0: nobody's. */
+void payloads_loading(struct payloads *payloads, raft_group_id group);
+/* The group's rows have become other ones: see invariant 4. Any thread. */
 void payloads_compare(struct payloads *payloads, raft_group_id group);
 /* The replica has ended, and its rows have gone. */
 void payloads_drop(struct payloads *payloads, raft_group_id group);

@@ -6,7 +6,8 @@
  *   payloads_read.c    reads of an edge: tail, blocks, other replicas
  *   payloads_lane.c    what replicas ask each other
  *   payloads_mend.c    the duties: what a replica lacks is found and fetched
- *   payloads_care.c    the duties: the tail is written, space comes back, the scrubber reads */
+ *   payloads_care.c    the duties: the tail is written, space comes back, the scrubber reads
+ *   payloads_backup.c  the messages of a backup */
 #ifndef PAYLOADS_PAYLOADS_PRIV_H
 #define PAYLOADS_PAYLOADS_PRIV_H
 
@@ -73,9 +74,12 @@ struct payloads {
     uint64_t put_bytes;     /* ever */
     uint64_t tail_bytes;
     struct list doubts;
+    struct list exports;
     uint64_t doubt_versions;
     uint64_t blocks_doubts; /* those of blocks_stats that `doubts` has taken in */
 
+    _Atomic uint32_t export_count;
+    _Atomic raft_group_id loading;
     atomic_bool is_short;
     _Atomic uint64_t fetched_bytes;
     _Atomic uint64_t unreadable;
@@ -121,12 +125,16 @@ struct payloads_rows {
     struct blocks_judge judge;
     struct table_txn *txn;
     enum payloads_fate fate;
-    struct stream stream; /* THERE */
+    struct stream stream;     /* THERE */
+    struct payloads *backups; /* NULL: they want nothing */
+    struct blocks_key key;
 };
 
 /* txn: of the key's group; borrowed. */
 void payloads_rows_init(struct payloads_rows *rows, struct table_txn *txn,
                         const struct blocks_key *key);
+/* What backups under way have yet to read is wanted too. After the snapshot of txn was taken. */
+void payloads_rows_mind_backups(struct payloads_rows *rows, struct payloads *payloads);
 /* *known: zeroes at first, and kept between calls: ascending sequences cost one look for many. */
 bool payloads_rows_want(struct payloads_rows *rows, struct blocks_span *known, uint64_t seq);
 
@@ -200,6 +208,11 @@ void payloads_mend_stop(struct payloads *payloads);
 void payloads_doubts_drop(struct payloads *payloads, raft_group_id group);
 /* Whether the replica is known to lack nothing; or only what nobody has. Any thread. */
 bool payloads_is_whole(struct payloads *payloads, raft_group_id group, bool or_hopeless);
+
+/* payloads_backup.c */
+/* As blocks_judge.next, for the backups under way and what *span has, if `any`. */
+bool payloads_exports_next(struct payloads *payloads, const struct blocks_key *key, uint64_t from,
+                           bool any, struct blocks_span *span);
 
 /* payloads_care.c */
 void payloads_care_start(struct payloads *payloads);

@@ -24,7 +24,10 @@ static bool rows_next(struct blocks_judge *judge, uint64_t from, struct blocks_s
         span.mask |= mask_above(rows->stream.last, span.first);
     }
     *ret_span = span;
-    return rows->fate != PAYLOADS_GONE;
+    bool any = rows->fate != PAYLOADS_GONE;
+    return rows->backups != NULL
+               ? payloads_exports_next(rows->backups, &rows->key, from, any, ret_span)
+               : any;
 }
 
 /* ERR_NOT_FOUND: no restore that is under way has made it. */
@@ -46,7 +49,8 @@ void payloads_rows_init(struct payloads_rows *rows, struct table_txn *txn,
                         const struct blocks_key *key)
 {
     uint64_t applied = 0;
-    *rows = (struct payloads_rows){.judge.next = rows_next, .txn = txn, .fate = PAYLOADS_UNKNOWN};
+    *rows = (struct payloads_rows){
+        .judge.next = rows_next, .txn = txn, .fate = PAYLOADS_UNKNOWN, .key = *key};
     if (table_applied(txn, &applied) != ERR_OK || applied < key->born) {
         return;
     }
@@ -57,6 +61,11 @@ void payloads_rows_init(struct payloads_rows *rows, struct table_txn *txn,
                find_restored(txn, key) == ERR_NOT_FOUND) {
         rows->fate = PAYLOADS_GONE;
     }
+}
+
+void payloads_rows_mind_backups(struct payloads_rows *rows, struct payloads *payloads)
+{
+    rows->backups = payloads->export_count > 0 ? payloads : NULL;
 }
 
 bool payloads_rows_want(struct payloads_rows *rows, struct blocks_span *known, uint64_t seq)

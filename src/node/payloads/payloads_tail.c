@@ -220,6 +220,7 @@ static enum err write_front(struct writing *w, const struct blocks_key *key, str
     size_t live = 0;
     store_read_tables(w->payloads->writer_view, key->group, &txn);
     payloads_rows_init(&rows, &txn, key);
+    payloads_rows_mind_backups(&rows, w->payloads);
     for (size_t i = 0; i < w->count; i++) {
         const struct kept *kept = w->kept[i];
         if (payloads_rows_want(&rows, &known, kept->seq)) {

@@ -4,7 +4,8 @@
  *   is GET groups/ID/snapshot?file=N&offset=M    the next ones of that file; none: it ends there
  *
  * In pieces, so that a node without a replica can pass it on. A file that is gone in between (two
- * newer ones were written) is a 409: begin again. */
+ * newer ones were written) is a 409: begin again. From its size on (X-Flotilla-Size) come the
+ * messages of its streams, if there are any; then a 409 also follows from a pause of 30 s. */
 #include "api/api_priv.h"
 #include "text/text.h"
 
@@ -37,7 +38,13 @@ static void refuse(struct piece *piece, enum err err)
 {
     leave(piece);
     web_op_end(&piece->op);
-    web_refuse(piece->op.door, piece->op.request, err, NULL);
+    if (err == ERR_INCOMPLETE) {
+        web_refuse(piece->op.door, piece->op.request, ERR_FULL,
+                   "this replica lacks messages (see messages_missing in its log): try again when "
+                   "it has fetched them, or ask another node");
+    } else {
+        web_refuse(piece->op.door, piece->op.request, err, NULL);
+    }
 }
 
 static void on_piece(struct node_backup *backup, enum err err, struct bytes bytes)
@@ -48,14 +55,17 @@ static void on_piece(struct node_backup *backup, enum err err, struct bytes byte
         return;
     }
     char digits[TEXT_U64_MAX];
-    struct http_field field = {BYTES_LITERAL("X-Flotilla-Index"), text_u64(backup->index, digits)};
+    char size[TEXT_U64_MAX];
+    const struct http_field fields[] = {
+        {BYTES_LITERAL("X-Flotilla-Index"), text_u64(backup->index, digits)},
+        {BYTES_LITERAL("X-Flotilla-Size"), text_u64(backup->size, size)}};
     leave(piece);
     web_op_end(&piece->op);
     http_respond(piece->op.request,
                  &(struct http_answer){.status = 200,
                                        .content_type = BYTES_LITERAL("application/octet-stream"),
-                                       .fields = &field,
-                                       .field_count = 1,
+                                       .fields = fields,
+                                       .field_count = 2,
                                        .body = bytes});
 }
 

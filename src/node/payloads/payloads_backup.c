@@ -1,0 +1,490 @@
+/* Payloads: the messages of a backup. See payloads_backup.h. */
+#include "payloads/payloads_backup.h"
+
+#include "log/log.h"
+#include "payloads/payloads_priv.h"
+
+enum {
+    RECORDS_ENOUGH = 512 * 1024,
+    RECORDS_MAX = RECORDS_ENOUGH + BLOCKS_RECORD_HEAD + BLOCKS_MESSAGE_MAX
+};
+
+/* ---- the live messages of a snapshot --------------------------------------------------------- */
+
+struct listed_stream {
+    uint64_t id;
+    uint64_t born;
+    uint64_t shelf;
+    size_t begin; /* of its spans */
+    size_t end;
+};
+
+/* Streams and spans ascend, as the rows do. Spans are aligned, and not empty. */
+struct live_list {
+    uint8_t side;
+    struct listed_stream *streams;
+    size_t stream_count;
+    struct blocks_span *spans;
+    size_t span_count;
+};
+
+struct list_place {
+    size_t stream;
+    size_t span;
+    uint64_t done; /* of its mask */
+};
+
+/* The array has room for one more: it doubles at each power of two. */
+static void *with_room(void *array, size_t count, size_t each)
+{
+    return (count & (count - 1)) == 0 ? mem_resize(array, (2 * count + 1) * each) : array;
+}
+
+/* NULL: the list has no such stream. */
+static struct listed_stream *listed_of(const struct live_list *list, uint64_t id)
+{
+    size_t low = 0;
+    size_t high = list->stream_count;
+    while (low < high) {
+        size_t middle = low + (high - low) / 2;
+        if (list->streams[middle].id == id) {
+            return &list->streams[middle];
+        }
+        low = list->streams[middle].id < id ? middle + 1 : low;
+        high = list->streams[middle].id > id ? middle : high;
+    }
+    return NULL;
+}
+
+static enum err list_row(void *context, enum table_id stored, struct bytes key, struct bytes value)
+{
+    struct live_list *list = context;
+    struct table_applied applied;
+    struct stream stream;
+    struct stream_live_row row;
+    enum table_id table;
+    if (stored == TABLE_META && table_applied_row(key, value, &applied)) {
+        list->side = applied.side;
+    }
+    if (!table_in_state(stored, list->side, &table)) {
+        return ERR_OK;
+    }
+    if (table == TABLE_STREAMS) {
+        if (!stream_of_row(key, value, &stream)) {
+            return ERR_CORRUPT;
+        }
+        list->streams = with_room(list->streams, list->stream_count, sizeof(list->streams[0]));
+        list->streams[list->stream_count++] =
+            (struct listed_stream){.id = stream.id, .born = stream.born, .shelf = stream.shelf};
+    }
+    bool is_range = table == TABLE_STREAM_PARTS && stream_live_of_row(key, value, &row);
+    struct listed_stream *listed = is_range ? listed_of(list, row.id) : NULL;
+    for (size_t i = 0; listed != NULL && listed->shelf == row.shelf && i < STREAM_RANGE / 64; i++) {
+        if (row.live[i] != 0) {
+            list->spans = with_room(list->spans, list->span_count, sizeof(list->spans[0]));
+            listed->begin = listed->end == 0 ? list->span_count : listed->begin;
+            list->spans[list->span_count++] = (struct blocks_span){row.first + 64 * i, row.live[i]};
+            listed->end = list->span_count;
+        }
+    }
+    return ERR_OK;
+}
+
+/* The message at that place, which moves on; false: there is no more. */
+static bool list_next(const struct live_list *list, struct list_place *place, uint64_t *ret_seq)
+{
+    if (place->span == list->span_count) {
+        return false;
+    }
+    while (list->streams[place->stream].end <= place->span) {
+        place->stream++;
+    }
+    const struct blocks_span *span = &list->spans[place->span];
+    int bit = __builtin_ctzll(span->mask & ~place->done);
+    *ret_seq = span->first + (uint64_t)bit;
+    place->done |= UINT64_C(1) << bit;
+    if (place->done == span->mask) {
+        place->done = 0;
+        place->span++;
+    }
+    return true;
+}
+
+/* Of the message that list_next gave last. */
+static struct blocks_key key_at(const struct live_list *list, const struct list_place *place,
+                                raft_group_id group)
+{
+    return (struct blocks_key){group, list->streams[place->stream].id,
+                               list->streams[place->stream].born};
+}
+
+/* As blocks_judge.next. */
+static bool list_from(const struct live_list *list, const struct blocks_key *key, uint64_t from,
+                      struct blocks_span *ret_span)
+{
+    const struct listed_stream *listed = listed_of(list, key->stream);
+    if (listed == NULL || listed->born != key->born) {
+        return false;
+    }
+    size_t low = listed->begin;
+    size_t high = listed->end;
+    while (low < high) {
+        size_t middle = low + (high - low) / 2;
+        struct blocks_span span = list->spans[middle];
+        bool before = span.first < from && blocks_span_at(span, from) == 0;
+        low = before ? middle + 1 : low;
+        high = before ? high : middle;
+    }
+    if (low == listed->end) {
+        return false;
+    }
+    uint64_t first = list->spans[low].first > from ? list->spans[low].first : from;
+    first += (uint64_t)__builtin_ctzll(blocks_span_at(list->spans[low], first));
+    *ret_span = (struct blocks_span){first, blocks_span_at(list->spans[low], first)};
+    ret_span->mask |= low + 1 < listed->end ? blocks_span_at(list->spans[low + 1], first) : 0;
+    return true;
+}
+
+static void list_done(struct live_list *list)
+{
+    mem_free(list->streams);
+    mem_free(list->spans);
+}
+
+/* ---- into a backup --------------------------------------------------------------------------- */
+
+struct payloads_export {
+    struct list link; /* in payloads->exports; as `chosen` under its lock */
+    struct payloads *payloads;
+    raft_group_id group;
+    bool chosen;
+    struct live_list list;
+    struct list_place place;
+    struct buf records; /* from `given` on they are still to be given */
+    size_t given;
+    /* While it reads: */
+    struct blocks_key key;
+    struct blocks_reader reader;
+    bool lacks;
+};
+
+struct payloads_export *payloads_export_new(struct payloads *payloads, raft_group_id group)
+{
+    struct payloads_export *export = mem_alloc(sizeof(*export));
+    export->payloads = payloads;
+    export->group = group;
+    buf_init(&export->records, RECORDS_MAX);
+    payloads_lock(payloads);
+    list_push_back(&payloads->exports, &export->link);
+    payloads->export_count++;
+    payloads_unlock(payloads);
+    return export;
+}
+
+void payloads_export_free(struct payloads_export *export)
+{
+    if (export == NULL) {
+        return;
+    }
+    payloads_lock(export->payloads);
+    list_remove(&export->link);
+    export->payloads->export_count--;
+    payloads_unlock(export->payloads);
+    list_done(&export->list);
+    buf_done(&export->records);
+    mem_free(export);
+}
+
+bool payloads_exports_next(struct payloads *payloads, const struct blocks_key *key, uint64_t from,
+                           bool any, struct blocks_span *span)
+{
+    payloads_lock(payloads);
+    LIST_FOREACH (link, &payloads->exports) {
+        const struct payloads_export *export = CONTAINER_OF(link, struct payloads_export, link);
+        struct blocks_span kept = {from, UINT64_MAX};
+        if (export->group != key->group ||
+            (export->chosen && !list_from(&export->list, key, from, &kept))) {
+            continue;
+        }
+        uint64_t first = any && span->first < kept.first ? span->first : kept.first;
+        span->mask = (any ? blocks_span_at(*span, first) : 0) | blocks_span_at(kept, first);
+        span->first = first;
+        any = true;
+    }
+    payloads_unlock(payloads);
+    return any;
+}
+
+enum err payloads_export_choose(struct payloads_export *export, struct snapshot_dir *dir,
+                                const char *name, bool *ret_any)
+{
+    const struct snapshot_rows rows = {.row = list_row, .context = &export->list};
+    struct snapshot_info info;
+    struct err_note note = {{0}};
+    CHECK(!export->chosen);
+    enum err err = snapshot_read_rows(dir, name, NULL, &rows, &info, &note);
+    payloads_lock(export->payloads);
+    export->chosen = true;
+    payloads_unlock(export->payloads);
+    *ret_any = export->list.span_count > 0;
+    if (err != ERR_OK || !*ret_any) {
+        return err;
+    }
+    /* A snapshot that came from another node, or was found at the start, has not done that. */
+    err = payloads_tail_write(export->payloads, export->group, UINT64_MAX, &note);
+    return err == ERR_OK ? buf_append(&export->records, SNAPSHOT_MESSAGES_MAGIC) : err;
+}
+
+static bool export_take(struct blocks_reader *reader, size_t at, const struct bytes *bytes)
+{
+    struct payloads_export *export = CONTAINER_OF(reader, struct payloads_export, reader);
+    struct blocks_message message = {0};
+    export->lacks = bytes == NULL;
+    if (export->lacks) {
+        log_event(LOG_MESSAGES_MISSING, "group=%u stream_id=%llu seq=%llu for=backup",
+                  export->group, (unsigned long long)export->key.stream,
+                  (unsigned long long)reader->seqs[at]);
+        return false;
+    }
+    (void)list_next(&export->list, &export->place, &message.seq);
+    message.bytes = *bytes;
+    enum err err = blocks_record_encode(&export->key, &message, &export->records);
+    CHECK(err == ERR_OK);
+    return export->records.len < RECORDS_ENOUGH;
+}
+
+static enum err export_more(struct payloads_export *export)
+{
+    uint64_t seqs[PAYLOADS_READ_MAX];
+    struct list_place ahead = export->place;
+    size_t count = 0;
+    size_t stream = 0;
+    while (count < PAYLOADS_READ_MAX && list_next(&export->list, &ahead, &seqs[count]) &&
+           (count == 0 || ahead.stream == stream)) {
+        stream = ahead.stream;
+        export->key = key_at(&export->list, &ahead, export->group);
+        count++;
+    }
+    buf_clear(&export->records);
+    export->given = 0;
+    export->reader = (struct blocks_reader){.seqs = seqs, .count = count, .take = export_take};
+    enum err err =
+        count > 0 ? blocks_read(export->payloads->blocks, &export->key, &export->reader) : ERR_OK;
+    export->reader.seqs = NULL;
+    if (export->lacks) {
+        payloads_compare(export->payloads, export->group);
+    }
+    return export->lacks ? ERR_INCOMPLETE : err;
+}
+
+enum err payloads_export_read(struct payloads_export *export, uint8_t *dest, size_t len,
+                              size_t *ret_len)
+{
+    size_t done = 0;
+    enum err err = ERR_OK;
+    while (done < len) {
+        err = export->given == export->records.len ? export_more(export) : ERR_OK;
+        size_t part = export->records.len - export->given;
+        if (err != ERR_OK || part == 0) {
+            break;
+        }
+        part = part < len - done ? part : len - done;
+        memcpy(dest + done, export->records.data + export->given, part);
+        export->given += part;
+        done += part;
+    }
+    *ret_len = done;
+    return err;
+}
+
+/* ---- out of one ------------------------------------------------------------------------------ */
+
+struct payloads_import {
+    struct payloads_backup_file file;
+    uint64_t offset; /* of what is read next */
+    uint64_t end;
+    struct live_list list;
+    struct list_place place;
+    struct buf records; /* from `taken` on they are still to be taken */
+    size_t taken;
+};
+
+struct payloads_import *payloads_import_new(const struct payloads_backup_file *file,
+                                            const struct snapshot_part *part)
+{
+    struct payloads_import *import = mem_alloc(sizeof(*import));
+    import->file = *file;
+    import->end = part->offset + part->size + part->messages;
+    import->offset =
+        part->messages > 0 ? part->offset + part->size + SNAPSHOT_MESSAGES_MAGIC.len : import->end;
+    buf_init(&import->records, RECORDS_MAX);
+    return import;
+}
+
+void payloads_import_free(struct payloads_import *import)
+{
+    if (import != NULL) {
+        list_done(&import->list);
+        buf_done(&import->records);
+        mem_free(import);
+    }
+}
+
+enum err payloads_import_row(struct payloads_import *import, enum table_id stored, struct bytes key,
+                             struct bytes value)
+{
+    return list_row(&import->list, stored, key, value);
+}
+
+bool payloads_import_has_streams(const struct payloads_import *import)
+{
+    return import->list.stream_count > 0;
+}
+
+/* So many bytes are there to be taken. ERR_CORRUPT: the part does not have them. */
+static enum err import_fill(struct payloads_import *import, uint64_t bytes, struct err_note *note)
+{
+    size_t has = import->records.len - import->taken;
+    uint64_t left = import->end - import->offset;
+    if (has >= bytes) {
+        return ERR_OK;
+    }
+    if (bytes > BLOCKS_RECORD_HEAD + STREAM_STORED_MAX || bytes - has > left) {
+        return ERR_CORRUPT;
+    }
+    size_t len = (size_t)(bytes - has) + RECORDS_ENOUGH;
+    len = len < left ? len : (size_t)left;
+    buf_consume(&import->records, import->taken);
+    import->taken = 0;
+    enum err err =
+        import->file.read(import->file.context, import->offset, len, &import->records, note);
+    import->offset += len;
+    return err == ERR_OK && import->records.len != has + len ? ERR_CORRUPT : err;
+}
+
+enum err payloads_import_next(struct payloads_import *import, raft_group_id group,
+                              struct blocks_key *ret_key, struct blocks_message *ret_message,
+                              struct err_note *note)
+{
+    uint64_t seq = 0;
+    if (!list_next(&import->list, &import->place, &seq)) {
+        return import->offset == import->end && import->taken == import->records.len
+                   ? ERR_NOT_FOUND
+                   : err_note_set(note, ERR_CORRUPT,
+                                  "the backup: group %u has messages that no stream knows", group);
+    }
+    struct stream_message parts;
+    *ret_key = key_at(&import->list, &import->place, group);
+    enum err err = import_fill(import, BLOCKS_RECORD_HEAD, note);
+    uint64_t bytes = err == ERR_OK ? blocks_record_bytes(import->records.data + import->taken) : 0;
+    err = err == ERR_OK ? import_fill(import, bytes, note) : err;
+    if (err == ERR_OK &&
+        blocks_record_decode(ret_key, bytes_of(import->records.data + import->taken, bytes),
+                             ret_message) &&
+        seq > 0 && ret_message->seq == seq && stream_message_decode(ret_message->bytes, &parts)) {
+        import->taken += bytes;
+        return ERR_OK;
+    }
+    return err != ERR_OK && err != ERR_CORRUPT
+               ? err
+               : err_note_set(note, ERR_CORRUPT,
+                              "the backup: message %llu of the stream with the id %llu in group "
+                              "%u is damaged or missing",
+                              (unsigned long long)seq, (unsigned long long)ret_key->stream, group);
+}
+
+/* Messages of one stream on their way into blocks. */
+struct gathered {
+    struct blocks *blocks; /* NULL: nowhere */
+    struct blocks_key key;
+    struct arena bytes;
+    size_t count;
+    struct blocks_message messages[PAYLOADS_READ_MAX];
+};
+
+static enum err import_into(struct payloads_import *import, raft_group_id group, struct gathered *g,
+                            struct err_note *note)
+{
+    for (;;) {
+        struct blocks_key key = {0};
+        struct blocks_message message = {0};
+        enum err err = payloads_import_next(import, group, &key, &message, note);
+        bool over = err == ERR_NOT_FOUND;
+        if (g->count > 0 && (over || err == ERR_OK) &&
+            (!blocks_key_eq(&key, &g->key) || g->count == PAYLOADS_READ_MAX ||
+             g->bytes.used >= RECORDS_ENOUGH)) {
+            err = blocks_append(g->blocks, &g->key, BLOCKS_OLD, g->messages, g->count, note);
+            arena_reset(&g->bytes);
+            g->count = 0;
+        }
+        if (over || err != ERR_OK) {
+            return err == ERR_NOT_FOUND ? ERR_OK : err;
+        }
+        if (g->blocks != NULL) {
+            message.bytes.data = arena_dup(&g->bytes, message.bytes);
+            g->messages[g->count++] = message;
+            g->key = key;
+        }
+    }
+}
+
+static enum err import_all(struct payloads_import *import, raft_group_id group,
+                           const char *data_dir, struct err_note *note)
+{
+    struct gathered *g = mem_alloc(sizeof(*g));
+    struct disk_loop *disk = NULL;
+    arena_init(&g->bytes, RECORDS_ENOUGH, 2 * (size_t)RECORDS_MAX);
+    enum err err = data_dir != NULL ? payloads_dir_open(data_dir, &disk, note) : ERR_OK;
+    if (disk != NULL) {
+        err = blocks_open(disk_loop_base(disk), BLOCKS_FILE_BYTES, &g->blocks, note);
+    }
+    err = err == ERR_OK ? import_into(import, group, g, note) : err;
+    err = err == ERR_OK && g->blocks != NULL ? blocks_sync(g->blocks, group, note) : err;
+    blocks_close(g->blocks);
+    disk_loop_close(disk);
+    arena_done(&g->bytes);
+    mem_free(g);
+    return err;
+}
+
+struct part_reading {
+    const struct snapshot_rows *rows; /* NULL: nobody else wants them */
+    struct payloads_import *import;
+    struct snapshot_source *source;
+};
+
+static enum err part_row(void *context, enum table_id stored, struct bytes key, struct bytes value)
+{
+    const struct part_reading *r = context;
+    enum err err = r->rows != NULL ? r->rows->row(r->rows->context, stored, key, value) : ERR_OK;
+    return err == ERR_OK ? payloads_import_row(r->import, stored, key, value) : err;
+}
+
+static enum err part_bytes(void *context, uint64_t offset, size_t len, struct buf *to,
+                           struct err_note *note)
+{
+    const struct part_reading *r = context;
+    size_t got = 0;
+    enum err err = buf_reserve(to, len);
+    err = err == ERR_OK ? snapshot_source_read(r->source, offset, to->data + to->len, len, &got)
+                        : err;
+    to->len += got;
+    return err == ERR_OK ? ERR_OK : err_note_set(note, err, "the backup: %s", err_text(err));
+}
+
+enum err payloads_backup_read(const struct payloads_backup_part *from,
+                              const struct snapshot_rows *rows, const char *data_dir,
+                              struct snapshot_info *ret_info, struct err_note *note)
+{
+    struct part_reading r = {.rows = rows};
+    r.import = payloads_import_new(&(struct payloads_backup_file){part_bytes, &r}, from->part);
+    enum err err = snapshot_read_rows(from->dir, from->name, from->part,
+                                      &(struct snapshot_rows){part_row, &r}, ret_info, note);
+    if (err == ERR_OK && from->part->messages > 0) {
+        err = snapshot_source_open(from->dir, from->name, &r.source);
+    }
+    err = err == ERR_OK ? import_all(r.import, ret_info->group, data_dir, note) : err;
+    snapshot_source_close(r.source);
+    payloads_import_free(r.import);
+    return err;
+}
