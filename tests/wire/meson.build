@@ -138,6 +138,8 @@ test('wire_consul_move', python, args: [files('consul_move_test.py'), flotilla_e
 # The NATS door.
 test('wire_nats_door', python, args: [files('nats_door_test.py'), flotilla_exe], env: wire_env, suite: 'wire',
   protocol: 'tap', timeout: 300)
+test('wire_nats_deliver', python, args: [files('nats_deliver_test.py'), flotilla_exe], env: wire_env, suite: 'wire',
+  protocol: 'tap', timeout: 300)
 # Eureka's protocol.
 test('wire_eureka', python, args: [files('eureka_test.py'), flotilla_exe], env: wire_env, suite: 'wire',
   protocol: 'tap', timeout: 300)

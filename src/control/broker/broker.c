@@ -139,8 +139,9 @@ static inline void end_delivery(struct broker *broker, const struct delivery *de
 
 static inline bool offer(struct broker_sub *sub, const struct delivery *delivery)
 {
-    if (delivery->from == NULL ? sub->local
-                               : sub->client == delivery->from && sub->client->no_echo) {
+    if (delivery->from == NULL || delivery->from->is_answering
+            ? sub->local
+            : sub->client == delivery->from && sub->client->no_echo) {
         return false;
     }
     return sub->deliver(sub, delivery->msg);

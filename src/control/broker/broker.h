@@ -53,7 +53,8 @@ struct broker_msg {
 struct broker_client {
     /* After broker_must_wait was true: ask again. Never inside a call of the broker's. */
     void (*resume)(struct broker_client *client);
-    bool no_echo; /* its subscriptions do not get what it publishes */
+    bool no_echo;      /* its subscriptions do not get what it publishes */
+    bool is_answering; /* local subscriptions do not get it either, as of answers */
     /* private: */
     bool may_wait;
     bool is_held;

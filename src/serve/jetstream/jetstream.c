@@ -1,6 +1,7 @@
 /* JetStream: the door's life on all edges. See jetstream.h. */
 #include "jetstream/jetstream.h"
 
+#include "jetstream/deliver.h"
 #include "jetstream/js_hold.h"
 #include "jetstream/js_home.h"
 #include "jetstream/js_metrics.h"
@@ -36,6 +37,7 @@ static void open_js_edge(void *self)
     list_init(&edge->held);
     list_init(&edge->gets);
     list_init(&edge->surveys);
+    deliver_open(edge);
     js_api_open(edge);
     js_pass_open(edge);
     js_directory_open(edge);
@@ -52,6 +54,7 @@ static void close_js_edge(void *self)
     js_hold_close(edge);
     js_directory_close(edge);
     js_api_close(edge);
+    deliver_close(edge);
     broker_leave(&edge->client);
     buf_done(&edge->answer);
     buf_done(&edge->scratch);

@@ -1,6 +1,8 @@
 /* JetStream: which subject is whose. Each row is a local subscription of the edge.
  *
  * Who may use a row is who may publish to its subject: the door of NATS asks that. */
+#include "jetstream/deliver.h"
+#include "jetstream/js_consumer.h"
 #include "jetstream/js_hold.h"
 #include "jetstream/js_home.h"
 #include "jetstream/js_publish.h"
@@ -18,6 +20,9 @@ enum {
 
 /* clang-format off */
 static const struct js_route JS_ROUTES[] = {
+    {"$JS.ACK.>",                      NULL,                        JS_NO_REPLY_OK, deliver_on_ack},
+    {"$JS.FC.%s.%c.>",                 NULL,           JS_AT_HOME | JS_NO_REPLY_OK, deliver_on_flow},
+    {API "CONSUMER.MSG.NEXT.%s.%c",    NULL,                              0,        deliver_on_pull},
     {API "DIRECT.GET.%s.>",            NULL,                              READS,    js_on_direct},
     {API "DIRECT.GET.%s",              NULL,                              READS,    js_on_direct},
     {API "INFO",                       "account_info_response",           0,        js_on_account},
@@ -33,6 +38,14 @@ static const struct js_route JS_ROUTES[] = {
     {API "STREAM.LEADER.STEPDOWN.%s",  "stream_leader_stepdown_response", READS,    js_on_step_down},
     {API "STREAM.COPY.%s.>",           "pub_ack_response",                0,        js_on_copy},
     {API "STREAM.SKIP.%s.>",           "pub_ack_response",                0,        js_on_skip},
+    {API "CONSUMER.CREATE.%s",         "consumer_create_response",        READS,    js_consumer_on_create},
+    {API "CONSUMER.CREATE.%s.%c",      "consumer_create_response",        READS,    js_consumer_on_create},
+    {API "CONSUMER.CREATE.%s.%c.>",    "consumer_create_response",        READS,    js_consumer_on_create},
+    {API "CONSUMER.DURABLE.CREATE.%s.%c", "consumer_create_response",     READS,    js_consumer_on_durable},
+    {API "CONSUMER.INFO.%s.%c",        "consumer_info_response",          READS,    js_consumer_on_info},
+    {API "CONSUMER.NAMES.%s",          "consumer_names_response",         READS,    js_consumer_on_names},
+    {API "CONSUMER.LIST.%s",           "consumer_list_response",          READS,    js_consumer_on_list},
+    {API "CONSUMER.DELETE.%s.%c",      "consumer_delete_response",        READS,    js_consumer_on_delete},
     {JS_STATES_SUBJECT,                NULL,                READS | JS_OF_EDGES,    js_on_states},
 };
 

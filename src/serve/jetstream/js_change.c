@@ -5,6 +5,7 @@
  *
  * Each step may be done twice. Where a request ends before its last one, the home does the rest
  * (js_tend.c), and a client that asks again is told what there is. */
+#include "jetstream/advisory.h"
 #include "jetstream/js_hold.h"
 #include "jetstream/js_home.h"
 #include "jetstream/js_streams.h"
@@ -52,11 +53,15 @@ static void configure_group(const struct js_request *request, const struct strea
 
 static void on_stream_created(const struct js_request *request, const struct stream_result *result)
 {
+    if (result->flag) {
+        advisory_action(request->edge, ADVISORY_CREATED, request->stream_name, (struct bytes){0});
+    }
     configure_group(request, result);
 }
 
 static void on_stream_updated(const struct js_request *request, const struct stream_result *result)
 {
+    advisory_action(request->edge, ADVISORY_UPDATED, request->stream_name, (struct bytes){0});
     configure_group(request, result);
 }
 
@@ -190,6 +195,9 @@ static void on_stream_deleting(const struct js_request *request, const struct st
     if (!stream_entry_decode(result->more, &entry)) {
         js_refuse_err(request, ERR_UNKNOWN);
         return;
+    }
+    if (result->flag) {
+        advisory_action(edge, ADVISORY_DELETED, request->stream_name, (struct bytes){0});
     }
     const struct js_group *group = js_group_find(edge, entry.group);
     next.memo = entry.id;

@@ -6,7 +6,6 @@
 
 enum {
     STREAM_DESCRIPTION_MAX = 4096,
-    STREAM_METADATA_MAX = 128 * 1024,
     EXTRA_HEADERS_ONLY = 1,
     EXTRA_COMPRESSED = 2
 };
@@ -54,7 +53,7 @@ static const char *const COMPRESSION_WORDS[] = {"none", "s2", NULL};
 
 /* ---- fields ---------------------------------------------------------------------------------- */
 
-static const json_t *field_of_type(const json_t *object, const char *key, json_type type, bool *ok)
+const json_t *js_field_of_type(const json_t *object, const char *key, json_type type, bool *ok)
 {
     const json_t *value = json_object_get(object, key);
     if (value == NULL || json_is_null(value)) {
@@ -67,19 +66,19 @@ static const json_t *field_of_type(const json_t *object, const char *key, json_t
 
 void js_field_text(const json_t *object, const char *key, struct bytes *value, bool *ok)
 {
-    const json_t *field = field_of_type(object, key, JSON_STRING, ok);
+    const json_t *field = js_field_of_type(object, key, JSON_STRING, ok);
     *value = field != NULL ? json_in_text(field) : *value;
 }
 
 void js_field_flag(const json_t *object, const char *key, bool *value, bool *ok)
 {
-    const json_t *field = field_of_type(object, key, JSON_TRUE, ok);
+    const json_t *field = js_field_of_type(object, key, JSON_TRUE, ok);
     *value = field != NULL ? json_is_true(field) : *value;
 }
 
 void js_field_number(const json_t *object, const char *key, int64_t *value, bool *ok)
 {
-    const json_t *field = field_of_type(object, key, JSON_INTEGER, ok);
+    const json_t *field = js_field_of_type(object, key, JSON_INTEGER, ok);
     *value = field != NULL ? json_integer_value(field) : *value;
 }
 
@@ -91,9 +90,7 @@ void js_field_count(const json_t *object, const char *key, uint64_t *value, bool
     *value = (uint64_t)number;
 }
 
-/* Its place among the words; the first when it is missing. */
-static unsigned field_word(const json_t *object, const char *key, const char *const *words,
-                           bool *ok)
+unsigned js_field_word(const json_t *object, const char *key, const char *const *words, bool *ok)
 {
     struct bytes text = bytes_of_str(words[0]);
     js_field_text(object, key, &text, ok);
@@ -104,6 +101,30 @@ static unsigned field_word(const json_t *object, const char *key, const char *co
     }
     *ok = false;
     return 0;
+}
+
+const json_t *js_field_metadata(json_t *object, bool *ok)
+{
+    if (json_object_size(js_field_of_type(object, "metadata", JSON_OBJECT, ok)) == 0) {
+        return NULL;
+    }
+    json_t *metadata = json_object_get(object, "metadata");
+    for (void *at = json_object_iter(metadata); at != NULL;
+         at = json_object_iter_next(metadata, at)) {
+        *ok = *ok && json_is_string(json_object_iter_value(at));
+    }
+    return metadata;
+}
+
+static int add_metadata_text(const char *text, size_t size, void *to)
+{
+    return buf_append(to, bytes_of(text, size)) == ERR_OK ? 0 : -1;
+}
+
+bool js_metadata_write(const json_t *metadata, struct buf *to)
+{
+    return metadata == NULL ||
+           json_dump_callback(metadata, add_metadata_text, to, JSON_COMPACT | JSON_SORT_KEYS) == 0;
 }
 
 static bool is_plain_default(const json_t *value)
@@ -130,7 +151,7 @@ bool js_is_default(json_t *value)
 /* What was read and is not judged yet. */
 struct config_draft {
     struct js_extra extra;
-    json_t *metadata;
+    const json_t *metadata;
     int64_t max_age;
     int64_t window;
     int64_t replicas;
@@ -140,7 +161,7 @@ struct config_draft {
 
 static void read_stream_subjects(struct js_config *read, struct config_draft *draft, bool *ok)
 {
-    const json_t *list = field_of_type(read->root, "subjects", JSON_ARRAY, ok);
+    const json_t *list = js_field_of_type(read->root, "subjects", JSON_ARRAY, ok);
     struct writer w = writer_of(&read->subjects);
     for (size_t i = 0; i < json_array_size(list); i++) {
         struct bytes subject = json_in_text(json_array_get(list, i));
@@ -164,20 +185,14 @@ static void read_stream_mapping(const json_t *object, struct js_mapping *mapping
 
 static void read_stream_extra(json_t *root, struct config_draft *draft, bool *ok)
 {
-    const json_t *republish = field_of_type(root, "republish", JSON_OBJECT, ok);
+    const json_t *republish = js_field_of_type(root, "republish", JSON_OBJECT, ok);
     read_stream_mapping(republish, &draft->extra.republish, ok);
     js_field_flag(republish, "headers_only", &draft->extra.headers_only, ok);
-    read_stream_mapping(field_of_type(root, "subject_transform", JSON_OBJECT, ok),
+    read_stream_mapping(js_field_of_type(root, "subject_transform", JSON_OBJECT, ok),
                         &draft->extra.transform, ok);
     js_field_text(root, "description", &draft->extra.description, ok);
-    draft->extra.compressed = field_word(root, "compression", COMPRESSION_WORDS, ok) == 1;
-    if (json_object_size(field_of_type(root, "metadata", JSON_OBJECT, ok)) > 0) {
-        draft->metadata = json_object_get(root, "metadata");
-    }
-    for (void *at = json_object_iter(draft->metadata); at != NULL;
-         at = json_object_iter_next(draft->metadata, at)) {
-        *ok = *ok && json_is_string(json_object_iter_value(at));
-    }
+    draft->extra.compressed = js_field_word(root, "compression", COMPRESSION_WORDS, ok) == 1;
+    draft->metadata = js_field_metadata(root, ok);
 }
 
 static bool read_stream_fields(struct js_config *read, struct config_draft *draft)
@@ -196,9 +211,10 @@ static bool read_stream_fields(struct js_config *read, struct config_draft *draf
         js_field_flag(root, STREAM_FLAG_FIELDS[i].key,
                       (bool *)((char *)config + STREAM_FLAG_FIELDS[i].offset), &ok);
     }
-    config->retention = (enum stream_retention)field_word(root, "retention", RETENTION_WORDS, &ok);
-    config->discard_new = field_word(root, "discard", DISCARD_WORDS, &ok) == 1;
-    config->in_memory = field_word(root, "storage", STORAGE_WORDS, &ok) == 1;
+    config->retention =
+        (enum stream_retention)js_field_word(root, "retention", RETENTION_WORDS, &ok);
+    config->discard_new = js_field_word(root, "discard", DISCARD_WORDS, &ok) == 1;
+    config->in_memory = js_field_word(root, "storage", STORAGE_WORDS, &ok) == 1;
     js_field_count(root, "first_seq", &config->first_sequence, &ok);
     js_field_number(root, "max_age", &draft->max_age, &ok);
     js_field_number(root, "duplicate_window", &draft->window, &ok);
@@ -269,20 +285,13 @@ static const char *fault_of_draft(const struct stream_config *config,
     return draft->has_bad_subject ? "invalid subject" : fault_of_mappings(config, &draft->extra);
 }
 
-static int add_metadata_text(const char *text, size_t size, void *to)
-{
-    return buf_append(to, bytes_of(text, size)) == ERR_OK ? 0 : -1;
-}
-
 /* False: the metadata are too many. */
 static bool pack_stream_extra(struct js_config *read, const struct config_draft *draft)
 {
     const struct js_extra *extra = &draft->extra;
     struct buf metadata;
-    buf_init(&metadata, STREAM_METADATA_MAX);
-    bool fits =
-        draft->metadata == NULL || json_dump_callback(draft->metadata, add_metadata_text, &metadata,
-                                                      JSON_COMPACT | JSON_SORT_KEYS) == 0;
+    buf_init(&metadata, JS_METADATA_MAX);
+    bool fits = js_metadata_write(draft->metadata, &metadata);
     const struct bytes blobs[] = {extra->description,  buf_bytes(&metadata),  extra->republish.from,
                                   extra->republish.to, extra->transform.from, extra->transform.to};
     uint8_t flags =

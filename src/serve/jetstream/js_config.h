@@ -14,6 +14,10 @@
 #include "jetstream/js_request.h"
 #include "stream/stream.h"
 
+enum {
+    JS_METADATA_MAX = 128 * 1024
+};
+
 struct js_extra {
     struct bytes description;
     struct bytes metadata; /* a JSON object with sorted keys, or empty */
@@ -47,6 +51,14 @@ void js_field_text(const json_t *object, const char *key, struct bytes *value, b
 void js_field_flag(const json_t *object, const char *key, bool *value, bool *ok);
 void js_field_number(const json_t *object, const char *key, int64_t *value, bool *ok);
 void js_field_count(const json_t *object, const char *key, uint64_t *value, bool *ok);
+/* NULL unless it is there, and of this type. */
+const json_t *js_field_of_type(const json_t *object, const char *key, json_type type, bool *ok);
+/* Its place among the words, which end with NULL; the first when it is missing. */
+unsigned js_field_word(const json_t *object, const char *key, const char *const *words, bool *ok);
+/* "metadata", an object of strings; NULL: there are none. */
+const json_t *js_field_metadata(json_t *object, bool *ok);
+/* With sorted keys, so that the same are the same bytes; nothing of NULL. False: no room. */
+bool js_metadata_write(const json_t *metadata, struct buf *to);
 /* It is missing, null, false, 0 or empty; or an object of such. */
 bool js_is_default(json_t *value);
 

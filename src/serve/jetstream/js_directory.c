@@ -1,5 +1,6 @@
 /* JetStream: an edge's copy of the directory, and of the rows of the groups that it names. See
  * js_edge.h. The feed says which names have changed; they are read once, at the end of the turn. */
+#include "jetstream/deliver.h"
 #include "jetstream/js_edge.h"
 #include "jetstream/js_hold.h"
 #include "jetstream/js_home.h"
@@ -12,6 +13,8 @@
 enum {
     CHANGED_NAMES_BYTES = 64 * 1024 /* above them all is read anew */
 };
+
+#include <stdio.h>
 
 #define DIRECTORY_RETRY CLK_MS(100)
 
@@ -115,9 +118,12 @@ void js_out_cluster(struct json_out *out, struct js_edge *edge, raft_group_id gr
         return;
     }
     const struct group_observed *seen = &place->row.seen;
+    char name[sizeof("group-") + 10];
+    (void)snprintf(name, sizeof(name), "group-%u", (unsigned)group);
     json_out_key(out, "cluster");
     json_out_object(out);
     json_out_field_str(out, "name", node_config(edge->node)->datacenter);
+    json_out_field_str(out, "raft_group", name);
     json_out_field_str(out, "leader", names[seen->leader] != NULL ? names[seen->leader] : "");
     json_out_key(out, "replicas");
     json_out_array(out);
@@ -331,6 +337,7 @@ static void follow_groups(struct js_edge *edge)
         }
     }
     mem_free((void *)all);
+    deliver_homes_changed(edge);
 }
 
 static void on_directory_look(struct loop_call *call)

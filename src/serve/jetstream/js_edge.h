@@ -15,6 +15,7 @@
 #include "stream/stream.h"
 #include "web/web.h"
 
+struct deliver;
 struct js_entry;
 struct js_gauges;
 struct js_listener;
@@ -115,6 +116,7 @@ struct js_edge {
     struct lanes_at self;
     struct hash_seed seed;
     struct js_counts counts;
+    struct deliver *deliver;
     bool closing;
 
     /* Private. */
@@ -134,6 +136,7 @@ struct js_edge {
     struct list surveys;
     size_t surveyed; /* streams, in all of them */
     uint64_t last_survey;
+    uint64_t names_given; /* to consumers that came without one */
     struct js_gauges *gauges;
     struct web_door monitor;
     const char *server_id;

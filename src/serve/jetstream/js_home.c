@@ -1,6 +1,7 @@
 /* JetStream: the homes of groups come and go. See js_home.h. */
 #include "jetstream/js_home.h"
 
+#include "jetstream/deliver.h"
 #include "jetstream/js_edge.h"
 #include "mem/mem.h"
 
@@ -41,6 +42,10 @@ static void catch_home_up(struct loop_timer *timer);
 static void open_home(struct loop_timer *timer)
 {
     struct js_home *home = CONTAINER_OF(timer, struct js_home, again);
+    if (deliver_home_open(home) != ERR_OK) {
+        loop_timer_set(home->edge->loop, timer, loop_now(home->edge->loop) + HOME_RETRY, open_home);
+        return;
+    }
     home->is_open = true;
     js_tend_open(home);
     js_pass_waiting(home->place);
@@ -76,6 +81,7 @@ void js_home_close(struct js_group *group)
         return;
     }
     if (home->is_open) {
+        deliver_home_close(home);
         js_tend_close(home);
     }
     if (home->is_reading) {

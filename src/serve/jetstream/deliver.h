@@ -1,0 +1,41 @@
+/* JetStream: how the messages of streams reach consumers' clients, and what those answer.
+ *
+ * Place: serve/jetstream. core/consumer decides who has got what; this part asks it to, sends what
+ * it names, and keeps what needs no log: waiting pulls, windows, timers, cursors. */
+#ifndef JETSTREAM_DELIVER_H
+#define JETSTREAM_DELIVER_H
+
+#include "consumer/consumer.h"
+#include "jetstream/js_request.h"
+
+/* With the door on an edge. It closes after the batches and the homes. */
+void deliver_open(struct js_edge *edge);
+void deliver_close(struct js_edge *edge);
+
+/* ERR_FULL: the edge has no room for its watches. */
+ERR_CHECKED enum err deliver_home_open(struct js_home *home);
+/* Never inside a read. */
+void deliver_home_close(struct js_home *home);
+/* What js_home_where says of some group may have changed. */
+void deliver_homes_changed(struct js_edge *edge);
+
+/* Handlers: CONSUMER.MSG.NEXT and $JS.ACK on the client's edge, $JS.FC at the home. */
+void deliver_on_pull(const struct js_request *request);
+void deliver_on_ack(const struct js_request *request);
+void deliver_on_flow(const struct js_request *request);
+
+/* The stream of a stream's dead letters. NULL: it is being made, in that group. */
+const struct js_stream *deliver_dead_stream(struct js_edge *edge, struct bytes stream_name,
+                                            raft_group_id group);
+
+/* What the home knows of a consumer beyond its row. */
+struct deliver_view {
+    uint32_t waiting;                  /* pulls */
+    bool is_bound;                     /* somebody listens to what it pushes */
+    struct consumer_position position; /* the cursor's, or the row's */
+    struct consumer_tally *tally;      /* for consumer_count; good until the loop goes on */
+};
+
+struct deliver_view deliver_view(struct js_home *home, const struct consumer *consumer);
+
+#endif
