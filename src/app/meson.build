@@ -11,6 +11,7 @@ foreach module : [
   'keeper',
   'zoo',
   'agent_conf',
+  'nats_conf',
   'wiring',
   'agent_server',
   'agent_sync',

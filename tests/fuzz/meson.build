@@ -17,6 +17,7 @@ fuzz_targets = [
   ['snapshot', [io_dep], 'snapshot'],
   ['traffic', [io_dep, declare_dependency(sources: files('../lib/traffic_text.c'))], 'traffic'],
   ['agent_conf', [app_dep], 'agent_conf'],
+  ['nats_conf', [app_dep], 'nats_conf'],
   ['instance', [node_dep], 'instance'],
   ['eureka', [serve_dep], 'eureka'],
   ['archive', [io_dep], 'archive'],
@@ -40,7 +41,7 @@ if import('fs').is_file(llhttp_sources / 'llhttp.c')
 endif
 
 # How long new inputs are tried, where that is not 6 s.
-fuzz_seconds = {'archive': 2, 'consul_state': 3, 'natsmsg': 2}
+fuzz_seconds = {'archive': 2, 'consul_state': 3, 'natsmsg': 2, 'nats_conf': 2}
 
 foreach target : fuzz_targets
   name = target[0]

@@ -157,8 +157,15 @@ static bool is_help(const char *word)
 
 int cli_main(int argc, char **argv)
 {
-    argc--;
-    argv++;
+    /* By a link of that name it is the command; an upgrade starts it with both. */
+    char *called = argc > 0 ? basename(argv[0]) : NULL;
+    if (called != NULL && strcmp(called, "nats-server") == 0 &&
+        (argc == 1 || strcmp(argv[1], called) != 0)) {
+        argv[0] = called;
+    } else {
+        argc--;
+        argv++;
+    }
     bool help = argc > 0 && is_help(argv[0]);
     if (help) {
         argc--;

@@ -29,8 +29,14 @@ static int remove_walked(const char *path, const struct stat *about, int kind, s
     return remove(path);
 }
 
-/* -dev keeps nothing: its folder goes with it. */
-static enum err make_scratch(char path[PATH_MAX], struct err_note *note)
+void cli_scratch_remove(const char *path)
+{
+    if (path[0] != '\0') {
+        (void)nftw(path, remove_walked, WALK_FILES_MAX, FTW_DEPTH | FTW_PHYS);
+    }
+}
+
+enum err cli_scratch_make(char *path, struct err_note *note)
 {
     const char *above = getenv("TMPDIR");
     (void)snprintf(path, PATH_MAX, "%s/flotilla-dev-XXXXXX", above != NULL ? above : "/tmp");
@@ -39,12 +45,12 @@ static enum err make_scratch(char path[PATH_MAX], struct err_note *note)
     }
     int cause = errno;
     enum err err =
-        err_note_set(note, err_from_errno(cause), "-dev: %s: %s", path, strerrordesc_np(cause));
+        err_note_set(note, err_from_errno(cause), "%s: %s", path, strerrordesc_np(cause));
     path[0] = '\0';
     return err;
 }
 
-static enum err write_pid(const char *path, struct err_note *note)
+enum err cli_pid_write(const char *path, struct err_note *note)
 {
     FILE *file = path == NULL ? NULL : fopen(path, "we");
     bool written = file != NULL && fprintf(file, "%d", (int)getpid()) > 0;
@@ -52,22 +58,27 @@ static enum err write_pid(const char *path, struct err_note *note)
         return ERR_OK;
     }
     int cause = errno;
-    return err_note_set(note, err_from_errno(cause), "-pid-file %s: %s", path,
+    return err_note_set(note, err_from_errno(cause), "pid file %s: %s", path,
                         strerrordesc_np(cause));
 }
 
-/* Unless it is that of a process which has taken over. */
-static void remove_pid(const char *path)
+enum err cli_pid_read(const char *path, uint64_t *ret_pid, struct err_note *note)
+{
+    struct buf text;
+    buf_init(&text, TEXT_U64_MAX);
+    enum err err = file_read(path, &text, note);
+    err = err == ERR_OK ? text_parse_u64(text_trim(buf_bytes(&text)), ret_pid) : err;
+    buf_done(&text);
+    return err;
+}
+
+void cli_pid_remove(const char *path)
 {
     struct err_note note = {{0}};
-    struct buf text;
     uint64_t pid = 0;
-    buf_init(&text, TEXT_U64_MAX);
-    if (path != NULL && file_read(path, &text, &note) == ERR_OK &&
-        text_parse_u64(buf_bytes(&text), &pid) == ERR_OK && pid == (uint64_t)getpid()) {
+    if (path != NULL && cli_pid_read(path, &pid, &note) == ERR_OK && pid == (uint64_t)getpid()) {
         (void)unlink(path);
     }
-    buf_done(&text);
 }
 
 static int run_agent_conf(const struct cli_call *call, struct agent_conf *conf,
@@ -81,7 +92,7 @@ static int run_agent_conf(const struct cli_call *call, struct agent_conf *conf,
     if (conf->data_dir != NULL) {
         cli_make_folders(conf->data_dir); /* the file may lie in one of them */
     }
-    enum err err = write_pid(conf->pid_file, &note);
+    enum err err = cli_pid_write(conf->pid_file, &note);
     if (err == ERR_OK && conf->data_dir != NULL) {
         err = process_become_owner(conf->data_dir, PROCESS_KEEP_PORTS, &note);
     }
@@ -94,7 +105,7 @@ static int run_agent_conf(const struct cli_call *call, struct agent_conf *conf,
     mem_share_heap();
     int code = conf->server ? host_run(conf, plan, call->argc, call->argv)
                             : agent_run(conf, plan, settings, call->argc, call->argv);
-    remove_pid(conf->pid_file);
+    cli_pid_remove(conf->pid_file);
     return code;
 }
 
@@ -108,7 +119,7 @@ int cli_consul_agent(const struct cli_call *call)
     agent_conf_init(&conf);
     enum err err = agent_conf_read(&conf, call->argc, call->argv, &note);
     if (err == ERR_OK && conf.dev && conf.data_dir == NULL) {
-        err = make_scratch(scratch, &note);
+        err = cli_scratch_make(scratch, &note);
         conf.data_dir = scratch;
         conf.is_scratch = true;
     }
@@ -120,9 +131,7 @@ int cli_consul_agent(const struct cli_call *call)
                : err != ERR_OK
                    ? cli_usage(call, "%s", note.text[0] == '\0' ? err_text(err) : note.text)
                    : run_agent_conf(call, &conf, &plan, server);
-    if (scratch[0] != '\0') {
-        (void)nftw(scratch, remove_walked, WALK_FILES_MAX, FTW_DEPTH | FTW_PHYS);
-    }
+    cli_scratch_remove(scratch);
     agent_conf_done(&conf);
     mem_free(server);
     return code;

@@ -124,6 +124,15 @@ json_t *cli_ask_members(const struct client *client, const json_t *members, cons
 int cli_groups_lost_without(const struct client *client, uint64_t node);
 /* The folder, with all above it. Where that fails, whoever needs it says why. */
 void cli_make_folders(const char *folder);
+/* A new folder for a server that keeps nothing. path: PATH_MAX bytes; "" after a failure. */
+ERR_CHECKED enum err cli_scratch_make(char *path, struct err_note *note);
+/* With all in it; does nothing for "". */
+void cli_scratch_remove(const char *path);
+/* A file with the pid of a server. path NULL: none is written or removed. */
+ERR_CHECKED enum err cli_pid_write(const char *path, struct err_note *note);
+ERR_CHECKED enum err cli_pid_read(const char *path, uint64_t *ret_pid, struct err_note *note);
+/* Unless it is that of a process which has taken over. */
+void cli_pid_remove(const char *path);
 /* Less than a second. */
 void cli_pause_ms(long ms);
 
@@ -241,6 +250,7 @@ int cli_secret_rotate(const struct cli_call *call);
 int cli_snapshot_save(const struct cli_call *call);
 int cli_snapshot_restore(const struct cli_call *call);
 int cli_recover(const struct cli_call *call);
+int cli_nats_server(const struct cli_call *call);
 int cli_consul_agent(const struct cli_call *call);
 int cli_consul_validate(const struct cli_call *call);
 int cli_consul_version(const struct cli_call *call);

@@ -728,6 +728,14 @@ static const struct cli_command COMMANDS[] = {
      "  flotilla zookeeper -Dflotilla.http=127.0.0.1:8500 zoo.cfg\n"
      "  flotilla secret new /var/lib/zookeeper/flotilla.secret       then copy it to the others\n",
      NO_FLAGS, cli_zookeeper},
+    {"nats-server", "", "run one node in place of a nats-server",
+     "Takes nats-server's flags (-p, -a, -m, -js, -sd, -c, -t, --cluster, --routes, --signal, ...) and\n"
+     "its file; so does this program by a link called nats-server. What has no meaning here is named in\n"
+     "one warning. --flotilla NAME=VALUE: a setting of flotilla server. Servers on several machines need\n"
+     "a cluster secret in STORE_DIR/flotilla.secret. See docs/nats-server.md.\n",
+     "  flotilla nats-server -js -sd /var/lib/nats -m 8222\n"
+     "  flotilla nats-server -t -c /etc/nats-server.conf\n",
+     NO_FLAGS, cli_nats_server},
     {"consul agent", "", "run one node, or an agent, in place of Consul's",
      "Takes Consul's flags and its files, HCL and JSON, and those of flotilla server beside them. What\n"
      "has no meaning here is named in one warning. SIGHUP and consul reload read services and checks\n"

@@ -23,6 +23,7 @@ app_sources += files(
   'cli_kv_watch.c',
   'cli_level.c',
   'cli_members.c',
+  'cli_nats_server.c',
   'cli_node.c',
   'cli_recover.c',
   'cli_route.c',

@@ -122,6 +122,12 @@ struct server_guest {
     struct bytes settings; /* as struct consul has them */
 };
 
+/* What that command wants to be told; on the main thread. */
+struct server_owner {
+    void (*serves)(struct server_owner *owner);  /* all doors listen */
+    void (*hang_up)(struct server_owner *owner); /* SIGHUP, SIGUSR1 */
+};
+
 /* What follows from it. */
 struct server_plan {
     struct node_cfg node;
@@ -170,6 +176,7 @@ struct server_plan {
     } unnamed;
 
     struct server_guest *guest; /* NULL: none; borrowed */
+    struct server_owner *owner; /* likewise */
 
     /* How the same server is started again: set by the command that runs it, borrowed. */
     struct {

@@ -147,6 +147,9 @@ static void on_signal(struct process_signals *signals, int signal)
         loop_stop(server->loop);
         return;
     }
+    if (server->plan->owner != NULL) {
+        server->plan->owner->hang_up(server->plan->owner);
+    }
     reopen_access_log(server);
     if (server->parts != NULL) {
         parts_reload(server->parts);
@@ -524,6 +527,9 @@ static bool run_once(const struct server_plan *plan, int *ret_status)
                             .lock = PTHREAD_MUTEX_INITIALIZER};
     struct err_note note = {{0}};
     enum err err = start(&server, &note);
+    if (err == ERR_OK && plan->owner != NULL) {
+        plan->owner->serves(plan->owner);
+    }
     for (bool on = err == ERR_OK; on;) {
         loop_run(server.loop);
         on = !server.stopping && !has_failed(&server);

@@ -164,7 +164,7 @@ static void take_users(void *self)
 
 enum err nats_reload(struct nats *nats, struct err_note *note)
 {
-    const struct nats_users_source *source = nats->cfg.users;
+    struct nats_users_source *source = nats->cfg.users;
     struct nats_users *before = nats->users;
     enum err err = source == NULL ? ERR_OK : source->read(source, &nats->users, note);
     if (nats->users != before) {

@@ -135,6 +135,7 @@ void nats_try_password(struct nats_conn *conn, struct bytes password)
     }
     struct nats_password *mine = conn->password = mem_alloc(sizeof(*mine));
     mine->conn = conn;
+    list_init(&mine->link);
     memcpy(mine->attempt.hashed, conn->who.user->secret.data, HASHED_LEN);
     if (password.len > 0) {
         memcpy(mine->attempt.password, password.data,

@@ -73,7 +73,7 @@ bool nats_is_key(struct bytes text);
 /* Users beside the cluster's tokens, which this node alone knows. */
 struct nats_users_source {
     /* At the start, and for nats_reload. *ret_users: the caller's; NULL: there are none. */
-    enum err (*read)(const struct nats_users_source *source, struct nats_users **ret_users,
+    enum err (*read)(struct nats_users_source *source, struct nats_users **ret_users,
                      struct err_note *note);
 };
 
@@ -85,7 +85,7 @@ struct nats_cfg {
     bool verifies;    /* clients show certificates */
     const char *name; /* for clients; NULL: the node's. Borrowed */
     struct nats_limits limits;
-    const struct nats_users_source *users; /* NULL: none; borrowed */
+    struct nats_users_source *users; /* NULL: none; borrowed */
 };
 
 #endif

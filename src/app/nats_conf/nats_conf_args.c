@@ -1,0 +1,199 @@
+/* nats-server's flags, as Go reads them: one dash or two, the value behind a blank or "=". Each is
+ * a setting of the file, and counts more than that. */
+#include "nats_conf/nats_conf_priv.h"
+
+enum {
+    ARENA_CHUNK = 16 * 1024,
+    ARENA_BYTES_MAX = 32 * 1024 * 1024,
+    PASSED_MAX = 1500
+};
+
+static const struct server_flag {
+    const char *names;
+    bool is_switch;
+    const char *section; /* NULL: the command's own */
+    const char *key;
+} SERVER_FLAGS[] = {
+    /* clang-format off */
+    {"h|help|help_tls",          true,  NULL, "help"},
+    {"v|version",                true,  NULL, "version"},
+    {"t",                        true,  NULL, "test"},
+    {"c|config",                 false, NULL, "config"},
+    {"sl|signal",                false, NULL, "signal"},
+    {"js|jetstream",             true,  NULL, "jetstream"},
+    {"tls",                      true,  NULL, "tls"},
+    {"flotilla",                 false, "flotilla", NULL},
+    {"a|addr|net",               false, "", "host"},
+    {"p|port",                   false, "", "port"},
+    {"n|name|server_name",       false, "", "server_name"},
+    {"P|pid",                    false, "", "pid_file"},
+    {"m|http_port",              false, "", "http_port"},
+    {"ms|https_port",            false, "", "https_port"},
+    {"client_advertise",         false, "", "client_advertise"},
+    {"ports_file_dir",           false, "", "ports_file_dir"},
+    {"l|log",                    false, "", "log_file"},
+    {"T|logtime",                true,  "", "logtime"},
+    {"logtime_utc",              true,  "", "logtime_utc"},
+    {"s|syslog",                 true,  "", "syslog"},
+    {"r|remote_syslog",          false, "", "remote_syslog"},
+    {"D|debug|DV|DVV",           true,  "", "debug"},
+    {"V|trace|VV",               true,  "", "trace"},
+    {"log_size_limit",           false, "", "log_size_limit"},
+    {"max_traced_msg_len",       false, "", "max_traced_msg_len"},
+    {"profile",                  false, "", "prof_port"},
+    {"sd|store_dir",             false, "", "store_dir"},
+    {"user",                     false, "authorization", "user"},
+    {"pass",                     false, "authorization", "password"},
+    {"auth",                     false, "authorization", "token"},
+    {"tlscert",                  false, "tls", "cert_file"},
+    {"tlskey",                   false, "tls", "key_file"},
+    {"tlscacert",                false, "tls", "ca_file"},
+    {"tlsverify",                true,  "tls", "verify"},
+    {"routes",                   false, "cluster", "routes"},
+    {"cluster|cluster_listen",   false, "cluster", "listen"},
+    {"cluster_name",             false, "cluster", "name"},
+    {"cluster_advertise",        false, "cluster", "advertise"},
+    {"no_advertise",             true,  "cluster", "no_advertise"},
+    {"connect_retries",          false, "cluster", "connect_retries"},
+    /* clang-format on */
+};
+
+void nats_conf_init(struct nats_conf *conf)
+{
+    *conf = (struct nats_conf){.users = mem_alloc(sizeof(*conf->users))};
+    config_init(&conf->config);
+    conf->config.http = NULL;
+    conf->config.eureka = conf->config.zookeeper = conf->config.dns.addr = "off";
+    arena_init(&conf->users->arena, ARENA_CHUNK, ARENA_BYTES_MAX);
+    buf_init(&conf->passed, PASSED_MAX);
+    conf->root = conf_alloc(conf, sizeof(*conf->root));
+    CHECK(conf->root != NULL);
+    conf->root->kind = CONF_MAP;
+}
+
+void nats_conf_done(struct nats_conf *conf)
+{
+    config_done(&conf->config);
+    nats_users_free(conf->users);
+    buf_done(&conf->passed);
+}
+
+/* Flags differ by their case. */
+static const struct server_flag *find_server_flag(struct bytes name)
+{
+    for (size_t i = 0; i < sizeof(SERVER_FLAGS) / sizeof(SERVER_FLAGS[0]); i++) {
+        const char *names = SERVER_FLAGS[i].names;
+        for (size_t len = 0; *names != '\0'; names += len + (names[len] == '|' ? 1 : 0)) {
+            len = strcspn(names, "|");
+            if (bytes_eq(name, bytes_of(names, len))) {
+                return &SERVER_FLAGS[i];
+            }
+        }
+    }
+    return NULL;
+}
+
+/* The flag at argv[*at] with its value, behind which *at is then. */
+static enum err take_argument(int argc, char **argv, int *at, const struct server_flag **ret_flag,
+                              struct conf_value *ret_value, struct err_note *note)
+{
+    const char *word = argv[(*at)++];
+    const char *name = word + (strncmp(word, "--", 2) == 0 ? 2 : word[0] == '-' ? 1 : 0);
+    size_t len = strcspn(name, "=");
+    const struct server_flag *flag = find_server_flag(bytes_of(name, len));
+    if (flag == NULL ||
+        (name == word && strcmp(word, "help") != 0 && strcmp(word, "version") != 0)) {
+        return err_note_set(note, ERR_BAD_INPUT, "%s %.*s",
+                            name == word ? "unknown word" : "unknown flag",
+                            (int)(name + len - word), word);
+    }
+    if (name[len] != '=' && !flag->is_switch && *at == argc) {
+        return err_note_set(note, ERR_BAD_INPUT, "%s needs a value", word);
+    }
+    *ret_flag = flag;
+    *ret_value = (struct conf_value){.name = flag->key, .file = word};
+    ret_value->text = name[len] == '=' ? name + len + 1 : flag->is_switch ? "true" : argv[(*at)++];
+    return ERR_OK;
+}
+
+static enum err take_command_flag(struct nats_conf *conf, const struct conf_value *value,
+                                  struct err_note *note)
+{
+    if (conf_is_called(value, "config|signal")) {
+        *(conf_is_called(value, "config") ? &conf->file : &conf->signal) = value->text;
+        return ERR_OK;
+    }
+    return conf_switch(value,
+                       conf_is_called(value, "help")        ? &conf->help
+                       : conf_is_called(value, "version")   ? &conf->version
+                       : conf_is_called(value, "test")      ? &conf->test
+                       : conf_is_called(value, "jetstream") ? &conf->jetstream
+                                                            : &conf->has_tls,
+                       note);
+}
+
+static struct conf_value *put_copy(struct nats_conf *conf, struct conf_value *map,
+                                   const struct conf_value *value)
+{
+    struct conf_value *copy = conf_alloc(conf, sizeof(*copy));
+    if (copy == NULL || map == NULL || map->kind != CONF_MAP || value->name == NULL) {
+        return NULL;
+    }
+    *copy = *value;
+    return conf_put(map, copy) == ERR_OK ? copy : NULL;
+}
+
+static enum err put_flag(struct nats_conf *conf, const struct server_flag *flag,
+                         struct conf_value *value, struct err_note *note)
+{
+    struct conf_value *map =
+        flag->section[0] == '\0' ? conf->root : conf_find(conf->root, flag->section);
+    value->file = conf_keep(conf, bytes_of(value->file, strcspn(value->file, "=")));
+    if (value->file == NULL) {
+        return err_note_set(note, ERR_BAD_INPUT, "the file has too much");
+    }
+    if (map == NULL) {
+        map =
+            put_copy(conf, conf->root,
+                     &(struct conf_value){
+                         .kind = CONF_MAP, .name = flag->section, .text = "", .file = value->file});
+    }
+    if (flag->key == NULL) {
+        size_t len = strcspn(value->text, "=");
+        value->name = conf_keep(conf, bytes_of(value->text, len));
+        value->text = value->text[len] == '=' ? value->text + len + 1 : "true";
+    }
+    return put_copy(conf, map, value) != NULL
+               ? ERR_OK
+               : conf_refuse(value, note, "the file has no settings in { } at %s", flag->section);
+}
+
+enum err nats_conf_read(struct nats_conf *conf, int argc, char **argv, struct err_note *note)
+{
+    enum err err = ERR_OK;
+    for (int round = 0; round < 2 && err == ERR_OK; round++) {
+        for (int at = 0; at < argc && err == ERR_OK;) {
+            const struct server_flag *flag = NULL;
+            struct conf_value value;
+            err = take_argument(argc, argv, &at, &flag, &value, note);
+            if (flag != NULL && flag->section == NULL && round == 0) {
+                err = take_command_flag(conf, &value, note);
+            } else if (flag != NULL && flag->section != NULL && round == 1) {
+                err = put_flag(conf, flag, &value, note);
+            }
+        }
+        if (conf->help || conf->version || conf->signal != NULL) {
+            return err;
+        }
+        if (err == ERR_OK && round == 0 && conf->file != NULL) {
+            err = conf_parse(conf, conf->file, bytes_of(NULL, 0), note);
+        }
+    }
+    return err == ERR_OK ? conf_take_keys(conf, note) : err;
+}
+
+enum err nats_conf_read_text(struct nats_conf *conf, struct bytes text, struct err_note *note)
+{
+    enum err err = conf_parse(conf, NULL, text, note);
+    return err == ERR_OK ? conf_take_keys(conf, note) : err;
+}

@@ -1,0 +1,304 @@
+/* What each setting of a nats-server is here. Users are nats_conf_users.c's. */
+#include "nats_conf/nats_conf_priv.h"
+#include "text/text.h"
+
+#include <stdio.h>
+
+enum way {
+    AS_TEXT,
+    AS_SWITCH,
+    AS_NUMBER, /* 0 and -1 leave the default */
+    AS_TIME,   /* likewise */
+    AS_PLACE,  /* "HOST:PORT" or a port: two texts, one after the other */
+    AS_SECURE_PLACE,
+    AS_ROUTES,
+    AS_SECTION,
+    AS_USERS,
+    AS_PASSED,
+    AS_REFUSED
+};
+
+#define AT(field) offsetof(struct nats_conf, field)
+
+static const struct key {
+    const char *section;
+    const char *names;
+    enum way way;
+    size_t offset;
+} KEYS[] = {
+    /* clang-format off */
+    {"", "listen|port",                        AS_PLACE,  AT(host)},
+    {"", "host|net",                           AS_TEXT,   AT(host)},
+    {"", "http|http_port|monitor_port",        AS_PLACE,  AT(monitor_host)},
+    {"", "https|https_port",            AS_SECURE_PLACE,  AT(monitor_host)},
+    {"", "server_name",                        AS_TEXT,   AT(name)},
+    {"", "client_advertise",                   AS_TEXT,   AT(config.nats.advertise)},
+    {"", "max_payload",                        AS_NUMBER, AT(config.nats.limits.payload_max)},
+    {"", "max_pending",                        AS_NUMBER, AT(config.nats.limits.pending_max)},
+    {"", "max_control_line",                   AS_NUMBER, AT(config.nats.limits.line_max)},
+    {"", "max_connections|max_conn",           AS_NUMBER, AT(config.nats.limits.clients_max)},
+    {"", "max_subscriptions|max_subs",         AS_NUMBER, AT(config.nats.limits.subscriptions_max)},
+    {"", "ping_max",                           AS_NUMBER, AT(config.nats.limits.pings_max)},
+    {"", "ping_interval",                      AS_TIME,   AT(config.nats.limits.ping_ms)},
+    {"", "write_deadline",                     AS_TIME,   AT(config.nats.limits.write_ms)},
+    {"", "lame_duck_duration",                 AS_TIME,   AT(config.nats.limits.lame_duck_ms)},
+    {"", "debug",                              AS_SWITCH, AT(debug)},
+    {"", "log_file|logfile",                   AS_TEXT,   AT(log_file)},
+    {"", "pid_file|pidfile",                   AS_TEXT,   AT(pid_file)},
+    {"", "ports_file_dir",                     AS_TEXT,   AT(ports_dir)},
+    {"", "store_dir|storedir",                 AS_TEXT,   AT(store_dir)},
+    {"", "allow_non_tls",                      AS_SWITCH, AT(allows_plain)},
+    {"", "jetstream|tls|cluster|flotilla",     AS_SECTION, 0},
+    {"", "authorization|accounts|no_auth_user|system_account|system", AS_USERS, 0},
+    {"", "trace|trace_verbose|trace_headers|logtime|logtime_utc|syslog|remote_syslog|"
+         "logfile_size_limit|log_size_limit|logfile_max_num|log_max_num|max_traced_msg_len|prof_port|"
+         "prof_block_rate|lame_duck_grace_period|server_tags|server_metadata|disable_sublist_cache|"
+         "no_sublist_cache|connect_error_reports|reconnect_error_reports|no_system_account|"
+         "no_system|no_sys_acc|no_header_support|max_closed_clients|max_subscription_tokens|"
+         "max_sub_tokens|no_fast_producer_stall|http_base_path|default_js_domain|ocsp|ocsp_cache|"
+         "websocket|ws|mqtt|leafnodes|leaf|gateway", AS_PASSED, 0},
+    {"", "operator|operators|roots|root|root_operators|root_operator|resolver|account_resolver|"
+         "accounts_resolver|resolver_tls|resolver_preload|resolver_pinned_accounts|trusted|"
+         "trusted_keys|mappings|maps|proxies", AS_REFUSED, 0},
+
+    {"jetstream", "store_dir|store|storedir",  AS_TEXT,   AT(store_dir)},
+    {"jetstream", "enabled|enable",            AS_SWITCH, AT(jetstream)},
+    {"jetstream", "max_memory_store|max_mem_store|max_mem|max_file_store|max_file|domain|sync|"
+                  "sync_interval|strict|limits|unique_tag|extension_hint|max_outstanding_catchup|"
+                  "max_buffered_size|max_buffered_msgs|request_queue_limit", AS_PASSED, 0},
+    {"jetstream", "key|ek|encryption_key|prev_key|prev_ek|prev_encryption_key|cipher|tpm",
+     AS_REFUSED, 0},
+
+    {"tls", "cert_file",                       AS_TEXT,   AT(config.tls_certificate)},
+    {"tls", "key_file",                        AS_TEXT,   AT(config.tls_key)},
+    {"tls", "ca_file",                         AS_TEXT,   AT(authorities)},
+    {"tls", "verify",                          AS_SWITCH, AT(verifies)},
+    {"tls", "handshake_first|first|immediate", AS_SWITCH, AT(tls_first)},
+    {"tls", "verify_and_map",                  AS_USERS,  0},
+    {"tls", "timeout|cipher_suites|curve_preferences|min_version|insecure|connection_rate_limit",
+     AS_PASSED, 0},
+    {"tls", "pinned_certs|ocsp_peer|cert_store|certs|certificates", AS_REFUSED, 0},
+
+    {"cluster", "name",                        AS_TEXT,   AT(cluster_name)},
+    {"cluster", "listen|port",                 AS_PLACE,  AT(cluster_host)},
+    {"cluster", "host|net",                    AS_TEXT,   AT(cluster_host)},
+    {"cluster", "advertise|cluster_advertise", AS_TEXT,   AT(cluster_advertise)},
+    {"cluster", "no_advertise",                AS_SWITCH, AT(hides_itself)},
+    {"cluster", "routes",                      AS_ROUTES, 0},
+    {"cluster", "authorization|tls|connect_retries|connect_backoff|pool_size|accounts|compression|"
+                "ping_interval|ping_max|write_deadline", AS_PASSED, 0},
+    {"cluster", "permissions",                 AS_REFUSED, 0},
+    /* clang-format on */
+};
+
+enum {
+    KEY_COUNT = sizeof(KEYS) / sizeof(KEYS[0])
+};
+
+/* ---- values ---------------------------------------------------------------------------------- */
+
+enum err conf_expect(const struct conf_value *value, enum conf_kind kind, struct err_note *note)
+{
+    static const char *const KINDS[] = {"one value", "a list in [ ]", "settings in { }"};
+    return value->kind == kind ? ERR_OK
+                               : conf_refuse(value, note, "expected is %s, not %s", KINDS[kind],
+                                             KINDS[value->kind]);
+}
+
+enum err conf_switch(const struct conf_value *value, bool *ret_on, struct err_note *note)
+{
+    return text_read_flag(text_trim(bytes_of_str(value->text)), ret_on) == ERR_OK
+               ? ERR_OK
+               : conf_refuse(value, note, "\"%s\" is not true or false", value->text);
+}
+
+enum err conf_number(const struct conf_value *value, uint64_t *ret_number, struct err_note *note)
+{
+    struct bytes text = text_trim(bytes_of_str(value->text));
+    const char *unit = text.len < 2 ? NULL : strchr("kmgt", text.data[text.len - 1] | 0x20);
+    uint64_t number = 0;
+    enum err err = bytes_eq_str(text, "-1") ? ERR_OK
+                   : unit != NULL ? text_parse_u64(bytes_of(text.data, text.len - 1), &number)
+                                  : text_read_size(text, &number);
+    for (size_t steps = unit == NULL ? 0 : 5 - strlen(unit); steps > 0 && err == ERR_OK; steps--) {
+        err = __builtin_mul_overflow(number, 1000, &number) ? ERR_TOO_LARGE : ERR_OK;
+    }
+    if (err != ERR_OK) {
+        return conf_refuse(value, note, "\"%s\" is no number such as 1000 or 8MB", value->text);
+    }
+    *ret_number = number;
+    return ERR_OK;
+}
+
+enum err conf_time(const struct conf_value *value, uint64_t *ret_ms, struct err_note *note)
+{
+    char seconds[64];
+    struct bytes text = text_trim(bytes_of_str(value->text));
+    (void)snprintf(seconds, sizeof(seconds), "%.*ss", BYTES_PRINT(text));
+    bool is_bare = text.len > 0 && text.data[text.len - 1] >= '0' && text.data[text.len - 1] <= '9';
+    return text_read_time_ms(is_bare ? bytes_of_str(seconds) : text, ret_ms) == ERR_OK
+               ? ERR_OK
+               : conf_refuse(value, note, "\"%s\" is no time such as \"10s\"", value->text);
+}
+
+void conf_pass_over(struct nats_conf *conf, const char *section, const struct conf_value *value)
+{
+    enum err err = buf_printf(&conf->passed, "%s%s%s%s", conf->passed.len > 0 ? ", " : "", section,
+                              section[0] != '\0' ? "." : "", value->name);
+    (void)err; /* the line is long enough then */
+}
+
+/* As a URL too. */
+static enum err take_place(struct nats_conf *conf, const struct conf_value *value,
+                           const char **texts, struct err_note *note)
+{
+    const char *scheme = strstr(value->text, "://");
+    const char *text = scheme != NULL ? scheme + 3 : value->text;
+    const char *user = strrchr(text, '@');
+    text = user != NULL ? user + 1 : text;
+    const char *colon = strrchr(text, ':');
+    struct bytes port = text_trim(bytes_of_str(colon != NULL ? colon + 1 : text));
+    uint64_t number = 0;
+    if (!bytes_eq_str(port, "-1") && (text_parse_u64(port, &number) != ERR_OK || number > 65535)) {
+        return conf_refuse(value, note, "\"%s\" is no port, and not like 0.0.0.0:4222", text);
+    }
+    if (colon != NULL) {
+        texts[0] = conf_keep(conf, text_trim(bytes_of(text, (size_t)(colon - text))));
+    }
+    texts[1] = number == 0 && port.data[0] != '-' ? NULL : conf_keep(conf, port);
+    return ERR_OK;
+}
+
+static enum err take_limit(const struct key *key, const struct conf_value *value, uint64_t *limit,
+                           struct err_note *note)
+{
+    uint64_t number = 0;
+    enum err err =
+        key->way == AS_TIME ? conf_time(value, &number, note) : conf_number(value, &number, note);
+    *limit = number > 0 ? number : *limit;
+    return err;
+}
+
+/* ---- settings -------------------------------------------------------------------------------- */
+
+static enum err refuse_unknown_key(const char *section, const struct conf_value *value,
+                                   struct err_note *note)
+{
+    for (size_t i = 0; i < KEY_COUNT; i++) {
+        struct bytes names =
+            bytes_of_str(strcmp(KEYS[i].section, section) == 0 ? KEYS[i].names : "");
+        while (names.len > 0) {
+            struct bytes name = bytes_of(names.data, bytes_find(names, '|'));
+            if (text_resembles(bytes_of_str(value->name), name)) {
+                return conf_refuse(value, note, "unknown setting: did you mean %.*s?",
+                                   BYTES_PRINT(name));
+            }
+            names = bytes_from(names, name.len < names.len ? name.len + 1 : name.len);
+        }
+    }
+    return conf_refuse(value, note, "unknown setting");
+}
+
+static enum err take_key(struct nats_conf *conf, const char *section,
+                         const struct conf_value *value, struct err_note *note)
+{
+    const struct key *key = KEYS;
+    while (key < KEYS + KEY_COUNT &&
+           (strcmp(key->section, section) != 0 || !conf_is_called(value, key->names))) {
+        key++;
+    }
+    if (key == KEYS + KEY_COUNT) {
+        return value->is_variable ? ERR_OK : refuse_unknown_key(section, value, note);
+    }
+    void *field = (char *)conf + key->offset;
+    if (key->way < AS_ROUTES && value->kind != CONF_TEXT) {
+        return conf_expect(value, CONF_TEXT, note);
+    }
+    switch (key->way) {
+    case AS_TEXT:
+        *(const char **)field = value->text[0] != '\0' ? value->text : NULL;
+        return ERR_OK;
+    case AS_SWITCH:
+        return conf_switch(value, field, note);
+    case AS_NUMBER:
+    case AS_TIME:
+        return take_limit(key, value, field, note);
+    case AS_SECURE_PLACE:
+    case AS_PLACE:
+        if (key->offset == AT(monitor_host)) {
+            conf->config.nats.monitor_tls = key->way == AS_SECURE_PLACE;
+        }
+        return take_place(conf, value, field, note);
+    case AS_ROUTES:
+        conf->routes = value;
+        return value->kind == CONF_MAP ? conf_expect(value, CONF_LIST, note) : ERR_OK;
+    case AS_PASSED:
+        if (value->kind != CONF_TEXT || !text_is_off(bytes_of_str(value->text))) {
+            conf_pass_over(conf, section, value);
+        }
+        return ERR_OK;
+    case AS_REFUSED:
+        (void)conf_refuse(value, note,
+                          "this is not built, and without it the server would allow "
+                          "or show more than this file means");
+        return ERR_UNSUPPORTED;
+    case AS_SECTION:
+    case AS_USERS:
+        break;
+    }
+    return ERR_OK;
+}
+
+static enum err take_own_setting(struct nats_conf *conf, const struct conf_value *value,
+                                 struct err_note *note)
+{
+    struct err_note why = {{0}};
+    enum err err = conf_expect(value, CONF_TEXT, note);
+    if (err == ERR_OK && conf_is_called(value, "config|nats|nats-monitor|nats_monitor")) {
+        return conf_refuse(value, note, "this is for nats-server's own settings to say");
+    }
+    if (err == ERR_OK &&
+        flags_set(CONFIG_FLAGS, value->name, value->text, &conf->config, &why) != ERR_OK) {
+        return conf_refuse(value, note, "%s", why.text);
+    }
+    return err;
+}
+
+static enum err take_section(struct nats_conf *conf, const char *name, struct err_note *note)
+{
+    const struct conf_value *section = conf_find(conf->root, name);
+    bool is_jetstream = strcmp(name, "jetstream") == 0;
+    if (section == NULL) {
+        return ERR_OK;
+    }
+    if (is_jetstream && section->kind == CONF_TEXT) {
+        const struct conf_value word = {.name = section->text};
+        conf->jetstream = conf_is_called(&word, "enabled|enable");
+        return conf_is_called(&word, "enabled|enable|disabled|disable")
+                   ? ERR_OK
+                   : conf_switch(section, &conf->jetstream, note);
+    }
+    conf->jetstream = conf->jetstream || is_jetstream;
+    enum err err = conf_expect(section, CONF_MAP, note);
+    for (const struct conf_value *each = section->first; each != NULL && err == ERR_OK;
+         each = each->next) {
+        err = strcmp(name, "flotilla") == 0 ? take_own_setting(conf, each, note)
+                                            : take_key(conf, name, each, note);
+    }
+    return err;
+}
+
+enum err conf_take_keys(struct nats_conf *conf, struct err_note *note)
+{
+    enum err err = take_section(conf, "jetstream", note); /* -sd counts more than its store_dir */
+    for (const struct conf_value *each = conf->root->first; each != NULL && err == ERR_OK;
+         each = each->next) {
+        err = take_key(conf, "", each, note);
+    }
+    err = err == ERR_OK ? take_section(conf, "tls", note) : err;
+    err = err == ERR_OK ? take_section(conf, "cluster", note) : err;
+    err = err == ERR_OK ? conf_take_users(conf, note) : err;
+    conf->has_tls = conf->has_tls || conf_find(conf->root, "tls") != NULL;
+    conf->config.log_level = conf->debug ? "debug" : conf->config.log_level;
+    return err == ERR_OK ? take_section(conf, "flotilla", note) : err;
+}

@@ -1,0 +1,402 @@
+/* The grammar of a nats-server's file, which is JSON's too.
+ *
+ *   map   = { ( "include" text | text [ ":" | "=" ] value ) [ "," | ";" ] }
+ *   value = text | "$" name | "{" map "}" | "[" { value [ "," ] } "]"
+ *   text  = a word | "..." with escapes | '...' | ( lines, up to one that is ")" )
+ *
+ * Comments begin with # or // where a word could. $NAME is the nearest setting of that name that
+ * stands before it, else the text of that variable of the environment, which is read as a value.
+ * What is open lies on a stack: maps, lists, included files and variables alike. */
+#include "file/file.h"
+#include "nats_conf/nats_conf_priv.h"
+#include "text/text.h"
+
+#include <stdarg.h>
+#include <stdio.h>
+#include <stdlib.h>
+#include <strings.h>
+
+enum {
+    DEPTH_MAX = 32,
+    FILE_BYTES_MAX = 4 * 1024 * 1024,
+    FILES_MAX = 1024, /* and variables of the environment */
+    MAP_ENTRIES_MAX = 2000,
+    PATH_BYTES_MAX = 4096
+};
+
+struct source {
+    const char *file;
+    struct bytes rest;
+    uint32_t line;
+};
+
+struct frame {
+    struct conf_value *value; /* a map or a list */
+    struct conf_value *last;  /* of a list */
+    uint8_t closer;           /* 0: the end of the source */
+    struct source outer;      /* with closer 0: what goes on afterwards */
+};
+
+struct parser {
+    struct nats_conf *conf;
+    struct err_note *note;
+    bool may_include;
+    struct source in;
+    struct frame open[DEPTH_MAX];
+    size_t depth;
+    size_t files;
+    struct buf word;
+};
+
+/* ---- the tree -------------------------------------------------------------------------------- */
+
+void *conf_alloc(struct nats_conf *conf, size_t size)
+{
+    void *memory = arena_alloc(&conf->users->arena, size);
+    return memory == NULL ? NULL : memset(memory, 0, size);
+}
+
+const char *conf_keep(struct nats_conf *conf, struct bytes text)
+{
+    char *copy = conf_alloc(conf, text.len + 1);
+    return copy == NULL || text.len == 0 ? copy : memcpy(copy, text.data, text.len);
+}
+
+enum err conf_put(struct conf_value *map, struct conf_value *value)
+{
+    struct conf_value **at = &map->first;
+    size_t count = 0;
+    while (*at != NULL) {
+        if (strcmp((*at)->name, value->name) == 0) {
+            value->is_variable = (*at)->is_variable;
+            *at = (*at)->next;
+        } else {
+            at = &(*at)->next;
+            count++;
+        }
+    }
+    *at = value;
+    return count < MAP_ENTRIES_MAX ? ERR_OK : ERR_FULL;
+}
+
+bool conf_is_called(const struct conf_value *value, const char *names)
+{
+    for (size_t len = 0; *names != '\0'; names += len + (names[len] == '|' ? 1 : 0)) {
+        len = strcspn(names, "|");
+        if (strlen(value->name) == len && strncasecmp(value->name, names, len) == 0) {
+            return true;
+        }
+    }
+    return false;
+}
+
+struct conf_value *conf_find(const struct conf_value *map, const char *names)
+{
+    struct conf_value *found = NULL;
+    for (struct conf_value *each = map == NULL || map->kind != CONF_MAP ? NULL : map->first;
+         each != NULL; each = each->next) {
+        found = conf_is_called(each, names) ? each : found;
+    }
+    return found;
+}
+
+enum err conf_refuse(const struct conf_value *at, struct err_note *note, const char *format, ...)
+{
+    char why[ERR_NOTE_MAX];
+    va_list args;
+    va_start(args, format);
+    (void)vsnprintf(why, sizeof(why), format, args);
+    va_end(args);
+    if (at->line == 0) {
+        return err_note_set(note, ERR_BAD_INPUT, "%s: %s", at->file, why);
+    }
+    return err_note_set(note, ERR_BAD_INPUT, "%s:%u: %s%s%s", at->file, at->line, at->name,
+                        at->name[0] != '\0' ? ": " : "", why);
+}
+
+/* ---- words ----------------------------------------------------------------------------------- */
+
+static enum err refuse_here(const struct parser *p, const char *why)
+{
+    return conf_refuse(&(struct conf_value){.name = "", .file = p->in.file, .line = p->in.line},
+                       p->note, "%s", why);
+}
+
+static uint8_t peek_byte(const struct parser *p)
+{
+    return p->in.rest.len == 0 ? 0 : p->in.rest.data[0];
+}
+
+static uint8_t take_byte(struct parser *p)
+{
+    uint8_t byte = peek_byte(p);
+    p->in.rest = bytes_from(p->in.rest, p->in.rest.len > 0 ? 1 : 0);
+    p->in.line += byte == '\n' ? 1 : 0;
+    return byte;
+}
+
+/* Comments too. */
+static void pass_bytes(struct parser *p, const char *these)
+{
+    for (;;) {
+        if (peek_byte(p) == '#' || bytes_has_prefix(p->in.rest, BYTES_LITERAL("//"))) {
+            p->in.rest = bytes_from(p->in.rest, bytes_find(p->in.rest, '\n'));
+        } else if (peek_byte(p) != 0 && strchr(these, peek_byte(p)) != NULL) {
+            (void)take_byte(p);
+        } else {
+            return;
+        }
+    }
+}
+
+static enum err take_escape(struct parser *p, struct writer *w)
+{
+    uint8_t byte = take_byte(p);
+    if (byte == 'x') {
+        int high = text_hex_digit(take_byte(p));
+        int low = text_hex_digit(take_byte(p));
+        byte = (uint8_t)(high < 0 || low < 0 ? 0 : high << 4 | low);
+    } else if (byte != '"' && byte != '\\') {
+        byte = byte == 't' ? '\t' : byte == 'n' ? '\n' : byte == 'r' ? '\r' : 0;
+    }
+    write_u8(w, byte);
+    return byte != 0 ? ERR_OK
+                     : refuse_here(p, "a backslash stands before t, n, r, \", \\ or xHH; between "
+                                      "single quotes it is itself");
+}
+
+static enum err take_quoted(struct parser *p, struct writer *w)
+{
+    const struct source begun = p->in;
+    uint8_t opener = take_byte(p);
+    struct bytes closer = opener == '(' ? BYTES_LITERAL("\n)") : bytes_of(&opener, 1);
+    enum err err = ERR_OK;
+    while (err == ERR_OK && !bytes_has_prefix(p->in.rest, closer)) {
+        uint8_t byte = take_byte(p);
+        if (byte == 0) {
+            p->in = begun;
+            return refuse_here(p, "the text that begins here does not end");
+        }
+        if (byte == '\\' && opener == '"') {
+            err = take_escape(p, w);
+        } else {
+            write_u8(w, byte);
+        }
+    }
+    for (size_t i = 0; i < closer.len; i++) {
+        (void)take_byte(p);
+    }
+    return err;
+}
+
+/* enders: of a word without quotes. */
+static enum err take_text(struct parser *p, const char *enders, const char **ret_text)
+{
+    buf_clear(&p->word);
+    struct writer w = writer_of(&p->word);
+    bool is_quoted = peek_byte(p) != 0 && strchr("\"'(", peek_byte(p)) != NULL;
+    enum err err = is_quoted ? take_quoted(p, &w) : ERR_OK;
+    while (!is_quoted && strchr(enders, peek_byte(p)) == NULL) {
+        write_u8(&w, take_byte(p));
+    }
+    if (err == ERR_OK && !is_quoted && p->word.len == 0) {
+        return refuse_here(p, peek_byte(p) == '}' || peek_byte(p) == ']'
+                                  ? "this bracket closes nothing, or a value is missing before it"
+                                  : "a name or a value is missing");
+    }
+    *ret_text = conf_keep(p->conf, buf_bytes(&p->word));
+    return err != ERR_OK ? err : *ret_text == NULL || w.err != ERR_OK ? ERR_FULL : ERR_OK;
+}
+
+/* ---- what is open ---------------------------------------------------------------------------- */
+
+static enum err open_frame(struct parser *p, struct conf_value *value, uint8_t closer)
+{
+    if (p->depth == DEPTH_MAX) {
+        return refuse_here(p, "too many brackets, files or variables are inside each other");
+    }
+    p->open[p->depth++] = (struct frame){.value = value, .closer = closer, .outer = p->in};
+    return ERR_OK;
+}
+
+/* Its settings go into the map; they may stand in braces, as JSON has them. */
+static enum err open_text(struct parser *p, struct conf_value *map, const char *file,
+                          struct bytes text)
+{
+    enum err err = open_frame(p, map, 0);
+    const char *kept = conf_keep(p->conf, text);
+    if (err != ERR_OK || kept == NULL) {
+        return err != ERR_OK ? err : ERR_FULL;
+    }
+    p->in = (struct source){file, bytes_of_str(kept), 1};
+    pass_bytes(p, " \t\r\n");
+    return peek_byte(p) == '{' && take_byte(p) != 0 ? open_frame(p, map, '}') : ERR_OK;
+}
+
+static enum err open_file(struct parser *p, struct conf_value *map, const char *path)
+{
+    struct err_note why = {{0}};
+    struct buf text;
+    buf_init(&text, FILE_BYTES_MAX);
+    enum err err = file_read_text(path, &text, &why);
+    err = err == ERR_OK ? open_text(p, map, path, buf_bytes(&text))
+                        : err_note_set(p->note, err, "%s: %s", path, why.text);
+    buf_done(&text);
+    return err;
+}
+
+/* Beside the file that names it. */
+static enum err include_file(struct parser *p, struct conf_value *map)
+{
+    char path[PATH_BYTES_MAX];
+    const char *name = "";
+    const char *slash = strrchr(p->in.file, '/');
+    enum err err = take_text(p, " \t\r\n;,}", &name);
+    if (err != ERR_OK || !p->may_include || p->files++ == FILES_MAX) {
+        return err != ERR_OK ? err : refuse_here(p, "too many files are included");
+    }
+    int folder = slash == NULL || name[0] == '/' ? 0 : (int)(slash + 1 - p->in.file);
+    (void)snprintf(path, sizeof(path), "%.*s%s", folder, p->in.file, name);
+    const char *kept = conf_keep(p->conf, bytes_of_str(path));
+    return kept == NULL ? ERR_FULL : open_file(p, map, kept);
+}
+
+/* ---- values ---------------------------------------------------------------------------------- */
+
+static struct conf_value *find_variable(const struct parser *p, const char *name)
+{
+    for (size_t i = p->depth; i > 0; i--) {
+        const struct conf_value *map = p->open[i - 1].value;
+        for (struct conf_value *each = map->kind == CONF_MAP ? map->first : NULL; each != NULL;
+             each = each->next) {
+            bool is_open = false;
+            for (size_t k = i; k < p->depth; k++) {
+                is_open = is_open || p->open[k].value == each;
+            }
+            if (!is_open && strcmp(each->name, name) == 0) {
+                return each;
+            }
+        }
+    }
+    return NULL;
+}
+
+/* *ret_again: the value is the beginning of another source, which is open now. */
+static enum err take_variable(struct parser *p, struct conf_value *value, bool *ret_again)
+{
+    const char *name = value->text + 1;
+    struct conf_value *known = find_variable(p, name);
+    const char *text = known != NULL || !p->may_include ? NULL : getenv(name);
+    if (known != NULL) {
+        known->is_variable = true;
+        value->kind = known->kind;
+        value->text = known->text;
+        value->first = known->first;
+        return ERR_OK;
+    }
+    if (text == NULL || p->files++ == FILES_MAX) {
+        return conf_refuse(value, p->note,
+                           "no setting before it and no variable of the environment is called %s",
+                           name);
+    }
+    value->text = "";
+    struct conf_value *rest = conf_alloc(p->conf, sizeof(*rest));
+    enum err err = rest == NULL ? ERR_FULL : open_frame(p, rest, 0);
+    if (err == ERR_OK) {
+        p->in.rest = bytes_of_str(text);
+        pass_bytes(p, " \t\r\n");
+        *ret_again = peek_byte(p) != 0;
+    }
+    return err;
+}
+
+static enum err add_to_frame(struct frame *frame, struct conf_value *value)
+{
+    if (frame->value->kind == CONF_MAP) {
+        return conf_put(frame->value, value);
+    }
+    *(frame->last == NULL ? &frame->value->first : &frame->last->next) = value;
+    frame->last = value;
+    return ERR_OK;
+}
+
+static enum err take_value(struct parser *p, struct conf_value *value)
+{
+    struct frame *around = &p->open[p->depth - 1];
+    enum err err = ERR_OK;
+    for (bool again = true; again && err == ERR_OK;) {
+        uint8_t first = peek_byte(p);
+        again = false;
+        if (first == '{' || first == '[') {
+            value->kind = take_byte(p) == '{' ? CONF_MAP : CONF_LIST;
+            err = open_frame(p, value, first == '{' ? '}' : ']');
+            break;
+        }
+        err = take_text(p, " \t\r\n;,}]", &value->text);
+        /* A hash of bcrypt's is no variable. */
+        if (err == ERR_OK && first == '$' && strchr(value->text + 1, '$') == NULL) {
+            err = take_variable(p, value, &again);
+        }
+    }
+    return err == ERR_OK ? add_to_frame(around, value) : err;
+}
+
+static enum err take_entry(struct parser *p, struct frame *frame)
+{
+    struct conf_value *value = conf_alloc(p->conf, sizeof(*value));
+    if (value == NULL) {
+        return ERR_FULL;
+    }
+    *value = (struct conf_value){.name = "", .text = "", .file = p->in.file, .line = p->in.line};
+    if (frame->value->kind == CONF_TEXT) {
+        return refuse_here(p, "a variable of the environment has more than one value: put its "
+                              "text into quotes");
+    }
+    if (frame->value->kind == CONF_MAP) {
+        enum err err = take_text(p, " \t\r\n:={[]},;", &value->name);
+        if (err != ERR_OK) {
+            return err;
+        }
+        pass_bytes(p, " \t\r\n");
+        if (peek_byte(p) == ':' || peek_byte(p) == '=') {
+            (void)take_byte(p);
+            pass_bytes(p, " \t\r\n");
+        } else if (conf_is_called(value, "include")) {
+            return include_file(p, frame->value);
+        }
+    }
+    return take_value(p, value);
+}
+
+static enum err take_next(struct parser *p)
+{
+    struct frame *frame = &p->open[p->depth - 1];
+    pass_bytes(p, " \t\r\n,;");
+    if (peek_byte(p) == frame->closer) {
+        (void)take_byte(p);
+        p->in = frame->closer == 0 ? frame->outer : p->in;
+        p->depth--;
+        return ERR_OK;
+    }
+    if (peek_byte(p) == 0) {
+        p->in = frame->outer;
+        return refuse_here(p, "the bracket that opens here is not closed");
+    }
+    return take_entry(p, frame);
+}
+
+enum err conf_parse(struct nats_conf *conf, const char *path, struct bytes text,
+                    struct err_note *note)
+{
+    struct parser p = {.conf = conf, .note = note, .may_include = path != NULL};
+    p.in = (struct source){.file = path != NULL ? path : "text"};
+    buf_init(&p.word, FILE_BYTES_MAX);
+    enum err err =
+        path != NULL ? open_file(&p, conf->root, path) : open_text(&p, conf->root, p.in.file, text);
+    while (err == ERR_OK && p.depth > 0) {
+        err = take_next(&p);
+    }
+    buf_done(&p.word);
+    return err == ERR_FULL && note->text[0] == '\0' ? refuse_here(&p, "the file has too much")
+                                                    : err;
+}

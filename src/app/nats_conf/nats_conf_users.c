@@ -1,0 +1,272 @@
+/* The users of a nats-server's file, with their permissions.
+ *
+ * There is one space of subjects here. So there may be one account beside that of the system, whose
+ * users are left out: they would see what is not theirs. */
+#include "nats_conf/nats_conf_priv.h"
+#include "subject/subject.h"
+#include "text/text.h"
+
+#define DEFAULTS "default_permissions|default_permission|permissions"
+
+enum {
+    ANSWER_MS_DEFAULT = 120000,
+    USERS_MAX = 10000
+};
+
+struct gathering {
+    struct nats_conf *conf;
+    struct err_note *note;
+    size_t count;
+};
+
+/* A setting that nobody has looked at might have meant less. */
+static enum err check_names(const struct conf_value *map, const char *known, struct err_note *note)
+{
+    enum err err = conf_expect(map, CONF_MAP, note);
+    for (const struct conf_value *each = map->first; each != NULL && err == ERR_OK;
+         each = each->next) {
+        if (!each->is_variable && !conf_is_called(each, known)) {
+            err = conf_refuse(each, note, "unknown here, or not built; known are %s", known);
+        }
+    }
+    return err;
+}
+
+/* ---- permissions ----------------------------------------------------------------------------- */
+
+static enum err add_subject_rule(struct gathering *g, const struct conf_value *value,
+                                 const struct nats_rule **list)
+{
+    struct bytes text = text_trim(bytes_of_str(value->text));
+    struct nats_rule *rule = conf_alloc(g->conf, sizeof(*rule));
+    if (rule == NULL) {
+        return conf_refuse(value, g->note, "the file has too much");
+    }
+    rule->filter = bytes_of(text.data, bytes_find(text, ' '));
+    rule->queue = text_trim(bytes_from(text, rule->filter.len));
+    if (!subject_is_filter(rule->filter) ||
+        (rule->queue.len > 0 && !subject_is_filter(rule->queue))) {
+        return conf_refuse(value, g->note, "\"%s\" is no subject", value->text);
+    }
+    rule->next = *list;
+    *list = rule;
+    return ERR_OK;
+}
+
+/* One subject or a list of them; NULL: none. */
+static enum err add_subject_rules(struct gathering *g, const struct conf_value *value,
+                                  const struct nats_rule **list)
+{
+    enum err err = ERR_OK;
+    if (value == NULL || value->kind != CONF_LIST) {
+        return value == NULL ? ERR_OK : add_subject_rule(g, value, list);
+    }
+    for (const struct conf_value *each = value->first; each != NULL && err == ERR_OK;
+         each = each->next) {
+        err = add_subject_rule(g, each, list);
+    }
+    return err;
+}
+
+static enum err take_rights(struct gathering *g, const struct conf_value *value,
+                            struct nats_rights *rights)
+{
+    bool is_map = value != NULL && value->kind == CONF_MAP;
+    enum err err = is_map ? check_names(value, "allow|deny", g->note) : ERR_OK;
+    if (err == ERR_OK) {
+        err = add_subject_rules(g, is_map ? conf_find(value, "allow") : value, &rights->allow);
+    }
+    rights->is_listed = rights->allow != NULL; /* to nats-server an empty list is none */
+    return err == ERR_OK ? add_subject_rules(g, conf_find(value, "deny"), &rights->deny) : err;
+}
+
+static enum err take_answers(const struct conf_value *value, struct nats_user *user,
+                             struct err_note *note)
+{
+    const struct conf_value *most = conf_find(value, "max|max_msgs|max_messages|max_responses");
+    const struct conf_value *time = conf_find(value, "expires|expiration|ttl");
+    uint64_t count = 0;
+    uint64_t ms = 0;
+    bool on = true;
+    enum err err =
+        value->kind == CONF_TEXT
+            ? conf_switch(value, &on, note)
+            : check_names(value, "max|max_msgs|max_messages|max_responses|expires|expiration|ttl",
+                          note);
+    if (err == ERR_OK && most != NULL) {
+        err = conf_number(most, &count, note);
+        count = most->text[0] == '-' ? UINT64_MAX : count;
+    }
+    if (err == ERR_OK && time != NULL) {
+        ms = UINT32_MAX;
+        err = time->text[0] == '-' ? ERR_OK : conf_time(time, &ms, note);
+    }
+    user->answers_max = !on ? 0 : count > 0 ? count : 1;
+    user->answer_ms = ms > 0 ? ms : ANSWER_MS_DEFAULT;
+    user->publish.is_listed = user->publish.is_listed || on; /* then nothing else is allowed */
+    return err;
+}
+
+static enum err take_permissions(struct gathering *g, const struct conf_value *map,
+                                 struct nats_user *user)
+{
+    const struct conf_value *answers = conf_find(map, "allow_responses|publish_allow_responses");
+    enum err err = check_names(
+        map, "publish|pub|import|subscribe|sub|export|allow_responses|publish_allow_responses",
+        g->note);
+    if (err == ERR_OK) {
+        err = take_rights(g, conf_find(map, "publish|pub|import"), &user->publish);
+    }
+    if (err == ERR_OK) {
+        err = take_rights(g, conf_find(map, "subscribe|sub|export"), &user->subscribe);
+    }
+    return err == ERR_OK && answers != NULL ? take_answers(answers, user, g->note) : err;
+}
+
+/* ---- users ----------------------------------------------------------------------------------- */
+
+static struct bytes text_in(const struct conf_value *map, const char *names)
+{
+    const struct conf_value *value = conf_find(map, names);
+    return bytes_of_str(value != NULL ? value->text : "");
+}
+
+static enum err add_user(struct gathering *g, const struct conf_value *at,
+                         const struct nats_user *user)
+{
+    struct nats_users *users = g->conf->users;
+    struct nats_user *kept = conf_alloc(g->conf, sizeof(*kept));
+    if (kept == NULL || g->count++ == USERS_MAX) {
+        return conf_refuse(at, g->note, "there are too many users");
+    }
+    for (const struct nats_user *other = users->first; other != NULL; other = other->next) {
+        if (bytes_eq(other->name, user->name)) {
+            return conf_refuse(at, g->note, "the user \"%.*s\" is there twice",
+                               BYTES_PRINT(user->name));
+        }
+    }
+    *kept = *user;
+    kept->next = users->first;
+    users->first = kept;
+    return ERR_OK;
+}
+
+static enum err take_user(struct gathering *g, const struct conf_value *map,
+                          const struct conf_value *defaults)
+{
+    const struct conf_value *own = conf_find(map, "permissions|permission|authorization");
+    const struct conf_value *password = conf_find(map, "password|pass");
+    struct bytes key = text_in(map, "nkey");
+    struct nats_user user = {.name = key.len > 0 ? key : text_in(map, "user|username"),
+                             .secret = text_in(map, "password|pass"),
+                             .is_key = key.len > 0};
+    enum err err = check_names(
+        map, "user|username|password|pass|nkey|permissions|permission|authorization", g->note);
+    if (err == ERR_OK && password != NULL) {
+        err = conf_expect(password, CONF_TEXT, g->note);
+    }
+    if (err == ERR_OK && user.name.len == 0) {
+        return conf_refuse(map, g->note, "a user needs a name or an nkey");
+    }
+    if (err == ERR_OK && user.is_key && (!nats_is_key(key) || password != NULL)) {
+        return conf_refuse(map, g->note,
+                           "an nkey is a user's public key, U..., without a password");
+    }
+    if (err == ERR_OK && (own != NULL || defaults != NULL)) {
+        err = take_permissions(g, own != NULL ? own : defaults, &user);
+    }
+    return err == ERR_OK ? add_user(g, map, &user) : err;
+}
+
+/* section: `authorization`, or an account. */
+static enum err take_user_list(struct gathering *g, const struct conf_value *section)
+{
+    const struct conf_value *list = conf_find(section, "users");
+    enum err err = list == NULL ? ERR_OK : conf_expect(list, CONF_LIST, g->note);
+    for (const struct conf_value *each = list == NULL ? NULL : list->first;
+         each != NULL && err == ERR_OK; each = each->next) {
+        err = take_user(g, each, conf_find(section, DEFAULTS));
+    }
+    return err;
+}
+
+static enum err take_authorization(struct gathering *g, const struct conf_value *map)
+{
+    const struct conf_value *timeout = conf_find(map, "timeout");
+    const struct conf_value *one = conf_find(map, "user|username|password|pass|token");
+    struct bytes token = text_in(map, "token");
+    struct nats_user user = {.name = text_in(map, "user|username"),
+                             .secret = token.len > 0 ? token : text_in(map, "password|pass")};
+    enum err err =
+        check_names(map, "user|username|password|pass|token|users|timeout|" DEFAULTS, g->note);
+    if (err == ERR_OK && timeout != NULL) {
+        err = conf_time(timeout, &g->conf->config.nats.limits.hello_ms, g->note);
+    }
+    if (err != ERR_OK || one == NULL) {
+        return err == ERR_OK ? take_user_list(g, map) : err;
+    }
+    if ((token.len > 0) == (user.name.len > 0) || user.secret.len == 0 ||
+        conf_find(map, "users") != NULL) {
+        return conf_refuse(one, g->note, "give a token, or a user with a password, or users");
+    }
+    return add_user(g, one, &user);
+}
+
+static enum err take_accounts(struct gathering *g, const struct conf_value *accounts)
+{
+    struct bytes system = text_in(g->conf->root, "system_account|system");
+    const struct conf_value *only = NULL;
+    enum err err = conf_expect(accounts, CONF_MAP, g->note);
+    for (const struct conf_value *each = accounts->first; each != NULL && err == ERR_OK;
+         each = each->next) {
+        if (bytes_eq_str(system.len > 0 ? system : BYTES_LITERAL("$SYS"), each->name)) {
+            conf_pass_over(g->conf, "accounts", each);
+        } else if (!each->is_variable && (only != NULL || g->count > 0)) {
+            (void)conf_refuse(each, g->note,
+                              "all clients share one space of subjects here, so there can be one "
+                              "account beside the system's: keep users apart by permissions");
+            return ERR_UNSUPPORTED;
+        } else if (!each->is_variable) {
+            only = each;
+        }
+    }
+    if (err != ERR_OK || only == NULL) {
+        return err;
+    }
+    if (conf_find(only, "jetstream") != NULL && conf_find(only, "jetstream")->kind == CONF_MAP) {
+        conf_pass_over(g->conf, only->name, conf_find(only, "jetstream"));
+    }
+    err = check_names(only, "users|jetstream|nkey|default_permissions", g->note);
+    return err == ERR_OK ? take_user_list(g, only) : err;
+}
+
+enum err conf_take_users(struct nats_conf *conf, struct err_note *note)
+{
+    struct gathering g = {.conf = conf, .note = note};
+    struct nats_users *users = conf->users;
+    const struct conf_value *authorization = conf_find(conf->root, "authorization");
+    const struct conf_value *accounts = conf_find(conf->root, "accounts");
+    const struct conf_value *nameless = conf_find(conf->root, "no_auth_user");
+    const struct conf_value *maps = conf_find(conf_find(conf->root, "tls"), "verify_and_map");
+    enum err err = authorization == NULL ? ERR_OK : take_authorization(&g, authorization);
+    if (err == ERR_OK && accounts != NULL) {
+        err = take_accounts(&g, accounts);
+    }
+    if (err == ERR_OK && maps != NULL) {
+        err = conf_switch(maps, &users->by_certificate, note);
+        conf->verifies = conf->verifies || users->by_certificate;
+    }
+    if (err != ERR_OK || nameless == NULL) {
+        return err;
+    }
+    for (const struct nats_user *user = users->first; user != NULL; user = user->next) {
+        users->nameless =
+            bytes_eq_str(user->name, nameless->text) && user->name.len > 0 ? user : users->nameless;
+    }
+    return users->nameless != NULL ? ERR_OK : conf_refuse(nameless, note, "there is no such user");
+}
+
+bool nats_conf_has_users(const struct nats_conf *conf)
+{
+    return conf->users->first != NULL;
+}

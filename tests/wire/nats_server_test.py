@@ -1,0 +1,191 @@
+#!/usr/bin/env python3
+"""flotilla nats-server: nats-server's flags, its file with users and permissions, its signals and its routes.
+
+nats_server_test.py FLOTILLA [CASE...]: prints TAP. Standard library and the openssl command.
+"""
+
+import base64
+import binascii
+import contextlib
+import json
+import os
+import pathlib
+import socket
+import subprocess
+import sys
+import tempfile
+
+ROOT = pathlib.Path(__file__).resolve().parent.parent.parent
+sys.path.insert(0, str(ROOT / "tests/lib"))
+import nats_rig  # noqa: E402
+import rig  # noqa: E402
+from nats_rig import Link  # noqa: E402
+from rig import check, wait_until  # noqa: E402
+
+PROGRAM = pathlib.Path(sys.argv[1] if len(sys.argv) > 1 else "build/flotilla").resolve()
+HASHED = "$2a$04$abcdefghijklmnopqrstuu/BYbvqhCJEjQ85mpeBiVCp54ZPOVxUS"  # of "cheese"
+REFUSED = ["-ERR 'Authorization Violation'", "closed"]
+
+
+def same(got, wanted):
+    check(got == wanted, f"{got} is not {wanted}")
+
+
+class Server(rig.Node):
+    """Started by a link with nats-server's name. Its other ports are named, so that it takes none of another test's."""
+
+    def __init__(self, folder, name, *flags, alone=True):
+        super().__init__(PROGRAM, name, rig.free_ports(3), folder / name, None)
+        self.nats = self.gateway
+        self.command = [str(folder / "nats-server"), "-a", "127.0.0.1", "-p", str(self.nats), "--flotilla", f"http=127.0.0.1:{self.http}",
+                        *([f"--flotilla=peer-listen=127.0.0.1:{self.peer}"] if alone else []), *map(str, flags)]
+
+    def arguments(self):
+        return self.command
+
+    def wait_ready(self, times=1):
+        wait_until("it is ready", lambda: self.log().count("Server is ready") == times or check(self.runs(), self.log()), rig.START_LIMIT_S)
+
+    def __enter__(self):
+        self.start(prefix=["env", f"TMPDIR={self.directory.parent}", "BOSS=\"very secret\""])
+        return self
+
+    def __exit__(self, kind, *_):
+        status = self.stop()
+        check(kind is not None or status == 0, self.log()[-3000:])
+        if kind is not None:
+            print(self.log()[-1500:], file=sys.stderr)
+
+
+@contextlib.contextmanager
+def workplace():
+    with tempfile.TemporaryDirectory(prefix="flotilla-test-") as name:
+        (pathlib.Path(name) / "nats-server").symlink_to(PROGRAM)
+        yield pathlib.Path(name)
+
+
+def run(*words):
+    done = subprocess.run([PROGRAM, "nats-server", *map(str, words)], capture_output=True, text=True, timeout=60, check=False)
+    return done.returncode, done.stdout + done.stderr
+
+
+def login(server, user, password, **more):
+    return Link(server.nats, user=user, **{"pass": password}, **more)
+
+
+def files_are_judged_with_their_lines():
+    with workplace() as folder:
+        path = folder / "a.conf"
+        for text, words in [("port: 1\nmax_payloda: 1", "a.conf:2: max_payloda: unknown setting: did you mean max_payload?"),
+                            ("\ncluster {\n port: 1", "a.conf:2: the bracket that opens here is not closed"),
+                            ("port: $NOWHERE", "no variable of the environment is called NOWHERE"),
+                            ("include a.conf", "inside each other"), ("max_payload: 9MB", "from 1 to 8388608 bytes"),
+                            ("operator: a.jwt", "a.conf:1: operator: this is not built"),
+                            ("accounts { A {}, B {} }", "one space of subjects"),
+                            ("authorization { users: [{user: a, permissions: {publsh: a}}] }", "publsh: unknown here"),
+                            ("authorization { token: \"\" }", "give a token"), ("tls { verify: true }", "tls needs cert_file")]:
+            path.write_text(text)
+            code, said = run("-t", "-c", path)
+            check(code == 1 and words in said, f"{text}: {code} {said}")
+        code, said = run("-t", "--config", ROOT / "tests/fuzz/corpus/nats_conf/server.conf")
+        check(code == 0 and "passed over: jetstream.max_file\n" in said and "is valid" in said, said)
+        same(run("-v"), (0, "nats-server: v2.10.29\n"))
+        check("unknown flag -x" in run("-x")[1], "a flag that there is not")
+
+
+def flags_count_more_than_the_file_and_nothing_stays_without_a_store():
+    with workplace() as folder:
+        (folder / "a.conf").write_text("port: 1\nmax_payload: 64k\nserver_name: file\nwebsocket { port: 1 }\nhttp: 127.0.0.1:-1")
+        with Server(folder, "one", "-c", folder / "a.conf", "-n=flag", "--auth", "word", "-P", folder / "pid", "--ports_file_dir", folder) as server:
+            server.wait_ready()
+            ports = json.loads((folder / f"nats-server_{server.process.pid}.ports").read_text())
+            same(ports["nats"], [f"nats://127.0.0.1:{server.nats}"])
+            same(rig.ask(int(ports["monitoring"][0].split(":")[2]), "GET", "/varz").json()["max_payload"], 64000)
+            with Link(server.nats, auth_token="word") as good, Link(server.nats, auth_token="wor") as bad:
+                same((good.info["server_name"], good.flush(), bad.flush()), ("flag", [], REFUSED))
+            check("settings_passed_over names=websocket" in server.log(), server.log())
+            same(run("--signal", f"ldm={folder / 'pid'}"), (0, ""))
+            same(server.wait_end(), 0)
+        same(sorted(os.listdir(folder)), ["a.conf", "nats-server", "one.log"])
+
+
+def key_of(folder):
+    """A user's nkey, and what signs with it."""
+    def openssl(*words):
+        return subprocess.run(["openssl", *words], check=True, capture_output=True, cwd=folder).stdout
+
+    def sign(nonce):
+        (folder / "nonce").write_text(nonce)
+        return base64.urlsafe_b64encode(openssl("pkeyutl", "-sign", "-rawin", "-inkey", "key.pem", "-in", "nonce")).decode().rstrip("=")
+
+    openssl("genpkey", "-algorithm", "ed25519", "-out", "key.pem")
+    raw = b"\xa0" + openssl("pkey", "-in", "key.pem", "-pubout", "-outform", "DER")[-32:]
+    return base64.b32encode(raw + binascii.crc_hqx(raw, 0).to_bytes(2, "little")).decode(), sign
+
+
+def answer_to_key(server, key, signature_of):
+    with socket.create_connection(("127.0.0.1", server.nats), timeout=30) as raw, raw.makefile("rb") as file:
+        nonce = json.loads(file.readline()[5:])["nonce"]
+        raw.sendall(f"CONNECT {json.dumps({'nkey': key, 'sig': signature_of(nonce)})}\r\n".encode())
+        return file.readline().decode().strip()
+
+
+def the_files_users_have_their_permissions_also_after_a_reload():
+    with workplace() as folder:
+        key, sign = key_of(folder)
+        users = f"""users = [ {{user: boss, password: $BOSS}}, {{nkey: {key}}}, {{user: guest, permissions: {{publish: {{deny: ">"}}}}}}
+                    {{user: worker, password: {HASHED}, permissions: $WORKER}} ]"""
+        (folder / "users.conf").write_text(users)
+        (folder / "a.conf").write_text("""WORKER = { subscribe: { allow: ["jobs.* workers", "news.>"], deny: news.secret }, allow_responses: true }
+                                          authorization { timeout: 60, include ./users.conf }
+                                          no_auth_user: guest""")
+        with Server(folder, "one", "-c", folder / "a.conf", "-l", folder / "one.log") as server:
+            server.wait_ready()
+            for user, password in [("boss", "very"), ("worker", "chees"), ("worker", HASHED), ("nobody", "cheese"), (key, "")]:
+                with login(server, user, password) as link:
+                    same(link.flush(), REFUSED)
+            same([answer_to_key(server, key, sign), answer_to_key(server, key, lambda _: sign("another"))], ["+OK", REFUSED[0]])
+            with login(server, "boss", "very secret") as boss, login(server, "worker", "cheese") as worker, Link(server.nats) as guest:
+                guest.publish("a")
+                same(guest.flush(), ["-ERR 'Permissions Violation for Publish to \"a\"'"])
+                worker.send("SUB jobs.* 1\r\nSUB jobs.* workers 2\r\nSUB news.* 3\r\n")
+                worker.publish("a")
+                same(worker.flush(), ["-ERR 'Permissions Violation for Subscription to \"jobs.*\"'", "-ERR 'Permissions Violation for Publish to \"a\"'"])
+                boss.publish("news.secret")
+                boss.ask("jobs.a")
+                worker.publish(worker.hear().reply, "done")
+                same(boss.next_answer().data, b"done")
+                (folder / "users.conf").write_text("users = [")
+                same(run("-sl", f"reload={server.process.pid}"), (0, ""))
+                wait_until("it is said", lambda: "nats_users_unusable" in server.log())
+                (folder / "users.conf").write_text(users.replace("$BOSS", "another"))
+                (folder / "a.conf").write_text((folder / "a.conf").read_text().replace("jobs.*", "work.*"))
+                run("-sl", f"reload={server.process.pid}")
+                same(boss.hear(), REFUSED[0])
+                same(worker.hear(), "-ERR 'Permissions Violation for Subscription to \"jobs.*\" using queue \"workers\" (sid \"2\")'")
+                with login(server, "worker", "cheese") as again:
+                    same((again.flush(), guest.flush()), ([], []))
+
+
+def routes_make_a_cluster_that_a_fourth_joins_and_that_starts_again():
+    with workplace() as folder, contextlib.ExitStack() as stack:
+        servers = [Server(folder, name, "-js", "-sd", folder / name, "-n", name, "--cluster_name", "shop", alone=False) for name in "abcd"]
+        for server in servers:
+            named = servers[:1] if server is servers[3] else servers[1:3] if server is servers[0] else servers[:3]
+            server.command += [f"--cluster=nats://0.0.0.0:{server.peer}", "--routes", ",".join(f"nats://u:p@127.0.0.1:{one.peer}" for one in named)]
+            stack.enter_context(server)
+        nats_rig.wait_serving([server.nats for server in servers], streams=False)
+        wait_until("it knows the members", (folder / "b/flotilla/peers").exists)
+        same(servers[1].stop(), 0)
+        servers[1].start()
+        nats_rig.wait_serving([server.nats for server in servers], streams=False)
+        wait_until("all are in the table", lambda: sorted(row["name"] for row in servers[1].members()) == list("abcd"))
+        with Link(servers[3].nats) as link:
+            same(link.info["cluster"], "shop")
+
+
+CASES = [files_are_judged_with_their_lines, flags_count_more_than_the_file_and_nothing_stays_without_a_store,
+         the_files_users_have_their_permissions_also_after_a_reload, routes_make_a_cluster_that_a_fourth_joins_and_that_starts_again]
+
+if __name__ == "__main__":
+    sys.exit(rig.run_cases([case for case in CASES if not sys.argv[2:] or case.__name__ in sys.argv[2:]]))
