@@ -78,13 +78,14 @@ def files_are_judged_with_their_lines():
         path = folder / "a.conf"
         for text, words in [("port: 1\nmax_payloda: 1", "a.conf:2: max_payloda: unknown setting: did you mean max_payload?"),
                             ("\ncluster {\n port: 1", "a.conf:2: the bracket that opens here is not closed"),
+                            ("# old\rport:\u00a01\rx: 1", "a.conf:3: x: unknown setting"),
                             ("port: $NOWHERE", "no variable of the environment is called NOWHERE"),
                             ("include a.conf", "inside each other"), ("max_payload: 9MB", "from 1 to 8388608 bytes"),
                             ("operator: a.jwt", "a.conf:1: operator: this is not built"),
                             ("accounts { A {}, B {} }", "one space of subjects"),
                             ("authorization { users: [{user: a, permissions: {publsh: a}}] }", "publsh: unknown here"),
                             ("authorization { token: \"\" }", "give a token"), ("tls { verify: true }", "tls needs cert_file")]:
-            path.write_text(text)
+            path.write_bytes(text.encode())
             code, said = run("-t", "-c", path)
             check(code == 1 and words in said, f"{text}: {code} {said}")
         code, said = run("-t", "--config", ROOT / "tests/fuzz/corpus/nats_conf/server.conf")

@@ -16,6 +16,9 @@
 #include <stdlib.h>
 #include <strings.h>
 
+/* U+00A0, as it comes with what is copied from a web page. */
+#define HARD_BLANK BYTES_LITERAL("\xc2\xa0")
+
 enum {
     DEPTH_MAX = 32,
     FILE_BYTES_MAX = 4 * 1024 * 1024,
@@ -131,7 +134,7 @@ static uint8_t take_byte(struct parser *p)
 {
     uint8_t byte = peek_byte(p);
     p->in.rest = bytes_from(p->in.rest, p->in.rest.len > 0 ? 1 : 0);
-    p->in.line += byte == '\n' ? 1 : 0;
+    p->in.line += byte == '\n' || (byte == '\r' && peek_byte(p) != '\n') ? 1 : 0;
     return byte;
 }
 
@@ -140,7 +143,11 @@ static void pass_bytes(struct parser *p, const char *these)
 {
     for (;;) {
         if (peek_byte(p) == '#' || bytes_has_prefix(p->in.rest, BYTES_LITERAL("//"))) {
-            p->in.rest = bytes_from(p->in.rest, bytes_find(p->in.rest, '\n'));
+            while (strchr("\r\n", peek_byte(p)) == NULL) {
+                (void)take_byte(p);
+            }
+        } else if (bytes_has_prefix(p->in.rest, HARD_BLANK)) {
+            p->in.rest = bytes_from(p->in.rest, HARD_BLANK.len);
         } else if (peek_byte(p) != 0 && strchr(these, peek_byte(p)) != NULL) {
             (void)take_byte(p);
         } else {
@@ -196,7 +203,8 @@ static enum err take_text(struct parser *p, const char *enders, const char **ret
     struct writer w = writer_of(&p->word);
     bool is_quoted = peek_byte(p) != 0 && strchr("\"'(", peek_byte(p)) != NULL;
     enum err err = is_quoted ? take_quoted(p, &w) : ERR_OK;
-    while (!is_quoted && strchr(enders, peek_byte(p)) == NULL) {
+    while (!is_quoted && strchr(enders, peek_byte(p)) == NULL &&
+           !bytes_has_prefix(p->in.rest, HARD_BLANK)) {
         write_u8(&w, take_byte(p));
     }
     if (err == ERR_OK && !is_quoted && p->word.len == 0) {
