@@ -19,7 +19,8 @@ enum {
     HAS_SUBJECT_LAST = 64,
     HAS_COPY = 128,
     HAS_TAKE = 256,
-    PUBLISH_BITS = 511
+    ASKS_PREVIOUS = 512,
+    PUBLISH_BITS = 1023
 };
 
 enum {
@@ -179,6 +180,7 @@ bool stream_publish_decode(struct bytes body, struct stream_publish *ret_publish
     uint64_t bits = read_varint(&r);
     struct stream_publish *p = ret_publish;
     *p = (struct stream_publish){.rollup = (enum stream_rollup)(bits & ROLLUP_BITS),
+                                 .asks_previous = (bits & ASKS_PREVIOUS) != 0,
                                  .expects_last = (bits & HAS_LAST) != 0,
                                  .expects_subject_last = (bits & HAS_SUBJECT_LAST) != 0};
     if ((bits & HAS_MSG_ID) != 0) {
@@ -211,7 +213,8 @@ static void publish_write(struct writer *w, const struct stream_publish *p)
         (p->msg_id.len > 0 ? HAS_MSG_ID : 0u) | (p->expected_stream.len > 0 ? HAS_STREAM : 0u) |
         (p->expected_msg_id.len > 0 ? HAS_LAST_ID : 0u) | (p->expects_last ? HAS_LAST : 0u) |
         (p->expects_subject_last ? HAS_SUBJECT_LAST : 0u) | (p->copy_sequence > 0 ? HAS_COPY : 0u) |
-        (p->take_stream > 0 ? HAS_TAKE : 0u) | (unsigned)p->rollup;
+        (p->take_stream > 0 ? HAS_TAKE : 0u) | (p->asks_previous ? ASKS_PREVIOUS : 0u) |
+        (unsigned)p->rollup;
     const struct bytes texts[] = {p->msg_id, p->expected_stream, p->expected_msg_id};
     write_varint(w, bits);
     for (size_t i = 0; i < sizeof(texts) / sizeof(texts[0]); i++) {

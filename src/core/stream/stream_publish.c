@@ -392,7 +392,17 @@ static enum err publish_stored(struct stream_open *open, const struct stream_pub
     enum err err = stream_make_room(open->work);
     err = err == ERR_OK ? stream_held_by_name(open, publish->message.subject, &m.held) : err;
     err = err == ERR_OK ? judge_arrival(&m) : err;
-    return err == ERR_OK && result->error == 0 && !result->flag ? take_arrival(&m) : err;
+    if (err != ERR_OK || result->error != 0 || result->flag) {
+        return err;
+    }
+    uint64_t previous = m.held->topic.last;
+    err = take_arrival(&m);
+    if (err == ERR_OK && result->error == 0 && publish->asks_previous) {
+        buf_clear(&open->work->text);
+        err = buf_append(&open->work->text, bytes_of(&previous, sizeof(previous)));
+        result->more = buf_bytes(&open->work->text);
+    }
+    return err;
 }
 
 static enum err publish_moved(struct stream_open *open, const struct stream_publish *publish,

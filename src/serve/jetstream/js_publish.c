@@ -50,7 +50,7 @@ static void acknowledge_stored(struct js_edge *edge, struct bytes name, struct b
 
 /* result NULL: it was not proposed, or not taken, for this reason. */
 static void acknowledge_publish(struct js_edge *edge, struct bytes name, struct bytes reply,
-                                const struct stream_result *result, enum err err)
+                                const struct stream_result *result, enum js_error error)
 {
     bool is_done = result != NULL && result->error == 0;
     if (!is_done) {
@@ -69,7 +69,7 @@ static void acknowledge_publish(struct js_edge *edge, struct bytes name, struct 
     json_out_init(&out, &text, false);
     json_out_object(&out);
     if (result == NULL) {
-        js_out_error(&out, js_error_of(err), NULL);
+        js_out_error(&out, error, NULL);
     } else if (!is_done) {
         js_out_refusal(&out, result);
     }
@@ -84,8 +84,10 @@ static void acknowledge_publish(struct js_edge *edge, struct bytes name, struct 
 }
 
 static void republish_stored(struct js_edge *edge, const struct publish_note *note,
-                             struct bytes name, struct reader *parts, uint64_t sequence)
+                             struct bytes name, struct reader *parts,
+                             const struct stream_result *result)
 {
+    struct reader more = reader_of(result->more);
     struct broker_msg msg = {.subject = read_raw(parts, note->again_len)};
     struct bytes subject = read_raw(parts, note->subject_len);
     struct bytes headers = read_raw(parts, note->headers_len);
@@ -96,7 +98,8 @@ static void republish_stored(struct js_edge *edge, const struct publish_note *no
     natsmsg_header_copy(&w, headers, BYTES_LITERAL("Nats-Expected-"));
     natsmsg_header_field(&w, BYTES_LITERAL("Nats-Stream"), name);
     natsmsg_header_field(&w, BYTES_LITERAL("Nats-Subject"), subject);
-    natsmsg_header_number(&w, BYTES_LITERAL("Nats-Sequence"), sequence);
+    natsmsg_header_number(&w, BYTES_LITERAL("Nats-Sequence"), result->value);
+    natsmsg_header_number(&w, BYTES_LITERAL("Nats-Last-Sequence"), read_u64(&more));
     if (note->headers_only) {
         natsmsg_header_number(&w, BYTES_LITERAL("Nats-Msg-Size"), note->data_len);
     } else {
@@ -125,10 +128,10 @@ static void on_published(struct js_edge *edge, const struct js_outcome *outcome)
         metric_add(&edge->counts.published, 1);
         metric_add(&edge->counts.published_bytes, note->size);
         if (note->again_len > 0) {
-            republish_stored(edge, note, name, &parts, result->value);
+            republish_stored(edge, note, name, &parts, result);
         }
     }
-    acknowledge_publish(edge, name, reply, result, outcome->err);
+    acknowledge_publish(edge, name, reply, result, js_error_of(outcome->err));
 }
 
 /* ---- taking ---------------------------------------------------------------------------------- */
@@ -184,7 +187,11 @@ void js_publish_to(const struct js_stream *stream, const struct stream_publish *
     if (stream->extra.republish.from.len > 0 && publish->copy_sequence == 0) {
         again = js_mapping_apply(&stream->extra.republish, message->subject, mapped);
     }
+    struct stream_publish asking;
     if (again.len > 0) {
+        asking = *publish;
+        asking.asks_previous = true;
+        publish = &asking;
         note.again_len = (uint16_t)again.len;
         note.subject_len = (uint16_t)message->subject.len;
         note.headers_len = (uint32_t)message->headers.len;
@@ -195,7 +202,9 @@ void js_publish_to(const struct js_stream *stream, const struct stream_publish *
     enum err err = write_publish_op(stream, publish);
     uint8_t *at = js_op_end_noted(edge, err, on_published, size, &err);
     if (at == NULL) {
-        acknowledge_publish(edge, stream->name, reply, NULL, err);
+        bool is_of_headers = message->headers.len > STREAM_HEADERS_MAX;
+        acknowledge_publish(edge, stream->name, reply, NULL,
+                            is_of_headers ? JS_ERR_HEADERS_TOO_LARGE : js_error_of(err));
         return;
     }
     (void)js_keep_bytes(&at, bytes_of(&note, sizeof(note)));
@@ -289,7 +298,8 @@ void js_on_copy(const struct js_request *request)
 
 static void on_skipped(const struct js_request *request, const struct stream_result *result)
 {
-    acknowledge_publish(request->edge, request->stream_name, request->msg.reply, result, ERR_OK);
+    acknowledge_publish(request->edge, request->stream_name, request->msg.reply, result,
+                        JS_ERR_UNAVAILABLE);
 }
 
 void js_on_skip(const struct js_request *request)

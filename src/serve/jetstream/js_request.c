@@ -117,6 +117,27 @@ void js_answer_success(const struct js_request *request)
     js_answer_end(request);
 }
 
+/* nats-server's refusals have the fields of their answer that are never left out. */
+static void end_refusal(const struct js_request *request)
+{
+    struct json_out *out = &request->edge->out;
+    const char *type = request->route->type;
+    bool is_list = strstr(type, "_names_") != NULL || strstr(type, "_list_") != NULL;
+    if (is_list || strcmp(type, "stream_info_response") == 0) {
+        json_out_field_u64(out, "total", 0);
+        json_out_field_u64(out, "offset", 0);
+        json_out_field_u64(out, "limit", 0);
+    }
+    if (is_list) {
+        json_out_key(out, type[0] == 's' ? "streams" : "consumers");
+        json_out_raw(out, bytes_of_str(strcmp(type, "stream_names_response") == 0 ? "null" : "[]"));
+    } else if (strcmp(type, "stream_purge_response") == 0) {
+        json_out_field_u64(out, "purged", 0);
+    }
+    metric_add(&request->edge->counts.api_errors, 1);
+    js_answer_end(request);
+}
+
 void js_refuse(const struct js_request *request, enum js_error error, const char *description, ...)
 {
     char text[REFUSAL_MAX];
@@ -130,9 +151,8 @@ void js_refuse(const struct js_request *request, enum js_error error, const char
         (void)vsnprintf(text, sizeof(text), description, args);
         va_end(args);
     }
-    metric_add(&request->edge->counts.api_errors, 1);
     js_out_error(js_answer_begin(request), error, description != NULL ? text : NULL);
-    js_answer_end(request);
+    end_refusal(request);
 }
 
 void js_refuse_err(const struct js_request *request, enum err err)
@@ -148,9 +168,8 @@ void js_refuse_result(const struct js_request *request, const struct stream_resu
         js_refuse(request, JS_ERR_UNAVAILABLE, NULL);
         return;
     }
-    metric_add(&request->edge->counts.api_errors, 1);
     js_out_refusal(js_answer_begin(request), result);
-    js_answer_end(request);
+    end_refusal(request);
 }
 
 /* ---- parts of answers ------------------------------------------------------------------------ */
