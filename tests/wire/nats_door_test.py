@@ -269,7 +269,10 @@ def clients_learn_of_the_others_and_are_told_to_go():
         one, two, three = cluster.nodes
         links = [wait_until("it listens", lambda node=node: Link(node.nats, protocol=1)) for node in cluster.nodes]
         for link in links:
+            link.send("PING\r\n")
+            same(link.hear(), "PONG")
             next_info(link, lambda info: info.get("connect_urls") == urls)
+        new = Link(three.nats, protocol=1)
         before = one.process
         one.process = None
         one.start(take_over="true")
@@ -281,6 +284,8 @@ def clients_learn_of_the_others_and_are_told_to_go():
         next_info(links[1], lambda info: info.get("ldm"))
         same(two.wait_end(), 0)
         next_info(links[2], lambda info: info["connect_urls"] == [urls[0], urls[2]])
+        new.send("PING\r\n")
+        same([new.hear()[:4] for _ in range(2)], ["PONG", "INFO"])  # clients expect nothing else before their first PONG
         same((three.stop(), one.stop()), (0, 0))
 
 

@@ -196,9 +196,6 @@ void nats_login_end(struct nats_conn *conn, bool is_in)
     if (conn->verbose) {
         nats_say(conn, BYTES_LITERAL("+OK\r\n"));
     }
-    if (conn->takes_info && conn->told_change != conn->edge->changes) {
-        nats_tell_info(conn);
-    }
 }
 
 static void on_tokens_known(struct callers_wait *wait, enum err err)

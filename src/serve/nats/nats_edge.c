@@ -4,7 +4,7 @@
 #include "json/json_out.h"
 
 /* Clients that were told to go are served so long: answers that are on their way still arrive. */
-#define GRACE      CLK_MS(200)
+#define GRACE      CLK_MS(50)
 #define GRACE_MAX  CLK_S(10)
 #define LAME_STEP  CLK_MS(20)
 #define LOOK_AGAIN CLK_MS(100)
@@ -18,10 +18,7 @@ static void tell_all_info(struct nats_edge *edge)
 {
     edge->changes++;
     LIST_FOREACH (link, &edge->conns) {
-        struct nats_conn *conn = CONTAINER_OF(link, struct nats_conn, link);
-        if (conn->takes_info && conn->who.is_in) {
-            nats_tell_info(conn);
-        }
+        nats_tell_news(CONTAINER_OF(link, struct nats_conn, link));
     }
 }
 
@@ -30,6 +27,7 @@ static void tell_all_info(struct nats_edge *edge)
 struct listing {
     const struct nats_edge *edge;
     struct json_out out;
+    bool has_others;
 };
 
 static enum err list_member(void *context, const struct member *member)
@@ -37,6 +35,7 @@ static enum err list_member(void *context, const struct member *member)
     struct listing *listing = context;
     const struct nats_edge *edge = listing->edge;
     bool is_self = member->node == node_config(edge->nats->node)->id;
+    listing->has_others = listing->has_others || !is_self;
     if (member->nats_address.len > 0 &&
         (is_self ? !edge->is_lame : member->state == MEMBER_ALIVE)) {
         json_out_bytes(&listing->out, member->nats_address);
@@ -65,7 +64,7 @@ static bool read_urls(struct nats_edge *edge)
         loop_timer_set(edge->loop, &edge->look_later, loop_now(edge->loop) + LOOK_AGAIN,
                        on_urls_due);
     }
-    if (bytes_eq_str(buf_bytes(&urls), "[]") || listing.out.err != ERR_OK) {
+    if (!listing.has_others || bytes_eq_str(buf_bytes(&urls), "[]") || listing.out.err != ERR_OK) {
         buf_clear(&urls);
     }
     if (err != ERR_OK || bytes_eq(buf_bytes(&urls), buf_bytes(&edge->urls))) {

@@ -70,6 +70,13 @@ void nats_tell_info(struct nats_conn *conn)
     conn->told_change = edge->changes;
 }
 
+void nats_tell_news(struct nats_conn *conn)
+{
+    if (conn->takes_info && conn->has_pong && conn->told_change != conn->edge->changes) {
+        nats_tell_info(conn);
+    }
+}
+
 /* ---- CONNECT --------------------------------------------------------------------------------- */
 
 struct options {

@@ -244,6 +244,8 @@ static void do_other_operation(struct nats_conn *conn, const struct natsmsg_op *
         break;
     case NATSMSG_PING:
         nats_say(conn, BYTES_LITERAL("PONG\r\n"));
+        conn->has_pong = true;
+        nats_tell_news(conn);
         break;
     case NATSMSG_PONG:
         if (conn->pings > 0) {

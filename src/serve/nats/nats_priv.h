@@ -152,6 +152,7 @@ struct nats_conn {
     bool has_headers;
     bool no_responders;
     bool takes_info;
+    bool has_pong; /* before its first one a client bears no other INFO */
     bool has_connected;
     bool is_waiting; /* its CONNECT is not judged yet */
     bool may_secure; /* its first byte says whether TLS begins */
@@ -312,6 +313,8 @@ const char *nats_end_text(enum nats_end end);
 struct json_out;
 void nats_describe(const struct nats_edge *edge, struct json_out *out);
 void nats_tell_info(struct nats_conn *conn);
+/* If it has changed, and the client takes it. */
+void nats_tell_news(struct nats_conn *conn);
 /* Afterwards conn->is_waiting says whether the next operation has to wait. */
 void nats_connect(struct nats_conn *conn, struct bytes json);
 
