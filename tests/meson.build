@@ -12,6 +12,7 @@ test('sim_fixed', sim_exe, args: ['--seeds', '210'], suite: 'sim', protocol: 'ex
 test('sim_rot', sim_exe, args: ['--profile', 'rot', '--seeds', '60'], suite: 'sim', protocol: 'exitcode', timeout: 300)
 test('sim_restore', sim_exe, args: ['--profile', 'restore', '--seeds', '60'], suite: 'sim', protocol: 'exitcode', timeout: 300)
 test('sim_votes', sim_exe, args: ['--profile', 'votes', '--seeds', '60'], suite: 'sim', protocol: 'exitcode', timeout: 300)
+test('sim_streams', sim_exe, args: ['--profile', 'streams', '--seeds', '8'], suite: 'sim', protocol: 'exitcode', timeout: 300)
 test('sim_random', sim_exe, args: ['--seeds', '140', '--from', 'random'], suite: 'sim', protocol: 'exitcode',
   timeout: 300)
 test('sim_soft_fixed', sim_soft_exe, args: ['--seeds', '72'], suite: 'sim', protocol: 'exitcode', timeout: 300)

@@ -24,6 +24,8 @@
  *   sim_session.c  sessions of ZooKeeper clients: moves, silence, ends
  *   sim_watch.c    what these clients watch
  *   sim_lock.c     sessions of Consul's clients, and who holds a key
+ *   sim_stream.c   publishers and consumers of streams
+ *   sim_payload.c  the bytes of their messages, in blocks
  *   sim_groups.c   data groups come, move and go, as their table says
  *   sim_level.c    programs of two levels
  *   sim_check.c    the invariants, after every step
@@ -49,6 +51,7 @@
 #include "rnd/rnd.h"
 #include "session/session_lease.h"
 #include "sim_main.h"
+#include "stream/stream.h"
 #include "tree/tree.h"
 #include "wal/wal.h"
 
@@ -62,6 +65,8 @@ enum {
     SIM_SNAPSHOTS_KEPT = 2,    /* and those that the log may need */
     SIM_VALUE_MAX = 1500,      /* bytes of a value */
     SIM_WRITE_MAX = 64 * 1024, /* of what one append may add to a log that is not full */
+    SIM_STREAMS = 3,           /* of a data group, with ids from 1 */
+    SIM_MESSAGE_MAX = 256,     /* bytes of a stream's, as it is stored */
     SIM_BACKUPS_MAX = 256,
     SIM_ZK_MAX = 8,
     SIM_SESSIONS_MAX = 1024,
@@ -99,6 +104,8 @@ enum sim_fault {
     SIM_ROT,         /* the same, any of it, under a running node, in the cold part of its log */
     SIM_WARP,        /* a running node's state changes by itself */
     SIM_SPLIT,       /* an old leader repairs a disk that has lost a vote */
+    SIM_BLOCKS_FAIL, /* the disk of the blocks is full, or has an I/O error */
+    SIM_BLOCKS_ROT,  /* a block has a wrong bit, ends early, cannot be read or is gone */
     SIM_FAULTS
 };
 
@@ -147,6 +154,7 @@ struct sim_params {
     uint64_t scrub_rate;  /* bytes per second of the log; 0: nobody looks */
     clk_ns restore_every; /* mean time between two that a node begins; 0: never */
     uint32_t sessions;    /* clients that have one */
+    bool streams;         /* data groups have some */
     bool levels;          /* nodes run programs of two levels */
     bool state_checked;   /* by itself, row by row; else only against the others */
 };
@@ -192,6 +200,11 @@ struct sim_coverage {
     uint64_t session_moves;
     uint64_t locks; /* acquired */
     uint64_t lock_renewals;
+    uint64_t messages; /* stored */
+    uint64_t duplicates;
+    uint64_t deliveries;
+    uint64_t redeliveries;
+    uint64_t messages_fetched;
     uint64_t watch_events;
     uint64_t watches_missed; /* events of clients that came back */
     uint64_t undecided;      /* histories that were too wide for the checker */
@@ -361,6 +374,9 @@ struct sim_snapshot {
 /* A data directory: what a crash leaves, and what can be copied. */
 struct sim_dir {
     struct mem_disk *disk;
+    struct mem_disk *blocks; /* NULL: there never were any */
+    bool blocks_rotten;      /* until the scrubber finds that nothing lacks */
+    bool blocks_poisoned;    /* a sync has failed */
     struct sim_snapshot *snapshots[SIM_GROUPS_MAX][SIM_SNAPSHOTS_MAX]; /* newest first */
 };
 
@@ -451,7 +467,7 @@ struct sim_node {
     uint64_t saved_boot;
     bool fault_expected;  /* an I/O error was put in: it may stop */
     bool full;            /* its disk is, or was when something failed: likewise */
-    bool rebuilds;        /* it stops, to build its state anew */
+    bool rebuilds;        /* it stops, to build its state anew, or for its blocks */
     uint64_t rot_passes;  /* of the scrubber, when the last bit flipped under it */
     uint64_t directories; /* how many it had: part of the next storage id */
     struct identity identity;
@@ -461,6 +477,7 @@ struct sim_node {
     struct sim_state states[SIM_GROUPS_MAX];
     struct list work;
     struct machine machine;
+    struct sim_payloads *payloads; /* NULL: it does not run, or there are no streams */
     struct sim_client clients[SIM_CLIENTS_MAX];
     struct sim_restore restore;
     struct restore_care care[SIM_GROUPS_MAX];
@@ -571,10 +588,11 @@ struct sim {
     struct sim_zk zks[SIM_ZK_MAX];
     struct sim_session sessions[SIM_SESSIONS_MAX];
     size_t session_count;
-    struct sim_watch *watch; /* NULL: nobody watches */
-    struct sim_locks *locks; /* NULL: nobody contends */
-    struct sim_split *split; /* NULL: there was none */
-    struct sim_op *ops;      /* number - 1 */
+    struct sim_watch *watch;     /* NULL: nobody watches */
+    struct sim_locks *locks;     /* NULL: nobody contends */
+    struct sim_streams *streams; /* NULL: there are none */
+    struct sim_split *split;     /* NULL: there was none */
+    struct sim_op *ops;          /* number - 1 */
     size_t op_count;
     size_t op_cap;
     uint64_t fingerprint;
@@ -804,6 +822,51 @@ void sim_watch_written(struct sim *sim, const struct sim_zk *zk);
 void sim_watch_lost(struct sim_node *node);
 /* Some nodes are changed in place of being made. */
 void sim_watch_vary(struct sim *sim, struct tree_op *op);
+
+/* ---- sim_stream.c ---------------------------------------------------------------------------- */
+
+/* Tags of batches. */
+#define SIM_STREAM_TAG (UINT64_C(1) << 58)
+
+void sim_streams_start(struct sim *sim);
+void sim_streams_done(struct sim *sim);
+/* A proposal has ended; result NULL: by err. False: the tag is no batch's. */
+bool sim_stream_told(struct sim_node *node, uint64_t tag, enum err err,
+                     const struct machine_result *result);
+/* A batch was applied for the first time. */
+void sim_stream_applied(struct sim *sim, const struct engine_entry *entry,
+                        const struct machine_command *command, const struct machine_result *result);
+/* The node has stored a message, or has read one: these must be its bytes. */
+void sim_stream_stored(struct sim_node *node, uint32_t group, const struct apply_message *message);
+/* After healing, consumers get all that is left. */
+void sim_streams_prove(struct sim *sim, void (*run_until)(struct sim *sim, clk_ns until));
+/* At rest, each replica has just the messages that it should, with their bytes. */
+void sim_streams_check(struct sim *sim);
+
+/* ---- sim_payload.c: without streams nothing happens, and all is well ------------------------- */
+
+void sim_payloads_open(struct sim_node *node);
+void sim_payloads_close(struct sim_node *node);
+/* After the close. */
+void sim_payloads_crash(struct sim_node *node, enum mem_disk_crash_kind kind);
+/* For one entry; there are streams. */
+struct apply_sink *sim_payloads_sink(struct sim_node *node, uint32_t group);
+/* group SIM_GROUPS_MAX: all. False: not now. */
+bool sim_payloads_sync(struct sim_node *node, uint32_t group);
+/* The group's rows are other ones. */
+void sim_payloads_compare(struct sim_node *node, uint32_t group);
+/* The replica has ended. */
+void sim_payloads_drop(struct sim_node *node, uint32_t group);
+/* Whether the message could be had; there are streams. */
+bool sim_payloads_read(struct sim_node *node, uint32_t group, const struct stream *stream,
+                       uint64_t seq, bool from_others);
+/* The replica has applied the entry, and lacks nothing. */
+bool sim_payloads_are_at(struct sim_node *node, uint32_t group, raft_index index);
+/* No replica lacks anything: one disk may lose its copies. */
+bool sim_payloads_are_whole(struct sim *sim);
+/* SIM_BLOCKS_FAIL and SIM_BLOCKS_ROT. False: nothing was hit. */
+bool sim_payloads_trouble(struct sim_node *node);
+bool sim_payloads_rot(struct sim_node *node);
 
 /* ---- sim_churn.c ----------------------------------------------------------------------------- */
 

@@ -107,6 +107,10 @@ static void model_apply(struct sim *sim, uint32_t g, const struct engine_entry *
         sim_lock_applied(sim, &command, result);
         return;
     }
+    if (command.kind == STREAM_CMD_BATCH) {
+        sim_stream_applied(sim, entry, &command, result);
+        return;
+    }
     uint64_t number = get_u64(command.trace);
     if (number == 0) {
         return; /* no client's */

@@ -75,7 +75,8 @@ void sim_client_answer(struct sim_node *node, uint64_t number, const struct mach
                        raft_index index)
 {
     struct sim *sim = node->sim;
-    if (number == TAG_RUSH || sim_session_told(node, number, ERR_OK, result, index)) {
+    if (number == TAG_RUSH || sim_stream_told(node, number, ERR_OK, result) ||
+        sim_session_told(node, number, ERR_OK, result, index)) {
         return;
     }
     if ((number & SIM_RESTORE_TAG) != 0) {
@@ -112,7 +113,7 @@ void sim_client_failed(void *self, uint64_t tag, enum err err)
 {
     struct sim_node *node = self;
     if (tag == TAG_RUSH || sim_groups_answer(node, tag, err, 0) ||
-        sim_session_told(node, tag, err, NULL, 0)) {
+        sim_stream_told(node, tag, err, NULL) || sim_session_told(node, tag, err, NULL, 0)) {
         return;
     }
     if (err != ERR_NO_LEADER && err != ERR_UNKNOWN) {

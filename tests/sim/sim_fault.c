@@ -35,6 +35,8 @@ static const char *const names[SIM_FAULTS] = {
     [SIM_ROT] = "rotten log",
     [SIM_WARP] = "warped state",
     [SIM_SPLIT] = "lost vote",
+    [SIM_BLOCKS_FAIL] = "failing blocks",
+    [SIM_BLOCKS_ROT] = "rotten block",
 };
 
 const char *sim_fault_name(enum sim_fault fault)
@@ -61,6 +63,9 @@ static bool established(const struct sim *sim)
 static bool may_damage(struct sim *sim, const struct sim_node *node)
 {
     uint32_t others = 0;
+    if (!sim_payloads_are_whole(sim)) {
+        return false;
+    }
     if (sim->params.churn || sim->params.moves) {
         return established(sim) && node->running && node->harm == SIM_SOUND &&
                sim_churn_may_damage(sim, node);
@@ -583,11 +588,21 @@ static bool roll_back(struct sim *sim)
     return true;
 }
 
+static bool rot_block(struct sim *sim)
+{
+    struct sim_node *node = random_node(sim);
+    return may_damage(sim, node) && sim_payloads_rot(node);
+}
+
 /* ---- the schedule ---------------------------------------------------------------------------- */
 
 static bool strike(struct sim *sim, enum sim_fault fault)
 {
     switch (fault) {
+    case SIM_BLOCKS_FAIL:
+        return sim_payloads_trouble(random_node(sim));
+    case SIM_BLOCKS_ROT:
+        return rot_block(sim);
     case SIM_CUT:
         return cut(sim);
     case SIM_LAG:

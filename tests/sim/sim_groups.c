@@ -329,6 +329,38 @@ static void report(struct sim_node *node, const struct group *row, const struct 
     propose(node, GROUP_CMD_OBSERVED);
 }
 
+static bool is_there(const struct group_peer *peers, size_t count, const struct raft_member *member)
+{
+    for (size_t i = 0; i < count; i++) {
+        if (peers[i].node == member->node && peers[i].storage_id == member->storage_id) {
+            return peers[i].healthy && member->role == RAFT_VOTER;
+        }
+    }
+    return false;
+}
+
+/* A voter that is there goes only when those that stay have fetched the streams' messages. */
+static bool drops_too_early(struct sim_node *node, raft_group_id group,
+                            const struct raft_view *view, const struct raft_config *target)
+{
+    struct group_peer peers[SIM_NODES_MAX];
+    size_t count = peers_of(node, view, peers);
+    bool drops = false;
+    for (uint32_t i = 0; i < view->config.count; i++) {
+        const struct raft_member *member = &view->config.members[i];
+        drops = drops ||
+                (raft_config_find(target, member->node) == NULL && is_there(peers, count, member));
+    }
+    for (uint32_t i = 0; drops && i < target->count; i++) {
+        const struct raft_member *member = &target->members[i];
+        if (is_there(peers, count, member) &&
+            !sim_payloads_are_at(&node->sim->nodes[member->node], group - 1, view->config_index)) {
+            return true;
+        }
+    }
+    return false;
+}
+
 static void lead(struct sim_node *node, const struct group *row)
 {
     struct sim *sim = node->sim;
@@ -346,6 +378,9 @@ static void lead(struct sim_node *node, const struct group *row)
     }
     size_t count = peers_of(node, &view, peers);
     if (group_lead_plan(row, &view.config, peers, count, &target, &why) == MEMBER_PLAN_CHANGE) {
+        if (drops_too_early(node, row->id, &view, &target)) {
+            return;
+        }
         err = engine_change_members(node->engine, sim_node_clock(node), row->id, &target,
                                     view.config_index);
         sim_note(sim, "node %u group %u: the members change after entry %llu: %s", node->id,

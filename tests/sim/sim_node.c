@@ -45,7 +45,9 @@ bool sim_node_paused(const struct sim_node *node)
 void sim_dir_done(struct sim_dir *dir)
 {
     mem_disk_free(dir->disk);
-    dir->disk = NULL;
+    mem_disk_free(dir->blocks);
+    dir->disk = dir->blocks = NULL;
+    dir->blocks_rotten = false;
     for (uint32_t g = 0; g < SIM_GROUPS_MAX; g++) {
         for (uint32_t i = 0; i < SIM_SNAPSHOTS_MAX; i++) {
             sim_snapshot_unref(dir->snapshots[g][i]);
@@ -59,6 +61,11 @@ void sim_dir_copy(struct sim_dir *to, const struct sim_dir *from, uint64_t seed)
     sim_dir_done(to);
     to->disk = mem_disk_clone(from->disk, seed);
     mem_disk_crash(to->disk, MEM_DISK_KILLED);
+    if (from->blocks != NULL) {
+        to->blocks = mem_disk_clone(from->blocks, seed);
+        to->blocks_rotten = from->blocks_rotten;
+        mem_disk_crash(to->blocks, MEM_DISK_KILLED);
+    }
     for (uint32_t g = 0; g < SIM_GROUPS_MAX; g++) {
         for (uint32_t i = 0; i < SIM_SNAPSHOTS_MAX; i++) {
             if (from->snapshots[g][i] != NULL) {
@@ -462,6 +469,7 @@ static void forget_process(struct sim_node *node)
 {
     save_commit(node);
     save_memory(node);
+    sim_payloads_close(node);
     engine_close(node->engine);
     node->engine = NULL;
     if (node->wal != NULL) {
@@ -492,6 +500,7 @@ bool sim_node_start(struct sim_node *node)
     node->life++;
     struct err_note note = {""};
     mem_disk_advance(node->dir.disk, sim->now);
+    sim_payloads_open(node);
     enum err err = open_directory(node, &note);
     if (err == ERR_OK) {
         const struct wal_recovery *found = wal_recovery(node->wal);
@@ -553,6 +562,7 @@ void sim_node_crash(struct sim_node *node, enum mem_disk_crash_kind kind)
     sim_note(node->sim, "node %u crashes: %s", node->id, names[kind]);
     forget_process(node);
     mem_disk_crash(node->dir.disk, kind);
+    sim_payloads_crash(node, kind);
     node->paused_until = 0;
     mem_disk_stall(node->dir.disk, 0);
     sim_clients_lost(node);
@@ -572,7 +582,7 @@ void sim_node_stop(struct sim_node *node)
     if (!wal_idle(node->wal) && !node->fatal) {
         sim_violation(node->sim, "node %u: the log does not come to rest at a stop", node->id);
     }
-    bool clean = !node->fatal;
+    bool clean = !node->fatal && sim_payloads_sync(node, SIM_GROUPS_MAX);
     /* What was not applied yet is applied again by the next life. */
     sim_node_crash(node, MEM_DISK_KILLED);
     node->clean = clean;

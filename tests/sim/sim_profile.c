@@ -22,6 +22,7 @@ struct profile {
     bool sessions;          /* of ZooKeeper's and Consul's clients */
     bool votes;             /* are lost by disks (sim_votes.c) */
     bool levels;            /* programs of two levels (sim_level.c) */
+    bool streams;           /* in the data groups (sim_stream.c) */
 };
 
 static const struct profile profiles[] = {
@@ -185,6 +186,24 @@ static const struct profile profiles[] = {
                [SIM_STALL] = CLK_MS(5000)},
      .wild_percent = 10,
      .votes = true},
+    {.name = "streams",
+     .every = {[SIM_CUT] = CLK_MS(1200),
+               [SIM_RESET] = CLK_MS(1200),
+               [SIM_CRASH] = CLK_MS(900),
+               [SIM_DOOM] = CLK_MS(1500),
+               [SIM_STOP] = CLK_MS(2500),
+               [SIM_TRANSFER] = CLK_MS(1200),
+               [SIM_PAUSE] = CLK_MS(2500),
+               [SIM_FULL] = CLK_MS(5000),
+               [SIM_FLIP] = CLK_MS(4000),
+               [SIM_WIPE] = CLK_MS(6000),
+               [SIM_ROLLBACK] = CLK_MS(4000),
+               [SIM_BLOCKS_FAIL] = CLK_MS(1200),
+               [SIM_BLOCKS_ROT] = CLK_MS(300)},
+     .wild_percent = 10,
+     .single = true,
+     .moves_percent = 40,
+     .streams = true},
 };
 
 size_t sim_profile_count(void)
@@ -194,26 +213,30 @@ size_t sim_profile_count(void)
 
 size_t sim_profile_by_seed(uint64_t seed)
 {
-    /* The last five take longer, or are about what lies on Raft, not about Raft. */
+    /* The last six take longer, or are about what lies on Raft, not about Raft. */
     enum {
-        SLOW = 5,
+        SLOW = 6,
         TURNS = 25,
         RARE_TURNS = 50,
         VOTES_TURN = 25,
         SESSIONS_TURN = 49,
-        LEVELS_TURN = 13
+        LEVELS_TURN = 13,
+        STREAMS_TURN = 38
     };
 
     size_t often = sim_profile_count() - SLOW;
     uint64_t turn = seed % TURNS;
     if (seed % RARE_TURNS == VOTES_TURN) {
-        return sim_profile_count() - 1;
-    }
-    if (seed % RARE_TURNS == SESSIONS_TURN) {
         return sim_profile_count() - 2;
     }
-    if (seed % RARE_TURNS == LEVELS_TURN) {
+    if (seed % RARE_TURNS == SESSIONS_TURN) {
         return sim_profile_count() - 3;
+    }
+    if (seed % RARE_TURNS == LEVELS_TURN) {
+        return sim_profile_count() - 4;
+    }
+    if (seed % RARE_TURNS == STREAMS_TURN) {
+        return sim_profile_count() - 1;
     }
     return turn % 12 == 0 && turn > 0 ? often + turn / 12 - 1 : seed % often;
 }
@@ -417,6 +440,12 @@ void sim_params_draw(struct sim_params *params, size_t profile_index, struct rnd
     draw_moves(params, profile, *rnd);
     params->restore_every = profile->restore_every;
     params->levels = profile->levels;
+    if (profile->streams) {
+        params->streams = true;
+        params->clients = 1;
+        params->inflight_msgs = params->inflight_bytes =
+            0; /* there are hundreds of entries a second */
+    }
     if (profile->sessions) {
         draw_sessions(params, *rnd);
     }

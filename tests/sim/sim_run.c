@@ -245,7 +245,7 @@ static bool at_rest(struct sim *sim)
             }
         }
     }
-    return true;
+    return sim_payloads_are_whole(sim);
 }
 
 /* What was asked of the members comes to its end. */
@@ -296,7 +296,7 @@ static void wait_for_rest(struct sim *sim)
             return;
         }
     }
-    sim_violation(sim, "the nodes do not come to rest: all applied, repaired and trusted");
+    sim_violation(sim, "the nodes do not come to rest: all applied, repaired, trusted and fetched");
 }
 
 static void begin(struct sim *sim, uint64_t seed, size_t profile)
@@ -332,6 +332,7 @@ static void end(struct sim *sim)
         sim_node_done(&sim->nodes[id]);
     }
     sim_locks_done(sim);
+    sim_streams_done(sim);
     sim_net_done(sim);
     while ((due = heap_min(&sim->events)) != NULL) {
         heap_remove(&sim->events, due);
@@ -362,6 +363,7 @@ uint64_t sim_run(uint64_t seed, size_t profile, int verbose, struct sim_coverage
     sim_restores_start(sim);
     sim_sessions_start(sim);
     sim_levels_start(sim);
+    sim_streams_start(sim);
     run_until(sim, sim->now + sim->params.chaos);
     sim_note(sim, "healing");
     sim->phase = SIM_HEALED;
@@ -370,7 +372,9 @@ uint64_t sim_run(uint64_t seed, size_t profile, int verbose, struct sim_coverage
     prove_plan(sim);
     prove_liveness(sim, sim->now + HEALED_WITHIN);
     sim_sessions_prove(sim, run_until);
+    sim_streams_prove(sim, run_until);
     wait_for_rest(sim);
+    sim_streams_check(sim);
     sim_quiet_prove(sim, run_until);
     sim_churn_haunt(sim, run_until);
     sim_check_final(sim);

@@ -70,6 +70,7 @@ void sim_state_forget(struct sim_node *node, uint32_t group)
         slots[i] = NULL;
     }
     sim_state_load(&node->states[group], NULL);
+    sim_payloads_drop(node, group);
 }
 
 void sim_state_free(struct sim_state *state)
@@ -197,8 +198,9 @@ static void apply_entry(struct sim_node *node, uint32_t group, struct table_txn 
     if (entry->kind == RAFT_ENTRY_COMMAND) {
         struct machine_entry command = {
             .index = entry->index, .time_ms = entry->time_ms, .command = entry->payload};
-        enum err err =
-            machine_apply(&node->machine, txn, &command, sim_watch_sink(node, group), &result);
+        struct apply_sink *sink =
+            node->payloads != NULL ? sim_payloads_sink(node, group) : sim_watch_sink(node, group);
+        enum err err = machine_apply(&node->machine, txn, &command, sink, &result);
         if (err != ERR_OK) {
             sim_violation(node->sim, "node %u group %u: entry %llu cannot be applied: %s", node->id,
                           group + 1, (unsigned long long)entry->index, err_name(err));
@@ -231,6 +233,7 @@ static void apply_work(struct sim_node *node, const struct sim_work *work)
                           (unsigned long long)state->applied);
         }
         sim_state_load(state, work->install);
+        sim_payloads_compare(node, work->group);
         sim_sessions_lagged(node, work->group);
         node->sim->coverage->snapshots_installed++;
         sim_note(node->sim, "node %u group %u: snapshot of %llu installed", node->id,
@@ -323,7 +326,8 @@ static void write_begin(struct sim *sim, struct sim_event *event)
     if (sim->params.state_checked) {
         sim_state_check(node, event->group);
     }
-    if (err == ERR_OK && !sim_chance(sim, 5) && !(sim->params.state_checked && state->warped)) {
+    if (err == ERR_OK && !sim_chance(sim, 5) && !(sim->params.state_checked && state->warped) &&
+        sim_payloads_sync(node, event->group)) {
         end->snapshot = mem_alloc(sizeof(*end->snapshot));
         *end->snapshot = (struct sim_snapshot){
             .refs = 1, .meta = meta, .state = table_mem_clone(state->mem), .warped = state->warped};

@@ -1,0 +1,543 @@
+/* The bytes of messages on a node. See sim.h.
+ *
+ * io/blocks is the program's own, on a disk in memory beside that of the log. What node/payloads
+ * does with it is played here, by its rules (ADR 0046): messages wait in a tail, and are written
+ * late and only if the rows still want them; blocks are synced before a snapshot and a clean stop;
+ * after a start, a snapshot of another node or damage, and only then, a replica compares its rows
+ * with its blocks and fetches what it lacks. */
+#include "sim.h"
+
+#include "blocks/blocks.h"
+
+enum {
+    FILE_BYTES = 8192,
+    SECTOR_BYTES = 512,
+    TAIL_MAX = 1024
+};
+
+struct sim_kept {
+    struct blocks_key key;
+    uint64_t seq;
+    size_t len;
+    uint8_t bytes[SIM_MESSAGE_MAX];
+};
+
+/* Of one life. */
+struct sim_payloads {
+    struct apply_sink sink;
+    struct sim_node *node;
+    uint32_t group; /* whose entry is being applied */
+    struct blocks *blocks;
+    uint64_t doubts;
+    bool compares[SIM_GROUPS_MAX];
+    /* By group and stream: live messages up to this one were synced, and have to stay so. */
+    uint64_t promised[SIM_GROUPS_MAX][SIM_STREAMS + 1];
+    struct sim_kept *tail;
+    size_t count;
+    size_t cap;
+};
+
+/* ---- what the rows want ---------------------------------------------------------------------- */
+
+struct wish {
+    struct blocks_judge judge;
+    struct table_txn txn;
+    struct stream stream; /* its `last` is 0 when the rows cannot tell: then all is wanted */
+};
+
+static bool next_wanted(struct blocks_judge *judge, uint64_t from, struct blocks_span *ret_span)
+{
+    struct wish *wish = CONTAINER_OF(judge, struct wish, judge);
+    uint64_t last = wish->stream.last;
+    if (from > last ||
+        stream_live(&wish->txn, &wish->stream, from, &ret_span->first, &ret_span->mask) != ERR_OK) {
+        *ret_span = (struct blocks_span){from > last ? from : last + 1, UINT64_MAX};
+    } else if (last - ret_span->first < BLOCKS_SPAN - 1) {
+        ret_span->mask |= UINT64_MAX << (last - ret_span->first + 1);
+    }
+    return true;
+}
+
+static struct wish wish_of(struct sim_node *node, const struct blocks_key *key)
+{
+    struct wish wish = {.judge.next = next_wanted,
+                        .txn = sim_state_txn(node, key->group - 1, true)};
+    enum err err = stream_get(&wish.txn, key->stream, &wish.stream);
+    CHECK(err == ERR_OK || err == ERR_NOT_FOUND);
+    return wish;
+}
+
+static bool is_wanted(struct sim_node *node, const struct sim_kept *kept)
+{
+    struct wish wish = wish_of(node, &kept->key);
+    struct blocks_span span = {0, 0};
+    return next_wanted(&wish.judge, kept->seq, &span) && span.first == kept->seq;
+}
+
+/* ---- the tail -------------------------------------------------------------------------------- */
+
+static void ignore_change(struct apply_sink *self, const struct apply_change *change)
+{
+    (void)self;
+    (void)change;
+}
+
+static void on_message(struct apply_sink *self, const struct apply_message *message)
+{
+    struct sim_payloads *p = CONTAINER_OF(self, struct sim_payloads, sink);
+    sim_stream_stored(p->node, p->group, message);
+    if (p->count == p->cap) {
+        p->cap = 2 * p->cap + 16;
+        p->tail = mem_resize(p->tail, p->cap * sizeof(p->tail[0]));
+    }
+    struct sim_kept *kept = &p->tail[p->count++];
+    *kept = (struct sim_kept){.key = {p->group + 1, message->stream, message->born},
+                              .seq = message->seq,
+                              .len = message->bytes.len};
+    CHECK(kept->len <= sizeof(kept->bytes));
+    memcpy(kept->bytes, message->bytes.data, kept->len);
+}
+
+struct apply_sink *sim_payloads_sink(struct sim_node *node, uint32_t group)
+{
+    node->payloads->group = group;
+    return &node->payloads->sink;
+}
+
+/* A sync that has failed ends the node; other errors are tried again. */
+static bool went_well(struct sim_node *node, enum err err, const struct err_note *note)
+{
+    if (err != ERR_OK) {
+        sim_note(node->sim, "node %u: blocks: %s", node->id, err_name(err));
+    }
+    if (err == ERR_POISONED) {
+        node->dir.blocks_poisoned = true;
+        node->rebuilds = node->fatal = true;
+        (void)err_note_set(&node->fatal_note, err, "%s", note->text);
+        sim_node_touch(node);
+    }
+    return err == ERR_OK;
+}
+
+/* The oldest `count`; of one group only, unless that is SIM_GROUPS_MAX. */
+static bool write_tail(struct sim_node *node, size_t count, uint32_t group)
+{
+    struct sim_payloads *p = node->payloads;
+    struct err_note note = {""};
+    enum err err = ERR_OK;
+    size_t left = 0;
+    for (size_t i = 0; i < p->count; i++) {
+        const struct sim_kept *kept = &p->tail[i];
+        bool goes =
+            err == ERR_OK && i < count && (group == SIM_GROUPS_MAX || kept->key.group == group + 1);
+        if (goes && is_wanted(node, kept)) {
+            struct blocks_message message = {kept->seq, bytes_of(kept->bytes, kept->len)};
+            err = blocks_append(p->blocks, &kept->key, BLOCKS_NEW, &message, 1, &note);
+        }
+        if (!goes || err != ERR_OK) {
+            p->tail[left++] = *kept;
+        }
+    }
+    p->count = left;
+    return went_well(node, err, &note);
+}
+
+bool sim_payloads_sync(struct sim_node *node, uint32_t group)
+{
+    struct sim_payloads *p = node->payloads;
+    struct err_note note = {""};
+    raft_group_id id = group == SIM_GROUPS_MAX ? 0 : group + 1;
+    if (p == NULL) {
+        return true;
+    }
+    if (!write_tail(node, SIZE_MAX, group) ||
+        !went_well(node, blocks_sync(p->blocks, id, &note), &note)) {
+        return false;
+    }
+    if (id != 0 && !p->compares[group] && !node->dir.blocks_rotten) {
+        struct table_txn txn = sim_state_txn(node, group, true);
+        for (struct stream s = {.id = 0}; stream_get_after(&txn, s.id, &s) == ERR_OK;) {
+            p->promised[group][s.id] = s.last;
+        }
+    }
+    return true;
+}
+
+/* ---- reading --------------------------------------------------------------------------------- */
+
+struct reading {
+    struct blocks_reader reader;
+    struct sim_kept *to;
+};
+
+static bool take_message(struct blocks_reader *reader, size_t at, const struct bytes *message)
+{
+    struct sim_kept *to = CONTAINER_OF(reader, struct reading, reader)->to;
+    (void)at;
+    if (message != NULL) {
+        CHECK(message->len <= sizeof(to->bytes));
+        to->len = message->len;
+        memcpy(to->bytes, message->data, message->len);
+    }
+    return true;
+}
+
+static const struct sim_kept *find_in_tail(const struct sim_payloads *p,
+                                           const struct sim_kept *name)
+{
+    for (size_t i = p->count; i-- > 0;) {
+        if (p->tail[i].seq == name->seq && blocks_key_eq(&p->tail[i].key, &name->key)) {
+            return &p->tail[i];
+        }
+    }
+    return NULL;
+}
+
+/* Whatever is read is held against what was published. */
+static bool read_here(struct sim_node *node, struct sim_kept *message)
+{
+    const struct sim_kept *kept = find_in_tail(node->payloads, message);
+    struct reading reading = {{&message->seq, 1, take_message}, message};
+    message->len = 0;
+    if (kept != NULL) {
+        *message = *kept;
+    } else if (blocks_read(node->payloads->blocks, &message->key, &reading.reader) != ERR_OK ||
+               message->len == 0) {
+        return false;
+    }
+    sim_stream_stored(node, message->key.group - 1,
+                      &(struct apply_message){message->key.stream, message->key.born, message->seq,
+                                              bytes_of(message->bytes, message->len)});
+    return true;
+}
+
+static bool fetch(struct sim_node *node, struct sim_kept *message)
+{
+    struct sim *sim = node->sim;
+    for (uint32_t id = 1; id <= sim->params.nodes; id++) {
+        struct sim_node *peer = &sim->nodes[id];
+        if (peer != node && peer->running && !sim_node_paused(peer) && !sim->cut[id][node->id] &&
+            !sim->cut[node->id][id] && read_here(peer, message)) {
+            struct blocks_message found = {message->seq, bytes_of(message->bytes, message->len)};
+            struct err_note note = {""};
+            sim->coverage->messages_fetched++;
+            return went_well(
+                node,
+                blocks_append(node->payloads->blocks, &message->key, BLOCKS_OLD, &found, 1, &note),
+                &note);
+        }
+    }
+    return false;
+}
+
+bool sim_payloads_read(struct sim_node *node, uint32_t group, const struct stream *stream,
+                       uint64_t seq, bool from_others)
+{
+    struct sim_kept message = {.key = {group + 1, stream->id, stream->born}, .seq = seq};
+    return read_here(node, &message) || (from_others && fetch(node, &message));
+}
+
+/* ---- the care -------------------------------------------------------------------------------- */
+
+/* False: something still lacks. `budget` messages are fetched at most. */
+static bool mend_stream(struct sim_node *node, uint32_t group, const struct stream *stream,
+                        uint64_t *budget)
+{
+    struct table_txn txn = sim_state_txn(node, group, true);
+    struct sim_kept message = {.key = {group + 1, stream->id, stream->born}};
+    struct blocks_span span;
+    bool whole = true;
+    for (uint64_t from = 1; stream_live(&txn, stream, from, &span.first, &span.mask) == ERR_OK;
+         from = span.first + BLOCKS_SPAN) {
+        if (blocks_lacks(node->payloads->blocks, &message.key, &span, 1) != ERR_OK) {
+            return false;
+        }
+        for (; span.mask != 0; span.mask &= span.mask - 1) {
+            message.seq = span.first + (uint64_t)__builtin_ctzll(span.mask);
+            if (find_in_tail(node->payloads, &message) == NULL) {
+                whole = *budget > 0 && fetch(node, &message) && whole;
+                *budget -= *budget > 0 ? 1 : 0;
+            }
+        }
+    }
+    return whole;
+}
+
+static void mend_group(struct sim_node *node, uint32_t group)
+{
+    struct table_txn txn = sim_state_txn(node, group, true);
+    struct stream stream = {.id = 0};
+    uint64_t budget = rnd_range(&node->sim->rnd, 1, 100);
+    bool whole = true;
+    while (stream_get_after(&txn, stream.id, &stream) == ERR_OK) {
+        whole = mend_stream(node, group, &stream, &budget) && whole;
+    }
+    node->payloads->compares[group] = !whole || !sim_payloads_sync(node, group);
+}
+
+static void mind_doubts(struct sim_payloads *p)
+{
+    uint64_t doubts = blocks_stats(p->blocks).doubts;
+    for (uint32_t g = 0; g < SIM_GROUPS_MAX && doubts != p->doubts; g++) {
+        p->compares[g] = true;
+    }
+    p->doubts = doubts;
+}
+
+static bool is_comparing(const struct sim_node *node)
+{
+    for (uint32_t g = 1; g < node->sim->group_count; g++) {
+        if (node->states[g].open && node->payloads->compares[g]) {
+            return true;
+        }
+    }
+    return false;
+}
+
+/* Damage that was found and not mended is forgotten by a crash, until the scrubber comes again. */
+static void go_through_shelves(struct sim_node *node, bool scrubs)
+{
+    struct sim_payloads *p = node->payloads;
+    size_t count = 0;
+    struct blocks_key *keys = blocks_keys(p->blocks, &count);
+    bool all = true;
+    for (size_t i = 0; i < count && !node->fatal; i++) {
+        struct wish wish = wish_of(node, &keys[i]);
+        struct blocks_scrub scrub = {.over = !scrubs};
+        struct err_note note = {""};
+        while (all && !scrub.over) {
+            all = blocks_scrub(p->blocks, &keys[i], &scrub, FILE_BYTES) == ERR_OK;
+        }
+        mind_doubts(p);
+        wish.judge.whole = !p->compares[keys[i].group - 1];
+        (void)went_well(node, blocks_tidy(p->blocks, &keys[i], &wish.judge, &note), &note);
+    }
+    node->dir.blocks_rotten =
+        node->dir.blocks_rotten && (!scrubs || !all || node->fatal || is_comparing(node));
+    mem_free(keys);
+}
+
+static void check_promise(struct sim_node *node, uint32_t group, const struct stream *stream,
+                          struct blocks *after)
+{
+    struct table_txn txn = sim_state_txn(node, group, true);
+    struct blocks_key key = {group + 1, stream->id, stream->born};
+    uint64_t promised = node->payloads->promised[group][stream->id];
+    struct blocks_span span;
+    for (uint64_t from = 1;
+         from <= promised && stream_live(&txn, stream, from, &span.first, &span.mask) == ERR_OK;
+         from = span.first + BLOCKS_SPAN) {
+        enum err err = blocks_lacks(after, &key, &span, 1);
+        CHECK(err == ERR_OK);
+        uint64_t seq = span.mask != 0 ? span.first + (uint64_t)__builtin_ctzll(span.mask) : 0;
+        if (seq != 0 && seq <= promised) {
+            sim_violation(
+                node->sim,
+                "node %u group %u stream %llu: message %llu was synced, and is not on the disk",
+                node->id, group + 1, (unsigned long long)stream->id, (unsigned long long)seq);
+        }
+    }
+}
+
+/* What a start would find if the power failed now. The other replicas would hide a loss. */
+static void check_promises(struct sim_node *node)
+{
+    struct mem_disk *disk = mem_disk_clone(node->dir.blocks, 1);
+    struct blocks *after = NULL;
+    mem_disk_crash(disk, MEM_DISK_LOST);
+    enum err err = blocks_open(mem_disk_base(disk), FILE_BYTES, &after, NULL);
+    CHECK(err == ERR_OK);
+    for (uint32_t g = 1; g < node->sim->group_count; g++) {
+        struct table_txn txn = sim_state_txn(node, g, true);
+        for (struct stream s = {.id = 0};
+             node->states[g].open && stream_get_after(&txn, s.id, &s) == ERR_OK;) {
+            check_promise(node, g, &s, after);
+        }
+    }
+    blocks_close(after);
+    mem_disk_free(disk);
+}
+
+static void care(struct sim *sim, struct sim_event *event)
+{
+    struct sim_node *node = &sim->nodes[event->node];
+    struct sim_payloads *p = node->payloads;
+    heap_set(&sim->events, &event->due, sim->now + sim_between(sim, CLK_MS(10), CLK_MS(150)));
+    if (sim_node_paused(node) || node->fatal) {
+        return;
+    }
+    if (sim_chance(sim, 40) || p->count > TAIL_MAX) {
+        (void)write_tail(node, rnd_below(&sim->rnd, p->count + 1), SIM_GROUPS_MAX);
+    }
+    if (sim_chance(sim, 50)) {
+        go_through_shelves(node, sim_chance(sim, node->dir.blocks_rotten ? 50 : 5));
+        (void)blocks_sweep(p->blocks);
+    }
+    if (sim_chance(sim, 10) && !node->fatal) {
+        check_promises(node);
+    }
+    mind_doubts(p);
+    for (uint32_t g = 1; g < sim->group_count && !node->fatal; g++) {
+        if (p->compares[g] && node->states[g].open) {
+            mend_group(node, g);
+        }
+    }
+}
+
+/* ---- life ------------------------------------------------------------------------------------ */
+
+void sim_payloads_open(struct sim_node *node)
+{
+    struct sim *sim = node->sim;
+    struct err_note note = {""};
+    if (!sim->params.streams) {
+        return;
+    }
+    if (node->dir.blocks == NULL) {
+        node->dir.blocks = mem_disk_new(rnd_u64(&sim->rnd));
+    }
+    struct sim_payloads *p = mem_alloc(sizeof(*p));
+    p->sink = (struct apply_sink){.change = ignore_change, .message = on_message};
+    p->node = node;
+    memset(p->compares, true, sizeof(p->compares));
+    enum err err = blocks_open(mem_disk_base(node->dir.blocks), FILE_BYTES, &p->blocks, &note);
+    CHECK(err == ERR_OK);
+    node->payloads = p;
+    struct sim_event *event = sim_at(sim, sim->now + CLK_MS(10), care);
+    event->node = node->id;
+    event->life = node->life;
+}
+
+void sim_payloads_close(struct sim_node *node)
+{
+    if (node->payloads != NULL) {
+        blocks_close(node->payloads->blocks);
+        mem_free(node->payloads->tail);
+        mem_free(node->payloads);
+        node->payloads = NULL;
+    }
+}
+
+static void end_trouble(struct mem_disk *disk)
+{
+    mem_disk_space(disk, UINT64_MAX);
+    for (int fault = 0; fault < MEM_DISK_FAULTS; fault++) {
+        mem_disk_fail(disk, (enum mem_disk_fault)fault, -1);
+    }
+}
+
+/* What a failed sync has left is seen until the power fails, and no program can tell it from what
+ * is durable: here it fails at once. */
+void sim_payloads_crash(struct sim_node *node, enum mem_disk_crash_kind kind)
+{
+    struct mem_disk *disk = node->dir.blocks;
+    if (disk == NULL) {
+        return;
+    }
+    if (kind != MEM_DISK_KILLED && sim_chance(node->sim, 50)) {
+        mem_disk_crash_prefix(disk, rnd_below(&node->sim->rnd, mem_disk_unsynced_bytes(disk) + 1));
+    } else {
+        mem_disk_crash(disk, node->dir.blocks_poisoned ? MEM_DISK_LOST : kind);
+    }
+    node->dir.blocks_poisoned = false;
+    end_trouble(disk);
+}
+
+void sim_payloads_compare(struct sim_node *node, uint32_t group)
+{
+    if (node->payloads != NULL) {
+        node->payloads->compares[group] = true;
+    }
+}
+
+void sim_payloads_drop(struct sim_node *node, uint32_t group)
+{
+    struct sim_payloads *p = node->payloads;
+    size_t left = 0;
+    if (p == NULL) {
+        return;
+    }
+    for (size_t i = 0; i < p->count; i++) {
+        if (p->tail[i].key.group != group + 1) {
+            p->tail[left++] = p->tail[i];
+        }
+    }
+    p->count = left;
+    memset(p->promised[group], 0, sizeof(p->promised[group]));
+    blocks_forget_group(p->blocks, group + 1);
+}
+
+bool sim_payloads_are_at(struct sim_node *node, uint32_t group, raft_index index)
+{
+    return !node->sim->params.streams ||
+           (node->running && node->states[group].open && node->states[group].applied >= index &&
+            !node->payloads->compares[group]);
+}
+
+bool sim_payloads_are_whole(struct sim *sim)
+{
+    for (uint32_t id = 1; id <= sim->params.nodes && sim->params.streams; id++) {
+        struct sim_node *node = &sim->nodes[id];
+        if (!node->running || node->dir.blocks_rotten || is_comparing(node)) {
+            return false;
+        }
+    }
+    return true;
+}
+
+/* ---- what goes wrong ------------------------------------------------------------------------- */
+
+static void trouble_ends(struct sim *sim, struct sim_event *event)
+{
+    end_trouble(sim->nodes[event->node].dir.blocks);
+}
+
+bool sim_payloads_trouble(struct sim_node *node)
+{
+    struct sim *sim = node->sim;
+    if (node->payloads == NULL) {
+        return false;
+    }
+    struct mem_disk *disk = node->dir.blocks;
+    uint64_t what = rnd_range(&sim->rnd, MEM_DISK_FAULT_WRITE, MEM_DISK_FAULTS);
+    if (what == MEM_DISK_FAULTS) {
+        mem_disk_space(disk, mem_disk_used(disk) + rnd_below(&sim->rnd, 1000));
+    } else {
+        mem_disk_fail(disk, (enum mem_disk_fault)what, (int)rnd_below(&sim->rnd, 4));
+    }
+    struct sim_event *event =
+        sim_at(sim, sim->now + sim_between(sim, CLK_MS(100), CLK_MS(1000)), trouble_ends);
+    event->node = node->id;
+    event->life = node->life;
+    sim_note(sim, "the blocks of node %u will meet trouble %u", node->id, (unsigned)what);
+    return true;
+}
+
+bool sim_payloads_rot(struct sim_node *node)
+{
+    struct rnd *rnd = &node->sim->rnd;
+    struct mem_disk *disk = node->dir.blocks;
+    size_t count = 0;
+    while (mem_disk_name(disk, count) != NULL) {
+        count++;
+    }
+    char name[128];
+    const char *chosen = mem_disk_name(disk, rnd_below(rnd, count + 1));
+    if (chosen == NULL || bytes_to_cstr(bytes_of_str(chosen), name, sizeof(name)) != ERR_OK) {
+        return false;
+    }
+    uint64_t size = mem_disk_content(disk, name).len;
+    uint64_t at = rnd_below(rnd, size + 1);
+    uint64_t sector = at / SECTOR_BYTES * SECTOR_BYTES;
+    uint64_t sector_bytes = size - sector < SECTOR_BYTES ? size - sector : SECTOR_BYTES;
+    uint64_t what = rnd_below(rnd, 6);
+    bool hit = what == 0   ? mem_disk_forget(disk, name)
+               : what == 1 ? mem_disk_truncate(disk, name, at)
+               : what == 2 ? mem_disk_spoil(disk, name, sector, sector_bytes)
+                           : mem_disk_flip(disk, name, at, (unsigned)rnd_below(rnd, 8));
+    node->dir.blocks_rotten = hit;
+    memset(node->payloads->promised, 0, sizeof(node->payloads->promised));
+    sim_note(node->sim, "block %s of node %u: damage %u at %llu", name, node->id, (unsigned)what,
+             (unsigned long long)at);
+    return hit;
+}
