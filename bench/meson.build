@@ -3,6 +3,7 @@ executable('http1_parse', 'http1_parse.c', dependencies: [proto_dep])
 executable('loop_echo', 'loop_echo.c', dependencies: [io_dep])
 executable('lanes', 'lanes.c', dependencies: [node_dep])
 executable('store_put', 'store_put.c', 'measure.c', dependencies: [io_dep])
+executable('stream_apply', 'stream_apply.c', 'measure.c', dependencies: [io_dep])
 executable('tree_apply', 'tree_apply.c', 'measure.c', dependencies: [io_dep])
 executable('traffic_match', 'traffic_match.c', '../tests/lib/traffic_text.c', dependencies: [io_dep],
   include_directories: include_directories('../tests/lib'))
