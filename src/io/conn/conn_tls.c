@@ -352,16 +352,6 @@ void sealed_open(struct conn *conn, struct tls *tls)
     tcp_recv_start(&conn->tcp, wire_on_recv);
 }
 
-void sealed_secure(struct conn *conn, struct tls *tls, struct bytes rest)
-{
-    struct conn_sealed *sealed = sealed_new(conn, tls);
-    enum err err = buf_append(&sealed->held, rest);
-    CHECK(err == ERR_OK); /* at most what the loop receives at once */
-    sealed->recv_on = true;
-    settle(sealed);
-    work_soon(sealed);
-}
-
 static void on_timer(struct loop_timer *timer)
 {
     end_recv(CONTAINER_OF(timer, struct conn_sealed, timer), ERR_TIMEOUT);
@@ -383,6 +373,20 @@ static void on_again(struct loop_timer *timer)
     struct conn_sealed *sealed = CONTAINER_OF(timer, struct conn_sealed, again);
     begin(sealed);
     work_soon(sealed); /* what came too early */
+}
+
+void sealed_secure(struct conn *conn, struct tls *tls, struct bytes rest)
+{
+    struct conn_sealed *sealed = sealed_new(conn, tls);
+    enum err err = buf_append(&sealed->held, rest);
+    CHECK(err == ERR_OK); /* at most what the loop receives at once */
+    sealed->recv_on = true;
+    if (rest.len == 0) {
+        begin(sealed);
+    } else {
+        settle(sealed);
+    }
+    work_soon(sealed);
 }
 
 static void wire_on_connect(struct tcp_conn *tcp, enum err err)
