@@ -5,6 +5,7 @@
 #include "jetstream/js_consumer.h"
 #include "jetstream/js_hold.h"
 #include "jetstream/js_home.h"
+#include "jetstream/js_move.h"
 #include "jetstream/js_publish.h"
 #include "jetstream/js_streams.h"
 #include "jetstream/js_survey.h"
@@ -46,6 +47,8 @@ static const struct js_route JS_ROUTES[] = {
     {API "CONSUMER.NAMES.%s",          "consumer_names_response",         READS,    js_consumer_on_names},
     {API "CONSUMER.LIST.%s",           "consumer_list_response",          READS,    js_consumer_on_list},
     {API "CONSUMER.DELETE.%s.%c",      "consumer_delete_response",        READS,    js_consumer_on_delete},
+    {API "STREAM.REPLAY.%s.>",         "pub_ack_response",                0,        js_on_replay},
+    {API "CONSUMER.PLACE.%s.%c",       "consumer_place_response",         READS,    js_on_place},
     {JS_STATES_SUBJECT,                NULL,                READS | JS_OF_EDGES,    js_on_states},
 };
 
