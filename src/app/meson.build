@@ -9,6 +9,7 @@ foreach module : [
   'config',
   'client',
   'keeper',
+  'courier',
   'zoo',
   'agent_conf',
   'nats_conf',

@@ -144,6 +144,11 @@ test('wire_nats_server', python, args: [files('nats_server_test.py'), flotilla_e
   protocol: 'tap', timeout: 300)
 test('wire_nats_streams', python, args: [files('nats_streams_test.py'), flotilla_exe, faultfs_lib], env: wire_env,
   suite: 'wire', protocol: 'tap', timeout: 300)
+# flotilla queue, and moving in from nats-server.
+test('wire_queue', python, args: [files('queue_test.py'), flotilla_exe], env: wire_env, suite: 'wire',
+  protocol: 'tap', timeout: 400)
+test('wire_queue_recipes', python, args: [files('queue_recipes_test.py'), flotilla_exe, meson.current_build_dir() / 'queue_recipes'],
+  env: wire_env, suite: 'wire', protocol: 'tap', timeout: 400)
 # Eureka's protocol.
 test('wire_eureka', python, args: [files('eureka_test.py'), flotilla_exe], env: wire_env, suite: 'wire',
   protocol: 'tap', timeout: 300)

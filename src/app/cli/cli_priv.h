@@ -26,7 +26,13 @@ struct cli_options {
     const char *since;
     const char *side;
     const char *label;
+    const char *nats;
+    const char *subject;
+    const char *consumer;
+    const char *below;
+    uint64_t newest;
     uint64_t limit;
+    struct flag_texts streams;
     struct flag_texts headers;
     const char *token_file;
     const char *secret_file;
@@ -42,6 +48,9 @@ struct cli_options {
     bool keep;
     bool automatic;
     bool follow;
+    bool last;
+    bool raw;
+    bool core;
 };
 
 /* clang-format off */
@@ -58,6 +67,7 @@ struct cli_options {
 #define CLI_FLAG_STALE                                                                             \
     {"stale", FLAG_SWITCH, NULL, "what this node knows, even without a leader",                    \
      offsetof(struct cli_options, stale)}
+#define FLAGS_OF(rows) &(const struct flag_table){rows, sizeof(rows) / sizeof((rows)[0])}
 
 /* clang-format on */
 

@@ -3,6 +3,7 @@
 
 #include "cli/cli_config.h"
 #include "cli/cli_priv.h"
+#include "cli/cli_queue.h"
 #include "cli/cli_zk.h"
 #include "config/config.h"
 #include "dev/dev.h"
@@ -242,7 +243,6 @@ static const struct flag FLAGS_IMPORT_REGISTRY[] = {
      offsetof(struct cli_options, follow)},
     CLI_FLAGS_COMMON};
 
-#define FLAGS_OF(rows) &(const struct flag_table){rows, sizeof(rows) / sizeof((rows)[0])}
 #define NO_FLAGS &(const struct flag_table){NULL, 0}
 
 static const struct cli_command COMMANDS[] = {
@@ -762,11 +762,15 @@ static const struct cli_command COMMANDS[] = {
 
 size_t cli_command_count(void)
 {
-    return sizeof(COMMANDS) / sizeof(COMMANDS[0]);
+    return sizeof(COMMANDS) / sizeof(COMMANDS[0]) + CLI_QUEUE_COMMANDS;
 }
 
 const struct cli_command *cli_command_at(size_t number)
 {
     CHECK(number < cli_command_count());
-    return &COMMANDS[number];
+    size_t version = sizeof(COMMANDS) / sizeof(COMMANDS[0]) - 1; /* it stays the last */
+    if (number >= version && number - version < CLI_QUEUE_COMMANDS) {
+        return &CLI_QUEUE[number - version];
+    }
+    return &COMMANDS[number < version ? number : version];
 }

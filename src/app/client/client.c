@@ -82,12 +82,12 @@ static enum err parse_addr(struct client *client, struct err_note *note)
     return net_resolve(host, port, &client->addr, 1, &count, note);
 }
 
-static enum err read_trust(struct client *client, struct err_note *note)
+enum err client_read_trust(struct tls_trust *trust, struct err_note *note)
 {
-    client->trust = (struct tls_trust){.authorities = getenv("FLOTILLA_TLS_SERVERS"),
-                                       .certificate = getenv("FLOTILLA_TLS_CERTIFICATE"),
-                                       .key = getenv("FLOTILLA_TLS_KEY")};
-    return (client->trust.certificate == NULL) == (client->trust.key == NULL)
+    *trust = (struct tls_trust){.authorities = getenv("FLOTILLA_TLS_SERVERS"),
+                                .certificate = getenv("FLOTILLA_TLS_CERTIFICATE"),
+                                .key = getenv("FLOTILLA_TLS_KEY")};
+    return (trust->certificate == NULL) == (trust->key == NULL)
                ? ERR_OK
                : err_note_set(note, ERR_BAD_INPUT,
                               "FLOTILLA_TLS_CERTIFICATE and FLOTILLA_TLS_KEY go together");
@@ -108,7 +108,7 @@ int client_open(struct client *client, const char *command, const char *addr_tex
     struct err_note note = {{0}};
     enum err err = parse_addr(client, &note);
     if (err == ERR_OK && client->secure) {
-        err = read_trust(client, &note);
+        err = client_read_trust(&client->trust, &note);
     }
     if (err == ERR_BAD_INPUT) {
         return client_fail(client, CLIENT_USAGE, "%s: %s", from, note.text);
@@ -144,14 +144,19 @@ static void set_token(const char *text)
     token.field = (struct http_field){BYTES_LITERAL("X-Consul-Token"), bytes_of_str(token.text)};
 }
 
-/* Puts it into a call. */
-static void sign(struct http_call *call)
+const char *client_token(void)
 {
     const char *given = token.is_read ? NULL : getenv("FLOTILLA_TOKEN");
     if (!token.is_read) {
         set_token(given == NULL ? "" : given);
     }
-    if (token.field.value.len > 0) {
+    return token.text;
+}
+
+/* Puts it into a call. */
+static void sign(struct http_call *call)
+{
+    if (client_token()[0] != '\0') {
         call->fields = &token.field;
         call->field_count = 1;
     }

@@ -39,6 +39,8 @@ struct client {
  * system's, FLOTILLA_TLS_CERTIFICATE and FLOTILLA_TLS_KEY what is shown to a server that asks. */
 int client_open(struct client *client, const char *command, const char *addr_text,
                 uint64_t timeout_s);
+/* Whom TLS believes and what it shows, by those variables. ERR_BAD_INPUT. */
+ERR_CHECKED enum err client_read_trust(struct tls_trust *trust, struct err_note *note);
 /* The same client for another node. */
 int client_open_other(const struct client *client, struct bytes addr_text,
                       struct client *ret_other);
@@ -49,6 +51,8 @@ struct http_call client_call(const struct client *client, enum http1_method meth
 /* The token that all further calls of this program show: the first line of the file; "-": it is
  * asked for, or read from standard input. Without this it is FLOTILLA_TOKEN. */
 int client_token_file(const struct client *client, const char *path);
+/* That token; "": there is none. Borrowed. */
+const char *client_token(void);
 
 /* One request; any status is CLIENT_OK. The reply is the caller's (http_reply_done). */
 int client_ask(const struct client *client, enum http1_method method, struct bytes target,

@@ -1,0 +1,389 @@
+/* flotilla import nats: the rounds over all streams, and their consumers; see cli_import_nats.h.
+ * Key-value buckets and object stores are streams like the others. */
+#include "cli/cli_import_nats.h"
+
+#include "cli/cli_dump.h"
+#include "stream/stream.h"
+
+#include <stdio.h>
+#include <stdlib.h>
+
+enum {
+    NATS_PAUSE_MS = 1000,
+    NATS_ATTEMPTS = 3, /* in a row that bring nothing */
+    NATS_KEY_MAX = 2 * STREAM_NAME_MAX + 2,
+    NATS_LINE_MAX = 1024
+};
+
+void nats_import_tell(struct nats_import *self, const char *kind, const char *name, bool is_loss,
+                      const char *why)
+{
+    char what[NATS_LINE_MAX];
+    (void)snprintf(what, sizeof(what), "%s %s", kind, name);
+    if (json_object_get(self->told, what) == NULL) {
+        (void)json_object_set_new(self->told, what, json_true());
+        cli_import_left_out(&self->import, bytes_of_str(what), bytes_of_str(why));
+        self->import.round.left_out--;
+    }
+    self->import.round.left_out += is_loss;
+}
+
+/* A server has said no, to this one thing; anything else ends the round. */
+static bool nats_is_refusal(enum err err)
+{
+    return err == ERR_CONFLICT || err == ERR_EXISTS || err == ERR_NOT_FOUND ||
+           err == ERR_TOO_LARGE || err == ERR_MISMATCH;
+}
+
+/* An object of the same things, by their names; the caller's. */
+static json_t *nats_by_name(const json_t *list)
+{
+    json_t *named = json_object();
+    for (size_t i = 0; i < json_array_size(list); i++) {
+        json_t *one = json_array_get(list, i);
+        const json_t *holder = json_object_get(one, "name") ? one : json_object_get(one, "config");
+        (void)json_object_set(named, client_text(holder, "name"), one);
+    }
+    return named;
+}
+
+static enum err nats_list_here(struct nats_import *self, const char *stream, json_t **ret_named,
+                               struct err_note *note)
+{
+    json_t *list = NULL;
+    enum err err = courier_list(self->ours, stream, &list, note);
+    *ret_named = nats_by_name(list);
+    json_decref(list);
+    return err;
+}
+
+/* ---- consumers ------------------------------------------------------------------------------- */
+
+struct consumers {
+    struct nats_import *import;
+    const char *stream;
+    json_t *here; /* by name */
+    size_t durable;
+};
+
+static bool nats_is_at_work(const json_t *here)
+{
+    return json_object_get(json_object_get(here, "delivered"), "last_active") != NULL;
+}
+
+static enum err nats_make_consumer(struct consumers *self, const json_t *there, const char *key,
+                                   struct err_note *note)
+{
+    struct nats_import *import = self->import;
+    const char *name = client_text(there, "name");
+    const json_t *here = json_object_get(self->here, name);
+    json_t *wanted = nats_import_config(there);
+    json_t *made = NULL;
+    enum err err = ERR_OK;
+    (void)json_object_del(wanted, "num_replicas"); /* it is where its stream is */
+    if (nats_is_at_work(here)) {
+        err = err_note_set(note, ERR_EXISTS, "it has begun to deliver here");
+    } else if (here == NULL || !json_equal(json_object_get(import->configs, key), wanted)) {
+        err = courier_api(
+            import->ours, (struct courier_call){"CONSUMER.DURABLE.CREATE", self->stream, name},
+            json_pack("{ss sO}", "stream_name", self->stream, "config", wanted), &made, note);
+    }
+    if (made != NULL) {
+        import->import.round.copied += here == NULL;
+        (void)json_object_set_new(self->here, name, made);
+        (void)json_object_set(import->configs, key, wanted);
+    }
+    json_decref(wanted);
+    return err;
+}
+
+/* Which of the messages behind the first one that is out were acknowledged, no server tells: they
+ * come again. */
+static enum err nats_place_consumer(struct consumers *self, const json_t *there, const char *key,
+                                    struct err_note *note)
+{
+    const char *name = client_text(there, "name");
+    const json_t *here = json_object_get(self->here, name);
+    bool has_out = client_number(there, "num_ack_pending") > 0;
+    uint64_t done =
+        client_number(json_object_get(there, has_out ? "ack_floor" : "delivered"), "stream_seq");
+    uint64_t count = client_number(json_object_get(there, "delivered"), "consumer_seq");
+    const json_t *place = json_object_get(here, "delivered");
+    if (here == NULL || nats_is_at_work(here) ||
+        json_object_get(self->import->configs, key) == NULL) {
+        return ERR_OK;
+    }
+    if (has_out && !self->import->import.work.options.follow) {
+        char why[128];
+        (void)snprintf(why, sizeof(why), "%llu are not acknowledged; all after %llu comes again",
+                       (unsigned long long)client_number(there, "num_ack_pending"),
+                       (unsigned long long)done);
+        nats_import_tell(self->import, "what is out of consumer", key, false, why);
+    }
+    if (client_number(place, "stream_seq") == done &&
+        client_number(place, "consumer_seq") == count) {
+        return ERR_OK;
+    }
+    enum err err = courier_api(
+        self->import->ours, (struct courier_call){"CONSUMER.PLACE", self->stream, name},
+        json_pack("{sI sI}", "stream_seq", (json_int_t)done, "consumer_seq", (json_int_t)count),
+        NULL, note);
+    self->import->import.round.copied += err == ERR_OK && self->import->has_listed;
+    return err;
+}
+
+static enum err nats_each_consumer(struct consumers *self, const json_t *list,
+                                   enum err (*step)(struct consumers *self, const json_t *there,
+                                                    const char *key, struct err_note *note),
+                                   struct err_note *note)
+{
+    self->durable = 0;
+    for (size_t i = 0; i < json_array_size(list); i++) {
+        const json_t *there = json_array_get(list, i);
+        char key[NATS_KEY_MAX];
+        (void)snprintf(key, sizeof(key), "%s.%s", self->stream, client_text(there, "name"));
+        if (client_text(json_object_get(there, "config"), "durable_name")[0] == '\0') {
+            nats_import_tell(self->import, "each ephemeral consumer of", self->stream, false,
+                             "its client makes it anew");
+            continue;
+        }
+        self->durable++;
+        enum err err = step(self, there, key, note);
+        if (nats_is_refusal(err)) {
+            nats_import_tell(self->import, "consumer", key, true, note->text);
+        } else if (err != ERR_OK) {
+            return err;
+        }
+    }
+    return ERR_OK;
+}
+
+/* Only what this run has made, and nobody uses here. */
+static enum err nats_drop_consumers(struct consumers *self, const json_t *list,
+                                    struct err_note *note)
+{
+    struct nats_import *import = self->import;
+    json_t *there = nats_by_name(list);
+    enum err err = ERR_OK;
+    for (void *at = json_object_iter(self->here); at != NULL && err == ERR_OK;
+         at = json_object_iter_next(self->here, at)) {
+        const char *name = json_object_iter_key(at);
+        char key[NATS_KEY_MAX];
+        (void)snprintf(key, sizeof(key), "%s.%s", self->stream, name);
+        if (json_object_get(there, name) != NULL || json_object_get(import->configs, key) == NULL ||
+            nats_is_at_work(json_object_iter_value(at))) {
+            continue;
+        }
+        err =
+            courier_api(import->ours, (struct courier_call){"CONSUMER.DELETE", self->stream, name},
+                        NULL, NULL, note);
+        import->import.round.removed += err == ERR_OK;
+    }
+    json_decref(there);
+    return err;
+}
+
+/* All are made before any is placed: a stream that keeps messages by interest knows who wants them.
+ */
+static enum err nats_bring_consumers(struct consumers *self, const json_t *list,
+                                     struct err_note *note)
+{
+    enum err err = nats_list_here(self->import, self->stream, &self->here, note);
+    err = err == ERR_OK ? nats_drop_consumers(self, list, note) : err;
+    err = err == ERR_OK ? nats_each_consumer(self, list, nats_make_consumer, note) : err;
+    err = err == ERR_OK ? nats_each_consumer(self, list, nats_place_consumer, note) : err;
+    json_decref(self->here);
+    return err;
+}
+
+/* ---- streams --------------------------------------------------------------------------------- */
+
+static uint64_t nats_state(const json_t *info, const char *key)
+{
+    return client_number(json_object_get(info, "state"), key);
+}
+
+static void nats_print_stream(const struct nats_import *self, const json_t *there, size_t durable)
+{
+    char shown[CLI_SHOWN_MAX];
+    const char *name = client_text(json_object_get(there, "config"), "name");
+    if (!self->has_listed && !self->import.work.options.json) {
+        (void)printf("%s: %llu messages, up to sequence %llu; %zu consumers\n",
+                     cli_dump_shown(bytes_of_str(name), shown),
+                     (unsigned long long)nats_state(there, "messages"),
+                     (unsigned long long)nats_state(there, "last_seq"), durable);
+        (void)fflush(stdout);
+    }
+}
+
+/* there, here: as the lists had them; NULL: they are asked for. Consumers are read before the
+ * stream, so that none is placed behind the last message here. */
+static enum err nats_attempt(struct nats_import *self, const char *name, json_t *there,
+                             json_t *here, struct err_note *note)
+{
+    const struct courier_call info = {"STREAM.INFO", name, NULL};
+    struct consumers consumers = {.import = self, .stream = name};
+    json_t *list = NULL;
+    bool is_again = there == NULL;
+    bool has_any =
+        is_again || nats_state(there, "consumer_count") + nats_state(here, "consumer_count") > 0;
+    enum err err = has_any ? courier_list(self->theirs, name, &list, note) : ERR_OK;
+    there = has_any ? NULL : json_incref(there);
+    here = is_again ? NULL : json_incref(here);
+    if (err == ERR_OK && there == NULL) {
+        err = courier_api(self->theirs, info, NULL, &there, note);
+    }
+    if (err == ERR_OK && is_again) {
+        err = courier_api(self->ours, info, NULL, &here, note);
+        err = err == ERR_NOT_FOUND ? ERR_OK : err;
+    }
+    err = err == ERR_OK ? nats_import_stream(self, there, here, note) : err;
+    err = err == ERR_OK && has_any ? nats_bring_consumers(&consumers, list, note) : err;
+    if (err == ERR_OK) {
+        self->import.round.there += 1 + nats_state(there, "messages") + consumers.durable;
+        nats_print_stream(self, there, consumers.durable);
+    }
+    json_decref(list);
+    json_decref(there);
+    json_decref(here);
+    return err;
+}
+
+/* A leader may go, on either side, and a message between a look and its removal. */
+static enum err nats_bring_stream(struct nats_import *self, const char *name, json_t *there,
+                                  json_t *here, struct err_note *note)
+{
+    const struct cli_import_round *round = &self->import.round;
+    enum err err = nats_attempt(self, name, there, here, note);
+    for (int idle = 1; idle < NATS_ATTEMPTS &&
+                       (err_retryable(err) || err == ERR_CONFLICT || err == ERR_NOT_FOUND);) {
+        size_t before = round->copied + round->removed;
+        err = nats_attempt(self, name, NULL, NULL, note);
+        idle = round->copied + round->removed > before ? 1 : idle + 1;
+    }
+    if (nats_is_refusal(err)) {
+        nats_import_tell(self, "stream", name, true, note->text);
+        return ERR_OK;
+    }
+    return err;
+}
+
+static bool nats_is_chosen(const struct flag_texts *chosen, const char *name)
+{
+    bool is = chosen->count == 0;
+    for (size_t i = 0; i < chosen->count; i++) {
+        is = is || strcmp(chosen->at[i], name) == 0;
+    }
+    return is;
+}
+
+/* No stream is ever deleted here: who clears the old servers away must not lose the copy. */
+static void nats_tell_missing(struct nats_import *self, json_t *there, json_t *here)
+{
+    const struct flag_texts *chosen = &self->import.work.options.streams;
+    for (size_t i = 0; i < chosen->count; i++) {
+        if (json_object_get(there, chosen->at[i]) == NULL) {
+            nats_import_tell(self, "stream", chosen->at[i], true, "it is not there");
+        }
+    }
+    for (void *at = json_object_iter(here); at != NULL; at = json_object_iter_next(here, at)) {
+        const char *name = json_object_iter_key(at);
+        if (json_object_get(self->configs, name) != NULL && json_object_get(there, name) == NULL) {
+            nats_import_tell(self, "the deletion of stream", name, false, "its copy stays here");
+        }
+    }
+}
+
+/* Before 2.9 a server says "no message" at the first gap. */
+static enum err nats_judge_servers(struct nats_import *self, struct err_note *note)
+{
+    enum err err = courier_begin(self->theirs, note);
+    if (err != ERR_OK) {
+        return err != ERR_DENIED
+                   ? err
+                   : err_note_wrap(note, err, "its login is in the URL or FLOTILLA_NATS_AUTH");
+    }
+    const json_t *info = courier_info(self->theirs);
+    char *rest = NULL;
+    unsigned long major = strtoul(client_text(info, "version"), &rest, 10);
+    if (major < 2 || (major == 2 && (*rest != '.' || strtoul(rest + 1, NULL, 10) < 9))) {
+        return courier_fail(self->theirs, note, ERR_BAD_INPUT,
+                            "it is of version %.20s: the import needs 2.9 or later",
+                            client_text(info, "version"));
+    }
+    err = courier_begin(self->ours, note);
+    if (err == ERR_OK && strcmp(client_text(info, "server_id"),
+                                client_text(courier_info(self->ours), "server_id")) == 0) {
+        return courier_fail(self->theirs, note, ERR_BAD_INPUT,
+                            "that is where it would be copied to: name a node with --addr");
+    }
+    return err;
+}
+
+static enum err nats_round(struct cli_import *import, struct err_note *note)
+{
+    struct nats_import *self = CONTAINER_OF(import, struct nats_import, import);
+    json_t *list = NULL;
+    json_t *here = NULL;
+    import->round = (struct cli_import_round){.pause_ms = NATS_PAUSE_MS};
+    enum err err = nats_judge_servers(self, note);
+    err = err == ERR_OK ? courier_list(self->theirs, NULL, &list, note) : err;
+    err = err == ERR_OK ? nats_list_here(self, NULL, &here, note) : err;
+    json_t *there = nats_by_name(list);
+    for (void *at = json_object_iter(there); at != NULL && err == ERR_OK;
+         at = json_object_iter_next(there, at)) {
+        const char *name = json_object_iter_key(at);
+        if (nats_is_chosen(&import->work.options.streams, name)) {
+            err = nats_bring_stream(self, name, json_object_iter_value(at),
+                                    json_object_get(here, name), note);
+        }
+    }
+    if (err == ERR_OK) {
+        nats_tell_missing(self, there, here);
+        self->has_listed = true;
+    }
+    json_decref(list);
+    json_decref(there);
+    json_decref(here);
+    return err == ERR_UNSUPPORTED ? ERR_BAD_INPUT : err; /* it has answered */
+}
+
+/* Our token is never shown there. */
+static int nats_read_source(const struct cli_work *work, struct courier_cfg *cfg)
+{
+    const char *login = getenv("FLOTILLA_NATS_AUTH");
+    struct err_note note = {{0}};
+    if (login != NULL && courier_read_login(bytes_of_str(login), cfg, &note) != ERR_OK) {
+        return cli_usage(work->call, "FLOTILLA_NATS_AUTH: %s", note.text);
+    }
+    if (courier_read_url(work->words.at[0], cfg, &note) != ERR_OK) {
+        return cli_usage(work->call, "URL: %s", note.text);
+    }
+    cfg->patience = CLK_S(work->options.timeout_s);
+    return client_read_trust(&cfg->trust, &note) == ERR_OK ? CLIENT_OK
+                                                           : cli_usage(work->call, "%s", note.text);
+}
+
+int cli_import_nats(const struct cli_call *call)
+{
+    struct nats_import self = {.import = {.counted = "things", .once = nats_round}};
+    struct courier_cfg cfg = {.count = 0};
+    int code = cli_begin(call, 1, 1, &self.import.work);
+    if (self.import.work.ended) {
+        return code;
+    }
+    code = nats_read_source(&self.import.work, &cfg);
+    code = code == CLIENT_OK ? cli_queue_courier(&self.import.work, &self.ours) : code;
+    if (code != CLIENT_OK) {
+        return code;
+    }
+    self.theirs = courier_new(&cfg);
+    self.configs = json_object();
+    self.told = json_object();
+    code = cli_import_run(&self.import);
+    json_decref(self.configs);
+    json_decref(self.told);
+    courier_free(self.theirs);
+    courier_free(self.ours);
+    return code;
+}

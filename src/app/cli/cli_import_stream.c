@@ -1,0 +1,421 @@
+/* flotilla import nats: one stream's configuration and messages. */
+#include "cli/cli_import_nats.h"
+#include "crc/crc32c.h"
+#include "subject/subject.h"
+#include "text/text.h"
+#include "json/json_in.h"
+
+#include <stdio.h>
+
+enum {
+    COPY_AHEAD = 2048,
+    COPY_AHEAD_BYTES = 8 * 1024 * 1024,
+    CLOCKS_APART_MS = 60000, /* the node takes no time that is ahead of its own */
+    NUMBER_MAX = TEXT_U64_MAX + 1
+};
+
+struct extent {
+    uint64_t messages;
+    uint64_t first;
+    uint64_t last;
+};
+
+struct copying {
+    struct nats_import *import;
+    const char *name;
+    const json_t *config; /* there */
+    struct extent there;
+    struct extent here;
+    uint64_t sent; /* the last sequence that is here or under way */
+    size_t ahead;
+    size_t ahead_bytes;
+    bool is_found; /* a message that was looked up */
+    uint32_t crc;
+    char subject[NATSMSG_LINE_MAX];
+};
+
+static struct extent extent_of(const json_t *info)
+{
+    const json_t *state = json_object_get(info, "state");
+    return (struct extent){client_number(state, "messages"), client_number(state, "first_seq"),
+                           client_number(state, "last_seq")};
+}
+
+static bool copy_says(const struct copying *self, const char *key)
+{
+    return json_is_true(json_object_get(self->config, key));
+}
+
+static enum err copy_api(const struct copying *self, const char *verb, json_t *body,
+                         json_t **ret_json, struct err_note *note)
+{
+    return courier_api(self->import->ours, (struct courier_call){verb, self->name, NULL}, body,
+                       ret_json, note);
+}
+
+/* Hears what is under way. The first refusal is the reason of those behind it. */
+static enum err copy_settle(struct copying *self, size_t *done, struct err_note *note)
+{
+    size_t count = self->ahead;
+    size_t earliest = count;
+    enum err refusal = ERR_OK;
+    self->ahead = 0;
+    self->ahead_bytes = 0;
+    for (size_t i = 0; i < count; i++) {
+        struct natsmsg_op answer;
+        struct err_note why;
+        size_t number = 0;
+        enum err err = courier_hear(self->import->ours, &answer, &number, note);
+        if (err != ERR_OK) {
+            return err;
+        }
+        err = courier_judge(self->import->ours, &answer, NULL, &why);
+        *done += err == ERR_OK;
+        if (err != ERR_OK && number < earliest) {
+            earliest = number;
+            refusal = err_note_set(note, err, "%s", why.text);
+        }
+    }
+    return refusal;
+}
+
+/* ---- the configuration ----------------------------------------------------------------------- */
+
+json_t *nats_import_config(const json_t *info)
+{
+    json_t *config = json_deep_copy(json_object_get(info, "config"));
+    json_t *metadata = json_object_get(config, "metadata");
+    void *at = json_object_iter(metadata);
+    while (at != NULL) {
+        const char *key = json_object_iter_key(at);
+        at = json_object_iter_next(metadata, at);
+        if (strncmp(key, "_nats.", strlen("_nats.")) == 0) {
+            (void)json_object_del(metadata, key);
+        }
+    }
+    if (json_object_size(metadata) == 0) {
+        (void)json_object_del(config, "metadata");
+    }
+    return config;
+}
+
+/* A stream is sealed when its messages are in. */
+static json_t *copy_wanted(const struct copying *self, const json_t *there)
+{
+    static const char *const WITHOUT[][2] = {
+        {"placement", "the cluster places streams by itself"},
+        {"sources", "they are not built: what they have brought is copied, more does not come"}};
+    json_t *config = nats_import_config(there);
+    for (size_t i = 0; i < sizeof(WITHOUT) / sizeof(WITHOUT[0]); i++) {
+        if (json_object_del(config, WITHOUT[i][0]) == 0) {
+            char kind[32];
+            (void)snprintf(kind, sizeof(kind), "%s of stream", WITHOUT[i][0]);
+            nats_import_tell(self->import, kind, self->name, i > 0, WITHOUT[i][1]);
+        }
+    }
+    (void)json_object_del(config, "sealed");
+    return config;
+}
+
+static enum err copy_configure(struct copying *self, const char *verb, const json_t *wanted,
+                               bool seal, struct err_note *note)
+{
+    json_t *config = json_deep_copy(wanted);
+    (void)json_object_set_new(config, "sealed", json_boolean(seal));
+    enum err err = copy_api(self, verb, json_incref(config), NULL, note);
+    if (err == ERR_MISMATCH) {
+        nats_import_tell(self->import, "num_replicas of stream", self->name, false,
+                         "there are not so many nodes here; it says 1");
+        (void)json_object_set_new(config, "num_replicas", json_integer(1));
+        err = copy_api(self, verb, json_incref(config), NULL, note);
+    }
+    json_decref(config);
+    return err;
+}
+
+/* ---- is it a copy of that one? --------------------------------------------------------------- */
+
+static enum err copy_note_message(void *context, const struct courier_stored *message,
+                                  struct err_note *note)
+{
+    struct copying *self = context;
+    self->is_found = true;
+    self->crc = crc32c(0, message->subject.data, message->subject.len);
+    self->crc = crc32c(self->crc, message->headers.data, message->headers.len);
+    self->crc = crc32c(self->crc, message->data.data, message->data.len);
+    return bytes_to_cstr(message->subject, self->subject, sizeof(self->subject)) == ERR_OK
+               ? ERR_OK
+               : err_note_set(note, ERR_TOO_LARGE, "a subject is too long");
+}
+
+static enum err copy_look_up(struct copying *self, struct courier *courier, uint64_t sequence,
+                             struct err_note *note)
+{
+    const struct courier_walk walk = {.stream = self->name,
+                                      .from = sequence,
+                                      .to = sequence,
+                                      .limit = 1,
+                                      .visit = copy_note_message,
+                                      .context = self};
+    self->is_found = false;
+    return courier_walk(courier, &walk, note);
+}
+
+static uint64_t copy_time_ms(const json_t *object, const char *key)
+{
+    uint64_t ms = 0;
+    return text_parse_utc(json_in_text(json_object_get(object, key)), &ms) == ERR_OK ? ms : 0;
+}
+
+/* The node refuses this of a stream that somebody has published to. */
+static enum err copy_skip(const struct copying *self, uint64_t last, struct err_note *note)
+{
+    char number[NUMBER_MAX];
+    (void)snprintf(number, sizeof(number), "%llu", (unsigned long long)last);
+    return courier_api(self->import->ours, (struct courier_call){"STREAM.SKIP", self->name, number},
+                       NULL, NULL, note);
+}
+
+/* Of a stream that was deleted there and made anew, or of another server's, sequences mean other
+ * messages: our last one is beyond its end, or older than it and all that it has, or differs. */
+static enum err copy_recognise(struct copying *self, const json_t *there, const json_t *here,
+                               struct err_note *note)
+{
+    uint64_t last_ms = copy_time_ms(json_object_get(here, "state"), "last_ts") + CLOCKS_APART_MS;
+    bool is_older = self->here.messages > 0 && last_ms < copy_time_ms(there, "created") &&
+                    last_ms < copy_time_ms(json_object_get(there, "state"), "first_ts");
+    bool is_other = self->here.last > self->there.last || is_older;
+    enum err err = copy_skip(self, self->here.last, note);
+    self->is_found = false;
+    if (err == ERR_OK && !is_other && self->here.messages > 0) {
+        err = copy_look_up(self, self->import->theirs, self->here.last, note);
+    }
+    if (err == ERR_OK && self->is_found) {
+        uint32_t theirs = self->crc;
+        err = copy_look_up(self, self->import->ours, self->here.last, note);
+        is_other = self->is_found && self->crc != theirs;
+    }
+    return err != ERR_OK || !is_other
+               ? err
+               : err_note_set(note, ERR_EXISTS,
+                              "the one here has other messages: delete it, to copy it anew");
+}
+
+/* ---- messages that have come ----------------------------------------------------------------- */
+
+static enum err copy_message(void *context, const struct courier_stored *message,
+                             struct err_note *note)
+{
+    struct copying *self = context;
+    char subject[2 * NATSMSG_LINE_MAX];
+    (void)snprintf(subject, sizeof(subject), "$JS.API.STREAM.COPY.%s.%llu.%llu.%llu.%.*s",
+                   self->name, (unsigned long long)self->sent,
+                   (unsigned long long)message->sequence, (unsigned long long)message->time_ns,
+                   BYTES_PRINT(message->subject));
+    const struct natsmsg_op op = {
+        .subject = bytes_of_str(subject), .headers = message->headers, .data = message->data};
+    enum err err = self->ahead == 0 ? courier_begin(self->import->ours, note) : ERR_OK;
+    if (err == ERR_OK) {
+        err = subject_is_filter(message->subject)
+                  ? courier_ask(self->import->ours, &op, note)
+                  : err_note_set(note, ERR_TOO_LARGE, "its subject is none");
+    }
+    if (err != ERR_OK) {
+        return err_note_wrap(note, err, "from message %llu on",
+                             (unsigned long long)message->sequence);
+    }
+    self->sent = message->sequence;
+    self->ahead++;
+    self->ahead_bytes += op.headers.len + op.data.len;
+    return self->ahead == COPY_AHEAD || self->ahead_bytes > COPY_AHEAD_BYTES
+               ? copy_settle(self, &self->import->import.round.copied, note)
+               : ERR_OK;
+}
+
+static enum err copy_messages(struct copying *self, struct err_note *note)
+{
+    const struct courier_walk walk = {.stream = self->name,
+                                      .from = self->here.last + 1,
+                                      .to = self->there.last,
+                                      .limit = UINT64_MAX,
+                                      .visit = copy_message,
+                                      .context = self};
+    self->sent = self->here.last;
+    enum err err = courier_walk(self->import->theirs, &walk, note);
+    enum err settled = copy_settle(self, &self->import->import.round.copied, note);
+    err = settled != ERR_OK ? settled : err;
+    return err == ERR_OK && self->sent < self->there.last ? copy_skip(self, self->there.last, note)
+                                                          : err;
+}
+
+/* ---- messages that have gone ----------------------------------------------------------------- */
+
+static enum err copy_purge(struct copying *self, const char *filter, uint64_t below,
+                           struct err_note *note)
+{
+    json_t *answer = NULL;
+    json_t *body = json_pack("{ss* sI}", "filter", filter, "seq", (json_int_t)below);
+    CHECK(body != NULL && below > 1); /* the filter has come as JSON; else all would go */
+    enum err err = copy_api(self, "STREAM.PURGE", body, &answer, note);
+    self->import->import.round.removed += client_number(answer, "purged");
+    json_decref(answer);
+    return err;
+}
+
+/* Where nobody may delete, as in buckets, it has gone with the older ones of its subject. */
+static enum err copy_remove(struct copying *self, uint64_t sequence, struct err_note *note)
+{
+    struct courier *ours = self->import->ours;
+    if (copy_says(self, "deny_delete")) {
+        enum err err = copy_look_up(self, ours, sequence, note);
+        return err == ERR_OK && self->is_found && subject_is_literal(bytes_of_str(self->subject))
+                   ? copy_purge(self, self->subject, sequence + 1, note)
+                   : err;
+    }
+    enum err err = self->ahead == 0 ? courier_begin(ours, note) : ERR_OK;
+    if (err == ERR_OK) {
+        err = courier_api_ahead(ours, (struct courier_call){"STREAM.MSG.DELETE", self->name, NULL},
+                                json_pack("{sI sb}", "seq", (json_int_t)sequence, "no_erase", 1),
+                                note);
+    }
+    self->ahead += err == ERR_OK;
+    return err == ERR_OK && self->ahead == COPY_AHEAD
+               ? copy_settle(self, &self->import->import.round.removed, note)
+               : err;
+}
+
+static enum err copy_ask_gaps(const struct copying *self, struct courier *courier,
+                              json_t **ret_info, struct err_note *note)
+{
+    return courier_api(courier, (struct courier_call){"STREAM.INFO", self->name, NULL},
+                       json_pack("{sb}", "deleted_details", 1), ret_info, note);
+}
+
+/* Whether a rising list has it; `at` follows rising sequences. */
+static bool copy_lists(const json_t *list, size_t *at, uint64_t sequence)
+{
+    while (*at < json_array_size(list) &&
+           (uint64_t)json_integer_value(json_array_get(list, *at)) < sequence) {
+        ++*at;
+    }
+    return (uint64_t)json_integer_value(json_array_get(list, *at)) == sequence;
+}
+
+/* Those before the first one there, and in its gaps; none that has come here since it was seen to
+ * be a copy. */
+static enum err copy_remove_gaps(struct copying *self, const json_t *there, const json_t *here,
+                                 struct err_note *note)
+{
+    const json_t *theirs = json_object_get(json_object_get(there, "state"), "deleted");
+    const json_t *ours = json_object_get(json_object_get(here, "state"), "deleted");
+    uint64_t front = extent_of(there).first;
+    uint64_t first = extent_of(here).first;
+    uint64_t last = extent_of(here).last < self->sent ? extent_of(here).last : self->sent;
+    enum err err = ERR_OK;
+    size_t at = 0;
+    for (uint64_t gone = first; gone < front && gone <= last && err == ERR_OK; gone++) {
+        err = copy_lists(ours, &at, gone) ? ERR_OK : copy_remove(self, gone, note);
+    }
+    for (size_t i = 0; i < json_array_size(theirs) && err == ERR_OK; i++) {
+        uint64_t gone = (uint64_t)json_integer_value(json_array_get(theirs, i));
+        bool is_live = gone >= first && gone <= last && !copy_lists(ours, &at, gone);
+        err = is_live ? copy_remove(self, gone, note) : ERR_OK;
+    }
+    return err == ERR_OK ? copy_settle(self, &self->import->import.round.removed, note) : err;
+}
+
+static enum err copy_compare(struct copying *self, bool is_stuck, struct err_note *note)
+{
+    json_t *there = NULL;
+    json_t *here = NULL;
+    enum err err = copy_api(self, "STREAM.INFO", NULL, &here, note);
+    bool has_more = extent_of(here).messages > (is_stuck ? 0 : self->there.messages);
+    json_decref(here);
+    here = NULL;
+    if (err != ERR_OK || !has_more) {
+        return err;
+    }
+    bool by_limits = strcmp(client_text(self->config, "retention"), "limits") == 0;
+    if (copy_says(self, "deny_delete") && (!by_limits || copy_says(self, "deny_purge"))) {
+        nats_import_tell(self->import, "what has gone from stream", self->name, !by_limits,
+                         "its configuration lets nobody remove it here");
+        return ERR_OK;
+    }
+    err = copy_skip(self, self->here.last, note);
+    err = err == ERR_OK ? copy_ask_gaps(self, self->import->theirs, &there, note) : err;
+    err = err == ERR_OK ? copy_ask_gaps(self, self->import->ours, &here, note) : err;
+    err = err == ERR_OK ? copy_remove_gaps(self, there, here, note) : err;
+    json_decref(there);
+    json_decref(here);
+    return err;
+}
+
+/* ---- the stream ------------------------------------------------------------------------------ */
+
+static enum err copy_contents(struct copying *self, struct err_note *note)
+{
+    uint64_t below = self->there.first <= self->here.last ? self->there.first : self->here.last + 1;
+    enum err err = ERR_OK;
+    if (self->here.messages > 0 && self->here.first < below && below > 1 &&
+        !copy_says(self, "deny_purge")) {
+        err = copy_purge(self, NULL, below, note);
+    }
+    err = err == ERR_OK ? copy_messages(self, note) : err;
+    if (err == ERR_CONFLICT) {
+        /* It may be full of what has gone there: the next attempt finds room. */
+        struct err_note unheard;
+        enum err compared = copy_compare(self, true, &unheard);
+        return compared == ERR_OK ? err : err_note_set(note, compared, "%s", unheard.text);
+    }
+    return err == ERR_OK && self->here.messages > 0 ? copy_compare(self, false, note) : err;
+}
+
+static enum err copy_stream(struct copying *self, const json_t *there, const json_t *here,
+                            json_t *wanted, struct err_note *note)
+{
+    json_t *configs = self->import->configs;
+    bool is_set = here != NULL && json_equal(json_object_get(configs, self->name), wanted);
+    bool is_level =
+        self->here.last == self->there.last && self->here.messages <= self->there.messages;
+    bool seal = copy_says(self, "sealed");
+    if (json_is_true(json_object_get(json_object_get(here, "config"), "sealed"))) {
+        return is_level ? ERR_OK : err_note_set(note, ERR_EXISTS, "the one here is sealed");
+    }
+    if (is_set && is_level && !seal) {
+        return ERR_OK;
+    }
+    enum err err = here == NULL ? ERR_OK : copy_recognise(self, there, here, note);
+    if (err == ERR_OK && !is_set) {
+        err = copy_configure(self, here == NULL ? "STREAM.CREATE" : "STREAM.UPDATE", wanted, false,
+                             note);
+    }
+    if (err != ERR_OK) {
+        return err;
+    }
+    if (here == NULL) {
+        uint64_t first = client_number(wanted, "first_seq");
+        self->here.last = first > 0 ? first - 1 : 0;
+        self->import->import.round.copied++;
+    }
+    (void)json_object_set(configs, self->name, wanted);
+    err = copy_contents(self, note);
+    return err == ERR_OK && seal ? copy_configure(self, "STREAM.UPDATE", wanted, true, note) : err;
+}
+
+enum err nats_import_stream(struct nats_import *import, const json_t *there, const json_t *here,
+                            struct err_note *note)
+{
+    const json_t *config = json_object_get(there, "config");
+    struct copying self = {.import = import,
+                           .name = client_text(config, "name"),
+                           .config = config,
+                           .there = extent_of(there),
+                           .here = extent_of(here)};
+    if (json_is_object(json_object_get(config, "mirror"))) {
+        return err_note_set(note, ERR_EXISTS, "it is a mirror, and those are not built");
+    }
+    json_t *wanted = copy_wanted(&self, there);
+    enum err err = copy_stream(&self, there, here, wanted, note);
+    json_decref(wanted);
+    return err;
+}

@@ -1,0 +1,143 @@
+/* flotilla queue publish and purge. */
+#include "cli/cli_queue.h"
+#include "natsmsg/natsmsg_header.h"
+#include "stream/stream.h"
+#include "subject/subject.h"
+#include "text/text.h"
+
+#include <stdio.h>
+
+/* ---- publish --------------------------------------------------------------------------------- */
+
+static int publish_headers(const struct cli_work *work, struct buf *to)
+{
+    const struct cli_options *options = &work->options;
+    struct writer w = writer_of(to);
+    if (options->headers.count == 0 && options->id == NULL) {
+        return CLIENT_OK;
+    }
+    natsmsg_header_begin(&w, 0, "");
+    if (options->id != NULL) {
+        natsmsg_header_field(&w, BYTES_LITERAL("Nats-Msg-Id"), bytes_of_str(options->id));
+    }
+    for (size_t i = 0; i < options->headers.count; i++) {
+        const char *text = options->headers.at[i];
+        size_t len = strcspn(text, ": \t");
+        if (len == 0 || text[len] != ':' || strpbrk(text, "\r\n") != NULL) {
+            return cli_usage(work->call, "--header: NAME:VALUE, in one line");
+        }
+        natsmsg_header_field(&w, bytes_of(text, len), text_trim(bytes_of_str(text + len + 1)));
+    }
+    natsmsg_header_end(&w);
+    return w.err == ERR_OK ? CLIENT_OK : cli_usage(work->call, "the headers are too long");
+}
+
+/* Else a subscriber would get the message, and its silence be all that is told. */
+static enum err publish_has_stream(struct cli_queue *queue, const char *subject)
+{
+    json_t *names = NULL;
+    enum err err = courier_api(queue->courier, (struct courier_call){"STREAM.NAMES", NULL, NULL},
+                               json_pack("{ss}", "subject", subject), &names, &queue->note);
+    if (err == ERR_OK && json_array_size(json_object_get(names, "streams")) == 0) {
+        err = err_note_set(&queue->note, ERR_NOT_FOUND,
+                           "no stream takes this subject, so nothing was sent: flotilla queue ls "
+                           "shows theirs; --core sends to whoever listens now");
+    }
+    json_decref(names);
+    return err == ERR_DENIED ? ERR_OK : err; /* a publisher need not be allowed to look */
+}
+
+static enum err publish_stored(struct cli_queue *queue, const struct natsmsg_op *message,
+                               int *ret_code)
+{
+    json_t *ack = NULL;
+    enum err err = publish_has_stream(queue, queue->work.words.at[0]);
+    if (err != ERR_OK) {
+        return err;
+    }
+    err = courier_request(queue->courier, message, &ack, &queue->note);
+    if (err == ERR_TIMEOUT || err == ERR_CLOSED) {
+        return err_note_wrap(&queue->note, err,
+                             "it may be stored (with --id it can be sent again)");
+    }
+    if (err == ERR_OK && queue->work.options.json) {
+        *ret_code = client_print_json(&queue->work.client, ack);
+    } else if (err == ERR_OK) {
+        char line[2 * STREAM_NAME_MAX];
+        (void)snprintf(line, sizeof(line), "%s as message %llu of %.255s",
+                       json_is_true(json_object_get(ack, "duplicate")) ? "was there already"
+                                                                       : "stored",
+                       (unsigned long long)client_number(ack, "seq"), client_text(ack, "stream"));
+        size_t len = strlen(line);
+        text_hide_controls((uint8_t *)line, len);
+        line[len] = '\n';
+        *ret_code = client_print(&queue->work.client, bytes_of(line, len + 1));
+    }
+    json_decref(ack);
+    return err;
+}
+
+int cli_queue_publish(const struct cli_call *call)
+{
+    struct cli_queue queue;
+    struct buf headers;
+    struct buf data;
+    int code = CLIENT_OK;
+    if (!cli_queue_begin(call, 2, 2, false, &queue, &code)) {
+        return code;
+    }
+    struct natsmsg_op message = {.subject = bytes_of_str(queue.work.words.at[0])};
+    buf_init(&headers, STREAM_HEADERS_MAX);
+    buf_init(&data, COURIER_ANSWER_MAX);
+    code = subject_is_literal(message.subject)
+               ? publish_headers(&queue.work, &headers)
+               : cli_usage(call, "a subject is like orders.eu.new, without blanks and wildcards");
+    code = code == CLIENT_OK ? cli_read_value(&queue.work, queue.work.words.at[1], &data) : code;
+    message.headers = buf_bytes(&headers);
+    message.data = buf_bytes(&data);
+    enum err err = ERR_OK;
+    if (code == CLIENT_OK) {
+        err = queue.work.options.core ? courier_tell(queue.courier, &message, &queue.note)
+                                      : publish_stored(&queue, &message, &code);
+    }
+    buf_done(&headers);
+    buf_done(&data);
+    return cli_queue_end(&queue, err, code);
+}
+
+/* ---- purge ----------------------------------------------------------------------------------- */
+
+int cli_queue_purge(const struct cli_call *call)
+{
+    struct cli_queue queue;
+    uint64_t below = 0;
+    int code = CLIENT_OK;
+    if (!cli_queue_begin(call, 1, 1, true, &queue, &code)) {
+        return code;
+    }
+    const struct cli_options *options = &queue.work.options;
+    /* To nats-server a sequence of 0 or 1 means all messages. */
+    if (options->newest > INT64_MAX ||
+        (options->below != NULL &&
+         (text_read_count(bytes_of_str(options->below), &below) != ERR_OK || below < 2 ||
+          below > INT64_MAX || options->newest > 0))) {
+        return cli_queue_end(&queue, ERR_OK,
+                             cli_usage(call, "either --keep N, or --below with a sequence from 2"));
+    }
+    json_t *answer = NULL;
+    json_t *body = json_pack("{ss* sI sI}", "filter", options->subject, "seq", (json_int_t)below,
+                             "keep", (json_int_t)options->newest);
+    enum err err =
+        body == NULL /* and never a request without the filter, which would take all */
+            ? err_note_set(&queue.note, ERR_BAD_INPUT, "--subject is no UTF-8")
+            : courier_api(queue.courier, (struct courier_call){"STREAM.PURGE", queue.stream, NULL},
+                          body, &answer, &queue.note);
+    if (err == ERR_OK) {
+        char line[64];
+        (void)snprintf(line, sizeof(line), options->json ? "{\"purged\":%llu}\n" : "purged: %llu\n",
+                       (unsigned long long)client_number(answer, "purged"));
+        code = client_print(&queue.work.client, bytes_of_str(line));
+    }
+    json_decref(answer);
+    return cli_queue_end(&queue, err, code);
+}

@@ -1,0 +1,129 @@
+/* Courier: a blocking client of NATS and of JetStream's API, for the command line.
+ *
+ * Place: app, over proto/natsmsg and io/conn. It speaks to our own nodes and to nats-server alike.
+ * One connection, which is made when it is needed, and anew after it has failed. Requests may be
+ * sent ahead; their answers come in any order. Everything waits with a deadline. Memory is bounded:
+ * an answer has at most COURIER_ANSWER_MAX bytes. Notes name the server, and hold no control
+ * character, whatever it has said. */
+#ifndef COURIER_COURIER_H
+#define COURIER_COURIER_H
+
+#include "clk/clk.h"
+#include "natsmsg/natsmsg.h"
+#include "tls/tls.h"
+
+#include <jansson.h>
+
+enum {
+    COURIER_SERVERS_MAX = 8,
+    COURIER_HOST_MAX = 256,
+    COURIER_SECRET_MAX = 1024,
+    COURIER_ANSWER_MAX = 96 * 1024 * 1024 /* the largest message of nats-server, as base64 */
+};
+
+struct courier_cfg {
+    struct courier_server {
+        char host[COURIER_HOST_MAX];
+        uint16_t port;
+    } servers[COURIER_SERVERS_MAX];
+
+    size_t count;
+    bool secure;                     /* TLS, also with a server that does not demand it */
+    char user[COURIER_SECRET_MAX];   /* "": the secret is a token */
+    char secret[COURIER_SECRET_MAX]; /* "": nobody */
+    struct tls_trust trust;          /* borrowed for ever */
+    clk_ns patience;                 /* for a connection, and for an answer */
+};
+
+/* "[nats://|tls://][USER:PASSWORD@|TOKEN@]HOST[:PORT]", or several with commas, of which the first
+ * that answers is taken. The login may have %XX. ERR_BAD_INPUT; the note repeats no secret. */
+ERR_CHECKED enum err courier_read_url(const char *text, struct courier_cfg *cfg,
+                                      struct err_note *note);
+/* "USER:PASSWORD" or "TOKEN", as it is. ERR_BAD_INPUT. */
+ERR_CHECKED enum err courier_read_login(struct bytes text, struct courier_cfg *cfg,
+                                        struct err_note *note);
+
+struct courier;
+
+/* Connects to nobody yet. cfg is copied. */
+struct courier *courier_new(const struct courier_cfg *cfg);
+/* Another one, for the same servers. */
+struct courier *courier_twin(const struct courier *courier);
+/* Accepts NULL. */
+void courier_free(struct courier *courier);
+
+/* Makes sure of a connection, and forgets what was asked before. ERR_REFUSED, ERR_TIMEOUT,
+ * ERR_CLOSED, ERR_DENIED (login, certificate), ERR_BAD_INPUT (it speaks another protocol). */
+ERR_CHECKED enum err courier_begin(struct courier *courier, struct err_note *note);
+/* What the server has said of itself; borrowed until the next courier_begin. */
+const json_t *courier_info(const struct courier *courier);
+/* Sends a request ahead: subject, headers and data of the message. Requests are numbered from 0
+ * since courier_begin. ERR_TOO_LARGE: the server would not take it. */
+ERR_CHECKED enum err courier_ask(struct courier *courier, const struct natsmsg_op *message,
+                                 struct err_note *note);
+/* The next answer, borrowed until the next call, with its request's number. Errors as
+ * courier_begin; ERR_DENIED also for a subject. */
+ERR_CHECKED enum err courier_hear(struct courier *courier, struct natsmsg_op *ret_answer,
+                                  size_t *ret_number, struct err_note *note);
+/* Publishes without asking for an answer, and waits until the server has read it. */
+ERR_CHECKED enum err courier_tell(struct courier *courier, const struct natsmsg_op *message,
+                                  struct err_note *note);
+/* Sets a note, "HOST:PORT: text"; returns err. */
+enum err courier_fail(const struct courier *courier, struct err_note *note, enum err err,
+                      const char *format, ...) __attribute__((format(printf, 4, 5)));
+
+/* ---- JetStream ------------------------------------------------------------------------------- */
+
+/* The object of an answer, the caller's; ret_json may be NULL. A refusal has its description and
+ * number in the note: ERR_NOT_FOUND (stream, consumer or message), ERR_NO_LEADER (not done, but may
+ * be soon), ERR_UNSUPPORTED (nobody listens), ERR_MISMATCH (more replicas than nodes), else
+ * ERR_CONFLICT. */
+ERR_CHECKED enum err courier_judge(const struct courier *courier, const struct natsmsg_op *answer,
+                                   json_t **ret_json, struct err_note *note);
+/* Begins, asks, hears and judges; again after ERR_NO_LEADER, while there is patience. */
+ERR_CHECKED enum err courier_request(struct courier *courier, const struct natsmsg_op *message,
+                                     json_t **ret_json, struct err_note *note);
+
+/* A subject of the API: $JS.API.VERB[.STREAM[.REST]]. */
+struct courier_call {
+    const char *verb;
+    const char *stream; /* NULL: none */
+    const char *rest;   /* likewise */
+};
+
+/* courier_request and courier_ask of it. The body is taken; NULL: none. */
+ERR_CHECKED enum err courier_api(struct courier *courier, struct courier_call call, json_t *body,
+                                 json_t **ret_json, struct err_note *note);
+ERR_CHECKED enum err courier_api_ahead(struct courier *courier, struct courier_call call,
+                                       json_t *body, struct err_note *note);
+/* What is told of all consumers of a stream, or, with NULL, of all streams: an array, the caller's.
+ * ERR_NO_LEADER: some of them do not answer. */
+ERR_CHECKED enum err courier_list(struct courier *courier, const char *stream, json_t **ret_all,
+                                  struct err_note *note);
+
+/* A message of a stream; borrowed until the visit returns. */
+struct courier_stored {
+    uint64_t sequence;
+    uint64_t time_ns;
+    struct bytes subject;
+    struct bytes headers;
+    struct bytes data;
+};
+
+struct courier_walk {
+    const char *stream;
+    const char *filter; /* NULL: all subjects */
+    uint64_t from;
+    uint64_t to;
+    uint64_t limit; /* of visits */
+    /* It may use the courier. Anything but ERR_OK ends the walk. */
+    enum err (*visit)(void *context, const struct courier_stored *message, struct err_note *note);
+    void *context;
+};
+
+/* Messages in their order, without a consumer: nothing changes in the stream, whatever its
+ * retention. Many are asked for at once. Errors as courier_request and of visit. */
+ERR_CHECKED enum err courier_walk(struct courier *courier, const struct courier_walk *walk,
+                                  struct err_note *note);
+
+#endif

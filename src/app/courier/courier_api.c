@@ -1,0 +1,147 @@
+/* Requests of JetStream's API, and what its refusals mean. */
+#include "client/client.h"
+#include "courier/courier_priv.h"
+#include "loop/loop.h"
+#include "natsmsg/natsmsg_header.h"
+#include "json/json_in.h"
+
+#include <stdio.h>
+
+enum {
+    API_BODY_MAX = 4 * 1024 * 1024,
+    API_LIST_MAX = 200000,
+    STATUS_NO_RESPONDERS = 503
+};
+
+static enum err api_meaning(uint64_t err_code)
+{
+    switch (err_code) {
+    case 10008: /* temporarily unavailable */
+        return ERR_NO_LEADER;
+    case 10014: /* consumer, */
+    case 10037: /* message, */
+    case 10043: /* sequence, */
+    case 10059: /* stream not found */
+        return ERR_NOT_FOUND;
+    case 10074: /* replicas without a cluster */
+        return ERR_MISMATCH;
+    default:
+        return ERR_CONFLICT;
+    }
+}
+
+enum err courier_judge(const struct courier *c, const struct natsmsg_op *answer, json_t **ret_json,
+                       struct err_note *note)
+{
+    if (natsmsg_status(answer->headers, NULL) == STATUS_NO_RESPONDERS) {
+        return courier_fail(c, note, ERR_UNSUPPORTED, "nobody answers there: is JetStream on?");
+    }
+    json_t *json = courier_parse(answer->data);
+    const json_t *error = json_object_get(json, "error");
+    enum err err = ERR_OK;
+    if (json == NULL) {
+        err = courier_fail(c, note, ERR_BAD_INPUT, "its answer is none of JetStream");
+    } else if (error != NULL) {
+        uint64_t number = client_number(error, "err_code");
+        err = courier_fail(c, note, api_meaning(number), "%.180s (%llu)",
+                           client_text(error, "description"), (unsigned long long)number);
+    }
+    if (err == ERR_OK && ret_json != NULL) {
+        *ret_json = json;
+    } else {
+        json_decref(json);
+    }
+    return err;
+}
+
+enum err courier_request(struct courier *c, const struct natsmsg_op *message, json_t **ret_json,
+                         struct err_note *note)
+{
+    clk_ns began = loop_clock();
+    enum err err = ERR_OK;
+    do {
+        struct natsmsg_op answer;
+        size_t number = 0;
+        err = courier_begin(c, note);
+        err = err == ERR_OK ? courier_ask(c, message, note) : err;
+        err = err == ERR_OK ? courier_hear(c, &answer, &number, note) : err;
+        err = err == ERR_OK ? courier_judge(c, &answer, ret_json, note) : err;
+    } while (err == ERR_NO_LEADER && courier_bears(c, began));
+    return err;
+}
+
+struct api_request {
+    char subject[NATSMSG_LINE_MAX];
+    struct buf body;
+    struct natsmsg_op message;
+};
+
+/* Its body is the caller's to give back, also after a failure. */
+static enum err api_make(struct api_request *request, struct courier_call call, json_t *body,
+                         struct err_note *note)
+{
+    (void)snprintf(request->subject, sizeof(request->subject), "$JS.API.%s%s%s%s%s", call.verb,
+                   call.stream == NULL ? "" : ".", call.stream == NULL ? "" : call.stream,
+                   call.rest == NULL ? "" : ".", call.rest == NULL ? "" : call.rest);
+    buf_init(&request->body, API_BODY_MAX);
+    enum err err = body == NULL ? ERR_OK : json_in_write(body, &request->body);
+    json_decref(body);
+    request->message = (struct natsmsg_op){.subject = bytes_of_str(request->subject),
+                                           .data = buf_bytes(&request->body)};
+    if (strpbrk(request->subject, " \t\r\n") != NULL) {
+        return err_note_set(note, ERR_BAD_INPUT, "a name has white space in it");
+    }
+    return err == ERR_OK ? ERR_OK : err_note_set(note, ERR_TOO_LARGE, "the request is too large");
+}
+
+enum err courier_api(struct courier *c, struct courier_call call, json_t *body, json_t **ret_json,
+                     struct err_note *note)
+{
+    struct api_request request;
+    enum err err = api_make(&request, call, body, note);
+    err = err == ERR_OK ? courier_request(c, &request.message, ret_json, note) : err;
+    buf_done(&request.body);
+    return err;
+}
+
+enum err courier_api_ahead(struct courier *c, struct courier_call call, json_t *body,
+                           struct err_note *note)
+{
+    struct api_request request;
+    enum err err = api_make(&request, call, body, note);
+    err = err == ERR_OK ? courier_ask(c, &request.message, note) : err;
+    buf_done(&request.body);
+    return err;
+}
+
+enum err courier_list(struct courier *c, const char *stream, json_t **ret_all,
+                      struct err_note *note)
+{
+    const char *key = stream == NULL ? "streams" : "consumers";
+    const struct courier_call call = {stream == NULL ? "STREAM.LIST" : "CONSUMER.LIST", stream,
+                                      NULL};
+    json_t *all = json_array();
+    enum err err = ERR_OK;
+    bool more = true;
+    while (more && err == ERR_OK) {
+        json_t *page = NULL;
+        size_t before = json_array_size(all);
+        err = courier_api(c, call, json_pack("{sI}", "offset", (json_int_t)before), &page, note);
+        (void)json_array_extend(all, json_object_get(page, key));
+        more = json_array_size(all) > before && json_array_size(all) < client_number(page, "total");
+        const json_t *missing = json_array_get(json_object_get(page, "missing"), 0);
+        if (json_is_string(missing)) {
+            err = courier_fail(c, note, ERR_NO_LEADER, "of its %s, %.100s does not answer now", key,
+                               json_string_value(missing));
+        } else if (json_array_size(all) > API_LIST_MAX) {
+            err = courier_fail(c, note, ERR_TOO_LARGE, "more than %d %s", API_LIST_MAX, key);
+        }
+        json_decref(page);
+    }
+    if (err != ERR_OK) {
+        json_decref(all);
+        return err;
+    }
+    *ret_all = all;
+    return ERR_OK;
+}

@@ -1,0 +1,14 @@
+/* Courier, inside: what the API's calls need of the connection.
+ *
+ * Place: app/courier only. */
+#ifndef COURIER_COURIER_PRIV_H
+#define COURIER_COURIER_PRIV_H
+
+#include "courier/courier.h"
+
+/* Waits a moment, unless the patience is over for what has begun then (loop_clock): false. */
+bool courier_bears(struct courier *courier, clk_ns began);
+/* The caller's; NULL: it is no object of JSON. */
+json_t *courier_parse(struct bytes text);
+
+#endif

@@ -1,0 +1,94 @@
+/* Servers and logins, as NATS' clients write them. */
+#include "courier/courier.h"
+#include "text/text.h"
+
+enum {
+    NATS_PORT = 4222
+};
+
+static enum err url_keep(struct bytes text, bool is_encoded, char dest[COURIER_SECRET_MAX])
+{
+    struct buf plain;
+    buf_init(&plain, COURIER_SECRET_MAX);
+    enum err err = is_encoded ? text_percent_decode(text, false, &plain) : buf_append(&plain, text);
+    err = err == ERR_OK ? bytes_to_cstr(buf_bytes(&plain), dest, COURIER_SECRET_MAX) : err;
+    buf_done(&plain);
+    return err;
+}
+
+static enum err url_login(struct bytes text, bool is_encoded, struct courier_cfg *cfg,
+                          struct err_note *note)
+{
+    size_t colon = bytes_find(text, ':');
+    bool has_user = colon < text.len;
+    enum err err = url_keep(bytes_of(text.data, has_user ? colon : 0), is_encoded, cfg->user);
+    if (err == ERR_OK) {
+        err = url_keep(bytes_from(text, has_user ? colon + 1 : 0), is_encoded, cfg->secret);
+    }
+    return err == ERR_OK ? ERR_OK
+                         : err_note_set(note, ERR_BAD_INPUT, "the login is too long%s",
+                                        is_encoded ? ", or has a % that is not written %25" : "");
+}
+
+enum err courier_read_login(struct bytes text, struct courier_cfg *cfg, struct err_note *note)
+{
+    return url_login(text, false, cfg, note);
+}
+
+static bool url_take_scheme(struct bytes *text, const char *scheme)
+{
+    size_t len = strlen(scheme);
+    bool has = text->len >= len && bytes_eq_nocase(bytes_of(text->data, len), bytes_of_str(scheme));
+    *text = bytes_from(*text, has ? len : 0);
+    return has;
+}
+
+static enum err url_server(struct bytes text, struct courier_server *server)
+{
+    text.len -= text.len > 0 && text.data[text.len - 1] == '/';
+    if (text.len == 0 || bytes_find(text, '/') < text.len) {
+        return ERR_BAD_INPUT;
+    }
+    bool bracketed = text.data[0] == '[' && text.data[text.len - 1] == ']';
+    server->port = NATS_PORT;
+    enum err err = ERR_OK;
+    if (bracketed || bytes_find(text, ':') == text.len) {
+        text = bracketed ? bytes_of(text.data + 1, text.len - 2) : text;
+        err = bytes_to_cstr(text, server->host, sizeof(server->host));
+    } else {
+        err = text_parse_host_port(text, server->host, sizeof(server->host), &server->port);
+    }
+    return err == ERR_OK && server->host[0] != '\0' && server->port != 0 ? ERR_OK : ERR_BAD_INPUT;
+}
+
+static enum err url_add(struct bytes text, struct courier_cfg *cfg, struct err_note *note)
+{
+    if (cfg->count == COURIER_SERVERS_MAX) {
+        return err_note_set(note, ERR_BAD_INPUT, "at most %d servers", COURIER_SERVERS_MAX);
+    }
+    if (!url_take_scheme(&text, "nats://") && url_take_scheme(&text, "tls://")) {
+        cfg->secure = true;
+    }
+    size_t host = text.len;
+    while (host > 0 && text.data[host - 1] != '@') {
+        host--;
+    }
+    bool has_scheme = text.len > 0 && memmem(text.data, text.len, "://", 3) != NULL;
+    if (has_scheme || url_server(bytes_from(text, host), &cfg->servers[cfg->count]) != ERR_OK) {
+        return err_note_set(note, ERR_BAD_INPUT,
+                            "it is no address like nats://HOST:4222 or tls://USER:PASSWORD@HOST");
+    }
+    cfg->count++;
+    return host == 0 ? ERR_OK : url_login(bytes_of(text.data, host - 1), true, cfg, note);
+}
+
+enum err courier_read_url(const char *text, struct courier_cfg *cfg, struct err_note *note)
+{
+    struct bytes rest = bytes_of_str(text);
+    struct bytes one;
+    enum err err = ERR_OK;
+    while (err == ERR_OK && text_next_item(&rest, &one)) {
+        err = url_add(one, cfg, note);
+    }
+    return err;
+}

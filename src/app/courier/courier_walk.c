@@ -1,0 +1,138 @@
+/* Reading a stream without a consumer.
+ *
+ * A window of requests asks for "the first message from this sequence on", for sequences that
+ * follow each other. Their answers are all messages up to the highest among them; those behind a
+ * gap come several times, so the window is twice of what the last one has brought. */
+#include "client/client.h"
+#include "courier/courier_priv.h"
+#include "loop/loop.h"
+#include "text/text.h"
+#include "json/json_in.h"
+
+enum {
+    WALK_WINDOW_MAX = 256,
+    WALK_WINDOW_BYTES = 4 * 1024 * 1024 /* far from where a server calls its client slow */
+};
+
+struct walking {
+    struct courier *courier;
+    struct courier_walk left;
+    size_t window;
+    size_t largest; /* answer of late */
+    bool ended;
+    json_t *answers[WALK_WINDOW_MAX]; /* NULL: there is no such message */
+    struct buf headers;
+    struct buf data;
+};
+
+static enum err walk_fetch(struct walking *self, struct err_note *note)
+{
+    const struct courier_call call = {"STREAM.MSG.GET", self->left.stream, NULL};
+    const char *filter = self->left.filter != NULL ? self->left.filter : ">";
+    enum err err = courier_begin(self->courier, note);
+    for (size_t i = 0; i < self->window && err == ERR_OK; i++) {
+        json_t *body = json_pack("{sI ss}", "seq", (json_int_t)self->left.from + (json_int_t)i,
+                                 "next_by_subj", filter);
+        err = courier_api_ahead(self->courier, call, body, note);
+    }
+    bool heard[WALK_WINDOW_MAX] = {false};
+    for (size_t count = 0; count < self->window && err == ERR_OK;) {
+        struct natsmsg_op answer;
+        size_t i = 0;
+        err = courier_hear(self->courier, &answer, &i, note);
+        if (err == ERR_OK && !heard[i]) {
+            heard[i] = true;
+            count++;
+            self->largest = answer.data.len > self->largest ? answer.data.len : self->largest;
+            err = courier_judge(self->courier, &answer, &self->answers[i], note);
+            /* A stream that has gone has not ended: nobody may take that for all of it. */
+            bool is_end = err == ERR_NOT_FOUND &&
+                          memmem(answer.data.data, answer.data.len, "10037", 5) != NULL;
+            err = is_end ? ERR_OK : err;
+        }
+    }
+    return err;
+}
+
+static enum err walk_visit(struct walking *self, const json_t *json, struct err_note *note)
+{
+    struct courier_stored message = {.sequence = client_number(json, "seq"),
+                                     .subject = json_in_text(json_object_get(json, "subject"))};
+    buf_clear(&self->headers);
+    buf_clear(&self->data);
+    enum err err = text_parse_utc_ns(json_in_text(json_object_get(json, "time")), &message.time_ns);
+    if (err == ERR_OK) {
+        err = text_base64_decode(json_in_text(json_object_get(json, "hdrs")), &self->headers);
+    }
+    if (err == ERR_OK) {
+        err = text_base64_decode(json_in_text(json_object_get(json, "data")), &self->data);
+    }
+    if (err != ERR_OK) {
+        return courier_fail(self->courier, note, ERR_BAD_INPUT, "message %llu cannot be read",
+                            (unsigned long long)message.sequence);
+    }
+    message.headers = buf_bytes(&self->headers);
+    message.data = buf_bytes(&self->data);
+    self->left.from = message.sequence + 1;
+    self->left.limit--;
+    return self->left.visit(self->left.context, &message, note);
+}
+
+static enum err walk_take(struct walking *self, struct err_note *note)
+{
+    uint64_t limit = self->left.limit;
+    enum err err = ERR_OK;
+    for (size_t i = 0; i < self->window && err == ERR_OK && !self->ended; i++) {
+        const json_t *message = json_object_get(self->answers[i], "message");
+        uint64_t sequence = client_number(message, "seq");
+        self->ended = self->answers[i] == NULL || sequence > self->left.to;
+        if (!self->ended && sequence >= self->left.from) {
+            err = walk_visit(self, message, note);
+        } else if (!self->ended && i == 0) {
+            err = courier_fail(self->courier, note, ERR_BAD_INPUT, "it answers with message %llu",
+                               (unsigned long long)sequence);
+        }
+    }
+    self->window = 2 * (size_t)(limit - self->left.limit);
+    return err;
+}
+
+static void walk_narrow(struct walking *self)
+{
+    const uint64_t bounds[] = {WALK_WINDOW_MAX, self->left.limit,
+                               self->left.to - self->left.from + 1,
+                               WALK_WINDOW_BYTES / (self->largest + 1) + 1};
+    for (size_t i = 0; i < sizeof(bounds) / sizeof(bounds[0]); i++) {
+        self->window = bounds[i] < self->window ? (size_t)bounds[i] : self->window;
+    }
+    self->largest -= self->largest / 8;
+}
+
+enum err courier_walk(struct courier *c, const struct courier_walk *walk, struct err_note *note)
+{
+    struct walking self = {.courier = c, .left = *walk, .window = 1};
+    enum err err = ERR_OK;
+    self.left.from = walk->from > 0 ? walk->from : 1;
+    self.left.to = walk->to < INT64_MAX ? walk->to : INT64_MAX;
+    buf_init(&self.headers, COURIER_ANSWER_MAX);
+    buf_init(&self.data, COURIER_ANSWER_MAX);
+    clk_ns began = loop_clock();
+    while (err == ERR_OK && !self.ended && self.left.limit > 0 && self.left.from <= self.left.to) {
+        walk_narrow(&self);
+        size_t asked = self.window;
+        err = walk_fetch(&self, note);
+        if (err == ERR_OK) {
+            err = walk_take(&self, note);
+            began = loop_clock();
+        } else if (err == ERR_NO_LEADER && courier_bears(c, began)) {
+            err = ERR_OK;
+        }
+        for (size_t i = 0; i < asked; i++) {
+            json_decref(self.answers[i]);
+            self.answers[i] = NULL;
+        }
+    }
+    buf_done(&self.headers);
+    buf_done(&self.data);
+    return err;
+}

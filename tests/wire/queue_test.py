@@ -1,0 +1,367 @@
+#!/usr/bin/env python3
+"""flotilla queue and flotilla import nats, with Debian's nats-server as the source.
+
+queue_test.py FLOTILLA [CASE...]: prints TAP. Standard library only. The cases share one nats-server and one cluster, each with streams of its own.
+"""
+
+import base64
+import contextlib
+import json
+import os
+import pathlib
+import socket
+import subprocess
+import sys
+import threading
+
+sys.path.insert(0, str(pathlib.Path(__file__).resolve().parent.parent / "lib"))
+import certificates  # noqa: E402
+import nats_rig  # noqa: E402
+import rig  # noqa: E402
+from rig import check  # noqa: E402
+
+PROGRAM = pathlib.Path(sys.argv[1] if len(sys.argv) > 1 else "build/flotilla").resolve()
+CLEAN = {name: value for name, value in os.environ.items() if not name.startswith("FLOTILLA_")}
+BUCKET = {"max_msgs_per_subject": 2, "discard": "new", "allow_rollup_hdrs": True, "deny_delete": True, "allow_direct": True}
+
+
+def equal(got, wanted):
+    check(got == wanted, f"{str(got)[:1500]}, and not {str(wanted)[:1500]}")
+
+
+def has(text, *parts):
+    check(all(part in text for part in parts), f"not all of {parts} in: {text}")
+
+
+def command(*words):
+    named = "--nats" in words or "--addr" in words
+    return [PROGRAM, *map(str, words), *([] if named else ["--addr", f"127.0.0.1:{CLUSTER.nodes[0].http}"])]
+
+
+def run(*words, code=0, data=b"", **environment):
+    done = subprocess.run(command(*words), input=data, capture_output=True, env={**CLEAN, **environment}, preexec_fn=rig.die_with_parent, timeout=120)
+    text = (done.stdout + done.stderr).decode(errors="surrogateescape")
+    check(done.returncode == code, f"{words}: exit status {done.returncode}: {text}")
+    return text
+
+
+def api(link, suffix, data=b""):
+    answer = link.api(suffix, data)
+    check(answer and "error" not in answer, f"{suffix}: {answer}")
+    return answer
+
+
+def make(link, name, **config):
+    api(link, f"STREAM.CREATE.{name}", {"name": name, "subjects": [f"{name}.>"], **config})
+
+
+def make_consumer(link, stream, name, **config):
+    return api(link, f"CONSUMER.DURABLE.CREATE.{stream}.{name}", {"stream_name": stream, "config": {"durable_name": name, "ack_policy": "explicit", **config}})
+
+
+def store(link, subject, *all_data, headers=None):
+    for data in all_data:
+        link.ask(subject, data, headers)
+    for _ in all_data:
+        ack = link.next_answer()
+        check(b'"error"' not in ack.data and ack.data, ack)
+
+
+def pull(link, stream, consumer, count):
+    link.ask(f"$JS.API.CONSUMER.MSG.NEXT.{stream}.{consumer}", {"batch": count})
+    return [link.next_answer() for _ in range(count)]
+
+
+def answer(link, messages, word="+ACK"):
+    for message in messages:
+        link.ask(message.reply, word)
+    for _ in messages:
+        link.next_answer()
+
+
+def state(link, stream):
+    return {key: value for key, value in api(link, f"STREAM.INFO.{stream}")["state"].items() if key in ("messages", "bytes", "first_seq", "last_seq")}
+
+
+def contents(link, stream):
+    """Sequences, times to the microsecond, subjects, headers and data."""
+    found = []
+    while "message" in (got := link.api(f"STREAM.MSG.GET.{stream}", {"seq": found[-1]["seq"] + 1 if found else 1, "next_by_subj": ">"})):
+        whole, _, fraction = got["message"]["time"][:-1].partition(".")
+        found.append({**got["message"], "time": f"{whole}.{fraction:0<6.6}"})
+    return found
+
+
+def copied(*streams):
+    for stream in streams:
+        equal(state(OURS, stream), state(THEIRS, stream))
+        equal(contents(OURS, stream), contents(THEIRS, stream))
+
+
+def importing(*streams, port=None):
+    return ["import", "nats", f"nats://127.0.0.1:{port or REAL.nodes[0].nats}", *(f"--stream={name}" for name in streams)]
+
+
+def peeked(*words):
+    return [json.loads(line) for line in run("queue", *words, "--json").splitlines()]
+
+
+@contextlib.contextmanager
+def relay_that_breaks(port, limit):
+    """A port in front of that one. It passes on `limit` bytes of its clients in all, then ends their connections and all later ones."""
+    listener, left = socket.create_server(("127.0.0.1", rig.free_ports(1)[0])), [limit]
+
+    def pump(source, sink, counted):
+        with contextlib.suppress(OSError):
+            while (not counted or left[0] > 0) and (data := source.recv(min(left[0], 65536) if counted else 65536)):
+                left[0] -= len(data) if counted else 0
+                sink.sendall(data)
+        with contextlib.suppress(OSError):
+            sink.shutdown(socket.SHUT_WR)
+
+    def serve():
+        with contextlib.suppress(OSError):
+            while client := listener.accept()[0]:
+                server = socket.create_connection(("127.0.0.1", port))
+                for arguments in ((client, server, True), (server, client, False)):
+                    threading.Thread(target=pump, args=arguments, daemon=True).start()
+
+    threading.Thread(target=serve, daemon=True).start()
+    yield listener.getsockname()[1]
+    listener.shutdown(socket.SHUT_RDWR)
+    listener.close()
+
+
+# ---- flotilla queue ------------------------------------------------------------------------------
+
+
+def messages_are_published_shown_and_purged():
+    for link, where in ((THEIRS, ["--nats", f"127.0.0.1:{REAL.nodes[0].nats}"]), (OURS, [])):
+        make(link, "shown", max_msgs=100, max_age=3600 * 10**9)
+        make_consumer(link, "shown", "reader", filter_subject="shown.a")
+        equal(run("queue", "publish", "shown.a", "first", "--id", "1", "--header", "Who: me", *where), "stored as message 1 of shown\n")
+        equal(run("queue", "publish", "shown.a", "first", "--id", "1", *where), "was there already as message 1 of shown\n")
+        odd = "订单\x1b[2J\x9b\nnext\0".encode() + b"\xff"
+        equal(json.loads(run("queue", "publish", "shown.b", "-", "--json", *where, data=odd))["seq"], 2)
+        store(link, "shown.a", *"cdefghijklmn")
+        has(" ".join(run("queue", "ls", *where).split()), "shown limits 14 ", " 1 shown.>")
+        has(" ".join(run("queue", "info", "shown", *where).split()), "100 messages, 1h0m0s old", "from 1 (", "reader 13 0 0 0 0 - shown.a")
+        has(run("queue", "peek", "shown", *where), "Z  shown.a\n  Nats-Msg-Id: 1\n  Who: me\n  | first\n2  ", "  | 订单\\x1b[2J\\xc2\\x9b\n  | next\\x00\\xff\n")
+        equal(run("queue", "peek", "shown", 2, "--raw", *where).encode(errors="surrogateescape"), odd)
+        equal([base64.b64decode(one["data"]) for one in peeked("peek", "shown", "--subject", "shown.b", "--last", *where)], [odd])
+        equal(run("queue", "purge", "shown", "--subject", "shown.a", "--keep", 2, *where), "purged: 11\n")
+        equal([one["seq"] for one in peeked("peek", "shown", *where)], [2, 13, 14])
+
+
+def refusals_have_their_reason():
+    make(OURS, "full", max_msgs=1, discard="new", deny_purge=True)
+    store(OURS, "full.a", "1")
+    has(run("queue", "publish", "full.a", "2", code=1), "maximum messages exceeded (10077)")
+    has(run("queue", "publish", "full.a", "-", data=bytes(2**20 + 1), code=1), "max_payload")
+    has(run("queue", "purge", "full", code=1), "(10110)")
+    has(run("queue", "purge", "full", "--below", 1, code=2), "from 2")
+    has(run("queue", "peek", "full", 7, code=1), "no such message")
+    has(run("queue", "peek", "nothing", code=1), "stream not found (10059)")
+    has(run("queue", "info", "a.b", code=2), "names of streams")
+    has(run("queue", "dead", "full", code=1), "dead_letter")
+    has(run("queue", "ls", "--nats", f"127.0.0.1:{rig.free_ports(1)[0]}", code=3), "refused")
+    has(run("queue", "ls", "--nats", f"tls://127.0.0.1:{CLUSTER.nodes[0].nats}", code=1), "it has no TLS")
+    OURS.send("SUB nowhere 7\r\n")
+    OURS.flush()
+    has(run("queue", "publish", "nowhere", "lost", code=1), "no stream takes this subject")
+    run("queue", "publish", "nowhere", "heard", "--core")
+    equal(OURS.hear().data, b"heard")
+
+
+def an_interrupted_replay_neither_loses_nor_doubles():
+    """The first order's id is still known to the stream when it comes back."""
+    orders = [f"order {number}".encode() for number in range(600)]
+    make(OURS, "jobs", retention="workqueue")
+    make_consumer(OURS, "jobs", "worker", metadata={"dead_letter": "true"})
+    store(OURS, "jobs.eu", orders[0], headers={"Nats-Msg-Id": "0", "Who": "me"})
+    store(OURS, "jobs.us", *orders[1:])
+    answer(OURS, pull(OURS, "jobs", "worker", len(orders)), "+TERM")
+    rig.wait_until("all are dead letters", lambda: OURS.api("STREAM.INFO.jobs-dead").get("state", {}).get("messages") == len(orders))
+    has(" ".join(run("queue", "dead", "jobs").split()), "worker terminated 1 1 jobs.eu order 0", "has 600 letters")
+    equal(run("queue", "replay", "jobs", "--consumer", "other"), "replayed: 0, refused: 0\n")
+    with relay_that_breaks(CLUSTER.nodes[1].nats, 100000) as port:
+        has(run("queue", "replay", "jobs", "--nats", f"127.0.0.1:{port}", code=3), "run it again")
+    rig.wait_until("it was interrupted in the middle", lambda: 0 < state(OURS, "jobs")["messages"] < len(orders))
+    api(OURS, "STREAM.UPDATE.jobs", {"name": "jobs", "subjects": ["jobs.>"], "retention": "workqueue", "max_msgs": len(orders) - 1, "discard": "new"})
+    has(run("queue", "replay", "jobs", code=1), "stays: ", "maximum messages exceeded")
+    equal(state(OURS, "jobs-dead")["messages"], 1)
+    again = pull(OURS, "jobs", "worker", len(orders) - 1)
+    answer(OURS, again)
+    equal(run("queue", "replay", "jobs"), "replayed: 1, refused: 0\n")
+    again += pull(OURS, "jobs", "worker", 1)
+    equal(sorted(one.data for one in again), sorted(orders))
+    equal([one.headers for one in again if one.headers], ["NATS/1.0\r\nNats-Msg-Id: 0\r\nWho: me\r\n\r\n"])
+    equal(OURS.api("STREAM.REPLAY.jobs.1.jobs.eu", "a letter that has gone")["error"]["err_code"], 10057)
+    equal((state(OURS, "jobs")["messages"], state(OURS, "jobs-dead")["messages"]), (1, 0))
+
+
+# ---- flotilla import nats ------------------------------------------------------------------------
+
+
+def streams_come_with_their_sequences_times_and_gaps():
+    make(THEIRS, "log", description="with gaps")
+    store(THEIRS, "log.a", *map(str, range(300)))
+    store(THEIRS, "log.b", b"\0\xff" * 500000, headers={"Nats-Msg-Id": "large"})
+    store(THEIRS, "log.c", *"xyz")
+    api(THEIRS, "STREAM.PURGE.log", {"seq": 270})
+    for gone in (271, 280, 281, 304):
+        api(THEIRS, "STREAM.MSG.DELETE.log", {"seq": gone})
+    make(THEIRS, "emptied")
+    store(THEIRS, "emptied.a", *"12345")
+    api(THEIRS, "STREAM.PURGE.emptied")
+    make(THEIRS, "archive")
+    store(THEIRS, "archive.a", "kept")
+    api(THEIRS, "STREAM.UPDATE.archive", {"name": "archive", "subjects": ["archive.>"], "sealed": True})
+    api(THEIRS, "STREAM.CREATE.mirrored", {"name": "mirrored", "mirror": {"name": "archive"}})
+    text = run(*importing("log", "emptied", "archive", "mirrored", "lgo"), code=1)
+    has(text, "log: 31 messages, up to sequence 304", "stream mirrored is left out: it is a mirror", "stream lgo is left out", "left out: 2")
+    copied("log", "emptied", "archive")
+    check(api(OURS, "STREAM.INFO.archive")["config"]["sealed"], "it is sealed again")
+    make(OURS, "log", description="with gaps")  # as its client does at each start
+    equal(json.loads(run(*importing("log", "emptied", "archive"), "--json")), {"things": 35, "copied": 0, "removed": 0, "left_out": 0})
+    equal(json.loads(OURS.request("log.b", "again", {"Nats-Msg-Id": "large"}).data), {"stream": "log", "seq": 301, "duplicate": True})
+
+
+def consumers_go_on_where_they_were():
+    make(THEIRS, "work", retention="workqueue")
+    make(THEIRS, "news", retention="interest")
+    for stream, name in (("work", "worker"), ("news", "fast"), ("news", "slow")):
+        make_consumer(THEIRS, stream, name, ack_wait=3600 * 10**9)
+    for stream in ("work", "news"):
+        store(THEIRS, f"{stream}.a", *"123456")
+    make_consumer(THEIRS, "news", "late", deliver_policy="new")
+    api(THEIRS, "CONSUMER.CREATE.news", {"stream_name": "news", "config": {"ack_policy": "explicit", "deliver_policy": "new", "inactive_threshold": 10**12}})
+    store(THEIRS, "news.a", "7")
+    out = pull(THEIRS, "work", "worker", 4)
+    answer(THEIRS, [out[0], out[2]])
+    answer(THEIRS, pull(THEIRS, "news", "fast", 5) + pull(THEIRS, "news", "slow", 2))
+    rig.wait_until("they have gone there", lambda: (state(THEIRS, "work")["messages"], state(THEIRS, "news")["messages"]) == (4, 5))
+    has(run(*importing("work", "news")), "each ephemeral consumer of news is left out", "work.worker is left out: 2 are not acknowledged")
+    copied("work", "news")
+    make_consumer(OURS, "news", "late", deliver_policy="new")  # as its client does
+    for stream, name, wanted in (("work", "worker", b"2456"), ("news", "fast", b"67"), ("news", "slow", b"34567"), ("news", "late", b"7")):
+        equal(api(OURS, f"CONSUMER.INFO.{stream}.{name}")["num_pending"], len(wanted))
+        got = pull(OURS, stream, name, len(wanted))
+        equal(b"".join(one.data for one in got), wanted)
+        answer(OURS, got)
+    equal((state(OURS, "work")["messages"], state(OURS, "news")["messages"]), (0, 0))
+    has(run(*importing("work"), code=1), "consumer work.worker is left out: it has begun to deliver here")
+
+
+def an_interrupted_import_goes_on():
+    make(THEIRS, "long")
+    store(THEIRS, "long.a", *(f"{number:100}" for number in range(1000)))
+    with relay_that_breaks(CLUSTER.nodes[1].nats, 100000) as port:
+        run(*importing("long"), "--nats", f"127.0.0.1:{port}", code=3)
+    rig.wait_until("a part is here", lambda: 0 < state(OURS, "long")["messages"] < 1000)
+    equal(OURS.api("STREAM.COPY.long.999.1000.1.long.a", "behind a hole")["error"]["err_code"], 10071)
+    run(*importing("long"))
+    equal(state(OURS, "long"), state(THEIRS, "long"))
+    equal([int(base64.b64decode(one["data"])) for one in peeked("peek", "long", "--limit", 2000)], list(range(1000)))
+
+
+def what_lives_here_is_not_touched():
+    for name in ("own", "anew"):
+        make(THEIRS, name)
+        store(THEIRS, f"{name}.a", "old")
+    run(*importing("own", "anew"))
+    store(OURS, "own.a", "published here")
+    store(THEIRS, "own.a", *"234")
+    api(THEIRS, "STREAM.PURGE.own", {"seq": 4})
+    api(THEIRS, "STREAM.DELETE.anew")
+    make(THEIRS, "anew")
+    store(THEIRS, "anew.a", "another", "one")
+    has(run(*importing("own", "anew"), code=1), "stream own is left out", "messages of its own", "stream anew is left out: the one here has other")
+    equal([state(OURS, name)["messages"] for name in ("own", "anew")], [2, 1])
+    has(run(*importing(port=CLUSTER.nodes[0].nats), code=1), "where it would be copied to")
+
+
+def it_follows_buckets_and_queues_while_a_leader_dies():
+    names = ("KV_conf", "OBJ_files", "tasks")
+    make(THEIRS, "KV_conf", subjects=["$KV.conf.>"], **BUCKET)
+    make(THEIRS, "OBJ_files", subjects=["$O.files.C.>", "$O.files.M.>"], allow_rollup_hdrs=True, discard="new")
+    make(THEIRS, "tasks", retention="workqueue", max_msgs=5, discard="new")
+    make_consumer(THEIRS, "tasks", "worker", ack_wait=3600 * 10**9)
+    for key in "abc":
+        store(THEIRS, f"$KV.conf.{key}", "1", "2")
+    store(THEIRS, "$O.files.C.first", *"123")
+    store(THEIRS, "$O.files.M.name", "first", headers={"Nats-Rollup": "sub"})
+    store(THEIRS, "tasks.a", *"12345")
+
+    def level():
+        with nats_rig.Link(watched.nats, timeout_s=2) as link:
+            here = [link.api(f"STREAM.INFO.{name}").get("state", {}) for name in names]
+            return all(state(THEIRS, name).items() <= one.items() for name, one in zip(names, here)) and link.api("CONSUMER.INFO.tasks.worker").get("name")
+
+    watched, everywhere = CLUSTER.nodes[0], ",".join(f"127.0.0.1:{node.nats}" for node in CLUSTER.nodes)
+    with subprocess.Popen(command(*importing(*names), "--follow", "--nats", everywhere), env=CLEAN, stdout=sys.stderr, preexec_fn=rig.die_with_parent) as follower:
+        try:
+            rig.wait_until("all is here", level, 60)
+            leader = api(OURS, "STREAM.INFO.tasks")["cluster"]["leader"]
+            victim = next(node for node in CLUSTER.nodes if node.status()["node"]["name"] == leader)
+            watched = next(node for node in CLUSTER.nodes if node is not victim)
+            victim.kill()
+            store(THEIRS, "$KV.conf.a", "3")
+            store(THEIRS, "$KV.conf.b", "", headers={"KV-Operation": "PURGE", "Nats-Rollup": "sub"})
+            api(THEIRS, "STREAM.PURGE.KV_conf", {"filter": "$KV.conf.c"})
+            store(THEIRS, "$O.files.C.second", *"45")
+            store(THEIRS, "$O.files.M.name", "second", headers={"Nats-Rollup": "sub"})
+            api(THEIRS, "STREAM.PURGE.OBJ_files", {"filter": "$O.files.C.first"})
+            out = pull(THEIRS, "tasks", "worker", 4)
+            answer(THEIRS, [out[0], out[2], out[3]])
+            rig.wait_until("they have gone there", lambda: state(THEIRS, "tasks")["messages"] == 2)
+            store(THEIRS, "tasks.a", *"678")
+            rig.wait_until("all is here again", level, 60)
+        finally:
+            follower.kill()
+    with nats_rig.Link(watched.nats) as link:
+        for name in names:
+            equal(contents(link, name), contents(THEIRS, name))
+
+
+def logins_and_tls_are_those_of_nats():
+    with nats_rig.Real() as guarded:
+        server, files = guarded.nodes[0], certificates.certificate(guarded.root, "nats")
+        plain = server.arguments()
+        server.kill()
+        server.log_path.unlink()
+        server.arguments = lambda: [*plain, "--user=me", "--pass=a@b", "--tls", f"--tlscert={files['pem']}", f"--tlskey={files['key']}"]
+        server.start()
+        rig.wait_until("it is ready", lambda: "Server is ready" in server.log())
+        at, believed = f"127.0.0.1:{server.nats}", {"FLOTILLA_TLS_SERVERS": str(files["pem"])}
+        stranger = {"FLOTILLA_TLS_SERVERS": str(certificates.certificate(guarded.root, "other")["pem"])}
+        has(run("queue", "ls", "--nats", f"me:a%40b@{at}", code=1, **stranger), "TLS: ")
+        has(run("queue", "ls", "--nats", f"nats://me:wrong@{at}", code=1, **believed), "Authorization Violation")
+        equal(run("queue", "ls", "--json", "--nats", f"tls://me:a%40b@{at}", **believed), "[]\n")
+        has(run("import", "nats", at, code=1, **believed), "FLOTILLA_NATS_AUTH")
+        has(run("import", "nats", at, FLOTILLA_NATS_AUTH="me:a@b", **believed), "there: 0")
+
+
+def the_token_goes_to_the_port_that_the_node_names():
+    with nats_rig.Cluster(PROGRAM, size=1, start=False) as alone:
+        node, files = alone.nodes[0], certificates.certificate(alone.root, "node")
+        node.start(nats_tls="first", tls_certificate=files["pem"], tls_key=files["key"], http_tls=f"127.0.0.1:{(https := rig.free_ports(1)[0])}")
+        alone.wait_leader()
+        alone.wait_table()
+        there, believed = ["--addr", f"https://127.0.0.1:{https}"], {"FLOTILLA_TLS_SERVERS": str(files["pem"])}
+        run("access", "init", "--save", alone.root / "token", *there, **believed)
+        has(run("queue", "ls", *there, code=1, **believed), "Violation", "show a token")
+        equal(run("queue", "ls", "--json", "--token-file", alone.root / "token", *there, **believed), "[]\n")
+
+
+CASES = [messages_are_published_shown_and_purged, refusals_have_their_reason, an_interrupted_replay_neither_loses_nor_doubles, logins_and_tls_are_those_of_nats,
+         the_token_goes_to_the_port_that_the_node_names,
+         streams_come_with_their_sequences_times_and_gaps, consumers_go_on_where_they_were, an_interrupted_import_goes_on, what_lives_here_is_not_touched,
+         it_follows_buckets_and_queues_while_a_leader_dies]  # the last one leaves a node dead
+
+with nats_rig.Real() as REAL, nats_rig.Cluster(PROGRAM) as CLUSTER:
+    REAL.wait_ready()
+    CLUSTER.wait_ready()
+    with nats_rig.Link(REAL.nodes[0].nats) as THEIRS, nats_rig.Link(CLUSTER.nodes[0].nats) as OURS:
+        STATUS = rig.run_cases([case for case in CASES if case.__name__ in sys.argv[2:] or not sys.argv[2:]])
+sys.exit(STATUS)
