@@ -73,6 +73,7 @@ endif
 
 # `flotilla dev --demo` looks for it beside the build directory or here.
 install_data('demo/hello.py', 'demo/time.js', 'demo/shop.py', 'demo/orders.py', 'demo/stock.py', 'demo/prices.py',
+  'demo/jetstream.py', 'demo/checkout.py', 'demo/billing.py',
   install_dir: get_option('datadir') / 'flotilla' / 'demo')
 
 subdir('bench')

@@ -294,7 +294,7 @@ def dev_stops_everything_on_sigterm():
 
 def the_demo_takes_its_tour_with_a_cut():
     done = subprocess.run([PROGRAM, "dev", "--demo", "--exit-after", "1", "--port-base", str(BASE)], capture_output=True, text=True, timeout=200)
-    assert done.returncode == 0 and "[ok] healed" in done.stdout and "All held." in done.stdout, done.stdout + done.stderr
+    assert done.returncode == 0 and all(text in done.stdout for text in ("[ok] healed", "21 bills for 21", "40 bills for 40", "All held.")), done.stdout + done.stderr
 
 
 DEV = subprocess.Popen([PROGRAM, "dev", "--nodes", "3", "--data", DIR, "--port-base", str(BASE)],

@@ -200,6 +200,19 @@ static void add_shop(struct dev *dev)
     }
 }
 
+static void add_queue(struct dev *dev)
+{
+    char servers[DEV_SERVERS_MAX];
+    if (!dev_queue_servers(dev, servers)) {
+        return;
+    }
+    struct dev_child *checkout = new_service(dev, "checkout-1", "python3", "checkout.py");
+    add(checkout, "--nats=%s", servers);
+    add(checkout, "--registry=%s", dev->places[0].http);
+    dev->worker = dev->child_count;
+    add(new_service(dev, "billing-1", "python3", "billing.py"), "--nats=%s", servers);
+}
+
 enum err dev_child_services(struct dev *dev, struct err_note *note)
 {
     enum err err = find_demo(dev, note);
@@ -220,6 +233,7 @@ enum err dev_child_services(struct dev *dev, struct err_note *note)
         add(&dev->children[dev->child_count - 1], "--service=time");
     }
     add_shop(dev);
+    add_queue(dev);
     return ERR_OK;
 }
 

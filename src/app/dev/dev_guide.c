@@ -298,6 +298,19 @@ static void show_killing(struct dev *dev)
     (void)fflush(stdout);
 }
 
+static void show_ordering(const struct dev *dev)
+{
+    bool plain = strcmp(dev->places[0].http, CLIENT_ADDR_DEFAULT) == 0;
+    if (dev->worker == 0) {
+        return;
+    }
+    (void)printf("Place an order, and see its bill (docs/queue.md):\n\n"
+                 "  curl -s -X PUT http://%s/checkout/tea\n  %s queue peek BILLS --last%s%s\n\n",
+                 dev->places[0].gateway, program_invocation_name, plain ? "" : " --addr ",
+                 plain ? "" : dev->places[0].http);
+    (void)fflush(stdout);
+}
+
 static void show_cutting(const struct dev *dev)
 {
     char base[32] = "";
@@ -388,6 +401,8 @@ static bool start_demo(struct dev *dev)
 {
     static const char shop[] = "A shop: /orders (a client of Consul), /stock (of Eureka) and "
                                "/prices (of ZooKeeper) each call the other two.\n";
+    static const char queue[] = "A queue: checkout publishes orders (a client of NATS), billing "
+                                "works them off.\n";
     struct dev_order order = {.kind = DEV_ORDER_SERVICES};
     dev_give(dev, &order);
     if (!put_route(dev, "hello", "", "hello") || !put_route(dev, "time", "/time", "time")) {
@@ -402,12 +417,16 @@ static bool start_demo(struct dev *dev)
     if (dev->shop_sides > 0 && !start_shop(dev)) {
         return false;
     }
+    if (dev->worker > 0 &&
+        !(put_route(dev, "checkout", "/checkout", "checkout") && dev_queue_opens(dev))) {
+        return false;
+    }
     (void)printf("Demo: service hello (2 instances, Python) at /, service time (%s) at /time, "
                  "through every gateway.\n"
-                 "%s"
+                 "%s%s"
                  "They registered themselves; their logs are %s/*.log\n\n",
                  dev->has_node_js ? "Node.js" : "Python", dev->shop_sides > 0 ? shop : "",
-                 dev->dir);
+                 dev->worker > 0 ? queue : "", dev->dir);
     (void)fflush(stdout);
     return true;
 }
@@ -450,6 +469,7 @@ static bool guide(struct dev *dev)
     show_commands(dev);
     show_killing(dev);
     show_cutting(dev);
+    show_ordering(dev);
     bool held = true;
     if (dev->options.exit_after_s == 0) {
         show_end(dev);

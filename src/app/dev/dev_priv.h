@@ -18,11 +18,12 @@ enum {
     DEV_NODES_MAX = 5,
     DEV_SHOP_SERVICES = 3,
     DEV_SHOP_SIDES = 2,
-    DEV_SERVICES_MAX = 3 + DEV_SHOP_SERVICES * DEV_SHOP_SIDES,
+    DEV_SERVICES_MAX = 5 + DEV_SHOP_SERVICES * DEV_SHOP_SIDES,
     DEV_CHILDREN_MAX = DEV_NODES_MAX + DEV_SERVICES_MAX,
     DEV_ARGS_MAX = 32,
     DEV_PATH_MAX = 256,
-    DEV_ADDR_MAX = 32
+    DEV_ADDR_MAX = 32,
+    DEV_SERVERS_MAX = DEV_NODES_MAX * DEV_ADDR_MAX
 };
 
 #define DEV_CUTS "cuts" /* the file, in the run's directory */
@@ -93,6 +94,7 @@ struct dev {
     struct dev_child children[DEV_CHILDREN_MAX]; /* nodes first */
     bool has_node_js;
     uint32_t shop_sides; /* instances of each of its services; 0: no node has Eureka's port */
+    uint32_t worker;     /* the child that works off the queue; 0: no node has the port of NATS */
 
     struct loop *loop;
     clk_ns began_at;
@@ -166,6 +168,9 @@ void *dev_guide_main(void *dev);
 bool dev_tour(struct dev *dev);
 /* A line of it; returns held. */
 bool dev_say(bool held, const char *text);
+/* Orders for a child: DEV_ORDER_SIGNAL, DEV_ORDER_START. */
+void dev_signal(struct dev *dev, uint32_t child, int signal);
+void dev_start_again(struct dev *dev, uint32_t child);
 /* Nanoseconds of the monotonic clock. */
 clk_ns dev_now(void);
 double dev_ms_since(clk_ns began);
@@ -186,5 +191,15 @@ extern const char *const DEV_SHOP[DEV_SHOP_SERVICES];
 /* Waits until each has called the other two. Both: false when something did not hold. */
 bool dev_shop_opens(struct dev *dev);
 bool dev_shop_tour(struct dev *dev);
+
+/* ---- dev_queue.c ----------------------------------------------------------------------------- */
+
+/* The nodes' ports of NATS, with commas; false: none has one. */
+bool dev_queue_servers(const struct dev *dev, char dest[DEV_SERVERS_MAX]);
+/* On the guide's thread; false when something did not hold. The first waits until orders are taken
+ * at every gateway; the others are steps of the tour. */
+bool dev_queue_opens(struct dev *dev);
+bool dev_queue_kill_worker(struct dev *dev);
+bool dev_queue_kill_node(struct dev *dev);
 
 #endif

@@ -11,7 +11,7 @@ enum {
     SHOP_WAIT_S = 30,
     SHOP_POLL_MS = 20,
     SHOP_CALLS_MS = 2000, /* after both sides know of the cut: lists have followed by then */
-    SHOP_ANSWER_MAX = 12288,
+    SHOP_ANSWER_MAX = 15360,
     SHOP_LINE_MAX = 512
 };
 

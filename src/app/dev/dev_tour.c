@@ -95,13 +95,13 @@ static void say_traffic(const struct traffic *traffic, char *dest, size_t size)
                    traffic->failure, (double)traffic->slowest / 1e6);
 }
 
-static void give_signal(struct dev *dev, uint32_t child, int signal)
+void dev_signal(struct dev *dev, uint32_t child, int signal)
 {
     struct dev_order order = {.kind = DEV_ORDER_SIGNAL, .child = child, .signal = signal};
     dev_give(dev, &order);
 }
 
-static void start_again(struct dev *dev, uint32_t child)
+void dev_start_again(struct dev *dev, uint32_t child)
 {
     struct dev_order order = {.kind = DEV_ORDER_START, .child = child};
     dev_give(dev, &order);
@@ -188,7 +188,7 @@ static void step_kill_instance(struct tour *tour)
     char text[512];
     traffic_start(&traffic, dev->places[0].gateway);
     clk_ns began = dev_now();
-    give_signal(dev, child, SIGKILL);
+    dev_signal(dev, child, SIGKILL);
     bool noticed = wait_passing(dev, 1);
     double noticed_ms = dev_ms_since(began);
     (void)dev_sleep(dev, AFTER_MS);
@@ -199,7 +199,7 @@ static void step_kill_instance(struct tour *tour)
                    noticed_ms, told);
     say(tour, noticed && traffic.failed == 0, text);
     began = dev_now();
-    start_again(dev, child);
+    dev_start_again(dev, child);
     bool back = wait_passing(dev, 2);
     (void)snprintf(text, sizeof(text), "hello-2 started again: in service after %.0f ms",
                    dev_ms_since(began));
@@ -216,7 +216,7 @@ static void step_stop_instance(struct tour *tour)
     char text[512];
     traffic_start(&traffic, dev->places[0].gateway);
     clk_ns began = dev_now();
-    give_signal(dev, child, SIGTERM);
+    dev_signal(dev, child, SIGTERM);
     bool gone = wait_registered(dev, 1);
     double gone_ms = dev_ms_since(began);
     (void)dev_sleep(dev, AFTER_MS);
@@ -226,7 +226,7 @@ static void step_stop_instance(struct tour *tour)
                    "instance hello-2 stopped with SIGTERM: deregistered after %.0f ms; %s", gone_ms,
                    told);
     say(tour, gone && traffic.failed == 0, text);
-    start_again(dev, child);
+    dev_start_again(dev, child);
     (void)wait_passing(dev, 2);
 }
 
@@ -273,7 +273,7 @@ static void step_kill_leader(struct tour *tour)
     const struct dev_place *place = &dev->places[other];
     traffic_start(&traffic, place->gateway);
     clk_ns began = dev_now();
-    give_signal(dev, (uint32_t)leader, SIGKILL);
+    dev_signal(dev, (uint32_t)leader, SIGKILL);
     bool written = write_until_done(dev, place->http, "second");
     double written_ms = dev_ms_since(began);
     (void)dev_sleep(dev, AFTER_MS);
@@ -285,7 +285,7 @@ static void step_kill_leader(struct tour *tour)
     say(tour, written && traffic.failed == 0, text);
     int next = dev_leader(dev);
     began = dev_now();
-    start_again(dev, (uint32_t)leader);
+    dev_start_again(dev, (uint32_t)leader);
     bool back = caught_up(dev, (uint32_t)leader);
     (void)snprintf(text, sizeof(text),
                    "n%d leads now; n%d started again: caught up and serving after %.0f ms",
@@ -298,15 +298,26 @@ static void step_shop(struct tour *tour)
     tour->held = (tour->dev->shop_sides == 0 || dev_shop_tour(tour->dev)) && tour->held;
 }
 
+static void step_kill_worker(struct tour *tour)
+{
+    tour->held = (tour->dev->worker == 0 || dev_queue_kill_worker(tour->dev)) && tour->held;
+}
+
+static void step_kill_stream_leader(struct tour *tour)
+{
+    tour->held = (tour->dev->worker == 0 || dev_queue_kill_node(tour->dev)) && tour->held;
+}
+
 bool dev_tour(struct dev *dev)
 {
     struct tour tour = {.dev = dev, .held = true};
     (void)printf("The tour:\n");
     static void (*const STEPS[])(struct tour * tour) = {
-        step_spread, step_kv, step_kill_instance, step_stop_instance, step_shop, step_kill_leader};
+        step_spread,      step_kv,   step_kill_instance, step_stop_instance,
+        step_kill_worker, step_shop, step_kill_leader,   step_kill_stream_leader};
     size_t count = sizeof(STEPS) / sizeof(STEPS[0]);
     if (dev->node_count == 1) {
-        count--; /* a single node's death stops everything */
+        count -= 2; /* a single node's death stops everything */
     }
     for (size_t i = 0; i < count && !atomic_load(&dev->stopping); i++) {
         STEPS[i](&tour);

@@ -1,0 +1,93 @@
+"""As much of a NATS client as the demo's checkout and billing need: one request at a time. Real programs take a library: docs/queue.md."""
+
+import argparse
+import json
+import socket
+import sys
+import time
+import uuid
+
+AGAIN_S = 0.1
+ANSWER_S = 1
+
+
+def arguments(about, name):
+    parser = argparse.ArgumentParser(description=about)
+    parser.add_argument("--id", default=name, help="name of this instance")
+    parser.add_argument("--nats", default="127.0.0.1:4222", help="servers, HOST:PORT,...")
+    return parser
+
+
+class Message:
+    def __init__(self, reply, headers, data):
+        self.reply, self.data = reply, data
+        self.is_status = headers.startswith(b"NATS/1.0 ")  # "no responders", "no messages", ...
+
+
+class Nats:
+    """After any trouble, which is an OSError, the next call goes to the next server."""
+
+    def __init__(self, servers):
+        self.servers, self.socket, self.lines = servers.split(","), None, None
+        self.inbox = f"_INBOX.{uuid.uuid4().hex}"
+
+    def connect(self):
+        host, port = self.servers[0].rsplit(":", 1)
+        self.socket = socket.create_connection((host, int(port)), ANSWER_S)
+        self.socket.setsockopt(socket.IPPROTO_TCP, socket.TCP_NODELAY, 1)
+        self.lines = self.socket.makefile("rb")
+        self.socket.sendall(b'CONNECT {"verbose":false,"headers":true,"no_responders":true}\r\n' + f"SUB {self.inbox} 1\r\n".encode())
+
+    def leave(self):
+        if self.socket is not None:
+            self.lines.close()
+            self.socket.close()
+        self.servers, self.socket = self.servers[1:] + self.servers[:1], None
+        self.inbox = f"_INBOX.{uuid.uuid4().hex}"  # a late answer is none to the next request
+
+    def next_message(self):
+        while True:
+            verb, *words = self.lines.readline().decode().split() or ["the connection has ended"]
+            if verb in ("MSG", "HMSG"):
+                total = int(words.pop())
+                head = int(words.pop()) if verb == "HMSG" else 0
+                body = self.lines.read(total + 2)
+                if len(body) < total + 2:
+                    raise OSError("the connection has ended")
+                return Message(words[2] if len(words) > 2 else None, body[:head], body[head:total])
+            if verb == "PING":
+                self.socket.sendall(b"PONG\r\n")
+            elif verb != "INFO":
+                raise OSError(" ".join([verb, *words]))
+
+    def request(self, subject, data=b"", message_id=None, wait_s=0):
+        head = b"NATS/1.0\r\n" + (f"Nats-Msg-Id: {message_id}\r\n".encode() if message_id else b"") + b"\r\n"
+        try:
+            if self.socket is None:
+                self.connect()
+            self.socket.settimeout(wait_s + ANSWER_S)
+            self.socket.sendall(f"HPUB {subject} {self.inbox} {len(head)} {len(head) + len(data)}\r\n".encode() + head + data + b"\r\n")
+            return self.next_message()
+        except OSError:
+            self.leave()
+            raise
+
+    def insist(self, subject, document, message_id=None, within_s=60):
+        """JetStream's answer to a request that does no harm when it is repeated."""
+        until = time.monotonic() + within_s
+        while True:
+            try:
+                message = self.request(subject, json.dumps(document).encode(), message_id)
+                answer = {"error": "nobody answers"} if message.is_status else json.loads(message.data)
+                if "error" not in answer:
+                    return answer
+                raise OSError(f"{subject}: {answer['error']}")
+            except OSError as trouble:
+                print(trouble, file=sys.stderr, flush=True)
+                if time.monotonic() > until:
+                    raise
+                time.sleep(AGAIN_S)
+
+    def make_orders(self):
+        """Whoever starts first makes it. An order stays until it is acknowledged."""
+        self.insist("$JS.API.STREAM.CREATE.ORDERS", {"name": "ORDERS", "subjects": ["orders.>"], "retention": "workqueue"})

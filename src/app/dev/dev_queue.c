@@ -1,0 +1,232 @@
+/* The demo's queue: checkout publishes orders and billing works them off; and the steps of the tour
+ * that kill the worker, and the node that leads the stream. Each step waits for what the streams
+ * say, and no order has a time that it must keep. */
+#include "client/client.h"
+#include "courier/courier.h"
+#include "dev/dev_priv.h"
+
+#include <signal.h>
+#include <stdio.h>
+#include <string.h>
+
+enum {
+    ORDERS_WAIT_S = 30,
+    ORDERS_POLL_MS = 20,
+    ORDERS_OF_A_STEP = 20,
+    ORDERS_LINE_MAX = 256
+};
+
+struct orders {
+    struct dev *dev;
+    const char *gateway;
+    unsigned long long run; /* in their names: the data may be those of an earlier tour */
+    unsigned placed;
+    uint64_t bills_before;
+    uint32_t leader; /* of the stream */
+};
+
+bool dev_queue_servers(const struct dev *dev, char dest[DEV_SERVERS_MAX])
+{
+    size_t len = 0;
+    dest[0] = '\0';
+    for (uint32_t i = 0; i < dev->node_count; i++) {
+        if (strcmp(dev->places[i].nats, "off") != 0) {
+            len += (size_t)snprintf(dest + len, DEV_SERVERS_MAX - len, "%s%s", len == 0 ? "" : ",",
+                                    dev->places[i].nats);
+        }
+    }
+    return len > 0;
+}
+
+/* What any node says; the caller's. NULL: none does now. */
+static json_t *orders_ask(const struct dev *dev, const char *verb, const char *stream,
+                          const char *consumer)
+{
+    struct courier_cfg cfg = {.patience = CLK_S(2)};
+    char servers[DEV_SERVERS_MAX];
+    struct err_note note;
+    json_t *answer = NULL;
+    bool has = dev_queue_servers(dev, servers) && courier_read_url(servers, &cfg, &note) == ERR_OK;
+    CHECK(has);
+    struct courier *courier = courier_new(&cfg);
+    enum err err =
+        courier_api(courier, (struct courier_call){verb, stream, consumer}, NULL, &answer, &note);
+    courier_free(courier);
+    return err == ERR_OK ? answer : NULL;
+}
+
+/* UINT64_MAX: nobody says. */
+static uint64_t orders_state(const struct orders *orders, const char *stream, const char *key)
+{
+    json_t *info = orders_ask(orders->dev, "STREAM.INFO", stream, NULL);
+    uint64_t number =
+        info == NULL ? UINT64_MAX : client_number(json_object_get(info, "state"), key);
+    json_decref(info);
+    return number;
+}
+
+static uint64_t orders_out(const struct orders *orders)
+{
+    json_t *info = orders_ask(orders->dev, "CONSUMER.INFO", "ORDERS", "billing");
+    uint64_t out = info == NULL ? UINT64_MAX : client_number(info, "num_ack_pending");
+    json_decref(info);
+    return out;
+}
+
+static bool orders_wait(struct orders *orders, bool (*is_so)(struct orders *orders))
+{
+    clk_ns until = dev_now() + CLK_S(ORDERS_WAIT_S);
+    while (!is_so(orders)) {
+        if (dev_now() > until || !dev_sleep(orders->dev, ORDERS_POLL_MS)) {
+            return false;
+        }
+    }
+    return true;
+}
+
+static bool orders_are_taken(struct orders *orders)
+{
+    char answer[ORDERS_LINE_MAX];
+    for (uint32_t i = 0; i < orders->dev->node_count; i++) {
+        const char *gateway = orders->dev->places[i].gateway;
+        if (dev_ask(gateway, false, "/checkout", NULL, answer, sizeof(answer)) != 200 ||
+            strstr(answer, "takes orders") == NULL) {
+            return false;
+        }
+    }
+    return orders_out(orders) != UINT64_MAX;
+}
+
+bool dev_queue_opens(struct dev *dev)
+{
+    struct orders orders = {.dev = dev};
+    return orders_wait(&orders, orders_are_taken);
+}
+
+/* ---- the tour -------------------------------------------------------------------------------- */
+
+/* An order that gets no answer is sent again, as customers do. */
+static bool orders_place(struct orders *orders, const char *kind, unsigned count)
+{
+    clk_ns until = dev_now() + CLK_S(ORDERS_WAIT_S);
+    for (unsigned end = orders->placed + count; orders->placed < end;) {
+        char target[ORDERS_LINE_MAX];
+        char answer[ORDERS_LINE_MAX];
+        (void)snprintf(target, sizeof(target), "/checkout/%s-%llx-%u", kind, orders->run,
+                       orders->placed);
+        if (dev_ask(orders->gateway, true, target, NULL, answer, sizeof(answer)) == 200) {
+            orders->placed++;
+        } else if (dev_now() > until || !dev_sleep(orders->dev, ORDERS_POLL_MS)) {
+            return false;
+        }
+    }
+    return true;
+}
+
+static bool orders_are_billed(struct orders *orders)
+{
+    return orders_state(orders, "ORDERS", "messages") == 0;
+}
+
+static bool orders_are_counted(struct orders *orders)
+{
+    orders->placed = 0;
+    orders->bills_before =
+        orders_are_billed(orders) ? orders_state(orders, "BILLS", "last_seq") : UINT64_MAX;
+    return orders->bills_before != UINT64_MAX;
+}
+
+/* How many bills were written since they were counted, once no order is left; 0: not in time. */
+static unsigned long long orders_finish(const struct orders *orders)
+{
+    struct orders after = *orders;
+    return orders_wait(&after, orders_are_counted) ? after.bills_before - orders->bills_before : 0;
+}
+
+static bool order_is_in_hand(struct orders *orders)
+{
+    return orders_out(orders) == 1;
+}
+
+static bool orders_all_wait(struct orders *orders)
+{
+    return orders_state(orders, "ORDERS", "messages") == orders->placed;
+}
+
+static struct orders orders_of(struct dev *dev, uint32_t node)
+{
+    return (struct orders){.dev = dev, .gateway = dev->places[node].gateway, .run = dev_now()};
+}
+
+bool dev_queue_kill_worker(struct dev *dev)
+{
+    char text[ORDERS_LINE_MAX];
+    struct orders orders = orders_of(dev, 0);
+    bool held = orders_wait(&orders, orders_are_counted) && orders_place(&orders, "slow", 1) &&
+                orders_wait(&orders, order_is_in_hand);
+    dev_signal(dev, dev->worker, SIGKILL);
+    held = held && orders_place(&orders, "tour", ORDERS_OF_A_STEP) &&
+           orders_wait(&orders, orders_all_wait);
+    (void)snprintf(text, sizeof(text),
+                   "queue: worker billing-1 killed with SIGKILL, an order in its hands; checkout "
+                   "goes on, and %u orders wait",
+                   orders.placed);
+    held = dev_say(held, text);
+    clk_ns began = dev_now();
+    dev_start_again(dev, dev->worker);
+    unsigned long long bills = held ? orders_finish(&orders) : 0;
+    (void)snprintf(text, sizeof(text),
+                   "billing-1 started again: %llu bills for %u orders after %.0f ms", bills,
+                   orders.placed, dev_ms_since(began));
+    return dev_say(held && bills == orders.placed, text);
+}
+
+/* From 0; node_count: nobody leads it. */
+static uint32_t orders_leader(const struct dev *dev)
+{
+    json_t *info = orders_ask(dev, "STREAM.INFO", "ORDERS", NULL);
+    const char *name = client_text(json_object_get(info, "cluster"), "leader");
+    uint32_t node = 0;
+    while (node < dev->node_count && strcmp(name, dev->children[node].name) != 0) {
+        node++;
+    }
+    json_decref(info);
+    return node;
+}
+
+static bool orders_are_led(struct orders *orders)
+{
+    orders->leader = orders_leader(orders->dev);
+    return orders->leader < orders->dev->node_count;
+}
+
+static bool orders_node_is_back(struct orders *orders)
+{
+    char answer[ORDERS_LINE_MAX];
+    return dev_ask(orders->dev->places[orders->leader].http, false, "/v1/kv/tour?raw&consistent",
+                   NULL, answer, sizeof(answer)) == 200;
+}
+
+bool dev_queue_kill_node(struct dev *dev)
+{
+    char text[ORDERS_LINE_MAX];
+    struct orders orders = orders_of(dev, 0);
+    if (!orders_wait(&orders, orders_are_counted) ||
+        !orders_place(&orders, "tour", ORDERS_OF_A_STEP) || !orders_wait(&orders, orders_are_led)) {
+        return dev_say(false, "the queue takes no orders");
+    }
+    orders.gateway = dev->places[(orders.leader + 1) % dev->node_count].gateway;
+    clk_ns began = dev_now();
+    dev_signal(dev, orders.leader, SIGKILL);
+    bool held = orders_place(&orders, "tour", 1);
+    double taken_ms = dev_ms_since(began);
+    held = held && orders_place(&orders, "tour", ORDERS_OF_A_STEP - 1);
+    unsigned long long bills = held ? orders_finish(&orders) : 0;
+    dev_start_again(dev, orders.leader);
+    held = orders_wait(&orders, orders_node_is_back) && held;
+    (void)snprintf(text, sizeof(text),
+                   "n%u, which leads ORDERS, killed with SIGKILL: next order stored after %.0f ms; "
+                   "%llu bills for %u orders",
+                   orders.leader + 1, taken_ms, bills, orders.placed);
+    return dev_say(held && bills == orders.placed, text);
+}
