@@ -293,6 +293,64 @@ void stream_cursor_init(struct stream_cursor *cursor, struct table_txn *txn,
     memset(cursor->memo_subject, 0, sizeof(cursor->memo_subject));
 }
 
+enum {
+    BOUNDING_SUBJECTS = 32
+};
+
+struct cursor_bounds {
+    const struct stream_choice *choice;
+    uint32_t rows_left;
+    uint64_t first;
+    uint64_t last;
+};
+
+static enum err bound_by_subject(void *context, struct bytes key, struct bytes value)
+{
+    struct cursor_bounds *bounds = context;
+    struct stream_subject subject = {.name = bytes_from(key, STREAM_SHELF_BYTES)};
+    if (bounds->rows_left-- == 0) {
+        return ERR_FULL;
+    }
+    if (!stream_subject_decode(value, &subject)) {
+        return ERR_CORRUPT;
+    }
+    if (subject.last >= bounds->choice->from &&
+        stream_list_matches(bounds->choice->filters, subject.name)) {
+        bounds->first =
+            stream_min(bounds->first, subject.messages == 1 ? subject.last : subject.first);
+        bounds->last = stream_max(bounds->last, subject.last);
+    }
+    return ERR_OK;
+}
+
+/* Where filters have few subjects, their rows say where the messages are: thousands of consumers
+ * with a handful of subjects each do not all pass over the messages of the others. */
+static enum err cursor_bound(struct stream_cursor *cursor)
+{
+    const struct stream_choice *choice = &cursor->choice;
+    if (choice->filters.len == 0 || choice->to < choice->from + STREAM_RANGE) {
+        return ERR_OK;
+    }
+    struct cursor_bounds bounds = {choice, BOUNDING_SUBJECTS, choice->to + 1, 0};
+    struct bytes list = choice->filters;
+    struct bytes filter;
+    enum err err = ERR_OK;
+    while (err == ERR_OK && stream_list_next(&list, &filter)) {
+        struct stream_key key;
+        struct bytes stem = stream_filter_stem(filter);
+        stream_key_shelf(&key, cursor->stream, STREAM_SHELF_TOPIC);
+        if (stem.len <= STREAM_SUBJECT_MAX) {
+            err = table_each(cursor->txn, TABLE_STREAM_PARTS, stream_key_text(&key, stem),
+                             bound_by_subject, &bounds);
+        }
+    }
+    if (err == ERR_OK) {
+        cursor->next = stream_max(cursor->next, bounds.first);
+        cursor->end = stream_min(cursor->end, bounds.last);
+    }
+    return err == ERR_FULL ? ERR_OK : err;
+}
+
 /* One subject's row says where its messages are. */
 static enum err cursor_narrow(struct stream_cursor *cursor)
 {
@@ -300,7 +358,7 @@ static enum err cursor_narrow(struct stream_cursor *cursor)
     struct stream_subject subject = {.last = 0};
     cursor->begun = true;
     if (!subject_is_literal(choice->filters)) {
-        return ERR_OK;
+        return cursor_bound(cursor);
     }
     enum err err = stream_subject_get(cursor->txn, cursor->stream, choice->filters, &subject);
     uint64_t lasts = choice->lasts_to > 0 ? stream_min(subject.last, choice->lasts_to + 1) : 0;

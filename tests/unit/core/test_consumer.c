@@ -359,6 +359,20 @@ static void a_tally_does_not_count_a_backlog_twice(void **state)
     }
 }
 
+static void a_consumer_with_few_subjects_does_not_pass_over_the_others(void **state)
+{
+    struct rig *r = *state;
+    rig_stream(r, RIG_STREAM, (struct stream_config){0});
+    put_worker(r, "c", "s.mine.* s.ours.>");
+    publish_many(r, "s.other", 10000);
+    assert_false(rig_look(r, NAME).can_deliver);
+    publish_many(r, "s.mine.x", 1);
+    publish_many(r, "s.other", 10000);
+    expect_pull(r, 2, "10001");
+    assert_in_range(rig_cost.reads, 1, 30);
+    assert_int_equal(rig_consumer(r, NAME).delivered.seq, 20001);
+}
+
 int main(void)
 {
     const struct CMUnitTest tests[] = {
@@ -374,6 +388,7 @@ int main(void)
         RIG_TEST(nothing_is_left_of_deleted_consumers_and_streams),
         RIG_TEST(operations_cut_short_or_unknown_are_refused),
         RIG_TEST(ten_thousand_consumers_cost_a_publish_no_more_than_one),
+        RIG_TEST(a_consumer_with_few_subjects_does_not_pass_over_the_others),
         RIG_TEST(a_batch_writes_each_row_once),
         RIG_TEST(a_tally_does_not_count_a_backlog_twice),
     };
