@@ -142,6 +142,8 @@ test('wire_nats_deliver', python, args: [files('nats_deliver_test.py'), flotilla
   protocol: 'tap', timeout: 300)
 test('wire_nats_server', python, args: [files('nats_server_test.py'), flotilla_exe], env: wire_env, suite: 'wire',
   protocol: 'tap', timeout: 300)
+test('wire_nats_consumers', python, args: [files('nats_consumers_test.py'), flotilla_exe], env: wire_env, suite: 'wire',
+  protocol: 'tap', timeout: 300)
 test('wire_nats_streams', python, args: [files('nats_streams_test.py'), flotilla_exe, faultfs_lib], env: wire_env,
   suite: 'wire', protocol: 'tap', timeout: 300)
 # flotilla queue, and moving in from nats-server.

@@ -73,8 +73,8 @@ bool consumer_config_read(struct bytes bytes, struct consumer_config *config)
     for (uint32_t i = 0; i < config->backoff_count; i++) {
         config->backoff_ns[i] = read_varint(&r);
     }
-    return version == CONSUMER_ROW_VERSION && flags >> FIELDS(config_flags) == 0 &&
-           config->start <= CONSUMER_START_LAST_PER_SUBJECT &&
+    return version == CONSUMER_ROW_VERSION && config->name.len <= CONSUMER_NAME_MAX &&
+           flags >> FIELDS(config_flags) == 0 && config->start <= CONSUMER_START_LAST_PER_SUBJECT &&
            config->acks <= CONSUMER_ACKS_EXPLICIT && config->dead <= CONSUMER_DEAD_SUBJECT &&
            apply_body_whole(&r);
 }
@@ -89,7 +89,7 @@ bool consumer_config_is_valid(const struct consumer_config *config)
         }
     }
     bool is_explicit = config->acks == CONSUMER_ACKS_EXPLICIT;
-    return config->name.len > 0 && config->name.len <= CONSUMER_NAME_MAX &&
+    return config->name.len > 0 &&
            (is_explicit || (config->key_tokens == 0 && config->dead == CONSUMER_DEAD_NONE));
 }
 

@@ -58,6 +58,21 @@ static enum err last_of_filters(struct table_txn *txn, const struct stream *stre
     return ERR_OK;
 }
 
+/* Or as near to it as one search comes. */
+static enum err first_of_lasts(struct table_txn *txn, const struct stream *stream,
+                               const struct consumer *consumer, uint64_t *ret_seq)
+{
+    struct stream_cursor search;
+    struct stream_item item;
+    consumer_search(&search, txn, stream, consumer, 0, 0);
+    enum err err = stream_cursor_next(&search, &item);
+    if (err != ERR_OK && err != ERR_NOT_FOUND && err != ERR_INCOMPLETE) {
+        return err;
+    }
+    *ret_seq = err == ERR_OK ? item.sequence : search.next;
+    return ERR_OK;
+}
+
 static enum err choose_start(struct table_txn *txn, struct stream_open *open,
                              struct consumer *consumer)
 {
@@ -85,6 +100,7 @@ static enum err choose_start(struct table_txn *txn, struct stream_open *open,
         break;
     case CONSUMER_START_LAST_PER_SUBJECT:
         consumer->lasts_upto = stream->messages > stream->subjects ? stream->last : 0;
+        err = first_of_lasts(txn, stream, consumer, &next);
         break;
     }
     next = next < stream->first ? stream->first : next;

@@ -410,6 +410,12 @@ static void create(struct story *s, size_t number)
     if (c->config.start == CONSUMER_START_SEQUENCE) {
         c->seq = c->config.start_seq > s->last ? s->last : c->config.start_seq - 1;
     }
+    if (c->config.start == CONSUMER_START_LAST_PER_SUBJECT) {
+        c->lasts_upto = s->last;
+        while (c->seq < s->last && !wants(s, c, c->seq + 1)) {
+            c->seq++;
+        }
+    }
     assert_int_equal(rig_put(s->rig, &c->config).verdict, CONSUMER_CREATED);
     struct consumer made = rig_consumer(s->rig, c->config.name);
     c->lasts_upto = made.lasts_upto;
