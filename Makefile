@@ -12,7 +12,7 @@ DESTDIR ?=
 PREFIX ?= /usr/local
 MESON_BUILD = build/build.ninja
 
-.PHONY: all run test bench bench-raft bench-zookeeper bench-registry bench-consul consul-stories bench-dns witness-dns witness-agent witness-login witness-dubbo bench-failover bench-restart bench-restore bench-waiting bench-removals bench-groups witness sim sim-mutants explore \
+.PHONY: all run test bench bench-raft bench-zookeeper bench-queue nats-stories witness-nats bench-registry bench-consul consul-stories bench-dns witness-dns witness-agent witness-login witness-dubbo bench-failover bench-restart bench-restore bench-waiting bench-removals bench-groups witness sim sim-mutants explore \
 	explore-mutants chaos chaos-gateway chaos-zookeeper chaos-registry chaos-mutants bench-checks install clean format pages gates check-fresh help
 
 all: $(MESON_BUILD)
@@ -37,6 +37,9 @@ help:
 	@echo 'make bench      the benchmarks, beside nginx and HAProxy'
 	@echo 'make bench-raft   writes and reads on three nodes, beside ZooKeeper, etcd and libraft (about 15 minutes)'
 	@echo 'make bench-zookeeper   the ZooKeeper port beside ZooKeeper: writes, reads, watches, sessions, memory'
+	@echo 'make bench-queue   the NATS port beside nats-server: messages, requests, streams on one node and on three'
+	@echo 'make nats-stories   STORIES=200 random stories of each kind are told to nats-server and to three nodes, and their answers compared'
+	@echo 'make witness-nats   programs of the Go client of NATS, also while leaders are killed'
 	@echo 'make bench-registry   the Eureka port with 10,000 instances: heartbeats, lists, deltas; how soon all protocols show one'
 	@echo 'make bench-dns   DNS answers per CPU second, beside Consul'
 	@echo 'make witness-dns   dig beside Consul; dig, glibc and systemd-resolved while the leader is killed'
@@ -153,6 +156,19 @@ bench-zookeeper: $(MESON_BUILD)
 	meson setup --reconfigure build >build/reconfigure.log
 	ninja -C build
 	bench/zookeeper
+
+bench-queue: $(MESON_BUILD)
+	ninja -C build flotilla bench/queue_load
+	bench/queue
+
+nats-stories: $(MESON_BUILD)
+	ninja -C build flotilla
+	python3 tests/wire/nats_diff.py build/flotilla --stories $(STORIES) --seed $$(date +%s)
+
+witness-nats: $(MESON_BUILD)
+	tools/bootstrap --witness
+	ninja -C build flotilla
+	python3 tests/wire/nats_clients_test.py build/flotilla go build/tests/wire
 
 # Debian has no Consul: conda-forge's is taken, unless CONSUL names another.
 build/consul/bin/consul:

@@ -17,6 +17,7 @@ executable('gateway_standalone', 'gateway_standalone.c', '../tests/lib/traffic_t
 nghttp2_dep = dependency('libnghttp2', required: false)
 executable('load', 'load.c', 'load_http.c', 'load_zookeeper.c', nghttp2_dep.found() ? 'load_etcd.c' : 'load_no_etcd.c',
   dependencies: [io_dep, nghttp2_dep])
+executable('queue_load', 'queue_load.c', 'measure.c', dependencies: [proto_dep])
 executable('dns_load', 'dns_load.c', dependencies: [io_dep])
 ldns_dep = dependency('ldns', required: false, include_type: 'system')
 if ldns_dep.found()

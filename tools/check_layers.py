@@ -119,7 +119,7 @@ def check_file(gate, table, where, path):
     targets, first = [], None
     for line, quote, name in includes(path.read_text()):
         if quote == "<":
-            if name in where:
+            if name in where and path.parent.name != "clients":  # theirs is a library's, which may be named alike
                 gate.refuse(path, line, f"include <{name}>: own headers are included in double quotes")
             continue
         first = first or (line, name)

@@ -69,7 +69,7 @@ def tidy(root, path, passed):
         return []
     checks = [] if path.is_relative_to(root / "src") else ["--checks=-clang-analyzer-*"]
     found = findings_of([TIDY, "--quiet", f"--config-file={root / '.clang-tidy'}", *checks, path, "--", *COMPILE,
-                         *(f"-I{place}" for place in include_roots(root))])
+                         *(f"-iquote{place}" for place in include_roots(root))])
     if mark and not found:
         mark.touch()
     return found

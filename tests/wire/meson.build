@@ -179,3 +179,11 @@ foreach client : ['kazoo', 'c', 'npm', 'java']
   test('wire_zookeeper_' + client, python, suite: 'wire', protocol: 'tap', timeout: 400, env: wire_env,
     args: [files('zookeeper_test.py'), flotilla_exe, client, meson.current_build_dir()], depends: zookeeper_c)
 endforeach
+# NATS's protocol: told the same as nats-server, and by its real clients.
+test('wire_nats_diff', python, args: [files('nats_diff.py'), flotilla_exe], env: wire_env, suite: 'wire', protocol: 'tap', timeout: 300)
+libnats_dep = dependency('libnats', required: false, include_type: 'system')
+nats_c = libnats_dep.found() ? executable('nats_c', 'clients/nats_c.c', dependencies: libnats_dep) : []
+foreach client : ['npm', 'c']
+  test('wire_nats_' + client, python, suite: 'wire', protocol: 'tap', timeout: 400, env: wire_env,
+    args: [files('nats_clients_test.py'), flotilla_exe, client, meson.current_build_dir()], depends: nats_c)
+endforeach
