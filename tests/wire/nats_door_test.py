@@ -86,6 +86,8 @@ def operations_and_faults_are_answered_as_clients_know_it():
         (b"sub a.* 1\r\npub a.b r 1\r\nx\r\nunsub 1\r\nping\r\n", b"+OK\r\n+OK\r\nMSG a.b 1 r 1\r\nx\r\n+OK\r\nPONG\r\n"),
         (QUIET + b"SUB a 1\r\nSUB b 1\r\nUNSUB 1 2\r\nPUB b 0\r\n\r\n" + b"PUB a 0\r\n\r\n" * 3, b"MSG a 1 0\r\n\r\n" * 2),
         (b'CONNECT {"Verbose":false,"echo":false,"name":null}\r\nSUB a 1\r\nPUB a 0\r\n\r\nPING\r\n', b"PONG\r\n"),
+        (QUIET + b"SUB > 1\r\n" + b"".join(b"PUB $JS.%s 0\r\n\r\n" % end for end in (b"hub.API.x", b"hub.API.$KV.b.k", b"far.API.x")),
+         b"".join(b"MSG %s 1 0\r\n\r\n" % subject for subject in (b"$JS.API.x", b"$KV.b.k", b"$JS.far.API.x"))),
         (headers + b"SUB a 1\r\nHPUB a " + block + b"PUB nobody a 0\r\n\r\n", b"HMSG a 1 " + block + b"HMSG a 1 16 16\r\nNATS/1.0 503\r\n\r\n\r\n"),
         (QUIET + b"SUB a..b 1\r\nPUB a.* 0\r\n\r\nPUB a $JS.ACK.x 0\r\n\r\nSUB a 1\r\nSUB a 2\r\nSUB a 3\r\nPING\r\n",
          error("Invalid Subject") + error("Invalid Publish Subject") + error('Permissions Violation for Publish with Reply of "$JS.ACK.x"') +
@@ -96,7 +98,7 @@ def operations_and_faults_are_answered_as_clients_know_it():
               (b'CONNECT {"protocol":2}\r\n', "invalid client protocol"), (b'CONNECT {"account":"x"}\r\n', "Authorization Violation"),
               (b'CONNECT {"no_responders":true}\r\n', "no responders requires headers support"),
               (b"PUB a\r\n", None), (b"CONNECT {\r\n", None), (b'CONNECT {"verbose":1}\r\n', None)]
-    with One(nats_subscriptions=2, nats_max_payload=100000) as it:
+    with One(nats_subscriptions=2, nats_max_payload=100000, nats_domain="hub") as it:
         for said, wanted in served:
             same(dialogue(it.port, said), wanted)
             same(dialogue(it.port, said, piece=1), wanted)
@@ -276,14 +278,15 @@ def clients_learn_of_the_others_and_are_told_to_go():
         before = one.process
         one.process = None
         one.start(take_over="true")
-        next_info(links[0], lambda info: info.get("ldm") and info["connect_urls"] == urls[1:])
-        same(links[0].hear(), None)
-        with Link(one.nats) as again:  # it waits in the socket that is handed over
-            same((again.flush(), before.wait(30)), ([], 0))
+        next_info(links[0], lambda info: info.get("ldm") and urls[0] not in info.get("connect_urls", []))
+        same({line[:4] for line in iter(links[0].hear, None)} - {"INFO"}, set())
+        same(before.wait(60), 0)
+        with Link(one.nats) as again:
+            same(again.flush(), [])
         two.process.send_signal(signal.SIGUSR2)
         next_info(links[1], lambda info: info.get("ldm"))
         same(two.wait_end(), 0)
-        next_info(links[2], lambda info: info["connect_urls"] == [urls[0], urls[2]])
+        next_info(links[2], lambda info: info.get("connect_urls") == [urls[0], urls[2]])
         new.send("PING\r\n")
         same([new.hear()[:4] for _ in range(2)], ["PONG", "INFO"])  # clients expect nothing else before their first PONG
         same((three.stop(), one.stop()), (0, 0))

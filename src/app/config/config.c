@@ -124,6 +124,8 @@ static const struct flag FLAGS[] = {
      " one, or off (default: where it listens)", offsetof(struct config, nats.advertise)},
     {"nats-tls", FLAG_TEXT, "MODE", "off; on: NATS's clients begin TLS after INFO; optional: they may;"
      " first: before INFO (default off)", offsetof(struct config, nats.tls)},
+    {"nats-domain", FLAG_TEXT, "NAME", "clients that name this domain of JetStream are served too"
+     " (default: none)", offsetof(struct config, nats.domain)},
     {"nats-max-payload", FLAG_BYTES, "SIZE", "of a message, up to 8MiB (default 1MiB)",
      offsetof(struct config, nats.limits.payload_max)},
     {"nats-max-line", FLAG_BYTES, "SIZE", "of an operation's line (default 4096)",

@@ -40,6 +40,7 @@ struct config_nats {
     const char *monitor;   /* likewise */
     const char *advertise; /* HOST:PORT or "off"; NULL: where it listens */
     const char *tls;
+    const char *domain; /* NULL: none */
     bool monitor_tls;
     struct nats_limits limits;
 };

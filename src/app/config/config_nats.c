@@ -1,5 +1,6 @@
 /* The settings of the NATS door. */
 #include "config/config_priv.h"
+#include "subject/subject.h"
 #include "text/text.h"
 
 #include <stdio.h>
@@ -85,6 +86,13 @@ enum err config_plan_nats(const struct config *config, struct server_plan *plan,
                    ? err_note_set(note, ERR_BAD_INPUT, "--nats-monitor needs --nats too")
                    : ERR_OK;
     }
+    if (given->domain != NULL &&
+        (!subject_is_literal(bytes_of_str(given->domain)) || strchr(given->domain, '.') != NULL ||
+         strlen(given->domain) >= NODE_NAME_MAX)) {
+        return err_note_set(note, ERR_BAD_INPUT, "--nats-domain: \"%s\" is not one short word",
+                            given->domain);
+    }
+    cfg->domain = given->domain;
     cfg->limits = given->limits;
     enum err err = check_nats_limits(&cfg->limits, note);
     if (err == ERR_OK) {

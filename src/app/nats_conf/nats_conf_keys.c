@@ -62,8 +62,9 @@ static const struct key {
          "trusted_keys|mappings|maps|proxies", AS_REFUSED, 0},
 
     {"jetstream", "store_dir|store|storedir",  AS_TEXT,   AT(store_dir)},
+    {"jetstream", "domain",                    AS_TEXT,   AT(config.nats.domain)},
     {"jetstream", "enabled|enable",            AS_SWITCH, AT(jetstream)},
-    {"jetstream", "max_memory_store|max_mem_store|max_mem|max_file_store|max_file|domain|sync|"
+    {"jetstream", "max_memory_store|max_mem_store|max_mem|max_file_store|max_file|sync|"
                   "sync_interval|strict|limits|unique_tag|extension_hint|max_outstanding_catchup|"
                   "max_buffered_size|max_buffered_msgs|request_queue_limit", AS_PASSED, 0},
     {"jetstream", "key|ek|encryption_key|prev_key|prev_ek|prev_encryption_key|cipher|tpm",

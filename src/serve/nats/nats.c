@@ -224,6 +224,7 @@ void nats_free(struct nats *nats)
         }
         mem_free(edge->ended);
         buf_done(&edge->line);
+        buf_done(&edge->subject);
         buf_done(&edge->urls);
     }
     nats_users_free(nats->users);

@@ -165,6 +165,7 @@ void nats_edge_open(struct nats_edge *edge)
     list_init(&edge->conns);
     list_init(&edge->dirty);
     buf_init(&edge->line, LINE_BYTES_MAX);
+    buf_init(&edge->subject, LINE_BYTES_MAX);
     nats_out_open(edge);
     edge->events.event = on_nats_node_event;
     node_listen(edge->node, &edge->events);

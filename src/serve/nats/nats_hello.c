@@ -57,6 +57,9 @@ void nats_tell_info(struct nats_conn *conn)
         json_out_field_str(&out, "client_ip", net_ip_format(&conn->facts.peer, ip));
     }
     json_out_field_str(&out, "cluster", node_config(edge->nats->node)->datacenter);
+    if (edge->nats->cfg.domain != NULL) {
+        json_out_field_str(&out, "domain", edge->nats->cfg.domain);
+    }
     if (!conn->who.is_in && conn->who.nonce[0] != '\0') {
         json_out_field_str(&out, "nonce", conn->who.nonce);
     }

@@ -209,9 +209,34 @@ static bool admit_message(struct nats_conn *conn, const struct natsmsg_op *op)
     return true;
 }
 
-static void publish_message(struct nats_conn *conn, const struct natsmsg_op *op)
+/* $JS.DOMAIN.API.x is $JS.API.x, and $JS.DOMAIN.API.$KV.x is $KV.x. */
+static struct bytes without_domain(struct nats_edge *edge, struct bytes subject)
+{
+    const char *const tokens[] = {"$JS", edge->nats->cfg.domain, "API"};
+    struct bytes rest = subject;
+    struct bytes token;
+    for (size_t i = 0; i < 3; i++) {
+        if (tokens[1] == NULL || !subject_next_token(&rest, &token) ||
+            !bytes_eq_str(token, tokens[i]) || rest.len == 0) {
+            return subject;
+        }
+    }
+    if (bytes_has_prefix(rest, BYTES_LITERAL("$KV."))) {
+        return rest;
+    }
+    buf_clear(&edge->subject);
+    struct writer w = writer_of(&edge->subject);
+    write_raw(&w, BYTES_LITERAL("$JS.API."));
+    write_raw(&w, rest);
+    return buf_bytes(w.to);
+}
+
+static void publish_message(struct nats_conn *conn, struct natsmsg_op *op)
 {
     struct nats_edge *edge = conn->edge;
+    if (op->subject.data[0] == '$') {
+        op->subject = without_domain(edge, op->subject);
+    }
     conn->facts.in_msgs++;
     conn->facts.in_bytes += op->headers.len + op->data.len;
     metric_add(&edge->metrics.in_msgs, 1);

@@ -219,6 +219,7 @@ struct nats_edge {
     size_t memory_max;
     struct pool blocks[NATS_BLOCK_SIZES];
     struct buf line;          /* for whoever writes one */
+    struct buf subject;       /* of the message at hand, without its domain */
     struct buf urls;          /* of the members that take clients, as a list of JSON */
     uint64_t changes;         /* of what INFO says */
     uint64_t generation;      /* of the tokens, as the connections were judged */

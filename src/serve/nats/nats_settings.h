@@ -82,8 +82,9 @@ struct nats_cfg {
     struct net_addr monitor; /* len 0: no such port */
     bool monitor_tls;
     enum nats_tls tls;
-    bool verifies;    /* clients show certificates */
-    const char *name; /* for clients; NULL: the node's. Borrowed */
+    bool verifies;      /* clients show certificates */
+    const char *name;   /* for clients; NULL: the node's. Borrowed */
+    const char *domain; /* $JS.DOMAIN.API is $JS.API too; NULL: none. Borrowed */
     struct nats_limits limits;
     struct nats_users_source *users; /* NULL: none; borrowed */
 };
