@@ -133,6 +133,8 @@ class Side:
         if ".PURGE." in subject and "seq" in data:  # beyond its end the real one has two last sequences afterwards
             data["seq"] = min(data["seq"], self.links[who].api(f"STREAM.INFO.{self.name}")["state"]["last_seq"])
         answer = plain_message(self.links[who].request(subject, data, headers))
+        for link in self.links if re.search(r"STREAM\.(CREATE|UPDATE)", subject) else ():
+            link.api(f"STREAM.INFO.{self.name}")  # now each node knows its configuration
         if ".CONSUMER.DELETE." in subject:
             self.unanswered.pop(subject.split(".")[-1], None)
         return answer

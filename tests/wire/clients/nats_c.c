@@ -73,6 +73,11 @@ static void add_stream(const char *name, const char *subject)
     config.SubjectsLen = 1;
     config.Replicas = NODES;
     WORKS(js_AddStream(NULL, contexts[0], &config, NULL, NULL));
+    for (int i = 0; i < NODES; i++) { /* now each node knows its subjects */
+        jsStreamInfo *info = NULL;
+        WORKS(js_GetStreamInfo(&info, contexts[i], name, NULL, NULL));
+        jsStreamInfo_Destroy(info);
+    }
 }
 
 static void on_request(natsConnection *link, natsSubscription *sub, natsMsg *msg, void *context)

@@ -50,6 +50,9 @@ func fault(words string) {
 
 func addStream(name string, retention nats.RetentionPolicy) {
 	must(js[0].AddStream(&nats.StreamConfig{Name: name, Subjects: []string{name + ".>"}, Replicas: 3, Retention: retention}))
+	for _, one := range js { // now each node knows its subjects
+		must(one.StreamInfo(name))
+	}
 }
 
 func aWorkerThatDrainsLeavesTheRestToTheOthers() {

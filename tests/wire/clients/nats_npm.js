@@ -33,7 +33,9 @@ async function stream(name, config) {
   const all = await clients();
   const jsm = await all[0].jetstreamManager(LONG);
   await jsm.streams.add({ name, subjects: [`${name}.>`], num_replicas: 3, ...config });
-  return { all, jsm, js: all.map((nc) => nc.jetstream(LONG)) };
+  const js = all.map((nc) => nc.jetstream(LONG));
+  await Promise.all(js.map((one) => one.streams.get(name))); // now each node knows its subjects
+  return { all, jsm, js };
 }
 
 async function take(source, n, each = (m) => m.string()) {
