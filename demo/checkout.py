@@ -10,7 +10,7 @@ import signal
 import threading
 
 from jetstream import Nats, arguments
-from shop import AGAIN_S, HOST, TROUBLE, done
+from shop import AGAIN_S, HOST, TROUBLE, Handler, done
 
 parser = arguments("The demo's order service, a client of NATS.", "checkout-1")
 parser.add_argument("--registry", default="127.0.0.1:8500", help="where Consul is, HOST:PORT")
@@ -18,18 +18,7 @@ args = parser.parse_args()
 nats, one_at_a_time, leaving = Nats(args.nats), threading.Lock(), threading.Event()
 
 
-class Handler(http.server.BaseHTTPRequestHandler):
-    protocol_version = "HTTP/1.1"
-    disable_nagle_algorithm = True
-
-    def answer(self, status, text):
-        body = f"{text}\n".encode()
-        self.send_response(status)
-        self.send_header("Content-Type", "text/plain; charset=utf-8")
-        self.send_header("Content-Length", str(len(body)))
-        self.end_headers()
-        self.wfile.write(body)
-
+class Checkout(Handler):
     def do_GET(self):
         self.answer(200, f"{args.id} takes orders: PUT /checkout/NAME")
 
@@ -45,9 +34,6 @@ class Handler(http.server.BaseHTTPRequestHandler):
             return self.answer(503, f"send it again: {trouble}")
         self.answer(200, f"order {found[1]} is message {ack['seq']} of {ack['stream']}")
 
-    def log_message(self, *args):
-        """Requests are no news."""
-
 
 def tell_consul(path, document=None):
     try:
@@ -60,7 +46,7 @@ def tell_consul(path, document=None):
 nats.make_orders()
 for number in (signal.SIGTERM, signal.SIGINT):
     signal.signal(number, lambda *_: leaving.set())
-server = http.server.ThreadingHTTPServer((HOST, 0), Handler)
+server = http.server.ThreadingHTTPServer((HOST, 0), Checkout)
 threading.Thread(target=server.serve_forever, daemon=True).start()
 port = server.server_address[1]
 check = {"HTTP": f"http://{HOST}:{port}/", "Interval": "1s", "Timeout": "1s", "Status": "passing"}

@@ -45,7 +45,9 @@ class Handler(http.server.BaseHTTPRequestHandler):
 
     def do_GET(self):
         shop = self.server.shop
-        status, text = (200, shop.id) if self.path == "/name" else shop.call_the_others()
+        self.answer(*((200, shop.id) if self.path == "/name" else shop.call_the_others()))
+
+    def answer(self, status, text):
         body = f"{text}\n".encode()
         self.send_response(status)
         self.send_header("Content-Type", "text/plain; charset=utf-8")
