@@ -287,6 +287,23 @@ def only_what_a_filter_matches_is_delivered_and_counted(s):
     same([numbers(msg) for msg in s.expect("2", "3")], [(1, 3, 2, 1), (1, 5, 3, 0)])
 
 
+@ours
+def what_consumers_have_waited_through_is_passed_and_nothing_else(s):
+    s.link.send(f"SUB {s.inbox}.cursor cursor\r\n")
+    s.consumer(filter_subjects=[f"{s.name}.b.*", f"{s.name}.c"])
+    s.cursor("cursor", filter_subject=f"{s.name}.*.x", deliver_subject=f"{s.inbox}.cursor")
+    s.pull("4")
+    s.until(num_waiting=1)
+    for number in range(1, 4):
+        s.put(*["no"] * 99)
+        s.put("yes", to="b.x")
+        same([numbers(s.next(sid)) for sid in ("in", "cursor")], [(1, 100 * number, number, 0)] * 2)
+    s.put("now", to="d")
+    s.put("no")
+    s.consumer(filter_subject=f"{s.name}.d")
+    same(numbers(s.expect("now")[0]), (1, 301, 4, 0))
+
+
 # ---- acks ----
 
 @both

@@ -125,6 +125,21 @@ struct consumer_letter {
     struct bytes data;
 };
 
+/* Sequences that a consumer's filters do not match, as somebody has seen who looks at each message
+ * once for all consumers: so each of them need not. */
+struct consumer_gap {
+    uint64_t version; /* of the consumer; 0: none is known */
+    uint64_t after;
+    uint64_t upto;
+};
+
+/* Where a search that would begin behind `seq` may begin, for a consumer of this version. */
+static inline uint64_t consumer_gap_end(const struct consumer_gap *gap, uint64_t version,
+                                        uint64_t seq)
+{
+    return gap->version == version && seq >= gap->after && seq < gap->upto ? gap->upto : seq;
+}
+
 struct consumer_op {
     enum consumer_op_kind kind;
     struct bytes name;
@@ -132,9 +147,10 @@ struct consumer_op {
     uint64_t seq;
     uint64_t consumer_seq; /* of the delivery that is meant; 0: the newest */
     uint64_t delay_ms;
-    uint32_t count;    /* at most CONSUMER_BATCH_MAX */
-    uint32_t overhead; /* added to the size of each message */
-    uint64_t bytes;    /* of all messages together; 0: no limit */
+    uint32_t count;          /* at most CONSUMER_BATCH_MAX */
+    uint32_t overhead;       /* added to the size of each message */
+    uint64_t bytes;          /* of all messages together; 0: no limit */
+    struct consumer_gap gap; /* of DELIVER */
     enum consumer_put put;
     const struct consumer_config *config;
     struct consumer_letter letter;
@@ -230,6 +246,8 @@ struct consumer {
     /* Without acks, but the stream keeps messages by interest: the sender proposes an ACK of the
      * last one that it has read and sent, which holds for all before. */
     bool sender_acks;
+    /* 0, unless the reader knows that the view has nothing for it behind this sequence. */
+    uint64_t none_after;
 };
 
 /* ERR_NOT_FOUND. A change of the configuration is reported as one of TABLE_CONSUMERS, and so is

@@ -105,6 +105,9 @@ static void write_op_fields(struct writer *w, const struct consumer_op *op)
         write_varint(w, op->count);
         write_varint(w, op->overhead);
         write_varint(w, op->bytes);
+        write_varint(w, op->gap.version);
+        write_varint(w, op->gap.after);
+        write_varint(w, op->gap.upto);
     } else if (op->kind == CONSUMER_OP_BURY) {
         write_varint(w, op->letter.stream);
         write_blob(w, op->letter.subject);
@@ -122,7 +125,7 @@ enum err consumer_write(struct stream_batch *batch, uint64_t stream, const struc
         return ERR_TOO_LARGE;
     }
     /* All but two kinds fit here: an acknowledgement allocates nothing. */
-    uint8_t small[CONSUMER_NAME_MAX + 64];
+    uint8_t small[CONSUMER_NAME_MAX + 96];
     struct buf body = {.data = small, .cap = sizeof(small), .max = sizeof(small)};
     bool is_large = op->kind == CONSUMER_OP_PUT || op->kind == CONSUMER_OP_BURY;
     if (is_large) {
@@ -155,6 +158,9 @@ static bool read_op_fields(struct reader *r, struct consumer_op *op, struct byte
         op->count = (uint32_t)count;
         op->overhead = (uint32_t)overhead;
         op->bytes = read_varint(r);
+        op->gap.version = read_varint(r);
+        op->gap.after = read_varint(r);
+        op->gap.upto = read_varint(r);
         return count <= CONSUMER_BATCH_MAX && overhead <= UINT32_MAX;
     }
     if (op->kind == CONSUMER_OP_BURY) {

@@ -241,6 +241,9 @@ enum err consumer_deliver(struct consumer_work *work, struct consumer_slot *slot
         err = deal_pages(&d);
     }
     uint64_t seq_before = consumer->delivered.seq;
+    if (op->gap.upto <= stream->last) {
+        consumer->delivered.seq = consumer_gap_end(&op->gap, consumer->version, seq_before);
+    }
     enum consumer_stop stop = CONSUMER_STOP_COUNT;
     err = err == ERR_OK ? deal_news(&d, op->seq, &stop) : err;
     consumer_judge_done(&d.judge);

@@ -67,6 +67,7 @@ enum err consumer_state_get(struct table_txn *txn, uint64_t stream, struct bytes
     uint8_t version = read_u8(&r);
     uint8_t flags = read_u8(&r);
     consumer->stream = stream;
+    consumer->none_after = 0;
     consumer->is_cursor = (flags & STATE_IS_CURSOR) != 0;
     consumer->sender_acks = (flags & STATE_SENDER_ACKS) != 0;
     consumer->id = read_varint(&r);
@@ -199,7 +200,7 @@ static struct stream_choice choice_after(const struct consumer *consumer, uint64
 {
     return (struct stream_choice){.filters = consumer->config.filters,
                                   .from = after + 1,
-                                  .to = to,
+                                  .to = to != 0 ? to : consumer->none_after,
                                   .lasts_to =
                                       after < consumer->lasts_upto ? consumer->lasts_upto : 0};
 }

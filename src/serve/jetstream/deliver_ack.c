@@ -192,7 +192,7 @@ void ack_propose(const struct js_request *request, const struct ack *ack,
         ERR_OK) {
         js_answer_raw(request, NATSMSG_NO_RESPONDERS, (struct bytes){0});
         mem_free(note.request);
-    } else if (note.id != 0) {
+    } else if (outlet != NULL && note.id != 0) {
         outlet->refusals++;
     }
 }

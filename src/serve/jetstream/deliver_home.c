@@ -238,12 +238,29 @@ static void feed_wake_all(struct feed *feed)
     }
 }
 
+/* A position that has passed the gap is ahead of the row's, which needs all of it. */
+static void feed_begin_gap(struct outlet *outlet, uint64_t upto)
+{
+    struct consumer_gap *gap = &outlet->gap;
+    if (gap->version != outlet->version || gap->upto != outlet->position.seq) {
+        gap->after = outlet->position.seq;
+    }
+    gap->version = outlet->version;
+    gap->upto = upto;
+    outlet->last_match = 0;
+}
+
 void feed_await(struct outlet *outlet, struct bytes filters, uint64_t last)
 {
     struct feed *feed = outlet->feed;
     struct bytes filter;
+    outlet->is_awaiting = true;
     if (filters.len == 0) {
         list_push_back(&feed->hungry, &outlet->hungry);
+        return;
+    }
+    feed_begin_gap(outlet, last);
+    if (outlet->filter_count > 0) {
         return;
     }
     if (feed->filters == NULL) {
@@ -270,11 +287,16 @@ void feed_await_removal(struct outlet *outlet, uint64_t first)
     heap_set(&outlet->feed->blocked, &outlet->blocked, first);
 }
 
+void feed_stop_awaiting(struct outlet *outlet)
+{
+    outlet->is_awaiting = false;
+    list_remove(&outlet->hungry);
+    heap_remove(&outlet->feed->blocked, &outlet->blocked);
+}
+
 void feed_forget(struct outlet *outlet)
 {
     struct feed *feed = outlet->feed;
-    list_remove(&outlet->hungry);
-    heap_remove(&feed->blocked, &outlet->blocked);
     for (uint32_t i = 0; i < outlet->filter_count; i++) {
         subject_tree_remove(feed->filters, &outlet->filters[i].entry);
     }
@@ -284,36 +306,66 @@ void feed_forget(struct outlet *outlet)
     outlet->filters = NULL;
 }
 
+static void feed_serve(struct outlet *outlet, uint64_t seq)
+{
+    if (seq <= outlet->gap.upto) {
+        return; /* it had seen that one before it began to wait */
+    }
+    if (outlet->last_match == 0) {
+        outlet->gap.upto = seq - 1;
+    }
+    outlet->last_match = seq;
+    if (outlet->is_awaiting) {
+        outlet_wake(outlet);
+    }
+}
+
 /* ERR_INCOMPLETE: more messages are to be matched. */
 static enum err feed_match(struct feed *feed, struct table_txn *txn, const struct stream *stream)
 {
     struct stream_cursor cursor;
-    struct stream_item item;
-    uint32_t matched = UINT32_MAX;
+    struct subject_found found = {0};
+    uint64_t matched = UINT64_MAX; /* the subject that those are of */
     stream_cursor_init(&cursor, txn, stream, &(struct stream_choice){.from = feed->seen + 1});
     for (uint32_t i = 0; i < MATCHES_AT_ONCE; i++) {
-        struct bytes subject = {0};
+        struct stream_item item;
         enum err err = stream_cursor_next(&cursor, &item);
-        if (err == ERR_NOT_FOUND) {
-            feed->seen = stream->last;
-            return ERR_OK;
-        }
-        if (err == ERR_OK && item.subject != matched) {
-            err = stream_subject_name(txn, stream, item.subject, &subject);
-        }
         if (err != ERR_OK) {
-            return err;
+            feed->seen = err == ERR_NOT_FOUND ? stream->last : feed->seen;
+            return err == ERR_NOT_FOUND ? ERR_OK : err;
+        }
+        if (item.subject != matched) {
+            struct bytes subject;
+            err = stream_subject_name(txn, stream, item.subject, &subject);
+            if (err != ERR_OK) {
+                return err;
+            }
+            found = subject_tree_match(feed->filters, subject);
+            matched = item.subject;
         }
         feed->seen = item.sequence;
-        if (item.subject != matched) {
-            struct subject_found found = subject_tree_match(feed->filters, subject);
-            for (size_t k = 0; k < found.count; k++) {
-                outlet_wake(CONTAINER_OF(found.entries[k], struct hunger, entry)->outlet);
-            }
-            matched = item.subject;
+        for (size_t k = 0; k < found.count; k++) {
+            feed_serve(CONTAINER_OF(found.entries[k], struct hunger, entry)->outlet, item.sequence);
         }
     }
     return ERR_INCOMPLETE;
+}
+
+uint64_t feed_update_gap(struct outlet *outlet, const struct sight *sight)
+{
+    struct feed *feed = outlet->feed;
+    if (outlet->filter_count == 0) {
+        return 0;
+    }
+    bool is_whole =
+        feed->seen >= sight->stream.last || feed_match(feed, sight->txn, &sight->stream) == ERR_OK;
+    if (outlet->last_match == 0 && feed->seen > outlet->gap.upto) {
+        outlet->gap.upto = feed->seen;
+    } else if (outlet->last_match != 0 && outlet->position.seq >= outlet->last_match) {
+        feed_begin_gap(outlet,
+                       feed->seen > outlet->position.seq ? feed->seen : outlet->position.seq);
+    }
+    return is_whole ? outlet->last_match : 0;
 }
 
 static enum err feed_look(struct feed *feed, struct table_txn *txn)

@@ -28,9 +28,11 @@ void outlet_clear(struct outlet *outlet, enum pull_end why)
     burial_drop(outlet);
     pulls_end_all(&outlet->pulls, why);
     push_free(outlet);
+    feed_stop_awaiting(outlet);
     feed_forget(outlet);
     mem_free(outlet->tally);
     outlet->tally = NULL;
+    outlet->gap = (struct consumer_gap){0};
     outlet->refusals = 0;
     outlet->id = 0;
 }
@@ -52,12 +54,13 @@ static void outlet_configure(struct outlet *outlet, const struct consumer *consu
                                           .is_cursor = consumer->is_cursor,
                                           .sender_acks = consumer->sender_acks};
     outlet->active_at = loop_now(outlet_edge(outlet)->loop);
+    feed_forget(outlet);
     push_configure(outlet, config);
 }
 
-static void outlet_load(struct outlet *outlet, const struct sight *sight)
+static void outlet_load(struct outlet *outlet, struct sight *sight)
 {
-    const struct consumer *consumer = &sight->consumer;
+    struct consumer *consumer = &sight->consumer;
     if (outlet->id != 0 && (outlet->id != consumer->id || outlet->born != sight->stream.born)) {
         outlet_clear(outlet, PULL_DELETED);
     }
@@ -74,6 +77,11 @@ static void outlet_load(struct outlet *outlet, const struct sight *sight)
     }
     if (!consumer->is_cursor) {
         outlet->position = consumer->delivered;
+    }
+    consumer->none_after = feed_update_gap(outlet, sight);
+    outlet->position.seq = consumer_gap_end(&outlet->gap, outlet->version, outlet->position.seq);
+    if (!consumer->is_cursor) {
+        consumer->delivered.seq = outlet->position.seq;
     }
     if (outlet->round == NULL) {
         outlet->told = outlet->position;
@@ -224,7 +232,10 @@ static enum err outlet_serve(struct outlet *outlet, struct sight *sight)
         if (err != ERR_OK) {
             return err;
         }
-        outlook->can_deliver |= outlet->rules.is_cursor && sight->pending > 0;
+        /* A search that would find nothing is not left to the log. */
+        if (outlook->ack_pending == 0) {
+            outlook->can_deliver = sight->pending > 0;
+        }
     }
     if (outlook->can_deliver) {
         return round_begin(outlet, sight);
@@ -244,7 +255,7 @@ static enum err outlet_see(void *context, struct table_txn *txn)
     struct outlet *outlet = context;
     struct loop *loop = outlet_edge(outlet)->loop;
     struct sight sight = {.txn = txn, .now = loop_now(loop), .now_ms = loop_wall_ms(loop)};
-    feed_forget(outlet);
+    feed_stop_awaiting(outlet);
     enum err err = outlet_read(outlet, &sight);
     if (err == ERR_NOT_FOUND) {
         outlet_clear(outlet, PULL_DELETED);
@@ -292,6 +303,9 @@ void outlet_step(struct outlet *outlet)
     }
     if (err != ERR_OK) {
         outlet_pause(outlet);
+    }
+    if (!outlet->is_awaiting && outlet->round == NULL) {
+        feed_forget(outlet);
     }
     if (outlet->id == 0 || now < outlet->not_before) {
         return;

@@ -137,6 +137,7 @@ struct feed {
 
 struct outlet;
 struct round;
+struct sight;
 struct burial;
 
 struct push {
@@ -188,6 +189,9 @@ struct outlet {
     } * filters;
 
     uint32_t filter_count;
+    struct consumer_gap gap; /* what it has waited through */
+    uint64_t last_match;     /* the newest message behind that which is for it; 0: none */
+    bool is_awaiting;
     struct heap_node blocked;
 
     struct list arrived; /* pulls that have not been judged */
@@ -262,12 +266,16 @@ void outlet_wake_at(struct outlet *outlet, clk_ns at);
 void outlet_wait_in(struct outlet *outlet, struct list *waiting);
 void outlets_wake(struct list *waiting);
 
-/* It is woken by a message after `last` that the filters match. */
+/* The filters match nothing from its position to `last`: it is woken by what they match next. */
 void feed_await(struct outlet *outlet, struct bytes filters, uint64_t last);
 /* And when a message from this one on is removed. */
 void feed_await_removal(struct outlet *outlet, uint64_t first);
-/* By neither. */
+/* By neither. Its filters are still matched, which spares it a search after its round. */
+void feed_stop_awaiting(struct outlet *outlet);
+/* And no longer that. */
 void feed_forget(struct outlet *outlet);
+/* Brings outlet->gap up to this view. Returns its last message in it; 0: not known. */
+uint64_t feed_update_gap(struct outlet *outlet, const struct sight *sight);
 
 /* The number of the first read that begins after now. */
 static inline uint64_t fence_next(const struct fence *fence)

@@ -248,6 +248,7 @@ static bool round_ask_log(struct round *round, struct pull *pull, struct consume
 {
     const struct round_note note = {round->number, address_of(round->outlet)};
     op.kind = CONSUMER_OP_DELIVER;
+    op.gap = round->outlet->gap;
     if (address_propose(outlet_edge(round->outlet), &note.address, op, round_on_granted,
                         bytes_of(&note, sizeof(note))) != ERR_OK) {
         return false;
@@ -321,6 +322,7 @@ static void round_ask_all(struct outlet *outlet, const struct sight *sight, uint
         struct pull *pull = round_next_pull(outlet);
         struct consumer_op op = round_share(outlet, pull, (left + takers - 1) / takers, allowance);
         op.overhead = round_overhead(outlet, sight);
+        op.seq = sight->consumer.none_after;
         if (!round_ask_log(round, pull, op)) {
             break;
         }

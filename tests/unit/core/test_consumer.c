@@ -76,6 +76,23 @@ static size_t consumer_rows(struct rig *r)
     return rows;
 }
 
+/* The gaps here are lies, which shows when they are believed. */
+static void a_gap_is_passed_from_inside_and_with_the_same_filters(void **state)
+{
+    struct rig *r = *state;
+    rig_stream(r, RIG_STREAM, (struct stream_config){0});
+    assert_int_equal(put_worker(r, "c", "s.*"), CONSUMER_CREATED);
+    publish_many(r, "s.a", 9);
+    const struct consumer_gap gaps[] = {{2, 0, 5}, {1, 1, 5}, {1, 0, 10}, {1, 0, 5}, {1, 0, 3}};
+    const uint64_t ends[] = {0, 0, 0, 5, 5};
+    for (size_t i = 0; i < sizeof(gaps) / sizeof(gaps[0]); i++) {
+        (void)rig_do(
+            r, &(struct consumer_op){.kind = CONSUMER_OP_DELIVER, .name = NAME, .gap = gaps[i]});
+        assert_int_equal(rig_consumer(r, NAME).delivered.seq, ends[i]);
+    }
+    expect_pull(r, 1, "6");
+}
+
 static void create_and_update_mean_what_they_say(void **state)
 {
     struct rig *r = *state;
@@ -377,6 +394,7 @@ int main(void)
 {
     const struct CMUnitTest tests[] = {
         RIG_TEST(create_and_update_mean_what_they_say),
+        RIG_TEST(a_gap_is_passed_from_inside_and_with_the_same_filters),
         RIG_TEST(an_operation_for_a_deleted_consumer_spares_its_namesake),
         RIG_TEST(a_work_queue_gives_a_subject_to_one_consumer),
         RIG_TEST(the_floor_follows_the_oldest_that_is_out),
