@@ -13,7 +13,7 @@ PREFIX ?= /usr/local
 MESON_BUILD = build/build.ninja
 
 .PHONY: all run test bench bench-raft bench-zookeeper bench-queue nats-stories witness-nats bench-registry bench-consul consul-stories bench-dns witness-dns witness-agent witness-login witness-dubbo bench-failover bench-restart bench-restore bench-waiting bench-removals bench-groups witness sim sim-mutants explore \
-	explore-mutants chaos chaos-gateway chaos-zookeeper chaos-registry chaos-mutants bench-checks install clean format pages gates check-fresh help
+	explore-mutants chaos chaos-gateway chaos-zookeeper chaos-registry chaos-queue chaos-mutants bench-checks install clean format pages gates check-fresh help
 
 all: $(MESON_BUILD)
 	ninja -C build
@@ -33,6 +33,7 @@ help:
 	@echo 'make chaos-gateway   gateways under load while instances flap, nodes die and routes change, for MINUTES=10'
 	@echo 'make chaos-registry    2,000 instances of Eureka beat for MINUTES=10 while nodes are parted and killed'
 	@echo 'make chaos-zookeeper   kazoo clients lock and count for MINUTES=10 while nodes are killed and paused'
+	@echo 'make chaos-queue   clients of NATS publish and consume for MINUTES=10 while nodes are killed and cut off'
 	@echo 'make chaos-mutants   bugs put in on purpose must be found by chaos in MUTANT_MINUTES=2 each'
 	@echo 'make bench      the benchmarks, beside nginx and HAProxy'
 	@echo 'make bench-raft   writes and reads on three nodes, beside ZooKeeper, etcd and libraft (about 15 minutes)'
@@ -103,6 +104,10 @@ chaos-registry: $(MESON_BUILD)
 	ninja -C build flotilla tests/chaos/judge tests/chaos/fabric
 	python3 tests/chaos/registry.py build/flotilla build/tests --minutes $$(($(MINUTES) - $(MINUTES) / 2)) --nodes 3
 	python3 tests/chaos/registry.py build/flotilla build/tests --minutes $$(($(MINUTES) / 2)) --nodes 5
+
+chaos-queue: $(MESON_BUILD)
+	ninja -C build flotilla tests/chaos/queue_c
+	python3 tests/chaos/queue_chaos.py build/flotilla build/tests/chaos/queue_c --minutes $(MINUTES)
 
 chaos-mutants:
 	tools/sim-mutants --chaos --minutes $(MUTANT_MINUTES)

@@ -21,6 +21,13 @@ if profile == 'release'
   # Big bodies between slow ends, on both loops: how much memory the gateway takes.
   test('chaos_slow', find_program('python3'), suite: 'chaos', protocol: 'tap', timeout: 300,
     env: {'PYTHONDONTWRITEBYTECODE': '1'}, args: [files('slow.py'), flotilla_exe])
+  # Clients of NATS publish and consume while nodes are killed and cut off.
+  queue_client_dep = dependency('libnats', required: false, include_type: 'system')
+  if queue_client_dep.found()
+    queue_c = executable('queue_c', 'clients/queue_c.c', dependencies: [queue_client_dep, dependency('threads')])
+    test('chaos_queue', find_program('python3'), suite: 'chaos', timeout: 300,
+      env: {'PYTHONDONTWRITEBYTECODE': '1'}, args: [files('queue_chaos.py'), flotilla_exe, queue_c, '--minutes', '0.15'])
+  endif
   # 2,000 instances of Eureka beat while nodes are parted and killed.
   test('chaos_registry', find_program('python3'), suite: 'chaos', timeout: 300, depends: [judge_exe, fabric_exe],
     env: {'PYTHONDONTWRITEBYTECODE': '1'},

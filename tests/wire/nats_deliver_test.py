@@ -7,10 +7,12 @@ All cases share three nodes; each has a stream of its own name, and its client i
 """
 
 import json
+import pathlib
 import sys
 import time
 
-import cluster  # noqa: F401  sets the path to tests/lib
+sys.path.insert(0, str(pathlib.Path(__file__).resolve().parent.parent / "lib"))
+
 import nats_rig
 import rig
 
