@@ -336,6 +336,9 @@ uint64_t wal_durable_sequence(const struct wal *wal);
 /* ERR_OK, or the final error; the note is filled then (may be NULL). */
 ERR_CHECKED enum err wal_status(const struct wal *wal, struct err_note *note);
 
+/* wal_config.spare_segments from now on. */
+void wal_set_spares(struct wal *wal, uint32_t segments);
+
 struct wal_stats {
     uint64_t appends; /* calls of wal_append */
     uint64_t records;

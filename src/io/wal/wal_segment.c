@@ -234,6 +234,11 @@ static void remove_oldest(struct wal *wal)
     op_start(wal, WAL_PREPARE_REMOVE, DISK_SYNC_DIR);
 }
 
+void wal_set_spares(struct wal *wal, uint32_t segments)
+{
+    wal->config.spare_segments = segments;
+}
+
 void wal_tidy(struct wal *wal)
 {
     if (wal->failed != ERR_OK || wal->prepare.step != WAL_PREPARE_IDLE) {

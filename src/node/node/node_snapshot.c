@@ -49,7 +49,10 @@ struct drop_job {
 };
 
 enum {
-    CHANGES_LEVEL = 2 /* whose programs read files of changes */
+    CHANGES_LEVEL = 2, /* whose programs read files of changes */
+    /* Of the segments that snapshots free: a new one is written twice, first with zeroes. */
+    SPARES = WAL_CARRY_ABOVE_DEFAULT,
+    SPARES_WHEN_SHORT = 2
 };
 
 #define RETRY_AFTER CLK_S(1)
@@ -226,7 +229,9 @@ static void write_next(struct node *node)
         self->group = want->group;
         self->floor = engine_snapshot_floor(node->engine, want->group);
         self->write = writer_for(node, want->group);
-        snapshot_dir_set_short(node->snapshots, is_disk_short(node));
+        bool is_short = is_disk_short(node);
+        snapshot_dir_set_short(node->snapshots, is_short);
+        wal_set_spares(node->wal, is_short ? SPARES_WHEN_SHORT : SPARES);
         self->job =
             (struct job){.work = work, .done = done, .rank = JOB_SNAPSHOT, .name = "snapshot"};
         mem_free(want);
