@@ -20,7 +20,7 @@ static struct bytes page_key(struct consumer_key *key, const struct consumer *co
     return consumer_key_of(key, consumer->stream, CONSUMER_ROW_PAGE, bytes_of(rest, sizeof(rest)));
 }
 
-static enum err read_page_head(struct bytes key, struct bytes value, struct consumer_head *ret_head)
+enum err consumer_head_read(struct bytes key, struct bytes value, struct consumer_head *ret_head)
 {
     struct reader r = reader_of(value);
     struct consumer_head head;
@@ -50,7 +50,7 @@ enum err consumer_head_seek(struct table_txn *txn, const struct consumer *consum
     enum err err =
         table_scan_from(&scan, txn, TABLE_CONSUMERS, bytes_of(from.data, PAGE_PREFIX), from);
     if (err == ERR_OK) {
-        err = read_page_head(scan.key, scan.value, ret_head);
+        err = consumer_head_read(scan.key, scan.value, ret_head);
     }
     table_scan_end(&scan);
     return err;

@@ -73,6 +73,7 @@ ERR_CHECKED enum err consumer_state_get(struct table_txn *txn, uint64_t stream, 
 ERR_CHECKED enum err consumer_state_put(struct apply *a, const struct consumer *consumer);
 ERR_CHECKED enum err consumer_config_row(struct table_txn *txn, uint64_t stream, struct bytes name,
                                          struct bytes *ret_row);
+bool consumer_totals_read(struct bytes row, struct consumer_totals *totals);
 ERR_CHECKED enum err consumer_totals_get(struct table_txn *txn, uint64_t stream,
                                          struct consumer_totals *ret_totals);
 ERR_CHECKED enum err consumer_totals_put(struct apply *a, uint64_t stream,
@@ -127,6 +128,8 @@ struct consumer_page {
     struct consumer_entry entries[CONSUMER_PAGE_ENTRIES];
 };
 
+ERR_CHECKED enum err consumer_head_read(struct bytes key, struct bytes value,
+                                        struct consumer_head *ret_head);
 /* The page that would have this sequence, or the next one. ERR_NOT_FOUND. */
 ERR_CHECKED enum err consumer_head_seek(struct table_txn *txn, const struct consumer *consumer,
                                         uint64_t seq, struct consumer_head *ret_head);
@@ -247,6 +250,12 @@ ERR_CHECKED enum err consumer_index_overlaps(struct table_txn *txn, uint64_t str
 /* The hook `needs` of core/stream; self is the work. */
 ERR_CHECKED enum err consumer_needs(void *self, struct stream_open *open, uint64_t sequence,
                                     struct bytes subject, bool *ret_needed);
+
+/* ---- consumer_again.c ---- */
+
+/* The hook `again`. */
+ERR_CHECKED enum err consumer_again(void *self, struct stream_open *open, struct bytes key,
+                                    struct bytes value);
 
 /* ---- the operations: each fills in work->outcome ---- */
 

@@ -153,19 +153,22 @@ enum err consumer_each(struct table_txn *view, uint64_t stream, consumer_name_fn
                          : err;
 }
 
+bool consumer_totals_read(struct bytes row, struct consumer_totals *totals)
+{
+    struct reader r = reader_of(row);
+    uint8_t version = read_u8(&r);
+    totals->count = read_varint(&r);
+    totals->last_id = read_varint(&r);
+    return version == CONSUMER_ROW_VERSION && apply_body_whole(&r);
+}
+
 enum err consumer_totals_get(struct table_txn *txn, uint64_t stream,
                              struct consumer_totals *ret_totals)
 {
     struct bytes row;
     struct consumer_totals totals = {0};
     enum err err = get_named_row(txn, stream, CONSUMER_ROW_TOTALS, (struct bytes){0}, &row);
-    if (err == ERR_OK) {
-        struct reader r = reader_of(row);
-        uint8_t version = read_u8(&r);
-        totals.count = read_varint(&r);
-        totals.last_id = read_varint(&r);
-        err = version == CONSUMER_ROW_VERSION && apply_body_whole(&r) ? ERR_OK : ERR_CORRUPT;
-    }
+    err = err == ERR_OK && !consumer_totals_read(row, &totals) ? ERR_CORRUPT : err;
     if (err != ERR_OK && err != ERR_NOT_FOUND) {
         return err;
     }

@@ -158,8 +158,10 @@ static enum err close_all_slots(void *self)
 
 enum err consumer_apply(struct apply *a, uint16_t kind, struct bytes body)
 {
-    const struct stream_hooks hooks = {
-        .operate = operate_on_consumer, .needs = consumer_needs, .finish = close_all_slots};
+    const struct stream_hooks hooks = {.operate = operate_on_consumer,
+                                       .needs = consumer_needs,
+                                       .finish = close_all_slots,
+                                       .again = consumer_again};
     struct consumer_work work = {.a = a};
     buf_init(&work.result, (size_t)(2 * CONSUMER_BATCH_MAX + 1) * CONSUMER_DELIVERY_BYTES);
     enum err err = stream_apply(a, kind, body, &hooks, &work);

@@ -1,5 +1,5 @@
 core_sources += files(
-  'consumer_ack.c',
+  'consumer_ack.c', 'consumer_again.c',
   'consumer_codec.c',
   'consumer_deliver.c',
   'consumer_index.c',

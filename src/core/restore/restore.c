@@ -11,6 +11,7 @@
 
 #include "access/access.h"
 #include "check/check.h"
+#include "consumer/consumer.h"
 #include "coordinate/coordinate.h"
 #include "kv/kv.h"
 #include "lock/lock.h"
@@ -21,7 +22,6 @@
 #include "restore/restore_priv.h"
 #include "setting/setting.h"
 #include "share/share.h"
-#include "stream/stream.h"
 #include "traffic/traffic.h"
 #include "tree/tree.h"
 
@@ -52,8 +52,8 @@ static const struct {
     {ACCESS_CMD_PUT, access_apply},
     {ACCESS_CMD_SET, access_apply},
     {SHARE_CMD_AGAIN, share_apply},
-    {STREAM_CMD_AGAIN, stream_again_apply},
-    {STREAM_CMD_MESSAGE_AGAIN, stream_again_apply},
+    {STREAM_CMD_AGAIN, consumer_apply},
+    {STREAM_CMD_MESSAGE_AGAIN, consumer_apply},
 };
 
 /* ---- bodies ---------------------------------------------------------------------------------- */

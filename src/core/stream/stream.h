@@ -448,6 +448,5 @@ ERR_CHECKED enum err stream_again_encode(enum table_id table, struct bytes key, 
 /* A live message, after all rows: it changes none, and goes to apply_sink.message. */
 ERR_CHECKED enum err stream_message_again_encode(uint64_t stream, uint64_t sequence,
                                                  struct bytes stored, struct buf *to);
-ERR_CHECKED enum err stream_again_apply(struct apply *a, uint16_t kind, struct bytes body);
 
 #endif

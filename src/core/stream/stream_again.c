@@ -11,7 +11,7 @@
  *   ranges
  *
  * What was put aside is garbage. Rows of shelves, generations and streams that were garbage in the
- * backup are passed by. Those of consumers are taken as they are.
+ * backup are passed by. Those of consumers go to the hook.
  *
  * Bodies, after version u8 = 1:
  *   again:    table u8 | key blob | value
@@ -216,6 +216,15 @@ static enum err own_row_again(struct stream_open *open, struct bytes key, struct
                : ERR_OK;
 }
 
+enum err stream_consumer_garbage(struct stream_open *open, uint8_t letter)
+{
+    uint8_t prefix[ID_BYTES + 1];
+    put_u64_be(prefix, open->row.stream.id);
+    prefix[ID_BYTES] = letter;
+    return stream_garbage_add(open->work->a->txn, TABLE_CONSUMERS,
+                              bytes_of(prefix, sizeof(prefix)));
+}
+
 static enum err data_row_again(struct stream_work *work, unsigned table, struct bytes key,
                                struct bytes value)
 {
@@ -239,10 +248,11 @@ static enum err data_row_again(struct stream_work *work, unsigned table, struct 
         return err == ERR_NOT_FOUND ? ERR_OK : err;
     }
     return is_own ? own_row_again(open, key, value)
-                  : table_put(work->a->txn, TABLE_CONSUMERS, key, value);
+                  : work->hooks->again(work->self, open, key, value);
 }
 
-static enum err row_again(struct apply *a, struct reader *r)
+static enum err row_again(struct apply *a, struct reader *r, const struct stream_hooks *hooks,
+                          void *self)
 {
     unsigned table = read_u8(r);
     struct bytes key = read_blob(r, TABLE_KEY_MAX);
@@ -257,7 +267,7 @@ static enum err row_again(struct apply *a, struct reader *r)
         return stream_highest_again(a->txn, value);
     }
     struct stream_work work;
-    stream_work_begin(&work, a);
+    stream_work_begin(&work, a, hooks, self);
     return stream_work_end(&work, data_row_again(&work, table, key, value));
 }
 
@@ -282,18 +292,14 @@ static enum err message_again(struct apply *a, struct reader *r)
     return ERR_OK;
 }
 
-enum err stream_again_apply(struct apply *a, uint16_t kind, struct bytes body)
+enum err stream_again_apply(struct apply *a, uint16_t kind, struct reader *r,
+                            const struct stream_hooks *hooks, void *self)
 {
-    struct reader r;
-    enum err err = apply_body_open(body, &r);
-    if (err != ERR_OK) {
-        return err;
-    }
     if (!a->txn->other) {
         return apply_refuse(a, ERR_BAD_INPUT, "rows of streams are taken in a restore only");
     }
     bool is_row = kind == STREAM_CMD_AGAIN;
-    err = is_row ? row_again(a, &r) : message_again(a, &r);
+    enum err err = is_row ? row_again(a, r, hooks, self) : message_again(a, r);
     return err != ERR_BAD_INPUT ? err
                                 : apply_refuse(a, err,
                                                is_row ? "a row of a stream does not fit the others"

@@ -187,7 +187,7 @@ struct bytes stream_filter_stem(struct bytes filter);
 /* Whether the filter is known to match every message that the stream has. */
 bool stream_is_covered(const struct stream *stream, struct bytes filter);
 
-/* ---- stream_batch.c, stream_directory.c ------------------------------------------------------ */
+/* ---- stream_batch.c, stream_directory.c, stream_again.c -------------------------------------- */
 
 void stream_result_write(struct writer *w, const struct stream_result *result);
 bool stream_publish_decode(struct bytes body, struct stream_publish *ret_publish,
@@ -209,6 +209,9 @@ ERR_CHECKED enum err stream_directory_apply(struct apply *a, uint16_t kind, stru
 /* These two rows of a backup. ERR_BAD_INPUT: the directory cannot have such a one. */
 ERR_CHECKED enum err stream_entry_again(struct apply *a, struct bytes value);
 ERR_CHECKED enum err stream_highest_again(struct table_txn *txn, struct bytes value);
+
+ERR_CHECKED enum err stream_again_apply(struct apply *a, uint16_t kind, struct reader *r,
+                                        const struct stream_hooks *hooks, void *self);
 
 /* ---- stream_open.c: rows in memory while an entry lasts -------------------------------------- */
 
@@ -283,7 +286,8 @@ static inline void stream_note(struct stream_open *open, uint8_t change)
 }
 
 /* Of stream_work.c. Unless err is one, what has changed is written. */
-void stream_work_begin(struct stream_work *work, struct apply *a);
+void stream_work_begin(struct stream_work *work, struct apply *a, const struct stream_hooks *hooks,
+                       void *self);
 ERR_CHECKED enum err stream_work_end(struct stream_work *work, enum err err);
 
 /* ERR_NOT_FOUND. */

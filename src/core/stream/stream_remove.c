@@ -258,10 +258,6 @@ enum err stream_is_needed(struct stream_open *open, uint64_t sequence, struct by
                           bool *ret_needed)
 {
     struct stream_work *work = open->work;
-    *ret_needed = false;
-    if (work->hooks == NULL) {
-        return ERR_OK;
-    }
     work->asking = true;
     enum err err = work->hooks->needs(work->self, open, sequence, subject, ret_needed);
     work->asking = false;

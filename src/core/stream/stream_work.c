@@ -76,16 +76,11 @@ static enum err configure_stream(struct stream_work *work, uint64_t id, struct b
     return err == ERR_OK ? stream_catch_up(open) : err;
 }
 
-static enum err finish_consumers(struct stream_work *work)
-{
-    return work->hooks != NULL ? work->hooks->finish(work->self) : ERR_OK;
-}
-
 static enum err discard_stream(struct stream_open *open)
 {
     struct apply *a = open->work->a;
     struct stream_key key;
-    enum err err = finish_consumers(open->work);
+    enum err err = open->work->hooks->finish(open->work->self);
     stream_open_forget(open);
     open->gone = true;
     struct bytes entry = stream_key_own(&key, open->row.stream.id, STREAM_OWN_ENTRY);
@@ -141,10 +136,14 @@ static enum err close_stream(struct stream_open *open)
     return err;
 }
 
-void stream_work_begin(struct stream_work *work, struct apply *a)
+void stream_work_begin(struct stream_work *work, struct apply *a, const struct stream_hooks *hooks,
+                       void *self)
 {
-    *work = (struct stream_work){
-        .a = a, .now_ns = a->time_ms * STREAM_NS_PER_MS, .effort = STREAM_EFFORT};
+    *work = (struct stream_work){.a = a,
+                                 .hooks = hooks,
+                                 .self = self,
+                                 .now_ns = a->time_ms * STREAM_NS_PER_MS,
+                                 .effort = STREAM_EFFORT};
     list_init(&work->opened);
     buf_init(&work->row, TABLE_KEY_MAX);
     buf_init(&work->text, STREAM_TEXT_MAX + STREAM_SUBJECT_MAX);
@@ -206,7 +205,7 @@ static enum err operate_on(struct stream_open *open, const struct operation *o,
     case STREAM_OP_SKIP:
         return stream_skip_apply(open, o->body, result);
     default:
-        return o->op >= STREAM_OP_CONSUMER && work->hooks != NULL
+        return o->op >= STREAM_OP_CONSUMER
                    ? work->hooks->operate(work->self, open, o->op, o->body, result)
                    : stream_refuse_malformed(result);
     }
@@ -243,7 +242,7 @@ static enum err run_batch(struct stream_work *work, struct reader *r)
         stream_result_write(&reply, &result);
     }
     work->a->result->value = work->ops;
-    return reply.err == ERR_OK ? finish_consumers(work) : reply.err;
+    return reply.err == ERR_OK ? work->hooks->finish(work->self) : reply.err;
 }
 
 static enum err apply_batch(struct apply *a, struct reader *r, const struct stream_hooks *hooks,
@@ -253,23 +252,21 @@ static enum err apply_batch(struct apply *a, struct reader *r, const struct stre
         return apply_refuse(a, ERR_BAD_INPUT, "the batch of operations on streams is malformed");
     }
     struct stream_work work;
-    stream_work_begin(&work, a);
-    work.hooks = hooks;
-    work.self = self;
+    stream_work_begin(&work, a, hooks, self);
     return stream_work_end(&work, run_batch(&work, r));
 }
 
 enum err stream_apply(struct apply *a, uint16_t kind, struct bytes body,
                       const struct stream_hooks *hooks, void *self)
 {
-    if (kind == STREAM_CMD_AGAIN || kind == STREAM_CMD_MESSAGE_AGAIN) {
-        return stream_again_apply(a, kind, body);
-    }
     struct reader r;
-    bool known = kind >= STREAM_CMD_CREATE && kind <= STREAM_CMD_BATCH;
+    bool known = kind >= STREAM_CMD_CREATE && kind <= STREAM_CMD_MESSAGE_AGAIN;
     enum err err = known ? apply_body_open(body, &r) : ERR_UNSUPPORTED;
     if (err != ERR_OK) {
         return err;
+    }
+    if (kind >= STREAM_CMD_AGAIN) {
+        return stream_again_apply(a, kind, &r, hooks, self);
     }
     return kind == STREAM_CMD_BATCH ? apply_batch(a, &r, hooks, self)
                                     : stream_directory_apply(a, kind, &r);

@@ -30,9 +30,12 @@ struct stream_hooks {
     /* Rows that were kept in memory are to be written: before a stream is dropped, and last in a
      * batch that has not failed. */
     enum err (*finish)(void *self);
+    /* In a restore: a row of TABLE_CONSUMERS out of the backup, after all of its stream's own. Its
+     * key is longer than an id. ERR_BAD_INPUT refuses the backup. */
+    enum err (*again)(void *self, struct stream_open *open, struct bytes key, struct bytes value);
 };
 
-/* All kinds of the family. Without hooks (NULL) there are no consumers. */
+/* All kinds of the family. */
 ERR_CHECKED enum err stream_apply(struct apply *a, uint16_t kind, struct bytes body,
                                   const struct stream_hooks *hooks, void *self);
 
@@ -66,5 +69,8 @@ ERR_CHECKED enum err stream_release(struct stream_open *open, uint64_t sequence)
  * go unless they are needed, as far as this entry gets and then by ticks. For a consumer that is
  * deleted, whose filters change, or that acknowledges all up to a sequence. */
 ERR_CHECKED enum err stream_review(struct stream_open *open, uint64_t from, uint64_t to);
+/* For `again`: rows of TABLE_CONSUMERS with this byte behind the stream's id are deleted by ticks,
+ * once the restore is done. */
+ERR_CHECKED enum err stream_consumer_garbage(struct stream_open *open, uint8_t letter);
 
 #endif

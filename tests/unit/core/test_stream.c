@@ -2,6 +2,7 @@
  * takes more than one entry, copies, restores, and the bytes. */
 #include "stream/stream.h"
 
+#include "consumer/consumer.h"
 #include "restore/restore.h"
 #include "restore/restore_rows.h"
 #include "stream_test.h"
@@ -552,6 +553,57 @@ static void a_backup_that_lacks_a_row_is_refused_or_makes_sound_streams(void **s
     assert_int_equal(refused, 4); /* the stream's row, and the names of its three subjects */
 }
 
+static struct consumer_result consume(struct world *w, struct consumer_op op)
+{
+    struct stream_batch batch;
+    struct consumer_result result = {.verdict = CONSUMER_NOT_FOUND};
+    op.name = str("c");
+    stream_batch_init(&batch);
+    assert_int_equal(consumer_write(&batch, ID, &op), ERR_OK);
+    struct stream_result got = stream_test_one(w, &batch);
+    assert_true(got.error != 0 || consumer_result_decode(got.more, &result) == ERR_OK);
+    return result;
+}
+
+static void consumers_come_back_whole_or_not_at_all(void **state)
+{
+    const struct consumer_config config = {.name = str("c"),
+                                           .filters = str("s.0"),
+                                           .is_durable = true,
+                                           .acks = CONSUMER_ACKS_EXPLICIT,
+                                           .ack_wait_ns = CLK_S(1),
+                                           .max_waiting = 1};
+    const struct consumer_op deliver = {.kind = CONSUMER_OP_DELIVER, .count = 200};
+    struct world *from = *state;
+    size_t refused = 0;
+    stream_test_configure(from, ID, (struct stream_config){.retention = STREAM_INTEREST});
+    (void)consume(from, (struct consumer_op){.kind = CONSUMER_OP_PUT, .config = &config});
+    stream_test_fill(from, ID, 300, 1);
+    (void)consume(from, deliver);
+    (void)consume(from, (struct consumer_op){.kind = CONSUMER_OP_ACK, .seq = 2});
+    size_t before = 1 + stream_test_rows(from, TABLE_STREAM_PARTS);
+    size_t count = stream_test_rows(from, TABLE_CONSUMERS);
+    for (size_t without = before + 1; without <= before + count + 1; without++) {
+        struct world *w = world_new();
+        struct restore_rows rows;
+        rows_of(from, &rows, without);
+        refused += restore(w, &rows) ? 0 : 1;
+        (void)stream_test_settle(w);
+        w->time_ms += 2000;
+        struct consumer_result result = consume(w, deliver);
+        struct consumer_delivery got = {0};
+        for (uint64_t seq = 1; without > before + count && seq <= 201; seq += seq == 1 ? 2 : 1) {
+            assert_true(consumer_result_next(&result, &got));
+            assert_true(got.seq == seq && got.deliveries == (seq <= 200 ? 2 : 1));
+        }
+        assert_true(without <= before + count || stream_test_rows(w, TABLE_CONSUMERS) == count);
+        (void)publish_with(w, "", "");
+        (void)consume(w, (struct consumer_op){.kind = CONSUMER_OP_DELETE});
+        world_free(w);
+    }
+    assert_int_equal(refused, 2); /* its state, and its configuration */
+}
+
 /* ---- bytes ----------------------------------------------------------------------------------- */
 
 static void batches_replies_and_rows_have_golden_bytes(void **state)
@@ -596,6 +648,7 @@ int main(void)
         WORLD_TEST(a_message_that_is_moved_is_in_one_stream),
         WORLD_TEST(a_restore_brings_streams_with_their_messages),
         WORLD_TEST(a_backup_that_lacks_a_row_is_refused_or_makes_sound_streams),
+        WORLD_TEST(consumers_come_back_whole_or_not_at_all),
         WORLD_TEST(batches_replies_and_rows_have_golden_bytes),
     };
     return cmocka_run_group_tests(tests, NULL, NULL);

@@ -1,0 +1,184 @@
+/* Consumers: the rows of a backup become a state again.
+ *
+ * Place: core/consumer; the hook `again` of core/stream. Rows come in the order of their keys. A
+ * state is put aside until its configuration comes; the count and the index of filters are made
+ * anew, and pending messages are appended anew. So no backup makes rows that do not fit each other.
+ *
+ *   'a' name    the state
+ *   'b' id be   the highest pending sequence u64 | name */
+#include "consumer/consumer_priv.h"
+
+enum {
+    ASIDE_STATE = 'a',
+    ASIDE_NAME = 'b',
+    ID_BYTES = sizeof(uint64_t)
+};
+
+#define POSITION_MAX (UINT64_C(1) << 63)
+
+static struct bytes key_by_id(struct consumer_key *key, const struct consumer *consumer)
+{
+    uint8_t id[ID_BYTES];
+    put_u64_be(id, consumer->id);
+    return consumer_key_of(key, consumer->stream, ASIDE_NAME, bytes_of(id, sizeof(id)));
+}
+
+static enum err note_highest(struct apply *a, const struct consumer *consumer, struct bytes name,
+                             uint64_t highest)
+{
+    struct consumer_key key;
+    buf_clear(a->record);
+    struct writer w = writer_of(a->record);
+    write_u64(&w, highest);
+    write_raw(&w, name);
+    return w.err == ERR_OK
+               ? table_put(a->txn, TABLE_CONSUMERS, key_by_id(&key, consumer), buf_bytes(a->record))
+               : w.err;
+}
+
+static enum err raise_totals(struct apply *a, uint64_t stream, uint64_t more, uint64_t id)
+{
+    struct consumer_totals totals = {0};
+    enum err err = id < POSITION_MAX ? consumer_totals_get(a->txn, stream, &totals) : ERR_CORRUPT;
+    totals.count += more;
+    totals.last_id = id > totals.last_id ? id : totals.last_id;
+    return err == ERR_OK ? consumer_totals_put(a, stream, &totals) : err;
+}
+
+/* ERR_EXISTS: there is such a row. */
+static enum err be_new(struct table_txn *txn, struct bytes key)
+{
+    struct bytes row;
+    enum err err = table_get(txn, TABLE_CONSUMERS, key, &row);
+    return err == ERR_OK ? ERR_EXISTS : (err == ERR_NOT_FOUND ? ERR_OK : err);
+}
+
+static enum err take_state_back(struct apply *a, struct bytes name, struct consumer *consumer)
+{
+    struct consumer_key key;
+    struct bytes row = {0};
+    uint64_t stream = consumer->stream;
+    enum err err =
+        table_get(a->txn, TABLE_CONSUMERS, consumer_key_of(&key, stream, ASIDE_STATE, name), &row);
+    buf_clear(a->record);
+    err = err == ERR_OK ? buf_append(a->record, row) : err;
+    struct bytes place = consumer_key_of(&key, stream, CONSUMER_ROW_STATE, name);
+    err = err == ERR_OK ? be_new(a->txn, place) : err;
+    err = err == ERR_OK ? table_put(a->txn, TABLE_CONSUMERS, place, buf_bytes(a->record)) : err;
+    err = err == ERR_OK ? consumer_state_get(a->txn, stream, name, consumer) : err;
+    return err == ERR_OK ? be_new(a->txn, key_by_id(&key, consumer)) : err;
+}
+
+static enum err consumer_made_again(struct apply *a, struct stream_open *open, struct bytes key,
+                                    struct bytes config_row)
+{
+    struct consumer consumer = {.stream = stream_state(open)->id};
+    struct bytes name = bytes_from(key, CONSUMER_KEY_HEAD);
+    enum err err = take_state_back(a, name, &consumer);
+    if (err != ERR_OK) {
+        return err;
+    }
+    if (config_row.len > CONSUMER_CONFIG_MAX ||
+        !consumer_config_read(config_row, &consumer.config) ||
+        !consumer_config_is_valid(&consumer.config) || !bytes_eq(consumer.config.name, name) ||
+        consumer.delivered.seq >= POSITION_MAX) {
+        return ERR_CORRUPT;
+    }
+    err = table_put(a->txn, TABLE_CONSUMERS, key, config_row);
+    if (err == ERR_OK && stream_rules(open)->retention != STREAM_LIMITS) {
+        err = consumer_index_add(a, &consumer);
+    }
+    err = err == ERR_OK ? raise_totals(a, consumer.stream, 1, consumer.id) : err;
+    return err == ERR_OK ? note_highest(a, &consumer, name, 0) : err;
+}
+
+static enum err append_again(struct apply *a, const struct consumer *consumer,
+                             const struct consumer_page *old, uint64_t *highest)
+{
+    struct consumer_page page = {.top = 0};
+    enum err err = ERR_OK;
+    for (uint32_t i = 0; i < old->count && err == ERR_OK; i++) {
+        const struct consumer_entry *entry = &old->entries[i];
+        bool fits = entry->seq > *highest && entry->seq <= consumer->delivered.seq &&
+                    entry->state != CONSUMER_ENDED;
+        *highest = entry->seq;
+        err = fits ? consumer_page_append(a, consumer, &page, entry) : ERR_CORRUPT;
+    }
+    return err == ERR_OK ? consumer_page_store(a, consumer, &page) : err;
+}
+
+static enum err page_again(struct apply *a, uint64_t stream, struct bytes key, struct bytes value)
+{
+    struct consumer consumer = {.stream = stream};
+    struct consumer_head head;
+    struct consumer_page old;
+    struct consumer_key room;
+    struct bytes noted = {0};
+    enum err err = consumer_head_read(key, value, &head);
+    err = err == ERR_OK ? consumer_page_read(&head, &old) : err;
+    if (err != ERR_OK) {
+        return err;
+    }
+    consumer.id = get_u64_be(key.data + CONSUMER_KEY_HEAD);
+    err = table_get(a->txn, TABLE_CONSUMERS, key_by_id(&room, &consumer), &noted);
+    if (err != ERR_OK) {
+        return err;
+    }
+    uint64_t highest = get_u64(noted.data);
+    struct bytes name =
+        bytes_from(consumer_key_of(&room, stream, ASIDE_STATE, bytes_from(noted, ID_BYTES)),
+                   CONSUMER_KEY_HEAD);
+    err = consumer_state_get(a->txn, stream, name, &consumer);
+    err = err == ERR_OK ? append_again(a, &consumer, &old, &highest) : err;
+    return err == ERR_OK ? note_highest(a, &consumer, name, highest) : err;
+}
+
+static enum err put_state_aside(struct apply *a, struct stream_open *open, struct bytes name,
+                                struct bytes value)
+{
+    struct consumer_key key;
+    uint64_t stream = stream_state(open)->id;
+    enum err err = stream_consumer_garbage(open, ASIDE_STATE);
+    err = err == ERR_OK ? stream_consumer_garbage(open, ASIDE_NAME) : err;
+    return err == ERR_OK ? table_put(a->txn, TABLE_CONSUMERS,
+                                     consumer_key_of(&key, stream, ASIDE_STATE, name), value)
+                         : err;
+}
+
+static enum err totals_again(struct apply *a, uint64_t stream, struct bytes value)
+{
+    struct consumer_totals totals;
+    return consumer_totals_read(value, &totals) ? raise_totals(a, stream, 0, totals.last_id)
+                                                : ERR_CORRUPT;
+}
+
+static enum err consumer_row_again(struct apply *a, struct stream_open *open, struct bytes key,
+                                   struct bytes value)
+{
+    switch (key.data[CONSUMER_KEY_HEAD - 1]) {
+    case CONSUMER_ROW_STATE:
+        return put_state_aside(a, open, bytes_from(key, CONSUMER_KEY_HEAD), value);
+    case CONSUMER_ROW_CONFIG:
+        return consumer_made_again(a, open, key, value);
+    case CONSUMER_ROW_TOTALS:
+        return totals_again(a, stream_state(open)->id, value);
+    case CONSUMER_ROW_PAGE:
+        return page_again(a, stream_state(open)->id, key, value);
+    case CONSUMER_ROW_FILTER:
+    case ASIDE_STATE:
+    case ASIDE_NAME:
+        return ERR_OK;
+    default:
+        return ERR_CORRUPT;
+    }
+}
+
+enum err consumer_again(void *self, struct stream_open *open, struct bytes key, struct bytes value)
+{
+    const struct consumer_work *work = self;
+    enum err err = key.len <= CONSUMER_KEY_HEAD + CONSUMER_NAME_MAX
+                       ? consumer_row_again(work->a, open, key, value)
+                       : ERR_CORRUPT;
+    /* All that is read here has come from the backup. */
+    return err == ERR_CORRUPT || err == ERR_NOT_FOUND || err == ERR_EXISTS ? ERR_BAD_INPUT : err;
+}
