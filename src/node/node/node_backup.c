@@ -27,6 +27,9 @@ enum {
 
 #define IDLE_NS CLK_S(120)
 #define REST_NS CLK_S(30)
+/* A piece waits for a message that is being fetched; less long than another node for the piece. */
+#define MEND_NS  (NODE_ASK_TIME * 3 / 4)
+#define AGAIN_NS CLK_MS(50)
 
 struct node_backup_job {
     struct job job;
@@ -173,6 +176,16 @@ static void wait_for_file(struct node_backup_job *self)
     self->waits = true;
 }
 
+static void on_mend_pause(struct loop_timer *timer)
+{
+    struct node_backup_job *self = CONTAINER_OF(timer, struct node_backup_job, rest);
+    if (self->canceled || self->node->core.stopping) {
+        backup_free(self);
+    } else {
+        run(self);
+    }
+}
+
 static void done(struct job *job)
 {
     struct node_backup_job *self = CONTAINER_OF(job, struct node_backup_job, job);
@@ -182,6 +195,10 @@ static void done(struct job *job)
         backup_free(self);
     } else if (self->err == ERR_NOT_FOUND && self->source == NULL) {
         wait_for_file(self);
+    } else if (self->err == ERR_INCOMPLETE && loop_now(node->core.loop) - self->asked < MEND_NS) {
+        self->running = true;
+        loop_timer_set(node->core.loop, &self->rest, loop_now(node->core.loop) + AGAIN_NS,
+                       on_mend_pause);
     } else if (self->err != ERR_OK) {
         fail(self, self->err);
     } else {

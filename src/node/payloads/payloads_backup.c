@@ -165,7 +165,7 @@ struct payloads_export {
     /* While it reads: */
     struct blocks_key key;
     struct blocks_reader reader;
-    bool lacks;
+    bool lacks; /* the next message */
 };
 
 struct payloads_export *payloads_export_new(struct payloads *payloads, raft_group_id group)
@@ -239,11 +239,14 @@ static bool export_take(struct blocks_reader *reader, size_t at, const struct by
 {
     struct payloads_export *export = CONTAINER_OF(reader, struct payloads_export, reader);
     struct blocks_message message = {0};
-    export->lacks = bytes == NULL;
-    if (export->lacks) {
-        log_event(LOG_MESSAGES_MISSING, "group=%u stream_id=%llu seq=%llu for=backup",
+    if (bytes == NULL && !export->lacks) {
+        log_event(LOG_MESSAGES_MISSING, "group=%u stream_id=%llu seq=%llu all_asked=no for=backup",
                   export->group, (unsigned long long)export->key.stream,
                   (unsigned long long)reader->seqs[at]);
+        payloads_compare(export->payloads, export->group);
+    }
+    export->lacks = bytes == NULL;
+    if (export->lacks) {
         return false;
     }
     (void)list_next(&export->list, &export->place, &message.seq);
@@ -271,10 +274,7 @@ static enum err export_more(struct payloads_export *export)
     enum err err =
         count > 0 ? blocks_read(export->payloads->blocks, &export->key, &export->reader) : ERR_OK;
     export->reader.seqs = NULL;
-    if (export->lacks) {
-        payloads_compare(export->payloads, export->group);
-    }
-    return export->lacks ? ERR_INCOMPLETE : err;
+    return export->lacks && export->records.len == 0 ? ERR_INCOMPLETE : err;
 }
 
 enum err payloads_export_read(struct payloads_export *export, uint8_t *dest, size_t len,
@@ -294,7 +294,7 @@ enum err payloads_export_read(struct payloads_export *export, uint8_t *dest, siz
         done += part;
     }
     *ret_len = done;
-    return err;
+    return err == ERR_INCOMPLETE && done > 0 ? ERR_OK : err;
 }
 
 /* ---- out of one ------------------------------------------------------------------------------ */

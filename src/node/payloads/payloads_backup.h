@@ -26,8 +26,8 @@ void payloads_export_free(struct payloads_export *export);
 ERR_CHECKED enum err payloads_export_choose(struct payloads_export *export,
                                             struct snapshot_dir *dir, const char *name,
                                             bool *ret_any);
-/* The next bytes; fewer than len only at the end. ERR_INCOMPLETE: this replica lacks a message, and
- * fetches it if it can. ERR_FULL, ERR_DENIED. */
+/* The next bytes; none at the end. ERR_INCOMPLETE: this replica lacks the next message and fetches
+ * it if it can: again in a moment. ERR_FULL, ERR_DENIED. */
 ERR_CHECKED enum err payloads_export_read(struct payloads_export *export, uint8_t *dest, size_t len,
                                           size_t *ret_len);
 
