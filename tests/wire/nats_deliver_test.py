@@ -510,14 +510,17 @@ def a_stream_keeps_advisories(s):
 # ---- homes ----
 
 def goes_on_after(s, fault):
-    """The pull keeps its rest, no more and no less; the push goes on; a cursor shows where it begins again."""
+    """The pull keeps its rest, no more and no less; the push goes on; a cursor shows where it begins again; a key that is out stays so."""
     s.link.send(f"SUB {s.inbox}.push push\r\nSUB {s.inbox}.cursor cursor\r\n")
     s.consumer(ack_wait=600 * S)
     s.consumer("push", deliver_subject=f"{s.inbox}.push", ack_wait=600 * S)
     s.cursor("cursor", deliver_subject=f"{s.inbox}.cursor")
+    s.link.send(f"SUB {s.inbox}.keys keys\r\n")
+    s.consumer("keys", deliver_subject=f"{s.inbox}.keys", ack_wait=600 * S, metadata={"key_shared": "2"})
     s.pull("3")
     s.put("1")
     same([said(s.next(sid)) for sid in ("in", "push", "cursor")], ["1"] * 3)
+    first_of_key = s.next("keys")
     fault()
     for text in "234":
         rig.wait_until("it is stored", lambda text=text: b"seq" in s.link.request(f"{s.name}.a", text, {"Nats-Msg-Id": text}).data)
@@ -525,6 +528,11 @@ def goes_on_after(s, fault):
     while said(msg := s.next("cursor")) != "4":
         same(numbers(msg)[2], int(said(msg)))
     s.until(num_waiting=0, num_pending=1)
+    s.put("5", to="b")
+    same(numbers(s.next("keys"))[:3], (1, 5, 2))
+    s.until("keys", num_ack_pending=2, num_pending=3)
+    s.answer(first_of_key, "+ACK")
+    same(numbers(s.next("keys"))[:3], (1, 2, 3))
 
 
 @ours

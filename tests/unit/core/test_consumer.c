@@ -1,5 +1,6 @@
 /* core/consumer: its rules one by one, and what it costs. Random stories: test_consumer_model.c. */
 #include "consumer_rig.h"
+#include "rnd/rnd.h"
 
 #include <stdio.h>
 
@@ -314,6 +315,64 @@ static void operations_cut_short_or_unknown_are_refused(void **state)
     stream_batch_done(&whole);
 }
 
+static uint64_t odd_number(struct rnd *rnd)
+{
+    static const uint64_t odd[] = {0, 1, INT64_MAX, UINT64_MAX, UINT64_MAX - 1, UINT32_MAX};
+    return rnd_below(rnd, 3) == 0 ? odd[rnd_below(rnd, 6)] : rnd_below(rnd, 40);
+}
+
+static void add_odd_operation(struct rig *r, struct rnd *rnd)
+{
+    struct consumer_config config = worker("c", rnd_below(rnd, 2) == 0 ? "" : "s.* s.a");
+    config.start = (enum consumer_start)rnd_below(rnd, 6);
+    config.acks = rnd_below(rnd, 2) == 0 ? config.acks : (enum consumer_acks)rnd_below(rnd, 2);
+    config.dead = (enum consumer_dead)rnd_below(rnd, 2);
+    config.start_seq = odd_number(rnd);
+    config.start_time_ns = odd_number(rnd);
+    config.ack_wait_ns = odd_number(rnd);
+    config.max_deliver = odd_number(rnd);
+    config.max_ack_pending = odd_number(rnd);
+    config.key_tokens = rnd_below(rnd, 2) * odd_number(rnd);
+    struct consumer_op op = {
+        .name = NAME, .config = &config, .letter.subject = BYTES_LITERAL("s.a")};
+    op.kind = (enum consumer_op_kind)rnd_range(rnd, CONSUMER_OP_PUT, CONSUMER_OP_MOVE);
+    op.kind =
+        op.kind == CONSUMER_OP_DELETE && rnd_below(rnd, 8) > 0 ? CONSUMER_OP_DELIVER : op.kind;
+    op.seq = odd_number(rnd);
+    op.consumer_seq = rnd_below(rnd, 2) * odd_number(rnd);
+    op.delay_ms = odd_number(rnd);
+    op.count = (uint32_t)rnd_below(rnd, 20);
+    op.bytes = rnd_below(rnd, 2) * odd_number(rnd);
+    op.letter.stream = rnd_below(rnd, 3);
+    size_t body_at = r->batch.body.len + 7;
+    rig_add(r, &op);
+    if (rnd_below(rnd, 8) == 0) {
+        r->batch.body.data[rnd_range(rnd, body_at, r->batch.body.len - 1)] = (uint8_t)rnd_u64(rnd);
+    }
+}
+
+static void no_operation_however_odd_stops_the_node(void **state)
+{
+    (void)state;
+    for (uint64_t seed = 0; seed < 150; seed++) {
+        struct rig *r = rig_new();
+        struct rnd rnd;
+        rnd_init(&rnd, seed);
+        rig_stream(r, RIG_STREAM,
+                   (struct stream_config){.retention = (enum stream_retention)(seed % 3),
+                                          .max_messages = seed % 2 * 9});
+        for (int entry = 0; entry < 40; entry++) {
+            rig_publish(r, entry % 2 == 0 ? "s.a" : "s.b", 1);
+            for (int i = 0; i < 8; i++) {
+                add_odd_operation(r, &rnd);
+            }
+            rig_run(r);
+            r->now_ms++;
+        }
+        rig_free(r);
+    }
+}
+
 static void ten_thousand_consumers_cost_a_publish_no_more_than_one(void **state)
 {
     struct rig *r = *state;
@@ -405,6 +464,7 @@ int main(void)
         RIG_TEST(a_place_can_be_given_until_the_first_delivery),
         RIG_TEST(nothing_is_left_of_deleted_consumers_and_streams),
         RIG_TEST(operations_cut_short_or_unknown_are_refused),
+        cmocka_unit_test(no_operation_however_odd_stops_the_node),
         RIG_TEST(ten_thousand_consumers_cost_a_publish_no_more_than_one),
         RIG_TEST(a_consumer_with_few_subjects_does_not_pass_over_the_others),
         RIG_TEST(a_batch_writes_each_row_once),
