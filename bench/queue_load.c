@@ -108,7 +108,8 @@ static void open_link(enum role role, const char *port)
     char filter[32];
     (void)snprintf(filter, sizeof(filter), "_INBOX.%02zu.*", number);
     enum err err = buf_printf(&link->out,
-                              "CONNECT {\"verbose\":false,\"headers\":true,\"no_responders\":true}"
+                              "CONNECT {\"verbose\":false,\"pedantic\":false,"
+                              "\"headers\":true,\"no_responders\":true}"
                               "\r\nSUB %s 1\r\nPING\r\n",
                               role == SUBSCRIBER || role == RESPONDER ? "load" : filter);
     insist(err == ERR_OK, "no room");

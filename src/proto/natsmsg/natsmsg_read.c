@@ -9,19 +9,24 @@ enum {
 struct verb {
     char name[8];
     uint8_t len;
-    enum natsmsg_verb verb;
-    bool has_headers;
-    bool needs_blank;
+    bool needs_space;
+    struct natsmsg_op blank;
 };
 
 /* The most frequent first. */
 static const struct verb VERBS[] = {
-    {"pub", 3, NATSMSG_PUB, false, true},    {"hpub", 4, NATSMSG_PUB, true, true},
-    {"msg", 3, NATSMSG_MSG, false, true},    {"hmsg", 4, NATSMSG_MSG, true, true},
-    {"sub", 3, NATSMSG_SUB, false, true},    {"unsub", 5, NATSMSG_UNSUB, false, true},
-    {"ping", 4, NATSMSG_PING, false, false}, {"pong", 4, NATSMSG_PONG, false, false},
-    {"+ok", 3, NATSMSG_OK, false, false},    {"-err", 4, NATSMSG_ERR, false, true},
-    {"info", 4, NATSMSG_INFO, false, false}, {"connect", 7, NATSMSG_CONNECT, false, false},
+    {"pub", 3, true, {.verb = NATSMSG_PUB}},
+    {"hpub", 4, true, {.verb = NATSMSG_PUB, .has_headers = true}},
+    {"msg", 3, true, {.verb = NATSMSG_MSG}},
+    {"hmsg", 4, true, {.verb = NATSMSG_MSG, .has_headers = true}},
+    {"sub", 3, true, {.verb = NATSMSG_SUB}},
+    {"unsub", 5, true, {.verb = NATSMSG_UNSUB}},
+    {"ping", 4, false, {.verb = NATSMSG_PING}},
+    {"pong", 4, false, {.verb = NATSMSG_PONG}},
+    {"+ok", 3, false, {.verb = NATSMSG_OK}},
+    {"-err", 4, true, {.verb = NATSMSG_ERR}},
+    {"info", 4, false, {.verb = NATSMSG_INFO}},
+    {"connect", 7, false, {.verb = NATSMSG_CONNECT}},
 };
 
 struct line {
@@ -47,7 +52,7 @@ static enum natsmsg_result match_verb(struct bytes input, const struct verb *ver
             return NATSMSG_UNKNOWN;
         }
     }
-    if (!verb->needs_blank) {
+    if (!verb->needs_space) {
         return NATSMSG_WHOLE;
     }
     if (input.len == verb->len) {
@@ -221,15 +226,10 @@ enum natsmsg_result natsmsg_parse(struct bytes input, const struct natsmsg_limit
     if (!split_line(at, input.data + (input.len < most ? input.len : most), &line)) {
         return input.len < most ? NATSMSG_MORE : NATSMSG_LONG_LINE;
     }
-    const struct bytes none = {0};
-    /* Field by field: the whole would be cleared by an instruction that is slow to begin. */
-    ret_op->verb = verb->verb;
-    ret_op->has_headers = verb->has_headers;
-    ret_op->subject = ret_op->reply = ret_op->headers = ret_op->data = none;
-    ret_op->queue = ret_op->sid = none;
-    ret_op->max = 0;
+    /* A copy: to clear so much, compilers take an instruction that is slow to begin. */
+    *ret_op = verb->blank;
     size_t line_len = (size_t)(line.end - input.data);
-    if (verb->verb == NATSMSG_PUB || verb->verb == NATSMSG_MSG) {
+    if (verb->blank.verb == NATSMSG_PUB || verb->blank.verb == NATSMSG_MSG) {
         struct bytes rest = bytes_of(line.end, input.len - line_len);
         result = read_message(&line, rest, limits->payload_max, ret_op, ret_size);
     } else {
