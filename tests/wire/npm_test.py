@@ -5,6 +5,7 @@ usage: npm_test.py FOLDER   where to install the client (inside the build direct
 is not installed or npm cannot reach its registry.
 """
 
+import json
 import pathlib
 import shutil
 import subprocess
@@ -21,8 +22,21 @@ def tried(command, folder):
     return any(subprocess.run(command, cwd=folder, stdout=subprocess.DEVNULL, timeout=120).returncode == 0 for _ in range(3))
 
 
-def install(folder, program):
-    """Puts a program and the clients' libraries there. Returns "" or why that cannot be done here."""
+def keep_only(folder, package):
+    """What the lock has beyond the one package and its needs is not installed: that takes seconds of CPU."""
+    project, lock = (json.loads((folder / name).read_text()) for name in FILES[:2])
+    project["devDependencies"] = lock["packages"][""]["devDependencies"] = {package: project["devDependencies"][package]}
+    known, needed = lock["packages"], [""]
+    for path in needed:
+        for name in known[path].get("dependencies" if path else "devDependencies", {}):
+            needed.append(own if (own := f"{path}/node_modules/{name}") in known else f"node_modules/{name}")
+    lock["packages"] = {path: known[path] for path in needed}
+    for name, content in zip(FILES, (project, lock)):
+        (folder / name).write_text(json.dumps(content))
+
+
+def install(folder, program, only=None):
+    """Puts a program and the clients' libraries there, or `only` one. Returns "" or why that cannot be done here."""
     if shutil.which("node") is None or shutil.which("npm") is None:
         return "node or npm is not installed"
     folder.mkdir(parents=True, exist_ok=True)
@@ -31,6 +45,8 @@ def install(folder, program):
         return "npm does not reach its registry"
     for name in (*FILES, program):
         shutil.copy(SOURCE / name, folder / name)
+    if only:
+        keep_only(folder, only)
     installed = tried(["npm", "ci", "--no-audit", "--no-fund", "--ignore-scripts"], folder)
     assert installed, "npm ci failed three times"
     return ""

@@ -37,7 +37,7 @@ def recipe(name, program, session):
     return case
 
 
-if TROUBLE := npm_test.install(FOLDER, "cases.js"):
+if TROUBLE := npm_test.install(FOLDER, "cases.js", only="nats"):
     sys.exit(rig.skip_all(TROUBLE))
 RECIPES = [recipe(*found) for found in re.findall(r"```js\n// (\w+)\.mjs\n(.*?)```\n\n```\n(.*?)```", PAGE, re.S)]
 rig.check(len(RECIPES) == PAGE.count("```js") - 1, "each recipe has its session")
