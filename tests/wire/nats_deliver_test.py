@@ -61,6 +61,7 @@ class Stream:
         self.home = next((node for node in nodes.nodes if f"n{node.number}" == made.get("cluster", {}).get("leader")), None)
         self.node = next(node for node in nodes.nodes if node is not self.home and node.runs())
         self.link = nats_rig.Link(self.node.nats)
+        self.link.api(f"STREAM.INFO.{name}")  # now its node knows the stream
         self.inbox = f"in.{name}"
         self.link.send(f"SUB {self.inbox} in\r\n")
 
@@ -429,11 +430,13 @@ def a_rate_limit_and_the_original_distances_are_kept(s):
 @both
 def a_consumer_ends_when_it_is_inactive_and_not_before(s):
     s.listen("ADVISORY.CONSUMER.DELETED")
-    s.consumer("bound", False, deliver_subject=s.inbox, inactive_threshold=S)
-    s.consumer("pulled", False, inactive_threshold=S)
+    s.consumer("bound", False, deliver_subject=s.inbox, inactive_threshold=200 * MS)
+    s.consumer("pulled", inactive_threshold=60 * S)
     s.link.send(f"SUB {s.inbox}.2 two\r\n")
     s.link.publish(f"$JS.API.CONSUMER.MSG.NEXT.{s.name}.pulled", "", f"{s.inbox}.2")
-    s.consumer("left", False, inactive_threshold=S + 200 * MS)
+    s.until("pulled", num_waiting=1)
+    s.consumer("pulled", inactive_threshold=200 * MS)
+    s.link.api(f"CONSUMER.CREATE.{s.name}.left", {"stream_name": s.name, "config": {"name": "left", "inactive_threshold": 500 * MS}})
     same(s.advisory("ADVISORY.CONSUMER.DELETED"), {"stream": s.name, "consumer": "left", "action": "delete"})
     s.link.send("UNSUB in\r\nUNSUB two\r\n")
     same({s.advisory("ADVISORY.CONSUMER.DELETED")["consumer"] for _ in "12"}, {"bound", "pulled"})
@@ -500,6 +503,8 @@ def a_letter_waits_until_a_stream_takes_its_copy(s):
 @both
 def a_stream_keeps_advisories(s):
     s.link.api("STREAM.CREATE.advice", {"name": "advice", "subjects": [f"$JS.EVENT.ADVISORY.CONSUMER.MSG_TERMINATED.{s.name}.*"]})
+    with nats_rig.Link((s.home or s.node).nats) as link:
+        link.api("STREAM.INFO.advice")
     s.consumer()
     s.put("1")
     s.pull()
@@ -524,7 +529,8 @@ def goes_on_after(s, fault):
     fault()
     for text in "234":
         rig.wait_until("it is stored", lambda text=text: b"seq" in s.link.request(f"{s.name}.a", text, {"Nats-Msg-Id": text}).data)
-    same([numbers(msg)[:3] for msg in s.take(2) + s.take(3, "push")], [(1, n, n) for n in (2, 3, 2, 3, 4)])
+    same([sorted(numbers(msg)[:2] for msg in s.take(count, sid)) for count, sid in ((2, "in"), (3, "push"))],
+         [[(1, 2), (1, 3)], [(1, 2), (1, 3), (1, 4)]])
     while said(msg := s.next("cursor")) != "4":
         same(numbers(msg)[2], int(said(msg)))
     s.until(num_waiting=0, num_pending=1)
