@@ -54,10 +54,18 @@ class Clients:
             rig.wait_until(f"more is {word}", lambda: self.process.poll() is not None or len(self.told[word]) > before, PROGRESS_LIMIT_S)
         rig.check(self.process.poll() is None, "the clients have ended")
 
-    def end(self):
+    def reached(self):
+        return {word: max(line[0] for line in self.told[word][:]) for word in ("stored", "got", "read")}
+
+    def end(self, node):
+        """On a busy machine the workers are far behind: they have time while they get on."""
         self.process.stdin.close()
-        self.listener.join(PROGRESS_LIMIT_S)
-        rig.check(self.told["end"], "not all is consumed")
+        while not self.told["end"]:
+            before = self.reached()
+            self.listener.join(PROGRESS_LIMIT_S / 2)
+            if not self.told["end"] and self.reached() == before:
+                with nats_rig.Link(node.nats) as link:
+                    raise rig.Failure(f"not all is consumed: {before}, {link.api('CONSUMER.INFO.ORDERS.work')}")
 
 
 def groups_of(node):
@@ -176,7 +184,7 @@ def run(args):
             nemesis.strike(strokes)
             strokes += 1
         clients.wait_progress()
-        clients.end()
+        clients.end(cluster.nodes[0])
         replicas = [read_replica(node, group) for node in cluster.nodes]
         judge(clients.told, replicas)
     told, faults = clients.told, ", ".join(f"{count} {name}" for name, count in sorted(nemesis.counts.items()))
