@@ -129,10 +129,23 @@ class Side:
             self.links[who].publish(subject, data, f"reply.{self.name}.{who}" if wants_reply and times == 1 else "", headers)
         return self.heard(who)
 
+    def state(self, who, **options):
+        return self.links[who].api(f"STREAM.INFO.{self.name}", options).get("state", {})
+
+    def count_others(self, who, part):
+        state = self.state(who, subjects_filter=part)
+        return state.get("messages", 0) - sum(state.get("subjects", {}).values())
+
     def request(self, who, subject, data, headers):
-        if ".PURGE." in subject and "seq" in data:  # beyond its end the real one has two last sequences afterwards
-            data["seq"] = min(data["seq"], self.links[who].api(f"STREAM.INFO.{self.name}")["state"]["last_seq"])
+        purges = ".PURGE." in subject
+        if purges and "seq" in data:  # beyond its end the real one has two last sequences afterwards, and up to 1 it purges all
+            seq = min(data["seq"], self.state(who).get("last_seq", 0))
+            data["seq"] = seq if seq > 1 else 0
+        part = data["filter"] if purges and "filter" in data else subject if headers.get("Nats-Rollup") == "sub" else None
+        before = part and self.count_others(who, part)
         answer = plain_message(self.links[who].request(subject, data, headers))
+        if part and self.count_others(who, part) != before:
+            answer["others"] = "gone"
         for link in self.links if re.search(r"STREAM\.(CREATE|UPDATE)", subject) else ():
             link.api(f"STREAM.INFO.{self.name}")  # now each node knows its configuration
         if ".CONSUMER.DELETE." in subject:
