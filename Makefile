@@ -6,13 +6,14 @@ STORIES ?= 200
 CONSUL ?= build/consul/bin/consul
 PROGRAMS ?=
 KILLS ?= 20
+GB ?= 10
 MINUTES ?= 10
 MUTANT_MINUTES ?= 2
 DESTDIR ?=
 PREFIX ?= /usr/local
 MESON_BUILD = build/build.ninja
 
-.PHONY: all run test bench bench-raft bench-zookeeper bench-queue nats-stories witness-nats bench-registry bench-consul consul-stories bench-dns witness-dns witness-agent witness-login witness-dubbo bench-failover bench-restart bench-restore bench-waiting bench-removals bench-groups witness sim sim-mutants explore \
+.PHONY: all run test bench bench-raft bench-zookeeper bench-queue nats-stories witness-nats bench-registry bench-consul consul-stories bench-dns witness-dns witness-agent witness-login witness-dubbo bench-failover bench-restart bench-restore bench-blocks bench-waiting bench-removals bench-groups witness sim sim-mutants explore \
 	explore-mutants chaos chaos-gateway chaos-zookeeper chaos-registry chaos-queue chaos-mutants bench-checks install clean format pages gates check-fresh help
 
 all: $(MESON_BUILD)
@@ -52,6 +53,7 @@ help:
 	@echo 'make bench-failover   time to the next write after a fault of the leader, beside etcd and ZooKeeper'
 	@echo 'make bench-restart   a node with 256 MB starts after a clean stop and after kill -9'
 	@echo 'make bench-restore   256 MB are restored into three running nodes'
+	@echo 'make bench-blocks   a stream of GB=10 on three nodes: a replica catches up, kill -9, a purge (needs 3.5 times that on the disk)'
 	@echo 'make bench-waiting   what clients that wait for changes, and readers of large lists, cost the others'
 	@echo 'make bench-checks   what 10,000 HTTP checks every 10 s cost a node, beside a bare loop'
 	@echo 'make bench-removals   what a delete of a million keys, and other large removals, cost a client that writes'
@@ -200,6 +202,10 @@ bench-restart: $(MESON_BUILD)
 bench-restore: $(MESON_BUILD)
 	ninja -C build flotilla
 	python3 bench/restore.py build/flotilla
+
+bench-blocks: $(MESON_BUILD)
+	ninja -C build flotilla bench/queue_load
+	python3 bench/blocks.py build --gb $(GB)
 
 bench-waiting: $(MESON_BUILD)
 	ninja -C build flotilla bench/load

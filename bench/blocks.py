@@ -1,0 +1,134 @@
+#!/usr/bin/env python3
+"""A large stream on three nodes: what it costs the disks, a replica that catches up, kill -9, a backup, a purge.
+
+blocks.py [BUILD] [--gb 10] [--bytes 1024] [--backup]: the third node is down while the stream is filled, so it gets a snapshot and must fetch
+all messages. Latencies are those of one client with 16 publishes in flight to the same stream. Everything is removed at the end.
+"""
+
+import argparse
+import json
+import os
+import pathlib
+import shutil
+import statistics
+import subprocess
+import sys
+import tempfile
+import time
+
+sys.path.insert(0, str(pathlib.Path(__file__).resolve().parent.parent / "tests" / "lib"))
+import nats_rig  # noqa: E402
+import rig  # noqa: E402
+
+LIMIT_S = 1800
+
+
+def api(node, suffix, data=b""):
+    def answered():
+        with nats_rig.Link(node.nats, timeout_s=120) as link:
+            answer = link.api(suffix, data)
+        return answer if answer and "error" not in answer else None
+    return rig.wait_until(f"an answer to {suffix}", answered, LIMIT_S, 0.005)
+
+
+def metric(node, name):
+    return sum(float(line.split()[-1]) for line in rig.ask(node.http, "GET", "/metrics").text().splitlines() if line.startswith(name))
+
+
+def written(node):
+    """By all, to the disk of its directory. What the kernel counts for a process has whole folios, of which a sync writes a few blocks."""
+    disk = node.directory.stat().st_dev
+    stat = pathlib.Path(f"/sys/dev/block/{os.major(disk)}:{os.minor(disk)}/stat")
+    return int(stat.read_text().split()[6]) * 512 if stat.exists() else float("nan")
+
+
+def memory_mb(node):
+    return int(dict(line.split(":") for line in open(f"/proc/{node.process.pid}/status"))["RssAnon"].split()[0]) / 1000
+
+
+def load(asked, node, seconds, in_flight):
+    return json.loads(subprocess.run([asked.build / "bench/queue_load", "stream", str(seconds), str(asked.bytes), "1", str(in_flight), str(node.nats)],
+                                     check=True, capture_output=True).stdout)
+
+
+def latency(asked, node, goes_on):
+    runs = [load(asked, node, 2, 16)]
+    while goes_on(len(runs)):
+        runs.append(load(asked, node, 2, 16))
+    return (f"p99 {statistics.median(run['p99_us'] for run in runs) / 1000:.1f} ms (median of {len(runs)} x 2 s), "
+            f"{statistics.median(run['per_s'] for run in runs):.0f}/s, "
+            f"{sum(run['bad'] for run in runs)} refused")
+
+
+def fill(asked, node):
+    count, before, began = 0, written(node), time.monotonic()
+    while count * asked.bytes < asked.gb * 1e9:
+        count += load(asked, node, 2, 4000)["count"]
+    published = 2 * count * (asked.bytes + len("load"))  # two replicas
+    print(f"filled       {count} messages of {asked.bytes} bytes in {time.monotonic() - began:.0f} s; {(written(node) - before) / published:.2f} bytes written "
+          f"per byte and replica; {memory_mb(node):.0f} MB of private memory", flush=True)
+
+
+def catch_up(asked, first, third):
+    began = time.monotonic()
+    third.start()
+    during = latency(asked, first, lambda _: "messages_fetched" not in third.log() and time.monotonic() - began < LIMIT_S)
+    print(f"caught up    {metric(third, 'flotilla_blocks_fetched') / 1e9:.1f} GB in {time.monotonic() - began:.0f} s; meanwhile {during}")
+    print(f"usual        {latency(asked, first, lambda runs: runs < 10)}", flush=True)
+
+
+def restart(cluster):
+    cluster.kill_all()
+    began = time.monotonic()
+    for node in cluster.nodes:
+        node.start()
+    last = api(cluster.nodes[0], "STREAM.INFO.load")["state"]["last_seq"]
+    for seq in (1, last // 2, last):
+        api(cluster.nodes[0], "STREAM.MSG.GET.load", {"seq": seq})
+    print(f"kill -9      of all three: the first, a middle and the last message are read after {time.monotonic() - began:.1f} s", flush=True)
+
+
+def back_up(cluster):
+    path = cluster.root / "backup.snap"
+    for verb in ("save", "restore"):
+        began = time.monotonic()
+        subprocess.run([cluster.program, "snapshot", verb, path, "--addr", f"127.0.0.1:{cluster.nodes[0].http}", "--timeout", str(LIMIT_S)], check=True,
+                       stdout=subprocess.DEVNULL)
+        print(f"{verb:<12} {path.stat().st_size / 1e9:.1f} GB in {time.monotonic() - began:.0f} s", flush=True)
+    path.unlink()
+
+
+def purge(cluster):
+    began = time.monotonic()
+    purged = api(cluster.nodes[0], "STREAM.PURGE.load")["purged"]
+    answered = time.monotonic() - began
+    rig.wait_until("the files have gone", lambda: not any(any((node.directory / "blocks").glob("*.blk")) for node in cluster.nodes), LIMIT_S, 0.2)
+    print(f"purge        of {purged} messages: answered in {answered * 1000:.0f} ms, their space is back after {time.monotonic() - began:.0f} s")
+
+
+def main():
+    parser = argparse.ArgumentParser(description=__doc__)
+    parser.add_argument("build", nargs="?", default="build", type=lambda text: pathlib.Path(text).resolve())
+    parser.add_argument("--gb", type=float, default=10)
+    parser.add_argument("--bytes", type=int, default=1024)
+    parser.add_argument("--backup", action="store_true", help="also save and restore it: 10 times its size on the disk")
+    asked = parser.parse_args()
+    need = (asked.gb + 2) * (10 if asked.backup else 3.5)
+    if shutil.disk_usage(tempfile.gettempdir()).free < need * 1e9:
+        sys.exit(f"{tempfile.gettempdir()} has not {need:.0f} GB left")
+    with nats_rig.Cluster(asked.build / "flotilla", 3, edges=1) as cluster:
+        cluster.wait_ready()
+        first, _, third = cluster.nodes
+        api(first, "STREAM.CREATE.load", {"name": "load", "num_replicas": 3})
+        third.stop()
+        api(first, "STREAM.INFO.load")
+        fill(asked, first)
+        catch_up(asked, first, third)
+        restart(cluster)
+        if asked.backup:
+            back_up(cluster)
+        purge(cluster)
+
+
+if __name__ == "__main__":
+    main()
