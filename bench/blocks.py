@@ -1,5 +1,5 @@
 #!/usr/bin/env python3
-"""A large stream on three nodes: what it costs the disks, a replica that catches up, kill -9, a backup, a purge.
+"""A large stream on three nodes: what it costs the disks, kill -9, a replica that catches up, a backup, a purge.
 
 blocks.py [BUILD] [--gb 10] [--bytes 1024] [--backup]: the third node is down while the stream is filled, so it gets a snapshot and must fetch
 all messages. Latencies are those of one client with 16 publishes in flight to the same stream. Everything is removed at the end.
@@ -78,14 +78,15 @@ def catch_up(asked, first, third):
 
 
 def restart(cluster):
+    running = [node for node in cluster.nodes if node.runs()]
     cluster.kill_all()
     began = time.monotonic()
-    for node in cluster.nodes:
+    for node in running:
         node.start()
     last = api(cluster.nodes[0], "STREAM.INFO.load")["state"]["last_seq"]
     for seq in (1, last // 2, last):
         api(cluster.nodes[0], "STREAM.MSG.GET.load", {"seq": seq})
-    print(f"kill -9      of all three: the first, a middle and the last message are read after {time.monotonic() - began:.1f} s", flush=True)
+    print(f"kill -9      of both: the first, a middle and the last message are read after {time.monotonic() - began:.1f} s", flush=True)
 
 
 def back_up(cluster):
@@ -123,8 +124,8 @@ def main():
         third.stop()
         api(first, "STREAM.INFO.load")
         fill(asked, first)
-        catch_up(asked, first, third)
         restart(cluster)
+        catch_up(asked, first, third)
         if asked.backup:
             back_up(cluster)
         purge(cluster)
