@@ -195,10 +195,14 @@ def any_node_tells_of_all_streams():
         stored(link, "told", "x")
         link.publish("told", "nobody waits for this one")
         check(link.api("STREAM.INFO.told")["state"]["messages"] == 2, "a request has overtaken a message")
-    listed = api(others[1], "STREAM.LIST", {"subject": "told"})["streams"]
+    listed = wait_until("it is listed", lambda: api(others[1], "STREAM.LIST", {"subject": "told"})["streams"])
     check([row["state"]["messages"] for row in listed] == [2], listed)
-    details = rig.ask(others[1].monitor, "GET", "/jsz?streams=true").json()["account_details"][0]["stream_detail"]
-    check([row["state"]["messages"] for row in details if row["name"] == "told"] == [2], details)
+    api(home, "CONSUMER.DURABLE.CREATE.told.w", {"stream_name": "told", "config": {"durable_name": "w", "ack_policy": "explicit"}})
+    for node in (home, others[1]):
+        def pending(node=node):
+            details = rig.ask(node.monitor, "GET", "/jsz?consumers=true").json()["account_details"][0].get("stream_detail")
+            return [(row["name"], one["name"], one["num_pending"]) for row in details for one in row.get("consumer_detail", [])]
+        wait_until("/jsz has the consumer", lambda: pending() == [("told", "w", 2)])
     wait_until("its depth is a metric", lambda: [metric(node, 'stream_messages{stream="told"}') for node in CLUSTER.nodes].count(2) == 1)
     old = api(home, "STREAM.INFO.told")["cluster"]["leader"]
     check(api(others[0], "STREAM.LEADER.STEPDOWN.told").get("success"), "it does not step down")

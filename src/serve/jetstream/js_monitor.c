@@ -1,7 +1,7 @@
 /* JetStream: /jsz on the monitoring port of NATS, in the shape that its tools and exporters read.
  *
  * Any node tells of all streams of the cluster. ?accounts adds the one account, ?streams (or
- * ?consumers, ?config) its streams. */
+ * ?config) its streams, ?consumers theirs. */
 #include "jetstream/js_survey.h"
 #include "mem/mem.h"
 #include "web/web_route.h"
@@ -25,6 +25,23 @@ static void out_jsz_usage(struct json_out *out, const struct js_survey *survey,
     js_out_api(out, survey->edge);
 }
 
+static void out_jsz_stream(struct json_out *out, const struct js_survey *survey,
+                           const struct js_state *state)
+{
+    const struct js_stream *stream = js_stream_of(survey->edge, state->id);
+    if (stream == NULL || !state->is_known) {
+        return;
+    }
+    json_out_object(out);
+    json_out_field_bytes(out, "name", stream->name);
+    js_out_surveyed(out, stream, state);
+    if (state->list_len > 0) {
+        json_out_key(out, "consumer_detail");
+        json_out_raw(out, bytes_of(survey->lists.data + state->list_at, state->list_len));
+    }
+    json_out_object_end(out);
+}
+
 static void out_jsz_account(struct json_out *out, const struct js_survey *survey,
                             const struct js_totals *totals, bool with_streams)
 {
@@ -38,13 +55,7 @@ static void out_jsz_account(struct json_out *out, const struct js_survey *survey
         json_out_key(out, "stream_detail");
         json_out_array(out);
         for (size_t i = 0; i < survey->count; i++) {
-            const struct js_stream *stream = js_stream_of(survey->edge, survey->states[i].id);
-            if (stream != NULL && survey->states[i].is_known) {
-                json_out_object(out);
-                json_out_field_bytes(out, "name", stream->name);
-                js_out_surveyed(out, stream, &survey->states[i]);
-                json_out_object_end(out);
-            }
+            out_jsz_stream(out, survey, &survey->states[i]);
         }
         json_out_array_end(out);
     }
@@ -103,6 +114,7 @@ static void on_jsz(const struct web_ask *ask)
     jsz->op.for_client_only = true;
     jsz->survey.edge = CONTAINER_OF(ask->door, struct js_edge, monitor);
     jsz->survey.done = answer_jsz;
+    jsz->survey.with_consumers = web_flag(ask, "consumers");
     js_survey_all(&jsz->survey);
     if (js_survey_start(&jsz->survey)) {
         web_op_begin(&jsz->op);

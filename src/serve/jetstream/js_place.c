@@ -2,7 +2,8 @@
  *
  * A group has one size for all of its streams. Of those with the right one, the one with the fewest
  * streams is taken. A group without streams is given another size when there is none, or fewer than
- * nodes and each has a stream; when all have streams, one more is made. */
+ * nodes and each has a stream. That is the last of two at least, as a stream of the usual size may
+ * be on its way to the first; else one more is made. */
 #include "jetstream/js_hold.h"
 #include "jetstream/js_streams.h"
 #include "setting/setting.h"
@@ -14,7 +15,8 @@ struct placing_stream {
     uint32_t coming; /* groups that form, or grow or shrink to that size */
     raft_group_id best;
     uint32_t best_streams;
-    raft_group_id empty; /* of the usual size */
+    uint32_t empties; /* of the usual size */
+    raft_group_id last_empty;
     struct table_txn *txn;
 };
 
@@ -63,7 +65,8 @@ static enum err weigh_for_stream(void *context, const struct group *row)
         placing->best = row->id;
         placing->best_streams = streams;
     } else if (!fits && streams == 0 && row->size == 0) {
-        placing->empty = row->id; /* the last: other streams take the first */
+        placing->empties++;
+        placing->last_empty = row->id;
     }
     return err;
 }
@@ -84,9 +87,9 @@ enum err js_place(struct js_edge *edge, struct table_txn *txn, uint32_t asked,
     }
     bool needs_one =
         placing.best == 0 || (placing.best_streams > 0 && placing.sized < edge->directory.members);
-    if (needs_one && placing.coming == 0 && placing.empty != 0) {
+    if (needs_one && placing.coming == 0 && placing.empties > 1) {
         js_command_end(edge, GROUP_CMD_SIZE,
-                       group_size_encode(placing.empty, placing.size, js_command_begin(edge)));
+                       group_size_encode(placing.last_empty, placing.size, js_command_begin(edge)));
     } else if (placing.best == 0 && placing.coming == 0 && wanted <= count &&
                edge->directory.added_to != next) {
         edge->directory.added_to = next; /* once, however many requests wait for it */

@@ -5,16 +5,20 @@
 #include "jetstream/js_home.h"
 #include "mem/mem.h"
 
+#include <stdio.h>
 #include <stdlib.h>
 
 enum {
     SURVEYED_MAX = 4 * STREAM_COUNT_MAX, /* in all surveys of an edge, each one more */
     STATE_BYTES = offsetof(struct js_state, is_known),
-    /* A reply subject that no client can have: a blank, and the survey's number. */
-    SURVEY_REPLY_BYTES = 9
+    /* A reply subject that no client can have: a blank, and the survey's number, and of a list of
+     * consumers its stream's place. */
+    SURVEY_REPLY_BYTES = 13,
+    SURVEY_LISTS_MAX = 16 * 1024 * 1024
 };
 
 #define SURVEY_TIME CLK_S(2)
+#define NO_PLACE    UINT32_MAX
 
 enum err js_state_read(struct table_txn *txn, uint64_t id, struct stream *ret_stream,
                        struct js_state *ret_state)
@@ -69,8 +73,10 @@ static void end_survey(struct loop_timer *timer)
 {
     struct js_survey *survey = CONTAINER_OF(timer, struct js_survey, timer);
     struct js_state *states = survey->states;
+    struct buf lists = survey->lists;
     unlist_survey(survey);
     survey->done(survey);
+    buf_done(&lists);
     mem_free(states);
 }
 
@@ -81,24 +87,70 @@ static void count_survey_down(struct js_survey *survey)
     }
 }
 
+static void ask_home_of(struct js_survey *survey, const struct js_stream *stream, uint32_t place,
+                        struct js_msg msg)
+{
+    uint8_t reply[SURVEY_REPLY_BYTES] = {' '};
+    struct js_request request;
+    put_u64(reply + 1, survey->number);
+    put_u32(reply + 9, place);
+    msg.reply = bytes_of(reply, sizeof(reply));
+    if (js_group_is_there(survey->edge, &stream->place->row) &&
+        js_request_read(survey->edge, &msg, &request)) {
+        survey->awaited++;
+        js_home_pass(&request, stream);
+    }
+}
+
+static void hear_states(struct js_survey *survey, struct bytes data)
+{
+    struct reader r = reader_of(data);
+    while (reader_left(&r) > 0) {
+        uint32_t place = read_u32(&r);
+        struct bytes numbers = read_raw(&r, STATE_BYTES);
+        if (!reader_ok(&r) || place >= survey->count) {
+            return;
+        }
+        struct js_state *state = &survey->states[place];
+        memcpy(state, numbers.data, numbers.len);
+        state->is_known = true;
+        const struct js_stream *stream = js_stream_of(survey->edge, state->id);
+        if (survey->with_consumers && state->consumers > 0 && stream != NULL) {
+            char subject[STREAM_NAME_MAX + 32];
+            (void)snprintf(subject, sizeof(subject), "$JS.API.CONSUMER.LIST.%.*s",
+                           BYTES_PRINT(stream->name));
+            ask_home_of(survey, stream, place, (struct js_msg){.subject = bytes_of_str(subject)});
+        }
+    }
+}
+
+static void hear_consumers(struct js_survey *survey, struct js_state *state, struct bytes data)
+{
+    json_t *root = js_body_parse(data);
+    const json_t *list = json_object_get(root, "consumers");
+    size_t before = survey->lists.len;
+    if (json_array_size(list) > 0 && json_in_write(list, &survey->lists) == ERR_OK) {
+        state->list_at = (uint32_t)before;
+        state->list_len = (uint32_t)(survey->lists.len - before);
+    }
+    json_decref(root);
+}
+
 bool js_survey_hear(struct js_edge *edge, struct bytes to, struct bytes data)
 {
     if (to.len != SURVEY_REPLY_BYTES || to.data[0] != ' ') {
         return false;
     }
+    uint32_t place = get_u32(to.data + 9);
     LIST_FOREACH (link, &edge->surveys) {
         struct js_survey *survey = CONTAINER_OF(link, struct js_survey, link);
-        struct reader r = reader_of(data);
         if (survey->number != get_u64(to.data + 1)) {
             continue;
         }
-        while (reader_left(&r) > 0) {
-            uint32_t place = read_u32(&r);
-            struct bytes state = read_raw(&r, STATE_BYTES);
-            if (reader_ok(&r) && place < survey->count) {
-                memcpy(&survey->states[place], state.data, state.len);
-                survey->states[place].is_known = true;
-            }
+        if (place < survey->count) {
+            hear_consumers(survey, &survey->states[place], data);
+        } else {
+            hear_states(survey, data);
         }
         count_survey_down(survey);
     }
@@ -117,22 +169,6 @@ static int by_group_of_stream(const void *a, const void *b)
     return (left > right) - (left < right);
 }
 
-static void ask_for_states(struct js_survey *survey, const struct js_stream *any,
-                           struct bytes question)
-{
-    uint8_t reply[SURVEY_REPLY_BYTES] = {' '};
-    put_u64(reply + 1, survey->number);
-    const struct js_msg msg = {.subject = BYTES_LITERAL(JS_STATES_SUBJECT),
-                               .reply = bytes_of(reply, sizeof(reply)),
-                               .data = question};
-    struct js_request request;
-    if (js_group_is_there(survey->edge, &any->place->row) &&
-        js_request_read(survey->edge, &msg, &request)) {
-        survey->awaited++;
-        js_home_pass(&request, any);
-    }
-}
-
 static void ask_homes(struct js_survey *survey)
 {
     struct surveyed_stream *all = mem_alloc_array(survey->count, sizeof(*all));
@@ -149,7 +185,9 @@ static void ask_homes(struct js_survey *survey)
         write_u32(&w, all[i].place);
         write_u64(&w, all[i].stream->id);
         if (i + 1 == count || all[i + 1].stream->group != all[i].stream->group) {
-            ask_for_states(survey, all[i].stream, buf_bytes(&question));
+            const struct js_msg msg = {.subject = BYTES_LITERAL(JS_STATES_SUBJECT),
+                                       .data = buf_bytes(&question)};
+            ask_home_of(survey, all[i].stream, NO_PLACE, msg);
             buf_clear(&question);
         }
     }
@@ -167,6 +205,7 @@ bool js_survey_start(struct js_survey *survey)
     edge->surveyed += survey->count + 1;
     survey->number = rnd_u64(loop_rnd(edge->loop));
     survey->awaited = 1;
+    buf_init(&survey->lists, SURVEY_LISTS_MAX);
     list_push_back(&edge->surveys, &survey->link);
     loop_timer_set(edge->loop, &survey->timer, loop_now(edge->loop) + SURVEY_TIME, end_survey);
     ask_homes(survey);
@@ -190,6 +229,7 @@ void js_survey_all(struct js_survey *survey)
 void js_survey_cancel(struct js_survey *survey)
 {
     unlist_survey(survey);
+    buf_done(&survey->lists);
     mem_free(survey->states);
 }
 

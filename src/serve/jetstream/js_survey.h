@@ -22,6 +22,9 @@ struct js_state {
     uint64_t subjects;
     uint64_t consumers;
     bool is_known;
+    /* Where the survey's `lists` has its consumers' infos, a JSON array; length 0: nowhere. */
+    uint32_t list_at;
+    uint32_t list_len;
 };
 
 /* Of the group's tables. ret_stream is the row. ERR_NOT_FOUND, ERR_CORRUPT, ERR_IO. */
@@ -38,6 +41,8 @@ struct js_survey {
     struct js_edge *edge;
     struct js_state *states; /* mem_alloc, with their ids; taken */
     size_t count;
+    bool with_consumers; /* the first page of each stream's, as far as the memory for it goes */
+    struct buf lists;    /* inside done() */
     /* Private. */
     struct list link;
     uint64_t number;
