@@ -7,12 +7,14 @@ nats_streams_test.py FLOTILLA FAULTFS_LIBRARY [CASE...]: prints TAP. Standard li
 import base64
 import json
 import pathlib
+import subprocess
 import sys
 import threading
 
 sys.path.insert(0, str(pathlib.Path(__file__).resolve().parent.parent / "lib"))
 import faultfs  # noqa: E402
 import nats_rig  # noqa: E402
+import released  # noqa: E402
 import rig  # noqa: E402
 from nats_rig import Link  # noqa: E402
 from rig import check, wait_until  # noqa: E402
@@ -212,13 +214,26 @@ def any_node_tells_of_all_streams():
     check(api(home, "STREAM.INFO.told")["state"]["last_seq"] == 0, "the old messages are back")
 
 
+def streams_wait_for_the_level():
+    with nats_rig.Cluster(PROGRAM, 1, start=False) as cluster:
+        node = cluster.nodes[0]
+        node.directory = released.unpack(cluster.root)[0]
+        node.start()
+        cluster.wait_leader()
+        for suffix, body in (("INFO", b""), ("STREAM.CREATE.s", {"name": "s"})):
+            refusal = api(node, suffix, body).get("error", {})
+            check(refusal.get("err_code") == 10076 and "level 1" in refusal["description"], refusal)
+        subprocess.run([PROGRAM, "members", "level", "--raise", f"--addr=127.0.0.1:{node.http}"], check=True, capture_output=True)
+        check("config" in api(node, "STREAM.CREATE.s", {"name": "s"}), "no stream at level 2")
+
+
 def all_nodes_stop_cleanly():
     check([node.stop() for node in CLUSTER.nodes] == [0] * 3, "a node has failed")
 
 
 CASES = [three_are_kept_unless_the_operator_allows_fewer, old_messages_go_by_themselves, stored_messages_are_republished_and_mapped,
          any_node_tells_of_all_streams, what_is_acknowledged_outlives_the_leader_in_its_order,
-         publishers_wait_for_slow_disks_and_full_ones_refuse, all_nodes_stop_cleanly]
+         publishers_wait_for_slow_disks_and_full_ones_refuse, all_nodes_stop_cleanly, streams_wait_for_the_level]
 
 if __name__ == "__main__":
     with CLUSTER:
