@@ -7,9 +7,11 @@ nats_streams_test.py FLOTILLA FAULTFS_LIBRARY [CASE...]: prints TAP. Standard li
 import base64
 import json
 import pathlib
+import signal
 import subprocess
 import sys
 import threading
+import time
 
 sys.path.insert(0, str(pathlib.Path(__file__).resolve().parent.parent / "lib"))
 import faultfs  # noqa: E402
@@ -169,6 +171,21 @@ def publishers_wait_for_slow_disks_and_full_ones_refuse():
     heal()
 
 
+def new_subjects_are_taken_at_every_node():
+    """A node that is behind holds the answer up, for a second at most."""
+    home, others = create("grown")
+    late = next((node for node in others if not node.leads()), others[0])
+    with Link(home.nats) as maker, Link(late.nats) as link:
+        maker.api("STREAM.NAMES")  # its subscription, too, would wait for that node
+        late.process.send_signal(signal.SIGSTOP)
+        begun = time.monotonic()
+        threading.Timer(0.2, late.process.send_signal, [signal.SIGCONT]).start()
+        made = maker.api("STREAM.UPDATE.grown", {"name": "grown", "subjects": ["new"]})
+        took_s = time.monotonic() - begun
+        check(took_s >= 0.2, "it is answered before all nodes know it")
+        check("config" not in made or took_s >= 1 or publish(link, "new") != {}, "no responders")
+
+
 def old_messages_go_by_themselves():
     _, others = create("brief", max_age=200_000_000)
     with Link(others[0].nats) as link:
@@ -232,7 +249,8 @@ def all_nodes_stop_cleanly():
 
 
 CASES = [three_are_kept_unless_the_operator_allows_fewer, old_messages_go_by_themselves, stored_messages_are_republished_and_mapped,
-         any_node_tells_of_all_streams, what_is_acknowledged_outlives_the_leader_in_its_order,
+         any_node_tells_of_all_streams, new_subjects_are_taken_at_every_node,
+         what_is_acknowledged_outlives_the_leader_in_its_order,
          publishers_wait_for_slow_disks_and_full_ones_refuse, all_nodes_stop_cleanly, streams_wait_for_the_level]
 
 if __name__ == "__main__":

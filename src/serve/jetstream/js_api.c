@@ -49,6 +49,7 @@ static const struct js_route JS_ROUTES[] = {
     {API "CONSUMER.DELETE.%s.%c",      "consumer_delete_response",        READS,    js_consumer_on_delete},
     {API "STREAM.REPLAY.%s.>",         "pub_ack_response",                0,        js_on_replay},
     {API "CONSUMER.PLACE.%s.%c",       "consumer_place_response",         READS,    js_on_place},
+    {JS_CATCH_UP_SUBJECT,              NULL,                JS_OF_EDGES,            js_on_catch_up},
     {JS_STATES_SUBJECT,                NULL,                READS | JS_OF_EDGES,    js_on_states},
 };
 

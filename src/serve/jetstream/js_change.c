@@ -1,6 +1,6 @@
 /* JetStream: requests that make, change and delete streams and their messages.
  *
- *   CREATE, UPDATE   the directory -> the stream's group -> its home, which answers
+ *   CREATE, UPDATE   the directory -> the stream's group -> all edges -> its home, which answers
  *   DELETE           the directory (deleting) -> the stream's group -> the directory (gone)
  *
  * Each step may be done twice. Where a request ends before its last one, the home does the rest
@@ -9,6 +9,7 @@
 #include "jetstream/js_hold.h"
 #include "jetstream/js_home.h"
 #include "jetstream/js_streams.h"
+#include "jetstream/js_survey.h"
 #include "machine/machine.h"
 #include "node/node_ext.h"
 #include "subject/subject.h"
@@ -36,7 +37,7 @@ static void on_group_configured(const struct js_request *request,
     if (result->error != 0) {
         js_refuse_result(request, result);
     } else {
-        js_pass_named(request);
+        js_survey_catch_up(request, js_pass_named);
     }
 }
 

@@ -55,6 +55,8 @@ void js_pass_open(struct js_edge *edge);
 void js_pass_close(struct js_edge *edge);
 /* To the home of the stream that it names; that is looked for in the newest directory, too. */
 void js_pass_named(const struct js_request *request);
+/* One that names no stream is handled by that edge. False: it has not left. */
+bool js_pass_to(const struct js_request *request, struct lanes_at to);
 /* The group may have a home now, for the requests that wait. */
 void js_pass_waiting(struct js_group *group);
 /* Sets stream and home, anew. False: one of them is not here any more. */

@@ -67,12 +67,10 @@ enum err js_send(struct js_edge *edge, struct lanes_at via, struct bytes to,
     return send_passed(edge, via, &w, msg);
 }
 
-static bool send_request(const struct js_request *request, const struct js_group *group)
+bool js_pass_to(const struct js_request *request, struct lanes_at to)
 {
     struct js_edge *edge = request->edge;
-    struct lanes_at to;
-    if (request->hops >= PASS_HOPS_MAX || !js_home_where(edge, group->id, &to) ||
-        is_this_edge(edge, to)) {
+    if (is_this_edge(edge, to)) {
         return false;
     }
     struct writer w = writer_of(&edge->letter);
@@ -83,6 +81,13 @@ static bool send_request(const struct js_request *request, const struct js_group
     write_u64(&w, request->memo);
     write_blob(&w, request->stream_name);
     return send_passed(edge, to, &w, &request->msg) == ERR_OK;
+}
+
+static bool send_request(const struct js_request *request, const struct js_group *group)
+{
+    struct lanes_at to;
+    return request->hops < PASS_HOPS_MAX && js_home_where(request->edge, group->id, &to) &&
+           js_pass_to(request, to);
 }
 
 /* ---- at the home ----------------------------------------------------------------------------- */
@@ -247,7 +252,11 @@ static void take_passed_request(struct js_edge *edge, struct reader *r)
         request.hops = hops;
         request.memo = memo;
         request.stream_name = stream_name;
-        js_pass_named(&request);
+        if (stream_name.len > 0) {
+            js_pass_named(&request);
+        } else if (request.route->flags == JS_OF_EDGES) {
+            request.route->handle(&request);
+        }
     }
 }
 

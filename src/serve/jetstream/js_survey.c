@@ -4,6 +4,7 @@
 #include "consumer/consumer.h"
 #include "jetstream/js_home.h"
 #include "mem/mem.h"
+#include "node/node_ext.h"
 
 #include <stdio.h>
 #include <stdlib.h>
@@ -17,8 +18,9 @@ enum {
     SURVEY_LISTS_MAX = 16 * 1024 * 1024
 };
 
-#define SURVEY_TIME CLK_S(2)
-#define NO_PLACE    UINT32_MAX
+#define SURVEY_TIME   CLK_S(2)
+#define CATCH_UP_TIME CLK_S(1)
+#define NO_PLACE      UINT32_MAX
 
 enum err js_state_read(struct table_txn *txn, uint64_t id, struct stream *ret_stream,
                        struct js_state *ret_state)
@@ -87,14 +89,21 @@ static void count_survey_down(struct js_survey *survey)
     }
 }
 
+static struct bytes survey_reply(const struct js_survey *survey, uint32_t place,
+                                 uint8_t dest[SURVEY_REPLY_BYTES])
+{
+    dest[0] = ' ';
+    put_u64(dest + 1, survey->number);
+    put_u32(dest + 9, place);
+    return bytes_of(dest, SURVEY_REPLY_BYTES);
+}
+
 static void ask_home_of(struct js_survey *survey, const struct js_stream *stream, uint32_t place,
                         struct js_msg msg)
 {
-    uint8_t reply[SURVEY_REPLY_BYTES] = {' '};
+    uint8_t reply[SURVEY_REPLY_BYTES];
     struct js_request request;
-    put_u64(reply + 1, survey->number);
-    put_u32(reply + 9, place);
-    msg.reply = bytes_of(reply, sizeof(reply));
+    msg.reply = survey_reply(survey, place, reply);
     if (js_group_is_there(survey->edge, &stream->place->row) &&
         js_request_read(survey->edge, &msg, &request)) {
         survey->awaited++;
@@ -195,7 +204,27 @@ static void ask_homes(struct js_survey *survey)
     mem_free(all);
 }
 
-bool js_survey_start(struct js_survey *survey)
+static void ask_edges(struct js_survey *survey)
+{
+    struct js_edge *edge = survey->edge;
+    uint8_t reply[SURVEY_REPLY_BYTES];
+    const struct js_msg msg = {.subject = BYTES_LITERAL(JS_CATCH_UP_SUBJECT),
+                               .reply = survey_reply(survey, NO_PLACE, reply)};
+    struct js_request request;
+    bool is_route = js_request_read(edge, &msg, &request);
+    CHECK(is_route);
+    for (raft_node_id node = 1; node <= NODE_ID_MAX; node++) {
+        bool is_here = node == edge->self.node;
+        bool lives = is_here || node_peer_silence_ms(edge->node, node) < NODE_SILENT_MS;
+        for (uint32_t i = 0; lives && i < node_edge_count(edge->node); i++) {
+            survey->awaited +=
+                js_pass_to(&request, (struct lanes_at){node, is_here ? i : LANES_SPREAD + i});
+        }
+    }
+}
+
+static bool begin_survey(struct js_survey *survey, clk_ns time,
+                         void (*ask)(struct js_survey *survey))
 {
     struct js_edge *edge = survey->edge;
     if (edge->closing || edge->surveyed + survey->count >= SURVEYED_MAX) {
@@ -207,10 +236,55 @@ bool js_survey_start(struct js_survey *survey)
     survey->awaited = 1;
     buf_init(&survey->lists, SURVEY_LISTS_MAX);
     list_push_back(&edge->surveys, &survey->link);
-    loop_timer_set(edge->loop, &survey->timer, loop_now(edge->loop) + SURVEY_TIME, end_survey);
-    ask_homes(survey);
+    loop_timer_set(edge->loop, &survey->timer, loop_now(edge->loop) + time, end_survey);
+    ask(survey);
     count_survey_down(survey);
     return true;
+}
+
+bool js_survey_start(struct js_survey *survey)
+{
+    return begin_survey(survey, SURVEY_TIME, ask_homes);
+}
+
+struct catching_up {
+    struct js_survey survey;
+    struct js_held *held;
+};
+
+static void on_edges_caught_up(struct js_survey *survey)
+{
+    struct catching_up *wait = CONTAINER_OF(survey, struct catching_up, survey);
+    wait->held->request->until = loop_now(survey->edge->loop) + JS_PATIENCE;
+    wait->held->next(wait->held->request);
+    js_held_free(wait->held);
+    mem_free(wait);
+}
+
+void js_survey_catch_up(const struct js_request *request, js_next_fn *next)
+{
+    struct js_held *held = js_held_new(request);
+    if (held == NULL) {
+        return;
+    }
+    struct catching_up *wait = mem_alloc(sizeof(*wait));
+    held->next = next;
+    wait->held = held;
+    wait->survey.edge = request->edge;
+    wait->survey.done = on_edges_caught_up;
+    if (!begin_survey(&wait->survey, CATCH_UP_TIME, ask_edges)) {
+        on_edges_caught_up(&wait->survey);
+    }
+}
+
+static void answer_caught_up(const struct js_request *request)
+{
+    js_answer_raw(request, bytes_of(NULL, 0), bytes_of(NULL, 0));
+}
+
+void js_on_catch_up(const struct js_request *request)
+{
+    js_hold_directory(request, answer_caught_up);
 }
 
 void js_survey_all(struct js_survey *survey)

@@ -7,9 +7,10 @@
 #ifndef JETSTREAM_JS_SURVEY_H
 #define JETSTREAM_JS_SURVEY_H
 
-#include "jetstream/js_edge.h"
+#include "jetstream/js_hold.h"
 
-#define JS_STATES_SUBJECT "$JS.STATES"
+#define JS_STATES_SUBJECT   "$JS.STATES"
+#define JS_CATCH_UP_SUBJECT "$JS.CATCH_UP"
 
 struct js_state {
     uint64_t id;
@@ -68,7 +69,13 @@ struct js_totals {
 
 struct js_totals js_survey_totals(const struct js_survey *survey);
 
-/* The route's handler, and what takes its answers. False: this is none of them. */
+/* Calls `next` with a copy of the request when the other edges of the living nodes have the
+ * directory as it is now, or after a second: so a stream that a client was told of takes messages
+ * at every node. Of each node as many edges are asked as this one has. */
+void js_survey_catch_up(const struct js_request *request, js_next_fn *next);
+
+/* The routes' handlers, and what takes their answers. False: this is none of them. */
+void js_on_catch_up(const struct js_request *request);
 void js_on_states(const struct js_request *request);
 bool js_survey_hear(struct js_edge *edge, struct bytes to, struct bytes data);
 
