@@ -154,7 +154,7 @@ static struct bytes fill_mapping(struct bytes to, const struct mapping_match *ma
             text = match->rest;
         }
         size_t dot = len > 0 ? 1 : 0;
-        if (len + dot + text.len > JS_MAPPING_MAX) {
+        if (text.data == NULL || len + dot + text.len > JS_MAPPING_MAX) {
             return bytes_of(NULL, 0);
         }
         memset(dest + len, '.', dot);
