@@ -345,7 +345,7 @@ static void check_promises(struct sim_node *node)
     struct mem_disk *disk = mem_disk_clone(node->dir.blocks, 1);
     struct blocks *after = NULL;
     mem_disk_crash(disk, MEM_DISK_LOST);
-    enum err err = blocks_open(mem_disk_base(disk), FILE_BYTES, &after, NULL);
+    enum err err = blocks_open(mem_disk_base(disk), FILE_BYTES, 0, &after, NULL);
     CHECK(err == ERR_OK);
     for (uint32_t g = 1; g < node->sim->group_count; g++) {
         struct table_txn txn = sim_state_txn(node, g, true);
@@ -400,7 +400,7 @@ void sim_payloads_open(struct sim_node *node)
     p->sink = (struct apply_sink){.change = ignore_change, .message = on_message};
     p->node = node;
     memset(p->compares, true, sizeof(p->compares));
-    enum err err = blocks_open(mem_disk_base(node->dir.blocks), FILE_BYTES, &p->blocks, &note);
+    enum err err = blocks_open(mem_disk_base(node->dir.blocks), FILE_BYTES, 0, &p->blocks, &note);
     CHECK(err == ERR_OK);
     node->payloads = p;
     struct sim_event *event = sim_at(sim, sim->now + CLK_MS(10), care);

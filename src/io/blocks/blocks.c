@@ -48,6 +48,7 @@ struct block *block_new(struct shelf *shelf, uint64_t number)
         before = before->prev;
     }
     block->number = number;
+    block->seed = block_file_seed(&shelf->key, number);
     list_insert_before(&block->link, before);
     shelf->blocks->files++;
     return block;
@@ -143,7 +144,6 @@ static struct shelf *shelf_new(struct blocks *blocks, const struct blocks_key *k
     struct shelf *shelf = mem_alloc(sizeof(*shelf));
     shelf->blocks = blocks;
     shelf->key = *key;
-    shelf->seed = block_seed(key);
     list_init(&shelf->files);
     list_init(&shelf->trashed);
     (void)pthread_mutex_init(&shelf->lock, NULL);
@@ -277,8 +277,8 @@ static void blocks_meet(void *context, const char *name)
     blocks->numbers = parts[3] > blocks->numbers ? parts[3] : blocks->numbers;
 }
 
-enum err blocks_open(struct disk *disk, uint32_t file_bytes, struct blocks **ret_blocks,
-                     struct err_note *note)
+enum err blocks_open(struct disk *disk, uint32_t file_bytes, uint32_t leap,
+                     struct blocks **ret_blocks, struct err_note *note)
 {
     CHECK(file_bytes > BLOCK_HEAD_BYTES && file_bytes <= BLOCKS_FILE_BYTES);
     struct blocks *blocks = mem_alloc(sizeof(*blocks));
@@ -291,6 +291,7 @@ enum err blocks_open(struct disk *disk, uint32_t file_bytes, struct blocks **ret
         blocks_close(blocks);
         return err;
     }
+    blocks->numbers += leap;
     blocks->names = blocks->files; /* a process that was killed may not have synced them */
     *ret_blocks = blocks;
     return ERR_OK;

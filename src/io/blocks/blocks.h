@@ -6,7 +6,8 @@
  *
  * Invariants:
  *   1. A record's checksum covers group, stream, born and sequence: what is given out is what was
- *      appended under that name. Under one name the same bytes are appended, however often.
+ *      appended under that name. Under one name the same bytes are appended, however often. It
+ *      covers its file's number too, which no publisher knows: a message cannot hold a record.
  *   2. What was appended before blocks_sync began survives a crash once that has succeeded. Of the
  *      rest any part may. No file of an earlier start is appended to.
  *   3. A start reads names only; a shelf is looked at when it is first read.
@@ -53,10 +54,10 @@ struct blocks_span {
 /* Those of the span that lie in the one that begins at `first`, as that one's mask. */
 uint64_t blocks_span_at(struct blocks_span span, uint64_t first);
 
-/* file_bytes: at most BLOCKS_FILE_BYTES. The disk is a directory of its own, and borrowed.
- * ERR_IO. */
-ERR_CHECKED enum err blocks_open(struct disk *disk, uint32_t file_bytes, struct blocks **ret_blocks,
-                                 struct err_note *note);
+/* file_bytes: at most BLOCKS_FILE_BYTES. leap: random; so many numbers of files are passed over.
+ * The disk is a directory of its own, and borrowed. ERR_IO. */
+ERR_CHECKED enum err blocks_open(struct disk *disk, uint32_t file_bytes, uint32_t leap,
+                                 struct blocks **ret_blocks, struct err_note *note);
 /* Writes nothing. No call is under way. Accepts NULL. */
 void blocks_close(struct blocks *blocks);
 

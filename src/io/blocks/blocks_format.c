@@ -5,7 +5,7 @@
  *   index   stretches x (first u64 | mask u64 | offset u32 | bytes u32)
  *
  * The head is zeroes until the file is sealed. Every checksum begins with that of the shelf's
- * key. */
+ * key and the file's number; in a backup, of the key alone. */
 #include "blocks/blocks_priv.h"
 #include "crc/crc32c.h"
 #include "mem/mem.h"
@@ -29,13 +29,20 @@ uint64_t blocks_span_at(struct blocks_span span, uint64_t first)
 
 /* ---- records --------------------------------------------------------------------------------- */
 
-uint32_t block_seed(const struct blocks_key *key)
+static uint32_t block_seed(const struct blocks_key *key)
 {
     uint8_t name[20];
     put_u32(name, key->group);
     put_u64(name + 4, key->stream);
     put_u64(name + 12, key->born);
     return crc32c(0, name, sizeof(name));
+}
+
+uint32_t block_file_seed(const struct blocks_key *key, uint64_t number)
+{
+    uint8_t bytes[8];
+    put_u64(bytes, number);
+    return crc32c(block_seed(key), bytes, sizeof(bytes));
 }
 
 void block_record_write(struct writer *w, uint32_t seed, const struct blocks_message *message)

@@ -61,6 +61,7 @@ enum block_state {
 struct block {
     struct list link; /* the lowest number first */
     uint64_t number;
+    uint32_t seed; /* of all its checksums */
     enum block_state state;
     bool damaged; /* it is never sealed, and its index stays in memory */
     struct block_head head;
@@ -75,7 +76,6 @@ struct shelf {
     struct list trashed;
     struct blocks *blocks;
     struct blocks_key key;
-    uint32_t seed;        /* of all its checksums */
     uint32_t users;       /* under the lock of `blocks` */
     pthread_mutex_t lock; /* guards all that follows */
     struct list files;
@@ -124,7 +124,7 @@ void block_distrust(struct shelf *shelf, struct block *block);
 void block_remove(struct shelf *shelf, struct block *block);
 
 /* blocks_format.c */
-uint32_t block_seed(const struct blocks_key *key);
+uint32_t block_file_seed(const struct blocks_key *key, uint64_t number);
 void block_record_write(struct writer *w, uint32_t seed, const struct blocks_message *message);
 /* The next sound record from *at on, which is then behind it; false: there is none. */
 bool block_record_next(struct bytes from, uint32_t seed, size_t *at, struct blocks_message *ret);

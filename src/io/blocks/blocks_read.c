@@ -47,7 +47,7 @@ static void block_scan(struct shelf *shelf, struct block *block, struct disk_fil
     size_t at = BLOCK_HEAD_BYTES;
     size_t sound = at;
     struct blocks_message message;
-    while (block_record_next(bytes_of(all, bytes), shelf->seed, &at, &message)) {
+    while (block_record_next(bytes_of(all, bytes), block->seed, &at, &message)) {
         size_t size = BLOCKS_RECORD_HEAD + message.bytes.len;
         block_note(block, &message, (uint32_t)(at - size));
         sound += size;
@@ -73,7 +73,7 @@ static enum err block_see(struct shelf *shelf, struct block *block)
     read_or_zeroes(file, 0, head, sizeof(head));
     size = file != NULL && disk_size(file, &size, NULL) == ERR_OK ? size : 0;
     size = size < BLOCK_BYTES_MAX ? size : BLOCK_BYTES_MAX;
-    if (block_head_get(head, shelf->seed, &block->head)) {
+    if (block_head_get(head, block->seed, &block->head)) {
         block->state = BLOCK_SEALED;
         block_resize(shelf, block, (uint32_t)size);
         block->synced = block->bytes;
@@ -95,7 +95,7 @@ enum err shelf_see(struct shelf *shelf)
     return err;
 }
 
-static bool index_is_sound(const struct shelf *shelf, const struct block *block)
+static bool index_is_sound(const struct block *block)
 {
     struct bytes bytes = block_index_bytes(&block->index);
     for (uint32_t i = 0; i < block->index.count; i++) {
@@ -104,7 +104,7 @@ static bool index_is_sound(const struct shelf *shelf, const struct block *block)
             return false;
         }
     }
-    return crc32c(shelf->seed, bytes.data, bytes.len) == block->head.index_crc;
+    return crc32c(block->seed, bytes.data, bytes.len) == block->head.index_crc;
 }
 
 enum err block_wake(struct shelf *shelf, struct block *block)
@@ -121,7 +121,7 @@ enum err block_wake(struct shelf *shelf, struct block *block)
     index->count = block->head.stretches;
     index->at = mem_alloc_array(index->count, sizeof(index->at[0]));
     read_or_zeroes(file, block->head.index_at, (uint8_t *)index->at, block_index_bytes(index).len);
-    if (!index_is_sound(shelf, block)) {
+    if (!index_is_sound(block)) {
         block_scan(shelf, block, file, block->head.index_at); /* it is sealed anew */
     }
     disk_close(file);
@@ -210,7 +210,7 @@ static enum err stretch_read(struct reading *r, struct block *block, struct bloc
     struct bytes records = bytes_of(r->bytes.data, stretch->bytes);
     struct blocks_message message;
     size_t at = 0;
-    while (block_record_next(records, r->shelf->seed, &at, &message)) {
+    while (block_record_next(records, block->seed, &at, &message)) {
         uint64_t bit = message.seq - r->span.first;
         if (bit < BLOCKS_SPAN) {
             r->span.mask |= UINT64_C(1) << bit;

@@ -55,7 +55,7 @@ static enum err append_some(struct appending *a, struct block *block, struct dis
     const struct blocks_message *upto = a->next;
     while (upto < a->end && a->records.len < WRITE_BYTES &&
            block->bytes + a->records.len < blocks->file_bytes) {
-        block_record_write(&w, a->shelf->seed, upto++);
+        block_record_write(&w, block->seed, upto++);
     }
     CHECK(w.err == ERR_OK);
     enum err err = disk_write(file, block->bytes, buf_bytes(&a->records), note);
@@ -123,8 +123,8 @@ static void block_seal(struct shelf *shelf, struct block *block)
     uint8_t head[BLOCK_HEAD_BYTES];
     block->head.index_at = block->bytes;
     block->head.stretches = block->index.count;
-    block->head.index_crc = crc32c(shelf->seed, index.data, index.len);
-    block_head_put(head, shelf->seed, &block->head);
+    block->head.index_crc = crc32c(block->seed, index.data, index.len);
+    block_head_put(head, block->seed, &block->head);
     enum err err = block_file(shelf, block, false, &file, NULL);
     err = err == ERR_OK ? disk_write(file, block->bytes, index, NULL) : err;
     err = err == ERR_OK ? disk_write(file, 0, bytes_of(head, sizeof(head)), NULL) : err;

@@ -3,6 +3,7 @@
 
 #include "log/log.h"
 #include "payloads/payloads_priv.h"
+#include "process/process.h"
 
 #include <stdio.h>
 
@@ -106,6 +107,14 @@ enum err payloads_dir_open(const char *data_dir, struct disk_loop **ret_disk, st
     return disk_loop_open(NULL, path, true, ret_disk, note);
 }
 
+enum err payloads_blocks_open(struct disk_loop *disk, struct blocks **ret_blocks,
+                              struct err_note *note)
+{
+    uint32_t leap = 0;
+    process_random(&leap, sizeof(leap));
+    return blocks_open(disk_loop_base(disk), BLOCKS_FILE_BYTES, leap, ret_blocks, note);
+}
+
 enum err payloads_doubt(const char *data_dir, struct err_note *note)
 {
     struct disk_loop *disk = NULL;
@@ -201,8 +210,7 @@ enum err payloads_open(const struct payloads_cfg *cfg, struct payloads **ret_pay
     list_init(&payloads->exports);
     enum err err = payloads_dir_open(node_config(cfg->node)->data_dir, &payloads->disk, note);
     if (err == ERR_OK) {
-        err =
-            blocks_open(disk_loop_base(payloads->disk), BLOCKS_FILE_BYTES, &payloads->blocks, note);
+        err = payloads_blocks_open(payloads->disk, &payloads->blocks, note);
     }
     if (err == ERR_OK && blocks_stats(payloads->blocks).files == 0) {
         err = disk_sync_dir(node_disk(cfg->node), note); /* it may be new */

@@ -436,7 +436,7 @@ static enum err import_all(struct payloads_import *import, raft_group_id group,
     arena_init(&g->bytes, RECORDS_ENOUGH, 2 * (size_t)RECORDS_MAX);
     enum err err = data_dir != NULL ? payloads_dir_open(data_dir, &disk, note) : ERR_OK;
     if (disk != NULL) {
-        err = blocks_open(disk_loop_base(disk), BLOCKS_FILE_BYTES, &g->blocks, note);
+        err = payloads_blocks_open(disk, &g->blocks, note);
     }
     err = err == ERR_OK ? import_into(import, group, g, note) : err;
     err = err == ERR_OK && g->blocks != NULL ? blocks_sync(g->blocks, group, note) : err;

@@ -111,6 +111,8 @@ void payloads_unlock(struct payloads *payloads);
 struct payloads_edge *payloads_of(struct node_edge *edge);
 ERR_CHECKED enum err payloads_dir_open(const char *data_dir, struct disk_loop **ret_disk,
                                        struct err_note *note);
+ERR_CHECKED enum err payloads_blocks_open(struct disk_loop *disk, struct blocks **ret_blocks,
+                                          struct err_note *note);
 /* The duties, now and then. */
 void payloads_count(struct payloads *payloads);
 

@@ -304,7 +304,11 @@ static void spoil(struct rig *rig, uint32_t n, char path[256])
     glob_t found;
     find_blocks(rig, n, &found);
     assert_true(found.gl_pathc > 0);
-    (void)snprintf(path, 256, "%s", found.gl_pathv[0]);
+    const char *oldest = found.gl_pathv[0];
+    for (size_t i = 1; i < found.gl_pathc; i++) {
+        oldest = strlen(found.gl_pathv[i]) < strlen(oldest) ? found.gl_pathv[i] : oldest;
+    }
+    (void)snprintf(path, 256, "%s", oldest);
     int fd = open(path, O_WRONLY | O_CLOEXEC);
     assert_int_equal(pwrite(fd, "rot", 3, 100), 3);
     (void)close(fd);

@@ -52,7 +52,8 @@ static bool next_alive(struct blocks_judge *judge, uint64_t from, struct blocks_
 static void reopen(struct rig *rig)
 {
     blocks_close(rig->blocks);
-    assert_int_equal(blocks_open(mem_disk_base(rig->disk), FILE_BYTES, &rig->blocks, NULL), ERR_OK);
+    assert_int_equal(blocks_open(mem_disk_base(rig->disk), FILE_BYTES, 0, &rig->blocks, NULL),
+                     ERR_OK);
 }
 
 static struct rig *rig_on(struct mem_disk *disk)
@@ -254,6 +255,31 @@ static void a_file_under_another_name_gives_nothing(void **state)
         assert_int_equal(present(rig, 1, 200), 0);
         assert_int_equal(blocks_stats(rig->blocks).files, 3 + i);
     }
+    rig_free(rig);
+}
+
+/* As a backup has it, or as a publisher may make it: a stream's key is easy to guess. */
+static void a_record_inside_of_a_torn_message_is_no_message(void **state)
+{
+    (void)state;
+    struct rig *rig = rig_on(mem_disk_new(1));
+    struct buf inner;
+    buf_init(&inner, 100);
+    append(rig, 1, 10);
+    sync_all(rig);
+    reopen(rig);
+    assert_int_equal(
+        blocks_record_encode(&orders, &(struct blocks_message){5, BYTES_LITERAL("wrong")}, &inner),
+        ERR_OK);
+    assert_int_equal(buf_append(&inner, BYTES_LITERAL("the end")), ERR_OK);
+    const struct blocks_message outer = {11, buf_bytes(&inner)};
+    assert_int_equal(blocks_append(rig->blocks, &orders, BLOCKS_NEW, &outer, 1, NULL), ERR_OK);
+    assert_int_equal(disk_sync_dir(mem_disk_base(rig->disk), NULL), ERR_OK);
+    mem_disk_crash_prefix(rig->disk, mem_disk_unsynced_bytes(rig->disk) - 1);
+    reopen(rig);
+    assert_int_equal(present(rig, 5, 11), 6);
+    assert_int_equal(blocks_stats(rig->blocks).damaged_files, 1);
+    buf_done(&inner);
     rig_free(rig);
 }
 
@@ -489,6 +515,7 @@ int main(void)
         cmocka_unit_test(what_was_synced_survives_a_crash_at_any_byte),
         cmocka_unit_test(a_flipped_bit_costs_one_message_at_most),
         cmocka_unit_test(a_file_under_another_name_gives_nothing),
+        cmocka_unit_test(a_record_inside_of_a_torn_message_is_no_message),
         cmocka_unit_test(the_scrubber_finds_damage_and_the_file_goes_once_it_is_mended),
         cmocka_unit_test(files_go_whole_when_their_messages_have_gone),
         cmocka_unit_test(sparse_files_are_compacted_and_no_failure_of_that_loses_anything),
