@@ -103,38 +103,48 @@ static void hand_over(struct groups *groups, raft_group_id group, raft_node_id t
     }
 }
 
-static bool is_there(const struct groups_look *look, const struct raft_member *member)
+/* NULL: its node has left the cluster, or has another disk. */
+static const struct group_peer *peer_with_disk(const struct groups_look *look,
+                                               const struct raft_member *member)
 {
     for (uint32_t i = 0; i < look->peer_count; i++) {
         const struct group_peer *peer = &look->peers[i];
-        if (peer->node == member->node) {
-            return peer->healthy && peer->storage_id == member->storage_id;
+        if (peer->node == member->node && peer->storage_id == member->storage_id) {
+            return peer;
         }
     }
-    return false;
+    return NULL;
 }
 
-/* A snapshot has rows and no messages: a replica that is there goes only when those that stay have
- * fetched them. */
+/* A snapshot has rows and no messages. A voter that is there goes only when those that stay have
+ * fetched them; one that is away, when one of them has: it may come back with the only copy. */
 static bool drops_too_early(const struct groups_look *look, const struct node_group_status *replica,
                             const struct raft_config *target)
 {
-    bool drops = false;
-    bool whole = true;
+    bool needs_all = false;
+    bool needs_one = false;
     for (uint32_t i = 0; i < replica->config.count; i++) {
         const struct raft_member *member = &replica->config.members[i];
-        drops = drops || (raft_config_find(target, member->node) == NULL &&
-                          member->role == RAFT_VOTER && is_there(look, member));
-    }
-    for (uint32_t i = 0; drops && i < target->count; i++) {
-        const struct raft_member *member = &target->members[i];
-        if (member->role == RAFT_VOTER && is_there(look, member) &&
-            !payloads_are_at(look->groups->duty.edge, member->node, replica->group,
-                             replica->config_index)) {
-            whole = false;
+        const struct group_peer *peer = peer_with_disk(look, member);
+        if (raft_config_find(target, member->node) == NULL && member->role == RAFT_VOTER &&
+            peer != NULL) {
+            needs_all = needs_all || peer->healthy;
+            needs_one = true;
         }
     }
-    return !whole;
+    bool all = true;
+    bool one = false;
+    for (uint32_t i = 0; needs_one && i < target->count; i++) {
+        const struct raft_member *member = &target->members[i];
+        const struct group_peer *peer = peer_with_disk(look, member);
+        if (member->role == RAFT_VOTER && peer != NULL && peer->healthy) {
+            bool whole = payloads_are_at(look->groups->duty.edge, member->node, replica->group,
+                                         replica->config_index);
+            all = all && whole;
+            one = one || whole;
+        }
+    }
+    return (needs_all && !all) || (needs_one && !one);
 }
 
 void groups_lead(struct groups_look *look, const struct group *row,

@@ -185,9 +185,8 @@ static enum err doubt_replicas(struct payloads *payloads)
     }
     while ((err = store_next_group(view, group, &group)) == ERR_OK) {
         struct table_txn txn;
-        struct stream any;
         store_read_tables(view, group, &txn);
-        if (stream_get_after(&txn, 0, &any) != ERR_NOT_FOUND) {
+        if (payloads_rows_any(&txn) != ERR_NOT_FOUND) {
             payloads_compare(payloads, group);
         }
     }

@@ -128,9 +128,13 @@ static enum err get_applied_index(void *context, struct table_txn *txn)
     return table_applied(txn, context);
 }
 
+/* ERR_NOT_FOUND: at that index or later there is none. Rows that are being loaded have index 0. */
 static enum err find_any_stream(void *context, struct table_txn *txn)
 {
-    return stream_get_after(txn, 0, context);
+    const raft_index *index = context;
+    raft_index applied = 0;
+    enum err err = table_applied(txn, &applied);
+    return err == ERR_OK && applied >= *index ? payloads_rows_any(txn) : ERR_INCOMPLETE;
 }
 
 /* In this order: the doubt about a snapshot is there before its rows are. */
@@ -172,8 +176,7 @@ bool payloads_are_at(struct node_edge *duties, raft_node_id node, raft_group_id 
                      raft_index index)
 {
     struct payloads_edge *at = payloads_of(duties);
-    struct stream any;
-    if (node_peek(duties, group, find_any_stream, &any) == ERR_NOT_FOUND) {
+    if (node_peek(duties, group, find_any_stream, &index) == ERR_NOT_FOUND) {
         return true;
     }
     if (node == node_config(at->payloads->node)->id) {

@@ -1,5 +1,5 @@
 /* Payloads: what a replica lacks is found and fetched. One replica at a time, each stream from its
- * newest message to its oldest:
+ * newest message to its oldest, and then those of a restore that is under way:
  *
  *   a worker compares a window of the rows with tail and blocks --> what lacks is read, which
  *   brings it from the others --> a pause, by the bytes --> the next window ... --> sync
@@ -29,6 +29,7 @@ struct payloads_mend {
     struct blocks_key key; /* stream 0: before the first */
     uint64_t below;        /* from here up it has been compared; 0: the whole stream has */
     uint64_t width;        /* of the next window */
+    bool restored;         /* the streams are those of the other side */
     bool over;
     bool failed;
     uint64_t unsynced;
@@ -197,7 +198,14 @@ static enum err compare_some(void *context, struct table_txn *txn)
     enum err err = ERR_OK;
     while (err == ERR_OK && !mend->over && mend->span_count + mend->read.count == 0 &&
            loop_clock() < until) {
+        table_turn(txn, mend->restored);
         err = compare_next(mend, txn);
+        table_turn(txn, false);
+        if (mend->over && !mend->restored && payloads_rows_filling(txn) != ERR_NOT_FOUND) {
+            mend->restored = true;
+            mend->over = false;
+            mend->key.stream = 0;
+        }
     }
     return err;
 }
@@ -260,7 +268,8 @@ static void on_fetched(struct payloads_read *read)
     struct payloads_mend *mend = CONTAINER_OF(read, struct payloads_mend, read);
     uint64_t bytes = 0;
     for (uint32_t i = 0; i < read->got; i++) {
-        bool lacks = read->items[i].err == ERR_CORRUPT;
+        /* A restore sends its rows first: what nobody has is still to come, by the log. */
+        bool lacks = read->items[i].err == ERR_CORRUPT && (!mend->restored || read->run->unheard);
         bytes += MESSAGE_COST + read->items[i].message.len;
         mend->lacking += lacks ? 1 : 0;
         mend->unheard = mend->unheard || (lacks && read->run->unheard);
@@ -313,7 +322,7 @@ static bool mend_begin(struct payloads_mend *mend)
     }
     payloads_unlock(payloads);
     mend->below = mend->fetched = mend->lacking = mend->span_count = mend->read.count = 0;
-    mend->over = mend->failed = mend->unheard = false;
+    mend->restored = mend->over = mend->failed = mend->unheard = false;
     return mend->version != 0;
 }
 

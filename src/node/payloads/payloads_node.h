@@ -77,7 +77,7 @@ void payloads_scrubbed(const struct payloads *payloads, struct node_scrub_status
 
 /* Whether that node's replica (also this one's) has applied the entry, and has synced all messages
  * that any replica has. Another node is asked, and a later call knows its answer. True of a group
- * that has no streams here. */
+ * that has no streams here, once it has applied the entry here. */
 bool payloads_are_at(struct node_edge *duties, raft_node_id node, raft_group_id group,
                      raft_index index);
 

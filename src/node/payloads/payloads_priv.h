@@ -132,6 +132,10 @@ struct payloads_rows {
     struct blocks_key key;
 };
 
+/* ERR_NOT_FOUND: no restore is filling the other side. */
+ERR_CHECKED enum err payloads_rows_filling(struct table_txn *txn);
+/* ERR_NOT_FOUND: the group has no stream, nor has a restore that is under way. */
+ERR_CHECKED enum err payloads_rows_any(struct table_txn *txn);
 /* txn: of the key's group; borrowed. */
 void payloads_rows_init(struct payloads_rows *rows, struct table_txn *txn,
                         const struct blocks_key *key);

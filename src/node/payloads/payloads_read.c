@@ -75,6 +75,9 @@ static void run_end(struct payloads_run *run)
 static void on_no_worker(struct loop_timer *timer)
 {
     struct payloads_run *run = CONTAINER_OF(timer, struct payloads_run, timer);
+    if (run->fetched_count > 0) { /* they are given, and not stored */
+        payloads_compare(run->at->payloads, run->key.group);
+    }
     run->unheard = true;
     run_end(run);
 }

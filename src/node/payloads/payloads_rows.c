@@ -30,14 +30,35 @@ static bool rows_next(struct blocks_judge *judge, uint64_t from, struct blocks_s
                : any;
 }
 
+enum err payloads_rows_filling(struct table_txn *txn)
+{
+    struct restore restore;
+    enum err err = restore_get(txn, &restore);
+    return err == ERR_OK && (restore.id == 0 || restore.phase != RESTORE_FILLING) ? ERR_NOT_FOUND
+                                                                                  : err;
+}
+
+enum err payloads_rows_any(struct table_txn *txn)
+{
+    struct stream any;
+    enum err err = stream_get_after(txn, 0, &any);
+    if (err != ERR_NOT_FOUND) {
+        return err;
+    }
+    err = payloads_rows_filling(txn);
+    table_turn(txn, true);
+    err = err == ERR_OK ? stream_get_after(txn, 0, &any) : err;
+    table_turn(txn, false);
+    return err;
+}
+
 /* ERR_NOT_FOUND: no restore that is under way has made it. */
 static enum err find_restored(struct table_txn *txn, const struct blocks_key *key)
 {
-    struct restore restore;
     struct stream stream;
-    enum err err = restore_get(txn, &restore);
-    if (err != ERR_OK || restore.id == 0 || restore.phase != RESTORE_FILLING) {
-        return err == ERR_OK ? ERR_NOT_FOUND : err;
+    enum err err = payloads_rows_filling(txn);
+    if (err != ERR_OK) {
+        return err;
     }
     table_turn(txn, true);
     err = stream_get(txn, key->stream, &stream);

@@ -5,6 +5,9 @@
 #include "members/members.h"
 #include "node_test.h"
 #include "payloads/payloads.h"
+#include "payloads/payloads_node.h"
+#include "restore/restore.h"
+#include "restore/restore_rows.h"
 #include "setting/setting.h"
 #include "stream/stream.h"
 
@@ -315,6 +318,109 @@ static void spoil(struct rig *rig, uint32_t n, char path[256])
     globfree(&found);
 }
 
+static void lose_blocks(struct rig *rig, uint32_t n)
+{
+    glob_t found;
+    find_blocks(rig, n, &found);
+    assert_true(found.gl_pathc > 0);
+    for (size_t i = 0; i < found.gl_pathc; i++) {
+        assert_int_equal(unlink(found.gl_pathv[i]), 0);
+    }
+    globfree(&found);
+}
+
+/* ---- moves and restores ---------------------------------------------------------------------- */
+
+static void wish_move(struct rig *rig, uint32_t from, uint32_t to)
+{
+    struct buf body;
+    buf_init(&body, 1024);
+    assert_int_equal(group_wish_encode(&(struct group_wish){GROUP, from + 1, to + 1, 0}, &body),
+                     ERR_OK);
+    propose(rig, 0, 0, GROUP_CMD_WISH, &body);
+    buf_done(&body);
+}
+
+struct asking {
+    struct node *node;
+    raft_index index;
+    bool whole;
+    sem_t done;
+};
+
+static void ask_on_duties(void *self)
+{
+    struct asking *a = self;
+    a->whole = payloads_are_at(node_duties(a->node), node_config(a->node)->id, GROUP, a->index);
+    (void)sem_post(&a->done);
+}
+
+static bool is_whole_at(struct rig *rig, uint32_t n, raft_index index)
+{
+    struct asking a = {.node = rig->cluster.nodes[n], .index = index};
+    (void)sem_init(&a.done, 0, 0);
+    assert_int_equal(node_edge_post(node_duties(a.node), ask_on_duties, &a), ERR_OK);
+    assert_int_equal(sem_wait(&a.done), 0);
+    (void)sem_destroy(&a.done);
+    return a.whole;
+}
+
+struct copy {
+    struct node *node;
+    struct restore_rows rows;
+    enum table_id table;
+    enum err err;
+};
+
+static enum err copy_row(void *self, struct bytes key, struct bytes value)
+{
+    struct copy *copy = self;
+    return restore_rows_add(&copy->rows, copy->table, key, value);
+}
+
+static enum err copy_tables(void *self, struct table_txn *txn)
+{
+    struct copy *copy = self;
+    copy->table = TABLE_STREAMS;
+    enum err err = table_each(txn, copy->table, bytes_of(NULL, 0), copy_row, copy);
+    copy->table = TABLE_STREAM_PARTS;
+    return err == ERR_OK ? table_each(txn, copy->table, bytes_of(NULL, 0), copy_row, copy) : err;
+}
+
+static void copy_on_edge(void *self)
+{
+    struct copy *copy = self;
+    copy->err = node_peek(node_edge_at(copy->node, 0), GROUP, copy_tables, copy);
+}
+
+/* Restore 1 gets the stream as it is, and is not committed. Returns the number of its commands. */
+static uint64_t fill_restore(struct rig *rig, struct buf *body)
+{
+    uint32_t leader = leader_of(rig);
+    struct copy copy = {.node = rig->cluster.nodes[leader]};
+    uint64_t count = 0;
+    restore_rows_init(&copy.rows);
+    test_on_edge(copy.node, copy_on_edge, &copy);
+    assert_int_equal(copy.err, ERR_OK);
+    assert_int_equal(restore_anew_encode(1, body), ERR_OK);
+    propose(rig, leader, GROUP, RESTORE_CMD_ANEW, body);
+    for (uint64_t seq = 1; seq <= rig->last; seq++) {
+        uint8_t stored[5 + DATA_BYTES] = {1, 0, 0, 0, 's'};
+        (void)data_of(seq, stored + 5);
+        assert_int_equal(
+            restore_rows_add_message(&copy.rows, STREAM, seq, bytes_of(stored, sizeof(stored))),
+            ERR_OK);
+        if (seq % BATCH == 0 || seq == rig->last) {
+            assert_int_equal(restore_rows_encode(1, count++, buf_bytes(&copy.rows.commands), body),
+                             ERR_OK);
+            propose(rig, leader, GROUP, RESTORE_CMD_ROWS, body);
+            restore_rows_clear(&copy.rows);
+        }
+    }
+    restore_rows_done(&copy.rows);
+    return count;
+}
+
 /* ---- tests ----------------------------------------------------------------------------------- */
 
 static void one_node_gives_each_message_or_says_why_not(void **state)
@@ -384,22 +490,95 @@ static void the_only_replica_goes_when_the_new_one_has_all_messages(void **state
 {
     (void)state;
     struct rig rig;
-    struct buf body;
     rig_init(&rig, 3, 1, 0);
     publish(&rig, 10000);
     uint32_t from = leader_of(&rig);
     uint32_t to = (from + 1) % 3;
-    buf_init(&body, 1024);
-    assert_int_equal(group_wish_encode(&(struct group_wish){GROUP, from + 1, to + 1, 0}, &body),
-                     ERR_OK);
-    propose(&rig, 0, 0, GROUP_CMD_WISH, &body);
-    buf_done(&body);
+    wish_move(&rig, from, to);
     WAIT_UNTIL(is_settled(&rig, 1) && leader_of(&rig) == to);
     stop(&rig, from);
     const struct reading *r = read_all(&rig, to);
     assert_true(r->right == 10000 && r->waits > 0);
     start(&rig, from);
     WAIT_UNTIL(bytes_in_blocks(&rig, from) == 0);
+    rig_done(&rig);
+}
+
+static void a_restore_keeps_its_messages_when_the_group_moves_meanwhile(void **state)
+{
+    (void)state;
+    struct rig rig;
+    struct buf body;
+    rig_init(&rig, 3, 1, 0);
+    publish(&rig, 10000);
+    uint32_t from = leader_of(&rig);
+    uint32_t to = (from + 1) % 3;
+    buf_init(&body, RESTORE_COMMANDS_MAX);
+    uint64_t count = fill_restore(&rig, &body);
+    assert_int_equal(stream_write_drop(&rig.batch, STREAM), ERR_OK);
+    commit(&rig);
+    wish_move(&rig, from, to);
+    WAIT_UNTIL(is_settled(&rig, 1) && leader_of(&rig) == to);
+    assert_int_equal(restore_commit_encode(1, count, &body), ERR_OK);
+    propose(&rig, to, GROUP, RESTORE_CMD_COMMIT, &body);
+    buf_done(&body);
+    assert_int_equal(read_all(&rig, to)->right, 10000);
+    rig_done(&rig);
+}
+
+/* The other two stand for replicas that have installed a snapshot and fetched nothing yet. */
+static void a_replica_that_is_away_stays_while_it_may_have_the_only_copy(void **state)
+{
+    (void)state;
+    struct rig rig;
+    uint32_t on[3];
+    uint32_t to = 0 + 1 + 2 + 3;
+    rig_init(&rig, 4, 3, 0);
+    publish(&rig, 3000);
+    struct group group = look_at(&rig, 0).group;
+    uint32_t first = group.replicas[0] == 1 ? 1 : 0; /* node 0 is needed to look */
+    for (uint32_t i = 0; i < 3; i++) {
+        on[i] = group.replicas[(first + i) % 3] - 1;
+        to -= on[i];
+        assert_int_equal(read_all(&rig, on[i])->right, 3000);
+    }
+    stop(&rig, on[0]);
+    for (uint32_t i = 1; i < 3; i++) {
+        stop(&rig, on[i]);
+        lose_blocks(&rig, on[i]);
+    }
+    start(&rig, on[1]);
+    start(&rig, on[2]);
+    wish_move(&rig, on[0], to);
+    /* A leader reports its term in the look in which it plans. */
+    raft_term term = look_at(&rig, 0).group.seen.term;
+    struct node_group_status status;
+    WAIT_UNTIL(test_group(rig.cluster.nodes[on[1]], GROUP, &status) && status.leader != 0 &&
+               status.leader != on[0] + 1);
+    stop(&rig, status.leader - 1);
+    start(&rig, status.leader - 1);
+    term = status.term > term ? status.term : term;
+    WAIT_UNTIL(look_at(&rig, 0).group.seen.term > term);
+    start(&rig, on[0]);
+    WAIT_UNTIL(is_settled(&rig, 3));
+    stop(&rig, on[0]);
+    assert_int_equal(read_all(&rig, to)->right, 3000);
+    start(&rig, on[0]);
+    rig_done(&rig);
+}
+
+/* A replica may lead while it still loads its snapshot. */
+static void rows_that_are_behind_do_not_tell_that_there_are_no_streams(void **state)
+{
+    (void)state;
+    struct rig rig;
+    struct node_group_status status;
+    rig_init(&rig, 1, 1, 0);
+    assert_int_equal(stream_write_drop(&rig.batch, STREAM), ERR_OK);
+    commit(&rig);
+    assert_true(test_group(rig.cluster.nodes[0], GROUP, &status));
+    WAIT_UNTIL(is_whole_at(&rig, 0, status.commit));
+    assert_false(is_whole_at(&rig, 0, status.commit + 1000));
     rig_done(&rig);
 }
 
@@ -411,6 +590,9 @@ int main(void)
         cmocka_unit_test(messages_that_go_soon_never_reach_a_block),
         cmocka_unit_test(what_is_damaged_comes_from_another_replica_and_is_mended),
         cmocka_unit_test(the_only_replica_goes_when_the_new_one_has_all_messages),
+        cmocka_unit_test(a_restore_keeps_its_messages_when_the_group_moves_meanwhile),
+        cmocka_unit_test(a_replica_that_is_away_stays_while_it_may_have_the_only_copy),
+        cmocka_unit_test(rows_that_are_behind_do_not_tell_that_there_are_no_streams),
     };
     return cmocka_run_group_tests(tests, NULL, NULL);
 }
