@@ -20,7 +20,7 @@ CONFIGS = [
     {}, {"ack_policy": "none"}, {**PUSH, "ack_policy": "none"}, PUSH, {"deliver_subject": "d.*"}, {"deliver_subject": "s.x"}, {"deliver_subject": "a..b"},
     {**PUSH, "max_waiting": 1}, {**PUSH, "ack_policy": "none", "max_ack_pending": 5}, {"ack_policy": "none", "max_ack_pending": 5}, {**PUSH, "idle_heartbeat": 5},
     {"rate_limit_bps": 5}, {"max_waiting": -1}, {"idle_heartbeat": S}, {"flow_control": True}, {"max_batch": -1}, {"max_expires": 5}, {**PUSH, "flow_control": True},
-    {"filter_subject": "x"}, {"filter_subject": "s..a"}, {"filter_subject": "s.a"}, {"filter_subject": ">"}, {"description": "x" * 5000},
+    {"filter_subject": "s.a"}, {"filter_subject": ">"}, {"description": "x" * 5000},
     {"backoff": [S, 2 * S], "max_deliver": 2}, {"backoff": [S]}, {"backoff": [S, 2 * S], "max_deliver": 3, "ack_wait": 5 * S}, {"backoff": ["1s"]},
     {"sample_freq": "x"}, {"sample_freq": "50%"}, {"num_replicas": 3}, {"num_replicas": -1}, {"max_ack_pending": -1, "max_deliver": -1}, {"max_deliver": "x"},
     {"ack_wait": 1.5}, {"opt_start_seq": -1}, {"deliver_group": "g"}, {"headers_only": 1}, {"unknown": 1}, {"name": "other"}, {"opt_start_time": "noon"},
@@ -99,7 +99,7 @@ def what_is_newer_is_judged_too(link):
     for number, config in [
             (10136, {"filter_subject": "s.a", "filter_subjects": ["s.b"]}), (10138, {"filter_subjects": ["s.a", "s.*"]}), (10139, {"filter_subjects": [""]}),
             (10012, {"filter_subjects": [f"s.{i}" for i in range(257)]}), (10135, {"metadata": {"a": "x" * 140000}}), (10025, {"metadata": {"a": 1}}),
-            (10012, {"pause_until": TIME}), (10012, {"priority_groups": ["a"]}), (10012, {"metadata": {"dead_letter": "yes"}}),
+            (10052, {"filter_subject": "s..a"}), (10012, {"pause_until": TIME}), (10012, {"priority_groups": ["a"]}), (10012, {"metadata": {"dead_letter": "yes"}}),
             (10012, {"metadata": {"dead_letter_subject": "s.dead"}}), (10012, {"metadata": {"dead_letter_subject": "a.*"}}),
             (10012, {"metadata": {"dead_letter": "true"}, "ack_policy": "all"}), *((10012, {"metadata": {"key_shared": key}}) for key in ("0", "2,", "64", "x"))]:
         assert error(config) == number, (number, str(config)[:200])
@@ -111,6 +111,15 @@ def what_is_newer_is_judged_too(link):
     assert error({}, action="update") == 10012
     info = link.api("CONSUMER.INFO.S.new")
     assert (info["num_pending"], info["config"]["filter_subjects"], info["config"]["metadata"]["b"]) == (1, ["s.b", "s.c"], "1"), info
+
+
+def a_filter_may_wait_for_subjects_that_the_stream_gets_later(link):
+    link.api("STREAM.CREATE.L", {"name": "L", "subjects": ["now"]})
+    assert link.api(*durable("early", {"filter_subject": "later"}, "L")).get("num_pending") == 0
+    link.api("STREAM.UPDATE.L", {"name": "L", "subjects": ["now", "later"]})
+    for subject in ("now", "later"):
+        link.request(subject, b"x")
+    assert link.api("CONSUMER.INFO.L.early")["num_pending"] == 1
 
 
 def consumers_without_a_name_get_one_each(link):
@@ -143,7 +152,7 @@ def lists_come_in_pages(link):
 
 
 CASES = [answers_are_those_of_nats_server, what_is_newer_is_judged_too, consumers_without_a_name_get_one_each, a_push_consumer_stays_with_who_listens,
-         dead_letters_get_their_stream, lists_come_in_pages]
+         a_filter_may_wait_for_subjects_that_the_stream_gets_later, dead_letters_get_their_stream, lists_come_in_pages]
 
 
 def main():

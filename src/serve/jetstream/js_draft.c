@@ -170,8 +170,9 @@ static bool add_draft_filter(const struct js_request *request, struct js_draft *
     if (filter.len == 0) {
         return refuse_draft(request, JS_ERR_FILTER_EMPTY, NULL);
     }
-    if (!subject_is_filter(filter) || !overlaps_one_of(request->stream->config.subjects, filter)) {
-        return refuse_draft(request, JS_ERR_FILTER_NOT_SUBSET, NULL);
+    /* Since 2.10 it need not fit the stream's subjects: those may change, or be transformed. */
+    if (!subject_is_filter(filter)) {
+        return refuse_draft(request, JS_ERR_STREAM_CONFIG, "invalid subject");
     }
     struct bytes rest = buf_bytes(&draft->filters);
     struct bytes other;

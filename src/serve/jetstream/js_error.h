@@ -52,8 +52,6 @@
     X(MAX_WAITING_NEGATIVE, 10087, 400, "consumer max waiting needs to be positive")               \
     X(HEARTBEAT_NEEDS_PUSH, 10088, 400, "consumer idle heartbeat requires a push based consumer")  \
     X(FLOW_NEEDS_PUSH,      10089, 400, "consumer flow control requires a push based consumer")    \
-    X(FILTER_NOT_SUBSET,    10093, 400,                                                            \
-      "consumer filter subject is not a valid subset of the interest subjects")                    \
     X(INVALID_POLICY,       10094, 400, "invalid delivery policy")                                 \
     X(INVALID_SAMPLING,     10095, 400, "failed to parse consumer sampling configuration")         \
     X(HEADERS_TOO_LARGE,    10097, 400, "header size exceeds maximum allowed of 64k")              \
