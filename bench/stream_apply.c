@@ -1,10 +1,11 @@
-/* Benchmark of core/stream on io/store: CPU microseconds that a replica's state machine spends on a
- * message, and the longest entry, for which everybody else waits (ADR 0044).
+/* Benchmark of core/stream and core/consumer on io/store: CPU microseconds that a replica spends
+ * on a message, and the longest entry, for which everybody else waits (ADR 0044).
  *
  * Usage: stream_apply [DIRECTORY, default .] [MESSAGES, default 1000000]. Works in a new directory
  * below it and removes it. Messages have 128 bytes; an entry is a batch of them, and a transaction
  * of its own. Writing the batches is counted too; keeping the payloads is not. */
 #include "check/check.h"
+#include "consumer/consumer.h"
 #include "machine/machine.h"
 #include "measure.h"
 #include "rnd/rnd.h"
@@ -18,7 +19,8 @@
 enum {
     GROUP = 2,
     DATA_BYTES = 128,
-    KEYS = 100000
+    KEYS = 100000,
+    CROWD = 4000
 };
 
 struct bench {
@@ -80,13 +82,17 @@ static void report(struct bench *b, const char *what, uint64_t messages)
     b->from = cpu_seconds();
 }
 
-static void publish_all(struct bench *b, const struct load *load, uint64_t messages)
+static void begin_stream(struct bench *b, const struct load *load)
 {
-    static const uint8_t data[DATA_BYTES];
     struct stream_entry entry = {.id = ++b->stream, .version = 1, .config = load->config};
     entry.config.name = BYTES_LITERAL("S");
     entry.config.duplicate_window_ns = CLK_S(120);
     CHECK(stream_write_configure(&b->batch, &entry) == ERR_OK);
+}
+
+static void publish_more(struct bench *b, const struct load *load, uint64_t messages)
+{
+    static const uint8_t data[DATA_BYTES];
     for (uint64_t i = 1; i <= messages; i++) {
         char subject[] = "orders.eu.000000";
         uint64_t id = rnd_u64(&b->rnd);
@@ -101,7 +107,20 @@ static void publish_all(struct bench *b, const struct load *load, uint64_t messa
             (void)apply_batch(b);
         }
     }
+}
+
+static void publish_all(struct bench *b, const struct load *load, uint64_t messages)
+{
+    begin_stream(b, load);
+    publish_more(b, load, messages);
     report(b, load->what, messages);
+}
+
+static void tick_all(struct bench *b)
+{
+    do {
+        CHECK(stream_write_tick(&b->batch) == ERR_OK);
+    } while (apply_batch(b).flag);
 }
 
 /* With the ticks that clear its rows away. */
@@ -113,10 +132,62 @@ static void purge(struct bench *b, const char *what, struct stream_purge which)
         CHECK(stream_write(&b->batch, STREAM_OP_PURGE, b->stream, result.more) == ERR_OK);
         result = apply_batch(b);
     }
-    do {
-        CHECK(stream_write_tick(&b->batch) == ERR_OK);
-    } while (apply_batch(b).flag);
+    tick_all(b);
     report(b, what, result.value > 0 ? result.value : 1);
+}
+
+/* One entry: the operation, so many times, for each of the first consumers. */
+static void consumers_do(struct bench *b, uint32_t consumers, uint32_t times, struct consumer_op op,
+                         struct consumer_config config)
+{
+    for (uint32_t i = 0; i < consumers * times; i++) {
+        char name[TEXT_U64_MAX];
+        op.name = config.name = text_u64(i % consumers, name);
+        op.config = &config;
+        CHECK(consumer_write(&b->batch, b->stream, &op) == ERR_OK);
+    }
+    (void)apply_batch(b);
+}
+
+/* A new stream, kept by interest, whose consumers have got all of its messages. */
+static void make_pending(struct bench *b, uint32_t consumers, uint32_t messages,
+                         struct consumer_config config)
+{
+    static const struct load load = {"", 1, 512, KEYS, false, {.retention = STREAM_INTEREST}};
+    const struct consumer_op pull = {.kind = CONSUMER_OP_DELIVER, .count = CONSUMER_BATCH_MAX};
+    begin_stream(b, &load);
+    consumers_do(b, consumers, 1, (struct consumer_op){.kind = CONSUMER_OP_PUT}, config);
+    publish_more(b, &load, messages);
+    for (uint32_t out = 0; out < messages; out += CONSUMER_BATCH_MAX) {
+        consumers_do(b, consumers, 1, pull, config);
+    }
+    b->longest = 0;
+    b->from = cpu_seconds();
+}
+
+static void run_consumers(struct bench *b)
+{
+    struct consumer_config config = {.acks = CONSUMER_ACKS_ALL, .ack_wait_ns = CLK_S(3600)};
+    struct consumer_op ack = {.kind = CONSUMER_OP_ACK, .seq = CONSUMER_PENDING_MAX};
+    make_pending(b, 1, CONSUMER_PENDING_MAX, config);
+    consumers_do(b, 1, 1, ack, config);
+    tick_all(b);
+    report(b, "interest: one ack of all that can be out", CONSUMER_PENDING_MAX);
+    config.acks = CONSUMER_ACKS_EXPLICIT;
+    config.key_tokens = UINT64_MAX;
+    make_pending(b, 1, CONSUMER_PENDING_MAX, config);
+    consumers_do(b, 1, 64, (struct consumer_op){.kind = CONSUMER_OP_DELIVER, .count = 1}, config);
+    report(b, "  as many with keys, 64 pulls at once", 64);
+    consumers_do(b, 1, 1, (struct consumer_op){.kind = CONSUMER_OP_DELETE}, config);
+    tick_all(b);
+    report(b, "  that consumer is deleted", CONSUMER_PENDING_MAX);
+    config.key_tokens = 0;
+    make_pending(b, CROWD, 2, config);
+    for (ack.seq = 1; ack.seq <= 2; ack.seq++) {
+        consumers_do(b, CROWD, 1, ack, config);
+        tick_all(b);
+    }
+    report(b, "  4,000 on one filter acknowledge at once", (uint64_t)2 * CROWD);
 }
 
 static void run(struct bench *b, uint64_t messages)
@@ -128,6 +199,7 @@ static void run(struct bench *b, uint64_t messages)
         {"1 subject, at max_msgs", 1, 512, 1, false, {.max_messages = 10000}},
         {"1 subject, Nats-Msg-Id", 4, 512, 1, true, {.max_bytes = 0}},
         {"1,024 subjects, at max_msgs", 2, 512, 1024, false, {.max_messages = 10000}},
+        {"1,024 subjects, 100 of each", 4, 512, 1024, false, {.max_per_subject = 100}},
         {"100,000 keys, history 1", 2, 512, KEYS, false, {.max_per_subject = 1}},
         {"100,000 keys, history 3", 2, 512, KEYS, false, {.max_per_subject = 3}},
     };
@@ -165,6 +237,7 @@ int main(int argc, char **argv)
     stream_batch_init(&b.batch);
     buf_init(&b.command, MACHINE_COMMAND_MAX);
     b.from = cpu_seconds();
+    run_consumers(&b);
     run(&b, messages);
     CHECK(store_close(b.store, false, NULL) == ERR_OK);
     machine_done(&b.machine);

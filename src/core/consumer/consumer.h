@@ -196,7 +196,7 @@ enum consumer_stop {
     CONSUMER_STOP_BYTES,   /* the next one is too large for what is left */
     CONSUMER_STOP_END,     /* there is nothing */
     CONSUMER_STOP_PENDING, /* max_ack_pending */
-    CONSUMER_STOP_SCAN     /* a millisecond or two of searching is spent: ask again */
+    CONSUMER_STOP_SCAN     /* the time of this search, or of the entry, is spent: ask again */
 };
 
 struct consumer_delivery {

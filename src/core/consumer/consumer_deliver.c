@@ -9,6 +9,14 @@
 
 #define DEFAULT_WAIT_NS CLK_S(30)
 
+/* Once the deliveries of an entry have cost so much, only cheap ones are made: the others are asked
+ * for again. The first one is always made. */
+enum {
+    DEALING_EFFORT = 50000,
+    CHEAP_EFFORT = 200,
+    CHEAP_SEARCH_ROWS = 8
+};
+
 struct dealing {
     struct apply *a;
     struct consumer_slot *slot;
@@ -172,21 +180,19 @@ static enum err deal_new(struct dealing *d, const struct stream_item *item)
     return consumer_page_append(d->a, consumer, &d->slot->page, &entry);
 }
 
-static enum err deal_news(struct dealing *d, uint64_t seq_max, enum consumer_stop *ret_stop)
+static enum err deal_news(struct dealing *d, struct stream_cursor *search,
+                          enum consumer_stop *ret_stop)
 {
     struct consumer *consumer = &d->slot->consumer;
-    struct stream_cursor search;
-    consumer_search(&search, d->a->txn, d->judge.stream, consumer, consumer->delivered.seq,
-                    seq_max);
     while (takes_more(d)) {
         if (!window_has_room(d) || d->held >= CONSUMER_HELD_MAX) {
             *ret_stop = CONSUMER_STOP_PENDING;
             return ERR_OK;
         }
         struct stream_item item;
-        enum err err = stream_cursor_next(&search, &item);
+        enum err err = stream_cursor_next(search, &item);
         if (err != ERR_OK) {
-            return consumer_search_end(&search, err, &consumer->delivered, ret_stop);
+            return consumer_search_end(search, err, &consumer->delivered, ret_stop);
         }
         err = deal_new(d, &item);
         if (err != ERR_OK) {
@@ -223,14 +229,17 @@ enum err consumer_deliver(struct consumer_work *work, struct consumer_slot *slot
 {
     struct consumer *consumer = &slot->consumer;
     const struct stream *stream = stream_state(slot->open);
+    bool has_time = work->dealt < DEALING_EFFORT;
     struct consumer_survey survey;
     enum err err = stream_flush(slot->open);
     err = err == ERR_OK ? consumer_page_store(work->a, consumer, &slot->page) : err;
     if (err == ERR_OK) {
-        err = consumer_survey(work->a->txn, stream, consumer, work->a->time_ms, &survey);
+        err = consumer_survey(work->a->txn, stream, consumer, work->a->time_ms,
+                              has_time ? UINT64_MAX : CHEAP_EFFORT, &survey);
     }
     if (err != ERR_OK) {
-        return err;
+        work->outcome->value = CONSUMER_STOP_SCAN;
+        return err == ERR_INCOMPLETE ? ERR_OK : err;
     }
     struct dealing d;
     begin_dealing(&d, work, slot, op);
@@ -245,7 +254,12 @@ enum err consumer_deliver(struct consumer_work *work, struct consumer_slot *slot
         consumer->delivered.seq = consumer_gap_end(&op->gap, consumer->version, seq_before);
     }
     enum consumer_stop stop = CONSUMER_STOP_COUNT;
-    err = err == ERR_OK ? deal_news(&d, op->seq, &stop) : err;
+    struct stream_cursor search;
+    consumer_search(&search, work->a->txn, stream, consumer, consumer->delivered.seq, op->seq);
+    uint32_t rows = has_time ? search.effort : CHEAP_SEARCH_ROWS;
+    search.effort = rows;
+    err = err == ERR_OK ? deal_news(&d, &search, &stop) : err;
+    work->dealt += survey.effort + (uint64_t)(rows - search.effort) * CONSUMER_ROW_EFFORT;
     consumer_judge_done(&d.judge);
     slot->is_dirty |= consumer->delivered.seq != seq_before || consumer->erased != stream->erased;
     consumer->erased = stream->erased;

@@ -9,7 +9,10 @@
 
 enum {
     FILTER_PREFIX_MAX = 200,
-    FILTER_SUFFIX = 1 + 8 + 2
+    FILTER_SUFFIX = 1 + 8 + 2,
+    EFFORT_OF_FILTER = 2, /* for stream_spend */
+    EFFORT_OF_STATE = 12,
+    EFFORT_OF_PAGE = 20
 };
 
 /* Whole tokens, each with a dot behind it. */
@@ -89,7 +92,7 @@ static enum err read_filter_row(struct bytes row, struct bytes *ret_filter, stru
     return is_row && reader_ok(&r) ? ERR_OK : ERR_CORRUPT;
 }
 
-/* Both visitors end their scan with ERR_EXISTS when they have found what they look for. */
+/* Both searches end with ERR_EXISTS when they have found what they look for. */
 static enum err found_or_not(enum err err, bool *ret_found)
 {
     if (err != ERR_OK && err != ERR_EXISTS) {
@@ -99,37 +102,55 @@ static enum err found_or_not(enum err err, bool *ret_found)
     return ERR_OK;
 }
 
+struct claim {
+    struct bytes name;
+    struct bytes filter;
+};
+
 static enum err visit_for_overlap(void *context, struct bytes key, struct bytes value)
 {
     (void)key;
-    const struct consumer_config *const *config = context;
+    const struct claim *claim = context;
     struct bytes other;
     struct bytes name;
     enum err err = read_filter_row(value, &other, &name);
-    if (err != ERR_OK || bytes_eq(name, (*config)->name)) {
-        return err;
+    return err == ERR_OK && !bytes_eq(name, claim->name) && subject_overlaps(claim->filter, other)
+               ? ERR_EXISTS
+               : err;
+}
+
+/* What overlaps with a filter is kept under some tokens of its prefix, or begins with all. */
+static enum err search_claims(struct table_txn *txn, uint64_t stream, struct claim *claim)
+{
+    struct filter_prefix prefix = {0};
+    struct bytes rest = claim->filter;
+    enum err err = ERR_OK;
+    for (bool is_whole = false; err == ERR_OK && !is_whole;) {
+        struct consumer_key room;
+        struct bytes key = consumer_key_of(&room, stream, CONSUMER_ROW_FILTER,
+                                           bytes_of(prefix.data, prefix.len + 1));
+        is_whole = !prefix_take_token(&prefix, &rest);
+        key.len -= is_whole ? 1 : 0;
+        err = table_each(txn, TABLE_CONSUMERS, key, visit_for_overlap, claim);
     }
-    struct bytes rest = filters_or_all(*config);
-    struct bytes filter;
-    while (stream_list_next(&rest, &filter)) {
-        if (subject_overlaps(filter, other)) {
-            return ERR_EXISTS;
-        }
-    }
-    return ERR_OK;
+    return err;
 }
 
 enum err consumer_index_overlaps(struct table_txn *txn, uint64_t stream,
                                  const struct consumer_config *config, bool *ret_overlaps)
 {
-    struct consumer_key key;
-    struct bytes prefix = consumer_key_of(&key, stream, CONSUMER_ROW_FILTER, (struct bytes){0});
-    return found_or_not(table_each(txn, TABLE_CONSUMERS, prefix, visit_for_overlap, &config),
-                        ret_overlaps);
+    struct claim claim = {.name = config->name};
+    struct bytes rest = filters_or_all(config);
+    enum err err = ERR_OK;
+    while (err == ERR_OK && stream_list_next(&rest, &claim.filter)) {
+        err = search_claims(txn, stream, &claim);
+    }
+    return found_or_not(err, ret_overlaps);
 }
 
 struct need {
     struct consumer_work *work;
+    struct stream_open *open;
     const struct stream *stream;
     uint64_t seq;
     struct bytes subject;
@@ -149,19 +170,20 @@ static enum err still_wanted_by(const struct need *need, struct bytes name)
     struct consumer consumer;
     struct consumer_page page;
     page.count = 0;
+    stream_spend(need->open, EFFORT_OF_STATE);
     enum err err = consumer_state_get(a->txn, need->stream->id, name, &consumer);
     if (err != ERR_OK || need->seq > consumer.delivered.seq) {
         return err == ERR_NOT_FOUND ? ERR_CORRUPT : err;
     }
+    stream_spend(need->open, need->seq > consumer.floor.seq ? EFFORT_OF_PAGE : 0);
     return consumer_page_find(a->txn, NULL, &consumer, &page, need->seq, &entry);
 }
 
-static enum err visit_for_need(void *context, struct bytes key, struct bytes value)
+static enum err ask_filter_row(const struct need *need, struct bytes value)
 {
-    (void)key;
-    const struct need *need = context;
     struct bytes filter;
     struct bytes name;
+    stream_spend(need->open, EFFORT_OF_FILTER);
     enum err err = read_filter_row(value, &filter, &name);
     if (err != ERR_OK || !subject_matches(filter, need->subject)) {
         return err;
@@ -170,10 +192,46 @@ static enum err visit_for_need(void *context, struct bytes key, struct bytes val
     return err == ERR_OK ? ERR_EXISTS : err == ERR_NOT_FOUND ? ERR_OK : err;
 }
 
+/* The rows of the prefix from one key on, and before another unless that is empty. */
+static enum err ask_filter_rows(const struct need *need, struct bytes prefix, struct bytes from,
+                                struct bytes before)
+{
+    struct table_scan scan;
+    struct consumer_key asked;
+    uint32_t rows = 0;
+    enum err err = table_scan_from(&scan, need->work->a->txn, TABLE_CONSUMERS, prefix, from);
+    while (err == ERR_OK && (before.len == 0 || bytes_cmp(scan.key, before) < 0)) {
+        asked.len = scan.key.len < sizeof(asked.data) ? scan.key.len : sizeof(asked.data);
+        memcpy(asked.data, scan.key.data, asked.len);
+        err = ask_filter_row(need, scan.value);
+        if (err == ERR_EXISTS && rows > 0) {
+            need->work->wanting = asked;
+        }
+        rows++;
+        err = err == ERR_OK ? table_scan_next(&scan) : err;
+    }
+    table_scan_end(&scan);
+    return err == ERR_NOT_FOUND ? ERR_OK : err;
+}
+
+/* Round from the one that was found last: that is the slow one, or those before it are done, when
+ * thousands acknowledge a message in their order. */
+static enum err ask_prefix(const struct need *need, struct bytes prefix)
+{
+    const struct bytes none = {0};
+    const struct consumer_key last = need->work->wanting;
+    struct bytes middle = bytes_of(last.data, last.len);
+    if (!bytes_has_prefix(middle, prefix)) {
+        return ask_filter_rows(need, prefix, prefix, none);
+    }
+    enum err err = ask_filter_rows(need, prefix, middle, none);
+    return err == ERR_OK ? ask_filter_rows(need, prefix, prefix, middle) : err;
+}
+
 enum err consumer_needs(void *self, struct stream_open *open, uint64_t sequence,
                         struct bytes subject, bool *ret_needed)
 {
-    struct need need = {self, stream_state(open), sequence, subject};
+    struct need need = {self, open, stream_state(open), sequence, subject};
     struct filter_prefix prefix = {0};
     struct bytes rest = subject;
     enum err err;
@@ -181,7 +239,7 @@ enum err consumer_needs(void *self, struct stream_open *open, uint64_t sequence,
         struct consumer_key room;
         struct bytes key = consumer_key_of(&room, need.stream->id, CONSUMER_ROW_FILTER,
                                            bytes_of(prefix.data, prefix.len + 1));
-        err = table_each(need.work->a->txn, TABLE_CONSUMERS, key, visit_for_need, &need);
+        err = ask_prefix(&need, key);
     } while (err == ERR_OK && prefix_take_token(&prefix, &rest));
     return found_or_not(err, ret_needed);
 }

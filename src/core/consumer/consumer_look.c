@@ -203,7 +203,7 @@ static enum err survey_page(struct surveying *s, const struct consumer_head *hea
 }
 
 enum err consumer_survey(struct table_txn *txn, const struct stream *stream,
-                         const struct consumer *consumer, clk_ms now_ms,
+                         const struct consumer *consumer, clk_ms now_ms, uint64_t effort_max,
                          struct consumer_survey *ret_survey)
 {
     struct surveying s;
@@ -213,7 +213,9 @@ enum err consumer_survey(struct table_txn *txn, const struct stream *stream,
     struct consumer_head head;
     enum err err = consumer_head_seek(txn, consumer, 0, &head);
     while (err == ERR_OK) {
-        err = survey_page(&s, &head);
+        s.survey.effort +=
+            CONSUMER_ROW_EFFORT + (consumer_judge_minds(&s.judge, &head) ? head.count : 0);
+        err = s.survey.effort <= effort_max ? survey_page(&s, &head) : ERR_INCOMPLETE;
         err = err == ERR_OK ? consumer_head_next(txn, consumer, &head) : err;
     }
     consumer_judge_done(&s.judge);
@@ -236,7 +238,8 @@ enum err consumer_look(struct table_txn *view, const struct consumer *consumer, 
     struct stream stream;
     struct consumer_survey survey;
     enum err err = stream_get(view, consumer->stream, &stream);
-    err = err == ERR_OK ? consumer_survey(view, &stream, consumer, now_ms, &survey) : err;
+    err =
+        err == ERR_OK ? consumer_survey(view, &stream, consumer, now_ms, UINT64_MAX, &survey) : err;
     if (err != ERR_OK) {
         return err;
     }

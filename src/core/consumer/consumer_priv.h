@@ -31,6 +31,7 @@ enum {
     CONSUMER_PAGE_ENTRIES = 128,
     CONSUMER_SLOTS = 8,          /* consumers that an entry has in memory at once */
     CONSUMER_SEARCH_ROWS = 2048, /* that one search for deliveries looks at */
+    CONSUMER_ROW_EFFORT = 8,
     CONSUMER_DELIVERY_BYTES = 30 /* in a result, at most */
 };
 
@@ -184,6 +185,7 @@ enum consumer_fate {
 
 struct consumer_survey {
     struct consumer_outlook outlook; /* without regard to new messages */
+    uint64_t effort; /* 1 for each pending message that was read, CONSUMER_ROW_EFFORT for a row */
     bool has_gone;
     bool has_again;
     bool has_release;
@@ -200,9 +202,10 @@ bool consumer_judge_minds(const struct consumer_judge *judge, const struct consu
 ERR_CHECKED enum err consumer_judge(struct consumer_judge *judge,
                                     const struct consumer_entry *entry,
                                     enum consumer_fate *ret_fate);
+/* ERR_INCOMPLETE: it takes more than effort_max. */
 ERR_CHECKED enum err consumer_survey(struct table_txn *txn, const struct stream *stream,
                                      const struct consumer *consumer, clk_ms now_ms,
-                                     struct consumer_survey *ret_survey);
+                                     uint64_t effort_max, struct consumer_survey *ret_survey);
 bool consumer_is_exhausted(const struct consumer *consumer, const struct consumer_entry *entry);
 /* How many messages may be out. */
 uint64_t consumer_window(const struct consumer *consumer);
@@ -228,6 +231,8 @@ struct consumer_work {
     struct consumer_slot *slots[CONSUMER_SLOTS];
     struct consumer_outcome *outcome; /* of the operation under way */
     struct buf result;
+    uint64_t dealt;              /* the effort of deliveries so far, counted as that of a survey */
+    struct consumer_key wanting; /* the filter that `needs` last found behind others */
 };
 
 /* NULL: it is not in memory. */

@@ -45,6 +45,9 @@ enum {
 enum {
     STREAM_EFFORT = 40000,
     STREAM_OVERDRAFT = 200000, /* more, for what a publish pushes out */
+    /* For what publishes and releases ask about interest, and remove: as much as a full batch
+     * of ordinary ones takes, so that it is those that set the pace. Ticks review the rest. */
+    STREAM_INTEREST_EFFORT = 250000,
     STREAM_EFFORT_READ = 12,
     STREAM_EFFORT_ROW = 40, /* that is read and written */
     STREAM_GARBAGE_ROWS = 2000
@@ -221,6 +224,7 @@ struct stream_work {
     void *self;
     uint64_t now_ns;
     int64_t effort;        /* that is left */
+    int64_t for_interest;  /* that was spent, see STREAM_INTEREST_EFFORT */
     uint32_t garbage_rows; /* that may still be deleted */
     uint32_t ops;          /* that are done */
     uint32_t topics;       /* in memory, of all streams */
@@ -344,9 +348,10 @@ bool stream_is_over_limits(const struct stream_open *open);
 ERR_CHECKED enum err stream_trim(struct stream_open *open, int64_t least);
 ERR_CHECKED enum err stream_trim_subject(struct stream_open *open, struct stream_held *held,
                                          int64_t least);
-/* Asks the hook. */
-ERR_CHECKED enum err stream_is_needed(struct stream_open *open, uint64_t sequence,
-                                      struct bytes subject, bool *ret_needed);
+/* Asks the hook about the message that is to get the next sequence. may_guess: an entry that has
+ * asked enough says yes, and leaves it to a review. */
+ERR_CHECKED enum err stream_is_wanted(struct stream_open *open, struct bytes subject,
+                                      bool may_guess, bool *ret_wanted);
 /* Of what the stream has yet to lose, as much as the effort allows. */
 ERR_CHECKED enum err stream_catch_up(struct stream_open *open);
 

@@ -347,6 +347,14 @@ static enum err keep_message(struct arrival *m, uint64_t time_ns)
     return err == ERR_OK ? stream_trim(open, -STREAM_OVERDRAFT) : err;
 }
 
+/* Whether no other message would be lost by keeping this one for a while, if nobody wants it. */
+static bool is_harmless(const struct arrival *m)
+{
+    const struct stream_config *config = &m->open->config;
+    return m->publish->take_stream == 0 && m->publish->rollup == STREAM_ROLLUP_NONE &&
+           (config->discard_new || (config->max_messages == 0 && config->max_bytes == 0));
+}
+
 static enum err take_arrival(struct arrival *m)
 {
     struct stream_open *open = m->open;
@@ -356,7 +364,7 @@ static enum err take_arrival(struct arrival *m)
     bool wanted = true;
     enum err err = ERR_OK;
     if (open->config.retention == STREAM_INTEREST && p->copy_sequence == 0) {
-        err = stream_is_needed(open, stream->last + 1, p->message.subject, &wanted);
+        err = stream_is_wanted(open, p->message.subject, is_harmless(m), &wanted);
     }
     if (err != ERR_OK || (!wanted && p->take_stream > 0)) {
         return err != ERR_OK ? err

@@ -8,7 +8,8 @@ enum {
     WEIGHT_IN_FILES = 30,
     WEIGHT_OF_HEADERS = 4,
     WEIGHT_IN_MEMORY = 16,
-    FEW_MESSAGES = 8 /* are removed faster than a shelf is */
+    EFFORT_OF_ASKING = 4, /* beyond what the hook spends */
+    FEW_MESSAGES = 8      /* are removed faster than a shelf is */
 };
 
 uint64_t stream_weight(const struct stream_open *open, uint32_t size)
@@ -203,7 +204,9 @@ enum err stream_trim_subject(struct stream_open *open, struct stream_held *held,
 {
     struct stream_topic *topic = &held->topic;
     uint64_t most = open->config.max_per_subject > 0 ? open->config.max_per_subject : UINT64_MAX;
-    for (bool may = true; topic->messages > most || topic->floor > 0;) {
+    /* One goes whatever the effort, unless it has to be searched for. */
+    bool may = topic->head_count > 0 || open->work->effort > least;
+    while (topic->messages > most || topic->floor > 0) {
         uint64_t oldest = 0;
         if (!may) {
             uint64_t sweep = open->row.sweep > 0 ? open->row.sweep : UINT64_MAX;
@@ -254,13 +257,42 @@ static enum err sweep_one(struct stream_open *open)
 
 /* ---- what consumers are done with ------------------------------------------------------------ */
 
-enum err stream_is_needed(struct stream_open *open, uint64_t sequence, struct bytes subject,
-                          bool *ret_needed)
+static enum err ask_if_needed(struct stream_open *open, uint64_t sequence, struct bytes subject,
+                              bool *ret_needed)
 {
     struct stream_work *work = open->work;
     work->asking = true;
     enum err err = work->hooks->needs(work->self, open, sequence, subject, ret_needed);
     work->asking = false;
+    return err;
+}
+
+void stream_spend(struct stream_open *open, uint32_t effort)
+{
+    open->work->effort -= effort;
+}
+
+static void review_later(struct stream_open *open, uint64_t from, uint64_t to)
+{
+    struct stream_row *row = &open->row;
+    row->review_from = row->review_to > 0 ? stream_min(row->review_from, from) : from;
+    row->review_to = stream_max(row->review_to, to);
+    stream_note(open, 0);
+}
+
+enum err stream_is_wanted(struct stream_open *open, struct bytes subject, bool may_guess,
+                          bool *ret_wanted)
+{
+    struct stream_work *work = open->work;
+    uint64_t sequence = open->row.stream.last + 1;
+    if (may_guess && work->for_interest >= STREAM_INTEREST_EFFORT) {
+        review_later(open, sequence, sequence);
+        *ret_wanted = true;
+        return ERR_OK;
+    }
+    int64_t before = work->effort;
+    enum err err = ask_if_needed(open, sequence, subject, ret_wanted);
+    work->for_interest += before - work->effort;
     return err;
 }
 
@@ -271,23 +303,33 @@ static enum err remove_unless_needed(struct stream_open *open, const struct stre
     enum err err = stream_make_room(open->work);
     err = err == ERR_OK ? stream_held_by_number(open, item->subject, &held) : err;
     if (err == ERR_OK) {
-        err = stream_is_needed(open, item->sequence, stream_held_name(held), &needed);
+        err = ask_if_needed(open, item->sequence, stream_held_name(held), &needed);
     }
     return err == ERR_OK && !needed ? remove_of(open, held, item->sequence, true) : err;
 }
 
 enum err stream_release(struct stream_open *open, uint64_t sequence)
 {
+    struct stream_work *work = open->work;
     struct stream_item item;
     if (open->config.retention == STREAM_LIMITS) {
         return ERR_OK;
     }
+    if (open->config.retention == STREAM_INTEREST && work->for_interest >= STREAM_INTEREST_EFFORT) {
+        review_later(open, sequence, sequence);
+        return ERR_OK;
+    }
+    int64_t before = work->effort;
     enum err err = stream_peek(open, sequence, &item, NULL);
     if (err != ERR_OK) {
         return err == ERR_NOT_FOUND ? ERR_OK : err;
     }
-    return open->config.retention == STREAM_WORK_QUEUE ? stream_remove(open, &item, true)
-                                                       : remove_unless_needed(open, &item);
+    if (open->config.retention == STREAM_WORK_QUEUE) {
+        return stream_remove(open, &item, true);
+    }
+    err = remove_unless_needed(open, &item);
+    work->for_interest += EFFORT_OF_ASKING + before - work->effort;
+    return err;
 }
 
 static enum err review_on(struct stream_open *open)
@@ -303,7 +345,7 @@ static enum err review_on(struct stream_open *open)
         }
         if (err == ERR_OK) {
             row->review_from = item.sequence + 1;
-            open->work->effort -= 4;
+            open->work->effort -= EFFORT_OF_ASKING;
             err = remove_unless_needed(open, &item);
         }
     }
@@ -312,14 +354,11 @@ static enum err review_on(struct stream_open *open)
 
 enum err stream_review(struct stream_open *open, uint64_t from, uint64_t to)
 {
-    struct stream_row *row = &open->row;
-    to = stream_min(to, row->stream.last);
+    to = stream_min(to, open->row.stream.last);
     if (open->config.retention == STREAM_LIMITS || from > to || to == 0) {
         return ERR_OK;
     }
-    row->review_from = row->review_to > 0 ? stream_min(row->review_from, from) : from;
-    row->review_to = stream_max(row->review_to, to);
-    stream_note(open, 0);
+    review_later(open, from, to);
     return review_on(open);
 }
 

@@ -44,6 +44,8 @@ enum err stream_refuse(struct stream_result *result, uint16_t status, uint16_t e
                        const char *text);
 /* For `more` of the operation under way: at least 256, and megabytes unless others took them. */
 size_t stream_reply_room(const struct stream_open *open);
+/* What `needs` has cost, in tenths of a microsecond or so. */
+void stream_spend(struct stream_open *open, uint32_t effort);
 
 /* Another stream of the group. ERR_NOT_FOUND. */
 ERR_CHECKED enum err stream_open_other(struct stream_open *open, uint64_t id,
@@ -63,11 +65,12 @@ ERR_CHECKED enum err stream_peek(struct stream_open *open, uint64_t sequence,
 ERR_CHECKED enum err stream_store(struct stream_open *open, const struct stream_publish *publish,
                                   struct stream_result *ret_result);
 /* A consumer is done with a message, and `needs` knows that. From a work queue it goes; under
- * interest retention unless it is needed; under limits, or when it is not live, nothing happens. */
+ * interest retention unless it is needed, and by ticks once the entry has spent its time for that
+ * question; under limits, or when it is not live, nothing happens. */
 ERR_CHECKED enum err stream_release(struct stream_open *open, uint64_t sequence);
 /* The same for any number: all messages from..to are asked about (`needs`, of a work queue too) and
  * go unless they are needed, as far as this entry gets and then by ticks. For a consumer that is
- * deleted, whose filters change, or that acknowledges all up to a sequence. */
+ * deleted, or whose filters change. */
 ERR_CHECKED enum err stream_review(struct stream_open *open, uint64_t from, uint64_t to);
 /* For `again`: rows of TABLE_CONSUMERS with this byte behind the stream's id are deleted by ticks,
  * once the restore is done. */

@@ -449,6 +449,151 @@ static void a_consumer_with_few_subjects_does_not_pass_over_the_others(void **st
     assert_int_equal(rig_consumer(r, NAME).delivered.seq, 20001);
 }
 
+enum {
+    CROWD = 1000
+};
+
+/* The operation for each of "0000", "0001", ..., as one entry. */
+static void crowd_does(struct rig *r, int count, struct consumer_op op, const char *filters)
+{
+    for (int i = 0; i < count; i++) {
+        char name[16];
+        (void)snprintf(name, sizeof(name), "%04d", i);
+        struct consumer_config config = worker(name, filters);
+        op.name = config.name;
+        op.config = &config;
+        rig_add(r, &op);
+    }
+    rig_run(r);
+}
+
+static void acks_of_a_crowd_on_one_filter_do_not_ask_everybody_each_time(void **state)
+{
+    struct rig *r = *state;
+    rig_stream(r, RIG_STREAM, (struct stream_config){.retention = STREAM_INTEREST});
+    crowd_does(r, CROWD, (struct consumer_op){.kind = CONSUMER_OP_PUT}, "s.a");
+    publish_many(r, "s.a", 1);
+    crowd_does(r, CROWD, (struct consumer_op){.kind = CONSUMER_OP_DELIVER, .count = 1}, "");
+    crowd_does(r, CROWD - 1, (struct consumer_op){.kind = CONSUMER_OP_ACK, .seq = 1}, "");
+    assert_in_range(rig_cost.reads, 1, 20 * CROWD);
+    assert_int_equal(rig_state(r, RIG_STREAM).messages, 1);
+    crowd_does(r, CROWD, (struct consumer_op){.kind = CONSUMER_OP_ACK, .seq = 1}, "");
+    assert_int_equal(rig_state(r, RIG_STREAM).messages, 0);
+}
+
+static void ticks_finish_what_one_ack_of_all_lets_go(void **state)
+{
+    struct rig *r = *state;
+    struct consumer_config config = worker("c", "s.a");
+    config.acks = CONSUMER_ACKS_ALL;
+    rig_stream(r, RIG_STREAM, (struct stream_config){.retention = STREAM_INTEREST});
+    rig_put(r, &config);
+    publish_many(r, "s.a", 1000);
+    pull(r, 1000);
+    config = worker("behind", "s.a");
+    config.start = CONSUMER_START_SEQUENCE;
+    config.start_seq = 901;
+    rig_put(r, &config);
+    for (int i = 0; i < 200; i++) {
+        char name[16];
+        (void)snprintf(name, sizeof(name), "new%d", i);
+        config = worker(name, "s.a");
+        config.start = CONSUMER_START_NEW;
+        rig_put(r, &config);
+    }
+    assert_int_equal(say(r, CONSUMER_OP_ACK, 1000), CONSUMER_DONE);
+    assert_in_range(rig_cost.reads, 1, 50000);
+    assert_int_equal(rig_look(r, NAME).ack_pending, 0);
+    assert_int_equal(rig_state(r, RIG_STREAM).first, 901);
+    assert_int_equal(rig_state(r, RIG_STREAM).messages, 100);
+}
+
+static void ticks_judge_the_publishes_that_an_entry_has_no_time_for(void **state)
+{
+    struct rig *r = *state;
+    rig_stream(r, RIG_STREAM, (struct stream_config){.retention = STREAM_INTEREST});
+    crowd_does(r, CROWD, (struct consumer_op){.kind = CONSUMER_OP_PUT}, "s.*.x");
+    for (int i = 1; i <= 300; i++) {
+        rig_publish(r, i % 100 == 0 ? "s.a.x" : "s.a.y", 1);
+    }
+    rig_run(r);
+    assert_in_range(rig_cost.reads, 1, 150000);
+    assert_int_equal(rig_state(r, RIG_STREAM).messages, 3);
+    assert_int_equal(rig_state(r, RIG_STREAM).last, 300);
+}
+
+static void what_nobody_wants_pushes_nothing_out(void **state)
+{
+    struct rig *r = *state;
+    rig_stream(r, RIG_STREAM,
+               (struct stream_config){.retention = STREAM_INTEREST, .max_messages = 2});
+    crowd_does(r, CROWD, (struct consumer_op){.kind = CONSUMER_OP_PUT}, "s.*.x");
+    rig_publish(r, "s.a.x", 1);
+    publish_many(r, "s.a.y", 150);
+    assert_int_equal(rig_state(r, RIG_STREAM).first, 1);
+}
+
+static void a_new_worker_is_compared_with_its_neighbours_only(void **state)
+{
+    struct rig *r = *state;
+    rig_stream(r, RIG_STREAM, (struct stream_config){.retention = STREAM_WORK_QUEUE});
+    for (int i = 0; i < 200; i++) {
+        char filter[16];
+        (void)snprintf(filter, sizeof(filter), "s.%d.*", i);
+        assert_int_equal(put_worker(r, filter, filter), CONSUMER_CREATED);
+    }
+    assert_in_range(rig_cost.reads, 1, 30);
+    assert_int_equal(put_worker(r, "c", "s.7.a"), CONSUMER_QUEUE_OVERLAP);
+    assert_int_equal(put_worker(r, "c", "s.7.>"), CONSUMER_QUEUE_OVERLAP);
+    assert_int_equal(put_worker(r, "c", "s.x *.199.a"), CONSUMER_QUEUE_OVERLAP);
+    assert_int_equal(put_worker(r, "c", "s.7 s.7.a.b *.200.a"), CONSUMER_CREATED);
+    assert_int_equal(put_worker(r, "d", "s.200.a"), CONSUMER_QUEUE_OVERLAP);
+}
+
+static void costly_pulls_are_asked_to_come_again_and_cheap_ones_pass(void **state)
+{
+    struct rig *r = *state;
+    struct consumer_config config = worker("c", "");
+    config.key_tokens = UINT64_MAX;
+    rig_stream(r, RIG_STREAM, (struct stream_config){0});
+    rig_put(r, &config);
+    put_worker(r, "cheap", "");
+    publish_many(r, "s.a", CONSUMER_HELD_MAX);
+    expect_pull(r, 2, "1");
+    struct consumer_op op = {.kind = CONSUMER_OP_DELIVER, .name = NAME, .count = 1};
+    for (int i = 0; i < 100; i++) {
+        rig_add(r, &op);
+    }
+    op.name = BYTES_LITERAL("cheap");
+    rig_add(r, &op);
+    rig_run(r);
+    assert_int_equal(rig_result(r).value, CONSUMER_STOP_END);
+    for (int i = 1; i < 99; i++) {
+        (void)rig_result(r);
+    }
+    assert_int_equal(rig_result(r).value, CONSUMER_STOP_SCAN);
+    assert_int_equal(rig_result(r).value, CONSUMER_STOP_COUNT);
+}
+
+static void subjects_that_all_need_a_search_for_their_oldest_take_turns(void **state)
+{
+    struct rig *r = *state;
+    uint64_t most_reads = 0;
+    rig_stream(r, RIG_STREAM, (struct stream_config){.max_per_subject = 70});
+    for (int round = 0; round < 140; round++) {
+        for (int i = 0; i < 500; i++) {
+            char subject[16];
+            (void)snprintf(subject, sizeof(subject), "s.%d", i);
+            rig_publish(r, subject, 1);
+        }
+        rig_run(r);
+        most_reads = rig_cost.reads > most_reads ? rig_cost.reads : most_reads;
+    }
+    assert_in_range(most_reads, 1, 30000);
+    assert_int_equal(rig_state(r, RIG_STREAM).messages, 70 * 500);
+    assert_int_equal(rig_state(r, RIG_STREAM).first, 70 * 500 + 1);
+}
+
 int main(void)
 {
     const struct CMUnitTest tests[] = {
@@ -469,6 +614,13 @@ int main(void)
         RIG_TEST(a_consumer_with_few_subjects_does_not_pass_over_the_others),
         RIG_TEST(a_batch_writes_each_row_once),
         RIG_TEST(a_tally_does_not_count_a_backlog_twice),
+        RIG_TEST(acks_of_a_crowd_on_one_filter_do_not_ask_everybody_each_time),
+        RIG_TEST(ticks_finish_what_one_ack_of_all_lets_go),
+        RIG_TEST(ticks_judge_the_publishes_that_an_entry_has_no_time_for),
+        RIG_TEST(what_nobody_wants_pushes_nothing_out),
+        RIG_TEST(a_new_worker_is_compared_with_its_neighbours_only),
+        RIG_TEST(costly_pulls_are_asked_to_come_again_and_cheap_ones_pass),
+        RIG_TEST(subjects_that_all_need_a_search_for_their_oldest_take_turns),
     };
     return cmocka_run_group_tests(tests, NULL, NULL);
 }
