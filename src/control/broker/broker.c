@@ -188,13 +188,24 @@ static size_t end_of_group(const struct broker *broker, size_t first, size_t end
     return at;
 }
 
-/* The edge that has this one of the members on other edges; NULL: there are not so many. */
-static struct broker_peer *peer_of_member(const struct broker_interest *interest, uint64_t member)
+/* A message goes to the edge that has this claim: returns that. */
+static inline struct broker_peer *heed_claim(struct broker *broker,
+                                             const struct broker_claim *claim)
+{
+    if (claim->hold == claim->peer->hold) {
+        broker_hold_here(broker, &claim->peer->gate);
+    }
+    return claim->peer;
+}
+
+/* That which has this one of the members on other edges; NULL: there are not so many. */
+static const struct broker_claim *claim_of_member(const struct broker_interest *interest,
+                                                  uint64_t member)
 {
     LIST_FOREACH (link, &interest->claims) {
         const struct broker_claim *claim = CONTAINER_OF(link, struct broker_claim, of_interest);
         if (member < claim->count) {
-            return claim->peer;
+            return claim;
         }
         member -= claim->count;
     }
@@ -237,10 +248,11 @@ static bool offer_to_group(struct broker *broker, const struct delivery *deliver
         if (is_here && offer_to_one(interest, delivery)) {
             return true;
         }
-        struct broker_peer *peer = members.here_only ? NULL : peer_of_member(interest, member);
-        if (peer != NULL) {
+        const struct broker_claim *claim =
+            members.here_only ? NULL : claim_of_member(interest, member);
+        if (claim != NULL) {
             const struct broker_aim aim = {broker_queue_of(interest), members.misses};
-            broker_pass(broker, peer, delivery->msg, aim);
+            broker_pass(broker, heed_claim(broker, claim), delivery->msg, aim);
             return true;
         }
         member = 0;
@@ -257,7 +269,8 @@ static inline bool pass_to_all(struct broker *broker, const struct delivery *del
     broker->stamp++;
     for (size_t i = delivery->first; i < delivery->queues; i++) {
         LIST_FOREACH (link, &broker->matched[i]->claims) {
-            struct broker_peer *peer = CONTAINER_OF(link, struct broker_claim, of_interest)->peer;
+            struct broker_peer *peer =
+                heed_claim(broker, CONTAINER_OF(link, struct broker_claim, of_interest));
             if (peer->stamp != broker->stamp) {
                 peer->stamp = broker->stamp;
                 broker_pass(broker, peer, delivery->msg, (struct broker_aim){0});

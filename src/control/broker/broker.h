@@ -85,7 +85,7 @@ struct broker_gate {
     struct list held; /* private */
 };
 
-/* Inside of deliver(): the publisher of this message must wait, if it is a client of this edge. */
+/* Inside of deliver(): the publisher must wait; on another edge, all who publish to its filter. */
 void broker_hold(struct broker *broker, struct broker_gate *gate);
 /* They go on. Also before the gate is freed. */
 void broker_release(struct broker *broker, struct broker_gate *gate);

@@ -10,6 +10,9 @@
  *   SEEN      change u64
  *   MESSAGE   lengths u16 of queue, subject, shown and reply, u32 of headers and data, misses u8;
  *             those six
+ *   HOLD      length u16, subject  a subscriber is behind with a message to that: who publishes to
+ *                                  any of the sender's interests that match it shall wait, until
+ *   GO                             or HELLO. One that is still behind says HOLD again
  *
  * An edge greets edge 0 of a node when it opens or gets a lane, and the others when it hears how
  * many there are. Who loses a lane forgets that node and begins again, so nothing is ever resent.
@@ -24,7 +27,9 @@ enum record {
     RECORD_WHOLE,
     RECORD_MARK,
     RECORD_SEEN,
-    RECORD_MESSAGE
+    RECORD_MESSAGE,
+    RECORD_HOLD,
+    RECORD_GO
 };
 
 enum {
@@ -135,7 +140,7 @@ void broker_leave(struct broker_client *client)
     client->is_held = false;
 }
 
-void broker_hold(struct broker *broker, struct broker_gate *gate)
+void broker_hold_here(struct broker *broker, struct broker_gate *gate)
 {
     struct broker_client *client = broker->publisher;
     if (client == NULL || client->is_held || client->resume == NULL) {
@@ -149,7 +154,7 @@ void broker_hold(struct broker *broker, struct broker_gate *gate)
     client->may_wait = true;
 }
 
-void broker_release(struct broker *broker, struct broker_gate *gate)
+static void open_gate(struct broker *broker, struct broker_gate *gate)
 {
     while (gate->held.next != NULL && !list_empty(&gate->held)) {
         move_client(CONTAINER_OF(gate->held.next, struct broker_client, link), &broker->waiting);
@@ -325,6 +330,52 @@ void broker_pass(struct broker *broker, struct broker_peer *peer, const struct b
     metric_add(&broker->passed, 1);
 }
 
+/* ---- publishers on other edges that wait ---------------------------------------------------- */
+
+void broker_hold(struct broker *broker, struct broker_gate *gate)
+{
+    if (broker->sender == NULL || broker->depth > 1) {
+        broker_hold_here(broker, gate);
+        return;
+    }
+    uint8_t *at = add_record(broker, broker->sender, RECORD_HOLD, 2 + broker->sent.len);
+    put_u16(at, (uint16_t)broker->sent.len);
+    (void)put_text(at + 2, broker->sent);
+    broker->sender->held_for = gate;
+}
+
+void broker_release(struct broker *broker, struct broker_gate *gate)
+{
+    open_gate(broker, gate);
+    LIST_FOREACH (link, &broker->peers) {
+        struct broker_peer *peer = CONTAINER_OF(link, struct broker_peer, link);
+        if (peer->held_for == gate) {
+            peer->held_for = NULL;
+            (void)add_record(broker, peer, RECORD_GO, 0);
+        }
+    }
+}
+
+static void take_hold(struct broker *broker, struct broker_peer *peer, struct reader *in)
+{
+    uint16_t len = read_u16(in);
+    struct subject_found found = subject_tree_match(broker->tree, read_raw(in, len));
+    for (size_t i = 0; i < found.count; i++) {
+        struct broker_interest *interest =
+            CONTAINER_OF(found.entries[i], struct broker_interest, entry);
+        LIST_FOREACH (link, &interest->claims) {
+            struct broker_claim *claim = CONTAINER_OF(link, struct broker_claim, of_interest);
+            claim->hold = claim->peer == peer ? peer->hold : claim->hold;
+        }
+    }
+}
+
+static void end_hold(struct broker *broker, struct broker_peer *peer)
+{
+    peer->hold++;
+    open_gate(broker, &peer->gate);
+}
+
 /* ---- peers ----------------------------------------------------------------------------------- */
 
 static struct broker_peer *obtain_peer(struct broker *broker, struct lanes_at at)
@@ -337,6 +388,7 @@ static struct broker_peer *obtain_peer(struct broker *broker, struct lanes_at at
     }
     struct broker_peer *peer = mem_alloc(sizeof(*peer));
     peer->at = at;
+    peer->hold = 1;
     list_init(&peer->claims);
     list_init(&peer->backlog);
     buf_init(&peer->batch, lanes_row(LANES_BROKER)->max);
@@ -361,6 +413,8 @@ static void forget_peer(struct broker *broker, struct broker_peer *peer)
 {
     peer->is_heard = false;
     peer->is_greeted = false;
+    peer->held_for = NULL;
+    end_hold(broker, peer);
     peer->round++;
     broker_claims_sweep(broker, peer);
     drop_backlog(peer);
@@ -414,6 +468,7 @@ static void take_hello(struct broker *broker, struct broker_peer *peer, struct r
         return;
     }
     peer->is_heard = true;
+    end_hold(broker, peer); /* a GO may be lost */
     peer->round++;
     peer->marked = peer->seen; /* an answer may be lost */
     loop_defer(broker->loop, &broker->flush, on_flush);
@@ -441,7 +496,7 @@ static inline struct bytes next_text(const uint8_t **at, size_t len)
     return bytes_of(*at - len, len);
 }
 
-static void take_passed(struct broker *broker, struct reader *in)
+static void take_passed(struct broker *broker, struct broker_peer *peer, struct reader *in)
 {
     const uint8_t *head = reader_take(in, MESSAGE_HEAD);
     if (head == NULL) {
@@ -460,7 +515,10 @@ static void take_passed(struct broker *broker, struct reader *in)
     msg.reply = next_text(&at, get_u16(head + 6));
     msg.headers = next_text(&at, get_u32(head + 8));
     msg.data = next_text(&at, get_u32(head + 12));
+    broker->sender = peer;
+    broker->sent = msg.subject;
     broker_arrived(broker, &msg, (struct broker_aim){queue, head[16]});
+    broker->sender = NULL;
 }
 
 static void take_seen(struct broker *broker, struct broker_peer *peer, uint64_t change)
@@ -480,7 +538,7 @@ static void on_batch(struct lanes_handler *handler, struct lanes_at from, struct
     while (reader_left(&in) > 0) {
         switch (read_u8(&in)) {
         case RECORD_MESSAGE:
-            take_passed(broker, &in);
+            take_passed(broker, peer, &in);
             break;
         case RECORD_HELLO:
             take_hello(broker, peer, &in);
@@ -496,6 +554,12 @@ static void on_batch(struct lanes_handler *handler, struct lanes_at from, struct
             break;
         case RECORD_SEEN:
             take_seen(broker, peer, read_u64(&in));
+            break;
+        case RECORD_HOLD:
+            take_hold(broker, peer, &in);
+            break;
+        case RECORD_GO:
+            end_hold(broker, peer);
             break;
         default:
             return;

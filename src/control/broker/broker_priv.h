@@ -34,6 +34,7 @@ struct broker_claim {
     struct broker_peer *peer;
     uint32_t count; /* of a queue group's members; else 1 */
     uint32_t round; /* the peer's, when it said so last */
+    uint64_t hold;  /* the peer's: who publishes to it must wait */
 };
 
 /* Another edge. It stays until the broker is closed. */
@@ -44,12 +45,15 @@ struct broker_peer {
     bool is_heard; /* its greeting has come, and no lane was lost since */
     uint32_t round;
     struct list claims;
+    uint64_t hold; /* another number whenever it lets publishers go on; never 0 */
+    struct broker_gate gate;
     /* What it is told: */
     bool is_greeted;
-    uint64_t marked; /* the last change that it was asked to confirm */
-    uint64_t seen;   /* and that it has confirmed */
-    clk_ns asked_at; /* since when it owes that */
-    uint64_t stamp;  /* of the last message that it got for its plain subscriptions */
+    const struct broker_gate *held_for; /* its publishers wait for that one; only compared */
+    uint64_t marked;                    /* the last change that it was asked to confirm */
+    uint64_t seen;                      /* and that it has confirmed */
+    clk_ns asked_at;                    /* since when it owes that */
+    uint64_t stamp; /* of the last message that it got for its plain subscriptions */
     struct buf batch;
     struct list backlog; /* batches for which the lane had no room */
     size_t backlog_bytes;
@@ -87,6 +91,8 @@ struct broker {
     /* Messages that are being delivered, one inside of the other. */
     uint32_t depth;
     struct broker_client *publisher; /* of the innermost */
+    struct broker_peer *sender;      /* of the outermost; NULL: it began here */
+    struct bytes sent;               /* its subject, then */
     struct broker_cursor *cursor;
     struct broker_interest **matched; /* a stack */
     size_t matched_count;
@@ -136,5 +142,7 @@ void broker_peers_close(struct broker *broker);
 void broker_announce(struct broker *broker, const struct broker_interest *interest);
 void broker_pass(struct broker *broker, struct broker_peer *peer, const struct broker_msg *msg,
                  struct broker_aim aim);
+/* The publisher of the message at hand, if that is a client of this edge. */
+void broker_hold_here(struct broker *broker, struct broker_gate *gate);
 
 #endif

@@ -4,7 +4,7 @@
  * none; the more waits, the larger the next block. All limits are looked at when a block is taken,
  * so that a message that fits the last one costs a comparison.
  *
- * A client for which much waits holds up the publishers on its edge, as long as it goes on reading:
+ * A client for which much waits holds up its publishers anywhere, as long as it goes on reading:
  * else a burst that is faster than it would cut it off. One that takes nothing for a tick, or too
  * little for a second, lets them go until twice as much waits, and at the limit it is cut off. */
 #include "nats/nats_priv.h"

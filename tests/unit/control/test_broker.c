@@ -392,6 +392,25 @@ static void a_subscriber_can_hold_a_publisher(void **state)
     assert_int_equal(ear->heard, 5);
 }
 
+static void a_subscriber_can_hold_those_on_other_edges_who_publish_to_it(void **state)
+{
+    for (size_t place = 1; place <= 2; place++) { /* of the same node, and of another */
+        seats[place].ears[0].holds = true;
+        struct ear *ear = subscribe(place, 0, "h.*", place == 1 ? "" : "q");
+        (void)subscribe(place, 1, "free", "");
+        assert_true(publish(0, "h.a", 1) && publish(0, "free", 2));
+        uint64_t waits = seats[0].waits;
+        begin_publish(0, "h.b", 5, 1);
+        EVENTUALLY(ear->heard >= 2 && (seats[0].waits > waits || ear->heard == 6))
+        assert_int_equal(ear->heard, 2);
+        assert_int_equal(node_edge_post(seats[place].edge, do_release, &seats[place]), ERR_OK);
+        (void)sem_wait(&seats[0].done);
+        (void)call(&seats[0], do_flush);
+        assert_int_equal(ear->heard, 6);
+        (void)forget_all(state);
+    }
+}
+
 static void do_block(void *self)
 {
     (void)sem_wait(self);
@@ -528,6 +547,7 @@ int main(void)
         CLAIM(subscriptions_may_end_while_a_message_is_delivered),
         CLAIM(a_watch_is_told_when_interest_comes_and_goes),
         CLAIM(a_subscriber_can_hold_a_publisher),
+        CLAIM(a_subscriber_can_hold_those_on_other_edges_who_publish_to_it),
         CLAIM(a_full_lane_makes_the_publisher_wait_and_loses_nothing),
         CLAIM(what_was_on_its_way_to_a_member_that_has_left_goes_to_another),
         CLAIM(an_edge_that_does_not_answer_is_not_waited_for_and_catches_up),
