@@ -58,7 +58,7 @@ def a_node_joins_only_where_others_reach_it_and_may_move():
 def before_there_are_tokens_an_api_beyond_loopback_serves_its_own_machine():
     with Machines(2, founders=1) as machines:
         first, second = machines.all
-        first.start("--id", 1, "--peers", machines.peers, "--http", "10.0.0.1:8500")
+        first.start("--id", 1, "--peers", machines.peers, "--http", "10.0.0.1:8500", "--nats", "10.0.0.1:4222")
 
         def ask(one, path):
             return one.on("curl", "-s", "-m", "15", f"http://10.0.0.1:8500{path}", expected=None)
@@ -66,6 +66,9 @@ def before_there_are_tokens_an_api_beyond_loopback_serves_its_own_machine():
         wait_until("it is served, and so are the node's own questions",
                    lambda: '"members"' in ask(first, "/v1/flotilla/nodes/1/v1/flotilla/members"), 30, 0.2)
         check("nobody is served from other machines" in ask(second, "/v1/flotilla/members"), "the other one is not")
+        ping = r"exec 3<>/dev/tcp/10.0.0.1/4222; printf 'CONNECT {\"verbose\":false}\r\nSUB a 1\r\nPING\r\n' >&3; head -n 2 <&3"
+        said = [one.on("bash", "-c", ping).splitlines()[1] for one in (first, second)]
+        check(said == ["PONG", "-ERR 'Authorization Violation'"], f"nor are its clients of NATS: {said}")
 
 
 CASES = [the_first_start_says_whom_it_waits_for, every_node_says_the_same_of_all, a_node_joins_only_where_others_reach_it_and_may_move,

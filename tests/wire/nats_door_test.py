@@ -11,6 +11,7 @@ import socket
 import subprocess
 import sys
 import threading
+import time
 
 ROOT = pathlib.Path(__file__).resolve().parent.parent.parent
 sys.path.insert(0, str(ROOT / "tests/lib"))
@@ -292,9 +293,25 @@ def clients_learn_of_the_others_and_are_told_to_go():
         same((three.stop(), one.stop()), (0, 0))
 
 
+def a_node_without_a_majority_answers_before_clients_give_up():
+    with nats_rig.Cluster(PROGRAM, start=False) as cluster:
+        node = cluster.nodes[0]
+        node.start()
+        wait_until("it listens", lambda: "door=nats " in node.log() or check(node.runs(), node.log()), rig.START_LIMIT_S)
+        began = time.monotonic()
+        with Link(node.nats) as link:
+            same(link.flush(), [])
+            rig.check_calm(time.monotonic() - began < 2 or link.info.get("auth_required"), "it has waited until it knew of the tokens")
+            link.send("SUB a 1\r\n")
+            link.publish("a", "alone")
+            same(link.hear().data, b"alone")
+        same(node.stop(), 0)
+
+
 CASES = [operations_and_faults_are_answered_as_clients_know_it, too_many_and_silent_clients_are_sent_away,
          who_does_not_read_is_cut_off_and_who_reads_gets_all, tokens_say_who_may_publish_and_see_what_also_on_open_connections,
-         tls_begins_after_info_or_before_it, the_monitoring_port_tells_of_clients_on_all_threads, clients_learn_of_the_others_and_are_told_to_go]
+         tls_begins_after_info_or_before_it, the_monitoring_port_tells_of_clients_on_all_threads, clients_learn_of_the_others_and_are_told_to_go,
+         a_node_without_a_majority_answers_before_clients_give_up]
 
 if __name__ == "__main__":
     sys.exit(rig.run_cases([case for case in CASES if not sys.argv[2:] or case.__name__ in sys.argv[2:]]))

@@ -7,6 +7,7 @@ nats_server_test.py FLOTILLA [CASE...]: prints TAP. Standard library and the ope
 import base64
 import binascii
 import contextlib
+import http.client
 import json
 import os
 import pathlib
@@ -17,6 +18,7 @@ import tempfile
 
 ROOT = pathlib.Path(__file__).resolve().parent.parent.parent
 sys.path.insert(0, str(ROOT / "tests/lib"))
+import certificates  # noqa: E402
 import nats_rig  # noqa: E402
 import rig  # noqa: E402
 from nats_rig import Link  # noqa: E402
@@ -84,7 +86,8 @@ def files_are_judged_with_their_lines():
                             ("operator: a.jwt", "a.conf:1: operator: this is not built"),
                             ("accounts { A {}, B {} }", "one space of subjects"),
                             ("authorization { users: [{user: a, permissions: {publsh: a}}] }", "publsh: unknown here"),
-                            ("authorization { token: \"\" }", "give a token"), ("tls { verify: true }", "tls needs cert_file")]:
+                            ("authorization { token: \"\" }", "give a token"), ("tls { verify: true }", "tls needs cert_file"),
+                            ("server_name: " + "n" * 300, "256 bytes at most")]:
             path.write_bytes(text.encode())
             code, said = run("-t", "-c", path)
             check(code == 1 and words in said, f"{text}: {code} {said}")
@@ -137,7 +140,7 @@ def the_files_users_have_their_permissions_also_after_a_reload():
         users = f"""users = [ {{user: boss, password: $BOSS}}, {{nkey: {key}}}, {{user: guest, permissions: {{publish: {{deny: ">"}}}}}}
                     {{user: worker, password: {HASHED}, permissions: $WORKER}} ]"""
         (folder / "users.conf").write_text(users)
-        (folder / "a.conf").write_text("""WORKER = { subscribe: { allow: ["jobs.* workers", "news.>"], deny: news.secret }, allow_responses: true }
+        (folder / "a.conf").write_text("""WORKER = { subscribe: { allow: ["jobs.* workers", "news.>", "news.> readers"], deny: news.secret }, allow_responses: true }
                                           authorization { timeout: 60, include ./users.conf }
                                           no_auth_user: guest""")
         with Server(folder, "one", "-c", folder / "a.conf", "-l", folder / "one.log") as server:
@@ -152,6 +155,8 @@ def the_files_users_have_their_permissions_also_after_a_reload():
                 worker.send("SUB jobs.* 1\r\nSUB jobs.* workers 2\r\nSUB news.* 3\r\n")
                 worker.publish("a")
                 same(worker.flush(), ["-ERR 'Permissions Violation for Subscription to \"jobs.*\"'", "-ERR 'Permissions Violation for Publish to \"a\"'"])
+                worker.send("SUB news.b readers 4\r\nSUB news.b others 5\r\n")
+                same(worker.flush(), ["-ERR 'Permissions Violation for Subscription to \"news.b\" using queue \"others\"'"])
                 boss.publish("news.secret")
                 boss.ask("jobs.a")
                 worker.publish(worker.hear().reply, "done")
@@ -166,6 +171,60 @@ def the_files_users_have_their_permissions_also_after_a_reload():
                 same(worker.hear(), "-ERR 'Permissions Violation for Subscription to \"jobs.*\" using queue \"workers\" (sid \"2\")'")
                 with login(server, "worker", "cheese") as again:
                     same((again.flush(), guest.flush()), ([], []))
+                (folder / "a.conf").write_text((folder / "a.conf").read_text().replace("no_auth_user: guest", ""))
+                run("-sl", f"reload={server.process.pid}")
+                same(guest.hear(), REFUSED[0])
+
+
+def the_clusters_tokens_are_let_in_beside_a_hashed_one():
+    with workplace() as folder, Server(folder, "one", "--auth", HASHED) as server:
+        server.wait_ready()
+        root = wait_until("the first token", lambda: (got := rig.ask(server.http, "PUT", "/v1/acl/bootstrap")).status == 200 and got.json()["SecretID"])
+
+        def said_to(token):
+            with Link(server.nats, auth_token=token) as link:
+                return link.flush()
+
+        wait_until("its holder is let in", lambda: said_to(root) == [])
+        same([said_to("cheese"), said_to("chees")], [[], REFUSED])
+
+
+def who_is_greeted_before_a_majority_runs_is_judged_before_anything_is_done():
+    with workplace() as folder:
+        server = Server(folder, "one", "--auth", "word", "-sd", folder / "one", alone=False)
+        server.command += [f"--cluster=nats://127.0.0.1:{server.peer}", "--routes", ",".join(f"127.0.0.1:{port}" for port in rig.free_ports(2))]
+        with server:
+            server.wait_ready()
+            with Link(server.nats, auth_token="guess") as bad, Link(server.nats, auth_token="word") as good:
+                for link in (bad, good):
+                    link.send("SUB a 1\r\nPUB a 0\r\n\r\n")
+                same((bad.flush(), len(good.flush())), (REFUSED, 1))
+
+
+def certificates_name_users_and_the_monitoring_port_speaks_tls():
+    with workplace() as folder:
+        authority = certificates.certificate(folder, "authority")
+        shown, stranger = (certificates.certificate(folder, name, authority) for name in ("server", "stranger"))
+        worker = certificates.certificate(folder, "worker", authority, "email:w@example.com")
+        (monitor,) = rig.free_ports(1)
+        (folder / "a.conf").write_text(f"""tls {{ cert_file: "{shown['pem']}", key_file: "{shown['key']}", ca_file: "{authority['pem']}", verify_and_map: true }}
+            authorization {{ timeout: 60, users: [{{user: "w@example.com", permissions: {{publish: done}}}}, {{user: boss, password: word}}] }}
+            https: 127.0.0.1:{monitor}""")
+
+        def said_to(own):
+            with socket.create_connection(("127.0.0.1", server.nats), timeout=30) as raw, raw.makefile("rb", buffering=0) as plain:
+                plain.readline()
+                with certificates.client(authority, own).wrap_socket(raw, server_hostname="127.0.0.1") as secure, secure.makefile("rb") as file:
+                    secure.sendall(b'CONNECT {"verbose":false,"user":"boss","pass":"word"}\r\nPUB done 0\r\n\r\nPUB a 0\r\n\r\nPING\r\n')
+                    return file.readline().decode().strip()
+
+        with Server(folder, "one", "-c", folder / "a.conf") as server:
+            server.wait_ready()
+            same([said_to(worker), said_to(stranger)], ["-ERR 'Permissions Violation for Publish to \"a\"'", REFUSED[0]])
+            with contextlib.closing(http.client.HTTPSConnection("127.0.0.1", monitor, timeout=30, context=certificates.client(authority, worker))) as secure:
+                secure.request("GET", "/varz")
+                varz = json.load(secure.getresponse())
+            same((varz["https_port"], varz["tls_verify"]), (monitor, True))
 
 
 def routes_make_a_cluster_that_a_fourth_joins_and_that_starts_again():
@@ -186,7 +245,9 @@ def routes_make_a_cluster_that_a_fourth_joins_and_that_starts_again():
 
 
 CASES = [files_are_judged_with_their_lines, flags_count_more_than_the_file_and_nothing_stays_without_a_store,
-         the_files_users_have_their_permissions_also_after_a_reload, routes_make_a_cluster_that_a_fourth_joins_and_that_starts_again]
+         the_files_users_have_their_permissions_also_after_a_reload, the_clusters_tokens_are_let_in_beside_a_hashed_one,
+         who_is_greeted_before_a_majority_runs_is_judged_before_anything_is_done, certificates_name_users_and_the_monitoring_port_speaks_tls,
+         routes_make_a_cluster_that_a_fourth_joins_and_that_starts_again]
 
 if __name__ == "__main__":
     sys.exit(rig.run_cases([case for case in CASES if not sys.argv[2:] or case.__name__ in sys.argv[2:]]))

@@ -165,7 +165,7 @@ void agent_stop(struct agent *agent, bool leaves)
 static void agent_on_signal(struct process_signals *signals, int signal)
 {
     struct agent *agent = CONTAINER_OF(signals, struct agent, signals);
-    if (signal != SIGHUP) {
+    if (signal != SIGHUP && signal != SIGUSR1) {
         agent_stop(agent, agent->conf->leaves || agent->all_of_files);
         return;
     }

@@ -146,7 +146,7 @@ static void lobby_on_request(struct http_request *request)
 static void lobby_on_signal(struct process_signals *signals, int signal)
 {
     struct host *host = CONTAINER_OF(signals, struct host, signals);
-    if (signal == SIGHUP) {
+    if (signal == SIGHUP || signal == SIGUSR1) {
         agent_sync_reload(host->syncer);
     } else {
         host->stopped = true;

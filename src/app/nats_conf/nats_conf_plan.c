@@ -21,6 +21,7 @@
 
 enum {
     TEXT_BYTES_MAX = 600,
+    SERVER_NAME_MAX = 256,
     ROUTES_MAX = 32,
     LOOK_UPS_MAX = 60, /* a second apart: the other containers may not be there yet */
     HTTP_ABOVE_NATS = 4278,
@@ -364,6 +365,10 @@ enum err nats_conf_plan(struct nats_conf *conf, struct server_plan *ret_plan, st
     uint16_t port = 0;
     if (conf->routes != NULL && conf->cluster_port == NULL) {
         return err_note_set(note, ERR_BAD_INPUT, "routes need cluster.listen, or --cluster");
+    }
+    if (conf->name != NULL && strlen(conf->name) > SERVER_NAME_MAX) {
+        return err_note_set(note, ERR_BAD_INPUT, "server_name has %d bytes at most",
+                            SERVER_NAME_MAX);
     }
     enum err err = plan_nats_ports(conf, &port, note);
     err = err == ERR_OK ? plan_store(conf, port, note) : err;

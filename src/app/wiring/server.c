@@ -130,7 +130,7 @@ static void reopen_access_log(struct server *server)
 static void on_drained(void *self)
 {
     (void)self;
-    (void)kill(getpid(), SIGTERM);
+    process_tell_stop();
 }
 
 static void on_signal(struct process_signals *signals, int signal)

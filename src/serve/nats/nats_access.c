@@ -161,7 +161,7 @@ static void make_nonce(struct nats_conn *conn)
     while (user != NULL && !user->is_key) {
         user = user->next;
     }
-    if (user != NULL) {
+    if (user != NULL && conn->who.nonce[0] == '\0') {
         process_random(&random, sizeof(random));
         text_hex64(random, conn->who.nonce);
     }
@@ -172,11 +172,25 @@ void nats_access_begin(struct nats_conn *conn)
     const struct nats_edge *edge = conn->edge;
     enum nats_tls tls = edge->nats->cfg.tls;
     clk_ns time = CLK_MS(edge->limits->hello_ms);
-    conn->who.is_in = conn->who.publishes_all = !nats_asks(edge) && !is_nats_stranger(conn);
-    if (!conn->who.is_in || tls == NATS_TLS_REQUIRED || tls == NATS_TLS_FIRST) {
+    conn->who.is_in = conn->who.publishes_all =
+        !conn->is_early && !nats_asks(edge) && !is_nats_stranger(conn);
+    bool needs_hello = !conn->who.is_in || tls == NATS_TLS_REQUIRED || tls == NATS_TLS_FIRST;
+    if (needs_hello && !conn->is_early) {
         conn->hello_by = loop_now(edge->loop) + (tls == NATS_TLS_OFF ? time : 2 * time);
     }
     make_nonce(conn);
+}
+
+void nats_access_catch_up(struct nats_conn *conn)
+{
+    conn->is_early = false;
+    if (conn->has_connected) {
+        nats_judge_anew(conn);
+    } else {
+        nats_access_begin(conn);
+    }
+    nats_conn_set_timer(conn);
+    nats_conn_resume(conn);
 }
 
 void nats_login_end(struct nats_conn *conn, bool is_in)
@@ -218,6 +232,8 @@ static void let_login_wait(struct nats_conn *conn)
 
 void nats_login(struct nats_conn *conn, const struct nats_shown *shown)
 {
+    const struct nats_users *users = conn->edge->users;
+    const struct access_table *table = callers_table_here(conn->edge->node);
     struct nats_who *who = &conn->who;
     struct bytes secret = shown->token.len > 0 ? shown->token : shown->password;
     bool is_slow = false;
@@ -231,13 +247,22 @@ void nats_login(struct nats_conn *conn, const struct nats_shown *shown)
     if (who->has_secret) {
         callers_hash(secret, who->secret);
     }
-    who->user = conn->edge->users == NULL ? NULL : user_shown(conn, shown, &is_slow);
+    who->user = users == NULL ? NULL : user_shown(conn, shown, &is_slow);
+    who->is_nameless = who->user != NULL && !users->by_certificate &&
+                       secret.len + shown->user.len + shown->key.len == 0;
+    if (is_slow && who->has_secret && access_is_on(table) && holder_shown(conn, table) != NULL) {
+        who->user = NULL; /* a token's secret is not the file's */
+        is_slow = false;
+    }
+    bool may_have_token = users == NULL || who->has_secret;
     if (is_slow) {
         let_login_wait(conn);
         nats_try_password(conn, secret);
-    } else if (who->user != NULL || take_token(conn)) {
+    } else if (who->user != NULL || (conn->is_early ? may_have_token : take_token(conn))) {
         nats_login_end(conn, true);
-    } else if (access_is_on(callers_table_here(conn->edge->node))) {
+    } else if (conn->is_early) {
+        nats_conn_leave(conn, NATS_END_NO_LEADER);
+    } else if (access_is_on(table)) {
         let_login_wait(conn); /* another node may have made its token a moment ago */
         conn->wait.done = on_tokens_known;
         callers_catch_up(conn->edge->node, &conn->wait);
@@ -263,19 +288,22 @@ static void judge_subscriptions(struct nats_conn *conn)
     }
 }
 
-/* False: the file has it no more, or with another secret. */
+/* False: the file has it no more, or with another secret, or no more for those who show none. */
 static bool follow_user(struct nats_conn *conn)
 {
     const struct nats_users *users = conn->edge->users;
     const struct nats_user *was = conn->who.user;
     if (was == NULL) {
-        bool is_nameless =
+        bool shows_none =
             users != NULL && conn->who.is_in && !conn->who.has_secret && !conn->who.has_token;
-        conn->who.user = is_nameless ? users->nameless : NULL;
+        conn->who.user = shows_none ? users->nameless : NULL;
+        conn->who.is_nameless = conn->who.user != NULL;
         return true;
     }
     const struct nats_user *user = user_called(users, was->name, was->is_key);
-    conn->who.user = user != NULL && bytes_eq(user->secret, was->secret) ? user : NULL;
+    bool is_same = user != NULL && (conn->who.is_nameless ? user == users->nameless
+                                                          : bytes_eq(user->secret, was->secret));
+    conn->who.user = is_same ? user : NULL;
     return conn->who.user != NULL || (users == NULL && conn->who.is_in);
 }
 
@@ -285,7 +313,7 @@ void nats_judge_anew(struct nats_conn *conn)
     if (!follow_user(conn)) {
         nats_conn_leave(conn, NATS_END_DENIED);
     }
-    if (conn->state != NATS_OPEN || !who->is_in) {
+    if (conn->state != NATS_OPEN || !who->is_in || conn->is_early) {
         return;
     }
     if (who->user == NULL && !take_token(conn)) {

@@ -11,6 +11,8 @@
  * lost (RFC 9293, section 3.6.1). */
 #define LINGER      CLK_S(2)
 #define LINGER_STOP CLK_MS(300)
+/* Clients give up when their first PONG takes two seconds. */
+#define GREET_EARLY CLK_S(1)
 
 enum {
     IN_KEPT = 1024,
@@ -374,23 +376,37 @@ void nats_conn_set_timer(struct nats_conn *conn)
 
 /* ---- the beginning --------------------------------------------------------------------------- */
 
-static void greet_client(struct callers_wait *wait, enum err err)
+static void greet_client(struct nats_conn *conn)
 {
-    struct nats_conn *conn = CONTAINER_OF(wait, struct nats_conn, wait);
     struct nats_edge *edge = conn->edge;
-    if (conn->state != NATS_NEW) {
-        return;
-    }
-    if (err != ERR_OK || callers_table(edge->node) == NULL) {
-        nats_conn_cut(conn, NATS_END_NO_LEADER);
-        return;
-    }
     conn->state = NATS_OPEN;
     conn->ping_at = loop_now(edge->loop) + CLK_MS(edge->limits->ping_ms);
     nats_access_begin(conn);
     nats_tell_info(conn);
     nats_conn_set_timer(conn);
     set_receiving(conn, !conn->may_secure);
+}
+
+static void on_greeting_due(struct loop_timer *timer)
+{
+    struct nats_conn *conn = CONTAINER_OF(timer, struct nats_conn, timer);
+    conn->is_early = true;
+    greet_client(conn);
+}
+
+static void on_tokens_believed(struct callers_wait *wait, enum err err)
+{
+    struct nats_conn *conn = CONTAINER_OF(wait, struct nats_conn, wait);
+    if (conn->state >= NATS_LEAVING) {
+        return;
+    }
+    if (err != ERR_OK || callers_table(conn->edge->node) == NULL) {
+        nats_conn_cut(conn, NATS_END_NO_LEADER);
+    } else if (conn->is_early) {
+        nats_access_catch_up(conn);
+    } else {
+        greet_client(conn);
+    }
 }
 
 void nats_conn_open(struct nats_edge *edge, int fd)
@@ -424,13 +440,15 @@ void nats_conn_open(struct nats_edge *edge, int fd)
     metric_add(&edge->metrics.accepted, 1);
     conn_open(&conn->net, edge->loop, fd,
               nats->cfg.tls == NATS_TLS_FIRST ? new_session(edge) : NULL);
-    conn->wait.done = greet_client;
+    conn->wait.done = on_tokens_believed;
     if (others >= edge->limits->clients_max) {
         nats_tell_info(conn);
         nats_conn_leave(conn, NATS_END_CLIENTS);
     } else if (callers_table(edge->node) == NULL) {
+        loop_timer_set(edge->loop, &conn->timer, loop_now(edge->loop) + GREET_EARLY,
+                       on_greeting_due);
         callers_catch_up(edge->node, &conn->wait);
     } else {
-        greet_client(&conn->wait, ERR_OK);
+        greet_client(conn);
     }
 }

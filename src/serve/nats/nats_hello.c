@@ -50,6 +50,9 @@ void nats_tell_info(struct nats_conn *conn)
     json_out_object(&out);
     json_out_field_str(&out, "server_id", edge->nats->id);
     nats_describe(edge, &out);
+    if (conn->is_early && !nats_asks(edge)) { /* else some clients keep their secret */
+        json_out_field_bool(&out, "auth_required", true);
+    }
     json_out_field_bool(&out, "headers", true);
     json_out_field_bool(&out, "jetstream", true);
     json_out_field_u64(&out, "client_id", conn->facts.cid);

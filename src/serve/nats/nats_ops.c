@@ -300,6 +300,18 @@ static void refuse_input(struct nats_conn *conn, enum natsmsg_result result)
     nats_conn_leave(conn, end);
 }
 
+static inline bool operation_waits(struct nats_conn *conn, enum natsmsg_verb verb)
+{
+    if (conn->is_early) {
+        return verb != NATSMSG_CONNECT && verb != NATSMSG_PING;
+    }
+    if (verb == NATSMSG_PING) {
+        broker_flush(conn->edge->broker, &conn->client);
+    }
+    return (verb == NATSMSG_PUB || verb == NATSMSG_PING) &&
+           broker_must_wait(conn->edge->broker, &conn->client);
+}
+
 size_t nats_run(struct nats_conn *conn, struct bytes input, bool *ret_waits)
 {
     struct nats_edge *edge = conn->edge;
@@ -311,7 +323,10 @@ size_t nats_run(struct nats_conn *conn, struct bytes input, bool *ret_waits)
         size_t size = 0;
         /* CONNECT is the only verb with a C: no stranger's message is kept. */
         if (!conn->who.is_in && (input.data[done] | 0x20) != 'c') {
-            nats_conn_leave(conn, NATS_END_DENIED);
+            waits = conn->is_early;
+            if (!waits) {
+                nats_conn_leave(conn, NATS_END_DENIED);
+            }
             break;
         }
         enum natsmsg_result result = natsmsg_parse(bytes_of(input.data + done, input.len - done),
@@ -324,11 +339,7 @@ size_t nats_run(struct nats_conn *conn, struct bytes input, bool *ret_waits)
             refuse_input(conn, result);
             break;
         }
-        if (op.verb == NATSMSG_PING) {
-            broker_flush(edge->broker, &conn->client);
-        }
-        if ((op.verb == NATSMSG_PUB || op.verb == NATSMSG_PING) &&
-            broker_must_wait(edge->broker, &conn->client)) {
+        if (operation_waits(conn, op.verb)) {
             waits = true;
             break;
         }

@@ -124,7 +124,8 @@ struct nats_who {
     bool is_in;         /* its operations are served */
     bool publishes_all; /* no subject need be looked at */
     bool has_secret;
-    bool has_token; /* token is the id of one that is there */
+    bool is_nameless; /* it is the user that it is because it has shown nothing */
+    bool has_token;   /* token is the id of one that is there */
     uint8_t secret[ACCESS_HASH_BYTES];
     struct access_id token;
     clk_ms expires_ms;
@@ -155,6 +156,7 @@ struct nats_conn {
     bool has_pong; /* before its first one a client bears no other INFO */
     bool has_connected;
     bool is_waiting; /* its CONNECT is not judged yet */
+    bool is_early;   /* greeted before the tokens are known: all but CONNECT and PING waits */
     bool may_secure; /* its first byte says whether TLS begins */
     bool is_stopped; /* nothing is received */
     bool has_ended;  /* it sends no more */
@@ -369,6 +371,8 @@ struct nats_shown {
 bool nats_asks(const struct nats_edge *edge);
 /* Before INFO: who need not say CONNECT is in, who has to gets conn->hello_by. */
 void nats_access_begin(struct nats_conn *conn);
+/* The tokens are known now, and it was greeted before. */
+void nats_access_catch_up(struct nats_conn *conn);
 /* Ends in nats_login_end, now or later. */
 void nats_login(struct nats_conn *conn, const struct nats_shown *shown);
 void nats_login_end(struct nats_conn *conn, bool is_in);

@@ -35,10 +35,28 @@ static bool any_rule(const struct nats_rule *rule, struct bytes subject, struct 
     return false;
 }
 
+/* Where rules with a queue speak of a subject, its queue groups are theirs alone to allow. */
+static bool is_allowed_by(const struct nats_rule *rule, struct bytes filter, struct bytes queue)
+{
+    bool by_plain = false;
+    bool names_queues = false;
+    for (; rule != NULL; rule = rule->next) {
+        if (!subject_is_subset(filter, rule->filter)) {
+            continue;
+        }
+        if (rule->queue.len > 0 && subject_matches(rule->queue, queue)) {
+            return true;
+        }
+        by_plain = by_plain || rule->queue.len == 0;
+        names_queues = names_queues || rule->queue.len > 0;
+    }
+    return by_plain && (queue.len == 0 || !names_queues);
+}
+
 static enum nats_sight sight_by_lists(const struct nats_rights *rights, struct bytes filter,
                                       struct bytes queue)
 {
-    if ((rights->is_listed && !any_rule(rights->allow, filter, queue, subject_is_subset)) ||
+    if ((rights->is_listed && !is_allowed_by(rights->allow, filter, queue)) ||
         any_rule(rights->deny, filter, queue, subject_is_subset)) {
         return NATS_SEES_NONE;
     }
