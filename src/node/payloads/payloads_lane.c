@@ -216,9 +216,20 @@ static void on_payload_lane_lost(struct lanes_handler *handler, raft_node_id nod
     payloads_read_lost(CONTAINER_OF(handler, struct payloads_edge, lane), node);
 }
 
+static void on_payload_lane_found(struct lanes_handler *handler, raft_node_id node)
+{
+    (void)node;
+    struct payloads_edge *at = CONTAINER_OF(handler, struct payloads_edge, lane);
+    if (at->edge == node_duties(at->payloads->node)) {
+        payloads_doubts_hurry(at->payloads);
+    }
+}
+
 void payloads_lane_start(struct payloads_edge *at)
 {
-    at->lane = (struct lanes_handler){.message = on_payload_message, .lost = on_payload_lane_lost};
+    at->lane = (struct lanes_handler){.message = on_payload_message,
+                                      .lost = on_payload_lane_lost,
+                                      .found = on_payload_lane_found};
     lanes_handle(node_lanes(at->edge), LANES_PAYLOAD, &at->lane);
 }
 

@@ -78,6 +78,19 @@ void payloads_loading(struct payloads *payloads, raft_group_id group)
     payloads->loading = group >= GROUP_FIRST_ID ? group : 0;
 }
 
+void payloads_doubts_hurry(struct payloads *payloads)
+{
+    payloads_lock(payloads);
+    LIST_FOREACH (link, &payloads->doubts) {
+        struct payloads_doubt *doubt = CONTAINER_OF(link, struct payloads_doubt, link);
+        if (doubt->lacking > 0) {
+            doubt->version = ++payloads->doubt_versions;
+            doubt->due = 0;
+        }
+    }
+    payloads_unlock(payloads);
+}
+
 void payloads_doubts_drop(struct payloads *payloads, raft_group_id group)
 {
     payloads_lock(payloads);

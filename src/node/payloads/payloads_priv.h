@@ -210,6 +210,8 @@ bool payloads_lane_item(struct reader *answer, bool *ret_has, struct bytes *ret_
 void payloads_mend_start(struct payloads *payloads);
 void payloads_mend_tick(struct payloads *payloads);
 void payloads_mend_stop(struct payloads *payloads);
+/* Replicas that lacked messages ask again at once. */
+void payloads_doubts_hurry(struct payloads *payloads);
 /* group 0: all. */
 void payloads_doubts_drop(struct payloads *payloads, raft_group_id group);
 /* Whether the replica is known to lack nothing; or only what nobody has. Any thread. */
