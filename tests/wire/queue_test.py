@@ -265,6 +265,18 @@ def an_interrupted_import_goes_on():
     equal([int(base64.b64decode(one["data"])) for one in peeked("peek", "long", "--limit", 2000)], list(range(1000)))
 
 
+def no_subject_is_altered():
+    make(THEIRS, "latin")
+    store(THEIRS, "latin.\ufffd", "this character is really there")
+    THEIRS.send(b"PUB latin.\xe9 0\r\n\r\n")
+    store(THEIRS, "latin.\ufffd", "behind it")
+    has(run(*importing("latin"), code=1), "stream latin is left out", "from message 2 on", "not UTF-8")
+    equal(state(OURS, "latin")["last_seq"], 1)
+    api(THEIRS, "STREAM.MSG.DELETE.latin", {"seq": 2})
+    run(*importing("latin"))
+    copied("latin")
+
+
 def what_lives_here_is_not_touched():
     for name in ("own", "anew"):
         make(THEIRS, name)
@@ -357,7 +369,7 @@ def the_token_goes_to_the_port_that_the_node_names():
 CASES = [messages_are_published_shown_and_purged, refusals_have_their_reason, an_interrupted_replay_neither_loses_nor_doubles, logins_and_tls_are_those_of_nats,
          the_token_goes_to_the_port_that_the_node_names,
          streams_come_with_their_sequences_times_and_gaps, consumers_go_on_where_they_were, an_interrupted_import_goes_on, what_lives_here_is_not_touched,
-         it_follows_buckets_and_queues_while_a_leader_dies]  # the last one leaves a node dead
+         no_subject_is_altered, it_follows_buckets_and_queues_while_a_leader_dies]  # the last one leaves a node dead
 
 with nats_rig.Real() as REAL, nats_rig.Cluster(PROGRAM) as CLUSTER:
     REAL.wait_ready()

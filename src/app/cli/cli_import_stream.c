@@ -149,9 +149,10 @@ static enum err copy_note_message(void *context, const struct courier_stored *me
 }
 
 static enum err copy_look_up(struct copying *self, struct courier *courier, uint64_t sequence,
-                             struct err_note *note)
+                             const char *filter, struct err_note *note)
 {
     const struct courier_walk walk = {.stream = self->name,
+                                      .filter = filter,
                                       .from = sequence,
                                       .to = sequence,
                                       .limit = 1,
@@ -188,11 +189,11 @@ static enum err copy_recognise(struct copying *self, const json_t *there, const 
     enum err err = copy_skip(self, self->here.last, note);
     self->is_found = false;
     if (err == ERR_OK && !is_other && self->here.messages > 0) {
-        err = copy_look_up(self, self->import->theirs, self->here.last, note);
+        err = copy_look_up(self, self->import->theirs, self->here.last, NULL, note);
     }
     if (err == ERR_OK && self->is_found) {
         uint32_t theirs = self->crc;
-        err = copy_look_up(self, self->import->ours, self->here.last, note);
+        err = copy_look_up(self, self->import->ours, self->here.last, NULL, note);
         is_other = self->is_found && self->crc != theirs;
     }
     return err != ERR_OK || !is_other
@@ -202,6 +203,29 @@ static enum err copy_recognise(struct copying *self, const json_t *there, const 
 }
 
 /* ---- messages that have come ----------------------------------------------------------------- */
+
+/* JSON has U+FFFD for each byte that is not UTF-8. Whether the subject really has that character,
+ * only its server can say: then it finds the message under this subject. */
+static enum err copy_judge_subject(struct copying *self, const struct courier_stored *message,
+                                   struct err_note *note)
+{
+    static const char REPLACED[] = "\xef\xbf\xbd";
+    char filter[NATSMSG_LINE_MAX];
+    if (!subject_is_filter(message->subject)) {
+        return err_note_set(note, ERR_TOO_LARGE, "its subject is none");
+    }
+    if (memmem(message->subject.data, message->subject.len, REPLACED, strlen(REPLACED)) == NULL) {
+        return ERR_OK;
+    }
+    if (bytes_to_cstr(message->subject, filter, sizeof(filter)) != ERR_OK) {
+        return err_note_set(note, ERR_TOO_LARGE, "its subject is too long");
+    }
+    enum err err = copy_look_up(self, self->import->theirs, message->sequence, filter, note);
+    return err != ERR_OK || self->is_found
+               ? err
+               : err_note_set(note, ERR_TOO_LARGE,
+                              "its subject is not UTF-8 and cannot be read: delete it there");
+}
 
 static enum err copy_message(void *context, const struct courier_stored *message,
                              struct err_note *note)
@@ -214,12 +238,9 @@ static enum err copy_message(void *context, const struct courier_stored *message
                    BYTES_PRINT(message->subject));
     const struct natsmsg_op op = {
         .subject = bytes_of_str(subject), .headers = message->headers, .data = message->data};
-    enum err err = self->ahead == 0 ? courier_begin(self->import->ours, note) : ERR_OK;
-    if (err == ERR_OK) {
-        err = subject_is_filter(message->subject)
-                  ? courier_ask(self->import->ours, &op, note)
-                  : err_note_set(note, ERR_TOO_LARGE, "its subject is none");
-    }
+    enum err err = copy_judge_subject(self, message, note);
+    err = err == ERR_OK && self->ahead == 0 ? courier_begin(self->import->ours, note) : err;
+    err = err == ERR_OK ? courier_ask(self->import->ours, &op, note) : err;
     if (err != ERR_OK) {
         return err_note_wrap(note, err, "from message %llu on",
                              (unsigned long long)message->sequence);
@@ -267,7 +288,7 @@ static enum err copy_remove(struct copying *self, uint64_t sequence, struct err_
 {
     struct courier *ours = self->import->ours;
     if (copy_says(self, "deny_delete")) {
-        enum err err = copy_look_up(self, ours, sequence, note);
+        enum err err = copy_look_up(self, ours, sequence, NULL, note);
         return err == ERR_OK && self->is_found && subject_is_literal(bytes_of_str(self->subject))
                    ? copy_purge(self, self->subject, sequence + 1, note)
                    : err;
