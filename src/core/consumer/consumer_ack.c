@@ -123,7 +123,8 @@ enum err consumer_answer(struct consumer_work *work, struct consumer_slot *slot,
 {
     const struct consumer *consumer = &slot->consumer;
     work->outcome->verdict = CONSUMER_NOT_PENDING;
-    if (op->kind == CONSUMER_OP_ACK && consumer->config.acks != CONSUMER_ACKS_EXPLICIT) {
+    bool is_done = op->kind == CONSUMER_OP_ACK || op->kind == CONSUMER_OP_TERM;
+    if (is_done && consumer->config.acks != CONSUMER_ACKS_EXPLICIT) {
         return ack_up_to(work, slot, op->seq);
     }
     struct consumer_entry *entry;

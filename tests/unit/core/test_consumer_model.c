@@ -362,7 +362,8 @@ static void answer(struct story *s, struct naive_consumer *c)
     rig_add(s->rig, &op);
     struct expected *e = expect_next(s, true);
     e->is_open = !s->messages[op.seq].is_live;
-    if (op.kind != CONSUMER_OP_ACK || c->config.acks == CONSUMER_ACKS_EXPLICIT) {
+    bool is_done = op.kind == CONSUMER_OP_ACK || op.kind == CONSUMER_OP_TERM;
+    if (!is_done || c->config.acks == CONSUMER_ACKS_EXPLICIT) {
         naive_answer(s, c, &op, e);
         return;
     }
