@@ -8,7 +8,8 @@ usage: nats_diff.py FLOTILLA [--kinds core,streams,consumers] [--stories N] [--l
 
 Our clients are on different nodes and edges, and must see what those of one real server see. Times are compared as being now, never or
 odd. Where we answer otherwise on purpose, nats_differences.txt says why. A difference counts when it shows three times, because the real
-server does some of its work after it has answered; it is printed with the shortest story that shows it. Output is TAP.
+server does some of its work after it has answered; it is printed with the shortest story that shows it, and one that shows less often as a
+comment. Output is TAP.
 """
 
 import argparse
@@ -32,10 +33,10 @@ SILENCE_S = 10
 
 
 def read_differences():
-    """Rows (pattern, whether the story ends there)."""
+    """Rows (whether the story ends there, the facts that must hold, pattern)."""
     lines = (pathlib.Path(__file__).parent / "nats_differences.txt").read_text().splitlines()
-    rows = [line.split(None, 1) for line in lines if line and not line.startswith("#")]
-    return [(re.compile(pattern), verb == "end") for verb, pattern in rows]
+    rows = [line.split(None, 2) for line in lines if line and not line.startswith("#")]
+    return [(verb == "end", set(needs.split(",")) - {"-"}, re.compile(pattern)) for verb, needs, pattern in rows]
 
 
 # ---- one side --------------------------------------------------------------------------------------------------------
@@ -169,13 +170,128 @@ class Side:
 
     def answer(self, who, consumer, which, word):
         waiting = self.unanswered.get(consumer)
-        return plain_message(self.links[who].request(waiting.pop(which % len(waiting)), word)) if waiting else "nothing"
+        if not waiting:
+            return "nothing"
+        reply = waiting.pop(which % len(waiting))
+        about = dict(zip(("deliveries", "stream_seq", "consumer_seq"), map(int, reply.split(".")[4:7])))
+        return {**plain_message(self.links[who].request(reply, word)), **about}
+
+    def find(self, **wanted):
+        """The sequence of that message, or 0."""
+        return self.links[0].api(f"STREAM.MSG.GET.{self.name}", wanted).get("message", {}).get("seq", 0)
+
+    def count_pending(self, consumer):
+        """Message by message."""
+        info = self.links[0].api(f"CONSUMER.INFO.{self.name}.{consumer}")
+        count, seq = 0, info["delivered"]["stream_seq"]
+        while seq := self.find(seq=seq + 1, next_by_subj=info["config"].get("filter_subject", ">")):
+            count += 1
+        return count
 
 
 # ---- comparing -------------------------------------------------------------------------------------------------------
 
+def dig(value, *keys):
+    for key in keys:
+        value = value.get(key) if isinstance(value, dict) else None
+    return value
+
+
+class Consumer:
+    def __init__(self, config):
+        self.config, self.naked, self.acked = config, {}, (0, 0)  # naked: deliveries by sequence, in the order of the NAKs
+        self.got, self.facts = set(), {f"acks_{config['ack_policy']}", f"from_{config['deliver_policy']}"}
+
+    def note_config(self, config):
+        self.config = config
+        self.facts |= {"filter"} if "filter_subject" in config else set()
+        self.facts |= {"window"} if 0 < config.get("max_ack_pending", 0) < 1000 else set()
+        self.facts |= {"spent"} if any(0 < config["max_deliver"] <= count for count in self.naked.values()) else set()
+
+    def note_pull(self, messages):
+        self.facts |= {"naks_crossed"} if list(self.naked) != sorted(self.naked) else set()
+        for seq in (int(one["reply"]["stream_seq"]) for one in messages if dig(one, "reply", "stream_seq")):
+            self.got.add(seq)
+            if self.naked.pop(seq, None):
+                self.facts.add("redelivered")
+
+    def note_answer(self, word, about):
+        self.facts.add("answered")
+        if word == "-NAK":
+            self.naked.setdefault(about["stream_seq"], about["deliveries"])
+            self.note_config(self.config)
+        elif word != "+WPI" and "acks_all" in self.facts and about["stream_seq"] > self.acked[0]:
+            self.facts |= {"ack_overtaken"} if about["consumer_seq"] < self.acked[1] else set()
+            self.acked = about["stream_seq"], about["consumer_seq"]
+
+
+class Facts:
+    """What has happened in a story, by the real server's answers, in the words that nats_differences.txt explains."""
+
+    def __init__(self, real, ours):
+        self.real, self.ours, self.stream, self.config, self.consumers, self.now = real, ours, set(), {}, {}, set()
+
+    def note(self, step, answer):
+        verb, _, subject, *rest = step
+        self.now = set()
+        if verb == "pull" and isinstance(answer, list):
+            self.consumers[subject].note_pull(answer)
+        elif verb == "answer" and answer != "nothing":
+            self.consumers[subject].note_answer(rest[1], answer)
+        elif verb == "request" and dig(answer, "data", "error") is None:
+            self.note_request(subject, *rest, dig(answer, "data", "config"))
+
+    def note_request(self, subject, body, headers, config):
+        name = subject.split(".")[-1]
+        if re.search(r"STREAM\.(CREATE|UPDATE)\.@$", subject):
+            self.note_stream(config)
+        elif ".DURABLE.CREATE." in subject:
+            self.consumers.setdefault(name, Consumer(config)).note_config(config)
+        elif ".CONSUMER.DELETE." in subject:
+            self.stream |= {"spent"} & self.consumers.pop(name).facts
+        elif ".PURGE." in subject or ".MSG.DELETE." in subject or "Nats-Rollup" in headers:
+            self.stream |= {"removals", "purged"} if ".PURGE." in subject else {"removals"}
+            self.now |= {"keeps"} if dig(body, "keep") and not dig(body, "filter") and self.real.state(0).get("messages", 0) < body["keep"] else set()
+
+    def note_stream(self, config):
+        if config["retention"] != "limits" or max(config["max_msgs"], config["max_bytes"], config["max_msgs_per_subject"]) > 0:
+            self.stream |= {"removals", config["retention"]}
+        new, old = config["max_msgs_per_subject"], self.config.get("max_msgs_per_subject", 1)
+        if new > 0 >= old:
+            self.now.add("first_subject_limit")
+        if new > 0 and not 0 < old <= new and max(config["max_msgs"], config["max_bytes"]) > 0:
+            self.now.add("two_limits")
+        self.config = config
+
+    def examine(self, step, ours):
+        """After a difference: what further questions say for our answer."""
+        verb, _, subject, *rest = step
+        name = str(subject).split(".")[-1]
+        pending = dig(ours, "data", "num_pending")
+        if verb == "pull" and isinstance(ours, list):
+            pending = min((int(one["reply"]["pending"]) for one in ours if dig(one, "reply", "pending")), default=None)
+        if pending is not None and name in self.consumers and pending == self.real.count_pending(name):
+            self.now.add("recounted")
+        for one in self.consumers.values():
+            if "acks_all" in one.facts and any(seq > one.acked[0] and not self.real.find(seq=seq) for seq in one.got):
+                one.facts.add("pending_removed")
+        seq = int(dig(ours, "headers", "Nats-Sequence") or dig(ours, "data", "message", "seq") or 0)
+        if seq and self.real.find(seq=seq):
+            self.now.add("still_there")
+        if verb == "request" and subject.startswith("@"):
+            block = "NATS/1.0\r\n" + "".join(f"{key}: {value}\r\n" for key, value in rest[1].items()) + "\r\n"
+            size = (34 if rest[1] else 30) + len((subject + rest[0] + (block if rest[1] else "")).replace("@", self.ours.name))
+            if 0 < self.config.get("max_bytes", 0) < size + (self.ours.state(0).get("bytes", 0) if self.config["discard"] == "new" else 0):
+                self.now.add("does_not_fit")
+
+    def of(self, step):
+        """Those of the stream, and of the consumer that the step names, or else of all."""
+        named = self.consumers.get(str(step[2]).split(".")[-1])
+        return self.stream.union(self.now, *(one.facts for one in ([named] if named else self.consumers.values())))
+
+
 def differences(real, ours, path=""):
-    """Lines "path: real != ours"."""
+    """Lines "path: real != ours"; between numbers < or >."""
     if isinstance(real, dict) and isinstance(ours, dict):
         for key in {**real, **ours}:
             yield from differences(real.get(key), ours.get(key), f"{path}.{key}")
@@ -183,7 +299,8 @@ def differences(real, ours, path=""):
         for pair in itertools.zip_longest(real, ours):
             yield from differences(*pair, f"{path}[]")
     elif real != ours:
-        yield f"{path}: {json.dumps(real)[:300]} != {json.dumps(ours)[:300]}"
+        sign = "!=" if type(real) is not int or type(ours) is not int else "<" if real < ours else ">"
+        yield f"{path}: {json.dumps(real)[:300]} {sign} {json.dumps(ours)[:300]}"
 
 
 def show(step):
@@ -194,20 +311,31 @@ class Teller:
     def __init__(self, real, ours):
         self.servers, self.played, self.known, self.steps = (real, ours), 0, read_differences(), 0
 
+    def unexplained(self, lines, facts):
+        """None: the story ends here."""
+        rows = [(ends, pattern) for ends, needs, pattern in self.known if needs <= facts]
+        if any(ends and pattern.search(line) for line in lines for ends, pattern in rows):
+            return None
+        return [line for line in lines if not any(pattern.search(line) for _, pattern in rows)]
+
     def play(self, story):
         """None, or the number of the first step that differs, and how."""
         self.played += 1
         sides = [Side(ports, f"story{self.played:05}") for ports in self.servers]
+        facts = Facts(*sides)
         try:
             for number, step in enumerate(story):
                 self.steps += 1
                 heard = [side.step(step) for side in sides]
                 if "silence" in heard:  # that of the real one teaches nothing
                     return (number, [f"{step[0]} {step[2]}: {heard[0]} != silence"]) if heard[1] == "silence" else None
+                facts.note(step, heard[0])
                 lines = [f"{step[0]} {step[2]} {line}" for line in differences(*heard)]
-                if any(ends and pattern.search(line) for line in lines for pattern, ends in self.known):
+                if self.unexplained(lines, facts.of(step)):
+                    facts.examine(step, heard[1])
+                if (lines := self.unexplained(lines, facts.of(step))) is None:
                     return None
-                if lines := [line for line in lines if not any(pattern.search(line) for pattern, _ in self.known)]:
+                if lines:
                     return number, lines
             return None
         finally:
@@ -228,7 +356,10 @@ class Teller:
     def tell(self, story):
         """"" or what differs."""
         found = self.play(story)
-        if not found or any(self.play(story) != found for _ in range(2)):
+        if not found:
+            return ""
+        if any(self.play(story) != found for _ in range(2)):
+            print(f"# not each time, at step {found[0]}: {'; '.join(found[1])}")
             return ""
         short = self.shorten(story[:found[0] + 1])
         again = self.play(short)
