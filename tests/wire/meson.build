@@ -140,6 +140,8 @@ test('wire_nats_door', python, args: [files('nats_door_test.py'), flotilla_exe],
   protocol: 'tap', timeout: 300)
 test('wire_nats_deliver', python, args: [files('nats_deliver_test.py'), flotilla_exe], env: wire_env, suite: 'wire',
   protocol: 'tap', timeout: 300)
+test('wire_nats_guards', python, args: [files('nats_guards_test.py'), flotilla_exe], env: wire_env, suite: 'wire',
+  protocol: 'tap', timeout: 300)
 test('wire_nats_server', python, args: [files('nats_server_test.py'), flotilla_exe], env: wire_env, suite: 'wire',
   protocol: 'tap', timeout: 300)
 test('wire_nats_consumers', python, args: [files('nats_consumers_test.py'), flotilla_exe], env: wire_env, suite: 'wire',

@@ -333,13 +333,14 @@ def every_body_of_an_ack_is_understood(s):
 
 
 @ours
-def the_long_subject_of_an_ack_is_read(s):
+def acks_are_sampled_and_have_one_form_of_subject(s):
     s.consumer(sample_freq="100%")
     s.listen("METRIC.CONSUMER.ACK")
     s.put("1", "2")
     s.pull("2")
     for msg, tail in zip(s.take(2), ("", ".more")):
-        same(said(s.link.request(msg.reply.replace("$JS.ACK.", "$JS.ACK._.account.") + tail)), "")
+        same(said(s.link.request(msg.reply.replace("$JS.ACK.", "$JS.ACK._.account.") + tail)), "503")
+        same(said(s.link.request(msg.reply)), "")
         same(s.advisory("METRIC.CONSUMER.ACK")["stream_seq"], numbers(msg)[1])
     same(s.info()["num_ack_pending"], 0)
 

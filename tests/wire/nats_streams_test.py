@@ -171,6 +171,23 @@ def publishers_wait_for_slow_disks_and_full_ones_refuse():
     heal()
 
 
+def requests_that_wait_for_slow_disks_count_whole():
+    home, _ = create("heavy", num_replicas=3)
+    with Link(home.nats) as link:
+        stored(link, "heavy")
+        try:
+            for node in CLUSTER.nodes:
+                node.disk.stall()
+            for _ in range(52):
+                link.ask("$JS.API.STREAM.SKIP.heavy.1", headers={"K": "v" * 1000000})
+            answers = link.flush()
+        finally:
+            for node in CLUSTER.nodes:
+                node.disk.heal()
+        rig.check_calm(UNAVAILABLE in [error_of(json.loads(one.data)) for one in answers], "more than 48 MiB wait")
+    heal()
+
+
 def new_subjects_are_taken_at_every_node():
     """A node that is behind holds the answer up, for a second at most."""
     home, others = create("grown")
@@ -251,7 +268,8 @@ def all_nodes_stop_cleanly():
 CASES = [three_are_kept_unless_the_operator_allows_fewer, old_messages_go_by_themselves, stored_messages_are_republished_and_mapped,
          any_node_tells_of_all_streams, new_subjects_are_taken_at_every_node,
          what_is_acknowledged_outlives_the_leader_in_its_order,
-         publishers_wait_for_slow_disks_and_full_ones_refuse, all_nodes_stop_cleanly, streams_wait_for_the_level]
+         publishers_wait_for_slow_disks_and_full_ones_refuse, requests_that_wait_for_slow_disks_count_whole,
+         all_nodes_stop_cleanly, streams_wait_for_the_level]
 
 if __name__ == "__main__":
     with CLUSTER:

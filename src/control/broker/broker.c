@@ -294,6 +294,13 @@ bool broker_publish(struct broker *broker, struct broker_client *from, const str
     return taken;
 }
 
+bool broker_publisher_may(struct broker *broker, struct bytes subject)
+{
+    struct broker_client *client = broker->publisher;
+    CHECK(client != NULL);
+    return client->may_publish == NULL || client->may_publish(client, subject);
+}
+
 void broker_arrived(struct broker *broker, const struct broker_msg *msg, struct broker_aim aim)
 {
     struct bytes queue = aim.queue;

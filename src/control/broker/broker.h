@@ -53,6 +53,8 @@ struct broker_msg {
 struct broker_client {
     /* After broker_must_wait was true: ask again. Never inside a call of the broker's. */
     void (*resume)(struct broker_client *client);
+    /* For broker_publisher_may; NULL: anywhere. */
+    bool (*may_publish)(struct broker_client *client, struct bytes subject);
     bool no_echo;      /* its subscriptions do not get what it publishes */
     bool is_answering; /* local subscriptions do not get it either, as of answers */
     /* private: */
@@ -79,6 +81,10 @@ static inline bool broker_must_wait(struct broker *broker, struct broker_client 
 void broker_flush(struct broker *broker, struct broker_client *client);
 /* Before it is freed, after its subscriptions have ended: resume() will not come. */
 void broker_leave(struct broker_client *client);
+
+/* Inside of deliver() of a local subscription: the publisher of this message may publish to that
+ * subject, too. */
+bool broker_publisher_may(struct broker *broker, struct bytes subject);
 
 /* Publishers whom a subscriber has made wait. */
 struct broker_gate {

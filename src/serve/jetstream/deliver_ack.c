@@ -1,8 +1,11 @@
 /* JetStream's deliveries: the subject that a message is answered on, and the answers.
  *
- *   $JS.ACK.[DOMAIN.ACCOUNT.]STREAM.CONSUMER.DELIVERIES.SEQ.CONSUMER_SEQ.TIME.PENDING[.more]
+ *   $JS.ACK.STREAM.CONSUMER.DELIVERIES.SEQ.CONSUMER_SEQ.TIME.PENDING
  *
- * We write the short form and read both. An ack or +WPI is proposed by the edge that took it. NAK
+ * The form with a domain and an account before the stream is neither written nor read: who may
+ * publish to $JS.ACK.mine.> could name any stream by it.
+ *
+ * An ack or +WPI is proposed by the edge that took it. NAK
  * and TERM go by the home, which may have a dead letter to write. Whoever asks for an answer gets
  * it after the commit, and none when that is not known. Source: NATS ADR-15. */
 #include "jetstream/deliver_priv.h"
@@ -10,8 +13,8 @@
 #include "natsmsg/natsmsg_header.h"
 
 enum {
-    ACK_TOKENS_SHORT = 9,
-    ACK_TOKENS_LONG = 11,
+    ACK_TOKENS = 9,
+    ACK_BODY_MAX = 8192,  /* more is cut, and a pull of so much is refused */
     ACK_REASON_MAX = 1024 /* more is cut */
 };
 
@@ -86,13 +89,13 @@ static void ack_parse_body(struct bytes body, struct ack *ack)
 
 bool ack_parse(const struct js_msg *msg, struct ack *ret_ack)
 {
-    struct bytes tokens[ACK_TOKENS_LONG];
+    struct bytes tokens[ACK_TOKENS];
     struct bytes rest = msg->subject;
     size_t count = 0;
-    while (count < ACK_TOKENS_LONG && subject_next_token(&rest, &tokens[count])) {
+    while (count < ACK_TOKENS && subject_next_token(&rest, &tokens[count])) {
         count++;
     }
-    if (count != ACK_TOKENS_SHORT && count != ACK_TOKENS_LONG) {
+    if (count < ACK_TOKENS || rest.len > 0) {
         return false;
     }
     const struct bytes *numbers = &tokens[count - ACK_NUMBERS];
@@ -184,20 +187,24 @@ void ack_propose(const struct js_request *request, const struct ack *ack,
         return;
     }
     struct outlet *outlet = ack->kind == CONSUMER_OP_NAK ? outlet_at(edge, address) : NULL;
-    const struct ack_note note = {.request = js_request_keep(request),
-                                  .kind = ack->kind,
-                                  .id = outlet != NULL ? outlet->id : 0,
-                                  .address = *address};
-    if (address_propose(edge, address, op, ack_on_applied, bytes_of(&note, sizeof(note))) !=
-        ERR_OK) {
+    /* The request counts as the queue's memory while it is kept. */
+    enum err err = address_write(edge, address, op);
+    struct ack_note *note =
+        js_op_end_noted(edge, err, ack_on_applied, sizeof(*note) + js_request_size(request), &err);
+    if (note == NULL) {
         js_answer_raw(request, NATSMSG_NO_RESPONDERS, (struct bytes){0});
-        mem_free(note.request);
-    } else if (outlet != NULL && note.id != 0) {
+        return;
+    }
+    *note = (struct ack_note){.request = js_request_keep(request),
+                              .kind = ack->kind,
+                              .id = outlet != NULL ? outlet->id : 0,
+                              .address = *address};
+    if (outlet != NULL && note->id != 0) {
         outlet->refusals++;
     }
 }
 
-void deliver_on_ack(const struct js_request *request)
+static void ack_take(const struct js_request *request)
 {
     struct ack ack;
     const struct js_stream *stream = NULL;
@@ -224,4 +231,13 @@ void deliver_on_ack(const struct js_request *request)
     if (ack.wants_next) {
         ticket_take(request, stream, ack.of.consumer, ack.next);
     }
+}
+
+/* Many are kept while the disks are slow: not with a megabyte that nobody reads. */
+void deliver_on_ack(const struct js_request *request)
+{
+    struct js_request lean = *request;
+    lean.msg.headers = (struct bytes){0};
+    lean.msg.data.len = lean.msg.data.len < ACK_BODY_MAX ? lean.msg.data.len : ACK_BODY_MAX;
+    ack_take(&lean);
 }

@@ -32,13 +32,17 @@ struct address address_of(const struct outlet *outlet)
     return address;
 }
 
-enum err address_propose(struct js_edge *edge, const struct address *address, struct consumer_op op,
-                         js_done_fn *done, struct bytes note)
+enum err address_write(struct js_edge *edge, const struct address *address, struct consumer_op op)
 {
     op.name = bytes_of(address->name, address->name_len);
     op.id = address->id;
-    struct stream_batch *batch = js_op_begin(edge, address->group);
-    return js_op_end(edge, consumer_write(batch, address->stream, &op), done, note);
+    return consumer_write(js_op_begin(edge, address->group), address->stream, &op);
+}
+
+enum err address_propose(struct js_edge *edge, const struct address *address, struct consumer_op op,
+                         js_done_fn *done, struct bytes note)
+{
+    return js_op_end(edge, address_write(edge, address, op), done, note);
 }
 
 void address_tell(struct js_edge *edge, const struct address *address, struct consumer_op op)

@@ -246,7 +246,10 @@ struct address {
 /* A name that is too long is cut: it has been judged before, or finds no outlet. */
 struct address address_named(raft_group_id group, uint64_t stream, struct bytes name);
 struct address address_of(const struct outlet *outlet);
-/* op's name and id are set here. Errors as js_op_end's. */
+/* Begins the operation, whose name and id are set here; js_op_end follows. */
+ERR_CHECKED enum err address_write(struct js_edge *edge, const struct address *address,
+                                   struct consumer_op op);
+/* Both. Errors as js_op_end's. */
 ERR_CHECKED enum err address_propose(struct js_edge *edge, const struct address *address,
                                      struct consumer_op op, js_done_fn *done, struct bytes note);
 /* For what may be lost: ack_wait or the next attempt makes up for it. */
@@ -442,7 +445,7 @@ struct ack {
 /* numbers: deliveries, sequence, the consumer's sequence, time, pending. Borrows dest. */
 struct bytes ack_subject(const struct outlet *outlet, const uint64_t numbers[ACK_NUMBERS],
                          uint8_t dest[ACK_SUBJECT_MAX]);
-/* Of a message with such a subject, in either form. False: it is none. */
+/* Of a message with such a subject. False: it is none. */
 bool ack_parse(const struct js_msg *msg, struct ack *ret_ack);
 /* Proposes what the request says, and answers it after the commit. */
 void ack_propose(const struct js_request *request, const struct ack *ack,

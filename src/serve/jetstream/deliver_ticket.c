@@ -18,7 +18,9 @@
 
 enum {
     TICKETS_MAX = 128 * 1024, /* of an edge */
-    PULL_BODY_MAX = 4096
+    PULL_BODY_MAX = 4096,
+    PULL_REPLY_MAX = 1024,
+    PULL_REPLY_TOKENS = 32 /* each costs a hundred bytes while it is watched */
 };
 
 struct ticket {
@@ -398,6 +400,16 @@ static const char *wish_of_text(struct bytes text, struct wish *ret_wish, struct
     return trouble;
 }
 
+static bool reply_is_short(struct bytes reply)
+{
+    struct bytes token;
+    size_t tokens = 0;
+    for (struct bytes rest = reply; subject_next_token(&rest, &token);) {
+        tokens++;
+    }
+    return reply.len <= PULL_REPLY_MAX && tokens <= PULL_REPLY_TOKENS;
+}
+
 static void ticket_on_interest(struct broker_watch *watch)
 {
     struct ticket *ticket = CONTAINER_OF(watch, struct ticket, watch);
@@ -447,7 +459,8 @@ void ticket_take(const struct js_request *request, const struct js_stream *strea
         !broker_has_interest(request->edge->broker, reply, (struct bytes){0})) {
         return;
     }
-    const char *trouble = wish_of_text(body, &wish, &note);
+    const char *trouble =
+        reply_is_short(reply) ? wish_of_text(body, &wish, &note) : "reply subject too long";
     if (stream == NULL || !stream_name_is_valid(consumer)) {
         status_of_end(deliver, reply, &wish, PULL_NO_CONSUMER, 0);
     } else if (trouble != NULL) {

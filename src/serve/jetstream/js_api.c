@@ -1,6 +1,7 @@
 /* JetStream: which subject is whose. Each row is a local subscription of the edge.
  *
- * Who may use a row is who may publish to its subject: the door of NATS asks that. */
+ * Who may use a row is who may publish to its subject: the door of NATS asks that. Some need
+ * more: js_rights.c. */
 #include "jetstream/deliver.h"
 #include "jetstream/js_consumer.h"
 #include "jetstream/js_hold.h"
@@ -120,6 +121,9 @@ static bool take_api_request(struct broker_sub *sub, const struct broker_msg *he
     const struct js_request request = request_by_row(listener, &msg);
     if (route->type != NULL) {
         metric_add(&listener->edge->counts.api_requests, 1);
+    }
+    if (js_refuse_rights(&request)) {
+        return true;
     }
     if ((route->flags & JS_AT_HOME) != 0) {
         js_pass_named(&request);

@@ -251,7 +251,8 @@ static const char *fault_of_mappings(const struct stream_config *config,
     if (again->from.len == 0) {
         return NULL;
     }
-    if (transform->from.len == 0 && !overlaps_stream(config, again->from)) {
+    if (transform->from.len == 0 && again->from.len <= JS_MAPPING_MAX &&
+        !overlaps_stream(config, again->from)) {
         return "stream configuration for republish source is not valid subset of subjects";
     }
     if (!js_mapping_is_valid(again)) {

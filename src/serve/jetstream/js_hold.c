@@ -28,10 +28,7 @@ static struct js_held *make_held(struct js_edge *edge, size_t size)
 
 struct js_held *js_held_new(const struct js_request *request)
 {
-    const struct js_msg *msg = &request->msg;
-    struct js_held *held =
-        make_held(request->edge, sizeof(*request) + 2 * msg->subject.len + msg->reply.len +
-                                     msg->headers.len + msg->data.len);
+    struct js_held *held = make_held(request->edge, js_request_size(request));
     if (held == NULL) {
         js_refuse_err(request, ERR_FULL);
         return NULL;
@@ -180,7 +177,7 @@ void js_op_end_for(const struct js_request *request, enum err encoded, js_answer
     struct js_edge *edge = request->edge;
     enum err err = encoded;
     /* Its memory counts as the queue's, whose bound is the only one that can refuse it now. */
-    size_t size = sizeof(void *) + request->msg.data.len;
+    size_t size = sizeof(struct js_held) + js_request_size(request);
     struct js_held **note = js_op_end_noted(edge, encoded, on_held_op, size, &err);
     if (note == NULL) {
         js_refuse_err(request, err == ERR_TOO_LARGE ? ERR_BAD_INPUT : err);

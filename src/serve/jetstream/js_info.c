@@ -168,6 +168,8 @@ void js_on_info(const struct js_request *request)
     js_field_flag(root, "deleted_details", &details, &ok);
     if (!ok) {
         js_refuse(request, JS_ERR_INVALID_JSON, NULL);
+    } else if (filter.len > STREAM_SUBJECT_MAX) { /* it would be read for each subject */
+        js_refuse(request, JS_ERR_BAD_REQUEST, NULL);
     } else if (begin_stream_info(request, &view)) {
         enum err err = subject_is_filter(filter) ? out_stream_subjects(&view, filter) : ERR_OK;
         if (err == ERR_OK && details && deleted_within(&view.state) > 0) {
@@ -221,7 +223,9 @@ static bool read_stream_page(const struct js_request *request, struct stream_pag
     js_field_text(root, "subject", &page->subject, &ok);
     page->survey.edge = request->edge;
     page->survey.states = mem_alloc_array(page->limit, sizeof(*page->survey.states));
-    enum err err = ok ? stream_entry_each(request->txn, add_to_stream_page, page) : ERR_BAD_INPUT;
+    enum err err = ok && page->subject.len <= STREAM_SUBJECT_MAX
+                       ? stream_entry_each(request->txn, add_to_stream_page, page)
+                       : ERR_BAD_INPUT;
     json_decref(root);
     if (err != ERR_OK) {
         mem_free(page->survey.states);

@@ -25,12 +25,17 @@ struct bytes js_keep_bytes(uint8_t **at, struct bytes from)
     return copy;
 }
 
+size_t js_request_size(const struct js_request *request)
+{
+    const struct js_msg *msg = &request->msg;
+    return sizeof(*request) + msg->subject.len + msg->reply.len + msg->headers.len + msg->data.len +
+           request->stream_name.len + request->consumer_name.len + request->rest.len;
+}
+
 struct js_request *js_request_keep(const struct js_request *request)
 {
     const struct js_msg *msg = &request->msg;
-    size_t size = msg->subject.len + msg->reply.len + msg->headers.len + msg->data.len +
-                  request->stream_name.len + request->consumer_name.len + request->rest.len;
-    struct js_request *kept = mem_resize(NULL, sizeof(*kept) + size);
+    struct js_request *kept = mem_resize(NULL, js_request_size(request));
     uint8_t *at = (uint8_t *)(kept + 1);
     *kept = (struct js_request){.edge = request->edge,
                                 .route = request->route,

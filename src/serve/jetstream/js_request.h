@@ -80,6 +80,8 @@ bool js_request_read(struct js_edge *edge, const struct js_msg *msg,
 
 /* Copies to *at, which has the room, and moves that on. */
 struct bytes js_keep_bytes(uint8_t **at, struct bytes from);
+/* The bytes that js_request_keep takes for it. */
+size_t js_request_size(const struct js_request *request);
 /* An owned copy, in one allocation (mem_free), without stream, home and txn. */
 struct js_request *js_request_keep(const struct js_request *request);
 
@@ -103,6 +105,8 @@ void js_refuse(const struct js_request *request, enum js_error error, const char
 void js_refuse_err(const struct js_request *request, enum err err);
 /* What the state machine has refused, in its words. */
 void js_refuse_result(const struct js_request *request, const struct stream_result *result);
+/* Inside the broker's delivery of it. True: its client lacks a right, and has been told so. */
+bool js_refuse_rights(const struct js_request *request);
 /* An answer that is no JSON of the API. Without a reply subject: nothing. */
 void js_answer_raw(const struct js_request *request, struct bytes headers, struct bytes data);
 

@@ -261,6 +261,12 @@ void nats_conn_resume(struct nats_conn *conn)
     loop_defer(conn->edge->loop, &conn->resume, go_on_reading);
 }
 
+static bool client_may_publish(struct broker_client *client, struct bytes subject)
+{
+    struct nats_conn *conn = CONTAINER_OF(client, struct nats_conn, client);
+    return conn->who.publishes_all || nats_may_publish(conn, subject);
+}
+
 static void on_broker_room(struct broker_client *client)
 {
     nats_conn_resume(CONTAINER_OF(client, struct nats_conn, client));
@@ -422,6 +428,7 @@ void nats_conn_open(struct nats_edge *edge, int fd)
     struct nats_conn *conn = mem_alloc(sizeof(*conn));
     conn->edge = edge;
     conn->client.resume = on_broker_room;
+    conn->client.may_publish = client_may_publish;
     conn->verbose = conn->pedantic = conn->is_stopped = true;
     conn->may_secure = nats->cfg.tls == NATS_TLS_REQUIRED || nats->cfg.tls == NATS_TLS_OPTIONAL;
     conn->facts.cid = atomic_fetch_add(&nats->last_cid, 1) + 1;
