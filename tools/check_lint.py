@@ -20,7 +20,7 @@ from gatelib import C_FOLDERS, Gate, c_files, includes
 TIDY, FLAKES = "clang-tidy-14", "pyflakes3"
 # The analyzer gives up on a function after so many steps. Its default, 225,000, takes several times as long.
 ANALYZER_STEPS = 10000
-COMPILE = ["-std=gnu17", "-D_GNU_SOURCE", "-w", "-Xclang", "-analyzer-config", "-Xclang", f"max-nodes={ANALYZER_STEPS}"]
+COMPILE = ["-std=gnu17", "-D_GNU_SOURCE", '-DFLOTILLA_VERSION="0"', "-w", "-Xclang", "-analyzer-config", "-Xclang", f"max-nodes={ANALYZER_STEPS}"]
 FINDING = re.compile(r"^(.+?):(\d+):\d+:? (?!note: )(?:(?:warning|error): )?(.*)$", re.M)
 
 
