@@ -134,6 +134,9 @@ def an_empty_file_is_taken_with_a_warning():
     equal((one.ask("PUT", "/v1/agent/reload").status, list(one.get("/v1/agent/services"))), (200, ["first"]))
     equal([line.split(" ", 1)[1] for line in one.log().splitlines() if "it is empty" in line],
           [f'WARN settings_passed_over names="{name}.json (it is empty)"' for name in ("first", "later")])
+    one.write("later.json", {"service": {"name": "later"}})
+    one.process.send_signal(signal.SIGUSR1)
+    one.wait("SIGUSR1 reads the files too, and it stays", lambda: "later" in one.get("/v1/agent/services"))
     equal(one.stop(), 0)
 
 
