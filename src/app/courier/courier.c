@@ -6,6 +6,7 @@
 #include "mem/mem.h"
 #include "process/process.h"
 #include "text/text.h"
+#include "wiring/server.h"
 #include "json/json_in.h"
 
 #include <stdarg.h>
@@ -284,7 +285,7 @@ static enum err courier_introduce(struct courier *c)
     json_t *hello =
         json_pack("{sb sb sb sb si ss ss ss ss*}", "verbose", 0, "pedantic", 0, "headers", 1,
                   "no_responders", 1, "protocol", 0, "name", "flotilla", "lang", "c", "version",
-                  FLOTILLA_VERSION, "user", has_user ? c->cfg.user : NULL);
+                  SERVER_VERSION, "user", has_user ? c->cfg.user : NULL);
     if (c->cfg.secret[0] != '\0') {
         (void)json_object_set_new(hello, has_user ? "pass" : "auth_token",
                                   json_string(c->cfg.secret));
