@@ -203,6 +203,7 @@ class Consumer:
         self.got, self.facts = set(), {f"acks_{config['ack_policy']}", f"from_{config['deliver_policy']}"}
 
     def note_config(self, config):
+        self.facts |= {"refiltered"} if config.get("filter_subject") != self.config.get("filter_subject") else set()
         self.config = config
         self.facts |= {"filter"} if "filter_subject" in config else set()
         self.facts |= {"window"} if 0 < config.get("max_ack_pending", 0) < 1000 else set()
@@ -247,6 +248,7 @@ class Facts:
             self.note_stream(config)
         elif ".DURABLE.CREATE." in subject:
             self.consumers.setdefault(name, Consumer(config)).note_config(config)
+            self.stream |= {"refiltered"} & self.consumers[name].facts
         elif ".CONSUMER.DELETE." in subject:
             self.stream |= {"spent"} & self.consumers.pop(name).facts
         elif ".PURGE." in subject or ".MSG.DELETE." in subject or "Nats-Rollup" in headers:
@@ -275,10 +277,12 @@ class Facts:
         for one in self.consumers.values():
             if "acks_all" in one.facts and any(seq > one.acked[0] and not self.real.find(seq=seq) for seq in one.got):
                 one.facts.add("pending_removed")
-        seq = int(dig(ours, "headers", "Nats-Sequence") or dig(ours, "data", "message", "seq") or 0)
+        named = re.fullmatch(r"wrong last sequence: (\d+)", dig(ours, "data", "error", "description") or "")
+        seq = int(dig(ours, "headers", "Nats-Sequence") or dig(ours, "data", "message", "seq") or (named[1] if named else 0))
         if seq and self.real.find(seq=seq):
             self.now.add("still_there")
         if verb == "request" and subject.startswith("@"):
+            self.now |= {"expects_none"} if rest[1].get("Nats-Expected-Last-Subject-Sequence") == 0 else set()
             block = "NATS/1.0\r\n" + "".join(f"{key}: {value}\r\n" for key, value in rest[1].items()) + "\r\n"
             size = (34 if rest[1] else 30) + len((subject + rest[0] + (block if rest[1] else "")).replace("@", self.ours.name))
             if 0 < self.config.get("max_bytes", 0) < size + (self.ours.state(0).get("bytes", 0) if self.config["discard"] == "new" else 0):
