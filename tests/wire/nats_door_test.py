@@ -190,7 +190,8 @@ def tokens_say_who_may_publish_and_see_what_also_on_open_connections():
             worker.publish(request.reply, "once")
             worker.publish(request.reply, "twice")
             same((boss.next_answer().data, worker.flush()), (b"once", [f"-ERR 'Permissions Violation for Publish to \"{request.reply}\"'"]))
-            same(rig.ask(it.monitor, "GET", "/connz").status, 401)
+            for path in ("/varz", "/connz", "/subsz", "/subscriptionsz", "/routez", "/jsz"):
+                same((path, rig.ask(it.monitor, "GET", path).status), (path, 401))
             users = rig.ask(it.monitor, "GET", "/connz?auth=1", headers={"X-Consul-Token": root}).json()["connections"]
             check(token["AccessorID"] in [row.get("authorized_user") for row in users], users)
             acl(it.node, "PUT", f"policy/{policy['ID']}", {"Name": "worker", "Rules": 'subject "done" { policy = "write" }'}, root)
