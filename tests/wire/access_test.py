@@ -152,6 +152,24 @@ def what_is_taken_away_ends_at_once():
             wait_until("it is nobody's", lambda n=node: "not found" in ask(n, "GET", "/v1/kv/a", token=token["SecretID"]).text())
 
 
+def who_waits_at_a_node_that_has_started_alone_sees_all_when_the_others_come():
+    with rig.Cluster(PROGRAM) as cluster, concurrent.futures.ThreadPoolExecutor(1) as pool:
+        wait_all(cluster)
+        alone, *others = cluster.nodes
+        done(alone, "PUT", "/v1/agent/service/register", {"Name": "web"})
+        for node in cluster.nodes:
+            node.stop()
+        alone.start()
+        first = wait_until("it serves what it has", lambda: (answer := ask(alone, "GET", "/v1/catalog/service/web?stale")).status == 200 and answer)
+        waiting = pool.submit(rig.ask, alone.http, "GET", f"/v1/catalog/service/web?stale&index={first.headers['X-Consul-Index']}", timeout_s=90)
+        wait_until("it waits", lambda: waiting.done() or re.search(r"^flotilla_http_waiting\S* 1$", ask(alone, "GET", "/metrics").text(), re.M))
+        for node in others:
+            node.start()
+        wait_until("another one is taken", lambda: ask(others[0], "PUT", "/v1/agent/service/register", {"Name": "web", "ID": "new"}).status == 200)
+        listed = [row["ServiceID"] for row in waiting.result().json()]
+        check("web" in listed, f"it lists {listed}")
+
+
 def who_waits_is_judged_again_before_the_answer():
     with rig.Cluster(PROGRAM, size=1) as cluster, concurrent.futures.ThreadPoolExecutor(8) as pool:
         node = cluster.nodes[0]
@@ -510,7 +528,7 @@ CASES = [nobody_is_asked_until_it_begins_once, a_token_may_what_its_policy_says_
          tokens_that_have_ended_are_removed_by_whoever_leads, a_watch_tells_nothing_that_its_token_may_not_read,
          an_operator_sees_what_is_missing_what_ends_and_who_has_opened, who_waits_is_judged_again_before_the_answer,
          a_shared_answer_is_of_one_token_and_of_its_rules_of_today, sessions_outside_nodes_and_transactions_need_what_they_touch,
-         an_alias_sees_what_its_token_may_read_today]
+         an_alias_sees_what_its_token_may_read_today, who_waits_at_a_node_that_has_started_alone_sees_all_when_the_others_come]
 
 if __name__ == "__main__":
     sys.exit(rig.run_cases([case for case in CASES if case.__name__ in sys.argv[2:]] or CASES))

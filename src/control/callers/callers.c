@@ -24,6 +24,7 @@ struct callers {
     struct node_edge *edge;
     struct access_table *table; /* as the state had it last; NULL: not read yet */
     bool believed;              /* it is not from before the start */
+    bool was_alone;             /* it has been used unbelieved, on a side without a majority */
     bool has_tokens;            /* the state, whatever the table says */
     bool has_denied;            /* likewise, at any time since it is believed */
     struct callers_demand demand;
@@ -216,7 +217,7 @@ static void on_answer(struct node_reading *reading, enum err err,
     while ((link = list_pop_front(&c->later)) != NULL) {
         list_push_back(&c->waits, link);
     }
-    if (!list_empty(&c->waits) || (!c->believed && !alone && err != ERR_STOPPING)) {
+    if (!list_empty(&c->waits) || (!c->believed && err != ERR_STOPPING)) {
         loop_timer_set(loop, &c->next_attempt, loop_now(loop) + (err == ERR_OK ? 0 : PAUSE),
                        on_next_attempt);
     } else if (c->has_tokens && owes_denial(c) && err != ERR_STOPPING) {
@@ -253,13 +254,23 @@ void callers_cancel(struct callers_wait *wait)
 
 const struct access_table *callers_table(struct node_edge *edge)
 {
-    const struct callers *c = node_callers(edge);
+    struct callers *c = node_callers(edge);
     if (c == NULL) {
         return &ACCESS_OFF;
     }
-    bool holds = c->has_tokens ||
-                 (!c->demand.has_first && (c->believed || node_is_cut_off(node_edge_node(edge))));
-    return holds ? c->table : NULL;
+    if (c->has_tokens || c->demand.has_first || c->believed) {
+        return c->has_tokens || !c->demand.has_first ? c->table : NULL;
+    }
+    bool is_alone = node_is_cut_off(node_edge_node(edge));
+    c->was_alone = c->was_alone || is_alone;
+    return is_alone ? c->table : NULL;
+}
+
+const struct access_table *callers_table_of_admitted(struct node_edge *edge)
+{
+    const struct access_table *table = callers_table(edge);
+    const struct callers *c = node_callers(edge);
+    return table == NULL && c->was_alone && !c->demand.has_first ? c->table : table;
 }
 
 void callers_demand(struct node_edge *edge, const struct callers_demand *demand)

@@ -145,7 +145,7 @@ const struct access_holder *web_caller(const struct http_request *request)
 
 static bool is_asked(const struct web *web)
 {
-    const struct access_table *table = callers_table(web->edge);
+    const struct access_table *table = callers_table_of_admitted(web->edge);
     return table == NULL || access_is_on(table);
 }
 
