@@ -55,6 +55,7 @@ struct seat {
 };
 
 static struct seat seats[SEATS];
+static sem_t may_go_on;
 
 #define EVENTUALLY(condition)                                                                      \
     for (int tries = 0; !(condition); tries++) {                                                   \
@@ -239,6 +240,7 @@ static void all_meet(void)
 
 static int start(void **state)
 {
+    (void)sem_init(&may_go_on, 0, 0);
     test_cluster_init(&cluster, NODES);
     cluster.edge_count = EDGES;
     for (uint32_t node = 0; node < NODES; node++) {
@@ -411,9 +413,18 @@ static void a_subscriber_can_hold_those_on_other_edges_who_publish_to_it(void **
     }
 }
 
+/* Says that its edge stands still, until may_go_on. */
 static void do_block(void *self)
 {
-    (void)sem_wait(self);
+    struct seat *seat = self;
+    (void)sem_post(&seat->done);
+    (void)sem_wait(&may_go_on);
+}
+
+static void block(struct seat *seat, void (*fn)(void *self))
+{
+    assert_int_equal(node_edge_post(seat->edge, fn, seat), ERR_OK);
+    (void)sem_wait(&seat->done);
 }
 
 static void a_full_lane_makes_the_publisher_wait_and_loses_nothing(void **state)
@@ -423,13 +434,11 @@ static void a_full_lane_makes_the_publisher_wait_and_loses_nothing(void **state)
     for (size_t i = 0; i < 3; i++) {
         uint64_t count = (i == 0 ? 4u : 30u) * 1024 * 1024 / sizes[i];
         struct ear *ear = subscribe(places[i], 0, "f", "");
-        static sem_t blocked;
-        (void)sem_init(&blocked, 0, 0);
-        assert_int_equal(node_edge_post(seats[places[i]].edge, do_block, &blocked), ERR_OK);
+        block(&seats[places[i]], do_block);
         seats[0].waits = 0;
         begin_publish(0, "f", count, sizes[i]);
         EVENTUALLY(seats[0].waits > 0)
-        (void)sem_post(&blocked);
+        (void)sem_post(&may_go_on);
         (void)sem_wait(&seats[0].done);
         EVENTUALLY(ear->heard == count)
         (void)forget_all(state);
@@ -438,9 +447,8 @@ static void a_full_lane_makes_the_publisher_wait_and_loses_nothing(void **state)
 
 static void do_leave_late(void *self)
 {
-    struct seat *seat = self;
-    (void)sem_wait(&seat->done);
-    do_unsubscribe(seat);
+    do_block(self);
+    do_unsubscribe(self);
 }
 
 static void what_was_on_its_way_to_a_member_that_has_left_goes_to_another(void **state)
@@ -448,21 +456,19 @@ static void what_was_on_its_way_to_a_member_that_has_left_goes_to_another(void *
     (void)state;
     struct ear *stays = subscribe(2, 0, "q", "w");
     struct ear *leaves = subscribe(1, 0, "q", "w");
-    assert_int_equal(node_edge_post(seats[1].edge, do_leave_late, &seats[1]), ERR_OK);
+    block(&seats[1], do_leave_late);
     begin_publish(0, "q", 100, 10);
     (void)sem_wait(&seats[0].done);
-    (void)sem_post(&seats[1].done);
+    (void)sem_post(&may_go_on);
     EVENTUALLY(stays->heard + leaves->heard == 100)
 }
 
 static void an_edge_that_does_not_answer_is_not_waited_for_and_catches_up(void **state)
 {
     (void)state;
-    static sem_t blocked;
-    (void)sem_init(&blocked, 0, 0);
-    assert_int_equal(node_edge_post(seats[4].edge, do_block, &blocked), ERR_OK);
+    block(&seats[4], do_block);
     (void)subscribe(0, 0, "s", "");
-    (void)sem_post(&blocked);
+    (void)sem_post(&may_go_on);
     EVENTUALLY(knows(4, "s"))
 }
 
