@@ -613,9 +613,11 @@ def fill_up(node):
 
 
 def stops_for_want_of_room(node):
-    """At its start, or as soon as it needs more than there is."""
+    """At its start, or as soon as it needs more than there is: the state that it builds anew may be smaller than the old one."""
     before = len(node.log())
     node.start()
+    rig.wait_until("it has ended, or serves", lambda: not node.runs() or "member_restarted" in node.log()[before:])
+    fill_up(node)
     status = node.wait_end(20)
     said = node.log()[before:]
     check(status == 1 and ("No space left on device" in said or "the disk is full" in said), f"exit status {status}: {said}")
