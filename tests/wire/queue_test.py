@@ -182,7 +182,8 @@ def an_interrupted_replay_neither_loses_nor_doubles():
     store(OURS, "jobs.us", *orders[1:])
     answer(OURS, pull(OURS, "jobs", "worker", len(orders)), "+TERM")
     rig.wait_until("all are dead letters", lambda: OURS.api("STREAM.INFO.jobs-dead").get("state", {}).get("messages") == len(orders))
-    has(" ".join(run("queue", "dead", "jobs").split()), "worker terminated 1 1 jobs.eu order 0", "has 600 letters")
+    has(run("queue", "dead", "jobs"), "has 600 letters")
+    has(" ".join(run("queue", "dead", "jobs", "--limit", len(orders)).split()), "worker terminated 1 1 jobs.eu order 0")
     equal(run("queue", "replay", "jobs", "--consumer", "other"), "replayed: 0, refused: 0\n")
     with relay_that_breaks(CLUSTER.nodes[1].nats, 100000) as port:
         has(run("queue", "replay", "jobs", "--nats", f"127.0.0.1:{port}", code=3), "run it again")
