@@ -258,8 +258,11 @@ const struct access_table *callers_table(struct node_edge *edge)
     if (c == NULL) {
         return &ACCESS_OFF;
     }
-    if (c->has_tokens || c->demand.has_first || c->believed) {
-        return c->has_tokens || !c->demand.has_first ? c->table : NULL;
+    if (c->demand.has_first && !c->has_tokens) {
+        return NULL;
+    }
+    if (c->has_tokens || c->believed) {
+        return c->table;
     }
     bool is_alone = node_is_cut_off(node_edge_node(edge));
     c->was_alone = c->was_alone || is_alone;
