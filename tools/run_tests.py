@@ -21,6 +21,7 @@ import re
 import shutil
 import subprocess
 import sys
+import tempfile
 import time
 
 import touched
@@ -28,6 +29,7 @@ import touched
 ROOT = pathlib.Path(__file__).resolve().parent.parent
 CORES = len(os.sched_getaffinity(0))
 STEP_LIMIT_S = 900
+REASON_MAX = 300
 # ./test --changed ends what still runs after this time, but gives its tests at least TESTING_S: a build may take longer.
 CHANGED_S, TESTING_S = 110, 60
 # Its suites: how many tests are given out together for each core, and which part of the time is over when the next one begins.
@@ -60,6 +62,9 @@ TESTS_BEGIN_IN = "build-dev"
 NEVER_EMPTY = {"gate", "unit"}
 # Suites that wait more than they compute: so many of their programs run at the same time for each core.
 SIDE_BY_SIDE = {"unit": 2, "wire": 3}
+# Suites whose nodes keep their files in memory, where there is room: on one disk a test that writes much holds up the syncs of all others, and
+# their leaders step down. What a disk does to a node is for faultfs and for chaos.
+IN_MEMORY, MEMORY, MEMORY_FREE = {"unit", "wire"}, "/dev/shm", 8 << 30
 OWN_SUITES = ("gate", "unit", "sim", "wire", "explore", "chaos", "fuzz-smoke")
 
 SANITIZER_ENV = {
@@ -75,6 +80,7 @@ class Case:
 
     def __init__(self, name, outcome, seconds=0.0, detail=""):
         self.name, self.outcome, self.seconds, self.detail = name, outcome, seconds, detail
+        self.reason = detail.strip().partition("\n")[0][:REASON_MAX]
 
 
 def say(text=""):
@@ -224,6 +230,14 @@ CASE_PATTERNS = (
 )
 
 
+def reason_of(case, output):
+    """The beginning of what was said of a failed case: behind TAP's line, before cmocka's, or else by a sanitizer or a CHECK."""
+    for pattern in (rf"^not ok \d+(?: -)? {re.escape(case)}\n((?:#.*\n)+)", r"^\[  ERROR   \] --- (.*\n.*)", r"^(SUMMARY: .*|.*CHECK.*)"):
+        if found := re.search(pattern, output, re.M):
+            return " ".join(found.group(1).replace("# ", "").split())[:REASON_MAX]
+    return ""
+
+
 def cases_of(suite, row, mark, may_be_cut=False):
     """The cases of one program's row in meson's log."""
     name = f"{suite}/{row['name'].split(' / ')[-1]}{mark}"
@@ -246,9 +260,20 @@ def cases_of(suite, row, mark, may_be_cut=False):
     if not failed:
         failed = [Case(name, "failed", row["duration"])]
         cases += failed
+    for case in failed:
+        case.reason = reason_of(case.name.removeprefix(f"{name}/"), output) or result
     tail = "\n".join(output.strip().splitlines()[-60:])
     failed[0].detail = f"{result}, exit status {row.get('returncode')}\n{tail}"
     return cases
+
+
+def scratch_for(suite):
+    """The folder that is TMPDIR for the suite's tests, and goes with all that they leave there. Who has set TMPDIR has chosen its place."""
+    in_memory = suite in IN_MEMORY and "TMPDIR" not in os.environ and os.access(MEMORY, os.W_OK)
+    if in_memory:
+        room = os.statvfs(MEMORY)
+        in_memory = room.f_bavail * room.f_frsize >= MEMORY_FREE and not room.f_flag & os.ST_NOEXEC
+    return tempfile.TemporaryDirectory(prefix="flotilla-", dir=MEMORY if in_memory else None, ignore_cleanup_errors=True)
 
 
 def run_suite(build, suite, seed, only=None, limit_s=STEP_LIMIT_S):
@@ -274,8 +299,10 @@ def run_suite(build, suite, seed, only=None, limit_s=STEP_LIMIT_S):
         if subprocess.run(["setarch", "-R", "true"], capture_output=True).returncode == 0:
             command = ["setarch", "-R", *command]
     started = time.monotonic()
-    env = {**os.environ, **SANITIZER_ENV, "FLOTILLA_TEST_SEED": str(seed)}
-    status, output = run_logged(command, ROOT / build.folder / f"test-{suite}.log", env, limit_s)
+    with scratch_for(suite) as scratch:
+        os.chmod(scratch, 0o1777)  # as /tmp: some tests start programs as another user
+        env = {**os.environ, **SANITIZER_ENV, "FLOTILLA_TEST_SEED": str(seed), "TMPDIR": scratch}
+        status, output = run_logged(command, ROOT / build.folder / f"test-{suite}.log", env, limit_s)
     rows = [json.loads(line) for line in log.read_text().splitlines()] if log.exists() else []
     cases = [case for row in rows for case in cases_of(suite, row, mark, only is not None)]
     if len(rows) < len(tests):
@@ -462,6 +489,9 @@ def main():
     say("\nslowest:")
     for case in sorted(cases, key=lambda case: -case.seconds)[:5]:
         say(f"   {case.seconds:7.1f} s  {'/'.join(case.name.split('/')[:2])}")
+    # Once more, in short: a build server may keep only the end.
+    for case in failed[:20]:
+        say(f"FAILED {case.name}: {case.reason}")
     say(f"total {time.monotonic() - started:.0f} s; all cases: build/test-report.txt")
     counts = [sum(case.outcome == kind for case in cases) for kind in ("passed", "failed", "skipped")]
     say(f"{counts[0]} passed, {counts[1]} failed, {counts[2]} skipped")

@@ -72,6 +72,11 @@ def tap_failure_is_a_failure():
     assert got["failed"] == ["unit/t/b"] and got["passed"] == ["unit/t/a"], got
 
 
+def a_failure_has_its_reason_however_much_is_printed_after_it():
+    row = {"name": "t", "result": "FAIL", "stdout": "not ok 1 - a\n# Failure: one\n# two\nnot ok 2 - b\n", "stderr": "log\n" * 100, "duration": 1.0}
+    assert [case.reason for case in run_tests.cases_of("wire", row, "")] == ["Failure: one two", "FAIL"]
+
+
 def exit_77_is_a_skip():
     assert count("SKIP")["skipped"] == ["unit/t"]
 

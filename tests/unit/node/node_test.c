@@ -6,6 +6,7 @@
 #include "loop/loop.h"
 #include "loop_test.h"
 #include "net/net.h"
+#include "test_dir.h"
 #include "test_port.h"
 
 #include <errno.h>
@@ -39,8 +40,7 @@ static void wait_for(sem_t *sem)
 void test_cluster_init(struct test_cluster *cluster, uint32_t size)
 {
     *cluster = (struct test_cluster){.size = size};
-    (void)snprintf(cluster->dir, sizeof(cluster->dir), "/tmp/flotilla-test-XXXXXX");
-    assert_non_null(mkdtemp(cluster->dir));
+    test_make_dir(cluster->dir, sizeof(cluster->dir));
     for (uint32_t i = 0; i < size; i++) {
         cluster->ports[i] = test_port();
     }

@@ -7,6 +7,7 @@
 #include "mem/mem.h"
 #include "store/snapshot_file.h"
 #include "table/table.h"
+#include "test_dir.h"
 
 #include <dirent.h>
 #include <fcntl.h>
@@ -235,14 +236,11 @@ static int set_up(void **state)
     list_init(&w->frames);
     writes_until_full = -1;
     assert_int_equal(sem_init(&write_go, 0, 0), 0);
-    const char *base = getenv("TMPDIR");
     for (raft_node_id id = 1; id <= SIDES; id++) {
         struct side *side = &w->sides[id];
         side->world = w;
         side->id = id;
-        (void)snprintf(side->path, sizeof(side->path), "%s/flotilla-transfer-XXXXXX",
-                       base != NULL ? base : "/tmp");
-        assert_non_null(mkdtemp(side->path));
+        test_make_dir(side->path, sizeof(side->path));
         side_start(side);
     }
     *state = w;

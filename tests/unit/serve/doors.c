@@ -5,6 +5,7 @@
 #include "loop_test.h"
 #include "mem/mem.h"
 #include "net/net.h"
+#include "test_dir.h"
 #include "test_port.h"
 
 #include <errno.h>
@@ -151,8 +152,7 @@ static void reach_newest_level(struct doors *doors)
 void doors_open(struct doors *doors, uint32_t size)
 {
     *doors = (struct doors){.size = size};
-    (void)snprintf(doors->dir, sizeof(doors->dir), "/tmp/flotilla-doors-XXXXXX");
-    assert_non_null(mkdtemp(doors->dir));
+    test_make_dir(doors->dir, sizeof(doors->dir));
     for (uint32_t i = 0; i < size; i++) {
         doors->nodes[i].peer_port = test_port();
         doors->nodes[i].port = test_port();

@@ -38,7 +38,7 @@ struct doors_node {
 };
 
 struct doors {
-    char dir[64];
+    char dir[128];
     uint32_t size;
     struct doors_node nodes[DOORS_NODES_MAX];
 };
