@@ -122,8 +122,7 @@ def main():
         ports = rig.free_ports(3)
         for node, port in zip(cluster.nodes, ports):
             node.start(zookeeper=f"127.0.0.1:{port}")
-        cluster.wait_leader()
-        cluster.wait_table()
+        cluster.wait_settled()
         print(f"three nodes, {os.cpu_count()} cores, load average {os.getloadavg()[0]:.0f}\n")
         print("| beside | answered after ms | rows gone after s | writes | p50 ms | p99 ms | slowest ms | refused |\n" + "|---" * 8 + "|")
         until = time.monotonic() + 3

@@ -201,10 +201,6 @@ class Cluster(rig.Cluster):
         super().lay_out()
         self.nodes = [Node(node, self.flags) for node in self.nodes]
 
-    def start(self):
-        super().start()
-        self.wait_table()
-
     def __exit__(self, kind, *rest):
         """The sanitizers speak at an orderly end."""
         ends = [(node.stop(), node.log()[-3000:]) for node in self.nodes if kind is None and node.runs()]

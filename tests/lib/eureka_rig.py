@@ -96,9 +96,3 @@ class Cluster(rig.Cluster):
         ports = rig.free_ports(4 * self.size)
         peers = ",".join(f"{i + 1}=127.0.0.1:{ports[4 * i + 2]}" for i in range(self.size))
         self.nodes = [Node(self.program, i + 1, ports[4 * i:4 * i + 4], self.root / f"n{i + 1}", peers) for i in range(self.size)]
-
-    def start(self):
-        super().start()
-        self.wait_table()
-        for node in self.nodes:
-            rig.wait_until("the cluster has its level", lambda n=node: n.door.ask("DELETE", "/apps/NO/body").status == 404)

@@ -251,6 +251,13 @@ def wal_rows(program, directory, *flags):
     return [json.loads(line) for line in lines]
 
 
+def is_settled(status, size):
+    if status is None or sum(row["state"] == "alive" for row in status["members"]) < size:
+        return False
+    level, groups = status.get("level"), status.get("groups")  # the released version has not both
+    return (not level or level["level"] == level["newest"]) and (not groups or groups["settled"] >= groups["wanted"])
+
+
 class Cluster:
     """Nodes 1 to `size` in a temporary directory; use it in a `with` statement."""
 
@@ -276,12 +283,12 @@ class Cluster:
         return self
 
     def start(self):
-        """Starts all of them and waits for a leader; other ports when somebody was faster."""
+        """Starts all of them and waits until the cluster is settled; other ports when somebody was faster."""
         for _ in range(5):
             for node in self.nodes:
                 node.start()
             try:
-                self.wait_leader()
+                self.wait_settled()
                 return
             except Failure:
                 taken = any("is in use" in node.log() for node in self.nodes)
@@ -301,29 +308,38 @@ class Cluster:
         return max(leading, key=lambda pair: pair[0])[1] if leading else None
 
     def wait_leader(self, limit_s=START_LIMIT_S):
-        def found():
-            ended = [node for node in self.nodes if node.process is not None and not node.runs()]
-            check(not ended, "".join(f"node {node.number} has ended with {node.process.returncode}: "
-                                     f"{node.log()[-1000:]}" for node in ended))
-            return self.leader()
+        return wait_until("a leader", lambda: self.none_has_ended() and self.leader(), limit_s)
 
-        return wait_until("a leader", found, limit_s)
+    def none_has_ended(self):
+        ended = [node for node in self.nodes if node.process is not None and not node.runs()]
+        check(not ended, "".join(f"node {node.number} has ended with {node.process.returncode}: {node.log()[-1000:]}" for node in ended))
+        return True
 
-    def wait_table(self):
-        """Until all have put themselves into the member table, and every node has it: that is some moments after the first leader."""
+    def wait_settled(self):
+        """Until a new cluster has written what it writes by itself (members, level, groups), and every node has applied that.
+
+        Before that indexes move, blocking queries wake and doors open without any client's doing."""
         for node in self.nodes:
-            wait_until("all are in the table", lambda n=node: len(n.members()) == self.size, START_LIMIT_S)
+            wait_until(f"node {node.number} is settled", lambda n=node: self.none_has_ended() and is_settled(n.status(), self.size), START_LIMIT_S)
+        for node in self.nodes:
+            self.wait_caught_up(node)
 
     def wait_caught_up(self, node, limit_s=START_LIMIT_S):
-        """Until the node answers, knows a leader and has applied what the leader had committed."""
+        """Until the node answers, knows a leader and has applied all that was in the leader's log at the call."""
+        def end_of_the_log():
+            leader = self.leader()
+            seen = leader and leader.status()
+            return seen and (seen["term"], seen["indices"]["last"])
+
         def caught_up():
-            leader, mine = self.leader(), node.status()
-            if leader is None or mine is None or not mine["known_leader"]:
-                return False
-            seen = leader.status()
-            return seen is not None and mine["indices"]["applied"] + 1000 >= seen["indices"]["commit"]
+            nonlocal term, last
+            mine = node.status()
+            if mine is not None and mine["term"] > term:  # the end of an earlier leader's log may be gone
+                term, last = end_of_the_log() or (term, last)
+            return mine is not None and mine["known_leader"] and mine["indices"]["applied"] >= last
 
         try:
+            term, last = wait_until("a leader", end_of_the_log, limit_s)
             wait_until(f"node {node.number} is back", caught_up, limit_s)
         except Failure as failure:
             raise Failure(f"{failure}\n{node.log()[-2000:]}") from None

@@ -134,7 +134,6 @@ def log_groups(directory):
 def all_begin_anew_from_a_backup():
     """One node has the backup, the others nothing, and all their flags of before."""
     with rig.Cluster(PROGRAM, 3) as cluster:
-        cluster.wait_table()
         first = cluster.nodes[0]
         check(first.put("kept", "1"), "a write")
         path = cluster.root / "backup.snap"

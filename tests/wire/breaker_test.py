@@ -269,6 +269,5 @@ CASES = [
 if __name__ == "__main__":
     chosen = [case for case in CASES if case.__name__ in sys.argv[2:]] or CASES
     with rig.Cluster(PROGRAM) as CLUSTER:
-        CLUSTER.wait_table()
         status = rig.run_cases(chosen)
     sys.exit(status)

@@ -294,8 +294,7 @@ def main():
         shared.update(plain=Pages(), secure=Pages(secure=True))
         for node in cluster.nodes:
             node.start(tls_servers=authority["pem"], enable_script_checks=None if node.number == 2 else "true")
-        cluster.wait_leader()
-        cluster.wait_table()
+        cluster.wait_settled()
         return run_cases([case for case in CASES if len(sys.argv) < 3 or case.__name__ in sys.argv[2:]])
 
 

@@ -234,7 +234,6 @@ def main():
             with consul_real.Server(args.consul) as second:
                 return run(args, Teller([real.http], [second.http]))
         with rig.Cluster(args.flotilla, 3) as ours:
-            ours.wait_table()
             return run(args, Teller([real.http], [node.http for node in ours.nodes]))
 
 

@@ -74,7 +74,6 @@ def fill(node):
 
 def indices_never_go_back():
     with rig.Cluster(sys.argv[1], 3) as nodes:
-        nodes.wait_table()
         reader = Reader(nodes.nodes)
         fill(nodes.nodes[0])
         reader.read_all()
@@ -100,7 +99,6 @@ def indices_never_go_back():
 
 def who_waits_sleeps_through_a_failover_and_wakes_for_their_own():
     with rig.Cluster(sys.argv[1], 3) as nodes, contextlib.ExitStack() as links:
-        nodes.wait_table()
         leader = nodes.wait_leader()
         node, other = [node for node in nodes.nodes if node is not leader]
         rig.wait_until("the newest level", lambda: Reader(nodes.nodes).read(node, "catalog/services") > 10 ** 12 or change_others(other, 1))

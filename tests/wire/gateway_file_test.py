@@ -271,7 +271,6 @@ CASES = [
 if __name__ == "__main__":
     chosen = [case for case in CASES if case.__name__ in sys.argv[2:]] or CASES
     with rig.Cluster(PROGRAM) as CLUSTER:
-        CLUSTER.wait_table()
         for name in ("blue", "green"):
             Instance(name, f"{name}-1").register(CLUSTER.nodes[0])
         status = rig.run_cases(chosen)

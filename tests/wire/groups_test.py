@@ -151,8 +151,11 @@ class Writers:
 def a_new_cluster_has_its_groups_at_once():
     """The last news may come before the new leader leads safely. It then looks again soon, not after ten seconds."""
     for _ in range(4):
-        with rig.Cluster(PROGRAM) as cluster:
-            cluster.wait_table()
+        with rig.Cluster(PROGRAM, start=False) as cluster:
+            for node in cluster.nodes:
+                node.start()
+            cluster.wait_leader()
+            wait_until("all are in the table", lambda: len(cluster.nodes[0].members()) == cluster.size, rig.START_LIMIT_S)
             wait_until("the groups are there", lambda: len(rows(cluster)) == len(GROUPS), 8)
 
 

@@ -297,7 +297,6 @@ CASES = [each_algorithm_counts_with_its_own_kind_of_key, an_issuer_is_asked_wher
 def main():
     with Cluster(sys.argv[1]) as cluster, tempfile.TemporaryDirectory() as name:
         folder = pathlib.Path(name)
-        cluster.wait_table()
         shared.update(cluster=cluster, nodes=cluster.nodes, folder=folder, issuer=Issuer(folder),
                       keys={kind: Key(folder, kind) for kind in sorted(set(SIGNERS.values()))})
         shared["root"] = wait_until("the level allows tokens", lambda: (answer := call("PUT acl/bootstrap", None, None)).status == 200 and answer.json()["SecretID"])

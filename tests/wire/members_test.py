@@ -233,7 +233,6 @@ def autopilot_delays_votes_and_removes_the_dead():
 
 def the_status_tells_of_a_dead_member_what_the_table_knows():
     with rig.Cluster(PROGRAM) as cluster:
-        cluster.wait_table()
         dead = next(node for node in cluster.nodes if not node.leads())
         asked = next(node for node in cluster.nodes if node is not dead)
         dead.kill()
@@ -256,7 +255,6 @@ def the_status_tells_of_a_dead_member_what_the_table_knows():
 def a_node_that_answers_for_another_one_is_not_taken_for_it():
     """As when each machine has its API at 127.0.0.1:8500."""
     with rig.Cluster(PROGRAM) as cluster:
-        cluster.wait_table()
         asked, other, _ = cluster.nodes
         other.kill()
         asked.kill()
@@ -271,7 +269,6 @@ def a_node_that_answers_for_another_one_is_not_taken_for_it():
 
 def nobody_is_let_go_because_a_dead_one_counted_as_alive():
     with rig.Cluster(PROGRAM) as cluster:
-        cluster.wait_table()
         leader = cluster.wait_leader()
         dead, alive = (node for node in cluster.nodes if node is not leader)
         wait_until("the leader has reported who votes", lambda: b"member_observed" in subprocess.run(
@@ -289,7 +286,6 @@ def nobody_is_let_go_because_a_dead_one_counted_as_alive():
 def the_leader_that_is_told_to_go_says_that_it_has_gone():
     """Of what comes after its own removal it hears nothing."""
     with rig.Cluster(PROGRAM) as cluster:
-        cluster.wait_table()
         leader = cluster.wait_leader()
 
         def go():
@@ -310,7 +306,6 @@ def shown(node, *words):
 
 def what_is_shown_without_a_leader_is_marked_as_old():
     with rig.Cluster(PROGRAM) as cluster:
-        cluster.wait_table()
         asked, *dead = cluster.nodes
         wait_until("it knows the data groups", lambda: asked.wait_status()["groups"]["count"] == 8)
         for node in dead:
@@ -336,7 +331,6 @@ def what_is_shown_without_a_leader_is_marked_as_old():
 
 def frozen_nodes_cost_the_status_one_wait_together():
     with rig.Cluster(PROGRAM) as cluster:
-        cluster.wait_table()
         asked, *frozen = cluster.nodes
         for node in frozen:
             node.process.send_signal(signal.SIGSTOP)
@@ -350,7 +344,6 @@ def frozen_nodes_cost_the_status_one_wait_together():
 
 def a_node_that_was_removed_while_it_was_dead_says_so():
     with rig.Cluster(PROGRAM) as cluster:
-        cluster.wait_table()
         gone = next(node for node in cluster.nodes if not node.leads())
         asked = next(node for node in cluster.nodes if node is not gone)
         gone.kill()
@@ -366,7 +359,6 @@ def a_node_that_was_removed_while_it_was_dead_says_so():
 
 def a_second_node_with_an_id_cuts_nobody_off_in_the_status():
     with rig.Cluster(PROGRAM) as cluster:
-        cluster.wait_table()
         first, asked, _ = cluster.nodes
         ports = rig.free_ports(3)
         peers = first.peers.replace(str(first.peer), str(ports[2]))
@@ -384,7 +376,6 @@ def a_second_node_with_an_id_cuts_nobody_off_in_the_status():
 
 def a_node_that_moved_without_a_word_says_that_nobody_reaches_it():
     with rig.Cluster(PROGRAM) as cluster:
-        cluster.wait_table()
         *others, old = cluster.nodes
         old.kill()
         (old.directory / "peers").unlink(missing_ok=True)  # else it tells the others where it is now
@@ -405,7 +396,6 @@ def a_node_that_moved_without_a_word_says_that_nobody_reaches_it():
 def who_was_missed_and_leads_is_alive():
     """It takes over before the leader that missed it has taken that back: some rounds, as it is a race."""
     with rig.Cluster(PROGRAM) as cluster:
-        cluster.wait_table()
         for _ in range(5):
             leader = cluster.wait_leader()
             missed, witness = (node for node in cluster.nodes if node is not leader)
@@ -451,7 +441,6 @@ def a_busy_heir_is_asked_again():
     """The leader gives up after 0.3 s, so as not to refuse writes for long."""
     with rig.Cluster(PROGRAM) as cluster:
         leader = cluster.wait_leader()
-        cluster.wait_table()
         heir = next(node for node in cluster.nodes if node is not leader)
 
         def transfer():
@@ -472,7 +461,6 @@ def a_busy_heir_is_asked_again():
 def leadership_goes_where_it_is_sent():
     with rig.Cluster(PROGRAM) as cluster:
         leader = cluster.wait_leader()
-        cluster.wait_table()
         target = next(node for node in cluster.nodes if node is not leader)
         members_works(target, "transfer", f"n{target.number}")
         wait_until("the one that was named leads", target.leads, 5)

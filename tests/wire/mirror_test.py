@@ -176,7 +176,7 @@ with zookeeper_rig.Cluster(PROGRAM, start=False) as CLUSTER:
     for one in CLUSTER.nodes:
         one.start()
     CLUSTER.wait_ready()
-    CLUSTER.wait_table()
+    CLUSTER.wait_settled()
     STATUS = rig.run_cases([
         nothing_is_there_until_a_root_is_named_and_nobody_changes_it,
         curator_finds_them_follows_their_health_and_is_found,

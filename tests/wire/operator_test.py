@@ -304,7 +304,6 @@ CASES = [an_event_wakes_who_waits_for_its_name, filters_choose_nodes_when_it_is_
 
 def main():
     with Cluster(sys.argv[1]) as cluster:
-        cluster.wait_table()
         shared.update(cluster=cluster, nodes=cluster.nodes)
         return run_cases(CASES)
 

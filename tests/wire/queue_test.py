@@ -359,8 +359,7 @@ def the_token_goes_to_the_port_that_the_node_names():
     with nats_rig.Cluster(PROGRAM, size=1, start=False) as alone:
         node, files = alone.nodes[0], certificates.certificate(alone.root, "node")
         node.start(nats_tls="first", tls_certificate=files["pem"], tls_key=files["key"], http_tls=f"127.0.0.1:{(https := rig.free_ports(1)[0])}")
-        alone.wait_leader()
-        alone.wait_table()
+        alone.wait_settled()
         there, believed = ["--addr", f"https://127.0.0.1:{https}"], {"FLOTILLA_TLS_SERVERS": str(files["pem"])}
         run("access", "init", "--save", alone.root / "token", *there, **believed)
         has(run("queue", "ls", *there, code=1, **believed), "Violation", "show a token")

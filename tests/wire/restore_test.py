@@ -90,7 +90,6 @@ def names(node):
 
 def the_state_of_all_nodes_becomes_the_backup():
     with rig.Cluster(PROGRAM, 3) as cluster:
-        cluster.wait_table()
         one, two, three = cluster.nodes
         check(one.put("kept", "1") and one.put("changed", "old"), "writes")
         register(one, "web", 1)
@@ -127,7 +126,6 @@ def the_state_of_all_nodes_becomes_the_backup():
 
 def waiting_queries_wake_and_no_index_goes_back():
     with rig.Cluster(PROGRAM, 3) as cluster:
-        cluster.wait_table()
         one = cluster.nodes[0]
         check(one.put("a/kept", "1"), "a write")
         register(one, "web", 1)

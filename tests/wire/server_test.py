@@ -328,8 +328,8 @@ def a_wiped_directory_comes_back_as_a_learner():
             check(not leader.put("alone", "x", timeout_s=1), "one who knows and one who forgot are no majority")
         check(not victim.wait_status()["voter"], "a disk that forgot does not vote")
         third.start()
-        cluster.wait_leader()
-        cluster.wait_caught_up(victim)
+        for node in cluster.nodes:
+            cluster.wait_caught_up(node)
         keys |= write_many([leader, third], "after", 30)
         check(len(keys) == 60, f"the cluster goes on: {len(keys)} of 60")
         all_there([victim], keys)

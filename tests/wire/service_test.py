@@ -28,8 +28,7 @@ class Cluster(rig.Cluster):
         for node in self.nodes:
             node.eureka, node.zookeeper = rig.free_ports(2)
             self.start_node(node)
-        self.wait_leader()
-        self.wait_table()
+        self.wait_settled()
         for node in self.nodes:
             wait_until("it follows", lambda n=node: told(n, event="node_started") and n.status()["level"]["level"] > 1)
 

@@ -101,7 +101,7 @@ def dig_and_glibc_find_services_while_the_leader_dies():
         for number in range(1, 4):
             leader = cluster.wait_leader()
             others = [node for node in cluster.nodes if node is not leader]
-            cluster.wait_table()
+            cluster.wait_settled()
             others[0].register("web", f"w{number}", f"10.1.0.{number}", Check={"TTL": "1h", "Status": "passing"})
             addresses.add(f"10.1.0.{number}")
             rig.wait_until("all know it", lambda: all(dig_at(node) == addresses for node in cluster.nodes))

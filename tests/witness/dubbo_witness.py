@@ -41,7 +41,7 @@ def providers_are_called_and_seen_by_all_while_the_leader_dies():
             node.more["eureka"], node.door = f"127.0.0.1:{port}", eureka_rig.Door(port)
             node.start()
         cluster.wait_ready()
-        cluster.wait_table()
+        cluster.wait_settled()
         with dubbo(cluster.nodes, "provider", "first"), dubbo(cluster.nodes, "consumer") as consumer:
             said = consumer.until("first")
             all_show(cluster.nodes, 1)

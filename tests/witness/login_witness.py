@@ -110,7 +110,6 @@ class Guarded(Server):
 def main():
     with Cluster(PROGRAM) as cluster, Guarded(CONSUL, primary_datacenter="dc1", acl={"enabled": True, "default_policy": "deny"}), \
             tempfile.TemporaryDirectory() as name:
-        cluster.wait_table()
         shared.update(folder=pathlib.Path(name), issuer=Issuer(pathlib.Path(name)), ours=wait_until("tokens", lambda: bootstrap(cluster.nodes[1].http)))
         return run_cases([the_command_line_says_the_same_at_both, methods_rules_and_their_tokens_move])
 

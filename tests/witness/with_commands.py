@@ -158,7 +158,6 @@ def watches(consul):
 def witness(ground):
     consul = Operator(ground)
     version = consul("version").split()[1].lstrip("v")
-    ground.nodes.wait_table()
     rig.wait_until("all have coordinates", lambda: len(rig.ask(consul.node.http, "GET", "/v1/coordinate/nodes").json()) == 3, bed.PROGRESS_S, 0.2)
     consul.token = consul.field("acl bootstrap", "SecretID")
     for node in ground.nodes.nodes:

@@ -33,7 +33,6 @@ class Contender:
 def witness(ground):
     consul = ground.tool("consul", "consul")
     version = subprocess.run([consul, "version"], capture_output=True, text=True).stdout.split()[1].lstrip("v")
-    ground.nodes.wait_table()
     folders = {limit: ground.folder(f"places-{limit}") for limit in (1, 2)}
     groups = [[Contender(consul, node, folder, limit) for node in ground.nodes.nodes] for limit, folder in folders.items()]
 

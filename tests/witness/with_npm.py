@@ -19,7 +19,6 @@ def witness(ground):
     if trouble:
         raise bed.Missing(trouble)
     version = json.loads((folder / "node_modules/consul/package.json").read_text())["version"]
-    ground.nodes.wait_table()
     for node in ground.nodes.nodes:
         ground.start(f"npm-{node.number}", ["node", folder / WORKER, node.http])
 

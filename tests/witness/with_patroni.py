@@ -84,7 +84,6 @@ def witness(ground):
 
 def witness_by_consul(ground):
     """Patroni knows one address, and has to live through the death of that node: its session is not bound to it."""
-    ground.nodes.wait_table()
     store = {"consul": {"host": f"127.0.0.1:{ground.nodes.nodes[0].http}", "checks": [], "register_service": True}}
     return keep_primary(ground, store, "Consul's sessions")
 

@@ -46,7 +46,6 @@ class Runner:
 
 def witness(ground):
     terraform = ground.tool("terraform", "terraform")
-    ground.nodes.wait_table()
     runners = [Runner(ground, terraform, node) for node in ground.nodes.nodes]
     version = json.loads(runners[0].call("version", "-json").stdout)["terraform_version"]
 

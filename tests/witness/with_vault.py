@@ -30,7 +30,6 @@ class Server:
 def witness(ground):
     vault = ground.tool("vault", "Vault")
     version = subprocess.run([vault, "version"], capture_output=True, text=True, check=True).stdout.split()[1].strip("v,")
-    ground.nodes.wait_table()
     servers, written = [Server(ground, vault, node) for node in ground.nodes.nodes], []
     for server in servers:
         rig.wait_until("Vault answers", lambda: server.call("GET", "sys/seal-status"), bed.PROGRESS_S, 0.2)
