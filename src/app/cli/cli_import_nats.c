@@ -4,6 +4,8 @@
 
 #include "cli/cli_dump.h"
 #include "stream/stream.h"
+#include "text/text.h"
+#include "json/json_in.h"
 
 #include <stdio.h>
 #include <stdlib.h>
@@ -63,6 +65,8 @@ struct consumers {
     struct nats_import *import;
     const char *stream;
     json_t *here; /* by name */
+    bool by_interest;
+    bool work_here; /* some of them: what they acknowledge is not missing */
     size_t durable;
 };
 
@@ -81,7 +85,11 @@ static enum err nats_make_consumer(struct consumers *self, const json_t *there, 
     json_t *made = NULL;
     enum err err = ERR_OK;
     (void)json_object_del(wanted, "num_replicas"); /* it is where its stream is */
+    if (import->import.work.options.follow) {      /* nobody uses it here yet */
+        (void)json_object_del(wanted, "inactive_threshold");
+    }
     if (nats_is_at_work(here)) {
+        self->work_here = true;
         err = err_note_set(note, ERR_EXISTS, "it has begun to deliver here");
     } else if (here == NULL || !json_equal(json_object_get(import->configs, key), wanted)) {
         err = courier_api(
@@ -97,6 +105,61 @@ static enum err nats_make_consumer(struct consumers *self, const json_t *there, 
     return err;
 }
 
+struct beginning {
+    uint64_t created_ns; /* the consumer */
+    uint64_t count;
+    uint64_t older; /* the last message that was visited and is older than that */
+};
+
+static enum err nats_note_older(void *context, const struct courier_stored *message,
+                                struct err_note *note)
+{
+    struct beginning *beginning = context;
+    (void)note;
+    beginning->count++;
+    if (message->time_ns < beginning->created_ns) {
+        beginning->older = message->sequence;
+    }
+    return ERR_OK;
+}
+
+/* Until its first message is acknowledged, nats-server tells 0 as a consumer's floor, wherever it
+ * has begun. But N deliveries were of no more than its last N messages. */
+static enum err nats_find_beginning(const struct consumers *self, const json_t *there,
+                                    uint64_t *ret_done, struct err_note *note)
+{
+    const json_t *config = json_object_get(there, "config");
+    const json_t *delivered = json_object_get(there, "delivered");
+    const char *policy = client_text(config, "deliver_policy");
+    const char *filter = client_text(config, "filter_subject");
+    uint64_t deliveries = client_number(delivered, "consumer_seq");
+    struct beginning beginning = {.count = 0};
+    struct courier_walk walk = {.stream = self->stream,
+                                .filter = filter[0] != '\0' ? filter : NULL,
+                                .to = client_number(delivered, "stream_seq"),
+                                .limit = UINT64_MAX,
+                                .visit = nats_note_older,
+                                .context = &beginning};
+    enum err err = ERR_OK;
+    if (strcmp(policy, "all") == 0 || strcmp(policy, "last_per_subject") == 0 ||
+        json_object_get(config, "filter_subjects") != NULL ||
+        text_parse_utc_ns(json_in_text(json_object_get(there, "created")), &beginning.created_ns) !=
+            ERR_OK) {
+        return ERR_OK;
+    }
+    for (uint64_t span = deliveries + 1;
+         err == ERR_OK && beginning.count <= deliveries && walk.from != 1; span *= 2) {
+        walk.from = walk.to > span ? walk.to - span + 1 : 1;
+        beginning.count = 0;
+        err = courier_walk(self->import->theirs, &walk, note);
+    }
+    walk.limit = beginning.count > deliveries ? beginning.count - deliveries : 0;
+    beginning.older = 0;
+    err = err == ERR_OK ? courier_walk(self->import->theirs, &walk, note) : err;
+    *ret_done = err == ERR_OK ? beginning.older : *ret_done;
+    return err;
+}
+
 /* Which of the messages behind the first one that is out were acknowledged, no server tells: they
  * come again. */
 static enum err nats_place_consumer(struct consumers *self, const json_t *there, const char *key,
@@ -109,12 +172,12 @@ static enum err nats_place_consumer(struct consumers *self, const json_t *there,
         client_number(json_object_get(there, has_out ? "ack_floor" : "delivered"), "stream_seq");
     uint64_t count = client_number(json_object_get(there, "delivered"), "consumer_seq");
     const json_t *place = json_object_get(here, "delivered");
-    if (here == NULL || nats_is_at_work(here) ||
-        json_object_get(self->import->configs, key) == NULL) {
-        return ERR_OK;
-    }
     if (has_out && !self->import->import.work.options.follow) {
         char why[128];
+        enum err found = done == 0 ? nats_find_beginning(self, there, &done, note) : ERR_OK;
+        if (found != ERR_OK) {
+            return found;
+        }
         (void)snprintf(why, sizeof(why), "%llu are not acknowledged; all after %llu comes again",
                        (unsigned long long)client_number(there, "num_ack_pending"),
                        (unsigned long long)done);
@@ -133,11 +196,8 @@ static enum err nats_place_consumer(struct consumers *self, const json_t *there,
 }
 
 static enum err nats_each_consumer(struct consumers *self, const json_t *list,
-                                   enum err (*step)(struct consumers *self, const json_t *there,
-                                                    const char *key, struct err_note *note),
                                    struct err_note *note)
 {
-    self->durable = 0;
     for (size_t i = 0; i < json_array_size(list); i++) {
         const json_t *there = json_array_get(list, i);
         char key[NATS_KEY_MAX];
@@ -148,7 +208,8 @@ static enum err nats_each_consumer(struct consumers *self, const json_t *list,
             continue;
         }
         self->durable++;
-        enum err err = step(self, there, key, note);
+        enum err err = nats_make_consumer(self, there, key, note);
+        err = err == ERR_OK ? nats_place_consumer(self, there, key, note) : err;
         if (nats_is_refusal(err)) {
             nats_import_tell(self->import, "consumer", key, true, note->text);
         } else if (err != ERR_OK) {
@@ -183,15 +244,25 @@ static enum err nats_drop_consumers(struct consumers *self, const json_t *list,
     return err;
 }
 
-/* All are made before any is placed: a stream that keeps messages by interest knows who wants them.
- */
+/* A stream that keeps messages by interest drops what nobody wants when a consumer changes or goes:
+ * so the new ones are in their places first. In a work queue they may need another's subjects. */
 static enum err nats_bring_consumers(struct consumers *self, const json_t *list,
                                      struct err_note *note)
 {
     enum err err = nats_list_here(self->import, self->stream, &self->here, note);
+    json_t *fresh = json_array();
+    json_t *known = json_array();
+    for (size_t i = 0; i < json_array_size(list); i++) {
+        json_t *one = json_array_get(list, i);
+        bool is_known = json_object_get(self->here, client_text(one, "name")) != NULL;
+        (void)json_array_append(is_known ? known : fresh, one);
+    }
+    err = err == ERR_OK && self->by_interest ? nats_each_consumer(self, fresh, note) : err;
     err = err == ERR_OK ? nats_drop_consumers(self, list, note) : err;
-    err = err == ERR_OK ? nats_each_consumer(self, list, nats_make_consumer, note) : err;
-    err = err == ERR_OK ? nats_each_consumer(self, list, nats_place_consumer, note) : err;
+    err = err == ERR_OK ? nats_each_consumer(self, known, note) : err;
+    err = err == ERR_OK && !self->by_interest ? nats_each_consumer(self, fresh, note) : err;
+    json_decref(fresh);
+    json_decref(known);
     json_decref(self->here);
     return err;
 }
@@ -237,8 +308,16 @@ static enum err nats_attempt(struct nats_import *self, const char *name, json_t 
         err = courier_api(self->ours, info, NULL, &here, note);
         err = err == ERR_NOT_FOUND ? ERR_OK : err;
     }
+    const struct cli_import_round before = self->import.round;
     err = err == ERR_OK ? nats_import_stream(self, there, here, note) : err;
+    consumers.by_interest =
+        strcmp(client_text(json_object_get(there, "config"), "retention"), "interest") == 0;
     err = err == ERR_OK && has_any ? nats_bring_consumers(&consumers, list, note) : err;
+    bool is_calm = self->import.round.copied == before.copied &&
+                   self->import.round.removed == before.removed &&
+                   nats_state(here, "messages") == nats_state(there, "messages");
+    err = err == ERR_OK && !is_calm && !consumers.work_here ? nats_import_count(self, there, note)
+                                                            : err;
     if (err == ERR_OK) {
         self->import.round.there += 1 + nats_state(there, "messages") + consumers.durable;
         nats_print_stream(self, there, consumers.durable);

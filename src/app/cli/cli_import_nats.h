@@ -27,6 +27,9 @@ void nats_import_tell(struct nats_import *self, const char *kind, const char *na
  * there is none. After a failure it may be tried again with a new `here`. */
 ERR_CHECKED enum err nats_import_stream(struct nats_import *self, const json_t *there,
                                         const json_t *here, struct err_note *note);
+/* Tells of messages that are there and not here, though the copy has passed their sequences. */
+ERR_CHECKED enum err nats_import_count(struct nats_import *self, const json_t *there,
+                                       struct err_note *note);
 /* A copy of a configuration without what only its server may say; the caller's. */
 json_t *nats_import_config(const json_t *info);
 

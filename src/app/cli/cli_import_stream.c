@@ -1,6 +1,8 @@
 /* flotilla import nats: one stream's configuration and messages. */
+#include "cli/cli_dump.h"
 #include "cli/cli_import_nats.h"
 #include "crc/crc32c.h"
+#include "loop/loop.h"
 #include "subject/subject.h"
 #include "text/text.h"
 #include "json/json_in.h"
@@ -10,9 +12,13 @@
 enum {
     COPY_AHEAD = 2048,
     COPY_AHEAD_BYTES = 8 * 1024 * 1024,
+    GAPS_LISTED_MAX = 256 * 1024, /* their list fits into an answer */
+    SIFTED_MAX = 1024,
     CLOCKS_APART_MS = 60000, /* the node takes no time that is ahead of its own */
     NUMBER_MAX = TEXT_U64_MAX + 1
 };
+
+#define SILENCE_MAX CLK_S(10)
 
 struct extent {
     uint64_t messages;
@@ -29,6 +35,7 @@ struct copying {
     uint64_t sent; /* the last sequence that is here or under way */
     size_t ahead;
     size_t ahead_bytes;
+    clk_ns told_at;
     bool is_found; /* a message that was looked up */
     uint32_t crc;
     char subject[NATSMSG_LINE_MAX];
@@ -39,6 +46,11 @@ static struct extent extent_of(const json_t *info)
     const json_t *state = json_object_get(info, "state");
     return (struct extent){client_number(state, "messages"), client_number(state, "first_seq"),
                            client_number(state, "last_seq")};
+}
+
+static uint64_t extent_gaps(struct extent extent)
+{
+    return extent.messages == 0 ? 0 : extent.last - extent.first + 1 - extent.messages;
 }
 
 static bool copy_says(const struct copying *self, const char *key)
@@ -227,6 +239,18 @@ static enum err copy_judge_subject(struct copying *self, const struct courier_st
                               "its subject is not UTF-8 and cannot be read: delete it there");
 }
 
+static void copy_tell_progress(struct copying *self)
+{
+    char shown[CLI_SHOWN_MAX];
+    if (loop_clock() > self->told_at + SILENCE_MAX) {
+        self->told_at = loop_clock();
+        (void)client_fail(&self->import->import.work.client, CLIENT_OK,
+                          "%s: at sequence %llu of %llu",
+                          cli_dump_shown(bytes_of_str(self->name), shown),
+                          (unsigned long long)self->sent, (unsigned long long)self->there.last);
+    }
+}
+
 static enum err copy_message(void *context, const struct courier_stored *message,
                              struct err_note *note)
 {
@@ -246,6 +270,7 @@ static enum err copy_message(void *context, const struct courier_stored *message
                              (unsigned long long)message->sequence);
     }
     self->sent = message->sequence;
+    copy_tell_progress(self);
     self->ahead++;
     self->ahead_bytes += op.headers.len + op.data.len;
     return self->ahead == COPY_AHEAD || self->ahead_bytes > COPY_AHEAD_BYTES
@@ -261,7 +286,7 @@ static enum err copy_messages(struct copying *self, struct err_note *note)
                                       .limit = UINT64_MAX,
                                       .visit = copy_message,
                                       .context = self};
-    self->sent = self->here.last;
+    self->told_at = loop_clock();
     enum err err = courier_walk(self->import->theirs, &walk, note);
     enum err settled = copy_settle(self, &self->import->import.round.copied, note);
     err = settled != ERR_OK ? settled : err;
@@ -345,15 +370,86 @@ static enum err copy_remove_gaps(struct copying *self, const json_t *there, cons
     return err == ERR_OK ? copy_settle(self, &self->import->import.round.removed, note) : err;
 }
 
-static enum err copy_compare(struct copying *self, bool is_stuck, struct err_note *note)
+static enum err copy_remove_listed(struct copying *self, struct err_note *note)
 {
     json_t *there = NULL;
     json_t *here = NULL;
-    enum err err = copy_api(self, "STREAM.INFO", NULL, &here, note);
-    bool has_more = extent_of(here).messages > (is_stuck ? 0 : self->there.messages);
+    enum err err = copy_ask_gaps(self, self->import->theirs, &there, note);
+    err = err == ERR_OK ? copy_ask_gaps(self, self->import->ours, &here, note) : err;
+    err = err == ERR_OK ? copy_remove_gaps(self, there, here, note) : err;
+    json_decref(there);
     json_decref(here);
-    here = NULL;
-    if (err != ERR_OK || !has_more) {
+    return err;
+}
+
+struct sifting {
+    uint64_t sequences[SIFTED_MAX]; /* of messages here, rising; 0: it is there, too */
+    size_t count;
+    size_t at;
+};
+
+static enum err sift_here(void *context, const struct courier_stored *message,
+                          struct err_note *note)
+{
+    struct sifting *sifting = context;
+    (void)note;
+    sifting->sequences[sifting->count++] = message->sequence;
+    return ERR_OK;
+}
+
+static enum err sift_there(void *context, const struct courier_stored *message,
+                           struct err_note *note)
+{
+    struct sifting *sifting = context;
+    (void)note;
+    for (; sifting->at < sifting->count && sifting->sequences[sifting->at] <= message->sequence;
+         sifting->at++) {
+        uint64_t *sequence = &sifting->sequences[sifting->at];
+        *sequence = *sequence == message->sequence ? 0 : *sequence;
+    }
+    return ERR_OK;
+}
+
+/* One old key beside a busy one makes millions of gaps. Then both sides' messages are read. */
+static enum err copy_remove_sifted(struct copying *self, struct err_note *note)
+{
+    struct sifting sifting;
+    struct courier_walk ours = {.stream = self->name,
+                                .to = self->sent,
+                                .limit = SIFTED_MAX,
+                                .visit = sift_here,
+                                .context = &sifting};
+    enum err err = ERR_OK;
+    do {
+        sifting.count = sifting.at = 0;
+        err = courier_walk(self->import->ours, &ours, note);
+        if (err != ERR_OK || sifting.count == 0) {
+            return err;
+        }
+        const struct courier_walk theirs = {.stream = self->name,
+                                            .from = sifting.sequences[0],
+                                            .to = sifting.sequences[sifting.count - 1],
+                                            .limit = UINT64_MAX,
+                                            .visit = sift_there,
+                                            .context = &sifting};
+        ours.from = theirs.to + 1;
+        err = courier_walk(self->import->theirs, &theirs, note);
+        for (size_t i = 0; i < sifting.count && err == ERR_OK; i++) {
+            err = sifting.sequences[i] == 0 ? err : copy_remove(self, sifting.sequences[i], note);
+        }
+        err = err == ERR_OK ? copy_settle(self, &self->import->import.round.removed, note) : err;
+    } while (err == ERR_OK);
+    return err;
+}
+
+/* Removes what has gone there, if more than so many messages are here. */
+static enum err copy_compare(struct copying *self, uint64_t most, struct err_note *note)
+{
+    json_t *info = NULL;
+    enum err err = copy_api(self, "STREAM.INFO", NULL, &info, note);
+    struct extent here = extent_of(info);
+    json_decref(info);
+    if (err != ERR_OK || here.messages <= most) {
         return err;
     }
     bool by_limits = strcmp(client_text(self->config, "retention"), "limits") == 0;
@@ -362,16 +458,29 @@ static enum err copy_compare(struct copying *self, bool is_stuck, struct err_not
                          "its configuration lets nobody remove it here");
         return ERR_OK;
     }
+    bool is_sparse =
+        extent_gaps(here) > GAPS_LISTED_MAX || extent_gaps(self->there) > GAPS_LISTED_MAX;
     err = copy_skip(self, self->here.last, note);
-    err = err == ERR_OK ? copy_ask_gaps(self, self->import->theirs, &there, note) : err;
-    err = err == ERR_OK ? copy_ask_gaps(self, self->import->ours, &here, note) : err;
-    err = err == ERR_OK ? copy_remove_gaps(self, there, here, note) : err;
-    json_decref(there);
-    json_decref(here);
-    return err;
+    if (err != ERR_OK) {
+        return err;
+    }
+    return is_sparse ? copy_remove_sifted(self, note) : copy_remove_listed(self, note);
 }
 
 /* ---- the stream ------------------------------------------------------------------------------ */
+
+/* Whether a limit could drop a message here for a new one, because one that has gone there takes
+ * the room. Where nobody may delete, a subject's oldest go first on both sides. */
+static bool copy_may_push_out(const struct copying *self)
+{
+    const json_t *config = self->config;
+    bool drops = strcmp(client_text(config, "discard"), "new") != 0 &&
+                 (client_number(config, "max_msgs") > 0 || client_number(config, "max_bytes") > 0);
+    bool replaces =
+        client_number(config, "max_msgs_per_subject") > 0 && !copy_says(self, "deny_delete");
+    return (drops || replaces) && self->here.messages > 0 && self->here.last < self->there.last &&
+           extent_gaps(self->there) > 0;
+}
 
 static enum err copy_contents(struct copying *self, struct err_note *note)
 {
@@ -381,14 +490,17 @@ static enum err copy_contents(struct copying *self, struct err_note *note)
         !copy_says(self, "deny_purge")) {
         err = copy_purge(self, NULL, below, note);
     }
+    self->sent = self->here.last;
+    err = err == ERR_OK && copy_may_push_out(self) ? copy_compare(self, 0, note) : err;
     err = err == ERR_OK ? copy_messages(self, note) : err;
     if (err == ERR_CONFLICT) {
         /* It may be full of what has gone there: the next attempt finds room. */
         struct err_note unheard;
-        enum err compared = copy_compare(self, true, &unheard);
+        enum err compared = copy_compare(self, 0, &unheard);
         return compared == ERR_OK ? err : err_note_set(note, compared, "%s", unheard.text);
     }
-    return err == ERR_OK && self->here.messages > 0 ? copy_compare(self, false, note) : err;
+    return err == ERR_OK && self->here.messages > 0 ? copy_compare(self, self->there.messages, note)
+                                                    : err;
 }
 
 static enum err copy_stream(struct copying *self, const json_t *there, const json_t *here,
@@ -439,4 +551,47 @@ enum err nats_import_stream(struct nats_import *import, const json_t *there, con
     enum err err = copy_stream(&self, there, here, wanted, note);
     json_decref(wanted);
     return err;
+}
+
+/* How many are missing at least. What is there now, up to our last sequence, was there when it was
+ * copied; but the oldest may have come of age here first. */
+static uint64_t count_missing(const json_t *info, struct extent here)
+{
+    struct extent there = extent_of(info);
+    uint64_t age_ms = client_number(json_object_get(info, "config"), "max_age") / CLK_MS(1);
+    uint64_t oldest_ms = copy_time_ms(json_object_get(info, "state"), "first_ts");
+    uint64_t explained = here.messages + (there.last > here.last ? there.last - here.last : 0);
+    if (age_ms > 0 && oldest_ms + age_ms < loop_wall_clock() + CLOCKS_APART_MS &&
+        here.first > there.first) {
+        explained += here.first - there.first;
+    }
+    return there.messages > explained ? there.messages - explained : 0;
+}
+
+enum err nats_import_count(struct nats_import *import, const json_t *there, struct err_note *note)
+{
+    const char *name = client_text(json_object_get(there, "config"), "name");
+    const struct courier_call call = {"STREAM.INFO", name, NULL};
+    json_t *info = NULL;
+    enum err err = courier_api(import->ours, call, NULL, &info, note);
+    struct extent here = extent_of(info);
+    json_decref(info);
+    if (err != ERR_OK || count_missing(there, here) == 0) {
+        return err;
+    }
+    err = courier_api(import->theirs, call, NULL, &info, note);
+    if (err != ERR_OK) {
+        return err;
+    }
+    unsigned long long missing = count_missing(info, here);
+    json_decref(info);
+    if (missing > 0) {
+        char why[CLI_SHOWN_MAX];
+        (void)snprintf(why, sizeof(why),
+                       "%llu of its messages were removed here, by a limit or a request, or it was "
+                       "made anew there: delete the stream here, to copy it anew",
+                       missing);
+        nats_import_tell(import, "a part of stream", name, true, why);
+    }
+    return ERR_OK;
 }

@@ -276,6 +276,8 @@ enum err consumer_move(struct consumer_work *work, struct consumer_slot *slot,
     } else if (delivered->time_ms == 0) {
         *delivered = place;
         consumer->floor = place;
+        /* Who has delivered elsewhere has had its last of each subject, and wants all the rest. */
+        consumer->lasts_upto = place.consumer_seq > 0 ? 0 : consumer->lasts_upto;
         consumer->version++; /* it has passed messages without taking them: tallies count anew */
     } else {
         work->outcome->verdict = CONSUMER_EXISTS;
