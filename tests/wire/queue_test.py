@@ -9,6 +9,7 @@ import contextlib
 import json
 import os
 import pathlib
+import signal
 import socket
 import subprocess
 import sys
@@ -102,6 +103,16 @@ def importing(*streams, port=None):
     return ["import", "nats", f"nats://127.0.0.1:{port or REAL.nodes[0].nats}", *(f"--stream={name}" for name in streams)]
 
 
+@contextlib.contextmanager
+def following(*streams):
+    everywhere = ",".join(f"127.0.0.1:{node.nats}" for node in CLUSTER.nodes)
+    with subprocess.Popen(command(*importing(*streams), "--follow", "--nats", everywhere), env=CLEAN, stdout=sys.stderr, preexec_fn=rig.die_with_parent) as follower:
+        try:
+            yield follower
+        finally:
+            follower.kill()
+
+
 def peeked(*words):
     return [json.loads(line) for line in run("queue", *words, "--json").splitlines()]
 
@@ -171,6 +182,32 @@ def refusals_have_their_reason():
     has(run("queue", "publish", "nowhere", "lost", code=1), "no stream takes this subject")
     run("queue", "publish", "nowhere", "heard", "--core")
     equal(OURS.hear().data, b"heard")
+
+
+def what_a_terminal_obeys_is_escaped_in_json_and_names_keep_their_letters():
+    make(THEIRS, "订单", description="\x9b\u202e")
+    store(THEIRS, "订单.a", "", headers={"K": "\x9b\u202e"})
+    has(run(*importing("订单")), "订单: 1 messages")
+    for verb in ("info", "peek"):
+        has(run("queue", verb, "订单", "--json"), '"\\u009b\\u202e"', "订单")
+
+
+def only_a_stream_says_that_a_message_is_stored():
+    make(OURS, "mute", no_ack=True)
+    with nats_rig.Link(CLUSTER.nodes[0].nats) as service:
+        service.send("SUB mute.a 1\r\n")
+        service.flush()
+        threading.Thread(target=lambda: service.publish(service.hear().reply, {"done": True}), daemon=True).start()
+        has(run("queue", "publish", "mute.a", "x", code=1), "it may be stored", "a subscriber has answered")
+
+
+def a_large_message_behind_a_gap_is_not_read_without_bound():
+    """Each request for a sequence of the gap brings it: more than nats-server lets wait for a client."""
+    make(THEIRS, "gap")
+    store(THEIRS, "gap.small", *"x" * 255)
+    store(THEIRS, "gap.other", *"x" * 256)
+    store(THEIRS, "gap.small", bytes(300000))
+    equal(len(peeked("peek", "gap", "--subject", "gap.small", "--limit", 1000, "--timeout", 60, "--nats", f"127.0.0.1:{REAL.nodes[0].nats}")), 256)
 
 
 def an_interrupted_replay_neither_loses_nor_doubles():
@@ -254,6 +291,62 @@ def consumers_go_on_where_they_were():
     has(run(*importing("work"), code=1), "consumer work.worker is left out: it has begun to deliver here")
 
 
+def consumers_that_began_late_get_no_history_and_miss_nothing():
+    """Until its first message is acknowledged, nats-server tells 0 as a consumer's floor."""
+    make(THEIRS, "late")
+    store(THEIRS, "late.a", *"12345")
+    starts = {"new": {}, "by_start_sequence": {"opt_start_seq": 4}, "last": {"filter_subject": "late.a"}, "last_per_subject": {"filter_subject": "late.>"}}
+    for policy, more in starts.items():
+        make_consumer(THEIRS, "late", policy, deliver_policy=policy, ack_wait=3600 * 10**9, **more)
+    store(THEIRS, "late.b", "6")
+    store(THEIRS, "late.a", *"789")
+    for policy in starts:
+        out = pull(THEIRS, "late", policy, 2)
+        answer(THEIRS, out if policy == "last_per_subject" else out[1:])
+    run(*importing("late"))
+    for policy, wanted in zip(starts, (b"6789", b"456789", b"5789", b"789")):
+        equal((policy, api(OURS, f"CONSUMER.INFO.late.{policy}")["num_pending"]), (policy, len(wanted)))
+        equal(b"".join(one.data for one in pull(OURS, "late", policy, len(wanted))), wanted)
+
+
+def what_has_gone_there_pushes_out_nothing_here():
+    make(THEIRS, "five", max_msgs=5)
+    store(THEIRS, "five.a", *"12345")
+    run(*importing("five"))
+    api(THEIRS, "STREAM.MSG.DELETE.five", {"seq": 3})
+    store(THEIRS, "five.a", "6")
+    run(*importing("five"))
+    copied("five")
+
+
+def messages_that_are_missing_here_are_told():
+    for name in ("holed", "drained"):
+        make(THEIRS, name)
+        store(THEIRS, f"{name}.a", *"123")
+    api(THEIRS, "STREAM.PURGE.drained")
+    run(*importing("holed", "drained"))
+    api(OURS, "STREAM.MSG.DELETE.holed", {"seq": 2})
+    api(THEIRS, "STREAM.DELETE.drained")
+    make(THEIRS, "drained")
+    store(THEIRS, "drained.a", *"abcde")
+    has(run(*importing("holed", "drained"), code=1), "of stream holed is left out: 1 of its", "of stream drained is left out: 3 of its")
+
+
+def gaps_may_be_too_many_for_a_list():
+    """The source is one of our nodes, where a gap costs nothing."""
+    with nats_rig.Cluster(PROGRAM, size=1) as source:
+        source.wait_ready()
+        with nats_rig.Link(port := source.nodes[0].nats) as link:
+            make(link, "sparse")
+            for step in range(5):
+                api(link, f"STREAM.COPY.sparse.{step * 10**9}.{(step + 1) * 10**9}.1.sparse.a", str(step))
+            run(*importing("sparse", port=port))
+            for gone in (2, 5):
+                api(link, "STREAM.MSG.DELETE.sparse", {"seq": gone * 10**9})
+            has(run(*importing("sparse", port=port)), "removed: 2")
+            equal(contents(OURS, "sparse"), contents(link, "sparse"))
+
+
 def an_interrupted_import_goes_on():
     make(THEIRS, "long")
     store(THEIRS, "long.a", *(f"{number:100}" for number in range(1000)))
@@ -294,6 +387,23 @@ def what_lives_here_is_not_touched():
     has(run(*importing(port=CLUSTER.nodes[0].nats), code=1), "where it would be copied to")
 
 
+def what_consumers_want_stays_while_they_come_and_go():
+    """The follower is stopped while things change there, so one of its rounds meets all of it."""
+    make(THEIRS, "wanted", retention="interest")
+    make_consumer(THEIRS, "wanted", "before", inactive_threshold=3600 * 10**9)
+    store(THEIRS, "wanted.a", *"123")
+    with following("wanted") as follower:
+        config = rig.wait_until("the consumer is here", lambda: OURS.api("CONSUMER.INFO.wanted.before").get("config"))
+        check("inactive_threshold" not in config, "it would end here, where nobody pulls yet")
+        follower.send_signal(signal.SIGSTOP)
+        make_consumer(THEIRS, "wanted", "then", inactive_threshold=3600 * 10**9)
+        api(THEIRS, "CONSUMER.DELETE.wanted.before")
+        follower.send_signal(signal.SIGCONT)
+        rig.wait_until("the other one is here", lambda: OURS.api("CONSUMER.NAMES.wanted").get("consumers") == ["then"])
+    run(*importing("wanted"))
+    equal((state(OURS, "wanted")["messages"], api(OURS, "CONSUMER.INFO.wanted.then")["config"]["inactive_threshold"]), (3, 3600 * 10**9))
+
+
 def it_follows_buckets_and_queues_while_a_leader_dies():
     names = ("KV_conf", "OBJ_files", "tasks")
     make(THEIRS, "KV_conf", subjects=["$KV.conf.>"], **BUCKET)
@@ -311,27 +421,24 @@ def it_follows_buckets_and_queues_while_a_leader_dies():
             here = [link.api(f"STREAM.INFO.{name}").get("state", {}) for name in names]
             return all(state(THEIRS, name).items() <= one.items() for name, one in zip(names, here)) and link.api("CONSUMER.INFO.tasks.worker").get("name")
 
-    watched, everywhere = CLUSTER.nodes[0], ",".join(f"127.0.0.1:{node.nats}" for node in CLUSTER.nodes)
-    with subprocess.Popen(command(*importing(*names), "--follow", "--nats", everywhere), env=CLEAN, stdout=sys.stderr, preexec_fn=rig.die_with_parent) as follower:
-        try:
-            rig.wait_until("all is here", level, 60)
-            leader = api(OURS, "STREAM.INFO.tasks")["cluster"]["leader"]
-            victim = next(node for node in CLUSTER.nodes if node.status()["node"]["name"] == leader)
-            watched = next(node for node in CLUSTER.nodes if node is not victim)
-            victim.kill()
-            store(THEIRS, "$KV.conf.a", "3")
-            store(THEIRS, "$KV.conf.b", "", headers={"KV-Operation": "PURGE", "Nats-Rollup": "sub"})
-            api(THEIRS, "STREAM.PURGE.KV_conf", {"filter": "$KV.conf.c"})
-            store(THEIRS, "$O.files.C.second", *"45")
-            store(THEIRS, "$O.files.M.name", "second", headers={"Nats-Rollup": "sub"})
-            api(THEIRS, "STREAM.PURGE.OBJ_files", {"filter": "$O.files.C.first"})
-            out = pull(THEIRS, "tasks", "worker", 4)
-            answer(THEIRS, [out[0], out[2], out[3]])
-            rig.wait_until("they have gone there", lambda: state(THEIRS, "tasks")["messages"] == 2)
-            store(THEIRS, "tasks.a", *"678")
-            rig.wait_until("all is here again", level, 60)
-        finally:
-            follower.kill()
+    watched = CLUSTER.nodes[0]
+    with following(*names):
+        rig.wait_until("all is here", level, 60)
+        leader = api(OURS, "STREAM.INFO.tasks")["cluster"]["leader"]
+        victim = next(node for node in CLUSTER.nodes if node.status()["node"]["name"] == leader)
+        watched = next(node for node in CLUSTER.nodes if node is not victim)
+        victim.kill()
+        store(THEIRS, "$KV.conf.a", "3")
+        store(THEIRS, "$KV.conf.b", "", headers={"KV-Operation": "PURGE", "Nats-Rollup": "sub"})
+        api(THEIRS, "STREAM.PURGE.KV_conf", {"filter": "$KV.conf.c"})
+        store(THEIRS, "$O.files.C.second", *"45")
+        store(THEIRS, "$O.files.M.name", "second", headers={"Nats-Rollup": "sub"})
+        api(THEIRS, "STREAM.PURGE.OBJ_files", {"filter": "$O.files.C.first"})
+        out = pull(THEIRS, "tasks", "worker", 4)
+        answer(THEIRS, [out[0], out[2], out[3]])
+        rig.wait_until("they have gone there", lambda: state(THEIRS, "tasks")["messages"] == 2)
+        store(THEIRS, "tasks.a", *"678")
+        rig.wait_until("all is here again", level, 60)
     with nats_rig.Link(watched.nats) as link:
         for name in names:
             equal(contents(link, name), contents(THEIRS, name))
@@ -351,6 +458,7 @@ def logins_and_tls_are_those_of_nats():
         has(run("queue", "ls", "--nats", f"me:a%40b@{at}", code=1, **stranger), "TLS: ")
         has(run("queue", "ls", "--nats", f"nats://me:wrong@{at}", code=1, **believed), "Authorization Violation")
         equal(run("queue", "ls", "--json", "--nats", f"tls://me:a%40b@{at}", **believed), "[]\n")
+        has(run("queue", "ls", "--nats", at, code=1, FLOTILLA_TOKEN="ours", **believed), "Violation", "USER:PASSWORD@")
         has(run("import", "nats", at, code=1, **believed), "FLOTILLA_NATS_AUTH")
         has(run("import", "nats", at, FLOTILLA_NATS_AUTH="me:a@b", **believed), "there: 0")
 
@@ -367,8 +475,11 @@ def the_token_goes_to_the_port_that_the_node_names():
 
 
 CASES = [messages_are_published_shown_and_purged, refusals_have_their_reason, an_interrupted_replay_neither_loses_nor_doubles, logins_and_tls_are_those_of_nats,
-         the_token_goes_to_the_port_that_the_node_names,
+         the_token_goes_to_the_port_that_the_node_names, what_a_terminal_obeys_is_escaped_in_json_and_names_keep_their_letters,
+         only_a_stream_says_that_a_message_is_stored, a_large_message_behind_a_gap_is_not_read_without_bound,
          streams_come_with_their_sequences_times_and_gaps, consumers_go_on_where_they_were, an_interrupted_import_goes_on, what_lives_here_is_not_touched,
+         consumers_that_began_late_get_no_history_and_miss_nothing, what_has_gone_there_pushes_out_nothing_here, messages_that_are_missing_here_are_told,
+         gaps_may_be_too_many_for_a_list, what_consumers_want_stays_while_they_come_and_go,
          no_subject_is_altered, it_follows_buckets_and_queues_while_a_leader_dies]  # the last one leaves a node dead
 
 with nats_rig.Real() as REAL, nats_rig.Cluster(PROGRAM) as CLUSTER:

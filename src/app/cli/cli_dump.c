@@ -1,7 +1,9 @@
 /* Lines of the commands that look into a node's files; see cli/cli_dump.h. */
 #include "cli/cli_dump.h"
 
+#include "client/client.h"
 #include "raft/raft.h"
+#include "text/text.h"
 
 #include <stdarg.h>
 #include <stdio.h>
@@ -59,8 +61,7 @@ void cli_dump_object(struct cli_dump *dump, const char *type)
 void cli_dump_object_end(struct cli_dump *dump)
 {
     json_out_object_end(&dump->out);
-    struct bytes line = buf_bytes(&dump->line);
-    bool whole = dump->out.err == ERR_OK && fwrite(line.data, 1, line.len, stdout) == line.len &&
+    bool whole = dump->out.err == ERR_OK && client_put_json(buf_bytes(&dump->line)) &&
                  fputc('\n', stdout) != EOF;
     dump->failed = !whole || dump->failed;
 }
@@ -89,19 +90,21 @@ const char *cli_dump_shown(struct bytes raw, char dest[CLI_SHOWN_MAX])
 {
     static const char more[] = "...";
     size_t len = 0;
-    for (size_t i = 0; i < raw.len; i++) {
-        uint8_t byte = raw.data[i];
-        bool plain = is_shown(byte) && byte != '\\';
+    while (raw.len > 0) {
+        uint8_t byte = raw.data[0];
+        size_t plain = byte == '\\' ? 0 : text_shown_len(raw);
         if (len + 4 + sizeof(more) > CLI_SHOWN_MAX) {
             memcpy(dest + len, more, sizeof(more));
             return dest;
         }
-        if (plain) {
-            dest[len++] = (char)byte;
+        if (plain > 0) {
+            memcpy(dest + len, raw.data, plain);
+            len += plain;
         } else {
             (void)snprintf(dest + len, CLI_SHOWN_MAX - len, "\\x%02x", byte);
             len += 4;
         }
+        raw = bytes_from(raw, plain > 0 ? plain : 1);
     }
     dest[len] = '\0';
     return dest;

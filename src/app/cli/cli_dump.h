@@ -35,7 +35,7 @@ void cli_dump_bytes(struct cli_dump *dump, struct bytes raw);
 int cli_dump_fail(const struct cli_dump *dump, const char *format, ...)
     __attribute__((format(printf, 2, 3)));
 
-/* Bytes as a word for people: what is not printable ASCII becomes \xNN, what does not fit "...". */
+/* Bytes as a word for people: what is no printable letter becomes \xNN, what does not fit "...". */
 const char *cli_dump_shown(struct bytes raw, char dest[CLI_SHOWN_MAX]);
 /* The members of a configuration: "1 2 3, learner 4". */
 struct raft_config;

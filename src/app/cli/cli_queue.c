@@ -35,7 +35,7 @@ static int queue_ask_node(const struct cli_work *work, struct courier_cfg *cfg)
 
 int cli_queue_courier(const struct cli_work *work, struct courier **ret_courier)
 {
-    struct courier_cfg cfg = {.patience = CLK_S(work->options.timeout_s)};
+    struct courier_cfg cfg = {.patience = CLK_S(work->options.timeout_s), .token = client_token()};
     struct err_note note = {{0}};
     const char *url = work->options.nats;
     url = url == NULL && work->options.addr == NULL ? getenv("FLOTILLA_NATS") : url;
@@ -50,9 +50,6 @@ int cli_queue_courier(const struct cli_work *work, struct courier **ret_courier)
     } else if (courier_read_url(url, &cfg, &note) != ERR_OK) {
         return cli_usage(work->call, "%s: %s",
                          work->options.nats != NULL ? "--nats" : "FLOTILLA_NATS", note.text);
-    }
-    if (cfg.user[0] == '\0' && cfg.secret[0] == '\0') {
-        (void)snprintf(cfg.secret, sizeof(cfg.secret), "%s", client_token());
     }
     *ret_courier = courier_new(&cfg);
     return CLIENT_OK;
@@ -91,16 +88,21 @@ bool cli_queue_begin(const struct cli_call *call, size_t min, size_t max, bool o
 
 int cli_queue_end(struct cli_queue *queue, enum err err, int code)
 {
+    bool is_node = courier_meets_node(queue->courier);
     courier_free(queue->courier);
     if (err == ERR_OK) {
         return code;
     }
     bool silent = err == ERR_REFUSED || err == ERR_TIMEOUT || err == ERR_CLOSED || err == ERR_IO;
-    bool lacks_token = err == ERR_DENIED && client_token()[0] == '\0' &&
-                       strstr(queue->note.text, "Violation") != NULL;
+    const char *advice = "";
+    if (err == ERR_DENIED && strstr(queue->note.text, "Violation") != NULL) {
+        advice = !is_node ? "; the login of a nats-server is in its URL: USER:PASSWORD@HOST"
+                 : client_token()[0] == '\0'
+                     ? "; show a token: FLOTILLA_TOKEN, or --token-file FILE"
+                     : "";
+    }
     return client_fail(&queue->work.client, silent ? CLIENT_UNREACHABLE : CLIENT_FAILED, "%s%s",
-                       queue->note.text[0] != '\0' ? queue->note.text : err_text(err),
-                       lacks_token ? "; show a token: FLOTILLA_TOKEN, or --token-file FILE" : "");
+                       queue->note.text[0] != '\0' ? queue->note.text : err_text(err), advice);
 }
 
 /* clang-format off */

@@ -16,7 +16,7 @@ struct cli_queue {
 };
 
 /* To the port that --nats or FLOTILLA_NATS names; else to that of the node at --addr. Without a
- * login in the URL it shows the token. The courier is the caller's. */
+ * login in the URL it shows the token, though to no nats-server. The courier is the caller's. */
 int cli_queue_courier(const struct cli_work *work, struct courier **ret_courier);
 /* Reads the command line, with min to max words, of which the first is a stream's name if
  * `of_stream`. False: the command has ended with *ret_code; else it ends by cli_queue_end. */

@@ -56,7 +56,11 @@ static enum err publish_stored(struct cli_queue *queue, const struct natsmsg_op 
         return err;
     }
     err = courier_request(queue->courier, message, &ack, &queue->note);
-    if (err == ERR_TIMEOUT || err == ERR_CLOSED) {
+    if ((err == ERR_OK && client_number(ack, "seq") == 0) || err == ERR_BAD_INPUT) {
+        json_decref(ack);
+        err = err_note_set(&queue->note, ERR_BAD_INPUT, "a subscriber has answered, and no stream");
+    }
+    if (err == ERR_TIMEOUT || err == ERR_CLOSED || err == ERR_BAD_INPUT) {
         return err_note_wrap(&queue->note, err,
                              "it may be stored (with --id it can be sent again)");
     }

@@ -49,10 +49,38 @@ int client_print_value(const struct client *client, struct bytes value)
                : code;
 }
 
+bool client_put_json(struct bytes text)
+{
+    bool ok = true;
+    while (ok && text.len > 0) {
+        const uint8_t *at = text.data;
+        size_t len = text_letter_len(text);
+        if (len > 1 && text_shown_len(text) == 0) {
+            unsigned letter =
+                len == 2 ? at[1] : (at[0] & 0xfu) << 12 | (at[1] & 0x3fu) << 6 | (at[2] & 0x3fu);
+            ok = printf("\\u%04x", letter) > 0;
+        } else {
+            len = len > 0 ? len : 1;
+            while (len < text.len && at[len] < 0x80) {
+                len++;
+            }
+            ok = fwrite(at, 1, len, stdout) == len;
+        }
+        text = bytes_from(text, len);
+    }
+    return ok;
+}
+
+static int put_json_part(const char *part, size_t size, void *context)
+{
+    (void)context;
+    return client_put_json(bytes_of(part, size)) ? 0 : -1;
+}
+
 int client_print_json(const struct client *client, const json_t *json)
 {
-    if (json_dumpf(json, stdout, JSON_INDENT(2)) != 0 || putchar('\n') == EOF ||
-        fflush(stdout) != 0) {
+    if (json_dump_callback(json, put_json_part, NULL, JSON_INDENT(2)) != 0 ||
+        putchar('\n') == EOF || fflush(stdout) != 0) {
         return client_fail(client, CLIENT_FAILED, "cannot write the output");
     }
     return CLIENT_OK;

@@ -85,7 +85,9 @@ int client_fail(const struct client *client, int code, const char *format, ...)
 int client_print(const struct client *client, struct bytes text);
 /* The same for a stored value: as it is, but on a terminal its last line has an end. */
 int client_print_value(const struct client *client, struct bytes value);
-/* Prints a JSON tree, indented. */
+/* Writes a part of JSON to standard output, with \uNNNN for letters that a terminal obeys. */
+bool client_put_json(struct bytes text);
+/* Prints a JSON tree so, indented. */
 int client_print_json(const struct client *client, const json_t *json);
 
 #endif

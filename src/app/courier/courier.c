@@ -1,6 +1,7 @@
 /* The connection: a loop of its own, which turns while somebody waits. */
 #include "courier/courier.h"
 
+#include "client/client.h"
 #include "conn/conn.h"
 #include "courier/courier_priv.h"
 #include "mem/mem.h"
@@ -103,7 +104,7 @@ static void courier_on_closed(struct conn *conn)
     CONTAINER_OF(conn, struct courier, conn)->is_open = false;
 }
 
-static void courier_drop(struct courier *c)
+void courier_drop(struct courier *c)
 {
     if (c->is_open) {
         conn_close(&c->conn, courier_on_closed);
@@ -279,16 +280,21 @@ static bool courier_is_silent(struct courier *c)
 static enum err courier_introduce(struct courier *c)
 {
     bool has_user = c->cfg.user[0] != '\0';
+    const char *secret = has_user || c->cfg.secret[0] != '\0' ? c->cfg.secret
+                         : courier_meets_node(c)              ? c->cfg.token
+                                                              : NULL;
     char all[INBOX_MAX + 1];
+    unsigned long long luck[2];
     struct buf text;
+    process_random(luck, sizeof(luck));
+    (void)snprintf(c->inbox, sizeof(c->inbox), "_INBOX.%016llx%016llx.", luck[0], luck[1]);
     buf_init(&text, INFO_LINE_MAX);
     json_t *hello =
         json_pack("{sb sb sb sb si ss ss ss ss*}", "verbose", 0, "pedantic", 0, "headers", 1,
                   "no_responders", 1, "protocol", 0, "name", "flotilla", "lang", "c", "version",
                   SERVER_VERSION, "user", has_user ? c->cfg.user : NULL);
-    if (c->cfg.secret[0] != '\0') {
-        (void)json_object_set_new(hello, has_user ? "pass" : "auth_token",
-                                  json_string(c->cfg.secret));
+    if (secret != NULL && secret[0] != '\0') {
+        (void)json_object_set_new(hello, has_user ? "pass" : "auth_token", json_string(secret));
     }
     enum err err = hello == NULL ? ERR_DENIED : json_in_write(hello, &text);
     json_decref(hello);
@@ -359,9 +365,6 @@ struct courier *courier_new(const struct courier_cfg *cfg)
 {
     CHECK(cfg->count > 0 && cfg->patience > 0);
     struct courier *c = mem_alloc(sizeof(*c));
-    unsigned long long luck[2];
-    process_random(luck, sizeof(luck));
-    (void)snprintf(c->inbox, sizeof(c->inbox), "_INBOX.%016llx%016llx.", luck[0], luck[1]);
     c->cfg = *cfg;
     buf_init(&c->out, OUT_MAX);
     buf_init(&c->leaving, OUT_MAX);
@@ -396,6 +399,11 @@ void courier_free(struct courier *c)
 const json_t *courier_info(const struct courier *c)
 {
     return c->info;
+}
+
+bool courier_meets_node(const struct courier *c)
+{
+    return strcmp(client_text(c->info, "go"), "flotilla") == 0;
 }
 
 bool courier_bears(struct courier *c, clk_ns began)

@@ -31,8 +31,9 @@ struct courier_cfg {
     bool secure;                     /* TLS, also with a server that does not demand it */
     char user[COURIER_SECRET_MAX];   /* "": the secret is a token */
     char secret[COURIER_SECRET_MAX]; /* "": nobody */
-    struct tls_trust trust;          /* borrowed for ever */
-    clk_ns patience;                 /* for a connection, and for an answer */
+    const char *token; /* for nobody's login, shown to our own nodes only; borrowed; NULL: none */
+    struct tls_trust trust; /* borrowed for ever */
+    clk_ns patience;        /* for a connection, and for an answer */
 };
 
 /* "[nats://|tls://][USER:PASSWORD@|TOKEN@]HOST[:PORT]", or several with commas, of which the first
@@ -57,6 +58,8 @@ void courier_free(struct courier *courier);
 ERR_CHECKED enum err courier_begin(struct courier *courier, struct err_note *note);
 /* What the server has said of itself; borrowed until the next courier_begin. */
 const json_t *courier_info(const struct courier *courier);
+/* Whether that is one of our nodes, and no nats-server. */
+bool courier_meets_node(const struct courier *courier);
 /* Sends a request ahead: subject, headers and data of the message. Requests are numbered from 0
  * since courier_begin. ERR_TOO_LARGE: the server would not take it. */
 ERR_CHECKED enum err courier_ask(struct courier *courier, const struct natsmsg_op *message,

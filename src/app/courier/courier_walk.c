@@ -2,7 +2,9 @@
  *
  * A window of requests asks for "the first message from this sequence on", for sequences that
  * follow each other. Their answers are all messages up to the highest among them; those behind a
- * gap come several times, so the window is twice of what the last one has brought. */
+ * gap come several times, so the window is twice of what the last one has brought. How large they
+ * are shows only then: a window that brings too much, for us or for the server, is given up, and
+ * the walk goes on with one request. */
 #include "client/client.h"
 #include "courier/courier_priv.h"
 #include "loop/loop.h"
@@ -11,7 +13,8 @@
 
 enum {
     WALK_WINDOW_MAX = 256,
-    WALK_WINDOW_BYTES = 4 * 1024 * 1024 /* far from where a server calls its client slow */
+    WALK_WINDOW_BYTES = 4 * 1024 * 1024, /* far from where a server calls its client slow */
+    WALK_HELD_MAX = 4 * WALK_WINDOW_BYTES
 };
 
 struct walking {
@@ -36,13 +39,19 @@ static enum err walk_fetch(struct walking *self, struct err_note *note)
         err = courier_api_ahead(self->courier, call, body, note);
     }
     bool heard[WALK_WINDOW_MAX] = {false};
+    size_t held = 0;
     for (size_t count = 0; count < self->window && err == ERR_OK;) {
         struct natsmsg_op answer;
         size_t i = 0;
+        if (held > WALK_HELD_MAX) {
+            courier_drop(self->courier);
+            return ERR_CLOSED;
+        }
         err = courier_hear(self->courier, &answer, &i, note);
         if (err == ERR_OK && !heard[i]) {
             heard[i] = true;
             count++;
+            held += answer.data.len;
             self->largest = answer.data.len > self->largest ? answer.data.len : self->largest;
             err = courier_judge(self->courier, &answer, &self->answers[i], note);
             /* A stream that has gone has not ended: nobody may take that for all of it. */
@@ -124,7 +133,9 @@ enum err courier_walk(struct courier *c, const struct courier_walk *walk, struct
         if (err == ERR_OK) {
             err = walk_take(&self, note);
             began = loop_clock();
-        } else if (err == ERR_NO_LEADER && courier_bears(c, began)) {
+        } else if (((err == ERR_CLOSED || err == ERR_TIMEOUT) && asked > 1) ||
+                   (err == ERR_NO_LEADER && courier_bears(c, began))) {
+            self.window = 1;
             err = ERR_OK;
         }
         for (size_t i = 0; i < asked; i++) {
