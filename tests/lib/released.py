@@ -48,7 +48,7 @@ def program():
     subprocess.run(["tar", "x"], cwd=source, input=archive, check=True)
     log = HOME / "build.log"
     with open(log, "w") as out:
-        for command in (["meson", "setup", HOME / "build", source, "-Dtests=disabled", "-Doptimization=1"],
+        for command in (["meson", "setup", HOME / "build", source, "-Dtests=disabled", "-Doptimization=0", "-Ddebug=false"],
                         ["ninja", "-C", HOME / "build", "flotilla"]):
             done = subprocess.run(command, stdout=out, stderr=out, timeout=BUILD_LIMIT_S)
             check(done.returncode == 0, f"the released version does not build: see {log}")

@@ -223,7 +223,7 @@ def ten_thousand_routes_change_under_load():
     stop, slowest, failed = threading.Event(), [], []
 
     def load(node):
-        while not stop.is_set():
+        while not stop.wait(0.005):  # clients that never rest would starve the thread that reads the file
             began = time.monotonic()
             answer = ask("/", "load.example", node)
             slowest.append(time.monotonic() - began)
