@@ -5,6 +5,7 @@ usage: nats_consumers_test.py FLOTILLA
 """
 
 import functools
+import json
 import pathlib
 import sys
 
@@ -21,7 +22,7 @@ CONFIGS = [
     {**PUSH, "max_waiting": 1}, {**PUSH, "ack_policy": "none", "max_ack_pending": 5}, {"ack_policy": "none", "max_ack_pending": 5}, {**PUSH, "idle_heartbeat": 5},
     {"rate_limit_bps": 5}, {"max_waiting": -1}, {"idle_heartbeat": S}, {"flow_control": True}, {"max_batch": -1}, {"max_expires": 5}, {**PUSH, "flow_control": True},
     {"filter_subject": "s.a"}, {"filter_subject": ">"}, {"description": "x" * 5000},
-    {"backoff": [S, 2 * S], "max_deliver": 2}, {"backoff": [S]}, {"backoff": [S, 2 * S], "max_deliver": 3, "ack_wait": 5 * S}, {"backoff": ["1s"]},
+    {"backoff": [S, 2 * S], "max_deliver": 1}, {"backoff": [S, 2 * S], "max_deliver": 3, "ack_wait": 5 * S}, {"backoff": ["1s"]},
     {"sample_freq": "x"}, {"sample_freq": "50%"}, {"num_replicas": 3}, {"num_replicas": -1}, {"max_ack_pending": -1, "max_deliver": -1}, {"max_deliver": "x"},
     {"ack_wait": 1.5}, {"opt_start_seq": -1}, {"deliver_group": "g"}, {"headers_only": 1}, {"unknown": 1}, {"name": "other"}, {"opt_start_time": "noon"},
     {"deliver_policy": "last_per_subject", "filter_subject": "s.*"}, {"deliver_policy": "last", "filter_subject": "s.b"},
@@ -55,6 +56,7 @@ def requests():
     queue = [{"ack_policy": "all"}, {"deliver_policy": "new"}, {"filter_subject": "w.a"}, {}, {"filter_subject": "w.*"}, {"filter_subject": "w.b"}, {"filter_subject": "w.c"}]
     yield from (durable(f"w{i}", config, "W") for i, config in enumerate(queue))
     yield durable("a", {}, "NONE")
+    yield from ((f"STREAM.MSG.DELETE.{stream}", {"seq": 9}) for stream in "SW")
     for body in (b"", b"[", {"stream_name": "W"}, {"stream_name": "S", "config": 1}):
         yield "CONSUMER.CREATE.S", body
     for subject in ("INFO.S.c0", "INFO.S.none", "INFO.NONE.a", "DELETE.S.none", "DELETE.NONE.a", "DELETE.S.c0", "INFO.S.c0", "NAMES.S", "LIST.W"):
@@ -71,7 +73,7 @@ def timeless(answer):
 
 def prepare(link):
     link.api("STREAM.CREATE.S", {"name": "S", "subjects": ["s.>"]})
-    link.api("STREAM.CREATE.W", {"name": "W", "subjects": ["w.>"], "retention": "workqueue", "max_consumers": 2})
+    link.api("STREAM.CREATE.W", {"name": "W", "subjects": ["w.>"], "retention": "workqueue", "max_consumers": 2, "storage": "memory"})
     for subject in ("s.a", "s.b", "s.a"):
         link.request(subject, b"x")
 
@@ -113,6 +115,42 @@ def what_is_newer_is_judged_too(link):
     assert (info["num_pending"], info["config"]["filter_subjects"], info["config"]["metadata"]["b"]) == (1, ["s.b", "s.c"], "1"), info
 
 
+def back_off_needs_no_more_deliveries_than_it_has_steps(link):
+    for most in (-1, 0, 2):
+        assert link.api(*durable("patient", {"backoff": [S, 2 * S], "max_deliver": most})).get("config", {}).get("max_deliver") == (most or -1), most
+
+
+def a_stream_sets_defaults_and_limits_for_its_consumers(link):
+    limits = {"max_ack_pending": 7, "inactive_threshold": 900 * S}
+    assert link.api("STREAM.CREATE.LIM", {"name": "LIM", "consumer_limits": limits}).get("config", {}).get("consumer_limits") == limits
+    assert link.api(*durable("plain", {}, "LIM"))["config"].items() >= limits.items()
+    assert "config" in link.api(*durable("watch", {**PUSH, "ack_policy": "none"}, "LIM"))
+    for key, number in (("max_ack_pending", 10121), ("inactive_threshold", 10153)):
+        assert link.api(*durable("modest", {key: limits[key] - 1}, "LIM"))["config"][key] == limits[key] - 1
+        assert link.api(*durable("greedy", {key: limits[key] + 1}, "LIM"))["error"]["err_code"] == number
+    assert "consumer_limits" not in link.api("STREAM.UPDATE.LIM", {"name": "LIM", "consumer_limits": {}})["config"]
+    assert link.api(*durable("greedy", {}, "LIM"))["config"]["max_ack_pending"] == 1000
+
+
+def a_bucket_may_allow_lifetimes_but_no_message_gets_one(link):
+    """Python's client allows them in every bucket."""
+    made = link.api("STREAM.CREATE.KV_py", {"name": "KV_py", "subjects": ["$KV.py.>"], "allow_msg_ttl": True})
+    assert "config" in made and "allow_msg_ttl" not in made["config"], made
+    assert json.loads(link.request("$KV.py.lock", b"x", {"Nats-TTL": "5s"}).data)["error"]["err_code"] == 10166
+    assert json.loads(link.request("$KV.py.lock", b"x").data)["seq"] == 1
+
+
+def an_update_changes_where_messages_are_republished(link):
+    link.api("STREAM.CREATE.RE", {"name": "RE"})
+    with nats_rig.Link(link.socket.getpeername()[1]) as listener:
+        listener.send("SUB again.> 1\r\n")
+        listener.flush()
+        for to in ("again.a", "again.b"):
+            assert "config" in link.api("STREAM.UPDATE.RE", {"name": "RE", "republish": {"src": "RE", "dest": to}})
+            link.request("RE", b"x")
+            assert listener.hear().subject == to
+
+
 def a_filter_may_wait_for_subjects_that_the_stream_gets_later(link):
     link.api("STREAM.CREATE.L", {"name": "L", "subjects": ["now"]})
     assert link.api(*durable("early", {"filter_subject": "later"}, "L")).get("num_pending") == 0
@@ -134,6 +172,19 @@ def a_push_consumer_stays_with_who_listens(link):
     assert link.api(*durable("bound", {"deliver_subject": "there", "deliver_policy": "new"}))["error"]["err_code"] == 10013
 
 
+def of_subscribers_that_start_at_once_one_gets_a_push_consumer(link):
+    link.send("SUB race.* race\r\n")
+    for subject, body in (durable("raced", {"deliver_subject": f"race.{i}", "deliver_policy": "new"}) for i in range(8)):
+        link.ask(f"$JS.API.{subject}", body)
+    errors = sorted(json.loads(link.next_answer().data).get("error", {}).get("err_code", 0) for _ in range(8))
+    assert errors == [0] + [10013] * 7, errors
+
+
+def the_domain_is_told(link):
+    link.api("STREAM.CREATE.DOM", {"name": "DOM"})
+    assert (link.api("INFO").get("domain"), json.loads(link.request("DOM").data).get("domain")) == ("hub", "hub")
+
+
 def dead_letters_get_their_stream(link):
     assert "error" not in link.api(*durable("careful", {"metadata": {"dead_letter": "true"}}))
     rig.wait_until("S-dead is there", lambda: link.api("STREAM.INFO.S-dead").get("config", {}).get("subjects") == ["$DEAD.S.>"], 30)
@@ -152,11 +203,14 @@ def lists_come_in_pages(link):
 
 
 CASES = [answers_are_those_of_nats_server, what_is_newer_is_judged_too, consumers_without_a_name_get_one_each, a_push_consumer_stays_with_who_listens,
-         a_filter_may_wait_for_subjects_that_the_stream_gets_later, dead_letters_get_their_stream, lists_come_in_pages]
+         a_filter_may_wait_for_subjects_that_the_stream_gets_later, dead_letters_get_their_stream, lists_come_in_pages,
+         back_off_needs_no_more_deliveries_than_it_has_steps, a_stream_sets_defaults_and_limits_for_its_consumers,
+         a_bucket_may_allow_lifetimes_but_no_message_gets_one, an_update_changes_where_messages_are_republished,
+         of_subscribers_that_start_at_once_one_gets_a_push_consumer, the_domain_is_told]
 
 
 def main():
-    with nats_rig.Cluster(sys.argv[1], 1) as cluster:
+    with nats_rig.Cluster(sys.argv[1], 1, nats_domain="hub") as cluster:
         cluster.wait_ready()
         with nats_rig.Link(cluster.nodes[0].nats) as link:
             prepare(link)

@@ -279,7 +279,7 @@ static enum err open_edges(struct parts *parts, struct err_note *note)
 static enum err start_jetstream(struct parts *parts, struct err_note *note)
 {
     (void)note;
-    parts->jetstream = jetstream_start(parts->node);
+    parts->jetstream = jetstream_start(parts->node, parts->plan.nats.domain);
     return ERR_OK;
 }
 

@@ -205,6 +205,7 @@ struct stream_publish {
     uint64_t expected_last;
     uint64_t expected_subject_last;
     enum stream_rollup rollup;
+    bool asks_ttl;      /* no stream can do that: such a one is refused before it is written */
     bool asks_previous; /* `more` of its result: the subject's last sequence before it, u64 */
     /* Not 0: a copy from another server, which keeps this sequence and time. Those before it are
      * left out; one that the stream has passed is a duplicate, and no other. It is stored whether

@@ -169,11 +169,12 @@ enum err stream_judge_erase(struct stream_open *open, uint64_t sequence,
     if (open->config.deny_delete) {
         return stream_refuse(result, 500, STREAM_E_DELETE_FAILED, "message delete not permitted");
     }
-    if (sequence == 0 || sequence < stream->first || sequence > stream->last) {
+    bool is_within = sequence != 0 && sequence >= stream->first && sequence <= stream->last;
+    if (!is_within && !open->config.in_memory) { /* clients know each storage's own error */
         return stream_refuse(result, 500, STREAM_E_DELETE_FAILED,
                              sequence > stream->last ? "stream store EOF" : "no message found");
     }
-    enum err err = stream_peek(open, sequence, ret_item, NULL);
+    enum err err = is_within ? stream_peek(open, sequence, ret_item, NULL) : ERR_NOT_FOUND;
     if (err != ERR_NOT_FOUND) {
         return err;
     }

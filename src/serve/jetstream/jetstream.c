@@ -73,7 +73,7 @@ static void on_each_js_edge(struct jetstream *jetstream, void (*step)(void *self
     }
 }
 
-struct jetstream *jetstream_start(struct node *node)
+struct jetstream *jetstream_start(struct node *node, const char *domain)
 {
     struct jetstream *jetstream = mem_alloc(sizeof(*jetstream));
     int rc = sem_init(&jetstream->done, 0, 0);
@@ -84,6 +84,7 @@ struct jetstream *jetstream_start(struct node *node)
         struct js_edge *edge = &jetstream->edges[i];
         edge->door = jetstream;
         edge->node = node;
+        edge->domain = domain;
         edge->node_edge = node_edge_at(node, i);
         edge->self = (struct lanes_at){node_config(node)->id, i};
     }

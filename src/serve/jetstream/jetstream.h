@@ -17,8 +17,9 @@ struct jetstream;
 struct node;
 struct web;
 
-/* The edges have their brokers. Blocks; not on one of the node's threads. */
-struct jetstream *jetstream_start(struct node *node);
+/* The edges have their brokers. Blocks; not on one of the node's threads. domain: borrowed, or
+ * NULL; shorter than NODE_NAME_MAX. */
+struct jetstream *jetstream_start(struct node *node, const char *domain);
 /* /jsz, on the web's edge; that closes before jetstream_stop. server_id is borrowed. */
 void jetstream_mount(struct jetstream *jetstream, struct web *web, const char *server_id);
 /* After the clients' door has closed. Blocks likewise. */

@@ -130,21 +130,11 @@ void js_on_create(const struct js_request *request)
     }
 }
 
-static bool republishes_alike(const struct js_extra *a, const struct js_extra *b)
-{
-    return bytes_eq(a->republish.from, b->republish.from) &&
-           bytes_eq(a->republish.to, b->republish.to) && a->headers_only == b->headers_only;
-}
-
 static void update_stream(const struct js_request *request, const struct stream_config *config)
 {
     const struct js_stream *old = js_stream_named(request->edge, config->name);
-    const struct js_extra extra = js_extra_of(config);
     if (old == NULL) {
         js_refuse(request, JS_ERR_STREAM_NOT_FOUND, NULL);
-    } else if (!republishes_alike(&old->extra, &extra)) {
-        js_refuse(request, JS_ERR_STREAM_CONFIG,
-                  "stream configuration update can not change RePublish");
     } else if (config->replicas <= old->config.replicas || !refuse_replicas(request, config)) {
         js_hold_command(request, STREAM_CMD_UPDATE,
                         stream_update_encode(config, js_command_begin(request->edge)),

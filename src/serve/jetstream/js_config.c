@@ -6,6 +6,7 @@
 
 enum {
     STREAM_DESCRIPTION_MAX = 4096,
+    EXTRA_NUMBERS = 3, /* behind its blobs */
     EXTRA_HEADERS_ONLY = 1,
     EXTRA_COMPRESSED = 2
 };
@@ -38,11 +39,12 @@ static const struct stream_flag_field {
     {"allow_rollup_hdrs", CONFIG_AT(allow_rollup), true},
 };
 
-/* What other servers can, and this one refuses unless it is left as by default. */
+/* What other servers can, and this one refuses unless it is left as by default. `allow_msg_ttl` is
+ * passed over, since Python's client says it of every bucket; js_publish.c refuses instead. */
 static const char *const STREAM_FIELDS_LACKING[] = {
-    "mirror",          "sources",       "placement",          "template_owner",
-    "consumer_limits", "allow_msg_ttl", "allow_msg_counter",  "subject_delete_marker_ttl",
-    "allow_atomic",    "allow_batched", "allow_msg_schedules"};
+    "mirror",         "sources",           "placement",
+    "template_owner", "allow_msg_counter", "subject_delete_marker_ttl",
+    "allow_atomic",   "allow_batched",     "allow_msg_schedules"};
 
 static const char *const RETENTION_WORDS[] = {"limits", "interest", "workqueue", NULL};
 static const char *const DISCARD_WORDS[] = {"old", "new", NULL};
@@ -183,6 +185,13 @@ static void read_stream_mapping(const json_t *object, struct js_mapping *mapping
     }
 }
 
+static uint64_t read_stream_limit(const json_t *object, const char *key, bool *ok)
+{
+    int64_t limit = 0;
+    js_field_number(object, key, &limit, ok);
+    return limit > 0 ? (uint64_t)limit : 0;
+}
+
 static void read_stream_extra(json_t *root, struct config_draft *draft, bool *ok)
 {
     const json_t *republish = js_field_of_type(root, "republish", JSON_OBJECT, ok);
@@ -193,6 +202,9 @@ static void read_stream_extra(json_t *root, struct config_draft *draft, bool *ok
     js_field_text(root, "description", &draft->extra.description, ok);
     draft->extra.compressed = js_field_word(root, "compression", COMPRESSION_WORDS, ok) == 1;
     draft->metadata = js_field_metadata(root, ok);
+    const json_t *limits = js_field_of_type(root, "consumer_limits", JSON_OBJECT, ok);
+    draft->extra.max_ack_pending = read_stream_limit(limits, "max_ack_pending", ok);
+    draft->extra.inactive_ns = read_stream_limit(limits, "inactive_threshold", ok);
 }
 
 static bool read_stream_fields(struct js_config *read, struct config_draft *draft)
@@ -203,9 +215,8 @@ static bool read_stream_fields(struct js_config *read, struct config_draft *draf
     js_field_text(root, "name", &config->name, &ok);
     read_stream_subjects(read, draft, &ok);
     for (size_t i = 0; i < ROWS_OF(STREAM_LIMIT_FIELDS); i++) {
-        int64_t limit = 0;
-        js_field_number(root, STREAM_LIMIT_FIELDS[i].key, &limit, &ok);
-        put_u64((uint8_t *)config + STREAM_LIMIT_FIELDS[i].offset, limit > 0 ? (uint64_t)limit : 0);
+        put_u64((uint8_t *)config + STREAM_LIMIT_FIELDS[i].offset,
+                read_stream_limit(root, STREAM_LIMIT_FIELDS[i].key, &ok));
     }
     for (size_t i = 0; i < ROWS_OF(STREAM_FLAG_FIELDS); i++) {
         js_field_flag(root, STREAM_FLAG_FIELDS[i].key,
@@ -250,10 +261,6 @@ static const char *fault_of_mappings(const struct stream_config *config,
     }
     if (again->from.len == 0) {
         return NULL;
-    }
-    if (transform->from.len == 0 && again->from.len <= JS_MAPPING_MAX &&
-        !overlaps_stream(config, again->from)) {
-        return "stream configuration for republish source is not valid subset of subjects";
     }
     if (!js_mapping_is_valid(again)) {
         return "stream configuration for republish not valid";
@@ -302,8 +309,11 @@ static bool pack_stream_extra(struct js_config *read, const struct config_draft 
         write_blob(&w, blobs[i]);
     }
     write_u8(&w, flags);
+    write_varint(&w, extra->max_ack_pending);
+    write_varint(&w, extra->inactive_ns);
     buf_done(&metadata);
-    if (flags != 0 || read->extra.len > ROWS_OF(blobs) + 1) {
+    if ((flags | extra->max_ack_pending | extra->inactive_ns) != 0 ||
+        read->extra.len > ROWS_OF(blobs) + EXTRA_NUMBERS) {
         read->config.extra = buf_bytes(&read->extra);
     }
     return fits && w.err == ERR_OK;
@@ -375,6 +385,8 @@ struct js_extra js_extra_of(const struct stream_config *config)
     uint8_t flags = read_u8(&r);
     extra.headers_only = (flags & EXTRA_HEADERS_ONLY) != 0;
     extra.compressed = (flags & EXTRA_COMPRESSED) != 0;
+    extra.max_ack_pending = read_varint(&r);
+    extra.inactive_ns = read_varint(&r);
     return extra;
 }
 
@@ -394,6 +406,19 @@ static void out_stream_mapping(struct json_out *out, const char *key,
     json_out_object_end(out);
 }
 
+static void out_consumer_limits(struct json_out *out, const struct js_extra *extra)
+{
+    json_out_key(out, "consumer_limits");
+    json_out_object(out);
+    if (extra->inactive_ns > 0) {
+        json_out_field_u64(out, "inactive_threshold", extra->inactive_ns);
+    }
+    if (extra->max_ack_pending > 0) {
+        json_out_field_u64(out, "max_ack_pending", extra->max_ack_pending);
+    }
+    json_out_object_end(out);
+}
+
 static void out_stream_extra(struct json_out *out, const struct stream_config *config)
 {
     const struct js_extra extra = js_extra_of(config);
@@ -405,6 +430,9 @@ static void out_stream_extra(struct json_out *out, const struct stream_config *c
     }
     out_stream_mapping(out, "republish", &extra.republish, extra.headers_only);
     out_stream_mapping(out, "subject_transform", &extra.transform, false);
+    if (extra.inactive_ns > 0 || extra.max_ack_pending > 0) {
+        out_consumer_limits(out, &extra);
+    }
     if (extra.metadata.len > 0) {
         json_out_key(out, "metadata");
         json_out_raw(out, extra.metadata);

@@ -3,7 +3,8 @@
  * Place: serve/jetstream. What the state machine goes by it judges itself (core/stream); the rest
  * is judged here, and kept in the configuration's `extra`:
  *
- *   description, metadata, republish from and to, transform from and to: blobs | flags u8
+ *   description, metadata, republish from and to, transform from and to: blobs | flags u8 |
+ *   the consumers' max_ack_pending | their inactive_threshold
  *
  * That is empty when nothing of it is set. Source: the schemas of nats-io/jsm.go; the answers of
  * nats-server 2.9.10. */
@@ -25,6 +26,9 @@ struct js_extra {
     struct js_mapping transform;
     bool headers_only; /* of what is republished */
     bool compressed;   /* as asked for */
+    /* Of its consumers: their defaults, and the most that they may ask for. 0: none. */
+    uint64_t max_ack_pending;
+    uint64_t inactive_ns;
 };
 
 /* Borrows from the configuration. */

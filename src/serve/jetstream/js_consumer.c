@@ -4,6 +4,7 @@
 #include "jetstream/advisory.h"
 #include "jetstream/deliver.h"
 #include "jetstream/js_edge.h"
+#include "jetstream/js_home.h"
 #include "text/text.h"
 
 enum {
@@ -267,6 +268,19 @@ static void on_consumer_put(const struct js_request *request, const struct strea
     }
 }
 
+/* If another request has made it meanwhile, this one is judged anew, as an update. */
+static void on_push_consumer_made(const struct js_request *request,
+                                  const struct stream_result *result)
+{
+    struct consumer_result told;
+    if (result->error == 0 && consumer_result_decode(result->more, &told) == ERR_OK &&
+        told.verdict == CONSUMER_EXISTS && loop_now(request->edge->loop) < request->until) {
+        js_pass_named(request);
+    } else {
+        on_consumer_put(request, result);
+    }
+}
+
 static struct bytes invent_name(const struct js_request *request, char name[GIVEN_NAME_LEN])
 {
     static const char letters[] = "0123456789ABCDEFGHIJKLMNOPQRSTUVWXYZabcdefghijklmnopqrstuvwxyz";
@@ -314,14 +328,23 @@ static enum js_error judge_names(const struct js_request *request, const struct 
 }
 
 /* A second subscriber must not take a push consumer away from the one that listens. */
-static bool is_pushed_elsewhere(const struct js_request *request,
-                                const struct consumer_config *config)
+static void propose_put(const struct js_request *request, const struct consumer_config *config,
+                        enum consumer_put put)
 {
+    struct consumer_op op = {.kind = CONSUMER_OP_PUT, .put = put, .config = config};
     struct consumer old;
-    return config->deliver_subject.len > 0 &&
-           consumer_get(request->txn, request->stream->id, config->name, &old) == ERR_OK &&
-           !bytes_eq(old.config.deliver_subject, config->deliver_subject) &&
-           deliver_view(request->home, &old).is_bound;
+    bool may_take = config->deliver_subject.len > 0 && put != CONSUMER_PUT_CREATE;
+    bool is_there =
+        may_take && consumer_get(request->txn, request->stream->id, config->name, &old) == ERR_OK;
+    if (is_there && !bytes_eq(old.config.deliver_subject, config->deliver_subject) &&
+        deliver_view(request->home, &old).is_bound) {
+        js_refuse(request, JS_ERR_CONSUMER_IN_USE, NULL);
+    } else if (may_take && !is_there && put == CONSUMER_PUT_ANY) {
+        op.put = CONSUMER_PUT_CREATE;
+        propose_for(request, &op, on_push_consumer_made);
+    } else {
+        propose_for(request, &op, on_consumer_put);
+    }
 }
 
 static void put_draft(const struct js_request *request, struct js_draft *draft,
@@ -340,15 +363,10 @@ static void put_draft(const struct js_request *request, struct js_draft *draft,
         named.consumer_name = config->is_named ? config->name : invent_name(request, given);
     }
     config->name = named.consumer_name;
-    if (put != CONSUMER_PUT_CREATE && is_pushed_elsewhere(request, config)) {
-        js_refuse(request, JS_ERR_CONSUMER_IN_USE, NULL);
-        return;
-    }
     if (config->dead == CONSUMER_DEAD_STREAM) {
         (void)deliver_dead_stream(request->edge, request->stream_name, request->stream->group);
     }
-    const struct consumer_op op = {.kind = CONSUMER_OP_PUT, .put = put, .config = config};
-    propose_for(&named, &op, on_consumer_put);
+    propose_put(&named, config, put);
 }
 
 static void create_from_json(const struct js_request *request, bool must_be_durable)

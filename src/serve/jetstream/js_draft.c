@@ -5,6 +5,7 @@
 #include "subject/subject.h"
 #include "text/text.h"
 
+#include <inttypes.h>
 #include <stddef.h>
 
 #define ACK_WAIT_NS       CLK_S(30)
@@ -355,7 +356,7 @@ static enum js_error judge_draft(const struct js_request *request,
     if (config->replicas > stream->replicas) {
         return request->edge->directory.members > 1 ? JS_ERR_REPLICAS_EXCEED : JS_ERR_NOT_CLUSTERED;
     }
-    if (config->backoff_count > 0 && (int64_t)config->max_deliver <= config->backoff_count) {
+    if ((int64_t)config->max_deliver > 0 && config->max_deliver < config->backoff_count) {
         return JS_ERR_BACKOFF_TOO_LONG;
     }
     if (config->description.len > CONSUMER_DESCRIPTION_MAX) {
@@ -405,11 +406,32 @@ static bool read_sample(const struct js_request *request, struct consumer_config
     return false;
 }
 
-static void fill_in_defaults(struct consumer_config *config)
+static bool keeps_stream_limits(const struct js_request *request,
+                                const struct consumer_config *config)
+{
+    const struct js_extra *most = &request->stream->extra;
+    if (most->max_ack_pending > 0 && config->max_ack_pending > most->max_ack_pending) {
+        js_refuse(request, JS_ERR_PENDING_EXCEEDS,
+                  "consumer max ack pending exceeds system limit of %" PRIu64,
+                  most->max_ack_pending);
+        return false;
+    }
+    if (most->inactive_ns > 0 && config->inactive_ns > most->inactive_ns) {
+        char limit[TEXT_DURATION_MAX];
+        text_duration(most->inactive_ns / CLK_MS(1), limit);
+        js_refuse(request, JS_ERR_INACTIVE_EXCEEDS,
+                  "consumer inactive threshold exceeds system limit of %s", limit);
+        return false;
+    }
+    return true;
+}
+
+static void fill_in_defaults(struct consumer_config *config, const struct js_extra *stream)
 {
     bool has_acks = config->acks != CONSUMER_ACKS_NONE;
     if (has_acks && config->max_ack_pending == 0) {
-        config->max_ack_pending = MAX_ACK_PENDING;
+        config->max_ack_pending =
+            stream->max_ack_pending > 0 ? stream->max_ack_pending : MAX_ACK_PENDING;
     }
     uint64_t *const limits[] = {&config->max_deliver,   &config->max_ack_pending,
                                 &config->ack_wait_ns,   &config->inactive_ns,
@@ -425,6 +447,9 @@ static void fill_in_defaults(struct consumer_config *config)
     }
     if (config->deliver_subject.len == 0 && config->max_waiting == 0) {
         config->max_waiting = MAX_WAITING;
+    }
+    if (config->inactive_ns == 0) {
+        config->inactive_ns = stream->inactive_ns;
     }
     if (!config->is_durable && config->inactive_ns == 0) {
         config->inactive_ns = EPHEMERAL_IDLE_NS;
@@ -459,8 +484,8 @@ bool js_draft_read(struct js_draft *draft, const struct js_request *request, jso
         !read_draft_metadata(request, draft, metadata)) {
         return false;
     }
-    fill_in_defaults(&draft->config);
-    return true;
+    fill_in_defaults(&draft->config, &request->stream->extra);
+    return keeps_stream_limits(request, &draft->config);
 }
 
 void js_draft_done(struct js_draft *draft)

@@ -117,6 +117,7 @@ struct js_edge {
     struct hash_seed seed;
     struct js_counts counts;
     struct deliver *deliver;
+    const char *domain; /* NULL: none */
     bool closing;
 
     /* Private. */

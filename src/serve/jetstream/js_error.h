@@ -73,6 +73,7 @@
     X(MAX_EXPIRES_SMALL,    10115, 400, "consumer max request expires needs to be >= 1ms")         \
     X(BACKOFF_TOO_LONG,     10116, 400,                                                            \
       "max deliver is required to be > length of backoff values")                                  \
+    X(PENDING_EXCEEDS,      10121, 400, "consumer max ack pending exceeds system limit")           \
     X(REPLICAS_EXCEED,      10126, 400, "consumer config replica count exceeds parent stream")     \
     X(CONSUMER_HAS_PATH,    10127, 400, "Consumer name can not contain path separators")           \
     X(NAME_HAS_PATH,        10128, 400, "Stream name can not contain path separators")             \
@@ -89,7 +90,9 @@
     X(FILTERS_OVERLAP,      10138, 400, "consumer subject filters cannot overlap")                 \
     X(FILTER_EMPTY,         10139, 400, "consumer filter in FilterSubjects cannot be empty")       \
     X(CONSUMER_EXISTS,      10148, 400, "consumer already exists")                                 \
-    X(CONSUMER_MISSING,     10149, 400, "consumer does not exist")
+    X(CONSUMER_MISSING,     10149, 400, "consumer does not exist")                                 \
+    X(INACTIVE_EXCEEDS,     10153, 400, "consumer inactive threshold exceeds system limit")        \
+    X(NO_MESSAGE_TTL,       10166, 400, "per-message TTL is disabled")
 
 /* clang-format on */
 

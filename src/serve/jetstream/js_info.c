@@ -349,6 +349,8 @@ static void answer_account(struct js_survey *survey)
     const struct js_totals totals = js_survey_totals(survey);
     json_out_field_u64(out, "memory", totals.memory);
     json_out_field_u64(out, "storage", totals.storage);
+    json_out_field_u64(out, "reserved_memory", 0);
+    json_out_field_u64(out, "reserved_storage", 0);
     json_out_field_u64(out, "streams", survey->count);
     json_out_field_u64(out, "consumers", totals.consumers);
     json_out_key(out, "limits");
@@ -359,6 +361,9 @@ static void answer_account(struct js_survey *survey)
     }
     json_out_field_bool(out, "max_bytes_required", false);
     json_out_object_end(out);
+    if (survey->edge->domain != NULL) {
+        json_out_field_str(out, "domain", survey->edge->domain);
+    }
     js_out_api(out, survey->edge);
     end_stream_page(page);
 }

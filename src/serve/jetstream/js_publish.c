@@ -6,7 +6,7 @@
 #include "text/text.h"
 
 enum {
-    PUBACK_MAX = 2 * STREAM_NAME_MAX + 6 * STREAM_MSG_ID_MAX + 256
+    PUBACK_MAX = 2 * STREAM_NAME_MAX + 6 * (STREAM_MSG_ID_MAX + NODE_NAME_MAX) + 256
 };
 
 /* What is kept of a message until its outcome. Its parts follow in this order; the last four only
@@ -59,7 +59,7 @@ static void acknowledge_publish(struct js_edge *edge, struct bytes name, struct 
     if (reply.len == 0) {
         return;
     }
-    if (is_done && !result->flag && !needs_escapes(name)) {
+    if (is_done && !result->flag && edge->domain == NULL && !needs_escapes(name)) {
         acknowledge_stored(edge, name, reply, result->value);
         return;
     }
@@ -74,6 +74,9 @@ static void acknowledge_publish(struct js_edge *edge, struct bytes name, struct 
         js_out_refusal(&out, result);
     }
     json_out_field_bytes(&out, "stream", name);
+    if (edge->domain != NULL) {
+        json_out_field_str(&out, "domain", edge->domain);
+    }
     json_out_field_u64(&out, "seq", is_done ? result->value : 0);
     if (is_done && result->flag) {
         json_out_field_bool(&out, "duplicate", true);
@@ -176,6 +179,10 @@ void js_publish_to(const struct js_stream *stream, const struct stream_publish *
                    struct bytes reply)
 {
     struct js_edge *edge = stream->place->edge;
+    if (publish->asks_ttl) {
+        acknowledge_publish(edge, stream->name, reply, NULL, JS_ERR_NO_MESSAGE_TTL);
+        return;
+    }
     const struct stream_message *message = &publish->message;
     uint8_t mapped[JS_MAPPING_MAX];
     struct bytes again = {NULL, 0};
