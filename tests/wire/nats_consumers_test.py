@@ -140,6 +140,13 @@ def a_bucket_may_allow_lifetimes_but_no_message_gets_one(link):
     assert json.loads(link.request("$KV.py.lock", b"x").data)["seq"] == 1
 
 
+def an_expectation_of_another_subject_is_not_taken_for_its_own(link):
+    link.api("STREAM.CREATE.EXP", {"name": "EXP", "subjects": ["exp.*"]})
+    link.request("exp.a")
+    headers = {"Nats-Expected-Last-Subject-Sequence": 0, "Nats-Expected-Last-Subject-Sequence-Subject": "exp.a"}
+    assert json.loads(link.request("exp.b", b"", headers).data).get("error", {}).get("err_code") == 10003
+
+
 def an_update_changes_where_messages_are_republished(link):
     link.api("STREAM.CREATE.RE", {"name": "RE"})
     with nats_rig.Link(link.socket.getpeername()[1]) as listener:
@@ -206,7 +213,7 @@ CASES = [answers_are_those_of_nats_server, what_is_newer_is_judged_too, consumer
          a_filter_may_wait_for_subjects_that_the_stream_gets_later, dead_letters_get_their_stream, lists_come_in_pages,
          back_off_needs_no_more_deliveries_than_it_has_steps, a_stream_sets_defaults_and_limits_for_its_consumers,
          a_bucket_may_allow_lifetimes_but_no_message_gets_one, an_update_changes_where_messages_are_republished,
-         of_subscribers_that_start_at_once_one_gets_a_push_consumer, the_domain_is_told]
+         of_subscribers_that_start_at_once_one_gets_a_push_consumer, the_domain_is_told, an_expectation_of_another_subject_is_not_taken_for_its_own]
 
 
 def main():

@@ -205,8 +205,10 @@ struct stream_publish {
     uint64_t expected_last;
     uint64_t expected_subject_last;
     enum stream_rollup rollup;
-    bool asks_ttl;      /* no stream can do that: such a one is refused before it is written */
-    bool asks_previous; /* `more` of its result: the subject's last sequence before it, u64 */
+    /* What no stream can do: such a one is refused before it is written. */
+    bool asks_ttl;
+    bool expects_of_other; /* expected_subject_last is meant of a subject that it names */
+    bool asks_previous;    /* `more` of its result: the subject's last sequence before it, u64 */
     /* Not 0: a copy from another server, which keeps this sequence and time. Those before it are
      * left out; one that the stream has passed is a duplicate, and no other. It is stored whether
      * or not a consumer wants it; of the expectations only the last sequence counts. A stream that

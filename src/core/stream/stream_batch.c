@@ -159,6 +159,8 @@ void stream_publish_header(struct stream_publish *publish, struct bytes name, st
         publish->rollup = bytes_eq_nocase(value, BYTES_LITERAL("sub"))   ? STREAM_ROLLUP_SUBJECT
                           : bytes_eq_nocase(value, BYTES_LITERAL("all")) ? STREAM_ROLLUP_ALL
                                                                          : STREAM_ROLLUP_INVALID;
+    } else if (bytes_eq_str(name, "Nats-Expected-Last-Subject-Sequence-Subject")) {
+        publish->expects_of_other = true;
     } else if (bytes_eq_str(name, "Nats-TTL")) {
         publish->asks_ttl = true;
     }

@@ -179,8 +179,9 @@ void js_publish_to(const struct js_stream *stream, const struct stream_publish *
                    struct bytes reply)
 {
     struct js_edge *edge = stream->place->edge;
-    if (publish->asks_ttl) {
-        acknowledge_publish(edge, stream->name, reply, NULL, JS_ERR_NO_MESSAGE_TTL);
+    if (publish->asks_ttl || (publish->expects_of_other && publish->copy_sequence == 0)) {
+        acknowledge_publish(edge, stream->name, reply, NULL,
+                            publish->asks_ttl ? JS_ERR_NO_MESSAGE_TTL : JS_ERR_BAD_REQUEST);
         return;
     }
     const struct stream_message *message = &publish->message;
