@@ -3,6 +3,7 @@
 import collections
 import json
 import pathlib
+import re
 import shutil
 import socket
 import sys
@@ -156,6 +157,13 @@ class RealNode(rig.Node):
     def arguments(self):
         cluster = ["--cluster_name=real", f"--cluster=nats://{self.host}:{self.peer}", f"--routes={self.peers}"] if self.peers else []
         return [SERVER, "-js", f"-sd={self.directory}", f"-a={self.host}", f"-p={self.nats}", f"-n=n{self.number}", *cluster]
+
+    def rests(self):
+        """There was a moment in which all its threads slept: it has done what it does after an answer, but for timers."""
+        def look():
+            return [re.findall(r"(?:State|switches):\s+(\w+)", path.read_text()) for path in pathlib.Path(f"/proc/{self.process.pid}/task").glob("*/status")]
+        before = look()
+        return all(state == "S" for state, *_ in before) and look() == before
 
 
 class Real:

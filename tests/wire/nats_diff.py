@@ -7,9 +7,9 @@ usage: nats_diff.py FLOTILLA [--kinds core,streams,consumers] [--stories N] [--l
   --itself  a second nats-server instead of Flotilla
 
 Our clients are on different nodes and edges, and must see what those of one real server see. Times are compared as being now, never or
-odd. Where we answer otherwise on purpose, nats_differences.txt says why. A difference counts when it shows three times, because the real
-server does some of its work after it has answered; it is printed with the shortest story that shows it, and one that shows less often as a
-comment. Output is TAP.
+odd. Where we answer otherwise on purpose, nats_differences.txt says why. The real server does some of its work after it has
+answered, so each step waits until it rests. A difference counts when it shows three times, since an election among our nodes may make one;
+it is printed with the shortest story that shows it, and one that shows less often as a comment. Output is TAP.
 """
 
 import argparse
@@ -17,6 +17,7 @@ import base64
 import datetime
 import itertools
 import json
+import math
 import pathlib
 import re
 import sys
@@ -72,8 +73,9 @@ def plain_message(msg):
 class Side:
     """One or more servers with the clients of one story. A step returns what was heard, in words that are the same for all servers."""
 
-    def __init__(self, ports, name):
-        self.ports, self.name = itertools.cycle(ports), name
+    def __init__(self, nodes, name):
+        self.ports, self.name = itertools.cycle(node.nats for node in nodes), name
+        self.lagging = [node for node in nodes if isinstance(node, nats_rig.RealNode)]
         self.links, self.sids = [None] * nats_story.CLIENTS, [{} for _ in range(nats_story.CLIENTS)]
         self.queues, self.unanswered = {}, {}
         for who in range(nats_story.CLIENTS):
@@ -93,9 +95,11 @@ class Side:
     def step(self, step):
         verb, *rest = json.loads(json.dumps(step).replace("@", self.name))
         try:
-            return json.loads(json.dumps(getattr(self, verb)(*rest)).replace(self.name, "@"))
+            heard = getattr(self, verb)(*rest)
         except TimeoutError:
             return "silence"
+        rig.wait_until("nats-server rests", lambda: all(node.rests() for node in self.lagging), pause_s=0.001)
+        return json.loads(json.dumps(heard).replace(self.name, "@"))
 
     def heard(self, who):
         """By client and subscription, or by queue group. The one who has acted is asked first, and again."""
@@ -274,6 +278,8 @@ class Facts:
             pending = min((int(one["reply"]["pending"]) for one in ours if dig(one, "reply", "pending")), default=None)
         if pending is not None and name in self.consumers and pending == self.real.count_pending(name):
             self.now.add("recounted")
+        if self.real.state(0).get("messages", 0) > self.ours.state(0).get("messages", math.inf):
+            self.now.add("holds_more")
         for one in self.consumers.values():
             if "acks_all" in one.facts and any(seq > one.acked[0] and not self.real.find(seq=seq) for seq in one.got):
                 one.facts.add("pending_removed")
@@ -291,7 +297,7 @@ class Facts:
     def of(self, step):
         """Those of the stream, and of the consumer that the step names, or else of all."""
         named = self.consumers.get(str(step[2]).split(".")[-1])
-        return self.stream.union(self.now, *(one.facts for one in ([named] if named else self.consumers.values())))
+        return self.stream.union(self.now, () if self.config else {"no_stream"}, *(one.facts for one in ([named] if named else self.consumers.values())))
 
 
 def differences(real, ours, path=""):
@@ -325,7 +331,7 @@ class Teller:
     def play(self, story):
         """None, or the number of the first step that differs, and how."""
         self.played += 1
-        sides = [Side(ports, f"story{self.played:05}") for ports in self.servers]
+        sides = [Side(nodes, f"story{self.played:05}") for nodes in self.servers]
         facts = Facts(*sides)
         try:
             for number, step in enumerate(story):
@@ -342,6 +348,8 @@ class Teller:
                 if lines:
                     return number, lines
             return None
+        except TimeoutError:
+            return number, [f"{step[0]} {step[2]}: silence at a further question"]
         finally:
             for side in sides:
                 side.close(streams=story[0][0] == "request")
@@ -398,7 +406,7 @@ def main():
     with nats_rig.Real() as real, nats_rig.Real() if args.itself else nats_rig.Cluster(args.program, 3) as other:
         for servers in (real, other):
             servers.wait_ready(streams=args.kinds != ["core"])
-        teller = Teller(*([node.nats for node in servers.nodes] for servers in (real, other)))
+        teller = Teller(real.nodes, other.nodes)
         status = rig.run_cases([case_of(kind, teller, args) for kind in args.kinds])
         for node in other.nodes:
             rig.check(node.runs(), f"node {node.number} has ended:\n{node.log()[-4000:]}")
