@@ -6,6 +6,7 @@ fuzz_targets = [
   ['grpc', [proto_dep], 'grpc'],
   ['jute', [proto_dep], 'jute'],
   ['natsmsg', [proto_dep], 'natsmsg'],
+  ['websocket', [proto_dep], 'websocket'],
   ['proxy', [io_dep], 'proxy'],
   ['command', [core_dep], 'command'],
   ['soft', [core_dep], 'soft'],
@@ -41,7 +42,7 @@ if import('fs').is_file(llhttp_sources / 'llhttp.c')
 endif
 
 # How long new inputs are tried, where that is not 6 s.
-fuzz_seconds = {'archive': 2, 'consul_state': 3, 'natsmsg': 2, 'nats_conf': 2}
+fuzz_seconds = {'archive': 2, 'consul_state': 3, 'natsmsg': 2, 'websocket': 1, 'nats_conf': 2}
 
 foreach target : fuzz_targets
   name = target[0]

@@ -142,6 +142,8 @@ test('wire_nats_deliver', python, args: [files('nats_deliver_test.py'), flotilla
   protocol: 'tap', timeout: 300)
 test('wire_nats_guards', python, args: [files('nats_guards_test.py'), flotilla_exe], env: wire_env, suite: 'wire',
   protocol: 'tap', timeout: 300)
+test('wire_nats_websocket', python, args: [files('nats_websocket_test.py'), flotilla_exe], env: wire_env, suite: 'wire',
+  protocol: 'tap', timeout: 300)
 test('wire_nats_server', python, args: [files('nats_server_test.py'), flotilla_exe], env: wire_env, suite: 'wire',
   protocol: 'tap', timeout: 300)
 test('wire_nats_consumers', python, args: [files('nats_consumers_test.py'), flotilla_exe], env: wire_env, suite: 'wire',

@@ -99,7 +99,7 @@ def files_are_judged_with_their_lines():
 
 def flags_count_more_than_the_file_and_nothing_stays_without_a_store():
     with workplace() as folder:
-        (folder / "a.conf").write_text("port: 1\nmax_payload: 64k\nserver_name: file\nwebsocket { port: 1 }\nhttp: 127.0.0.1:-1")
+        (folder / "a.conf").write_text("port: 1\nmax_payload: 64k\nserver_name: file\nmqtt { port: 1 }\nhttp: 127.0.0.1:-1")
         with Server(folder, "one", "-c", folder / "a.conf", "-n=flag", "--auth", "word", "-P", folder / "pid", "--ports_file_dir", folder) as server:
             server.wait_ready()
             ports = json.loads((folder / f"nats-server_{server.process.pid}.ports").read_text())
@@ -107,7 +107,7 @@ def flags_count_more_than_the_file_and_nothing_stays_without_a_store():
             same(rig.ask(int(ports["monitoring"][0].split(":")[2]), "GET", "/varz").json()["max_payload"], 64000)
             with Link(server.nats, auth_token="word") as good, Link(server.nats, auth_token="wor") as bad:
                 same((good.info["server_name"], good.flush(), bad.flush()), ("flag", [], REFUSED))
-            check("settings_passed_over names=websocket" in server.log(), server.log())
+            check("settings_passed_over names=mqtt" in server.log(), server.log())
             same(run("--signal", f"ldm={folder / 'pid'}"), (0, ""))
             same(server.wait_end(), 0)
         same(sorted(os.listdir(folder)), ["a.conf", "nats-server", "one.log"])

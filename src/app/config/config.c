@@ -120,6 +120,12 @@ static const struct flag FLAGS[] = {
      " 127.0.0.1:8222; none when --nats is given)", offsetof(struct config, nats.monitor)},
     {"nats-monitor-tls", FLAG_SWITCH, NULL, "that port speaks TLS",
      offsetof(struct config, nats.monitor_tls)},
+    {"nats-websocket", FLAG_TEXT, "HOST:PORT", "for NATS's clients in browsers (default: none)",
+     offsetof(struct config, nats.websocket)},
+    {"nats-websocket-tls", FLAG_SWITCH, NULL, "that port speaks TLS",
+     offsetof(struct config, nats.websocket_tls)},
+    {"nats-websocket-origins", FLAG_TEXT, "URL,...", "whose pages may connect there; same: those of"
+     " its own address; *: all (default: those of localhost)", offsetof(struct config, nats.origins)},
     {"nats-advertise", FLAG_TEXT, "HOST:PORT", "where the clients of all nodes are told to find this"
      " one, or off (default: where it listens)", offsetof(struct config, nats.advertise)},
     {"nats-tls", FLAG_TEXT, "MODE", "off; on: NATS's clients begin TLS after INFO; optional: they may;"
@@ -603,6 +609,7 @@ static enum err plan_apart(struct server_plan *plan, struct net_addr *peer, stru
         {"eureka-tls", &plan->eureka_tls, false},
         {"eureka", &plan->eureka, plan->unnamed.eureka},
         {"dns", &plan->dns.addr, plan->unnamed.dns},
+        {"nats-websocket", &plan->nats.websocket, false},
         {"nats", &plan->nats.addr, plan->unnamed.nats},
         {"nats-monitor", &plan->nats.monitor, plan->unnamed.nats_monitor},
     };

@@ -42,6 +42,9 @@ struct config_nats {
     const char *tls;
     const char *domain; /* NULL: none */
     bool monitor_tls;
+    const char *websocket; /* NULL or "off": none */
+    bool websocket_tls;
+    const char *origins;
     struct nats_limits limits;
 };
 

@@ -73,6 +73,36 @@ static enum err plan_nats_tls(const struct config *config, struct nats_cfg *cfg,
     return ERR_OK;
 }
 
+static enum err plan_nats_websocket(const struct config *config, struct nats_cfg *cfg,
+                                    struct err_note *note)
+{
+    const struct config_nats *given = &config->nats;
+    struct bytes origins = bytes_of_str(given->origins != NULL ? given->origins : "*");
+    for (struct bytes item; text_next_item(&origins, &item);) {
+        if (!bytes_eq_str(item, "*") && !bytes_eq_str(item, "same") &&
+            bytes_find(item, '/') == item.len) {
+            return err_note_set(note, ERR_BAD_INPUT,
+                                "--nats-websocket-origins: \"%.*s\" is not same, * or like "
+                                "https://shop.example",
+                                BYTES_PRINT(item));
+        }
+    }
+    if (given->websocket_tls && (config->tls_certificate == NULL || config->tls_key == NULL)) {
+        return err_note_set(note, ERR_BAD_INPUT,
+                            "--nats-websocket-tls needs --tls-certificate and --tls-key");
+    }
+    if (cfg->verifies && !given->websocket_tls) {
+        return err_note_set(note, ERR_BAD_INPUT,
+                            "--nats-websocket without --nats-websocket-tls would let clients in "
+                            "without the certificate that --tls-clients asks for");
+    }
+    cfg->websocket_tls = given->websocket_tls;
+    cfg->origins = given->origins;
+    return cfg->verifies
+               ? config_plan_address("nats-websocket", given->websocket, &cfg->websocket, note)
+               : config_plan_api(config, "nats-websocket", given->websocket, &cfg->websocket, note);
+}
+
 enum err config_plan_nats(const struct config *config, struct server_plan *plan,
                           struct err_note *note)
 {
@@ -81,9 +111,11 @@ enum err config_plan_nats(const struct config *config, struct server_plan *plan,
     const char *text = given->addr != NULL ? given->addr : NATS_DEFAULT;
     const char *monitor = given->monitor != NULL ? given->monitor : MONITOR_DEFAULT;
     bool has_monitor = !text_is_off(bytes_of_str(monitor));
+    bool has_websocket = given->websocket != NULL && !text_is_off(bytes_of_str(given->websocket));
     if (text_is_off(bytes_of_str(text))) {
-        return given->monitor != NULL && has_monitor
-                   ? err_note_set(note, ERR_BAD_INPUT, "--nats-monitor needs --nats too")
+        return (given->monitor != NULL && has_monitor) || has_websocket
+                   ? err_note_set(note, ERR_BAD_INPUT, "--nats-%s needs --nats too",
+                                  has_websocket ? "websocket" : "monitor")
                    : ERR_OK;
     }
     if (given->domain != NULL &&
@@ -106,8 +138,11 @@ enum err config_plan_nats(const struct config *config, struct server_plan *plan,
     if (err == ERR_OK && has_monitor && (given->monitor != NULL || given->addr == NULL)) {
         err = config_plan_api(config, "nats-monitor", monitor, &cfg->monitor, note);
     }
+    if (err == ERR_OK && has_websocket) {
+        err = plan_nats_websocket(config, cfg, note);
+    }
     plan->unnamed.nats_monitor = given->monitor == NULL;
-    plan->unnamed.nats = given->addr == NULL && given->advertise == NULL &&
+    plan->unnamed.nats = given->addr == NULL && given->advertise == NULL && !has_websocket &&
                          cfg->tls == NATS_TLS_OFF && (given->monitor == NULL || !has_monitor);
     return err;
 }

@@ -46,6 +46,11 @@ struct nats_conf {
     bool allows_plain;
     const char *authorities;
 
+    const char *websocket_host;
+    const char *websocket_port;
+    bool websocket_is_plain;
+    bool is_same_origin;
+
     const char *cluster_name;
     const char *cluster_host;
     const char *cluster_port;

@@ -19,6 +19,7 @@ enum way {
 };
 
 #define AT(field) offsetof(struct nats_conf, field)
+#define ORIGINS   "allowed_origins|allowed_origin|allow_origins|allow_origin|origins|origin"
 
 static const struct key {
     const char *section;
@@ -48,7 +49,7 @@ static const struct key {
     {"", "ports_file_dir",                     AS_TEXT,   AT(ports_dir)},
     {"", "store_dir|storedir",                 AS_TEXT,   AT(store_dir)},
     {"", "allow_non_tls",                      AS_SWITCH, AT(allows_plain)},
-    {"", "jetstream|tls|cluster|flotilla",     AS_SECTION, 0},
+    {"", "jetstream|tls|cluster|flotilla|websocket|ws", AS_SECTION, 0},
     {"", "authorization|accounts|no_auth_user|system_account|system", AS_USERS, 0},
     {"", "trace|trace_verbose|trace_headers|logtime|logtime_utc|syslog|remote_syslog|"
          "logfile_size_limit|log_size_limit|logfile_max_num|log_max_num|max_traced_msg_len|prof_port|"
@@ -56,7 +57,7 @@ static const struct key {
          "no_sublist_cache|connect_error_reports|reconnect_error_reports|no_system_account|"
          "no_system|no_sys_acc|no_header_support|max_closed_clients|max_subscription_tokens|"
          "max_sub_tokens|no_fast_producer_stall|http_base_path|default_js_domain|ocsp|ocsp_cache|"
-         "websocket|ws|mqtt|leafnodes|leaf|gateway", AS_PASSED, 0},
+         "mqtt|leafnodes|leaf|gateway", AS_PASSED, 0},
     {"", "operator|operators|roots|root|root_operators|root_operator|resolver|account_resolver|"
          "accounts_resolver|resolver_tls|resolver_preload|resolver_pinned_accounts|trusted|"
          "trusted_keys|mappings|maps|proxies", AS_REFUSED, 0},
@@ -79,6 +80,14 @@ static const struct key {
     {"tls", "timeout|cipher_suites|curve_preferences|min_version|insecure|connection_rate_limit",
      AS_PASSED, 0},
     {"tls", "pinned_certs|ocsp_peer|cert_store|certs|certificates", AS_REFUSED, 0},
+
+    {"websocket", "listen|port",               AS_PLACE,  AT(websocket_host)},
+    {"websocket", "host|net",                  AS_TEXT,   AT(websocket_host)},
+    {"websocket", "no_tls",                    AS_SWITCH, AT(websocket_is_plain)},
+    {"websocket", "same_origin",               AS_SWITCH, AT(is_same_origin)},
+    {"websocket", "tls|" ORIGINS,              AS_SECTION, 0},
+    {"websocket", "advertise|compress|compression|handshake_timeout|headers|ping_interval",
+     AS_PASSED, 0},
 
     {"cluster", "name",                        AS_TEXT,   AT(cluster_name)},
     {"cluster", "listen|port",                 AS_PLACE,  AT(cluster_host)},
@@ -200,15 +209,22 @@ static enum err refuse_unknown_key(const char *section, const struct conf_value 
     return conf_refuse(value, note, "unknown setting");
 }
 
+/* NULL: there is no such setting. */
+static const struct key *find_key(const char *section, const struct conf_value *value)
+{
+    for (const struct key *key = KEYS; key < KEYS + KEY_COUNT; key++) {
+        if (strcmp(key->section, section) == 0 && conf_is_called(value, key->names)) {
+            return key;
+        }
+    }
+    return NULL;
+}
+
 static enum err take_key(struct nats_conf *conf, const char *section,
                          const struct conf_value *value, struct err_note *note)
 {
-    const struct key *key = KEYS;
-    while (key < KEYS + KEY_COUNT &&
-           (strcmp(key->section, section) != 0 || !conf_is_called(value, key->names))) {
-        key++;
-    }
-    if (key == KEYS + KEY_COUNT) {
+    const struct key *key = find_key(section, value);
+    if (key == NULL) {
         return value->is_variable ? ERR_OK : refuse_unknown_key(section, value, note);
     }
     void *field = (char *)conf + key->offset;
@@ -289,6 +305,72 @@ static enum err take_section(struct nats_conf *conf, const char *name, struct er
     return err;
 }
 
+/* Whether the node's one certificate can be the one that a port's `tls` means, and takes it. */
+static bool share_certificate(struct nats_conf *conf, const struct conf_value *tls)
+{
+    struct config *config = &conf->config;
+    const struct conf_value *certificate = conf_find(tls, "cert_file");
+    const struct conf_value *key = conf_find(tls, "key_file");
+    if (certificate == NULL || key == NULL ||
+        conf_find(tls, "verify|verify_and_map|pinned_certs") != NULL) {
+        return false;
+    }
+    if (config->tls_certificate != NULL) {
+        return strcmp(config->tls_certificate, certificate->text) == 0;
+    }
+    config->tls_certificate = certificate->text;
+    config->tls_key = key->text;
+    return true;
+}
+
+static const char *list_origins(struct nats_conf *conf, const struct conf_value *origins)
+{
+    struct buf list;
+    buf_init(&list, SIZE_MAX); /* the file's size bounds it */
+    struct writer w = writer_of(&list);
+    write_raw(&w, bytes_of_str(origins->text));
+    for (const struct conf_value *each = origins->first; each != NULL; each = each->next) {
+        write_raw(&w, bytes_of_str(list.len > 0 ? "," : ""));
+        write_raw(&w, bytes_of_str(each->text));
+    }
+    const char *kept = conf_keep(conf, buf_bytes(&list));
+    buf_done(&list);
+    return kept;
+}
+
+/* A port that would let others in than the file means, by users or a certificate of its own, is
+ * left out as a whole. */
+static enum err take_websocket(struct nats_conf *conf, struct err_note *note)
+{
+    const struct conf_value *section = conf_find(conf->root, "websocket|ws");
+    if (section == NULL || section->kind != CONF_MAP) {
+        return section == NULL ? ERR_OK : conf_expect(section, CONF_MAP, note);
+    }
+    const struct conf_value *tls = conf_find(section, "tls");
+    const struct conf_value *origins = conf_find(section, ORIGINS);
+    bool is_known = true;
+    enum err err = ERR_OK;
+    for (const struct conf_value *each = section->first; each != NULL && err == ERR_OK;
+         each = each->next) {
+        is_known = is_known && find_key("websocket", each) != NULL;
+        err = is_known ? take_key(conf, "websocket", each, note) : ERR_OK;
+    }
+    origins =
+        origins != NULL && (origins->first != NULL || origins->text[0] != '\0') ? origins : NULL;
+    if (!is_known || conf->websocket_port == NULL || (origins != NULL && conf->is_same_origin) ||
+        !(tls != NULL ? share_certificate(conf, tls)
+                      : conf->websocket_is_plain && !conf->verifies)) {
+        conf->websocket_port = NULL;
+        conf_pass_over(conf, "", section);
+        return err;
+    }
+    conf->config.nats.websocket_tls = tls != NULL;
+    conf->config.nats.origins = origins != NULL        ? list_origins(conf, origins)
+                                : conf->is_same_origin ? "same"
+                                                       : "*";
+    return err;
+}
+
 enum err conf_take_keys(struct nats_conf *conf, struct err_note *note)
 {
     enum err err = take_section(conf, "jetstream", note); /* -sd counts more than its store_dir */
@@ -299,6 +381,7 @@ enum err conf_take_keys(struct nats_conf *conf, struct err_note *note)
     err = err == ERR_OK ? take_section(conf, "tls", note) : err;
     err = err == ERR_OK ? take_section(conf, "cluster", note) : err;
     err = err == ERR_OK ? conf_take_users(conf, note) : err;
+    err = err == ERR_OK ? take_websocket(conf, note) : err;
     conf->has_tls = conf->has_tls || conf_find(conf->root, "tls") != NULL;
     conf->config.log_level = conf->debug ? "debug" : conf->config.log_level;
     return err == ERR_OK ? take_section(conf, "flotilla", note) : err;

@@ -333,6 +333,10 @@ static enum err plan_nats_ports(struct nats_conf *conf, uint16_t *ret_port, stru
                            conf->monitor_port, &addr, note);
         nats->monitor = keep_address(conf, &addr);
     }
+    if (err == ERR_OK && conf->websocket_port != NULL) {
+        err = settle_place(conf->websocket_host, conf->websocket_port, &addr, note);
+        nats->websocket = keep_address(conf, &addr);
+    }
     return err;
 }
 

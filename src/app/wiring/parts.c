@@ -189,6 +189,10 @@ static enum err start_nats(struct parts *parts, struct err_note *note)
     if (parts->nats != NULL) {
         log_event(LOG_DOOR_LISTENING, "door=nats addr=%s", net_addr_format(&cfg->addr, addr));
     }
+    if (parts->nats != NULL && cfg->websocket.len > 0) {
+        log_event(LOG_DOOR_LISTENING, "door=nats-websocket addr=%s",
+                  net_addr_format(&cfg->websocket, addr));
+    }
     if (parts->nats != NULL && cfg->monitor.len > 0) {
         log_event(LOG_DOOR_LISTENING, "door=nats-monitor addr=%s",
                   net_addr_format(&cfg->monitor, addr));
@@ -255,7 +259,8 @@ static enum err start_gateway(struct parts *parts, struct err_note *note)
 static bool speaks_tls(const struct server_plan *plan)
 {
     return plan->http_tls.len > 0 || plan->zookeeper_tls.len > 0 || plan->gateway_tls.len > 0 ||
-           plan->eureka_tls.len > 0 || plan->nats.tls != NATS_TLS_OFF || plan->nats.monitor_tls;
+           plan->eureka_tls.len > 0 || plan->nats.tls != NATS_TLS_OFF || plan->nats.monitor_tls ||
+           plan->nats.websocket_tls;
 }
 
 static enum err open_certificates(struct parts *parts, struct err_note *note)

@@ -80,6 +80,7 @@ enum err probe_ports(struct server_plan *plan, struct err_note *note)
         {"eureka-tls", false, &plan->eureka_tls, NULL, false},
         {"dns", plan->unnamed.dns, &plan->dns.addr, NULL, true},
         {"nats", plan->unnamed.nats, &plan->nats.addr, node->nats_addr, false},
+        {"nats-websocket", false, &plan->nats.websocket, NULL, false},
         {"nats-monitor", plan->unnamed.nats_monitor, &plan->nats.monitor, NULL, false},
     };
     for (size_t i = 0; i < sizeof(doors) / sizeof(doors[0]); i++) {

@@ -115,6 +115,9 @@ enum err nats_start(struct node *node, const struct nats_cfg *cfg, const struct 
     nats->cfg = *cfg;
     nats->beside = *beside;
     enum err err = net_settle(&nats->cfg.addr, note);
+    if (err == ERR_OK && cfg->websocket.len > 0) {
+        err = net_settle(&nats->cfg.websocket, note);
+    }
     if (err == ERR_OK && cfg->users != NULL) {
         err = cfg->users->read(cfg->users, &nats->users, note);
     }
@@ -225,6 +228,7 @@ void nats_free(struct nats *nats)
         mem_free(edge->ended);
         buf_done(&edge->line);
         buf_done(&edge->subject);
+        buf_done(&edge->unmasked);
         buf_done(&edge->urls);
     }
     nats_users_free(nats->users);

@@ -170,7 +170,7 @@ static void make_nonce(struct nats_conn *conn)
 void nats_access_begin(struct nats_conn *conn)
 {
     const struct nats_edge *edge = conn->edge;
-    enum nats_tls tls = edge->nats->cfg.tls;
+    enum nats_tls tls = conn->tls;
     clk_ns time = CLK_MS(edge->limits->hello_ms);
     conn->who.is_in = conn->who.publishes_all =
         !conn->is_early && !nats_asks(edge) && !is_nats_stranger(conn);

@@ -4,6 +4,7 @@
  * copied, and the rest of a chunk when the connection has to wait. */
 #include "log/log.h"
 #include "nats/nats_priv.h"
+#include "nats/nats_websocket.h"
 
 #include <unistd.h>
 
@@ -74,6 +75,8 @@ static const struct {
                              "message headers not supported"},
     [NATS_END_RESPONDERS] = {"headers_not_agreed", REFUSED, "No Responders Requires Headers",
                              "no responders requires headers support"},
+    [NATS_END_WEBSOCKET]  = {"bad_websocket", REFUSED, "Protocol Violation", NULL},
+    [NATS_END_ORIGIN]     = {"foreign_origin", REFUSED, "Protocol Violation", NULL},
     /* clang-format on */
 };
 
@@ -132,6 +135,7 @@ static void on_client_closed(struct conn *net)
     *kept = conn->facts;
     map_done(&conn->subs_by_sid);
     buf_done(&conn->in);
+    nats_websocket_free(conn->websocket);
     mem_free(conn);
     edge->conn_count--;
     atomic_fetch_sub(&edge->nats->clients, 1);
@@ -166,6 +170,9 @@ void nats_conn_leave(struct nats_conn *conn, enum nats_end end)
     if (conn->state < NATS_LEAVING && ENDS[end].error != NULL) {
         nats_say_error(conn, bytes_of_str(ENDS[end].error));
     }
+    if (nats_is_framed(conn)) {
+        nats_websocket_say_close(conn, end);
+    }
     if (conn->state >= NATS_LEAVING) {
         return;
     }
@@ -197,7 +204,7 @@ static void set_receiving(struct nats_conn *conn, bool on)
 static void keep_input(struct nats_conn *conn, struct bytes data)
 {
     size_t before = conn->in.cap;
-    if (conn->state != NATS_OPEN) {
+    if (conn->state >= NATS_LEAVING) {
         return;
     }
     enum err err = buf_append(&conn->in, data);
@@ -222,6 +229,9 @@ static void rest_or_wait(struct nats_conn *conn, bool goes_on)
     if (conn->in.len == 0 && conn->in.cap > IN_KEPT) {
         buf_done(&conn->in);
         (void)nats_memory_count(conn, 0);
+    }
+    if (goes_on && conn->end_behind != NATS_END_NONE) {
+        nats_conn_leave(conn, conn->end_behind);
     }
     set_receiving(conn, goes_on || conn->state != NATS_OPEN);
 }
@@ -280,12 +290,37 @@ static struct tls *new_session(const struct nats_edge *edge)
 static void take_first_bytes(struct nats_conn *conn, struct bytes data)
 {
     conn->may_secure = false;
-    if (data.data[0] != TLS_HANDSHAKE && conn->edge->nats->cfg.tls == NATS_TLS_REQUIRED) {
+    if (data.data[0] != TLS_HANDSHAKE && conn->tls == NATS_TLS_REQUIRED) {
         nats_conn_leave(conn, NATS_END_TLS_NEEDED);
     } else if (data.data[0] != TLS_HANDSHAKE) {
         take_input(conn, data);
     } else {
         conn_secure(&conn->net, new_session(conn->edge), data);
+    }
+}
+
+static void admit_client(struct nats_conn *conn);
+
+static void take_upgrade(struct nats_conn *conn, struct bytes data)
+{
+    keep_input(conn, data);
+    if (conn->state == NATS_NEW) {
+        nats_websocket_upgrade(conn);
+    }
+    if (conn->state == NATS_NEW && nats_is_framed(conn)) {
+        loop_timer_cancel(conn->edge->loop, &conn->timer);
+        set_receiving(conn, false);
+        admit_client(conn);
+    }
+}
+
+static void take_frames(struct nats_conn *conn, struct bytes data)
+{
+    conn->end_behind = nats_websocket_open(conn, data, &data);
+    if (data.len > 0 && conn->state == NATS_OPEN) {
+        take_input(conn, data);
+    } else {
+        rest_or_wait(conn, true);
     }
 }
 
@@ -300,12 +335,14 @@ static void on_client_bytes(struct conn *net, enum err err, struct bytes data)
         conn->has_ended = true;
         nats_conn_leave(conn, NATS_END_CLIENT);
         nats_edge_touch(conn);
+    } else if (conn->state == NATS_NEW) {
+        take_upgrade(conn, data);
     } else if (conn->state == NATS_OPEN && conn->may_secure) {
         take_first_bytes(conn, data);
     } else if (conn->state == NATS_OPEN) {
         conn->is_heard = true;
         conn->facts.active_ms = loop_wall_ms(conn->edge->loop);
-        take_input(conn, data);
+        (conn->websocket != NULL ? take_frames : take_input)(conn, data);
     }
 }
 
@@ -415,7 +452,28 @@ static void on_tokens_believed(struct callers_wait *wait, enum err err)
     }
 }
 
-void nats_conn_open(struct nats_edge *edge, int fd)
+static void admit_client(struct nats_conn *conn)
+{
+    struct nats_edge *edge = conn->edge;
+    conn->wait.done = on_tokens_believed;
+    if (conn->is_surplus) {
+        nats_tell_info(conn);
+        nats_conn_leave(conn, NATS_END_CLIENTS);
+    } else if (callers_table(edge->node) == NULL) {
+        loop_timer_set(edge->loop, &conn->timer, loop_now(edge->loop) + GREET_EARLY,
+                       on_greeting_due);
+        callers_catch_up(edge->node, &conn->wait);
+    } else {
+        greet_client(conn);
+    }
+}
+
+static void on_upgrade_late(struct loop_timer *timer)
+{
+    nats_conn_cut(CONTAINER_OF(timer, struct nats_conn, timer), NATS_END_HELLO_LATE);
+}
+
+void nats_conn_open(struct nats_edge *edge, int fd, bool is_websocket)
 {
     struct nats *nats = edge->nats;
     uint64_t others = atomic_fetch_add(&nats->clients, 1);
@@ -430,7 +488,11 @@ void nats_conn_open(struct nats_edge *edge, int fd)
     conn->client.resume = on_broker_room;
     conn->client.may_publish = client_may_publish;
     conn->verbose = conn->pedantic = conn->is_stopped = true;
-    conn->may_secure = nats->cfg.tls == NATS_TLS_REQUIRED || nats->cfg.tls == NATS_TLS_OPTIONAL;
+    conn->is_surplus = others >= edge->limits->clients_max;
+    conn->tls = !is_websocket             ? nats->cfg.tls
+                : nats->cfg.websocket_tls ? NATS_TLS_FIRST
+                                          : NATS_TLS_OFF;
+    conn->may_secure = conn->tls == NATS_TLS_REQUIRED || conn->tls == NATS_TLS_OPTIONAL;
     conn->facts.cid = atomic_fetch_add(&nats->last_cid, 1) + 1;
     conn->facts.start_ms = conn->facts.active_ms = loop_wall_ms(edge->loop);
     if (net_peer_addr(fd, &conn->facts.peer) != ERR_OK) {
@@ -445,17 +507,14 @@ void nats_conn_open(struct nats_edge *edge, int fd)
     list_push_back(&edge->conns, &conn->link);
     edge->conn_count++;
     metric_add(&edge->metrics.accepted, 1);
-    conn_open(&conn->net, edge->loop, fd,
-              nats->cfg.tls == NATS_TLS_FIRST ? new_session(edge) : NULL);
-    conn->wait.done = on_tokens_believed;
-    if (others >= edge->limits->clients_max) {
-        nats_tell_info(conn);
-        nats_conn_leave(conn, NATS_END_CLIENTS);
-    } else if (callers_table(edge->node) == NULL) {
-        loop_timer_set(edge->loop, &conn->timer, loop_now(edge->loop) + GREET_EARLY,
-                       on_greeting_due);
-        callers_catch_up(edge->node, &conn->wait);
+    conn_open(&conn->net, edge->loop, fd, conn->tls == NATS_TLS_FIRST ? new_session(edge) : NULL);
+    if (is_websocket) {
+        conn->websocket = nats_websocket_new();
+        conn->facts.is_websocket = true;
+        loop_timer_set(edge->loop, &conn->timer,
+                       loop_now(edge->loop) + 2 * CLK_MS(edge->limits->hello_ms), on_upgrade_late);
+        set_receiving(conn, true);
     } else {
-        greet_client(conn);
+        admit_client(conn);
     }
 }

@@ -11,6 +11,7 @@
 
 enum {
     LINE_BYTES_MAX = 128 * 1024,
+    UNMASKED_BYTES_MAX = 1024 * 1024, /* more than is received at once */
     URLS_BYTES_MAX = MEMBER_COUNT_MAX * (MEMBER_ADDRESS_MAX + 3) + 2
 };
 
@@ -145,9 +146,22 @@ static void end_nats_turn(struct loop_hook *hook)
 
 /* ---- life ------------------------------------------------------------------------------------ */
 
-static void on_nats_accept(struct tcp_listener *listener, int fd)
+static void on_nats_accept(struct tcp_listener *tcp, int fd)
 {
-    nats_conn_open(CONTAINER_OF(listener, struct nats_edge, listener), fd);
+    const struct nats_listener *listener = CONTAINER_OF(tcp, struct nats_listener, tcp);
+    nats_conn_open(listener->edge, fd, listener->is_websocket);
+}
+
+static void listen_for_clients(struct nats_edge *edge, bool is_websocket)
+{
+    struct nats *nats = edge->nats;
+    const struct net_addr *addr = is_websocket ? &nats->cfg.websocket : &nats->cfg.addr;
+    struct nats_listener *listener = &edge->listeners[edge->listening];
+    if (nats->err == ERR_OK && addr->len > 0) {
+        *listener = (struct nats_listener){.edge = edge, .is_websocket = is_websocket};
+        nats->err = tcp_listen(&listener->tcp, edge->loop, addr, true, on_nats_accept, &nats->note);
+        edge->listening += nats->err == ERR_OK ? 1 : 0;
+    }
 }
 
 void nats_edge_open(struct nats_edge *edge)
@@ -166,6 +180,7 @@ void nats_edge_open(struct nats_edge *edge)
     list_init(&edge->dirty);
     buf_init(&edge->line, LINE_BYTES_MAX);
     buf_init(&edge->subject, LINE_BYTES_MAX);
+    buf_init(&edge->unmasked, UNMASKED_BYTES_MAX);
     nats_out_open(edge);
     edge->events.event = on_nats_node_event;
     node_listen(edge->node, &edge->events);
@@ -177,10 +192,9 @@ void nats_edge_open(struct nats_edge *edge)
     }
     if (nats->err == ERR_OK) {
         look_at_members(&edge->look);
-        nats->err = tcp_listen(&edge->listener, edge->loop, &nats->cfg.addr, true, on_nats_accept,
-                               &nats->note);
-        edge->is_listening = nats->err == ERR_OK;
     }
+    listen_for_clients(edge, false);
+    listen_for_clients(edge, true);
 }
 
 static void end_nats_edge(struct loop_call *call)
@@ -203,7 +217,7 @@ static void end_nats_edge(struct loop_call *call)
 void nats_edge_check_end(struct nats_edge *edge)
 {
     struct nats *nats = edge->nats;
-    if (!edge->is_lame || edge->is_listening || edge->conn_count > 0) {
+    if (!edge->is_lame || edge->listening > 0 || edge->conn_count > 0) {
         return;
     }
     if (!edge->is_stopping && !edge->is_empty) {
@@ -218,10 +232,10 @@ void nats_edge_check_end(struct nats_edge *edge)
     }
 }
 
-static void on_nats_listener_closed(struct tcp_listener *listener)
+static void on_nats_listener_closed(struct tcp_listener *tcp)
 {
-    struct nats_edge *edge = CONTAINER_OF(listener, struct nats_edge, listener);
-    edge->is_listening = false;
+    struct nats_edge *edge = CONTAINER_OF(tcp, struct nats_listener, tcp)->edge;
+    edge->listening--;
     nats_edge_check_end(edge);
 }
 
@@ -258,8 +272,8 @@ void nats_edge_drain(struct nats_edge *edge, clk_ns within)
         edge->is_lame = true;
         (void)read_urls(edge);
         tell_all_info(edge);
-        if (edge->is_listening) {
-            tcp_listener_close(&edge->listener, on_nats_listener_closed);
+        for (size_t i = edge->listening; i > 0; i--) {
+            tcp_listener_close(&edge->listeners[i - 1].tcp, on_nats_listener_closed);
         }
     }
     nats_edge_check_end(edge);

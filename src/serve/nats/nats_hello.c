@@ -9,30 +9,32 @@ enum {
     CONNECT_DEPTH_MAX = 8
 };
 
-void nats_describe(const struct nats_edge *edge, struct json_out *out)
+void nats_describe(const struct nats_edge *edge, const struct nats_conn *conn, struct json_out *out)
 {
     const struct nats *nats = edge->nats;
     const struct nats_cfg *cfg = &nats->cfg;
+    bool is_websocket = conn != NULL && conn->websocket != NULL;
+    const struct net_addr *addr = is_websocket ? &cfg->websocket : &cfg->addr;
+    enum nats_tls tls = conn != NULL ? conn->tls : cfg->tls;
     char host[NET_IP_TEXT_MAX];
     json_out_field_str(out, "server_name",
                        cfg->name != NULL ? cfg->name : node_config(nats->node)->name);
     json_out_field_str(out, "version", NATS_VERSION);
     json_out_field_u64(out, "proto", 1);
     json_out_field_str(out, "go", "flotilla");
-    json_out_field_str(out, "host", net_ip_format(&cfg->addr, host));
-    json_out_field_u64(out, "port", net_addr_port(&cfg->addr));
+    json_out_field_str(out, "host", net_ip_format(addr, host));
+    json_out_field_u64(out, "port", net_addr_port(addr));
     json_out_field_u64(out, "max_payload", cfg->limits.payload_max);
     if (nats_asks(edge)) {
         json_out_field_bool(out, "auth_required", true);
     }
-    if (cfg->tls != NATS_TLS_OFF) {
-        json_out_field_bool(out, cfg->tls == NATS_TLS_OPTIONAL ? "tls_available" : "tls_required",
-                            true);
+    if (tls != NATS_TLS_OFF) {
+        json_out_field_bool(out, tls == NATS_TLS_OPTIONAL ? "tls_available" : "tls_required", true);
     }
-    if (cfg->tls != NATS_TLS_OFF && cfg->verifies) {
+    if (tls != NATS_TLS_OFF && cfg->verifies) {
         json_out_field_bool(out, "tls_verify", true);
     }
-    if (edge->urls.len > 0) {
+    if (edge->urls.len > 0 && !is_websocket) { /* those are not of its kind */
         json_out_key(out, "connect_urls");
         json_out_raw(out, buf_bytes(&edge->urls));
     }
@@ -49,7 +51,7 @@ void nats_tell_info(struct nats_conn *conn)
     json_out_init(&out, &edge->line, false);
     json_out_object(&out);
     json_out_field_str(&out, "server_id", edge->nats->id);
-    nats_describe(edge, &out);
+    nats_describe(edge, conn, &out);
     if (conn->is_early && !nats_asks(edge)) { /* else some clients keep their secret */
         json_out_field_bool(&out, "auth_required", true);
     }

@@ -192,7 +192,7 @@ static void answer_varz(const struct web_ask *ask)
     uint64_t routes = count_routes(ask, NULL);
     struct json_out out;
     nats_answer_begin(ask, &out);
-    nats_describe(&nats->edges[0], &out);
+    nats_describe(&nats->edges[0], NULL, &out);
     write_door_limits(&nats->cfg, &out);
     json_out_key(&out, "cluster");
     json_out_object(&out);

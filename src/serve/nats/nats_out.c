@@ -8,6 +8,7 @@
  * else a burst that is faster than it would cut it off. One that takes nothing for a tick, or too
  * little for a second, lets them go until twice as much waits, and at the limit it is cut off. */
 #include "nats/nats_priv.h"
+#include "nats/nats_websocket.h"
 
 #define HOLD_TICK CLK_MS(100)
 #define HOLD_MAX  CLK_S(1)
@@ -27,8 +28,10 @@ struct nats_block {
     struct list link;
     struct nats_conn *conn;
     struct tcp_send_req req;
-    struct iovec iov;
-    size_t bytes; /* with this head */
+    struct iovec iov[2];
+    bool is_framed;
+    uint8_t frame[WEBSOCKET_HEAD_MAX]; /* its head then */
+    size_t bytes;                      /* with this head */
     size_t len;
     uint8_t data[];
 };
@@ -184,7 +187,7 @@ uint8_t *nats_out_grow(struct nats_conn *conn, size_t len)
     }
     struct nats_block *block =
         bytes == SIZES[size].bytes ? pool_get(&edge->blocks[size]) : mem_resize(NULL, bytes);
-    *block = (struct nats_block){.conn = conn, .bytes = bytes};
+    *block = (struct nats_block){.conn = conn, .is_framed = nats_is_framed(conn), .bytes = bytes};
     list_push_back(&out->blocks, &block->link);
     out->memory += bytes;
     out->at = block->data;
@@ -202,6 +205,17 @@ void nats_say(struct nats_conn *conn, struct bytes text)
     if (at != NULL) {
         memcpy(at, text.data, text.len);
         conn->out.at = at + text.len;
+    }
+}
+
+void nats_say_unframed(struct nats_conn *conn, struct bytes text)
+{
+    uint8_t *at = nats_out_grow(conn, text.len);
+    if (at != NULL) {
+        memcpy(at, text.data, text.len);
+        conn->out.at = at + text.len;
+        last_block(&conn->out)->is_framed = false;
+        close_last_block(&conn->out);
     }
 }
 
@@ -274,9 +288,14 @@ void nats_out_flush(struct nats_conn *conn)
         }
         list_remove(&block->link);
         bytes += block->len;
-        block->iov = (struct iovec){block->data, block->len};
+        int count = 0;
+        if (block->is_framed) {
+            size_t len = websocket_write_head(WEBSOCKET_BINARY, block->len, block->frame);
+            block->iov[count++] = (struct iovec){block->frame, len};
+        }
+        block->iov[count++] = (struct iovec){block->data, block->len};
         out->sending++;
-        conn_send(&conn->net, &block->req, &block->iov, 1, on_block_sent);
+        conn_send(&conn->net, &block->req, block->iov, count, on_block_sent);
     }
     out->moved_at = loop_now(loop);
     conn->facts.active_ms = loop_wall_ms(loop);

@@ -7,6 +7,7 @@
  *   nats_ops.c      PUB, SUB, UNSUB, PING; deliveries
  *   nats_out.c      bytes on their way to a client; slow consumers, publishers that are held
  *   nats_access.c   who a client is; nats_secret.c: bcrypt and nkeys; nats_rights.c: what it may
+ *   nats_websocket.c  the handshake and the frames of clients that come by a WebSocket
  *   nats_monitor.c  the monitoring port; nats_tour.c: its rows from all edges
  *
  *   accept -> NEW -INFO-> OPEN -nats_conn_leave-> LEAVING -all is sent-> CLOSING -> freed
@@ -66,7 +67,9 @@ enum nats_end {
     NATS_END_PAYLOAD,
     NATS_END_PROTOCOL,
     NATS_END_HEADERS,
-    NATS_END_RESPONDERS
+    NATS_END_RESPONDERS,
+    NATS_END_WEBSOCKET,
+    NATS_END_ORIGIN
 };
 
 /* What the monitoring port tells of a connection. */
@@ -84,6 +87,7 @@ struct nats_facts {
     uint64_t pending;
     uint64_t subs;
     enum nats_end end;
+    bool is_websocket;
     struct buf texts; /* blobs: name, language, version; empty before CONNECT */
 };
 
@@ -102,6 +106,7 @@ struct nats_sub {
 struct nats_block;
 struct nats_password;
 struct nats_passwords;
+struct nats_websocket;
 
 struct nats_out {
     uint8_t *at; /* room in the last block; both NULL: there is none */
@@ -148,6 +153,10 @@ struct nats_conn {
     struct broker_client client;
     struct nats_out out;
     enum nats_state state;
+    enum nats_tls tls;                /* of its port */
+    struct nats_websocket *websocket; /* NULL: it came by the other port */
+    enum nats_end end_behind;         /* what that says, when the input before it is done */
+    bool is_surplus;                  /* there were too many when it came */
     bool verbose;
     bool pedantic;
     bool has_headers;
@@ -222,6 +231,7 @@ struct nats_edge {
     struct pool blocks[NATS_BLOCK_SIZES];
     struct buf line;          /* for whoever writes one */
     struct buf subject;       /* of the message at hand, without its domain */
+    struct buf unmasked;      /* of the WebSocket at hand */
     struct buf urls;          /* of the members that take clients, as a list of JSON */
     uint64_t changes;         /* of what INFO says */
     uint64_t generation;      /* of the tokens, as the connections were judged */
@@ -230,8 +240,13 @@ struct nats_edge {
     clk_ns logs_until; /* a second in which `logs` were written */
     uint32_t logs;
 
-    struct tcp_listener listener;
-    bool is_listening;
+    struct nats_listener {
+        struct tcp_listener tcp;
+        struct nats_edge *edge;
+        bool is_websocket;
+    } listeners[2];
+
+    size_t listening; /* how many of them are open */
     bool is_lame;
     bool is_empty; /* and lame, which was told */
     bool is_stopping;
@@ -296,7 +311,7 @@ void nats_edge_touch(struct nats_conn *conn);
 
 /* ---- nats_conn.c ----------------------------------------------------------------------------- */
 
-void nats_conn_open(struct nats_edge *edge, int fd);
+void nats_conn_open(struct nats_edge *edge, int fd, bool is_websocket);
 /* It gets what waits for it, and the -ERR of that end if there is one; then it is closed. */
 void nats_conn_leave(struct nats_conn *conn, enum nats_end end);
 /* It gets nothing more. */
@@ -312,9 +327,10 @@ const char *nats_end_text(enum nats_end end);
 
 /* ---- nats_hello.c ---------------------------------------------------------------------------- */
 
-/* What INFO and /varz have in common, as fields of an object. */
+/* What INFO and /varz have in common, as fields of an object. conn NULL: for /varz. */
 struct json_out;
-void nats_describe(const struct nats_edge *edge, struct json_out *out);
+void nats_describe(const struct nats_edge *edge, const struct nats_conn *conn,
+                   struct json_out *out);
 void nats_tell_info(struct nats_conn *conn);
 /* If it has changed, and the client takes it. */
 void nats_tell_news(struct nats_conn *conn);
@@ -347,6 +363,8 @@ static inline uint8_t *nats_out_room(struct nats_conn *conn, size_t len)
 }
 
 void nats_say(struct nats_conn *conn, struct bytes text);
+/* To a WebSocket, between two frames. */
+void nats_say_unframed(struct nats_conn *conn, struct bytes text);
 void nats_say_error(struct nats_conn *conn, struct bytes text);
 size_t nats_out_pending(const struct nats_conn *conn);
 /* Nothing more is written, and nobody is held. drop: what waits is not sent. */

@@ -81,6 +81,10 @@ struct nats_cfg {
     struct net_addr addr;    /* len 0: no such door */
     struct net_addr monitor; /* len 0: no such port */
     bool monitor_tls;
+    struct net_addr websocket; /* likewise */
+    bool websocket_tls;
+    /* Whose pages may open one, as --nats-websocket-origins; NULL: this machine's. Borrowed */
+    const char *origins;
     enum nats_tls tls;
     bool verifies;      /* clients show certificates */
     const char *name;   /* for clients; NULL: the node's. Borrowed */

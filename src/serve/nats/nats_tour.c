@@ -397,7 +397,7 @@ static void write_conn_row(const struct tour *tour, const struct row *row, struc
     json_out_object(out);
     json_out_field_u64(out, "cid", facts->cid);
     json_out_field_str(out, "kind", "Client");
-    json_out_field_str(out, "type", "nats");
+    json_out_field_str(out, "type", facts->is_websocket ? "websocket" : "nats");
     json_out_field_str(out, "ip", facts->peer.len > 0 ? net_ip_format(&facts->peer, ip) : "");
     json_out_field_u64(out, "port", facts->peer.len > 0 ? net_addr_port(&facts->peer) : 0);
     write_conn_times(out, facts, loop_wall_ms(tour->nats->edges[0].loop));

@@ -9,6 +9,7 @@ proto_tests = {
   'dnsmsg': [],
   'jute': [],
   'natsmsg': [],
+  'websocket': [],
 }
 foreach t, sources : proto_tests
   test('proto_' + t, executable('test_proto_' + t, ['test_' + t + '.c'] + sources,

@@ -20,8 +20,8 @@ async function run(cases) {
       console.log(`ok ${number + 1} - ${name}`);
     } catch (error) {
       failed += 1;
-      console.log(String(error.stack || error).replace(/^/gm, "# "));
       console.log(`not ok ${number + 1} - ${name}`);
+      console.log(String(error.stack || error).replace(/^/gm, "# "));
     }
   }
   process.exit(failed === 0 ? 0 : 1);

@@ -1,0 +1,159 @@
+/* Clients inside of a WebSocket: see nats_websocket.h. */
+#include "nats/nats_websocket.h"
+
+#include "text/text.h"
+
+#include <openssl/evp.h>
+#include <openssl/sha.h>
+
+#define KEY_SUFFIX "258EAFA5-E914-47DA-95CA-C5AB0DC85B11" /* RFC 6455 section 1.3 */
+
+enum {
+    KEY_LEN = 24 /* 16 bytes as base64 */
+};
+
+struct nats_websocket *nats_websocket_new(void)
+{
+    struct nats_websocket *websocket = mem_alloc(sizeof(*websocket));
+    websocket->head = mem_alloc(sizeof(*websocket->head));
+    http1_head_init_request(websocket->head, &HTTP1_LIMITS_DEFAULT);
+    return websocket;
+}
+
+void nats_websocket_free(struct nats_websocket *websocket)
+{
+    if (websocket != NULL) {
+        mem_free(websocket->head);
+        mem_free(websocket);
+    }
+}
+
+/* ---- the handshake --------------------------------------------------------------------------- */
+
+/* Of "https://host:port"; nothing of "null", which a file or a sandboxed page sends. */
+static struct bytes behind_scheme(struct bytes origin)
+{
+    struct bytes rest = bytes_from(origin, bytes_find(origin, ':'));
+    return bytes_from(rest, bytes_has_prefix(rest, BYTES_LITERAL("://")) ? 3 : rest.len);
+}
+
+static bool is_of_this_machine(struct bytes authority)
+{
+    size_t skip = bytes_has_prefix(authority, BYTES_LITERAL("[")) ? 1 : 0;
+    struct bytes host = bytes_from(authority, skip);
+    host.len = bytes_find(host, skip > 0 ? ']' : ':');
+    return host.len > 0 && text_is_this_machine(host);
+}
+
+/* A browser lets any page dial any address, loopback too, and says whose page it is. */
+static bool may_page_connect(const char *origins, struct bytes origin, struct bytes host)
+{
+    struct bytes authority = behind_scheme(origin);
+    if (origins == NULL) {
+        return is_of_this_machine(authority);
+    }
+    struct bytes list = bytes_of_str(origins);
+    for (struct bytes item; text_next_item(&list, &item);) {
+        item.len -= item.len > 0 && item.data[item.len - 1] == '/' ? 1 : 0;
+        if (bytes_eq_str(item, "*") || bytes_eq_nocase(item, origin) ||
+            (bytes_eq_str(item, "same") && authority.len > 0 && bytes_eq_nocase(authority, host))) {
+            return true;
+        }
+    }
+    return false;
+}
+
+static void refuse_upgrade(struct nats_conn *conn, uint16_t status, const char *why)
+{
+    struct buf *line = &conn->edge->line;
+    buf_clear(line);
+    enum err err =
+        buf_printf(line,
+                   "HTTP/1.1 %u %.*s\r\nSec-WebSocket-Version: 13\r\nConnection: close\r\n"
+                   "Content-Type: text/plain\r\nContent-Length: %zu\r\n\r\n%s\n",
+                   status, BYTES_PRINT(http1_status_phrase(status)), strlen(why) + 1, why);
+    CHECK(err == ERR_OK);
+    nats_say_unframed(conn, buf_bytes(line));
+    nats_conn_leave(conn, status == 403 ? NATS_END_ORIGIN : NATS_END_WEBSOCKET);
+}
+
+static void accept_upgrade(struct nats_conn *conn, struct bytes key)
+{
+    struct buf *line = &conn->edge->line;
+    uint8_t proof[KEY_LEN + sizeof(KEY_SUFFIX) - 1];
+    uint8_t hash[SHA_DIGEST_LENGTH];
+    memcpy(proof, key.data, KEY_LEN);
+    memcpy(proof + KEY_LEN, KEY_SUFFIX, sizeof(proof) - KEY_LEN);
+    int rc = EVP_Digest(proof, sizeof(proof), hash, NULL, EVP_sha1(), NULL);
+    buf_clear(line);
+    struct writer w = writer_of(line);
+    write_raw(&w, BYTES_LITERAL("HTTP/1.1 101 Switching Protocols\r\nUpgrade: websocket\r\n"
+                                "Connection: Upgrade\r\nSec-WebSocket-Accept: "));
+    enum err err = text_base64_encode(bytes_of(hash, sizeof(hash)), line);
+    write_raw(&w, BYTES_LITERAL("\r\n\r\n"));
+    CHECK(rc == 1 && err == ERR_OK && w.err == ERR_OK);
+    nats_say_unframed(conn, buf_bytes(line));
+    mem_free(conn->websocket->head);
+    conn->websocket->head = NULL;
+    buf_clear(&conn->in);
+}
+
+void nats_websocket_upgrade(struct nats_conn *conn)
+{
+    struct http1_head *head = conn->websocket->head;
+    const uint8_t *data = conn->in.data;
+    enum err err = http1_head_parse(head, data, conn->in.len);
+    if (err != ERR_OK) {
+        if (err != ERR_INCOMPLETE) {
+            refuse_upgrade(conn, http1_reason_status(head->reason),
+                           http1_reason_text(head->reason));
+        }
+        return;
+    }
+    struct bytes key = http1_head_value(head, data, HTTP1_HEADER_SEC_WEBSOCKET_KEY);
+    struct bytes version = http1_head_find(head, data, BYTES_LITERAL("Sec-WebSocket-Version"));
+    struct bytes origin = http1_head_value(head, data, HTTP1_HEADER_ORIGIN);
+    if (head->method != HTTP1_METHOD_GET || head->upgrade != HTTP1_UPGRADE_WEBSOCKET ||
+        key.len != KEY_LEN || !bytes_eq_str(version, "13") || conn->in.len > head->head_len) {
+        refuse_upgrade(conn, 400, "this port is for clients of NATS that open a WebSocket");
+    } else if (origin.len > 0 && !may_page_connect(conn->edge->nats->cfg.origins, origin,
+                                                   http1_span_bytes(head->host, data))) {
+        refuse_upgrade(conn, 403, "pages of this origin may not connect: --nats-websocket-origins");
+    } else {
+        accept_upgrade(conn, key);
+    }
+}
+
+/* ---- frames ---------------------------------------------------------------------------------- */
+
+static void say_control(struct nats_conn *conn, enum websocket_opcode opcode, struct bytes payload)
+{
+    uint8_t frame[WEBSOCKET_HEAD_MAX + WEBSOCKET_CONTROL_MAX];
+    size_t len = websocket_write_head(opcode, payload.len, frame);
+    memcpy(frame + len, payload.data, payload.len);
+    nats_say_unframed(conn, bytes_of(frame, len + payload.len));
+}
+
+enum nats_end nats_websocket_open(struct nats_conn *conn, struct bytes data,
+                                  struct bytes *ret_plain)
+{
+    struct websocket_reader *frames = &conn->websocket->frames;
+    struct buf *plain = &conn->edge->unmasked;
+    buf_clear(plain);
+    enum err err = websocket_read(frames, data, plain);
+    *ret_plain = buf_bytes(plain);
+    if (frames->is_pinged) {
+        frames->is_pinged = false;
+        say_control(conn, WEBSOCKET_PONG, bytes_of(frames->ping.data, frames->ping.len));
+    }
+    return err != ERR_OK ? NATS_END_WEBSOCKET : frames->is_closed ? NATS_END_CLIENT : NATS_END_NONE;
+}
+
+void nats_websocket_say_close(struct nats_conn *conn, enum nats_end end)
+{
+    int status = end == NATS_END_WEBSOCKET  ? WEBSOCKET_PROTOCOL_ERROR
+                 : end == NATS_END_SHUTDOWN ? WEBSOCKET_GOING_AWAY
+                                            : WEBSOCKET_NORMAL;
+    const uint8_t code[] = {(uint8_t)(status >> 8), (uint8_t)status};
+    say_control(conn, WEBSOCKET_CLOSE, bytes_of(code, sizeof(code)));
+}
