@@ -194,7 +194,8 @@ def a_wait_goes_on_while_each_server_dies_or_hangs():
             equal((waiting.result().status, waiting.result().body), (200, b"2"))
         finally:
             used.process.send_signal(signal.SIGCONT)
-    equal((passing("steady", one), one.stop()), (["e"], 0))
+    one.wait("its service passes", lambda: passing("steady", one) == ["e"])
+    equal(one.stop(), 0)
 
 
 def servers_that_started_without_names_tell_of_each_other():
@@ -225,7 +226,7 @@ def tokens_decide_as_at_a_server():
     one = agent("f", files={"f.json": {"acl": {"tokens": {"agent": made["node"]}}, "service": {
         "name": "shop", "token": made["service"], "check": {"tcp": f"127.0.0.1:{SERVERS[0].http}", "interval": "1s"}}}})
     one.wait("it passes", lambda: one.get("/v1/health/service/shop?passing", root))
-    equal([one.ask("PUT", target, {"Name": "x"}).status for target in ("/v1/kv/a", "/v1/agent/service/register", "/v1/agent/leave")], [403] * 3)
+    equal([one.ask("PUT", target, {"Name": "x"}).status for target in ("/v1/kv/a", "/v1/agent/leave", "/v1/agent/service/register")], [403] * 3)
     equal(one.stop(), 0)
     SERVERS[0].wait("with nothing but its files' it leaves", lambda: SERVERS[0].get("/v1/catalog/node/f", root) is None)
 

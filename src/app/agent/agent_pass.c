@@ -195,7 +195,8 @@ static void pass_on_done(struct agent_ask *ask, enum err err)
         pass_do_own(pass->agent, request);
         return;
     }
-    if (request->method == HTTP1_METHOD_PUT &&
+    bool was_refused = ask->fetch.status >= 400 && ask->fetch.status < 500;
+    if (request->method == HTTP1_METHOD_PUT && !was_refused &&
         (pass_is_below(request, "/v1/agent/service/") ||
          pass_is_below(request, "/v1/agent/check/register") ||
          pass_is_below(request, "/v1/agent/check/deregister/") ||
