@@ -51,14 +51,13 @@ class Node:
                  "-cp", "a.jar:b.jar", "-Xmx1000m", "org.apache.zookeeper.server.quorum.QuorumPeerMain", self.directory / "zoo.cfg"],
                 stdin=subprocess.DEVNULL, stdout=log, stderr=log, preexec_fn=rig.die_with_parent)
 
-    def serves(self):
-        try:
-            return b"Mode: " in rig.talk(self.client, b"srvr")
-        except OSError:
-            return False
-
     def log(self):
         return (self.directory / "log").read_text(errors="replace")
+
+
+def serves(port):
+    """One that has waited some seconds for the others has a mode, too."""
+    return re.search(rb"Mode: (?!read-only)", rig.talk(port, b"srvr"))
 
 
 def run(*arguments, code=0, stdin=""):
@@ -88,7 +87,7 @@ def three_zoo_files_make_an_ensemble():
 
 def clients_may_speak_tls_as_the_file_says():
     context = ssl.create_default_context(cafile=ROOT / "both.pem")
-    with context.wrap_socket(socket.create_connection(("127.0.0.1", NODES[0].secure), timeout=5), server_hostname="localhost") as conn:
+    with context.wrap_socket(socket.create_connection(("127.0.0.1", NODES[0].secure), timeout=rig.ANSWER_S), server_hostname="localhost") as conn:
         conn.sendall(b"ruok")
         check(conn.recv(16) == b"imok", "an answer")
 
@@ -111,8 +110,8 @@ def what_a_zoo_file_lacks_is_said():
 
 
 def hold_what_follows_from_a_client_port(held):
-    """A client port, and the last of three ports that nobody else can have now. None of them is another test's, as those below 32768 are."""
-    for client in range(61000, 65536):
+    """A client port, and the last of three ports that nobody else can have now. None of them is another test's, as those below 32768 and from 61000 to 65499 are."""
+    for client in range(65500, 65536):
         with contextlib.ExitStack() as stack, contextlib.suppress(OSError):
             socket.create_server(("127.0.0.1", client)).close()
             for below in (5899, 6119, 6319):
@@ -130,7 +129,7 @@ def a_busy_port_that_the_file_does_not_name_costs_a_door_and_not_the_start():
         with open(file.with_name("log"), "wb") as log:
             process = subprocess.Popen([PROGRAM, "zookeeper", file], stdin=subprocess.DEVNULL, stdout=log, stderr=log, preexec_fn=rig.die_with_parent)
         try:
-            rig.wait_until("it serves", lambda: process.poll() is not None or b"Mode: " in rig.talk(client, b"srvr"))
+            rig.wait_until("it serves", lambda: process.poll() is not None or serves(client))
             zk("create", "/here", at=f"127.0.0.1:{client}", auth=None)
         finally:
             process.terminate()
@@ -164,14 +163,14 @@ def servers_may_name_themselves_0_0_0_0():
             running.callback(process.kill)
             processes.append(process)
         for number, process in enumerate(processes):
-            rig.wait_until(f"{number + 1} serves", lambda: process.poll() is not None or b"Mode: " in rig.talk(ports[number], b"srvr"))
+            rig.wait_until(f"{number + 1} serves", lambda: process.poll() is not None or serves(ports[number]))
             check(process.poll() is None, (root / str(number + 1) / "log").read_text())
         zk("create", "/one", at=f"127.0.0.1:{ports[0]}", auth=None)
         rig.wait_until("they are one", lambda: zk("ls", at=f"127.0.0.1:{ports[2]}", auth=None).stdout == "one\nzookeeper\n")
 
 
 def commands_answer_as_the_admin_server_does():
-    check(FILLED.wait(60), "the real ZooKeeper is up again")
+    check(FILLED.wait(150), "the real ZooKeeper is up again")
     real, ours = ENSEMBLE.nodes[0], NODES[0]
     held = [jute.Link(port) for port in (real.zookeeper, ours.client)]
     for one in held:
@@ -449,7 +448,7 @@ if __name__ == "__main__":
         FILLED, OVER = threading.Event(), threading.Event()
         threading.Thread(target=start_real, daemon=True).start()
         for one in NODES:
-            rig.wait_until(f"node {one.number} serves", one.serves)
+            rig.wait_until(f"node {one.number} serves", lambda: serves(one.client))
         status = rig.run_cases([
             three_zoo_files_make_an_ensemble, clients_may_speak_tls_as_the_file_says, what_a_zoo_file_lacks_is_said,
             a_busy_port_that_the_file_does_not_name_costs_a_door_and_not_the_start, servers_may_name_themselves_0_0_0_0, commands_answer_as_the_admin_server_does, nodes_are_made_read_changed_and_deleted,

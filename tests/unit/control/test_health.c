@@ -241,6 +241,16 @@ static enum err look(struct node *node, uint32_t *ret_owner, enum registry_statu
     return call.err;
 }
 
+/* The level rises meanwhile: then a verdict comes by gossip, to new members a moment later. */
+static void wait_for_output(struct node *node, const char *beginning)
+{
+    for (int waited_ms = 0; strncmp(look_at(node).output, beginning, strlen(beginning)) != 0;
+         waited_ms += POLL_MS) {
+        assert_true(waited_ms < DEADLINE_MS);
+        (void)usleep(POLL_MS * 1000);
+    }
+}
+
 /* Renews until it is accepted: a check's owner sets it up a moment after its registration. */
 static void renew_until_accepted(struct node *node)
 {
@@ -269,6 +279,7 @@ static void a_lease_is_renewed_through_any_node_and_expires_without(void **state
     assert_int_equal(register_web(cluster.nodes[2], 5000), ERR_OK);
     assert_int_equal(renew(cluster.nodes[0], "no-such-check"), ERR_NOT_FOUND);
     renew_until_accepted(cluster.nodes[0]); /* node 3 owns it */
+    wait_for_output(cluster.nodes[1], "fine");
     uint32_t owner = 0;
     enum registry_status status = REGISTRY_CRITICAL;
     assert_int_equal(look(cluster.nodes[1], &owner, &status), ERR_OK);
@@ -299,6 +310,7 @@ static void a_dead_owners_check_is_taken_over_without_expiring(void **state)
     }
     assert_int_equal(register_web(cluster.nodes[2], 60000), ERR_OK);
     renew_until_accepted(cluster.nodes[2]);
+    wait_for_output(cluster.nodes[0], "fine");
     stop_parts(&parts[2]);
     test_cluster_stop(&cluster, 2);
     uint32_t owner = 3;
@@ -328,15 +340,6 @@ static enum err note_failure(void *node, struct table_txn *txn)
 static void leave_note(void *node)
 {
     CHECK(node_peek(node_duties(node), CATALOG_GROUP, note_failure, node) == ERR_OK);
-}
-
-static void wait_for_output(struct node *node, const char *beginning)
-{
-    for (int waited_ms = 0; strncmp(look_at(node).output, beginning, strlen(beginning)) != 0;
-         waited_ms += POLL_MS) {
-        assert_true(waited_ms < DEADLINE_MS);
-        (void)usleep(POLL_MS * 1000);
-    }
 }
 
 /* At the first level, where no leader tidies the soft map. */

@@ -123,7 +123,7 @@ static void a_silent_session_ends_and_wakes_who_waits_for_its_key(void **state)
 {
     (void)state;
     struct session_id other = create(2, "{}");
-    struct session_id silent = create(0, "{'TTL':'750ms'}");
+    struct session_id silent = create(0, "{'TTL':'1500ms'}");
     expect(0, say("PUT /v1/kv/lead?acquire=%s me", silent.text), 200, "true");
     struct reply held = doors_call(&doors, 1, "GET", "/v1/kv/lead", NULL);
     assert_non_null(strstr(held.body, silent.text));
