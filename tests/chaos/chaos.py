@@ -389,6 +389,7 @@ class Nemesis:
         node.disk.fail(errno.ENOSPC)
         self.hold()
         node.disk.heal()
+        rig.wait_until("it has ended, or was not about to", lambda: not node.runs() or node.put("healed", b"", 3.0), 2 * PROGRESS_LIMIT_S)
         if not node.runs():
             self.ended_by_itself(node, said, "the disk is full", "No space left on device")
             node.start()

@@ -115,6 +115,7 @@ class Clients:
             thread.join(PROGRESS_LIMIT_S)
             rig.check(not thread.is_alive(), "a client does not end")
         self.check()
+        self.watcher.retry(self.watcher.sync, "/")
         locked, counted = (int(self.watcher.retry(self.watcher.get, path)[0]) for path in ("/locked", "/counted"))
         rig.check(locked == self.locks, f"the lock was held {self.locks} times, and {locked} are counted")
         rig.check(self.known <= counted <= self.known + self.unknown,
