@@ -57,6 +57,10 @@ class Process:
         except rig.Failure as failure:
             raise rig.Failure(f"{failure}\n{self.log()[-1500:]}") from None
 
+    def wait_settled(self, servers):
+        """Until its new cluster has written what it writes by itself: see rig.Cluster."""
+        self.wait("it is settled", lambda: rig.is_settled(self.get("/v1/flotilla/status"), servers))
+
     def stop(self):
         self.process.send_signal(signal.SIGTERM)
         return self.process.wait(30)
@@ -85,7 +89,7 @@ class Yard:
         for server in three:
             server.start(*([] if server is three[0] else ["-retry-join", three[0].door()]))
         for server in three:
-            server.wait("it has a leader", lambda: server.get("/v1/status/leader"))
+            server.wait_settled(3)
         return three
 
     def __enter__(self):

@@ -107,7 +107,9 @@ class Cluster:
             node.start()
         names = {node.name for node in self.nodes}
         for node in self.nodes:
-            until(lambda: names == {row["Node"] for row in node.get("/v1/catalog/nodes").json()},
+            until(lambda: rig.is_settled(node.get("/v1/flotilla/status").json(), len(names)), f"{node.name} is settled", ignore=(OSError, ValueError))
+        for node in self.nodes:  # this read asks the leader, and waits until the node has all of that
+            until(lambda: names == {row["Node"] for row in node.get("/v1/catalog/nodes?consistent").json()},
                   f"{node.name} knows all nodes", ignore=(OSError, ValueError, TypeError))
         return self
 

@@ -280,7 +280,7 @@ def curator_is_told_each_change_once():
 
 
 def npm_is_told_each_change_once():
-    trouble = npm_test.install(FOLDER / "npm", "config_npm.js")
+    trouble = npm_test.install(FOLDER / "npm", "config_npm.js", only="consul")
     if trouble:
         return trouble
     flotilla("config", "set", "config/js/", "a=1", "b=1")

@@ -59,7 +59,7 @@ def servers_wait_for_as_many_as_they_expect_and_later_ones_join():
         c.kill()
         c.start()
         c.wait("it needs nobody's name to come back", lambda: c.get("/v1/kv/kept"))
-        equal(sorted(member["Name"] for member in c.get("/v1/agent/members")), ["a", "b", "c", "late"])
+        c.wait("all have said who they are", lambda: sorted(member["Name"] for member in c.get("/v1/agent/members")) == ["a", "b", "c", "late"])
 
 
 def a_server_with_another_key_or_data_center_is_told_so():

@@ -101,7 +101,7 @@ def who_waits_sleeps_through_a_failover_and_wakes_for_their_own():
     with rig.Cluster(sys.argv[1], 3) as nodes, contextlib.ExitStack() as links:
         leader = nodes.wait_leader()
         node, other = [node for node in nodes.nodes if node is not leader]
-        rig.wait_until("the newest level", lambda: Reader(nodes.nodes).read(node, "catalog/services") > 10 ** 12 or change_others(other, 1))
+        change_others(other, 1)
         fill(node)
         paths = KEYS + SERVICES
         waiting = {path: links.enter_context(Reader(nodes.nodes).wait(node, path)) for path in paths}

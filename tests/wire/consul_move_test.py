@@ -45,7 +45,8 @@ def run(*arguments, code=0, token=""):
 
 def server(yard, name):
     one = yard.add(name, "-server", "-bootstrap").start()
-    one.wait("it takes a write", lambda: one.get("/v1/status/leader") and one.ask("PUT", f"/v1/kv/of/{name}", b"1").status == 200)
+    one.wait_settled(1)
+    equal(one.ask("PUT", f"/v1/kv/of/{name}", b"1").status, 200)
     return one
 
 
@@ -407,8 +408,8 @@ def a_token_gets_a_policy_that_comes_after_it():
             try:
                 check(b"copied: 0," in follower.stdout.readline(), "the token waits: nobody knows what its policy denies")
                 shown["/v1/acl/policies"] = [policy]
-                follower.stdout.readline()
-                equal([link["Name"] for link in new.get(f"/v1/acl/token/{SESSION}", here).get("Policies") or []], ["p"])
+                came = new.wait("the token has come", lambda: new.get(f"/v1/acl/token/{SESSION}", here))
+                equal([link["Name"] for link in came.get("Policies") or []], ["p"])
             finally:
                 follower.kill()
                 old.shutdown()

@@ -459,19 +459,23 @@ def a_talkative_check_is_stored_when_its_status_changes():
     def beat(status, note):
         equal(nodes[1].put(f"/v1/agent/check/{status}/service:talk", note=note).status, 200)
 
-    def said():
-        return nodes[2].get("/v1/health/checks/talk").json()[0]["Output"]
+    def said(node):
+        return node.get("/v1/health/checks/talk").json()[0]["Output"]
+
+    def all_say(note):
+        equal(said(nodes[1]), note)
+        until(lambda: all(said(node) == note for node in nodes), f"the others show {note!r}")
 
     equal(nodes[0].put("/v1/agent/service/register", {"Name": "talk", "Port": 1, "Check": {"TTL": "60s"}}).status, 200)
     beat("pass", "up for 1 s")
     beat("pass", "up for 2 s")
-    equal(said(), "up for 2 s")
+    all_say("up for 2 s")
     index = nodes[0].get("/v1/health/service/talk").index
     for seconds in range(3, 20):
         beat("pass", f"up for {seconds} s")
     equal(nodes[0].get("/v1/health/service/talk").index, index)
     beat("warn", "disk is nearly full")
-    equal(said(), "disk is nearly full")
+    all_say("disk is nearly full")
     equal(nodes[0].put("/v1/agent/service/deregister/talk").status, 200)
 
 
@@ -542,8 +546,9 @@ def without_a_majority_stale_reads_go_on():
           "the leader is known to be gone")
     equal(survivor.get("/v1/status/leader").json(), "")
     equal(survivor.ask("GET", "/v1/catalog/services?cached").headers["X-Cache"], "HIT")
+    write = Later(lambda: survivor.put("/v1/kv/lonely", "x"))  # waits for a leader as long as the read does
     equal([survivor.get("/v1/kv/counter", max_stale=limit).status for limit in ("1h", "1ms")], [200, 500])
-    answer = survivor.put("/v1/kv/lonely", "x")
+    answer = write.result()
     equal(answer.status, 500)
     assert answer.text == "No cluster leader" or "unknown" in answer.text, answer.text
     for node in gone:
@@ -553,6 +558,8 @@ def without_a_majority_stale_reads_go_on():
 
 def nodes_stop_in_order():
     cluster = shared["cluster"]
+    for node in cluster.nodes:  # one that has just been started takes no signals yet
+        until(lambda: node.get("/v1/status/leader").status == 200, f"{node.name} serves", ignore=(OSError,))
     for node in cluster.nodes:
         equal(node.stop(), 0)
 

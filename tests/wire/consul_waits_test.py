@@ -15,7 +15,7 @@ import urllib.parse
 
 sys.path.insert(0, str(pathlib.Path(__file__).resolve().parent.parent / "lib"))
 import rig  # noqa: E402
-from dns_rig import Cluster, same  # noqa: E402
+from dns_rig import Cluster, Message, datagrams, question, same  # noqa: E402
 from rig import check, wait_until  # noqa: E402
 
 PROGRAM = pathlib.Path(sys.argv[1] if len(sys.argv) > 1 else "build/flotilla").resolve()
@@ -45,7 +45,7 @@ def machine(name, **more):
 def wakes(path, by, not_by=lambda: None):
     """The answer of a blocking read."""
     before = index_of(path)
-    waits = POOL.submit(shared().call, "GET", f"{path}{'&' if '?' in path else '?'}index={before}&wait=5s")
+    waits = POOL.submit(shared().call, "GET", f"{path}{'&' if '?' in path else '?'}index={before}&wait=1m")
     for step in (lambda: None, not_by):
         step()
         check(not concurrent.futures.wait([waits], QUIET_S).done, f"{path} has not waited")
@@ -110,7 +110,7 @@ def a_node_that_is_registered_anew_is_still_waited_for():
         check(not concurrent.futures.wait([waits], QUIET_S).done, f"{path} has not waited")
         anew(name)
         node.call("PUT", change, {"Node": name, **body})
-        same([row["Node"] for row in waits.result(timeout=5).json()], [name])
+        same([row["Node"] for row in waits.result().json()], [name])
 
 
 def tokens_policies_and_roles_block():
@@ -201,8 +201,15 @@ def the_names_of_a_template_share_a_tenth_of_the_time_of_dns():
                                 "Service": {"Service": "many", "Tags": ["t1-0"]}})
     numbers = itertools.count(1)
 
+    def is_refused_one():
+        """Of many at once: between single ones the node would rest as long as this process is kept waiting."""
+        with datagrams(node.dns) as client:
+            for _ in range(25):
+                client.send(question(f"any-{next(numbers)}.query.consul", size=512))
+            return "busy" in [Message(client.recv(512)).why for _ in range(25)]
+
     def flood():
-        check(any(node.ask(f"any-{next(numbers)}.query.consul", size=512).why == "busy" for _ in range(500)), "each has gone through all instances")
+        check(any(is_refused_one() for _ in range(20)), "each has gone through all instances")
 
     began = time.monotonic()
     same(node.ask("any-0.query.consul").data, ["10.0.0.1"])

@@ -12,6 +12,7 @@ import struct
 import subprocess
 import sys
 import tempfile
+import time
 
 sys.path.insert(0, str(pathlib.Path(__file__).resolve().parent.parent / "lib"))
 import rig  # noqa: E402
@@ -171,7 +172,7 @@ def a_connection_takes_many_questions_and_idle_ones_give_way():
 def connections_that_take_no_answers_are_bounded_together():
     recursor = Recursor(lambda asked, tcp: [response(asked, [record(ASKED, "A", 60, bytes(4))] * (4000 if tcp else 0), cut=not tcp)])
     with Cluster(PROGRAM, edges=1, dns_recursors=recursor.address) as cluster, contextlib.ExitStack() as stack:
-        node = cluster.nodes[0]
+        node, began = cluster.nodes[0], time.monotonic()
         modest = stack.enter_context(socket.create_connection(("127.0.0.1", node.dns), rig.ANSWER_S))
         same(len(node.ask("huge.test", tcp=True).answers), 4000)
         for _ in range(200):
@@ -179,7 +180,8 @@ def connections_that_take_no_answers_are_bounded_together():
             client.setsockopt(socket.SOL_SOCKET, socket.SO_RCVBUF, 4096)
             client.connect(("127.0.0.1", node.dns))
             client.sendall(framed(question("huge.test")) * 100)
-        wait_until("some have given way", lambda: node.metric('"dropped"') >= 30, 5)
+        wait_until("some have given way", lambda: node.metric('"dropped"') >= 30)
+        rig.check_calm(time.monotonic() - began < 9, "after 10 s they go for being idle")
         modest.sendall(framed(question("n1.node.consul")))
         same(Message(read_framed(modest.makefile("rb"))).data, ["127.0.0.1"], "who holds nothing stays")
 

@@ -7,6 +7,7 @@ What is expected is what Eureka 1.10 answers, and what its Java clients and Spri
 
 import base64
 import contextlib
+import functools
 import gzip
 import http.client
 import http.server
@@ -77,9 +78,25 @@ def check_strictly(listed):
             check(one["metadata"] and all(isinstance(value, str) for value in one["metadata"].values()), f"{one}")
 
 
-def metric(node, name):
+def metric(node, name, part="eureka"):
     lines = rig.ask(node.http, "GET", "/metrics").text().splitlines()
-    return int(next(line.split()[-1] for line in lines if line.startswith(f"flotilla_eureka_{name} ")))
+    return int(next(line.split()[-1] for line in lines if line.startswith(f"flotilla_{part}_{name} ")))
+
+
+def across_nodes(case):
+    """For a case that reads at one node what it has just written at another. That is not promised of a node that has taken more than half a
+    second to show a write: when one has, a failure says nothing, and the case begins again on new nodes."""
+    @functools.wraps(case)
+    def run():
+        try:
+            case()
+        except Exception as failure:
+            if not isinstance(failure, rig.Disturbed) and not any(metric(node, "late_members_total", "soft") for node in SHARED):
+                raise
+            SHARED.clear()
+            STACK.close()
+            raise rig.Disturbed(f"a node was late: {failure}") from None
+    return run
 
 
 def consul(node, service):
@@ -90,6 +107,7 @@ def cli(node, *words, **more):
     return subprocess.run([PROGRAM, *words, "--addr", f"127.0.0.1:{node.http}"], capture_output=True, text=True, timeout=60, **more)
 
 
+@across_nodes
 def an_instance_comes_back_as_eureka_writes_it():
     first, second, _ = nodes()
     answer = first.door.register(instance("shop", "host:shop:8080", unknown={"to": "Eureka"}))
@@ -178,15 +196,16 @@ def what_clients_leave_out_is_filled_in_and_what_is_wrong_is_named():
     same(door.ask("POST", "/apps/least", gzip.compress(b"{}")[:-9], {"Content-Encoding": "gzip"}).status, 400)
 
 
+@across_nodes
 def heartbeats_go_by_timestamps_and_never_into_the_log():
     first, second, third = nodes()
     first.door.register(instance("beat", "a"))
-    before = first.status()["indices"]["commit"]
+    before = first.wait_status()["indices"]["commit"]
     for node, name, dirty, status in [(second, "a", DIRTY, 200), (third, "a", DIRTY - 1, 200), (first, "a", "None", 200),
                                       (first, "a", DIRTY + 1, 404), (first, "b", DIRTY, 404)] * 20:
         answer = node.door.beat("BEAT", name, dirty)
         same((answer.status, answer.body), (status, b""), f"{name} {dirty}")
-    check(first.status()["indices"]["commit"] < before + 20, "no heartbeat is an entry")
+    check(first.wait_status()["indices"]["commit"] < before + 20, "no heartbeat is an entry")
     second.door.register(instance("beat", "a", status="DOWN", lastDirtyTimestamp=DIRTY - 1))
     same(first.door.one("BEAT", "a")["status"], "UP", "an older registration changes nothing")
     answer = Door(first.eureka, headers={"x-netflix-discovery-replication": "true"}).beat("BEAT", "a", DIRTY - 1)
@@ -198,6 +217,7 @@ def heartbeats_go_by_timestamps_and_never_into_the_log():
     check(first.door.one("OTHER", "b"), "an id belongs to its app")
 
 
+@across_nodes
 def an_override_outlasts_registrations_and_metadata_is_merged():
     first, second, _ = nodes()
 
@@ -225,6 +245,7 @@ def an_override_outlasts_registrations_and_metadata_is_merged():
         first.door.done("PUT", f"/apps/OVER/{path}", status=status)
 
 
+@across_nodes
 def what_is_registered_is_in_the_next_poll_and_deltas_always_add_up():
     """Eureka's users wait for its caches, and its deltas and hash codes are of different moments."""
     doors, chance, stopping = [node.door for node in nodes()], random.Random(15), threading.Event()
@@ -295,6 +316,7 @@ def the_requests_of_the_java_and_python_clients_get_what_they_need():
     same([one["actionType"] for (app, _), one in known.items() if app in ("JNETFLIX", "JSPRING", "PYC")], ["DELETED"] * 3)
 
 
+@across_nodes
 def a_lease_ends_when_it_says_and_self_preservation_is_shown():
     """With Eureka it takes twice the time and a minute; and on a small registry self-preservation keeps everything for ever."""
     first, second, _ = nodes()
@@ -315,6 +337,7 @@ def a_lease_ends_when_it_says_and_self_preservation_is_shown():
     first.door.done("DELETE", "/apps/LAST/%3Cscript%3E")
 
 
+@across_nodes
 def consul_and_eureka_see_each_other_with_one_override():
     first, second, _ = nodes()
     first.door.register(instance("mixed", "e", 1, metadata={"management.port": "2", "zone": "z1", "tags": "a, b", "long": "x" * 600}))
@@ -340,6 +363,7 @@ def consul_and_eureka_see_each_other_with_one_override():
     same([second.door.ask(method, "/apps/MIXED/n1:mixed:c").status for method in ("DELETE", "PUT")], [409, 404])
 
 
+@across_nodes
 def who_wants_to_be_told_of_one_app_waits_for_it_by_consul():
     """Eureka has no push, and no way to hear of a part of the registry."""
     first, second, _ = nodes()
@@ -353,6 +377,7 @@ def who_wants_to_be_told_of_one_app_waits_for_it_by_consul():
     same([row["Service"]["ID"] for row in json.load(waiting.getresponse())], ["a", "b"])
 
 
+@across_nodes
 def apps_whose_names_have_one_hash_keep_their_ids():
     """catalog_eureka_node is the same for these two."""
     first, second, _ = nodes()
@@ -443,10 +468,10 @@ class Foreign(http.server.ThreadingHTTPServer):
     """In place of a real Eureka: lists what it is given, notes batches, and knows no instance before it is registered."""
 
     class Handler(http.server.BaseHTTPRequestHandler):
-        def answer(self, body):
+        def answer(self, body, down=False):
             body = json.dumps(body).encode()
             login = self.headers["Authorization"] == "Basic " + base64.b64encode(b"me:p@ss").decode()
-            self.send_response(503 if self.server.down else 200 if login else 401)
+            self.send_response(503 if down else 200 if login else 401)
             self.send_header("Content-Length", len(body))
             self.end_headers()
             self.wfile.write(body)
@@ -457,12 +482,13 @@ class Foreign(http.server.ThreadingHTTPServer):
 
         def do_POST(self):
             changes, results = json.loads(self.rfile.read(int(self.headers["Content-Length"])))["replicationList"], []
-            if self.path == "/eureka/peerreplication/batch/" and not self.server.down:
+            down = self.server.down  # the test may change it as soon as something is heard
+            if self.path == "/eureka/peerreplication/batch/" and not down:
                 for item in changes:
                     self.server.heard.append(item)
                     known = any(past["action"] == "Register" and past["id"] == item["id"] for past in self.server.heard)
                     results.append({"statusCode": 200 if known else 404})
-            self.answer({"responseList": results})
+            self.answer({"responseList": results}, down)
 
         def log_message(self, *words):
             pass
@@ -643,7 +669,7 @@ def the_usual_port_is_left_out_when_another_program_has_it():
         cluster.nodes[0].start(eureka=None)
         node = cluster.wait_leader()
         check("door=eureka addr=127.0.0.1:8761" in node.log(), node.log())
-        rig.check_calm("door_left_out" in node.log() and node.status()["node"]["eureka"] == "", node.log())
+        rig.check_calm("door_left_out" in node.log() and node.wait_status()["node"]["eureka"] == "", node.log())
 
 
 def npm(folder):

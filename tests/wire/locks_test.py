@@ -49,13 +49,13 @@ def a_leader_that_stood_still_ends_nothing_and_a_delay_outlives_it():
             wait_until("its lease is over", lambda: put(node, f"session/renew/{kept}") and time.monotonic() > over, pause_s=0.1)
         finally:
             old.process.send_signal(signal.SIGCONT)
-        wait_until("it renews there, too", lambda: rig.ask(old.http, "PUT", f"/v1/session/renew/{kept}").status == 200)
+        wait_until("it renews there, too", lambda: put(node, f"session/renew/{kept}") and rig.ask(old.http, "PUT", f"/v1/session/renew/{kept}").status == 200)
         check(get(old, "kv/held")[0].get("Session") == kept, "the key is held still")
         check(put(node, f"kv/delayed?acquire={kept}") is False, "and the other is delayed still")
-        before = node.status()["indices"]["applied"]
+        before = node.wait_status()["indices"]["applied"]
         for _ in range(50):
             put(node, f"session/renew/{kept}")
-        check(node.status()["indices"]["applied"] - before < 25, "renewals are no entries")
+        check(node.wait_status()["indices"]["applied"] - before < 25, "renewals are no entries")
         wait_until("without renewals it ends", lambda: "Session" not in get(node, "kv/held")[0])
 
 

@@ -54,7 +54,7 @@ def install(folder, program, only=None):
 
 def main():
     folder = pathlib.Path(sys.argv[1])
-    trouble = install(folder, "consul_npm.js")
+    trouble = install(folder, "consul_npm.js", only="consul")
     if trouble:
         print(f"skipped: {trouble}", file=sys.stderr)
         return 77

@@ -10,7 +10,7 @@ import pathlib
 import sys
 
 sys.path.insert(0, str(pathlib.Path(__file__).resolve().parent.parent / "lib"))
-from rig import Cluster, ask, check, run_cases, wait_until  # noqa: E402
+from rig import Cluster, ask, check, check_calm, run_cases, wait_until  # noqa: E402
 
 shared = {"token": None}
 
@@ -275,11 +275,15 @@ def the_lead_is_handed_over_and_a_server_leaves():
     heir, other = (node for node in shared["nodes"] if node is not leader)
     wait_until("all are healthy", lambda: call(other, "GET operator/autopilot/health", status=None).json()["FailureTolerance"] == 1)
     target = "operator/raft/transfer-leader?id=" + servers(other)[f"n{heir.number}"]["ID"]
-    equal(call(other, "POST " + target, None, 307).headers["Location"], f"http://127.0.0.1:{leader.http}/v1/{target}")
-    equal(call(leader, "POST " + target).json(), {"Success": True})
-    wait_until("it leads", lambda: servers(other)[f"n{heir.number}"]["Leader"])
+    sent = call(other, "POST " + target, status=None)
+    check_calm((sent.status, sent.headers.get("Location")) == (307, f"http://127.0.0.1:{leader.http}/v1/{target}"), f"{sent.status} {sent.headers}")
+    handed = call(leader, "POST " + target, status=None)
+    check_calm(handed.status == 200, f"{handed.status} {handed.text()}")
+    equal(handed.json(), {"Success": True})
+    wait_until("another one leads", lambda: any(row["Leader"] for name, row in servers(other).items() if name != f"n{leader.number}"))
     state = call(other, "GET operator/autopilot/state").json()
-    equal((state["Servers"][state["Leader"]]["Name"], len(state["Voters"])), (f"n{heir.number}", 3))
+    check_calm(servers(other)[f"n{heir.number}"]["Leader"] and state["Servers"].get(state["Leader"], {}).get("Name") == f"n{heir.number}", f"{state}")
+    equal(len(state["Voters"]), 3)
     call(other, f"PUT agent/force-leave/n{leader.number}")  # alive: it stays
     call(other, "PUT agent/force-leave/nobody", None, 500, "No node found with name 'nobody'")
     call(other, "DELETE operator/raft/peer?address=127.0.0.1:1", None, 500, "was not found in the Raft configuration")

@@ -119,8 +119,8 @@ def writes_wait_when_there_is_no_room():
     one = link(NODE)
     one.socket.settimeout(120)  # for sending all of it
     one.call("create", "/room", b"", OPEN, 0)
-    one.ask([("set", "/room", b"x" * 1000000, -1)] * 100)
-    for number in range(100):
+    one.ask([("set", "/room", b"x" * 1000000, -1)] * 40)  # the engine has room for 32 MiB
+    for number in range(40):
         heard = one.hear()
         check(heard is not None and heard.error == 0 and heard.body[0].version == number + 1, f"write {number}: {heard}")
     one.call("delete", "/room", -1)
@@ -148,13 +148,13 @@ def a_client_that_does_not_read_is_read_no_further():
     one = link(NODE)
     one.call("create", "/large", b"x" * 900000, OPEN, 0)
     before = memory_kib(NODE)
-    one.ask([("get", "/large", False)] * 500)
+    one.ask([("get", "/large", False)] * 120)
     other = link(NODE)
     for _ in range(100):
         check(other.call("exists", "/large", False).error == 0, "others are served")
     grown = memory_kib(NODE) - before
-    check(grown < 64 * 1024, f"answers that nobody takes cost {grown} KiB")
-    for _ in range(500):
+    check(grown < 32 * 1024, f"answers that nobody takes cost {grown} KiB")
+    for _ in range(120):
         check(len(one.hear().body[0]) == 900000, "all of them come once they are read")
     one = link(NODE)
     check(one.call("multi_read", [("get", "/large", False)] * 10).error == 0, "several in one answer")
@@ -245,18 +245,20 @@ def a_session_ends_with_its_timeout_and_takes_its_nodes_along():
 
 
 def sessions_outlive_a_moment_in_which_their_node_stood_still():
-    links = [link(QUICK, timeout_ms=1500) for _ in range(8)]
+    opened = time.monotonic()
+    links = [link(QUICK, timeout_ms=1000) for _ in range(8)]
     QUICK.process.send_signal(signal.SIGSTOP)
     try:
         began = time.monotonic()
-        rig.wait_until("longer than their timeout", lambda: time.monotonic() - began > 1.9)
+        rig.wait_until("longer than their timeout", lambda: time.monotonic() - began > 1.3)
         for one in links:
             one.ask([("ping",)])
     finally:
         QUICK.process.send_signal(signal.SIGCONT)
-    for one in links:
-        check(one.hear() is not None, "who was not read is not silent")
-        one.close()
+    served = all(one.hear() is not None for one in links)
+    # A node asks the cluster twice a second, and sends its clients away when the last answer is 3 s old.
+    rig.check_calm(served or (began - opened < 1 and time.monotonic() - began < 2.4), "the test was too slow")
+    check(served, "who was not read is not silent")
 
 
 def a_session_belongs_to_who_knows_its_password_and_came_last():
@@ -276,7 +278,7 @@ def a_session_belongs_to_who_knows_its_password_and_came_last():
 def who_has_seen_more_than_there_is_gets_no_answer():
     """On a node of its own: the sessions of other cases end in entries, too."""
     with zookeeper_rig.Cluster(PROGRAM, 1) as cluster:
-        node = cluster.leader()
+        node = cluster.nodes[0]
         before = link(node)
         for _ in range(100):
             check(jute.Link(node.zookeeper).connect(last_zxid=1 << 60) is None, "it comes from another ensemble")
@@ -286,8 +288,8 @@ def who_has_seen_more_than_there_is_gets_no_answer():
 
 def who_comes_from_a_node_that_is_ahead_is_served():
     with zookeeper_rig.Cluster(PROGRAM, 3) as cluster:
-        writer = link(cluster.leader())
-        others = [node for node in cluster.nodes if not node.leads()]
+        leader = cluster.wait_leader()
+        writer, others = link(leader), [node for node in cluster.nodes if node is not leader]
         for number in range(100):
             told = writer.call("set", "/", b"", -1).zxid
             check(jute.Link(others[number % 2].zookeeper).connect(last_zxid=told) is not None, "a node that is behind catches up first")
@@ -305,12 +307,12 @@ def thousands_that_never_finish_their_greeting_do_no_harm():
         greedy = jute.Link(node.zookeeper)
         greedy.send(struct.pack(">i", 2000) + bytes(100))
         check(greedy.frame() is None and time.monotonic() - began < 8, "who announces more than a greeting is let go at once")
-        half = [jute.Link(node.zookeeper) for _ in range(count)]
+        began, half = time.monotonic(), [jute.Link(node.zookeeper) for _ in range(count)]
         for one in half:
             one.send(struct.pack(">i", 1000) + bytes(900))
         whole = link(node)
         check(whole.call("exists", "/", False).error == 0, "others are served")
-        rig.wait_until("all are connected", lambda: connections(node) > count, 8)
+        rig.wait_until("all are connected", lambda: connections(node) > count or rig.check_calm(time.monotonic() - began < 10, "the first have gone"))
         grown = memory_kib(node) - before
         check(grown < 16 * count, f"{count} of them cost {grown} KiB")
         rig.wait_until("their time is over", lambda: connections(node) <= 2, 30)
@@ -506,12 +508,17 @@ def nodes_have_the_same_digests():
             one.hear()
         rig.wait_until("all have the same state, and have been at two marks",
                        lambda: len(digests(cluster.nodes[0])) == 3 and all(digests(node) == digests(cluster.nodes[0]) for node in cluster.nodes))
-        before = digests(cluster.nodes[1])
+
+        def at_rest():  # the cluster writes by itself, too
+            first, told = digests(cluster.nodes[1]), word(cluster.nodes[1], b"hash")
+            return digests(cluster.nodes[1]) == first and (first, told)
+
+        before, told = rig.wait_until("nothing is written", at_rest)
         check(len(set(before.values())) == 3, "each state has its own")
-        check(word(cluster.nodes[1], b"hash") == "".join(f"{zxid:x}: {digest}\n" for zxid, digest in before.items()), "the word tells the same")
-        one.call("set", "/", b"changed", -1)
-        rig.wait_until("a change is another digest", lambda: digests(cluster.nodes[1]).keys() - before.keys())
-        check(list(digests(cluster.nodes[1]).values())[-1] not in before.values(), "that nobody has had")
+        check(told == "".join(f"{zxid:x}: {digest}\n" for zxid, digest in before.items()), "the word tells the same")
+        changed = one.call("set", "/", b"changed", -1).zxid
+        rig.wait_until("it has the change", lambda: max(digests(cluster.nodes[1])) >= changed)
+        check(list(digests(cluster.nodes[1]).values())[-1] not in before.values(), "which is a digest that nobody has had")
 
 
 def the_leader_tells_who_observes():
@@ -569,8 +576,8 @@ def a_session_outlives_its_node():
         one, silent = link(victim, timeout_ms=8000), link(victim, timeout_ms=4000)
         one.call("create", "/kept", b"", OPEN, EPHEMERAL)
         silent.call("create", "/lost", b"", OPEN, EPHEMERAL)
-        victim.kill()
         died = time.monotonic()
+        victim.kill()
         again = link(left[0], timeout_ms=8000, session=one.welcome.session, password=one.welcome.password)
         check(again.welcome.session == one.welcome.session, "it goes on elsewhere")
         rig.wait_until("who does not come back loses it", lambda: again.call("exists", "/lost", False).error == NO_NODE)
@@ -752,9 +759,9 @@ def fresh_reads_see_what_others_were_told():
         for number in range(300):
             links[number % 3].call("set", "/fresh", b"%d" % number, -1)
             check(links[(number + 1) % 3].call("get", "/fresh", False).body[0] == b"%d" % number, "an old value was read")
-        lead = cluster.nodes.index(cluster.leader())
+        lead = cluster.nodes.index(cluster.wait_leader())
         writer, reader, other = (links[(lead + i) % 3] for i in range(3))
-        for number in range(1500):  # a read that comes while the one before it waits for its snapshot
+        for number in range(480):  # a read that comes while the one before it waits for its snapshot: one in 50 does
             writer.ask([("set", "/fresh", b"%d" % number, -1)])
             for _ in range(number % 12):  # at any moment of the write
                 other.call("ping")

@@ -49,7 +49,7 @@ def c(folder):
 
 
 def npm(folder):
-    trouble = npm_test.install(folder / "zookeeper_npm", "zookeeper_npm.js")
+    trouble = npm_test.install(folder / "zookeeper_npm", "zookeeper_npm.js", only="node-zookeeper-client")
     if trouble:
         raise Missing(trouble)
     return ["node", str(folder / "zookeeper_npm" / "zookeeper_npm.js")]

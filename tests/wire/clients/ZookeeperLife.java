@@ -297,6 +297,8 @@ public class ZookeeperLife {
             ends = true;
             for (Thread thread : threads) thread.join(LIMIT_S * 1000);
             if (!errors.isEmpty()) throw new Exception(errors.peek());
+            // The last one may have counted at another node: behind a write of its own a client sees all before.
+            clients.get(0).setData().forPath("/", new byte[0]);
             int value = Integer.parseInt(new String(clients.get(0).getData().forPath("/count")));
             check(value == rounds.get(), "counted " + rounds + ", and there is " + value);
             for (CuratorFramework client : clients) client.close();

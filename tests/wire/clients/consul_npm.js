@@ -84,7 +84,7 @@ const cases = {
     await until(async () => (await status()) === "warning", "warning");
     await first.agent.check.fail("jscheck");
     await until(async () => (await status()) === "critical", "critical");
-    assert.ok((await second.health.state("critical")).some((check) => check.CheckID === "jscheck"));
+    await until(async () => (await second.health.state("critical")).some((check) => check.CheckID === "jscheck"), "at another node");
     await first.agent.check.deregister("jscheck");
     assert.ok(!("jscheck" in (await first.agent.check.list())));
     await assert.rejects(first.agent.check.pass("jscheck"), /not found/);

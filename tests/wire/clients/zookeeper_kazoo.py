@@ -264,6 +264,7 @@ class Contenders:
         for thread in self.threads:
             thread.join(LIMIT_S)
         assert not self.errors, repr(self.errors)
+        self.clients[0].retry(self.clients[0].sync, "/count")  # the last one may have counted at another node
         value = int(self.clients[0].retry(self.clients[0].get, "/count")[0])
         assert value == self.rounds, f"counted {value}, not {self.rounds}"
         for client in self.clients:
