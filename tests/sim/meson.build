@@ -25,6 +25,7 @@ sim_sources = files(
   'sim_session.c',
   'sim_state.c',
   'sim_stream.c',
+  'sim_stream_model.c',
   'sim_votes.c',
   'sim_watch.c',
 )

@@ -24,7 +24,7 @@
  *   sim_session.c  sessions of ZooKeeper clients: moves, silence, ends
  *   sim_watch.c    what these clients watch
  *   sim_lock.c     sessions of Consul's clients, and who holds a key
- *   sim_stream.c   publishers and consumers of streams
+ *   sim_stream.c   publishers and consumers of streams; sim_stream_model.c judges them
  *   sim_payload.c  the bytes of their messages, in blocks
  *   sim_groups.c   data groups come, move and go, as their table says
  *   sim_level.c    programs of two levels
@@ -65,7 +65,7 @@ enum {
     SIM_SNAPSHOTS_KEPT = 2,    /* and those that the log may need */
     SIM_VALUE_MAX = 1500,      /* bytes of a value */
     SIM_WRITE_MAX = 64 * 1024, /* of what one append may add to a log that is not full */
-    SIM_STREAMS = 3,           /* of a data group, with ids from 1 */
+    SIM_STREAMS = 30,          /* the highest id in a data group */
     SIM_MESSAGE_MAX = 256,     /* bytes of a stream's, as it is stored */
     SIM_BACKUPS_MAX = 256,
     SIM_ZK_MAX = 8,
@@ -204,6 +204,10 @@ struct sim_coverage {
     uint64_t duplicates;
     uint64_t deliveries;
     uint64_t redeliveries;
+    uint64_t dead_letters;
+    uint64_t replays;
+    uint64_t purges;
+    uint64_t streams_deleted;
     uint64_t messages_fetched;
     uint64_t watch_events;
     uint64_t watches_missed; /* events of clients that came back */
@@ -278,6 +282,7 @@ struct sim_client {
 struct sim_backup {
     uint32_t group;
     uint64_t ops[SIM_KEYS_MAX];
+    const struct sim_stream_backup *streams; /* NULL: the run has none */
 };
 
 /* The restore that a node sends. */
@@ -591,8 +596,9 @@ struct sim {
     struct sim_watch *watch;     /* NULL: nobody watches */
     struct sim_locks *locks;     /* NULL: nobody contends */
     struct sim_streams *streams; /* NULL: there are none */
-    struct sim_split *split;     /* NULL: there was none */
-    struct sim_op *ops;          /* number - 1 */
+    struct stream_model *stream_model;
+    struct sim_split *split; /* NULL: there was none */
+    struct sim_op *ops;      /* number - 1 */
     size_t op_count;
     size_t op_cap;
     uint64_t fingerprint;
@@ -762,7 +768,7 @@ void sim_restores_start(struct sim *sim);
 void sim_restore_told(struct sim_node *node, uint64_t tag, enum err err,
                       const struct machine_result *result);
 /* A restore command was applied for the first time. */
-void sim_restore_applied(struct sim *sim, uint32_t group, const struct engine_entry *entry,
+void sim_restore_applied(struct sim_node *node, uint32_t group, const struct engine_entry *entry,
                          const struct machine_command *command,
                          const struct machine_result *result);
 /* None is under way or to be cleared, as this node sees it. */
@@ -823,7 +829,7 @@ void sim_watch_lost(struct sim_node *node);
 /* Some nodes are changed in place of being made. */
 void sim_watch_vary(struct sim *sim, struct tree_op *op);
 
-/* ---- sim_stream.c ---------------------------------------------------------------------------- */
+/* ---- sim_stream.c, sim_stream_model.c -------------------------------------------------------- */
 
 /* Tags of batches. */
 #define SIM_STREAM_TAG (UINT64_C(1) << 58)
@@ -834,10 +840,18 @@ void sim_streams_done(struct sim *sim);
 bool sim_stream_told(struct sim_node *node, uint64_t tag, enum err err,
                      const struct machine_result *result);
 /* A batch was applied for the first time. */
-void sim_stream_applied(struct sim *sim, const struct engine_entry *entry,
+void sim_stream_applied(struct sim_node *node, const struct engine_entry *entry,
                         const struct machine_command *command, const struct machine_result *result);
 /* The node has stored a message, or has read one: these must be its bytes. */
 void sim_stream_stored(struct sim_node *node, uint32_t group, const struct apply_message *message);
+/* A backup of the group's streams as they are, or an older one; it lasts as long as the run. NULL:
+ * the node is behind, and there is none yet. */
+const struct sim_stream_backup *sim_streams_back_up(struct sim_node *node, uint32_t group);
+/* Its commands, in parts; empty: there are no more. Accepts NULL. */
+struct bytes sim_streams_part(const struct sim_stream_backup *backup, uint64_t number);
+/* The node is the first to have applied the commit of its restore. */
+void sim_streams_restored(struct sim_node *node, uint32_t group,
+                          const struct sim_stream_backup *backup);
 /* After healing, consumers get all that is left. */
 void sim_streams_prove(struct sim *sim, void (*run_until)(struct sim *sim, clk_ns until));
 /* At rest, each replica has just the messages that it should, with their bytes. */

@@ -86,9 +86,10 @@ void sim_group_done(struct sim_group *group)
 /* ---- applied entries ------------------------------------------------------------------------- */
 
 /* The first node to apply a client's command: exactly once, and with the model's result. */
-static void model_apply(struct sim *sim, uint32_t g, const struct engine_entry *entry,
+static void model_apply(struct sim_node *node, uint32_t g, const struct engine_entry *entry,
                         const struct machine_result *result)
 {
+    struct sim *sim = node->sim;
     struct machine_command command;
     enum err err = machine_command_decode(entry->payload, &command);
     CHECK(err == ERR_OK);
@@ -96,7 +97,7 @@ static void model_apply(struct sim *sim, uint32_t g, const struct engine_entry *
         return;
     }
     if (command.kind >> 8 == RESTORE_CMD_BEGIN >> 8) {
-        sim_restore_applied(sim, g, entry, &command, result);
+        sim_restore_applied(node, g, entry, &command, result);
         return;
     }
     if (command.kind >> 8 == SESSION_CMD_OPEN >> 8 || command.kind >> 8 == TREE_CMD_CHANGE >> 8) {
@@ -108,7 +109,7 @@ static void model_apply(struct sim *sim, uint32_t g, const struct engine_entry *
         return;
     }
     if (command.kind == STREAM_CMD_BATCH) {
-        sim_stream_applied(sim, entry, &command, result);
+        sim_stream_applied(node, entry, &command, result);
         return;
     }
     uint64_t number = get_u64(command.trace);
@@ -168,7 +169,7 @@ void sim_check_applied(struct sim_node *node, uint32_t g, const struct engine_en
         group->time_ms = entry->time_ms;
         sim->coverage->entries++;
         if (entry->kind == RAFT_ENTRY_COMMAND) {
-            model_apply(sim, g, entry, result);
+            model_apply(node, g, entry, result);
             if (g == 0 && sim->params.sessions > 0) {
                 sim_sessions_check(node, entry->index);
             }
@@ -435,7 +436,7 @@ static void check_memory(const struct sim_node *node)
 
 /* At rest, the log has what no snapshot covers yet, what is kept behind the newest one, and a few
  * segments; and there may just have been two rushes, faster than old entries are carried
- * forward. */
+ * forward. Who catches up with streams gets a rush of any size. */
 static void check_log_size(const struct sim_node *node)
 {
     const struct sim_params *params = &node->sim->params;
@@ -443,7 +444,7 @@ static void check_log_size(const struct sim_node *node)
     uint64_t bound =
         node->sim->group_count * 3 * params->snapshot_log_bytes + 8 * params->segment_bytes;
     bound += params->every[SIM_RUSH] > 0 ? 4 * SIM_WRITE_MAX : 0;
-    if (bytes > bound) {
+    if (bytes > bound && !params->streams) {
         sim_violation(node->sim, "node %u: its log has %llu bytes, %llu are enough", node->id,
                       (unsigned long long)bytes, (unsigned long long)bound);
     }

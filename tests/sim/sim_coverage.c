@@ -66,6 +66,10 @@ void sim_coverage_print(const struct sim_coverage *c, double took)
     sim_print_counter("duplicates refused", c->duplicates);
     sim_print_counter("deliveries", c->deliveries);
     sim_print_counter("redeliveries", c->redeliveries);
+    sim_print_counter("dead letters", c->dead_letters);
+    sim_print_counter("replayed", c->replays);
+    sim_print_counter("purges", c->purges);
+    sim_print_counter("streams deleted", c->streams_deleted);
     sim_print_counter("messages fetched", c->messages_fetched);
     sim_print_counter("events of watches", c->watch_events);
     sim_print_counter("told when back", c->watches_missed);

@@ -1,13 +1,14 @@
 /* The bytes of messages on a node. See sim.h.
  *
- * io/blocks is the program's own, on a disk in memory beside that of the log. What node/payloads
- * does with it is played here, by its rules (ADR 0046): messages wait in a tail, and are written
- * late and only if the rows still want them; blocks are synced before a snapshot and a clean stop;
- * after a start, a snapshot of another node or damage, and only then, a replica compares its rows
- * with its blocks and fetches what it lacks. */
+ * io/blocks is the program's own, on a disk in memory beside that of the log, and so is the judge
+ * of what the rows want (payloads_rows.h). The threads of node/payloads are played here, by their
+ * rules (ADR 0046): messages wait in a tail, and are written late and only if they are still
+ * wanted; blocks are synced before a snapshot and a clean stop; after a start, a snapshot of
+ * another node, a restore or damage, and only then, a replica compares its rows with its blocks and
+ * fetches what it lacks. */
 #include "sim.h"
 
-#include "blocks/blocks.h"
+#include "payloads/payloads_rows.h"
 
 enum {
     FILE_BYTES = 8192,
@@ -30,49 +31,16 @@ struct sim_payloads {
     struct blocks *blocks;
     uint64_t doubts;
     bool compares[SIM_GROUPS_MAX];
+
     /* By group and stream: live messages up to this one were synced, and have to stay so. */
-    uint64_t promised[SIM_GROUPS_MAX][SIM_STREAMS + 1];
+    struct promise {
+        uint64_t born;
+        uint64_t last;
+    } promised[SIM_GROUPS_MAX][SIM_STREAMS + 1];
     struct sim_kept *tail;
     size_t count;
     size_t cap;
 };
-
-/* ---- what the rows want ---------------------------------------------------------------------- */
-
-struct wish {
-    struct blocks_judge judge;
-    struct table_txn txn;
-    struct stream stream; /* its `last` is 0 when the rows cannot tell: then all is wanted */
-};
-
-static bool next_wanted(struct blocks_judge *judge, uint64_t from, struct blocks_span *ret_span)
-{
-    struct wish *wish = CONTAINER_OF(judge, struct wish, judge);
-    uint64_t last = wish->stream.last;
-    if (from > last ||
-        stream_live(&wish->txn, &wish->stream, from, &ret_span->first, &ret_span->mask) != ERR_OK) {
-        *ret_span = (struct blocks_span){from > last ? from : last + 1, UINT64_MAX};
-    } else if (last - ret_span->first < BLOCKS_SPAN - 1) {
-        ret_span->mask |= UINT64_MAX << (last - ret_span->first + 1);
-    }
-    return true;
-}
-
-static struct wish wish_of(struct sim_node *node, const struct blocks_key *key)
-{
-    struct wish wish = {.judge.next = next_wanted,
-                        .txn = sim_state_txn(node, key->group - 1, true)};
-    enum err err = stream_get(&wish.txn, key->stream, &wish.stream);
-    CHECK(err == ERR_OK || err == ERR_NOT_FOUND);
-    return wish;
-}
-
-static bool is_wanted(struct sim_node *node, const struct sim_kept *kept)
-{
-    struct wish wish = wish_of(node, &kept->key);
-    struct blocks_span span = {0, 0};
-    return next_wanted(&wish.judge, kept->seq, &span) && span.first == kept->seq;
-}
 
 /* ---- the tail -------------------------------------------------------------------------------- */
 
@@ -80,6 +48,13 @@ static void ignore_change(struct apply_sink *self, const struct apply_change *ch
 {
     (void)self;
     (void)change;
+}
+
+static void on_replaced(struct apply_sink *self, uint64_t index)
+{
+    struct sim_payloads *p = CONTAINER_OF(self, struct sim_payloads, sink);
+    (void)index;
+    p->compares[p->group] = true;
 }
 
 static void on_message(struct apply_sink *self, const struct apply_message *message)
@@ -117,6 +92,14 @@ static bool went_well(struct sim_node *node, enum err err, const struct err_note
         sim_node_touch(node);
     }
     return err == ERR_OK;
+}
+
+static bool is_wanted(struct sim_node *node, const struct sim_kept *kept)
+{
+    struct table_txn txn = sim_state_txn(node, kept->key.group - 1, true);
+    struct payloads_rows rows;
+    payloads_rows_init(&rows, &txn, &kept->key);
+    return payloads_rows_want(&rows, &(struct blocks_span){0}, kept->seq);
 }
 
 /* The oldest `count`; of one group only, unless that is SIM_GROUPS_MAX. */
@@ -157,7 +140,7 @@ bool sim_payloads_sync(struct sim_node *node, uint32_t group)
     if (id != 0 && !p->compares[group] && !node->dir.blocks_rotten) {
         struct table_txn txn = sim_state_txn(node, group, true);
         for (struct stream s = {.id = 0}; stream_get_after(&txn, s.id, &s) == ERR_OK;) {
-            p->promised[group][s.id] = s.last;
+            p->promised[group][s.id] = (struct promise){s.born, s.last};
         }
     }
     return true;
@@ -211,43 +194,52 @@ static bool read_here(struct sim_node *node, struct sim_kept *message)
     return true;
 }
 
-static bool fetch(struct sim_node *node, struct sim_kept *message)
+static bool is_heard(const struct sim_node *node, const struct sim_node *peer)
+{
+    const struct sim *sim = node->sim;
+    return peer->running && !sim_node_paused(peer) && !sim->cut[peer->id][node->id] &&
+           !sim->cut[node->id][peer->id];
+}
+
+/* ERR_NOT_FOUND: all others say that they have none. */
+static enum err fetch(struct sim_node *node, struct sim_kept *message)
 {
     struct sim *sim = node->sim;
+    enum err err = ERR_NOT_FOUND;
     for (uint32_t id = 1; id <= sim->params.nodes; id++) {
         struct sim_node *peer = &sim->nodes[id];
-        if (peer != node && peer->running && !sim_node_paused(peer) && !sim->cut[id][node->id] &&
-            !sim->cut[node->id][id] && read_here(peer, message)) {
+        if (peer != node && !is_heard(node, peer)) {
+            err = ERR_UNKNOWN;
+        } else if (peer != node && read_here(peer, message)) {
             struct blocks_message found = {message->seq, bytes_of(message->bytes, message->len)};
             struct err_note note = {""};
             sim->coverage->messages_fetched++;
-            return went_well(
-                node,
-                blocks_append(node->payloads->blocks, &message->key, BLOCKS_OLD, &found, 1, &note),
-                &note);
+            err =
+                blocks_append(node->payloads->blocks, &message->key, BLOCKS_OLD, &found, 1, &note);
+            return went_well(node, err, &note) ? ERR_OK : ERR_IO;
         }
     }
-    return false;
+    return err;
 }
 
 bool sim_payloads_read(struct sim_node *node, uint32_t group, const struct stream *stream,
                        uint64_t seq, bool from_others)
 {
     struct sim_kept message = {.key = {group + 1, stream->id, stream->born}, .seq = seq};
-    return read_here(node, &message) || (from_others && fetch(node, &message));
+    return read_here(node, &message) || (from_others && fetch(node, &message) == ERR_OK);
 }
 
 /* ---- the care -------------------------------------------------------------------------------- */
 
-/* False: something still lacks. `budget` messages are fetched at most. */
-static bool mend_stream(struct sim_node *node, uint32_t group, const struct stream *stream,
-                        uint64_t *budget)
+/* False: something still lacks. `budget` messages are fetched at most. What nobody has of a restore
+ * that is under way is still to come. */
+static bool mend_stream(struct sim_node *node, uint32_t group, struct table_txn *txn,
+                        const struct stream *stream, uint64_t *budget)
 {
-    struct table_txn txn = sim_state_txn(node, group, true);
     struct sim_kept message = {.key = {group + 1, stream->id, stream->born}};
     struct blocks_span span;
     bool whole = true;
-    for (uint64_t from = 1; stream_live(&txn, stream, from, &span.first, &span.mask) == ERR_OK;
+    for (uint64_t from = 1; stream_live(txn, stream, from, &span.first, &span.mask) == ERR_OK;
          from = span.first + BLOCKS_SPAN) {
         if (blocks_lacks(node->payloads->blocks, &message.key, &span, 1) != ERR_OK) {
             return false;
@@ -255,8 +247,9 @@ static bool mend_stream(struct sim_node *node, uint32_t group, const struct stre
         for (; span.mask != 0; span.mask &= span.mask - 1) {
             message.seq = span.first + (uint64_t)__builtin_ctzll(span.mask);
             if (find_in_tail(node->payloads, &message) == NULL) {
-                whole = *budget > 0 && fetch(node, &message) && whole;
-                *budget -= *budget > 0 ? 1 : 0;
+                enum err err = *budget > 0 ? fetch(node, &message) : ERR_INCOMPLETE;
+                whole = whole && (err == ERR_OK || (err == ERR_NOT_FOUND && txn->other));
+                *budget -= err == ERR_OK ? 1 : 0;
             }
         }
     }
@@ -266,11 +259,13 @@ static bool mend_stream(struct sim_node *node, uint32_t group, const struct stre
 static void mend_group(struct sim_node *node, uint32_t group)
 {
     struct table_txn txn = sim_state_txn(node, group, true);
-    struct stream stream = {.id = 0};
     uint64_t budget = rnd_range(&node->sim->rnd, 1, 100);
     bool whole = true;
-    while (stream_get_after(&txn, stream.id, &stream) == ERR_OK) {
-        whole = mend_stream(node, group, &stream, &budget) && whole;
+    for (int side = payloads_rows_filling(&txn) == ERR_OK ? 1 : 0; side >= 0; side--) {
+        table_turn(&txn, side == 1);
+        for (struct stream s = {.id = 0}; stream_get_after(&txn, s.id, &s) == ERR_OK;) {
+            whole = mend_stream(node, group, &txn, &s, &budget) && whole;
+        }
     }
     node->payloads->compares[group] = !whole || !sim_payloads_sync(node, group);
 }
@@ -294,6 +289,22 @@ static bool is_comparing(const struct sim_node *node)
     return false;
 }
 
+static void tidy_shelf(struct sim_node *node, const struct blocks_key *key)
+{
+    struct sim_payloads *p = node->payloads;
+    struct table_txn txn = sim_state_txn(node, key->group - 1, true);
+    struct payloads_rows rows;
+    struct blocks_span any;
+    struct err_note note = {""};
+    payloads_rows_init(&rows, &txn, key);
+    rows.judge.whole = rows.fate == PAYLOADS_THERE && !p->compares[key->group - 1];
+    if (rows.judge.next(&rows.judge, 1, &any)) {
+        (void)went_well(node, blocks_tidy(p->blocks, key, &rows.judge, &note), &note);
+    } else {
+        blocks_forget(p->blocks, key);
+    }
+}
+
 /* Damage that was found and not mended is forgotten by a crash, until the scrubber comes again. */
 static void go_through_shelves(struct sim_node *node, bool scrubs)
 {
@@ -302,15 +313,12 @@ static void go_through_shelves(struct sim_node *node, bool scrubs)
     struct blocks_key *keys = blocks_keys(p->blocks, &count);
     bool all = true;
     for (size_t i = 0; i < count && !node->fatal; i++) {
-        struct wish wish = wish_of(node, &keys[i]);
         struct blocks_scrub scrub = {.over = !scrubs};
-        struct err_note note = {""};
         while (all && !scrub.over) {
             all = blocks_scrub(p->blocks, &keys[i], &scrub, FILE_BYTES) == ERR_OK;
         }
         mind_doubts(p);
-        wish.judge.whole = !p->compares[keys[i].group - 1];
-        (void)went_well(node, blocks_tidy(p->blocks, &keys[i], &wish.judge, &note), &note);
+        tidy_shelf(node, &keys[i]);
     }
     node->dir.blocks_rotten =
         node->dir.blocks_rotten && (!scrubs || !all || node->fatal || is_comparing(node));
@@ -322,7 +330,8 @@ static void check_promise(struct sim_node *node, uint32_t group, const struct st
 {
     struct table_txn txn = sim_state_txn(node, group, true);
     struct blocks_key key = {group + 1, stream->id, stream->born};
-    uint64_t promised = node->payloads->promised[group][stream->id];
+    struct promise promise = node->payloads->promised[group][stream->id];
+    uint64_t promised = promise.born == stream->born ? promise.last : 0;
     struct blocks_span span;
     for (uint64_t from = 1;
          from <= promised && stream_live(&txn, stream, from, &span.first, &span.mask) == ERR_OK;
@@ -397,7 +406,8 @@ void sim_payloads_open(struct sim_node *node)
         node->dir.blocks = mem_disk_new(rnd_u64(&sim->rnd));
     }
     struct sim_payloads *p = mem_alloc(sizeof(*p));
-    p->sink = (struct apply_sink){.change = ignore_change, .message = on_message};
+    p->sink = (struct apply_sink){
+        .change = ignore_change, .replaced = on_replaced, .message = on_message};
     p->node = node;
     memset(p->compares, true, sizeof(p->compares));
     enum err err = blocks_open(mem_disk_base(node->dir.blocks), FILE_BYTES, 0, &p->blocks, &note);

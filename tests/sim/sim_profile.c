@@ -442,6 +442,7 @@ void sim_params_draw(struct sim_params *params, size_t profile_index, struct rnd
     params->levels = profile->levels;
     if (profile->streams) {
         params->streams = true;
+        params->restore_every = percent(rnd, 50) ? CLK_S(1) << rnd_below(rnd, 4) : 0;
         params->clients = 1;
         params->inflight_msgs = params->inflight_bytes =
             0; /* there are hundreds of entries a second */

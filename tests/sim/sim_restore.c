@@ -1,8 +1,9 @@
 /* Restores: a node sends a made-up backup through the log of a group, as node/node does, and
  * leaders care for what is left, as control/members does; both with the program's own decisions
  * (core/restore). Each key of the backup is an operation of a client, so the model of the keys and
- * the judge of histories see a restore as what it is: a write of all keys at one entry. See
- * sim.h. */
+ * the judge of histories see a restore as what it is: a write of all keys at one entry. Where
+ * there are streams, data groups are restored, and the rows and messages of a true backup of theirs
+ * follow the keys. See sim.h. */
 #include "sim.h"
 
 #include "tidy/tidy.h"
@@ -45,11 +46,14 @@ static struct sim_backup *backup_of(struct sim *sim, uint64_t id)
 static uint64_t new_backup(struct sim_node *node, uint32_t group)
 {
     struct sim *sim = node->sim;
-    if (sim->backup_count == SIM_BACKUPS_MAX) {
+    const struct sim_stream_backup *streams =
+        sim->params.streams ? sim_streams_back_up(node, group) : NULL;
+    if (sim->backup_count == SIM_BACKUPS_MAX || (sim->params.streams && streams == NULL)) {
         return 0;
     }
     struct sim_backup *backup = &sim->backups[sim->backup_count++];
     backup->group = group;
+    backup->streams = streams;
     for (uint32_t key = 0; key < sim->params.keys; key++) {
         backup->ops[key] = new_key(node, group, key);
     }
@@ -74,6 +78,14 @@ static void encode_key(struct sim *sim, uint64_t number, struct buf *to)
     }
 }
 
+/* Of the rows that are being sent; empty: they are a key's, or there are no more. */
+static struct bytes part_of_streams(struct sim *sim, const struct restore_run *run)
+{
+    return run->number < sim->params.keys
+               ? bytes_of(NULL, 0)
+               : sim_streams_part(backup_of(sim, run->id)->streams, run->number - sim->params.keys);
+}
+
 /* ---- sending it ------------------------------------------------------------------------------ */
 
 static void propose(struct sim_node *node, uint32_t group, uint16_t kind, uint64_t tag)
@@ -89,8 +101,10 @@ static void propose(struct sim_node *node, uint32_t group, uint16_t kind, uint64
                                        .body = buf_bytes(&node->sim->scratch),
                                        .tag = SIM_RESTORE_TAG | tag,
                                        .deadline = sim_node_clock(node) + patience};
-    enum err err = engine_propose(node->engine, sim_node_clock(node), &proposal);
-    CHECK(err == ERR_OK || err == ERR_FULL);
+    enum err err = node->states[group].open
+                       ? engine_propose(node->engine, sim_node_clock(node), &proposal)
+                       : ERR_CLOSED;
+    CHECK(err == ERR_OK || err == ERR_FULL || err == ERR_CLOSED);
     if (err != ERR_OK) {
         sim_restore_told(node, proposal.tag, err, NULL);
     }
@@ -104,11 +118,13 @@ static void say(struct sim_node *node)
     struct buf rows;
     uint16_t kind = 0;
     buf_init(&rows, SIM_VALUE_MAX);
-    if (restore->run.step == RESTORE_ROWS) {
+    struct bytes part = part_of_streams(sim, &restore->run);
+    if (restore->run.step == RESTORE_ROWS && part.len == 0) {
         encode_key(sim, backup_of(sim, restore->run.id)->ops[restore->run.number], &rows);
+        part = buf_bytes(&rows);
     }
     buf_clear(&sim->scratch);
-    enum err err = restore_run_encode(&restore->run, buf_bytes(&rows), &sim->scratch, &kind);
+    enum err err = restore_run_encode(&restore->run, part, &sim->scratch, &kind);
     CHECK(err == ERR_OK);
     buf_done(&rows);
     propose(node, restore->group, kind, 0);
@@ -138,6 +154,9 @@ static void told(struct sim_node *node, enum err err, const struct apply_result 
 {
     struct sim *sim = node->sim;
     struct sim_event *event = NULL;
+    if (verdict != NULL && verdict->err == ERR_BAD_INPUT) {
+        sim_violation(sim, "node %u: a sound backup is refused: %s", node->id, verdict->reason);
+    }
     switch (restore_run_told(&node->restore.run, err, verdict)) {
     case RESTORE_SAY:
         say(node);
@@ -148,7 +167,8 @@ static void told(struct sim_node *node, enum err err, const struct apply_result 
         event->life = node->life;
         break;
     case RESTORE_READ:
-        restore_run_rows(&node->restore.run, node->restore.run.number < sim->params.keys);
+        restore_run_rows(&node->restore.run, node->restore.run.number < sim->params.keys ||
+                                                 part_of_streams(sim, &node->restore.run).len > 0);
         say(node);
         break;
     case RESTORE_END:
@@ -179,10 +199,12 @@ static void tick(struct sim *sim, struct sim_event *event)
         return;
     }
     /* Most of them get into each other's way. */
-    uint32_t group = sim_chance(sim, 70) ? 0 : (uint32_t)rnd_below(&sim->rnd, sim->params.groups);
-    uint64_t id = new_backup(node, group);
+    uint32_t group = sim_chance(sim, 70) ? 0 : (uint32_t)rnd_below(&sim->rnd, sim->group_count);
+    group = sim->params.streams && group == 0 ? 1 : group;
+    uint64_t id = node->states[group].open ? new_backup(node, group) : 0;
     if (id > 0) {
-        node->restore = (struct sim_restore){.run = {.id = id}, .group = group, .busy = true};
+        node->restore = (struct sim_restore){
+            .run = {.id = id, .anew = sim->params.streams}, .group = group, .busy = true};
         say(node);
     }
 }
@@ -235,16 +257,19 @@ static void look(struct sim *sim, struct sim_event *event)
 {
     struct sim_node *node = &sim->nodes[event->node];
     heap_set(&sim->events, &event->due, sim->now + LOOK_EVERY);
-    for (uint32_t g = 0; g < sim->params.groups && node->running && !sim_node_paused(node); g++) {
-        care_for(node, g);
+    for (uint32_t g = 0; g < sim->group_count && node->running && !sim_node_paused(node); g++) {
+        if (node->states[g].open) {
+            care_for(node, g);
+        }
     }
 }
 
 /* ---- the model ------------------------------------------------------------------------------- */
 
-void sim_restore_applied(struct sim *sim, uint32_t group, const struct engine_entry *entry,
+void sim_restore_applied(struct sim_node *node, uint32_t group, const struct engine_entry *entry,
                          const struct machine_command *command, const struct machine_result *result)
 {
+    struct sim *sim = node->sim;
     bool swaps = command->kind == RESTORE_CMD_COMMIT && result->result.err == ERR_OK &&
                  result->result.value == entry->index;
     if (!swaps) {
@@ -264,14 +289,19 @@ void sim_restore_applied(struct sim *sim, uint32_t group, const struct engine_en
         op->index = entry->index;
         sim_version_add(&sim->groups[group], key, entry->index, op->value);
     }
+    if (backup->streams != NULL) {
+        sim_streams_restored(node, group, backup->streams);
+    }
 }
 
 bool sim_restores_rest(struct sim_node *node)
 {
     bool rest = !node->restore.busy;
-    for (uint32_t g = 0; g < node->sim->params.groups && rest; g++) {
-        struct restore restore;
-        sim_state_restore(node, g, &restore);
+    for (uint32_t g = 0; g < node->sim->group_count && rest; g++) {
+        struct restore restore = {.clear = true};
+        if (node->running && sim_groups_serves(node, g)) {
+            sim_state_restore(node, g, &restore);
+        }
         rest = restore.clear && restore.phase != RESTORE_FILLING;
     }
     return rest;

@@ -212,6 +212,8 @@ static void apply_entry(struct sim_node *node, uint32_t group, struct table_txn 
     state->applied = entry->index;
     struct table_digest digest;
     enum err err = table_digest(txn, &digest);
+    /* The model of streams reads the rows of each entry, on the side that a restore has left. */
+    err = err == ERR_OK && node->payloads != NULL ? table_txn_finish(txn) : err;
     CHECK(err == ERR_OK);
     sim_check_applied(node, group, entry, &result, digest);
     if (node->sim->params.mark_every > 0 && entry->index % node->sim->params.mark_every == 0) {

@@ -20,6 +20,7 @@
 #include "node/node_ext.h"
 #include "payloads/payloads.h"
 #include "payloads/payloads_node.h"
+#include "payloads/payloads_rows.h"
 #include "store/store.h"
 #include "stream/stream.h"
 
@@ -115,34 +116,6 @@ ERR_CHECKED enum err payloads_blocks_open(struct disk_loop *disk, struct blocks 
                                           struct err_note *note);
 /* The duties, now and then. */
 void payloads_count(struct payloads *payloads);
-
-/* payloads_rows.c */
-enum payloads_fate {
-    PAYLOADS_UNKNOWN, /* the rows do not know the stream yet, or cannot be read */
-    PAYLOADS_THERE,
-    PAYLOADS_GONE
-};
-
-struct payloads_rows {
-    struct blocks_judge judge;
-    struct table_txn *txn;
-    enum payloads_fate fate;
-    struct stream stream;     /* THERE */
-    struct payloads *backups; /* NULL: they want nothing */
-    struct blocks_key key;
-};
-
-/* ERR_NOT_FOUND: no restore is filling the other side. */
-ERR_CHECKED enum err payloads_rows_filling(struct table_txn *txn);
-/* ERR_NOT_FOUND: the group has no stream, nor has a restore that is under way. */
-ERR_CHECKED enum err payloads_rows_any(struct table_txn *txn);
-/* txn: of the key's group; borrowed. */
-void payloads_rows_init(struct payloads_rows *rows, struct table_txn *txn,
-                        const struct blocks_key *key);
-/* What backups under way have yet to read is wanted too. After the snapshot of txn was taken. */
-void payloads_rows_mind_backups(struct payloads_rows *rows, struct payloads *payloads);
-/* *known: zeroes at first, and kept between calls: ascending sequences cost one look for many. */
-bool payloads_rows_want(struct payloads_rows *rows, struct blocks_span *known, uint64_t seq);
 
 /* payloads_tail.c */
 /* Under the lock. Copies the message, unless `to` is NULL; false: the tail does not have it. */

@@ -1,4 +1,6 @@
-/* Payloads: which messages the rows want. Whatever they cannot tell is wanted. */
+/* Payloads: which messages the rows want. See payloads_rows.h. */
+#include "payloads/payloads_rows.h"
+
 #include "payloads/payloads_priv.h"
 #include "restore/restore.h"
 

@@ -1,0 +1,670 @@
+/* What the streams of each data group must be. See sim_stream.h.
+ *
+ * It is made of operations, their results and the sink, never of rows. The rows are held against it
+ * after each batch and each restore, and at the end those of every replica, with its blocks. */
+#include "map/map.h"
+#include "restore/restore_rows.h"
+#include "sim_stream.h"
+
+/* A sequence of a stream. */
+struct place {
+    uint32_t letter;
+    uint8_t subject;
+    bool live;
+    bool ended; /* by its consumer: acknowledged or buried */
+    bool terminated;
+    uint32_t deliveries;
+    clk_ms id_ms; /* when it was stored under an id; 0: it had none */
+};
+
+struct known {
+    bool there;
+    bool dropped;
+    uint64_t born;
+    struct place *places; /* by sequence */
+    uint64_t first;       /* none before it is live */
+    uint64_t last;
+    uint64_t messages;
+    uint64_t consumer_seq;
+    uint32_t newest[PUBLISHERS]; /* letter that was stored at its first try */
+};
+
+/* All that a restore replaces. */
+struct group_model {
+    struct known streams[SIM_STREAMS + 1]; /* by id */
+    uint8_t deletes[KINDS];
+};
+
+/* What has ever been stored under one name; replicas that are behind still read it. */
+struct shelf {
+    struct shelf *older;
+    uint64_t born;
+    uint32_t *letters; /* by sequence; 0: none */
+    size_t cap;
+};
+
+struct sim_stream_backup {
+    struct sim_stream_backup *older;
+    struct group_model model;
+    struct buf *parts; /* of commands */
+    size_t part_count;
+};
+
+struct stream_model {
+    uint64_t log_messages;
+    uint64_t history;
+    struct group_model groups[SIM_GROUPS_MAX];
+    struct shelf *shelves[SIM_GROUPS_MAX][SIM_STREAMS + 1];
+    struct sim_stream_backup *backups[SIM_GROUPS_MAX];
+};
+
+/* One stream, as it is being judged. */
+struct trial {
+    struct sim *sim;
+    uint32_t group;
+    uint64_t id;
+    struct known *known;
+};
+
+static struct trial trial_of(struct sim *sim, uint32_t group, uint64_t id)
+{
+    CHECK(id > 0 && id <= SIM_STREAMS);
+    return (struct trial){sim, group, id, &sim->stream_model->groups[group].streams[id]};
+}
+
+static void demand(const struct trial *t, bool holds, uint64_t seq, const char *or_else)
+{
+    if (!holds) {
+        sim_violation(t->sim, "group %u stream %llu: message %llu %s", t->group + 1,
+                      (unsigned long long)t->id, (unsigned long long)seq, or_else);
+    }
+}
+
+/* ---- bytes ----------------------------------------------------------------------------------- */
+
+struct stream_message stream_model_message(uint32_t letter, uint8_t room[SIM_MESSAGE_MAX])
+{
+    uint8_t *subject = room + STREAM_STORED_HEAD;
+    size_t len = sizeof(uint64_t) + hash_u64(~letter) % (SIM_MESSAGE_MAX - 32);
+    put_u16(room, 1);
+    put_u16(room + sizeof(uint16_t), 0);
+    *subject = (uint8_t)('a' + hash_u64(letter) % SUBJECTS);
+    for (size_t i = 0; i < len; i += sizeof(uint64_t)) {
+        put_u64(subject + 1 + i, i == 0 ? letter : hash_u64(letter + i));
+    }
+    return (struct stream_message){.subject = bytes_of(subject, 1),
+                                   .data = bytes_of(subject + 1, len)};
+}
+
+static struct bytes stored_form(uint32_t letter, uint8_t room[SIM_MESSAGE_MAX])
+{
+    return bytes_of(room, STREAM_STORED_HEAD + 1 + stream_model_message(letter, room).data.len);
+}
+
+static uint32_t *letter_at(const struct trial *t, uint64_t born, uint64_t seq)
+{
+    struct shelf **at = &t->sim->stream_model->shelves[t->group][t->id];
+    while (*at != NULL && (*at)->born != born) {
+        at = &(*at)->older;
+    }
+    struct shelf *shelf = *at = *at != NULL ? *at : mem_alloc(sizeof(**at));
+    shelf->born = born;
+    if (seq >= shelf->cap) {
+        size_t cap = 2 * seq + 64;
+        shelf->letters = mem_resize(shelf->letters, cap * sizeof(shelf->letters[0]));
+        memset(shelf->letters + shelf->cap, 0, (cap - shelf->cap) * sizeof(shelf->letters[0]));
+        shelf->cap = cap;
+    }
+    return &shelf->letters[seq];
+}
+
+uint32_t stream_model_letter(struct sim *sim, uint32_t group, const struct stream *stream,
+                             uint64_t seq)
+{
+    const struct trial t = trial_of(sim, group, stream->id);
+    return *letter_at(&t, stream->born, seq);
+}
+
+void sim_stream_stored(struct sim_node *node, uint32_t group, const struct apply_message *message)
+{
+    const struct trial t = trial_of(node->sim, group, message->stream);
+    struct stream_message got = {.data = {NULL, 0}};
+    uint8_t room[SIM_MESSAGE_MAX];
+    uint32_t *letter = letter_at(&t, message->born, message->seq);
+    if (*letter == 0 && stream_message_decode(message->bytes, &got) &&
+        got.data.len >= sizeof(uint64_t)) {
+        *letter = (uint32_t)get_u64(got.data.data);
+    }
+    demand(&t, bytes_eq(message->bytes, stored_form(*letter, room)), message->seq,
+           "has other bytes");
+}
+
+/* ---- messages come and go -------------------------------------------------------------------- */
+
+static bool is_live(const struct known *known, uint64_t seq)
+{
+    return seq > 0 && seq <= known->last && known->places[seq].live;
+}
+
+static void take_out(struct known *known, uint64_t seq)
+{
+    known->messages -= known->places[seq].live ? 1 : 0;
+    known->places[seq].live = false;
+    while (known->first <= known->last && !known->places[known->first].live) {
+        known->first++;
+    }
+}
+
+/* The first sequence of the newest so many live messages of a subject (0: of any); 0: there are
+ * fewer. */
+static uint64_t newest_from(const struct known *known, uint8_t subject, uint64_t count)
+{
+    uint64_t seq = known->last + 1;
+    while (count > 0 && --seq >= known->first) {
+        const struct place *place = &known->places[seq];
+        count -= place->live && (subject == 0 || place->subject == subject) ? 1 : 0;
+    }
+    return count > 0 ? 0 : seq;
+}
+
+static void put_in(const struct trial *t, uint32_t letter, clk_ms id_ms)
+{
+    const struct stream_model *model = t->sim->stream_model;
+    struct known *known = t->known;
+    uint8_t room[SIM_MESSAGE_MAX];
+    uint8_t subject = stream_model_message(letter, room).subject.data[0];
+    uint64_t seq = ++known->last;
+    demand(t, *letter_at(t, known->born, seq) == letter, seq, "is not what was published");
+    if ((seq & (seq - 1)) == 0) {
+        known->places = mem_resize(known->places, 2 * seq * sizeof(known->places[0]));
+    }
+    known->places[seq] =
+        (struct place){.letter = letter, .subject = subject, .live = true, .id_ms = id_ms};
+    known->messages++;
+    t->sim->coverage->messages++;
+    if (kind_of(t->id) == LOG && model->log_messages > 0 && known->messages > model->log_messages) {
+        take_out(known, known->first);
+    }
+    uint64_t old = kind_of(t->id) == BUCKET ? newest_from(known, subject, model->history + 1) : 0;
+    if (old != 0) {
+        take_out(known, old);
+    }
+}
+
+/* The sequence that its id has within the window; 0: none. */
+static uint64_t repeated_as(const struct known *known, uint32_t letter, clk_ms time_ms)
+{
+    for (uint64_t seq = known->last; seq > 0; seq--) {
+        const struct place *place = &known->places[seq];
+        if (place->id_ms != 0 && (place->letter == letter || time_ms - place->id_ms >= WINDOW_MS)) {
+            return time_ms - place->id_ms < WINDOW_MS ? seq : 0;
+        }
+    }
+    return 0;
+}
+
+static void judge_publish(const struct trial *t, const struct step *step,
+                          const struct stream_result *result, clk_ms time_ms)
+{
+    uint64_t before = repeated_as(t->known, step->letter, time_ms);
+    if (before != 0) {
+        demand(t, result->flag && result->value == before, before,
+               "is stored again within the window");
+        t->sim->coverage->duplicates++;
+        return;
+    }
+    demand(t, !result->flag && result->value == t->known->last + 1, result->value,
+           "is not the next one");
+    demand(t, step->node == 0 || step->letter > t->known->newest[step->node], result->value,
+           "was published before an earlier one");
+    t->known->newest[step->node] = step->letter;
+    put_in(t, step->letter, time_ms);
+}
+
+static void judge_replay(const struct trial *t, const struct step *step,
+                         const struct stream_result *result)
+{
+    const struct trial dead = trial_of(t->sim, t->group, step->other);
+    bool moves = dead.known->there && is_live(dead.known, step->seq);
+    demand(&dead, moves == (result->error == 0), step->seq,
+           moves ? "cannot be replayed" : "is replayed, and was not there");
+    if (moves) {
+        take_out(dead.known, step->seq);
+        put_in(t, step->letter, 0);
+        t->sim->coverage->replays++;
+    }
+}
+
+static void judge_erase(const struct trial *t, const struct step *step,
+                        const struct stream_result *result)
+{
+    bool goes = is_live(t->known, step->seq);
+    demand(t, goes == (result->error == 0), step->seq,
+           goes ? "cannot be deleted" : "is deleted, and was not there");
+    if (goes) {
+        take_out(t->known, step->seq);
+    }
+}
+
+/* Nobody goes on with one that is not finished. */
+static void judge_purge(const struct trial *t, const struct step *step,
+                        const struct stream_result *result)
+{
+    struct known *known = t->known;
+    uint8_t subject = (uint8_t)step->subject;
+    uint64_t below = step->seq > 0 ? step->seq : newest_from(known, subject, step->keep);
+    uint64_t gone = 0;
+    for (uint64_t seq = known->first; seq < below && seq <= known->last; seq++) {
+        if (known->places[seq].live && (subject == 0 || known->places[seq].subject == subject) &&
+            (!result->flag || gone < result->value)) {
+            take_out(known, seq);
+            gone++;
+        }
+    }
+    demand(t, gone == result->value, below, "ends a purge that tells a wrong count");
+    t->sim->coverage->purges++;
+}
+
+/* ---- consumers ------------------------------------------------------------------------------- */
+
+/* So two messages of a key are never out together, and none overtakes another. */
+static bool is_first_of_key(const struct known *known, uint64_t seq)
+{
+    uint64_t first = known->first;
+    while (!known->places[first].live ||
+           known->places[first].subject != known->places[seq].subject) {
+        first++;
+    }
+    return first == seq;
+}
+
+static void judge_delivery(const struct trial *t, const struct consumer_delivery *delivery)
+{
+    uint64_t seq = delivery->seq;
+    demand(t, seq > 0 && seq <= t->known->last, seq, "is delivered, and was not stored");
+    struct place *place = &t->known->places[seq];
+    demand(t, !place->ended, seq, "is delivered after its acknowledgement or burial");
+    demand(t, place->live, seq, "is delivered after it has gone");
+    demand(t,
+           delivery->consumer_seq == ++t->known->consumer_seq &&
+               delivery->deliveries == ++place->deliveries,
+           seq, "is delivered with wrong numbers");
+    demand(t, !has_dead_letters(t->id) || (!place->terminated && place->deliveries <= MAX_DELIVER),
+           seq, "is delivered, and should be a dead letter");
+    demand(t, kind_of(t->id) != KEYED || is_first_of_key(t->known, seq), seq,
+           "is delivered before an earlier one of its key has ended");
+    t->sim->coverage->deliveries++;
+    t->sim->coverage->redeliveries += place->deliveries > 1 ? 1 : 0;
+}
+
+/* False: there is no stream for the letter, and the message stays. */
+static bool judge_burial(const struct trial *t, const struct step *step,
+                         enum consumer_verdict verdict)
+{
+    const struct trial dead = trial_of(t->sim, t->group, step->other);
+    demand(t, dead.known->there == (verdict == CONSUMER_DONE), step->seq,
+           dead.known->there ? "cannot be buried" : "is buried in a stream that is not there");
+    if (dead.known->there) {
+        put_in(&dead, step->letter, 0);
+        t->sim->coverage->dead_letters++;
+    }
+    return dead.known->there;
+}
+
+/* A consumer may or may not have noticed that a message which was out has gone. */
+static void judge_answer(const struct trial *t, const struct step *step,
+                         enum consumer_verdict verdict)
+{
+    enum consumer_op_kind kind = (enum consumer_op_kind)(step->op - STREAM_OP_CONSUMER);
+    struct place *place = step->seq <= t->known->last ? &t->known->places[step->seq] : NULL;
+    bool is_out = place != NULL && place->deliveries > 0 && !place->ended;
+    bool ends = kind == CONSUMER_OP_ACK || kind == CONSUMER_OP_BURY;
+    if (verdict == CONSUMER_NOT_PENDING) {
+        demand(t, !is_out || !place->live || (!ends && place->terminated), step->seq,
+               "is out, and its answer is not taken");
+        return;
+    }
+    demand(t, is_out, step->seq, "is not out, and its answer is taken");
+    if (kind == CONSUMER_OP_ACK || (kind == CONSUMER_OP_BURY && judge_burial(t, step, verdict))) {
+        place->ended = true;
+        if (kind_of(t->id) != LOG) {
+            take_out(t->known, step->seq);
+        }
+    } else if (kind != CONSUMER_OP_NAK) {
+        place->terminated = true;
+    }
+}
+
+static void judge_consumer(const struct trial *t, const struct step *step, struct bytes more)
+{
+    struct consumer_result result;
+    struct consumer_delivery delivery;
+    demand(t,
+           consumer_result_decode(more, &result) == ERR_OK &&
+               (result.verdict <= CONSUMER_NOT_PENDING ||
+                (result.verdict == CONSUMER_LETTER_REFUSED && step->other != 0)),
+           step->seq, "is refused by its consumer");
+    if (step->op == STREAM_OP_CONSUMER + CONSUMER_OP_DELIVER) {
+        while (consumer_result_next(&result, &delivery)) {
+            judge_delivery(t, &delivery);
+        }
+    } else if (step->op != STREAM_OP_CONSUMER + CONSUMER_OP_PUT) {
+        judge_answer(t, step, result.verdict);
+    }
+}
+
+uint64_t stream_model_waiting(struct sim *sim, uint32_t group, bool insists)
+{
+    uint64_t count = 0;
+    for (uint64_t id = 1; id <= SIM_STREAMS; id++) {
+        const struct trial t = trial_of(sim, group, id);
+        for (uint64_t seq = t.known->first; has_consumer(id) && seq <= t.known->last; seq++) {
+            bool waits = is_live(t.known, seq) && !t.known->places[seq].ended;
+            demand(&t, !waits || !insists, seq, "does not reach its consumer after healing");
+            count += waits ? 1 : 0;
+        }
+    }
+    return count;
+}
+
+/* ---- rows ------------------------------------------------------------------------------------ */
+
+/* False: the stream is not there, and rightly so. */
+static bool check_counts(const struct trial *t, struct table_txn *txn, struct stream *ret_stream)
+{
+    const struct known *known = t->known;
+    enum err err = stream_get(txn, t->id, ret_stream);
+    demand(t, err == (known->there ? ERR_OK : ERR_NOT_FOUND), known->last,
+           known->there ? "is lost with its stream" : "is of a stream that should not be there");
+    demand(t, !known->there || ret_stream->last == known->last, known->last,
+           "is not the last one of a replica");
+    demand(t, !known->there || ret_stream->messages == known->messages, known->last,
+           "is the last one of a replica that has too many or too few");
+    return known->there;
+}
+
+static bool check_place(const struct trial *t, struct table_txn *txn, const struct stream *stream,
+                        uint64_t seq)
+{
+    struct stream_item item;
+    bool live = is_live(t->known, seq);
+    demand(t, live == (stream_item_get(txn, stream, seq, &item) == ERR_OK), seq,
+           live ? "is lost" : "should have gone");
+    return live;
+}
+
+static void check_group(struct sim_node *node, uint32_t group, bool with_bytes)
+{
+    struct table_txn txn = sim_state_txn(node, group, true);
+    for (uint64_t id = 1; id <= SIM_STREAMS; id++) {
+        const struct trial t = trial_of(node->sim, group, id);
+        struct stream stream;
+        for (uint64_t seq = check_counts(&t, &txn, &stream) ? stream.last : 0; seq > 0; seq--) {
+            if (check_place(&t, &txn, &stream, seq)) {
+                demand(&t, *letter_at(&t, stream.born, seq) == t.known->places[seq].letter, seq,
+                       "is another one than was stored");
+                demand(&t, !with_bytes || sim_payloads_read(node, group, &stream, seq, false), seq,
+                       "is live, and a replica lacks its bytes");
+            }
+        }
+    }
+}
+
+void sim_streams_check(struct sim *sim)
+{
+    for (uint32_t id = 1; id <= sim->params.nodes && sim->params.streams; id++) {
+        for (uint32_t g = 1; g < sim->group_count; g++) {
+            if (sim_groups_serves(&sim->nodes[id], g)) {
+                sim_note(sim, "node %u group %u: its streams are checked", id, g + 1);
+                check_group(&sim->nodes[id], g, true);
+            }
+        }
+    }
+}
+
+/* ---- batches --------------------------------------------------------------------------------- */
+
+uint8_t stream_model_id(const struct sim *sim, uint32_t group, enum stream_kind kind)
+{
+    return (uint8_t)(1 + kind + KINDS * sim->stream_model->groups[group].deletes[kind]);
+}
+
+static void judge_configure(const struct trial *t, const struct stream_result *result,
+                            raft_index index)
+{
+    struct known *known = t->known;
+    demand(t, result->error == (known->dropped ? STREAM_E_NOT_FOUND : 0), known->last,
+           known->dropped ? "is of a deleted stream that comes back" : "cannot have its stream");
+    if (!known->dropped && !known->there) {
+        *known = (struct known){.there = true, .born = index, .first = 1};
+    }
+}
+
+static void judge_drop(const struct trial *t, const struct stream_result *result)
+{
+    demand(t, result->error == 0 && result->flag == t->known->there, t->known->last,
+           "is of a stream whose end has a wrong result");
+    mem_free(t->known->places);
+    *t->known = (struct known){.dropped = true};
+    while (trial_of(t->sim, t->group, stream_model_id(t->sim, t->group, kind_of(t->id)))
+               .known->dropped) {
+        t->sim->stream_model->groups[t->group].deletes[kind_of(t->id)]++;
+        t->sim->coverage->streams_deleted++;
+    }
+}
+
+static void judge_step(const struct trial *t, const struct step *step,
+                       const struct stream_result *result, const struct engine_entry *entry)
+{
+    if (step->op == STREAM_OP_CONFIGURE) {
+        judge_configure(t, result, entry->index);
+    } else if (step->op == STREAM_OP_DROP) {
+        judge_drop(t, result);
+    } else if (!t->known->there) {
+        demand(t, result->error == STREAM_E_NOT_FOUND, step->seq, "has no stream, and is taken");
+    } else if (step->op == STREAM_OP_ERASE) {
+        judge_erase(t, step, result);
+    } else if (step->op == STREAM_OP_PUBLISH && step->other != 0) {
+        judge_replay(t, step, result);
+    } else if (result->error != 0) {
+        demand(t, false, step->seq, "is refused");
+    } else if (step->op == STREAM_OP_PUBLISH) {
+        judge_publish(t, step, result, entry->time_ms);
+    } else if (step->op == STREAM_OP_PURGE) {
+        judge_purge(t, step, result);
+    } else {
+        judge_consumer(t, step, result->more);
+    }
+}
+
+/* Both ends of a move are looked at in its own entry: a dead letter is never in two places, or in
+ * none. */
+static void check_step(struct sim_node *node, uint32_t group, const struct step *step)
+{
+    struct table_txn txn = sim_state_txn(node, group, true);
+    const uint8_t ids[] = {step->stream, step->other};
+    for (size_t i = 0; i < sizeof(ids) && ids[i] != 0; i++) {
+        const struct trial t = trial_of(node->sim, group, ids[i]);
+        struct stream stream;
+        if (check_counts(&t, &txn, &stream) && step->seq != 0) {
+            (void)check_place(&t, &txn, &stream, step->seq);
+        }
+    }
+}
+
+void stream_model_apply(struct sim_node *node, uint32_t group, const struct engine_entry *entry,
+                        const struct step *steps, uint32_t count, struct bytes reply)
+{
+    struct reader results = reader_of(reply);
+    for (const struct step *step = steps; step < steps + count; step++) {
+        struct stream_result result;
+        if (!stream_result_next(&results, &result) || (step->stream == 0 && result.error != 0)) {
+            sim_violation(node->sim, "group %u: a result lacks, or a tick is refused", group + 1);
+        }
+        if (step->stream != 0) {
+            const struct trial t = trial_of(node->sim, group, step->stream);
+            judge_step(&t, step, &result, entry);
+        }
+    }
+    for (const struct step *step = steps; step < steps + count; step++) {
+        check_step(node, group, step);
+    }
+}
+
+/* ---- backups --------------------------------------------------------------------------------- */
+
+static void group_model_done(struct group_model *model)
+{
+    for (size_t id = 1; id <= SIM_STREAMS; id++) {
+        mem_free(model->streams[id].places);
+    }
+}
+
+/* That a stream was deleted, a backup does not know. */
+static void group_model_copy(struct group_model *to, const struct group_model *from)
+{
+    group_model_done(to);
+    *to = *from;
+    for (size_t id = 1; id <= SIM_STREAMS; id++) {
+        struct known *known = &to->streams[id];
+        known->dropped = false;
+        if (known->last > 0) {
+            known->places = mem_resize(NULL, 2 * known->last * sizeof(known->places[0]));
+            memcpy(known->places + 1, from->streams[id].places + 1,
+                   known->last * sizeof(known->places[0]));
+        }
+    }
+}
+
+struct packing {
+    struct sim_stream_backup *backup;
+    struct restore_rows rows;
+    size_t part_bytes;
+    enum table_id table;
+};
+
+static void end_part(struct packing *p, size_t bytes_at_least)
+{
+    struct sim_stream_backup *backup = p->backup;
+    if (p->rows.commands.len >= bytes_at_least) {
+        backup->parts = mem_resize(backup->parts, (backup->part_count + 1) * sizeof(struct buf));
+        struct buf *part = &backup->parts[backup->part_count++];
+        buf_init(part, RESTORE_COMMANDS_MAX);
+        enum err err = buf_append(part, buf_bytes(&p->rows.commands));
+        CHECK(err == ERR_OK);
+        restore_rows_clear(&p->rows);
+    }
+}
+
+static enum err pack_row(void *context, struct bytes key, struct bytes value)
+{
+    struct packing *p = context;
+    end_part(p, p->part_bytes);
+    return restore_rows_add(&p->rows, p->table, key, value);
+}
+
+static void pack_messages(struct packing *p, uint64_t id)
+{
+    const struct known *known = &p->backup->model.streams[id];
+    uint8_t room[SIM_MESSAGE_MAX];
+    for (uint64_t seq = known->first; seq <= known->last; seq++) {
+        if (is_live(known, seq)) {
+            enum err err = restore_rows_add_message(&p->rows, id, seq,
+                                                    stored_form(known->places[seq].letter, room));
+            CHECK(err == ERR_OK);
+            end_part(p, p->part_bytes);
+        }
+    }
+}
+
+const struct sim_stream_backup *sim_streams_back_up(struct sim_node *node, uint32_t group)
+{
+    struct sim *sim = node->sim;
+    struct sim_stream_backup **newest = &sim->stream_model->backups[group];
+    if (node->states[group].applied != sim->groups[group].applied ||
+        (*newest != NULL && sim_chance(sim, 30))) {
+        return *newest;
+    }
+    struct table_txn txn = sim_state_txn(node, group, true);
+    struct packing p = {.backup = mem_alloc(sizeof(*p.backup)),
+                        .part_bytes = rnd_range(&sim->rnd, ENOUGH_BYTES / 2, ENOUGH_BYTES)};
+    p.backup->older = *newest;
+    group_model_copy(&p.backup->model, &sim->stream_model->groups[group]);
+    restore_rows_init(&p.rows);
+    for (p.table = TABLE_STREAM_NAMES; p.table <= TABLE_CONSUMERS; p.table++) {
+        enum err err = table_each(&txn, p.table, bytes_of(NULL, 0), pack_row, &p);
+        CHECK(err == ERR_OK);
+    }
+    for (uint64_t id = 1; id <= SIM_STREAMS; id++) {
+        pack_messages(&p, id);
+    }
+    end_part(&p, 1);
+    restore_rows_done(&p.rows);
+    return *newest = p.backup;
+}
+
+struct bytes sim_streams_part(const struct sim_stream_backup *backup, uint64_t number)
+{
+    return backup != NULL && number < backup->part_count ? buf_bytes(&backup->parts[number])
+                                                         : bytes_of(NULL, 0);
+}
+
+void sim_streams_restored(struct sim_node *node, uint32_t group,
+                          const struct sim_stream_backup *backup)
+{
+    struct group_model *model = &node->sim->stream_model->groups[group];
+    struct table_txn txn = sim_state_txn(node, group, true);
+    group_model_copy(model, &backup->model);
+    for (struct stream s = {.id = 0}; stream_get_after(&txn, s.id, &s) == ERR_OK;) {
+        const struct trial t = trial_of(node->sim, group, s.id);
+        demand(&t, s.born > t.known->born, s.last, "is restored under the name that it had");
+        t.known->born = s.born;
+    }
+    check_group(node, group, false);
+}
+
+/* ---- life ------------------------------------------------------------------------------------ */
+
+struct stream_model *stream_model_new(uint64_t log_messages, uint64_t history)
+{
+    struct stream_model *model = mem_alloc(sizeof(*model));
+    model->log_messages = log_messages;
+    model->history = history;
+    return model;
+}
+
+static void shelves_free(struct shelf *shelf)
+{
+    while (shelf != NULL) {
+        struct shelf *older = shelf->older;
+        mem_free(shelf->letters);
+        mem_free(shelf);
+        shelf = older;
+    }
+}
+
+static void backups_free(struct sim_stream_backup *backup)
+{
+    while (backup != NULL) {
+        struct sim_stream_backup *older = backup->older;
+        for (size_t i = 0; i < backup->part_count; i++) {
+            buf_done(&backup->parts[i]);
+        }
+        group_model_done(&backup->model);
+        mem_free(backup->parts);
+        mem_free(backup);
+        backup = older;
+    }
+}
+
+void stream_model_free(struct stream_model *model)
+{
+    for (size_t g = 0; g < SIM_GROUPS_MAX; g++) {
+        for (size_t id = 1; id <= SIM_STREAMS; id++) {
+            shelves_free(model->shelves[g][id]);
+        }
+        backups_free(model->backups[g]);
+        group_model_done(&model->groups[g]);
+    }
+    mem_free(model);
+}
