@@ -15,12 +15,14 @@ fuzz_targets = [
   ['jwt', [io_dep], 'jwt'],
   ['restore', [core_dep], 'restore'],
   ['wal', [io_dep, declare_dependency(sources: files('../lib/mem_disk.c'))], 'wal'],
+  ['blocks', [io_dep, declare_dependency(sources: files('../lib/mem_disk.c'))], 'blocks'],
   ['snapshot', [io_dep], 'snapshot'],
   ['traffic', [io_dep, declare_dependency(sources: files('../lib/traffic_text.c'))], 'traffic'],
   ['agent_conf', [app_dep], 'agent_conf'],
   ['nats_conf', [app_dep], 'nats_conf'],
   ['instance', [node_dep], 'instance'],
   ['eureka', [serve_dep], 'eureka'],
+  ['jetstream', [serve_dep], 'jetstream'],
   ['archive', [io_dep], 'archive'],
   ['consul_state', [serve_dep], 'consul_state'],
   ['news', [control_dep], 'news'],
@@ -42,7 +44,7 @@ if import('fs').is_file(llhttp_sources / 'llhttp.c')
 endif
 
 # How long new inputs are tried, where that is not 6 s.
-fuzz_seconds = {'archive': 2, 'consul_state': 3, 'natsmsg': 2, 'websocket': 1, 'nats_conf': 2}
+fuzz_seconds = {'archive': 2, 'blocks': 2, 'consul_state': 3, 'jetstream': 2, 'natsmsg': 2, 'websocket': 1, 'nats_conf': 2}
 
 foreach target : fuzz_targets
   name = target[0]

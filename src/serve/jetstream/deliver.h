@@ -6,6 +6,7 @@
 #define JETSTREAM_DELIVER_H
 
 #include "consumer/consumer.h"
+#include "jetstream/advisory.h"
 #include "jetstream/js_request.h"
 
 /* With the door on an edge. It closes after the batches and the homes. */
@@ -37,5 +38,38 @@ struct deliver_view {
 };
 
 struct deliver_view deliver_view(struct js_home *home, const struct consumer *consumer);
+
+/* ---- what clients write: these look at nothing but the bytes --------------------------------- */
+
+enum pull_flag {
+    PULL_NO_WAIT = 1,
+    PULL_HAS_BYTES = 2,
+    PULL_SERVED = 4, /* it has got a message */
+    PULL_AGAIN = 8   /* another home may have had it */
+};
+
+/* What is left of a pull. Both ends count it down, by the same messages. */
+struct wish {
+    uint64_t count;
+    uint64_t bytes;
+    uint64_t expires_ns; /* from now on; 0: never */
+    uint64_t heartbeat_ns;
+    uint8_t flags;
+};
+
+/* The body of a pull. NULL, or what is wrong with it, which may lie in the note. */
+const char *wish_parse(struct bytes text, struct wish *ret_wish, struct err_note *note);
+
+/* Names and reason are borrowed from the message. */
+struct ack {
+    struct advisory_delivery of;
+    enum consumer_op_kind kind; /* 0: the body is none that is known */
+    uint64_t delay_ms;
+    bool wants_next; /* +NXT, and the rest of the body is a pull */
+    struct bytes next;
+};
+
+/* Of a message to $JS.ACK. False: it is none. */
+bool ack_parse(const struct js_msg *msg, struct ack *ret_ack);
 
 #endif

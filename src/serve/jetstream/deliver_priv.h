@@ -19,7 +19,6 @@
 #define JETSTREAM_DELIVER_PRIV_H
 
 #include "broker/broker.h"
-#include "jetstream/advisory.h"
 #include "jetstream/deliver.h"
 #include "jetstream/js_batch.h"
 #include "jetstream/js_edge.h"
@@ -347,22 +346,6 @@ enum pull_frame {
     PULL_END      /* enum pull_end u8 | the limit that it names varint */
 };
 
-enum pull_flag {
-    PULL_NO_WAIT = 1,
-    PULL_HAS_BYTES = 2,
-    PULL_SERVED = 4, /* it has got a message */
-    PULL_AGAIN = 8   /* another home may have had it */
-};
-
-/* What is left of a pull. Both ends count it down, by the same messages. */
-struct wish {
-    uint64_t count;
-    uint64_t bytes;
-    uint64_t expires_ns; /* from now on; 0: never */
-    uint64_t heartbeat_ns;
-    uint8_t flags;
-};
-
 /* As clients count it. */
 static inline uint64_t wish_size(const struct js_msg *msg)
 {
@@ -433,20 +416,9 @@ enum handed push_hand(struct outlet *outlet, const struct js_msg *msg);
 
 /* ---- deliver_ack.c --------------------------------------------------------------------------- */
 
-/* Names and reason are borrowed from the message. */
-struct ack {
-    struct advisory_delivery of;
-    enum consumer_op_kind kind; /* 0: the body is none that is known */
-    uint64_t delay_ms;
-    bool wants_next; /* +NXT, and the rest of the body is a pull */
-    struct bytes next;
-};
-
 /* numbers: deliveries, sequence, the consumer's sequence, time, pending. Borrows dest. */
 struct bytes ack_subject(const struct outlet *outlet, const uint64_t numbers[ACK_NUMBERS],
                          uint8_t dest[ACK_SUBJECT_MAX]);
-/* Of a message with such a subject. False: it is none. */
-bool ack_parse(const struct js_msg *msg, struct ack *ret_ack);
 /* Proposes what the request says, and answers it after the commit. */
 void ack_propose(const struct js_request *request, const struct ack *ack,
                  const struct address *address);

@@ -379,7 +379,7 @@ static const char *wish_of_json(const json_t *object, struct wish *wish)
 }
 
 /* Nothing, and whatever is neither JSON nor a number, asks for one message. */
-static const char *wish_of_text(struct bytes text, struct wish *ret_wish, struct err_note *note)
+const char *wish_parse(struct bytes text, struct wish *ret_wish, struct err_note *note)
 {
     json_t *object = NULL;
     uint64_t count = 0;
@@ -460,7 +460,7 @@ void ticket_take(const struct js_request *request, const struct js_stream *strea
         return;
     }
     const char *trouble =
-        reply_is_short(reply) ? wish_of_text(body, &wish, &note) : "reply subject too long";
+        reply_is_short(reply) ? wish_parse(body, &wish, &note) : "reply subject too long";
     if (stream == NULL || !stream_name_is_valid(consumer)) {
         status_of_end(deliver, reply, &wish, PULL_NO_CONSUMER, 0);
     } else if (trouble != NULL) {
