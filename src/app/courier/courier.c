@@ -1,9 +1,9 @@
-/* The connection: a loop of its own, which turns while somebody waits. */
+/* The connection: greetings, TLS, requests and their answers. */
 #include "courier/courier.h"
 
 #include "client/client.h"
-#include "conn/conn.h"
 #include "courier/courier_priv.h"
+#include "dialer/dialer.h"
 #include "mem/mem.h"
 #include "process/process.h"
 #include "text/text.h"
@@ -14,8 +14,6 @@
 #include <stdio.h>
 
 enum {
-    OUT_MAX = 256 * 1024 * 1024, /* of requests that the caller has sent ahead */
-    IN_SLACK = 16 * 1024 * 1024, /* what one turn may bring beyond an answer */
     INFO_LINE_MAX = 64 * 1024,
     ADDRESSES_MAX = 4,
     INBOX_MAX = 64,
@@ -28,20 +26,10 @@ enum {
 struct courier {
     struct courier_cfg cfg;
     size_t server;
-    struct loop *loop;
+    struct dialer *dialer;
     struct tls_context *tls; /* NULL until a server wants it */
-    struct conn conn;
-    bool is_open; /* conn belongs to the loop */
-    bool is_connected;
-    bool is_slow;    /* a server that was silent has answered the handshake in the clear */
-    enum err failed; /* of the connection; what has come before is still read */
+    bool is_slow;            /* a server that was silent has answered the handshake in the clear */
     json_t *info;
-    struct buf out;
-    struct buf leaving; /* empty: no send is under way */
-    struct iovec iov;
-    struct tcp_send_req send;
-    struct buf in;
-    size_t taken;          /* of `in` */
     char inbox[INBOX_MAX]; /* ends with its dot */
     uint64_t first;        /* requests are counted for ever: this one has the number 0 */
     uint64_t next;
@@ -73,84 +61,25 @@ json_t *courier_parse(struct bytes text)
 
 /* ---- bytes ----------------------------------------------------------------------------------- */
 
-static void courier_on_connect(struct conn *conn, enum err err)
-{
-    struct courier *c = CONTAINER_OF(conn, struct courier, conn);
-    c->is_connected = err == ERR_OK;
-    c->failed = err;
-}
-
-static void courier_on_recv(struct conn *conn, enum err err, struct bytes data)
-{
-    struct courier *c = CONTAINER_OF(conn, struct courier, conn);
-    if (err == ERR_OK) {
-        err = data.len == 0 ? ERR_CLOSED : buf_append(&c->in, data);
-    }
-    if (err != ERR_OK) {
-        c->failed = err;
-        conn_recv_stop(conn);
-    }
-}
-
-/* Why a send has failed, receiving tells: the server's last words may still be on their way. */
-static void courier_on_sent(struct tcp_send_req *req, enum err err)
-{
-    (void)err;
-    buf_clear(&CONTAINER_OF(req, struct courier, send)->leaving);
-}
-
-static void courier_on_closed(struct conn *conn)
-{
-    CONTAINER_OF(conn, struct courier, conn)->is_open = false;
-}
-
 void courier_drop(struct courier *c)
 {
-    if (c->is_open) {
-        conn_close(&c->conn, courier_on_closed);
-    }
-    while (c->is_open) {
-        loop_turn(c->loop, CLK_NEVER);
-    }
-    c->is_connected = false;
-    c->failed = ERR_OK;
-    c->taken = 0;
-    buf_clear(&c->in);
-    buf_clear(&c->out);
-}
-
-static enum err courier_turn(struct courier *c, clk_ns deadline)
-{
-    clk_ns now = loop_clock();
-    if (c->failed != ERR_OK || now >= deadline) {
-        return c->failed != ERR_OK ? c->failed : ERR_TIMEOUT;
-    }
-    if (c->out.len > 0 && c->leaving.len == 0) {
-        struct buf empty = c->leaving;
-        c->leaving = c->out;
-        c->out = empty;
-        c->iov = (struct iovec){c->leaving.data, c->leaving.len};
-        conn_send(&c->conn, &c->send, &c->iov, 1, courier_on_sent);
-    }
-    buf_consume(&c->in, c->taken);
-    c->taken = 0;
-    loop_turn(c->loop, deadline - now);
-    return ERR_OK;
+    dialer_drop(c->dialer);
 }
 
 static enum err courier_put(struct courier *c, const struct natsmsg_op *op)
 {
-    struct writer w = writer_of(&c->out);
-    size_t before = c->out.len;
+    struct buf *out = dialer_out(c->dialer);
+    struct writer w = writer_of(out);
+    size_t before = out->len;
     natsmsg_write(&w, op);
-    c->out.len = w.err == ERR_OK ? c->out.len : before;
+    out->len = w.err == ERR_OK ? out->len : before;
     return w.err;
 }
 
 /* Says why the connection is of no more use, and ends it. */
 static enum err courier_lose(struct courier *c, enum err err, struct err_note *note)
 {
-    const struct tls *tls = conn_tls(&c->conn);
+    const struct tls *tls = dialer_tls(c->dialer);
     c->is_slow = c->is_slow || err == ERR_MISMATCH;
     if (tls != NULL && err != ERR_CLOSED && tls_reason(tls)[0] != '\0') {
         err = courier_fail(c, note, ERR_DENIED, "TLS: %s", tls_reason(tls));
@@ -186,15 +115,14 @@ static enum err courier_await(struct courier *c, enum natsmsg_verb verb, clk_ns 
     enum err err = ERR_OK;
     while (err == ERR_OK) {
         size_t size = 0;
-        enum natsmsg_result result =
-            natsmsg_parse(bytes_from(buf_bytes(&c->in), c->taken), &limits, op, &size);
+        enum natsmsg_result result = natsmsg_parse(dialer_unread(c->dialer), &limits, op, &size);
         if (result != NATSMSG_WHOLE) {
-            err = result == NATSMSG_MORE            ? courier_turn(c, deadline)
+            err = result == NATSMSG_MORE            ? dialer_wait(c->dialer, deadline)
                   : result == NATSMSG_LARGE_PAYLOAD ? ERR_TOO_LARGE
                                                     : ERR_BAD_INPUT;
             continue;
         }
-        c->taken += size;
+        dialer_take(c->dialer, size);
         if (op->verb == verb) {
             return ERR_OK;
         }
@@ -229,13 +157,8 @@ static enum err courier_dial(struct courier *c, clk_ns deadline, struct err_note
         net_resolve(server->host, server->port, at, ADDRESSES_MAX, &count, note) != ERR_OK) {
         return ERR_REFUSED;
     }
-    for (size_t i = 0; i < count && !c->is_connected; i++) {
-        c->is_open = true;
-        conn_connect(&c->conn, c->loop, &at[i], NULL, c->cfg.patience, courier_on_connect);
-        err = ERR_OK;
-        while (err == ERR_OK && !c->is_connected) {
-            err = courier_turn(c, deadline);
-        }
+    for (size_t i = 0; i < count && !dialer_is_up(c->dialer); i++) {
+        err = dialer_dial(c->dialer, &at[i], deadline);
         err = err == ERR_OK ? ERR_OK : courier_lose(c, err, note);
     }
     return err;
@@ -250,8 +173,7 @@ static enum err courier_shake(struct courier *c, struct err_note *note)
     if (tls_dial(c->tls, bytes_of_str(c->cfg.servers[c->server].host), false, &tls) != ERR_OK) {
         return courier_fail(c, note, ERR_DENIED, "no certificate can have this name");
     }
-    c->taken = c->in.len; /* nothing that came in the clear counts */
-    conn_secure(&c->conn, tls, (struct bytes){NULL, 0});
+    dialer_secure(c->dialer, tls);
     return ERR_OK;
 }
 
@@ -259,7 +181,7 @@ static enum err courier_shake(struct courier *c, struct err_note *note)
 static enum err courier_secure(struct courier *c, struct err_note *note)
 {
     bool demands = json_is_true(json_object_get(c->info, "tls_required"));
-    if (conn_tls(&c->conn) != NULL || (!demands && !c->cfg.secure)) {
+    if (dialer_tls(c->dialer) != NULL || (!demands && !c->cfg.secure)) {
         return ERR_OK;
     }
     return demands || json_is_true(json_object_get(c->info, "tls_available"))
@@ -271,10 +193,10 @@ static enum err courier_secure(struct courier *c, struct err_note *note)
 static bool courier_is_silent(struct courier *c)
 {
     clk_ns until = loop_clock() + SILENCE;
-    while (c->in.len == 0 && courier_turn(c, until) == ERR_OK) {
+    while (dialer_unread(c->dialer).len == 0 && dialer_wait(c->dialer, until) == ERR_OK) {
         /* it may be slow */
     }
-    return c->in.len == 0 && c->failed == ERR_OK;
+    return dialer_unread(c->dialer).len == 0 && dialer_is_up(c->dialer);
 }
 
 static enum err courier_introduce(struct courier *c)
@@ -315,7 +237,6 @@ static enum err courier_greet(struct courier *c, struct err_note *note)
     struct natsmsg_op op;
     enum err err = courier_dial(c, deadline, note);
     if (err == ERR_OK) {
-        conn_recv_start(&c->conn, courier_on_recv);
         bool leads = c->cfg.secure && !c->is_slow && courier_is_silent(c);
         err = leads ? courier_shake(c, note) : ERR_OK;
         err = err == ERR_OK ? courier_await(c, NATSMSG_INFO, deadline, &op, note) : err;
@@ -346,14 +267,11 @@ static enum err courier_attempt(struct courier *c, struct err_note *note)
 
 enum err courier_begin(struct courier *c, struct err_note *note)
 {
-    const struct loop_config config = {.backend = LOOP_BACKEND_EPOLL, .recv_chunks = 8};
-    enum err err = c->loop == NULL ? loop_new(&config, &c->loop, note) : ERR_OK;
     c->first = c->next;
-    if (err != ERR_OK || (c->is_connected && c->failed == ERR_OK)) {
-        return err;
+    if (dialer_is_up(c->dialer)) {
+        return ERR_OK;
     }
-    courier_drop(c);
-    err = courier_attempt(c, note);
+    enum err err = courier_attempt(c, note);
     for (size_t i = 1; i < c->cfg.count && err != ERR_OK && err != ERR_DENIED; i++) {
         c->server = (c->server + 1) % c->cfg.count;
         err = courier_attempt(c, note);
@@ -366,9 +284,7 @@ struct courier *courier_new(const struct courier_cfg *cfg)
     CHECK(cfg->count > 0 && cfg->patience > 0);
     struct courier *c = mem_alloc(sizeof(*c));
     c->cfg = *cfg;
-    buf_init(&c->out, OUT_MAX);
-    buf_init(&c->leaving, OUT_MAX);
-    buf_init(&c->in, COURIER_ANSWER_MAX + IN_SLACK);
+    c->dialer = dialer_new(COURIER_ANSWER_MAX);
     return c;
 }
 
@@ -384,15 +300,9 @@ void courier_free(struct courier *c)
     if (c == NULL) {
         return;
     }
-    courier_drop(c);
-    if (c->loop != NULL) {
-        loop_free(c->loop);
-    }
+    dialer_free(c->dialer);
     tls_context_free(c->tls);
     json_decref(c->info);
-    buf_done(&c->out);
-    buf_done(&c->leaving);
-    buf_done(&c->in);
     mem_free(c);
 }
 
@@ -412,9 +322,7 @@ bool courier_bears(struct courier *c, clk_ns began)
     if (until >= began + c->cfg.patience) {
         return false;
     }
-    while (courier_turn(c, until) == ERR_OK) {
-        /* what comes meanwhile is read later */
-    }
+    (void)dialer_rest(c->dialer, until); /* what comes meanwhile is read later */
     return true;
 }
 
@@ -426,7 +334,6 @@ static enum err courier_publish(struct courier *c, const struct natsmsg_op *mess
     struct natsmsg_op op = *message;
     json_int_t most = json_integer_value(json_object_get(c->info, "max_payload"));
     size_t size = op.headers.len + op.data.len;
-    CHECK(c->is_connected);
     op.verb = NATSMSG_PUB;
     op.reply = reply;
     op.has_headers = op.headers.len > 0;
@@ -458,7 +365,6 @@ enum err courier_hear(struct courier *c, struct natsmsg_op *ret_answer, size_t *
 {
     clk_ns deadline = loop_clock() + c->cfg.patience;
     struct bytes inbox = bytes_of_str(c->inbox);
-    CHECK(c->is_connected);
     for (;;) {
         struct natsmsg_op op;
         uint64_t count = 0;

@@ -1,6 +1,6 @@
 /* Courier: a blocking client of NATS and of JetStream's API, for the command line.
  *
- * Place: app, over proto/natsmsg and io/conn. It speaks to our own nodes and to nats-server alike.
+ * Place: app, over proto/natsmsg and dialer. It speaks to our own nodes and to nats-server alike.
  * One connection, which is made when it is needed, and anew after it has failed. Requests may be
  * sent ahead; their answers come in any order. Everything waits with a deadline. Memory is bounded:
  * an answer has at most COURIER_ANSWER_MAX bytes. Notes name the server, and hold no control

@@ -1,19 +1,12 @@
 /* The connection and its session. */
 #include "keeper/keeper.h"
 
+#include "dialer/dialer.h"
 #include "mem/mem.h"
 
-#include <errno.h>
-#include <poll.h>
-#include <time.h>
-#include <unistd.h>
-
 enum {
-    READ_BYTES = 64 * 1024,
-    OUT_MAX = 256 * 1024 * 1024, /* of requests that the caller has sent ahead */
     FIRST_XID = 1,
-    PINGS_PER_SESSION = 3,
-    KEEP_BYTES = 1024 * 1024
+    PINGS_PER_SESSION = 3
 };
 
 #define ROUND_PAUSE     CLK_MS(200) /* when no server wants us now */
@@ -22,93 +15,21 @@ enum {
 
 struct keeper {
     struct keeper_cfg cfg;
-    int fd;      /* -1: none */
-    int stop_fd; /* -1: none */
+    struct dialer *dialer;
     size_t server;
     uint64_t session; /* 0: none yet */
     uint8_t password[JUTE_PASSWORD_BYTES];
     uint32_t timeout_ms; /* of the session */
     uint64_t zxid;
     int32_t next_xid;
-    struct buf out;
-    size_t sent; /* of `out` */
-    struct buf in;
-    size_t taken; /* of `in` */
 };
 
-static clk_ns now(void)
-{
-    struct timespec ts;
-    int rc = clock_gettime(CLOCK_MONOTONIC, &ts);
-    CHECK(rc == 0);
-    return CLK_S((clk_ns)ts.tv_sec) + (clk_ns)ts.tv_nsec;
-}
-
 /* ---- bytes ----------------------------------------------------------------------------------- */
-
-/* Waits for the socket (fd -1: for time to pass). ERR_TIMEOUT, ERR_CANCELED. */
-static enum err wait_for(const struct keeper *k, short events, clk_ns deadline)
-{
-    struct pollfd fds[2] = {{.fd = k->fd, .events = events}, {.fd = k->stop_fd, .events = POLLIN}};
-    clk_ns left = 0;
-    int rc = 0;
-    do {
-        clk_ns at = now();
-        left = deadline > at ? deadline - at : 0;
-        rc = poll(fds, 2, (int)((left + CLK_MS(1) - 1) / CLK_MS(1)));
-    } while (rc < 0 && errno == EINTR);
-    CHECK(rc >= 0);
-    if (fds[1].revents != 0) {
-        return ERR_CANCELED;
-    }
-    return rc == 0 ? ERR_TIMEOUT : ERR_OK;
-}
-
-static enum err send_some(struct keeper *k)
-{
-    ssize_t len = send(k->fd, k->out.data + k->sent, k->out.len - k->sent, MSG_NOSIGNAL);
-    if (len < 0) {
-        return errno == EAGAIN || errno == EINTR ? ERR_OK : net_err_from_errno(errno);
-    }
-    k->sent += (size_t)len;
-    if (k->sent == k->out.len) {
-        buf_recycle(&k->out, KEEP_BYTES);
-        k->sent = 0;
-    }
-    return ERR_OK;
-}
-
-static enum err receive_some(struct keeper *k)
-{
-    buf_consume(&k->in, k->taken);
-    k->taken = 0;
-    enum err err = buf_reserve(&k->in, READ_BYTES);
-    if (err != ERR_OK) {
-        return ERR_TOO_LARGE;
-    }
-    ssize_t len = recv(k->fd, k->in.data + k->in.len, k->in.cap - k->in.len, 0);
-    if (len < 0) {
-        return errno == EAGAIN || errno == EINTR ? ERR_OK : net_err_from_errno(errno);
-    }
-    k->in.len += (size_t)len;
-    return len == 0 ? ERR_CLOSED : ERR_OK;
-}
-
-/* Sends what there is and reads what comes, for one turn. */
-static enum err turn(struct keeper *k, clk_ns deadline)
-{
-    bool more = k->sent < k->out.len;
-    enum err err = wait_for(k, more ? POLLIN | POLLOUT : POLLIN, deadline);
-    if (err == ERR_OK && more) {
-        err = send_some(k);
-    }
-    return err == ERR_OK ? receive_some(k) : err;
-}
 
 /* The next whole frame, if it is there. ERR_INCOMPLETE, ERR_BAD_INPUT, ERR_TOO_LARGE. */
 static enum err take_frame(struct keeper *k, struct bytes *ret_frame)
 {
-    struct reader r = reader_of(bytes_from(buf_bytes(&k->in), k->taken));
+    struct reader r = reader_of(dialer_unread(k->dialer));
     if (reader_left(&r) < JUTE_LENGTH_BYTES) {
         return ERR_INCOMPLETE;
     }
@@ -123,7 +44,7 @@ static enum err take_frame(struct keeper *k, struct bytes *ret_frame)
         return ERR_INCOMPLETE;
     }
     *ret_frame = read_raw(&r, (size_t)len);
-    k->taken += JUTE_LENGTH_BYTES + (size_t)len;
+    dialer_take(k->dialer, JUTE_LENGTH_BYTES + (size_t)len);
     return ERR_OK;
 }
 
@@ -131,7 +52,7 @@ static enum err next_frame(struct keeper *k, clk_ns deadline, struct bytes *ret_
 {
     enum err err = take_frame(k, ret_frame);
     while (err == ERR_INCOMPLETE) {
-        err = turn(k, deadline);
+        err = dialer_wait(k->dialer, deadline);
         err = err == ERR_OK ? take_frame(k, ret_frame) : err;
     }
     return err;
@@ -139,39 +60,9 @@ static enum err next_frame(struct keeper *k, clk_ns deadline, struct bytes *ret_
 
 /* ---- connecting ------------------------------------------------------------------------------ */
 
-static void drop(struct keeper *k)
-{
-    if (k->fd >= 0) {
-        (void)close(k->fd);
-    }
-    k->fd = -1;
-    buf_clear(&k->out);
-    buf_clear(&k->in);
-    k->sent = 0;
-    k->taken = 0;
-}
-
-static enum err dial(struct keeper *k, const struct net_addr *to, clk_ns deadline)
-{
-    enum err err = net_socket(to, &k->fd);
-    if (err != ERR_OK) {
-        return err;
-    }
-    if (connect(k->fd, &to->sa.any, to->len) != 0 && errno != EINPROGRESS) {
-        return net_err_from_errno(errno);
-    }
-    int failure = 0;
-    socklen_t len = sizeof(failure);
-    err = wait_for(k, POLLOUT, deadline);
-    if (err == ERR_OK && getsockopt(k->fd, SOL_SOCKET, SO_ERROR, &failure, &len) != 0) {
-        failure = errno;
-    }
-    return failure == 0 ? err : net_err_from_errno(failure);
-}
-
 static enum err greet(struct keeper *k, clk_ns deadline)
 {
-    struct writer w = writer_of(&k->out);
+    struct writer w = writer_of(dialer_out(k->dialer));
     struct bytes frame = {NULL, 0};
     struct jute_connected connected = {0};
     const struct jute_connect hello = {.last_zxid = (int64_t)k->zxid,
@@ -207,7 +98,7 @@ static enum err prove(struct keeper *k, struct err_note *note)
     }
     const struct jute_request request = {
         .op = JUTE_AUTH, .path = BYTES_LITERAL("digest"), .data = bytes_of_str(k->cfg.auth)};
-    struct writer w = writer_of(&k->out);
+    struct writer w = writer_of(dialer_out(k->dialer));
     struct jute_answer answer;
     jute_write_request(&w, JUTE_XID_AUTH, &request);
     enum err err = w.err == ERR_OK ? keeper_hear(k, &answer, note) : w.err;
@@ -220,10 +111,9 @@ static enum err attempt(struct keeper *k, clk_ns deadline, struct err_note *note
 {
     char text[NET_ADDR_TEXT_MAX];
     const struct net_addr *to = &k->cfg.servers.at[k->server];
-    clk_ns longest = k->cfg.servers.count > 1 ? now() + ATTEMPT_LONGEST : deadline;
+    clk_ns longest = k->cfg.servers.count > 1 ? loop_clock() + ATTEMPT_LONGEST : deadline;
     longest = longest < deadline ? longest : deadline;
-    drop(k);
-    enum err err = dial(k, to, longest);
+    enum err err = dialer_dial(k->dialer, to, longest);
     (void)net_addr_format(to, text);
     if (err != ERR_OK) {
         return err_note_set(note, err, "connect to %s: %s", text, err_text(err));
@@ -242,7 +132,7 @@ static enum err attempt(struct keeper *k, clk_ns deadline, struct err_note *note
 /* Round after round, while a server is there that could serve soon; patient: or may be there. */
 static enum err connect_any(struct keeper *k, bool patient, struct err_note *note)
 {
-    clk_ns deadline = now() + k->cfg.patience;
+    clk_ns deadline = loop_clock() + k->cfg.patience;
     enum err err = ERR_REFUSED;
     bool hope = true;
     while (hope) {
@@ -255,9 +145,9 @@ static enum err connect_any(struct keeper *k, bool patient, struct err_note *not
             hope = hope || err == ERR_CLOSED;
             k->server = (k->server + 1) % k->cfg.servers.count;
         }
-        drop(k);
-        hope = hope && now() + ROUND_PAUSE < deadline;
-        if (hope && wait_for(k, 0, now() + ROUND_PAUSE) == ERR_CANCELED) {
+        dialer_drop(k->dialer);
+        hope = hope && loop_clock() + ROUND_PAUSE < deadline;
+        if (hope && dialer_rest(k->dialer, loop_clock() + ROUND_PAUSE) == ERR_CANCELED) {
             return ERR_CANCELED;
         }
     }
@@ -270,11 +160,8 @@ enum err keeper_open(const struct keeper_cfg *cfg, struct keeper **ret_keeper,
     CHECK(cfg->servers.count > 0 && cfg->patience > 0);
     struct keeper *k = mem_alloc(sizeof(*k));
     k->cfg = *cfg;
-    k->fd = -1;
-    k->stop_fd = -1;
     k->next_xid = FIRST_XID;
-    buf_init(&k->out, OUT_MAX);
-    buf_init(&k->in, KEEPER_ANSWER_MAX + 2 * READ_BYTES);
+    k->dialer = dialer_new(KEEPER_ANSWER_MAX);
     enum err err = connect_any(k, false, note);
     if (err != ERR_OK) {
         k->session = 0;
@@ -300,12 +187,12 @@ void keeper_close(struct keeper *k)
     if (k == NULL) {
         return;
     }
-    if (k->fd >= 0 && k->session != 0) {
+    if (dialer_is_up(k->dialer) && k->session != 0) {
         struct jute_answer answer;
         struct err_note note;
         const struct jute_request request = {.op = JUTE_CLOSE_SESSION};
         k->cfg.patience = GOODBYE;
-        k->stop_fd = -1;
+        dialer_stop_on(k->dialer, -1);
         /* The server has the last word by closing; whether it came matters to nobody. */
         enum err err = ERR_OK;
         keeper_ask(k, &request);
@@ -313,15 +200,13 @@ void keeper_close(struct keeper *k)
             err = keeper_hear(k, &answer, &note);
         }
     }
-    drop(k);
-    buf_done(&k->out);
-    buf_done(&k->in);
+    dialer_free(k->dialer);
     mem_free(k);
 }
 
 void keeper_stop_on(struct keeper *k, int fd)
 {
-    k->stop_fd = fd;
+    dialer_stop_on(k->dialer, fd);
 }
 
 const struct net_addr *keeper_server(const struct keeper *k)
@@ -343,7 +228,7 @@ uint64_t keeper_zxid(const struct keeper *k)
 
 void keeper_ask(struct keeper *k, const struct jute_request *request)
 {
-    struct writer w = writer_of(&k->out);
+    struct writer w = writer_of(dialer_out(k->dialer));
     jute_write_request(&w, k->next_xid, request);
     CHECK(w.err == ERR_OK);
     k->next_xid = k->next_xid == INT32_MAX ? FIRST_XID : k->next_xid + 1;
@@ -372,7 +257,7 @@ static enum err explain(const struct keeper *k, enum err err, struct err_note *n
 
 enum err keeper_hear(struct keeper *k, struct jute_answer *ret_answer, struct err_note *note)
 {
-    enum err err = hear(k, now() + k->cfg.patience, ret_answer);
+    enum err err = hear(k, loop_clock() + k->cfg.patience, ret_answer);
     return err == ERR_OK ? err : explain(k, err, note);
 }
 
@@ -391,9 +276,9 @@ enum err keeper_watch(struct keeper *k, struct jute_notice *ret_notice, struct e
     enum err err = ERR_OK;
     while (err == ERR_OK) {
         struct jute_answer answer;
-        err = hear(k, now() + period, &answer);
+        err = hear(k, loop_clock() + period, &answer);
         if (err == ERR_TIMEOUT && !asked) {
-            struct writer w = writer_of(&k->out);
+            struct writer w = writer_of(dialer_out(k->dialer));
             jute_write_request(&w, JUTE_XID_PING, &ping);
             asked = true;
             err = w.err;

@@ -1,7 +1,7 @@
 /* Keeper: a blocking client of ZooKeeper's protocol, for the command line.
  *
- * Place: app, over proto/jute. It speaks to our own nodes and to real ZooKeeper alike. One
- * connection and one session; requests may be sent ahead and are answered in their order.
+ * Place: app, over proto/jute and dialer. It speaks to our own nodes and to real ZooKeeper alike.
+ * One connection and one session; requests may be sent ahead and are answered in their order.
  * Everything waits with a deadline. Memory is bounded: an answer has at most KEEPER_ANSWER_MAX
  * bytes. */
 #ifndef KEEPER_KEEPER_H

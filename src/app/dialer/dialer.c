@@ -1,0 +1,203 @@
+/* The connection of a blocking client; see dialer.h. */
+#include "dialer/dialer.h"
+
+#include "mem/mem.h"
+
+enum {
+    OUT_MAX = 256 * 1024 * 1024, /* of requests that the caller has sent ahead */
+    IN_SLACK = 16 * 1024 * 1024  /* what one turn may bring beyond the piece */
+};
+
+struct dialer {
+    struct loop *loop; /* NULL until the first dial */
+    struct conn conn;
+    bool is_open; /* conn belongs to the loop */
+    bool is_connected;
+    enum err failed;
+    struct loop_watch stop;
+    bool is_watching; /* stop belongs to the loop */
+    bool is_stopped;
+    struct buf out;
+    struct buf leaving; /* empty: no send is under way */
+    struct iovec iov;
+    struct tcp_send_req send;
+    struct buf in;
+    size_t taken; /* of `in` */
+};
+
+static void dialer_on_connect(struct conn *conn, enum err err)
+{
+    struct dialer *d = CONTAINER_OF(conn, struct dialer, conn);
+    d->is_connected = err == ERR_OK;
+    d->failed = err;
+}
+
+static void dialer_on_recv(struct conn *conn, enum err err, struct bytes data)
+{
+    struct dialer *d = CONTAINER_OF(conn, struct dialer, conn);
+    if (err == ERR_OK) {
+        err = data.len == 0 ? ERR_CLOSED : buf_append(&d->in, data);
+    }
+    if (err != ERR_OK) {
+        d->failed = err;
+        conn_recv_stop(conn);
+    }
+}
+
+/* Why a send has failed, receiving tells: the server's last words may still be on their way. */
+static void dialer_on_sent(struct tcp_send_req *req, enum err err)
+{
+    (void)err;
+    buf_clear(&CONTAINER_OF(req, struct dialer, send)->leaving);
+}
+
+static void dialer_on_closed(struct conn *conn)
+{
+    CONTAINER_OF(conn, struct dialer, conn)->is_open = false;
+}
+
+static void dialer_on_stop(struct loop_watch *watch, enum err err)
+{
+    struct dialer *d = CONTAINER_OF(watch, struct dialer, stop);
+    d->is_stopped = true;
+    d->is_watching = err == ERR_OK;
+}
+
+struct dialer *dialer_new(size_t unread_max)
+{
+    struct dialer *d = mem_alloc(sizeof(*d));
+    buf_init(&d->out, OUT_MAX);
+    buf_init(&d->leaving, OUT_MAX);
+    buf_init(&d->in, unread_max + IN_SLACK);
+    return d;
+}
+
+void dialer_free(struct dialer *d)
+{
+    dialer_drop(d);
+    dialer_stop_on(d, -1);
+    loop_free(d->loop);
+    buf_done(&d->out);
+    buf_done(&d->leaving);
+    buf_done(&d->in);
+    mem_free(d);
+}
+
+void dialer_stop_on(struct dialer *d, int fd)
+{
+    if (d->is_watching) {
+        loop_watch_stop(&d->stop);
+    }
+    while (d->is_watching) {
+        loop_turn(d->loop, CLK_NEVER);
+    }
+    d->is_stopped = false;
+    if (fd >= 0) {
+        CHECK(d->loop != NULL);
+        d->is_watching = true;
+        loop_watch_start(d->loop, &d->stop, fd, dialer_on_stop);
+    }
+}
+
+enum err dialer_dial(struct dialer *d, const struct net_addr *to, clk_ns deadline)
+{
+    const struct loop_config config = {.backend = LOOP_BACKEND_EPOLL, .recv_chunks = 8};
+    struct err_note note;
+    enum err err = d->loop == NULL ? loop_new(&config, &d->loop, &note) : ERR_OK;
+    if (err != ERR_OK) {
+        return err;
+    }
+    dialer_drop(d);
+    d->is_open = true;
+    conn_connect(&d->conn, d->loop, to, NULL, CLK_NEVER, dialer_on_connect);
+    while (err == ERR_OK && !d->is_connected) {
+        err = dialer_wait(d, deadline);
+    }
+    if (err == ERR_OK) {
+        conn_recv_start(&d->conn, dialer_on_recv);
+    } else {
+        dialer_drop(d);
+    }
+    return err;
+}
+
+bool dialer_is_up(const struct dialer *d)
+{
+    return d->is_connected && d->failed == ERR_OK;
+}
+
+void dialer_drop(struct dialer *d)
+{
+    if (d->is_open) {
+        conn_close(&d->conn, dialer_on_closed);
+    }
+    while (d->is_open) {
+        loop_turn(d->loop, CLK_NEVER);
+    }
+    d->is_connected = false;
+    d->failed = ERR_OK;
+    d->taken = 0;
+    buf_clear(&d->in);
+    buf_clear(&d->out);
+}
+
+void dialer_secure(struct dialer *d, struct tls *tls)
+{
+    d->taken = d->in.len;
+    conn_secure(&d->conn, tls, (struct bytes){NULL, 0});
+}
+
+const struct tls *dialer_tls(const struct dialer *d)
+{
+    return d->is_open ? conn_tls(&d->conn) : NULL;
+}
+
+struct buf *dialer_out(struct dialer *d)
+{
+    return &d->out;
+}
+
+struct bytes dialer_unread(const struct dialer *d)
+{
+    return bytes_from(buf_bytes(&d->in), d->taken);
+}
+
+void dialer_take(struct dialer *d, size_t size)
+{
+    CHECK(size <= d->in.len - d->taken);
+    d->taken += size;
+}
+
+enum err dialer_wait(struct dialer *d, clk_ns deadline)
+{
+    clk_ns now = loop_clock();
+    if (d->is_stopped) {
+        return ERR_CANCELED;
+    }
+    if (d->failed != ERR_OK) {
+        return d->failed;
+    }
+    if (now >= deadline || d->loop == NULL) {
+        return ERR_TIMEOUT;
+    }
+    if (d->is_connected && d->out.len > 0 && d->leaving.len == 0) {
+        struct buf empty = d->leaving;
+        d->leaving = d->out;
+        d->out = empty;
+        d->iov = (struct iovec){d->leaving.data, d->leaving.len};
+        conn_send(&d->conn, &d->send, &d->iov, 1, dialer_on_sent);
+    }
+    buf_consume(&d->in, d->taken);
+    d->taken = 0;
+    loop_turn(d->loop, deadline - now);
+    return ERR_OK;
+}
+
+enum err dialer_rest(struct dialer *d, clk_ns until)
+{
+    enum err err = ERR_OK;
+    while (err == ERR_OK) {
+        err = dialer_wait(d, until);
+    }
+    return err;
+}
