@@ -107,35 +107,33 @@ static enum err take_argument(struct arguments *args, const char *name, const ch
                               : agent_conf_flag_set(args->conf, name, value, args->note);
 }
 
-/* -name, --name, -name=VALUE, -name VALUE. Consul lets true or false follow a switch. */
+/* Consul lets true or false follow a switch. */
 static enum err read_pass(struct arguments *args, enum argument_pass pass, int argc, char **argv)
 {
     enum err err = ERR_OK;
-    for (int i = 0; i < argc && err == ERR_OK; i++) {
+    for (int next = 0; next < argc && err == ERR_OK;) {
+        struct flag_of_go flag = flags_go_split(argv[next++]);
         char name[FLAG_NAME_MAX];
         bool has_value = true;
-        if (argv[i][0] != '-' && args->conf->takes_paths) {
-            err = pass == PASS_FILES ? read_config_path(args, argv[i]) : ERR_OK;
+        if (!flag.has_dash && args->conf->takes_paths) {
+            err = pass == PASS_FILES ? read_config_path(args, flag.word) : ERR_OK;
             continue;
         }
-        if (argv[i][0] != '-') {
-            return err_note_set(args->note, ERR_BAD_INPUT, "\"%s\" is no flag", argv[i]);
+        if (!flag.has_dash) {
+            return err_note_set(args->note, ERR_BAD_INPUT, "\"%s\" is no flag", flag.word);
         }
-        const char *word = argv[i] + (argv[i][1] == '-' ? 2 : 1);
-        const char *value = strchr(word, '=');
-        (void)snprintf(name, sizeof(name), "%.*s", (int)strcspn(word, "="), word);
+        (void)snprintf(name, sizeof(name), "%.*s", BYTES_PRINT(flag.name));
         if (pass_of_flag(name) == PASS_FLAGS &&
             agent_conf_flag_find(name, &has_value, args->note) != ERR_OK) {
             return ERR_BAD_INPUT;
         }
-        const char *next = i + 1 < argc ? argv[i + 1] : NULL;
-        if (value == NULL && has_value && next == NULL) {
-            return err_note_set(args->note, ERR_BAD_INPUT, "-%s needs a value", name);
+        bool follows =
+            has_value ||
+            (next < argc && (strcmp(argv[next], "true") == 0 || strcmp(argv[next], "false") == 0));
+        err = flags_go_value(&flag, !follows, argc, argv, &next, args->note);
+        if (err == ERR_OK && pass_of_flag(name) == pass) {
+            err = take_argument(args, name, flag.value);
         }
-        bool follows = has_value ||
-                       (next != NULL && (strcmp(next, "true") == 0 || strcmp(next, "false") == 0));
-        value = value != NULL ? value + 1 : follows ? argv[++i] : "true";
-        err = pass_of_flag(name) == pass ? take_argument(args, name, value) : ERR_OK;
     }
     return err;
 }

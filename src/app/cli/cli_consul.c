@@ -185,16 +185,16 @@ int cli_consul_validate(const struct cli_call *call)
 int cli_consul_version(const struct cli_call *call)
 {
     const char *format = "pretty";
-    for (int i = 0; i < call->argc; i++) {
-        const char *flag = call->argv[i] + (strncmp(call->argv[i], "--", 2) == 0 ? 1 : 0);
-        if (strcmp(flag, "-h") == 0 || strcmp(flag, "-help") == 0) {
+    for (int next = 0; next < call->argc;) {
+        struct flag_of_go flag = flags_go_split(call->argv[next++]);
+        if (flag.has_dash && (bytes_eq_str(flag.name, "h") || bytes_eq_str(flag.name, "help"))) {
             return cli_help(call);
         }
-        bool follows = strcmp(flag, "-format") == 0 && i + 1 < call->argc;
-        if (!follows && strncmp(flag, "-format=", strlen("-format=")) != 0) {
-            return cli_usage(call, "\"%s\": only -format=pretty|json is taken", call->argv[i]);
+        if (!flag.has_dash || !bytes_eq_str(flag.name, "format") ||
+            flags_go_value(&flag, false, call->argc, call->argv, &next, NULL) != ERR_OK) {
+            return cli_usage(call, "\"%s\": only -format=pretty|json is taken", flag.word);
         }
-        format = follows ? call->argv[++i] : flag + strlen("-format=");
+        format = flag.value;
     }
     if (strcmp(format, "json") == 0) {
         (void)printf("{\"Version\": \"%s\", \"Revision\": \"\", \"Prerelease\": \"\", "

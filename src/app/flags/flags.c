@@ -220,6 +220,28 @@ enum err flags_read(struct flag_table table, int argc, char **argv, void *object
     return err;
 }
 
+struct flag_of_go flags_go_split(const char *word)
+{
+    size_t dashes = word[0] != '-' ? 0 : word[1] != '-' ? 1 : 2;
+    const char *name = word + dashes;
+    size_t len = strcspn(name, "=");
+    return (struct flag_of_go){word, dashes > 0, bytes_of(name, len),
+                               name[len] == '=' ? name + len + 1 : NULL};
+}
+
+enum err flags_go_value(struct flag_of_go *flag, bool is_switch, int argc, char **argv, int *next,
+                        struct err_note *note)
+{
+    if (flag->value != NULL) {
+        return ERR_OK;
+    }
+    if (!is_switch && *next == argc) {
+        return err_note_set(note, ERR_BAD_INPUT, "%s needs a value", flag->word);
+    }
+    flag->value = is_switch ? "true" : argv[(*next)++];
+    return ERR_OK;
+}
+
 enum err flags_describe(struct flag_table table, struct buf *to)
 {
     enum err err = ERR_OK;

@@ -71,6 +71,19 @@ const struct flag *flags_find(struct flag_table table, const char *name, struct 
  * ERR_BAD_INPUT. Values are as people write them (text/text.h). */
 ERR_CHECKED enum err flags_set(struct flag_table table, const char *name, const char *text,
                                void *object, struct err_note *note);
+
+/* An argument of a command that stands in for a program of Go: -name or --name, and =VALUE. */
+struct flag_of_go {
+    const char *word;
+    bool has_dash;
+    struct bytes name;
+    const char *value; /* NULL: there is no "=" */
+};
+
+struct flag_of_go flags_go_split(const char *word);
+/* Completes its value: "true" for a switch, else argv[*next], which is passed. ERR_BAD_INPUT. */
+ERR_CHECKED enum err flags_go_value(struct flag_of_go *flag, bool is_switch, int argc, char **argv,
+                                    int *next, struct err_note *note);
 /* Prints one line per flag into `to`. ERR_FULL. */
 ERR_CHECKED enum err flags_describe(struct flag_table table, struct buf *to);
 

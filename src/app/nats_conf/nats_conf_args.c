@@ -97,23 +97,20 @@ static const struct server_flag *find_server_flag(struct bytes name)
 static enum err take_argument(int argc, char **argv, int *at, const struct server_flag **ret_flag,
                               struct conf_value *ret_value, struct err_note *note)
 {
-    const char *word = argv[(*at)++];
-    const char *name = word + (strncmp(word, "--", 2) == 0 ? 2 : word[0] == '-' ? 1 : 0);
-    size_t len = strcspn(name, "=");
-    const struct server_flag *flag = find_server_flag(bytes_of(name, len));
+    struct flag_of_go given = flags_go_split(argv[(*at)++]);
+    const char *word = given.word;
+    const struct server_flag *flag = find_server_flag(given.name);
     if (flag == NULL ||
-        (name == word && strcmp(word, "help") != 0 && strcmp(word, "version") != 0)) {
-        return err_note_set(note, ERR_BAD_INPUT, "%s %.*s",
-                            name == word ? "unknown word" : "unknown flag",
-                            (int)(name + len - word), word);
+        (!given.has_dash && strcmp(word, "help") != 0 && strcmp(word, "version") != 0)) {
+        return err_note_set(note, ERR_BAD_INPUT, "unknown %s %.*s",
+                            given.has_dash ? "flag" : "word", (int)strcspn(word, "="), word);
     }
-    if (name[len] != '=' && !flag->is_switch && *at == argc) {
-        return err_note_set(note, ERR_BAD_INPUT, "%s needs a value", word);
+    enum err err = flags_go_value(&given, flag->is_switch, argc, argv, at, note);
+    if (err == ERR_OK) {
+        *ret_flag = flag;
+        *ret_value = (struct conf_value){.name = flag->key, .text = given.value, .file = word};
     }
-    *ret_flag = flag;
-    *ret_value = (struct conf_value){.name = flag->key, .file = word};
-    ret_value->text = name[len] == '=' ? name + len + 1 : flag->is_switch ? "true" : argv[(*at)++];
-    return ERR_OK;
+    return err;
 }
 
 static enum err take_command_flag(struct nats_conf *conf, const struct conf_value *value,
