@@ -81,6 +81,8 @@ def files_are_judged_with_their_lines():
         for text, words in [("port: 1\nmax_payloda: 1", "a.conf:2: max_payloda: unknown setting: did you mean max_payload?"),
                             ("\ncluster {\n port: 1", "a.conf:2: the bracket that opens here is not closed"),
                             ("# old\rport:\u00a01\rx: 1", "a.conf:3: x: unknown setting"),
+                            ("jetstream {\nstore_dir=\nmax_file=1G }", "a.conf:2: store_dir: it has no value in its line"),
+                            ("server_name: two words\nport: 1", "a.conf:1: words: it has no value in its line; a text with blanks"),
                             ("port: $NOWHERE", "no variable of the environment is called NOWHERE"),
                             ("include a.conf", "inside each other"), ("max_payload: 9MB", "from 1 to 8388608 bytes"),
                             ("operator: a.jwt", "a.conf:1: operator: this is not built"),
@@ -111,6 +113,30 @@ def flags_count_more_than_the_file_and_nothing_stays_without_a_store():
             same(run("--signal", f"ldm={folder / 'pid'}"), (0, ""))
             same(server.wait_end(), 0)
         same(sorted(os.listdir(folder)), ["a.conf", "nats-server", "one.log"])
+
+
+def js_counts_more_than_the_file_and_a_store_of_nats_server_is_named():
+    with workplace() as folder:
+        (folder / "a.conf").write_text("jetstream: disabled")
+        with Server(folder, "one", "-c", folder / "a.conf", "-js") as server:
+            server.wait_ready()
+            check("nothing is kept" not in server.log(), server.log())
+        (folder / "two/jetstream").mkdir(parents=True)
+        with Server(folder, "two", "-sd", folder / "two") as server:
+            server.wait_ready()
+            check("flotilla import nats" in server.log(), server.log())
+
+
+def a_wait_for_the_name_of_a_route_is_told():
+    """No query is made for a name with an empty label."""
+    with workplace() as folder:
+        server = Server(folder, "one", "-sd", folder / "one", "--routes", "nats://a..b:6222", alone=False)
+        server.command.append(f"--cluster=nats://127.0.0.1:{server.peer}")
+        server.start()
+        try:
+            wait_until("it is told", lambda: "a..b" in server.log() and "trying again" in server.log())
+        finally:
+            server.kill()
 
 
 def key_of(folder):
@@ -245,6 +271,7 @@ def routes_make_a_cluster_that_a_fourth_joins_and_that_starts_again():
 
 
 CASES = [files_are_judged_with_their_lines, flags_count_more_than_the_file_and_nothing_stays_without_a_store,
+         js_counts_more_than_the_file_and_a_store_of_nats_server_is_named, a_wait_for_the_name_of_a_route_is_told,
          the_files_users_have_their_permissions_also_after_a_reload, the_clusters_tokens_are_let_in_beside_a_hashed_one,
          who_is_greeted_before_a_majority_runs_is_judged_before_anything_is_done, certificates_name_users_and_the_monitoring_port_speaks_tls,
          routes_make_a_cluster_that_a_fourth_joins_and_that_starts_again]

@@ -169,6 +169,19 @@ static void say_ready(struct server_owner *owner)
     (void)fprintf(stderr, "[%d] [INF] Server is ready\n", (int)getpid());
 }
 
+/* Its clients would make their streams anew, empty, and nobody would notice. */
+static void tell_of_old_store(const struct stand_in *it)
+{
+    char path[PATH_MAX];
+    (void)snprintf(path, sizeof(path), "%s/jetstream", it->conf.store_dir);
+    if (access(path, F_OK) == 0) {
+        (void)fprintf(stderr,
+                      "%s: the streams in %s are not read: run a nats-server on them, at another "
+                      "port, and copy them with flotilla import nats\n",
+                      it->call->title, path);
+    }
+}
+
 static int run_stand_in(struct stand_in *it)
 {
     const struct nats_conf *conf = &it->conf;
@@ -189,6 +202,9 @@ static int run_stand_in(struct stand_in *it)
     if (it->scratch[0] != '\0') {
         (void)fprintf(stderr, "%s: without -js or --store_dir nothing is kept after the end\n",
                       it->call->title);
+    }
+    if (conf->store_dir != NULL) {
+        tell_of_old_store(it);
     }
     it->has_early = true;
     it->users.read = read_file_users;

@@ -373,7 +373,9 @@ static enum err take_websocket(struct nats_conf *conf, struct err_note *note)
 
 enum err conf_take_keys(struct nats_conf *conf, struct err_note *note)
 {
+    bool has_flag = conf->jetstream;
     enum err err = take_section(conf, "jetstream", note); /* -sd counts more than its store_dir */
+    conf->jetstream = conf->jetstream || has_flag;
     for (const struct conf_value *each = conf->root->first; each != NULL && err == ERR_OK;
          each = each->next) {
         err = take_key(conf, "", each, note);

@@ -56,6 +56,9 @@ static enum err look_up_host(struct bytes host, uint16_t port, int tries, struct
         return err_note_set(note, ERR_BAD_INPUT, "the name of a host is too long");
     }
     enum err err = net_resolve(name, port, ret_addr, 1, &count, note);
+    if (err != ERR_OK && tries > 1) {
+        (void)fprintf(stderr, "%s; trying again for %d s\n", note->text, tries);
+    }
     while (err != ERR_OK && --tries > 0) {
         (void)sleep(1);
         *note = (struct err_note){{0}};

@@ -372,6 +372,11 @@ static enum err take_entry(struct parser *p, struct frame *frame)
         } else if (conf_is_called(value, "include")) {
             return include_file(p, frame->value);
         }
+        /* A word there is the next setting. */
+        if (p->in.line > value->line && strchr("{[(\"'", peek_byte(p)) == NULL) {
+            return conf_refuse(value, p->note,
+                               "it has no value in its line; a text with blanks goes into quotes");
+        }
     }
     return take_value(p, value);
 }

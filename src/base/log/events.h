@@ -217,7 +217,7 @@
     X(LOG_NATS_USERS_UNUSABLE, "nats_users_unusable", WARN,                                        \
       "The file of a nats-server could not be read again; its users stay as they were.")           \
     X(LOG_SETTINGS_PASSED_OVER, "settings_passed_over", WARN,                                      \
-      "These flags and keys of Consul have no meaning here.")                                      \
+      "These flags and keys of Consul or nats-server have no meaning here.")                                      \
     X(LOG_SERVERS_AWAITED, "servers_awaited", INFO,                                                \
       "A server of flotilla consul agent has no cluster yet, and looks for the other servers.")    \
     X(LOG_SERVER_UNHEARD, "server_unheard", WARN,                                                  \
