@@ -8,12 +8,17 @@
 #include "mem/mem.h"
 #include "node/node_ext.h"
 
+#include <assert.h>
 #include <stdio.h>
 #include <stdlib.h>
 
 enum {
-    MISSES_MAX = 3
+    /* Of one message at one edge. An edge whose members had left may have new ones by now. */
+    MISSES_MAX = 8,
+    TRAIL_STEP = 3
 };
+
+static_assert(NODE_ID_MAX <= UINT8_MAX, "a trail has a byte for a node");
 
 /* One message on its way. */
 struct delivery {
@@ -217,7 +222,6 @@ struct members {
     size_t first; /* on the stack */
     size_t end;
     bool here_only;
-    uint8_t misses;
 };
 
 static uint64_t weight_in(const struct members *members, const struct broker_interest *interest)
@@ -251,7 +255,7 @@ static bool offer_to_group(struct broker *broker, const struct delivery *deliver
         const struct broker_claim *claim =
             members.here_only ? NULL : claim_of_member(interest, member);
         if (claim != NULL) {
-            const struct broker_aim aim = {broker_queue_of(interest), members.misses};
+            const struct broker_aim aim = {.queue = broker_queue_of(interest)};
             broker_pass(broker, heed_claim(broker, claim), delivery->msg, aim);
             return true;
         }
@@ -259,6 +263,65 @@ static bool offer_to_group(struct broker *broker, const struct delivery *deliver
         at = at + 1 < members.end ? at + 1 : members.first;
     }
     return false;
+}
+
+/* Where that edge stands in the trail; at its end: nowhere. */
+static size_t place_in_trail(struct bytes trail, struct lanes_at edge)
+{
+    size_t at = 0;
+    while (at < trail.len && (trail.data[at] != edge.node || trail.data[at + 1] != edge.edge)) {
+        at += TRAIL_STEP;
+    }
+    return at;
+}
+
+/* One of the members on those edges that have missed the message least often; so every edge is
+ * asked before any is asked again. NULL: all have missed it too often. */
+static const struct broker_claim *claim_after_miss(struct broker *broker, struct members members,
+                                                   struct bytes trail)
+{
+    const struct broker_claim *chosen = NULL;
+    uint8_t fewest = MISSES_MAX - 1;
+    uint64_t total = 0;
+    for (size_t i = members.first; i < members.end; i++) {
+        LIST_FOREACH (link, &broker->matched[i]->claims) {
+            const struct broker_claim *claim = CONTAINER_OF(link, struct broker_claim, of_interest);
+            size_t at = place_in_trail(trail, claim->peer->at);
+            uint8_t misses = at < trail.len ? trail.data[at + 2] : 0;
+            if (misses <= fewest) {
+                total = (misses < fewest ? 0 : total) + claim->count;
+                fewest = misses;
+                chosen = rnd_below(loop_rnd(broker->loop), total) < claim->count ? claim : chosen;
+            }
+        }
+    }
+    return chosen;
+}
+
+/* No member here has taken it. Those that have declined would do so again. */
+static void pass_missed(struct broker *broker, const struct broker_msg *msg, struct members members,
+                        struct broker_aim aim)
+{
+    if (aim.trail.len % TRAIL_STEP != 0 || aim.trail.len + TRAIL_STEP > UINT16_MAX) {
+        return; /* no edge writes that */
+    }
+    const struct broker_claim *claim = claim_after_miss(broker, members, aim.trail);
+    if (claim == NULL) {
+        return;
+    }
+    bool is_declined = false;
+    for (size_t i = members.first; i < members.end; i++) {
+        is_declined = is_declined || broker->matched[i]->sub_count > 0;
+    }
+    size_t at = place_in_trail(aim.trail, broker->self);
+    uint8_t *trail = mem_alloc(aim.trail.len + TRAIL_STEP);
+    memcpy(trail, aim.trail.data, aim.trail.len);
+    trail[at] = (uint8_t)broker->self.node;
+    trail[at + 1] = (uint8_t)broker->self.edge;
+    trail[at + 2] = is_declined ? MISSES_MAX : (uint8_t)(trail[at + 2] + 1);
+    aim.trail = bytes_of(trail, at < aim.trail.len ? aim.trail.len : at + TRAIL_STEP);
+    broker_pass(broker, claim->peer, msg, aim);
+    mem_free(trail);
 }
 
 /* ---- messages -------------------------------------------------------------------------------- */
@@ -311,11 +374,10 @@ void broker_arrived(struct broker *broker, const struct broker_msg *msg, struct 
     for (size_t first = delivery.queues, end = 0; queue.len > 0 && first < delivery.end;
          first = end) {
         end = end_of_group(broker, first, delivery.end);
+        const struct members here = {first, end, true};
         if (bytes_eq(broker_queue_of(broker->matched[first]), queue) &&
-            !offer_to_group(broker, &delivery, (struct members){first, end, true, 0}) &&
-            aim.misses < MISSES_MAX) {
-            const struct members elsewhere = {first, end, false, (uint8_t)(aim.misses + 1)};
-            (void)offer_to_group(broker, &delivery, elsewhere);
+            !offer_to_group(broker, &delivery, here)) {
+            pass_missed(broker, msg, here, aim);
         }
     }
     end_delivery(broker, &delivery);

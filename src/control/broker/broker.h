@@ -8,7 +8,8 @@
  *   1. What one edge publishes reaches a subscription in that order, at most once. It is lost only
  *      when a lane or a node dies, or when publishers go on although they are told to wait.
  *   2. Of a queue group (its name counts, whatever the filters) one member in the cluster gets it;
- *      another one, and then perhaps out of order, when that has left meanwhile.
+ *      another one, and then perhaps out of order, when that has left meanwhile or declines. It is
+ *      not lost while one member stays that would take it.
  *   3. When a client need not wait any more, all edges that answer know its subscriptions, and
  *      have delivered what it had published before its last broker_flush.
  *

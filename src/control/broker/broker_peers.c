@@ -8,8 +8,8 @@
  *   WHOLE                          what was not said since HELLO has ended
  *   MARK      change u64           to be confirmed by
  *   SEEN      change u64
- *   MESSAGE   lengths u16 of queue, subject, shown and reply, u32 of headers and data, misses u8;
- *             those six
+ *   MESSAGE   lengths u16 of queue, subject, shown and reply, u32 of headers and data, u16 of the
+ *             trail (struct broker_aim); those seven
  *   HOLD      length u16, subject  a subscriber is behind with a message to that: who publishes to
  *                                  any of the sender's interests that match it shall wait, until
  *   GO                             or HELLO. One that is still behind says HOLD again
@@ -33,7 +33,7 @@ enum record {
 };
 
 enum {
-    MESSAGE_HEAD = 17,   /* after the type */
+    MESSAGE_HEAD = 18,   /* after the type */
     BATCH_BYTES = 16000, /* lanes carry so much without an allocation */
     /* Of a peer's backlog: */
     BACKLOG_WAIT = 256 * 1024,       /* publishers wait */
@@ -316,17 +316,18 @@ void broker_pass(struct broker *broker, struct broker_peer *peer, const struct b
         return;
     }
     size_t names = queue.len + msg->subject.len + msg->shown.len + msg->reply.len;
-    uint8_t *at = add_record(broker, peer, RECORD_MESSAGE, MESSAGE_HEAD + names + payload);
+    uint8_t *at =
+        add_record(broker, peer, RECORD_MESSAGE, MESSAGE_HEAD + names + payload + aim.trail.len);
     put_u16(at, (uint16_t)queue.len);
     put_u16(at + 2, (uint16_t)msg->subject.len);
     put_u16(at + 4, (uint16_t)msg->shown.len);
     put_u16(at + 6, (uint16_t)msg->reply.len);
     put_u32(at + 8, (uint32_t)msg->headers.len);
     put_u32(at + 12, (uint32_t)msg->data.len);
-    at[16] = aim.misses;
+    put_u16(at + 16, (uint16_t)aim.trail.len);
     at = put_text(put_text(at + MESSAGE_HEAD, queue), msg->subject);
     at = put_text(put_text(at, msg->shown), msg->reply);
-    (void)put_text(put_text(at, msg->headers), msg->data);
+    (void)put_text(put_text(put_text(at, msg->headers), msg->data), aim.trail);
     metric_add(&broker->passed, 1);
 }
 
@@ -504,7 +505,8 @@ static void take_passed(struct broker *broker, struct broker_peer *peer, struct 
     }
     size_t names =
         (size_t)get_u16(head) + get_u16(head + 2) + get_u16(head + 4) + get_u16(head + 6);
-    const uint8_t *at = reader_take(in, names + get_u32(head + 8) + get_u32(head + 12));
+    const uint8_t *at =
+        reader_take(in, names + get_u32(head + 8) + get_u32(head + 12) + get_u16(head + 16));
     if (at == NULL) {
         return;
     }
@@ -515,9 +517,10 @@ static void take_passed(struct broker *broker, struct broker_peer *peer, struct 
     msg.reply = next_text(&at, get_u16(head + 6));
     msg.headers = next_text(&at, get_u32(head + 8));
     msg.data = next_text(&at, get_u32(head + 12));
+    struct bytes trail = next_text(&at, get_u16(head + 16));
     broker->sender = peer;
     broker->sent = msg.subject;
-    broker_arrived(broker, &msg, (struct broker_aim){queue, head[16]});
+    broker_arrived(broker, &msg, (struct broker_aim){queue, trail});
     broker->sender = NULL;
 }
 

@@ -62,7 +62,7 @@ struct broker_peer {
 /* For whom a message goes to another edge. */
 struct broker_aim {
     struct bytes queue; /* a member of this group; empty: all plain subscriptions */
-    uint8_t misses;     /* so many edges had no member for it any more */
+    struct bytes trail; /* the edges where no member took it, each once: node, edge, misses; u8 */
 };
 
 /* A walk over subscriptions, any of which may end meanwhile. */

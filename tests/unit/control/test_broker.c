@@ -27,6 +27,7 @@ struct ear {
     struct broker_sub sub;
     struct seat *seat;
     _Atomic uint64_t heard;
+    _Atomic uint64_t declined;
     bool declines;
     bool ends_all; /* at its first message */
     bool holds;
@@ -67,6 +68,7 @@ static bool on_deliver(struct broker_sub *sub, const struct broker_msg *msg)
 {
     struct ear *ear = CONTAINER_OF(sub, struct ear, sub);
     if (ear->declines) {
+        ear->declined++;
         return false;
     }
     (void)snprintf(ear->shown, sizeof(ear->shown), "%.*s %.*s", BYTES_PRINT(msg->shown),
@@ -317,6 +319,25 @@ static void a_member_that_declines_or_wants_no_echo_is_passed_over(void **state)
     assert_int_equal(own->heard, 0);
 }
 
+static void a_message_finds_the_one_willing_member_and_asks_no_edge_twice(void **state)
+{
+    (void)state;
+    for (size_t i = 1; i < SEATS - 1; i++) {
+        seats[i].ears[0].declines = true;
+        (void)subscribe(i, 0, "q", "w");
+    }
+    assert_true(publish(0, "q", 10));
+    for (size_t i = 1; i < SEATS - 1; i++) {
+        EVENTUALLY(seats[i].ears[0].declined >= 10)
+    }
+    struct ear *willing = subscribe(SEATS - 1, 0, "q", "w");
+    assert_true(publish(0, "q", 200));
+    EVENTUALLY(willing->heard == 200)
+    for (size_t i = 1; i < SEATS - 1; i++) {
+        assert_in_range(seats[i].ears[0].declined, 10, 210);
+    }
+}
+
 static void a_local_subscription_hears_its_own_edge_alone(void **state)
 {
     (void)state;
@@ -549,6 +570,7 @@ int main(void)
         CLAIM(every_edge_knows_a_subscription_when_its_client_may_go_on),
         CLAIM(a_queue_group_gets_each_message_once_and_its_members_share),
         CLAIM(a_member_that_declines_or_wants_no_echo_is_passed_over),
+        CLAIM(a_message_finds_the_one_willing_member_and_asks_no_edge_twice),
         CLAIM(a_local_subscription_hears_its_own_edge_alone),
         CLAIM(subscriptions_may_end_while_a_message_is_delivered),
         CLAIM(a_watch_is_told_when_interest_comes_and_goes),
