@@ -4,6 +4,7 @@
 dns_test.py FLOTILLA [CASE...]: prints TAP. Standard library only.
 """
 
+import concurrent.futures
 import contextlib
 import functools
 import pathlib
@@ -19,6 +20,7 @@ import rig  # noqa: E402
 from dns_rig import (ASKED, Cluster, Message, Record, Recursor, datagrams, exchange, framed, question, read_framed, record,  # noqa: E402
                      response, reverse, same, wire)
 from eureka_rig import Door, instance  # noqa: E402
+from nats_rig import Link  # noqa: E402
 from rig import check, wait_until  # noqa: E402
 
 PROGRAM = pathlib.Path(sys.argv[1] if len(sys.argv) > 1 else "build/flotilla").resolve()
@@ -308,11 +310,32 @@ def names_are_answered_while_the_leader_dies_and_without_any():
             wait_until("those whose checks others have taken over stay", lambda: len(last.ask("checked.service.consul").data) == 3)
 
 
+def a_node_that_has_started_alone_goes_on_serving_when_the_others_come():
+    """Its clients of NATS stay, too."""
+    with Cluster(PROGRAM, size=3, edges=1) as cluster:
+        alone, other, _ = cluster.nodes
+        nats = rig.free_ports(1)[0]
+        for node in cluster.nodes:
+            node.stop()
+        alone.start(nats=f"127.0.0.1:{nats}")
+        wait_until("it serves what it has", lambda: alone.ask("n1.node.consul").code == "NOERROR", rig.START_LIMIT_S)
+        with wait_until("the NATS port is open", lambda: Link(nats)) as link, concurrent.futures.ThreadPoolExecutor(1) as pool:
+            link.send("SUB a 1\r\n")
+            other.start()
+            whole = pool.submit(wait_until, "there is a majority", lambda: rig.ask(alone.http, "PUT", "/v1/kv/a", "b").status == 200, rig.START_LIMIT_S)
+            codes = set()
+            wait_until("it is over", lambda: codes.add(alone.ask("n1.node.consul").code) or whole.done(), 2 * rig.START_LIMIT_S, pause_s=0.002)
+            whole.result()
+            link.publish("a")
+            same((codes, [one.subject for one in link.flush()]), ({"NOERROR"}, ["a"]))
+
+
 CASES = [services_have_addresses_and_places_in_every_form, nodes_addresses_and_the_domain_have_theirs, what_is_not_there_is_said_as_resolvers_expect,
          host_names_are_aliases, the_next_answer_shows_what_was_acknowledged_and_others_render_nothing, a_datagram_has_what_fits_and_says_so,
          bad_messages_get_an_error_or_nothing, a_connection_takes_many_questions_and_idle_ones_give_way, connections_that_take_no_answers_are_bounded_together,
          other_names_go_to_recursors_and_are_kept_as_long_as_they_say, settings_change_domains_times_and_sizes,
-         answers_show_what_the_token_may_read_and_an_upgrade_loses_no_question, names_are_answered_while_the_leader_dies_and_without_any]
+         answers_show_what_the_token_may_read_and_an_upgrade_loses_no_question, names_are_answered_while_the_leader_dies_and_without_any,
+         a_node_that_has_started_alone_goes_on_serving_when_the_others_come]
 
 if __name__ == "__main__":
     with STACK:

@@ -24,7 +24,7 @@ struct callers {
     struct node_edge *edge;
     struct access_table *table; /* as the state had it last; NULL: not read yet */
     bool believed;              /* it is not from before the start */
-    bool was_alone;             /* it has been used unbelieved, on a side without a majority */
+    bool was_alone;             /* it has held unbelieved, on a side without a majority */
     bool has_tokens;            /* the state, whatever the table says */
     bool has_denied;            /* likewise, at any time since it is believed */
     struct callers_demand demand;
@@ -199,6 +199,7 @@ static void on_answer(struct node_reading *reading, enum err err,
     bool alone = err != ERR_OK && node_is_cut_off(node_edge_node(c->edge));
     bool is_news = err == ERR_OK && (c->told > 0 || !c->believed);
     c->believed = c->believed || err == ERR_OK;
+    c->was_alone = c->was_alone || alone;
     if (is_news) {
         (void)take_snapshot(c, snapshot);
     }
@@ -269,7 +270,7 @@ const struct access_table *callers_table(struct node_edge *edge)
     return is_alone ? c->table : NULL;
 }
 
-const struct access_table *callers_table_of_admitted(struct node_edge *edge)
+const struct access_table *callers_table_meanwhile(struct node_edge *edge)
 {
     const struct access_table *table = callers_table(edge);
     const struct callers *c = node_callers(edge);

@@ -26,10 +26,10 @@ void callers_close(struct node_edge *edge);
 /* What holds now; good until the loop's turn ends. NULL: not known yet, catch up first. An edge
  * without callers asks nobody. */
 const struct access_table *callers_table(struct node_edge *edge);
-/* The same for a request that is in already. A node that has started without a majority goes by its
- * own state, and when it finds the others knows nothing again until the leader has answered: what
- * it has let in meanwhile must not be taken for somebody who may see nothing. */
-const struct access_table *callers_table_of_admitted(struct node_edge *edge);
+/* The same for who cannot catch up: a request that is in already, a question to DNS. A node that
+ * has started without a majority goes by its own state, and when it finds the others knows nothing
+ * again until the leader has answered. For these its own state holds until then. */
+const struct access_table *callers_table_meanwhile(struct node_edge *edge);
 
 /* The same as this node's state has it, believed or not: for a door that has waited for an entry of
  * its client's own. Never NULL. */

@@ -127,7 +127,7 @@ static const struct access_holder *find_caller(const struct access_table *table,
 const struct access_holder *web_caller(const struct http_request *request)
 {
     struct web *web = CONTAINER_OF(request->server, struct web, server);
-    const struct access_table *table = callers_table(web->edge);
+    const struct access_table *table = callers_table_meanwhile(web->edge);
     if (table == NULL || !access_is_on(table)) {
         return NULL;
     }
@@ -145,7 +145,7 @@ const struct access_holder *web_caller(const struct http_request *request)
 
 static bool is_asked(const struct web *web)
 {
-    const struct access_table *table = callers_table_of_admitted(web->edge);
+    const struct access_table *table = callers_table_meanwhile(web->edge);
     return table == NULL || access_is_on(table);
 }
 
@@ -181,7 +181,8 @@ bool web_ask_password(const struct web_ask *ask)
     const struct web *web = ask->door->web;
     const struct access_holder *who = web_caller(ask->http);
     if (!web->config.passwords || who == NULL ||
-        who != access_anonymous(callers_table(web->edge)) || web_secret(ask->http).len > 0) {
+        who != access_anonymous(callers_table_meanwhile(web->edge)) ||
+        web_secret(ask->http).len > 0) {
         return false;
     }
     web_refuse_status(ask->door, ask->http, 401, "password_needed",
