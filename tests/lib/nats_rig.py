@@ -19,8 +19,8 @@ Msg = collections.namedtuple("Msg", "subject sid reply headers data")  # headers
 class Link:
     """One connection. What comes is a Msg or the text of a line."""
 
-    def __init__(self, port, timeout_s=30, **options):
-        self.socket = socket.create_connection(("127.0.0.1", port), timeout=timeout_s)
+    def __init__(self, port, timeout_s=30, source=None, **options):
+        self.socket = socket.create_connection(("127.0.0.1", port), timeout_s, source and (source, 0))
         self.socket.setsockopt(socket.IPPROTO_TCP, socket.TCP_NODELAY, 1)
         self.file = self.socket.makefile("rb")
         self.info = json.loads(self.file.readline()[5:] or "null")

@@ -11,6 +11,7 @@ import http.client
 import json
 import os
 import pathlib
+import select
 import socket
 import subprocess
 import sys
@@ -215,6 +216,22 @@ def the_clusters_tokens_are_let_in_beside_a_hashed_one():
         same([said_to("cheese"), said_to("chees")], [[], REFUSED])
 
 
+def wrong_passwords_keep_no_other_user_or_machine_waiting():
+    """Trying them all takes longer than a login may."""
+    slow = "$2a$10$abcdefghijklmnopqrstuuDOEkMeyjB60i6Lw000Q803oaiQFzifi"  # of "cheese"
+    with workplace() as folder, contextlib.ExitStack() as stack:
+        (folder / "a.conf").write_text(f"authorization {{ users: [{{user: a, password: {slow}}}, {{user: b, password: {HASHED}}}] }}")
+        server = stack.enter_context(Server(folder, "one", "-c", folder / "a.conf", "--flotilla=edges=1"))
+        server.wait_ready()
+        wrong = [stack.enter_context(login(server, "a", f"guess {number}")) for number in range(300)]
+        for user, source in (("b", "127.0.0.1"), ("a", "127.0.0.2")):
+            with login(server, user, "cheese", source=source) as link:
+                same(link.flush(), [])
+        last = select.poll()
+        last.register(wrong[-1].socket, select.POLLIN)
+        rig.check_calm(not last.poll(0), "they have waited for all wrong ones")
+
+
 def who_is_greeted_before_a_majority_runs_is_judged_before_anything_is_done():
     with workplace() as folder:
         server = Server(folder, "one", "--auth", "word", "-sd", folder / "one", alone=False)
@@ -273,6 +290,7 @@ def routes_make_a_cluster_that_a_fourth_joins_and_that_starts_again():
 CASES = [files_are_judged_with_their_lines, flags_count_more_than_the_file_and_nothing_stays_without_a_store,
          js_counts_more_than_the_file_and_a_store_of_nats_server_is_named, a_wait_for_the_name_of_a_route_is_told,
          the_files_users_have_their_permissions_also_after_a_reload, the_clusters_tokens_are_let_in_beside_a_hashed_one,
+         wrong_passwords_keep_no_other_user_or_machine_waiting,
          who_is_greeted_before_a_majority_runs_is_judged_before_anything_is_done, certificates_name_users_and_the_monitoring_port_speaks_tls,
          routes_make_a_cluster_that_a_fourth_joins_and_that_starts_again]
 

@@ -1,7 +1,8 @@
 /* The secrets of a file's users: passwords as they are or hashed by bcrypt, and public keys.
  *
  * bcrypt takes a tenth of a second by design. So it runs on a worker, one at a time for an edge,
- * and the edge remembers digests of what was right: a service's instances cost one.
+ * and the edge remembers digests of what was right: a service's instances cost one. After a wrong
+ * password its machine and its user go to the end of the line, so that others wait for few of them.
  *
  * Source: NATS's "NKeys": a user's key is base32 of 0xa0 | 32 bytes of Ed25519 | CRC-16. */
 #include "jobs/jobs.h"
@@ -33,12 +34,14 @@ struct nats_password {
     struct list link;
     struct nats_conn *conn;
     struct attempt attempt;
+    struct net_addr from; /* without its port */
 };
 
 struct nats_passwords {
     struct job job;
     bool works;
     struct attempt attempt; /* the job's */
+    struct net_addr from;   /* likewise */
     bool is_right;
     struct list waiting;
     uint8_t right[RIGHT_KEPT][ACCESS_HASH_BYTES];
@@ -93,12 +96,32 @@ static void try_next_password(struct nats_passwords *all)
         struct nats_password *next = CONTAINER_OF(all->waiting.next, struct nats_password, link);
         struct nats_conn *conn = next->conn;
         all->attempt = next->attempt;
+        all->from = next->from;
         all->works =
             conn->state == NATS_OPEN && jobs_run(node_jobs(conn->edge->node), &all->job) == ERR_OK;
         if (!all->works) {
             nats_password_forget(conn);
             nats_conn_leave(conn, NATS_END_BUSY);
         }
+    }
+}
+
+/* Those from the machine of the job that has failed; of_user: only who want to be the same user. */
+static void send_to_the_end(struct nats_passwords *all, bool of_user)
+{
+    struct list last;
+    list_init(&last);
+    LIST_FOREACH_SAFE (link, after, &all->waiting) {
+        const struct nats_password *each = CONTAINER_OF(link, struct nats_password, link);
+        if (net_addr_eq(&each->from, &all->from) &&
+            (!of_user || strcmp(each->attempt.hashed, all->attempt.hashed) == 0)) {
+            list_remove(link);
+            list_push_back(&last, link);
+        }
+    }
+    struct list *link = NULL;
+    while ((link = list_pop_front(&last)) != NULL) {
+        list_push_back(&all->waiting, link);
     }
 }
 
@@ -119,6 +142,10 @@ static void on_bcrypt_done(struct job *job)
             nats_login_end(conn, all->is_right && conn->state == NATS_OPEN);
         }
     }
+    if (!all->is_right) {
+        send_to_the_end(all, false);
+        send_to_the_end(all, true);
+    }
     OPENSSL_cleanse(&all->attempt, sizeof(all->attempt));
     try_next_password(all);
 }
@@ -135,6 +162,7 @@ void nats_try_password(struct nats_conn *conn, struct bytes password)
     }
     struct nats_password *mine = conn->password = mem_alloc(sizeof(*mine));
     mine->conn = conn;
+    mine->from = net_addr_with_port(&conn->facts.peer, 0);
     list_init(&mine->link);
     memcpy(mine->attempt.hashed, conn->who.user->secret.data, HASHED_LEN);
     if (password.len > 0) {
