@@ -194,7 +194,9 @@ def the_domain_is_told(link):
 
 def dead_letters_get_their_stream(link):
     assert "error" not in link.api(*durable("careful", {"metadata": {"dead_letter": "true"}}))
-    rig.wait_until("S-dead is there", lambda: link.api("STREAM.INFO.S-dead").get("config", {}).get("subjects") == ["$DEAD.S.>"], 30)
+    assert link.api("STREAM.INFO.S-dead")["config"]["subjects"] == ["$DEAD.S.>"]
+    link.api("STREAM.CREATE.T", {"name": "T", "subjects": ["$DEAD.T.mine"]})
+    assert link.api(*durable("careful", {"metadata": {"dead_letter": "true"}}, "T"))["error"]["err_code"] == 10065
 
 
 def lists_come_in_pages(link):

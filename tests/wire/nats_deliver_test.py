@@ -464,7 +464,6 @@ def the_last_refusal_moves_a_message_into_the_dead_stream(s):
     s.put("2", "3")
     s.pull("3")
     got = s.take(3)
-    rig.wait_until("there is a dead stream", lambda: "state" in s.link.api(f"STREAM.INFO.{s.name}-dead"))
     for count, body in enumerate(("-NAK", "+TERM no such user"), 1):
         s.answer(got[count - 1], body)
         same((s.link.api(f"STREAM.INFO.{s.name}-dead")["state"]["messages"], s.info()["num_ack_pending"]), (count, 3 - count))

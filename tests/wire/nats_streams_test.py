@@ -225,6 +225,18 @@ def stored_messages_are_republished_and_mapped():
     wait_until("another stream has them", lambda: api(home, "STREAM.INFO.copies")["state"]["messages"] == 2)
 
 
+def a_stream_that_is_made_anew_joins_its_dead_letters():
+    """Their group has one replica, and grows before the stream is made."""
+    setting("queue.min_replicas", 1)
+    try:
+        create("again-dead")
+    finally:
+        setting("queue.min_replicas", 3)
+    create("again", num_replicas=3)
+    stream, dead = (api(CLUSTER.nodes[0], f"STREAM.INFO.{name}")["cluster"] for name in ("again", "again-dead"))
+    check(stream["raft_group"] == dead["raft_group"] and len(stream["replicas"]) >= 2, (stream, dead))
+
+
 def any_node_tells_of_all_streams():
     home, others = create("told", num_replicas=3)
     with Link(others[0].nats) as link:
@@ -266,6 +278,7 @@ def all_nodes_stop_cleanly():
 
 
 CASES = [three_are_kept_unless_the_operator_allows_fewer, old_messages_go_by_themselves, stored_messages_are_republished_and_mapped,
+         a_stream_that_is_made_anew_joins_its_dead_letters,
          any_node_tells_of_all_streams, new_subjects_are_taken_at_every_node,
          what_is_acknowledged_outlives_the_leader_in_its_order,
          publishers_wait_for_slow_disks_and_full_ones_refuse, requests_that_wait_for_slow_disks_count_whole,

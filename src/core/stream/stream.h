@@ -166,6 +166,11 @@ ERR_CHECKED enum err stream_entry_get(struct table_txn *txn, struct bytes name,
 typedef enum err stream_entry_fn(void *context, const struct stream_entry *entry);
 ERR_CHECKED enum err stream_entry_each(struct table_txn *txn, stream_entry_fn *visit,
                                        void *context);
+/* NAME and NAME-dead live in one group, whichever is made first, so that one entry moves a message
+ * between them. The group of the other one; ERR_NOT_FOUND: there is none, or its group is gone. */
+struct group;
+ERR_CHECKED enum err stream_partner_group(struct table_txn *txn, struct bytes name,
+                                          struct group *ret_group);
 /* How many entries name this group; 0: any group. */
 ERR_CHECKED enum err stream_entry_count(struct table_txn *txn, uint32_t group, uint32_t *ret_count);
 

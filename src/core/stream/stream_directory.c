@@ -65,6 +65,32 @@ enum err stream_entry_get(struct table_txn *txn, struct bytes name, struct strea
     return err == ERR_OK && !stream_entry_decode(row, ret_entry) ? ERR_CORRUPT : err;
 }
 
+static enum err group_of_living(struct table_txn *txn, struct bytes name, struct group *ret_group)
+{
+    struct stream_entry entry;
+    enum err err = stream_entry_get(txn, name, &entry);
+    if (err != ERR_OK) {
+        return err;
+    }
+    return entry.deleting ? ERR_NOT_FOUND : group_get(txn, entry.group, ret_group);
+}
+
+enum err stream_partner_group(struct table_txn *txn, struct bytes name, struct group *ret_group)
+{
+    const struct bytes end = BYTES_LITERAL("-dead");
+    uint8_t dead[STREAM_NAME_MAX];
+    enum err err = ERR_NOT_FOUND;
+    if (name.len > end.len && bytes_eq(bytes_from(name, name.len - end.len), end)) {
+        err = group_of_living(txn, bytes_of(name.data, name.len - end.len), ret_group);
+    }
+    if (err == ERR_NOT_FOUND && name.len > 0 && name.len + end.len <= sizeof(dead)) {
+        memcpy(dead, name.data, name.len);
+        memcpy(dead + name.len, end.data, end.len);
+        err = group_of_living(txn, bytes_of(dead, name.len + end.len), ret_group);
+    }
+    return err;
+}
+
 struct entry_walk {
     stream_entry_fn *visit;
     void *context;
@@ -297,8 +323,12 @@ static enum err create_stream(struct directory_change *c, struct stream_config *
                                    "stream name already in use with a different configuration");
     }
     struct group group;
-    enum err err =
-        group_id < GROUP_FIRST_ID ? ERR_NOT_FOUND : group_get(c->a->txn, group_id, &group);
+    enum err err = stream_partner_group(c->a->txn, config->name, &group);
+    if (err == ERR_OK) {
+        group_id = group.id;
+    } else if (err == ERR_NOT_FOUND && group_id >= GROUP_FIRST_ID) {
+        err = group_get(c->a->txn, group_id, &group);
+    }
     if (err == ERR_NOT_FOUND || (err == ERR_OK && group.state != GROUP_SERVING)) {
         return stream_refuse(&c->result, 503, STREAM_E_UNAVAILABLE,
                              "the stream's data group does not serve");

@@ -25,9 +25,9 @@ void deliver_on_pull(const struct js_request *request);
 void deliver_on_ack(const struct js_request *request);
 void deliver_on_flow(const struct js_request *request);
 
-/* The stream of a stream's dead letters. NULL: it is being made, in that group. */
-const struct js_stream *deliver_dead_stream(struct js_edge *edge, struct bytes stream_name,
-                                            raft_group_id group);
+/* At the home. True: the request's stream has none for its dead letters; that is made, and the
+ * request is handled anew. */
+bool deliver_awaits_dead_stream(const struct js_request *request);
 
 /* What the home knows of a consumer beyond its row. */
 struct deliver_view {

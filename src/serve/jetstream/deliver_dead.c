@@ -6,6 +6,7 @@
  * written now, the NAK or TERM is proposed as it came: the message then waits in the consumer's
  * rows, is not delivered again, and is taken on by this home or the next. */
 #include "jetstream/deliver_priv.h"
+#include "jetstream/js_streams.h"
 #include "mem/mem.h"
 #include "natsmsg/natsmsg_header.h"
 
@@ -159,22 +160,44 @@ static void grave_on_copied(struct js_edge *edge, const struct js_outcome *outco
 
 /* ---- the letter ------------------------------------------------------------------------------ */
 
-const struct js_stream *deliver_dead_stream(struct js_edge *edge, struct bytes stream_name,
-                                            raft_group_id group)
-{
+struct dead_names {
     char name[STREAM_NAME_MAX + sizeof("-dead")];
     char subjects[STREAM_NAME_MAX + sizeof("$DEAD..>")];
-    (void)snprintf(name, sizeof(name), "%.*s-dead", BYTES_PRINT(stream_name));
-    (void)snprintf(subjects, sizeof(subjects), "$DEAD.%.*s.>", BYTES_PRINT(stream_name));
-    const struct js_stream *dead = js_stream_named(edge, bytes_of_str(name));
-    const struct js_stream *stream = js_stream_named(edge, stream_name);
-    if (dead == NULL && stream != NULL) {
-        const struct stream_config config = {.name = bytes_of_str(name),
-                                             .subjects = bytes_of_str(subjects),
-                                             .replicas = stream->config.replicas};
-        js_stream_ensure(edge, &config, group);
+};
+
+/* Of the stream for its letters; it borrows from names. */
+static struct stream_config dead_config(const struct js_stream *stream, struct dead_names *names)
+{
+    (void)snprintf(names->name, sizeof(names->name), "%.*s-dead", BYTES_PRINT(stream->name));
+    (void)snprintf(names->subjects, sizeof(names->subjects), "$DEAD.%.*s.>",
+                   BYTES_PRINT(stream->name));
+    return (struct stream_config){.name = bytes_of_str(names->name),
+                                  .subjects = bytes_of_str(names->subjects),
+                                  .replicas = stream->config.replicas};
+}
+
+bool deliver_awaits_dead_stream(const struct js_request *request)
+{
+    struct dead_names names;
+    const struct stream_config config = dead_config(request->stream, &names);
+    bool is_missing = js_stream_named(request->edge, config.name) == NULL;
+    if (is_missing) {
+        js_create_beside(request, &config);
     }
-    return dead;
+    return is_missing;
+}
+
+/* NULL: somebody has deleted it, and it is being made again. */
+static const struct js_stream *dead_stream_of(struct js_edge *edge, uint64_t id)
+{
+    const struct js_stream *stream = js_stream_of(edge, id);
+    if (stream == NULL) {
+        return NULL;
+    }
+    struct dead_names names;
+    const struct stream_config config = dead_config(stream, &names);
+    js_stream_ensure(edge, &config, stream->group);
+    return js_stream_named(edge, config.name);
 }
 
 /* The original's Nats- headers were said to its own stream, and would be obeyed by this one. */
@@ -226,7 +249,7 @@ static enum err letter_write(struct burial *burial, struct grave *grave,
     char id[4 * (TEXT_U64_MAX + 1) + 8];
     const struct js_stream *dead = NULL;
     if (burial->subject == NULL) {
-        dead = deliver_dead_stream(edge, feed_name(outlet->feed), grave->address.group);
+        dead = dead_stream_of(edge, grave->address.stream);
         (void)snprintf(subject, sizeof(subject), "$DEAD.%.*s.%.*s",
                        BYTES_PRINT(feed_name(outlet->feed)), BYTES_PRINT(outlet_name(outlet)));
     }

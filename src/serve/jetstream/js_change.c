@@ -97,7 +97,7 @@ static void place_and_create(const struct js_request *request, const struct stre
     if (err == ERR_NOT_FOUND && node_refuses_data(edge->node) != NODE_LACKS_NOTHING) {
         err = ERR_NO_SPACE;
     } else if (err == ERR_NOT_FOUND) {
-        err = js_place(edge, request->txn, config->replicas, &group);
+        err = js_place(edge, request->txn, config, &group);
     }
     if (err == ERR_OK && !old.deleting) {
         js_hold_command(request, STREAM_CMD_CREATE,
@@ -128,6 +128,13 @@ void js_on_create(const struct js_request *request)
     } else if (!js_refuse_level(request)) {
         js_hold_directory(request, create_by_directory);
     }
+}
+
+void js_create_beside(const struct js_request *request, const struct stream_config *config)
+{
+    struct buf *command = js_command_begin(request->edge);
+    js_hold_command(request, STREAM_CMD_CREATE,
+                    stream_create_encode(config, request->stream->group, command), configure_group);
 }
 
 static void update_stream(const struct js_request *request, const struct stream_config *config)

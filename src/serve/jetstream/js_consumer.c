@@ -363,8 +363,8 @@ static void put_draft(const struct js_request *request, struct js_draft *draft,
         named.consumer_name = config->is_named ? config->name : invent_name(request, given);
     }
     config->name = named.consumer_name;
-    if (config->dead == CONSUMER_DEAD_STREAM) {
-        (void)deliver_dead_stream(request->edge, request->stream_name, request->stream->group);
+    if (config->dead == CONSUMER_DEAD_STREAM && deliver_awaits_dead_stream(request)) {
+        return;
     }
     propose_put(&named, config, put);
 }

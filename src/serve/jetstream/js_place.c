@@ -3,7 +3,9 @@
  * A group has one size for all of its streams. Of those with the right one, the one with the fewest
  * streams is taken. A group without streams is given another size when there is none, or fewer than
  * nodes and each has a stream. That is the last of two at least, as a stream of the usual size may
- * be on its way to the first; else one more is made. */
+ * be on its way to the first; else one more is made.
+ *
+ * Of NAME and NAME-dead the later one joins the other, whose group grows if it must. */
 #include "jetstream/js_hold.h"
 #include "jetstream/js_streams.h"
 #include "setting/setting.h"
@@ -71,11 +73,10 @@ static enum err weigh_for_stream(void *context, const struct group *row)
     return err;
 }
 
-enum err js_place(struct js_edge *edge, struct table_txn *txn, uint32_t asked,
-                  raft_group_id *ret_group)
+static enum err place_anywhere(struct js_edge *edge, struct table_txn *txn, uint32_t size,
+                               raft_group_id *ret_group)
 {
-    struct placing_stream placing = {
-        .edge = edge, .size = js_replicas_kept(edge, asked), .txn = txn};
+    struct placing_stream placing = {.edge = edge, .size = size, .txn = txn};
     raft_group_id next = 0;
     uint32_t count = 0;
     uint64_t wanted = 0;
@@ -99,5 +100,26 @@ enum err js_place(struct js_edge *edge, struct table_txn *txn, uint32_t asked,
         return ERR_NOT_FOUND;
     }
     *ret_group = placing.best;
+    return ERR_OK;
+}
+
+enum err js_place(struct js_edge *edge, struct table_txn *txn, const struct stream_config *config,
+                  raft_group_id *ret_group)
+{
+    uint32_t size = js_replicas_kept(edge, config->replicas);
+    struct group row;
+    enum err err = stream_partner_group(txn, config->name, &row);
+    if (err != ERR_OK) {
+        return err == ERR_NOT_FOUND ? place_anywhere(edge, txn, size, ret_group) : err;
+    }
+    if (size > js_replicas_of(edge, &row)) {
+        js_command_end(edge, GROUP_CMD_SIZE,
+                       group_size_encode(row.id, size, js_command_begin(edge)));
+        return ERR_NOT_FOUND;
+    }
+    if (!js_group_is_there(edge, &row) || (size > 1 && !has_its_size(edge, &row, size))) {
+        return ERR_NOT_FOUND;
+    }
+    *ret_group = row.id;
     return ERR_OK;
 }

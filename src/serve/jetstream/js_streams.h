@@ -13,6 +13,9 @@ void js_on_delete(const struct js_request *request);
 void js_on_purge(const struct js_request *request);
 void js_on_erase(const struct js_request *request);
 void js_on_step_down(const struct js_request *request);
+/* Makes this stream in the group of the request's; then the request is handled anew. What hinders
+ * it is the request's answer. */
+void js_create_beside(const struct js_request *request, const struct stream_config *config);
 /* Refuses the request when the cluster's level does not know streams. */
 bool js_refuse_level(const struct js_request *request);
 
@@ -24,8 +27,8 @@ uint32_t js_replicas_kept(const struct js_edge *edge, uint32_t asked);
 uint32_t js_replicas_of(const struct js_edge *edge, const struct group *row);
 /* The group for a new stream, by the strong map. ERR_NOT_FOUND: none is fit, and one has been asked
  * for: look again in a moment. */
-ERR_CHECKED enum err js_place(struct js_edge *edge, struct table_txn *txn, uint32_t asked,
-                              raft_group_id *ret_group);
+ERR_CHECKED enum err js_place(struct js_edge *edge, struct table_txn *txn,
+                              const struct stream_config *config, raft_group_id *ret_group);
 
 /* js_info.c. */
 void js_on_info(const struct js_request *request);

@@ -179,6 +179,25 @@ static void a_seal_is_for_ever(void **state)
                    "stream configuration update can not unseal a sealed stream");
 }
 
+static void a_stream_and_its_dead_letters_get_one_group(void **state)
+{
+    struct world *w = *state;
+    const struct stream_config stream = {.name = str("A")};
+    const struct stream_config dead = {.name = str("A-dead")};
+    (void)stream_test_group(w);
+    uint32_t other = stream_test_group(w);
+    uint64_t id = create(w, stream).value;
+    assert_true(ask(w, STREAM_CMD_CREATE, stream_create_encode(&dead, other, &w->body)).flag);
+    assert_true(mark(w, "A").flag);
+    (void)forget(w, "A", id);
+    assert_true(ask(w, STREAM_CMD_CREATE, stream_create_encode(&stream, other, &w->body)).flag);
+    assert_int_equal(entries_in(w, 2), 2);
+    assert_true(mark(w, "A").flag && mark(w, "A-dead").flag);
+    (void)forget(w, "A", entry_of(w, "A").id);
+    assert_true(ask(w, STREAM_CMD_CREATE, stream_create_encode(&stream, other, &w->body)).flag);
+    assert_int_equal(entry_of(w, "A").group, other);
+}
+
 /* ---- operations ------------------------------------------------------------------------------ */
 
 static struct stream_publish on(const char *subject)
@@ -634,6 +653,7 @@ int main(void)
         WORLD_TEST(no_two_streams_take_one_subject),
         WORLD_TEST(unsound_configurations_are_refused_in_words_that_clients_know),
         WORLD_TEST(a_seal_is_for_ever),
+        WORLD_TEST(a_stream_and_its_dead_letters_get_one_group),
         WORLD_TEST(headers_are_conditions),
         WORLD_TEST(rules_of_the_stream_refuse),
         WORLD_TEST(late_configurations_change_nothing),
