@@ -225,6 +225,22 @@ def stored_messages_are_republished_and_mapped():
     wait_until("another stream has them", lambda: api(home, "STREAM.INFO.copies")["state"]["messages"] == 2)
 
 
+def a_circle_of_streams_republishes_a_message_once_each():
+    home, _ = create("ping", subjects=["ping.*"], republish={"src": "ping.*", "dest": "pong.$1"})
+    create("pong", subjects=["pong.*"], republish={"src": "pong.*", "dest": "ping.$1"})
+    with Link(home.nats, timeout_s=10) as link:
+        link.send("SUB *.ball ball\r\n")
+        for _ in range(2):  # the second is not taken for the first, and comes behind whatever that has set off
+            link.publish("ping.ball")
+            try:
+                heard = [link.hear().subject for _ in range(3)]
+            except TimeoutError as error:
+                raise rig.Disturbed("it was not stored") from error
+            check(heard == ["ping.ball", "pong.ball", "ping.ball"], heard)
+            link.api("STREAM.INFO.ping")
+            check(link.flush() == [], "it goes round again")
+
+
 def a_stream_that_is_made_anew_joins_its_dead_letters():
     """Their group has one replica, and grows before the stream is made."""
     setting("queue.min_replicas", 1)
@@ -278,7 +294,7 @@ def all_nodes_stop_cleanly():
 
 
 CASES = [three_are_kept_unless_the_operator_allows_fewer, old_messages_go_by_themselves, stored_messages_are_republished_and_mapped,
-         a_stream_that_is_made_anew_joins_its_dead_letters,
+         a_circle_of_streams_republishes_a_message_once_each, a_stream_that_is_made_anew_joins_its_dead_letters,
          any_node_tells_of_all_streams, new_subjects_are_taken_at_every_node,
          what_is_acknowledged_outlives_the_leader_in_its_order,
          publishers_wait_for_slow_disks_and_full_ones_refuse, requests_that_wait_for_slow_disks_count_whole,

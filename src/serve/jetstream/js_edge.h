@@ -125,8 +125,9 @@ struct js_edge {
     struct js_listener *listeners; /* one for each route */
     struct buf answer;
     struct json_out out;
-    struct buf scratch; /* a command, or headers, until it has left */
-    struct buf letter;  /* to a lane; empty between two */
+    struct buf scratch;        /* a command, or headers, until it has left */
+    struct buf letter;         /* to a lane; empty between two */
+    struct bytes republishers; /* while a message is republished: the streams that did, ids u64 */
     struct lanes_handler lane;
     struct list held; /* struct js_held */
     size_t held_bytes;

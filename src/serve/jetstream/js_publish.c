@@ -9,7 +9,7 @@ enum {
     PUBACK_MAX = 2 * STREAM_NAME_MAX + 6 * (STREAM_MSG_ID_MAX + NODE_NAME_MAX) + 256
 };
 
-/* What is kept of a message until its outcome. Its parts follow in this order; the last four only
+/* What is kept of a message until its outcome. Its parts follow in this order; the last five only
  * when it is to be republished. */
 struct publish_note {
     uint32_t size; /* of the whole message */
@@ -19,6 +19,7 @@ struct publish_note {
     uint16_t subject_len;
     uint32_t headers_len;
     uint32_t data_len;
+    uint16_t republishers_len; /* this stream is the last; each has made the headers longer */
     bool headers_only;
 };
 
@@ -92,6 +93,7 @@ static void republish_stored(struct js_edge *edge, const struct publish_note *no
 {
     struct reader more = reader_of(result->more);
     struct broker_msg msg = {.subject = read_raw(parts, note->again_len)};
+    struct bytes republishers = read_raw(parts, note->republishers_len);
     struct bytes subject = read_raw(parts, note->subject_len);
     struct bytes headers = read_raw(parts, note->headers_len);
     struct buf block;
@@ -111,7 +113,9 @@ static void republish_stored(struct js_edge *edge, const struct publish_note *no
     natsmsg_header_end(&w);
     msg.headers = buf_bytes(&block);
     if (w.err == ERR_OK) {
+        edge->republishers = republishers;
         (void)broker_publish(edge->broker, &edge->client, &msg);
+        edge->republishers = bytes_of(NULL, 0);
     }
     buf_done(&block);
 }
@@ -175,6 +179,18 @@ static enum err write_publish_op(const struct js_stream *stream,
                                         : ERR_NO_SPACE;
 }
 
+/* The message at hand has come back to it through other streams. */
+static bool has_republished(const struct js_stream *stream)
+{
+    struct reader ids = reader_of(stream->place->edge->republishers);
+    while (reader_left(&ids) > 0) {
+        if (read_u64(&ids) == stream->id) {
+            return true;
+        }
+    }
+    return false;
+}
+
 void js_publish_to(const struct js_stream *stream, const struct stream_publish *publish,
                    struct bytes reply)
 {
@@ -192,7 +208,8 @@ void js_publish_to(const struct js_stream *stream, const struct stream_publish *
         .name_len = (uint16_t)stream->name.len,
         .reply_len = (uint16_t)reply.len};
     size_t size = sizeof(note) + stream->name.len + reply.len;
-    if (stream->extra.republish.from.len > 0 && publish->copy_sequence == 0) {
+    if (stream->extra.republish.from.len > 0 && publish->copy_sequence == 0 &&
+        !has_republished(stream)) {
         again = js_mapping_apply(&stream->extra.republish, message->subject, mapped);
     }
     struct stream_publish asking;
@@ -201,11 +218,12 @@ void js_publish_to(const struct js_stream *stream, const struct stream_publish *
         asking.asks_previous = true;
         publish = &asking;
         note.again_len = (uint16_t)again.len;
+        note.republishers_len = (uint16_t)(edge->republishers.len + sizeof(stream->id));
         note.subject_len = (uint16_t)message->subject.len;
         note.headers_len = (uint32_t)message->headers.len;
         note.data_len = (uint32_t)message->data.len;
         note.headers_only = stream->extra.headers_only;
-        size += again.len + note.size;
+        size += again.len + note.republishers_len + note.size;
     }
     enum err err = write_publish_op(stream, publish);
     uint8_t *at = js_op_end_noted(edge, err, on_published, size, &err);
@@ -220,6 +238,9 @@ void js_publish_to(const struct js_stream *stream, const struct stream_publish *
     (void)js_keep_bytes(&at, reply);
     if (again.len > 0) {
         (void)js_keep_bytes(&at, again);
+        (void)js_keep_bytes(&at, edge->republishers);
+        put_u64(at, stream->id);
+        at += sizeof(stream->id);
         (void)js_keep_bytes(&at, message->subject);
         (void)js_keep_bytes(&at, message->headers);
         (void)js_keep_bytes(&at, message->data);
