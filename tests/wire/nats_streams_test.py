@@ -5,6 +5,7 @@ nats_streams_test.py FLOTILLA FAULTFS_LIBRARY [CASE...]: prints TAP. Standard li
 """
 
 import base64
+import contextlib
 import json
 import pathlib
 import signal
@@ -253,6 +254,23 @@ def a_stream_that_is_made_anew_joins_its_dead_letters():
     check(stream["raft_group"] == dead["raft_group"] and len(stream["replicas"]) >= 2, (stream, dead))
 
 
+def a_new_stream_is_known_at_all_edges_of_a_node_that_has_more():
+    with nats_rig.Cluster(PROGRAM, 3, start=False, edges=1) as cluster, contextlib.ExitStack() as stack:
+        cluster.nodes[2].more["edges"] = 3
+        cluster.start()
+        cluster.wait_ready()
+        narrow, _, wide = cluster.nodes
+        maker, *links = (stack.enter_context(Link(node.nats)) for node in [narrow] + [wide] * 12)
+        for link in links:
+            publish(link, "wide")  # its inbox is known before the stream is
+        begun = time.monotonic()
+        made = maker.api("STREAM.CREATE.wide", {"name": "wide"})
+        rig.check_calm("config" in made and time.monotonic() - begun < 1, f"a node was not waited for: {made}")
+        for link in links:
+            link.ask("wide")
+        check(all(link.next_answer().data for link in links), "no responders")
+
+
 def any_node_tells_of_all_streams():
     home, others = create("told", num_replicas=3)
     with Link(others[0].nats) as link:
@@ -298,7 +316,7 @@ CASES = [three_are_kept_unless_the_operator_allows_fewer, old_messages_go_by_the
          any_node_tells_of_all_streams, new_subjects_are_taken_at_every_node,
          what_is_acknowledged_outlives_the_leader_in_its_order,
          publishers_wait_for_slow_disks_and_full_ones_refuse, requests_that_wait_for_slow_disks_count_whole,
-         all_nodes_stop_cleanly, streams_wait_for_the_level]
+         all_nodes_stop_cleanly, a_new_stream_is_known_at_all_edges_of_a_node_that_has_more, streams_wait_for_the_level]
 
 if __name__ == "__main__":
     with CLUSTER:

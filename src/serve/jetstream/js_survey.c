@@ -21,6 +21,9 @@ enum {
 #define SURVEY_TIME   CLK_S(2)
 #define CATCH_UP_TIME CLK_S(1)
 #define NO_PLACE      UINT32_MAX
+/* As places: who has caught up. */
+#define FIRST_EDGE (UINT32_MAX - 1)
+#define OTHER_EDGE (UINT32_MAX - 2)
 
 enum err js_state_read(struct table_txn *txn, uint64_t id, struct stream *ret_stream,
                        struct js_state *ret_state)
@@ -111,6 +114,30 @@ static void ask_home_of(struct js_survey *survey, const struct js_stream *stream
     }
 }
 
+static void ask_edge(struct js_survey *survey, struct lanes_at at, uint32_t place)
+{
+    uint8_t reply[SURVEY_REPLY_BYTES];
+    const struct js_msg msg = {.subject = BYTES_LITERAL(JS_CATCH_UP_SUBJECT),
+                               .reply = survey_reply(survey, place, reply)};
+    struct js_request request;
+    bool is_route = js_request_read(survey->edge, &msg, &request);
+    CHECK(is_route);
+    survey->awaited += js_pass_to(&request, at);
+}
+
+static void hear_first_edge(struct js_survey *survey, struct bytes data)
+{
+    struct reader r = reader_of(data);
+    raft_node_id node = read_u32(&r);
+    uint8_t edges = read_u8(&r);
+    if (!reader_ok(&r) || node == 0 || node > NODE_ID_MAX || edges > NODE_EDGES_MAX) {
+        return; /* a refusal */
+    }
+    for (uint32_t i = 1; i < edges; i++) {
+        ask_edge(survey, (struct lanes_at){node, i}, OTHER_EDGE);
+    }
+}
+
 static void hear_states(struct js_survey *survey, struct bytes data)
 {
     struct reader r = reader_of(data);
@@ -158,7 +185,9 @@ bool js_survey_hear(struct js_edge *edge, struct bytes to, struct bytes data)
         }
         if (place < survey->count) {
             hear_consumers(survey, &survey->states[place], data);
-        } else {
+        } else if (place == FIRST_EDGE) {
+            hear_first_edge(survey, data);
+        } else if (place == NO_PLACE) {
             hear_states(survey, data);
         }
         count_survey_down(survey);
@@ -207,18 +236,12 @@ static void ask_homes(struct js_survey *survey)
 static void ask_edges(struct js_survey *survey)
 {
     struct js_edge *edge = survey->edge;
-    uint8_t reply[SURVEY_REPLY_BYTES];
-    const struct js_msg msg = {.subject = BYTES_LITERAL(JS_CATCH_UP_SUBJECT),
-                               .reply = survey_reply(survey, NO_PLACE, reply)};
-    struct js_request request;
-    bool is_route = js_request_read(edge, &msg, &request);
-    CHECK(is_route);
+    for (uint32_t i = 0; i < node_edge_count(edge->node); i++) {
+        ask_edge(survey, (struct lanes_at){edge->self.node, i}, OTHER_EDGE);
+    }
     for (raft_node_id node = 1; node <= NODE_ID_MAX; node++) {
-        bool is_here = node == edge->self.node;
-        bool lives = is_here || node_peer_silence_ms(edge->node, node) < NODE_SILENT_MS;
-        for (uint32_t i = 0; lives && i < node_edge_count(edge->node); i++) {
-            survey->awaited +=
-                js_pass_to(&request, (struct lanes_at){node, is_here ? i : LANES_SPREAD + i});
+        if (node != edge->self.node && node_peer_silence_ms(edge->node, node) < NODE_SILENT_MS) {
+            ask_edge(survey, (struct lanes_at){node, 0}, FIRST_EDGE);
         }
     }
 }
@@ -279,7 +302,10 @@ void js_survey_catch_up(const struct js_request *request, js_next_fn *next)
 
 static void answer_caught_up(const struct js_request *request)
 {
-    js_answer_raw(request, bytes_of(NULL, 0), bytes_of(NULL, 0));
+    uint8_t node[sizeof(uint32_t) + 1];
+    put_u32(node, request->edge->self.node);
+    node[sizeof(uint32_t)] = (uint8_t)node_edge_count(request->edge->node);
+    js_answer_raw(request, bytes_of(NULL, 0), bytes_of(node, sizeof(node)));
 }
 
 void js_on_catch_up(const struct js_request *request)

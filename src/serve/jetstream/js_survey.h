@@ -71,7 +71,8 @@ struct js_totals js_survey_totals(const struct js_survey *survey);
 
 /* Calls `next` with a copy of the request when the other edges of the living nodes have the
  * directory as it is now, or after a second: so a stream that a client was told of takes messages
- * at every node. Of each node as many edges are asked as this one has. */
+ * at every node. The first edge of another node is asked first, and says how many there are:
+ * node u32 | edges u8. */
 void js_survey_catch_up(const struct js_request *request, js_next_fn *next);
 
 /* The routes' handlers, and what takes their answers. False: this is none of them. */
