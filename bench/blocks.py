@@ -1,11 +1,13 @@
 #!/usr/bin/env python3
 """A large stream on three nodes: what it costs the disks, kill -9, a replica that catches up, a backup, a purge.
 
-blocks.py [BUILD] [--gb 10] [--bytes 1024] [--backup]: the third node is down while the stream is filled, so it gets a snapshot and must fetch
-all messages. Latencies are those of one client with 16 publishes in flight to the same stream. Everything is removed at the end.
+blocks.py [BUILD] [--gb 10] [--bytes 1000] [--backup]: the third node is down while the stream is filled, so it gets a snapshot and must fetch
+all messages. Latencies are those of one client with 16 publishes in flight to the same stream; beside the purge, with one in flight
+to another stream. Everything is removed at the end.
 """
 
 import argparse
+import concurrent.futures
 import json
 import os
 import pathlib
@@ -21,6 +23,7 @@ import nats_rig  # noqa: E402
 import rig  # noqa: E402
 
 LIMIT_S = 1800
+PURGE_S = 10  # at least so long a purge is watched: its rows go after the answer
 
 
 def api(node, suffix, data=b""):
@@ -55,9 +58,9 @@ def latency(asked, node, goes_on):
     runs = [load(asked, node, 2, 16)]
     while goes_on(len(runs)):
         runs.append(load(asked, node, 2, 16))
-    return (f"p99 {statistics.median(run['p99_us'] for run in runs) / 1000:.1f} ms (median of {len(runs)} x 2 s), "
-            f"{statistics.median(run['per_s'] for run in runs):.0f}/s, "
-            f"{sum(run['bad'] for run in runs)} refused")
+    p99s = [run["p99_us"] / 1000 for run in runs]
+    return statistics.median(p99s), (f"p99 {statistics.median(p99s):.1f} ms (median of {len(runs)} x 2 s, at worst {max(p99s):.1f}), "
+                                     f"{statistics.median(run['per_s'] for run in runs):.0f}/s, {sum(run['bad'] for run in runs)} refused")
 
 
 def fill(asked, node):
@@ -72,9 +75,14 @@ def fill(asked, node):
 def catch_up(asked, first, third):
     began = time.monotonic()
     third.start()
-    during = latency(asked, first, lambda _: "messages_fetched" not in third.log() and time.monotonic() - began < LIMIT_S)
-    print(f"caught up    {metric(third, 'flotilla_blocks_fetched') / 1e9:.1f} GB in {time.monotonic() - began:.0f} s; meanwhile {during}")
-    print(f"usual        {latency(asked, first, lambda runs: runs < 10)}", flush=True)
+
+    def is_whole():
+        return metric(third, "flotilla_blocks_bytes") > asked.gb * 0.8e9 and metric(third, "flotilla_blocks_incomplete_replicas") == 0
+
+    during, text = latency(asked, first, lambda _: not is_whole() and time.monotonic() - began < LIMIT_S)
+    print(f"caught up    {metric(third, 'flotilla_blocks_fetched') / 1e9:.1f} GB fetched in {time.monotonic() - began:.0f} s; meanwhile {text}")
+    usual, text = latency(asked, first, lambda runs: runs < 10)
+    print(f"usual        {text}; the catch-up's p99 is {during / usual:.1f} times that", flush=True)
 
 
 def restart(cluster):
@@ -99,19 +107,42 @@ def back_up(cluster):
     path.unlink()
 
 
+def slowest_publish(node, goes_on):
+    slowest, count = 0, 0
+    with nats_rig.Link(node.nats, timeout_s=120) as link:
+        while goes_on():
+            began = time.monotonic()
+            count += "seq" in json.loads(link.request("beside", b"x").data or "{}")
+            slowest = max(slowest, time.monotonic() - began)
+    return f"the slowest of {count} publishes took {slowest * 1000:.0f} ms"
+
+
 def purge(cluster):
-    began = time.monotonic()
-    purged = api(cluster.nodes[0], "STREAM.PURGE.load")["purged"]
-    answered = time.monotonic() - began
-    rig.wait_until("the files have gone", lambda: not any(any((node.directory / "blocks").glob("*.blk")) for node in cluster.nodes), LIMIT_S, 0.2)
-    print(f"purge        of {purged} messages: answered in {answered * 1000:.0f} ms, their space is back after {time.monotonic() - began:.0f} s")
+    node = cluster.nodes[0]
+    files = [file for each in cluster.nodes for file in (each.directory / "blocks").glob("*.blk")]
+    api(node, "STREAM.CREATE.beside", {"name": "beside", "num_replicas": 3, "max_msgs": 1})
+    until = time.monotonic() + PURGE_S
+    print(f"no purge     {slowest_publish(node, lambda: time.monotonic() < until)}", flush=True)
+
+    def purged():
+        began = time.monotonic()
+        count = api(node, "STREAM.PURGE.load")["purged"]
+        answered = time.monotonic() - began
+        rig.wait_until("the files have gone", lambda: not any(file.exists() for file in files), LIMIT_S, 0.2)
+        return f"of {count} messages: answered in {answered * 1000:.0f} ms, their space is back after {time.monotonic() - began:.0f} s"
+
+    with concurrent.futures.ThreadPoolExecutor() as pool:
+        until = time.monotonic() + PURGE_S
+        purging = pool.submit(purged)
+        beside = slowest_publish(node, lambda: not purging.done() or time.monotonic() < until)
+        print(f"purge        {purging.result()}; meanwhile {beside}")
 
 
 def main():
     parser = argparse.ArgumentParser(description=__doc__)
     parser.add_argument("build", nargs="?", default="build", type=lambda text: pathlib.Path(text).resolve())
     parser.add_argument("--gb", type=float, default=10)
-    parser.add_argument("--bytes", type=int, default=1024)
+    parser.add_argument("--bytes", type=int, default=1000)
     parser.add_argument("--backup", action="store_true", help="also save and restore it: 10 times its size on the disk")
     asked = parser.parse_args()
     need = (asked.gb + 2) * (10 if asked.backup else 3.5)

@@ -2,7 +2,7 @@
  * newest message to its oldest, and then those of a restore that is under way:
  *
  *   a worker compares a window of the rows with tail and blocks --> what lacks is read, which
- *   brings it from the others --> a pause, by the bytes --> the next window ... --> sync
+ *   brings it from the others --> sync, and a pause by the bytes --> the next window ...
  *
  * What was fetched is in blocks, so after a stop the same comparison goes on where it was. */
 #include "log/log.h"
@@ -13,8 +13,9 @@ enum {
     WINDOW_SEQS = WINDOW_SPANS * BLOCKS_SPAN, /* so many sequences always fit */
     BATCH_SPANS = PAYLOADS_READ_MAX / BLOCKS_SPAN,
     FETCH_BYTES_PER_S = 64 * 1024 * 1024,
-    MESSAGE_COST = 128,          /* as bytes, beside its own */
-    SYNC_BYTES = 8 * 1024 * 1024 /* a sync of much more would hold up those of the log */
+    MESSAGE_COST = 128, /* as bytes, beside its own */
+    /* A sync of the log waits for what the disk is writing: so that is never much more. */
+    SYNC_BYTES = PAYLOADS_READ_BYTES
 };
 
 #define AGAIN_SOON  CLK_S(2)
@@ -33,6 +34,7 @@ struct payloads_mend {
     bool over;
     bool failed;
     uint64_t unsynced;
+    clk_ns read_at; /* of the read that is under way; between two, the next is not before */
     uint64_t fetched;
     uint64_t lacking;
     bool unheard;
@@ -293,7 +295,8 @@ static void on_fetched(struct payloads_read *read)
     read->items += read->got;
     read->count -= read->got;
     payloads_read_end(read);
-    mend_after(mend, CLK_S(1) * bytes / FETCH_BYTES_PER_S);
+    mend->read_at += CLK_S(1) * bytes / FETCH_BYTES_PER_S;
+    mend_after(mend, 0);
 }
 
 static void take_batch(struct payloads_mend *mend)
@@ -311,6 +314,19 @@ static void take_batch(struct payloads_mend *mend)
         }
     }
     mend->span_count = from;
+}
+
+static void fetch_batch(struct payloads_mend *mend)
+{
+    clk_ns now = loop_now(node_edge_loop(mend->edge));
+    if (now < mend->read_at) {
+        mend_after(mend, mend->read_at - now);
+        return;
+    }
+    mend->read_at = now;
+    if (payloads_read_for(payloads_of(mend->edge), PAYLOADS_FOR_MEND, &mend->read)) {
+        on_fetched(&mend->read);
+    }
 }
 
 static void on_compared(struct job *job)
@@ -351,9 +367,7 @@ static void mend_go_on(struct loop_timer *timer)
     if (mend->failed || mend->over) {
         mend_end(mend);
     } else if (mend->read.count > 0 && mend->unsynced < SYNC_BYTES) {
-        if (payloads_read_for(payloads_of(mend->edge), PAYLOADS_FOR_MEND, &mend->read)) {
-            on_fetched(&mend->read);
-        }
+        fetch_batch(mend);
     } else if (jobs_run(node_jobs(mend->edge), &mend->job) != ERR_OK) {
         mend_after(mend, AGAIN_SOON);
     }
