@@ -183,7 +183,22 @@ def backups_have_the_messages_and_a_restore_shows_no_stale_one():
         has_exactly(first, "t", other)
 
 
+def a_node_that_lacks_messages_is_not_called_healthy():
+    with nats_rig.Cluster(PROGRAM, 1) as cluster:
+        cluster.wait_ready()
+        node = cluster.nodes[0]
+        api(node, "STREAM.CREATE.s", {"name": "s"})
+        publish(node, "s", {}, "lost", 1)
+        node.stop()
+        next((node.directory / "blocks").glob("*.blk")).unlink()
+        node.start()
+        cluster.wait_ready()
+        rig.wait_until("status says so", lambda: "n1 may lack messages of 1 data group:" in run("status", "--addr", f"127.0.0.1:{node.http}"))
+        check(rig.ask(node.http, "GET", "/v1/operator/autopilot/health").status == 429, "Consul's autopilot does, too")
+
+
 CASES = [
+    a_node_that_lacks_messages_is_not_called_healthy,
     one_node_loses_nothing_with_its_power_and_refuses_publishes_before_its_disk_is_full,
     backups_have_the_messages_and_a_restore_shows_no_stale_one,
 ]

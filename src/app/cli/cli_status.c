@@ -160,6 +160,23 @@ static enum err add_room(const json_t *first, const json_t *rows, struct buf *to
     return err;
 }
 
+/* A group serves, and its voters vote, while they fetch the streams' messages. */
+static enum err add_incomplete(const json_t *rows, struct buf *to)
+{
+    enum err err = ERR_OK;
+    for (size_t i = 0; i < json_array_size(rows) && err == ERR_OK; i++) {
+        const json_t *member = json_object_get(json_array_get(rows, i), "member");
+        unsigned long long count = client_number(member, "incomplete_replicas");
+        if (count > 0) {
+            err = buf_printf(to,
+                             "%s may lack messages of %llu data group%s: do not stop, wipe or "
+                             "remove another node until it has them\n",
+                             client_text(member, "name"), count, count == 1 ? "" : "s");
+        }
+    }
+    return err;
+}
+
 /* Doors that nodes start without. */
 static enum err add_left_out(const json_t *rows, struct buf *to)
 {
@@ -494,6 +511,9 @@ static int print_rows(const struct cli_work *work, const json_t *first, const js
     }
     if (err == ERR_OK) {
         err = add_groups(first, &text);
+    }
+    if (err == ERR_OK) {
+        err = add_incomplete(rows, &text);
     }
     if (err == ERR_OK) {
         err = add_soft_map(first, rows, &text);

@@ -68,6 +68,7 @@ static void on_reported(struct node_proposal *proposal, enum err err,
 void groups_lead_end(struct groups_look *look)
 {
     struct groups *groups = look->groups;
+    payloads_end_round(groups->duty.edge);
     if (groups->report_count == 0) {
         return;
     }
@@ -103,48 +104,41 @@ static void hand_over(struct groups *groups, raft_group_id group, raft_node_id t
     }
 }
 
-/* NULL: its node has left the cluster, or has another disk. */
-static const struct group_peer *peer_with_disk(const struct groups_look *look,
-                                               const struct raft_member *member)
+/* What comes after that index is in the log here, and so reaches everybody with its messages. Who
+ * is no member has none: what it may still keep of an earlier time goes. */
+static void ask_for_messages(struct groups_look *look, const struct node_group_status *replica)
 {
-    for (uint32_t i = 0; i < look->peer_count; i++) {
-        const struct group_peer *peer = &look->peers[i];
-        if (peer->node == member->node && peer->storage_id == member->storage_id) {
-            return peer;
-        }
+    struct node_edge *edge = look->groups->duty.edge;
+    raft_index index =
+        replica->first > replica->config_index ? replica->first - 1 : replica->config_index;
+    if (payloads_are_none(edge, replica->group, index)) {
+        return;
     }
-    return NULL;
+    for (uint32_t i = 0; i < look->peer_count; i++) {
+        struct group_peer *peer = &look->peers[i];
+        peer->lacks = !peer->healthy || raft_config_find(&replica->config, peer->node) == NULL ||
+                      !payloads_are_at(edge, peer->node, replica->group, index);
+    }
 }
 
-/* A snapshot has rows and no messages. A voter that is there goes only when those that stay have
- * fetched them; one that is away, when one of them has: it may come back with the only copy. */
-static bool drops_too_early(const struct groups_look *look, const struct node_group_status *replica,
-                            const struct raft_config *target)
+/* The others are asked only when their answers can matter. */
+static enum member_plan_verdict plan_members(struct groups_look *look, const struct group *row,
+                                             const struct node_group_status *replica,
+                                             struct raft_config *ret_target)
 {
-    bool needs_all = false;
-    bool needs_one = false;
-    for (uint32_t i = 0; i < replica->config.count; i++) {
-        const struct raft_member *member = &replica->config.members[i];
-        const struct group_peer *peer = peer_with_disk(look, member);
-        if (raft_config_find(target, member->node) == NULL && member->role == RAFT_VOTER &&
-            peer != NULL) {
-            needs_all = needs_all || peer->healthy;
-            needs_one = true;
-        }
+    struct err_note why = {{0}};
+    enum member_plan_verdict verdict =
+        group_lead_plan(row, &replica->config, look->peers, look->peer_count, ret_target, &why);
+    if (verdict != MEMBER_PLAN_CHANGE || row->state == GROUP_FORMING) {
+        return verdict;
     }
-    bool all = true;
-    bool one = false;
-    for (uint32_t i = 0; needs_one && i < target->count; i++) {
-        const struct raft_member *member = &target->members[i];
-        const struct group_peer *peer = peer_with_disk(look, member);
-        if (member->role == RAFT_VOTER && peer != NULL && peer->healthy) {
-            bool whole = payloads_are_at(look->groups->duty.edge, member->node, replica->group,
-                                         replica->config_index);
-            all = all && whole;
-            one = one || whole;
-        }
+    ask_for_messages(look, replica);
+    verdict =
+        group_lead_plan(row, &replica->config, look->peers, look->peer_count, ret_target, &why);
+    for (uint32_t i = 0; i < look->peer_count; i++) {
+        look->peers[i].lacks = false;
     }
-    return (needs_all && !all) || (needs_one && !one);
+    return verdict;
 }
 
 void groups_lead(struct groups_look *look, const struct group *row,
@@ -152,18 +146,13 @@ void groups_lead(struct groups_look *look, const struct group *row,
 {
     struct groups *groups = look->groups;
     struct raft_config target;
-    struct err_note why = {{0}};
     report(look, row, replica);
     if (!look->fresh) {
         look->again = true;
         return;
     }
-    enum member_plan_verdict verdict =
-        group_lead_plan(row, &replica->config, look->peers, look->peer_count, &target, &why);
+    enum member_plan_verdict verdict = plan_members(look, row, replica, &target);
     look->again = look->again || verdict != MEMBER_PLAN_DONE;
-    if (verdict == MEMBER_PLAN_CHANGE && drops_too_early(look, replica, &target)) {
-        return;
-    }
     if (verdict == MEMBER_PLAN_CHANGE) {
         /* Refused when it comes at a bad moment; the next look asks again. */
         enum err err =

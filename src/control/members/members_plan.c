@@ -7,6 +7,7 @@
 #include "member/member_pilot.h"
 #include "member/member_plan.h"
 #include "setting/setting.h"
+#include "stream/stream.h"
 
 /* A removal is called off only so soon after it. Who has died counts as alive for a third of that;
  * if it led, a new leader looks only as long after its election. Who is away later is no reason. */
@@ -20,10 +21,13 @@ enum {
 };
 
 struct survey {
+    const struct node *node;
     const struct node_status *status;
     struct table_txn *txn;
+    uint64_t led_ms;          /* for so long this node leads */
     raft_node_id emptied;     /* it shall leave, and still has replicas of data groups; 0: nobody */
     raft_group_id emptied_of; /* the first of them */
+    bool emptied_is_well;
     struct member_seat seats[MEMBER_COUNT_MAX];
     size_t count;
     struct member_observed observed[MEMBER_COUNT_MAX];
@@ -89,20 +93,76 @@ static uint64_t lag_of(const struct node_status *status, raft_node_id node)
     return rounded_lag(status->meta.last - progress->match);
 }
 
+struct keeper {
+    struct table_txn *txn;
+    const struct member *member;
+    raft_group_id group;
+};
+
+static enum err look_for_streams(void *context, const struct group *group)
+{
+    struct keeper *keeper = context;
+    uint32_t streams = 0;
+    enum err err = ERR_OK;
+    for (uint32_t i = 0; i < group->seen.member_count && keeper->group == 0; i++) {
+        const struct group_member *seen = &group->seen.members[i];
+        if (seen->node == keeper->member->node && seen->storage_id == keeper->member->storage_id &&
+            seen->role == RAFT_VOTER) {
+            err = stream_entry_count(keeper->txn, group->id, &streams);
+            keeper->group = streams > 0 ? group->id : 0;
+        }
+    }
+    return err;
+}
+
+/* The first data group of whose messages the member's disk may have the only copy; 0: none. The
+ * group's leader finds that out before it drops the voter (group_lead.h). */
+static enum err keeps_messages(const struct survey *survey, const struct member *member,
+                               raft_group_id *ret_group)
+{
+    struct keeper keeper = {.txn = survey->txn, .member = member};
+    enum err err = group_each(survey->txn, look_for_streams, &keeper);
+    *ret_group = keeper.group;
+    return err;
+}
+
 /* One that leaves and is well stays until others have its replicas of data groups: only as a member
- * it follows the table that says so, and is connected. */
+ * it follows the table that says so, and is connected. One that is unwell stays for its messages,
+ * until this leader has missed it for all its patience. */
 static enum err leaves_now(struct survey *survey, const struct member *member, bool healthy,
                            bool *ret_leaves)
 {
     raft_group_id group = 0;
     bool leaves = member->state == MEMBER_LEFT;
-    enum err err = leaves && healthy ? group_first_on(survey->txn, member->node, &group) : ERR_OK;
+    enum err err = ERR_OK;
+    if (leaves && healthy) {
+        err = group_first_on(survey->txn, member->node, &group);
+    } else if (leaves && (survey->led_ms < survey->patience_ms ||
+                          node_peer_silence_ms(survey->node, member->node) < survey->patience_ms)) {
+        err = keeps_messages(survey, member, &group);
+    }
     if (group != 0) {
         survey->emptied = member->node;
         survey->emptied_of = group;
+        survey->emptied_is_well = healthy;
     }
     *ret_leaves = leaves && group == 0;
     return err;
+}
+
+static void say_emptied(const struct survey *survey, struct err_note *why)
+{
+    if (survey->emptied_is_well) {
+        (void)err_note_set(why, ERR_CONFLICT,
+                           "node %u: its replica of data group %u goes to another node first "
+                           "(flotilla groups ls)",
+                           survey->emptied, survey->emptied_of);
+    } else {
+        (void)err_note_set(why, ERR_CONFLICT,
+                           "node %u: it may have the only copy of messages of data group %u: "
+                           "start it, or it goes after groups.patience_ms",
+                           survey->emptied, survey->emptied_of);
+    }
 }
 
 /* The table refuses to let a voter go when the others have no living majority. But who has just
@@ -132,10 +192,13 @@ static void call_off(struct members *members, const struct survey *survey)
 
 /* ---- the pilot ------------------------------------------------------------------------------- */
 
+/* Only a person gives messages up. */
 static void note_dead(struct survey *survey, const struct member *member, bool healthy)
 {
-    if (member->state == MEMBER_UNSEEN && !healthy &&
-        survey->now_ms >= member->since_ms + survey->patience_ms) {
+    raft_group_id group = 0;
+    if (survey->pilot.removes_dead && member->state == MEMBER_UNSEEN && !healthy &&
+        survey->now_ms >= member->since_ms + survey->patience_ms &&
+        keeps_messages(survey, member, &group) == ERR_OK && group == 0) {
         survey->dead[member->role == RAFT_VOTER ? 1 : 0] = member->node;
     }
 }
@@ -152,8 +215,8 @@ static void remove_dead(struct members *members, const struct survey *survey)
     bool may_lose_voter = voters == survey->staying && voters > survey->pilot.voters_min &&
                           survey->staying_alive * 2 > voters;
     uint32_t node = survey->dead[1] != 0 && may_lose_voter ? survey->dead[1] : survey->dead[0];
-    if (survey->pilot.removes_dead && node != 0 && members->found_count < MEMBERS_JUDGED_MAX &&
-        loop_now(members->loop) - members->leads_since >= CLK_MS(survey->patience_ms)) {
+    if (node != 0 && members->found_count < MEMBERS_JUDGED_MAX &&
+        survey->led_ms >= survey->patience_ms) {
         members->found[members->found_count++] = (struct judged){.node = node, .is_dead = true};
     }
 }
@@ -192,7 +255,7 @@ static enum err survey_one(void *context, const struct member *member)
             .storage_id = disk_of(status, member),
             .leaves = leaves,
             .wants_vote = member->wish == MEMBER_VOTER && member->storage_id != 0 &&
-                          !is_settling(survey, member),
+                          !is_settling(survey, member) && (healthy || member->state != MEMBER_LEFT),
             .healthy = healthy,
         };
     }
@@ -238,11 +301,14 @@ static void report(struct members *members, const struct survey *survey)
 
 void members_plan_look(struct members *members, const struct node_snapshot *snapshot)
 {
-    struct survey survey = {
-        .status = &members->status, .txn = snapshot->txn, .now_ms = loop_wall_ms(members->loop)};
+    clk_ns now = loop_now(members->loop);
+    struct survey survey = {.node = members->node,
+                            .status = &members->status,
+                            .txn = snapshot->txn,
+                            .led_ms = (now - members->leads_since) / CLK_MS(1),
+                            .now_ms = loop_wall_ms(members->loop)};
     struct raft_config target;
     struct err_note why = {{0}};
-    clk_ns now = loop_now(members->loop);
     node_status_get(members->edge, &members->status);
     const struct raft_view *view = &members->status.meta;
     if (view->role != RAFT_LEADER || !view->leads_safely || view->config.count == 0) {
@@ -265,10 +331,7 @@ void members_plan_look(struct members *members, const struct node_snapshot *snap
     enum member_plan_verdict verdict =
         member_plan(&view->config, survey.seats, survey.count, &target, &why);
     if (verdict != MEMBER_PLAN_WAITS && survey.emptied != 0) {
-        (void)err_note_set(&why, ERR_CONFLICT,
-                           "node %u: its replica of data group %u goes to another node first "
-                           "(flotilla groups ls)",
-                           survey.emptied, survey.emptied_of);
+        say_emptied(&survey, &why);
     }
     node_note_members(members->edge, verdict != MEMBER_PLAN_CHANGE ? why.text : "");
     if (verdict == MEMBER_PLAN_CHANGE) {

@@ -426,6 +426,9 @@ static enum err run_install(struct node *node, struct err_note *note)
     struct node_apply *apply = &node->apply;
     raft_group_id group = apply->work->group;
     raft_index index = apply->work->index;
+    if (payloads_are_distrusted(node->payloads, group)) {
+        return err_note_set(note, ERR_DIVERGED, "group %u: its messages may be wrong, too", group);
+    }
     if (group == META_GROUP) {
         atomic_store_explicit(&node->installing, true, memory_order_release);
     }

@@ -216,6 +216,9 @@ static void env_diverged(void *self, const struct engine_divergence *what)
         return;
     case ENGINE_DIVERGED:
         atomic_store_explicit(&node->diverged, true, memory_order_release);
+        if (what->group != META_GROUP) {
+            payloads_distrust(node->payloads, what->group, what->sound);
+        }
         log_event(LOG_STATE_DIVERGED, "group=%u index=%llu agreed=%llu", what->group,
                   (unsigned long long)what->index, (unsigned long long)what->sound);
         return;
@@ -312,6 +315,7 @@ void node_core_fatal(struct node *node, enum err why, const char *text)
 {
     if (why == ERR_DIVERGED) {
         atomic_store_explicit(&node->diverged, true, memory_order_release);
+        payloads_distrust(node->payloads, 0, 0);
     }
     log_event(why == ERR_NO_SPACE                    ? LOG_DISK_FULL
               : why == ERR_DIVERGED                  ? LOG_STATE_DIVERGED

@@ -60,7 +60,8 @@ struct node_group_status {
     raft_node_id transfer_to; /* leader: whom it hands over to just now; else 0 */
     bool leads_safely;
     bool repairing;
-    bool closed; /* no replica any more, only its vote is kept; the rest is not set */
+    bool closed;      /* no replica any more, only its vote is kept; the rest is not set */
+    raft_index first; /* of the log */
     raft_index commit;
     raft_index applied;
     raft_index config_index;

@@ -147,6 +147,7 @@ static void list_group(void *context, raft_group_id group)
         .transfer_to = view.transfer_to,
         .leads_safely = view.leads_safely,
         .repairing = view.repairing,
+        .first = view.first,
         .commit = view.commit,
         .applied = view.applied,
         .config_index = view.config_index,

@@ -303,7 +303,9 @@ static raft_index applied_of(void *context, raft_group_id group)
     log_event(LOG_SNAPSHOT_UNUSABLE, "group=%u detail=%s", group, why.text);
     /* Alone it keeps what there is for whoever rescues it; the apply thread says what is
      * missing. */
-    return node_others_have(node, &boot) ? ENGINE_NO_STATE : applied;
+    bool is_alone = !node_others_have(node, &boot);
+    node->lacks_state = node->lacks_state || is_alone;
+    return is_alone ? applied : ENGINE_NO_STATE;
 }
 
 static enum err open_engine(struct node *node, struct err_note *note)
@@ -359,7 +361,7 @@ enum err node_open(struct node *node, struct err_note *note)
     }
     raft_index applied = 0; /* the engine has had the state filled */
     if (err == ERR_OK) {
-        const struct payloads_cfg cfg = {node, node->store, keeps_replica};
+        const struct payloads_cfg cfg = {node, node->store, keeps_replica, node->lacks_state};
         err = payloads_open(&cfg, &node->payloads, note);
     }
     if (err == ERR_OK) {

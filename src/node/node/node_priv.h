@@ -410,6 +410,7 @@ struct node {
     struct store *store;
     struct snapshot_dir *snapshots;
     struct payloads *payloads;
+    bool lacks_state; /* the start found no snapshot of a group that nobody else has */
     struct engine *engine;
     struct peers *peers;
     uint8_t *sides; /* the mapped cuts_file, or NULL */

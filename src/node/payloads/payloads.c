@@ -11,9 +11,6 @@ enum {
     PATH_BYTES = 4096 + 16
 };
 
-/* An empty file among the blocks: see payloads_doubt. */
-#define DOUBTED "doubted"
-
 void payloads_lock(struct payloads *payloads)
 {
     int rc = pthread_mutex_lock(&payloads->lock);
@@ -61,6 +58,7 @@ void payloads_count(struct payloads *payloads)
         doubts++;
     }
     payloads_unlock(payloads);
+    payloads_whole_tell(payloads, (uint32_t)doubts);
     const uint64_t values[PAYLOADS_METRICS] = {blocks.bytes,   blocks.files,
                                                blocks.written, blocks.syncs,
                                                tail,           payloads->fetched_bytes,
@@ -115,63 +113,16 @@ enum err payloads_blocks_open(struct disk_loop *disk, struct blocks **ret_blocks
     return blocks_open(disk_loop_base(disk), BLOCKS_FILE_BYTES, leap, ret_blocks, note);
 }
 
-enum err payloads_doubt(const char *data_dir, struct err_note *note)
+static void forget_strangers(struct payloads *payloads, const struct payloads_cfg *cfg)
 {
-    struct disk_loop *disk = NULL;
-    enum err err = payloads_dir_open(data_dir, &disk, note);
-    if (err == ERR_OK) {
-        err = disk_replace(disk_loop_base(disk), DOUBTED, bytes_of(NULL, 0), note);
-    }
-    disk_loop_close(disk);
-    return err;
-}
-
-struct cut {
-    struct blocks *blocks;
-    const struct blocks_key *key;
-    struct err_note *note;
-};
-
-/* What the log still has is applied again, and so comes back. */
-static enum err cut_shelf(void *context, struct table_txn *txn)
-{
-    const struct cut *cut = context;
-    struct payloads_rows rows;
-    uint64_t applied = 0;
-    enum err err = table_applied(txn, &applied);
-    payloads_rows_init(&rows, txn, cut->key);
-    if (err != ERR_OK || (rows.fate != PAYLOADS_THERE && applied >= cut->key->born)) {
-        return err;
-    }
-    return blocks_cut(cut->blocks, cut->key, rows.fate == PAYLOADS_THERE ? rows.stream.last : 0,
-                      cut->note);
-}
-
-static enum err meet_shelves(struct payloads *payloads, const struct payloads_cfg *cfg,
-                             struct err_note *note)
-{
-    struct disk *disk = disk_loop_base(payloads->disk);
-    struct disk_file *mark = NULL;
-    bool doubted = disk_open(disk, DOUBTED, &mark, NULL) == ERR_OK;
-    disk_close(mark);
     size_t count = 0;
     struct blocks_key *keys = blocks_keys(payloads->blocks, &count);
-    enum err err = ERR_OK;
-    for (size_t i = 0; i < count && err == ERR_OK; i++) {
-        struct cut cut = {payloads->blocks, &keys[i], note};
+    for (size_t i = 0; i < count; i++) {
         if (!cfg->has_replica(cfg->node, keys[i].group)) {
             blocks_forget(payloads->blocks, &keys[i]);
-        } else if (doubted) {
-            err = store_look(payloads->store, keys[i].group, cut_shelf, &cut);
         }
     }
     mem_free(keys);
-    if (doubted) {
-        err = err == ERR_OK ? blocks_sync(payloads->blocks, 0, note) : err;
-        err = err == ERR_OK ? disk_remove(disk, DOUBTED, note) : err;
-        err = err == ERR_OK ? disk_sync_dir(disk, note) : err;
-    }
-    return err;
 }
 
 /* Those that have no streams yet get all their messages from the log. */
@@ -207,6 +158,7 @@ enum err payloads_open(const struct payloads_cfg *cfg, struct payloads **ret_pay
     list_init(&payloads->tail_list);
     list_init(&payloads->doubts);
     list_init(&payloads->exports);
+    list_init(&payloads->question_list);
     enum err err = payloads_dir_open(node_config(cfg->node)->data_dir, &payloads->disk, note);
     if (err == ERR_OK) {
         err = payloads_blocks_open(payloads->disk, &payloads->blocks, note);
@@ -215,7 +167,10 @@ enum err payloads_open(const struct payloads_cfg *cfg, struct payloads **ret_pay
         err = disk_sync_dir(node_disk(cfg->node), note); /* it may be new */
     }
     err = err == ERR_OK ? store_reader_new(cfg->store, &payloads->writer_view) : err;
-    err = err == ERR_OK ? meet_shelves(payloads, cfg, note) : err;
+    if (err == ERR_OK) {
+        forget_strangers(payloads, cfg);
+        err = cfg->lacks_state ? ERR_OK : payloads_cut(payloads, note);
+    }
     err = err == ERR_OK ? doubt_replicas(payloads) : err;
     if (err != ERR_OK) {
         payloads_close(payloads);
@@ -250,6 +205,7 @@ void payloads_leave(struct payloads *payloads, struct node_edge *edge)
     if (edge == node_duties(payloads->node)) {
         payloads_care_stop(payloads);
         payloads_mend_stop(payloads);
+        payloads_whole_stop(payloads);
     }
     payloads_lane_stop(at);
     payloads_reads_stop(at);

@@ -19,6 +19,7 @@
 #include "err/err.h"
 #include "raft/raft.h"
 
+struct node;
 struct node_edge;
 struct payloads_run;
 
@@ -59,5 +60,9 @@ bool payloads_read(struct node_edge *edge, struct payloads_read *read);
 /* Gives the bytes back, or cancels: done() does not come. Never waits. Does nothing when no read
  * was begun. Before the edge rests or stops. */
 void payloads_read_end(struct payloads_read *read);
+
+/* How many replicas of that node (also this one) lack messages or are not compared yet, as it has
+ * said on the connection that there is. Any thread. */
+uint32_t payloads_incomplete(const struct node *node, raft_node_id of);
 
 #endif

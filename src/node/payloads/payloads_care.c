@@ -275,7 +275,7 @@ void payloads_care_start(struct payloads *payloads)
     care->again = true;
     care->scrub.due = care_now(care) + SCRUB_WAIT;
     payloads->care = care;
-    loop_timer_set(node_edge_loop(care->edge), &care->tick, care_now(care) + TICK, on_care_tick);
+    loop_timer_set(node_edge_loop(care->edge), &care->tick, care_now(care), on_care_tick);
 }
 
 void payloads_care_stop(struct payloads *payloads)

@@ -29,6 +29,7 @@ struct payloads_cfg {
     struct node *node;
     struct store *store; /* with the state that the log will be applied to */
     bool (*has_replica)(const struct node *node, raft_group_id group);
+    bool lacks_state; /* of a group that nobody else has: nothing is cut, for whoever rescues it */
 };
 
 /* Before the threads. Errors as those of disk_loop_open and blocks_cut. */
@@ -46,6 +47,11 @@ void payloads_free(struct payloads *payloads);
 /* Offline: the log of this data directory may have lost entries that were applied. The next start
  * takes out of the blocks what its state does not have. Errors of the disk. */
 ERR_CHECKED enum err payloads_doubt(const char *data_dir, struct err_note *note);
+/* The same while the node runs: the group's state is wrong, and was right at that entry. Group 0:
+ * any is, and the snapshot files are right. Blocks; a failure is logged. */
+void payloads_distrust(struct payloads *payloads, raft_group_id group, raft_index sound);
+/* Whether that was said of this group: only a start can mend it. Any thread. */
+bool payloads_are_distrusted(struct payloads *payloads, raft_group_id group);
 
 /* ---- the apply thread ------------------------------------------------------------------------ */
 
@@ -75,10 +81,14 @@ void payloads_scrubbed(const struct payloads *payloads, struct node_scrub_status
 
 /* ---- the duties ------------------------------------------------------------------------------ */
 
+/* Whether the group has applied the entry here, and has no streams. */
+bool payloads_are_none(struct node_edge *duties, raft_group_id group, raft_index index);
 /* Whether that node's replica (also this one's) has applied the entry, and has synced all messages
- * that any replica has. Another node is asked, and a later call knows its answer. True of a group
- * that has no streams here, once it has applied the entry here. */
+ * that any replica has. Another node is asked at each call. Its answer is good for one call, in
+ * this round or the next, while the connection lasts on which it came: so never for another disk,
+ * or another start. index > 0. */
 bool payloads_are_at(struct node_edge *duties, raft_node_id node, raft_group_id group,
                      raft_index index);
+void payloads_end_round(struct node_edge *duties);
 
 #endif

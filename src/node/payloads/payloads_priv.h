@@ -5,8 +5,10 @@
  *   payloads_tail.c    the newest messages in memory, and their way into blocks
  *   payloads_read.c    reads of an edge: tail, blocks, other replicas
  *   payloads_lane.c    what replicas ask each other
+ *   payloads_whole.c   the duties: which replicas have all messages
  *   payloads_mend.c    the duties: what a replica lacks is found and fetched
  *   payloads_care.c    the duties: the tail is written, space comes back, the scrubber reads
+ *   payloads_cut.c     a start takes out of the blocks what may be wrong
  *   payloads_backup.c  the messages of a backup */
 #ifndef PAYLOADS_PAYLOADS_PRIV_H
 #define PAYLOADS_PAYLOADS_PRIV_H
@@ -27,8 +29,16 @@
 #include <pthread.h>
 
 enum {
-    PAYLOADS_ANSWERS = 64, /* of payloads_are_at that are remembered */
     PAYLOADS_METRICS = 8
+};
+
+/* The first byte on LANES_PAYLOAD. */
+enum payloads_say {
+    PAYLOADS_SAY_ASK = 1,
+    PAYLOADS_SAY_ANSWER = 2,
+    PAYLOADS_SAY_IS_WHOLE = 3,
+    PAYLOADS_SAY_WHOLE = 4,
+    PAYLOADS_SAY_INCOMPLETE = 5
 };
 
 /* Of a job that works in steps. */
@@ -92,15 +102,10 @@ struct payloads {
     /* The duties': */
     struct payloads_care *care;
     struct payloads_mend *mend;
-
-    struct payloads_answer {
-        raft_node_id node;
-        raft_group_id group;
-        raft_index index;
-        clk_ns at;
-    } answers[PAYLOADS_ANSWERS]; /* that were yes */
-
-    uint32_t next_answer;
+    struct map questions; /* of payloads_are_at: at most one for each member of each group */
+    struct list question_list;
+    _Atomic uint32_t incomplete[NODE_ID_MAX + 1]; /* by node; any thread reads */
+    uint32_t told[NODE_ID_MAX + 1];               /* to each, of this node's */
     struct metric_gauge gauges[PAYLOADS_METRICS]; /* of each number the one or the other counts */
     struct metric_counter counters[PAYLOADS_METRICS];
     struct metric_entry entries[PAYLOADS_METRICS];
@@ -179,6 +184,16 @@ ERR_CHECKED enum err payloads_lane_ask(const struct payloads_run *run, raft_node
 /* The next item of an answer; *ret_has: the other one has it. False: it says no more. */
 bool payloads_lane_item(struct reader *answer, bool *ret_has, struct bytes *ret_message);
 
+/* payloads_whole.c */
+/* What another node has said, behind the first byte. */
+void payloads_whole_heard(struct payloads_edge *duties, raft_node_id from, uint8_t what,
+                          struct reader *r);
+/* The connection with that node has ended: nothing holds that either has said before. */
+void payloads_whole_forget(struct payloads *payloads, raft_node_id node);
+/* So many replicas here are incomplete; who does not know that yet is told. */
+void payloads_whole_tell(struct payloads *payloads, uint32_t incomplete);
+void payloads_whole_stop(struct payloads *payloads);
+
 /* payloads_mend.c */
 void payloads_mend_start(struct payloads *payloads);
 void payloads_mend_tick(struct payloads *payloads);
@@ -189,6 +204,10 @@ void payloads_doubts_hurry(struct payloads *payloads);
 void payloads_doubts_drop(struct payloads *payloads, raft_group_id group);
 /* Whether the replica is known to lack nothing; or only what nobody has. Any thread. */
 bool payloads_is_whole(struct payloads *payloads, raft_group_id group, bool or_hopeless);
+
+/* payloads_cut.c */
+/* Before the threads: does what the marks ask for, and removes them. Errors as of blocks_cut. */
+ERR_CHECKED enum err payloads_cut(struct payloads *payloads, struct err_note *note);
 
 /* payloads_backup.c */
 /* As blocks_judge.next, for the backups under way and what *span has, if `any`. */

@@ -296,7 +296,8 @@ enum err payloads_make_room(struct payloads *payloads, struct err_note *note)
     bool full = payloads->tail_bytes >= PAYLOADS_TAIL_MAX;
     uint64_t upto = payloads->put_bytes - PAYLOADS_TAIL_MAX + PAYLOADS_TAIL_BYTES;
     payloads_unlock(payloads);
-    return full ? payloads_tail_write(payloads, 0, upto, note) : ERR_OK;
+    enum err err = full ? payloads_tail_write(payloads, 0, upto, note) : ERR_OK;
+    return err == ERR_OK ? ERR_OK : err_note_wrap(note, err, "the streams' blocks");
 }
 
 enum err payloads_sync(struct payloads *payloads, raft_group_id group, struct err_note *note)

@@ -2,6 +2,7 @@
 #include "api/api_priv.h"
 
 #include "jobs/jobs.h"
+#include "payloads/payloads.h"
 #include "process/process.h"
 #include "text/text.h"
 
@@ -43,6 +44,8 @@ static enum err write_member_row(void *context, const struct member *member)
     const struct node_status *status = rows->status;
     const struct node_peer_status *peer = node_status_peer(status, member->node);
     api_write_member(rows->out, member, status);
+    json_out_field_u64(rows->out, "incomplete_replicas",
+                       payloads_incomplete(rows->node, member->node));
     if (peer != NULL) {
         write_peer(rows->out, status, peer);
     }

@@ -7,6 +7,7 @@
 #include "filter/filter.h"
 #include "member/member_pilot.h"
 #include "outside/outside_left.h"
+#include "payloads/payloads.h"
 #include "process/process.h"
 #include "text/text.h"
 #include "txn/txn.h"
@@ -44,6 +45,7 @@ static enum err find_servers(struct servers *servers, struct node_edge *edge, st
     bool is_led = meta->leader != 0;
     uint32_t voters = 0;
     uint32_t healthy_voters = 0;
+    bool are_whole = true; /* else some messages may be on one disk */
     struct member_pilot pilot;
     enum err err = member_pilot_get(txn, &pilot);
     if (err != ERR_OK) {
@@ -62,15 +64,17 @@ static enum err find_servers(struct servers *servers, struct node_edge *edge, st
         consul_node_id_text(&row->member, row->id);
         row->votes = raft_member_votes(seat);
         row->leads = seat->node == meta->leader;
-        row->is_healthy =
-            is_led && row->member.state == MEMBER_ALIVE && row->member.lag <= pilot.trailing_max;
+        bool is_whole = payloads_incomplete(node_edge_node(edge), seat->node) == 0;
+        are_whole = are_whole && is_whole;
+        row->is_healthy = is_led && is_whole && row->member.state == MEMBER_ALIVE &&
+                          row->member.lag <= pilot.trailing_max;
         voters += row->votes ? 1 : 0;
         healthy_voters += row->votes && row->is_healthy ? 1 : 0;
         servers->autopilot.is_healthy = servers->autopilot.is_healthy && row->is_healthy;
     }
     uint32_t majority = voters / 2 + 1;
     servers->autopilot.failure_tolerance =
-        healthy_voters > majority ? healthy_voters - majority : 0;
+        are_whole && healthy_voters > majority ? healthy_voters - majority : 0;
     return ERR_OK;
 }
 

@@ -2,6 +2,8 @@
 #include "group/group.h"
 #include "groups/groups.h"
 #include "loop_test.h"
+#include "mem/mem.h"
+#include "member/member.h"
 #include "members/members.h"
 #include "node_test.h"
 #include "payloads/payloads.h"
@@ -9,6 +11,7 @@
 #include "restore/restore.h"
 #include "restore/restore_rows.h"
 #include "setting/setting.h"
+#include "store/store.h"
 #include "stream/stream.h"
 
 #include <fcntl.h>
@@ -32,12 +35,18 @@ enum {
         (void)usleep(10000);                                                                       \
     }
 
+struct fatal {
+    _Atomic enum err why; /* a node has stopped by itself */
+};
+
 struct rig {
     struct test_cluster cluster;
     struct members *members[CLUSTER_MAX];
     struct groups *groups[CLUSTER_MAX];
     struct stream_batch batch;
     uint64_t last;
+    size_t padding; /* behind the data of each message */
+    struct fatal fatal[CLUSTER_MAX];
 };
 
 static void post(void *self)
@@ -45,9 +54,17 @@ static void post(void *self)
     (void)sem_post(self);
 }
 
+static void on_fatal(void *self, enum err why, const char *text)
+{
+    (void)text;
+    ((struct fatal *)self)->why = why;
+}
+
 static void start_parts(struct rig *rig, uint32_t n)
 {
     struct node *node = rig->cluster.nodes[n];
+    rig->fatal[n].why = ERR_OK;
+    node_on_fatal(node, on_fatal, &rig->fatal[n]);
     assert_int_equal(members_start(node, "test", bytes_of(NULL, 0), &rig->members[n]), ERR_OK);
     assert_int_equal(groups_start(node, &rig->groups[n]), ERR_OK);
 }
@@ -76,7 +93,19 @@ struct look {
     struct node *node;
     struct group group;
     struct stream stream;
+    enum raft_member_role roles[CLUSTER_MAX]; /* in the cluster */
 };
+
+static enum err take_role(void *self, const struct member *member)
+{
+    ((struct look *)self)->roles[member->node - 1] = member->role;
+    return ERR_OK;
+}
+
+static enum err get_roles(void *self, struct table_txn *txn)
+{
+    return member_each(txn, take_role, self);
+}
 
 static enum err get_group(void *self, struct table_txn *txn)
 {
@@ -92,7 +121,8 @@ static void look_on_edge(void *self)
 {
     struct look *look = self;
     struct node_edge *edge = node_edge_at(look->node, 0);
-    if (node_peek(edge, 0, get_group, &look->group) != ERR_OK) {
+    if (node_peek(edge, 0, get_group, &look->group) != ERR_OK ||
+        node_peek(edge, 0, get_roles, look) != ERR_OK) {
         look->group.id = 0;
     }
     if (node_peek(edge, GROUP, get_stream, &look->stream) != ERR_OK) {
@@ -129,7 +159,9 @@ static void propose(struct rig *rig, uint32_t n, raft_group_id group, uint16_t k
 
 static void commit(struct rig *rig)
 {
-    propose(rig, leader_of(rig), GROUP, STREAM_CMD_BATCH, &rig->batch.body);
+    struct group group = look_at(rig, 0).group;
+    propose(rig, group_wants(&group, 1) ? 0 : group.seen.leader - 1, GROUP, STREAM_CMD_BATCH,
+            &rig->batch.body);
     stream_batch_clear(&rig->batch);
 }
 
@@ -149,7 +181,6 @@ static void rig_init(struct rig *rig, uint32_t nodes, uint32_t replicas, uint64_
                                         bytes_of_str(replicas == 1 ? "1" : "3"), &body),
                      ERR_OK);
     propose(rig, 0, 0, SETTING_CMD_PUT, &body);
-    buf_done(&body);
     for (uint32_t n = 0; n < nodes; n++) {
         start_parts(rig, n);
     }
@@ -162,6 +193,9 @@ static void rig_init(struct rig *rig, uint32_t nodes, uint32_t replicas, uint64_
                                                   .max_messages = max_messages,
                                                   .duplicate_window_ns = CLK_S(1),
                                                   .replicas = 1}};
+    assert_int_equal(stream_create_encode(&entry.config, GROUP, &body), ERR_OK);
+    propose(rig, 0, 0, STREAM_CMD_CREATE, &body);
+    buf_done(&body);
     stream_batch_init(&rig->batch);
     assert_int_equal(stream_write_configure(&rig->batch, &entry), ERR_OK);
     commit(rig);
@@ -170,7 +204,9 @@ static void rig_init(struct rig *rig, uint32_t nodes, uint32_t replicas, uint64_
 static void rig_done(struct rig *rig)
 {
     for (uint32_t n = 0; n < rig->cluster.size; n++) {
-        stop(rig, n);
+        if (rig->cluster.nodes[n] != NULL) {
+            stop(rig, n);
+        }
     }
     stream_batch_done(&rig->batch);
     test_cluster_done(&rig->cluster);
@@ -183,20 +219,25 @@ static struct bytes data_of(uint64_t seq, uint8_t to[DATA_BYTES])
     return bytes_of(to, DATA_BYTES);
 }
 
+static void add_message(struct rig *rig, uint64_t seq, struct bytes data)
+{
+    const struct stream_publish one = {.message = {.subject = BYTES_LITERAL("s"), .data = data},
+                                       .expects_last = true,
+                                       .expected_last = seq - 1};
+    assert_int_equal(stream_write_publish(&rig->batch, STREAM, &one), ERR_OK);
+}
+
 static void publish(struct rig *rig, uint64_t count)
 {
+    uint8_t *data = mem_alloc(DATA_BYTES + rig->padding);
     for (uint64_t i = 1; i <= count; i++) {
-        uint8_t data[DATA_BYTES];
-        rig->last++;
-        const struct stream_publish one = {
-            .message = {.subject = BYTES_LITERAL("s"), .data = data_of(rig->last, data)},
-            .expects_last = true,
-            .expected_last = rig->last - 1};
-        assert_int_equal(stream_write_publish(&rig->batch, STREAM, &one), ERR_OK);
-        if (i % BATCH == 0 || i == count) {
+        (void)data_of(++rig->last, data);
+        add_message(rig, rig->last, bytes_of(data, DATA_BYTES + rig->padding));
+        if (i % BATCH == 0 || i == count || rig->padding > 0) {
             commit(rig);
         }
     }
+    mem_free(data);
 }
 
 /* ---- reads ----------------------------------------------------------------------------------- */
@@ -222,7 +263,7 @@ static void take(struct reading *r)
         struct stream_message message;
         uint8_t data[DATA_BYTES];
         r->right += item->err == ERR_OK && stream_message_decode(item->message, &message) &&
-                    bytes_eq(message.data, data_of(r->next + i, data));
+                    bytes_has_prefix(message.data, data_of(r->next + i, data));
         r->removed += item->err == ERR_NOT_FOUND;
         r->unreadable += item->err == ERR_CORRUPT;
     }
@@ -329,6 +370,89 @@ static void lose_blocks(struct rig *rig, uint32_t n)
     globfree(&found);
 }
 
+/* Nothing can be made in it any more. */
+static void remove_blocks_directory(struct rig *rig, uint32_t n)
+{
+    char dir[200];
+    char path[256];
+    (void)test_cluster_dir(&rig->cluster, n, dir, sizeof(dir));
+    (void)snprintf(path, sizeof(path), "%s/blocks/lock", dir);
+    assert_int_equal(unlink(path), 0);
+    (void)snprintf(path, sizeof(path), "%s/blocks", dir);
+    assert_int_equal(rmdir(path), 0);
+}
+
+/* ---- states that are wrong ------------------------------------------------------------------- */
+
+struct saved {
+    struct buf rows;
+    struct writer w;
+    enum table_id table;
+};
+
+static enum err save_row(void *self, struct bytes key, struct bytes value)
+{
+    struct saved *saved = self;
+    write_u8(&saved->w, (uint8_t)saved->table);
+    write_blob(&saved->w, key);
+    write_blob(&saved->w, value);
+    return saved->w.err;
+}
+
+static enum err save_tables(void *self, struct table_txn *txn)
+{
+    struct saved *saved = self;
+    saved->table = TABLE_STREAMS;
+    enum err err = table_each(txn, saved->table, bytes_of(NULL, 0), save_row, saved);
+    saved->table = TABLE_STREAM_PARTS;
+    return err == ERR_OK ? table_each(txn, saved->table, bytes_of(NULL, 0), save_row, saved) : err;
+}
+
+static struct store *open_state(struct rig *rig, uint32_t n)
+{
+    char dir[200];
+    char path[256];
+    struct store_cfg cfg;
+    struct store *store = NULL;
+    bool trusted = false;
+    (void)snprintf(path, sizeof(path), "%s/state",
+                   test_cluster_dir(&rig->cluster, n, dir, sizeof(dir)));
+    store_cfg_init(&cfg);
+    assert_int_equal(store_open(path, &cfg, &store, &trusted, NULL), ERR_OK);
+    assert_true(trusted);
+    return store;
+}
+
+/* The stream's rows, of a node that is stopped. */
+static void save_rows(struct rig *rig, uint32_t n, struct saved *saved)
+{
+    struct store *store = open_state(rig, n);
+    buf_init(&saved->rows, 1024 * 1024);
+    saved->w = writer_of(&saved->rows);
+    assert_int_equal(store_look(store, GROUP, save_tables, saved), ERR_OK);
+    assert_int_equal(store_close(store, true, NULL), ERR_OK);
+}
+
+/* Each with at most so many bytes of its value. */
+static void put_rows_back(struct rig *rig, uint32_t n, struct saved *saved, size_t bytes)
+{
+    struct store *store = open_state(rig, n);
+    struct table_txn txn;
+    assert_int_equal(store_write_begin(store, NULL), ERR_OK);
+    store_write_tables(store, GROUP, &txn);
+    for (struct reader r = reader_of(buf_bytes(&saved->rows)); reader_left(&r) > 0;) {
+        enum table_id table = (enum table_id)read_u8(&r);
+        struct bytes key = read_blob(&r, saved->rows.len);
+        struct bytes value = read_blob(&r, saved->rows.len);
+        value.len = value.len < bytes ? value.len : bytes;
+        assert_int_equal(table_put(&txn, table, key, value), ERR_OK);
+    }
+    assert_int_equal(table_txn_finish(&txn), ERR_OK);
+    assert_int_equal(store_write_commit(store, NULL), ERR_OK);
+    assert_int_equal(store_close(store, true, NULL), ERR_OK);
+    buf_done(&saved->rows);
+}
+
 /* ---- moves and restores ---------------------------------------------------------------------- */
 
 static void wish_move(struct rig *rig, uint32_t from, uint32_t to)
@@ -343,26 +467,101 @@ static void wish_move(struct rig *rig, uint32_t from, uint32_t to)
 
 struct asking {
     struct node *node;
+    raft_node_id whom;
     raft_index index;
+    bool none;
     bool whole;
+    bool whole_again; /* at once after that */
     sem_t done;
 };
 
 static void ask_on_duties(void *self)
 {
     struct asking *a = self;
-    a->whole = payloads_are_at(node_duties(a->node), node_config(a->node)->id, GROUP, a->index);
+    a->none = payloads_are_none(node_duties(a->node), GROUP, a->index);
+    a->whole = payloads_are_at(node_duties(a->node), a->whom, GROUP, a->index);
+    a->whole_again = payloads_are_at(node_duties(a->node), a->whom, GROUP, a->index);
     (void)sem_post(&a->done);
 }
 
-static bool is_whole_at(struct rig *rig, uint32_t n, raft_index index)
+/* Good until the next call. */
+static const struct asking *ask(struct rig *rig, uint32_t n, uint32_t whom, raft_index index)
 {
-    struct asking a = {.node = rig->cluster.nodes[n], .index = index};
+    static struct asking a;
+    a = (struct asking){.node = rig->cluster.nodes[n], .whom = whom + 1, .index = index};
     (void)sem_init(&a.done, 0, 0);
     assert_int_equal(node_edge_post(node_duties(a.node), ask_on_duties, &a), ERR_OK);
     assert_int_equal(sem_wait(&a.done), 0);
     (void)sem_destroy(&a.done);
-    return a.whole;
+    return &a;
+}
+
+static uint32_t incomplete_at(struct rig *rig, uint32_t n, uint32_t whom)
+{
+    return payloads_incomplete(rig->cluster.nodes[n], whom + 1);
+}
+
+static raft_index log_begins_at(struct rig *rig, uint32_t n)
+{
+    struct node_group_status status;
+    assert_true(test_group(rig->cluster.nodes[n], GROUP, &status));
+    return status.first;
+}
+
+/* Of four nodes *ret_away is stopped, and has the only copy of the first message: the other two
+ * replicas stand for such as have installed a snapshot and fetched nothing yet. Returns the
+ * fourth. */
+static uint32_t stop_the_only_copy(struct rig *rig, uint32_t *ret_away)
+{
+    uint32_t on[3];
+    uint32_t fourth = 0 + 1 + 2 + 3;
+    rig_init(rig, 4, 3, 0);
+    publish(rig, 1);
+    struct node_group_status status;
+    assert_true(test_group(rig->cluster.nodes[leader_of(rig)], GROUP, &status));
+    struct group group = look_at(rig, 0).group;
+    uint32_t first = group.replicas[0] == 1 ? 1 : 0; /* node 0 is needed to look */
+    for (uint32_t i = 0; i < 3; i++) {
+        on[i] = group.replicas[(first + i) % 3] - 1;
+        fourth -= on[i];
+        while (log_begins_at(rig, on[i]) <= status.commit + 1) {
+            publish(rig, BATCH);
+        }
+    }
+    for (uint32_t i = 0; i < 3; i++) {
+        assert_int_equal(read_all(rig, on[i])->right, rig->last);
+    }
+    stop(rig, on[0]);
+    for (uint32_t i = 1; i < 3; i++) {
+        stop(rig, on[i]);
+        lose_blocks(rig, on[i]);
+    }
+    start(rig, on[1]);
+    start(rig, on[2]);
+    *ret_away = on[0];
+    return fourth;
+}
+
+static enum raft_member_role role_in_group(struct rig *rig, uint32_t n)
+{
+    struct group group = look_at(rig, 0).group;
+    return group_role_seen(&group, n + 1);
+}
+
+/* It loses its vote in the cluster, and a successor comes; neither goes further. */
+static void remove_the_only_copy(struct rig *rig, uint32_t away, uint32_t successor)
+{
+    struct buf body;
+    buf_init(&body, 1024);
+    WAIT_UNTIL(look_at(rig, 0).roles[away] == RAFT_VOTER);
+    assert_int_equal(member_leave_encode(away + 1, &body), ERR_OK);
+    WAIT_UNTIL(test_propose(rig->cluster.nodes[0], MEMBER_CMD_LEAVE, buf_bytes(&body)) == ERR_OK);
+    buf_done(&body);
+    WAIT_UNTIL(look_at(rig, 0).roles[away] != RAFT_VOTER);
+    WAIT_UNTIL(role_in_group(rig, successor) != RAFT_NOT_A_MEMBER);
+    assert_int_equal(look_at(rig, 0).roles[away], RAFT_LEARNER);
+    assert_int_equal(role_in_group(rig, away), RAFT_VOTER);
+    assert_int_equal(role_in_group(rig, successor), RAFT_LEARNER);
 }
 
 struct copy {
@@ -526,44 +725,162 @@ static void a_restore_keeps_its_messages_when_the_group_moves_meanwhile(void **s
     rig_done(&rig);
 }
 
-/* The other two stand for replicas that have installed a snapshot and fetched nothing yet. */
-static void a_replica_that_is_away_stays_while_it_may_have_the_only_copy(void **state)
+static void a_node_that_is_away_stays_while_it_may_have_the_only_copy(void **state)
 {
     (void)state;
     struct rig rig;
-    uint32_t on[3];
-    uint32_t to = 0 + 1 + 2 + 3;
-    rig_init(&rig, 4, 3, 0);
-    publish(&rig, 3000);
-    struct group group = look_at(&rig, 0).group;
-    uint32_t first = group.replicas[0] == 1 ? 1 : 0; /* node 0 is needed to look */
-    for (uint32_t i = 0; i < 3; i++) {
-        on[i] = group.replicas[(first + i) % 3] - 1;
-        to -= on[i];
-        assert_int_equal(read_all(&rig, on[i])->right, 3000);
-    }
-    stop(&rig, on[0]);
-    for (uint32_t i = 1; i < 3; i++) {
-        stop(&rig, on[i]);
-        lose_blocks(&rig, on[i]);
-    }
-    start(&rig, on[1]);
-    start(&rig, on[2]);
-    wish_move(&rig, on[0], to);
-    /* A leader reports its term in the look in which it plans. */
-    raft_term term = look_at(&rig, 0).group.seen.term;
-    struct node_group_status status;
-    WAIT_UNTIL(test_group(rig.cluster.nodes[on[1]], GROUP, &status) && status.leader != 0 &&
-               status.leader != on[0] + 1);
-    stop(&rig, status.leader - 1);
-    start(&rig, status.leader - 1);
-    term = status.term > term ? status.term : term;
-    WAIT_UNTIL(look_at(&rig, 0).group.seen.term > term);
-    start(&rig, on[0]);
+    uint32_t away = 0;
+    uint32_t to = stop_the_only_copy(&rig, &away);
+    remove_the_only_copy(&rig, away, to);
+    WAIT_UNTIL(incomplete_at(&rig, 0, to) == 1);
+    start(&rig, away);
+    WAIT_UNTIL(is_settled(&rig, 3) && look_at(&rig, 0).roles[away] == RAFT_NOT_A_MEMBER);
+    WAIT_UNTIL(incomplete_at(&rig, 0, to) == 0);
+    stop(&rig, away);
+    assert_int_equal(read_all(&rig, to)->right, rig.last);
+    rig_done(&rig);
+}
+
+static void messages_that_nobody_has_any_more_keep_no_group_waiting(void **state)
+{
+    (void)state;
+    struct rig rig;
+    struct buf body;
+    uint32_t away = 0;
+    uint32_t to = stop_the_only_copy(&rig, &away);
+    remove_the_only_copy(&rig, away, to);
+    buf_init(&body, 1024);
+    assert_int_equal(
+        setting_put_encode(BYTES_LITERAL("groups.patience_ms"), BYTES_LITERAL("1000"), &body),
+        ERR_OK);
+    propose(&rig, 0, 0, SETTING_CMD_PUT, &body);
+    buf_done(&body);
+    WAIT_UNTIL(role_in_group(&rig, away) == RAFT_NOT_A_MEMBER);
+    stop(&rig, to); /* else it asks again after 30 s */
+    start(&rig, to);
     WAIT_UNTIL(is_settled(&rig, 3));
-    stop(&rig, on[0]);
-    assert_int_equal(read_all(&rig, to)->right, 3000);
-    start(&rig, on[0]);
+    assert_true(read_all(&rig, to)->unreadable > 0);
+    rig_done(&rig);
+}
+
+/* It has all that anybody has, which is nothing. */
+static void an_answer_is_good_once_and_for_one_start(void **state)
+{
+    (void)state;
+    struct rig rig;
+    rig_init(&rig, 3, 1, 0);
+    publish(&rig, 10);
+    uint32_t on = leader_of(&rig);
+    uint32_t asker = (on + 1) % 3;
+    stop(&rig, on);
+    lose_blocks(&rig, on);
+    start(&rig, on);
+    const struct asking *answer = NULL;
+    WAIT_UNTIL((answer = ask(&rig, asker, on, 1))->whole);
+    assert_false(answer->whole_again);
+    WAIT_UNTIL(incomplete_at(&rig, asker, on) == 1);
+    stop(&rig, on);
+    WAIT_UNTIL(incomplete_at(&rig, asker, on) == 0);
+    assert_false(ask(&rig, asker, on, 1)->whole);
+    rig_done(&rig);
+}
+
+/* Node 2 forgets the second message, and gives its sequence to one that the others refuse. */
+static void a_state_that_differs_takes_its_messages_with_it(void **state)
+{
+    (void)state;
+    struct rig rig;
+    struct saved saved;
+    rig_init(&rig, 3, 3, 0);
+    publish(&rig, 1);
+    assert_int_equal(read_all(&rig, 2)->right, 1);
+    stop(&rig, 2);
+    save_rows(&rig, 2, &saved);
+    start(&rig, 2);
+    publish(&rig, 1);
+    assert_int_equal(read_all(&rig, 2)->right, 2);
+    stop(&rig, 2);
+    put_rows_back(&rig, 2, &saved, SIZE_MAX);
+    start(&rig, 2);
+    add_message(&rig, 2, BYTES_LITERAL("refused"));
+    commit(&rig);
+    assert_int_equal(read_all(&rig, 2)->right, 1);
+    publish(&rig, 1000); /* for a snapshot of the wrong state */
+    while (rig.fatal[2].why == ERR_OK) {
+        publish(&rig, 1);
+        assert_true(rig.last < 10000);
+    }
+    assert_int_equal(rig.fatal[2].why, ERR_DIVERGED);
+    stop(&rig, 2);
+    start(&rig, 2);
+    WAIT_UNTIL(read_all(&rig, 2)->right == rig.last); /* once it is connected */
+    rig_done(&rig);
+}
+
+/* The others are away until it has heard that its state is wrong. */
+static void a_snapshot_does_not_mend_messages_that_may_be_wrong(void **state)
+{
+    (void)state;
+    struct rig rig;
+    struct node_group_status status;
+    rig_init(&rig, 3, 3, 0);
+    stop(&rig, 2);
+    publish(&rig, 1);
+    assert_true(test_group(rig.cluster.nodes[0], GROUP, &status));
+    while (log_begins_at(&rig, 0) <= status.commit + 1 ||
+           log_begins_at(&rig, 1) <= status.commit + 1) {
+        publish(&rig, BATCH);
+    }
+    stop(&rig, 0);
+    stop(&rig, 1);
+    start(&rig, 2);
+    payloads_distrust(node_payloads(rig.cluster.nodes[2]), GROUP, 0);
+    start(&rig, 0);
+    start(&rig, 1);
+    WAIT_UNTIL(rig.fatal[2].why == ERR_DIVERGED);
+    stop(&rig, 2);
+    start(&rig, 2);
+    WAIT_UNTIL(read_all(&rig, 2)->right == rig.last);
+    rig_done(&rig);
+}
+
+static void blocks_are_cut_back_to_a_state_that_is_built_anew(void **state)
+{
+    (void)state;
+    struct rig rig;
+    struct saved saved;
+    glob_t found;
+    rig_init(&rig, 3, 3, 0);
+    publish(&rig, 10);
+    assert_int_equal(read_all(&rig, 2)->right, 10);
+    stop(&rig, 2);
+    find_blocks(&rig, 2, &found);
+    assert_int_equal(found.gl_pathc, 1);
+    save_rows(&rig, 2, &saved);
+    put_rows_back(&rig, 2, &saved, 1);
+    start(&rig, 2);
+    publish(&rig, 1);
+    WAIT_UNTIL(rig.fatal[2].why == ERR_DIVERGED);
+    stop(&rig, 2);
+    start(&rig, 2);
+    assert_int_not_equal(access(found.gl_pathv[0], F_OK), 0);
+    globfree(&found);
+    assert_int_equal(read_all(&rig, 2)->right, 11);
+    rig_done(&rig);
+}
+
+static void a_full_tail_that_cannot_be_written_stops_the_node_and_loses_nothing(void **state)
+{
+    (void)state;
+    struct rig rig;
+    rig_init(&rig, 1, 1, 0);
+    remove_blocks_directory(&rig, 0);
+    rig.padding = PAYLOADS_TAIL_MAX / 64;
+    publish(&rig, 64);
+    WAIT_UNTIL(rig.fatal[0].why != ERR_OK);
+    stop(&rig, 0);
+    start(&rig, 0);
+    assert_int_equal(read_all(&rig, 0)->right, 64);
     rig_done(&rig);
 }
 
@@ -577,12 +894,12 @@ static void rows_that_are_behind_do_not_tell_that_there_are_no_streams(void **st
     assert_int_equal(stream_write_drop(&rig.batch, STREAM), ERR_OK);
     commit(&rig);
     assert_true(test_group(rig.cluster.nodes[0], GROUP, &status));
-    WAIT_UNTIL(is_whole_at(&rig, 0, status.commit));
-    assert_false(is_whole_at(&rig, 0, status.commit + 1000));
+    WAIT_UNTIL(ask(&rig, 0, 0, status.commit)->none);
+    assert_false(ask(&rig, 0, 0, status.commit + 1000)->none);
     rig_done(&rig);
 }
 
-int main(void)
+int main(int argc, char **argv)
 {
     test_skip_without_backend();
     const struct CMUnitTest tests[] = {
@@ -591,8 +908,15 @@ int main(void)
         cmocka_unit_test(what_is_damaged_comes_from_another_replica_and_is_mended),
         cmocka_unit_test(the_only_replica_goes_when_the_new_one_has_all_messages),
         cmocka_unit_test(a_restore_keeps_its_messages_when_the_group_moves_meanwhile),
-        cmocka_unit_test(a_replica_that_is_away_stays_while_it_may_have_the_only_copy),
+        cmocka_unit_test(a_node_that_is_away_stays_while_it_may_have_the_only_copy),
+        cmocka_unit_test(messages_that_nobody_has_any_more_keep_no_group_waiting),
+        cmocka_unit_test(an_answer_is_good_once_and_for_one_start),
+        cmocka_unit_test(a_state_that_differs_takes_its_messages_with_it),
+        cmocka_unit_test(a_snapshot_does_not_mend_messages_that_may_be_wrong),
+        cmocka_unit_test(blocks_are_cut_back_to_a_state_that_is_built_anew),
+        cmocka_unit_test(a_full_tail_that_cannot_be_written_stops_the_node_and_loses_nothing),
         cmocka_unit_test(rows_that_are_behind_do_not_tell_that_there_are_no_streams),
     };
+    cmocka_set_test_filter(argc > 1 ? argv[1] : NULL);
     return cmocka_run_group_tests(tests, NULL, NULL);
 }

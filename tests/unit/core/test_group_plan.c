@@ -236,7 +236,7 @@ static void lead(struct model *m, const struct group *row)
     struct err_note note = {{0}};
     for (raft_node_id id = 1; id <= m->node_count; id++) {
         peers[id - 1] = (struct group_peer){id, m->nodes[id].storage_id, is_up(m, id),
-                                            m->reluctance[id] > m->reluctance[real->leader]};
+                                            m->reluctance[id] > m->reluctance[real->leader], false};
     }
     enum member_plan_verdict verdict =
         group_lead_plan(row, &real->config, peers, m->node_count, &target, &note);
@@ -628,6 +628,66 @@ static void the_plan_converges_after_any_trouble(void **state)
     }
 }
 
+/* One character for each node from 1. roles: v voter, l learner, - no member. wished: w it shall
+ * have a replica. nodes: + has all messages, ? lacks some, a is away, n has a new disk. Returns the
+ * roles after a step (p promotable), good until the next call. */
+static const char *step_of(const char *roles, const char *wished, const char *nodes)
+{
+    static char after[NODES_MAX + 1];
+    struct group row = {0};
+    struct raft_config config = {0};
+    struct group_peer peers[NODES_MAX] = {{0}};
+    uint32_t count = (uint32_t)strlen(roles);
+    for (uint32_t i = 0; i < count; i++) {
+        peers[i] = (struct group_peer){.node = i + 1,
+                                       .storage_id = nodes[i] == 'n' ? 2 : 1,
+                                       .healthy = nodes[i] != 'a',
+                                       .lacks = nodes[i] != '+'};
+        if (roles[i] != '-') {
+            config.members[config.count++] =
+                (struct raft_member){.node = i + 1,
+                                     .role = roles[i] == 'v' ? RAFT_VOTER : RAFT_LEARNER,
+                                     .storage_id = 1};
+        }
+        if (wished[i] == 'w') {
+            row.replicas[row.replica_count++] = i + 1;
+        }
+    }
+    struct raft_config target = config;
+    struct err_note note = {{0}};
+    enum member_plan_verdict verdict = group_lead_plan(&row, &config, peers, count, &target, &note);
+    assert_int_equal(verdict,
+                     raft_config_same(&target, &config) ? MEMBER_PLAN_WAITS : MEMBER_PLAN_CHANGE);
+    for (uint32_t i = 0; i < count; i++) {
+        const struct raft_member *member = raft_config_find(&target, i + 1);
+        after[i] = "-vlp"[member == NULL ? RAFT_NOT_A_MEMBER : member->role];
+    }
+    after[count] = '\0';
+    return after;
+}
+
+static void who_lacks_messages_gets_no_vote(void **state)
+{
+    (void)state;
+    assert_string_equal(step_of("v--", "www", "+??"), "vll");
+    assert_string_equal(step_of("vll", "www", "++?"), "vll");
+    assert_string_equal(step_of("vll", "www", "+++"), "vpp");
+    assert_string_equal(step_of("vvv", "www", "+?n"), "vv-");
+    assert_string_equal(step_of("vv-", "www", "++?"), "vvl");
+    assert_string_equal(step_of("vvvl", "-www", "+++?"), "vvvl");
+    assert_string_equal(step_of("vvvl", "-www", "++++"), "vvvp");
+}
+
+static void a_voter_goes_when_most_of_those_who_stay_have_all_messages(void **state)
+{
+    (void)state;
+    assert_string_equal(step_of("vvvvv", "--www", "+++??"), "vvvvv");
+    assert_string_equal(step_of("vvvvv", "--www", "++++?"), "--vvv");
+    assert_string_equal(step_of("vvv-", "-www", "a+??"), "vvvl");
+    assert_string_equal(step_of("vvvl", "-www", "a+?+"), "vvvp");
+    assert_string_equal(step_of("vvvv", "-www", "a+?+"), "-vvv");
+}
+
 int main(void)
 {
     const struct CMUnitTest tests[] = {
@@ -643,6 +703,8 @@ int main(void)
         cmocka_unit_test(what_a_person_has_moved_stays),
         cmocka_unit_test(leadership_rests_where_the_wished_leader_is_reluctant),
         cmocka_unit_test(the_plan_converges_after_any_trouble),
+        cmocka_unit_test(who_lacks_messages_gets_no_vote),
+        cmocka_unit_test(a_voter_goes_when_most_of_those_who_stay_have_all_messages),
     };
     return cmocka_run_group_tests(tests, NULL, NULL);
 }

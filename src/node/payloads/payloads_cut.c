@@ -1,0 +1,140 @@
+/* Payloads: a name has one content. Blocks may have another one when a log has lost its end, or a
+ * wrong state has given out the sequences. A file among them says so until a start has cut them:
+ *
+ *   doubted          empty: the state that the start has built is sound, what is beyond it goes
+ *   doubted-GROUP    index u64: so it is if that state is no newer; else all of the group goes
+ *
+ * What the log still has is applied again, and the rest is fetched. */
+#include "log/log.h"
+#include "payloads/payloads_priv.h"
+
+#include <stdio.h>
+#include <stdlib.h>
+
+#define DOUBTED "doubted"
+
+/* group 0: all. */
+static const char *mark_name(char to[DISK_NAME_MAX], raft_group_id group)
+{
+    (void)snprintf(to, DISK_NAME_MAX, DOUBTED "-%x", group);
+    return group == 0 ? DOUBTED : to;
+}
+
+/* ---- marks ----------------------------------------------------------------------------------- */
+
+enum err payloads_doubt(const char *data_dir, struct err_note *note)
+{
+    struct disk_loop *disk = NULL;
+    enum err err = payloads_dir_open(data_dir, &disk, note);
+    if (err == ERR_OK) {
+        err = disk_replace(disk_loop_base(disk), DOUBTED, bytes_of(NULL, 0), note);
+    }
+    disk_loop_close(disk);
+    return err;
+}
+
+void payloads_distrust(struct payloads *payloads, raft_group_id group, raft_index sound)
+{
+    char name[DISK_NAME_MAX];
+    uint8_t index[sizeof(sound)];
+    struct err_note note = {{0}};
+    put_u64(index, sound);
+    enum err err = disk_replace(disk_loop_base(payloads->disk), mark_name(name, group),
+                                bytes_of(index, group == 0 ? 0 : sizeof(index)), &note);
+    if (err != ERR_OK) {
+        log_event(LOG_BLOCKS_FAILED, "what=distrust error=%s detail=%s", err_name(err), note.text);
+    }
+}
+
+bool payloads_are_distrusted(struct payloads *payloads, raft_group_id group)
+{
+    char name[DISK_NAME_MAX];
+    struct disk_file *mark = NULL;
+    enum err err = disk_open(disk_loop_base(payloads->disk), mark_name(name, group), &mark, NULL);
+    disk_close(mark);
+    return err == ERR_OK;
+}
+
+/* ---- cutting --------------------------------------------------------------------------------- */
+
+struct cut {
+    struct blocks *blocks;
+    const struct blocks_key *key;
+    raft_index sound;
+    struct err_note *note;
+};
+
+static enum err cut_shelf(void *context, struct table_txn *txn)
+{
+    const struct cut *cut = context;
+    struct payloads_rows rows;
+    uint64_t applied = 0;
+    enum err err = table_applied(txn, &applied);
+    payloads_rows_init(&rows, txn, cut->key);
+    bool is_sound = applied <= cut->sound;
+    if (err != ERR_OK || (is_sound && rows.fate != PAYLOADS_THERE && applied >= cut->key->born)) {
+        return err;
+    }
+    return blocks_cut(cut->blocks, cut->key,
+                      is_sound && rows.fate == PAYLOADS_THERE ? rows.stream.last : 0, cut->note);
+}
+
+/* Of a mark that cannot be read nothing is. */
+static raft_index sound_upto(struct disk *disk, const char *name)
+{
+    struct buf content;
+    buf_init(&content, 2 * sizeof(raft_index));
+    bool ok = disk_read_all(disk, name, &content, NULL) == ERR_OK;
+    raft_index sound = ok && content.len == sizeof(sound) ? get_u64(content.data) : 0;
+    buf_done(&content);
+    return sound;
+}
+
+static enum err cut_group(struct payloads *payloads, raft_group_id group, struct err_note *note)
+{
+    char room[DISK_NAME_MAX];
+    const char *name = mark_name(room, group);
+    struct disk *disk = disk_loop_base(payloads->disk);
+    raft_index sound = group == 0 ? UINT64_MAX : sound_upto(disk, name);
+    size_t count = 0;
+    struct blocks_key *keys = blocks_keys(payloads->blocks, &count);
+    enum err err = ERR_OK;
+    for (size_t i = 0; i < count && err == ERR_OK; i++) {
+        struct cut cut = {payloads->blocks, &keys[i], sound, note};
+        if (group == 0 || keys[i].group == group) {
+            err = store_look(payloads->store, keys[i].group, cut_shelf, &cut);
+        }
+    }
+    mem_free(keys);
+    err = err == ERR_OK ? blocks_sync(payloads->blocks, 0, note) : err;
+    err = err == ERR_OK ? disk_remove(disk, name, note) : err;
+    return err == ERR_OK ? disk_sync_dir(disk, note) : err;
+}
+
+struct mark_search {
+    bool found;
+    raft_group_id group;
+};
+
+static void find_mark(void *context, const char *name)
+{
+    struct mark_search *search = context;
+    char same[DISK_NAME_MAX];
+    const char *number = strchr(name, '-');
+    raft_group_id group = number == NULL ? 0 : (raft_group_id)strtoul(number + 1, NULL, 16);
+    if (strcmp(name, mark_name(same, group)) == 0) {
+        *search = (struct mark_search){true, group};
+    }
+}
+
+enum err payloads_cut(struct payloads *payloads, struct err_note *note)
+{
+    for (;;) {
+        struct mark_search search = {0};
+        enum err err = disk_list(disk_loop_base(payloads->disk), find_mark, &search, note);
+        err = err == ERR_OK && search.found ? cut_group(payloads, search.group, note) : err;
+        if (err != ERR_OK || !search.found) {
+            return err;
+        }
+    }
+}
