@@ -22,12 +22,6 @@ PROGRAM = pathlib.Path(sys.argv[1] if len(sys.argv) > 1 else "build/flotilla").r
 ANONYMOUS = "00000000-0000-0000-0000-000000000002"
 
 
-def wait_all(cluster):
-    cluster.wait_leader()
-    for node in cluster.nodes:
-        node.wait_status()
-
-
 def ask(node, method, path, body=None, token=None):
     headers = {"X-Consul-Token": token} if token else {}
     return rig.ask(node.http, method, path, json.dumps(body) if isinstance(body, dict) else body, headers)
@@ -55,6 +49,14 @@ def begin(node):
     return wait_until("it begins", begun)
 
 
+def begin_everywhere(cluster):
+    """Until the news is there, a node asks nobody, and has no tokens to change."""
+    root = begin(cluster.nodes[0])
+    for node in cluster.nodes:
+        wait_until("it asks", lambda n=node: ask(n, "GET", "/v1/acl/tokens").status == 403)
+    return root
+
+
 def make_token(node, root, rules, **more):
     """A token with a policy of its own."""
     policy = done(node, "PUT", "/v1/acl/policy", {"Name": f"p{abs(hash(rules))}", "Rules": rules}, root)
@@ -63,7 +65,6 @@ def make_token(node, root, rules, **more):
 
 def nobody_is_asked_until_it_begins_once():
     with rig.Cluster(PROGRAM) as cluster:
-        wait_all(cluster)
         one, two, three = cluster.nodes
         check(one.put("a", "1"), "a write without a token")
         answer = ask(one, "GET", "/v1/acl/tokens")
@@ -83,6 +84,7 @@ def nobody_is_asked_until_it_begins_once():
         check(mine["SecretID"] == root and mine["Policies"][0]["Name"] == "global-management", mine)
         check(done(one, "GET", f"/v1/acl/token/{mine['AccessorID']}", token=root)["SecretID"] == "<hidden>", "only its holder has it")
         check(root not in json.dumps(done(one, "GET", "/v1/acl/tokens", token=root)), "nor do lists")
+        cluster.kill_all()  # no file comes or goes any more
         for node in cluster.nodes:
             for path in node.directory.rglob("*"):
                 check(not path.is_file() or root.encode() not in path.read_bytes(), f"the secret is in {path}")
@@ -91,9 +93,8 @@ def nobody_is_asked_until_it_begins_once():
 
 def a_token_may_what_its_policy_says_and_lists_leave_out_the_rest():
     with rig.Cluster(PROGRAM) as cluster:
-        wait_all(cluster)
         one, two, _ = cluster.nodes
-        root = begin(one)
+        root = begin_everywhere(cluster)
         for key in ("shop/a", "shop/secret", "other"):
             done(one, "PUT", f"/v1/kv/{key}", "x", root)
         for name in ("web", "db"):
@@ -137,9 +138,8 @@ def a_token_may_what_its_policy_says_and_lists_leave_out_the_rest():
 
 def what_is_taken_away_ends_at_once():
     with rig.Cluster(PROGRAM) as cluster:
-        wait_all(cluster)
         one, two, three = cluster.nodes
-        root = begin(one)
+        root = begin_everywhere(cluster)
         token = make_token(one, root, 'key_prefix "" { policy = "read" }')
         check(ask(two, "GET", "/v1/kv/x", token=token["SecretID"]).status == 404, "it may look")
         policy = token["Policies"][0]
@@ -154,7 +154,6 @@ def what_is_taken_away_ends_at_once():
 
 def who_waits_at_a_node_that_has_started_alone_sees_all_when_the_others_come():
     with rig.Cluster(PROGRAM) as cluster, concurrent.futures.ThreadPoolExecutor(1) as pool:
-        wait_all(cluster)
         alone, *others = cluster.nodes
         done(alone, "PUT", "/v1/agent/service/register", {"Name": "web"})
         for node in cluster.nodes:
@@ -187,7 +186,7 @@ def who_waits_is_judged_again_before_the_answer():
                     for index in [told.get("X-Consul-Index") or told["X-Flotilla-Index"]]]
 
         change()
-        wait_until("the groups are at rest", lambda: node.status()["groups"]["settled"] == 9)
+        wait_until("the groups are at rest", lambda: node.wait_status()["groups"]["settled"] == 9)
         gone = make_token(node, root, 'key_prefix "" { policy = "read" }')
         less = make_token(node, root, 'key_prefix "" { policy = "read" } operator = "read"')
         of_gone = wait_on([f"{keys[0]}?raw", f"{keys[0]}?recurse"], gone)
@@ -206,7 +205,7 @@ def a_shared_answer_is_of_one_token_and_of_its_rules_of_today():
     with rig.Cluster(PROGRAM, 1, start=False) as cluster:
         node = cluster.nodes[0]
         node.start(edges=1)
-        wait_all(cluster)
+        cluster.wait_settled()
         for name in ("web", "db"):
             done(node, "PUT", "/v1/agent/service/register", {"Name": name})
         everything = done(node, "GET", "/v1/catalog/services")
@@ -256,8 +255,7 @@ def a_token_ends_when_it_was_told_to_and_so_does_its_clone():
 
 def tokens_that_have_ended_are_removed_by_whoever_leads():
     with rig.Cluster(PROGRAM) as cluster:
-        wait_all(cluster)
-        root = begin(cluster.nodes[0])
+        root = begin_everywhere(cluster)
         first = cluster.wait_leader()
         other = next(node for node in cluster.nodes if node is not first)
         done(first, "PUT", "/v1/acl/token", {"ExpirationTTL": "1h"}, root)
@@ -292,7 +290,7 @@ def no_route_lets_anybody_in():
         bodies.update({"/v1/query": '{"Name":"x"}', "/v1/coordinate/update": '{"Node":"NODE","Coord":{"Vec":[0,0,0,0,0,0,0,0]}}'})
         session = done(node, "PUT", "/v1/session/create", {"Name": "secret"}, root)["ID"]
         query = done(node, "POST", "/v1/query", {"Name": "secret", "Service": {"Service": "web"}}, root)["ID"]
-        name = node.members()[0]["name"] if node.status() is None else done(node, "GET", "/v1/flotilla/members", token=root)["members"][0]["name"]
+        name = done(node, "GET", "/v1/flotilla/members", token=root)["members"][0]["name"]
         for path, methods, verb in known:
             for method in methods:
                 target = path.replace("*", {"/v1/flotilla/groups/*": "2/kv/x", "/v1/flotilla/nodes/*": "1/v1/flotilla/members", "/v1/health/state/*": "any",
@@ -315,6 +313,8 @@ def a_node_that_comes_does_not_let_in_before_it_knows():
         one, two = cluster.nodes
         root = begin(one)
         done(one, "PUT", "/v1/kv/a", "1", root)
+        # A new leader takes nobody in for 2 s, and who hears of none for so long goes by its own state, which is empty.
+        wait_until("it looks after its members", lambda: any(row.get("command") == "member_observed" for row in rig.wal_rows(PROGRAM, one.directory)))
         cluster.join(two)
         seen = set()
 
@@ -338,13 +338,11 @@ def flotilla(*words, token="", at=None):
 
 def one_node_asks_another_in_its_callers_name():
     with rig.Cluster(PROGRAM) as cluster:
-        wait_all(cluster)
         one, two, _ = cluster.nodes
-        root = begin(one)
+        root = begin_everywhere(cluster)
         token = make_token(one, root, 'operator = "read" service_prefix "" { policy = "read" }')["SecretID"]
         done(one, "PUT", "/v1/agent/service/register", {"Name": "web", "Port": 80}, root)
         through = f"/v1/flotilla/nodes/{two.number}/v1/flotilla"
-        wait_until("the other asks, too", lambda: ask(one, "GET", f"{through}/members").status == 403)
         refused(one, "GET", f"{through}/members")
         check(len(done(one, "GET", f"{through}/members", token=token)["members"]) == 3, "members")
         refused(one, "GET", f"{through}/gateway", token=token)
@@ -358,7 +356,7 @@ def zookeepers_clients_show_a_token_as_their_password():
     with rig.Cluster(PROGRAM, size=1, start=False) as cluster:
         node, port = cluster.nodes[0], rig.free_ports(1)[0]
         node.start(zookeeper=f"127.0.0.1:{port}")
-        cluster.wait_leader()
+        cluster.wait_settled()
 
         def zk(*words, secret=None):
             path = cluster.root / "auth"

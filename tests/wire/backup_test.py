@@ -7,6 +7,7 @@ backup_test.py FLOTILLA [CASE...]: prints TAP. Standard library only.
 import hashlib
 import http.server
 import json
+import os
 import pathlib
 import resource
 import shutil
@@ -114,14 +115,18 @@ def a_clean_stop_tells_what_is_committed():
         check(all(survivor.get(key) == value for key, value in keys.items()), "all is there")
 
 
+def flip(path, at):
+    """No other byte is written: the node may run."""
+    with open(path, "r+b") as file:
+        os.pwrite(file.fileno(), bytes([os.pread(file.fileno(), 1, at)[0] ^ 4]), at)
+
+
 def flip_a_bit(directory, text):
     """In the first entry that has this text."""
     for log in sorted(directory.glob("wal-*")):
-        data = bytearray(log.read_bytes())
-        at = data.find(text)
+        at = log.read_bytes().find(text)
         if at >= 0:
-            data[at + 1] ^= 4
-            log.write_bytes(data)
+            flip(log, at + 1)
             return
     raise rig.Failure(f"no entry has {text}")
 
@@ -278,10 +283,7 @@ def flip_entries(directory, group, wanted=lambda indices: indices[:1]):
                if row["type"] == "record" and row["kind"] == "entry" and row["group"] == group and row["size"] > 0}
     for index in wanted(sorted(entries)):
         row = entries[index]
-        path = directory / row["file"]
-        data = bytearray(path.read_bytes())
-        data[row["offset"] + 64 + row["size"] // 2] ^= 4
-        path.write_bytes(data)
+        flip(directory / row["file"], row["offset"] + 64 + row["size"] // 2)
 
 
 def write_group(cluster, group=5):
@@ -324,7 +326,7 @@ def the_only_entry_that_a_log_has_left_is_damaged():
     with rig.Cluster(PROGRAM, 1, start=False) as cluster:
         node = cluster.nodes[0]
         node.start(scrub_rate=256, scrub_every=1)
-        cluster.wait_leader()
+        cluster.wait_settled()
         write_group(cluster)
         write_numbers(node, 10)
         flip_a_bit(node.directory, b"value 5.")
@@ -382,24 +384,24 @@ def starts_before_the_recovery_lose_nothing():
 def what_a_founder_has_left_of_a_shared_group_is_left_out():
     """Up to the damage it was the only member."""
     with rig.Cluster(PROGRAM, 3) as cluster:
-        survivor, _ = lose_the_majority(cluster)
-        founded = [row["group"] for row in rig.wal_rows(PROGRAM, survivor.directory, "--limit", 100000) if row["type"] == "record" and
-                   row["group"] > 1 and row.get("index") == 1 and row.get("what") == f"configuration: {survivor.number}"]
-        if not founded:
-            return "the survivor has founded no group"
-        flip_entries(survivor.directory, founded[0], lambda indices: indices[1:2])
-        has(run("recover", "--data", survivor.directory, code=1), f"Data group {founded[0]} is left out")
+        cluster.kill_all()
+        founder, group = next((node, row["group"]) for node in cluster.nodes for row in rig.wal_rows(PROGRAM, node.directory, "--limit", 100000)
+                              if row["type"] == "record" and row["group"] > 1 and row.get("index") == 1 and
+                              row.get("what") == f"configuration: {node.number}")
+        flip_entries(founder.directory, group, lambda indices: indices[1:2])
+        has(run("recover", "--data", founder.directory, code=1), f"Data group {group} is left out")
 
 
 def what_the_state_does_not_have_either_is_named():
     """Nobody has acknowledged the last entries of a leader whose followers are gone."""
     with rig.Cluster(PROGRAM, 3) as cluster:
+        write_numbers(cluster.nodes[0], 10)
         leader = cluster.wait_leader()
-        write_numbers(leader, 10)
+        cluster.wait_caught_up(leader)
         for node in cluster.nodes:
             if node is not leader:
-                node.kill()
-        check(not leader.put("alone", "1", timeout_s=0.3), "it acknowledges nothing")
+                node.process.kill()  # its end is not waited for: the leader leads for 0.3 s more
+        check(not leader.put("alone", "1", timeout_s=1), "it acknowledges nothing")
         leader.stop()
         rig.check_calm(any(b"alone" in path.read_bytes() for path in leader.directory.glob("wal-*")), "it led no more")
         flip_a_bit(leader.directory, b"value 5.")
@@ -473,6 +475,8 @@ def a_backup_without_a_leader_is_stale_or_refused():
         for other in cluster.nodes[1:]:
             other.kill()
         rig.wait_until("nobody leads", lambda: (node.status() or {"known_leader": True})["known_leader"] is False)
+        rig.wait_until("it hopes for none, and refuses at once", lambda: "side=minority" in rig.ask(
+            node.http, "GET", "/v1/catalog/services?stale").headers["X-Flotilla-Consistency"])
         path = cluster.root / "backup.snap"
         has(run("snapshot", "save", path, "--addr", f"127.0.0.1:{node.http}", code=1), "leader")
         check(not list(cluster.root.glob("backup.snap*")), "nothing is left of it")
@@ -511,10 +515,17 @@ def clients_that_leave_in_the_middle_leave_nothing():
         node = cluster.nodes[0]
         for number in range(40):
             check(node.put(f"big/{number}", b"b" * 500000), "a write")
-        for _ in range(20):
+
+        def begins():
+            """Not while eight are there of whose leaving the node has not heard yet."""
             with socket.create_connection(("127.0.0.1", node.http)) as client:
                 client.sendall(b"GET /v1/snapshot?format=flotilla HTTP/1.1\r\nHost: a\r\n\r\n")
-                check(client.recv(1000).startswith(b"HTTP/1.1 200"), "it begins")
+                head = client.recv(12)
+            check(head in (b"HTTP/1.1 200", b"HTTP/1.1 429"), f"{head}")
+            return head == b"HTTP/1.1 200"
+
+        for _ in range(20):
+            rig.wait_until("it begins", begins, 20)
         rig.wait_until("there is room for a backup again", lambda: subprocess.run(
             [PROGRAM, "snapshot", "save", cluster.root / "b.snap", "--addr", f"127.0.0.1:{node.http}"],
             capture_output=True, preexec_fn=rig.die_with_parent).returncode == 0, 20)

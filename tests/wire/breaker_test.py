@@ -71,16 +71,22 @@ def tell_breaker(node, name, *flags):
 def a_service_that_fails_whole_is_refused_at_once_and_comes_back():
     node = CLUSTER.nodes[0]
     only, = service("ill", 1)
-    only.status = 503
+    only.status, began = 503, time.monotonic()
     wait_until("it is refused", lambda: "X-Breaker" in ask(node, "ill").headers, 10)
-    before, began = only.requests, time.monotonic()
-    while time.monotonic() < began + 3:  # it is open for 4.5 s at least
+    before = only.requests
+
+    def is_over():
         answer = ask(node, "ill")
+        if time.monotonic() > began + 3.5:  # it is open for 4.5 s at least
+            return True
         check((answer.status, answer.headers["X-Breaker"], answer.headers["X-Flotilla-Reason"]) ==
               (503, "open", "breaker_open"), f"{answer.status} {answer.headers}")
         check(1 <= int(answer.headers["Retry-After"]) <= 6 and answer.json()["service"] == "ill", f"{answer.headers}")
-    check(only.requests == before, "it hears nothing of them")
-    wait_until("its time is over, and people read half-open", lambda: all("half-open" in told for told in tell_breaker(node, "ill")), OPEN_S + 3)
+        check(only.requests == before, "it hears nothing of them")
+        return False
+
+    wait_until("it has been refused for some seconds", is_over)
+    wait_until("its time is over, and people read half-open", lambda: all("half-open" in told for told in tell_breaker(node, "ill")))
     check(all("half_open" in told for told in tell_breaker(node, "ill", "--json")), "programs read half_open")
     only.status = 200
     wait_until("it is back", lambda: ask(node, "ill").status == 200, OPEN_S + 3)

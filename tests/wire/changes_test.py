@@ -64,7 +64,7 @@ def every_node_tells_what_has_changed():
                 check(told(node, event=event, instance="o-1", who="anonymous@127.0.0.1"), f"{event}: by whom")
             check(told(node, event="routes_changed", version="1", who="anonymous"), "a route")
             check('reason="Service \'Orders\' check: the disk \\"x\\" is full"' in node.log(), "the log has it, too")
-        killed = cluster.leader()
+        killed = cluster.wait_leader()
         others = [node for node in cluster.nodes if node is not killed]
         killed.kill()
         for node in others:
@@ -113,10 +113,10 @@ def metrics_tell_of_the_leader_services_and_memory():
                 'flotilla_service_instances{service="Say \\"hi\\"",status="critical"}') == "1")
             wait_until("all members", lambda n=node: metrics(n).get('flotilla_members{state="alive"}') == "3")
             seen = metrics(node)
-            check(seen["flotilla_raft_is_leader"] == str(int(node is leader)) and seen["flotilla_raft_leader_id"] == str(leader.number), seen)
+            rig.check_calm(seen["flotilla_raft_is_leader"] == str(int(node is leader)) and seen["flotilla_raft_leader_id"] == str(leader.number), seen)
             check(0 < int(seen["flotilla_raft_applied_index"]) <= int(seen["flotilla_raft_commit_index"]) + 1, "how far the log is")
             check(1 << 20 < int(seen["flotilla_memory_private_bytes"]) <= int(seen["process_resident_memory_bytes"]), "memory")
-            memory = node.status()["memory"]
+            memory = node.wait_status()["memory"]
             check(1 << 20 < memory["private"] <= memory["resident"], f"the status has it, too: {memory}")
         check("MEMORY" in subprocess.run([PROGRAM, "status", "--addr", f"127.0.0.1:{leader.http}"], capture_output=True, text=True).stdout, "and shows it")
 

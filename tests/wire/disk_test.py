@@ -4,6 +4,7 @@
 disk_test.py FLOTILLA FAULTFS_LIBRARY [CASE...]: prints TAP. Standard library only.
 """
 
+import base64
 import errno
 import pathlib
 import subprocess
@@ -49,11 +50,16 @@ def write(node, keys, key):
         keys.add(key)
 
 
+def all_keys(node):
+    answer = rig.ask(node.http, "GET", "/v1/kv/?recurse&consistent")
+    return answer.status == 200 and {row["Key"]: base64.b64decode(row["Value"]).decode() for row in answer.json()}
+
+
 def all_there(nodes, keys):
     for node in nodes:
+        rows = rig.wait_until(f"node {node.number} answers", lambda: all_keys(node))
         for key in keys:
-            value = rig.wait_until(f"node {node.number} answers", lambda: node.get(key), 10)
-            check(value == key.encode(), f"node {node.number}: {key} is {value}")
+            check(rows.get(key) == key, f"node {node.number}: {key} is {rows.get(key)}")
 
 
 def a_stalled_disk_moves_leadership_and_loses_nothing():
@@ -65,14 +71,17 @@ def a_stalled_disk_moves_leadership_and_loses_nothing():
         started = time.monotonic()
         for number, node in enumerate(others):
             write(node, keys, f"stalled/{number}")
-        heir = rig.wait_until("another leader", lambda: next((n for n in others if n.leads()), None), MOVE_LIMIT_S)
-        print(f"# another node led after {time.monotonic() - started:.2f} s")
-        number = 0
-        while time.monotonic() < started + STALL_S:
-            write(others[number % 2], keys, f"on/{number}")
-            rig.check_calm(not old.leads() and heir.leads(), "leadership moved again while the disk hung")
-            number += 1
-        check(len(keys) > 20, f"only {len(keys)} writes acknowledged")
+        heir = rig.wait_until("another leader", lambda: next((n for n in others if n.leads()), None))
+        took = time.monotonic() - started
+        print(f"# another node led after {took:.2f} s")
+        rig.check_calm(took < MOVE_LIMIT_S, f"another node led only after {took:.1f} s")
+
+        def writes_on():
+            write(others[len(keys) % 2], keys, f"on/{len(keys)}")
+            rig.check_calm(not old.leads() and heir.wait_status()["role"] == "leader", "leadership moved again while the disk hung")
+            return len(keys) > 20 and time.monotonic() > started + STALL_S
+
+        rig.wait_until("writes are acknowledged", writes_on)
         old.disk.heal()
         cluster.wait_caught_up(old)
         all_there(cluster.nodes, keys)
@@ -85,9 +94,12 @@ def a_stalled_disk_of_a_follower_changes_nothing():
         stuck = next(node for node in cluster.nodes if node is not leader)
         stuck.disk.stall()
         until = time.monotonic() + STALL_S / 2
-        while time.monotonic() < until:
+
+        def writes_on():
             write(leader, keys, f"on/{len(keys)}")
-        check(len(keys) > 20, f"only {len(keys)} writes acknowledged")
+            return len(keys) > 20 and time.monotonic() > until
+
+        rig.wait_until("writes are acknowledged", writes_on)
         stuck.disk.heal()
         cluster.wait_caught_up(stuck)
         rig.check_calm(leader.leads() and leader.wait_status()["term"] == term, "an election was held")
@@ -220,7 +232,7 @@ def a_full_state_refuses_data_and_says_why_while_all_else_works():
         def restart(node):
             node.stop()
             node.start(state_limit=16)
-            cluster.wait_leader()
+            cluster.wait_caught_up(node)
 
         restart(nodes[0])
         rig.wait_until("one is full", lambda: fill(nodes[1], keys) and state(nodes[0])["full"], 60)

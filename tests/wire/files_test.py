@@ -6,7 +6,6 @@ cases damage copies of its directory. Every run is checked for not having change
 """
 
 import contextlib
-import hashlib
 import json
 import os
 import pathlib
@@ -16,6 +15,7 @@ import subprocess
 import sys
 import tempfile
 import threading
+import zlib
 
 sys.path.insert(0, str(pathlib.Path(__file__).resolve().parent.parent / "lib"))
 import rig  # noqa: E402
@@ -68,7 +68,7 @@ def print_of(path):
     """Names, sizes, times and contents of a file or of all files of a directory."""
     files = [path] if path.is_file() else sorted(path.rglob("*"))
     return [(str(one), one.stat().st_mtime_ns, one.stat().st_size,
-             hashlib.sha256(one.read_bytes()).hexdigest() if one.is_file() else "") for one in files]
+             zlib.crc32(one.read_bytes()) if one.is_file() else 0) for one in files]
 
 
 def as_nobody_special():

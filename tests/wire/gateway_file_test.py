@@ -135,8 +135,9 @@ routes:
 
 def routes_and_requests_meet_in_normal_form():
     apply("routes: [{match: /endel%c3%b8st/*, to: blue}, {match: /%7Eanna/*, to: green, rewrite: {strip: /%7Eanna}}]")
+    wait_until("it is there", lambda: who("/~anna/x") == "green-1")
     for path in ("/endel%c3%b8st/x", "/endel%C3%B8st"):
-        wait_until("it is found", lambda p=path: who(p) == "blue-1")
+        check(who(path) == "blue-1", path)
     for path in ("/%7Eanna/x", "/~anna/x", "/%7eanna/%78"):
         check(who(path) == "green-1", path)
         check(ask(path).json()["path"] == "/x", f"{ask(path).json()}")
@@ -219,7 +220,8 @@ def the_files_of_the_guide_are_right():
 def ten_thousand_routes_change_under_load():
     """No request fails or waits while the whole table is replaced again and again."""
     apply("routes: [{id: load, match: load.example/*, to: blue}]")
-    wait_until("it is there", lambda: who("/", "load.example") == "blue-1")
+    for node in range(3):
+        wait_until("it is there", lambda n=node: who("/", "load.example", n) == "blue-1")
     stop, slowest, failed = threading.Event(), [], []
 
     def load(node):

@@ -55,7 +55,7 @@ def rows(cluster):
     for node in cluster.nodes:
         try:
             if node.runs():
-                return rig.ask(node.http, "GET", "/v1/flotilla/groups", timeout_s=3.0).json()["groups"]
+                return rig.ask(node.http, "GET", "/v1/flotilla/groups", timeout_s=3.0).json().get("groups", [])
         except (OSError, http.client.HTTPException, ValueError):
             pass
     return []
@@ -71,7 +71,7 @@ def counts(table, of):
 
 
 def wait_spread(cluster, nodes, replicas=3, groups=len(GROUPS)):
-    """Until all groups serve, settled, on so many nodes, evenly, led by whom they shall be led."""
+    """Until all groups serve, settled, on so many nodes, evenly, led by whom they shall be led, and all nodes know it."""
     def spread():
         table = rows(cluster)
         on = counts(table, lambda row: row["replicas"])
@@ -82,17 +82,35 @@ def wait_spread(cluster, nodes, replicas=3, groups=len(GROUPS)):
                 and max(leads.values()) - min(leads.get(node, 0) for node in on) <= 2) and table
 
     try:
-        return wait_until("the groups are spread", spread, LIMIT_S)
+        table = wait_until("the groups are spread", spread, LIMIT_S)
     except rig.Failure as failure:
         raise rig.Failure(f"{failure}\n" + "\n".join(json.dumps(row) for row in rows(cluster))) from None
+    for node in cluster.nodes:
+        if node.runs():
+            cluster.wait_caught_up(node)
+    return table
 
 
-def command(node, *words, code=0, timeout_s=60):
-    """What it prints: where it works, or where it says why not. code: its exit status; None: any."""
-    done = subprocess.run([PROGRAM, *words, "--addr", f"127.0.0.1:{node.http}", "--timeout", str(timeout_s)],
+def run(node, words, timeout_s):
+    return subprocess.run([PROGRAM, *words, "--addr", f"127.0.0.1:{node.http}", "--timeout", str(timeout_s)],
                           capture_output=True, text=True, timeout=90, stdin=subprocess.DEVNULL)
-    check(code in (done.returncode, None), f"{words}: {done.returncode}, {done.stdout}{done.stderr}")
+
+
+def command(node, *words, code=0):
+    """What it prints: where it works, or where it says why not. code: its exit status."""
+    done = run(node, words, 60)
+    check(done.returncode == code, f"{words}: {done.returncode}, {done.stdout}{done.stderr}")
     return done.stdout if code == 0 else done.stderr
+
+
+def is_put_off(node, *words, why):
+    """A wish that cannot come true now. The leader may need a moment to know why."""
+    def says_why():
+        done = run(node, words, 2)
+        check(done.returncode != 0, f"{words}: {done.stdout}")
+        return done.returncode == 1 and why in done.stderr
+
+    wait_until(f"{words} says {why!r}", says_why)
 
 
 class Writers:
@@ -375,16 +393,14 @@ def a_group_that_is_lost_with_removed_nodes_comes_back_with_one_of_them():
         for node in dead:
             node.kill()
         wait_until("they are missed", lambda: sum(row["state"] == "unseen" for row in asked.members()) == len(dead))
-        late = command(asked, "groups", "lead", group, f"n{dead[0].number}", code=1, timeout_s=5)
-        check("it leads when it is there" in late, late)
+        is_put_off(asked, "groups", "lead", group, f"n{dead[0].number}", why="it leads when it is there")
         check("LOST" not in command(asked, "members", "remove", f"n{dead[0].number}"), "one of three is none too many")
         out = command(asked, "members", "remove", f"n{dead[1].number}")
         check(f" {group}" in out and "LOST without its disk: data groups" in out, out)
         check("flotilla members add ID" in command(asked, "groups", "ls"), "it tells how to have it back")
         command(asked, "groups", "add", "1")  # which does not wait for the lost ones
         # Who has the last of it cannot give it away, and is told so.
-        held = command(asked, "members", "remove", f"n{stays.number}", code=1, timeout_s=10)
-        check("its replica of data group " in held, held)
+        is_put_off(asked, "members", "remove", f"n{stays.number}", why="its replica of data group ")
         command(asked, "members", "add", str(stays.number))
         dead[1].start()
         command(asked, "members", "add", str(dead[1].number))
@@ -402,12 +418,13 @@ def a_group_that_loses_entries_before_it_serves_is_made_anew():
     """It has two voters, and none of them can repair the other."""
     for damages_the_founder in (False, True):
         with rig.Cluster(PROGRAM) as cluster:
-            wait_spread(cluster, 3)
+            leads = counts(wait_spread(cluster, 3), lambda row: [row["leader"]])
             asked = cluster.wait_leader()
-            late = next(node for node in cluster.nodes if node is not asked)
+            late = max((node for node in cluster.nodes if node is not asked), key=lambda node: leads[node.number])  # who leads fewest founds it
             late.process.send_signal(signal.SIGSTOP)  # and not missed yet
-            command(asked, "groups", "add", "1", code=None, timeout_s=1)  # which does not wait for it
-            row = wait_until("it has a row", lambda: next((row for row in rows(cluster) if row["id"] not in GROUPS), None))
+            check(ask(asked, "PUT", "/v1/flotilla/groups", '{"add": 1}').status == 200, "one more")
+            row = wait_until("it has a row", lambda: next(
+                (row for row in ask(asked, "GET", "/v1/flotilla/groups").json()["groups"] if row["id"] not in GROUPS), None))
             bad = next(node for node in cluster.nodes
                        if node is not late and (node.number == row["replicas"][0]) == damages_the_founder)
             try:

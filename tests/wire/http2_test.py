@@ -130,12 +130,12 @@ def who_does_not_read_holds_nobody_up():
     body = b"x" * 2_000_000
     with Gateway(PROGRAM) as gateway:
         gateway.serve("web", Origin(lambda request: FORWARD % (len(body), body) if b"/long" in request[:20] else OK).port)
-        service, before = [(b"x-service", b"web")], gateway.node.status()["memory"]["private"]
+        service, before = [(b"x-service", b"web")], gateway.node.wait_status()["memory"]["private"]
         with http2.Client(gateway.port, window=1000) as client:
             for _ in range(20):
                 client.ask(http2.request(path=b"/long", fields=service))
             equal(client.answer(client.ask(http2.request(fields=service))), (200, b"ok"))
-            grown = gateway.node.status()["memory"]["private"] - before
+            grown = gateway.node.wait_status()["memory"]["private"] - before
             check(grown < 20_000_000, f"{grown} bytes wait for it")
 
 
@@ -155,8 +155,8 @@ def who_takes_back_all_it_asks_is_sent_away():
 
 def whose_head_does_not_end_is_sent_away():
     with Gateway(PROGRAM) as gateway:
-        file = '{"defaults": {"header_timeout": "300ms"}}'
-        wait_until("a new cluster takes it", lambda: rig.ask(gateway.node.http, "PUT", "/v1/flotilla/gateway", file).status == 200)
+        gateway.configure("{defaults: {header_timeout: 300ms}, routes: [{match: /known, redirect: {host: here}}]}")
+        wait_until("the file holds", lambda: rig.talk(gateway.port, b"GET /known HTTP/1.1\r\nHost: a\r\n\r\n").startswith(b"HTTP/1.1 302"))
         with http2.Client(gateway.port) as client:
             client.send(http2.HEADERS, http2.END_STREAM, 1, http2.request())
             check(client.answer(1)[0] in ("goaway", "closed"), "it is not waited for")

@@ -33,8 +33,7 @@ def every_node_says_the_same_of_all():
             return [line.split()[:4] for line in one.status().splitlines() if line.startswith("n")]
 
         wait_until("all have said who they are", lambda: all(len(rows(one)) == 3 for one in machines.all), 30, 0.2)
-        tables = [rows(one) for one in machines.all]
-        check(tables[0] == tables[1] == tables[2], f"{tables}")
+        wait_until("all say the same", lambda: rows(machines.all[0]) == rows(machines.all[1]) == rows(machines.all[2]) != [], 30, 0.2)
         machines.all[1].stop(signal.SIGKILL)
         for one in (machines.all[0], machines.all[2]):
             wait_until("one is dead", lambda one=one: machines.says(one, 2, 3), 30, 0.2)

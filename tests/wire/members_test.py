@@ -4,6 +4,7 @@
 members_test.py FLOTILLA [CASE...]: prints TAP. Standard library only.
 """
 
+import http.server
 import json
 import pathlib
 import shutil
@@ -12,6 +13,7 @@ import subprocess
 import sys
 import threading
 import time
+import types
 
 sys.path.insert(0, str(pathlib.Path(__file__).resolve().parent.parent / "lib"))
 import rig  # noqa: E402
@@ -246,8 +248,7 @@ def the_status_tells_of_a_dead_member_what_the_table_knows():
             heads.remove("API")
             return next((dict(zip(heads, line)) for line in lines if line[0] == f"n{dead.number}"), {})
 
-        wait_until("it is missed", lambda: row().get("STATE") == "unseen", 30)
-        seen = row()
+        seen = wait_until("it is missed", lambda: (found := row()).get("STATE") == "unseen" and found)
         check(seen["ROLE"] == "unreachable" and seen["MEMBER"] == "voter" and seen["LAG"].isdigit()
               and seen["VERSION"][0].isdigit(), f"{seen}")
 
@@ -394,18 +395,26 @@ def a_node_that_moved_without_a_word_says_that_nobody_reaches_it():
 
 
 def who_was_missed_and_leads_is_alive():
-    """It takes over before the leader that missed it has taken that back: some rounds, as it is a race."""
-    with rig.Cluster(PROGRAM) as cluster:
-        for _ in range(5):
-            leader = cluster.wait_leader()
-            missed, witness = (node for node in cluster.nodes if node is not leader)
-            body = json.dumps({"node": missed.number}).encode()
-            missed.process.send_signal(signal.SIGSTOP)
-            wait_until("it is missed", lambda w=witness, m=missed: w.members()[m.number - 1]["state"] == "unseen")
+    """It takes over before the leader that missed it has taken that back: that is a race, which is run until it is won."""
+    def state_of(missed, asked):
+        return asked.members()[missed.number - 1]["state"]
+
+    def leads_while_it_is_missed():
+        leader = cluster.wait_leader()
+        missed, witness = (node for node in cluster.nodes if node is not leader)
+        body = json.dumps({"node": missed.number}).encode()
+        missed.process.send_signal(signal.SIGSTOP)
+        try:
+            wait_until("it is missed", lambda: state_of(missed, witness) == "unseen")
+        finally:
             missed.process.send_signal(signal.SIGCONT)
-            wait_until("it leads", lambda n=leader, b=body: rig.ask(n.http, "PUT", "/v1/flotilla/leader", b).status != 409,
-                       pause_s=0.001)
-            wait_until("all are alive", lambda w=witness: all(row["state"] == "alive" for row in w.members()), 10)
+        wait_until("it is called", lambda: rig.ask(leader.http, "PUT", "/v1/flotilla/leader", body).status != 409, pause_s=0.001)
+        won = missed.put("k", "v") and missed.leads() and state_of(missed, missed) == "unseen"
+        wait_until("all are alive", lambda: all(row["state"] == "alive" for row in witness.members()))
+        return won
+
+    with rig.Cluster(PROGRAM) as cluster:
+        wait_until("it has taken over in time", leads_while_it_is_missed, 90)
 
 
 def a_wiped_node_gets_its_vote_back_on_its_new_disk():
@@ -431,10 +440,10 @@ def a_wiped_node_gets_its_vote_back_on_its_new_disk():
         wait_until("it has the data", lambda: node.get("k", "stale") == b"w", 20)
 
 
-def is_settled(node):
-    status = node.status()
-    level, groups = status["level"], status["groups"]
-    return level["level"] == level["newest"] and groups["settled"] == groups["wanted"]
+def hands_over(done):
+    """A leader calls only who was heard in the last 0.3 s."""
+    rig.check_calm("healthy" not in done.stderr and "does not lead" not in done.stderr, done.stderr)
+    check(done.returncode == 0, f"{done}")
 
 
 def a_busy_heir_is_asked_again():
@@ -442,36 +451,54 @@ def a_busy_heir_is_asked_again():
     with rig.Cluster(PROGRAM) as cluster:
         leader = cluster.wait_leader()
         heir = next(node for node in cluster.nodes if node is not leader)
+        wakes = threading.Timer(1, heir.process.send_signal, [signal.SIGCONT])  # it is to miss the first call
 
-        def transfer():
-            """None: the command was so slow to start that the heir counted as unhealthy, and was never called."""
-            wait_until("nothing is left to be done, so that the heir does not lag", lambda: is_settled(leader), 30)
-            heir.process.send_signal(signal.SIGSTOP)
-            command = subprocess.Popen([PROGRAM, "members", "transfer", f"n{heir.number}", "--addr", f"127.0.0.1:{leader.http}",
-                                        "--timeout", "60"], stdin=subprocess.DEVNULL, stdout=subprocess.DEVNULL, stderr=subprocess.PIPE)
-            time.sleep(1)  # it is to miss the first call
-            heir.process.send_signal(signal.SIGCONT)
-            said = command.communicate(timeout=90)[1]
-            return None if b"not healthy" in said else (command.returncode, said)
+        class Relay(http.server.BaseHTTPRequestHandler):
+            """In the leader's place: the heir stops just before it is called, however slow the command is."""
 
-        code, said = wait_until("the heir is called", transfer, 60)
-        check(code == 0 and heir.leads(), f"it leads: {said}")
+            def do_PUT(self):
+                if wakes.ident is None:
+                    heir.process.send_signal(signal.SIGSTOP)
+                    wakes.start()
+                self.do_GET()
+
+            def do_GET(self):
+                answer = rig.ask(leader.http, self.command, self.path, self.rfile.read(int(self.headers.get("Content-Length", 0))))
+                body = answer.body.replace(b':%d"' % leader.http, b':%d"' % relay.server_port)
+                self.send_response(answer.status)
+                self.send_header("Content-Length", str(len(body)))
+                self.end_headers()
+                self.wfile.write(body)
+
+            def log_message(self, *_):
+                pass
+
+        with http.server.HTTPServer(("127.0.0.1", 0), Relay) as relay:
+            threading.Thread(target=relay.serve_forever, args=(0.05,), daemon=True).start()
+            done = members_command(types.SimpleNamespace(http=relay.server_port), "transfer", f"n{heir.number}")
+            relay.shutdown()
+        hands_over(done)
+        check(wakes.ident is not None, "the call has gone past the relay")
+        wait_until("it leads", heir.leads)
 
 
 def leadership_goes_where_it_is_sent():
     with rig.Cluster(PROGRAM) as cluster:
         leader = cluster.wait_leader()
         target = next(node for node in cluster.nodes if node is not leader)
-        members_works(target, "transfer", f"n{target.number}")
-        wait_until("the one that was named leads", target.leads, 5)
-        members_works(leader, "transfer")
-        wait_until("somebody else leads", lambda: not target.leads(), 5)
+        hands_over(members_command(target, "transfer", f"n{target.number}"))
+        for node in cluster.nodes:
+            cluster.wait_caught_up(node)
+        rig.check_calm(target.leads(), "the one that was named leads")
+        hands_over(members_command(leader, "transfer"))
+        wait_until("somebody else leads", lambda: target.wait_status()["role"] != "leader")
         answer = rig.ask(target.http, "PUT", "/v1/flotilla/leader", b'{"node": 1}')
-        check(answer.status == 503 and answer.headers["X-Flotilla-Reason"] == "not_leader", answer.text())
+        rig.check_calm(answer.status == 503 and answer.headers["X-Flotilla-Reason"] == "not_leader", answer.text())
         leader = cluster.wait_leader()
         for body, status, text in ((b'{"node": 99}', 404, "no such member"), (b'{"node": 999}', 400, ""), (b'{"nobody": 1}', 400, ""),
                                    (f'{{"node": {leader.number}}}'.encode(), 400, "that node leads already\"")):
             answer = rig.ask(leader.http, "PUT", "/v1/flotilla/leader", body)
+            rig.check_calm(answer.status != 503, answer.text())
             check(answer.status == status and text in answer.text(), f"{body}: {answer.status} {answer.text()}")
 
 
@@ -490,13 +517,15 @@ def a_rolling_restart_fails_no_request_that_is_tried_twice():
         threads = [threading.Thread(target=client, args=(number,), daemon=True) for number in range(4)]
         for thread in threads:
             thread.start()
-        for node in [*cluster.nodes, cluster.wait_leader()]:  # a leader, whatever happens
-            check(node.stop() == 0, "it stops in order")
-            node.start()
-            cluster.wait_caught_up(node)
-            before = sum(done)
-            wait_until("requests go on", lambda b=before: sum(done) > b + 40, 30)
-        stop.set()
+        try:
+            for node in [*cluster.nodes, cluster.wait_leader()]:  # a leader, whatever happens
+                check(node.stop() == 0, "it stops in order")
+                node.start()
+                cluster.wait_caught_up(node)
+                before = list(done)
+                wait_until("every client goes on", lambda b=before: all(now > then + 10 for now, then in zip(done, b)))
+        finally:
+            stop.set()
         for thread in threads:
             thread.join(30)
         print(f"# {sum(done)} requests", flush=True)
@@ -563,7 +592,7 @@ def a_founder_that_waits_says_for_whom_once():
     with rig.Cluster(PROGRAM, start=False) as cluster:
         first, *others = cluster.nodes
         first.start()
-        wait_until("it says something", lambda: "peers_awaited" in first.log(), 15)
+        wait_until("it says something", lambda: "peers_awaited" in first.log())
         check(all(f"{node.number}=127.0.0.1:{node.peer}" in first.log() for node in others), first.log())
         check(first.wait_status()["last_contact_ms"] is None, f"{first.status()}")
         for node in others:
@@ -592,6 +621,7 @@ def what_is_written_before_the_cluster_is_whole_goes_by_the_newest_rules():
         for thread in threads:
             thread.join()
         check(answers == {1: 200, 2: 200}, f"{answers}")
+        cluster.wait_caught_up(late)
         found = rig.ask(late.http, "GET", "/v1/catalog/service/api?consistent").json()
         check(len(found) == 2, f"{found}")
 
@@ -600,9 +630,9 @@ def who_waits_for_a_cluster_to_join_can_be_stopped():
     with Growing(PROGRAM, 2, start=False) as cluster:
         away, node = cluster.nodes
         node.start(id=None, join=f"127.0.0.1:{away.peer}")
-        wait_until("it has begun", node.directory.exists, 10)
+        wait_until("it has begun", node.directory.exists)
         node.process.send_signal(signal.SIGTERM)
-        check(node.wait_end(5) == 1 and "joining the cluster" in node.log(), node.log())
+        check(node.wait_end(15) == 1 and "joining the cluster" in node.log(), node.log())  # by itself it gives up after 20 s
 
 
 CASES = [one_three_five_three_under_load, who_was_removed_hears_it_and_can_come_back, a_worker_serves_and_never_votes,

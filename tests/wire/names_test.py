@@ -5,6 +5,7 @@ names_test.py FLOTILLA [CASE...]: prints TAP. Standard library only. It has a ne
 an /etc/resolv.conf of its own.
 """
 
+import contextlib
 import json
 import os
 import pathlib
@@ -38,7 +39,7 @@ class Place:
                 client, _ = self.listener.accept()
             except OSError:
                 return
-            with client:
+            with client, contextlib.suppress(ConnectionError):  # a check of TCP leaves at once
                 client.recv(65536)
                 client.sendall(b"HTTP/1.1 200 OK\r\nConnection: close\r\nContent-Length: %d\r\n\r\n%s" % (len(self.text), self.text))
 
@@ -56,7 +57,7 @@ def who():
 
 def logged():
     """Of each request that an instance has answered: where, and in how many attempts."""
-    lines = [json.loads(line) for line in LOG.read_text().splitlines()]
+    lines = [json.loads(line) for line in LOG.read_text().split("\n")[:-1]]  # the last may be being written
     return [(line["endpoint"], line["attempts"]) for line in lines if line["status"] == 200]
 
 
@@ -206,6 +207,6 @@ if __name__ == "__main__":
         NODE, = cluster.nodes
         LOG = cluster.root / "access.log"
         NODE.start(access_log=LOG)
-        cluster.wait_leader()
+        cluster.wait_settled()
         status = rig.run_cases(wanted)
     sys.exit(status)

@@ -44,12 +44,11 @@ class Clients:
         answer = rig.talk(node.gateway, b"GET / HTTP/1.1\r\nHost: a\r\nHost: b\r\n\r\n")
         self.note(node, int(answer.split(b" ")[1]))
 
-    def leave(self, node, instance):
+    def leave(self, node, instance, path):
         """Hangs up while the instance thinks: by a reset, since an end alone only says that no more requests come."""
-        before = instance.requests
         with socket.create_connection(("127.0.0.1", node.gateway)) as connection:
-            connection.sendall(f"GET / HTTP/1.1\r\nHost: x\r\nX-Service: {instance.service}\r\n\r\n".encode())
-            wait_until("the instance has it", lambda: instance.requests > before)
+            connection.sendall(f"GET {path} HTTP/1.1\r\nHost: x\r\nX-Service: {instance.service}\r\n\r\n".encode())
+            wait_until("the instance has it", lambda: instance.seen["GET", path])
             connection.setsockopt(socket.SOL_SOCKET, socket.SO_LINGER, struct.pack("ii", 1, 0))
         self.note(node, 0)
 
@@ -58,11 +57,12 @@ def start_logged(cluster):
     for node in cluster.nodes:
         node.access_log = cluster.root / f"access-{node.number}.log"
         node.start(access_log=node.access_log)
-    cluster.wait_leader()
+    cluster.wait_settled()
 
 
 def lines(*paths):
-    return [json.loads(line) for path in paths if path.exists() for line in path.read_text().splitlines()]
+    """The whole ones: the last may be being written."""
+    return [json.loads(line) for path in paths if path.exists() for line in path.read_text().split("\n")[:-1]]
 
 
 def logged(*paths):
@@ -112,7 +112,7 @@ def requests_lines_and_metrics_agree_by_status():
             if number % 50 == 0:
                 clients.send_malformed(node)
             elif number % 74 == 1:
-                clients.leave(node, slow)
+                clients.leave(node, slow, f"/{number}")
             else:
                 clients.ask(node, ("good", "ill", "good", "nobody")[number % 4])
 

@@ -40,7 +40,8 @@ class Cluster(eureka_rig.Cluster):
 
     def wait_whole(self):
         for node in self.nodes:
-            wait_until("all hear each other", lambda node=node: side(node) == "whole" and node.status()["known_leader"])
+            wait_until("all hear each other", lambda node=node: side(node) == "whole")
+            self.wait_caught_up(node)
 
     @contextlib.contextmanager
     def cut(self, alone):
@@ -52,7 +53,7 @@ class Cluster(eureka_rig.Cluster):
             yield [node for node in self.nodes if node is not alone]
         finally:
             self.part()
-        self.wait_whole()
+            self.wait_whole()
 
 
 cluster = None
@@ -238,8 +239,7 @@ def a_program_behind_a_balancer_is_one_instance_and_needs_no_node_in_particular(
             all_show(service, [7001], others)
     finally:
         last.start()
-        last.wait_status()
-    cluster.wait_whole()
+        cluster.wait_whole()
     for service in services:
         all_show(service, [7001])
 
@@ -301,7 +301,7 @@ def commands_mean_the_same_for_an_ap_service_and_stay_out_of_the_log():
 def an_ap_instance_that_stays_critical_is_reaped():
     one, two, _ = cluster.nodes
     set_mode(one, "reaped", "AP")
-    register(one, "reaped", "r", 7001, **with_ttl("300ms", DeregisterCriticalServiceAfter="1s"))
+    register(one, "reaped", "r", 7001, **with_ttl("300ms", DeregisterCriticalServiceAfter="3s"))
     wait_until("its TTL ends", lambda: any(text.startswith("TTL expired") for text in outputs(two, "reaped")))
     wait_until("it goes", lambda: by_consul(two, "reaped", "") == [])
 
@@ -449,7 +449,8 @@ def both_sides_of_a_cut_go_on_and_agree_after_it():
     register(alone, "probed", "p", app.port, Check={"HTTP": f"http://127.0.0.1:{app.port}/", "Interval": "100ms"})
     all_show("probed", [app.port])
     keeper = in_znode(next(node for node in cluster.nodes if node is not alone), "kept", "k", 7004)
-    all_show("kept", [7004])
+    for service, port in (("kept", 7004), ("firm", 7001), ("free", 7009)):
+        all_show(service, [port])
     with cluster.cut(alone) as others:
         all_show("kept", [7004])
         register(alone, "free", "small", 7001, **with_ttl())
@@ -479,8 +480,8 @@ def both_sides_of_a_cut_go_on_and_agree_after_it():
         all_show("probed", [app.port])
     all_show("free", [7001, 7002])
     for node in cluster.nodes:
-        equal(by_consul(node, "free", ""), [7001, 7002, 7003])
-        equal(outputs(node, "firm"), ["alone"])
+        wait_until("all of the small side is there",
+                   lambda node=node: (by_consul(node, "free", ""), outputs(node, "firm")) == ([7001, 7002, 7003], ["alone"]))
     keeper.close()
     app.stop()
 
@@ -492,6 +493,7 @@ def a_service_that_becomes_cp_in_a_cut_loses_nothing_of_the_small_side():
         register(alone, "late", name, port)
     register(cluster.nodes[0], "late", "twice", 7004)
     register(cluster.nodes[0], "late", "roams", 7006, Address="192.0.2.1")
+    all_show("late", [7001, 7002, 7003, 7004, 7006])
     with cluster.cut(alone) as (one, two):
         register(alone, "late", "changed", 7011)
         consul(one, "PUT", "flotilla/services/late/mode", {"mode": "CP"})
@@ -528,6 +530,7 @@ def mirrored_roots_follow_the_majority_in_a_cut_and_all_after_it():
     register(alone, "shown", "stays", 7001, **with_ttl())
     register(alone, "shown", "goes", 7002, **with_ttl())
     wait_until("both are znodes", lambda: mirrored(alone) == ["goes", "stays"])
+    all_show("shown", [7001, 7002])
     with cluster.cut(alone) as others:
         register(alone, "shown", "small", 7003, **with_ttl())
         consul(alone, "PUT", "agent/service/deregister/goes")
@@ -549,12 +552,14 @@ def the_side_that_hears_an_instance_wins_after_a_cut():
             return condition()
         return look
 
+    all_have_it = beating(lambda: all(len(by_consul(node, "lively")) == 3 for node in cluster.nodes))
+    wait_until("all have it", all_have_it)
     cluster.part(alone)
     try:
         wait_until("the others let it lapse", beating(lambda: by_consul(others[0], "lively") == [7001, 7002]), pause_s=0.2)
     finally:
         cluster.part()
-    wait_until("all have it again", beating(lambda: all(len(by_consul(node, "lively")) == 3 for node in cluster.nodes)), pause_s=0.2)
+    wait_until("all have it again", all_have_it, pause_s=0.2)
     cluster.wait_whole()
 
 

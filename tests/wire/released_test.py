@@ -32,8 +32,7 @@ def level(node, *flags):
 
 
 def level_of(node):
-    status = node.status()
-    return status["level"]["level"] if status else None
+    return node.wait_status()["level"]["level"]
 
 
 def check_whole(node, seen):

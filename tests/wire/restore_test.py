@@ -75,12 +75,6 @@ def letters(node):
     return {value[:1].decode() for value in rows(node, "s/").values()}
 
 
-def start_again(cluster):
-    cluster.start()
-    for node in cluster.nodes:
-        cluster.wait_caught_up(node)
-
-
 def names(node):
     return [(row["id"], row["name"], row["state"]) for row in
             json.loads(run("members", "ls", "--json", "--addr", f"127.0.0.1:{node.http}"))]
@@ -116,10 +110,10 @@ def the_state_of_all_nodes_becomes_the_backup():
         check(names(two) == members, "the members are the same")
         for node in cluster.nodes:
             check(node.stop() == 0, "a clean stop")
-        start_again(cluster)
+        cluster.start()
         check(all(node.get("kept") == b"1" and node.get("later") is None for node in cluster.nodes), "it stays so")
         cluster.kill_all()
-        start_again(cluster)
+        cluster.start()
         check(all(node.get("changed") == b"newer" and node.get("later") is None for node in cluster.nodes),
               "also when it is built anew from the log")
 
@@ -281,13 +275,18 @@ def a_client_that_leaves_changes_nothing():
         fill(cluster.nodes[0], "a", 40)
         saved = backup(cluster.nodes[0])
         fill(cluster.nodes[0], "b", 40)
+        cluster.wait_caught_up(cluster.nodes[1])
+
+        def applied():
+            return cluster.nodes[1].wait_status()["indices"]["applied"]
+
+        before = applied()
         with socket.create_connection(("127.0.0.1", cluster.nodes[1].http)) as client:
             client.sendall(b"PUT /v1/snapshot HTTP/1.1\r\nHost: a\r\nContent-Length: %d\r\n\r\n" % len(saved) + saved)
-            rig.wait_until("it has begun", lambda: "restore_rows" in run(
-                "wal", "dump", "--data", cluster.nodes[1].directory), pause_s=0.01)
+            rig.wait_until("it has begun", lambda: applied() >= before + 2, pause_s=0.002)
         rig.wait_until("what it left is cleared", lambda: any("restore_cleared" in node.log() for node in cluster.nodes))
         log = run("wal", "dump", "--data", cluster.nodes[1].directory)
-        rig.check_calm("restore_commit" not in log, "it was restored before the client left")
+        rig.check_calm("restore_rows" in log and "restore_commit" not in log, "the client did not leave in the middle")
         check(letters(cluster.nodes[2]) == {"b"}, "nothing was changed")
         restored(cluster.nodes[0], saved)
         check(letters(cluster.nodes[2]) == {"a"}, "the next one is restored")

@@ -47,7 +47,7 @@ def scrub_of(node):
 def wait_mended(node, damages=1):
     rig.wait_until(f"node {node.number} names the damage", lambda: scrub_of(node)["damages"] >= damages)
     rig.wait_until(f"node {node.number} is mended", lambda: scrub_of(node)["damaged_now"] == 0)
-    check(node.log().count("damage_mended") >= damages, node.log()[-1000:])
+    rig.wait_until(f"node {node.number} says so", lambda: node.log().count("damage_mended") >= damages)
 
 
 def metric(node, name):
@@ -142,6 +142,7 @@ def change_row(node, key, marker, before=0):
 
 def wait_anew(node, key, value):
     rig.wait_until(f"node {node.number} names it", lambda: "state_diverged" in node.log())
+    rig.wait_until(f"node {node.number} begins again", lambda: node.log().count("node_started") > 1)
     rig.wait_until(f"node {node.number} has it again", lambda: node.get(key) == value)
     check(node.runs() and node.log().count("node_started") == 2, "it has built its state anew")
 
@@ -151,7 +152,7 @@ def a_row_that_changed_by_itself_is_built_anew():
         with Scrubbed(PROGRAM, size) as cluster:
             marker = b"a marker that stands in one row only"
             check(cluster.wait_leader().put("marked", marker), "a write")
-            node = next((node for node in cluster.nodes if node is not cluster.leader()), cluster.nodes[0])
+            node = next((node for node in cluster.nodes if not node.leads()), cluster.nodes[0])
             rig.wait_until("it is applied", lambda: node.get("marked", "stale") == marker)
             change_row(node, "marked", marker)
             wait_anew(node, "marked", marker)
@@ -190,9 +191,10 @@ def a_state_that_a_majority_does_not_have_is_built_anew():
             change_row(node, role, marker)
             check(leader.put(role, b"overwritten"), "a write")  # the digest that is kept goes wrong with it
             for number in range(2100):
-                check(leader.put(f"key/{number}", b"x") or cluster.leader() is not leader, f"write {number}")
+                written = leader.put(f"key/{number}", b"x")
                 if "state_diverged" in node.log():
                     break
+                check(written, f"write {number}")
             wait_anew(node, role, b"overwritten")
             cluster.wait_leader()
             for other in cluster.nodes:

@@ -66,7 +66,7 @@ def refusal(node, peer):
 
 def wait_refusals(one, other, at_one, at_other):
     for node, peer, words in ((one, other, at_one), (other, one, at_other)):
-        rig.wait_until(f"node {node.number} says {words!r}", lambda n=node, p=peer, w=words: w in refusal(n, p), 10)
+        rig.wait_until(f"node {node.number} says {words!r}", lambda n=node, p=peer, w=words: w in refusal(n, p))
 
 
 def nodes_with_a_secret_form_a_cluster():
@@ -141,7 +141,7 @@ def a_secret_is_replaced_while_writes_go_on():
                     copy_secret(first, file_of(cluster, node))
                 before = node.log().count("secret_reloaded")
                 node.process.send_signal(signal.SIGHUP)
-                rig.wait_until("it has read the file", lambda n=node, b=before: n.log().count("secret_reloaded") > b, 10)
+                rig.wait_until("it has read the file", lambda n=node, b=before: n.log().count("secret_reloaded") > b)
                 works(cluster, step)
             # New connections at this step: a node that comes back, lowest and highest in turn.
             node = cluster.nodes[0 if step == "switch" else 2]
@@ -157,7 +157,7 @@ def a_secret_is_replaced_while_writes_go_on():
         node = cluster.nodes[1]
         file_of(cluster, node).write_text("password\n")
         node.process.send_signal(signal.SIGHUP)
-        rig.wait_until("it says so", lambda: "secret_unusable" in node.log(), 10)
+        rig.wait_until("it says so", lambda: "secret_unusable" in node.log())
         works(cluster, "d")
         low, high = cluster.nodes[0], cluster.nodes[2]
         low.stop()

@@ -5,6 +5,7 @@ server_test.py FLOTILLA [CASE...]: prints TAP. Standard library only. What a mes
 that name what is wrong and where; exit codes are 0 done, 1 could not or had to stop, 2 wrong command line or settings.
 """
 
+import base64
 import ctypes
 import http.client
 import json
@@ -28,6 +29,10 @@ CLONE_NEWNS, MS_REMOUNT, MS_REC, MS_PRIVATE = 0x20000, 32, 16384, 1 << 18
 def has(text, *words):
     for word in words:
         check(word in text, f"{word!r} is not in: {text[-1500:]}")
+
+
+def wait_logged(node, *words, after=0):
+    rig.wait_until(f"node {node.number} logs {words}", lambda: all(word in node.log()[after:] for word in words))
 
 
 def refused_start(node, *words, code=1, **changes):
@@ -106,7 +111,7 @@ def strangers_on_the_peer_port_are_refused():
         for node in cluster.nodes:
             for data in [*MALFORMED, b"\xff" * 100000, b"", bytes(64), struct.pack("<I", 40) + bytes(40)]:
                 rig.talk(node.peer, data, 0.5)
-            has(node.log(), "peer_refused", "is not the hello of a Flotilla node")
+            wait_logged(node, "peer_refused", "is not the hello of a Flotilla node")
         for node in cluster.nodes:
             stays_up(node)
 
@@ -282,6 +287,7 @@ def a_directory_of_another_cluster_stays_out():
         node.start()
         rig.wait_until("the others refuse it by name", lambda: all(
             "belongs to cluster" in one.log() for one in cluster.nodes[:2]))
+        node.wait_status()
         check(node.get("theirs", "stale") in (b"1", None), "its data stay as they were")
         for one in cluster.nodes[:2]:
             stays_up(one)
@@ -298,19 +304,16 @@ def write_many(nodes, prefix, count):
     return {f"{prefix}/{i}" for i in range(count) if nodes[i % len(nodes)].put(f"{prefix}/{i}", f"{prefix}.{i}")}
 
 
+def all_keys(node):
+    answer = rig.ask(node.http, "GET", "/v1/kv/?recurse&consistent")
+    return answer.status == 200 and {row["Key"]: base64.b64decode(row["Value"]).decode() for row in answer.json()}
+
+
 def all_there(nodes, keys):
     for node in nodes:
+        rows = rig.wait_until(f"node {node.number} answers", lambda: all_keys(node))
         for key in keys:
-            value = rig.wait_until(f"node {node.number} answers", lambda: node.get(key), 10)
-            check(value.decode() == key.replace("/", "."), f"node {node.number}: {key} is {value}")
-
-
-def role_of(cluster, number):
-    """How the leader's configuration calls a node."""
-    leader = cluster.leader()
-    status = leader.status() if leader is not None else None
-    rows = [row for row in (status or {"members": []})["members"] if row["id"] == number]
-    return rows[0]["role"] if rows else None
+            check(rows.get(key) == key.replace("/", "."), f"node {node.number}: {key} is {rows.get(key)}")
 
 
 def a_wiped_directory_comes_back_as_a_learner():
@@ -336,17 +339,25 @@ def a_wiped_directory_comes_back_as_a_learner():
         stays_up(victim)
 
 
+def cut_logs(cluster):
+    """A backup makes its node write a snapshot. A follower keeps its log back to the one before the newest."""
+    def is_cut(node):
+        check(node.put("cut", "again"), "a write")
+        check(rig.ask(node.http, "GET", "/v1/snapshot?format=flotilla").status == 200, "a backup")
+        return node.wait_status()["indices"]["first"] > 1
+
+    for node in cluster.nodes:
+        rig.wait_until(f"the log of node {node.number} begins after a snapshot", lambda: is_cut(node))
+
+
 def a_wiped_directory_behind_a_snapshot_comes_back():
     # The log of the others begins after a snapshot: that comes over the second connection, to a node that belonged to
     # no cluster when the first was made.
     with rig.Cluster(PROGRAM, 3) as cluster:
         value = os.urandom(VALUE_MAX)
-        first = cluster.wait_leader().wait_status()["indices"]["first"]
-        number = 0
-        while any(node.wait_status()["indices"]["first"] == first for node in cluster.nodes):
-            check(number < 600, "no log was cut after 300 MB")
-            check(cluster.nodes[0].put(f"big/{number % 8}", value), "write")
-            number += 1
+        for number in range(8):
+            check(cluster.nodes[0].put(f"big/{number}", value), "write")
+        cut_logs(cluster)
         victim = next(node for node in cluster.nodes if node is not cluster.wait_leader())
         victim.kill()
         shutil.rmtree(victim.directory)
@@ -363,13 +374,13 @@ def a_wiped_directory_behind_a_snapshot_comes_back():
 
 
 def flip_first(directory, marker):
-    """Damages the first record of the log that has these bytes."""
+    """Damages the first record of the log that has these bytes, and writes no other byte: the node may run."""
     for path in sorted(directory.glob("wal-*")):
-        data = bytearray(path.read_bytes())
-        at = data.find(marker)
+        at = path.read_bytes().find(marker)
         if at >= 0:
-            data[at] ^= 1
-            path.write_bytes(data)
+            with open(path, "r+b") as segment:
+                segment.seek(at)
+                segment.write(bytes([marker[0] ^ 1]))
             return
     check(False, f"{marker} is in no segment of {directory}")
 
@@ -386,7 +397,7 @@ def a_damaged_log_that_ends_before_the_state_is_repaired():
         cluster.wait_caught_up(victim)
         has(victim.log(), "wal_damaged", "state_ahead")
         all_there([victim], keys)
-        rig.wait_until("it is whole again", lambda: not victim.wait_status()["repairing"], 10)
+        rig.wait_until("it is whole again", lambda: not victim.wait_status()["repairing"])
         rig.wait_until("the state that was set aside is gone", lambda: not (victim.directory / "state.ahead").exists())
         rest = [node for node in cluster.nodes if node is not victim]
         rest[0].kill()
@@ -399,23 +410,20 @@ def a_node_without_a_usable_snapshot_gets_everything_anew():
         victim = next(node for node in cluster.nodes if node is not cluster.wait_leader())
         files = victim.directory / "snapshots"
         value = os.urandom(VALUE_MAX)
-        first = cluster.wait_leader().wait_status()["indices"]["first"]
-
-        def all_have_cut():
-            return (cluster.leader() is not None and cluster.leader().put("big", value) and
-                    sorted(files.glob("snapshot-*[0-9a-f]")) and
-                    all(node.wait_status()["indices"]["first"] > first for node in cluster.nodes))
-
+        check(victim.put("big", value), "write")
+        cut_logs(cluster)
+        rig.wait_until("also on its disk", lambda: any(row["type"] == "group" and row["group"] == 1 and row["first"] > 1
+                                                       for row in rig.wal_rows(PROGRAM, victim.directory, "--limit", 0)))
         for spoil in (lambda path: path.unlink(), lambda path: os.truncate(path, path.stat().st_size // 2)):
             before = len(victim.log())
-            rig.wait_until("a snapshot, and no log before it", all_have_cut, 60, 0)
+            check(list(files.glob("snapshot-*")), "it has a snapshot")
             victim.kill()
             for path in files.glob("snapshot-*"):
                 spoil(path)
             victim.start()
             rig.wait_until("it has everything", lambda: victim.get("big", "stale") == value, 30)
-            has(victim.log()[before:], "snapshot_unusable", "snapshot_installed")
-            rig.wait_until("it is whole", lambda: not victim.wait_status()["repairing"], 20)
+            wait_logged(victim, "snapshot_unusable", "snapshot_installed", after=before)
+            rig.wait_until("it is whole", lambda: not victim.wait_status()["repairing"])
 
 
 def damage_under_a_running_leader_is_named_and_passed_by():
@@ -427,13 +435,7 @@ def damage_under_a_running_leader_is_named_and_passed_by():
         check(leader.put("marked", marker), "write")
         for number in range(20):  # more than the cache has: the late one's entries come from the disk
             check(leader.put(f"big/{number}", value), f"write {number}")
-        for path in sorted(leader.directory.glob("wal-*")):
-            at = path.read_bytes().find(marker)
-            if at >= 0:
-                with open(path, "r+b") as segment:
-                    segment.seek(at)
-                    segment.write(b"A")
-                break
+        flip_first(leader.directory, marker)
         late.start()
         cluster.wait_caught_up(late)
         check(late.get("marked") == marker and late.get("big/19") == value, "the late node lacks writes")
@@ -466,9 +468,7 @@ def root_becomes_the_owner_of_the_directory():
         node = cluster.nodes[0]
         node.directory.mkdir(mode=0o700)
         os.chown(node.directory, owner, owner)
-        for other in cluster.nodes:
-            other.start()
-        cluster.wait_leader()
+        cluster.start()
         status = pathlib.Path(f"/proc/{node.process.pid}/status").read_text()
         has(status, f"Uid:\t{owner}\t{owner}\t{owner}\t{owner}\n", f"Gid:\t{owner}\t{owner}\t{owner}\t{owner}\n",
             f"CapPrm:\t{1 << 10:016x}\n")  # CAP_NET_BIND_SERVICE alone
@@ -518,12 +518,14 @@ def what_root_makes_for_the_owner_is_the_owners():
 
 def the_state_stays_when_the_log_was_rolled_back():
     """To before there were data groups: their rows stay, too, as does the mark without which the next start trusts nothing."""
-    with rig.Cluster(PROGRAM, 1) as cluster:
+    with rig.Cluster(PROGRAM, 1, start=False) as cluster:
         node = cluster.nodes[0]
+        node.start()
+        cluster.wait_leader()
         check(node.stop() == 0, "a clean stop")
         old = {path: path.read_bytes() for path in node.directory.glob("wal-*")}
-        node.start()
-        rig.wait_until("the data groups serve", lambda: ((node.status() or {}).get("groups") or {}).get("serving") == 8)
+        cluster.start()
+        check(node.put("later", "1"), "a write")
         check(node.stop() == 0, "a clean stop")
         for path in node.directory.glob("wal-*"):
             path.unlink()
@@ -545,11 +547,11 @@ def a_copied_directory_loses_nothing():
             copy.start()
             cluster.nodes.append(copy)
             try:
-                rig.wait_until("the copy answers", copy.status, 15)
+                rig.wait_until("the copy answers", copy.status)
                 originals = cluster.nodes[:3]
                 check(not copy.put("copy", "x", timeout_s=2), "a copy acknowledges nothing")
                 if node.number < 3:  # of two nodes the one with the lower id dials
-                    rig.wait_until("the copy is refused", lambda: "is its data directory copied?" in copy.log(), 10)
+                    rig.wait_until("the copy is refused", lambda: "is its data directory copied?" in copy.log())
                 keys |= write_many(originals, f"with-copy-{node.number}", 15)
             finally:
                 copy.kill()
@@ -595,6 +597,15 @@ def mount_tmpfs(path, size, remount=False):
                       f"size={size}".encode()) == 0
 
 
+def wait_room_seen(node):
+    """A node looks at its disk four times a second, and in that time a client can fill the reserve of so small a one."""
+    def is_seen():
+        room = node.wait_status()["disk"]
+        return room["refuses_data"] or shutil.disk_usage(node.directory).free >= room["reserve"]
+
+    rig.wait_until("it has its reserve, or refuses data", is_seen)
+
+
 def fill_up(node):
     """By somebody else's file, and then by what is never refused, until the node stops."""
     with open(node.directory / "of-others", "wb") as file:
@@ -636,7 +647,9 @@ def a_full_disk_stops_the_node_cleanly_and_loses_nothing():
                 if not node.put(f"full/{number}", value):
                     break
                 keys.append(f"full/{number}")
-            check(node.runs() and "data_refused" in node.log(), "data is refused in time")
+                wait_room_seen(node)
+            check(node.runs(), "data is refused in time")
+            wait_logged(node, "data_refused")
             fill_up(node)
             status = node.wait_end(20)
             check(status == 1, f"exit status {status}: {node.log()[-1500:]}")

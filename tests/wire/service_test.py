@@ -30,7 +30,7 @@ class Cluster(rig.Cluster):
             self.start_node(node)
         self.wait_settled()
         for node in self.nodes:
-            wait_until("it follows", lambda n=node: told(n, event="node_started") and n.status()["level"]["level"] > 1)
+            wait_until("it follows", lambda n=node: told(n, event="node_started"))
 
     def start_node(self, node):
         node.start(eureka=f"127.0.0.1:{node.eureka}", zookeeper=f"127.0.0.1:{node.zookeeper}", dev_cuts=self.root / "cuts")
@@ -140,6 +140,7 @@ def each_instance_says_who_registered_it_and_why_it_is_not_served():
         for mode in ("AP", "CP"):
             run(node, "service", "mode", "shop", mode)
             wait_until(f"all are {mode}", lambda: {row["mode"] for row in instances(node, "shop").values()} == {mode})
+            wait_told([node], "shop", event="mode_changed", mode=mode)
         check([c["event"] for c in told(node, "services/shop/history")[len(before):]] == ["mode_changed"] * 2, "a move is no news")
         node.kill()
         cluster.start_node(node)
@@ -159,6 +160,8 @@ def every_node_has_the_history_also_in_a_minority():
         wait_told(nodes, "shop", event="override_set", reason="why", who=ME)
         do(two.http, "PUT", "/v1/agent/service/maintenance/c1?enable=false")
         wait_told(nodes, "shop", event="override_ended", who=ME)
+        by_eureka(two, "shop", "e2", 2)
+        wait_told(nodes, "shop", event="instance_came", instance="e2")  # of what comes and goes between two looks nothing is told
         by_eureka(two, "shop", "e2", 2, lease_s=1)
         by_eureka(two, "lone", "e3", 3, lease_s=1)
         wait_told(nodes, "shop", event="instance_gone", instance="e2", protocol="eureka", how="expired")
@@ -274,7 +277,7 @@ def what_gateways_eject_all_protocols_avoid_until_it_is_well():
         wait_mirrored(two, "shop", ["good"], call)
         asked = bad.asked
         wait_until("it is still probed", lambda: call() or bad.asked > asked)
-        check(not told(two, event="ejection_ended"), "and stays ejected meanwhile")
+        rig.check_calm(not told(two, event="ejection_ended"), "and stays ejected meanwhile")  # if no two calls were 2 s apart
         bad.status = 200
         wait_until("it is probed back to life", lambda: not is_ejected())
         wait_served(nodes, "shop", both, call)

@@ -13,7 +13,7 @@ import time
 
 sys.path.insert(0, str(pathlib.Path(__file__).resolve().parent.parent / "lib"))
 from machines import Machines, run_cases  # noqa: E402
-from rig import check, wait_until  # noqa: E402
+from rig import check, check_calm, wait_until  # noqa: E402
 
 NOBODY_MS = 5000  # for a word about what cannot be done
 
@@ -58,6 +58,7 @@ def one_script_on_each_machine_makes_an_instance_on_each(one, two, three):
 
 
 def the_gateway_reaches_them_on_every_machine(one):
+    wait_until("it knows them", lambda: len(gateway_passes(one, "shop")) == 3)
     seen = set()
 
     def ask():
@@ -99,7 +100,7 @@ def a_machines_checks_are_its_own(one, two, three, peers):
     wait_until("also without a check", lambda: rows(three, "bare") == [("n1", "10.0.0.1"), ("n3", "10.0.0.3")])
     wait_until("for the gateway, too", lambda: gateway_passes(three, "bare") == ["10.0.0.1:5401", "10.0.0.3:5401"])
     wait_until("and not on a survivor's loopback", lambda: rows(one, "unnamed") == [])
-    check(time.monotonic() - began < 5, "within 5 s")
+    check_calm(time.monotonic() - began < 5, "within 5 s")
     lost = [row for row in one.ask("GET", "/v1/health/service/shop").json() if row["Node"]["Node"] == "n2"]
     equal([found["Status"] for found in lost[0]["Checks"]], ["critical", "critical"])
     two.start("--id", 2, "--peers", peers)

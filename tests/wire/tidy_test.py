@@ -33,6 +33,7 @@ class Cluster(rig.Growing):
         for node in self.nodes[1:]:
             self.join(node)
         self.wait_roles(self.nodes)
+        self.wait_settled()
 
 
 def state_bytes(node):
@@ -84,7 +85,7 @@ def a_large_subtree_is_gone_for_everybody_and_its_space_comes_back():
             check(keys(node, "") == ["beside", "big/000007"], f"node {node.number}: {keys(node, '')}")
         for node in nodes:
             if not node.runs():
-                node.start()
+                node.start(id=None)
         cluster.wait_leader()
         for node in nodes:
             cluster.wait_caught_up(node)

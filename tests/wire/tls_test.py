@@ -229,8 +229,7 @@ def services_that_speak_tls_are_checked():
     with Secure() as it:
         at = service_at(it, Page)
         it.node.start(**{"tls-servers": it.authority["pem"]})
-        it.cluster.wait_leader()
-        rig.wait_until("the level is there", lambda: it.node.status()["level"]["level"] >= 2)
+        it.cluster.wait_settled()
         checks = {"named": {"HTTP": f"https://{at}/", "TLSServerName": "service.example"},
                   "any": {"HTTP": f"https://{at}/", "TLSSkipVerify": True},
                   "tcp": {"TCP": at, "TCPUseTLS": True, "TLSServerName": "service.example"},
@@ -310,8 +309,7 @@ def the_gateway_asks_services_over_tls():
     with Secure() as it:
         at = service_at(it, Echo)
         it.node.start(**{"tls-servers": it.authority["pem"]})
-        it.cluster.wait_leader()
-        rig.wait_until("the level is there", lambda: it.node.status()["level"]["level"] >= 2)
+        it.cluster.wait_settled()
         file = it.root / "gateway.yaml"
         file.write_text(f"""
 services:
@@ -344,8 +342,7 @@ def a_service_has_an_authority_of_its_own():
         at = service_at(it, Echo)
         stranger = certificate(it.root, "stranger")
         it.node.start(**{"tls-servers": stranger["pem"]})
-        it.cluster.wait_leader()
-        rig.wait_until("the level is there", lambda: it.node.status()["level"]["level"] >= 2)
+        it.cluster.wait_settled()
         texts = {"own": it.authority["pem"].read_text(), "other": stranger["pem"].read_text(),
                  "cut": "-----BEGIN CERTIFICATE-----\nMIIB\n-----END CERTIFICATE-----\n", "path": "/etc/ca.pem"}
         file = it.root / "gateway.yaml"

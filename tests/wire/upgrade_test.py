@@ -98,19 +98,15 @@ class Node:
     def __init__(self, node):
         self.node = node
 
-    def boots(self):
-        """0: no process serves, or it has not answered three times."""
-        status = self.node.status() or self.node.status() or self.node.status()
-        return status["node"]["boot_count"] if status else 0
-
     def take_over(self, program=PROGRAM, **changes):
-        """Starts the next process and waits until it serves. Returns the one before."""
-        before, boots = self.start_next(program, **changes), self.boots_before
-        wait_until("the new process serves", lambda: self.boots() > boots)
+        """Starts the next process and waits until it serves and can be replaced itself. Returns the one before."""
+        before = self.start_next(program, **changes)
+        wait_until("the new process serves", lambda: f"upgrade_done pid={self.node.process.pid}\n" in self.node.log())
+        self.node.wait_status()
         return before
 
     def start_next(self, program=PROGRAM, **changes):
-        before, self.boots_before = self.node.process, self.boots()
+        before = self.node.process
         self.node.process, self.node.program = None, program
         self.node.start(take_over="true", drain=DRAIN_S, **changes)
         return before
@@ -132,7 +128,7 @@ def running(size, program=PROGRAM):
     with rig.Cluster(program, size, start=False) as cluster:
         for node in cluster.nodes:
             node.start(drain=DRAIN_S)
-        cluster.wait_leader()
+        cluster.wait_settled()
         body = json.dumps({"Name": "web", "Address": "127.0.0.1", "Port": origin.port})
         check(rig.ask(cluster.nodes[0].http, "PUT", "/v1/agent/service/register", body).status == 200, "it registers")
         for node in cluster.nodes:
@@ -157,21 +153,23 @@ def restarts_in_a_row_fail_no_request():
 def a_websocket_lives_until_the_deadline():
     node = Node(CLUSTER.nodes[0])
 
-    def echoes(connection, text):
-        connection.sendall(text)
-        return connection.recv(100) == text
+    def is_closed():
+        text = b"still there\r\n\r\n"
+        try:
+            connection.sendall(text)
+            echo = connection.recv(100)
+        except ConnectionError:
+            return True
+        check(echo in (text, b""), f"it is passed on: {echo}")
+        return not echo
 
     with socket.create_connection(("127.0.0.1", node.node.gateway), timeout=20) as connection:
         connection.sendall(SOCKET)
         check(connection.recv(4096).startswith(b"HTTP/1.1 101"), "it is a tunnel")
-        before, began = node.take_over(), time.monotonic()
-        while time.monotonic() < began + DRAIN_S - 1.5:
-            check(echoes(connection, b"still there\r\n\r\n"), "it is passed on")
-        try:
-            check(connection.recv(100) == b"", "then it is closed")
-        except ConnectionResetError:
-            pass
-        check(ended(before) == 0 and time.monotonic() < began + DRAIN_S + 5, "at the deadline")
+        earliest, before = time.monotonic(), node.take_over()
+        wait_until("it is closed at the deadline", is_closed, DRAIN_S + 5)
+        check(time.monotonic() >= earliest + DRAIN_S, "and not before")
+        check(ended(before) == 0, "then the old one ends")
 
 
 def three_nodes_are_replaced_one_after_the_other():
@@ -230,13 +228,21 @@ def one_that_hangs_does_not_keep_the_old_one_from_stopping():
     wait_until("it serves again", node.status)
 
 
+def has_ended(pid):
+    try:
+        return "(zombie)" in pathlib.Path(f"/proc/{pid}/status").read_text()
+    except (FileNotFoundError, ProcessLookupError):
+        return True
+
+
 def the_command_replaces_a_server_by_the_program_it_is():
     copy = pathlib.Path(CLUSTER.root) / "flotilla-other"
     shutil.copy(PROGRAM, copy)
     http, gateway, peer = rig.free_ports(3)
     directory = pathlib.Path(CLUSTER.root) / "alone"
     server = subprocess.Popen([PROGRAM, "server", "--data", directory, "--http", f"127.0.0.1:{http}", "--gateway",
-                               f"127.0.0.1:{gateway}", "--peer-listen", f"127.0.0.1:{peer}", "--zookeeper", "off"],
+                               f"127.0.0.1:{gateway}", "--peer-listen", f"127.0.0.1:{peer}", "--zookeeper", "off",
+                               "--eureka", "off", "--dns", "off", "--nats", "off"],
                               stderr=subprocess.DEVNULL)  # not bound to this process: the next one could not be
     pid = server.pid
     try:
@@ -250,8 +256,7 @@ def the_command_replaces_a_server_by_the_program_it_is():
         check(server.wait(20) == 0, "the first one has ended")
     finally:
         os.kill(pid, 15)
-        wait_until("the last one has ended", lambda: not pathlib.Path(f"/proc/{pid}").exists() or
-                   "(zombie)" in pathlib.Path(f"/proc/{pid}/status").read_text())
+        wait_until("the last one has ended", lambda: has_ended(pid))
     done = subprocess.run([PROGRAM, "upgrade", "--data", directory], capture_output=True, text=True, timeout=60)
     check(done.returncode == 3 and "no server" in done.stderr, f"{done}")
 
