@@ -83,6 +83,13 @@ def metric(node, name, part="eureka"):
     return int(next(line.split()[-1] for line in lines if line.startswith(f"flotilla_{part}_{name} ")))
 
 
+def was_a_node_late():
+    """The counter is shown a moment later."""
+    with contextlib.suppress(rig.Failure):
+        return wait_until("it is counted", lambda: any(metric(node, "late_members_total", "soft") for node in SHARED), 2)
+    return False
+
+
 def across_nodes(case):
     """For a case that reads at one node what it has just written at another. That is not promised of a node that has taken more than half a
     second to show a write: when one has, a failure says nothing, and the case begins again on new nodes."""
@@ -91,7 +98,7 @@ def across_nodes(case):
         try:
             case()
         except Exception as failure:
-            if not isinstance(failure, rig.Disturbed) and not any(metric(node, "late_members_total", "soft") for node in SHARED):
+            if not isinstance(failure, rig.Disturbed) and not was_a_node_late():
                 raise
             SHARED.clear()
             STACK.close()
