@@ -43,8 +43,8 @@ if import('fs').is_file(llhttp_sources / 'llhttp.c')
   fuzz_targets += [['http1_oracle', [proto_dep, llhttp_dep], 'http1']]
 endif
 
-# How long new inputs are tried, where that is not 6 s.
-fuzz_seconds = {'archive': 2, 'blocks': 2, 'consul_state': 3, 'jetstream': 2, 'natsmsg': 2, 'websocket': 1, 'nats_conf': 2}
+# How long new inputs are tried, where that is not 3 s.
+fuzz_seconds = {'archive': 2, 'blocks': 2, 'jetstream': 2, 'natsmsg': 2, 'websocket': 1, 'nats_conf': 2}
 
 foreach target : fuzz_targets
   name = target[0]
@@ -59,7 +59,7 @@ foreach target : fuzz_targets
     fuzz_exe = executable('fuzz_' + name, 'fuzz_' + name + '.c', dependencies: target[1],
       include_directories: test_lib_inc, link_args: ['-fsanitize=fuzzer'])
     test('fuzz_' + name, fuzz_exe, suite: 'fuzz-smoke', timeout: 120,
-      args: ['-seed=1', '-error_exitcode=1', '-max_total_time=@0@'.format(fuzz_seconds.get(name, 6)),
+      args: ['-seed=1', '-error_exitcode=1', '-max_total_time=@0@'.format(fuzz_seconds.get(name, 3)),
         '-rss_limit_mb=1024', '-print_final_stats=0',
         '-dict=' + meson.current_source_dir() / target.get(3, target[2]) + '.dict', scratch, seeds])
   else

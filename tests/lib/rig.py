@@ -23,6 +23,7 @@ from child import LIBC, bounded, die_with_parent  # noqa: F401  partly for tests
 ATTEMPTS = 3
 PORT_FIRST, PORT_LAST, PORTS_EACH = 10000, 32000, 550  # below the ports that systems give to clients
 START_LIMIT_S = 60
+STATUS_S = 4.0  # longer than a busy machine holds a node up
 ANSWER_S = 15.0  # servers give up after 10
 
 
@@ -207,10 +208,19 @@ class Node:
         except subprocess.TimeoutExpired:
             raise Failure(f"node {self.number} did not end within {limit_s} s\n{self.log()[-2000:]}") from None
 
+    def is_frozen(self):
+        """By SIGSTOP."""
+        try:
+            return self.runs() and pathlib.Path(f"/proc/{self.process.pid}/stat").read_text().rpartition(") ")[2].startswith("T")
+        except OSError:  # it has just ended
+            return False
+
     def status(self):
         """Its view of the cluster, or None while it does not answer."""
+        if self.is_frozen():
+            return None
         try:
-            answer = ask(self.http, "GET", "/v1/flotilla/status", timeout_s=1.0, host=self.host)
+            answer = ask(self.http, "GET", "/v1/flotilla/status", timeout_s=STATUS_S, host=self.host)
             return answer.json() if answer.status == 200 else None
         except (OSError, http.client.HTTPException, ValueError):
             return None

@@ -164,7 +164,7 @@ def backups_have_the_messages_and_a_restore_shows_no_stale_one():
         rig.wait_until("the old streams' files have gone", lambda: not files_with(b"stale"))
         flip(rig.wait_until("the file of a message", lambda: files_with(b"old 9 "))[0], b"old 9 ")
         rig.wait_until("the scrubber has found it, and it is mended", lambda: "damage_mended" in third.log(), 60)
-        check(third.status()["scrub"]["damages"] == 1, f"{third.status()['scrub']}")
+        check((scrub := third.wait_status()["scrub"])["damages"] == 1, f"{scrub}")
         flip(rig.wait_until("the new file", lambda: files_with(b"old 8 "))[0], b"old 8 ")
         rig.wait_until("a backup is whole all the same", lambda: subprocess.run(
             [PROGRAM, "snapshot", "save", cluster.root / "later.snap", "--addr", f"127.0.0.1:{third.http}"], capture_output=True).returncode == 0)
