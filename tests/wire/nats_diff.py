@@ -289,6 +289,9 @@ class Facts:
             self.now.add("still_there")
         if verb == "request" and subject.startswith("@"):
             self.now |= {"expects_none"} if rest[1].get("Nats-Expected-Last-Subject-Sequence") == 0 else set()
+            theirs = self.real.state(0, subjects_filter=subject.replace("@", self.real.name))
+            if [*theirs.get("subjects", {}).values()] == [self.config.get("max_msgs_per_subject")] and theirs["messages"] == self.ours.state(0).get("messages"):
+                self.now.add("replaces")
             block = "NATS/1.0\r\n" + "".join(f"{key}: {value}\r\n" for key, value in rest[1].items()) + "\r\n"
             size = (34 if rest[1] else 30) + len((subject + rest[0] + (block if rest[1] else "")).replace("@", self.ours.name))
             if 0 < self.config.get("max_bytes", 0) < size + (self.ours.state(0).get("bytes", 0) if self.config["discard"] == "new" else 0):
