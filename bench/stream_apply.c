@@ -128,7 +128,7 @@ static void purge(struct bench *b, const char *what, struct stream_purge which)
 {
     CHECK(stream_write_purge(&b->batch, b->stream, &which) == ERR_OK);
     struct stream_result result = apply_batch(b);
-    while (result.flag) {
+    while (result.again) {
         CHECK(stream_write(&b->batch, STREAM_OP_PURGE, b->stream, result.more) == ERR_OK);
         result = apply_batch(b);
     }

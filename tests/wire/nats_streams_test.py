@@ -307,13 +307,37 @@ def streams_wait_for_the_level():
         check("config" in api(node, "STREAM.CREATE.s", {"name": "s"}), "no stream at level 2")
 
 
+def searches_over_many_subjects_go_on_to_their_end():
+    home, _ = create("wide", subjects=["wide.>"])
+
+    def store_all():
+        with Link(home.nats) as link:
+            for i in range(9000):
+                link.ask(f"wide.{i:04}.{'y' if i in (0, 8999) else 'x'}")
+            return all("seq" in json.loads(link.next_answer().data or "{}") for _ in range(9000))
+
+    def got(**wish):
+        return api(home, "STREAM.MSG.GET.wide", wish)["message"]
+
+    wait_until("all are stored", store_all)
+    last = got(last_by_subj="wide.*.y")
+    check(last["subject"] == "wide.8999.y", last)
+    check(got(next_by_subj="wide.*.y", seq=last["seq"] - 8998) == last, "the next is another one")
+    config = {"durable_name": "c", "deliver_policy": "last", "filter_subject": "wide.*.y"}
+    made = api(home, "CONSUMER.DURABLE.CREATE.wide.c", {"stream_name": "wide", "config": config})
+    check(made["delivered"]["stream_seq"] == last["seq"] - 1, made)
+    api(home, "STREAM.PURGE.wide", {"filter": "wide.*.x"})
+    check(api(home, "STREAM.INFO.wide")["state"]["num_subjects"] == 2, "the purge has stopped")
+    api(home, "STREAM.DELETE.wide")
+
+
 def all_nodes_stop_cleanly():
     check([node.stop() for node in CLUSTER.nodes] == [0] * 3, "a node has failed")
 
 
 CASES = [three_are_kept_unless_the_operator_allows_fewer, old_messages_go_by_themselves, stored_messages_are_republished_and_mapped,
          a_circle_of_streams_republishes_a_message_once_each, a_stream_that_is_made_anew_joins_its_dead_letters,
-         any_node_tells_of_all_streams, new_subjects_are_taken_at_every_node,
+         any_node_tells_of_all_streams, new_subjects_are_taken_at_every_node, searches_over_many_subjects_go_on_to_their_end,
          what_is_acknowledged_outlives_the_leader_in_its_order,
          publishers_wait_for_slow_disks_and_full_ones_refuse, requests_that_wait_for_slow_disks_count_whole,
          all_nodes_stop_cleanly, a_new_stream_is_known_at_all_edges_of_a_node_that_has_more, streams_wait_for_the_level]

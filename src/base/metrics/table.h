@@ -369,8 +369,7 @@
     G("streams")                                                                                   \
     X(METRIC_QUEUE_PUBLISHED, COUNTER, "flotilla_queue_published_total",                           \
       "edge",                                                                                      \
-      "Messages of this edge's clients that streams have stored. A million times the rate of "     \
-      "flotilla_wal_syncs_total by this one's is the syncs per million messages.")                 \
+      "Messages of this edge's clients that streams have stored.")                                 \
     X(METRIC_QUEUE_PUBLISHED_BYTES, COUNTER, "flotilla_queue_published_bytes_total",               \
       "edge",                                                                                      \
       "Their subjects, headers and data.")                                                         \
@@ -405,6 +404,10 @@
     X(METRIC_QUEUE_API_ERRORS, COUNTER, "flotilla_queue_api_errors_total",                         \
       "edge",                                                                                      \
       "Requests that were answered with an error.")                                                \
+    X(METRIC_QUEUE_MEMORY, GAUGE, "flotilla_queue_memory_bytes",                                   \
+      "edge",                                                                                      \
+      "What counts against the limits of memory: all streams with their subjects, the consumers "  \
+      "of this edge's homes with their filters, and its clients' waiting pulls.")                  \
     X(METRIC_QUEUE_MESSAGES, GAUGE, "flotilla_queue_stream_messages",                              \
       "stream",                                                                                    \
       "Messages that a stream has. Told by the node that leads it, as are those below, for "       \

@@ -58,6 +58,7 @@ void broker_open(struct node_edge *edge)
     struct rnd *rnd = loop_rnd(broker->loop);
     broker->seed = (struct hash_seed){rnd_u64(rnd), rnd_u64(rnd)};
     broker->tree = subject_tree_new(broker->seed);
+    subject_tree_remember(broker->tree);
     broker->watches = subject_tree_new(broker->seed);
     list_init(&broker->own);
     list_init(&broker->due);

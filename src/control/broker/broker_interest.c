@@ -127,13 +127,8 @@ static void settle_interest(struct broker *broker, struct broker_interest *inter
  * small. */
 static size_t cost_of_interest(const struct broker_interest *interest)
 {
-    size_t cost = 128 + 4 * ((size_t)interest->filter_len + interest->queue_len);
-    struct bytes rest = broker_filter_of(interest);
-    struct bytes token;
-    while (subject_next_token(&rest, &token)) {
-        cost += 112;
-    }
-    return cost;
+    return 128 + 3 * (size_t)interest->filter_len + 4 * (size_t)interest->queue_len +
+           subject_tree_weight(broker_filter_of(interest));
 }
 
 /* ---- subscriptions --------------------------------------------------------------------------- */

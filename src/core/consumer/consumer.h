@@ -95,6 +95,9 @@ struct consumer_config {
     uint64_t backoff_ns[CONSUMER_BACKOFF_MAX];
 };
 
+/* As those of stream.h; at the home of its group. */
+uint64_t consumer_weight(const struct consumer_config *config);
+
 /* ---- operations ------------------------------------------------------------------------------ */
 
 enum consumer_op_kind {
@@ -153,6 +156,7 @@ struct consumer_op {
     struct consumer_gap gap; /* of DELIVER */
     enum consumer_put put;
     const struct consumer_config *config;
+    struct bytes search; /* of PUT, and this module's own: how far the search for its start is */
     struct consumer_letter letter;
 };
 
@@ -168,11 +172,13 @@ enum consumer_verdict {
     CONSUMER_NOT_FOUND,
     CONSUMER_EXISTS,
     CONSUMER_TOO_MANY,
-    CONSUMER_FIXED,            /* an update of what cannot change; `value`: enum consumer_fixed */
+    CONSUMER_TOO_HEAVY, /* with it those of the group would weigh more than STREAM_WEIGHT_MAX */
+    CONSUMER_FIXED,     /* an update of what cannot change; `value`: enum consumer_fixed */
     CONSUMER_QUEUE_NEEDS_ACKS, /* the four rules of work queues */
     CONSUMER_QUEUE_NEEDS_ALL,
     CONSUMER_QUEUE_UNFILTERED,
     CONSUMER_QUEUE_OVERLAP,
+    CONSUMER_QUEUE_CROWDED, /* more than STREAM_COMPARED_MAX filters might overlap */
     CONSUMER_LETTER_REFUSED /* its stream is full or gone: it stays dying, and is due again later */
 };
 
@@ -240,6 +246,7 @@ struct consumer {
     uint64_t lasts_upto; /* last_per_subject: up to here only the last of each subject counts */
     uint64_t taken;      /* messages that it has delivered or held back, each counted once */
     uint64_t erased;     /* the stream's count when the pending messages were last looked at */
+    uint64_t pages_from; /* this module's own */
     /* Its deliveries are no operations (consumer_cursor_next): ephemeral, without acks, on a
      * stream that keeps messages by limits. */
     bool is_cursor;

@@ -7,7 +7,8 @@
 #define DELAY_MAX_MS (UINT64_MAX / CLK_MS(1))
 
 enum {
-    BURY_AGAIN_MS = 5000
+    BURY_AGAIN_MS = 5000,
+    ACKED_PAGES = 64 /* that an entry goes through for acknowledgements of all */
 };
 
 static enum err end_entry(struct consumer_slot *slot, struct consumer_entry *entry)
@@ -30,24 +31,46 @@ static void note_answered(struct consumer_work *work, const struct consumer_conf
     }
 }
 
+/* Without a look at them: ticks delete the pages, and ask who needs their messages. */
+static enum err ack_pages_below(struct consumer_work *work, struct consumer_slot *slot,
+                                uint64_t first, uint64_t below)
+{
+    work->outcome->verdict = CONSUMER_DONE;
+    slot->page.top = 0;
+    slot->page.count = 0;
+    slot->is_dirty = true;
+    enum err err = consumer_pages_drop(slot->open, &slot->consumer, below);
+    return err == ERR_OK ? stream_review(slot->open, first, below) : err;
+}
+
+static enum err ack_in_page(struct consumer_work *work, struct consumer_slot *slot,
+                            const struct consumer_head *head, uint64_t seq)
+{
+    struct consumer_page *page = &slot->page;
+    enum err err = consumer_page_read(head, page);
+    for (uint32_t i = 0; err == ERR_OK && i < page->count && page->entries[i].seq <= seq; i++) {
+        note_answered(work, &slot->consumer.config, &page->entries[i]);
+        err = end_entry(slot, &page->entries[i]);
+    }
+    return err;
+}
+
 /* Page by page from the oldest. A release asks this consumer about that message alone: the page
  * stays. */
 static enum err ack_up_to(struct consumer_work *work, struct consumer_slot *slot, uint64_t seq)
 {
     struct apply *a = work->a;
-    struct consumer_page *page = &slot->page;
+    seq = seq < slot->consumer.delivered.seq ? seq : slot->consumer.delivered.seq;
     for (;;) {
         struct consumer_head head;
-        enum err err = consumer_page_store(a, &slot->consumer, page);
+        enum err err = consumer_page_store(a, &slot->consumer, &slot->page);
         err = err == ERR_OK ? consumer_head_seek(a->txn, &slot->consumer, 0, &head) : err;
         if (err != ERR_OK || head.first_seq > seq) {
             return err == ERR_NOT_FOUND ? ERR_OK : err;
         }
-        err = consumer_page_read(&head, page);
-        for (uint32_t i = 0; err == ERR_OK && i < page->count && page->entries[i].seq <= seq; i++) {
-            note_answered(work, &slot->consumer.config, &page->entries[i]);
-            err = end_entry(slot, &page->entries[i]);
-        }
+        err = head.top < seq && work->pages_acked++ >= ACKED_PAGES
+                  ? ack_pages_below(work, slot, head.first_seq, seq)
+                  : ack_in_page(work, slot, &head, seq);
         if (err != ERR_OK) {
             return err;
         }
@@ -135,11 +158,14 @@ enum err consumer_answer(struct consumer_work *work, struct consumer_slot *slot,
     }
     note_answered(work, &consumer->config, entry);
     bool keeps_dead = consumer->config.dead != CONSUMER_DEAD_NONE;
-    if (op->kind == CONSUMER_OP_ACK || (op->kind == CONSUMER_OP_TERM && !keeps_dead)) {
-        return end_entry(slot, entry);
-    }
-    if (op->kind == CONSUMER_OP_BURY) {
-        return bury_message(work, slot, op);
+    bool is_burial = op->kind == CONSUMER_OP_BURY;
+    if (is_burial || op->kind == CONSUMER_OP_ACK || (op->kind == CONSUMER_OP_TERM && !keeps_dead)) {
+        err = stream_prepare_release(slot->open, op->seq);
+        work->outcome->again = err == ERR_INCOMPLETE;
+        if (err != ERR_OK) {
+            return work->outcome->again ? ERR_OK : err;
+        }
+        return is_burial ? bury_message(work, slot, op) : end_entry(slot, entry);
     }
     if (!reschedule_entry(consumer, entry, op, work->a->time_ms)) {
         work->outcome->verdict = CONSUMER_NOT_PENDING;

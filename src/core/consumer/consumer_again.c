@@ -69,9 +69,10 @@ static enum err take_state_back(struct apply *a, struct bytes name, struct consu
     return err == ERR_OK ? be_new(a->txn, key_by_id(&key, consumer)) : err;
 }
 
-static enum err consumer_made_again(struct apply *a, struct stream_open *open, struct bytes key,
-                                    struct bytes config_row)
+static enum err consumer_made_again(struct consumer_work *work, struct stream_open *open,
+                                    struct bytes key, struct bytes config_row)
 {
+    struct apply *a = work->a;
     struct consumer consumer = {.stream = stream_state(open)->id};
     struct bytes name = bytes_from(key, CONSUMER_KEY_HEAD);
     enum err err = take_state_back(a, name, &consumer);
@@ -81,12 +82,13 @@ static enum err consumer_made_again(struct apply *a, struct stream_open *open, s
     if (config_row.len > CONSUMER_CONFIG_MAX ||
         !consumer_config_read(config_row, &consumer.config) ||
         !consumer_config_is_valid(&consumer.config) || !bytes_eq(consumer.config.name, name) ||
-        consumer.delivered.seq >= POSITION_MAX) {
+        consumer.delivered.seq >= POSITION_MAX || consumer.pages_from > consumer.delivered.seq) {
         return ERR_CORRUPT;
     }
     err = table_put(a->txn, TABLE_CONSUMERS, key, config_row);
+    err = err == ERR_OK ? stream_weigh_consumer(open, 0, consumer_weight(&consumer.config)) : err;
     if (err == ERR_OK && stream_rules(open)->retention != STREAM_LIMITS) {
-        err = consumer_index_add(a, &consumer);
+        err = consumer_index_add(work, &consumer);
     }
     err = err == ERR_OK ? raise_totals(a, consumer.stream, 1, consumer.id) : err;
     return err == ERR_OK ? note_highest(a, &consumer, name, 0) : err;
@@ -99,8 +101,8 @@ static enum err append_again(struct apply *a, const struct consumer *consumer,
     enum err err = ERR_OK;
     for (uint32_t i = 0; i < old->count && err == ERR_OK; i++) {
         const struct consumer_entry *entry = &old->entries[i];
-        bool fits = entry->seq > *highest && entry->seq <= consumer->delivered.seq &&
-                    entry->state != CONSUMER_ENDED;
+        bool fits = entry->seq > *highest && entry->seq >= consumer->pages_from &&
+                    entry->seq <= consumer->delivered.seq && entry->state != CONSUMER_ENDED;
         *highest = entry->seq;
         err = fits ? consumer_page_append(a, consumer, &page, entry) : ERR_CORRUPT;
     }
@@ -129,7 +131,9 @@ static enum err page_again(struct apply *a, uint64_t stream, struct bytes key, s
         bytes_from(consumer_key_of(&room, stream, ASIDE_STATE, bytes_from(noted, ID_BYTES)),
                    CONSUMER_KEY_HEAD);
     err = consumer_state_get(a->txn, stream, name, &consumer);
-    err = err == ERR_OK ? append_again(a, &consumer, &old, &highest) : err;
+    if (err == ERR_OK && head.top >= consumer.pages_from) {
+        err = append_again(a, &consumer, &old, &highest);
+    }
     return err == ERR_OK ? note_highest(a, &consumer, name, highest) : err;
 }
 
@@ -152,14 +156,15 @@ static enum err totals_again(struct apply *a, uint64_t stream, struct bytes valu
                                                 : ERR_CORRUPT;
 }
 
-static enum err consumer_row_again(struct apply *a, struct stream_open *open, struct bytes key,
-                                   struct bytes value)
+static enum err consumer_row_again(struct consumer_work *work, struct stream_open *open,
+                                   struct bytes key, struct bytes value)
 {
+    struct apply *a = work->a;
     switch (key.data[CONSUMER_KEY_HEAD - 1]) {
     case CONSUMER_ROW_STATE:
         return put_state_aside(a, open, bytes_from(key, CONSUMER_KEY_HEAD), value);
     case CONSUMER_ROW_CONFIG:
-        return consumer_made_again(a, open, key, value);
+        return consumer_made_again(work, open, key, value);
     case CONSUMER_ROW_TOTALS:
         return totals_again(a, stream_state(open)->id, value);
     case CONSUMER_ROW_PAGE:
@@ -175,9 +180,8 @@ static enum err consumer_row_again(struct apply *a, struct stream_open *open, st
 
 enum err consumer_again(void *self, struct stream_open *open, struct bytes key, struct bytes value)
 {
-    const struct consumer_work *work = self;
     enum err err = key.len <= CONSUMER_KEY_HEAD + CONSUMER_NAME_MAX
-                       ? consumer_row_again(work->a, open, key, value)
+                       ? consumer_row_again(self, open, key, value)
                        : ERR_CORRUPT;
     /* All that is read here has come from the backup. */
     return err == ERR_CORRUPT || err == ERR_NOT_FOUND || err == ERR_EXISTS ? ERR_BAD_INPUT : err;

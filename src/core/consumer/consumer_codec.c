@@ -97,6 +97,7 @@ static void write_op_fields(struct writer *w, const struct consumer_op *op)
 {
     if (op->kind == CONSUMER_OP_PUT) {
         write_u8(w, (uint8_t)op->put);
+        write_blob(w, op->search);
         write_consumer_config(w, op->config);
         return;
     }
@@ -119,6 +120,15 @@ static void write_op_fields(struct writer *w, const struct consumer_op *op)
     }
 }
 
+enum err consumer_op_write(const struct consumer_op *op, struct buf *to)
+{
+    struct writer w = writer_of(to);
+    write_blob(&w, op->name);
+    write_varint(&w, op->id);
+    write_op_fields(&w, op);
+    return w.err;
+}
+
 enum err consumer_write(struct stream_batch *batch, uint64_t stream, const struct consumer_op *op)
 {
     if (op->name.len > CONSUMER_NAME_MAX || op->count > CONSUMER_BATCH_MAX) {
@@ -131,13 +141,10 @@ enum err consumer_write(struct stream_batch *batch, uint64_t stream, const struc
     if (is_large) {
         buf_init(&body, op->kind == CONSUMER_OP_PUT ? CONSUMER_CONFIG_MAX : STREAM_BATCH_BYTES);
     }
-    struct writer w = writer_of(&body);
-    write_blob(&w, op->name);
-    write_varint(&w, op->id);
-    write_op_fields(&w, op);
     uint8_t number = (uint8_t)(STREAM_OP_CONSUMER + op->kind);
-    enum err err =
-        w.err == ERR_OK ? stream_write(batch, number, stream, buf_bytes(&body)) : ERR_TOO_LARGE;
+    enum err err = consumer_op_write(op, &body) == ERR_OK
+                       ? stream_write(batch, number, stream, buf_bytes(&body))
+                       : ERR_TOO_LARGE;
     if (is_large) {
         buf_done(&body);
     }
@@ -148,6 +155,7 @@ static bool read_op_fields(struct reader *r, struct consumer_op *op, struct byte
 {
     if (op->kind == CONSUMER_OP_PUT) {
         op->put = (enum consumer_put)read_u8(r);
+        op->search = read_blob(r, CONSUMER_CONFIG_MAX);
         *ret_config = read_raw(r, reader_left(r));
         return op->put <= CONSUMER_PUT_UPDATE && ret_config->len <= CONSUMER_CONFIG_MAX;
     }

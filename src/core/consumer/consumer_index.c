@@ -51,12 +51,14 @@ static struct bytes filters_or_all(const struct consumer_config *config)
     return config->filters.len > 0 ? config->filters : BYTES_LITERAL(">");
 }
 
-enum err consumer_index_add(struct apply *a, const struct consumer *consumer)
+enum err consumer_index_add(struct consumer_work *work, const struct consumer *consumer)
 {
+    struct apply *a = work->a;
     struct bytes rest = filters_or_all(&consumer->config);
     struct bytes filter;
     enum err err = ERR_OK;
     for (uint16_t place = 0; err == ERR_OK && stream_list_next(&rest, &filter); place++) {
+        work->arranged += CONSUMER_WRITE_ROWS;
         buf_clear(a->record);
         struct writer w = writer_of(a->record);
         write_u8(&w, CONSUMER_ROW_VERSION);
@@ -70,14 +72,16 @@ enum err consumer_index_add(struct apply *a, const struct consumer *consumer)
     return err;
 }
 
-enum err consumer_index_remove(struct apply *a, const struct consumer *consumer)
+enum err consumer_index_remove(struct consumer_work *work, const struct consumer *consumer)
 {
     struct bytes rest = filters_or_all(&consumer->config);
     struct bytes filter;
     enum err err = ERR_OK;
     for (uint16_t place = 0; err == ERR_OK && stream_list_next(&rest, &filter); place++) {
         struct consumer_key key;
-        err = table_delete(a->txn, TABLE_CONSUMERS, filter_row_key(&key, consumer, filter, place));
+        work->arranged += CONSUMER_WRITE_ROWS;
+        err = table_delete(work->a->txn, TABLE_CONSUMERS,
+                           filter_row_key(&key, consumer, filter, place));
     }
     return err == ERR_NOT_FOUND ? ERR_CORRUPT : err;
 }
@@ -105,12 +109,16 @@ static enum err found_or_not(enum err err, bool *ret_found)
 struct claim {
     struct bytes name;
     struct bytes filter;
+    uint64_t rows; /* that were compared */
 };
 
 static enum err visit_for_overlap(void *context, struct bytes key, struct bytes value)
 {
     (void)key;
-    const struct claim *claim = context;
+    struct claim *claim = context;
+    if (++claim->rows > STREAM_COMPARED_MAX) {
+        return ERR_INCOMPLETE;
+    }
     struct bytes other;
     struct bytes name;
     enum err err = read_filter_row(value, &other, &name);
@@ -136,15 +144,16 @@ static enum err search_claims(struct table_txn *txn, uint64_t stream, struct cla
     return err;
 }
 
-enum err consumer_index_overlaps(struct table_txn *txn, uint64_t stream,
+enum err consumer_index_overlaps(struct consumer_work *work, uint64_t stream,
                                  const struct consumer_config *config, bool *ret_overlaps)
 {
     struct claim claim = {.name = config->name};
     struct bytes rest = filters_or_all(config);
     enum err err = ERR_OK;
     while (err == ERR_OK && stream_list_next(&rest, &claim.filter)) {
-        err = search_claims(txn, stream, &claim);
+        err = search_claims(work->a->txn, stream, &claim);
     }
+    work->arranged += claim.rows;
     return found_or_not(err, ret_overlaps);
 }
 

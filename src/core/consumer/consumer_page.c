@@ -45,7 +45,8 @@ enum err consumer_head_seek(struct table_txn *txn, const struct consumer *consum
                             struct consumer_head *ret_head)
 {
     struct consumer_key key;
-    struct bytes from = page_key(&key, consumer, seq);
+    struct bytes from =
+        page_key(&key, consumer, seq > consumer->pages_from ? seq : consumer->pages_from);
     struct table_scan scan;
     enum err err =
         table_scan_from(&scan, txn, TABLE_CONSUMERS, bytes_of(from.data, PAGE_PREFIX), from);
@@ -253,14 +254,25 @@ enum err consumer_page_append(struct apply *a, const struct consumer *consumer,
     return err;
 }
 
-enum err consumer_pages_delete(struct apply *a, const struct consumer *consumer)
+enum err consumer_pages_drop(struct stream_open *open, struct consumer *consumer, uint64_t below)
 {
+    struct consumer_key key;
+    struct bytes prefix = bytes_of(page_key(&key, consumer, 0).data, PAGE_PREFIX);
+    consumer->pages_from = below;
+    return stream_consumer_garbage_below(open, prefix, below);
+}
+
+/* Garbage too: a backup has no pages without their consumer. */
+enum err consumer_pages_delete(struct apply *a, const struct consumer *consumer, uint64_t *rows)
+{
+    const struct consumer whole = {.stream = consumer->stream, .id = consumer->id};
     struct consumer_head head;
-    enum err err = consumer_head_seek(a->txn, consumer, 0, &head);
+    enum err err = consumer_head_seek(a->txn, &whole, 0, &head);
     while (err == ERR_OK) {
         struct consumer_key key;
-        err = table_delete(a->txn, TABLE_CONSUMERS, page_key(&key, consumer, head.top));
-        err = err == ERR_OK ? consumer_head_next(a->txn, consumer, &head) : err;
+        *rows += CONSUMER_WRITE_ROWS;
+        err = table_delete(a->txn, TABLE_CONSUMERS, page_key(&key, &whole, head.top));
+        err = err == ERR_OK ? consumer_head_next(a->txn, &whole, &head) : err;
     }
     return err == ERR_NOT_FOUND ? ERR_OK : err;
 }

@@ -10,7 +10,8 @@
  *   'n'                           how many consumers there are | the last id
  *   'p' id be | top be            a page of pending messages up to sequence `top`, in their order:
  *                                 struct consumer_head, then each as its difference from the one
- *                                 before. The page that takes new ones has the highest `top`
+ *                                 before. The page that takes new ones has the highest `top`. Those
+ *                                 below `pages_from` were acknowledged all at once, and are garbage
  *
  * An operation is number STREAM_OP_CONSUMER + kind: name blob | id | the fields of its kind.
  * Its result: verdict u8 | value | sampled_ms | {seq | consumer_seq | deliveries} ... */
@@ -32,12 +33,17 @@ enum {
     CONSUMER_SLOTS = 8,          /* consumers that an entry has in memory at once */
     CONSUMER_SEARCH_ROWS = 2048, /* that one search for deliveries looks at */
     CONSUMER_ROW_EFFORT = 8,
+    /* Once making, changing and deleting consumers has read so many rows, the entry leaves further
+     * ones to the next. A row that is written counts for several. */
+    CONSUMER_ARRANGING_ROWS = 4 * STREAM_STEP_ROWS,
+    CONSUMER_WRITE_ROWS = 8,
     CONSUMER_DELIVERY_BYTES = 30 /* in a result, at most */
 };
 
 /* ---- consumer_codec.c ---- */
 
 struct consumer_outcome {
+    bool again; /* and nothing else holds; the work's `result` has the body to go on with */
     enum consumer_verdict verdict;
     uint64_t value;
     uint64_t sampled_ms;
@@ -49,6 +55,7 @@ struct consumer_outcome {
 bool consumer_config_read(struct bytes bytes, struct consumer_config *config);
 bool consumer_op_read(uint8_t number, struct bytes body, struct consumer_op *op,
                       struct bytes *ret_config);
+ERR_CHECKED enum err consumer_op_write(const struct consumer_op *op, struct buf *to);
 /* What the state machine relies on; the rest is the door's to judge. */
 bool consumer_config_is_valid(const struct consumer_config *config);
 ERR_CHECKED enum err consumer_result_write(const struct consumer_outcome *outcome, struct buf *to);
@@ -151,7 +158,12 @@ ERR_CHECKED enum err consumer_page_find(struct table_txn *txn, struct apply *a,
 ERR_CHECKED enum err consumer_page_append(struct apply *a, const struct consumer *consumer,
                                           struct consumer_page *page,
                                           const struct consumer_entry *entry);
-ERR_CHECKED enum err consumer_pages_delete(struct apply *a, const struct consumer *consumer);
+/* Those whose `top` is lower are as good as gone. */
+ERR_CHECKED enum err consumer_pages_drop(struct stream_open *open, struct consumer *consumer,
+                                         uint64_t below);
+/* Adds to *rows what it has cost. */
+ERR_CHECKED enum err consumer_pages_delete(struct apply *a, const struct consumer *consumer,
+                                           uint64_t *rows);
 
 /* ---- consumer_look.c ---- */
 
@@ -232,6 +244,8 @@ struct consumer_work {
     struct consumer_outcome *outcome; /* of the operation under way */
     struct buf result;
     uint64_t dealt;              /* the effort of deliveries so far, counted as that of a survey */
+    uint64_t arranged;           /* see CONSUMER_ARRANGING_ROWS */
+    uint32_t pages_acked;        /* by acknowledgements of all */
     struct consumer_key wanting; /* the filter that `needs` last found behind others */
 };
 
@@ -246,10 +260,13 @@ ERR_CHECKED enum err consumer_slot_close(struct consumer_work *work, struct cons
 
 /* ---- consumer_index.c ---- */
 
-ERR_CHECKED enum err consumer_index_add(struct apply *a, const struct consumer *consumer);
-ERR_CHECKED enum err consumer_index_remove(struct apply *a, const struct consumer *consumer);
-/* Whether a consumer of another name can get a subject that this configuration gets. */
-ERR_CHECKED enum err consumer_index_overlaps(struct table_txn *txn, uint64_t stream,
+ERR_CHECKED enum err consumer_index_add(struct consumer_work *work,
+                                        const struct consumer *consumer);
+ERR_CHECKED enum err consumer_index_remove(struct consumer_work *work,
+                                           const struct consumer *consumer);
+/* Whether a consumer of another name can get a subject that this configuration gets.
+ * ERR_INCOMPLETE: there are too many to compare with. */
+ERR_CHECKED enum err consumer_index_overlaps(struct consumer_work *work, uint64_t stream,
                                              const struct consumer_config *config,
                                              bool *ret_overlaps);
 /* The hook `needs` of core/stream; self is the work. */

@@ -4,6 +4,25 @@
  * configuration may say by itself, at the door. Source: the answers of nats-server 2.9.10. */
 #include "consumer/consumer_priv.h"
 
+enum {
+    OWN_WEIGHT = 768,
+    SEEK_ROWS = 32 /* for a search by halves, and for what a cursor reads before it begins */
+};
+
+uint64_t consumer_weight(const struct consumer_config *config)
+{
+    return OWN_WEIGHT + config->name.len + config->deliver_group.len +
+           stream_list_weight(config->filters) + stream_list_weight(config->deliver_subject);
+}
+
+static enum err judge_weight(struct consumer_work *work, struct stream_open *open, uint64_t before,
+                             const struct consumer_config *config)
+{
+    enum err err = stream_weigh_consumer(open, before, consumer_weight(config));
+    work->outcome->verdict = err == ERR_FULL ? CONSUMER_TOO_HEAVY : CONSUMER_DONE;
+    return err == ERR_FULL ? ERR_OK : err;
+}
+
 static bool depends_on_consumers(const struct stream_open *open)
 {
     return stream_rules(open)->retention != STREAM_LIMITS;
@@ -27,7 +46,7 @@ static enum err judge_for_queue(struct consumer_work *work, struct stream_open *
         return ERR_OK;
     }
     bool overlaps = false;
-    enum err err = consumer_index_overlaps(work->a->txn, stream_state(open)->id, config, &overlaps);
+    enum err err = consumer_index_overlaps(work, stream_state(open)->id, config, &overlaps);
     if (config->acks != CONSUMER_ACKS_EXPLICIT) {
         *verdict = CONSUMER_QUEUE_NEEDS_ACKS;
     } else if (others > 0 && config->filters.len == 0) {
@@ -36,36 +55,84 @@ static enum err judge_for_queue(struct consumer_work *work, struct stream_open *
         *verdict = CONSUMER_QUEUE_OVERLAP;
     } else if (config->start != CONSUMER_START_ALL) {
         *verdict = CONSUMER_QUEUE_NEEDS_ALL;
+    } else if (err == ERR_INCOMPLETE) {
+        *verdict = CONSUMER_QUEUE_CROWDED;
+    }
+    return err == ERR_INCOMPLETE ? ERR_OK : err;
+}
+
+/* Between its steps: filters that are done | none | found | the subject at which it goes on */
+struct start_search {
+    uint64_t filters;
+    uint64_t none; /* the start if nothing is found: what comes meanwhile is not passed */
+    struct stream_last_search last;
+};
+
+static void start_search_read(struct bytes from, const struct stream *stream,
+                              struct start_search *search)
+{
+    struct reader r = reader_of(from);
+    search->filters = read_varint(&r);
+    search->none = read_varint(&r);
+    search->last.found = read_varint(&r);
+    struct bytes subject = read_blob(&r, STREAM_SUBJECT_MAX);
+    if (!reader_ok(&r)) {
+        *search = (struct start_search){.none = stream->last + 1};
+        return;
+    }
+    search->last.len = (uint32_t)subject.len;
+    memcpy(search->last.subject, subject.data, subject.len);
+}
+
+/* Without room in the reply the operation comes again as it was. */
+static enum err put_again(struct consumer_work *work, struct stream_open *open,
+                          struct consumer_op op, const struct start_search *search)
+{
+    buf_clear(work->a->record);
+    struct writer w = writer_of(work->a->record);
+    write_varint(&w, search->filters);
+    write_varint(&w, search->none);
+    write_varint(&w, search->last.found);
+    write_blob(&w, bytes_of(search->last.subject, search->last.len));
+    op.search = buf_bytes(w.to);
+    work->outcome->again = true;
+    enum err err = w.err == ERR_OK ? consumer_op_write(&op, &work->result) : w.err;
+    if (work->result.len > stream_reply_room(open)) {
+        buf_clear(&work->result);
     }
     return err;
 }
 
-static enum err last_of_filters(struct table_txn *txn, const struct stream *stream,
-                                struct bytes filters, uint64_t *ret_seq)
+static enum err last_of_filters(struct consumer_work *work, struct stream_open *open,
+                                const struct consumer_op *op, uint64_t *ret_seq)
 {
-    struct bytes rest = filters.len > 0 ? filters : BYTES_LITERAL(">");
+    const struct stream *stream = stream_state(open);
+    struct bytes rest = op->config->filters.len > 0 ? op->config->filters : BYTES_LITERAL(">");
     struct bytes filter;
-    uint64_t highest = 0;
-    while (stream_list_next(&rest, &filter)) {
-        uint64_t seq = 0;
-        enum err err = stream_last_of(txn, stream, filter, &seq);
-        if (err != ERR_OK && err != ERR_NOT_FOUND) {
-            return err;
+    struct start_search search;
+    enum err err = ERR_OK;
+    start_search_read(op->search, stream, &search);
+    search.last.rows = STREAM_STEP_ROWS;
+    for (uint64_t i = 0; err == ERR_OK && stream_list_next(&rest, &filter); i++) {
+        if (i == search.filters) {
+            err = stream_last_of(work->a->txn, stream, filter, &search.last);
+            search.filters += err == ERR_OK ? 1 : 0;
         }
-        highest = seq > highest ? seq : highest;
     }
-    *ret_seq = highest == 0 ? stream->last + 1 : highest;
-    return ERR_OK;
+    work->arranged += STREAM_STEP_ROWS - search.last.rows;
+    *ret_seq = search.last.found > 0 ? search.last.found : search.none;
+    return err == ERR_INCOMPLETE ? put_again(work, open, *op, &search) : err;
 }
 
 /* Or as near to it as one search comes. */
-static enum err first_of_lasts(struct table_txn *txn, const struct stream *stream,
+static enum err first_of_lasts(struct consumer_work *work, const struct stream *stream,
                                const struct consumer *consumer, uint64_t *ret_seq)
 {
     struct stream_cursor search;
     struct stream_item item;
-    consumer_search(&search, txn, stream, consumer, 0, 0);
+    consumer_search(&search, work->a->txn, stream, consumer, 0, 0);
     enum err err = stream_cursor_next(&search, &item);
+    work->arranged += SEEK_ROWS + 2 * (CONSUMER_SEARCH_ROWS - search.effort);
     if (err != ERR_OK && err != ERR_NOT_FOUND && err != ERR_INCOMPLETE) {
         return err;
     }
@@ -73,8 +140,8 @@ static enum err first_of_lasts(struct table_txn *txn, const struct stream *strea
     return ERR_OK;
 }
 
-static enum err choose_start(struct table_txn *txn, struct stream_open *open,
-                             struct consumer *consumer)
+static enum err choose_start(struct consumer_work *work, struct stream_open *open,
+                             const struct consumer_op *op, struct consumer *consumer)
 {
     const struct stream *stream = stream_state(open);
     const struct consumer_config *config = &consumer->config;
@@ -87,7 +154,7 @@ static enum err choose_start(struct table_txn *txn, struct stream_open *open,
     case CONSUMER_START_ALL:
         break;
     case CONSUMER_START_LAST:
-        err = last_of_filters(txn, stream, config->filters, &next);
+        err = last_of_filters(work, open, op, &next);
         break;
     case CONSUMER_START_NEW:
         next = stream->last + 1;
@@ -96,11 +163,12 @@ static enum err choose_start(struct table_txn *txn, struct stream_open *open,
         next = config->start_seq;
         break;
     case CONSUMER_START_TIME:
-        err = stream_first_at(txn, stream, config->start_time_ns, &next);
+        work->arranged += SEEK_ROWS;
+        err = stream_first_at(work->a->txn, stream, config->start_time_ns, &next);
         break;
     case CONSUMER_START_LAST_PER_SUBJECT:
         consumer->lasts_upto = stream->messages > stream->subjects ? stream->last : 0;
-        err = first_of_lasts(txn, stream, consumer, &next);
+        err = first_of_lasts(work, stream, consumer, &next);
         break;
     }
     next = next < stream->first ? stream->first : next;
@@ -108,21 +176,23 @@ static enum err choose_start(struct table_txn *txn, struct stream_open *open,
     return err;
 }
 
-static enum err store_definition(struct apply *a, struct stream_open *open,
+static enum err store_definition(struct consumer_work *work, struct stream_open *open,
                                  const struct consumer *consumer, struct bytes config_row)
 {
+    struct apply *a = work->a;
     struct consumer_key room;
     struct bytes key =
         consumer_key_of(&room, consumer->stream, CONSUMER_ROW_CONFIG, consumer->config.name);
     enum err err = table_put(a->txn, TABLE_CONSUMERS, key, config_row);
-    err = err == ERR_OK && depends_on_consumers(open) ? consumer_index_add(a, consumer) : err;
+    err = err == ERR_OK && depends_on_consumers(open) ? consumer_index_add(work, consumer) : err;
     return err == ERR_OK ? consumer_state_put(a, consumer) : err;
 }
 
 static enum err create_consumer(struct consumer_work *work, struct stream_open *open,
-                                const struct consumer_config *config, struct bytes config_row)
+                                const struct consumer_op *op, struct bytes config_row)
 {
     struct apply *a = work->a;
+    const struct consumer_config *config = op->config;
     const struct stream *stream = stream_state(open);
     uint64_t most = stream_rules(open)->max_consumers;
     struct consumer_totals totals;
@@ -146,12 +216,16 @@ static enum err create_consumer(struct consumer_work *work, struct stream_open *
                                 .is_cursor = has_no_acks && !config->is_durable &&
                                              !depends_on_consumers(open),
                                 .sender_acks = has_no_acks && depends_on_consumers(open)};
+    err = choose_start(work, open, op, &consumer);
+    err = err == ERR_OK && !work->outcome->again ? judge_weight(work, open, 0, config) : err;
+    if (err != ERR_OK || work->outcome->again || work->outcome->verdict != CONSUMER_DONE) {
+        return err;
+    }
     totals.count++;
     work->outcome->verdict = CONSUMER_CREATED;
     work->outcome->value = consumer.id;
-    err = choose_start(a->txn, open, &consumer);
-    err = err == ERR_OK ? consumer_totals_put(a, stream->id, &totals) : err;
-    return err == ERR_OK ? store_definition(a, open, &consumer, config_row) : err;
+    err = consumer_totals_put(a, stream->id, &totals);
+    return err == ERR_OK ? store_definition(work, open, &consumer, config_row) : err;
 }
 
 static enum consumer_fixed fixed_difference(const struct consumer_config *old,
@@ -191,16 +265,19 @@ static enum err update_consumer(struct consumer_work *work, struct consumer_slot
     struct consumer_totals totals;
     enum err err = consumer_totals_get(work->a->txn, slot->consumer.stream, &totals);
     err = err == ERR_OK ? judge_for_queue(work, open, config, totals.count - 1) : err;
+    if (err == ERR_OK && work->outcome->verdict == CONSUMER_DONE) {
+        err = judge_weight(work, open, consumer_weight(&slot->consumer.config), config);
+    }
     if (err != ERR_OK || work->outcome->verdict != CONSUMER_DONE) {
         return err;
     }
     bool has_other_filters = !bytes_eq(slot->consumer.config.filters, config->filters);
-    err = depends_on_consumers(open) ? consumer_index_remove(work->a, &slot->consumer) : ERR_OK;
+    err = depends_on_consumers(open) ? consumer_index_remove(work, &slot->consumer) : ERR_OK;
     err = err == ERR_OK ? consumer_slot_close(work, slot) : err;
     struct consumer consumer = slot->consumer;
     consumer.config = *config;
     consumer.version++;
-    err = err == ERR_OK ? store_definition(work->a, open, &consumer, config_row) : err;
+    err = err == ERR_OK ? store_definition(work, open, &consumer, config_row) : err;
     return err == ERR_OK && has_other_filters ? review_interest(open) : err;
 }
 
@@ -220,7 +297,9 @@ enum err consumer_put(struct consumer_work *work, struct stream_open *open,
         return ERR_OK;
     }
     if (err != ERR_OK) {
-        return err == ERR_NOT_FOUND ? create_consumer(work, open, &config, config_row) : err;
+        struct consumer_op whole = *op;
+        whole.config = &config;
+        return err == ERR_NOT_FOUND ? create_consumer(work, open, &whole, config_row) : err;
     }
     outcome->value = slot->consumer.id;
     if (bytes_eq(buf_bytes(&slot->config_row), config_row)) {
@@ -247,8 +326,9 @@ enum err consumer_delete(struct consumer_work *work, struct consumer_slot *slot)
     }
     totals.count--;
     err = consumer_totals_put(a, consumer->stream, &totals);
-    err = err == ERR_OK ? consumer_pages_delete(a, consumer) : err;
-    err = err == ERR_OK && depends_on_consumers(open) ? consumer_index_remove(a, consumer) : err;
+    err = err == ERR_OK ? stream_weigh_consumer(open, consumer_weight(&consumer->config), 0) : err;
+    err = err == ERR_OK ? consumer_pages_delete(a, consumer, &work->arranged) : err;
+    err = err == ERR_OK && depends_on_consumers(open) ? consumer_index_remove(work, consumer) : err;
     struct bytes key =
         consumer_key_of(&room, consumer->stream, CONSUMER_ROW_CONFIG, consumer->config.name);
     err = err == ERR_OK ? table_delete(a->txn, TABLE_CONSUMERS, key) : err;

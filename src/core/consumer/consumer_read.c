@@ -78,6 +78,7 @@ enum err consumer_state_get(struct table_txn *txn, uint64_t stream, struct bytes
     consumer->lasts_upto = read_varint(&r);
     consumer->taken = read_varint(&r);
     consumer->erased = read_varint(&r);
+    consumer->pages_from = read_varint(&r);
     return version == CONSUMER_ROW_VERSION && apply_body_whole(&r) ? ERR_OK : ERR_CORRUPT;
 }
 
@@ -96,6 +97,7 @@ enum err consumer_state_put(struct apply *a, const struct consumer *consumer)
     write_varint(&w, consumer->lasts_upto);
     write_varint(&w, consumer->taken);
     write_varint(&w, consumer->erased);
+    write_varint(&w, consumer->pages_from);
     struct consumer_key room;
     struct bytes key =
         consumer_key_of(&room, consumer->stream, CONSUMER_ROW_STATE, consumer->config.name);

@@ -127,6 +127,8 @@ static enum err operate_on_consumer(void *self, struct stream_open *open, uint8_
     if (work->outcome == NULL) {
         work->outcome = mem_resize(NULL, sizeof(*work->outcome));
     }
+    buf_clear(&work->result);
+    work->outcome->again = false;
     work->outcome->verdict = CONSUMER_DONE;
     work->outcome->value = 0;
     work->outcome->sampled_ms = 0;
@@ -136,12 +138,18 @@ static enum err operate_on_consumer(void *self, struct stream_open *open, uint8_
     enum err err = ERR_OK;
     if (!consumer_op_read(number, body, &op, &config_row)) {
         work->outcome->verdict = CONSUMER_MALFORMED;
+    } else if ((op.kind == CONSUMER_OP_PUT || op.kind == CONSUMER_OP_DELETE) &&
+               work->arranged >= CONSUMER_ARRANGING_ROWS) {
+        work->outcome->again = true;
     } else if (op.kind == CONSUMER_OP_PUT) {
         err = consumer_put(work, open, &op, config_row);
     } else {
         err = operate_on_named(work, open, &op);
     }
-    err = err == ERR_OK ? consumer_result_write(work->outcome, &work->result) : err;
+    result->again = work->outcome->again;
+    if (err == ERR_OK && !result->again) {
+        err = consumer_result_write(work->outcome, &work->result);
+    }
     result->more = buf_bytes(&work->result);
     return err;
 }
@@ -163,7 +171,7 @@ enum err consumer_apply(struct apply *a, uint16_t kind, struct bytes body)
                                        .finish = close_all_slots,
                                        .again = consumer_again};
     struct consumer_work work = {.a = a};
-    buf_init(&work.result, (size_t)(2 * CONSUMER_BATCH_MAX + 1) * CONSUMER_DELIVERY_BYTES);
+    buf_init(&work.result, (size_t)2 * CONSUMER_CONFIG_MAX);
     enum err err = stream_apply(a, kind, body, &hooks, &work);
     for (size_t i = 0; i < CONSUMER_SLOTS && work.slots[i] != NULL; i++) {
         buf_done(&work.slots[i]->config_row);

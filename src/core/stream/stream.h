@@ -12,7 +12,8 @@
  *   1. No row holds a payload, and nothing here reads one: a stored message is handed to
  *      apply_sink.message. Which messages are live, the rows alone say.
  *   2. An id is never given twice, nor a sequence of a stream.
- *   3. The work of an entry is bounded. What is left over, ticks do (stream_due).
+ *   3. The work of an entry is bounded. What is left over, ticks do (stream_due), or the operation
+ *      when it is written again (stream_result.again).
  *   4. A message's time is its entry's, made to rise by a microsecond where it would not rise.
  *
  * A list of subjects or filters is one slice, with a space between two of them. */
@@ -46,6 +47,10 @@ enum {
     STREAM_MSG_ID_MAX = 4096,
     /* So many of the newest ids are always known, however long the duplicate window is. */
     STREAM_MSG_IDS = 1000 * 1000,
+    /* Subjects of other streams, or filters of other consumers, that a change is compared with. */
+    STREAM_COMPARED_MAX = 250 * 1000,
+    /* Of the weights of all streams, and of those of the consumers of a data group. */
+    STREAM_WEIGHT_MAX = 128 * 1024 * 1024,
     STREAM_BATCH_OPS = 4096,
     STREAM_BATCH_BYTES = 8 * 1024 * 1024 - 1024
 };
@@ -55,7 +60,9 @@ enum {
 /* JetStream's err_code. */
 enum {
     STREAM_E_BAD_REQUEST = 10003,
+    STREAM_E_RESOURCES = 10023,
     STREAM_E_STREAMS_LIMIT = 10027,
+    STREAM_E_MEMORY = 10028,
     STREAM_E_SEQUENCE_NOT_FOUND = 10043,
     STREAM_E_GENERAL = 10051,
     STREAM_E_CONFIG = 10052,
@@ -79,6 +86,7 @@ struct stream_result {
     uint16_t error;    /* 0: done; else JetStream's err_code, and nothing was changed */
     uint16_t status;   /* refused: the `code` that goes with it (400, 404, 500, 503) */
     bool flag;         /* by operation */
+    bool again;        /* the entry had no time to finish it: stream_write_again */
     uint64_t value;    /* by operation */
     struct bytes more; /* refused: the description; else by operation. Part of the reply */
 };
@@ -126,6 +134,10 @@ bool stream_name_is_valid(struct bytes name);
 bool stream_list_next(struct bytes *list, struct bytes *ret_subject);
 /* Whether one of the filters matches the subject; true, too, when there is none. */
 bool stream_list_matches(struct bytes filters, struct bytes subject);
+
+/* Weights: about the bytes of memory that a door takes for it, on each of its threads. */
+uint64_t stream_list_weight(struct bytes list);
+uint64_t stream_config_weight(const struct stream_config *config);
 
 /* ---- the directory: group 1 ------------------------------------------------------------------ */
 
@@ -261,6 +273,22 @@ void stream_batch_clear(struct stream_batch *batch);
 /* Any operation, with its body ready. */
 ERR_CHECKED enum err stream_write(struct stream_batch *batch, uint8_t op, uint64_t stream,
                                   struct bytes body);
+
+struct stream_operation {
+    uint8_t op;
+    uint64_t stream;
+    struct bytes body;
+};
+
+/* Stands at the first operation; the batch is borrowed. */
+struct reader stream_batch_reader(const struct stream_batch *batch);
+struct stream_operation stream_operation_read(struct reader *r);
+/* Goes on with an operation whose result says `again`. Only purges, deletions, moves of messages
+ * and operations of consumers do. */
+ERR_CHECKED enum err stream_write_again(struct stream_batch *batch,
+                                        const struct stream_operation *operation,
+                                        const struct stream_result *result);
+
 /* value: the sequence; flag: it is a duplicate, of the message with that sequence. */
 ERR_CHECKED enum err stream_write_publish(struct stream_batch *batch, uint64_t stream,
                                           const struct stream_publish *publish);
@@ -277,8 +305,7 @@ struct stream_purge {
     uint64_t keep;       /* all but so many of the newest; not together with `below` */
 };
 
-/* flag: it is not finished; go on with stream_write(batch, STREAM_OP_PURGE, stream, result.more).
- * value: how many messages have gone, in all steps so far. */
+/* value: how many messages have gone, in all steps so far. */
 ERR_CHECKED enum err stream_write_purge(struct stream_batch *batch, uint64_t stream,
                                         const struct stream_purge *purge);
 /* Deletes one message. */
@@ -374,9 +401,23 @@ ERR_CHECKED enum err stream_live(struct table_txn *txn, const struct stream *str
 /* The sequence of the first live message of this time or later; none: last + 1. */
 ERR_CHECKED enum err stream_first_at(struct table_txn *txn, const struct stream *stream,
                                      uint64_t time_ns, uint64_t *ret_sequence);
-/* The sequence of the last live message that one filter, with wildcards or without, matches. */
+
+enum {
+    STREAM_STEP_ROWS = 8192 /* of a search that goes in steps: a millisecond or two */
+};
+
+/* Zero at first, but for `rows`. It may go on in a later transaction. */
+struct stream_last_search {
+    uint64_t found; /* the highest sequence so far; 0: none */
+    uint32_t rows;  /* that it may still read */
+    uint32_t len;
+    uint8_t subject[STREAM_SUBJECT_MAX]; /* where it goes on */
+};
+
+/* Raises `found` to the last live message that one filter, with wildcards or without, matches.
+ * ERR_INCOMPLETE: `rows` are spent. Else it is ready for another filter. */
 ERR_CHECKED enum err stream_last_of(struct table_txn *txn, const struct stream *stream,
-                                    struct bytes filter, uint64_t *ret_sequence);
+                                    struct bytes filter, struct stream_last_search *search);
 
 struct stream_subject {
     struct bytes name;

@@ -96,7 +96,7 @@ static enum err stream_made_again(struct stream_work *work, uint64_t id, struct 
     row.stream.born = work->a->index;
     row.stream.messages = row.stream.bytes = row.stream.subjects = row.stream.first_ns = 0;
     row.stream.first = row.stream.last > 0 ? row.stream.last + 1 : 0;
-    row.numbered = 0;
+    row.numbered = row.weight = 0;
     row.sweep = row.sweep > 0 ? 1 : 0;
     row.due_ms = UINT64_MAX;
     struct stream_open *open = stream_open_new(work, &row);

@@ -6,7 +6,8 @@
  *   purge:      filter blob | below | keep | from | purged
  *   erase, skip: sequence
  *   drop, tick: nothing
- * Result: bits u8 | value | refused: error u16, status u16 | more blob, if there is any */
+ * Result: bits u8 | value | refused: error u16, status u16 | more blob, if there is any. With
+ * `again` that is the body to go on with; none: the same. */
 #include "stream/stream_priv.h"
 #include "text/text.h"
 
@@ -26,7 +27,8 @@ enum {
 enum {
     RESULT_FLAG = 1,
     RESULT_REFUSED = 2,
-    RESULT_MORE = 4
+    RESULT_MORE = 4,
+    RESULT_AGAIN = 8
 };
 
 enum {
@@ -38,7 +40,7 @@ enum {
 
 void stream_result_write(struct writer *w, const struct stream_result *result)
 {
-    write_u8(w, (uint8_t)((result->flag ? RESULT_FLAG : 0) |
+    write_u8(w, (uint8_t)((result->flag ? RESULT_FLAG : 0) | (result->again ? RESULT_AGAIN : 0) |
                           (result->error != 0 ? RESULT_REFUSED : 0) |
                           (result->more.len > 0 ? RESULT_MORE : 0)));
     write_varint(w, result->value);
@@ -54,7 +56,9 @@ void stream_result_write(struct writer *w, const struct stream_result *result)
 bool stream_result_next(struct reader *reply, struct stream_result *ret_result)
 {
     uint8_t bits = read_u8(reply);
-    struct stream_result result = {.flag = (bits & RESULT_FLAG) != 0, .value = read_varint(reply)};
+    struct stream_result result = {.flag = (bits & RESULT_FLAG) != 0,
+                                   .again = (bits & RESULT_AGAIN) != 0,
+                                   .value = read_varint(reply)};
     if ((bits & RESULT_REFUSED) != 0) {
         result.error = read_u16(reply);
         result.status = read_u16(reply);
@@ -101,6 +105,12 @@ enum err stream_refuse_copy(struct stream_result *result)
 enum err stream_refuse_missing(struct stream_result *result)
 {
     return stream_refuse(result, 404, STREAM_E_NOT_FOUND, "stream not found");
+}
+
+enum err stream_refuse_busy(struct stream_result *result)
+{
+    return stream_refuse(result, 503, STREAM_E_UNAVAILABLE,
+                         "JetStream system temporarily unavailable");
 }
 
 /* ---- messages -------------------------------------------------------------------------------- */
@@ -323,6 +333,29 @@ enum err stream_write(struct stream_batch *batch, uint8_t op, uint64_t stream, s
     struct op_draft draft = draft_begin(batch, op, stream);
     write_raw(&draft.w, body);
     return draft_end(&draft);
+}
+
+struct reader stream_batch_reader(const struct stream_batch *batch)
+{
+    struct reader r = reader_of(buf_bytes(&batch->body));
+    (void)read_u8(&r);
+    return r;
+}
+
+struct stream_operation stream_operation_read(struct reader *r)
+{
+    struct stream_operation o = {.op = read_u8(r)};
+    o.stream = read_varint(r);
+    o.body.len = read_u32(r);
+    o.body.data = reader_take(r, o.body.len);
+    return o;
+}
+
+enum err stream_write_again(struct stream_batch *batch, const struct stream_operation *operation,
+                            const struct stream_result *result)
+{
+    return stream_write(batch, operation->op, operation->stream,
+                        result->more.len > 0 ? result->more : operation->body);
 }
 
 enum err stream_write_publish(struct stream_batch *batch, uint64_t stream,

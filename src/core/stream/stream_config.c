@@ -8,6 +8,11 @@
 #include "stream/stream_priv.h"
 #include "subject/subject.h"
 
+enum {
+    CONFIG_WEIGHT = 512,
+    SUBJECT_WEIGHT = 192
+};
+
 #include <stddef.h>
 
 #define WINDOW_DEFAULT_NS CLK_S(120)
@@ -37,6 +42,21 @@ bool stream_list_next(struct bytes *list, struct bytes *ret_subject)
     *ret_subject = bytes_of(list->data, end);
     *list = bytes_from(*list, end < list->len ? end + 1 : end);
     return true;
+}
+
+uint64_t stream_list_weight(struct bytes list)
+{
+    uint64_t weight = 0;
+    for (struct bytes subject; stream_list_next(&list, &subject);) {
+        weight += SUBJECT_WEIGHT + 2 * subject.len + subject_tree_weight(subject);
+    }
+    return weight;
+}
+
+uint64_t stream_config_weight(const struct stream_config *config)
+{
+    return CONFIG_WEIGHT + config->name.len + config->extra.len +
+           stream_list_weight(config->subjects);
 }
 
 bool stream_list_matches(struct bytes filters, struct bytes subject)

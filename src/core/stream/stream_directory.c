@@ -130,6 +130,24 @@ static enum err figure_put(struct table_txn *txn, struct bytes key, uint64_t fig
                       : table_delete(txn, TABLE_STREAM_PARTS, key);
 }
 
+enum err stream_weigh_in_group(struct table_txn *txn, uint64_t before, uint64_t after)
+{
+    struct stream_key key;
+    struct bytes where = stream_key_part(&key, STREAM_PART_WEIGHT);
+    uint64_t weight = 0;
+    if (after == before) {
+        return ERR_OK;
+    }
+    enum err err = figure_get(txn, where, &weight);
+    if (err != ERR_OK || weight < before) {
+        return err == ERR_OK ? ERR_CORRUPT : err;
+    }
+    weight += after - before;
+    return after > before && weight > STREAM_WEIGHT_MAX && !txn->other
+               ? ERR_FULL
+               : figure_put(txn, where, weight);
+}
+
 enum err stream_entry_count(struct table_txn *txn, uint32_t group, uint32_t *ret_count)
 {
     struct stream_key key;
@@ -145,11 +163,15 @@ enum err stream_entry_count(struct table_txn *txn, uint32_t group, uint32_t *ret
 struct rival_search {
     struct bytes name; /* of the stream that asks */
     struct bytes subject;
+    uint64_t rows; /* that may still be compared */
 };
 
 static enum err visit_taken(void *context, struct bytes key, struct bytes owner)
 {
-    const struct rival_search *search = context;
+    struct rival_search *search = context;
+    if (search->rows-- == 0) {
+        return ERR_INCOMPLETE;
+    }
     bool rival =
         !bytes_eq(owner, search->name) && subject_overlaps(bytes_from(key, 1), search->subject);
     return rival ? ERR_EXISTS : ERR_OK;
@@ -166,10 +188,12 @@ static enum err search_taken(struct table_txn *txn, struct rival_search *search,
 }
 
 /* ERR_EXISTS: another stream takes some of these. What overlaps with a subject begins with all of
- * its stem, or with some tokens of it and then a wildcard. */
+ * its stem, or with some tokens of it and then a wildcard. ERR_INCOMPLETE: there are too many to
+ * compare with; not in a restore, which brings streams in another order than they came in. */
 static enum err search_rivals(struct table_txn *txn, const struct stream_config *config)
 {
-    struct rival_search search = {.name = config->name};
+    struct rival_search search = {.name = config->name,
+                                  .rows = txn->other ? UINT64_MAX : STREAM_COMPARED_MAX};
     struct bytes list = config->subjects;
     enum err err = ERR_OK;
     while (err == ERR_OK && stream_list_next(&list, &search.subject)) {
@@ -256,8 +280,17 @@ static enum err count_entry(struct table_txn *txn, uint32_t group, bool comes)
     return err;
 }
 
-static enum err refuse_overlap(struct directory_change *c, enum err searched)
+/* By what search_rivals and stream_weigh_in_group have said. */
+static enum err refuse_entry(struct directory_change *c, enum err searched)
 {
+    if (searched == ERR_FULL) {
+        return stream_refuse(&c->result, 500, STREAM_E_MEMORY,
+                             "insufficient memory resources available");
+    }
+    if (searched == ERR_INCOMPLETE) {
+        return stream_refuse(&c->result, 503, STREAM_E_RESOURCES,
+                             "insufficient resources: too many subjects may overlap with these");
+    }
     return searched != ERR_EXISTS ? searched
                                   : stream_refuse(&c->result, 400, STREAM_E_OVERLAP,
                                                   "subjects overlap with an existing stream");
@@ -278,8 +311,9 @@ static enum err add_entry(struct directory_change *c, struct stream_entry *entry
     }
     err = err == ERR_OK ? figure_get(txn, where, &highest) : err;
     err = err == ERR_OK && !entry->deleting ? search_rivals(txn, &entry->config) : err;
+    err = err == ERR_OK ? stream_weigh_in_group(txn, 0, stream_config_weight(&entry->config)) : err;
     if (err != ERR_OK) {
-        return refuse_overlap(c, err);
+        return refuse_entry(c, err);
     }
     /* By the index, no id comes back when an older state is restored. */
     entry->id = entry->id > 0 ? entry->id : stream_max(highest + 1, c->a->index);
@@ -358,8 +392,12 @@ static enum err update_stream(struct directory_change *c, struct stream_config *
     bool same = false;
     enum err err = answer_as_old(c, config, &same);
     err = err == ERR_OK && !same ? search_rivals(c->a->txn, config) : err;
+    if (err == ERR_OK) {
+        err = stream_weigh_in_group(c->a->txn, stream_config_weight(&c->old.config),
+                                    stream_config_weight(config));
+    }
     if (err != ERR_OK || same) {
-        return refuse_overlap(c, err);
+        return refuse_entry(c, err);
     }
     struct stream_entry entry = c->old;
     entry.config = *config;
@@ -392,6 +430,8 @@ static enum err forget_stream(struct directory_change *c, uint64_t id)
         return stream_refuse(&c->result, 500, STREAM_E_GENERAL, "the stream is not being deleted");
     }
     enum err err = count_entry(c->a->txn, c->old.group, false);
+    err = err == ERR_OK ? stream_weigh_in_group(c->a->txn, stream_config_weight(&c->old.config), 0)
+                        : err;
     return err == ERR_OK ? apply_delete(c->a, TABLE_STREAM_NAMES, c->old.config.name) : err;
 }
 

@@ -8,9 +8,12 @@
  *     'o' subject                                   -> name of the stream that takes it
  *     'k' group u32                                 -> how many entries it has; group 0: all
  *     'i'                                           -> the highest id that was given
+ *     'w'                                           -> the weight of all entries
  *   in a data group:
+ *     'w'                                           -> the weight of all consumers
  *     'd' time in ms, id                            -> nothing: it wants a tick then
- *     'g' table u8, prefix                          -> nothing: such rows are garbage
+ *     'g' table u8, prefix                          -> such rows are garbage: all, or those that go
+ *                                                      on with less than this u64 be
  *     'x' id                                        -> nothing: it was dropped lately
  *     'p' id 'c'                                    -> entry
  *     'p' id 'l'                                    -> Nats-Msg-Id of the last message
@@ -48,6 +51,8 @@ enum {
     /* For what publishes and releases ask about interest, and remove: as much as a full batch
      * of ordinary ones takes, so that it is those that set the pace. Ticks review the rest. */
     STREAM_INTEREST_EFFORT = 250000,
+    /* For searches of a subject's oldest message, or the one before its last. */
+    STREAM_SEARCH_EFFORT = 100000,
     STREAM_EFFORT_READ = 12,
     STREAM_EFFORT_ROW = 40, /* that is read and written */
     STREAM_GARBAGE_ROWS = 2000
@@ -69,6 +74,7 @@ enum stream_part {
     STREAM_PART_TAKEN = 'o',
     STREAM_PART_COUNT = 'k',
     STREAM_PART_HIGHEST = 'i',
+    STREAM_PART_WEIGHT = 'w',
     STREAM_PART_DUE = 'd',
     STREAM_PART_GARBAGE = 'g',
     STREAM_PART_DROPPED = 'x',
@@ -118,6 +124,7 @@ struct stream_row {
     uint64_t ids;         /* in it */
     uint64_t ids_before;  /* in the one before */
     uint64_t own;         /* 1: it has taken a message that was no copy */
+    uint64_t weight;      /* of its consumers */
     uint64_t last_id_len; /* 0: the last message had no id */
 };
 
@@ -166,6 +173,9 @@ struct stream_topic {
     uint64_t last;
     uint64_t rest;  /* those that are not listed begin here, or later */
     uint64_t floor; /* those below were rolled up, and have yet to go; 0: none */
+    /* A search has found none between these two, and need not look there again. */
+    uint64_t gap_from;
+    uint64_t gap_to;
     uint64_t heads[STREAM_HEADS];
 };
 
@@ -209,6 +219,9 @@ void stream_purging_write(struct writer *w, const struct stream_purging *purging
 bool stream_purging_decode(struct bytes body, struct stream_purging *ret_purging);
 
 ERR_CHECKED enum err stream_directory_apply(struct apply *a, uint16_t kind, struct reader *r);
+/* Something of the group weighs `after` from now on. ERR_FULL: that is too much, and nothing is
+ * changed; never in a restore. */
+ERR_CHECKED enum err stream_weigh_in_group(struct table_txn *txn, uint64_t before, uint64_t after);
 /* These two rows of a backup. ERR_BAD_INPUT: the directory cannot have such a one. */
 ERR_CHECKED enum err stream_entry_again(struct apply *a, struct bytes value);
 ERR_CHECKED enum err stream_highest_again(struct table_txn *txn, struct bytes value);
@@ -225,6 +238,8 @@ struct stream_work {
     uint64_t now_ns;
     int64_t effort;        /* that is left */
     int64_t for_interest;  /* that was spent, see STREAM_INTEREST_EFFORT */
+    int64_t for_searches;  /* likewise: STREAM_SEARCH_EFFORT */
+    uint32_t for_purges;   /* messages that they have looked at */
     uint32_t garbage_rows; /* that may still be deleted */
     uint32_t ops;          /* that are done */
     uint32_t topics;       /* in memory, of all streams */
@@ -334,9 +349,13 @@ ERR_CHECKED enum err stream_held_change(struct stream_open *open, struct stream_
 uint64_t stream_weight(const struct stream_open *open, uint32_t size);
 /* How many of a subject's oldest messages are listed. */
 uint32_t stream_heads_wanted(const struct stream_open *open);
-/* It has messages. */
+/* It has messages. ERR_INCOMPLETE: the entry has no more time; the subject knows how far it is. */
 ERR_CHECKED enum err stream_oldest_of(struct stream_open *open, struct stream_held *held,
                                       uint64_t *ret_sequence);
+/* Comes before the removal of a message that may not be the oldest of its subject. ERR_INCOMPLETE:
+ * likewise. */
+ERR_CHECKED enum err stream_prepare_removal(struct stream_open *open,
+                                            const struct stream_item *item);
 /* It is live. by_consumers: `erased` stays. */
 ERR_CHECKED enum err stream_remove(struct stream_open *open, const struct stream_item *item,
                                    bool by_consumers);
@@ -349,7 +368,7 @@ ERR_CHECKED enum err stream_trim(struct stream_open *open, int64_t least);
 ERR_CHECKED enum err stream_trim_subject(struct stream_open *open, struct stream_held *held,
                                          int64_t least);
 /* Asks the hook about the message that is to get the next sequence. may_guess: an entry that has
- * asked enough says yes, and leaves it to a review. */
+ * asked enough says yes, and leaves it to a review. Else ERR_INCOMPLETE, after far more. */
 ERR_CHECKED enum err stream_is_wanted(struct stream_open *open, struct bytes subject,
                                       bool may_guess, bool *ret_wanted);
 /* Of what the stream has yet to lose, as much as the effort allows. */
@@ -369,7 +388,7 @@ ERR_CHECKED enum err stream_ids_age(struct stream_open *open);
 
 ERR_CHECKED enum err stream_purge_apply(struct stream_open *open, struct bytes body,
                                         struct stream_result *result);
-/* Whether a client may delete it: the result is left alone if so. */
+/* Whether a client may delete it now: the result is left alone if so. */
 ERR_CHECKED enum err stream_judge_erase(struct stream_open *open, uint64_t sequence,
                                         struct stream_item *ret_item, struct stream_result *result);
 ERR_CHECKED enum err stream_erase_apply(struct stream_open *open, struct bytes body,
@@ -392,6 +411,7 @@ enum err stream_refuse_malformed(struct stream_result *result);
 enum err stream_refuse_sealed(struct stream_result *result);
 enum err stream_refuse_copy(struct stream_result *result);
 enum err stream_refuse_missing(struct stream_result *result);
+enum err stream_refuse_busy(struct stream_result *result);
 /* With the text that buf_printf has just made, or failed to. */
 enum err stream_refuse_printed(struct stream_result *result, uint16_t status, uint16_t error,
                                const struct buf *text, enum err printed);

@@ -204,7 +204,9 @@ static enum err weigh_oldest(const struct arrival *m, uint64_t *ret_weight)
 {
     uint64_t oldest = 0;
     struct stream_slot *slot = NULL;
-    enum err err = stream_oldest_of(m->open, m->held, &oldest);
+    stream_note(m->open, 0);
+    enum err err = stream_held_change(m->open, m->held);
+    err = err == ERR_OK ? stream_oldest_of(m->open, m->held, &oldest) : err;
     err = err == ERR_OK ? stream_slot_from(m->open, oldest / STREAM_RANGE, &slot) : err;
     if (err == ERR_OK) {
         *ret_weight = stream_weight(m->open, slot->range.sizes[oldest % STREAM_RANGE]);
@@ -232,6 +234,9 @@ static enum err judge_room(const struct arrival *m)
         return ERR_OK;
     }
     enum err err = config->discard_new && replaces ? weigh_oldest(m, &freed) : ERR_OK;
+    if (err == ERR_INCOMPLETE) {
+        return stream_refuse_busy(m->result);
+    }
     return err == ERR_OK && bytes - freed > config->max_bytes
                ? stream_refuse(m->result, 503, STREAM_E_STORE_FAILED, "maximum bytes exceeded")
                : err;
@@ -366,6 +371,9 @@ static enum err take_arrival(struct arrival *m)
     if (open->config.retention == STREAM_INTEREST && p->copy_sequence == 0) {
         err = stream_is_wanted(open, p->message.subject, is_harmless(m), &wanted);
     }
+    if (err == ERR_INCOMPLETE) {
+        return stream_refuse_busy(m->result);
+    }
     if (err != ERR_OK || (!wanted && p->take_stream > 0)) {
         return err != ERR_OK ? err
                              : stream_refuse(m->result, 503, STREAM_E_STORE_FAILED,
@@ -423,7 +431,7 @@ static enum err publish_moved(struct stream_open *open, const struct stream_publ
         return source == open ? stream_refuse_malformed(result) : stream_refuse_missing(result);
     }
     err = err == ERR_OK ? stream_judge_erase(source, publish->take_sequence, &item, result) : err;
-    if (err != ERR_OK || result->error != 0) {
+    if (err != ERR_OK || result->error != 0 || result->again) {
         return err;
     }
     err = publish_stored(open, publish, stored, result);

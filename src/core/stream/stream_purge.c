@@ -7,8 +7,9 @@
 #include "subject/subject.h"
 
 enum {
-    STEP_LEAST = 256,  /* messages that a step looks at, whatever the effort */
-    PURGING_BYTES = 64 /* beside the filter */
+    STEP_LEAST = 256,              /* messages that a step looks at, whatever the effort, */
+    ENTRY_LEAST = 16 * STEP_LEAST, /* until all together have had so many */
+    PURGING_BYTES = 64             /* beside the filter */
 };
 
 struct purge_step {
@@ -21,7 +22,8 @@ struct purge_step {
 
 static bool may_go_on(const struct purge_step *step)
 {
-    return step->looked < STEP_LEAST || step->open->work->effort > 0;
+    const struct stream_work *work = step->open->work;
+    return (step->looked < STEP_LEAST && work->for_purges < ENTRY_LEAST) || work->effort > 0;
 }
 
 static enum err is_purged(struct purge_step *step, uint32_t subject, bool *ret_purged)
@@ -29,6 +31,7 @@ static enum err is_purged(struct purge_step *step, uint32_t subject, bool *ret_p
     struct stream_work *work = step->open->work;
     struct stream_held *held = NULL;
     step->looked++;
+    work->for_purges += work->effort <= 0;
     *ret_purged = step->all_subjects || subject == step->only;
     if (step->all_subjects || step->only != 0) {
         work->effort -= step->looked % 8 == 0 ? 1 : 0;
@@ -150,8 +153,8 @@ enum err stream_purge_apply(struct stream_open *open, struct bytes body,
     step.at.from = stream_max(step.at.from, 1);
     struct writer w = {&open->work->text, purge_some(&step)};
     result->value = step.at.purged;
-    result->flag = step.at.from < purge->below;
-    if (result->flag) {
+    result->again = step.at.from < purge->below;
+    if (result->again) {
         buf_clear(w.to);
         stream_purging_write(&w, &step.at);
         result->more = buf_bytes(w.to);
@@ -176,7 +179,9 @@ enum err stream_judge_erase(struct stream_open *open, uint64_t sequence,
     }
     enum err err = is_within ? stream_peek(open, sequence, ret_item, NULL) : ERR_NOT_FOUND;
     if (err != ERR_NOT_FOUND) {
-        return err;
+        err = err == ERR_OK ? stream_prepare_removal(open, ret_item) : err;
+        result->again = err == ERR_INCOMPLETE;
+        return result->again ? ERR_OK : err;
     }
     struct buf *text = &open->work->text;
     buf_clear(text);
@@ -192,7 +197,8 @@ enum err stream_erase_apply(struct stream_open *open, struct bytes body,
     struct stream_item item = {.sequence = read_varint(&r)};
     enum err err = apply_body_whole(&r) ? stream_judge_erase(open, item.sequence, &item, result)
                                         : stream_refuse_malformed(result);
-    return err == ERR_OK && result->error == 0 ? stream_remove(open, &item, false) : err;
+    return err == ERR_OK && result->error == 0 && !result->again ? stream_remove(open, &item, false)
+                                                                 : err;
 }
 
 enum err stream_skip_apply(struct stream_open *open, struct bytes body,

@@ -120,27 +120,57 @@ enum err stream_subject_each(struct table_txn *txn, const struct stream *stream,
 
 static enum err note_last(void *context, const struct stream_subject *subject)
 {
-    uint64_t *last = context;
-    *last = stream_max(*last, subject->last);
+    struct stream_last_search *search = context;
+    search->found = stream_max(search->found, subject->last);
     return ERR_OK;
 }
 
+static enum err scan_for_last(struct table_txn *txn, const struct stream *stream,
+                              struct bytes filter, struct stream_last_search *search)
+{
+    struct stream_key prefix;
+    struct stream_key from;
+    struct table_scan scan;
+    struct subject_walk walk = {filter, note_last, search};
+    struct bytes stem = stream_filter_stem(filter);
+    stream_key_shelf(&prefix, stream, STREAM_SHELF_TOPIC);
+    stream_key_shelf(&from, stream, STREAM_SHELF_TOPIC);
+    struct bytes all = stream_key_text(&prefix, stem);
+    enum err err =
+        search->len == 0
+            ? table_scan(&scan, txn, TABLE_STREAM_PARTS, all)
+            : table_scan_from(&scan, txn, TABLE_STREAM_PARTS, all,
+                              stream_key_text(&from, bytes_of(search->subject, search->len)));
+    for (; err == ERR_OK && search->rows > 0; search->rows--) {
+        err = visit_subject_row(&walk, scan.key, scan.value);
+        err = err == ERR_OK ? table_scan_next(&scan) : err;
+    }
+    search->len = 0;
+    if (err == ERR_OK) {
+        struct bytes next = bytes_from(scan.key, STREAM_SHELF_BYTES);
+        search->len = (uint32_t)stream_min(next.len, STREAM_SUBJECT_MAX);
+        memcpy(search->subject, next.data, search->len);
+        err = ERR_INCOMPLETE;
+    }
+    table_scan_end(&scan);
+    return err == ERR_NOT_FOUND ? ERR_OK : err;
+}
+
 enum err stream_last_of(struct table_txn *txn, const struct stream *stream, struct bytes filter,
-                        uint64_t *ret_sequence)
+                        struct stream_last_search *search)
 {
     struct stream_item item;
-    uint64_t last = stream->last;
-    enum err err = stream_is_covered(stream, filter) ? stream_item_get(txn, stream, last, &item)
-                                                     : ERR_NOT_FOUND;
-    if (err == ERR_NOT_FOUND) {
-        last = 0;
-        err = stream_subject_each(txn, stream, filter, note_last, &last);
+    size_t stem_len = stream_filter_stem(filter).len;
+    enum err err = stream_is_covered(stream, filter)
+                       ? stream_item_get(txn, stream, stream->last, &item)
+                       : ERR_NOT_FOUND;
+    search->rows -= search->rows > 0 ? 1 : 0;
+    if (err == ERR_NOT_FOUND && stem_len < filter.len && stem_len <= STREAM_SUBJECT_MAX) {
+        return scan_for_last(txn, stream, filter, search);
     }
-    if (err != ERR_OK || last == 0) {
-        return err == ERR_OK ? ERR_NOT_FOUND : err;
-    }
-    *ret_sequence = last;
-    return ERR_OK;
+    search->len = 0;
+    search->found = err == ERR_OK ? stream->last : search->found;
+    return err == ERR_NOT_FOUND ? stream_subject_each(txn, stream, filter, note_last, search) : err;
 }
 
 /* ---- ranges ---------------------------------------------------------------------------------- */

@@ -9,7 +9,9 @@ enum {
     WEIGHT_OF_HEADERS = 4,
     WEIGHT_IN_MEMORY = 16,
     EFFORT_OF_ASKING = 4, /* beyond what the hook spends */
-    FEW_MESSAGES = 8      /* are removed faster than a shelf is */
+    ASKING_EFFORT_MAX = 4 * STREAM_INTEREST_EFFORT,
+    FEW_RANGES = 2,
+    FEW_MESSAGES = 8 /* are removed faster than a shelf is */
 };
 
 uint64_t stream_weight(const struct stream_open *open, uint32_t size)
@@ -27,51 +29,114 @@ uint32_t stream_heads_wanted(const struct stream_open *open)
 
 /* ---- one message ----------------------------------------------------------------------------- */
 
+/* Each search gets on by a few ranges; beyond those all of an entry share their time. *before: the
+ * entry's effort when this was last asked. */
+static bool may_search_on(struct stream_work *work, uint32_t ranges, int64_t *before)
+{
+    work->for_searches += *before - work->effort;
+    *before = work->effort;
+    return ranges < FEW_RANGES || work->for_searches < STREAM_SEARCH_EFFORT;
+}
+
 enum err stream_oldest_of(struct stream_open *open, struct stream_held *held,
                           uint64_t *ret_sequence)
 {
     struct stream_topic *topic = &held->topic;
     uint64_t wanted = topic->head_count > 0 ? 0 : stream_heads_wanted(open);
-    uint64_t from = stream_max(topic->rest, open->row.stream.first);
-    while (topic->head_count < stream_min(wanted, topic->messages)) {
+    int64_t effort = open->work->effort;
+    uint32_t ranges = 0;
+    while (topic->head_count < stream_min(wanted, topic->messages) &&
+           may_search_on(open->work, ranges, &effort)) {
         struct stream_item item = {.sequence = topic->last, .subject = topic->number};
+        uint64_t from = stream_max(topic->rest, open->row.stream.first);
         bool only_the_last = topic->head_count + 1 == topic->messages;
         enum err err = only_the_last ? ERR_OK : stream_next_live(open, from, &item);
         if (err != ERR_OK) {
             return err == ERR_NOT_FOUND ? ERR_CORRUPT : err;
         }
-        from = item.sequence + 1;
+        topic->rest = item.sequence + 1;
+        ranges += topic->rest / STREAM_RANGE != from / STREAM_RANGE;
         if (item.subject == topic->number) {
             topic->heads[topic->head_count++] = item.sequence;
-            topic->rest = from;
         }
+    }
+    if (topic->head_count == 0) {
+        return ERR_INCOMPLETE;
     }
     *ret_sequence = topic->heads[0];
     return ERR_OK;
 }
 
-/* Its last message has gone, and it has others. */
+/* Of the range that has the last live message below *below: lowers that to the subject's last
+ * message in it. ERR_INCOMPLETE: there is none, and it is lowered to the range's beginning. */
+static enum err search_back(struct stream_open *open, uint32_t subject, uint64_t *below)
+{
+    struct stream_slot *slot = NULL;
+    enum err err =
+        *below == 0 ? ERR_NOT_FOUND : stream_slot_up_to(open, (*below - 1) / STREAM_RANGE, &slot);
+    if (err != ERR_OK) {
+        return err == ERR_NOT_FOUND ? ERR_CORRUPT : err;
+    }
+    uint64_t begin = slot->range.number * STREAM_RANGE;
+    for (uint64_t at = stream_min(*below - begin, STREAM_RANGE); at-- > 0;) {
+        if (stream_range_has(&slot->range, at) && slot->range.subjects[at] == subject) {
+            *below = begin + at;
+            return ERR_OK;
+        }
+    }
+    *below = begin;
+    return ERR_INCOMPLETE;
+}
+
+/* The subject has a message before its last one. The longest gap is kept: behind a few messages
+ * that stay, those that come and go do not search the others' backlog again and again. */
+static enum err find_before_last(struct stream_open *open, struct stream_topic *topic,
+                                 bool may_stop, uint64_t *ret_sequence)
+{
+    uint64_t below = topic->last;
+    int64_t effort = open->work->effort;
+    enum err err = ERR_INCOMPLETE;
+    for (uint32_t ranges = 0; err == ERR_INCOMPLETE; ranges++) {
+        below = below > topic->gap_from && below <= topic->gap_to ? topic->gap_from + 1 : below;
+        if (may_stop && !may_search_on(open->work, ranges, &effort) && below > 0) {
+            topic->gap_from = below - 1;
+            topic->gap_to = topic->last;
+            return ERR_INCOMPLETE;
+        }
+        err = search_back(open, topic->number, &below);
+    }
+    bool is_of_use = topic->gap_to > stream_max(topic->rest, open->row.stream.first);
+    if (topic->last - below > (is_of_use ? topic->gap_to - topic->gap_from : STREAM_RANGE)) {
+        topic->gap_from = below;
+        topic->gap_to = topic->last;
+    }
+    *ret_sequence = below;
+    return err;
+}
+
+enum err stream_prepare_removal(struct stream_open *open, const struct stream_item *item)
+{
+    struct stream_held *held = NULL;
+    uint64_t before = 0;
+    enum err err = stream_make_room(open->work);
+    err = err == ERR_OK ? stream_held_by_number(open, item->subject, &held) : err;
+    if (err != ERR_OK || item->sequence != held->topic.last ||
+        held->topic.head_count + 1 >= held->topic.messages) {
+        return err;
+    }
+    stream_note(open, 0);
+    err = stream_held_change(open, held);
+    return err == ERR_OK ? find_before_last(open, &held->topic, true, &before) : err;
+}
+
+/* Its last message has gone, and it has others. A search repeats that of the preparation. */
 static enum err find_last_of(struct stream_open *open, struct stream_topic *topic)
 {
     if (topic->head_count == topic->messages) {
         topic->last = topic->heads[topic->head_count - 1];
         return ERR_OK;
     }
-    for (uint64_t end = topic->last / STREAM_RANGE + 1; end > 0;) {
-        struct stream_slot *slot = NULL;
-        enum err err = stream_slot_up_to(open, end - 1, &slot);
-        if (err != ERR_OK) {
-            return err == ERR_NOT_FOUND ? ERR_CORRUPT : err;
-        }
-        end = slot->range.number;
-        for (uint64_t at = STREAM_RANGE; at-- > 0;) {
-            if (stream_range_has(&slot->range, at) && slot->range.subjects[at] == topic->number) {
-                topic->last = end * STREAM_RANGE + at;
-                return ERR_OK;
-            }
-        }
-    }
-    return ERR_CORRUPT;
+    return find_before_last(open, topic, false, &topic->last);
 }
 
 static enum err leave_topic(struct stream_open *open, struct stream_topic *topic, uint64_t sequence)
@@ -208,13 +273,13 @@ enum err stream_trim_subject(struct stream_open *open, struct stream_held *held,
     bool may = topic->head_count > 0 || open->work->effort > least;
     while (topic->messages > most || topic->floor > 0) {
         uint64_t oldest = 0;
-        if (!may) {
+        enum err err = may ? stream_held_change(open, held) : ERR_INCOMPLETE;
+        err = err == ERR_OK ? stream_oldest_of(open, held, &oldest) : err;
+        if (err == ERR_INCOMPLETE) {
             uint64_t sweep = open->row.sweep > 0 ? open->row.sweep : UINT64_MAX;
             open->row.sweep = stream_min(sweep, topic->number);
             return ERR_OK;
         }
-        enum err err = stream_held_change(open, held);
-        err = err == ERR_OK ? stream_oldest_of(open, held, &oldest) : err;
         if (err == ERR_OK && (topic->messages > most || oldest < topic->floor)) {
             err = remove_of(open, held, oldest, false);
         } else {
@@ -290,12 +355,16 @@ enum err stream_is_wanted(struct stream_open *open, struct bytes subject, bool m
         *ret_wanted = true;
         return ERR_OK;
     }
+    if (work->for_interest >= ASKING_EFFORT_MAX) {
+        return ERR_INCOMPLETE;
+    }
     int64_t before = work->effort;
     enum err err = ask_if_needed(open, sequence, subject, ret_wanted);
     work->for_interest += before - work->effort;
     return err;
 }
 
+/* ERR_INCOMPLETE: it is to be asked about again. */
 static enum err remove_unless_needed(struct stream_open *open, const struct stream_item *item)
 {
     struct stream_held *held = NULL;
@@ -305,7 +374,18 @@ static enum err remove_unless_needed(struct stream_open *open, const struct stre
     if (err == ERR_OK) {
         err = ask_if_needed(open, item->sequence, stream_held_name(held), &needed);
     }
-    return err == ERR_OK && !needed ? remove_of(open, held, item->sequence, true) : err;
+    err = err == ERR_OK && !needed ? stream_prepare_removal(open, item) : err;
+    return err == ERR_OK && !needed ? stream_remove(open, item, true) : err;
+}
+
+enum err stream_prepare_release(struct stream_open *open, uint64_t sequence)
+{
+    struct stream_item item;
+    enum err err = open->config.retention == STREAM_WORK_QUEUE
+                       ? stream_peek(open, sequence, &item, NULL)
+                       : ERR_NOT_FOUND;
+    return err == ERR_OK ? stream_prepare_removal(open, &item)
+                         : (err == ERR_NOT_FOUND ? ERR_OK : err);
 }
 
 enum err stream_release(struct stream_open *open, uint64_t sequence)
@@ -329,6 +409,10 @@ enum err stream_release(struct stream_open *open, uint64_t sequence)
     }
     err = remove_unless_needed(open, &item);
     work->for_interest += EFFORT_OF_ASKING + before - work->effort;
+    if (err == ERR_INCOMPLETE) {
+        review_later(open, sequence, sequence);
+        return ERR_OK;
+    }
     return err;
 }
 
@@ -344,9 +428,10 @@ static enum err review_on(struct stream_open *open)
             return ERR_OK;
         }
         if (err == ERR_OK) {
-            row->review_from = item.sequence + 1;
             open->work->effort -= EFFORT_OF_ASKING;
             err = remove_unless_needed(open, &item);
+            row->review_from = item.sequence + (err == ERR_OK ? 1 : 0);
+            err = err == ERR_INCOMPLETE ? ERR_OK : err;
         }
     }
     return err;

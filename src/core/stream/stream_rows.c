@@ -88,6 +88,7 @@ static const size_t row_numbers[] = {
     offsetof(struct stream_row, ids_before),
     offsetof(struct stream_row, last_id_len),
     offsetof(struct stream_row, own),
+    offsetof(struct stream_row, weight),
 };
 
 void stream_row_encode(const struct stream_row *row, struct writer *w)
@@ -266,7 +267,7 @@ bool stream_live_of_row(struct bytes key, struct bytes value, struct stream_live
 /* ---- subjects -------------------------------------------------------------------------------- */
 
 /* number | messages | last | the first listed, or `rest` | floor | how many are listed | the steps
- * from each of them to the next, and to `rest` */
+ * from each of them to the next, and to `rest` | the gap's beginning | its length */
 void stream_topic_encode(const struct stream_topic *topic, struct writer *w)
 {
     write_varint(w, topic->number);
@@ -279,6 +280,8 @@ void stream_topic_encode(const struct stream_topic *topic, struct writer *w)
         uint64_t next = i < topic->head_count ? topic->heads[i] : topic->rest;
         write_varint(w, next - topic->heads[i - 1]);
     }
+    write_varint(w, topic->gap_from);
+    write_varint(w, topic->gap_to - topic->gap_from);
 }
 
 static bool subject_read(struct reader *r, struct stream_subject *subject)
@@ -315,5 +318,7 @@ bool stream_topic_decode(struct bytes value, struct stream_topic *topic)
         topic->heads[i] = topic->rest;
         topic->rest += read_varint(&r);
     }
+    topic->gap_from = read_varint(&r);
+    topic->gap_to = topic->gap_from + read_varint(&r);
     return apply_body_whole(&r);
 }

@@ -12,21 +12,41 @@ enum {
 
 /* ---- garbage --------------------------------------------------------------------------------- */
 
-enum err stream_garbage_add(struct table_txn *txn, enum table_id table, struct bytes prefix)
+static enum err note_garbage(struct table_txn *txn, enum table_id table, struct bytes prefix,
+                             struct bytes below)
 {
     struct stream_key key;
     uint8_t number = (uint8_t)table;
     stream_key_part(&key, STREAM_PART_GARBAGE);
     stream_key_text(&key, bytes_of(&number, 1));
-    return table_put(txn, TABLE_STREAM_PARTS, stream_key_text(&key, prefix), bytes_of(NULL, 0));
+    return table_put(txn, TABLE_STREAM_PARTS, stream_key_text(&key, prefix), below);
+}
+
+enum err stream_garbage_add(struct table_txn *txn, enum table_id table, struct bytes prefix)
+{
+    return note_garbage(txn, table, prefix, bytes_of(NULL, 0));
+}
+
+enum err stream_consumer_garbage_below(struct stream_open *open, struct bytes prefix,
+                                       uint64_t below)
+{
+    uint8_t raw[sizeof(below)];
+    CHECK(prefix.len <= GARBAGE_PREFIX_MAX);
+    put_u64_be(raw, below);
+    return note_garbage(open->work->a->txn, TABLE_CONSUMERS, prefix, bytes_of(raw, sizeof(raw)));
 }
 
 /* ERR_NOT_FOUND: all are gone. */
-static enum err delete_garbage(struct stream_work *work, enum table_id table, struct bytes prefix)
+static enum err delete_garbage(struct stream_work *work, enum table_id table, struct bytes prefix,
+                               struct bytes below)
 {
     struct table_scan scan;
     enum err err = table_scan(&scan, work->a->txn, table, prefix);
     while (err == ERR_OK && work->garbage_rows > 0) {
+        if (below.len > 0 && bytes_cmp(bytes_from(scan.key, prefix.len), below) >= 0) {
+            err = ERR_NOT_FOUND;
+            break;
+        }
         uint64_t weight = 1 + (scan.key.len + scan.value.len) / GARBAGE_ROW_BYTES;
         work->garbage_rows -= (uint32_t)stream_min(weight, work->garbage_rows);
         buf_clear(&work->row);
@@ -50,11 +70,12 @@ enum err stream_garbage_collect(struct stream_work *work)
         if (err != ERR_OK) {
             return err == ERR_NOT_FOUND ? ERR_OK : err;
         }
-        if (rest.len < 2 || rest.len > 1 + GARBAGE_PREFIX_MAX) {
+        if (rest.len < 2 || rest.len > 1 + GARBAGE_PREFIX_MAX || value.len > sizeof(uint64_t)) {
             return ERR_CORRUPT;
         }
         struct bytes note = stream_key_text(&key, rest);
-        err = delete_garbage(work, (enum table_id)note.data[1], bytes_from(note, 2));
+        struct bytes below = bytes_from(stream_key_text(&key, value), note.len);
+        err = delete_garbage(work, (enum table_id)note.data[1], bytes_from(note, 2), below);
         if (err == ERR_NOT_FOUND) {
             work->garbage_rows -= work->garbage_rows > 0 ? 1 : 0;
             err = table_delete(work->a->txn, TABLE_STREAM_PARTS, note);

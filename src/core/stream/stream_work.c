@@ -18,6 +18,16 @@ size_t stream_reply_room(const struct stream_open *open)
     return reply->max - reply->len - kept + STREAM_TEXT_MAX;
 }
 
+enum err stream_weigh_consumer(struct stream_open *open, uint64_t before, uint64_t after)
+{
+    enum err err = stream_weigh_in_group(open->work->a->txn, before, after);
+    if (err == ERR_OK && after != before) {
+        open->row.weight += after - before;
+        stream_note(open, 0);
+    }
+    return err;
+}
+
 /* ---- streams come and go --------------------------------------------------------------------- */
 
 static struct bytes dropped_key(struct stream_key *key, uint64_t id)
@@ -86,6 +96,7 @@ static enum err discard_stream(struct stream_open *open)
     struct bytes entry = stream_key_own(&key, open->row.stream.id, STREAM_OWN_ENTRY);
     struct bytes own = bytes_of(entry.data, entry.len - 1);
     struct bytes id = bytes_from(own, 1);
+    err = err == ERR_OK ? stream_weigh_in_group(a->txn, open->row.weight, 0) : err;
     err = err == ERR_OK ? table_delete(a->txn, TABLE_STREAM_PARTS, entry) : err;
     err = err == ERR_OK ? stream_garbage_add(a->txn, TABLE_STREAM_PARTS, own) : err;
     err = err == ERR_OK ? stream_garbage_add(a->txn, TABLE_CONSUMERS, id) : err;
@@ -167,31 +178,16 @@ enum err stream_work_end(struct stream_work *work, enum err err)
 
 /* ---- the batch ------------------------------------------------------------------------------- */
 
-struct operation {
-    uint8_t op;
-    uint64_t stream;
-    struct bytes body;
-};
-
-static struct operation operation_read(struct reader *r)
-{
-    struct operation o = {.op = read_u8(r)};
-    o.stream = read_varint(r);
-    o.body.len = read_u32(r);
-    o.body.data = reader_take(r, o.body.len);
-    return o;
-}
-
 static bool batch_is_sound(struct reader r)
 {
     uint32_t count = 0;
     for (; reader_left(&r) > 0; count++) {
-        (void)operation_read(&r);
+        (void)stream_operation_read(&r);
     }
     return reader_ok(&r) && count > 0 && count <= STREAM_BATCH_OPS;
 }
 
-static enum err operate_on(struct stream_open *open, const struct operation *o,
+static enum err operate_on(struct stream_open *open, const struct stream_operation *o,
                            struct stream_result *result)
 {
     const struct stream_work *work = open->work;
@@ -211,7 +207,7 @@ static enum err operate_on(struct stream_open *open, const struct operation *o,
     }
 }
 
-static enum err run_operation(struct stream_work *work, const struct operation *o,
+static enum err run_operation(struct stream_work *work, const struct stream_operation *o,
                               struct stream_result *result)
 {
     struct stream_open *open = NULL;
@@ -236,7 +232,7 @@ static enum err run_batch(struct stream_work *work, struct reader *r)
 {
     struct writer reply = writer_of(work->a->reply);
     for (; reply.err == ERR_OK && reader_left(r) > 0; work->ops++) {
-        struct operation o = operation_read(r);
+        struct stream_operation o = stream_operation_read(r);
         struct stream_result result = {.error = 0};
         reply.err = run_operation(work, &o, &result);
         stream_result_write(&reply, &result);

@@ -47,6 +47,11 @@ size_t stream_reply_room(const struct stream_open *open);
 /* What `needs` has cost, in tenths of a microsecond or so. */
 void stream_spend(struct stream_open *open, uint32_t effort);
 
+/* One of its consumers weighs `after` from now on. ERR_FULL: the group's would weigh too much
+ * (STREAM_WEIGHT_MAX), and nothing is changed. */
+ERR_CHECKED enum err stream_weigh_consumer(struct stream_open *open, uint64_t before,
+                                           uint64_t after);
+
 /* Another stream of the group. ERR_NOT_FOUND. */
 ERR_CHECKED enum err stream_open_other(struct stream_open *open, uint64_t id,
                                        struct stream_open **ret_other);
@@ -64,6 +69,8 @@ ERR_CHECKED enum err stream_peek(struct stream_open *open, uint64_t sequence,
 /* As the operation: for dead letters. The result's `more` is good until the next call. */
 ERR_CHECKED enum err stream_store(struct stream_open *open, const struct stream_publish *publish,
                                   struct stream_result *ret_result);
+/* Comes before stream_release. ERR_INCOMPLETE: the operation is to come again. */
+ERR_CHECKED enum err stream_prepare_release(struct stream_open *open, uint64_t sequence);
 /* A consumer is done with a message, and `needs` knows that. From a work queue it goes; under
  * interest retention unless it is needed, and by ticks once the entry has spent its time for that
  * question; under limits, or when it is not live, nothing happens. */
@@ -72,6 +79,9 @@ ERR_CHECKED enum err stream_release(struct stream_open *open, uint64_t sequence)
  * go unless they are needed, as far as this entry gets and then by ticks. For a consumer that is
  * deleted, or whose filters change. */
 ERR_CHECKED enum err stream_review(struct stream_open *open, uint64_t from, uint64_t to);
+/* Ticks delete the rows of TABLE_CONSUMERS that go on after the prefix with a lower u64 be. */
+ERR_CHECKED enum err stream_consumer_garbage_below(struct stream_open *open, struct bytes prefix,
+                                                   uint64_t below);
 /* For `again`: rows of TABLE_CONSUMERS with this byte behind the stream's id are deleted by ticks,
  * once the restore is done. */
 ERR_CHECKED enum err stream_consumer_garbage(struct stream_open *open, uint8_t letter);

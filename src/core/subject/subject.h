@@ -41,9 +41,12 @@ struct subject_found {
     size_t count;
 };
 
-/* seed: random. Memory: some 100 bytes for each token that filters do not share, which is the
- * caller's to bound, and a cache of 64 KiB. */
+/* seed: random. Its memory is the caller's to bound. */
 struct subject_tree *subject_tree_new(struct hash_seed seed);
+/* Bytes that a filter takes in a tree, where it shares no token with another. */
+size_t subject_tree_weight(struct bytes filter);
+/* From now on it remembers what recent subjects have matched, in 64 KiB. */
+void subject_tree_remember(struct subject_tree *tree);
 /* It is empty. Accepts NULL. */
 void subject_tree_free(struct subject_tree *tree);
 /* The filter is valid; it is copied. Any number of entries may have the same. */

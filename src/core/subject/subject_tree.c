@@ -1,7 +1,7 @@
 /* The tree of filters: see subject.h.
  *
  * A node is a token below its parent; one map has all that are no wildcards. A search goes level by
- * level, so that the longest subject needs no stack. Before it stands a cache with one place for
+ * level, so that the longest subject needs no stack. Before it may stand a cache with one place for
  * each subject, which any change makes void: who chooses subjects that collide there gets a search,
  * no more. */
 #include "subject/subject.h"
@@ -11,6 +11,7 @@
 #include "subject/subject_priv.h"
 
 enum {
+    TOKEN_WEIGHT = 112, /* a node, as malloc has it; states depend on the number */
     CACHE_SLOTS = 256,
     CACHED_SUBJECT_MAX = 116,
     CACHED_ENTRIES_MAX = 16 /* with more of them the search is the smaller part of the work */
@@ -49,7 +50,7 @@ struct subject_tree {
     struct subject_entry **found;
     size_t found_count;
     size_t found_cap;
-    struct cached cache[CACHE_SLOTS];
+    struct cached *cache; /* NULL: none */
 };
 
 static struct subject_node *new_token_node(struct subject_node *parent, struct bytes token)
@@ -73,6 +74,21 @@ struct subject_tree *subject_tree_new(struct hash_seed seed)
     return tree;
 }
 
+size_t subject_tree_weight(struct bytes filter)
+{
+    size_t weight = filter.len;
+    for (struct bytes token; subject_next_token(&filter, &token);) {
+        weight += TOKEN_WEIGHT;
+    }
+    return weight;
+}
+
+void subject_tree_remember(struct subject_tree *tree)
+{
+    CHECK(tree->cache == NULL);
+    tree->cache = mem_alloc_array(CACHE_SLOTS, sizeof(*tree->cache));
+}
+
 static bool is_bare(const struct subject_node *node)
 {
     return list_empty(&node->entries) && list_empty(&node->children) && node->one == NULL &&
@@ -87,6 +103,7 @@ void subject_tree_free(struct subject_tree *tree)
         mem_free(tree->root);
         mem_free(tree->reached);
         mem_free(tree->found);
+        mem_free(tree->cache);
         mem_free(tree);
     }
 }
@@ -252,7 +269,7 @@ static struct subject_found search_filters(struct subject_tree *tree, struct byt
 
 struct subject_found subject_tree_match(struct subject_tree *tree, struct bytes subject)
 {
-    if (subject.len == 0 || subject.len > CACHED_SUBJECT_MAX) {
+    if (tree->cache == NULL || subject.len == 0 || subject.len > CACHED_SUBJECT_MAX) {
         return search_filters(tree, subject);
     }
     struct cached *slot = &tree->cache[crc32c(0, subject.data, subject.len) % CACHE_SLOTS];

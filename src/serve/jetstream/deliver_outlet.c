@@ -22,6 +22,12 @@ enum err outlet_count(struct outlet *outlet, const struct sight *sight, uint64_t
     return err;
 }
 
+static void outlet_weigh(struct outlet *outlet, uint64_t weight)
+{
+    js_weigh(outlet_edge(outlet), outlet->weight, weight);
+    outlet->weight = weight;
+}
+
 void outlet_clear(struct outlet *outlet, enum pull_end why)
 {
     round_drop(outlet);
@@ -33,6 +39,7 @@ void outlet_clear(struct outlet *outlet, enum pull_end why)
     mem_free(outlet->tally);
     outlet->tally = NULL;
     outlet->gap = (struct consumer_gap){0};
+    outlet_weigh(outlet, 0);
     outlet->refusals = 0;
     outlet->id = 0;
 }
@@ -54,6 +61,7 @@ static void outlet_configure(struct outlet *outlet, const struct consumer *consu
                                           .is_cursor = consumer->is_cursor,
                                           .sender_acks = consumer->sender_acks};
     outlet->active_at = loop_now(outlet_edge(outlet)->loop);
+    outlet_weigh(outlet, consumer_weight(config));
     feed_forget(outlet);
     push_configure(outlet, config);
 }

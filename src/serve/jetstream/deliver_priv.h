@@ -70,7 +70,7 @@ struct deliver {
     struct map tickets;
     struct list sent;   /* tickets that are at a home */
     struct list unsent; /* and those that wait for one */
-    uint32_t ticket_count;
+    size_t ticket_bytes;
     uint64_t next_ticket;
     struct loop_timer resend;
 
@@ -168,6 +168,7 @@ struct outlet {
     uint64_t id;
     uint64_t version;
     uint64_t born; /* of the stream */
+    uint64_t weight;
 
     struct outlet_rules {
         uint64_t max_waiting, max_batch, max_bytes, max_expires_ns;

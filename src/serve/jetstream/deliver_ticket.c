@@ -17,7 +17,7 @@
 #define HEARTBEAT_MIN CLK_MS(1)
 
 enum {
-    TICKETS_MAX = 128 * 1024, /* of an edge */
+    TICKET_BYTES_MAX = 128 * 1024 * 1024, /* of an edge */
     PULL_BODY_MAX = 4096,
     PULL_REPLY_MAX = 1024,
     PULL_REPLY_TOKENS = 32 /* each costs a hundred bytes while it is watched */
@@ -115,6 +115,11 @@ static void ticket_cancel_at(struct deliver *deliver, struct lanes_at home, uint
     (void)err; /* it is said again when something comes for it */
 }
 
+static size_t ticket_weight(const struct ticket *ticket)
+{
+    return sizeof(*ticket) + ticket->consumer.len + stream_list_weight(ticket->reply);
+}
+
 static void ticket_free(struct ticket *ticket)
 {
     struct deliver *deliver = ticket->deliver;
@@ -124,7 +129,8 @@ static void ticket_free(struct ticket *ticket)
     list_remove(&ticket->link);
     loop_timer_cancel(deliver->edge->loop, &ticket->timer);
     broker_watch_remove(deliver->edge->broker, &ticket->watch);
-    deliver->ticket_count--;
+    deliver->ticket_bytes -= ticket_weight(ticket);
+    js_weigh(deliver->edge, ticket_weight(ticket), 0);
     mem_free(ticket);
 }
 
@@ -438,7 +444,8 @@ static struct ticket *ticket_new(struct deliver *deliver, const struct wish *wis
                               .watch.changed = ticket_on_interest,
                               .consumer = bytes_of(texts, consumer.len),
                               .reply = bytes_of(texts + consumer.len, reply.len)};
-    deliver->ticket_count++;
+    deliver->ticket_bytes += ticket_weight(ticket);
+    js_weigh(deliver->edge, 0, ticket_weight(ticket));
     list_push_back(&deliver->unsent, &ticket->link);
     broker_watch_add(deliver->edge->broker, &ticket->watch, reply);
     if (ticket->expires_at != CLK_NEVER) {
@@ -468,7 +475,7 @@ void ticket_take(const struct js_request *request, const struct js_stream *strea
         (void)snprintf(text, sizeof(text), "Bad Request - %s", trouble);
         struct writer w = status_begin(deliver, 400, text);
         status_send(deliver, &w, reply);
-    } else if (deliver->ticket_count >= TICKETS_MAX) {
+    } else if (deliver->ticket_bytes >= TICKET_BYTES_MAX) {
         status_of_end(deliver, reply, &wish, PULL_MAX_WAITING, 0);
     } else {
         struct ticket *ticket = ticket_new(deliver, &wish, consumer, reply);

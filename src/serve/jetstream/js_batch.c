@@ -76,18 +76,35 @@ static void free_js_entry(struct js_entry *entry)
 
 /* ---- telling --------------------------------------------------------------------------------- */
 
+/* False: it is not added, and the outcome says why. */
+static bool add_again(const struct js_entry *entry, const struct stream_operation *operation,
+                      js_done_fn *done, struct js_outcome *outcome)
+{
+    struct js_edge *edge = entry->group->edge;
+    enum err encoded =
+        stream_write_again(js_op_begin(edge, entry->group->id), operation, outcome->result);
+    outcome->err = js_op_end(edge, encoded, done, outcome->note);
+    outcome->result = NULL;
+    return outcome->err == ERR_OK;
+}
+
 static void tell_ops(struct js_edge *edge, const struct js_entry *entry, struct bytes reply)
 {
     struct reader results = reader_of(reply);
+    struct reader operations = stream_batch_reader(&entry->batch);
     for (size_t at = 0; at < entry->ops.len;) {
         const struct entry_op *op = (const void *)(entry->ops.data + at);
         struct stream_result result;
         struct js_outcome outcome = {.err = entry->err, .note = bytes_of(op + 1, op->size)};
+        bool goes_on = false;
         if (entry->err == ERR_OK && !op->is_mark) {
+            struct stream_operation operation = stream_operation_read(&operations);
             outcome.result = stream_result_next(&results, &result) ? &result : NULL;
             outcome.err = outcome.result != NULL ? ERR_OK : ERR_UNKNOWN;
+            goes_on = outcome.result != NULL && result.again &&
+                      add_again(entry, &operation, op->done, &outcome);
         }
-        if (op->done != NULL) {
+        if (op->done != NULL && !goes_on) {
             op->done(edge, &outcome);
         }
         at += sizeof(*op) + padded_note(op->size);

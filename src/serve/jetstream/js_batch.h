@@ -4,7 +4,8 @@
  *
  * Invariants:
  *   1. Operations that are applied are so in the order in which they were added, whatever becomes
- *      of entries between them, and are told in that order.
+ *      of entries between them, and are told in that order. One that its entry has no time for
+ *      (stream_result.again; never a client's publish) is added anew, and told when it is done.
  *   2. Each one's callback comes exactly once, never inside the call that added it: at the latest
  *      when the door closes, before homes do. There is no cancelling: a note names things by their
  *      ids, or points to memory that the callback frees.

@@ -237,14 +237,10 @@ void js_on_delete(const struct js_request *request)
 
 /* ---- at the home ----------------------------------------------------------------------------- */
 
-static void on_purge_step(const struct js_request *request, const struct stream_result *result)
+static void on_purged(const struct js_request *request, const struct stream_result *result)
 {
     if (result->error != 0) {
         js_refuse_result(request, result);
-    } else if (result->flag && request->stream->id == request->memo) {
-        struct stream_batch *batch = js_op_begin(request->edge, request->stream->group);
-        js_op_end_for(request, stream_write(batch, STREAM_OP_PURGE, request->memo, result->more),
-                      on_purge_step);
     } else {
         struct json_out *out = js_answer_begin(request);
         json_out_field_bool(out, "success", true);
@@ -256,13 +252,11 @@ static void on_purge_step(const struct js_request *request, const struct stream_
 void js_on_purge(const struct js_request *request)
 {
     struct stream_purge purge = {.keep = 0};
-    struct js_request first = *request;
     json_t *root = js_body_parse(request->msg.data);
     bool ok = root != NULL;
     js_field_text(root, "filter", &purge.filter, &ok);
     js_field_count(root, "seq", &purge.below, &ok);
     js_field_count(root, "keep", &purge.keep, &ok);
-    first.memo = request->stream->id;
     if (!ok) {
         js_refuse(request, JS_ERR_INVALID_JSON, NULL);
     } else if ((purge.below > 0 && purge.keep > 0) ||
@@ -270,7 +264,7 @@ void js_on_purge(const struct js_request *request)
         js_refuse(request, JS_ERR_BAD_REQUEST, NULL);
     } else {
         struct stream_batch *batch = js_op_begin(request->edge, request->stream->group);
-        js_op_end_for(&first, stream_write_purge(batch, first.memo, &purge), on_purge_step);
+        js_op_end_for(request, stream_write_purge(batch, request->stream->id, &purge), on_purged);
     }
     json_decref(root);
 }

@@ -194,6 +194,7 @@ static void remove_js_stream(struct js_edge *edge, struct js_stream *stream)
     map_remove(&edge->directory.by_name, &stream->by_name);
     map_remove(&edge->directory.by_id, &stream->by_id);
     list_remove(&stream->in_group);
+    js_weigh(edge, stream_config_weight(&stream->config), 0);
     mem_free(stream->subs);
     mem_free(stream);
 }
@@ -236,6 +237,7 @@ static enum err put_js_stream(void *context, const struct stream_entry *entry)
     stream->config.subjects = js_keep_bytes(&at, config->subjects);
     stream->config.extra = js_keep_bytes(&at, config->extra);
     stream->extra = js_extra_of(&stream->config);
+    js_weigh(edge, 0, stream_config_weight(config));
     stream->name = stream->config.name;
     stream->id = entry->id;
     stream->group = entry->group;

@@ -37,6 +37,7 @@ struct js_counts {
     struct metric_counter dead_letters;
     struct metric_counter api_requests;
     struct metric_counter api_errors;
+    struct metric_gauge memory;
 };
 
 /* A data group that has streams, or had some. */
@@ -143,6 +144,13 @@ struct js_edge {
     struct web_door monitor;
     const char *server_id;
 };
+
+/* For the metric: a stream, a consumer or a pull weighs `after` on this edge from now on. */
+static inline void js_weigh(struct js_edge *edge, uint64_t before, uint64_t after)
+{
+    struct metric_gauge *memory = &edge->counts.memory;
+    metric_gauge_set(memory, metric_gauge_get(memory) + (int64_t)after - (int64_t)before);
+}
 
 /* The broker's subscribers of `to` get it. The door's own do not: a reply subject is no way to a
  * stream or a request that its client may not publish to. */

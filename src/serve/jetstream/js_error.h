@@ -25,6 +25,7 @@
     X(INVALID_JSON,         10025, 400, "invalid JSON")                                            \
     X(CONSUMERS_LIMIT,      10026, 400, "maximum consumers limit reached")                         \
     X(STREAMS_LIMIT,        10027, 400, "maximum number of streams reached")                       \
+    X(NO_MEMORY,            10028, 500, "insufficient memory resources available")                 \
     X(NO_MESSAGE,           10037, 404, "no message found")                                        \
     X(NOT_EMPTY,            10038, 400, "expected an empty request payload")                       \
     X(SEQUENCE_NOT_FOUND,   10043, 400, "sequence not found")                                      \

@@ -131,19 +131,59 @@ static void on_payload_got(struct payloads_read *read)
     free_message_get(get);
 }
 
-static enum err find_wished(struct table_txn *txn, const struct stream *stream,
-                            const struct get_wish *wish, struct stream_item *ret_item)
+/* A search by a filter goes in steps, and others are served between them. The request's progress:
+ * the stream's id | born | the sequence to go on with, or the highest so far | the next subject */
+static void read_get_progress(struct bytes progress, const struct stream *stream,
+                              struct stream_last_search *search)
 {
-    uint64_t sequence = wish->sequence;
+    struct reader r = reader_of(progress);
+    bool goes_on = read_u64(&r) == stream->id && read_u64(&r) == stream->born;
+    search->found = goes_on ? read_u64(&r) : 0;
+    search->len = goes_on ? (uint32_t)reader_left(&r) : 0;
+    search->rows = STREAM_STEP_ROWS;
+    if (search->len > 0) {
+        memcpy(search->subject, reader_take(&r, search->len), search->len);
+    }
+}
+
+static void go_on_getting(const struct js_request *request, const struct stream *stream,
+                          const struct stream_last_search *search)
+{
+    uint8_t room[3 * sizeof(uint64_t) + STREAM_SUBJECT_MAX];
+    put_u64(room, stream->id);
+    put_u64(room + 8, stream->born);
+    put_u64(room + 16, search->found);
+    memcpy(room + 24, search->subject, search->len);
+    struct js_request next = *request;
+    next.progress = bytes_of(room, 24 + search->len);
+    js_pass_named(&next);
+}
+
+/* ERR_INCOMPLETE: the search says where to go on. */
+static enum err find_wished(struct table_txn *txn, const struct stream *stream,
+                            const struct get_wish *wish, struct stream_last_search *search,
+                            struct stream_item *ret_item)
+{
     if (wish->next_of.len > 0) {
         struct stream_cursor cursor;
-        const struct stream_choice choice = {.filters = wish->next_of, .from = sequence};
+        const struct stream_choice choice = {
+            .filters = wish->next_of, .from = search->found > 0 ? search->found : wish->sequence};
         stream_cursor_init(&cursor, txn, stream, &choice);
-        return stream_cursor_next(&cursor, ret_item);
+        cursor.effort = search->rows;
+        enum err err = stream_cursor_next(&cursor, ret_item);
+        search->found = cursor.next;
+        return err;
     }
-    enum err err =
-        wish->last_of.len > 0 ? stream_last_of(txn, stream, wish->last_of, &sequence) : ERR_OK;
-    return err == ERR_OK ? stream_item_get(txn, stream, sequence, ret_item) : err;
+    if (wish->last_of.len == 0) {
+        return stream_item_get(txn, stream, wish->sequence, ret_item);
+    }
+    enum err err = stream_last_of(txn, stream, wish->last_of, search);
+    if (err != ERR_OK || search->found == 0) {
+        return err == ERR_OK ? ERR_NOT_FOUND : err;
+    }
+    err = stream_item_get(txn, stream, search->found, ret_item);
+    search->found = 0; /* if it has gone since an earlier step, all begins anew */
+    return err == ERR_NOT_FOUND ? ERR_INCOMPLETE : err;
 }
 
 static void get_wished(const struct js_request *request, const struct get_wish *wish)
@@ -152,11 +192,19 @@ static void get_wished(const struct js_request *request, const struct get_wish *
     struct bytes filter = wish->next_of.len > 0 ? wish->next_of : wish->last_of;
     struct stream stream;
     struct stream_item item;
+    struct stream_last_search search;
     enum err err =
         filter.len == 0 || (subject_is_filter(filter) && filter.len <= STREAM_SUBJECT_MAX)
             ? stream_get(request->txn, request->stream->id, &stream)
             : ERR_NOT_FOUND;
-    err = err == ERR_OK ? find_wished(request->txn, &stream, wish, &item) : err;
+    if (err == ERR_OK) {
+        read_get_progress(request->progress, &stream, &search);
+        err = find_wished(request->txn, &stream, wish, &search, &item);
+        if (err == ERR_INCOMPLETE && loop_now(edge->loop) < request->until) {
+            go_on_getting(request, &stream, &search);
+            return;
+        }
+    }
     if (err == ERR_NOT_FOUND) {
         refuse_get(request, GET_NO_MESSAGE);
         return;

@@ -30,6 +30,7 @@ static const struct {
     {METRIC_QUEUE_DEAD, COUNT_AT(dead_letters)},
     {METRIC_QUEUE_API, COUNT_AT(api_requests)},
     {METRIC_QUEUE_API_ERRORS, COUNT_AT(api_errors)},
+    {METRIC_QUEUE_MEMORY, COUNT_AT(memory)},
 };
 
 enum {

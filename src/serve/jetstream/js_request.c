@@ -29,7 +29,8 @@ size_t js_request_size(const struct js_request *request)
 {
     const struct js_msg *msg = &request->msg;
     return sizeof(*request) + msg->subject.len + msg->reply.len + msg->headers.len + msg->data.len +
-           request->stream_name.len + request->consumer_name.len + request->rest.len;
+           request->stream_name.len + request->consumer_name.len + request->rest.len +
+           request->progress.len;
 }
 
 struct js_request *js_request_keep(const struct js_request *request)
@@ -50,6 +51,7 @@ struct js_request *js_request_keep(const struct js_request *request)
     kept->stream_name = js_keep_bytes(&at, request->stream_name);
     kept->consumer_name = js_keep_bytes(&at, request->consumer_name);
     kept->rest = js_keep_bytes(&at, request->rest);
+    kept->progress = js_keep_bytes(&at, request->progress);
     return kept;
 }
 

@@ -46,9 +46,10 @@ struct js_request {
     struct bytes stream_name;
     struct bytes consumer_name;
     struct bytes rest;
-    uint64_t memo; /* the handler's own, from one of its steps to the next; 0 at first */
-    clk_ns until;  /* it does not wait any longer for a home, or for a group to place a stream in */
-    uint8_t hops;  /* how often it was passed on */
+    uint64_t memo;         /* the handler's own, from one of its steps to the next; 0 at first */
+    struct bytes progress; /* likewise, but empty again at another edge */
+    clk_ns until; /* it does not wait any longer for a home, or for a group to place a stream in */
+    uint8_t hops; /* how often it was passed on */
     /* Of a route with JS_AT_HOME, inside its handler only; else NULL. */
     const struct js_stream *stream;
     struct js_home *home;

@@ -29,6 +29,7 @@ core_tests = {
   'watch': [],
   'subject': [],
   'stream': ['world.c', 'stream_test.c'],
+  'stream_bounds': ['consumer_rig.c'],
   'stream_model': ['world.c', 'stream_test.c'],
   'soft': [],
   'balance': [],

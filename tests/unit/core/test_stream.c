@@ -126,6 +126,58 @@ static void no_two_streams_take_one_subject(void **state)
     assert_int_equal(create_on(w, "D", "*.u").error, STREAM_E_OVERLAP);
 }
 
+/* With so many subjects: the name, a number, and the tail; an update if there is such a stream. */
+static struct stream_result put_many(struct world *w, const char *name, int count, const char *tail)
+{
+    struct buf list;
+    struct stream_entry entry;
+    buf_init(&list, STREAM_SUBJECTS_BYTES);
+    for (int i = 0; i < count; i++) {
+        assert_int_equal(buf_printf(&list, "%s%s.%d%s", i > 0 ? " " : "", name, i, tail), ERR_OK);
+    }
+    struct stream_config config = {.name = str(name), .subjects = buf_bytes(&list)};
+    bool is_there = stream_entry_get(&w->txn, config.name, &entry) == ERR_OK;
+    struct stream_result result = is_there ? update(w, config) : create(w, config);
+    buf_done(&list);
+    return result;
+}
+
+static void all_streams_together_are_bounded_in_bytes(void **state)
+{
+    struct world *w = *state;
+    char tail[4000] = ".*";
+    for (size_t at = 2; at + 2 < sizeof(tail); at += 2) {
+        memcpy(tail + at, ".a", 2);
+    }
+    (void)stream_test_group(w);
+    for (int i = 0; i < 35; i++) {
+        char name[16];
+        (void)snprintf(name, sizeof(name), "S%d", i);
+        assert_true(put_many(w, name, 16, tail).flag);
+    }
+    assert_refused(put_many(w, "T", 16, tail), STREAM_E_MEMORY,
+                   "insufficient memory resources available");
+    assert_true(put_many(w, "T", 1, "").flag);
+    assert_int_equal(put_many(w, "T", 16, tail).error, STREAM_E_MEMORY);
+    assert_int_equal(forget(w, "S0", mark(w, "S0").value).error, 0);
+    assert_true(put_many(w, "T", 16, tail).flag);
+}
+
+static void a_stream_is_compared_with_a_limited_number_of_subjects(void **state)
+{
+    struct world *w = *state;
+    struct buf list;
+    (void)stream_test_group(w);
+    assert_true(put_many(w, "A", 600, "").flag);
+    buf_init(&list, STREAM_SUBJECTS_BYTES);
+    for (int i = 0; i < 500; i++) {
+        assert_int_equal(buf_printf(&list, "%sA.*.%d", i > 0 ? " " : "", i), ERR_OK);
+    }
+    struct stream_config config = {.name = str("B"), .subjects = buf_bytes(&list)};
+    assert_int_equal(create(w, config).error, STREAM_E_RESOURCES);
+    buf_done(&list);
+}
+
 static void unsound_configurations_are_refused_in_words_that_clients_know(void **state)
 {
     struct world *w = *state;
@@ -228,7 +280,7 @@ static struct stream_result purge(struct world *w, struct stream_purge what, uin
     assert_int_equal(stream_write_purge(&batch, ID, &what), ERR_OK);
     for (uint32_t steps = 1;; steps++) {
         struct stream_result result = stream_test_one(w, &batch);
-        if (!result.flag) {
+        if (!result.again) {
             *(ret_steps != NULL ? ret_steps : &steps) = steps;
             return result;
         }
@@ -623,6 +675,33 @@ static void consumers_come_back_whole_or_not_at_all(void **state)
     assert_int_equal(refused, 2); /* its state, and its configuration */
 }
 
+static void pages_that_wait_for_a_tick_do_not_come_back(void **state)
+{
+    const struct consumer_config config = {.name = str("c"), .acks = CONSUMER_ACKS_ALL};
+    const struct consumer_op deliver = {.kind = CONSUMER_OP_DELIVER, .count = 1000};
+    struct world *from = *state;
+    stream_test_configure(from, ID, (struct stream_config){.max_bytes = 0});
+    (void)consume(from, (struct consumer_op){.kind = CONSUMER_OP_PUT, .config = &config});
+    stream_test_fill(from, ID, 10000, 1);
+    for (int i = 0; i < 10; i++) {
+        (void)consume(from, deliver);
+    }
+    (void)consume(from, (struct consumer_op){.kind = CONSUMER_OP_ACK, .seq = 9990});
+    assert_true(stream_test_rows(from, TABLE_CONSUMERS) > 10);
+    for (int is_deleted = 0; is_deleted < 2; is_deleted++) {
+        struct world *w = world_new();
+        struct restore_rows rows;
+        struct consumer_delivery got = {0};
+        rows_of(from, &rows, 0);
+        assert_true(restore(w, &rows));
+        w->time_ms = from->time_ms + 60000;
+        struct consumer_result result = consume(w, deliver);
+        assert_true(is_deleted || (consumer_result_next(&result, &got) && got.seq == 9991));
+        world_free(w);
+        (void)consume(from, (struct consumer_op){.kind = CONSUMER_OP_DELETE});
+    }
+}
+
 /* ---- bytes ----------------------------------------------------------------------------------- */
 
 static void batches_replies_and_rows_have_golden_bytes(void **state)
@@ -643,7 +722,7 @@ static void batches_replies_and_rows_have_golden_bytes(void **state)
     world_free(w);
     w = *state = world_new();
     make_past(w);
-    assert_int_equal(world_digest(w).low, UINT64_C(0x931f0160294feaf));
+    assert_int_equal(world_digest(w).low, UINT64_C(0x84b8f092884e6e78));
 }
 
 int main(void)
@@ -651,6 +730,8 @@ int main(void)
     const struct CMUnitTest tests[] = {
         WORLD_TEST(a_stream_is_created_once_and_its_id_never_comes_back),
         WORLD_TEST(no_two_streams_take_one_subject),
+        WORLD_TEST(all_streams_together_are_bounded_in_bytes),
+        WORLD_TEST(a_stream_is_compared_with_a_limited_number_of_subjects),
         WORLD_TEST(unsound_configurations_are_refused_in_words_that_clients_know),
         WORLD_TEST(a_seal_is_for_ever),
         WORLD_TEST(a_stream_and_its_dead_letters_get_one_group),
@@ -669,6 +750,7 @@ int main(void)
         WORLD_TEST(a_restore_brings_streams_with_their_messages),
         WORLD_TEST(a_backup_that_lacks_a_row_is_refused_or_makes_sound_streams),
         WORLD_TEST(consumers_come_back_whole_or_not_at_all),
+        WORLD_TEST(pages_that_wait_for_a_tick_do_not_come_back),
         WORLD_TEST(batches_replies_and_rows_have_golden_bytes),
     };
     return cmocka_run_group_tests(tests, NULL, NULL);

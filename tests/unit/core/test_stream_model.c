@@ -434,9 +434,14 @@ static void compare_points(struct model *m, const struct stream *stream)
     while (at > 0 && !is_chosen(m, &choice, at)) {
         at--;
     }
-    assert_int_equal(stream_last_of(txn, stream, choice.filters, &got),
-                     at > 0 ? ERR_OK : ERR_NOT_FOUND);
-    assert_int_equal(got, at);
+    struct stream_last_search search = {.found = 0};
+    enum err err = ERR_INCOMPLETE;
+    while (err == ERR_INCOMPLETE) {
+        search.rows = 4;
+        err = stream_last_of(txn, stream, choice.filters, &search);
+    }
+    assert_int_equal(err, ERR_OK);
+    assert_int_equal(search.found, at);
     for (at = from; at <= m->last && !m->kept[at].live;) {
         at++;
     }

@@ -96,6 +96,7 @@ static void compare_with_a_list(const struct names *held, const struct names *as
 {
     struct subject_entry entries[NAMES_MAX] = {0};
     struct subject_tree *tree = subject_tree_new(SEED);
+    subject_tree_remember(tree);
     struct rnd rnd;
     rnd_init(&rnd, 7);
     for (int round = 0; round < 6000; round++) {
@@ -146,6 +147,7 @@ static void what_is_too_much_for_the_cache_is_found_each_time(void **state)
     }
     struct subject_entry entries[41];
     struct subject_tree *tree = subject_tree_new(SEED);
+    subject_tree_remember(tree);
     for (size_t i = 0; i < 41; i++) {
         subject_tree_add(tree, &entries[i], i < 40 ? BYTES_LITERAL(">") : bytes_of(deep, 3999));
     }
