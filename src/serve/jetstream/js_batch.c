@@ -411,6 +411,10 @@ void js_queue_close(struct js_group *group)
     }
     loop_call_cancel(&queue->flush);
     loop_timer_cancel(edge->loop, &queue->pause);
+}
+
+void js_spare_entry_free(struct js_edge *edge)
+{
     if (edge->spare != NULL) {
         free_js_entry(edge->spare);
         edge->spare = NULL;

@@ -78,5 +78,7 @@ void js_queue_mark(struct js_group *group, js_done_fn *done, struct bytes note);
 void js_queue_pace(struct js_group *group);
 /* Tells all, as ERR_UNKNOWN or ERR_STOPPING. */
 void js_queue_close(struct js_group *group);
+/* The one that the edge keeps for its next, also when it has no group any more. */
+void js_spare_entry_free(struct js_edge *edge);
 
 #endif

@@ -436,6 +436,7 @@ void js_directory_close(struct js_edge *edge)
     }
     remove_js_streams(edge);
     follow_groups(edge);
+    js_spare_entry_free(edge);
     map_done(&directory->groups);
     map_done(&directory->by_name);
     map_done(&directory->by_id);
