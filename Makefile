@@ -13,7 +13,7 @@ DESTDIR ?=
 PREFIX ?= /usr/local
 MESON_BUILD = build/build.ninja
 
-.PHONY: all run test bench bench-raft bench-zookeeper bench-queue nats-stories witness-nats bench-registry bench-consul consul-stories bench-dns witness-dns witness-agent witness-login witness-dubbo bench-failover bench-restart bench-restore bench-blocks bench-waiting bench-removals bench-groups witness sim sim-mutants explore \
+.PHONY: all run test bench bench-raft bench-zookeeper bench-queue bench-queue-memory nats-stories witness-nats bench-registry bench-consul consul-stories bench-dns witness-dns witness-agent witness-login witness-dubbo bench-failover bench-restart bench-restore bench-blocks bench-waiting bench-removals bench-groups witness sim sim-mutants explore \
 	explore-mutants chaos chaos-gateway chaos-zookeeper chaos-registry chaos-queue chaos-mutants bench-checks install clean format pages gates check-fresh help
 
 all: $(MESON_BUILD)
@@ -40,6 +40,7 @@ help:
 	@echo 'make bench-raft   writes and reads on three nodes, beside ZooKeeper, etcd and libraft (about 15 minutes)'
 	@echo 'make bench-zookeeper   the ZooKeeper port beside ZooKeeper: writes, reads, watches, sessions, memory'
 	@echo 'make bench-queue   the NATS port beside nats-server: messages, requests, streams on one node and on three'
+	@echo 'make bench-queue-memory   what 100,000 subjects, 10,000 consumers, 10,000 connections and a subscriber that never reads cost a node'
 	@echo 'make nats-stories   STORIES=200 random stories of each kind are told to nats-server and to three nodes, and their answers compared'
 	@echo 'make witness-nats   programs of the Go client of NATS, also while leaders are killed'
 	@echo 'make bench-registry   the Eureka port with 10,000 instances: heartbeats, lists, deltas; how soon all protocols show one'
@@ -167,6 +168,10 @@ bench-zookeeper: $(MESON_BUILD)
 bench-queue: $(MESON_BUILD)
 	ninja -C build flotilla bench/queue_load
 	bench/queue
+
+bench-queue-memory: $(MESON_BUILD)
+	ninja -C build flotilla
+	python3 bench/queue_memory.py build/flotilla
 
 nats-stories: $(MESON_BUILD)
 	ninja -C build flotilla
