@@ -256,7 +256,7 @@ static void judge_purge(const struct trial *t, const struct step *step,
     uint64_t gone = 0;
     for (uint64_t seq = known->first; seq < below && seq <= known->last; seq++) {
         if (known->places[seq].live && (subject == 0 || known->places[seq].subject == subject) &&
-            (!result->flag || gone < result->value)) {
+            (!result->again || gone < result->value)) {
             take_out(known, seq);
             gone++;
         }
