@@ -138,13 +138,12 @@ static void the_oldest_of_a_subject_is_searched_by_ticks(void **state)
 {
     struct rig *r = *state;
     rig_stream(r, RIG_STREAM, (struct stream_config){0});
-    publish_apart(r, "s.a", 1);
-    publish_apart(r, "s.b", FAR);
-    publish_apart(r, "s.a", FAR + 1);
+    publish_far_last(r);
+    publish_apart(r, "s.a", FAR);
     rig_stream(r, RIG_STREAM, (struct stream_config){.max_per_subject = FAR});
     assert_in_range(rig_cost.reads, 1, SEARCH_READS);
     assert_int_equal(rig_state(r, RIG_STREAM).messages, 2 * FAR);
-    assert_true(subject_of(r, "s.a").first > (uint64_t)(FAR + 2) * STREAM_RANGE);
+    assert_true(subject_of(r, "s.a").first > (uint64_t)(FAR + 3) * STREAM_RANGE);
 }
 
 static void purges_share_the_time_of_an_entry(void **state)
