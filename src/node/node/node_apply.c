@@ -446,9 +446,10 @@ static enum err run_install(struct node *node, struct err_note *note)
         err = run_transaction(node, 0, note);
     }
     if (err == ERR_OK) {
+        unsigned mended = group == META_GROUP ? WRONG_META : 0;
+        (void)atomic_fetch_and(&node->diverged, ~mended);
         note_done(apply, group, index);
         publish(node);
-        atomic_store_explicit(&node->diverged, false, memory_order_release);
     }
     return err;
 }

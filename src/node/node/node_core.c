@@ -215,7 +215,8 @@ static void env_diverged(void *self, const struct engine_divergence *what)
         (void)node_snapshot_write(node, what->group); /* which looks at every row */
         return;
     case ENGINE_DIVERGED:
-        atomic_store_explicit(&node->diverged, true, memory_order_release);
+        (void)atomic_fetch_or(&node->diverged,
+                              what->group == META_GROUP ? WRONG_META : WRONG_UNTIL_START);
         if (what->group != META_GROUP) {
             payloads_distrust(node->payloads, what->group, what->sound);
         }
@@ -314,7 +315,7 @@ static void env_fatal(void *self, enum err why, const char *text)
 void node_core_fatal(struct node *node, enum err why, const char *text)
 {
     if (why == ERR_DIVERGED) {
-        atomic_store_explicit(&node->diverged, true, memory_order_release);
+        (void)atomic_fetch_or(&node->diverged, WRONG_UNTIL_START);
         payloads_distrust(node->payloads, 0, 0);
     }
     log_event(why == ERR_NO_SPACE                    ? LOG_DISK_FULL

@@ -400,6 +400,12 @@ struct node_aside {
     bool over;    /* nothing is left to do */
 };
 
+/* Bits: what is wrong with the state. */
+enum node_wrong {
+    WRONG_META = 1,       /* the meta group's rows: a snapshot of that group mends them */
+    WRONG_UNTIL_START = 2 /* anything else */
+};
+
 struct node {
     struct node_cfg cfg;
     uint8_t key[NODE_KEY_BYTES];
@@ -443,7 +449,7 @@ struct node {
     struct node_scrub *scrub;         /* NULL: nothing is read again */
     struct list backups;              /* struct node_backup_job; core thread */
     struct loop_timer snapshot_retry; /* set: the last one failed a moment ago */
-    atomic_bool diverged;             /* nobody is answered from this state */
+    atomic_uint diverged;             /* enum node_wrong; with any nobody is answered */
     atomic_bool installing;     /* apply replaces the store's rows by those of a snapshot file */
     _Atomic uint64_t committed; /* index of the meta group that is visible in the store */
     _Atomic uint64_t shown;     /* the newest transaction that is */
