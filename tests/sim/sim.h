@@ -874,7 +874,7 @@ void sim_payloads_drop(struct sim_node *node, uint32_t group);
 /* Whether the message could be had; there are streams. */
 bool sim_payloads_read(struct sim_node *node, uint32_t group, const struct stream *stream,
                        uint64_t seq, bool from_others);
-/* The replica has applied the entry, and lacks nothing. */
+/* The replica has applied the entry, and lacks nothing; there are streams. */
 bool sim_payloads_are_at(struct sim_node *node, uint32_t group, raft_index index);
 /* No replica lacks anything: one disk may lose its copies. */
 bool sim_payloads_are_whole(struct sim *sim);

@@ -17,6 +17,7 @@
 #include "group/group_lead.h"
 #include "group/group_plan.h"
 #include "member/member.h"
+#include "payloads/payloads_rows.h"
 #include "setting/setting.h"
 
 #include <stdio.h>
@@ -329,36 +330,21 @@ static void report(struct sim_node *node, const struct group *row, const struct 
     propose(node, GROUP_CMD_OBSERVED);
 }
 
-static bool is_there(const struct group_peer *peers, size_t count, const struct raft_member *member)
+/* Who may lack messages of streams that the leader's log does not bring. */
+static void ask_for_messages(struct sim_node *node, const struct group *row,
+                             const struct raft_view *view, struct group_peer *peers, size_t count)
 {
+    struct table_txn txn = sim_state_txn(node, row->id - 1, true);
+    raft_index index = view->first > view->config_index ? view->first - 1 : view->config_index;
+    if (!node->sim->params.streams || row->state == GROUP_FORMING ||
+        (node->states[row->id - 1].applied >= index && payloads_rows_any(&txn) == ERR_NOT_FOUND)) {
+        return;
+    }
     for (size_t i = 0; i < count; i++) {
-        if (peers[i].node == member->node && peers[i].storage_id == member->storage_id) {
-            return peers[i].healthy && member->role == RAFT_VOTER;
-        }
+        peers[i].lacks = !peers[i].healthy ||
+                         raft_config_find(&view->config, peers[i].node) == NULL ||
+                         !sim_payloads_are_at(&node->sim->nodes[peers[i].node], row->id - 1, index);
     }
-    return false;
-}
-
-/* A voter that is there goes only when those that stay have fetched the streams' messages. */
-static bool drops_too_early(struct sim_node *node, raft_group_id group,
-                            const struct raft_view *view, const struct raft_config *target)
-{
-    struct group_peer peers[SIM_NODES_MAX];
-    size_t count = peers_of(node, view, peers);
-    bool drops = false;
-    for (uint32_t i = 0; i < view->config.count; i++) {
-        const struct raft_member *member = &view->config.members[i];
-        drops = drops ||
-                (raft_config_find(target, member->node) == NULL && is_there(peers, count, member));
-    }
-    for (uint32_t i = 0; drops && i < target->count; i++) {
-        const struct raft_member *member = &target->members[i];
-        if (is_there(peers, count, member) &&
-            !sim_payloads_are_at(&node->sim->nodes[member->node], group - 1, view->config_index)) {
-            return true;
-        }
-    }
-    return false;
 }
 
 static void lead(struct sim_node *node, const struct group *row)
@@ -377,10 +363,8 @@ static void lead(struct sim_node *node, const struct group *row)
         report(node, row, &view);
     }
     size_t count = peers_of(node, &view, peers);
+    ask_for_messages(node, row, &view, peers, count);
     if (group_lead_plan(row, &view.config, peers, count, &target, &why) == MEMBER_PLAN_CHANGE) {
-        if (drops_too_early(node, row->id, &view, &target)) {
-            return;
-        }
         err = engine_change_members(node->engine, sim_node_clock(node), row->id, &target,
                                     view.config_index);
         sim_note(sim, "node %u group %u: the members change after entry %llu: %s", node->id,

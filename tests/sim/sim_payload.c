@@ -479,9 +479,8 @@ void sim_payloads_drop(struct sim_node *node, uint32_t group)
 
 bool sim_payloads_are_at(struct sim_node *node, uint32_t group, raft_index index)
 {
-    return !node->sim->params.streams ||
-           (node->running && node->states[group].open && node->states[group].applied >= index &&
-            !node->payloads->compares[group]);
+    return node->running && node->states[group].open && node->states[group].applied >= index &&
+           !node->payloads->compares[group];
 }
 
 bool sim_payloads_are_whole(struct sim *sim)
