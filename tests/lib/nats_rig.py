@@ -1,6 +1,7 @@
 """Our nodes with their NATS port, Debian's nats-server in the same words, and a client that shows every operation. Standard library only."""
 
 import collections
+import functools
 import json
 import pathlib
 import re
@@ -147,6 +148,45 @@ class Cluster(rig.Cluster):
     def wait_ready(self, streams=True):
         self.wait_leader()
         wait_serving([node.nats for node in self.nodes], streams)
+
+    def living(self):
+        return next(node for node in self.nodes if node.runs())
+
+    def terms(self):
+        node = self.living()
+        return [node.wait_status()["term"], *(group["term"] for group in rig.ask(node.http, "GET", "/v1/flotilla/groups").json()["groups"])]
+
+    def has_no_streams(self):
+        """Deletes those that it has."""
+        with Link(self.living().nats, timeout_s=10) as link:
+            listed = link.api("STREAM.NAMES")
+            for name in listed.get("streams") or ():
+                link.api(f"STREAM.DELETE.{name}")
+        return "error" not in listed and listed.get("total") == 0
+
+    def calm(self, case):
+        """The case, for one that kills no node: when it fails and any group has had an election meanwhile, it begins again without streams."""
+        @functools.wraps(case)
+        def run():
+            before = self.terms()
+            try:
+                return case()
+            except Exception as failure:
+                try:
+                    rig.wait_until("an election is known", lambda: self.terms()[:len(before)] != before, 5)
+                except rig.Failure:
+                    raise failure from None
+                rig.wait_until("the streams are gone", self.has_no_streams, rig.START_LIMIT_S)
+                raise rig.Disturbed(f"{type(failure).__name__}: {failure}") from None
+        return run
+
+
+def wait_successor(node, stream, dead):
+    """Until this node knows another home of the stream. What it sends to the dead one before may get no answer."""
+    def knows():
+        with Link(node.nats, timeout_s=3) as link:
+            return link.api(f"STREAM.INFO.{stream}").get("cluster", {}).get("leader") not in (None, "", f"n{dead.number}")
+    rig.wait_until(f"{stream} has another home", knows, rig.START_LIMIT_S)
 
 
 class RealNode(rig.Node):

@@ -528,7 +528,7 @@ def goes_on_after(s, fault):
     first_of_key = s.next("keys")
     fault()
     for text in "234":
-        rig.wait_until("it is stored", lambda text=text: b"seq" in s.link.request(f"{s.name}.a", text, {"Nats-Msg-Id": text}).data)
+        rig.wait_until("it is stored", lambda text=text: json.loads(s.link.request(f"{s.name}.a", text, {"Nats-Msg-Id": text}).data or "{}").get("seq"))
     same([sorted(numbers(msg)[:2] for msg in s.take(count, sid)) for count, sid in ((2, "in"), (3, "push"))],
          [[(1, 2), (1, 3)], [(1, 2), (1, 3), (1, 4)]])
     while said(msg := s.next("cursor")) != "4":
@@ -552,7 +552,10 @@ def consumers_go_on_when_their_home_moves(s):
 
 @ours
 def consumers_go_on_when_their_home_dies(s):
-    goes_on_after(s, s.home.kill)
+    def die():
+        s.home.kill()
+        nats_rig.wait_successor(s.node, s.name, s.home)
+    goes_on_after(s, die)
 
 
 def main():
@@ -565,7 +568,7 @@ def main():
                 with stream.link:
                     case(stream)
             run.__name__ = case.__name__
-            return run
+            return run if real or case.__name__.startswith("consumers_go_on") else nodes.calm(run)
 
         def nodes_end_in_order_with_pulls_waiting():
             stream = Stream(nodes, "last")

@@ -41,6 +41,7 @@ class Server(rig.Node):
         super().__init__(PROGRAM, name, rig.free_ports(3), folder / name, None)
         self.nats = self.gateway
         self.command = [str(folder / "nats-server"), "-a", "127.0.0.1", "-p", str(self.nats), "--flotilla", f"http=127.0.0.1:{self.http}",
+                        "--flotilla=nats-connect-timeout=1min",
                         *([f"--flotilla=peer-listen=127.0.0.1:{self.peer}"] if alone else []), *map(str, flags)]
 
     def arguments(self):

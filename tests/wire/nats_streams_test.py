@@ -7,6 +7,7 @@ nats_streams_test.py FLOTILLA FAULTFS_LIBRARY [CASE...]: prints TAP. Standard li
 import base64
 import contextlib
 import json
+import os
 import pathlib
 import signal
 import subprocess
@@ -121,9 +122,11 @@ def what_is_acknowledged_outlives_the_leader_in_its_order():
         for number in range(count):
             link.ask("life", str(number))
             if number == count // 2:
+                early = [link.next_answer()]
                 home.kill()
+        nats_rig.wait_successor(others[0], "life", home)
         link.ask("life", "last")
-        while not (answer := link.next_answer()).subject.endswith(f".{link.asked}"):
+        while not (answer := early.pop() if early else link.next_answer()).subject.endswith(f".{link.asked}"):
             if seq := json.loads(answer.data)["seq"]:
                 acknowledged[int(answer.subject.rsplit(".", 1)[1]) - before - 1] = seq
     check(acknowledged and list(acknowledged) == sorted(acknowledged) and list(acknowledged.values()) == sorted(set(acknowledged.values())),
@@ -133,7 +136,7 @@ def what_is_acknowledged_outlives_the_leader_in_its_order():
         for number in list(acknowledged)[::20]:
             check(message(link, "life", acknowledged[number]) == str(number).encode(), f"message {number} is another one")
     others[1].kill()
-    wait_until("the last node knows that it is alone", lambda: not others[0].status()["known_leader"])
+    wait_until("the last node knows that it is alone", lambda: not others[0].wait_status()["known_leader"])
     with Link(others[0].nats) as link:
         check(error_of(link.api("STREAM.INFO.life")) == UNAVAILABLE, "a minority tells of a stream")
         check(error_of(publish(link, "life", "alone")) == UNAVAILABLE, "a minority does not refuse")
@@ -196,6 +199,7 @@ def new_subjects_are_taken_at_every_node():
     with Link(home.nats) as maker, Link(late.nats) as link:
         maker.api("STREAM.NAMES")  # its subscription, too, would wait for that node
         late.process.send_signal(signal.SIGSTOP)
+        os.waitid(os.P_PID, late.process.pid, os.WSTOPPED)
         begun = time.monotonic()
         threading.Timer(0.2, late.process.send_signal, [signal.SIGCONT]).start()
         made = maker.api("STREAM.UPDATE.grown", {"name": "grown", "subjects": ["new"]})
@@ -282,7 +286,7 @@ def any_node_tells_of_all_streams():
     api(home, "CONSUMER.DURABLE.CREATE.told.w", {"stream_name": "told", "config": {"durable_name": "w", "ack_policy": "explicit"}})
     for node in (home, others[1]):
         def pending(node=node):
-            details = rig.ask(node.monitor, "GET", "/jsz?consumers=true").json()["account_details"][0].get("stream_detail")
+            details = rig.ask(node.monitor, "GET", "/jsz?consumers=true").json()["account_details"][0].get("stream_detail") or []
             return [(row["name"], one["name"], one["num_pending"]) for row in details for one in row.get("consumer_detail", [])]
         wait_until("/jsz has the consumer", lambda: pending() == [("told", "w", 2)])
     wait_until("its depth is a metric", lambda: [metric(node, 'stream_messages{stream="told"}') for node in CLUSTER.nodes].count(2) == 1)
@@ -303,7 +307,8 @@ def streams_wait_for_the_level():
         for suffix, body in (("INFO", b""), ("STREAM.CREATE.s", {"name": "s"})):
             refusal = api(node, suffix, body).get("error", {})
             check(refusal.get("err_code") == 10076 and "level 1" in refusal["description"], refusal)
-        subprocess.run([PROGRAM, "members", "level", "--raise", f"--addr=127.0.0.1:{node.http}"], check=True, capture_output=True)
+        words = [PROGRAM, "members", "level", "--raise", f"--addr=127.0.0.1:{node.http}"]
+        wait_until("its version is in the table, and the level raised", lambda: subprocess.run(words, capture_output=True).returncode == 0)
         check("config" in api(node, "STREAM.CREATE.s", {"name": "s"}), "no stream at level 2")
 
 
@@ -341,8 +346,9 @@ CASES = [three_are_kept_unless_the_operator_allows_fewer, old_messages_go_by_the
          what_is_acknowledged_outlives_the_leader_in_its_order,
          publishers_wait_for_slow_disks_and_full_ones_refuse, requests_that_wait_for_slow_disks_count_whole,
          all_nodes_stop_cleanly, a_new_stream_is_known_at_all_edges_of_a_node_that_has_more, streams_wait_for_the_level]
+WITH_STOPS = [what_is_acknowledged_outlives_the_leader_in_its_order, *CASES[CASES.index(all_nodes_stop_cleanly):]]
 
 if __name__ == "__main__":
     with CLUSTER:
         CLUSTER.wait_ready()
-        sys.exit(rig.run_cases([case for case in CASES if case.__name__ in sys.argv[3:] or not sys.argv[3:]]))
+        sys.exit(rig.run_cases([case if case in WITH_STOPS else CLUSTER.calm(case) for case in CASES if case.__name__ in sys.argv[3:] or not sys.argv[3:]]))

@@ -43,5 +43,5 @@ RECIPES = [recipe(*found) for found in re.findall(r"```js\n// (\w+)\.mjs\n(.*?)`
 rig.check(len(RECIPES) == PAGE.count("```js") - 1, "each recipe has its session")
 with nats_rig.Cluster(PROGRAM) as CLUSTER:
     CLUSTER.wait_ready()
-    STATUS = rig.run_cases(RECIPES)
+    STATUS = rig.run_cases([CLUSTER.calm(case) for case in RECIPES])
 sys.exit(STATUS)

@@ -1,7 +1,8 @@
 #!/usr/bin/env python3
 """flotilla queue and flotilla import nats, with Debian's nats-server as the source.
 
-queue_test.py FLOTILLA [CASE...]: prints TAP. Standard library only. The cases share one nats-server and one cluster, each with streams of its own.
+queue_test.py FLOTILLA [CASE...]: prints TAP. Standard library only. The cases share one nats-server and one node, which no election can disturb,
+each with streams of its own.
 """
 
 import base64
@@ -104,8 +105,8 @@ def importing(*streams, port=None):
 
 
 @contextlib.contextmanager
-def following(*streams):
-    everywhere = ",".join(f"127.0.0.1:{node.nats}" for node in CLUSTER.nodes)
+def following(cluster, *streams):
+    everywhere = ",".join(f"127.0.0.1:{node.nats}" for node in cluster.nodes)
     with subprocess.Popen(command(*importing(*streams), "--follow", "--nats", everywhere), env=CLEAN, stdout=sys.stderr, preexec_fn=rig.die_with_parent) as follower:
         try:
             yield follower
@@ -222,7 +223,7 @@ def an_interrupted_replay_neither_loses_nor_doubles():
     has(run("queue", "dead", "jobs"), "has 600 letters")
     has(" ".join(run("queue", "dead", "jobs", "--limit", len(orders)).split()), "worker terminated 1 1 jobs.eu order 0")
     equal(run("queue", "replay", "jobs", "--consumer", "other"), "replayed: 0, refused: 0\n")
-    with relay_that_breaks(CLUSTER.nodes[1].nats, 100000) as port:
+    with relay_that_breaks(CLUSTER.nodes[0].nats, 100000) as port:
         has(run("queue", "replay", "jobs", "--nats", f"127.0.0.1:{port}", code=3), "run it again")
     rig.wait_until("it was interrupted in the middle", lambda: 0 < state(OURS, "jobs")["messages"] < len(orders))
     api(OURS, "STREAM.UPDATE.jobs", {"name": "jobs", "subjects": ["jobs.>"], "retention": "workqueue", "max_msgs": len(orders) - 1, "discard": "new"})
@@ -350,7 +351,7 @@ def gaps_may_be_too_many_for_a_list():
 def an_interrupted_import_goes_on():
     make(THEIRS, "long")
     store(THEIRS, "long.a", *(f"{number:100}" for number in range(1000)))
-    with relay_that_breaks(CLUSTER.nodes[1].nats, 100000) as port:
+    with relay_that_breaks(CLUSTER.nodes[0].nats, 100000) as port:
         run(*importing("long"), "--nats", f"127.0.0.1:{port}", code=3)
     rig.wait_until("a part is here", lambda: 0 < state(OURS, "long")["messages"] < 1000)
     equal(OURS.api("STREAM.COPY.long.999.1000.1.long.a", "behind a hole")["error"]["err_code"], 10071)
@@ -392,7 +393,7 @@ def what_consumers_want_stays_while_they_come_and_go():
     make(THEIRS, "wanted", retention="interest")
     make_consumer(THEIRS, "wanted", "before", inactive_threshold=3600 * 10**9)
     store(THEIRS, "wanted.a", *"123")
-    with following("wanted") as follower:
+    with following(CLUSTER, "wanted") as follower:
         config = rig.wait_until("the consumer is here", lambda: OURS.api("CONSUMER.INFO.wanted.before").get("config"))
         check("inactive_threshold" not in config, "it would end here, where nobody pulls yet")
         follower.send_signal(signal.SIGSTOP)
@@ -421,12 +422,16 @@ def it_follows_buckets_and_queues_while_a_leader_dies():
             here = [link.api(f"STREAM.INFO.{name}").get("state", {}) for name in names]
             return all(state(THEIRS, name).items() <= one.items() for name, one in zip(names, here)) and link.api("CONSUMER.INFO.tasks.worker").get("name")
 
-    watched = CLUSTER.nodes[0]
-    with following(*names):
+    def told(ask):
+        with nats_rig.Link(watched.nats, timeout_s=5) as link:
+            return ask(link)
+
+    with nats_rig.Cluster(PROGRAM) as three, following(three, *names):
+        watched = three.nodes[0]
         rig.wait_until("all is here", level, 60)
-        leader = api(OURS, "STREAM.INFO.tasks")["cluster"]["leader"]
-        victim = next(node for node in CLUSTER.nodes if node.status()["node"]["name"] == leader)
-        watched = next(node for node in CLUSTER.nodes if node is not victim)
+        leader = rig.wait_until("it has a home", lambda: told(lambda link: link.api("STREAM.INFO.tasks").get("cluster", {}).get("leader")))
+        victim = three.nodes[int(leader[1:]) - 1]
+        watched = next(node for node in three.nodes if node is not victim)
         victim.kill()
         store(THEIRS, "$KV.conf.a", "3")
         store(THEIRS, "$KV.conf.b", "", headers={"KV-Operation": "PURGE", "Nats-Rollup": "sub"})
@@ -439,9 +444,8 @@ def it_follows_buckets_and_queues_while_a_leader_dies():
         rig.wait_until("they have gone there", lambda: state(THEIRS, "tasks")["messages"] == 2)
         store(THEIRS, "tasks.a", *"678")
         rig.wait_until("all is here again", level, 60)
-    with nats_rig.Link(watched.nats) as link:
         for name in names:
-            equal(contents(link, name), contents(THEIRS, name))
+            rig.wait_until(f"{name} has the same messages", lambda name=name: told(lambda link: contents(link, name)) == contents(THEIRS, name))
 
 
 def logins_and_tls_are_those_of_nats():
@@ -450,7 +454,9 @@ def logins_and_tls_are_those_of_nats():
         plain = server.arguments()
         server.kill()
         server.log_path.unlink()
-        server.arguments = lambda: [*plain, "--user=me", "--pass=a@b", "--tls", f"--tlscert={files['pem']}", f"--tlskey={files['key']}"]
+        (path := guarded.root / "a.conf").write_text(f"""authorization {{ user: me, password: "a@b", timeout: 60 }}
+            tls {{ cert_file: "{files['pem']}", key_file: "{files['key']}", timeout: 60 }}""")
+        server.arguments = lambda: [*plain, f"-c={path}"]
         server.start()
         rig.wait_until("it is ready", lambda: "Server is ready" in server.log())
         at, believed = f"127.0.0.1:{server.nats}", {"FLOTILLA_TLS_SERVERS": str(files["pem"])}
@@ -466,7 +472,7 @@ def logins_and_tls_are_those_of_nats():
 def the_token_goes_to_the_port_that_the_node_names():
     with nats_rig.Cluster(PROGRAM, size=1, start=False) as alone:
         node, files = alone.nodes[0], certificates.certificate(alone.root, "node")
-        node.start(nats_tls="first", tls_certificate=files["pem"], tls_key=files["key"], http_tls=f"127.0.0.1:{(https := rig.free_ports(1)[0])}")
+        node.start(nats_tls="first", nats_connect_timeout="1min", tls_certificate=files["pem"], tls_key=files["key"], http_tls=f"127.0.0.1:{(https := rig.free_ports(1)[0])}")
         alone.wait_settled()
         there, believed = ["--addr", f"https://127.0.0.1:{https}"], {"FLOTILLA_TLS_SERVERS": str(files["pem"])}
         run("access", "init", "--save", alone.root / "token", *there, **believed)
@@ -480,9 +486,9 @@ CASES = [messages_are_published_shown_and_purged, refusals_have_their_reason, an
          streams_come_with_their_sequences_times_and_gaps, consumers_go_on_where_they_were, an_interrupted_import_goes_on, what_lives_here_is_not_touched,
          consumers_that_began_late_get_no_history_and_miss_nothing, what_has_gone_there_pushes_out_nothing_here, messages_that_are_missing_here_are_told,
          gaps_may_be_too_many_for_a_list, what_consumers_want_stays_while_they_come_and_go,
-         no_subject_is_altered, it_follows_buckets_and_queues_while_a_leader_dies]  # the last one leaves a node dead
+         no_subject_is_altered, it_follows_buckets_and_queues_while_a_leader_dies]
 
-with nats_rig.Real() as REAL, nats_rig.Cluster(PROGRAM) as CLUSTER:
+with nats_rig.Real() as REAL, nats_rig.Cluster(PROGRAM, size=1) as CLUSTER:
     REAL.wait_ready()
     CLUSTER.wait_ready()
     with nats_rig.Link(REAL.nodes[0].nats) as THEIRS, nats_rig.Link(CLUSTER.nodes[0].nats) as OURS:
