@@ -311,13 +311,15 @@ def consumers_that_began_late_get_no_history_and_miss_nothing():
 
 
 def what_has_gone_there_pushes_out_nothing_here():
-    make(THEIRS, "five", max_msgs=5)
-    store(THEIRS, "five.a", *"12345")
-    run(*importing("five"))
-    api(THEIRS, "STREAM.MSG.DELETE.five", {"seq": 3})
-    store(THEIRS, "five.a", "6")
-    run(*importing("five"))
-    copied("five")
+    """The third large message begins a block at nats-server, whose list of gaps leaves out those between blocks."""
+    for name, size in (("five", 1), ("large", 12000)):
+        make(THEIRS, name, max_msgs=5, max_bytes=100000)
+        store(THEIRS, f"{name}.a", *(digit * size for digit in "12345"))
+        run(*importing(name))
+        api(THEIRS, f"STREAM.MSG.DELETE.{name}", {"seq": 3})
+        store(THEIRS, f"{name}.a", "6")
+        run(*importing(name))
+        copied(name)
 
 
 def messages_that_are_missing_here_are_told():

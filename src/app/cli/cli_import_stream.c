@@ -370,13 +370,16 @@ static enum err copy_remove_gaps(struct copying *self, const json_t *there, cons
     return err == ERR_OK ? copy_settle(self, &self->import->import.round.removed, note) : err;
 }
 
-static enum err copy_remove_listed(struct copying *self, struct err_note *note)
+/* nats-server's list may lack the gaps between its blocks. */
+static enum err copy_remove_listed(struct copying *self, bool *ret_is_whole, struct err_note *note)
 {
     json_t *there = NULL;
     json_t *here = NULL;
     enum err err = copy_ask_gaps(self, self->import->theirs, &there, note);
     err = err == ERR_OK ? copy_ask_gaps(self, self->import->ours, &here, note) : err;
     err = err == ERR_OK ? copy_remove_gaps(self, there, here, note) : err;
+    *ret_is_whole = json_array_size(json_object_get(json_object_get(there, "state"), "deleted")) ==
+                    extent_gaps(extent_of(there));
     json_decref(there);
     json_decref(here);
     return err;
@@ -410,7 +413,7 @@ static enum err sift_there(void *context, const struct courier_stored *message,
     return ERR_OK;
 }
 
-/* One old key beside a busy one makes millions of gaps. Then both sides' messages are read. */
+/* Without a list, as of the millions of gaps beside a busy key, both sides' messages are read. */
 static enum err copy_remove_sifted(struct copying *self, struct err_note *note)
 {
     struct sifting sifting;
@@ -461,10 +464,12 @@ static enum err copy_compare(struct copying *self, uint64_t most, struct err_not
     bool is_sparse =
         extent_gaps(here) > GAPS_LISTED_MAX || extent_gaps(self->there) > GAPS_LISTED_MAX;
     err = copy_skip(self, self->here.last, note);
-    if (err != ERR_OK) {
-        return err;
-    }
-    return is_sparse ? copy_remove_sifted(self, note) : copy_remove_listed(self, note);
+    const struct cli_import_round *round = &self->import->import.round;
+    size_t before = round->removed;
+    bool is_done = false;
+    err = err == ERR_OK && !is_sparse ? copy_remove_listed(self, &is_done, note) : err;
+    is_done = is_done || here.messages <= most + (round->removed - before);
+    return err == ERR_OK && !is_done ? copy_remove_sifted(self, note) : err;
 }
 
 /* ---- the stream ------------------------------------------------------------------------------ */
