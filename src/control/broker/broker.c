@@ -28,6 +28,7 @@ struct delivery {
     size_t first;                /* its interests on the stack: the plain ones, */
     size_t queues;               /* from here on those with a queue */
     size_t end;
+    uint64_t not_to; /* as it has arrived: see struct broker_aim */
 };
 
 /* ---- life ------------------------------------------------------------------------------------ */
@@ -123,7 +124,7 @@ static inline struct delivery begin_delivery(struct broker *broker, struct broke
     if (end - queues > 1) {
         qsort(broker->matched + queues, end - queues, sizeof(void *), compare_queues);
     }
-    const struct delivery delivery = {msg, from, broker->publisher, first, queues, end};
+    const struct delivery delivery = {msg, from, broker->publisher, first, queues, end, 0};
     broker->matched_count = end;
     broker->publisher = from;
     broker->depth++;
@@ -150,7 +151,8 @@ static inline bool offer(struct broker_sub *sub, const struct delivery *delivery
             : sub->client == delivery->from && sub->client->no_echo) {
         return false;
     }
-    return sub->deliver(sub, delivery->msg);
+    bool is_echo = delivery->not_to != 0 && sub->client->tag == delivery->not_to;
+    return !is_echo && sub->deliver(sub, delivery->msg);
 }
 
 static inline bool offer_to_all(struct broker *broker, const struct delivery *delivery)
@@ -230,6 +232,18 @@ static uint64_t weight_in(const struct members *members, const struct broker_int
     return members->here_only ? interest->sub_count : interest->weight;
 }
 
+/* A group's message may come back to this edge, when the members elsewhere do not take it. */
+static uint64_t tag_against_echo(struct broker *broker, struct broker_client *from)
+{
+    if (from == NULL || !from->no_echo) {
+        return 0;
+    }
+    if (from->tag == 0) {
+        from->tag = rnd_u64(loop_rnd(broker->loop)) | 1;
+    }
+    return from->tag;
+}
+
 /* Each member has the same chance, wherever it is. When those here decline, any other will do. */
 static bool offer_to_group(struct broker *broker, const struct delivery *delivery,
                            struct members members)
@@ -256,7 +270,8 @@ static bool offer_to_group(struct broker *broker, const struct delivery *deliver
         const struct broker_claim *claim =
             members.here_only ? NULL : claim_of_member(interest, member);
         if (claim != NULL) {
-            const struct broker_aim aim = {.queue = broker_queue_of(interest)};
+            const struct broker_aim aim = {.queue = broker_queue_of(interest),
+                                           .not_to = tag_against_echo(broker, delivery->from)};
             broker_pass(broker, heed_claim(broker, claim), delivery->msg, aim);
             return true;
         }
@@ -368,7 +383,8 @@ bool broker_publisher_may(struct broker *broker, struct bytes subject)
 void broker_arrived(struct broker *broker, const struct broker_msg *msg, struct broker_aim aim)
 {
     struct bytes queue = aim.queue;
-    const struct delivery delivery = begin_delivery(broker, NULL, msg);
+    struct delivery delivery = begin_delivery(broker, NULL, msg);
+    delivery.not_to = aim.not_to;
     if (queue.len == 0) {
         (void)offer_to_all(broker, &delivery);
     }

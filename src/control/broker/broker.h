@@ -63,6 +63,7 @@ struct broker_client {
     bool is_held;
     bool has_passed;
     uint64_t change;
+    uint64_t tag; /* by which a message that comes back knows it; 0: none has needed that */
     const struct broker_peer *full;
     struct list link;
 };

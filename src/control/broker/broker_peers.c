@@ -9,7 +9,7 @@
  *   MARK      change u64           to be confirmed by
  *   SEEN      change u64
  *   MESSAGE   lengths u16 of queue, subject, shown and reply, u32 of headers and data, u16 of the
- *             trail (struct broker_aim); those seven
+ *             trail (struct broker_aim); those seven; with a queue, its not_to u64
  *   HOLD      length u16, subject  a subscriber is behind with a message to that: who publishes to
  *                                  any of the sender's interests that match it shall wait, until
  *   GO                             or HELLO. One that is still behind says HOLD again
@@ -316,8 +316,8 @@ void broker_pass(struct broker *broker, struct broker_peer *peer, const struct b
         return;
     }
     size_t names = queue.len + msg->subject.len + msg->shown.len + msg->reply.len;
-    uint8_t *at =
-        add_record(broker, peer, RECORD_MESSAGE, MESSAGE_HEAD + names + payload + aim.trail.len);
+    size_t tail = aim.trail.len + (queue.len > 0 ? sizeof(aim.not_to) : 0);
+    uint8_t *at = add_record(broker, peer, RECORD_MESSAGE, MESSAGE_HEAD + names + payload + tail);
     put_u16(at, (uint16_t)queue.len);
     put_u16(at + 2, (uint16_t)msg->subject.len);
     put_u16(at + 4, (uint16_t)msg->shown.len);
@@ -327,7 +327,10 @@ void broker_pass(struct broker *broker, struct broker_peer *peer, const struct b
     put_u16(at + 16, (uint16_t)aim.trail.len);
     at = put_text(put_text(at + MESSAGE_HEAD, queue), msg->subject);
     at = put_text(put_text(at, msg->shown), msg->reply);
-    (void)put_text(put_text(put_text(at, msg->headers), msg->data), aim.trail);
+    at = put_text(put_text(put_text(at, msg->headers), msg->data), aim.trail);
+    if (queue.len > 0) {
+        put_u64(at, aim.not_to);
+    }
     metric_add(&broker->passed, 1);
 }
 
@@ -518,9 +521,10 @@ static void take_passed(struct broker *broker, struct broker_peer *peer, struct 
     msg.headers = next_text(&at, get_u32(head + 8));
     msg.data = next_text(&at, get_u32(head + 12));
     struct bytes trail = next_text(&at, get_u16(head + 16));
+    uint64_t not_to = queue.len > 0 ? read_u64(in) : 0;
     broker->sender = peer;
     broker->sent = msg.subject;
-    broker_arrived(broker, &msg, (struct broker_aim){queue, trail});
+    broker_arrived(broker, &msg, (struct broker_aim){queue, trail, not_to});
     broker->sender = NULL;
 }
 

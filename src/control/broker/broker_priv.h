@@ -63,6 +63,7 @@ struct broker_peer {
 struct broker_aim {
     struct bytes queue; /* a member of this group; empty: all plain subscriptions */
     struct bytes trail; /* the edges where no member took it, each once: node, edge, misses; u8 */
+    uint64_t not_to;    /* the tag of its publisher, if that wants no echo; else 0 */
 };
 
 /* A walk over subscriptions, any of which may end meanwhile. */

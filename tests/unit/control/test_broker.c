@@ -319,6 +319,20 @@ static void a_member_that_declines_or_wants_no_echo_is_passed_over(void **state)
     assert_int_equal(own->heard, 0);
 }
 
+static void a_message_that_comes_back_is_no_echo_either(void **state)
+{
+    (void)state;
+    seats[0].client.no_echo = true;
+    seats[2].ears[0].declines = true;
+    struct ear *own = subscribe(0, 0, "q", "w");
+    struct ear *other = subscribe(2, 0, "q", "w");
+    assert_true(publish(0, "q", 10));
+    EVENTUALLY(other->declined == 10)
+    assert_true(publish(2, "q", 1)); /* it travels behind them */
+    EVENTUALLY(own->heard > 0)
+    assert_int_equal(own->heard, 1);
+}
+
 static void a_message_finds_the_one_willing_member_and_asks_no_edge_twice(void **state)
 {
     (void)state;
@@ -570,6 +584,7 @@ int main(void)
         CLAIM(every_edge_knows_a_subscription_when_its_client_may_go_on),
         CLAIM(a_queue_group_gets_each_message_once_and_its_members_share),
         CLAIM(a_member_that_declines_or_wants_no_echo_is_passed_over),
+        CLAIM(a_message_that_comes_back_is_no_echo_either),
         CLAIM(a_message_finds_the_one_willing_member_and_asks_no_edge_twice),
         CLAIM(a_local_subscription_hears_its_own_edge_alone),
         CLAIM(subscriptions_may_end_while_a_message_is_delivered),
