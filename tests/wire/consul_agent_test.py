@@ -189,7 +189,8 @@ def a_process_describes_itself_before_it_has_a_cluster_and_a_server_has_metadata
         for process, is_server in ((one, True), (agent, False)):
             said = process.wait("it says who it is", lambda: process.get("/v1/agent/self"))
             equal((said["Config"]["Server"], [row["Name"] for row in process.get("/v1/agent/members")]), (is_server, [process.name]))
-        equal(rig.ask(one.http, "GET", "/v1/agent/self", None, {"Host": "elsewhere.test"}).status, 500)
+        for name in ("elsewhere.test", "127.0.0.1.elsewhere.test"):
+            equal(rig.ask(one.http, "GET", "/v1/agent/self", None, {"Host": name}).status, 500)
         one.stop()
         one.start("-bootstrap").wait("it is found by its metadata", lambda: one.get("/v1/catalog/service/consul?node-meta=rack:7"))
         equal((one.get("/v1/catalog/nodes")[0]["Meta"], one.get("/v1/catalog/nodes?node-meta=rack:8")), ({"rack": "7"}, []))

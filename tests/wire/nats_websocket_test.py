@@ -93,8 +93,9 @@ def a_page_and_a_program_hear_each_other():
 
 
 def only_pages_of_named_origins_connect():
-    origins = ("http://localhost:1", "http://[::1]", "https://shop.example", "http://nats.example", "http://localhost.evil.example", "null")
-    for named, allowed in ((None, origins[:2]), ("https://Shop.example/, same", origins[2:4]), ("*", origins)):
+    origins = ("http://localhost:1", "http://[::1]", "http://127.0.0.1:1", "https://shop.example", "http://nats.example", "http://localhost.evil.example",
+               "http://127.0.0.1.evil.example", "null")
+    for named, allowed in ((None, origins[:3]), ("https://Shop.example/, same", origins[3:5]), ("*", origins)):
         with nats_rig.Cluster(PROGRAM, 1, start=False) as cluster:
             port = start(cluster, nats_websocket_origins=named)
             same([Page(port, origin).status for origin in origins], [101 if origin in allowed else 403 for origin in origins])

@@ -20,7 +20,7 @@ bool agent_sync_is_about_self(const struct http_request *request)
     struct bytes host = text_host_of(http1_span_bytes(request->head->host, request->head_data));
     struct net_addr addr;
     return request->method == HTTP1_METHOD_GET &&
-           (text_is_this_machine(host) || net_addr_make(host, 1, &addr) == ERR_OK) &&
+           (text_is_localhost(host) || net_addr_make(host, 1, &addr) == ERR_OK) &&
            http_request_header(request, BYTES_LITERAL("Origin")).len == 0 &&
            (bytes_eq_str(request->path, SELF_PATH) ||
             bytes_eq_str(request->path, "/v1/agent/members"));

@@ -224,10 +224,21 @@ struct bytes text_host_of(struct bytes address)
     return bracketed ? bytes_of(host.data + 1, host.len - 2) : host;
 }
 
+static bool is_below_localhost(struct bytes host)
+{
+    const struct bytes below = BYTES_LITERAL(".localhost");
+    return host.len > below.len && bytes_eq_nocase(bytes_from(host, host.len - below.len), below);
+}
+
+bool text_is_localhost(struct bytes host)
+{
+    host.len -= host.len > 0 && host.data[host.len - 1] == '.' ? 1 : 0;
+    return bytes_eq_nocase(host, BYTES_LITERAL("localhost")) || is_below_localhost(host);
+}
+
 bool text_is_this_machine(struct bytes host)
 {
     static const char *const all[] = {"localhost", "0.0.0.0", "0", "::", "::1"};
-    const struct bytes below = BYTES_LITERAL(".localhost");
     const struct bytes mapped = BYTES_LITERAL("::ffff:"); /* IPv4 in IPv6 */
     if (host.len > 0 && host.data[host.len - 1] == '.') {
         host.len--;
@@ -240,6 +251,5 @@ bool text_is_this_machine(struct bytes host)
     if (host.len > mapped.len && bytes_eq_nocase(bytes_of(host.data, mapped.len), mapped)) {
         host = bytes_from(host, mapped.len);
     }
-    return bytes_has_prefix(host, BYTES_LITERAL("127.")) ||
-           (host.len > below.len && bytes_eq_nocase(bytes_from(host, host.len - below.len), below));
+    return bytes_has_prefix(host, BYTES_LITERAL("127.")) || is_below_localhost(host);
 }

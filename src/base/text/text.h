@@ -31,8 +31,10 @@ ERR_CHECKED enum err text_parse_host_port(struct bytes text, char *host, size_t 
                                           uint16_t *ret_port);
 /* The host of "host:port", without brackets, borrowed; all of it when there is no port. */
 struct bytes text_host_of(struct bytes address);
-/* Whether a host, without brackets, means the machine of whoever looks: an address of loopback, an
- * unspecified one, or localhost and the names below it (RFC 6761 section 6.3). */
+/* "localhost" and the names below it, which nobody can own (RFC 6761 section 6.3). */
+bool text_is_localhost(struct bytes host);
+/* Whether a host, without brackets, seems to mean the machine of whoever looks: an address of
+ * loopback, an unspecified one, or localhost. No guard: anybody can own "127.0.0.1.example". */
 bool text_is_this_machine(struct bytes host);
 /* 0 to 15, in either case; -1: it is none. */
 int text_hex_digit(uint8_t digit);

@@ -39,10 +39,12 @@ static struct bytes behind_scheme(struct bytes origin)
 
 static bool is_of_this_machine(struct bytes authority)
 {
+    struct net_addr addr;
     size_t skip = bytes_has_prefix(authority, BYTES_LITERAL("[")) ? 1 : 0;
     struct bytes host = bytes_from(authority, skip);
     host.len = bytes_find(host, skip > 0 ? ']' : ':');
-    return host.len > 0 && text_is_this_machine(host);
+    return text_is_localhost(host) ||
+           (net_addr_make(host, 0, &addr) == ERR_OK && net_addr_is_loopback(&addr));
 }
 
 /* A browser lets any page dial any address, loopback too, and says whose page it is. */
