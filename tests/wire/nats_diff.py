@@ -253,6 +253,7 @@ class Facts:
         elif ".DURABLE.CREATE." in subject:
             self.consumers.setdefault(name, Consumer(config)).note_config(config)
             self.stream |= {"refiltered"} & self.consumers[name].facts
+            self.stream |= {"late_start"} if config["deliver_policy"] != "all" and config["ack_policy"] != "explicit" else set()
         elif ".CONSUMER.DELETE." in subject:
             self.stream |= {"spent"} & self.consumers.pop(name).facts
         elif ".PURGE." in subject or ".MSG.DELETE." in subject or "Nats-Rollup" in headers:
@@ -269,7 +270,7 @@ class Facts:
             self.now.add("two_limits")
         self.config = config
 
-    def examine(self, step, ours):
+    def examine(self, step, real, ours):
         """After a difference: what further questions say for our answer."""
         verb, _, subject, *rest = step
         name = str(subject).split(".")[-1]
@@ -278,8 +279,12 @@ class Facts:
             pending = min((int(one["reply"]["pending"]) for one in ours if dig(one, "reply", "pending")), default=None)
         if pending is not None and name in self.consumers and pending == self.real.count_pending(name):
             self.now.add("recounted")
-        if self.real.state(0).get("messages", 0) > self.ours.state(0).get("messages", math.inf):
+        removed = [dig(answer, "data", "purged") or (".MSG.DELETE." in str(subject) and dig(answer, "data", "success")) or 0 for answer in (real, ours)]
+        state = self.real.state(0)
+        if state.get("messages", 0) + removed[0] > self.ours.state(0).get("messages", math.inf) + removed[1]:
             self.now.add("holds_more")
+        if state.get("last_seq") and not self.real.find(seq=state["last_seq"]):
+            self.now |= {"unwanted"} if dig(real, "data", "seq") else set() if dig(real, "data", "config", "filter_subject") else {"last_gone"}
         for one in self.consumers.values():
             if "acks_all" in one.facts and any(seq > one.acked[0] and not self.real.find(seq=seq) for seq in one.got):
                 one.facts.add("pending_removed")
@@ -345,7 +350,7 @@ class Teller:
                 facts.note(step, heard[0])
                 lines = [f"{step[0]} {step[2]} {line}" for line in differences(*heard)]
                 if self.unexplained(lines, facts.of(step)):
-                    facts.examine(step, heard[1])
+                    facts.examine(step, *heard)
                 if (lines := self.unexplained(lines, facts.of(step))) is None:
                     return None
                 if lines:
