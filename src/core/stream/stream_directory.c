@@ -187,9 +187,30 @@ static enum err search_taken(struct table_txn *txn, struct rival_search *search,
                       visit_taken, search);
 }
 
-/* ERR_EXISTS: another stream takes some of these. What overlaps with a subject begins with all of
- * its stem, or with some tokens of it and then a wildcard. ERR_INCOMPLETE: there are too many to
- * compare with; not in a restore, which brings streams in another order than they came in. */
+/* What overlaps with a subject begins with all of its stem, or with some tokens of it and then a
+ * wildcard. One that the stream has already overlaps with none. */
+static enum err search_rivals_of_subject(struct table_txn *txn, struct rival_search *search)
+{
+    struct stream_key key;
+    struct bytes owner;
+    struct bytes stem = stream_filter_stem(search->subject);
+    stream_key_part(&key, STREAM_PART_TAKEN);
+    enum err err =
+        table_get(txn, TABLE_STREAM_PARTS, stream_key_text(&key, search->subject), &owner);
+    if (err != ERR_NOT_FOUND) {
+        return err == ERR_OK && !bytes_eq(owner, search->name) ? ERR_EXISTS : err;
+    }
+    err = search_taken(txn, search, stem, "");
+    for (size_t at = 0; at < stem.len && err == ERR_OK;) {
+        err = search_taken(txn, search, bytes_of(stem.data, at), "*");
+        err = err == ERR_OK ? search_taken(txn, search, bytes_of(stem.data, at), ">") : err;
+        at += bytes_find(bytes_from(stem, at), '.') + 1;
+    }
+    return err;
+}
+
+/* ERR_EXISTS: another stream takes some of these. ERR_INCOMPLETE: there are too many to compare
+ * with; not in a restore, which brings streams in another order than they came in. */
 static enum err search_rivals(struct table_txn *txn, const struct stream_config *config)
 {
     struct rival_search search = {.name = config->name,
@@ -197,13 +218,7 @@ static enum err search_rivals(struct table_txn *txn, const struct stream_config 
     struct bytes list = config->subjects;
     enum err err = ERR_OK;
     while (err == ERR_OK && stream_list_next(&list, &search.subject)) {
-        struct bytes stem = stream_filter_stem(search.subject);
-        err = search_taken(txn, &search, stem, "");
-        for (size_t at = 0; at < stem.len && err == ERR_OK;) {
-            err = search_taken(txn, &search, bytes_of(stem.data, at), "*");
-            err = err == ERR_OK ? search_taken(txn, &search, bytes_of(stem.data, at), ">") : err;
-            at += bytes_find(bytes_from(stem, at), '.') + 1;
-        }
+        err = search_rivals_of_subject(txn, &search);
     }
     return err;
 }

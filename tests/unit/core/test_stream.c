@@ -175,6 +175,13 @@ static void a_stream_is_compared_with_a_limited_number_of_subjects(void **state)
     }
     struct stream_config config = {.name = str("B"), .subjects = buf_bytes(&list)};
     assert_int_equal(create(w, config).error, STREAM_E_RESOURCES);
+
+    assert_int_equal(forget(w, "A", mark(w, "A").value).error, 0);
+    assert_int_equal(buf_printf(&list, " A.*.x"), ERR_OK);
+    config.subjects = buf_bytes(&list);
+    assert_true(create(w, config).flag);
+    config.max_messages = 1; /* its own subjects are not compared again */
+    assert_true(update(w, config).flag);
     buf_done(&list);
 }
 
