@@ -136,6 +136,33 @@ static void purge(struct bench *b, const char *what, struct stream_purge which)
     report(b, what, result.value > 0 ? result.value : 1);
 }
 
+/* As for num_pending: no entry, but the edge of the stream's home waits for it. */
+static void count(struct bench *b, const char *what, struct stream_choice choice)
+{
+    struct table_txn txn;
+    struct stream stream;
+    uint64_t counted = 0;
+    CHECK(store_write_begin(b->store, NULL) == ERR_OK);
+    store_write_tables(b->store, GROUP, &txn);
+    CHECK(stream_get(&txn, b->stream, &stream) == ERR_OK);
+    double from = cpu_seconds();
+    CHECK(stream_count(&txn, &stream, &choice, &counted) == ERR_OK);
+    printf("%-44s %9llu in %.2f ms\n", what, (unsigned long long)counted,
+           (cpu_seconds() - from) * 1e3);
+    CHECK(table_txn_finish(&txn) == ERR_OK && store_write_commit(b->store, NULL) == ERR_OK);
+    b->from = cpu_seconds();
+}
+
+static void run_counts(struct bench *b, uint64_t messages)
+{
+    static const struct load load = {"100,000 subjects", 1, 4096, KEYS, false, {.max_bytes = 0}};
+    const struct bytes filter = BYTES_LITERAL("*.eu.*");
+    publish_all(b, &load, messages);
+    count(b, "  count by a wildcard", (struct stream_choice){.filters = filter});
+    count(b, "  from the middle", (struct stream_choice){.filters = filter, .from = messages / 2});
+    count(b, "  their lasts, some being new", (struct stream_choice){.lasts_to = messages - 1});
+}
+
 /* One entry: the operation, so many times, for each of the first consumers. */
 static void consumers_do(struct bench *b, uint32_t consumers, uint32_t times, struct consumer_op op,
                          struct consumer_config config)
@@ -239,6 +266,7 @@ int main(int argc, char **argv)
     b.from = cpu_seconds();
     run_consumers(&b);
     run(&b, messages);
+    run_counts(&b, messages);
     CHECK(store_close(b.store, false, NULL) == ERR_OK);
     machine_done(&b.machine);
     stream_batch_done(&b.batch);

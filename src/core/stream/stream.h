@@ -444,8 +444,9 @@ struct stream_choice {
 };
 
 /* Exact. Without filters it takes a millisecond for a million messages between `from` and `to`, or
- * outside of them, and none where there are no gaps. With filters it goes through the subjects, and
- * where they do not tell, through the messages: a millisecond for 100,000. */
+ * outside of them, and none where there are no gaps. With filters or lasts it goes through the
+ * subjects, a millisecond for 4,000, and where they do not tell, through at most half of their
+ * messages: a millisecond for 80,000. */
 ERR_CHECKED enum err stream_count(struct table_txn *txn, const struct stream *stream,
                                   const struct stream_choice *choice, uint64_t *ret_count);
 

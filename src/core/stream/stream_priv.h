@@ -159,6 +159,15 @@ static inline struct stream_item stream_range_item(const struct stream_range *ra
 
 void stream_range_encode(const struct stream_range *range, struct writer *w);
 bool stream_range_decode(uint64_t number, struct bytes value, struct stream_range *range);
+
+/* Its beginning, for counts: the live messages in order. */
+struct stream_range_subjects {
+    size_t count;
+    uint8_t places[STREAM_RANGE];
+    uint64_t subjects[STREAM_RANGE];
+};
+
+bool stream_range_subjects_decode(struct bytes value, struct stream_range_subjects *range);
 /* The first row from this number on. ERR_NOT_FOUND. */
 ERR_CHECKED enum err stream_range_seek(struct table_txn *txn, const struct stream *stream,
                                        uint64_t from, uint64_t *ret_number,

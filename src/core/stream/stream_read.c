@@ -1,4 +1,5 @@
 /* Streams: what their rows say. See stream.h. */
+#include "mem/mem.h"
 #include "stream/stream_priv.h"
 #include "subject/subject.h"
 
@@ -480,9 +481,13 @@ enum err stream_cursor_next(struct stream_cursor *cursor, struct stream_item *re
 
 /* ---- counting -------------------------------------------------------------------------------- */
 
+enum {
+    ROWS_OF_LOOKUP = 4, /* a scan passes so many in the time of one look-up */
+    MARKS_BYTES = 16 * 1024 * 1024
+};
+
 struct counting {
     struct stream_choice choice;
-    struct bytes earlier; /* filters whose subjects are counted */
     uint64_t count;
 };
 
@@ -516,38 +521,135 @@ static enum err count_live(struct table_txn *txn, const struct stream *stream, s
     return err;
 }
 
-/* ERR_UNKNOWN: some of its messages are chosen, perhaps. */
+/* The subjects that have messages inside of the choice and outside of it, perhaps. */
+struct straddlers {
+    struct buf numbers; /* u32 each */
+    uint32_t lowest;
+    uint32_t highest;
+    uint64_t messages;
+    uint64_t first;
+    uint64_t last;
+};
+
+struct subject_count {
+    const struct stream *stream;
+    const struct stream_choice *choice;
+    struct bytes earlier; /* filters whose subjects are counted */
+    uint64_t count;
+    struct straddlers rest;
+};
+
 static enum err count_subject(void *context, const struct stream_subject *subject)
 {
-    struct counting *c = context;
-    const struct stream_choice *choice = &c->choice;
-    bool alone = subject->messages == 1 || subject->last <= choice->lasts_to;
-    uint64_t first = alone ? subject->last : subject->first;
+    struct subject_count *c = context;
+    const struct stream_choice *choice = c->choice;
+    struct straddlers *rest = &c->rest;
+    bool alone = subject->messages == 1 || choice->lasts_to > 0;
+    uint64_t first = alone ? subject->last : stream_max(subject->first, c->stream->first);
     if (subject->last < choice->from || first > choice->to ||
         (c->earlier.len > 0 && stream_list_matches(c->earlier, subject->name))) {
         return ERR_OK;
     }
-    c->count += alone ? 1 : subject->messages;
-    bool whole = first >= choice->from && subject->last <= choice->to;
-    return alone || (whole && first > choice->lasts_to) ? ERR_OK : ERR_UNKNOWN;
+    if (first >= choice->from && subject->last <= choice->to) {
+        c->count += alone ? 1 : subject->messages;
+        return ERR_OK;
+    }
+    rest->lowest = (uint32_t)stream_min(rest->lowest, subject->number);
+    rest->highest = (uint32_t)stream_max(rest->highest, subject->number);
+    rest->messages += subject->messages;
+    rest->first = stream_min(rest->first, first);
+    rest->last = stream_max(rest->last, subject->last);
+    return buf_append(&rest->numbers, bytes_of(&subject->number, sizeof(subject->number)));
 }
 
-static enum err count_by_subjects(struct table_txn *txn, const struct stream *stream,
-                                  struct counting *c)
+struct marked_count {
+    uint32_t lowest;
+    uint64_t width;  /* so many numbers from `lowest` on have a bit */
+    uint64_t *marks; /* and one more bit, which is never set */
+    uint64_t count;
+};
+
+/* Adds the messages from..to whose subjects are marked. */
+static enum err count_marked(struct table_txn *txn, const struct stream *stream, uint64_t from,
+                             uint64_t to, struct marked_count *c)
 {
-    struct bytes all = c->choice.filters.len > 0 ? c->choice.filters : BYTES_LITERAL(">");
+    struct stream_key key;
+    struct table_scan scan;
+    struct bytes prefix = stream_key_shelf(&key, stream, STREAM_SHELF_RANGE);
+    enum err err = table_scan_from(&scan, txn, TABLE_STREAM_PARTS, prefix,
+                                   stream_key_u64(&key, from / STREAM_RANGE));
+    while (err == ERR_OK) {
+        struct stream_range_subjects range;
+        if (scan.key.len != key.len || !stream_range_subjects_decode(scan.value, &range)) {
+            err = ERR_CORRUPT;
+            break;
+        }
+        uint64_t begin = get_u64_be(scan.key.data + prefix.len) * STREAM_RANGE;
+        uint64_t count = 0;
+        for (size_t i = 0; i < range.count; i++) {
+            uint64_t sequence = begin + range.places[i];
+            uint64_t bit = stream_min(range.subjects[i] - c->lowest, c->width);
+            count += c->marks[bit / 64] >> bit % 64 & (sequence >= from) & (sequence <= to);
+        }
+        c->count += count;
+        err = begin + STREAM_RANGE > to ? ERR_NOT_FOUND : table_scan_next(&scan);
+    }
+    table_scan_end(&scan);
+    return err == ERR_NOT_FOUND ? ERR_OK : err;
+}
+
+/* Those of their messages that are chosen, or the others if that is the shorter way. ERR_FULL:
+ * their numbers are too far apart. */
+static enum err count_straddlers(struct table_txn *txn, struct subject_count *c)
+{
+    const struct straddlers *rest = &c->rest;
+    uint64_t from = stream_max(c->choice->from, rest->first);
+    uint64_t to = stream_min(c->choice->to, rest->last);
+    struct marked_count marked = {.lowest = rest->lowest,
+                                  .width = (uint64_t)rest->highest - rest->lowest + 1};
+    if (marked.width / 64 > stream_min(to - from + 1, MARKS_BYTES / sizeof(uint64_t))) {
+        return ERR_FULL;
+    }
+    marked.marks = mem_alloc_array(marked.width / 64 + 1, sizeof(uint64_t));
+    for (size_t at = 0; at < rest->numbers.len; at += sizeof(uint32_t)) {
+        uint32_t bit = get_u32(rest->numbers.data + at) - rest->lowest;
+        marked.marks[bit / 64] |= UINT64_C(1) << bit % 64;
+    }
+    enum err err = ERR_OK;
+    if (to - from <= (rest->last - rest->first) / 2) {
+        err = count_marked(txn, c->stream, from, to, &marked);
+        c->count += marked.count;
+    } else {
+        err = count_marked(txn, c->stream, rest->first, from - 1, &marked);
+        err = err == ERR_OK ? count_marked(txn, c->stream, to + 1, rest->last, &marked) : err;
+        c->count += rest->messages - marked.count;
+    }
+    mem_free(marked.marks);
+    return err;
+}
+
+/* ERR_FULL: a cursor is the cheaper way. */
+static enum err count_by_subjects(struct table_txn *txn, const struct stream *stream,
+                                  struct counting *counting)
+{
+    const struct stream_choice *choice = &counting->choice;
+    struct subject_count c = {
+        .stream = stream, .choice = choice, .rest = {.lowest = UINT32_MAX, .first = UINT64_MAX}};
+    struct bytes all = choice->filters.len > 0 ? choice->filters : BYTES_LITERAL(">");
     struct bytes list = all;
     struct bytes filter;
-    bool few = stream->subjects <= c->choice.to - c->choice.from + 1;
-    /* A subject's `first` may be before the stream's. */
-    c->choice.from = c->choice.from > stream->first ? c->choice.from : 0;
+    bool few = stream->subjects / ROWS_OF_LOOKUP <= choice->to - choice->from;
     enum err err = ERR_OK;
+    buf_init(&c.rest.numbers, MARKS_BYTES);
     while (err == ERR_OK && stream_list_next(&list, &filter)) {
-        c->earlier = bytes_of(all.data, (size_t)(filter.data - all.data));
+        c.earlier = bytes_of(all.data, (size_t)(filter.data - all.data));
         err = few || subject_is_literal(filter)
-                  ? stream_subject_each(txn, stream, filter, count_subject, c)
-                  : ERR_UNKNOWN;
+                  ? stream_subject_each(txn, stream, filter, count_subject, &c)
+                  : ERR_FULL;
     }
+    err = err == ERR_OK && c.rest.messages > 0 ? count_straddlers(txn, &c) : err;
+    buf_done(&c.rest.numbers);
+    counting->count = c.count;
     return err;
 }
 
@@ -564,18 +666,34 @@ static enum err count_by_cursor(struct table_txn *txn, const struct stream *stre
     return err == ERR_NOT_FOUND ? ERR_OK : err;
 }
 
+/* Adds to *count. Of the lasts of subjects, or of all their messages: not both. */
+static enum err count_part(struct table_txn *txn, const struct stream *stream,
+                           struct stream_choice choice, uint64_t *count)
+{
+    struct counting c = {.choice = choice};
+    if (stream->messages == 0 || choice.from > choice.to) {
+        return ERR_OK;
+    }
+    bool all = choice.filters.len == 0 && choice.lasts_to == 0;
+    enum err err = all ? count_live(txn, stream, &c) : count_by_subjects(txn, stream, &c);
+    err = err == ERR_FULL ? count_by_cursor(txn, stream, &c) : err;
+    *count += c.count;
+    return err;
+}
+
 enum err stream_count(struct table_txn *txn, const struct stream *stream,
                       const struct stream_choice *choice, uint64_t *ret_count)
 {
-    struct counting c = {.choice = settle_choice(stream, choice)};
-    enum err err = ERR_OK;
-    if (stream->messages > 0 && c.choice.from <= c.choice.to) {
-        bool all = c.choice.filters.len == 0 && c.choice.lasts_to == 0;
-        err = all ? count_live(txn, stream, &c) : count_by_subjects(txn, stream, &c);
-        err = err == ERR_UNKNOWN ? count_by_cursor(txn, stream, &c) : err;
-    }
+    struct stream_choice lasts = settle_choice(stream, choice);
+    struct stream_choice later = lasts;
+    uint64_t count = 0;
+    lasts.to = stream_min(lasts.to, lasts.lasts_to);
+    later.from = stream_max(later.from, later.lasts_to + 1);
+    later.lasts_to = 0;
+    enum err err = count_part(txn, stream, lasts, &count);
+    err = err == ERR_OK ? count_part(txn, stream, later, &count) : err;
     if (err == ERR_OK) {
-        *ret_count = c.count;
+        *ret_count = count;
     }
     return err;
 }

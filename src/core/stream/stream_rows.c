@@ -132,11 +132,11 @@ enum err stream_row_get(struct table_txn *txn, uint64_t id, struct stream_row *r
 /* ---- ranges ---------------------------------------------------------------------------------- */
 
 /* The live places, in order. */
-static size_t places_of(const struct stream_range *range, uint8_t places[STREAM_RANGE])
+static size_t places_of(const uint64_t live[STREAM_RANGE / 64], uint8_t places[STREAM_RANGE])
 {
     size_t count = 0;
     for (unsigned word = 0; word < STREAM_RANGE / 64; word++) {
-        for (uint64_t bits = range->live[word]; bits != 0; bits &= bits - 1) {
+        for (uint64_t bits = live[word]; bits != 0; bits &= bits - 1) {
             places[count++] = (uint8_t)(word * 64 + (unsigned)__builtin_ctzll(bits));
         }
     }
@@ -187,7 +187,7 @@ void stream_range_encode(const struct stream_range *range, struct writer *w)
 {
     uint8_t places[STREAM_RANGE];
     uint64_t columns[3][STREAM_RANGE];
-    size_t count = places_of(range, places);
+    size_t count = places_of(range->live, places);
     CHECK(count > 0);
     for (size_t i = 0; i < count; i++) {
         columns[0][i] = range->subjects[places[i]];
@@ -209,7 +209,7 @@ bool stream_range_decode(uint64_t number, struct bytes value, struct stream_rang
     range->number = number;
     range->live[0] = read_u64(&r);
     range->live[1] = read_u64(&r);
-    size_t count = places_of(range, places);
+    size_t count = places_of(range->live, places);
     for (size_t i = 0; i < 3; i++) {
         if (!column_read(&r, columns[i], count)) {
             return false;
@@ -221,6 +221,16 @@ bool stream_range_decode(uint64_t number, struct bytes value, struct stream_rang
         range->times_ns[places[i]] = columns[2][i];
     }
     return count > 0 && apply_body_whole(&r);
+}
+
+bool stream_range_subjects_decode(struct bytes value, struct stream_range_subjects *range)
+{
+    struct reader r = reader_of(value);
+    uint64_t live[STREAM_RANGE / 64];
+    live[0] = read_u64(&r);
+    live[1] = read_u64(&r);
+    range->count = places_of(live, range->places);
+    return column_read(&r, range->subjects, range->count);
 }
 
 enum err stream_range_seek(struct table_txn *txn, const struct stream *stream, uint64_t from,

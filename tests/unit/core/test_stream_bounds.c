@@ -195,6 +195,29 @@ static void costly_consumers_are_made_by_several_entries(void **state)
     assert_int_equal(total, 30);
 }
 
+static uint64_t count_of(struct rig *r, struct stream_choice choice, uint64_t reads_max)
+{
+    struct stream stream = rig_state(r, RIG_STREAM);
+    uint64_t count = 0;
+    rig_cost.reads = 0;
+    assert_int_equal(stream_count(&r->txn, &stream, &choice, &count), ERR_OK);
+    assert_in_range(rig_cost.reads, 1, reads_max);
+    return count;
+}
+
+static void a_count_reads_each_subject_once_and_no_row_for_a_message(void **state)
+{
+    struct rig *r = *state;
+    struct stream_choice choice = {.filters = BYTES_LITERAL("s.*.x"), .from = 2501};
+    rig_stream(r, RIG_STREAM, (struct stream_config){0});
+    publish_subjects(r, 12000, 1000);
+    assert_int_equal(count_of(r, choice, 1030), 9500);
+    choice.from = 9501;
+    assert_int_equal(count_of(r, choice, 1030), 2500);
+    /* A watch of a bucket in which ten keys have been put since it began. */
+    assert_int_equal(count_of(r, (struct stream_choice){.lasts_to = 11990}, 1030), 1000);
+}
+
 static enum err count_row(void *context, struct bytes key, struct bytes value)
 {
     (void)key;
@@ -328,6 +351,7 @@ int main(void)
         RIG_TEST(purges_share_the_time_of_an_entry),
         RIG_TEST(a_start_at_the_last_is_searched_in_steps_and_misses_nothing),
         RIG_TEST(costly_consumers_are_made_by_several_entries),
+        RIG_TEST(a_count_reads_each_subject_once_and_no_row_for_a_message),
         RIG_TEST(acks_of_all_leave_their_pages_to_ticks),
         RIG_TEST(a_worker_is_compared_with_a_limited_number_of_filters),
         RIG_TEST(publishes_that_must_ask_everybody_are_refused_in_the_end),
