@@ -418,6 +418,11 @@ struct stream_last_search {
  * ERR_INCOMPLETE: `rows` are spent. Else it is ready for another filter. */
 ERR_CHECKED enum err stream_last_of(struct table_txn *txn, const struct stream *stream,
                                     struct bytes filter, struct stream_last_search *search);
+/* The same search, to its message: one that was the filter's last at some time since the search
+ * began. ERR_NOT_FOUND; ERR_INCOMPLETE: go on with new `rows`. */
+ERR_CHECKED enum err stream_last_get(struct table_txn *txn, const struct stream *stream,
+                                     struct bytes filter, struct stream_last_search *search,
+                                     struct stream_item *ret_item);
 
 struct stream_subject {
     struct bytes name;

@@ -174,6 +174,26 @@ enum err stream_last_of(struct table_txn *txn, const struct stream *stream, stru
     return err == ERR_NOT_FOUND ? stream_subject_each(txn, stream, filter, note_last, search) : err;
 }
 
+enum err stream_last_get(struct table_txn *txn, const struct stream *stream, struct bytes filter,
+                         struct stream_last_search *search, struct stream_item *ret_item)
+{
+    enum err err = stream_last_of(txn, stream, filter, search);
+    if (err != ERR_OK || search->found == 0) {
+        return err == ERR_OK ? ERR_NOT_FOUND : err;
+    }
+    err = stream_item_get(txn, stream, search->found, ret_item);
+    if (err == ERR_NOT_FOUND) {
+        /* It has gone since an earlier step. A later one has come since, and was the last then. */
+        struct stream_cursor cursor;
+        stream_cursor_init(&cursor, txn, stream,
+                           &(struct stream_choice){.filters = filter, .from = search->found});
+        cursor.effort = STREAM_STEP_ROWS;
+        err = stream_cursor_next(&cursor, ret_item);
+    }
+    search->found = 0; /* without either, all begins anew */
+    return err == ERR_NOT_FOUND ? ERR_INCOMPLETE : err;
+}
+
 /* ---- ranges ---------------------------------------------------------------------------------- */
 
 static enum err range_from(struct table_txn *txn, const struct stream *stream, uint64_t from,

@@ -174,16 +174,8 @@ static enum err find_wished(struct table_txn *txn, const struct stream *stream,
         search->found = cursor.next;
         return err;
     }
-    if (wish->last_of.len == 0) {
-        return stream_item_get(txn, stream, wish->sequence, ret_item);
-    }
-    enum err err = stream_last_of(txn, stream, wish->last_of, search);
-    if (err != ERR_OK || search->found == 0) {
-        return err == ERR_OK ? ERR_NOT_FOUND : err;
-    }
-    err = stream_item_get(txn, stream, search->found, ret_item);
-    search->found = 0; /* if it has gone since an earlier step, all begins anew */
-    return err == ERR_NOT_FOUND ? ERR_INCOMPLETE : err;
+    return wish->last_of.len > 0 ? stream_last_get(txn, stream, wish->last_of, search, ret_item)
+                                 : stream_item_get(txn, stream, wish->sequence, ret_item);
 }
 
 static void get_wished(const struct js_request *request, const struct get_wish *wish)

@@ -177,6 +177,25 @@ static void a_start_at_the_last_is_searched_in_steps_and_misses_nothing(void **s
     assert_int_equal(rig_consumer(r, configs[1].name).delivered.seq, 9001);
 }
 
+static void a_get_of_the_last_ends_though_that_is_replaced_between_all_steps(void **state)
+{
+    struct rig *r = *state;
+    struct stream_last_search search = {.found = 0};
+    struct stream_item item;
+    enum err err = ERR_INCOMPLETE;
+    rig_stream(r, RIG_STREAM, (struct stream_config){.max_per_subject = 1});
+    publish_subjects(r, 15, 100);
+    for (int step = 0; step < 2; step++) {
+        assert_int_equal(err, ERR_INCOMPLETE);
+        publish_subjects(r, 1, 1);
+        struct stream stream = rig_state(r, RIG_STREAM);
+        search.rows = 10;
+        err = stream_last_get(&r->txn, &stream, BYTES_LITERAL("s.*.x"), &search, &item);
+    }
+    assert_int_equal(err, ERR_OK);
+    assert_int_equal(item.sequence, 17);
+}
+
 static void costly_consumers_are_made_by_several_entries(void **state)
 {
     struct rig *r = *state;
@@ -350,6 +369,7 @@ int main(void)
         RIG_TEST(the_oldest_of_a_subject_is_searched_by_ticks),
         RIG_TEST(purges_share_the_time_of_an_entry),
         RIG_TEST(a_start_at_the_last_is_searched_in_steps_and_misses_nothing),
+        RIG_TEST(a_get_of_the_last_ends_though_that_is_replaced_between_all_steps),
         RIG_TEST(costly_consumers_are_made_by_several_entries),
         RIG_TEST(a_count_reads_each_subject_once_and_no_row_for_a_message),
         RIG_TEST(acks_of_all_leave_their_pages_to_ticks),
