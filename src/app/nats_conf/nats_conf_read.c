@@ -2,8 +2,9 @@
  *
  *   map   = { ( "include" text | text [ ":" | "=" ] value ) [ "," | ";" ] }
  *   value = text | "$" name | "{" map "}" | "[" { value [ "," ] } "]"
- *   text  = a word | "..." with escapes | '...' | ( lines, up to one that is ")" )
+ *   text  = a word | "..." | '...' | ( lines, up to one that is ")" )
  *
+ * A backslash begins an escape in a value that is a word or "...", and nowhere else.
  * Comments begin with # or // where a word could. $NAME is the nearest setting of that name that
  * stands before it, else the text of that variable of the environment, which is read as a value.
  * What is open lies on a stack: maps, lists, included files and variables alike. */
@@ -172,7 +173,7 @@ static enum err take_escape(struct parser *p, struct writer *w)
                                       "single quotes it is itself");
 }
 
-static enum err take_quoted(struct parser *p, struct writer *w)
+static enum err take_quoted(struct parser *p, bool has_escapes, struct writer *w)
 {
     const struct source begun = p->in;
     uint8_t opener = take_byte(p);
@@ -184,7 +185,7 @@ static enum err take_quoted(struct parser *p, struct writer *w)
             p->in = begun;
             return refuse_here(p, "the text that begins here does not end");
         }
-        if (byte == '\\' && opener == '"') {
+        if (byte == '\\' && has_escapes && opener == '"') {
             err = take_escape(p, w);
         } else {
             write_u8(w, byte);
@@ -197,15 +198,21 @@ static enum err take_quoted(struct parser *p, struct writer *w)
 }
 
 /* enders: of a word without quotes. */
-static enum err take_text(struct parser *p, const char *enders, const char **ret_text)
+static enum err take_text(struct parser *p, const char *enders, bool has_escapes,
+                          const char **ret_text)
 {
     buf_clear(&p->word);
     struct writer w = writer_of(&p->word);
     bool is_quoted = peek_byte(p) != 0 && strchr("\"'(", peek_byte(p)) != NULL;
-    enum err err = is_quoted ? take_quoted(p, &w) : ERR_OK;
-    while (!is_quoted && strchr(enders, peek_byte(p)) == NULL &&
+    enum err err = is_quoted ? take_quoted(p, has_escapes, &w) : ERR_OK;
+    while (err == ERR_OK && !is_quoted && strchr(enders, peek_byte(p)) == NULL &&
            !bytes_has_prefix(p->in.rest, HARD_BLANK)) {
-        write_u8(&w, take_byte(p));
+        uint8_t byte = take_byte(p);
+        if (byte == '\\' && has_escapes) {
+            err = take_escape(p, &w);
+        } else {
+            write_u8(&w, byte);
+        }
     }
     if (err == ERR_OK && !is_quoted && p->word.len == 0) {
         return refuse_here(p, peek_byte(p) == '}' || peek_byte(p) == ']'
@@ -259,7 +266,7 @@ static enum err include_file(struct parser *p, struct conf_value *map)
     char path[PATH_BYTES_MAX];
     const char *name = "";
     const char *slash = strrchr(p->in.file, '/');
-    enum err err = take_text(p, " \t\r\n;,}", &name);
+    enum err err = take_text(p, " \t\r\n;,}", false, &name);
     if (err != ERR_OK || !p->may_include || p->files++ == FILES_MAX) {
         return err != ERR_OK ? err : refuse_here(p, "too many files are included");
     }
@@ -340,9 +347,11 @@ static enum err take_value(struct parser *p, struct conf_value *value)
             err = open_frame(p, value, first == '{' ? '}' : ']');
             break;
         }
-        err = take_text(p, " \t\r\n;,}]", &value->text);
-        /* A hash of bcrypt's is no variable. */
-        if (err == ERR_OK && first == '$' && strchr(value->text + 1, '$') == NULL) {
+        size_t before = p->in.rest.len;
+        err = take_text(p, " \t\r\n;,}]", true, &value->text);
+        /* A hash of bcrypt's is no variable, nor is a word with an escape. */
+        if (err == ERR_OK && first == '$' && strchr(value->text + 1, '$') == NULL &&
+            p->word.len == before - p->in.rest.len) {
             err = take_variable(p, value, &again);
         }
     }
@@ -361,7 +370,7 @@ static enum err take_entry(struct parser *p, struct frame *frame)
                               "text into quotes");
     }
     if (frame->value->kind == CONF_MAP) {
-        enum err err = take_text(p, " \t\r\n:={[]},;", &value->name);
+        enum err err = take_text(p, " \t\r\n:={[]},;", false, &value->name);
         if (err != ERR_OK) {
             return err;
         }
