@@ -144,6 +144,30 @@ def relay_that_breaks(port, limit):
     listener.close()
 
 
+@contextlib.contextmanager
+def relay_that_answers(port, instead):
+    """A port in front of that one. instead(subject): the JSON that it answers itself; None: the request is passed on."""
+    listener = socket.create_server(("127.0.0.1", rig.free_ports(1)[0]))
+
+    def serve():
+        with contextlib.suppress(OSError):
+            while client := listener.accept()[0]:
+                with client, client.makefile("rb") as lines, nats_rig.Link(port) as link, contextlib.suppress(ConnectionError):
+                    client.sendall(f"INFO {json.dumps(link.info)}\r\n".encode())
+                    for verb, *words in (line.decode().split() for line in lines):
+                        if verb == "PING":
+                            client.sendall(b"PONG\r\n")
+                        elif verb == "PUB":
+                            body = lines.read(int(words[2]) + 2)[:-2]
+                            text = json.dumps(instead(words[0]) or json.loads(link.request(words[0], body).data))
+                            client.sendall(f"MSG {words[1]} 1 {len(text)}\r\n{text}\r\n".encode())
+
+    threading.Thread(target=serve, daemon=True).start()
+    yield listener.getsockname()[1]
+    listener.shutdown(socket.SHUT_RDWR)
+    listener.close()
+
+
 # ---- flotilla queue ------------------------------------------------------------------------------
 
 
@@ -172,6 +196,7 @@ def refusals_have_their_reason():
     has(run("queue", "publish", "full.a", "-", data=bytes(2**20 + 1), code=1), "max_payload")
     has(run("queue", "purge", "full", code=1), "(10110)")
     has(run("queue", "purge", "full", "--below", 1, code=2), "from 2")
+    has(run("queue", "replay", "full", "--limit", 0, code=2), "at least 1")
     has(run("queue", "peek", "full", 7, code=1), "no such message")
     has(run("queue", "peek", "nothing", code=1), "stream not found (10059)")
     has(run("queue", "info", "a.b", code=2), "names of streams")
@@ -239,6 +264,16 @@ def an_interrupted_replay_neither_loses_nor_doubles():
     equal((state(OURS, "jobs")["messages"], state(OURS, "jobs-dead")["messages"]), (1, 0))
 
 
+def a_server_without_a_leader_is_left_for_the_next():
+    make(OURS, "cut")
+    make_consumer(OURS, "cut", "worker", metadata={"dead_letter": "true"})
+    store(OURS, "cut.a", "1")
+    answer(OURS, pull(OURS, "cut", "worker", 1), "+TERM")
+    rig.wait_until("it is a dead letter", lambda: state(OURS, "cut-dead")["messages"] == 1)
+    with relay_that_answers(CLUSTER.nodes[0].nats, lambda _: {"error": {"err_code": 10008}}) as port:
+        equal(run("queue", "replay", "cut", "--nats", f"127.0.0.1:{port},127.0.0.1:{CLUSTER.nodes[0].nats}"), "replayed: 1, refused: 0\n")
+
+
 # ---- flotilla import nats ------------------------------------------------------------------------
 
 
@@ -302,12 +337,47 @@ def consumers_that_began_late_get_no_history_and_miss_nothing():
     store(THEIRS, "late.b", "6")
     store(THEIRS, "late.a", *"789")
     for policy in starts:
-        out = pull(THEIRS, "late", policy, 2)
-        answer(THEIRS, out if policy == "last_per_subject" else out[1:])
+        answer(THEIRS, pull(THEIRS, "late", policy, 2)[1:])
     run(*importing("late"))
-    for policy, wanted in zip(starts, (b"6789", b"456789", b"5789", b"789")):
+    for policy, wanted in zip(starts, (b"6789", b"456789", b"5789", b"56789")):
         equal((policy, api(OURS, f"CONSUMER.INFO.late.{policy}")["num_pending"]), (policy, len(wanted)))
         equal(b"".join(one.data for one in pull(OURS, "late", policy, len(wanted))), wanted)
+
+
+def a_late_consumer_may_have_several_filters():
+    """Debian's nats-server has none: the source is told to have them."""
+    make(THEIRS, "several")
+    for number, token in enumerate("abcbcacb", 1):
+        store(THEIRS, f"several.{token}", str(number))
+    config = {"durable_name": "c", "ack_policy": "explicit", "deliver_policy": "by_start_sequence", "opt_start_seq": 4, "filter_subjects": ["several.a", "several.b"]}
+    told = {"name": "c", "created": "2200-01-01T00:00:00Z", "config": config, "delivered": {"consumer_seq": 2, "stream_seq": 6}, "num_ack_pending": 2}
+    make_consumer(THEIRS, "several", "c")
+    with relay_that_answers(REAL.nodes[0].nats, {"$JS.API.CONSUMER.LIST.several": {"total": 1, "consumers": [told]}}.get) as port:
+        has(run(*importing("several", port=port)), "all after 2 comes again")
+    equal([one.data for one in pull(OURS, "several", "c", 3)], [b"4", b"6", b"8"])
+
+
+def a_stream_that_is_away_is_waited_for_unless_others_are_chosen():
+    make(THEIRS, "present")
+    away = {"total": 1, "missing": ["away"]}
+    with relay_that_answers(REAL.nodes[0].nats, {"$JS.API.STREAM.LIST": away}.get) as port:
+        has(run(*importing("present", "a.b", port=port), code=1), "present: 0 messages", "stream a.b is left out")
+    lists = [away, {"total": 1, "streams": [api(THEIRS, "STREAM.INFO.present")]}]
+    with relay_that_answers(REAL.nodes[0].nats, lambda subject: lists.pop(0) if subject.endswith("STREAM.LIST") else None) as port:
+        has(run(*importing(port=port)), "present: 0 messages")
+
+
+def a_consumer_that_is_away_keeps_no_message_back():
+    def told():
+        done = subprocess.run(command(*importing("watched", port=port), "--timeout", 1), capture_output=True, text=True, env=CLEAN, preexec_fn=rig.die_with_parent)
+        return done.returncode == 1 and "each consumer of watched is left out" in done.stderr
+
+    make(THEIRS, "watched")
+    make_consumer(THEIRS, "watched", "away")
+    store(THEIRS, "watched.a", "1")
+    with relay_that_answers(REAL.nodes[0].nats, {"$JS.API.CONSUMER.LIST.watched": {"total": 1, "missing": ["away"]}}.get) as port:
+        rig.wait_until("a run had answers in time, and has told it", told)
+    copied("watched")
 
 
 def what_has_gone_there_pushes_out_nothing_here():
@@ -488,7 +558,8 @@ CASES = [messages_are_published_shown_and_purged, refusals_have_their_reason, an
          streams_come_with_their_sequences_times_and_gaps, consumers_go_on_where_they_were, an_interrupted_import_goes_on, what_lives_here_is_not_touched,
          consumers_that_began_late_get_no_history_and_miss_nothing, what_has_gone_there_pushes_out_nothing_here, messages_that_are_missing_here_are_told,
          gaps_may_be_too_many_for_a_list, what_consumers_want_stays_while_they_come_and_go,
-         no_subject_is_altered, it_follows_buckets_and_queues_while_a_leader_dies]
+         a_server_without_a_leader_is_left_for_the_next, a_late_consumer_may_have_several_filters, a_stream_that_is_away_is_waited_for_unless_others_are_chosen,
+         a_consumer_that_is_away_keeps_no_message_back, no_subject_is_altered, it_follows_buckets_and_queues_while_a_leader_dies]
 
 with nats_rig.Real() as REAL, nats_rig.Cluster(PROGRAM, size=1) as CLUSTER:
     REAL.wait_ready()

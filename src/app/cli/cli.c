@@ -227,6 +227,7 @@ int cli_begin(const struct cli_call *call, size_t min, size_t max, struct cli_wo
     *work = (struct cli_work){.call = call, .ended = true};
     work->options.timeout_s = CLIENT_TIMEOUT_S;
     work->options.index = UINT64_MAX;
+    work->options.limit = UINT64_MAX;
     int code = CLIENT_OK;
     if (!cli_read(call, &work->options, min, max, &work->words, &code)) {
         return code;
@@ -235,6 +236,8 @@ int cli_begin(const struct cli_call *call, size_t min, size_t max, struct cli_wo
         return cli_usage(call, "--timeout: at least 1 second");
     }
     work->options.has_index = work->options.index != UINT64_MAX;
+    work->options.has_limit = work->options.limit != UINT64_MAX;
+    work->options.limit = work->options.has_limit ? work->options.limit : 0;
     code = client_open(&work->client, call->title, work->options.addr, work->options.timeout_s);
     if (code == CLIENT_OK && work->options.token_file != NULL) {
         code = client_token_file(&work->client, work->options.token_file);

@@ -4,6 +4,7 @@
 
 #include "cli/cli_dump.h"
 #include "stream/stream.h"
+#include "subject/subject.h"
 #include "text/text.h"
 #include "json/json_in.h"
 
@@ -49,11 +50,11 @@ static json_t *nats_by_name(const json_t *list)
     return named;
 }
 
-static enum err nats_list_here(struct nats_import *self, const char *stream, json_t **ret_named,
-                               struct err_note *note)
+static enum err nats_list(struct courier *courier, const char *stream, json_t **ret_named,
+                          struct err_note *note)
 {
     json_t *list = NULL;
-    enum err err = courier_list(self->ours, stream, &list, note);
+    enum err err = courier_list(courier, stream, &list, note);
     *ret_named = nats_by_name(list);
     json_decref(list);
     return err;
@@ -105,26 +106,96 @@ static enum err nats_make_consumer(struct consumers *self, const json_t *there, 
     return err;
 }
 
+/* Until its first message is acknowledged, nats-server tells 0 as a consumer's floor, wherever it
+ * has begun. This is the search for a message that it has certainly not been given. */
 struct beginning {
-    uint64_t created_ns; /* the consumer */
-    uint64_t count;
-    uint64_t older; /* the last message that was visited and is older than that */
+    struct courier *theirs;
+    struct courier_walk walk;
+    const json_t *filters; /* NULL: the walk has the only one */
+    uint64_t created_ns;   /* the consumer */
+    uint64_t count;        /* of its messages that were visited */
+    uint64_t spare;        /* so many of the first of them were not delivered */
+    uint64_t done;
 };
 
-static enum err nats_note_older(void *context, const struct courier_stored *message,
+static bool beginning_wants(const struct beginning *self, struct bytes subject)
+{
+    bool wants = json_array_size(self->filters) == 0;
+    for (size_t i = 0; i < json_array_size(self->filters) && !wants; i++) {
+        struct bytes filter = json_in_text(json_array_get(self->filters, i));
+        wants = subject_is_filter(filter) && subject_matches(filter, subject);
+    }
+    return wants;
+}
+
+static enum err beginning_count(void *context, const struct courier_stored *message,
                                 struct err_note *note)
 {
-    struct beginning *beginning = context;
+    struct beginning *self = context;
     (void)note;
-    beginning->count++;
-    if (message->time_ns < beginning->created_ns) {
-        beginning->older = message->sequence;
+    if (beginning_wants(self, message->subject) && self->count++ < self->spare &&
+        message->time_ns < self->created_ns) {
+        self->done = message->sequence;
     }
     return ERR_OK;
 }
 
-/* Until its first message is acknowledged, nats-server tells 0 as a consumer's floor, wherever it
- * has begun. But N deliveries were of no more than its last N messages. */
+/* N deliveries were of no more than its last N messages. */
+static enum err beginning_by_count(struct beginning *self, uint64_t deliveries,
+                                   struct err_note *note)
+{
+    struct courier_walk *walk = &self->walk;
+    enum err err = ERR_OK;
+    walk->visit = beginning_count;
+    for (uint64_t span = deliveries + 1;
+         err == ERR_OK && self->count <= deliveries && walk->from != 1; span *= 2) {
+        walk->from = walk->to > span ? walk->to - span + 1 : 1;
+        self->count = 0;
+        err = courier_walk(self->theirs, walk, note);
+    }
+    self->spare = self->count > deliveries ? self->count - deliveries : 0;
+    self->count = 0;
+    return err == ERR_OK && self->spare > 0 ? courier_walk(self->theirs, walk, note) : err;
+}
+
+static enum err beginning_note_next(void *context, const struct courier_stored *next,
+                                    struct err_note *note)
+{
+    struct beginning *self = context;
+    (void)note;
+    self->count += next->time_ns < self->created_ns;
+    return ERR_OK;
+}
+
+/* Of last_per_subject: passes what had a successor when the consumer was made. ERR_CANCELED: this
+ * one had none. */
+static enum err beginning_pass_replaced(void *context, const struct courier_stored *message,
+                                        struct err_note *note)
+{
+    struct beginning *self = context;
+    char subject[NATSMSG_LINE_MAX];
+    const struct courier_walk next = {.stream = self->walk.stream,
+                                      .filter = subject,
+                                      .from = message->sequence + 1,
+                                      .to = UINT64_MAX,
+                                      .limit = 1,
+                                      .visit = beginning_note_next,
+                                      .context = self};
+    if (!beginning_wants(self, message->subject)) {
+        return ERR_OK;
+    }
+    self->count = 0;
+    enum err err = subject_is_literal(message->subject) &&
+                           bytes_to_cstr(message->subject, subject, sizeof(subject)) == ERR_OK
+                       ? courier_walk(self->theirs, &next, note)
+                       : ERR_OK;
+    if (err != ERR_OK || self->count == 0) {
+        return err != ERR_OK ? err : ERR_CANCELED;
+    }
+    self->done = message->sequence;
+    return ERR_OK;
+}
+
 static enum err nats_find_beginning(const struct consumers *self, const json_t *there,
                                     uint64_t *ret_done, struct err_note *note)
 {
@@ -132,31 +203,27 @@ static enum err nats_find_beginning(const struct consumers *self, const json_t *
     const json_t *delivered = json_object_get(there, "delivered");
     const char *policy = client_text(config, "deliver_policy");
     const char *filter = client_text(config, "filter_subject");
-    uint64_t deliveries = client_number(delivered, "consumer_seq");
-    struct beginning beginning = {.count = 0};
-    struct courier_walk walk = {.stream = self->stream,
-                                .filter = filter[0] != '\0' ? filter : NULL,
-                                .to = client_number(delivered, "stream_seq"),
-                                .limit = UINT64_MAX,
-                                .visit = nats_note_older,
-                                .context = &beginning};
+    struct beginning beginning = {.theirs = self->import->theirs,
+                                  .walk = {.stream = self->stream,
+                                           .filter = filter[0] != '\0' ? filter : NULL,
+                                           .to = client_number(delivered, "stream_seq"),
+                                           .limit = UINT64_MAX,
+                                           .context = &beginning},
+                                  .filters = json_object_get(config, "filter_subjects")};
     enum err err = ERR_OK;
-    if (strcmp(policy, "all") == 0 || strcmp(policy, "last_per_subject") == 0 ||
-        json_object_get(config, "filter_subjects") != NULL ||
+    if (strcmp(policy, "all") == 0 ||
         text_parse_utc_ns(json_in_text(json_object_get(there, "created")), &beginning.created_ns) !=
             ERR_OK) {
         return ERR_OK;
     }
-    for (uint64_t span = deliveries + 1;
-         err == ERR_OK && beginning.count <= deliveries && walk.from != 1; span *= 2) {
-        walk.from = walk.to > span ? walk.to - span + 1 : 1;
-        beginning.count = 0;
-        err = courier_walk(self->import->theirs, &walk, note);
+    if (strcmp(policy, "last_per_subject") == 0) {
+        beginning.walk.visit = beginning_pass_replaced;
+        err = courier_walk(beginning.theirs, &beginning.walk, note);
+        err = err == ERR_CANCELED ? ERR_OK : err;
+    } else {
+        err = beginning_by_count(&beginning, client_number(delivered, "consumer_seq"), note);
     }
-    walk.limit = beginning.count > deliveries ? beginning.count - deliveries : 0;
-    beginning.older = 0;
-    err = err == ERR_OK ? courier_walk(self->import->theirs, &walk, note) : err;
-    *ret_done = err == ERR_OK ? beginning.older : *ret_done;
+    *ret_done = err == ERR_OK ? beginning.done : *ret_done;
     return err;
 }
 
@@ -249,7 +316,7 @@ static enum err nats_drop_consumers(struct consumers *self, const json_t *list,
 static enum err nats_bring_consumers(struct consumers *self, const json_t *list,
                                      struct err_note *note)
 {
-    enum err err = nats_list_here(self->import, self->stream, &self->here, note);
+    enum err err = nats_list(self->import->ours, self->stream, &self->here, note);
     json_t *fresh = json_array();
     json_t *known = json_array();
     for (size_t i = 0; i < json_array_size(list); i++) {
@@ -299,6 +366,10 @@ static enum err nats_attempt(struct nats_import *self, const char *name, json_t 
     bool has_any =
         is_again || nats_state(there, "consumer_count") + nats_state(here, "consumer_count") > 0;
     enum err err = has_any ? courier_list(self->theirs, name, &list, note) : ERR_OK;
+    if (err == ERR_NO_LEADER) { /* as a watcher's, whose server is down: the messages can come */
+        nats_import_tell(self, "each consumer of", name, true, note->text);
+        err = ERR_OK;
+    }
     there = has_any ? NULL : json_incref(there);
     here = is_again ? NULL : json_incref(here);
     if (err == ERR_OK && there == NULL) {
@@ -312,7 +383,7 @@ static enum err nats_attempt(struct nats_import *self, const char *name, json_t 
     err = err == ERR_OK ? nats_import_stream(self, there, here, note) : err;
     consumers.by_interest =
         strcmp(client_text(json_object_get(there, "config"), "retention"), "interest") == 0;
-    err = err == ERR_OK && has_any ? nats_bring_consumers(&consumers, list, note) : err;
+    err = err == ERR_OK && list != NULL ? nats_bring_consumers(&consumers, list, note) : err;
     bool is_calm = self->import.round.copied == before.copied &&
                    self->import.round.removed == before.removed &&
                    nats_state(here, "messages") == nats_state(there, "messages");
@@ -347,13 +418,28 @@ static enum err nats_bring_stream(struct nats_import *self, const char *name, js
     return err;
 }
 
-static bool nats_is_chosen(const struct flag_texts *chosen, const char *name)
+/* By name. Chosen ones are asked for one by one: a list fails with any stream that is away. */
+static enum err nats_list_streams(const struct nats_import *self, struct courier *courier,
+                                  json_t **ret_named, struct err_note *note)
 {
-    bool is = chosen->count == 0;
-    for (size_t i = 0; i < chosen->count; i++) {
-        is = is || strcmp(chosen->at[i], name) == 0;
+    const struct flag_texts *chosen = &self->import.work.options.streams;
+    if (chosen->count == 0) {
+        return nats_list(courier, NULL, ret_named, note);
     }
-    return is;
+    enum err err = ERR_OK;
+    *ret_named = json_object();
+    for (size_t i = 0; i < chosen->count && err == ERR_OK; i++) {
+        const struct courier_call call = {"STREAM.INFO", chosen->at[i], NULL};
+        json_t *info = NULL;
+        if (stream_name_is_valid(bytes_of_str(call.stream))) {
+            err = courier_api(courier, call, NULL, &info, note);
+            err = err == ERR_NOT_FOUND ? ERR_OK : err;
+        }
+        if (info != NULL) {
+            (void)json_object_set_new(*ret_named, call.stream, info);
+        }
+    }
+    return err;
 }
 
 /* No stream is ever deleted here: who clears the old servers away must not lose the copy. */
@@ -402,26 +488,22 @@ static enum err nats_judge_servers(struct nats_import *self, struct err_note *no
 static enum err nats_round(struct cli_import *import, struct err_note *note)
 {
     struct nats_import *self = CONTAINER_OF(import, struct nats_import, import);
-    json_t *list = NULL;
+    json_t *there = NULL;
     json_t *here = NULL;
     import->round = (struct cli_import_round){.pause_ms = NATS_PAUSE_MS};
     enum err err = nats_judge_servers(self, note);
-    err = err == ERR_OK ? courier_list(self->theirs, NULL, &list, note) : err;
-    err = err == ERR_OK ? nats_list_here(self, NULL, &here, note) : err;
-    json_t *there = nats_by_name(list);
+    err = err == ERR_OK ? nats_list_streams(self, self->theirs, &there, note) : err;
+    err = err == ERR_OK ? nats_list_streams(self, self->ours, &here, note) : err;
     for (void *at = json_object_iter(there); at != NULL && err == ERR_OK;
          at = json_object_iter_next(there, at)) {
         const char *name = json_object_iter_key(at);
-        if (nats_is_chosen(&import->work.options.streams, name)) {
-            err = nats_bring_stream(self, name, json_object_iter_value(at),
-                                    json_object_get(here, name), note);
-        }
+        err = nats_bring_stream(self, name, json_object_iter_value(at), json_object_get(here, name),
+                                note);
     }
     if (err == ERR_OK) {
         nats_tell_missing(self, there, here);
         self->has_listed = true;
     }
-    json_decref(list);
     json_decref(there);
     json_decref(here);
     return err == ERR_UNSUPPORTED ? ERR_BAD_INPUT : err; /* it has answered */

@@ -32,6 +32,7 @@ struct cli_options {
     const char *below;
     uint64_t newest;
     uint64_t limit;
+    bool has_limit; /* --limit was given; else it is 0 */
     struct flag_texts streams;
     struct flag_texts headers;
     const char *token_file;

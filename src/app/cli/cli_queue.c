@@ -69,6 +69,9 @@ static int queue_judge_words(struct cli_queue *queue, bool of_stream)
     if (filter != NULL && !subject_is_filter(bytes_of_str(filter))) {
         return cli_usage(work->call, "--subject: one like orders.eu, orders.* or orders.>");
     }
+    if (work->options.has_limit && work->options.limit == 0) {
+        return cli_usage(work->call, "--limit: at least 1");
+    }
     return CLIENT_OK;
 }
 

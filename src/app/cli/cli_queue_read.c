@@ -372,6 +372,9 @@ static enum err replay_visit(void *context, const struct courier_stored *letter,
     const struct natsmsg_op message = {.subject = bytes_of_str(subject),
                                        .headers = replay_headers(self, letter),
                                        .data = letter->data};
+    if (self->sender == NULL) { /* at the server that has found the letter */
+        self->sender = courier_twin(self->reading.queue.courier);
+    }
     enum err err = self->ahead == 0 ? courier_begin(self->sender, note) : ERR_OK;
     err = err == ERR_OK ? courier_ask(self->sender, &message, note) : err;
     if (err == ERR_TOO_LARGE) {
@@ -397,7 +400,6 @@ int cli_queue_replay(const struct cli_call *call)
     if (!read_begin(call, 2, reading, &code)) {
         return code;
     }
-    self.sender = courier_twin(queue->courier);
     buf_init(&self.headers, 2 * (size_t)COURIER_ANSWER_MAX);
     reading->walk.visit = replay_visit;
     reading->walk.limit = queue->work.options.limit > 0 ? queue->work.options.limit : UINT64_MAX;

@@ -66,6 +66,15 @@ void courier_drop(struct courier *c)
     dialer_drop(c->dialer);
 }
 
+/* The next connection is tried with another server first, if there is one. */
+static void courier_move_on(struct courier *c)
+{
+    if (c->cfg.count > 1) {
+        courier_drop(c);
+        c->server = (c->server + 1) % c->cfg.count;
+    }
+}
+
 static enum err courier_put(struct courier *c, const struct natsmsg_op *op)
 {
     struct buf *out = dialer_out(c->dialer);
@@ -273,7 +282,7 @@ enum err courier_begin(struct courier *c, struct err_note *note)
     }
     enum err err = courier_attempt(c, note);
     for (size_t i = 1; i < c->cfg.count && err != ERR_OK && err != ERR_DENIED; i++) {
-        c->server = (c->server + 1) % c->cfg.count;
+        courier_move_on(c);
         err = courier_attempt(c, note);
     }
     return err;
@@ -319,6 +328,7 @@ bool courier_meets_node(const struct courier *c)
 bool courier_bears(struct courier *c, clk_ns began)
 {
     clk_ns until = loop_clock() + AGAIN_PAUSE;
+    courier_move_on(c);
     if (until >= began + c->cfg.patience) {
         return false;
     }
@@ -369,6 +379,9 @@ enum err courier_hear(struct courier *c, struct natsmsg_op *ret_answer, size_t *
         struct natsmsg_op op;
         uint64_t count = 0;
         enum err err = courier_await(c, NATSMSG_MSG, deadline, &op, note);
+        if (err == ERR_TIMEOUT) { /* a nats-server without a leader may be silent */
+            courier_move_on(c);
+        }
         if (err != ERR_OK) {
             return err;
         }

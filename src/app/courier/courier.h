@@ -1,10 +1,11 @@
 /* Courier: a blocking client of NATS and of JetStream's API, for the command line.
  *
  * Place: app, over proto/natsmsg and dialer. It speaks to our own nodes and to nats-server alike.
- * One connection, which is made when it is needed, and anew after it has failed. Requests may be
- * sent ahead; their answers come in any order. Everything waits with a deadline. Memory is bounded:
- * an answer has at most COURIER_ANSWER_MAX bytes. Notes name the server, and hold no control
- * character, whatever it has said. */
+ * One connection, which is made when it is needed, and anew after it has failed; of several servers
+ * one that is silent or knows no leader is left for the next. Requests may be sent ahead; their
+ * answers come in any order. Everything waits with a deadline. Memory is bounded: an answer has at
+ * most COURIER_ANSWER_MAX bytes. Notes name the server, and hold no control character, whatever it
+ * has said. */
 #ifndef COURIER_COURIER_H
 #define COURIER_COURIER_H
 
@@ -100,7 +101,7 @@ ERR_CHECKED enum err courier_api(struct courier *courier, struct courier_call ca
 ERR_CHECKED enum err courier_api_ahead(struct courier *courier, struct courier_call call,
                                        json_t *body, struct err_note *note);
 /* What is told of all consumers of a stream, or, with NULL, of all streams: an array, the caller's.
- * ERR_NO_LEADER: some of them do not answer. */
+ * ERR_NO_LEADER: some of them have not answered while there was patience. */
 ERR_CHECKED enum err courier_list(struct courier *courier, const char *stream, json_t **ret_all,
                                   struct err_note *note);
 

@@ -114,8 +114,8 @@ enum err courier_api_ahead(struct courier *c, struct courier_call call, json_t *
     return err;
 }
 
-enum err courier_list(struct courier *c, const char *stream, json_t **ret_all,
-                      struct err_note *note)
+static enum err api_list(struct courier *c, const char *stream, json_t **ret_all,
+                         struct err_note *note)
 {
     const char *key = stream == NULL ? "streams" : "consumers";
     const struct courier_call call = {stream == NULL ? "STREAM.LIST" : "CONSUMER.LIST", stream,
@@ -144,4 +144,15 @@ enum err courier_list(struct courier *c, const char *stream, json_t **ret_all,
     }
     *ret_all = all;
     return ERR_OK;
+}
+
+enum err courier_list(struct courier *c, const char *stream, json_t **ret_all,
+                      struct err_note *note)
+{
+    clk_ns began = loop_clock();
+    enum err err = ERR_OK;
+    do {
+        err = api_list(c, stream, ret_all, note);
+    } while (err == ERR_NO_LEADER && courier_bears(c, began));
+    return err;
 }

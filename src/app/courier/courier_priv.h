@@ -8,7 +8,8 @@
 
 /* Ends the connection. The next one does not get the answers that are under way. */
 void courier_drop(struct courier *courier);
-/* Waits a moment, unless the patience is over for what has begun then (loop_clock): false. */
+/* After ERR_NO_LEADER: leaves the server for the next one, if there are several. Waits a moment,
+ * unless the patience is over for what has begun then (loop_clock): false. */
 bool courier_bears(struct courier *courier, clk_ns began);
 /* The caller's; NULL: it is no object of JSON. */
 json_t *courier_parse(struct bytes text);
