@@ -38,6 +38,7 @@ foreach module : [
   'consumer',
   'restore',
   'tidy',
+  'terms',
   'machine',
   'raft',
 ]

@@ -260,7 +260,7 @@ static enum err receive(const uint8_t *file, size_t len)
     err = snapshot_sink_write(sink, half, bytes_of(file + half, len - half), NULL);
     CHECK(err == ERR_OK);
     struct snapshot_info info;
-    err = snapshot_sink_finish(sink, &info, NULL);
+    err = snapshot_sink_finish(sink, NULL, &info, NULL);
     snapshot_sink_close(sink);
     if (err == ERR_OK) {
         load(&info);

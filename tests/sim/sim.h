@@ -209,6 +209,7 @@ struct sim_coverage {
     uint64_t purges;
     uint64_t streams_deleted;
     uint64_t messages_fetched;
+    uint64_t messages_saved; /* from a log that a snapshot replaced */
     uint64_t watch_events;
     uint64_t watches_missed; /* events of clients that came back */
     uint64_t undecided;      /* histories that were too wide for the checker */
@@ -333,6 +334,14 @@ struct sim_entry {
     bool digest_known;
 };
 
+/* A message, and the entry that brought it. */
+struct sim_brought {
+    raft_index index;
+    uint64_t stream;
+    uint64_t born;
+    uint64_t seq;
+};
+
 struct sim_version {
     raft_index index;
     uint64_t value;
@@ -358,6 +367,9 @@ struct sim_group {
     size_t config_cap;
     struct sim_entry *entries; /* by index */
     size_t cap;
+    struct sim_brought *brought; /* in order */
+    size_t brought_count;
+    size_t brought_cap;
     raft_index committed; /* highest index that any node knew to be committed */
     raft_index applied;
     clk_ms time_ms;    /* of the entry at `applied` */
@@ -867,6 +879,13 @@ void sim_payloads_crash(struct sim_node *node, enum mem_disk_crash_kind kind);
 struct apply_sink *sim_payloads_sink(struct sim_node *node, uint32_t group);
 /* group SIM_GROUPS_MAX: all. False: not now. */
 bool sim_payloads_sync(struct sim_node *node, uint32_t group);
+/* As engine_env.messages_sync. */
+bool sim_payloads_save(void *self, raft_group_id group, uint64_t ticket);
+/* A snapshot of this index has come, and later it has replaced the log: what that had of its live
+ * messages must be on the disk still. */
+void sim_payloads_log_may_go(struct sim_node *node, uint32_t group, raft_index index);
+void sim_payloads_log_gone(struct sim_node *node, uint32_t group,
+                           const struct sim_snapshot *snapshot);
 /* The group's rows are other ones. */
 void sim_payloads_compare(struct sim_node *node, uint32_t group);
 /* The replica has ended. */

@@ -76,6 +76,7 @@ void sim_version_add(struct sim_group *group, uint32_t key, raft_index index, ui
 void sim_group_done(struct sim_group *group)
 {
     mem_free(group->entries);
+    mem_free(group->brought);
     mem_free(group->leaders);
     mem_free(group->configs);
     for (uint32_t k = 0; k < SIM_KEYS_MAX; k++) {

@@ -23,6 +23,20 @@ static void print_rates(const struct sim_coverage *c, double took)
     }
 }
 
+static void print_streams(const struct sim_coverage *c)
+{
+    sim_print_counter("messages stored", c->messages);
+    sim_print_counter("duplicates refused", c->duplicates);
+    sim_print_counter("deliveries", c->deliveries);
+    sim_print_counter("redeliveries", c->redeliveries);
+    sim_print_counter("dead letters", c->dead_letters);
+    sim_print_counter("replayed", c->replays);
+    sim_print_counter("purges", c->purges);
+    sim_print_counter("streams deleted", c->streams_deleted);
+    sim_print_counter("messages fetched", c->messages_fetched);
+    sim_print_counter("messages saved", c->messages_saved);
+}
+
 void sim_coverage_print(const struct sim_coverage *c, double took)
 {
     print_rates(c, took);
@@ -62,15 +76,7 @@ void sim_coverage_print(const struct sim_coverage *c, double took)
     sim_print_counter("moves of sessions", c->session_moves);
     sim_print_counter("locks acquired", c->locks);
     sim_print_counter("renewals that counted", c->lock_renewals);
-    sim_print_counter("messages stored", c->messages);
-    sim_print_counter("duplicates refused", c->duplicates);
-    sim_print_counter("deliveries", c->deliveries);
-    sim_print_counter("redeliveries", c->redeliveries);
-    sim_print_counter("dead letters", c->dead_letters);
-    sim_print_counter("replayed", c->replays);
-    sim_print_counter("purges", c->purges);
-    sim_print_counter("streams deleted", c->streams_deleted);
-    sim_print_counter("messages fetched", c->messages_fetched);
+    print_streams(c);
     sim_print_counter("events of watches", c->watch_events);
     sim_print_counter("told when back", c->watches_missed);
     sim_print_counter("histories undecided", c->undecided);

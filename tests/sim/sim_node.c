@@ -192,6 +192,7 @@ static struct engine_env env_of(struct sim_node *node)
         .diverged = sim_state_diverged,
         .snapshot_send = sim_state_snapshot_send,
         .snapshot_write = sim_state_snapshot_write,
+        .messages_sync = sim_payloads_save,
         .snapshot_install = sim_state_install,
         .adopt_cluster = on_adopt,
         .level_rose = on_level_rose,

@@ -37,6 +37,14 @@ struct sim_payloads {
         uint64_t born;
         uint64_t last;
     } promised[SIM_GROUPS_MAX][SIM_STREAMS + 1];
+
+    /* By group: the committed entries on the disk, when a snapshot came last. */
+    struct had {
+        raft_index first;
+        raft_index last;
+    } had[SIM_GROUPS_MAX];
+
+    bool unsaved[SIM_GROUPS_MAX]; /* the last sync for a snapshot that came has failed */
     struct sim_kept *tail;
     size_t count;
     size_t cap;
@@ -57,10 +65,25 @@ static void on_replaced(struct apply_sink *self, uint64_t index)
     p->compares[p->group] = true;
 }
 
+static void note_brought(struct sim_group *group, raft_index index,
+                         const struct apply_message *message)
+{
+    if (index <= group->applied) {
+        return;
+    }
+    if (group->brought_count == group->brought_cap) {
+        group->brought_cap = 2 * group->brought_cap + 16;
+        group->brought = mem_resize(group->brought, group->brought_cap * sizeof(group->brought[0]));
+    }
+    group->brought[group->brought_count++] =
+        (struct sim_brought){index, message->stream, message->born, message->seq};
+}
+
 static void on_message(struct apply_sink *self, const struct apply_message *message)
 {
     struct sim_payloads *p = CONTAINER_OF(self, struct sim_payloads, sink);
     sim_stream_stored(p->node, p->group, message);
+    note_brought(&p->node->sim->groups[p->group], p->node->states[p->group].applied + 1, message);
     if (p->count == p->cap) {
         p->cap = 2 * p->cap + 16;
         p->tail = mem_resize(p->tail, p->cap * sizeof(p->tail[0]));
@@ -349,13 +372,20 @@ static void check_promise(struct sim_node *node, uint32_t group, const struct st
 }
 
 /* What a start would find if the power failed now. The other replicas would hide a loss. */
+static struct blocks *open_durable(const struct sim_node *node, struct mem_disk **ret_disk)
+{
+    struct blocks *after = NULL;
+    *ret_disk = mem_disk_clone(node->dir.blocks, 1);
+    mem_disk_crash(*ret_disk, MEM_DISK_LOST);
+    enum err err = blocks_open(mem_disk_base(*ret_disk), FILE_BYTES, 0, &after, NULL);
+    CHECK(err == ERR_OK);
+    return after;
+}
+
 static void check_promises(struct sim_node *node)
 {
-    struct mem_disk *disk = mem_disk_clone(node->dir.blocks, 1);
-    struct blocks *after = NULL;
-    mem_disk_crash(disk, MEM_DISK_LOST);
-    enum err err = blocks_open(mem_disk_base(disk), FILE_BYTES, 0, &after, NULL);
-    CHECK(err == ERR_OK);
+    struct mem_disk *disk = NULL;
+    struct blocks *after = open_durable(node, &disk);
     for (uint32_t g = 1; g < node->sim->group_count; g++) {
         struct table_txn txn = sim_state_txn(node, g, true);
         for (struct stream s = {.id = 0};
@@ -391,6 +421,77 @@ static void care(struct sim *sim, struct sim_event *event)
             mend_group(node, g);
         }
     }
+}
+
+/* ---- a snapshot replaces the log ------------------------------------------------------------- */
+
+static void save(struct sim *sim, struct sim_event *event)
+{
+    struct sim_node *node = &sim->nodes[event->node];
+    node->payloads->unsaved[event->group] = !sim_payloads_sync(node, event->group);
+    engine_messages_synced(node->engine, sim_node_clock(node), event->group + 1, event->number);
+    sim_node_touch(node);
+}
+
+bool sim_payloads_save(void *self, raft_group_id group, uint64_t ticket)
+{
+    struct sim_node *node = self;
+    struct sim *sim = node->sim;
+    struct sim_event *event = sim_at(sim, sim->now + sim_between(sim, 0, CLK_MS(60)), save);
+    event->node = node->id;
+    event->life = node->life;
+    event->group = group - 1;
+    event->number = ticket;
+    return true;
+}
+
+void sim_payloads_log_may_go(struct sim_node *node, uint32_t group, raft_index index)
+{
+    struct raft_view view;
+    if (node->payloads == NULL || engine_view(node->engine, group + 1, &view) != ERR_OK) {
+        return;
+    }
+    raft_index last = view.durable < index ? view.durable : index;
+    while (last >= view.first && raft_term_at(engine_raft(node->engine), group + 1, last) !=
+                                     node->sim->groups[group].entries[last].term) {
+        last--;
+    }
+    node->payloads->had[group] = (struct had){view.first, last};
+}
+
+void sim_payloads_log_gone(struct sim_node *node, uint32_t group,
+                           const struct sim_snapshot *snapshot)
+{
+    const struct sim_payloads *p = node->payloads;
+    if (p == NULL || p->unsaved[group] || node->dir.blocks_rotten) {
+        return;
+    }
+    const struct sim_group *known = &node->sim->groups[group];
+    struct mem_disk *disk = NULL;
+    struct blocks *after = open_durable(node, &disk);
+    struct table_txn txn;
+    table_txn_init(&txn, table_mem_backend(), snapshot->state, group + 1, true);
+    for (size_t i = 0; i < known->brought_count; i++) {
+        const struct sim_brought *message = &known->brought[i];
+        const struct blocks_key key = {group + 1, message->stream, message->born};
+        struct blocks_span lacks = {message->seq, 1};
+        struct payloads_rows rows;
+        if (message->index < p->had[group].first || message->index > p->had[group].last) {
+            continue;
+        }
+        payloads_rows_init(&rows, &txn, &key);
+        if (!payloads_rows_want(&rows, &(struct blocks_span){0}, message->seq)) {
+            continue;
+        }
+        if (blocks_lacks(after, &key, &lacks, 1) != ERR_OK || lacks.mask != 0) {
+            sim_violation(node->sim, "node %u group %u stream %llu: message %llu went with the log",
+                          node->id, group + 1, (unsigned long long)message->stream,
+                          (unsigned long long)message->seq);
+        }
+        node->sim->coverage->messages_saved++;
+    }
+    blocks_close(after);
+    mem_disk_free(disk);
 }
 
 /* ---- life ------------------------------------------------------------------------------------ */

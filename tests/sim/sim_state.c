@@ -3,6 +3,7 @@
  * sim.h. */
 #include "sim.h"
 
+#include "terms/terms.h"
 #include "tidy/tidy.h"
 
 #include <stdio.h>
@@ -178,6 +179,7 @@ void sim_state_install(void *self, raft_group_id group, const struct raft_snapsh
         sim_violation(node->sim, "node %u group %u: no file for the snapshot of %llu to install",
                       node->id, group, (unsigned long long)meta->index);
     }
+    sim_payloads_log_gone(node, group - 1, found);
     struct sim_work *work = mem_alloc(sizeof(*work));
     work->due = apply_due(node);
     work->group = group - 1;
@@ -193,6 +195,10 @@ static void apply_entry(struct sim_node *node, uint32_t group, struct table_txn 
         sim_violation(node->sim, "node %u group %u: entry %llu is to be applied after %llu",
                       node->id, group + 1, (unsigned long long)entry->index,
                       (unsigned long long)state->applied);
+    }
+    if (entry->ended != 0) {
+        enum err err = terms_note(txn, (struct raft_position){entry->index - 1, entry->ended});
+        CHECK(err == ERR_OK);
     }
     struct machine_result result = {0};
     if (entry->kind == RAFT_ENTRY_COMMAND) {
@@ -368,6 +374,21 @@ static bool arrives(struct sim *sim, const struct sim_event *event)
            !rnd_chance_ppm(&sim->rnd, sim->params.snapshot_loss_ppm);
 }
 
+/* The rows as a file has them. */
+static void read_terms(const struct sim_snapshot *snapshot, struct terms *terms)
+{
+    const struct table_backend *rows = table_mem_backend();
+    struct bytes key;
+    struct bytes value;
+    enum err err = rows->seek(snapshot->state, 0, BYTES_LITERAL("\0"), &key, &value);
+    for (; err == ERR_OK; err = rows->next(snapshot->state, 0, &key, &value)) {
+        enum table_id table;
+        err = table_split_stored(key, value, &table, &key, &value);
+        CHECK(err == ERR_OK);
+        terms_see_row(terms, table, key, value);
+    }
+}
+
 /* The file is on the receiver's disk before its engine hears of it, and the sender hears last. */
 static void transferred(struct sim *sim, struct sim_event *event)
 {
@@ -387,8 +408,11 @@ static void transferred(struct sim *sim, struct sim_event *event)
         sim_note(sim, "node %u group %u: snapshot of %llu arrives from node %u", peer->id,
                  event->group + 1, (unsigned long long)event->snapshot->meta.index, node->id);
         sim_node_add_snapshot(peer, event->group, event->snapshot);
+        struct terms terms = {0};
+        read_terms(event->snapshot, &terms);
+        sim_payloads_log_may_go(peer, event->group, event->snapshot->meta.index);
         engine_snapshot_received(peer->engine, sim_node_clock(peer), event->group + 1,
-                                 &event->snapshot->meta);
+                                 &event->snapshot->meta, &terms);
         sim_node_touch(peer);
     }
     struct sim_event *end =

@@ -352,7 +352,7 @@ static enum err copy(const struct place *from, const char *data, const struct sn
         }
     }
     if (err == ERR_OK) {
-        err = snapshot_sink_finish(sink, &copied, note);
+        err = snapshot_sink_finish(sink, NULL, &copied, note);
     }
     if (err == ERR_OK && part->messages > 0) {
         const struct payloads_backup_part whole = {source_dir, from->base, part};

@@ -68,6 +68,8 @@
       "Messages on this disk cannot be read: they are fetched anew. Look at the disk.")            \
     X(LOG_BLOCKS_FAILED, "blocks_failed", WARN,                                                    \
       "Messages could not be written to their blocks; the log has them, and it is tried again.")   \
+    X(LOG_MESSAGES_UNSYNCED, "messages_unsynced", WARN, \
+      "A snapshot replaces the log before its messages are on this disk; they follow later.") \
     X(LOG_MESSAGES_MISSING, "messages_missing", ERROR,                                             \
       "Neither this node nor a replica that answers has these messages; their readers wait.")      \
     X(LOG_MESSAGES_FETCHED, "messages_fetched", INFO,                                              \

@@ -293,6 +293,8 @@ enum raft_input_kind {
     RAFT_IN_SNAP_RECEIVED, /* group, snapshot: a verified snapshot file from the leader is here, on
                               the disk. ERR_FULL while an earlier one is being installed. When
                               nothing is to be done (the log has it), no effect follows */
+    RAFT_IN_COMMITTED,     /* group, committed: an entry that a snapshot covers. What the log has of
+                              its term, up to it, is committed, with all before (Log Matching) */
     RAFT_IN_SNAP_SENT,     /* group, node, ok: the transfer asked for by SNAP_WANT ended; ok: the
                               receiver has fed SNAP_RECEIVED. Always comes, also after failures */
     RAFT_IN_DAMAGED,       /* group: peers remember more of this disk than it does: the same as
@@ -318,6 +320,7 @@ struct raft_input {
     raft_index index; /* APPLIED: applied; COMPACTED: first index kept in the log is index + 1;
                          CONFIG: config_index of the view that the target was made from; 0: any */
     const struct raft_snapshot_meta *snapshot;
+    struct raft_position committed;
     const struct raft_config *config; /* CONFIG: the target, not joint */
     raft_node_id node;
     uint64_t storage_id;

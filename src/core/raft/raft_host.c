@@ -256,6 +256,8 @@ static enum err feed_group(struct raft_group *g, clk_ns now, const struct raft_i
         return raft_on_compacted(g, input);
     case RAFT_IN_SNAP_RECEIVED:
         return raft_on_snap_received(g, now, input, fed);
+    case RAFT_IN_COMMITTED:
+        return raft_on_committed(g, input->committed);
     case RAFT_IN_SNAP_SENT:
         return raft_on_snap_sent(g, input);
     case RAFT_IN_DAMAGED:

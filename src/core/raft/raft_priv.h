@@ -533,6 +533,7 @@ bool raft_lease_holds(const struct raft_group *g, clk_ns now);
 enum err raft_on_compacted(struct raft_group *g, const struct raft_input *input);
 enum err raft_on_snap_received(struct raft_group *g, clk_ns now, const struct raft_input *input,
                                struct raft_fed *fed);
+enum err raft_on_committed(struct raft_group *g, struct raft_position entry);
 enum err raft_on_snap_sent(struct raft_group *g, const struct raft_input *input);
 enum err raft_on_applied(struct raft_group *g, raft_index index);
 /* The state machine is to be replaced by this snapshot once its mark is durable. */

@@ -98,6 +98,16 @@ enum err raft_on_snap_received(struct raft_group *g, clk_ns now, const struct ra
     return ERR_OK;
 }
 
+/* One leader made both entries, and the earlier one was in its log before the later one. */
+enum err raft_on_committed(struct raft_group *g, struct raft_position entry)
+{
+    raft_index own = raft_log_find(&g->log, entry.index, entry.term);
+    if (g->role != RAFT_LEADER && own > g->commit && raft_log_term(&g->log, own) == entry.term) {
+        raft_commit_to(g, own);
+    }
+    return ERR_OK;
+}
+
 enum err raft_on_snap_sent(struct raft_group *g, const struct raft_input *input)
 {
     struct raft_progress *p = raft_peer_find(g, input->node);

@@ -205,6 +205,7 @@ const char *table_name(enum table_id table)
         [TABLE_STREAMS] = "streams",
         [TABLE_STREAM_PARTS] = "stream_parts",
         [TABLE_CONSUMERS] = "consumers",
+        [TABLE_TERMS] = "terms",
     };
     return (size_t)table < sizeof(names) / sizeof(names[0]) ? names[table] : NULL;
 }
@@ -320,7 +321,7 @@ bool table_has_side(enum table_id table, struct bytes key)
         return !bytes_eq(key, META_APPLIED) && !bytes_eq(key, META_DIGEST);
     }
     return table != TABLE_PROPOSERS && table != TABLE_MEMBERS && table != TABLE_GROUPS &&
-           table != TABLE_RESTORE && table != TABLE_EVENTS;
+           table != TABLE_RESTORE && table != TABLE_EVENTS && table != TABLE_TERMS;
 }
 
 static enum err side_load(struct table_txn *txn)

@@ -254,8 +254,9 @@ ERR_CHECKED enum err snapshot_sink_write(struct snapshot_sink *sink, uint64_t of
                                          struct bytes chunk, struct err_note *note);
 /* Syncs, verifies every byte and gives the file its final name; call when the offset is the size.
  * ERR_INCOMPLETE (bytes are missing), ERR_CORRUPT or ERR_MISMATCH (not what was offered: the part
- * is removed), ERR_NO_SPACE, ERR_IO. */
+ * is removed), ERR_NO_SPACE, ERR_IO. rows (may be NULL): as snapshot_read_rows. */
 ERR_CHECKED enum err snapshot_sink_finish(struct snapshot_sink *sink,
+                                          const struct snapshot_rows *rows,
                                           struct snapshot_info *ret_info, struct err_note *note);
 /* Frees the sink; an unfinished part stays for a later resume. Accepts NULL. */
 void snapshot_sink_close(struct snapshot_sink *sink);

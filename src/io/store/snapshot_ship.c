@@ -111,10 +111,10 @@ enum err snapshot_sink_write(struct snapshot_sink *sink, uint64_t offset, struct
 }
 
 /* The whole file, against itself and against the offer. */
-static enum err check_part(struct snapshot_sink *sink, struct snapshot_info *ret_info,
-                           struct err_note *note)
+static enum err check_part(struct snapshot_sink *sink, const struct snapshot_rows *rows,
+                           struct snapshot_info *ret_info, struct err_note *note)
 {
-    enum err err = snapshot_scan(sink->dir, sink->part, NULL, NULL, ret_info, note);
+    enum err err = snapshot_read_rows(sink->dir, sink->part, NULL, rows, ret_info, note);
     if (err != ERR_OK) {
         return err;
     }
@@ -126,8 +126,8 @@ static enum err check_part(struct snapshot_sink *sink, struct snapshot_info *ret
     return ERR_OK;
 }
 
-enum err snapshot_sink_finish(struct snapshot_sink *sink, struct snapshot_info *ret_info,
-                              struct err_note *note)
+enum err snapshot_sink_finish(struct snapshot_sink *sink, const struct snapshot_rows *rows,
+                              struct snapshot_info *ret_info, struct err_note *note)
 {
     CHECK(sink->magic == SINK_MAGIC);
     if (sink->offset != sink->offer.size_bytes || sink->failed) {
@@ -138,7 +138,7 @@ enum err snapshot_sink_finish(struct snapshot_sink *sink, struct snapshot_info *
     if (err != ERR_OK) {
         return err_note_set(note, err, "%s: cannot sync: %s", sink->part, err_text(err));
     }
-    err = check_part(sink, &info, note);
+    err = check_part(sink, rows, &info, note);
     if (err == ERR_CORRUPT || err == ERR_MISMATCH) {
         (void)unlinkat(sink->dir->fd, sink->part, 0);
         sink->failed = true;

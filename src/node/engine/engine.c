@@ -429,32 +429,6 @@ void engine_snapshot_written(struct engine *engine, clk_ns now, raft_group_id gr
     *g->written = *meta;
 }
 
-void engine_snapshot_received(struct engine *engine, clk_ns now, raft_group_id group,
-                              const struct raft_snapshot_meta *meta)
-{
-    engine->now = now;
-    struct engine_group *g = engine_group_of(engine, group);
-    if (g == NULL) {
-        return;
-    }
-    struct raft_fed fed = {0};
-    struct raft_input input = {
-        .kind = RAFT_IN_SNAP_RECEIVED, .group = group, .snapshot = meta, .index = meta->index};
-    if (raft_feed(engine->raft, now, &input, &fed) != ERR_OK) {
-        return; /* an earlier one is being installed; the leader will ask again */
-    }
-    if (fed.truncated_from > 0) {
-        engine_forget_held(engine, g, fed.truncated_from);
-        engine_cache_reset(&g->cache, meta->index);
-        g->handed = meta->index;
-        g->snapshot_index = meta->index;
-        g->log_bytes = 0;
-        g->keeps = false; /* that went with the log */
-    }
-    engine_digest_received(g, meta->index, fed.truncated_from > 0);
-    engine_group_touch(engine, g);
-}
-
 raft_index engine_snapshot_floor(const struct engine *engine, raft_group_id group)
 {
     return wal_snapshot_durable(engine->wal, group);
@@ -492,7 +466,9 @@ void engine_turn(struct engine *engine, clk_ns now, clk_ms wall_ms)
     engine_boot_turn(engine);
     engine_busy_wake(engine);
     LIST_FOREACH (link, &engine->busy) {
-        engine_stream_turn(engine, CONTAINER_OF(link, struct engine_group, busy));
+        struct engine_group *group = CONTAINER_OF(link, struct engine_group, busy);
+        engine_arrival_turn(engine, group);
+        engine_stream_turn(engine, group);
     }
     engine_effects_run(engine);
     engine_trust_turn(engine);

@@ -41,6 +41,7 @@
 #include <stddef.h>
 #include <stdint.h>
 
+struct terms;
 struct wal;
 struct wal_damage;
 struct engine;
@@ -57,8 +58,9 @@ enum {
 struct engine_entry {
     raft_index index;
     raft_term term;
-    clk_ms time_ms; /* never before the previous entry's: the only clock that commands see */
-    uint64_t tag;   /* of this node's proposal, when it is one of this run; else 0 */
+    raft_term ended; /* the term of the previous entry, if that is another one; else 0 */
+    clk_ms time_ms;  /* never before the previous entry's: the only clock that commands see */
+    uint64_t tag;    /* of this node's proposal, when it is one of this run; else 0 */
     enum raft_entry_kind kind;
     struct bytes payload;
 };
@@ -122,6 +124,10 @@ struct engine_env {
     void (*damage_met)(void *self, const struct wal_damage *damage);
     /* What comparing digests with the peers has shown. */
     void (*diverged)(void *self, const struct engine_divergence *what);
+    /* A snapshot is about to take the log's place: make the messages that the group has applied
+     * durable. Answer with engine_messages_synced, also when that has failed. False: it cannot be
+     * begun, and no answer follows. */
+    bool (*messages_sync)(void *self, raft_group_id group, uint64_t ticket);
     /* Replace the group's state by this very snapshot, not by a newer one that may have arrived
      * since; answer with engine_applied. */
     void (*snapshot_install)(void *self, raft_group_id group,
@@ -340,9 +346,14 @@ void engine_snapshot_written(struct engine *engine, clk_ns now, raft_group_id gr
 /* How large the file was. A snapshot is due when the log has grown by as much, and by
  * snapshot_log_bytes at least. */
 void engine_snapshot_size(struct engine *engine, raft_group_id group, uint64_t bytes);
-/* A verified snapshot file arrived from the leader. */
+/* A verified snapshot file arrived from the leader; terms: what its rows say. */
 void engine_snapshot_received(struct engine *engine, clk_ns now, raft_group_id group,
-                              const struct raft_snapshot_meta *meta);
+                              const struct raft_snapshot_meta *meta, const struct terms *terms);
+/* It waits until the log's messages are saved, which a turn ends. A leader that is told of its
+ * arrival before that sends it again. */
+bool engine_snapshot_is_held(const struct engine *engine, raft_group_id group);
+void engine_messages_synced(struct engine *engine, clk_ns now, raft_group_id group,
+                            uint64_t ticket);
 /* Snapshot files of an index below this one are needed no more, neither by a start nor by an
  * installation under way. */
 raft_index engine_snapshot_floor(const struct engine *engine, raft_group_id group);

@@ -167,6 +167,7 @@ static void on_apply(struct engine *engine, struct engine_group *group, raft_ind
     if (first <= group->handed) {
         first = group->handed + 1;
     }
+    raft_term before = raft_term_at(engine->raft, group->id, first - 1);
     while (first <= last) {
         size_t count = 0;
         while (count < APPLY_BATCH_MAX && first <= last) {
@@ -175,12 +176,14 @@ static void on_apply(struct engine *engine, struct engine_group *group, raft_ind
             struct engine_entry *out = &engine->apply_batch[count++];
             *out = (struct engine_entry){.index = first,
                                          .term = entry->term,
+                                         .ended = before != entry->term ? before : 0,
                                          .time_ms = entry->time_ms,
                                          .kind = entry->kind,
                                          .payload = bytes_of(entry->payload, entry->size)};
             if (entry->kind == RAFT_ENTRY_COMMAND) {
                 out->tag = engine_stream_committed(engine, group, out->payload);
             }
+            before = entry->term;
             group->handed = first++;
         }
         engine->env.apply(engine->env.self, group->id, engine->apply_batch, count);

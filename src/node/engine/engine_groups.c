@@ -69,6 +69,7 @@ static void drop(struct engine *engine, struct map *from, struct engine_group *g
     engine_cache_empty(&group->cache);
     engine_stream_forget(group);
     engine_digest_forget(group);
+    engine_arrival_forget(group);
     mem_free(group->written);
     mem_free(group);
 }

@@ -13,6 +13,7 @@
  *   engine_groups.c   from the recovered WAL to raft groups; groups that come and go
  *   engine_busy.c     which groups have something to do, and which rest
  *   engine_keep.c     when a snapshot is due, and what of the log stays behind it
+ *   engine_arrival.c  a snapshot from a peer waits for the messages of the log
  *   engine_boot.c     the bootstrap of a new cluster
  *   engine_cache.c    the newest entries of a log
  *   engine_fifo.c     memory for payloads */
@@ -145,8 +146,9 @@ struct engine_group {
     bool dropped;      /* it is being closed, and the WAL has dropped it durably */
     /* up to this entry some cannot be read back any more; 0: none is known */
     raft_index damaged;
-    raft_index installing; /* snapshot that env->snapshot_install was asked for; 0: none */
-    bool replaced;         /* a snapshot was installed: proposals in it are still pending here */
+    raft_index installing;   /* snapshot that env->snapshot_install was asked for; 0: none */
+    bool replaced;           /* a snapshot was installed: proposals in it are still pending here */
+    struct arrival *arrival; /* a snapshot that is held; NULL: none */
     struct marks *marks;
     struct mark newest; /* of this node's */
     raft_index agreed;  /* the highest index at which a majority had this node's digest */
@@ -197,6 +199,7 @@ struct engine {
     struct raft_host *raft;
     clk_ns now;
     clk_ms wall_ms;
+    uint64_t sync_tickets;
     uint64_t durable; /* wal_seq of core/raft's numbering */
     bool failed;
     bool durable_news;
@@ -303,6 +306,10 @@ void engine_keep_turn(struct engine *engine, struct engine_group *group);
 /* It is in the way of others: what a follower keeps goes at once. False: it keeps nothing so. */
 bool engine_keep_less(struct engine *engine, struct engine_group *group);
 clk_ns engine_keep_deadline(const struct engine *engine, const struct engine_group *group);
+
+/* engine_arrival.c */
+void engine_arrival_turn(struct engine *engine, struct engine_group *group);
+void engine_arrival_forget(struct engine_group *group);
 
 /* engine_damage.c */
 /* A read of an applied entry met damage. */

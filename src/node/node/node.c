@@ -21,14 +21,21 @@ static void on_sent(void *self, raft_group_id group, raft_node_id to, enum err e
     node_snapshot_sent(self, group, to, err);
 }
 
-static void on_received(void *self, raft_group_id group, const struct raft_snapshot_meta *meta)
+static void on_received(void *self, raft_group_id group, const struct raft_snapshot_meta *meta,
+                        const struct terms *terms)
 {
     struct node *node = self;
     if (!node->core.stopping) {
         log_event(LOG_SNAPSHOT_INSTALLED, "group=%u index=%llu", group,
                   (unsigned long long)meta->index);
-        engine_snapshot_received(node->engine, loop_now(node->core.loop), group, meta);
+        engine_snapshot_received(node->engine, loop_now(node->core.loop), group, meta, terms);
     }
+}
+
+static bool snapshot_is_held(void *self, raft_group_id group)
+{
+    const struct node *node = self;
+    return engine_snapshot_is_held(node->engine, group);
 }
 
 static raft_index snapshot_floor(void *self, raft_group_id group)
@@ -65,6 +72,7 @@ static enum err start_threads(struct node *node, struct err_note *note)
                                     .sent = on_sent,
                                     .floor = snapshot_floor,
                                     .received = on_received,
+                                    .is_held = snapshot_is_held,
                                     .self = node};
     node->transfer = transfer_new(&transfer);
     for (uint32_t i = 0; i < node->edge_count && err == ERR_OK; i++) {

@@ -9,6 +9,7 @@
 #include "log/log.h"
 #include "mem/mem.h"
 #include "node/node_priv.h"
+#include "terms/terms.h"
 
 #include <stdio.h>
 
@@ -266,6 +267,11 @@ static void die(struct node *node, enum err why, const char *what, const struct 
 static enum err apply_entry(struct node *node, const struct engine_entry *entry)
 {
     struct node_apply *apply = &node->apply;
+    const struct raft_position before = {entry->index - 1, entry->ended};
+    enum err err = entry->ended != 0 ? terms_note(&apply->tables, before) : ERR_OK;
+    if (err != ERR_OK) {
+        return err;
+    }
     if (entry->kind != RAFT_ENTRY_COMMAND) {
         return table_set_applied(&apply->tables, entry->index, entry->time_ms);
     }
@@ -273,7 +279,7 @@ static enum err apply_entry(struct node *node, const struct engine_entry *entry)
         .index = entry->index, .time_ms = entry->time_ms, .command = entry->payload};
     struct machine_result result;
     apply->time_ms = entry->time_ms;
-    enum err err = machine_apply(&apply->machine, &apply->tables, &in, &apply->sink, &result);
+    err = machine_apply(&apply->machine, &apply->tables, &in, &apply->sink, &result);
     if (err != ERR_OK) {
         return err;
     }

@@ -270,6 +270,11 @@ static void env_snapshot_write(void *self, raft_group_id group)
     node_snapshot_begin(self, group);
 }
 
+static bool env_messages_sync(void *self, raft_group_id group, uint64_t ticket)
+{
+    return node_snapshot_sync(self, group, ticket);
+}
+
 static void env_snapshot_install(void *self, raft_group_id group,
                                  const struct raft_snapshot_meta *meta)
 {
@@ -574,6 +579,7 @@ static void on_turn_end(struct loop_hook *hook)
         node_peers_turn(node, now);
         node_commit_turn(node, now);
         engine_turn(node->engine, now, loop_wall_ms(core->loop));
+        transfer_look(node->transfer);
     }
     flush_works(node);
     flush_edges(node);
@@ -673,6 +679,7 @@ struct engine_env node_core_env(struct node *node)
         .diverged = env_diverged,
         .snapshot_send = env_snapshot_send,
         .snapshot_write = env_snapshot_write,
+        .messages_sync = env_messages_sync,
         .snapshot_install = env_snapshot_install,
         .adopt_cluster = env_adopt_cluster,
         .level_rose = env_level_rose,

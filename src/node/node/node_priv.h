@@ -638,6 +638,8 @@ void node_read_turn(struct node_edge *edge);
 bool node_snapshot_write(struct node *node, raft_group_id group);
 /* The engine's order for that: nobody else may call this. */
 void node_snapshot_begin(struct node *node, raft_group_id group);
+/* As engine_env.messages_sync. */
+bool node_snapshot_sync(struct node *node, raft_group_id group, uint64_t ticket);
 void node_snapshot_send(struct node *node, raft_group_id group, raft_node_id to,
                         raft_index at_least);
 void node_snapshot_sent(struct node *node, raft_group_id group, raft_node_id to, enum err err);

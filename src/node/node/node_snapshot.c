@@ -40,6 +40,15 @@ struct snapshot_ask {
     bool waits; /* for a file that is being written */
 };
 
+struct sync_job {
+    struct job job;
+    struct node *node;
+    raft_group_id group;
+    uint64_t ticket;
+    struct err_note note;
+    enum err err;
+};
+
 struct drop_job {
     struct job job;
     struct list link; /* in node->snapshot_drops */
@@ -310,6 +319,51 @@ void node_snapshot_sent(struct node *node, raft_group_id group, raft_node_id to,
         }
     }
     end_ask(node, ask, err == ERR_OK);
+}
+
+/* ---- receiving ------------------------------------------------------------------------------- */
+
+static void sync_messages(struct job *job)
+{
+    struct sync_job *self = CONTAINER_OF(job, struct sync_job, job);
+    self->err = payloads_sync(self->node->payloads, self->group, &self->note);
+}
+
+/* The group goes on all the same: the messages stay in memory until they can be written. */
+static void say_unsynced(raft_group_id group, enum err err, const char *detail)
+{
+    log_event(LOG_MESSAGES_UNSYNCED, "group=%u error=%s detail=%s", group, err_name(err), detail);
+}
+
+static void on_messages_synced(struct job *job)
+{
+    struct sync_job *self = CONTAINER_OF(job, struct sync_job, job);
+    struct node *node = self->node;
+    if (self->err == ERR_POISONED) {
+        node_core_fatal(node, self->err, self->note.text);
+    } else if (!node->core.stopping) {
+        if (self->err != ERR_OK) {
+            say_unsynced(self->group, self->err, self->note.text);
+        }
+        engine_messages_synced(node->engine, loop_now(node->core.loop), self->group, self->ticket);
+    }
+    mem_free(self);
+}
+
+bool node_snapshot_sync(struct node *node, raft_group_id group, uint64_t ticket)
+{
+    struct sync_job *self = mem_alloc(sizeof(*self));
+    self->node = node;
+    self->group = group;
+    self->ticket = ticket;
+    self->job =
+        (struct job){.work = sync_messages, .done = on_messages_synced, .rank = JOB_MESSAGES};
+    enum err err = jobs_run(node->jobs, &self->job);
+    if (err != ERR_OK) {
+        say_unsynced(group, err, "no worker is free");
+        mem_free(self);
+    }
+    return err == ERR_OK;
 }
 
 /* ---- the end --------------------------------------------------------------------------------- */

@@ -172,6 +172,13 @@ enum err transfer_frame(struct transfer *transfer, raft_node_id from, struct byt
     return ERR_OK;
 }
 
+void transfer_look(struct transfer *transfer)
+{
+    LIST_FOREACH (link, &transfer->ins) {
+        transfer_in_look(CONTAINER_OF(link, struct transfer_in, link));
+    }
+}
+
 void transfer_peer_down(struct transfer *transfer, raft_node_id node)
 {
     LIST_FOREACH_SAFE (link, after, &transfer->outs) {

@@ -11,7 +11,7 @@
  *       CHUNK offset bytes     ---------->  (writes)
  *       <-------------------------- ACK offset       at most TRANSFER_WINDOW chunks are under way
  *       ...
- *       <------------------------------ DONE ok, or why not          after the file has verified
+ *       <------------------------------ DONE ok, or why not          once verified and not held
  *       <------------------------------ WAIT         each second that the receiver's disk takes
  *
  * Frame, the body of PEERS_FRAME_SNAPSHOT (integers little-endian):
@@ -46,6 +46,7 @@
 struct jobs;
 struct loop;
 struct snapshot_dir;
+struct terms;
 struct transfer;
 
 enum {
@@ -71,7 +72,10 @@ struct transfer_cfg {
     /* Files of an index below this one may be removed when a newer one has arrived. */
     raft_index (*floor)(void *self, raft_group_id group);
     /* A file has arrived and verified; it is the group's newest in the directory. */
-    void (*received)(void *self, raft_group_id group, const struct raft_snapshot_meta *meta);
+    void (*received)(void *self, raft_group_id group, const struct raft_snapshot_meta *meta,
+                     const struct terms *terms);
+    /* The group has not taken that file yet: the sender waits. */
+    bool (*is_held)(void *self, raft_group_id group);
 };
 
 /* cfg is copied. */
@@ -88,6 +92,8 @@ ERR_CHECKED enum err transfer_send(struct transfer *transfer, raft_group_id grou
 /* A PEERS_FRAME_SNAPSHOT from a peer. ERR_BAD_INPUT: close the connection. */
 ERR_CHECKED enum err transfer_frame(struct transfer *transfer, raft_node_id from,
                                     struct bytes body);
+/* Whenever is_held may have changed. */
+void transfer_look(struct transfer *transfer);
 /* Sends to the peer end with ERR_CLOSED; what was received of its file is kept. */
 void transfer_peer_down(struct transfer *transfer, raft_node_id node);
 

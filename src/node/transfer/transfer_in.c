@@ -15,9 +15,16 @@ static clk_ns now_of(const struct transfer_in *in)
 
 /* ---- on a worker ----------------------------------------------------------------------------- */
 
+static enum err see_row(void *context, enum table_id table, struct bytes key, struct bytes value)
+{
+    terms_see_row(context, table, key, value);
+    return ERR_OK;
+}
+
 static void finish_file(struct transfer_in *in)
 {
-    in->job_err = snapshot_sink_finish(in->sink, &in->info, &in->job_note);
+    const struct snapshot_rows rows = {.row = see_row, .context = &in->terms};
+    in->job_err = snapshot_sink_finish(in->sink, &rows, &in->info, &in->job_note);
     if (in->job_err == ERR_OK) {
         /* What it leaves behind is only space; the next one tries again. */
         enum err pruned = snapshot_prune(in->dir, in->offer.group, SNAPSHOT_KEEP, in->floor);
@@ -147,12 +154,21 @@ static void chunk_is_written(struct transfer_in *in)
     tell_sender(in, TRANSFER_ACK, in->written);
 }
 
+void transfer_in_look(struct transfer_in *in)
+{
+    struct transfer_cfg *cfg = &in->transfer->cfg;
+    if (in->state == IN_HELD && !cfg->is_held(cfg->self, in->offer.group)) {
+        tell_end(in, TRANSFER_DONE, true, "");
+        transfer_in_close(in);
+    }
+}
+
 static void file_is_whole(struct transfer_in *in)
 {
     struct transfer_cfg *cfg = &in->transfer->cfg;
-    tell_end(in, TRANSFER_DONE, true, "");
-    transfer_in_close(in);
-    cfg->received(cfg->self, in->offer.group, &in->info.meta);
+    in->state = in->state == IN_CLOSING ? IN_CLOSING : IN_HELD;
+    cfg->received(cfg->self, in->offer.group, &in->info.meta, &in->terms);
+    advance(in);
 }
 
 static void done(struct job *job)
@@ -237,6 +253,9 @@ static void advance(struct transfer_in *in)
         return;
     case IN_FINISHING:
         run(in, IN_FINISH);
+        return;
+    case IN_HELD:
+        transfer_in_look(in);
         return;
     case IN_CLOSING:
         if (in->sink != NULL) {
@@ -341,7 +360,7 @@ void transfer_in_tick(struct transfer_in *in, clk_ns now)
         transfer_in_free(in);
         return;
     }
-    bool working = in->job_busy || in->state == IN_WAITING;
+    bool working = in->job_busy || in->state == IN_WAITING || in->state == IN_HELD;
     if (in->state != IN_CLOSING && working && now - in->told_at >= CLK_MS(TRANSFER_TELL_MS)) {
         tell_sender(in, TRANSFER_WAIT, 0);
     }

@@ -3,7 +3,7 @@
  * Place: node/transfer, private.
  *
  *   out:  WAITING -> OPENING -> OFFERED -> STREAMING -> ENDED -> (reported, file closed) -> freed
- *   in:   WAITING -> OPENING -> RECEIVING -> FINISHING -> CLOSING -> (file closed) -> freed
+ *   in:   WAITING -> OPENING -> RECEIVING -> FINISHING -> HELD -> CLOSING -> (file closed) -> freed
  *
  * Any state may go to ENDED or CLOSING at any time. The rule of jobs: each object has one job;
  * while it is busy a worker owns the fields that are marked so, and nothing but
@@ -19,6 +19,7 @@
 #include "list/list.h"
 #include "loop/loop.h"
 #include "store/snapshot_file.h"
+#include "terms/terms.h"
 
 enum {
     TRANSFER_PEERS = 256, /* by id */
@@ -132,6 +133,7 @@ enum transfer_in_state {
     IN_OPENING,
     IN_RECEIVING,
     IN_FINISHING,
+    IN_HELD, /* see transfer_cfg.is_held */
     IN_CLOSING,
 };
 
@@ -170,6 +172,7 @@ struct transfer_in {
     struct snapshot_sink *sink;
     struct transfer_chunk *writing;
     struct snapshot_info info;
+    struct terms terms;
     uint64_t written;
     uint64_t size_bytes_max;
     raft_index floor; /* files below may go */
@@ -196,6 +199,7 @@ void transfer_out_free(struct transfer_out *out);
 /* transfer_in.c */
 void transfer_in_frame(struct transfer *transfer, raft_node_id from,
                        const struct transfer_msg *msg);
+void transfer_in_look(struct transfer_in *in);
 void transfer_in_close(struct transfer_in *in);
 void transfer_in_tick(struct transfer_in *in, clk_ns now);
 void transfer_in_free(struct transfer_in *in);

@@ -382,6 +382,16 @@ static void remove_blocks_directory(struct rig *rig, uint32_t n)
     assert_int_equal(rmdir(path), 0);
 }
 
+/* As after a crash: the next start has the log, and nothing that was made of it. */
+static void lose_state(struct rig *rig, uint32_t n)
+{
+    char dir[200];
+    char path[256];
+    (void)snprintf(path, sizeof(path), "%s/state/clean",
+                   test_cluster_dir(&rig->cluster, n, dir, sizeof(dir)));
+    assert_int_equal(unlink(path), 0);
+}
+
 /* ---- states that are wrong ------------------------------------------------------------------- */
 
 struct saved {
@@ -506,6 +516,18 @@ static raft_index log_begins_at(struct rig *rig, uint32_t n)
     struct node_group_status status;
     assert_true(test_group(rig->cluster.nodes[n], GROUP, &status));
     return status.first;
+}
+
+/* The third node, which is stopped, will need a snapshot. */
+static void leave_behind(struct rig *rig)
+{
+    struct node_group_status status;
+    publish(rig, 1);
+    assert_true(test_group(rig->cluster.nodes[0], GROUP, &status));
+    while (log_begins_at(rig, 0) <= status.commit + 1 ||
+           log_begins_at(rig, 1) <= status.commit + 1) {
+        publish(rig, BATCH);
+    }
 }
 
 /* Of four nodes *ret_away is stopped, and has the only copy of the first message: the other two
@@ -817,20 +839,38 @@ static void a_state_that_differs_takes_its_messages_with_it(void **state)
     rig_done(&rig);
 }
 
+/* The others stand for one that has lost its disk and one that still fetches. Their snapshot is of
+ * a later term than all that the log has. */
+static void a_snapshot_waits_for_the_messages_that_only_the_log_has(void **state)
+{
+    (void)state;
+    struct rig rig;
+    rig_init(&rig, 3, 3, 0);
+    publish(&rig, 10);
+    for (uint32_t n = 0; n < 3; n++) {
+        assert_int_equal(read_all(&rig, n)->right, 10);
+    }
+    for (uint32_t n = 0; n < 3; n++) {
+        stop(&rig, n);
+        lose_blocks(&rig, n);
+    }
+    lose_state(&rig, 2);
+    start(&rig, 0);
+    start(&rig, 1);
+    leave_behind(&rig);
+    start(&rig, 2);
+    WAIT_UNTIL(read_all(&rig, 2)->right == rig.last);
+    rig_done(&rig);
+}
+
 /* The others are away until it has heard that its state is wrong. */
 static void a_snapshot_does_not_mend_messages_that_may_be_wrong(void **state)
 {
     (void)state;
     struct rig rig;
-    struct node_group_status status;
     rig_init(&rig, 3, 3, 0);
     stop(&rig, 2);
-    publish(&rig, 1);
-    assert_true(test_group(rig.cluster.nodes[0], GROUP, &status));
-    while (log_begins_at(&rig, 0) <= status.commit + 1 ||
-           log_begins_at(&rig, 1) <= status.commit + 1) {
-        publish(&rig, BATCH);
-    }
+    leave_behind(&rig);
     stop(&rig, 0);
     stop(&rig, 1);
     start(&rig, 2);
@@ -912,6 +952,7 @@ int main(int argc, char **argv)
         cmocka_unit_test(messages_that_nobody_has_any_more_keep_no_group_waiting),
         cmocka_unit_test(an_answer_is_good_once_and_for_one_start),
         cmocka_unit_test(a_state_that_differs_takes_its_messages_with_it),
+        cmocka_unit_test(a_snapshot_waits_for_the_messages_that_only_the_log_has),
         cmocka_unit_test(a_snapshot_does_not_mend_messages_that_may_be_wrong),
         cmocka_unit_test(blocks_are_cut_back_to_a_state_that_is_built_anew),
         cmocka_unit_test(a_full_tail_that_cannot_be_written_stops_the_node_and_loses_nothing),

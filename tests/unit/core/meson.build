@@ -26,6 +26,7 @@ core_tests = {
   'tree_acl': ['world.c', 'tree_test.c'],
   'tree_quota': ['world.c', 'tree_test.c'],
   'table': [],
+  'terms': [],
   'watch': [],
   'subject': [],
   'stream': ['world.c', 'stream_test.c'],

@@ -1007,12 +1007,12 @@ static void file_arrives_in_chunks_and_resumes(void **state)
     assert_int_equal(snapshot_sink_open(peer, &offer, UINT64_MAX, &sink, NULL), ERR_OK);
     send_until(source, sink, info.size_bytes / 2, 10007);
     uint64_t reached = snapshot_sink_offset(sink);
-    assert_int_equal(snapshot_sink_finish(sink, &arrived, NULL), ERR_INCOMPLETE);
+    assert_int_equal(snapshot_sink_finish(sink, NULL, &arrived, NULL), ERR_INCOMPLETE);
     snapshot_sink_close(sink);
     assert_int_equal(snapshot_sink_open(peer, &offer, UINT64_MAX, &sink, NULL), ERR_OK);
     assert_int_equal(snapshot_sink_offset(sink), reached);
     send_until(source, sink, info.size_bytes, 65536);
-    assert_int_equal(snapshot_sink_finish(sink, &arrived, NULL), ERR_OK);
+    assert_int_equal(snapshot_sink_finish(sink, NULL, &arrived, NULL), ERR_OK);
     snapshot_sink_close(sink);
     expect_same_info(&arrived, &info);
     struct snapshot_info newest;
@@ -1062,7 +1062,7 @@ static void file_that_is_not_what_was_offered_is_refused_and_removed(void **stat
         assert_int_equal(snapshot_sink_open(peer, &offer, len, &sink, NULL), ERR_OK);
         assert_int_equal(snapshot_sink_offset(sink), 0);
         assert_int_equal(snapshot_sink_write(sink, 0, bytes_of(raw, len), NULL), ERR_OK);
-        assert_int_equal(snapshot_sink_finish(sink, &arrived, NULL), ERR_CORRUPT);
+        assert_int_equal(snapshot_sink_finish(sink, NULL, &arrived, NULL), ERR_CORRUPT);
         snapshot_sink_close(sink);
         assert_int_equal(snapshot_sink_open(peer, &offer, len, &sink, NULL), ERR_OK);
         assert_int_equal(snapshot_sink_offset(sink), 0);

@@ -447,7 +447,7 @@ static void changes_alone_are_taken_from_nobody(void **state)
     const struct snapshot_offer offer = {GROUP, 2, TERM, file.len};
     assert_int_equal(snapshot_sink_open(b->dir, &offer, FILE_MAX, &sink, NULL), ERR_OK);
     assert_int_equal(snapshot_sink_write(sink, 0, file, NULL), ERR_OK);
-    assert_int_equal(snapshot_sink_finish(sink, &info, NULL), ERR_CORRUPT);
+    assert_int_equal(snapshot_sink_finish(sink, NULL, &info, NULL), ERR_CORRUPT);
     snapshot_sink_close(sink);
 }
 

@@ -294,7 +294,7 @@ static void sink_until_full(const char *path)
     }
     EXPECT(err == ERR_NO_SPACE);
     EXPECT(strstr(note.text, ".part") != NULL);
-    EXPECT(snapshot_sink_finish(sink, &info, &note) == ERR_INCOMPLETE);
+    EXPECT(snapshot_sink_finish(sink, NULL, &info, &note) == ERR_INCOMPLETE);
     snapshot_sink_close(sink);
     snapshot_dir_close(dir);
 }

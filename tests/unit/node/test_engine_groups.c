@@ -2,6 +2,7 @@
  * disk remembers of them. */
 #include "engine_rig.h"
 #include "mem/mem.h"
+#include "terms/terms.h"
 #include "test.h"
 
 enum {
@@ -593,7 +594,7 @@ static void what_a_follower_kept_goes_when_a_snapshot_replaces_its_log(void **st
     struct raft_snapshot_meta meta;
     assert_int_equal(engine_snapshot_meta(node->engine, 1, node->applied[1], &meta), ERR_OK);
     meta.index += 100;
-    engine_snapshot_received(node->engine, rig->now, 1, &meta);
+    engine_snapshot_received(node->engine, rig->now, 1, &meta, &(struct terms){0});
     engine_turn(node->engine, rig->now + CLK_S(61), 0); /* before it is installed */
     assert_int_equal(rig_view(rig, follower, 1).first, meta.index + 1);
     rig_free(rig);

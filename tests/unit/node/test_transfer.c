@@ -7,6 +7,7 @@
 #include "mem/mem.h"
 #include "store/snapshot_file.h"
 #include "table/table.h"
+#include "terms/terms.h"
 #include "test_dir.h"
 
 #include <dirent.h>
@@ -26,6 +27,7 @@ enum {
     KIND_ACCEPT = 2,
     KIND_CHUNK = 4,
     KIND_ACK = 5,
+    KIND_WAIT = 7,
     HEAD = 16,
     PATH_SIZE = 256
 };
@@ -81,6 +83,7 @@ struct side {
     int sent_count;
     enum err sent_err;
     raft_group_id sent_group;
+    bool holds;
     int received_count;
     struct raft_snapshot_meta received;
 };
@@ -128,12 +131,20 @@ static void on_sent(void *self, raft_group_id group, raft_node_id to, enum err e
     side->sent_group = group;
 }
 
-static void on_received(void *self, raft_group_id group, const struct raft_snapshot_meta *meta)
+static void on_received(void *self, raft_group_id group, const struct raft_snapshot_meta *meta,
+                        const struct terms *terms)
 {
     struct side *side = self;
     (void)group;
+    assert_false(terms->has_streams);
     side->received_count++;
     side->received = *meta;
+}
+
+static bool on_is_held(void *self, raft_group_id group)
+{
+    (void)group;
+    return ((struct side *)self)->holds;
 }
 
 static void drop_frames(struct world *w)
@@ -216,7 +227,8 @@ static void side_start(struct side *side)
                                      .send = on_send,
                                      .sent = on_sent,
                                      .floor = on_floor,
-                                     .received = on_received};
+                                     .received = on_received,
+                                     .is_held = on_is_held};
     side->transfer = transfer_new(&cfg);
 }
 
@@ -363,6 +375,21 @@ static void a_file_arrives_whole_and_is_told_once(void **state)
     }
     assert_int_equal(w->sides[1].sent_count, 1);
     assert_int_equal(w->sides[2].received_count, 1);
+}
+
+static void the_sender_waits_while_the_file_is_held(void **state)
+{
+    struct world *w = *state;
+    (void)make_file(&w->sides[1], GROUP, 100, 1);
+    w->sides[2].holds = true;
+    w->lose_kind = KIND_WAIT;
+    send_ok(&w->sides[1], GROUP, 2, 100);
+    UNTIL(w, w->sides[2].received_count > 0 && w->lose_kind == 0);
+    assert_int_equal(w->sides[1].sent_count, 0);
+    w->sides[2].holds = false;
+    transfer_look(w->sides[2].transfer);
+    UNTIL(w, w->sides[1].sent_count > 0);
+    assert_int_equal(w->sides[1].sent_err, ERR_OK);
 }
 
 static void chunks_wait_for_the_receivers_disk(void **state)
@@ -751,6 +778,7 @@ int main(void)
 #define CASE(name) cmocka_unit_test_setup_teardown(name, set_up, tear_down)
     const struct CMUnitTest tests[] = {
         CASE(a_file_arrives_whole_and_is_told_once),
+        CASE(the_sender_waits_while_the_file_is_held),
         CASE(chunks_wait_for_the_receivers_disk),
         CASE(no_file_that_is_new_enough_is_said),
         CASE(a_damaged_file_is_not_sent),
