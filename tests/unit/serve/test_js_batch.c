@@ -90,6 +90,7 @@ static int close_world(void **state)
     (void)state;
     world.edge.closing = true;
     js_queue_close(&world.group);
+    js_spare_entry_free(&world.edge);
     assert_int_equal(world.edge.queued_bytes, 0);
     loop_free(world.edge.loop);
     return 0;
