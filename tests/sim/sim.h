@@ -507,10 +507,11 @@ struct sim_node {
     struct sim_grave graves[SIM_GROUPS_MAX];
     struct raft_config active[SIM_GROUPS_MAX]; /* when that was seen */
     clk_ns voter_since[SIM_GROUPS_MAX];
-    clk_ns outstays_since[SIM_GROUPS_MAX];    /* it leads, and knows that it was removed; 0: no */
-    clk_ns quiet_alone_since[SIM_GROUPS_MAX]; /* 0: awake, or those whom it needs know of it */
-    clk_ns refused_since[SIM_GROUPS_MAX];     /* growth: no operation was done since; 0: none */
-    clk_ns refused_until[SIM_GROUPS_MAX];     /* the last of those that were not */
+    clk_ns outstays_since[SIM_GROUPS_MAX]; /* it leads, and knows that it was removed; 0: no */
+    /* By group and other node. 0: awake, or it does not need that one, or that knows of it. */
+    clk_ns quiet_alone_since[SIM_GROUPS_MAX][SIM_NODES_MAX + 1];
+    clk_ns refused_since[SIM_GROUPS_MAX]; /* growth: no operation was done since; 0: none */
+    clk_ns refused_until[SIM_GROUPS_MAX]; /* the last of those that were not */
     enum sim_moment doom;
     bool doom_is_cut;                            /* it is cut off then; else it crashes */
     uint64_t frames;                             /* sent in this life */

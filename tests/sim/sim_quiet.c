@@ -22,19 +22,12 @@ static bool is_party(const struct sim_node *node, const struct raft_view *view, 
     return its.quiet && its.term == view->term && its.leader == view->leader;
 }
 
-static bool has_all_parties(const struct sim_node *node, const struct raft_view *view,
-                            uint32_t group)
+static bool relies_on(const struct sim_node *node, const struct raft_view *view, uint32_t other_id)
 {
     if (view->role != RAFT_LEADER) {
-        return is_party(node, view, group, view->leader);
+        return other_id == view->leader;
     }
-    for (uint32_t i = 0; i < view->config.count; i++) {
-        uint32_t id = view->config.members[i].node;
-        if (id != node->id && !is_party(node, view, group, id)) {
-            return false;
-        }
-    }
-    return true;
+    return other_id != node->id && raft_config_find(&view->config, other_id) != NULL;
 }
 
 /* Old beats that arrive late count as well: an ordered network holds them back while it is cut. */
@@ -50,16 +43,18 @@ static void look_at(struct sim_node *node, uint32_t group)
     struct raft_view view;
     enum err err = engine_view(node->engine, group + 1, &view);
     CHECK(err == ERR_OK);
-    clk_ns *alone_since = &node->quiet_alone_since[group];
     sim->coverage->quiet_ms += view.quiet ? LOOK_EVERY / CLK_MS(1) : 0;
-    if (!view.quiet || has_all_parties(node, &view, group)) {
-        *alone_since = 0;
-    } else if (*alone_since == 0) {
-        *alone_since = sim->now;
-    } else if (sim->now - *alone_since > alone_max(&sim->params)) {
-        sim_violation(sim, "node %u group %u: quiet as %s of term %llu for %.3f s, alone", node->id,
-                      group + 1, raft_role_name(view.role), (unsigned long long)view.term,
-                      (double)(sim->now - *alone_since) / 1e9);
+    for (uint32_t id = 1; id <= sim->params.nodes; id++) {
+        clk_ns *alone_since = &node->quiet_alone_since[group][id];
+        if (!view.quiet || !relies_on(node, &view, id) || is_party(node, &view, group, id)) {
+            *alone_since = 0;
+        } else if (*alone_since == 0) {
+            *alone_since = sim->now;
+        } else if (sim->now - *alone_since > alone_max(&sim->params)) {
+            sim_violation(sim, "node %u group %u: quiet as %s of term %llu for %.3f s, alone",
+                          node->id, group + 1, raft_role_name(view.role),
+                          (unsigned long long)view.term, (double)(sim->now - *alone_since) / 1e9);
+        }
     }
 }
 
@@ -73,7 +68,7 @@ static void look(struct sim *sim, struct sim_event *event)
             if (runs && node->states[g].open) {
                 look_at(node, g);
             } else {
-                node->quiet_alone_since[g] = 0;
+                memset(node->quiet_alone_since[g], 0, sizeof(node->quiet_alone_since[g]));
             }
         }
     }
