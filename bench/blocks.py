@@ -121,6 +121,7 @@ def purge(cluster):
     node = cluster.nodes[0]
     files = [file for each in cluster.nodes for file in (each.directory / "blocks").glob("*.blk")]
     api(node, "STREAM.CREATE.beside", {"name": "beside", "num_replicas": 3, "max_msgs": 1})
+    os.sync()  # else the kernel writes back the last load's blocks in the middle of it
     until = time.monotonic() + PURGE_S
     print(f"no purge     {slowest_publish(node, lambda: time.monotonic() < until)}", flush=True)
 
