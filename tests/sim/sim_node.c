@@ -311,18 +311,20 @@ static raft_term boot_term_at(const struct raft_boot *boot, raft_index index)
 }
 
 /* The newest snapshot file that the log vouches for: it may hold one that was received and never
- * became part of the log. */
+ * became part of the log. In a data group that of the mark comes first. */
 static struct sim_snapshot *choose_snapshot(const struct sim_node *node, uint32_t g,
                                             const struct raft_boot *boot)
 {
+    struct sim_snapshot *chosen = NULL;
     for (uint32_t i = 0; i < SIM_SNAPSHOTS_MAX; i++) {
         struct sim_snapshot *snapshot = node->dir.snapshots[g][i];
         if (snapshot != NULL && snapshot->meta.index >= boot->snapshot.index &&
-            boot_term_at(boot, snapshot->meta.index) == snapshot->meta.term) {
-            return snapshot;
+            boot_term_at(boot, snapshot->meta.index) == snapshot->meta.term &&
+            (chosen == NULL || (g > 0 && snapshot->meta.index == boot->snapshot.index))) {
+            chosen = snapshot;
         }
     }
-    return NULL;
+    return chosen;
 }
 
 /* False: no file fits the log, and only the others can help. */

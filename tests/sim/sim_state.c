@@ -541,7 +541,7 @@ static void rebuild(struct sim_node *node, uint32_t group, raft_index sound, raf
         struct sim_snapshot *snapshot = slots[i];
         slots[i] = NULL;
         if (snapshot->meta.index <= sound || snapshot->meta.index == received ||
-            snapshot->meta.index == engine_snapshot_floor(node->engine, group + 1)) {
+            (group == 0 && snapshot->meta.index == engine_snapshot_floor(node->engine, 1))) {
             slots[kept++] = snapshot;
         } else {
             sim_snapshot_unref(snapshot);

@@ -312,7 +312,8 @@ enum err snapshot_remove(struct snapshot_dir *dir, const char *name)
     enum err err = snapshot_name_parse(name, "", &group, &first.index, &first.term)
                        ? remove_from(dir, group, &first)
                        : ERR_OK;
-    return err == ERR_OK ? fs_remove(dir->fd, name) : err;
+    err = err == ERR_OK ? fs_remove(dir->fd, name) : err;
+    return err == ERR_OK ? fs_sync(dir->fd) : err;
 }
 
 enum err snapshot_drop_group(struct snapshot_dir *dir, raft_group_id group)

@@ -99,7 +99,7 @@ ERR_CHECKED enum err snapshot_check_some(struct snapshot_check *check, uint64_t 
 const struct snapshot_info *snapshot_check_info(const struct snapshot_check *check);
 /* Accepts NULL. */
 void snapshot_check_close(struct snapshot_check *check);
-/* Removes a file, which need not be there, and those that rest on it. ERR_IO. */
+/* Removes a file, which need not be there, and those that rest on it, durably. ERR_IO. */
 ERR_CHECKED enum err snapshot_remove(struct snapshot_dir *dir, const char *name);
 /* Removes all but the newest `keep` files of the group, and those of an index of `floor` or above,
  * which the log may need, and their bases. Files that are open stay readable. */

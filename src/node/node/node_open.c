@@ -149,11 +149,17 @@ static enum err open_wal(struct node *node, struct err_note *note)
 
 /* ---- the state ------------------------------------------------------------------------------- */
 
-/* A file of this log: written here after the mark that the WAL has, or the one of the mark. */
+static bool is_of_mark(const struct raft_snapshot_meta *meta, const void *context)
+{
+    const struct raft_boot *boot = context;
+    return meta->index == boot->snapshot.index;
+}
+
+/* A file of this log: of an entry after the mark that the WAL has, or the one of the mark. */
 static bool is_of_log(const struct raft_snapshot_meta *meta, const void *context)
 {
     const struct raft_boot *boot = context;
-    if (meta->index == boot->snapshot.index) {
+    if (is_of_mark(meta, boot)) {
         return true;
     }
     raft_term term = 0;
@@ -284,6 +290,19 @@ static enum err open_state(struct node *node, struct err_note *note)
 
 /* ---- the engine ------------------------------------------------------------------------------ */
 
+/* In a data group the mark's file comes first. A newer one may be a peer's, and cover entries whose
+ * messages only the log has here (ADR 0046). */
+static enum err load_state(struct node *node, const struct raft_boot *boot, raft_index *ret_applied,
+                           struct err_note *note)
+{
+    struct node_state_file file = {.group = boot->group, .fits = is_of_mark, .context = boot};
+    if (boot->group != META_GROUP && node_snapshot_load(node, &file, ret_applied, note) == ERR_OK) {
+        return ERR_OK;
+    }
+    file.fits = is_of_log;
+    return node_snapshot_load(node, &file, ret_applied, note);
+}
+
 /* A state that lies before the log begins (a crash leaves none) is filled from a snapshot file. */
 static raft_index applied_of(void *context, raft_group_id group)
 {
@@ -295,9 +314,7 @@ static raft_index applied_of(void *context, raft_group_id group)
     if (read_applied(node, group, &applied) != ERR_OK) {
         applied = 0; /* a state that cannot be read is none */
     }
-    const struct node_state_file file = {.group = group, .fits = is_of_log, .context = &boot};
-    if (applied >= boot.snapshot.index ||
-        node_snapshot_load(node, &file, &applied, &why) == ERR_OK) {
+    if (applied >= boot.snapshot.index || load_state(node, &boot, &applied, &why) == ERR_OK) {
         return applied;
     }
     log_event(LOG_SNAPSHOT_UNUSABLE, "group=%u detail=%s", group, why.text);

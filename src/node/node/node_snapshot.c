@@ -445,9 +445,10 @@ void node_snapshot_rebuild(struct node *node, const struct node_rebuild *what)
         raft_index index = infos[i].meta.index;
         root = index == floor ? infos[i].root : root;
         /* The mark's own files stay for the case that the log turns out to be damaged, too, and
-         * does not reach to the received one: if they are wrong, the next marks say so again. */
-        bool stays =
-            index <= what->sound || index == what->received || (index >= root && index <= floor);
+         * does not reach to the received one: if they are wrong, the next marks say so again.
+         * Not those of a data group: a start would prefer them. */
+        bool is_spare = what->group == META_GROUP && index >= root && index <= floor;
+        bool stays = index <= what->sound || index == what->received || is_spare;
         if (!stays && snapshot_remove(node->snapshots, infos[i].name) != ERR_OK) {
             log_event(LOG_SNAPSHOT_FAILED, "detail=%s cannot be removed", infos[i].name);
         }

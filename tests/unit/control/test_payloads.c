@@ -392,6 +392,24 @@ static void lose_state(struct rig *rig, uint32_t n)
     assert_int_equal(unlink(path), 0);
 }
 
+/* As if they had been received. */
+static void copy_snapshots(struct rig *rig, uint32_t from, uint32_t to)
+{
+    char dir[200];
+    char path[300];
+    glob_t found;
+    (void)snprintf(path, sizeof(path), "%s/snapshots/snapshot-%08x-*",
+                   test_cluster_dir(&rig->cluster, from, dir, sizeof(dir)), (unsigned)GROUP);
+    assert_int_equal(glob(path, 0, NULL, &found), 0); /* NOLINT(concurrency-mt-unsafe): no ~ */
+    for (size_t i = 0; i < found.gl_pathc; i++) {
+        (void)snprintf(path, sizeof(path), "%s/snapshots%s",
+                       test_cluster_dir(&rig->cluster, to, dir, sizeof(dir)),
+                       strrchr(found.gl_pathv[i], '/'));
+        assert_true(link(found.gl_pathv[i], path) == 0 || access(path, F_OK) == 0);
+    }
+    globfree(&found);
+}
+
 /* ---- states that are wrong ------------------------------------------------------------------- */
 
 struct saved {
@@ -527,6 +545,19 @@ static void leave_behind(struct rig *rig)
     while (log_begins_at(rig, 0) <= status.commit + 1 ||
            log_begins_at(rig, 1) <= status.commit + 1) {
         publish(rig, BATCH);
+    }
+}
+
+/* Until a snapshot of n has all that there is now. By no messages, and through the third node,
+ * which so never lags. */
+static void fill_log(struct rig *rig, uint32_t n)
+{
+    static char value[32 * 1024];
+    struct node_group_status status;
+    memset(value, 'v', sizeof(value) - 1);
+    assert_true(test_group(rig->cluster.nodes[2], GROUP, &status));
+    while (log_begins_at(rig, n) <= status.commit + 1) {
+        WAIT_UNTIL(test_put_in(rig->cluster.nodes[2], GROUP, "k", value) == ERR_OK);
     }
 }
 
@@ -836,6 +867,8 @@ static void a_state_that_differs_takes_its_messages_with_it(void **state)
     stop(&rig, 2);
     start(&rig, 2);
     WAIT_UNTIL(read_all(&rig, 2)->right == rig.last); /* once it is connected */
+    assert_int_equal(read_all(&rig, 0)->right, rig.last);
+    assert_int_equal(look_at(&rig, 2).stream.bytes, look_at(&rig, 0).stream.bytes);
     rig_done(&rig);
 }
 
@@ -860,6 +893,33 @@ static void a_snapshot_waits_for_the_messages_that_only_the_log_has(void **state
     leave_behind(&rig);
     start(&rig, 2);
     WAIT_UNTIL(read_all(&rig, 2)->right == rig.last);
+    rig_done(&rig);
+}
+
+static void a_start_passes_over_no_messages_for_a_file_that_was_received(void **state)
+{
+    (void)state;
+    struct rig rig;
+    rig_init(&rig, 3, 3, 0);
+    fill_log(&rig, 2);
+    stop(&rig, 2);
+    rig.cluster.snapshot_log_bytes = 0; /* it writes no more files */
+    start(&rig, 2);
+    publish(&rig, 10);
+    for (uint32_t n = 0; n < 3; n++) {
+        assert_int_equal(read_all(&rig, n)->right, 10);
+    }
+    fill_log(&rig, 0);
+    for (uint32_t n = 0; n < 3; n++) {
+        stop(&rig, n);
+        lose_blocks(&rig, n);
+    }
+    lose_state(&rig, 2);
+    copy_snapshots(&rig, 0, 2);
+    for (uint32_t n = 0; n < 3; n++) {
+        start(&rig, n);
+    }
+    assert_int_equal(read_all(&rig, 2)->right, 10);
     rig_done(&rig);
 }
 
@@ -953,6 +1013,7 @@ int main(int argc, char **argv)
         cmocka_unit_test(an_answer_is_good_once_and_for_one_start),
         cmocka_unit_test(a_state_that_differs_takes_its_messages_with_it),
         cmocka_unit_test(a_snapshot_waits_for_the_messages_that_only_the_log_has),
+        cmocka_unit_test(a_start_passes_over_no_messages_for_a_file_that_was_received),
         cmocka_unit_test(a_snapshot_does_not_mend_messages_that_may_be_wrong),
         cmocka_unit_test(blocks_are_cut_back_to_a_state_that_is_built_anew),
         cmocka_unit_test(a_full_tail_that_cannot_be_written_stops_the_node_and_loses_nothing),
