@@ -202,10 +202,10 @@ static enum err look_ahead(struct node *node, const struct raft_boot *boot, bool
     }
     if (!node_others_have(node, boot)) {
         return err_note_set(note, ERR_CORRUPT,
-                            "%s: group %u: the log is damaged and ends at entry %llu, the state "
-                            "has applied %llu, and no other node has what is missing: see "
-                            "flotilla recover",
-                            node->cfg.data_dir, boot->group, (unsigned long long)boot->last_index,
+                            "group %u: the log is damaged and ends at entry %llu, the state has "
+                            "applied %llu, and no other node has what is missing: see flotilla "
+                            "recover",
+                            boot->group, (unsigned long long)boot->last_index,
                             (unsigned long long)applied);
     }
     log_event(LOG_STATE_AHEAD, "group=%u applied=%llu log=%llu", boot->group,
