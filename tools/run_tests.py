@@ -61,7 +61,7 @@ PLAN = [
 TESTS_BEGIN_IN = "build-dev"
 NEVER_EMPTY = {"gate", "unit"}
 # Suites that wait more than they compute: so many of their programs run at the same time for each core.
-SIDE_BY_SIDE = {"unit": 2, "wire": 3}
+SIDE_BY_SIDE = {"unit": 3, "wire": 3}
 # Suites whose nodes keep their files in memory, where there is room: on one disk a test that writes much holds up the syncs of all others, and
 # their leaders step down. What a disk does to a node is for faultfs and for chaos.
 IN_MEMORY, MEMORY, MEMORY_FREE = {"unit", "wire"}, "/dev/shm", 8 << 30
@@ -293,8 +293,9 @@ def run_suite(build, suite, seed, only=None, limit_s=STEP_LIMIT_S):
         command.append("--no-rebuild")
     if build.threads_in is not None or only is not None:
         command += tests
+    if suite == "unit" or build.profile == "tsan":
+        command += ["--timeout-multiplier", "3"]  # their limits are those of a program that runs alone
     if build.profile == "tsan":
-        command += ["--timeout-multiplier", "3"]
         # gcc 12's TSan does not know the address layout of kernels with more random bits.
         if subprocess.run(["setarch", "-R", "true"], capture_output=True).returncode == 0:
             command = ["setarch", "-R", *command]

@@ -11,7 +11,7 @@ foreach t : ['health', 'groups', 'sessions', 'news', 'gossip', 'broker']
   endforeach
 endforeach
 
-# Mostly waiting, and nothing in it depends on the backend.
+# Mostly waiting, and nothing in it depends on the backend. It is the longest, so it begins first.
 test('control_payloads', executable('test_control_payloads', 'test_payloads.c', '../node/node_test.c',
   dependencies: [control_dep, cmocka_dep], include_directories: [test_lib_inc, node_test_inc]),
-  env: ['FLOTILLA_TEST_LOOP=epoll'], suite: 'unit', protocol: 'exitcode', timeout: 600)
+  env: ['FLOTILLA_TEST_LOOP=epoll'], suite: 'unit', protocol: 'exitcode', timeout: 600, priority: 1)

@@ -91,8 +91,6 @@ static void say(struct edge *edge)
 
 static void hear(struct edge *edge)
 {
-    struct breaker_others others = {
-        .self = {edge->node, (uint64_t)(edge - world.edges) + 1}}; /* the rank */
     bool news = false;
     for (size_t i = 0; i < EDGES; i++) {
         struct letter *letter = &edge->on_the_way[i];
@@ -101,16 +99,21 @@ static void hear(struct edge *edge)
             letter->sent = false;
             news = true;
         }
+    }
+    if (!news) {
+        return;
+    }
+    struct breaker_others others = {
+        .self = {edge->node, (uint64_t)(edge - world.edges) + 1}}; /* the rank */
+    for (size_t i = 0; i < EDGES; i++) {
         const struct letter *heard = &edge->heard[i];
         if (heard->says && world.now - heard->arrives < FOR_HOW_LONG) {
             const struct breaker_who who = {world.edges[i].node, i + 1};
             breaker_others_add(&others, &who, &heard->said, heard->said_at);
         }
     }
-    if (news) {
-        const struct breaker_now now = as_it_is();
-        (void)breaker_hear(&edge->breaker, &others, &now, CLK_S(6));
-    }
+    const struct breaker_now now = as_it_is();
+    (void)breaker_hear(&edge->breaker, &others, &now, CLK_S(6));
 }
 
 /* --- time --- */
