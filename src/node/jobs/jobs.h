@@ -40,6 +40,8 @@ enum job_rank {
     JOB_LOOK,     /* long looks at the state, and at old files: clients' requests go first */
     JOB_MESSAGES, /* the streams' messages are read from blocks, or written there */
     JOB_BLOCKS,   /* blocks are compared with the rows, compacted, read again */
+    JOB_SEAL,     /* segments of log lines become parts; parts are verified and removed */
+    JOB_SEARCH,   /* log lines are searched: clients' requests go first */
     JOB_RANKS
 };
 

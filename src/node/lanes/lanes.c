@@ -26,6 +26,9 @@ static const struct lanes_row ROWS[LANES_KINDS] = {
     [LANES_STREAM] = {"stream", 2,    9 * 1024 * 1024, 24 * 1024 * 1024},
     [LANES_PAYLOAD] = {"payload", 2,  9 * 1024 * 1024, 20 * 1024 * 1024},
     [LANES_PULL]   = {"pull",   2,    9 * 1024 * 1024, 24 * 1024 * 1024},
+    [LANES_LOGS]   = {"logs",   2,    1024 * 1024 + 256, 8 * 1024 * 1024},
+    [LANES_SEARCH] = {"search", 2,    1024 * 1024 + 256, 4 * 1024 * 1024},
+    [LANES_TAIL]   = {"tail",   2,    1024 * 1024 + 256, 4 * 1024 * 1024},
 };
 
 /* clang-format on */

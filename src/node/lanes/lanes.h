@@ -58,6 +58,9 @@ enum lanes_kind {
     LANES_STREAM,
     LANES_PAYLOAD,
     LANES_PULL,
+    LANES_LOGS,
+    LANES_SEARCH,
+    LANES_TAIL,
     LANES_KINDS
 };
 

@@ -1,0 +1,52 @@
+/* Intake: the one way by which lines come in: who must wait, what is refused, and the hand-over
+ * from an edge to control/logs.
+ *
+ * Place: control; one for the node, used on every edge.
+ *
+ * Promises:
+ *   1. What is under way is bounded, and a sender gets no more than its share of that while others
+ *      want some: who floods is told to wait, and the others go on.
+ *   2. A label has a bounded number of values at a time: streams beyond that are refused. */
+#ifndef INTAKE_INTAKE_H
+#define INTAKE_INTAKE_H
+
+#include "logs/logs.h"
+
+struct intake;
+struct intake_run;
+
+/* A batch on its way. Embedded in what waits for it. */
+struct intake_push {
+    struct batch_writer writer; /* for the codec; counts what was refused, and says why */
+    /* On the edge, never inside intake_commit. ERR_OK: what was not refused is safe. Else as
+     * logs_put says, and it is worth sending again. */
+    void (*done)(struct intake_push *push, enum err err);
+    /* private: */
+    struct intake_run *run;
+};
+
+/* Who sends. */
+struct intake_sender {
+    struct bytes name; /* its token, or else its address: senders of one name have one share */
+    bool repeats;      /* it may send a batch again: one with the same bytes is the same one */
+};
+
+ERR_CHECKED enum err intake_start(struct node *node, struct logs *logs, struct intake **ret_intake);
+/* Any thread, when no edge has a push that is not done or cancelled. */
+void intake_stop(struct intake *intake, void (*on_stopped)(void *self), void *self);
+
+/* Makes the writer ready. ERR_FULL: this sender has to wait, and nothing has begun. */
+ERR_CHECKED enum err intake_begin(struct intake *intake, struct node_edge *edge,
+                                  const struct intake_sender *sender, struct intake_push *push);
+/* After the codec, whose writer has no error. Refuses lines outside of the retention, and streams
+ * whose labels have too many values: see the writer. done() follows. */
+void intake_commit(struct intake_push *push);
+/* After intake_begin, instead of or after intake_commit: done() will not come. */
+void intake_cancel(struct intake_push *push);
+
+/* Who hears of each batch of this node that is safe, on the duties' edge; NULL: nobody. The record
+ * (io/segment) is borrowed. */
+void intake_listen(struct intake *intake, void (*taken)(void *self, struct bytes record),
+                   void *self);
+
+#endif

@@ -1,0 +1,106 @@
+/* Evaluate: from the values of lines to the series that a query (proto/logql) asks for.
+ *
+ * Place: io, for the sake of io/regex; it makes no system call. A *leaf* is a selector with a
+ * range. Where the lines are, their values are folded into *cells*, one for each series and slice
+ * of time; cells from anywhere are put together here, in any order, and the rest is computed.
+ *
+ *   lines --> pipeline --> evaluate_slice, cell_add ... evaluate_put --> evaluate_finish
+ *
+ * An evaluation belongs to one thread at a time; its leaves may be read by any. */
+#ifndef EVALUATE_EVALUATE_H
+#define EVALUATE_EVALUATE_H
+
+#include "pipeline/pipeline.h"
+
+enum {
+    EVALUATE_STEPS_MAX = 11000,
+    EVALUATE_LEAVES_MAX = 32
+};
+
+struct evaluation;
+
+/* The times start, start + step, ... up to end, in ns; an instant has start == end. */
+struct evaluate_grid {
+    int64_t start;
+    int64_t end;
+    int64_t step;
+};
+
+struct evaluate_leaf {
+    const struct logql_log *log;
+    enum pipeline_goal goal;
+    /* As few labels as the result needs: a sum around the leaf is done at once. NULL: all. */
+    const struct logql_grouping *grouping;
+    int64_t from; /* the times of lines that count, both included */
+    int64_t to;
+    /* Private. */
+    struct evaluate_grid grid;
+    int64_t range;
+    bool is_folded;
+};
+
+/* Values that every step sees all or none of. Zeroes: none. */
+struct cell {
+    uint64_t count;
+    double sum;
+    double squares; /* of the distances from their mean */
+    double min;
+    double max;
+    double first;
+    double last;
+    int64_t first_time;
+    int64_t last_time;
+};
+
+/* The slice that a time belongs to, which is not negative; -1: no step sees it; EVALUATE_ALONE: the
+ * leaf needs each value in a cell of its own. */
+#define EVALUATE_ALONE INT64_C(-2)
+int64_t evaluate_slice(const struct evaluate_leaf *leaf, int64_t time);
+void cell_add(struct cell *cell, int64_t time, double value);
+/* Only what the leaf needs of it. */
+void cell_write(const struct evaluate_leaf *leaf, const struct cell *cell, struct writer *to);
+void cell_read(const struct evaluate_leaf *leaf, struct reader *from, struct cell *ret_cell);
+
+struct evaluate_point {
+    int64_t time;
+    double value;
+};
+
+struct evaluate_series {
+    struct bytes labels; /* lines/labels.h */
+    const struct evaluate_point *points;
+    size_t count; /* at least one */
+};
+
+/* Borrowed from the evaluation. */
+struct evaluate_result {
+    bool is_scalar;                       /* one series without labels */
+    const struct evaluate_series *series; /* by labels, unless the query sorts them */
+    size_t count;
+};
+
+/* expr: borrowed for its life. ERR_BAD_INPUT, ERR_TOO_LARGE (steps, leaves), with a note. */
+ERR_CHECKED enum err evaluate_new(const struct logql_expr *expr, struct evaluate_grid grid,
+                                  size_t memory_max, struct evaluation **ret_evaluation,
+                                  struct err_note *note);
+/* Accepts NULL. */
+void evaluate_free(struct evaluation *evaluation);
+/* The same query and grid have the same leaves on every node. NULL behind the last. */
+const struct evaluate_leaf *evaluate_leaf(const struct evaluation *evaluation, size_t number);
+/* series: copied. slice: what evaluate_slice has said. ERR_FULL: half of the memory is used; the
+ * evaluation can still be finished with what it has. ERR_BAD_INPUT: there is no such slice. */
+ERR_CHECKED enum err evaluate_put(struct evaluation *evaluation, size_t leaf, struct bytes series,
+                                  int64_t slice, const struct cell *cell);
+/* Once. ERR_BAD_INPUT (series do not match as the query says), ERR_FULL (memory), with a note;
+ * ERR_CANCELED. */
+ERR_CHECKED enum err evaluate_finish(struct evaluation *evaluation, struct progress *progress,
+                                     struct evaluate_result *ret_result, struct err_note *note);
+
+enum {
+    EVALUATE_NUMBER_MAX = 32
+};
+
+/* The shortest text that reads as this value; "NaN", "+Inf", "-Inf". Borrows dest. */
+struct bytes evaluate_number(double value, char dest[EVALUATE_NUMBER_MAX]);
+
+#endif

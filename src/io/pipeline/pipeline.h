@@ -1,0 +1,53 @@
+/* Pipeline: a selector and its stages (proto/logql) at work on lines.
+ *
+ * Place: io, for the sake of io/regex; it makes no system call. A pipeline belongs to one thread
+ * at a time. Of a line only those labels are extracted that somebody looks at. */
+#ifndef PIPELINE_PIPELINE_H
+#define PIPELINE_PIPELINE_H
+
+#include "logql/logql.h"
+#include "part/part.h"
+
+struct pipeline;
+
+/* What is wanted of a line that passes. */
+enum pipeline_goal {
+    PIPELINE_LINES, /* its text and all labels */
+    PIPELINE_COUNT, /* its series, and 1 */
+    PIPELINE_BYTES, /* its series, and the length of its text */
+    PIPELINE_VALUE  /* its series, and what is unwrapped, or the value of a sample */
+};
+
+/* Borrowed until the next call of the pipeline, and from the line. Labels as in lines/labels.h. */
+struct pipeline_out {
+    bool passes; /* else nothing below is set */
+    /* PIPELINE_LINES; no name is in two of the sets. */
+    struct bytes text;
+    struct bytes stream;
+    struct bytes metadata; /* with detected_level */
+    struct bytes parsed;
+    /* The other goals. A line with __error__ has all its labels here, whatever the grouping. */
+    struct bytes series;
+    double value;
+    bool has_error;
+};
+
+/* log, grouping: borrowed for its life. grouping: the labels that a series keeps; NULL: all.
+ * ERR_BAD_INPUT with a note: an expression, a pattern or a template is wrong, or the selector of a
+ * query says nothing that a stream must have. ERR_TOO_LARGE. */
+ERR_CHECKED enum err pipeline_new(const struct logql_log *log, enum pipeline_goal goal,
+                                  const struct logql_grouping *grouping,
+                                  struct pipeline **ret_pipeline, struct err_note *note);
+/* Accepts NULL. */
+void pipeline_free(struct pipeline *pipeline);
+/* Whether the selector takes a stream. Those of samples are for that dialect alone. */
+bool pipeline_selects(struct pipeline *pipeline, struct bytes labels);
+/* Borrowed for the pipeline's life. */
+struct part_hints pipeline_hints(const struct pipeline *pipeline);
+/* A line of a stream that is selected. ERR_TOO_LARGE with a note: it would cost more than a line
+ * may. */
+ERR_CHECKED enum err pipeline_run(struct pipeline *pipeline, struct bytes labels,
+                                  const struct line *line, struct pipeline_out *ret_out,
+                                  struct err_note *note);
+
+#endif
