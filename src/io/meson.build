@@ -12,6 +12,7 @@ foreach module : [
   'disk',
   'wal',
   'blocks',
+  'segment',
   'secret',
   'tls',
   'conn',

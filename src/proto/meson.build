@@ -6,6 +6,7 @@ foreach module : [
   'grpc',
   'http1',
   'jute',
+  'lines',
   'natsmsg',
   'websocket',
 ]

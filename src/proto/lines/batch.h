@@ -61,6 +61,8 @@ void batch_series(struct batch_writer *writer, struct label *labels, size_t coun
 /* Names of the metadata are cleaned; the list may be changed. */
 void batch_line(struct batch_writer *writer, int64_t time, struct bytes text,
                 struct label *metadata, size_t count);
+/* Counts lines that are left out for another reason. */
+void batch_refuse(struct batch_writer *writer, uint32_t lines, const struct err_note *why);
 
 /* ---- reading --------------------------------------------------------------------------------- */
 

@@ -1,0 +1,274 @@
+/* Batches of lines. See batch.h. */
+#include "lines/batch.h"
+
+#include "lines/lines_priv.h"
+
+enum {
+    NAME_SHOWN_MAX = 64 /* bytes of a name in a note */
+};
+
+/* Where Loki looks for the service of a stream that names none, in this order. */
+static const char *const SERVICE_NAMES[] = {"service",
+                                            "app",
+                                            "application",
+                                            "app_name",
+                                            "name",
+                                            "app_kubernetes_io_name",
+                                            "container",
+                                            "container_name",
+                                            "k8s_container_name",
+                                            "component",
+                                            "workload",
+                                            "job",
+                                            "k8s_job_name"};
+
+void batch_writer_init(struct batch_writer *writer, struct buf *to)
+{
+    *writer = (struct batch_writer){.to = to};
+    (void)err_note_set(&writer->stream_why, ERR_BAD_INPUT, "a line has no stream");
+}
+
+/* Names that are not valid are made anew in `names`; a label without a name loses its value. */
+static enum err clean_label_names(struct label *list, size_t count, struct buf *names)
+{
+    for (size_t i = 0; i < count; i++) {
+        const size_t at = names->len;
+        if (list[i].name.len == 0) {
+            list[i].value.len = 0;
+        } else if (!label_name_is_valid(list[i].name)) {
+            if (label_name_clean(list[i].name, names) != ERR_OK) {
+                return ERR_TOO_LARGE;
+            }
+            list[i].name = bytes_of(names->data + at, names->len - at);
+        }
+    }
+    return ERR_OK;
+}
+
+/* Appends the set as a blob. ERR_TOO_LARGE: it has more than max bytes. ERR_FULL. */
+static enum err append_label_blob(struct buf *to, struct label *list, size_t count, size_t max)
+{
+    size_t least = 0;
+    for (size_t i = 0; i < count; i++) {
+        least += list[i].value.len;
+    }
+    const size_t at = to->len;
+    enum err err = least > max ? ERR_TOO_LARGE : labels_encode(list, count, to);
+    const size_t size = to->len - at;
+    if (err != ERR_OK || size > max) {
+        return err != ERR_OK ? err : ERR_TOO_LARGE;
+    }
+    struct writer writer = writer_of(to);
+    write_varint(&writer, size);
+    if (writer.err == ERR_OK && size > 0) {
+        uint8_t length[10];
+        const size_t length_size = to->len - at - size;
+        memcpy(length, to->data + at + size, length_size);
+        memmove(to->data + at + length_size, to->data + at, size);
+        memcpy(to->data + at, length, length_size);
+    }
+    return writer.err;
+}
+
+/* ---- streams --------------------------------------------------------------------------------- */
+
+/* The head of a stream stays behind the buffer's end until its first line comes: a batch has no
+ * stream without lines. One that is the stream before it goes on with that. */
+static void open_batch_stream(struct batch_writer *writer, struct label *list, size_t count)
+{
+    struct buf *to = writer->to;
+    const size_t at = to->len;
+    const bool has_one = writer->is_open && writer->stream_at < at;
+    enum err err = append_label_blob(to, list, count, BATCH_LABELS_BYTES_MAX);
+    const size_t size = to->len - at;
+    err = err != ERR_OK ? err : buf_reserve(to, sizeof(uint32_t));
+    to->len = at;
+    writer->is_open = err == ERR_OK;
+    if (err == ERR_TOO_LARGE) {
+        (void)err_note_set(&writer->stream_why, err,
+                           "the labels of a stream have more than %d bytes: send long values in "
+                           "the line or as structured metadata",
+                           BATCH_LABELS_BYTES_MAX);
+    } else if (err != ERR_OK) {
+        writer->err = ERR_TOO_LARGE;
+    } else if (!has_one || writer->lines_at - writer->stream_at != size + sizeof(uint32_t) ||
+               memcmp(to->data + writer->stream_at, to->data + at, size) != 0) {
+        writer->stream_at = at;
+        writer->lines_at = at + size + sizeof(uint32_t);
+    }
+}
+
+static bool refuses_label_count(struct batch_writer *writer, size_t count)
+{
+    if (count > BATCH_LABELS_MAX) {
+        writer->is_open = false;
+        (void)err_note_set(&writer->stream_why, ERR_TOO_LARGE,
+                           "a stream has %zu labels, and %d are allowed: send the others as "
+                           "structured metadata",
+                           count, BATCH_LABELS_MAX);
+    }
+    return count > BATCH_LABELS_MAX || writer->err != ERR_OK;
+}
+
+static struct bytes service_of_labels(const struct label *list, size_t count)
+{
+    for (size_t k = 0; k < sizeof(SERVICE_NAMES) / sizeof(*SERVICE_NAMES); k++) {
+        const struct bytes name = bytes_of_str(SERVICE_NAMES[k]);
+        for (size_t i = 0; i < count; i++) {
+            if (list[i].value.len > 0 && bytes_eq(list[i].name, name)) {
+                return list[i].value;
+            }
+        }
+    }
+    return BYTES_LITERAL("unknown_service");
+}
+
+void batch_stream(struct batch_writer *writer, struct label *labels, size_t count)
+{
+    if (refuses_label_count(writer, count)) {
+        return;
+    }
+    uint8_t room[BATCH_LABELS_BYTES_MAX];
+    struct buf names = {room, 0, sizeof(room), sizeof(room)};
+    struct label list[BATCH_LABELS_MAX + 1];
+    for (size_t i = 0; i < count; i++) {
+        list[i] = labels[i];
+    }
+    enum err err = clean_label_names(list, count, &names);
+    if (err != ERR_OK) {
+        (void)err_note_set(&writer->stream_why, err, "the names of a stream's labels are too long");
+    }
+    for (size_t i = 0; err == ERR_OK && i < count; i++) {
+        const struct bytes name = list[i].name;
+        if (list[i].value.len > 0 && bytes_has_prefix(name, BYTES_LITERAL("__"))) {
+            err = err_note_set(&writer->stream_why, ERR_BAD_INPUT,
+                               "the label %.*s begins with two underscores, which is reserved",
+                               name.len < NAME_SHOWN_MAX ? (int)name.len : NAME_SHOWN_MAX,
+                               (const char *)name.data);
+        }
+    }
+    if (err != ERR_OK) {
+        writer->is_open = false;
+        return;
+    }
+    /* Last, so that the sender's own counts. */
+    list[count] = (struct label){LABEL_SERVICE, service_of_labels(list, count)};
+    open_batch_stream(writer, list, count + 1);
+}
+
+void batch_series(struct batch_writer *writer, struct label *labels, size_t count)
+{
+    if (!refuses_label_count(writer, count)) {
+        open_batch_stream(writer, labels, count);
+    }
+}
+
+/* ---- lines ----------------------------------------------------------------------------------- */
+
+void batch_refuse(struct batch_writer *writer, uint32_t lines, const struct err_note *why)
+{
+    if (writer->refused == 0) {
+        writer->why = *why;
+    }
+    writer->refused += lines;
+}
+
+/* ERR_TOO_LARGE, ERR_FULL as append_label_blob. */
+static enum err append_metadata(struct buf *to, struct label *metadata, size_t count)
+{
+    if (count > BATCH_METADATA_MAX) {
+        return ERR_TOO_LARGE;
+    }
+    uint8_t room[BATCH_LABELS_BYTES_MAX];
+    struct buf names = {room, 0, sizeof(room), sizeof(room)};
+    struct label list[BATCH_METADATA_MAX];
+    memcpy(list, metadata, count * sizeof(*list));
+    enum err err = clean_label_names(list, count, &names);
+    return err != ERR_OK ? err : append_label_blob(to, list, count, BATCH_METADATA_BYTES_MAX);
+}
+
+static void refuse_batch_line(struct batch_writer *writer, int64_t time, size_t text_size)
+{
+    struct err_note why;
+    if (time < 0) {
+        (void)err_note_set(&why, ERR_BAD_INPUT, "a line's time is before 1970");
+    } else if (text_size > BATCH_TEXT_MAX) {
+        (void)err_note_set(&why, ERR_TOO_LARGE, "a line has %zu bytes, and %d are allowed",
+                           text_size, BATCH_TEXT_MAX);
+    } else {
+        (void)err_note_set(&why, ERR_TOO_LARGE,
+                           "a line's metadata has more than %d names or %d bytes",
+                           BATCH_METADATA_MAX, BATCH_METADATA_BYTES_MAX);
+    }
+    batch_refuse(writer, 1, &why);
+}
+
+void batch_line(struct batch_writer *writer, int64_t time, struct bytes text,
+                struct label *metadata, size_t count)
+{
+    if (writer->err != ERR_OK) {
+        return;
+    }
+    if (!writer->is_open) {
+        batch_refuse(writer, 1, &writer->stream_why);
+        return;
+    }
+    if (time < 0 || text.len > BATCH_TEXT_MAX) {
+        refuse_batch_line(writer, time, text.len);
+        return;
+    }
+    struct buf *to = writer->to;
+    const size_t before = to->len;
+    to->len = before == writer->stream_at ? writer->lines_at : before;
+    struct writer out = writer_of(to);
+    write_u64(&out, (uint64_t)time);
+    write_blob(&out, text);
+    if (count == 0) {
+        write_u8(&out, 0);
+    }
+    enum err err = out.err != ERR_OK || count == 0 ? out.err : append_metadata(to, metadata, count);
+    if (err == ERR_OK) {
+        put_u32(to->data + writer->lines_at - sizeof(uint32_t),
+                (uint32_t)(to->len - writer->lines_at));
+        writer->lines++;
+        return;
+    }
+    to->len = before;
+    if (err == ERR_TOO_LARGE) {
+        refuse_batch_line(writer, time, text.len);
+    } else {
+        writer->err = ERR_TOO_LARGE;
+    }
+}
+
+/* ---- reading --------------------------------------------------------------------------------- */
+
+bool batch_next_stream(struct bytes *batch, struct bytes *ret_labels, struct bytes *ret_lines)
+{
+    struct reader from = reader_of(*batch);
+    struct bytes labels;
+    if (!lines_read_blob(&from, &labels)) {
+        return false;
+    }
+    const struct bytes lines = read_raw(&from, read_u32(&from));
+    if (!reader_ok(&from)) {
+        return false;
+    }
+    *batch = bytes_of(from.at, reader_left(&from));
+    *ret_labels = labels;
+    *ret_lines = lines;
+    return true;
+}
+
+bool batch_next_line(struct bytes *lines, struct line *ret_line)
+{
+    struct reader from = reader_of(*lines);
+    struct line line = {.time = (int64_t)read_u64(&from)};
+    if (line.time < 0 || !lines_read_blob(&from, &line.text) ||
+        !lines_read_blob(&from, &line.metadata)) {
+        return false;
+    }
+    *lines = bytes_of(from.at, reader_left(&from));
+    *ret_line = line;
+    return true;
+}

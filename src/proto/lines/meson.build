@@ -1,0 +1,1 @@
+proto_sources += files('batch.c', 'labels.c')

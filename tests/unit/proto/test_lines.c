@@ -1,0 +1,170 @@
+/* Sets of labels, and batches of lines. */
+#include "lines/batch.h"
+#include "mem/mem.h"
+#include "test.h"
+
+#include <stdio.h>
+
+#define LABEL(name, value)                                                                         \
+    {                                                                                              \
+        BYTES_LITERAL(name), BYTES_LITERAL(value)                                                  \
+    }
+#define COUNT(list) (sizeof(list) / sizeof(*(list)))
+
+/* "{labels} time text {metadata};" for each line. */
+static void assert_batch(const struct buf *batch, const char *wanted)
+{
+    struct buf text;
+    buf_init(&text, 4096);
+    struct bytes rest = buf_bytes(batch);
+    struct bytes labels;
+    struct bytes lines;
+    struct line line;
+    while (batch_next_stream(&rest, &labels, &lines)) {
+        assert_int_equal(labels_print(labels, &text), ERR_OK);
+        while (batch_next_line(&lines, &line)) {
+            assert_int_equal(buf_printf(&text, " %d %.*s ", (int)line.time, BYTES_PRINT(line.text)),
+                             ERR_OK);
+            assert_int_equal(labels_print(line.metadata, &text), ERR_OK);
+        }
+        assert_int_equal(lines.len, 0);
+        assert_int_equal(buf_printf(&text, ";"), ERR_OK);
+    }
+    assert_int_equal(rest.len, 0);
+    assert_int_equal(buf_append(&text, bytes_of("", 1)), ERR_OK);
+    assert_string_equal((const char *)text.data, wanted);
+    buf_done(&text);
+}
+
+static void the_first_of_equal_names_counts_in_long_lists_too(void **state)
+{
+    (void)state;
+
+    enum {
+        NAMES = 100
+    };
+
+    static char names[NAMES][4];
+    static struct label list[3 * NAMES];
+    static const char *const values[] = {"", "first", "second"};
+    for (size_t i = 0; i < COUNT(list); i++) {
+        const size_t name = i * 37 % NAMES;
+        (void)snprintf(names[name], sizeof(names[name]), "n%02zu", name);
+        list[i] = (struct label){bytes_of_str(names[name]), bytes_of_str(values[i / NAMES])};
+    }
+    struct buf set;
+    buf_init(&set, 4096);
+    assert_int_equal(labels_encode(list, COUNT(list), &set), ERR_OK);
+    struct bytes rest = buf_bytes(&set);
+    struct label label;
+    for (size_t i = 0; i < NAMES; i++) {
+        assert_true(labels_next(&rest, &label));
+        assert_true(bytes_eq_str(label.name, names[i]));
+        assert_true(bytes_eq_str(label.value, "first"));
+    }
+    assert_false(labels_next(&rest, &label));
+    assert_true(bytes_eq_str(labels_get(buf_bytes(&set), BYTES_LITERAL("n42")), "first"));
+    assert_int_equal(labels_get(buf_bytes(&set), BYTES_LITERAL("n4")).len, 0);
+    buf_done(&set);
+}
+
+static void a_batch_has_clean_names_a_service_and_no_empty_stream(void **state)
+{
+    (void)state;
+    struct buf batch;
+    struct batch_writer writer;
+    buf_init(&batch, 4096);
+    batch_writer_init(&writer, &batch);
+    struct label shop[] = {LABEL("job", "j"), LABEL("app", "s\"\n\x1b"), LABEL("1.\xc3\xa4", "x")};
+    struct label named[] = {LABEL("service.name", "own"), LABEL("app", "a"), LABEL("", "x")};
+    struct label trace[] = {LABEL("trace.id", "7"), LABEL("empty", "")};
+    batch_stream(&writer, named, COUNT(named));
+    batch_stream(&writer, shop, COUNT(shop));
+    batch_line(&writer, 2, BYTES_LITERAL("two"), trace, COUNT(trace));
+    batch_stream(&writer, shop, COUNT(shop));
+    batch_line(&writer, 1, BYTES_LITERAL(""), NULL, 0);
+    batch_stream(&writer, named, COUNT(named));
+    batch_line(&writer, 3, BYTES_LITERAL("three"), NULL, 0);
+    batch_stream(&writer, NULL, 0);
+    batch_line(&writer, 4, BYTES_LITERAL("four"), NULL, 0);
+    batch_stream(&writer, shop, COUNT(shop));
+    assert_batch(&batch, "{_1__=\"x\", app=\"s\\\"\\n\\x1b\", job=\"j\", "
+                         "service_name=\"s\\\"\\n\\x1b\"} 2 two {trace_id=\"7\"} 1  {};"
+                         "{app=\"a\", service_name=\"own\"} 3 three {};"
+                         "{service_name=\"unknown_service\"} 4 four {};");
+    assert_int_equal(writer.lines, 4);
+    assert_int_equal(writer.refused, 0);
+    buf_done(&batch);
+}
+
+static void what_is_beyond_a_limit_is_left_out_and_the_rest_goes_on(void **state)
+{
+    (void)state;
+    uint8_t *large = mem_alloc(BATCH_TEXT_MAX + 1);
+    struct buf batch;
+    struct batch_writer writer;
+    buf_init(&batch, BATCH_BYTES_MAX);
+    batch_writer_init(&writer, &batch);
+    struct label reserved[] = {LABEL("__name__", "up")};
+    struct label good[] = {LABEL("service_name", "a")};
+    struct label wide[] = {{BYTES_LITERAL("a"), bytes_of(large, BATCH_METADATA_BYTES_MAX)}};
+    struct label many[BATCH_METADATA_MAX + 1] = {0};
+    batch_stream(&writer, reserved, 1);
+    batch_line(&writer, 1, BYTES_LITERAL("reserved"), NULL, 0);
+    batch_stream(&writer, good, 1);
+    batch_line(&writer, 1, BYTES_LITERAL("wide"), wide, 1);
+    batch_line(&writer, 1, BYTES_LITERAL("good"), NULL, 0);
+    batch_line(&writer, -1, BYTES_LITERAL("early"), NULL, 0);
+    batch_line(&writer, 1, bytes_of(large, BATCH_TEXT_MAX + 1), NULL, 0);
+    batch_line(&writer, 1, BYTES_LITERAL("many"), many, COUNT(many));
+    batch_stream(&writer, wide, 1);
+    batch_line(&writer, 1, BYTES_LITERAL("wide stream"), NULL, 0);
+    batch_stream(&writer, many, BATCH_LABELS_MAX + 1);
+    batch_line(&writer, 1, BYTES_LITERAL("many labels"), NULL, 0);
+    batch_series(&writer, reserved, 1);
+    batch_line(&writer, 2, BYTES_LITERAL("1"), NULL, 0);
+    assert_batch(&batch, "{service_name=\"a\"} 1 good {};{__name__=\"up\"} 2 1 {};");
+    assert_int_equal(writer.err, ERR_OK);
+    assert_int_equal(writer.refused, 7);
+    assert_non_null(strstr(writer.why.text, "__name__ begins with two underscores"));
+    buf_done(&batch);
+    mem_free(large);
+}
+
+static void a_full_buffer_and_a_cut_batch_are_noticed_at_every_byte(void **state)
+{
+    (void)state;
+    struct label labels[] = {LABEL("service_name", "a")};
+    struct buf batch;
+    struct batch_writer writer = {.err = ERR_TOO_LARGE};
+    size_t max = 0;
+    buf_init(&batch, 1);
+    while (writer.err == ERR_TOO_LARGE) {
+        buf_done(&batch);
+        buf_init(&batch, ++max);
+        batch_writer_init(&writer, &batch);
+        batch_stream(&writer, labels, 1);
+        batch_line(&writer, 5, BYTES_LITERAL("text"), labels, 1);
+    }
+    assert_int_equal(batch.len, max);
+    assert_batch(&batch, "{service_name=\"a\"} 5 text {service_name=\"a\"};");
+    for (size_t cut = 0; cut < max; cut++) {
+        struct bytes rest = bytes_of(batch.data, cut);
+        struct bytes set;
+        struct bytes lines;
+        assert_false(batch_next_stream(&rest, &set, &lines));
+        assert_int_equal(rest.len, cut);
+    }
+    buf_done(&batch);
+}
+
+int main(void)
+{
+    const struct CMUnitTest tests[] = {
+        cmocka_unit_test(the_first_of_equal_names_counts_in_long_lists_too),
+        cmocka_unit_test(a_batch_has_clean_names_a_service_and_no_empty_stream),
+        cmocka_unit_test(what_is_beyond_a_limit_is_left_out_and_the_rest_goes_on),
+        cmocka_unit_test(a_full_buffer_and_a_cut_batch_are_noticed_at_every_byte),
+    };
+    return cmocka_run_group_tests(tests, NULL, NULL);
+}
