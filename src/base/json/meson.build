@@ -1,1 +1,1 @@
-base_sources += files('json_out.c')
+base_sources += files('json_out.c', 'json_scan.c')

@@ -1,5 +1,7 @@
-/* Tests of base/json: the texts that the writer gives, and how it fails. */
+/* Tests of base/json: the texts that the writer gives, what the scan reads, and how they fail. */
+#include "mem/mem.h"
 #include "json/json_out.h"
+#include "json/json_scan.h"
 
 #include "death.h"
 #include "test.h"
@@ -340,6 +342,134 @@ static void sixteen_levels_are_allowed(void **state)
     finish(&f, "[[[[[[[[[[[[[[[[]]]]]]]]]]]]]]]]");
 }
 
+/* ---- the scan -------------------------------------------------------------------------------- */
+
+/* Text and room have exactly their size, so that the sanitizer sees a byte too many. */
+static bool scan_gives(struct bytes json, struct bytes (*take)(struct json_scan *),
+                       struct bytes expected)
+{
+    uint8_t *text = mem_alloc_array(json.len, 1);
+    uint8_t *room = mem_alloc_array(json.len, 1);
+    memcpy(text, json.data, json.len);
+    struct json_scan scan = json_scan_of(bytes_of(text, json.len), room);
+    bool is_same = bytes_eq(take(&scan), expected);
+    bool is_whole = json_scan_end(&scan);
+    assert_true(is_same || !is_whole);
+    mem_free(text);
+    mem_free(room);
+    return is_whole;
+}
+
+static bool is_json(struct bytes text)
+{
+    return scan_gives(text, json_scan_skip, text);
+}
+
+static void a_scan_walks_objects_and_arrays(void **state)
+{
+    (void)state;
+    struct bytes text = BYTES_LITERAL(" {\"a\\n\" : [ \"x\", -1.5e3 ,null,{}],\r\n\"b\":\"\\t\"} ");
+    uint8_t room[64];
+    struct json_scan scan = json_scan_of(text, room);
+    struct bytes first;
+    struct bytes key;
+    assert_int_equal(json_scan_peek(&scan), JSON_SCAN_OBJECT);
+    json_scan_object(&scan);
+    assert_true(json_scan_key(&scan, &first));
+    json_scan_array(&scan);
+    static const char *const texts[] = {"x", "-1.5e3", "", "{}"};
+
+    static const enum json_scan_kind kinds[] = {JSON_SCAN_STRING, JSON_SCAN_NUMBER, JSON_SCAN_NULL,
+                                                JSON_SCAN_OBJECT};
+
+    for (size_t i = 0; i < 4; i++) {
+        assert_true(json_scan_item(&scan));
+        assert_int_equal(json_scan_peek(&scan), kinds[i]);
+        assert_true(bytes_eq_str(json_scan_text(&scan), texts[i]));
+    }
+    assert_false(json_scan_item(&scan));
+    assert_true(json_scan_key(&scan, &key));
+    assert_ptr_equal(key.data, text.data + bytes_find(text, 'b'));
+    assert_true(bytes_eq_str(json_scan_string(&scan), "\t"));
+    assert_true(bytes_eq_str(first, "a\n"));
+    assert_false(json_scan_key(&scan, &key));
+    assert_true(json_scan_end(&scan));
+}
+
+static void escapes_are_read_at_any_place_of_a_word(void **state)
+{
+    (void)state;
+    static const char *const pairs[][2] = {
+        {"", ""},
+        {"\\\"\\\\\\/\\b\\f\\n\\r\\t", "\"\\/\b\f\n\r\t"},
+        {"\\u00e9\\u20AC\\ud83d\\ude00\xa2\xdc", "\xc3\xa9\xe2\x82\xac\xf0\x9f\x98\x80\xa2\xdc"},
+        {"\\ud83d\\u0041\\ude00\\\\", "\xef\xbf\xbd\x41\xef\xbf\xbd\\"},
+    };
+    for (size_t i = 0; i < sizeof(pairs) / sizeof(pairs[0]); i++) {
+        for (int pad = 0; pad < 18 * 18; pad++) {
+            const char *fill = "!#[]abcdefghijklmn";
+            char json[128];
+            char text[128];
+            (void)snprintf(json, sizeof(json), "\"%.*s%s%.*s\"", pad / 18, fill, pairs[i][0],
+                           pad % 18, fill);
+            (void)snprintf(text, sizeof(text), "%.*s%s%.*s", pad / 18, fill, pairs[i][1], pad % 18,
+                           fill);
+            assert_true(scan_gives(bytes_of_str(json), json_scan_string, bytes_of_str(text)));
+            assert_true(is_json(bytes_of_str(json)));
+        }
+    }
+}
+
+static void what_is_no_json_fails_a_scan(void **state)
+{
+    (void)state;
+    static const char *const values[] = {"01",        "1.",      "-",     "1e",       "+1",
+                                         "tru",       "nul",     "[1,]",  "[,1]",     "[1 2]",
+                                         "[1}",       "{\"a\"}", "{1:2}", "{\"a\":}", "{\"a\":1,}",
+                                         "{\"a\":1]", "[]]",     "1 2",   "[[]1]"};
+    for (size_t i = 0; i < sizeof(values) / sizeof(values[0]); i++) {
+        assert_false(is_json(bytes_of_str(values[i])));
+    }
+    static const char *const strings[] = {"1", "\"\\x\"", "\"\\u12\"", "\"\\u12g4\"", "\"\\\""};
+    for (size_t i = 0; i < sizeof(strings) / sizeof(strings[0]); i++) {
+        assert_false(scan_gives(bytes_of_str(strings[i]), json_scan_string, BYTES_LITERAL("")));
+    }
+    struct bytes whole =
+        BYTES_LITERAL("{\"a\\\"\":[true,false,null,0,-0.1E+2,{\"\":[]}],\"b\":{}}");
+    struct bytes string = BYTES_LITERAL("\"some words\\n\\ud83d\\ude00 and some more\"");
+    assert_true(is_json(whole));
+    for (size_t len = 0; len < whole.len; len++) {
+        assert_false(is_json(bytes_of(whole.data, len)));
+    }
+    for (size_t len = 0; len < string.len; len++) {
+        assert_false(scan_gives(bytes_of(string.data, len), json_scan_string, BYTES_LITERAL("")));
+    }
+}
+
+static void a_failed_scan_gives_nothing_and_knows_where(void **state)
+{
+    (void)state;
+    uint8_t room[16];
+    struct json_scan scan = json_scan_of(BYTES_LITERAL("[[\"a\"]]"), room);
+    json_scan_array(&scan);
+    json_scan_object(&scan);
+    assert_false(json_scan_item(&scan));
+    assert_int_equal(json_scan_peek(&scan), JSON_SCAN_NONE);
+    assert_int_equal(json_scan_skip(&scan).len, 0);
+    assert_false(json_scan_end(&scan));
+    assert_int_equal(scan.at, 1);
+}
+
+static void the_depth_of_a_scan_is_bounded(void **state)
+{
+    (void)state;
+    uint8_t text[2 * (JSON_SCAN_DEPTH_MAX + 1)];
+    memset(text, '[', sizeof(text) / 2);
+    memset(text + sizeof(text) / 2, ']', sizeof(text) / 2);
+    assert_true(is_json(bytes_of(text + 1, sizeof(text) - 2)));
+    assert_false(is_json(bytes_of(text, sizeof(text))));
+}
+
 int main(void)
 {
     const struct CMUnitTest tests[] = {
@@ -358,6 +488,11 @@ int main(void)
         cmocka_unit_test(a_full_buffer_stops_the_writer_at_any_byte),
         cmocka_unit_test(unbalanced_calls_abort),
         cmocka_unit_test(sixteen_levels_are_allowed),
+        cmocka_unit_test(a_scan_walks_objects_and_arrays),
+        cmocka_unit_test(escapes_are_read_at_any_place_of_a_word),
+        cmocka_unit_test(what_is_no_json_fails_a_scan),
+        cmocka_unit_test(a_failed_scan_gives_nothing_and_knows_where),
+        cmocka_unit_test(the_depth_of_a_scan_is_bounded),
     };
     return cmocka_run_group_tests(tests, NULL, NULL);
 }
