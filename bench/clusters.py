@@ -166,7 +166,8 @@ class Flotilla(Cluster):
         host = self.hosts[n]
         peers = ",".join(f"{k + 1}={self.hosts[k]}:{self.ports[k][2]}" for k in range(NODES))
         known = subprocess.run([self.build / "flotilla", "server", "--help"], stdout=subprocess.PIPE, text=True, check=False).stdout
-        doors = [f"{flag}=off" for flag in ("--zookeeper", "--eureka", "--dns", "--nats") if flag in known]  # another version may have fewer
+        doors = [f"{flag}=off" for flag in ("--zookeeper", "--eureka", "--dns", "--nats", "--loki", "--syslog")
+                 if flag in known]  # another version may have fewer
         return [str(self.build / "flotilla"), "server", f"--id={n + 1}", f"--data={self.root}/n{n + 1}",
                 f"--http={host}:{http_port}", f"--gateway={host}:{gateway}", f"--peer-listen={host}:{peer}",
                 f"--peers={peers}", *doors, "--log-level=warn", *self.options]

@@ -49,7 +49,8 @@ class Node:
         self.process = subprocess.Popen(
             [PROGRAM, "server", "--id", str(self.number), "--data", str(self.dir), "--peers", peers,
              "--http", f"127.0.0.1:{self.http_port}", "--peer-listen", f"127.0.0.1:{self.peer_port}",
-             "--gateway", f"127.0.0.1:{self.gateway_port}", "--zookeeper", "off", "--eureka", "off", "--dns", "off", "--nats", "off", "--edges", "2"],
+             "--gateway", f"127.0.0.1:{self.gateway_port}", "--zookeeper", "off", "--eureka", "off", "--dns", "off", "--nats", "off",
+             "--loki", "off", "--syslog", "off", "--edges", "2"],
             stdin=subprocess.DEVNULL, stdout=self.log, stderr=subprocess.STDOUT, preexec_fn=rig.die_with_parent)
 
     @property

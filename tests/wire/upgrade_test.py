@@ -242,7 +242,7 @@ def the_command_replaces_a_server_by_the_program_it_is():
     directory = pathlib.Path(CLUSTER.root) / "alone"
     server = subprocess.Popen([PROGRAM, "server", "--data", directory, "--http", f"127.0.0.1:{http}", "--gateway",
                                f"127.0.0.1:{gateway}", "--peer-listen", f"127.0.0.1:{peer}", "--zookeeper", "off",
-                               "--eureka", "off", "--dns", "off", "--nats", "off"],
+                               "--eureka", "off", "--dns", "off", "--nats", "off", "--loki", "off", "--syslog", "off"],
                               stderr=subprocess.DEVNULL)  # not bound to this process: the next one could not be
     pid = server.pid
     try:

@@ -444,6 +444,8 @@ enum err agent_conf_plan(struct agent_conf *conf, struct agent_conf_plan *ret_pl
     config->zookeeper = config->zookeeper != NULL ? config->zookeeper : "off";
     config->eureka = config->eureka != NULL ? config->eureka : "off";
     config->nats.addr = config->nats.addr != NULL ? config->nats.addr : "off";
+    config->logs.loki = config->logs.loki != NULL ? config->logs.loki : "off";
+    config->logs.syslog = config->logs.syslog != NULL ? config->logs.syslog : "off";
     agent_conf_say_idle(conf);
     *ret_plan = plan;
     return ERR_OK;

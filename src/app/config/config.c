@@ -154,6 +154,18 @@ static const struct flag FLAGS[] = {
      " again for TLS (default 2s)", offsetof(struct config, nats.limits.hello_ms)},
     {"nats-lame-duck", FLAG_MS, "TIME", "over which SIGUSR2 sends the clients away, before the node"
      " stops (default 2min)", offsetof(struct config, nats.limits.lame_duck_ms)},
+    {"loki", FLAG_TEXT, "HOST:PORT", "for Loki's clients, OTLP and Prometheus' queries, or off (default"
+     " 127.0.0.1:3100)", offsetof(struct config, logs.loki)},
+    {"loki-tls", FLAG_TEXT, "HOST:PORT", "the same for clients that speak TLS (default: none)",
+     offsetof(struct config, logs.loki_tls)},
+    {"syslog", FLAG_TEXT, "HOST:PORT", "syslog, by UDP and TCP, or off (default 127.0.0.1:5514)",
+     offsetof(struct config, logs.syslog)},
+    {"syslog-tls", FLAG_TEXT, "HOST:PORT", "the same for senders that speak TLS (default: none)",
+     offsetof(struct config, logs.syslog_tls)},
+    {"logs-retention", FLAG_SECONDS, "TIME", "how long lines of logs are kept (default 30d)",
+     offsetof(struct config, logs.retention)},
+    {"logs-disk", FLAG_MIB, "MIB", "what they may take on this node: the oldest go first; 0 for what"
+     " the disk can spare (default 0)", offsetof(struct config, logs.disk)},
     {"tls-certificate", FLAG_TEXT, "FILE", "PEM: what clients that speak TLS are shown",
      offsetof(struct config, tls_certificate)},
     {"tls-key", FLAG_TEXT, "FILE", "PEM: the key of this certificate",
@@ -217,6 +229,7 @@ void config_init(struct config *config)
                               .zookeeper_tick = 2000,
                               .dns = {.domains = "consul", .udp_answers = DNS_UDP_ANSWERS_DEFAULT},
                               .nats = {.tls = "off", .limits = NATS_LIMITS_DEFAULT},
+                              .logs = {.retention = 30 * 86400},
                               .loop = "auto",
                               .election_priority = RAFT_RELUCTANCE_MAX,
                               .read_lease = "off",
@@ -269,8 +282,7 @@ enum err config_plan_address(const char *flag, const char *text, struct net_addr
     return ERR_OK;
 }
 
-/* Where clients connect. */
-static enum err plan_door(const struct config *config, const char *flag, const char *text,
+enum err config_plan_door(const struct config *config, const char *flag, const char *text,
                           struct net_addr *ret_addr, struct err_note *note)
 {
     enum err err = config_plan_address(flag, text, ret_addr, note);
@@ -288,7 +300,7 @@ enum err config_plan_api(const struct config *config, const char *flag, const ch
                          struct net_addr *ret_addr, struct err_note *note)
 {
     return config->secret_file != NULL ? config_plan_address(flag, text, ret_addr, note)
-                                       : plan_door(config, flag, text, ret_addr, note);
+                                       : config_plan_door(config, flag, text, ret_addr, note);
 }
 
 bool config_may_advertise(const char *host, const struct net_addr *peer)
@@ -467,20 +479,18 @@ static enum err plan_zookeeper(const struct config *config, struct server_plan *
     plan->zookeeper_super = config->zookeeper_super;
     plan->zookeeper_users = config->zookeeper_users;
     plan->zookeeper_words = config->zookeeper_words;
-    enum err err = plan_door(config, "zookeeper", text, &plan->zookeeper, note);
+    enum err err = config_plan_door(config, "zookeeper", text, &plan->zookeeper, note);
     if (err == ERR_OK) {
         (void)net_addr_format(&plan->zookeeper, plan->node.zookeeper_addr);
         err = plan_advertised(config, &plan->node, note);
     }
     return err == ERR_OK && config->zookeeper_commands != NULL
-               ? plan_door(config, "zookeeper-commands", config->zookeeper_commands,
-                           &plan->zookeeper_commands, note)
+               ? config_plan_door(config, "zookeeper-commands", config->zookeeper_commands,
+                                  &plan->zookeeper_commands, note)
                : err;
 }
 
-/* A port for clients that speak TLS. Who shows a certificate has credentials: then it may be
- * anywhere. */
-static enum err plan_tls_door(const struct config *config, const char *flag, const char *text,
+enum err config_plan_tls_door(const struct config *config, const char *flag, const char *text,
                               const char *clients, struct net_addr *ret_addr, struct err_note *note)
 {
     if (text == NULL) {
@@ -490,7 +500,7 @@ static enum err plan_tls_door(const struct config *config, const char *flag, con
         return err_note_set(note, ERR_BAD_INPUT, "--%s needs --tls-certificate and --tls-key",
                             flag);
     }
-    return clients == NULL ? plan_door(config, flag, text, ret_addr, note)
+    return clients == NULL ? config_plan_door(config, flag, text, ret_addr, note)
                            : config_plan_address(flag, text, ret_addr, note);
 }
 
@@ -508,14 +518,14 @@ static enum err plan_tls(const struct config *config, struct server_plan *plan,
     if (config->zookeeper_tls != NULL && plan->zookeeper.len == 0) {
         return err_note_set(note, ERR_BAD_INPUT, "--zookeeper-tls needs --zookeeper too");
     }
-    enum err err = plan_tls_door(config, "http-tls", config->http_tls, config->tls_clients,
-                                 &plan->http_tls, note);
+    enum err err = config_plan_tls_door(config, "http-tls", config->http_tls, config->tls_clients,
+                                        &plan->http_tls, note);
     if (err == ERR_OK) {
-        err = plan_tls_door(config, "gateway-tls", config->gateway_tls, config->gateway_tls_clients,
-                            &plan->gateway_tls, note);
+        err = config_plan_tls_door(config, "gateway-tls", config->gateway_tls,
+                                   config->gateway_tls_clients, &plan->gateway_tls, note);
     }
-    return err == ERR_OK ? plan_tls_door(config, "zookeeper-tls", config->zookeeper_tls,
-                                         config->tls_clients, &plan->zookeeper_tls, note)
+    return err == ERR_OK ? config_plan_tls_door(config, "zookeeper-tls", config->zookeeper_tls,
+                                                config->tls_clients, &plan->zookeeper_tls, note)
                          : err;
 }
 
@@ -527,8 +537,8 @@ static enum err plan_eureka(const struct config *config, struct server_plan *pla
     const char *text = config->eureka != NULL ? config->eureka : EUREKA_DEFAULT;
     plan->eureka_peers = config->eureka_peers;
     plan->unnamed.eureka = config->eureka == NULL && config->eureka_peers == NULL;
-    enum err err = plan_tls_door(config, "eureka-tls", config->eureka_tls, config->tls_clients,
-                                 &plan->eureka_tls, note);
+    enum err err = config_plan_tls_door(config, "eureka-tls", config->eureka_tls,
+                                        config->tls_clients, &plan->eureka_tls, note);
     if (err == ERR_OK && !text_is_off(bytes_of_str(text))) {
         err = config_plan_api(config, "eureka", text, &plan->eureka, note);
     }
@@ -573,7 +583,7 @@ static enum err plan_gateway(const struct config *config, struct server_plan *pl
     }
     const char *text = config->gateway != NULL ? config->gateway : GATEWAY_DEFAULT;
     plan->unnamed.gateway = config->gateway == NULL;
-    return err == ERR_OK ? plan_door(config, "gateway", text, &plan->gateway, note) : err;
+    return err == ERR_OK ? config_plan_door(config, "gateway", text, &plan->gateway, note) : err;
 }
 
 static enum err plan_http_names(const struct config *config, struct node_cfg *cfg,
@@ -606,12 +616,16 @@ static enum err plan_apart(struct server_plan *plan, struct net_addr *peer, stru
         {"zookeeper", &plan->zookeeper, false},
         {"zookeeper-tls", &plan->zookeeper_tls, false},
         {"zookeeper-commands", &plan->zookeeper_commands, false},
+        {"loki-tls", &plan->loki_tls, false},
+        {"syslog-tls", &plan->syslog_tls, false},
         {"eureka-tls", &plan->eureka_tls, false},
         {"eureka", &plan->eureka, plan->unnamed.eureka},
         {"dns", &plan->dns.addr, plan->unnamed.dns},
         {"nats-websocket", &plan->nats.websocket, false},
         {"nats", &plan->nats.addr, plan->unnamed.nats},
         {"nats-monitor", &plan->nats.monitor, plan->unnamed.nats_monitor},
+        {"loki", &plan->loki, plan->unnamed.loki},
+        {"syslog", &plan->syslog, plan->unnamed.syslog},
     };
 
     for (size_t i = 0; i < sizeof(all) / sizeof(all[0]); i++) {
@@ -656,6 +670,9 @@ static enum err plan_addresses(const struct config *config, struct server_plan *
     }
     if (err == ERR_OK) {
         err = config_plan_nats(config, plan, note);
+    }
+    if (err == ERR_OK) {
+        err = config_plan_logs(config, plan, note);
     }
     if (err == ERR_OK) {
         err = plan_listen(config, &peer, note);

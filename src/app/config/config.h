@@ -48,6 +48,16 @@ struct config_nats {
     struct nats_limits limits;
 };
 
+/* Of logs and their doors. */
+struct config_logs {
+    const char *loki;       /* "off" or an address; NULL: nobody has named its port */
+    const char *loki_tls;   /* an address; NULL: none */
+    const char *syslog;     /* as loki */
+    const char *syslog_tls; /* as loki_tls */
+    uint64_t retention;     /* seconds */
+    uint64_t disk;          /* MiB; 0: what the disk can spare */
+};
+
 /* As given; texts are borrowed from the arguments or from `texts`. */
 struct config {
     const char *config; /* path of the YAML file; NULL: none */
@@ -82,6 +92,7 @@ struct config {
     const char *eureka_peers;        /* "URL,..."; NULL: none */
     struct config_dns dns;
     struct config_nats nats;
+    struct config_logs logs;
     const char *tls_certificate;
     const char *tls_key;
     const char *tls_clients; /* NULL: clients are asked for no certificate */
@@ -161,6 +172,12 @@ struct server_plan {
     const char *secret_file; /* NULL: none; borrowed from the config; read at start and on SIGHUP */
     struct dns_cfg dns;
     struct nats_cfg nats;
+    struct net_addr loki;       /* len 0: no such port */
+    struct net_addr loki_tls;   /* the same */
+    struct net_addr syslog;     /* the same; UDP and TCP */
+    struct net_addr syslog_tls; /* the same */
+    uint64_t logs_retention_ms;
+    uint64_t logs_disk_bytes; /* 0: what the disk can spare */
     enum log_level log_level;
     bool take_over; /* from the server that runs on the data directory, if one does */
     clk_ns drain;   /* how long connections may last when another process has taken over */
@@ -176,6 +193,8 @@ struct server_plan {
         bool dns;
         bool nats;
         bool nats_monitor;
+        bool loki;
+        bool syslog;
         bool peers;
     } unnamed;
 

@@ -17,6 +17,15 @@ ERR_CHECKED enum err config_plan_advertised(const char *flag, const char *text,
 ERR_CHECKED enum err config_plan_node_address(const struct config *config, const char *flag,
                                               const char *text, struct net_addr *ret_addr,
                                               struct err_note *note);
+/* A door whose clients show no credentials. */
+ERR_CHECKED enum err config_plan_door(const struct config *config, const char *flag,
+                                      const char *text, struct net_addr *ret_addr,
+                                      struct err_note *note);
+/* A port for clients that speak TLS; text NULL: none. Who shows a certificate of the authorities
+ * `clients` has credentials: then it may be anywhere. */
+ERR_CHECKED enum err config_plan_tls_door(const struct config *config, const char *flag,
+                                          const char *text, const char *clients,
+                                          struct net_addr *ret_addr, struct err_note *note);
 /* A door at which tokens count. With the cluster's secret it may be anywhere: until there are
  * tokens, whoever calls from elsewhere must prove that they have it. */
 ERR_CHECKED enum err config_plan_api(const struct config *config, const char *flag,
@@ -30,6 +39,8 @@ ERR_CHECKED enum err config_plan_peers(const struct config *config, struct node_
 ERR_CHECKED enum err config_plan_dns(const struct config *config, struct server_plan *plan,
                                      struct err_note *note);
 ERR_CHECKED enum err config_plan_nats(const struct config *config, struct server_plan *plan,
+                                      struct err_note *note);
+ERR_CHECKED enum err config_plan_logs(const struct config *config, struct server_plan *plan,
                                       struct err_note *note);
 /* When it is settled that there is such a door. */
 ERR_CHECKED enum err config_advertise_nats(const struct config *config, struct server_plan *plan,

@@ -30,6 +30,10 @@ enum {
     PORT_NATS = 122,
     PORT_NATS_KNOWN = 4222, /* likewise */
     PORT_NATS_MONITOR = 222,
+    PORT_LOKI = 103,
+    PORT_LOKI_KNOWN = 3100, /* likewise */
+    PORT_SYSLOG = 414,
+    PORT_SYSLOG_KNOWN = 5514, /* likewise */
     PORT_HTTP = 500,
     PORT_GATEWAY = 80,
     PORT_PEER = 300,
@@ -58,8 +62,8 @@ static const struct flag FLAGS[] = {
     {"no-restart", FLAG_SWITCH, NULL, "leave dead what dies",
      offsetof(struct dev_options, no_restart)},
     {"port-base", FLAG_NUMBER, "N", "HTTP is N+500, gateway N+80, peers N+300, ZooKeeper N+181,"
-     " Eureka N+261, DNS N+400, NATS N+122 and N+222 (default 8000, with ZooKeeper at 2181, Eureka at"
-     " 8761, DNS at 8600, NATS at 4222)",
+     " Eureka N+261, DNS N+400, NATS N+122 and N+222, Loki N+103, syslog N+414 (default 8000, with"
+     " ZooKeeper at 2181, Eureka at 8761, DNS at 8600, NATS at 4222, Loki at 3100, syslog at 5514)",
      offsetof(struct dev_options, port_base)},
     {"loop", FLAG_TEXT, "BACKEND", "auto, uring or epoll (default auto)",
      offsetof(struct dev_options, loop)},
@@ -169,7 +173,7 @@ static enum err check_port(const char *addr_text, bool has_udp, const char *what
                          what, number + 1);
 }
 
-/* Who moves from Eureka, Consul or NATS has one at this port: that is no reason not to start. */
+/* Who moves from another program has it at this port: that is no reason not to start. */
 static void choose_if_free(char dest[DEV_ADDR_MAX], unsigned first, bool has_udp, const char *what,
                            uint32_t number)
 {
@@ -210,6 +214,10 @@ static enum err choose_place(struct dev *dev, uint32_t number, struct err_note *
                        "port for DNS", number);
         choose_if_free(place->nats, first == PORT_BASE ? PORT_NATS_KNOWN : first + PORT_NATS, false,
                        "port for NATS's clients", number);
+        choose_if_free(place->loki, first == PORT_BASE ? PORT_LOKI_KNOWN : first + PORT_LOKI, false,
+                       "port for Loki's clients", number);
+        choose_if_free(place->syslog, first == PORT_BASE ? PORT_SYSLOG_KNOWN : first + PORT_SYSLOG,
+                       true, "port for syslog", number);
         memcpy(place->nats_monitor, "off", sizeof("off"));
         if (strcmp(place->nats, "off") != 0) {
             choose_if_free(place->nats_monitor, first + PORT_NATS_MONITOR, false,

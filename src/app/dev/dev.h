@@ -16,7 +16,7 @@ struct dev_options {
     bool no_restart;
     bool no_secret; /* the nodes' connections are in the clear */
     /* HTTP is 500 above, the gateway 80, peers 300, ZooKeeper 181, Eureka 261, DNS 400, NATS 122
-     * and its monitoring 222 */
+     * and its monitoring 222, Loki 103, syslog 414 */
     uint64_t port_base;
     const char *loop;
     const char *log_level;

@@ -85,6 +85,8 @@ enum err dev_child_node(struct dev *dev, uint32_t number, struct err_note *note)
     add(child, "--dns=%s", place->dns);
     add(child, "--nats=%s", place->nats);
     add(child, "--nats-monitor=%s", place->nats_monitor);
+    add(child, "--loki=%s", place->loki);
+    add(child, "--syslog=%s", place->syslog);
     add(child, "--peer-listen=%s", place->peer);
     add(child, "--peers=%s", peers);
     if (dev->secret_file[0] != '\0') {

@@ -39,6 +39,8 @@ struct dev_place {
     char dns[DEV_ADDR_MAX];          /* likewise */
     char nats[DEV_ADDR_MAX];         /* likewise */
     char nats_monitor[DEV_ADDR_MAX]; /* likewise */
+    char loki[DEV_ADDR_MAX];         /* likewise */
+    char syslog[DEV_ADDR_MAX];       /* likewise */
     char peer[DEV_ADDR_MAX];
     char dir[DEV_PATH_MAX];
 };

@@ -64,6 +64,7 @@ void nats_conf_init(struct nats_conf *conf)
     config_init(&conf->config);
     conf->config.http = NULL;
     conf->config.eureka = conf->config.zookeeper = conf->config.dns.addr = "off";
+    conf->config.logs.loki = conf->config.logs.syslog = "off";
     arena_init(&conf->users->arena, ARENA_CHUNK, ARENA_BYTES_MAX);
     buf_init(&conf->passed, PASSED_MAX);
     conf->root = conf_alloc(conf, sizeof(*conf->root));

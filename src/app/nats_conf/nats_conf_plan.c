@@ -354,9 +354,9 @@ static enum err plan_whole_node(const struct nats_conf *conf, struct server_plan
     if (err != ERR_OK) {
         return err;
     }
-    bool is_closed =
-        ret_plan->node.http_closed && (!net_addr_is_loopback(&ret_plan->http) ||
-                                       ret_plan->eureka.len > 0 || ret_plan->dns.addr.len > 0);
+    bool is_closed = ret_plan->node.http_closed &&
+                     (!net_addr_is_loopback(&ret_plan->http) || ret_plan->eureka.len > 0 ||
+                      ret_plan->loki.len > 0 || ret_plan->dns.addr.len > 0);
     config.nats = conf->config.nats;
     config.insecure_clients = true;
     err = config_plan(&config, ret_plan, note);

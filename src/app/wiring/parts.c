@@ -260,7 +260,7 @@ static bool speaks_tls(const struct server_plan *plan)
 {
     return plan->http_tls.len > 0 || plan->zookeeper_tls.len > 0 || plan->gateway_tls.len > 0 ||
            plan->eureka_tls.len > 0 || plan->nats.tls != NATS_TLS_OFF || plan->nats.monitor_tls ||
-           plan->nats.websocket_tls;
+           plan->nats.websocket_tls || plan->loki_tls.len > 0 || plan->syslog_tls.len > 0;
 }
 
 static enum err open_certificates(struct parts *parts, struct err_note *note)

@@ -82,6 +82,10 @@ enum err probe_ports(struct server_plan *plan, struct err_note *note)
         {"nats", plan->unnamed.nats, &plan->nats.addr, node->nats_addr, false},
         {"nats-websocket", false, &plan->nats.websocket, NULL, false},
         {"nats-monitor", plan->unnamed.nats_monitor, &plan->nats.monitor, NULL, false},
+        {"loki", plan->unnamed.loki, &plan->loki, NULL, false},
+        {"loki-tls", false, &plan->loki_tls, NULL, false},
+        {"syslog", plan->unnamed.syslog, &plan->syslog, NULL, true},
+        {"syslog-tls", false, &plan->syslog_tls, NULL, false},
     };
     for (size_t i = 0; i < sizeof(doors) / sizeof(doors[0]); i++) {
         enum err err = probe_door(&doors[i], node, note);

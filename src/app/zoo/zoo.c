@@ -123,6 +123,7 @@ void zoo_init(struct zoo *zoo)
     zoo->config.eureka = "off";
     zoo->config.nats.addr = "off";
     zoo->config.dns.addr = "off";
+    zoo->config.logs.loki = zoo->config.logs.syslog = "off";
     buf_init(&zoo->unknown, ZOO_SAID_MAX);
     buf_init(&zoo->said, ZOO_SAID_MAX);
 }

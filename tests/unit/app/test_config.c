@@ -315,6 +315,46 @@ struct refusal {
     const char *words;
 };
 
+static void the_ports_of_logs_yield_to_those_that_are_named(void **state)
+{
+    (void)state;
+    config.data = "d";
+    assert_int_equal(check(), ERR_OK);
+    assert_int_equal(net_addr_port(&plan.loki), 3100);
+    assert_int_equal(net_addr_port(&plan.syslog), 5514);
+    assert_true(plan.unnamed.loki && plan.unnamed.syslog);
+    config.http = "127.0.0.1:3100";
+    config.gateway = "127.0.0.1:5514";
+    assert_int_equal(check(), ERR_OK);
+    assert_int_equal(plan.loki.len + plan.syslog.len, 0);
+    config.logs.loki = "127.0.0.1:3100";
+    assert_int_equal(check(), ERR_BAD_INPUT);
+}
+
+static void a_secret_opens_lokis_port_but_not_that_of_syslog(void **state)
+{
+    (void)state;
+    config.data = "d";
+    config.logs.loki = "0.0.0.0:3100";
+    assert_int_equal(check(), ERR_BAD_INPUT);
+    config.secret_file = "secret";
+    assert_int_equal(check(), ERR_OK);
+    config.logs.syslog = "0.0.0.0:5514";
+    assert_int_equal(check(), ERR_BAD_INPUT);
+    assert_non_null(strstr(note.text, "--syslog: "));
+}
+
+static void what_logs_keep_is_said_with_units(void **state)
+{
+    (void)state;
+    assert_int_equal(read_file("data: d\nlogs-retention: 7d\nlogs-disk: 2GiB\n"), ERR_OK);
+    assert_int_equal(check(), ERR_OK);
+    assert_int_equal(plan.logs_retention_ms, 7 * 86400 * 1000);
+    assert_int_equal(plan.logs_disk_bytes, UINT64_C(2) << 30);
+    config.logs.retention = 30; /* days were meant */
+    assert_int_equal(check(), ERR_BAD_INPUT);
+}
+
 static void a_node_finds_its_id_in_the_list_of_peers(void **state)
 {
     (void)state;
@@ -463,6 +503,9 @@ int main(void)
         CONFIG_TEST(clients_are_told_only_where_all_of_them_get),
         CONFIG_TEST(what_is_off_has_no_address),
         CONFIG_TEST(a_door_is_wanted_when_something_of_it_is_named),
+        CONFIG_TEST(the_ports_of_logs_yield_to_those_that_are_named),
+        CONFIG_TEST(a_secret_opens_lokis_port_but_not_that_of_syslog),
+        CONFIG_TEST(what_logs_keep_is_said_with_units),
         CONFIG_TEST(a_node_finds_its_id_in_the_list_of_peers),
         CONFIG_TEST(a_node_listens_where_the_list_of_peers_has_it),
         CONFIG_TEST(a_node_that_joins_founds_nothing),

@@ -1,0 +1,54 @@
+/* The settings of logs: what is kept, and the doors for Loki's clients and for syslog. */
+#include "config/config_priv.h"
+#include "text/text.h"
+
+#define LOKI_DEFAULT   "127.0.0.1:3100"
+#define SYSLOG_DEFAULT "127.0.0.1:5514"
+
+enum {
+    RETENTION_MAX_DAYS = 3650,
+    DISK_MIN_MIB = 64,
+    DISK_MAX_MIB = 1 << 30
+};
+
+static enum err plan_logs_limits(const struct config_logs *given, struct server_plan *plan,
+                                 struct err_note *note)
+{
+    if (given->retention < 60 || given->retention > RETENTION_MAX_DAYS * UINT64_C(86400)) {
+        return err_note_set(note, ERR_BAD_INPUT,
+                            "--logs-retention: from 1min to %dd; a bare number is seconds",
+                            RETENTION_MAX_DAYS);
+    }
+    if (given->disk > DISK_MAX_MIB || (given->disk > 0 && given->disk < DISK_MIN_MIB)) {
+        return err_note_set(note, ERR_BAD_INPUT,
+                            "--logs-disk: from %d to %d MiB, or 0 for what the disk can spare",
+                            DISK_MIN_MIB, DISK_MAX_MIB);
+    }
+    plan->logs_retention_ms = given->retention * 1000;
+    plan->logs_disk_bytes = given->disk << 20;
+    return ERR_OK;
+}
+
+enum err config_plan_logs(const struct config *config, struct server_plan *plan,
+                          struct err_note *note)
+{
+    const struct config_logs *given = &config->logs;
+    const char *loki = given->loki != NULL ? given->loki : LOKI_DEFAULT;
+    const char *syslog = given->syslog != NULL ? given->syslog : SYSLOG_DEFAULT;
+    plan->unnamed.loki = given->loki == NULL;
+    plan->unnamed.syslog = given->syslog == NULL;
+    enum err err = plan_logs_limits(given, plan, note);
+    if (err == ERR_OK && !text_is_off(bytes_of_str(loki))) {
+        err = config_plan_api(config, "loki", loki, &plan->loki, note);
+    }
+    if (err == ERR_OK && !text_is_off(bytes_of_str(syslog))) { /* it has no place for a token */
+        err = config_plan_door(config, "syslog", syslog, &plan->syslog, note);
+    }
+    if (err == ERR_OK) {
+        err = config_plan_tls_door(config, "loki-tls", given->loki_tls, config->tls_clients,
+                                   &plan->loki_tls, note);
+    }
+    return err == ERR_OK ? config_plan_tls_door(config, "syslog-tls", given->syslog_tls,
+                                                config->tls_clients, &plan->syslog_tls, note)
+                         : err;
+}
