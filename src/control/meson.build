@@ -3,6 +3,7 @@ control_sources = []
 control_deps = [base_dep, core_dep, proto_dep, io_dep, node_dep]
 foreach module : [
   'health',
+  'intake',
   'members',
   'answers',
   'groups',

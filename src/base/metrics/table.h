@@ -309,6 +309,23 @@
     X(METRIC_GW_ROUTE_DURATION, HIST, "flotilla_gateway_route_duration_us",                        \
       "route",                                                                                     \
       "From a request's first byte to its answer's last, by route.")                               \
+    G("log lines that come in")                                                                    \
+    X(METRIC_LOGS_LINES, COUNTER, "flotilla_logs_lines_total",                                     \
+      "",                                                                                          \
+      "Lines and samples that this node has taken and synced.")                                    \
+    X(METRIC_LOGS_TAKEN_BYTES, COUNTER, "flotilla_logs_taken_bytes_total",                         \
+      "",                                                                                          \
+      "What they take in its segments, before they are compressed.")                               \
+    X(METRIC_LOGS_LINES_REFUSED, COUNTER, "flotilla_logs_lines_refused_total",                     \
+      "",                                                                                          \
+      "Lines that were left out: too long, too old, or with a label of too many values. "          \
+      "Their senders were told why.")                                                              \
+    X(METRIC_LOGS_WAITS, COUNTER, "flotilla_logs_sender_waits_total",                              \
+      "",                                                                                          \
+      "How often a sender had its whole share under way, and was told to wait.")                   \
+    X(METRIC_LOGS_OWN_LOST, COUNTER, "flotilla_logs_own_lines_lost_total",                         \
+      "",                                                                                          \
+      "Events of this node and lines of its access log that did not reach the log store.")         \
     G("DNS")                                                                                       \
     X(METRIC_DNS_QUESTIONS, COUNTER, "flotilla_dns_questions_total",                               \
       "edge, outcome",                                                                             \

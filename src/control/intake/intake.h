@@ -15,6 +15,10 @@
 struct intake;
 struct intake_run;
 
+enum {
+    INTAKE_BYTES_MAX = 32 * 1024 * 1024 /* under way, and one batch for each edge */
+};
+
 /* A batch on its way. Embedded in what waits for it. */
 struct intake_push {
     struct batch_writer writer; /* for the codec; counts what was refused, and says why */

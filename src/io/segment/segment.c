@@ -39,7 +39,7 @@ static void write_batch_id(struct bytes batch, struct bytes salt, uint8_t *id)
     memcpy(id, digest, BATCH_ID_BYTES);
 }
 
-void segment_record_finish(uint8_t *record, size_t size, struct bytes salt)
+void segment_record_shorten(uint8_t *record, size_t size)
 {
     CHECK(size > SEGMENT_HEAD_BYTES && size <= SEGMENT_RECORD_MAX);
     const struct bytes batch = bytes_from(bytes_of(record, size), SEGMENT_HEAD_BYTES);
@@ -56,12 +56,17 @@ void segment_record_finish(uint8_t *record, size_t size, struct bytes salt)
         }
     }
     CHECK(rest.len == 0 && oldest <= newest);
-    write_batch_id(batch, salt, record + AT_ID);
     put_u32(record + AT_SIZE, (uint32_t)batch.len);
     put_u32(record + AT_BATCH_CRC, crc32c(0, batch.data, batch.len));
     put_u64(record + AT_OLDEST, (uint64_t)oldest);
     put_u64(record + AT_NEWEST, (uint64_t)newest);
     put_u32(record + AT_HEAD_CRC, segment_head_crc(record));
+}
+
+void segment_record_finish(uint8_t *record, size_t size, struct bytes salt)
+{
+    write_batch_id(bytes_from(bytes_of(record, size), SEGMENT_HEAD_BYTES), salt, record + AT_ID);
+    segment_record_shorten(record, size);
 }
 
 enum err segment_head_read(struct bytes from, struct segment_record *ret_record)

@@ -1,0 +1,379 @@
+/* Intake: a push is checked on its edge, stored on the duties', and answered on its edge again. See
+ * intake.h. */
+#include "intake/intake.h"
+
+#include "intake/intake_values.h"
+#include "mem/mem.h"
+#include "metrics/metrics.h"
+#include "process/process.h"
+#include "segment/segment.h"
+#include "text/text.h"
+
+#include <pthread.h>
+
+#define FUTURE_MS UINT64_C(86400000) /* a clock in the wrong zone is less ahead */
+#define NS_PER_MS INT64_C(1000000)
+
+enum {
+    PUSH_COST_BYTES = 1024, /* besides its batch */
+    COUNTERS = 4
+};
+
+/* Of a sender that has something under way. */
+struct intake_share {
+    struct map_node by_name;
+    size_t bytes;
+};
+
+struct intake_run {
+    struct logs_put put;
+    struct intake *intake;
+    struct node_edge *edge;
+    struct intake_push *push; /* NULL: cancelled; the edge's */
+    struct buf record;
+    uint64_t sender; /* the hash of its name */
+    bool repeats;
+    size_t cost; /* bytes; 0: not committed */
+    uint32_t lines;
+    enum err result;
+};
+
+struct intake {
+    struct node_edge *duties;
+    struct logs *logs;
+    struct hash_seed seed;
+
+    /* The duties'. */
+    void (*taken)(void *self, struct bytes record);
+    void *taken_self;
+
+    pthread_mutex_t lock; /* guards all below */
+    struct intake_values values;
+    size_t under_way; /* bytes */
+    struct map shares;
+    uint64_t salts; /* that were used */
+    void (*on_stopped)(void *self);
+    void *on_stopped_self;
+    struct metric_counter lines;
+    struct metric_counter bytes;
+    struct metric_counter refused;
+    struct metric_counter waits;
+    struct metric_entry entries[COUNTERS];
+};
+
+static void lock_intake(struct intake *intake)
+{
+    int rc = pthread_mutex_lock(&intake->lock);
+    CHECK(rc == 0);
+}
+
+static void unlock_intake(struct intake *intake)
+{
+    int rc = pthread_mutex_unlock(&intake->lock);
+    CHECK(rc == 0);
+}
+
+static void post_run(struct node_edge *edge, void (*fn)(void *self), struct intake_run *run)
+{
+    enum err err = node_edge_post(edge, fn, run);
+    CHECK(err == ERR_OK);
+}
+
+/* 64 bits under a secret seed tell senders apart. */
+static bool is_same_sender(const struct map_node *node, const void *key)
+{
+    (void)node;
+    (void)key;
+    return true;
+}
+
+/* Under the lock. NULL: it has nothing under way. */
+static struct intake_share *share_of(const struct intake *intake, uint64_t sender)
+{
+    struct map_node *node = map_find(&intake->shares, sender, is_same_sender, NULL);
+    return node != NULL ? CONTAINER_OF(node, struct intake_share, by_name) : NULL;
+}
+
+/* ---- life ------------------------------------------------------------------------------------ */
+
+enum err intake_start(struct node *node, struct logs *logs, struct intake **ret_intake)
+{
+    struct intake *intake = mem_alloc(sizeof(*intake));
+    process_random(&intake->seed, sizeof(intake->seed));
+    intake->duties = node_duties(node);
+    intake->logs = logs;
+    intake->values.seed = intake->seed;
+    int rc = pthread_mutex_init(&intake->lock, NULL);
+    CHECK(rc == 0);
+
+    const enum metric_id ids[COUNTERS] = {METRIC_LOGS_LINES, METRIC_LOGS_TAKEN_BYTES,
+                                          METRIC_LOGS_LINES_REFUSED, METRIC_LOGS_WAITS};
+    const struct metric_counter *counters[COUNTERS] = {&intake->lines, &intake->bytes,
+                                                       &intake->refused, &intake->waits};
+    for (size_t i = 0; i < COUNTERS; i++) {
+        intake->entries[i] = metric_of(ids[i]);
+        intake->entries[i].metric = counters[i];
+        metrics_add(node_metrics(node), &intake->entries[i]);
+    }
+    *ret_intake = intake;
+    return ERR_OK;
+}
+
+static void end_intake(struct intake *intake)
+{
+    void (*on_stopped)(void *self) = intake->on_stopped;
+    void *self = intake->on_stopped_self;
+    map_done(&intake->shares);
+    intake_values_done(&intake->values);
+    (void)pthread_mutex_destroy(&intake->lock);
+    mem_free(intake);
+    on_stopped(self);
+}
+
+void intake_stop(struct intake *intake, void (*on_stopped)(void *self), void *self)
+{
+    lock_intake(intake);
+    intake->on_stopped = on_stopped;
+    intake->on_stopped_self = self;
+    const bool is_idle = intake->under_way == 0;
+    unlock_intake(intake);
+    if (is_idle) {
+        end_intake(intake);
+    }
+}
+
+void intake_listen(struct intake *intake, void (*taken)(void *self, struct bytes record),
+                   void *self)
+{
+    intake->taken = taken;
+    intake->taken_self = self;
+}
+
+/* ---- the way there and back ------------------------------------------------------------------ */
+
+static void free_run(struct intake_run *run)
+{
+    buf_done(&run->record);
+    mem_free(run);
+}
+
+static void answer_push(void *self)
+{
+    struct intake_run *run = self;
+    struct intake *intake = run->intake;
+    struct intake_push *push = run->push;
+    const enum err result = run->result;
+    lock_intake(intake);
+    intake->under_way -= run->cost;
+    struct intake_share *share = share_of(intake, run->sender);
+    CHECK(share != NULL);
+    share->bytes -= run->cost;
+    if (share->bytes == 0) {
+        map_remove(&intake->shares, &share->by_name);
+        mem_free(share);
+    }
+    if (result == ERR_OK) {
+        metric_add(&intake->lines, run->lines);
+        metric_add(&intake->bytes, run->put.record.len);
+    }
+    const bool is_last = intake->under_way == 0 && intake->on_stopped != NULL;
+    unlock_intake(intake);
+    free_run(run);
+    if (push != NULL) {
+        push->run = NULL;
+        push->done(push, result);
+    }
+    if (is_last) {
+        end_intake(intake);
+    }
+}
+
+static void on_push_stored(struct logs_put *put, enum err err)
+{
+    struct intake_run *run = CONTAINER_OF(put, struct intake_run, put);
+    const struct intake *intake = run->intake;
+    if (err == ERR_OK && intake->taken != NULL) {
+        intake->taken(intake->taken_self, put->record);
+    }
+    run->result = err;
+    post_run(run->edge, answer_push, run);
+}
+
+static void store_push(void *self)
+{
+    struct intake_run *run = self;
+    run->put.done = on_push_stored;
+    logs_put(run->intake->logs, &run->put);
+}
+
+/* A sender may have as much under way as is still free: half of all when it is alone, and there is
+ * always room for one more that has nothing (Choudhury and Hahne, "Dynamic queue length thresholds
+ * for shared-memory packet switches", 1998). */
+enum err intake_begin(struct intake *intake, struct node_edge *edge,
+                      const struct intake_sender *sender, struct intake_push *push)
+{
+    const uint64_t name = hash_bytes(intake->seed, sender->name);
+    lock_intake(intake);
+    const struct intake_share *share = share_of(intake, name);
+    const bool must_wait =
+        intake->under_way + (share != NULL ? share->bytes : 0) >= INTAKE_BYTES_MAX;
+    metric_add(&intake->waits, must_wait ? 1 : 0);
+    unlock_intake(intake);
+    if (must_wait) {
+        return ERR_FULL;
+    }
+    struct intake_run *run = mem_alloc(sizeof(*run));
+    *run = (struct intake_run){
+        .intake = intake, .edge = edge, .push = push, .sender = name, .repeats = sender->repeats};
+    buf_init(&run->record, SEGMENT_RECORD_MAX);
+    enum err err = buf_reserve(&run->record, SEGMENT_HEAD_BYTES);
+    CHECK(err == ERR_OK);
+    run->record.len = SEGMENT_HEAD_BYTES;
+    batch_writer_init(&push->writer, &run->record);
+    push->run = run;
+    return ERR_OK;
+}
+
+void intake_cancel(struct intake_push *push)
+{
+    struct intake_run *run = push->run;
+    push->run = NULL;
+    run->push = NULL;
+    if (run->cost == 0) {
+        free_run(run);
+    }
+}
+
+/* ---- what is refused ------------------------------------------------------------------------- */
+
+/* The times that are taken, and where what is kept of the batch goes. */
+struct sieve {
+    struct batch_writer *writer;
+    int64_t oldest;
+    int64_t newest;
+    uint8_t *to;
+};
+
+static void keep_bytes(struct sieve *sieve, const uint8_t *from, const uint8_t *end)
+{
+    if (sieve->to != from) {
+        memmove(sieve->to, from, (size_t)(end - from));
+    }
+    sieve->to += end - from;
+}
+
+static void word_wrong_time(const struct sieve *sieve, int64_t time, struct err_note *why)
+{
+    char stamp[25];
+    char oldest[25];
+    text_utc((uint64_t)(time / NS_PER_MS), stamp);
+    text_utc((uint64_t)(sieve->oldest / NS_PER_MS), oldest);
+    if (time > sieve->newest) {
+        (void)err_note_set(
+            why, ERR_BAD_INPUT,
+            "a line's time, %s, is over a day ahead: look at the sender's clock", stamp);
+    } else {
+        (void)err_note_set(why, ERR_BAD_INPUT,
+                           "a line's time, %s, is before %s, where --logs-retention ends (times "
+                           "are nanoseconds since 1970)",
+                           stamp, oldest);
+    }
+}
+
+/* refusal: of the whole stream, or NULL. */
+static void sift_stream(struct sieve *sieve, const uint8_t *head, struct bytes lines,
+                        const struct err_note *refusal)
+{
+    struct batch_writer *writer = sieve->writer;
+    uint8_t *const before = sieve->to;
+    keep_bytes(sieve, head, lines.data);
+    uint8_t *const first = sieve->to;
+    struct line line;
+    for (const uint8_t *at = lines.data; batch_next_line(&lines, &line); at = lines.data) {
+        if (refusal == NULL && line.time >= sieve->oldest && line.time <= sieve->newest) {
+            keep_bytes(sieve, at, lines.data);
+            continue;
+        }
+        struct err_note why = {""};
+        if (refusal == NULL && writer->refused == 0) {
+            word_wrong_time(sieve, line.time, &why);
+        }
+        batch_refuse(writer, 1, refusal != NULL ? refusal : &why);
+        writer->lines--;
+    }
+    put_u32(first - sizeof(uint32_t), (uint32_t)(sieve->to - first));
+    sieve->to = sieve->to > first ? sieve->to : before;
+}
+
+/* The record keeps its id: what is good of a push counts once, whatever nodes have refused of it. */
+static void sift_record(struct intake_run *run)
+{
+    struct intake *intake = run->intake;
+    const clk_ms now_ms = loop_wall_ms(node_edge_loop(run->edge));
+    const uint64_t retention_ms = logs_config(intake->logs)->retention_ms;
+    struct sieve sieve = {
+        .writer = &run->push->writer,
+        .oldest = now_ms > retention_ms ? (int64_t)(now_ms - retention_ms) * NS_PER_MS : 0,
+        .newest = (int64_t)(now_ms + FUTURE_MS) * NS_PER_MS,
+        .to = run->record.data + SEGMENT_HEAD_BYTES};
+    struct bytes rest = bytes_from(buf_bytes(&run->record), SEGMENT_HEAD_BYTES);
+    struct bytes labels;
+    struct bytes lines;
+    for (const uint8_t *at = rest.data; batch_next_stream(&rest, &labels, &lines); at = rest.data) {
+        struct err_note why;
+        enum err err = ERR_OK;
+        if (labels_get(labels, LABEL_METRIC).len == 0) {
+            lock_intake(intake);
+            err = intake_values_admit(&intake->values, labels, now_ms, &why);
+            unlock_intake(intake);
+        }
+        sift_stream(&sieve, at, lines, err != ERR_OK ? &why : NULL);
+    }
+    const size_t size = (size_t)(sieve.to - run->record.data);
+    if (size < run->record.len && size > SEGMENT_HEAD_BYTES) {
+        segment_record_shorten(run->record.data, size);
+    }
+    run->record.len = size;
+}
+
+static void finish_record(struct intake_run *run)
+{
+    struct intake *intake = run->intake;
+    uint64_t salt[3] = {intake->seed.k0, intake->seed.k1};
+    if (!run->repeats) {
+        lock_intake(intake);
+        salt[2] = intake->salts++;
+        unlock_intake(intake);
+    }
+    segment_record_finish(run->record.data, run->record.len,
+                          bytes_of(salt, run->repeats ? 0 : sizeof(salt)));
+}
+
+void intake_commit(struct intake_push *push)
+{
+    struct intake_run *run = push->run;
+    struct intake *intake = run->intake;
+    CHECK(push->writer.err == ERR_OK && run->cost == 0);
+    if (push->writer.lines > 0) {
+        finish_record(run);
+        sift_record(run);
+    }
+    run->lines = push->writer.lines;
+    run->cost = run->record.cap + PUSH_COST_BYTES;
+    lock_intake(intake);
+    intake->under_way += run->cost;
+    struct intake_share *share = share_of(intake, run->sender);
+    if (share == NULL) {
+        share = mem_alloc(sizeof(*share));
+        map_insert(&intake->shares, &share->by_name, run->sender);
+    }
+    share->bytes += run->cost;
+    metric_add(&intake->refused, push->writer.refused);
+    unlock_intake(intake);
+    if (run->lines > 0) {
+        run->put.record = buf_bytes(&run->record);
+        post_run(intake->duties, store_push, run);
+    } else {
+        post_run(run->edge, answer_push, run);
+    }
+}

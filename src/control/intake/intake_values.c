@@ -1,0 +1,110 @@
+/* The values of labels, as hashes in one table. See intake_values.h. */
+#include "intake/intake_values.h"
+
+#include "mem/mem.h"
+
+enum {
+    SLOTS_FIRST = 64,
+    SHOWN_MAX = 40 /* bytes of a name in a note */
+};
+
+/* A label of a service, or one of its values. */
+struct intake_known {
+    uint64_t hash; /* 0: the slot is free */
+    uint32_t values;
+};
+
+void intake_values_done(struct intake_values *values)
+{
+    mem_free(values->slots);
+    *values = (struct intake_values){.seed = values->seed};
+}
+
+/* Its slot, or the free one where it belongs. */
+static struct intake_known *known_slot(const struct intake_values *values, uint64_t hash)
+{
+    size_t at = (hash >> 1) & (values->slot_count - 1);
+    while (values->slots[at].hash != 0 && values->slots[at].hash != hash) {
+        at = (at + 1) & (values->slot_count - 1);
+    }
+    return &values->slots[at];
+}
+
+static void make_room_for_two(struct intake_values *values)
+{
+    if (values->used >= INTAKE_KNOWN_MAX - 1 || 4 * (values->used + 2) <= 3 * values->slot_count) {
+        return;
+    }
+    struct intake_known *old = values->slots;
+    const size_t old_count = values->slot_count;
+    values->slot_count = old_count > 0 ? 2 * old_count : SLOTS_FIRST;
+    values->slots = mem_alloc_array(values->slot_count, sizeof(*old));
+    for (size_t i = 0; i < old_count; i++) {
+        if (old[i].hash != 0) {
+            *known_slot(values, old[i].hash) = old[i];
+        }
+    }
+    mem_free(old);
+}
+
+/* Of a text within what `scope` is the hash of; never 0. */
+static uint64_t hash_within(const struct intake_values *values, uint64_t scope, struct bytes text)
+{
+    return hash_bytes((struct hash_seed){values->seed.k0 ^ scope, values->seed.k1}, text) | 1;
+}
+
+/* ERR_TOO_LARGE: the label has `max` others. ERR_FULL. */
+static enum err admit_value(struct intake_values *values, uint64_t service,
+                            const struct label *label, uint32_t max)
+{
+    const uint64_t name = hash_within(values, service, label->name);
+    const uint64_t value = hash_within(values, name, label->value);
+    make_room_for_two(values);
+    if (known_slot(values, value)->hash != 0) {
+        return ERR_OK;
+    }
+    struct intake_known *known = known_slot(values, name);
+    if (known->values == max || values->used + 2 > INTAKE_KNOWN_MAX) {
+        return known->values == max ? ERR_TOO_LARGE : ERR_FULL;
+    }
+    values->used += known->hash == 0 ? 2 : 1;
+    *known = (struct intake_known){name, known->values + 1};
+    known_slot(values, value)->hash = value;
+    return ERR_OK;
+}
+
+static int shown_size(struct bytes text)
+{
+    return text.len < SHOWN_MAX ? (int)text.len : SHOWN_MAX;
+}
+
+enum err intake_values_admit(struct intake_values *values, struct bytes labels, clk_ms now_ms,
+                             struct err_note *note)
+{
+    if (values->hour != now_ms / INTAKE_VALUES_TIME_MS) {
+        intake_values_done(values);
+        values->hour = now_ms / INTAKE_VALUES_TIME_MS;
+    }
+    const struct bytes service = labels_get(labels, LABEL_SERVICE);
+    const uint64_t scope = hash_within(values, 2, service);
+    struct label label = {LABEL_SERVICE, service};
+    uint32_t max = INTAKE_SERVICES_MAX;
+    enum err err = admit_value(values, 0, &label, max);
+    while (err == ERR_OK && labels_next(&labels, &label)) {
+        max = INTAKE_VALUES_MAX;
+        err =
+            bytes_eq(label.name, LABEL_SERVICE) ? ERR_OK : admit_value(values, scope, &label, max);
+    }
+    if (err == ERR_FULL) {
+        return err_note_set(note, ERR_TOO_LARGE,
+                            "all labels together have had too many values in this hour: send what "
+                            "varies as structured metadata, which may have any");
+    }
+    return err == ERR_OK ? ERR_OK
+                         : err_note_set(note, err,
+                                        "the label %.*s of service %.*s has had %u values in this "
+                                        "hour: send it as structured metadata, which may have "
+                                        "any, or in the line",
+                                        shown_size(label.name), (const char *)label.name.data,
+                                        shown_size(service), (const char *)service.data, max);
+}
