@@ -2,7 +2,7 @@
  *
  * Place: proto. The two languages differ in their leaves only. io/pipeline runs a `struct
  * logql_log`, io/evaluate the rest. Regular expressions, patterns and templates stay texts here.
- * Source: Loki 3's and Prometheus 2's manuals; docs/protocols/loki.md says what is left out. */
+ * Source: Loki 3's and Prometheus 3's manuals; docs/protocols/logql.md says what is left out. */
 #ifndef LOGQL_LOGQL_H
 #define LOGQL_LOGQL_H
 
@@ -11,7 +11,8 @@
 enum {
     LOGQL_TEXT_MAX = 64 * 1024, /* bytes of a query */
     LOGQL_DEPTH_MAX = 64,       /* of any tree */
-    LOGQL_STAGES_MAX = 64
+    LOGQL_STAGES_MAX = 64,
+    LOGQL_LIST_MAX = 256 /* matchers, names or assignments in one list */
 };
 
 enum logql_dialect {

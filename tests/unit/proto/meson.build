@@ -8,6 +8,7 @@ proto_tests = {
   'http1_write': ['http1_feed.c'],
   'dnsmsg': [],
   'jute': [],
+  'logql': [],
   'lines': [],
   'natsmsg': [],
   'websocket': [],

@@ -1,0 +1,156 @@
+/* The tree of a query that makes numbers.
+ *
+ * Place: proto. Only io/evaluate looks into it. The parser has checked the types: wherever a scalar
+ * or a vector is named below, it is one; LOGQL_WINDOW_RAW is at the root or nowhere. */
+#ifndef LOGQL_LOGQL_EXPR_H
+#define LOGQL_LOGQL_EXPR_H
+
+#include "logql/logql.h"
+
+enum logql_kind {
+    LOGQL_LITERAL, /* number */
+    LOGQL_WINDOW,  /* log, range, offset, grouping, parameters[0] */
+    LOGQL_FOLD,    /* input, grouping, parameters[0] */
+    LOGQL_BINARY,  /* input (the left side), right, is_bool, grouping, many, included */
+    LOGQL_CALL     /* input, parameters, texts */
+};
+
+/* What is made of the values of one series in (t - range, t]. */
+enum logql_window {
+    LOGQL_WINDOW_COUNT,
+    LOGQL_WINDOW_BYTES,
+    LOGQL_WINDOW_BYTES_RATE,
+    LOGQL_WINDOW_SUM,
+    LOGQL_WINDOW_SUM_RATE, /* LogQL's rate */
+    LOGQL_WINDOW_AVG,
+    LOGQL_WINDOW_MIN,
+    LOGQL_WINDOW_MAX,
+    LOGQL_WINDOW_STDDEV,
+    LOGQL_WINDOW_STDVAR,
+    LOGQL_WINDOW_FIRST,
+    LOGQL_WINDOW_LAST, /* a selector without a range, too */
+    LOGQL_WINDOW_LAST_TIME,
+    LOGQL_WINDOW_PRESENT,
+    LOGQL_WINDOW_ABSENT,
+    LOGQL_WINDOW_QUANTILE,
+    LOGQL_WINDOW_RATE, /* of a counter: PromQL's rate, LogQL's rate_counter */
+    LOGQL_WINDOW_INCREASE,
+    LOGQL_WINDOW_DELTA,
+    LOGQL_WINDOW_IRATE,
+    LOGQL_WINDOW_IDELTA,
+    LOGQL_WINDOW_DERIV,
+    LOGQL_WINDOW_PREDICT,
+    LOGQL_WINDOW_CHANGES,
+    LOGQL_WINDOW_RESETS,
+    LOGQL_WINDOW_RAW /* the samples themselves */
+};
+
+/* What is made of the series of a group at one time. */
+enum logql_fold {
+    LOGQL_FOLD_SUM,
+    LOGQL_FOLD_AVG,
+    LOGQL_FOLD_MIN,
+    LOGQL_FOLD_MAX,
+    LOGQL_FOLD_COUNT,
+    LOGQL_FOLD_GROUP,
+    LOGQL_FOLD_STDDEV,
+    LOGQL_FOLD_STDVAR,
+    LOGQL_FOLD_QUANTILE,
+    LOGQL_FOLD_TOPK,
+    LOGQL_FOLD_BOTTOMK
+};
+
+enum logql_binary {
+    LOGQL_BINARY_OR,
+    LOGQL_BINARY_AND,
+    LOGQL_BINARY_UNLESS,
+    LOGQL_BINARY_EQ,
+    LOGQL_BINARY_NE,
+    LOGQL_BINARY_GT,
+    LOGQL_BINARY_GE,
+    LOGQL_BINARY_LT,
+    LOGQL_BINARY_LE,
+    LOGQL_BINARY_ADD,
+    LOGQL_BINARY_SUBTRACT,
+    LOGQL_BINARY_MULTIPLY,
+    LOGQL_BINARY_DIVIDE,
+    LOGQL_BINARY_MODULO,
+    LOGQL_BINARY_POWER
+};
+
+enum logql_call {
+    LOGQL_CALL_NEGATE, /* of a scalar, too */
+    LOGQL_CALL_ABS,
+    LOGQL_CALL_CEIL,
+    LOGQL_CALL_FLOOR,
+    LOGQL_CALL_ROUND,
+    LOGQL_CALL_SQRT,
+    LOGQL_CALL_EXP,
+    LOGQL_CALL_LN,
+    LOGQL_CALL_LOG2,
+    LOGQL_CALL_LOG10,
+    LOGQL_CALL_SGN,
+    LOGQL_CALL_CLAMP,
+    LOGQL_CALL_CLAMP_MIN,
+    LOGQL_CALL_CLAMP_MAX,
+    LOGQL_CALL_TIMESTAMP,
+    LOGQL_CALL_TIME,
+    LOGQL_CALL_VECTOR,
+    LOGQL_CALL_SCALAR,
+    LOGQL_CALL_ABSENT,
+    LOGQL_CALL_HISTOGRAM_QUANTILE,
+    LOGQL_CALL_LABEL_REPLACE,
+    LOGQL_CALL_LABEL_JOIN,
+    LOGQL_CALL_SORT,
+    LOGQL_CALL_SORT_DESC
+};
+
+/* The side on which several series may match one of the other. */
+enum logql_many {
+    LOGQL_MANY_NONE,
+    LOGQL_MANY_LEFT,
+    LOGQL_MANY_RIGHT
+};
+
+struct logql_expr {
+    enum logql_dialect dialect;
+    enum logql_kind kind;
+
+    union {
+        unsigned op;
+        enum logql_window window;
+        enum logql_fold fold;
+        enum logql_binary binary;
+        enum logql_call call;
+    };
+
+    unsigned depth;
+    bool is_scalar;
+    bool is_selector; /* written without a function, and without a range */
+    bool is_bool;
+    enum logql_many many;
+    double number;
+    const struct logql_expr *input;
+    const struct logql_expr *right;
+    const struct logql_expr *parameters[2]; /* scalars, or NULL */
+    const struct logql_operand *texts;
+    /* NULL only of a window that has none. on () is by (), ignoring () is without (). */
+    const struct logql_grouping *grouping;
+    const struct logql_matcher *included;
+    struct logql_log log;
+    bool is_unwrapped; /* of lines */
+    int64_t range;     /* ns, > 0 */
+    int64_t offset;
+};
+
+static inline bool logql_is_of_sets(enum logql_binary binary)
+{
+    return binary <= LOGQL_BINARY_UNLESS;
+}
+
+static inline bool logql_is_comparison(enum logql_binary binary)
+{
+    return binary >= LOGQL_BINARY_EQ && binary <= LOGQL_BINARY_LE;
+}
+
+#endif

@@ -1,0 +1,585 @@
+/* The grammar and the types of what makes numbers, and the parser's entry points.
+ *
+ * Place: proto. */
+#include "logql/logql_priv.h"
+#include "text/text.h"
+
+#define LOOK_BACK_NS (300 * INT64_C(1000000000))
+
+/* Of a function. */
+enum {
+    IN_LINES = 1 << LOGQL_OF_LINES,
+    IN_SAMPLES = 1 << LOGQL_OF_SAMPLES,
+    IN_BOTH = IN_LINES | IN_SAMPLES,
+    MAY_UNWRAP = 4,
+    MUST_UNWRAP = 8 | MAY_UNWRAP,
+    MAY_GROUP = 16, /* a window of lines */
+    OF_VALUES = MUST_UNWRAP | MAY_GROUP,
+    MAKES_SCALAR = 32
+};
+
+/* Arguments: v a vector, r a range, s a scalar, t a text; o a scalar or nothing, * any texts. */
+static const struct query_function {
+    char name[20];
+    char arguments[6];
+    unsigned flags;
+    enum logql_kind kind;
+    unsigned op;
+} query_functions[] = {
+    {"count_over_time", "r", IN_BOTH, LOGQL_WINDOW, LOGQL_WINDOW_COUNT},
+    {"rate", "r", IN_LINES | MAY_UNWRAP, LOGQL_WINDOW, LOGQL_WINDOW_SUM_RATE},
+    {"bytes_over_time", "r", IN_LINES, LOGQL_WINDOW, LOGQL_WINDOW_BYTES},
+    {"bytes_rate", "r", IN_LINES, LOGQL_WINDOW, LOGQL_WINDOW_BYTES_RATE},
+    {"rate_counter", "r", IN_LINES | MUST_UNWRAP, LOGQL_WINDOW, LOGQL_WINDOW_RATE},
+    {"sum_over_time", "r", IN_BOTH | MUST_UNWRAP, LOGQL_WINDOW, LOGQL_WINDOW_SUM},
+    {"avg_over_time", "r", IN_BOTH | OF_VALUES, LOGQL_WINDOW, LOGQL_WINDOW_AVG},
+    {"min_over_time", "r", IN_BOTH | OF_VALUES, LOGQL_WINDOW, LOGQL_WINDOW_MIN},
+    {"max_over_time", "r", IN_BOTH | OF_VALUES, LOGQL_WINDOW, LOGQL_WINDOW_MAX},
+    {"stddev_over_time", "r", IN_BOTH | OF_VALUES, LOGQL_WINDOW, LOGQL_WINDOW_STDDEV},
+    {"stdvar_over_time", "r", IN_BOTH | OF_VALUES, LOGQL_WINDOW, LOGQL_WINDOW_STDVAR},
+    {"first_over_time", "r", IN_BOTH | OF_VALUES, LOGQL_WINDOW, LOGQL_WINDOW_FIRST},
+    {"last_over_time", "r", IN_BOTH | OF_VALUES, LOGQL_WINDOW, LOGQL_WINDOW_LAST},
+    {"quantile_over_time", "sr", IN_BOTH | OF_VALUES, LOGQL_WINDOW, LOGQL_WINDOW_QUANTILE},
+    {"absent_over_time", "r", IN_BOTH | MAY_UNWRAP, LOGQL_WINDOW, LOGQL_WINDOW_ABSENT},
+    {"present_over_time", "r", IN_SAMPLES, LOGQL_WINDOW, LOGQL_WINDOW_PRESENT},
+    {"rate", "r", IN_SAMPLES, LOGQL_WINDOW, LOGQL_WINDOW_RATE},
+    {"increase", "r", IN_SAMPLES, LOGQL_WINDOW, LOGQL_WINDOW_INCREASE},
+    {"delta", "r", IN_SAMPLES, LOGQL_WINDOW, LOGQL_WINDOW_DELTA},
+    {"irate", "r", IN_SAMPLES, LOGQL_WINDOW, LOGQL_WINDOW_IRATE},
+    {"idelta", "r", IN_SAMPLES, LOGQL_WINDOW, LOGQL_WINDOW_IDELTA},
+    {"deriv", "r", IN_SAMPLES, LOGQL_WINDOW, LOGQL_WINDOW_DERIV},
+    {"predict_linear", "rs", IN_SAMPLES, LOGQL_WINDOW, LOGQL_WINDOW_PREDICT},
+    {"changes", "r", IN_SAMPLES, LOGQL_WINDOW, LOGQL_WINDOW_CHANGES},
+    {"resets", "r", IN_SAMPLES, LOGQL_WINDOW, LOGQL_WINDOW_RESETS},
+    {"sum", "v", IN_BOTH, LOGQL_FOLD, LOGQL_FOLD_SUM},
+    {"avg", "v", IN_BOTH, LOGQL_FOLD, LOGQL_FOLD_AVG},
+    {"min", "v", IN_BOTH, LOGQL_FOLD, LOGQL_FOLD_MIN},
+    {"max", "v", IN_BOTH, LOGQL_FOLD, LOGQL_FOLD_MAX},
+    {"count", "v", IN_BOTH, LOGQL_FOLD, LOGQL_FOLD_COUNT},
+    {"group", "v", IN_SAMPLES, LOGQL_FOLD, LOGQL_FOLD_GROUP},
+    {"stddev", "v", IN_BOTH, LOGQL_FOLD, LOGQL_FOLD_STDDEV},
+    {"stdvar", "v", IN_BOTH, LOGQL_FOLD, LOGQL_FOLD_STDVAR},
+    {"quantile", "sv", IN_SAMPLES, LOGQL_FOLD, LOGQL_FOLD_QUANTILE},
+    {"topk", "sv", IN_BOTH, LOGQL_FOLD, LOGQL_FOLD_TOPK},
+    {"bottomk", "sv", IN_BOTH, LOGQL_FOLD, LOGQL_FOLD_BOTTOMK},
+    {"abs", "v", IN_SAMPLES, LOGQL_CALL, LOGQL_CALL_ABS},
+    {"ceil", "v", IN_SAMPLES, LOGQL_CALL, LOGQL_CALL_CEIL},
+    {"floor", "v", IN_SAMPLES, LOGQL_CALL, LOGQL_CALL_FLOOR},
+    {"round", "vo", IN_SAMPLES, LOGQL_CALL, LOGQL_CALL_ROUND},
+    {"sqrt", "v", IN_SAMPLES, LOGQL_CALL, LOGQL_CALL_SQRT},
+    {"exp", "v", IN_SAMPLES, LOGQL_CALL, LOGQL_CALL_EXP},
+    {"ln", "v", IN_SAMPLES, LOGQL_CALL, LOGQL_CALL_LN},
+    {"log2", "v", IN_SAMPLES, LOGQL_CALL, LOGQL_CALL_LOG2},
+    {"log10", "v", IN_SAMPLES, LOGQL_CALL, LOGQL_CALL_LOG10},
+    {"sgn", "v", IN_SAMPLES, LOGQL_CALL, LOGQL_CALL_SGN},
+    {"clamp", "vss", IN_SAMPLES, LOGQL_CALL, LOGQL_CALL_CLAMP},
+    {"clamp_min", "vs", IN_SAMPLES, LOGQL_CALL, LOGQL_CALL_CLAMP_MIN},
+    {"clamp_max", "vs", IN_SAMPLES, LOGQL_CALL, LOGQL_CALL_CLAMP_MAX},
+    {"timestamp", "v", IN_SAMPLES, LOGQL_CALL, LOGQL_CALL_TIMESTAMP},
+    {"time", "", IN_SAMPLES | MAKES_SCALAR, LOGQL_CALL, LOGQL_CALL_TIME},
+    {"vector", "s", IN_BOTH, LOGQL_CALL, LOGQL_CALL_VECTOR},
+    {"scalar", "v", IN_SAMPLES | MAKES_SCALAR, LOGQL_CALL, LOGQL_CALL_SCALAR},
+    {"absent", "v", IN_SAMPLES, LOGQL_CALL, LOGQL_CALL_ABSENT},
+    {"histogram_quantile", "sv", IN_SAMPLES, LOGQL_CALL, LOGQL_CALL_HISTOGRAM_QUANTILE},
+    {"label_replace", "vtttt", IN_BOTH, LOGQL_CALL, LOGQL_CALL_LABEL_REPLACE},
+    {"label_join", "vtt*", IN_SAMPLES, LOGQL_CALL, LOGQL_CALL_LABEL_JOIN},
+    {"sort", "v", IN_BOTH, LOGQL_CALL, LOGQL_CALL_SORT},
+    {"sort_desc", "v", IN_BOTH, LOGQL_CALL, LOGQL_CALL_SORT_DESC},
+};
+
+/* By enum logql_binary. */
+static const struct {
+    char sign[7];
+    uint8_t binds;
+} query_operators[] = {{"or", 1}, {"and", 2}, {"unless", 2}, {"==", 3}, {"!=", 3},
+                       {">", 3},  {">=", 3},  {"<", 3},      {"<=", 3}, {"+", 4},
+                       {"-", 4},  {"*", 5},   {"/", 5},      {"%", 5},  {"^", 6}};
+
+static const struct logql_grouping by_no_label = {.is_without = false};
+static const struct logql_grouping by_all_labels = {.is_without = true};
+
+static struct logql_expr *parse_operations(struct logql_parser *p, unsigned binds);
+
+static struct logql_expr *make_expr(struct logql_parser *p, enum logql_kind kind, unsigned op)
+{
+    struct logql_expr *expr = LOGQL_MAKE(p, expr);
+    *expr = (struct logql_expr){.dialect = p->dialect, .kind = kind, .op = op, .depth = 1};
+    expr->log.dialect = p->dialect;
+    return expr;
+}
+
+static bool is_raw_range(const struct logql_expr *expr)
+{
+    return expr->kind == LOGQL_WINDOW && expr->window == LOGQL_WINDOW_RAW;
+}
+
+/* The child, which begins at this place, goes below the parent. */
+static const struct logql_expr *adopt_expr(struct logql_parser *p, struct logql_expr *parent,
+                                           const struct logql_expr *child, size_t at)
+{
+    if (is_raw_range(child)) {
+        LOGQL_FAIL(p, ERR_BAD_INPUT, at, "a range needs a function like rate() around it here");
+    }
+    parent->depth = child->depth >= parent->depth ? child->depth + 1 : parent->depth;
+    logql_limit_depth(p, parent->depth);
+    return child;
+}
+
+/* ---- selectors with their ranges ------------------------------------------------------------- */
+
+static int64_t parse_time_span(struct logql_parser *p)
+{
+    int64_t ns = 0;
+    double seconds = 0;
+    if (p->dialect == LOGQL_OF_SAMPLES && p->kind == LOGQL_WORD_NUMBER &&
+        logql_read_number(p->word, LOGQL_NUMBER, &seconds) && seconds < 9e9) {
+        ns = (int64_t)(seconds * 1e3 + 0.5) * 1000000;
+    } else if (!logql_read_duration(p->word, true, &ns)) {
+        logql_miss(p, "a duration like 5m");
+    }
+    logql_advance(p);
+    return ns;
+}
+
+/* Behind the [. */
+static void parse_range_brackets(struct logql_parser *p, struct logql_expr *expr)
+{
+    size_t at = p->at;
+    expr->range = parse_time_span(p);
+    if (expr->range == 0) {
+        LOGQL_FAIL(p, ERR_BAD_INPUT, at, "a range must be longer than 0");
+    }
+    if (bytes_has_prefix(p->word, BYTES_LITERAL(":"))) {
+        LOGQL_FAIL(p, ERR_BAD_INPUT, p->at, "subqueries are not supported");
+    }
+    logql_expect(p, "]");
+}
+
+static void parse_range_offset(struct logql_parser *p, struct logql_expr *expr)
+{
+    if (logql_takes(p, "offset")) {
+        bool is_ahead = logql_takes(p, "-");
+        int64_t ns = parse_time_span(p);
+        expr->offset = is_ahead ? -ns : ns;
+    }
+    if (logql_sees(p, "@")) {
+        LOGQL_FAIL(p, ERR_BAD_INPUT, p->at, "the modifier @ is not supported: use offset");
+    }
+}
+
+static const struct logql_matcher *parse_query_selector(struct logql_parser *p)
+{
+    size_t at = p->at;
+    const struct logql_matcher *matchers = logql_selector(p);
+    if (matchers == NULL) {
+        LOGQL_FAIL(p, ERR_BAD_INPUT, at, "a selector needs a matcher, like {service_name=~\".+\"}");
+    }
+    return matchers;
+}
+
+static size_t count_openings(struct logql_parser *p)
+{
+    size_t count = 0;
+    while (logql_takes(p, "(")) {
+        count++;
+    }
+    return count;
+}
+
+/* The range stands before the stages or behind them; brackets may close around it, or before it. */
+static void parse_range_of_lines(struct logql_parser *p, struct logql_expr *expr)
+{
+    size_t open = count_openings(p);
+    expr->log.matchers = parse_query_selector(p);
+    expr->is_unwrapped = logql_stages(p, &expr->log);
+    while (open > 0 && logql_takes(p, ")")) {
+        open--;
+    }
+    if (!logql_takes(p, "[")) {
+        logql_miss(p, "a stage, or a range like [5m]");
+    }
+    parse_range_brackets(p, expr);
+    parse_range_offset(p, expr);
+    if (expr->log.stages == NULL) {
+        expr->is_unwrapped = logql_stages(p, &expr->log);
+    }
+    for (; open > 0; open--) {
+        logql_expect(p, ")");
+    }
+}
+
+static struct logql_expr *parse_samples_selector(struct logql_parser *p)
+{
+    struct logql_expr *expr = make_expr(p, LOGQL_WINDOW, LOGQL_WINDOW_RAW);
+    expr->log.matchers = parse_query_selector(p);
+    if (logql_takes(p, "[")) {
+        parse_range_brackets(p, expr);
+    } else {
+        expr->window = LOGQL_WINDOW_LAST;
+        expr->is_selector = true;
+        expr->range = LOOK_BACK_NS;
+    }
+    parse_range_offset(p, expr);
+    return expr;
+}
+
+static void parse_range_of_samples(struct logql_parser *p, struct logql_expr *expr)
+{
+    size_t at = p->at;
+    const struct logql_expr *range = parse_operations(p, 1);
+    if (!is_raw_range(range)) {
+        LOGQL_FAIL(p, ERR_BAD_INPUT, at, "expected a selector with a range, like requests[5m]");
+    }
+    expr->log = range->log;
+    expr->range = range->range;
+    expr->offset = range->offset;
+}
+
+/* ---- functions ------------------------------------------------------------------------------- */
+
+static bool sees_grouping(const struct logql_parser *p)
+{
+    return logql_sees(p, "by") || logql_sees(p, "without");
+}
+
+/* At by, without, on or ignoring. */
+static const struct logql_grouping *parse_grouping(struct logql_parser *p)
+{
+    struct logql_grouping *grouping = LOGQL_MAKE(p, grouping);
+    grouping->is_without = logql_sees(p, "without") || logql_sees(p, "ignoring");
+    logql_advance(p);
+    grouping->names = logql_names(p);
+    return grouping;
+}
+
+/* NULL: it has failed. */
+static const struct query_function *find_query_function(struct logql_parser *p)
+{
+    const struct query_function *nearest = NULL;
+    unsigned least = UINT32_MAX;
+    for (size_t i = 0; i < sizeof(query_functions) / sizeof(query_functions[0]); i++) {
+        const struct query_function *function = &query_functions[i];
+        if ((function->flags & (1U << p->dialect)) != 0 && logql_sees(p, function->name)) {
+            return function;
+        }
+    }
+    for (size_t i = 0; i < sizeof(query_functions) / sizeof(query_functions[0]); i++) {
+        const struct query_function *function = &query_functions[i];
+        unsigned distance = text_distance(p->word, bytes_of_str(function->name));
+        if ((function->flags & (1U << p->dialect)) != 0 && distance < least) {
+            nearest = function;
+            least = distance;
+        }
+    }
+    CHECK(nearest != NULL);
+    if (logql_sees(p, "variants")) {
+        LOGQL_FAIL(p, ERR_BAD_INPUT, p->at, "variants is not supported: send one query for each");
+    } else if (logql_sees(p, "approx_topk")) {
+        LOGQL_FAIL(p, ERR_BAD_INPUT, p->at, "approx_topk is not supported: use topk");
+    } else {
+        LOGQL_FAIL(p, ERR_BAD_INPUT, p->at, "the function %.*s is not supported; the nearest is %s",
+                   p->word.len < 40 ? (int)p->word.len : 40, (const char *)p->word.data,
+                   nearest->name);
+    }
+    return NULL;
+}
+
+static const struct logql_expr *parse_typed(struct logql_parser *p, struct logql_expr *parent,
+                                            bool is_scalar)
+{
+    size_t at = p->at;
+    if (is_scalar && p->dialect == LOGQL_OF_LINES && p->kind != LOGQL_WORD_NUMBER) {
+        logql_miss(p, "a number");
+    }
+    const struct logql_expr *child = adopt_expr(p, parent, parse_operations(p, 1), at);
+    if (child->is_scalar != is_scalar) {
+        LOGQL_FAIL(p, ERR_BAD_INPUT, at, "expected %s",
+                   is_scalar ? "a number, found series" : "series, found a number: try vector()");
+    }
+    return child;
+}
+
+static void parse_call_arguments(struct logql_parser *p, const char *types, struct logql_expr *expr)
+{
+    const struct logql_operand **text_link = &expr->texts;
+    size_t scalars = 0;
+    size_t count = 0;
+    logql_expect(p, "(");
+    for (const char *type = types; *type != '\0' && p->err == ERR_OK; type += *type != '*') {
+        if ((*type == 'o' || *type == '*') && !logql_sees(p, ",")) {
+            break;
+        }
+        if (count++ > 0 && !logql_takes(p, ",")) {
+            logql_miss(p, "a comma and one more argument");
+        }
+        if (*type == 'v') {
+            expr->input = parse_typed(p, expr, false);
+        } else if (*type == 's' || *type == 'o') {
+            expr->parameters[scalars++] = parse_typed(p, expr, true);
+        } else if (*type == 'r') {
+            (p->dialect == LOGQL_OF_LINES ? parse_range_of_lines : parse_range_of_samples)(p, expr);
+        } else {
+            struct logql_operand *text = LOGQL_MAKE(p, operand);
+            text->text = logql_string(p);
+            *text_link = text;
+            text_link = &text->next;
+        }
+    }
+    logql_expect(p, ")");
+}
+
+static void check_call_of_lines(struct logql_parser *p, const struct query_function *function,
+                                const struct logql_expr *expr, size_t at)
+{
+    const char *name = function->name;
+    if (expr->is_unwrapped && (function->flags & MAY_UNWRAP) == 0) {
+        LOGQL_FAIL(p, ERR_BAD_INPUT, at, "%s takes lines, not values: leave unwrap out", name);
+    }
+    if (!expr->is_unwrapped && (function->flags & MUST_UNWRAP) == MUST_UNWRAP) {
+        LOGQL_FAIL(p, ERR_BAD_INPUT, at, "%s takes values: add | unwrap and a label", name);
+    }
+    const struct logql_expr *k = expr->kind == LOGQL_FOLD ? expr->parameters[0] : NULL;
+    if (k != NULL && (k->kind != LOGQL_LITERAL || k->number < 1 || k->number > 1e18 ||
+                      k->number > (double)(int64_t)k->number)) {
+        LOGQL_FAIL(p, ERR_BAD_INPUT, at, "%s takes a whole number above 0", name);
+    }
+}
+
+static struct logql_expr *parse_query_call(struct logql_parser *p)
+{
+    size_t at = p->at;
+    const struct query_function *function = find_query_function(p);
+    if (function == NULL) {
+        return make_expr(p, LOGQL_LITERAL, 0);
+    }
+    logql_advance(p);
+    struct logql_expr *expr = make_expr(p, function->kind, function->op);
+    expr->is_scalar = (function->flags & MAKES_SCALAR) != 0;
+    bool is_fold = function->kind == LOGQL_FOLD;
+    if (is_fold) {
+        expr->grouping = sees_grouping(p) ? parse_grouping(p) : &by_no_label;
+    }
+    parse_call_arguments(p, function->arguments, expr);
+    if (sees_grouping(p) && (!is_fold || expr->grouping == &by_no_label)) {
+        if (!is_fold && (p->dialect != LOGQL_OF_LINES || (function->flags & MAY_GROUP) == 0)) {
+            LOGQL_FAIL(p, ERR_BAD_INPUT, p->at, "%s has no grouping: put sum by (...) around it",
+                       function->name);
+        }
+        expr->grouping = parse_grouping(p);
+    }
+    if (p->dialect == LOGQL_OF_LINES && p->err == ERR_OK) {
+        check_call_of_lines(p, function, expr, at);
+    }
+    return expr;
+}
+
+/* ---- operations ------------------------------------------------------------------------------ */
+
+/* Whether the name that is next is that of a function. */
+static bool sees_call(struct logql_parser *p)
+{
+    size_t at = p->at;
+    logql_advance(p);
+    bool is_call = logql_sees(p, "(") || sees_grouping(p);
+    logql_return(p, at);
+    return is_call;
+}
+
+/* NULL: none is next. PromQL has NaN and Inf, and takes a duration for its seconds. */
+static struct logql_expr *parse_query_literal(struct logql_parser *p)
+{
+    bool is_of_samples = p->dialect == LOGQL_OF_SAMPLES;
+    double number = 0;
+    int64_t ns = 0;
+    if (p->kind != LOGQL_WORD_NUMBER &&
+        !(is_of_samples && (logql_sees(p, "nan") || logql_sees(p, "inf")))) {
+        return NULL;
+    }
+    if (is_of_samples && logql_read_duration(p->word, true, &ns)) {
+        number = logql_seconds(ns);
+    } else if (!logql_read_number(p->word, LOGQL_NUMBER, &number)) {
+        logql_miss(p, "a decimal number");
+    }
+    logql_advance(p);
+    struct logql_expr *expr = make_expr(p, LOGQL_LITERAL, 0);
+    expr->is_scalar = true;
+    expr->number = number;
+    return expr;
+}
+
+/* In LogQL a sign is part of a number, so -2 ^ 2 is 4; in PromQL it is -4. */
+static struct logql_expr *parse_signed(struct logql_parser *p)
+{
+    bool is_minus = logql_sees(p, "-");
+    bool is_of_lines = p->dialect == LOGQL_OF_LINES;
+    logql_advance(p);
+    size_t at = p->at;
+    if (is_of_lines && p->kind != LOGQL_WORD_NUMBER) {
+        logql_miss(p, "a number behind the sign");
+    }
+    unsigned binds = query_operators[LOGQL_BINARY_POWER].binds;
+    struct logql_expr *operand = parse_operations(p, binds + is_of_lines);
+    if (!is_minus) {
+        return operand;
+    }
+    struct logql_expr *expr = make_expr(p, LOGQL_CALL, LOGQL_CALL_NEGATE);
+    expr->is_scalar = operand->is_scalar;
+    expr->input = adopt_expr(p, expr, operand, at);
+    return expr;
+}
+
+static struct logql_expr *parse_query_operand(struct logql_parser *p)
+{
+    struct logql_expr *expr = parse_query_literal(p);
+    if (expr != NULL) {
+        return expr;
+    }
+    bool is_name = p->kind == LOGQL_WORD_NAME;
+    if (logql_sees(p, "-") || logql_sees(p, "+")) {
+        expr = parse_signed(p);
+    } else if (logql_takes(p, "(")) {
+        expr = parse_operations(p, 1);
+        logql_expect(p, ")");
+    } else if (is_name && sees_call(p)) {
+        expr = parse_query_call(p);
+    } else if (p->dialect == LOGQL_OF_SAMPLES && (is_name || logql_sees(p, "{"))) {
+        expr = parse_samples_selector(p);
+    } else {
+        logql_miss(p, p->dialect == LOGQL_OF_SAMPLES ? "a metric, a function or a number"
+                      : logql_sees(p, "{")
+                          ? "a function like rate() around the selector"
+                          : "a selector like {app=\"web\"}, a function or a number");
+        expr = make_expr(p, LOGQL_LITERAL, 0);
+    }
+    if (p->dialect == LOGQL_OF_SAMPLES && logql_sees(p, "[")) {
+        LOGQL_FAIL(p, ERR_BAD_INPUT, p->at,
+                   "a range goes right behind a selector; subqueries are not supported");
+    }
+    return expr;
+}
+
+static void parse_matching(struct logql_parser *p, struct logql_expr *expr)
+{
+    if (logql_sees(p, "bool") && p->dialect == LOGQL_OF_SAMPLES &&
+        !logql_is_comparison(expr->binary)) {
+        LOGQL_FAIL(p, ERR_BAD_INPUT, p->at, "bool goes with comparisons only");
+    }
+    expr->is_bool = logql_takes(p, "bool") && logql_is_comparison(expr->binary);
+    expr->grouping = &by_all_labels;
+    if (!logql_sees(p, "on") && !logql_sees(p, "ignoring")) {
+        return;
+    }
+    expr->grouping = parse_grouping(p);
+    if (logql_sees(p, "group_left") || logql_sees(p, "group_right")) {
+        if (p->dialect == LOGQL_OF_SAMPLES && logql_is_of_sets(expr->binary)) {
+            LOGQL_FAIL(p, ERR_BAD_INPUT, p->at, "and, or and unless match many with many anyway");
+        }
+        expr->many = logql_sees(p, "group_left") ? LOGQL_MANY_LEFT : LOGQL_MANY_RIGHT;
+        logql_advance(p);
+        expr->included = logql_sees(p, "(") ? logql_names(p) : NULL;
+    }
+}
+
+static void check_operands(struct logql_parser *p, struct logql_expr *expr, size_t at)
+{
+    bool has_scalar = expr->input->is_scalar || expr->right->is_scalar;
+    expr->is_scalar = expr->input->is_scalar && expr->right->is_scalar;
+    if (has_scalar && logql_is_of_sets(expr->binary)) {
+        LOGQL_FAIL(p, ERR_BAD_INPUT, at, "%s takes series on both sides: try vector()",
+                   query_operators[expr->binary].sign);
+    }
+    if (has_scalar && p->dialect == LOGQL_OF_SAMPLES && expr->grouping->names != NULL) {
+        LOGQL_FAIL(p, ERR_BAD_INPUT, at, "a number has no labels to match");
+    }
+    if (expr->is_scalar && logql_is_comparison(expr->binary) && !expr->is_bool) {
+        if (p->dialect == LOGQL_OF_SAMPLES) {
+            LOGQL_FAIL(p, ERR_BAD_INPUT, at, "a comparison of two numbers needs bool");
+        }
+        expr->is_bool = true;
+    }
+}
+
+/* Operands with operators between them that bind at least so tightly. */
+static struct logql_expr *parse_operations(struct logql_parser *p, unsigned binds)
+{
+    size_t left_at = p->at;
+    struct logql_expr *left =
+        logql_enter(p) ? parse_query_operand(p) : make_expr(p, LOGQL_LITERAL, 0);
+    for (;;) {
+        unsigned op = 0;
+        while (op <= LOGQL_BINARY_POWER && !logql_sees(p, query_operators[op].sign)) {
+            op++;
+        }
+        if (op > LOGQL_BINARY_POWER || query_operators[op].binds < binds) {
+            break;
+        }
+        size_t at = p->at;
+        logql_advance(p);
+        struct logql_expr *expr = make_expr(p, LOGQL_BINARY, op);
+        expr->input = adopt_expr(p, expr, left, left_at);
+        parse_matching(p, expr);
+        size_t right_at = p->at;
+        unsigned tighter = query_operators[op].binds + (op != LOGQL_BINARY_POWER ? 1U : 0U);
+        expr->right = adopt_expr(p, expr, parse_operations(p, tighter), right_at);
+        if (p->err == ERR_OK) {
+            check_operands(p, expr, at);
+        }
+        left = expr;
+    }
+    logql_leave(p);
+    return left;
+}
+
+/* NULL: the query is none for lines, and nothing is taken of it. */
+static const struct logql_log *parse_query_for_lines(struct logql_parser *p)
+{
+    size_t open = count_openings(p);
+    if (p->dialect != LOGQL_OF_LINES || !logql_sees(p, "{")) {
+        logql_return(p, 0);
+        return NULL;
+    }
+    struct logql_log *log = LOGQL_MAKE(p, log);
+    log->matchers = parse_query_selector(p);
+    if (logql_stages(p, log) || logql_sees(p, "[")) {
+        LOGQL_FAIL(p, ERR_BAD_INPUT, 0,
+                   "unwrap and ranges need a function like rate() around them");
+    }
+    for (; open > 0; open--) {
+        logql_expect(p, ")");
+    }
+    return log;
+}
+
+enum err logql_parse(struct bytes text, enum logql_dialect dialect, struct arena *arena,
+                     struct logql_query *ret_query, struct err_note *note)
+{
+    struct logql_parser p;
+    logql_begin(&p, text, dialect, arena, note);
+    struct logql_query query = {.log = parse_query_for_lines(&p)};
+    if (query.log == NULL) {
+        query.expr = parse_operations(&p, 1);
+    }
+    if (p.kind != LOGQL_WORD_END) {
+        logql_miss(&p, query.log != NULL ? "a stage like |= \"text\" or | json, or the end"
+                                         : "an operator, or the end");
+    }
+    if (p.err == ERR_OK) {
+        *ret_query = query;
+    }
+    return p.err;
+}
+
+enum err logql_parse_selector(struct bytes text, enum logql_dialect dialect, struct arena *arena,
+                              struct logql_log *ret_log, struct err_note *note)
+{
+    struct logql_parser p;
+    logql_begin(&p, text, dialect, arena, note);
+    const struct logql_matcher *matchers = logql_selector(&p);
+    if (p.kind != LOGQL_WORD_END) {
+        logql_miss(&p, "the end of the selector");
+    }
+    if (p.err == ERR_OK) {
+        *ret_log = (struct logql_log){.dialect = dialect, .matchers = matchers};
+    }
+    return p.err;
+}
