@@ -13,6 +13,7 @@ foreach module : [
   'wal',
   'blocks',
   'segment',
+  'part',
   'secret',
   'tls',
   'conn',

@@ -17,7 +17,7 @@
 /* What a part says of itself. */
 struct part_summary {
     uint64_t segment_bytes; /* that it was made of */
-    int64_t oldest;         /* of its lines' times */
+    int64_t oldest;         /* of its lines' times; 0 without lines */
     int64_t newest;
     uint64_t lines;
     uint64_t text_bytes;
@@ -25,7 +25,8 @@ struct part_summary {
 };
 
 /* Writes the first `size` bytes of the segment as a part into an empty file; does not sync it.
- * ERR_CANCELED, ERR_NO_SPACE, ERR_IO. */
+ * Damage is passed over, and told only by the summary. A last record that `size` cuts is no damage,
+ * here and in a scan. Each progress may be NULL. ERR_CANCELED, ERR_NO_SPACE, ERR_IO. */
 ERR_CHECKED enum err part_seal(struct disk_file *segment, uint64_t size, struct disk_file *to,
                                struct progress *progress, struct part_summary *ret_summary,
                                struct err_note *note);
@@ -48,15 +49,14 @@ struct part_file {
 struct part_hints {
     const struct bytes *needles; /* somewhere in its text */
     size_t needle_count;
-    /* In its metadata, or in its stream's labels; also under the name that is left when
-     * "_extracted" is taken off. */
+    /* In its metadata, or in its stream's labels, under whatever name. */
     const struct label *labels;
     size_t label_count;
     bool no_text;     /* nobody looks at the bytes of the text: its data may be NULL */
     bool no_metadata; /* nor at the metadata, which may be given as empty */
 };
 
-/* A stream as far as it is in one file. In a segment the same labels may come many times. */
+/* A stream as far as it is in one file. The same labels may come many times. */
 struct part_stream {
     struct bytes labels; /* borrowed until stream() is called again, or the last line() of it */
     int64_t oldest;
@@ -89,7 +89,9 @@ struct part_scan {
      * NULL: no lines are read. */
     enum err (*line)(struct part_scan *scan, const struct part_line *line);
     /* The templates of the wanted streams: a text with <_> for what varies, and how many lines are
-     * like it. NULL: none are read. */
+     * like it, of whatever time if one may be of these. They follow their stream(), and are to be
+     * added up by their text; "<_>" stands for all beyond 256. Samples have none. NULL: none are
+     * read. */
     enum err (*template)(struct part_scan *scan, const struct part_stream *lines,
                          struct bytes text);
     uint64_t blocks_read; /* counted here */

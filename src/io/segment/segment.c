@@ -77,7 +77,8 @@ enum err segment_head_read(struct bytes from, struct segment_record *ret_record)
     const uint32_t size = get_u32(from.data + AT_SIZE);
     struct segment_record record = {.oldest = (int64_t)get_u64(from.data + AT_OLDEST),
                                     .newest = (int64_t)get_u64(from.data + AT_NEWEST),
-                                    .size = SEGMENT_HEAD_BYTES + (size_t)size};
+                                    .size = SEGMENT_HEAD_BYTES + (size_t)size,
+                                    .batch_crc = get_u32(from.data + AT_BATCH_CRC)};
     if (size == 0 || size > BATCH_BYTES_MAX || record.oldest < 0 || record.oldest > record.newest ||
         get_u32(from.data + AT_HEAD_CRC) != segment_head_crc(from.data)) {
         return ERR_CORRUPT;
@@ -95,7 +96,7 @@ enum err segment_record_read(struct bytes from, struct segment_record *ret_recor
         return err != ERR_OK ? err : ERR_INCOMPLETE;
     }
     record.batch = bytes_of(from.data + SEGMENT_HEAD_BYTES, record.size - SEGMENT_HEAD_BYTES);
-    if (get_u32(from.data + AT_BATCH_CRC) != crc32c(0, record.batch.data, record.batch.len)) {
+    if (record.batch_crc != crc32c(0, record.batch.data, record.batch.len)) {
         return ERR_CORRUPT;
     }
     *ret_record = record;

@@ -21,7 +21,8 @@ struct segment_record {
     struct batch_id id;
     int64_t oldest; /* of its lines' times */
     int64_t newest;
-    size_t size;        /* of the whole record */
+    size_t size; /* of the whole record */
+    uint32_t batch_crc;
     struct bytes batch; /* borrowed */
 };
 

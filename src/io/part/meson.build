@@ -1,0 +1,12 @@
+io_sources += files(
+  'part_block.c',
+  'part_chunks.c',
+  'part_filter.c',
+  'part_read.c',
+  'part_scan.c',
+  'part_seal.c',
+  'part_set.c',
+  'part_template.c',
+  'part_walk.c',
+)
+io_deps += dependency('libzstd')

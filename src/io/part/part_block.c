@@ -1,0 +1,184 @@
+/* Blocks: lines in columns, each of which is compressed and read by itself.
+ *
+ * Place: io/part. A search for text that is not there reads one column, a count of lines three
+ * small ones. Times and batches are differences from the line before, in zigzag form. */
+#include "mem/mem.h"
+#include "part/part_priv.h"
+
+struct part_blocks {
+    struct part_output *output;
+    struct buf table;
+    struct buf filters[PART_FILTERS]; /* blobs, one for each block of the section */
+    /* Of the open block. */
+    struct buf columns[PART_COLUMNS];
+    struct part_keys *keys[PART_FILTERS];
+    uint32_t batch; /* of its last line */
+    uint32_t lines;
+    int64_t times[PART_BLOCK_LINES_MAX];
+};
+
+_Static_assert(PART_BLOCK_FULL_BYTES + BATCH_TEXT_MAX < PART_CHUNK_BYTES_MAX, "a column fits");
+
+static inline uint64_t zigzag_of(uint64_t difference)
+{
+    return difference << 1 ^ (0 - (difference >> 63));
+}
+
+static inline uint64_t zigzag_undo(uint64_t value)
+{
+    return value >> 1 ^ (0 - (value & 1));
+}
+
+/* ---- writing --------------------------------------------------------------------------------- */
+
+struct part_blocks *part_blocks_new(struct part_output *output)
+{
+    struct part_blocks *blocks = mem_alloc_sparse(sizeof(*blocks));
+    blocks->output = output;
+    buf_init(&blocks->table, PART_CHUNK_BYTES_MAX);
+    for (size_t i = 0; i < PART_FILTERS; i++) {
+        buf_init(&blocks->filters[i], SEGMENT_BYTES_MAX);
+        blocks->keys[i] = part_keys_new();
+    }
+    for (size_t i = 0; i < PART_COLUMNS; i++) {
+        buf_init(&blocks->columns[i], PART_CHUNK_BYTES_MAX);
+    }
+    return blocks;
+}
+
+void part_blocks_free(struct part_blocks *blocks)
+{
+    buf_done(&blocks->table);
+    for (size_t i = 0; i < PART_FILTERS; i++) {
+        buf_done(&blocks->filters[i]);
+        part_keys_free(blocks->keys[i]);
+    }
+    for (size_t i = 0; i < PART_COLUMNS; i++) {
+        buf_done(&blocks->columns[i]);
+    }
+    mem_free(blocks);
+}
+
+/* Most senders' clocks give milliseconds or microseconds: their zeroes are not kept. */
+static struct part_block block_of_times(const int64_t *times, uint32_t count)
+{
+    struct part_block block = {.oldest = INT64_MAX, .lines = count, .unit_ns = 1000000000};
+    for (uint32_t i = 0; i < count; i++) {
+        block.oldest = times[i] < block.oldest ? times[i] : block.oldest;
+        block.newest = times[i] > block.newest ? times[i] : block.newest;
+        while (block.unit_ns > 1 && (times[i] - times[0]) % block.unit_ns != 0) {
+            block.unit_ns /= 10;
+        }
+    }
+    return block;
+}
+
+static void block_flush(struct part_blocks *blocks)
+{
+    const struct part_block block = block_of_times(blocks->times, blocks->lines);
+    struct writer times = writer_of(&blocks->columns[PART_TIMES]);
+    int64_t before = block.oldest;
+    for (uint32_t i = 0; i < block.lines; i++) {
+        write_varint(&times, zigzag_of((uint64_t)((blocks->times[i] - before) / block.unit_ns)));
+        before = blocks->times[i];
+    }
+    struct writer table = writer_of(&blocks->table);
+    write_u64(&table, (uint64_t)block.oldest);
+    write_u64(&table, (uint64_t)block.newest);
+    write_u32(&table, block.lines);
+    write_u32(&table, block.unit_ns);
+    CHECK(times.err == ERR_OK && table.err == ERR_OK);
+
+    part_keys_add_text(blocks->keys[PART_TOKENS], blocks->keys[PART_GRAMS],
+                       buf_bytes(&blocks->columns[PART_TEXT]));
+    for (enum part_filter kind = 0; kind < PART_FILTERS; kind++) {
+        struct writer filters = writer_of(&blocks->filters[kind]);
+        part_keys_flush(blocks->keys[kind], kind, &filters);
+    }
+    for (size_t i = 0; i < PART_COLUMNS; i++) {
+        part_output_pack(blocks->output, buf_bytes(&blocks->columns[i]));
+        buf_clear(&blocks->columns[i]);
+    }
+    blocks->lines = 0;
+    blocks->batch = 0;
+}
+
+void part_blocks_add(struct part_blocks *blocks, const struct line *line, uint32_t batch)
+{
+    struct writer batches = writer_of(&blocks->columns[PART_BATCHES]);
+    struct writer lengths = writer_of(&blocks->columns[PART_LENGTHS]);
+    struct writer text = writer_of(&blocks->columns[PART_TEXT]);
+    struct writer metadata = writer_of(&blocks->columns[PART_METADATA]);
+    write_varint(&batches, zigzag_of((uint64_t)batch - blocks->batch));
+    write_varint(&lengths, line->text.len);
+    write_raw(&text, line->text);
+    write_blob(&metadata, line->metadata);
+    CHECK(batches.err == ERR_OK && lengths.err == ERR_OK);
+    CHECK(text.err == ERR_OK && metadata.err == ERR_OK);
+    part_keys_add_values(blocks->keys[PART_VALUES], line->metadata);
+    blocks->batch = batch;
+    blocks->times[blocks->lines++] = line->time;
+    if (blocks->lines == PART_BLOCK_LINES_MAX ||
+        text.to->len + metadata.to->len >= PART_BLOCK_FULL_BYTES) {
+        block_flush(blocks);
+    }
+}
+
+void part_blocks_end_section(struct part_blocks *blocks, struct bytes templates,
+                             struct bytes streams)
+{
+    if (blocks->lines > 0) {
+        block_flush(blocks);
+    }
+    for (size_t kind = 0; kind < PART_FILTERS; kind++) {
+        struct reader filters = reader_of(buf_bytes(&blocks->filters[kind]));
+        while (reader_left(&filters) > 0) {
+            part_output_put(blocks->output, read_blob(&filters, PART_FILTER_BYTES_MAX));
+        }
+        buf_clear(&blocks->filters[kind]);
+    }
+    part_output_pack(blocks->output, templates);
+    part_output_pack(blocks->output, streams);
+    part_output_put(blocks->output, buf_bytes(&blocks->table));
+    buf_clear(&blocks->table);
+}
+
+/* ---- reading --------------------------------------------------------------------------------- */
+
+bool part_block_read(struct reader *table, struct part_block *ret_block)
+{
+    struct part_block block;
+    block.oldest = (int64_t)read_u64(table);
+    block.newest = (int64_t)read_u64(table);
+    block.lines = read_u32(table);
+    block.unit_ns = read_u32(table);
+    *ret_block = block;
+    return reader_ok(table) && block.oldest >= 0 && block.oldest <= block.newest &&
+           block.lines > 0 && block.lines <= PART_BLOCK_LINES_MAX;
+}
+
+static inline uint64_t cursor_number(struct reader *column)
+{
+    return column->at != column->end && *column->at < 0x80 ? *column->at++ : read_varint(column);
+}
+
+bool part_cursor_next(struct part_cursor *cursor, struct line *ret_line)
+{
+    struct reader *columns = cursor->columns;
+    cursor->time += zigzag_undo(cursor_number(&columns[PART_TIMES])) * cursor->block.unit_ns;
+    cursor->batch += zigzag_undo(cursor_number(&columns[PART_BATCHES]));
+    const uint64_t text_bytes = cursor_number(&columns[PART_LENGTHS]);
+    const uint64_t metadata_bytes =
+        cursor->has_metadata ? cursor_number(&columns[PART_METADATA]) : 0;
+    ret_line->time = (int64_t)((uint64_t)cursor->block.oldest + cursor->time);
+    ret_line->text = bytes_of(
+        cursor->has_text ? reader_take(&columns[PART_TEXT], text_bytes) : NULL, text_bytes);
+    ret_line->metadata =
+        bytes_of(reader_take(&columns[PART_METADATA], metadata_bytes), metadata_bytes);
+    bool failed = false;
+    for (size_t i = 0; i < PART_COLUMNS; i++) {
+        failed |= columns[i].failed;
+    }
+    return !failed && text_bytes <= BATCH_TEXT_MAX && metadata_bytes <= BATCH_METADATA_BYTES_MAX &&
+           cursor->time <= (uint64_t)(cursor->block.newest - cursor->block.oldest);
+}

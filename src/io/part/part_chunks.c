@@ -1,0 +1,250 @@
+/* The file of a part, as a head and numbered chunks, each compressed and with a checksum.
+ *
+ * Place: io/part. The head's checksum covers that of the directory, and this those of the chunks:
+ * a chunk of another part, or in another place, is damage. */
+#include "crc/crc32c.h"
+#include "part/part_priv.h"
+
+#define PART_MAGIC BYTES_LITERAL("FLOTPART")
+
+enum {
+    FORMAT = 1,
+    LEVEL = 1,
+    ENTRY_BYTES = 12,
+    AT_HEAD_CRC = PART_HEAD_BYTES - 4,
+    WRITE_BYTES = 256 * 1024
+};
+
+/* ---- writing --------------------------------------------------------------------------------- */
+
+void part_output_init(struct part_output *output, struct disk_file *file, struct err_note *note)
+{
+    *output = (struct part_output){
+        .file = file, .note = note, .offset = PART_HEAD_BYTES, .zstd = ZSTD_createCCtx()};
+    CHECK(output->zstd != NULL);
+    buf_init(&output->pending, WRITE_BYTES + ZSTD_compressBound(PART_CHUNK_BYTES_MAX));
+    buf_init(&output->directory, PART_CHUNKS_MAX * ENTRY_BYTES);
+}
+
+void part_output_done(struct part_output *output)
+{
+    (void)ZSTD_freeCCtx(output->zstd);
+    buf_done(&output->pending);
+    buf_done(&output->directory);
+}
+
+static void output_write(struct part_output *output, struct bytes bytes)
+{
+    if (output->err == ERR_OK && bytes.len > 0) {
+        output->err = disk_write(output->file, output->offset, bytes, output->note);
+    }
+    output->offset += bytes.len;
+}
+
+static void output_flush(struct part_output *output)
+{
+    output_write(output, buf_bytes(&output->pending));
+    buf_clear(&output->pending);
+}
+
+/* Of a chunk that comes behind what is pending. */
+static void output_list(struct part_output *output, struct bytes stored, size_t raw_bytes)
+{
+    struct writer to = writer_of(&output->directory);
+    write_u32(&to, (uint32_t)(output->offset + output->pending.len + stored.len));
+    write_u32(&to, (uint32_t)raw_bytes);
+    write_u32(&to, crc32c(0, stored.data, stored.len));
+    CHECK(to.err == ERR_OK);
+}
+
+void part_output_put(struct part_output *output, struct bytes chunk)
+{
+    output_list(output, chunk, chunk.len);
+    if (output->pending.len + chunk.len > WRITE_BYTES) {
+        output_flush(output);
+        output_write(output, chunk);
+    } else {
+        CHECK(buf_append(&output->pending, chunk) == ERR_OK);
+    }
+}
+
+void part_output_pack(struct part_output *output, struct bytes chunk)
+{
+    const size_t room = ZSTD_compressBound(chunk.len);
+    CHECK(buf_reserve(&output->pending, room) == ERR_OK);
+    uint8_t *to = output->pending.data + output->pending.len;
+    const size_t size = ZSTD_compressCCtx(output->zstd, to, room, chunk.data, chunk.len, LEVEL);
+    CHECK(!ZSTD_isError(size));
+    if (size >= chunk.len) {
+        part_output_put(output, chunk);
+        return;
+    }
+    output_list(output, bytes_of(to, size), chunk.len);
+    output->pending.len += size;
+    if (output->pending.len > WRITE_BYTES) {
+        output_flush(output);
+    }
+}
+
+enum err part_output_finish(struct part_output *output, const struct part_summary *summary)
+{
+    const struct bytes directory = buf_bytes(&output->directory);
+    output_flush(output);
+    const uint64_t directory_at = output->offset;
+    output_write(output, directory);
+
+    struct writer to = writer_of(&output->pending);
+    write_raw(&to, PART_MAGIC);
+    write_u16(&to, FORMAT);
+    write_u16(&to, (uint16_t)(directory.len / ENTRY_BYTES));
+    write_u32(&to, (uint32_t)directory_at);
+    write_u32(&to, crc32c(0, directory.data, directory.len));
+    write_u64(&to, summary->segment_bytes);
+    write_u64(&to, (uint64_t)summary->oldest);
+    write_u64(&to, (uint64_t)summary->newest);
+    write_u64(&to, summary->lines);
+    write_u64(&to, summary->text_bytes);
+    write_u64(&to, summary->damaged_bytes);
+    write_u32(&to, crc32c(0, output->pending.data, AT_HEAD_CRC));
+    CHECK(to.err == ERR_OK && output->pending.len == PART_HEAD_BYTES);
+    output->offset = 0;
+    output_flush(output);
+    return output->err;
+}
+
+/* ---- reading --------------------------------------------------------------------------------- */
+
+void part_input_init(struct part_input *input)
+{
+    *input = (struct part_input){0};
+    buf_init(&input->directory, PART_CHUNKS_MAX * ENTRY_BYTES);
+    buf_init(&input->stored, PART_CHUNK_BYTES_MAX);
+}
+
+void part_input_done(struct part_input *input)
+{
+    (void)ZSTD_freeDCtx(input->zstd);
+    buf_done(&input->directory);
+    buf_done(&input->stored);
+}
+
+enum err part_input_damaged(const struct part_input *input, const char *what)
+{
+    return err_note_set(input->note, ERR_CORRUPT, "%s: %s is damaged", input->file->name, what);
+}
+
+static enum err input_read_head(struct part_input *input, const uint8_t *head, uint64_t file_bytes)
+{
+    struct reader from = reader_of(bytes_of(head, AT_HEAD_CRC));
+    if (!bytes_eq(read_raw(&from, PART_MAGIC.len), PART_MAGIC) ||
+        get_u32(head + AT_HEAD_CRC) != crc32c(0, head, AT_HEAD_CRC)) {
+        return part_input_damaged(input, "the head");
+    }
+    const unsigned format = read_u16(&from);
+    if (format != FORMAT) {
+        return err_note_set(input->note, ERR_MISMATCH,
+                            "%s has format %u, and this program reads %d: run a newer one",
+                            input->file->name, format, FORMAT);
+    }
+    struct part_summary *summary = &input->summary;
+    input->chunk_count = read_u16(&from);
+    input->directory_at = read_u32(&from);
+    input->directory_crc = read_u32(&from);
+    summary->segment_bytes = read_u64(&from);
+    summary->oldest = (int64_t)read_u64(&from);
+    summary->newest = (int64_t)read_u64(&from);
+    summary->lines = read_u64(&from);
+    summary->text_bytes = read_u64(&from);
+    summary->damaged_bytes = read_u64(&from);
+    if (input->chunk_count == 0 || summary->oldest < 0 || summary->oldest > summary->newest) {
+        return part_input_damaged(input, "the head");
+    }
+    if (file_bytes != input->directory_at + (uint64_t)input->chunk_count * ENTRY_BYTES) {
+        return part_input_damaged(input, "the end");
+    }
+    return ERR_OK;
+}
+
+enum err part_input_open(struct part_input *input, struct disk_file *file, struct err_note *note)
+{
+    input->file = file;
+    input->note = note;
+    uint8_t head[PART_HEAD_BYTES] = {0};
+    uint64_t file_bytes = 0;
+    size_t got = 0;
+    enum err err = disk_size(file, &file_bytes, note);
+    if (err == ERR_OK) {
+        err = disk_read(file, 0, head, sizeof(head), &got, note);
+    }
+    return err != ERR_OK ? err : input_read_head(input, head, file_bytes);
+}
+
+/* The bytes from..to, which have this checksum. */
+static enum err input_read(struct part_input *input, uint64_t from, uint64_t to, uint32_t crc,
+                           struct buf *into)
+{
+    buf_clear(into);
+    if (from > to || buf_reserve(into, to - from) != ERR_OK) {
+        return part_input_damaged(input, "the directory");
+    }
+    size_t got = 0;
+    const enum err err =
+        from == to ? ERR_OK
+                   : disk_read(input->file, from, into->data, to - from, &got, input->note);
+    if (err != ERR_OK) {
+        return err;
+    }
+    if (got != to - from || crc32c(0, into->data, got) != crc) {
+        return err_note_set(input->note, ERR_CORRUPT, "%s: bytes %zu to %zu are damaged",
+                            input->file->name, (size_t)from, (size_t)to);
+    }
+    into->len = got;
+    return ERR_OK;
+}
+
+enum err part_input_directory(struct part_input *input)
+{
+    const uint64_t end = input->directory_at + (uint64_t)input->chunk_count * ENTRY_BYTES;
+    return input_read(input, input->directory_at, end, input->directory_crc, &input->directory);
+}
+
+enum err part_input_chunk(struct part_input *input, uint32_t number, struct buf *to)
+{
+    CHECK(number < input->directory.len / ENTRY_BYTES);
+    const uint8_t *entry = input->directory.data + (size_t)number * ENTRY_BYTES;
+    const uint32_t start = number == 0 ? PART_HEAD_BYTES : get_u32(entry - ENTRY_BYTES);
+    const uint32_t end = get_u32(entry);
+    const uint32_t raw_bytes = get_u32(entry + 4);
+    const bool is_packed = end - start != raw_bytes;
+    buf_clear(to);
+    const enum err err =
+        input_read(input, start, end, get_u32(entry + 8), is_packed ? &input->stored : to);
+    if (err != ERR_OK || !is_packed) {
+        return err;
+    }
+    if (input->zstd == NULL) {
+        input->zstd = ZSTD_createDCtx();
+        CHECK(input->zstd != NULL);
+    }
+    /* The library also reads the formats of its first years, with code that few try. */
+    if (input->stored.len < 4 || get_u32(input->stored.data) != ZSTD_MAGICNUMBER ||
+        ZSTD_findFrameCompressedSize(input->stored.data, input->stored.len) != input->stored.len ||
+        buf_reserve(to, raw_bytes) != ERR_OK ||
+        ZSTD_decompressDCtx(input->zstd, to->data, raw_bytes, input->stored.data,
+                            input->stored.len) != raw_bytes) {
+        return part_input_damaged(input, "a compressed chunk");
+    }
+    to->len = raw_bytes;
+    return ERR_OK;
+}
+
+enum err part_summary_read(struct disk_file *part, struct part_summary *ret_summary,
+                           struct err_note *note)
+{
+    struct part_input input = {0};
+    const enum err err = part_input_open(&input, part, note);
+    if (err == ERR_OK) {
+        *ret_summary = input.summary;
+    }
+    return err;
+}

@@ -1,0 +1,225 @@
+/* The filters of a block: which tokens, pieces of long tokens, and values of metadata it may have.
+ *
+ * Place: io/part. Bloom filters (Bloom, 1970), with the probes of Kirsch and Mitzenmacher, 2006.
+ * A token is a longest run of letters, digits and bytes above 127. A needle is any piece of a line,
+ * so its first and last token may be pieces of longer ones. Hence:
+ *
+ *   1. A short token of a needle is asked for only if the needle has a byte before and behind it.
+ *   2. A long token of a needle lies in a long token of the line, wherever it stands; of these all
+ *      runs of four bytes (grams) are keys.
+ *
+ * The lines of a block are taken as one text: that only makes tokens at their edges longer, about
+ * which rule 1 does not ask and rule 2 holds. Every constant here is part of the format. */
+#include "crc/crc32c.h"
+#include "mem/mem.h"
+#include "part/part_priv.h"
+
+enum {
+    TOKEN_LONG = 16,
+    GRAM_BYTES = 4,
+    STRIDE = 48, /* of 64 bytes that are looked at: a short token that begins there, ends there */
+    SEEN_BITS = 15,
+    FILTER_BYTES_MIN = 32
+};
+
+#define EACH_BYTE(byte) (UINT64_C(0x0101010101010101) * (byte))
+#define ODD_1           UINT64_C(0x9e3779b97f4a7c15)
+#define ODD_2           UINT64_C(0xd6e8feb86659fd93)
+
+/* A needle has one value, few tokens and many grams: so many bits each takes to be ruled out. */
+static const struct {
+    uint32_t bits_per_key;
+    uint32_t probes;
+} filter_shapes[PART_FILTERS] = {
+    [PART_TOKENS] = {8, 5}, [PART_GRAMS] = {1, 1}, [PART_VALUES] = {12, 8}};
+
+struct part_keys {
+    uint32_t seen[1 << SEEN_BITS]; /* the last key with these upper bits: keeps most out twice */
+    size_t count;
+    uint32_t list[PART_CHUNK_BYTES_MAX];
+};
+
+/* Bit i: whether byte i of the eight belongs to a token. */
+static inline uint64_t token_bits(uint64_t eight)
+{
+    const uint64_t low = eight & EACH_BYTE(0x7f);
+    const uint64_t small = low | EACH_BYTE(0x20);
+    const uint64_t digits = (low + EACH_BYTE(0x80 - '0')) & ~(low + EACH_BYTE(0x7f - '9'));
+    const uint64_t letters = (small + EACH_BYTE(0x80 - 'a')) & ~(small + EACH_BYTE(0x7f - 'z'));
+    return ((digits | letters | eight) & EACH_BYTE(0x80)) * UINT64_C(0x0002040810204081) >> 56;
+}
+
+static size_t token_end(struct bytes text, size_t at)
+{
+    while (at < text.len && token_bits(text.data[at]) != 0) {
+        at++;
+    }
+    return at;
+}
+
+/* No key is 0. */
+static inline uint32_t filter_key(uint64_t low, uint64_t high)
+{
+    return (uint32_t)((low * ODD_1 + high * ODD_2) >> 32) | 1;
+}
+
+/* Reads TOKEN_LONG bytes, of which fewer count. */
+static inline uint32_t token_key(const uint8_t *token, size_t len)
+{
+    static const uint8_t masks[2 * TOKEN_LONG] = {255, 255, 255, 255, 255, 255, 255, 255,
+                                                  255, 255, 255, 255, 255, 255, 255, 255};
+    const uint8_t *mask = masks + TOKEN_LONG - len;
+    return filter_key(get_u64(token) & get_u64(mask), get_u64(token + 8) & get_u64(mask + 8));
+}
+
+static inline uint32_t gram_key(const uint8_t *gram)
+{
+    return filter_key(get_u32(gram), 0);
+}
+
+static uint32_t value_key(struct bytes value)
+{
+    return filter_key(crc32c(0, value.data, value.len), value.len);
+}
+
+static inline size_t filter_bit(uint32_t key, uint32_t probe, size_t filter_bytes)
+{
+    const uint64_t mixed = (key ^ key >> 15) * ODD_2;
+    const uint32_t place = (uint32_t)(mixed >> 32) + probe * (uint32_t)(mixed >> 8);
+    return (size_t)(place * (uint64_t)filter_bytes * 8 >> 32);
+}
+
+/* ---- writing --------------------------------------------------------------------------------- */
+
+struct part_keys *part_keys_new(void)
+{
+    return mem_alloc_sparse(sizeof(struct part_keys));
+}
+
+void part_keys_free(struct part_keys *keys)
+{
+    mem_free(keys);
+}
+
+/* The new count. Without a branch, which would be guessed wrong; the list has room for a key for
+ * each byte of a column. */
+static inline size_t keys_add(struct part_keys *keys, size_t count, uint32_t key)
+{
+    uint32_t *seen = &keys->seen[key >> (32 - SEEN_BITS)];
+    const bool is_new = *seen != key;
+    *seen = key;
+    keys->list[count] = key;
+    return count + is_new;
+}
+
+static void keys_add_grams(struct part_keys *grams, struct bytes text, size_t start)
+{
+    const size_t end = token_end(text, start + TOKEN_LONG);
+    size_t count = grams->count;
+    for (size_t at = start; at + GRAM_BYTES <= end; at++) {
+        count = keys_add(grams, count, gram_key(text.data + at));
+    }
+    grams->count = count;
+}
+
+void part_keys_add_text(struct part_keys *tokens, struct part_keys *grams, struct bytes text)
+{
+    CHECK(text.len < PART_CHUNK_BYTES_MAX && tokens->count == 0 && grams->count == 0);
+    size_t count = 0;
+    uint64_t before = 0; /* whether the byte before these is of a token */
+    uint8_t last[64];
+    for (size_t at = 0; at < text.len; at += STRIDE) {
+        const uint8_t *view = text.data + at;
+        if (text.len - at < sizeof(last)) {
+            memset(last, 0, sizeof(last));
+            view = memcpy(last, view, text.len - at);
+        }
+        uint64_t bits = 0;
+#pragma GCC unroll 8
+        for (unsigned i = 0; i < sizeof(last); i += 8) {
+            bits |= token_bits(get_u64(view + i)) << i;
+        }
+        uint64_t starts = bits & ~(bits << 1 | before) & ((UINT64_C(1) << STRIDE) - 1);
+        before = bits >> (STRIDE - 1) & 1;
+        for (; starts != 0; starts &= starts - 1) {
+            const unsigned start = (unsigned)__builtin_ctzll(starts);
+            const unsigned len = (unsigned)__builtin_ctzll(~bits >> start | 1u << TOKEN_LONG);
+            if (len < TOKEN_LONG) {
+                count = keys_add(tokens, count, token_key(view + start, len));
+            } else {
+                keys_add_grams(grams, text, at + start);
+            }
+        }
+    }
+    tokens->count = count;
+}
+
+void part_keys_add_values(struct part_keys *values, struct bytes metadata)
+{
+    struct label label;
+    while (labels_next(&metadata, &label)) {
+        values->count = keys_add(values, values->count, value_key(label.value));
+    }
+}
+
+void part_keys_flush(struct part_keys *keys, enum part_filter kind, struct writer *to)
+{
+    size_t size = keys->count * filter_shapes[kind].bits_per_key / 8 + FILTER_BYTES_MIN;
+    size = keys->count == 0 ? 0 : size < PART_FILTER_BYTES_MAX ? size : PART_FILTER_BYTES_MAX;
+    write_varint(to, size);
+    uint8_t *filter = writer_take(to, size);
+    CHECK(filter != NULL);
+    memset(filter, 0, size);
+    for (size_t i = 0; i < keys->count; i++) {
+        const uint32_t key = keys->list[i];
+        keys->seen[key >> (32 - SEEN_BITS)] = 0;
+        for (uint32_t probe = 0; probe < filter_shapes[kind].probes; probe++) {
+            const size_t bit = filter_bit(key, probe, size);
+            filter[bit / 8] |= (uint8_t)(1u << bit % 8);
+        }
+    }
+    keys->count = 0;
+}
+
+/* ---- asking ---------------------------------------------------------------------------------- */
+
+static bool filter_may_have(enum part_filter kind, struct bytes filter, uint32_t key)
+{
+    for (uint32_t probe = 0; probe < filter_shapes[kind].probes; probe++) {
+        const size_t bit = filter_bit(key, probe, filter.len);
+        if (filter.len == 0 || (filter.data[bit / 8] >> bit % 8 & 1) == 0) {
+            return false;
+        }
+    }
+    return true;
+}
+
+bool part_filter_may_have_text(enum part_filter kind, struct bytes filter, struct bytes needle)
+{
+    bool may = true;
+    for (size_t start = 0, end = 0; may && start < needle.len; start = end + 1) {
+        end = token_end(needle, start);
+        const size_t len = end - start;
+        if (kind == PART_GRAMS && len >= TOKEN_LONG) {
+            for (size_t at = start; may && at + GRAM_BYTES <= end; at++) {
+                may = filter_may_have(kind, filter, gram_key(needle.data + at));
+            }
+        } else if (kind == PART_TOKENS && len > 0 && len < TOKEN_LONG && start > 0 &&
+                   end < needle.len) {
+            uint8_t token[TOKEN_LONG] = {0};
+            memcpy(token, needle.data + start, len);
+            may = filter_may_have(kind, filter, token_key(token, len));
+        }
+    }
+    return may;
+}
+
+bool part_filter_knows(enum part_filter kind, struct bytes needle)
+{
+    return !part_filter_may_have_text(kind, (struct bytes){0}, needle);
+}
+
+bool part_filter_may_have_value(struct bytes filter, struct bytes value)
+{
+    return filter_may_have(PART_VALUES, filter, value_key(value));
+}

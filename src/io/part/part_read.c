@@ -1,0 +1,402 @@
+/* The scan of a part: tables, then filters, then only the columns that are needed.
+ *
+ * Place: io/part. Nothing in a part is believed, also where its checksum is right: it may come from
+ * another node. A damaged filter or table of templates costs no line, a damaged column the lines of
+ * its block, a damaged table of streams those of its section. */
+#include "mem/mem.h"
+#include "part/part_priv.h"
+
+#include <stdlib.h>
+
+enum {
+    CHUNKS_PER_BLOCK = PART_COLUMNS + PART_FILTERS,
+    SECTION_LINES_MAX = SEGMENT_BYTES_MAX / 8,
+    IDS_KEPT_BYTES = 256 * 1024
+};
+
+/* A stream whose lines are to be given. */
+struct wanted_stream {
+    struct bytes labels;
+    uint32_t number;
+    uint32_t first_line; /* in the section */
+    uint32_t end_line;
+};
+
+struct wanted_block {
+    struct part_block block;
+    uint32_t number;
+    uint32_t first_line;
+    uint32_t first_stream; /* the wanted ones that have lines in it */
+    uint32_t end_stream;
+};
+
+struct reading {
+    struct part_reader *reader;
+    struct part_input *input;
+    struct part_scan *scan;
+    bool asks[PART_FILTERS];
+    bool is_damaged;
+    bool has_ids;
+    uint32_t streams_wanted; /* so far */
+    uint32_t lines_behind;   /* in the sections that were read, which are the later ones */
+    /* Of the section. */
+    uint32_t first_chunk;
+    uint32_t block_count;
+    uint32_t line_count;
+    struct wanted_stream *streams;
+    uint32_t stream_count;
+    struct wanted_block *blocks;
+    uint32_t candidate_count;
+};
+
+/* Damage is remembered and lets the scan go on; *ret_err is for what does not. */
+static bool read_chunk(struct reading *self, uint32_t number, struct buf *to, enum err *ret_err)
+{
+    const enum err err = part_input_chunk(self->input, number, to);
+    self->is_damaged |= err == ERR_CORRUPT;
+    if (err != ERR_OK && err != ERR_CORRUPT) {
+        *ret_err = err;
+    }
+    return err == ERR_OK;
+}
+
+static void note_malformed(struct reading *self, const char *what)
+{
+    (void)part_input_damaged(self->input, what);
+    self->is_damaged = true;
+}
+
+static uint32_t table_chunk(const struct reading *self, enum part_table table)
+{
+    return self->first_chunk + self->block_count * CHUNKS_PER_BLOCK + table;
+}
+
+/* ---- streams and templates ------------------------------------------------------------------- */
+
+static bool read_table_row(struct reader *from, size_t name_max, struct part_stream *ret_row)
+{
+    ret_row->labels = read_blob(from, name_max);
+    const uint64_t oldest = read_varint(from);
+    const uint64_t span = read_varint(from);
+    ret_row->oldest = (int64_t)oldest;
+    ret_row->newest = (int64_t)(oldest + span);
+    ret_row->lines = read_varint(from);
+    ret_row->text_bytes = read_varint(from);
+    return reader_ok(from) && ret_row->oldest >= 0 && ret_row->newest >= ret_row->oldest &&
+           ret_row->lines > 0 && ret_row->lines <= SECTION_LINES_MAX &&
+           ret_row->text_bytes <= SEGMENT_BYTES_MAX;
+}
+
+/* Those of the next stream; labels: NULL if it is not wanted. After damage none are left. */
+static enum err read_templates(struct reading *self, struct reader *from,
+                               const struct bytes *labels)
+{
+    enum err err = ERR_OK;
+    for (uint64_t left = read_varint(from); left > 0 && err == ERR_OK; left--) {
+        struct part_stream row;
+        if (!read_table_row(from, PART_TEMPLATE_BYTES_MAX, &row)) {
+            (void)reader_take(from, SIZE_MAX);
+            break;
+        }
+        const struct bytes text = row.labels;
+        if (labels != NULL && part_overlaps(self->scan, row.oldest, row.newest)) {
+            row.labels = *labels;
+            err = self->scan->template(self->scan, &row, text);
+        }
+    }
+    return err;
+}
+
+/* How many rows the table of streams has; 0 unless they have the lines of the blocks. */
+static uint32_t count_stream_rows(const struct reading *self, struct reader from)
+{
+    uint32_t count = 0;
+    uint64_t lines = 0;
+    for (struct part_stream row; reader_left(&from) > 0; count++) {
+        if (!read_table_row(&from, BATCH_LABELS_BYTES_MAX, &row)) {
+            return 0;
+        }
+        lines += row.lines;
+    }
+    return lines == self->line_count ? count : 0;
+}
+
+static enum err choose_streams(struct reading *self)
+{
+    struct part_scan *scan = self->scan;
+    struct buf *tables = self->reader->tables;
+    enum err err = ERR_OK;
+    if (!read_chunk(self, table_chunk(self, PART_STREAMS), &tables[PART_STREAMS], &err)) {
+        return err;
+    }
+    struct reader rows = reader_of(buf_bytes(&tables[PART_STREAMS]));
+    const uint32_t count = count_stream_rows(self, rows);
+    if (count == 0) {
+        note_malformed(self, "a table of streams");
+        return ERR_OK;
+    }
+    const bool has_templates =
+        scan->template != NULL &&
+        read_chunk(self, table_chunk(self, PART_TEMPLATES), &tables[PART_TEMPLATES], &err);
+    struct reader templates = reader_of(buf_bytes(&tables[PART_TEMPLATES]));
+    self->streams = mem_alloc_array(count, sizeof(*self->streams));
+    struct part_stream row;
+    for (uint32_t line = 0; err == ERR_OK && read_table_row(&rows, BATCH_LABELS_BYTES_MAX, &row);
+         line += (uint32_t)row.lines) {
+        const bool is_wanted =
+            part_overlaps(scan, row.oldest, row.newest) && scan->stream(scan, &row);
+        if (is_wanted) {
+            self->streams[self->stream_count++] = (struct wanted_stream){
+                row.labels, self->streams_wanted++, line, line + (uint32_t)row.lines};
+        }
+        if (has_templates) {
+            err = read_templates(self, &templates, is_wanted ? &row.labels : NULL);
+        }
+    }
+    if (has_templates && !reader_ok(&templates)) {
+        note_malformed(self, "a table of templates");
+    }
+    return err;
+}
+
+/* ---- filters --------------------------------------------------------------------------------- */
+
+static bool block_may_have_value(const struct reading *self, const struct wanted_block *block,
+                                 struct bytes value)
+{
+    bool may = part_filter_may_have_value(buf_bytes(&self->reader->filter), value);
+    for (uint32_t i = block->first_stream; !may && i < block->end_stream; i++) {
+        may = part_labels_have_value(self->streams[i].labels, value);
+    }
+    return may;
+}
+
+static bool block_passes(struct reading *self, const struct wanted_block *block,
+                         enum part_filter kind, enum err *ret_err)
+{
+    const struct part_hints *hints = &self->scan->hints;
+    struct buf *filter = &self->reader->filter;
+    const uint32_t chunk =
+        self->first_chunk + self->block_count * (PART_COLUMNS + kind) + block->number;
+    if (!read_chunk(self, chunk, filter, ret_err)) {
+        return true;
+    }
+    bool may = true;
+    for (size_t i = 0; kind == PART_VALUES && may && i < hints->label_count; i++) {
+        may = block_may_have_value(self, block, hints->labels[i].value);
+    }
+    for (size_t i = 0; kind != PART_VALUES && may && i < hints->needle_count; i++) {
+        may = part_filter_may_have_text(kind, buf_bytes(filter), hints->needles[i]);
+    }
+    return may;
+}
+
+/* Kind by kind, as they are in the file, so that the system reads ahead; the surest first. */
+static enum err filter_blocks(struct reading *self)
+{
+    static const enum part_filter kinds[] = {PART_VALUES, PART_GRAMS, PART_TOKENS};
+    enum err err = ERR_OK;
+    for (size_t k = 0; k < PART_FILTERS; k++) {
+        if (!self->asks[kinds[k]]) {
+            continue;
+        }
+        uint32_t kept = 0;
+        for (uint32_t i = 0; i < self->candidate_count && err == ERR_OK; i++) {
+            if (block_passes(self, &self->blocks[i], kinds[k], &err)) {
+                self->blocks[kept++] = self->blocks[i];
+            }
+        }
+        self->candidate_count = kept;
+    }
+    return err;
+}
+
+/* ---- blocks ---------------------------------------------------------------------------------- */
+
+/* Keeps those that have lines of wanted streams and times. */
+static void choose_blocks(struct reading *self)
+{
+    uint32_t stream = 0;
+    for (uint32_t i = 0; i < self->block_count; i++) {
+        struct wanted_block block = self->blocks[i];
+        while (stream < self->stream_count && self->streams[stream].end_line <= block.first_line) {
+            stream++;
+        }
+        block.first_stream = block.end_stream = stream;
+        while (block.end_stream < self->stream_count &&
+               self->streams[block.end_stream].first_line < block.first_line + block.block.lines) {
+            block.end_stream++;
+        }
+        if (block.end_stream > stream &&
+            part_overlaps(self->scan, block.block.oldest, block.block.newest)) {
+            self->blocks[self->candidate_count++] = block;
+        }
+    }
+}
+
+static int blocks_by_time(const void *left, const void *right, void *scan)
+{
+    const struct wanted_block *a = left;
+    const struct wanted_block *b = right;
+    const bool backward = ((const struct part_scan *)scan)->backward;
+    const int64_t ahead =
+        backward ? b->block.newest - a->block.newest : a->block.oldest - b->block.oldest;
+    if (ahead != 0) {
+        return ahead < 0 ? -1 : 1;
+    }
+    return (a->number > b->number) - (a->number < b->number);
+}
+
+/* False: no line of it can be given. */
+static bool open_block(struct reading *self, const struct wanted_block *block,
+                       struct part_cursor *cursor, struct part_sieve *sieve, enum err *ret_err)
+{
+    const struct part_hints *hints = &self->scan->hints;
+    struct buf *columns = self->reader->columns;
+    const uint32_t chunk = self->first_chunk + block->number * PART_COLUMNS;
+    *cursor = (struct part_cursor){.block = block->block,
+                                   .has_text = !hints->no_text || hints->needle_count > 0,
+                                   .has_metadata = !hints->no_metadata || hints->label_count > 0};
+    buf_clear(&columns[PART_TEXT]);
+    buf_clear(&columns[PART_METADATA]);
+    if (cursor->has_text && !read_chunk(self, chunk + PART_TEXT, &columns[PART_TEXT], ret_err)) {
+        return false;
+    }
+    *ret_err = part_advance(self->scan->progress, columns[PART_TEXT].len);
+    if (*ret_err != ERR_OK || !part_sieve_init(sieve, self->scan, buf_bytes(&columns[PART_TEXT]))) {
+        return false;
+    }
+    for (uint32_t i = 0; i < PART_COLUMNS; i++) {
+        const bool is_needed = i != PART_TEXT && (i != PART_METADATA || cursor->has_metadata);
+        if (is_needed && !read_chunk(self, chunk + i, &columns[i], ret_err)) {
+            return false;
+        }
+        cursor->columns[i] = reader_of(buf_bytes(&columns[i]));
+    }
+    if (!self->has_ids) {
+        self->has_ids = true;
+        (void)read_chunk(self, self->input->chunk_count - 1, &self->reader->ids, ret_err);
+    }
+    return *ret_err == ERR_OK;
+}
+
+static enum err give_block(struct reading *self, const struct wanted_block *block)
+{
+    struct part_cursor cursor;
+    struct part_sieve sieve;
+    enum err err = ERR_OK;
+    if (!open_block(self, block, &cursor, &sieve, &err)) {
+        return err;
+    }
+    const struct bytes ids = buf_bytes(&self->reader->ids);
+    const struct wanted_stream *stream = &self->streams[block->first_stream];
+    const uint32_t last_wanted = self->streams[block->end_stream - 1].end_line;
+    const uint32_t end = block->first_line + block->block.lines;
+    uint64_t unread_bytes = 0;
+    for (uint32_t i = block->first_line; i < end && i < last_wanted && err == ERR_OK; i++) {
+        struct part_line line;
+        if (!part_cursor_next(&cursor, &line.line) || cursor.batch >= ids.len / BATCH_ID_BYTES) {
+            note_malformed(self, "a block or the table of batches");
+            break;
+        }
+        unread_bytes += cursor.has_text ? 0 : line.line.text.len;
+        stream += i == stream->end_line;
+        line.labels = stream->labels;
+        if (i >= stream->first_line && part_sieve_passes(&sieve, &line)) {
+            line.stream = stream->number;
+            line.batch = (uint32_t)cursor.batch;
+            line.id = (const void *)(ids.data + cursor.batch * BATCH_ID_BYTES);
+            line.order = UINT32_MAX - self->lines_behind - self->line_count + i;
+            err = self->scan->line(self->scan, &line);
+        }
+    }
+    return err != ERR_OK ? err : part_advance(self->scan->progress, unread_bytes);
+}
+
+static enum err give_blocks(struct reading *self)
+{
+    struct part_scan *scan = self->scan;
+    choose_blocks(self);
+    enum err err = filter_blocks(self);
+    qsort_r(self->blocks, self->candidate_count, sizeof(*self->blocks), blocks_by_time, scan);
+    uint32_t read = 0;
+    for (uint32_t i = 0; i < self->candidate_count && err == ERR_OK; i++) {
+        const struct wanted_block *block = &self->blocks[i];
+        if (part_overlaps(scan, block->block.oldest, block->block.newest)) {
+            read++;
+            err = give_block(self, block);
+        }
+    }
+    scan->blocks_read += read;
+    scan->blocks_spared += self->block_count - read;
+    return err;
+}
+
+/* ---- sections -------------------------------------------------------------------------------- */
+
+/* Of the section that ends where the last one began; without it no earlier one is found. */
+static enum err read_block_table(struct reading *self)
+{
+    const uint32_t end = self->first_chunk;
+    struct buf *table = &self->reader->tables[PART_BLOCKS];
+    const enum err err = part_input_chunk(self->input, end - 1, table);
+    if (err != ERR_OK) {
+        return err;
+    }
+    self->block_count = (uint32_t)(table->len / PART_BLOCK_ENTRY_BYTES);
+    self->blocks = mem_alloc_array(self->block_count, sizeof(*self->blocks));
+    self->line_count = 0;
+    struct reader rows = reader_of(buf_bytes(table));
+    const uint32_t chunks = self->block_count * CHUNKS_PER_BLOCK + PART_TABLES;
+    bool is_sound = chunks <= end;
+    for (uint32_t i = 0; i < self->block_count && is_sound; i++) {
+        self->blocks[i] = (struct wanted_block){.number = i, .first_line = self->line_count};
+        is_sound = part_block_read(&rows, &self->blocks[i].block);
+        self->line_count += self->blocks[i].block.lines;
+    }
+    if (!is_sound) {
+        return part_input_damaged(self->input, "a table of blocks");
+    }
+    self->first_chunk = end - chunks;
+    return ERR_OK;
+}
+
+static enum err read_section(struct reading *self)
+{
+    enum err err = read_block_table(self);
+    err = err != ERR_OK ? err : choose_streams(self);
+    if (err == ERR_OK && self->scan->line != NULL) {
+        err = give_blocks(self);
+    }
+    self->lines_behind += self->line_count;
+    mem_free(self->streams);
+    mem_free(self->blocks);
+    self->streams = NULL;
+    self->blocks = NULL;
+    self->stream_count = self->candidate_count = 0;
+    return err != ERR_OK ? err : part_advance(self->scan->progress, 0);
+}
+
+enum err part_read(struct part_reader *reader, struct disk_file *file, struct part_scan *scan,
+                   bool with_filters, struct err_note *note)
+{
+    struct reading self = {.reader = reader, .input = &reader->input, .scan = scan};
+    const struct part_hints *hints = &scan->hints;
+    self.asks[PART_TOKENS] = self.asks[PART_GRAMS] = with_filters;
+    self.asks[PART_VALUES] = with_filters || hints->label_count > 0;
+    for (size_t i = 0; i < hints->needle_count; i++) {
+        self.asks[PART_TOKENS] |= part_filter_knows(PART_TOKENS, hints->needles[i]);
+        self.asks[PART_GRAMS] |= part_filter_knows(PART_GRAMS, hints->needles[i]);
+    }
+    enum err err = part_input_open(self.input, file, note);
+    if (err != ERR_OK ||
+        !part_overlaps(scan, self.input->summary.oldest, self.input->summary.newest)) {
+        return err;
+    }
+    err = part_input_directory(self.input);
+    for (self.first_chunk = self.input->chunk_count - 1; err == ERR_OK && self.first_chunk > 0;) {
+        err = read_section(&self);
+    }
+    buf_recycle(&reader->ids, IDS_KEPT_BYTES);
+    return err == ERR_OK && self.is_damaged ? ERR_CORRUPT : err;
+}

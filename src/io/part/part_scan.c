@@ -1,0 +1,252 @@
+/* Scanning: the reader, what the hints let through, and the scan of a segment.
+ *
+ * Place: io/part. That of a part is in part_read.c. */
+#include "mem/mem.h"
+#include "part/part_priv.h"
+
+enum {
+    AHEAD_BYTES = 16 * 1024 /* many small records at once, and little of one that is passed over */
+};
+
+struct part_reader *part_reader_new(void)
+{
+    struct part_reader *reader = mem_alloc(sizeof(*reader));
+    part_input_init(&reader->input);
+    for (size_t i = 0; i < PART_COLUMNS; i++) {
+        buf_init(&reader->columns[i], PART_CHUNK_BYTES_MAX);
+    }
+    for (size_t i = 0; i < PART_TABLES; i++) {
+        buf_init(&reader->tables[i], PART_CHUNK_BYTES_MAX);
+    }
+    buf_init(&reader->filter, PART_FILTER_BYTES_MAX);
+    buf_init(&reader->ids, PART_IDS_BYTES_MAX);
+    buf_init(&reader->window, PART_WINDOW_BYTES);
+    part_set_init(&reader->batches, UINT32_MAX, PART_IDS_BYTES_MAX);
+    part_set_init(&reader->streams, PART_STREAMS_MAX, PART_LABELS_BYTES_MAX);
+    part_templates_init(&reader->templates);
+    return reader;
+}
+
+void part_reader_free(struct part_reader *reader)
+{
+    if (reader == NULL) {
+        return;
+    }
+    part_input_done(&reader->input);
+    for (size_t i = 0; i < PART_COLUMNS; i++) {
+        buf_done(&reader->columns[i]);
+    }
+    for (size_t i = 0; i < PART_TABLES; i++) {
+        buf_done(&reader->tables[i]);
+    }
+    buf_done(&reader->filter);
+    buf_done(&reader->ids);
+    buf_done(&reader->window);
+    part_set_done(&reader->batches);
+    part_set_done(&reader->streams);
+    part_templates_done(&reader->templates);
+    mem_free(reader);
+}
+
+/* ---- the hints ------------------------------------------------------------------------------- */
+
+static const uint8_t *sieve_find(struct bytes text, struct bytes needle)
+{
+    return text.len < needle.len ? NULL : memmem(text.data, text.len, needle.data, needle.len);
+}
+
+static bool sieve_has_all(const struct part_hints *hints, size_t first, struct bytes text)
+{
+    for (size_t i = first; i < hints->needle_count; i++) {
+        if (hints->needles[i].len > 0 && sieve_find(text, hints->needles[i]) == NULL) {
+            return false;
+        }
+    }
+    return true;
+}
+
+bool part_sieve_init(struct part_sieve *sieve, const struct part_scan *scan, struct bytes all)
+{
+    const struct part_hints *hints = &scan->hints;
+    *sieve = (struct part_sieve){.scan = scan};
+    if (hints->needle_count > 0 && hints->needles[0].len > 0) {
+        sieve->hit = sieve_find(all, hints->needles[0]);
+        if (sieve->hit == NULL) {
+            return false;
+        }
+        sieve->end = all.data + all.len;
+    }
+    return sieve_has_all(hints, 1, all);
+}
+
+bool part_labels_have_value(struct bytes labels, struct bytes value)
+{
+    bool has = value.len == 0;
+    struct label label;
+    while (!has && labels_next(&labels, &label)) {
+        has = bytes_eq(label.value, value);
+    }
+    return has;
+}
+
+/* A hit that does not end in the line is the line's first, so it has no other. */
+static bool sieve_hits(struct part_sieve *sieve, struct bytes text)
+{
+    const struct bytes needle = sieve->scan->hints.needles[0];
+    if (sieve->hit < text.data) {
+        const uint8_t *hit =
+            sieve_find(bytes_of(text.data, (size_t)(sieve->end - text.data)), needle);
+        sieve->hit = hit != NULL ? hit : sieve->end;
+    }
+    return (size_t)(sieve->hit - text.data) + needle.len <= text.len;
+}
+
+bool part_sieve_passes(struct part_sieve *sieve, const struct part_line *line)
+{
+    const struct part_hints *hints = &sieve->scan->hints;
+    if (!part_overlaps(sieve->scan, line->line.time, line->line.time) ||
+        (sieve->hit != NULL && !sieve_hits(sieve, line->line.text)) ||
+        !sieve_has_all(hints, 1, line->line.text)) {
+        return false;
+    }
+    for (size_t i = 0; i < hints->label_count; i++) {
+        if (!part_labels_have_value(line->line.metadata, hints->labels[i].value) &&
+            !part_labels_have_value(line->labels, hints->labels[i].value)) {
+            return false;
+        }
+    }
+    return true;
+}
+
+/* ---- a segment ------------------------------------------------------------------------------- */
+
+struct segment_scan {
+    struct part_walk walk; /* first */
+    struct part_reader *reader;
+    struct part_scan *scan;
+    uint32_t streams_before; /* that had numbers before the set was last full */
+    uint32_t lines;
+};
+
+static enum err scan_run_templates(struct segment_scan *self, const struct part_run *run)
+{
+    struct part_templates *templates = &self->reader->templates;
+    part_templates_begin(templates, run->stream.labels);
+    struct bytes rest = run->lines;
+    struct line line;
+    while (batch_next_line(&rest, &line)) {
+        part_templates_add(templates, &line);
+    }
+    enum err err = ERR_OK;
+    for (uint32_t i = 0; i < templates->texts.count && err == ERR_OK; i++) {
+        const struct part_stream *lines = &templates->lines[i];
+        if (part_overlaps(self->scan, lines->oldest, lines->newest)) {
+            err = self->scan->template(self->scan, lines, part_set_key(&templates->texts, i));
+        }
+    }
+    return err;
+}
+
+static enum err scan_run_lines(struct segment_scan *self, const struct part_run *run)
+{
+    struct part_sieve sieve;
+    if (!part_sieve_init(&sieve, self->scan, run->lines)) {
+        return ERR_OK;
+    }
+    struct part_set *streams = &self->reader->streams;
+    struct part_line line = {.labels = run->stream.labels, .batch = run->batch, .id = run->id};
+    if (!part_set_add(streams, line.labels, &line.stream)) {
+        self->streams_before += streams->count;
+        part_set_clear(streams);
+        CHECK(part_set_add(streams, line.labels, &line.stream));
+    }
+    line.stream += self->streams_before;
+    enum err err = ERR_OK;
+    for (struct bytes rest = run->lines; err == ERR_OK && batch_next_line(&rest, &line.line);) {
+        line.order = self->lines++;
+        if (part_sieve_passes(&sieve, &line)) {
+            err = self->scan->line(self->scan, &line);
+        }
+    }
+    return err;
+}
+
+static enum err scan_run(struct part_walk *walk, const struct part_run *run)
+{
+    struct segment_scan *self = (void *)walk;
+    struct part_scan *scan = self->scan;
+    const bool is_wanted = part_overlaps(scan, run->stream.oldest, run->stream.newest) &&
+                           scan->stream(scan, &run->stream);
+    enum err err = part_advance(scan->progress, is_wanted ? run->stream.text_bytes : 0);
+    if (err == ERR_OK && is_wanted && scan->template != NULL) {
+        err = scan_run_templates(self, run);
+    }
+    if (err == ERR_OK && is_wanted && scan->line != NULL) {
+        err = scan_run_lines(self, run);
+    }
+    return err;
+}
+
+enum err part_scan(struct part_reader *reader, const struct part_file *file, struct part_scan *scan,
+                   struct err_note *note)
+{
+    if (file->is_sealed) {
+        return part_read(reader, file->file, scan, false, note);
+    }
+    struct segment_scan self = {.walk = {.file = file->file,
+                                         .size = file->size,
+                                         .times = scan,
+                                         .window = &reader->window,
+                                         .ahead_bytes = AHEAD_BYTES,
+                                         .run = scan_run,
+                                         .note = note,
+                                         .ids = &reader->batches},
+                                .reader = reader,
+                                .scan = scan};
+    const enum err err = part_walk(&self.walk);
+    part_set_clear(&reader->batches);
+    part_set_clear(&reader->streams);
+    if (err == ERR_OK && self.walk.damaged_bytes > 0) {
+        return err_note_set(note, ERR_CORRUPT, "%s: %zu bytes are damaged", file->file->name,
+                            (size_t)self.walk.damaged_bytes);
+    }
+    return err;
+}
+
+/* ---- verifying ------------------------------------------------------------------------------- */
+
+static bool verify_stream(struct part_scan *scan, const struct part_stream *stream)
+{
+    (void)scan;
+    (void)stream;
+    return true;
+}
+
+static enum err verify_line(struct part_scan *scan, const struct part_line *line)
+{
+    (void)scan;
+    (void)line;
+    return ERR_OK;
+}
+
+static enum err verify_template(struct part_scan *scan, const struct part_stream *lines,
+                                struct bytes text)
+{
+    (void)scan;
+    (void)lines;
+    (void)text;
+    return ERR_OK;
+}
+
+enum err part_verify(struct disk_file *part, struct progress *progress, struct err_note *note)
+{
+    struct part_scan scan = {.to = INT64_MAX,
+                             .progress = progress,
+                             .stream = verify_stream,
+                             .line = verify_line,
+                             .template = verify_template};
+    struct part_reader *reader = part_reader_new();
+    const enum err err = part_read(reader, part, &scan, true, note);
+    part_reader_free(reader);
+    return err;
+}

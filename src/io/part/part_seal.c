@@ -1,0 +1,250 @@
+/* Sealing: a segment's lines, by stream and time, into the blocks and tables of a part.
+ *
+ * Place: io/part. The segment is in memory, and all else has a bound whatever its lines are like:
+ * runs are gathered until their list or the set of streams is full, and then written; lines are
+ * sorted SORTED_MAX at a time. No reader counts on the order, only on the tables. */
+#include "mem/mem.h"
+#include "part/part_priv.h"
+
+#include <stdlib.h>
+
+enum {
+    RUNS_MAX = 256 * 1024,
+    SORTED_MAX = 128 * 1024,
+    NO_RUN = RUNS_MAX
+};
+
+struct gathered_run {
+    uint32_t at; /* in the segment */
+    uint32_t size;
+    uint32_t batch;
+    uint32_t next; /* of its stream */
+};
+
+struct gathered_line {
+    int64_t time;
+    uint32_t at;
+    uint32_t batch;
+};
+
+struct sealing {
+    struct part_walk walk; /* first */
+    struct buf segment;
+    struct progress *progress;
+    struct part_stream all;
+    struct part_set ids;
+    struct part_set streams;
+    struct part_templates templates;
+    struct part_output output;
+    struct part_blocks *blocks;
+    struct buf template_table;
+    struct buf stream_table;
+    uint32_t run_count;
+    uint32_t first_runs[PART_STREAMS_MAX];
+    uint32_t last_runs[PART_STREAMS_MAX];
+    uint32_t by_labels[PART_STREAMS_MAX];
+    struct gathered_run runs[RUNS_MAX];
+    struct gathered_line lines[SORTED_MAX];
+};
+
+static int gathered_by_time(const void *left, const void *right)
+{
+    const struct gathered_line *a = left;
+    const struct gathered_line *b = right;
+    if (a->time != b->time) {
+        return a->time < b->time ? -1 : 1;
+    }
+    return (a->at > b->at) - (a->at < b->at);
+}
+
+static int gathered_by_labels(const void *left, const void *right, void *streams)
+{
+    return bytes_cmp(part_set_key(streams, *(const uint32_t *)left),
+                     part_set_key(streams, *(const uint32_t *)right));
+}
+
+/* Writes the first so many of self->lines, and counts them for their stream. */
+static enum err seal_lines(struct sealing *self, size_t count, struct part_stream *stream)
+{
+    size_t sorted = 1;
+    while (sorted < count && self->lines[sorted - 1].time <= self->lines[sorted].time) {
+        sorted++;
+    }
+    if (sorted < count) {
+        qsort(self->lines, count, sizeof(*self->lines), gathered_by_time);
+    }
+    const uint64_t before = stream->text_bytes;
+    for (size_t i = 0; i < count; i++) {
+        struct bytes rest = bytes_from(buf_bytes(&self->segment), self->lines[i].at);
+        struct line line;
+        CHECK(batch_next_line(&rest, &line));
+        part_blocks_add(self->blocks, &line, self->lines[i].batch);
+        part_templates_add(&self->templates, &line);
+        part_stream_count(stream, &line);
+        part_stream_count(&self->all, &line);
+    }
+    return self->output.err != ERR_OK ? self->output.err
+                                      : part_advance(self->progress, stream->text_bytes - before);
+}
+
+static void seal_row(struct writer *to, struct bytes name, const struct part_stream *lines)
+{
+    write_blob(to, name);
+    write_varint(to, (uint64_t)lines->oldest);
+    write_varint(to, (uint64_t)(lines->newest - lines->oldest));
+    write_varint(to, lines->lines);
+    write_varint(to, lines->text_bytes);
+    CHECK(to->err == ERR_OK);
+}
+
+static void seal_section(struct sealing *self)
+{
+    if (self->stream_table.len > 0) {
+        part_blocks_end_section(self->blocks, buf_bytes(&self->template_table),
+                                buf_bytes(&self->stream_table));
+    }
+    buf_clear(&self->template_table);
+    buf_clear(&self->stream_table);
+}
+
+static void seal_rows(struct sealing *self, const struct part_stream *stream)
+{
+    struct writer streams = writer_of(&self->stream_table);
+    struct writer templates = writer_of(&self->template_table);
+    const struct part_set *texts = &self->templates.texts;
+    seal_row(&streams, stream->labels, stream);
+    write_varint(&templates, texts->count);
+    for (uint32_t i = 0; i < texts->count; i++) {
+        seal_row(&templates, part_set_key(texts, i), &self->templates.lines[i]);
+    }
+    if (streams.to->len >= PART_TABLE_FULL_BYTES || templates.to->len >= PART_TABLE_FULL_BYTES) {
+        seal_section(self);
+    }
+}
+
+static enum err seal_stream(struct sealing *self, uint32_t number)
+{
+    struct part_stream stream = part_stream_of(part_set_key(&self->streams, number));
+    part_templates_begin(&self->templates, stream.labels);
+    size_t count = 0;
+    enum err err = ERR_OK;
+    for (uint32_t i = self->first_runs[number]; i != NO_RUN; i = self->runs[i].next) {
+        const struct gathered_run *run = &self->runs[i];
+        struct bytes rest = bytes_of(self->segment.data + run->at, run->size);
+        while (rest.len > 0 && err == ERR_OK) {
+            if (count == SORTED_MAX) {
+                err = seal_lines(self, count, &stream);
+                count = 0;
+            }
+            const uint32_t at = (uint32_t)(rest.data - self->segment.data);
+            struct line line;
+            CHECK(batch_next_line(&rest, &line));
+            self->lines[count++] = (struct gathered_line){line.time, at, run->batch};
+        }
+    }
+    err = err != ERR_OK ? err : seal_lines(self, count, &stream);
+    if (err == ERR_OK) {
+        seal_rows(self, &stream);
+    }
+    return err;
+}
+
+static enum err seal_gathered(struct sealing *self)
+{
+    const uint32_t count = self->streams.count;
+    for (uint32_t i = 0; i < count; i++) {
+        self->by_labels[i] = i;
+    }
+    qsort_r(self->by_labels, count, sizeof(*self->by_labels), gathered_by_labels, &self->streams);
+    enum err err = ERR_OK;
+    for (uint32_t i = 0; i < count && err == ERR_OK; i++) {
+        err = seal_stream(self, self->by_labels[i]);
+    }
+    part_set_clear(&self->streams);
+    self->run_count = 0;
+    return err;
+}
+
+static enum err seal_gather(struct part_walk *walk, const struct part_run *run)
+{
+    struct sealing *self = (void *)walk;
+    uint32_t known = self->streams.count;
+    uint32_t stream = 0;
+    if (self->run_count == RUNS_MAX || !part_set_add(&self->streams, run->stream.labels, &stream)) {
+        const enum err err = seal_gathered(self);
+        if (err != ERR_OK) {
+            return err;
+        }
+        known = 0;
+        CHECK(part_set_add(&self->streams, run->stream.labels, &stream));
+    }
+    const uint32_t number = self->run_count++;
+    self->runs[number] = (struct gathered_run){(uint32_t)(run->lines.data - self->segment.data),
+                                               (uint32_t)run->lines.len, run->batch, NO_RUN};
+    if (stream == known) {
+        self->first_runs[stream] = number;
+    } else {
+        self->runs[self->last_runs[stream]].next = number;
+    }
+    self->last_runs[stream] = number;
+    return ERR_OK;
+}
+
+static enum err seal_all(struct sealing *self, uint64_t size, struct part_summary *ret_summary)
+{
+    enum err err = part_walk(&self->walk);
+    err = err != ERR_OK ? err : seal_gathered(self);
+    if (err != ERR_OK) {
+        return err;
+    }
+    seal_section(self);
+    part_output_put(&self->output, buf_bytes(&self->ids.keys));
+    const struct part_summary summary = {.segment_bytes = size,
+                                         .oldest = self->all.lines > 0 ? self->all.oldest : 0,
+                                         .newest = self->all.newest,
+                                         .lines = self->all.lines,
+                                         .text_bytes = self->all.text_bytes,
+                                         .damaged_bytes = self->walk.damaged_bytes};
+    err = part_output_finish(&self->output, &summary);
+    if (err == ERR_OK) {
+        *ret_summary = summary;
+    }
+    return err;
+}
+
+enum err part_seal(struct disk_file *segment, uint64_t size, struct disk_file *to,
+                   struct progress *progress, struct part_summary *ret_summary,
+                   struct err_note *note)
+{
+    struct sealing *self = mem_alloc_sparse(sizeof(*self));
+    self->walk = (struct part_walk){.file = segment,
+                                    .size = size,
+                                    .window = &self->segment,
+                                    .ahead_bytes = SEGMENT_BYTES_MAX,
+                                    .run = seal_gather,
+                                    .note = note,
+                                    .ids = &self->ids};
+    self->progress = progress;
+    self->all = part_stream_of((struct bytes){0});
+    buf_init(&self->segment, SEGMENT_BYTES_MAX);
+    buf_init(&self->template_table, PART_CHUNK_BYTES_MAX);
+    buf_init(&self->stream_table, PART_CHUNK_BYTES_MAX);
+    part_set_init(&self->ids, UINT32_MAX, PART_IDS_BYTES_MAX);
+    part_set_init(&self->streams, PART_STREAMS_MAX, PART_LABELS_BYTES_MAX);
+    part_templates_init(&self->templates);
+    part_output_init(&self->output, to, note);
+    self->blocks = part_blocks_new(&self->output);
+
+    const enum err err = seal_all(self, size, ret_summary);
+
+    part_blocks_free(self->blocks);
+    part_output_done(&self->output);
+    part_templates_done(&self->templates);
+    part_set_done(&self->streams);
+    part_set_done(&self->ids);
+    buf_done(&self->stream_table);
+    buf_done(&self->template_table);
+    buf_done(&self->segment);
+    mem_free(self);
+    return err;
+}

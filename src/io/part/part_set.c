@@ -1,0 +1,83 @@
+/* A set of strings that numbers them as they come.
+ *
+ * Place: io/part. Open addressing, and 12 to 20 bytes for a key besides its own: a segment can have
+ * half a million batches. Numbers do not depend on the seed. */
+#include "mem/mem.h"
+#include "part/part_priv.h"
+#include "process/process.h"
+
+enum {
+    SLOTS_MIN = 16
+};
+
+void part_set_init(struct part_set *set, uint32_t count_max, size_t bytes_max)
+{
+    *set = (struct part_set){.count_max = count_max};
+    buf_init(&set->keys, bytes_max);
+    process_random(&set->seed, sizeof(set->seed));
+}
+
+void part_set_done(struct part_set *set)
+{
+    buf_done(&set->keys);
+    mem_free(set->ends);
+    mem_free(set->slots);
+    *set = (struct part_set){.keys = set->keys, .count_max = set->count_max, .seed = set->seed};
+}
+
+void part_set_clear(struct part_set *set)
+{
+    if (set->slot_count > SLOTS_MIN) {
+        part_set_done(set);
+    } else if (set->count > 0) {
+        memset(set->slots, 0, SLOTS_MIN * sizeof(*set->slots));
+        buf_clear(&set->keys);
+        set->count = 0;
+    }
+}
+
+struct bytes part_set_key(const struct part_set *set, uint32_t number)
+{
+    CHECK(number < set->count);
+    const struct bytes until = bytes_of(set->keys.data, set->ends[number]);
+    return bytes_from(until, number == 0 ? 0 : set->ends[number - 1]);
+}
+
+/* The slot that has the key's number plus one, or the empty one for it. */
+static uint32_t *set_slot_of(const struct part_set *set, struct bytes key)
+{
+    for (uint64_t at = hash_bytes(set->seed, key);; at++) {
+        uint32_t *slot = &set->slots[at & (set->slot_count - 1)];
+        if (*slot == 0 || bytes_eq(part_set_key(set, *slot - 1), key)) {
+            return slot;
+        }
+    }
+}
+
+static void set_grow(struct part_set *set)
+{
+    set->slot_count = set->slot_count == 0 ? SLOTS_MIN : set->slot_count * 2;
+    set->ends = mem_resize(set->ends, set->slot_count / 2 * sizeof(*set->ends));
+    mem_free(set->slots);
+    set->slots = mem_alloc_array(set->slot_count, sizeof(*set->slots));
+    for (uint32_t number = 0; number < set->count; number++) {
+        *set_slot_of(set, part_set_key(set, number)) = number + 1;
+    }
+}
+
+bool part_set_add(struct part_set *set, struct bytes key, uint32_t *ret_number)
+{
+    if (set->count == set->slot_count / 2) {
+        set_grow(set);
+    }
+    uint32_t *slot = set_slot_of(set, key);
+    if (*slot == 0) {
+        if (set->count == set->count_max || buf_append(&set->keys, key) != ERR_OK) {
+            return false;
+        }
+        set->ends[set->count++] = (uint32_t)set->keys.len;
+        *slot = set->count;
+    }
+    *ret_number = *slot - 1;
+    return true;
+}

@@ -1,0 +1,153 @@
+/* Walks through a segment, for sealing and for scanning alike: so both see the same lines.
+ *
+ * Place: io/part. A record whose batch is damaged is passed over; behind a damaged head the next
+ * sound one is searched for. A last record that `size` cuts is no damage: it is not there yet.
+ * A batch that does not fit in the window is read twice, first for its checksum. */
+#include "crc/crc32c.h"
+#include "part/part_priv.h"
+
+enum {
+    LINE_BYTES_MAX = BATCH_TEXT_MAX + BATCH_METADATA_BYTES_MAX + 32,
+    STREAM_HEAD_BYTES_MAX = BATCH_LABELS_BYTES_MAX + 16
+};
+
+/* Bytes from `at` to `end`: at least `least` of them unless there are fewer, and as
+ * many more as are at hand. */
+static enum err walk_view(struct part_walk *walk, uint64_t at, uint64_t end, uint64_t least,
+                          struct bytes *ret_view)
+{
+    struct buf *window = walk->window;
+    least = least < end - at ? least : end - at;
+    if (at < walk->window_at || at + least > walk->window_at + window->len) {
+        uint64_t size = end - at > walk->ahead_bytes ? end - at : walk->ahead_bytes;
+        size = size < walk->size - at ? size : walk->size - at;
+        size = size < window->max ? size : window->max;
+        buf_clear(window);
+        walk->window_at = at;
+        CHECK(buf_reserve(window, size) == ERR_OK);
+        const enum err err =
+            disk_read(walk->file, at, window->data, size, &window->len, walk->note);
+        if (err != ERR_OK) {
+            return err;
+        }
+        if (window->len < size) {
+            (void)err_note_set(walk->note, ERR_IO, "%s was cut while it was read",
+                               walk->file->name);
+            return ERR_IO;
+        }
+    }
+    *ret_view = bytes_from(buf_bytes(window), at - walk->window_at);
+    ret_view->len = ret_view->len < end - at ? ret_view->len : end - at;
+    return ERR_OK;
+}
+
+/* Gives the lines from `at` to `end` as runs; what is malformed is counted. */
+static enum err walk_lines(struct part_walk *walk, struct part_run *run, uint64_t at, uint64_t end)
+{
+    enum err err = ERR_OK;
+    while (err == ERR_OK && at < end) {
+        struct bytes rest;
+        err = walk_view(walk, at, end, LINE_BYTES_MAX, &rest);
+        if (err != ERR_OK) {
+            break;
+        }
+        run->stream = part_stream_of(run->stream.labels);
+        run->lines = bytes_of(rest.data, 0);
+        struct line line;
+        while (batch_next_line(&rest, &line) && line.text.len <= BATCH_TEXT_MAX &&
+               line.metadata.len <= BATCH_METADATA_BYTES_MAX) {
+            part_stream_count(&run->stream, &line);
+            run->lines.len = (size_t)(rest.data - run->lines.data);
+        }
+        if (run->lines.len == 0) {
+            walk->damaged_bytes += end - at;
+            break;
+        }
+        at += run->lines.len;
+        err = walk->run(walk, run);
+    }
+    return err;
+}
+
+static enum err walk_batch(struct part_walk *walk, struct part_run *run, uint64_t at, uint64_t end)
+{
+    uint8_t labels[BATCH_LABELS_BYTES_MAX]; /* the window may move on */
+    enum err err = ERR_OK;
+    while (err == ERR_OK && at < end) {
+        struct bytes view;
+        err = walk_view(walk, at, end, STREAM_HEAD_BYTES_MAX, &view);
+        if (err != ERR_OK) {
+            break;
+        }
+        struct reader from = reader_of(view);
+        const struct bytes found = read_blob(&from, sizeof(labels));
+        const uint32_t size = read_u32(&from);
+        const uint64_t start = at + view.len - reader_left(&from);
+        if (!reader_ok(&from) || size > end - start) {
+            walk->damaged_bytes += end - at;
+            break;
+        }
+        run->stream.labels = bytes_of(memcpy(labels, found.data, found.len), found.len);
+        at = start + size;
+        err = walk_lines(walk, run, start, at);
+    }
+    return err;
+}
+
+static enum err walk_record(struct part_walk *walk, const struct segment_record *record,
+                            uint64_t start)
+{
+    const uint64_t end = start + record->size;
+    uint32_t crc = 0;
+    struct bytes view;
+    for (uint64_t at = start + SEGMENT_HEAD_BYTES; at < end; at += view.len) {
+        const enum err err = walk_view(walk, at, end, walk->window->max, &view);
+        if (err != ERR_OK) {
+            return err;
+        }
+        crc = crc32c(crc, view.data, view.len);
+    }
+    if (crc != record->batch_crc) {
+        walk->damaged_bytes += record->size;
+        return ERR_OK;
+    }
+    const uint32_t known = walk->ids->count;
+    struct part_run run = {.id = &record->id};
+    CHECK(part_set_add(walk->ids, bytes_of(record->id.bytes, BATCH_ID_BYTES), &run.batch));
+    return run.batch < known ? ERR_OK : walk_batch(walk, &run, start + SEGMENT_HEAD_BYTES, end);
+}
+
+enum err part_walk(struct part_walk *walk)
+{
+    CHECK(walk->window->max >= PART_WINDOW_BYTES && walk->ids->count == 0);
+    buf_clear(walk->window);
+    uint64_t there = 0;
+    enum err err = disk_size(walk->file, &there, walk->note);
+    there = there < SEGMENT_BYTES_MAX ? there : SEGMENT_BYTES_MAX;
+    if (walk->size > there) {
+        walk->damaged_bytes += walk->size - there;
+        walk->size = there;
+    }
+    uint64_t at = 0;
+    while (err == ERR_OK && walk->size - at >= SEGMENT_HEAD_BYTES) {
+        struct bytes head;
+        struct segment_record record;
+        err = walk_view(walk, at, at + SEGMENT_HEAD_BYTES, SEGMENT_HEAD_BYTES, &head);
+        if (err != ERR_OK) {
+            break;
+        }
+        if (segment_head_read(head, &record) != ERR_OK) {
+            walk->damaged_bytes++;
+            at++;
+            continue;
+        }
+        if (record.size > walk->size - at) {
+            break;
+        }
+        if (walk->times == NULL || part_overlaps(walk->times, record.oldest, record.newest)) {
+            err = walk_record(walk, &record, at);
+        }
+        at += record.size;
+    }
+    return err;
+}

@@ -1,0 +1,656 @@
+/* io/part: a segment, its part and a list of their lines show the same, whatever is asked. */
+#include "map/map.h"
+#include "mem/mem.h"
+#include "mem_disk.h"
+#include "part/part.h"
+#include "rnd/rnd.h"
+#include "segment/segment.h"
+#include "test.h"
+
+#include <stdio.h>
+#include <stdlib.h>
+
+#define T0 INT64_C(1700000000000000000)
+
+/* A segment while it is written, and the batches that count in it: the model. */
+struct world {
+    struct mem_disk *disk;
+    struct part_reader *reader;
+    struct rnd rnd;
+    struct buf segment;
+    struct buf model; /* records */
+    struct buf record;
+    struct batch_writer writer;
+    struct part_summary summary;
+};
+
+/* What a scan has given: a sum over the lines, which no order changes. */
+struct seen {
+    struct part_scan scan; /* first */
+    struct bytes only;     /* the wanted streams have it in their labels */
+    uint64_t lines;
+    uint64_t sum;
+    uint64_t stream_lines;
+    uint64_t streams[4096]; /* hashes, by number */
+    struct buf *texts;      /* of lines and templates, if not NULL */
+    uint32_t last_order;
+    bool narrows;
+};
+
+static int world_up(void **state)
+{
+    struct world *w = mem_alloc(sizeof(*w));
+    w->disk = mem_disk_new(1);
+    w->reader = part_reader_new();
+    const char *seed = getenv("FLOTILLA_TEST_SEED");
+    rnd_init(&w->rnd, seed != NULL ? strtoull(seed, NULL, 10) : 1);
+    buf_init(&w->segment, SEGMENT_BYTES_MAX);
+    buf_init(&w->model, SEGMENT_BYTES_MAX);
+    buf_init(&w->record, SEGMENT_RECORD_MAX);
+    *state = w;
+    return 0;
+}
+
+static int world_down(void **state)
+{
+    struct world *w = *state;
+    mem_disk_free(w->disk);
+    part_reader_free(w->reader);
+    buf_done(&w->segment);
+    buf_done(&w->model);
+    buf_done(&w->record);
+    mem_free(w);
+    return 0;
+}
+
+static void begin_batch(struct world *w)
+{
+    static const uint8_t head[SEGMENT_HEAD_BYTES];
+    buf_clear(&w->record);
+    assert_int_equal(buf_append(&w->record, bytes_of(head, sizeof(head))), ERR_OK);
+    batch_writer_init(&w->writer, &w->record);
+}
+
+static void add_stream(struct world *w, const char *service)
+{
+    batch_stream(&w->writer, &(struct label){LABEL_SERVICE, bytes_of_str(service)}, 1);
+}
+
+static void add_line(struct world *w, int64_t time, const char *text, const char *trace)
+{
+    struct label metadata = {BYTES_LITERAL("trace"), bytes_of_str(trace)};
+    batch_line(&w->writer, time, bytes_of_str(text), &metadata, 1);
+}
+
+static void end_batch(struct world *w)
+{
+    assert_int_equal(w->writer.refused, 0);
+    segment_record_finish(w->record.data, w->record.len,
+                          bytes_of(&w->segment.len, sizeof(w->segment.len)));
+    assert_int_equal(buf_append(&w->segment, buf_bytes(&w->record)), ERR_OK);
+    assert_int_equal(buf_append(&w->model, buf_bytes(&w->record)), ERR_OK);
+}
+
+static struct disk_file *opened(struct world *w, const char *name)
+{
+    struct disk_file *file = NULL;
+    assert_int_equal(disk_open(mem_disk_base(w->disk), name, &file, NULL), ERR_OK);
+    return file;
+}
+
+static enum err seal_as(struct world *w, const char *name, struct progress *progress)
+{
+    struct disk_file *segment = opened(w, "segment");
+    struct disk_file *part = NULL;
+    (void)mem_disk_forget(w->disk, name);
+    assert_int_equal(disk_create(mem_disk_base(w->disk), name, &part, NULL), ERR_OK);
+    const enum err err = part_seal(segment, w->segment.len, part, progress, &w->summary, NULL);
+    disk_close(segment);
+    disk_close(part);
+    return err;
+}
+
+static void seal(struct world *w)
+{
+    (void)mem_disk_forget(w->disk, "segment");
+    mem_disk_put(w->disk, "segment", buf_bytes(&w->segment));
+    assert_int_equal(seal_as(w, "part", NULL), ERR_OK);
+}
+
+static enum err verify(struct world *w)
+{
+    struct disk_file *part = opened(w, "part");
+    const enum err err = part_verify(part, NULL, NULL);
+    disk_close(part);
+    return err;
+}
+
+static bool has(struct bytes text, struct bytes piece)
+{
+    return piece.len == 0 ||
+           (text.len > 0 && memmem(text.data, text.len, piece.data, piece.len) != NULL);
+}
+
+static uint64_t chained(uint64_t before, struct bytes more)
+{
+    return hash_bytes((struct hash_seed){before, 1}, more);
+}
+
+static void count_line(struct seen *seen, const struct part_line *line)
+{
+    const struct part_hints *hints = &seen->scan.hints;
+    uint64_t hash = chained((uint64_t)line->line.time + line->line.text.len, line->labels);
+    hash = chained(hash, bytes_of(line->id, BATCH_ID_BYTES));
+    hash = hints->no_text ? hash : chained(hash, line->line.text);
+    seen->sum += hints->no_metadata ? hash : chained(hash, line->line.metadata);
+    seen->lines++;
+}
+
+static bool on_stream(struct part_scan *scan, const struct part_stream *stream)
+{
+    struct seen *seen = (void *)scan;
+    seen->stream_lines += stream->lines;
+    return has(stream->labels, seen->only);
+}
+
+static enum err on_line(struct part_scan *scan, const struct part_line *line)
+{
+    struct seen *seen = (void *)scan;
+    count_line(seen, line);
+    if (line->stream < sizeof(seen->streams) / sizeof(seen->streams[0])) {
+        uint64_t *known = &seen->streams[line->stream];
+        assert_true(*known == 0 || *known == chained(0, line->labels));
+        *known = chained(0, line->labels);
+    }
+    if (seen->texts != NULL) {
+        assert_true(seen->lines == 1 || line->order > seen->last_order);
+        seen->last_order = line->order;
+        return buf_printf(seen->texts, "%.*s;", BYTES_PRINT(line->line.text));
+    }
+    scan->from = seen->narrows ? line->line.time : scan->from;
+    return ERR_OK;
+}
+
+static enum err on_template(struct part_scan *scan, const struct part_stream *lines,
+                            struct bytes text)
+{
+    struct seen *seen = (void *)scan;
+    return buf_printf(seen->texts, "%d %.*s\n", (int)lines->lines, BYTES_PRINT(text));
+}
+
+static struct seen *everything(void)
+{
+    struct seen *seen = mem_alloc(sizeof(*seen));
+    seen->scan = (struct part_scan){.to = INT64_MAX, .stream = on_stream, .line = on_line};
+    return seen;
+}
+
+static enum err scan_file(struct world *w, const char *name, struct seen *seen)
+{
+    const struct part_file file = {opened(w, name), strcmp(name, "part") == 0, w->segment.len};
+    seen->lines = seen->sum = seen->stream_lines = 0;
+    seen->scan.blocks_read = seen->scan.blocks_spared = 0;
+    memset(seen->streams, 0, sizeof(seen->streams));
+    const enum err err = part_scan(w->reader, &file, &seen->scan, NULL);
+    disk_close(file.file);
+    return err;
+}
+
+static bool model_wants(const struct seen *seen, const struct part_line *line)
+{
+    const struct part_hints *hints = &seen->scan.hints;
+    bool wants = has(line->labels, seen->only) && line->line.time >= seen->scan.from &&
+                 line->line.time <= seen->scan.to;
+    for (size_t i = 0; i < hints->needle_count; i++) {
+        wants = wants && has(line->line.text, hints->needles[i]);
+    }
+    for (size_t i = 0; i < hints->label_count; i++) {
+        const struct bytes value = hints->labels[i].value;
+        wants =
+            wants && (bytes_eq(labels_get(line->line.metadata, BYTES_LITERAL("trace")), value) ||
+                      bytes_eq(labels_get(line->labels, LABEL_SERVICE), value));
+    }
+    return wants;
+}
+
+/* How many lines the model has for this question; both files have given the same. */
+static uint64_t all_agree(struct world *w, struct seen *seen, enum err of_segment)
+{
+    seen->lines = seen->sum = 0;
+    struct segment_record record;
+    for (struct bytes rest = buf_bytes(&w->model); segment_record_read(rest, &record) == ERR_OK;
+         rest = bytes_from(rest, record.size)) {
+        struct part_line line = {.id = &record.id};
+        for (struct bytes lines; batch_next_stream(&record.batch, &line.labels, &lines);) {
+            while (batch_next_line(&lines, &line.line)) {
+                if (model_wants(seen, &line)) {
+                    count_line(seen, &line);
+                }
+            }
+        }
+    }
+    const uint64_t lines = seen->lines;
+    const uint64_t sum = seen->sum;
+    assert_int_equal(scan_file(w, "segment", seen), of_segment);
+    assert_int_equal(seen->lines, lines);
+    assert_int_equal(seen->sum, sum);
+    assert_int_equal(scan_file(w, "part", seen), ERR_OK);
+    assert_int_equal(seen->lines, lines);
+    assert_int_equal(seen->sum, sum);
+    return lines;
+}
+
+/* ---- at random ------------------------------------------------------------------------------- */
+
+enum {
+    KEPT = 16,
+    TEXT_BYTES = 400
+};
+
+static void random_text(struct rnd *rnd, char text[TEXT_BYTES])
+{
+    static const char *const pieces[] = {" ",  " ",     "=", "\"",     "-",     "_",  "\n", "/",
+                                         "@[", "`{:\\", "ü", "日本語", "error", "Zz", "a",  "09"};
+    size_t len = 0;
+    for (uint64_t left = rnd_below(rnd, 9); left > 0; left--) {
+        if (rnd_below(rnd, 3) == 0) {
+            for (uint64_t digits = rnd_range(rnd, 1, 40); digits > 0; digits--) {
+                text[len++] = "0123456789abcdef"[rnd_below(rnd, 16)];
+            }
+        } else {
+            len += (size_t)snprintf(text + len, TEXT_BYTES - len, "%s", pieces[rnd_below(rnd, 16)]);
+        }
+    }
+    text[len] = '\0';
+}
+
+static void random_segment(struct world *w, uint64_t batches, char kept[KEPT][TEXT_BYTES])
+{
+    static const char *const services[] = {"shop", "stock", "s7", "x"};
+    const int64_t unit = rnd_below(&w->rnd, 2) == 0 ? 1 : 1000;
+    buf_clear(&w->segment);
+    buf_clear(&w->model);
+    for (uint64_t batch = 0; batch < batches; batch++) {
+        begin_batch(w);
+        for (uint64_t streams = rnd_range(&w->rnd, 1, 3); streams > 0; streams--) {
+            add_stream(w, services[rnd_below(&w->rnd, 4)]);
+            for (uint64_t lines = rnd_range(&w->rnd, 1, 30); lines > 0; lines--) {
+                char *text = kept[rnd_below(&w->rnd, KEPT)];
+                char trace[8] = "";
+                random_text(&w->rnd, text);
+                if (rnd_below(&w->rnd, 4) == 0) {
+                    (void)snprintf(trace, sizeof(trace), "s%d", (int)rnd_below(&w->rnd, 50));
+                }
+                add_line(w, T0 + (int64_t)rnd_below(&w->rnd, 100000) / unit * unit, text, trace);
+            }
+        }
+        end_batch(w);
+        if (rnd_below(&w->rnd, 8) == 0) {
+            assert_int_equal(buf_append(&w->segment, buf_bytes(&w->record)), ERR_OK);
+        }
+    }
+    seal(w);
+}
+
+static uint64_t random_question(struct world *w, char kept[KEPT][TEXT_BYTES])
+{
+    struct rnd *rnd = &w->rnd;
+    struct seen *seen = everything();
+    struct bytes needles[2];
+    const struct bytes text = bytes_of_str(kept[rnd_below(rnd, KEPT)]);
+    for (size_t i = 0; i < 2; i++) {
+        needles[i] = bytes_from(text, rnd_below(rnd, text.len / 2 + 1));
+        needles[i].len -= rnd_below(rnd, needles[i].len + 1) / rnd_range(rnd, 1, 4);
+    }
+    char value[8];
+    (void)snprintf(value, sizeof(value), "s%d", (int)rnd_range(rnd, 6, 8));
+    const struct label label = {BYTES_LITERAL("trace"), bytes_of_str(value)};
+    seen->scan.hints = (struct part_hints){needles,
+                                           rnd_below(rnd, 3),
+                                           &label,
+                                           rnd_below(rnd, 5) == 0,
+                                           rnd_below(rnd, 4) == 0,
+                                           rnd_below(rnd, 4) == 0};
+    if (rnd_below(rnd, 3) == 0) {
+        seen->scan.from = T0 + (int64_t)rnd_below(rnd, 100) * 1000;
+        seen->scan.to = seen->scan.from + (int64_t)rnd_below(rnd, 60) * 1000;
+    }
+    seen->scan.backward = rnd_below(rnd, 2) == 0;
+    seen->only = bytes_of_str(rnd_below(rnd, 3) == 0 ? "o" : rnd_below(rnd, 4) == 0 ? "x" : "");
+    const uint64_t lines = all_agree(w, seen, ERR_OK);
+    mem_free(seen);
+    return lines;
+}
+
+/* Most segments are small: their filters are sparse, and a wrong question gets a wrong answer. */
+static void segment_part_and_model_agree(void **state)
+{
+    struct world *w = *state;
+    uint64_t found = 0;
+    for (int round = 0; round < 60; round++) {
+        char kept[KEPT][TEXT_BYTES] = {0};
+        random_segment(w, round == 0 ? 600 : rnd_range(&w->rnd, 1, 6), kept);
+        assert_int_equal(verify(w), ERR_OK);
+        for (int i = 0; i < (round == 0 ? 12 : 40); i++) {
+            found += random_question(w, kept) > 0;
+        }
+    }
+    assert_true(found > 500);
+}
+
+static void the_same_segment_gives_the_same_bytes(void **state)
+{
+    struct world *w = *state;
+    char kept[KEPT][TEXT_BYTES];
+    random_segment(w, 50, kept);
+    assert_int_equal(seal_as(w, "again", NULL), ERR_OK);
+    assert_true(bytes_eq(mem_disk_content(w->disk, "part"), mem_disk_content(w->disk, "again")));
+}
+
+/* ---- by example ------------------------------------------------------------------------------ */
+
+static void trace_of(int number, char trace[33])
+{
+    (void)snprintf(trace, 33, "%016llx%016llx", (unsigned long long)hash_u64((uint64_t)number + 1),
+                   (unsigned long long)hash_u64(~(uint64_t)number));
+}
+
+/* Ten blocks; the one batch is larger than a scan's window. */
+static void write_requests(struct world *w)
+{
+    begin_batch(w);
+    add_stream(w, "shop");
+    for (int i = 0; i < 10000; i++) {
+        char trace[33];
+        char text[256];
+        trace_of(i, trace);
+        (void)snprintf(text, sizeof(text), "%150s order=%d trace=%s done", "", i + 100000, trace);
+        add_line(w, T0 + i, text, trace);
+    }
+    end_batch(w);
+    seal(w);
+}
+
+static void filters_and_times_spare_blocks(void **state)
+{
+    struct world *w = *state;
+    write_requests(w);
+    char trace[33];
+    trace_of(4321, trace);
+    const struct bytes needles[] = {bytes_of_str(trace), bytes_of(trace + 3, 24),
+                                    BYTES_LITERAL("order=104321 ")};
+    struct seen *seen = everything();
+    for (size_t i = 0; i < 3; i++) {
+        seen->scan.hints = (struct part_hints){.needles = &needles[i], .needle_count = 1};
+        assert_int_equal(all_agree(w, seen, ERR_OK), 1);
+        assert_in_range(seen->scan.blocks_read, 1, 2);
+        assert_int_equal(seen->scan.blocks_read + seen->scan.blocks_spared, 10);
+    }
+    const struct label label = {BYTES_LITERAL("trace"), needles[0]};
+    seen->scan.hints = (struct part_hints){.labels = &label, .label_count = 1};
+    assert_int_equal(all_agree(w, seen, ERR_OK), 1);
+    assert_int_equal(seen->scan.blocks_read, 1);
+
+    seen->scan.hints = (struct part_hints){0};
+    assert_int_equal(all_agree(w, seen, ERR_OK), 10000);
+    seen->scan.backward = seen->narrows = true;
+    assert_int_equal(scan_file(w, "part", seen), ERR_OK);
+    assert_int_equal(seen->scan.blocks_read, 1);
+    assert_int_equal(seen->scan.from, T0 + 9999);
+    mem_free(seen);
+}
+
+static void the_largest_lines_and_times_are_kept(void **state)
+{
+    struct world *w = *state;
+    char *text = mem_alloc(BATCH_TEXT_MAX + 1);
+    memset(text, 'x', BATCH_TEXT_MAX);
+    begin_batch(w);
+    add_stream(w, "shop");
+    for (int i = 0; i < 6; i++) {
+        add_line(w, i % 2 == 0 ? INT64_MAX : 0, text + (i == 0 ? 3 : 0),
+                 i < 2 ? "" : text + BATCH_TEXT_MAX - BATCH_METADATA_BYTES_MAX + 16);
+    }
+    add_stream(w, "stock");
+    add_line(w, 0, "", "");
+    end_batch(w);
+    seal(w);
+    struct seen *seen = everything();
+    assert_int_equal(all_agree(w, seen, ERR_OK), 7);
+    mem_free(seen);
+    mem_free(text);
+}
+
+/* More than are told apart at a time, in many sections. */
+static void any_number_of_streams_is_kept(void **state)
+{
+    struct world *w = *state;
+    const int count = 65536 + 100;
+    begin_batch(w);
+    for (int i = 0; i < count + 50; i++) {
+        char name[16];
+        (void)snprintf(name, sizeof(name), "m%d", i % count);
+        batch_series(&w->writer, &(struct label){LABEL_METRIC, bytes_of_str(name)}, 1);
+        add_line(w, T0, name + 1, "");
+    }
+    end_batch(w);
+    seal(w);
+    struct seen *seen = everything();
+    seen->only = BYTES_LITERAL("m1");
+    assert_true(all_agree(w, seen, ERR_OK) > 10000);
+    assert_int_equal(seen->stream_lines, count + 50);
+    mem_free(seen);
+}
+
+static void gives(struct world *w, const char *name, struct seen *seen, const char *expected)
+{
+    struct buf texts;
+    buf_init(&texts, 1 << 20);
+    seen->texts = &texts;
+    assert_int_equal(scan_file(w, name, seen), ERR_OK);
+    assert_int_equal(buf_append(&texts, bytes_of("", 1)), ERR_OK);
+    assert_true(texts.len > strlen(expected));
+    assert_string_equal(texts.data + texts.len - 1 - strlen(expected), expected);
+    seen->texts = NULL;
+    buf_done(&texts);
+}
+
+static void lines_are_sorted_and_those_of_one_time_keep_their_order(void **state)
+{
+    struct world *w = *state;
+    begin_batch(w);
+    add_stream(w, "b");
+    add_line(w, T0 + 1, "z", "");
+    add_line(w, T0 + 1, "y", "");
+    add_stream(w, "a");
+    add_line(w, T0 + 9, "a", "");
+    add_stream(w, "b");
+    add_line(w, T0 + 1, "x", "");
+    add_line(w, T0, "first", "");
+    end_batch(w);
+    seal(w);
+    struct seen *seen = everything();
+    gives(w, "part", seen, "a;first;z;y;x;");
+    gives(w, "segment", seen, "z;y;a;x;first;");
+    const struct part_summary expected = {w->segment.len, T0, T0 + 9, 5, 9, 0};
+    struct part_summary read;
+    struct disk_file *part = opened(w, "part");
+    assert_int_equal(part_summary_read(part, &read, NULL), ERR_OK);
+    disk_close(part);
+    assert_memory_equal(&read, &expected, sizeof(read));
+    assert_memory_equal(&w->summary, &expected, sizeof(read));
+    mem_free(seen);
+}
+
+static void templates_keep_what_has_happened(void **state)
+{
+    static const char *const lines[] = {
+        "ts=2026-01-02T03:04:05Z level=info msg=\"order 17 placed\" user=ann note=\"a b\"",
+        "ts=2027-11-12T13:14:15Z level=info msg=\"order 5 placed\" user=\"b o b\" note=",
+        "{\"level\":\"error\",\"ms\":1.5,\"user\":\"a\\\"nn\",\"Message\":\"no stock for x7\"}",
+        "10.0.0.1 - - \"GET /a HTTP/1.1\" 200",
+        "panic: a == b in /app/v2/main.go:31\n  at main",
+        "ends in \"a quote\\",
+        ""};
+    struct world *w = *state;
+    begin_batch(w);
+    add_stream(w, "shop");
+    for (size_t i = 0; i < sizeof(lines) / sizeof(lines[0]); i++) {
+        add_line(w, T0, lines[i], "");
+    }
+    batch_series(&w->writer, &(struct label){LABEL_METRIC, BYTES_LITERAL("up")}, 1);
+    add_line(w, T0, "1", "");
+    end_batch(w);
+    seal(w);
+    struct seen *seen = everything();
+    seen->scan.line = NULL;
+    seen->scan.template = on_template;
+    const char *expected =
+        "2 ts=<_> level=info msg=\"order <_> placed\" user=<_> note=<_>\n"
+        "1 {\"level\":\"error\",\"ms\":<_>,\"user\":\"<_>\",\"Message\":\"no stock for <_>\"}\n"
+        "1 <_> - - \"<_>\" <_>\n"
+        "1 panic: a == b in /app/<_>/main.go:<_><_>\n"
+        "1 ends in \"<_>\"\n"
+        "1 \n";
+    gives(w, "part", seen, expected);
+    gives(w, "segment", seen, expected);
+
+    begin_batch(w);
+    add_stream(w, "very many words");
+    for (int i = 0; i < 256 + 44; i++) {
+        add_line(w, T0, (char[]){(char)('a' + i / 26), (char)('a' + i % 26), '\0'}, "");
+    }
+    end_batch(w);
+    seal(w);
+    gives(w, "part", seen, "1 jv\n44 <_>\n");
+    gives(w, "segment", seen, "1 jv\n44 <_>\n");
+    mem_free(seen);
+}
+
+/* ---- faults ---------------------------------------------------------------------------------- */
+
+/* All of one size, which is returned. */
+static size_t write_three_batches(struct world *w)
+{
+    for (int i = 0; i < 3; i++) {
+        begin_batch(w);
+        add_stream(w, "shop");
+        add_line(w, T0 + i, "a line with 0123456789abcdef0", "t");
+        end_batch(w);
+    }
+    return w->record.len;
+}
+
+static void a_damaged_record_costs_only_itself(void **state)
+{
+    struct world *w = *state;
+    const size_t size = write_three_batches(w);
+    memcpy(w->model.data + size, w->model.data + 2 * size, size);
+    w->model.len -= size;
+    struct seen *seen = everything();
+    for (size_t at = size; at < 2 * size; at += 3) {
+        w->segment.data[at] ^= 4;
+        seal(w);
+        assert_int_equal(w->summary.damaged_bytes, size);
+        assert_int_equal(all_agree(w, seen, ERR_CORRUPT), 2);
+        w->segment.data[at] ^= 4;
+    }
+    mem_free(seen);
+}
+
+static void a_record_that_is_cut_is_not_there_but_a_short_file_is_damaged(void **state)
+{
+    struct world *w = *state;
+    (void)write_three_batches(w);
+    w->model.len = 2 * w->record.len;
+    w->segment.len--;
+    seal(w);
+    struct seen *seen = everything();
+    assert_int_equal(all_agree(w, seen, ERR_OK), 2);
+    w->segment.len++;
+    assert_int_equal(seal_as(w, "part", NULL), ERR_OK);
+    assert_int_equal(w->summary.damaged_bytes, 1);
+    assert_int_equal(all_agree(w, seen, ERR_CORRUPT), 2);
+    w->segment.len = w->model.len = 0;
+    seal(w);
+    assert_int_equal(all_agree(w, seen, ERR_OK), 0);
+    assert_int_equal(verify(w), ERR_OK);
+    mem_free(seen);
+}
+
+static void every_damaged_byte_of_a_part_is_found(void **state)
+{
+    struct world *w = *state;
+    (void)write_three_batches(w);
+    seal(w);
+    const size_t size = mem_disk_content(w->disk, "part").len;
+    for (size_t at = 0; at < size; at++) {
+        assert_true(mem_disk_flip(w->disk, "part", at, at % 8));
+        assert_int_equal(verify(w), ERR_CORRUPT);
+        assert_true(mem_disk_flip(w->disk, "part", at, at % 8));
+    }
+    assert_int_equal(verify(w), ERR_OK);
+    assert_true(mem_disk_truncate(w->disk, "part", size - 1));
+    assert_int_equal(verify(w), ERR_CORRUPT);
+}
+
+static void a_damaged_block_costs_only_its_lines(void **state)
+{
+    struct world *w = *state;
+    write_requests(w);
+    assert_true(mem_disk_flip(w->disk, "part", 5000, 0));
+    struct seen *seen = everything();
+    assert_int_equal(scan_file(w, "part", seen), ERR_CORRUPT);
+    assert_in_range(seen->lines, 8800, 9100);
+    seen->scan.hints.no_text = seen->scan.hints.no_metadata = true;
+    assert_int_equal(scan_file(w, "part", seen), ERR_OK);
+    assert_int_equal(seen->lines, 10000);
+    mem_free(seen);
+}
+
+static void a_cancel_and_the_disk_end_the_work(void **state)
+{
+    struct world *w = *state;
+    (void)write_three_batches(w);
+    seal(w);
+    struct progress progress = {0};
+    progress_cancel(&progress);
+    struct seen *seen = everything();
+    seen->scan.progress = &progress;
+    assert_int_equal(scan_file(w, "part", seen), ERR_CANCELED);
+    assert_int_equal(scan_file(w, "segment", seen), ERR_CANCELED);
+    assert_int_equal(seal_as(w, "again", &progress), ERR_CANCELED);
+    seen->scan.progress = NULL;
+    int reads = 0;
+    for (enum err err = ERR_IO; err != ERR_OK; reads++) {
+        assert_int_equal(err, ERR_IO);
+        mem_disk_fail(w->disk, MEM_DISK_FAULT_READ, reads);
+        err = scan_file(w, "part", seen);
+    }
+    assert_int_equal(seen->lines, 3);
+    mem_disk_fail(w->disk, MEM_DISK_FAULT_READ, -1);
+    mem_disk_space(w->disk, mem_disk_used(w->disk) + 100);
+    assert_int_equal(seal_as(w, "again", NULL), ERR_NO_SPACE);
+    mem_free(seen);
+}
+
+#define CASE(name) cmocka_unit_test_setup_teardown(name, world_up, world_down)
+
+int main(void)
+{
+    const struct CMUnitTest tests[] = {
+        CASE(segment_part_and_model_agree),
+        CASE(the_same_segment_gives_the_same_bytes),
+        CASE(filters_and_times_spare_blocks),
+        CASE(the_largest_lines_and_times_are_kept),
+        CASE(any_number_of_streams_is_kept),
+        CASE(lines_are_sorted_and_those_of_one_time_keep_their_order),
+        CASE(templates_keep_what_has_happened),
+        CASE(a_damaged_record_costs_only_itself),
+        CASE(a_record_that_is_cut_is_not_there_but_a_short_file_is_damaged),
+        CASE(every_damaged_byte_of_a_part_is_found),
+        CASE(a_damaged_block_costs_only_its_lines),
+        CASE(a_cancel_and_the_disk_end_the_work),
+    };
+    return cmocka_run_group_tests(tests, NULL, NULL);
+}
