@@ -18,6 +18,7 @@ foreach module : [
   'tls',
   'conn',
   'prober',
+  'visit',
   'json',
   'jwt',
   'xml',

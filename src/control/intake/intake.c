@@ -269,9 +269,9 @@ static void word_wrong_time(const struct sieve *sieve, int64_t time, struct err_
     text_utc((uint64_t)(time / NS_PER_MS), stamp);
     text_utc((uint64_t)(sieve->oldest / NS_PER_MS), oldest);
     if (time > sieve->newest) {
-        (void)err_note_set(
-            why, ERR_BAD_INPUT,
-            "a line's time, %s, is over a day ahead: look at the sender's clock", stamp);
+        (void)err_note_set(why, ERR_BAD_INPUT,
+                           "a line's time, %s, is over a day ahead: look at the sender's clock",
+                           stamp);
     } else {
         (void)err_note_set(why, ERR_BAD_INPUT,
                            "a line's time, %s, is before %s, where --logs-retention ends (times "
@@ -305,7 +305,7 @@ static void sift_stream(struct sieve *sieve, const uint8_t *head, struct bytes l
     sieve->to = sieve->to > first ? sieve->to : before;
 }
 
-/* The record keeps its id: what is good of a push counts once, whatever nodes have refused of it. */
+/* The record keeps its id: what is good of a push counts once, whatever a node refuses of it. */
 static void sift_record(struct intake_run *run)
 {
     struct intake *intake = run->intake;

@@ -6,8 +6,6 @@
 
 #include "web/web_route.h"
 
-/* Appends them. ERR_FULL (buffer), ERR_CORRUPT, ERR_IO. */
-ERR_CHECKED enum err web_numbers_print(const struct web_ask *ask, struct buf *to);
 /* Answers with them, behind what the request's `out` has already. */
 void web_answer_numbers(const struct web_ask *ask);
 

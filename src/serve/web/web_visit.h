@@ -1,20 +1,15 @@
 /* Visits: a request waits for the JSON that another server has at a URL.
  *
- * Place: serve/web, over io/names and io/http's client, which an edge opens with its first visit.
- *
- * Invariants:
- *   1. At most WEB_VISITS_MAX are under way on an edge; each ends 10 s after its look-up at last.
- *   2. Certificates are always checked, and no redirect is followed.
- *   3. The last WEB_VISITS_KEPT answers that may be kept are, for the same URL and authorities. */
+ * Place: serve/web, over io/visit, which an edge opens with its first visit. The last
+ * WEB_VISITS_KEPT answers that may be kept are, for the same URL and authorities. */
 #ifndef WEB_WEB_VISIT_H
 #define WEB_WEB_VISIT_H
 
+#include "visit/visit.h"
 #include "web/web.h"
 
 enum {
-    WEB_VISITS_MAX = 64,
     WEB_VISITS_KEPT = 16,
-    WEB_VISIT_URL_MAX = 2048,
     WEB_VISIT_ANSWER_MAX = 128 * 1024
 };
 
@@ -36,11 +31,11 @@ struct web_visit {
     bool was_kept; /* the answer is an earlier visit's */
 
     /* Private. */
-    struct web_trip *trip;
+    struct visit away;
+    bool keeps;
+    clk_ns asked_at;
 };
 
-/* http or https, with a host and without a login. */
-bool web_visit_takes(struct bytes url);
 /* Whether it would be answered without asking. */
 bool web_visit_is_kept(const struct web *web, const struct web_errand *errand);
 /* done() comes once, perhaps before it returns; not when the request is given up. */

@@ -1,0 +1,223 @@
+/* The node's metrics as text. See numbers.h. Beside what the node's parts have
+ * registered (base/metrics) it tells what a status knows: Raft, members, services, memory. */
+#include "numbers/numbers.h"
+
+#include "catalog/catalog.h"
+#include "mem/mem.h"
+#include "metrics/metrics.h"
+#include "process/process.h"
+
+#include <stdio.h>
+
+enum {
+    SERVICES_MAX = 5000,   /* each has a line per status */
+    INSTANCES_MAX = 20000, /* counted: other clients wait meanwhile */
+    LABELS_MAX = 1024
+};
+
+struct page {
+    struct node_reading reading;
+    struct node_edge *edge;
+    struct buf *out;
+    enum err err; /* the first failure */
+};
+
+/* ---- numbers --------------------------------------------------------------------------------- */
+
+static void put_head(struct page *page, enum metric_id id)
+{
+    const struct metric_entry entry = metric_of(id);
+    page->err = page->err == ERR_OK ? metrics_print_head(&entry, page->out) : page->err;
+}
+
+/* One of those under the head. */
+static void put_one(struct page *page, enum metric_id id, const char *labels, uint64_t value)
+{
+    const struct metric_gauge gauge = {(int64_t)value};
+    struct metric_entry entry = metric_of(id);
+    entry.kind = METRIC_GAUGE; /* a number as it is */
+    entry.labels = labels;
+    entry.metric = &gauge;
+    page->err = page->err == ERR_OK ? metrics_print_entry(&entry, page->out) : page->err;
+}
+
+static void put(struct page *page, enum metric_id id, uint64_t value)
+{
+    put_head(page, id);
+    put_one(page, id, "", value);
+}
+
+static void put_seconds(struct page *page, enum metric_id id, uint64_t ms)
+{
+    put_head(page, id);
+    if (page->err == ERR_OK) {
+        page->err = buf_printf(page->out, "%s %llu.%03llu\n", metric_of(id).name,
+                               (unsigned long long)(ms / 1000), (unsigned long long)(ms % 1000));
+    }
+}
+
+/* ---- what they say --------------------------------------------------------------------------- */
+
+static void put_process(struct page *page)
+{
+    struct process_usage usage;
+    process_usage_get(&usage);
+    put_seconds(page, METRIC_NODE_START, usage.start_ms);
+    put_seconds(page, METRIC_NODE_CPU, usage.cpu_ms);
+    put(page, METRIC_NODE_MEMORY, usage.resident_bytes);
+    put(page, METRIC_NODE_MEMORY_OWN, usage.private_bytes);
+}
+
+static void put_raft(struct page *page, const struct node_status *status,
+                     const struct node_snapshot *snapshot)
+{
+    const struct raft_view *meta = &status->meta;
+    put(page, METRIC_RAFT_LEADS, meta->role == RAFT_LEADER ? 1 : 0);
+    put(page, METRIC_RAFT_LEADER, meta->leader);
+    put(page, METRIC_RAFT_TERM, meta->term);
+    put(page, METRIC_RAFT_COMMIT, meta->commit);
+    put(page, METRIC_RAFT_APPLIED, status->applied);
+    put(page, METRIC_RAFT_LAG, meta->commit > status->applied ? meta->commit - status->applied : 0);
+    put(page, METRIC_WAL_SYNCS, status->wal_syncs);
+    put(page, METRIC_WAL_BYTES, status->wal_bytes);
+    if (snapshot->had_leader) {
+        put_seconds(page, METRIC_RAFT_CONTACT, snapshot->last_contact_ms);
+    }
+}
+
+static enum err count_member(void *context, const struct member *member)
+{
+    uint32_t *counts = context;
+    counts[member->state]++;
+    return ERR_OK;
+}
+
+static void put_members(struct page *page, struct table_txn *txn)
+{
+    const struct node_cfg *cfg = node_config(node_edge_node(page->edge));
+    uint32_t counts[MEMBER_LEFT + 1] = {0};
+    char labels[LABELS_MAX];
+    struct member self;
+    struct bytes version =
+        member_get(txn, cfg->id, &self) == ERR_OK ? self.version : (struct bytes){NULL, 0};
+    (void)snprintf(labels, sizeof(labels), "name=\"%s\",version=\"%.*s\"", cfg->name,
+                   BYTES_PRINT(version));
+    put_head(page, METRIC_NODE_INFO);
+    put_one(page, METRIC_NODE_INFO, labels, 1);
+    page->err = page->err == ERR_OK ? member_each(txn, count_member, counts) : page->err;
+    put_head(page, METRIC_MEMBERS);
+    for (enum member_state state = MEMBER_ALIVE; state <= MEMBER_LEFT; state++) {
+        (void)snprintf(labels, sizeof(labels), "state=\"%s\"", member_state_name(state));
+        put_one(page, METRIC_MEMBERS, labels, counts[state]);
+    }
+}
+
+/* ---- services -------------------------------------------------------------------------------- */
+
+struct services {
+    struct page *page;
+    struct table_txn *txn;
+    uint32_t shown;
+    uint32_t cut;
+    uint32_t met;                           /* instances */
+    uint64_t counts[REGISTRY_CRITICAL + 1]; /* of the service under the scan */
+};
+
+static enum err count_instance(void *context, const struct registry_instance *instance,
+                               enum registry_status status)
+{
+    struct services *services = context;
+    (void)instance;
+    services->counts[status]++;
+    services->met++;
+    return ERR_OK;
+}
+
+/* A label's value: exposition format, "Text format details". */
+static void escape(struct bytes name, char *dest, size_t size)
+{
+    size_t len = 0;
+    for (size_t i = 0; i < name.len && len + 3 < size; i++) {
+        uint8_t c = name.data[i];
+        if (c == '"' || c == '\\' || c == '\n') {
+            dest[len++] = '\\';
+        }
+        dest[len++] = c == '\n' ? 'n' : (char)c;
+    }
+    dest[len] = '\0';
+}
+
+static enum err put_service(void *context, const struct registry_service *service)
+{
+    struct services *services = context;
+    const struct catalog_ask ask = {
+        .service = service->key, .visit = count_instance, .context = services};
+    char name[2 * REGISTRY_NAME_MAX + 1];
+    char labels[LABELS_MAX];
+    if (services->shown == SERVICES_MAX || services->met >= INSTANCES_MAX) {
+        services->cut++;
+        return ERR_OK;
+    }
+    services->shown++;
+    memset(services->counts, 0, sizeof(services->counts));
+    enum err err = catalog_instances(services->txn, &ask);
+    escape(service->name, name, sizeof(name));
+    for (enum registry_status i = REGISTRY_PASSING; i <= REGISTRY_CRITICAL && err == ERR_OK; i++) {
+        if (services->counts[i] > 0) {
+            (void)snprintf(labels, sizeof(labels), "service=\"%s\",status=\"%s\"", name,
+                           registry_status_name(i));
+            put_one(services->page, METRIC_SERVICE_INSTANCES, labels, services->counts[i]);
+        }
+    }
+    return err == ERR_OK ? services->page->err : err;
+}
+
+static void put_services(struct node_reading *reading, enum err err,
+                         const struct node_snapshot *snapshot)
+{
+    struct page *page = CONTAINER_OF(reading, struct page, reading);
+    if (err != ERR_OK) {
+        return;
+    }
+    struct table_txn *txn = snapshot->txn;
+    struct services services = {.page = page, .txn = txn};
+    put_head(page, METRIC_SERVICE_INSTANCES);
+    if (page->err == ERR_OK) {
+        page->err = registry_services(txn, put_service, &services);
+    }
+    put(page, METRIC_SERVICES_CUT, services.cut);
+}
+
+/* ---- the page -------------------------------------------------------------------------------- */
+
+static void on_snapshot(struct node_reading *reading, enum err err,
+                        const struct node_snapshot *snapshot)
+{
+    struct page *page = CONTAINER_OF(reading, struct page, reading);
+    if (err != ERR_OK || page->err != ERR_OK) {
+        return; /* the rest is worth something, too */
+    }
+    struct node_status *status = mem_alloc(sizeof(*status));
+    node_status_get(page->edge, status);
+    put_raft(page, status, snapshot);
+    mem_free(status);
+    put_members(page, snapshot->txn);
+}
+
+enum err numbers_print(struct node_edge *edge, struct buf *to)
+{
+    struct page page = {.edge = edge, .out = to};
+    struct node_call call = {.principal = BYTES_LITERAL("system:metrics")};
+    page.reading.done = on_snapshot;
+    page.err = metrics_print(node_metrics(node_edge_node(edge)), page.out);
+    put_process(&page);
+    /* Calls back before it returns. */
+    enum err err = node_read(edge, &call, NODE_STALE, &page.reading);
+    if (err == ERR_OK) {
+        call.group = CATALOG_GROUP;
+        page.reading.done = put_services;
+        err = node_read(edge, &call, NODE_STALE, &page.reading);
+    }
+    (void)err; /* no state to look at just now */
+    return page.err;
+}

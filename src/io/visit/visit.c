@@ -1,0 +1,262 @@
+/* Visits: looking a host up, and fetching. See visit.h. */
+#include "visit/visit.h"
+
+#include "http/http_client.h"
+#include "mem/mem.h"
+#include "names/names.h"
+#include "registry/registry.h"
+#include "text/text.h"
+
+enum {
+    PORT_OF_HTTP = 80,
+    PORT_OF_HTTPS = 443
+};
+
+struct visitor {
+    struct loop *loop;
+    struct http_client client;
+    struct names *names;       /* NULL: none was looked up yet */
+    struct tls_context *trust; /* NULL: none was of https yet */
+    uint32_t under_way;
+    void (*on_closed)(void *self); /* NULL: it is not closing */
+    void *on_closed_self;
+};
+
+/* A visit on its way; it outlives one that is given up. */
+struct trip {
+    struct visitor *visitor;
+    struct visit *visit; /* NULL: given up */
+    struct buf texts;    /* the errand's */
+    struct errand errand;
+    struct bytes target;
+    struct registry_url url;
+    char host[NAMES_HOST_MAX + 1];
+    uint16_t port;
+    struct names_ask lookup;
+    bool fetches;
+    struct http_field fields[3];
+    struct http_fetch fetch;
+};
+
+static bool split_visited(struct bytes text, struct registry_url *url,
+                          char host[NAMES_HOST_MAX + 1], uint16_t *ret_port)
+{
+    struct net_addr addr;
+    for (size_t i = 0; i < text.len; i++) {
+        if (text.data[i] <= ' ' || text.data[i] >= 0x7f) {
+            return false;
+        }
+    }
+    if (text.len > VISIT_URL_MAX || !registry_url_split(text, url) || url->login.len > 0) {
+        return false;
+    }
+    struct bytes bare = url->authority;
+    if (bare.len > 2 && bare.data[0] == '[' && bare.data[bare.len - 1] == ']') {
+        bare = bytes_of(bare.data + 1, bare.len - 2);
+    }
+    *ret_port = url->tls ? PORT_OF_HTTPS : PORT_OF_HTTP;
+    return (text_parse_host_port(url->authority, host, NAMES_HOST_MAX + 1, ret_port) == ERR_OK ||
+            bytes_to_cstr(bare, host, NAMES_HOST_MAX + 1) == ERR_OK) &&
+           host[0] != '\0' &&
+           (names_is_host(bytes_of_str(host)) ||
+            net_addr_make(bytes_of_str(host), *ret_port, &addr) == ERR_OK);
+}
+
+bool visit_takes(struct bytes url)
+{
+    struct registry_url parts;
+    char host[NAMES_HOST_MAX + 1];
+    uint16_t port = 0;
+    return split_visited(url, &parts, host, &port);
+}
+
+/* ---- life ------------------------------------------------------------------------------------ */
+
+struct visitor *visitor_new(struct loop *loop)
+{
+    struct visitor *visitor = mem_alloc(sizeof(*visitor));
+    visitor->loop = loop;
+    http_client_init(&visitor->client, loop, &HTTP_CLIENT_LIMITS_DEFAULT);
+    return visitor;
+}
+
+static void free_visitor(void *self)
+{
+    struct visitor *visitor = self;
+    void (*on_closed)(void *self) = visitor->on_closed;
+    self = visitor->on_closed_self;
+    tls_context_free(visitor->trust);
+    mem_free(visitor);
+    on_closed(self);
+}
+
+static void on_visitor_closed(struct http_client *client)
+{
+    struct visitor *visitor = CONTAINER_OF(client, struct visitor, client);
+    if (visitor->names != NULL) {
+        names_close(visitor->names, free_visitor, visitor);
+    } else {
+        free_visitor(visitor);
+    }
+}
+
+static void close_when_all_are_back(struct visitor *visitor)
+{
+    if (visitor->on_closed != NULL && visitor->under_way == 0) {
+        http_client_close(&visitor->client, on_visitor_closed);
+    }
+}
+
+void visitor_close(struct visitor *visitor, void (*on_closed)(void *self), void *self)
+{
+    visitor->on_closed = on_closed;
+    visitor->on_closed_self = self;
+    close_when_all_are_back(visitor);
+}
+
+/* ---- a trip ---------------------------------------------------------------------------------- */
+
+static void end_trip(struct trip *trip, enum err err, struct bytes answer, struct err_note *note)
+{
+    struct visitor *visitor = trip->visitor;
+    if (trip->visit != NULL) {
+        trip->visit->errand = &trip->errand;
+        trip->visit->done(trip->visit, err, answer, note);
+    }
+    buf_done(&trip->texts);
+    mem_free(trip);
+    visitor->under_way--;
+    close_when_all_are_back(visitor);
+}
+
+void visit_cancel(struct visit *visit)
+{
+    struct trip *trip = visit->trip;
+    trip->visit = NULL;
+    if (trip->fetches) {
+        http_fetch_cancel(&trip->fetch);
+    } else {
+        names_cancel(&trip->lookup);
+        end_trip(trip, ERR_CANCELED, bytes_of(NULL, 0), NULL);
+    }
+}
+
+static void on_visited(struct http_fetch *fetch, enum err err)
+{
+    struct trip *trip = CONTAINER_OF(fetch, struct trip, fetch);
+    struct err_note note = {{0}};
+    if (err != ERR_OK) {
+        (void)err_note_set(&note, err, "%s",
+                           fetch->refusal[0] != '\0' ? fetch->refusal : err_text(err));
+    } else if (fetch->status / 100 != 2) {
+        err = err_note_set(&note, ERR_DENIED, "the server answers with status %u", fetch->status);
+    }
+    end_trip(trip, err, err == ERR_OK ? fetch->answer : bytes_of(NULL, 0), &note);
+}
+
+static void fetch_visited(struct trip *trip, const struct net_addr *addr)
+{
+    const struct bytes json = BYTES_LITERAL("application/json");
+    const struct errand *errand = &trip->errand;
+    size_t count = 0;
+    trip->fields[count++] = (struct http_field){BYTES_LITERAL("Accept"), errand->accept};
+    if (errand->body.len > 0) {
+        trip->fields[count++] = (struct http_field){BYTES_LITERAL("Content-Type"), json};
+    }
+    if (errand->bearer.len > 0) {
+        trip->fields[count++] = (struct http_field){BYTES_LITERAL("Authorization"), errand->bearer};
+    }
+    if (trip->url.tls && trip->visitor->trust == NULL) {
+        enum err err =
+            tls_context_trust(&(struct tls_trust){NULL, NULL, NULL}, &trip->visitor->trust, NULL);
+        CHECK(err == ERR_OK); /* it has no file to read */
+    }
+    trip->fetches = true;
+    trip->fetch = (struct http_fetch){
+        .addr = net_addr_with_port(addr, trip->port),
+        .method = errand->body.len > 0 ? HTTP1_METHOD_POST : HTTP1_METHOD_GET,
+        .target = trip->target,
+        .host = trip->url.authority,
+        .fields = trip->fields,
+        .field_count = count,
+        .body = errand->body,
+        .timeout = errand->timeout,
+        .body_max = errand->answer_max,
+        .fresh = true,
+        .tls = trip->url.tls ? trip->visitor->trust : NULL,
+        .server_name = bytes_of_str(trip->host),
+        .authorities = errand->authorities,
+        .on_done = on_visited,
+    };
+    http_fetch_start(&trip->visitor->client, &trip->fetch);
+}
+
+static void on_visited_found(struct names_ask *ask, enum err err, const struct names_found *found)
+{
+    struct trip *trip = CONTAINER_OF(ask, struct trip, lookup);
+    struct err_note note = {.text = "the server's name has no address"};
+    if (err == ERR_OK) {
+        fetch_visited(trip, &found->addrs[0]);
+    } else {
+        end_trip(trip, err, bytes_of(NULL, 0), &note);
+    }
+}
+
+/* Its bearer becomes the whole value of the field. False: it cannot be run. */
+static bool copy_errand(struct trip *trip, const struct errand *errand)
+{
+    struct registry_url url;
+    if (!split_visited(errand->url, &url, trip->host, &trip->port)) {
+        return false;
+    }
+
+    const struct {
+        const char *before;
+        struct bytes text;
+        struct bytes *to;
+    } parts[] = {
+        {"", errand->url, &trip->errand.url},
+        {"", errand->authorities, &trip->errand.authorities},
+        {errand->bearer.len > 0 ? "Bearer " : "", errand->bearer, &trip->errand.bearer},
+        {"", errand->accept, &trip->errand.accept},
+        {"", errand->body, &trip->errand.body},
+        {bytes_has_prefix(url.path, BYTES_LITERAL("/")) ? "" : "/", url.path, &trip->target},
+    };
+    struct writer w = writer_of(&trip->texts);
+    for (size_t i = 0; i < sizeof(parts) / sizeof(parts[0]); i++) {
+        write_raw(&w, bytes_of_str(parts[i].before));
+        write_raw(&w, parts[i].text);
+    }
+    const uint8_t *at = trip->texts.data;
+    for (size_t i = 0; w.err == ERR_OK && i < sizeof(parts) / sizeof(parts[0]); i++) {
+        *parts[i].to = bytes_of(at, strlen(parts[i].before) + parts[i].text.len);
+        at += parts[i].to->len;
+    }
+    trip->errand.answer_max = errand->answer_max;
+    trip->errand.timeout = errand->timeout;
+    return w.err == ERR_OK && registry_url_split(trip->errand.url, &trip->url);
+}
+
+void visit_start(struct visitor *visitor, struct visit *visit, const struct errand *errand)
+{
+    if (visitor->under_way >= VISITS_MAX) {
+        visit->done(visit, ERR_FULL, bytes_of(NULL, 0), &(struct err_note){""});
+        return;
+    }
+    struct trip *trip = mem_alloc(sizeof(*trip));
+    struct err_note note = {.text = "this is no URL that can be asked"};
+    struct net_addr addr;
+    trip->visitor = visitor;
+    trip->visit = visit;
+    buf_init(&trip->texts, VISIT_ERRAND_MAX);
+    visitor->under_way++;
+    visit->trip = trip;
+    if (!copy_errand(trip, errand)) {
+        end_trip(trip, ERR_BAD_INPUT, bytes_of(NULL, 0), &note);
+    } else if (net_addr_make(bytes_of_str(trip->host), trip->port, &addr) == ERR_OK) {
+        fetch_visited(trip, &addr);
+    } else {
+        visitor->names = visitor->names != NULL ? visitor->names : names_new(visitor->loop);
+        names_look_up(visitor->names, trip->host, &trip->lookup, on_visited_found);
+    }
+}
