@@ -10,6 +10,7 @@
 #include "wal/wal.h"
 
 #include <stdio.h>
+#include <string.h>
 
 enum {
     RECORD_MAGIC = 0x4c415746, /* "FWAL" */
@@ -117,10 +118,17 @@ bool wal_record_get(const uint8_t *at, size_t left, uint32_t salt, struct wal_re
 
 size_t wal_record_seek(const uint8_t *image, size_t from, size_t len)
 {
-    for (size_t at = from; at + WAL_HEADER_BYTES <= len; at += WAL_ALIGN) {
-        if (get_u32(image + at + AT_MAGIC) == RECORD_MAGIC) {
+    for (size_t at = from; at + WAL_HEADER_BYTES <= len;) {
+        const uint8_t *magic = image + at + AT_MAGIC;
+        if (get_u32(magic) == RECORD_MAGIC) {
             return at;
         }
+        /* Most of a segment may be zeros: on to the next place that has the magic's first byte. */
+        const uint8_t *next = memchr(magic + 1, RECORD_MAGIC & 0xff, len - at - AT_MAGIC - 1);
+        if (next == NULL) {
+            break;
+        }
+        at += ((size_t)(next - magic) + WAL_ALIGN - 1) / WAL_ALIGN * WAL_ALIGN;
     }
     return len;
 }
