@@ -14,8 +14,8 @@ fuzz_targets = [
   ['filter', [io_dep], 'filter'],
   ['jwt', [io_dep], 'jwt'],
   ['restore', [core_dep], 'restore'],
-  ['wal', [io_dep, declare_dependency(sources: files('../lib/mem_disk.c'))], 'wal'],
-  ['blocks', [io_dep, declare_dependency(sources: files('../lib/mem_disk.c'))], 'blocks'],
+  ['wal', [io_dep, mem_disk_dep], 'wal'],
+  ['blocks', [io_dep, mem_disk_dep], 'blocks'],
   ['snapshot', [io_dep], 'snapshot'],
   ['traffic', [io_dep, declare_dependency(sources: files('../lib/traffic_text.c'))], 'traffic'],
   ['agent_conf', [app_dep], 'agent_conf'],
@@ -26,7 +26,7 @@ fuzz_targets = [
   ['archive', [io_dep], 'archive'],
   ['consul_state', [serve_dep], 'consul_state'],
   ['news', [control_dep], 'news'],
-  ['peer', [node_dep, declare_dependency(sources: files('../lib/mem_disk.c'))], 'peer'],
+  ['peer', [node_dep, mem_disk_dep], 'peer'],
   ['gateway', [proxy_dep, declare_dependency(sources: files('../lib/traffic_text.c'))], 'gateway', 'http1'],
   ['zookeeper', [serve_dep, declare_dependency(sources: files('../lib/mem_node.c', '../lib/no_discovery.c'))],
     'zookeeper', 'jute'],
@@ -46,12 +46,14 @@ endif
 # How long new inputs are tried, where that is not 3 s.
 fuzz_seconds = {'archive': 2, 'blocks': 2, 'jetstream': 2, 'natsmsg': 2, 'websocket': 1, 'nats_conf': 2}
 
+replay_lib = static_library('replay', 'replay.c', dependencies: base_dep, include_directories: test_lib_inc)
 foreach target : fuzz_targets
   name = target[0]
   seeds = meson.current_source_dir() / 'corpus' / target[2]
   if profile == 'fuzz'
-    # libFuzzer (clang): CC=clang meson setup build-clang -Dprofile=fuzz && ninja -C build-clang &&
-    #   build-clang/tests/fuzz/fuzz_http1 -dict=tests/fuzz/http1.dict FOLDER tests/fuzz/corpus/http1
+    # libFuzzer (clang): CC=clang meson setup build-fuzz -Dprofile=fuzz && ninja -C build-fuzz &&
+    #   build-fuzz/tests/fuzz/fuzz_http1 -dict=tests/fuzz/http1.dict FOLDER tests/fuzz/corpus/http1
+    # For long runs not the build-clang of ./test, which is not optimised.
     # A finding exits with 1: libFuzzer's own 77 would count as skipped. The smoke test replays the seeds and adds some seconds of new inputs from a fixed seed. A scratch folder comes
     # first: libFuzzer writes what it finds into its first corpus folder.
     scratch = meson.current_build_dir() / 'found-' + name
@@ -64,7 +66,7 @@ foreach target : fuzz_targets
         '-dict=' + meson.current_source_dir() / target.get(3, target[2]) + '.dict', scratch, seeds])
   else
     # In the other profiles the seeds and some changes of each are replayed, so that they stay true with every compiler.
-    replay_exe = executable('replay_' + name, 'fuzz_' + name + '.c', 'replay.c', dependencies: target[1],
+    replay_exe = executable('replay_' + name, 'fuzz_' + name + '.c', link_with: replay_lib, dependencies: target[1],
       include_directories: test_lib_inc)
     test('replay_' + name, replay_exe, args: [seeds], suite: 'unit', protocol: 'exitcode', timeout: 60)
   endif

@@ -1,3 +1,6 @@
 # The bad disk, preloaded into nodes of every profile; itself without sanitizers, because it comes before their library.
+# -shared once more: the -no-pie of profile dev takes back the first.
 faultfs_lib = shared_module('faultfs', 'faultfs.c', name_prefix: '', override_options: ['b_sanitize=none'],
-  c_args: ['-fno-sanitize=all'], link_args: ['-fno-sanitize=all'], implicit_include_directories: false)
+  c_args: ['-fno-sanitize=all'], link_args: ['-fno-sanitize=all', '-shared'], implicit_include_directories: false)
+# Compiled once for all who use it.
+mem_disk_dep = declare_dependency(link_with: static_library('mem_disk', 'mem_disk.c', dependencies: io_dep))

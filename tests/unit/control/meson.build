@@ -3,7 +3,7 @@
 # Whole nodes, once per backend; 77 (skipped) where io_uring is forbidden.
 node_test_inc = include_directories('../node')
 foreach t : ['health', 'groups', 'sessions', 'news', 'gossip', 'broker']
-  exe = executable('test_control_' + t, ['test_' + t + '.c', '../node/node_test.c'], dependencies: [control_dep, cmocka_dep],
+  exe = executable('test_control_' + t, 'test_' + t + '.c', link_with: node_rigs, dependencies: [control_dep, cmocka_dep],
     include_directories: [test_lib_inc, node_test_inc])
   foreach backend : node_backends
     test('control_' + t + '_' + backend, exe, env: ['FLOTILLA_TEST_LOOP=' + backend],
@@ -12,6 +12,6 @@ foreach t : ['health', 'groups', 'sessions', 'news', 'gossip', 'broker']
 endforeach
 
 # Mostly waiting, and nothing in it depends on the backend. It is the longest, so it begins first.
-test('control_payloads', executable('test_control_payloads', 'test_payloads.c', '../node/node_test.c',
+test('control_payloads', executable('test_control_payloads', 'test_payloads.c', link_with: node_rigs,
   dependencies: [control_dep, cmocka_dep], include_directories: [test_lib_inc, node_test_inc]),
   env: ['FLOTILLA_TEST_LOOP=epoll'], suite: 'unit', protocol: 'exitcode', timeout: 600, priority: 1)

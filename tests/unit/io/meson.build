@@ -50,10 +50,10 @@ foreach t, link : io_loop_tests
 endforeach
 
 # Those of the log and the blocks run on a disk in memory (tests/lib/mem_disk.h); fast: what ./test always runs.
-wal_test_lib = static_library('wal_test', '../../lib/mem_disk.c', '../../lib/wal_rig.c',
+wal_test_lib = static_library('wal_test', '../../lib/wal_rig.c',
   dependencies: [io_dep, cmocka_dep], include_directories: test_lib_inc)
 foreach t : ['wal', 'wal_crash', 'wal_groups', 'wal_inspect', 'wal_scrub', 'identity', 'blocks', 'part']
   test('io_' + t, executable('test_io_' + t, 'test_' + t + '.c', link_with: wal_test_lib,
-    dependencies: [io_dep, cmocka_dep], include_directories: test_lib_inc),
+    dependencies: [mem_disk_dep, io_dep, cmocka_dep], include_directories: test_lib_inc),
     suite: 'unit', protocol: 'exitcode', timeout: 120)
 endforeach

@@ -3,24 +3,26 @@
 # ThreadSanitizer does not see io_uring open and close descriptors and calls their reuse by another thread a race: whole
 # nodes run on epoll there.
 node_backends = profile == 'tsan' ? ['epoll'] : ['uring', 'epoll']
-# Those on a loop run once per backend; 77 (skipped) where io_uring is forbidden. Name: [further sources, link arguments].
+node_rigs = static_library('node_rigs', 'engine_rig.c', 'node_test.c', 'peers_net.c', dependencies: [node_dep, cmocka_dep],
+  include_directories: test_lib_inc)
+# Those on a loop run once per backend; 77 (skipped) where io_uring is forbidden. Name: further link arguments.
 node_loop_tests = {
-  'peers': [['peers_net.c'], []],
-  'peers_join': [['peers_net.c'], []],
-  'lanes': [[], []],
-  'lanes_far': [['peers_net.c'], []],
-  'jobs': [[], []],
-  'transfer': [[], ['-Wl,--wrap=snapshot_sink_write']],
-  'node': [['node_test.c'], []],
-  'lagging': [['node_test.c'], []],
-  'start': [['node_test.c'], []],
-  'feed': [['node_test.c'], []],
-  'catalog': [['node_test.c'], []],
-  'look': [['node_test.c'], []],
+  'peers': [],
+  'peers_join': [],
+  'lanes': [],
+  'lanes_far': [],
+  'jobs': [],
+  'transfer': ['-Wl,--wrap=snapshot_sink_write'],
+  'node': [],
+  'lagging': [],
+  'start': [],
+  'feed': [],
+  'catalog': [],
+  'look': [],
 }
-foreach t, more : node_loop_tests
-  exe = executable('test_node_' + t, ['test_' + t + '.c'] + more[0], dependencies: [node_dep, cmocka_dep],
-    include_directories: test_lib_inc, link_args: more[1])
+foreach t, link : node_loop_tests
+  exe = executable('test_node_' + t, 'test_' + t + '.c', link_with: node_rigs, dependencies: [node_dep, cmocka_dep],
+    include_directories: test_lib_inc, link_args: link)
   foreach backend : node_backends
     test('node_' + t + '_' + backend, exe, env: ['FLOTILLA_TEST_LOOP=' + backend],
       suite: 'unit', protocol: 'exitcode', timeout: 600)
@@ -34,15 +36,13 @@ foreach t : ['engine_cache', 'instance']
 endforeach
 
 # Engines without a node around them, on disks in memory.
-node_engine_tests = {'engine_boot': [], 'engine_groups': ['engine_rig.c'], 'engine_idle': ['engine_rig.c'],
-  'engine_level': ['engine_rig.c']}
-foreach t, more : node_engine_tests
-  exe = executable('test_node_' + t, ['test_' + t + '.c', '../../lib/mem_disk.c'] + more, dependencies: [node_dep, cmocka_dep],
+foreach t : ['engine_boot', 'engine_groups', 'engine_idle', 'engine_level']
+  exe = executable('test_node_' + t, 'test_' + t + '.c', link_with: node_rigs, dependencies: [mem_disk_dep, node_dep, cmocka_dep],
     include_directories: test_lib_inc)
   test('node_' + t, exe, suite: 'unit', protocol: 'exitcode', timeout: 30)
 endforeach
 
 # The catalog on tables in memory.
-test('node_catalog_maker', executable('test_node_catalog_maker', 'test_catalog_maker.c', '../core/world.c',
+test('node_catalog_maker', executable('test_node_catalog_maker', 'test_catalog_maker.c', link_with: core_rigs,
   dependencies: [node_dep, cmocka_dep], include_directories: [test_lib_inc, include_directories('../core')]),
   suite: 'unit', protocol: 'exitcode', timeout: 120)

@@ -1,7 +1,7 @@
 # Unit tests of layer serve; they link serve and below only.
 
 # A gateway on a real node, once per backend; 77 (skipped) where io_uring is forbidden.
-exe = executable('test_serve_gateway_node', 'test_gateway_node.c', '../node/node_test.c', dependencies: [serve_dep, cmocka_dep],
+exe = executable('test_serve_gateway_node', 'test_gateway_node.c', link_with: node_rigs, dependencies: [serve_dep, cmocka_dep],
   include_directories: [test_lib_inc, node_test_inc])
 foreach backend : node_backends
   test('serve_gateway_node_' + backend, exe, env: ['FLOTILLA_TEST_LOOP=' + backend],
