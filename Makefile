@@ -259,5 +259,5 @@ check-fresh:
 	tools/check-fresh
 
 clean:
-	rm -rf build-dev build-tsan build-clang
+	rm -rf build-dev build-tsan build-clang build-fuzz
 	if [ -d build ]; then tools/check-fresh --remove; rm -rf build; fi

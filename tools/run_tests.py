@@ -13,6 +13,7 @@ import argparse
 import ctypes
 import fnmatch
 import functools
+import itertools
 import json
 import os
 import pathlib
@@ -37,28 +38,35 @@ CHANGED_SUITES = {"unit": (8, 0.5), "sim": (1, 0.6), "wire": (3, 1.0)}
 
 
 class Build:
-    def __init__(self, folder, profile, compiler, suites, quick_suites=(), quick_targets=None, threads_in=None,
-                 only_needed=False):
+    def __init__(self, folder, profile, compiler, suites, quick_suites=(), threads_in=None,
+                 only_needed=True, options=(), waits=False):
         self.folder, self.profile, self.compiler = folder, profile, compiler
         self.suites, self.quick_suites = suites, quick_suites
-        # What to build before a quick run: None is everything, [] leaves it to the tests' own needs.
-        self.quick_targets = quick_targets
         # None: all tests. A folder: only those whose programs there can make a thread.
         self.threads_in = threads_in
         # Builds only what the suites run, and the product: not the programs of other suites.
         self.only_needed = only_needed
+        # For meson, when the directory is new.
+        self.options = options
+        # Its suites leave cores idle: the next row is built meanwhile.
+        self.waits = waits
         self.label = f"{compiler} {profile}"
         self.ahead = None  # the process of build_ahead
 
 
+# Sanitizers' reports need no more than lines; what a debugger knows of variables is a fifth of gcc's time.
+LINES_ONLY = "-Dc_args=-g1"
 PLAN = [
-    Build("build", "release", "gcc", ["gate"], ["gate"], quick_targets=[]),
-    Build("build-dev", "dev", "gcc", ["unit", "sim", "wire"], ["unit"]),
-    Build("build", "release", "gcc", ["explore", "chaos"]),
-    Build("build-tsan", "tsan", "gcc", ["unit", "wire"], threads_in="build-dev", only_needed=True),
-    Build("build-clang", "fuzz", "clang", ["fuzz-smoke"], only_needed=True),
+    Build("build", "release", "gcc", ["gate"], ["gate"]),
+    Build("build-dev", "dev", "gcc", ["unit", "sim", "wire"], ["unit"], only_needed=False, options=[LINES_ONLY]),
+    Build("build", "release", "gcc", ["explore", "chaos"], waits=True),
+    Build("build-tsan", "tsan", "gcc", ["unit", "wire"], threads_in="build-dev", options=[LINES_ONLY], waits=True),
+    # To optimise would take longer than all that runs there.
+    Build("build-clang", "fuzz", "clang", ["fuzz-smoke"], options=[LINES_ONLY, "-Doptimization=0"]),
 ]
-TESTS_BEGIN_IN = "build-dev"
+# They link what can make threads, make none, and would take ThreadSanitizer seconds each.
+ONE_THREAD = ("replay_*", "io_http_life_*", "io_http_pieces_*", "io_http_pipeline_*", "io_http_server_*", "io_tcp_epoll", "io_tcp_uring", "io_tls",
+              "node_catalog_maker", "node_lanes_far_epoll", "node_peers_epoll")
 NEVER_EMPTY = {"gate", "unit"}
 # Suites that wait more than they compute: so many of their programs run at the same time for each core.
 SIDE_BY_SIDE = {"unit": 3, "wire": 3}
@@ -115,7 +123,7 @@ def configure(build):
         if build.compiler != "gcc":
             # Meson puts ccache in front of a compiler that it finds itself, not of one that is named.
             env["CC"] = f"ccache {build.compiler}" if shutil.which("ccache") else build.compiler
-        status, output = run_logged(["meson", "setup", build.folder, f"-Dprofile={build.profile}", "-Dtests=enabled"],
+        status, output = run_logged(["meson", "setup", build.folder, f"-Dprofile={build.profile}", "-Dtests=enabled", *build.options],
                                     log, env)
         return output if status else ""
     options = build_options(build.folder)
@@ -138,15 +146,19 @@ def program_of(folder, command):
 
 
 @functools.cache
-def introspected_tests(folder):
-    done = subprocess.run(["meson", "introspect", "--tests", folder], cwd=ROOT, capture_output=True, text=True)
+def introspected(folder, what):
+    done = subprocess.run(["meson", "introspect", f"--{what}", folder], cwd=ROOT, capture_output=True, text=True)
     return json.loads(done.stdout or "[]")
+
+
+def rows_of(folder, suite):
+    """name -> what meson knows of the suite's tests."""
+    return {test["name"]: test for test in introspected(folder, "tests") if suite in [name.split(":")[-1] for name in test["suite"]]}
 
 
 def commands_of(folder, suite):
     """name -> command of the suite's tests."""
-    return {test["name"]: test["cmd"] for test in introspected_tests(folder)
-            if suite in [name.split(":")[-1] for name in test["suite"]]}
+    return {name: test["cmd"] for name, test in rows_of(folder, suite).items()}
 
 
 def configured_tests(folder, suite):
@@ -171,14 +183,16 @@ def tests_of(build, suite):
     if build.threads_in is None:
         return tests
     there = configured_tests(build.threads_in, suite)
-    return {name: program for name, program in tests.items() if can_make_threads(there.get(name, ""))}
+    return {name: program for name, program in tests.items()
+            if can_make_threads(there.get(name, "")) and not any(fnmatch.fnmatchcase(name, pattern) for pattern in ONE_THREAD)}
 
 
 def targets_of(build, suites):
     """What ninja is to build for these suites; nothing is everything."""
     if not build.only_needed:
         return []
-    programs = {program for suite in suites for program in tests_of(build, suite).values()}
+    needed = {one for suite in suites for name in tests_of(build, suite) for one in rows_of(build.folder, suite)[name]["depends"]}
+    programs = {path for target in introspected(build.folder, "targets") if target["id"] in needed for path in target["filename"]}
     programs.add(str(ROOT / build.folder / "flotilla"))
     return sorted(os.path.relpath(program, ROOT / build.folder) for program in programs)
 
@@ -418,19 +432,17 @@ def run_planned(args):
     """Every test of the suites that are asked for; returns their cases."""
     cases, built = [], {}
     rows = plan(args)
-    for build, suites in rows:
+    for (build, suites), following in itertools.zip_longest(rows, rows[1:]):
         if build.folder not in built:
-            only_gates = list(suites) == ["gate"] and (args.quick or args.suites)
-            if only_gates and build.quick_targets == []:
+            all_there = [suite for other, its in rows if other.folder == build.folder for suite in its]
+            if all_there == ["gate"]:  # they build what they need
                 trouble = configure(build)
                 built[build.folder] = Case(f"build/{build.folder}", "failed" if trouble else "passed", 0, trouble)
             else:
-                built[build.folder] = compile_all(build, lambda build, suites=suites: targets_of(build, suites))
+                built[build.folder] = compile_all(build, lambda build, suites=all_there: targets_of(build, suites))
             cases.append(built[build.folder])
-            if build.folder == TESTS_BEGIN_IN and built[build.folder].outcome == "passed":
-                for later, its_suites in rows:
-                    if later.folder not in built and later.only_needed:
-                        build_ahead(later, its_suites)
+        if build.waits and following is not None:
+            build_ahead(*following)
         # Gates read the sources: they have something to say even when these do not compile.
         for suite in suites:
             if built[build.folder].outcome == "passed" or suite == "gate":

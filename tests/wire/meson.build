@@ -1,4 +1,5 @@
 # The real program as processes, asked by real clients. Standard library of Python only, unless a test says otherwise.
+# The long ones have a priority: they begin first, so that none is left to run alone at the end.
 python = find_program('python3')
 wire_env = {'FLOTILLA': flotilla_exe.full_path(), 'PYTHONDONTWRITEBYTECODE': '1'}
 # Threads of the whole program. ThreadSanitizer does not see what io_uring closes, and takes the next descriptor of that
@@ -26,9 +27,9 @@ test('wire_consul_npm', python, args: [files('npm_test.py'), meson.current_build
   depends: flotilla_exe, suite: 'wire', protocol: 'exitcode', timeout: 300)
 # Bad input and faults.
 test('wire_server', python, args: [files('server_test.py'), flotilla_exe], env: wire_env, suite: 'wire',
-  protocol: 'tap', timeout: 400)
+  protocol: 'tap', timeout: 400, priority: 1)
 test('wire_zookeeper_door', python, args: [files('zookeeper_door_test.py'), flotilla_exe], env: wire_env, suite: 'wire',
-  protocol: 'tap', timeout: 300)
+  protocol: 'tap', timeout: 300, priority: 1)
 # Clients that speak TLS, on every door.
 test('wire_tls', python, args: [files('tls_test.py'), flotilla_exe], env: wire_env, suite: 'wire',
   protocol: 'tap', timeout: 300)
@@ -48,7 +49,7 @@ test('wire_upgrade', python, args: [files('upgrade_test.py'), flotilla_exe], env
   protocol: 'tap', timeout: 300)
 # Data and nodes of the released version.
 test('wire_released', python, args: [files('released_test.py'), flotilla_exe], env: wire_env, suite: 'wire',
-  protocol: 'tap', timeout: 900)
+  protocol: 'tap', timeout: 900, priority: 2)
 # The gateway between hostile clients and hostile instances.
 test('wire_hostile', python, args: [files('hostile_test.py'), flotilla_exe], env: wire_env, suite: 'wire',
   protocol: 'tap', timeout: 300)
@@ -84,13 +85,13 @@ test('wire_tidy', python, args: [files('tidy_test.py'), flotilla_exe], env: wire
   timeout: 300)
 # Disks that stall, fail or are full.
 test('wire_disk', python, args: [files('disk_test.py'), flotilla_exe, faultfs_lib], env: wire_env, suite: 'wire',
-  protocol: 'tap', timeout: 300)
+  protocol: 'tap', timeout: 300, priority: 1)
 # The streams' messages on such disks, and in backups.
 test('wire_blocks', python, args: [files('blocks_test.py'), flotilla_exe, faultfs_lib], env: wire_env, suite: 'wire',
   protocol: 'tap', timeout: 300)
 # Members that come and go.
 test('wire_members', python, args: [files('members_test.py'), flotilla_exe], env: wire_env, suite: 'wire',
-  protocol: 'tap', timeout: 400)
+  protocol: 'tap', timeout: 400, priority: 2)
 # One registry for three protocols; modes; cuts.
 test('wire_registry', python, args: [files('registry_test.py'), flotilla_exe], env: wire_env, suite: 'wire',
   protocol: 'tap', timeout: 400)
@@ -101,7 +102,7 @@ test('wire_machines', python, args: [files('machines_test.py'), flotilla_exe], e
   protocol: 'tap', timeout: 400)
 # Data groups.
 test('wire_groups', python, args: [files('groups_test.py'), flotilla_exe], env: wire_env, suite: 'wire',
-  protocol: 'tap', timeout: 500)
+  protocol: 'tap', timeout: 500, priority: 2)
 # Disks that lose bytes while they are used.
 test('wire_scrub', python, args: [files('scrub_test.py'), flotilla_exe], env: wire_env, suite: 'wire',
   protocol: 'tap', timeout: 300)
@@ -113,10 +114,10 @@ test('wire_secure', python, args: [files('secure_test.py'), flotilla_exe], env: 
   protocol: 'tap', timeout: 300)
 # Backup, restore, recovery.
 test('wire_backup', python, args: [files('backup_test.py'), flotilla_exe], env: wire_env, suite: 'wire',
-  protocol: 'tap', timeout: 300)
+  protocol: 'tap', timeout: 300, priority: 2)
 # A restore into a running cluster.
 test('wire_restore', python, args: [files('restore_test.py'), flotilla_exe], env: wire_env, suite: 'wire',
-  protocol: 'tap', timeout: 400)
+  protocol: 'tap', timeout: 400, priority: 1)
 # From ZooKeeper to here and back: zoo.cfg, import, export, and `flotilla zk`.
 test('wire_zookeeper_move', python, args: [files('zookeeper_move_test.py'), flotilla_exe], env: wire_env, suite: 'wire',
   protocol: 'tap', timeout: 300)
@@ -157,9 +158,9 @@ test('wire_queue_recipes', python, args: [files('queue_recipes_test.py'), flotil
   env: wire_env, suite: 'wire', protocol: 'tap', timeout: 400)
 # Eureka's protocol.
 test('wire_eureka', python, args: [files('eureka_test.py'), flotilla_exe], env: wire_env, suite: 'wire',
-  protocol: 'tap', timeout: 300)
+  protocol: 'tap', timeout: 300, priority: 1)
 test('wire_eureka_npm', python, args: [files('eureka_test.py'), flotilla_exe, 'npm', meson.current_build_dir() / 'eureka_npm'],
-  env: wire_env, suite: 'wire', protocol: 'tap', timeout: 300)
+  env: wire_env, suite: 'wire', protocol: 'tap', timeout: 300, priority: 1)
 # Services that are registered in ZooKeeper.
 test('wire_discovery', python, args: [files('discovery_test.py'), flotilla_exe], env: wire_env, suite: 'wire',
   protocol: 'tap', timeout: 300)
