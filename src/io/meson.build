@@ -25,6 +25,7 @@ foreach module : [
   'regex',
   'doc',
   'archive',
+  'unpack',
 ]
   subdir(module)
 endforeach

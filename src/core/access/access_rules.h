@@ -22,6 +22,7 @@ enum access_resource {
     ACCESS_ACL, /* tokens, policies, roles; whoever may write them may do everything */
     ACCESS_GATEWAY,
     ACCESS_KEYRING,
+    ACCESS_LOGS,
     ACCESS_MESH,
     ACCESS_OPERATOR,
     ACCESS_PEERING,

@@ -42,6 +42,7 @@ enum job_rank {
     JOB_BLOCKS,   /* blocks are compared with the rows, compacted, read again */
     JOB_SEAL,     /* segments of log lines become parts; parts are verified and removed */
     JOB_SEARCH,   /* log lines are searched: clients' requests go first */
+    JOB_WEB,      /* a long body is read, or a long answer written: its client waits */
     JOB_RANKS
 };
 

@@ -5,19 +5,16 @@
 #include "eureka/eureka_priv.h"
 
 #include "text/text.h"
+#include "unpack/unpack.h"
 #include "web/web_access.h"
 
 #include <stdarg.h>
 #include <stdio.h>
-#define ZLIB_CONST
-#include <zlib.h>
 
 enum {
     SEGMENTS_MAX = 6, /* /eureka/v2/apps/APP/ID/status */
     REFUSAL_MAX = 512,
-    INFLATED_MAX = 4 * 1024 * 1024,
-    INFLATED_STEP = 64 * 1024,
-    GZIP_WINDOW = 16 + 15
+    INFLATED_MAX = 4 * 1024 * 1024
 };
 
 const char *const EUREKA_TYPES[EUREKA_FORMS] = {"application/json", "application/xml",
@@ -103,20 +100,6 @@ enum err eureka_answer_instance(const struct web_ask *ask, const struct eureka_i
 
 /* ---- bodies ---------------------------------------------------------------------------------- */
 
-static enum err inflate_body(struct bytes packed, struct buf *to)
-{
-    z_stream stream = {.next_in = packed.data, .avail_in = (uInt)packed.len};
-    int rc = inflateInit2(&stream, GZIP_WINDOW);
-    while (rc == Z_OK && to->len < INFLATED_MAX && buf_reserve(to, INFLATED_STEP) == ERR_OK) {
-        stream.next_out = to->data + to->len;
-        stream.avail_out = INFLATED_STEP;
-        rc = inflate(&stream, Z_NO_FLUSH);
-        to->len += INFLATED_STEP - stream.avail_out;
-    }
-    (void)inflateEnd(&stream);
-    return rc == Z_STREAM_END ? ERR_OK : rc == Z_OK ? ERR_TOO_LARGE : ERR_BAD_INPUT;
-}
-
 bool eureka_request_body(const struct web_ask *ask, struct bytes *ret_body)
 {
     struct http_request *request = ask->http;
@@ -125,7 +108,7 @@ bool eureka_request_body(const struct web_ask *ask, struct bytes *ret_body)
         *ret_body = request->body;
         return true;
     }
-    enum err err = inflate_body(request->body, request->out);
+    enum err err = unpack(PACKING_GZIP, request->body, INFLATED_MAX, request->out);
     if (err != ERR_OK) {
         eureka_refuse(ask, err, "the body must be gzip of at most 4 MiB");
         return false;

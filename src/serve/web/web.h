@@ -52,6 +52,8 @@ struct web_door {
     bool (*wants_pieces)(const struct http_request *request);
     /* One more field for each refusal, in the request's memory; NULL: none. */
     struct http_field (*refusal_field)(const struct web_door *door, struct http_request *request);
+    /* Writes the body of a refusal to request->out and returns its type; NULL: as `errors` says. */
+    const char *(*word_refusal)(struct http_request *request, uint16_t status, const char *text);
     /* Before anybody is asked who they are. True: it has ended the request, or will. NULL: none. */
     bool (*refuses)(const struct web_ask *ask);
     struct web *web; /* set by web_mount */

@@ -58,13 +58,16 @@ struct refusal {
     const char *text;
 };
 
-/* Builds the body in request->out, which holds whatever was tried before. */
-static void write_body(enum web_errors errors, struct http_request *request,
-                       const struct refusal *refusal)
+/* Builds the body in request->out, which holds whatever was tried before; returns its type. */
+static const char *write_body(const struct web_door *door, struct http_request *request,
+                              const struct refusal *refusal)
 {
     buf_clear(request->out);
+    if (door->word_refusal != NULL) {
+        return door->word_refusal(request, refusal->status, refusal->text);
+    }
     enum err err = ERR_OK;
-    if (errors == WEB_ERRORS_PLAIN) {
+    if (door->errors == WEB_ERRORS_PLAIN) {
         err = buf_append(request->out, bytes_of_str(refusal->text));
     } else {
         struct json_out out;
@@ -76,6 +79,7 @@ static void write_body(enum web_errors errors, struct http_request *request,
         err = out.err;
     }
     CHECK(err == ERR_OK);
+    return door->errors == WEB_ERRORS_PLAIN ? "text/plain; charset=utf-8" : "application/json";
 }
 
 static void refuse(const struct web_door *door, struct http_request *request,
@@ -100,12 +104,10 @@ static void refuse(const struct web_door *door, struct http_request *request,
     if (door->refusal_field != NULL) {
         fields[count++] = door->refusal_field(door, request);
     }
-    write_body(door->errors, request, refusal);
+    const char *type = write_body(door, request, refusal);
     struct http_answer answer = {
         .status = refusal->status,
-        .content_type = door->errors == WEB_ERRORS_PLAIN
-                            ? BYTES_LITERAL("text/plain; charset=utf-8")
-                            : BYTES_LITERAL("application/json"),
+        .content_type = bytes_of_str(type),
         .fields = fields,
         .field_count = count,
         .body = buf_bytes(request->out),

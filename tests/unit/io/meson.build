@@ -13,6 +13,7 @@ io_tests = {
   'tls_tickets': [declare_dependency(link_args: '-Wl,--wrap=loop_clock')],
   'doc': [traffic_text_dep],
   'json_in': [],
+  'unpack': [],
   'filter': [],
   'traffic_match': [traffic_text_dep],
 }
