@@ -8,7 +8,10 @@ foreach module : [
   'jute',
   'lines',
   'logql',
+  'lokimsg',
   'natsmsg',
+  'otlp',
+  'protobuf',
   'websocket',
 ]
   subdir(module)

@@ -173,6 +173,17 @@ void batch_refuse(struct batch_writer *writer, uint32_t lines, const struct err_
     writer->refused += lines;
 }
 
+enum err batch_outcome(const struct batch_writer *writer, struct err_note *note)
+{
+    if (writer->err == ERR_OK) {
+        return ERR_OK;
+    }
+    return err_note_set(note, writer->err,
+                        "the lines have more than %zu bytes with their labels and metadata: send "
+                        "fewer at a time",
+                        writer->to->max);
+}
+
 /* ERR_TOO_LARGE, ERR_FULL as append_label_blob. */
 static enum err append_metadata(struct buf *to, struct label *metadata, size_t count)
 {

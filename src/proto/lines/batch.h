@@ -37,7 +37,7 @@ struct line {
 /* ---- writing --------------------------------------------------------------------------------- */
 
 /* What is beyond a limit is left out and counted, and the rest goes on: a sender drops a batch that
- * is refused, with all that was good in it. */
+ * is refused, with all that was good in it. A list that is too long is not looked at. */
 struct batch_writer {
     struct buf *to;
     enum err err;        /* ERR_TOO_LARGE: the buffer is full, and later calls do nothing */
@@ -63,6 +63,8 @@ void batch_line(struct batch_writer *writer, int64_t time, struct bytes text,
                 struct label *metadata, size_t count);
 /* Counts lines that are left out for another reason. */
 void batch_refuse(struct batch_writer *writer, uint32_t lines, const struct err_note *why);
+/* The writer's error, with a note for the sender. */
+ERR_CHECKED enum err batch_outcome(const struct batch_writer *writer, struct err_note *note);
 
 /* ---- reading --------------------------------------------------------------------------------- */
 

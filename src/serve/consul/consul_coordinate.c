@@ -1,9 +1,7 @@
 /* The Consul door: /v1/coordinate. Source: Consul's HTTP API, "Coordinates". */
 #include "consul/consul_query.h"
 #include "coordinates/coordinates.h"
-
-#include <stdio.h>
-#include <stdlib.h>
+#include "text/real.h"
 
 enum {
     /* Measured ones move all the time: as in Consul, who waits for changes is told this often. */
@@ -13,15 +11,8 @@ enum {
 /* All of its digits: they are microseconds. */
 static void write_seconds(struct json_out *out, double value)
 {
-    char text[32];
-    for (int digits = 15; digits <= 17; digits++) {
-        (void)snprintf(text, sizeof(text), "%.*g", digits, value);
-        double again = strtod(text, NULL);
-        if (again <= value && again >= value) {
-            break;
-        }
-    }
-    json_out_raw(out, bytes_of_str(text));
+    char text[REAL_TEXT_MAX];
+    json_out_raw(out, real_text(value, text));
 }
 
 static void write_coordinate(struct json_out *out, const struct coordinate *c)

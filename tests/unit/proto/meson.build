@@ -11,6 +11,7 @@ proto_tests = {
   'logql': [],
   'lines': [],
   'natsmsg': [],
+  'pushes': [],
   'websocket': [],
 }
 foreach t, sources : proto_tests

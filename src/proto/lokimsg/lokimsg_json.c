@@ -1,0 +1,136 @@
+/* A push as JSON; see lokimsg.h.
+ *
+ * Place: proto. The writer copies what it is given, so the scan's room is used again for each line.
+ * null stands for an empty list or object, as Go writes them. */
+#include "lokimsg/lokimsg_priv.h"
+
+#include "text/text.h"
+#include "json/json_scan.h"
+
+struct json_push {
+    struct json_scan scan;
+    struct batch_writer *to;
+    struct lokimsg_pairs pairs;
+};
+
+static const struct err_note BAD_JSON_TIME = {
+    "a line's time is not nanoseconds since 1970 in digits, as \"1700000000000000000\""};
+
+/* Enters the value, or takes it if it is null. */
+static bool enters_unless_null(struct json_scan *scan, void (*enter)(struct json_scan *scan))
+{
+    if (json_scan_peek(scan) == JSON_SCAN_NULL) {
+        (void)json_scan_skip(scan);
+        return false;
+    }
+    enter(scan);
+    return true;
+}
+
+static void read_json_pairs(struct json_scan *scan, struct lokimsg_pairs *pairs)
+{
+    if (enters_unless_null(scan, json_scan_object)) {
+        for (struct bytes name; json_scan_key(scan, &name);) {
+            lokimsg_add(pairs, name, json_scan_text(scan));
+        }
+    }
+}
+
+static struct bytes take_json_item(struct json_scan *scan)
+{
+    if (!json_scan_item(scan)) {
+        json_scan_fail(scan);
+    }
+    return json_scan_text(scan);
+}
+
+static void read_json_line(struct json_push *push)
+{
+    struct json_scan *scan = &push->scan;
+    uint8_t *room = scan->room;
+    json_scan_array(scan);
+    const struct bytes digits = take_json_item(scan);
+    const struct bytes text = take_json_item(scan);
+    push->pairs.count = 0;
+    if (json_scan_item(scan)) {
+        read_json_pairs(scan, &push->pairs);
+        while (json_scan_item(scan)) {
+            (void)json_scan_skip(scan);
+        }
+    }
+    uint64_t time = 0;
+    if (text_parse_u64(digits, &time) == ERR_OK && time <= INT64_MAX) {
+        batch_line(push->to, (int64_t)time, text, push->pairs.list, push->pairs.count);
+    } else {
+        batch_refuse(push->to, 1, &BAD_JSON_TIME);
+    }
+    scan->room = room;
+}
+
+/* Looks ahead, with a copy of the scan that has entered the stream: its lines may come first. */
+static void open_json_stream(struct json_push *push)
+{
+    struct json_scan ahead = push->scan;
+    push->pairs.count = 0;
+    for (struct bytes key; json_scan_key(&ahead, &key);) {
+        if (bytes_eq(key, BYTES_LITERAL("stream"))) {
+            read_json_pairs(&ahead, &push->pairs);
+            break;
+        }
+        (void)json_scan_skip(&ahead);
+    }
+    batch_stream(push->to, push->pairs.list, push->pairs.count);
+    if (ahead.failed) {
+        push->scan = ahead;
+    }
+}
+
+/* Reads the rest of an object, which must have a list of this name. */
+static void read_json_list(struct json_push *push, struct bytes name,
+                           void (*read_item)(struct json_push *push))
+{
+    struct json_scan *scan = &push->scan;
+    bool is_found = false;
+    for (struct bytes key; json_scan_key(scan, &key);) {
+        if (!bytes_eq(key, name)) {
+            (void)json_scan_skip(scan);
+            continue;
+        }
+        is_found = true;
+        if (enters_unless_null(scan, json_scan_array)) {
+            while (json_scan_item(scan)) {
+                read_item(push);
+            }
+        }
+    }
+    if (!is_found) {
+        json_scan_fail(scan);
+    }
+}
+
+static void read_json_stream(struct json_push *push)
+{
+    json_scan_object(&push->scan);
+    open_json_stream(push);
+    read_json_list(push, BYTES_LITERAL("values"), read_json_line);
+}
+
+enum err lokimsg_read_json(struct bytes body, struct batch_writer *to, struct err_note *note)
+{
+    struct buf room;
+    buf_init(&room, body.len + 1);
+    enum err err = buf_reserve(&room, body.len);
+    CHECK(err == ERR_OK);
+    struct json_push push = {.scan = json_scan_of(body, room.data), .to = to};
+    json_scan_object(&push.scan);
+    read_json_list(&push, BYTES_LITERAL("streams"), read_json_stream);
+    buf_done(&room);
+    if (!json_scan_end(&push.scan)) {
+        return err_note_set(
+            note, ERR_BAD_INPUT,
+            "at byte %zu the body is not JSON of the form {\"streams\":[{\"stream\":"
+            "{\"NAME\":\"VALUE\"},\"values\":[[\"NANOSECONDS\",\"LINE\"]]}]}",
+            push.scan.at);
+    }
+    return batch_outcome(to, note);
+}

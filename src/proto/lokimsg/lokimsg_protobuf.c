@@ -1,0 +1,214 @@
+/* A push as protocol buffer; see lokimsg.h.
+ *
+ * Place: proto. Labels come as text, quoted as Go does it. Some senders (winston-loki) put values
+ * between quotes as they are, and send a refused push again for ever: so a backslash that begins no
+ * escape stands for itself, and so does a quote behind which the text does not go on as it must. */
+#include "lokimsg/lokimsg_priv.h"
+
+#include "protobuf/protobuf.h"
+#include "text/text.h"
+
+enum {
+    PUSH_NS_PER_S = 1000000000
+};
+
+struct protobuf_push {
+    struct batch_writer *to;
+    struct lokimsg_pairs pairs;
+    struct buf unquoted;
+};
+
+static const struct err_note BAD_LABELS_TEXT = {
+    "the labels of a stream are not of the form {name=\"value\", name=\"value\"}"};
+static const struct err_note BAD_PROTOBUF_TIME = {"a line's time is not between 1970 and 2262"};
+
+/* ---- the text of labels ---------------------------------------------------------------------- */
+
+static void pass_label_blanks(struct bytes *text)
+{
+    while (text->len > 0 && text->data[0] <= ' ') {
+        *text = bytes_from(*text, 1);
+    }
+}
+
+static bool takes_label_sign(struct bytes *text, uint8_t sign)
+{
+    pass_label_blanks(text);
+    bool is_there = text->len > 0 && text->data[0] == sign;
+    *text = bytes_from(*text, is_there);
+    return is_there;
+}
+
+/* The number in the `count` digits of the text from `at` on; -1: they are none. */
+static int64_t escaped_number(struct bytes text, size_t at, size_t count, int base)
+{
+    int64_t number = 0;
+    for (size_t i = at; i < at + count; i++) {
+        int digit = i < text.len ? text_hex_digit(text.data[i]) : -1;
+        if (digit < 0 || digit >= base) {
+            return -1;
+        }
+        number = number * base + digit;
+    }
+    return number;
+}
+
+/* Writes what the text, which begins with a backslash, stands for: how many bytes that has used. */
+static size_t unquote_escape(struct bytes text, struct writer *to)
+{
+    const struct bytes names = BYTES_LITERAL("abfnrtv\\\"");
+    const uint8_t kind = text.len > 1 ? text.data[1] : 0;
+    const size_t named = bytes_find(names, kind);
+    if (named < names.len) {
+        write_u8(to, (uint8_t) "\a\b\f\n\r\t\v\\\""[named]);
+        return 2;
+    }
+    const int64_t byte =
+        kind == 'x' ? escaped_number(text, 2, 2, 16) : escaped_number(text, 1, 3, 8);
+    if (byte >= 0 && byte <= UINT8_MAX) {
+        write_u8(to, (uint8_t)byte);
+        return 4;
+    }
+    const size_t digits = kind == 'u' ? 4 : 8;
+    const int64_t letter = (kind | 0x20) == 'u' ? escaped_number(text, 2, digits, 16) : -1;
+    if (letter >= 0 && letter <= 0x10ffff && text_put_letter((uint32_t)letter, to->to) == ERR_OK) {
+        return 2 + digits;
+    }
+    write_u8(to, '\\');
+    return 1;
+}
+
+/* Takes a string whose first quote has been taken, and the sign that follows it unless that is the
+ * text's end. The buffer has room for all of the text. */
+static bool unquote_label(struct bytes *text, uint8_t sign, struct buf *to, struct bytes *ret_plain)
+{
+    struct writer out = writer_of(to);
+    const size_t start = to->len;
+    while (text->len > 0) {
+        const uint8_t byte = text->data[0];
+        if (byte == '\\') {
+            *text = bytes_from(*text, unquote_escape(*text, &out));
+            continue;
+        }
+        *text = bytes_from(*text, 1);
+        struct bytes rest = *text;
+        if (byte == '"' && (takes_label_sign(&rest, sign) || rest.len == 0)) {
+            *text = rest;
+            *ret_plain = bytes_from(buf_bytes(to), start);
+            return true;
+        }
+        write_u8(&out, byte);
+    }
+    return false;
+}
+
+static bool take_label_name(struct bytes *text, struct buf *unquoted, struct bytes *ret_name)
+{
+    if (takes_label_sign(text, '"')) {
+        return unquote_label(text, '=', unquoted, ret_name);
+    }
+    const size_t len = bytes_find(*text, '=');
+    *ret_name = text_trim(bytes_of(text->data, len));
+    *text = bytes_from(*text, len);
+    return takes_label_sign(text, '=');
+}
+
+static bool read_labels_text(struct protobuf_push *push, struct bytes text)
+{
+    text = text_trim(text);
+    buf_clear(&push->unquoted);
+    push->pairs.count = 0;
+    if (!takes_label_sign(&text, '{') || text.len == 0 || text.data[--text.len] != '}' ||
+        buf_reserve(&push->unquoted, text.len) != ERR_OK) {
+        return false;
+    }
+    for (text = text_trim(text); text.len > 0;) {
+        struct label label;
+        if (!take_label_name(&text, &push->unquoted, &label.name) ||
+            !takes_label_sign(&text, '"') ||
+            !unquote_label(&text, ',', &push->unquoted, &label.value)) {
+            return false;
+        }
+        lokimsg_add(&push->pairs, label.name, label.value);
+    }
+    return true;
+}
+
+/* ---- messages: each reader says whether its message is well-formed --------------------------- */
+
+/* Both messages with two fields: a time, and a name with its value. */
+static bool read_two_fields(struct bytes message, uint64_t first_tag, struct protobuf_field two[2])
+{
+    struct reader from = reader_of(message);
+    two[0] = two[1] = (struct protobuf_field){0};
+    for (struct protobuf_field field; protobuf_next(&from, &field);) {
+        if (field.tag == first_tag || field.tag == first_tag + PROTOBUF_VARINT(1)) {
+            two[field.tag != first_tag] = field;
+        }
+    }
+    return reader_ok(&from);
+}
+
+static bool read_protobuf_line(struct protobuf_push *push, struct bytes message)
+{
+    struct reader from = reader_of(message);
+    struct protobuf_field stamp[2] = {0};
+    struct bytes text = {0};
+    bool is_sound = true;
+    push->pairs.count = 0;
+    for (struct protobuf_field field; is_sound && protobuf_next(&from, &field);) {
+        if (field.tag == PROTOBUF_BYTES(1)) {
+            is_sound = read_two_fields(field.bytes, PROTOBUF_VARINT(1), stamp);
+        } else if (field.tag == PROTOBUF_BYTES(2)) {
+            text = field.bytes;
+        } else if (field.tag == PROTOBUF_BYTES(3)) {
+            struct protobuf_field pair[2];
+            is_sound = read_two_fields(field.bytes, PROTOBUF_BYTES(1), pair);
+            lokimsg_add(&push->pairs, pair[0].bytes, pair[1].bytes);
+        }
+    }
+    int64_t time = 0;
+    if (__builtin_mul_overflow(stamp[0].number, PUSH_NS_PER_S, &time) ||
+        __builtin_add_overflow(time, (int32_t)stamp[1].number, &time)) {
+        batch_refuse(push->to, 1, &BAD_PROTOBUF_TIME);
+    } else {
+        batch_line(push->to, time, text, push->pairs.list, push->pairs.count);
+    }
+    return is_sound && reader_ok(&from);
+}
+
+static bool read_protobuf_stream(struct protobuf_push *push, struct bytes message)
+{
+    struct protobuf_field field;
+    bool is_sound = protobuf_find(message, PROTOBUF_BYTES(1), &field);
+    const bool has_labels = read_labels_text(push, field.bytes);
+    if (has_labels) {
+        batch_stream(push->to, push->pairs.list, push->pairs.count);
+    }
+    for (struct reader from = reader_of(message); is_sound && protobuf_next(&from, &field);) {
+        if (field.tag == PROTOBUF_BYTES(2) && has_labels) {
+            is_sound = read_protobuf_line(push, field.bytes);
+        } else if (field.tag == PROTOBUF_BYTES(2)) {
+            batch_refuse(push->to, 1, &BAD_LABELS_TEXT);
+        }
+    }
+    return is_sound;
+}
+
+enum err lokimsg_read_protobuf(struct bytes body, struct batch_writer *to, struct err_note *note)
+{
+    struct protobuf_push push = {.to = to};
+    buf_init(&push.unquoted, body.len + 1);
+    struct reader from = reader_of(body);
+    bool is_sound = true;
+    for (struct protobuf_field field; is_sound && protobuf_next(&from, &field);) {
+        is_sound = field.tag != PROTOBUF_BYTES(1) || read_protobuf_stream(&push, field.bytes);
+    }
+    buf_done(&push.unquoted);
+    if (!is_sound || !reader_ok(&from)) {
+        return err_note_set(note, ERR_BAD_INPUT,
+                            "the body is not a PushRequest as protocol buffer; JSON needs the "
+                            "header Content-Type: application/json");
+    }
+    return batch_outcome(to, note);
+}

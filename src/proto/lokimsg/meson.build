@@ -1,0 +1,1 @@
+proto_sources += files('lokimsg_json.c', 'lokimsg_protobuf.c')

@@ -1,0 +1,81 @@
+/* OTLP's answers; see otlp.h.
+ *
+ * Place: proto. Both are a number and a text, in the fields 1 and 2. */
+#include "otlp/otlp_priv.h"
+
+#include "text/text.h"
+#include "json/json_out.h"
+
+/* A string that is no UTF-8 makes a reader refuse the message, and a note may be cut anywhere. */
+static void write_number_and_text(struct writer *out, uint64_t number, const char *text)
+{
+    const struct bytes all = bytes_of_str(text);
+    protobuf_write(out, (struct protobuf_field){.tag = PROTOBUF_VARINT(1), .number = number});
+    protobuf_write(out, (struct protobuf_field){.tag = PROTOBUF_BYTES(2), .bytes = all});
+    if (out->err == ERR_OK) {
+        text_hide_controls(out->to->data + out->to->len - all.len, all.len);
+    }
+}
+
+enum err otlp_write_answer(enum otlp_encoding encoding, uint32_t refused, const char *why,
+                           struct buf *to)
+{
+    if (refused == 0) {
+        return encoding == OTLP_JSON ? buf_append(to, BYTES_LITERAL("{}")) : ERR_OK;
+    }
+    if (encoding == OTLP_PROTOBUF) {
+        struct buf partial;
+        buf_init(&partial, to->max);
+        struct writer out = writer_of(&partial);
+        write_number_and_text(&out, refused, why);
+        out.to = to;
+        protobuf_write(
+            &out, (struct protobuf_field){.tag = PROTOBUF_BYTES(1), .bytes = buf_bytes(&partial)});
+        buf_done(&partial);
+        return out.err;
+    }
+    char digits[TEXT_U64_MAX];
+    struct json_out json;
+    json_out_init(&json, to, false);
+    json_out_object(&json);
+    json_out_key(&json, "partialSuccess");
+    json_out_object(&json);
+    json_out_field_bytes(&json, "rejectedLogRecords", text_u64(refused, digits));
+    json_out_field_str(&json, "errorMessage", why);
+    json_out_object_end(&json);
+    json_out_object_end(&json);
+    return json.err;
+}
+
+/* The numbers of google.rpc.Code. */
+static unsigned rpc_code_of(unsigned http_status)
+{
+    switch (http_status) {
+    case 401:
+        return 16; /* UNAUTHENTICATED */
+    case 403:
+        return 7; /* PERMISSION_DENIED */
+    case 413:
+    case 429:
+        return 8; /* RESOURCE_EXHAUSTED */
+    default:
+        return http_status < 500 ? 3 : 14; /* INVALID_ARGUMENT, UNAVAILABLE */
+    }
+}
+
+enum err otlp_write_status(enum otlp_encoding encoding, unsigned http_status, const char *message,
+                           struct buf *to)
+{
+    if (encoding == OTLP_PROTOBUF) {
+        struct writer out = writer_of(to);
+        write_number_and_text(&out, rpc_code_of(http_status), message);
+        return out.err;
+    }
+    struct json_out json;
+    json_out_init(&json, to, false);
+    json_out_object(&json);
+    json_out_field_u64(&json, "code", rpc_code_of(http_status));
+    json_out_field_str(&json, "message", message);
+    json_out_object_end(&json);
+    return json.err;
+}

@@ -1,0 +1,226 @@
+/* OTLP's JSON is made a protocol buffer, by a table, so that one reader decides what both mean.
+ *
+ * Place: proto/otlp. Source: "JSON Protobuf Encoding" of the OTLP specification: ids are
+ * hexadecimal, enums numbers, integers strings or numbers, unknown fields are passed over. */
+#include "otlp/otlp_priv.h"
+
+#include "text/real.h"
+#include "text/text.h"
+#include "json/json_scan.h"
+
+/* Of a field: the messages first. */
+enum otlp_type {
+    AS_REQUEST,
+    AS_RESOURCE_LOGS,
+    AS_RESOURCE,
+    AS_SCOPE_LOGS,
+    AS_SCOPE,
+    AS_RECORD,
+    AS_PAIR,
+    AS_VALUE,
+    AS_ARRAY,
+    AS_MAP,
+    AS_TEXT,
+    AS_ID,
+    AS_BOOL,
+    AS_COUNT,
+    AS_INT,
+    AS_DOUBLE
+};
+
+enum {
+    OTLP_MEMBERS_MAX = 9,
+    OTLP_LENGTH_BYTES =
+        4 /* of a length that is not known yet: a varint may be longer than it must */
+};
+
+_Static_assert(BATCH_BYTES_MAX < 1 << (7 * OTLP_LENGTH_BYTES), "each length has room");
+
+struct otlp_member {
+    const char *name;
+    enum otlp_tag tag;
+    enum otlp_type type;
+    bool is_list;
+};
+
+/* clang-format off */
+static const struct otlp_member OTLP_MEMBERS[AS_TEXT][OTLP_MEMBERS_MAX + 1] = {
+    [AS_REQUEST] = {{"resourceLogs", OTLP_REQUEST_RESOURCES, AS_RESOURCE_LOGS, true}},
+    [AS_RESOURCE_LOGS] = {{"resource", OTLP_GROUP_HEAD, AS_RESOURCE, false},
+                          {"scopeLogs", OTLP_GROUP_ITEMS, AS_SCOPE_LOGS, true}},
+    [AS_RESOURCE] = {{"attributes", OTLP_RESOURCE_ATTRIBUTES, AS_PAIR, true}},
+    [AS_SCOPE_LOGS] = {{"scope", OTLP_GROUP_HEAD, AS_SCOPE, false},
+                       {"logRecords", OTLP_GROUP_ITEMS, AS_RECORD, true}},
+    [AS_SCOPE] = {{"name", OTLP_SCOPE_NAME, AS_TEXT, false},
+                  {"version", OTLP_SCOPE_VERSION, AS_TEXT, false},
+                  {"attributes", OTLP_SCOPE_ATTRIBUTES, AS_PAIR, true}},
+    [AS_RECORD] = {{"timeUnixNano", OTLP_RECORD_TIME, AS_COUNT, false},
+                   {"observedTimeUnixNano", OTLP_RECORD_OBSERVED_TIME, AS_COUNT, false},
+                   {"severityNumber", OTLP_RECORD_SEVERITY_NUMBER, AS_COUNT, false},
+                   {"severityText", OTLP_RECORD_SEVERITY_TEXT, AS_TEXT, false},
+                   {"body", OTLP_RECORD_BODY, AS_VALUE, false},
+                   {"attributes", OTLP_RECORD_ATTRIBUTES, AS_PAIR, true},
+                   {"traceId", OTLP_RECORD_TRACE_ID, AS_ID, false},
+                   {"spanId", OTLP_RECORD_SPAN_ID, AS_ID, false},
+                   {"eventName", OTLP_RECORD_EVENT_NAME, AS_TEXT, false}},
+    [AS_PAIR] = {{"key", OTLP_PAIR_KEY, AS_TEXT, false},
+                 {"value", OTLP_PAIR_VALUE, AS_VALUE, false}},
+    [AS_VALUE] = {{"stringValue", OTLP_VALUE_STRING, AS_TEXT, false},
+                  {"intValue", OTLP_VALUE_INT, AS_INT, false},
+                  {"boolValue", OTLP_VALUE_BOOL, AS_BOOL, false},
+                  {"doubleValue", OTLP_VALUE_DOUBLE, AS_DOUBLE, false},
+                  {"arrayValue", OTLP_VALUE_ARRAY, AS_ARRAY, false},
+                  {"kvlistValue", OTLP_VALUE_MAP, AS_MAP, false},
+                  {"bytesValue", OTLP_VALUE_STRING, AS_TEXT, false}}, /* stays in base64 */
+    [AS_ARRAY] = {{"values", OTLP_LIST_ITEMS, AS_VALUE, true}},
+    [AS_MAP] = {{"values", OTLP_LIST_ITEMS, AS_PAIR, true}},
+};
+
+/* clang-format on */
+
+struct otlp_translation {
+    struct json_scan scan;
+    struct writer out;
+    const char *member; /* the last that was begun, for the note */
+};
+
+/* As the collector does, it takes the names of the .proto files, too: time_unix_nano. */
+static bool is_otlp_name(struct bytes key, const char *name)
+{
+    for (size_t i = 0; i < key.len; i++, name++) {
+        const bool is_raised = key.data[i] == '_' && i + 1 < key.len;
+        const uint8_t byte = is_raised ? key.data[++i] ^ 0x20 : key.data[i];
+        if (*name == '\0' || byte != (uint8_t)*name) {
+            return false;
+        }
+    }
+    return *name == '\0';
+}
+
+static bool translate_id(struct writer *out, enum otlp_tag tag, struct bytes hex)
+{
+    write_varint(out, tag);
+    write_varint(out, hex.len / 2);
+    for (size_t i = 0; i + 1 < hex.len; i += 2) {
+        const int high = text_hex_digit(hex.data[i]);
+        const int low = text_hex_digit(hex.data[i + 1]);
+        if (high < 0 || low < 0) {
+            return false;
+        }
+        write_u8(out, (uint8_t)(high * 16 + low));
+    }
+    return hex.len % 2 == 0;
+}
+
+static bool read_otlp_double(struct bytes text, struct protobuf_field *field)
+{
+    double value = 0;
+    const bool is_one = real_parse(text, &value) == ERR_OK;
+    field->tag = OTLP_VALUE_DOUBLE;
+    memcpy(&field->number, &value, sizeof(value));
+    return is_one;
+}
+
+/* JavaScript's integers go beyond 64 bits: 1e+21. */
+static bool read_otlp_int(struct bytes text, struct protobuf_field *field)
+{
+    const bool is_negative = bytes_has_prefix(text, BYTES_LITERAL("-"));
+    uint64_t size = 0;
+    if (text_parse_u64(bytes_from(text, is_negative), &size) != ERR_OK ||
+        size > (uint64_t)INT64_MAX + is_negative) {
+        return read_otlp_double(text, field);
+    }
+    field->number = is_negative ? 0 - size : size;
+    return true;
+}
+
+static bool translate_scalar(struct writer *out, const struct otlp_member *member,
+                             struct bytes text)
+{
+    struct protobuf_field field = {.tag = member->tag, .bytes = text};
+    bool is_good = true;
+    if (member->type == AS_ID) {
+        return translate_id(out, member->tag, text);
+    }
+    if (member->type == AS_BOOL) {
+        field.number = bytes_eq_str(text, "true");
+        is_good = field.number != 0 || bytes_eq_str(text, "false");
+    } else if (member->type == AS_COUNT) {
+        is_good = text_parse_u64(text, &field.number) == ERR_OK;
+    } else if (member->type == AS_INT) {
+        is_good = read_otlp_int(text, &field);
+    } else if (member->type == AS_DOUBLE) {
+        is_good = read_otlp_double(text, &field);
+    }
+    protobuf_write(out, field);
+    return is_good;
+}
+
+static void translate_message(struct otlp_translation *work, enum otlp_type type);
+
+static void translate_value(struct otlp_translation *work, const struct otlp_member *member)
+{
+    work->member = member->name;
+    if (member->type >= AS_TEXT) {
+        uint8_t *room = work->scan.room;
+        if (!translate_scalar(&work->out, member, json_scan_text(&work->scan))) {
+            json_scan_fail(&work->scan);
+        }
+        work->scan.room = room;
+        return;
+    }
+    struct buf *to = work->out.to;
+    write_varint(&work->out, member->tag);
+    (void)writer_take(&work->out, OTLP_LENGTH_BYTES);
+    const size_t start = to->len;
+    translate_message(work, member->type);
+    for (size_t i = 0; i < OTLP_LENGTH_BYTES && work->out.err == ERR_OK; i++) {
+        const size_t more = i + 1 < OTLP_LENGTH_BYTES ? 0x80 : 0;
+        to->data[start - OTLP_LENGTH_BYTES + i] =
+            (uint8_t)(((to->len - start) >> 7 * i & 0x7f) | more);
+    }
+}
+
+/* As deep as the scan lets it go. */
+static void translate_message(struct otlp_translation *work, enum otlp_type type)
+{
+    struct json_scan *scan = &work->scan;
+    json_scan_object(scan);
+    for (struct bytes key; json_scan_key(scan, &key);) {
+        const struct otlp_member *member = OTLP_MEMBERS[type];
+        while (member->name != NULL && !is_otlp_name(key, member->name)) {
+            member++;
+        }
+        if (member->name == NULL || json_scan_peek(scan) == JSON_SCAN_NULL) {
+            (void)json_scan_skip(scan);
+        } else if (!member->is_list) {
+            translate_value(work, member);
+        } else {
+            work->member = member->name;
+            for (json_scan_array(scan); json_scan_item(scan);) {
+                translate_value(work, member);
+            }
+        }
+    }
+}
+
+enum err otlp_from_json(struct bytes body, struct buf *to, struct err_note *note)
+{
+    struct buf room;
+    buf_init(&room, body.len + 1);
+    enum err err = buf_reserve(&room, body.len);
+    CHECK(err == ERR_OK);
+    struct otlp_translation work = {json_scan_of(body, room.data), writer_of(to), "its start"};
+    translate_message(&work, AS_REQUEST);
+    buf_done(&room);
+    if (!json_scan_end(&work.scan)) {
+        return err_note_set(note, ERR_BAD_INPUT,
+                            "at byte %zu, near %s, the body is not an ExportLogsServiceRequest in "
+                            "OTLP's JSON, where ids are hexadecimal and enums are numbers",
+                            work.scan.at, work.member);
+    }
+    if (work.out.err != ERR_OK) {
+        return err_note_set(note, ERR_TOO_LARGE, "the request is too large: send fewer records");
+    }
+    return ERR_OK;
+}

@@ -1,0 +1,269 @@
+/* OTLP's records become lines; see otlp.h.
+ *
+ * Place: proto. Each line has the attributes of its resource and scope, too. They are kept as a
+ * stack, which grows towards the list's start: of equal names the writer takes the first, and so
+ * the innermost. What lines inherit is counted against the batch's limit whether it is written or
+ * not, so that a small request cannot cost attributes times records. */
+#include "otlp/otlp_priv.h"
+
+#include "text/text.h"
+#include "json/json_out.h"
+
+enum {
+    OTLP_MADE_MAX = BATCH_TEXT_MAX + 2 * BATCH_METADATA_BYTES_MAX,
+    OTLP_PREFIX_MAX = 128 /* bytes of the name of a map whose members get names of their own */
+};
+
+/* The attributes of a resource that are labels: Loki's, without those that are new with each start
+ * or release (service.instance.id, and the names of k8s.pod, k8s.replicaset and k8s.job). */
+static const char *const OTLP_LABELS[] = {"service.name",           "service.namespace",
+                                          "deployment.environment", "deployment.environment.name",
+                                          "cloud.region",           "cloud.availability_zone",
+                                          "k8s.cluster.name",       "k8s.namespace.name",
+                                          "k8s.container.name",     "container.name",
+                                          "k8s.deployment.name",    "k8s.statefulset.name",
+                                          "k8s.daemonset.name",     "k8s.cronjob.name"};
+#define OTLP_LABEL_COUNT (sizeof(OTLP_LABELS) / sizeof(*OTLP_LABELS))
+
+static const struct err_note OTLP_OVERSIZED = {
+    "a record's body is too long, or it has too many attributes with those of its resource and "
+    "scope: a line has up to 256 KiB, and up to 128 attributes of 64 KiB together"};
+
+struct otlp_request {
+    struct batch_writer *to;
+    int64_t now_ns;
+    struct otlp_texts texts;
+    struct label stack[BATCH_METADATA_MAX];
+    size_t count;     /* the last ones of the stack are in use */
+    size_t bytes;     /* of these */
+    size_t inherited; /* bytes, summed over the records so far */
+};
+
+/* ---- metadata -------------------------------------------------------------------------------- */
+
+static void push_metadata(struct otlp_request *request, struct bytes name, struct bytes value)
+{
+    if (name.len == 0 || value.len == 0) {
+        return;
+    }
+    if (request->count == BATCH_METADATA_MAX) {
+        request->texts.is_over = true;
+        return;
+    }
+    request->stack[BATCH_METADATA_MAX - ++request->count] = (struct label){name, value};
+    request->bytes += name.len + value.len + 2;
+}
+
+/* An id of zeros says that there is none. */
+static void push_otlp_id(struct otlp_request *request, struct bytes name, struct bytes id)
+{
+    static const uint8_t digits[] = "0123456789abcdef";
+    const size_t start = request->texts.made.len;
+    struct writer out = writer_of(&request->texts.made);
+    bool is_set = false;
+    for (size_t i = 0; i < id.len; i++) {
+        write_u8(&out, digits[id.data[i] / 16]);
+        write_u8(&out, digits[id.data[i] % 16]);
+        is_set |= id.data[i] != 0;
+    }
+    if (is_set) {
+        push_metadata(request, name, otlp_made(&request->texts, start, out.err));
+    }
+}
+
+/* The members of a map are attributes of their own, named PREFIX_KEY. */
+static void push_attribute(struct otlp_request *request, struct bytes prefix, struct bytes pair,
+                           unsigned depth)
+{
+    struct otlp_texts *texts = &request->texts;
+    struct bytes name = otlp_find(texts, pair, OTLP_PAIR_KEY);
+    const struct protobuf_field value = otlp_value(texts, otlp_find(texts, pair, OTLP_PAIR_VALUE));
+    if (prefix.len > 0) {
+        const size_t start = texts->made.len;
+        struct writer out = writer_of(&texts->made);
+        write_raw(&out, prefix);
+        write_u8(&out, '_');
+        write_raw(&out, name);
+        name = otlp_made(texts, start, out.err);
+    }
+    if (value.tag != OTLP_VALUE_MAP || name.len > OTLP_PREFIX_MAX || depth == JSON_DEPTH_MAX) {
+        push_metadata(request, name, otlp_text(texts, value));
+        return;
+    }
+    struct reader from = reader_of(value.bytes);
+    for (struct protobuf_field item; otlp_next(texts, &from, &item);) {
+        if (item.tag == OTLP_LIST_ITEMS) {
+            push_attribute(request, name, item.bytes, depth + 1);
+        }
+    }
+}
+
+/* Reads each field of the message with this tag; what one has put on the stack goes after it. */
+static void read_otlp_items(struct otlp_request *request, struct bytes message, enum otlp_tag tag,
+                            void (*read_item)(struct otlp_request *request, struct bytes item))
+{
+    const size_t count = request->count;
+    const size_t bytes = request->bytes;
+    const size_t made = request->texts.made.len;
+    const bool is_over = request->texts.is_over;
+    struct reader from = reader_of(message);
+    struct protobuf_field field;
+    while (request->to->err == ERR_OK && otlp_next(&request->texts, &from, &field)) {
+        if (field.tag == tag) {
+            read_item(request, field.bytes);
+            request->count = count;
+            request->bytes = bytes;
+            request->texts.made.len = made;
+            request->texts.is_over = is_over;
+        }
+    }
+}
+
+/* ---- messages -------------------------------------------------------------------------------- */
+
+struct otlp_record {
+    uint64_t time;
+    uint64_t observed_time;
+    struct bytes body;
+};
+
+static void read_record_field(struct otlp_request *request, struct protobuf_field field,
+                              struct otlp_record *record)
+{
+    switch (field.tag) {
+    case OTLP_RECORD_TIME:
+        record->time = field.number;
+        break;
+    case OTLP_RECORD_OBSERVED_TIME:
+        record->observed_time = field.number;
+        break;
+    case OTLP_RECORD_BODY:
+        record->body = field.bytes;
+        break;
+    case OTLP_RECORD_ATTRIBUTES:
+        push_attribute(request, BYTES_LITERAL(""), field.bytes, 0);
+        break;
+    case OTLP_RECORD_SEVERITY_NUMBER:
+        field.tag = field.number != 0 ? OTLP_VALUE_INT : 0;
+        push_metadata(request, BYTES_LITERAL("severity_number"), otlp_text(&request->texts, field));
+        break;
+    case OTLP_RECORD_SEVERITY_TEXT:
+        push_metadata(request, BYTES_LITERAL("severity_text"), field.bytes);
+        break;
+    case OTLP_RECORD_TRACE_ID:
+        push_otlp_id(request, BYTES_LITERAL("trace_id"), field.bytes);
+        break;
+    case OTLP_RECORD_SPAN_ID:
+        push_otlp_id(request, BYTES_LITERAL("span_id"), field.bytes);
+        break;
+    case OTLP_RECORD_EVENT_NAME:
+        push_metadata(request, BYTES_LITERAL("event_name"), field.bytes);
+        break;
+    default:
+        break;
+    }
+}
+
+static void read_otlp_record(struct otlp_request *request, struct bytes message)
+{
+    struct otlp_texts *texts = &request->texts;
+    request->inherited += request->bytes;
+    if (request->inherited > BATCH_BYTES_MAX) {
+        request->to->err = ERR_TOO_LARGE;
+        return;
+    }
+    struct otlp_record record = {0};
+    struct reader from = reader_of(message);
+    for (struct protobuf_field field; otlp_next(texts, &from, &field);) {
+        read_record_field(request, field, &record);
+    }
+    const struct bytes text = otlp_text(texts, otlp_value(texts, record.body));
+    if (texts->is_over) {
+        batch_refuse(request->to, 1, &OTLP_OVERSIZED);
+        return;
+    }
+    const uint64_t time = record.time != 0 ? record.time : record.observed_time;
+    struct label metadata[BATCH_METADATA_MAX];
+    memcpy(metadata, request->stack + BATCH_METADATA_MAX - request->count,
+           request->count * sizeof(*metadata));
+    batch_line(request->to, time != 0 ? (int64_t)time : request->now_ns, text, metadata,
+               request->count);
+}
+
+static void read_otlp_scope(struct otlp_request *request, struct bytes group)
+{
+    struct reader from = reader_of(otlp_find(&request->texts, group, OTLP_GROUP_HEAD));
+    for (struct protobuf_field field; otlp_next(&request->texts, &from, &field);) {
+        if (field.tag == OTLP_SCOPE_NAME) {
+            push_metadata(request, BYTES_LITERAL("scope_name"), field.bytes);
+        } else if (field.tag == OTLP_SCOPE_VERSION) {
+            push_metadata(request, BYTES_LITERAL("scope_version"), field.bytes);
+        } else if (field.tag == OTLP_SCOPE_ATTRIBUTES) {
+            push_attribute(request, BYTES_LITERAL(""), field.bytes, 0);
+        }
+    }
+    read_otlp_items(request, group, OTLP_GROUP_ITEMS, read_otlp_record);
+}
+
+static void read_otlp_resource(struct otlp_request *request, struct bytes group)
+{
+    struct otlp_texts *texts = &request->texts;
+    struct label labels[OTLP_LABEL_COUNT] = {0};
+    struct reader from = reader_of(otlp_find(texts, group, OTLP_GROUP_HEAD));
+    for (struct protobuf_field field; otlp_next(texts, &from, &field);) {
+        if (field.tag != OTLP_RESOURCE_ATTRIBUTES) {
+            continue;
+        }
+        const struct bytes name = otlp_find(texts, field.bytes, OTLP_PAIR_KEY);
+        size_t at = 0;
+        while (at < OTLP_LABEL_COUNT && !bytes_eq_str(name, OTLP_LABELS[at])) {
+            at++;
+        }
+        if (at == OTLP_LABEL_COUNT) {
+            push_attribute(request, BYTES_LITERAL(""), field.bytes, 0);
+        } else {
+            const struct bytes value = otlp_find(texts, field.bytes, OTLP_PAIR_VALUE);
+            labels[at] = (struct label){name, otlp_text(texts, otlp_value(texts, value))};
+        }
+    }
+    size_t count = 0;
+    for (size_t at = 0; at < OTLP_LABEL_COUNT; at++) {
+        labels[count] = labels[at];
+        count += labels[at].value.len > 0;
+    }
+    batch_stream(request->to, labels, count);
+    read_otlp_items(request, group, OTLP_GROUP_ITEMS, read_otlp_scope);
+}
+
+static enum err read_otlp_request(struct bytes body, int64_t now_ns, struct batch_writer *to,
+                                  struct err_note *note)
+{
+    struct otlp_request request = {.to = to, .now_ns = now_ns};
+    buf_init(&request.texts.made, OTLP_MADE_MAX);
+    enum err err = buf_reserve(&request.texts.made, OTLP_MADE_MAX);
+    CHECK(err == ERR_OK);
+    read_otlp_items(&request, body, OTLP_REQUEST_RESOURCES, read_otlp_resource);
+    buf_done(&request.texts.made);
+    if (request.texts.is_malformed) {
+        return err_note_set(note, ERR_BAD_INPUT,
+                            "the body is not an ExportLogsServiceRequest as protocol buffer; JSON "
+                            "needs the header Content-Type: application/json");
+    }
+    return batch_outcome(to, note);
+}
+
+enum err otlp_read(enum otlp_encoding encoding, struct bytes body, int64_t now_ns,
+                   struct batch_writer *to, struct err_note *note)
+{
+    if (encoding == OTLP_PROTOBUF) {
+        return read_otlp_request(body, now_ns, to, note);
+    }
+    struct buf same;
+    buf_init(&same, BATCH_BYTES_MAX);
+    enum err err = otlp_from_json(body, &same, note);
+    if (err == ERR_OK) {
+        err = read_otlp_request(buf_bytes(&same), now_ns, to, note);
+    }
+    buf_done(&same);
+    return err;
+}

@@ -1,0 +1,118 @@
+/* OTLP's values of any type, as text. Place: proto/otlp. */
+#include "otlp/otlp_priv.h"
+
+#include "text/real.h"
+#include "text/text.h"
+#include "json/json_out.h"
+
+bool otlp_next(struct otlp_texts *texts, struct reader *message, struct protobuf_field *ret_field)
+{
+    const bool has_one = protobuf_next(message, ret_field);
+    texts->is_malformed |= !reader_ok(message);
+    return has_one;
+}
+
+struct bytes otlp_find(struct otlp_texts *texts, struct bytes message, enum otlp_tag tag)
+{
+    struct protobuf_field field;
+    texts->is_malformed |= !protobuf_find(message, tag, &field);
+    return field.bytes;
+}
+
+struct protobuf_field otlp_value(struct otlp_texts *texts, struct bytes any_value)
+{
+    struct reader from = reader_of(any_value);
+    struct protobuf_field value = {0};
+    for (struct protobuf_field field; otlp_next(texts, &from, &field);) {
+        value = field.tag <= OTLP_VALUE_BYTES ? field : value;
+    }
+    return value;
+}
+
+struct bytes otlp_made(struct otlp_texts *texts, size_t start, enum err err)
+{
+    texts->is_over |= err != ERR_OK;
+    return bytes_from(buf_bytes(&texts->made), err == ERR_OK ? start : texts->made.len);
+}
+
+/* JSON has no numbers that are not finite: inside of it they are strings. */
+static void write_otlp_double(struct json_out *out, uint64_t bits)
+{
+    double value;
+    char text[REAL_TEXT_MAX];
+    memcpy(&value, &bits, sizeof(value));
+    if (__builtin_isfinite(value) || out->depth == 0) {
+        json_out_raw(out, real_text(value, text));
+    } else {
+        json_out_bytes(out, real_text(value, text));
+    }
+}
+
+static void write_otlp_value(struct otlp_texts *texts, struct json_out *out,
+                             struct protobuf_field value);
+
+static void write_otlp_list(struct otlp_texts *texts, struct json_out *out,
+                            struct protobuf_field list)
+{
+    if (out->depth == JSON_DEPTH_MAX) {
+        json_out_str(out, "...");
+        return;
+    }
+    const bool is_map = list.tag == OTLP_VALUE_MAP;
+    struct reader from = reader_of(list.bytes);
+    (is_map ? json_out_object : json_out_array)(out);
+    for (struct protobuf_field item; out->err == ERR_OK && otlp_next(texts, &from, &item);) {
+        if (item.tag != OTLP_LIST_ITEMS) {
+            continue;
+        }
+        if (is_map) {
+            json_out_key_bytes(out, otlp_find(texts, item.bytes, OTLP_PAIR_KEY));
+            item.bytes = otlp_find(texts, item.bytes, OTLP_PAIR_VALUE);
+        }
+        write_otlp_value(texts, out, otlp_value(texts, item.bytes));
+    }
+    (is_map ? json_out_object_end : json_out_array_end)(out);
+}
+
+static void write_otlp_value(struct otlp_texts *texts, struct json_out *out,
+                             struct protobuf_field value)
+{
+    switch (value.tag) {
+    case OTLP_VALUE_STRING:
+        json_out_bytes(out, value.bytes);
+        break;
+    case OTLP_VALUE_BOOL:
+        json_out_bool(out, value.number != 0);
+        break;
+    case OTLP_VALUE_INT:
+        json_out_i64(out, (int64_t)value.number);
+        break;
+    case OTLP_VALUE_DOUBLE:
+        write_otlp_double(out, value.number);
+        break;
+    case OTLP_VALUE_BYTES:
+        json_out_base64(out, value.bytes);
+        break;
+    case OTLP_VALUE_ARRAY:
+    case OTLP_VALUE_MAP:
+        write_otlp_list(texts, out, value);
+        break;
+    default:
+        json_out_null(out);
+    }
+}
+
+struct bytes otlp_text(struct otlp_texts *texts, struct protobuf_field value)
+{
+    const size_t start = texts->made.len;
+    if (value.tag == OTLP_VALUE_STRING || value.tag == 0) {
+        return value.bytes;
+    }
+    if (value.tag == OTLP_VALUE_BYTES) {
+        return otlp_made(texts, start, text_base64_encode(value.bytes, &texts->made));
+    }
+    struct json_out out;
+    json_out_init(&out, &texts->made, false);
+    write_otlp_value(texts, &out, value);
+    return otlp_made(texts, start, out.err);
+}

@@ -1,0 +1,357 @@
+/* Tests of proto/lokimsg and proto/otlp, and with them of proto/protobuf: which lines a body makes.
+ * A batch is shown as `{labels} time text {metadata}`, a line each. */
+#include "lokimsg/lokimsg.h"
+#include "mem/mem.h"
+#include "otlp/otlp.h"
+#include "protobuf/protobuf.h"
+
+#include "test.h"
+
+#include <inttypes.h>
+
+enum format {
+    LOKI_JSON,
+    LOKI_PROTOBUF,
+    OTEL_JSON,
+    OTEL_PROTOBUF
+};
+
+enum {
+    NOW_NS = 77
+};
+
+static struct arena arena;
+static struct buf batch;
+static struct batch_writer writer;
+static struct err_note note;
+
+static struct bytes kept(struct buf *made)
+{
+    struct bytes copy = bytes_of(arena_dup(&arena, buf_bytes(made)), made->len);
+    buf_done(made);
+    return copy;
+}
+
+/* The parts end with one that has no data. */
+static struct bytes joined(size_t times, const struct bytes *parts)
+{
+    struct buf made;
+    buf_init(&made, BATCH_BYTES_MAX);
+    while (times-- > 0) {
+        for (const struct bytes *part = parts; part->data != NULL; part++) {
+            assert_int_equal(buf_append(&made, *part), ERR_OK);
+        }
+    }
+    return kept(&made);
+}
+
+#define TIMES(times, ...) joined(times, (struct bytes[]){__VA_ARGS__, {0}})
+#define ALL(...)          TIMES(1, __VA_ARGS__)
+
+static struct bytes field(uint64_t tag, uint64_t number, struct bytes bytes)
+{
+    struct buf made;
+    buf_init(&made, BATCH_BYTES_MAX);
+    struct writer out = writer_of(&made);
+    protobuf_write(&out, (struct protobuf_field){tag, number, bytes});
+    return kept(&made);
+}
+
+#define IN(number, ...)          field(PROTOBUF_BYTES(number), 0, ALL(__VA_ARGS__))
+#define TEXT(number, text)       IN(number, BYTES_LITERAL(text))
+#define INT(number, value)       field(PROTOBUF_VARINT(number), (uint64_t)(value), BYTES_LITERAL(""))
+#define FIXED(number, value)     field(PROTOBUF_FIXED64(number), value, BYTES_LITERAL(""))
+#define PAIR(number, key, value) IN(number, TEXT(1, key), IN(2, value))
+
+/* Written with ' for ". */
+static struct bytes json(const char *text)
+{
+    uint8_t *copy = arena_dup(&arena, bytes_of_str(text));
+    for (size_t i = 0; text[i] != '\0'; i++) {
+        copy[i] = text[i] == '\'' ? '"' : copy[i];
+    }
+    return bytes_of(copy, strlen(text));
+}
+
+static enum err decode(enum format format, struct bytes body)
+{
+    buf_clear(&batch);
+    batch_writer_init(&writer, &batch);
+    if (format == LOKI_JSON || format == LOKI_PROTOBUF) {
+        return (format == LOKI_JSON ? lokimsg_read_json : lokimsg_read_protobuf)(body, &writer,
+                                                                                 &note);
+    }
+    return otlp_read(format == OTEL_JSON ? OTLP_JSON : OTLP_PROTOBUF, body, NOW_NS, &writer, &note);
+}
+
+static void expect(enum format format, struct bytes body, uint32_t refused, const char *lines)
+{
+    assert_int_equal(decode(format, body), ERR_OK);
+    struct buf shown;
+    buf_init(&shown, BATCH_BYTES_MAX);
+    struct bytes streams = buf_bytes(&batch);
+    for (struct bytes labels, rest; batch_next_stream(&streams, &labels, &rest);) {
+        for (struct line line; batch_next_line(&rest, &line);) {
+            assert_true(labels_print(labels, &shown) == ERR_OK &&
+                        buf_printf(&shown, " %" PRId64 " %.*s ", line.time,
+                                   BYTES_PRINT(line.text)) == ERR_OK &&
+                        labels_print(line.metadata, &shown) == ERR_OK &&
+                        buf_append(&shown, BYTES_LITERAL("\n")) == ERR_OK);
+        }
+    }
+    assert_int_equal(buf_append(&shown, bytes_of("", 1)), ERR_OK);
+    assert_string_equal(kept(&shown).data, ALL(json(lines), bytes_of("", 1)).data);
+    assert_int_equal(writer.refused, refused);
+}
+
+static void expect_bad(enum format format, struct bytes body, const char *words)
+{
+    assert_int_equal(decode(format, body), ERR_BAD_INPUT);
+    assert_non_null(strstr(note.text, words));
+}
+
+/* ---- Loki ------------------------------------------------------------------------------------ */
+
+static void both_forms_of_a_push_say_the_same(void **state)
+{
+    (void)state;
+    const char *lines = "{a_b='x\\ny', app='s', service_name='s'} 1000000002 one\t' {}\n"
+                        "{a_b='x\\ny', app='s', service_name='s'} 3 two {id='7', k_='v'}\n";
+    expect(LOKI_JSON,
+           json("{'streams':[{'stream':{'app':'s','a.b':'x\\ny'},'values':[['1000000002',"
+                "'one\\t\\''],['3','two',{'k\\t':'\\u0076','id':'7'}]]}]}"),
+           0, lines);
+    expect(LOKI_JSON,
+           json(" {'x':[{}], 'streams':[{'values':[['1000000002','one\\t\\'',null],[3,'two',"
+                "{'k-':'v','id':7,'no':null},1]], 'y':1, 'stream':{'a.b':'x\\ny','app':'s'}},"
+                "{'stream':null,'values':null}]}\n"),
+           0, lines);
+    expect(LOKI_PROTOBUF,
+           IN(1, IN(2, IN(1, INT(1, 1), INT(2, 2)), TEXT(2, "one\t\"")), INT(3, 99),
+              IN(2, IN(3, TEXT(1, "k."), TEXT(2, "v")), IN(3, TEXT(2, "7"), TEXT(1, "id")),
+                 TEXT(2, "two"), IN(1, INT(2, 3)), BYTES_LITERAL("\x4d....")),
+              TEXT(1, "{app=\"s\", \"a.b\"=\"x\\ny\"}")),
+           0, lines);
+}
+
+static void a_bad_line_of_a_push_costs_only_itself(void **state)
+{
+    (void)state;
+    const char *line = "{service_name='unknown_service'} 1 a {}\n";
+    expect(LOKI_JSON,
+           json("{'streams':[{'values':[['1.5','x'],['9223372036854775808','x'],['1','a']]}]}"), 2,
+           line);
+    assert_non_null(strstr(writer.why.text, "nanoseconds"));
+    expect(LOKI_JSON,
+           ALL(json("{'streams':[{'values':[['1','x',{"), TIMES(200, json("'k':'v',")),
+               json("'k':'v'}],['1','a']]}]}")),
+           1, line);
+    expect(LOKI_PROTOBUF,
+           IN(1, TEXT(1, "{}"), IN(2, IN(1, INT(1, INT64_MAX))), IN(2, IN(1, INT(1, -1))),
+              IN(2, IN(1, INT(2, 1)), TEXT(2, "a"))),
+           2, line);
+}
+
+static void expect_labels(const char *text, const char *lines)
+{
+    expect(LOKI_PROTOBUF, IN(1, IN(1, json(text)), IN(2, TEXT(2, "-"))), lines[0] == '\0', lines);
+}
+
+static void the_text_of_labels_is_read_as_go_quotes_it_or_as_it_is(void **state)
+{
+    (void)state;
+    expect_labels(" { job = '\\x41\\102\\u00e9\\U0001f600\\\\\\',' , } ",
+                  "{job='AB\xc3\xa9\xf0\x9f\x98\x80\\\\\\',', "
+                  "service_name='AB\xc3\xa9\xf0\x9f\x98\x80\\\\\\','} 0 - {}\n");
+    expect_labels(
+        "{job='j',path='C:\\users\\x',said='a 'b' c}'}",
+        "{job='j', path='C:\\\\users\\\\x', said='a \\'b\\' c}', service_name='j'} 0 - {}\n");
+    static const char *const bad[] = {"",      "{",      "a='b'",  "{a}",
+                                      "{a=b}", "{a='b}", "{a='b'", "{'a'}"};
+    for (size_t i = 0; i < sizeof(bad) / sizeof(*bad); i++) {
+        expect_labels(bad[i], "");
+    }
+}
+
+static void what_is_no_push_is_refused_with_its_place(void **state)
+{
+    (void)state;
+    expect_bad(LOKI_JSON, json(""), "at byte 0");
+    expect_bad(LOKI_JSON, json("{'lines':[]}"), "at byte 12");
+    expect_bad(LOKI_JSON, json("{'streams':[{'entries':[]}]}"), "at byte 26");
+    expect_bad(LOKI_JSON, json("{'streams':[{'stream':'a','values':[]}]}"), "at byte 22");
+    expect_bad(LOKI_JSON, json("{'streams':[{'values':[['1']]}]}"), "at byte 28");
+    expect_bad(LOKI_JSON, json("{'streams':[]}{}"), "at byte 14");
+    const struct bytes push = IN(1, TEXT(1, "{}"), IN(2, TEXT(2, "a")));
+    for (size_t len = 1; len < push.len; len++) {
+        expect_bad(LOKI_PROTOBUF, bytes_of(push.data, len), "PushRequest");
+    }
+    expect_bad(LOKI_PROTOBUF, IN(1, TEXT(1, "{}"), IN(2, TEXT(3, "\x0b"))), "PushRequest");
+    expect_bad(LOKI_PROTOBUF, BYTES_LITERAL("\0\0"), "PushRequest");
+}
+
+/* ---- OTLP ------------------------------------------------------------------------------------ */
+
+#define RECORDS(...) IN(1, IN(2, __VA_ARGS__))
+#define UNKNOWN      "{service_name='unknown_service'} "
+
+static struct bytes json_records(struct bytes records)
+{
+    return ALL(json("{'resourceLogs':[{'scopeLogs':[{'logRecords':["), records, json("]}]}]}"));
+}
+
+static void attributes_become_labels_and_metadata_in_both_encodings(void **state)
+{
+    (void)state;
+    const char *lines =
+        "{cloud_region='eu', service_name='shop'} 5 paid {a='record', http_code='-200', "
+        "k8s_pod_name='p', scope_name='lib', severity_number='9', severity_text='INFO', "
+        "span_id='0a', trace_id='01ff'}\n"
+        "{cloud_region='eu', service_name='shop'} 6  {a='scope', event_name='e', "
+        "k8s_pod_name='p', scope_name='lib'}\n"
+        "{cloud_region='eu', service_name='shop'} 77  {a='resource', k8s_pod_name='p'}\n";
+    expect(OTEL_PROTOBUF,
+           IN(1,
+              IN(2,
+                 IN(2, FIXED(1, 5), FIXED(11, 6), INT(2, 9), TEXT(3, "INFO"),
+                    IN(5, TEXT(1, "paid")), PAIR(6, "a", TEXT(1, "record")), TEXT(9, "\x01\xff"),
+                    TEXT(10, "\x0a"), PAIR(6, "http", IN(6, PAIR(1, "code", INT(3, -200))))),
+                 IN(2, FIXED(11, 6), INT(2, 0), TEXT(9, "\0\0"), TEXT(12, "e")),
+                 IN(1, TEXT(1, "lib"), PAIR(3, "a", TEXT(1, "scope")))),
+              IN(2, TEXT(2, "")),
+              IN(1, PAIR(1, "service.name", TEXT(1, "shop")), PAIR(1, "a", TEXT(1, "resource")),
+                 PAIR(1, "k8s.pod.name", TEXT(1, "p")), PAIR(1, "cloud.region", TEXT(1, "eu")))),
+           0, lines);
+    expect(OTEL_JSON,
+           json("{'resourceLogs':[{'scopeLogs':[{'logRecords':[{'timeUnixNano':'5','new':[1],"
+                "'severityNumber':9,'severityText':'INFO','body':{'stringValue':'pai\\u0064'},"
+                "'traceId':'01FF','span_id':'0a','attributes':[{'key':'a','value':{'stringValue':"
+                "'record'}},{'value':{'kvlistValue':{'values':[{'key':'code','value':{'intValue':"
+                "'-200'}}]}},'key':'http'}]},{'observedTimeUnixNano':6,'traceId':'','body':null,"
+                "'eventName':'e'}],'scope':{'name':'lib','attributes':[{'key':'a','value':"
+                "{'stringValue':'scope'}}]}},{'logRecords':[{}]}],'resource':{'attributes':["
+                "{'key':'service.name','value':{'stringValue':'shop'}},"
+                "{'key':'a','value':{'stringValue':'resource'}},"
+                "{'key':'k8s.pod.name','value':{'stringValue':'p'}},"
+                "{'key':'cloud.region','value':{'stringValue':'eu'}}]}}]}"),
+           0, lines);
+}
+
+static void a_body_of_any_type_becomes_text(void **state)
+{
+    (void)state;
+    const char *lines = UNKNOWN "77 {'k':['a\\n',true,0.1,'NaN','AQI=',null]} {}\n" UNKNOWN
+                                "77 AQI= {}\n" UNKNOWN "77 1e+21 {}\n";
+    expect(OTEL_PROTOBUF,
+           RECORDS(IN(2, IN(5, IN(6, PAIR(1, "k",
+                                          IN(5, IN(1, TEXT(1, "a\n")), IN(1, INT(2, 1)),
+                                             IN(1, FIXED(4, 0x3fb999999999999a)),
+                                             IN(1, FIXED(4, 0x7ff8000000000000)),
+                                             IN(1, TEXT(7, "\1\2")), TEXT(1, "")))))),
+                   IN(2, IN(5, TEXT(7, "\1\2"))), IN(2, IN(5, FIXED(4, 0x444b1ae4d6e2ef50)))),
+           0, lines);
+    expect(
+        OTEL_JSON,
+        json_records(json(
+            "{'body':{'kvlistValue':{'values':[{'key':'k','value':{'arrayValue':{'values':["
+            "{'stringValue':'a\\n'},{'boolValue':true},{'doubleValue':0.1},{'doubleValue':'NaN'},"
+            "{'bytesValue':'AQI='},{}]}}}]}}},{'body':{'bytesValue':'AQI='}},"
+            "{'body':{'intValue':1e+21}}")),
+        0, lines);
+}
+
+static void values_are_cut_at_a_depth(void **state)
+{
+    (void)state;
+    struct bytes list = INT(3, 1);
+    struct bytes map = INT(3, 1);
+    for (int i = 0; i < 1000; i++) {
+        list = IN(5, IN(1, list));
+        map = IN(6, PAIR(1, "", map));
+    }
+    expect(OTEL_PROTOBUF, RECORDS(IN(2, IN(5, list))), 0,
+           UNKNOWN "77 [[[[[[[[[[[[[[[['...']]]]]]]]]]]]]]]] {}\n");
+    expect(OTEL_PROTOBUF, RECORDS(IN(2, PAIR(6, "", map))), 0, UNKNOWN "77  {}\n");
+    expect_bad(OTEL_JSON,
+               json_records(ALL(json("{'body':"), TIMES(50, json("{'arrayValue':{'values':[")),
+                                TIMES(50, json("]}}")), json("}"))),
+               "at byte");
+}
+
+static void an_oversized_record_costs_only_itself(void **state)
+{
+    (void)state;
+    const struct bytes controls = TIMES(BATCH_TEXT_MAX / 2, BYTES_LITERAL("\1"));
+    expect(OTEL_PROTOBUF,
+           RECORDS(IN(2, TIMES(BATCH_METADATA_MAX + 1, PAIR(6, "a", INT(3, 1)))),
+                   IN(2, IN(5, IN(5, IN(1, IN(1, controls))))), IN(2, IN(5, INT(3, 1)))),
+           2, UNKNOWN "77 1 {}\n");
+}
+
+/* These lines are refused, and so would never fill the batch. */
+static void attributes_times_records_end_at_the_limit_of_a_batch(void **state)
+{
+    (void)state;
+    const struct bytes value = TIMES(BATCH_METADATA_BYTES_MAX, BYTES_LITERAL("v"));
+    const struct bytes request =
+        IN(1, IN(1, PAIR(1, "a", IN(1, value))), IN(2, TIMES(10000, TEXT(2, ""))));
+    assert_int_equal(decode(OTEL_PROTOBUF, request), ERR_TOO_LARGE);
+    assert_true(writer.refused <= BATCH_BYTES_MAX / BATCH_METADATA_BYTES_MAX);
+    assert_non_null(strstr(note.text, "send fewer"));
+}
+
+static void what_is_no_request_is_refused(void **state)
+{
+    (void)state;
+    expect(OTEL_JSON, json("{}"), 0, "");
+    expect(OTEL_PROTOBUF, BYTES_LITERAL(""), 0, "");
+    expect_bad(OTEL_JSON, json_records(json("{'traceId':'AQI='}")), "near traceId");
+    expect_bad(OTEL_JSON, json_records(json("{'spanId':'abc'}")), "near spanId");
+    expect_bad(OTEL_JSON, json_records(json("{'attributes':{}}")), "near attributes");
+    expect_bad(OTEL_JSON, json_records(json("{'body':{'intValue':'x'}}")), "near intValue");
+    expect_bad(OTEL_PROTOBUF, RECORDS(IN(2, IN(5, TEXT(5, "\x0a\x05")))), "protocol buffer");
+    expect_bad(OTEL_PROTOBUF, json("{'resourceLogs':[]}"), "application/json");
+}
+
+static void expect_written(enum err err, struct bytes expected)
+{
+    assert_int_equal(err, ERR_OK);
+    assert_true(bytes_eq(buf_bytes(&batch), expected));
+    buf_clear(&batch);
+}
+
+static void answers_have_the_encoding_of_the_request(void **state)
+{
+    (void)state;
+    buf_clear(&batch);
+    expect_written(otlp_write_answer(OTLP_PROTOBUF, 0, "", &batch), BYTES_LITERAL(""));
+    expect_written(otlp_write_answer(OTLP_JSON, 0, "", &batch), json("{}"));
+    expect_written(otlp_write_answer(OTLP_PROTOBUF, 2, "no\xc3", &batch),
+                   BYTES_LITERAL("\x0a\x07\x08\x02\x12\x03no?"));
+    expect_written(otlp_write_answer(OTLP_JSON, 2, "no", &batch),
+                   json("{'partialSuccess':{'rejectedLogRecords':'2','errorMessage':'no'}}"));
+    expect_written(otlp_write_status(OTLP_PROTOBUF, 400, "no", &batch),
+                   BYTES_LITERAL("\x08\x03\x12\x02no"));
+    expect_written(otlp_write_status(OTLP_JSON, 503, "no", &batch),
+                   json("{'code':14,'message':'no'}"));
+}
+
+int main(void)
+{
+    const struct CMUnitTest tests[] = {
+        cmocka_unit_test(both_forms_of_a_push_say_the_same),
+        cmocka_unit_test(a_bad_line_of_a_push_costs_only_itself),
+        cmocka_unit_test(the_text_of_labels_is_read_as_go_quotes_it_or_as_it_is),
+        cmocka_unit_test(what_is_no_push_is_refused_with_its_place),
+        cmocka_unit_test(attributes_become_labels_and_metadata_in_both_encodings),
+        cmocka_unit_test(a_body_of_any_type_becomes_text),
+        cmocka_unit_test(values_are_cut_at_a_depth),
+        cmocka_unit_test(an_oversized_record_costs_only_itself),
+        cmocka_unit_test(attributes_times_records_end_at_the_limit_of_a_batch),
+        cmocka_unit_test(what_is_no_request_is_refused),
+        cmocka_unit_test(answers_have_the_encoding_of_the_request),
+    };
+    arena_init(&arena, 1 << 16, 1 << 28);
+    buf_init(&batch, BATCH_BYTES_MAX);
+    return cmocka_run_group_tests(tests, NULL, NULL);
+}
