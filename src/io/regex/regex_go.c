@@ -1,0 +1,331 @@
+/* Go's expressions by PCRE2. As in regex.c steps are counted by callouts; here there is one only
+ * behind each repeat and each choice, and what lies between two of them is paid for by the length
+ * of the expression. */
+#include "regex/regex_priv.h"
+
+#include "mem/mem.h"
+#include "text/text.h"
+
+#define PCRE2_CODE_UNIT_WIDTH 8
+#include <pcre2.h>
+
+enum {
+    CALLOUT_STEPS = 8, /* a step is about a nanosecond */
+    PATTERN_BYTES_PER_STEP = 16,
+    STEPS_AT_LEAST = 200 * 1000,
+    TEST_STEPS_PER_BYTE = 100, /* of backtracking, where the automaton can do all the work */
+    STEPS_PER_BYTE = 1000,
+    AUTOMATON_CALLOUT_STEPS = 64,
+    AUTOMATON_INTS = 3000, /* six for each state */
+    HEAP_MAX_KIB = 4096,
+    SEARCHES_BEFORE_JIT = 16, /* most expressions of selectors see fewer */
+    TRANSLATION_MAX = 16 * REGEX_GO_PATTERN_MAX,
+    REPAIRED_MAX = 16 * 1024 * 1024,
+    REPAIRED_KEPT = 4096
+};
+
+struct regex_go {
+    struct bytes pattern; /* owned */
+    enum regex_go_mode mode;
+    struct regex_needles needles;
+    pcre2_general_context *memory;
+    pcre2_match_context *context;
+    pcre2_match_data *data;
+    pcre2_code *code;
+    pcre2_code *automaton; /* made when it is first needed */
+    uint64_t searches;
+    struct buf repaired;
+    /* The search under way. */
+    struct bytes text;
+    uint64_t steps;
+    uint64_t callout_steps;
+    size_t start;    /* of the attempt that made the last callout */
+    size_t at;       /* where that was */
+    size_t from;     /* where the last match has ended */
+    bool is_behind;  /* there was one */
+    size_t groups;   /* that it has set */
+    struct bytes passed;
+};
+
+static void *pcre_takes(size_t size, void *context)
+{
+    (void)context;
+    return mem_resize(NULL, size > 0 ? size : 1);
+}
+
+static void pcre_leaves(void *memory, void *context)
+{
+    (void)context;
+    mem_free(memory);
+}
+
+static int count_callout(pcre2_callout_block *block, void *context)
+{
+    struct regex_go *regex = context;
+    size_t at = block->current_position;
+    if (block->start_match != regex->start) {
+        regex->start = regex->at = block->start_match;
+    }
+    uint64_t cost = regex->callout_steps + (at > regex->at ? at - regex->at : regex->at - at);
+    if (cost > regex->steps) {
+        return PCRE2_ERROR_CALLOUT;
+    }
+    regex->steps -= cost;
+    regex->at = at;
+    return 0;
+}
+
+static enum err compile_translated(struct regex_go *regex, struct bytes text, uint32_t options,
+                                   pcre2_code **ret_code, struct err_note *note)
+{
+    options |= PCRE2_UTF | PCRE2_DOLLAR_ENDONLY | PCRE2_ALT_CIRCUMFLEX |
+               (regex->mode == REGEX_GO_PLAIN ? 0 : PCRE2_DOTALL);
+    pcre2_compile_context *how = pcre2_compile_context_create(regex->memory);
+    (void)pcre2_set_newline(how, PCRE2_NEWLINE_LF);
+    int code = 0;
+    size_t offset = 0;
+    *ret_code = pcre2_compile(text.data, text.len, options, &code, &offset, how);
+    pcre2_compile_context_free(how);
+    if (*ret_code != NULL) {
+        return ERR_OK;
+    }
+    uint8_t why[ERR_NOTE_MAX] = {0};
+    (void)pcre2_get_error_message(code, why, sizeof(why));
+    return err_note_set(note, ERR_BAD_INPUT, "%s", (const char *)why);
+}
+
+static enum err compile_go(struct regex_go *regex, bool is_automaton, struct err_note *note)
+{
+    bool is_whole = regex->mode == REGEX_GO_WHOLE;
+    struct buf text;
+    buf_init(&text, TRANSLATION_MAX);
+    /* The automaton begins everywhere in one pass, where PCRE2 would make one for each place. */
+    enum err err = buf_printf(&text, "%s(?:", is_whole ? "\\A" : is_automaton ? "\\A(?s:.)*" : "");
+    if (err == ERR_OK) {
+        err = regex_translate(regex->pattern, is_automaton, &text,
+                              is_automaton ? NULL : &regex->needles, note);
+    }
+    err = err == ERR_OK ? buf_printf(&text, ")%s", is_whole ? "\\z" : "") : err;
+    if (err == ERR_OK) {
+        err = compile_translated(regex, buf_bytes(&text), is_automaton ? PCRE2_NO_AUTO_POSSESS : 0,
+                                 is_automaton ? &regex->automaton : &regex->code, note);
+    }
+    buf_done(&text);
+    return err;
+}
+
+enum err regex_go_new(struct bytes pattern, enum regex_go_mode mode, struct regex_go **ret_regex,
+                      struct err_note *note)
+{
+    if (pattern.len > REGEX_GO_PATTERN_MAX) {
+        return err_note_set(note, ERR_BAD_INPUT, "a regular expression has at most %d bytes",
+                            REGEX_GO_PATTERN_MAX);
+    }
+    struct regex_go *regex = mem_alloc(sizeof(*regex));
+    regex->pattern = bytes_of(mem_dup_bytes(pattern), pattern.len);
+    regex->mode = mode;
+    regex->memory = pcre2_general_context_create(pcre_takes, pcre_leaves, NULL);
+    buf_init(&regex->repaired, REPAIRED_MAX);
+    if (compile_go(regex, false, note) != ERR_OK) {
+        regex_go_free(regex);
+        pattern.len = pattern.len < 60 ? pattern.len : 60;
+        return err_note_wrap(note, ERR_BAD_INPUT, "the regular expression `%.*s`",
+                             BYTES_PRINT(pattern));
+    }
+    regex->data = pcre2_match_data_create_from_pattern(regex->code, regex->memory);
+    regex->context = pcre2_match_context_create(regex->memory);
+    (void)pcre2_set_callout(regex->context, count_callout, regex);
+    (void)pcre2_set_heap_limit(regex->context, HEAP_MAX_KIB);
+    *ret_regex = regex;
+    return ERR_OK;
+}
+
+void regex_go_free(struct regex_go *regex)
+{
+    if (regex == NULL) {
+        return;
+    }
+    pcre2_code_free(regex->code);
+    pcre2_code_free(regex->automaton);
+    pcre2_match_data_free(regex->data);
+    pcre2_match_context_free(regex->context);
+    pcre2_general_context_free(regex->memory);
+    buf_done(&regex->needles.letters);
+    buf_done(&regex->repaired);
+    mem_free((void *)(uintptr_t)regex->pattern.data);
+    mem_free(regex);
+}
+
+size_t regex_go_needles(const struct regex_go *regex, const struct bytes **ret_needles)
+{
+    *ret_needles = regex->needles.list;
+    return regex->needles.count;
+}
+
+size_t regex_go_groups(const struct regex_go *regex)
+{
+    return pcre2_get_ovector_count(regex->data) - 1;
+}
+
+struct bytes regex_go_name(const struct regex_go *regex, size_t group)
+{
+    uint32_t count = 0;
+    uint32_t size = 0;
+    const uint8_t *entry = NULL;
+    (void)pcre2_pattern_info(regex->code, PCRE2_INFO_NAMECOUNT, &count);
+    (void)pcre2_pattern_info(regex->code, PCRE2_INFO_NAMEENTRYSIZE, &size);
+    (void)pcre2_pattern_info(regex->code, PCRE2_INFO_NAMETABLE, &entry);
+    for (; count > 0; count--, entry += size) {
+        if ((size_t)(entry[0] << 8 | entry[1]) == group) {
+            return bytes_of_str((const char *)entry + 2);
+        }
+    }
+    return bytes_of(NULL, 0);
+}
+
+/* ---- searching ------------------------------------------------------------------------------- */
+
+/* Bytes at the text's beginning that are UTF-8. */
+static size_t sound_len(struct bytes text)
+{
+    size_t at = 0;
+    for (size_t len = 1; at < text.len && len > 0; at += len) {
+        if (text.len - at >= 8 && (get_u64(text.data + at) & 0x8080808080808080U) == 0) {
+            len = 8;
+        } else {
+            len = text.data[at] < 0x80 ? 1 : text_letter_len(bytes_from(text, at));
+        }
+    }
+    return at;
+}
+
+static enum err begin_text(struct regex_go *regex, struct bytes text, uint64_t steps_per_byte)
+{
+    buf_recycle(&regex->repaired, REPAIRED_KEPT);
+    struct writer out = writer_of(&regex->repaired);
+    for (size_t len; (len = sound_len(text)) < text.len; text = bytes_from(text, len + 1)) {
+        write_raw(&out, bytes_of(text.data, len));
+        write_raw(&out, BYTES_LITERAL("\xef\xbf\xbd"));
+    }
+    if (regex->repaired.len > 0) {
+        write_raw(&out, text);
+        text = buf_bytes(&regex->repaired);
+    }
+    regex->text = text.len > 0 ? text : BYTES_LITERAL("");
+    regex->steps = STEPS_AT_LEAST + steps_per_byte * text.len;
+    regex->from = 0;
+    regex->is_behind = false;
+    return out.err;
+}
+
+static int backtrack(struct regex_go *regex, size_t from)
+{
+    if (++regex->searches == SEARCHES_BEFORE_JIT) {
+        /* Where the system forbids it, it is interpreted as before. */
+        (void)pcre2_jit_compile(regex->code, PCRE2_JIT_COMPLETE);
+    }
+    regex->callout_steps = CALLOUT_STEPS + regex->pattern.len / PATTERN_BYTES_PER_STEP;
+    regex->start = regex->at = from;
+    struct bytes text = regex->text;
+    int found = pcre2_match(regex->code, text.data, text.len, from, PCRE2_NO_UTF_CHECK, regex->data,
+                            regex->context);
+    if (found == PCRE2_ERROR_JIT_STACKLIMIT) {
+        found = pcre2_match(regex->code, text.data, text.len, from,
+                            PCRE2_NO_UTF_CHECK | PCRE2_NO_JIT, regex->data, regex->context);
+    }
+    return found;
+}
+
+static int run_automaton(struct regex_go *regex)
+{
+    if (regex->automaton == NULL && compile_go(regex, true, NULL) != ERR_OK) {
+        return PCRE2_ERROR_CALLOUT;
+    }
+    int states[AUTOMATON_INTS];
+    regex->callout_steps = AUTOMATON_CALLOUT_STEPS;
+    regex->steps = STEPS_AT_LEAST + (uint64_t)STEPS_PER_BYTE * regex->text.len;
+    regex->start = regex->at = 0;
+    return pcre2_dfa_match(regex->automaton, regex->text.data, regex->text.len, 0,
+                           PCRE2_NO_UTF_CHECK | PCRE2_DFA_SHORTEST, regex->data, regex->context,
+                           states, AUTOMATON_INTS);
+}
+
+static bool has_given_up(int found)
+{
+    return found < 0 && found != PCRE2_ERROR_NOMATCH;
+}
+
+static enum err too_costly(const struct regex_go *regex, struct err_note *note)
+{
+    return err_note_set(note, ERR_TOO_LARGE,
+                        "the regular expression `%.*s` has too many ways to fit a text of %zu "
+                        "bytes: let its repeats take less, or begin it with ^",
+                        regex->pattern.len < 60 ? (int)regex->pattern.len : 60,
+                        (const char *)regex->pattern.data, regex->text.len);
+}
+
+static bool lacks_needle(const struct regex_go *regex, struct bytes text)
+{
+    struct bytes needle = regex->needles.list[0];
+    return regex->needles.count > 0 &&
+           (text.len < needle.len || memmem(text.data, text.len, needle.data, needle.len) == NULL);
+}
+
+enum err regex_go_test(struct regex_go *regex, struct bytes text, bool *ret_found,
+                       struct err_note *note)
+{
+    int found = PCRE2_ERROR_NOMATCH;
+    if (!lacks_needle(regex, text)) {
+        if (begin_text(regex, text, TEST_STEPS_PER_BYTE) != ERR_OK) {
+            return too_costly(regex, note);
+        }
+        found = backtrack(regex, 0);
+        found = has_given_up(found) ? run_automaton(regex) : found;
+    }
+    if (has_given_up(found)) {
+        return too_costly(regex, note);
+    }
+    *ret_found = found >= 0;
+    return ERR_OK;
+}
+
+enum err regex_go_first(struct regex_go *regex, struct bytes text, bool *ret_found,
+                        struct err_note *note)
+{
+    return begin_text(regex, text, STEPS_PER_BYTE) == ERR_OK ? regex_go_next(regex, ret_found, note)
+                                                             : too_costly(regex, note);
+}
+
+enum err regex_go_next(struct regex_go *regex, bool *ret_found, struct err_note *note)
+{
+    const size_t *at = pcre2_get_ovector_pointer(regex->data);
+    struct bytes rest = bytes_from(regex->text, regex->from);
+    int found = lacks_needle(regex, rest) ? PCRE2_ERROR_NOMATCH : backtrack(regex, regex->from);
+    if (found >= 0 && regex->is_behind && at[1] == regex->from) {
+        /* An empty match right behind another one does not count. */
+        size_t letter = rest.len == 0 ? 0 : rest.data[0] < 0x80 ? 1 : text_letter_len(rest);
+        found = letter == 0 ? PCRE2_ERROR_NOMATCH : backtrack(regex, regex->from + letter);
+    }
+    if (has_given_up(found) && run_automaton(regex) != PCRE2_ERROR_NOMATCH) {
+        return too_costly(regex, note);
+    }
+    regex->groups = found > 0 ? (size_t)found : 0;
+    regex->passed = found > 0 ? bytes_of(rest.data, at[0] - regex->from) : rest;
+    regex->from = found > 0 ? at[1] : regex->text.len;
+    regex->is_behind = true;
+    *ret_found = found > 0;
+    return ERR_OK;
+}
+
+struct bytes regex_go_group(const struct regex_go *regex, size_t group)
+{
+    const size_t *at = pcre2_get_ovector_pointer(regex->data);
+    bool is_set = group < regex->groups && at[2 * group] < at[2 * group + 1];
+    return is_set ? bytes_of(regex->text.data + at[2 * group], at[2 * group + 1] - at[2 * group])
+                  : bytes_of(NULL, 0);
+}
+
+struct bytes regex_go_passed(const struct regex_go *regex)
+{
+    return regex->passed;
+}

@@ -1,0 +1,324 @@
+/* Reads an expression of Go item by item and writes PCRE2's. The two agree but for a few escapes;
+ * what only PCRE2 has is refused here, and what is wrong in both is left for it to say. */
+#include "regex/regex_priv.h"
+
+#include "text/text.h"
+
+#include <ctype.h>
+
+enum {
+    REPEAT_MAX = 1000,
+    DEPTH_MAX = 100
+};
+
+#define CALLOUT BYTES_LITERAL("(?C)")
+
+struct translation {
+    struct bytes rest;
+    struct writer out;
+    const char *wrong;
+    bool for_automaton;
+    bool is_quoted; /* between \Q and \E */
+    unsigned depth;
+    bool has_choice[DEPTH_MAX + 1]; /* the open groups have a | */
+    bool folds;                     /* a flag i has been seen */
+    struct regex_needles *needles;
+    size_t run_at; /* where the needle under way begins */
+};
+
+/* What a repeat would apply to. */
+struct atom {
+    struct bytes letter; /* the one that it stands for, if any */
+    bool is_single;      /* no group */
+    bool repeats;        /* it may be repeated */
+    bool branches;       /* it ends a group with a choice */
+};
+
+static uint8_t byte_ahead(const struct translation *t, size_t at)
+{
+    return at < t->rest.len ? t->rest.data[at] : 0;
+}
+
+static bool is_among(uint8_t c, const char *set)
+{
+    return c != 0 && strchr(set, c) != NULL;
+}
+
+static struct bytes pass_over(struct translation *t, size_t len)
+{
+    struct bytes taken = bytes_of(t->rest.data, len < t->rest.len ? len : t->rest.len);
+    t->rest = bytes_from(t->rest, taken.len);
+    return taken;
+}
+
+static void copy_over(struct translation *t, size_t len)
+{
+    write_raw(&t->out, pass_over(t, len));
+}
+
+static void end_needle(struct translation *t)
+{
+    struct regex_needles *needles = t->needles;
+    if (needles == NULL) {
+        return;
+    }
+    struct bytes run = bytes_from(buf_bytes(&needles->letters), t->run_at);
+    t->run_at = needles->letters.len;
+    for (size_t i = 0; i < REGEX_GO_NEEDLES_MAX && run.len > 0; i++) {
+        if (run.len > needles->list[i].len) {
+            struct bytes shorter = needles->list[i];
+            needles->list[i] = run;
+            needles->count += shorter.len == 0;
+            run = shorter;
+        }
+    }
+}
+
+static struct atom translate_letter(struct translation *t)
+{
+    size_t len = text_letter_len(t->rest);
+    struct bytes letter = pass_over(t, len > 0 ? len : 1);
+    if (len == 1 && ispunct(letter.data[0])) {
+        write_u8(&t->out, '\\');
+    }
+    write_raw(&t->out, letter);
+    return (struct atom){.letter = letter, .is_single = true, .repeats = true};
+}
+
+/* \0 to \777; \1 alone would be a back reference. */
+static void translate_octal(struct translation *t)
+{
+    size_t digits = 0;
+    while (digits < 3 && is_among(byte_ahead(t, 1 + digits), "01234567")) {
+        digits++;
+    }
+    if (digits < 2 && byte_ahead(t, 1) != '0') {
+        t->wrong = "there are no back references";
+    }
+    write_raw(&t->out, BYTES_LITERAL("\\o{"));
+    write_raw(&t->out, bytes_from(pass_over(t, 1 + digits), 1));
+    write_u8(&t->out, '}');
+}
+
+static struct atom translate_escape(struct translation *t, bool in_class)
+{
+    uint8_t c = byte_ahead(t, 1);
+    const char *other = NULL;
+    if (c > 0 && c < 0x80 && !isalnum(c)) {
+        (void)pass_over(t, 1);
+        return translate_letter(t);
+    }
+    if (isdigit(c)) {
+        translate_octal(t);
+    } else if (is_among(c, "pPx") && byte_ahead(t, 2) == '{') {
+        copy_over(t, bytes_find(t->rest, '}') + 1);
+    } else if (c == 'x' && isxdigit(byte_ahead(t, 2)) && isxdigit(byte_ahead(t, 3))) {
+        copy_over(t, 4);
+    } else if (is_among(c, "pP")) {
+        copy_over(t, 3);
+    } else if (is_among(c, in_class ? "afnrtdDwW" : "afnrtdDwWAzbB")) {
+        copy_over(t, 2);
+    } else if (c == 'v') {
+        other = "\\x0b";
+    } else if (c == 's') { /* Go's has no vertical tab */
+        other = in_class ? "\\t\\n\\f\\r\\x20" : "[\\t\\n\\f\\r ]";
+    } else if (c == 'S') {
+        other = in_class ? "\\x0b\\S" : "[^\\t\\n\\f\\r ]";
+    } else {
+        t->wrong = "a backslash is followed by what has no meaning there";
+    }
+    if (other != NULL) {
+        (void)pass_over(t, 2);
+        write_raw(&t->out, bytes_of_str(other));
+    }
+    return (struct atom){.is_single = true, .repeats = true};
+}
+
+/* Bytes of the [:name:] that is ahead, or 0. */
+static size_t named_class_len(const struct translation *t)
+{
+    size_t len = byte_ahead(t, 2) == '^' ? 3 : 2;
+    while (islower(byte_ahead(t, len))) {
+        len++;
+    }
+    bool is_one = byte_ahead(t, 0) == '[' && byte_ahead(t, 1) == ':' && byte_ahead(t, len) == ':' &&
+                  byte_ahead(t, len + 1) == ']';
+    return is_one ? len + 2 : 0;
+}
+
+/* False: it was a class, with which no range begins. */
+static bool translate_member(struct translation *t)
+{
+    size_t named = named_class_len(t);
+    bool is_escape = byte_ahead(t, 0) == '\\';
+    bool is_class = named > 0 || (is_escape && is_among(byte_ahead(t, 1), "dDsSwWpP"));
+    if (named > 0) {
+        copy_over(t, named);
+    } else {
+        (void)(is_escape ? translate_escape(t, true) : translate_letter(t));
+    }
+    return !is_class;
+}
+
+static struct atom translate_class(struct translation *t)
+{
+    copy_over(t, byte_ahead(t, 1) == '^' ? 2 : 1);
+    for (bool is_first = true;
+         t->rest.len > 0 && t->wrong == NULL && (is_first || byte_ahead(t, 0) != ']');
+         is_first = false) {
+        if (translate_member(t) && t->rest.len > 2 && byte_ahead(t, 0) == '-' &&
+            byte_ahead(t, 1) != ']') {
+            copy_over(t, 1);
+            t->wrong = translate_member(t) ? t->wrong : "a range ends in a class";
+        }
+    }
+    t->wrong = t->rest.len == 0 ? "a [ is not closed" : t->wrong;
+    copy_over(t, 1);
+    return (struct atom){.is_single = true, .repeats = true};
+}
+
+static void translate_opening(struct translation *t)
+{
+    size_t len = 1;
+    size_t name_at = byte_ahead(t, 2) == 'P' ? 4 : 3;
+    if (byte_ahead(t, 1) == '?' && byte_ahead(t, name_at - 1) == '<' &&
+        !is_among(byte_ahead(t, name_at), "=!*")) {
+        len = bytes_find(t->rest, '>') + 1;
+    } else if (byte_ahead(t, 1) == '?') {
+        for (len = 2; is_among(byte_ahead(t, len), "imsU-"); len++) {
+            t->folds |= byte_ahead(t, len) == 'i';
+        }
+        if (!is_among(byte_ahead(t, len++), ":)")) {
+            t->wrong = "after (? come flags or a name: there is no look-around";
+        }
+    }
+    bool opens = byte_ahead(t, len - 1) != ')';
+    copy_over(t, len);
+    if (opens && t->depth == DEPTH_MAX) {
+        t->wrong = "there are too many groups within each other";
+    } else if (opens) {
+        t->has_choice[++t->depth] = false;
+    }
+}
+
+static struct atom translate_atom(struct translation *t)
+{
+    uint8_t c = t->is_quoted ? 0 : byte_ahead(t, 0);
+    switch (c) {
+    case '\\':
+        return translate_escape(t, false);
+    case '[':
+        return translate_class(t);
+    case '(':
+        translate_opening(t);
+        return (struct atom){.repeats = false};
+    case ')':
+        t->wrong = t->depth == 0 ? "a ) closes nothing" : t->wrong;
+        copy_over(t, 1);
+        return (struct atom){.repeats = true, .branches = t->depth > 0 && t->has_choice[t->depth--]};
+    case '|':
+        t->has_choice[t->depth] = true;
+        copy_over(t, 1);
+        return (struct atom){.repeats = false};
+    case '.':
+    case '^':
+    case '$':
+        copy_over(t, 1);
+        return (struct atom){.is_single = true, .repeats = true};
+    default:
+        return translate_letter(t);
+    }
+}
+
+static void pass_quote_marks(struct translation *t)
+{
+    while (byte_ahead(t, 0) == '\\' && byte_ahead(t, 1) == (t->is_quoted ? 'E' : 'Q')) {
+        t->is_quoted = !t->is_quoted;
+        (void)pass_over(t, 2);
+    }
+}
+
+/* Bytes of the repeat that is ahead, or 0; a brace that begins none is a letter. */
+static size_t repeat_len(struct translation *t)
+{
+    pass_quote_marks(t);
+    if (t->is_quoted || byte_ahead(t, 0) != '{' || !isdigit(byte_ahead(t, 1))) {
+        return !t->is_quoted && is_among(byte_ahead(t, 0), "*+?");
+    }
+    size_t len = 1;
+    bool is_large = false;
+    unsigned count = 0;
+    for (unsigned commas = 0;
+         isdigit(byte_ahead(t, len)) || (byte_ahead(t, len) == ',' && commas++ == 0); len++) {
+        count = byte_ahead(t, len) == ',' ? 0 : 10 * count + (unsigned)(byte_ahead(t, len) - '0');
+        is_large |= count > REPEAT_MAX;
+    }
+    if (byte_ahead(t, len) != '}') {
+        return 0;
+    }
+    t->wrong = is_large ? "nothing is repeated more than 1000 times" : t->wrong;
+    return len + 1;
+}
+
+/* Puts what has been written from there on into a group. */
+static void wrap_from(struct translation *t, size_t at)
+{
+    size_t len = t->out.to->len - at;
+    if (writer_take(&t->out, 3) != NULL) {
+        memmove(t->out.to->data + at + 3, t->out.to->data + at, len);
+        memcpy(t->out.to->data + at, "(?:", 3);
+        write_u8(&t->out, ')');
+    }
+}
+
+static void translate_item(struct translation *t)
+{
+    size_t at = t->out.to->len;
+    struct atom atom = translate_atom(t);
+    size_t repeat = atom.repeats ? repeat_len(t) : 0;
+    bool is_needed = atom.letter.len > 0 && repeat == 0 && t->depth == 0 && !t->folds &&
+                     !bytes_eq_str(atom.letter, "\xef\xbf\xbd");
+    if (!is_needed || t->needles == NULL ||
+        buf_append(&t->needles->letters, atom.letter) != ERR_OK) {
+        end_needle(t);
+    }
+    if (repeat > 0 && !atom.is_single && t->out.err == ERR_OK) {
+        t->out.to->len--; /* each round of a group is counted, before its ) */
+        write_raw(&t->out, BYTES_LITERAL("(?C))"));
+    } else if (repeat > 0 && t->for_automaton) {
+        wrap_from(t, at);
+    }
+    copy_over(t, repeat + (repeat > 0 && byte_ahead(t, repeat) == '?'));
+    if (repeat > 0 || atom.branches) {
+        write_raw(&t->out, CALLOUT);
+    }
+}
+
+enum err regex_translate(struct bytes pattern, bool for_automaton, struct buf *to,
+                         struct regex_needles *needles, struct err_note *note)
+{
+    struct translation t = {
+        .rest = pattern, .out = writer_of(to), .for_automaton = for_automaton, .needles = needles};
+    if (needles != NULL) { /* all the room at once: the list points into it */
+        buf_init(&needles->letters, pattern.len + 1);
+        t.out.err = buf_reserve(&needles->letters, pattern.len + 1);
+    }
+    while (t.wrong == NULL) {
+        if (repeat_len(&t) > 0) {
+            t.wrong = "a repeat follows nothing, or another one";
+        } else if (t.rest.len == 0) {
+            break;
+        } else {
+            translate_item(&t);
+        }
+    }
+    end_needle(&t);
+    if (needles != NULL && t.has_choice[0]) {
+        needles->count = 0;
+    }
+    t.wrong = t.wrong == NULL && t.depth > 0 ? "a ( is not closed" : t.wrong;
+    t.wrong = t.wrong == NULL && t.out.err != ERR_OK ? "it is too long" : t.wrong;
+    return t.wrong == NULL ? ERR_OK
+                           : err_note_set(note, ERR_BAD_INPUT, "%s (at byte %zu)", t.wrong,
+                                          pattern.len - t.rest.len);
+}
