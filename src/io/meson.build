@@ -23,6 +23,7 @@ foreach module : [
   'jwt',
   'xml',
   'regex',
+  'pipeline',
   'doc',
   'archive',
   'unpack',

@@ -1,9 +1,10 @@
 /* Go's expressions by PCRE2. As in regex.c steps are counted by callouts; here there is one only
  * behind each repeat and each choice, and what lies between two of them is paid for by the length
  * of the expression. */
-#include "regex/regex_priv.h"
+#include "regex/regex_go.h"
 
 #include "mem/mem.h"
+#include "regex/regex_priv.h"
 #include "text/text.h"
 
 #define PCRE2_CODE_UNIT_WIDTH 8
@@ -39,11 +40,11 @@ struct regex_go {
     struct bytes text;
     uint64_t steps;
     uint64_t callout_steps;
-    size_t start;    /* of the attempt that made the last callout */
-    size_t at;       /* where that was */
-    size_t from;     /* where the last match has ended */
-    bool is_behind;  /* there was one */
-    size_t groups;   /* that it has set */
+    size_t start;   /* of the attempt that made the last callout */
+    size_t at;      /* where that was */
+    size_t from;    /* where the last match has ended */
+    bool is_behind; /* there was one */
+    size_t groups;  /* that it has set */
     struct bytes passed;
 };
 

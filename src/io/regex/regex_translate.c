@@ -215,7 +215,8 @@ static struct atom translate_atom(struct translation *t)
     case ')':
         t->wrong = t->depth == 0 ? "a ) closes nothing" : t->wrong;
         copy_over(t, 1);
-        return (struct atom){.repeats = true, .branches = t->depth > 0 && t->has_choice[t->depth--]};
+        return (struct atom){.repeats = true,
+                             .branches = t->depth > 0 && t->has_choice[t->depth--]};
     case '|':
         t->has_choice[t->depth] = true;
         copy_over(t, 1);

@@ -15,6 +15,7 @@ io_tests = {
   'json_in': [],
   'unpack': [],
   'filter': [],
+  'pipeline': [],
   'traffic_match': [traffic_text_dep],
 }
 foreach t, deps : io_tests

@@ -1,0 +1,159 @@
+/* The parsers that are told the form of a line: pattern and regexp. */
+#include "pipeline/pipeline_priv.h"
+
+/* A text, or a <name>; the two take turns. */
+struct pattern_piece {
+    struct bytes text; /* empty for a capture */
+    uint16_t field;    /* FIELD_NONE for <_> */
+    struct pattern_piece *next;
+};
+
+/* The name of the capture that the text begins with; empty: there is none. */
+static struct bytes capture_ahead(struct bytes text)
+{
+    size_t len = 1;
+    while (text.data[0] == '<' && len < text.len && text.data[len] != '>' &&
+           text.data[len] != '<') {
+        len++;
+    }
+    struct bytes name = bytes_of(text.data + 1, len - 1);
+    bool is_one = len > 1 && len < text.len && text.data[len] == '>' && label_name_is_valid(name);
+    return bytes_of(name.data, is_one ? name.len : 0);
+}
+
+/* ret_names: how many captures have one. */
+static struct pattern_piece *read_pieces(struct plan *plan, struct bytes text, size_t *ret_names)
+{
+    struct pattern_piece before = {.text = BYTES_LITERAL("<")};
+    struct pattern_piece *last = &before;
+    bool is_taken[FIELDS_NAMED_MAX] = {false};
+    *ret_names = 0;
+    while (text.len > 0 && plan->err == ERR_OK) {
+        struct bytes name = capture_ahead(text);
+        if (name.len > 0 && last->text.len == 0) {
+            plan_refuse(plan, "in a pattern some text must stand before <%.*s>", BYTES_PRINT(name));
+        }
+        if (name.len > 0 || last == &before || last->text.len == 0) {
+            last = last->next = plan_take(plan, sizeof(*last));
+            *last = (struct pattern_piece){.text = bytes_of(text.data, 0), .field = FIELD_NONE};
+        }
+        if (name.len > 0 && !bytes_eq_str(name, "_")) {
+            last->field = plan_field(plan, name);
+            if (is_taken[last->field]) {
+                plan_refuse(plan, "a pattern has <%.*s> twice", BYTES_PRINT(name));
+            }
+            is_taken[last->field] = true;
+            ++*ret_names;
+        }
+        last->text.len += name.len == 0;
+        text = bytes_from(text, name.len > 0 ? name.len + 2 : 1);
+    }
+    return before.next;
+}
+
+const struct pattern_piece *pattern_of_filter(struct plan *plan, struct bytes text, bool is_needed)
+{
+    size_t names = 0;
+    const struct pattern_piece *pattern = read_pieces(plan, text, &names);
+    if (names > 0) {
+        plan_refuse(plan, "the pattern of a line filter has only <_>; `| pattern` takes names");
+    }
+    for (const struct pattern_piece *each = pattern; is_needed && each != NULL; each = each->next) {
+        plan_needle(plan, each->text);
+    }
+    return pattern;
+}
+
+/* As in Loki: each text counts where it is first found, the first of all anywhere, and no <_> may
+ * be empty. */
+bool pattern_fits(const struct pattern_piece *pattern, struct bytes text)
+{
+    bool is_open = false;
+    for (; pattern != NULL; pattern = pattern->next) {
+        size_t at = offset_in_text(text, pattern->text);
+        if (at == SIZE_MAX || (is_open && at == 0)) {
+            return false;
+        }
+        is_open = pattern->text.len == 0;
+        text = bytes_from(text, at + pattern->text.len);
+    }
+    return is_open == (text.len > 0);
+}
+
+static void set_captured(struct fields *fields, uint16_t field, struct bytes value)
+{
+    field = fields_beside(fields, field);
+    if (field != FIELD_NONE && !fields->list[field].was_parsed) {
+        fields_set(fields, field, value);
+    }
+}
+
+static bool run_pattern(const struct step *step, struct fields *fields)
+{
+    const struct pattern_piece *piece = step->own;
+    struct bytes text = fields->text;
+    if (text.len == 0 || !bytes_has_prefix(text, piece->text)) {
+        return true;
+    }
+    text = bytes_from(text, piece->text.len);
+    for (piece = piece->text.len > 0 ? piece->next : piece; piece != NULL;
+         piece = piece->next->next) {
+        size_t at = piece->next == NULL ? SIZE_MAX : offset_in_text(text, piece->next->text);
+        set_captured(fields, piece->field, bytes_of(text.data, at < text.len ? at : text.len));
+        if (at == SIZE_MAX) {
+            break;
+        }
+        text = bytes_from(text, at + piece->next->text.len);
+    }
+    return true;
+}
+
+void step_pattern(struct plan *plan, struct step *step)
+{
+    size_t names = 0;
+    step->own = read_pieces(plan, step->stage->text, &names);
+    step->run = run_pattern;
+    plan->labels_are_made = true;
+    if (names == 0) {
+        plan_refuse(plan, "a pattern needs at least one <name>");
+    }
+}
+
+struct named_groups {
+    struct regex_go *regex;
+    uint16_t fields[]; /* of group 1 and the following */
+};
+
+static bool run_regexp(const struct step *step, struct fields *fields)
+{
+    const struct named_groups *groups = step->own;
+    bool found = false;
+    fields->err = regex_go_first(groups->regex, fields->text, &found, fields->note);
+    for (size_t i = 0; found && i < step->count; i++) {
+        set_captured(fields, groups->fields[i], regex_go_group(groups->regex, i + 1));
+    }
+    return true;
+}
+
+void step_regexp(struct plan *plan, struct step *step)
+{
+    struct regex_go *regex = plan_regex(plan, step->stage->text, REGEX_GO_PLAIN);
+    step->count = regex == NULL ? 0 : regex_go_groups(regex);
+    struct named_groups *groups = plan_take(plan, sizeof(*groups) + step->count * sizeof(uint16_t));
+    groups->regex = regex;
+    step->own = groups;
+    step->run = run_regexp;
+    plan->labels_are_made = true;
+    bool has_name = false;
+    for (size_t i = 0; i < step->count; i++) {
+        struct bytes name = regex_go_name(regex, i + 1);
+        groups->fields[i] = name.len > 0 ? plan_field(plan, name) : FIELD_NONE;
+        has_name |= name.len > 0;
+        if (name.len > 0 && !label_name_is_valid(name)) {
+            plan_refuse(plan, "no label can be called %.*s", BYTES_PRINT(name));
+        }
+    }
+    if (!has_name) {
+        plan_refuse(plan, "regexp needs at least one group with a name: (?P<name>...)");
+    }
+}

@@ -1,0 +1,383 @@
+/* The labels of one line; see fields.h. The hash is cheap and anybody can make names collide:
+ * FIELDS_MAX bounds what that costs. */
+#include "pipeline/fields.h"
+
+#include "text/text.h"
+
+#include <stdarg.h>
+#include <stdio.h>
+
+#define EXTRACTED BYTES_LITERAL("_extracted")
+
+enum {
+    FIRST_ROOM = 16,
+    PLACES_PER_FIELD = 4,
+    MADE_CHUNK = 2048,
+    MEMORY_KEPT = 16 * 1024, /* of each buffer, from one line to the next */
+    DETAILS_MAX = 200
+};
+
+static uint32_t hash_of_name(struct bytes name)
+{
+    uint64_t hash = name.len;
+    size_t at = 0;
+    for (; at + sizeof(hash) < name.len; at += sizeof(hash)) {
+        hash = (hash ^ get_u64(name.data + at)) * 0x9e3779b97f4a7c15U;
+        hash ^= hash >> 32;
+    }
+    for (; at < name.len; at++) {
+        hash = (hash << 8 | hash >> 56) ^ name.data[at];
+    }
+    return (uint32_t)((hash * 0x9e3779b97f4a7c15U) >> 48);
+}
+
+/* Where the name is in the table, or would be. */
+static uint16_t place_of_name(const struct fields *fields, struct bytes name)
+{
+    uint32_t mask = (uint32_t)fields->room * PLACES_PER_FIELD - 1;
+    uint32_t place = hash_of_name(name) & mask;
+    while (fields->table[place] != 0 &&
+           !bytes_eq(fields->list[fields->table[place] - 1].name, name)) {
+        place = (place + 1) & mask;
+    }
+    return (uint16_t)place;
+}
+
+static void enter_field(struct fields *fields, uint16_t field)
+{
+    fields->list[field].place = place_of_name(fields, fields->list[field].name);
+    fields->table[fields->list[field].place] = (uint16_t)(field + 1);
+}
+
+static void grow_fields(struct fields *fields)
+{
+    fields->room = fields->room == 0 ? FIRST_ROOM : (uint16_t)(2 * fields->room);
+    fields->list = mem_resize(fields->list, fields->room * sizeof(*fields->list));
+    mem_free(fields->table);
+    fields->table = mem_alloc_array((size_t)fields->room * PLACES_PER_FIELD, sizeof(uint16_t));
+    for (uint16_t i = 0; i < fields->count; i++) {
+        enter_field(fields, i);
+    }
+}
+
+static uint16_t append_field(struct fields *fields, struct bytes name)
+{
+    if (fields->count == fields->room) {
+        grow_fields(fields);
+    }
+    fields->list[fields->count] = (struct field){.name = name};
+    enter_field(fields, fields->count);
+    return fields->count++;
+}
+
+/* The last ones leave: no other's way through the table leads over them. */
+static void cut_fields(struct fields *fields, uint16_t count)
+{
+    while (fields->count > count) {
+        fields->table[fields->list[--fields->count].place] = 0;
+    }
+}
+
+void fields_init(struct fields *fields)
+{
+    *fields = (struct fields){0};
+    buf_init(&fields->stream, FIELDS_MADE_MAX);
+    buf_init(&fields->room_for_escapes, FIELDS_MADE_MAX);
+    arena_init(&fields->made, MADE_CHUNK, FIELDS_MADE_MAX);
+    (void)append_field(fields, BYTES_LITERAL("__error__"));
+    (void)append_field(fields, BYTES_LITERAL("__error_details__"));
+    fields->named = fields->stream_count = fields->count;
+}
+
+void fields_done(struct fields *fields)
+{
+    mem_free(fields->list);
+    mem_free(fields->table);
+    buf_done(&fields->stream);
+    buf_done(&fields->room_for_escapes);
+    arena_done(&fields->made);
+}
+
+uint16_t fields_find(const struct fields *fields, struct bytes name)
+{
+    return (uint16_t)(fields->table[place_of_name(fields, name)] - 1);
+}
+
+static uint64_t initial_of(struct bytes name)
+{
+    return name.len == 0 ? 0 : UINT64_C(1) << ((name.data[0] + 7 * name.len) % 64);
+}
+
+static bool is_extracted(struct bytes name)
+{
+    return name.len > EXTRACTED.len &&
+           bytes_eq(bytes_from(name, name.len - EXTRACTED.len), EXTRACTED);
+}
+
+enum err fields_name(struct fields *fields, struct bytes name, uint16_t *ret_field,
+                     struct err_note *note)
+{
+    for (struct bytes each = name;; each.len -= EXTRACTED.len) {
+        if (fields_find(fields, each) == FIELD_NONE) {
+            if (fields->named == FIELDS_NAMED_MAX) {
+                return err_note_set(note, ERR_TOO_LARGE, "a pipeline names at most %d labels",
+                                    FIELDS_NAMED_MAX - 2);
+            }
+            (void)append_field(fields, each);
+            fields->named = fields->stream_count = fields->count;
+        }
+        fields->initials |= initial_of(each);
+        if (!is_extracted(each)) {
+            break;
+        }
+    }
+    *ret_field = fields_find(fields, name);
+    fields->names_error |= *ret_field <= FIELD_DETAILS;
+    return ERR_OK;
+}
+
+/* ---- a line ---------------------------------------------------------------------------------- */
+
+void fields_give_up(struct fields *fields)
+{
+    fields->err = err_note_set(fields->note, ERR_TOO_LARGE,
+                               "the stages make more than %d MiB of one line: format less",
+                               FIELDS_MADE_MAX >> 20);
+}
+
+void *fields_take(struct fields *fields, size_t size)
+{
+    void *memory = arena_alloc(&fields->made, size);
+    if (memory == NULL) {
+        fields_give_up(fields);
+    }
+    return memory;
+}
+
+struct bytes fields_keep(struct fields *fields, struct bytes text)
+{
+    uint8_t *copy = text.len > 0 ? fields_take(fields, text.len) : NULL;
+    return copy == NULL ? bytes_of(NULL, 0) : bytes_of(memcpy(copy, text.data, text.len), text.len);
+}
+
+uint8_t *fields_scan_room(struct fields *fields)
+{
+    struct buf *room = &fields->room_for_escapes;
+    if (room->cap > MEMORY_KEPT && fields->text.len <= MEMORY_KEPT / 2) {
+        buf_done(room);
+    }
+    if (buf_reserve(room, fields->text.len) != ERR_OK) {
+        fields_give_up(fields);
+        fields->text.len = 0;
+    }
+    return room->data;
+}
+
+struct bytes fields_keep_scanned(struct fields *fields, struct bytes value)
+{
+    const struct buf *room = &fields->room_for_escapes;
+    return (uintptr_t)value.data - (uintptr_t)room->data < room->cap ? fields_keep(fields, value)
+                                                                     : value;
+}
+
+static void take_stream(struct fields *fields, struct bytes labels)
+{
+    cut_fields(fields, fields->named);
+    for (uint16_t i = 0; i < fields->named; i++) {
+        fields->list[i].of_stream = bytes_of(NULL, 0);
+    }
+    buf_clear(&fields->stream);
+    fields->knows_stream_level = false;
+    if (buf_append(&fields->stream, labels) != ERR_OK) {
+        fields_give_up(fields);
+    }
+    labels = buf_bytes(&fields->stream);
+    for (struct label label; fields->count < FIELDS_MAX && labels_next(&labels, &label);) {
+        uint16_t field = fields_find(fields, label.name);
+        field = field == FIELD_NONE ? append_field(fields, label.name) : field;
+        fields->list[field].of_stream = field > FIELD_DETAILS ? label.value : bytes_of(NULL, 0);
+    }
+    fields->stream_count = fields->count;
+}
+
+static bool is_of_stream(const struct fields *fields, uint16_t field)
+{
+    return field <= FIELD_DETAILS || fields->list[field].of_stream.len > 0;
+}
+
+static uint16_t open_extracted(struct fields *fields, uint16_t field)
+{
+    struct bytes name = fields->list[field].name;
+    uint8_t *longer = fields_take(fields, name.len + EXTRACTED.len);
+    if (longer == NULL) {
+        return FIELD_NONE;
+    }
+    memcpy(longer, name.data, name.len);
+    memcpy(longer + name.len, EXTRACTED.data, EXTRACTED.len);
+    return fields_open(fields, bytes_of(longer, name.len + EXTRACTED.len));
+}
+
+static void take_metadata(struct fields *fields, struct bytes metadata)
+{
+    for (struct label label; labels_next(&metadata, &label);) {
+        uint16_t field = fields_open(fields, label.name);
+        if (field != FIELD_NONE && is_of_stream(fields, field)) {
+            field = open_extracted(fields, field);
+        }
+        if (field != FIELD_NONE) {
+            fields->list[field].value = label.value;
+            fields->list[field].source = FIELD_OF_METADATA;
+        }
+    }
+}
+
+void fields_begin(struct fields *fields, struct bytes labels, const struct line *line,
+                  bool wants_all)
+{
+    fields->err = ERR_OK;
+    cut_fields(fields, fields->stream_count);
+    if (fields->made.used > MEMORY_KEPT) {
+        arena_done(&fields->made);
+    } else if (fields->made.used > 0) {
+        arena_reset(&fields->made);
+    }
+    if (!bytes_eq(labels, buf_bytes(&fields->stream))) {
+        take_stream(fields, labels);
+    }
+    fields->wants_all = wants_all;
+    fields->missing = (uint16_t)(fields->named - (fields->names_error ? 0 : 2));
+    fields->time = line->time;
+    fields->text = line->text;
+    for (struct field *field = fields->list, *end = field + fields_live(fields); field < end;
+         field++) {
+        field->value = field->of_stream;
+        field->source = field->of_stream.len > 0 ? FIELD_OF_STREAM : FIELD_UNSET;
+        field->was_parsed = false;
+    }
+    if (line->metadata.len > 0) {
+        take_metadata(fields, line->metadata);
+    }
+}
+
+uint16_t fields_open(struct fields *fields, struct bytes name)
+{
+    if (!fields->wants_all) {
+        bool may_be = (fields->initials & initial_of(name)) != 0;
+        uint16_t field = may_be ? fields_find(fields, name) : FIELD_NONE;
+        return field < fields->named ? field : FIELD_NONE;
+    }
+    uint16_t field = fields_find(fields, name);
+    if (field == FIELD_NONE && fields->count < FIELDS_MAX) {
+        return append_field(fields, name);
+    }
+    if (field == FIELD_NONE && !fields_have_error(fields)) {
+        fields_fail(fields, "TooManyLabelsErr",
+                    "the line has more than %d labels: name those that the parser shall take",
+                    FIELDS_MAX);
+    }
+    return field;
+}
+
+uint16_t fields_beside(struct fields *fields, uint16_t field)
+{
+    bool is_taken = field != FIELD_NONE && (is_of_stream(fields, field) ||
+                                            fields->list[field].source == FIELD_OF_METADATA);
+    return is_taken ? open_extracted(fields, field) : field;
+}
+
+static bool is_of_name(uint8_t c)
+{
+    static const uint64_t letters[4] = {0x03ff000000000000U, 0x07fffffe87fffffeU, 0, 0};
+    return (letters[c / 64] >> (c % 64) & 1) != 0;
+}
+
+size_t fields_clean(struct bytes key, uint8_t name[FIELD_NAME_MAX], size_t len)
+{
+    key = text_trim(key);
+    if (key.len == 0 || len + 1 + key.len > FIELD_NAME_MAX) {
+        return len + key.len + (key.len > 0);
+    }
+    if (len > 0 || (key.data[0] >= '0' && key.data[0] <= '9')) {
+        name[len++] = '_';
+    }
+    for (size_t at = 0; at < key.len;) {
+        uint8_t c = key.data[at];
+        size_t letter = c < 0x80 ? 1 : text_letter_len(bytes_from(key, at));
+        name[len++] = is_of_name(c) ? c : '_';
+        at += letter > 0 ? letter : 1;
+    }
+    return len;
+}
+
+/* Whether cleaning leaves its length and its first letter. */
+static bool has_clean_outline(struct bytes key)
+{
+    uint8_t all = 0;
+    size_t at = 0;
+    for (; at + 4 <= key.len; at += 4) {
+        all |= (get_u32(key.data + at) & 0x80808080U) != 0 ? 0x80 : 0;
+    }
+    for (; at < key.len; at++) {
+        all |= key.data[at];
+    }
+    return all < 0x80 && key.len > 0 && key.data[0] > '9' && is_of_name(key.data[0]) &&
+           key.data[key.len - 1] > ' ';
+}
+
+static __attribute__((noinline)) uint16_t open_cleaned(struct fields *fields, struct bytes prefix,
+                                                       struct bytes key)
+{
+    uint8_t room[FIELD_NAME_MAX];
+    if (prefix.len > 0) {
+        memcpy(room, prefix.data, prefix.len);
+    }
+    struct bytes name = bytes_of(room, fields_clean(key, room, prefix.len));
+    if (name.len == 0 || name.len > FIELD_NAME_MAX) {
+        return FIELD_NONE;
+    }
+    if (fields->wants_all) {
+        name = bytes_eq(name, key) ? fields_keep_scanned(fields, key) : fields_keep(fields, name);
+    }
+    return fields_open(fields, name);
+}
+
+uint16_t fields_for_key(struct fields *fields, struct bytes prefix, struct bytes key)
+{
+    if (!fields->wants_all && prefix.len == 0 && (fields->initials & initial_of(key)) == 0 &&
+        has_clean_outline(key)) {
+        return FIELD_NONE;
+    }
+    uint16_t field = fields_beside(fields, open_cleaned(fields, prefix, key));
+    return field == FIELD_NONE || fields->list[field].was_parsed ? FIELD_NONE : field;
+}
+
+void fields_set(struct fields *fields, uint16_t field, struct bytes value)
+{
+    if (field == FIELD_NONE) {
+        return;
+    }
+    struct field *set = &fields->list[field];
+    if (field > FIELD_DETAILS && field < fields->named && !set->was_parsed) {
+        fields->missing--;
+    }
+    set->value = value;
+    set->source = FIELD_PARSED;
+    set->was_parsed = true;
+}
+
+void fields_drop(struct fields *fields, uint16_t field)
+{
+    fields->list[field].value = bytes_of(NULL, 0);
+    fields->list[field].source = FIELD_UNSET;
+}
+
+void fields_fail(struct fields *fields, const char *error, const char *format, ...)
+{
+    char details[DETAILS_MAX];
+    va_list arguments;
+    va_start(arguments, format);
+    (void)vsnprintf(details, sizeof(details), format, arguments);
+    va_end(arguments);
+    fields_set(fields, FIELD_ERROR, bytes_of_str(error));
+    fields_set(fields, FIELD_DETAILS, fields_keep(fields, bytes_of_str(details)));
+}

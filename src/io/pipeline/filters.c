@@ -1,0 +1,248 @@
+/* The stages that judge: line filters, label filters, drop and keep. */
+#include "pipeline/pipeline_priv.h"
+
+#include <math.h>
+
+enum {
+    VALUE_SHOWN_MAX = 60 /* bytes of a value in the details of an error */
+};
+
+static bool regex_is_in(struct regex_go *regex, struct bytes text, struct fields *fields)
+{
+    bool found = false;
+    if (fields->err == ERR_OK) {
+        fields->err = regex_go_test(regex, text, &found, fields->note);
+    }
+    return found;
+}
+
+struct text_test text_test_of(struct plan *plan, enum logql_compare op, struct bytes text)
+{
+    struct text_test test = {.text = text, .is_negated = op == LOGQL_NE || op == LOGQL_NRE};
+    if (op == LOGQL_RE || op == LOGQL_NRE) {
+        test.regex = plan_regex(plan, text, REGEX_GO_WHOLE);
+    } else if (op != LOGQL_EQ && op != LOGQL_NE) {
+        plan_refuse(plan, "a text is compared by =, !=, =~ or !~");
+    }
+    return test;
+}
+
+bool text_test_holds(const struct text_test *test, struct bytes value, struct fields *fields)
+{
+    return test->is_negated != (test->regex == NULL ? bytes_eq(test->text, value)
+                                                    : regex_is_in(test->regex, value, fields));
+}
+
+/* ---- line filters ---------------------------------------------------------------------------- */
+
+struct sought {
+    struct bytes text;
+    const struct address_range *addresses;
+    struct regex_go *regex;
+    const struct pattern_piece *pattern;
+};
+
+static bool run_line_filter(const struct step *step, struct fields *fields)
+{
+    const struct sought *each = step->own;
+    bool found = false;
+    for (const struct sought *end = each + step->count; each < end && !found; each++) {
+        if (each->addresses != NULL) {
+            found = address_range_is_in(each->addresses, fields->text);
+        } else if (each->regex != NULL) {
+            found = regex_is_in(each->regex, fields->text, fields);
+        } else if (step->stage->kind == LOGQL_FITS) {
+            found = pattern_fits(each->pattern, fields->text);
+        } else {
+            found = offset_in_text(fields->text, each->text) != SIZE_MAX;
+        }
+    }
+    return found != step->stage->is_negated;
+}
+
+void step_line_filter(struct plan *plan, struct step *step)
+{
+    const struct logql_stage *stage = step->stage;
+    for (const struct logql_operand *one = stage->operands; one != NULL; one = one->next) {
+        step->count++;
+    }
+    struct sought *each = step->own = plan_take(plan, step->count * sizeof(*each));
+    step->run = run_line_filter;
+    bool is_needed = step->count == 1 && !stage->is_negated;
+    for (const struct logql_operand *one = stage->operands; one != NULL; one = one->next, each++) {
+        const struct bytes *needles = &one->text;
+        size_t needle_count = 0;
+        if (one->is_ip) {
+            each->addresses = address_range_of(plan, one->text);
+        } else if (stage->kind == LOGQL_MATCHES) {
+            each->regex = plan_regex(plan, one->text, REGEX_GO_ANYWHERE);
+            needle_count = each->regex == NULL ? 0 : regex_go_needles(each->regex, &needles);
+        } else if (stage->kind == LOGQL_FITS) {
+            each->pattern = pattern_of_filter(plan, one->text, is_needed);
+        } else {
+            each->text = one->text;
+            needle_count = 1;
+        }
+        for (size_t i = 0; is_needed && i < needle_count; i++) {
+            plan_needle(plan, needles[i]);
+        }
+    }
+}
+
+/* ---- label filters --------------------------------------------------------------------------- */
+
+struct label_test {
+    const struct logql_cond *cond;
+    const struct label_test *left;
+    const struct label_test *right;
+    uint16_t field;
+    struct text_test text;
+    const struct address_range *addresses;
+};
+
+bool read_field_number(struct fields *fields, uint16_t field, enum logql_unit unit,
+                       const char *error, double *ret_number)
+{
+    struct field read = fields->list[field];
+    if (logql_read_number(read.value, unit, ret_number)) {
+        return true;
+    }
+    if (error != NULL) {
+        read.value.len = read.value.len < VALUE_SHOWN_MAX ? read.value.len : VALUE_SHOWN_MAX;
+        fields_fail(fields, error, "%.*s is \"%.*s\", which is no %s", BYTES_PRINT(read.name),
+                    BYTES_PRINT(read.value.len > 0 ? read.value : BYTES_LITERAL("")),
+                    unit == LOGQL_DURATION ? "duration"
+                    : unit == LOGQL_BYTES  ? "size"
+                                           : "number");
+    }
+    return false;
+}
+
+static bool number_holds(double value, enum logql_compare op, double limit)
+{
+    bool is_less = isless(value, limit);
+    bool is_more = isgreater(value, limit);
+    bool is_same = !is_less && !is_more && !isunordered(value, limit);
+    return op == LOGQL_NE ? !is_same
+                          : (is_less && (op == LOGQL_LT || op == LOGQL_LE)) ||
+                                (is_more && (op == LOGQL_GT || op == LOGQL_GE)) ||
+                                (is_same && op != LOGQL_LT && op != LOGQL_GT);
+}
+
+/* A value that cannot be read passes, with an error: only a test of __error__ takes it out. */
+static bool label_test_holds(const struct label_test *test, struct fields *fields)
+{
+    const struct logql_cond *cond = test->cond;
+    if (test->left != NULL) {
+        bool left = label_test_holds(test->left, fields);
+        if (left && cond->is_or) {
+            return true;
+        }
+        /* The right one of two may find an error, also where the left one has failed. */
+        return label_test_holds(test->right, fields) && (left || cond->is_or);
+    }
+    const struct field *field = &fields->list[test->field];
+    if (cond->unit == LOGQL_TEXT) {
+        return text_test_holds(&test->text, field->value, fields);
+    }
+    if (cond->unit == LOGQL_IP) {
+        return fields_have_error(fields) ||
+               (field->source != FIELD_UNSET &&
+                address_range_is_in(test->addresses, field->value) == (cond->op == LOGQL_EQ));
+    }
+    double value = 0;
+    const char *error = fields_have_error(fields) ? NULL : "LabelFilterErr";
+    return field->source != FIELD_UNSET &&
+           (!read_field_number(fields, test->field, cond->unit, error, &value) ||
+            number_holds(value, cond->op, cond->number));
+}
+
+static bool run_label_filter(const struct step *step, struct fields *fields)
+{
+    return label_test_holds(step->own, fields);
+}
+
+static struct label_test *label_test_of(struct plan *plan, const struct logql_cond *cond,
+                                        bool is_needed)
+{
+    struct label_test *test = plan_take(plan, sizeof(*test));
+    test->cond = cond;
+    if (cond->left != NULL) {
+        test->left = label_test_of(plan, cond->left, is_needed && !cond->is_or);
+        test->right = label_test_of(plan, cond->right, is_needed && !cond->is_or);
+        return test;
+    }
+    test->field = plan_field(plan, cond->name);
+    if (cond->unit == LOGQL_IP) {
+        test->addresses = address_range_of(plan, cond->text);
+    } else if (cond->unit == LOGQL_TEXT) {
+        test->text = text_test_of(plan, cond->op, cond->text);
+    }
+    bool is_stored = test->field > FIELD_DETAILS && !bytes_eq(cond->name, LABEL_LEVEL);
+    if (is_needed && is_stored && cond->unit == LOGQL_TEXT && cond->op == LOGQL_EQ &&
+        cond->text.len > 0 && plan->label_count < PLAN_HINTS_MAX) {
+        plan->labels[plan->label_count++] = (struct label){cond->name, cond->text};
+    }
+    return test;
+}
+
+void step_label_filter(struct plan *plan, struct step *step)
+{
+    step->own = label_test_of(plan, step->stage->cond, !plan->labels_are_made);
+    step->run = run_label_filter;
+}
+
+/* ---- drop and keep --------------------------------------------------------------------------- */
+
+struct chosen_label {
+    uint16_t field;
+    bool is_bare;
+    struct text_test test;
+};
+
+static bool label_is_chosen(const struct chosen_label *chosen, struct fields *fields)
+{
+    return chosen->is_bare ||
+           text_test_holds(&chosen->test, fields->list[chosen->field].value, fields);
+}
+
+static bool run_drop(const struct step *step, struct fields *fields)
+{
+    const struct chosen_label *list = step->own;
+    for (size_t i = 0; i < step->count; i++) {
+        if (label_is_chosen(&list[i], fields)) {
+            fields_drop(fields, list[i].field);
+        }
+    }
+    return true;
+}
+
+static bool run_keep(const struct step *step, struct fields *fields)
+{
+    const struct chosen_label *list = step->own;
+    bool stays[FIELDS_NAMED_MAX] = {[FIELD_ERROR] = true, [FIELD_DETAILS] = true};
+    for (size_t i = 0; i < step->count; i++) {
+        stays[list[i].field] |= label_is_chosen(&list[i], fields);
+    }
+    for (uint16_t field = 0; field < fields_live(fields); field++) {
+        if (field >= fields->named || !stays[field]) {
+            fields_drop(fields, field);
+        }
+    }
+    return true;
+}
+
+void step_drop_or_keep(struct plan *plan, struct step *step)
+{
+    const struct logql_matcher *matchers = step->stage->matchers;
+    step->count = count_of_matchers(matchers);
+    struct chosen_label *each = step->own = plan_take(plan, step->count * sizeof(*each));
+    step->run = step->stage->kind == LOGQL_DROP ? run_drop : run_keep;
+    for (; matchers != NULL; matchers = matchers->next, each++) {
+        each->field = plan_field(plan, matchers->name);
+        each->is_bare = matchers->is_bare;
+        if (!each->is_bare) {
+            each->test = text_test_of(plan, matchers->op, matchers->value);
+        }
+    }
+}

@@ -1,0 +1,173 @@
+/* detected_level, which Grafana colours and counts lines by: from the stream's labels, else from
+ * the metadata, else from a key of the line, else from the first word in it that is a level. */
+#include "pipeline/pipeline_priv.h"
+
+#include "text/text.h"
+#include "json/json_scan.h"
+
+enum {
+    LEVEL_JSON_DEPTH = 2,
+    LEVEL_WORD_MIN = 3,
+    LEVEL_WORD_MAX = 8,
+    NO_LEVEL_KEY = 100
+};
+
+/* clang-format off */
+#define WORD(text) {(const uint8_t *)(text), sizeof(text) - 1}
+
+/* Of any case, the best first. */
+static const struct bytes LEVEL_KEYS[] = {
+    WORD("level"), WORD("log.level"), WORD("log_level"), WORD("severity"), WORD("severitytext"),
+    WORD("lvl"), WORD("severity_text")};
+
+static const struct {
+    struct bytes word;
+    struct bytes level;
+    bool is_plain; /* it means that also in the middle of a sentence */
+} LEVEL_WORDS[] = {
+    {WORD("info"), WORD("info"), true},         {WORD("error"), WORD("error"), true},
+    {WORD("warn"), WORD("warn"), true},         {WORD("debug"), WORD("debug"), true},
+    {WORD("warning"), WORD("warn"), true},      {WORD("err"), WORD("error"), true},
+    {WORD("trace"), WORD("trace"), true},       {WORD("fatal"), WORD("fatal"), true},
+    {WORD("critical"), WORD("critical"), true}, {WORD("information"), WORD("info"), false},
+    {WORD("informational"), WORD("info"), false}, {WORD("crit"), WORD("critical"), false},
+    {WORD("inf"), WORD("info"), false},         {WORD("wrn"), WORD("warn"), false},
+    {WORD("dbg"), WORD("debug"), false},        {WORD("trc"), WORD("trace"), false},
+};
+
+/* clang-format on */
+
+static inline bool is_same_word(struct bytes text, struct bytes word)
+{
+    return text.len == word.len && text.len > 0 && (text.data[0] | 0x20) == word.data[0] &&
+           bytes_eq_nocase(text, word);
+}
+
+/* Empty: it is none. */
+static struct bytes level_of_word(struct bytes word, bool must_be_plain)
+{
+    for (size_t i = 0; i < sizeof(LEVEL_WORDS) / sizeof(LEVEL_WORDS[0]); i++) {
+        if (is_same_word(word, LEVEL_WORDS[i].word) &&
+            (LEVEL_WORDS[i].is_plain || !must_be_plain)) {
+            return LEVEL_WORDS[i].level;
+        }
+    }
+    return bytes_of(NULL, 0);
+}
+
+struct bytes level_in_short(struct bytes level)
+{
+    struct bytes known = level_of_word(level, false);
+    return known.len > 0 ? known : level;
+}
+
+static size_t rank_of_level_key(struct bytes key)
+{
+    for (size_t i = 0; i < sizeof(LEVEL_KEYS) / sizeof(LEVEL_KEYS[0]); i++) {
+        if (is_same_word(key, LEVEL_KEYS[i])) {
+            return i;
+        }
+    }
+    return NO_LEVEL_KEY;
+}
+
+static struct bytes level_of_labels(struct bytes labels)
+{
+    struct bytes level = {0};
+    size_t best = NO_LEVEL_KEY;
+    for (struct label label; best > 0 && labels_next(&labels, &label);) {
+        size_t rank = rank_of_level_key(label.name);
+        level = rank < best ? label.value : level;
+        best = rank < best ? rank : best;
+    }
+    return level_in_short(level);
+}
+
+/* OpenTelemetry's are 1 to 24, four for each level; pino's and bunyan's are 10 to 60. */
+static struct bytes level_of_number(struct bytes text, uint64_t first, uint64_t width)
+{
+    static const char *const levels[] = {"trace", "debug", "info", "warn", "error", "fatal"};
+    uint64_t number = 0;
+    bool is_one = text_parse_u64(text, &number) == ERR_OK && number >= first &&
+                  (number - first) / width < sizeof(levels) / sizeof(levels[0]);
+    return is_one ? bytes_of_str(levels[(number - first) / width]) : bytes_of(NULL, 0);
+}
+
+static struct bytes level_of_json(struct json_scan scan)
+{
+    json_scan_object(&scan);
+    while (scan.depth > 0 && !scan.failed) {
+        struct bytes key;
+        if (!json_scan_key(&scan, &key)) {
+            continue;
+        }
+        enum json_scan_kind kind = json_scan_peek(&scan);
+        if (kind == JSON_SCAN_OBJECT && scan.depth < LEVEL_JSON_DEPTH) {
+            json_scan_object(&scan);
+        } else if (kind == JSON_SCAN_STRING && rank_of_level_key(key) != NO_LEVEL_KEY) {
+            return level_of_word(json_scan_string(&scan), false);
+        } else if (kind == JSON_SCAN_NUMBER && scan.depth == 1 && bytes_eq_str(key, "level")) {
+            return level_of_number(json_scan_skip(&scan), 10, 10);
+        } else {
+            (void)json_scan_skip(&scan);
+        }
+    }
+    return bytes_of(NULL, 0);
+}
+
+static struct bytes level_of_logfmt(struct bytes text)
+{
+    struct bytes level = {0};
+    size_t best = NO_LEVEL_KEY;
+    struct logfmt_scan scan = {.text = text};
+    while (best > 0 && logfmt_next(&scan) && scan.wrong == NULL) {
+        size_t rank = scan.value.len > 0 ? rank_of_level_key(scan.key) : NO_LEVEL_KEY;
+        level = rank < best ? scan.value : level;
+        best = rank < best ? rank : best;
+    }
+    return level_of_word(level, false);
+}
+
+static struct bytes level_of_sentence(struct bytes text)
+{
+    static const char before[] = " \t\n[({\"'=|";
+    static const char behind[] = " \t\n\r[](){}:,!\"'=|";
+    size_t start = 0;
+    for (size_t at = 0; at <= text.len; at++) {
+        if (at < text.len && (uint8_t)((text.data[at] | 0x20) - 'a') < 26) {
+            continue;
+        }
+        struct bytes level = at - start >= LEVEL_WORD_MIN && at - start <= LEVEL_WORD_MAX
+                                 ? level_of_word(bytes_of(text.data + start, at - start), true)
+                                 : bytes_of(NULL, 0);
+        if (level.len > 0 &&
+            (start == 0 || memchr(before, text.data[start - 1], sizeof(before) - 1) != NULL) &&
+            (at == text.len || memchr(behind, text.data[at], sizeof(behind) - 1) != NULL)) {
+            return level;
+        }
+        start = at + 1;
+    }
+    return BYTES_LITERAL("unknown");
+}
+
+struct bytes level_detect(struct fields *fields, struct bytes metadata)
+{
+    if (!fields->knows_stream_level) {
+        fields->stream_level = level_of_labels(buf_bytes(&fields->stream));
+        fields->knows_stream_level = true;
+    }
+    struct bytes level = fields->stream_level;
+    if (level.len == 0 && metadata.len > 0) {
+        level = level_of_labels(metadata);
+        if (level.len == 0) {
+            level = level_of_number(labels_get(metadata, BYTES_LITERAL("severity_number")), 1, 4);
+        }
+    }
+    if (level.len == 0) {
+        uint8_t *room = fields_scan_room(fields);
+        struct json_scan scan = json_scan_of(fields->text, room);
+        level = json_scan_peek(&scan) == JSON_SCAN_OBJECT ? level_of_json(scan)
+                                                          : level_of_logfmt(fields->text);
+    }
+    return level.len > 0 ? level : level_of_sentence(fields->text);
+}

@@ -1,0 +1,369 @@
+/* A pipeline as a whole: its selector, the order of its steps, and what comes out. */
+#include "pipeline/pipeline.h"
+
+#include "pipeline/pipeline_priv.h"
+
+enum {
+    PLAN_CHUNK = 1024,
+    OUT_KEPT = 16 * 1024
+};
+
+struct stream_test {
+    struct bytes name;
+    struct text_test test;
+    bool is_needed; /* a stream without that label fails it */
+};
+
+struct pipeline {
+    struct plan plan;
+    enum pipeline_goal goal;
+    bool is_of_samples;
+    struct stream_test *selector;
+    size_t selector_count;
+    bool is_undecided; /* for some stream it has cost too much */
+    struct step *steps;
+    size_t step_count;
+    size_t plain_count; /* the first steps, that look at the text alone */
+    bool wants_all;
+    uint16_t *grouped; /* kept, by ascending name; or, when all are wanted, left out */
+    size_t grouped_count;
+    uint16_t level;
+    uint16_t unwrapped;
+    bool no_text;
+    bool no_metadata;
+    double value; /* of the line */
+    struct buf out;
+};
+
+/* ---- preparing ------------------------------------------------------------------------------- */
+
+static void plan_selector(struct pipeline *pipeline, const struct logql_matcher *matchers)
+{
+    struct plan *plan = &pipeline->plan;
+    pipeline->selector = plan_take(plan, count_of_matchers(matchers) * sizeof(struct stream_test));
+    bool needs_any = matchers == NULL;
+    for (; matchers != NULL && plan->err == ERR_OK; matchers = matchers->next) {
+        struct stream_test *each = &pipeline->selector[pipeline->selector_count++];
+        each->name = matchers->name;
+        each->test = text_test_of(plan, matchers->op, matchers->value);
+        each->is_needed = !text_test_holds(&each->test, bytes_of(NULL, 0), &plan->fields);
+        needs_any |= each->is_needed;
+    }
+    if (!needs_any) {
+        plan_refuse(plan, "a selector needs a matcher that an empty value does not fit, such as "
+                          "service_name=~\".+\"");
+    }
+}
+
+static bool run_unwrap(const struct step *step, struct fields *fields)
+{
+    struct pipeline *pipeline = step->own;
+    if (fields->list[pipeline->unwrapped].value.len == 0) {
+        return false;
+    }
+    enum logql_unit unit = step->stage->unit == LOGQL_TEXT ? LOGQL_NUMBER : step->stage->unit;
+    (void)read_field_number(fields, pipeline->unwrapped, unit, "SampleExtractionErr",
+                            &pipeline->value);
+    return true;
+}
+
+static void plan_steps(struct pipeline *pipeline, const struct logql_stage *stages)
+{
+    static void (*const prepare[])(struct plan *, struct step *) = {
+        [LOGQL_CONTAINS] = step_line_filter,
+        [LOGQL_MATCHES] = step_line_filter,
+        [LOGQL_FITS] = step_line_filter,
+        [LOGQL_JSON] = step_json,
+        [LOGQL_LOGFMT] = step_logfmt,
+        [LOGQL_PATTERN] = step_pattern,
+        [LOGQL_REGEXP] = step_regexp,
+        [LOGQL_UNPACK] = step_unpack,
+        [LOGQL_FILTER] = step_label_filter,
+        [LOGQL_LINE_FORMAT] = step_line_format,
+        [LOGQL_LABEL_FORMAT] = step_label_format,
+        [LOGQL_DECOLORIZE] = step_decolorize,
+        [LOGQL_DROP] = step_drop_or_keep,
+        [LOGQL_KEEP] = step_drop_or_keep,
+    };
+    struct plan *plan = &pipeline->plan;
+    size_t count = 0;
+    for (const struct logql_stage *stage = stages; stage != NULL; stage = stage->next) {
+        count++;
+    }
+    pipeline->steps = plan_take(plan, count * sizeof(struct step));
+    for (; stages != NULL && plan->err == ERR_OK; stages = stages->next) {
+        struct step *step = &pipeline->steps[pipeline->step_count];
+        step->stage = stages;
+        if (stages->kind == LOGQL_UNWRAP) {
+            pipeline->unwrapped = plan_field(plan, stages->text);
+            step->run = run_unwrap;
+            step->own = pipeline;
+        } else {
+            prepare[stages->kind](plan, step);
+        }
+        pipeline->plain_count +=
+            pipeline->plain_count == pipeline->step_count && stages->kind <= LOGQL_FITS;
+        pipeline->step_count++;
+    }
+}
+
+static void group_by_field(struct pipeline *pipeline, uint16_t field)
+{
+    const struct field *list = pipeline->plan.fields.list;
+    uint16_t *grouped = pipeline->grouped;
+    size_t at = 0;
+    while (at < pipeline->grouped_count &&
+           bytes_cmp(list[grouped[at]].name, list[field].name) < 0) {
+        at++;
+    }
+    if (at == pipeline->grouped_count || grouped[at] != field) {
+        memmove(grouped + at + 1, grouped + at, (pipeline->grouped_count++ - at) * sizeof(field));
+        grouped[at] = field;
+    }
+}
+
+static void plan_grouping(struct pipeline *pipeline, const struct logql_grouping *grouping)
+{
+    const struct logql_matcher *names = grouping == NULL ? NULL : grouping->names;
+    pipeline->wants_all = grouping == NULL || grouping->is_without;
+    pipeline->grouped =
+        plan_take(&pipeline->plan, (count_of_matchers(names) + 1) * sizeof(uint16_t));
+    for (; names != NULL; names = names->next) {
+        group_by_field(pipeline, plan_field(&pipeline->plan, names->name));
+    }
+    if (pipeline->wants_all && pipeline->unwrapped != FIELD_NONE) {
+        group_by_field(pipeline, pipeline->unwrapped);
+    }
+}
+
+static bool every_stream_has(const struct pipeline *pipeline, struct bytes name)
+{
+    for (size_t i = 0; i < pipeline->selector_count; i++) {
+        if (pipeline->selector[i].is_needed && bytes_eq(pipeline->selector[i].name, name)) {
+            return true;
+        }
+    }
+    return false;
+}
+
+static bool looks_at_text(enum logql_stage_kind kind)
+{
+    return kind != LOGQL_FILTER && kind != LOGQL_DROP && kind != LOGQL_KEEP && kind != LOGQL_UNWRAP;
+}
+
+static void plan_what_is_read(struct pipeline *pipeline)
+{
+    struct fields *fields = &pipeline->plan.fields;
+    pipeline->level = pipeline->is_of_samples ? FIELD_NONE
+                      : pipeline->wants_all   ? plan_field(&pipeline->plan, LABEL_LEVEL)
+                                              : fields_find(fields, LABEL_LEVEL);
+    pipeline->no_text = pipeline->level == FIELD_NONE && !pipeline->is_of_samples;
+    for (size_t i = 0; i < pipeline->step_count; i++) {
+        pipeline->no_text &= !looks_at_text(pipeline->steps[i].stage->kind);
+    }
+    pipeline->no_metadata = pipeline->level == FIELD_NONE;
+    for (uint16_t i = FIELD_DETAILS + 1; i < fields->named && !pipeline->is_of_samples; i++) {
+        pipeline->no_metadata &= every_stream_has(pipeline, fields->list[i].name);
+    }
+}
+
+enum err pipeline_new(const struct logql_log *log, enum pipeline_goal goal,
+                      const struct logql_grouping *grouping, struct pipeline **ret_pipeline,
+                      struct err_note *note)
+{
+    struct pipeline *pipeline = mem_alloc(sizeof(*pipeline));
+    struct plan *plan = &pipeline->plan;
+    arena_init(&plan->arena, PLAN_CHUNK, SIZE_MAX / 4);
+    fields_init(&plan->fields);
+    plan->note = note;
+    buf_init(&pipeline->out, 2 * (size_t)FIELDS_MADE_MAX);
+    pipeline->goal = goal;
+    pipeline->is_of_samples = log->dialect == LOGQL_OF_SAMPLES;
+    pipeline->unwrapped = FIELD_NONE;
+    plan_selector(pipeline, log->matchers);
+    plan_steps(pipeline, log->stages);
+    plan_grouping(pipeline, goal == PIPELINE_LINES ? NULL : grouping);
+    plan_what_is_read(pipeline);
+    enum err err = plan->err;
+    if (err != ERR_OK) {
+        pipeline_free(pipeline);
+        return err;
+    }
+    *ret_pipeline = pipeline;
+    return ERR_OK;
+}
+
+void pipeline_free(struct pipeline *pipeline)
+{
+    if (pipeline == NULL) {
+        return;
+    }
+    for (size_t i = 0; i < pipeline->plan.regex_count; i++) {
+        regex_go_free(pipeline->plan.regexes[i]);
+    }
+    fields_done(&pipeline->plan.fields);
+    arena_done(&pipeline->plan.arena);
+    buf_done(&pipeline->out);
+    mem_free(pipeline);
+}
+
+static bool selector_takes(struct pipeline *pipeline, struct bytes labels)
+{
+    bool takes = (labels_get(labels, LABEL_METRIC).len > 0) == pipeline->is_of_samples;
+    for (size_t i = 0; takes && i < pipeline->selector_count; i++) {
+        const struct stream_test *each = &pipeline->selector[i];
+        takes =
+            text_test_holds(&each->test, labels_get(labels, each->name), &pipeline->plan.fields);
+    }
+    return takes;
+}
+
+bool pipeline_selects(struct pipeline *pipeline, struct bytes labels)
+{
+    struct fields *fields = &pipeline->plan.fields;
+    fields->note = NULL;
+    fields->err = ERR_OK;
+    bool takes = selector_takes(pipeline, labels);
+    /* Then its first line gets the refusal: nothing is left out in silence. */
+    pipeline->is_undecided |= fields->err != ERR_OK;
+    return takes || fields->err != ERR_OK;
+}
+
+struct part_hints pipeline_hints(const struct pipeline *pipeline)
+{
+    return (struct part_hints){.needles = pipeline->plan.needles,
+                               .needle_count = pipeline->plan.needle_count,
+                               .labels = pipeline->plan.labels,
+                               .label_count = pipeline->plan.label_count,
+                               .no_text = pipeline->no_text,
+                               .no_metadata = pipeline->no_metadata};
+}
+
+/* ---- a line ---------------------------------------------------------------------------------- */
+
+static bool run_steps(struct pipeline *pipeline, size_t from, size_t to)
+{
+    struct fields *fields = &pipeline->plan.fields;
+    for (const struct step *step = pipeline->steps + from; step < pipeline->steps + to; step++) {
+        if (fields->err != ERR_OK || !step->run(step, fields)) {
+            return false;
+        }
+    }
+    return true;
+}
+
+static bool run_with_labels(struct pipeline *pipeline, struct bytes labels, const struct line *line,
+                            bool wants_all)
+{
+    struct fields *fields = &pipeline->plan.fields;
+    fields_begin(fields, labels, line, wants_all);
+    struct field *level = pipeline->level == FIELD_NONE ? NULL : &fields->list[pipeline->level];
+    if (level != NULL && level->source != FIELD_OF_STREAM) {
+        level->value = level->source == FIELD_UNSET ? level_detect(fields, line->metadata)
+                                                    : level_in_short(level->value);
+        level->source = FIELD_OF_METADATA;
+    }
+    return run_steps(pipeline, pipeline->plain_count, pipeline->step_count);
+}
+
+/* Appends the set of the labels from that source; FIELD_UNSET: from any. Its length. */
+static size_t write_fields(struct pipeline *pipeline, struct label *list, enum field_source source)
+{
+    struct fields *fields = &pipeline->plan.fields;
+    size_t count = 0;
+    for (const struct field *each = fields->list; each < fields->list + fields->count; each++) {
+        if (each->value.len > 0 && (source == FIELD_UNSET || each->source == source)) {
+            list[count++] = (struct label){each->name, each->value};
+        }
+    }
+    size_t before = pipeline->out.len;
+    if (labels_encode(list, count, &pipeline->out) != ERR_OK) {
+        fields_give_up(fields);
+    }
+    return pipeline->out.len - before;
+}
+
+static void write_all(struct pipeline *pipeline, struct pipeline_out *out)
+{
+    struct fields *fields = &pipeline->plan.fields;
+    struct label *list = fields_take(fields, fields->count * sizeof(*list));
+    if (list == NULL) {
+        return;
+    }
+    if (pipeline->goal == PIPELINE_LINES) {
+        size_t stream = write_fields(pipeline, list, FIELD_OF_STREAM);
+        size_t metadata = write_fields(pipeline, list, FIELD_OF_METADATA);
+        (void)write_fields(pipeline, list, FIELD_PARSED);
+        out->stream = bytes_of(pipeline->out.data, stream);
+        out->metadata = bytes_of(bytes_from(buf_bytes(&pipeline->out), stream).data, metadata);
+        out->parsed = bytes_from(buf_bytes(&pipeline->out), stream + metadata);
+        out->text = fields->text;
+        return;
+    }
+    for (size_t i = 0; i < pipeline->grouped_count && !out->has_error; i++) {
+        fields_drop(fields, pipeline->grouped[i]);
+    }
+    (void)write_fields(pipeline, list, FIELD_UNSET);
+    out->series = buf_bytes(&pipeline->out);
+}
+
+static void write_grouped(struct pipeline *pipeline, struct pipeline_out *out)
+{
+    struct writer to = writer_of(&pipeline->out);
+    for (size_t i = 0; i < pipeline->grouped_count; i++) {
+        const struct field *field = &pipeline->plan.fields.list[pipeline->grouped[i]];
+        if (field->value.len > 0) {
+            write_blob(&to, field->name);
+            write_blob(&to, field->value);
+        }
+    }
+    if (to.err != ERR_OK) {
+        fields_give_up(&pipeline->plan.fields);
+    }
+    out->series = buf_bytes(&pipeline->out);
+}
+
+static bool line_passes(struct pipeline *pipeline, struct bytes labels, const struct line *given)
+{
+    struct fields *fields = &pipeline->plan.fields;
+    struct line line = *given;
+    line.metadata.len = pipeline->no_metadata ? 0 : line.metadata.len;
+    fields->text = line.text;
+    pipeline->value = 0;
+    if (pipeline->is_undecided && !selector_takes(pipeline, labels)) {
+        return false;
+    }
+    if (pipeline->is_of_samples && pipeline->goal == PIPELINE_VALUE &&
+        !logql_read_number(line.text, LOGQL_NUMBER, &pipeline->value)) {
+        return false;
+    }
+    if (fields->err != ERR_OK || !run_steps(pipeline, 0, pipeline->plain_count) ||
+        !run_with_labels(pipeline, labels, &line, pipeline->wants_all)) {
+        return false;
+    }
+    return fields->wants_all || !fields_have_error(fields) ||
+           run_with_labels(pipeline, labels, &line, true);
+}
+
+enum err pipeline_run(struct pipeline *pipeline, struct bytes labels, const struct line *line,
+                      struct pipeline_out *ret_out, struct err_note *note)
+{
+    struct fields *fields = &pipeline->plan.fields;
+    fields->err = ERR_OK;
+    fields->note = note;
+    if (!line_passes(pipeline, labels, line) || fields->err != ERR_OK) {
+        ret_out->passes = false;
+        return fields->err;
+    }
+    *ret_out = (struct pipeline_out){.passes = true, .has_error = fields_have_error(fields)};
+    ret_out->value = pipeline->goal == PIPELINE_VALUE   ? pipeline->value
+                     : pipeline->goal == PIPELINE_BYTES ? (double)fields->text.len
+                                                        : 1;
+    buf_recycle(&pipeline->out, OUT_KEPT);
+    if (pipeline->wants_all || ret_out->has_error) {
+        write_all(pipeline, ret_out);
+    } else {
+        write_grouped(pipeline, ret_out);
+    }
+    return fields->err;
+}

@@ -1,0 +1,76 @@
+/* What all stages are prepared with; see pipeline_priv.h. */
+#include "pipeline/pipeline_priv.h"
+
+#include <stdarg.h>
+#include <stdio.h>
+
+void *plan_take(struct plan *plan, size_t size)
+{
+    /* The arena has no limit of its own: it grows with the query, which has one. */
+    void *memory = arena_alloc(&plan->arena, size);
+    CHECK(memory != NULL);
+    return memset(memory, 0, size);
+}
+
+void plan_refuse(struct plan *plan, const char *format, ...)
+{
+    if (plan->err != ERR_OK) {
+        return;
+    }
+    char why[ERR_NOTE_MAX];
+    va_list arguments;
+    va_start(arguments, format);
+    (void)vsnprintf(why, sizeof(why), format, arguments);
+    va_end(arguments);
+    plan->err = err_note_set(plan->note, ERR_BAD_INPUT, "%s", why);
+}
+
+uint16_t plan_field(struct plan *plan, struct bytes name)
+{
+    uint16_t field = FIELD_ERROR;
+    if (plan->err == ERR_OK) {
+        plan->err = fields_name(&plan->fields, name, &field, plan->note);
+    }
+    return field;
+}
+
+struct regex_go *plan_regex(struct plan *plan, struct bytes pattern, enum regex_go_mode mode)
+{
+    struct regex_go *regex = NULL;
+    if (plan->regex_count == PLAN_REGEXES_MAX) {
+        plan_refuse(plan, "a pipeline has at most %d regular expressions", PLAN_REGEXES_MAX);
+    }
+    if (plan->err == ERR_OK) {
+        plan->err = regex_go_new(pattern, mode, &regex, plan->note);
+        plan->regexes[plan->regex_count++] = regex;
+    }
+    return regex;
+}
+
+void plan_needle(struct plan *plan, struct bytes needle)
+{
+    if (!plan->text_is_changed && needle.len > 0 && plan->needle_count < PLAN_HINTS_MAX) {
+        plan->needles[plan->needle_count++] = needle;
+    }
+}
+
+size_t step_count_assigns(struct plan *plan, const struct step *step)
+{
+    size_t count = 0;
+    for (const struct logql_assign *each = step->stage->assigns; each != NULL; each = each->next) {
+        count++;
+    }
+    if (count > PLAN_ASSIGNS_MAX) {
+        plan_refuse(plan, "a stage sets at most %d labels by name", PLAN_ASSIGNS_MAX);
+    }
+    return count;
+}
+
+size_t count_of_matchers(const struct logql_matcher *matcher)
+{
+    size_t count = 0;
+    for (; matcher != NULL; matcher = matcher->next) {
+        count++;
+    }
+    return count;
+}

@@ -1,0 +1,541 @@
+/* The functions of templates, by the names and with the order of operands that Loki has. */
+#include "pipeline/template.h"
+
+#include "text/text.h"
+
+#include <ctype.h>
+#include <math.h>
+
+/* Variants. */
+enum {
+    AT_LEFT = 1,
+    AT_RIGHT = 2,
+    TEXT_FIRST = 4, /* the older names take the text first */
+    IS_LESS = 1,
+    IS_SAME = 2,
+    IS_MORE = 4
+};
+
+static struct bytes text_operand(struct template_call *call, size_t index)
+{
+    return datum_text(&call->operands[index], call->fields);
+}
+
+/* The text that is worked on, and the other operands. */
+static struct bytes subject_operand(struct template_call *call)
+{
+    return text_operand(call, (call->variant & TEXT_FIRST) != 0 ? 0 : call->count - 1);
+}
+
+static struct bytes other_operand(struct template_call *call, size_t index)
+{
+    return text_operand(call, index + ((call->variant & TEXT_FIRST) != 0));
+}
+
+static struct datum datum_of_whole(enum datum_kind kind, int64_t whole)
+{
+    return (struct datum){.kind = kind, .whole = whole};
+}
+
+static struct datum datum_of_real(double real)
+{
+    return (struct datum){.kind = DATUM_REAL, .real = real};
+}
+
+/* ---- texts ----------------------------------------------------------------------------------- */
+
+static struct datum call_line(struct template_call *call)
+{
+    return datum_of_text(call->fields->text);
+}
+
+/* Of ASCII, and of the letters of Latin-1, Greek and Cyrillic that keep their length. */
+static unsigned in_other_case(unsigned letter, bool to_upper)
+{
+    static const struct {
+        uint16_t first; /* upper case */
+        uint16_t last;
+        uint16_t distance;
+    } ranges[] = {{'A', 'Z', 32},     {0xc0, 0xd6, 32},   {0xd8, 0xde, 32},  {0x391, 0x3a1, 32},
+                  {0x3a3, 0x3ab, 32}, {0x400, 0x40f, 80}, {0x410, 0x42f, 32}};
+
+    for (size_t i = 0; i < sizeof(ranges) / sizeof(ranges[0]); i++) {
+        unsigned upper = to_upper ? letter - ranges[i].distance : letter;
+        if (upper >= ranges[i].first && upper <= ranges[i].last) {
+            return to_upper ? upper : upper + ranges[i].distance;
+        }
+    }
+    return letter;
+}
+
+static struct datum call_case(struct template_call *call)
+{
+    struct growing out = {.fields = call->fields};
+    growing_add(&out, text_operand(call, 0));
+    bool begins_word = true;
+    for (size_t at = 0, len = 0; at < out.len; at += len) {
+        uint8_t *c = out.data + at;
+        len = letters_len(bytes_of(c, out.len - at), 1);
+        bool changes = call->variant != 't' || begins_word;
+        begins_word = c[0] < 0x80 && !isalnum(c[0]) && c[0] != '_';
+        if (changes && c[0] < 0x80) {
+            c[0] = (uint8_t)in_other_case(c[0], call->variant != 'l');
+        } else if (changes && len == 2) {
+            unsigned letter =
+                in_other_case((c[0] & 0x1fU) << 6 | (c[1] & 0x3fU), call->variant != 'l');
+            c[0] = (uint8_t)(0xc0 | letter >> 6);
+            c[1] = (uint8_t)(0x80 | (letter & 0x3f));
+        }
+    }
+    return datum_of_text(growing_text(&out));
+}
+
+static struct datum call_trim(struct template_call *call)
+{
+    struct bytes text = subject_operand(call);
+    struct bytes set = call->count > 1 ? other_operand(call, 0) : BYTES_LITERAL(" \t\n\r\v\f");
+    set.len = letters_len(set, 256); /* so that the work grows with the text alone */
+    size_t start = (call->variant & AT_LEFT) != 0 ? text.len : 0;
+    size_t end = (call->variant & AT_RIGHT) != 0 ? 0 : text.len;
+    for (size_t at = 0, len = 0; at < text.len; at += len) {
+        len = letters_len(bytes_from(text, at), 1);
+        if (offset_in_text(set, bytes_of(text.data + at, len)) == SIZE_MAX) {
+            start = at < start ? at : start;
+            end = at + len > end ? at + len : end;
+        }
+    }
+    return datum_of_text(start < end ? bytes_of(text.data + start, end - start)
+                                     : bytes_of(NULL, 0));
+}
+
+static bool has_affix(struct bytes text, struct bytes affix, int variant)
+{
+    return text.len >= affix.len &&
+           bytes_has_prefix(bytes_from(text, (variant & AT_LEFT) != 0 ? 0 : text.len - affix.len),
+                            affix);
+}
+
+static struct datum call_trim_affix(struct template_call *call)
+{
+    struct bytes text = subject_operand(call);
+    struct bytes affix = other_operand(call, 0);
+    if (has_affix(text, affix, call->variant)) {
+        text = (call->variant & AT_LEFT) != 0 ? bytes_from(text, affix.len)
+                                              : bytes_of(text.data, text.len - affix.len);
+    }
+    return datum_of_text(text);
+}
+
+static struct datum call_has(struct template_call *call)
+{
+    struct bytes text = text_operand(call, 1);
+    struct bytes part = text_operand(call, 0);
+    return datum_of_whole(DATUM_FLAG, call->variant == 0 ? offset_in_text(text, part) != SIZE_MAX
+                                                         : has_affix(text, part, call->variant));
+}
+
+/* times: negative for all. */
+static void add_replaced(struct growing *out, struct bytes text, struct bytes old, struct bytes new,
+                         int64_t times)
+{
+    for (size_t at; times != 0 && (at = offset_in_text(text, old)) != SIZE_MAX;
+         times -= times > 0) {
+        growing_add(out, bytes_of(text.data, at));
+        growing_add(out, new);
+        text = bytes_from(text, at + old.len);
+        if (old.len == 0 && text.len == 0) {
+            break;
+        }
+        size_t letter = letters_len(text, old.len == 0); /* nothing is between all letters */
+        growing_add(out, bytes_of(text.data, letter));
+        text = bytes_from(text, letter);
+    }
+    growing_add(out, text);
+}
+
+static struct datum call_replace(struct template_call *call)
+{
+    struct growing out = {.fields = call->fields};
+    add_replaced(&out, subject_operand(call), other_operand(call, 0), other_operand(call, 1),
+                 call->count > 3 ? datum_whole(&call->operands[3]) : -1);
+    return datum_of_text(growing_text(&out));
+}
+
+static struct datum call_repeat(struct template_call *call)
+{
+    struct growing out = {.fields = call->fields};
+    growing_repeat(&out, text_operand(call, 1), datum_whole(&call->operands[0]));
+    return datum_of_text(growing_text(&out));
+}
+
+static struct datum call_indent(struct template_call *call)
+{
+    struct growing margin = {.fields = call->fields};
+    growing_add(&margin, BYTES_LITERAL("\n"));
+    growing_repeat(&margin, BYTES_LITERAL(" "), datum_whole(&call->operands[0]));
+    struct growing out = {.fields = call->fields};
+    growing_add(&out, bytes_from(growing_text(&margin), margin.len > 0 && call->variant != 'n'));
+    add_replaced(&out, text_operand(call, 1), BYTES_LITERAL("\n"), growing_text(&margin), -1);
+    return datum_of_text(growing_text(&out));
+}
+
+static struct datum call_trunc(struct template_call *call)
+{
+    struct bytes text = text_operand(call, 1);
+    int64_t count = datum_whole(&call->operands[0]);
+    return datum_of_text(count >= 0
+                             ? bytes_of(text.data, letters_len(text, count))
+                             : bytes_from(text, letters_len(text, letters_count(text) + count)));
+}
+
+static struct datum call_substr(struct template_call *call)
+{
+    struct bytes text = text_operand(call, 2);
+    int64_t end = datum_whole(&call->operands[1]);
+    text.len = end < 0 ? text.len : letters_len(text, end);
+    return datum_of_text(bytes_from(text, letters_len(text, datum_whole(&call->operands[0]))));
+}
+
+static struct datum call_align(struct template_call *call)
+{
+    struct bytes text = text_operand(call, 1);
+    int64_t width = datum_whole(&call->operands[0]);
+    int64_t lack = width < 0 ? 0 : width - letters_count(text);
+    struct growing out = {.fields = call->fields};
+    if (call->variant == AT_LEFT) {
+        growing_add(&out, bytes_of(text.data, lack < 0 ? letters_len(text, width) : text.len));
+    }
+    growing_repeat(&out, BYTES_LITERAL(" "), lack);
+    if (call->variant == AT_RIGHT) {
+        growing_add(&out, bytes_from(text, letters_len(text, -lack)));
+    }
+    return datum_of_text(growing_text(&out));
+}
+
+static struct datum call_len(struct template_call *call)
+{
+    return datum_of_whole(DATUM_WHOLE, (int64_t)text_operand(call, 0).len);
+}
+
+static struct datum call_print(struct template_call *call)
+{
+    struct growing out = {.fields = call->fields};
+    for (size_t i = 0; i < call->count; i++) {
+        bool parts = i > 0 && (call->variant == 'n' || (call->operands[i - 1].kind != DATUM_TEXT &&
+                                                        call->operands[i].kind != DATUM_TEXT));
+        growing_repeat(&out, BYTES_LITERAL(" "), parts);
+        growing_add(&out, text_operand(call, i));
+    }
+    growing_repeat(&out, BYTES_LITERAL("\n"), call->variant == 'n');
+    return datum_of_text(growing_text(&out));
+}
+
+static struct datum call_coding(struct template_call *call)
+{
+    struct growing text = {.fields = call->fields};
+    growing_add(&text, text_operand(call, 0));
+    growing_repeat(&text, BYTES_LITERAL("="), call->variant == 'b' ? (int64_t)(-text.len % 4) : 0);
+    struct bytes given = growing_text(&text);
+    struct buf coded;
+    buf_init(&coded, 3 * given.len + 4);
+    enum err err = call->variant == 'B'   ? text_base64_encode(given, &coded)
+                   : call->variant == 'b' ? text_base64_decode(given, &coded)
+                   : call->variant == 'U' ? text_percent_encode(given, " ", &coded)
+                                          : text_percent_decode(given, true, &coded);
+    call->wrong = err == ERR_OK ? NULL : "the text is not in that coding";
+    struct growing out = {.fields = call->fields};
+    add_replaced(&out, buf_bytes(&coded), BYTES_LITERAL(" "), BYTES_LITERAL("+"),
+                 call->variant == 'U' ? -1 : 0);
+    buf_done(&coded);
+    return datum_of_text(growing_text(&out));
+}
+
+static struct bytes group_called(const struct regex_go *regex, struct bytes name)
+{
+    uint64_t group = 0;
+    if (text_parse_u64(name, &group) != ERR_OK) {
+        group = regex_go_groups(regex);
+        while (group > 0 && !bytes_eq(regex_go_name(regex, group), name)) {
+            group--;
+        }
+        group = group == 0 ? UINT64_MAX : group;
+    }
+    return regex_go_group(regex, group);
+}
+
+/* $1, ${1}, $name and ${name} are groups; $$ is a dollar. */
+static void add_expanded(struct growing *out, const struct regex_go *regex, struct bytes text)
+{
+    for (size_t at; (at = bytes_find(text, '$')) < text.len;) {
+        growing_add(out, bytes_of(text.data, at));
+        text = bytes_from(text, at + 1);
+        size_t start = bytes_has_prefix(text, BYTES_LITERAL("{"));
+        size_t end = start;
+        while (end < text.len && (isalnum(text.data[end]) || text.data[end] == '_')) {
+            end++;
+        }
+        if (end == start || (start > 0 && (end == text.len || text.data[end] != '}'))) {
+            growing_add(out, BYTES_LITERAL("$"));
+            text = bytes_from(text, bytes_has_prefix(text, BYTES_LITERAL("$")));
+        } else {
+            growing_add(out, group_called(regex, bytes_of(text.data + start, end - start)));
+            text = bytes_from(text, end + start);
+        }
+    }
+    growing_add(out, text);
+}
+
+static struct datum call_regex(struct template_call *call)
+{
+    struct fields *fields = call->fields;
+    struct bytes text = text_operand(call, 1);
+    struct bytes new = call->count > 2 ? text_operand(call, 2) : bytes_of(NULL, 0);
+    struct growing out = {.fields = fields};
+    int64_t count = 0;
+    for (bool found = true; found && fields->err == ERR_OK; count += found) {
+        fields->err = count == 0 ? regex_go_first(call->regex, text, &found, fields->note)
+                                 : regex_go_next(call->regex, &found, fields->note);
+        growing_add(&out, regex_go_passed(call->regex));
+        if ((uint64_t)count * new.len > FIELDS_MADE_MAX) {
+            fields_give_up(fields); /* groups that are empty make work, and no text */
+        } else if (found && call->variant == '$') {
+            add_expanded(&out, call->regex, new);
+        } else if (found) {
+            growing_add(&out, new);
+        }
+    }
+    return call->count > 2 ? datum_of_text(growing_text(&out)) : datum_of_whole(DATUM_WHOLE, count);
+}
+
+/* ---- truth ----------------------------------------------------------------------------------- */
+
+static int order_of_data(const struct datum *a, const struct datum *b)
+{
+    if (a->kind == DATUM_TEXT) {
+        int order = bytes_cmp(a->text, b->text);
+        return order < 0 ? IS_LESS : order > 0 ? IS_MORE : IS_SAME;
+    }
+    if (a->kind == DATUM_REAL || b->kind == DATUM_REAL) {
+        double left = datum_real(a);
+        double right = datum_real(b);
+        return left < right ? IS_LESS : left > right ? IS_MORE : left >= right ? IS_SAME : 0;
+    }
+    return a->whole < b->whole ? IS_LESS : a->whole > b->whole ? IS_MORE : IS_SAME;
+}
+
+static struct datum call_compare(struct template_call *call)
+{
+    const struct datum *first = &call->operands[0];
+    for (size_t i = 1; i < call->count; i++) {
+        if ((first->kind == DATUM_TEXT) != (call->operands[i].kind == DATUM_TEXT)) {
+            call->wrong = "a label is a text, and compared with one; as a number it is (int .name)";
+        } else if ((order_of_data(first, &call->operands[i]) & call->variant) != 0) {
+            return datum_of_whole(DATUM_FLAG, true);
+        }
+    }
+    return datum_of_whole(DATUM_FLAG, false);
+}
+
+static struct datum call_not(struct template_call *call)
+{
+    return datum_of_whole(DATUM_FLAG, !datum_is_true(&call->operands[0]));
+}
+
+static struct datum call_default(struct template_call *call)
+{
+    return call->operands[call->count > 1 && datum_is_true(&call->operands[1])];
+}
+
+/* ---- numbers --------------------------------------------------------------------------------- */
+
+/* Wraps around, as in Go. */
+static int64_t reckon_whole(int64_t a, int sign, int64_t b)
+{
+    switch (sign) {
+    case '+':
+        return (int64_t)((uint64_t)a + (uint64_t)b);
+    case '-':
+        return (int64_t)((uint64_t)a - (uint64_t)b);
+    case '*':
+        return (int64_t)((uint64_t)a * (uint64_t)b);
+    case '/':
+        return b == -1 || b == 0 ? (int64_t)(0 - (uint64_t)a) : a / b;
+    case '%':
+        return b == -1 || b == 0 ? 0 : a % b;
+    default:
+        return (sign == '<') == (a < b) ? a : b;
+    }
+}
+
+static struct datum call_whole(struct template_call *call)
+{
+    int64_t result = datum_whole(&call->operands[0]);
+    for (size_t i = 1; i < call->count; i++) {
+        int64_t next = datum_whole(&call->operands[i]);
+        if (next == 0 && (call->variant == '/' || call->variant == '%')) {
+            call->wrong = "a division by zero";
+        }
+        result = reckon_whole(result, call->variant, next);
+    }
+    return datum_of_whole(DATUM_WHOLE, result);
+}
+
+static struct datum call_real(struct template_call *call)
+{
+    double result = datum_real(&call->operands[0]);
+    int sign = call->variant;
+    for (size_t i = 1; i < call->count; i++) {
+        double next = datum_real(&call->operands[i]);
+        if (sign == '/' && fpclassify(next) == FP_ZERO) {
+            call->wrong = "a division by zero";
+            break;
+        }
+        result = sign == '+'   ? result + next
+                 : sign == '-' ? result - next
+                 : sign == '*' ? result * next
+                 : sign == '/' ? result / next
+                 : sign == '<' ? fmin(result, next)
+                               : fmax(result, next);
+    }
+    return datum_of_real(sign == 'c' ? ceil(result) : sign == 'f' ? floor(result) : result);
+}
+
+/* The number, its decimals, and from what part on it is rounded up. */
+static struct datum call_round(struct template_call *call)
+{
+    double scale = pow(10, datum_real(&call->operands[1]));
+    double scaled = scale * datum_real(&call->operands[0]);
+    double from = call->count > 2 ? datum_real(&call->operands[2]) : 0.5;
+    double whole = trunc(scaled);
+    return datum_of_real((fabs(scaled - whole) >= from ? whole + copysign(1, scaled) : whole) /
+                         scale);
+}
+
+static struct datum call_unit(struct template_call *call)
+{
+    double real = 0;
+    if (!logql_read_number(text_operand(call, 0), (enum logql_unit)call->variant, &real)) {
+        call->wrong = "the text is no number with such a unit";
+    }
+    return datum_of_real(real);
+}
+
+/* ---- times ----------------------------------------------------------------------------------- */
+
+static struct datum call_timestamp(struct template_call *call)
+{
+    return datum_of_whole(DATUM_TIME, call->fields->time);
+}
+
+/* A number counts as seconds. */
+static int64_t time_operand(struct template_call *call)
+{
+    const struct datum *given = &call->operands[call->count - 1];
+    if (given->kind == DATUM_TEXT) {
+        call->wrong = "a time is needed: __timestamp__, or what toDate or unixToTime gives";
+    }
+    return reckon_whole(datum_whole(given), '*', given->kind == DATUM_TIME ? 1 : 1000000000);
+}
+
+static struct datum call_date(struct template_call *call)
+{
+    return datum_of_text(time_by_layout(time_operand(call), text_operand(call, 0), call->fields));
+}
+
+static struct datum call_epoch(struct template_call *call)
+{
+    struct datum count = datum_of_whole(DATUM_WHOLE, time_operand(call) / call->variant);
+    return datum_of_text(datum_text(&count, call->fields));
+}
+
+static struct datum call_to_date(struct template_call *call)
+{
+    int64_t time = 0;
+    if (!time_from_layout(text_operand(call, 1), text_operand(call, 0), &time)) {
+        call->wrong = "the text is no time since 1970 in that layout";
+    }
+    return datum_of_whole(DATUM_TIME, time);
+}
+
+/* The number of its digits tells the unit. */
+static struct datum call_from_epoch(struct template_call *call)
+{
+    static const int64_t units[] = {
+        [5] = INT64_C(86400000000000), [10] = 1000000000, [13] = 1000000, [16] = 1000, [19] = 1};
+    struct bytes text = text_operand(call, 0);
+    int64_t unit = text.len < sizeof(units) / sizeof(units[0]) ? units[text.len] : 0;
+    uint64_t count = 0;
+    int64_t time = 0;
+    if (unit == 0 || text_parse_u64(text, &count) != ERR_OK ||
+        __builtin_mul_overflow(count, unit, &time)) {
+        call->wrong = "a time since 1970 has 5, 10, 13, 16 or 19 digits";
+    }
+    return datum_of_whole(DATUM_TIME, time);
+}
+
+/* ---- all ------------------------------------------------------------------------------------- */
+
+/* clang-format off */
+#define MANY TEMPLATE_OPERANDS_MAX
+#define ONE(name, call, least, most, variant) {name, call, least, most, variant, false}
+
+static const struct template_function TEMPLATE_FUNCTIONS[] = {
+    ONE("__line__", call_line, 0, 0, 0),        ONE("__timestamp__", call_timestamp, 0, 0, 0),
+    ONE("lower", call_case, 1, 1, 'l'),         ONE("ToLower", call_case, 1, 1, 'l'),
+    ONE("upper", call_case, 1, 1, 'u'),         ONE("ToUpper", call_case, 1, 1, 'u'),
+    ONE("title", call_case, 1, 1, 't'),         ONE("len", call_len, 1, 1, 0),
+    ONE("trim", call_trim, 1, 1, AT_LEFT | AT_RIGHT),
+    ONE("TrimSpace", call_trim, 1, 1, AT_LEFT | AT_RIGHT),
+    ONE("trimAll", call_trim, 2, 2, AT_LEFT | AT_RIGHT),
+    ONE("Trim", call_trim, 2, 2, AT_LEFT | AT_RIGHT | TEXT_FIRST),
+    ONE("TrimLeft", call_trim, 2, 2, AT_LEFT | TEXT_FIRST),
+    ONE("TrimRight", call_trim, 2, 2, AT_RIGHT | TEXT_FIRST),
+    ONE("trimPrefix", call_trim_affix, 2, 2, AT_LEFT),
+    ONE("trimSuffix", call_trim_affix, 2, 2, AT_RIGHT),
+    ONE("TrimPrefix", call_trim_affix, 2, 2, AT_LEFT | TEXT_FIRST),
+    ONE("TrimSuffix", call_trim_affix, 2, 2, AT_RIGHT | TEXT_FIRST),
+    ONE("contains", call_has, 2, 2, 0),         ONE("repeat", call_repeat, 2, 2, 0),
+    ONE("hasPrefix", call_has, 2, 2, AT_LEFT),  ONE("hasSuffix", call_has, 2, 2, AT_RIGHT),
+    ONE("replace", call_replace, 3, 3, 0),      ONE("Replace", call_replace, 4, 4, TEXT_FIRST),
+    ONE("indent", call_indent, 2, 2, 0),        ONE("nindent", call_indent, 2, 2, 'n'),
+    ONE("trunc", call_trunc, 2, 2, 0),          ONE("substr", call_substr, 3, 3, 0),
+    ONE("alignLeft", call_align, 2, 2, AT_LEFT), ONE("alignRight", call_align, 2, 2, AT_RIGHT),
+    ONE("print", call_print, 0, MANY, 0),       ONE("println", call_print, 0, MANY, 'n'),
+    ONE("printf", template_printf, 1, MANY, 0), ONE("urlquery", call_coding, 1, 1, 'U'),
+    ONE("b64enc", call_coding, 1, 1, 'B'),      ONE("b64dec", call_coding, 1, 1, 'b'),
+    ONE("urlencode", call_coding, 1, 1, 'U'),   ONE("urldecode", call_coding, 1, 1, 'u'),
+    {"regexReplaceAll", call_regex, 3, 3, '$', true},
+    {"regexReplaceAllLiteral", call_regex, 3, 3, 0, true},
+    {"count", call_regex, 2, 2, 0, true},
+    ONE("and", NULL, 1, MANY, false),           ONE("or", NULL, 1, MANY, true),
+    ONE("not", call_not, 1, 1, 0),              ONE("default", call_default, 1, 2, 0),
+    ONE("eq", call_compare, 2, MANY, IS_SAME),  ONE("ne", call_compare, 2, 2, IS_LESS | IS_MORE),
+    ONE("lt", call_compare, 2, 2, IS_LESS),     ONE("le", call_compare, 2, 2, IS_LESS | IS_SAME),
+    ONE("gt", call_compare, 2, 2, IS_MORE),     ONE("ge", call_compare, 2, 2, IS_MORE | IS_SAME),
+    ONE("int", call_whole, 1, 1, 0),            ONE("float64", call_real, 1, 1, 0),
+    ONE("add", call_whole, 1, MANY, '+'),       ONE("addf", call_real, 1, MANY, '+'),
+    ONE("sub", call_whole, 2, 2, '-'),          ONE("subf", call_real, 1, MANY, '-'),
+    ONE("mul", call_whole, 1, MANY, '*'),       ONE("mulf", call_real, 1, MANY, '*'),
+    ONE("div", call_whole, 2, 2, '/'),          ONE("divf", call_real, 1, MANY, '/'),
+    ONE("min", call_whole, 1, MANY, '<'),       ONE("minf", call_real, 1, MANY, '<'),
+    ONE("max", call_whole, 1, MANY, '>'),       ONE("maxf", call_real, 1, MANY, '>'),
+    ONE("mod", call_whole, 2, 2, '%'),          ONE("round", call_round, 2, 3, 0),
+    ONE("ceil", call_real, 1, 1, 'c'),          ONE("floor", call_real, 1, 1, 'f'),
+    ONE("bytes", call_unit, 1, 1, LOGQL_BYTES), ONE("duration", call_unit, 1, 1, LOGQL_DURATION),
+    ONE("duration_seconds", call_unit, 1, 1, LOGQL_DURATION),
+    ONE("date", call_date, 2, 2, 0),            ONE("toDate", call_to_date, 2, 2, 0),
+    ONE("unixToTime", call_from_epoch, 1, 1, 0), ONE("unixEpoch", call_epoch, 1, 1, 1000000000),
+    ONE("unixEpochMillis", call_epoch, 1, 1, 1000000), ONE("unixEpochNanos", call_epoch, 1, 1, 1),
+};
+
+/* clang-format on */
+
+const struct template_function *template_function_named(struct bytes name)
+{
+    for (size_t i = 0; i < sizeof(TEMPLATE_FUNCTIONS) / sizeof(TEMPLATE_FUNCTIONS[0]); i++) {
+        if (bytes_eq_str(name, TEMPLATE_FUNCTIONS[i].name)) {
+            return &TEMPLATE_FUNCTIONS[i];
+        }
+    }
+    return NULL;
+}

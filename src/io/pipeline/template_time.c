@@ -1,0 +1,265 @@
+/* Times written and read by Go's layouts. Both ways lead through one form, whose digits the parts
+ * of a layout are cut from or put into. Written times are UTC; none is before 1970. */
+#include "pipeline/template.h"
+
+#include "text/text.h"
+
+#include <ctype.h>
+#include <stdio.h>
+
+#define TIME_FORM "1970-01-01T00:00:00.000000000+00:00"
+
+enum {
+    AT_MONTH = 5,
+    AT_HOUR = 11,
+    AT_FRACTION = 20,
+    AT_ZONE = 29,
+    FRACTION_DIGITS = 9,
+    NS_IN_S = 1000000000,
+    S_IN_DAY = 86400
+};
+
+enum layout_kind {
+    LAYOUT_LETTER,
+    LAYOUT_DIGITS,
+    LAYOUT_SHORT, /* without a first 0 */
+    LAYOUT_BLANK, /* a blank in its place */
+    LAYOUT_MONTH,
+    LAYOUT_WEEKDAY,
+    LAYOUT_NOON,
+    LAYOUT_FRACTION,
+    LAYOUT_ZONE
+};
+
+struct layout_part {
+    const char *text;
+    enum layout_kind kind;
+    size_t at; /* in the form */
+    size_t len;
+    bool is_of_twelve;
+    const char *in_utc;
+};
+
+/* clang-format off */
+static const struct layout_part LAYOUT_PARTS[] = {
+    {"2006", LAYOUT_DIGITS, .at = 0, .len = 4},  {"06", LAYOUT_DIGITS, .at = 2, .len = 2},
+    {"01", LAYOUT_DIGITS, .at = 5, .len = 2},    {"02", LAYOUT_DIGITS, .at = 8, .len = 2},
+    {"15", LAYOUT_DIGITS, .at = 11, .len = 2},   {"03", LAYOUT_DIGITS, 11, 2, true, NULL},
+    {"04", LAYOUT_DIGITS, .at = 14, .len = 2},   {"05", LAYOUT_DIGITS, .at = 17, .len = 2},
+    {"1", LAYOUT_SHORT, .at = 5, .len = 2},      {"2", LAYOUT_SHORT, .at = 8, .len = 2},
+    {"3", LAYOUT_SHORT, 11, 2, true, NULL},      {"4", LAYOUT_SHORT, .at = 14, .len = 2},
+    {"5", LAYOUT_SHORT, .at = 17, .len = 2},     {"_2006", LAYOUT_LETTER, .len = 1},
+    {"_2", LAYOUT_BLANK, .at = 8, .len = 2},
+    {"January", LAYOUT_MONTH, .len = 9},         {"Jan", LAYOUT_MONTH, .len = 3},
+    {"Monday", LAYOUT_WEEKDAY, .len = 9},        {"Mon", LAYOUT_WEEKDAY, .len = 3},
+    {"PM", LAYOUT_NOON, .len = 2},               {"pm", LAYOUT_NOON, .len = 2},
+    {"MST", LAYOUT_ZONE, .in_utc = "UTC"},       {"Z07:00", LAYOUT_ZONE, .in_utc = "Z"},
+    {"Z0700", LAYOUT_ZONE, .in_utc = "Z"},       {"Z07", LAYOUT_ZONE, .in_utc = "Z"},
+    {"-07:00", LAYOUT_ZONE, .in_utc = "+00:00"}, {"-0700", LAYOUT_ZONE, .in_utc = "+0000"},
+    {"-07", LAYOUT_ZONE, .in_utc = "+00"},
+};
+static const char *const MONTH_NAMES[] = {"January", "February", "March", "April", "May", "June",
+    "July", "August", "September", "October", "November", "December", NULL};
+static const char *const WEEKDAY_NAMES[] = {"Thursday", "Friday", "Saturday", "Sunday", "Monday",
+    "Tuesday", "Wednesday", NULL};
+
+/* clang-format on */
+
+static size_t digits_from(struct bytes text, size_t at)
+{
+    size_t end = at;
+    while (end < text.len && isdigit(text.data[end])) {
+        end++;
+    }
+    return end - at;
+}
+
+/* Takes the next part off a layout that is not empty. */
+static struct layout_part take_layout_part(struct bytes *layout)
+{
+    struct layout_part part = {.kind = LAYOUT_LETTER, .len = 1};
+    size_t digits = digits_from(*layout, 1);
+    if ((layout->data[0] == '.' || layout->data[0] == ',') && digits > 0 &&
+        digits <= FRACTION_DIGITS &&
+        (memcmp(layout->data + 1, "000000000", digits) == 0 ||
+         memcmp(layout->data + 1, "999999999", digits) == 0)) {
+        part = (struct layout_part){.kind = LAYOUT_FRACTION, .len = digits};
+    }
+    size_t len = part.kind == LAYOUT_FRACTION ? 1 + digits : 1;
+    for (size_t i = 0; i < sizeof(LAYOUT_PARTS) / sizeof(LAYOUT_PARTS[0]); i++) {
+        if (bytes_has_prefix(*layout, bytes_of_str(LAYOUT_PARTS[i].text))) {
+            part = LAYOUT_PARTS[i];
+            len = part.kind == LAYOUT_LETTER ? 1 : strlen(part.text);
+            break;
+        }
+    }
+    part.text = (const char *)layout->data;
+    *layout = bytes_from(*layout, len);
+    return part;
+}
+
+static int two_digits_at(const char *form, size_t at)
+{
+    return 10 * (form[at] - '0') + (form[at + 1] - '0');
+}
+
+static void put_two_digits(char *form, size_t at, int number)
+{
+    form[at] = (char)('0' + number / 10);
+    form[at + 1] = (char)('0' + number % 10);
+}
+
+static struct bytes name_cut_to(const char *name, size_t len)
+{
+    return bytes_of(name, strnlen(name, len));
+}
+
+static void write_layout_part(struct growing *out, const struct layout_part *part, const char *form,
+                              int64_t days)
+{
+    char room[2];
+    struct bytes text = bytes_of(form + part->at, part->len);
+    int hour = two_digits_at(form, AT_HOUR);
+    if (part->is_of_twelve) {
+        put_two_digits(room, 0, (hour + 11) % 12 + 1);
+        text = bytes_of(room, 2);
+    }
+    if ((part->kind == LAYOUT_SHORT || part->kind == LAYOUT_BLANK) && text.data[0] == '0') {
+        growing_repeat(out, BYTES_LITERAL(" "), part->kind == LAYOUT_BLANK);
+        text = bytes_from(text, 1);
+    } else if (part->kind == LAYOUT_LETTER) {
+        text = bytes_of(part->text, 1);
+    } else if (part->kind == LAYOUT_MONTH) {
+        text = name_cut_to(MONTH_NAMES[two_digits_at(form, AT_MONTH) - 1], part->len);
+    } else if (part->kind == LAYOUT_WEEKDAY) {
+        text = name_cut_to(WEEKDAY_NAMES[days % 7], part->len);
+    } else if (part->kind == LAYOUT_NOON) {
+        text = bytes_of(&(part->text[0] == 'P' ? "AMPM" : "ampm")[hour < 12 ? 0 : 2], 2);
+    } else if (part->kind == LAYOUT_ZONE) {
+        text = bytes_of_str(part->in_utc);
+    } else if (part->kind == LAYOUT_FRACTION) {
+        text = bytes_of(form + AT_FRACTION, part->len);
+        while (part->text[1] == '9' && text.len > 0 && text.data[text.len - 1] == '0') {
+            text.len--;
+        }
+        growing_repeat(out, bytes_of(part->text, 1), text.len > 0);
+    }
+    growing_add(out, text);
+}
+
+struct bytes time_by_layout(int64_t time, struct bytes layout, struct fields *fields)
+{
+    time = time > 0 ? time : 0;
+    char form[sizeof(TIME_FORM)];
+    text_utc((uint64_t)time / 1000000, form);
+    (void)snprintf(form + AT_FRACTION, sizeof(form) - AT_FRACTION, "%09d", (int)(time % NS_IN_S));
+    struct growing out = {.fields = fields};
+    while (layout.len > 0) {
+        struct layout_part part = take_layout_part(&layout);
+        write_layout_part(&out, &part, form, time / NS_IN_S / S_IN_DAY);
+    }
+    return growing_text(&out);
+}
+
+/* ---- reading: each gives the bytes that it has taken, or SIZE_MAX ---------------------------- */
+
+static size_t read_time_name(struct bytes text, const struct layout_part *part, char *form)
+{
+    const char *const *names = part->kind == LAYOUT_MONTH ? MONTH_NAMES : WEEKDAY_NAMES;
+    for (int i = 0; names[i] != NULL; i++) {
+        struct bytes name = name_cut_to(names[i], part->len);
+        if (text.len >= name.len && bytes_eq_nocase(bytes_of(text.data, name.len), name)) {
+            if (part->kind == LAYOUT_MONTH) {
+                put_two_digits(form, AT_MONTH, i + 1);
+            }
+            return name.len;
+        }
+    }
+    return SIZE_MAX;
+}
+
+static size_t read_time_zone(struct bytes text, char *form)
+{
+    size_t len = 0;
+    while (len < text.len && isupper(text.data[len])) {
+        len++; /* Z, or a name, which counts as UTC */
+    }
+    if (len > 0 || digits_from(text, 1) < 2) {
+        return len > 0 ? len : SIZE_MAX;
+    }
+    memcpy(form + AT_ZONE, text.data, 3);
+    len = text.len > 3 && text.data[3] == ':' ? 4 : 3;
+    if (digits_from(text, len) < 2) {
+        return 3;
+    }
+    memcpy(form + AT_ZONE + 4, text.data + len, 2);
+    return len + 2;
+}
+
+static size_t read_time_fraction(struct bytes text, char *form)
+{
+    size_t len =
+        text.len > 0 && (text.data[0] == '.' || text.data[0] == ',') ? digits_from(text, 1) : 0;
+    if (len > 0) {
+        memcpy(form + AT_FRACTION, text.data + 1, len < FRACTION_DIGITS ? len : FRACTION_DIGITS);
+    }
+    return len + (len > 0);
+}
+
+static size_t read_layout_part(struct bytes text, const struct layout_part *part, char *form)
+{
+    switch (part->kind) {
+    case LAYOUT_LETTER:
+        return bytes_has_prefix(text, bytes_of(part->text, 1)) ? 1 : SIZE_MAX;
+    case LAYOUT_MONTH:
+    case LAYOUT_WEEKDAY:
+        return read_time_name(text, part, form);
+    case LAYOUT_NOON:
+        if (text.len < 2 || (text.data[1] | 0x20) != 'm') {
+            return SIZE_MAX;
+        }
+        put_two_digits(form, AT_HOUR,
+                       two_digits_at(form, AT_HOUR) % 12 + ((text.data[0] | 0x20) == 'p' ? 12 : 0));
+        return 2;
+    case LAYOUT_FRACTION:
+        return read_time_fraction(text, form);
+    case LAYOUT_ZONE:
+        return read_time_zone(text, form);
+    case LAYOUT_DIGITS:
+    case LAYOUT_SHORT:
+    case LAYOUT_BLANK:
+        break;
+    }
+    size_t at = part->kind == LAYOUT_BLANK && bytes_has_prefix(text, BYTES_LITERAL(" "));
+    size_t len = digits_from(text, at) < part->len ? digits_from(text, at) : part->len;
+    if (len == 0 || (part->kind == LAYOUT_DIGITS && len < part->len)) {
+        return SIZE_MAX;
+    }
+    form[part->at] = '0';
+    memcpy(form + part->at + part->len - len, text.data + at, len);
+    if (part->at == 2) { /* a year without its century */
+        put_two_digits(form, 0, two_digits_at(form, 2) < 69 ? 20 : 19);
+    }
+    return at + len;
+}
+
+bool time_from_layout(struct bytes text, struct bytes layout, int64_t *ret_time)
+{
+    char form[] = TIME_FORM;
+    while (layout.len > 0) {
+        struct layout_part part = take_layout_part(&layout);
+        size_t len = read_layout_part(text, &part, form);
+        if (len == SIZE_MAX) {
+            return false;
+        }
+        text = bytes_from(text, len);
+        if (part.at == AT_FRACTION - 3) { /* seconds may have one, whatever the layout says */
+            text = bytes_from(text, read_time_fraction(text, form));
+        }
+    }
+    uint64_t time = 0;
+    bool is_one = text.len == 0 && text_parse_utc_ns(bytes_of_str(form), &time) == ERR_OK &&
+                  time <= INT64_MAX;
+    *ret_time = is_one ? (int64_t)time : 0;
+    return is_one;
+}

@@ -1,0 +1,90 @@
+/* Fuzz target of pipelines: any stages are refused with a sentence, or take any line. What comes
+ * out are sets of labels; the hints hold of a line that passes; and a label is the same when it is
+ * the only one that is wanted. The input: stages; behind a zero byte a line. */
+#include "pipeline/pipeline.h"
+
+int LLVMFuzzerTestOneInput(const uint8_t *data, size_t size);
+
+#define STREAM   BYTES_LITERAL("\001a\001x\001h\001y")
+#define METADATA BYTES_LITERAL("\001h\001m\001t\0017")
+
+static void check_set(struct bytes labels)
+{
+    struct bytes before = {0};
+    for (struct label label; labels_next(&labels, &label); before = label.name) {
+        CHECK(label_name_is_valid(label.name));
+        CHECK(label.value.len > 0);
+        CHECK(bytes_cmp(before, label.name) < 0);
+    }
+    CHECK(labels.len == 0);
+}
+
+static void check_hints(struct part_hints hints, struct bytes text)
+{
+    for (size_t i = 0; i < hints.needle_count; i++) {
+        CHECK(text.len > 0);
+        CHECK(memmem(text.data, text.len, hints.needles[i].data, hints.needles[i].len) != NULL);
+    }
+    for (size_t i = 0; i < hints.label_count; i++) {
+        CHECK(hints.labels[i].value.len == 1);
+        CHECK(memchr("xym7", hints.labels[i].value.data[0], 4) != NULL);
+    }
+}
+
+static void check_alone(const struct logql_log *log, const struct line *line, struct label label)
+{
+    const struct logql_matcher name = {.name = label.name};
+    const struct logql_grouping grouping = {.names = &name};
+    struct pipeline *pipeline = NULL;
+    struct pipeline_out out = {.passes = false};
+    if (pipeline_new(log, PIPELINE_COUNT, &grouping, &pipeline, NULL) == ERR_OK &&
+        pipeline_run(pipeline, STREAM, line, &out, NULL) == ERR_OK) {
+        CHECK(out.passes);
+        CHECK(bytes_eq(labels_get(out.series, label.name), label.value));
+    }
+    pipeline_free(pipeline);
+}
+
+static void run(const struct logql_log *log, const struct line *line)
+{
+    struct err_note note = {{0}};
+    struct pipeline *pipeline = NULL;
+    struct pipeline_out out = {.passes = false};
+    enum err err = pipeline_new(log, PIPELINE_LINES, NULL, &pipeline, &note);
+    err = err == ERR_OK ? pipeline_run(pipeline, STREAM, line, &out, &note) : err;
+    CHECK(err == ERR_OK || note.text[0] != '\0');
+    if (err == ERR_OK && out.passes) {
+        check_set(out.stream);
+        check_set(out.metadata);
+        check_set(out.parsed);
+        check_hints(pipeline_hints(pipeline), line->text);
+        bool is_sound = labels_get(out.parsed, BYTES_LITERAL("__error__")).len == 0;
+        struct label label;
+        for (int i = 0; is_sound && i < 4 && labels_next(&out.parsed, &label); i++) {
+            check_alone(log, line, label);
+        }
+    }
+    pipeline_free(pipeline);
+}
+
+int LLVMFuzzerTestOneInput(const uint8_t *data, size_t size)
+{
+    struct bytes all = bytes_of(data, size);
+    struct bytes stages = bytes_of(data, bytes_find(all, 0));
+    const struct line line = {1700000000123456789,
+                              bytes_from(all, stages.len + (stages.len < size)), METADATA};
+    struct buf text;
+    struct arena arena;
+    struct logql_query query;
+    buf_init(&text, size + 16);
+    arena_init(&arena, 4096, 4 * 1024 * 1024);
+    CHECK(buf_append(&text, BYTES_LITERAL("{a=\"x\"}")) == ERR_OK);
+    CHECK(buf_append(&text, stages) == ERR_OK);
+    if (logql_parse(buf_bytes(&text), LOGQL_OF_LINES, &arena, &query, NULL) == ERR_OK &&
+        query.log != NULL) {
+        run(query.log, &line);
+    }
+    arena_done(&arena);
+    buf_done(&text);
+    return 0;
+}
