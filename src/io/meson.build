@@ -24,6 +24,7 @@ foreach module : [
   'xml',
   'regex',
   'pipeline',
+  'evaluate',
   'doc',
   'archive',
   'unpack',

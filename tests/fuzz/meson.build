@@ -13,6 +13,7 @@ fuzz_targets = [
   ['access', [core_dep], 'access'],
   ['filter', [io_dep], 'filter'],
   ['pipeline', [io_dep], 'pipeline'],
+  ['logql', [io_dep], 'logql'],
   ['jwt', [io_dep], 'jwt'],
   ['restore', [core_dep], 'restore'],
   ['wal', [io_dep, mem_disk_dep], 'wal'],
@@ -45,7 +46,7 @@ if import('fs').is_file(llhttp_sources / 'llhttp.c')
 endif
 
 # How long new inputs are tried, where that is not 3 s.
-fuzz_seconds = {'pipeline': 2, 'archive': 2, 'blocks': 2, 'jetstream': 2, 'natsmsg': 2, 'websocket': 1, 'nats_conf': 2}
+fuzz_seconds = {'pipeline': 2, 'archive': 2, 'blocks': 2, 'jetstream': 2, 'natsmsg': 2, 'websocket': 1, 'nats_conf': 2, 'logql': 1}
 
 replay_lib = static_library('replay', 'replay.c', dependencies: base_dep, include_directories: test_lib_inc)
 foreach target : fuzz_targets

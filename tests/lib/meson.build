@@ -4,3 +4,4 @@ faultfs_lib = shared_module('faultfs', 'faultfs.c', name_prefix: '', override_op
   c_args: ['-fno-sanitize=all'], link_args: ['-fno-sanitize=all', '-shared'], implicit_include_directories: false)
 # Compiled once for all who use it.
 mem_disk_dep = declare_dependency(link_with: static_library('mem_disk', 'mem_disk.c', dependencies: io_dep))
+logql_rig_dep = declare_dependency(link_with: static_library('logql_rig', 'logql_rig.c', dependencies: io_dep))

@@ -10,7 +10,10 @@
 #ifndef EVALUATE_EVALUATE_H
 #define EVALUATE_EVALUATE_H
 
+#include "map/map.h"
 #include "pipeline/pipeline.h"
+#include "progress/progress.h"
+#include "text/real.h"
 
 enum {
     EVALUATE_STEPS_MAX = 11000,
@@ -34,15 +37,18 @@ struct evaluate_leaf {
     int64_t from; /* the times of lines that count, both included */
     int64_t to;
     /* Private. */
-    struct evaluate_grid grid;
     int64_t range;
-    bool is_folded;
+    int64_t step;
+    int64_t steps;
+    unsigned needs;
 };
 
-/* Values that every step sees all or none of. Zeroes: none. */
+/* Values that every step sees all or none of. Zeroes: none. Of values of one time, the least is the
+ * first and the greatest the last. */
 struct cell {
     uint64_t count;
     double sum;
+    double rest;    /* what rounding has taken of it */
     double squares; /* of the distances from their mean */
     double min;
     double max;
@@ -74,21 +80,25 @@ struct evaluate_series {
 
 /* Borrowed from the evaluation. */
 struct evaluate_result {
-    bool is_scalar;                       /* one series without labels */
+    bool is_scalar; /* one series without labels */
+    bool is_matrix; /* the samples of a range, though an instant was asked for */
     const struct evaluate_series *series; /* by labels, unless the query sorts them */
     size_t count;
 };
 
 /* expr: borrowed for its life. ERR_BAD_INPUT, ERR_TOO_LARGE (steps, leaves), with a note. */
 ERR_CHECKED enum err evaluate_new(const struct logql_expr *expr, struct evaluate_grid grid,
-                                  size_t memory_max, struct evaluation **ret_evaluation,
-                                  struct err_note *note);
+                                  size_t memory_max, struct hash_seed seed,
+                                  struct evaluation **ret_evaluation, struct err_note *note);
 /* Accepts NULL. */
 void evaluate_free(struct evaluation *evaluation);
+/* Bytes that it holds now. */
+size_t evaluate_memory(const struct evaluation *evaluation);
 /* The same query and grid have the same leaves on every node. NULL behind the last. */
 const struct evaluate_leaf *evaluate_leaf(const struct evaluation *evaluation, size_t number);
 /* series: copied. slice: what evaluate_slice has said. ERR_FULL: half of the memory is used; the
- * evaluation can still be finished with what it has. ERR_BAD_INPUT: there is no such slice. */
+ * evaluation can still be finished with what it has. ERR_BAD_INPUT: there is no such slice, or
+ * the series is no set of labels. */
 ERR_CHECKED enum err evaluate_put(struct evaluation *evaluation, size_t leaf, struct bytes series,
                                   int64_t slice, const struct cell *cell);
 /* Once. ERR_BAD_INPUT (series do not match as the query says), ERR_FULL (memory), with a note;
@@ -97,10 +107,10 @@ ERR_CHECKED enum err evaluate_finish(struct evaluation *evaluation, struct progr
                                      struct evaluate_result *ret_result, struct err_note *note);
 
 enum {
-    EVALUATE_NUMBER_MAX = 32
+    EVALUATE_NUMBER_MAX = REAL_TEXT_MAX
 };
 
-/* The shortest text that reads as this value; "NaN", "+Inf", "-Inf". Borrows dest. */
+/* As real_text, but a count never has an exponent, and is quick. */
 struct bytes evaluate_number(double value, char dest[EVALUATE_NUMBER_MAX]);
 
 #endif

@@ -28,8 +28,8 @@ enum logql_window {
     LOGQL_WINDOW_STDDEV,
     LOGQL_WINDOW_STDVAR,
     LOGQL_WINDOW_FIRST,
-    LOGQL_WINDOW_LAST, /* a selector without a range, too */
-    LOGQL_WINDOW_LAST_TIME,
+    LOGQL_WINDOW_LAST,      /* a selector without a range, too */
+    LOGQL_WINDOW_LAST_TIME, /* timestamp() of such a selector */
     LOGQL_WINDOW_PRESENT,
     LOGQL_WINDOW_ABSENT,
     LOGQL_WINDOW_QUANTILE,
@@ -142,6 +142,12 @@ struct logql_expr {
     int64_t range;     /* ns, > 0 */
     int64_t offset;
 };
+
+static inline double logql_seconds(int64_t ns)
+{
+    int64_t whole = ns / 1000000000;
+    return (double)whole + (double)(ns % 1000000000) / 1e9;
+}
 
 static inline bool logql_is_of_sets(enum logql_binary binary)
 {

@@ -3,14 +3,13 @@
  * Place: proto. They are what Go programs write and Loki takes. base/text's are others: whole
  * milliseconds, no signs, and a kilobyte of 1024 bytes. */
 #include "logql/logql_priv.h"
+#include "text/real.h"
 #include "text/text.h"
 
 #include <math.h>
-#include <stdlib.h>
 
 enum {
-    DECIMAL_MAX = 400, /* bytes: the largest double has 309 digits */
-    EXACT_DIGITS = 15  /* so many are exact in a double, and so is their power of ten */
+    EXACT_DIGITS = 15 /* so many are exact in a double, and so is their power of ten */
 };
 
 #define SECOND_NS INT64_C(1000000000)
@@ -62,13 +61,8 @@ static bool read_magnitude(struct bytes text, double *ret_number)
         *ret_number = (double)d.number / tens[d.fraction];
         return true;
     }
-    char copy[DECIMAL_MAX];
-    char *end = NULL;
-    if (bytes_to_cstr(text, copy, sizeof(copy)) != ERR_OK) {
-        return false;
-    }
-    double number = strtod(copy, &end);
-    if (end != copy + text.len || isinf(number)) {
+    double number = 0;
+    if (real_parse(text, &number) != ERR_OK || isinf(number)) {
         return false;
     }
     *ret_number = number;
@@ -156,12 +150,6 @@ bool logql_read_duration(struct bytes text, bool has_days, int64_t *ret_ns)
     return true;
 }
 
-double logql_seconds(int64_t ns)
-{
-    int64_t whole = ns / SECOND_NS;
-    return (double)whole + (double)(ns % SECOND_NS) / 1e9;
-}
-
 /* [ k | m | g | t | p | e [ i ] ] [ b ], in any case; 0: it is none. */
 static double size_unit_of(struct bytes unit)
 {
@@ -182,7 +170,7 @@ static double size_unit_of(struct bytes unit)
 
 static bool read_size_in_bytes(struct bytes text, double *ret_number)
 {
-    uint8_t digits[DECIMAL_MAX];
+    uint8_t digits[REAL_TEXT_MAX];
     size_t count = 0;
     size_t at = 0;
     for (; at < text.len && count < sizeof(digits); at++) {

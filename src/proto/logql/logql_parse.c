@@ -370,6 +370,12 @@ static struct logql_expr *parse_query_call(struct logql_parser *p)
     if (p->dialect == LOGQL_OF_LINES && p->err == ERR_OK) {
         check_call_of_lines(p, function, expr, at);
     }
+    if (expr->input != NULL && expr->kind == LOGQL_CALL && expr->call == LOGQL_CALL_TIMESTAMP &&
+        expr->input->is_selector) {
+        *expr = *expr->input;
+        expr->window = LOGQL_WINDOW_LAST_TIME;
+        expr->is_selector = false;
+    }
     return expr;
 }
 

@@ -73,7 +73,6 @@ struct bytes logql_string(struct logql_parser *p);
 
 /* As LOGQL_DURATION, in ns; a query may also count days, weeks and years. */
 bool logql_read_duration(struct bytes text, bool has_days, int64_t *ret_ns);
-double logql_seconds(int64_t ns);
 
 /* ---- logql_log.c ----------------------------------------------------------------------------- */
 

@@ -15,6 +15,7 @@ io_tests = {
   'json_in': [],
   'unpack': [],
   'filter': [],
+  'evaluate': [logql_rig_dep],
   'pipeline': [],
   'traffic_match': [traffic_text_dep],
 }

@@ -1,0 +1,89 @@
+/* The functions that are no aggregations.
+ *
+ * Place: io. */
+#include "evaluate/evaluate_priv.h"
+
+static double negate_value(double value)
+{
+    return -value;
+}
+
+static double sign_of_value(double value)
+{
+    return value < 0 ? -1 : value > 0 ? 1 : value;
+}
+
+/* NaN on either side makes NaN. */
+static double clamp_value(double value, double low, double high)
+{
+    return isnan(low) || isnan(high) ? (double)NAN
+           : value < low             ? low
+           : value > high            ? high
+                                     : value;
+}
+
+static double map_value(enum logql_call call, double value, const double parameters[2], int64_t now)
+{
+    static double (*const plain[])(double) = {[LOGQL_CALL_NEGATE] = negate_value,
+                                              [LOGQL_CALL_ABS] = fabs,
+                                              [LOGQL_CALL_CEIL] = ceil,
+                                              [LOGQL_CALL_FLOOR] = floor,
+                                              [LOGQL_CALL_SQRT] = sqrt,
+                                              [LOGQL_CALL_EXP] = exp,
+                                              [LOGQL_CALL_LN] = log,
+                                              [LOGQL_CALL_LOG2] = log2,
+                                              [LOGQL_CALL_LOG10] = log10,
+                                              [LOGQL_CALL_SGN] = sign_of_value};
+    if (call == LOGQL_CALL_ROUND) {
+        double inverse = 1 / parameters[0]; /* 3 / 10 is 0.3, and 3 * 0.1 is not */
+        return floor(value * inverse + 0.5) / inverse;
+    }
+    if (call == LOGQL_CALL_CLAMP || call == LOGQL_CALL_CLAMP_MIN) {
+        return clamp_value(value, parameters[0],
+                           call == LOGQL_CALL_CLAMP ? parameters[1] : HUGE_VAL);
+    }
+    if (call == LOGQL_CALL_CLAMP_MAX) {
+        return clamp_value(value, -HUGE_VAL, parameters[0]);
+    }
+    return call == LOGQL_CALL_TIMESTAMP ? logql_seconds(now) : plain[call](value);
+}
+
+void evaluate_call(struct evaluation *evaluation, const struct logql_expr *expr)
+{
+    const enum logql_call call = expr->call;
+    double parameters[2];
+    for (size_t i = 0; i < 2; i++) {
+        parameters[i] = evaluate_scalar(evaluation, expr->parameters[i]);
+    }
+    if (call == LOGQL_CALL_TIME || call == LOGQL_CALL_VECTOR) {
+        evaluate_push(evaluation, &evaluation->no_labels,
+                      call == LOGQL_CALL_TIME ? logql_seconds(evaluate_now(evaluation))
+                                              : parameters[0]);
+        return;
+    }
+    size_t base = evaluation->top;
+    evaluate_vector(evaluation, expr->input);
+    struct vector vector = evaluate_top(evaluation, base);
+    if (call == LOGQL_CALL_SCALAR) {
+        evaluation->top = base;
+        evaluate_push(evaluation, &evaluation->no_labels,
+                      vector.count == 1 ? vector.at->value : (double)NAN);
+    } else if (call == LOGQL_CALL_ABSENT) {
+        evaluate_absent(evaluation, expr->input->is_selector ? expr->input : expr, base);
+    } else if (call == LOGQL_CALL_HISTOGRAM_QUANTILE) {
+        evaluate_histogram(evaluation, base, parameters[0]);
+        evaluate_drop_names(evaluation, expr, evaluate_top(evaluation, base));
+    } else if (expr->texts != NULL) {
+        evaluate_relabel(evaluation, expr, vector);
+    } else if (call == LOGQL_CALL_SORT || call == LOGQL_CALL_SORT_DESC) {
+        evaluate_sort(vector, call == LOGQL_CALL_SORT_DESC);
+    } else if (call == LOGQL_CALL_CLAMP && parameters[0] > parameters[1]) {
+        evaluation->top = base;
+    } else {
+        for (size_t i = 0; i < vector.count; i++) {
+            vector.at[i].value =
+                map_value(call, vector.at[i].value, parameters, evaluate_now(evaluation));
+        }
+        evaluate_drop_names(evaluation, expr, vector);
+    }
+}

@@ -1,0 +1,89 @@
+/* Slices of time, and the cells that are made where the lines are.
+ *
+ * Place: io. A slice is a stretch in which no step's window begins or ends. Its number is how many
+ * windows have begun plus how many have ended: there are at most twice as many as steps, however
+ * long the range is. */
+#include "evaluate/evaluate_priv.h"
+
+int64_t evaluate_slice_of(const struct evaluate_leaf *leaf, int64_t time)
+{
+    if (time < leaf->from || time > leaf->to) {
+        return -1;
+    }
+    int64_t since = time - leaf->from;
+    int64_t begun = since / leaf->step < leaf->steps ? since / leaf->step + 1 : leaf->steps;
+    int64_t ended = since < leaf->range ? 0 : (since - leaf->range) / leaf->step + 1;
+    return begun > ended ? begun + ended : -1;
+}
+
+int64_t evaluate_slice(const struct evaluate_leaf *leaf, int64_t time)
+{
+    int64_t slice = evaluate_slice_of(leaf, time);
+    return slice >= 0 && leaf->needs >= EVALUATE_VALUES ? EVALUATE_ALONE : slice;
+}
+
+void cell_add(struct cell *cell, int64_t time, double value)
+{
+    if (cell->count == 0) {
+        *cell = (struct cell){.count = 1,
+                              .sum = value,
+                              .squares = isfinite(value) ? 0 : (double)NAN,
+                              .min = value,
+                              .max = value,
+                              .first = value,
+                              .last = value,
+                              .first_time = time,
+                              .last_time = time};
+        return;
+    }
+    /* Welford's way, which does not subtract large squares. */
+    double distance = value - evaluate_cell_mean(cell);
+    double count = (double)cell->count++;
+    cell->squares += distance * distance * count / (count + 1);
+    struct exact_sum total = {cell->sum, cell->rest};
+    exact_add(&total, value);
+    cell->sum = total.sum;
+    cell->rest = total.rest;
+    cell->min = evaluate_min(cell->min, value);
+    cell->max = evaluate_max(cell->max, value);
+    if (evaluate_order_points(time, value, cell->first_time, cell->first) < 0) {
+        cell->first_time = time;
+        cell->first = value;
+    }
+    if (evaluate_order_points(time, value, cell->last_time, cell->last) > 0) {
+        cell->last_time = time;
+        cell->last = value;
+    }
+}
+
+/* The fields that each need sends behind the count, 8 bytes each. */
+static const uint8_t cell_fields[][5] = {
+    [EVALUATE_COUNT] = {0},
+    [EVALUATE_SUM] = {offsetof(struct cell, sum), offsetof(struct cell, rest)},
+    [EVALUATE_SPREAD] = {offsetof(struct cell, sum), offsetof(struct cell, squares),
+                         offsetof(struct cell, min), offsetof(struct cell, max)},
+    [EVALUATE_MIN] = {offsetof(struct cell, min)},
+    [EVALUATE_MAX] = {offsetof(struct cell, max)},
+    [EVALUATE_FIRST] = {offsetof(struct cell, first_time), offsetof(struct cell, first)},
+    [EVALUATE_LAST] = {offsetof(struct cell, last_time), offsetof(struct cell, last)},
+    [EVALUATE_VALUES] = {offsetof(struct cell, last_time), offsetof(struct cell, last)},
+    [EVALUATE_POINTS] = {offsetof(struct cell, last_time), offsetof(struct cell, last)},
+};
+
+_Static_assert(offsetof(struct cell, count) == 0, "0 ends a list of fields");
+
+void cell_write(const struct evaluate_leaf *leaf, const struct cell *cell, struct writer *to)
+{
+    write_varint(to, cell->count);
+    for (const uint8_t *field = cell_fields[leaf->needs]; *field != 0; field++) {
+        write_u64(to, get_u64((const uint8_t *)cell + *field));
+    }
+}
+
+void cell_read(const struct evaluate_leaf *leaf, struct reader *from, struct cell *ret_cell)
+{
+    *ret_cell = (struct cell){.count = read_varint(from)};
+    for (const uint8_t *field = cell_fields[leaf->needs]; *field != 0; field++) {
+        put_u64((uint8_t *)ret_cell + *field, read_u64(from));
+    }
+}

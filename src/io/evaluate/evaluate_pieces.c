@@ -1,0 +1,245 @@
+/* Cells become the pieces of a series.
+ *
+ * Place: io. They are appended as they come. A full array is sorted and merged, and grows only if
+ * that leaves too little room: so memory follows the slices, not the cells. */
+#include "evaluate/evaluate_priv.h"
+
+#include <stdlib.h>
+
+enum {
+    TRACK_OVERHEAD = 128 /* bytes around a new set and a new track: rounding, maps */
+};
+
+/* Chan, Golub and LeVeque, "Updating formulae and a pairwise algorithm", 1979. */
+static void merge_spreads(struct track_piece *to, const struct track_piece *other)
+{
+    double count = to->count + other->count;
+    double distance = other->mean - to->mean;
+    to->squares += other->squares + distance * distance * to->count * other->count / count;
+    to->mean += distance * other->count / count;
+    to->count = count;
+}
+
+void evaluate_merge(enum evaluate_needs needs, struct track_piece *to,
+                    const struct track_piece *other)
+{
+    switch (needs) {
+    case EVALUATE_COUNT:
+    case EVALUATE_SUM:
+    case EVALUATE_POINTS:
+        if (needs != EVALUATE_POINTS) {
+            to->count += other->count;
+        }
+        exact_add(&to->total, other->total.sum);
+        to->total.rest += other->total.rest;
+        break;
+    case EVALUATE_SPREAD:
+        merge_spreads(to, other);
+        break;
+    case EVALUATE_MIN:
+        to->value = evaluate_min(to->value, other->value);
+        break;
+    case EVALUATE_MAX:
+        to->value = evaluate_max(to->value, other->value);
+        break;
+    case EVALUATE_FIRST:
+    case EVALUATE_LAST:
+        if ((evaluate_order_points(other->time, other->value, to->time, to->value) < 0) ==
+            (needs == EVALUATE_FIRST)) {
+            to->time = other->time;
+            to->value = other->value;
+        }
+        break;
+    case EVALUATE_VALUES:
+        to->weight += other->weight;
+        break;
+    }
+}
+
+static int by_key_of_piece(const void *a, const void *b)
+{
+    const struct track_piece *one = a;
+    const struct track_piece *other = b;
+    return evaluate_order_points(one->key, one->value, other->key, other->value);
+}
+
+/* Takes in a piece of the same key; false: the two stay apart. A metric has one sample at a time;
+ * lines may be many. */
+static bool absorb_piece(const struct leaf_tracks *leaf, struct track_piece *to,
+                         const struct track_piece *other)
+{
+    enum evaluate_needs needs = leaf->leaf.needs;
+    if (to->key != other->key ||
+        (needs == EVALUATE_VALUES && evaluate_order(to->value, other->value) != 0) ||
+        (needs == EVALUATE_POINTS && leaf->expr->dialect == LOGQL_OF_LINES)) {
+        return false;
+    }
+    if (needs == EVALUATE_POINTS) {
+        to->value = evaluate_max(to->value, other->value);
+    } else {
+        evaluate_merge(needs, to, other);
+    }
+    return true;
+}
+
+void evaluate_tidy(const struct leaf_tracks *leaf, struct track *track)
+{
+    struct track_piece *pieces = track->pieces;
+    uint32_t sorted = 1;
+    while (sorted < track->count && by_key_of_piece(&pieces[sorted - 1], &pieces[sorted]) <= 0) {
+        sorted++;
+    }
+    if (sorted < track->count) {
+        qsort(pieces, track->count, sizeof(*pieces), by_key_of_piece);
+    }
+    uint32_t kept = 0;
+    for (uint32_t i = 0; i < track->count; i++) {
+        if (kept == 0 || !absorb_piece(leaf, &pieces[kept - 1], &pieces[i])) {
+            pieces[kept++] = pieces[i];
+        }
+    }
+    track->count = kept;
+}
+
+/* False: the leaf has no such slice. */
+static bool piece_of_cell(const struct evaluate_leaf *leaf, int64_t slice, const struct cell *cell,
+                          struct track_piece *ret_piece)
+{
+    struct track_piece piece = {.key = slice, .count = (double)cell->count};
+    switch ((enum evaluate_needs)leaf->needs) {
+    case EVALUATE_COUNT:
+        piece.total.sum = piece.count;
+        break;
+    case EVALUATE_SUM:
+        piece.total = (struct exact_sum){cell->sum, cell->rest};
+        break;
+    case EVALUATE_SPREAD:
+        piece.mean = evaluate_cell_mean(cell);
+        piece.squares = cell->squares;
+        break;
+    case EVALUATE_MIN:
+        piece.value = cell->min;
+        break;
+    case EVALUATE_MAX:
+        piece.value = cell->max;
+        break;
+    case EVALUATE_FIRST:
+        piece.value = cell->first;
+        piece.time = cell->first_time;
+        break;
+    case EVALUATE_LAST:
+        piece.value = cell->last;
+        piece.time = cell->last_time;
+        break;
+    case EVALUATE_VALUES:
+        piece.key = evaluate_slice_of(leaf, cell->last_time);
+        piece.value = cell->last;
+        piece.weight = 1;
+        break;
+    case EVALUATE_POINTS:
+        piece.key = cell->last_time;
+        piece.value = cell->last;
+        break;
+    }
+    *ret_piece = piece;
+    if (leaf->needs >= EVALUATE_VALUES) {
+        return slice == EVALUATE_ALONE && cell->count == 1 &&
+               evaluate_slice_of(leaf, cell->last_time) >= 0;
+    }
+    return slice > 0 && slice < 2 * leaf->steps && cell->count > 0;
+}
+
+static bool is_set_of_labels(struct bytes labels)
+{
+    struct label label;
+    struct bytes before = {NULL, 0};
+    while (labels_next(&labels, &label)) {
+        if (label.value.len == 0 || (before.data != NULL && bytes_cmp(before, label.name) >= 0)) {
+            return false;
+        }
+        before = label.name;
+    }
+    return labels.len == 0;
+}
+
+static bool may_put_bytes(const struct evaluation *evaluation, size_t bytes)
+{
+    return evaluate_memory(evaluation) + bytes <= evaluation->memory_max / 2;
+}
+
+static bool is_track_of(const struct map_node *node, const void *set)
+{
+    return CONTAINER_OF_CONST(node, struct track, node)->set == set;
+}
+
+/* A new one has room for one piece. */
+static enum err find_track(struct evaluation *evaluation, struct leaf_tracks *leaf,
+                           struct bytes labels, struct track **ret_track)
+{
+    struct label_set *set = evaluate_find_set(evaluation, labels);
+    struct map_node *node =
+        set != NULL ? map_find(&leaf->by_set, set->node.hash, is_track_of, set) : NULL;
+    if (node != NULL) {
+        *ret_track = CONTAINER_OF(node, struct track, node);
+        return ERR_OK;
+    }
+    if (!is_set_of_labels(labels)) {
+        return ERR_BAD_INPUT;
+    }
+    if (!may_put_bytes(evaluation,
+                       sizeof(*set) + labels.len + sizeof(struct track) + TRACK_OVERHEAD)) {
+        return ERR_FULL;
+    }
+    struct track *track = evaluate_alloc(evaluation, sizeof(*track));
+    CHECK(track != NULL);
+    track->set = set != NULL ? set : evaluate_add_set(evaluation, labels);
+    track->pieces = evaluate_resize(evaluation, NULL, 0, sizeof(*track->pieces));
+    track->room = 1;
+    map_insert(&leaf->by_set, &track->node, track->set->node.hash);
+    *ret_track = track;
+    return ERR_OK;
+}
+
+/* False: there is none to be had. */
+static bool make_room_for_piece(struct evaluation *evaluation, const struct leaf_tracks *leaf,
+                                struct track *track)
+{
+    const size_t size = sizeof(*track->pieces);
+    evaluate_tidy(leaf, track);
+    size_t room = (size_t)track->count + track->count / 2 + 1;
+    if (track->count < track->room - track->room / 4) {
+        return true;
+    }
+    if (room > INT32_MAX || !may_put_bytes(evaluation, (room - track->room) * size)) {
+        return false;
+    }
+    track->pieces = evaluate_resize(evaluation, track->pieces, track->room * size, room * size);
+    track->room = (uint32_t)room;
+    return true;
+}
+
+enum err evaluate_put(struct evaluation *evaluation, size_t leaf, struct bytes series,
+                      int64_t slice, const struct cell *cell)
+{
+    CHECK(evaluation->stack == NULL);
+    struct track_piece piece;
+    if (leaf >= evaluation->leaf_count ||
+        !piece_of_cell(&evaluation->leaves[leaf].leaf, slice, cell, &piece)) {
+        return ERR_BAD_INPUT;
+    }
+    struct leaf_tracks *tracks = &evaluation->leaves[leaf];
+    struct track *track = NULL;
+    enum err err = evaluation->is_full ? ERR_FULL : find_track(evaluation, tracks, series, &track);
+    if (err != ERR_OK) {
+        return err;
+    }
+    if (track->count > 0 && absorb_piece(tracks, &track->pieces[track->count - 1], &piece)) {
+        return ERR_OK;
+    }
+    if (track->count == track->room && !make_room_for_piece(evaluation, tracks, track)) {
+        evaluation->is_full = true;
+        return ERR_FULL;
+    }
+    track->pieces[track->count++] = piece;
+    return ERR_OK;
+}

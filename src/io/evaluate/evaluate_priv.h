@@ -1,0 +1,313 @@
+/* What the files of the evaluator share.
+ *
+ * Place: io. The tree is computed for one step after the other, on a stack of samples: each
+ * operation replaces the vectors on top by its own. So only the leaves and the result take memory
+ * in proportion to the steps. Each set of labels exists once, and what an operation makes of a set
+ * is remembered. The first failure is kept, and from then on vectors are empty. */
+#ifndef EVALUATE_EVALUATE_PRIV_H
+#define EVALUATE_EVALUATE_PRIV_H
+
+#include "evaluate/evaluate.h"
+#include "lines/labels.h"
+#include "list/list.h"
+#include "logql/logql_expr.h"
+
+#include <math.h>
+
+enum {
+    EVALUATE_LABELS_MAX = 1024 * 1024, /* bytes of a set that is made */
+    EVALUATE_REPLACES_MAX = 64
+};
+
+/* What a leaf needs of its values. */
+enum evaluate_needs {
+    EVALUATE_COUNT,
+    EVALUATE_SUM,
+    EVALUATE_SPREAD,
+    EVALUATE_MIN,
+    EVALUATE_MAX,
+    EVALUATE_FIRST,
+    EVALUATE_LAST,
+    /* These come alone. */
+    EVALUATE_VALUES,
+    EVALUATE_POINTS
+};
+
+struct label_set {
+    struct map_node node;
+    struct bytes labels;
+    /* Notes of the operation whose stamp this is. */
+    uint64_t stamp;
+    size_t index;
+    bool is_matched;
+    size_t series; /* its place in the result, from 1; 0: none */
+};
+
+struct vector_item {
+    struct label_set *set;
+    struct label_set *group; /* of the operation at work */
+    double value;
+};
+
+/* A part of the stack, until that grows. */
+struct vector {
+    struct vector_item *at;
+    size_t count;
+};
+
+/* A sum with what rounding has taken of it, so that the order of its terms hardly matters. */
+struct exact_sum {
+    double sum;
+    double rest;
+};
+
+/* What is kept of the cells of one slice, of one value in it, or of one point. */
+struct track_piece {
+    int64_t key; /* the slice; of a point, its time */
+
+    union {
+        double count;
+        double value;
+    };
+
+    union {
+        struct exact_sum total; /* of a point: what it adds to the point before it */
+        int64_t time;
+
+        struct {
+            double mean;
+            double squares;
+        };
+
+        struct {
+            uint32_t weight; /* how often the value is there */
+            uint32_t rank;   /* among all pieces, by value */
+            /* Of the rank that is this piece's index: who has it, and its node of a Fenwick tree of
+             * the weights in the window. */
+            uint32_t ranked;
+            uint32_t tree;
+        };
+    };
+};
+
+/* One series of one leaf. The pieces from low to high are in the window. Those before middle have
+ * been merged each with all behind it up to middle, and `back` is the merge of the others: so a
+ * window slides in constant time for each piece, and nothing is ever subtracted. */
+struct track {
+    struct map_node node;
+    struct label_set *set;
+    struct track_piece *pieces;
+    uint32_t count;
+    uint32_t room;
+    uint32_t low;
+    uint32_t middle;
+    uint32_t high;
+    struct track_piece back;
+};
+
+struct leaf_tracks {
+    struct evaluate_leaf leaf;
+    const struct logql_expr *expr;
+    struct map by_set;
+    struct track **tracks; /* by labels, once nothing more is put */
+};
+
+struct evaluation {
+    const struct logql_expr *root;
+    struct evaluate_grid grid;
+    int64_t steps;
+    struct leaf_tracks leaves[EVALUATE_LEAVES_MAX];
+    size_t leaf_count;
+
+    struct {
+        const struct logql_expr *expr;
+        struct regex_go *regex;
+    } replaces[EVALUATE_REPLACES_MAX];
+
+    size_t replace_count;
+    bool is_sorted; /* by the query */
+
+    size_t memory_max;
+    bool is_full;        /* a put has sorted in vain, and none tries again */
+    size_t arrays_bytes; /* of what evaluate_resize has made */
+    struct arena arena;
+    struct hash_seed seed;
+    struct map sets;
+    struct map derived;
+    struct label_set no_labels;
+    struct buf list;    /* struct label, of the set that is being made */
+    struct buf value;   /* of one label of it */
+    struct buf encoded; /* that set */
+
+    enum err err;
+    struct err_note note;
+    struct progress *progress;
+    int64_t step; /* the number of that which is being computed */
+    uint64_t stamp;
+    struct vector_item *stack;
+    size_t top;
+    size_t stack_room;
+    struct evaluate_series *series;
+    size_t series_count;
+    size_t series_room;
+    struct evaluate_point **points; /* of each series, with room up to the next power of two */
+};
+
+/* Adds to evaluation->list the labels that an operation makes of one set, or of two. */
+typedef void evaluate_labels_fn(struct evaluation *evaluation, const struct logql_expr *expr,
+                                struct bytes labels, struct bytes other);
+
+static inline int64_t evaluate_now(const struct evaluation *evaluation)
+{
+    return evaluation->grid.start + evaluation->step * evaluation->grid.step;
+}
+
+/* As == is. */
+static inline bool evaluate_equal(double a, double b)
+{
+    return a <= b && a >= b;
+}
+
+/* An order of all values: NaN is the least, and -0 less than 0. */
+static inline int evaluate_order(double a, double b)
+{
+    if (isnan(a) || isnan(b)) {
+        return (isnan(b) != 0) - (isnan(a) != 0);
+    }
+    return a < b ? -1 : a > b ? 1 : (signbit(b) != 0) - (signbit(a) != 0);
+}
+
+static inline int evaluate_order_points(int64_t time, double value, int64_t other_time,
+                                        double other)
+{
+    return time != other_time ? (time < other_time ? -1 : 1) : evaluate_order(value, other);
+}
+
+/* Exact where all values are equal. */
+static inline double evaluate_cell_mean(const struct cell *cell)
+{
+    return evaluate_equal(cell->min, cell->max) ? cell->min : cell->sum / (double)cell->count;
+}
+
+/* Both pass over NaN. */
+static inline double evaluate_min(double a, double b)
+{
+    return isnan(a) || (!isnan(b) && evaluate_order(b, a) < 0) ? b : a;
+}
+
+static inline double evaluate_max(double a, double b)
+{
+    return evaluate_order(b, a) > 0 ? b : a;
+}
+
+/* Neumaier's summation. */
+static inline void exact_add(struct exact_sum *to, double value)
+{
+    double sum = to->sum + value;
+    if (isfinite(sum)) {
+        to->rest += fabs(to->sum) >= fabs(value) ? to->sum - sum + value : value - sum + to->sum;
+    }
+    to->sum = sum;
+}
+
+static inline double exact_value(struct exact_sum total)
+{
+    return total.sum + total.rest;
+}
+
+/* ---- evaluate.c ------------------------------------------------------------------------------ */
+
+/* False after a failure, and when it is canceled. */
+bool evaluate_goes_on(struct evaluation *evaluation);
+/* Whether so many bytes more stay within the limit; if not, it has failed. */
+bool evaluate_has_room(struct evaluation *evaluation, size_t bytes);
+/* An array that counts as memory of the evaluation; room is for the caller to ask for. */
+void *evaluate_resize(struct evaluation *evaluation, void *array, size_t old_bytes, size_t bytes);
+/* Zeroed; NULL: it has failed. */
+void *evaluate_alloc(struct evaluation *evaluation, size_t bytes);
+/* Fails with ERR_BAD_INPUT: the sentence, and these labels. */
+void evaluate_refuse(struct evaluation *evaluation, const char *sentence,
+                     const struct label_set *set);
+/* Makes room for so many items above the top; false: it has failed. */
+bool evaluate_reserve(struct evaluation *evaluation, size_t count);
+void evaluate_push(struct evaluation *evaluation, struct label_set *set, double value);
+/* From base to the top. */
+struct vector evaluate_top(const struct evaluation *evaluation, size_t base);
+/* Pushes the vector of an expression at this step; of a scalar, one item. */
+void evaluate_vector(struct evaluation *evaluation, const struct logql_expr *expr);
+/* 1 of NULL, which is what a parameter is when it is left out. */
+double evaluate_scalar(struct evaluation *evaluation, const struct logql_expr *expr);
+/* Refuses a vector that has a set of labels twice. */
+void evaluate_check_unique(struct evaluation *evaluation, struct vector vector,
+                           const char *sentence);
+
+/* ---- evaluate_labels.c ----------------------------------------------------------------------- */
+
+/* NULL: there is none yet. */
+struct label_set *evaluate_find_set(struct evaluation *evaluation, struct bytes labels);
+/* These two give the empty set when they fail. */
+struct label_set *evaluate_add_set(struct evaluation *evaluation, struct bytes labels);
+struct label_set *evaluate_derive(struct evaluation *evaluation, evaluate_labels_fn *make,
+                                  const struct logql_expr *expr, const struct label_set *set,
+                                  const struct label_set *other);
+/* For a function of that type. Of equal names the first counts. */
+void evaluate_add_label(struct evaluation *evaluation, struct bytes name, struct bytes value);
+/* err: of one of the buffers in which a set is made. */
+void evaluate_check_labels(struct evaluation *evaluation, enum err err);
+bool evaluate_is_named(const struct logql_matcher *names, struct bytes name);
+/* Name by name, and value by value. */
+int evaluate_compare_labels(struct bytes a, struct bytes b);
+/* What the expression's grouping leaves of it. */
+struct label_set *evaluate_group_of(struct evaluation *evaluation, const struct logql_expr *expr,
+                                    const struct label_set *set);
+/* Takes the names of metrics off what an expression of PromQL has computed. */
+void evaluate_drop_names(struct evaluation *evaluation, const struct logql_expr *expr,
+                         struct vector vector);
+/* Replaces the vector from base on by 1 if it is empty, with the labels that the expression asks
+ * for, and else by nothing. */
+void evaluate_absent(struct evaluation *evaluation, const struct logql_expr *expr, size_t base);
+
+/* ---- evaluate_relabel.c ---------------------------------------------------------------------- */
+
+/* Of label_replace and label_join. */
+ERR_CHECKED enum err evaluate_plan_relabel(struct evaluation *evaluation,
+                                           const struct logql_expr *expr, struct err_note *note);
+void evaluate_relabel(struct evaluation *evaluation, const struct logql_expr *expr,
+                      struct vector vector);
+
+/* ---- evaluate_cell.c ------------------------------------------------------------------------- */
+
+/* As evaluate_slice, but never EVALUATE_ALONE. */
+int64_t evaluate_slice_of(const struct evaluate_leaf *leaf, int64_t time);
+
+/* ---- evaluate_pieces.c ----------------------------------------------------------------------- */
+
+/* `to` takes in what is in `other`, and keeps its key. */
+void evaluate_merge(enum evaluate_needs needs, struct track_piece *to,
+                    const struct track_piece *other);
+/* Sorts the pieces, and merges those that need not be apart. */
+void evaluate_tidy(const struct leaf_tracks *leaf, struct track *track);
+
+/* ---- evaluate_window.c ----------------------------------------------------------------------- */
+
+/* Once, after the last put. */
+void evaluate_prepare(struct evaluation *evaluation, struct leaf_tracks *leaf);
+void evaluate_window(struct evaluation *evaluation, const struct logql_expr *expr);
+
+/* ---- evaluate_fold.c ------------------------------------------------------------------------- */
+
+/* Where the quantile q lies among count sorted values; false: nowhere, and *ret_value is what to
+ * say. Else it is *ret_value of the way from the value at *ret_index to the next. */
+bool evaluate_place_quantile(double q, size_t count, size_t *ret_index, double *ret_value);
+/* NaN comes last both ways. */
+void evaluate_sort(struct vector vector, bool is_descending);
+void evaluate_fold(struct evaluation *evaluation, const struct logql_expr *expr);
+/* Replaces the buckets from base on by their histograms' quantiles. */
+void evaluate_histogram(struct evaluation *evaluation, size_t base, double q);
+
+/* ---- evaluate_binary.c, evaluate_call.c ------------------------------------------------------ */
+
+void evaluate_binary(struct evaluation *evaluation, const struct logql_expr *expr);
+void evaluate_call(struct evaluation *evaluation, const struct logql_expr *expr);
+
+#endif

@@ -1,0 +1,299 @@
+/* The functions of a range: windows slide over the pieces of each series.
+ *
+ * Place: io. A step costs what enters and leaves its window; only a regression reads all of it.
+ * Source: the manuals of Loki and Prometheus, and their test scripts for the extrapolation. */
+#include "evaluate/evaluate_priv.h"
+
+#include <stdlib.h>
+
+/* One step of one leaf. */
+struct window_step {
+    const struct logql_expr *expr;
+    enum evaluate_needs needs;
+    int64_t end;       /* the last time in the window */
+    int64_t first_key; /* of the pieces in it */
+    int64_t last_key;
+    double parameter;
+};
+
+/* ---- before the first step ------------------------------------------------------------------- */
+
+static int by_labels_of_track(const void *a, const void *b)
+{
+    return evaluate_compare_labels((*(struct track *const *)a)->set->labels,
+                                   (*(struct track *const *)b)->set->labels);
+}
+
+static int by_value_of_piece(const void *a, const void *b, void *context)
+{
+    const struct track_piece *pieces = context;
+    return evaluate_order(pieces[*(const uint32_t *)a].value, pieces[*(const uint32_t *)b].value);
+}
+
+static void rank_pieces(struct track *track)
+{
+    uint32_t *order = mem_alloc_array(track->count, sizeof(*order));
+    for (uint32_t i = 0; i < track->count; i++) {
+        order[i] = i;
+    }
+    qsort_r(order, track->count, sizeof(*order), by_value_of_piece, track->pieces);
+    for (uint32_t rank = 0; rank < track->count; rank++) {
+        track->pieces[order[rank]].rank = rank;
+        track->pieces[rank].ranked = order[rank];
+    }
+    mem_free(order);
+}
+
+/* What a point adds to its window if the one before it is there too. */
+static double measure_neighbours(enum logql_window window, double before, double value)
+{
+    if (window == LOGQL_WINDOW_CHANGES) {
+        return !evaluate_equal(before, value) && !(isnan(before) && isnan(value));
+    }
+    if (window == LOGQL_WINDOW_DELTA || !(value < before)) {
+        return 0;
+    }
+    return window == LOGQL_WINDOW_RESETS ? 1 : before;
+}
+
+void evaluate_prepare(struct evaluation *evaluation, struct leaf_tracks *leaf)
+{
+    leaf->tracks = evaluate_alloc(evaluation, (leaf->by_set.count + 1) * sizeof(struct track *));
+    size_t count = 0;
+    MAP_FOREACH (node, &leaf->by_set) {
+        if (!evaluate_goes_on(evaluation)) {
+            return;
+        }
+        struct track *track = CONTAINER_OF(node, struct track, node);
+        leaf->tracks[count++] = track;
+        evaluate_tidy(leaf, track);
+        if (leaf->leaf.needs == EVALUATE_VALUES) {
+            rank_pieces(track);
+        }
+        for (uint32_t i = 1; leaf->leaf.needs == EVALUATE_POINTS && i < track->count; i++) {
+            struct track_piece *piece = &track->pieces[i];
+            piece->total.sum =
+                measure_neighbours(leaf->expr->window, piece[-1].value, piece->value);
+        }
+    }
+    if (count > 1) {
+        qsort(leaf->tracks, count, sizeof(struct track *), by_labels_of_track);
+    }
+}
+
+/* ---- sliding --------------------------------------------------------------------------------- */
+
+/* weight: modulo 2^32, so it may take away. */
+static void weigh_rank(struct track *track, uint32_t rank, uint32_t weight)
+{
+    for (; rank < track->count; rank |= rank + 1) {
+        track->pieces[rank].tree += weight;
+    }
+}
+
+static void slide_window(struct track *track, const struct window_step *step)
+{
+    struct track_piece *pieces = track->pieces;
+    for (; track->high < track->count && pieces[track->high].key <= step->last_key; track->high++) {
+        const struct track_piece *piece = &pieces[track->high];
+        if (step->needs == EVALUATE_VALUES) {
+            weigh_rank(track, piece->rank, piece->weight);
+        }
+        if (track->high == track->middle) {
+            track->back = *piece;
+        } else {
+            evaluate_merge(step->needs, &track->back, piece);
+        }
+    }
+    for (; track->low < track->high && pieces[track->low].key < step->first_key; track->low++) {
+        if (step->needs == EVALUATE_VALUES) {
+            weigh_rank(track, pieces[track->low].rank, -pieces[track->low].weight);
+            track->back.weight -= pieces[track->low].weight;
+        }
+    }
+}
+
+/* The merge of the window's pieces from this one on, which is never an earlier one than before. */
+static struct track_piece merge_window(struct track *track, enum evaluate_needs needs,
+                                       uint32_t from)
+{
+    if (from > track->middle) {
+        for (uint32_t i = track->high - 1; i > from; i--) {
+            evaluate_merge(needs, &track->pieces[i - 1], &track->pieces[i]);
+        }
+        track->middle = track->high;
+    }
+    if (from == track->middle) {
+        return track->back;
+    }
+    struct track_piece all = track->pieces[from];
+    if (track->middle < track->high) {
+        evaluate_merge(needs, &all, &track->back);
+    }
+    return all;
+}
+
+/* ---- quantiles ------------------------------------------------------------------------------- */
+
+/* The value in the window that has so many before it. */
+static double value_at_place(const struct track *track, size_t before)
+{
+    uint32_t rank = 0;
+    for (uint32_t bit = 1U << (31 - __builtin_clz(track->count)); bit > 0; bit /= 2) {
+        if (rank + bit < track->count && track->pieces[rank + bit - 1].tree <= before) {
+            rank += bit;
+            before -= track->pieces[rank - 1].tree;
+        }
+    }
+    return track->pieces[track->pieces[rank].ranked].value;
+}
+
+static double quantile_of_window(const struct track *track, double q)
+{
+    size_t index = 0;
+    double share = 0;
+    if (!evaluate_place_quantile(q, track->back.weight, &index, &share)) {
+        return share;
+    }
+    double below = value_at_place(track, index);
+    return share > 0 ? below * (1 - share) + value_at_place(track, index + 1) * share : below;
+}
+
+/* ---- points ---------------------------------------------------------------------------------- */
+
+/* The rise from the first point to the last, drawn out to the window's edges; but by only half the
+ * points' distance where the series seems to begin or end, and a counter never below 0. */
+static double extrapolate_rise(struct track *track, const struct window_step *step)
+{
+    const struct track_piece *first = &track->pieces[track->low];
+    const struct track_piece *last = &track->pieces[track->high - 1];
+    double covered = logql_seconds(last->key - first->key);
+    double range = logql_seconds(step->expr->range);
+    double rise = last->value - first->value +
+                  exact_value(merge_window(track, EVALUATE_POINTS, track->low + 1).total);
+    double distance = covered / (double)(last - first);
+    double before = logql_seconds(step->expr->range - (step->end - first->key));
+    double behind = logql_seconds(step->end - last->key);
+    before = before < distance * 1.1 ? before : distance / 2;
+    behind = behind < distance * 1.1 ? behind : distance / 2;
+    if (step->expr->window != LOGQL_WINDOW_DELTA && rise > 0 && first->value >= 0) {
+        before = fmin(before, covered * (first->value / rise));
+    }
+    double factor = (before + covered + behind) / covered;
+    return rise * (step->expr->window == LOGQL_WINDOW_RATE ? factor / range : factor);
+}
+
+/* Least squares. */
+static double regress_points(const struct track *track, const struct window_step *step)
+{
+    const struct track_piece *first = &track->pieces[track->low];
+    double count = 0;
+    double mean_time = 0;
+    double mean_value = 0;
+    double spread = 0;
+    double together = 0;
+    for (const struct track_piece *point = first; point < &track->pieces[track->high]; point++) {
+        double time = logql_seconds(point->key - step->end);
+        double distance = time - mean_time;
+        count++;
+        mean_time += distance / count;
+        mean_value += (point->value - mean_value) / count;
+        spread += distance * (time - mean_time);
+        together += distance * (point->value - mean_value);
+    }
+    double slope = together / spread;
+    double ahead = logql_seconds(step->expr->offset) + step->parameter - mean_time;
+    return step->expr->window == LOGQL_WINDOW_DERIV ? slope : mean_value + slope * ahead;
+}
+
+/* False: there are too few. */
+static bool value_of_points(struct track *track, const struct window_step *step, double *ret_value)
+{
+    enum logql_window window = step->expr->window;
+    const struct track_piece *last = &track->pieces[track->high - 1];
+    bool counts = window == LOGQL_WINDOW_CHANGES || window == LOGQL_WINDOW_RESETS;
+    if (last->key == track->pieces[track->low].key) {
+        *ret_value = 0;
+        return counts || step->expr->dialect == LOGQL_OF_LINES;
+    }
+    double rise = last->value - last[-1].value;
+    if (counts) {
+        *ret_value = merge_window(track, EVALUATE_POINTS, track->low + 1).total.sum;
+    } else if (window == LOGQL_WINDOW_IDELTA) {
+        *ret_value = rise;
+    } else if (window == LOGQL_WINDOW_IRATE) {
+        *ret_value = (rise < 0 ? last->value : rise) / logql_seconds(last->key - last[-1].key);
+    } else if (window == LOGQL_WINDOW_DERIV || window == LOGQL_WINDOW_PREDICT) {
+        *ret_value = regress_points(track, step);
+    } else {
+        *ret_value = extrapolate_rise(track, step);
+    }
+    return true;
+}
+
+/* ---- a step ---------------------------------------------------------------------------------- */
+
+static double value_of_slices(struct track *track, const struct window_step *step)
+{
+    enum logql_window window = step->expr->window;
+    struct track_piece all = merge_window(track, step->needs, track->low);
+    if (step->needs == EVALUATE_SPREAD) {
+        double variance = all.squares / all.count;
+        return window == LOGQL_WINDOW_STDDEV ? sqrt(variance) : variance;
+    }
+    if (step->needs != EVALUATE_COUNT && step->needs != EVALUATE_SUM) {
+        return window == LOGQL_WINDOW_LAST_TIME ? logql_seconds(all.time) : all.value;
+    }
+    double sum = exact_value(all.total);
+    if (window == LOGQL_WINDOW_SUM_RATE || window == LOGQL_WINDOW_BYTES_RATE) {
+        return sum / logql_seconds(step->expr->range);
+    }
+    return window == LOGQL_WINDOW_AVG ? sum / all.count : window == LOGQL_WINDOW_PRESENT ? 1 : sum;
+}
+
+static struct window_step step_of_leaf(struct evaluation *evaluation,
+                                       const struct leaf_tracks *tracks)
+{
+    const struct evaluate_leaf *leaf = &tracks->leaf;
+    int64_t start = leaf->from + evaluation->step * leaf->step;
+    int64_t end = start + (leaf->range - 1);
+    bool is_by_time = leaf->needs == EVALUATE_POINTS;
+    return (struct window_step){.expr = tracks->expr,
+                                .needs = leaf->needs,
+                                .end = end,
+                                .first_key = is_by_time ? start : evaluate_slice_of(leaf, start),
+                                .last_key = is_by_time ? end : evaluate_slice_of(leaf, end),
+                                .parameter =
+                                    evaluate_scalar(evaluation, tracks->expr->parameters[0])};
+}
+
+void evaluate_window(struct evaluation *evaluation, const struct logql_expr *expr)
+{
+    const struct leaf_tracks *leaf = evaluation->leaves;
+    while (leaf->expr != expr) {
+        leaf++;
+    }
+    const struct window_step step = step_of_leaf(evaluation, leaf);
+    size_t base = evaluation->top;
+    for (size_t i = 0; i < leaf->by_set.count; i++) {
+        struct track *track = leaf->tracks[i];
+        slide_window(track, &step);
+        double value = 0;
+        if (track->low == track->high || !evaluate_goes_on(evaluation)) {
+            continue;
+        }
+        if (step.needs == EVALUATE_VALUES) {
+            value = quantile_of_window(track, step.parameter);
+        } else if (step.needs != EVALUATE_POINTS) {
+            value = value_of_slices(track, &step);
+        } else if (!value_of_points(track, &step, &value)) {
+            continue;
+        }
+        evaluate_push(evaluation, track->set, value);
+    }
+    if (expr->window == LOGQL_WINDOW_ABSENT) {
+        evaluate_absent(evaluation, expr, base);
+    } else if (expr->window != LOGQL_WINDOW_FIRST && expr->window != LOGQL_WINDOW_LAST) {
+        evaluate_drop_names(evaluation, expr, evaluate_top(evaluation, base));
+    }
+}

@@ -1,0 +1,125 @@
+/* A metric query over lines in memory. See logql_rig.h. */
+#include "logql_rig.h"
+
+#include "lines/labels.h"
+
+struct open_cell {
+    struct evaluation *evaluation;
+    size_t leaf;
+    struct buf series;
+    int64_t slice;
+    struct cell cell;
+};
+
+static enum err put_cell(struct open_cell *open)
+{
+    if (open->cell.count == 0) {
+        return ERR_OK;
+    }
+    const struct evaluate_leaf *leaf = evaluate_leaf(open->evaluation, open->leaf);
+    struct buf wire;
+    buf_init(&wire, 128);
+    struct writer to = writer_of(&wire);
+    cell_write(leaf, &open->cell, &to);
+    struct reader from = reader_of(buf_bytes(&wire));
+    struct cell cell;
+    cell_read(leaf, &from, &cell);
+    CHECK(to.err == ERR_OK && reader_ok(&from) && reader_left(&from) == 0);
+    buf_done(&wire);
+    open->cell = (struct cell){0};
+    return evaluate_put(open->evaluation, open->leaf, buf_bytes(&open->series), open->slice, &cell);
+}
+
+static enum err put_lines(const struct logql_rig *rig, struct pipeline *pipeline,
+                          struct open_cell *open, struct err_note *note)
+{
+    const struct evaluate_leaf *leaf = evaluate_leaf(open->evaluation, open->leaf);
+    enum err err = ERR_OK;
+    for (size_t i = 0; i < rig->count && err == ERR_OK; i++) {
+        const struct logql_rig_line *line = &rig->lines[rig->is_backward ? rig->count - 1 - i : i];
+        int64_t slice = evaluate_slice(leaf, line->line.time);
+        struct pipeline_out out = {0};
+        if (slice != -1 && pipeline_selects(pipeline, line->labels)) {
+            err = pipeline_run(pipeline, line->labels, &line->line, &out, note);
+        }
+        if (err != ERR_OK || !out.passes) {
+            continue;
+        }
+        if (out.has_error) {
+            return err_note_set(note, ERR_BAD_INPUT, "pipeline error: %.*s",
+                                BYTES_PRINT(labels_get(out.series, BYTES_LITERAL("__error__"))));
+        }
+        if (rig->is_backward || slice == EVALUATE_ALONE || slice != open->slice ||
+            !bytes_eq(out.series, buf_bytes(&open->series))) {
+            err = put_cell(open);
+            open->slice = slice;
+            buf_clear(&open->series);
+            CHECK(buf_append(&open->series, out.series) == ERR_OK);
+        }
+        cell_add(&open->cell, line->line.time, out.value);
+    }
+    return err == ERR_OK ? put_cell(open) : err;
+}
+
+static enum err put_leaves(const struct logql_rig *rig, struct evaluation *evaluation,
+                           struct err_note *note)
+{
+    const struct evaluate_leaf *leaf = NULL;
+    enum err err = ERR_OK;
+    for (size_t i = 0; err == ERR_OK && (leaf = evaluate_leaf(evaluation, i)) != NULL; i++) {
+        struct pipeline *pipeline = NULL;
+        struct open_cell open = {.evaluation = evaluation, .leaf = i};
+        buf_init(&open.series, SIZE_MAX / 2);
+        err = pipeline_new(leaf->log, leaf->goal, leaf->grouping, &pipeline, note);
+        err = err == ERR_OK ? put_lines(rig, pipeline, &open, note) : err;
+        pipeline_free(pipeline);
+        buf_done(&open.series);
+    }
+    return err;
+}
+
+static void print_result(const struct evaluate_result *result, struct buf *to)
+{
+    for (size_t i = 0; i < result->count; i++) {
+        const struct evaluate_series *series = &result->series[i];
+        CHECK(series->count > 0);
+        CHECK((result->is_scalar ? buf_printf(to, "scalar") : labels_print(series->labels, to)) ==
+              ERR_OK);
+        for (size_t at = 0; at < series->count; at++) {
+            char digits[2][EVALUATE_NUMBER_MAX];
+            struct bytes time = evaluate_number((double)series->points[at].time / 1e9, digits[0]);
+            struct bytes value = evaluate_number(series->points[at].value, digits[1]);
+            CHECK(buf_printf(to, " %.*s:%.*s", BYTES_PRINT(time), BYTES_PRINT(value)) == ERR_OK);
+        }
+        CHECK(buf_printf(to, "\n") == ERR_OK);
+    }
+}
+
+enum err logql_rig_ask(const struct logql_rig *rig, struct bytes query, struct buf *to)
+{
+    struct arena arena;
+    struct err_note note = {{0}};
+    struct logql_query tree = {0};
+    struct evaluation *evaluation = NULL;
+    struct progress progress = {0};
+    struct evaluate_result result = {0};
+    arena_init(&arena, 4096, 4 * 1024 * 1024);
+    enum err err = logql_parse(query, rig->dialect, &arena, &tree, &note);
+    if (err == ERR_OK) {
+        err = tree.expr == NULL
+                  ? err_note_set(&note, ERR_BAD_INPUT, "it asks for lines")
+                  : evaluate_new(tree.expr, rig->grid, rig->memory_max,
+                                 (struct hash_seed){rig->is_backward, 1}, &evaluation, &note);
+    }
+    err = err == ERR_OK ? put_leaves(rig, evaluation, &note) : err;
+    err = err == ERR_OK ? evaluate_finish(evaluation, &progress, &result, &note) : err;
+    if (err == ERR_OK) {
+        print_result(&result, to);
+    } else {
+        CHECK(err == ERR_FULL || note.text[0] != '\0');
+        CHECK(buf_printf(to, "%s", note.text) == ERR_OK);
+    }
+    evaluate_free(evaluation);
+    arena_done(&arena);
+    return err;
+}

@@ -1,0 +1,26 @@
+/* A metric query over lines in memory: parser, pipeline and evaluator, put together as a search
+ * does, with every cell written and read on its way. */
+#ifndef LOGQL_RIG_H
+#define LOGQL_RIG_H
+
+#include "evaluate/evaluate.h"
+
+struct logql_rig_line {
+    struct bytes labels;
+    struct line line;
+};
+
+struct logql_rig {
+    const struct logql_rig_line *lines;
+    size_t count;
+    enum logql_dialect dialect;
+    struct evaluate_grid grid;
+    size_t memory_max;
+    bool is_backward; /* the lines come in the other order, each in a cell of its own */
+};
+
+/* Appends a row for each series: its labels (or "scalar"), and SECONDS:VALUE for each point. Or
+ * the note, with the error. */
+enum err logql_rig_ask(const struct logql_rig *rig, struct bytes query, struct buf *to);
+
+#endif

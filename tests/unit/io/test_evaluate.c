@@ -1,0 +1,502 @@
+/* The evaluator: tables of queries over a few lines and samples, windows against plain loops, and
+ * its limits. The scripts of Loki and Prometheus are run by tests/witness/logql_witness.py. */
+#include "lines/labels.h"
+#include "logql_rig.h"
+#include "rnd/rnd.h"
+#include "test.h"
+
+#include <math.h>
+#include <stdio.h>
+#include <stdlib.h>
+
+#define COUNT(table) (sizeof(table) / sizeof((table)[0]))
+#define SECOND       INT64_C(1000000000)
+
+enum {
+    LINES_MAX = 256,
+    MEMORY = 1024 * 1024
+};
+
+struct row {
+    const char *query;
+    const char *expected; /* rows end with ';'. Behind a '!', a part of the refusal */
+};
+
+static struct arena arena;
+static struct buf said;
+static struct logql_rig_line lines[LINES_MAX];
+static size_t line_count;
+
+static int begin(void **state)
+{
+    (void)state;
+    arena_init(&arena, 4096, MEMORY);
+    buf_init(&said, MEMORY);
+    line_count = 0;
+    return 0;
+}
+
+static int end(void **state)
+{
+    (void)state;
+    arena_done(&arena);
+    buf_done(&said);
+    return 0;
+}
+
+static struct bytes kept(struct bytes text)
+{
+    return bytes_of(arena_dup(&arena, text), text.len);
+}
+
+static struct bytes set_of(const char *selector)
+{
+    struct logql_log log;
+    assert_int_equal(
+        logql_parse_selector(bytes_of_str(selector), LOGQL_OF_SAMPLES, &arena, &log, NULL), ERR_OK);
+    struct label list[8];
+    size_t count = 0;
+    for (const struct logql_matcher *m = log.matchers; m != NULL; m = m->next) {
+        list[count++] = (struct label){m->name, m->value};
+    }
+    buf_clear(&said);
+    assert_int_equal(labels_encode(list, count, &said), ERR_OK);
+    return kept(buf_bytes(&said));
+}
+
+static void add(struct bytes labels, int64_t time, struct bytes text)
+{
+    assert_true(line_count < LINES_MAX);
+    lines[line_count++] = (struct logql_rig_line){labels, {.time = time, .text = kept(text)}};
+}
+
+/* A line for each word, at 10 s, 20 s and so on; none for "_". */
+static void load(const char *selector, const char *words)
+{
+    struct bytes labels = set_of(selector);
+    struct bytes rest = bytes_of_str(words);
+    for (int64_t time = 10 * SECOND; rest.len > 0; time += 10 * SECOND) {
+        struct bytes word = bytes_of(rest.data, bytes_find(rest, ' '));
+        if (!bytes_eq_str(word, "_")) {
+            add(labels, time, word);
+        }
+        rest = bytes_from(rest, word.len + (word.len < rest.len));
+    }
+}
+
+/* Without the level that every line has. */
+static const char *ask(struct logql_rig rig, const char *query)
+{
+    rig.lines = lines;
+    rig.count = line_count;
+    rig.memory_max = MEMORY;
+    buf_clear(&said);
+    assert_int_equal(buf_printf(&said, "!"), ERR_OK);
+    bool is_refused = logql_rig_ask(&rig, bytes_of_str(query), &said) != ERR_OK;
+    assert_int_equal(buf_printf(&said, "%c", 0), ERR_OK);
+    char *text = (char *)said.data + !is_refused;
+    static const char level[] = ", detected_level=\"unknown\"";
+    for (char *at = NULL; (at = strstr(text, level)) != NULL;) {
+        memmove(at, at + strlen(level), strlen(at + strlen(level)) + 1);
+    }
+    for (char *at = text; *at != '\0'; at++) {
+        *at = *at == '\n' ? ';' : *at == '"' ? '\'' : *at;
+    }
+    return text;
+}
+
+static void check(const struct row *rows, size_t count, struct logql_rig rig)
+{
+    for (size_t i = 0; i < 2 * count; i++) {
+        const struct row *row = &rows[i / 2];
+        rig.is_backward = i % 2 == 1;
+        const char *text = ask(rig, row->query);
+        if (row->expected[0] == '!' ? text[0] != '!' || strstr(text, row->expected + 1) == NULL
+                                    : strcmp(text, row->expected) != 0) {
+            fail_msg("%s gives %s", row->query, text);
+        }
+    }
+}
+
+#define A     "{app=`a`}"
+#define V     "{app=`a`} | logfmt | unwrap v"
+#define ALL   "count_over_time({app=~`.+`}[20s])"
+#define BY(x) "sum by (" x ") (" ALL ")"
+
+/* clang-format off */
+static const struct row of_lines[] = {
+    {"vector(1) + vector(1)", "{} 20:2 40:2;"},
+    {"2 ^ 3 ^ 0 > 1", "scalar 20:1 40:1;"},
+    {"vector(1) / 0", "{} 20:NaN 40:NaN;"},
+    {"count_over_time(" A "[10s])", "{app='a', az='x'} 20:1 40:1;"},
+    {"count_over_time(" A "[10001ms])", "{app='a', az='x'} 20:2 40:2;"},
+    {"rate(" A "[20s] offset 20s)", "{app='a', az='x'} 40:0.1;"},
+    {"bytes_over_time(" A "[1h])", "{app='a', az='x'} 20:6 40:12;"},
+    {"bytes_rate(" A "[20s])", "{app='a', az='x'} 20:0.3 40:0.3;"},
+    {"rate(" V "[20s])", "{app='a', az='x'} 20:0.3 40:0.5;"},
+    {"rate_counter(" V "[10s])", "{app='a', az='x'} 20:0 40:0;"},
+    {"rate_counter(" V "[20s])", "{app='a', az='x'} 20:0.25 40:0.4;"},
+    {"stddev_over_time(" V "[20s]) by ()", "{} 20:2 40:3;"},
+    {"first_over_time({app=~`.+`} | logfmt | unwrap v [20s]) by (az)", "{az='x'} 20:1 40:2;{az='y'} 40:7;"},
+    {"last_over_time({app=~`.+`} | logfmt | unwrap v [20s]) by (az)", "{az='x'} 20:9 40:8;{az='y'} 40:7;"},
+    {"absent_over_time({app=`c`, az=~`.`}[20s])", "{app='c'} 20:1;"},
+    {BY("az"), "{az='x'} 20:4 40:2;{az='y'} 40:1;"},
+    {"max by (v) (max_over_time(" V "[20s]))", "{} 20:5 40:8;"},
+    {"avg(" ALL ")", "{} 20:2 40:1.5;"},
+    {"count without (app, detected_level) (" ALL ")", "{az='x'} 20:2 40:1;{az='y'} 40:1;"},
+    {"stdvar(" ALL ")", "{} 20:0 40:0.25;"},
+    {"bottomk(1, " BY("app") ")", "{app='a'} 20:2;{app='c'} 40:1;"},
+    {"1 < " BY("az"), "{az='x'} 20:4 40:2;"},
+    {BY("az") " > bool 2", "{az='x'} 20:1 40:0;{az='y'} 40:0;"},
+    {BY("app") " / on () group_left sum(" ALL ") == 0.5", "{app='a'} 20:0.5;{app='b'} 20:0.5;"},
+    {"vector(9) - ignoring (az) group_right " BY("az"), "{az='x'} 20:5 40:7;{az='y'} 40:8;"},
+    {BY("app") " * on (app) group_left (az) " BY("app, az") " < 2", "{app='c', az='y'} 40:1;"},
+    {"sum(count_over_time({app=`c`}[20s])) or vector(0)", "{} 20:0 40:1;"},
+    {BY("app") " unless on (app) count_over_time(" A "[1m])", "{app='b'} 20:2;{app='c'} 40:1;"},
+    {BY("app") " and on (app) count_over_time(" A "[1m])", "{app='a'} 20:2 40:2;"},
+    {BY("app") " + on () vector(1)", "!say group_left"},
+    {"vector(1) + on () " BY("app"), "!on the right side match alike"},
+    {BY("app") " + on () group_left (app) vector(1)", "!two matches have the same labels"},
+    {"label_replace(" BY("az") ", `to`, `$1-${n}$$$9$`, `az`, `(?P<n>y)`)", "{az='x'} 20:4 40:2;{az='y', to='y-y$$'} 40:1;"},
+    {"sum(label_replace(" BY("app") ", `app`, ``, ``, ``))", "{} 20:4 40:3;"},
+    {"label_replace(" BY("app") ", `app`, `z`, ``, ``)", "!have the same labels"},
+    {"label_replace(vector(1), `a`, ``, ``, `(`)", "!the expression of label_replace"},
+    {"label_replace(vector(1), ``, ``, ``, ``)", "!needs a name"},
+    {"rate(" A "[290y] offset 290y)", "!reaches too far"},
+};
+
+static const struct row of_samples[] = {
+    {"c", "{__name__='c'} 45:10;"},
+    {"c offset 10s", "{__name__='c'} 45:40;"},
+    {"c offset -294s", "{__name__='c'} 45:10;"},
+    {"c offset -295s", ""},
+    {"c[25s]", "{__name__='c'} 30:40 40:10;"},
+    {"timestamp(c) - timestamp(-c) * time()", "{} 45:-1985;"},
+    {"increase(c[40s])", "{} 45:40;"},
+    {"rate(c[40s])", "{} 45:1;"},
+    {"rate(c[10s])", ""},
+    {"increase(c[30s] offset 15s)", "{} 45:30;"},
+    {"increase(c[1h] offset -1m)", "{} 45:40;"},
+    {"irate(d[1m])", "{} 45:0.2;"},
+    {"delta(c[20s])", "{} 45:-60;"},
+    {"irate(c[1m]) + idelta(c[1m])", "{} 45:-29;"},
+    {"changes(c[1m]) * 10 + resets(c[1m])", "{} 45:31;"},
+    {"deriv(c[20s])", "{} 45:-3;"},
+    {"predict_linear(c[20s] offset 10s, 5)", "{} 45:60;"},
+    {"present_over_time(c[1m]) + count_over_time(c[1m])", "{} 45:5;"},
+    {"last_over_time(c[1m]) > 1", "{__name__='c'} 45:10;"},
+    {"sort(g)", "{__name__='g', i='2'} 45:-1.5;{__name__='g', i='1'} 45:4;{__name__='g', i='3'} 45:NaN;"},
+    {"topk(1 + 1, -g)", "{i='2'} 45:1.5;{i='1'} 45:-4;"},
+    {"topk(NaN, g)", "!not NaN"},
+    {"max(g) + min(g) + group(g)", "{} 45:3.5;"},
+    {"quantile(0.75, g)", "{} 45:1.25;"},
+    {"quantile(2, g)", "{} 45:+Inf;"},
+    {"round(g < 0) + ceil(g) + floor(g) + abs(g) + sgn(g)", "{i='2'} 45:-3.5;"},
+    {"round(c / 3, 0.1)", "{} 45:3.3;"},
+    {"log10(c) + log2(sqrt(c + 6)) + ln(exp(c - 10))", "{} 45:3;"},
+    {"clamp(g, 0, 1)", "{i='1'} 45:1;{i='2'} 45:0;{i='3'} 45:NaN;"},
+    {"clamp(g, 1, 0)", ""},
+    {"clamp_min(c, 11) + clamp_max(c, 1)", "{} 45:12;"},
+    {"c / 0", "{} 45:+Inf;"},
+    {"scalar(c) % 4", "scalar 45:2;"},
+    {"scalar(g)", "scalar 45:NaN;"},
+    {"absent(no{a='1', b='2', b='3'})", "{a='1'} 45:1;"},
+    {"absent(c) or absent(-no{a='1'})", "{} 45:1;"},
+    {"label_join(g > 0, 'j', '-', 'i', 'no', '__name__')", "{__name__='g', i='1', j='1--g'} 45:4;"},
+    {"histogram_quantile(0.125, h)", "{} 45:0.5;"},
+    {"histogram_quantile(0.5, h)", "{} 45:2;"},
+    {"histogram_quantile(0.99, h)", "{} 45:3;"},
+    {"histogram_quantile(0.5, h{le!='+Inf'})", "{} 45:NaN;"},
+    {"histogram_quantile(0.5, g)", ""},
+};
+
+/* clang-format on */
+
+static void lines_give_what_logql_says(void **state)
+{
+    (void)state;
+    load("{app='a', az='x'}", "v=1 v=5 v=2 v=8");
+    load("{app='b', az='x'}", "v=3 v=9");
+    load("{app='c', az='y'}", "_ _ v=7");
+    check(of_lines, COUNT(of_lines),
+          (struct logql_rig){.grid = {20 * SECOND, 59 * SECOND, 20 * SECOND}});
+}
+
+static void samples_give_what_promql_says(void **state)
+{
+    (void)state;
+    load("c", "20 30 40 10");
+    load("d", "1 2");
+    load("d", "_ 3");
+    load("g{i='1'}", "4");
+    load("g{i='2'}", "-1.5");
+    load("g{i='3'}", "NaN");
+    load("h{le='1'}", "2");
+    load("h{le='3'}", "6");
+    load("h{le='+Inf'}", "8");
+    struct logql_rig rig = {.dialect = LOGQL_OF_SAMPLES, .grid = {45 * SECOND, 45 * SECOND, 0}};
+    check(of_samples, COUNT(of_samples), rig);
+    rig.grid = (struct evaluate_grid){0, SECOND, SECOND};
+    check(&(struct row){"c[1m]", "!or an instant query"}, 1, rig);
+}
+
+static void a_huge_value_leaves_no_trace_behind_its_window(void **state)
+{
+    static const struct row rows[] = {
+        {"sum_over_time(m[20s])", "{} 20:+Inf 30:+Inf 40:1e+30 50:3 60:5;"},
+        {"sum_over_time(n[1m])", "{} 20:1e+30 30:1 40:1 50:1 60:1;"},
+        {"stdvar_over_time(k[1m])", "{} 20:0 30:0 40:0 50:0 60:0;"},
+    };
+    (void)state;
+    load("m", "1 +Inf 1e30 1 2 3");
+    load("n", "1e30 1 -1e30");
+    load("k", "0.1 0.1 0.1 0.1 0.1 0.1");
+    check(rows, COUNT(rows),
+          (struct logql_rig){.dialect = LOGQL_OF_SAMPLES,
+                             .grid = {20 * SECOND, 60 * SECOND, 10 * SECOND}});
+}
+
+/* ---- windows against plain loops ------------------------------------------------------------- */
+
+static const char *const windows[] = {
+    "count_over_time(", "sum_over_time(",    "min_over_time(",
+    "max_over_time(",   "first_over_time(",  "last_over_time(",
+    "changes(",         "stdvar_over_time(", "quantile_over_time(0.25, "};
+
+static int by_value(const void *a, const void *b)
+{
+    return (*(const double *)a > *(const double *)b) - (*(const double *)a < *(const double *)b);
+}
+
+static double plainly(size_t window, double *values, size_t count)
+{
+    double n = (double)count;
+    double sum = 0;
+    double squares = 0;
+    double changes = 0;
+    for (size_t i = 0; i < count; i++) {
+        sum += values[i];
+        squares += values[i] * values[i];
+        changes += i > 0 && by_value(&values[i - 1], &values[i]) != 0;
+    }
+    double first = values[0];
+    double last = values[count - 1];
+    qsort(values, count, sizeof(*values), by_value);
+    const double *below = &values[(count - 1) / 4];
+    double quantile =
+        count == 1 ? *below : *below + (below[1] - *below) * (double)((count - 1) % 4) / 4;
+    const double all[] = {n,       sum,  values[0], values[count - 1],
+                          first,   last, changes,   squares / n - sum * sum / n / n,
+                          quantile};
+    return all[window];
+}
+
+/* Times are in seconds here, and index the values; a negative value is none. */
+static void check_window(size_t window, const double *values, struct logql_rig rig, int range)
+{
+    char query[64];
+    (void)snprintf(query, sizeof(query), "%sm[%ds]) + 0", windows[window], range);
+    const char *text = ask(rig, query);
+    text += *text != '\0' ? strlen("{}") : 0;
+    for (int64_t now = rig.grid.start / SECOND; now <= rig.grid.end / SECOND;
+         now += rig.grid.step / SECOND) {
+        double seen[LINES_MAX];
+        size_t count = 0;
+        for (int64_t time = now >= range ? now - range + 1 : 0; time <= now; time++) {
+            seen[count] = values[time];
+            count += values[time] >= 0;
+        }
+        if (count > 0) {
+            char *rest = NULL;
+            assert_int_equal(strtol(text, &rest, 10), now);
+            assert_true(fabs(strtod(rest + 1, &rest) - plainly(window, seen, count)) < 1e-9);
+            text = rest;
+        }
+    }
+    assert_true(strlen(text) <= 1);
+}
+
+static void windows_slide_to_what_plain_loops_find(void **state)
+{
+    (void)state;
+    struct rnd rnd;
+    rnd_init(&rnd, 1);
+    struct bytes labels = set_of("m");
+    for (unsigned round = 0; round < 60; round++) {
+        double values[100];
+        line_count = 0;
+        for (size_t i = 0; i < COUNT(values); i++) {
+            size_t time = i * 37 % COUNT(values);
+            uint8_t digit = (uint8_t)('0' + rnd_u64(&rnd) % 10);
+            values[time] = rnd_u64(&rnd) % (1 + round % 5) == 0 ? digit - '0' : -1;
+            if (values[time] >= 0) {
+                add(labels, (int64_t)time * SECOND, bytes_of(&digit, 1));
+            }
+        }
+        struct logql_rig rig = {.dialect = LOGQL_OF_SAMPLES, .is_backward = round % 2 == 1};
+        rig.grid = (struct evaluate_grid){(int64_t)(rnd_u64(&rnd) % 50) * SECOND, 99 * SECOND,
+                                          (int64_t)(1 + rnd_u64(&rnd) % 12) * SECOND};
+        int range = (int)(1 + rnd_u64(&rnd) % (round % 3 == 0 ? 120 : 15));
+        for (size_t window = 0; window < COUNT(windows); window++) {
+            check_window(window, values, rig, range);
+        }
+    }
+}
+
+/* ---- the plan, and limits -------------------------------------------------------------------- */
+
+static enum err plan(const char *query, struct evaluate_grid grid,
+                     struct evaluation **ret_evaluation)
+{
+    struct logql_query tree;
+    assert_int_equal(logql_parse(bytes_of_str(query), LOGQL_OF_LINES, &arena, &tree, NULL), ERR_OK);
+    return evaluate_new(tree.expr, grid, MEMORY, (struct hash_seed){0}, ret_evaluation, NULL);
+}
+
+static struct evaluation *planned(const char *query)
+{
+    struct evaluation *evaluation = NULL;
+    assert_int_equal(plan(query, (struct evaluate_grid){0, 999 * SECOND, SECOND}, &evaluation),
+                     ERR_OK);
+    return evaluation;
+}
+
+static enum err finish(struct evaluation *evaluation, bool is_canceled)
+{
+    struct progress progress = {.canceled = is_canceled};
+    struct evaluate_result result;
+    enum err err = evaluate_finish(evaluation, &progress, &result, NULL);
+    assert_true(evaluate_memory(evaluation) <= MEMORY + 1024);
+    evaluate_free(evaluation);
+    return err;
+}
+
+static void a_grouping_goes_down_only_where_that_is_exact(void **state)
+{
+    static const struct {
+        const char *query;
+        bool is_pushed;
+    } rows[] = {
+        {"sum by (a) (rate(" A "[1m]))", true},
+        {"sum without (a) (sum_over_time(" V "[1m]))", true},
+        {"min(min_over_time(" V "[1m]))", true},
+        {"max(min_over_time(" V "[1m]))", false},
+        {"sum(avg_over_time(" V "[1m]))", false},
+        {"sum(rate_counter(" V "[1m]))", false},
+        {"sum(rate(" A "[1m]) > 1)", false},
+        {"count(rate(" A "[1m]))", false},
+    };
+
+    (void)state;
+    for (size_t i = 0; i < COUNT(rows); i++) {
+        struct evaluation *evaluation = planned(rows[i].query);
+        assert_int_equal(evaluate_leaf(evaluation, 0)->grouping != NULL, rows[i].is_pushed);
+        assert_null(evaluate_leaf(evaluation, 1));
+        evaluate_free(evaluation);
+    }
+}
+
+static void grids_and_leaves_have_limits(void **state)
+{
+    (void)state;
+    struct evaluation *none = NULL;
+    assert_int_equal(plan("1", (struct evaluate_grid){1, 0, 1}, &none), ERR_BAD_INPUT);
+    assert_int_equal(plan("1", (struct evaluate_grid){0, 1, 0}, &none), ERR_BAD_INPUT);
+    assert_int_equal(plan("1", (struct evaluate_grid){INT64_MIN, INT64_MAX, 1}, &none),
+                     ERR_BAD_INPUT);
+    assert_int_equal(plan("1", (struct evaluate_grid){0, EVALUATE_STEPS_MAX + 1, 1}, &none),
+                     ERR_TOO_LARGE);
+    for (size_t i = 0; i <= EVALUATE_LEAVES_MAX; i++) {
+        assert_int_equal(buf_printf(&said, "rate(" A "[1m]) + "), ERR_OK);
+    }
+    assert_int_equal(buf_printf(&said, "1%c", 0), ERR_OK);
+    assert_int_equal(plan((const char *)said.data, (struct evaluate_grid){0}, &none),
+                     ERR_TOO_LARGE);
+}
+
+static void what_no_node_would_send_is_refused(void **state)
+{
+    (void)state;
+    struct evaluation *evaluation = planned("rate(" A "[1s]) + rate_counter(" V "[1s])");
+    const struct bytes good = set_of("{a='b'}");
+    const struct cell one = {.count = 1};
+    assert_int_equal(evaluate_put(evaluation, 0, good, 1999, &one), ERR_OK);
+    assert_int_equal(evaluate_put(evaluation, 1, good, EVALUATE_ALONE, &one), ERR_OK);
+
+    const enum err errs[] = {
+        evaluate_put(evaluation, 2, good, 1, &one),
+        evaluate_put(evaluation, 0, good, 2000, &one),
+        evaluate_put(evaluation, 0, good, EVALUATE_ALONE, &one),
+        evaluate_put(evaluation, 0, good, 1, &(struct cell){0}),
+        evaluate_put(evaluation, 1, good, 1, &one),
+        evaluate_put(evaluation, 1, good, EVALUATE_ALONE,
+                     &(struct cell){.count = 1, .last_time = INT64_MIN}),
+        evaluate_put(evaluation, 0, bytes_of(good.data, good.len - 1), 1, &one),
+        evaluate_put(evaluation, 0, BYTES_LITERAL("\1b\1x\1a\1x"), 1, &one),
+    };
+
+    for (size_t i = 0; i < COUNT(errs); i++) {
+        assert_int_equal(errs[i], ERR_BAD_INPUT);
+    }
+    assert_int_equal(finish(evaluation, true), ERR_CANCELED);
+}
+
+static enum err put_numbered(struct evaluation *evaluation, uint32_t series, int64_t time)
+{
+    uint8_t labels[7] = {1, 'a', 4};
+    put_u32(labels + 3, series);
+    struct cell cell = {0};
+    cell_add(&cell, time, 1);
+    return evaluate_put(evaluation, 0, bytes_of(labels, sizeof(labels)),
+                        evaluate_slice(evaluate_leaf(evaluation, 0), time), &cell);
+}
+
+static void memory_follows_slices_and_has_a_limit(void **state)
+{
+    (void)state;
+    struct evaluation *evaluation = planned("quantile_over_time(0.5, " V "[1h])");
+    for (int64_t i = 0; i < 50000; i++) {
+        assert_int_equal(put_numbered(evaluation, 0, i * 7 % 1000 * SECOND), ERR_OK);
+    }
+    assert_int_equal(finish(evaluation, false), ERR_OK);
+    for (int is_summed = 0; is_summed < 2; is_summed++) {
+        evaluation = planned(is_summed ? "count(rate(" A "[100s]))" : "rate(" A "[100s])");
+        uint32_t series = 0;
+        while (put_numbered(evaluation, series, 0) == ERR_OK) {
+            series++;
+        }
+        assert_in_range(series, 1000, 10000);
+        assert_true(evaluate_memory(evaluation) <= MEMORY / 2);
+        assert_int_equal(finish(evaluation, false), is_summed ? ERR_OK : ERR_FULL);
+    }
+}
+
+static void numbers_are_short_and_read_back_the_same(void **state)
+{
+    static const char *const texts[] = {"0",     "-0",  "-17", "0.1", "1000000000000000000",
+                                        "1e+21", "NaN", "+Inf"};
+    (void)state;
+    for (size_t i = 0; i < COUNT(texts); i++) {
+        char digits[EVALUATE_NUMBER_MAX];
+        struct bytes text = evaluate_number(strtod(texts[i], NULL), digits);
+        if (!bytes_eq_str(text, texts[i])) {
+            fail_msg("%s is %.*s", texts[i], BYTES_PRINT(text));
+        }
+    }
+}
+
+int main(void)
+{
+    const struct CMUnitTest tests[] = {
+        cmocka_unit_test_setup_teardown(lines_give_what_logql_says, begin, end),
+        cmocka_unit_test_setup_teardown(samples_give_what_promql_says, begin, end),
+        cmocka_unit_test_setup_teardown(a_huge_value_leaves_no_trace_behind_its_window, begin, end),
+        cmocka_unit_test_setup_teardown(windows_slide_to_what_plain_loops_find, begin, end),
+        cmocka_unit_test_setup_teardown(a_grouping_goes_down_only_where_that_is_exact, begin, end),
+        cmocka_unit_test_setup_teardown(grids_and_leaves_have_limits, begin, end),
+        cmocka_unit_test_setup_teardown(what_no_node_would_send_is_refused, begin, end),
+        cmocka_unit_test_setup_teardown(memory_follows_slices_and_has_a_limit, begin, end),
+        cmocka_unit_test(numbers_are_short_and_read_back_the_same),
+    };
+    return cmocka_run_group_tests(tests, NULL, NULL);
+}
