@@ -57,10 +57,11 @@ static struct bytes field(uint64_t tag, uint64_t number, struct bytes bytes)
     return kept(&made);
 }
 
+#define NONE                     BYTES_LITERAL("")
 #define IN(number, ...)          field(PROTOBUF_BYTES(number), 0, ALL(__VA_ARGS__))
 #define TEXT(number, text)       IN(number, BYTES_LITERAL(text))
-#define INT(number, value)       field(PROTOBUF_VARINT(number), (uint64_t)(value), BYTES_LITERAL(""))
-#define FIXED(number, value)     field(PROTOBUF_FIXED64(number), value, BYTES_LITERAL(""))
+#define INT(number, value)       field(PROTOBUF_VARINT(number), (uint64_t)(value), NONE)
+#define FIXED(number, value)     field(PROTOBUF_FIXED64(number), value, NONE)
 #define PAIR(number, key, value) IN(number, TEXT(1, key), IN(2, value))
 
 /* Written with ' for ". */
