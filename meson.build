@@ -14,8 +14,12 @@ warnings = [
   '-Wwrite-strings', '-Wstrict-prototypes', '-Wmissing-prototypes', '-Wold-style-definition',
   '-Wredundant-decls', '-Wnested-externs', '-Wpointer-arith', '-Wcast-align', '-Wcast-qual',
   '-Wformat=2', '-Wswitch-enum', '-Wimplicit-fallthrough', '-Wdouble-promotion', '-Wfloat-equal',
-  '-Wdate-time', '-Winit-self', '-Wnull-dereference', '-Wframe-larger-than=16384',
+  '-Wdate-time', '-Winit-self', '-Wnull-dereference',
 ]
+# Frames say nothing where they may not be optimised.
+if profile != 'fuzz'
+  warnings += ['-Wframe-larger-than=16384']
+endif
 if cc.get_id() == 'gcc'
   warnings += [
     '-Wlogical-op', '-Wduplicated-cond', '-Wduplicated-branches', '-Wformat-signedness',
@@ -30,9 +34,6 @@ endif
 # gcc 12's -Wnull-dereference is a path-sensitive guess, wrong in sanitizer builds and about what tests have asserted.
 if cc.get_id() == 'gcc'
   warnings += ['-Wno-null-dereference']
-endif
-if profile != 'release'
-  warnings += ['-Wno-frame-larger-than']
 endif
 always_errors = [
   '-Werror=implicit-function-declaration', '-Werror=implicit-int', '-Werror=incompatible-pointer-types',
