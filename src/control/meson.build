@@ -24,6 +24,7 @@ foreach module : [
   'seats',
   'releases',
   'mirror',
+  'logs',
 ]
   subdir(module)
 endforeach

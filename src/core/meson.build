@@ -15,6 +15,7 @@ foreach module : [
   'flap',
   'limit',
   'budget',
+  'copies',
   'route',
   'policy',
   'traffic',

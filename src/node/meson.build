@@ -10,6 +10,7 @@ foreach module : [
   'engine',
   'catalog',
   'payloads',
+  'logstore',
   'node',
 ]
   subdir(module)

@@ -12,8 +12,10 @@
 #include "gossip/gossip.h"
 #include "groups/groups.h"
 #include "health/health.h"
+#include "intake/intake.h"
 #include "jetstream/jetstream.h"
 #include "locks/locks.h"
+#include "logs/logs.h"
 #include "loop/loop.h"
 #include "members/members.h"
 #include "mirror/mirror.h"
@@ -46,6 +48,8 @@ struct parts {
     struct expiry *expiry;
     struct coordinates *coordinates;
     struct locks *locks;
+    struct logs *logs;
+    struct intake *intake;
     struct doors *doors;
     struct jetstream *jetstream;
     struct gateway *gateway;
@@ -371,6 +375,18 @@ static enum err start_coordinates(struct parts *parts, struct err_note *note)
     return coordinates_start(parts->node, &parts->coordinates);
 }
 
+static enum err start_logs(struct parts *parts, struct err_note *note)
+{
+    const struct logs_cfg cfg = {parts->plan.logs_retention_ms, parts->plan.logs_disk_bytes};
+    return logs_start(parts->node, &cfg, &parts->logs, note);
+}
+
+static enum err start_intake(struct parts *parts, struct err_note *note)
+{
+    (void)note;
+    return intake_start(parts->node, parts->logs, &parts->intake);
+}
+
 /* ---- reading again --------------------------------------------------------------------------- */
 
 /* The step of a rotation that the operator has taken. */
@@ -438,6 +454,8 @@ STOP(releases)
 STOP(expiry)
 STOP(coordinates)
 STOP(locks)
+STOP(logs)
+STOP(intake)
 
 static void stop_zookeeper(struct parts *parts)
 {
@@ -525,6 +543,8 @@ static const struct part {
     {"gossip",       BASE, start_gossip,      stop_gossip,    stop_gossip,    NULL},
     {"discovery",    BASE, start_discovery,   stop_discovery, stop_discovery, NULL},
     {"coordinates",  BASE, start_coordinates, stop_coordinates, stop_coordinates, NULL},
+    {"logs",         BASE, start_logs,        stop_logs,      stop_logs,      NULL},
+    {"intake",       BASE, start_intake,      stop_intake,    stop_intake,    NULL},
     {"edges",        DOOR, open_edges,        close_edges,    close_edges,    NULL},
     {"jetstream",    DOOR, start_jetstream,   stop_jetstream, stop_jetstream, NULL},
     {"gateway",      DOOR, start_gateway,     let_go_gateway, stop_gateway,   NULL},

@@ -97,6 +97,19 @@
       " Register services through other nodes, too.")                                              \
     X(LOG_SNAPSHOT_INSTALLED, "snapshot_installed", INFO,                                          \
       "A snapshot from the leader replaced a group's state on this node.")                         \
+    /* log lines */                                                                                \
+    X(LOG_LOGS_ALONE, "logs_alone", INFO,                                                          \
+      "No other node takes a copy of log lines now: they are acknowledged when this one has "      \
+      "them.")                                                                                     \
+    X(LOG_LOGS_FOLLOWED, "logs_followed", INFO,                                                    \
+      "Another node takes the copies of log lines again.")                                         \
+    X(LOG_LOGS_CROWDED, "logs_crowded", INFO,                                                      \
+      "Log lines have all the room that they may take: the oldest go before their time.")          \
+    X(LOG_LOGS_DAMAGED, "logs_damaged", ERROR,                                                     \
+      "A file of log lines is damaged: a copy replaces it, if there is one. Look at the disk.")    \
+    X(LOG_LOGS_DISK_FAILED, "logs_disk_failed", ERROR,                                             \
+      "A file of log lines could not be written or read; lines may be refused for some seconds. "  \
+      "Look at the disk.")                                                                         \
     /* peers */                                                                                    \
     X(LOG_PEER_UP, "peer_up", INFO,                                                                \
       "A connection to another node of the cluster is up.")                                        \

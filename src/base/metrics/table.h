@@ -326,6 +326,48 @@
     X(METRIC_LOGS_OWN_LOST, COUNTER, "flotilla_logs_own_lines_lost_total",                         \
       "",                                                                                          \
       "Events of this node and lines of its access log that did not reach the log store.")         \
+    G("log lines on this disk")                                                                    \
+    X(METRIC_LOGS_DISK, GAUGE, "flotilla_logs_disk_bytes",                                         \
+      "",                                                                                          \
+      "Size of the segments and parts on this disk, copies included.")                             \
+    X(METRIC_LOGS_UNITS, GAUGE, "flotilla_logs_units",                                             \
+      "",                                                                                          \
+      "How many these are; beyond 200000 the oldest go.")                                          \
+    X(METRIC_LOGS_ALONE, GAUGE, "flotilla_logs_alone_bytes",                                       \
+      "",                                                                                          \
+      "Of these, what no other node is known to have. Wait for 0 before a node is wiped or "       \
+      "removed.")                                                                                  \
+    X(METRIC_LOGS_DAMAGED, GAUGE, "flotilla_logs_damaged_units",                                   \
+      "",                                                                                          \
+      "Those that are damaged, and that no sound copy has replaced yet.")                          \
+    X(METRIC_LOGS_WHOLE, GAUGE, "flotilla_logs_whole",                                             \
+      "",                                                                                          \
+      "1: no member has lines of this node that it lacks. Else searches read its copies, too.")    \
+    X(METRIC_LOGS_FOLLOWER, GAUGE, "flotilla_logs_follower",                                       \
+      "",                                                                                          \
+      "The node that gets the copy of what is taken now; 0: there is none.")                       \
+    X(METRIC_LOGS_SYNCS, COUNTER, "flotilla_logs_syncs_total",                                     \
+      "",                                                                                          \
+      "Synced writes to this node's own segments; each carries what has come during the one "      \
+      "before.")                                                                                   \
+    X(METRIC_LOGS_ALONE_PUTS, COUNTER, "flotilla_logs_alone_batches_total",                        \
+      "",                                                                                          \
+      "Batches that were acknowledged when only this node had them.")                              \
+    X(METRIC_LOGS_SENT, COUNTER, "flotilla_logs_sent_bytes_total",                                 \
+      "",                                                                                          \
+      "Bytes of segments and parts that were sent to other nodes.")                                \
+    X(METRIC_LOGS_TOLD, COUNTER, "flotilla_logs_inventory_bytes_total",                            \
+      "",                                                                                          \
+      "Bytes by which other nodes were told what is here.")                                        \
+    X(METRIC_LOGS_SEALS, COUNTER, "flotilla_logs_seals_total",                                     \
+      "",                                                                                          \
+      "Segments that have become parts here.")                                                     \
+    X(METRIC_LOGS_EVICTIONS, COUNTER, "flotilla_logs_evictions_total",                             \
+      "",                                                                                          \
+      "Units that were removed before their time, for lack of room.")                              \
+    X(METRIC_LOGS_FAILURES, COUNTER, "flotilla_logs_disk_failures_total",                          \
+      "",                                                                                          \
+      "Reads, writes and syncs of these files that have failed.")                                  \
     G("DNS")                                                                                       \
     X(METRIC_DNS_QUESTIONS, COUNTER, "flotilla_dns_questions_total",                               \
       "edge, outcome",                                                                             \

@@ -1,0 +1,349 @@
+/* Logs: node/logstore on the duties' loop. See logs.h. */
+#include "logs/logs.h"
+
+#include "duty/duty.h"
+#include "lanes/lanes.h"
+#include "level/level.h"
+#include "mem/mem.h"
+#include "metrics/metrics.h"
+#include "node/node_ext.h"
+#include "process/process.h"
+#include "segment/segment.h"
+
+#include <assert.h>
+#include <pthread.h>
+#include <stdio.h>
+#include <sys/statvfs.h>
+
+#define LOGS_ROUND CLK_S(1)
+
+enum {
+    LOGS_METRICS = 13
+};
+
+struct logs {
+    struct duty duty;
+    struct logs_cfg cfg;
+    char path[sizeof(((struct node_cfg *)NULL)->data_dir) + 8];
+    struct disk_loop *disk; /* NULL: there is no directory yet */
+    struct logstore *store;
+    struct lanes_handler handler;
+    struct loop_call call;
+    struct loop_timer timer;
+    struct loop_timer round;
+    struct node_status node_status; /* too large for the stack */
+    pthread_mutex_t lock;           /* for other threads than the duties': guards `shown` */
+    struct logs_status shown;
+    uint64_t shown_alone_puts;
+    struct metric_entry entries[LOGS_METRICS];
+
+    union {
+        struct metric_counter counter;
+        struct metric_gauge gauge;
+    } values[LOGS_METRICS];
+};
+
+/* ---- what operators see ---------------------------------------------------------------------- */
+
+static enum metric_id logs_metric(size_t place)
+{
+    static_assert(METRIC_LOGS_FAILURES - METRIC_LOGS_DISK + 1 == LOGS_METRICS, "in one run");
+    return (enum metric_id)(METRIC_LOGS_DISK + place);
+}
+
+static void add_logs_metrics(struct logs *logs, struct node *node)
+{
+    for (size_t i = 0; i < LOGS_METRICS; i++) {
+        logs->entries[i] = metric_of(logs_metric(i));
+        logs->entries[i].labels = "";
+        logs->entries[i].metric = &logs->values[i];
+        metrics_add(node_metrics(node), &logs->entries[i]);
+    }
+}
+
+static void show_logs_metric(struct logs *logs, enum metric_id id, uint64_t value)
+{
+    const size_t place = (size_t)id - METRIC_LOGS_DISK;
+    if (metric_of(id).kind == METRIC_GAUGE) {
+        metric_gauge_set(&logs->values[place].gauge, (int64_t)value);
+    } else {
+        metric_add(&logs->values[place].counter, value - metric_get(&logs->values[place].counter));
+    }
+}
+
+static void show_logs(struct logs *logs)
+{
+    const struct logs_status status = logstore_status(logs->store);
+    const struct logstore_counts counts = logstore_counts(logs->store);
+    (void)pthread_mutex_lock(&logs->lock);
+    logs->shown = status;
+    (void)pthread_mutex_unlock(&logs->lock);
+    logs->shown_alone_puts = counts.alone_puts;
+    show_logs_metric(logs, METRIC_LOGS_DISK, status.disk_bytes);
+    show_logs_metric(logs, METRIC_LOGS_UNITS, status.units);
+    show_logs_metric(logs, METRIC_LOGS_ALONE, status.alone_bytes);
+    show_logs_metric(logs, METRIC_LOGS_DAMAGED, status.damaged);
+    show_logs_metric(logs, METRIC_LOGS_WHOLE, logstore_is_whole(logs->store));
+    show_logs_metric(logs, METRIC_LOGS_FOLLOWER, status.follower);
+    show_logs_metric(logs, METRIC_LOGS_SYNCS, counts.syncs);
+    show_logs_metric(logs, METRIC_LOGS_ALONE_PUTS, counts.alone_puts);
+    show_logs_metric(logs, METRIC_LOGS_SENT, counts.sent_bytes);
+    show_logs_metric(logs, METRIC_LOGS_TOLD, counts.told_bytes);
+    show_logs_metric(logs, METRIC_LOGS_SEALS, counts.seals);
+    show_logs_metric(logs, METRIC_LOGS_EVICTIONS, counts.evictions);
+    show_logs_metric(logs, METRIC_LOGS_FAILURES, counts.failures);
+}
+
+/* ---- what the store asks for ----------------------------------------------------------------- */
+
+static void take_logs_turn(struct logs *logs);
+
+static void on_logs_called(struct loop_call *call)
+{
+    take_logs_turn(CONTAINER_OF(call, struct logs, call));
+}
+
+static void on_logs_due(struct loop_timer *timer)
+{
+    take_logs_turn(CONTAINER_OF(timer, struct logs, timer));
+}
+
+static void take_logs_turn(struct logs *logs)
+{
+    struct loop *loop = logs->duty.loop;
+    loop_timer_set(loop, &logs->timer, logstore_turn(logs->store), on_logs_due);
+    if (logs->shown.alone_bytes == 0 &&
+        logstore_counts(logs->store).alone_puts != logs->shown_alone_puts) {
+        show_logs(logs);
+    }
+    if (logstore_has_stopped(logs->store)) {
+        loop_timer_cancel(loop, &logs->timer);
+        loop_call_cancel(&logs->call);
+        logstore_free(logs->store);
+        disk_loop_close(logs->disk);
+        (void)pthread_mutex_destroy(&logs->lock);
+        duty_end(logs);
+    }
+}
+
+static clk_ns clock_for_store(void *self)
+{
+    (void)self;
+    return loop_clock();
+}
+
+static clk_ms wall_for_store(void *self)
+{
+    (void)self;
+    return loop_wall_clock();
+}
+
+static void wake_for_store(void *self)
+{
+    struct logs *logs = self;
+    loop_defer(logs->duty.loop, &logs->call, on_logs_called);
+}
+
+static bool send_for_store(void *self, raft_node_id to, struct bytes message)
+{
+    const struct logs *logs = self;
+    const struct lanes_at at = {to, LANES_DUTIES};
+    return lanes_send(node_lanes(logs->duty.edge), at, LANES_LOGS, message) == ERR_OK;
+}
+
+static enum err run_for_store(void *self, struct job *job)
+{
+    const struct logs *logs = self;
+    return jobs_run(node_jobs(logs->duty.edge), job);
+}
+
+static enum err make_logs_directory(void *self, struct disk **ret_disk, struct err_note *note)
+{
+    struct logs *logs = self;
+    enum err err = logs->disk != NULL
+                       ? ERR_OK
+                       : disk_loop_open(logs->duty.loop, logs->path, true, &logs->disk, note);
+    err = err == ERR_OK ? disk_sync_dir(node_disk(logs->duty.node), note) : err;
+    if (err == ERR_OK) {
+        *ret_disk = disk_loop_base(logs->disk);
+    }
+    return err;
+}
+
+/* ---- what it is told ------------------------------------------------------------------------- */
+
+static void on_logs_message(struct lanes_handler *handler, struct lanes_at from, struct bytes body)
+{
+    logstore_receive(CONTAINER_OF(handler, struct logs, handler)->store, from.node, body);
+}
+
+static void on_logs_room(struct lanes_handler *handler, raft_node_id node)
+{
+    logstore_room(CONTAINER_OF(handler, struct logs, handler)->store, node);
+}
+
+static void on_logs_lost(struct lanes_handler *handler, raft_node_id node)
+{
+    logstore_lost(CONTAINER_OF(handler, struct logs, handler)->store, node);
+}
+
+/* Those of the soft map, but for programs that keep no lines. */
+static void tell_store_members(struct logs *logs, const struct node_status *status)
+{
+    struct node_soft_status soft;
+    raft_node_id members[RAFT_PEERS_MAX];
+    uint32_t count = 0;
+    node_soft_status_get(logs->duty.edge, &soft);
+    for (uint32_t i = 0; i < soft.member_count; i++) {
+        const struct node_peer_status *peer = node_status_peer(status, soft.members[i].id);
+        if (soft.members[i].id != status->self && (peer == NULL || peer->level != LEVEL_FIRST)) {
+            members[count++] = soft.members[i].id;
+        }
+    }
+    if (soft.member_count > 0) {
+        logstore_set_members(logs->store, members, count);
+    }
+}
+
+static void tell_store_limit(struct logs *logs, const struct node_status *status)
+{
+    uint64_t limit = logs->cfg.disk_bytes > 0 ? logs->cfg.disk_bytes : UINT64_MAX;
+    struct statvfs fs;
+    if (statvfs(node_config(logs->duty.node)->data_dir, &fs) == 0) {
+        struct budget of_full_disk = {0}; /* owes all that has to stay free */
+        budget_see(&of_full_disk, 0, status->room.reserve_bytes);
+        const uint64_t stays = of_full_disk.owes[BUDGET_LOGS];
+        const uint64_t all = logstore_used(logs->store) + (uint64_t)fs.f_bavail * fs.f_frsize;
+        const uint64_t room = all > stays ? all - stays : 0;
+        limit = room < limit ? room : limit;
+    }
+    logstore_set_limit(logs->store, limit);
+}
+
+static void on_logs_round(struct loop_timer *timer)
+{
+    struct logs *logs = CONTAINER_OF(timer, struct logs, round);
+    node_status_get(logs->duty.edge, &logs->node_status);
+    tell_store_members(logs, &logs->node_status);
+    tell_store_limit(logs, &logs->node_status);
+    show_logs(logs);
+    loop_timer_set(logs->duty.loop, timer, loop_now(logs->duty.loop) + LOGS_ROUND, on_logs_round);
+}
+
+/* ---- life ------------------------------------------------------------------------------------ */
+
+static void open_logs(struct duty *duty)
+{
+    struct logs *logs = CONTAINER_OF(duty, struct logs, duty);
+    logs->handler =
+        (struct lanes_handler){on_logs_message, on_logs_room, on_logs_lost, on_logs_room};
+    lanes_handle(node_lanes(duty->edge), LANES_LOGS, &logs->handler);
+    on_logs_round(&logs->round);
+}
+
+static void close_logs(struct duty *duty)
+{
+    struct logs *logs = CONTAINER_OF(duty, struct logs, duty);
+    lanes_handle(node_lanes(duty->edge), LANES_LOGS, NULL);
+    loop_timer_cancel(duty->loop, &logs->round);
+    logstore_stop(logs->store);
+}
+
+static const struct duty_kind LOGS_DUTY = {.open = open_logs, .close = close_logs};
+
+static enum err load_logs(struct logs *logs, struct node *node, struct err_note *note)
+{
+    const struct node_cfg *of_node = node_config(node);
+    node_status_get(node_duties(node), &logs->node_status);
+    uint64_t seed;
+    process_random(&seed, sizeof(seed));
+    const struct logstore_cfg cfg = {.node = of_node->id,
+                                     .storage_id = logs->node_status.storage_id,
+                                     .seed = seed,
+                                     .retention_ms = logs->cfg.retention_ms,
+                                     .segment_bytes = SEGMENT_FULL_BYTES,
+                                     .piece_bytes = LOGSTORE_PIECE_BYTES,
+                                     .segment_age = CLK_S(3600),
+                                     .patience = CLK_S(300),
+                                     .scrub_bytes_per_s = of_node->scrub_bytes_per_s,
+                                     .scrub_every = of_node->scrub_every};
+    const struct logstore_env env = {
+        logs,           clock_for_store, wall_for_store,     wake_for_store,
+        send_for_store, run_for_store,   make_logs_directory};
+    struct loop *loop = node_edge_loop(node_duties(node));
+    enum err err = disk_loop_open(loop, logs->path, false, &logs->disk, note);
+    if (err != ERR_OK && err != ERR_NOT_FOUND) {
+        return err;
+    }
+    note->text[0] = '\0';
+    return logstore_new(&cfg, &env, logs->disk != NULL ? disk_loop_base(logs->disk) : NULL,
+                        &logs->store, note);
+}
+
+enum err logs_start(struct node *node, const struct logs_cfg *cfg, struct logs **ret_logs,
+                    struct err_note *note)
+{
+    struct logs *logs = mem_alloc(sizeof(*logs));
+    logs->cfg = *cfg;
+    logs->lock = (pthread_mutex_t)PTHREAD_MUTEX_INITIALIZER;
+    (void)snprintf(logs->path, sizeof(logs->path), "%s/logs", node_config(node)->data_dir);
+    enum err err = load_logs(logs, node, note);
+    struct logstore *store = logs->store;
+    struct disk_loop *disk = logs->disk;
+    if (err != ERR_OK) {
+        err = err_note_wrap(note, err, "%s", logs->path);
+        mem_free(logs);
+    } else if ((err = duty_start(&logs->duty, node, &LOGS_DUTY)) != ERR_OK) {
+        logstore_free(store);
+    } else {
+        add_logs_metrics(logs, node);
+        *ret_logs = logs;
+        return ERR_OK;
+    }
+    disk_loop_close(disk);
+    return err;
+}
+
+void logs_stop(struct logs *logs, void (*on_stopped)(void *self), void *self)
+{
+    duty_stop(&logs->duty, on_stopped, self);
+}
+
+const struct logs_cfg *logs_config(const struct logs *logs)
+{
+    return &logs->cfg;
+}
+
+void logs_put(struct logs *logs, struct logs_put *put)
+{
+    logstore_put(logs->store, put);
+}
+
+struct logs_unit *logs_units(struct logs *logs, int64_t from, int64_t to, size_t *ret_count)
+{
+    return logstore_units(logs->store, from, to, ret_count);
+}
+
+bool logs_is_whole(const struct logs *logs)
+{
+    return logstore_is_whole(logs->store);
+}
+
+void logs_damaged(struct logs *logs, const struct logs_unit *unit)
+{
+    logstore_damaged(logs->store, unit);
+}
+
+struct logs_status logs_status(struct logs *logs)
+{
+    (void)pthread_mutex_lock(&logs->lock);
+    const struct logs_status status = logs->shown;
+    (void)pthread_mutex_unlock(&logs->lock);
+    return status;
+}
+
+enum err logs_open(struct logs *logs, const struct logs_unit *unit, struct part_file *ret_file,
+                   struct err_note *note)
+{
+    return logstore_open(logs->store, unit, ret_file, note);
+}

@@ -1,0 +1,351 @@
+/* Logstore: its life, its turn, and what readers ask. See logstore.h. */
+#include "logstore/logstore.h"
+
+#include "log/log.h"
+#include "logstore/logstore_priv.h"
+#include "mem/mem.h"
+#include "segment/segment.h"
+
+#define SWEEP_EVERY    CLK_S(60)
+#define COMPLAIN_EVERY CLK_S(60)
+#define WAITING_TURN   CLK_MS(100)
+
+enum {
+    MESSAGE_BYTES_MAX = 1024 * 1024,
+    MESSAGE_BYTES_KEPT = 4096
+};
+
+/* ---- for all files --------------------------------------------------------------------------- */
+
+void logstore_wake(struct logstore *store)
+{
+    store->env.wake(store->env.self);
+}
+
+void logstore_complain(struct logstore *store, const struct err_note *note)
+{
+    store->counts.failures++;
+    if (store->now >= store->complain_at) {
+        store->complain_at = store->now + COMPLAIN_EVERY;
+        log_event(LOG_LOGS_DISK_FAILED, "detail=%s", note->text);
+    }
+}
+
+void logstore_fail(struct logstore *store, enum err err, const struct err_note *note)
+{
+    logstore_complain(store, note);
+    store->refuses = err == ERR_NO_SPACE ? ERR_NO_SPACE : ERR_IO;
+    store->refuses_until = store->now + LOGSTORE_PAUSE;
+}
+
+struct writer logstore_begin(struct logstore *store, enum logstore_message kind)
+{
+    struct writer to = writer_of(&store->message);
+    buf_clear(&store->message);
+    write_u8(&to, (uint8_t)kind);
+    return to;
+}
+
+bool logstore_send(struct logstore *store, raft_node_id to)
+{
+    return store->env.send(store->env.self, to, buf_bytes(&store->message));
+}
+
+void logstore_write_key(struct writer *to, struct copies_key key)
+{
+    write_u64(to, key.number);
+    write_u64(to, key.origin);
+}
+
+struct copies_key logstore_read_key(struct reader *from)
+{
+    uint64_t number = read_u64(from);
+    return (struct copies_key){number, read_u64(from)};
+}
+
+void logstore_write_copy(struct writer *to, struct copy copy)
+{
+    write_u8(to, (uint8_t)(copy.is_there | copy.is_sealed << 1 | copy.is_open << 2 |
+                           copy.is_damaged << 3));
+    write_u32(to, copy.covers);
+    write_u64(to, (uint64_t)copy.newest);
+}
+
+struct copy logstore_read_copy(struct reader *from)
+{
+    uint8_t flags = read_u8(from);
+    struct copy copy = {.is_there = (flags & 1) != 0,
+                        .is_sealed = (flags & 2) != 0,
+                        .is_open = (flags & 4) != 0,
+                        .is_damaged = (flags & 8) != 0};
+    copy.covers = read_u32(from);
+    copy.newest = (int64_t)read_u64(from);
+    return copy;
+}
+
+/* ---- life ------------------------------------------------------------------------------------ */
+
+static void read_own_clock(struct logstore *store)
+{
+    clk_ns now = store->env.now(store->env.self) - store->paused;
+    if (now > store->round_at + LOGSTORE_ROUND) {
+        store->paused += now - store->now;
+    } else if (now > store->now) {
+        store->now = now;
+    }
+}
+
+static void move_horizon(struct logstore *store)
+{
+    clk_ms wall_ms = store->env.wall_ms(store->env.self);
+    uint64_t kept_ms = store->cfg.retention_ms;
+    store->view.self.horizon = wall_ms > kept_ms ? (int64_t)CLK_MS(wall_ms - kept_ms) : 0;
+}
+
+enum err logstore_new(const struct logstore_cfg *cfg, const struct logstore_env *env,
+                      struct disk *disk, struct logstore **ret_store, struct err_note *note)
+{
+    CHECK(cfg->segment_bytes <= SEGMENT_FULL_BYTES);
+    CHECK(cfg->piece_bytes > 0 && cfg->piece_bytes <= LOGSTORE_PIECE_BYTES);
+    struct logstore *store = mem_alloc(sizeof(*store));
+    store->cfg = *cfg;
+    store->env = *env;
+    store->disk = disk;
+    store->limit = UINT64_MAX;
+    store->view.self = (struct copies_node){.id = cfg->node, .storage = cfg->storage_id};
+    rnd_init(&store->rnd, cfg->seed);
+    list_init(&store->looks);
+    list_init(&store->sends);
+    list_init(&store->chores);
+    list_init(&store->inlets);
+    buf_init(&store->message, MESSAGE_BYTES_MAX);
+    puts_init(store);
+    outlets_init(store);
+    enum err err = disk != NULL ? files_load(store, note) : ERR_OK;
+    if (err != ERR_OK) {
+        logstore_free(store);
+        return err;
+    }
+    if (store->unit_count > 0) {
+        /* A node that never runs for a whole pass gets to all parts, too. */
+        store->scrubbed = store->units[rnd_below(&store->rnd, store->unit_count)]->is.key;
+    }
+    store->now = store->started_at = store->round_at = env->now(env->self);
+    store->scrub_at = store->now + cfg->scrub_every;
+    move_horizon(store);
+    *ret_store = store;
+    return ERR_OK;
+}
+
+void logstore_stop(struct logstore *store)
+{
+    store->is_stopping = true;
+    progress_cancel(&store->chore.job.progress);
+    logstore_wake(store);
+}
+
+bool logstore_has_stopped(const struct logstore *store)
+{
+    for (size_t i = 0; i < LOGSTORE_OUTLETS; i++) {
+        if (!outlet_is_free(&store->outlets[i])) {
+            return false;
+        }
+    }
+    return store->is_stopping && store->chore.kind == CHORE_NONE && store->open.unit == NULL &&
+           list_empty(&store->open.queued) && list_empty(&store->inlets);
+}
+
+void logstore_free(struct logstore *store)
+{
+    for (size_t i = 0; i < LOGSTORE_OUTLETS; i++) {
+        disk_close(store->outlets[i].file);
+        buf_done(&store->outlets[i].message);
+    }
+    disk_close(store->chore.file);
+    inlets_free(store);
+    units_free(store);
+    logstore_peers_free(store);
+    buf_done(&store->message);
+    mem_free(store);
+}
+
+clk_ns logstore_turn(struct logstore *store)
+{
+    read_own_clock(store);
+    const bool is_round = store->now >= store->round_at;
+    if (is_round) {
+        store->round_at = store->now + LOGSTORE_ROUND;
+        move_horizon(store);
+        buf_recycle(&store->message, MESSAGE_BYTES_KEPT);
+    }
+    if (store->now >= store->sweep_at) {
+        store->sweep_at = store->now + SWEEP_EVERY;
+        units_look_all(store);
+    }
+    if (store->now >= store->refuses_until) {
+        store->refuses = ERR_OK;
+    }
+    logstore_judge_peers(store, is_round);
+    units_turn(store);
+    inlets_turn(store);
+    puts_turn(store);
+    outlets_turn(store);
+    chores_turn(store);
+    tell_turn(store);
+    if (!list_empty(&store->looks)) {
+        logstore_wake(store);
+    }
+    bool is_soon = !list_empty(&store->open.synced) && store->now + WAITING_TURN < store->round_at;
+    return (is_soon ? store->now + WAITING_TURN : store->round_at) + store->paused;
+}
+
+void logstore_set_limit(struct logstore *store, uint64_t bytes)
+{
+    store->limit = bytes;
+    logstore_wake(store);
+}
+
+uint64_t logstore_used(const struct logstore *store)
+{
+    return store->used;
+}
+
+void logstore_receive(struct logstore *store, raft_node_id from, struct bytes message)
+{
+    struct logstore_peer *peer = logstore_peer(store, from);
+    struct reader reader = reader_of(message);
+    if (peer == NULL || store->is_stopping) {
+        return;
+    }
+    read_own_clock(store);
+    peer->heard_at = store->now;
+    peer->is_heard = true;
+    switch (read_u8(&reader)) {
+    case LOGSTORE_TELL:
+        tell_receive(store, peer, &reader);
+        break;
+    case LOGSTORE_OFFER:
+        inlets_offer(store, from, &reader);
+        break;
+    case LOGSTORE_PIECE:
+        inlets_piece(store, from, &reader);
+        break;
+    case LOGSTORE_ANSWER:
+        outlets_receive(store, from, &reader);
+        break;
+    default:
+        break;
+    }
+    logstore_wake(store);
+}
+
+/* ---- for readers ----------------------------------------------------------------------------- */
+
+static bool has_lines_of(const struct unit *unit, int64_t from, int64_t to)
+{
+    return unit->is.mine.is_there && unit->oldest <= to && unit->is.mine.newest >= from;
+}
+
+struct logs_unit *logstore_units(const struct logstore *store, int64_t from, int64_t to,
+                                 size_t *ret_count)
+{
+    size_t count = 0;
+    for (size_t i = 0; i < store->unit_count; i++) {
+        count += has_lines_of(store->units[i], from, to);
+    }
+    struct logs_unit *found = mem_alloc_array(count, sizeof(*found));
+    *ret_count = count;
+    for (size_t i = 0, at = 0; at < count; i++) {
+        const struct unit *unit = store->units[i];
+        const struct copy mine = unit->is.mine;
+        if (has_lines_of(unit, from, to)) {
+            found[at++] = (struct logs_unit){.origin = unit->is.key.origin,
+                                             .number = unit->is.key.number,
+                                             .oldest = unit->oldest,
+                                             .newest = mine.newest,
+                                             .is_sealed = mine.is_sealed,
+                                             .size = mine.is_sealed ? unit->bytes : mine.covers};
+        }
+    }
+    return found;
+}
+
+bool logstore_is_whole(const struct logstore *store)
+{
+    for (uint32_t i = 0; i < store->view.peer_count; i++) {
+        if (!store->view.peers[i]->is_listed) {
+            return false;
+        }
+    }
+    for (size_t i = 0; i < store->unit_count; i++) {
+        if (copies_is_lacking(&store->view, &store->units[i]->is)) {
+            return false;
+        }
+    }
+    return store->knows_members && !store->is_overrun;
+}
+
+void logstore_damaged(struct logstore *store, const struct logs_unit *unit)
+{
+    struct unit *found = units_find(store, (struct copies_key){unit->number, unit->origin});
+    if (found != NULL) {
+        unit_doubt(store, found);
+        logstore_wake(store);
+    }
+}
+
+enum err logstore_open(const struct logstore *store, const struct logs_unit *unit,
+                       struct part_file *ret_file, struct err_note *note)
+{
+    const struct copies_key key = {unit->number, unit->origin};
+    struct part_file found = {.size = unit->size};
+    enum err err = unit->is_sealed
+                       ? ERR_NOT_FOUND
+                       : files_open(store->disk, key, FILE_OF_SEGMENT, &found.file, note);
+    if (err == ERR_NOT_FOUND) { /* a part has its name before its segment goes */
+        found.is_sealed = true;
+        err = files_open(store->disk, key, FILE_OF_PART, &found.file, note);
+    }
+    if (err != ERR_OK) {
+        return err == ERR_NOT_FOUND ? err : ERR_IO;
+    }
+    *ret_file = found;
+    return ERR_OK;
+}
+
+static uint64_t bytes_alone(const struct logstore *store, const struct unit *unit)
+{
+    const struct copy mine = unit->is.mine;
+    uint64_t here = mine.is_open ? store->open.done : mine.covers;
+    uint64_t elsewhere = copies_elsewhere(&store->view, &unit->is);
+    if (elsewhere >= here) {
+        return 0;
+    }
+    return mine.is_sealed ? unit->bytes : here - elsewhere;
+}
+
+struct logs_status logstore_status(const struct logstore *store)
+{
+    enum err room = units_room(store);
+    struct logs_status status = {.disk_bytes = store->used,
+                                 .units = store->held,
+                                 .follower = puts_follower(store),
+                                 .refuses = room == ERR_FULL ? ERR_OK : room};
+    for (size_t i = 0; i < store->unit_count; i++) {
+        const struct unit *unit = store->units[i];
+        if (!unit->is.mine.is_there) {
+            continue;
+        }
+        if (unit->oldest > 0 && (status.oldest == 0 || unit->oldest < status.oldest)) {
+            status.oldest = unit->oldest;
+        }
+        status.alone_bytes += bytes_alone(store, unit);
+        status.damaged += unit->is.mine.is_damaged;
+    }
+    return status;
+}
+
+struct logstore_counts logstore_counts(const struct logstore *store)
+{
+    return store->counts;
+}

@@ -1,0 +1,136 @@
+/* Chores: what blocks is done by one job at a time, in the order in which it came; removals first.
+ *
+ * Place: node/logstore. A unit that has a chore is nobody else's until that has ended. */
+#include "logstore/logstore_priv.h"
+
+void chores_add(struct logstore *store, struct unit *unit, enum chore_kind kind)
+{
+    CHECK(unit->chore == CHORE_NONE);
+    unit->chore = kind;
+    list_remove(&unit->link);
+    (kind == CHORE_REMOVE ? list_push_front : list_push_back)(&store->chores, &unit->link);
+    logstore_wake(store);
+}
+
+static void after_chore(struct logstore *store, const struct chore *chore, struct unit *unit)
+{
+    if (chore->kind == CHORE_REMOVE) {
+        store->leaving -= unit->bytes;
+        unit_set(store, unit, (struct unit_facts){0});
+    } else if (chore->kind != CHORE_SCRAP) {
+        unit_set(store, unit, chore->facts);
+    }
+    if (chore->kind == CHORE_SEAL) {
+        store->counts.seals++;
+    }
+    if (chore->kind != CHORE_CHECK && chore->kind != CHORE_SCRAP) {
+        unit->is.is_fresh = chore->kind == CHORE_SEAL;
+    }
+    unit->is_suspect = unit->is_suspect && chore->kind == CHORE_SCRAP;
+    unit_look(store, unit);
+}
+
+static void after_failed_chore(struct logstore *store, const struct chore *chore, struct unit *unit)
+{
+    struct unit_facts facts = unit_facts(unit);
+    const bool was_damaged = facts.copy.is_damaged;
+    const bool says_nothing = chore->err == ERR_NO_SPACE || chore->err == ERR_FULL;
+    if (!says_nothing && (chore->kind == CHORE_SEAL || chore->kind == CHORE_CHECK)) {
+        facts.copy.is_damaged = true; /* until a copy replaces it, or the next attempt succeeds */
+        unit->is_suspect = false;
+        unit_set(store, unit, facts);
+    }
+    if (chore->kind == CHORE_REMOVE || chore->kind == CHORE_SCRAP) {
+        unit->chore = chore->kind;
+        list_push_back(&store->chores, &unit->link);
+    } else if (says_nothing || !was_damaged) { /* else at the next sweep */
+        unit_look(store, unit);
+    }
+    if (chore->err == ERR_NO_SPACE) {
+        logstore_fail(store, chore->err, &chore->note);
+    } else {
+        logstore_complain(store, &chore->note);
+    }
+    store->chores_from = store->now + LOGSTORE_ROUND;
+}
+
+static void on_chore_done(struct job *job)
+{
+    struct chore *chore = CONTAINER_OF(job, struct chore, job);
+    struct logstore *store = chore->store;
+    struct unit *unit = chore->unit;
+    if (unit == NULL && chore->err == ERR_OK) {
+        store->disk = chore->disk;
+    } else if (unit == NULL) {
+        logstore_fail(store, chore->err, &chore->note);
+    } else {
+        unit->chore = CHORE_NONE;
+        unit->installed = chore->err;
+        unit_set_draft(store, unit, 0);
+        if (chore->err == ERR_OK) {
+            after_chore(store, chore, unit);
+        } else if (!store->is_stopping) {
+            after_failed_chore(store, chore, unit);
+        }
+    }
+    store->wants_disk = false;
+    chore->kind = CHORE_NONE;
+    logstore_wake(store);
+}
+
+static void begin_chore(struct logstore *store, struct unit *unit)
+{
+    struct chore *chore = &store->chore;
+    *chore = (struct chore){.job = {.work = files_work, .done = on_chore_done, .rank = JOB_SEAL},
+                            .store = store,
+                            .kind = unit != NULL ? unit->chore : CHORE_MAKE_DISK,
+                            .unit = unit,
+                            .disk = store->disk};
+    if (unit != NULL) {
+        chore->key = unit->is.key;
+        chore->facts = unit_facts(unit);
+        chore->file = unit->file;
+    }
+    if (store->env.run(store->env.self, &chore->job) != ERR_OK) {
+        chore->kind = CHORE_NONE; /* a later turn tries again */
+        chore->file = NULL;
+    } else if (unit != NULL) {
+        list_remove(&unit->link);
+        unit->file = NULL;
+        unit->has_draft = false;
+    }
+}
+
+static void scrub_next_part(struct logstore *store)
+{
+    for (size_t at = units_place(store, store->scrubbed); at < store->unit_count; at++) {
+        struct unit *unit = store->units[at];
+        if (unit->is.mine.is_sealed && !unit_is_busy(unit) &&
+            copies_key_cmp(unit->is.key, store->scrubbed) > 0) {
+            store->scrubbed = unit->is.key;
+            store->scrub_at = store->now +
+                              CLK_MS(unit->bytes * 1000 / store->cfg.scrub_bytes_per_s) +
+                              LOGSTORE_ROUND / 2;
+            chores_add(store, unit, CHORE_CHECK);
+            return;
+        }
+    }
+    store->scrubbed = (struct copies_key){0};
+    store->scrub_at = store->now + store->cfg.scrub_every;
+}
+
+void chores_turn(struct logstore *store)
+{
+    if (store->chore.kind != CHORE_NONE || store->is_stopping || store->now < store->chores_from) {
+        return;
+    }
+    if (list_empty(&store->chores) && store->cfg.scrub_bytes_per_s > 0 &&
+        store->now >= store->scrub_at) {
+        scrub_next_part(store);
+    }
+    if (store->wants_disk) {
+        begin_chore(store, NULL);
+    } else if (!list_empty(&store->chores)) {
+        begin_chore(store, CONTAINER_OF(store->chores.next, struct unit, link));
+    }
+}

@@ -1,0 +1,351 @@
+/* All of node/logstore that blocks: reading the directory at the start, and the work of chores.
+ *
+ * Place: node/logstore. A unit's files are NUMBER-ORIGIN.seg, .part and .new, in hexadecimal. A
+ * part is synced before it gets its name, and its name before the segment goes. */
+#include "logstore/logstore_priv.h"
+#include "mem/mem.h"
+#include "segment/segment.h"
+#include "text/text.h"
+
+#include <stdio.h>
+#include <stdlib.h>
+
+enum {
+    KEY_DIGITS = 16,
+    KEY_LETTERS = 2 * KEY_DIGITS + 1
+};
+
+static const char *const ENDINGS[FILES_OF_UNIT] = {"seg", "part", "new"};
+
+static void name_unit_file(struct copies_key key, enum unit_file which, char name[DISK_NAME_MAX])
+{
+    (void)snprintf(name, DISK_NAME_MAX, "%016llx-%016llx.%s", (unsigned long long)key.number,
+                   (unsigned long long)key.origin, ENDINGS[which]);
+}
+
+enum err files_open(struct disk *disk, struct copies_key key, enum unit_file which,
+                    struct disk_file **ret_file, struct err_note *note)
+{
+    char name[DISK_NAME_MAX];
+    name_unit_file(key, which, name);
+    return disk_open(disk, name, ret_file, note);
+}
+
+static enum err remove_unit_file(struct disk *disk, struct copies_key key, enum unit_file which,
+                                 struct err_note *note)
+{
+    char name[DISK_NAME_MAX];
+    name_unit_file(key, which, name);
+    enum err err = disk_remove(disk, name, note);
+    return err == ERR_NOT_FOUND ? ERR_OK : err;
+}
+
+/* When it fails the file goes with its unit, or at the next start. */
+static void discard_unit_file(struct disk *disk, struct copies_key key, enum unit_file which)
+{
+    struct err_note ignored;
+    (void)remove_unit_file(disk, key, which, &ignored);
+}
+
+enum err files_create(struct disk *disk, struct copies_key key, enum unit_file which,
+                      struct disk_file **ret_file, struct err_note *note)
+{
+    char name[DISK_NAME_MAX];
+    name_unit_file(key, which, name);
+    enum err err = remove_unit_file(disk, key, which, note);
+    return err == ERR_OK ? disk_create(disk, name, ret_file, note) : err;
+}
+
+/* ---- what a file has ------------------------------------------------------------------------- */
+
+static enum err read_part_facts(struct disk_file *file, struct unit_facts *facts,
+                                struct err_note *note)
+{
+    struct part_summary summary;
+    enum err err = disk_size(file, &facts->bytes, note);
+    err = err == ERR_OK ? part_summary_read(file, &summary, note) : err;
+    if (err == ERR_OK) {
+        facts->oldest = summary.oldest;
+        facts->copy = (struct copy){.is_there = true,
+                                    .is_sealed = true,
+                                    .is_damaged = summary.damaged_bytes > 0,
+                                    .covers = (uint32_t)summary.segment_bytes,
+                                    .newest = summary.newest};
+    }
+    return err;
+}
+
+static struct unit_facts examine_part(struct disk *disk, struct copies_key key)
+{
+    struct err_note note;
+    struct disk_file *file = NULL;
+    struct unit_facts facts = {0};
+    enum err err = files_open(disk, key, FILE_OF_PART, &file, &note);
+    err = err == ERR_OK ? read_part_facts(file, &facts, &note) : err;
+    disk_close(file);
+    if (err != ERR_OK) {
+        /* What may be readable another time is replaced by nothing. Its lines are at most a day
+         * newer than it is. */
+        clk_ms began_ms = key.number >> LOGSTORE_TIME_SHIFT;
+        facts.copy = (struct copy){.is_there = true,
+                                   .is_sealed = true,
+                                   .is_damaged = true,
+                                   .covers = err == ERR_CORRUPT ? 0 : UINT32_MAX,
+                                   .newest = (int64_t)(CLK_MS(began_ms) + CLK_S(24 * 3600))};
+    }
+    return facts;
+}
+
+static bool has_blank_sector(struct bytes all, size_t from, size_t to)
+{
+    static const uint8_t blank[DISK_SECTOR_BYTES];
+    while (from < to && from < all.len) {
+        size_t end = (from / DISK_SECTOR_BYTES + 1) * DISK_SECTOR_BYTES;
+        end = end < all.len ? end : all.len;
+        if (memcmp(all.data + from, blank, end - from) == 0) {
+            return true;
+        }
+        from = end;
+    }
+    return false;
+}
+
+/* Whether the record there is bad as a crash leaves it: with a sector that was never written, and
+ * with no record of a later write behind it. */
+static bool is_torn_record(struct bytes all, size_t at)
+{
+    struct segment_record record;
+    bool has_head = segment_head_read(bytes_from(all, at), &record) == ERR_OK;
+    if (!has_blank_sector(all, at, at + (has_head ? record.size : SEGMENT_HEAD_BYTES))) {
+        return false;
+    }
+    for (size_t later = at + LOGSTORE_WRITE_BYTES; later < all.len; later++) {
+        if (segment_head_read(bytes_from(all, later), &record) == ERR_OK) {
+            return false;
+        }
+    }
+    return true;
+}
+
+/* False: it is damaged. */
+static bool walk_segment(struct bytes all, struct unit_facts *facts)
+{
+    struct copy *copy = &facts->copy;
+    while (copy->covers < all.len) {
+        struct segment_record record;
+        enum err err = segment_record_read(bytes_from(all, copy->covers), &record);
+        if (err != ERR_OK) {
+            return err == ERR_INCOMPLETE || is_torn_record(all, copy->covers);
+        }
+        facts->oldest =
+            !copy->is_there || record.oldest < facts->oldest ? record.oldest : facts->oldest;
+        copy->newest = record.newest > copy->newest ? record.newest : copy->newest;
+        copy->covers += (uint32_t)record.size;
+        copy->is_there = true;
+    }
+    return true;
+}
+
+static struct unit_facts examine_segment(struct disk *disk, struct copies_key key)
+{
+    struct err_note note;
+    struct disk_file *file = NULL;
+    struct unit_facts facts = {0};
+    enum err err = files_open(disk, key, FILE_OF_SEGMENT, &file, &note);
+    err = err == ERR_OK ? disk_size(file, &facts.bytes, &note) : err;
+    size_t size =
+        err == ERR_OK && facts.bytes < SEGMENT_BYTES_MAX ? facts.bytes : SEGMENT_BYTES_MAX;
+    uint8_t *all = mem_resize(NULL, size + 1);
+    /* A process that was killed has left its last write to the system. */
+    err = err == ERR_OK ? disk_sync(file, &note) : err;
+    err = err == ERR_OK ? disk_read(file, 0, all, size, &size, &note) : err;
+    if (err != ERR_OK || !walk_segment(bytes_of(all, size), &facts)) {
+        facts.oldest = 0;
+        facts.copy = (struct copy){
+            .is_there = true, .is_damaged = true, .covers = (uint32_t)size, .newest = INT64_MAX};
+    }
+    mem_free(all);
+    disk_close(file);
+    return facts;
+}
+
+/* ---- the start ------------------------------------------------------------------------------- */
+
+struct listed_file {
+    struct copies_key key;
+    enum unit_file which;
+};
+
+static uint64_t number_in_name(const char *digits)
+{
+    uint64_t number = 0;
+    for (size_t i = 0; i < KEY_DIGITS; i++) {
+        number = number << 4 | ((unsigned)text_hex_digit((uint8_t)digits[i]) & 15);
+    }
+    return number;
+}
+
+static void note_listed_file(void *context, const char *name)
+{
+    for (int which = 0; which < FILES_OF_UNIT && strlen(name) > KEY_LETTERS; which++) {
+        const struct listed_file file = {
+            {number_in_name(name), number_in_name(name + KEY_DIGITS + 1)}, (enum unit_file)which};
+        char proper[DISK_NAME_MAX];
+        name_unit_file(file.key, file.which, proper);
+        if (strcmp(name, proper) == 0) {
+            write_raw(context, bytes_of(&file, sizeof(file)));
+        }
+    }
+}
+
+static int listed_file_cmp(const void *a, const void *b)
+{
+    const struct listed_file *one = a;
+    const struct listed_file *other = b;
+    int order = copies_key_cmp(one->key, other->key);
+    return order != 0 ? order : (int)one->which - (int)other->which;
+}
+
+static void load_unit_file(struct logstore *store, struct listed_file file)
+{
+    struct unit *unit = units_get(store, file.key);
+    struct unit_facts facts = {0};
+    if (file.which != FILE_OF_DRAFT) {
+        facts =
+            (file.which == FILE_OF_PART ? examine_part : examine_segment)(store->disk, file.key);
+    }
+    const bool has_segment = unit->is.mine.is_there;
+    if (!facts.copy.is_there || (has_segment && !copy_replaces(facts.copy, unit->is.mine))) {
+        discard_unit_file(store->disk, file.key, file.which);
+        return;
+    }
+    if (has_segment) {
+        discard_unit_file(store->disk, file.key, FILE_OF_SEGMENT);
+    }
+    unit_set(store, unit, facts);
+    unit->is_suspect = facts.copy.is_sealed && facts.copy.covers == UINT32_MAX;
+    if (file.key.origin == store->cfg.storage_id) {
+        store->open.last_number = file.key.number;
+    }
+}
+
+enum err files_load(struct logstore *store, struct err_note *note)
+{
+    struct buf listed;
+    buf_init(&listed, (size_t)FILES_OF_UNIT * 2 * LOGSTORE_UNITS_MAX * sizeof(struct listed_file));
+    struct writer to = writer_of(&listed);
+    enum err err = disk_list(store->disk, note_listed_file, &to, note);
+    if (err == ERR_OK && to.err != ERR_OK) {
+        err = err_note_set(note, ERR_IO, "it has far more files than a node keeps");
+    }
+    size_t count = listed.len / sizeof(struct listed_file);
+    if (err == ERR_OK && count > 0) {
+        qsort(listed.data, count, sizeof(struct listed_file), listed_file_cmp);
+        err = disk_sync_dir(store->disk, note);
+    }
+    for (size_t i = 0; err == ERR_OK && i < count; i++) {
+        struct listed_file file;
+        memcpy(&file, listed.data + i * sizeof(file), sizeof(file));
+        load_unit_file(store, file);
+    }
+    buf_done(&listed);
+    return err;
+}
+
+/* ---- chores ---------------------------------------------------------------------------------- */
+
+static enum err make_draft_the_part(struct chore *chore)
+{
+    char name[DISK_NAME_MAX];
+    name_unit_file(chore->key, FILE_OF_PART, name);
+    enum err err = disk_sync(chore->file, &chore->note);
+    err = err == ERR_OK ? disk_rename(chore->file, name, &chore->note) : err;
+    err = err == ERR_OK ? disk_sync_dir(chore->disk, &chore->note) : err;
+    if (err == ERR_OK) {
+        discard_unit_file(chore->disk, chore->key, FILE_OF_SEGMENT);
+    }
+    return err;
+}
+
+static enum err seal_unit(struct chore *chore)
+{
+    struct err_note *note = &chore->note;
+    struct disk_file *segment = NULL;
+    struct part_summary summary;
+    enum err err = files_open(chore->disk, chore->key, FILE_OF_SEGMENT, &segment, note);
+    if (err == ERR_OK) {
+        err = files_create(chore->disk, chore->key, FILE_OF_DRAFT, &chore->file, note);
+    }
+    if (err == ERR_OK) {
+        err = part_seal(segment, chore->facts.copy.covers, chore->file, &chore->job.progress,
+                        &summary, note);
+    }
+    disk_close(segment);
+    err = err == ERR_OK ? read_part_facts(chore->file, &chore->facts, note) : err;
+    return err == ERR_OK ? make_draft_the_part(chore) : err;
+}
+
+static enum err install_part(struct chore *chore)
+{
+    const struct copy old = chore->facts.copy;
+    enum err err = part_verify(chore->file, &chore->job.progress, &chore->note);
+    err = err == ERR_OK ? read_part_facts(chore->file, &chore->facts, &chore->note) : err;
+    if (err == ERR_OK && !copy_replaces(chore->facts.copy, old)) {
+        err = err_note_set(&chore->note, ERR_CORRUPT, "%s is not what was offered",
+                           chore->file->name);
+    }
+    return err == ERR_OK ? make_draft_the_part(chore) : err;
+}
+
+static enum err check_part(struct chore *chore)
+{
+    enum err err = files_open(chore->disk, chore->key, FILE_OF_PART, &chore->file, &chore->note);
+    if (err != ERR_OK) {
+        return err;
+    }
+    disk_uncache(chore->file);
+    err = read_part_facts(chore->file, &chore->facts, &chore->note);
+    return err == ERR_OK ? part_verify(chore->file, &chore->job.progress, &chore->note) : err;
+}
+
+static enum err remove_unit_files(struct chore *chore)
+{
+    enum err err = ERR_OK;
+    for (int which = 0; which < FILES_OF_UNIT && err == ERR_OK; which++) {
+        err = remove_unit_file(chore->disk, chore->key, (enum unit_file)which, &chore->note);
+    }
+    return err;
+}
+
+static enum err do_chore(struct chore *chore)
+{
+    const struct logstore_env *env = &chore->store->env;
+    switch (chore->kind) {
+    case CHORE_MAKE_DISK:
+        return env->make_disk(env->self, &chore->disk, &chore->note);
+    case CHORE_SEAL:
+        return seal_unit(chore);
+    case CHORE_INSTALL:
+        return install_part(chore);
+    case CHORE_CHECK:
+        return check_part(chore);
+    case CHORE_SCRAP:
+        return remove_unit_file(chore->disk, chore->key, FILE_OF_DRAFT, &chore->note);
+    case CHORE_REMOVE:
+        return remove_unit_files(chore);
+    case CHORE_NONE:
+        break;
+    }
+    CHECK_UNREACHABLE();
+}
+
+void files_work(struct job *job)
+{
+    struct chore *chore = CONTAINER_OF(job, struct chore, job);
+    chore->err = do_chore(chore);
+    disk_close(chore->file);
+    chore->file = NULL;
+    if (chore->err != ERR_OK && (chore->kind == CHORE_SEAL || chore->kind == CHORE_INSTALL)) {
+        discard_unit_file(chore->disk, chore->key, FILE_OF_DRAFT);
+    }
+}

@@ -1,0 +1,10 @@
+node_sources += files(
+  'logstore.c',
+  'logstore_chores.c',
+  'logstore_files.c',
+  'logstore_in.c',
+  'logstore_out.c',
+  'logstore_peers.c',
+  'logstore_put.c',
+  'logstore_units.c',
+)
