@@ -18,6 +18,7 @@ fuzz_targets = [
   ['restore', [core_dep], 'restore'],
   ['wal', [io_dep, mem_disk_dep], 'wal'],
   ['blocks', [io_dep, mem_disk_dep], 'blocks'],
+  ['part', [io_dep, mem_disk_dep], 'part'],
   ['snapshot', [io_dep], 'snapshot'],
   ['traffic', [io_dep, declare_dependency(sources: files('../lib/traffic_text.c'))], 'traffic'],
   ['agent_conf', [app_dep], 'agent_conf'],
@@ -46,7 +47,7 @@ if import('fs').is_file(llhttp_sources / 'llhttp.c')
 endif
 
 # How long new inputs are tried, where that is not 3 s.
-fuzz_seconds = {'pipeline': 2, 'archive': 2, 'blocks': 2, 'jetstream': 2, 'natsmsg': 2, 'websocket': 1, 'nats_conf': 2, 'logql': 1}
+fuzz_seconds = {'pipeline': 2, 'archive': 2, 'blocks': 2, 'part': 2, 'jetstream': 2, 'natsmsg': 2, 'websocket': 1, 'nats_conf': 2, 'logql': 1}
 
 replay_lib = static_library('replay', 'replay.c', dependencies: base_dep, include_directories: test_lib_inc)
 foreach target : fuzz_targets

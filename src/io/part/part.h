@@ -80,7 +80,7 @@ struct part_scan {
     /* Times from..to, both included. Callbacks may narrow them. */
     int64_t from;
     int64_t to;
-    bool backward; /* the blocks of a part are read the newest first; lines come in any order */
+    bool backward; /* a file is read about the newest first; lines come in any order */
     struct part_hints hints;
     struct progress *progress; /* bytes of lines looked at */
     /* Whether its lines are wanted; asked only of streams whose times overlap with these. */

@@ -31,14 +31,15 @@ static inline uint64_t zigzag_undo(uint64_t value)
 
 /* ---- writing --------------------------------------------------------------------------------- */
 
-struct part_blocks *part_blocks_new(struct part_output *output)
+struct part_blocks *part_blocks_new(struct part_output *output, uint64_t segment_bytes)
 {
-    struct part_blocks *blocks = mem_alloc_sparse(sizeof(*blocks));
+    struct part_blocks *blocks = mem_alloc(sizeof(*blocks));
     blocks->output = output;
     buf_init(&blocks->table, PART_CHUNK_BYTES_MAX);
     for (size_t i = 0; i < PART_FILTERS; i++) {
         buf_init(&blocks->filters[i], SEGMENT_BYTES_MAX);
-        blocks->keys[i] = part_keys_new();
+        blocks->keys[i] = part_keys_new(
+            segment_bytes < PART_CHUNK_BYTES_MAX ? segment_bytes : PART_CHUNK_BYTES_MAX);
     }
     for (size_t i = 0; i < PART_COLUMNS; i++) {
         buf_init(&blocks->columns[i], PART_CHUNK_BYTES_MAX);

@@ -15,6 +15,7 @@
 #include "part/part_priv.h"
 
 enum {
+    TOKEN_MIN = 3, /* shorter ones are many, and in every block */
     TOKEN_LONG = 16,
     GRAM_BYTES = 4,
     STRIDE = 48, /* of 64 bytes that are looked at: a short token that begins there, ends there */
@@ -36,7 +37,7 @@ static const struct {
 struct part_keys {
     uint32_t seen[1 << SEEN_BITS]; /* the last key with these upper bits: keeps most out twice */
     size_t count;
-    uint32_t list[PART_CHUNK_BYTES_MAX];
+    uint32_t list[];
 };
 
 /* Bit i: whether byte i of the eight belongs to a token. */
@@ -51,6 +52,9 @@ static inline uint64_t token_bits(uint64_t eight)
 
 static size_t token_end(struct bytes text, size_t at)
 {
+    while (at + 8 <= text.len && token_bits(get_u64(text.data + at)) == 0xff) {
+        at += 8;
+    }
     while (at < text.len && token_bits(text.data[at]) != 0) {
         at++;
     }
@@ -91,9 +95,11 @@ static inline size_t filter_bit(uint32_t key, uint32_t probe, size_t filter_byte
 
 /* ---- writing --------------------------------------------------------------------------------- */
 
-struct part_keys *part_keys_new(void)
+struct part_keys *part_keys_new(size_t bytes_max)
 {
-    return mem_alloc_sparse(sizeof(struct part_keys));
+    struct part_keys *keys = mem_resize(NULL, sizeof(*keys) + bytes_max * sizeof(keys->list[0]));
+    memset(keys, 0, sizeof(*keys));
+    return keys;
 }
 
 void part_keys_free(struct part_keys *keys)
@@ -139,7 +145,8 @@ void part_keys_add_text(struct part_keys *tokens, struct part_keys *grams, struc
         for (unsigned i = 0; i < sizeof(last); i += 8) {
             bits |= token_bits(get_u64(view + i)) << i;
         }
-        uint64_t starts = bits & ~(bits << 1 | before) & ((UINT64_C(1) << STRIDE) - 1);
+        uint64_t starts = bits & bits >> 1 & bits >> (TOKEN_MIN - 1) & ~(bits << 1 | before) &
+                          ((UINT64_C(1) << STRIDE) - 1);
         before = bits >> (STRIDE - 1) & 1;
         for (; starts != 0; starts &= starts - 1) {
             const unsigned start = (unsigned)__builtin_ctzll(starts);
@@ -204,7 +211,7 @@ bool part_filter_may_have_text(enum part_filter kind, struct bytes filter, struc
             for (size_t at = start; may && at + GRAM_BYTES <= end; at++) {
                 may = filter_may_have(kind, filter, gram_key(needle.data + at));
             }
-        } else if (kind == PART_TOKENS && len > 0 && len < TOKEN_LONG && start > 0 &&
+        } else if (kind == PART_TOKENS && len >= TOKEN_MIN && len < TOKEN_LONG && start > 0 &&
                    end < needle.len) {
             uint8_t token[TOKEN_LONG] = {0};
             memcpy(token, needle.data + start, len);

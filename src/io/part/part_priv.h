@@ -42,6 +42,7 @@ enum part_table {
 
 enum {
     PART_HEAD_BYTES = 72,
+    PART_LINE_BYTES_MIN = 10, /* in a segment */
     PART_CHUNKS_MAX = 16 * 1024,
     PART_BLOCK_FULL_BYTES = 256 * 1024, /* of text and metadata: no line begins behind so many */
     PART_BLOCK_LINES_MAX = 16 * 1024,
@@ -154,7 +155,8 @@ enum err part_input_damaged(const struct part_input *input, const char *what);
 
 /* The keys of one filter, while they are gathered. */
 struct part_keys;
-struct part_keys *part_keys_new(void);
+/* For no more bytes of text, or of metadata, in a block. */
+struct part_keys *part_keys_new(size_t bytes_max);
 void part_keys_free(struct part_keys *keys);
 void part_keys_add_text(struct part_keys *tokens, struct part_keys *grams, struct bytes text);
 void part_keys_add_values(struct part_keys *values, struct bytes metadata);
@@ -196,13 +198,13 @@ struct part_run {
 struct part_walk {
     struct disk_file *file;
     uint64_t size;
-    const struct part_scan *times; /* records outside of them are passed over; NULL: none are */
+    const struct part_scan *times; /* and direction; NULL: all records, from the first */
     struct buf *window;            /* may grow to at least PART_WINDOW_BYTES */
     size_t ahead_bytes;            /* no read is shorter */
     enum err (*run)(struct part_walk *walk, const struct part_run *run);
     struct err_note *note;
-    struct part_set *ids; /* of the batches that were given; empty at first */
-    uint64_t damaged_bytes;
+    struct part_set *ids;   /* of the batches that were given; empty at first */
+    uint64_t damaged_bytes; /* backward, some may count twice */
     /* Private. */
     uint64_t window_at;
 };
@@ -217,7 +219,7 @@ ERR_CHECKED enum err part_walk(struct part_walk *walk);
 /* ---- part_block.c: the blocks of a section, as they are written and read --------------------- */
 
 struct part_blocks;
-struct part_blocks *part_blocks_new(struct part_output *output);
+struct part_blocks *part_blocks_new(struct part_output *output, uint64_t segment_bytes);
 void part_blocks_free(struct part_blocks *blocks);
 void part_blocks_add(struct part_blocks *blocks, const struct line *line, uint32_t batch);
 /* Ends the last block, and writes the filters of all and these tables and its own. */

@@ -14,6 +14,12 @@ enum {
     NO_RUN = RUNS_MAX
 };
 
+struct gathered_stream {
+    uint32_t number; /* in the set, and until they are sorted in their list */
+    uint32_t first_run;
+    uint32_t last_run;
+};
+
 struct gathered_run {
     uint32_t at; /* in the segment */
     uint32_t size;
@@ -40,11 +46,9 @@ struct sealing {
     struct buf template_table;
     struct buf stream_table;
     uint32_t run_count;
-    uint32_t first_runs[PART_STREAMS_MAX];
-    uint32_t last_runs[PART_STREAMS_MAX];
-    uint32_t by_labels[PART_STREAMS_MAX];
-    struct gathered_run runs[RUNS_MAX];
-    struct gathered_line lines[SORTED_MAX];
+    struct gathered_stream *gathered;
+    struct gathered_run *runs;
+    struct gathered_line *lines;
 };
 
 static int gathered_by_time(const void *left, const void *right)
@@ -59,8 +63,9 @@ static int gathered_by_time(const void *left, const void *right)
 
 static int gathered_by_labels(const void *left, const void *right, void *streams)
 {
-    return bytes_cmp(part_set_key(streams, *(const uint32_t *)left),
-                     part_set_key(streams, *(const uint32_t *)right));
+    const struct gathered_stream *a = left;
+    const struct gathered_stream *b = right;
+    return bytes_cmp(part_set_key(streams, a->number), part_set_key(streams, b->number));
 }
 
 /* Writes the first so many of self->lines, and counts them for their stream. */
@@ -122,13 +127,13 @@ static void seal_rows(struct sealing *self, const struct part_stream *stream)
     }
 }
 
-static enum err seal_stream(struct sealing *self, uint32_t number)
+static enum err seal_stream(struct sealing *self, const struct gathered_stream *gathered)
 {
-    struct part_stream stream = part_stream_of(part_set_key(&self->streams, number));
+    struct part_stream stream = part_stream_of(part_set_key(&self->streams, gathered->number));
     part_templates_begin(&self->templates, stream.labels);
     size_t count = 0;
     enum err err = ERR_OK;
-    for (uint32_t i = self->first_runs[number]; i != NO_RUN; i = self->runs[i].next) {
+    for (uint32_t i = gathered->first_run; i != NO_RUN; i = self->runs[i].next) {
         const struct gathered_run *run = &self->runs[i];
         struct bytes rest = bytes_of(self->segment.data + run->at, run->size);
         while (rest.len > 0 && err == ERR_OK) {
@@ -152,13 +157,10 @@ static enum err seal_stream(struct sealing *self, uint32_t number)
 static enum err seal_gathered(struct sealing *self)
 {
     const uint32_t count = self->streams.count;
-    for (uint32_t i = 0; i < count; i++) {
-        self->by_labels[i] = i;
-    }
-    qsort_r(self->by_labels, count, sizeof(*self->by_labels), gathered_by_labels, &self->streams);
+    qsort_r(self->gathered, count, sizeof(*self->gathered), gathered_by_labels, &self->streams);
     enum err err = ERR_OK;
     for (uint32_t i = 0; i < count && err == ERR_OK; i++) {
-        err = seal_stream(self, self->by_labels[i]);
+        err = seal_stream(self, &self->gathered[i]);
     }
     part_set_clear(&self->streams);
     self->run_count = 0;
@@ -182,16 +184,19 @@ static enum err seal_gather(struct part_walk *walk, const struct part_run *run)
     self->runs[number] = (struct gathered_run){(uint32_t)(run->lines.data - self->segment.data),
                                                (uint32_t)run->lines.len, run->batch, NO_RUN};
     if (stream == known) {
-        self->first_runs[stream] = number;
+        self->gathered[stream] = (struct gathered_stream){.number = stream, .first_run = number};
     } else {
-        self->runs[self->last_runs[stream]].next = number;
+        self->runs[self->gathered[stream].last_run].next = number;
     }
-    self->last_runs[stream] = number;
+    self->gathered[stream].last_run = number;
     return ERR_OK;
 }
 
 static enum err seal_all(struct sealing *self, uint64_t size, struct part_summary *ret_summary)
 {
+    /* At once, since growing would leave copies. */
+    const uint64_t bytes = size < SEGMENT_BYTES_MAX ? size : SEGMENT_BYTES_MAX;
+    CHECK(buf_reserve(&self->ids.keys, bytes / SEGMENT_HEAD_BYTES * BATCH_ID_BYTES) == ERR_OK);
     enum err err = part_walk(&self->walk);
     err = err != ERR_OK ? err : seal_gathered(self);
     if (err != ERR_OK) {
@@ -212,11 +217,18 @@ static enum err seal_all(struct sealing *self, uint64_t size, struct part_summar
     return err;
 }
 
+/* Room, which is not touched, for something that a segment has no more of than lines. */
+static void *seal_array(uint64_t segment_bytes, size_t count_max, size_t size)
+{
+    const uint64_t lines = segment_bytes / PART_LINE_BYTES_MIN + 1;
+    return mem_resize(NULL, (lines < count_max ? lines : count_max) * size);
+}
+
 enum err part_seal(struct disk_file *segment, uint64_t size, struct disk_file *to,
                    struct progress *progress, struct part_summary *ret_summary,
                    struct err_note *note)
 {
-    struct sealing *self = mem_alloc_sparse(sizeof(*self));
+    struct sealing *self = mem_alloc(sizeof(*self));
     self->walk = (struct part_walk){.file = segment,
                                     .size = size,
                                     .window = &self->segment,
@@ -233,10 +245,16 @@ enum err part_seal(struct disk_file *segment, uint64_t size, struct disk_file *t
     part_set_init(&self->streams, PART_STREAMS_MAX, PART_LABELS_BYTES_MAX);
     part_templates_init(&self->templates);
     part_output_init(&self->output, to, note);
-    self->blocks = part_blocks_new(&self->output);
+    self->blocks = part_blocks_new(&self->output, size);
+    self->gathered = seal_array(size, PART_STREAMS_MAX, sizeof(*self->gathered));
+    self->runs = seal_array(size, RUNS_MAX, sizeof(*self->runs));
+    self->lines = seal_array(size, SORTED_MAX, sizeof(*self->lines));
 
     const enum err err = seal_all(self, size, ret_summary);
 
+    mem_free(self->lines);
+    mem_free(self->runs);
+    mem_free(self->gathered);
     part_blocks_free(self->blocks);
     part_output_done(&self->output);
     part_templates_done(&self->templates);

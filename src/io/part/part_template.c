@@ -12,71 +12,91 @@
 #define VARIES BYTES_LITERAL("<_>")
 
 enum {
-    WORD = 0, /* all that is not named below */
     DIGIT = 1,
-    GAP = 2,
-    /* Room for the marks that close a template. */
-    SHAPE_FULL_BYTES = PART_TEMPLATE_BYTES_MAX - 16
+    GAP = 2,  /* between words */
+    MARK = 4, /* before a value */
+    /* Room for the mark that closes a template. */
+    SHAPE_FULL_BYTES = PART_TEMPLATE_BYTES_MAX - 3
 };
 
 /* clang-format off */
 static const uint8_t shape_classes[256] = {
     ['0'] = DIGIT, ['1'] = DIGIT, ['2'] = DIGIT, ['3'] = DIGIT, ['4'] = DIGIT, ['5'] = DIGIT,
     ['6'] = DIGIT, ['7'] = DIGIT, ['8'] = DIGIT, ['9'] = DIGIT,
-    [' '] = GAP, ['\t'] = GAP, ['\r'] = GAP, ['"'] = GAP, ['\''] = GAP, ['='] = GAP, [':'] = GAP,
-    [','] = GAP, [';'] = GAP, ['/'] = GAP, ['\\'] = GAP, ['?'] = GAP, ['&'] = GAP, ['|'] = GAP,
-    ['('] = GAP, [')'] = GAP, ['['] = GAP, [']'] = GAP, ['{'] = GAP, ['}'] = GAP, ['<'] = GAP,
-    ['>'] = GAP};
+    ['"'] = GAP | MARK, ['='] = GAP | MARK,
+    [' '] = GAP, ['\t'] = GAP, ['\r'] = GAP, ['\''] = GAP, [':'] = GAP, [','] = GAP, [';'] = GAP,
+    ['/'] = GAP, ['\\'] = GAP, ['?'] = GAP, ['&'] = GAP, ['|'] = GAP, ['('] = GAP, [')'] = GAP,
+    ['['] = GAP, [']'] = GAP, ['{'] = GAP, ['}'] = GAP, ['<'] = GAP, ['>'] = GAP};
 
 /* clang-format on */
 
+/* A template while it is made. What stays is copied only when something varies behind it. */
 struct shape {
+    struct bytes line;
+    size_t taken; /* of the line */
     size_t len;
     bool is_full;
-    uint8_t text[PART_TEMPLATE_BYTES_MAX];
+    uint8_t *text; /* PART_TEMPLATE_BYTES_MAX */
 };
 
-static inline void shape_put(struct shape *shape, struct bytes text)
+static inline void shape_keep(struct shape *shape, size_t end)
 {
-    shape->is_full |= shape->len + text.len > SHAPE_FULL_BYTES;
-    if (!shape->is_full) {
-        memcpy(shape->text + shape->len, text.data, text.len);
-        shape->len += text.len;
+    size_t len = end - shape->taken;
+    if (shape->len + len > SHAPE_FULL_BYTES) {
+        shape->is_full = true;
+        len = shape->len < SHAPE_FULL_BYTES ? SHAPE_FULL_BYTES - shape->len : 0;
     }
+    memcpy(shape->text + shape->len, shape->line.data + shape->taken, len);
+    shape->len += len;
 }
 
-/* Takes the word or the gap that begins here; its end. */
-static inline size_t shape_word(struct shape *shape, struct bytes text, size_t start)
+/* The bytes from start to end vary. */
+static inline size_t shape_drop(struct shape *shape, size_t start, size_t end)
 {
-    size_t end = start;
-    unsigned classes = WORD;
-    for (; end < text.len && shape_classes[text.data[end]] != GAP; end++) {
-        classes |= shape_classes[text.data[end]];
+    shape_keep(shape, start);
+    if (shape->len <= SHAPE_FULL_BYTES) {
+        memcpy(shape->text + shape->len, VARIES.data, VARIES.len);
+        shape->len += VARIES.len;
     }
-    if (end == start) {
-        shape_put(shape, bytes_of(text.data + start, 1));
-        return start + 1;
-    }
-    if (classes == DIGIT) {
-        shape_put(shape, VARIES);
-    } else {
-        shape_put(shape, bytes_of(text.data + start, end - start));
-    }
+    shape->taken = end;
     return end;
 }
 
-static void shape_prose(struct shape *shape, struct bytes text)
+/* The next byte of one of these classes, or the end. */
+static inline size_t shape_next(const struct shape *shape, size_t at, size_t end, unsigned classes)
 {
-    for (size_t at = 0; at < text.len && !shape->is_full;) {
-        at = shape_word(shape, text, at);
+    while (at < end && (shape_classes[shape->line.data[at]] & classes) == 0) {
+        at++;
     }
+    return at;
 }
 
-static bool shape_key_tells(struct bytes key)
+static inline size_t shape_word_start(const struct shape *shape, size_t at)
+{
+    while (at > shape->taken && (shape_classes[shape->line.data[at - 1]] & GAP) == 0) {
+        at--;
+    }
+    return at;
+}
+
+/* This, shape_string and shape_assignment take what the byte at `at` belongs to; its end. */
+static inline size_t shape_number(struct shape *shape, size_t at)
+{
+    return shape_drop(shape, shape_word_start(shape, at),
+                      shape_next(shape, at, shape->line.len, GAP));
+}
+
+/* Whether the key before the value that begins here, as in `key=` or `"key": `, tells. */
+static bool shape_key_tells(const struct shape *shape, size_t at)
 {
     static const char *const keys[] = {
         [3] = "msgerrlvllog", [4] = "body",     [5] = "levelerrorevent",
         [7] = "message",      [8] = "severity", [9] = "exception"};
+    while (at > shape->taken && (shape_classes[shape->line.data[at - 1]] & GAP) != 0) {
+        at--;
+    }
+    const size_t start = shape_word_start(shape, at);
+    const struct bytes key = bytes_of(shape->line.data + start, at - start);
     const char *known = key.len < sizeof(keys) / sizeof(keys[0]) ? keys[key.len] : NULL;
     for (; known != NULL && *known != '\0'; known += key.len) {
         if ((key.data[0] | 0x20) == *known && bytes_eq_nocase(key, bytes_of(known, key.len))) {
@@ -86,63 +106,67 @@ static bool shape_key_tells(struct bytes key)
     return false;
 }
 
-/* Where the string ends whose first byte is here: at its quote, or with the text. */
-static size_t shape_string_end(struct bytes text, size_t at)
+/* Where the string ends whose quote is here: at the next unescaped one, or with the line. */
+static size_t shape_string_end(struct bytes line, size_t at)
 {
-    while (at < text.len && text.data[at] != '"') {
-        at += text.data[at] == '\\' ? 2 : 1;
+    for (;;) {
+        const uint8_t *quote = memchr(line.data + at + 1, '"', line.len - at - 1);
+        if (quote == NULL) {
+            return line.len;
+        }
+        at = (size_t)(quote - line.data);
+        size_t escapes = 0;
+        while (line.data[at - 1 - escapes] == '\\') {
+            escapes++;
+        }
+        if (escapes % 2 == 0) {
+            return at;
+        }
     }
-    return at < text.len ? at : text.len;
 }
 
-/* Takes the string that begins with the quote here; its end. *key: that before it, then itself. */
-static size_t shape_string(struct shape *shape, struct bytes text, size_t at, struct bytes *key)
+static size_t shape_string(struct shape *shape, size_t at)
 {
-    const size_t end = shape_string_end(text, at + 1);
-    const struct bytes inner = bytes_of(text.data + at + 1, end - at - 1);
-    const bool is_key = end + 1 < text.len && text.data[end + 1] == ':';
-    shape_put(shape, BYTES_LITERAL("\""));
-    if (is_key || shape_key_tells(*key)) {
-        shape_prose(shape, inner);
-    } else {
-        shape_put(shape, VARIES);
+    const size_t end = shape_string_end(shape->line, at);
+    const bool is_key = end + 1 < shape->line.len && shape->line.data[end + 1] == ':';
+    if (!is_key && !shape_key_tells(shape, at)) {
+        return shape_drop(shape, at + 1, end) + 1;
     }
-    shape_put(shape, BYTES_LITERAL("\""));
-    *key = is_key ? inner : (struct bytes){0};
+    while ((at = shape_next(shape, at, end, DIGIT)) < end) {
+        at = shape_number(shape, at);
+    }
     return end + 1;
 }
 
-/* Where the value ends that begins here, behind `key=`. */
-static size_t shape_value_end(struct bytes text, size_t at)
+static size_t shape_assignment(struct shape *shape, size_t at)
 {
-    if (at < text.len && text.data[at] == '"') {
-        return shape_string_end(text, at + 1) + 1;
+    const struct bytes line = shape->line;
+    const size_t start = at + 1;
+    if (at == 0 || (shape_classes[line.data[at - 1]] & GAP) != 0 || shape_key_tells(shape, at)) {
+        return start;
     }
-    return at + bytes_find(bytes_from(text, at), ' ');
+    if (start < line.len && line.data[start] == '"') {
+        const size_t end = shape_string_end(line, start);
+        return shape_drop(shape, start, end + (end < line.len));
+    }
+    return shape_drop(shape, start, start + bytes_find(bytes_from(line, start), ' '));
 }
 
-static void shape_line(struct shape *shape, struct bytes line)
+static struct bytes template_of(struct bytes line, uint8_t room[PART_TEMPLATE_BYTES_MAX])
 {
-    const struct bytes text = bytes_of(line.data, bytes_find(line, '\n'));
-    struct bytes key = {0}; /* the last word or key */
-    for (size_t at = 0; at < text.len && !shape->is_full;) {
-        const uint8_t first = text.data[at];
-        if (first == '"') {
-            at = shape_string(shape, text, at, &key);
-        } else if (first == '=' && key.data != NULL && key.data + key.len == text.data + at &&
-                   !shape_key_tells(key)) {
-            shape_put(shape, BYTES_LITERAL("=<_>"));
-            at = shape_value_end(text, at + 1);
-        } else {
-            const size_t start = at;
-            at = shape_word(shape, text, start);
-            key = shape_classes[first] == GAP ? key : bytes_of(text.data + start, at - start);
-        }
+    const size_t end = bytes_find(line, '\n');
+    struct shape shape = {.line = bytes_of(line.data, end), .text = room};
+    for (size_t at = 0; !shape.is_full && (at = shape_next(&shape, at, end, DIGIT | MARK)) < end;) {
+        at = line.data[at] == '"'   ? shape_string(&shape, at)
+             : line.data[at] == '=' ? shape_assignment(&shape, at)
+                                    : shape_number(&shape, at);
     }
-    if (shape->is_full || text.len + 1 < line.len) {
-        memcpy(shape->text + shape->len, VARIES.data, VARIES.len);
-        shape->len += VARIES.len;
+    if (end + 1 < line.len || shape.len + end - shape.taken > SHAPE_FULL_BYTES) {
+        (void)shape_drop(&shape, end, end);
+    } else {
+        shape_keep(&shape, end);
     }
+    return bytes_of(room, shape.len);
 }
 
 void part_templates_init(struct part_templates *templates)
@@ -170,13 +194,10 @@ void part_templates_add(struct part_templates *templates, const struct line *lin
         return;
     }
     struct part_set *texts = &templates->texts;
-    struct shape shape;
-    shape.len = 0;
-    shape.is_full = false;
-    shape_line(&shape, line->text);
+    uint8_t room[PART_TEMPLATE_BYTES_MAX];
     const uint32_t count = texts->count;
     uint32_t number = 0;
-    if (!part_set_add(texts, bytes_of(shape.text, shape.len), &number)) {
+    if (!part_set_add(texts, template_of(line->text, room), &number)) {
         texts->count_max++;
         CHECK(part_set_add(texts, VARIES, &number));
         texts->count_max = texts->count;

@@ -8,7 +8,16 @@
 
 enum {
     LINE_BYTES_MAX = BATCH_TEXT_MAX + BATCH_METADATA_BYTES_MAX + 32,
-    STREAM_HEAD_BYTES_MAX = BATCH_LABELS_BYTES_MAX + 16
+    STREAM_HEAD_BYTES_MAX = BATCH_LABELS_BYTES_MAX + 16,
+    STRETCH_BYTES = 256 * 1024
+};
+
+/* The records that begin within STRETCH_BYTES. */
+struct walk_stretch {
+    uint32_t start;
+    uint32_t end;
+    int64_t oldest;
+    int64_t newest;
 };
 
 /* Bytes from `at` to `end`: at least `least` of them unless there are fewer, and as
@@ -117,37 +126,84 @@ static enum err walk_record(struct part_walk *walk, const struct segment_record 
     return run.batch < known ? ERR_OK : walk_batch(walk, &run, start + SEGMENT_HEAD_BYTES, end);
 }
 
+/* Moves *at to the next sound head before the end, and counts what it passes; *ret_record has the
+ * size 0 if there is none. */
+static enum err walk_to_head(struct part_walk *walk, uint64_t *at, uint64_t end,
+                             struct segment_record *ret_record)
+{
+    for (; *at < end && walk->size - *at >= SEGMENT_HEAD_BYTES; ++*at, walk->damaged_bytes++) {
+        struct bytes head;
+        const enum err err =
+            walk_view(walk, *at, *at + SEGMENT_HEAD_BYTES, SEGMENT_HEAD_BYTES, &head);
+        if (err != ERR_OK) {
+            return err;
+        }
+        if (segment_head_read(head, ret_record) == ERR_OK) {
+            ret_record->size = ret_record->size <= walk->size - *at ? ret_record->size : 0;
+            return ERR_OK;
+        }
+    }
+    ret_record->size = 0;
+    return ERR_OK;
+}
+
+static enum err walk_forward(struct part_walk *walk, uint64_t at, uint64_t end)
+{
+    struct segment_record record;
+    enum err err;
+    while ((err = walk_to_head(walk, &at, end, &record)) == ERR_OK && record.size > 0) {
+        if (walk->times == NULL || part_overlaps(walk->times, record.oldest, record.newest)) {
+            err = walk_record(walk, &record, at);
+        }
+        if (err != ERR_OK) {
+            break;
+        }
+        at += record.size;
+    }
+    return err;
+}
+
+/* By the heads it is cut into stretches, of which the last is walked first: who wants the newest
+ * lines then narrows the times, and the earlier ones are not read. */
+static enum err walk_backward(struct part_walk *walk)
+{
+    struct walk_stretch stretches[SEGMENT_BYTES_MAX / STRETCH_BYTES + 1] = {0};
+    struct segment_record record;
+    enum err err;
+    for (uint64_t at = 0;
+         (err = walk_to_head(walk, &at, walk->size, &record)) == ERR_OK && record.size > 0;
+         at += record.size) {
+        struct walk_stretch *stretch = &stretches[at / STRETCH_BYTES];
+        if (stretch->end == 0) {
+            stretch->start = (uint32_t)at;
+            stretch->oldest = INT64_MAX;
+        }
+        stretch->end = (uint32_t)(at + record.size);
+        stretch->oldest = record.oldest < stretch->oldest ? record.oldest : stretch->oldest;
+        stretch->newest = record.newest > stretch->newest ? record.newest : stretch->newest;
+    }
+    for (size_t i = sizeof(stretches) / sizeof(stretches[0]); i-- > 0 && err == ERR_OK;) {
+        if (part_overlaps(walk->times, stretches[i].oldest, stretches[i].newest)) {
+            err = walk_forward(walk, stretches[i].start, stretches[i].end);
+        }
+    }
+    return err;
+}
+
 enum err part_walk(struct part_walk *walk)
 {
     CHECK(walk->window->max >= PART_WINDOW_BYTES && walk->ids->count == 0);
     buf_clear(walk->window);
     uint64_t there = 0;
-    enum err err = disk_size(walk->file, &there, walk->note);
+    const enum err err = disk_size(walk->file, &there, walk->note);
+    if (err != ERR_OK) {
+        return err;
+    }
     there = there < SEGMENT_BYTES_MAX ? there : SEGMENT_BYTES_MAX;
     if (walk->size > there) {
         walk->damaged_bytes += walk->size - there;
         walk->size = there;
     }
-    uint64_t at = 0;
-    while (err == ERR_OK && walk->size - at >= SEGMENT_HEAD_BYTES) {
-        struct bytes head;
-        struct segment_record record;
-        err = walk_view(walk, at, at + SEGMENT_HEAD_BYTES, SEGMENT_HEAD_BYTES, &head);
-        if (err != ERR_OK) {
-            break;
-        }
-        if (segment_head_read(head, &record) != ERR_OK) {
-            walk->damaged_bytes++;
-            at++;
-            continue;
-        }
-        if (record.size > walk->size - at) {
-            break;
-        }
-        if (walk->times == NULL || part_overlaps(walk->times, record.oldest, record.newest)) {
-            err = walk_record(walk, &record, at);
-        }
-        at += record.size;
-    }
-    return err;
+    return walk->times != NULL && walk->times->backward ? walk_backward(walk)
+                                                        : walk_forward(walk, 0, walk->size);
 }

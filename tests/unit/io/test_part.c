@@ -400,6 +400,26 @@ static void filters_and_times_spare_blocks(void **state)
     mem_free(seen);
 }
 
+static void a_segment_is_read_from_its_end_when_asked(void **state)
+{
+    struct world *w = *state;
+    for (int i = 0; i < 20000; i++) {
+        begin_batch(w);
+        add_stream(w, "shop");
+        add_line(w, T0 + i, "a line", "");
+        end_batch(w);
+    }
+    seal(w);
+    struct seen *seen = everything();
+    seen->scan.backward = true;
+    assert_int_equal(all_agree(w, seen, ERR_OK), 20000);
+    seen->narrows = true;
+    assert_int_equal(scan_file(w, "segment", seen), ERR_OK);
+    assert_int_equal(seen->scan.from, T0 + 19999);
+    assert_in_range(seen->lines, 1, 4000);
+    mem_free(seen);
+}
+
 static void the_largest_lines_and_times_are_kept(void **state)
 {
     struct world *w = *state;
@@ -510,7 +530,7 @@ static void templates_keep_what_has_happened(void **state)
         "1 {\"level\":\"error\",\"ms\":<_>,\"user\":\"<_>\",\"Message\":\"no stock for <_>\"}\n"
         "1 <_> - - \"<_>\" <_>\n"
         "1 panic: a == b in /app/<_>/main.go:<_><_>\n"
-        "1 ends in \"<_>\"\n"
+        "1 ends in \"<_>\n"
         "1 \n";
     gives(w, "part", seen, expected);
     gives(w, "segment", seen, expected);
@@ -524,6 +544,19 @@ static void templates_keep_what_has_happened(void **state)
     seal(w);
     gives(w, "part", seen, "1 jv\n44 <_>\n");
     gives(w, "segment", seen, "1 jv\n44 <_>\n");
+
+    begin_batch(w);
+    add_stream(w, "very long lines of words");
+    for (size_t len = 500; len < 520; len++) {
+        char text[600] = "";
+        memset(text, 'w', len);
+        add_line(w, T0, text, "");
+        memcpy(text + len, " 1 2 3", 6);
+        add_line(w, T0, text, "");
+    }
+    end_batch(w);
+    seal(w);
+    gives(w, "part", seen, "www<_>\n");
     mem_free(seen);
 }
 
@@ -550,6 +583,7 @@ static void a_damaged_record_costs_only_itself(void **state)
     struct seen *seen = everything();
     for (size_t at = size; at < 2 * size; at += 3) {
         w->segment.data[at] ^= 4;
+        seen->scan.backward = at % 2 == 0;
         seal(w);
         assert_int_equal(w->summary.damaged_bytes, size);
         assert_int_equal(all_agree(w, seen, ERR_CORRUPT), 2);
@@ -642,6 +676,7 @@ int main(void)
         CASE(segment_part_and_model_agree),
         CASE(the_same_segment_gives_the_same_bytes),
         CASE(filters_and_times_spare_blocks),
+        CASE(a_segment_is_read_from_its_end_when_asked),
         CASE(the_largest_lines_and_times_are_kept),
         CASE(any_number_of_streams_is_kept),
         CASE(lines_are_sorted_and_those_of_one_time_keep_their_order),
