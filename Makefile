@@ -13,7 +13,7 @@ DESTDIR ?=
 PREFIX ?= /usr/local
 MESON_BUILD = build/build.ninja
 
-.PHONY: all run test bench bench-raft bench-zookeeper bench-queue bench-queue-memory nats-stories witness-nats bench-registry bench-consul consul-stories bench-dns witness-dns witness-agent witness-login witness-dubbo bench-failover bench-restart bench-restore bench-blocks bench-waiting bench-removals bench-groups witness sim sim-mutants explore \
+.PHONY: all run test bench bench-raft bench-zookeeper bench-queue bench-queue-memory bench-logs nats-stories witness-nats bench-registry bench-consul consul-stories bench-dns witness-dns witness-agent witness-login witness-dubbo bench-failover bench-restart bench-restore bench-blocks bench-waiting bench-removals bench-groups witness sim sim-mutants explore \
 	explore-mutants chaos chaos-gateway chaos-zookeeper chaos-registry chaos-queue chaos-mutants bench-checks install clean format pages gates check-fresh help
 
 all: $(MESON_BUILD)
@@ -41,6 +41,7 @@ help:
 	@echo 'make bench-zookeeper   the ZooKeeper port beside ZooKeeper: writes, reads, watches, sessions, memory'
 	@echo 'make bench-queue   the NATS port beside nats-server: messages, requests, streams on one node and on three'
 	@echo 'make bench-queue-memory   what 100,000 subjects, 10,000 consumers, 10,000 connections and a subscriber that never reads cost a node'
+	@echo 'make bench-logs   GB=10 of log lines are pushed and searched: CPU, times, disk, memory (about 10 minutes, a fifth of that on the disk)'
 	@echo 'make nats-stories   STORIES=200 random stories of each kind are told to nats-server and to three nodes, and their answers compared'
 	@echo 'make witness-nats   programs of the Go client of NATS, also while leaders are killed'
 	@echo 'make bench-registry   the Eureka port with 10,000 instances: heartbeats, lists, deltas; how soon all protocols show one'
@@ -172,6 +173,10 @@ bench-queue: $(MESON_BUILD)
 bench-queue-memory: $(MESON_BUILD)
 	ninja -C build flotilla
 	python3 bench/queue_memory.py build/flotilla
+
+bench-logs: $(MESON_BUILD)
+	ninja -C build flotilla bench/logs_load bench/part_seal
+	bench/logs --gb $(GB)
 
 nats-stories: $(MESON_BUILD)
 	ninja -C build flotilla
