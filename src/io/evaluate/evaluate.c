@@ -380,7 +380,7 @@ static void collect_raw_samples(struct evaluation *evaluation)
 {
     const struct leaf_tracks *leaf = &evaluation->leaves[0];
     for (size_t i = 0; i < leaf->by_set.count && evaluate_goes_on(evaluation); i++) {
-        const struct track *track = leaf->tracks[i];
+        const struct track *track = leaf->tracks[i].track;
         for (size_t at = 0; at < track->count; at++) {
             struct evaluate_point point = {track->pieces[at].key, track->pieces[at].value};
             add_result_point(evaluation, track->set, point, track->count - at);

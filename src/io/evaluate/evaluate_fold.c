@@ -63,6 +63,26 @@ void evaluate_sort(struct vector vector, bool is_descending)
     qsort_r(vector.at, vector.count, sizeof(*vector.at), by_value_of_item, &is_descending);
 }
 
+/* Brings the first k, in order, to the beginning. Candidates are sorted whenever there are twice as
+ * many, and what comes behind the k-th of them is none. */
+static size_t choose_first_items(struct vector vector, size_t k, bool is_descending)
+{
+    struct vector best = {vector.at, 0};
+    bool is_cut = false;
+    for (size_t i = 0; i < vector.count && k > 0; i++) {
+        if (!is_cut || by_value_of_item(&vector.at[i], &best.at[k - 1], &is_descending) < 0) {
+            best.at[best.count++] = vector.at[i];
+        }
+        if (best.count == 2 * k) {
+            evaluate_sort(best, is_descending);
+            best.count = k;
+            is_cut = true;
+        }
+    }
+    evaluate_sort(best, is_descending);
+    return k;
+}
+
 bool evaluate_place_quantile(double q, size_t count, size_t *ret_index, double *ret_value)
 {
     if (!(q >= 0 && q <= 1)) {
@@ -158,8 +178,8 @@ static size_t fold_group(enum logql_fold fold, struct vector group, double param
         break;
     case LOGQL_FOLD_TOPK:
     case LOGQL_FOLD_BOTTOMK:
-        evaluate_sort(group, fold == LOGQL_FOLD_TOPK);
-        return parameter >= 1 ? (size_t)fmin(parameter, (double)group.count) : 0;
+        return choose_first_items(group, (size_t)fmin(fmax(parameter, 0), (double)group.count),
+                                  fold == LOGQL_FOLD_TOPK);
     }
     *group.at = (struct vector_item){.set = group.at->group, .value = value};
     return 1;

@@ -105,11 +105,17 @@ struct track {
     struct track_piece back;
 };
 
+/* Most series are in few windows, and are passed over without a look at them. */
+struct listed_track {
+    struct track *track;
+    int64_t next_key; /* a window that ends before it is empty */
+};
+
 struct leaf_tracks {
     struct evaluate_leaf leaf;
     const struct logql_expr *expr;
     struct map by_set;
-    struct track **tracks; /* by labels, once nothing more is put */
+    struct listed_track *tracks; /* by labels, once nothing more is put */
 };
 
 struct evaluation {

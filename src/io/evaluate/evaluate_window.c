@@ -20,8 +20,8 @@ struct window_step {
 
 static int by_labels_of_track(const void *a, const void *b)
 {
-    return evaluate_compare_labels((*(struct track *const *)a)->set->labels,
-                                   (*(struct track *const *)b)->set->labels);
+    return evaluate_compare_labels(((const struct listed_track *)a)->track->set->labels,
+                                   ((const struct listed_track *)b)->track->set->labels);
 }
 
 static int by_value_of_piece(const void *a, const void *b, void *context)
@@ -58,14 +58,14 @@ static double measure_neighbours(enum logql_window window, double before, double
 
 void evaluate_prepare(struct evaluation *evaluation, struct leaf_tracks *leaf)
 {
-    leaf->tracks = evaluate_alloc(evaluation, (leaf->by_set.count + 1) * sizeof(struct track *));
+    leaf->tracks = evaluate_alloc(evaluation, (leaf->by_set.count + 1) * sizeof(*leaf->tracks));
     size_t count = 0;
     MAP_FOREACH (node, &leaf->by_set) {
         if (!evaluate_goes_on(evaluation)) {
             return;
         }
         struct track *track = CONTAINER_OF(node, struct track, node);
-        leaf->tracks[count++] = track;
+        leaf->tracks[count++] = (struct listed_track){track, INT64_MIN};
         evaluate_tidy(leaf, track);
         if (leaf->leaf.needs == EVALUATE_VALUES) {
             rank_pieces(track);
@@ -77,7 +77,7 @@ void evaluate_prepare(struct evaluation *evaluation, struct leaf_tracks *leaf)
         }
     }
     if (count > 1) {
-        qsort(leaf->tracks, count, sizeof(struct track *), by_labels_of_track);
+        qsort(leaf->tracks, count, sizeof(*leaf->tracks), by_labels_of_track);
     }
 }
 
@@ -276,12 +276,18 @@ void evaluate_window(struct evaluation *evaluation, const struct logql_expr *exp
     const struct window_step step = step_of_leaf(evaluation, leaf);
     size_t base = evaluation->top;
     for (size_t i = 0; i < leaf->by_set.count; i++) {
-        struct track *track = leaf->tracks[i];
-        slide_window(track, &step);
-        double value = 0;
-        if (track->low == track->high || !evaluate_goes_on(evaluation)) {
+        struct listed_track *listed = &leaf->tracks[i];
+        if (listed->next_key > step.last_key || !evaluate_goes_on(evaluation)) {
             continue;
         }
+        struct track *track = listed->track;
+        slide_window(track, &step);
+        if (track->low == track->high) {
+            listed->next_key =
+                track->high < track->count ? track->pieces[track->high].key : INT64_MAX;
+            continue;
+        }
+        double value = 0;
         if (step.needs == EVALUATE_VALUES) {
             value = quantile_of_window(track, step.parameter);
         } else if (step.needs != EVALUATE_POINTS) {

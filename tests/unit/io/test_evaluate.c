@@ -240,6 +240,26 @@ static void samples_give_what_promql_says(void **state)
     check(&(struct row){"c[1m]", "!or an instant query"}, 1, rig);
 }
 
+static void topk_finds_the_best_wherever_they_are(void **state)
+{
+    static const struct row rows[] = {
+        {"topk(3, +m * 1)", "{i='n'} 10:19;{i='g'} 10:18;{i='t'} 10:17;"},
+        {"bottomk(2, m % 10)", "{i='a'} 10:0;{i='k'} 10:0;"},
+        {"count(topk(Inf, m)) + count(bottomk(11.9, m))", "{} 10:31;"},
+        {"topk(0.5, m) or topk(-1, m)", ""},
+    };
+    (void)state;
+    for (int i = 0; i < 20; i++) {
+        char selector[16];
+        char value[16];
+        (void)snprintf(selector, sizeof(selector), "m{i='%c'}", 'a' + i * 7 % 20);
+        (void)snprintf(value, sizeof(value), "%d", i);
+        load(selector, value);
+    }
+    check(rows, COUNT(rows),
+          (struct logql_rig){.dialect = LOGQL_OF_SAMPLES, .grid = {10 * SECOND, 10 * SECOND, 0}});
+}
+
 static void a_huge_value_leaves_no_trace_behind_its_window(void **state)
 {
     static const struct row rows[] = {
@@ -490,6 +510,7 @@ int main(void)
     const struct CMUnitTest tests[] = {
         cmocka_unit_test_setup_teardown(lines_give_what_logql_says, begin, end),
         cmocka_unit_test_setup_teardown(samples_give_what_promql_says, begin, end),
+        cmocka_unit_test_setup_teardown(topk_finds_the_best_wherever_they_are, begin, end),
         cmocka_unit_test_setup_teardown(a_huge_value_leaves_no_trace_behind_its_window, begin, end),
         cmocka_unit_test_setup_teardown(windows_slide_to_what_plain_loops_find, begin, end),
         cmocka_unit_test_setup_teardown(a_grouping_goes_down_only_where_that_is_exact, begin, end),
