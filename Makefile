@@ -5,6 +5,7 @@ MUTANT_STARTS ?= 3
 STORIES ?= 200
 CONSUL ?= build/consul/bin/consul
 PROGRAMS ?=
+CHECKOUTS ?=
 KILLS ?= 20
 GB ?= 10
 MINUTES ?= 10
@@ -13,7 +14,7 @@ DESTDIR ?=
 PREFIX ?= /usr/local
 MESON_BUILD = build/build.ninja
 
-.PHONY: all run test bench bench-raft bench-zookeeper bench-queue bench-queue-memory bench-logs nats-stories witness-nats bench-registry bench-consul consul-stories bench-dns witness-dns witness-agent witness-login witness-dubbo bench-failover bench-restart bench-restore bench-blocks bench-waiting bench-removals bench-groups witness sim sim-mutants explore \
+.PHONY: all run test bench bench-raft bench-zookeeper bench-queue bench-queue-memory bench-logs nats-stories witness-nats bench-registry bench-consul consul-stories bench-dns witness-dns witness-agent witness-login witness-logql witness-dubbo bench-failover bench-restart bench-restore bench-blocks bench-waiting bench-removals bench-groups witness sim sim-mutants explore \
 	explore-mutants chaos chaos-gateway chaos-zookeeper chaos-registry chaos-queue chaos-mutants bench-checks install clean format pages gates check-fresh help
 
 all: $(MESON_BUILD)
@@ -49,7 +50,8 @@ help:
 	@echo 'make witness-dns   dig beside Consul; dig, glibc and systemd-resolved while the leader is killed'
 	@echo 'make witness-agent   the command line of Consul at flotilla consul agent, an import, 200 agents'
 	@echo 'make witness-dubbo   providers of Dubbo for Node.js are called, and seen from Consul and Eureka'
-	@echo 'make witness-login   the command line of Consul logs in here and at Consul; its auth methods are imported'
+	@echo 'make witness-login witness-logql   the command line of Consul logs in here and at Consul; its auth methods are imported'
+	@echo 'make witness-logql CHECKOUTS="../loki ../prometheus"   their scripted evaluations are run against our query engine'
 	@echo 'make bench-consul   the API of Consul beside Consul: queries, 10,000 watchers, memory'
 	@echo 'make consul-stories   STORIES=200 random stories are told to Consul and to three nodes, and their answers compared'
 	@echo 'make bench-failover   time to the next write after a fault of the leader, beside etcd and ZooKeeper'
@@ -159,6 +161,10 @@ witness-dubbo: $(MESON_BUILD)
 witness-login: $(MESON_BUILD) $(CONSUL)
 	ninja -C build flotilla
 	CONSUL=$(CONSUL) python3 tests/witness/login_witness.py build/flotilla
+
+witness-logql: $(MESON_BUILD)
+	ninja -C build tests/witness/logql_engine
+	python3 tests/witness/logql_witness.py build/tests/witness/logql_engine $(CHECKOUTS)
 
 bench-zookeeper: $(MESON_BUILD)
 	tools/bootstrap --bench

@@ -7,6 +7,7 @@ subdir('gates')
 subdir('unit')
 subdir('fuzz')
 subdir('chaos')
+subdir('witness')
 # The simulator, all profiles: seeds that stay the same, and others that FLOTILLA_TEST_SEED chooses.
 test('sim_fixed', sim_exe, args: ['--seeds', '210'], suite: 'sim', protocol: 'exitcode', timeout: 300)
 test('sim_rot', sim_exe, args: ['--profile', 'rot', '--seeds', '60'], suite: 'sim', protocol: 'exitcode', timeout: 300)

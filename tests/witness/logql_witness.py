@@ -1,0 +1,249 @@
+#!/usr/bin/env python3
+"""The scripts with which Loki and Prometheus test their engines, run against ours (docs/protocols/logql.md).
+
+usage: logql_witness.py ENGINE CHECKOUT... [-v]
+
+ENGINE is logql_engine.c; a CHECKOUT is Loki's or Prometheus' repository. The scripts are theirs and stay there. Each
+evaluation is asked twice, with the lines in both orders. Where one must fail, any refusal will do that is not
+of something left out. An answer that differs must have one of the reasons below, or the witness fails; -v shows those too.
+"""
+
+import collections
+import json
+import math
+import pathlib
+import re
+import struct
+import subprocess
+import sys
+
+LOGQL, PROMQL = 0, 1
+FOLDERS = {LOGQL: "pkg/logql/internal/logqltest/testdata/*.logqltest", PROMQL: "promql/promqltest/testdata/*.test"}
+UNITS = {"ns": 1, "us": 10**3, "ms": 10**6, "s": 10**9, "m": 60 * 10**9, "h": 3600 * 10**9, "d": 86400 * 10**9,
+         "w": 7 * 86400 * 10**9, "y": 365 * 86400 * 10**9}
+STRING = r'"(?:[^"\\]|\\.)*"'
+SERIES = re.compile(rf'([A-Za-z_:][\w:]*)?(?:\{{((?:{STRING}|[^}}"])*)\}})?')
+NUMBER = r"[-+]?(?:[\d.]+(?:e[-+]?\d+)?|inf|nan)"
+# Loki's scripts pass by its distributor, which would detect levels. Metadata comes before detection here.
+LEVEL = ("detected_level", "of the witness")
+
+# Why an answer may differ: the reason, and whether it applies to an evaluation.
+REASONS = {
+    LOGQL: [
+        ("approx_topk is left out", lambda e: "approx_topk is not" in e.refusal),
+        ("a label without a value is no label", lambda e: not e.refusal and e.touches('=""')),
+        ("numbers are decimal", lambda e: "decimal number, found 0x" in e.refusal.lower()),
+        ("__error__ is a label like any other", lambda e: "| __error__ > 0" in e.query),
+    ],
+    PROMQL: [
+        ("a function or an operator is left out", lambda e: re.search("function .* is not supp|found atan2", e.refusal)),
+        ("subqueries and @ are left out", lambda e: re.search("subqueries are not|modifier @ is not", e.refusal)),
+        ("what Prometheus has behind feature flags is left out", lambda e: e.script in FLAGGED),
+        ("native histograms are left out", lambda e: e.touches("{{") or e.means_converted_histograms()),
+        ("markers of staleness are left out", lambda e: e.touches("stale")),
+        ("a string is no expression", lambda e: e.touches("expect string") or "quotes, found (" in e.refusal),
+        ("the sum of an average must be a double", lambda e: e.query.startswith("avg_over_time") and e.touches("e+307")),
+    ],
+}
+FLAGGED = {"duration_expression", "extended_vectors", "name_label_dropping", "start_timestamps", "type_and_unit"}
+
+
+def nanoseconds(text):
+    if re.fullmatch(r"-?[\d.]+", text):
+        return round(float(text) * 1e9)
+    total = sum(round(float(count) * UNITS[unit]) for count, unit in re.findall(r"([\d.]+)([a-z]+)", text))
+    return -total if text.startswith("-") else total
+
+
+def series_of(text):
+    """The labels that a text begins with, and the rest of it."""
+    found = SERIES.match(text)
+    labels = {"__name__": found[1]} if found[1] else {}
+    for name, value in re.findall(rf"({STRING}|[\w.]+)\s*(?:=\s*({STRING}))?", found[2] or ""):
+        name = json.loads(name) if name.startswith('"') else name
+        labels.update({name: json.loads(value, strict=False)} if value else {"__name__": name})
+    return labels, text[found.end():].strip()
+
+
+def values_of(text):
+    """None stands for a gap, and for what is no plain number."""
+    values = []
+    for word in re.sub(r"\{\{.*?\}\}", "?", text).split():
+        found = re.fullmatch(rf"({NUMBER})(?:({NUMBER})?x(\d+))?", word, re.IGNORECASE)
+        if found:
+            values.append(float(found[1]))
+            for _ in range(int(found[3] or 0)):
+                values.append(values[-1] + float(found[2]) if found[2] else values[-1])
+        else:
+            times = re.search(r"x(\d+)$", word)
+            values += [None] * (int(times[1]) + (word[0] != "_") if times else 1)
+    return values
+
+
+def blob(data):
+    size, head = len(data), b""
+    while size >= 128:
+        size, head = size >> 7, head + bytes([size & 127 | 128])
+    return head + bytes([size]) + data
+
+
+def encoded(labels):
+    return blob(b"".join(blob(name.encode()) + blob(value.encode()) for name, value in sorted(labels.items()) if value))
+
+
+class Engine:
+    def __init__(self, path):
+        self.process = subprocess.Popen([path], stdin=subprocess.PIPE, stdout=subprocess.PIPE)
+        self.loaded = []
+
+    def send(self, request):
+        self.process.stdin.write(struct.pack("<I", len(request)) + request)
+
+    def clear(self):
+        self.loaded = []
+        self.send(b"c")
+
+    def add(self, time, labels, metadata, text):
+        self.send(b"l" + struct.pack("<q", time) + encoded(labels) + encoded(metadata) + blob(text.encode()))
+
+    def ask(self, dialect, is_backward, grid, query):
+        """A refusal or "", and [(labels or None for a scalar, {ms: value})]."""
+        self.send(b"q" + struct.pack("<BBqqq", dialect, is_backward, *grid) + blob(query.encode()))
+        self.process.stdin.flush()
+        failed, size = map(int, self.process.stdout.readline().split())
+        text = self.process.stdout.read(size).decode(errors="replace")
+        if failed:
+            return text, []
+        result = []
+        for row in text.splitlines():
+            labels, rest = series_of(row)
+            points = {round(float(point.split(":")[0]) * 1e3): float(point.split(":")[1]) for point in rest.split()}
+            result.append((None if row.startswith("scalar") else dict(labels.items() - {LEVEL}), points))
+        return "", result
+
+    def load_lines(self, row):
+        labels, rest = series_of(row)
+        _, text, start, rest = re.fullmatch(r'(["`])(.*?)\1\s*@\s*(\S+)(.*)', rest).groups()
+        repeat = re.search(r"\[repeat every\s+(\S+)\s+for\s+(\d+)\s*\]", rest)
+        metadata = dict([LEVEL])
+        metadata.update(series_of("{" + rest.partition("[metadata")[2] + "}")[0])
+        for i in range(int(repeat[2]) if repeat else 1):
+            time = nanoseconds(start) + (i * nanoseconds(repeat[1]) if repeat else 0)
+            self.add(time, labels, metadata, text.replace("{{.i}}", str(i)))
+
+    def load_samples(self, rows, step):
+        """A series that is there twice has the later values."""
+        for row in {encoded(series_of(row)[0]) + b"@" * ("@st" in row): row for row in rows}.values():
+            labels, rest = series_of(row)
+            self.loaded.append((labels.get("__name__", ""), row))
+            for i, value in enumerate([] if rest.startswith("@") else values_of(rest)):
+                if value is not None:
+                    self.add(i * step, labels, {}, repr(value))
+
+
+class Evaluation:
+    def __init__(self, engine, dialect, script, head, rows):
+        found = re.fullmatch(r"eval(\w*) (?:instant(?: at (\S+))?|range from (\S+) to (\S+) step (\S+))\s+(.*)", head)
+        at = found[2] or "0"
+        self.grid = [nanoseconds(text) for text in (found.group(3, 4, 5) if found[3] else (at, at, "1s"))]
+        self.engine, self.dialect, self.script, self.query, self.rows = engine, dialect, script, found[6], rows
+        self.must_fail = found[1] == "_fail" or any(row.startswith("expect fail") for row in rows)
+        self.is_ordered = found[1] == "_ordered" or "expect ordered" in rows
+        self.refusal, self.result = "", []
+
+    def touches(self, text):
+        """Whether it is in what is expected, or in the samples of a metric that the query may mean."""
+        words = set(re.findall(r"[\w:]+", self.query))
+        has_no_name = "__name__" in words or "({" in self.query
+        return any(text in row for row in self.rows) or any(
+            text in row and (name in words or has_no_name) for name, row in self.engine.loaded)
+
+    def means_converted_histograms(self):
+        """load_with_nhcb makes a native histogram NAME of the series NAME_bucket."""
+        buckets = {word + "_bucket" for word in re.findall(r"\w+", self.query)}
+        return any(name in buckets for name, _ in self.engine.loaded)
+
+    def expected(self):
+        start, _, step = self.grid
+        result = []
+        for row in self.rows:
+            raw = re.match(r"expect range vector from (\S+) to \S+ step (\S+)", row)
+            if raw:
+                start, step = nanoseconds(raw[1]), nanoseconds(raw[2])
+            elif not re.match(r"expect\w* |skip ", row):
+                labels, rest = (None, row) if re.match(rf"{NUMBER}(\b|x)", row, re.IGNORECASE) else series_of(row)
+                points = {(start + i * step) // 10**6: value for i, value in enumerate(values_of(rest))}
+                result.append((labels, {time: value for time, value in points.items() if value is not None}))
+        return [series for series in result if series[1] or self.touches("{{")]
+
+    def agrees(self, is_backward):
+        self.refusal, self.result = self.engine.ask(self.dialect, is_backward, self.grid, self.query)
+        if self.must_fail or self.refusal:
+            return self.must_fail == bool(self.refusal) and "not supported" not in self.refusal
+        sides = [self.result, self.expected()]
+        if self.grid[0] != self.grid[1]:
+            sides = [[(labels or {}, points) for labels, points in side] for side in sides]
+        if not self.is_ordered:
+            sides = [sorted(side, key=lambda series: sorted((series[0] or {}).items())) for side in sides]
+        return len(sides[0]) == len(sides[1]) and all(map(same_series, *sides))
+
+
+def same_series(ours, theirs):
+    return ours[0] == theirs[0] and ours[1].keys() == theirs[1].keys() and all(
+        math.isclose(value, theirs[1][time], rel_tol=1e-6, abs_tol=1e-12) or (math.isnan(value) and math.isnan(theirs[1][time]))
+        for time, value in ours[1].items())
+
+
+def commands_of(path):
+    """[(number of the row, command, the rows below it)]"""
+    commands = []
+    for number, row in enumerate(path.read_text().splitlines(), 1):
+        row = re.match(rf"(?:{STRING}|`[^`]*`|[^#])*", row)[0].strip()
+        if re.match(r"(clear$|load\w*( |$)|eval\w* )", row):
+            commands.append((number, row, []))
+        elif row:
+            commands[-1][2].append(row)
+    return commands
+
+
+def run_script(engine, dialect, path, counts):
+    engine.clear()
+    for number, head, rows in commands_of(path):
+        if head == "clear":
+            engine.clear()
+        elif head.startswith("load") and dialect == PROMQL:
+            engine.load_samples(rows, nanoseconds(head.split()[1]))
+        elif head.startswith("load"):
+            for row in rows:
+                engine.load_lines(row)
+        else:
+            one = Evaluation(engine, dialect, path.stem, head, rows)
+            verdict = "agree" if one.agrees(False) and one.agrees(True) else next(
+                (reason for reason, applies in REASONS[dialect] if applies(one)), "DIFFER")
+            counts[verdict] += 1
+            if verdict == "DIFFER" or (verdict != "agree" and "-v" in sys.argv):
+                print(f"{path.name}:{number}: {verdict}: {head}\n  theirs: {rows}\n  ours: {one.refusal or one.result}")
+
+
+def main():
+    engine = Engine(sys.argv[1])
+    totals = collections.Counter()
+    for checkout in (pathlib.Path(word) for word in sys.argv[2:] if word != "-v"):
+        counts = collections.Counter()
+        for dialect, pattern in FOLDERS.items():
+            for path in sorted(checkout.glob(pattern)):
+                run_script(engine, dialect, path, counts)
+        if not counts:
+            sys.exit(f"{checkout} has no scripts: name a checkout of Loki or of Prometheus")
+        print(f"{checkout}: {sum(counts.values())} evaluations")
+        for verdict, count in counts.most_common():
+            print(f"{count:6} {verdict}")
+        totals += counts
+    engine.process.stdin.close()
+    if not totals:
+        sys.exit(__doc__)
+    return engine.process.wait() != 0 or totals["DIFFER"] > 0
+
+
+if __name__ == "__main__":
+    sys.exit(main())
