@@ -471,6 +471,31 @@ static enum err put_numbered(struct evaluation *evaluation, uint32_t series, int
                         evaluate_slice(evaluate_leaf(evaluation, 0), time), &cell);
 }
 
+static void the_edges_of_windows_are_exact_to_a_nanosecond(void **state)
+{
+    (void)state;
+    for (int64_t i = 0; i < 49; i++) {
+        const int64_t range = 1 + i / 7;
+        char query[64];
+        (void)snprintf(query, sizeof(query), "count_over_time(" A "[%dns])", (int)range);
+        struct evaluation *evaluation = NULL;
+        assert_int_equal(plan(query, (struct evaluate_grid){10, 30, 1 + i % 7}, &evaluation),
+                         ERR_OK);
+        for (int64_t time = 0; time < 40; time++) {
+            if (evaluate_slice(evaluate_leaf(evaluation, 0), time) != -1) {
+                assert_int_equal(put_numbered(evaluation, 0, time), ERR_OK);
+            }
+        }
+        struct evaluate_result result;
+        assert_int_equal(evaluate_finish(evaluation, &(struct progress){0}, &result, NULL), ERR_OK);
+        assert_int_equal(result.series->count, 20 / (1 + i % 7) + 1);
+        for (size_t at = 0; at < result.series->count; at++) {
+            assert_int_equal((int64_t)result.series->points[at].value, range);
+        }
+        evaluate_free(evaluation);
+    }
+}
+
 static void memory_follows_slices_and_has_a_limit(void **state)
 {
     (void)state;
@@ -516,6 +541,7 @@ int main(void)
         cmocka_unit_test_setup_teardown(a_grouping_goes_down_only_where_that_is_exact, begin, end),
         cmocka_unit_test_setup_teardown(grids_and_leaves_have_limits, begin, end),
         cmocka_unit_test_setup_teardown(what_no_node_would_send_is_refused, begin, end),
+        cmocka_unit_test_setup_teardown(the_edges_of_windows_are_exact_to_a_nanosecond, begin, end),
         cmocka_unit_test_setup_teardown(memory_follows_slices_and_has_a_limit, begin, end),
         cmocka_unit_test(numbers_are_short_and_read_back_the_same),
     };

@@ -168,6 +168,7 @@ static const struct row trees_of_lines[] = {
     {"{a=``} | drop a, b=~`x` | keep c", "{a=} drop:a,b=~x keep:c"},
     {"{a=``} | a>1m30s | b<=1.5KiB | c==-2e3 | d=1d | e!=ip(`::`) | f>-5ms | rate=`x`",
      "{a=} if:a>90s if:b<=1536B if:c=-2000n if:d=86400s if:e!=ip'::' if:f>-0.005s if:rate='x'"},
+    {"{a=``,} | a>20kb", "{a=} if:a>20000B"},
     {"{a=``} | a=1 or b=2 and c=3", "{a=} if:(a=1n or (b=2n and c=3n))"},
     {"{a=``} | a=1 and b=2 or c=3", "{a=} if:((a=1n and b=2n) or c=3n)"},
     {"{a=``} | a=1, b=2 or c=3", "{a=} if:(a=1n and (b=2n or c=3n))"},
