@@ -11,7 +11,11 @@ foreach t : ['health', 'groups', 'sessions', 'news', 'gossip', 'broker']
   endforeach
 endforeach
 
-# Mostly waiting, and nothing in it depends on the backend. It is the longest, so it begins first.
-test('control_payloads', executable('test_control_payloads', 'test_payloads.c', link_with: node_rigs,
-  dependencies: [control_dep, cmocka_dep], include_directories: [test_lib_inc, node_test_inc]),
-  env: ['FLOTILLA_TEST_LOOP=epoll'], suite: 'unit', protocol: 'exitcode', timeout: 600, priority: 1)
+# Mostly waiting, and nothing in it depends on the backend. It is the longest, so it begins first, in two halves:
+# the cases with a word in their names, and the others.
+exe = executable('test_control_payloads', 'test_payloads.c', link_with: node_rigs,
+  dependencies: [control_dep, cmocka_dep], include_directories: [test_lib_inc, node_test_inc])
+foreach half, patterns : {'1': ['*messages*'], '2': ['*', '*messages*']}
+  test('control_payloads_' + half, exe, args: patterns,
+    env: ['FLOTILLA_TEST_LOOP=epoll'], suite: 'unit', protocol: 'exitcode', timeout: 600, priority: 2)
+endforeach

@@ -1020,5 +1020,6 @@ int main(int argc, char **argv)
         cmocka_unit_test(rows_that_are_behind_do_not_tell_that_there_are_no_streams),
     };
     cmocka_set_test_filter(argc > 1 ? argv[1] : NULL);
+    cmocka_set_skip_filter(argc > 2 ? argv[2] : NULL);
     return cmocka_run_group_tests(tests, NULL, NULL);
 }
