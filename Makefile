@@ -14,7 +14,7 @@ DESTDIR ?=
 PREFIX ?= /usr/local
 MESON_BUILD = build/build.ninja
 
-.PHONY: all run test bench bench-raft bench-zookeeper bench-queue bench-queue-memory bench-logs nats-stories witness-nats bench-registry bench-consul consul-stories bench-dns witness-dns witness-agent witness-login witness-logql witness-dubbo bench-failover bench-restart bench-restore bench-blocks bench-waiting bench-removals bench-groups witness sim sim-mutants explore \
+.PHONY: all run test bench bench-raft bench-zookeeper bench-queue bench-queue-memory bench-logs nats-stories witness-nats bench-registry bench-consul consul-stories bench-dns witness-dns witness-agent witness-login witness-logql witness-dubbo bench-failover bench-restart bench-restore bench-blocks bench-waiting bench-removals bench-groups witness sim sim-sanitized sim-mutants explore \
 	explore-mutants chaos chaos-gateway chaos-zookeeper chaos-registry chaos-queue chaos-mutants bench-checks install clean format pages gates check-fresh help
 
 all: $(MESON_BUILD)
@@ -28,6 +28,7 @@ help:
 	@echo 'make pages      write the pages of log events and metrics, and the picture of the layers, anew, of their tables'
 	@echo 'make format     rewrite the C files as clang-format 14 does'
 	@echo 'make sim        the simulator, SEEDS=1000 of them'
+	@echo 'make sim-sanitized   the same with AddressSanitizer and UBSan'
 	@echo 'make sim-mutants   bugs put in on purpose must be found by the simulator'
 	@echo 'make explore    every order of everything that can happen, within bounds'
 	@echo 'make explore-mutants   bugs put in on purpose must be found by the exploration'
@@ -80,6 +81,13 @@ sim: $(MESON_BUILD)
 	ninja -C build sim sim-soft
 	build/sim --seeds $(SEEDS)
 	build/sim-soft --seeds $(SEEDS)
+
+sim-sanitized:
+	tools/bootstrap --test
+	test -f build-dev/build.ninja || meson setup build-dev -Dprofile=dev -Dtests=enabled
+	ninja -C build-dev sim sim-soft
+	build-dev/sim --seeds $(SEEDS)
+	build-dev/sim-soft --seeds $(SEEDS)
 
 sim-mutants:
 	tools/sim-mutants --seeds $(MUTANT_SEEDS) --starts $(MUTANT_STARTS)

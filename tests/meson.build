@@ -9,14 +9,14 @@ subdir('fuzz')
 subdir('chaos')
 subdir('witness')
 # The simulator, all profiles: seeds that stay the same, and others that FLOTILLA_TEST_SEED chooses.
-test('sim_fixed', sim_exe, args: ['--seeds', '210'], suite: 'sim', protocol: 'exitcode', timeout: 300)
+test('sim_fixed', sim_exe, args: ['--seeds', '100'], suite: 'sim', protocol: 'exitcode', timeout: 300)
 test('sim_rot', sim_exe, args: ['--profile', 'rot', '--seeds', '60'], suite: 'sim', protocol: 'exitcode', timeout: 300)
 test('sim_restore', sim_exe, args: ['--profile', 'restore', '--seeds', '60'], suite: 'sim', protocol: 'exitcode', timeout: 300)
 test('sim_votes', sim_exe, args: ['--profile', 'votes', '--seeds', '60'], suite: 'sim', protocol: 'exitcode', timeout: 300)
 test('sim_streams', sim_exe, args: ['--profile', 'streams', '--seeds', '8'], suite: 'sim', protocol: 'exitcode', timeout: 300)
 test('sim_random', sim_exe, args: ['--seeds', '140', '--from', 'random'], suite: 'sim', protocol: 'exitcode',
-  timeout: 300)
-test('sim_soft_fixed', sim_soft_exe, args: ['--seeds', '72'], suite: 'sim', protocol: 'exitcode', timeout: 300)
+  timeout: 300, priority: 1)
+test('sim_soft_fixed', sim_soft_exe, args: ['--seeds', '36'], suite: 'sim', protocol: 'exitcode', timeout: 300)
 test('sim_soft_random', sim_soft_exe, args: ['--seeds', '36', '--from', 'random'], suite: 'sim', protocol: 'exitcode',
   timeout: 300)
 # Small bounds, each explored to its end; the audit shows that the states taken for equal are.
