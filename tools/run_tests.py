@@ -65,11 +65,11 @@ PLAN = [
     Build("build-clang", "fuzz", "clang", ["fuzz-smoke"], options=[LINES_ONLY, "-Doptimization=0"]),
 ]
 # They link what can make threads, make none, and would take ThreadSanitizer seconds each.
-ONE_THREAD = ("replay_*", "io_http_life_*", "io_http_pieces_*", "io_http_pipeline_*", "io_http_server_*", "io_tcp_epoll", "io_tcp_uring", "io_tls",
-              "node_catalog_maker", "node_lanes_far_epoll", "node_peers_epoll")
+ONE_THREAD = ("replay_*", "io_http_life_*", "io_http_pieces_*", "io_http_pipeline_*", "io_http_server_*", "io_tcp_epoll", "io_tcp_uring",
+              "io_tcp_slow_uring", "io_tls", "node_catalog_maker", "node_lanes_far_epoll", "node_peers_epoll")
 NEVER_EMPTY = {"gate", "unit"}
 # Suites that wait more than they compute: so many of their programs run at the same time for each core.
-SIDE_BY_SIDE = {"unit": 3, "wire": 3}
+SIDE_BY_SIDE = {"unit": 3, "wire": 4}
 # Suites whose nodes keep their files in memory, where there is room: on one disk a test that writes much holds up the syncs of all others, and
 # their leaders step down. What a disk does to a node is for faultfs and for chaos.
 IN_MEMORY, MEMORY, MEMORY_FREE = {"unit", "wire"}, "/dev/shm", 8 << 30

@@ -5,8 +5,8 @@ Standard library only.
 
 import ctypes
 import functools
+import mmap
 import os
-import pathlib
 import resource
 import shutil
 import signal
@@ -23,8 +23,8 @@ def die_with_parent():
 @functools.cache
 def has_sanitizer(program):
     """Those reserve terabytes, which no limit of the system permits; AddressSanitizer has a limit of its own."""
-    text = pathlib.Path(shutil.which(program)).read_bytes()
-    return b"__asan_init" in text or b"__tsan_init" in text
+    with open(shutil.which(program), "rb") as file, mmap.mmap(file.fileno(), 0, prot=mmap.PROT_READ) as text:
+        return text.find(b"__asan_init") >= 0 or text.find(b"__tsan_init") >= 0
 
 
 def bounded(program, memory_mib=MEMORY_MAX_MIB):

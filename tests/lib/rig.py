@@ -24,6 +24,8 @@ ATTEMPTS = 3
 PORT_FIRST, PORT_LAST, PORTS_EACH = 10000, 32000, 550  # below the ports that systems give to clients
 START_LIMIT_S = 60
 STATUS_S = 4.0  # longer than a busy machine holds a node up
+LOOK_S = 0.08  # between two looks at a whole cluster: each costs milliseconds of CPU
+WRITER_PAUSE_S = 0.01  # of clients that write all through a case: without it they take all CPU that there is
 ANSWER_S = 15.0  # servers give up after 10
 
 
@@ -318,7 +320,7 @@ class Cluster:
         return max(leading, key=lambda pair: pair[0])[1] if leading else None
 
     def wait_leader(self, limit_s=START_LIMIT_S):
-        return wait_until("a leader", lambda: self.none_has_ended() and self.leader(), limit_s)
+        return wait_until("a leader", lambda: self.none_has_ended() and self.leader(), limit_s, LOOK_S)
 
     def none_has_ended(self):
         ended = [node for node in self.nodes if node.process is not None and not node.runs()]
@@ -330,7 +332,8 @@ class Cluster:
 
         Before that indexes move, blocking queries wake and doors open without any client's doing."""
         for node in self.nodes:
-            wait_until(f"node {node.number} is settled", lambda n=node: self.none_has_ended() and is_settled(n.status(), self.size), START_LIMIT_S)
+            wait_until(f"node {node.number} is settled", lambda n=node: self.none_has_ended() and is_settled(n.status(), self.size),
+                       START_LIMIT_S, LOOK_S)
         for node in self.nodes:
             self.wait_caught_up(node)
 
@@ -349,8 +352,8 @@ class Cluster:
             return mine is not None and mine["known_leader"] and mine["indices"]["applied"] >= last
 
         try:
-            term, last = wait_until("a leader", end_of_the_log, limit_s)
-            wait_until(f"node {node.number} is back", caught_up, limit_s)
+            term, last = wait_until("a leader", end_of_the_log, limit_s, LOOK_S)
+            wait_until(f"node {node.number} is back", caught_up, limit_s, LOOK_S)
         except Failure as failure:
             raise Failure(f"{failure}\n{node.log()[-2000:]}") from None
 
@@ -386,7 +389,7 @@ class Growing(Cluster):
 
     def table(self, asked=None):
         """The members by the port of their API."""
-        node = asked or wait_until("a leader", self.leader, START_LIMIT_S)
+        node = asked or wait_until("a leader", self.leader, START_LIMIT_S, LOOK_S)
         try:
             return {int(row["http_address"].split(":")[1]): row for row in node.members()}
         except OSError:
@@ -405,7 +408,7 @@ class Growing(Cluster):
             return roles.keys() == wanted.keys() and all(roles[port] in wanted[port] for port in roles)
 
         try:
-            wait_until("the members have their roles", right, START_LIMIT_S)
+            wait_until("the members have their roles", right, START_LIMIT_S, LOOK_S)
         except Failure as failure:
             raise Failure(f"{failure}\n{json.dumps(self.table(), indent=1)}") from None
 

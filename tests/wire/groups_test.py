@@ -136,6 +136,7 @@ class Writers:
             else:
                 turn += 1
             number += 1
+            time.sleep(rig.WRITER_PAUSE_S)
 
     def wait_more(self, count=10):
         before = dict(self.acknowledged)

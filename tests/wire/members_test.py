@@ -58,6 +58,7 @@ class Writers:
             else:
                 turn += 1  # refused or unknown; the next one may overwrite it, with a higher number only
                 number += 1
+            time.sleep(rig.WRITER_PAUSE_S)
 
     def __enter__(self):
         for thread in self.threads:

@@ -30,7 +30,7 @@ class Missing(Exception):
 
 
 def npm(folder):
-    if trouble := npm_test.install(folder / "nats_npm", "nats_npm.js"):
+    if trouble := npm_test.install(folder / "nats_npm", "nats_npm.js", only="nats"):
         raise Missing(trouble)
     return ["node", folder / "nats_npm" / "nats_npm.js"]
 
