@@ -5,6 +5,7 @@ foreach module : [
   'health',
   'intake',
   'numbers',
+  'search',
   'members',
   'answers',
   'groups',

@@ -21,6 +21,7 @@
 #include "mirror/mirror.h"
 #include "nats/nats.h"
 #include "releases/releases.h"
+#include "search/search.h"
 #include "secret/secret.h"
 #include "sessions/sessions.h"
 #include "wiring/certificates.h"
@@ -50,6 +51,7 @@ struct parts {
     struct locks *locks;
     struct logs *logs;
     struct intake *intake;
+    struct searches *searches;
     struct doors *doors;
     struct jetstream *jetstream;
     struct gateway *gateway;
@@ -381,6 +383,12 @@ static enum err start_logs(struct parts *parts, struct err_note *note)
     return logs_start(parts->node, &cfg, &parts->logs, note);
 }
 
+static enum err start_searches(struct parts *parts, struct err_note *note)
+{
+    (void)note;
+    return searches_start(parts->node, parts->logs, &parts->searches);
+}
+
 static enum err start_intake(struct parts *parts, struct err_note *note)
 {
     (void)note;
@@ -456,6 +464,7 @@ STOP(coordinates)
 STOP(locks)
 STOP(logs)
 STOP(intake)
+STOP(searches)
 
 static void stop_zookeeper(struct parts *parts)
 {
@@ -545,6 +554,7 @@ static const struct part {
     {"coordinates",  BASE, start_coordinates, stop_coordinates, stop_coordinates, NULL},
     {"logs",         BASE, start_logs,        stop_logs,      stop_logs,      NULL},
     {"intake",       BASE, start_intake,      stop_intake,    stop_intake,    NULL},
+    {"searches",     BASE, start_searches,    stop_searches,  stop_searches,  NULL},
     {"edges",        DOOR, open_edges,        close_edges,    close_edges,    NULL},
     {"jetstream",    DOOR, start_jetstream,   stop_jetstream, stop_jetstream, NULL},
     {"gateway",      DOOR, start_gateway,     let_go_gateway, stop_gateway,   NULL},

@@ -368,6 +368,16 @@
     X(METRIC_LOGS_FAILURES, COUNTER, "flotilla_logs_disk_failures_total",                          \
       "",                                                                                          \
       "Reads, writes and syncs of these files that have failed.")                                  \
+    G("searches in log lines")                                                                     \
+    X(METRIC_SEARCHES, COUNTER, "flotilla_logs_searches_total",                                    \
+      "outcome",                                                                                   \
+      "Searches that were asked of this node: whole, partial, refused, busy, canceled.")           \
+    X(METRIC_SEARCH_US, HIST, "flotilla_logs_search_us",                                           \
+      "",                                                                                          \
+      "From the start of a search to its end, with the wait for its turn.")                        \
+    X(METRIC_SEARCHED_BYTES, COUNTER, "flotilla_logs_searched_bytes_total",                        \
+      "",                                                                                          \
+      "Bytes of lines that this node has looked at, whichever node has asked.")                    \
     G("DNS")                                                                                       \
     X(METRIC_DNS_QUESTIONS, COUNTER, "flotilla_dns_questions_total",                               \
       "edge, outcome",                                                                             \

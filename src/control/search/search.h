@@ -2,6 +2,11 @@
  *
  * Place: control; one for the node. Lines are read and results are computed on workers.
  *
+ *   asking node                                each member, the asking one too
+ *   search_run: search_agenda --- list? -->    search_replies: logs_units
+ *     search_calls            --- unit? -->      a job: search_unit
+ *     jobs: search_gather     <-- answer ---
+ *
  * Promises:
  *   1. A result is never silently less: its warnings name each node that has not answered, and
  *      each limit that was reached.
@@ -70,7 +75,10 @@ struct search {
     struct evaluate_grid grid;
     uint32_t limit; /* of lines */
     bool backward;
-    clk_ns time; /* how long it may take; 0: the default, which is also the most */
+    clk_ns time; /* how long it may read; 0: the default, which is also the most */
+    /* A result stays as it is after done(), for any thread, until search_cancel. That is to come
+     * soon: until then the search counts as one that runs. */
+    bool keeps;
     /* On the edge that has asked, never inside search_start; all is borrowed during the call.
      * ERR_OK with a result; else `why` is for people: ERR_BAD_INPUT (the query's fault),
      * ERR_TOO_LARGE, ERR_FULL (too many at once), ERR_STOPPING. */
@@ -88,7 +96,8 @@ void searches_stop(struct searches *searches, void (*on_stopped)(void *self), vo
 /* On any edge, that of the duties too. ERR_FULL: nothing was started. */
 ERR_CHECKED enum err search_start(struct searches *searches, struct node_edge *edge,
                                   struct search *search);
-/* done() will not come, and the work ends on all nodes. */
+/* On that edge. done() will not come, and the work ends on all nodes. Does nothing when it is over,
+ * or was never started. */
 void search_cancel(struct search *search);
 
 #endif

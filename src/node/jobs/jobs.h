@@ -43,6 +43,7 @@ enum job_rank {
     JOB_SEAL,     /* segments of log lines become parts; parts are verified and removed */
     JOB_SEARCH,   /* log lines are searched: clients' requests go first */
     JOB_WEB,      /* a long body is read, or a long answer written: its client waits */
+    JOB_GATHER,   /* what searches find is put together, also while others take long to read */
     JOB_RANKS
 };
 

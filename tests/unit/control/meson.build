@@ -19,3 +19,8 @@ foreach half, patterns : {'1': ['*messages*'], '2': ['*', '*messages*']}
   test('control_payloads_' + half, exe, args: patterns,
     env: ['FLOTILLA_TEST_LOOP=epoll'], suite: 'unit', protocol: 'exitcode', timeout: 600, priority: 2)
 endforeach
+
+# Nothing in it depends on the backend.
+test('control_search', executable('test_control_search', 'test_search.c', 'search_model.c', 'search_nodes.c',
+  link_with: node_rigs, dependencies: [control_dep, cmocka_dep, mem_disk_dep], include_directories: [test_lib_inc, node_test_inc]),
+  env: ['FLOTILLA_TEST_LOOP=epoll'], suite: 'unit', protocol: 'exitcode', timeout: 600)

@@ -1,0 +1,303 @@
+/* The searches of a node: see search.h. Here runs change threads, wait for their turn, and are
+ * counted. Each one goes back to the edge that has asked, cancelled or not, and is freed on that
+ * edge's word: so neither thread ever finds it gone. */
+#include "search/search.h"
+
+#include "node/node_ext.h"
+#include "search/search_priv.h"
+
+/* With the grace behind it (search_run.c) that is the 30 s which Grafana waits. */
+#define SEARCH_TIME CLK_S(27)
+
+enum {
+    SEARCHES_RUNNING_MAX = 8,
+    SEARCHES_MAX = 128
+};
+
+static void searches_post(struct node_edge *edge, void (*fn)(void *self), struct search_run *run)
+{
+    enum err err = node_edge_post(edge, fn, run);
+    CHECK(err == ERR_OK);
+}
+
+/* ---- lanes and ticks ------------------------------------------------------------------------- */
+
+static void searches_on_tick(struct loop_timer *timer)
+{
+    struct searches *searches = CONTAINER_OF(timer, struct searches, tick);
+    calls_tick(&searches->calls);
+    replies_tick(&searches->replies);
+    if (!list_empty(&searches->calls.all) || searches->replies.count > 0) {
+        searches_wake(searches);
+    }
+}
+
+void searches_wake(struct searches *searches)
+{
+    struct loop *loop = searches->duty.loop;
+    if (!loop_timer_is_set(&searches->tick)) {
+        loop_timer_set(loop, &searches->tick, loop_now(loop) + WIRE_TICK, searches_on_tick);
+    }
+}
+
+static void searches_on_message(struct lanes_handler *handler, struct lanes_at from,
+                                struct bytes body)
+{
+    struct searches *searches = CONTAINER_OF(handler, struct searches, handler);
+    if (body.len < WIRE_HEAD_BYTES) {
+        return;
+    }
+    const struct wire_message message = {from.node, body.data[0], get_u64(body.data + 1),
+                                         bytes_from(body, WIRE_HEAD_BYTES)};
+    calls_hear(&searches->calls, &message);
+    if (message.kind != WIRE_PIECE && message.kind != WIRE_BEAT) {
+        replies_hear(&searches->replies, &message);
+        searches_wake(searches);
+    }
+}
+
+static void searches_on_room(struct lanes_handler *handler, raft_node_id node)
+{
+    (void)node;
+    struct searches *searches = CONTAINER_OF(handler, struct searches, handler);
+    calls_send(&searches->calls);
+    replies_go_on(&searches->replies);
+}
+
+static void searches_on_lost(struct lanes_handler *handler, raft_node_id node)
+{
+    struct searches *searches = CONTAINER_OF(handler, struct searches, handler);
+    calls_lose(&searches->calls, node);
+    replies_lose(&searches->replies, node);
+}
+
+/* ---- runs, on the duties' edge --------------------------------------------------------------- */
+
+static void searches_end_if_idle(struct searches *searches)
+{
+    if (!searches->is_closing || atomic_load(&searches->admitted) > 0 ||
+        searches->replies.count > 0) {
+        return;
+    }
+    replies_tick(&searches->replies);
+    loop_timer_cancel(searches->duty.loop, &searches->tick);
+    duty_end(searches);
+}
+
+static void searches_begin_next(struct searches *searches)
+{
+    LIST_FOREACH_SAFE (link, after, &searches->queued) {
+        struct search_run *run = CONTAINER_OF(link, struct search_run, link);
+        if (run->stage == RUN_QUEUED && searches->running_count < SEARCHES_RUNNING_MAX) {
+            list_remove(link);
+            list_push_back(&searches->running, link);
+            searches->running_count++;
+            run->is_running = true;
+            run_begin(run);
+        }
+    }
+}
+
+static void searches_on_start(void *self)
+{
+    struct search_run *run = self;
+    struct searches *searches = run->searches;
+    list_push_back(&searches->queued, &run->link);
+    run_arrive(run);
+    if (searches->is_closing) {
+        run_fail(run, ERR_STOPPING, err_text(ERR_STOPPING));
+    }
+    searches_begin_next(searches);
+}
+
+static void searches_on_cancel(void *self)
+{
+    run_fail(self, ERR_CANCELED, err_text(ERR_CANCELED));
+}
+
+static void searches_on_release(void *self)
+{
+    struct search_run *run = self;
+    struct searches *searches = run->searches;
+    searches->running_count -= run->is_running ? 1 : 0;
+    list_remove(&run->link);
+    run_free(run);
+    (void)atomic_fetch_sub(&searches->admitted, 1);
+    searches_begin_next(searches);
+    searches_end_if_idle(searches);
+}
+
+/* ---- runs, on the edge that has asked -------------------------------------------------------- */
+
+static void search_on_over(void *self)
+{
+    struct search_run *run = self;
+    struct search *search = run->search;
+    bool is_kept = search != NULL && search->keeps && run->err == ERR_OK;
+    run->is_delivered = true;
+    if (search != NULL) {
+        search->run = is_kept ? run : NULL;
+        search->done(search, run->err, run->err == ERR_OK ? &run->result : NULL, run->why.text);
+    }
+    if (!is_kept) {
+        searches_post(run->searches->duty.edge, searches_on_release, run);
+    }
+}
+
+void searches_deliver(struct search_run *run)
+{
+    struct searches *searches = run->searches;
+    enum search_outcome outcome = run->err == ERR_FULL       ? SEARCH_BUSY
+                                  : run->err == ERR_CANCELED ? SEARCH_CANCELED
+                                  : run->err != ERR_OK       ? SEARCH_REFUSED
+                                  : run->result.is_partial   ? SEARCH_PARTIAL
+                                                             : SEARCH_WHOLE;
+    metric_add(&searches->outcomes[outcome], 1);
+    metric_hist_add(&searches->took, (loop_clock() - run->began) / CLK_US(1));
+    searches_post(run->edge, search_on_over, run);
+}
+
+/* ERR_TOO_LARGE. */
+static enum err search_copy_texts(const struct search *search, struct search_run *run)
+{
+    size_t bytes = 0;
+    for (size_t i = 0; i < search->text_count; i++) {
+        bytes += search->texts[i].len;
+    }
+    if (search->text_count > SEARCH_SELECTORS_MAX || bytes > QUESTION_TEXTS_BYTES_MAX) {
+        return err_note_set(&run->why, ERR_TOO_LARGE,
+                            "a query has at most %d KiB, and a search %d selectors: ask for less",
+                            LOGQL_TEXT_MAX / 1024, SEARCH_SELECTORS_MAX);
+    }
+    uint8_t *at = run->texts = mem_alloc(bytes + 1);
+    for (size_t i = 0; i < search->text_count; i++) {
+        struct bytes text = search->texts[i];
+        run->question.texts[run->question.text_count++] =
+            bytes_of(text.len > 0 ? memcpy(at, text.data, text.len) : at, text.len);
+        at += text.len;
+    }
+    return ERR_OK;
+}
+
+enum err search_start(struct searches *searches, struct node_edge *edge, struct search *search)
+{
+    CHECK(search->done != NULL);
+    uint32_t admitted = atomic_load(&searches->admitted);
+    do {
+        if (admitted == SEARCHES_MAX) {
+            return ERR_FULL;
+        }
+    } while (!atomic_compare_exchange_weak(&searches->admitted, &admitted, admitted + 1));
+    struct search_run *run = mem_alloc(sizeof(*run));
+    run->searches = searches;
+    run->edge = edge;
+    run->search = search;
+    run->began = loop_clock();
+    run->time = search->time > 0 && search->time < SEARCH_TIME ? search->time : SEARCH_TIME;
+    run->question = (struct question){.kind = search->kind,
+                                      .dialect = search->dialect,
+                                      .backward = search->backward,
+                                      .limit = search->limit,
+                                      .grid = search->grid};
+    run->err = search_copy_texts(search, run);
+    search->run = run;
+    searches_post(searches->duty.edge, searches_on_start, run);
+    return ERR_OK;
+}
+
+void search_cancel(struct search *search)
+{
+    struct search_run *run = search->run;
+    if (run == NULL) {
+        return;
+    }
+    search->run = NULL;
+    run->search = NULL;
+    searches_post(run->searches->duty.edge,
+                  run->is_delivered ? searches_on_release : searches_on_cancel, run);
+}
+
+/* ---- life ------------------------------------------------------------------------------------ */
+
+static void searches_on_job_done(struct replies *replies)
+{
+    searches_end_if_idle(CONTAINER_OF(replies, struct searches, replies));
+}
+
+static void searches_open(struct duty *duty)
+{
+    struct searches *searches = CONTAINER_OF(duty, struct searches, duty);
+    searches->calls = (struct calls){.lanes = node_lanes(duty->edge),
+                                     .self = node_config(duty->node)->id,
+                                     .next_tag = rnd_u64(loop_rnd(duty->loop))};
+    list_init(&searches->calls.all);
+    searches->replies.edge = duty->edge;
+    searches->replies.logs = searches->logs;
+    searches->replies.on_job_done = searches_on_job_done;
+    list_init(&searches->replies.all);
+    list_init(&searches->queued);
+    list_init(&searches->running);
+    searches->handler = (struct lanes_handler){.message = searches_on_message,
+                                               .room = searches_on_room,
+                                               .lost = searches_on_lost,
+                                               .found = searches_on_room};
+    lanes_handle(searches->calls.lanes, LANES_SEARCH, &searches->handler);
+}
+
+static void searches_fail_all(struct list *runs)
+{
+    LIST_FOREACH (link, runs) {
+        run_fail(CONTAINER_OF(link, struct search_run, link), ERR_STOPPING, err_text(ERR_STOPPING));
+    }
+}
+
+static void searches_close(struct duty *duty)
+{
+    struct searches *searches = CONTAINER_OF(duty, struct searches, duty);
+    searches->is_closing = true;
+    lanes_handle(searches->calls.lanes, LANES_SEARCH, NULL);
+    searches_fail_all(&searches->queued);
+    searches_fail_all(&searches->running);
+    replies_lose(&searches->replies, 0);
+    searches_end_if_idle(searches);
+}
+
+static void searches_add_metric(struct searches *searches, size_t place, enum metric_id id,
+                                const char *labels, const void *metric)
+{
+    struct metric_entry *entry = &searches->entries[place];
+    *entry = metric_of(id);
+    entry->labels = labels;
+    entry->metric = metric;
+    metrics_add(node_metrics(searches->duty.node), entry);
+}
+
+enum err searches_start(struct node *node, struct logs *logs, struct searches **ret_searches)
+{
+    static const struct duty_kind kind = {searches_open, NULL, searches_close};
+    static const char *const outcomes[SEARCH_OUTCOMES] = {[SEARCH_WHOLE] = "outcome=\"whole\"",
+                                                          [SEARCH_PARTIAL] = "outcome=\"partial\"",
+                                                          [SEARCH_REFUSED] = "outcome=\"refused\"",
+                                                          [SEARCH_BUSY] = "outcome=\"busy\"",
+                                                          [SEARCH_CANCELED] =
+                                                              "outcome=\"canceled\""};
+    struct searches *searches = mem_alloc(sizeof(*searches));
+    searches->logs = logs;
+    enum err err = duty_start(&searches->duty, node, &kind);
+    if (err != ERR_OK) {
+        return err;
+    }
+    for (size_t i = 0; i < SEARCH_OUTCOMES; i++) {
+        searches_add_metric(searches, i, METRIC_SEARCHES, outcomes[i], &searches->outcomes[i]);
+    }
+    searches_add_metric(searches, SEARCH_OUTCOMES, METRIC_SEARCH_US, "", &searches->took);
+    searches_add_metric(searches, SEARCH_OUTCOMES + 1, METRIC_SEARCHED_BYTES, "",
+                        &searches->replies.bytes_read);
+    *ret_searches = searches;
+    return ERR_OK;
+}
+
+void searches_stop(struct searches *searches, void (*on_stopped)(void *self), void *self)
+{
+    duty_stop(&searches->duty, on_stopped, self);
+}

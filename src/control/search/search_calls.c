@@ -1,0 +1,162 @@
+/* The asking end of LANES_SEARCH: see search_wire.h. */
+#include "search/search_wire.h"
+
+enum {
+    CALLS_ROOM_BYTES = 8 * 1024 * 1024, /* for large answers; one always has room */
+    CALL_SILENT_TICKS_MAX = 5,
+    CALL_LONG_MESSAGE_BYTES = 16 * 1024
+};
+
+static struct writer call_begin(struct calls *calls, struct call *call, enum wire_kind kind)
+{
+    call->state = CALL_UNSENT;
+    call->tag = calls->next_tag++;
+    buf_init(&call->request, 2 * QUESTION_BYTES_MAX);
+    buf_init(&call->answer, ANSWER_BYTES_MAX);
+    list_push_back(&calls->all, &call->link);
+    struct writer to = writer_of(&call->request);
+    write_u8(&to, (uint8_t)kind);
+    write_u64(&to, call->tag);
+    return to;
+}
+
+static bool call_send_request(struct calls *calls, struct call *call)
+{
+    enum err err = wire_send(calls->lanes, call->to, buf_bytes(&call->request));
+    if (err == ERR_OK) {
+        call->state = CALL_WAITS;
+        buf_done(&call->request);
+    }
+    return err == ERR_OK || err == ERR_FULL;
+}
+
+bool call_for_list(struct calls *calls, struct call *call, struct times times)
+{
+    struct writer to = call_begin(calls, call, WIRE_LIST);
+    write_u64(&to, (uint64_t)times.from);
+    write_u64(&to, (uint64_t)times.to);
+    return call_send_request(calls, call);
+}
+
+bool call_for_unit(struct calls *calls, struct call *call, const struct logs_unit *unit,
+                   const struct question *question)
+{
+    struct writer to = call_begin(calls, call, WIRE_READ);
+    agenda_write_unit(unit, &to);
+    question_write(question, &to);
+    CHECK(to.err == ERR_OK);
+    return call_send_request(calls, call);
+}
+
+void calls_send(struct calls *calls)
+{
+    bool has_room = true; /* in turn, or the largest would wait for ever */
+    LIST_FOREACH (link, &calls->all) {
+        struct call *call = CONTAINER_OF(link, struct call, link);
+        if (call->state == CALL_UNSENT) {
+            (void)call_send_request(calls, call);
+        } else if (call->state == CALL_NEEDS_ROOM) {
+            has_room &= calls->granted == 0 || calls->granted + call->size <= CALLS_ROOM_BYTES;
+            if (has_room && wire_say(calls->lanes, call->to, WIRE_MORE, call->tag) == ERR_OK) {
+                call->state = CALL_RECEIVES;
+                call->granted = call->size;
+                calls->granted += call->size;
+            }
+        }
+    }
+}
+
+void call_end(struct calls *calls, struct call *call)
+{
+    if (call->state != CALL_UNSENT && call->state != CALL_OVER) {
+        (void)wire_say(calls->lanes, call->to, WIRE_CANCEL, call->tag); /* else after its beat */
+    }
+    list_remove(&call->link);
+    buf_done(&call->request);
+    buf_done(&call->answer);
+    calls->granted -= call->granted;
+    if (call->granted > 0 || call->state == CALL_NEEDS_ROOM) {
+        calls_send(calls);
+    }
+}
+
+static void call_finish(struct call *call, enum err err)
+{
+    call->state = CALL_OVER;
+    call->done(call, err);
+}
+
+static void call_take_piece(struct calls *calls, struct call *call, struct bytes message)
+{
+    struct reader from = reader_of(message);
+    size_t size = read_u32(&from);
+    struct bytes piece = read_raw(&from, reader_left(&from));
+    bool is_first = call->state == CALL_WAITS;
+    bool is_expected = is_first ? piece.len <= WIRE_FIRST_PIECE_BYTES
+                                : call->state == CALL_RECEIVES && size == call->size;
+    if (!reader_ok(&from) || !is_expected || size > ANSWER_BYTES_MAX ||
+        call->answer.len + piece.len > size) {
+        call_finish(call, ERR_MISMATCH);
+        return;
+    }
+    enum err err = buf_append(&call->answer, piece);
+    CHECK(err == ERR_OK);
+    call->size = size;
+    if (call->answer.len == size) {
+        call_finish(call, ERR_OK);
+    } else if (is_first) {
+        call->state = CALL_NEEDS_ROOM;
+        calls_send(calls);
+    }
+}
+
+void calls_hear(struct calls *calls, const struct wire_message *message)
+{
+    bool is_for_call = message->kind == WIRE_PIECE || message->kind == WIRE_BEAT;
+    struct call *meant = NULL;
+    LIST_FOREACH (link, &calls->all) {
+        struct call *call = CONTAINER_OF(link, struct call, link);
+        if (call->to != message->from || call->state == CALL_OVER) {
+            continue;
+        }
+        meant = is_for_call && call->tag == message->tag ? call : meant;
+        /* Beats may be behind long messages. */
+        if (call == meant || message->rest.len >= CALL_LONG_MESSAGE_BYTES) {
+            call->silent_ticks = 0;
+        }
+    }
+    if (meant != NULL && message->kind == WIRE_PIECE) {
+        call_take_piece(calls, meant, message->rest);
+    } else if (meant == NULL && message->kind == WIRE_BEAT) {
+        (void)wire_say(calls->lanes, message->from, WIRE_CANCEL, message->tag);
+    }
+}
+
+/* node 0: those that are silent. From the first one each time, since done() ends others. */
+static void calls_fail(struct calls *calls, raft_node_id node, enum err why)
+{
+    struct list *link = calls->all.next;
+    while (link != &calls->all) {
+        struct call *call = CONTAINER_OF(link, struct call, link);
+        link = link->next;
+        if (call->state != CALL_OVER &&
+            (call->to == node || call->silent_ticks > CALL_SILENT_TICKS_MAX)) {
+            call_finish(call, why);
+            link = calls->all.next;
+        }
+    }
+}
+
+void calls_lose(struct calls *calls, raft_node_id node)
+{
+    calls_fail(calls, node, ERR_CLOSED);
+}
+
+void calls_tick(struct calls *calls)
+{
+    LIST_FOREACH (link, &calls->all) {
+        struct call *call = CONTAINER_OF(link, struct call, link);
+        call->silent_ticks += call->to != calls->self ? 1 : 0;
+    }
+    calls_fail(calls, 0, ERR_TIMEOUT);
+}

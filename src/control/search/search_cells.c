@@ -1,0 +1,291 @@
+/* Cells per batch, series and slice: of one unit, and into an evaluation (search_shapes.h).
+ *
+ *   body = { 0 | leaf u8                    numbers of batches and series begin anew
+ *          | 1 | id | time of a line i64    the next batch
+ *          | 2 | labels blob                the next series
+ *          | 3 | batch, series, slice + 2 varints | cell }
+ *
+ * Cells are folded in a small table without chains: one that is in another's way is written, and
+ * may come again. So a line costs the same whatever the data, and only the body grows. */
+#include "search/search_shapes.h"
+
+#include "crc/crc32c.h"
+
+enum cells_record {
+    CELLS_LEAF,
+    CELLS_BATCH,
+    CELLS_SERIES,
+    CELLS_CELL
+};
+
+enum {
+    CELLS_OPEN_BITS = 11,
+    CELLS_RECENT = 1024,
+    CELLS_TABLE_BYTES_MAX = 8 * 1024 * 1024 /* of a unit's series, or batches */
+};
+
+/* ---- of one unit ----------------------------------------------------------------------------- */
+
+struct open_cell {
+    uint32_t batch; /* as the scan numbers them */
+    uint32_t series;
+    int64_t slice;
+    struct cell cell;
+};
+
+struct cells_scan {
+    struct part_scan scan;
+    struct walk *walk;
+    const struct evaluate_leaf *leaf;
+    struct pipeline *pipeline;
+    struct writer to;
+    size_t whole; /* bytes of the buffer that are whole records */
+    struct tallies series;
+    struct buf batches; /* u32 by the scan's number: 1 + that in the body; 0: it has none yet */
+    uint32_t batch_count;
+    const struct tally *recent[CELLS_RECENT]; /* by a hash that is cheaper than the map's */
+    struct open_cell open[1 << CELLS_OPEN_BITS];
+};
+
+/* ERR_FULL: the record is taken back. */
+static enum err cells_end_record(struct cells_scan *self)
+{
+    if (self->to.err != ERR_OK) {
+        self->to.to->len = self->whole;
+        return ERR_FULL;
+    }
+    self->whole = self->to.to->len;
+    return ERR_OK;
+}
+
+/* NULL: there is no room. */
+static const struct tally *cells_series(struct cells_scan *self, struct bytes labels)
+{
+    const struct tally **recent = &self->recent[crc32c(0, labels.data, labels.len) % CELLS_RECENT];
+    if (*recent != NULL && bytes_eq((*recent)->shown.key, labels)) {
+        return *recent;
+    }
+    size_t known = self->series.map.count;
+    *recent = tallies_get(&self->series, self->walk->query->seed, labels, CELLS_TABLE_BYTES_MAX);
+    if (self->series.map.count > known) {
+        write_u8(&self->to, CELLS_SERIES);
+        write_blob(&self->to, labels);
+    }
+    return cells_end_record(self) == ERR_OK ? *recent : NULL;
+}
+
+static enum err cells_name_batch(struct cells_scan *self, const struct part_line *line)
+{
+    struct buf *batches = &self->batches;
+    size_t at = (size_t)line->batch * sizeof(uint32_t);
+    if (at >= batches->len) {
+        size_t more = at + sizeof(uint32_t) - batches->len;
+        if (buf_reserve(batches, more) != ERR_OK) {
+            return ERR_FULL;
+        }
+        memset(batches->data + batches->len, 0, more);
+        batches->len += more;
+    }
+    if (get_u32(batches->data + at) == 0) {
+        put_u32(batches->data + at, ++self->batch_count);
+        write_u8(&self->to, CELLS_BATCH);
+        write_raw(&self->to, bytes_of(line->id->bytes, BATCH_ID_BYTES));
+        write_u64(&self->to, (uint64_t)line->line.time);
+    }
+    return cells_end_record(self);
+}
+
+static enum err cells_close(struct cells_scan *self, const struct open_cell *open)
+{
+    if (open->cell.count == 0) {
+        return ERR_OK;
+    }
+    write_u8(&self->to, CELLS_CELL);
+    write_varint(&self->to, get_u32(self->batches.data + open->batch * sizeof(uint32_t)) - 1);
+    write_varint(&self->to, open->series);
+    write_varint(&self->to, (uint64_t)open->slice - (uint64_t)EVALUATE_ALONE);
+    cell_write(self->leaf, &open->cell, &self->to);
+    return cells_end_record(self);
+}
+
+static enum err cells_refuse(struct cells_scan *self, struct bytes series, struct bytes labels)
+{
+    struct bytes error = labels_get(series, BYTES_LITERAL("__error__"));
+    struct bytes service = labels_get(labels, LABEL_SERVICE);
+    return err_note_set(&self->walk->note, ERR_BAD_INPUT,
+                        "pipeline error: '%.*s' in a line that would count. Leave such lines out "
+                        "with | __error__=\"\" behind the stage that fails, or look at them with "
+                        "| __error__!=\"\" in a log query. Its service: %.*s",
+                        BYTES_PRINT(error), BYTES_PRINT(service));
+}
+
+static bool cells_scan_stream(struct part_scan *scan, const struct part_stream *stream)
+{
+    return pipeline_selects(CONTAINER_OF(scan, struct cells_scan, scan)->pipeline, stream->labels);
+}
+
+static enum err cells_scan_line(struct part_scan *scan, const struct part_line *line)
+{
+    struct cells_scan *self = CONTAINER_OF(scan, struct cells_scan, scan);
+    int64_t slice = evaluate_slice(self->leaf, line->line.time);
+    if (slice == -1) {
+        return ERR_OK;
+    }
+    struct pipeline_out out;
+    enum err err = pipeline_run(self->pipeline, line->labels, &line->line, &out, &self->walk->note);
+    if (err != ERR_OK || !out.passes) {
+        return err;
+    }
+    if (out.has_error) {
+        return cells_refuse(self, out.series, line->labels);
+    }
+    const struct tally *series = cells_series(self, out.series);
+    if (series == NULL) {
+        return ERR_FULL;
+    }
+    uint32_t mixed =
+        line->batch * 0x9e3779b1u + series->number * 0x85ebca6bu + (uint32_t)slice * 0xc2b2ae35u;
+    struct open_cell *open = &self->open[mixed >> (32 - CELLS_OPEN_BITS)];
+    if (open->cell.count == 0 || open->batch != line->batch || open->series != series->number ||
+        open->slice != slice || slice == EVALUATE_ALONE) {
+        if (cells_name_batch(self, line) != ERR_OK || cells_close(self, open) != ERR_OK) {
+            return ERR_FULL;
+        }
+        *open = (struct open_cell){.batch = line->batch, .series = series->number, .slice = slice};
+    }
+    cell_add(&open->cell, line->line.time, out.value);
+    return ERR_OK;
+}
+
+static enum err cells_scan_leaf(struct walk *walk, size_t number, struct pipeline *pipeline)
+{
+    struct cells_scan *self = mem_alloc(sizeof(*self));
+    self->scan = (struct part_scan){
+        .hints = pipeline_hints(pipeline), .stream = cells_scan_stream, .line = cells_scan_line};
+    self->walk = walk;
+    self->leaf = evaluate_leaf(walk->query->evaluation, number);
+    self->pipeline = pipeline;
+    self->to = writer_of(walk->to);
+    self->whole = walk->to->len;
+    buf_init(&self->batches, CELLS_TABLE_BYTES_MAX);
+    write_u8(&self->to, CELLS_LEAF);
+    write_u8(&self->to, (uint8_t)number);
+    walk->is_cut = cells_end_record(self) != ERR_OK;
+    const struct times times = {self->leaf->from, self->leaf->to};
+    enum err err = walk_scan(walk, &self->scan, times_common(times, walk->query->times));
+    for (size_t i = 0; self->batch_count > 0 && i < 1 << CELLS_OPEN_BITS; i++) {
+        walk->is_cut |= cells_close(self, &self->open[i]) != ERR_OK;
+    }
+    buf_done(&self->batches);
+    tallies_done(&self->series);
+    mem_free(self);
+    return err;
+}
+
+enum err cells_scan(struct walk *walk)
+{
+    const struct evaluate_leaf *leaf = NULL;
+    enum err err = ERR_OK;
+    for (size_t i = 0; err == ERR_OK && !walk->is_cut &&
+                       (leaf = evaluate_leaf(walk->query->evaluation, i)) != NULL;
+         i++) {
+        struct pipeline *pipeline = NULL;
+        err = pipeline_new(leaf->log, leaf->goal, leaf->grouping, &pipeline, &walk->note);
+        if (err == ERR_OK) {
+            err = cells_scan_leaf(walk, i, pipeline);
+        }
+        pipeline_free(pipeline);
+    }
+    return err;
+}
+
+/* ---- of all ---------------------------------------------------------------------------------- */
+
+struct cells_reading {
+    struct reader from;
+    const struct query *query;
+    struct seen *seen; /* NULL: the body is only checked */
+    const struct evaluate_leaf *leaf;
+    uint8_t leaf_number;
+    struct buf series;  /* struct bytes */
+    struct buf batches; /* u8: whether it counts */
+};
+
+static enum err cells_read_leaf(struct cells_reading *self)
+{
+    self->leaf_number = read_u8(&self->from);
+    self->leaf = evaluate_leaf(self->query->evaluation, self->leaf_number);
+    buf_clear(&self->series);
+    buf_clear(&self->batches);
+    return self->leaf != NULL ? ERR_OK : ERR_MISMATCH;
+}
+
+static enum err cells_read_batch(struct cells_reading *self)
+{
+    const uint8_t *at = reader_take(&self->from, BATCH_ID_BYTES + 8);
+    if (at == NULL) {
+        return ERR_MISMATCH;
+    }
+    struct batch_id id;
+    memcpy(id.bytes, at, BATCH_ID_BYTES);
+    id.bytes[0] ^= self->leaf_number; /* it counts once for each leaf */
+    int64_t time = (int64_t)get_u64(at + BATCH_ID_BYTES);
+    enum err err =
+        self->seen != NULL ? seen_add(self->seen, self->query->seed, &id, time) : ERR_EXISTS;
+    const uint8_t counts = err == ERR_OK;
+    return err == ERR_FULL ? err : buf_append(&self->batches, bytes_of(&counts, 1));
+}
+
+static enum err cells_read_series(struct cells_reading *self)
+{
+    struct bytes labels = answer_read_labels(&self->from);
+    return buf_append(&self->series, bytes_of(&labels, sizeof(labels)));
+}
+
+static enum err cells_read_cell(struct cells_reading *self)
+{
+    uint64_t batch = read_varint(&self->from);
+    uint64_t series = read_varint(&self->from);
+    int64_t slice = (int64_t)(read_varint(&self->from) + (uint64_t)EVALUATE_ALONE);
+    struct bytes labels;
+    if (self->leaf == NULL || batch >= self->batches.len ||
+        series >= self->series.len / sizeof(labels)) {
+        return ERR_MISMATCH;
+    }
+    struct cell cell;
+    cell_read(self->leaf, &self->from, &cell);
+    if (self->batches.data[batch] == 0) {
+        return ERR_OK;
+    }
+    memcpy(&labels, self->series.data + series * sizeof(labels), sizeof(labels));
+    enum err err = evaluate_put(self->query->evaluation, self->leaf_number, labels, slice, &cell);
+    return err == ERR_BAD_INPUT ? ERR_MISMATCH : err;
+}
+
+static enum err cells_read_body(struct seen *seen, const struct query *query, struct bytes body)
+{
+    static enum err (*const readers[])(struct cells_reading *) = {[CELLS_LEAF] = cells_read_leaf,
+                                                                  [CELLS_BATCH] = cells_read_batch,
+                                                                  [CELLS_SERIES] =
+                                                                      cells_read_series,
+                                                                  [CELLS_CELL] = cells_read_cell};
+    struct cells_reading self = {.from = reader_of(body), .query = query, .seen = seen};
+    buf_init(&self.series, CELLS_TABLE_BYTES_MAX);
+    buf_init(&self.batches, CELLS_TABLE_BYTES_MAX);
+    enum err err = ERR_OK;
+    while (err == ERR_OK && reader_left(&self.from) > 0) {
+        uint8_t record = read_u8(&self.from);
+        err = record <= CELLS_CELL ? readers[record](&self) : ERR_MISMATCH;
+    }
+    buf_done(&self.series);
+    buf_done(&self.batches);
+    return reader_ok(&self.from) ? err : ERR_MISMATCH;
+}
+
+enum err cells_merge(struct seen *seen, const struct query *query, struct bytes body)
+{
+    if (cells_read_body(NULL, query, body) != ERR_OK) {
+        return ERR_MISMATCH;
+    }
+    return cells_read_body(seen, query, body);
+}

@@ -1,0 +1,324 @@
+/* The best lines: of one unit, and of all (search_shapes.h).
+ *
+ *   body = { time i64 | batch id | labels blob | 0, or 1 and the stream blob if the pipeline has
+ *            changed it | text, metadata, parsed blobs }, the best first
+ *
+ * Lines are ordered by time, the labels that they were sent with, batch, and as they were sent;
+ * backward is that order reversed. Lines that are equal in the first three are in the same order in
+ * every copy of their batch, and an answer has the first of them. So the n-th of them in one answer
+ * is the n-th in another, and no set of batches is needed to take each once. */
+#include "search/search_shapes.h"
+
+enum {
+    LINE_HEAD_BYTES = 8 + BATCH_ID_BYTES + 1 + 5 * 4, /* at most */
+    BEST_BYTES_MAX = 24 * 1024 * 1024
+};
+
+struct best_line {
+    struct search_line line;
+    struct bytes labels;
+    uint32_t order; /* inside of one scan; else 0 */
+};
+
+/* Negative: a is the better one. */
+static int best_compare(const struct best_line *a, const struct best_line *b, bool backward)
+{
+    int order = (a->line.time > b->line.time) - (a->line.time < b->line.time);
+    order = order != 0 ? order : bytes_cmp(a->labels, b->labels);
+    order = order != 0 ? order : memcmp(&a->line.batch, &b->line.batch, BATCH_ID_BYTES);
+    order = order != 0 ? order : (a->order > b->order) - (a->order < b->order);
+    return backward ? (order < 0) - (order > 0) : order;
+}
+
+static bool best_has_own_stream(const struct best_line *best)
+{
+    return best->line.stream.data != best->labels.data || best->line.stream.len != best->labels.len;
+}
+
+static size_t best_data_bytes(const struct best_line *best)
+{
+    const struct search_line *line = &best->line;
+    return best->labels.len + (best_has_own_stream(best) ? line->stream.len : 0) + line->text.len +
+           line->metadata.len + line->parsed.len;
+}
+
+/* Not less than it takes in a body. */
+static size_t best_bytes(const struct best_line *best)
+{
+    return LINE_HEAD_BYTES + best_data_bytes(best);
+}
+
+static struct bytes best_place(uint8_t **at, struct bytes from)
+{
+    struct bytes placed = bytes_of(*at, from.len);
+    if (from.len > 0) {
+        memcpy(*at, from.data, from.len);
+    }
+    *at += from.len;
+    return placed;
+}
+
+/* One allocation, which borrows nothing. */
+static struct best_line *best_copy(const struct best_line *from)
+{
+    struct best_line *best = mem_resize(NULL, sizeof(*best) + best_data_bytes(from));
+    uint8_t *at = (uint8_t *)(best + 1);
+    *best = *from;
+    best->labels = best_place(&at, from->labels);
+    best->line.stream =
+        best_has_own_stream(from) ? best_place(&at, from->line.stream) : best->labels;
+    best->line.text = best_place(&at, from->line.text);
+    best->line.metadata = best_place(&at, from->line.metadata);
+    best->line.parsed = best_place(&at, from->line.parsed);
+    return best;
+}
+
+static void best_write(const struct best_line *best, struct writer *to)
+{
+    write_u64(to, (uint64_t)best->line.time);
+    write_raw(to, bytes_of(best->line.batch.bytes, BATCH_ID_BYTES));
+    write_blob(to, best->labels);
+    write_u8(to, best_has_own_stream(best));
+    if (best_has_own_stream(best)) {
+        write_blob(to, best->line.stream);
+    }
+    write_blob(to, best->line.text);
+    write_blob(to, best->line.metadata);
+    write_blob(to, best->line.parsed);
+}
+
+/* Borrows. False at the end, and when the reader has failed. */
+static bool best_read(struct reader *from, struct best_line *best)
+{
+    const uint8_t *head = reader_left(from) > 0 ? reader_take(from, 8 + BATCH_ID_BYTES) : NULL;
+    if (head == NULL) {
+        return false;
+    }
+    best->order = 0;
+    best->line.time = (int64_t)get_u64(head);
+    memcpy(best->line.batch.bytes, head + 8, BATCH_ID_BYTES);
+    best->labels = answer_read_labels(from);
+    best->line.stream = read_u8(from) != 0 ? answer_read_labels(from) : best->labels;
+    best->line.text = read_blob(from, reader_left(from));
+    best->line.metadata = answer_read_labels(from);
+    best->line.parsed = answer_read_labels(from);
+    return reader_ok(from);
+}
+
+/* ---- of one unit ----------------------------------------------------------------------------- */
+
+struct lines_scan {
+    struct part_scan scan;
+    struct walk *walk;
+    struct pipeline *pipeline;
+    struct best_line **heap; /* the worst on top */
+    size_t count;
+    size_t limit;
+    size_t bytes;
+    size_t bytes_max;
+};
+
+static void worst_push(struct lines_scan *self, struct best_line *line)
+{
+    size_t at = self->count++;
+    while (at > 0 && best_compare(self->heap[(at - 1) / 2], line, self->scan.backward) < 0) {
+        self->heap[at] = self->heap[(at - 1) / 2];
+        at = (at - 1) / 2;
+    }
+    self->heap[at] = line;
+    self->bytes += best_bytes(line);
+}
+
+static struct best_line *worst_pop(struct lines_scan *self)
+{
+    struct best_line **heap = self->heap;
+    struct best_line *worst = heap[0];
+    struct best_line *last = heap[--self->count];
+    size_t at = 0;
+    for (size_t child = 1; child < self->count; child = 2 * at + 1) {
+        if (child + 1 < self->count &&
+            best_compare(heap[child], heap[child + 1], self->scan.backward) < 0) {
+            child++;
+        }
+        if (best_compare(last, heap[child], self->scan.backward) >= 0) {
+            break;
+        }
+        heap[at] = heap[child];
+        at = child;
+    }
+    heap[at] = last;
+    self->bytes -= best_bytes(worst);
+    return worst;
+}
+
+static bool lines_scan_stream(struct part_scan *scan, const struct part_stream *stream)
+{
+    return pipeline_selects(CONTAINER_OF(scan, struct lines_scan, scan)->pipeline, stream->labels);
+}
+
+/* ERR_FULL: not even one has room. */
+static enum err lines_scan_keep(struct lines_scan *self, const struct best_line *line)
+{
+    if (self->count == self->limit) {
+        mem_free(worst_pop(self));
+    }
+    worst_push(self, best_copy(line));
+    while (self->bytes > self->bytes_max) {
+        mem_free(worst_pop(self));
+        self->limit = self->count;
+        self->walk->is_cut = true;
+    }
+    if (self->count == 0) {
+        return ERR_FULL;
+    }
+    if (self->count == self->limit) {
+        *(self->scan.backward ? &self->scan.from : &self->scan.to) = self->heap[0]->line.time;
+    }
+    return ERR_OK;
+}
+
+static enum err lines_scan_line(struct part_scan *scan, const struct part_line *line)
+{
+    struct lines_scan *self = CONTAINER_OF(scan, struct lines_scan, scan);
+    struct best_line next;
+    next.line.time = line->line.time;
+    next.line.batch = *line->id;
+    next.labels = line->labels;
+    next.order = line->order;
+    if (self->count == self->limit && best_compare(&next, self->heap[0], scan->backward) >= 0) {
+        return ERR_OK;
+    }
+    struct pipeline_out out;
+    enum err err = pipeline_run(self->pipeline, line->labels, &line->line, &out, &self->walk->note);
+    if (err != ERR_OK || !out.passes) {
+        return err;
+    }
+    next.line.text = out.text;
+    next.line.stream = bytes_eq(out.stream, line->labels) ? line->labels : out.stream;
+    next.line.metadata = out.metadata;
+    next.line.parsed = out.parsed;
+    return lines_scan_keep(self, &next);
+}
+
+enum err best_lines_scan(struct walk *walk)
+{
+    const struct query *query = walk->query;
+    struct lines_scan self = {.scan = {.hints = pipeline_hints(query->pipelines[0]),
+                                       .stream = lines_scan_stream,
+                                       .line = lines_scan_line},
+                              .walk = walk,
+                              .pipeline = query->pipelines[0],
+                              .heap = mem_resize(NULL, query->limit * sizeof(struct best_line *)),
+                              .limit = query->limit,
+                              .bytes_max = walk->to->max - walk->to->len};
+    enum err err = walk_scan(walk, &self.scan, query->times);
+    size_t count = self.count;
+    for (size_t i = count; i > 0; i--) {
+        struct best_line *worst = worst_pop(&self);
+        self.heap[i - 1] = worst;
+    }
+    struct writer to = writer_of(walk->to);
+    for (size_t i = 0; i < count; i++) {
+        best_write(self.heap[i], &to);
+        mem_free(self.heap[i]);
+    }
+    CHECK(to.err == ERR_OK);
+    mem_free(self.heap);
+    return err;
+}
+
+/* ---- of all ---------------------------------------------------------------------------------- */
+
+static bool lines_body_is_sound(const struct query *query, struct bytes body, size_t *ret_count)
+{
+    struct reader from = reader_of(body);
+    struct best_line before = {0};
+    struct best_line line;
+    size_t count = 0;
+    for (; best_read(&from, &line); count++) {
+        if (line.line.time < query->times.from || line.line.time > query->times.to ||
+            (count > 0 && best_compare(&before, &line, query->backward) > 0)) {
+            return false;
+        }
+        before = line;
+    }
+    *ret_count = count;
+    return reader_ok(&from);
+}
+
+static void best_lines_drop_from(struct best_lines *best, size_t first)
+{
+    for (size_t i = first; i < best->count; i++) {
+        mem_free(best->lines[i]);
+    }
+    mem_free(best->lines);
+}
+
+enum err best_lines_merge(struct best_lines *best, const struct query *query, struct bytes body,
+                          bool is_cut)
+{
+    size_t coming = 0;
+    if (!lines_body_is_sound(query, body, &coming)) {
+        return ERR_MISMATCH;
+    }
+    if (coming == 0 && !is_cut) {
+        return ERR_OK;
+    }
+    size_t most = best->count + coming < query->limit ? best->count + coming : query->limit;
+    struct best_lines both = {.lines = mem_alloc_array(most, sizeof(struct best_line *))};
+    struct reader from = reader_of(body);
+    struct best_line next;
+    bool has_next = best_read(&from, &next);
+    size_t old = 0;
+    while (both.count < query->limit) {
+        bool has_old = old < best->count;
+        /* What is behind the end of one that is cut would stand behind a gap. */
+        both.is_cut = (is_cut && !has_next) || (best->is_cut && !has_old);
+        if (both.is_cut || (!has_next && !has_old)) {
+            break;
+        }
+        int order = has_old && has_next ? best_compare(best->lines[old], &next, query->backward)
+                                        : has_next - has_old;
+        size_t bytes = best_bytes(order <= 0 ? best->lines[old] : &next);
+        both.is_cut = both.bytes + bytes > BEST_BYTES_MAX;
+        if (both.is_cut) {
+            break;
+        }
+        both.bytes += bytes;
+        both.lines[both.count++] = order <= 0 ? best->lines[old++] : best_copy(&next);
+        has_next = order >= 0 ? best_read(&from, &next) : has_next;
+    }
+    best_lines_drop_from(best, old);
+    *best = both;
+    return ERR_OK;
+}
+
+struct times best_lines_times(const struct best_lines *best, const struct query *query)
+{
+    struct times times = query->times;
+    if (best->count < query->limit && !best->is_cut) {
+        return times;
+    }
+    if (best->count == 0) {
+        return (struct times){0, -1};
+    }
+    *(query->backward ? &times.from : &times.to) = best->lines[best->count - 1]->line.time;
+    return times;
+}
+
+void best_lines_show(struct best_lines *best, struct search_result *result)
+{
+    best->shown = mem_alloc_array(best->count, sizeof(*best->shown));
+    for (size_t i = 0; i < best->count; i++) {
+        best->shown[i] = best->lines[i]->line;
+    }
+    result->lines = best->shown;
+    result->line_count = best->count;
+    result->is_partial |= best->is_cut;
+}
+
+void best_lines_done(struct best_lines *best)
+{
+    best_lines_drop_from(best, 0);
+    mem_free(best->shown);
+}

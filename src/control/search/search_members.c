@@ -1,0 +1,45 @@
+/* Whom a search asks: see search_members.h. */
+#include "search/search_members.h"
+
+#include "lanes/lanes.h"
+
+static void run_members_add(struct run_members *members, const struct node_status *status,
+                            raft_node_id node)
+{
+    const struct raft_member *member = raft_config_find(&status->meta.config, node);
+    const struct node_peer_status *peer = node_status_peer(status, node);
+    bool votes = member != NULL && raft_member_votes(member);
+    bool is_connected = node == status->self || (peer != NULL && peer->connected);
+    members->voters += votes ? 1 : 0;
+    if (peer != NULL && peer->level != 0 && peer->level < lanes_row(LANES_SEARCH)->level) {
+        members->old_voters_there += votes && is_connected ? 1 : 0;
+    } else if (members->count < AGENDA_HOLDERS_MAX) {
+        members->holders[members->count++] =
+            (struct run_holder){.node = node, .votes = votes, .is_connected = is_connected};
+    }
+}
+
+void run_members_of(const struct node_status *status, const struct node_soft_status *soft,
+                    struct run_members *ret_members)
+{
+    const struct raft_config *config = &status->meta.config;
+    bool belongs[NODE_ID_MAX + 1] = {false};
+    for (uint32_t i = 0; i < config->count; i++) {
+        belongs[config->members[i].node] = true;
+    }
+    /* One that has joined takes lines before it is in the configuration. */
+    for (uint32_t i = 0; i < soft->member_count; i++) {
+        belongs[soft->members[i].id] = true;
+    }
+    /* And it knows its peers before it has one. */
+    for (uint32_t i = 0; config->count == 0 && i < status->peer_count; i++) {
+        belongs[status->peers[i].id] = true;
+    }
+    *ret_members = (struct run_members){0};
+    run_members_add(ret_members, status, status->self);
+    for (raft_node_id node = 1; node <= NODE_ID_MAX; node++) {
+        if (belongs[node] && node != status->self) {
+            run_members_add(ret_members, status, node);
+        }
+    }
+}

@@ -1,0 +1,150 @@
+/* Questions and queries: see search_query.h. */
+#include "search/search_query.h"
+
+enum {
+    TREE_CHUNK_BYTES = 4096,
+    TREE_BYTES_MAX = 4 * 1024 * 1024,
+    EVALUATION_BYTES_MAX = 48 * 1024 * 1024
+};
+
+void question_write(const struct question *question, struct writer *to)
+{
+    write_u8(to, (uint8_t)question->kind);
+    write_u8(to, (uint8_t)question->dialect);
+    write_u8(to, question->backward);
+    write_u32(to, question->limit);
+    write_u64(to, (uint64_t)question->grid.start);
+    write_u64(to, (uint64_t)question->grid.end);
+    write_u64(to, (uint64_t)question->grid.step);
+    write_u64(to, (uint64_t)question->times.from);
+    write_u64(to, (uint64_t)question->times.to);
+    for (size_t i = 0; i < question->text_count; i++) {
+        write_blob(to, question->texts[i]);
+    }
+}
+
+bool question_read(struct reader *from, struct question *ret_question)
+{
+    uint8_t kind = read_u8(from);
+    uint8_t dialect = read_u8(from);
+    if (kind > SEARCH_TEMPLATES || dialect > LOGQL_OF_SAMPLES) {
+        return false;
+    }
+    struct question question = {.kind = kind, .dialect = dialect};
+    question.backward = read_u8(from) != 0;
+    question.limit = read_u32(from);
+    question.grid.start = (int64_t)read_u64(from);
+    question.grid.end = (int64_t)read_u64(from);
+    question.grid.step = (int64_t)read_u64(from);
+    question.times.from = (int64_t)read_u64(from);
+    question.times.to = (int64_t)read_u64(from);
+    while (reader_left(from) > 0 && question.text_count < SEARCH_SELECTORS_MAX) {
+        question.texts[question.text_count++] = read_blob(from, QUESTION_TEXTS_BYTES_MAX);
+    }
+    if (!reader_ok(from) || reader_left(from) > 0) {
+        return false;
+    }
+    *ret_question = question;
+    return true;
+}
+
+static enum err query_add_pipeline(struct query *query, const struct logql_log *log,
+                                   struct err_note *note)
+{
+    enum err err =
+        pipeline_new(log, PIPELINE_LINES, NULL, &query->pipelines[query->pipeline_count], note);
+    query->pipeline_count += err == ERR_OK ? 1 : 0;
+    return err;
+}
+
+static enum err query_of_selectors(struct query *query, const struct question *question,
+                                   struct err_note *note)
+{
+    query->shape = QUERY_TALLIES;
+    query->of_templates = question->kind == SEARCH_TEMPLATES;
+    if (question->text_count == 0) {
+        query->selectors[0].dialect = question->dialect;
+        return query_add_pipeline(query, &query->selectors[0], note);
+    }
+    enum err err = ERR_OK;
+    for (size_t i = 0; err == ERR_OK && i < question->text_count; i++) {
+        err = logql_parse_selector(question->texts[i], question->dialect, &query->arena,
+                                   &query->selectors[i], note);
+        if (err == ERR_OK) {
+            err = query_add_pipeline(query, &query->selectors[i], note);
+        }
+    }
+    return err;
+}
+
+static struct times times_of_leaves(const struct evaluation *evaluation)
+{
+    struct times all = {INT64_MAX, INT64_MIN};
+    const struct evaluate_leaf *leaf = NULL;
+    for (size_t i = 0; (leaf = evaluate_leaf(evaluation, i)) != NULL; i++) {
+        all.from = leaf->from < all.from ? leaf->from : all.from;
+        all.to = leaf->to > all.to ? leaf->to : all.to;
+    }
+    return all;
+}
+
+static enum err query_of_text(struct query *query, const struct question *question,
+                              struct err_note *note)
+{
+    if (question->text_count != 1) {
+        return err_note_set(note, ERR_BAD_INPUT, "a search has one query");
+    }
+    struct logql_query tree;
+    enum err err = logql_parse(question->texts[0], question->dialect, &query->arena, &tree, note);
+    if (err != ERR_OK) {
+        return err;
+    }
+    if (tree.expr != NULL) {
+        query->shape = QUERY_SERIES;
+        return evaluate_new(tree.expr, question->grid, EVALUATION_BYTES_MAX, query->seed,
+                            &query->evaluation, note);
+    }
+    if (question->limit == 0 || question->limit > SEARCH_LIMIT_MAX) {
+        return err_note_set(note, ERR_BAD_INPUT, "ask for 1 to %d lines", SEARCH_LIMIT_MAX);
+    }
+    query->shape = QUERY_LINES;
+    query->backward = question->backward;
+    query->limit = question->limit;
+    return query_add_pipeline(query, tree.log, note);
+}
+
+enum err query_new(const struct question *question, struct hash_seed seed, struct query **ret_query,
+                   struct err_note *note)
+{
+    struct query *query = mem_alloc(sizeof(*query));
+    query->backward = true;
+    query->seed = seed;
+    arena_init(&query->arena, TREE_CHUNK_BYTES, TREE_BYTES_MAX);
+    enum err err = question->kind == SEARCH_QUERY ? query_of_text(query, question, note)
+                                                  : query_of_selectors(query, question, note);
+    if (err != ERR_OK) {
+        query_free(query);
+        return err;
+    }
+    const struct evaluate_grid *grid = &question->grid;
+    struct times asked = {grid->start, grid->end > 0 ? grid->end - 1 : -1};
+    if (query->shape == QUERY_SERIES) {
+        asked = times_of_leaves(query->evaluation);
+    }
+    query->times = times_common(times_common(asked, question->times), (struct times){0, INT64_MAX});
+    *ret_query = query;
+    return ERR_OK;
+}
+
+void query_free(struct query *query)
+{
+    if (query == NULL) {
+        return;
+    }
+    for (size_t i = 0; i < query->pipeline_count; i++) {
+        pipeline_free(query->pipelines[i]);
+    }
+    evaluate_free(query->evaluation);
+    arena_done(&query->arena);
+    mem_free(query);
+}

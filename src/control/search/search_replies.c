@@ -1,0 +1,274 @@
+/* The answering end of LANES_SEARCH: see search_wire.h. Requests are served in the order in which
+ * they came; a search has only a few of them here at a time, so a short one soon has its turn. */
+#include "jobs/jobs.h"
+#include "node/node_ext.h"
+#include "search/search_wire.h"
+
+enum {
+    /* What is beyond these two is not answered, and the asking node says so. */
+    REPLIES_MAX = 1024,
+    REPLIES_REQUEST_BYTES_MAX = 8 * 1024 * 1024,
+    REPLIES_READY_BYTES_MAX = 8 * 1024 * 1024,
+    REPLY_PIECE_BYTES = 256 * 1024
+};
+
+enum reply_state {
+    REPLY_WAITS,
+    REPLY_RUNS,
+    REPLY_DROPPED, /* and still runs */
+    REPLY_READY,
+    REPLY_OFFERED, /* the first piece has left */
+    REPLY_WANTED
+};
+
+struct reply {
+    struct list link;
+    struct replies *replies;
+    enum reply_state state;
+    struct wire_message request; /* its rest lies behind this struct */
+    size_t sent;
+    /* The job's, while it runs. */
+    struct job job;
+    struct unit_source source;
+    struct logs_unit unit;
+    enum err damage;
+    struct buf answer; /* empty: the request was malformed */
+};
+
+static void reply_free(struct reply *reply)
+{
+    struct replies *replies = reply->replies;
+    replies->count--;
+    replies->request_bytes -= reply->request.rest.len;
+    replies->ready_bytes -= reply->state >= REPLY_READY ? reply->answer.len : 0;
+    list_remove(&reply->link);
+    buf_done(&reply->answer);
+    mem_free(reply);
+}
+
+static void reply_drop(struct reply *reply)
+{
+    if (reply->state == REPLY_RUNS || reply->state == REPLY_DROPPED) {
+        reply->state = REPLY_DROPPED;
+        progress_cancel(&reply->job.progress);
+    } else {
+        reply_free(reply);
+    }
+}
+
+/* ---- making ---------------------------------------------------------------------------------- */
+
+static void reply_is_ready(struct reply *reply)
+{
+    reply->state = REPLY_READY;
+    reply->replies->ready_bytes += reply->answer.len;
+}
+
+static void reply_list(struct reply *reply)
+{
+    struct replies *replies = reply->replies;
+    struct reader from = reader_of(reply->request.rest);
+    int64_t first = (int64_t)read_u64(&from);
+    int64_t last = (int64_t)read_u64(&from);
+    if (reader_ok(&from)) {
+        struct node_status *status = mem_alloc(sizeof(*status));
+        node_status_get(replies->edge, status);
+        size_t count = 0;
+        struct logs_unit *units = logs_units(replies->logs, first, last, &count);
+        struct writer to = writer_of(&reply->answer);
+        agenda_write_list(status->storage_id, logs_is_whole(replies->logs), units, count, &to);
+        CHECK(to.err == ERR_OK);
+        mem_free(units);
+        mem_free(status);
+    }
+    reply_is_ready(reply);
+}
+
+static void reply_read(struct job *job)
+{
+    struct reply *reply = CONTAINER_OF(job, struct reply, job);
+    struct unit_source *source = &reply->source;
+    struct reader from = reader_of(reply->request.rest);
+    struct question question;
+    reply->unit = agenda_read_unit(&from);
+    if (!question_read(&from, &question)) {
+        return;
+    }
+    struct err_note note = {{0}};
+    enum err err = logs_open(reply->replies->logs, &reply->unit, &source->file, &note);
+    if (err != ERR_OK) {
+        answer_unopened(err, &reply->answer);
+        return;
+    }
+    source->reader = source->reader != NULL ? source->reader : part_reader_new();
+    reply->damage = answer_unit(&question, source, &reply->answer);
+    disk_close(source->file.file);
+}
+
+static void reply_has_read(struct job *job)
+{
+    struct reply *reply = CONTAINER_OF(job, struct reply, job);
+    struct replies *replies = reply->replies;
+    replies->running--;
+    if (reply->source.reader != NULL) {
+        replies->readers[replies->reader_count++] = reply->source.reader;
+    }
+    metric_add(&replies->bytes_read, atomic_load(&job->progress.bytes));
+    if (reply->damage == ERR_CORRUPT || reply->damage == ERR_IO) {
+        logs_damaged(replies->logs, &reply->unit);
+    }
+    /* Nobody else cancels a job but a node that ends. */
+    if (reply->state == REPLY_DROPPED || reply->damage == ERR_CANCELED) {
+        reply_free(reply);
+    } else {
+        reply_is_ready(reply);
+    }
+    replies_go_on(replies);
+    replies->on_job_done(replies);
+}
+
+/* When the workers take nothing, the next tick tries again. */
+static void reply_start_reading(struct reply *reply)
+{
+    struct replies *replies = reply->replies;
+    struct rnd *rnd = loop_rnd(node_edge_loop(replies->edge));
+    bool has_reader = replies->reader_count > 0;
+    reply->source = (struct unit_source){
+        .reader = has_reader ? replies->readers[replies->reader_count - 1] : NULL,
+        .progress = &reply->job.progress,
+        .seed = {rnd_u64(rnd), rnd_u64(rnd)}};
+    reply->job.work = reply_read;
+    reply->job.done = reply_has_read;
+    reply->job.rank = JOB_SEARCH;
+    if (jobs_run(node_jobs(replies->edge), &reply->job) == ERR_OK) {
+        reply->state = REPLY_RUNS;
+        replies->running++;
+        replies->reader_count -= has_reader ? 1 : 0;
+    }
+}
+
+/* ---- sending --------------------------------------------------------------------------------- */
+
+static enum err reply_send_piece(struct reply *reply, size_t most)
+{
+    struct bytes piece = bytes_from(buf_bytes(&reply->answer), reply->sent);
+    piece.len = piece.len < most ? piece.len : most;
+    struct buf message;
+    buf_init(&message, WIRE_HEAD_BYTES + sizeof(uint32_t) + piece.len);
+    struct writer to = writer_of(&message);
+    write_u8(&to, WIRE_PIECE);
+    write_u64(&to, reply->request.tag);
+    write_u32(&to, (uint32_t)reply->answer.len);
+    write_raw(&to, piece);
+    CHECK(to.err == ERR_OK);
+    enum err err =
+        wire_send(node_lanes(reply->replies->edge), reply->request.from, buf_bytes(&message));
+    buf_done(&message);
+    reply->sent += err == ERR_OK ? piece.len : 0;
+    return err;
+}
+
+static void reply_send(struct reply *reply)
+{
+    enum err err = ERR_OK;
+    if (reply->state == REPLY_READY) {
+        err = reply_send_piece(reply, WIRE_FIRST_PIECE_BYTES);
+        reply->state = err == ERR_OK ? REPLY_OFFERED : REPLY_READY;
+    }
+    while (err == ERR_OK && reply->state == REPLY_WANTED && reply->sent < reply->answer.len) {
+        err = reply_send_piece(reply, REPLY_PIECE_BYTES);
+    }
+    if (err == ERR_OK && reply->sent == reply->answer.len) {
+        reply_free(reply);
+    }
+}
+
+void replies_go_on(struct replies *replies)
+{
+    LIST_FOREACH_SAFE (link, after, &replies->all) {
+        struct reply *reply = CONTAINER_OF(link, struct reply, link);
+        if (reply->state >= REPLY_READY) {
+            reply_send(reply);
+        }
+    }
+    LIST_FOREACH_SAFE (link, after, &replies->all) {
+        struct reply *reply = CONTAINER_OF(link, struct reply, link);
+        if (reply->state != REPLY_WAITS || replies->ready_bytes >= REPLIES_READY_BYTES_MAX) {
+            continue;
+        }
+        if (reply->request.kind == WIRE_LIST) {
+            reply_list(reply);
+            reply_send(reply);
+        } else if (replies->running < REPLIES_AT_ONCE) {
+            reply_start_reading(reply);
+        }
+    }
+}
+
+/* ---- what happens ---------------------------------------------------------------------------- */
+
+static void replies_add(struct replies *replies, const struct wire_message *request)
+{
+    if (replies->count == REPLIES_MAX || request->rest.len == 0 ||
+        replies->request_bytes + request->rest.len > REPLIES_REQUEST_BYTES_MAX) {
+        return;
+    }
+    struct reply *reply = mem_alloc(sizeof(*reply) + request->rest.len);
+    reply->replies = replies;
+    reply->request = *request;
+    reply->request.rest.data = memcpy(reply + 1, request->rest.data, request->rest.len);
+    buf_init(&reply->answer, ANSWER_BYTES_MAX);
+    list_push_back(&replies->all, &reply->link);
+    replies->count++;
+    replies->request_bytes += request->rest.len;
+}
+
+static struct reply *replies_find(struct replies *replies, const struct wire_message *message)
+{
+    LIST_FOREACH (link, &replies->all) {
+        struct reply *reply = CONTAINER_OF(link, struct reply, link);
+        if (reply->request.from == message->from && reply->request.tag == message->tag) {
+            return reply;
+        }
+    }
+    return NULL;
+}
+
+void replies_hear(struct replies *replies, const struct wire_message *message)
+{
+    struct reply *reply = replies_find(replies, message);
+    if (reply == NULL && (message->kind == WIRE_LIST || message->kind == WIRE_READ)) {
+        replies_add(replies, message);
+    } else if (reply != NULL && message->kind == WIRE_MORE && reply->state == REPLY_OFFERED) {
+        reply->state = REPLY_WANTED;
+    } else if (reply != NULL && message->kind == WIRE_CANCEL) {
+        reply_drop(reply);
+    }
+    replies_go_on(replies);
+}
+
+void replies_lose(struct replies *replies, raft_node_id node)
+{
+    LIST_FOREACH_SAFE (link, after, &replies->all) {
+        struct reply *reply = CONTAINER_OF(link, struct reply, link);
+        if (node == 0 || reply->request.from == node) {
+            reply_drop(reply);
+        }
+    }
+    replies_go_on(replies);
+}
+
+void replies_tick(struct replies *replies)
+{
+    LIST_FOREACH (link, &replies->all) {
+        const struct reply *reply = CONTAINER_OF(link, struct reply, link);
+        if (reply->state != REPLY_DROPPED) {
+            (void)wire_say(node_lanes(replies->edge), reply->request.from, WIRE_BEAT,
+                           reply->request.tag);
+        }
+    }
+    replies_go_on(replies);
+    while (replies->count == 0 && replies->reader_count > 0) {
+        part_reader_free(replies->readers[--replies->reader_count]);
+    }
+}

@@ -1,0 +1,366 @@
+/* One search on the node that was asked: see search_priv.h. It asks for one unit after the other,
+ * each time with the times that still matter, and a few at each member at once. */
+#include "node/node_ext.h"
+#include "search/search_priv.h"
+
+/* For what follows the reading, when that has taken all of its time. */
+#define RUN_GRACE CLK_S(3)
+
+enum {
+    RUN_ASKS_MAX = 18,
+    RUN_ASKS_OF_HOLDER_MAX = REPLIES_AT_ONCE + 1, /* so that its workers do not wait for the lane */
+    RUNS_GATHERED_BYTES_MAX = 48 * 1024 * 1024    /* of all that still read */
+};
+
+struct run_ask {
+    struct call call;
+    struct list link;
+    struct search_run *run;
+    uint8_t holder;
+    struct agenda_step *step; /* NULL: it is for the holder's list */
+    bool has_answer;
+};
+
+static void run_go_on(struct search_run *run);
+static void run_on_answer(struct call *call, enum err err);
+
+/* ---- asks ------------------------------------------------------------------------------------ */
+
+static struct run_ask *run_ask_new(struct search_run *run, uint8_t holder, struct agenda_step *step)
+{
+    struct run_ask *ask = mem_alloc(sizeof(*ask));
+    ask->call.done = run_on_answer;
+    ask->call.to = run->members.holders[holder].node;
+    ask->run = run;
+    ask->holder = holder;
+    ask->step = step;
+    list_push_back(&run->asks, &ask->link);
+    run->members.holders[holder].asks++;
+    searches_wake(run->searches);
+    return ask;
+}
+
+static void run_ask_free(struct run_ask *ask)
+{
+    ask->run->members.holders[ask->holder].asks--;
+    call_end(&ask->run->searches->calls, &ask->call);
+    list_remove(&ask->link);
+    mem_free(ask);
+}
+
+static void run_ask_settle(struct run_ask *ask, bool is_sound)
+{
+    if (ask->step != NULL) {
+        agenda_settle(&ask->run->agenda, ask->step, is_sound);
+    }
+    run_ask_free(ask);
+}
+
+/* But the one whose answer the job has. */
+static void run_end_asks(struct search_run *run)
+{
+    LIST_FOREACH_SAFE (link, after, &run->asks) {
+        struct run_ask *ask = CONTAINER_OF(link, struct run_ask, link);
+        if (ask != run->gathering) {
+            run_ask_free(ask);
+        }
+    }
+}
+
+static void run_lose_holder(struct search_run *run, uint8_t holder, enum err why)
+{
+    run->members.holders[holder].failure = why;
+    run->agenda.lost |= UINT64_C(1) << holder;
+    LIST_FOREACH_SAFE (link, after, &run->asks) {
+        struct run_ask *ask = CONTAINER_OF(link, struct run_ask, link);
+        if (ask->holder == holder && !ask->has_answer) {
+            run_ask_settle(ask, false);
+        }
+    }
+}
+
+/* ---- ending early ---------------------------------------------------------------------------- */
+
+static void run_note_failure(struct search_run *run, enum err err, const char *why)
+{
+    if (run->err == ERR_OK) {
+        run->err = err_note_set(&run->why, err, "%s", why);
+        progress_cancel(&run->job.progress);
+    }
+}
+
+void run_fail(struct search_run *run, enum err err, const char *why)
+{
+    if (run->stage != RUN_OVER) {
+        run_note_failure(run, err, why);
+        run_go_on(run);
+    }
+}
+
+static void run_on_last_moment(struct loop_timer *timer)
+{
+    run_fail(CONTAINER_OF(timer, struct search_run, timer), ERR_TOO_LARGE,
+             "the query takes too long to compute: ask for a shorter time, a longer step or a "
+             "shorter range in [...]");
+}
+
+static void run_on_deadline(struct loop_timer *timer)
+{
+    struct search_run *run = CONTAINER_OF(timer, struct search_run, timer);
+    if (run->stage == RUN_QUEUED) {
+        run_fail(run, ERR_FULL, "other searches have taken all of its time: try again later");
+        return;
+    }
+    struct loop *loop = run->searches->duty.loop;
+    loop_timer_set(loop, timer, loop_now(loop) + RUN_GRACE, run_on_last_moment);
+    if (run->stage < RUN_FINISHING && run->cut.by == ERR_OK) {
+        run->cut = (struct run_cut){ERR_TIMEOUT, run->searches->calls.self};
+        if (!list_empty(&run->asks)) {
+            run->cut.waits_for = CONTAINER_OF(run->asks.next, struct run_ask, link)->call.to;
+        }
+        run_go_on(run);
+    }
+}
+
+/* When all that read have gathered too much, the largest ends with what it has. */
+static void runs_share_memory(struct searches *searches)
+{
+    struct search_run *largest = NULL;
+    size_t bytes = 0;
+    LIST_FOREACH (link, &searches->running) {
+        struct search_run *run = CONTAINER_OF(link, struct search_run, link);
+        if (run->stage == RUN_READING && run->cut.by == ERR_OK) {
+            bytes += run->memory;
+            largest = largest == NULL || run->memory > largest->memory ? run : largest;
+        }
+    }
+    if (bytes > RUNS_GATHERED_BYTES_MAX) {
+        largest->cut.by = ERR_FULL;
+        run_go_on(largest);
+    }
+}
+
+/* ---- the job --------------------------------------------------------------------------------- */
+
+static void run_work(struct job *job)
+{
+    struct search_run *run = CONTAINER_OF(job, struct search_run, job);
+    struct err_note *note = &run->job_note;
+    run->job_err = ERR_OK;
+    if (run->stage == RUN_PARSING) {
+        run->job_err = gather_new(&run->question, run->seed, &run->gather, note);
+    } else if (run->stage == RUN_SORTING) {
+        agenda_sort(&run->agenda, gather_query(run->gather));
+    } else if (run->stage == RUN_READING) {
+        run->job_err = gather_add(run->gather, &run->input, note);
+    } else {
+        run->job_err = gather_finish(run->gather, &job->progress, &run->result, note);
+    }
+}
+
+static void run_has_gathered(struct search_run *run, enum err err)
+{
+    struct run_ask *ask = run->gathering;
+    run->gathering = NULL;
+    run->members.holders[ask->holder].has_damage |= err == ERR_CORRUPT;
+    if (err == ERR_MISMATCH) {
+        run_lose_holder(run, ask->holder, err);
+    } else if (err == ERR_FULL && run->cut.by == ERR_OK) {
+        run->cut.by = err;
+    }
+    run_ask_settle(ask, err == ERR_OK);
+    run->memory = gather_memory(run->gather);
+    run->question.times = gather_times(run->gather);
+    LIST_FOREACH_SAFE (link, after, &run->asks) {
+        ask = CONTAINER_OF(link, struct run_ask, link);
+        if (!agenda_step_matters(ask->step, run->question.times)) {
+            run_ask_settle(ask, false);
+        }
+    }
+}
+
+static void run_ask_for_lists(struct search_run *run)
+{
+    struct searches *searches = run->searches;
+    run->question.times = gather_times(run->gather);
+    if (times_are_empty(run->question.times)) {
+        return;
+    }
+    struct node_status *status = mem_alloc(sizeof(*status));
+    node_status_get(searches->duty.edge, status);
+    struct node_soft_status soft;
+    node_soft_status_get(searches->duty.edge, &soft);
+    run_members_of(status, &soft, &run->members);
+    mem_free(status);
+    for (uint8_t i = 0; i < run->members.count; i++) {
+        struct run_ask *ask = run_ask_new(run, i, NULL);
+        /* The lanes of a peer come a moment after it. */
+        if (!call_for_list(&searches->calls, &ask->call, run->question.times) &&
+            !run->members.holders[i].is_connected) {
+            run_lose_holder(run, i, ERR_CLOSED);
+        }
+    }
+}
+
+static void run_has_worked(struct job *job)
+{
+    struct search_run *run = CONTAINER_OF(job, struct search_run, job);
+    struct searches *searches = run->searches;
+    run->has_job = false;
+    if (run->job_err == ERR_BAD_INPUT || run->job_err == ERR_TOO_LARGE) {
+        run_note_failure(run, run->job_err, run->job_note.text);
+    } else if (run->job_err == ERR_CANCELED) {
+        run_note_failure(run, ERR_STOPPING, err_text(ERR_STOPPING));
+    }
+    if (run->stage == RUN_READING) {
+        run_has_gathered(run, run->job_err);
+    } else if (run->stage == RUN_PARSING && run->err == ERR_OK) {
+        run->stage = RUN_LISTING;
+        run_ask_for_lists(run);
+    } else if (run->stage == RUN_SORTING) {
+        run->stage = RUN_READING;
+    }
+    run_go_on(run);
+    runs_share_memory(searches);
+}
+
+static void run_start_job(struct search_run *run, enum run_stage stage)
+{
+    run->stage = stage;
+    run->job.work = run_work;
+    run->job.done = run_has_worked;
+    run->job.rank = JOB_GATHER;
+    run->has_job = jobs_run(node_jobs(run->searches->duty.edge), &run->job) == ERR_OK;
+    if (!run->has_job) {
+        run->gathering = NULL;
+        run_note_failure(run, ERR_FULL, "the node's workers take nothing more: try again later");
+    }
+}
+
+/* ---- going on -------------------------------------------------------------------------------- */
+
+static void run_on_answer(struct call *call, enum err err)
+{
+    struct run_ask *ask = CONTAINER_OF(call, struct run_ask, call);
+    struct search_run *run = ask->run;
+    if (err == ERR_OK && ask->step == NULL) {
+        err = agenda_add(&run->agenda, ask->holder, buf_bytes(&call->answer));
+    }
+    if (err == ERR_TOO_LARGE) {
+        run_note_failure(run, err, "there are too many files of that time: ask for a shorter one");
+    } else if (err != ERR_OK) {
+        run_lose_holder(run, ask->holder, err);
+    } else if (ask->step == NULL) {
+        run_ask_free(ask);
+    } else {
+        ask->has_answer = true;
+    }
+    run_go_on(run);
+}
+
+static void run_ask_for_units(struct search_run *run)
+{
+    for (;;) {
+        uint64_t busy = 0;
+        uint32_t asks = 0;
+        for (uint8_t i = 0; i < run->members.count; i++) {
+            asks += run->members.holders[i].asks;
+            busy |= (uint64_t)(run->members.holders[i].asks >= RUN_ASKS_OF_HOLDER_MAX) << i;
+        }
+        struct agenda_step *step =
+            asks < RUN_ASKS_MAX ? agenda_take(&run->agenda, run->question.times, busy) : NULL;
+        if (step == NULL) {
+            return;
+        }
+        struct run_ask *ask = run_ask_new(run, step->holder, step);
+        if (!call_for_unit(&run->searches->calls, &ask->call, &step->unit, &run->question)) {
+            run_lose_holder(run, step->holder, ERR_CLOSED);
+        }
+    }
+}
+
+static void run_gather_next(struct search_run *run)
+{
+    LIST_FOREACH (link, &run->asks) {
+        struct run_ask *ask = CONTAINER_OF(link, struct run_ask, link);
+        if (ask->has_answer) {
+            run->gathering = ask;
+            run->input = agenda_input(&run->agenda, ask->step);
+            run->input.answer = buf_bytes(&ask->call.answer);
+            run_start_job(run, RUN_READING);
+            return;
+        }
+    }
+}
+
+static void run_take_next_step(struct search_run *run)
+{
+    if (run->cut.by != ERR_OK) {
+        run_end_asks(run);
+    } else if (run->stage == RUN_READING) {
+        run_ask_for_units(run);
+    }
+    if (run->has_job) {
+        return;
+    }
+    if (!list_empty(&run->asks)) {
+        run_gather_next(run);
+    } else if (run->stage == RUN_LISTING && run->agenda.count > 0) {
+        run_start_job(run, RUN_SORTING);
+    } else if (run->stage < RUN_FINISHING) {
+        CHECK(run->cut.by != ERR_OK || run->agenda.first == run->agenda.count);
+        run_start_job(run, RUN_FINISHING);
+    }
+}
+
+static void run_go_on(struct search_run *run)
+{
+    CHECK(run->stage != RUN_OVER);
+    if (run->err == ERR_OK) {
+        run_take_next_step(run);
+    }
+    if (run->err != ERR_OK) {
+        run_end_asks(run);
+    }
+    if (run->has_job || !list_empty(&run->asks)) {
+        return;
+    }
+    if (run->err == ERR_OK) {
+        run_warn(run);
+    }
+    run->stage = RUN_OVER;
+    loop_timer_cancel(run->searches->duty.loop, &run->timer);
+    searches_deliver(run);
+}
+
+/* ---- life ------------------------------------------------------------------------------------ */
+
+void run_arrive(struct search_run *run)
+{
+    list_init(&run->asks);
+    loop_timer_set(run->searches->duty.loop, &run->timer, run->began + run->time, run_on_deadline);
+    if (run->err != ERR_OK) {
+        run_go_on(run);
+    }
+}
+
+void run_begin(struct search_run *run)
+{
+    struct loop *loop = run->searches->duty.loop;
+    clk_ms now = loop_wall_ms(loop);
+    uint64_t retention = logs_config(run->searches->logs)->retention_ms;
+    run->question.times =
+        (struct times){now > retention ? (int64_t)CLK_MS(now - retention) : 0, INT64_MAX};
+    run->seed = (struct hash_seed){rnd_u64(loop_rnd(loop)), rnd_u64(loop_rnd(loop))};
+    run_start_job(run, RUN_PARSING);
+    run_go_on(run);
+}
+
+void run_free(struct search_run *run)
+{
+    gather_free(run->gather);
+    agenda_done(&run->agenda);
+    mem_free(run->texts);
+    mem_free(run->warnings);
+    mem_free(run);
+}

@@ -1,0 +1,92 @@
+/* The batches that a search has counted (search_shapes.h).
+ *
+ * An open table of 96 bits of each id. Units come the newest first, and a batch cannot be in one
+ * whose lines are all older than one of its own: such batches go whenever the table fills. So its
+ * size follows the units that overlap in time, not the range of the query. */
+#include "search/search_shapes.h"
+
+enum {
+    SEEN_SLOTS_FIRST = 1024,
+    SEEN_SLOTS_MAX = 1024 * 1024
+};
+
+struct seen_slot {
+    uint64_t id;
+    uint32_t more_id;
+    uint32_t second; /* of one of its lines; 0: the slot is free */
+};
+
+static uint32_t seen_second(int64_t time)
+{
+    int64_t second = time > 0 ? time / (int64_t)CLK_S(1) : 0;
+    return second < UINT32_MAX ? (uint32_t)second + 1 : UINT32_MAX;
+}
+
+/* The one that has it, or the free one that is for it. */
+static struct seen_slot *seen_place(const struct seen *seen, struct hash_seed seed,
+                                    const struct seen_slot *wanted)
+{
+    for (size_t at = hash_u64(wanted->id ^ seed.k0);; at++) {
+        struct seen_slot *slot = &seen->slots[at & (seen->size - 1)];
+        if (slot->second == 0 || (slot->id == wanted->id && slot->more_id == wanted->more_id)) {
+            return slot;
+        }
+    }
+}
+
+static bool seen_stays(const struct seen *seen, const struct seen_slot *slot)
+{
+    return slot->second != 0 && (slot->second <= seen_second(seen->horizon) ||
+                                 (slot->second >= seen_second(seen->kept.from) &&
+                                  slot->second <= seen_second(seen->kept.to)));
+}
+
+static enum err seen_make_room(struct seen *seen, struct hash_seed seed)
+{
+    struct seen next = *seen;
+    next.count = 0;
+    for (size_t i = 0; i < seen->size; i++) {
+        next.count += seen_stays(seen, &seen->slots[i]) ? 1 : 0;
+    }
+    if (next.count > (size_t)SEEN_SLOTS_MAX / 8 * 5) {
+        return ERR_FULL;
+    }
+    next.size = SEEN_SLOTS_FIRST;
+    while (next.size < 2 * next.count && next.size < SEEN_SLOTS_MAX) {
+        next.size *= 2;
+    }
+    next.slots = mem_alloc_array(next.size, sizeof(*next.slots));
+    for (size_t i = 0; i < seen->size; i++) {
+        if (seen_stays(seen, &seen->slots[i])) {
+            *seen_place(&next, seed, &seen->slots[i]) = seen->slots[i];
+        }
+    }
+    mem_free(seen->slots);
+    *seen = next;
+    return ERR_OK;
+}
+
+enum err seen_add(struct seen *seen, struct hash_seed seed, const struct batch_id *id, int64_t time)
+{
+    if (seen->count >= seen->size / 4 * 3 && seen_make_room(seen, seed) != ERR_OK) {
+        return ERR_FULL;
+    }
+    const struct seen_slot wanted = {get_u64(id->bytes), get_u32(id->bytes + 8), seen_second(time)};
+    struct seen_slot *slot = seen_place(seen, seed, &wanted);
+    if (slot->second != 0) {
+        return ERR_EXISTS;
+    }
+    *slot = wanted;
+    seen->count++;
+    return ERR_OK;
+}
+
+size_t seen_memory(const struct seen *seen)
+{
+    return seen->size * sizeof(struct seen_slot);
+}
+
+void seen_done(struct seen *seen)
+{
+    mem_free(seen->slots);
+}

@@ -1,0 +1,172 @@
+/* Streams and templates with their counts: of one unit, and of all (search_shapes.h).
+ *
+ *   body = { key blob | newest i64 | lines varint | bytes of text varint } */
+#include "search/search_shapes.h"
+
+#include <stdlib.h>
+
+enum {
+    TALLIES_BYTES_MAX = 32 * 1024 * 1024
+};
+
+static bool tally_has_key(const struct map_node *node, const void *key)
+{
+    return bytes_eq(CONTAINER_OF_CONST(node, struct tally, node)->shown.key,
+                    *(const struct bytes *)key);
+}
+
+struct tally *tallies_get(struct tallies *tallies, struct hash_seed seed, struct bytes key,
+                          size_t bytes_max)
+{
+    uint64_t hash = hash_bytes(seed, key);
+    struct map_node *node = map_find(&tallies->map, hash, tally_has_key, &key);
+    if (node != NULL) {
+        return CONTAINER_OF(node, struct tally, node);
+    }
+    size_t bytes = sizeof(struct tally) + key.len;
+    if (tallies->bytes + bytes > bytes_max) {
+        return NULL;
+    }
+    struct tally *tally = mem_alloc(bytes);
+    if (key.len > 0) {
+        memcpy(tally->key, key.data, key.len);
+    }
+    tally->shown.key = bytes_of(tally->key, key.len);
+    tally->number = (uint32_t)tallies->map.count;
+    tallies->bytes += bytes;
+    map_insert(&tallies->map, &tally->node, hash);
+    return tally;
+}
+
+static void tally_count(struct search_tally *tally, const struct part_stream *more)
+{
+    tally->newest = more->newest > tally->newest ? more->newest : tally->newest;
+    tally->lines += more->lines;
+    tally->text_bytes += more->text_bytes;
+}
+
+void tallies_done(struct tallies *tallies)
+{
+    struct map_node *node = map_next(&tallies->map, NULL);
+    while (node != NULL) {
+        struct map_node *next = map_next(&tallies->map, node);
+        mem_free(CONTAINER_OF(node, struct tally, node));
+        node = next;
+    }
+    map_done(&tallies->map);
+    mem_free(tallies->shown);
+}
+
+/* ---- of one unit ----------------------------------------------------------------------------- */
+
+struct tallies_scan {
+    struct part_scan scan;
+    struct walk *walk;
+    struct tallies tallies;
+};
+
+static enum err tallies_scan_count(struct part_scan *scan, const struct part_stream *lines,
+                                   struct bytes key)
+{
+    struct tallies_scan *self = CONTAINER_OF(scan, struct tallies_scan, scan);
+    struct walk *walk = self->walk;
+    /* A tally takes more here than in the body. */
+    struct tally *tally =
+        tallies_get(&self->tallies, walk->query->seed, key, walk->to->max - walk->to->len);
+    if (tally == NULL) {
+        return ERR_FULL;
+    }
+    tally_count(&tally->shown, lines);
+    return ERR_OK;
+}
+
+static bool tallies_scan_stream(struct part_scan *scan, const struct part_stream *stream)
+{
+    struct walk *walk = CONTAINER_OF(scan, struct tallies_scan, scan)->walk;
+    const struct query *query = walk->query;
+    bool is_wanted = false;
+    for (size_t i = 0; i < query->pipeline_count && !is_wanted; i++) {
+        is_wanted = pipeline_selects(query->pipelines[i], stream->labels);
+    }
+    if (is_wanted && !query->of_templates) {
+        walk->is_cut |= tallies_scan_count(scan, stream, stream->labels) != ERR_OK;
+    }
+    return is_wanted && query->of_templates;
+}
+
+enum err tallies_scan(struct walk *walk)
+{
+    struct tallies_scan self = {
+        .scan = {.stream = tallies_scan_stream,
+                 .template = walk->query->of_templates ? tallies_scan_count : NULL},
+        .walk = walk};
+    enum err err = walk_scan(walk, &self.scan, walk->query->times);
+    struct writer to = writer_of(walk->to);
+    MAP_FOREACH (node, &self.tallies.map) {
+        const struct search_tally *tally = &CONTAINER_OF(node, struct tally, node)->shown;
+        write_blob(&to, tally->key);
+        write_u64(&to, (uint64_t)tally->newest);
+        write_varint(&to, tally->lines);
+        write_varint(&to, tally->text_bytes);
+    }
+    CHECK(to.err == ERR_OK);
+    tallies_done(&self.tallies);
+    return err;
+}
+
+/* ---- of all ---------------------------------------------------------------------------------- */
+
+/* The key is its `labels`. False at the end, and when the reader has failed. */
+static bool tally_read(struct reader *from, const struct query *query, struct part_stream *tally)
+{
+    if (reader_left(from) == 0) {
+        return false;
+    }
+    tally->labels =
+        query->of_templates ? read_blob(from, reader_left(from)) : answer_read_labels(from);
+    tally->newest = (int64_t)read_u64(from);
+    tally->lines = read_varint(from);
+    tally->text_bytes = read_varint(from);
+    return reader_ok(from);
+}
+
+enum err tallies_merge(struct tallies *tallies, const struct query *query, struct bytes body,
+                       bool is_again)
+{
+    struct part_stream next;
+    struct reader from = reader_of(body);
+    while (tally_read(&from, query, &next)) {
+    }
+    if (!reader_ok(&from)) {
+        return ERR_MISMATCH;
+    }
+    from = reader_of(body);
+    while (tally_read(&from, query, &next)) {
+        struct tally *tally = tallies_get(tallies, query->seed, next.labels, TALLIES_BYTES_MAX);
+        if (tally == NULL) {
+            return ERR_FULL;
+        }
+        if (!is_again || tally->shown.files == 0) {
+            tally->shown.files++;
+            tally_count(&tally->shown, &next);
+        }
+    }
+    return ERR_OK;
+}
+
+static int tally_compare(const void *a, const void *b)
+{
+    return bytes_cmp(((const struct search_tally *)a)->key, ((const struct search_tally *)b)->key);
+}
+
+void tallies_show(struct tallies *tallies, struct search_result *result)
+{
+    tallies->shown = mem_alloc_array(tallies->map.count, sizeof(*tallies->shown));
+    MAP_FOREACH (node, &tallies->map) {
+        const struct tally *tally = CONTAINER_OF(node, struct tally, node);
+        tallies->shown[tally->number] = tally->shown;
+    }
+    qsort(tallies->shown, tallies->map.count, sizeof(*tallies->shown), tally_compare);
+    result->tallies = tallies->shown;
+    result->tally_count = tallies->map.count;
+}

@@ -1,0 +1,98 @@
+/* One unit's answer: see search_answer.h. */
+#include "search/search_shapes.h"
+
+enum err walk_scan(struct walk *walk, struct part_scan *scan, struct times times)
+{
+    if (times_are_empty(times)) {
+        return ERR_OK;
+    }
+    scan->from = times.from;
+    scan->to = times.to;
+    scan->backward = walk->query->backward;
+    scan->progress = walk->source->progress;
+    struct err_note of_file = {{0}};
+    enum err err = part_scan(walk->source->reader, &walk->source->file, scan, &of_file);
+    walk->blocks_read += scan->blocks_read;
+    walk->blocks_spared += scan->blocks_spared;
+    if (err == ERR_CORRUPT || err == ERR_IO || err == ERR_MISMATCH) {
+        walk->damage = err;
+        return ERR_OK;
+    }
+    walk->is_cut |= err == ERR_FULL;
+    return err == ERR_FULL ? ERR_OK : err;
+}
+
+struct bytes answer_read_labels(struct reader *from)
+{
+    struct bytes labels = read_blob(from, reader_left(from));
+    struct bytes rest = labels;
+    struct label label;
+    while (labels_next(&rest, &label)) {
+    }
+    if (rest.len > 0) {
+        (void)reader_take(from, SIZE_MAX);
+    }
+    return labels;
+}
+
+static void answer_begin(enum answer_verdict verdict, struct buf *to)
+{
+    const uint8_t head[ANSWER_HEAD_BYTES] = {(uint8_t)verdict};
+    buf_clear(to);
+    enum err err = buf_append(to, bytes_of(head, sizeof(head)));
+    CHECK(err == ERR_OK);
+}
+
+void answer_unopened(enum err why, struct buf *to)
+{
+    answer_begin(why == ERR_NOT_FOUND ? ANSWER_GONE : ANSWER_DAMAGED, to);
+}
+
+static enum err walk_unit(struct walk *walk, const struct question *question)
+{
+    struct query *query = NULL;
+    enum err err = query_new(question, walk->source->seed, &query, &walk->note);
+    if (err != ERR_OK) {
+        return err;
+    }
+    walk->query = query;
+    err = query->shape == QUERY_LINES    ? best_lines_scan(walk)
+          : query->shape == QUERY_SERIES ? cells_scan(walk)
+                                         : tallies_scan(walk);
+    query_free(query);
+    return err;
+}
+
+/* Whether it is a part that was made of a damaged segment: sound as a file, and yet not whole. */
+static bool unit_has_lost_lines(const struct part_file *file)
+{
+    struct part_summary summary;
+    struct err_note note = {{0}};
+    return file->is_sealed && part_summary_read(file->file, &summary, &note) == ERR_OK &&
+           summary.damaged_bytes > 0;
+}
+
+enum err answer_unit(const struct question *question, const struct unit_source *source,
+                     struct buf *to)
+{
+    CHECK(to->max >= ANSWER_HEAD_BYTES + ERR_NOTE_MAX);
+    struct walk walk = {.source = source, .to = to};
+    answer_begin(ANSWER_SOUND, to);
+    enum err err = walk_unit(&walk, question);
+    if (err == ERR_CANCELED) {
+        return err;
+    }
+    if (err != ERR_OK) {
+        answer_begin(err == ERR_BAD_INPUT ? ANSWER_BAD_QUERY : ANSWER_TOO_COSTLY, to);
+        err = buf_append(to, bytes_of_str(walk.note.text));
+        CHECK(err == ERR_OK);
+        return walk.damage;
+    }
+    bool is_damaged = walk.damage != ERR_OK || unit_has_lost_lines(&source->file);
+    to->data[0] = is_damaged ? ANSWER_DAMAGED : ANSWER_SOUND;
+    to->data[1] = walk.is_cut;
+    put_u64(to->data + 2, atomic_load_explicit(&source->progress->bytes, memory_order_relaxed));
+    put_u64(to->data + 10, walk.blocks_read);
+    put_u64(to->data + 18, walk.blocks_spared);
+    return walk.damage;
+}

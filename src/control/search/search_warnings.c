@@ -1,0 +1,107 @@
+/* What a search says of members that have not answered, and of its limits. */
+#include "member/member.h"
+#include "search/search_priv.h"
+
+#include <assert.h>
+#include <stdio.h>
+
+enum {
+    WARNING_BYTES_MAX = 384
+};
+
+static_assert(AGENDA_HOLDERS_MAX + 3 <= SEARCH_WARNINGS_MAX, "members, voters, time and memory");
+
+struct run_name {
+    raft_node_id node;
+    char text[MEMBER_NAME_MAX + 1];
+};
+
+static enum err run_name_read(void *context, struct table_txn *txn)
+{
+    struct run_name *name = context;
+    struct member member;
+    enum err err = member_get(txn, name->node, &member);
+    return err == ERR_OK ? bytes_to_cstr(member.name, name->text, sizeof(name->text)) : err;
+}
+
+static struct run_name run_name_of(const struct search_run *run, raft_node_id node)
+{
+    struct run_name name = {.node = node};
+    if (node_peek(run->searches->duty.edge, 0, run_name_read, &name) != ERR_OK) {
+        (void)snprintf(name.text, sizeof(name.text), "%u", node);
+    }
+    return name;
+}
+
+/* Room for the next one, of WARNING_BYTES_MAX. */
+static char *run_warning(struct search_run *run)
+{
+    struct search_result *result = &run->result;
+    if (run->warnings == NULL) {
+        run->warnings = mem_alloc_array(SEARCH_WARNINGS_MAX, WARNING_BYTES_MAX);
+    }
+    char *text = run->warnings + result->warning_count * WARNING_BYTES_MAX;
+    result->warnings[result->warning_count++] = text;
+    result->is_partial = true;
+    return text;
+}
+
+static void run_warn_of_holder(struct search_run *run, const struct run_holder *holder)
+{
+    if (holder->failure != ERR_OK) {
+        (void)snprintf(run_warning(run), WARNING_BYTES_MAX,
+                       "node %s %s: copies of its lines on other nodes were read, but lines that "
+                       "only it has are missing; see flotilla status",
+                       run_name_of(run, holder->node).text,
+                       holder->failure == ERR_CLOSED    ? "is not connected"
+                       : holder->failure == ERR_TIMEOUT ? "does not answer"
+                                                        : "gives answers that make no sense");
+    } else if (holder->has_damage) {
+        (void)snprintf(run_warning(run), WARNING_BYTES_MAX,
+                       "node %s has a file of lines that is damaged or cannot be read: copies on "
+                       "other nodes were read, but lines may be missing; see flotilla status",
+                       run_name_of(run, holder->node).text);
+    }
+}
+
+static void run_warn_of_members(struct search_run *run)
+{
+    const struct run_members *members = &run->members;
+    uint32_t there = members->old_voters_there;
+    for (uint8_t i = 0; i < members->count; i++) {
+        const struct run_holder *holder = &members->holders[i];
+        there += holder->votes && holder->failure == ERR_OK ? 1 : 0;
+        run_warn_of_holder(run, holder);
+    }
+    if (members->voters > 0 && 2 * there <= members->voters) {
+        (void)snprintf(run_warning(run), WARNING_BYTES_MAX,
+                       "the cluster has no majority here (%u of %u voters answer): lines are still "
+                       "taken and read, but both copies of some may be on nodes that are gone",
+                       there, members->voters);
+        /* Those of level 1 have no lines. */
+        run->result.is_partial = run->result.warning_count > 1;
+    }
+}
+
+void run_warn(struct search_run *run)
+{
+    bool lacks_memory = run->result.is_partial || run->cut.by == ERR_FULL;
+    run->result.is_partial = false;
+    run_warn_of_members(run);
+    if (run->cut.by == ERR_TIMEOUT) {
+        (void)snprintf(
+            run_warning(run), WARNING_BYTES_MAX,
+            "the search has reached its time limit while it waited for node %s, and "
+            "this is what it had read, the %s lines first: ask for a shorter time, "
+            "select fewer streams, or put a line filter (|= \"text\") before the parsers",
+            run_name_of(run, run->cut.waits_for).text,
+            gather_query(run->gather)->backward ? "newest" : "oldest");
+    }
+    if (lacks_memory) {
+        (void)snprintf(run_warning(run), WARNING_BYTES_MAX,
+                       "the search has reached its memory limit, and this is what it had read, the "
+                       "%s lines first: ask for a shorter time, fewer lines or a longer step, "
+                       "select fewer streams, or add series up with sum by (...)",
+                       gather_query(run->gather)->backward ? "newest" : "oldest");
+    }
+}

@@ -1,0 +1,620 @@
+/* control/search on three whole nodes, with their lines in control/logs. */
+#include "search/search_wire.h"
+
+#include "gossip/gossip.h"
+#include "jobs/jobs.h"
+#include "member/member.h"
+#include "node_test.h"
+#include "search_model.h"
+
+#include <semaphore.h>
+#include <stdio.h>
+#include <unistd.h>
+
+enum {
+    NODES = 3,
+    TRIES = 600,
+    DASHBOARD = 30,
+    BULK_LINES = 1200,
+    RETENTION_S = 3600
+};
+
+static struct test_cluster cluster;
+static struct gossip *gossips[NODES]; /* the store has its members from there */
+static struct logs *logs[NODES];
+static struct searches *searches[NODES];
+static struct model model;
+static sem_t done;
+
+static void say_done(void *self)
+{
+    (void)self;
+    (void)sem_post(&done);
+}
+
+static void wait_done(void)
+{
+    while (sem_wait(&done) != 0) {
+    }
+}
+
+struct errand {
+    void (*fn)(void *self);
+    void *self;
+};
+
+static void run_errand(void *self)
+{
+    struct errand *errand = self;
+    errand->fn(errand->self);
+    say_done(NULL);
+}
+
+static void on_duties(uint32_t node, void (*fn)(void *self), void *self)
+{
+    struct errand errand = {fn, self};
+    assert_int_equal(node_edge_post(node_duties(cluster.nodes[node]), run_errand, &errand), ERR_OK);
+    wait_done();
+}
+
+/* ---- lines ----------------------------------------------------------------------------------- */
+
+struct putting {
+    struct logs_put put; /* first */
+    uint32_t node;
+    enum err err;
+};
+
+static void on_put(struct logs_put *put, enum err err)
+{
+    ((struct putting *)put)->err = err;
+    say_done(NULL);
+}
+
+static void do_put(void *self)
+{
+    struct putting *putting = self;
+    logs_put(logs[putting->node], &putting->put);
+}
+
+static void put(uint32_t node, const struct buf *record)
+{
+    struct putting putting = {.put = {.record = buf_bytes(record), .done = on_put}, .node = node};
+    on_duties(node, do_put, &putting);
+    wait_done();
+    assert_int_equal(putting.err, ERR_OK);
+}
+
+static void put_bulk(uint32_t node, const char *app, int64_t time, size_t lines, size_t bytes)
+{
+    struct buf record;
+    model_bulk(&record, app, time, lines, bytes);
+    put(node, &record);
+    buf_done(&record);
+}
+
+/* ---- searches -------------------------------------------------------------------------------- */
+
+struct asking {
+    struct search search; /* first */
+    struct question question;
+    uint32_t node;
+    enum err err;
+    char why[ERR_NOTE_MAX];
+    char *shown;
+    size_t line_count;
+    char warnings[2048];
+    bool is_partial;
+    const struct search_result *kept;
+};
+
+static void on_found(struct search *search, enum err err, const struct search_result *result,
+                     const char *why)
+{
+    struct asking *asking = (struct asking *)search;
+    asking->err = err;
+    (void)snprintf(asking->why, sizeof(asking->why), "%s", why);
+    if (err == ERR_OK) {
+        asking->kept = result;
+        asking->shown = model_shown(&model, result);
+        asking->line_count = result->line_count;
+        asking->is_partial = result->is_partial;
+        for (size_t i = 0, len = 0; i < result->warning_count; i++) {
+            len += (size_t)snprintf(asking->warnings + len, sizeof(asking->warnings) - len, "%s\n",
+                                    result->warnings[i]);
+        }
+    }
+    say_done(NULL);
+}
+
+static void do_start(void *self)
+{
+    struct asking *asking = self;
+    const struct question *question = &asking->question;
+    struct search *search = &asking->search;
+    *search = (struct search){.kind = question->kind,
+                              .texts = question->texts,
+                              .text_count = question->text_count,
+                              .grid = question->grid,
+                              .limit = question->limit,
+                              .backward = question->backward,
+                              .time = search->time,
+                              .keeps = search->keeps,
+                              .done = on_found};
+    mem_free(asking->shown);
+    asking->shown = NULL;
+    asking->warnings[0] = '\0';
+    asking->err =
+        search_start(searches[asking->node], node_edge_at(cluster.nodes[asking->node], 0), search);
+}
+
+static void do_cancel(void *self)
+{
+    search_cancel(self);
+}
+
+static void ask(struct asking *asking)
+{
+    test_on_edge(cluster.nodes[asking->node], do_start, asking);
+    wait_done();
+}
+
+static struct asking asking_of(uint32_t node, const char *text, uint32_t limit)
+{
+    return (struct asking){.node = node,
+                           .question = {.limit = limit,
+                                        .grid = {0, model.zero + 100 * SECOND, 0},
+                                        .texts = {bytes_of_str(text)},
+                                        .text_count = 1}};
+}
+
+/* Asks until there are so many warnings and this is in them: on a machine that is busy enough any
+ * node may be silent. */
+static void ask_until(struct asking *asking, size_t count, const char *warning)
+{
+    for (int i = 0; i < TRIES; i++) {
+        ask(asking);
+        assert_int_equal(asking->err, ERR_OK);
+        size_t warnings = 0;
+        for (const char *at = asking->warnings; *at != '\0'; at++) {
+            warnings += *at == '\n' ? 1 : 0;
+        }
+        if (warnings == count && strstr(asking->warnings, warning) != NULL) {
+            assert_int_equal(asking->is_partial, count > 0);
+            return;
+        }
+        (void)usleep(50000);
+    }
+    fail_msg("not %zu warnings with \"%s\" but: %s", count, warning, asking->warnings);
+}
+
+static void shows_the_model(uint32_t node, enum model_query query, size_t count,
+                            const char *warning)
+{
+    struct asking asking = {.node = node, .question = model_question(&model, query)};
+    ask_until(&asking, count, warning);
+    char *expected = model_expected(&model, query, &asking.question);
+    assert_string_equal(asking.shown, expected);
+    mem_free(expected);
+    mem_free(asking.shown);
+}
+
+/* ---- the cluster ----------------------------------------------------------------------------- */
+
+static void start_searches(uint32_t node)
+{
+    assert_int_equal(searches_start(cluster.nodes[node], logs[node], &searches[node]), ERR_OK);
+}
+
+static void stop_searches(uint32_t node)
+{
+    if (searches[node] != NULL) {
+        searches_stop(searches[node], say_done, NULL);
+        wait_done();
+        searches[node] = NULL;
+        metrics_init(node_metrics(cluster.nodes[node])); /* entries have gone with them */
+    }
+}
+
+static void close_node(uint32_t node)
+{
+    if (cluster.nodes[node] != NULL) {
+        stop_searches(node);
+        logs_stop(logs[node], say_done, NULL);
+        wait_done();
+        gossip_stop(gossips[node], say_done, NULL);
+        wait_done();
+        test_cluster_stop(&cluster, node);
+    }
+}
+
+static void name_member(uint32_t node, const char *name)
+{
+    struct node_status *status = mem_alloc(sizeof(*status));
+    test_status(cluster.nodes[node], status);
+    const struct member member = {.node = node + 1,
+                                  .storage_id = status->storage_id,
+                                  .boot_count = 1,
+                                  .state = MEMBER_ALIVE,
+                                  .name = bytes_of_str(name),
+                                  .peer_address = BYTES_LITERAL("127.0.0.1:1")};
+    struct buf command;
+    buf_init(&command, 1024);
+    assert_int_equal(member_put_encode(&member, &command), ERR_OK);
+    enum err err = ERR_UNKNOWN;
+    for (int i = 0; i < TRIES && err != ERR_OK; i++) {
+        (void)test_cluster_leader(&cluster);
+        err = test_propose(cluster.nodes[0], MEMBER_CMD_PUT, buf_bytes(&command));
+    }
+    assert_int_equal(err, ERR_OK);
+    buf_done(&command);
+    mem_free(status);
+}
+
+/* Node 3 takes nothing that node 1 has not taken, too: the test can play it. */
+static int start(void **state)
+{
+    (void)state;
+    (void)sem_init(&done, 0, 0);
+    test_cluster_init(&cluster, NODES);
+    test_cluster_start_all(&cluster);
+    for (uint32_t node = 0; node < NODES; node++) {
+        const struct logs_cfg cfg = {.retention_ms = (uint64_t)RETENTION_S * 1000};
+        struct err_note note = {{0}};
+        assert_int_equal(gossip_start(cluster.nodes[node], &gossips[node]), ERR_OK);
+        assert_int_equal(logs_start(cluster.nodes[node], &cfg, &logs[node], &note), ERR_OK);
+        start_searches(node);
+    }
+    name_member(2, "carol");
+    rnd_init(&model.rnd, model_seed());
+    model_init(&model, ((int64_t)loop_wall_clock() / 1000 - 200) * SECOND, 18);
+    for (uint32_t i = 0; i < model.count; i++) {
+        put(i % 2, &model.batches[i].record);
+        if (i % 4 == 0) {
+            put(2, &model.batches[i].record);
+        }
+    }
+    return 0;
+}
+
+static int stop(void **state)
+{
+    (void)state;
+    for (uint32_t node = 0; node < NODES; node++) {
+        close_node(node);
+    }
+    test_cluster_done(&cluster);
+    model_done(&model);
+    return 0;
+}
+
+/* ---- node 3, played by the test -------------------------------------------------------------- */
+
+enum play {
+    PLAY_SILENCE, /* after its list, as all of them */
+    PLAY_NONSENSE,
+    PLAY_DAMAGE
+};
+
+static struct {
+    struct lanes_handler handler;
+    _Atomic enum play play;
+    _Atomic int reads;
+    _Atomic int cancels;
+} player;
+
+static struct lanes *player_lanes(void)
+{
+    return node_lanes(node_duties(cluster.nodes[2]));
+}
+
+static void player_answer(raft_node_id node, uint64_t tag, struct bytes answer, size_t size)
+{
+    struct buf piece;
+    buf_init(&piece, 1024);
+    struct writer to = writer_of(&piece);
+    write_u8(&to, WIRE_PIECE);
+    write_u64(&to, tag);
+    write_u32(&to, (uint32_t)size);
+    write_raw(&to, answer);
+    (void)wire_send(player_lanes(), node, buf_bytes(&piece));
+    buf_done(&piece);
+}
+
+/* It says that it is the origin of one unit. */
+static void player_hear(struct lanes_handler *handler, struct lanes_at from, struct bytes body)
+{
+    (void)handler;
+    uint64_t tag = get_u64(body.data + 1);
+    struct buf answer;
+    buf_init(&answer, 512);
+    struct writer to = writer_of(&answer);
+    if (body.data[0] == WIRE_LIST) {
+        agenda_write_list(7, true, &(struct logs_unit){7, 1, 0, INT64_MAX, true, 0}, 1, &to);
+        player_answer(from.node, tag, buf_bytes(&answer), answer.len);
+    } else if (body.data[0] == WIRE_READ && player.play >= PLAY_NONSENSE) {
+        answer_unopened(ERR_IO, &answer);
+        player_answer(from.node, tag, buf_bytes(&answer),
+                      answer.len - (player.play == PLAY_NONSENSE ? 1 : 0));
+    }
+    player.reads += body.data[0] == WIRE_READ ? 1 : 0;
+    player.cancels += body.data[0] == WIRE_CANCEL ? 1 : 0;
+    buf_done(&answer);
+}
+
+static void do_play(void *self)
+{
+    player.handler.message = player_hear;
+    lanes_handle(player_lanes(), LANES_SEARCH, self);
+}
+
+static int play_begin(void **state)
+{
+    (void)state;
+    stop_searches(2);
+    on_duties(2, do_play, &player.handler);
+    player.reads = player.cancels = 0;
+    player.play = PLAY_SILENCE;
+    return 0;
+}
+
+static int play_end(void **state)
+{
+    (void)state;
+    on_duties(2, do_play, NULL);
+    start_searches(2);
+    return 0;
+}
+
+/* ---- claims ---------------------------------------------------------------------------------- */
+
+static void every_node_shows_the_lines_of_all_once(void **state)
+{
+    (void)state;
+    for (uint32_t node = 0; node < NODES; node++) {
+        for (enum model_query query = 0; query < MODEL_QUERIES; query++) {
+            shows_the_model(node, query, 0, "");
+        }
+    }
+}
+
+static void lines_older_than_the_retention_are_not_shown(void **state)
+{
+    (void)state;
+    put_bulk(0, "old", model.zero - RETENTION_S * SECOND, 1, 8);
+    put_bulk(0, "old", model.zero, 2, 8);
+    struct asking asking = asking_of(1, "{app=\"old\"}", 10);
+    ask_until(&asking, 0, "");
+    assert_int_equal(asking.line_count, 2);
+    mem_free(asking.shown);
+}
+
+static void do_start_dashboard(void *self)
+{
+    for (size_t i = 0; i < DASHBOARD; i++) {
+        do_start((struct asking *)self + i);
+    }
+}
+
+/* Six of them are more than the lane's window, and than the room for answers. */
+static void a_dashboard_with_large_answers_gets_them_all(void **state)
+{
+    (void)state;
+    put_bulk(0, "bulk", model.zero, BULK_LINES, 1000);
+    put_bulk(1, "bulk", model.zero + 1, BULK_LINES, 1000);
+    struct asking *all = mem_alloc_array(DASHBOARD, sizeof(*all));
+    for (size_t i = 0; i < DASHBOARD; i++) {
+        all[i] = asking_of(0, "{app=\"bulk\"}", i < 6 ? 2 * BULK_LINES : 3);
+    }
+    test_on_edge(cluster.nodes[0], do_start_dashboard, all);
+    for (size_t i = 0; i < DASHBOARD; i++) {
+        wait_done();
+    }
+    for (size_t i = 0; i < DASHBOARD; i++) {
+        assert_int_equal(all[i].err, ERR_OK);
+        assert_true(all[i].line_count == all[i].question.limit ||
+                    strstr(all[i].warnings, "does not answer") != NULL);
+        mem_free(all[i].shown);
+    }
+    mem_free(all);
+}
+
+static void a_kept_result_stays_and_a_wrong_query_says_why(void **state)
+{
+    (void)state;
+    struct asking asking = asking_of(0, "vector(1)+vector(1)", 0);
+    asking.question.grid = (struct evaluate_grid){model.zero, model.zero, SECOND};
+    asking.search.keeps = true;
+    ask(&asking);
+    struct asking wrong = asking_of(0, "{app=", 1);
+    ask(&wrong);
+    assert_true(wrong.err == ERR_BAD_INPUT && wrong.why[0] != '\0');
+    static const uint8_t too_long[QUESTION_BYTES_MAX];
+    wrong.question.texts[0] = bytes_of(too_long, sizeof(too_long));
+    ask(&wrong);
+    assert_int_equal(wrong.err, ERR_TOO_LARGE);
+    assert_int_equal((int)asking.kept->series.series[0].points[0].value, 2);
+    test_on_edge(cluster.nodes[0], do_cancel, &asking);
+    mem_free(asking.shown);
+}
+
+static struct job hogs[REPLIES_AT_ONCE];
+static sem_t hogs_may_end;
+
+static void hog_work(struct job *job)
+{
+    (void)job;
+    while (sem_wait(&hogs_may_end) != 0) {
+    }
+}
+
+static void hog_done(struct job *job)
+{
+    (void)job;
+    say_done(NULL);
+}
+
+static void do_hog(void *self)
+{
+    for (size_t i = 0; i < REPLIES_AT_ONCE; i++) {
+        hogs[i] = (struct job){.work = hog_work, .done = hog_done, .rank = JOB_SEARCH};
+        CHECK(jobs_run(node_jobs(self), &hogs[i]) == ERR_OK);
+    }
+}
+
+/* Node 2's workers are taken until a later search, which does not need them, has given up on the
+ * silent one. */
+static bool slow_member_was_waited_for(void)
+{
+    struct asking slow = {.question = model_question(&model, MODEL_COUNTS)};
+    struct asking later = asking_of(0, "{app=\"a\"}", 1);
+    later.question.grid.start = model.zero + 99 * SECOND;
+    on_duties(1, do_hog, node_duties(cluster.nodes[1]));
+    test_on_edge(cluster.nodes[0], do_start, &slow);
+    ask(&later);
+    for (size_t i = 0; i < REPLIES_AT_ONCE; i++) {
+        (void)sem_post(&hogs_may_end);
+    }
+    for (size_t i = 0; i < REPLIES_AT_ONCE + 1; i++) {
+        wait_done();
+    }
+    assert_int_equal(slow.err, ERR_OK);
+    char *expected = model_expected(&model, MODEL_COUNTS, &slow.question);
+    bool is_so = strstr(slow.warnings, "node carol does not answer") != NULL && slow.is_partial &&
+                 strstr(slow.warnings, "node 2") == NULL && strcmp(slow.shown, expected) == 0;
+    mem_free(expected);
+    mem_free(slow.shown);
+    mem_free(later.shown);
+    return is_so;
+}
+
+static void a_silent_member_is_named_and_a_slow_one_is_waited_for(void **state)
+{
+    (void)state;
+    (void)sem_init(&hogs_may_end, 0, 0);
+    for (int i = 0; !slow_member_was_waited_for(); i++) {
+        assert_true(i < 10);
+    }
+}
+
+static void a_member_that_fails_midway_is_named(void **state)
+{
+    (void)state;
+    player.play = PLAY_NONSENSE;
+    shows_the_model(0, MODEL_COUNTS, 1, "node carol gives answers that make no sense");
+    player.play = PLAY_DAMAGE;
+    shows_the_model(0, MODEL_LINES, 1, "node carol has a file of lines that is damaged");
+}
+
+static void a_search_that_reaches_its_time_says_so(void **state)
+{
+    (void)state;
+    struct asking asking = asking_of(0, "{app=\"a\"}", 1000);
+    asking.search.time = CLK_MS(200);
+    for (int i = 0; i < TRIES && (asking.line_count == 0 || asking.err != ERR_OK); i++) {
+        ask(&asking);
+    }
+    assert_true(asking.line_count > 0 && asking.is_partial);
+    assert_non_null(strstr(asking.warnings, "has reached its time limit"));
+    mem_free(asking.shown);
+}
+
+static void do_flood_and_cancel(void *self)
+{
+    struct asking *all = self;
+    size_t count = 0;
+    do {
+        all[count] = asking_of(0, "{app=\"a\"}", 1);
+        do_start(&all[count]);
+    } while (all[count].err == ERR_OK && ++count < 200);
+    all[0].line_count = count;
+    for (size_t i = 0; i < count; i++) {
+        search_cancel(&all[i].search);
+    }
+}
+
+static void a_cancel_reaches_the_members_and_too_many_searches_are_refused(void **state)
+{
+    (void)state;
+    struct asking asking = asking_of(0, "{app=\"a\"}", 1000);
+    test_on_edge(cluster.nodes[0], do_start, &asking);
+    for (int i = 0; i < TRIES * 5 && player.reads == 0 && sem_trywait(&done) != 0; i++) {
+        (void)usleep(10000);
+    }
+    test_on_edge(cluster.nodes[0], do_cancel, &asking);
+    /* Unless it has ended by silence first. */
+    for (int i = 0; i < TRIES * 5 && player.cancels == 0 && asking.shown == NULL; i++) {
+        (void)usleep(10000);
+    }
+    assert_true(player.cancels > 0 || asking.shown != NULL);
+    (void)sem_trywait(&done);
+    mem_free(asking.shown);
+    struct asking *all = mem_alloc_array(200, sizeof(*all));
+    test_on_edge(cluster.nodes[0], do_flood_and_cancel, all);
+    assert_in_range(all[0].line_count, 100, 128);
+    mem_free(all);
+    stop_searches(0); /* waits for all of them */
+    start_searches(0);
+}
+
+static void do_talk_nonsense(void *self)
+{
+    struct rnd *rnd = self;
+    for (int i = 0; i < 300; i++) {
+        uint8_t message[128];
+        for (size_t j = 0; j < sizeof(message); j++) {
+            message[j] = (uint8_t)rnd_below(rnd, j == 0 ? 8 : j < WIRE_HEAD_BYTES + 50 ? 2 : 256);
+        }
+        (void)wire_send(player_lanes(), 1, bytes_of(message, rnd_below(rnd, sizeof(message))));
+    }
+}
+
+static void requests_that_make_no_sense_do_no_harm(void **state)
+{
+    (void)state;
+    player.play = PLAY_DAMAGE;
+    on_duties(2, do_talk_nonsense, &model.rnd);
+    shows_the_model(0, MODEL_COUNTS, 1, "carol");
+}
+
+static void wait_for_copies(uint32_t node)
+{
+    for (int i = 0; i < TRIES * 5 && logs_status(logs[node]).alone_bytes > 0; i++) {
+        (void)usleep(10000);
+    }
+}
+
+/* Last. */
+static void members_that_are_gone_are_named_and_their_copies_are_read(void **state)
+{
+    (void)state;
+    wait_for_copies(1);
+    close_node(1);
+    for (enum model_query query = 0; query < MODEL_QUERIES; query++) {
+        shows_the_model(0, query, 1, "node 2 is not connected");
+    }
+    close_node(2);
+    struct asking asking = asking_of(0, "{app=\"old\"}", 10);
+    ask_until(&asking, 3, "no majority here (1 of 3 voters answer)");
+    assert_int_equal(asking.line_count, 2);
+    mem_free(asking.shown);
+}
+
+#define PLAYED(name) cmocka_unit_test_setup_teardown(name, play_begin, play_end)
+
+int search_nodes_run(void)
+{
+    const struct CMUnitTest nodes[] = {
+        cmocka_unit_test(every_node_shows_the_lines_of_all_once),
+        cmocka_unit_test(lines_older_than_the_retention_are_not_shown),
+        cmocka_unit_test(a_kept_result_stays_and_a_wrong_query_says_why),
+        PLAYED(a_silent_member_is_named_and_a_slow_one_is_waited_for),
+        PLAYED(a_member_that_fails_midway_is_named),
+        PLAYED(a_search_that_reaches_its_time_says_so),
+        PLAYED(a_cancel_reaches_the_members_and_too_many_searches_are_refused),
+        PLAYED(requests_that_make_no_sense_do_no_harm),
+        cmocka_unit_test(a_dashboard_with_large_answers_gets_them_all),
+        cmocka_unit_test(members_that_are_gone_are_named_and_their_copies_are_read),
+    };
+    return cmocka_run_group_tests(nodes, start, stop);
+}

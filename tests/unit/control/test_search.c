@@ -1,0 +1,573 @@
+/* control/search without threads: agendas, units' answers and their gathering, against a model. */
+#include "search/search_members.h"
+#include "search/search_shapes.h"
+
+#include "mem_disk.h"
+#include "search_model.h"
+#include "segment/segment.h"
+
+#include <stdio.h>
+
+#define ZERO (INT64_C(1700000000) * SECOND)
+
+enum {
+    HOLDERS = 3,
+    FILES_MAX = 96
+};
+
+struct held {
+    struct logs_unit unit;
+    uint8_t holder;
+    struct disk_file *file;
+};
+
+/* What some nodes have. The storage id of holder n is n + 1. */
+struct world {
+    struct model model;
+    struct mem_disk *disk;
+    struct part_reader *reader;
+    struct held files[FILES_MAX];
+    size_t file_count;
+    bool is_gone[HOLDERS];
+    bool is_whole[HOLDERS];
+    size_t answer_max;
+    /* Of the last search. */
+    struct gather *gather;
+    struct search_result result;
+    struct err_note note;
+    size_t opened;
+    size_t damaged;
+};
+
+static void world_clear(struct world *w)
+{
+    for (size_t i = 0; i < w->file_count; i++) {
+        disk_close(w->files[i].file);
+    }
+    gather_free(w->gather);
+    model_done(&w->model);
+    mem_disk_free(w->disk);
+    *w = (struct world){.model.rnd = w->model.rnd,
+                        .model.zero = ZERO,
+                        .disk = mem_disk_new(1),
+                        .reader = w->reader,
+                        .is_whole = {true, true, true},
+                        .answer_max = ANSWER_BYTES_MAX};
+}
+
+static int world_up(void **state)
+{
+    struct world *w = mem_alloc(sizeof(*w));
+    rnd_init(&w->model.rnd, model_seed());
+    w->reader = part_reader_new();
+    world_clear(w);
+    *state = w;
+    return 0;
+}
+
+static int world_down(void **state)
+{
+    struct world *w = *state;
+    world_clear(w);
+    mem_disk_free(w->disk);
+    part_reader_free(w->reader);
+    mem_free(w);
+    return 0;
+}
+
+static struct disk_file *file_with(struct world *w, char kind, struct bytes content)
+{
+    char name[16];
+    struct disk_file *file = NULL;
+    (void)snprintf(name, sizeof(name), "%c%zu", kind, w->file_count);
+    assert_int_equal(disk_create(mem_disk_base(w->disk), name, &file, NULL), ERR_OK);
+    assert_int_equal(content.len > 0 ? disk_write(file, 0, content, NULL) : ERR_OK, ERR_OK);
+    return file;
+}
+
+static void seal(struct world *w, struct held *held)
+{
+    struct disk_file *part = file_with(w, 'p', bytes_of(NULL, 0));
+    struct part_summary summary;
+    assert_int_equal(part_seal(held->file, held->unit.size, part, NULL, &summary, &w->note),
+                     ERR_OK);
+    disk_close(held->file);
+    held->file = part;
+    held->unit.is_sealed = true;
+}
+
+/* A segment of these records, as that unit of that origin. */
+static struct held *hold(struct world *w, uint8_t holder, uint8_t origin, uint64_t number,
+                         struct bytes records)
+{
+    assert_true(w->file_count < FILES_MAX);
+    struct held held = {{origin + 1u, number, INT64_MAX, 0, false, records.len},
+                        holder,
+                        file_with(w, 's', records)};
+    struct segment_record record;
+    for (; records.len > 0; records = bytes_from(records, record.size)) {
+        assert_int_equal(segment_head_read(records, &record), ERR_OK);
+        held.unit.oldest = record.oldest < held.unit.oldest ? record.oldest : held.unit.oldest;
+        held.unit.newest = record.newest > held.unit.newest ? record.newest : held.unit.newest;
+    }
+    w->files[w->file_count] = held;
+    return &w->files[w->file_count++];
+}
+
+static struct held *hold_bulk(struct world *w, uint64_t number, int second, size_t lines,
+                              size_t bytes)
+{
+    struct buf record;
+    model_bulk(&record, "a", ZERO + second * SECOND, lines, bytes);
+    struct held *held = hold(w, 0, 0, number, buf_bytes(&record));
+    buf_done(&record);
+    return held;
+}
+
+/* ---- a search, as search_run.c makes it ------------------------------------------------------ */
+
+static void agenda_of(struct world *w, struct times times, struct agenda *agenda)
+{
+    for (size_t holder = 0; holder < HOLDERS; holder++) {
+        struct logs_unit units[FILES_MAX];
+        size_t count = 0;
+        for (const struct held *held = w->files; held < w->files + w->file_count; held++) {
+            if (held->holder == holder && held->unit.oldest <= times.to &&
+                held->unit.newest >= times.from) {
+                units[count++] = held->unit;
+            }
+        }
+        struct buf list;
+        buf_init(&list, ANSWER_BYTES_MAX);
+        struct writer to = writer_of(&list);
+        agenda_write_list(holder + 1u, w->is_whole[holder], units, count, &to);
+        /* One that is gone has gone before it was asked, or afterwards. */
+        if (!w->is_gone[holder] || rnd_below(&w->model.rnd, 2) == 0) {
+            assert_int_equal(agenda_add(agenda, (uint8_t)holder, buf_bytes(&list)), ERR_OK);
+        }
+        agenda->lost |= (uint64_t)w->is_gone[holder] << holder;
+        buf_done(&list);
+    }
+    agenda_sort(agenda, gather_query(w->gather));
+}
+
+/* The question travels. */
+static void answer_of(struct world *w, const struct held *held, const struct question *question,
+                      struct buf *answer)
+{
+    struct buf sent;
+    buf_init(&sent, QUESTION_BYTES_MAX);
+    struct writer to = writer_of(&sent);
+    question_write(question, &to);
+    struct reader from = reader_of(buf_bytes(&sent));
+    struct question come;
+    assert_true(question_read(&from, &come));
+    struct progress progress = {0};
+    const struct unit_source source = {
+        w->reader, {held->file, held->unit.is_sealed, held->unit.size}, &progress, {1, 2}};
+    buf_init(answer, w->answer_max);
+    assert_int_not_equal(answer_unit(&come, &source, answer), ERR_CANCELED);
+    buf_done(&sent);
+    w->opened++;
+}
+
+static const struct held *held_for(const struct world *w, const struct agenda_step *step)
+{
+    const struct held *held = w->files;
+    while (held->holder != step->holder || held->unit.origin != step->unit.origin ||
+           held->unit.number != step->unit.number) {
+        held++;
+    }
+    return held;
+}
+
+/* Up to so many units are asked for at once, and their answers come in any order. */
+static enum err read_agenda(struct world *w, struct agenda *agenda, struct question *question,
+                            size_t at_once)
+{
+    struct agenda_step *steps[8];
+    struct buf answers[8];
+    size_t count = 0;
+    enum err err = ERR_OK;
+    while (err != ERR_FULL && err != ERR_BAD_INPUT && err != ERR_TOO_LARGE) {
+        question->times = gather_times(w->gather);
+        while (count < at_once &&
+               (steps[count] = agenda_take(agenda, question->times, 0)) != NULL) {
+            answer_of(w, held_for(w, steps[count]), question, &answers[count]);
+            count++;
+        }
+        if (count == 0) {
+            assert_int_equal(agenda->first, agenda->count);
+            return ERR_OK;
+        }
+        size_t next = rnd_below(&w->model.rnd, count);
+        struct gather_input input = agenda_input(agenda, steps[next]);
+        input.answer = buf_bytes(&answers[next]);
+        err = gather_add(w->gather, &input, &w->note);
+        assert_int_not_equal(err, ERR_MISMATCH);
+        w->damaged += err == ERR_CORRUPT ? 1 : 0;
+        agenda_settle(agenda, steps[next], err == ERR_OK);
+        buf_done(&answers[next]);
+        steps[next] = steps[--count];
+        answers[next] = answers[count];
+    }
+    while (count > 0) {
+        buf_done(&answers[--count]);
+    }
+    return err == ERR_FULL ? ERR_OK : err;
+}
+
+static enum err search_with(struct world *w, struct question question, size_t at_once)
+{
+    gather_free(w->gather);
+    w->gather = NULL;
+    w->opened = w->damaged = 0;
+    enum err err = gather_new(&question, (struct hash_seed){3, 4}, &w->gather, &w->note);
+    if (err != ERR_OK) {
+        return err;
+    }
+    struct agenda agenda = {0};
+    struct progress progress = {0};
+    agenda_of(w, gather_times(w->gather), &agenda);
+    err = read_agenda(w, &agenda, &question, at_once);
+    agenda_done(&agenda);
+    return err != ERR_OK ? err : gather_finish(w->gather, &progress, &w->result, &w->note);
+}
+
+static struct question question_of(const char *text, uint32_t limit)
+{
+    return (struct question){.backward = true,
+                             .limit = limit,
+                             .grid = {ZERO, ZERO + 100 * SECOND, 100 * SECOND},
+                             .times = {0, INT64_MAX},
+                             .texts = {bytes_of_str(text)},
+                             .text_count = 1};
+}
+
+static void all_queries_show_the_model(struct world *w)
+{
+    for (enum model_query query = 0; query < MODEL_QUERIES; query++) {
+        struct question question = model_question(&w->model, query);
+        assert_int_equal(search_with(w, question, rnd_range(&w->model.rnd, 1, 8)), ERR_OK);
+        char *expected = model_expected(&w->model, query, &question);
+        char *shown = model_shown(&w->model, &w->result);
+        assert_string_equal(shown, expected);
+        assert_false(w->result.is_partial);
+        mem_free(expected);
+        mem_free(shown);
+    }
+}
+
+/* ---- claims ---------------------------------------------------------------------------------- */
+
+/* Its origin has all of it, unless it is not whole; a follower has all or the first batches. */
+static void spread_unit(struct world *w, uint8_t origin, uint64_t number)
+{
+    struct rnd *rnd = &w->model.rnd;
+    size_t chosen[6];
+    for (size_t i = 0; i < 6; i++) {
+        chosen[i] = rnd_below(rnd, w->model.count); /* some twice, here or in other units */
+    }
+    for (uint8_t holder = 0; holder < (uint8_t)HOLDERS; holder++) {
+        size_t count = holder == origin && w->is_whole[origin] ? 6 : rnd_below(rnd, 7);
+        struct buf records;
+        buf_init(&records, SEGMENT_BYTES_MAX);
+        for (size_t i = 0; i < count; i++) {
+            struct model_batch *batch = &w->model.batches[chosen[i]];
+            assert_int_equal(buf_append(&records, buf_bytes(&batch->record)), ERR_OK);
+            batch->counts |= !w->is_gone[holder];
+        }
+        struct held *held = count > 0 ? hold(w, holder, origin, number, buf_bytes(&records)) : NULL;
+        if (held != NULL && rnd_below(rnd, 2) == 0) {
+            seal(w, held);
+        }
+        buf_done(&records);
+    }
+}
+
+static void each_batch_counts_once_whoever_holds_copies_and_retries(void **state)
+{
+    struct world *w = *state;
+    struct rnd *rnd = &w->model.rnd;
+    for (int round = 0; round < 25; round++) {
+        world_clear(w);
+        model_init(&w->model, ZERO, 24);
+        for (size_t i = 0; i < w->model.count; i++) {
+            w->model.batches[i].counts = false;
+        }
+        for (size_t i = 0; i < HOLDERS; i++) {
+            w->is_gone[i] = rnd_below(rnd, 4) == 0;
+            w->is_whole[i] = rnd_below(rnd, 4) != 0;
+        }
+        for (uint64_t number = 0; number < 6; number++) {
+            spread_unit(w, (uint8_t)rnd_below(rnd, HOLDERS), number);
+        }
+        all_queries_show_the_model(w);
+    }
+}
+
+static void copies_and_units_that_cannot_matter_are_not_opened(void **state)
+{
+    struct world *w = *state;
+    for (int i = 0; i < 40; i++) {
+        struct buf record;
+        model_bulk(&record, "a", ZERO + (i + 1) * SECOND, 10, 8);
+        seal(w, hold(w, (uint8_t)(i % 3), (uint8_t)(i % 3), (uint64_t)i, buf_bytes(&record)));
+        (void)hold(w, (uint8_t)((i + 1) % 3), (uint8_t)(i % 3), (uint64_t)i, buf_bytes(&record));
+        buf_done(&record);
+    }
+    struct question question = question_of("{app=\"a\"}", 15);
+    for (int i = 0; i < 2; i++) {
+        question.backward = i == 0;
+        assert_int_equal(search_with(w, question, 1), ERR_OK);
+        assert_int_equal(w->result.line_count, 15);
+        assert_int_equal(w->result.lines[0].time, ZERO + (i == 0 ? 40 : 1) * SECOND);
+        assert_true(w->opened == 2);
+    }
+    assert_int_equal(search_with(w, question_of("count_over_time({app=\"a\"}[100s])", 0), 4),
+                     ERR_OK);
+    assert_int_equal((int)w->result.series.series[0].points[0].value, 400);
+    assert_int_equal(w->opened, 40);
+}
+
+static void a_damaged_unit_adds_only_what_no_sound_one_has(void **state)
+{
+    struct world *w = *state;
+    for (int is_sealed = 0; is_sealed < 2; is_sealed++) {
+        world_clear(w);
+        model_init(&w->model, ZERO, 4);
+        struct buf records;
+        buf_init(&records, SEGMENT_BYTES_MAX);
+        size_t ends[4];
+        for (size_t i = 0; i < 4; i++) {
+            assert_int_equal(buf_append(&records, buf_bytes(&w->model.batches[i].record)), ERR_OK);
+            ends[i] = records.len;
+        }
+        (void)hold(w, 1, 0, 1, bytes_of(records.data, ends[1]));
+        records.data[ends[0] - 1] ^= 1; /* which the copy has */
+        records.data[ends[2] - 1] ^= 1; /* which nobody has */
+        w->model.batches[2].counts = false;
+        struct held *own = hold(w, 0, 0, 1, buf_bytes(&records));
+        if (is_sealed) {
+            seal(w, own);
+        }
+        buf_done(&records);
+        all_queries_show_the_model(w);
+        assert_int_equal(w->damaged, 1);
+    }
+}
+
+/* As when one block of a part is lost: of one batch it has some lines. */
+static void a_batch_is_not_taken_from_a_damaged_answer_that_comes_first(void **state)
+{
+    struct world *w = *state;
+    const struct question question = question_of("count_over_time({app=\"a\"}[100s])", 0);
+    struct buf answers[2];
+    struct buf record;
+    model_bulk(&record, "a", ZERO + SECOND, 10, 8);
+    answer_of(w, hold(w, 1, 0, 1, buf_bytes(&record)), &question, &answers[1]);
+    struct buf fewer;
+    model_bulk(&fewer, "a", ZERO + SECOND, 3, 8);
+    memcpy(fewer.data, record.data, SEGMENT_HEAD_BYTES);
+    segment_record_shorten(fewer.data, fewer.len);
+    answer_of(w, hold(w, 0, 0, 1, buf_bytes(&fewer)), &question, &answers[0]);
+    answers[0].data[0] = ANSWER_DAMAGED;
+    assert_int_equal(gather_new(&question, (struct hash_seed){0}, &w->gather, &w->note), ERR_OK);
+    for (size_t i = 0; i < 2; i++) {
+        const struct gather_input input = {
+            buf_bytes(&answers[i]), {0, INT64_MAX}, false, INT64_MAX};
+        assert_int_equal(gather_add(w->gather, &input, &w->note), i == 0 ? ERR_CORRUPT : ERR_OK);
+        buf_done(&answers[i]);
+    }
+    assert_int_equal(gather_finish(w->gather, &(struct progress){0}, &w->result, &w->note), ERR_OK);
+    assert_int_equal((int)w->result.series.series[0].points[0].value, 10);
+    buf_done(&record);
+    buf_done(&fewer);
+}
+
+static void lines_without_room_leave_no_gap_and_the_result_is_partial(void **state)
+{
+    struct world *w = *state;
+    w->answer_max = 5000;
+    (void)hold_bulk(w, 1, 1, 5, 8);
+    (void)hold_bulk(w, 2, 2, 20, 1000);
+    (void)hold_bulk(w, 3, 3, 2, 8);
+    for (int i = 0; i < 8; i++) {
+        assert_int_equal(search_with(w, question_of("{app=\"a\"}", 100), 3), ERR_OK);
+        assert_true(w->result.is_partial);
+        assert_int_equal(w->result.line_count, 2 + 4);
+        assert_memory_equal(w->result.lines[5].text.data, "16 ", 3);
+    }
+    assert_int_equal(search_with(w, question_of("{app=\"a\"}", 6), 1), ERR_OK);
+    assert_int_equal(w->result.line_count, 6);
+    assert_false(w->result.is_partial);
+    w->answer_max = 500;
+    assert_int_equal(search_with(w, question_of("{app=\"a\"}", 100), 1), ERR_OK);
+    assert_true(w->result.is_partial);
+}
+
+#define BY_NUMBER "count_over_time({app=\"a\"} | pattern \"<n> <_>\" [100s])"
+
+static void too_many_series_are_an_error_and_too_many_cells_a_partial_result(void **state)
+{
+    struct world *w = *state;
+    (void)hold_bulk(w, 1, 1, 500, 8);
+    assert_int_equal(search_with(w, question_of(BY_NUMBER, 0), 1), ERR_OK);
+    assert_int_equal(w->result.series.count, 500);
+    assert_false(w->result.is_partial);
+    (void)hold_bulk(w, 2, 2, 5000, 8); /* more than are open at once */
+    assert_int_equal(search_with(w, question_of(BY_NUMBER, 0), 1), ERR_TOO_LARGE);
+    assert_non_null(strstr(w->note.text, "5000 series"));
+    w->answer_max = 5000;
+    assert_int_equal(search_with(w, question_of(BY_NUMBER, 0), 1), ERR_OK);
+    assert_true(w->result.is_partial);
+}
+
+static void a_line_with_an_error_fails_a_metric_query_with_advice(void **state)
+{
+    struct world *w = *state;
+    (void)hold_bulk(w, 1, 1, 3, 8);
+    assert_int_equal(search_with(w, question_of("count_over_time({app=\"a\"}|json[100s])", 0), 1),
+                     ERR_BAD_INPUT);
+    assert_non_null(strstr(w->note.text, "'JSONParserErr'"));
+    assert_non_null(strstr(w->note.text, "| __error__=\"\""));
+    assert_int_equal(
+        search_with(w, question_of("count_over_time({app=\"a\"}|json|__error__=\"\"[100s])", 0), 1),
+        ERR_OK);
+    assert_int_equal(search_with(w, question_of("{app=\"a\"}|json", 9), 1), ERR_OK);
+    assert_int_equal(w->result.line_count, 3);
+}
+
+static void a_wrong_query_is_refused_also_where_there_are_no_lines(void **state)
+{
+    struct world *w = *state;
+    assert_int_equal(search_with(w, question_of("{app=", 1), 1), ERR_BAD_INPUT);
+    assert_int_equal(search_with(w, question_of("{app=~\"(\"}", 1), 1), ERR_BAD_INPUT);
+    assert_int_equal(search_with(w, question_of("rate({app=~\"(\"}[1s])", 1), 1), ERR_BAD_INPUT);
+    assert_int_equal(search_with(w, question_of("{app=\"a\"}", 0), 1), ERR_BAD_INPUT);
+    assert_int_equal(search_with(w, question_of("{app=\"a\"}", SEARCH_LIMIT_MAX + 1), 1),
+                     ERR_BAD_INPUT);
+}
+
+static void streams_and_templates_count_a_unit_once(void **state)
+{
+    struct world *w = *state;
+    struct buf record;
+    model_bulk(&record, "a", ZERO + SECOND, 7, 8);
+    (void)hold(w, 1, 0, 1, buf_bytes(&record));
+    seal(w, hold(w, 2, 0, 1, buf_bytes(&record)));
+    buf_done(&record);
+    (void)hold_bulk(w, 2, 2, 3, 8);
+    struct question question = question_of("", 0);
+    question.text_count = 0;
+    for (question.kind = SEARCH_STREAMS; question.kind <= SEARCH_TEMPLATES; question.kind++) {
+        assert_int_equal(search_with(w, question, 3), ERR_OK);
+        assert_int_equal(w->opened, 3);
+        assert_int_equal(w->result.tally_count, 1);
+        const struct search_tally *tally = &w->result.tallies[0];
+        assert_true(tally->files == 2 && tally->lines == 10 && tally->newest == ZERO + 2 * SECOND);
+    }
+    question.kind = SEARCH_STREAMS;
+    question.dialect = LOGQL_OF_SAMPLES;
+    assert_int_equal(search_with(w, question, 1), ERR_OK);
+    assert_int_equal(w->result.tally_count, 0);
+}
+
+static enum err see(struct seen *seen, uint64_t number, int64_t time)
+{
+    struct batch_id id = {{0}};
+    put_u64(id.bytes, hash_u64(number));
+    return seen_add(seen, (struct hash_seed){5, 6}, &id, time);
+}
+
+static void batches_are_remembered_as_long_as_they_can_come_again(void **state)
+{
+    (void)state;
+    struct seen seen = {.kept = {9990 * SECOND, 9991 * SECOND}};
+    for (uint64_t i = 0; i < 100000; i++) {
+        int64_t time = (10000 - (int64_t)i / 10) * SECOND;
+        seen.horizon = time + 50 * SECOND;
+        assert_int_equal(see(&seen, i, time), ERR_OK);
+        assert_int_equal(see(&seen, i >= 500 ? i - 500 : 0, time), ERR_EXISTS);
+    }
+    assert_int_equal(see(&seen, 95, 0), ERR_EXISTS);
+    assert_true(seen_memory(&seen) <= (size_t)32 * 1024);
+    enum err err = ERR_OK;
+    for (uint64_t i = 100000; err == ERR_OK; i++) {
+        err = see(&seen, i, 0);
+    }
+    assert_int_equal(err, ERR_FULL);
+    assert_true(seen.count > 700000 && seen_memory(&seen) == (size_t)16 * 1024 * 1024);
+    seen_done(&seen);
+}
+
+static void no_answer_however_spoiled_does_harm(void **state)
+{
+    struct world *w = *state;
+    struct rnd *rnd = &w->model.rnd;
+    model_init(&w->model, ZERO, 1);
+    const struct held *held = hold(w, 0, 0, 1, buf_bytes(&w->model.batches[0].record));
+    size_t refused = 0;
+    for (int i = 0; i < 100 * MODEL_QUERIES; i++) {
+        struct question question = model_question(&w->model, i % MODEL_QUERIES);
+        struct buf answer;
+        answer_of(w, held, &question, &answer);
+        answer.data[rnd_below(rnd, answer.len)] = (uint8_t)rnd_below(rnd, i % 5 == 0 ? 256 : 5);
+        answer.len = i % 7 == 0 ? rnd_below(rnd, answer.len) : answer.len;
+        struct gather *gather = NULL;
+        assert_int_equal(gather_new(&question, (struct hash_seed){0}, &gather, &w->note), ERR_OK);
+        const struct gather_input input = {buf_bytes(&answer), {0, INT64_MAX}, false, INT64_MAX};
+        refused += gather_add(gather, &input, &w->note) == ERR_MISMATCH ? 1 : 0;
+        buf_done(&answer);
+        if (gather_finish(gather, &(struct progress){0}, &w->result, &w->note) == ERR_OK) {
+            mem_free(model_shown(&w->model, &w->result));
+        }
+        gather_free(gather);
+    }
+    assert_true(refused > 0);
+    struct agenda agenda = {0};
+    assert_int_equal(agenda_add(&agenda, 0, BYTES_LITERAL("short")), ERR_MISMATCH);
+    assert_int_equal(agenda_add(&agenda, 0, BYTES_LITERAL("half of a unit")), ERR_MISMATCH);
+}
+
+static void members_of_level_one_are_not_asked_and_those_who_join_are(void **state)
+{
+    (void)state;
+    static const struct node_status status = {
+        .self = 2,
+        .meta.config = {.count = 4,
+                        .members = {{.node = 1, .role = RAFT_VOTER},
+                                    {.node = 2, .role = RAFT_VOTER},
+                                    {.node = 3, .role = RAFT_VOTER},
+                                    {.node = 4, .role = RAFT_LEARNER}}},
+        .peer_count = 2,
+        .peers = {{.id = 1, .connected = true, .level = 1}, {.id = 4, .level = 1}}};
+    static const struct node_soft_status soft = {.member_count = 2,
+                                                 .members = {{.id = 3}, {.id = 9}}};
+    struct run_members members;
+    run_members_of(&status, &soft, &members);
+    assert_true(members.count == 3 && members.voters == 3 && members.old_voters_there == 1);
+    assert_true(members.holders[0].node == 2 && members.holders[1].node == 3 &&
+                members.holders[2].node == 9);
+}
+
+#define CASE(name) cmocka_unit_test_setup_teardown(name, world_up, world_down)
+
+int main(void)
+{
+    const struct CMUnitTest tests[] = {
+        CASE(each_batch_counts_once_whoever_holds_copies_and_retries),
+        CASE(copies_and_units_that_cannot_matter_are_not_opened),
+        CASE(a_damaged_unit_adds_only_what_no_sound_one_has),
+        CASE(a_batch_is_not_taken_from_a_damaged_answer_that_comes_first),
+        CASE(lines_without_room_leave_no_gap_and_the_result_is_partial),
+        CASE(too_many_series_are_an_error_and_too_many_cells_a_partial_result),
+        CASE(a_line_with_an_error_fails_a_metric_query_with_advice),
+        CASE(a_wrong_query_is_refused_also_where_there_are_no_lines),
+        CASE(streams_and_templates_count_a_unit_once),
+        CASE(batches_are_remembered_as_long_as_they_can_come_again),
+        CASE(no_answer_however_spoiled_does_harm),
+        CASE(members_of_level_one_are_not_asked_and_those_who_join_are),
+    };
+    return cmocka_run_group_tests(tests, NULL, NULL) + search_nodes_run();
+}
