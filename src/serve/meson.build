@@ -9,6 +9,7 @@ foreach module : [
   'dns',
   'eureka',
   'gateway',
+  'loki',
   'nats',
   'jetstream',
   'zookeeper',

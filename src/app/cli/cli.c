@@ -32,7 +32,7 @@ static const char CONCLUSION[] =
     "  flotilla kv get greeting --addr 127.0.0.1:8510\n"
     "\n"
     "Exit codes: 0 done; 1 failed, refused or not there; 2 wrong command line; 3 the server did "
-    "not answer.\n";
+    "not answer;\n4 lines of logs may be missing.\n";
 
 static int print_out(const struct buf *text)
 {

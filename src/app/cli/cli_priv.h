@@ -30,6 +30,9 @@ struct cli_options {
     const char *subject;
     const char *consumer;
     const char *below;
+    const char *trace;
+    const char *step;
+    struct flag_texts greps;
     uint64_t newest;
     uint64_t limit;
     bool has_limit; /* --limit was given; else it is 0 */
@@ -52,6 +55,7 @@ struct cli_options {
     bool last;
     bool raw;
     bool core;
+    bool promql;
 };
 
 /* clang-format off */

@@ -362,6 +362,50 @@ static enum err add_waits(const json_t *rows, struct buf *to)
     return err;
 }
 
+static enum err add_logs_troubles(const json_t *status, bool has_others, struct buf *to)
+{
+    const char *name = client_text(json_object_get(status, "node"), "name");
+    const json_t *logs = json_object_get(status, "logs");
+    enum err err = ERR_OK;
+    if (client_text(logs, "refuses")[0] != '\0') {
+        err = buf_printf(to, "%s takes no log lines: %s\n", name, client_text(logs, "refuses"));
+    }
+    if (err == ERR_OK && client_number(logs, "damaged") > 0) {
+        err = buf_printf(to, "%s has damaged files of logs: %llu\n", name,
+                         (unsigned long long)client_number(logs, "damaged"));
+    }
+    if (err == ERR_OK && has_others && client_number(logs, "alone_bytes") > 0) {
+        err = buf_printf(to, "%s has %llu KiB of logs that no other node has yet\n", name,
+                         (unsigned long long)(client_number(logs, "alone_bytes") + 1023) / 1024);
+    }
+    return err;
+}
+
+/* What each node keeps, and who gets the copy of what it takes. */
+static enum err add_logs(const json_t *rows, struct buf *to)
+{
+    size_t begin = to->len;
+    enum err err = ERR_OK;
+    for (size_t i = 0; i < json_array_size(rows) && err == ERR_OK; i++) {
+        const json_t *status = json_object_get(json_array_get(rows, i), "status");
+        const json_t *logs = json_object_get(status, "logs");
+        const json_t *follower =
+            cli_row(json_object_get(status, "members"), "id", client_number(logs, "follower"));
+        if (logs != NULL) {
+            err = buf_printf(to, "%s%s %llu MiB, %s%s", to->len > begin ? "; " : "logs: ",
+                             client_text(json_object_get(status, "node"), "name"),
+                             mebibytes(logs, "bytes"), follower != NULL ? "copied to " : "alone",
+                             client_text(follower, "name"));
+        }
+    }
+    err = err == ERR_OK && to->len > begin ? buf_append(to, BYTES_LITERAL("\n")) : err;
+    for (size_t i = 0; i < json_array_size(rows) && err == ERR_OK; i++) {
+        err = add_logs_troubles(json_object_get(json_array_get(rows, i), "status"),
+                                json_array_size(rows) > 1, to);
+    }
+    return err;
+}
+
 /* The same address is told once: on machines of their own each node has its door at 127.0.0.1. */
 static bool is_told(const json_t *rows, size_t count, const char *door, const char *addr)
 {
@@ -382,7 +426,8 @@ static const struct listed_door {
     const char *behind;
 } LISTED_DOORS[] = {{"zookeeper", "ZooKeeper", "", ""},
                     {"eureka", "Eureka", "http://", "/eureka"},
-                    {"nats", "NATS", "nats://", ""}};
+                    {"nats", "NATS", "nats://", ""},
+                    {"loki", "Loki", "http://", ""}};
 
 /* Nothing when no node has that door. */
 static enum err add_servers(const json_t *rows, const struct listed_door *listed, struct buf *to)
@@ -517,6 +562,9 @@ static int print_rows(const struct cli_work *work, const json_t *first, const js
     }
     if (err == ERR_OK) {
         err = add_soft_map(first, rows, &text);
+    }
+    if (err == ERR_OK) {
+        err = add_logs(rows, &text);
     }
     for (size_t i = 0; err == ERR_OK && i < sizeof(LISTED_DOORS) / sizeof(LISTED_DOORS[0]); i++) {
         err = add_servers(rows, &LISTED_DOORS[i], &text);

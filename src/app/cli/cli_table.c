@@ -2,6 +2,7 @@
 #include "cli/cli_table.h"
 
 #include "cli/cli_config.h"
+#include "cli/cli_logs.h"
 #include "cli/cli_priv.h"
 #include "cli/cli_queue.h"
 #include "cli/cli_zk.h"
@@ -250,8 +251,8 @@ static const struct cli_command COMMANDS[] = {
      "Every node is a process of its own, with its files in DIR/nK/: its data, flotilla.pid,\n"
      "flotilla.log, access.log (of the gateway).\n"
      "Node k listens on the base ports + 10*(k-1): 8500 HTTP API and Consul API, 8080 gateway,\n"
-     "2181 ZooKeeper, 8761 Eureka, 8300 other nodes. Ctrl-C stops everything in order; a node that dies is\n"
-     "started again.\n"
+     "2181 ZooKeeper, 8761 Eureka, 3100 Loki, 5514 syslog, 8300 other nodes.\n"
+     "Ctrl-C stops everything in order; a node that dies is started again.\n"
      "SIGHUP replaces the nodes' processes by new ones, one after the other, and no request fails: after\n"
      "a build they run the new program.\n",
      "  flotilla dev --nodes 3 --demo\n"
@@ -762,7 +763,7 @@ static const struct cli_command COMMANDS[] = {
 
 size_t cli_command_count(void)
 {
-    return sizeof(COMMANDS) / sizeof(COMMANDS[0]) + CLI_QUEUE_COMMANDS;
+    return sizeof(COMMANDS) / sizeof(COMMANDS[0]) + CLI_QUEUE_COMMANDS + CLI_LOGS_COMMANDS;
 }
 
 const struct cli_command *cli_command_at(size_t number)
@@ -771,6 +772,9 @@ const struct cli_command *cli_command_at(size_t number)
     size_t version = sizeof(COMMANDS) / sizeof(COMMANDS[0]) - 1; /* it stays the last */
     if (number >= version && number - version < CLI_QUEUE_COMMANDS) {
         return &CLI_QUEUE[number - version];
+    }
+    if (number >= version && number + 1 < cli_command_count()) {
+        return &CLI_LOGS[number - version - CLI_QUEUE_COMMANDS];
     }
     return &COMMANDS[number < version ? number : version];
 }

@@ -272,6 +272,7 @@ int client_refused(const struct client *client, const struct http_reply *reply)
     }
     json_decref(json);
     text[strcspn(text, "\r\n")] = '\0';
+    text_hide_controls((uint8_t *)text, strlen(text)); /* it may quote what others have written */
     bool lacks_token = token.field.value.len == 0 && strstr(text, "lacks permission") != NULL;
     return client_fail(client, CLIENT_FAILED, "%s answers %u%s%s%s", client->addr_text,
                        reply->status, text[0] == '\0' ? "" : ": ", text,

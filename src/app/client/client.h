@@ -15,6 +15,7 @@ enum client_exit {
     CLIENT_FAILED = 1,      /* the server refused or failed; or the thing is not there */
     CLIENT_USAGE = 2,       /* the command line is wrong */
     CLIENT_UNREACHABLE = 3, /* no answer from the server */
+    CLIENT_PARTIAL = 4,     /* of logs: what was printed may not be all */
 };
 
 enum {

@@ -13,6 +13,7 @@
 #include "eureka/eureka.h"
 #include "gateway/gateway.h"
 #include "log/log.h"
+#include "loki/loki.h"
 #include "news/news.h"
 #include "web/web.h"
 #include "zookeeper/zookeeper.h"
@@ -31,11 +32,9 @@ struct edge_doors {
 struct doors {
     struct node *node;
     const struct server_plan *plan;
-    struct zookeeper *zookeeper; /* NULL: there is no such door */
-    struct eureka *eureka;
+    struct doors_beside beside;
     uint32_t count;
     struct edge_doors *edges;
-    struct gateway *gateway;
     struct tls_context *const *tls; /* by the edge's number */
 
     /* The step under way. */
@@ -122,10 +121,14 @@ static void on_edge_listen(void *self)
 {
     struct edge_doors *edge = self;
     struct doors *doors = edge->doors;
-    gateway_mount_web(doors->gateway, &edge->web);
-    eureka_mount(doors->eureka, &edge->web);
-    if (doors->zookeeper != NULL) {
-        zookeeper_mount(doors->zookeeper, &edge->web);
+    gateway_mount_web(doors->beside.gateway, &edge->web);
+    eureka_mount(doors->beside.eureka, &edge->web);
+    loki_mount(doors->beside.loki, &edge->web);
+    edge->api.logs = doors->beside.logs;
+    edge->api.loki = doors->plan->loki;
+    edge->api.syslog = doors->plan->syslog;
+    if (doors->beside.zookeeper != NULL) {
+        zookeeper_mount(doors->beside.zookeeper, &edge->web);
     }
     if (doors->plan->http.len > 0) {
         doors->err =
@@ -142,13 +145,11 @@ static void on_edge_listen(void *self)
     step_done(edge->doors);
 }
 
-enum err doors_listen(struct doors *doors, struct gateway *gateway, struct zookeeper *zookeeper,
-                      struct eureka *eureka, struct tls_context *const *tls, struct err_note *note)
+enum err doors_listen(struct doors *doors, const struct doors_beside *beside,
+                      struct tls_context *const *tls, struct err_note *note)
 {
     doors->tls = tls;
-    doors->gateway = gateway;
-    doors->zookeeper = zookeeper;
-    doors->eureka = eureka;
+    doors->beside = *beside;
     for (uint32_t i = 0; i < doors->count && doors->err == ERR_OK; i++) {
         run_step(&doors->edges[i], on_edge_listen);
     }

@@ -11,15 +11,24 @@
 struct doors;
 struct eureka;
 struct gateway;
+struct logs;
+struct loki;
 struct zookeeper;
+
+/* Who else answers on the port, or is shown there; all are freed after doors_close. */
+struct doors_beside {
+    struct gateway *gateway;
+    struct zookeeper *zookeeper; /* NULL: there is no such door */
+    struct eureka *eureka;
+    struct loki *loki;
+    struct logs *logs;
+};
 
 /* Prepares the doors on every edge; nothing listens yet. plan is borrowed until doors_close. */
 struct doors *doors_new(struct node *node, const struct server_plan *plan);
-/* Listens. The gateway's answers about itself, ZooKeeper's commands (NULL: none) and imports from
- * Eureka are served too; all three are freed after doors_close. tls: for each edge, for clients
- * that speak it. ERR_IN_USE and the like, with a note. Afterwards doors_close. */
-ERR_CHECKED enum err doors_listen(struct doors *doors, struct gateway *gateway,
-                                  struct zookeeper *zookeeper, struct eureka *eureka,
+/* Listens. tls: for each edge, for clients that speak it. ERR_IN_USE and the like, with a note.
+ * Afterwards doors_close. */
+ERR_CHECKED enum err doors_listen(struct doors *doors, const struct doors_beside *beside,
                                   struct tls_context *const *tls, struct err_note *note);
 /* Stops accepting, lets requests end for a moment, closes, frees. Accepts NULL. */
 void doors_close(struct doors *doors);

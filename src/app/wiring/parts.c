@@ -16,6 +16,7 @@
 #include "jetstream/jetstream.h"
 #include "locks/locks.h"
 #include "logs/logs.h"
+#include "loki/loki.h"
 #include "loop/loop.h"
 #include "members/members.h"
 #include "mirror/mirror.h"
@@ -60,6 +61,7 @@ struct parts {
     struct releases *releases;
     struct zookeeper *zookeeper; /* NULL: there is no such door */
     struct eureka *eureka;
+    struct loki *loki;
     struct dns *dns;   /* NULL: there is no such door */
     struct nats *nats; /* likewise */
     size_t started;    /* so many of them, from the first on */
@@ -164,6 +166,24 @@ static enum err start_eureka(struct parts *parts, struct err_note *note)
     if (err == ERR_OK && plan->eureka_tls.len > 0) {
         log_event(LOG_DOOR_LISTENING, "door=eureka-tls addr=%s",
                   net_addr_format(&plan->eureka_tls, addr));
+    }
+    return err;
+}
+
+static enum err start_loki(struct parts *parts, struct err_note *note)
+{
+    const struct loki_cfg cfg = {.addr = parts->plan.loki,
+                                 .secure = parts->plan.loki_tls,
+                                 .tls = parts->certificates.shown,
+                                 .intake = parts->intake,
+                                 .searches = parts->searches};
+    char addr[NET_ADDR_TEXT_MAX];
+    enum err err = loki_start(parts->node, &cfg, &parts->loki, note);
+    if (err == ERR_OK && cfg.addr.len > 0) {
+        log_event(LOG_DOOR_LISTENING, "door=loki addr=%s", net_addr_format(&cfg.addr, addr));
+    }
+    if (err == ERR_OK && cfg.secure.len > 0) {
+        log_event(LOG_DOOR_LISTENING, "door=loki-tls addr=%s", net_addr_format(&cfg.secure, addr));
     }
     return err;
 }
@@ -296,8 +316,12 @@ static enum err start_jetstream(struct parts *parts, struct err_note *note)
 
 static enum err start_http(struct parts *parts, struct err_note *note)
 {
-    return doors_listen(parts->doors, parts->gateway, parts->zookeeper, parts->eureka,
-                        parts->certificates.shown, note);
+    const struct doors_beside beside = {.gateway = parts->gateway,
+                                        .zookeeper = parts->zookeeper,
+                                        .eureka = parts->eureka,
+                                        .loki = parts->loki,
+                                        .logs = parts->logs};
+    return doors_listen(parts->doors, &beside, parts->certificates.shown, note);
 }
 
 static enum err start_sessions(struct parts *parts, struct err_note *note)
@@ -457,6 +481,7 @@ STOP(members)
 STOP(answers)
 STOP(groups)
 STOP(eureka)
+STOP(loki)
 STOP(mirror)
 STOP(releases)
 STOP(expiry)
@@ -560,6 +585,7 @@ static const struct part {
     {"gateway",      DOOR, start_gateway,     let_go_gateway, stop_gateway,   NULL},
     {"zookeeper",    DOOR, start_zookeeper,   stop_zookeeper, stop_zookeeper, NULL},
     {"eureka",       DOOR, start_eureka,      stop_eureka,    stop_eureka,    NULL},
+    {"loki",         DOOR, start_loki,        stop_loki,      stop_loki,      NULL},
     {"dns",          DOOR, start_dns,         stop_dns,       stop_dns,       NULL},
     {"nats",         DOOR, start_nats,        stop_nats,      stop_nats,      reload_nats},
     /* Last of the doors: it prints the metrics that all others have registered by then. */
@@ -660,6 +686,7 @@ void parts_stop(struct parts *parts, bool failed)
     gateway_free(parts->gateway);
     zookeeper_free(parts->zookeeper);
     eureka_free(parts->eureka);
+    loki_free(parts->loki);
     dns_free(parts->dns);
     nats_free(parts->nats);
     certificates_free(&parts->certificates);

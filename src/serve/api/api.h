@@ -14,9 +14,15 @@
 
 #include "web/web.h"
 
+struct logs;
+
 /* One per web. */
 struct api {
     struct web_door door;
+    /* For the status; set by its owner before anything listens. */
+    struct logs *logs; /* NULL: the node keeps none */
+    struct net_addr loki;
+    struct net_addr syslog;
     uint32_t files; /* of the gateway's configuration, on their way in */
     /* Private: see api_look.h. */
     uint32_t looks;

@@ -1,7 +1,9 @@
 /* The API door: status. A stale read: it must work without a leader. */
 #include "api/api_priv.h"
 
+#include "api/api.h"
 #include "jobs/jobs.h"
+#include "logs/logs.h"
 #include "payloads/payloads.h"
 #include "process/process.h"
 #include "text/text.h"
@@ -17,6 +19,7 @@ struct status_rows {
     const struct node_status *status;
     const struct node_cfg *cfg;
     const struct node *node;
+    const struct api *api;
 };
 
 /* What this node sees of another one by itself. */
@@ -119,6 +122,12 @@ static void write_left_out(const struct status_rows *rows)
     json_out_array_end(rows->out);
 }
 
+static void write_door_addr(struct json_out *out, const char *name, const struct net_addr *addr)
+{
+    char text[NET_ADDR_TEXT_MAX];
+    json_out_field_str(out, name, addr->len > 0 ? net_addr_format(addr, text) : "");
+}
+
 static void write_self(const struct status_rows *rows)
 {
     struct json_out *out = rows->out;
@@ -131,6 +140,8 @@ static void write_self(const struct status_rows *rows)
     json_out_field_str(out, "zookeeper", rows->cfg->zookeeper_addr);
     json_out_field_str(out, "eureka", rows->cfg->eureka_addr);
     json_out_field_str(out, "nats", rows->cfg->nats_addr);
+    write_door_addr(out, "loki", &rows->api->loki);
+    write_door_addr(out, "syslog", &rows->api->syslog);
     write_left_out(rows);
     api_write_hex(out, "storage_id", rows->status->storage_id);
     json_out_field_u64(out, "boot_count", rows->status->boot_count);
@@ -249,6 +260,25 @@ static void write_room(const struct status_rows *rows)
     json_out_object_end(out);
 }
 
+static void write_logs_status(struct json_out *out, struct logs *logs)
+{
+    const struct logs_status status = logs_status(logs);
+    char oldest[25] = "";
+    if (status.oldest > 0) {
+        text_utc((uint64_t)status.oldest / CLK_MS(1), oldest);
+    }
+    json_out_key(out, "logs");
+    json_out_object(out);
+    json_out_field_u64(out, "bytes", status.disk_bytes);
+    json_out_field_u64(out, "files", status.units);
+    json_out_field_str(out, "oldest", oldest);
+    json_out_field_u64(out, "follower", status.follower);
+    json_out_field_u64(out, "alone_bytes", status.alone_bytes);
+    json_out_field_u64(out, "damaged", status.damaged);
+    json_out_field_str(out, "refuses", status.refuses != ERR_OK ? err_text(status.refuses) : "");
+    json_out_object_end(out);
+}
+
 static void write_soft_map(struct json_out *out, struct node_edge *edge)
 {
     struct node_soft_status soft;
@@ -292,8 +322,11 @@ static enum err render_status(struct api_read *read, struct json_out *out,
         return ERR_FULL;
     }
     node_status_get(web->edge, status);
-    struct status_rows rows = {
-        .out = out, .status = status, .cfg = node_config(web->node), .node = web->node};
+    struct status_rows rows = {.out = out,
+                               .status = status,
+                               .cfg = node_config(web->node),
+                               .node = web->node,
+                               .api = CONTAINER_OF(read->ask.door, struct api, door)};
     json_out_object(out);
     write_self(&rows);
     api_write_hex(out, "cluster_id", status->cluster_id);
@@ -315,6 +348,9 @@ static enum err render_status(struct api_read *read, struct json_out *out,
     write_scrub(&rows);
     write_jobs(&rows);
     write_room(&rows);
+    if (rows.api->logs != NULL) {
+        write_logs_status(out, rows.api->logs);
+    }
     write_soft_map(out, web->edge);
     json_out_key(out, "members");
     json_out_array(out);

@@ -1,0 +1,341 @@
+/* flotilla logs and flotilla logs query: from the command line to queries. */
+#include "cli/cli_logs.h"
+
+#include "logql/logql.h"
+#include "search/search.h"
+#include "text/text.h"
+
+#include <stdio.h>
+
+enum {
+    LINES_USUAL = 1000,
+    FORM_BYTES_MAX = 4 * LOGQL_TEXT_MAX,
+    TREE_CHUNK_BYTES = 4096,
+    TREE_BYTES_MAX = 4 * 1024 * 1024,
+    ASKED_MAX = 128
+};
+
+/* A command at work. */
+struct cli_logs {
+    struct cli_work work;
+    int64_t start;
+    int64_t end;
+    size_t limit;
+    bool is_partial; /* some answer was */
+};
+
+static int read_logs_span(const struct cli_call *call, const char *flag, const char *text,
+                          int64_t *ret_span)
+{
+    uint64_t ms = 0;
+    if (text_read_time_ms(bytes_of_str(text), &ms) != ERR_OK || ms > INT64_MAX / CLI_LOGS_MS) {
+        return cli_usage(call, "--%s: \"%s\" is no time such as 10m, 2h or 7d", flag, text);
+    }
+    *ret_span = (int64_t)ms * CLI_LOGS_MS;
+    return CLIENT_OK;
+}
+
+/* False: the command has ended with *ret_code. */
+static bool begin_logs(const struct cli_call *call, size_t min, struct cli_logs *logs,
+                       int *ret_code)
+{
+    struct cli_options *options = &logs->work.options;
+    int64_t since = 0;
+    *ret_code = cli_begin(call, min, 1, &logs->work);
+    if (logs->work.ended) {
+        return false;
+    }
+    options->since = options->since != NULL ? options->since : "1h";
+    logs->limit = options->has_limit ? options->limit : LINES_USUAL;
+    *ret_code = logs->limit == 0 || logs->limit > SEARCH_LIMIT_MAX
+                    ? cli_usage(call, "--limit: from 1 to %d", SEARCH_LIMIT_MAX)
+                    : read_logs_span(call, "since", options->since, &since);
+    logs->end = ((int64_t)loop_wall_clock() + 1) * CLI_LOGS_MS;
+    logs->start = logs->end > since ? logs->end - since : 0;
+    return *ret_code == CLIENT_OK;
+}
+
+/* The node is to give what it has before this program gives up. */
+static enum err write_logs_form(const struct cli_logs *logs, struct bytes query, const char *more,
+                                struct buf *to)
+{
+    unsigned long long patience_ms = logs->work.client.timeout_s * 800;
+    enum err err =
+        buf_printf(to, "start=%019lld&end=%019lld&timeout=%llums%s&query=", (long long)logs->start,
+                   (long long)logs->end, patience_ms, more);
+    return err == ERR_OK ? text_percent_encode(query, "", to) : err;
+}
+
+/* more: further parameters. ret_answer is the caller's; its warnings have been printed. */
+static int ask_logs(struct cli_logs *logs, const char *path, struct bytes query, const char *more,
+                    json_t **ret_answer)
+{
+    const struct client *client = &logs->work.client;
+    const struct http_field fields[] = {
+        {BYTES_LITERAL("Content-Type"), BYTES_LITERAL("application/x-www-form-urlencoded")},
+        {BYTES_LITERAL("X-Loki-Response-Encoding-Flags"), BYTES_LITERAL("categorize-labels")},
+        {BYTES_LITERAL("X-Consul-Token"), bytes_of_str(client_token())}};
+    struct http_call call = client_call(client, HTTP1_METHOD_POST, bytes_of_str(path));
+    struct http_reply reply = {.status = 0};
+    struct err_note note = {{0}};
+    struct buf form;
+    buf_init(&form, FORM_BYTES_MAX);
+    int code = write_logs_form(logs, query, more, &form) == ERR_OK
+                   ? CLIENT_OK
+                   : cli_usage(logs->work.call, "the query is too long");
+    call.fields = fields;
+    call.field_count = client_token()[0] != '\0' ? 3 : 2;
+    call.body = buf_bytes(&form);
+    if (code == CLIENT_OK && http_call(&call, &reply, &note) != ERR_OK) {
+        code = client_fail(client, CLIENT_UNREACHABLE, "%s", note.text);
+    } else if (code == CLIENT_OK && reply.status != 200) {
+        code = client_refused(client, &reply);
+    } else if (code == CLIENT_OK) {
+        *ret_answer = cli_logs_parse(buf_bytes(&reply.body));
+        code = *ret_answer != NULL ? code : client_fail(client, CLIENT_FAILED, "no JSON has come");
+        logs->is_partial |= http_reply_header(&reply, BYTES_LITERAL("X-Flotilla-Partial")).len > 0;
+        cli_logs_warn(&logs->work, *ret_answer);
+    }
+    http_reply_done(&reply);
+    buf_done(&form);
+    return code;
+}
+
+static json_t *result_of_answer(const json_t *answer)
+{
+    return json_object_get(json_object_get(answer, "data"), "result");
+}
+
+static int end_logs(const struct cli_logs *logs, int code)
+{
+    return code == CLIENT_OK && logs->is_partial ? CLIENT_PARTIAL : code;
+}
+
+/* ---- lines ----------------------------------------------------------------------------------- */
+
+static int print_newest_lines(const struct cli_logs *logs, const json_t *streams,
+                              struct cli_follow **ret_follow)
+{
+    const struct cli_work *work = &logs->work;
+    size_t count = 0;
+    struct cli_line *all = cli_logs_gather(streams, true, &count);
+    bool is_cut = count >= logs->limit;
+    const struct cli_line *lines = is_cut ? all + count - logs->limit : all;
+    count = is_cut ? logs->limit : count;
+    int code = cli_logs_print(work, lines, count);
+    if (ret_follow != NULL) {
+        *ret_follow = cli_follow_new(is_cut ? lines[0].time : logs->start);
+        cli_follow_note(*ret_follow, lines, count);
+    } else if (is_cut && !work->options.has_limit) {
+        (void)client_fail(&work->client, code, "these are the newest %zu lines; more: --limit",
+                          count);
+    } else if (count == 0) {
+        (void)client_fail(&work->client, code, "no lines in the last %s; earlier ones: --since",
+                          work->options.since);
+    }
+    mem_free(all);
+    return code;
+}
+
+/* Those of queries that have no line in common; then, with -f, those of `live`. */
+static int show_lines(struct cli_logs *logs, const struct bytes *queries, size_t count,
+                      struct bytes live)
+{
+    struct cli_follow *follow = NULL;
+    char more[ASKED_MAX];
+    json_t *streams = json_array();
+    int code = CLIENT_OK;
+    (void)snprintf(more, sizeof(more), "&limit=%zu", logs->limit);
+    for (size_t i = 0; i < count && code == CLIENT_OK; i++) {
+        json_t *answer = NULL;
+        code = ask_logs(logs, "/loki/api/v1/query_range", queries[i], more, &answer);
+        (void)json_array_extend(streams, result_of_answer(answer));
+        json_decref(answer);
+    }
+    if (code == CLIENT_OK) {
+        code = print_newest_lines(logs, streams, logs->work.options.follow ? &follow : NULL);
+    }
+    json_decref(streams);
+    if (code == CLIENT_OK && follow != NULL) {
+        code = cli_follow_run(follow, &logs->work, live);
+    }
+    mem_free(follow);
+    return end_logs(logs, code);
+}
+
+/* before, then the text as a string of LogQL. */
+static void write_logql_string(struct writer *to, const char *before, const char *text)
+{
+    write_raw(to, bytes_of_str(before));
+    write_u8(to, '"');
+    for (; *text != '\0'; text++) {
+        if (*text == '"' || *text == '\\' || *text == '\n') {
+            write_u8(to, '\\');
+        }
+        write_u8(to, *text == '\n' ? 'n' : (uint8_t)*text);
+    }
+    write_u8(to, '"');
+}
+
+/* Where a trace's id is. The first two are answered by the filters of the stored lines; the third
+ * is both at once, for a tail. */
+enum trace_place {
+    TRACE_IN_TEXT,
+    TRACE_IN_METADATA_ONLY,
+    TRACE_ANYWHERE,
+    TRACE_PLACES
+};
+
+static enum err write_logs_query(const struct cli_work *work, enum trace_place place,
+                                 struct buf *query)
+{
+    const char *trace = work->options.trace;
+    struct writer to = writer_of(query);
+    bool has_service = work->words.count > 0;
+    write_logql_string(&to, has_service ? "{service_name=" : "{service_name=~",
+                       has_service ? work->words.at[0] : ".+");
+    write_u8(&to, '}');
+    for (size_t i = 0; i < work->options.greps.count; i++) {
+        write_logql_string(&to, " |= ", work->options.greps.at[i]);
+    }
+    if (trace == NULL || to.err != ERR_OK) {
+        return to.err;
+    }
+    if (place == TRACE_ANYWHERE) {
+        return buf_printf(query,
+                          " | label_format flotilla_line=\"{{__line__}}\" | trace_id=\"%s\" or "
+                          "flotilla_line=~\"(?s).*%s.*\" | drop flotilla_line",
+                          trace, trace);
+    }
+    return place == TRACE_IN_TEXT ? buf_printf(query, " |= \"%s\"", trace)
+                                  : buf_printf(query, " | trace_id=\"%s\" != \"%s\"", trace, trace);
+}
+
+static int run_logs(const struct cli_call *call)
+{
+    static const char ID[] = "0123456789abcdefghijklmnopqrstuvwxyzABCDEFGHIJKLMNOPQRSTUVWXYZ-_";
+    struct cli_logs logs = {.is_partial = false};
+    int code = CLIENT_OK;
+    if (!begin_logs(call, 0, &logs, &code)) {
+        return code;
+    }
+    const char *trace = logs.work.options.trace;
+    if (trace != NULL && (trace[0] == '\0' || trace[strspn(trace, ID)] != '\0')) {
+        return cli_usage(call, "--trace: an id has letters, digits, - and _; other texts: --grep");
+    }
+    struct buf texts[TRACE_PLACES];
+    struct bytes queries[TRACE_PLACES];
+    enum err err = ERR_OK;
+    for (enum trace_place place = TRACE_IN_TEXT; place < TRACE_PLACES; place++) {
+        buf_init(&texts[place], LOGQL_TEXT_MAX);
+        err = err == ERR_OK ? write_logs_query(&logs.work, place, &texts[place]) : err;
+        queries[place] = buf_bytes(&texts[place]);
+    }
+    code = err == ERR_OK
+               ? show_lines(&logs, queries, trace != NULL ? 2 : 1, queries[TRACE_ANYWHERE])
+               : cli_usage(call, "the texts are too long");
+    for (size_t i = 0; i < TRACE_PLACES; i++) {
+        buf_done(&texts[i]);
+    }
+    return code;
+}
+
+/* ---- numbers --------------------------------------------------------------------------------- */
+
+static int show_numbers(struct cli_logs *logs, struct bytes query)
+{
+    const struct cli_options *options = &logs->work.options;
+    const int64_t second = 1000 * CLI_LOGS_MS;
+    int64_t step = ((logs->end - logs->start) / cli_logs_plot_steps() / second + 1) * second;
+    char path[ASKED_MAX];
+    char more[ASKED_MAX];
+    json_t *answer = NULL;
+    int code = options->step == NULL
+                   ? CLIENT_OK
+                   : read_logs_span(logs->work.call, "step", options->step, &step);
+    (void)snprintf(path, sizeof(path), "/%s/api/v1/query%s",
+                   options->promql ? "prometheus" : "loki", options->once ? "" : "_range");
+    (void)snprintf(more, sizeof(more), "&step=%lldms", (long long)(step / CLI_LOGS_MS));
+    code = code == CLIENT_OK ? ask_logs(logs, path, query, more, &answer) : code;
+    const json_t *data = json_object_get(answer, "data");
+    if (code == CLIENT_OK && options->json) {
+        code = client_print_json(&logs->work.client, data);
+    } else if (code == CLIENT_OK && json_array_size(result_of_answer(answer)) == 0) {
+        code = client_fail(&logs->work.client, CLIENT_OK, "no series has a value in that time");
+    } else if (code == CLIENT_OK && strcmp(client_text(data, "resultType"), "matrix") == 0) {
+        code = cli_logs_plot(&logs->work, result_of_answer(answer), logs->start, logs->end);
+    } else if (code == CLIENT_OK) {
+        code = cli_logs_table(&logs->work, result_of_answer(answer));
+    }
+    json_decref(answer);
+    return end_logs(logs, code);
+}
+
+static int run_logs_query(const struct cli_call *call)
+{
+    struct cli_logs logs = {.is_partial = false};
+    int code = CLIENT_OK;
+    if (!begin_logs(call, 1, &logs, &code)) {
+        return code;
+    }
+    const struct cli_options *options = &logs.work.options;
+    struct bytes text = bytes_of_str(logs.work.words.at[0]);
+    struct logql_query query = {NULL, NULL};
+    struct err_note note = {{0}};
+    struct arena tree;
+    arena_init(&tree, TREE_CHUNK_BYTES, TREE_BYTES_MAX);
+    enum err err = logql_parse(text, options->promql ? LOGQL_OF_SAMPLES : LOGQL_OF_LINES, &tree,
+                               &query, &note);
+    bool has_lines = query.log != NULL;
+    arena_done(&tree);
+    if (err != ERR_OK) {
+        return cli_usage(call, "%s", note.text);
+    }
+    if (has_lines ? options->once : options->follow) {
+        return cli_usage(call, "-f is for queries of lines, --instant for those of numbers");
+    }
+    return has_lines ? show_lines(&logs, &text, 1, text) : show_numbers(&logs, text);
+}
+
+/* clang-format off */
+#define FLAGS_OF_LINES                                                                             \
+    {"f", FLAG_SWITCH, NULL, "go on with the lines that come, until Ctrl-C",                       \
+     offsetof(struct cli_options, follow)},                                                        \
+    {"follow", FLAG_SWITCH, NULL, "the same", offsetof(struct cli_options, follow)},               \
+    {"since", FLAG_TEXT, "TIME", "how far back, such as 10m, 2h or 7d (default 1h)",               \
+     offsetof(struct cli_options, since)},                                                         \
+    {"limit", FLAG_NUMBER, "N", "the newest N lines (default 1000)",                               \
+     offsetof(struct cli_options, limit)}
+static const struct flag FLAGS_LOGS[] = {
+    FLAGS_OF_LINES,
+    {"grep", FLAG_TEXTS, "TEXT", "only lines that have this text; may be given several times",
+     offsetof(struct cli_options, greps)},
+    {"trace", FLAG_TEXT, "ID", "only lines that have this id in their text, or as their trace_id",
+     offsetof(struct cli_options, trace)},
+    CLI_FLAGS_COMMON};
+static const struct flag FLAGS_LOGS_QUERY[] = {
+    FLAGS_OF_LINES,
+    {"instant", FLAG_SWITCH, NULL, "a table of the values now, not a plot",
+     offsetof(struct cli_options, once)},
+    {"step", FLAG_TEXT, "TIME", "between the points of a plot (default: one in each column)",
+     offsetof(struct cli_options, step)},
+    {"promql", FLAG_SWITCH, NULL, "it is PromQL, about the samples of metrics",
+     offsetof(struct cli_options, promql)},
+    CLI_FLAGS_COMMON};
+
+const struct cli_command CLI_LOGS[CLI_LOGS_COMMANDS] = {
+    {"logs", "[SERVICE]", "the log lines of a service, or of all",
+     "Each with its time, where it is from (the label node, or else host or instance) and its service.\n"
+     "Exit code 4: lines may be missing, and standard error says why.\n",
+     "  flotilla logs orders --since 10m --grep timeout\n"
+     "  flotilla logs -f\n"
+     "  flotilla logs --trace 4bf92f3577b34da6a3ce929d0e0e4736\n",
+     FLAGS_OF(FLAGS_LOGS), run_logs},
+    {"logs query", "QUERY", "lines, a plot or a table, as a query in LogQL says",
+     "Exit code 4: lines may be missing, and standard error says why.\n",
+     "  flotilla logs query '{service_name=\"orders\"} | json | total > 100'\n"
+     "  flotilla logs query 'sum by (service_name) (rate({service_name=~\".+\"}[1m]))' --since 6h\n"
+     "  flotilla logs query --promql --instant 'sum by (job) (up)'\n",
+     FLAGS_OF(FLAGS_LOGS_QUERY), run_logs_query},
+};
+/* clang-format on */

@@ -1,0 +1,316 @@
+/* flotilla logs -f: a tail by WebSocket (RFC 6455), which goes on when its node ends.
+ *
+ * Every connection begins a little before the newest line that was printed, for what has come late;
+ * the lines that were printed last are remembered, so that none is printed again. */
+#include "cli/cli_logs.h"
+#include "dialer/dialer.h"
+#include "map/map.h"
+#include "process/process.h"
+#include "text/text.h"
+#include "websocket/websocket.h"
+
+#define FOLLOW_OVERLAP (30000 * CLI_LOGS_MS)
+#define FOLLOW_SILENCE CLK_S(10) /* then a ping; after as much again the node is given up */
+
+enum {
+    PRINTED_MAX = 8192,
+    CATCH_UP_LINES = 5000,
+    FOLLOW_PAUSE_MS = 250,
+    MESSAGE_BYTES_MAX = 128 * 1024 * 1024,
+    FRAME_IS_LAST = 0x80,
+    FRAME_IS_MASKED = 0x80
+};
+
+struct cli_follow {
+    int64_t floor; /* what is older may have been printed and forgotten, or is not wanted */
+    int64_t newest;
+    size_t count; /* of all that were printed */
+
+    struct printed_line {
+        int64_t time;
+        uint64_t hash;
+        uint32_t connection; /* the last that has brought it */
+    } printed[PRINTED_MAX];
+
+    uint32_t connection;
+    int64_t connected; /* when it was opened */
+    size_t caught_up;  /* lines of it from before that */
+    bool is_lost;      /* that has been said */
+    const struct cli_work *work;
+    struct dialer *dialer;
+    struct tls_context *tls; /* NULL: in the clear */
+};
+
+static int64_t follow_now(void)
+{
+    return (int64_t)loop_wall_clock() * CLI_LOGS_MS;
+}
+
+/* ---- each line once -------------------------------------------------------------------------- */
+
+struct cli_follow *cli_follow_new(int64_t start)
+{
+    struct cli_follow *follow = mem_alloc(sizeof(*follow));
+    follow->floor = start;
+    return follow;
+}
+
+static uint64_t hash_of_line(const struct cli_line *line)
+{
+    const char *name = NULL;
+    json_t *value = NULL;
+    struct hash_seed seed = {0, 0};
+    json_object_foreach((json_t *)(uintptr_t)line->stream, name, value)
+    {
+        seed.k0 = hash_bytes(seed, bytes_of_str(name));
+        seed.k1 = hash_bytes(seed, cli_logs_text(value));
+    }
+    return hash_bytes(seed, cli_logs_text(json_array_get(line->value, 1)));
+}
+
+void cli_follow_note(struct cli_follow *follow, const struct cli_line *lines, size_t count)
+{
+    int64_t now = follow_now();
+    for (size_t i = 0; i < count; i++) {
+        struct printed_line *place = &follow->printed[follow->count++ % PRINTED_MAX];
+        if (place->time >= follow->floor && place->time < now) {
+            follow->floor = place->time + 1;
+        }
+        *place = (struct printed_line){lines[i].time, hash_of_line(&lines[i]), follow->connection};
+        if (lines[i].time > follow->newest) {
+            follow->newest = lines[i].time < now ? lines[i].time : now;
+        }
+    }
+}
+
+/* Equal lines of one connection are so many lines. */
+static bool was_printed(struct cli_follow *follow, const struct cli_line *line)
+{
+    for (size_t i = 0; i < PRINTED_MAX && i < follow->count; i++) {
+        struct printed_line *one = &follow->printed[i];
+        if (one->time == line->time && one->connection != follow->connection &&
+            one->hash == hash_of_line(line)) {
+            one->connection = follow->connection;
+            return true;
+        }
+    }
+    return false;
+}
+
+static int print_tail_message(struct cli_follow *follow, struct bytes text)
+{
+    const struct client *client = &follow->work->client;
+    json_t *message = cli_logs_parse(text);
+    size_t count = 0;
+    size_t fresh = 0;
+    struct cli_line *lines = cli_logs_gather(json_object_get(message, "streams"), false, &count);
+    for (size_t i = 0; i < count; i++) {
+        if (lines[i].time < follow->connected && ++follow->caught_up == CATCH_UP_LINES) {
+            (void)client_fail(client, CLIENT_OK, "warning: lines of the pause may be missing");
+        }
+        if (!was_printed(follow, &lines[i])) {
+            lines[fresh++] = lines[i];
+        }
+    }
+    cli_follow_note(follow, lines, fresh);
+    int code = cli_logs_print(follow->work, lines, fresh);
+    if (json_array_size(json_object_get(message, "dropped_entries")) > 0) {
+        (void)client_fail(client, CLIENT_OK, "warning: lines come too fast, some are left out");
+    }
+    cli_logs_warn(follow->work, message);
+    mem_free(lines);
+    json_decref(message);
+    return code;
+}
+
+/* ---- frames ---------------------------------------------------------------------------------- */
+
+static void send_tail_control(struct cli_follow *follow, enum websocket_opcode opcode,
+                              struct bytes payload)
+{
+    struct writer to = writer_of(dialer_out(follow->dialer));
+    uint8_t mask[4];
+    process_random(mask, sizeof(mask));
+    write_u8(&to, (uint8_t)(FRAME_IS_LAST | opcode));
+    write_u8(&to, (uint8_t)(FRAME_IS_MASKED | payload.len));
+    write_raw(&to, bytes_of(mask, sizeof(mask)));
+    for (size_t i = 0; i < payload.len; i++) {
+        write_u8(&to, payload.data[i] ^ mask[i % sizeof(mask)]);
+    }
+}
+
+/* A node sends each message as one frame. False: it has not come whole. */
+static bool take_tail_frame(struct dialer *dialer, uint8_t *ret_opcode, struct bytes *ret_payload)
+{
+    struct bytes unread = dialer_unread(dialer);
+    struct reader from = reader_of(unread);
+    *ret_opcode = read_u8(&from) & 0x0f;
+    uint64_t len = read_u8(&from) & 0x7f;
+    if (len > WEBSOCKET_CONTROL_MAX) {
+        len = len == 126 ? __builtin_bswap16(read_u16(&from)) : __builtin_bswap64(read_u64(&from));
+    }
+    *ret_payload = read_raw(&from, len);
+    dialer_take(dialer, reader_ok(&from) ? unread.len - reader_left(&from) : 0);
+    return reader_ok(&from);
+}
+
+/* CLIENT_UNREACHABLE: the connection is over. */
+static int read_tail(struct cli_follow *follow)
+{
+    clk_ns until = loop_clock() + FOLLOW_SILENCE;
+    bool has_pinged = false;
+    int code = CLIENT_OK;
+    while (code == CLIENT_OK) {
+        uint8_t opcode = 0;
+        struct bytes payload;
+        if (!take_tail_frame(follow->dialer, &opcode, &payload)) {
+            enum err err = dialer_wait(follow->dialer, until);
+            code = err == ERR_OK || (err == ERR_TIMEOUT && !has_pinged) ? code : CLIENT_UNREACHABLE;
+            if (err == ERR_TIMEOUT) {
+                send_tail_control(follow, WEBSOCKET_PING, BYTES_LITERAL(""));
+                has_pinged = true;
+                until = loop_clock() + FOLLOW_SILENCE;
+            }
+            continue;
+        }
+        if (opcode == WEBSOCKET_TEXT) {
+            code = print_tail_message(follow, payload);
+        } else if (opcode == WEBSOCKET_PING && payload.len <= WEBSOCKET_CONTROL_MAX) {
+            send_tail_control(follow, WEBSOCKET_PONG, payload);
+        } else if (opcode != WEBSOCKET_PONG) {
+            code = CLIENT_UNREACHABLE;
+        }
+        has_pinged = false;
+        until = loop_clock() + FOLLOW_SILENCE;
+    }
+    return code;
+}
+
+/* ---- connections ----------------------------------------------------------------------------- */
+
+static enum err write_tail_request(const struct cli_follow *follow, const struct client *client,
+                                   struct bytes query, struct buf *to)
+{
+    int64_t start = follow->newest - FOLLOW_OVERLAP;
+    char host[NET_ADDR_TEXT_MAX];
+    uint8_t key[16];
+    process_random(key, sizeof(key));
+    enum err err =
+        buf_printf(to, "GET /loki/api/v1/tail?start=%019lld&limit=%d&query=",
+                   (long long)(start > follow->floor ? start : follow->floor), CATCH_UP_LINES);
+    err = err == ERR_OK ? text_percent_encode(query, "", to) : err;
+    if (err == ERR_OK) {
+        err = buf_printf(to,
+                         " HTTP/1.1\r\nHost: %s\r\nX-Consul-Token: %s\r\n"
+                         "X-Loki-Response-Encoding-Flags: categorize-labels\r\n"
+                         "Connection: Upgrade\r\nUpgrade: websocket\r\n"
+                         "Sec-WebSocket-Version: 13\r\nSec-WebSocket-Key: ",
+                         net_addr_format(&client->addr, host), client_token());
+    }
+    err = err == ERR_OK ? text_base64_encode(bytes_of(key, sizeof(key)), to) : err;
+    return err == ERR_OK ? buf_append(to, BYTES_LITERAL("\r\n\r\n")) : err;
+}
+
+/* The head, and the body of a refusal. The reply is the caller's, also after a failure. */
+static enum err read_tail_reply(struct dialer *dialer, clk_ns until, struct http_reply *reply)
+{
+    const struct http1_asked asked = {.upgrade = true};
+    struct http1_head *head = &reply->head;
+    http1_head_init_response(head, &HTTP1_LIMITS_DEFAULT, asked);
+    enum err err = ERR_INCOMPLETE;
+    while (err == ERR_INCOMPLETE) {
+        err = dialer_wait(dialer, until);
+        struct bytes unread = dialer_unread(dialer);
+        err = err == ERR_OK ? http1_head_parse(head, unread.data, unread.len) : err;
+    }
+    dialer_take(dialer, err == ERR_OK ? head->head_len : 0);
+    while (err == ERR_OK && dialer_unread(dialer).len < head->content_length) {
+        err = dialer_wait(dialer, until);
+    }
+    reply->status = head->status;
+    buf_init(&reply->body, MESSAGE_BYTES_MAX);
+    return err == ERR_OK ? buf_append(&reply->body,
+                                      bytes_of(dialer_unread(dialer).data, head->content_length))
+                         : err;
+}
+
+/* CLIENT_UNREACHABLE: it is worth trying again, here or elsewhere. */
+static int open_tail(struct cli_follow *follow, const struct client *client, struct bytes query)
+{
+    clk_ns until = loop_clock() + CLK_S(client->timeout_s);
+    struct http_reply reply = {.status = 0};
+    struct tls *tls = NULL;
+    enum err err = dialer_dial(follow->dialer, &client->addr, until);
+    if (err == ERR_OK && follow->tls != NULL) {
+        err = tls_dial(follow->tls, bytes_of_str(client->server_name), false, &tls);
+    }
+    if (tls != NULL) {
+        dialer_secure(follow->dialer, tls);
+    }
+    follow->connected = follow_now();
+    err =
+        err == ERR_OK ? write_tail_request(follow, client, query, dialer_out(follow->dialer)) : err;
+    err = err == ERR_OK ? read_tail_reply(follow->dialer, until, &reply) : err;
+    /* Another node may be of a version that has no such path. */
+    bool passes =
+        reply.status == 429 || reply.status >= 500 || (reply.status == 404 && follow->is_lost);
+    int code = CLIENT_UNREACHABLE;
+    if (err == ERR_OK && !passes) {
+        code = reply.status == 101 ? CLIENT_OK : client_refused(client, &reply);
+    }
+    http_reply_done(&reply);
+    return code;
+}
+
+static int follow_at(struct cli_follow *follow, const struct client *client, struct bytes query)
+{
+    int code = open_tail(follow, client, query);
+    if (code == CLIENT_OK) {
+        if (follow->is_lost) {
+            (void)client_fail(client, CLIENT_OK, "goes on at %s", client->addr_text);
+        }
+        follow->is_lost = false;
+        follow->connection++;
+        follow->caught_up = 0;
+        code = read_tail(follow);
+    }
+    if (code == CLIENT_UNREACHABLE && !follow->is_lost) {
+        follow->is_lost = true;
+        (void)client_fail(client, code, "no tail at %s now: trying again", client->addr_text);
+    }
+    dialer_drop(follow->dialer);
+    return code;
+}
+
+int cli_follow_run(struct cli_follow *follow, const struct cli_work *work, struct bytes query)
+{
+    const struct client *first = &work->client;
+    struct err_note note = {{0}};
+    json_t *status = NULL;
+    if (first->secure && tls_context_trust(&first->trust, &follow->tls, &note) != ERR_OK) {
+        return client_fail(first, CLIENT_FAILED, "%s", note.text);
+    }
+    /* Members say where their port in the clear is: who wants TLS stays with the one address. */
+    int code = first->secure ? CLIENT_OK
+                             : client_json(first, BYTES_LITERAL("/v1/flotilla/status"), &status);
+    const json_t *members = json_object_get(status, "members");
+    follow->work = work;
+    follow->dialer = dialer_new(MESSAGE_BYTES_MAX);
+    for (size_t turn = 0; code == CLIENT_OK || code == CLIENT_UNREACHABLE; turn++) {
+        size_t number = turn % (json_array_size(members) + 1);
+        struct client client = *first;
+        if (number > 0) {
+            const char *addr = client_text(json_array_get(members, number - 1), "http_address");
+            if (client_open_other(first, bytes_of_str(addr), &client) != CLIENT_OK) {
+                continue;
+            }
+            client.addr_text = addr;
+        }
+        code = follow_at(follow, &client, query);
+        cli_pause_ms(code == CLIENT_UNREACHABLE ? FOLLOW_PAUSE_MS : 0);
+    }
+    dialer_free(follow->dialer);
+    tls_context_free(follow->tls);
+    json_decref(status);
+    return code;
+}

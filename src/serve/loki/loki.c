@@ -1,0 +1,182 @@
+/* Opens the door on its edges, and closes it again; see loki.h. */
+#include "loki/loki.h"
+
+#include "loki/loki_priv.h"
+
+#include <semaphore.h>
+
+enum {
+    PORT_EDGES_MAX = 4, /* they only move bytes, and each has sockets to hand over in an upgrade */
+    BODIES_BYTES_MAX = 32 * 1024 * 1024,
+    ANSWERS_BYTES_MAX = 96 * 1024 * 1024,
+    SMALL_BYTES = 1024 * 1024
+};
+
+struct loki_port {
+    struct web web;
+    struct loki *loki;
+    struct node_edge *edge;
+    struct loki_door doors[LOKI_APIS];
+};
+
+struct loki {
+    struct loki_cfg cfg;
+    struct loki_room bodies;
+    struct loki_room answers;
+    struct loki_turns turns[NODE_EDGES_MAX];
+    struct loki_door beside[NODE_EDGES_MAX][LOKI_APIS]; /* on the node's HTTP port */
+    struct loki_port *ports[PORT_EDGES_MAX];
+    uint32_t port_count;
+
+    sem_t answered;
+    enum err err; /* of the start */
+    struct err_note note;
+    atomic_uint closing; /* ports */
+    void (*on_stopped)(void *self);
+    void *stopped_self;
+};
+
+/* The last quarter is for the small. */
+bool loki_room_take(struct loki_room *room, size_t held, size_t more)
+{
+    size_t max = held + more <= SMALL_BYTES ? room->max : room->max / 4 * 3;
+    if (atomic_fetch_add(&room->used, more) + more > max) {
+        loki_room_give(room, more);
+        return false;
+    }
+    return true;
+}
+
+void loki_room_give(struct loki_room *room, size_t bytes)
+{
+    size_t before = atomic_fetch_sub(&room->used, bytes);
+    CHECK(before >= bytes);
+}
+
+static void mount_apis(struct loki *loki, struct web *web, struct loki_door doors[LOKI_APIS])
+{
+    static const char *const PREFIXES[LOKI_APIS] = {"/loki/", "/otlp/", "/prometheus/"};
+    for (enum loki_api api = LOKI_API_LOKI; api < LOKI_APIS; api++) {
+        doors[api] = (struct loki_door){.door = loki_routes(api),
+                                        .api = api,
+                                        .cfg = &loki->cfg,
+                                        .bodies = &loki->bodies,
+                                        .answers = &loki->answers,
+                                        .turns = &loki->turns[node_edge_number(web->edge)]};
+        web_mount(web, bytes_of_str(PREFIXES[api]), &doors[api].door);
+    }
+}
+
+void loki_mount(struct loki *loki, struct web *web)
+{
+    mount_apis(loki, web, loki->beside[node_edge_number(web->edge)]);
+}
+
+static void tell_loki_answered(void *self)
+{
+    (void)sem_post(&((struct loki *)self)->answered);
+}
+
+static void await_loki_edge(struct loki *loki)
+{
+    while (sem_wait(&loki->answered) != 0) {
+        /* interrupted */
+    }
+}
+
+static void open_loki_port(void *self)
+{
+    struct loki_port *port = self;
+    struct loki *loki = port->loki;
+    const struct loki_cfg *cfg = &loki->cfg;
+    struct web_config config = WEB_CONFIG_DEFAULT;
+    config.passwords = true;
+    web_open(&port->web, port->edge, &config);
+    mount_apis(loki, &port->web, port->doors);
+    web_mount(&port->web, BYTES_LITERAL("/"), &port->doors[LOKI_API_LOKI].door);
+    web_mount(&port->web, BYTES_LITERAL("/v1/"), &port->doors[LOKI_API_OTLP].door);
+    web_mount(&port->web, BYTES_LITERAL("/api/v1/"), &port->doors[LOKI_API_PROMETHEUS].door);
+    if (cfg->addr.len > 0) {
+        loki->err = http_server_listen(&port->web.server, &cfg->addr, NULL, true, &loki->note);
+    }
+    if (cfg->secure.len > 0 && loki->err == ERR_OK) {
+        loki->err = http_server_listen(&port->web.server, &cfg->secure,
+                                       cfg->tls[node_edge_number(port->edge)], true, &loki->note);
+    }
+    tell_loki_answered(loki);
+}
+
+enum err loki_start(struct node *node, const struct loki_cfg *cfg, struct loki **ret_loki,
+                    struct err_note *note)
+{
+    struct loki *loki = mem_alloc(sizeof(*loki));
+    int rc = sem_init(&loki->answered, 0, 0);
+    CHECK(rc == 0);
+    loki->cfg = *cfg;
+    loki->bodies.max = BODIES_BYTES_MAX;
+    loki->answers.max = ANSWERS_BYTES_MAX;
+    for (size_t i = 0; i < NODE_EDGES_MAX; i++) {
+        list_init(&loki->turns[i].waiting);
+    }
+    uint32_t edges = cfg->addr.len > 0 || cfg->secure.len > 0 ? node_edge_count(node) : 0;
+    for (uint32_t i = 0; i < edges && i < PORT_EDGES_MAX && loki->err == ERR_OK; i++) {
+        struct loki_port *port = mem_alloc_aligned(64, sizeof(*port));
+        port->loki = loki;
+        port->edge = node_edge_at(node, i);
+        loki->ports[loki->port_count++] = port;
+        enum err posted = node_edge_post(port->edge, open_loki_port, port);
+        CHECK(posted == ERR_OK);
+        await_loki_edge(loki);
+    }
+    enum err err = loki->err;
+    if (err != ERR_OK) {
+        *note = loki->note;
+        loki_stop(loki, tell_loki_answered, loki);
+        await_loki_edge(loki);
+        loki_free(loki);
+        return err_note_wrap(note, err, "loki");
+    }
+    *ret_loki = loki;
+    return ERR_OK;
+}
+
+static void count_loki_closed(struct loki *loki)
+{
+    if (atomic_fetch_sub(&loki->closing, 1) == 1) {
+        loki->on_stopped(loki->stopped_self);
+    }
+}
+
+static void on_loki_port_closed(struct web *web)
+{
+    count_loki_closed(CONTAINER_OF(web, struct loki_port, web)->loki);
+}
+
+static void close_loki_port(void *self)
+{
+    web_drain(&((struct loki_port *)self)->web, on_loki_port_closed);
+}
+
+void loki_stop(struct loki *loki, void (*on_stopped)(void *self), void *self)
+{
+    loki->on_stopped = on_stopped;
+    loki->stopped_self = self;
+    loki->closing = loki->port_count + 1;
+    for (uint32_t i = 0; i < loki->port_count; i++) {
+        enum err err = node_edge_post(loki->ports[i]->edge, close_loki_port, loki->ports[i]);
+        CHECK(err == ERR_OK);
+    }
+    count_loki_closed(loki);
+}
+
+void loki_free(struct loki *loki)
+{
+    if (loki == NULL) {
+        return;
+    }
+    for (uint32_t i = 0; i < loki->port_count; i++) {
+        mem_free(loki->ports[i]);
+    }
+    (void)sem_destroy(&loki->answered);
+    mem_free(loki);
+}

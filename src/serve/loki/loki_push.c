@@ -1,0 +1,301 @@
+/* A push, of Loki's protocol or of OTLP, from its first byte to its answer.
+ *
+ *   RECEIVES --the body is whole--> WAITS --its turn--> IS_READ --on a worker--> IS_STORED
+ *
+ * Once its body is whole a push goes on without its client. */
+#include "intake/intake.h"
+#include "jobs/jobs.h"
+#include "loki/loki_priv.h"
+#include "lokimsg/lokimsg.h"
+#include "node/node_ext.h"
+#include "otlp/otlp.h"
+#include "text/text.h"
+#include "unpack/unpack.h"
+
+/* For the whole body: else a few that trickle would keep the room of all. */
+#define PUSH_BODY_TIME CLK_S(60)
+#define PUSH_TOO_LARGE "a push has at most 16 MiB, also unpacked and as lines: send smaller batches"
+
+enum {
+    PUSH_BYTES_MAX = BATCH_BYTES_MAX,
+    PUSH_BYTES_OWN = 16 * 1024 /* what it counts beside its body */
+};
+
+enum push_state {
+    PUSH_RECEIVES,
+    PUSH_WAITS,
+    PUSH_IS_READ,
+    PUSH_IS_STORED
+};
+
+/* Made by web_op_new. */
+struct push {
+    struct web_op op; /* first */
+    struct loki_door *door;
+    enum push_state state;
+    struct list link; /* while it waits */
+    clk_ns until;
+    struct intake_sender sender;
+    size_t room; /* that it has of door->bodies */
+
+    /* The worker's, while it is read. */
+    struct buf body;
+    bool is_json;
+    bool is_packed;
+    enum packing packing;
+    int64_t now;
+    struct job job;
+    struct intake_push intake;
+    enum err err;
+    struct err_note note;
+};
+
+bool loki_is_json(const struct http_request *request)
+{
+    struct bytes type = http_request_header(request, BYTES_LITERAL("Content-Type"));
+    type.len = bytes_find(type, ';');
+    return bytes_eq_nocase(text_trim(type), BYTES_LITERAL("application/json"));
+}
+
+/* ---- ends ------------------------------------------------------------------------------------ */
+
+static void drop_push_body(struct push *push)
+{
+    buf_done(&push->body);
+    loki_room_give(push->door->bodies, push->room);
+    push->room = 0;
+}
+
+/* ERR_FULL and ERR_STOPPING make a sender try again, others make it give the lines up. */
+static void refuse_push(struct push *push, enum err err, const char *why)
+{
+    drop_push_body(push);
+    web_op_end(&push->op);
+    web_refuse(push->op.door, push->op.request, err, "%s", why);
+}
+
+/* For what is not the sender's fault, whatever status it has elsewhere. */
+static void put_push_off(struct push *push, enum err err)
+{
+    struct http_request *request = push->op.request;
+    drop_push_body(push);
+    web_op_end(&push->op);
+    request->also = (struct http_field){BYTES_LITERAL("Retry-After"), BYTES_LITERAL("1")};
+    web_refuse_status(push->op.door, request, 503, err_name(err),
+                      "the lines are not safe (%s): send them again, to any node", err_text(err));
+}
+
+static void answer_otlp_push(struct push *push)
+{
+    const struct batch_writer *writer = &push->intake.writer;
+    struct http_request *request = push->op.request;
+    enum err err = otlp_write_answer(push->is_json ? OTLP_JSON : OTLP_PROTOBUF, writer->refused,
+                                     writer->why.text, request->out);
+    CHECK(err == ERR_OK);
+    const struct http_answer answer = {
+        .status = 200,
+        .content_type = bytes_of_str(push->is_json ? "application/json" : "application/x-protobuf"),
+        .body = buf_bytes(request->out)};
+    http_respond(request, &answer);
+}
+
+static void on_push_stored(struct intake_push *intake, enum err err)
+{
+    struct push *push = CONTAINER_OF(intake, struct push, intake);
+    const struct batch_writer *writer = &intake->writer;
+    if (err != ERR_OK) {
+        put_push_off(push, err);
+        return;
+    }
+    web_op_end(&push->op);
+    if (push->door->api == LOKI_API_OTLP) {
+        answer_otlp_push(push);
+    } else if (writer->refused > 0) {
+        web_refuse_status(push->op.door, push->op.request, 400, "lines_refused",
+                          "%u of %llu lines were refused, the others are stored; the first: %s",
+                          writer->refused, (unsigned long long)writer->refused + writer->lines,
+                          writer->why.text);
+    } else {
+        http_respond(push->op.request, &(const struct http_answer){.status = 204});
+    }
+}
+
+/* ---- reading, on a worker -------------------------------------------------------------------- */
+
+static enum err unpack_push(struct push *push, enum packing packing, const char *if_not)
+{
+    struct buf plain;
+    buf_init(&plain, PUSH_BYTES_MAX);
+    enum err err = unpack(packing, buf_bytes(&push->body), PUSH_BYTES_MAX, &plain);
+    buf_done(&push->body);
+    push->body = plain;
+    return err == ERR_OK ? err : err_note_set(&push->note, err, "%s", if_not);
+}
+
+static enum err decode_push(struct push *push)
+{
+    struct batch_writer *to = &push->intake.writer;
+    if (push->door->api == LOKI_API_OTLP) {
+        return otlp_read(push->is_json ? OTLP_JSON : OTLP_PROTOBUF, buf_bytes(&push->body),
+                         push->now, to, &push->note);
+    }
+    if (push->is_json) {
+        return lokimsg_read_json(buf_bytes(&push->body), to, &push->note);
+    }
+    enum err err = unpack_push(push, PACKING_SNAPPY,
+                               "the body is no block of snappy, as protobuf is sent here; JSON "
+                               "needs Content-Type: application/json");
+    return err == ERR_OK ? lokimsg_read_protobuf(buf_bytes(&push->body), to, &push->note) : err;
+}
+
+static void read_push(struct job *job)
+{
+    struct push *push = CONTAINER_OF(job, struct push, job);
+    enum err err = push->is_packed ? unpack_push(push, push->packing,
+                                                 "the body is not what Content-Encoding says")
+                                   : ERR_OK;
+    push->err = err == ERR_OK ? decode_push(push) : err;
+    buf_done(&push->body);
+}
+
+/* ---- turns ----------------------------------------------------------------------------------- */
+
+static void begin_reading_push(struct push *push)
+{
+    struct web *web = push->op.door->web;
+    enum err err = intake_begin(push->door->cfg->intake, web->edge, &push->sender, &push->intake);
+    if (err != ERR_OK) {
+        refuse_push(push, ERR_FULL, "this sender's lines come faster than they are stored: wait");
+        return;
+    }
+    push->now = (int64_t)loop_wall_ms(web->loop) * (LOKI_SECOND / 1000);
+    err = jobs_run(node_jobs(web->edge), &push->job);
+    if (err != ERR_OK) {
+        intake_cancel(&push->intake);
+        put_push_off(push, err);
+        return;
+    }
+    push->state = PUSH_IS_READ;
+    push->door->turns->is_reading = true;
+}
+
+static void next_push(struct loki_turns *turns)
+{
+    while (!turns->is_reading && !list_empty(&turns->waiting)) {
+        begin_reading_push(CONTAINER_OF(list_pop_front(&turns->waiting), struct push, link));
+    }
+}
+
+static void on_push_read(struct job *job)
+{
+    struct push *push = CONTAINER_OF(job, struct push, job);
+    struct loki_turns *turns = push->door->turns;
+    if (push->err == ERR_OK) {
+        drop_push_body(push);
+        push->state = PUSH_IS_STORED;
+        intake_commit(&push->intake);
+    } else {
+        intake_cancel(&push->intake);
+        refuse_push(push, push->err, push->err == ERR_TOO_LARGE ? PUSH_TOO_LARGE : push->note.text);
+    }
+    turns->is_reading = false;
+    next_push(turns);
+}
+
+static void cancel_push(struct web_op *op)
+{
+    struct push *push = CONTAINER_OF(op, struct push, op);
+    if (push->state == PUSH_WAITS) {
+        list_remove(&push->link);
+    }
+    if (push->state == PUSH_IS_READ) {
+        jobs_stop(&push->job);
+        push->door->turns->is_reading = false;
+    }
+    if (push->state == PUSH_IS_READ || push->state == PUSH_IS_STORED) {
+        intake_cancel(&push->intake);
+    }
+    drop_push_body(push);
+    next_push(push->door->turns);
+}
+
+/* ---- receiving ------------------------------------------------------------------------------- */
+
+/* It pays for what has come, not for what is announced. */
+static void on_push_piece(struct http_request *request, struct bytes piece)
+{
+    struct push *push = CONTAINER_OF(request->user, struct push, op);
+    if (buf_append(&push->body, piece) != ERR_OK) {
+        refuse_push(push, ERR_TOO_LARGE, PUSH_TOO_LARGE);
+        return;
+    }
+    size_t more = PUSH_BYTES_OWN + push->body.len - push->room;
+    if (!loki_room_take(push->door->bodies, push->room, more)) {
+        refuse_push(push, ERR_FULL, "too many pushes are under way: wait, or send smaller ones");
+        return;
+    }
+    push->room += more;
+    if (!request->in_pieces) {
+        push->state = PUSH_WAITS;
+        push->op.for_client_only = false;
+        list_push_back(&push->door->turns->waiting, &push->link);
+        next_push(push->door->turns);
+    } else if (loop_now(request->server->loop) < push->until) {
+        http_request_take(request, on_push_piece);
+    } else {
+        put_push_off(push, ERR_TIMEOUT);
+    }
+}
+
+/* False: it is not known. */
+static bool read_push_coding(struct push *push, struct bytes coding)
+{
+    static const struct {
+        const char *name;
+        enum packing packing;
+    } CODINGS[] = {{"gzip", PACKING_GZIP},
+                   {"deflate", PACKING_DEFLATE},
+                   {"zlib", PACKING_DEFLATE},
+                   {"zstd", PACKING_ZSTD}};
+
+    for (size_t i = 0; i < sizeof(CODINGS) / sizeof(CODINGS[0]); i++) {
+        if (bytes_eq_nocase(coding, bytes_of_str(CODINGS[i].name))) {
+            push->is_packed = true;
+            push->packing = CODINGS[i].packing;
+            return true;
+        }
+    }
+    /* Some of Loki's clients say what its protobuf always is. */
+    return coding.len == 0 || bytes_eq_nocase(coding, BYTES_LITERAL("identity")) ||
+           (push->door->api == LOKI_API_LOKI && bytes_eq_nocase(coding, BYTES_LITERAL("snappy")));
+}
+
+void loki_push(const struct web_ask *ask)
+{
+    struct http_request *request = ask->http;
+    struct push *push = web_op_new(ask->door, request, sizeof(*push));
+    if (push == NULL) {
+        return;
+    }
+    push->door = loki_door_of(ask);
+    if (!read_push_coding(push, http_request_header(request, BYTES_LITERAL("Content-Encoding")))) {
+        web_refuse_status(ask->door, request, 415, "unknown_encoding",
+                          "Content-Encoding is gzip, deflate or zstd, or there is none");
+        return;
+    }
+    if (request->head->content_length > PUSH_BYTES_MAX) {
+        web_refuse(ask->door, request, ERR_TOO_LARGE, PUSH_TOO_LARGE);
+        return;
+    }
+    push->is_json = loki_is_json(request);
+    push->until = loop_now(request->server->loop) + PUSH_BODY_TIME;
+    push->sender =
+        (struct intake_sender){.name = web_registrar(request).principal, .repeats = true};
+    push->job = (struct job){.work = read_push, .done = on_push_read, .rank = JOB_WEB};
+    push->intake.done = on_push_stored;
+    push->op.cancel = cancel_push;
+    push->op.for_client_only = true;
+    buf_init(&push->body, PUSH_BYTES_MAX);
+    web_op_begin(&push->op);
+    on_push_piece(request, request->body);
+}

@@ -1,0 +1,410 @@
+/* Requests that become a search: what each route asks, and the way of the answer.
+ *
+ *   parameters --> search --> a worker writes JSON --> the answer is lent to the server
+ *
+ * The search's result is given back before the client reads its first byte. */
+#include "jobs/jobs.h"
+#include "loki/loki_priv.h"
+#include "node/node_ext.h"
+
+#define HOUR (3600 * LOKI_SECOND)
+#define INTERVAL_SHORT                                                                             \
+    "with interval only the first 50000 lines are looked at: ask for a shorter time"
+
+enum {
+    ANSWER_BYTES_MAX = 64 * 1024 * 1024,
+    LIMIT_USUAL = 100,
+    STEPS_USUAL = 250
+};
+
+/* Made by web_op_new. */
+struct query {
+    struct web_op op; /* first */
+    struct loki_door *door;
+    struct search search;
+    struct bytes texts[SEARCH_SELECTORS_MAX];
+    clk_ns since;
+
+    /* The worker's, while it writes. */
+    void (*write)(struct query *query, struct json_out *out); /* the members of the answer */
+    bool instant;
+    bool categories;
+    uint32_t limit;
+    int64_t interval;  /* ns between the lines that are shown; 0: all are */
+    struct bytes name; /* of the label whose values are wanted; empty: the names are */
+    const struct search_result *result;
+    bool is_short; /* of lines, because of the interval */
+    struct job job;
+    struct buf text;
+    enum err err;
+};
+
+/* An answer until its client has it. */
+struct query_answer {
+    struct http_loan loan;
+    struct iovec piece;
+    struct buf text;
+    struct loki_room *room;
+};
+
+/* ---- writing, on a worker -------------------------------------------------------------------- */
+
+static size_t write_spaced_lines(struct query *query, struct json_out *out)
+{
+    const struct search_result *result = query->result;
+    struct search_line *kept = mem_alloc_array(query->limit, sizeof(*kept));
+    size_t count = 0;
+    for (size_t i = 0; i < result->line_count && count < query->limit; i++) {
+        int64_t gap = count == 0 ? query->interval : result->lines[i].time - kept[count - 1].time;
+        if (gap >= query->interval || -gap >= query->interval) {
+            kept[count++] = result->lines[i];
+        }
+    }
+    query->is_short = count < query->limit && result->line_count == query->search.limit;
+    loki_write_lines(out, kept, count, query->categories);
+    mem_free(kept);
+    return count;
+}
+
+static void write_query_stats(const struct query *query, size_t lines, struct json_out *out)
+{
+    double seconds = (double)(loop_clock() - query->since + 1) / (double)LOKI_SECOND;
+    double bytes_per_s = (double)query->result->bytes_read / seconds;
+    json_out_key(out, "stats");
+    json_out_object(out);
+    json_out_key(out, "summary");
+    json_out_object(out);
+    json_out_field_u64(out, "bytesProcessedPerSecond", (uint64_t)bytes_per_s);
+    json_out_field_u64(out, "totalBytesProcessed", query->result->bytes_read);
+    json_out_field_u64(out, "totalEntriesReturned", lines);
+    json_out_key(out, "execTime");
+    json_out_double(out, seconds);
+    json_out_object_end(out);
+    json_out_object_end(out);
+}
+
+static void begin_query_data(struct json_out *out)
+{
+    json_out_field_str(out, "status", "success");
+    json_out_key(out, "data");
+}
+
+/* Clients read the members in this order. */
+static void write_query_result(struct query *query, struct json_out *out)
+{
+    const struct search_result *result = query->result;
+    size_t lines = result->line_count;
+    begin_query_data(out);
+    json_out_object(out);
+    if (result->has_series) {
+        loki_write_series(out, &result->series, query->instant && !result->series.is_matrix);
+    } else {
+        json_out_field_str(out, "resultType", "streams");
+        if (query->categories) {
+            json_out_key(out, "encodingFlags");
+            json_out_raw(out, BYTES_LITERAL("[\"categorize-labels\"]"));
+        }
+        json_out_key(out, "result");
+        if (query->interval > 0) {
+            lines = write_spaced_lines(query, out);
+        } else {
+            loki_write_lines(out, result->lines, lines, query->categories);
+        }
+    }
+    if (query->door->api == LOKI_API_LOKI) {
+        write_query_stats(query, lines, out);
+    }
+    json_out_object_end(out);
+}
+
+static void write_query_labels(struct query *query, struct json_out *out)
+{
+    begin_query_data(out);
+    loki_write_labels(out, query->result, query->name);
+}
+
+static void write_query_streams(struct query *query, struct json_out *out)
+{
+    begin_query_data(out);
+    loki_write_streams(out, query->result);
+}
+
+static void write_query_sums(struct query *query, struct json_out *out)
+{
+    loki_write_sums(out, query->result);
+}
+
+static void write_query_patterns(struct query *query, struct json_out *out)
+{
+    begin_query_data(out);
+    loki_write_patterns(out, query->result);
+}
+
+static void write_query_answer(struct job *job)
+{
+    struct query *query = CONTAINER_OF(job, struct query, job);
+    struct json_out out;
+    json_out_init(&out, &query->text, false);
+    json_out_object(&out);
+    query->write(query, &out);
+    if (query->result->warning_count > 0 || query->is_short) {
+        json_out_key(&out, "warnings");
+        json_out_array(&out);
+        for (size_t i = 0; i < query->result->warning_count; i++) {
+            json_out_str(&out, query->result->warnings[i]);
+        }
+        if (query->is_short) {
+            json_out_str(&out, INTERVAL_SHORT);
+        }
+        json_out_array_end(&out);
+    }
+    json_out_object_end(&out);
+    query->err = out.err;
+}
+
+/* ---- the way of a request -------------------------------------------------------------------- */
+
+/* What is too much is the query's fault: 413 would speak of the request's size. */
+static void refuse_query(struct query *query, enum err err, const char *why)
+{
+    buf_done(&query->text);
+    if (err == ERR_TOO_LARGE) {
+        web_refuse_status(query->op.door, query->op.request, 400, err_name(err), "%s", why);
+    } else {
+        web_refuse(query->op.door, query->op.request, err, "%s", why);
+    }
+}
+
+static void on_query_answer_returned(struct http_loan *loan)
+{
+    struct query_answer *answer = CONTAINER_OF(loan, struct query_answer, loan);
+    loki_room_give(answer->room, answer->text.len);
+    buf_done(&answer->text);
+    mem_free(answer);
+}
+
+static void on_query_written(struct job *job)
+{
+    struct query *query = CONTAINER_OF(job, struct query, job);
+    const struct http_field partial = {BYTES_LITERAL("X-Flotilla-Partial"), BYTES_LITERAL("true")};
+    const struct http_answer head = {.status = 200,
+                                     .content_type = BYTES_LITERAL("application/json"),
+                                     .fields = &partial,
+                                     .field_count = query->result->is_partial || query->is_short};
+    search_cancel(&query->search);
+    web_op_end(&query->op);
+    if (query->err != ERR_OK) {
+        refuse_query(
+            query, ERR_TOO_LARGE,
+            "the answer would have more than 64 MiB: ask for fewer lines, series or steps");
+        return;
+    }
+    if (!loki_room_take(query->door->answers, 0, query->text.len)) {
+        refuse_query(query, ERR_FULL, "too many answers wait for slow clients: try again");
+        return;
+    }
+    struct query_answer *answer = mem_alloc(sizeof(*answer));
+    answer->text = query->text;
+    answer->room = query->door->answers;
+    answer->piece = (struct iovec){answer->text.data, answer->text.len};
+    answer->loan = (struct http_loan){
+        .pieces = &answer->piece, .count = 1, .returned = on_query_answer_returned};
+    http_respond_lent(query->op.request, &head, &answer->loan);
+}
+
+static void on_query_found(struct search *search, enum err err, const struct search_result *result,
+                           const char *why)
+{
+    struct query *query = CONTAINER_OF(search, struct query, search);
+    if (err != ERR_OK) {
+        web_op_end(&query->op);
+        refuse_query(query, err, why);
+        return;
+    }
+    query->result = result;
+    query->job =
+        (struct job){.work = write_query_answer, .done = on_query_written, .rank = JOB_WEB};
+    if (jobs_run(node_jobs(query->op.door->web->edge), &query->job) != ERR_OK) {
+        search_cancel(search);
+        web_op_end(&query->op);
+        refuse_query(query, ERR_FULL, "too many answers are being written: try again");
+    }
+}
+
+static void cancel_query(struct web_op *op)
+{
+    struct query *query = CONTAINER_OF(op, struct query, op);
+    if (query->result != NULL) {
+        jobs_stop(&query->job);
+    }
+    search_cancel(&query->search);
+    buf_done(&query->text);
+}
+
+/* NULL: the request has been refused. */
+static struct query *query_new(const struct web_ask *ask, enum search_kind kind,
+                               void (*write)(struct query *query, struct json_out *out))
+{
+    struct query *query = web_op_new(ask->door, ask->http, sizeof(*query));
+    if (query == NULL) {
+        return NULL;
+    }
+    query->door = loki_door_of(ask);
+    query->write = write;
+    query->since = loop_clock();
+    query->search = (struct search){.kind = kind,
+                                    .dialect = query->door->api == LOKI_API_LOKI ? LOGQL_OF_LINES
+                                                                                 : LOGQL_OF_SAMPLES,
+                                    .texts = query->texts,
+                                    .keeps = true,
+                                    .done = on_query_found};
+    query->op.cancel = cancel_query;
+    query->op.for_client_only = true;
+    buf_init(&query->text, ANSWER_BYTES_MAX);
+    return query;
+}
+
+static void query_start(struct query *query, struct loki_params *params)
+{
+    query->search.time = (clk_ns)loki_param_span(params, "timeout", 0);
+    if (params->err != ERR_OK) {
+        refuse_query(query, params->err, params->note.text);
+    } else if (search_start(query->door->cfg->searches, query->op.door->web->edge,
+                            &query->search) != ERR_OK) {
+        refuse_query(query, ERR_FULL, "too many queries are under way: try again");
+    } else {
+        web_op_begin(&query->op);
+    }
+}
+
+/* ---- queries --------------------------------------------------------------------------------- */
+
+/* Whether it asks for lines. */
+static bool read_query_text(struct query *query, struct loki_params *params)
+{
+    struct logql_query parsed = {NULL, NULL};
+    query->texts[0] = loki_param(params, "query");
+    query->search.text_count = 1;
+    if (query->texts[0].len == 0) {
+        loki_params_fail(params, "the parameter \"query\" is missing");
+    }
+    if (params->err == ERR_OK) {
+        params->err = logql_parse(query->texts[0], query->search.dialect, query->op.request->arena,
+                                  &parsed, &params->note);
+    }
+    return params->err == ERR_OK && parsed.log != NULL;
+}
+
+void loki_query(const struct web_ask *ask)
+{
+    struct query *query = query_new(ask, SEARCH_QUERY, write_query_result);
+    if (query == NULL) {
+        return;
+    }
+    struct loki_params params = loki_params_of(ask);
+    int64_t time = loki_param_time(&params, "time", params.now);
+    if (read_query_text(query, &params)) {
+        loki_params_fail(&params, "lines are not of an instant: ask query_range for them");
+    }
+    query->instant = true;
+    query->search.grid = (struct evaluate_grid){time, time, LOKI_SECOND};
+    query_start(query, &params);
+}
+
+static void read_query_lines(struct query *query, struct loki_params *params)
+{
+    struct bytes direction = loki_param(params, "direction");
+    query->search.backward = !bytes_eq_nocase(direction, BYTES_LITERAL("forward"));
+    if (query->search.backward && direction.len > 0 &&
+        !bytes_eq_nocase(direction, BYTES_LITERAL("backward"))) {
+        loki_params_fail(params, "direction is forward or backward");
+    }
+    query->limit = loki_param_count(params, "limit", LIMIT_USUAL, SEARCH_LIMIT_MAX);
+    query->interval = loki_param_span(params, "interval", 0);
+    query->search.limit = query->interval > 0 ? SEARCH_LIMIT_MAX : query->limit;
+    query->categories = loki_wants_categories(params->request);
+}
+
+/* Loki's steps are multiples of their length, and cover the range; Prometheus begins at start. */
+static void read_query_steps(struct query *query, struct loki_params *params)
+{
+    struct evaluate_grid *grid = &query->search.grid;
+    int64_t usual_s = (grid->end - grid->start) / LOKI_SECOND / STEPS_USUAL;
+    grid->step = loki_param_span(params, "step", (usual_s > 0 ? usual_s : 1) * LOKI_SECOND);
+    if (grid->step == 0) {
+        loki_params_fail(params, "step is at least a millisecond");
+    } else if (query->door->api == LOKI_API_LOKI) {
+        grid->start -= grid->start % grid->step;
+        grid->end += (grid->step - grid->end % grid->step) % grid->step;
+    }
+}
+
+void loki_query_range(const struct web_ask *ask)
+{
+    struct query *query = query_new(ask, SEARCH_QUERY, write_query_result);
+    if (query == NULL) {
+        return;
+    }
+    struct loki_params params = loki_params_of(ask);
+    query->search.grid = loki_param_range(&params, HOUR);
+    if (read_query_text(query, &params)) {
+        read_query_lines(query, &params);
+    } else {
+        read_query_steps(query, &params);
+    }
+    query_start(query, &params);
+}
+
+/* ---- streams --------------------------------------------------------------------------------- */
+
+/* Selectors have three names, by the route and by the client. */
+static void survey_streams(const struct web_ask *ask, enum search_kind kind, struct bytes name,
+                           void (*write)(struct query *query, struct json_out *out))
+{
+    static const char *const NAMES[] = {"query", "match[]", "match"};
+    struct query *query = query_new(ask, kind, write);
+    if (query == NULL) {
+        return;
+    }
+    struct loki_params params = loki_params_of(ask);
+    struct search *search = &query->search;
+    bool of_samples = search->dialect == LOGQL_OF_SAMPLES;
+    for (size_t i = 0; i < sizeof(NAMES) / sizeof(NAMES[0]); i++) {
+        search->text_count = loki_param_all(&params, NAMES[i], query->texts, search->text_count,
+                                            SEARCH_SELECTORS_MAX);
+    }
+    search->grid = loki_param_range(&params, of_samples ? params.now : 6 * HOUR);
+    search->grid.end += of_samples ? 1 : 0; /* Prometheus' ranges have their end */
+    query->name = name;
+    query_start(query, &params);
+}
+
+void loki_labels(const struct web_ask *ask)
+{
+    survey_streams(ask, SEARCH_STREAMS, BYTES_LITERAL(""), write_query_labels);
+}
+
+void loki_label_values(const struct web_ask *ask)
+{
+    struct bytes name = bytes_of(ask->rest.data, bytes_find(ask->rest, '/'));
+    if (name.len > 0 && bytes_eq_str(bytes_from(ask->rest, name.len), "/values")) {
+        survey_streams(ask, SEARCH_STREAMS, name, write_query_labels);
+    } else {
+        web_refuse_path(ask->door, ask->http);
+    }
+}
+
+void loki_series(const struct web_ask *ask)
+{
+    survey_streams(ask, SEARCH_STREAMS, BYTES_LITERAL(""), write_query_streams);
+}
+
+void loki_index_stats(const struct web_ask *ask)
+{
+    survey_streams(ask, SEARCH_STREAMS, BYTES_LITERAL(""), write_query_sums);
+}
+
+void loki_patterns(const struct web_ask *ask)
+{
+    survey_streams(ask, SEARCH_TEMPLATES, BYTES_LITERAL(""), write_query_patterns);
+}

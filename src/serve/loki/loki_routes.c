@@ -1,0 +1,133 @@
+/* The paths of the three APIs, the answers that never change, and how each words a refusal. */
+#include "loki/loki_priv.h"
+#include "otlp/otlp.h"
+#include "web/web_numbers.h"
+
+/* Grafana switches its features on by these versions. */
+#define LOKI_BUILD                                                                                 \
+    "{\"version\":\"3.0.0\",\"revision\":\"flotilla\",\"branch\":\"\",\"buildUser\":\"\","         \
+    "\"buildDate\":\"\",\"goVersion\":\"\"}"
+#define PROMETHEUS_BUILD                                                                           \
+    "{\"version\":\"2.45.0\",\"revision\":\"flotilla\",\"branch\":\"\",\"buildUser\":\"\","        \
+    "\"buildDate\":\"\",\"goVersion\":\"\"}"
+#define SUCCESS(data) "{\"status\":\"success\",\"data\":" data "}"
+
+static void answer_loki_ready(const struct web_ask *ask)
+{
+    web_answer_text(ask, 200, "text/plain; charset=utf-8", "ready\n");
+}
+
+static void answer_loki_build(const struct web_ask *ask)
+{
+    web_answer_text(ask, 200, "application/json", LOKI_BUILD);
+}
+
+static void answer_prometheus_build(const struct web_ask *ask)
+{
+    web_answer_text(ask, 200, "application/json", SUCCESS(PROMETHEUS_BUILD));
+}
+
+static void answer_no_metadata(const struct web_ask *ask)
+{
+    web_answer_text(ask, 200, "application/json", SUCCESS("{}"));
+}
+
+static void answer_no_exemplars(const struct web_ask *ask)
+{
+    web_answer_text(ask, 200, "application/json", SUCCESS("[]"));
+}
+
+/* clang-format off */
+#define READS(path, handle) {path, WEB_GET | WEB_POST, ACCESS_LOGS, WEB_READS, handle}
+#define PROMETHEUS_AT(root)                                                                        \
+    READS(root "/query", loki_query),                                                              \
+    READS(root "/query_range", loki_query_range),                                                  \
+    READS(root "/labels", loki_labels),                                                            \
+    READS(root "/label/*", loki_label_values),                                                     \
+    READS(root "/series", loki_series),                                                            \
+    READS(root "/metadata", answer_no_metadata),                                                   \
+    READS(root "/query_exemplars", answer_no_exemplars),                                           \
+    {root "/status/buildinfo", WEB_GET, ACCESS_LOGS, WEB_OPEN, answer_prometheus_build}
+
+static const struct web_route LOKI_ROUTES[] = {
+    {"/loki/api/v1/push", WEB_POST, ACCESS_LOGS, WEB_WRITES, loki_push},
+    READS("/loki/api/v1/query", loki_query),
+    READS("/loki/api/v1/query_range", loki_query_range),
+    READS("/loki/api/v1/labels", loki_labels),
+    READS("/loki/api/v1/label", loki_labels),
+    READS("/loki/api/v1/label/*", loki_label_values),
+    READS("/loki/api/v1/series", loki_series),
+    READS("/loki/api/v1/index/stats", loki_index_stats),
+    READS("/loki/api/v1/patterns", loki_patterns),
+    {"/loki/api/v1/status/buildinfo", WEB_GET, ACCESS_LOGS, WEB_OPEN, answer_loki_build},
+    {"/ready", WEB_GET, ACCESS_LOGS, WEB_OPEN, answer_loki_ready},
+    {"/metrics", WEB_GET, ACCESS_AGENT, WEB_READS, web_answer_numbers},
+};
+static const struct web_route OTLP_ROUTES[] = {
+    {"/otlp/v1/logs", WEB_POST, ACCESS_LOGS, WEB_WRITES, loki_push},
+    {"/v1/logs", WEB_POST, ACCESS_LOGS, WEB_WRITES, loki_push},
+};
+static const struct web_route PROMETHEUS_ROUTES[] = {
+    PROMETHEUS_AT("/api/v1"),
+    PROMETHEUS_AT("/prometheus/api/v1"),
+};
+
+/* clang-format on */
+
+static bool is_loki_push(const struct http_request *request)
+{
+    return request->method == HTTP1_METHOD_POST && bytes_eq_str(request->path, "/loki/api/v1/push");
+}
+
+static bool is_otlp_push(const struct http_request *request)
+{
+    return request->method == HTTP1_METHOD_POST;
+}
+
+static const char *word_as_loki(struct http_request *request, uint16_t status, const char *text)
+{
+    (void)status;
+    enum err err = buf_printf(request->out, "%s\n", text);
+    CHECK(err == ERR_OK);
+    return "text/plain; charset=utf-8";
+}
+
+static const char *word_as_otlp(struct http_request *request, uint16_t status, const char *text)
+{
+    bool is_json = loki_is_json(request);
+    enum err err =
+        otlp_write_status(is_json ? OTLP_JSON : OTLP_PROTOBUF, status, text, request->out);
+    CHECK(err == ERR_OK);
+    return is_json ? "application/json" : "application/x-protobuf";
+}
+
+static const char *word_as_prometheus(struct http_request *request, uint16_t status,
+                                      const char *text)
+{
+    bool passes = status == 429 || status >= 500;
+    struct json_out out;
+    json_out_init(&out, request->out, false);
+    json_out_object(&out);
+    json_out_field_str(&out, "status", "error");
+    json_out_field_str(&out, "errorType",
+                       status == 404 ? "not_found" : (passes ? "unavailable" : "bad_data"));
+    json_out_field_str(&out, "error", text);
+    json_out_object_end(&out);
+    CHECK(out.err == ERR_OK);
+    return "application/json";
+}
+
+#define ROUTES(rows) .routes = (rows), .route_count = sizeof(rows) / sizeof((rows)[0])
+
+struct web_door loki_routes(enum loki_api api)
+{
+    static const struct web_door DOORS[LOKI_APIS] = {
+        [LOKI_API_LOKI] = {ROUTES(LOKI_ROUTES), .errors = WEB_ERRORS_JSON,
+                           .wants_pieces = is_loki_push, .word_refusal = word_as_loki},
+        [LOKI_API_OTLP] = {ROUTES(OTLP_ROUTES), .errors = WEB_ERRORS_JSON,
+                           .wants_pieces = is_otlp_push, .word_refusal = word_as_otlp},
+        [LOKI_API_PROMETHEUS] = {ROUTES(PROMETHEUS_ROUTES), .errors = WEB_ERRORS_JSON,
+                                 .word_refusal = word_as_prometheus},
+    };
+    return DOORS[api];
+}

@@ -1,0 +1,1 @@
+serve_sources += files('loki.c', 'loki_json.c', 'loki_params.c', 'loki_push.c', 'loki_query.c', 'loki_routes.c')
