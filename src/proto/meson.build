@@ -12,6 +12,7 @@ foreach module : [
   'natsmsg',
   'otlp',
   'protobuf',
+  'syslogmsg',
   'websocket',
 ]
   subdir(module)

@@ -12,6 +12,7 @@ foreach module : [
   'loki',
   'nats',
   'jetstream',
+  'syslog',
   'zookeeper',
 ]
   subdir(module)

@@ -25,6 +25,7 @@
 #include "search/search.h"
 #include "secret/secret.h"
 #include "sessions/sessions.h"
+#include "syslog/syslog.h"
 #include "wiring/certificates.h"
 #include "wiring/doors.h"
 #include "wiring/server.h"
@@ -62,9 +63,10 @@ struct parts {
     struct zookeeper *zookeeper; /* NULL: there is no such door */
     struct eureka *eureka;
     struct loki *loki;
-    struct dns *dns;   /* NULL: there is no such door */
-    struct nats *nats; /* likewise */
-    size_t started;    /* so many of them, from the first on */
+    struct dns *dns;       /* NULL: there is no such door */
+    struct nats *nats;     /* likewise */
+    struct syslog *syslog; /* likewise */
+    size_t started;        /* so many of them, from the first on */
     bool let_go;
     clk_ns patience; /* with the gateway's clients at the end; 0: none */
     sem_t done;      /* what is being stopped has */
@@ -195,6 +197,27 @@ static enum err start_dns(struct parts *parts, struct err_note *note)
     enum err err = cfg->addr.len == 0 ? ERR_OK : dns_start(parts->node, cfg, &parts->dns, note);
     if (parts->dns != NULL) {
         log_event(LOG_DOOR_LISTENING, "door=dns addr=%s", net_addr_format(&cfg->addr, addr));
+    }
+    return err;
+}
+
+static enum err start_syslog(struct parts *parts, struct err_note *note)
+{
+    const struct syslog_cfg cfg = {.addr = parts->plan.syslog,
+                                   .secure = parts->plan.syslog_tls,
+                                   .tls = parts->certificates.shown,
+                                   .intake = parts->intake};
+    char addr[NET_ADDR_TEXT_MAX];
+    if (cfg.addr.len == 0 && cfg.secure.len == 0) {
+        return ERR_OK;
+    }
+    enum err err = syslog_start(parts->node, &cfg, &parts->syslog, note);
+    if (err == ERR_OK && cfg.addr.len > 0) {
+        log_event(LOG_DOOR_LISTENING, "door=syslog addr=%s", net_addr_format(&cfg.addr, addr));
+    }
+    if (err == ERR_OK && cfg.secure.len > 0) {
+        log_event(LOG_DOOR_LISTENING, "door=syslog-tls addr=%s",
+                  net_addr_format(&cfg.secure, addr));
     }
     return err;
 }
@@ -515,6 +538,14 @@ static void stop_nats(struct parts *parts)
     }
 }
 
+static void stop_syslog(struct parts *parts)
+{
+    if (parts->syslog != NULL) {
+        syslog_stop(parts->syslog, post, &parts->done);
+        wait_for(&parts->done);
+    }
+}
+
 static void close_edges(struct parts *parts)
 {
     doors_close(parts->doors);
@@ -582,6 +613,7 @@ static const struct part {
     {"searches",     BASE, start_searches,    stop_searches,  stop_searches,  NULL},
     {"edges",        DOOR, open_edges,        close_edges,    close_edges,    NULL},
     {"jetstream",    DOOR, start_jetstream,   stop_jetstream, stop_jetstream, NULL},
+    {"syslog",       DOOR, start_syslog,      stop_syslog,    stop_syslog,    NULL},
     {"gateway",      DOOR, start_gateway,     let_go_gateway, stop_gateway,   NULL},
     {"zookeeper",    DOOR, start_zookeeper,   stop_zookeeper, stop_zookeeper, NULL},
     {"eureka",       DOOR, start_eureka,      stop_eureka,    stop_eureka,    NULL},
@@ -689,6 +721,7 @@ void parts_stop(struct parts *parts, bool failed)
     loki_free(parts->loki);
     dns_free(parts->dns);
     nats_free(parts->nats);
+    syslog_free(parts->syslog);
     certificates_free(&parts->certificates);
     (void)sem_destroy(&parts->done);
     mem_free(parts);

@@ -253,6 +253,8 @@
       "That peer takes batches again.")                                                            \
     X(LOG_DNS_RECURSOR_FAILING, "dns_recursor_failing", WARN,                                      \
       "One of --dns-recursors gave no answer, and the next was asked. Said once a minute.")        \
+    X(LOG_SYSLOG_DROPPED, "syslog_dropped", WARN,                                                  \
+      "Syslog cannot tell its senders that it drops something. Said once a minute by reason.")     \
     X(LOG_STREAM_UNLISTED, "stream_unlisted", WARN,                                                \
       "A data group has a stream that the directory does not name. It is kept, and not served.")   \
     X(LOG_MIRROR_REFUSED, "mirror_refused", WARN,                                                  \

@@ -378,6 +378,23 @@
     X(METRIC_SEARCHED_BYTES, COUNTER, "flotilla_logs_searched_bytes_total",                        \
       "",                                                                                          \
       "Bytes of lines that this node has looked at, whichever node has asked.")                    \
+    G("syslog")                                                                                    \
+    X(METRIC_SYSLOG_MESSAGES, COUNTER, "flotilla_syslog_messages_total",                           \
+      "by",                                                                                        \
+      "Messages that were taken, by udp, tcp or tls.")                                             \
+    X(METRIC_SYSLOG_CUT, COUNTER, "flotilla_syslog_cut_total",                                     \
+      "",                                                                                          \
+      "Those of them that were cut: at 32 KiB, or by the end of their connection.")                \
+    X(METRIC_SYSLOG_DROPPED, COUNTER, "flotilla_syslog_dropped_total",                             \
+      "reason",                                                                                    \
+      "Messages that are lost: datagrams of a busy node, denied by the tokens' rules, "            \
+      "refused for a label of too many values, not_stored when the node stopped.")                 \
+    X(METRIC_SYSLOG_TURNED_AWAY, COUNTER, "flotilla_syslog_turned_away_total",                     \
+      "reason",                                                                                    \
+      "Connections that were closed unread: too_many, tls_failed.")                                \
+    X(METRIC_SYSLOG_CONNECTIONS, GAUGE, "flotilla_syslog_connections",                             \
+      "",                                                                                          \
+      "Open connections.")                                                                         \
     G("DNS")                                                                                       \
     X(METRIC_DNS_QUESTIONS, COUNTER, "flotilla_dns_questions_total",                               \
       "edge, outcome",                                                                             \

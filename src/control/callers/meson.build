@@ -1,1 +1,1 @@
-control_sources += files('callers.c', 'callers_proof.c')
+control_sources += files('callers.c', 'callers_certificate.c', 'callers_proof.c')

@@ -6,6 +6,7 @@
 #include "mem/mem.h"
 
 #include <errno.h>
+#include <linux/sock_diag.h>
 #include <netinet/udp.h>
 #include <unistd.h>
 
@@ -25,6 +26,7 @@ struct udp_slot {
 struct udp_batches {
     unsigned size; /* datagrams of one batch */
     bool tells_local;
+    size_t recv_max;
     unsigned out_count;
     size_t out_len;
     size_t out_max;
@@ -39,6 +41,7 @@ static void udp_init(struct udp_socket *socket, struct loop *loop, int fd, unsig
 {
     struct udp_batches *b = mem_alloc(sizeof(*b));
     b->size = size;
+    b->recv_max = UDP_RECV_MAX;
     b->out_max = size == 1 ? UDP_RECV_MAX : OUT_BYTES;
     b->in = mem_alloc_array(2 * size, sizeof(*b->in));
     b->out = b->in + size;
@@ -189,7 +192,7 @@ static void on_udp_flush(struct loop_call *call)
 
 static uint8_t *next_out(const struct udp_batches *b)
 {
-    return b->bytes + (size_t)b->size * UDP_RECV_MAX + b->out_len;
+    return b->bytes + b->size * b->recv_max + b->out_len;
 }
 
 uint8_t *udp_room(struct udp_socket *socket, size_t max)
@@ -238,7 +241,7 @@ static int take_datagrams(struct udp_socket *socket)
     struct udp_batches *b = socket->batches;
     for (unsigned i = 0; i < b->size; i++) {
         struct udp_slot *slot = &b->slots[i];
-        slot->iov = (struct iovec){b->bytes + (size_t)i * UDP_RECV_MAX, UDP_RECV_MAX};
+        slot->iov = (struct iovec){b->bytes + i * b->recv_max, b->recv_max};
         b->in[i].msg_hdr =
             (struct msghdr){.msg_name = &b->datagrams[i].path.peer.sa,
                             .msg_namelen = sizeof(slot->path.peer.sa),
@@ -305,6 +308,25 @@ static void on_udp_ready(struct loop_watch *watch, enum err err)
         /* Once in a turn, however often the kernel tells. */
         loop_timer_set(socket->loop, &socket->more, 0, udp_drain);
     }
+}
+
+void udp_widen(struct udp_socket *socket, size_t recv_max, int kept_bytes)
+{
+    struct udp_batches *b = socket->batches;
+    CHECK(socket->on_recv == NULL && b->out_count == 0);
+    b->recv_max = recv_max;
+    mem_free(b->bytes);
+    b->bytes = mem_resize(NULL, b->size * recv_max + b->out_max);
+    (void)setsockopt(socket->fd, SOL_SOCKET, SO_RCVBUF, &kept_bytes, sizeof(kept_bytes));
+}
+
+uint32_t udp_dropped(const struct udp_socket *socket)
+{
+    uint32_t numbers[SK_MEMINFO_VARS] = {0};
+    socklen_t len = sizeof(numbers);
+    (void)getsockopt(socket->fd, SOL_SOCKET, SO_MEMINFO, numbers, &len);
+    socket->loop->stats.syscalls++;
+    return numbers[SK_MEMINFO_DROPS];
 }
 
 void udp_recv_start(struct udp_socket *socket, udp_recv_fn *on_recv)

@@ -59,6 +59,11 @@ ERR_CHECKED enum err udp_listen(struct udp_socket *socket, struct loop *loop,
  * to UDP_RECV_MAX bytes at a time. ERR_FULL, ERR_IO and others by errno; failure leaves nothing. */
 ERR_CHECKED enum err udp_connect(struct udp_socket *socket, struct loop *loop,
                                  const struct net_addr *addr);
+/* Before udp_recv_start: datagrams are cut at recv_max bytes instead, and the kernel is asked to
+ * keep so many bytes of them, which it grants up to net.core.rmem_max. */
+void udp_widen(struct udp_socket *socket, size_t recv_max, int kept_bytes);
+/* How many the kernel had no room for since the socket was made, modulo 2^32. A system call. */
+uint32_t udp_dropped(const struct udp_socket *socket);
 /* Once; until then datagrams wait with the kernel. */
 void udp_recv_start(struct udp_socket *socket, udp_recv_fn *on_recv);
 /* Where the next datagram is to be written, of at most max bytes; good until udp_send. */

@@ -33,6 +33,8 @@ static const struct {
     {WORD("informational"), WORD("info"), false}, {WORD("crit"), WORD("critical"), false},
     {WORD("inf"), WORD("info"), false},         {WORD("wrn"), WORD("warn"), false},
     {WORD("dbg"), WORD("debug"), false},        {WORD("trc"), WORD("trace"), false},
+    {WORD("notice"), WORD("info"), false},      {WORD("alert"), WORD("critical"), false},
+    {WORD("emergency"), WORD("critical"), false},
 };
 
 /* clang-format on */

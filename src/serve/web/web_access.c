@@ -2,6 +2,7 @@
 #include "web/web_access.h"
 
 #include "callers/callers.h"
+#include "callers/callers_certificate.h"
 #include "callers/callers_local.h"
 #include "check/check.h"
 #include "http/http_query.h"
@@ -57,23 +58,6 @@ struct bytes web_secret(const struct http_request *request)
     return secret.len == 0 && web->config.passwords ? password_of(request) : secret;
 }
 
-struct names {
-    const struct access_table *table;
-    clk_ms now_ms;
-    const struct access_holder *found;
-};
-
-static void on_name(void *self, enum tls_name kind, struct bytes name)
-{
-    struct names *names = self;
-    uint8_t hash[ACCESS_HASH_BYTES];
-    (void)kind;
-    if (names->found == NULL && name.len <= ACCESS_NAME_MAX) {
-        callers_hash_name(name, hash);
-        names->found = access_by_secret(names->table, hash, names->now_ms);
-    }
-}
-
 /* A server's default token is for its own clients of Consul's API: an agent has one of its own. */
 static bool may_have_default(const struct callers_local *local, const struct http_request *request)
 {
@@ -91,22 +75,19 @@ static const struct access_holder *without_secret(const struct access_table *tab
                                                   const struct http_request *request, clk_ms now_ms)
 {
     const struct web *web = CONTAINER_OF_CONST(request->server, struct web, server);
-    struct names names = {.table = table, .now_ms = now_ms};
     struct bytes vouched = http_request_header(request, BYTES_LITERAL(CALLERS_VOUCHED));
     struct access_id id;
     if (vouched.len > 0 && callers_vouched(web->node, vouched, &id)) {
         return access_by_id(table, &id, now_ms);
     }
-    if (http_request_tls(request) != NULL) {
-        tls_names(http_request_tls(request), on_name, &names);
-    }
+    const struct access_holder *named =
+        callers_by_certificate(table, http_request_tls(request), now_ms);
     uint8_t hash[ACCESS_HASH_BYTES];
     struct callers_local *local = callers_local(web->edge);
-    if (names.found == NULL && callers_default_get(local, hash) &&
-        may_have_default(local, request)) {
+    if (named == NULL && callers_default_get(local, hash) && may_have_default(local, request)) {
         return access_by_secret(table, hash, now_ms);
     }
-    return names.found != NULL ? names.found : access_anonymous(table);
+    return named != NULL ? named : access_anonymous(table);
 }
 
 static const struct access_holder *find_caller(const struct access_table *table,

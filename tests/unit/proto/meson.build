@@ -12,6 +12,7 @@ proto_tests = {
   'lines': [],
   'natsmsg': [],
   'pushes': [],
+  'syslogmsg': [],
   'websocket': [],
 }
 foreach t, sources : proto_tests

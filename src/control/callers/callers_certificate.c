@@ -1,0 +1,29 @@
+/* The token of a certificate. See callers_certificate.h. */
+#include "callers/callers_certificate.h"
+
+struct certified {
+    const struct access_table *table;
+    clk_ms now_ms;
+    const struct access_holder *found;
+};
+
+static void on_certified_name(void *self, enum tls_name kind, struct bytes name)
+{
+    struct certified *names = self;
+    uint8_t hash[ACCESS_HASH_BYTES];
+    (void)kind;
+    if (names->found == NULL && name.len <= ACCESS_NAME_MAX) {
+        callers_hash_name(name, hash);
+        names->found = access_by_secret(names->table, hash, names->now_ms);
+    }
+}
+
+const struct access_holder *callers_by_certificate(const struct access_table *table,
+                                                   const struct tls *tls, clk_ms now_ms)
+{
+    struct certified names = {.table = table, .now_ms = now_ms};
+    if (tls != NULL) {
+        tls_names(tls, on_certified_name, &names);
+    }
+    return names.found;
+}

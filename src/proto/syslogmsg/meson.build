@@ -1,0 +1,1 @@
+proto_sources += files('syslogmsg_frame.c', 'syslogmsg_line.c')

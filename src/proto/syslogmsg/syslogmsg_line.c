@@ -1,0 +1,307 @@
+/* A message of syslog becomes a line; see syslogmsg.h.
+ *
+ * Place: proto. Each take_ function takes what it understands off the text, or leaves it as it was.
+ *
+ *   5424   <PRI>1 TIME HOST APP PROCID MSGID [ID NAME="VALUE" ...]... TEXT       "-": none
+ *   3164   <PRI>Mmm dd hh:mm:ss HOST APP[PROCID]: TEXT                           each may lack */
+#include "syslogmsg/syslogmsg.h"
+
+#include "text/text.h"
+
+#define SYSLOG_SECOND INT64_C(1000000000)
+/* Of the arrival, a time that is believed. A clock in the wrong zone is further off. */
+#define BELIEVED_BEFORE (1500 * SYSLOG_SECOND)
+#define BELIEVED_AFTER  (10 * SYSLOG_SECOND)
+
+enum {
+    PRIORITY_MAX = 191,
+    SYSLOG_WORD_MAX = 255,
+    SYSLOG_TAG_MAX = 48,
+    ZONE_STEP_S = 900,         /* all zones are multiples of it */
+    STRUCTURED_MAX = 6 * 1024, /* bytes of names and values; more stay in the text */
+    HEADER_METADATA = 3        /* procid, msgid, sent_at */
+};
+
+static const char *const SEVERITIES[] = {"emergency", "alert",  "critical", "error",
+                                         "warning",   "notice", "info",     "debug"};
+static const char *const FACILITIES[] = {
+    "kern",   "user",   "mail",     "daemon", "auth",   "syslog", "lpr",    "news",
+    "uucp",   "cron",   "authpriv", "ftp",    "ntp",    "audit",  "alert",  "clock",
+    "local0", "local1", "local2",   "local3", "local4", "local5", "local6", "local7"};
+
+/* What is empty was not said. */
+struct syslog_head {
+    struct bytes severity;
+    struct bytes facility;
+    struct bytes stamp;
+    struct bytes host;
+    struct bytes app;
+    struct bytes procid;
+    struct bytes msgid;
+};
+
+static bool takes_sign(struct bytes *text, uint8_t sign)
+{
+    const bool is_there = text->len > 0 && text->data[0] == sign;
+    *text = bytes_from(*text, is_there);
+    return is_there;
+}
+
+/* Up to a blank, a control, or one of these signs. */
+static struct bytes take_syslog_word(struct bytes *text, uint8_t one, uint8_t other)
+{
+    size_t len = 0;
+    while (len < text->len && len < SYSLOG_WORD_MAX && text->data[len] > ' ' &&
+           text->data[len] != one && text->data[len] != other) {
+        len++;
+    }
+    const struct bytes word = {text->data, len};
+    *text = bytes_from(*text, len);
+    return word;
+}
+
+/* Whether a word ends here as it must. */
+static bool takes_word_end(struct bytes *text)
+{
+    return text->len == 0 || takes_sign(text, ' ');
+}
+
+static bool take_priority(struct bytes *text, struct syslog_head *head)
+{
+    struct bytes rest = *text;
+    uint64_t priority = 0;
+    if (!takes_sign(&rest, '<') ||
+        text_parse_u64(take_syslog_word(&rest, '>', '>'), &priority) != ERR_OK ||
+        priority > PRIORITY_MAX || !takes_sign(&rest, '>')) {
+        return false;
+    }
+    head->severity = bytes_of_str(SEVERITIES[priority % 8]);
+    head->facility = bytes_of_str(FACILITIES[priority / 8]);
+    *text = rest;
+    return true;
+}
+
+/* ---- times ----------------------------------------------------------------------------------- */
+
+/* Whether the text begins in this form: 0 stands for a digit, ? for any byte. */
+static bool begins_in_form(struct bytes text, const char *form)
+{
+    for (size_t i = 0; form[i] != '\0'; i++) {
+        const uint8_t byte = i < text.len ? text.data[i] : 0;
+        if (form[i] == '0' ? byte < '0' || byte > '9'
+                           : form[i] != '?' && byte != (uint8_t)form[i]) {
+            return false;
+        }
+    }
+    return true;
+}
+
+/* Where "hh:mm:ss" stands in the time that the text begins with; 0: it begins with none. */
+static size_t clock_offset(struct bytes text)
+{
+    static const char *const forms[] = {"0000-00-00T00:00:00", "??? ?0 00:00:00", "??? 0 00:00:00"};
+    for (size_t i = 0; i < sizeof(forms) / sizeof(*forms); i++) {
+        if (begins_in_form(text, forms[i])) {
+            return strlen(forms[i]) - strlen("hh:mm:ss");
+        }
+    }
+    return 0;
+}
+
+/* Whether the time is that of the arrival in some zone. */
+static bool is_arrival_somewhere(struct bytes stamp, int64_t arrival)
+{
+    const uint8_t *clock = stamp.data + clock_offset(stamp);
+    const int64_t seconds =
+        ((clock[3] - '0') * 10 + clock[4] - '0') * 60 + (clock[6] - '0') * 10 + clock[7] - '0';
+    const int64_t margin = BELIEVED_AFTER / SYSLOG_SECOND;
+    const int64_t late = (arrival / SYSLOG_SECOND - seconds + margin) % ZONE_STEP_S;
+    return (late + ZONE_STEP_S) % ZONE_STEP_S <= 2 * margin;
+}
+
+/* The line's time. The stamp is emptied if it tells nothing more. */
+static int64_t time_of_message(struct bytes *stamp, int64_t arrival)
+{
+    uint64_t said = 0;
+    if (text_parse_utc_ns(*stamp, &said) != ERR_OK) {
+        if (stamp->len > 0 && is_arrival_somewhere(*stamp, arrival)) {
+            stamp->len = 0;
+        }
+        return arrival;
+    }
+    if (said > (uint64_t)(arrival + BELIEVED_AFTER) || (int64_t)said < arrival - BELIEVED_BEFORE) {
+        return arrival;
+    }
+    stamp->len = 0;
+    return (int64_t)said;
+}
+
+/* ---- RFC 5424 -------------------------------------------------------------------------------- */
+
+static bool take_5424_head(struct bytes *text, struct syslog_head *head)
+{
+    struct syslog_head found = *head;
+    struct bytes *const fields[] = {&found.stamp,  &found.host,  &found.app,
+                                    &found.procid, &found.msgid, NULL};
+    struct bytes rest = *text;
+    if (!takes_sign(&rest, '1') || !takes_sign(&rest, ' ')) {
+        return false;
+    }
+    for (size_t i = 0; fields[i] != NULL; i++) {
+        const struct bytes word = take_syslog_word(&rest, ' ', ' ');
+        if (word.len == 0 || !takes_word_end(&rest)) {
+            return false;
+        }
+        *fields[i] = bytes_of(word.data, word.len == 1 && word.data[0] == '-' ? 0 : word.len);
+    }
+    if (found.stamp.len > 0 && clock_offset(found.stamp) == 0) {
+        return false;
+    }
+    *head = found;
+    *text = rest;
+    return true;
+}
+
+/* NAME="VALUE" is named ID_NAME. Section 6.3.3: a backslash escapes only these three. */
+static bool take_parameter(struct bytes *text, struct bytes id, struct buf *room,
+                           struct label *ret_label)
+{
+    struct writer out = writer_of(room);
+    const size_t name_at = room->len;
+    write_raw(&out, id);
+    write_u8(&out, '_');
+    write_raw(&out, take_syslog_word(text, '=', ']'));
+    const size_t value_at = room->len;
+    if (!takes_sign(text, '=') || !takes_sign(text, '"')) {
+        return false;
+    }
+    size_t at = 0;
+    for (; at < text->len && text->data[at] != '"'; at++) {
+        const uint8_t next = at + 1 < text->len ? text->data[at + 1] : 0;
+        at += text->data[at] == '\\' && (next == '"' || next == '\\' || next == ']');
+        write_u8(&out, text->data[at]);
+    }
+    *text = bytes_from(*text, at);
+    *ret_label = (struct label){{room->data + name_at, value_at - name_at},
+                                {room->data + value_at, room->len - value_at}};
+    return takes_sign(text, '"') && out.err == ERR_OK;
+}
+
+/* How many parameters it has put into the list. An id loses its "@NUMBER". */
+static size_t take_structured(struct bytes *text, struct buf *room, struct label *list)
+{
+    struct bytes rest = *text;
+    size_t count = 0;
+    const bool is_nil = takes_sign(&rest, '-');
+    while (!is_nil && takes_sign(&rest, '[')) {
+        struct bytes id = take_syslog_word(&rest, ']', ']');
+        const size_t before = count;
+        id.len = bytes_find(id, '@');
+        while (takes_sign(&rest, ' ')) {
+            if (count == BATCH_METADATA_MAX - HEADER_METADATA ||
+                !take_parameter(&rest, id, room, &list[count++])) {
+                return 0;
+            }
+        }
+        if (count == before || !takes_sign(&rest, ']')) {
+            return 0;
+        }
+    }
+    if (!takes_word_end(&rest)) {
+        return 0;
+    }
+    const struct bytes mark = BYTES_LITERAL("\xef\xbb\xbf");
+    *text = bytes_from(rest, bytes_has_prefix(rest, mark) ? mark.len : 0);
+    return count;
+}
+
+/* ---- RFC 3164 -------------------------------------------------------------------------------- */
+
+static bool has_digit(struct bytes text)
+{
+    while (text.len > 0 && !begins_in_form(text, "0")) {
+        text = bytes_from(text, 1);
+    }
+    return text.len > 0;
+}
+
+/* "APP: " or "APP[PROCID]: ". It becomes a label, so what may be an id is none: a router's count of
+ * its messages, or a word with a digit where nothing else looks like a header. */
+static bool take_tag(struct bytes *text, struct syslog_head *head)
+{
+    struct bytes rest = *text;
+    struct bytes procid = {0};
+    const struct bytes app = take_syslog_word(&rest, ':', '[');
+    if (app.len == 0 || app.len > SYSLOG_TAG_MAX || begins_in_form(app, "0") ||
+        bytes_find(app, '"') < app.len || bytes_find(app, '=') < app.len) {
+        return false;
+    }
+    if (takes_sign(&rest, '[')) {
+        procid = take_syslog_word(&rest, ']', ']');
+        if (!takes_sign(&rest, ']')) {
+            return false;
+        }
+    }
+    if (!takes_sign(&rest, ':') || !(takes_word_end(&rest) || procid.len > 0)) {
+        return false;
+    }
+    if (head->stamp.len == 0 && procid.len == 0 && has_digit(app)) {
+        return false;
+    }
+    head->app = app;
+    head->procid = procid;
+    *text = rest;
+    return true;
+}
+
+static void take_3164_head(struct bytes *text, struct syslog_head *head)
+{
+    const size_t clock = clock_offset(*text);
+    struct bytes rest = bytes_from(*text, clock);
+    const size_t len = clock + take_syslog_word(&rest, ' ', ' ').len;
+    if (clock > 0 && takes_word_end(&rest)) {
+        head->stamp = bytes_of(text->data, len);
+        *text = rest;
+    }
+    if (take_tag(text, head) || head->stamp.len == 0) {
+        return;
+    }
+    const struct bytes host = take_syslog_word(&rest, '"', '=');
+    if (host.len > 0 && takes_sign(&rest, ' ')) {
+        head->host = host;
+        *text = rest;
+        (void)take_tag(text, head);
+    }
+}
+
+void syslogmsg_write(struct bytes message, const struct syslogmsg_arrival *arrival,
+                     struct batch_writer *to)
+{
+    uint8_t bytes[STRUCTURED_MAX];
+    struct buf room = {bytes, 0, sizeof(bytes), sizeof(bytes)};
+    struct label metadata[BATCH_METADATA_MAX];
+    size_t count = 0;
+    struct syslog_head head = {0};
+    struct bytes text = message;
+    while (text.len > 0 && bytes_find(BYTES_LITERAL("\r\n\0"), text.data[text.len - 1]) < 3) {
+        text.len--;
+    }
+    if (take_priority(&text, &head)) {
+        if (take_5424_head(&text, &head)) {
+            count = take_structured(&text, &room, metadata);
+        } else {
+            take_3164_head(&text, &head);
+        }
+    }
+    const int64_t time = time_of_message(&head.stamp, arrival->time);
+    struct label labels[] = {
+        {BYTES_LITERAL("app"), head.app.len > 0 ? head.app : BYTES_LITERAL("syslog")},
+        {BYTES_LITERAL("facility"), head.facility},
+        {BYTES_LITERAL("host"), head.host.len > 0 ? head.host : arrival->host},
+        {BYTES_LITERAL("severity"), head.severity}};
+    metadata[count++] = (struct label){BYTES_LITERAL("msgid"), head.msgid};
+    metadata[count++] = (struct label){BYTES_LITERAL("procid"), head.procid};
+    metadata[count++] = (struct label){BYTES_LITERAL("sent_at"), head.stamp};
+    batch_stream(to, labels, sizeof(labels) / sizeof(*labels));
+    batch_line(to, time, text, metadata, count);
+}

@@ -1,0 +1,213 @@
+/* The syslog door: connections, plain and inside of TLS (RFC 6587, RFC 5425).
+ *
+ * A connection is read, or waits with what the queue has not taken; so it holds one message and
+ * one chunk of the loop at most. One that has ended stays until the queue has all of that. */
+#include "syslog/syslog_priv.h"
+
+#include "mem/mem.h"
+
+#include <unistd.h>
+
+/* How long one may be silent: at all, when its place is wanted, and when the door stops. */
+#define SYSLOG_IDLE     CLK_S(3600)
+#define SYSLOG_GIVE_WAY CLK_S(10)
+#define SYSLOG_LAST     CLK_MS(100)
+
+enum {
+    SYSLOG_CONNS_MAX = 512,
+    SYSLOG_LEAVING_MAX = 32, /* that have given way, and are not gone yet */
+    SYSLOG_KEEPALIVE_S = 120,
+    SYSLOG_IN_MAX = 1024 * 1024 /* far above a message and a chunk */
+};
+
+struct syslog_conn {
+    struct syslog *door;
+    struct list link; /* in reading or waiting, until it has ended and is empty */
+    struct conn conn;
+    struct syslogmsg_frames frames;
+    struct buf in;
+    clk_ns heard_at;
+    char host[NET_IP_TEXT_MAX];
+    bool has_ended; /* no more is read */
+};
+
+static void on_syslog_conn_closed(struct conn *closed)
+{
+    struct syslog_conn *conn = CONTAINER_OF(closed, struct syslog_conn, conn);
+    struct syslog *door = conn->door;
+    buf_done(&conn->in);
+    mem_free(conn);
+    metric_gauge_set(&door->connections, --door->conn_count);
+    syslog_work_soon(door);
+}
+
+/* Moves its messages into the queue, or drops them if it may not send. False: it has to wait. */
+static bool hand_messages_on(struct syslog_conn *conn)
+{
+    struct syslog *door = conn->door;
+    const struct tls *tls = conn_tls(&conn->conn);
+    const enum err err = syslog_admit(door, tls);
+    if (err == ERR_NO_LEADER && door->stop_by == 0) {
+        return false;
+    }
+    conn->has_ended |= err != ERR_OK;
+    const struct bytes host = bytes_of_str(conn->host);
+    struct bytes rest = buf_bytes(&conn->in);
+    struct bytes message;
+    bool has_room = true;
+    while ((has_room = err != ERR_OK || door->queue.len < SYSLOG_STREAMS_ENOUGH) &&
+           syslogmsg_next(&conn->frames, &rest, conn->has_ended, &message)) {
+        if (err == ERR_DENIED) {
+            syslog_deny(door, conn->host);
+        } else if (err != ERR_OK) {
+            syslog_drop(door, SYSLOG_NOT_STORED, 1, "the node stops before it knows the tokens");
+        } else {
+            metric_add(&door->counts[tls != NULL ? SYSLOG_BY_TLS : SYSLOG_BY_TCP], 1);
+            metric_add(&door->counts[SYSLOG_CUT], conn->frames.is_cut);
+            syslog_queue_add(door, host, message);
+        }
+    }
+    buf_consume(&conn->in, conn->in.len - rest.len);
+    return has_room;
+}
+
+static void on_syslog_recv(struct conn *from, enum err err, struct bytes data);
+static void on_syslog_sweep(struct loop_timer *timer);
+
+/* Decides what becomes of it now. False: it waits. */
+static bool advance_syslog_conn(struct syslog_conn *conn)
+{
+    struct syslog *door = conn->door;
+    if (list_linked(&conn->link)) {
+        list_remove(&conn->link);
+    }
+    if (conn->in.len > 0 && !hand_messages_on(conn)) {
+        conn_recv_stop(&conn->conn);
+        list_push_back(&door->waiting, &conn->link);
+        return false;
+    }
+    if (conn->has_ended) {
+        conn_close(&conn->conn, on_syslog_conn_closed);
+        return true;
+    }
+    if (conn->in.len == 0) {
+        buf_recycle(&conn->in, 0);
+    }
+    conn->heard_at = loop_now(door->loop);
+    list_push_back(&door->reading, &conn->link);
+    conn_recv_start(&conn->conn, on_syslog_recv);
+    if (!loop_timer_is_set(&door->sweep)) {
+        loop_timer_set(door->loop, &door->sweep, 0, on_syslog_sweep);
+    }
+    return true;
+}
+
+static void end_syslog_conn(struct syslog_conn *conn)
+{
+    conn->has_ended = true;
+    (void)advance_syslog_conn(conn);
+    syslog_work_soon(conn->door);
+}
+
+static void on_syslog_recv(struct conn *from, enum err err, struct bytes data)
+{
+    struct syslog_conn *conn = CONTAINER_OF(from, struct syslog_conn, conn);
+    const struct tls *tls = conn_tls(from);
+    if (err != ERR_OK && tls != NULL && !tls_is_open(tls) && tls_reason(tls)[0] != '\0') {
+        struct err_note note;
+        (void)err_note_set(&note, err, "%s: %s", conn->host, tls_reason(tls));
+        syslog_drop(conn->door, SYSLOG_TLS_FAILED, 1, note.text);
+    }
+    conn->has_ended = data.len == 0 || buf_append(&conn->in, data) != ERR_OK;
+    if (!advance_syslog_conn(conn)) {
+        syslog_work_soon(conn->door);
+    }
+}
+
+void syslog_conns_resume(struct syslog *door)
+{
+    while (!list_empty(&door->waiting) && door->queue.len < SYSLOG_STREAMS_ENOUGH &&
+           advance_syslog_conn(CONTAINER_OF(door->waiting.next, struct syslog_conn, link))) {
+    }
+}
+
+/* ---- who is silent --------------------------------------------------------------------------- */
+
+/* NULL: none is being read. */
+static struct syslog_conn *longest_silent(const struct syslog *door)
+{
+    return list_empty(&door->reading) ? NULL
+                                      : CONTAINER_OF(door->reading.next, struct syslog_conn, link);
+}
+
+static void on_syslog_sweep(struct loop_timer *timer)
+{
+    struct syslog *door = CONTAINER_OF(timer, struct syslog, sweep);
+    const clk_ns now = loop_now(door->loop);
+    const clk_ns patience = door->stop_by == 0    ? SYSLOG_IDLE
+                            : now < door->stop_by ? SYSLOG_LAST
+                                                  : 0;
+    for (struct syslog_conn *conn; (conn = longest_silent(door)) != NULL;) {
+        if (now < conn->heard_at + patience) {
+            loop_timer_set(door->loop, timer, conn->heard_at + patience, on_syslog_sweep);
+            return;
+        }
+        end_syslog_conn(conn);
+    }
+}
+
+/* A sender that looks before it writes, as rsyslog does, keeps its next message for another
+ * connection. What it has written is still read. */
+void syslog_conns_stop(struct syslog *door)
+{
+    struct list *const lists[] = {&door->reading, &door->waiting};
+    for (size_t i = 0; i < 2; i++) {
+        LIST_FOREACH (link, lists[i]) {
+            struct syslog_conn *conn = CONTAINER_OF(link, struct syslog_conn, link);
+            conn->heard_at = loop_now(door->loop);
+            conn_shutdown(&conn->conn);
+        }
+    }
+    loop_timer_set(door->loop, &door->sweep, 0, on_syslog_sweep);
+}
+
+static bool has_place_for_conn(struct syslog *door)
+{
+    if (door->conn_count < SYSLOG_CONNS_MAX) {
+        return true;
+    }
+    struct syslog_conn *other = longest_silent(door);
+    if (door->conn_count == SYSLOG_CONNS_MAX + SYSLOG_LEAVING_MAX || other == NULL ||
+        loop_now(door->loop) < other->heard_at + SYSLOG_GIVE_WAY) {
+        syslog_drop(door, SYSLOG_TOO_MANY, 1,
+                    "512 connections are in use: send to several nodes, or through a relay");
+        return false;
+    }
+    end_syslog_conn(other);
+    return true;
+}
+
+void syslog_on_accept(struct tcp_listener *listener, int fd)
+{
+    const struct syslog_listener *at = CONTAINER_OF(listener, struct syslog_listener, tcp);
+    struct syslog *door = at->door;
+    if (!has_place_for_conn(door)) {
+        (void)close(fd);
+        return;
+    }
+    struct syslog_conn *conn = mem_alloc(sizeof(*conn));
+    struct net_addr peer;
+    if (net_peer_addr(fd, &peer) == ERR_OK) { /* else it has gone; what it has sent is there */
+        (void)net_ip_format(&peer, conn->host);
+    }
+    conn->door = door;
+    list_init(&conn->link);
+    buf_init(&conn->in, SYSLOG_IN_MAX);
+    metric_gauge_set(&door->connections, ++door->conn_count);
+    net_set_keepalive(fd, SYSLOG_KEEPALIVE_S);
+    conn_open(&conn->conn, door->loop, fd, at->tls != NULL ? tls_new(at->tls, false) : NULL);
+    if (door->stop_by != 0) {
+        conn_shutdown(&conn->conn);
+    }
+    (void)advance_syslog_conn(conn);
+}
