@@ -7,6 +7,7 @@ fuzz_targets = [
   ['jute', [proto_dep], 'jute'],
   ['natsmsg', [proto_dep], 'natsmsg'],
   ['websocket', [proto_dep], 'websocket'],
+  ['senders', [io_dep], 'senders'],
   ['proxy', [io_dep], 'proxy'],
   ['command', [core_dep], 'command'],
   ['soft', [core_dep], 'soft'],

@@ -1,0 +1,134 @@
+/* Fuzz target of all that brings lines; the first byte tells which. What is taken is a batch that
+ * can be read to its end, with as many lines as were counted. The scan reads all JSON that jansson
+ * does, and a string alike. Syslog's lines do not depend on the pieces, and none is refused. */
+#include "lokimsg/lokimsg.h"
+#include "mem/mem.h"
+#include "otlp/otlp.h"
+#include "syslogmsg/syslogmsg.h"
+#include "unpack/unpack.h"
+#include "json/json_scan.h"
+
+#include <jansson.h>
+
+int LLVMFuzzerTestOneInput(const uint8_t *data, size_t size);
+
+#define NOW_NS INT64_C(1798761600000000000)
+
+enum {
+    BYTES_MAX = 1 << 20
+};
+
+static void check_batch(const struct batch_writer *writer)
+{
+    struct bytes batch = buf_bytes(writer->to);
+    uint32_t count = 0;
+    for (struct bytes labels, lines; batch_next_stream(&batch, &labels, &lines);) {
+        CHECK(labels_get(labels, LABEL_SERVICE).len > 0);
+        for (struct line line; batch_next_line(&lines, &line); count++) {
+            for (struct label label; labels_next(&line.metadata, &label);) {
+                CHECK(label_name_is_valid(label.name));
+            }
+            CHECK(line.metadata.len == 0);
+        }
+        CHECK(lines.len == 0);
+    }
+    CHECK(batch.len == 0 && count == writer->lines);
+}
+
+static enum err read_json(struct bytes text)
+{
+    uint8_t *room = mem_alloc_array(text.len, 1);
+    json_t *tree =
+        json_loadb((const char *)text.data, text.len, JSON_DECODE_ANY | JSON_ALLOW_NUL, NULL);
+    struct json_scan scan = json_scan_of(text, room);
+    const struct bytes read = json_scan_text(&scan);
+    const bool may_differ = bytes_find(text, 0) < text.len; /* jansson ends some values at a zero */
+    CHECK(json_scan_end(&scan) || tree == NULL || scan.depth == JSON_SCAN_DEPTH_MAX || may_differ);
+    CHECK(!json_is_string(tree) ||
+          bytes_eq(read, bytes_of(json_string_value(tree), json_string_length(tree))));
+    json_decref(tree);
+    mem_free(room);
+    return ERR_OK;
+}
+
+static enum err read_behind_snappy(struct bytes body, struct batch_writer *to,
+                                   struct err_note *note)
+{
+    struct buf plain;
+    buf_init(&plain, BYTES_MAX);
+    enum err err = unpack(PACKING_SNAPPY, body, BYTES_MAX, &plain);
+    err = err == ERR_OK ? lokimsg_read_protobuf(buf_bytes(&plain), to, note)
+                        : err_note_set(note, err, "snappy");
+    buf_done(&plain);
+    return err;
+}
+
+static void write_stream(struct bytes stream, size_t piece, struct batch_writer *to)
+{
+    const struct syslogmsg_arrival arrival = {NOW_NS, BYTES_LITERAL("::1")};
+    struct syslogmsg_frames frames = {0};
+    struct bytes rest = bytes_of(stream.data, 0);
+    for (size_t left = stream.len; left > 0;) {
+        const size_t more = left < piece ? left : piece;
+        left -= more;
+        rest.len += more;
+        for (struct bytes message; syslogmsg_next(&frames, &rest, left == 0, &message);) {
+            syslogmsg_write(message, &arrival, to);
+        }
+    }
+    CHECK(rest.len == 0 && to->refused == 0);
+}
+
+static enum err read_syslog(struct bytes stream, struct batch_writer *to, struct err_note *note)
+{
+    struct buf other;
+    struct batch_writer again;
+    buf_init(&other, BYTES_MAX);
+    batch_writer_init(&again, &other);
+    write_stream(stream, SIZE_MAX, to);
+    write_stream(stream, 1, &again);
+    CHECK(bytes_eq(buf_bytes(to->to), buf_bytes(&other)));
+    buf_done(&other);
+    return batch_outcome(to, note);
+}
+
+static enum err read_input(uint8_t kind, struct bytes body, struct batch_writer *to,
+                           struct err_note *note)
+{
+    switch (kind % 8) {
+    case 0:
+        return read_json(body);
+    case 1:
+        return lokimsg_read_json(body, to, note);
+    case 2:
+        return lokimsg_read_protobuf(body, to, note);
+    case 3:
+        return read_behind_snappy(body, to, note);
+    case 4:
+        return otlp_read(OTLP_JSON, body, NOW_NS, to, note);
+    case 5:
+        return otlp_read(OTLP_PROTOBUF, body, NOW_NS, to, note);
+    default:
+        return read_syslog(body, to, note);
+    }
+}
+
+int LLVMFuzzerTestOneInput(const uint8_t *data, size_t size)
+{
+    if (size == 0) {
+        return 0;
+    }
+    struct buf batch;
+    struct batch_writer writer;
+    struct err_note note = {""};
+    buf_init(&batch, BYTES_MAX);
+    batch_writer_init(&writer, &batch);
+    const enum err err = read_input(data[0], bytes_of(data + 1, size - 1), &writer, &note);
+    if (err == ERR_OK) {
+        check_batch(&writer);
+    } else {
+        CHECK((err == ERR_BAD_INPUT || err == ERR_TOO_LARGE) && note.text[0] != '\0');
+    }
+    buf_done(&batch);
+    return 0;
+}
