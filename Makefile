@@ -78,9 +78,10 @@ $(MESON_BUILD):
 	meson setup build
 
 sim: $(MESON_BUILD)
-	ninja -C build sim sim-soft
+	ninja -C build sim sim-soft sim-logs
 	build/sim --seeds $(SEEDS)
 	build/sim-soft --seeds $(SEEDS)
+	build/sim-logs --seeds $(SEEDS)
 
 sim-sanitized:
 	tools/bootstrap --test
@@ -92,6 +93,7 @@ sim-sanitized:
 sim-mutants:
 	tools/sim-mutants --seeds $(MUTANT_SEEDS) --starts $(MUTANT_STARTS)
 	tools/sim-mutants --soft --seeds $(MUTANT_SEEDS) --starts $(MUTANT_STARTS)
+	tools/sim-mutants --logs --seeds $(MUTANT_SEEDS) --starts $(MUTANT_STARTS)
 
 explore: $(MESON_BUILD)
 	ninja -C build explore

@@ -178,8 +178,11 @@ static uint32_t receiver_of_part(const struct copies_view *view, const struct co
 static bool is_left_to_me(const struct copies_view *view, const struct copies_unit *unit)
 {
     const struct copies_node *origin = origin_among(view, unit);
-    return origin != NULL ? !copy_includes(copies_at(unit, origin->id), unit->mine)
-                          : !somebody_is_unlisted(view);
+    if (origin == NULL) {
+        return !somebody_is_unlisted(view);
+    }
+    const struct copy theirs = copies_at(unit, origin->id);
+    return !copy_includes(theirs, unit->mine) || !copies_is_wanted(&view->self, unit->key, theirs);
 }
 
 struct copies_step copies_plan(const struct copies_view *view, const struct copies_unit *unit)

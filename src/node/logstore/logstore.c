@@ -233,6 +233,9 @@ void logstore_receive(struct logstore *store, raft_node_id from, struct bytes me
     case LOGSTORE_ANSWER:
         outlets_receive(store, from, &reader);
         break;
+    case LOGSTORE_END:
+        inlets_end(store, from, &reader);
+        break;
     default:
         break;
     }

@@ -127,8 +127,8 @@ static bool is_torn_record(struct bytes all, size_t at)
     return true;
 }
 
-/* False: it is damaged. */
-static bool walk_segment(struct bytes all, struct unit_facts *facts)
+/* False: it is damaged. *last: where its last sound record begins. */
+static bool walk_segment(struct bytes all, struct unit_facts *facts, size_t *last)
 {
     struct copy *copy = &facts->copy;
     while (copy->covers < all.len) {
@@ -140,10 +140,21 @@ static bool walk_segment(struct bytes all, struct unit_facts *facts)
         facts->oldest =
             !copy->is_there || record.oldest < facts->oldest ? record.oldest : facts->oldest;
         copy->newest = record.newest > copy->newest ? record.newest : copy->newest;
+        *last = copy->covers;
         copy->covers += (uint32_t)record.size;
         copy->is_there = true;
     }
     return true;
+}
+
+/* The system shows a write that is not on the disk when the process was killed, and for ever when
+ * the sync has failed. Another node will count on these bytes: so they are written again. */
+static enum err repeat_last_write(struct disk_file *file, struct bytes sound, size_t last)
+{
+    struct err_note note;
+    const size_t from = last > LOGSTORE_WRITE_BYTES ? last - LOGSTORE_WRITE_BYTES : 0;
+    enum err err = disk_write(file, from, bytes_from(sound, from), &note);
+    return err == ERR_OK ? disk_sync(file, &note) : err;
 }
 
 static struct unit_facts examine_segment(struct disk *disk, struct copies_key key)
@@ -156,13 +167,15 @@ static struct unit_facts examine_segment(struct disk *disk, struct copies_key ke
     size_t size =
         err == ERR_OK && facts.bytes < SEGMENT_BYTES_MAX ? facts.bytes : SEGMENT_BYTES_MAX;
     uint8_t *all = mem_resize(NULL, size + 1);
-    /* A process that was killed has left its last write to the system. */
-    err = err == ERR_OK ? disk_sync(file, &note) : err;
+    size_t last = 0;
     err = err == ERR_OK ? disk_read(file, 0, all, size, &size, &note) : err;
-    if (err != ERR_OK || !walk_segment(bytes_of(all, size), &facts)) {
+    if (err != ERR_OK || !walk_segment(bytes_of(all, size), &facts, &last)) {
         facts.oldest = 0;
         facts.copy = (struct copy){
             .is_there = true, .is_damaged = true, .covers = (uint32_t)size, .newest = INT64_MAX};
+    } else if (facts.copy.is_there) {
+        facts.copy.is_damaged =
+            repeat_last_write(file, bytes_of(all, facts.copy.covers), last) != ERR_OK;
     }
     mem_free(all);
     disk_close(file);

@@ -123,6 +123,18 @@ void inlets_piece(struct logstore *store, raft_node_id node, struct reader *from
     }
 }
 
+void inlets_end(struct logstore *store, raft_node_id node, struct reader *from)
+{
+    const uint64_t stream = read_u64(from);
+    LIST_FOREACH (link, &store->inlets) {
+        struct inlet *inlet = CONTAINER_OF(link, struct inlet, link);
+        if (inlet->from == node && inlet->stream == stream) {
+            end_inlet(inlet, VERDICT_OVER);
+            inlet->owes_answer = false;
+        }
+    }
+}
+
 void inlets_lost(struct logstore *store, raft_node_id node)
 {
     LIST_FOREACH (link, &store->inlets) {

@@ -27,6 +27,11 @@ void outlet_end(struct outlet *outlet)
     if (unit != NULL) {
         unit_look(outlet->store, unit);
     }
+    if (outlet->to != 0 && outlet->is_offered) {
+        struct writer to = logstore_begin(outlet->store, LOGSTORE_END);
+        write_u64(&to, outlet->stream);
+        (void)logstore_send(outlet->store, outlet->to); /* else the other node gives up, later */
+    }
     outlet->to = 0;
     if (!outlet->is_reading) {
         disk_close(outlet->file);

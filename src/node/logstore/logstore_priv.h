@@ -16,6 +16,7 @@
  *   offer  = 2 | stream u64 | outlet u8 | key | copy | bytes of a part u64
  *   piece  = 3 | stream u64 | offset u64 | bytes
  *   answer = 4 | stream u64 | verdict u8 | taken u64 | copy
+ *   end    = 5 | stream u64
  *   key    = number u64 | origin u64
  *   copy   = there 1, sealed 2, open 4, damaged 8: u8 | covers u32 | newest i64 */
 #ifndef LOGSTORE_LOGSTORE_PRIV_H
@@ -42,7 +43,8 @@ enum logstore_message {
     LOGSTORE_TELL = 1,
     LOGSTORE_OFFER,
     LOGSTORE_PIECE,
-    LOGSTORE_ANSWER
+    LOGSTORE_ANSWER,
+    LOGSTORE_END
 };
 
 enum logstore_verdict {
@@ -305,6 +307,7 @@ void outlets_turn(struct logstore *store);
 /* logstore_in.c */
 void inlets_offer(struct logstore *store, raft_node_id node, struct reader *from);
 void inlets_piece(struct logstore *store, raft_node_id node, struct reader *from);
+void inlets_end(struct logstore *store, raft_node_id node, struct reader *from);
 void inlets_lost(struct logstore *store, raft_node_id node);
 void inlets_turn(struct logstore *store);
 void inlets_free(struct logstore *store);

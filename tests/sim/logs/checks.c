@@ -1,0 +1,394 @@
+/* What must hold.
+ *
+ *   1. A search, by the rule of ADR 0047, finds every acknowledged batch, whole and unchanged; with
+ *      any one node away, too, unless the batch was acknowledged alone.
+ *   2. After all has healed, soon each unit is a part on exactly two nodes, its origin is one of
+ *      them, damage that a copy can mend is mended; and then nothing is sent or written any more.
+ *   3. A put is done soon, and not alone when all are well.
+ *   4. A node's files take no more than its limit, and one write of each kind. */
+#include "logs/world.h"
+
+#include "map/map.h"
+#include "mem/mem.h"
+
+enum {
+    FILES_MAX = 256,
+    REST_S = 45,  /* less than between two sweeps, which must not be needed */
+    QUIET_S = 12, /* more than any pause before another attempt */
+    SWEEP_S = 60
+};
+
+/* A file as a reader finds it. */
+struct found {
+    struct logs_unit unit;
+    struct node *node;
+    bool fails; /* the reader knows that it is damaged */
+    uint8_t lines[BATCHES_MAX];
+};
+
+struct reading {
+    struct part_scan scan;
+    struct found *found;
+    struct buf text;
+};
+
+static struct found files[NODES_MAX * FILES_MAX];
+static size_t file_count;
+
+void batch_text(uint32_t batch, uint32_t line, struct buf *to)
+{
+    buf_clear(to);
+    enum err err = buf_printf(to, "%03u order %u was paid by %llx", batch, line,
+                              (unsigned long long)hash_u64(batch * 1000U + line));
+    CHECK(err == ERR_OK);
+}
+
+static uint64_t bytes_in_files(const struct node *node)
+{
+    uint64_t bytes = 0;
+    const char *name;
+    for (size_t i = 0; (name = mem_disk_name(node->disk, i)) != NULL; i++) {
+        bytes += mem_disk_content(node->disk, name).len;
+    }
+    return bytes;
+}
+
+void check_budget(const struct node *node)
+{
+    /* Its own write, a seal, and what comes from each of the others. */
+    const uint64_t slack = (uint64_t)(world.profile->nodes + 1) * RECORD_BYTES_MAX;
+    if (world.profile->limit > 0 && bytes_in_files(node) > node->limit + slack) {
+        violated("n%u takes %llu bytes, its limit is %llu", node->id,
+                 (unsigned long long)bytes_in_files(node), (unsigned long long)node->limit);
+    }
+}
+
+/* ---- searches -------------------------------------------------------------------------------- */
+
+static bool wants_stream(struct part_scan *scan, const struct part_stream *stream)
+{
+    (void)scan;
+    (void)stream;
+    return true;
+}
+
+static enum err count_line(struct part_scan *scan, const struct part_line *line)
+{
+    struct reading *reading = CONTAINER_OF(scan, struct reading, scan);
+    const struct logs_unit *unit = &reading->found->unit;
+    const uint8_t *text = line->line.text.data;
+    const uint32_t batch = (uint32_t)((text[0] - '0') * 100 + (text[1] - '0') * 10 + text[2] - '0');
+    CHECK(batch < world.batch_count);
+    batch_text(batch, (uint32_t)(line->line.time - world.batches[batch].time), &reading->text);
+    if (!bytes_eq(line->line.text, buf_bytes(&reading->text))) {
+        violated("a line of batch %u has changed", batch);
+    }
+    if (line->line.time < unit->oldest || line->line.time > unit->newest) {
+        violated("a line of batch %u is outside of its unit's times", batch);
+    }
+    reading->found->lines[batch]++;
+    return ERR_OK;
+}
+
+static void list_files(void)
+{
+    file_count = 0;
+    for (struct node *node = world.nodes; node < world.end; node++) {
+        size_t count = 0;
+        struct logs_unit *units =
+            node->store != NULL ? logstore_units(node->store, 0, INT64_MAX, &count) : NULL;
+        for (size_t i = 0; i < count; i++) {
+            files[file_count++] = (struct found){.unit = units[i], .node = node};
+        }
+        mem_free(units);
+    }
+}
+
+static struct part_file open_found(const struct found *found)
+{
+    struct part_file file;
+    struct err_note note;
+    if (logstore_open(found->node->store, &found->unit, &file, &note) != ERR_OK) {
+        violated("n%u cannot open what it lists: %s", found->node->id, note.text);
+    }
+    return file;
+}
+
+static void read_files(void)
+{
+    struct part_reader *reader = part_reader_new();
+    struct reading reading;
+    struct err_note note;
+    buf_init(&reading.text, 200);
+    list_files();
+    for (struct found *found = files; found < files + file_count; found++) {
+        const struct part_file file = open_found(found);
+        reading.found = found;
+        reading.scan =
+            (struct part_scan){.to = INT64_MAX, .stream = wants_stream, .line = count_line};
+        found->fails = part_scan(reader, &file, &reading.scan, &note) != ERR_OK;
+        disk_close(file.file);
+    }
+    buf_done(&reading.text);
+    part_reader_free(reader);
+}
+
+static bool answers_for_itself(const struct node *node)
+{
+    for (const struct found *found = files; found < files + file_count; found++) {
+        if (found->node == node && found->unit.origin == node->storage && found->fails) {
+            world.seen->second_rounds++;
+            return false;
+        }
+    }
+    const bool is_whole = logstore_is_whole(node->store);
+    world.seen->not_whole += !is_whole;
+    return is_whole;
+}
+
+static bool must_be_found(const struct batch *batch, const struct node *away)
+{
+    const int64_t age_ms = (wall_ns() - batch->time) / 1000000;
+    const uint32_t others = away != NULL ? batch->safe & ~(1U << away->id) : batch->safe;
+    const bool has_spare = away == NULL || world.victim == NULL || world.victim == away;
+    return age_ms + 2000 < (int64_t)world.profile->retention_ms &&
+           (others != 0 || (batch->is_doubled && has_spare));
+}
+
+static void search_without(const struct node *away, uint32_t first_batch)
+{
+    uint64_t speaks[NODES_MAX] = {0};
+    bool is_found[BATCHES_MAX] = {0};
+    for (struct node *node = world.nodes; node < world.end; node++) {
+        if (node != away && node->store != NULL && answers_for_itself(node)) {
+            speaks[node->id - 1] = node->storage;
+        }
+    }
+    for (const struct found *found = files; found < files + file_count; found++) {
+        bool is_read = found->node != away;
+        for (struct node *node = world.nodes; node < world.end; node++) {
+            is_read =
+                is_read && (node == found->node || speaks[node->id - 1] != found->unit.origin);
+        }
+        for (uint32_t i = first_batch; is_read && i < world.batch_count; i++) {
+            is_found[i] = is_found[i] || found->lines[i] == world.batches[i].lines;
+        }
+    }
+    for (uint32_t i = first_batch; i < world.batch_count; i++) {
+        if (!is_found[i] && must_be_found(&world.batches[i], away)) {
+            violated("batch %u is not found with n%u away", i, away != NULL ? away->id : 0);
+        }
+    }
+    world.seen->searches++;
+}
+
+static void search_from(uint32_t first_batch)
+{
+    const struct node *down = NULL;
+    for (struct node *node = world.nodes; node < world.end; node++) {
+        if (node->store == NULL && down != NULL) {
+            return;
+        }
+        down = node->store == NULL ? node : down;
+        disarm_disk(node);
+    }
+    read_files();
+    search_without(down, first_batch);
+    for (struct node *node = world.nodes; node < world.end; node++) {
+        if (down == NULL) {
+            search_without(node, first_batch);
+        }
+    }
+}
+
+void check_searches(void)
+{
+    search_from(world.profile->limit > 0 ? world.batch_count : 0);
+    for (const struct found *found = files; found < files + file_count; found++) {
+        if (found->fails && found->node->store != NULL && one_in(2)) {
+            logstore_damaged(found->node->store, &found->unit);
+        }
+    }
+    file_count = 0;
+}
+
+/* ---- rest ------------------------------------------------------------------------------------ */
+
+/* Of the parts of one unit. */
+struct census {
+    uint32_t sound;
+    uint64_t least; /* that a sound one covers */
+    uint64_t most;
+    uint32_t damaged;
+    uint64_t least_damaged;
+    bool is_at_origin;
+};
+
+static void count_part(const struct found *found, struct census *census)
+{
+    const struct part_file file = open_found(found);
+    struct part_summary summary = {0};
+    struct err_note note;
+    bool is_sound = part_summary_read(file.file, &summary, &note) == ERR_OK &&
+                    summary.damaged_bytes == 0 &&
+                    (!world.profile->has_rot || part_verify(file.file, NULL, &note) == ERR_OK);
+    /* Without a summary only its node may still know how much it had. */
+    const uint64_t covers = summary.segment_bytes > 0 ? summary.segment_bytes : UINT64_MAX;
+    disk_close(file.file);
+    if (is_sound) {
+        census->sound++;
+        census->least = covers < census->least ? covers : census->least;
+        census->most = covers > census->most ? covers : census->most;
+    } else {
+        census->damaged++;
+        census->least_damaged = covers < census->least_damaged ? covers : census->least_damaged;
+    }
+    census->is_at_origin = census->is_at_origin || found->node->storage == found->unit.origin;
+}
+
+/* NULL: nothing. */
+static const char *wrong_with_unit(const struct logs_unit *unit, uint32_t members)
+{
+    struct census census = {.least = UINT64_MAX, .least_damaged = UINT64_MAX};
+    bool has_origin = false;
+    for (const struct found *found = files; found < files + file_count; found++) {
+        if (found->unit.number == unit->number && found->unit.origin == unit->origin) {
+            count_part(found, &census);
+        }
+    }
+    for (struct node *node = world.nodes; node < world.end; node++) {
+        has_origin = has_origin || node->storage == unit->origin;
+    }
+    const uint32_t wanted = members - census.damaged < 2 ? members - census.damaged : 2;
+    const int64_t left_ms =
+        (int64_t)world.profile->retention_ms - (wall_ns() - unit->newest) / 1000000;
+    world.seen->damaged_at_rest += census.damaged;
+    if (left_ms < -(SWEEP_S + 5) * 1000 && census.sound > 0) {
+        return "is kept too long";
+    }
+    if (world.profile->limit > 0 || left_ms < 15000 || census.sound == 0) {
+        return census.sound > 2 && left_ms >= 15000 ? "is on too many nodes" : NULL;
+    }
+    if (census.least_damaged <= census.most || census.least != census.most) {
+        return "is better on another node";
+    }
+    if (has_origin && !census.is_at_origin) {
+        return "is not at its origin";
+    }
+    return census.sound == wanted ? NULL : "is not on two nodes";
+}
+
+static const char *why_restless(const struct found **ret_found)
+{
+    uint32_t members = 0;
+    *ret_found = NULL;
+    for (struct node *node = world.nodes; node < world.end; node++) {
+        members += node->is_member;
+        if (node->is_member && (node->store == NULL || node->is_stopping)) {
+            return "a node is down";
+        }
+    }
+    for (uint32_t i = 0; i < world.batch_count; i++) {
+        if (world.batches[i].at != NULL) {
+            return "a put is not done";
+        }
+    }
+    list_files();
+    const char *why = NULL;
+    for (size_t i = 0; why == NULL && i < 2 * file_count; i++) {
+        *ret_found = &files[i % file_count];
+        if (i >= file_count) {
+            why = wrong_with_unit(&(*ret_found)->unit, members);
+        } else if (!files[i].unit.is_sealed) {
+            why = "is not sealed";
+        }
+    }
+    return why;
+}
+
+static uint64_t work_done(void)
+{
+    uint64_t work = world.file_messages;
+    for (struct node *node = world.nodes; node < world.end; node++) {
+        work += mem_disk_stats(node->disk).writes;
+    }
+    return work;
+}
+
+static void wait_for_rest(void)
+{
+    const struct profile *profile = world.profile;
+    const bool needs_sweep = profile->has_errors || profile->has_rot || profile->limit > 0;
+    const clk_ns limit = world.now + CLK_S(REST_S + (needs_sweep ? SWEEP_S : 0) +
+                                           (profile->has_rot ? FILES_MAX : 0));
+    for (;;) {
+        const struct found *found = NULL;
+        const uint64_t before = work_done();
+        run_for(CLK_S(QUIET_S));
+        const char *why =
+            work_done() != before ? "it goes on sending or writing" : why_restless(&found);
+        if (why == NULL) {
+            return;
+        }
+        if (world.now > limit + CLK_S(QUIET_S) && found != NULL) {
+            violated("unit %016llx of n%u %s", (unsigned long long)found->unit.number,
+                     found->node->id, why);
+        } else if (world.now > limit + CLK_S(QUIET_S)) {
+            violated("%s", why);
+        }
+    }
+}
+
+static void check_statuses(void)
+{
+    const bool is_plain = !world.profile->has_rot && !world.profile->has_errors;
+    for (struct node *node = world.nodes; node < world.end; node++) {
+        if (!node->is_member) {
+            continue;
+        }
+        const struct logs_status status = logstore_status(node->store);
+        if (status.disk_bytes > bytes_in_files(node) ||
+            (is_plain && status.disk_bytes != bytes_in_files(node))) {
+            violated("n%u counts %llu bytes, and has %llu", node->id,
+                     (unsigned long long)status.disk_bytes,
+                     (unsigned long long)bytes_in_files(node));
+        }
+        if (is_plain && (status.damaged > 0 || !logstore_is_whole(node->store))) {
+            violated("n%u is not whole at rest", node->id);
+        }
+        if (is_plain && status.alone_bytes > 0 && world.profile->retention_ms > 1000000) {
+            violated("n%u does not know of its copies", node->id);
+        }
+    }
+}
+
+static void probe(struct node *node)
+{
+    push_batch(node);
+    run_for(CLK_S(4));
+    const struct batch *batch = &world.batches[world.batch_count - 1];
+    const bool has_company = world.profile->nodes > 1 && world.profile->limit == 0;
+    if (batch->safe == 0 || (has_company && !batch->is_doubled)) {
+        violated("n%u does not take a batch well though all is well", node->id);
+    }
+    if (world.profile->limit > 0) {
+        search_from(world.batch_count - 1);
+    }
+}
+
+void check_rest(void)
+{
+    wait_for_rest();
+    world.seen->units_at_rest += file_count;
+    world.victim = NULL;
+    for (uint32_t i = 0; i < world.batch_count && world.profile->nodes > 1; i++) {
+        struct batch *batch = &world.batches[i];
+        batch->is_doubled = batch->is_doubled || batch->safe != 0;
+    }
+    check_statuses();
+    check_searches();
+    struct node *node = some_node();
+    if (node->is_member) {
+        probe(node);
+    }
+}

@@ -1,0 +1,410 @@
+/* One logstore on a disk in memory: what its simulator (tests/sim/logs) cannot aim at. */
+#include "log/log.h"
+#include "logstore/logstore.h"
+#include "mem/mem.h"
+#include "mem_disk.h"
+#include "rnd/rnd.h"
+#include "segment/segment.h"
+#include "test.h"
+
+#include <fcntl.h>
+
+enum {
+    PUTS_MAX = 64,
+    STORAGE = 7,
+    PEER = 2,
+    OFFER = 2, /* kinds of messages: logstore_priv.h */
+    PIECE = 3,
+    IS_OPEN = 5
+};
+
+struct pushed {
+    struct logs_put put;
+    struct buf record;
+    int outcome; /* enum err; -1: none yet */
+};
+
+static struct {
+    struct mem_disk *disk;
+    struct logstore *store;
+    struct job *job;
+    bool is_woken;
+    bool holds_seals;
+    clk_ns now;
+    uint32_t segment_bytes;
+    uint64_t seed;
+    struct pushed puts[PUTS_MAX];
+    size_t put_count;
+} rig;
+
+static clk_ns rig_now(void *self)
+{
+    (void)self;
+    return rig.now;
+}
+
+static clk_ms rig_wall_ms(void *self)
+{
+    (void)self;
+    return 1000000 + rig.now / CLK_MS(1);
+}
+
+static void rig_wake(void *self)
+{
+    (void)self;
+    rig.is_woken = true;
+}
+
+static bool rig_send(void *self, raft_node_id to, struct bytes message)
+{
+    (void)self;
+    return to == PEER && message.len > 0;
+}
+
+static enum err rig_run(void *self, struct job *job)
+{
+    (void)self;
+    rig.job = job;
+    return ERR_OK;
+}
+
+static enum err rig_make_disk(void *self, struct disk **ret_disk, struct err_note *note)
+{
+    (void)self;
+    (void)note;
+    *ret_disk = mem_disk_base(rig.disk);
+    return ERR_OK;
+}
+
+static void start(void)
+{
+    const struct logstore_cfg cfg = {.node = 1,
+                                     .storage_id = STORAGE,
+                                     .seed = rig.seed++,
+                                     .retention_ms = 3600000,
+                                     .segment_bytes = rig.segment_bytes,
+                                     .piece_bytes = 1000,
+                                     .segment_age = CLK_S(3600),
+                                     .patience = CLK_S(300)};
+    const struct logstore_env env = {NULL,     rig_now, rig_wall_ms,  rig_wake,
+                                     rig_send, rig_run, rig_make_disk};
+    struct err_note note;
+    rig.job = NULL;
+    assert_int_equal(logstore_new(&cfg, &env, mem_disk_base(rig.disk), &rig.store, &note), ERR_OK);
+}
+
+static void restart(enum mem_disk_crash_kind kind)
+{
+    logstore_free(rig.store);
+    mem_disk_crash(rig.disk, kind);
+    start();
+}
+
+static void settle(void)
+{
+    do {
+        rig.is_woken = false;
+        (void)logstore_turn(rig.store);
+        assert_true(mem_disk_drain(rig.disk, 100));
+        struct job *job = rig.holds_seals ? NULL : rig.job;
+        if (job != NULL) {
+            rig.job = NULL;
+            job->work(job);
+            job->done(job);
+        }
+    } while (rig.is_woken);
+}
+
+static void pass_seconds(int seconds)
+{
+    for (int i = 0; i < seconds; i++) {
+        rig.now += CLK_S(1);
+        settle();
+    }
+}
+
+static void on_done(struct logs_put *put, enum err err)
+{
+    CONTAINER_OF(put, struct pushed, put)->outcome = (int)err;
+}
+
+/* One line; its time is its number, from 1. */
+static struct pushed *make_put(size_t text_bytes)
+{
+    static uint8_t text[BATCH_TEXT_MAX];
+    struct pushed *pushed = &rig.puts[rig.put_count++];
+    struct label label = {BYTES_LITERAL("app"), BYTES_LITERAL("shop")};
+    struct batch_writer writer;
+    memset(text, 'x', text_bytes);
+    buf_init(&pushed->record, SEGMENT_RECORD_MAX);
+    struct writer head = writer_of(&pushed->record);
+    (void)writer_take(&head, SEGMENT_HEAD_BYTES);
+    batch_writer_init(&writer, &pushed->record);
+    batch_stream(&writer, &label, 1);
+    batch_line(&writer, (int64_t)rig.put_count, bytes_of(text, text_bytes), NULL, 0);
+    segment_record_finish(pushed->record.data, pushed->record.len, bytes_of(NULL, 0));
+    pushed->outcome = -1;
+    pushed->put = (struct logs_put){.record = buf_bytes(&pushed->record), .done = on_done};
+    return pushed;
+}
+
+static struct pushed *put(size_t text_bytes)
+{
+    struct pushed *pushed = make_put(text_bytes);
+    logstore_put(rig.store, &pushed->put);
+    return pushed;
+}
+
+static int put_and_wait(size_t text_bytes)
+{
+    const struct pushed *pushed = put(text_bytes);
+    settle();
+    return pushed->outcome;
+}
+
+static struct logs_unit only_unit(void)
+{
+    size_t count;
+    struct logs_unit *units = logstore_units(rig.store, 0, INT64_MAX, &count);
+    assert_int_equal(count, 1);
+    const struct logs_unit unit = units[0];
+    mem_free(units);
+    return unit;
+}
+
+static int set_up(void **state)
+{
+    (void)state;
+    memset(&rig, 0, sizeof(rig));
+    rig.disk = mem_disk_new(1);
+    rig.segment_bytes = SEGMENT_FULL_BYTES;
+    start();
+    return 0;
+}
+
+static int tear_down(void **state)
+{
+    (void)state;
+    logstore_free(rig.store);
+    mem_disk_free(rig.disk);
+    for (size_t i = 0; i < rig.put_count; i++) {
+        buf_done(&rig.puts[i].record);
+    }
+    return 0;
+}
+
+static void puts_that_come_during_a_write_share_the_next(void **state)
+{
+    (void)state;
+    put(10);
+    (void)logstore_turn(rig.store);
+    for (int i = 0; i < 20; i++) {
+        put(10);
+        (void)logstore_turn(rig.store);
+    }
+    assert_int_equal(rig.puts[0].outcome, -1);
+    settle();
+    assert_int_equal(rig.puts[20].outcome, ERR_OK);
+    assert_int_equal(mem_disk_stats(rig.disk).syncs, 2);
+}
+
+static void a_crash_at_any_byte_leaves_the_whole_records(void **state)
+{
+    (void)state;
+    assert_int_equal(put_and_wait(300), ERR_OK);
+    const size_t size = put(300)->record.len;
+    put(300);
+    (void)logstore_turn(rig.store);
+    struct mem_disk *before = mem_disk_clone(rig.disk, 1);
+    for (size_t bytes = 0; bytes <= 2 * size; bytes++) {
+        logstore_free(rig.store);
+        mem_disk_free(rig.disk);
+        rig.disk = mem_disk_clone(before, bytes);
+        mem_disk_crash_prefix(rig.disk, bytes);
+        start();
+        assert_int_equal(only_unit().size, size + bytes / size * size);
+        assert_int_equal(logstore_status(rig.store).damaged, 0);
+    }
+    mem_disk_free(before);
+}
+
+static void a_blank_sector_before_later_writes_is_damage_and_cuts_nothing(void **state)
+{
+    static const uint8_t blank[DISK_SECTOR_BYTES];
+    (void)state;
+    for (int i = 0; i < 20; i++) {
+        assert_int_equal(put_and_wait(BATCH_TEXT_MAX), ERR_OK);
+    }
+    const uint64_t size = only_unit().size;
+    assert_true(mem_disk_overwrite(rig.disk, mem_disk_name(rig.disk, 0), sizeof(blank),
+                                   bytes_of(blank, sizeof(blank))));
+    restart(MEM_DISK_KILLED);
+    assert_int_equal(only_unit().size, size);
+    settle();
+    assert_true(only_unit().is_sealed);
+    assert_int_equal(only_unit().oldest, 2);
+    assert_int_equal(only_unit().newest, 20);
+    assert_int_equal(logstore_status(rig.store).damaged, 1);
+}
+
+static void a_segment_that_was_sealed_meanwhile_is_opened_as_its_part(void **state)
+{
+    (void)state;
+    struct part_file file;
+    struct err_note note;
+    assert_int_equal(put_and_wait(10), ERR_OK);
+    const struct logs_unit listed = only_unit();
+    restart(MEM_DISK_LOST);
+    settle();
+    assert_int_equal(logstore_open(rig.store, &listed, &file, &note), ERR_OK);
+    assert_true(file.is_sealed && !listed.is_sealed);
+    disk_close(file.file);
+}
+
+static void puts_wait_while_sealing_is_behind(void **state)
+{
+    (void)state;
+    rig.segment_bytes = 1;
+    rig.holds_seals = true;
+    restart(MEM_DISK_KILLED);
+    for (int i = 0; i < 4; i++) {
+        assert_int_equal(put_and_wait(10), ERR_OK);
+    }
+    assert_int_equal(put_and_wait(10), -1);
+    rig.holds_seals = false;
+    settle();
+    assert_int_equal(rig.puts[4].outcome, ERR_OK);
+}
+
+static void a_failed_sync_costs_the_segment_and_some_seconds(void **state)
+{
+    (void)state;
+    assert_int_equal(put_and_wait(10), ERR_OK);
+    mem_disk_fail(rig.disk, MEM_DISK_FAULT_SYNC, 0);
+    assert_int_equal(put_and_wait(10), ERR_IO);
+    assert_int_equal(put_and_wait(10), ERR_IO);
+    assert_int_equal(logstore_status(rig.store).refuses, ERR_IO);
+    assert_true(only_unit().is_sealed);
+    pass_seconds(5);
+    assert_int_equal(put_and_wait(10), ERR_OK);
+    assert_int_equal(logstore_status(rig.store).units, 2);
+}
+
+static void the_oldest_units_give_way_and_no_room_refuses(void **state)
+{
+    (void)state;
+    logstore_set_limit(rig.store, 4000);
+    for (int i = 0; i < 40; i++) {
+        assert_int_equal(put_and_wait(300), ERR_OK);
+        assert_in_range(logstore_used(rig.store), 1, 4000);
+    }
+    const struct logs_status status = logstore_status(rig.store);
+    assert_in_range(status.units, 5, 39);
+    assert_int_equal(status.oldest, 41 - status.units);
+    logstore_set_limit(rig.store, 0);
+    assert_int_equal(put_and_wait(300), ERR_NO_SPACE);
+    assert_null(mem_disk_name(rig.disk, 0));
+}
+
+static void a_directory_that_is_put_back_does_not_name_new_lines_as_before(void **state)
+{
+    (void)state;
+    assert_int_equal(put_and_wait(10), ERR_OK);
+    const uint64_t number = only_unit().number;
+    assert_true(mem_disk_forget(rig.disk, mem_disk_name(rig.disk, 0)));
+    restart(MEM_DISK_LOST);
+    assert_int_equal(put_and_wait(10), ERR_OK);
+    assert_int_not_equal(only_unit().number, number);
+}
+
+static void hear(struct buf *message)
+{
+    logstore_receive(rig.store, PEER, buf_bytes(message));
+    buf_clear(message);
+    settle();
+}
+
+static void hear_offer(struct buf *message)
+{
+    struct writer to = writer_of(message);
+    write_u8(&to, OFFER);
+    write_u64(&to, 1);
+    write_u8(&to, 0);
+    write_u64(&to, 1);
+    write_u64(&to, STORAGE + 1);
+    write_u8(&to, IS_OPEN);
+    write_u32(&to, 1);
+    write_u64(&to, 1);
+    write_u64(&to, 0);
+    hear(message);
+}
+
+/* The system shows such bytes until the power fails; the origin would count on them. */
+static void what_a_copy_has_of_a_failed_sync_is_made_durable_by_a_start(void **state)
+{
+    (void)state;
+    struct buf message;
+    buf_init(&message, 4096);
+    logstore_set_members(rig.store, &(raft_node_id){PEER}, 1);
+    hear_offer(&message);
+    uint64_t size = 0;
+    for (int i = 0; i < 2; i++) {
+        const struct bytes record = make_put(3000)->put.record;
+        struct writer to = writer_of(&message);
+        write_u8(&to, PIECE);
+        write_u64(&to, 1);
+        write_u64(&to, size);
+        write_raw(&to, record);
+        mem_disk_fail(rig.disk, MEM_DISK_FAULT_SYNC, i - 1);
+        hear(&message);
+        size += record.len;
+    }
+    assert_int_equal(only_unit().size, size / 2);
+    restart(MEM_DISK_KILLED);
+    assert_int_equal(only_unit().size, size);
+    restart(MEM_DISK_LOST);
+    assert_int_equal(only_unit().size, size);
+    buf_done(&message);
+}
+
+static void malformed_messages_harm_nothing(void **state)
+{
+    (void)state;
+    struct rnd rnd;
+    struct buf message;
+    rnd_init(&rnd, 1);
+    buf_init(&message, 4096);
+    assert_int_equal(put_and_wait(10), ERR_OK);
+    logstore_set_members(rig.store, &(raft_node_id){PEER}, 1);
+    for (int i = 0; i < 5000; i++) {
+        struct writer to = writer_of(&message);
+        write_u8(&to, (uint8_t)rnd_below(&rnd, 6));
+        for (uint64_t left = rnd_below(&rnd, 200); left > 0; left--) {
+            write_u8(&to, rnd_below(&rnd, 8) == 0 ? (uint8_t)rnd_u64(&rnd) : 0);
+        }
+        hear(&message);
+        pass_seconds(i % 20 == 0);
+    }
+    assert_int_equal(only_unit().newest, 1);
+    buf_done(&message);
+}
+
+#define CASE(name) cmocka_unit_test_setup_teardown(name, set_up, tear_down)
+
+int main(void)
+{
+    const struct CMUnitTest tests[] = {
+        CASE(puts_that_come_during_a_write_share_the_next),
+        CASE(a_crash_at_any_byte_leaves_the_whole_records),
+        CASE(a_blank_sector_before_later_writes_is_damage_and_cuts_nothing),
+        CASE(a_segment_that_was_sealed_meanwhile_is_opened_as_its_part),
+        CASE(puts_wait_while_sealing_is_behind),
+        CASE(a_failed_sync_costs_the_segment_and_some_seconds),
+        CASE(the_oldest_units_give_way_and_no_room_refuses),
+        CASE(a_directory_that_is_put_back_does_not_name_new_lines_as_before),
+        CASE(what_a_copy_has_of_a_failed_sync_is_made_durable_by_a_start),
+        CASE(malformed_messages_harm_nothing),
+    };
+    log_init(open("/dev/null", O_WRONLY | O_CLOEXEC), LOG_LEVEL_ERROR);
+    return cmocka_run_group_tests(tests, NULL, NULL);
+}
