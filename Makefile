@@ -15,7 +15,7 @@ PREFIX ?= /usr/local
 MESON_BUILD = build/build.ninja
 
 .PHONY: all run test bench bench-raft bench-zookeeper bench-queue bench-queue-memory bench-logs nats-stories witness-nats bench-registry bench-consul consul-stories bench-dns witness-dns witness-agent witness-login witness-logql witness-dubbo bench-failover bench-restart bench-restore bench-blocks bench-waiting bench-removals bench-groups witness sim sim-sanitized sim-mutants explore \
-	explore-mutants chaos chaos-gateway chaos-zookeeper chaos-registry chaos-queue chaos-mutants bench-checks install clean format pages gates check-fresh help
+	explore-mutants chaos chaos-gateway chaos-zookeeper chaos-registry chaos-queue chaos-logs chaos-mutants bench-checks install clean format pages gates check-fresh help
 
 all: $(MESON_BUILD)
 	ninja -C build
@@ -37,6 +37,7 @@ help:
 	@echo 'make chaos-registry    2,000 instances of Eureka beat for MINUTES=10 while nodes are parted and killed'
 	@echo 'make chaos-zookeeper   kazoo clients lock and count for MINUTES=10 while nodes are killed and paused'
 	@echo 'make chaos-queue   clients of NATS publish and consume for MINUTES=10 while nodes are killed and cut off'
+	@echo 'make chaos-logs   senders push log lines for MINUTES=10 while nodes are killed and cut off'
 	@echo 'make chaos-mutants   bugs put in on purpose must be found by chaos in MUTANT_MINUTES=2 each'
 	@echo 'make bench      the benchmarks, beside nginx and HAProxy'
 	@echo 'make bench-raft   writes and reads on three nodes, beside ZooKeeper, etcd and libraft (about 15 minutes)'
@@ -86,9 +87,10 @@ sim: $(MESON_BUILD)
 sim-sanitized:
 	tools/bootstrap --test
 	test -f build-dev/build.ninja || meson setup build-dev -Dprofile=dev -Dtests=enabled
-	ninja -C build-dev sim sim-soft
+	ninja -C build-dev sim sim-soft sim-logs
 	build-dev/sim --seeds $(SEEDS)
 	build-dev/sim-soft --seeds $(SEEDS)
+	build-dev/sim-logs --seeds $(SEEDS)
 
 sim-mutants:
 	tools/sim-mutants --seeds $(MUTANT_SEEDS) --starts $(MUTANT_STARTS)
@@ -124,6 +126,10 @@ chaos-registry: $(MESON_BUILD)
 chaos-queue: $(MESON_BUILD)
 	ninja -C build flotilla tests/chaos/queue_c
 	python3 tests/chaos/queue_chaos.py build/flotilla build/tests/chaos/queue_c --minutes $(MINUTES)
+
+chaos-logs: $(MESON_BUILD)
+	ninja -C build flotilla
+	python3 tests/chaos/logs_chaos.py build/flotilla --minutes $(MINUTES)
 
 chaos-mutants:
 	tools/sim-mutants --chaos --minutes $(MUTANT_MINUTES)
