@@ -9,8 +9,8 @@
 #define STORY(...)  ((const char *const[]){__VA_ARGS__, NULL})
 
 enum {
-    GAP_NS = 28 * 1000 * 1000, /* between two requests of a stream, on average */
-    STEP_NS = 2 * 1000 * 1000  /* between the lines of one */
+    GAP_NS = 20 * 1000 * 1000, /* between two lines of a stream, on average */
+    STEP_NS = 2 * 1000 * 1000  /* between those of one request */
 };
 
 struct story {
@@ -179,7 +179,11 @@ static void begin_request(struct rnd *rnd, struct lines_stream *stream)
         left -= story->percent;
     }
     stream->story = story->lines;
-    stream->now_ns += (int64_t)skewed(rnd, 4 * GAP_NS);
+    uint64_t pause_ns = GAP_NS; /* so that all streams keep pace */
+    for (size_t i = 1; story->lines[i] != NULL; i++) {
+        pause_ns += GAP_NS - STEP_NS;
+    }
+    stream->now_ns += (int64_t)skewed(rnd, 4 * pause_ns);
     stream->order += rnd_below(rnd, 16);
     /* Some hundred users are there at a time, each for some minutes. */
     const uint64_t visit = (uint64_t)stream->now_ns / 1000000000 + skewed(rnd, 300);
