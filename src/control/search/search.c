@@ -123,6 +123,7 @@ static void searches_on_release(void *self)
     list_remove(&run->link);
     run_free(run);
     (void)atomic_fetch_sub(&searches->admitted, 1);
+    runs_take_turns(searches);
     searches_begin_next(searches);
     searches_end_if_idle(searches);
 }

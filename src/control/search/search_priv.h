@@ -108,6 +108,8 @@ void run_arrive(struct search_run *run);
 void run_begin(struct search_run *run);
 /* Nothing happens when it is over, or has failed before. */
 void run_fail(struct search_run *run, enum err err, const char *why);
+/* Some run holds less: those that have waited for that go on. */
+void runs_take_turns(struct searches *searches);
 /* One that is over. */
 void run_free(struct search_run *run);
 

@@ -9,7 +9,10 @@
 enum {
     RUN_ASKS_MAX = 18,
     RUN_ASKS_OF_HOLDER_MAX = REPLIES_AT_ONCE + 1, /* so that its workers do not wait for the lane */
-    RUNS_GATHERED_BYTES_MAX = 48 * 1024 * 1024    /* of all that still read */
+    /* Of what is gathered: a small run, all runs before the large ones take turns, and the most. */
+    RUN_SMALL_BYTES = 2 * 1024 * 1024,
+    RUNS_CALM_BYTES = 24 * 1024 * 1024,
+    RUNS_BYTES_MAX = 64 * 1024 * 1024
 };
 
 struct run_ask {
@@ -122,8 +125,33 @@ static void run_on_deadline(struct loop_timer *timer)
     }
 }
 
-/* When all that read have gathered too much, the largest ends with what it has. */
-static void runs_share_memory(struct searches *searches)
+/* ---- memory ---------------------------------------------------------------------------------- */
+
+/* When all have gathered much, of the large ones only the oldest asks for more. */
+static bool run_has_its_turn(const struct search_run *run)
+{
+    const struct search_run *oldest = NULL;
+    size_t bytes = 0;
+    LIST_FOREACH (link, &run->searches->running) {
+        const struct search_run *other = CONTAINER_OF(link, struct search_run, link);
+        bytes += other->memory;
+        oldest = oldest == NULL && other->memory >= RUN_SMALL_BYTES ? other : oldest;
+    }
+    return run->memory < RUN_SMALL_BYTES || bytes <= RUNS_CALM_BYTES || run == oldest;
+}
+
+void runs_take_turns(struct searches *searches)
+{
+    LIST_FOREACH (link, &searches->running) {
+        struct search_run *run = CONTAINER_OF(link, struct search_run, link);
+        if (run->stage == RUN_READING) {
+            run_go_on(run);
+        }
+    }
+}
+
+/* When what was under way has made it too much all the same, the largest ends with what it has. */
+static void runs_keep_the_limit(struct searches *searches)
 {
     struct search_run *largest = NULL;
     size_t bytes = 0;
@@ -134,7 +162,7 @@ static void runs_share_memory(struct searches *searches)
             largest = largest == NULL || run->memory > largest->memory ? run : largest;
         }
     }
-    if (bytes > RUNS_GATHERED_BYTES_MAX) {
+    if (bytes > RUNS_BYTES_MAX) {
         largest->cut.by = ERR_FULL;
         run_go_on(largest);
     }
@@ -221,7 +249,8 @@ static void run_has_worked(struct job *job)
         run->stage = RUN_READING;
     }
     run_go_on(run);
-    runs_share_memory(searches);
+    runs_keep_the_limit(searches);
+    runs_take_turns(searches);
 }
 
 static void run_start_job(struct search_run *run, enum run_stage stage)
@@ -261,7 +290,7 @@ static void run_on_answer(struct call *call, enum err err)
 static void run_ask_for_units(struct search_run *run)
 {
     for (;;) {
-        uint64_t busy = 0;
+        uint64_t busy = run_has_its_turn(run) ? 0 : UINT64_MAX; /* it may be done all the same */
         uint32_t asks = 0;
         for (uint8_t i = 0; i < run->members.count; i++) {
             asks += run->members.holders[i].asks;
@@ -307,8 +336,8 @@ static void run_take_next_step(struct search_run *run)
         run_gather_next(run);
     } else if (run->stage == RUN_LISTING && run->agenda.count > 0) {
         run_start_job(run, RUN_SORTING);
-    } else if (run->stage < RUN_FINISHING) {
-        CHECK(run->cut.by != ERR_OK || run->agenda.first == run->agenda.count);
+    } else if (run->stage < RUN_FINISHING &&
+               (run->cut.by != ERR_OK || run->agenda.first == run->agenda.count)) {
         run_start_job(run, RUN_FINISHING);
     }
 }
@@ -322,7 +351,7 @@ static void run_go_on(struct search_run *run)
     if (run->err != ERR_OK) {
         run_end_asks(run);
     }
-    if (run->has_job || !list_empty(&run->asks)) {
+    if (run->has_job || (run->err == ERR_OK && run->stage < RUN_FINISHING)) {
         return;
     }
     if (run->err == ERR_OK) {

@@ -15,7 +15,9 @@ enum {
     NODES = 3,
     TRIES = 600,
     DASHBOARD = 30,
-    BULK_LINES = 1200,
+    BULK_UNITS = 10,
+    BULK_LINES = 12,
+    BULK_LINE_BYTES = 100000,
     RETENTION_S = 3600
 };
 
@@ -216,12 +218,25 @@ static void stop_searches(uint32_t node)
     }
 }
 
+static void start_lines(uint32_t node)
+{
+    const struct logs_cfg cfg = {.retention_ms = (uint64_t)RETENTION_S * 1000};
+    struct err_note note = {{0}};
+    assert_int_equal(logs_start(cluster.nodes[node], &cfg, &logs[node], &note), ERR_OK);
+    start_searches(node);
+}
+
+static void stop_lines(uint32_t node)
+{
+    stop_searches(node);
+    logs_stop(logs[node], say_done, NULL);
+    wait_done();
+}
+
 static void close_node(uint32_t node)
 {
     if (cluster.nodes[node] != NULL) {
-        stop_searches(node);
-        logs_stop(logs[node], say_done, NULL);
-        wait_done();
+        stop_lines(node);
         gossip_stop(gossips[node], say_done, NULL);
         wait_done();
         test_cluster_stop(&cluster, node);
@@ -251,23 +266,25 @@ static void name_member(uint32_t node, const char *name)
     mem_free(status);
 }
 
-/* Node 3 takes nothing that node 1 has not taken, too: the test can play it. */
+/* Of the model node 3 takes nothing that node 1 has not taken, too: the test can play it. */
 static int start(void **state)
 {
     (void)state;
     (void)sem_init(&done, 0, 0);
     test_cluster_init(&cluster, NODES);
     test_cluster_start_all(&cluster);
-    for (uint32_t node = 0; node < NODES; node++) {
-        const struct logs_cfg cfg = {.retention_ms = (uint64_t)RETENTION_S * 1000};
-        struct err_note note = {{0}};
-        assert_int_equal(gossip_start(cluster.nodes[node], &gossips[node]), ERR_OK);
-        assert_int_equal(logs_start(cluster.nodes[node], &cfg, &logs[node], &note), ERR_OK);
-        start_searches(node);
-    }
-    name_member(2, "carol");
     rnd_init(&model.rnd, model_seed());
     model_init(&model, ((int64_t)loop_wall_clock() / 1000 - 200) * SECOND, 18);
+    for (int i = 0; i < BULK_UNITS; i++) { /* each start begins a unit */
+        start_lines(2);
+        put_bulk(2, "bulk", model.zero + i, BULK_LINES, BULK_LINE_BYTES);
+        stop_lines(2);
+    }
+    for (uint32_t node = 0; node < NODES; node++) {
+        assert_int_equal(gossip_start(cluster.nodes[node], &gossips[node]), ERR_OK);
+        start_lines(node);
+    }
+    name_member(2, "carol");
     for (uint32_t i = 0; i < model.count; i++) {
         put(i % 2, &model.batches[i].record);
         if (i % 4 == 0) {
@@ -396,15 +413,14 @@ static void do_start_dashboard(void *self)
     }
 }
 
-/* Six of them are more than the lane's window, and than the room for answers. */
+/* The large ones together are more than the lane's window, the room for answers, and what the
+ * searches of a node may gather: they take turns. */
 static void a_dashboard_with_large_answers_gets_them_all(void **state)
 {
     (void)state;
-    put_bulk(0, "bulk", model.zero, BULK_LINES, 1000);
-    put_bulk(1, "bulk", model.zero + 1, BULK_LINES, 1000);
     struct asking *all = mem_alloc_array(DASHBOARD, sizeof(*all));
     for (size_t i = 0; i < DASHBOARD; i++) {
-        all[i] = asking_of(0, "{app=\"bulk\"}", i < 6 ? 2 * BULK_LINES : 3);
+        all[i] = asking_of(0, "{app=\"bulk\"}", i < 7 ? BULK_UNITS * BULK_LINES : 3);
     }
     test_on_edge(cluster.nodes[0], do_start_dashboard, all);
     for (size_t i = 0; i < DASHBOARD; i++) {
@@ -412,8 +428,8 @@ static void a_dashboard_with_large_answers_gets_them_all(void **state)
     }
     for (size_t i = 0; i < DASHBOARD; i++) {
         assert_int_equal(all[i].err, ERR_OK);
-        assert_true(all[i].line_count == all[i].question.limit ||
-                    strstr(all[i].warnings, "does not answer") != NULL);
+        assert_null(strstr(all[i].warnings, "memory"));
+        assert_true(all[i].line_count == all[i].question.limit || all[i].is_partial);
         mem_free(all[i].shown);
     }
     mem_free(all);
