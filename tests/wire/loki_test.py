@@ -156,6 +156,11 @@ def pushes_come_in_every_coding_and_count_once():
     same(int(post(otlp_of(AT + 1, 5), path="/v1/logs").json()["partialSuccess"]["rejectedLogRecords"]), 1)
     answer = post(b"", {"Content-Type": "application/x-protobuf"}, "/v1/logs")
     same((answer.status, answer.headers["Content-Type"], answer.body), (200, "application/x-protobuf", b""))
+    body = body_of("ahead", [(AT, "x")])
+    head = f"POST {PUSH} HTTP/1.1\r\nHost: a\r\nContent-Type: application/json\r\nContent-Length: {len(body)}\r\n".encode()
+    with socket.create_connection(("127.0.0.1", NODES[0].loki), timeout=60) as conn:
+        conn.sendall((head + b"\r\n" + body) * 2 + head + b"Connection: close\r\n\r\n" + body)
+        same(conn.makefile("rb").read().count(b"HTTP/1.1 204"), 3)
     same(texts("otlp"), ["by otlp"] * 2)
 
 
@@ -274,6 +279,8 @@ def the_command_shows_lines_as_text_and_numbers_as_plots():
     same(run("query", count, "--instant").stdout.split(), ["VALUE", "SERIES", "4", '{host="h\\x1b1"}'])
     plot = run("query", count).stdout.splitlines()
     check(plot[0].split()[0] == "4" and plot[0].endswith("**") and plot[-1].split()[:4] == ["*", "4", "4", "4"], plot)
+    last = json.loads(run("query", count, "--step", "1d", "--json").stdout)["result"][0]["values"][-1]
+    check(last[0] <= time.time() + 1 and last[1] == "4", f"the last point is of now: {last}")
     same(run("query", "--promql", "--instant", "1+1").stdout.split()[2], "2")
     run("query", "sum(", code=2)
     check("no lines in the last 1s" in run("till", "--since", "1s").stderr, "it says why it shows nothing")

@@ -255,7 +255,10 @@ static int show_numbers(struct cli_logs *logs, struct bytes query)
                    : read_logs_span(logs->work.call, "step", options->step, &step);
     (void)snprintf(path, sizeof(path), "/%s/api/v1/query%s",
                    options->promql ? "prometheus" : "loki", options->once ? "" : "_range");
-    (void)snprintf(more, sizeof(more), "&step=%lldms", (long long)(step / CLI_LOGS_MS));
+    (void)snprintf(more, sizeof(more), "&align=false&step=%lldms", (long long)(step / CLI_LOGS_MS));
+    if (step > 0) { /* the last point is of now: a later one would have a part of its range only */
+        logs->start += (logs->end - logs->start) % step;
+    }
     code = code == CLIENT_OK ? ask_logs(logs, path, query, more, &answer) : code;
     const json_t *data = json_object_get(answer, "data");
     if (code == CLIENT_OK && options->json) {

@@ -6,6 +6,7 @@
 #include "jobs/jobs.h"
 #include "loki/loki_priv.h"
 #include "node/node_ext.h"
+#include "text/text.h"
 
 #define HOUR (3600 * LOKI_SECOND)
 #define INTERVAL_SHORT                                                                             \
@@ -333,7 +334,7 @@ static void read_query_steps(struct query *query, struct loki_params *params)
     grid->step = loki_param_span(params, "step", (usual_s > 0 ? usual_s : 1) * LOKI_SECOND);
     if (grid->step == 0) {
         loki_params_fail(params, "step is at least a millisecond");
-    } else if (query->door->api == LOKI_API_LOKI) {
+    } else if (query->door->api == LOKI_API_LOKI && !text_is_off(loki_param(params, "align"))) {
         grid->start -= grid->start % grid->step;
         grid->end += (grid->step - grid->end % grid->step) % grid->step;
     }
