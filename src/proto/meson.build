@@ -7,6 +7,7 @@ foreach module : [
   'http1',
   'jute',
   'lines',
+  'promtext',
   'logql',
   'lokimsg',
   'natsmsg',

@@ -1,6 +1,7 @@
-/* Sets of labels, and batches of lines. */
+/* Sets of labels, batches of lines, and batches of samples from Prometheus' text. */
 #include "lines/batch.h"
 #include "mem/mem.h"
+#include "promtext/promtext.h"
 #include "test.h"
 
 #include <stdio.h>
@@ -158,6 +159,53 @@ static void a_full_buffer_and_a_cut_batch_are_noticed_at_every_byte(void **state
     buf_done(&batch);
 }
 
+static enum err read_exposition(struct bytes text, struct buf *batch, struct err_note *note)
+{
+    const struct label job[] = {LABEL("job", "shop")};
+    struct batch_writer writer;
+    buf_clear(batch);
+    batch_writer_init(&writer, batch);
+    return promtext_read(text, &(struct promtext_target){job, 1, 9}, &writer, note);
+}
+
+static void an_exposition_becomes_samples_with_the_labels_of_its_target(void **state)
+{
+    (void)state;
+    struct buf batch;
+    buf_init(&batch, 4096);
+    const struct bytes text = BYTES_LITERAL("# HELP a:b A text.\r\n\r\n"
+                                            "a:b 1.5e3 1700000000000\r\n"
+                                            " c_total { job = \"own\" , x=\"\\\"}\\\\\\n\", } NaN\n"
+                                            "d_bucket{le=\"+Inf\",none=\"\"}\t+Inf # {id=\"7\"} 1\n"
+                                            "e{}-1");
+    assert_int_equal(read_exposition(text, &batch, NULL), ERR_OK);
+    assert_batch(&batch, "{__name__=\"a:b\", job=\"shop\"} 9 1.5e3 {};"
+                         "{__name__=\"c_total\", exported_job=\"own\", job=\"shop\", "
+                         "x=\"\\\"}\\\\\\n\"} 9 NaN {};"
+                         "{__name__=\"d_bucket\", job=\"shop\", le=\"+Inf\"} 9 +Inf {};"
+                         "{__name__=\"e\", job=\"shop\"} 9 -1 {};");
+    buf_done(&batch);
+}
+
+static void what_is_no_exposition_is_refused_by_its_line(void **state)
+{
+    (void)state;
+    static const char *const texts[] = {
+        "a 1\n<html>", "a 1\nb",        "a 1\nb one",      "a 1\n1b 1",     "a 1\nb{c} 1",
+        "a 1\nb{",     "a 1\nb{c=d} 1", "a 1\nb{c=\"d} 1", "a 1\nb{c=\"\\", "a 1\n{\"b\": 1}"};
+    struct buf batch;
+    struct err_note note;
+    buf_init(&batch, 4096);
+    for (size_t i = 0; i < COUNT(texts); i++) {
+        assert_int_equal(read_exposition(bytes_of_str(texts[i]), &batch, &note), ERR_BAD_INPUT);
+        assert_non_null(strstr(note.text, "line 2 "));
+    }
+    buf_done(&batch);
+    buf_init(&batch, 16);
+    assert_int_equal(read_exposition(BYTES_LITERAL("a 1"), &batch, &note), ERR_TOO_LARGE);
+    buf_done(&batch);
+}
+
 int main(void)
 {
     const struct CMUnitTest tests[] = {
@@ -165,6 +213,8 @@ int main(void)
         cmocka_unit_test(a_batch_has_clean_names_a_service_and_no_empty_stream),
         cmocka_unit_test(what_is_beyond_a_limit_is_left_out_and_the_rest_goes_on),
         cmocka_unit_test(a_full_buffer_and_a_cut_batch_are_noticed_at_every_byte),
+        cmocka_unit_test(an_exposition_becomes_samples_with_the_labels_of_its_target),
+        cmocka_unit_test(what_is_no_exposition_is_refused_by_its_line),
     };
     return cmocka_run_group_tests(tests, NULL, NULL);
 }
