@@ -118,7 +118,8 @@ int main(int argc, char **argv)
     if (argc > 4 && strcmp(argv[4], "-") != 0) {
         log_fd = open(argv[4], O_WRONLY | O_CREAT | O_APPEND | O_CLOEXEC, 0600);
     }
-    struct gateway_log *log = log_fd >= 0 ? gateway_log_new(log_fd) : NULL;
+    struct gateway_log *log =
+        log_fd >= 0 ? gateway_log_new(log_fd, (struct gateway_log_reader){0}) : NULL;
     const struct gateway_edge_cfg cfg = {.loop = loop, .log = log};
     struct gateway_edge *edge = gateway_edge_new(&cfg);
     struct traffic_table *all =

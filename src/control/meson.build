@@ -4,6 +4,9 @@ control_deps = [base_dep, core_dep, proto_dep, io_dep, node_dep]
 foreach module : [
   'health',
   'intake',
+  'journal',
+  'scrape',
+  'rules',
   'numbers',
   'search',
   'members',

@@ -24,6 +24,8 @@ struct cli_options {
     const char *note;
     const char *if_version;
     const char *since;
+    const char *every;
+    const char *webhook;
     const char *side;
     const char *label;
     const char *nats;
@@ -239,6 +241,11 @@ int cli_access_policy_rm(const struct cli_call *call);
 int cli_access_roles(const struct cli_call *call);
 int cli_access_role_put(const struct cli_call *call);
 int cli_access_role_rm(const struct cli_call *call);
+int cli_rules_ls(const struct cli_call *call);
+int cli_rules_set(const struct cli_call *call);
+int cli_rules_rm(const struct cli_call *call);
+/* For `flotilla status`, of its rows: those that fire or fail. */
+ERR_CHECKED enum err cli_rules_add_unwell(const json_t *rows, struct buf *to);
 int cli_settings_ls(const struct cli_call *call);
 int cli_settings_set(const struct cli_call *call);
 int cli_settings_reset(const struct cli_call *call);

@@ -566,6 +566,7 @@ static int print_rows(const struct cli_work *work, const json_t *first, const js
     if (err == ERR_OK) {
         err = add_logs(rows, &text);
     }
+    err = err == ERR_OK ? cli_rules_add_unwell(rows, &text) : err;
     for (size_t i = 0; err == ERR_OK && i < sizeof(LISTED_DOORS) / sizeof(LISTED_DOORS[0]); i++) {
         err = add_servers(rows, &LISTED_DOORS[i], &text);
     }

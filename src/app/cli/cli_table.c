@@ -51,6 +51,14 @@ static const struct flag FLAGS_ROLE_PUT[] = {FLAG_POLICY, FLAG_GRANTS, CLI_FLAGS
 static const struct flag FLAGS_POLICY_PUT[] = {
     {"note", FLAG_TEXT, "TEXT", "what it is for", offsetof(struct cli_options, note)},
     CLI_FLAGS_COMMON};
+static const struct flag FLAGS_RULE[] = {
+    {"for", FLAG_TEXT, "TIME", "a series fires when it has been found for so long (default 0)",
+     offsetof(struct cli_options, since)},
+    {"every", FLAG_TEXT, "TIME", "between two looks (default 15s)",
+     offsetof(struct cli_options, every)},
+    {"webhook", FLAG_TEXT, "URL", "gets what fires and what is resolved, by POST",
+     offsetof(struct cli_options, webhook)},
+    CLI_FLAGS_COMMON};
 static const struct flag FLAGS_READ[] = {CLI_FLAG_STALE, CLI_FLAGS_COMMON};
 static const struct flag FLAGS_PUT[] = {
     {"flags", FLAG_NUMBER, "N", "a number kept with the value (default 0)",
@@ -373,6 +381,18 @@ static const struct cli_command COMMANDS[] = {
     {"groups", "", "the same as groups ls", "",
      "  flotilla groups\n",
      FLAGS_OF(FLAGS_COMMON), cli_groups_ls},
+    {"rules ls", "", "rules about logs and metrics, and what fires",
+     "As the node that is asked sees them: the three with the lowest ids look.\n",
+     "  flotilla rules ls\n",
+     FLAGS_OF(FLAGS_COMMON), cli_rules_ls},
+    {"rules set", "NAME QUERY", "a query in LogQL or PromQL that should find nothing",
+     "What it finds shows in flotilla status, and goes to the webhook. See docs/logs.md.\n",
+     "  flotilla rules set down 'up == 0' --for 1m --webhook https://chat.example/hooks/abc\n"
+     "  flotilla rules set errors 'sum(rate({service_name=\"shop\"} |= \"error\" [5m])) > 1'\n",
+     FLAGS_OF(FLAGS_RULE), cli_rules_set},
+    {"rules rm", "NAME", "remove a rule", "",
+     "  flotilla rules rm down\n",
+     FLAGS_OF(FLAGS_COMMON), cli_rules_rm},
     {"settings ls", "", "what can be set for the whole cluster", "",
      "  flotilla settings ls\n",
      FLAGS_OF(FLAGS_COMMON), cli_settings_ls},

@@ -37,6 +37,7 @@ app_sources += files(
   'cli_queue_write.c',
   'cli_recover.c',
   'cli_route.c',
+  'cli_rules.c',
   'cli_secret.c',
   'cli_service.c',
   'cli_settings.c',

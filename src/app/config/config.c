@@ -166,6 +166,10 @@ static const struct flag FLAGS[] = {
      offsetof(struct config, logs.retention)},
     {"logs-disk", FLAG_MIB, "MIB", "what they may take on this node: the oldest go first; 0 for what"
      " the disk can spare (default 0)", offsetof(struct config, logs.disk)},
+    {"logs-requests", FLAG_TEXT, "on|off", "the gateway's access log is kept with them (default on)",
+     offsetof(struct config, logs.requests)},
+    {"scrape-every", FLAG_MS, "TIME", "how often metrics of nodes and instances are kept with them; 0"
+     " for never (default 15s)", offsetof(struct config, logs.scrape_every)},
     {"tls-certificate", FLAG_TEXT, "FILE", "PEM: what clients that speak TLS are shown",
      offsetof(struct config, tls_certificate)},
     {"tls-key", FLAG_TEXT, "FILE", "PEM: the key of this certificate",
@@ -223,23 +227,24 @@ const struct flag_table CONFIG_FLAGS = {FLAGS, sizeof(FLAGS) / sizeof(FLAGS[0])}
 
 void config_init(struct config *config)
 {
-    *config = (struct config){.id = CONFIG_ID_UNSET,
-                              .http = "127.0.0.1:8500",
-                              .zookeeper_clients = 60,
-                              .zookeeper_tick = 2000,
-                              .dns = {.domains = "consul", .udp_answers = DNS_UDP_ANSWERS_DEFAULT},
-                              .nats = {.tls = "off", .limits = NATS_LIMITS_DEFAULT},
-                              .logs = {.retention = 30 * 86400},
-                              .loop = "auto",
-                              .election_priority = RAFT_RELUCTANCE_MAX,
-                              .read_lease = "off",
-                              .clock_drift = 10,
-                              .scrub_rate = 8,
-                              .scrub_every = 3600,
-                              .access_log = "off",
-                              .log_level = "info",
-                              .datacenter = "dc1",
-                              .drain = 30};
+    *config =
+        (struct config){.id = CONFIG_ID_UNSET,
+                        .http = "127.0.0.1:8500",
+                        .zookeeper_clients = 60,
+                        .zookeeper_tick = 2000,
+                        .dns = {.domains = "consul", .udp_answers = DNS_UDP_ANSWERS_DEFAULT},
+                        .nats = {.tls = "off", .limits = NATS_LIMITS_DEFAULT},
+                        .logs = {.retention = 30 * 86400, .requests = "on", .scrape_every = 15000},
+                        .loop = "auto",
+                        .election_priority = RAFT_RELUCTANCE_MAX,
+                        .read_lease = "off",
+                        .clock_drift = 10,
+                        .scrub_rate = 8,
+                        .scrub_every = 3600,
+                        .access_log = "off",
+                        .log_level = "info",
+                        .datacenter = "dc1",
+                        .drain = 30};
     arena_init(&config->texts, TEXTS_CHUNK, TEXTS_MAX);
 }
 

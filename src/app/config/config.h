@@ -56,6 +56,8 @@ struct config_logs {
     const char *syslog_tls; /* as loki_tls */
     uint64_t retention;     /* seconds */
     uint64_t disk;          /* MiB; 0: what the disk can spare */
+    const char *requests;   /* "on" or "off" */
+    uint64_t scrape_every;  /* ms; 0: never */
 };
 
 /* As given; texts are borrowed from the arguments or from `texts`. */
@@ -176,6 +178,8 @@ struct server_plan {
     struct net_addr loki_tls;   /* the same */
     struct net_addr syslog;     /* the same; UDP and TCP */
     struct net_addr syslog_tls; /* the same */
+    bool logs_requests;         /* the access log goes to the log store */
+    uint64_t scrape_every_ms;   /* 0: never */
     uint64_t logs_retention_ms;
     uint64_t logs_disk_bytes; /* 0: what the disk can spare */
     enum log_level log_level;

@@ -7,6 +7,8 @@
 
 enum {
     RETENTION_MAX_DAYS = 3650,
+    SCRAPE_MIN_MS = 100,
+    SCRAPE_MAX_MS = 240000, /* PromQL looks back for five minutes */
     DISK_MIN_MIB = 64,
     DISK_MAX_MIB = 1 << 30
 };
@@ -24,6 +26,17 @@ static enum err plan_logs_limits(const struct config_logs *given, struct server_
                             "--logs-disk: from %d to %d MiB, or 0 for what the disk can spare",
                             DISK_MIN_MIB, DISK_MAX_MIB);
     }
+    if (text_read_flag(bytes_of_str(given->requests), &plan->logs_requests) != ERR_OK) {
+        return err_note_set(note, ERR_BAD_INPUT, "--logs-requests: on or off");
+    }
+    if (given->scrape_every > SCRAPE_MAX_MS ||
+        (given->scrape_every > 0 && given->scrape_every < SCRAPE_MIN_MS)) {
+        return err_note_set(
+            note, ERR_BAD_INPUT,
+            "--scrape-every: from %dms to 4min, or 0 for never; a bare number is ms",
+            SCRAPE_MIN_MS);
+    }
+    plan->scrape_every_ms = given->scrape_every;
     plan->logs_retention_ms = given->retention * 1000;
     plan->logs_disk_bytes = given->disk << 20;
     return ERR_OK;

@@ -13,6 +13,7 @@ struct eureka;
 struct gateway;
 struct logs;
 struct loki;
+struct rules;
 struct zookeeper;
 
 /* Who else answers on the port, or is shown there; all are freed after doors_close. */
@@ -22,6 +23,7 @@ struct doors_beside {
     struct eureka *eureka;
     struct loki *loki;
     struct logs *logs;
+    struct rules *rules;
 };
 
 /* Prepares the doors on every edge; nothing listens yet. plan is borrowed until doors_close. */

@@ -14,6 +14,7 @@
 #include "health/health.h"
 #include "intake/intake.h"
 #include "jetstream/jetstream.h"
+#include "journal/journal.h"
 #include "locks/locks.h"
 #include "logs/logs.h"
 #include "loki/loki.h"
@@ -22,6 +23,8 @@
 #include "mirror/mirror.h"
 #include "nats/nats.h"
 #include "releases/releases.h"
+#include "rules/rules.h"
+#include "scrape/scrape.h"
 #include "search/search.h"
 #include "secret/secret.h"
 #include "sessions/sessions.h"
@@ -54,6 +57,9 @@ struct parts {
     struct logs *logs;
     struct intake *intake;
     struct searches *searches;
+    struct journal *journal; /* there before the first part, and after the last */
+    struct rules *rules;
+    struct scrape *scrape; /* NULL: nothing is scraped */
     struct doors *doors;
     struct jetstream *jetstream;
     struct gateway *gateway;
@@ -292,6 +298,9 @@ static enum err start_gateway(struct parts *parts, struct err_note *note)
                               .tls_proxies = plan->gateway_tls_proxies,
                               .trusted = plan->gateway_trusted_proxies,
                               .callers = plan->gateway_callers};
+    if (plan->logs_requests) {
+        cfg.log_reader = (struct gateway_log_reader){journal_add_requests, parts->journal};
+    }
     enum err err = gateway_start(parts->node, &cfg, &parts->gateway, note);
     if (err == ERR_OK && plan->gateway.len > 0) {
         log_event(LOG_DOOR_LISTENING, "door=gateway addr=%s", plan->node.gateway_addr);
@@ -343,7 +352,8 @@ static enum err start_http(struct parts *parts, struct err_note *note)
                                         .zookeeper = parts->zookeeper,
                                         .eureka = parts->eureka,
                                         .loki = parts->loki,
-                                        .logs = parts->logs};
+                                        .logs = parts->logs,
+                                        .rules = parts->rules};
     return doors_listen(parts->doors, &beside, parts->certificates.shown, note);
 }
 
@@ -436,6 +446,26 @@ static enum err start_searches(struct parts *parts, struct err_note *note)
     return searches_start(parts->node, parts->logs, &parts->searches);
 }
 
+static enum err start_journal(struct parts *parts, struct err_note *note)
+{
+    (void)note;
+    journal_start(parts->journal, parts->node, parts->intake);
+    return ERR_OK;
+}
+
+static enum err start_rules(struct parts *parts, struct err_note *note)
+{
+    (void)note;
+    return rules_start(parts->node, parts->searches, &parts->rules);
+}
+
+static enum err start_scrape(struct parts *parts, struct err_note *note)
+{
+    (void)note;
+    const clk_ns every = CLK_MS(parts->plan.scrape_every_ms);
+    return every > 0 ? scrape_start(parts->node, parts->intake, every, &parts->scrape) : ERR_OK;
+}
+
 static enum err start_intake(struct parts *parts, struct err_note *note)
 {
     (void)note;
@@ -513,6 +543,16 @@ STOP(locks)
 STOP(logs)
 STOP(intake)
 STOP(searches)
+STOP(journal)
+STOP(rules)
+
+static void stop_scrape(struct parts *parts)
+{
+    if (parts->scrape != NULL) {
+        scrape_stop(parts->scrape, post, &parts->done);
+        wait_for(&parts->done);
+    }
+}
 
 static void stop_zookeeper(struct parts *parts)
 {
@@ -611,6 +651,8 @@ static const struct part {
     {"logs",         BASE, start_logs,        stop_logs,      stop_logs,      NULL},
     {"intake",       BASE, start_intake,      stop_intake,    stop_intake,    NULL},
     {"searches",     BASE, start_searches,    stop_searches,  stop_searches,  NULL},
+    {"journal",      BASE, start_journal,     stop_journal,   stop_journal,   NULL},
+    {"rules",        BASE, start_rules,       stop_rules,     stop_rules,     NULL},
     {"edges",        DOOR, open_edges,        close_edges,    close_edges,    NULL},
     {"jetstream",    DOOR, start_jetstream,   stop_jetstream, stop_jetstream, NULL},
     {"syslog",       DOOR, start_syslog,      stop_syslog,    stop_syslog,    NULL},
@@ -630,6 +672,8 @@ static const struct part {
     {"releases",     DUTY, start_releases,    stop_releases,  stop_releases,  NULL},
     {"locks",        DUTY, start_locks,       stop_locks,     stop_locks,     NULL},
     {"expiry",       DUTY, start_expiry,      stop_expiry,    stop_expiry,    NULL},
+    /* It prints the metrics of all others, too: so it ends before any of them. */
+    {"scrape",       DOOR, start_scrape,      stop_scrape,    stop_scrape,    NULL},
     /* clang-format on */
 };
 
@@ -664,6 +708,7 @@ enum err parts_start(const struct parts_cfg *cfg, struct parts **ret_parts, stru
     parts->cfg = *cfg;
     parts->plan = *cfg->plan;
     parts->cfg.plan = &parts->plan;
+    parts->journal = journal_new();
     int rc = sem_init(&parts->done, 0, 0);
     CHECK(rc == 0);
     while (parts->started < COUNT) {
@@ -722,6 +767,7 @@ void parts_stop(struct parts *parts, bool failed)
     dns_free(parts->dns);
     nats_free(parts->nats);
     syslog_free(parts->syslog);
+    journal_free(parts->journal);
     certificates_free(&parts->certificates);
     (void)sem_destroy(&parts->done);
     mem_free(parts);

@@ -259,6 +259,16 @@
       "A data group has a stream that the directory does not name. It is kept, and not served.")   \
     X(LOG_MIRROR_REFUSED, "mirror_refused", WARN,                                                  \
       "A service cannot be shown as znodes: a quota, or an ephemeral node in a folder's place.")   \
+    X(LOG_CHANGE_TRACED, "change_traced", INFO,                                                    \
+      "A request with a traceparent has written a service, a check, a route or a setting.")        \
+    X(LOG_SCRAPE_INCOMPLETE, "scrape_incomplete", WARN,                                            \
+      "Not all instances that offer metrics were found for this round.")                           \
+    X(LOG_RULE_FIRING, "rule_firing", WARN,                                                        \
+      "A rule's query has found so many series for as long as the rule says.")                     \
+    X(LOG_RULE_RESOLVED, "rule_resolved", INFO,                                                    \
+      "It finds none any more.")                                                                   \
+    X(LOG_RULE_WEBHOOK_FAILED, "rule_webhook_failed", WARN,                                        \
+      "A rule's webhook has not taken a notice. It is called again at each look.")                 \
     X(LOG_ENDPOINT_UNUSABLE, "endpoint_unusable", WARN,                                            \
       "The gateway cannot send requests to instances that have no port or no address.")            \
     X(LOG_NAME_LOST, "name_lost", WARN,                                                            \

@@ -201,6 +201,7 @@ static void send_line(struct line *line)
     if (!file_wants(line->level)) {
         return;
     }
+    log_tell_follower(bytes_of(line->text, line->len));
     int fd = atomic_load_explicit(&log_fd, memory_order_acquire);
     ssize_t written;
     do {

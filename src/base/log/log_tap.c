@@ -20,6 +20,8 @@ static struct {
     uint32_t by_level[LOG_LEVEL_COUNT];
     uint64_t given;
     struct tapped_line *lines; /* while any is open */
+    void (*follower)(void *self, struct bytes line);
+    void *follower_self;
 } taps = {.lock = PTHREAD_MUTEX_INITIALIZER};
 
 static void note_least_tapped(void)
@@ -92,6 +94,23 @@ void log_tap_give(enum log_level level, struct bytes line)
         kept->level = level;
         kept->len = line.len;
         memcpy(kept->text, line.data, line.len);
+    }
+    (void)pthread_mutex_unlock(&taps.lock);
+}
+
+void log_follow(void (*follower)(void *self, struct bytes line), void *self)
+{
+    (void)pthread_mutex_lock(&taps.lock);
+    taps.follower = follower;
+    taps.follower_self = self;
+    (void)pthread_mutex_unlock(&taps.lock);
+}
+
+void log_tell_follower(struct bytes line)
+{
+    (void)pthread_mutex_lock(&taps.lock);
+    if (taps.follower != NULL) {
+        taps.follower(taps.follower_self, line);
     }
     (void)pthread_mutex_unlock(&taps.lock);
 }

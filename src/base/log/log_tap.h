@@ -24,7 +24,12 @@ void log_tap_close(struct log_tap *tap);
 /* The next line, with its line feed, in dest; empty: there is none now. */
 struct bytes log_tap_take(struct log_tap *tap, char dest[LOG_LINE_MAX]);
 
+/* One who gets each line that the file gets, with its line feed, on the thread that logs and under
+ * a lock: it must not log. NULL: nobody, and the last call has returned. */
+void log_follow(void (*follower)(void *self, struct bytes line), void *self);
+
 /* For log.c. */
+void log_tell_follower(struct bytes line);
 bool log_tap_wants(enum log_level level);
 void log_tap_give(enum log_level level, struct bytes line);
 

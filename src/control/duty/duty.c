@@ -1,7 +1,10 @@
 /* Duty: see duty.h. */
 #include "duty/duty.h"
 
+#include "level/level.h"
 #include "mem/mem.h"
+
+#define HEARD_WITHIN_MS 3000
 
 static void on_duty_event(struct node_listener *listener, enum node_event event)
 {
@@ -64,6 +67,26 @@ void duty_stop(struct duty *duty, void (*on_stopped)(void *self), void *self)
     duty->on_stopped_self = self;
     enum err err = node_edge_post(duty->edge, close_duty, duty);
     CHECK(err == ERR_OK);
+}
+
+void duty_heard_get(const struct duty *duty, struct duty_heard *ret_heard)
+{
+    struct node_status *status = mem_alloc(sizeof(*status));
+    node_status_get(duty->edge, status);
+    *ret_heard = (struct duty_heard){.self = status->self, .count = 1, .ids = {status->self}};
+    for (uint32_t i = 0; i < status->peer_count; i++) {
+        const struct node_peer_status *peer = &status->peers[i];
+        if (peer->id == status->self || !peer->connected || peer->level < LEVEL_NEWEST ||
+            peer->last_heard_ms > HEARD_WITHIN_MS) {
+            continue;
+        }
+        size_t at = ret_heard->count++;
+        for (; at > 0 && ret_heard->ids[at - 1] > peer->id; at--) {
+            ret_heard->ids[at] = ret_heard->ids[at - 1];
+        }
+        ret_heard->ids[at] = peer->id;
+    }
+    mem_free(status);
 }
 
 void duty_end(void *duty)

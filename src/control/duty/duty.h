@@ -53,6 +53,16 @@ ERR_CHECKED enum err duty_start(struct duty *duty, struct node *node, const stru
 void duty_watch(struct duty *duty, raft_group_id group, enum table_id table, struct bytes prefix,
                 duty_changed_fn *changed);
 void duty_stop(struct duty *duty, void (*on_stopped)(void *self), void *self);
+
+/* The nodes that this one hears and whose programs have all its duties, itself included, by
+ * ascending id: among these they share out work that needs no leader. */
+struct duty_heard {
+    raft_node_id self;
+    size_t count;
+    raft_node_id ids[RAFT_PEERS_MAX + 1];
+};
+
+void duty_heard_get(const struct duty *duty, struct duty_heard *ret_heard);
 /* Frees the part, and tells who has stopped it. duty: a struct duty. */
 void duty_end(void *duty);
 

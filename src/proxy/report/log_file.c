@@ -13,6 +13,7 @@
 
 struct gateway_log {
     int fd;
+    struct gateway_log_reader reader;
     pthread_t thread;
     pthread_mutex_t lock; /* guards all below */
     pthread_cond_t given;
@@ -74,16 +75,17 @@ static void *thread_main(void *arg)
     return NULL;
 }
 
-struct gateway_log *gateway_log_new(int fd)
+struct gateway_log *gateway_log_new(int fd, struct gateway_log_reader reader)
 {
     struct gateway_log *log = mem_alloc(sizeof(*log));
     log->fd = fd;
+    log->reader = reader;
     list_init(&log->pages);
     int rc = pthread_mutex_init(&log->lock, NULL);
     CHECK(rc == 0);
     rc = pthread_cond_init(&log->given, NULL);
     CHECK(rc == 0);
-    rc = pthread_create(&log->thread, NULL, thread_main, log);
+    rc = fd >= 0 ? pthread_create(&log->thread, NULL, thread_main, log) : 0;
     CHECK(rc == 0);
     return log;
 }
@@ -97,7 +99,9 @@ void gateway_log_free(struct gateway_log *log)
     log->ending = true;
     (void)pthread_cond_signal(&log->given);
     unlock(log);
-    (void)pthread_join(log->thread, NULL);
+    if (log->fd >= 0) {
+        (void)pthread_join(log->thread, NULL);
+    }
     (void)pthread_cond_destroy(&log->given);
     (void)pthread_mutex_destroy(&log->lock);
     mem_free(log);
@@ -112,6 +116,13 @@ void gateway_log_add_metrics(struct gateway_log *log, struct metrics_set *set)
 
 void gw_page_give(struct gateway_log *log, struct gw_page *page)
 {
+    if (log->reader.read != NULL) {
+        log->reader.read(log->reader.self, bytes_of(page->bytes, page->len));
+    }
+    if (log->fd < 0) {
+        mem_free(page);
+        return;
+    }
     lock(log);
     bool full = log->count == GW_PAGES_MAX;
     if (full) {

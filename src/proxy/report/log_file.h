@@ -7,6 +7,7 @@
 #ifndef REPORT_LOG_FILE_H
 #define REPORT_LOG_FILE_H
 
+#include "bytes/bytes.h"
 #include "list/list.h"
 
 #include <stddef.h>
@@ -27,9 +28,15 @@ struct gw_page {
     uint8_t bytes[GW_PAGE_BYTES];
 };
 
-/* fd: borrowed until gateway_log_free; may be made another file's at any time (dup3). Starts the
- * thread. Owned by the caller. */
-struct gateway_log *gateway_log_new(int fd);
+/* Who else gets the lines of each page, borrowed, on the thread that gives it. */
+struct gateway_log_reader {
+    void (*read)(void *self, struct bytes lines); /* NULL: nobody */
+    void *self;
+};
+
+/* fd: borrowed until gateway_log_free; may be made another file's at any time (dup3); -1: there is
+ * no file, and no thread. Owned by the caller. */
+struct gateway_log *gateway_log_new(int fd, struct gateway_log_reader reader);
 /* After its edges: writes what is left. Accepts NULL. */
 void gateway_log_free(struct gateway_log *log);
 void gateway_log_add_metrics(struct gateway_log *log, struct metrics_set *set);

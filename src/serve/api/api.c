@@ -37,6 +37,8 @@ static const struct web_route routes[] = {
     {"/v1/flotilla/sessions/*", WEB_GET, ACCESS_OPERATOR, WEB_READS, api_session},
     {"/v1/flotilla/settings", WEB_GET, ACCESS_OPERATOR, WEB_READS, api_settings},
     {"/v1/flotilla/settings/*", WEB_PUT | WEB_DELETE, ACCESS_OPERATOR, WEB_WRITES, api_setting},
+    {"/v1/flotilla/rules", WEB_GET, ACCESS_LOGS, WEB_READS, api_rules},
+    {"/v1/flotilla/rules/*", WEB_PUT | WEB_DELETE, ACCESS_OPERATOR, WEB_WRITES, api_rule},
     {"/v1/flotilla/services", WEB_GET, ACCESS_SERVICE, WEB_LISTS, api_services},
     {"/v1/flotilla/services/*", WEB_GET | WEB_PUT | WEB_DELETE, ACCESS_SERVICE, WEB_ASKS,
      api_service},

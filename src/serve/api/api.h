@@ -15,12 +15,14 @@
 #include "web/web.h"
 
 struct logs;
+struct rules;
 
 /* One per web. */
 struct api {
     struct web_door door;
     /* For the status; set by its owner before anything listens. */
-    struct logs *logs; /* NULL: the node keeps none */
+    struct logs *logs;   /* NULL: the node keeps none */
+    struct rules *rules; /* there with them */
     struct net_addr loki;
     struct net_addr syslog;
     uint32_t files; /* of the gateway's configuration, on their way in */

@@ -6,6 +6,7 @@
 #include "logs/logs.h"
 #include "payloads/payloads.h"
 #include "process/process.h"
+#include "rules/rules.h"
 #include "text/text.h"
 
 enum {
@@ -350,6 +351,8 @@ static enum err render_status(struct api_read *read, struct json_out *out,
     write_room(&rows);
     if (rows.api->logs != NULL) {
         write_logs_status(out, rows.api->logs);
+        json_out_key(out, "rules");
+        rules_write_unwell(rows.api->rules, out);
     }
     write_soft_map(out, web->edge);
     json_out_key(out, "members");

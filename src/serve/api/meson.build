@@ -16,6 +16,7 @@ serve_sources += files(
   'api_nodes.c',
   'api_read.c',
   'api_routes.c',
+  'api_rules.c',
   'api_service.c',
   'api_services.c',
   'api_sessions.c',

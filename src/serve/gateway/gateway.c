@@ -240,7 +240,9 @@ enum err gateway_start(struct node *node, const struct gateway_cfg *cfg,
     gateway->count = node_edge_count(node);
     CHECK(gateway->count > 0 && gateway->count <= NODE_EDGES_MAX);
     gateway->series = gateway_series_new(gateway->count);
-    gateway->log = cfg->log_fd >= 0 ? gateway_log_new(cfg->log_fd) : NULL;
+    gateway->log = cfg->log_fd >= 0 || cfg->log_reader.read != NULL
+                       ? gateway_log_new(cfg->log_fd, cfg->log_reader)
+                       : NULL;
     int rc = sem_init(&gateway->answers, 0, 0);
     CHECK(rc == 0);
     enum err err = cfg->addr.len > 0 ? net_settle(&gateway->cfg.addr, note) : ERR_OK;

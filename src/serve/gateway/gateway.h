@@ -7,6 +7,7 @@
 #define GATEWAY_GATEWAY_H
 
 #include "edge/edge.h"
+#include "report/log_file.h"
 
 struct gateway;
 struct node;
@@ -18,8 +19,9 @@ struct gateway_cfg {
     struct net_addr secure; /* for clients that speak TLS; len 0: none */
     /* of these, by the edge's number; borrowed until gateway_free */
     struct tls_context *const *tls;
-    struct tls_context *const *trust;    /* for services that speak it, likewise; NULL: none does */
-    int log_fd;                          /* access log, borrowed until gateway_free; -1: none */
+    struct tls_context *const *trust; /* for services that speak it, likewise; NULL: none does */
+    int log_fd;                       /* access log, borrowed until gateway_free; -1: none */
+    struct gateway_log_reader log_reader;
     const struct gateway_limits *limits; /* copied; NULL: the defaults */
     struct net_prefixes proxies;         /* whose connections begin with the PROXY protocol */
     struct net_prefixes tls_proxies;     /* whose X-Forwarded-Proto counts */

@@ -2,6 +2,10 @@
 #include "web/web_write.h"
 
 #include "check/check.h"
+#include "http1/http1_trace.h"
+#include "log/log.h"
+#include "setting/setting.h"
+#include "traffic/traffic.h"
 #include "json/json_out.h"
 
 enum {
@@ -37,6 +41,28 @@ void web_tell_consistency(const struct web_ask *ask, const struct node_snapshot 
 
 /* ---- writes ---------------------------------------------------------------------------------- */
 
+/* What control/changes tells of; not keys and sessions, which are written all the time. */
+static bool is_told_as_change(uint16_t kind)
+{
+    return registry_is_of_clients(kind) || kind == REGISTRY_CMD_MODE || kind == SETTING_CMD_PUT ||
+           kind == SETTING_CMD_REMOVE || (kind >= TRAFFIC_CMD_CHANGE && kind <= TRAFFIC_CMD_ORDER);
+}
+
+/* So that who follows a trace through the logs finds what it has done here. */
+static void log_traced_write(const struct web_write *write)
+{
+    const struct http_request *request = write->op.request;
+    struct http1_trace trace;
+    if (is_told_as_change(write->kind) &&
+        http1_trace_parse(http_request_header(request, BYTES_LITERAL("traceparent")), &trace)) {
+        const struct log_field fields[] = {{"trace_id", trace.id},
+                                           {"method", request->method_name},
+                                           {"path", request->path},
+                                           {"who", write->call.principal}};
+        log_event_fields(LOG_CHANGE_TRACED, fields, sizeof(fields) / sizeof(*fields));
+    }
+}
+
 static void end_write(struct web_write *write, enum err err, const struct node_result *result)
 {
     web_op_end(&write->op);
@@ -44,6 +70,7 @@ static void end_write(struct web_write *write, enum err err, const struct node_r
     if (err != ERR_OK || result->duplicate) {
         web_refuse(write->op.door, write->op.request, err != ERR_OK ? err : ERR_UNKNOWN, NULL);
     } else if (result->verdict.err == ERR_OK) {
+        log_traced_write(write);
         write->done(write, result);
     } else if (write->refused != NULL) {
         write->refused(write, result);
@@ -114,6 +141,7 @@ void web_write_start(struct web_write *write, enum err err, uint16_t kind, struc
     write->call = registry_is_of_clients(kind) || kind == REGISTRY_CMD_MODE
                       ? web_registrar(write->op.request)
                       : web_call(write->op.request);
+    write->kind = kind;
     write->call.group = write->group;
     write->call.via = write->via;
     write->proposal.done = on_proposed;

@@ -20,6 +20,7 @@ struct web_write {
     void (*refused)(struct web_write *write, const struct node_result *result);
 
     /* Private. */
+    uint16_t kind;
     struct node_call call;
     struct node_proposal proposal;
     struct discovery_write registration;

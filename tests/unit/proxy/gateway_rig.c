@@ -277,7 +277,7 @@ static void open_edge(struct gateway_edge_cfg cfg, size_t endpoints)
     rig.loop = test_loop();
     rig.log_fd = memfd_create("log", MFD_CLOEXEC);
     assert_true(rig.log_fd >= 0);
-    rig.log = gateway_log_new(rig.log_fd);
+    rig.log = gateway_log_new(rig.log_fd, (struct gateway_log_reader){0});
     cfg.loop = rig.loop;
     cfg.log = rig.log;
     cfg.number = 7;

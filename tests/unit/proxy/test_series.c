@@ -154,7 +154,7 @@ static void a_log_that_is_stuck_loses_lines_and_holds_nobody_up(void **state)
     struct metrics_set set;
     assert_true(signal(SIGPIPE, SIG_IGN) != SIG_ERR);
     open_full_pipe(ends);
-    struct gateway_log *log = gateway_log_new(ends[1]);
+    struct gateway_log *log = gateway_log_new(ends[1], (struct gateway_log_reader){0});
     metrics_init(&set);
     gateway_log_add_metrics(log, &set);
     for (size_t i = 0; i < GW_PAGES_MAX + 3; i++) {

@@ -1,0 +1,259 @@
+/* The node's own lines. See journal.h. */
+#include "journal/journal.h"
+
+#include "log/log_tap.h"
+#include "mem/mem.h"
+#include "metrics/metrics.h"
+#include "text/text.h"
+
+#include <pthread.h>
+
+#define GATHER_TIME CLK_MS(250) /* one sync for a burst of events */
+
+enum {
+    STAMP_BYTES = 24,
+    HURRY_BYTES = 256 * 1024 /* so many do not wait for more */
+};
+
+enum journal_source {
+    JOURNAL_EVENTS,
+    JOURNAL_REQUESTS,
+    JOURNAL_SOURCES
+};
+
+static const struct {
+    const char *service;
+    size_t stamp_at; /* in each line */
+} SOURCES[JOURNAL_SOURCES] = {
+    [JOURNAL_EVENTS] = {"flotilla", 0},
+    [JOURNAL_REQUESTS] = {"flotilla-gateway", sizeof("{\"time\":\"") - 1},
+};
+
+struct journal {
+    /* The duties'. */
+    struct node *node;
+    struct intake *intake;
+    struct loop_timer timer;
+    struct intake_push push;
+    uint32_t pushed; /* lines of the push that is under way; 0: none is */
+    void (*on_stopped)(void *self);
+    void *on_stopped_self;
+
+    pthread_mutex_t lock;     /* guards all below */
+    struct node_edge *duties; /* NULL: it is not started */
+    struct buf lines[JOURNAL_SOURCES];
+    struct metric_counter lost;
+    struct metric_entry entry;
+};
+
+static void lock_journal(struct journal *journal)
+{
+    int rc = pthread_mutex_lock(&journal->lock);
+    CHECK(rc == 0);
+}
+
+static void unlock_journal(struct journal *journal)
+{
+    int rc = pthread_mutex_unlock(&journal->lock);
+    CHECK(rc == 0);
+}
+
+/* Under the lock. */
+static size_t gathered_bytes(const struct journal *journal)
+{
+    return journal->lines[JOURNAL_EVENTS].len + journal->lines[JOURNAL_REQUESTS].len;
+}
+
+/* Takes the next line, without its line feed, off whole lines. */
+static struct bytes next_own_line(struct bytes *lines)
+{
+    const struct bytes line = bytes_of(lines->data, bytes_find(*lines, '\n'));
+    *lines = bytes_from(*lines, line.len + 1);
+    return line;
+}
+
+/* ---- on the duties' edge --------------------------------------------------------------------- */
+
+static void plan_journal_push(void *self);
+
+static void write_own_lines(struct journal *journal, enum journal_source source, struct bytes lines)
+{
+    struct batch_writer *writer = &journal->push.writer;
+    struct label labels[] = {
+        {LABEL_SERVICE, bytes_of_str(SOURCES[source].service)},
+        {BYTES_LITERAL("node"), bytes_of_str(node_config(journal->node)->name)}};
+    struct bytes last_stamp = {NULL, 0};
+    uint64_t time = 0;
+    batch_stream(writer, labels, sizeof(labels) / sizeof(*labels));
+    while (lines.len > 0) {
+        const struct bytes line = next_own_line(&lines);
+        CHECK(line.len > SOURCES[source].stamp_at + STAMP_BYTES);
+        const struct bytes stamp = bytes_of(line.data + SOURCES[source].stamp_at, STAMP_BYTES);
+        if (!bytes_eq(stamp, last_stamp) && text_parse_utc_ns(stamp, &time) == ERR_OK) {
+            last_stamp = stamp;
+        }
+        /* An event is told without its stamp, which every reader shows anyway. */
+        batch_line(writer, (int64_t)time,
+                   source == JOURNAL_EVENTS ? bytes_from(line, STAMP_BYTES + 1) : line, NULL, 0);
+    }
+}
+
+static void on_own_lines_stored(struct intake_push *push, enum err err)
+{
+    struct journal *journal = CONTAINER_OF(push, struct journal, push);
+    lock_journal(journal);
+    metric_add(&journal->lost, err == ERR_OK ? push->writer.refused : journal->pushed);
+    unlock_journal(journal);
+    journal->pushed = 0;
+    plan_journal_push(journal);
+}
+
+/* False: nothing has gathered, or intake has no room. */
+static bool push_own_lines(struct journal *journal)
+{
+    const struct intake_sender sender = {BYTES_LITERAL("system:journal"), false};
+    struct buf taken[JOURNAL_SOURCES];
+    lock_journal(journal);
+    const bool has_lines = gathered_bytes(journal) > 0;
+    unlock_journal(journal);
+    if (!has_lines || intake_begin(journal->intake, node_duties(journal->node), &sender,
+                                   &journal->push) != ERR_OK) {
+        return false;
+    }
+    lock_journal(journal);
+    for (size_t i = 0; i < JOURNAL_SOURCES; i++) {
+        taken[i] = journal->lines[i];
+        buf_init(&journal->lines[i], taken[i].max);
+    }
+    unlock_journal(journal);
+    for (enum journal_source i = 0; i < JOURNAL_SOURCES; i++) {
+        write_own_lines(journal, i, buf_bytes(&taken[i]));
+        buf_done(&taken[i]);
+    }
+    journal->pushed = journal->push.writer.lines + journal->push.writer.refused;
+    journal->push.done = on_own_lines_stored;
+    intake_commit(&journal->push);
+    return true;
+}
+
+static void on_gathered(struct loop_timer *timer)
+{
+    struct journal *journal = CONTAINER_OF(timer, struct journal, timer);
+    struct loop *loop = node_edge_loop(node_duties(journal->node));
+    if (!push_own_lines(journal)) {
+        loop_timer_set(loop, timer, loop_now(loop) + GATHER_TIME, on_gathered);
+    }
+}
+
+static void plan_journal_push(void *self)
+{
+    struct journal *journal = self;
+    struct loop *loop = node_edge_loop(node_duties(journal->node));
+    lock_journal(journal);
+    const size_t bytes = gathered_bytes(journal);
+    unlock_journal(journal);
+    if (journal->pushed > 0 || bytes == 0) {
+        return;
+    }
+    if (bytes >= HURRY_BYTES || !loop_timer_is_set(&journal->timer)) {
+        loop_timer_set(loop, &journal->timer,
+                       loop_now(loop) + (bytes >= HURRY_BYTES ? 0 : GATHER_TIME), on_gathered);
+    }
+}
+
+static void close_journal(void *self)
+{
+    struct journal *journal = self;
+    loop_timer_cancel(node_edge_loop(node_duties(journal->node)), &journal->timer);
+    if (journal->pushed > 0) {
+        intake_cancel(&journal->push); /* it is stored all the same */
+    }
+    if (push_own_lines(journal)) {
+        intake_cancel(&journal->push);
+    }
+    journal->on_stopped(journal->on_stopped_self);
+}
+
+/* ---- any thread ------------------------------------------------------------------------------ */
+
+/* Under the lock. */
+static void post_to_journal(struct journal *journal, void (*fn)(void *self))
+{
+    enum err err = node_edge_post(journal->duties, fn, journal);
+    CHECK(err == ERR_OK);
+}
+
+static void gather_own_lines(struct journal *journal, enum journal_source source,
+                             struct bytes lines)
+{
+    lock_journal(journal);
+    const size_t before = gathered_bytes(journal);
+    if (buf_append(&journal->lines[source], lines) != ERR_OK) {
+        while (lines.len > 0) {
+            (void)next_own_line(&lines);
+            metric_add(&journal->lost, 1);
+        }
+    } else if (journal->duties != NULL &&
+               (before == 0 || (before < HURRY_BYTES && before + lines.len >= HURRY_BYTES))) {
+        post_to_journal(journal, plan_journal_push);
+    }
+    unlock_journal(journal);
+}
+
+static void gather_event(void *self, struct bytes line)
+{
+    gather_own_lines(self, JOURNAL_EVENTS, line);
+}
+
+void journal_add_requests(void *journal, struct bytes lines)
+{
+    gather_own_lines(journal, JOURNAL_REQUESTS, lines);
+}
+
+struct journal *journal_new(void)
+{
+    struct journal *journal = mem_alloc(sizeof(*journal));
+    int rc = pthread_mutex_init(&journal->lock, NULL);
+    CHECK(rc == 0);
+    /* A flood of requests leaves room for the events. */
+    buf_init(&journal->lines[JOURNAL_EVENTS], JOURNAL_BYTES_MAX / 4);
+    buf_init(&journal->lines[JOURNAL_REQUESTS], JOURNAL_BYTES_MAX - JOURNAL_BYTES_MAX / 4);
+    log_follow(gather_event, journal);
+    return journal;
+}
+
+void journal_free(struct journal *journal)
+{
+    if (journal == NULL) {
+        return;
+    }
+    log_follow(NULL, NULL);
+    for (size_t i = 0; i < JOURNAL_SOURCES; i++) {
+        buf_done(&journal->lines[i]);
+    }
+    (void)pthread_mutex_destroy(&journal->lock);
+    mem_free(journal);
+}
+
+void journal_start(struct journal *journal, struct node *node, struct intake *intake)
+{
+    journal->node = node;
+    journal->intake = intake;
+    journal->entry = metric_of(METRIC_LOGS_OWN_LOST);
+    journal->entry.metric = &journal->lost;
+    metrics_add(node_metrics(node), &journal->entry);
+    lock_journal(journal);
+    journal->duties = node_duties(node);
+    post_to_journal(journal, plan_journal_push);
+    unlock_journal(journal);
+}
+
+void journal_stop(struct journal *journal, void (*on_stopped)(void *self), void *self)
+{
+    journal->on_stopped = on_stopped;
+    journal->on_stopped_self = self;
+    lock_journal(journal);
+    post_to_journal(journal, close_journal);
+    journal->duties = NULL;
+    unlock_journal(journal);
+}

@@ -1,0 +1,1 @@
+control_sources += files('alerts.c', 'rule.c', 'rules.c')

@@ -1,0 +1,430 @@
+/* Rules: following their rows, looking, and calling webhooks. See rules.h. */
+#include "rules/rules.h"
+
+#include "duty/duty.h"
+#include "log/log.h"
+#include "rules/alerts.h"
+#include "visit/visit.h"
+
+#include <pthread.h>
+
+#define READ_AGAIN      CLK_MS(20)
+#define WEBHOOK_TIMEOUT CLK_S(10)
+#define LOOK_TIMEOUT    CLK_S(10) /* the other rules wait meanwhile */
+
+enum {
+    WEBHOOK_ANSWER_MAX = 64 * 1024
+};
+
+/* A rule with all that this node knows of it. */
+struct guard {
+    struct list link;
+    struct rules *rules;
+    struct rule rule; /* its texts lie below */
+    enum logql_dialect dialect;
+    bool is_there; /* in the rows that are being read */
+    bool has_looked;
+    bool has_failed; /* in the last look */
+    bool is_calling;
+    clk_ns due;
+    struct alerts alerts;
+    struct err_note of_look; /* problems; "": none */
+    struct err_note of_webhook;
+    struct visit call;
+    uint8_t texts[RULE_TEXTS_MAX];
+};
+
+struct rules {
+    struct duty duty;
+    struct searches *searches;
+    struct visitor *visitor; /* NULL: no webhook was called yet */
+    struct node_reading reading;
+    uint64_t told; /* index of the last change */
+    struct loop_timer read_timer;
+    struct loop_timer look_timer;
+    struct search search;
+    struct guard *looked_at; /* whose search is under way; NULL: nobody's */
+    bool speaks;
+    size_t count;
+
+    /* The duties change the guards under it; other threads read them under it. */
+    pthread_mutex_t lock;
+    struct list guards;
+};
+
+static void lock_rules(struct rules *rules)
+{
+    int rc = pthread_mutex_lock(&rules->lock);
+    CHECK(rc == 0);
+}
+
+static void unlock_rules(struct rules *rules)
+{
+    int rc = pthread_mutex_unlock(&rules->lock);
+    CHECK(rc == 0);
+}
+
+static struct guard *guard_named(struct rules *rules, const char *name)
+{
+    LIST_FOREACH (link, &rules->guards) {
+        struct guard *guard = CONTAINER_OF(link, struct guard, link);
+        if (strcmp(guard->rule.name, name) == 0) {
+            return guard;
+        }
+    }
+    return NULL;
+}
+
+/* ---- webhooks -------------------------------------------------------------------------------- */
+
+static void on_webhook_answer(struct visit *call, enum err err, struct bytes answer,
+                              struct err_note *note)
+{
+    (void)answer;
+    struct guard *guard = CONTAINER_OF(call, struct guard, call);
+    const char *why = note->text[0] != '\0' ? note->text : err_text(err);
+    if (err != ERR_OK && guard->of_webhook.text[0] == '\0') {
+        log_event(LOG_RULE_WEBHOOK_FAILED, "rule=%s reason=%s", guard->rule.name, why);
+    }
+    lock_rules(guard->rules);
+    guard->is_calling = false;
+    guard->of_webhook.text[0] = '\0';
+    if (err == ERR_OK) {
+        alerts_told(&guard->alerts);
+    } else {
+        (void)err_note_set(&guard->of_webhook, err, "its webhook: %s", why);
+    }
+    unlock_rules(guard->rules);
+}
+
+static void call_webhook(struct guard *guard)
+{
+    struct rules *rules = guard->rules;
+    struct buf notice;
+    struct json_out out;
+    buf_init(&notice, VISIT_ERRAND_MAX - VISIT_URL_MAX);
+    json_out_init(&out, &notice, false);
+    lock_rules(rules);
+    const bool has_news =
+        alerts_have_news(&guard->alerts, rules->speaks && guard->rule.webhook.len > 0);
+    if (has_news) {
+        alerts_write_notice(&guard->alerts, &guard->rule, &out);
+    } else {
+        guard->of_webhook.text[0] = '\0';
+    }
+    unlock_rules(rules);
+    if (has_news && out.err != ERR_OK) {
+        on_webhook_answer(&guard->call, ERR_TOO_LARGE, bytes_of(NULL, 0),
+                          &(struct err_note){"the labels of the alerts are too long for it"});
+    } else if (has_news) {
+        rules->visitor = rules->visitor != NULL ? rules->visitor : visitor_new(rules->duty.loop);
+        guard->is_calling = true;
+        guard->call.done = on_webhook_answer;
+        visit_start(rules->visitor, &guard->call,
+                    &(struct errand){.url = guard->rule.webhook,
+                                     .accept = BYTES_LITERAL("*/*"),
+                                     .body = buf_bytes(&notice),
+                                     .answer_max = WEBHOOK_ANSWER_MAX,
+                                     .timeout = WEBHOOK_TIMEOUT});
+    }
+    buf_done(&notice);
+}
+
+/* ---- looks ----------------------------------------------------------------------------------- */
+
+static void look_at_next_rule(struct loop_timer *timer);
+
+/* NULL: there is none. */
+static struct guard *guard_due_first(struct rules *rules)
+{
+    struct guard *first = NULL;
+    LIST_FOREACH (link, &rules->guards) {
+        struct guard *guard = CONTAINER_OF(link, struct guard, link);
+        first = first == NULL || guard->due < first->due ? guard : first;
+    }
+    return first;
+}
+
+static void plan_next_look(struct rules *rules)
+{
+    const struct guard *first = guard_due_first(rules);
+    loop_timer_cancel(rules->duty.loop, &rules->look_timer);
+    if (first != NULL && rules->looked_at == NULL) {
+        loop_timer_set(rules->duty.loop, &rules->look_timer, first->due, look_at_next_rule);
+    }
+}
+
+static void on_rule_looked(struct search *search, enum err err, const struct search_result *result,
+                           const char *why)
+{
+    struct rules *rules = CONTAINER_OF(search, struct rules, search);
+    struct guard *guard = rules->looked_at;
+    bool has_changed = false;
+    rules->looked_at = NULL;
+    if (err == ERR_OK && result->series.is_scalar) {
+        err = ERR_BAD_INPUT;
+        why = "the query is a plain number, and a rule needs series that are there or not";
+    }
+    lock_rules(rules);
+    guard->has_looked = true;
+    guard->has_failed = err != ERR_OK;
+    if (err == ERR_OK) {
+        why = result->is_partial && result->warning_count > 0 ? result->warnings[0] : "";
+        has_changed = alerts_see(&guard->alerts, &result->series, guard->rule.for_ms,
+                                 loop_wall_ms(rules->duty.loop));
+    }
+    (void)err_note_set(&guard->of_look, err, "%s", why);
+    unlock_rules(rules);
+    const size_t firing = alerts_firing(&guard->alerts);
+    if (has_changed && rules->speaks) {
+        log_event(firing > 0 ? LOG_RULE_FIRING : LOG_RULE_RESOLVED, "rule=%s series=%zu",
+                  guard->rule.name, firing);
+    }
+    if (!guard->is_calling) {
+        call_webhook(guard);
+    }
+    plan_next_look(rules);
+}
+
+/* Whether this node is one of those that look at it; what it has told, it sees to its end. */
+static bool is_looker(struct rules *rules, const struct guard *guard)
+{
+    struct duty_heard heard;
+    duty_heard_get(&rules->duty, &heard);
+    rules->speaks = heard.ids[0] == heard.self;
+    return heard.count <= RULES_LOOKERS || heard.self < heard.ids[RULES_LOOKERS] ||
+           guard->alerts.count > 0;
+}
+
+static void look_at_next_rule(struct loop_timer *timer)
+{
+    struct rules *rules = CONTAINER_OF(timer, struct rules, look_timer);
+    struct guard *guard = guard_due_first(rules);
+    CHECK(guard != NULL);
+    guard->due = loop_now(rules->duty.loop) + CLK_MS(guard->rule.every_ms);
+    if (!is_looker(rules, guard)) {
+        lock_rules(rules);
+        guard->has_looked = guard->has_failed = false;
+        guard->of_look.text[0] = '\0';
+        unlock_rules(rules);
+        plan_next_look(rules);
+        return;
+    }
+    const int64_t now = (int64_t)CLK_MS(loop_wall_ms(rules->duty.loop));
+    rules->looked_at = guard;
+    rules->search = (struct search){.kind = SEARCH_QUERY,
+                                    .dialect = guard->dialect,
+                                    .texts = &guard->rule.query,
+                                    .text_count = 1,
+                                    .grid = {now, now, 0},
+                                    .limit = 1,
+                                    .time = LOOK_TIMEOUT,
+                                    .done = on_rule_looked};
+    enum err err = search_start(rules->searches, rules->duty.edge, &rules->search);
+    if (err != ERR_OK) {
+        on_rule_looked(&rules->search, err, NULL, err_text(err));
+    }
+}
+
+/* ---- rows ------------------------------------------------------------------------------------ */
+
+static void remove_guard(struct guard *guard)
+{
+    struct rules *rules = guard->rules;
+    if (rules->looked_at == guard) {
+        search_cancel(&rules->search);
+        rules->looked_at = NULL;
+    }
+    if (guard->is_calling) {
+        visit_cancel(&guard->call);
+    }
+    lock_rules(rules);
+    list_remove(&guard->link);
+    unlock_rules(rules);
+    rules->count--;
+    alerts_done(&guard->alerts);
+    mem_free(guard);
+}
+
+/* One that has changed begins anew. */
+static enum err note_rule(void *context, const struct rule *rule)
+{
+    struct rules *rules = context;
+    struct guard *guard = guard_named(rules, rule->name);
+    if (guard != NULL && guard->rule.for_ms == rule->for_ms &&
+        guard->rule.every_ms == rule->every_ms && bytes_eq(guard->rule.query, rule->query) &&
+        bytes_eq(guard->rule.webhook, rule->webhook)) {
+        guard->is_there = true;
+        return ERR_OK;
+    }
+    if (guard != NULL) {
+        remove_guard(guard);
+    }
+    /* The API lets in RULES_MAX, and a few more when they are put at the same moment; those that
+     * are gone are still counted here. */
+    if (rules->count == (size_t)3 * RULES_MAX) {
+        return ERR_OK;
+    }
+    guard = mem_alloc(sizeof(*guard));
+    guard->rules = rules;
+    guard->rule = *rule;
+    guard->rule.query.data = memcpy(guard->texts, rule->query.data, rule->query.len);
+    guard->rule.webhook.data =
+        memcpy(guard->texts + rule->query.len, rule->webhook.data, rule->webhook.len);
+    guard->is_there = true;
+    guard->due = loop_now(rules->duty.loop);
+    guard->has_failed = rule_dialect(rule->query, &guard->dialect, &guard->of_look) != ERR_OK;
+    rules->count++;
+    lock_rules(rules);
+    list_push_back(&rules->guards, &guard->link);
+    unlock_rules(rules);
+    return ERR_OK;
+}
+
+static void read_rules(struct loop_timer *timer);
+
+static void read_rules_soon(struct rules *rules)
+{
+    if (!loop_timer_is_set(&rules->read_timer)) {
+        loop_timer_set(rules->duty.loop, &rules->read_timer,
+                       loop_now(rules->duty.loop) + READ_AGAIN, read_rules);
+    }
+}
+
+static void on_rule_rows(struct node_reading *reading, enum err err,
+                         const struct node_snapshot *snapshot)
+{
+    struct rules *rules = CONTAINER_OF(reading, struct rules, reading);
+    LIST_FOREACH (link, &rules->guards) {
+        CONTAINER_OF(link, struct guard, link)->is_there = false;
+    }
+    /* A change can be told a moment before a snapshot shows it. */
+    if (err != ERR_OK || snapshot->index < rules->told ||
+        rule_each(snapshot->txn, note_rule, rules) != ERR_OK) {
+        read_rules_soon(rules);
+    } else {
+        LIST_FOREACH_SAFE (link, after, &rules->guards) {
+            struct guard *guard = CONTAINER_OF(link, struct guard, link);
+            if (!guard->is_there) {
+                remove_guard(guard);
+            }
+        }
+    }
+    plan_next_look(rules);
+}
+
+static void read_rules(struct loop_timer *timer)
+{
+    struct rules *rules = CONTAINER_OF(timer, struct rules, read_timer);
+    const struct node_call call = {.principal = BYTES_LITERAL("system:rules")};
+    rules->reading.done = on_rule_rows;
+    if (node_read(rules->duty.edge, &call, NODE_STALE, &rules->reading) != ERR_OK) {
+        read_rules_soon(rules);
+    }
+}
+
+static void on_rule_change(struct duty *duty, const struct apply_change *change)
+{
+    struct rules *rules = CONTAINER_OF(duty, struct rules, duty);
+    rules->told = change->index;
+    read_rules_soon(rules);
+}
+
+/* ---- for the API ----------------------------------------------------------------------------- */
+
+static void write_guard_state(const struct guard *guard, struct json_out *out)
+{
+    bool is_pending = false;
+    for (size_t i = 0; i < guard->alerts.count; i++) {
+        is_pending = is_pending || guard->alerts.at[i].found_ms != 0;
+    }
+    json_out_field_str(out, "state",
+                       alerts_firing(&guard->alerts) > 0 ? "firing"
+                       : guard->has_failed               ? "failing"
+                       : is_pending                      ? "pending"
+                       : guard->has_looked               ? "ok"
+                                                         : "unknown");
+    json_out_key(out, "alerts");
+    alerts_write(&guard->alerts, out);
+    json_out_field_str(out, "problem",
+                       guard->of_webhook.text[0] != '\0' ? guard->of_webhook.text
+                                                         : guard->of_look.text);
+}
+
+void rules_write_state(struct rules *rules, const char *name, struct json_out *out)
+{
+    static const struct guard unknown;
+    lock_rules(rules);
+    const struct guard *guard = guard_named(rules, name);
+    write_guard_state(guard != NULL ? guard : &unknown, out);
+    unlock_rules(rules);
+}
+
+void rules_write_unwell(struct rules *rules, struct json_out *out)
+{
+    json_out_array(out);
+    lock_rules(rules);
+    LIST_FOREACH (link, &rules->guards) {
+        const struct guard *guard = CONTAINER_OF(link, struct guard, link);
+        const size_t firing = alerts_firing(&guard->alerts);
+        const bool is_failing = guard->has_failed || guard->of_webhook.text[0] != '\0';
+        if (firing > 0 || is_failing) {
+            json_out_object(out);
+            json_out_field_str(out, "name", guard->rule.name);
+            json_out_field_u64(out, "firing", firing + (firing > 0 ? guard->alerts.more : 0));
+            json_out_field_bool(out, "failing", is_failing);
+            json_out_object_end(out);
+        }
+    }
+    unlock_rules(rules);
+    json_out_array_end(out);
+}
+
+/* ---- life ------------------------------------------------------------------------------------ */
+
+static void on_rules_upset(struct duty *duty, enum node_event event)
+{
+    if (event == NODE_EVENT_LAGGED) {
+        read_rules_soon(CONTAINER_OF(duty, struct rules, duty));
+    }
+}
+
+static void open_rules(struct duty *duty)
+{
+    duty_watch(duty, 0, TABLE_SETTINGS, RULE_PREFIX, on_rule_change);
+    read_rules_soon(CONTAINER_OF(duty, struct rules, duty));
+}
+
+static void close_rules(struct duty *duty)
+{
+    struct rules *rules = CONTAINER_OF(duty, struct rules, duty);
+    loop_timer_cancel(duty->loop, &rules->read_timer);
+    loop_timer_cancel(duty->loop, &rules->look_timer);
+    LIST_FOREACH_SAFE (link, after, &rules->guards) {
+        remove_guard(CONTAINER_OF(link, struct guard, link));
+    }
+    (void)pthread_mutex_destroy(&rules->lock);
+    if (rules->visitor != NULL) {
+        visitor_close(rules->visitor, duty_end, duty);
+    } else {
+        duty_end(duty);
+    }
+}
+
+enum err rules_start(struct node *node, struct searches *searches, struct rules **ret_rules)
+{
+    static const struct duty_kind kind = {open_rules, on_rules_upset, close_rules};
+    struct rules *rules = mem_alloc(sizeof(*rules));
+    rules->searches = searches;
+    list_init(&rules->guards);
+    int rc = pthread_mutex_init(&rules->lock, NULL);
+    CHECK(rc == 0);
+    enum err err = duty_start(&rules->duty, node, &kind);
+    *ret_rules = err == ERR_OK ? rules : NULL;
+    return err;
+}
+
+void rules_stop(struct rules *rules, void (*on_stopped)(void *self), void *self)
+{
+    duty_stop(&rules->duty, on_stopped, self);
+}

@@ -1,0 +1,274 @@
+/* Rounds of scrapes. See scrape.h. */
+#include "scrape/scrape.h"
+
+#include "catalog/catalog.h"
+#include "log/log.h"
+#include "mem/mem.h"
+#include "numbers/numbers.h"
+#include "promtext/promtext.h"
+#include "scrape/scrape_targets.h"
+#include "visit/visit.h"
+
+#include <stdio.h>
+
+#define SCRAPE_TIMEOUT CLK_S(5)
+
+enum {
+    SCRAPES_AT_ONCE = 32,
+    SCRAPE_ANSWER_MAX = 4 * 1024 * 1024,
+    TARGETS_BYTES_MAX = 4 * 1024 * 1024 /* some 50,000 */
+};
+
+enum scraper_state {
+    SCRAPER_RESTS,
+    SCRAPER_ASKS,
+    SCRAPER_STORES
+};
+
+/* One target at a time. */
+struct scraper {
+    struct scrape *scrape;
+    enum scraper_state state;
+    struct scrape_target target; /* lies in the round's */
+    clk_ms began_ms;
+    struct visit visit;
+    struct intake_push push;
+};
+
+struct scrape {
+    struct duty duty;
+    struct intake *intake;
+    clk_ns every;
+    clk_ns next_round;
+    struct loop_timer timer;
+    struct visitor *visitor; /* NULL: there was no target yet */
+
+    /* Of the round. */
+    struct duty_heard heard;
+    struct node_look look;
+    enum err found; /* by the look */
+    struct buf targets;
+    struct reader waiting;
+    struct loop_call go_on;
+    struct scraper *scrapers; /* NULL between rounds */
+    size_t scraper_count;
+};
+
+static void go_on_scraping(struct loop_call *call);
+
+/* ---- one target ------------------------------------------------------------------------------ */
+
+static void rest_scraper(struct scraper *scraper)
+{
+    scraper->state = SCRAPER_RESTS;
+    loop_defer(scraper->scrape->duty.loop, &scraper->scrape->go_on, go_on_scraping);
+}
+
+static void on_samples_stored(struct intake_push *push, enum err err)
+{
+    (void)err; /* the store's status says why, and the next round comes */
+    rest_scraper(CONTAINER_OF(push, struct scraper, push));
+}
+
+static bool begin_samples(struct scraper *scraper)
+{
+    const struct intake_sender sender = {BYTES_LITERAL("system:scrape"), false};
+    const struct scrape *scrape = scraper->scrape;
+    scraper->push.done = on_samples_stored;
+    return intake_begin(scrape->intake, scrape->duty.edge, &sender, &scraper->push) == ERR_OK;
+}
+
+static void write_scrape_failure(struct scraper *scraper, int64_t time, const char *why)
+{
+    const struct node_cfg *cfg = node_config(scraper->scrape->duty.node);
+    struct label stream[] = {{LABEL_SERVICE, BYTES_LITERAL("flotilla-scrape")},
+                             {BYTES_LITERAL("node"), bytes_of_str(cfg->name)}};
+    char line[1024];
+    (void)snprintf(line, sizeof(line), "WARN the metrics of %.*s at %.*s: %s",
+                   BYTES_PRINT(scraper->target.job), BYTES_PRINT(scraper->target.instance), why);
+    batch_stream(&scraper->push.writer, stream, sizeof(stream) / sizeof(*stream));
+    batch_line(&scraper->push.writer, time, bytes_of_str(line), NULL, 0);
+}
+
+/* All samples of an answer, or none. When intake has no room, this round has none of the target. */
+static void store_samples(struct scraper *scraper, enum err err, struct bytes answer,
+                          struct err_note *note)
+{
+    const struct label labels[] = {{BYTES_LITERAL("job"), scraper->target.job},
+                                   {BYTES_LITERAL("instance"), scraper->target.instance}};
+    const struct promtext_target target = {labels, sizeof(labels) / sizeof(*labels),
+                                           (int64_t)CLK_MS(scraper->began_ms)};
+    struct batch_writer *writer = &scraper->push.writer;
+    bool has_begun = begin_samples(scraper);
+    if (has_begun && err == ERR_OK) {
+        err = promtext_read(answer, &target, writer, note);
+        err = err != ERR_OK ? err : promtext_read(BYTES_LITERAL("up 1"), &target, writer, note);
+        if (err == ERR_OK && writer->refused > 0) {
+            err = err_note_set(note, ERR_TOO_LARGE, "%s", writer->why.text);
+        }
+        if (err != ERR_OK) {
+            intake_cancel(&scraper->push);
+            has_begun = begin_samples(scraper);
+        }
+    }
+    if (!has_begun) {
+        rest_scraper(scraper);
+        return;
+    }
+    if (err != ERR_OK) {
+        write_scrape_failure(scraper, target.time,
+                             note->text[0] != '\0' ? note->text : err_text(err));
+        err = promtext_read(BYTES_LITERAL("up 0"), &target, writer, note);
+        CHECK(err == ERR_OK);
+    }
+    scraper->state = SCRAPER_STORES;
+    intake_commit(&scraper->push);
+}
+
+static void on_scraped(struct visit *visit, enum err err, struct bytes answer,
+                       struct err_note *note)
+{
+    store_samples(CONTAINER_OF(visit, struct scraper, visit), err, answer, note);
+}
+
+static void ask_target(struct scraper *scraper)
+{
+    struct scrape *scrape = scraper->scrape;
+    if (scrape->visitor == NULL) {
+        scrape->visitor = visitor_new(scrape->duty.loop);
+    }
+    scraper->state = SCRAPER_ASKS;
+    scraper->began_ms = loop_wall_ms(scrape->duty.loop);
+    scraper->visit.done = on_scraped;
+    visit_start(scrape->visitor, &scraper->visit,
+                &(struct errand){.url = scraper->target.url,
+                                 .accept = BYTES_LITERAL("text/plain;version=0.0.4, */*;q=0.1"),
+                                 .answer_max = SCRAPE_ANSWER_MAX,
+                                 .timeout = SCRAPE_TIMEOUT});
+}
+
+static void scrape_this_node(struct scraper *scraper)
+{
+    const struct scrape *scrape = scraper->scrape;
+    struct err_note note = {""};
+    struct buf text;
+    buf_init(&text, SCRAPE_ANSWER_MAX);
+    scraper->target =
+        (struct scrape_target){.job = BYTES_LITERAL("flotilla"),
+                               .instance = bytes_of_str(node_config(scrape->duty.node)->name)};
+    scraper->began_ms = loop_wall_ms(scrape->duty.loop);
+    enum err err = numbers_print(scrape->duty.edge, &text);
+    store_samples(scraper, err, buf_bytes(&text), &note);
+    buf_done(&text);
+}
+
+/* ---- a round --------------------------------------------------------------------------------- */
+
+static void begin_round(struct loop_timer *timer)
+{
+    struct scrape *scrape = CONTAINER_OF(timer, struct scrape, timer);
+    scrape->next_round = loop_now(scrape->duty.loop) + scrape->every;
+    duty_heard_get(&scrape->duty, &scrape->heard);
+    node_look_start(scrape->duty.edge, &scrape->look);
+}
+
+static void end_round(struct scrape *scrape)
+{
+    mem_free(scrape->scrapers);
+    scrape->scrapers = NULL;
+    scrape->scraper_count = 0;
+    buf_done(&scrape->targets);
+}
+
+static void go_on_scraping(struct loop_call *call)
+{
+    struct scrape *scrape = CONTAINER_OF(call, struct scrape, go_on);
+    bool is_over = true;
+    for (size_t i = 0; i < scrape->scraper_count; i++) {
+        struct scraper *scraper = &scrape->scrapers[i];
+        if (scraper->state == SCRAPER_RESTS &&
+            scrape_target_next(&scrape->waiting, &scraper->target)) {
+            is_over = false;
+            ask_target(scraper);
+        }
+        is_over = is_over && scraper->state == SCRAPER_RESTS;
+    }
+    if (is_over) {
+        end_round(scrape);
+        loop_timer_set(scrape->duty.loop, &scrape->timer, scrape->next_round, begin_round);
+    }
+}
+
+static void look_for_targets(struct node_look *look, struct table_txn *txn)
+{
+    struct scrape *scrape = CONTAINER_OF(look, struct scrape, look);
+    scrape->found = scrape_targets_find(txn, &scrape->heard, &scrape->targets);
+}
+
+static void on_targets_found(struct node_look *look, enum err err)
+{
+    struct scrape *scrape = CONTAINER_OF(look, struct scrape, look);
+    err = err != ERR_OK ? err : scrape->found;
+    if (err != ERR_OK) {
+        log_event(LOG_SCRAPE_INCOMPLETE, "reason=%s", err_text(err));
+    }
+    scrape->waiting = reader_of(buf_bytes(&scrape->targets));
+    scrape->scraper_count = scrape->targets.len > 0 ? SCRAPES_AT_ONCE : 1;
+    scrape->scrapers = mem_alloc_array(scrape->scraper_count, sizeof(*scrape->scrapers));
+    for (size_t i = 0; i < scrape->scraper_count; i++) {
+        scrape->scrapers[i].scrape = scrape;
+    }
+    scrape_this_node(&scrape->scrapers[0]);
+    loop_defer(scrape->duty.loop, &scrape->go_on, go_on_scraping);
+}
+
+/* ---- life ------------------------------------------------------------------------------------ */
+
+static void open_scrape(struct duty *duty)
+{
+    struct scrape *scrape = CONTAINER_OF(duty, struct scrape, duty);
+    loop_timer_set(duty->loop, &scrape->timer, loop_now(duty->loop) + scrape->every, begin_round);
+}
+
+static void close_scrape(struct duty *duty)
+{
+    struct scrape *scrape = CONTAINER_OF(duty, struct scrape, duty);
+    loop_timer_cancel(duty->loop, &scrape->timer);
+    loop_call_cancel(&scrape->go_on);
+    node_look_stop(&scrape->look);
+    for (size_t i = 0; i < scrape->scraper_count; i++) {
+        struct scraper *scraper = &scrape->scrapers[i];
+        if (scraper->state == SCRAPER_ASKS) {
+            visit_cancel(&scraper->visit);
+        } else if (scraper->state == SCRAPER_STORES) {
+            intake_cancel(&scraper->push);
+        }
+    }
+    end_round(scrape);
+    if (scrape->visitor != NULL) {
+        visitor_close(scrape->visitor, duty_end, duty);
+    } else {
+        duty_end(duty);
+    }
+}
+
+enum err scrape_start(struct node *node, struct intake *intake, clk_ns every,
+                      struct scrape **ret_scrape)
+{
+    static const struct duty_kind kind = {open_scrape, NULL, close_scrape};
+    CHECK(every > 0);
+    struct scrape *scrape = mem_alloc(sizeof(*scrape));
+    scrape->intake = intake;
+    scrape->every = every;
+    scrape->look = (struct node_look){
+        .group = CATALOG_GROUP, .look = look_for_targets, .done = on_targets_found};
+    buf_init(&scrape->targets, TARGETS_BYTES_MAX);
+    enum err err = duty_start(&scrape->duty, node, &kind);
+    *ret_scrape = err == ERR_OK ? scrape : NULL;
+    return err;
+}
+
+void scrape_stop(struct scrape *scrape, void (*on_stopped)(void *self), void *self)
+{
+    duty_stop(&scrape->duty, on_stopped, self);
+}

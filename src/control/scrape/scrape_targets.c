@@ -1,0 +1,125 @@
+/* Which instances offer metrics, where, and who asks them. See scrape_targets.h. */
+#include "scrape/scrape_targets.h"
+
+#include "catalog/catalog.h"
+#include "crc/crc32c.h"
+#include "text/text.h"
+#include "visit/visit.h"
+
+#include <stdio.h>
+
+enum offer_part {
+    OFFER_PATH,
+    OFFER_PORT,
+    OFFER_SCHEME,
+    OFFER_PARTS
+};
+
+/* Consul's keys have no dots; with them they are what Prometheus' users write for Eureka. */
+static const char *const OFFER_KEYS[OFFER_PARTS][2] = {
+    [OFFER_PATH] = {"metrics_path", "prometheus.path"},
+    [OFFER_PORT] = {"metrics_port", "prometheus.port"},
+    [OFFER_SCHEME] = {"metrics_scheme", "prometheus.scheme"},
+};
+
+struct target_search {
+    struct table_txn *txn;
+    const struct duty_heard *heard;
+    struct buf *to;
+};
+
+/* False: it offers none. */
+static bool read_offer(const struct registry_instance *instance, struct bytes parts[OFFER_PARTS])
+{
+    bool offers = false;
+    struct registry_list list = instance->meta;
+    struct registry_pair pair;
+    while (registry_pair_next(&list, &pair)) {
+        if (bytes_eq_str(pair.key, "prometheus.scrape")) {
+            if (text_is_off(pair.value)) {
+                return false;
+            }
+            offers = true;
+        }
+        for (size_t i = 0; i < OFFER_PARTS && pair.value.len > 0; i++) {
+            if (bytes_eq_str(pair.key, OFFER_KEYS[i][0]) ||
+                bytes_eq_str(pair.key, OFFER_KEYS[i][1])) {
+                parts[i] = pair.value;
+                offers = true;
+            }
+        }
+    }
+    struct bytes tag;
+    for (list = instance->tags; !offers && registry_tag_next(&list, &tag);) {
+        offers = bytes_eq_str(tag, "metrics");
+    }
+    return offers;
+}
+
+/* The highest hash of node and place, so that a node's absence moves its own targets only. */
+static raft_node_id asker_of(const struct duty_heard *heard, uint32_t home, struct bytes place)
+{
+    const uint64_t hash = crc32c(0, place.data, place.len);
+    raft_node_id best = heard->ids[0];
+    for (size_t i = 0; i < heard->count; i++) {
+        const raft_node_id id = heard->ids[i];
+        if (id == home) {
+            return id;
+        }
+        best = hash_u64(hash << 32 | id) > hash_u64(hash << 32 | best) ? id : best;
+    }
+    return best;
+}
+
+static enum err add_target(void *context, const struct registry_instance *instance,
+                           enum registry_status status)
+{
+    (void)status; /* the metrics of one that fails are the most wanted */
+    const struct target_search *search = context;
+    char digits[TEXT_U64_MAX];
+    struct bytes parts[OFFER_PARTS] = {[OFFER_PATH] = BYTES_LITERAL("/metrics"),
+                                       [OFFER_PORT] = text_u64(instance->port, digits),
+                                       [OFFER_SCHEME] = BYTES_LITERAL("http")};
+    if (!read_offer(instance, parts)) {
+        return ERR_OK;
+    }
+    struct bytes host = {NULL, 0};
+    enum err err = catalog_address(search->txn, instance, &host);
+    const bool is_v6 = bytes_find(host, ':') < host.len;
+    char place[REGISTRY_ADDRESS_MAX + 16];
+    (void)snprintf(place, sizeof(place), "%s%.*s%s:%.*s", is_v6 ? "[" : "", BYTES_PRINT(host),
+                   is_v6 ? "]" : "", BYTES_PRINT(parts[OFFER_PORT]));
+    if (err != ERR_OK ||
+        asker_of(search->heard, instance->node, bytes_of_str(place)) != search->heard->self) {
+        return err;
+    }
+    char url[VISIT_URL_MAX + 2]; /* one that is cut is too long to be asked */
+    (void)snprintf(url, sizeof(url), "%.*s://%s%s%.*s", BYTES_PRINT(parts[OFFER_SCHEME]), place,
+                   parts[OFFER_PATH].data[0] == '/' ? "" : "/", BYTES_PRINT(parts[OFFER_PATH]));
+    const size_t before = search->to->len;
+    struct writer to = writer_of(search->to);
+    write_blob(&to, instance->service);
+    write_blob(&to, bytes_of_str(place));
+    write_blob(&to, bytes_of_str(url));
+    search->to->len = to.err == ERR_OK ? search->to->len : before;
+    return to.err;
+}
+
+enum err scrape_targets_find(struct table_txn *catalog, const struct duty_heard *heard,
+                             struct buf *to)
+{
+    struct target_search search = {catalog, heard, to};
+    return catalog_all_instances(catalog,
+                                 &(struct catalog_ask){.visit = add_target, .context = &search});
+}
+
+bool scrape_target_next(struct reader *from, struct scrape_target *ret_target)
+{
+    if (reader_left(from) == 0) {
+        return false;
+    }
+    ret_target->job = read_blob(from, reader_left(from));
+    ret_target->instance = read_blob(from, reader_left(from));
+    ret_target->url = read_blob(from, reader_left(from));
+    return true;
+}

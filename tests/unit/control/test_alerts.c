@@ -1,0 +1,181 @@
+/* What the parts around the log store decide by themselves: the values of labels, and alerts. */
+#include "intake/intake_values.h"
+#include "rules/alerts.h"
+#include "test.h"
+
+#include <stdio.h>
+
+#define NOON UINT64_C(1798286400000)
+
+/* ---- values of labels ------------------------------------------------------------------------ */
+
+static enum err admit(struct intake_values *values, unsigned service, unsigned user, clk_ms now_ms,
+                      struct err_note *note)
+{
+    char texts[2][16];
+    struct buf set;
+    (void)snprintf(texts[0], sizeof(texts[0]), "s%u", service);
+    (void)snprintf(texts[1], sizeof(texts[1]), "u%u", user);
+    struct label list[] = {{LABEL_SERVICE, bytes_of_str(texts[0])},
+                           {BYTES_LITERAL("user"), bytes_of_str(texts[1])}};
+    buf_init(&set, 256);
+    assert_int_equal(labels_encode(list, 2, &set), ERR_OK);
+    enum err err = intake_values_admit(values, buf_bytes(&set), now_ms, note);
+    buf_done(&set);
+    return err;
+}
+
+static void a_label_with_too_many_values_costs_its_own_new_streams_for_an_hour(void **state)
+{
+    (void)state;
+    struct intake_values values = {.seed = {1, 2}};
+    struct err_note note;
+    for (unsigned i = 0; i < INTAKE_VALUES_MAX; i++) {
+        assert_int_equal(admit(&values, 1, i, NOON, &note), ERR_OK);
+    }
+    assert_int_equal(admit(&values, 1, INTAKE_VALUES_MAX, NOON, &note), ERR_TOO_LARGE);
+    assert_non_null(strstr(note.text, "the label user of service s1 has had 1000 values"));
+    assert_non_null(strstr(note.text, "structured metadata"));
+    assert_int_equal(admit(&values, 1, 7, NOON, &note), ERR_OK);
+    assert_int_equal(admit(&values, 2, INTAKE_VALUES_MAX, NOON, &note), ERR_OK);
+    assert_int_equal(admit(&values, 1, INTAKE_VALUES_MAX, NOON + INTAKE_VALUES_TIME_MS, &note),
+                     ERR_OK);
+    intake_values_done(&values);
+}
+
+static void the_table_of_values_is_bounded(void **state)
+{
+    (void)state;
+    struct intake_values values = {.seed = {3, 4}};
+    struct err_note note;
+    unsigned count = 0;
+    while (admit(&values, count / 500, count, NOON, &note) == ERR_OK) {
+        count++;
+    }
+    assert_in_range(count, INTAKE_KNOWN_MAX - 1000, INTAKE_KNOWN_MAX);
+    assert_non_null(strstr(note.text, "all labels together"));
+    assert_int_equal(admit(&values, 0, 0, NOON, &note), ERR_OK);
+    intake_values_done(&values);
+}
+
+/* ---- alerts ---------------------------------------------------------------------------------- */
+
+enum {
+    FOR_MS = 60000
+};
+
+/* A look that finds a series {s="X"} for each letter. */
+static bool see(struct alerts *alerts, const char *letters, clk_ms after_ms)
+{
+    static const struct evaluate_point point = {0, 7};
+    uint8_t labels[128][4];
+    struct evaluate_series series[128];
+    struct evaluate_result found = {.series = series, .count = strlen(letters)};
+    for (size_t i = 0; i < found.count; i++) {
+        memcpy(labels[i], (uint8_t[]){1, 's', 1, (uint8_t)letters[i]}, 4);
+        series[i] = (struct evaluate_series){bytes_of(labels[i], 4), &point, 1};
+    }
+    return alerts_see(alerts, &found, FOR_MS, NOON + after_ms);
+}
+
+/* The webhook is called, and gets this text. */
+static void assert_notice(struct alerts *alerts, bool speaks, const char *text)
+{
+    const struct rule rule = {.name = "r", .query = BYTES_LITERAL("q")};
+    struct buf notice;
+    struct json_out out;
+    buf_init(&notice, 65536);
+    json_out_init(&out, &notice, false);
+    assert_true(alerts_have_news(alerts, speaks));
+    alerts_write_notice(alerts, &rule, &out);
+    assert_int_equal(buf_append(&notice, bytes_of("", 1)), ERR_OK);
+    const char *seen = strstr((const char *)notice.data, "\"text\":\"");
+    assert_non_null(seen);
+    notice.data[notice.len - 3] = '\0';
+    assert_string_equal(seen + strlen("\"text\":\""), text);
+    buf_done(&notice);
+}
+
+static void a_series_fires_when_each_look_has_found_it_for_long_enough(void **state)
+{
+    (void)state;
+    struct alerts alerts = {0};
+    assert_false(see(&alerts, "ab", 0));
+    assert_false(see(&alerts, "a", FOR_MS / 2));
+    assert_false(see(&alerts, "ab", FOR_MS - 1));
+    assert_false(alerts_have_news(&alerts, true));
+    assert_true(see(&alerts, "ab", FOR_MS));
+    assert_int_equal(alerts_firing(&alerts), 1);
+    assert_notice(&alerts, true, "firing: r is 7 `{s=\\\"a\\\"}`");
+    alerts_told(&alerts);
+    assert_false(alerts_have_news(&alerts, true));
+    assert_true(see(&alerts, "", FOR_MS + 1));
+    assert_notice(&alerts, true, "resolved: r is 7 `{s=\\\"a\\\"}`");
+    alerts_told(&alerts);
+    assert_false(alerts_have_news(&alerts, true));
+    assert_int_equal(alerts.count, 0);
+    alerts_done(&alerts);
+}
+
+static void a_notice_is_repeated_until_it_is_taken_and_what_happens_meanwhile_follows(void **state)
+{
+    (void)state;
+    struct alerts alerts = {0};
+    (void)see(&alerts, "<", 0);
+    (void)see(&alerts, "<", FOR_MS);
+    assert_notice(&alerts, true, "firing: r is 7 `{s=\\\"?\\\"}`");
+    assert_notice(&alerts, true, "firing: r is 7 `{s=\\\"?\\\"}`");
+    (void)see(&alerts, "", FOR_MS + 1);
+    (void)see(&alerts, "<", FOR_MS + 2);
+    alerts_told(&alerts);
+    assert_notice(&alerts, true, "resolved: r is 7 `{s=\\\"?\\\"}`");
+    alerts_told(&alerts);
+    assert_false(alerts_have_news(&alerts, true));
+    assert_true(see(&alerts, "<", 2 * FOR_MS + 2));
+    assert_notice(&alerts, true, "firing: r is 7 `{s=\\\"?\\\"}`");
+    alerts_done(&alerts);
+}
+
+static void who_does_not_speak_tells_only_the_end_of_what_it_has_told(void **state)
+{
+    (void)state;
+    struct alerts alerts = {0};
+    (void)see(&alerts, "a", 0);
+    (void)see(&alerts, "ab", FOR_MS);
+    assert_false(alerts_have_news(&alerts, false));
+    assert_notice(&alerts, true, "firing: r is 7 `{s=\\\"a\\\"}`");
+    alerts_told(&alerts);
+    (void)see(&alerts, "ab", 2 * FOR_MS);
+    (void)see(&alerts, "a", 2 * FOR_MS + 1);
+    assert_false(alerts_have_news(&alerts, false));
+    (void)see(&alerts, "", 2 * FOR_MS + 2);
+    assert_notice(&alerts, false, "resolved: r is 7 `{s=\\\"a\\\"}`");
+    alerts_done(&alerts);
+}
+
+static void series_beyond_the_limit_are_counted(void **state)
+{
+    (void)state;
+    struct alerts alerts = {0};
+    char letters[ALERTS_MAX + 4] = "";
+    for (size_t i = 0; i < ALERTS_MAX + 3; i++) {
+        letters[i] = (char)('0' + i);
+    }
+    (void)see(&alerts, letters, 0);
+    assert_int_equal(alerts.count, ALERTS_MAX);
+    assert_int_equal(alerts.more, 3);
+    alerts_done(&alerts);
+}
+
+int main(void)
+{
+    const struct CMUnitTest tests[] = {
+        cmocka_unit_test(a_label_with_too_many_values_costs_its_own_new_streams_for_an_hour),
+        cmocka_unit_test(the_table_of_values_is_bounded),
+        cmocka_unit_test(a_series_fires_when_each_look_has_found_it_for_long_enough),
+        cmocka_unit_test(a_notice_is_repeated_until_it_is_taken_and_what_happens_meanwhile_follows),
+        cmocka_unit_test(who_does_not_speak_tells_only_the_end_of_what_it_has_told),
+        cmocka_unit_test(series_beyond_the_limit_are_counted),
+    };
+    return cmocka_run_group_tests(tests, NULL, NULL);
+}
