@@ -1,19 +1,18 @@
 /* The values of templates: converted, printed, and put together; see template.h. */
 #include "pipeline/template.h"
 
+#include "text/real.h"
 #include "text/text.h"
 
 #include <ctype.h>
 #include <inttypes.h>
 #include <math.h>
 #include <stdio.h>
-#include <stdlib.h>
 
 enum {
     GROWING_FIRST = 128,
     NUMBER_TEXT_MAX = 448, /* the largest double with the most decimals */
-    DECIMALS_MAX = 100,
-    DOUBLE_DIGITS = 17
+    DECIMALS_MAX = 100
 };
 
 void growing_add(struct growing *to, struct bytes text)
@@ -98,38 +97,19 @@ int64_t datum_whole(const struct datum *datum)
     return real > -0x1p63 && real < 0x1p63 ? (int64_t)real : 0;
 }
 
-/* With the fewest digits that tell it from all others, as Go's %v. */
-static void print_shortest(double real, char text[NUMBER_TEXT_MAX])
-{
-    int digits = 0;
-    double read = 0;
-    do {
-        (void)snprintf(text, NUMBER_TEXT_MAX, "%.*e", digits++, real);
-        read = strtod(text, NULL);
-    } while (digits < DOUBLE_DIGITS && islessgreater(read, real));
-    const char *mark = strchr(text, 'e');
-    int exponent = mark == NULL ? 0 : (int)strtol(mark + 1, NULL, 10);
-    if (exponent >= -4 && exponent < 21) {
-        (void)snprintf(text, NUMBER_TEXT_MAX, "%.*f",
-                       digits - 1 > exponent ? digits - 1 - exponent : 0, real);
-    }
-}
-
 /* decimals: -1 for the usual ones. */
 static struct bytes print_real(double real, int verb, int decimals, char text[NUMBER_TEXT_MAX])
 {
-    if (!isfinite(real)) {
-        return bytes_of_str(isnan(real) ? "NaN" : real > 0 ? "+Inf" : "-Inf");
+    if (!isfinite(real) || (verb != 'f' && verb != 'e' && decimals < 0)) {
+        return real_text(real, text);
     }
     decimals = decimals < DECIMALS_MAX ? decimals : DECIMALS_MAX;
     if (verb == 'f') {
         (void)snprintf(text, NUMBER_TEXT_MAX, "%.*f", decimals, real);
     } else if (verb == 'e') {
         (void)snprintf(text, NUMBER_TEXT_MAX, "%.*e", decimals, real);
-    } else if (decimals >= 0) {
-        (void)snprintf(text, NUMBER_TEXT_MAX, "%.*g", decimals, real);
     } else {
-        print_shortest(real, text);
+        (void)snprintf(text, NUMBER_TEXT_MAX, "%.*g", decimals, real);
     }
     return bytes_of_str(text);
 }
