@@ -64,7 +64,7 @@ static bool conn_reads(const struct http_conn *conn)
         return conn_may_begin(conn);
     }
     return conn->state == HTTP_READ_HEAD || conn->state == HTTP_READ_BODY ||
-           conn->state == HTTP_LINGER ||
+           conn->state == HTTP_LINGER || conn->state == HTTP_SWITCHED ||
            (conn->state == HTTP_READ_PIECES && conn->taker->on_piece != NULL);
 }
 
@@ -154,6 +154,7 @@ static clk_ns read_deadline(const struct http_conn *conn)
         return conn->taker->on_piece != NULL ? after(conn->since, limits->body_timeout) : CLK_NEVER;
     case HTTP_LINGER:
         return conn_unsent(&conn->net) > 0 ? CLK_NEVER : after(conn->since, HTTP_LINGER_TIMEOUT);
+    case HTTP_SWITCHED:
     case HTTP_HELD:
     case HTTP_LAST:
     case HTTP_CLOSING:
@@ -489,6 +490,13 @@ void http_request_take(struct http_request *request,
     http_conn_wake(conn);
 }
 
+void http_conn_switch(struct http_conn *conn, struct http_exchange *exchange)
+{
+    CHECK(conn->pending_count == 1 && conn->current == NULL);
+    conn->taker = exchange;
+    conn_enter(conn, HTTP_SWITCHED);
+}
+
 /* Reads as far as allowed; returns how many bytes were used up. */
 static size_t conn_feed(struct http_conn *conn, struct bytes data)
 {
@@ -502,6 +510,9 @@ static size_t conn_feed(struct http_conn *conn, struct bytes data)
             used += conn_read_body(conn, rest);
         } else if (conn->state == HTTP_READ_PIECES) {
             used += conn_read_piece(conn, rest);
+        } else if (conn->state == HTTP_SWITCHED && !conn->taker->done) {
+            used = data.len;
+            conn->taker->on_piece(&conn->taker->request, rest);
         } else {
             used = data.len; /* lingering: what comes now is thrown away */
         }

@@ -25,7 +25,7 @@
  *   3. Bytes that came behind what may be read are in conn->ahead, and nowhere else.
  *   4. Several pending requests have one lane, which is not HTTP_LANE_ALONE, but for refusals:
  *      these are the last in pending, and answered.
- *   5. In HTTP_READ_PIECES conn->taker is the only pending request. */
+ *   5. In HTTP_READ_PIECES and HTTP_SWITCHED conn->taker is the only pending request. */
 #ifndef HTTP_HTTP_PRIV_H
 #define HTTP_HTTP_PRIV_H
 
@@ -52,6 +52,7 @@ enum http_conn_state {
     HTTP_READ_HEAD, /* also idle: current is NULL */
     HTTP_READ_BODY,
     HTTP_READ_PIECES, /* of the body of a request that the handler has */
+    HTTP_SWITCHED,    /* to another protocol: the handler gets all that comes */
     HTTP_HELD,        /* current is complete and waits until nothing is pending */
     HTTP_LAST, /* nothing more is read: the answer to the last in pending ends the connection */
     HTTP_LINGER,
@@ -156,6 +157,8 @@ void http_conn_ready(struct http_conn *conn, struct http_exchange *exchange);
 /* The first of the pending requests was answered and its bytes are on their way (or sent): it has
  * left pending; on to the next. */
 void http_conn_answered(struct http_conn *conn, bool keep_alive);
+/* This request, the only pending one, gets all bytes from now on. */
+void http_conn_switch(struct http_conn *conn, struct http_exchange *exchange);
 /* After a change of any kind: resumes reading, closes what is over, sets the time. */
 void http_conn_settle(struct http_conn *conn);
 /* Makes the loop call http_conn_settle after reading what is left in ahead. */

@@ -1,6 +1,7 @@
 /* Answers of the HTTP server: whole ones in one send, streams, refusals. */
 #include "http/http_priv.h"
 
+#include "http/http_websocket.h"
 #include "http1/http1_write.h"
 
 #include <stdarg.h>
@@ -368,13 +369,37 @@ static void stream_flush(struct http_exchange *exchange)
     http_conn_wake(exchange->conn);
 }
 
+/* False: there is nobody to send it to. */
+static bool stream_begin(struct http_exchange *exchange)
+{
+    CHECK(!exchange->streaming);
+    CHECK(exchange->handed_out && !exchange->done);
+    exchange->streaming = true;
+    buf_clear(&exchange->out_head);
+    buf_clear(&exchange->out);
+    return exchange->conn != NULL && exchange->conn->state != HTTP_CLOSING;
+}
+
+void http_respond_websocket(struct http_request *request,
+                            void (*on_bytes)(struct http_request *request, struct bytes data))
+{
+    struct http_exchange *exchange = http_exchange_of(request);
+    if (!stream_begin(exchange)) {
+        return;
+    }
+    exchange->chunked = exchange->keep_alive = exchange->no_body = false;
+    exchange->on_piece = on_bytes;
+    http_conn_switch(exchange->conn, exchange);
+    enum err err = http_websocket_accept(exchange->head, request->head_data, &exchange->out_head);
+    CHECK(err == ERR_OK);
+    stream_flush(exchange);
+}
+
 void http_respond_begin(struct http_request *request, const struct http_answer *answer)
 {
     struct http_exchange *exchange = http_exchange_of(request);
-    CHECK(!exchange->streaming && answer->body.len == 0);
-    CHECK(exchange->handed_out && !exchange->done);
-    exchange->streaming = true;
-    if (exchange->conn == NULL || exchange->conn->state == HTTP_CLOSING) {
+    CHECK(answer->body.len == 0);
+    if (!stream_begin(exchange)) {
         return;
     }
     CHECK(exchange->conn->pending_count == 1);
@@ -383,8 +408,6 @@ void http_respond_begin(struct http_request *request, const struct http_answer *
         exchange->head->minor_version > 0 && answer->status != 204 && answer->status != 304;
     exchange->keep_alive = conn_goes_on(exchange) && exchange->head->minor_version > 0;
     exchange->no_body = answer_has_no_body(exchange, answer->status);
-    buf_clear(&exchange->out_head);
-    buf_clear(&exchange->out);
     enum err err = write_head(exchange, answer);
     CHECK(err == ERR_OK);
     stream_flush(exchange);

@@ -19,7 +19,7 @@
  *   3. All limits are hard: connections, bytes, requests and times.
  *   4. A warm server allocates nothing for a request within HTTP_KEEP_BYTES per buffer.
  *
- * Source: RFC 9110, RFC 9112. Absent on purpose: content codings, ranges, upgrades, CONNECT. */
+ * Source: RFC 9110, RFC 9112. Absent on purpose: content codings, ranges, CONNECT. */
 #ifndef HTTP_HTTP_SERVER_H
 #define HTTP_HTTP_SERVER_H
 
@@ -223,11 +223,16 @@ void http_loan_recall(struct http_loan *loan);
 /* A body of unknown length: begin, any number of writes, end. answer->body must be empty. After
  * on_gone writes are accepted and dropped. */
 void http_respond_begin(struct http_request *request, const struct http_answer *answer);
+/* In place of http_respond_begin, for a request that http_websocket_is_asked of: what is written
+ * goes out as it is, and all that the client sends from now on is given to on_bytes, borrowed. The
+ * request's end is that of the connection. */
+void http_respond_websocket(struct http_request *request,
+                            void (*on_bytes)(struct http_request *request, struct bytes data));
 /* Copies a piece. ERR_FULL: HTTP_STREAM_AHEAD bytes have not been taken by the client yet: nothing
  * was copied, on_room comes. ERR_CLOSED: the client has gone. */
 ERR_CHECKED enum err http_respond_write(struct http_request *request, struct bytes piece);
-/* on_room is called once, from the loop, after a write that was refused with ERR_FULL, when there
- * is room again, or when the connection is closed and there is no on_gone. */
+/* on_room is called once, from the loop, when more of what was written has been taken and there is
+ * room, or when the connection is closed and there is no on_gone. */
 void http_respond_on_room(struct http_request *request,
                           void (*on_room)(struct http_request *request));
 /* Ends the body and the request. */

@@ -114,3 +114,14 @@ size_t websocket_write_head(enum websocket_opcode opcode, uint64_t len,
     }
     return 2 + count;
 }
+
+struct bytes websocket_control_frame(enum websocket_opcode opcode, struct bytes payload,
+                                     uint8_t room[WEBSOCKET_CONTROL_FRAME_MAX])
+{
+    CHECK(payload.len <= WEBSOCKET_CONTROL_MAX);
+    size_t len = websocket_write_head(opcode, payload.len, room);
+    if (payload.len > 0) {
+        memcpy(room + len, payload.data, payload.len);
+    }
+    return bytes_of(room, len + payload.len);
+}

@@ -12,6 +12,7 @@
 enum {
     WEBSOCKET_HEAD_MAX = 14,
     WEBSOCKET_CONTROL_MAX = 125, /* bytes in a control frame */
+    WEBSOCKET_CONTROL_FRAME_MAX = WEBSOCKET_HEAD_MAX + WEBSOCKET_CONTROL_MAX,
     /* Why a connection is closed, section 7.4.1. */
     WEBSOCKET_NORMAL = 1000,
     WEBSOCKET_GOING_AWAY = 1001,
@@ -54,5 +55,8 @@ ERR_CHECKED enum err websocket_read(struct websocket_reader *reader, struct byte
 /* The head of a whole message with len bytes; returns its length. */
 size_t websocket_write_head(enum websocket_opcode opcode, uint64_t len,
                             uint8_t head[WEBSOCKET_HEAD_MAX]);
+/* A whole control frame, in the room. */
+struct bytes websocket_control_frame(enum websocket_opcode opcode, struct bytes payload,
+                                     uint8_t room[WEBSOCKET_CONTROL_FRAME_MAX]);
 
 #endif

@@ -1,16 +1,9 @@
 /* Clients inside of a WebSocket: see nats_websocket.h. */
 #include "nats/nats_websocket.h"
 
+#include "http/http_origin.h"
+#include "http/http_websocket.h"
 #include "text/text.h"
-
-#include <openssl/evp.h>
-#include <openssl/sha.h>
-
-#define KEY_SUFFIX "258EAFA5-E914-47DA-95CA-C5AB0DC85B11" /* RFC 6455 section 1.3 */
-
-enum {
-    KEY_LEN = 24 /* 16 bytes as base64 */
-};
 
 struct nats_websocket *nats_websocket_new(void)
 {
@@ -30,19 +23,10 @@ void nats_websocket_free(struct nats_websocket *websocket)
 
 /* ---- the handshake --------------------------------------------------------------------------- */
 
-/* Of "https://host:port"; nothing of "null", which a file or a sandboxed page sends. */
-static struct bytes behind_scheme(struct bytes origin)
-{
-    struct bytes rest = bytes_from(origin, bytes_find(origin, ':'));
-    return bytes_from(rest, bytes_has_prefix(rest, BYTES_LITERAL("://")) ? 3 : rest.len);
-}
-
 static bool is_of_this_machine(struct bytes authority)
 {
     struct net_addr addr;
-    size_t skip = bytes_has_prefix(authority, BYTES_LITERAL("[")) ? 1 : 0;
-    struct bytes host = bytes_from(authority, skip);
-    host.len = bytes_find(host, skip > 0 ? ']' : ':');
+    struct bytes host = http_authority_name(authority);
     return text_is_localhost(host) ||
            (net_addr_make(host, 0, &addr) == ERR_OK && net_addr_is_loopback(&addr));
 }
@@ -50,7 +34,7 @@ static bool is_of_this_machine(struct bytes authority)
 /* A browser lets any page dial any address, loopback too, and says whose page it is. */
 static bool may_page_connect(const char *origins, struct bytes origin, struct bytes host)
 {
-    struct bytes authority = behind_scheme(origin);
+    struct bytes authority = http_origin_of(origin).authority;
     if (origins == NULL) {
         return is_of_this_machine(authority);
     }
@@ -79,21 +63,12 @@ static void refuse_upgrade(struct nats_conn *conn, uint16_t status, const char *
     nats_conn_leave(conn, status == 403 ? NATS_END_ORIGIN : NATS_END_WEBSOCKET);
 }
 
-static void accept_upgrade(struct nats_conn *conn, struct bytes key)
+static void accept_upgrade(struct nats_conn *conn)
 {
     struct buf *line = &conn->edge->line;
-    uint8_t proof[KEY_LEN + sizeof(KEY_SUFFIX) - 1];
-    uint8_t hash[SHA_DIGEST_LENGTH];
-    memcpy(proof, key.data, KEY_LEN);
-    memcpy(proof + KEY_LEN, KEY_SUFFIX, sizeof(proof) - KEY_LEN);
-    int rc = EVP_Digest(proof, sizeof(proof), hash, NULL, EVP_sha1(), NULL);
     buf_clear(line);
-    struct writer w = writer_of(line);
-    write_raw(&w, BYTES_LITERAL("HTTP/1.1 101 Switching Protocols\r\nUpgrade: websocket\r\n"
-                                "Connection: Upgrade\r\nSec-WebSocket-Accept: "));
-    enum err err = text_base64_encode(bytes_of(hash, sizeof(hash)), line);
-    write_raw(&w, BYTES_LITERAL("\r\n\r\n"));
-    CHECK(rc == 1 && err == ERR_OK && w.err == ERR_OK);
+    enum err err = http_websocket_accept(conn->websocket->head, conn->in.data, line);
+    CHECK(err == ERR_OK);
     nats_say_unframed(conn, buf_bytes(line));
     mem_free(conn->websocket->head);
     conn->websocket->head = NULL;
@@ -112,17 +87,14 @@ void nats_websocket_upgrade(struct nats_conn *conn)
         }
         return;
     }
-    struct bytes key = http1_head_value(head, data, HTTP1_HEADER_SEC_WEBSOCKET_KEY);
-    struct bytes version = http1_head_find(head, data, BYTES_LITERAL("Sec-WebSocket-Version"));
     struct bytes origin = http1_head_value(head, data, HTTP1_HEADER_ORIGIN);
-    if (head->method != HTTP1_METHOD_GET || head->upgrade != HTTP1_UPGRADE_WEBSOCKET ||
-        key.len != KEY_LEN || !bytes_eq_str(version, "13") || conn->in.len > head->head_len) {
+    if (!http_websocket_is_asked(head, data) || conn->in.len > head->head_len) {
         refuse_upgrade(conn, 400, "this port is for clients of NATS that open a WebSocket");
     } else if (origin.len > 0 && !may_page_connect(conn->edge->nats->cfg.origins, origin,
                                                    http1_span_bytes(head->host, data))) {
         refuse_upgrade(conn, 403, "pages of this origin may not connect: --nats-websocket-origins");
     } else {
-        accept_upgrade(conn, key);
+        accept_upgrade(conn);
     }
 }
 
@@ -130,10 +102,8 @@ void nats_websocket_upgrade(struct nats_conn *conn)
 
 static void say_control(struct nats_conn *conn, enum websocket_opcode opcode, struct bytes payload)
 {
-    uint8_t frame[WEBSOCKET_HEAD_MAX + WEBSOCKET_CONTROL_MAX];
-    size_t len = websocket_write_head(opcode, payload.len, frame);
-    memcpy(frame + len, payload.data, payload.len);
-    nats_say_unframed(conn, bytes_of(frame, len + payload.len));
+    uint8_t frame[WEBSOCKET_CONTROL_FRAME_MAX];
+    nats_say_unframed(conn, websocket_control_frame(opcode, payload, frame));
 }
 
 enum nats_end nats_websocket_open(struct nats_conn *conn, struct bytes data,

@@ -301,5 +301,11 @@ void web_drain(struct web *web, void (*on_closed)(struct web *web))
 {
     web->on_closed = on_closed;
     loop_timer_set(web->loop, &web->patience, loop_now(web->loop) + DRAIN_PATIENCE, on_drain_timer);
+    LIST_FOREACH_SAFE (link, after, &web->ops) {
+        struct web_op *op = CONTAINER_OF(link, struct web_op, link);
+        if (op->is_endless) {
+            give_up(op);
+        }
+    }
     http_server_drain(&web->server, on_web_drained);
 }

@@ -65,6 +65,7 @@ struct web_op {
     struct http_request *request;
     void (*cancel)(struct web_op *op); /* no callback comes afterwards */
     bool for_client_only;              /* cancelled when the client has gone */
+    bool is_endless;                   /* web_drain does not wait for it */
     struct list link;
 };
 

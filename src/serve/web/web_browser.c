@@ -1,6 +1,7 @@
 /* Browsers: whose page a request was made by, and for which name. */
 #include "web/web_browser.h"
 
+#include "http/http_origin.h"
 #include "net/net.h"
 #include "text/text.h"
 
@@ -34,27 +35,11 @@ static bool is_private(struct bytes name)
  * not begin so. */
 static struct bytes authority_of(struct bytes origin)
 {
-    static const char *const schemes[] = {"http://", "https://"};
-    static const char *const ports[] = {":80", ":443"};
-    for (size_t i = 0; i < 2; i++) {
-        if (bytes_has_prefix(origin, bytes_of_str(schemes[i]))) {
-            struct bytes rest = bytes_from(origin, strlen(schemes[i]));
-            rest.len = bytes_find(rest, '/');
-            return ends_with(rest, ports[i]) ? bytes_of(rest.data, rest.len - strlen(ports[i]))
-                                             : rest;
-        }
-    }
-    return bytes_of(NULL, 0); /* "null": a page that may not say whose it is */
-}
-
-static struct bytes name_of(struct bytes authority)
-{
-    size_t colon = authority.len;
-    while (colon > 0 && authority.data[colon - 1] >= '0' && authority.data[colon - 1] <= '9') {
-        colon--;
-    }
-    bool has_port = colon > 0 && authority.data[colon - 1] == ':';
-    return has_port ? bytes_of(authority.data, colon - 1) : authority;
+    struct http_origin parts = http_origin_of(origin);
+    bool is_secure = bytes_eq_str(parts.scheme, "https");
+    const char *port = is_secure ? ":443" : ":80";
+    parts.authority.len -= ends_with(parts.authority, port) ? strlen(port) : 0;
+    return is_secure || bytes_eq_str(parts.scheme, "http") ? parts.authority : bytes_of(NULL, 0);
 }
 
 /* Names as the operator has written them, perhaps copied out of an address bar. */
@@ -65,7 +50,7 @@ static bool is_listed(const struct web *web, struct bytes name)
     for (struct bytes one; names != NULL && text_next_item(&rest, &one);) {
         struct bytes authority = authority_of(one);
         if (bytes_eq_str(one, "*") ||
-            bytes_eq_nocase(name_of(authority.len > 0 ? authority : one), name)) {
+            bytes_eq_nocase(http_authority_name(authority.len > 0 ? authority : one), name)) {
             return true;
         }
     }
@@ -80,7 +65,7 @@ static bool is_own_page(const struct web *web, const struct http_request *reques
         struct bytes host = http1_span_bytes(request->head->host, request->head_data);
         struct bytes authority = authority_of(origin);
         return authority.len > 0 &&
-               (bytes_eq_nocase(authority, host) || is_listed(web, name_of(authority)));
+               (bytes_eq_nocase(authority, host) || is_listed(web, http_authority_name(authority)));
     }
     if (site.len == 0 || bytes_eq_str(site, "same-origin") || bytes_eq_str(site, "none")) {
         return true;

@@ -1,0 +1,22 @@
+/* Origins; see http_origin.h. */
+#include "http/http_origin.h"
+
+struct http_origin http_origin_of(struct bytes text)
+{
+    size_t colon = bytes_find(text, ':');
+    if (!bytes_has_prefix(bytes_from(text, colon), BYTES_LITERAL("://"))) {
+        return (struct http_origin){{0}, {0}};
+    }
+    struct bytes rest = bytes_from(text, colon + 3);
+    return (struct http_origin){{text.data, colon}, {rest.data, bytes_find(rest, '/')}};
+}
+
+struct bytes http_authority_name(struct bytes authority)
+{
+    size_t colon = authority.len;
+    while (colon > 0 && authority.data[colon - 1] >= '0' && authority.data[colon - 1] <= '9') {
+        colon--;
+    }
+    bool has_port = colon > 0 && authority.data[colon - 1] == ':';
+    return has_port ? bytes_of(authority.data, colon - 1) : authority;
+}

@@ -1,0 +1,38 @@
+/* The opening of a WebSocket; see http_websocket.h. */
+#include "http/http_websocket.h"
+
+#include "text/text.h"
+
+#include <openssl/evp.h>
+#include <openssl/sha.h>
+
+#define KEY_SUFFIX "258EAFA5-E914-47DA-95CA-C5AB0DC85B11" /* RFC 6455 section 1.3 */
+
+enum {
+    KEY_LEN = 24 /* 16 bytes as base64 */
+};
+
+bool http_websocket_is_asked(const struct http1_head *head, const uint8_t *data)
+{
+    return head->method == HTTP1_METHOD_GET && head->upgrade == HTTP1_UPGRADE_WEBSOCKET &&
+           http1_head_value(head, data, HTTP1_HEADER_SEC_WEBSOCKET_KEY).len == KEY_LEN &&
+           bytes_eq_str(http1_head_find(head, data, BYTES_LITERAL("Sec-WebSocket-Version")), "13");
+}
+
+enum err http_websocket_accept(const struct http1_head *head, const uint8_t *data, struct buf *to)
+{
+    struct bytes key = http1_head_value(head, data, HTTP1_HEADER_SEC_WEBSOCKET_KEY);
+    CHECK(key.len == KEY_LEN);
+    uint8_t proof[KEY_LEN + sizeof(KEY_SUFFIX) - 1];
+    uint8_t hash[SHA_DIGEST_LENGTH];
+    memcpy(proof, key.data, KEY_LEN);
+    memcpy(proof + KEY_LEN, KEY_SUFFIX, sizeof(proof) - KEY_LEN);
+    int rc = EVP_Digest(proof, sizeof(proof), hash, NULL, EVP_sha1(), NULL);
+    CHECK(rc == 1);
+    struct writer w = writer_of(to);
+    write_raw(&w, BYTES_LITERAL("HTTP/1.1 101 Switching Protocols\r\nUpgrade: websocket\r\n"
+                                "Connection: Upgrade\r\nSec-WebSocket-Accept: "));
+    w.err = w.err == ERR_OK ? text_base64_encode(bytes_of(hash, sizeof(hash)), to) : w.err;
+    write_raw(&w, BYTES_LITERAL("\r\n\r\n"));
+    return w.err;
+}
