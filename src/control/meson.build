@@ -9,6 +9,7 @@ foreach module : [
   'rules',
   'numbers',
   'search',
+  'tails',
   'members',
   'answers',
   'groups',

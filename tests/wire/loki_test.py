@@ -24,6 +24,7 @@ sys.path.insert(0, str(pathlib.Path(__file__).resolve().parent.parent / "lib"))
 import certificates  # noqa: E402
 import rig  # noqa: E402
 from rig import check, wait_until  # noqa: E402
+from websocket_frames import ACCEPT, CLOSE, KEY, PING, PONG, TEXT, frame, read_frame  # noqa: E402
 
 PROGRAM = pathlib.Path(sys.argv[1]).resolve()
 SECOND = 10 ** 9
@@ -286,9 +287,70 @@ def the_command_shows_lines_as_text_and_numbers_as_plots():
     check("no lines in the last 1s" in run("till", "--since", "1s").stderr, "it says why it shows nothing")
 
 
+class Tail:
+    """first: the messages that came with its opening."""
+
+    def __init__(self, query, headers=(), node=1, **params):
+        self.socket = socket.create_connection(("127.0.0.1", NODES[node].loki), timeout=60)
+        self.file = self.socket.makefile("rb")
+        fields = {"Host": "127.0.0.1", "Upgrade": "websocket", "Connection": "Upgrade", "Sec-WebSocket-Key": KEY, "Sec-WebSocket-Version": 13, **dict(headers)}
+        target = "/loki/api/v1/tail?" + urllib.parse.urlencode({"query": query, "start": AT, **params})
+        self.socket.sendall("".join([f"GET {target} HTTP/1.1\r\n", *(f"{name}: {value}\r\n" for name, value in fields.items()), "\r\n"]).encode())
+        self.status, self.headers = int(self.file.readline().split()[1]), http.client.parse_headers(self.file)
+        if self.status == 101:
+            same(self.headers["Sec-WebSocket-Accept"], ACCEPT)
+            self.socket.sendall(frame(b"all?", PING))
+            self.first = [json.loads(data) for kind, data in iter(lambda: read_frame(self.file), (PONG, b"all?")) if kind == TEXT]
+
+    def until(self, name):
+        """That member of the next message that has something in it; for "end" the status of the farewell."""
+        while True:
+            kind, data = read_frame(self.file)
+            if kind == CLOSE:
+                same(name, "end")
+                return int.from_bytes(data[:2], "big")
+            if kind == TEXT and (found := json.loads(data).get(name)):
+                return found
+
+
+def whole_tail(query, **more):
+    def attempt():
+        tail = Tail(query, **more)
+        same(tail.status, 101)
+        return not any("warnings" in message for message in tail.first) and tail
+
+    return wait_until("a tail that all nodes feed", attempt)
+
+
+def a_tail_gives_the_last_lines_and_then_the_new_ones():
+    push("tailed", [(AT, "n=0"), (AT + 1, "n=1")])
+    query, stream = '{service_name="tailed"} | logfmt | n != 2 | drop detected_level', {"service_name": "tailed"}
+    plain, apart = whole_tail(query, limit=1), whole_tail(query, node=2, headers={"X-Loki-Response-Encoding-Flags": "categorize-labels"})
+    same(plain.first, [{"streams": [{"stream": {**stream, "n": "1"}, "values": [[str(AT + 1), "n=1"]]}]}])
+    long = "n=3 " + "x" * 70000
+    push("tailed", [(AT + 2, "n=2"), (AT + 3, long, {"t": "7"})])
+    same(plain.until("streams"), [{"stream": {**stream, "t": "7", "n": "3"}, "values": [[str(AT + 3), long]]}])
+    same(apart.until("streams"), [{"stream": stream, "values": [[str(AT + 3), long, {"structuredMetadata": {"t": "7"}, "parsed": {"n": "3"}}]]}])
+    plain.socket.sendall(frame(b"means nothing") + frame(b"", CLOSE))
+    apart.socket.sendall(b"\x82\x01x")
+    same((plain.until("end"), read_frame(plain.file), apart.until("end")), (1000, None, 1002))
+    refused(ask("tail", query=query), 400, "bad_input", "WebSocket")
+    wrong = [Tail("{a=}"), Tail('rate({a="b"}[1m])'), Tail(query, limit=5001), Tail(query, {"Origin": "https://elsewhere.example"})]
+    same([(tail.status, tail.headers["X-Flotilla-Reason"]) for tail in wrong], [(400, "bad_input")] * 3 + [(403, "foreign_origin")])
+
+
+def a_tail_that_is_not_read_is_told_what_it_has_lost():
+    tail = whole_tail('{service_name="unread"} | line_format `{{repeat 100000 __line__}}`')
+    push("unread", [(AT + i, "ten bytes.") for i in range(40)], node=1)
+    wait_until("lines are dropped", lambda: "\nflotilla_logs_tail_lines_dropped_total 0" not in ask("/metrics").text())
+    same(tail.until("dropped_entries")[0]["labels"], {"service_name": "unread"})
+
+
 def a_node_that_is_gone_is_named_and_nothing_is_lost():
     push("lasting", [(AT, "before")])
+    tail = whole_tail('{service_name="lasting"}')
     NODES[0].kill()
+    wait_until("the tail names it", lambda: "n1 does not answer" in str(tail.until("warnings")))
     answer = ask("query_range", query='{service_name="lasting"}', **AROUND)
     check(answer.headers.get("X-Flotilla-Partial") == "true" and "n1" in answer.json()["warnings"][0], answer.text())
     check("warning: " in run("lasting", code=4).stderr, "the command says so, too")
@@ -345,13 +407,25 @@ def tokens_are_bearers_or_passwords():
     same(post(body, {**JSON, **password}, node=1).status, 204)
     same(texts("guarded", headers={"Authorization": f"Bearer {reader}"}), ["x"])
     same([ask(path).status for path in ("/ready", "/api/v1/labels", "/metrics")] + [post(otlp_of(AT), JSON, "/v1/logs", 1).status], [200, 401, 401, 401])
+    tail = whole_tail('{service_name="guarded"}', headers={"Authorization": f"Bearer {reader}"})
+    same(Tail('{service_name="guarded"}').status, 401)
+    accessor = rig.ask(NODES[1].http, "GET", "/v1/acl/token/self?stale", headers={"X-Consul-Token": reader}).json()["AccessorID"]
+
+    def is_revoked():
+        rig.ask(NODES[1].http, "DELETE", f"/v1/acl/token/{accessor}", headers={"X-Consul-Token": root})
+        return ask("labels", headers={"Authorization": f"Bearer {reader}"}).status == 401
+
+    wait_until("the reader's token is gone", is_revoked)
+    same(post(body_of("guarded", [(AT - 3600 * SECOND, "y")]), {**JSON, **password}, node=1).status, 204)
+    same(tail.until("end"), 1008)
     check("FLOTILLA_TOKEN" in run("guarded", code=1).stderr, "the command says how to show one")
     check(run("guarded", "--token-file", saved).stdout.endswith(" - guarded x\n"), "the command shows it")
 
 
 CASES = [pushes_come_in_every_coding_and_count_once, bad_pushes_are_refused_for_good, large_bodies_wait_while_small_ones_go_on,
          grafana_gets_what_it_asks_for, prometheus_is_answered_in_its_own_forms, times_have_all_their_forms_and_bad_parameters_are_named,
-         the_command_shows_lines_as_text_and_numbers_as_plots, a_node_that_is_gone_is_named_and_nothing_is_lost,
+         the_command_shows_lines_as_text_and_numbers_as_plots, a_tail_gives_the_last_lines_and_then_the_new_ones,
+         a_tail_that_is_not_read_is_told_what_it_has_lost, a_node_that_is_gone_is_named_and_nothing_is_lost,
          the_port_stays_open_while_another_process_takes_over, tokens_are_bearers_or_passwords]
 
 if __name__ == "__main__":

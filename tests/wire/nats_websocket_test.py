@@ -6,7 +6,6 @@ nats_websocket_test.py FLOTILLA [CASE...]: prints TAP. Standard library only.
 
 import http.client
 import json
-import os
 import pathlib
 import socket
 import subprocess
@@ -17,21 +16,14 @@ import certificates  # noqa: E402
 import nats_rig  # noqa: E402
 import rig  # noqa: E402
 from rig import check  # noqa: E402
+from websocket_frames import ACCEPT, BINARY, CLOSE, KEY, PING, PONG, frame, read_frame  # noqa: E402
 
 PROGRAM = pathlib.Path(sys.argv[1] if len(sys.argv) > 1 else "build/flotilla").resolve()
-KEY, ACCEPT = "dGhlIHNhbXBsZSBub25jZQ==", "s3pPLMBiTxaQ9kYGzzhZRbK+xOo="  # RFC 6455, section 1.3
-BINARY, CLOSE, PING, PONG = 0x82, 0x88, 0x89, 0x8a
 QUIET = b'CONNECT {"verbose":false}\r\n'
 
 
 def same(got, wanted):
     check(got == wanted, f"{str(got)[:600]} is not {str(wanted)[:600]}")
-
-
-def frame(data, first=BINARY):
-    mask = os.urandom(4)
-    length = bytes([0x80 | len(data)]) if len(data) < 126 else b"\xff" + len(data).to_bytes(8, "big")
-    return bytes([first]) + length + mask + bytes(byte ^ mask[at % 4] for at, byte in enumerate(data))
 
 
 class Page:
@@ -50,12 +42,11 @@ class Page:
 
     def line(self):
         """b"" at the end."""
-        while b"\n" not in self.stream and (head := self.file.read(2)):
-            data = self.file.read(head[1] if head[1] < 126 else int.from_bytes(self.file.read(2 if head[1] == 126 else 8), "big"))
-            if head[0] == BINARY:
-                self.stream += data
+        while b"\n" not in self.stream and (got := read_frame(self.file)):
+            if got[0] == BINARY:
+                self.stream += got[1]
             else:
-                self.controls.append((head[0], data))
+                self.controls.append(got)
         line, _, self.stream = self.stream.partition(b"\r\n")
         return line
 

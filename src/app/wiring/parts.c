@@ -29,6 +29,7 @@
 #include "secret/secret.h"
 #include "sessions/sessions.h"
 #include "syslog/syslog.h"
+#include "tails/tails.h"
 #include "wiring/certificates.h"
 #include "wiring/doors.h"
 #include "wiring/server.h"
@@ -57,6 +58,7 @@ struct parts {
     struct logs *logs;
     struct intake *intake;
     struct searches *searches;
+    struct tails *tails;
     struct journal *journal; /* there before the first part, and after the last */
     struct rules *rules;
     struct scrape *scrape; /* NULL: nothing is scraped */
@@ -184,7 +186,8 @@ static enum err start_loki(struct parts *parts, struct err_note *note)
                                  .secure = parts->plan.loki_tls,
                                  .tls = parts->certificates.shown,
                                  .intake = parts->intake,
-                                 .searches = parts->searches};
+                                 .searches = parts->searches,
+                                 .tails = parts->tails};
     char addr[NET_ADDR_TEXT_MAX];
     enum err err = loki_start(parts->node, &cfg, &parts->loki, note);
     if (err == ERR_OK && cfg.addr.len > 0) {
@@ -446,6 +449,12 @@ static enum err start_searches(struct parts *parts, struct err_note *note)
     return searches_start(parts->node, parts->logs, &parts->searches);
 }
 
+static enum err start_tails(struct parts *parts, struct err_note *note)
+{
+    (void)note;
+    return tails_start(parts->node, parts->intake, parts->searches, &parts->tails);
+}
+
 static enum err start_journal(struct parts *parts, struct err_note *note)
 {
     (void)note;
@@ -543,6 +552,7 @@ STOP(locks)
 STOP(logs)
 STOP(intake)
 STOP(searches)
+STOP(tails)
 STOP(journal)
 STOP(rules)
 
@@ -651,6 +661,7 @@ static const struct part {
     {"logs",         BASE, start_logs,        stop_logs,      stop_logs,      NULL},
     {"intake",       BASE, start_intake,      stop_intake,    stop_intake,    NULL},
     {"searches",     BASE, start_searches,    stop_searches,  stop_searches,  NULL},
+    {"tails",        BASE, start_tails,       stop_tails,     stop_tails,     NULL},
     {"journal",      BASE, start_journal,     stop_journal,   stop_journal,   NULL},
     {"rules",        BASE, start_rules,       stop_rules,     stop_rules,     NULL},
     {"edges",        DOOR, open_edges,        close_edges,    close_edges,    NULL},

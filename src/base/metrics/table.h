@@ -378,6 +378,9 @@
     X(METRIC_SEARCHED_BYTES, COUNTER, "flotilla_logs_searched_bytes_total",                        \
       "",                                                                                          \
       "Bytes of lines that this node has looked at, whichever node has asked.")                    \
+    X(METRIC_TAILS, GAUGE, "flotilla_logs_tails", "", "Live tails that are open at this node.")    \
+    X(METRIC_TAILS_DROPPED, COUNTER, "flotilla_logs_tail_lines_dropped_total", "",                 \
+      "Lines that a live tail did not get because its client was too slow.")                       \
     G("syslog")                                                                                    \
     X(METRIC_SYSLOG_MESSAGES, COUNTER, "flotilla_syslog_messages_total",                           \
       "by",                                                                                        \

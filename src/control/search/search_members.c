@@ -3,6 +3,8 @@
 
 #include "lanes/lanes.h"
 
+#include <stdio.h>
+
 static void run_members_add(struct run_members *members, const struct node_status *status,
                             raft_node_id node)
 {
@@ -42,4 +44,21 @@ void run_members_of(const struct node_status *status, const struct node_soft_sta
             run_members_add(ret_members, status, node);
         }
     }
+}
+
+static enum err run_name_read(void *context, struct table_txn *txn)
+{
+    struct run_name *name = context;
+    struct member member;
+    enum err err = member_get(txn, name->node, &member);
+    return err == ERR_OK ? bytes_to_cstr(member.name, name->text, sizeof(name->text)) : err;
+}
+
+struct run_name run_name_of(struct node_edge *edge, raft_node_id node)
+{
+    struct run_name name = {.node = node};
+    if (node_peek(edge, 0, run_name_read, &name) != ERR_OK) {
+        (void)snprintf(name.text, sizeof(name.text), "%u", node);
+    }
+    return name;
 }

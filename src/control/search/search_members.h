@@ -4,6 +4,7 @@
 #ifndef SEARCH_SEARCH_MEMBERS_H
 #define SEARCH_SEARCH_MEMBERS_H
 
+#include "member/member.h"
 #include "search/search_agenda.h"
 
 /* A member that is asked. Its place among them is its number in the agenda. */
@@ -26,5 +27,13 @@ struct run_members {
 /* This node is the first. */
 void run_members_of(const struct node_status *status, const struct node_soft_status *soft,
                     struct run_members *ret_members);
+
+struct run_name {
+    raft_node_id node;
+    char text[MEMBER_NAME_MAX + 1];
+};
+
+/* What people call it; its number when that is not known. On that edge. */
+struct run_name run_name_of(struct node_edge *edge, raft_node_id node);
 
 #endif

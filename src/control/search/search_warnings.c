@@ -1,5 +1,4 @@
 /* What a search says of members that have not answered, and of its limits. */
-#include "member/member.h"
 #include "search/search_priv.h"
 
 #include <assert.h>
@@ -10,28 +9,6 @@ enum {
 };
 
 static_assert(AGENDA_HOLDERS_MAX + 3 <= SEARCH_WARNINGS_MAX, "members, voters, time and memory");
-
-struct run_name {
-    raft_node_id node;
-    char text[MEMBER_NAME_MAX + 1];
-};
-
-static enum err run_name_read(void *context, struct table_txn *txn)
-{
-    struct run_name *name = context;
-    struct member member;
-    enum err err = member_get(txn, name->node, &member);
-    return err == ERR_OK ? bytes_to_cstr(member.name, name->text, sizeof(name->text)) : err;
-}
-
-static struct run_name run_name_of(const struct search_run *run, raft_node_id node)
-{
-    struct run_name name = {.node = node};
-    if (node_peek(run->searches->duty.edge, 0, run_name_read, &name) != ERR_OK) {
-        (void)snprintf(name.text, sizeof(name.text), "%u", node);
-    }
-    return name;
-}
 
 /* Room for the next one, of WARNING_BYTES_MAX. */
 static char *run_warning(struct search_run *run)
@@ -52,7 +29,7 @@ static void run_warn_of_holder(struct search_run *run, const struct run_holder *
         (void)snprintf(run_warning(run), WARNING_BYTES_MAX,
                        "node %s %s: copies of its lines on other nodes were read, but lines that "
                        "only it has are missing; see flotilla status",
-                       run_name_of(run, holder->node).text,
+                       run_name_of(run->searches->duty.edge, holder->node).text,
                        holder->failure == ERR_CLOSED    ? "is not connected"
                        : holder->failure == ERR_TIMEOUT ? "does not answer"
                                                         : "gives answers that make no sense");
@@ -60,7 +37,7 @@ static void run_warn_of_holder(struct search_run *run, const struct run_holder *
         (void)snprintf(run_warning(run), WARNING_BYTES_MAX,
                        "node %s has a file of lines that is damaged or cannot be read: copies on "
                        "other nodes were read, but lines may be missing; see flotilla status",
-                       run_name_of(run, holder->node).text);
+                       run_name_of(run->searches->duty.edge, holder->node).text);
     }
 }
 
@@ -94,7 +71,7 @@ void run_warn(struct search_run *run)
             "the search has reached its time limit while it waited for node %s, and "
             "this is what it had read, the %s lines first: ask for a shorter time, "
             "select fewer streams, or put a line filter (|= \"text\") before the parsers",
-            run_name_of(run, run->cut.waits_for).text,
+            run_name_of(run->searches->duty.edge, run->cut.waits_for).text,
             gather_query(run->gather)->backward ? "newest" : "oldest");
     }
     if (lacks_memory) {

@@ -16,7 +16,7 @@ static const struct {
     [JOB_SHORT] = {1, false},   [JOB_SNAPSHOT] = {1, false}, [JOB_COPY] = {2, false},
     [JOB_RESTORE] = {1, false}, [JOB_LOOK] = {2, true},      [JOB_MESSAGES] = {2, false},
     [JOB_BLOCKS] = {1, false},  [JOB_SEAL] = {1, false},     [JOB_SEARCH] = {2, true},
-    [JOB_WEB] = {2, false},     [JOB_GATHER] = {2, false},
+    [JOB_WEB] = {2, false},     [JOB_TAIL] = {1, true},      [JOB_GATHER] = {2, false},
 };
 
 enum {

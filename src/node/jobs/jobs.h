@@ -44,6 +44,7 @@ enum job_rank {
     JOB_SEARCH,   /* log lines are searched: clients' requests go first */
     JOB_WEB,      /* a long body is read, or a long answer written: its client waits */
     JOB_GATHER,   /* what searches find is put together, also while others take long to read */
+    JOB_TAIL,     /* lines that have just been taken are sifted for live tails */
     JOB_RANKS
 };
 

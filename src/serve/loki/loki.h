@@ -7,6 +7,7 @@
  *
  *   push  --> body --> its turn --> worker: unpack, codec --> control/intake --> 204
  *   query --> control/search --> worker: JSON --> 200
+ *   tail  --> control/tails --> 101, and a WebSocket
  *
  * Invariants:
  *   1. Bodies that are received or wait, and answers that wait for their clients, are bounded for
@@ -23,6 +24,7 @@
 struct intake;
 struct loki;
 struct searches;
+struct tails;
 
 /* Pointers are borrowed until the node's HTTP port is closed, too. */
 struct loki_cfg {
@@ -31,6 +33,7 @@ struct loki_cfg {
     struct tls_context *const *tls; /* by the edge's number */
     struct intake *intake;
     struct searches *searches;
+    struct tails *tails;
 };
 
 /* Blocks until it listens. ERR_IN_USE and the like, with a note. */

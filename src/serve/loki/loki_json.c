@@ -29,7 +29,7 @@ static void write_label_members(struct json_out *out, struct bytes labels)
     }
 }
 
-static void write_label_object(struct json_out *out, struct bytes labels)
+void loki_write_set(struct json_out *out, struct bytes labels)
 {
     json_out_object(out);
     write_label_members(out, labels);
@@ -67,7 +67,7 @@ static void write_category(struct json_out *out, const char *name, struct bytes 
 {
     if (labels.len > 0) {
         json_out_key(out, name);
-        write_label_object(out, labels);
+        loki_write_set(out, labels);
     }
 }
 
@@ -136,7 +136,7 @@ static void write_one_series(struct json_out *out, const struct evaluate_series 
 {
     json_out_object(out);
     json_out_key(out, "metric");
-    write_label_object(out, series->labels);
+    loki_write_set(out, series->labels);
     if (instant) {
         json_out_key(out, "value");
         write_series_point(out, series->points[0]);
@@ -174,7 +174,7 @@ void loki_write_streams(struct json_out *out, const struct search_result *result
 {
     json_out_array(out);
     for (size_t i = 0; i < result->tally_count; i++) {
-        write_label_object(out, result->tallies[i].key);
+        loki_write_set(out, result->tallies[i].key);
     }
     json_out_array_end(out);
 }

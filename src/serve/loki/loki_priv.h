@@ -98,6 +98,8 @@ struct evaluate_grid loki_param_range(struct loki_params *params, int64_t usual_
 
 /* Whether the client wants metadata and parsed labels beside each line, not in its stream. */
 bool loki_wants_categories(const struct http_request *request);
+/* A set of labels, as an object. */
+void loki_write_set(struct json_out *out, struct bytes labels);
 /* An array of {"stream", "values"}; lines of one stream keep their order. */
 void loki_write_lines(struct json_out *out, const struct search_line *lines, size_t count,
                       bool categories);
@@ -114,6 +116,9 @@ void loki_write_patterns(struct json_out *out, const struct search_result *resul
 
 /* ---- loki_query.c ---------------------------------------------------------------------------- */
 
+/* Of a query, or a tail, that cannot be had. */
+void loki_refuse(struct web_door *door, struct http_request *request, enum err err,
+                 const char *why);
 void loki_query(const struct web_ask *ask);
 void loki_query_range(const struct web_ask *ask);
 void loki_labels(const struct web_ask *ask);
@@ -121,5 +126,9 @@ void loki_label_values(const struct web_ask *ask);
 void loki_series(const struct web_ask *ask);
 void loki_index_stats(const struct web_ask *ask);
 void loki_patterns(const struct web_ask *ask);
+
+/* ---- loki_tail.c ----------------------------------------------------------------------------- */
+
+void loki_tail(const struct web_ask *ask);
 
 #endif

@@ -166,14 +166,19 @@ static void write_query_answer(struct job *job)
 /* ---- the way of a request -------------------------------------------------------------------- */
 
 /* What is too much is the query's fault: 413 would speak of the request's size. */
+void loki_refuse(struct web_door *door, struct http_request *request, enum err err, const char *why)
+{
+    if (err == ERR_TOO_LARGE) {
+        web_refuse_status(door, request, 400, err_name(err), "%s", why);
+    } else {
+        web_refuse(door, request, err, "%s", why);
+    }
+}
+
 static void refuse_query(struct query *query, enum err err, const char *why)
 {
     buf_done(&query->text);
-    if (err == ERR_TOO_LARGE) {
-        web_refuse_status(query->op.door, query->op.request, 400, err_name(err), "%s", why);
-    } else {
-        web_refuse(query->op.door, query->op.request, err, "%s", why);
-    }
+    loki_refuse(query->op.door, query->op.request, err, why);
 }
 
 static void on_query_answer_returned(struct http_loan *loan)

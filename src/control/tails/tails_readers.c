@@ -1,0 +1,582 @@
+/* A tail from its opening to its end, and what waits for its reader.
+ *
+ *   edge:   tail_open         begun(), more(), tail_next ...   tail_close
+ *              |                  ^                                |
+ *   duties: waits --> searches --> is written (a job)           released, freed
+ *
+ * A reader is released by its edge, when no call for it is on the way there. */
+#include "node/node_ext.h"
+#include "tails/tails_priv.h"
+
+#include <stdlib.h>
+
+#define HISTORY_TIME CLK_S(10) /* a client's handshake waits for it */
+
+enum {
+    HISTORIES_AT_ONCE = 4, /* other searches shall find room */
+    QUERY_ARENA_CHUNK = 1024,
+    QUERY_ARENA_MAX = 4 * 1024 * 1024,
+    MESSAGE_FULL_BYTES = 16 * 1024, /* of its lines, and one more */
+    MESSAGE_BYTES_MAX = 128 * 1024 * 1024,
+    UNREAD_MESSAGES_MAX = 8192, /* of a reader: they may be shared, its list is not */
+    NOTES_BYTES_MAX = 16 * 1024 /* of warnings, and of dropped lines, that wait */
+};
+
+enum reader_stage {
+    READER_WAITS,
+    READER_SEARCHES,
+    READER_IS_WRITTEN,
+    READER_HAS_BEGUN
+};
+
+struct message_queue {
+    struct buf pointers;
+    size_t taken; /* bytes of them */
+};
+
+struct tail_reader {
+    struct tails *tails;
+    struct node_edge *edge;
+    struct tail_query *query;
+    size_t text_bytes;
+
+    /* The edge's. */
+    struct tail *tail; /* NULL: closed */
+    bool knows_beginning;
+    bool gave_notes; /* the last time: lines are next */
+    struct tail_message *given;
+    struct buf given_notes;
+
+    /* The duties'; the edge may read the last four when it has begun. */
+    struct list opening;
+    enum reader_stage stage;
+    bool is_released;
+    struct search search;
+    struct bytes text;
+    const struct search_result *result;
+    struct job job;
+    uint64_t *shown; /* the batches of the lines from before, sorted */
+    size_t shown_count;
+    enum err err;
+    struct err_note why;
+
+    /* Under the lock. */
+    struct list link; /* in its query, until it is closed */
+    bool is_closed;
+    bool listens; /* news is worth a call */
+    bool is_called;
+    struct message_queue before;
+    struct message_queue live;
+    size_t unread_bytes;
+    struct buf warnings;
+    struct buf dropped;
+    uint64_t dropped_count;
+};
+
+static void post_reader(struct node_edge *edge, void (*fn)(void *self), struct tail_reader *reader)
+{
+    enum err err = node_edge_post(edge, fn, reader);
+    CHECK(err == ERR_OK);
+}
+
+/* ---- what waits for a reader ----------------------------------------------------------------- */
+
+static size_t cost_of_message(const struct tail_message *message)
+{
+    return message->text.len + message->first.len + TAILS_ITEM_COST;
+}
+
+/* Accepts NULL. */
+static void let_message_go(struct tails *tails, struct tail_message *message)
+{
+    if (message != NULL && atomic_fetch_sub(&message->holders, 1) == 1) {
+        tails->unread_bytes -= cost_of_message(message);
+        mem_free(message);
+    }
+}
+
+static struct tail_message *pop_message(struct tail_reader *reader)
+{
+    struct message_queue *queue = reader->before.pointers.len > 0 ? &reader->before : &reader->live;
+    struct tail_message *message = NULL;
+    if (queue->pointers.len == 0) {
+        return NULL;
+    }
+    memcpy(&message, queue->pointers.data + queue->taken, sizeof(void *));
+    queue->taken += sizeof(void *);
+    if (2 * queue->taken >= queue->pointers.len) {
+        buf_consume(&queue->pointers, queue->taken);
+        queue->taken = 0;
+    }
+    if (queue->pointers.len == 0) {
+        buf_recycle(&queue->pointers, 1024);
+    }
+    reader->unread_bytes -= cost_of_message(message);
+    return message;
+}
+
+static void reader_on_call(void *self);
+
+/* Under the lock. */
+static void call_reader(struct tail_reader *reader)
+{
+    if (reader->listens && !reader->is_closed) {
+        reader->listens = false;
+        reader->is_called = true;
+        post_reader(reader->edge, reader_on_call, reader);
+    }
+}
+
+/* Under the lock. A reader may be as far behind as memory is still free (as at intake). */
+static void offer_message(struct tail_reader *reader, struct message_queue *queue,
+                          struct tail_message *message)
+{
+    struct tails *tails = reader->tails;
+    bool has_room = reader->unread_bytes == 0 ||
+                    reader->unread_bytes + tails->unread_bytes <= TAILS_UNREAD_BYTES;
+    if (has_room && buf_append(&queue->pointers, bytes_of(&message, sizeof(void *))) == ERR_OK) {
+        message->holders++;
+        reader->unread_bytes += cost_of_message(message);
+    } else {
+        reader->dropped_count += message->line_count;
+        metric_add(&tails->dropped, message->line_count);
+        enum err err = buf_append(&reader->dropped, message->first);
+        (void)err; /* then it is only counted */
+    }
+    call_reader(reader);
+}
+
+/* Under the lock. What waits last is not said again, nor what there is no room for. */
+static void warn_reader(struct tail_reader *reader, const char *sentence)
+{
+    struct bytes text = bytes_of_str(sentence);
+    size_t before = reader->warnings.len;
+    struct reader waiting = reader_of(buf_bytes(&reader->warnings));
+    struct bytes last = {0};
+    while (reader_left(&waiting) > 0) {
+        last = read_blob(&waiting, NOTES_BYTES_MAX);
+    }
+    struct writer to = writer_of(&reader->warnings);
+    if (!bytes_eq(last, text)) {
+        write_blob(&to, text);
+    }
+    reader->warnings.len = to.err == ERR_OK ? reader->warnings.len : before;
+    call_reader(reader);
+}
+
+static void warn_readers_of(struct tails *tails, struct tail_query *query, const char *sentence)
+{
+    tails_lock(tails);
+    LIST_FOREACH (link, &query->readers) {
+        warn_reader(CONTAINER_OF(link, struct tail_reader, link), sentence);
+    }
+    tails_unlock(tails);
+}
+
+void tail_query_warn(struct tails *tails, struct tail_query *query, const char *sentence)
+{
+    if (query != NULL) {
+        warn_readers_of(tails, query, sentence);
+        return;
+    }
+    LIST_FOREACH (link, &tails->queries) {
+        warn_readers_of(tails, CONTAINER_OF(link, struct tail_query, link), sentence);
+    }
+}
+
+/* ---- making messages, on a worker ------------------------------------------------------------ */
+
+void tail_maker_init(struct tail_maker *maker, struct tails *tails)
+{
+    *maker = (struct tail_maker){.tails = tails};
+    arena_init(&maker->copies, 2 * MESSAGE_FULL_BYTES, MESSAGE_BYTES_MAX);
+    buf_init(&maker->lines, MESSAGE_BYTES_MAX);
+    buf_init(&maker->text, MESSAGE_BYTES_MAX);
+}
+
+void tail_maker_done(struct tail_maker *maker)
+{
+    arena_done(&maker->copies);
+    buf_done(&maker->lines);
+    buf_done(&maker->text);
+}
+
+void tail_maker_add(struct tail_maker *maker, const struct search_line *line)
+{
+    struct search_line copy = *line;
+    struct bytes *parts[] = {&copy.text, &copy.stream, &copy.metadata, &copy.parsed};
+    for (size_t i = 0; i < sizeof(parts) / sizeof(parts[0]); i++) {
+        parts[i]->data = arena_dup(&maker->copies, *parts[i]);
+        CHECK(parts[i]->data != NULL); /* a pipeline makes less of a line */
+    }
+    enum err err = buf_append(&maker->lines, bytes_of(&copy, sizeof(copy)));
+    CHECK(err == ERR_OK);
+    if (maker->copies.used + maker->lines.len >= MESSAGE_FULL_BYTES) {
+        tail_maker_flush(maker);
+    }
+}
+
+static struct tail_message *make_message(struct tail_maker *maker)
+{
+    const struct search_line *lines = (const void *)maker->lines.data;
+    size_t count = maker->lines.len / sizeof(*lines);
+    buf_clear(&maker->text);
+    struct writer to = writer_of(&maker->text);
+    write_u64(&to, (uint64_t)lines[0].time);
+    write_blob(&to, lines[0].stream);
+    size_t first = maker->text.len;
+    enum err err = maker->query->write(lines, count, &maker->text);
+    CHECK(err == ERR_OK && to.err == ERR_OK);
+    struct tail_message *message = mem_resize(NULL, sizeof(*message) + maker->text.len);
+    struct bytes all =
+        bytes_of(memcpy(message + 1, maker->text.data, maker->text.len), maker->text.len);
+    *message = (struct tail_message){.holders = 1,
+                                     .batch = maker->batch,
+                                     .line_count = (uint32_t)count,
+                                     .first = bytes_of(all.data, first),
+                                     .text = bytes_from(all, first)};
+    maker->tails->unread_bytes += cost_of_message(message);
+    return message;
+}
+
+void tail_maker_flush(struct tail_maker *maker)
+{
+    if (maker->lines.len == 0) {
+        return;
+    }
+    struct tail_message *message = make_message(maker);
+    tails_lock(maker->tails);
+    if (maker->only != NULL) {
+        offer_message(maker->only, &maker->only->before, message);
+    } else {
+        LIST_FOREACH (link, &maker->query->readers) {
+            struct tail_reader *reader = CONTAINER_OF(link, struct tail_reader, link);
+            offer_message(reader, &reader->live, message);
+        }
+    }
+    tails_unlock(maker->tails);
+    let_message_go(maker->tails, message);
+    buf_clear(&maker->lines);
+    arena_reset(&maker->copies);
+}
+
+/* ---- on the duties' edge --------------------------------------------------------------------- */
+
+static void free_reader(struct tail_reader *reader)
+{
+    struct tails *tails = reader->tails;
+    search_cancel(&reader->search);
+    tails->search_count -= reader->stage == READER_SEARCHES;
+    list_remove(&reader->opening);
+    reader->query->users--;
+    for (struct tail_message *message; (message = pop_message(reader)) != NULL;) {
+        let_message_go(tails, message);
+    }
+    let_message_go(tails, reader->given);
+    struct buf *buffers[] = {&reader->before.pointers, &reader->live.pointers, &reader->warnings,
+                             &reader->dropped, &reader->given_notes};
+    for (size_t i = 0; i < sizeof(buffers) / sizeof(buffers[0]); i++) {
+        buf_done(buffers[i]);
+    }
+    tails_lock(tails);
+    tails->text_bytes -= reader->text_bytes;
+    metric_gauge_set(&tails->open, --tails->reader_count);
+    tails_unlock(tails);
+    mem_free(reader->shown);
+    mem_free(reader);
+    tails_stir(tails);
+}
+
+static void reader_on_release(void *self)
+{
+    struct tail_reader *reader = self;
+    reader->is_released = true;
+    if (reader->stage != READER_IS_WRITTEN) {
+        free_reader(reader);
+    }
+}
+
+static void begin_reader(struct tail_reader *reader, enum err err, const char *why)
+{
+    struct tails *tails = reader->tails;
+    search_cancel(&reader->search);
+    tails->search_count--;
+    reader->stage = READER_HAS_BEGUN;
+    reader->err = err_note_set(&reader->why, err, "%s", why);
+    tails_stir(tails);
+    if (reader->is_released) {
+        free_reader(reader);
+        return;
+    }
+    tails_lock(tails);
+    reader->listens = true;
+    call_reader(reader);
+    tails_unlock(tails);
+}
+
+static int compare_batches(const void *a, const void *b)
+{
+    return (get_u64(a) > get_u64(b)) - (get_u64(a) < get_u64(b));
+}
+
+static void history_write(struct job *job)
+{
+    struct tail_reader *reader = CONTAINER_OF(job, struct tail_reader, job);
+    const struct search_result *result = reader->result;
+    struct tail_maker maker;
+    tail_maker_init(&maker, reader->tails);
+    maker.query = reader->query;
+    maker.only = reader;
+    reader->shown = mem_alloc_array(result->line_count, sizeof(*reader->shown));
+    for (size_t i = result->line_count; i > 0; i--) {
+        tail_maker_add(&maker, &result->lines[i - 1]);
+        reader->shown[reader->shown_count++] = get_u64(result->lines[i - 1].batch.bytes);
+    }
+    tail_maker_flush(&maker);
+    tail_maker_done(&maker);
+    qsort(reader->shown, reader->shown_count, sizeof(*reader->shown), compare_batches);
+}
+
+static void history_on_written(struct job *job)
+{
+    begin_reader(CONTAINER_OF(job, struct tail_reader, job), ERR_OK, "");
+}
+
+static void history_on_found(struct search *search, enum err err,
+                             const struct search_result *result, const char *why)
+{
+    struct tail_reader *reader = CONTAINER_OF(search, struct tail_reader, search);
+    if (err != ERR_OK) {
+        begin_reader(reader, err, why);
+        return;
+    }
+    tails_lock(reader->tails);
+    for (size_t i = 0; i < result->warning_count; i++) {
+        warn_reader(reader, result->warnings[i]);
+    }
+    tails_unlock(reader->tails);
+    reader->result = result;
+    reader->stage = READER_IS_WRITTEN;
+    reader->job = (struct job){.work = history_write, .done = history_on_written, .rank = JOB_WEB};
+    err = jobs_run(node_jobs(reader->tails->duty.edge), &reader->job);
+    if (err != ERR_OK) {
+        begin_reader(reader, err, "the node is too busy to begin a tail: try again");
+    }
+}
+
+void tail_openings_go_on(struct tails *tails)
+{
+    while (!list_empty(&tails->openings) && tails->search_count < HISTORIES_AT_ONCE) {
+        struct tail_reader *reader =
+            CONTAINER_OF(tails->openings.next, struct tail_reader, opening);
+        if (!tails_peers_have(tails, reader->query->version) ||
+            search_start(tails->searches, tails->duty.edge, &reader->search) != ERR_OK) {
+            return; /* until an answer, or the next tick */
+        }
+        list_remove(&reader->opening);
+        reader->stage = READER_SEARCHES;
+        tails->search_count++;
+    }
+}
+
+static struct tail_query *share_query(struct tails *tails, struct tail_query *own)
+{
+    LIST_FOREACH (link, &tails->queries) {
+        struct tail_query *query = CONTAINER_OF(link, struct tail_query, link);
+        if (query->users > 0 && query->write == own->write &&
+            bytes_eq(buf_bytes(&query->text), buf_bytes(&own->text))) {
+            tail_query_free(own);
+            return query;
+        }
+    }
+    own->version = ++tails->version;
+    list_push_back(&tails->queries, &own->link);
+    return own;
+}
+
+static void reader_on_arrival(void *self)
+{
+    struct tail_reader *reader = self;
+    struct tails *tails = reader->tails;
+    reader->query = share_query(tails, reader->query);
+    reader->query->users++;
+    reader->text = buf_bytes(&reader->query->text);
+    list_push_back(&tails->openings, &reader->opening);
+    tails_lock(tails);
+    if (!reader->is_closed) {
+        list_push_back(&reader->query->readers, &reader->link);
+    }
+    tails_unlock(tails);
+    for (raft_node_id node = 1; node <= NODE_ID_MAX; node++) {
+        const struct tails_peer *peer = tails->peers[node];
+        if (peer != NULL && peer->is_member && peer->is_missed) {
+            struct err_note sentence;
+            tails_peer_word_missed(tails, node, &sentence);
+            tails_lock(tails);
+            warn_reader(reader, sentence.text);
+            tails_unlock(tails);
+        }
+    }
+    tails_stir(tails);
+}
+
+/* ---- on the reader's edge -------------------------------------------------------------------- */
+
+void tail_query_free(struct tail_query *query)
+{
+    pipeline_free(query->pipeline);
+    arena_done(&query->arena);
+    buf_done(&query->text);
+    buf_done(&query->selector);
+    mem_free(query);
+}
+
+static enum err prepare_query(struct tail_query *query, const struct tail *tail,
+                              struct err_note *note)
+{
+    query->write = tail->write;
+    list_init(&query->readers);
+    arena_init(&query->arena, QUERY_ARENA_CHUNK, QUERY_ARENA_MAX);
+    buf_init(&query->text, LOGQL_TEXT_MAX);
+    buf_init(&query->selector, TAILS_SELECTOR_MAX);
+    struct logql_query tree;
+    enum err err = logql_parse(tail->query, LOGQL_OF_LINES, &query->arena, &tree, note);
+    if (err != ERR_OK) {
+        return err;
+    }
+    if (tree.log == NULL) {
+        return err_note_set(note, ERR_BAD_INPUT,
+                            "a tail follows lines, and this query makes numbers: give its selector "
+                            "and stages alone");
+    }
+    tails_selector_write(tree.log->matchers, &query->selector);
+    err = buf_append(&query->text, tail->query);
+    return err == ERR_OK ? pipeline_new(tree.log, PIPELINE_LINES, NULL, &query->pipeline, note)
+                         : err;
+}
+
+static bool admit_reader(struct tails *tails, size_t text_bytes)
+{
+    tails_lock(tails);
+    bool has_room =
+        tails->reader_count < TAILS_MAX && tails->text_bytes + text_bytes <= TAILS_TEXT_BYTES_MAX;
+    if (has_room) {
+        tails->text_bytes += text_bytes;
+        metric_gauge_set(&tails->open, ++tails->reader_count);
+    }
+    tails_unlock(tails);
+    return has_room;
+}
+
+enum err tail_open(struct tails *tails, struct node_edge *edge, struct tail *tail,
+                   struct err_note *note)
+{
+    struct tail_query *query = mem_alloc(sizeof(*query));
+    enum err err = prepare_query(query, tail, note);
+    if (err == ERR_OK && !admit_reader(tails, tail->query.len)) {
+        err = err_note_set(note, ERR_FULL,
+                           "a node has at most %d tails, with %d MiB of queries: close some, or "
+                           "ask another node",
+                           TAILS_MAX, TAILS_TEXT_BYTES_MAX >> 20);
+    }
+    if (err != ERR_OK) {
+        tail_query_free(query);
+        return err;
+    }
+    struct tail_reader *reader = tail->reader = mem_alloc(sizeof(*reader));
+    *reader = (struct tail_reader){
+        .tails = tails, .edge = edge, .query = query, .text_bytes = tail->query.len, .tail = tail};
+    reader->search = (struct search){.kind = SEARCH_QUERY,
+                                     .texts = &reader->text,
+                                     .text_count = 1,
+                                     .grid = {.start = tail->start, .end = INT64_MAX},
+                                     .limit = tail->limit,
+                                     .backward = true,
+                                     .time = HISTORY_TIME,
+                                     .keeps = true,
+                                     .done = history_on_found};
+    list_init(&reader->link);
+    list_init(&reader->opening);
+    buf_init(&reader->before.pointers, TAILS_UNREAD_BYTES);
+    buf_init(&reader->live.pointers, UNREAD_MESSAGES_MAX * sizeof(void *));
+    buf_init(&reader->warnings, NOTES_BYTES_MAX);
+    buf_init(&reader->dropped, NOTES_BYTES_MAX);
+    buf_init(&reader->given_notes, NOTES_BYTES_MAX);
+    post_reader(tails->duty.edge, reader_on_arrival, reader);
+    return ERR_OK;
+}
+
+static void reader_on_call(void *self)
+{
+    struct tail_reader *reader = self;
+    tails_lock(reader->tails);
+    reader->is_called = false;
+    tails_unlock(reader->tails);
+    if (reader->tail == NULL) {
+        post_reader(reader->tails->duty.edge, reader_on_release, reader);
+    } else if (reader->knows_beginning) {
+        reader->tail->more(reader->tail);
+    } else {
+        reader->knows_beginning = true;
+        struct err_note why = reader->why; /* the tail may be closed meanwhile */
+        reader->tail->begun(reader->tail, reader->err, why.text);
+    }
+}
+
+static struct bytes take_notes(struct tail_reader *reader, struct buf *notes)
+{
+    reader->given_notes = *notes;
+    buf_init(notes, NOTES_BYTES_MAX);
+    return buf_bytes(&reader->given_notes);
+}
+
+/* Under the lock. Notes and lines take turns. */
+static bool take_news(struct tail_reader *reader, struct tail_news *news)
+{
+    bool has_notes = reader->warnings.len > 0 || reader->dropped_count > 0;
+    reader->given = has_notes && !reader->gave_notes ? NULL : pop_message(reader);
+    reader->gave_notes = reader->given == NULL && has_notes;
+    if (reader->given != NULL) {
+        news->message = reader->given->text;
+    } else if (reader->warnings.len > 0) {
+        news->warnings = take_notes(reader, &reader->warnings);
+    } else if (reader->dropped_count > 0) {
+        news->dropped = take_notes(reader, &reader->dropped);
+        news->dropped_count = reader->dropped_count;
+        reader->dropped_count = 0;
+    }
+    reader->listens = reader->given == NULL && !has_notes && !reader->is_called;
+    return reader->given != NULL || has_notes;
+}
+
+bool tail_next(struct tail *tail, struct tail_news *ret_news)
+{
+    struct tail_reader *reader = tail->reader;
+    bool is_some = false;
+    do {
+        let_message_go(reader->tails, reader->given);
+        buf_done(&reader->given_notes);
+        *ret_news = (struct tail_news){.dropped_count = 0};
+        tails_lock(reader->tails);
+        is_some = take_news(reader, ret_news);
+        tails_unlock(reader->tails);
+    } while (reader->given != NULL && reader->given->batch != 0 &&
+             bsearch(&reader->given->batch, reader->shown, reader->shown_count,
+                     sizeof(*reader->shown), compare_batches) != NULL);
+    return is_some;
+}
+
+void tail_close(struct tail *tail)
+{
+    struct tail_reader *reader = tail->reader;
+    tail->reader = NULL;
+    reader->tail = NULL;
+    tails_lock(reader->tails);
+    reader->is_closed = true;
+    list_remove(&reader->link);
+    bool is_called = reader->is_called;
+    tails_unlock(reader->tails);
+    if (!is_called) {
+        post_reader(reader->tails->duty.edge, reader_on_release, reader);
+    }
+}

@@ -1,0 +1,222 @@
+/* The worker: of each piece what other nodes wish for, and what the queries here let pass. */
+#include "tails/tails_priv.h"
+
+enum {
+    PIECE_FULL_BYTES = 512 * 1024, /* and one line, and its labels */
+    FEED_CHUNK = 4096
+};
+
+/* Who has brought a batch first: only the pieces of that one count. */
+struct tails_recent {
+    struct map_node by_batch;
+    raft_node_id from;
+    uint64_t serial;
+};
+
+/* ---- for other nodes ------------------------------------------------------------------------- */
+
+void tails_selector_write(const struct logql_matcher *matchers, struct buf *to)
+{
+    for (; matchers != NULL; matchers = matchers->next) {
+        size_t before = to->len;
+        struct writer w = writer_of(to);
+        write_blob(&w, matchers->name);
+        write_u8(&w, (uint8_t)matchers->op);
+        write_blob(&w, matchers->value);
+        to->len = w.err == ERR_OK ? to->len : before;
+    }
+}
+
+/* NULL: it is of no use here, and the node that has it gets all. */
+static struct pipeline *selector_read(struct bytes selector, struct arena *arena)
+{
+    struct logql_log log = {.dialect = LOGQL_OF_LINES};
+    struct reader from = reader_of(selector);
+    struct logql_matcher *matcher = NULL;
+    while (reader_left(&from) > 0 && (matcher = arena_alloc(arena, sizeof(*matcher))) != NULL) {
+        *matcher = (struct logql_matcher){.next = log.matchers};
+        matcher->name = read_blob(&from, TAILS_SELECTOR_MAX);
+        matcher->op = (enum logql_compare)(read_u8(&from) % (LOGQL_NRE + 1));
+        matcher->value = read_blob(&from, TAILS_SELECTOR_MAX);
+        log.matchers = reader_ok(&from) ? matcher : matcher->next;
+    }
+    struct pipeline *pipeline = NULL;
+    return pipeline_new(&log, PIPELINE_LINES, NULL, &pipeline, NULL) == ERR_OK ? pipeline : NULL;
+}
+
+static void feed_prepare(struct tails_feed *feed)
+{
+    struct reader from = reader_of(buf_bytes(&feed->wishes));
+    uint32_t count = read_u32(&from);
+    arena_init(&feed->arena, FEED_CHUNK, 4 * TAILS_WIRE_MAX);
+    feed->count = count < TAILS_MAX ? count : TAILS_MAX;
+    feed->selectors = mem_alloc_array(feed->count, sizeof(struct pipeline *));
+    for (size_t i = 0; i < feed->count; i++) {
+        feed->selectors[i] = selector_read(read_blob(&from, TAILS_SELECTOR_MAX), &feed->arena);
+    }
+}
+
+void tails_feed_done(struct tails_feed *feed)
+{
+    for (size_t i = 0; i < feed->count; i++) {
+        pipeline_free(feed->selectors[i]);
+    }
+    mem_free(feed->selectors);
+    feed->selectors = NULL;
+    feed->count = 0;
+    arena_done(&feed->arena);
+    buf_done(&feed->wishes);
+}
+
+static bool feed_wants(struct tails_feed *feed, struct bytes labels)
+{
+    if (feed->selectors == NULL) {
+        feed_prepare(feed);
+    }
+    for (size_t i = 0; i < feed->count; i++) {
+        if (feed->selectors[i] == NULL || pipeline_selects(feed->selectors[i], labels)) {
+            return true;
+        }
+    }
+    return false;
+}
+
+/* A node may have as much waiting as is still free, so one that takes nothing leaves room. */
+static void feed_flush(struct tails *tails, struct tails_peer *peer, const struct tails_piece *of,
+                       struct buf *streams)
+{
+    if (streams->len > 0 && peer->outgoing_bytes + tails->outgoing_bytes >= TAILS_OUTGOING_BYTES) {
+        peer->feed.has_lost = true;
+    } else if (streams->len > 0) {
+        struct tails_piece *piece =
+            tails_piece_new(0, bytes_of(of->bytes, TAILS_PIECE_HEAD), buf_bytes(streams));
+        peer->outgoing_bytes += piece->size + TAILS_ITEM_COST;
+        tails->outgoing_bytes += piece->size + TAILS_ITEM_COST;
+        list_push_back(&peer->feed.made, &piece->link);
+    }
+    buf_clear(streams);
+}
+
+static struct bytes batch_of_piece(const struct tails_piece *piece)
+{
+    return bytes_of(piece->bytes + TAILS_PIECE_HEAD, piece->size - TAILS_PIECE_HEAD);
+}
+
+static void feed_peer(struct tails *tails, struct tails_peer *peer, const struct tails_piece *piece)
+{
+    struct buf streams;
+    buf_init(&streams, TAILS_WIRE_MAX);
+    struct writer to = writer_of(&streams);
+    struct bytes labels;
+    struct bytes lines;
+    for (struct bytes rest = batch_of_piece(piece); batch_next_stream(&rest, &labels, &lines);) {
+        lines.len = feed_wants(&peer->feed, labels) ? lines.len : 0;
+        while (lines.len > 0) {
+            struct bytes some = lines;
+            struct line line;
+            do {
+                bool is_one = batch_next_line(&lines, &line);
+                CHECK(is_one); /* this node has written it */
+            } while (lines.len > 0 && streams.len + some.len - lines.len < PIECE_FULL_BYTES);
+            some.len -= lines.len;
+            write_blob(&to, labels);
+            write_u32(&to, (uint32_t)some.len);
+            write_raw(&to, some);
+            CHECK(to.err == ERR_OK);
+            if (streams.len >= PIECE_FULL_BYTES) {
+                feed_flush(tails, peer, piece, &streams);
+            }
+        }
+    }
+    feed_flush(tails, peer, piece, &streams);
+    buf_done(&streams);
+}
+
+/* ---- for the readers here -------------------------------------------------------------------- */
+
+/* 64 bits of its hash tell a batch from so few others. */
+static bool is_same_batch(const struct map_node *node, const void *key)
+{
+    (void)node;
+    (void)key;
+    return true;
+}
+
+static bool piece_is_repeated(struct tails_sift *sift, const struct tails_piece *piece)
+{
+    uint64_t batch = get_u64(piece->bytes + 1);
+    uint64_t serial = get_u64(piece->bytes + 1 + BATCH_ID_BYTES);
+    const struct map_node *found = map_find(&sift->recent_by_batch, batch, is_same_batch, NULL);
+    if (found != NULL) {
+        const struct tails_recent *first = CONTAINER_OF_CONST(found, struct tails_recent, by_batch);
+        return first->from != piece->from || first->serial != serial;
+    }
+    if (sift->recent == NULL) {
+        sift->recent = mem_alloc_sparse(TAILS_RECENT_MAX * sizeof(*sift->recent));
+    }
+    struct tails_recent *recent = &sift->recent[sift->recent_count % TAILS_RECENT_MAX];
+    if (sift->recent_count++ >= TAILS_RECENT_MAX) {
+        map_remove(&sift->recent_by_batch, &recent->by_batch);
+    }
+    *recent = (struct tails_recent){.from = piece->from, .serial = serial};
+    map_insert(&sift->recent_by_batch, &recent->by_batch, batch);
+    return false;
+}
+
+/* note: of the first line that has cost too much. */
+static void sift_lines(struct tail_maker *maker, struct bytes labels, struct bytes lines,
+                       struct err_note *note)
+{
+    const struct progress *progress = &maker->tails->sift->job.progress;
+    for (struct line line; !progress_is_canceled(progress) && batch_next_line(&lines, &line);) {
+        struct pipeline_out out;
+        if (pipeline_run(maker->query->pipeline, labels, &line, &out,
+                         note->text[0] == '\0' ? note : NULL) == ERR_OK &&
+            out.passes) {
+            tail_maker_add(maker, &(struct search_line){.time = line.time,
+                                                        .text = out.text,
+                                                        .stream = out.stream,
+                                                        .metadata = out.metadata,
+                                                        .parsed = out.parsed});
+        }
+    }
+}
+
+static void sift_for_query(struct tail_maker *maker, const struct tails_piece *piece)
+{
+    struct err_note note;
+    note.text[0] = '\0';
+    struct bytes labels;
+    struct bytes lines;
+    for (struct bytes rest = batch_of_piece(piece); batch_next_stream(&rest, &labels, &lines);) {
+        if (pipeline_selects(maker->query->pipeline, labels) &&
+            !piece_is_repeated(maker->tails->sift, piece)) {
+            sift_lines(maker, labels, lines, &note);
+        }
+    }
+    tail_maker_flush(maker);
+    if (note.text[0] != '\0') {
+        (void)err_note_wrap(&note, ERR_TOO_LARGE, "lines were left out");
+        tail_query_warn(maker->tails, maker->query, note.text);
+    }
+}
+
+void tails_sift_pieces(struct tails *tails)
+{
+    struct tails_sift *sift = tails->sift;
+    struct tail_maker maker;
+    tail_maker_init(&maker, tails);
+    LIST_FOREACH (link, &sift->pieces) {
+        const struct tails_piece *piece = CONTAINER_OF(link, struct tails_piece, link);
+        for (size_t i = 0; piece->from == 0 && i < sift->peer_count; i++) {
+            feed_peer(tails, sift->peers[i], piece);
+        }
+        maker.batch = get_u64(piece->bytes + 1);
+        for (size_t i = 0; i < sift->query_count; i++) {
+            maker.query = sift->queries[i];
+            sift_for_query(&maker, piece);
+        }
+    }
+    tail_maker_done(&maker);
+    tails_pieces_free(&sift->pieces);
+}
