@@ -337,7 +337,7 @@ static void templates_are_gos(void **state)
 static void the_level_is_detected(void **state)
 {
     static const struct row rows[] = {
-        {"", "level=error", "warn", "severity=WARNING"}, {"", "", "notice", "severity=notice"},
+        {"", "level=error", "warn", "severity=WARNING"}, {"", "", "loud", "severity=loud"},
         {"", "", "error", "severity_number=17"}, {"", "info", "debug", "detected_level=DBG"},
         {"", "{\"msg\":\"error\",\"log\":{\"level\":\"INF\"}}", "info"},
         {"", "{\"level\":40,\"msg\":\"error\"}", "warn"},
