@@ -509,7 +509,7 @@ static void no_answer_however_spoiled_does_harm(void **state)
     const struct held *held = hold(w, 0, 0, 1, buf_bytes(&w->model.batches[0].record));
     size_t refused = 0;
     for (int i = 0; i < 100 * MODEL_QUERIES; i++) {
-        struct question question = model_question(&w->model, i % MODEL_QUERIES);
+        struct question question = model_question(&w->model, (enum model_query)(i % MODEL_QUERIES));
         struct buf answer;
         answer_of(w, held, &question, &answer);
         answer.data[rnd_below(rnd, answer.len)] = (uint8_t)rnd_below(rnd, i % 5 == 0 ? 256 : 5);
