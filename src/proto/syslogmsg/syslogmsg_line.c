@@ -212,6 +212,9 @@ static size_t take_structured(struct bytes *text, struct buf *room, struct label
     }
     const struct bytes mark = BYTES_LITERAL("\xef\xbb\xbf");
     *text = bytes_from(rest, bytes_has_prefix(rest, mark) ? mark.len : 0);
+    if (!begins_in_form(*text, "  ")) { /* rsyslog passes on the blank behind a tag's colon */
+        (void)takes_sign(text, ' ');
+    }
     return count;
 }
 

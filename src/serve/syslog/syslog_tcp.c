@@ -29,6 +29,7 @@ struct syslog_conn {
     clk_ns heard_at;
     char host[NET_IP_TEXT_MAX];
     bool has_ended; /* no more is read */
+    bool is_done;   /* the sender has ended it */
 };
 
 static void on_syslog_conn_closed(struct conn *closed)
@@ -87,7 +88,8 @@ static bool advance_syslog_conn(struct syslog_conn *conn)
         return false;
     }
     if (conn->has_ended) {
-        conn_close(&conn->conn, on_syslog_conn_closed);
+        /* After a reset the sender's next write fails, where it would seem to succeed. */
+        (conn->is_done ? conn_close : conn_abort)(&conn->conn, on_syslog_conn_closed);
         return true;
     }
     if (conn->in.len == 0) {
@@ -118,7 +120,8 @@ static void on_syslog_recv(struct conn *from, enum err err, struct bytes data)
         (void)err_note_set(&note, err, "%s: %s", conn->host, tls_reason(tls));
         syslog_drop(conn->door, SYSLOG_TLS_FAILED, 1, note.text);
     }
-    conn->has_ended = data.len == 0 || buf_append(&conn->in, data) != ERR_OK;
+    conn->is_done = data.len == 0;
+    conn->has_ended = conn->is_done || buf_append(&conn->in, data) != ERR_OK;
     if (!advance_syslog_conn(conn)) {
         syslog_work_soon(conn->door);
     }

@@ -108,6 +108,8 @@ static void rfc_5424_has_labels_and_metadata(void **state)
                 "note=\"a\\\"\\]\\\\\\n\"][meta n=\"\" k=\"v\"] \xef\xbb\xbfpaid\r\n",
                 "local4.notice web1 shop -250|paid|{meta_k=\"v\", msgid=\"ID4\", order_id=\"7\", "
                 "order_note=\"a\\\"]\\\\\\\\n\", procid=\"77\"}");
+    expect_line("<14>1 - h a - - -  by rsyslog", "user.info h a 0|by rsyslog|{}");
+    expect_line("<14>1 - h a - - -   indented", "user.info h a 0|  indented|{}");
     expect_line("<0>1 - - - - - -", "kern.emergency peer syslog 0||{}");
     expect_line("<191>1 - h a - - - [x y=\"z\"]", "local7.debug h a 0|[x y=\"z\"]|{}");
 }
