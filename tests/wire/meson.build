@@ -188,6 +188,9 @@ foreach client : ['kazoo', 'c', 'npm', 'java']
   test('wire_zookeeper_' + client, python, suite: 'wire', protocol: 'tap', timeout: 400, env: wire_env,
     args: [files('zookeeper_test.py'), flotilla_exe, client, meson.current_build_dir()], depends: zookeeper_c)
 endforeach
+# Syslog, and real senders of lines.
+test('wire_senders', python, args: [files('senders_test.py'), flotilla_exe, meson.current_build_dir() / 'senders'], env: wire_env,
+  suite: 'wire', protocol: 'tap', timeout: 300)
 # NATS's protocol: told the same as nats-server, and by its real clients.
 test('wire_nats_diff', python, args: [files('nats_diff.py'), flotilla_exe], env: wire_env, suite: 'wire', protocol: 'tap', timeout: 300)
 libnats_dep = dependency('libnats', required: false, include_type: 'system')

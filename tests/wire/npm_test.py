@@ -35,8 +35,9 @@ def keep_only(folder, package):
         (folder / name).write_text(json.dumps(content))
 
 
-def install(folder, program, only=None):
-    """Puts a program and the clients' libraries there, or `only` one. Returns "" or why that cannot be done here."""
+def install(folder, program, only=None, lock=SOURCE):
+    """Puts a program and the clients' libraries there, or `only` one, or those of another `lock`'s folder. Returns "" or why that cannot be
+    done here."""
     if shutil.which("node") is None or shutil.which("npm") is None:
         return "node or npm is not installed"
     folder.mkdir(parents=True, exist_ok=True)
@@ -44,7 +45,7 @@ def install(folder, program, only=None):
     if not tried(["npm", "view", "consul", "version"], folder):
         return "npm does not reach its registry"
     for name in (*FILES, program):
-        shutil.copy(SOURCE / name, folder / name)
+        shutil.copy((lock if name in FILES[:2] else SOURCE) / name, folder / name)
     if only:
         keep_only(folder, only)
     installed = tried(["npm", "ci", "--no-audit", "--no-fund", "--ignore-scripts"], folder)
