@@ -14,7 +14,7 @@ DESTDIR ?=
 PREFIX ?= /usr/local
 MESON_BUILD = build/build.ninja
 
-.PHONY: all run test bench bench-raft bench-zookeeper bench-queue bench-queue-memory bench-logs nats-stories witness-nats bench-registry bench-consul consul-stories bench-dns witness-dns witness-agent witness-login witness-logql witness-dubbo bench-failover bench-restart bench-restore bench-blocks bench-waiting bench-removals bench-groups witness sim sim-sanitized sim-mutants explore \
+.PHONY: all run test bench bench-raft bench-zookeeper bench-queue bench-queue-memory bench-logs nats-stories witness-nats witness-logcli bench-registry bench-consul consul-stories bench-dns witness-dns witness-agent witness-login witness-logql witness-dubbo bench-failover bench-restart bench-restore bench-blocks bench-waiting bench-removals bench-groups witness sim sim-sanitized sim-mutants explore \
 	explore-mutants chaos chaos-gateway chaos-zookeeper chaos-registry chaos-queue chaos-logs chaos-mutants bench-checks install clean format pages gates check-fresh help
 
 all: $(MESON_BUILD)
@@ -47,6 +47,7 @@ help:
 	@echo 'make bench-logs   GB=10 of log lines are pushed and searched: CPU, times, disk, memory (about 10 minutes, a fifth of that on the disk)'
 	@echo 'make nats-stories   STORIES=200 random stories of each kind are told to nats-server and to three nodes, and their answers compared'
 	@echo 'make witness-nats   programs of the Go client of NATS, also while leaders are killed'
+	@echo 'make witness-logcli   the command line of Loki asks a node'
 	@echo 'make bench-registry   the Eureka port with 10,000 instances: heartbeats, lists, deltas; how soon all protocols show one'
 	@echo 'make bench-dns   DNS answers per CPU second, beside Consul'
 	@echo 'make witness-dns   dig beside Consul; dig, glibc and systemd-resolved while the leader is killed'
@@ -168,6 +169,11 @@ witness-agent: $(MESON_BUILD) $(CONSUL)
 	python3 tests/witness/agent_machines.py build/flotilla
 
 # Its registry compiles ZooKeeper's C client, against the headers of the installed Node.js.
+witness-logcli: $(MESON_BUILD)
+	ninja -C build flotilla
+	[ -x build/logcli/bin/logcli ] || micromamba create -y -q -p build/logcli -c conda-forge loki-logcli
+	python3 tests/witness/logcli_witness.py build/flotilla build/logcli/bin/logcli
+
 witness-dubbo: $(MESON_BUILD)
 	ninja -C build flotilla
 	npm_config_nodedir=/usr npm install --no-audit --no-fund --prefix build/dubbo \

@@ -364,6 +364,29 @@ def a_node_that_is_gone_is_named_and_nothing_is_lost():
     check("\nlogs: " in said and "Loki's clients connect to http://" in said, said)
 
 
+def the_command_follows_through_the_end_of_its_node():
+    shown, said = CLUSTER.root / "shown", CLUSTER.root / "said"
+
+    def waits_for(*wanted):
+        wait_until(f"it shows {wanted}", lambda: shown.read_text().count("\n") >= len(wanted), 90)
+        same([line.split(" ", 3)[3] for line in shown.read_text().splitlines()], list(wanted))
+
+    push("followed", [(AT, "old 77ab"), (AT, "old 77ab")])
+    with open(shown, "w") as out, open(said, "w") as errors, contextlib.ExitStack() as stack:
+        follower = subprocess.Popen(command("followed", "-f", "--trace", "77ab", node=0), stdout=out, stderr=errors, preexec_fn=rig.die_with_parent)
+        stack.callback(follower.wait)
+        stack.callback(follower.kill)
+        waits_for("old 77ab", "old 77ab")
+        push("followed", [(AT + 1, "of no trace"), (AT + 2, "live", {"trace_id": "77ab"})])
+        waits_for("old 77ab", "old 77ab", "live")
+        NODES[0].kill()
+        stack.callback(CLUSTER.wait_caught_up, NODES[0])
+        stack.callback(NODES[0].start)
+        push("followed", [(AT + 1, "late 77ab")], node=1)
+        waits_for("old 77ab", "old 77ab", "live", "late 77ab")
+        check("goes on at" in said.read_text(), said.read_text())
+
+
 def the_port_stays_open_while_another_process_takes_over():
     node, sent = NODES[2], []
     before, node.process = node.process, None
@@ -426,7 +449,7 @@ CASES = [pushes_come_in_every_coding_and_count_once, bad_pushes_are_refused_for_
          grafana_gets_what_it_asks_for, prometheus_is_answered_in_its_own_forms, times_have_all_their_forms_and_bad_parameters_are_named,
          the_command_shows_lines_as_text_and_numbers_as_plots, a_tail_gives_the_last_lines_and_then_the_new_ones,
          a_tail_that_is_not_read_is_told_what_it_has_lost, a_node_that_is_gone_is_named_and_nothing_is_lost,
-         the_port_stays_open_while_another_process_takes_over, tokens_are_bearers_or_passwords]
+         the_command_follows_through_the_end_of_its_node, the_port_stays_open_while_another_process_takes_over, tokens_are_bearers_or_passwords]
 
 if __name__ == "__main__":
     with Cluster(PROGRAM) as CLUSTER:

@@ -60,9 +60,7 @@ static enum err write_logs_form(const struct cli_logs *logs, struct bytes query,
                                 struct buf *to)
 {
     unsigned long long patience_ms = logs->work.client.timeout_s * 800;
-    enum err err =
-        buf_printf(to, "start=%019lld&end=%019lld&timeout=%llums%s&query=", (long long)logs->start,
-                   (long long)logs->end, patience_ms, more);
+    enum err err = buf_printf(to, "timeout=%llums&%s&query=", patience_ms, more);
     return err == ERR_OK ? text_percent_encode(query, "", to) : err;
 }
 
@@ -145,7 +143,8 @@ static int show_lines(struct cli_logs *logs, const struct bytes *queries, size_t
     char more[ASKED_MAX];
     json_t *streams = json_array();
     int code = CLIENT_OK;
-    (void)snprintf(more, sizeof(more), "&limit=%zu", logs->limit);
+    (void)snprintf(more, sizeof(more), "since=%lldms&limit=%zu", /* by the node's clock */
+                   (long long)((logs->end - logs->start) / CLI_LOGS_MS), logs->limit);
     for (size_t i = 0; i < count && code == CLIENT_OK; i++) {
         json_t *answer = NULL;
         code = ask_logs(logs, "/loki/api/v1/query_range", queries[i], more, &answer);
@@ -255,10 +254,11 @@ static int show_numbers(struct cli_logs *logs, struct bytes query)
                    : read_logs_span(logs->work.call, "step", options->step, &step);
     (void)snprintf(path, sizeof(path), "/%s/api/v1/query%s",
                    options->promql ? "prometheus" : "loki", options->once ? "" : "_range");
-    (void)snprintf(more, sizeof(more), "&align=false&step=%lldms", (long long)(step / CLI_LOGS_MS));
     if (step > 0) { /* the last point is of now: a later one would have a part of its range only */
         logs->start += (logs->end - logs->start) % step;
     }
+    (void)snprintf(more, sizeof(more), "start=%019lld&end=%019lld&step=%lldms&align=false",
+                   (long long)logs->start, (long long)logs->end, (long long)(step / CLI_LOGS_MS));
     code = code == CLIENT_OK ? ask_logs(logs, path, query, more, &answer) : code;
     const json_t *data = json_object_get(answer, "data");
     if (code == CLIENT_OK && options->json) {

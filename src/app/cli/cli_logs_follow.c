@@ -10,6 +10,7 @@
 #include "websocket/websocket.h"
 
 #define FOLLOW_OVERLAP (30000 * CLI_LOGS_MS)
+#define FOLLOW_SEARCH  CLK_S(15) /* that a node may look for the first lines, before it answers */
 #define FOLLOW_SILENCE CLK_S(10) /* then a ping; after as much again the node is given up */
 
 enum {
@@ -250,7 +251,7 @@ static int open_tail(struct cli_follow *follow, const struct client *client, str
     follow->connected = follow_now();
     err =
         err == ERR_OK ? write_tail_request(follow, client, query, dialer_out(follow->dialer)) : err;
-    err = err == ERR_OK ? read_tail_reply(follow->dialer, until, &reply) : err;
+    err = err == ERR_OK ? read_tail_reply(follow->dialer, until + FOLLOW_SEARCH, &reply) : err;
     /* Another node may be of a version that has no such path. */
     bool passes =
         reply.status == 429 || reply.status >= 500 || (reply.status == 404 && follow->is_lost);
@@ -282,17 +283,31 @@ static int follow_at(struct cli_follow *follow, const struct client *client, str
     return code;
 }
 
+/* For its members; NULL: there are no others to ask. They say where their port in the clear is, so
+ * who wants TLS stays with the one address. */
+static json_t *ask_follow_status(const struct client *client)
+{
+    struct http_reply reply = {.status = 0};
+    struct err_note note = {{0}};
+    json_t *status = NULL;
+    if (!client->secure &&
+        client_try(client, HTTP1_METHOD_GET, BYTES_LITERAL("/v1/flotilla/status"),
+                   bytes_of(NULL, 0), &reply, &note) == ERR_OK) {
+        status = cli_logs_parse(buf_bytes(&reply.body));
+    }
+    http_reply_done(&reply);
+    return status;
+}
+
 int cli_follow_run(struct cli_follow *follow, const struct cli_work *work, struct bytes query)
 {
     const struct client *first = &work->client;
     struct err_note note = {{0}};
-    json_t *status = NULL;
     if (first->secure && tls_context_trust(&first->trust, &follow->tls, &note) != ERR_OK) {
         return client_fail(first, CLIENT_FAILED, "%s", note.text);
     }
-    /* Members say where their port in the clear is: who wants TLS stays with the one address. */
-    int code = first->secure ? CLIENT_OK
-                             : client_json(first, BYTES_LITERAL("/v1/flotilla/status"), &status);
+    int code = CLIENT_OK;
+    json_t *status = ask_follow_status(first);
     const json_t *members = json_object_get(status, "members");
     follow->work = work;
     follow->dialer = dialer_new(MESSAGE_BYTES_MAX);
