@@ -26,7 +26,7 @@ static void after_chore(struct logstore *store, const struct chore *chore, struc
     if (chore->kind != CHORE_CHECK && chore->kind != CHORE_SCRAP) {
         unit->is.is_fresh = chore->kind == CHORE_SEAL;
     }
-    unit->is_suspect = unit->is_suspect && chore->kind == CHORE_SCRAP;
+    unit->checks_left = chore->kind == CHORE_SCRAP ? unit->checks_left : 0;
     unit_look(store, unit);
 }
 
@@ -35,9 +35,20 @@ static void after_failed_chore(struct logstore *store, const struct chore *chore
     struct unit_facts facts = unit_facts(unit);
     const bool was_damaged = facts.copy.is_damaged;
     const bool says_nothing = chore->err == ERR_NO_SPACE || chore->err == ERR_FULL;
-    if (!says_nothing && (chore->kind == CHORE_SEAL || chore->kind == CHORE_CHECK)) {
+    const bool has_lost_part = chore->is_renamed && facts.copy.is_sealed;
+    if (has_lost_part) {
+        facts = chore->facts; /* until the power fails */
+    }
+    if (has_lost_part ||
+        (!says_nothing && (chore->kind == CHORE_SEAL || chore->kind == CHORE_CHECK))) {
         facts.copy.is_damaged = true; /* until a copy replaces it, or the next attempt succeeds */
-        unit->is_suspect = false;
+        if (chore->err == ERR_CORRUPT || !facts.copy.is_sealed) {
+            unit->checks_left = 0;
+        } else if (has_lost_part || !was_damaged) {
+            unit->checks_left = LOGSTORE_CHECKS;
+        } else if (unit->checks_left > 0) {
+            unit->checks_left--;
+        }
         unit_set(store, unit, facts);
     }
     if (chore->kind == CHORE_REMOVE || chore->kind == CHORE_SCRAP) {

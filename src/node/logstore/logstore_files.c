@@ -157,29 +157,30 @@ static enum err repeat_last_write(struct disk_file *file, struct bytes sound, si
     return err == ERR_OK ? disk_sync(file, &note) : err;
 }
 
-static struct unit_facts examine_segment(struct disk *disk, struct copies_key key)
+/* The facts are set also when it cannot be read: it is damaged then, and may have any lines. */
+static enum err examine_segment(struct disk *disk, struct copies_key key, struct unit_facts *facts,
+                                struct err_note *note)
 {
-    struct err_note note;
     struct disk_file *file = NULL;
-    struct unit_facts facts = {0};
-    enum err err = files_open(disk, key, FILE_OF_SEGMENT, &file, &note);
-    err = err == ERR_OK ? disk_size(file, &facts.bytes, &note) : err;
-    size_t size =
-        err == ERR_OK && facts.bytes < SEGMENT_BYTES_MAX ? facts.bytes : SEGMENT_BYTES_MAX;
-    uint8_t *all = mem_resize(NULL, size + 1);
+    *facts = (struct unit_facts){0};
+    enum err err = files_open(disk, key, FILE_OF_SEGMENT, &file, note);
+    err = err == ERR_OK ? disk_size(file, &facts->bytes, note) : err;
+    const bool fits = err == ERR_OK && facts->bytes < SEGMENT_BYTES_MAX;
+    size_t size = fits ? facts->bytes : SEGMENT_BYTES_MAX;
     size_t last = 0;
-    err = err == ERR_OK ? disk_read(file, 0, all, size, &size, &note) : err;
-    if (err != ERR_OK || !walk_segment(bytes_of(all, size), &facts, &last)) {
-        facts.oldest = 0;
-        facts.copy = (struct copy){
+    uint8_t *all = mem_resize(NULL, size + 1);
+    err = err == ERR_OK ? disk_read(file, 0, all, size, &size, note) : err;
+    if (err != ERR_OK || !walk_segment(bytes_of(all, size), facts, &last)) {
+        facts->oldest = 0;
+        facts->copy = (struct copy){
             .is_there = true, .is_damaged = true, .covers = (uint32_t)size, .newest = INT64_MAX};
-    } else if (facts.copy.is_there) {
-        facts.copy.is_damaged =
-            repeat_last_write(file, bytes_of(all, facts.copy.covers), last) != ERR_OK;
+    } else if (facts->copy.is_there) {
+        facts->copy.is_damaged =
+            repeat_last_write(file, bytes_of(all, facts->copy.covers), last) != ERR_OK;
     }
     mem_free(all);
     disk_close(file);
-    return facts;
+    return err;
 }
 
 /* ---- the start ------------------------------------------------------------------------------- */
@@ -223,9 +224,12 @@ static void load_unit_file(struct logstore *store, struct listed_file file)
 {
     struct unit *unit = units_get(store, file.key);
     struct unit_facts facts = {0};
-    if (file.which != FILE_OF_DRAFT) {
-        facts =
-            (file.which == FILE_OF_PART ? examine_part : examine_segment)(store->disk, file.key);
+    struct err_note note;
+    if (file.which == FILE_OF_PART) {
+        facts = examine_part(store->disk, file.key);
+    } else if (file.which == FILE_OF_SEGMENT &&
+               examine_segment(store->disk, file.key, &facts, &note) != ERR_OK) {
+        logstore_complain(store, &note);
     }
     const bool has_segment = unit->is.mine.is_there;
     if (!facts.copy.is_there || (has_segment && !copy_replaces(facts.copy, unit->is.mine))) {
@@ -236,7 +240,7 @@ static void load_unit_file(struct logstore *store, struct listed_file file)
         discard_unit_file(store->disk, file.key, FILE_OF_SEGMENT);
     }
     unit_set(store, unit, facts);
-    unit->is_suspect = facts.copy.is_sealed && facts.copy.covers == UINT32_MAX;
+    unit->checks_left = facts.copy.covers == UINT32_MAX ? LOGSTORE_CHECKS : 0;
     if (file.key.origin == store->cfg.storage_id) {
         store->open.last_number = file.key.number;
     }
@@ -273,6 +277,7 @@ static enum err make_draft_the_part(struct chore *chore)
     name_unit_file(chore->key, FILE_OF_PART, name);
     enum err err = disk_sync(chore->file, &chore->note);
     err = err == ERR_OK ? disk_rename(chore->file, name, &chore->note) : err;
+    chore->is_renamed = err == ERR_OK;
     err = err == ERR_OK ? disk_sync_dir(chore->disk, &chore->note) : err;
     if (err == ERR_OK) {
         discard_unit_file(chore->disk, chore->key, FILE_OF_SEGMENT);
@@ -285,7 +290,14 @@ static enum err seal_unit(struct chore *chore)
     struct err_note *note = &chore->note;
     struct disk_file *segment = NULL;
     struct part_summary summary;
-    enum err err = files_open(chore->disk, chore->key, FILE_OF_SEGMENT, &segment, note);
+    enum err err = ERR_OK;
+    if (chore->facts.copy.is_damaged && chore->facts.copy.newest == INT64_MAX) {
+        /* The start may have failed to read it: then its torn end would count as damage. */
+        err = examine_segment(chore->disk, chore->key, &chore->facts, note);
+    }
+    if (err == ERR_OK) {
+        err = files_open(chore->disk, chore->key, FILE_OF_SEGMENT, &segment, note);
+    }
     if (err == ERR_OK) {
         err = files_create(chore->disk, chore->key, FILE_OF_DRAFT, &chore->file, note);
     }
@@ -317,7 +329,8 @@ static enum err check_part(struct chore *chore)
         return err;
     }
     disk_uncache(chore->file);
-    err = read_part_facts(chore->file, &chore->facts, &chore->note);
+    err = chore->facts.copy.is_damaged ? disk_sync_dir(chore->disk, &chore->note) : ERR_OK;
+    err = err == ERR_OK ? read_part_facts(chore->file, &chore->facts, &chore->note) : err;
     return err == ERR_OK ? part_verify(chore->file, &chore->job.progress, &chore->note) : err;
 }
 

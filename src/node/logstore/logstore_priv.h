@@ -34,6 +34,7 @@ enum {
     /* No record of a write begins behind so many of its bytes: what a crash can tear. */
     LOGSTORE_WRITE_BYTES = 4 * 1024 * 1024,
     LOGSTORE_WRITE_PUTS = 256,
+    LOGSTORE_CHECKS = 5, /* of a part that cannot be read; then it is left to the scrub */
     LOGSTORE_WINDOW_PIECES = 8,
     LOGSTORE_OUTLETS = 3,    /* the first is the open segment's */
     LOGSTORE_TIME_SHIFT = 22 /* a unit's number: ms since 1970, then so many random bits */
@@ -90,7 +91,7 @@ struct unit {
     enum err installed;     /* how the last CHORE_INSTALL has ended */
     uint32_t offers;        /* inlets for it */
     bool is_streamed;       /* the open segment, or an inlet's */
-    bool is_suspect;        /* to be checked */
+    uint8_t checks_left;    /* attempts to read its part again */
     bool has_draft;         /* that is what `file` is */
 };
 
@@ -103,6 +104,7 @@ struct chore {
     struct copies_key key;
     struct disk_file *file;
     struct unit_facts facts; /* before, and after */
+    bool is_renamed;         /* the new part has its name, whatever has failed then */
     enum err err;
     struct err_note note;
 };

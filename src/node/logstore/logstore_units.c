@@ -159,7 +159,7 @@ void unit_doubt(struct logstore *store, struct unit *unit)
         return;
     }
     if (facts.copy.is_sealed) {
-        unit->is_suspect = true;
+        unit->checks_left = 1;
         unit_look(store, unit);
     } else { /* its sealing tells more */
         facts.copy.is_damaged = true;
@@ -285,7 +285,7 @@ static void follow_plan_of(struct logstore *store, struct unit *unit)
         remove_unit(store, unit);
     } else if (act == COPIES_SEAL) {
         chores_add(store, unit, CHORE_SEAL);
-    } else if (unit->is_suspect) {
+    } else if (unit->checks_left > 0) {
         chores_add(store, unit, CHORE_CHECK);
     } else if (act == COPIES_SEND && unit->is.is_fresh) {
         list_push_front(&store->sends, &unit->link); /* a segment waits for it there */

@@ -1,7 +1,7 @@
 /* What must hold.
  *
- *   1. A search, by the rule of ADR 0047, finds every acknowledged batch, whole and unchanged; with
- *      any one node away, too, unless the batch was acknowledged alone.
+ *   1. A search that reads no copies of whole origins finds every acknowledged batch, unchanged;
+ *      with any one node away, too, unless the batch was acknowledged alone.
  *   2. After all has healed, soon each unit is a part on exactly two nodes, its origin is one of
  *      them, damage that a copy can mend is mended; and then nothing is sent or written any more.
  *   3. A put is done soon, and not alone when all are well.

@@ -274,10 +274,11 @@ void node_crash(struct node *node, enum mem_disk_crash_kind kind)
     trace("n%u crashes (%d)", node->id, (int)kind);
     world.seen->crashes++;
     node_end(node);
-    if (kind == MEM_DISK_CRASH_KINDS) {
+    /* Among the sectors that a failed write has left, a part of one is what no disk does. */
+    if (kind == MEM_DISK_CRASH_KINDS && !world.profile->has_errors) {
         mem_disk_crash_prefix(node->disk, draw(0, mem_disk_unsynced_bytes(node->disk)));
     } else {
-        mem_disk_crash(node->disk, kind);
+        mem_disk_crash(node->disk, kind < MEM_DISK_CRASH_KINDS ? kind : MEM_DISK_TORN_512);
     }
     for (uint32_t i = 0; i < world.batch_count; i++) {
         world.batches[i].at = world.batches[i].at == node ? NULL : world.batches[i].at;

@@ -15,6 +15,7 @@ enum {
     PEER = 2,
     OFFER = 2, /* kinds of messages: logstore_priv.h */
     PIECE = 3,
+    IS_SEALED = 3,
     IS_OPEN = 5
 };
 
@@ -247,6 +248,23 @@ static void a_blank_sector_before_later_writes_is_damage_and_cuts_nothing(void *
     assert_int_equal(logstore_status(rig.store).damaged, 1);
 }
 
+static void a_torn_end_is_no_damage_though_the_start_could_not_read_it(void **state)
+{
+    static const uint8_t blank[DISK_SECTOR_BYTES];
+    (void)state;
+    assert_int_equal(put_and_wait(10), ERR_OK);
+    assert_int_equal(put_and_wait(2000), ERR_OK);
+    assert_true(mem_disk_overwrite(rig.disk, mem_disk_name(rig.disk, 0), sizeof(blank),
+                                   bytes_of(blank, sizeof(blank))));
+    logstore_free(rig.store);
+    mem_disk_fail(rig.disk, MEM_DISK_FAULT_READ, 0);
+    start();
+    assert_int_equal(logstore_status(rig.store).damaged, 1);
+    settle();
+    assert_int_equal(logstore_status(rig.store).damaged, 0);
+    assert_int_equal(only_unit().newest, 1);
+}
+
 static void a_segment_that_was_sealed_meanwhile_is_opened_as_its_part(void **state)
 {
     (void)state;
@@ -324,19 +342,56 @@ static void hear(struct buf *message)
     settle();
 }
 
-static void hear_offer(struct buf *message)
+static void hear_offer(struct buf *message, const struct logs_unit *unit, size_t part_bytes)
 {
     struct writer to = writer_of(message);
     write_u8(&to, OFFER);
     write_u64(&to, 1);
     write_u8(&to, 0);
+    write_u64(&to, unit->number);
+    write_u64(&to, unit->origin);
+    write_u8(&to, part_bytes > 0 ? IS_SEALED : IS_OPEN);
+    write_u32(&to, (uint32_t)unit->size);
     write_u64(&to, 1);
-    write_u64(&to, STORAGE + 1);
-    write_u8(&to, IS_OPEN);
-    write_u32(&to, 1);
-    write_u64(&to, 1);
-    write_u64(&to, 0);
+    write_u64(&to, part_bytes);
     hear(message);
+}
+
+static void hear_piece(struct buf *message, uint64_t offset, struct bytes piece)
+{
+    struct writer to = writer_of(message);
+    write_u8(&to, PIECE);
+    write_u64(&to, 1);
+    write_u64(&to, offset);
+    write_raw(&to, piece);
+    hear(message);
+}
+
+static void a_part_whose_name_was_not_synced_counts_as_no_copy_until_it_is(void **state)
+{
+    (void)state;
+    struct buf message;
+    buf_init(&message, 4096);
+    assert_int_equal(put_and_wait(10), ERR_OK);
+    struct mem_disk *older = mem_disk_clone(rig.disk, 1);
+    assert_int_equal(put_and_wait(10), ERR_OK);
+    const struct logs_unit unit = only_unit();
+    restart(MEM_DISK_LOST);
+    settle();
+    struct mem_disk *newer = rig.disk;
+    const struct bytes part = mem_disk_content(newer, mem_disk_name(newer, 0));
+    rig.disk = older;
+    restart(MEM_DISK_LOST);
+    logstore_set_members(rig.store, &(raft_node_id){PEER}, 1);
+    hear_offer(&message, &unit, part.len);
+    mem_disk_fail(rig.disk, MEM_DISK_FAULT_NAME, 1); /* after the renaming */
+    hear_piece(&message, 0, part);
+    assert_int_equal(only_unit().newest, 2);
+    assert_int_equal(logstore_status(rig.store).damaged, 1);
+    pass_seconds(1);
+    assert_int_equal(logstore_status(rig.store).damaged, 0);
+    mem_disk_free(newer);
+    buf_done(&message);
 }
 
 /* The system shows such bytes until the power fails; the origin would count on them. */
@@ -346,17 +401,12 @@ static void what_a_copy_has_of_a_failed_sync_is_made_durable_by_a_start(void **s
     struct buf message;
     buf_init(&message, 4096);
     logstore_set_members(rig.store, &(raft_node_id){PEER}, 1);
-    hear_offer(&message);
+    hear_offer(&message, &(struct logs_unit){.origin = STORAGE + 1, .number = 1, .size = 1}, 0);
     uint64_t size = 0;
     for (int i = 0; i < 2; i++) {
         const struct bytes record = make_put(3000)->put.record;
-        struct writer to = writer_of(&message);
-        write_u8(&to, PIECE);
-        write_u64(&to, 1);
-        write_u64(&to, size);
-        write_raw(&to, record);
         mem_disk_fail(rig.disk, MEM_DISK_FAULT_SYNC, i - 1);
-        hear(&message);
+        hear_piece(&message, size, record);
         size += record.len;
     }
     assert_int_equal(only_unit().size, size / 2);
@@ -397,11 +447,13 @@ int main(void)
         CASE(puts_that_come_during_a_write_share_the_next),
         CASE(a_crash_at_any_byte_leaves_the_whole_records),
         CASE(a_blank_sector_before_later_writes_is_damage_and_cuts_nothing),
+        CASE(a_torn_end_is_no_damage_though_the_start_could_not_read_it),
         CASE(a_segment_that_was_sealed_meanwhile_is_opened_as_its_part),
         CASE(puts_wait_while_sealing_is_behind),
         CASE(a_failed_sync_costs_the_segment_and_some_seconds),
         CASE(the_oldest_units_give_way_and_no_room_refuses),
         CASE(a_directory_that_is_put_back_does_not_name_new_lines_as_before),
+        CASE(a_part_whose_name_was_not_synced_counts_as_no_copy_until_it_is),
         CASE(what_a_copy_has_of_a_failed_sync_is_made_durable_by_a_start),
         CASE(malformed_messages_harm_nothing),
     };
