@@ -165,6 +165,7 @@ static enum err cells_scan_leaf(struct walk *walk, size_t number, struct pipelin
     self->walk = walk;
     self->leaf = evaluate_leaf(walk->query->evaluation, number);
     self->pipeline = pipeline;
+    pipeline_heed(pipeline, walk->source->progress);
     self->to = writer_of(walk->to);
     self->whole = walk->to->len;
     buf_init(&self->batches, CELLS_TABLE_BYTES_MAX);

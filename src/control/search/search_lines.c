@@ -211,6 +211,7 @@ enum err best_lines_scan(struct walk *walk)
                               .heap = mem_resize(NULL, query->limit * sizeof(struct best_line *)),
                               .limit = query->limit,
                               .bytes_max = walk->to->max - walk->to->len};
+    pipeline_heed(self.pipeline, walk->source->progress);
     enum err err = walk_scan(walk, &self.scan, query->times);
     size_t count = self.count;
     for (size_t i = count; i > 0; i--) {

@@ -86,6 +86,7 @@ static bool tallies_scan_stream(struct part_scan *scan, const struct part_stream
     const struct query *query = walk->query;
     bool is_wanted = false;
     for (size_t i = 0; i < query->pipeline_count && !is_wanted; i++) {
+        pipeline_heed(query->pipelines[i], scan->progress);
         is_wanted = pipeline_selects(query->pipelines[i], stream->labels);
     }
     if (is_wanted && !query->of_templates) {

@@ -188,6 +188,7 @@ static void sift_for_query(struct tail_maker *maker, const struct tails_piece *p
     note.text[0] = '\0';
     struct bytes labels;
     struct bytes lines;
+    pipeline_heed(maker->query->pipeline, &maker->tails->sift->job.progress);
     for (struct bytes rest = batch_of_piece(piece); batch_next_stream(&rest, &labels, &lines);) {
         if (pipeline_selects(maker->query->pipeline, labels) &&
             !piece_is_repeated(maker->tails->sift, piece)) {

@@ -1,6 +1,6 @@
 /* label_replace and label_join.
  *
- * Place: io. A replacement has $1, $name and ${name} for groups and $$ for a dollar, as in Go. */
+ * Place: io. */
 #include "evaluate/evaluate_priv.h"
 #include "regex/regex_go.h"
 #include "text/text.h"
@@ -29,53 +29,6 @@ enum err evaluate_plan_relabel(struct evaluation *evaluation, const struct logql
     return err == ERR_OK ? ERR_OK : err_note_wrap(note, err, "the expression of label_replace");
 }
 
-/* Takes what follows a dollar off the text; empty, and nothing is taken: it names no group. */
-static struct bytes take_group_name(struct bytes *text)
-{
-    size_t brace = text->len > 0 && text->data[0] == '{';
-    size_t end = brace;
-    while (end < text->len && (label_name_is_valid(bytes_of(text->data + end, 1)) ||
-                               (text->data[end] >= '0' && text->data[end] <= '9'))) {
-        end++;
-    }
-    if (end == brace || (brace && (end == text->len || text->data[end] != '}'))) {
-        return bytes_of(NULL, 0);
-    }
-    struct bytes name = bytes_of(text->data + brace, end - brace);
-    *text = bytes_from(*text, end + brace);
-    return name;
-}
-
-static struct bytes group_called(const struct regex_go *regex, struct bytes name)
-{
-    uint64_t group = 1;
-    if (text_parse_u64(name, &group) != ERR_OK) {
-        while (group <= regex_go_groups(regex) && !bytes_eq(regex_go_name(regex, group), name)) {
-            group++;
-        }
-    }
-    return regex_go_group(regex, group);
-}
-
-static void expand_replacement(const struct regex_go *regex, struct bytes text, struct writer *to)
-{
-    for (;;) {
-        size_t dollar = bytes_find(text, '$');
-        write_raw(to, bytes_of(text.data, dollar));
-        if (dollar == text.len) {
-            return;
-        }
-        text = bytes_from(text, dollar + 1);
-        struct bytes name = take_group_name(&text);
-        if (name.len == 0) {
-            write_u8(to, '$');
-            text = bytes_from(text, text.len > 0 && text.data[0] == '$');
-        } else {
-            write_raw(to, group_called(regex, name));
-        }
-    }
-}
-
 /* False: the expression does not fit. */
 static bool write_replaced(struct evaluation *evaluation, const struct logql_expr *expr,
                            struct bytes labels, struct writer *to)
@@ -91,8 +44,9 @@ static bool write_replaced(struct evaluation *evaluation, const struct logql_exp
     if (regex_go_first(regex, source, &fits, NULL) != ERR_OK) {
         evaluate_refuse(evaluation, "the expression of label_replace costs too much; simplify it",
                         &(struct label_set){.labels = labels});
-    } else if (fits) {
-        expand_replacement(regex, replacement->text, to);
+    }
+    for (struct bytes rest = replacement->text; fits && rest.len > 0;) {
+        write_raw(to, regex_go_expand(regex, &rest));
     }
     return fits;
 }

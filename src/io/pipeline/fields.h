@@ -13,6 +13,7 @@
 
 #include "lines/batch.h"
 #include "mem/mem.h"
+#include "progress/progress.h"
 
 enum {
     FIELDS_NAMED_MAX = 256,
@@ -58,6 +59,7 @@ struct fields {
     bool knows_stream_level;
     struct arena made; /* for one line */
     struct buf room_for_escapes;
+    const struct progress *progress; /* may be NULL */
     /* The line. */
     bool wants_all;
     uint16_t missing; /* named ones that have not been parsed */
@@ -103,6 +105,15 @@ void fields_drop(struct fields *fields, uint16_t field);
 /* Sets __error__ and __error_details__. */
 void fields_fail(struct fields *fields, const char *error, const char *format, ...)
     __attribute__((format(printf, 3, 4)));
+
+/* Asked before each piece of work whose cost grows with the line. */
+static inline bool fields_go_on(struct fields *fields)
+{
+    if (fields->progress != NULL && progress_is_canceled(fields->progress)) {
+        fields->err = ERR_CANCELED;
+    }
+    return fields->err == ERR_OK;
+}
 
 static inline bool fields_have_error(const struct fields *fields)
 {

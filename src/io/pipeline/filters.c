@@ -10,7 +10,7 @@ enum {
 static bool regex_is_in(struct regex_go *regex, struct bytes text, struct fields *fields)
 {
     bool found = false;
-    if (fields->err == ERR_OK) {
+    if (fields_go_on(fields)) {
         fields->err = regex_go_test(regex, text, &found, fields->note);
     }
     return found;
@@ -46,7 +46,8 @@ static bool run_line_filter(const struct step *step, struct fields *fields)
 {
     const struct sought *each = step->own;
     bool found = false;
-    for (const struct sought *end = each + step->count; each < end && !found; each++) {
+    for (const struct sought *end = each + step->count;
+         each < end && !found && fields_go_on(fields); each++) {
         if (each->addresses != NULL) {
             found = address_range_is_in(each->addresses, fields->text);
         } else if (each->regex != NULL) {
@@ -140,6 +141,9 @@ static bool label_test_holds(const struct label_test *test, struct fields *field
         }
         /* The right one of two may find an error, also where the left one has failed. */
         return label_test_holds(test->right, fields) && (left || cond->is_or);
+    }
+    if (!fields_go_on(fields)) {
+        return false;
     }
     const struct field *field = &fields->list[test->field];
     if (cond->unit == LOGQL_TEXT) {

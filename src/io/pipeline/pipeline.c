@@ -25,6 +25,7 @@ struct pipeline {
     size_t step_count;
     size_t plain_count; /* the first steps, that look at the text alone */
     bool wants_all;
+    bool counts_errors;
     uint16_t *grouped; /* kept, by ascending name; or, when all are wanted, left out */
     size_t grouped_count;
     uint16_t level;
@@ -129,7 +130,10 @@ static void plan_grouping(struct pipeline *pipeline, const struct logql_grouping
     pipeline->grouped =
         plan_take(&pipeline->plan, (count_of_matchers(names) + 1) * sizeof(uint16_t));
     for (; names != NULL; names = names->next) {
-        group_by_field(pipeline, plan_field(&pipeline->plan, names->name));
+        uint16_t field = plan_field(&pipeline->plan, names->name);
+        group_by_field(pipeline, field);
+        pipeline->counts_errors |=
+            field == FIELD_ERROR && !pipeline->wants_all && pipeline->goal != PIPELINE_VALUE;
     }
     if (pipeline->wants_all && pipeline->unwrapped != FIELD_NONE) {
         group_by_field(pipeline, pipeline->unwrapped);
@@ -207,6 +211,11 @@ void pipeline_free(struct pipeline *pipeline)
     mem_free(pipeline);
 }
 
+void pipeline_heed(struct pipeline *pipeline, const struct progress *progress)
+{
+    pipeline->plan.fields.progress = progress;
+}
+
 static bool selector_takes(struct pipeline *pipeline, struct bytes labels)
 {
     bool takes = (labels_get(labels, LABEL_METRIC).len > 0) == pipeline->is_of_samples;
@@ -245,7 +254,7 @@ static bool run_steps(struct pipeline *pipeline, size_t from, size_t to)
 {
     struct fields *fields = &pipeline->plan.fields;
     for (const struct step *step = pipeline->steps + from; step < pipeline->steps + to; step++) {
-        if (fields->err != ERR_OK || !step->run(step, fields)) {
+        if (!fields_go_on(fields) || !step->run(step, fields)) {
             return false;
         }
     }
@@ -323,6 +332,11 @@ static void write_grouped(struct pipeline *pipeline, struct pipeline_out *out)
     out->series = buf_bytes(&pipeline->out);
 }
 
+static bool line_has_failed(const struct pipeline *pipeline)
+{
+    return fields_have_error(&pipeline->plan.fields) && !pipeline->counts_errors;
+}
+
 static bool line_passes(struct pipeline *pipeline, struct bytes labels, const struct line *given)
 {
     struct fields *fields = &pipeline->plan.fields;
@@ -341,7 +355,7 @@ static bool line_passes(struct pipeline *pipeline, struct bytes labels, const st
         !run_with_labels(pipeline, labels, &line, pipeline->wants_all)) {
         return false;
     }
-    return fields->wants_all || !fields_have_error(fields) ||
+    return fields->wants_all || !line_has_failed(pipeline) ||
            run_with_labels(pipeline, labels, &line, true);
 }
 
@@ -355,7 +369,7 @@ enum err pipeline_run(struct pipeline *pipeline, struct bytes labels, const stru
         ret_out->passes = false;
         return fields->err;
     }
-    *ret_out = (struct pipeline_out){.passes = true, .has_error = fields_have_error(fields)};
+    *ret_out = (struct pipeline_out){.passes = true, .has_error = line_has_failed(pipeline)};
     ret_out->value = pipeline->goal == PIPELINE_VALUE   ? pipeline->value
                      : pipeline->goal == PIPELINE_BYTES ? (double)fields->text.len
                                                         : 1;

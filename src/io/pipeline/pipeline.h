@@ -26,7 +26,8 @@ struct pipeline_out {
     struct bytes stream;
     struct bytes metadata; /* with detected_level */
     struct bytes parsed;
-    /* The other goals. A line with __error__ has all its labels here, whatever the grouping. */
+    /* The other goals. A line with __error__ has all its labels here, whatever the grouping;
+     * but where lines or bytes are counted by (__error__), it is a line like any other. */
     struct bytes series;
     double value;
     bool has_error;
@@ -40,12 +41,15 @@ ERR_CHECKED enum err pipeline_new(const struct logql_log *log, enum pipeline_goa
                                   struct pipeline **ret_pipeline, struct err_note *note);
 /* Accepts NULL. */
 void pipeline_free(struct pipeline *pipeline);
+/* Once that is canceled, a line ends within one search or function, and expressions take every
+ * stream. progress: borrowed while lines and streams are given. */
+void pipeline_heed(struct pipeline *pipeline, const struct progress *progress);
 /* Whether the selector takes a stream. Those of samples are for that dialect alone. */
 bool pipeline_selects(struct pipeline *pipeline, struct bytes labels);
 /* Borrowed for the pipeline's life. */
 struct part_hints pipeline_hints(const struct pipeline *pipeline);
 /* A line of a stream that is selected. ERR_TOO_LARGE with a note: it would cost more than a line
- * may. */
+ * may. ERR_CANCELED. */
 ERR_CHECKED enum err pipeline_run(struct pipeline *pipeline, struct bytes labels,
                                   const struct line *line, struct pipeline_out *ret_out,
                                   struct err_note *note);

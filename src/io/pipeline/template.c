@@ -464,7 +464,7 @@ static struct datum value_of_term(struct template_work *work, const struct term 
             return operand;
         }
     }
-    if (work->has_failed || fields->err != ERR_OK || function->call == NULL) {
+    if (work->has_failed || !fields_go_on(fields) || function->call == NULL) {
         return term->constant;
     }
     struct datum value = function->call(&call);

@@ -250,41 +250,6 @@ static struct datum call_coding(struct template_call *call)
     return datum_of_text(growing_text(&out));
 }
 
-static struct bytes group_called(const struct regex_go *regex, struct bytes name)
-{
-    uint64_t group = 0;
-    if (text_parse_u64(name, &group) != ERR_OK) {
-        group = regex_go_groups(regex);
-        while (group > 0 && !bytes_eq(regex_go_name(regex, group), name)) {
-            group--;
-        }
-        group = group == 0 ? UINT64_MAX : group;
-    }
-    return regex_go_group(regex, group);
-}
-
-/* $1, ${1}, $name and ${name} are groups; $$ is a dollar. */
-static void add_expanded(struct growing *out, const struct regex_go *regex, struct bytes text)
-{
-    for (size_t at; (at = bytes_find(text, '$')) < text.len;) {
-        growing_add(out, bytes_of(text.data, at));
-        text = bytes_from(text, at + 1);
-        size_t start = bytes_has_prefix(text, BYTES_LITERAL("{"));
-        size_t end = start;
-        while (end < text.len && (isalnum(text.data[end]) || text.data[end] == '_')) {
-            end++;
-        }
-        if (end == start || (start > 0 && (end == text.len || text.data[end] != '}'))) {
-            growing_add(out, BYTES_LITERAL("$"));
-            text = bytes_from(text, bytes_has_prefix(text, BYTES_LITERAL("$")));
-        } else {
-            growing_add(out, group_called(regex, bytes_of(text.data + start, end - start)));
-            text = bytes_from(text, end + start);
-        }
-    }
-    growing_add(out, text);
-}
-
 static struct datum call_regex(struct template_call *call)
 {
     struct fields *fields = call->fields;
@@ -299,7 +264,9 @@ static struct datum call_regex(struct template_call *call)
         if ((uint64_t)count * new.len > FIELDS_MADE_MAX) {
             fields_give_up(fields); /* groups that are empty make work, and no text */
         } else if (found && call->variant == '$') {
-            add_expanded(&out, call->regex, new);
+            for (struct bytes rest = new; rest.len > 0;) {
+                growing_add(&out, regex_go_expand(call->regex, &rest));
+            }
         } else if (found) {
             growing_add(&out, new);
         }

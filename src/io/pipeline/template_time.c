@@ -65,10 +65,10 @@ static const char *const WEEKDAY_NAMES[] = {"Thursday", "Friday", "Saturday", "S
 
 /* clang-format on */
 
-static size_t digits_from(struct bytes text, size_t at)
+static size_t digits_from(struct bytes text, size_t at, size_t most)
 {
     size_t end = at;
-    while (end < text.len && isdigit(text.data[end])) {
+    while (end < text.len && end - at < most && isdigit(text.data[end])) {
         end++;
     }
     return end - at;
@@ -78,7 +78,7 @@ static size_t digits_from(struct bytes text, size_t at)
 static struct layout_part take_layout_part(struct bytes *layout)
 {
     struct layout_part part = {.kind = LAYOUT_LETTER, .len = 1};
-    size_t digits = digits_from(*layout, 1);
+    size_t digits = digits_from(*layout, 1, FRACTION_DIGITS + 1);
     if ((layout->data[0] == '.' || layout->data[0] == ',') && digits > 0 &&
         digits <= FRACTION_DIGITS &&
         (memcmp(layout->data + 1, "000000000", digits) == 0 ||
@@ -184,12 +184,12 @@ static size_t read_time_zone(struct bytes text, char *form)
     while (len < text.len && isupper(text.data[len])) {
         len++; /* Z, or a name, which counts as UTC */
     }
-    if (len > 0 || digits_from(text, 1) < 2) {
+    if (len > 0 || digits_from(text, 1, 2) < 2) {
         return len > 0 ? len : SIZE_MAX;
     }
     memcpy(form + AT_ZONE, text.data, 3);
     len = text.len > 3 && text.data[3] == ':' ? 4 : 3;
-    if (digits_from(text, len) < 2) {
+    if (digits_from(text, len, 2) < 2) {
         return 3;
     }
     memcpy(form + AT_ZONE + 4, text.data + len, 2);
@@ -198,8 +198,9 @@ static size_t read_time_zone(struct bytes text, char *form)
 
 static size_t read_time_fraction(struct bytes text, char *form)
 {
-    size_t len =
-        text.len > 0 && (text.data[0] == '.' || text.data[0] == ',') ? digits_from(text, 1) : 0;
+    size_t len = text.len > 0 && (text.data[0] == '.' || text.data[0] == ',')
+                     ? digits_from(text, 1, SIZE_MAX)
+                     : 0;
     if (len > 0) {
         memcpy(form + AT_FRACTION, text.data + 1, len < FRACTION_DIGITS ? len : FRACTION_DIGITS);
     }
@@ -231,7 +232,7 @@ static size_t read_layout_part(struct bytes text, const struct layout_part *part
         break;
     }
     size_t at = part->kind == LAYOUT_BLANK && bytes_has_prefix(text, BYTES_LITERAL(" "));
-    size_t len = digits_from(text, at) < part->len ? digits_from(text, at) : part->len;
+    size_t len = digits_from(text, at, part->len);
     if (len == 0 || (part->kind == LAYOUT_DIGITS && len < part->len)) {
         return SIZE_MAX;
     }

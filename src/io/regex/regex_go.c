@@ -7,6 +7,8 @@
 #include "regex/regex_priv.h"
 #include "text/text.h"
 
+#include <ctype.h>
+
 #define PCRE2_CODE_UNIT_WIDTH 8
 #include <pcre2.h>
 
@@ -19,6 +21,8 @@ enum {
     AUTOMATON_CALLOUT_STEPS = 64,
     AUTOMATON_INTS = 3000, /* six for each state */
     HEAP_MAX_KIB = 4096,
+    HEAP_KEPT = 64 * 1024,    /* bytes, from one search to the next */
+    GROUP_NAME_MAX = 128,     /* PCRE2 takes no longer ones */
     SEARCHES_BEFORE_JIT = 16, /* most expressions of selectors see fewer */
     TRANSLATION_MAX = 16 * REGEX_GO_PATTERN_MAX,
     REPAIRED_MAX = 16 * 1024 * 1024,
@@ -35,6 +39,7 @@ struct regex_go {
     pcre2_code *code;
     pcre2_code *automaton; /* made when it is first needed */
     uint64_t searches;
+    bool has_grown; /* a search has taken more than HEAP_KEPT, which lies in `data` */
     struct buf repaired;
     /* The search under way. */
     struct bytes text;
@@ -50,7 +55,8 @@ struct regex_go {
 
 static void *pcre_takes(size_t size, void *context)
 {
-    (void)context;
+    struct regex_go *regex = context;
+    regex->has_grown |= size > HEAP_KEPT;
     return mem_resize(NULL, size > 0 ? size : 1);
 }
 
@@ -125,7 +131,7 @@ enum err regex_go_new(struct bytes pattern, enum regex_go_mode mode, struct rege
     struct regex_go *regex = mem_alloc(sizeof(*regex));
     regex->pattern = bytes_of(mem_dup_bytes(pattern), pattern.len);
     regex->mode = mode;
-    regex->memory = pcre2_general_context_create(pcre_takes, pcre_leaves, NULL);
+    regex->memory = pcre2_general_context_create(pcre_takes, pcre_leaves, regex);
     buf_init(&regex->repaired, REPAIRED_MAX);
     if (compile_go(regex, false, note) != ERR_OK) {
         regex_go_free(regex);
@@ -219,6 +225,17 @@ static enum err begin_text(struct regex_go *regex, struct bytes text, uint64_t s
     return out.err;
 }
 
+/* PCRE2 keeps the memory of its deepest search with the groups; a query has many expressions. */
+static void shed_heap(struct regex_go *regex)
+{
+    pcre2_match_data *data = pcre2_match_data_create_from_pattern(regex->code, regex->memory);
+    memcpy(pcre2_get_ovector_pointer(data), pcre2_get_ovector_pointer(regex->data),
+           2 * sizeof(size_t) * pcre2_get_ovector_count(data));
+    pcre2_match_data_free(regex->data);
+    regex->data = data;
+    regex->has_grown = false;
+}
+
 static int backtrack(struct regex_go *regex, size_t from)
 {
     if (++regex->searches == SEARCHES_BEFORE_JIT) {
@@ -233,6 +250,9 @@ static int backtrack(struct regex_go *regex, size_t from)
     if (found == PCRE2_ERROR_JIT_STACKLIMIT) {
         found = pcre2_match(regex->code, text.data, text.len, from,
                             PCRE2_NO_UTF_CHECK | PCRE2_NO_JIT, regex->data, regex->context);
+    }
+    if (regex->has_grown) {
+        shed_heap(regex);
     }
     return found;
 }
@@ -282,6 +302,7 @@ enum err regex_go_test(struct regex_go *regex, struct bytes text, bool *ret_foun
         }
         found = backtrack(regex, 0);
         found = has_given_up(found) ? run_automaton(regex) : found;
+        buf_recycle(&regex->repaired, REPAIRED_KEPT);
     }
     if (has_given_up(found)) {
         return too_costly(regex, note);
@@ -299,10 +320,10 @@ enum err regex_go_first(struct regex_go *regex, struct bytes text, bool *ret_fou
 
 enum err regex_go_next(struct regex_go *regex, bool *ret_found, struct err_note *note)
 {
-    const size_t *at = pcre2_get_ovector_pointer(regex->data);
     struct bytes rest = bytes_from(regex->text, regex->from);
     int found = lacks_needle(regex, rest) ? PCRE2_ERROR_NOMATCH : backtrack(regex, regex->from);
-    if (found >= 0 && regex->is_behind && at[1] == regex->from) {
+    if (found >= 0 && regex->is_behind &&
+        pcre2_get_ovector_pointer(regex->data)[1] == regex->from) {
         /* An empty match right behind another one does not count. */
         size_t letter = rest.len == 0 ? 0 : rest.data[0] < 0x80 ? 1 : text_letter_len(rest);
         found = letter == 0 ? PCRE2_ERROR_NOMATCH : backtrack(regex, regex->from + letter);
@@ -310,6 +331,7 @@ enum err regex_go_next(struct regex_go *regex, bool *ret_found, struct err_note 
     if (has_given_up(found) && run_automaton(regex) != PCRE2_ERROR_NOMATCH) {
         return too_costly(regex, note);
     }
+    const size_t *at = pcre2_get_ovector_pointer(regex->data);
     regex->groups = found > 0 ? (size_t)found : 0;
     regex->passed = found > 0 ? bytes_of(rest.data, at[0] - regex->from) : rest;
     regex->from = found > 0 ? at[1] : regex->text.len;
@@ -324,6 +346,41 @@ struct bytes regex_go_group(const struct regex_go *regex, size_t group)
     bool is_set = group < regex->groups && at[2 * group] < at[2 * group + 1];
     return is_set ? bytes_of(regex->text.data + at[2 * group], at[2 * group + 1] - at[2 * group])
                   : bytes_of(NULL, 0);
+}
+
+static struct bytes group_called(const struct regex_go *regex, struct bytes name)
+{
+    uint64_t group = UINT64_MAX;
+    char copy[GROUP_NAME_MAX + 1];
+    if (text_parse_u64(name, &group) != ERR_OK) {
+        int number = bytes_to_cstr(name, copy, sizeof(copy)) == ERR_OK
+                         ? pcre2_substring_number_from_name(regex->code, (const uint8_t *)copy)
+                         : -1;
+        group = number > 0 ? (uint64_t)number : UINT64_MAX;
+    }
+    return regex_go_group(regex, group);
+}
+
+struct bytes regex_go_expand(const struct regex_go *regex, struct bytes *replacement)
+{
+    struct bytes text = *replacement;
+    size_t dollar = bytes_find(text, '$');
+    if (dollar > 0) {
+        *replacement = bytes_from(text, dollar);
+        return bytes_of(text.data, dollar);
+    }
+    size_t brace = bytes_has_prefix(text, BYTES_LITERAL("${"));
+    size_t start = 1 + brace;
+    size_t end = start;
+    while (end < text.len && (isalnum(text.data[end]) || text.data[end] == '_')) {
+        end++;
+    }
+    if (end == start || (brace > 0 && (end == text.len || text.data[end] != '}'))) {
+        *replacement = bytes_from(text, bytes_has_prefix(text, BYTES_LITERAL("$$")) ? 2 : 1);
+        return BYTES_LITERAL("$");
+    }
+    *replacement = bytes_from(text, end + brace);
+    return group_called(regex, bytes_of(text.data + start, end - start));
 }
 
 struct bytes regex_go_passed(const struct regex_go *regex)

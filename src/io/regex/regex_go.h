@@ -51,6 +51,9 @@ ERR_CHECKED enum err regex_go_next(struct regex_go *regex, bool *ret_found, stru
 /* What a group has taken of that match, 0 for all; empty when there is no such group. Borrowed
  * until another text is searched, as the next one. */
 struct bytes regex_go_group(const struct regex_go *regex, size_t group);
+/* Takes the next piece off a replacement that is not empty: what that stands for in this match.
+ * $1, ${1}, $name and ${name} are groups, $$ is a dollar. */
+struct bytes regex_go_expand(const struct regex_go *regex, struct bytes *replacement);
 /* What was passed over on the way to that match, or to the end. */
 struct bytes regex_go_passed(const struct regex_go *regex);
 

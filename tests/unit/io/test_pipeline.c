@@ -1,6 +1,7 @@
 /* Pipelines, by tables: a query, a line, and what comes out; and the regular expressions of Go. */
 #include "pipeline/pipeline.h"
 
+#include "heap_bytes.h"
 #include "logql/logql_expr.h"
 #include "regex/regex_go.h"
 #include "test.h"
@@ -361,6 +362,7 @@ static void a_series_keeps_what_its_grouping_says(void **state)
         /* As in Loki, what is behind the last label that is looked at is not judged. */
         {"| json", "{\"a\":1,", "a=1 1", NULL, "by a"}, {"| json", "text", " 1", NULL, "by"},
         {"| json | __error__=``", "{\"a\":1,", "no", NULL, "by a"},
+        {"| json", "text", "__error__=JSONParserErr 1", NULL, "by __error__"},
     };
     static const struct row sizes[] = {{"| line_format `{{.host}}ä`", "a", " 3", NULL, "by"}};
     static const struct row values[] = {
@@ -471,6 +473,23 @@ static void what_one_line_may_cost_is_bounded(void **state)
     assert_string_equal(outcome(rig, STREAM, buf_bytes(&keys), NULL, TEXT), "TooManyLabelsErr");
     assert_string_equal(outcome(rig, STREAM, BYTES_LITERAL("k7=2"), NULL, PARSED), "k7=2");
     buf_done(&keys);
+    /* Minutes, if each part of a layout looked at all digits behind it. */
+    assert_int_equal(prepare(rig, FORMAT("{{date (repeat 300000 .a) __timestamp__ | len}}"),
+                             PIPELINE_LINES, NULL),
+                     ERR_OK);
+    assert_string_equal(outcome(rig, STREAM, BYTES_LITERAL("a=7"), NULL, TEXT), "300000");
+}
+
+static void a_cancel_ends_a_line_and_a_selector(void **state)
+{
+    struct rig *rig = *state;
+    struct progress progress = {0};
+    assert_int_equal(prepare(rig, "{app=~`a`} | logfmt", PIPELINE_LINES, NULL), ERR_OK);
+    pipeline_heed(rig->pipeline, &progress);
+    assert_string_equal(outcome(rig, STREAM, BYTES_LITERAL("a=1"), NULL, PASSES), "yes");
+    progress_cancel(&progress);
+    assert_string_equal(outcome(rig, STREAM, BYTES_LITERAL("a=1"), NULL, PASSES), "canceled");
+    assert_true(pipeline_selects(rig->pipeline, set_of("app=b", &rig->labels)));
 }
 
 static void expressions_mean_what_they_do_in_go(void **state)
@@ -534,6 +553,18 @@ static void no_expression_takes_long(void **state)
     }
 }
 
+static void a_deep_search_leaves_no_memory_behind(void **state)
+{
+    static uint8_t text[5000];
+    memset(text, 'a', sizeof(text));
+    text[sizeof(text) - 1] = 'b';
+    struct rig *rig = *state;
+    assert_int_equal(prepare(rig, "| regexp `(?P<x>a|b)*`", PIPELINE_LINES, NULL), ERR_OK);
+    size_t before = heap_bytes();
+    assert_string_equal(outcome(rig, STREAM, bytes_of(text, sizeof(text)), NULL, PARSED), "x=b");
+    assert_true(heap_bytes() < before + 256 * 1024);
+}
+
 int main(void)
 {
 #define WITH_RIG(test) cmocka_unit_test_setup_teardown(test, rig_up, rig_down)
@@ -549,8 +580,10 @@ int main(void)
         WITH_RIG(hints_say_only_what_every_line_has),
         WITH_RIG(a_selector_takes_lines_or_samples),
         WITH_RIG(what_one_line_may_cost_is_bounded),
+        WITH_RIG(a_cancel_ends_a_line_and_a_selector),
         cmocka_unit_test(expressions_mean_what_they_do_in_go),
         WITH_RIG(no_expression_takes_long),
+        WITH_RIG(a_deep_search_leaves_no_memory_behind),
     };
     return cmocka_run_group_tests(tests, NULL, NULL);
 }

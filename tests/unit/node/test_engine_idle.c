@@ -1,8 +1,7 @@
 /* A thousand groups at rest: what they cost in turns and in memory. */
 #include "engine_rig.h"
+#include "heap_bytes.h"
 #include "test.h"
-
-#include <malloc.h>
 
 enum {
     GROUPS = 1000,
@@ -10,22 +9,12 @@ enum {
     BYTES_MAX = 4096
 };
 
-/* Of the sanitizers' allocators; those programs do not have mallinfo2's numbers. */
-extern size_t __sanitizer_get_current_allocated_bytes(void) __attribute__((weak));
-
-static size_t allocated(void)
-{
-    return __sanitizer_get_current_allocated_bytes != NULL
-               ? __sanitizer_get_current_allocated_bytes()
-               : mallinfo2().uordblks + mallinfo2().hblkhd;
-}
-
 static void groups_at_rest_cost_no_turns_and_little_memory(void **state)
 {
     (void)state;
     struct rig *rig = rig_new_large(1, 4 * 1024 * 1024);
     rig_run(rig, CLK_S(5));
-    size_t before = allocated();
+    size_t before = heap_bytes();
     for (raft_group_id group = 2; group < 2 + GROUPS; group++) {
         assert_int_equal(engine_group_found(rig->nodes[1].engine, rig->now, group), ERR_OK);
         rig_run(rig, 1);
@@ -34,7 +23,7 @@ static void groups_at_rest_cost_no_turns_and_little_memory(void **state)
     }
     assert_int_equal(rig->answers[1].count, GROUPS);
     rig_run(rig, CLK_S(5));
-    size_t each = (allocated() - before) / GROUPS;
+    size_t each = (heap_bytes() - before) / GROUPS;
     uint32_t turns = rig->nodes[1].turns;
     rig_run(rig, CLK_S(100));
     print_message("%zu bytes per group, %u turns in 100 s\n", each, rig->nodes[1].turns - turns);
