@@ -2,6 +2,9 @@
  *
  * Place: io. */
 #include "evaluate/evaluate_priv.h"
+#include "text/text.h"
+
+#include <stdlib.h>
 
 static double negate_value(double value)
 {
@@ -22,6 +25,25 @@ static double clamp_value(double value, double low, double high)
                                      : value;
 }
 
+/* In UTC; NaN of what is not in the years 1970 to 9999. */
+static double part_of_date(enum logql_call call, double seconds)
+{
+    if (!(seconds >= 0 && seconds < 253402300800.0)) {
+        return (double)NAN;
+    }
+    if (call == LOGQL_CALL_DAY_OF_WEEK) {
+        return (double)(((uint64_t)seconds / 86400 + 4) % 7); /* 1970 began on a Thursday */
+    }
+    static const uint8_t places[] = {[LOGQL_CALL_YEAR] = 0,
+                                     [LOGQL_CALL_MONTH] = 5,
+                                     [LOGQL_CALL_DAY_OF_MONTH] = 8,
+                                     [LOGQL_CALL_HOUR] = 11,
+                                     [LOGQL_CALL_MINUTE] = 14};
+    char date[sizeof("1970-01-01T00:00:00.000Z")];
+    text_utc((uint64_t)seconds * 1000, date);
+    return (double)strtol(date + places[call], NULL, 10);
+}
+
 static double map_value(enum logql_call call, double value, const double parameters[2], int64_t now)
 {
     static double (*const plain[])(double) = {[LOGQL_CALL_NEGATE] = negate_value,
@@ -34,6 +56,9 @@ static double map_value(enum logql_call call, double value, const double paramet
                                               [LOGQL_CALL_LOG2] = log2,
                                               [LOGQL_CALL_LOG10] = log10,
                                               [LOGQL_CALL_SGN] = sign_of_value};
+    if (call >= LOGQL_CALL_MINUTE) {
+        return part_of_date(call, value);
+    }
     if (call == LOGQL_CALL_ROUND) {
         double inverse = 1 / parameters[0]; /* 3 / 10 is 0.3, and 3 * 0.1 is not */
         return floor(value * inverse + 0.5) / inverse;
@@ -55,10 +80,12 @@ void evaluate_call(struct evaluation *evaluation, const struct logql_expr *expr)
     for (size_t i = 0; i < 2; i++) {
         parameters[i] = evaluate_scalar(evaluation, expr->parameters[i]);
     }
-    if (call == LOGQL_CALL_TIME || call == LOGQL_CALL_VECTOR) {
+    if (expr->input == NULL) {
+        double now = logql_seconds(evaluate_now(evaluation));
         evaluate_push(evaluation, &evaluation->no_labels,
-                      call == LOGQL_CALL_TIME ? logql_seconds(evaluate_now(evaluation))
-                                              : parameters[0]);
+                      call == LOGQL_CALL_VECTOR ? parameters[0]
+                      : call == LOGQL_CALL_TIME ? now
+                                                : part_of_date(call, now));
         return;
     }
     size_t base = evaluation->top;

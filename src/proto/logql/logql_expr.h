@@ -102,7 +102,14 @@ enum logql_call {
     LOGQL_CALL_LABEL_REPLACE,
     LOGQL_CALL_LABEL_JOIN,
     LOGQL_CALL_SORT,
-    LOGQL_CALL_SORT_DESC
+    LOGQL_CALL_SORT_DESC,
+    /* These come last. Without an input they are of the time of the step. */
+    LOGQL_CALL_MINUTE,
+    LOGQL_CALL_HOUR,
+    LOGQL_CALL_DAY_OF_WEEK,
+    LOGQL_CALL_DAY_OF_MONTH,
+    LOGQL_CALL_MONTH,
+    LOGQL_CALL_YEAR
 };
 
 /* The side on which several series may match one of the other. */

@@ -18,7 +18,8 @@ enum {
     MAKES_SCALAR = 32
 };
 
-/* Arguments: v a vector, r a range, s a scalar, t a text; o a scalar or nothing, * any texts. */
+/* Arguments: v a vector, r a range, s a scalar, t a text; o a scalar or nothing, w a vector or
+ * nothing, * any texts. */
 static const struct query_function {
     char name[20];
     char arguments[6];
@@ -85,6 +86,12 @@ static const struct query_function {
     {"label_join", "vtt*", IN_SAMPLES, LOGQL_CALL, LOGQL_CALL_LABEL_JOIN},
     {"sort", "v", IN_BOTH, LOGQL_CALL, LOGQL_CALL_SORT},
     {"sort_desc", "v", IN_BOTH, LOGQL_CALL, LOGQL_CALL_SORT_DESC},
+    {"minute", "w", IN_SAMPLES, LOGQL_CALL, LOGQL_CALL_MINUTE},
+    {"hour", "w", IN_SAMPLES, LOGQL_CALL, LOGQL_CALL_HOUR},
+    {"day_of_week", "w", IN_SAMPLES, LOGQL_CALL, LOGQL_CALL_DAY_OF_WEEK},
+    {"day_of_month", "w", IN_SAMPLES, LOGQL_CALL, LOGQL_CALL_DAY_OF_MONTH},
+    {"month", "w", IN_SAMPLES, LOGQL_CALL, LOGQL_CALL_MONTH},
+    {"year", "w", IN_SAMPLES, LOGQL_CALL, LOGQL_CALL_YEAR},
 };
 
 /* By enum logql_binary. */
@@ -306,13 +313,14 @@ static void parse_call_arguments(struct logql_parser *p, const char *types, stru
     size_t count = 0;
     logql_expect(p, "(");
     for (const char *type = types; *type != '\0' && p->err == ERR_OK; type += *type != '*') {
-        if ((*type == 'o' || *type == '*') && !logql_sees(p, ",")) {
+        if (((*type == 'o' || *type == '*') && !logql_sees(p, ",")) ||
+            (*type == 'w' && logql_sees(p, ")"))) {
             break;
         }
         if (count++ > 0 && !logql_takes(p, ",")) {
             logql_miss(p, "a comma and one more argument");
         }
-        if (*type == 'v') {
+        if (*type == 'v' || *type == 'w') {
             expr->input = parse_typed(p, expr, false);
         } else if (*type == 's' || *type == 'o') {
             expr->parameters[scalars++] = parse_typed(p, expr, true);
