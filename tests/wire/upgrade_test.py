@@ -189,6 +189,8 @@ def one_that_cannot_serve_leaves_the_old_one_in_its_place():
             wait_until("the old one serves", lambda: node.node.put("after", "it"))
             check(old.poll() is None, "it goes on")
     check("upgrade_failed" in node.node.log() and "upgrade_stuck" not in node.node.log(), "and says so")
+    stored = "/loki/api/v1/query_range?query=%7Bservice_name%3D%22flotilla%22%7D%7C%3D%22upgrade_failed%22"
+    wait_until("also among the stored lines", lambda: "upgrade_failed" in rig.ask(node.node.http, "GET", stored).text())
     check(ended(node.take_over()) == 0, "the next one can")
 
 

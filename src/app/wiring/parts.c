@@ -59,7 +59,7 @@ struct parts {
     struct intake *intake;
     struct searches *searches;
     struct tails *tails;
-    struct journal *journal; /* there before the first part, and after the last */
+    struct journal *journal;
     struct rules *rules;
     struct scrape *scrape; /* NULL: nothing is scraped */
     struct doors *doors;
@@ -719,7 +719,7 @@ enum err parts_start(const struct parts_cfg *cfg, struct parts **ret_parts, stru
     parts->cfg = *cfg;
     parts->plan = *cfg->plan;
     parts->cfg.plan = &parts->plan;
-    parts->journal = journal_new();
+    parts->journal = cfg->journal;
     int rc = sem_init(&parts->done, 0, 0);
     CHECK(rc == 0);
     while (parts->started < COUNT) {
@@ -778,7 +778,6 @@ void parts_stop(struct parts *parts, bool failed)
     dns_free(parts->dns);
     nats_free(parts->nats);
     syslog_free(parts->syslog);
-    journal_free(parts->journal);
     certificates_free(&parts->certificates);
     (void)sem_destroy(&parts->done);
     mem_free(parts);

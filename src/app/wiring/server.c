@@ -14,6 +14,7 @@
 #include "wiring/server.h"
 
 #include "check/check.h"
+#include "journal/journal.h"
 #include "loop/loop.h"
 #include "net/net.h"
 #include "process/process.h"
@@ -47,9 +48,10 @@ struct server {
     bool signals_closed;
     struct quiet quiet;
     struct process_lock pid_file;
-    int access_log_fd;   /* -1: none */
-    struct parts *parts; /* NULL: the data directory is closed */
-    bool stopping;       /* as asked */
+    int access_log_fd;       /* -1: none */
+    struct journal *journal; /* one for old and new parts */
+    struct parts *parts;     /* NULL: the data directory is closed */
+    bool stopping;           /* as asked */
 
     /* The next process. */
     struct upgrade_door door;
@@ -257,6 +259,7 @@ static enum err try_parts(struct server *server, bool *ret_again, struct err_not
     struct server_plan plan = *server->plan; /* what is in use now may be free the next time */
     const struct parts_cfg cfg = {.plan = &plan,
                                   .access_log_fd = server->access_log_fd,
+                                  .journal = server->journal,
                                   .on_fatal = on_fatal,
                                   .self = server};
     enum err err = probe_ports(&plan, note);
@@ -504,6 +507,7 @@ static void stop(struct server *server)
     if (server->old != NULL) {
         parts_stop(server->old, false);
     }
+    journal_free(server->journal);
     drop_sockets(server);
     if (server->next >= 0) {
         (void)close(server->next);
@@ -522,6 +526,7 @@ static bool run_once(const struct server_plan *plan, int *ret_status)
                             .door_closed = true,
                             .pid_file = {.fd = -1},
                             .access_log_fd = -1,
+                            .journal = journal_new(),
                             .next = -1,
                             .asker = -1,
                             .lock = PTHREAD_MUTEX_INITIALIZER};

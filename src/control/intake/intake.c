@@ -33,6 +33,8 @@ struct intake_run {
     struct buf record;
     uint64_t sender; /* the hash of its name */
     bool repeats;
+    bool is_own;
+    bool is_checked;
     size_t cost; /* bytes; 0: not committed */
     uint32_t lines;
     enum err result;
@@ -223,8 +225,12 @@ enum err intake_begin(struct intake *intake, struct node_edge *edge,
         return ERR_FULL;
     }
     struct intake_run *run = mem_alloc(sizeof(*run));
-    *run = (struct intake_run){
-        .intake = intake, .edge = edge, .push = push, .sender = name, .repeats = sender->repeats};
+    *run = (struct intake_run){.intake = intake,
+                               .edge = edge,
+                               .push = push,
+                               .sender = name,
+                               .repeats = sender->repeats,
+                               .is_own = sender->is_own};
     buf_init(&run->record, SEGMENT_RECORD_MAX);
     enum err err = buf_reserve(&run->record, SEGMENT_HEAD_BYTES);
     CHECK(err == ERR_OK);
@@ -309,7 +315,7 @@ static void sift_stream(struct sieve *sieve, const uint8_t *head, struct bytes l
 static void sift_record(struct intake_run *run)
 {
     struct intake *intake = run->intake;
-    const clk_ms now_ms = loop_wall_ms(node_edge_loop(run->edge));
+    const clk_ms now_ms = loop_wall_clock();
     const uint64_t retention_ms = logs_config(intake->logs)->retention_ms;
     struct sieve sieve = {
         .writer = &run->push->writer,
@@ -322,7 +328,7 @@ static void sift_record(struct intake_run *run)
     for (const uint8_t *at = rest.data; batch_next_stream(&rest, &labels, &lines); at = rest.data) {
         struct err_note why;
         enum err err = ERR_OK;
-        if (labels_get(labels, LABEL_METRIC).len == 0) {
+        if (!run->is_own) {
             lock_intake(intake);
             err = intake_values_admit(&intake->values, labels, now_ms, &why);
             unlock_intake(intake);
@@ -349,15 +355,22 @@ static void finish_record(struct intake_run *run)
                           bytes_of(salt, run->repeats ? 0 : sizeof(salt)));
 }
 
+void intake_check(struct intake_push *push)
+{
+    struct intake_run *run = push->run;
+    CHECK(push->writer.err == ERR_OK && run->cost == 0);
+    if (!run->is_checked && push->writer.lines > 0) {
+        finish_record(run);
+        sift_record(run);
+    }
+    run->is_checked = true;
+}
+
 void intake_commit(struct intake_push *push)
 {
     struct intake_run *run = push->run;
     struct intake *intake = run->intake;
-    CHECK(push->writer.err == ERR_OK && run->cost == 0);
-    if (push->writer.lines > 0) {
-        finish_record(run);
-        sift_record(run);
-    }
+    intake_check(push);
     run->lines = push->writer.lines;
     run->cost = run->record.cap + PUSH_COST_BYTES;
     lock_intake(intake);

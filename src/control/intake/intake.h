@@ -33,6 +33,7 @@ struct intake_push {
 struct intake_sender {
     struct bytes name; /* its token, or else its address: senders of one name have one share */
     bool repeats;      /* it may send a batch again: one with the same bytes is the same one */
+    bool is_own;       /* the node: what others have done with labels does not silence it */
 };
 
 ERR_CHECKED enum err intake_start(struct node *node, struct logs *logs, struct intake **ret_intake);
@@ -42,8 +43,10 @@ void intake_stop(struct intake *intake, void (*on_stopped)(void *self), void *se
 /* Makes the writer ready. ERR_FULL: this sender has to wait, and nothing has begun. */
 ERR_CHECKED enum err intake_begin(struct intake *intake, struct node_edge *edge,
                                   const struct intake_sender *sender, struct intake_push *push);
-/* After the codec, whose writer has no error. Refuses lines outside of the retention, and streams
- * whose labels have too many values: see the writer. done() follows. */
+/* After the codec, whose writer has no error, and on its thread: it reads all of the batch. Refuses
+ * lines outside of the retention, and streams whose labels have too many values: see the writer. */
+void intake_check(struct intake_push *push);
+/* On the edge; checks it, unless that has been done. done() follows. */
 void intake_commit(struct intake_push *push);
 /* After intake_begin, instead of or after intake_commit: done() will not come. */
 void intake_cancel(struct intake_push *push);

@@ -10,8 +10,8 @@ enum {
 
 /* A label of a service, or one of its values. */
 struct intake_known {
-    uint64_t hash; /* 0: the slot is free */
-    uint32_t values;
+    uint64_t hash;   /* 0: the slot is free */
+    uint32_t values; /* of a label; of a service's name: those of all its labels */
 };
 
 void intake_values_done(struct intake_values *values)
@@ -53,7 +53,8 @@ static uint64_t hash_within(const struct intake_values *values, uint64_t scope, 
     return hash_bytes((struct hash_seed){values->seed.k0 ^ scope, values->seed.k1}, text) | 1;
 }
 
-/* ERR_TOO_LARGE: the label has `max` others. ERR_FULL. */
+/* service: the hash of its name as a value; 0 while that is admitted. ERR_TOO_LARGE: the label has
+ * `max` others. ERR_FULL. */
 static enum err admit_value(struct intake_values *values, uint64_t service,
                             const struct label *label, uint32_t max)
 {
@@ -64,8 +65,16 @@ static enum err admit_value(struct intake_values *values, uint64_t service,
         return ERR_OK;
     }
     struct intake_known *known = known_slot(values, name);
-    if (known->values == max || values->used + 2 > INTAKE_KNOWN_MAX) {
-        return known->values == max ? ERR_TOO_LARGE : ERR_FULL;
+    struct intake_known *owner = service != 0 ? known_slot(values, service) : NULL;
+    if (known->values == max) {
+        return ERR_TOO_LARGE;
+    }
+    if (values->used + 2 > INTAKE_KNOWN_MAX ||
+        (owner != NULL && owner->values == INTAKE_OF_SERVICE_MAX)) {
+        return ERR_FULL;
+    }
+    if (owner != NULL) {
+        owner->values++;
     }
     values->used += known->hash == 0 ? 2 : 1;
     *known = (struct intake_known){name, known->values + 1};
@@ -86,7 +95,7 @@ enum err intake_values_admit(struct intake_values *values, struct bytes labels, 
         values->hour = now_ms / INTAKE_VALUES_TIME_MS;
     }
     const struct bytes service = labels_get(labels, LABEL_SERVICE);
-    const uint64_t scope = hash_within(values, 2, service);
+    const uint64_t scope = hash_within(values, hash_within(values, 0, LABEL_SERVICE), service);
     struct label label = {LABEL_SERVICE, service};
     uint32_t max = INTAKE_SERVICES_MAX;
     enum err err = admit_value(values, 0, &label, max);
@@ -97,8 +106,10 @@ enum err intake_values_admit(struct intake_values *values, struct bytes labels, 
     }
     if (err == ERR_FULL) {
         return err_note_set(note, ERR_TOO_LARGE,
-                            "all labels together have had too many values in this hour: send what "
-                            "varies as structured metadata, which may have any");
+                            "all labels together, of service %.*s or of all, have had too many "
+                            "values in this hour: send what varies as structured metadata, which "
+                            "may have any",
+                            shown_size(service), (const char *)service.data);
     }
     return err == ERR_OK ? ERR_OK
                          : err_note_set(note, err,

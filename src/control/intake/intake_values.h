@@ -11,7 +11,8 @@
 #include "map/map.h"
 
 enum {
-    INTAKE_VALUES_MAX = 1000, /* of one label of one service */
+    INTAKE_VALUES_MAX = 1000,      /* of one label of one service */
+    INTAKE_OF_SERVICE_MAX = 10000, /* of all its labels: it cannot fill the table for the others */
     INTAKE_SERVICES_MAX = 10000,
     INTAKE_KNOWN_MAX = 196608 /* names and values in all */
 };

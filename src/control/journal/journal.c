@@ -111,7 +111,7 @@ static void on_own_lines_stored(struct intake_push *push, enum err err)
 /* False: nothing has gathered, or intake has no room. */
 static bool push_own_lines(struct journal *journal)
 {
-    const struct intake_sender sender = {BYTES_LITERAL("system:journal"), false};
+    const struct intake_sender sender = {.name = BYTES_LITERAL("system:journal"), .is_own = true};
     struct buf taken[JOURNAL_SOURCES];
     lock_journal(journal);
     const bool has_lines = gathered_bytes(journal) > 0;
@@ -171,6 +171,7 @@ static void close_journal(void *self)
     if (push_own_lines(journal)) {
         intake_cancel(&journal->push);
     }
+    journal->pushed = 0;
     journal->on_stopped(journal->on_stopped_self);
 }
 
@@ -224,9 +225,6 @@ struct journal *journal_new(void)
 
 void journal_free(struct journal *journal)
 {
-    if (journal == NULL) {
-        return;
-    }
     log_follow(NULL, NULL);
     for (size_t i = 0; i < JOURNAL_SOURCES; i++) {
         buf_done(&journal->lines[i]);

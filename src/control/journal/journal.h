@@ -17,10 +17,11 @@ struct journal;
 
 /* It follows the process's log from now on: one at a time. Owned by the caller. */
 struct journal *journal_new(void);
-/* When it is not started, and nobody gives it lines. Accepts NULL. */
+/* When it is not started, and nobody gives it lines. */
 void journal_free(struct journal *journal);
 
-/* Each once, from any thread. What has gathered until the stop is handed on, no more. */
+/* By turns, from any thread. What has gathered until the stop is handed on; what comes later waits
+ * for the next start. */
 void journal_start(struct journal *journal, struct node *node, struct intake *intake);
 void journal_stop(struct journal *journal, void (*on_stopped)(void *self), void *self);
 

@@ -72,7 +72,7 @@ static void on_samples_stored(struct intake_push *push, enum err err)
 
 static bool begin_samples(struct scraper *scraper)
 {
-    const struct intake_sender sender = {BYTES_LITERAL("system:scrape"), false};
+    const struct intake_sender sender = {.name = BYTES_LITERAL("system:scrape"), .is_own = true};
     const struct scrape *scrape = scraper->scrape;
     scraper->push.done = on_samples_stored;
     return intake_begin(scrape->intake, scrape->duty.edge, &sender, &scraper->push) == ERR_OK;

@@ -58,6 +58,21 @@ static void the_table_of_values_is_bounded(void **state)
     intake_values_done(&values);
 }
 
+static void a_service_with_ever_new_names_of_labels_leaves_room_for_the_others(void **state)
+{
+    (void)state;
+    struct intake_values values = {.seed = {5, 6}};
+    struct err_note note;
+    char set[32];
+    unsigned count = 0;
+    do {
+        (void)snprintf(set, sizeof(set), "\7a%06u\1x\14service_name\2s1", count++);
+    } while (intake_values_admit(&values, bytes_of_str(set), NOON, &note) == ERR_OK);
+    assert_int_equal(admit(&values, 2, 1, NOON, &note), ERR_OK);
+    assert_int_equal(count, INTAKE_OF_SERVICE_MAX + 1);
+    intake_values_done(&values);
+}
+
 /* ---- alerts ---------------------------------------------------------------------------------- */
 
 enum {
@@ -172,6 +187,7 @@ int main(void)
     const struct CMUnitTest tests[] = {
         cmocka_unit_test(a_label_with_too_many_values_costs_its_own_new_streams_for_an_hour),
         cmocka_unit_test(the_table_of_values_is_bounded),
+        cmocka_unit_test(a_service_with_ever_new_names_of_labels_leaves_room_for_the_others),
         cmocka_unit_test(a_series_fires_when_each_look_has_found_it_for_long_enough),
         cmocka_unit_test(a_notice_is_repeated_until_it_is_taken_and_what_happens_meanwhile_follows),
         cmocka_unit_test(who_does_not_speak_tells_only_the_end_of_what_it_has_told),

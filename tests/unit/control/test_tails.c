@@ -64,7 +64,7 @@ static void do_push(void *self)
 {
     static char text[LONG_LINE + 1];
     struct pushing *pushing = self;
-    const struct intake_sender sender = {BYTES_LITERAL("test"), true};
+    const struct intake_sender sender = {.name = BYTES_LITERAL("test"), .repeats = true};
     CHECK(intake_begin(parts[pushing->node].intake, node_edge_at(cluster.nodes[pushing->node], 0),
                        &sender, &pushing->push) == ERR_OK);
     struct label labels[] = {{BYTES_LITERAL("app"), bytes_of_str(pushing->app)}};

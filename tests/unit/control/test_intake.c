@@ -1,0 +1,242 @@
+/* control/intake on a whole node: the senders' shares, and what is cut out of a batch. */
+#include "intake/intake.h"
+
+#include "gossip/gossip.h"
+#include "intake/intake_values.h"
+#include "node_test.h"
+#include "search/search.h"
+
+#include <semaphore.h>
+#include <stdio.h>
+
+#define HOUR INT64_C(3600000000000)
+
+static struct test_cluster cluster;
+static struct gossip *gossip; /* the store has its members from there */
+static struct logs *logs;
+static struct intake *intake;
+static struct searches *searches;
+static sem_t done;
+static int64_t now;
+
+static void say_done(void *self)
+{
+    (void)self;
+    (void)sem_post(&done);
+}
+
+static void wait_done(void)
+{
+    while (sem_wait(&done) != 0) {
+    }
+}
+
+static void on_pushed(struct intake_push *push, enum err err)
+{
+    CHECK(err == ERR_OK);
+    say_done(push);
+}
+
+static enum err begin(struct intake_push *push, const char *name)
+{
+    const struct intake_sender sender = {
+        .name = bytes_of_str(name), .repeats = true, .is_own = strcmp(name, "node") == 0};
+    push->done = on_pushed;
+    return intake_begin(intake, node_edge_at(cluster.nodes[0], 0), &sender, push);
+}
+
+static void add_stream(struct intake_push *push, const char *app, unsigned user)
+{
+    char value[16];
+    (void)snprintf(value, sizeof(value), "%u", user);
+    struct label labels[] = {{BYTES_LITERAL("app"), bytes_of_str(app)},
+                             {BYTES_LITERAL("user"), bytes_of_str(value)}};
+    batch_stream(&push->writer, labels, 2);
+}
+
+static void add_line(struct intake_push *push, int64_t time, const char *text)
+{
+    batch_line(&push->writer, time, bytes_of_str(text), NULL, 0);
+}
+
+/* ---- shares ---------------------------------------------------------------------------------- */
+
+struct flood {
+    struct intake_push pushes[64];
+    size_t count; /* that were let in */
+    enum err of_another;
+};
+
+/* In one go on the edge, where the answers come: all of it stays under way. Its lines are of 1970,
+ * which spares the disk. */
+static void do_flood(void *self)
+{
+    static const uint8_t text[BATCH_TEXT_MAX];
+    struct flood *flood = self;
+    struct intake_push *push = flood->pushes;
+    for (; push < flood->pushes + 63 && begin(push, "flood") == ERR_OK; push++) {
+        add_stream(push, "flood", 0);
+        for (int i = 0; i < 3; i++) {
+            batch_line(&push->writer, 0, bytes_of(text, sizeof(text)), NULL, 0);
+        }
+        intake_commit(push);
+    }
+    flood->count = (size_t)(push - flood->pushes);
+    flood->of_another = begin(push, "another");
+    if (flood->of_another == ERR_OK) {
+        intake_cancel(push);
+    }
+}
+
+static void a_sender_with_its_share_under_way_waits_and_another_goes_on(void **state)
+{
+    (void)state;
+    static struct flood flood;
+    for (int round = 0; round < 2; round++) { /* what is done counts no more */
+        test_on_edge(cluster.nodes[0], do_flood, &flood);
+        assert_in_range(flood.count, 11, 22); /* half of all, with the slack of their buffers */
+        assert_int_equal(flood.of_another, ERR_OK);
+        for (size_t i = 0; i < flood.count; i++) {
+            wait_done();
+        }
+    }
+}
+
+/* ---- what is cut out ------------------------------------------------------------------------- */
+
+struct mixed {
+    struct intake_push push;
+    const char *sender;
+    unsigned users;
+};
+
+static void do_push_mixed(void *self)
+{
+    struct mixed *mixed = self;
+    struct intake_push *push = &mixed->push;
+    CHECK(begin(push, mixed->sender) == ERR_OK);
+    add_stream(push, "old", 0);
+    add_line(push, now - 2 * HOUR, "cut");
+    for (unsigned user = 0; user < mixed->users; user++) {
+        add_stream(push, mixed->sender, user);
+        add_line(push, now, "kept");
+    }
+    add_stream(push, "last", 0);
+    add_line(push, now + 25 * HOUR, "cut");
+    add_line(push, now, "kept");
+    add_line(push, now - 2 * HOUR, "cut");
+    add_line(push, now + 1, "kept");
+    intake_commit(push);
+}
+
+struct counting {
+    struct search search; /* first */
+    size_t kept;
+    size_t all;
+};
+
+static void on_found(struct search *search, enum err err, const struct search_result *result,
+                     const char *why)
+{
+    (void)why;
+    struct counting *counting = (struct counting *)search;
+    CHECK(err == ERR_OK);
+    counting->all = result->line_count;
+    for (size_t i = 0; i < result->line_count; i++) {
+        counting->kept += bytes_eq_str(result->lines[i].text, "kept") ? 1 : 0;
+    }
+    say_done(NULL);
+}
+
+static void do_search(void *self)
+{
+    const struct bytes query = BYTES_LITERAL("{app=~`.+`}");
+    struct search *search = self;
+    *search = (struct search){.texts = &query,
+                              .text_count = 1,
+                              .grid = {0, now + 48 * HOUR, 0},
+                              .limit = SEARCH_LIMIT_MAX,
+                              .done = on_found};
+    CHECK(search_start(searches, node_edge_at(cluster.nodes[0], 0), search) == ERR_OK);
+}
+
+static clk_ms this_hour(void)
+{
+    return loop_wall_clock() / INTAKE_VALUES_TIME_MS;
+}
+
+static void what_is_refused_is_cut_out_and_the_rest_counts_once(void **state)
+{
+    (void)state;
+    struct mixed mixed = {.sender = "shop", .users = INTAKE_VALUES_MAX + 2};
+    const clk_ms hour = this_hour();
+    uint32_t refused = 0;
+    for (int i = 0; i < 2; i++) {
+        test_on_edge(cluster.nodes[0], do_push_mixed, &mixed);
+        wait_done();
+        refused += mixed.push.writer.refused;
+    }
+    if (hour != this_hour()) {
+        return; /* the values were forgotten midway */
+    }
+    assert_int_equal(refused, 2 * 5);
+    assert_non_null(strstr(mixed.push.writer.why.text, "--logs-retention"));
+    struct counting counting = {0};
+    test_on_edge(cluster.nodes[0], do_search, &counting);
+    wait_done();
+    assert_int_equal(counting.all, INTAKE_VALUES_MAX + 2);
+    assert_int_equal(counting.kept, counting.all);
+}
+
+static void the_streams_of_the_node_itself_are_never_too_many(void **state)
+{
+    (void)state;
+    struct mixed mixed = {.sender = "node", .users = INTAKE_VALUES_MAX + 2};
+    test_on_edge(cluster.nodes[0], do_push_mixed, &mixed);
+    wait_done();
+    assert_int_equal(mixed.push.writer.refused, 3);
+}
+
+/* ---- the node -------------------------------------------------------------------------------- */
+
+static int start(void **state)
+{
+    (void)state;
+    const struct logs_cfg cfg = {.retention_ms = HOUR / 1000000};
+    struct err_note note = {{0}};
+    (void)sem_init(&done, 0, 0);
+    now = (int64_t)loop_wall_clock() * 1000000;
+    test_cluster_init(&cluster, 1);
+    test_cluster_start_all(&cluster);
+    (void)test_cluster_leader(&cluster);
+    assert_int_equal(gossip_start(cluster.nodes[0], &gossip), ERR_OK);
+    assert_int_equal(logs_start(cluster.nodes[0], &cfg, &logs, &note), ERR_OK);
+    assert_int_equal(intake_start(cluster.nodes[0], logs, &intake), ERR_OK);
+    assert_int_equal(searches_start(cluster.nodes[0], logs, &searches), ERR_OK);
+    return 0;
+}
+
+static int stop(void **state)
+{
+    (void)state;
+    searches_stop(searches, say_done, NULL);
+    wait_done();
+    intake_stop(intake, say_done, NULL);
+    wait_done();
+    logs_stop(logs, say_done, NULL);
+    wait_done();
+    gossip_stop(gossip, say_done, NULL);
+    wait_done();
+    test_cluster_done(&cluster);
+    return 0;
+}
+
+int main(void)
+{
+    const struct CMUnitTest tests[] = {
+        cmocka_unit_test(a_sender_with_its_share_under_way_waits_and_another_goes_on),
+        cmocka_unit_test(what_is_refused_is_cut_out_and_the_rest_counts_once),
+        cmocka_unit_test(the_streams_of_the_node_itself_are_never_too_many),
+    };
+    return cmocka_run_group_tests(tests, start, stop);
+}
