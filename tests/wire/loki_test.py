@@ -198,6 +198,19 @@ def large_bodies_wait_while_small_ones_go_on():
     wait_until("their room is free", is_taken)
 
 
+def who_floods_with_small_bodies_waits_while_another_sender_goes_on():
+    body = body_of("modest", [(AT, "x")]).ljust(MIB - 32 * 1024)
+    with contextlib.ExitStack() as stack:
+        held = [stack.enter_context(socket.create_connection(("127.0.0.1", NODES[1].loki), timeout=60)) for _ in range(34)]
+        for conn in held:
+            with contextlib.suppress(ConnectionError):
+                conn.sendall(f"POST {PUSH} HTTP/1.1\r\nHost: a\r\nContent-Length: {MIB}\r\n\r\n".encode() + body)
+        ready = wait_until("the flood waits", lambda: len(found := select.select(held, [], [], 0)[0]) >= 10 and found)
+        check(ready[0].recv(4096).startswith(b"HTTP/1.1 429"), "it is told so")
+        same(rig.ask(NODES[1].loki, "POST", PUSH, body, JSON, source="127.0.0.2").status, 204)
+    wait_until("it has room again", lambda: post(body_of("modest", [(AT, "y")]), node=1).status == 204)
+
+
 def grafana_gets_what_it_asks_for():
     push("shop", [(AT + SECOND, "level=info total=5", {"trace_id": "abc"}), (AT + 61 * SECOND, "level=error total=7")], env="prod")
     push("shop", [(AT + 2 * SECOND, "level=info total=1")], node=2, env="test")
@@ -446,6 +459,7 @@ def tokens_are_bearers_or_passwords():
 
 
 CASES = [pushes_come_in_every_coding_and_count_once, bad_pushes_are_refused_for_good, large_bodies_wait_while_small_ones_go_on,
+         who_floods_with_small_bodies_waits_while_another_sender_goes_on,
          grafana_gets_what_it_asks_for, prometheus_is_answered_in_its_own_forms, times_have_all_their_forms_and_bad_parameters_are_named,
          the_command_shows_lines_as_text_and_numbers_as_plots, a_tail_gives_the_last_lines_and_then_the_new_ones,
          a_tail_that_is_not_read_is_told_what_it_has_lost, a_node_that_is_gone_is_named_and_nothing_is_lost,

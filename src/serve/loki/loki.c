@@ -22,6 +22,7 @@ struct loki_port {
 struct loki {
     struct loki_cfg cfg;
     struct loki_room bodies;
+    atomic_size_t held[LOKI_SENDERS];
     struct loki_room answers;
     struct loki_turns turns[NODE_EDGES_MAX];
     struct loki_door beside[NODE_EDGES_MAX][LOKI_APIS]; /* on the node's HTTP port */
@@ -61,6 +62,7 @@ static void mount_apis(struct loki *loki, struct web *web, struct loki_door door
                                         .api = api,
                                         .cfg = &loki->cfg,
                                         .bodies = &loki->bodies,
+                                        .held = loki->held,
                                         .answers = &loki->answers,
                                         .turns = &loki->turns[node_edge_number(web->edge)]};
         web_mount(web, bytes_of_str(PREFIXES[api]), &doors[api].door);

@@ -25,6 +25,10 @@ struct loki_room {
     size_t max;
 };
 
+enum {
+    LOKI_SENDERS = 1024 /* that are told apart, by a hash of their names */
+};
+
 /* The pushes of one edge whose bodies have come. One is read at a time: intake knows what the one
  * before has become when it admits the next. */
 struct loki_turns {
@@ -37,6 +41,7 @@ struct loki_door {
     enum loki_api api;
     const struct loki_cfg *cfg;
     struct loki_room *bodies;
+    atomic_size_t *held; /* of the bodies, by each of LOKI_SENDERS */
     struct loki_room *answers;
     struct loki_turns *turns;
 };

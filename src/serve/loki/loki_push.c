@@ -3,6 +3,7 @@
  *   RECEIVES --the body is whole--> WAITS --its turn--> IS_READ --on a worker--> IS_STORED
  *
  * Once its body is whole a push goes on without its client. */
+#include "crc/crc32c.h"
 #include "intake/intake.h"
 #include "jobs/jobs.h"
 #include "loki/loki_priv.h"
@@ -36,7 +37,8 @@ struct push {
     struct list link; /* while it waits */
     clk_ns until;
     struct intake_sender sender;
-    size_t room; /* that it has of door->bodies */
+    size_t room;         /* that it has of door->bodies */
+    atomic_size_t *held; /* likewise, with the other pushes of its sender */
 
     /* The worker's, while it is read. */
     struct buf body;
@@ -63,6 +65,7 @@ static void drop_push_body(struct push *push)
 {
     buf_done(&push->body);
     loki_room_give(push->door->bodies, push->room);
+    *push->held -= push->room;
     push->room = 0;
 }
 
@@ -156,6 +159,9 @@ static void read_push(struct job *job)
                                    : ERR_OK;
     push->err = err == ERR_OK ? decode_push(push) : err;
     buf_done(&push->body);
+    if (push->err == ERR_OK) {
+        intake_check(&push->intake);
+    }
 }
 
 /* ---- turns ----------------------------------------------------------------------------------- */
@@ -230,11 +236,12 @@ static void on_push_piece(struct http_request *request, struct bytes piece)
         return;
     }
     size_t more = PUSH_BYTES_OWN + push->body.len - push->room;
-    if (!loki_room_take(push->door->bodies, push->room, more)) {
+    if (!loki_room_take(push->door->bodies, *push->held, more)) {
         refuse_push(push, ERR_FULL, "too many pushes are under way: wait, or send smaller ones");
         return;
     }
     push->room += more;
+    *push->held += more;
     if (!request->in_pieces) {
         push->state = PUSH_WAITS;
         push->op.for_client_only = false;
@@ -291,6 +298,8 @@ void loki_push(const struct web_ask *ask)
     push->until = loop_now(request->server->loop) + PUSH_BODY_TIME;
     push->sender =
         (struct intake_sender){.name = web_registrar(request).principal, .repeats = true};
+    push->held =
+        &push->door->held[crc32c(0, push->sender.name.data, push->sender.name.len) % LOKI_SENDERS];
     push->job = (struct job){.work = read_push, .done = on_push_read, .rank = JOB_WEB};
     push->intake.done = on_push_stored;
     push->op.cancel = cancel_push;
