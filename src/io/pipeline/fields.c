@@ -343,11 +343,14 @@ static __attribute__((noinline)) uint16_t open_cleaned(struct fields *fields, st
 
 uint16_t fields_for_key(struct fields *fields, struct bytes prefix, struct bytes key)
 {
-    if (!fields->wants_all && prefix.len == 0 && (fields->initials & initial_of(key)) == 0 &&
-        has_clean_outline(key)) {
+    bool may_be_named = (fields->initials & initial_of(key)) != 0;
+    if (!fields->wants_all && prefix.len == 0 && !may_be_named && has_clean_outline(key)) {
         return FIELD_NONE;
     }
-    uint16_t field = fields_beside(fields, open_cleaned(fields, prefix, key));
+    /* A key that is a name needs no cleaning. */
+    uint16_t field = prefix.len == 0 && may_be_named ? fields_find(fields, key) : FIELD_NONE;
+    field =
+        fields_beside(fields, field < fields->named ? field : open_cleaned(fields, prefix, key));
     return field == FIELD_NONE || fields->list[field].was_parsed ? FIELD_NONE : field;
 }
 

@@ -206,6 +206,11 @@ static size_t sound_len(struct bytes text)
     return at;
 }
 
+static uint64_t steps_for(struct bytes text, uint64_t steps_per_byte)
+{
+    return STEPS_AT_LEAST + steps_per_byte * text.len;
+}
+
 static enum err begin_text(struct regex_go *regex, struct bytes text, uint64_t steps_per_byte)
 {
     buf_recycle(&regex->repaired, REPAIRED_KEPT);
@@ -219,7 +224,7 @@ static enum err begin_text(struct regex_go *regex, struct bytes text, uint64_t s
         text = buf_bytes(&regex->repaired);
     }
     regex->text = text.len > 0 ? text : BYTES_LITERAL("");
-    regex->steps = STEPS_AT_LEAST + steps_per_byte * text.len;
+    regex->steps = steps_for(text, steps_per_byte);
     regex->from = 0;
     regex->is_behind = false;
     return out.err;
@@ -264,7 +269,7 @@ static int run_automaton(struct regex_go *regex)
     }
     int states[AUTOMATON_INTS];
     regex->callout_steps = AUTOMATON_CALLOUT_STEPS;
-    regex->steps = STEPS_AT_LEAST + (uint64_t)STEPS_PER_BYTE * regex->text.len;
+    regex->steps = steps_for(regex->text, STEPS_PER_BYTE);
     regex->start = regex->at = 0;
     return pcre2_dfa_match(regex->automaton, regex->text.data, regex->text.len, 0,
                            PCRE2_NO_UTF_CHECK | PCRE2_DFA_SHORTEST, regex->data, regex->context,
@@ -302,6 +307,10 @@ enum err regex_go_test(struct regex_go *regex, struct bytes text, bool *ret_foun
         }
         found = backtrack(regex, 0);
         found = has_given_up(found) ? run_automaton(regex) : found;
+        if (has_given_up(found)) { /* counted repeats are many states, but cheap here */
+            regex->steps = steps_for(regex->text, STEPS_PER_BYTE);
+            found = backtrack(regex, 0);
+        }
         buf_recycle(&regex->repaired, REPAIRED_KEPT);
     }
     if (has_given_up(found)) {

@@ -5,7 +5,7 @@
  *
  * Invariants:
  *   1. What Go's syntax lacks is refused: back references, look-around, possessive repeats.
- *   2. A search costs at most a constant for each byte of the text, about a microsecond. It
+ *   2. A search costs at most a constant for each byte of the text, a microsecond or two. It
  *      backtracks while that is cheap; then an automaton says whether there is a match.
  *   3. A byte that is no UTF-8 counts as U+FFFD, and is that in what groups have taken.
  *

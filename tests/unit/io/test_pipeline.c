@@ -532,6 +532,7 @@ static void no_expression_takes_long(void **state)
         {"|~ `(a|a)(a|a)(a|a)(a|a)(a|a)(a|a)(a|a)(a|a)(a|a)(a|a)(a|a)(a|a)(a|a)\\d`", "no"},
         {"| regexp `(?P<x>a+)+$`", "yes"}, {"| regexp `(?P<x>a+)+$|b!`", "too_large"},
         {"| regexp `^(?P<x>a|b)*!` | x=`b`", "yes"}, {"|~ `(a?){900}\\d`", "too_large"},
+        {"|~ `[ab]{1,300}\\d`", "no"},
     };
     /* clang-format on */
     static uint8_t text[5000];
