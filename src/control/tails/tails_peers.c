@@ -184,25 +184,18 @@ static void take_heard(struct tails *tails, struct tails_peer *peer, struct read
 
 /* ---- those that want ours -------------------------------------------------------------------- */
 
-static void drop_outgoing(struct tails *tails, struct tails_peer *peer)
-{
-    struct tails_piece *piece =
-        CONTAINER_OF(list_pop_front(&peer->outgoing), struct tails_piece, link);
-    peer->outgoing_bytes -= piece->size + TAILS_ITEM_COST;
-    tails->outgoing_bytes -= piece->size + TAILS_ITEM_COST;
-    mem_free(piece);
-}
-
 void tails_peer_send(struct tails *tails, struct tails_peer *peer)
 {
-    while (!list_empty(&peer->outgoing)) {
-        const struct tails_piece *piece =
-            CONTAINER_OF(peer->outgoing.next, struct tails_piece, link);
+    LIST_FOREACH_SAFE (link, after, &peer->outgoing) {
+        struct tails_piece *piece = CONTAINER_OF(link, struct tails_piece, link);
         if (peer->wishes.len > 0 &&
             tails_peer_tell(tails, peer, bytes_of(piece->bytes, piece->size)) == ERR_FULL) {
             return;
         }
-        drop_outgoing(tails, peer);
+        list_remove(&piece->link);
+        peer->outgoing_bytes -= piece->size + TAILS_ITEM_COST;
+        tails->outgoing_bytes -= piece->size + TAILS_ITEM_COST;
+        mem_free(piece);
     }
 }
 
