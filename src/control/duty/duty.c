@@ -3,8 +3,7 @@
 
 #include "level/level.h"
 #include "mem/mem.h"
-
-#define HEARD_WITHIN_MS 3000
+#include "node/node_ext.h"
 
 static void on_duty_event(struct node_listener *listener, enum node_event event)
 {
@@ -77,7 +76,7 @@ void duty_heard_get(const struct duty *duty, struct duty_heard *ret_heard)
     for (uint32_t i = 0; i < status->peer_count; i++) {
         const struct node_peer_status *peer = &status->peers[i];
         if (peer->id == status->self || !peer->connected || peer->level < LEVEL_NEWEST ||
-            peer->last_heard_ms > HEARD_WITHIN_MS) {
+            peer->last_heard_ms >= NODE_SILENT_MS) {
             continue;
         }
         size_t at = ret_heard->count++;

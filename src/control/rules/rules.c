@@ -11,6 +11,8 @@
 #define READ_AGAIN      CLK_MS(20)
 #define WEBHOOK_TIMEOUT CLK_S(10)
 #define LOOK_TIMEOUT    CLK_S(10) /* the other rules wait meanwhile */
+/* A node that has just started hears nobody yet: it would speak, and of its own lines alone. */
+#define FIRST_LOOK CLK_S(5)
 
 enum {
     WEBHOOK_ANSWER_MAX = 64 * 1024
@@ -42,6 +44,7 @@ struct rules {
     uint64_t told; /* index of the last change */
     struct loop_timer read_timer;
     struct loop_timer look_timer;
+    clk_ns first_look;
     struct search search;
     struct guard *looked_at; /* whose search is under way; NULL: nobody's */
     bool speaks;
@@ -150,7 +153,9 @@ static void plan_next_look(struct rules *rules)
     const struct guard *first = guard_due_first(rules);
     loop_timer_cancel(rules->duty.loop, &rules->look_timer);
     if (first != NULL && rules->looked_at == NULL) {
-        loop_timer_set(rules->duty.loop, &rules->look_timer, first->due, look_at_next_rule);
+        loop_timer_set(rules->duty.loop, &rules->look_timer,
+                       first->due > rules->first_look ? first->due : rules->first_look,
+                       look_at_next_rule);
     }
 }
 
@@ -391,8 +396,10 @@ static void on_rules_upset(struct duty *duty, enum node_event event)
 
 static void open_rules(struct duty *duty)
 {
+    struct rules *rules = CONTAINER_OF(duty, struct rules, duty);
+    rules->first_look = loop_now(duty->loop) + FIRST_LOOK;
     duty_watch(duty, 0, TABLE_SETTINGS, RULE_PREFIX, on_rule_change);
-    read_rules_soon(CONTAINER_OF(duty, struct rules, duty));
+    read_rules_soon(rules);
 }
 
 static void close_rules(struct duty *duty)
