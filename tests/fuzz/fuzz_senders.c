@@ -4,6 +4,7 @@
 #include "lokimsg/lokimsg.h"
 #include "mem/mem.h"
 #include "otlp/otlp.h"
+#include "promtext/promtext.h"
 #include "syslogmsg/syslogmsg.h"
 #include "unpack/unpack.h"
 #include "json/json_scan.h"
@@ -15,15 +16,16 @@ int LLVMFuzzerTestOneInput(const uint8_t *data, size_t size);
 #define NOW_NS INT64_C(1798761600000000000)
 
 enum {
-    BYTES_MAX = 1 << 20
+    BYTES_MAX = 1 << 20,
+    SAMPLES = 7 /* the kind of input that is Prometheus' text */
 };
 
-static void check_batch(const struct batch_writer *writer)
+static void check_batch(const struct batch_writer *writer, struct bytes label_of_all)
 {
     struct bytes batch = buf_bytes(writer->to);
     uint32_t count = 0;
     for (struct bytes labels, lines; batch_next_stream(&batch, &labels, &lines);) {
-        CHECK(labels_get(labels, LABEL_SERVICE).len > 0);
+        CHECK(labels_get(labels, label_of_all).len > 0);
         for (struct line line; batch_next_line(&lines, &line); count++) {
             for (struct label label; labels_next(&line.metadata, &label);) {
                 CHECK(label_name_is_valid(label.name));
@@ -92,6 +94,17 @@ static enum err read_syslog(struct bytes stream, struct batch_writer *to, struct
     return batch_outcome(to, note);
 }
 
+static enum err read_samples(struct bytes text, struct batch_writer *to, struct err_note *note)
+{
+    const struct label job = {BYTES_LITERAL("job"), BYTES_LITERAL("shop")};
+    enum err err = promtext_read(text, &(struct promtext_target){&job, 1, NOW_NS}, to, note);
+    struct bytes batch = buf_bytes(to->to);
+    for (struct bytes labels, lines; batch_next_stream(&batch, &labels, &lines);) {
+        CHECK(bytes_eq(labels_get(labels, job.name), job.value));
+    }
+    return err;
+}
+
 static enum err read_input(uint8_t kind, struct bytes body, struct batch_writer *to,
                            struct err_note *note)
 {
@@ -108,6 +121,8 @@ static enum err read_input(uint8_t kind, struct bytes body, struct batch_writer 
         return otlp_read(OTLP_JSON, body, NOW_NS, to, note);
     case 5:
         return otlp_read(OTLP_PROTOBUF, body, NOW_NS, to, note);
+    case SAMPLES:
+        return read_samples(body, to, note);
     default:
         return read_syslog(body, to, note);
     }
@@ -125,7 +140,7 @@ int LLVMFuzzerTestOneInput(const uint8_t *data, size_t size)
     batch_writer_init(&writer, &batch);
     const enum err err = read_input(data[0], bytes_of(data + 1, size - 1), &writer, &note);
     if (err == ERR_OK) {
-        check_batch(&writer);
+        check_batch(&writer, data[0] % 8 == SAMPLES ? LABEL_METRIC : LABEL_SERVICE);
     } else {
         CHECK((err == ERR_BAD_INPUT || err == ERR_TOO_LARGE) && note.text[0] != '\0');
     }
