@@ -209,7 +209,9 @@ static void tell_store_limit(struct logs *logs, const struct node_status *status
 {
     uint64_t limit = logs->cfg.disk_bytes > 0 ? logs->cfg.disk_bytes : UINT64_MAX;
     struct statvfs fs;
-    if (statvfs(node_config(logs->duty.node)->data_dir, &fs) == 0) {
+    /* The lines may have a disk of their own. */
+    if (statvfs(logs->path, &fs) == 0 ||
+        statvfs(node_config(logs->duty.node)->data_dir, &fs) == 0) {
         struct budget of_full_disk = {0}; /* owes all that has to stay free */
         budget_see(&of_full_disk, 0, status->room.reserve_bytes);
         const uint64_t stays = of_full_disk.owes[BUDGET_LOGS];
@@ -329,9 +331,9 @@ bool logs_is_whole(const struct logs *logs)
     return logstore_is_whole(logs->store);
 }
 
-void logs_damaged(struct logs *logs, const struct logs_unit *unit)
+bool logs_damaged(struct logs *logs, const struct logs_unit *unit)
 {
-    logstore_damaged(logs->store, unit);
+    return logstore_damaged(logs->store, unit);
 }
 
 struct logs_status logs_status(struct logs *logs)

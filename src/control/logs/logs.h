@@ -28,19 +28,19 @@ const struct logs_cfg *logs_config(const struct logs *logs);
 /* The caller bounds how much is under way. */
 void logs_put(struct logs *logs, struct logs_put *put);
 
-/* Those with lines of the times from..to, both included; with every put that is done. Owned by the
- * caller (mem_free). */
+/* Those with lines of the times from..to, both included; with every put that is done. Of a damaged
+ * one the times are wider than those of what is left. Owned by the caller (mem_free). */
 struct logs_unit *logs_units(struct logs *logs, int64_t from, int64_t to, size_t *ret_count);
 /* Whether this node has all that it has ever taken, but for what retention has removed: then nobody
  * needs to read copies of it. */
 bool logs_is_whole(const struct logs *logs);
-/* A reader has found damage in it. */
-void logs_damaged(struct logs *logs, const struct logs_unit *unit);
+/* A reader has found damage in it, or no file. False: this node does not keep it any more. */
+bool logs_damaged(struct logs *logs, const struct logs_unit *unit);
 
 /* ---- on any thread --------------------------------------------------------------------------- */
 
 /* Blocks. A segment that has been sealed since is opened as its part. The file is the caller's
- * (disk_close). ERR_NOT_FOUND: retention has removed it. ERR_IO. */
+ * (disk_close). ERR_NOT_FOUND: retention has removed it, or somebody else. ERR_IO. */
 ERR_CHECKED enum err logs_open(struct logs *logs, const struct logs_unit *unit,
                                struct part_file *ret_file, struct err_note *note);
 /* At most a second old; but alone_bytes is not 0 once a put has been done alone. */

@@ -224,6 +224,7 @@ static void look_at_next_rule(struct loop_timer *timer)
                                     .grid = {now, now, 0},
                                     .limit = 1,
                                     .time = LOOK_TIMEOUT,
+                                    .is_urgent = true,
                                     .done = on_rule_looked};
     enum err err = search_start(rules->searches, rules->duty.edge, &rules->search);
     if (err != ERR_OK) {

@@ -10,7 +10,6 @@
 #define SEARCH_TIME CLK_S(27)
 
 enum {
-    SEARCHES_RUNNING_MAX = 8,
     SEARCHES_MAX = 128
 };
 
@@ -20,6 +19,18 @@ static void searches_post(struct node_edge *edge, void (*fn)(void *self), struct
     CHECK(err == ERR_OK);
 }
 
+static void searches_begin_next(struct searches *searches)
+{
+    LIST_FOREACH_SAFE (link, after, &searches->queued) {
+        struct search_run *run = CONTAINER_OF(link, struct search_run, link);
+        if (run->stage == RUN_QUEUED && (run->is_urgent || runs_have_room(searches))) {
+            list_remove(link);
+            list_push_back(&searches->running, link);
+            run_begin(run);
+        }
+    }
+}
+
 /* ---- lanes and ticks ------------------------------------------------------------------------- */
 
 static void searches_on_tick(struct loop_timer *timer)
@@ -27,6 +38,7 @@ static void searches_on_tick(struct loop_timer *timer)
     struct searches *searches = CONTAINER_OF(timer, struct searches, tick);
     calls_tick(&searches->calls);
     replies_tick(&searches->replies);
+    searches_begin_next(searches);
     if (!list_empty(&searches->calls.all) || searches->replies.count > 0) {
         searches_wake(searches);
     }
@@ -84,20 +96,6 @@ static void searches_end_if_idle(struct searches *searches)
     duty_end(searches);
 }
 
-static void searches_begin_next(struct searches *searches)
-{
-    LIST_FOREACH_SAFE (link, after, &searches->queued) {
-        struct search_run *run = CONTAINER_OF(link, struct search_run, link);
-        if (run->stage == RUN_QUEUED && searches->running_count < SEARCHES_RUNNING_MAX) {
-            list_remove(link);
-            list_push_back(&searches->running, link);
-            searches->running_count++;
-            run->is_running = true;
-            run_begin(run);
-        }
-    }
-}
-
 static void searches_on_start(void *self)
 {
     struct search_run *run = self;
@@ -119,7 +117,6 @@ static void searches_on_release(void *self)
 {
     struct search_run *run = self;
     struct searches *searches = run->searches;
-    searches->running_count -= run->is_running ? 1 : 0;
     list_remove(&run->link);
     run_free(run);
     (void)atomic_fetch_sub(&searches->admitted, 1);
@@ -193,6 +190,7 @@ enum err search_start(struct searches *searches, struct node_edge *edge, struct 
     run->searches = searches;
     run->edge = edge;
     run->search = search;
+    run->is_urgent = search->is_urgent;
     run->began = loop_clock();
     run->time = search->time > 0 && search->time < SEARCH_TIME ? search->time : SEARCH_TIME;
     run->question = (struct question){.kind = search->kind,

@@ -75,7 +75,8 @@ struct search {
     struct evaluate_grid grid;
     uint32_t limit; /* of lines */
     bool backward;
-    clk_ns time; /* how long it may read; 0: the default, which is also the most */
+    clk_ns time;    /* how long it may read; 0: the default, which is also the most */
+    bool is_urgent; /* it waits for no turn: for who asks one at a time */
     /* A result stays as it is after done(), for any thread, until search_cancel. That is to come
      * soon: until then the search counts as one that runs. */
     bool keeps;

@@ -6,14 +6,15 @@
 #include <stdio.h>
 
 static void run_members_add(struct run_members *members, const struct node_status *status,
-                            raft_node_id node)
+                            uint32_t level, raft_node_id node)
 {
     const struct raft_member *member = raft_config_find(&status->meta.config, node);
     const struct node_peer_status *peer = node_status_peer(status, node);
     bool votes = member != NULL && raft_member_votes(member);
     bool is_connected = node == status->self || (peer != NULL && peer->connected);
     members->voters += votes ? 1 : 0;
-    if (peer != NULL && peer->level != 0 && peer->level < lanes_row(LANES_SEARCH)->level) {
+    const uint32_t least = lanes_row(LANES_SEARCH)->level;
+    if (level < least && peer != NULL && peer->level != 0 && peer->level < least) {
         members->old_voters_there += votes && is_connected ? 1 : 0;
     } else if (members->count < AGENDA_HOLDERS_MAX) {
         members->holders[members->count++] =
@@ -22,7 +23,7 @@ static void run_members_add(struct run_members *members, const struct node_statu
 }
 
 void run_members_of(const struct node_status *status, const struct node_soft_status *soft,
-                    struct run_members *ret_members)
+                    uint32_t level, struct run_members *ret_members)
 {
     const struct raft_config *config = &status->meta.config;
     bool belongs[NODE_ID_MAX + 1] = {false};
@@ -38,10 +39,10 @@ void run_members_of(const struct node_status *status, const struct node_soft_sta
         belongs[status->peers[i].id] = true;
     }
     *ret_members = (struct run_members){0};
-    run_members_add(ret_members, status, status->self);
+    run_members_add(ret_members, status, level, status->self);
     for (raft_node_id node = 1; node <= NODE_ID_MAX; node++) {
         if (belongs[node] && node != status->self) {
-            run_members_add(ret_members, status, node);
+            run_members_add(ret_members, status, level, node);
         }
     }
 }

@@ -24,9 +24,10 @@ struct run_members {
     uint32_t old_voters_there; /* of level 1, which are not asked */
 };
 
-/* This node is the first. */
+/* This node is the first. level: that in force, which no member's program is below, whatever it has
+ * said last. */
 void run_members_of(const struct node_status *status, const struct node_soft_status *soft,
-                    struct run_members *ret_members);
+                    uint32_t level, struct run_members *ret_members);
 
 struct run_name {
     raft_node_id node;

@@ -32,7 +32,6 @@ struct searches {
     struct replies replies;
     struct list queued;
     struct list running; /* until they are freed */
-    uint32_t running_count;
     bool is_closing;
     struct metric_counter outcomes[SEARCH_OUTCOMES];
     struct metric_hist took;
@@ -61,6 +60,7 @@ struct search_run {
     /* Set at the start, for all threads. */
     struct searches *searches;
     struct node_edge *edge;
+    bool is_urgent;
     clk_ns began;
     clk_ns time;
     uint8_t *texts; /* of the question */
@@ -71,7 +71,7 @@ struct search_run {
     struct question question;
     struct list link;
     enum run_stage stage;
-    bool is_running; /* it has left the queue */
+    clk_ns runs_since; /* when it has left the queue */
     struct loop_timer timer;
     struct run_members members;
     struct list asks;
@@ -104,6 +104,8 @@ void searches_deliver(struct search_run *run);
 
 /* It has come to the duties: its time runs. */
 void run_arrive(struct search_run *run);
+/* Whether one more may run. Time alone may change that. */
+bool runs_have_room(const struct searches *searches);
 /* It leaves the queue. */
 void run_begin(struct search_run *run);
 /* Nothing happens when it is over, or has failed before. */

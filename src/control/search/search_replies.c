@@ -97,6 +97,7 @@ static void reply_read(struct job *job)
     struct err_note note = {{0}};
     enum err err = logs_open(reply->replies->logs, &reply->unit, &source->file, &note);
     if (err != ERR_OK) {
+        reply->damage = err == ERR_NOT_FOUND ? err : ERR_OK; /* else it may be sound */
         answer_unopened(err, &reply->answer);
         return;
     }
@@ -115,7 +116,9 @@ static void reply_has_read(struct job *job)
     }
     metric_add(&replies->bytes_read, atomic_load(&job->progress.bytes));
     if (reply->damage == ERR_CORRUPT || reply->damage == ERR_IO) {
-        logs_damaged(replies->logs, &reply->unit);
+        (void)logs_damaged(replies->logs, &reply->unit);
+    } else if (reply->damage == ERR_NOT_FOUND && logs_damaged(replies->logs, &reply->unit)) {
+        answer_unopened(ERR_IO, &reply->answer); /* it was not retention */
     }
     /* Nobody else cancels a job but a node that ends. */
     if (reply->state == REPLY_DROPPED || reply->damage == ERR_CANCELED) {

@@ -5,8 +5,11 @@
 
 /* For what follows the reading, when that has taken all of its time. */
 #define RUN_GRACE CLK_S(3)
+#define RUN_LONG  CLK_S(1)
 
 enum {
+    RUNS_SHORT_MAX = 8,
+    RUNS_MAX = 16,
     RUN_ASKS_MAX = 18,
     RUN_ASKS_OF_HOLDER_MAX = REPLIES_AT_ONCE + 1, /* so that its workers do not wait for the lane */
     /* Of what is gathered: a small run, all runs before the large ones take turns, and the most. */
@@ -140,6 +143,22 @@ static bool run_has_its_turn(const struct search_run *run)
     return run->memory < RUN_SMALL_BYTES || bytes <= RUNS_CALM_BYTES || run == oldest;
 }
 
+/* Long ones make way for others, as long as all have gathered little. */
+bool runs_have_room(const struct searches *searches)
+{
+    const clk_ns now = loop_now(searches->duty.loop);
+    size_t count = 0;
+    size_t long_ones = 0;
+    size_t bytes = 0;
+    LIST_FOREACH (link, &searches->running) {
+        const struct search_run *run = CONTAINER_OF(link, struct search_run, link);
+        count++;
+        long_ones += now >= run->runs_since + RUN_LONG;
+        bytes += run->memory;
+    }
+    return count < RUNS_MAX && count - (bytes <= RUNS_CALM_BYTES ? long_ones : 0) < RUNS_SHORT_MAX;
+}
+
 void runs_take_turns(struct searches *searches)
 {
     LIST_FOREACH (link, &searches->running) {
@@ -218,7 +237,7 @@ static void run_ask_for_lists(struct search_run *run)
     node_status_get(searches->duty.edge, status);
     struct node_soft_status soft;
     node_soft_status_get(searches->duty.edge, &soft);
-    run_members_of(status, &soft, &run->members);
+    run_members_of(status, &soft, node_level(searches->duty.node), &run->members);
     mem_free(status);
     for (uint8_t i = 0; i < run->members.count; i++) {
         struct run_ask *ask = run_ask_new(run, i, NULL);
@@ -378,6 +397,7 @@ void run_begin(struct search_run *run)
     struct loop *loop = run->searches->duty.loop;
     clk_ms now = loop_wall_ms(loop);
     uint64_t retention = logs_config(run->searches->logs)->retention_ms;
+    run->runs_since = loop_now(loop);
     run->question.times =
         (struct times){now > retention ? (int64_t)CLK_MS(now - retention) : 0, INT64_MAX};
     run->seed = (struct hash_seed){rnd_u64(loop_rnd(loop)), rnd_u64(loop_rnd(loop))};

@@ -72,7 +72,7 @@ static void look_at_members(struct tails *tails)
     struct run_members members;
     node_status_get(tails->duty.edge, status);
     node_soft_status_get(tails->duty.edge, &soft);
-    run_members_of(status, &soft, &members);
+    run_members_of(status, &soft, node_level(tails->duty.node), &members);
     mem_free(status);
     bool belongs[NODE_ID_MAX + 1] = {false};
     for (size_t i = 1; i < members.count; i++) {

@@ -244,9 +244,27 @@ void logstore_receive(struct logstore *store, raft_node_id from, struct bytes me
 
 /* ---- for readers ----------------------------------------------------------------------------- */
 
-static bool has_lines_of(const struct unit *unit, int64_t from, int64_t to)
+/* What a damaged one has lost may be of other times than what is left: who asks for those is to
+ * find the damage, too. */
+static struct logs_unit unit_as_listed(const struct logstore *store, const struct unit *unit)
 {
-    return unit->is.mine.is_there && unit->oldest <= to && unit->is.mine.newest >= from;
+    const struct copy mine = unit->is.mine;
+    const int64_t ended =
+        (int64_t)(CLK_MS(unit->is.key.number >> LOGSTORE_TIME_SHIFT) + store->cfg.segment_age);
+    return (struct logs_unit){.origin = unit->is.key.origin,
+                              .number = unit->is.key.number,
+                              .oldest = mine.is_damaged ? 0 : unit->oldest,
+                              .newest =
+                                  mine.is_damaged && ended > mine.newest ? ended : mine.newest,
+                              .is_sealed = mine.is_sealed,
+                              .size = mine.is_sealed ? unit->bytes : mine.covers};
+}
+
+static bool has_lines_of(const struct logstore *store, const struct unit *unit, int64_t from,
+                         int64_t to)
+{
+    const struct logs_unit listed = unit_as_listed(store, unit);
+    return unit->is.mine.is_there && listed.oldest <= to && listed.newest >= from;
 }
 
 struct logs_unit *logstore_units(const struct logstore *store, int64_t from, int64_t to,
@@ -254,20 +272,13 @@ struct logs_unit *logstore_units(const struct logstore *store, int64_t from, int
 {
     size_t count = 0;
     for (size_t i = 0; i < store->unit_count; i++) {
-        count += has_lines_of(store->units[i], from, to);
+        count += has_lines_of(store, store->units[i], from, to);
     }
     struct logs_unit *found = mem_alloc_array(count, sizeof(*found));
     *ret_count = count;
     for (size_t i = 0, at = 0; at < count; i++) {
-        const struct unit *unit = store->units[i];
-        const struct copy mine = unit->is.mine;
-        if (has_lines_of(unit, from, to)) {
-            found[at++] = (struct logs_unit){.origin = unit->is.key.origin,
-                                             .number = unit->is.key.number,
-                                             .oldest = unit->oldest,
-                                             .newest = mine.newest,
-                                             .is_sealed = mine.is_sealed,
-                                             .size = mine.is_sealed ? unit->bytes : mine.covers};
+        if (has_lines_of(store, store->units[i], from, to)) {
+            found[at++] = unit_as_listed(store, store->units[i]);
         }
     }
     return found;
@@ -288,13 +299,14 @@ bool logstore_is_whole(const struct logstore *store)
     return store->knows_members && !store->is_overrun;
 }
 
-void logstore_damaged(struct logstore *store, const struct logs_unit *unit)
+bool logstore_damaged(struct logstore *store, const struct logs_unit *unit)
 {
     struct unit *found = units_find(store, (struct copies_key){unit->number, unit->origin});
     if (found != NULL) {
         unit_doubt(store, found);
         logstore_wake(store);
     }
+    return found != NULL && found->is.mine.is_there;
 }
 
 enum err logstore_open(const struct logstore *store, const struct logs_unit *unit,
@@ -302,6 +314,9 @@ enum err logstore_open(const struct logstore *store, const struct logs_unit *uni
 {
     const struct copies_key key = {unit->number, unit->origin};
     struct part_file found = {.size = unit->size};
+    if (store->disk == NULL) {
+        return ERR_NOT_FOUND;
+    }
     enum err err = unit->is_sealed
                        ? ERR_NOT_FOUND
                        : files_open(store->disk, key, FILE_OF_SEGMENT, &found.file, note);

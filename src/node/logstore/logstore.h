@@ -129,7 +129,7 @@ void logstore_put(struct logstore *store, struct logs_put *put);
 struct logs_unit *logstore_units(const struct logstore *store, int64_t from, int64_t to,
                                  size_t *ret_count);
 bool logstore_is_whole(const struct logstore *store);
-void logstore_damaged(struct logstore *store, const struct logs_unit *unit);
+bool logstore_damaged(struct logstore *store, const struct logs_unit *unit);
 /* Any thread. */
 ERR_CHECKED enum err logstore_open(const struct logstore *store, const struct logs_unit *unit,
                                    struct part_file *ret_file, struct err_note *note);

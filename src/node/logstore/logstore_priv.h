@@ -180,7 +180,7 @@ struct open_segment {
 struct logstore {
     struct logstore_cfg cfg;
     struct logstore_env env;
-    struct disk *disk; /* NULL: there is no directory yet */
+    struct disk *_Atomic disk; /* NULL: there is no directory yet; readers look, too */
     struct rnd rnd;
     struct logstore_counts counts;
     bool is_stopping;

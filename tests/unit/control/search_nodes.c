@@ -7,6 +7,7 @@
 #include "node_test.h"
 #include "search_model.h"
 
+#include <glob.h>
 #include <semaphore.h>
 #include <stdio.h>
 #include <unistd.h>
@@ -27,6 +28,7 @@ static struct logs *logs[NODES];
 static struct searches *searches[NODES];
 static struct model model;
 static sem_t done;
+static sem_t hogs_may_end;
 
 static void say_done(void *self)
 {
@@ -142,6 +144,7 @@ static void do_start(void *self)
                               .backward = question->backward,
                               .time = search->time,
                               .keeps = search->keeps,
+                              .is_urgent = search->is_urgent,
                               .done = on_found};
     mem_free(asking->shown);
     asking->shown = NULL;
@@ -271,6 +274,7 @@ static int start(void **state)
 {
     (void)state;
     (void)sem_init(&done, 0, 0);
+    (void)sem_init(&hogs_may_end, 0, 0);
     test_cluster_init(&cluster, NODES);
     test_cluster_start_all(&cluster);
     rnd_init(&model.rnd, model_seed());
@@ -463,7 +467,6 @@ static void a_kept_result_stays_and_a_wrong_query_says_why(void **state)
 }
 
 static struct job hogs[REPLIES_AT_ONCE];
-static sem_t hogs_may_end;
 
 static void hog_work(struct job *job)
 {
@@ -486,6 +489,46 @@ static void do_hog(void *self)
     }
 }
 
+static void end_hogs(void)
+{
+    for (size_t i = 0; i < REPLIES_AT_ONCE; i++) {
+        (void)sem_post(&hogs_may_end);
+    }
+    for (size_t i = 0; i < REPLIES_AT_ONCE; i++) {
+        wait_done();
+    }
+}
+
+/* These searches cannot end, for the workers are taken; one that reads nothing can. */
+static void ask_behind_long_ones(size_t count, bool is_urgent)
+{
+    struct asking *all = mem_alloc_array(count, sizeof(*all));
+    on_duties(0, do_hog, node_duties(cluster.nodes[0]));
+    for (size_t i = 0; i < count; i++) {
+        all[i].question = model_question(&model, MODEL_COUNTS);
+        test_on_edge(cluster.nodes[0], do_start, &all[i]);
+    }
+    struct asking brief = asking_of(0, "vector(1)", 0);
+    brief.question.grid = (struct evaluate_grid){model.zero, model.zero, SECOND};
+    brief.search.is_urgent = is_urgent;
+    ask(&brief);
+    assert_true(brief.err == ERR_OK && brief.shown != NULL);
+    mem_free(brief.shown);
+    for (size_t i = 0; i < count; i++) {
+        test_on_edge(cluster.nodes[0], do_cancel, &all[i]);
+        assert_null(all[i].shown);
+    }
+    end_hogs();
+    mem_free(all);
+}
+
+static void long_searches_let_a_short_one_pass(void **state)
+{
+    (void)state;
+    ask_behind_long_ones(8, false);
+    ask_behind_long_ones(40, true);
+}
+
 /* Node 2's workers are taken until a later search, which does not need them, has given up on the
  * silent one. */
 static bool slow_member_was_waited_for(void)
@@ -496,12 +539,8 @@ static bool slow_member_was_waited_for(void)
     on_duties(1, do_hog, node_duties(cluster.nodes[1]));
     test_on_edge(cluster.nodes[0], do_start, &slow);
     ask(&later);
-    for (size_t i = 0; i < REPLIES_AT_ONCE; i++) {
-        (void)sem_post(&hogs_may_end);
-    }
-    for (size_t i = 0; i < REPLIES_AT_ONCE + 1; i++) {
-        wait_done();
-    }
+    end_hogs();
+    wait_done();
     assert_int_equal(slow.err, ERR_OK);
     char *expected = model_expected(&model, MODEL_COUNTS, &slow.question);
     bool is_so = strstr(slow.warnings, "node carol does not answer") != NULL && slow.is_partial &&
@@ -515,7 +554,6 @@ static bool slow_member_was_waited_for(void)
 static void a_silent_member_is_named_and_a_slow_one_is_waited_for(void **state)
 {
     (void)state;
-    (void)sem_init(&hogs_may_end, 0, 0);
     for (int i = 0; !slow_member_was_waited_for(); i++) {
         assert_true(i < 10);
     }
@@ -608,7 +646,7 @@ static void wait_for_copies(uint32_t node)
     }
 }
 
-/* Last. */
+/* Last but one. */
 static void members_that_are_gone_are_named_and_their_copies_are_read(void **state)
 {
     (void)state;
@@ -624,6 +662,26 @@ static void members_that_are_gone_are_named_and_their_copies_are_read(void **sta
     mem_free(asking.shown);
 }
 
+/* Last: there is nobody who could mend it. */
+static void a_file_that_somebody_has_removed_is_damage(void **state)
+{
+    (void)state;
+    char dir[192];
+    char pattern[256];
+    glob_t found;
+    (void)snprintf(pattern, sizeof(pattern), "%s/logs/*-*",
+                   test_cluster_dir(&cluster, 0, dir, sizeof(dir)));
+    assert_int_equal(glob(pattern, 0, NULL, &found), 0);
+    for (size_t i = 0; i < found.gl_pathc; i++) {
+        (void)unlink(found.gl_pathv[i]);
+    }
+    globfree(&found);
+    struct asking asking = asking_of(0, "{app=\"old\"}", 10);
+    ask(&asking);
+    assert_non_null(strstr(asking.warnings, "node 1 has a file of lines that is damaged"));
+    mem_free(asking.shown);
+}
+
 #define PLAYED(name) cmocka_unit_test_setup_teardown(name, play_begin, play_end)
 
 int search_nodes_run(void)
@@ -632,6 +690,7 @@ int search_nodes_run(void)
         cmocka_unit_test(every_node_shows_the_lines_of_all_once),
         cmocka_unit_test(lines_older_than_the_retention_are_not_shown),
         cmocka_unit_test(a_kept_result_stays_and_a_wrong_query_says_why),
+        cmocka_unit_test(long_searches_let_a_short_one_pass),
         PLAYED(a_silent_member_is_named_and_a_slow_one_is_waited_for),
         PLAYED(a_member_that_fails_midway_is_named),
         PLAYED(a_search_that_reaches_its_time_says_so),
@@ -639,6 +698,7 @@ int search_nodes_run(void)
         PLAYED(requests_that_make_no_sense_do_no_harm),
         cmocka_unit_test(a_dashboard_with_large_answers_gets_them_all),
         cmocka_unit_test(members_that_are_gone_are_named_and_their_copies_are_read),
+        cmocka_unit_test(a_file_that_somebody_has_removed_is_damage),
     };
     return cmocka_run_group_tests(nodes, start, stop);
 }

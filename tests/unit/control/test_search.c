@@ -545,10 +545,13 @@ static void members_of_level_one_are_not_asked_and_those_who_join_are(void **sta
     static const struct node_soft_status soft = {.member_count = 2,
                                                  .members = {{.id = 3}, {.id = 9}}};
     struct run_members members;
-    run_members_of(&status, &soft, &members);
+    run_members_of(&status, &soft, 1, &members);
     assert_true(members.count == 3 && members.voters == 3 && members.old_voters_there == 1);
     assert_true(members.holders[0].node == 2 && members.holders[1].node == 3 &&
                 members.holders[2].node == 9);
+    /* What they said last is outdated when the cluster's level has risen. */
+    run_members_of(&status, &soft, 2, &members);
+    assert_true(members.count == 5 && members.old_voters_there == 0);
 }
 
 #define CASE(name) cmocka_unit_test_setup_teardown(name, world_up, world_down)

@@ -77,7 +77,7 @@ static enum err rig_make_disk(void *self, struct disk **ret_disk, struct err_not
     return ERR_OK;
 }
 
-static void start(void)
+static void start_on(struct disk *disk)
 {
     const struct logstore_cfg cfg = {.node = 1,
                                      .storage_id = STORAGE,
@@ -91,7 +91,12 @@ static void start(void)
                                      rig_send, rig_run, rig_make_disk};
     struct err_note note;
     rig.job = NULL;
-    assert_int_equal(logstore_new(&cfg, &env, mem_disk_base(rig.disk), &rig.store, &note), ERR_OK);
+    assert_int_equal(logstore_new(&cfg, &env, disk, &rig.store, &note), ERR_OK);
+}
+
+static void start(void)
+{
+    start_on(mem_disk_base(rig.disk));
 }
 
 static void restart(enum mem_disk_crash_kind kind)
@@ -243,9 +248,35 @@ static void a_blank_sector_before_later_writes_is_damage_and_cuts_nothing(void *
     assert_int_equal(only_unit().size, size);
     settle();
     assert_true(only_unit().is_sealed);
-    assert_int_equal(only_unit().oldest, 2);
-    assert_int_equal(only_unit().newest, 20);
+    assert_int_equal(logstore_status(rig.store).oldest, 2);
     assert_int_equal(logstore_status(rig.store).damaged, 1);
+}
+
+static void a_damaged_part_is_listed_for_the_times_of_what_it_has_lost(void **state)
+{
+    (void)state;
+    for (int i = 0; i < 3; i++) {
+        assert_int_equal(put_and_wait(10), ERR_OK);
+    }
+    const size_t size = rig.puts[0].record.len;
+    for (size_t end = size; end <= 3 * size; end += 2 * size) {
+        assert_true(
+            mem_disk_overwrite(rig.disk, mem_disk_name(rig.disk, 0), end - 1, BYTES_LITERAL("y")));
+    }
+    restart(MEM_DISK_KILLED);
+    settle();
+    assert_true(only_unit().is_sealed && only_unit().oldest <= 1 && only_unit().newest >= 3);
+}
+
+/* As a search does that has its list from before this node lost its disk. */
+static void a_store_without_a_directory_can_be_asked_for_a_unit(void **state)
+{
+    (void)state;
+    struct part_file file;
+    struct err_note note;
+    logstore_free(rig.store);
+    start_on(NULL);
+    assert_int_equal(logstore_open(rig.store, &(struct logs_unit){0}, &file, &note), ERR_NOT_FOUND);
 }
 
 static void a_torn_end_is_no_damage_though_the_start_could_not_read_it(void **state)
@@ -386,7 +417,7 @@ static void a_part_whose_name_was_not_synced_counts_as_no_copy_until_it_is(void 
     hear_offer(&message, &unit, part.len);
     mem_disk_fail(rig.disk, MEM_DISK_FAULT_NAME, 1); /* after the renaming */
     hear_piece(&message, 0, part);
-    assert_int_equal(only_unit().newest, 2);
+    assert_int_equal(only_unit().size, part.len);
     assert_int_equal(logstore_status(rig.store).damaged, 1);
     pass_seconds(1);
     assert_int_equal(logstore_status(rig.store).damaged, 0);
@@ -448,6 +479,8 @@ int main(void)
         CASE(a_crash_at_any_byte_leaves_the_whole_records),
         CASE(a_blank_sector_before_later_writes_is_damage_and_cuts_nothing),
         CASE(a_torn_end_is_no_damage_though_the_start_could_not_read_it),
+        CASE(a_damaged_part_is_listed_for_the_times_of_what_it_has_lost),
+        CASE(a_store_without_a_directory_can_be_asked_for_a_unit),
         CASE(a_segment_that_was_sealed_meanwhile_is_opened_as_its_part),
         CASE(puts_wait_while_sealing_is_behind),
         CASE(a_failed_sync_costs_the_segment_and_some_seconds),
