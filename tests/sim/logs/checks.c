@@ -353,10 +353,12 @@ static void check_statuses(void)
                      (unsigned long long)status.disk_bytes,
                      (unsigned long long)bytes_in_files(node));
         }
-        if (is_plain && (status.damaged > 0 || !logstore_is_whole(node->store))) {
+        /* Nobody has waited for units that are about to be too old. */
+        const bool is_mended = is_plain && world.profile->retention_ms > 1000000;
+        if ((is_plain && status.damaged > 0) || (is_mended && !logstore_is_whole(node->store))) {
             violated("n%u is not whole at rest", node->id);
         }
-        if (is_plain && status.alone_bytes > 0 && world.profile->retention_ms > 1000000) {
+        if (is_mended && status.alone_bytes > 0) {
             violated("n%u does not know of its copies", node->id);
         }
     }
