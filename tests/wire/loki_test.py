@@ -427,20 +427,22 @@ def tokens_are_bearers_or_passwords():
 
         return wait_until(f"a {path} is made", attempt)
 
-    def token(level):
-        acl("policy", {"Name": level, "Rules": f'logs = "{level}"'})
+    def token(resource, level):
+        acl("policy", {"Name": level, "Rules": f'{resource} = "{level}"'})
         return acl("token", {"Policies": [{"Name": level}]}).json()["SecretID"]
 
     CLUSTER.wait_settled()
     saved = CLUSTER.root / "token"
     subprocess.run([PROGRAM, "access", "init", "--save", saved, "--addr", f"127.0.0.1:{NODES[1].http}"], check=True, capture_output=True, timeout=60)
     root = saved.read_text().strip()
-    reader, writer, body = token("read"), token("write"), body_of("guarded", [(AT, "x")])
+    reader, writer, body = token("logs", "read"), token("logs_intake", "write"), body_of("guarded", [(AT, "x")])
     password = {"Authorization": "Basic " + base64.b64encode(f"any:{writer}".encode()).decode()}
     wait_until("tokens are asked for", lambda: ask("labels").status == 401)
     refused(post(body, node=1), 401, "password_needed", "")
-    refused(post(body, {**JSON, "Authorization": f"Bearer {reader}"}, node=1), 403, "denied", "logs:write")
+    refused(post(body, {**JSON, "Authorization": f"Bearer {reader}"}, node=1), 403, "denied", "logs_intake:write")
     same(post(body, {**JSON, **password}, node=1).status, 204)
+    same(post(otlp_of(AT), {**JSON, **password}, "/v1/logs", 1).status, 200)
+    same([ask(path, headers=password).status for path in ("query_range", "labels", "tail", "/api/v1/query")], [403] * 4)
     same(texts("guarded", headers={"Authorization": f"Bearer {reader}"}), ["x"])
     same([ask(path).status for path in ("/ready", "/api/v1/labels", "/metrics")] + [post(otlp_of(AT), JSON, "/v1/logs", 1).status], [200, 401, 401, 401])
     tail = whole_tail('{service_name="guarded"}', headers={"Authorization": f"Bearer {reader}"})

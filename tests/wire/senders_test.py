@@ -199,7 +199,7 @@ def with_tokens_a_certificate_or_the_anonymous_rule_lets_send():
     known, unknown = (certificates.certificate(CLUSTER.root, name, AUTHORITY) for name in ("known", "unknown"))
     flotilla("access", "init", "--save", saved)
     TOKEN["X-Consul-Token"] = saved.read_text().strip()
-    acl("policy", {"Name": "sends", "Rules": 'logs = "write"'})
+    acl("policy", {"Name": "sends", "Rules": 'logs_intake = "write"'})
     flotilla("access", "token", "add", "--policy", "sends", "--certificate", "known", "--token-file", saved)
     # The door's thread may hear of a change later than the one that has answered it.
     wait_until("datagrams are denied", lambda: by_udp(b"<14>early: no") or metric(denied), pause_s=0.1)
@@ -212,6 +212,7 @@ def with_tokens_a_certificate_or_the_anonymous_rule_lets_send():
     acl("token/00000000-0000-0000-0000-000000000002", {"Policies": [{"Name": "sends"}]})
     wait_until("the anonymous rule counts", lambda: by_udp(b"<14>anybody: yes") or lines("anybody"), pause_s=0.1)
     same({line["text"] for line in lines("guarded")}, {"certified"})
+    same(rig.ask(NODE.http, "GET", "/loki/api/v1/labels").status, 403)
 
 
 CASES = [frames_are_mixed_cut_and_kept_in_order, a_wrong_clock_moves_no_line, logger_and_python_are_understood,

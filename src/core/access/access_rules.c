@@ -24,14 +24,23 @@ static const struct {
     bool has_names;
     bool has_no_case;
 } resources[ACCESS_RESOURCES] = {
-    [ACCESS_ACL] = {"acl", false, false},         [ACCESS_GATEWAY] = {"gateway", false, false},
-    [ACCESS_KEYRING] = {"keyring", false, false}, [ACCESS_LOGS] = {"logs", false, false},
-    [ACCESS_MESH] = {"mesh", false, false},       [ACCESS_OPERATOR] = {"operator", false, false},
-    [ACCESS_PEERING] = {"peering", false, false}, [ACCESS_AGENT] = {"agent", true, true},
-    [ACCESS_EVENT] = {"event", true, false},      [ACCESS_KEY] = {"key", true, false},
-    [ACCESS_NODE] = {"node", true, true},         [ACCESS_QUERY] = {"query", true, false},
-    [ACCESS_SERVICE] = {"service", true, true},   [ACCESS_SESSION] = {"session", true, true},
-    [ACCESS_SUBJECT] = {"subject", true, false},  [ACCESS_ZNODE] = {"znode", true, false},
+    [ACCESS_ACL] = {"acl", false, false},
+    [ACCESS_GATEWAY] = {"gateway", false, false},
+    [ACCESS_KEYRING] = {"keyring", false, false},
+    [ACCESS_LOGS] = {"logs", false, false},
+    [ACCESS_LOGS_INTAKE] = {"logs_intake", false, false},
+    [ACCESS_MESH] = {"mesh", false, false},
+    [ACCESS_OPERATOR] = {"operator", false, false},
+    [ACCESS_PEERING] = {"peering", false, false},
+    [ACCESS_AGENT] = {"agent", true, true},
+    [ACCESS_EVENT] = {"event", true, false},
+    [ACCESS_KEY] = {"key", true, false},
+    [ACCESS_NODE] = {"node", true, true},
+    [ACCESS_QUERY] = {"query", true, false},
+    [ACCESS_SERVICE] = {"service", true, true},
+    [ACCESS_SESSION] = {"session", true, true},
+    [ACCESS_SUBJECT] = {"subject", true, false},
+    [ACCESS_ZNODE] = {"znode", true, false},
 };
 
 static const char *const levels[] = {

@@ -23,6 +23,7 @@ enum access_resource {
     ACCESS_GATEWAY,
     ACCESS_KEYRING,
     ACCESS_LOGS,
+    ACCESS_LOGS_INTAKE, /* apart from them, since who may write may read */
     ACCESS_MESH,
     ACCESS_OPERATOR,
     ACCESS_PEERING,

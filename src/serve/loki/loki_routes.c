@@ -50,7 +50,7 @@ static void answer_no_exemplars(const struct web_ask *ask)
     {root "/status/buildinfo", WEB_GET, ACCESS_LOGS, WEB_OPEN, answer_prometheus_build}
 
 static const struct web_route LOKI_ROUTES[] = {
-    {"/loki/api/v1/push", WEB_POST, ACCESS_LOGS, WEB_WRITES, loki_push},
+    {"/loki/api/v1/push", WEB_POST, ACCESS_LOGS_INTAKE, WEB_WRITES, loki_push},
     READS("/loki/api/v1/query", loki_query),
     READS("/loki/api/v1/query_range", loki_query_range),
     READS("/loki/api/v1/labels", loki_labels),
@@ -65,8 +65,8 @@ static const struct web_route LOKI_ROUTES[] = {
     {"/metrics", WEB_GET, ACCESS_AGENT, WEB_READS, web_answer_numbers},
 };
 static const struct web_route OTLP_ROUTES[] = {
-    {"/otlp/v1/logs", WEB_POST, ACCESS_LOGS, WEB_WRITES, loki_push},
-    {"/v1/logs", WEB_POST, ACCESS_LOGS, WEB_WRITES, loki_push},
+    {"/otlp/v1/logs", WEB_POST, ACCESS_LOGS_INTAKE, WEB_WRITES, loki_push},
+    {"/v1/logs", WEB_POST, ACCESS_LOGS_INTAKE, WEB_WRITES, loki_push},
 };
 static const struct web_route PROMETHEUS_ROUTES[] = {
     PROMETHEUS_AT("/api/v1"),

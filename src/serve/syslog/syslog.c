@@ -54,15 +54,16 @@ enum err syslog_admit(struct syslog *door, const struct tls *tls)
     }
     const struct access_holder *who = callers_by_certificate(table, tls, loop_wall_ms(door->loop));
     who = who != NULL ? who : access_anonymous(table);
-    return access_may(who, ACCESS_LOGS, ACCESS_WRITE, BYTES_LITERAL("")) ? ERR_OK : ERR_DENIED;
+    return access_may(who, ACCESS_LOGS_INTAKE, ACCESS_WRITE, BYTES_LITERAL("")) ? ERR_OK
+                                                                                : ERR_DENIED;
 }
 
 void syslog_deny(struct syslog *door, const char *host)
 {
     struct err_note note;
     (void)err_note_set(&note, ERR_DENIED,
-                       "%s may not send: give the rule logs = \"write\" to the anonymous token, or "
-                       "to the token of its certificate",
+                       "%s may not send: give the rule logs_intake = \"write\" to the anonymous "
+                       "token, or to the token of its certificate",
                        host);
     syslog_drop(door, SYSLOG_DENIED, 1, note.text);
 }
