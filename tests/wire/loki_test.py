@@ -228,6 +228,8 @@ def grafana_gets_what_it_asks_for():
                    start=AT + 1, end=AT + 61 * SECOND, headers={"X-Query-Tags": "Source=logvolhist"})["data"]
     same((volume["resultType"], volume["result"]), ("matrix", [{"metric": {"detected_level": "error"}, "values": [[MINUTE + 120, "1"]]},
                                                                {"metric": {"detected_level": "info"}, "values": [[MINUTE + 60, "2"]]}]))
+    finest = whole("query_range", query="vector(1)", step="1ms", start=AT + 1, end=AT + 11 * SECOND + 1)["data"]["result"][0]["values"]
+    same((finest[0][0], finest[-1][0]), (MINUTE + 0.001, MINUTE + 11.001))
     check({"env", "service_name"} <= set(whole("labels", **AROUND)["data"]), "the names of labels")
     same(whole("label/env/values", query=shop)["data"], ["prod", "test"])
     same(whole("label/env/values", query="{}")["data"], ["prod", "test"])

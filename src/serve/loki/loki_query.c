@@ -342,6 +342,9 @@ static void read_query_steps(struct query *query, struct loki_params *params)
     } else if (query->door->api == LOKI_API_LOKI && !text_is_off(loki_param(params, "align"))) {
         grid->start -= grid->start % grid->step;
         grid->end += (grid->step - grid->end % grid->step) % grid->step;
+        if ((grid->end - grid->start) / grid->step == EVALUATE_STEPS_MAX + 1) {
+            grid->start += grid->step; /* Grafana asks for the most that Loki allows */
+        }
     }
 }
 
