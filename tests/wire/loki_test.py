@@ -298,7 +298,9 @@ def the_command_shows_lines_as_text_and_numbers_as_plots():
     last = json.loads(run("query", count, "--step", "1d", "--json").stdout)["result"][0]["values"][-1]
     check(last[0] <= time.time() + 1 and last[1] == "4", f"the last point is of now: {last}")
     same(run("query", "--promql", "--instant", "1+1").stdout.split()[2], "2")
-    run("query", "sum(", code=2)
+    check("--promql" not in run("query", "sum(", code=2).stderr, "what is wrong in both languages gets no advice")
+    check("--promql" in run("query", "rate(up[1m])", code=2).stderr, "PromQL is known as such")
+    check("logs query" in run('{service_name="till"}', code=2).stderr, "a query is not taken for a service")
     check("no lines in the last 1s" in run("till", "--since", "1s").stderr, "it says why it shows nothing")
 
 

@@ -218,6 +218,9 @@ static int run_logs(const struct cli_call *call)
     if (!begin_logs(call, 0, &logs, &code)) {
         return code;
     }
+    if (logs.work.words.count > 0 && strchr(logs.work.words.at[0], '{') != NULL) {
+        return cli_usage(call, "that is no service's name; for a query: flotilla logs query QUERY");
+    }
     const char *trace = logs.work.options.trace;
     if (trace != NULL && (trace[0] == '\0' || trace[strspn(trace, ID)] != '\0')) {
         return cli_usage(call, "--trace: an id has letters, digits, - and _; other texts: --grep");
@@ -274,6 +277,18 @@ static int show_numbers(struct cli_logs *logs, struct bytes query)
     return end_logs(logs, code);
 }
 
+static enum err check_logs_query(struct bytes text, enum logql_dialect dialect, bool *ret_has_lines,
+                                 struct err_note *note)
+{
+    struct logql_query query = {NULL, NULL};
+    struct arena tree;
+    arena_init(&tree, TREE_CHUNK_BYTES, TREE_BYTES_MAX);
+    enum err err = logql_parse(text, dialect, &tree, &query, note);
+    *ret_has_lines = query.log != NULL;
+    arena_done(&tree);
+    return err;
+}
+
 static int run_logs_query(const struct cli_call *call)
 {
     struct cli_logs logs = {.is_partial = false};
@@ -283,16 +298,13 @@ static int run_logs_query(const struct cli_call *call)
     }
     const struct cli_options *options = &logs.work.options;
     struct bytes text = bytes_of_str(logs.work.words.at[0]);
-    struct logql_query query = {NULL, NULL};
     struct err_note note = {{0}};
-    struct arena tree;
-    arena_init(&tree, TREE_CHUNK_BYTES, TREE_BYTES_MAX);
-    enum err err = logql_parse(text, options->promql ? LOGQL_OF_SAMPLES : LOGQL_OF_LINES, &tree,
-                               &query, &note);
-    bool has_lines = query.log != NULL;
-    arena_done(&tree);
-    if (err != ERR_OK) {
-        return cli_usage(call, "%s", note.text);
+    bool has_lines = false;
+    if (check_logs_query(text, options->promql ? LOGQL_OF_SAMPLES : LOGQL_OF_LINES, &has_lines,
+                         &note) != ERR_OK) {
+        struct err_note other = {{0}};
+        bool is_promql = check_logs_query(text, LOGQL_OF_SAMPLES, &has_lines, &other) == ERR_OK;
+        return cli_usage(call, "%s%s", note.text, is_promql ? "; if it is PromQL: --promql" : "");
     }
     if (has_lines ? options->once : options->follow) {
         return cli_usage(call, "-f is for queries of lines, --instant for those of numbers");
