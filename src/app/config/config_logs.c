@@ -16,9 +16,10 @@ enum {
 static enum err plan_logs_limits(const struct config_logs *given, struct server_plan *plan,
                                  struct err_note *note)
 {
-    if (given->retention < 60 || given->retention > RETENTION_MAX_DAYS * UINT64_C(86400)) {
+    /* Who means 90 days by "90", or months by "6m", would lose all lines. */
+    if (given->retention < 3600 || given->retention > RETENTION_MAX_DAYS * UINT64_C(86400)) {
         return err_note_set(note, ERR_BAD_INPUT,
-                            "--logs-retention: from 1min to %dd; a bare number is seconds",
+                            "--logs-retention: from 1h to %dd, like 90d; a bare number is seconds",
                             RETENTION_MAX_DAYS);
     }
     if (given->disk > DISK_MAX_MIB || (given->disk > 0 && given->disk < DISK_MIN_MIB)) {

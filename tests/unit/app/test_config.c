@@ -351,7 +351,7 @@ static void what_logs_keep_is_said_with_units(void **state)
     assert_int_equal(check(), ERR_OK);
     assert_int_equal(plan.logs_retention_ms, 7 * 86400 * 1000);
     assert_int_equal(plan.logs_disk_bytes, UINT64_C(2) << 30);
-    config.logs.retention = 30; /* days were meant */
+    config.logs.retention = 365; /* days were meant */
     assert_int_equal(check(), ERR_BAD_INPUT);
 }
 
