@@ -139,6 +139,8 @@ enum err promtext_read(struct bytes text, const struct promtext_target *target,
                        struct batch_writer *to, struct err_note *note)
 {
     CHECK(target->label_count <= PROMTEXT_TARGET_LABELS_MAX);
+    const struct bytes mark = BYTES_LITERAL("\xef\xbb\xbf"); /* .NET's writers begin with it */
+    text = bytes_from(text, bytes_has_prefix(text, mark) ? mark.len : 0);
     size_t samples = 0;
     for (size_t number = 1; text.len > 0; number++) {
         const size_t end = bytes_find(text, '\n');

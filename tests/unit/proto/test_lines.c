@@ -173,7 +173,7 @@ static void an_exposition_becomes_samples_with_the_labels_of_its_target(void **s
     (void)state;
     struct buf batch;
     buf_init(&batch, 4096);
-    const struct bytes text = BYTES_LITERAL("# HELP a:b A text.\r\n\r\n"
+    const struct bytes text = BYTES_LITERAL("\xef\xbb\xbf# HELP a:b A text.\r\n\r\n"
                                             "a:b 1.5e3 1700000000000\r\n"
                                             " c_total { job = \"own\" , x=\"\\\"}\\\\\\n\", } NaN\n"
                                             "d_bucket{le=\"+Inf\",none=\"\"}\t+Inf # {id=\"7\"} 1\n"
