@@ -5,9 +5,8 @@
  * what it stands for. So where a word can be read, one can be written. */
 #include "json/json_scan.h"
 
+#include "bytes/word.h"
 #include "text/text.h"
-
-#define EACH_BYTE(byte) (UINT64_C(0x0101010101010101) * (byte))
 
 enum {
     SCAN_WORD = sizeof(uint64_t),

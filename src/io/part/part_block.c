@@ -5,6 +5,8 @@
 #include "mem/mem.h"
 #include "part/part_priv.h"
 
+#include "bytes/word.h"
+
 struct part_blocks {
     struct part_output *output;
     struct buf table;
@@ -18,16 +20,6 @@ struct part_blocks {
 };
 
 _Static_assert(PART_BLOCK_FULL_BYTES + BATCH_TEXT_MAX < PART_CHUNK_BYTES_MAX, "a column fits");
-
-static inline uint64_t zigzag_of(uint64_t difference)
-{
-    return difference << 1 ^ (0 - (difference >> 63));
-}
-
-static inline uint64_t zigzag_undo(uint64_t value)
-{
-    return value >> 1 ^ (0 - (value & 1));
-}
 
 /* ---- writing --------------------------------------------------------------------------------- */
 

@@ -14,6 +14,8 @@
 #include "mem/mem.h"
 #include "part/part_priv.h"
 
+#include "bytes/word.h"
+
 enum {
     TOKEN_MIN = 3, /* shorter ones are many, and in every block */
     TOKEN_LONG = 16,
@@ -23,9 +25,8 @@ enum {
     FILTER_BYTES_MIN = 32
 };
 
-#define EACH_BYTE(byte) (UINT64_C(0x0101010101010101) * (byte))
-#define ODD_1           UINT64_C(0x9e3779b97f4a7c15)
-#define ODD_2           UINT64_C(0xd6e8feb86659fd93)
+#define ODD_1 UINT64_C(0x9e3779b97f4a7c15)
+#define ODD_2 UINT64_C(0xd6e8feb86659fd93)
 
 /* A needle has one value, few tokens and many grams: so many bits each takes to be ruled out. */
 static const struct {

@@ -1,14 +1,13 @@
 /* The parser logfmt: key=value key="a text with JSON's escapes" key. */
 #include "pipeline/pipeline_priv.h"
 
+#include "bytes/word.h"
 #include "json/json_scan.h"
-
-#define EVERY_BYTE(byte) (UINT64_C(0x0101010101010101) * (byte))
 
 /* The lowest bit that is set lies in the word's first byte below the limit; 0: it has none. */
 static inline uint64_t bytes_below(uint64_t word, uint8_t limit)
 {
-    return (word - EVERY_BYTE(limit)) & ~word & EVERY_BYTE(0x80);
+    return (word - EACH_BYTE(limit)) & ~word & EACH_BYTE(0x80);
 }
 
 /* Where the next blank, control, = or " is. */
@@ -16,8 +15,8 @@ static inline size_t end_of_bare(struct bytes text, size_t at)
 {
     for (; at + sizeof(uint64_t) <= text.len; at += sizeof(uint64_t)) {
         uint64_t word = get_u64(text.data + at);
-        uint64_t ends = bytes_below(word, ' ' + 1) | bytes_below(word ^ EVERY_BYTE('='), 1) |
-                        bytes_below(word ^ EVERY_BYTE('"'), 1);
+        uint64_t ends = bytes_below(word, ' ' + 1) | bytes_below(word ^ EACH_BYTE('='), 1) |
+                        bytes_below(word ^ EACH_BYTE('"'), 1);
         if (ends != 0) {
             return at + (size_t)__builtin_ctzll(ends) / 8;
         }
@@ -34,7 +33,7 @@ static inline size_t end_of_quoted(struct bytes text, size_t at)
     for (; at + sizeof(uint64_t) <= text.len; at += sizeof(uint64_t)) {
         uint64_t word = get_u64(text.data + at);
         uint64_t ends =
-            bytes_below(word ^ EVERY_BYTE('\\'), 1) | bytes_below(word ^ EVERY_BYTE('"'), 1);
+            bytes_below(word ^ EACH_BYTE('\\'), 1) | bytes_below(word ^ EACH_BYTE('"'), 1);
         if (ends != 0) {
             return at + (size_t)__builtin_ctzll(ends) / 8;
         }

@@ -1,0 +1,21 @@
+/* Tricks with the 64 bits of a word. Place: base. */
+#ifndef BYTES_WORD_H
+#define BYTES_WORD_H
+
+#include <stdint.h>
+
+/* The word that has this byte eight times. */
+#define EACH_BYTE(byte) (UINT64_C(0x0101010101010101) * (byte))
+
+/* 0, -1, 1, -2 ... (modulo 2^64) become 0, 1, 2, 3 ...: a small difference is a short varint. */
+static inline uint64_t zigzag_of(uint64_t difference)
+{
+    return difference << 1 ^ (0 - (difference >> 63));
+}
+
+static inline uint64_t zigzag_undo(uint64_t value)
+{
+    return value >> 1 ^ (0 - (value & 1));
+}
+
+#endif
