@@ -205,16 +205,20 @@ static bool is_of_stream(const struct fields *fields, uint16_t field)
     return field <= FIELD_DETAILS || fields->list[field].of_stream.len > 0;
 }
 
+/* NAME_extracted, and once more for as long as that is the stream's too. */
 static uint16_t open_extracted(struct fields *fields, uint16_t field)
 {
-    struct bytes name = fields->list[field].name;
-    uint8_t *longer = fields_take(fields, name.len + EXTRACTED.len);
-    if (longer == NULL) {
-        return FIELD_NONE;
-    }
-    memcpy(longer, name.data, name.len);
-    memcpy(longer + name.len, EXTRACTED.data, EXTRACTED.len);
-    return fields_open(fields, bytes_of(longer, name.len + EXTRACTED.len));
+    do {
+        struct bytes name = fields->list[field].name;
+        uint8_t *longer = fields_take(fields, name.len + EXTRACTED.len);
+        if (longer == NULL) {
+            return FIELD_NONE;
+        }
+        memcpy(longer, name.data, name.len);
+        memcpy(longer + name.len, EXTRACTED.data, EXTRACTED.len);
+        field = fields_open(fields, bytes_of(longer, name.len + EXTRACTED.len));
+    } while (field != FIELD_NONE && is_of_stream(fields, field));
+    return field;
 }
 
 static void take_metadata(struct fields *fields, struct bytes metadata)

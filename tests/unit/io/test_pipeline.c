@@ -262,6 +262,9 @@ static void a_name_is_in_one_set(void **state)
         {"| drop host | logfmt | keep host, host_extracted", "host=1", " |  | host_extracted=1"},
     };
     check_rows(*state, rows, COUNT(rows), PIPELINE_LINES, SETS);
+    assert_int_equal(prepare(*state, "| logfmt", PIPELINE_LINES, NULL), ERR_OK);
+    assert_string_equal(outcome(*state, "a=1,a_extracted=2", BYTES_LITERAL("a=3"), NULL, SETS),
+                        "a=1,a_extracted=2 | detected_level=unknown | a_extracted_extracted=3");
 }
 
 static void label_filters_know_units_and_errors(void **state)
