@@ -63,6 +63,7 @@ struct tallies_scan {
     struct part_scan scan;
     struct walk *walk;
     struct tallies tallies;
+    enum err err; /* of a selector */
 };
 
 static enum err tallies_scan_count(struct part_scan *scan, const struct part_stream *lines,
@@ -82,12 +83,13 @@ static enum err tallies_scan_count(struct part_scan *scan, const struct part_str
 
 static bool tallies_scan_stream(struct part_scan *scan, const struct part_stream *stream)
 {
-    struct walk *walk = CONTAINER_OF(scan, struct tallies_scan, scan)->walk;
+    struct tallies_scan *self = CONTAINER_OF(scan, struct tallies_scan, scan);
+    struct walk *walk = self->walk;
     const struct query *query = walk->query;
     bool is_wanted = false;
-    for (size_t i = 0; i < query->pipeline_count && !is_wanted; i++) {
+    for (size_t i = 0; i < query->pipeline_count && !is_wanted && self->err == ERR_OK; i++) {
         pipeline_heed(query->pipelines[i], scan->progress);
-        is_wanted = pipeline_selects(query->pipelines[i], stream->labels);
+        self->err = pipeline_decide(query->pipelines[i], stream->labels, &is_wanted, &walk->note);
     }
     if (is_wanted && !query->of_templates) {
         walk->is_cut |= tallies_scan_count(scan, stream, stream->labels) != ERR_OK;
@@ -112,7 +114,7 @@ enum err tallies_scan(struct walk *walk)
     }
     CHECK(to.err == ERR_OK);
     tallies_done(&self.tallies);
-    return err;
+    return err != ERR_OK ? err : self.err;
 }
 
 /* ---- of all ---------------------------------------------------------------------------------- */

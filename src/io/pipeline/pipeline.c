@@ -227,15 +227,24 @@ static bool selector_takes(struct pipeline *pipeline, struct bytes labels)
     return takes;
 }
 
-bool pipeline_selects(struct pipeline *pipeline, struct bytes labels)
+enum err pipeline_decide(struct pipeline *pipeline, struct bytes labels, bool *ret_takes,
+                         struct err_note *note)
 {
     struct fields *fields = &pipeline->plan.fields;
-    fields->note = NULL;
+    fields->note = note;
     fields->err = ERR_OK;
     bool takes = selector_takes(pipeline, labels);
-    /* Then its first line gets the refusal: nothing is left out in silence. */
-    pipeline->is_undecided |= fields->err != ERR_OK;
-    return takes || fields->err != ERR_OK;
+    if (fields->err == ERR_OK) {
+        *ret_takes = takes;
+    }
+    return fields->err;
+}
+
+bool pipeline_selects(struct pipeline *pipeline, struct bytes labels)
+{
+    bool takes = true;
+    pipeline->is_undecided |= pipeline_decide(pipeline, labels, &takes, NULL) != ERR_OK;
+    return takes;
 }
 
 struct part_hints pipeline_hints(const struct pipeline *pipeline)

@@ -44,7 +44,11 @@ void pipeline_free(struct pipeline *pipeline);
 /* Once that is canceled, a line ends within one search or function, and expressions take every
  * stream. progress: borrowed while lines and streams are given. */
 void pipeline_heed(struct pipeline *pipeline, const struct progress *progress);
-/* Whether the selector takes a stream. Those of samples are for that dialect alone. */
+/* Whether the selector takes a stream. Those of samples are for that dialect alone.
+ * ERR_TOO_LARGE with a note: an expression costs too much. ERR_CANCELED. */
+ERR_CHECKED enum err pipeline_decide(struct pipeline *pipeline, struct bytes labels,
+                                     bool *ret_takes, struct err_note *note);
+/* The same for who reads its lines: in doubt it is taken, and its first line gets the refusal. */
 bool pipeline_selects(struct pipeline *pipeline, struct bytes labels);
 /* Borrowed for the pipeline's life. */
 struct part_hints pipeline_hints(const struct pipeline *pipeline);

@@ -473,6 +473,21 @@ static void streams_and_templates_count_a_unit_once(void **state)
     assert_int_equal(w->result.tally_count, 0);
 }
 
+static void a_selector_that_costs_too_much_fails_a_listing(void **state)
+{
+    struct world *w = *state;
+    char app[2000] = {0};
+    struct buf record;
+    model_bulk(&record, memset(app, 'a', sizeof(app) - 1), ZERO + SECOND, 1, 8);
+    (void)hold(w, 0, 0, 1, buf_bytes(&record));
+    buf_done(&record);
+    struct question question = question_of("{app=~`.*(a?){900}\\d`}", 0);
+    for (question.kind = SEARCH_STREAMS; question.kind <= SEARCH_TEMPLATES; question.kind++) {
+        assert_int_equal(search_with(w, question, 1), ERR_TOO_LARGE);
+        assert_non_null(strstr(w->note.text, "expression"));
+    }
+}
+
 static enum err see(struct seen *seen, uint64_t number, int64_t time)
 {
     struct batch_id id = {{0}};
@@ -568,6 +583,7 @@ int main(void)
         CASE(a_line_with_an_error_fails_a_metric_query_with_advice),
         CASE(a_wrong_query_is_refused_also_where_there_are_no_lines),
         CASE(streams_and_templates_count_a_unit_once),
+        CASE(a_selector_that_costs_too_much_fails_a_listing),
         CASE(batches_are_remembered_as_long_as_they_can_come_again),
         CASE(no_answer_however_spoiled_does_harm),
         CASE(members_of_level_one_are_not_asked_and_those_who_join_are),
