@@ -145,7 +145,9 @@ static enum err cells_scan_line(struct part_scan *scan, const struct part_line *
     }
     uint32_t mixed =
         line->batch * 0x9e3779b1u + series->number * 0x85ebca6bu + (uint32_t)slice * 0xc2b2ae35u;
-    struct open_cell *open = &self->open[mixed >> (32 - CELLS_OPEN_BITS)];
+    /* Those that come alone share one place, and so keep their order: it packs better. */
+    struct open_cell *open =
+        &self->open[slice == EVALUATE_ALONE ? 0 : mixed >> (32 - CELLS_OPEN_BITS)];
     if (open->cell.count == 0 || open->batch != line->batch || open->series != series->number ||
         open->slice != slice || slice == EVALUATE_ALONE) {
         if (cells_name_batch(self, line) != ERR_OK || cells_close(self, open) != ERR_OK) {

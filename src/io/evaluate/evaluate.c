@@ -166,7 +166,9 @@ void evaluate_free(struct evaluation *evaluation)
     }
     for (size_t i = 0; i < evaluation->leaf_count; i++) {
         MAP_FOREACH (node, &evaluation->leaves[i].by_set) {
-            mem_free(CONTAINER_OF(node, struct track, node)->pieces);
+            struct track *track = CONTAINER_OF(node, struct track, node);
+            mem_free(track->pieces);
+            buf_done(track->pack != NULL ? &track->pack->bytes : NULL);
         }
         map_done(&evaluation->leaves[i].by_set);
     }
@@ -381,9 +383,8 @@ static void collect_raw_samples(struct evaluation *evaluation)
     const struct leaf_tracks *leaf = &evaluation->leaves[0];
     for (size_t i = 0; i < leaf->by_set.count && evaluate_goes_on(evaluation); i++) {
         const struct track *track = leaf->tracks[i].track;
-        for (size_t at = 0; at < track->count; at++) {
-            struct evaluate_point point = {track->pieces[at].key, track->pieces[at].value};
-            add_result_point(evaluation, track->set, point, track->count - at);
+        for (size_t left = track->pack->count; left > 0; left--) {
+            add_result_point(evaluation, track->set, evaluate_unpack(track->pack), left);
         }
     }
 }

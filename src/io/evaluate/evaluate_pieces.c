@@ -1,7 +1,8 @@
 /* Cells become the pieces of a series.
  *
  * Place: io. They are appended as they come. A full array is sorted and merged, and grows only if
- * that leaves too little room: so memory follows the slices, not the cells. */
+ * that leaves too little room: so memory follows the slices, not the cells. Points, which cannot be
+ * merged, are packed as they come. */
 #include "evaluate/evaluate_priv.h"
 
 #include <stdlib.h>
@@ -172,6 +173,13 @@ static bool is_track_of(const struct map_node *node, const void *set)
     return CONTAINER_OF_CONST(node, struct track, node)->set == set;
 }
 
+void evaluate_set_room(struct evaluation *evaluation, struct track *track, size_t room)
+{
+    const size_t size = sizeof(*track->pieces);
+    track->pieces = evaluate_resize(evaluation, track->pieces, track->room * size, room * size);
+    track->room = (uint32_t)room;
+}
+
 /* A new one has room for one piece. */
 static enum err find_track(struct evaluation *evaluation, struct leaf_tracks *leaf,
                            struct bytes labels, struct track **ret_track)
@@ -186,15 +194,16 @@ static enum err find_track(struct evaluation *evaluation, struct leaf_tracks *le
     if (!is_set_of_labels(labels)) {
         return ERR_BAD_INPUT;
     }
-    if (!may_put_bytes(evaluation,
-                       sizeof(*set) + labels.len + sizeof(struct track) + TRACK_OVERHEAD)) {
+    size_t pack_bytes = leaf->leaf.needs == EVALUATE_POINTS ? sizeof(struct point_pack) : 0;
+    if (!may_put_bytes(evaluation, sizeof(*set) + labels.len + sizeof(struct track) + pack_bytes +
+                                       TRACK_OVERHEAD)) {
         return ERR_FULL;
     }
     struct track *track = evaluate_alloc(evaluation, sizeof(*track));
     CHECK(track != NULL);
     track->set = set != NULL ? set : evaluate_add_set(evaluation, labels);
-    track->pieces = evaluate_resize(evaluation, NULL, 0, sizeof(*track->pieces));
-    track->room = 1;
+    track->pack = pack_bytes > 0 ? evaluate_alloc(evaluation, pack_bytes) : NULL;
+    evaluate_set_room(evaluation, track, 1);
     map_insert(&leaf->by_set, &track->node, track->set->node.hash);
     *ret_track = track;
     return ERR_OK;
@@ -213,9 +222,19 @@ static bool make_room_for_piece(struct evaluation *evaluation, const struct leaf
     if (room > INT32_MAX || !may_put_bytes(evaluation, (room - track->room) * size)) {
         return false;
     }
-    track->pieces = evaluate_resize(evaluation, track->pieces, track->room * size, room * size);
-    track->room = (uint32_t)room;
+    evaluate_set_room(evaluation, track, room);
     return true;
+}
+
+/* A series must have room to be unpacked, for it is sorted so. */
+static enum err put_point(struct evaluation *evaluation, struct point_pack *pack,
+                          const struct track_piece *piece)
+{
+    if (!may_put_bytes(evaluation, evaluate_pack_growth(pack) + pack->count * sizeof(*piece))) {
+        return ERR_FULL;
+    }
+    evaluate_pack(evaluation, pack, (struct evaluate_point){piece->key, piece->value});
+    return ERR_OK;
 }
 
 enum err evaluate_put(struct evaluation *evaluation, size_t leaf, struct bytes series,
@@ -232,6 +251,9 @@ enum err evaluate_put(struct evaluation *evaluation, size_t leaf, struct bytes s
     enum err err = evaluation->is_full ? ERR_FULL : find_track(evaluation, tracks, series, &track);
     if (err != ERR_OK) {
         return err;
+    }
+    if (track->pack != NULL) {
+        return put_point(evaluation, track->pack, &piece);
     }
     if (track->count > 0 && absorb_piece(tracks, &track->pieces[track->count - 1], &piece)) {
         return ERR_OK;

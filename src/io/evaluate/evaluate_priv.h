@@ -90,12 +90,29 @@ struct track_piece {
     };
 };
 
+/* Of whole numbers, modulo 2^64. */
+struct trend {
+    uint64_t last;
+    uint64_t stride;
+};
+
+/* Points in few bytes: written, rewound, and read to the end, which empties it. Zeroes: empty. */
+struct point_pack {
+    struct buf bytes;
+    size_t read;
+    size_t count; /* of those that have not been read */
+    struct trend time;
+    struct trend value;
+};
+
 /* One series of one leaf. The pieces from low to high are in the window. Those before middle have
  * been merged each with all behind it up to middle, and `back` is the merge of the others: so a
- * window slides in constant time for each piece, and nothing is ever subtracted. */
+ * window slides in constant time for each piece, and nothing is ever subtracted.
+ * Points wait in a pack, and are pieces only from just before their window until soon after it. */
 struct track {
     struct map_node node;
     struct label_set *set;
+    struct point_pack *pack; /* of a leaf that needs points, else NULL */
     struct track_piece *pieces;
     uint32_t count;
     uint32_t room;
@@ -293,6 +310,18 @@ void evaluate_merge(enum evaluate_needs needs, struct track_piece *to,
                     const struct track_piece *other);
 /* Sorts the pieces, and merges those that need not be apart. */
 void evaluate_tidy(const struct leaf_tracks *leaf, struct track *track);
+
+/* Of the array of pieces; memory is for the caller to ask for. */
+void evaluate_set_room(struct evaluation *evaluation, struct track *track, size_t room);
+
+/* ---- evaluate_points.c ----------------------------------------------------------------------- */
+
+/* Bytes that the next point adds to the evaluation's memory: for the caller to ask for. */
+size_t evaluate_pack_growth(const struct point_pack *pack);
+void evaluate_pack(struct evaluation *evaluation, struct point_pack *pack,
+                   struct evaluate_point point);
+void evaluate_pack_rewind(struct point_pack *pack);
+struct evaluate_point evaluate_unpack(struct point_pack *pack);
 
 /* ---- evaluate_window.c ----------------------------------------------------------------------- */
 

@@ -13,6 +13,7 @@ struct window_step {
     int64_t end;       /* the last time in the window */
     int64_t first_key; /* of the pieces in it */
     int64_t last_key;
+    int64_t next_start; /* the first time in the next step's window */
     double parameter;
 };
 
@@ -44,16 +45,30 @@ static void rank_pieces(struct track *track)
     mem_free(order);
 }
 
-/* What a point adds to its window if the one before it is there too. */
-static double measure_neighbours(enum logql_window window, double before, double value)
+/* Unpacked, sorted and packed again: one series at a time is so large. */
+static void sort_points(struct evaluation *evaluation, const struct leaf_tracks *leaf,
+                        struct track *track)
 {
-    if (window == LOGQL_WINDOW_CHANGES) {
-        return !evaluate_equal(before, value) && !(isnan(before) && isnan(value));
+    struct point_pack *pack = track->pack;
+    if (pack->count == 0 || !evaluate_has_room(evaluation, pack->count * sizeof(*track->pieces))) {
+        return;
     }
-    if (window == LOGQL_WINDOW_DELTA || !(value < before)) {
-        return 0;
+    evaluate_set_room(evaluation, track, pack->count);
+    evaluate_pack_rewind(pack);
+    while (pack->count > 0) {
+        struct evaluate_point point = evaluate_unpack(pack);
+        track->pieces[track->count++] =
+            (struct track_piece){.key = point.time, .value = point.value};
     }
-    return window == LOGQL_WINDOW_RESETS ? 1 : before;
+    evaluate_tidy(leaf, track);
+    for (uint32_t i = 0;
+         i < track->count && evaluate_has_room(evaluation, evaluate_pack_growth(pack)); i++) {
+        const struct track_piece *piece = &track->pieces[i];
+        evaluate_pack(evaluation, pack, (struct evaluate_point){piece->key, piece->value});
+    }
+    evaluate_pack_rewind(pack);
+    track->count = 0;
+    evaluate_set_room(evaluation, track, 1);
 }
 
 void evaluate_prepare(struct evaluation *evaluation, struct leaf_tracks *leaf)
@@ -69,11 +84,8 @@ void evaluate_prepare(struct evaluation *evaluation, struct leaf_tracks *leaf)
         evaluate_tidy(leaf, track);
         if (leaf->leaf.needs == EVALUATE_VALUES) {
             rank_pieces(track);
-        }
-        for (uint32_t i = 1; leaf->leaf.needs == EVALUATE_POINTS && i < track->count; i++) {
-            struct track_piece *piece = &track->pieces[i];
-            piece->total.sum =
-                measure_neighbours(leaf->expr->window, piece[-1].value, piece->value);
+        } else if (leaf->leaf.needs == EVALUATE_POINTS) {
+            sort_points(evaluation, leaf, track);
         }
     }
     if (count > 1) {
@@ -161,6 +173,54 @@ static double quantile_of_window(const struct track *track, double q)
 
 /* ---- points ---------------------------------------------------------------------------------- */
 
+/* What a point adds to its window if the one before it is there too. */
+static double measure_neighbours(enum logql_window window, double before, double value)
+{
+    if (window == LOGQL_WINDOW_CHANGES) {
+        return !evaluate_equal(before, value) && !(isnan(before) && isnan(value));
+    }
+    if (window == LOGQL_WINDOW_DELTA || !(value < before)) {
+        return 0;
+    }
+    return window == LOGQL_WINDOW_RESETS ? 1 : before;
+}
+
+/* Forgets the pieces before this one, and leaves room for some more. False: it has failed. */
+static bool keep_points_from(struct evaluation *evaluation, struct track *track, uint32_t from)
+{
+    const size_t size = sizeof(*track->pieces);
+    track->count -= from;
+    track->low = 0;
+    track->middle = track->middle > from ? track->middle - from : 0;
+    track->high -= from;
+    memmove(track->pieces, track->pieces + from, track->count * size);
+    size_t more = track->count / 4 + 2;
+    size_t room = track->count + (more < track->pack->count ? more : track->pack->count + 1);
+    if (room > track->room && !evaluate_has_room(evaluation, (room - track->room) * size)) {
+        return false;
+    }
+    evaluate_set_room(evaluation, track, room);
+    return true;
+}
+
+/* Those of this step, and the one that says when the series goes on. */
+static void unpack_points(struct evaluation *evaluation, struct track *track,
+                          const struct window_step *step)
+{
+    while (track->pack->count > 0 &&
+           (track->count == 0 || track->pieces[track->count - 1].key <= step->last_key)) {
+        if (track->count == track->room && !keep_points_from(evaluation, track, track->low)) {
+            return;
+        }
+        struct evaluate_point point = evaluate_unpack(track->pack);
+        struct track_piece *piece = &track->pieces[track->count++];
+        *piece = (struct track_piece){.key = point.time, .value = point.value};
+        if (piece > track->pieces) {
+            piece->total.sum = measure_neighbours(step->expr->window, piece[-1].value, point.value);
+        }
+    }
+}
+
 /* The rise from the first point to the last, drawn out to the window's edges; but by only half the
  * points' distance where the series seems to begin or end, and a counter never below 0. */
 static double extrapolate_rise(struct track *track, const struct window_step *step)
@@ -231,6 +291,19 @@ static bool value_of_points(struct track *track, const struct window_step *step,
     return true;
 }
 
+/* A window that shares nothing with the next goes at once: an instant has one series unpacked. */
+static void push_points(struct evaluation *evaluation, struct track *track,
+                        const struct window_step *step)
+{
+    double value = 0;
+    if (value_of_points(track, step, &value)) {
+        evaluate_push(evaluation, track->set, value);
+    }
+    if (track->pieces[track->high - 1].key < step->next_start) {
+        (void)keep_points_from(evaluation, track, track->high);
+    }
+}
+
 /* ---- a step ---------------------------------------------------------------------------------- */
 
 static double value_of_slices(struct track *track, const struct window_step *step)
@@ -258,11 +331,13 @@ static struct window_step step_of_leaf(struct evaluation *evaluation,
     int64_t start = leaf->from + evaluation->step * leaf->step;
     int64_t end = start + (leaf->range - 1);
     bool is_by_time = leaf->needs == EVALUATE_POINTS;
+    bool is_last = evaluation->step + 1 == evaluation->steps;
     return (struct window_step){.expr = tracks->expr,
                                 .needs = leaf->needs,
                                 .end = end,
                                 .first_key = is_by_time ? start : evaluate_slice_of(leaf, start),
                                 .last_key = is_by_time ? end : evaluate_slice_of(leaf, end),
+                                .next_start = is_last ? INT64_MAX : start + leaf->step,
                                 .parameter =
                                     evaluate_scalar(evaluation, tracks->expr->parameters[0])};
 }
@@ -281,21 +356,22 @@ void evaluate_window(struct evaluation *evaluation, const struct logql_expr *exp
             continue;
         }
         struct track *track = listed->track;
+        if (step.needs == EVALUATE_POINTS) {
+            unpack_points(evaluation, track, &step);
+        }
         slide_window(track, &step);
         if (track->low == track->high) {
             listed->next_key =
                 track->high < track->count ? track->pieces[track->high].key : INT64_MAX;
             continue;
         }
-        double value = 0;
         if (step.needs == EVALUATE_VALUES) {
-            value = quantile_of_window(track, step.parameter);
-        } else if (step.needs != EVALUATE_POINTS) {
-            value = value_of_slices(track, &step);
-        } else if (!value_of_points(track, &step, &value)) {
-            continue;
+            evaluate_push(evaluation, track->set, quantile_of_window(track, step.parameter));
+        } else if (step.needs == EVALUATE_POINTS) {
+            push_points(evaluation, track, &step);
+        } else {
+            evaluate_push(evaluation, track->set, value_of_slices(track, &step));
         }
-        evaluate_push(evaluation, track->set, value);
     }
     if (expr->window == LOGQL_WINDOW_ABSENT) {
         evaluate_absent(evaluation, expr, base);

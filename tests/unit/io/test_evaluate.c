@@ -1,5 +1,6 @@
 /* The evaluator: tables of queries over a few lines and samples, windows against plain loops, and
  * its limits. The scripts of Loki and Prometheus are run by tests/witness/logql_witness.py. */
+#include "heap_bytes.h"
 #include "lines/labels.h"
 #include "logql_rig.h"
 #include "rnd/rnd.h"
@@ -519,6 +520,116 @@ static void memory_follows_slices_and_has_a_limit(void **state)
     }
 }
 
+/* ---- many samples ---------------------------------------------------------------------------- */
+
+enum {
+    DAY_S = 86400,
+    SCRAPE_S = 15,
+    DAY_SERIES = 21 /* are to MEMORY as 1,000 are to the 48 MiB of a search */
+};
+
+static struct evaluation *planned_for_samples(const char *query, struct evaluate_grid grid)
+{
+    struct logql_query tree;
+    struct evaluation *evaluation = NULL;
+    assert_int_equal(logql_parse(bytes_of_str(query), LOGQL_OF_SAMPLES, &arena, &tree, NULL),
+                     ERR_OK);
+    assert_int_equal(
+        evaluate_new(tree.expr, grid, MEMORY, (struct hash_seed){0}, &evaluation, NULL), ERR_OK);
+    return evaluation;
+}
+
+static enum err put_sample(struct evaluation *evaluation, uint8_t series, int64_t time,
+                           double value)
+{
+    const uint8_t labels[] = {1, 'a', 1, series};
+    struct cell cell = {0};
+    cell_add(&cell, time, value);
+    return evaluate_put(evaluation, 0, bytes_of(labels, sizeof(labels)), EVALUATE_ALONE, &cell);
+}
+
+/* Hours come the newest first, that one backward. Scrapes are up to 9 ms late, and each counter
+ * rises by 1,000 a second. */
+static void put_a_day(struct evaluation *evaluation)
+{
+    struct rnd rnd;
+    rnd_init(&rnd, 1);
+    for (int64_t hour = 23; hour >= 0; hour--) {
+        for (int64_t second = 0; second < 3600; second += SCRAPE_S) {
+            int64_t due = hour * 3600 + (hour == 23 ? 3600 - SCRAPE_S - second : second);
+            for (uint8_t series = 0; series < (uint8_t)DAY_SERIES; series++) {
+                int64_t ms = due * 1000 + (int64_t)rnd_range(&rnd, 1, 9);
+                assert_int_equal(put_sample(evaluation, series, ms * 1000000, (double)ms + 1e9),
+                                 ERR_OK);
+            }
+        }
+    }
+}
+
+static void a_day_of_counters_takes_three_bytes_for_a_sample(void **state)
+{
+    static const struct {
+        const char *query;
+        int64_t start_s;
+        double value;
+    } rows[] = {{"avg(rate(x[5m]))", 300, 1000}, {"avg(increase(x[1d]))", DAY_S, 1000.0 * DAY_S}};
+
+    (void)state;
+    for (size_t i = 0; i < COUNT(rows); i++) {
+        const struct evaluate_grid grid = {rows[i].start_s * SECOND, DAY_S * SECOND, 60 * SECOND};
+        struct evaluation *evaluation = planned_for_samples(rows[i].query, grid);
+        const size_t before = heap_bytes();
+        put_a_day(evaluation);
+        assert_in_range(evaluate_memory(evaluation), 0, 3 * DAY_SERIES * DAY_S / SCRAPE_S);
+        struct evaluate_result result;
+        assert_int_equal(evaluate_finish(evaluation, &(struct progress){0}, &result, NULL), ERR_OK);
+        assert_in_range(heap_bytes() - before, 0, MEMORY / 2);
+        assert_int_equal(result.series->count, (DAY_S - rows[i].start_s) / 60 + 1);
+        for (size_t at = 0; at < result.series->count; at++) {
+            assert_true(fabs(result.series->points[at].value / rows[i].value - 1) < 1e-12);
+        }
+        evaluate_free(evaluation);
+    }
+}
+
+static void samples_come_back_bit_for_bit_from_any_order(void **state)
+{
+    static const double values[] = {0,      -0.0,    0x1p53 - 1, 1 - 0x1p53, 0x1p53 - 1, 0.1, 7,
+                                    0x1p53, -0x1p63, 5e-324,     INFINITY,   NAN,        -3};
+    const int64_t apart = INT64_C(300000000000500000); /* every other is no whole ms */
+    (void)state;
+    struct evaluation *evaluation =
+        planned_for_samples("x[200y]", (struct evaluate_grid){13 * apart, 13 * apart, 1});
+    for (size_t i = 0; i < 2 * COUNT(values); i++) {
+        size_t at = i * 5 % COUNT(values);
+        assert_int_equal(put_sample(evaluation, 0, (int64_t)at * apart, values[at]), ERR_OK);
+    }
+    struct evaluate_result result;
+    assert_int_equal(evaluate_finish(evaluation, &(struct progress){0}, &result, NULL), ERR_OK);
+    assert_int_equal(result.series->count, COUNT(values));
+    for (size_t at = 0; at < COUNT(values); at++) {
+        assert_int_equal(result.series->points[at].time, (int64_t)at * apart);
+        assert_memory_equal(&result.series->points[at].value, &values[at], sizeof(double));
+    }
+    evaluate_free(evaluation);
+}
+
+static void samples_and_their_windows_have_limits(void **state)
+{
+    (void)state;
+    const struct evaluate_grid grid = {(DAY_S - 1) * SECOND, DAY_S * SECOND, SECOND};
+    struct evaluation *evaluation = planned_for_samples("rate(x[1d])", grid);
+    int64_t count = 0;
+    while (put_sample(evaluation, 0, count, 0.5) == ERR_OK) {
+        count++;
+    }
+    assert_in_range(count, MEMORY / 128, MEMORY / 64);
+    assert_int_equal(finish(evaluation, false), ERR_OK);
+    evaluation = planned_for_samples("rate(x[1d])", grid);
+    put_a_day(evaluation);
+    assert_int_equal(finish(evaluation, false), ERR_FULL);
+}
+
 static void numbers_are_short_and_read_back_the_same(void **state)
 {
     static const char *const texts[] = {"0",     "-0",  "-17", "0.1", "1000000000000000000",
@@ -546,6 +657,10 @@ int main(void)
         cmocka_unit_test_setup_teardown(what_no_node_would_send_is_refused, begin, end),
         cmocka_unit_test_setup_teardown(the_edges_of_windows_are_exact_to_a_nanosecond, begin, end),
         cmocka_unit_test_setup_teardown(memory_follows_slices_and_has_a_limit, begin, end),
+        cmocka_unit_test_setup_teardown(a_day_of_counters_takes_three_bytes_for_a_sample, begin,
+                                        end),
+        cmocka_unit_test_setup_teardown(samples_come_back_bit_for_bit_from_any_order, begin, end),
+        cmocka_unit_test_setup_teardown(samples_and_their_windows_have_limits, begin, end),
         cmocka_unit_test(numbers_are_short_and_read_back_the_same),
     };
     return cmocka_run_group_tests(tests, NULL, NULL);

@@ -1,0 +1,104 @@
+/* The points of one series, packed without loss.
+ *
+ * Place: io. Scrapes come at whole milliseconds and evenly, and counters are whole numbers that
+ * rise about evenly: so a time and a value are each told by how far they miss the line through the
+ * two before them (Pelkonen and others, "Gorilla", 2015, for times). That is as short backward as
+ * forward, and any order is only longer.
+ *
+ *   point  = time number | value number
+ *   number = 2 * zigzag of the miss, varint | 1 | its bits u64, when it is not whole */
+#include "evaluate/evaluate_priv.h"
+
+#include "bytes/word.h"
+
+enum {
+    NS_OF_MS = 1000000,
+    NUMBER_IS_RAW = 1,
+    POINT_BYTES_MAX = 18 /* whole numbers are below 2^53, so a miss takes at most 9 */
+};
+
+static void follow_trend(struct trend *trend, uint64_t miss)
+{
+    trend->stride += miss;
+    trend->last += trend->stride;
+}
+
+static void pack_whole(struct writer *to, struct trend *trend, int64_t number)
+{
+    uint64_t miss = (uint64_t)number - trend->last - trend->stride;
+    write_varint(to, 2 * zigzag_of(miss));
+    follow_trend(trend, miss);
+}
+
+static void pack_raw(struct writer *to, const void *bits)
+{
+    write_u8(to, NUMBER_IS_RAW);
+    write_u64(to, get_u64(bits));
+}
+
+/* True: it is whole, and the trend's last. Else it has been put into raw. */
+static bool unpack_number(struct reader *from, struct trend *trend, void *raw)
+{
+    uint64_t head = read_varint(from);
+    if (head == NUMBER_IS_RAW) {
+        put_u64(raw, read_u64(from));
+        return false;
+    }
+    follow_trend(trend, zigzag_undo(head / 2));
+    return true;
+}
+
+size_t evaluate_pack_growth(const struct point_pack *pack)
+{
+    const struct buf *bytes = &pack->bytes;
+    return bytes->cap - bytes->len < POINT_BYTES_MAX ? bytes->cap / 16 + POINT_BYTES_MAX : 0;
+}
+
+void evaluate_pack(struct evaluation *evaluation, struct point_pack *pack,
+                   struct evaluate_point point)
+{
+    size_t cap = pack->bytes.cap;
+    pack->bytes.max = cap + evaluate_pack_growth(pack); /* left to itself it would double */
+    enum err err = buf_reserve(&pack->bytes, POINT_BYTES_MAX);
+    CHECK(err == ERR_OK);
+    evaluation->arrays_bytes += pack->bytes.cap - cap;
+    struct writer to = writer_of(&pack->bytes);
+    if (point.time % NS_OF_MS == 0) {
+        pack_whole(&to, &pack->time, point.time / NS_OF_MS);
+    } else {
+        pack_raw(&to, &point.time);
+    }
+    if (fabs(point.value) < 0x1p53 &&
+        evaluate_order((double)(int64_t)point.value, point.value) == 0) {
+        pack_whole(&to, &pack->value, (int64_t)point.value);
+    } else {
+        pack_raw(&to, &point.value);
+    }
+    CHECK(to.err == ERR_OK);
+    pack->count++;
+}
+
+void evaluate_pack_rewind(struct point_pack *pack)
+{
+    pack->time = pack->value = (struct trend){0};
+    pack->read = 0;
+}
+
+struct evaluate_point evaluate_unpack(struct point_pack *pack)
+{
+    CHECK(pack->count > 0);
+    struct reader from = reader_of(bytes_from(buf_bytes(&pack->bytes), pack->read));
+    struct evaluate_point point = {0};
+    if (unpack_number(&from, &pack->time, &point.time)) {
+        point.time = (int64_t)pack->time.last * NS_OF_MS;
+    }
+    if (unpack_number(&from, &pack->value, &point.value)) {
+        point.value = (double)(int64_t)pack->value.last;
+    }
+    pack->read = pack->bytes.len - reader_left(&from);
+    if (--pack->count == 0) {
+        buf_clear(&pack->bytes);
+        evaluate_pack_rewind(pack);
+    }
+    return point;
+}
