@@ -336,11 +336,11 @@ def connections_from_one_address_are_limited():
 
 def containers_and_old_nodes_are_reaped():
     one = link(NODE)
-    one.call("container", "/box", b"", OPEN, CONTAINER)
-    one.call("create", "/box/child", b"", OPEN, 0)
-    one.call("ttl", "/short", b"", OPEN, TTL, 100)
-    one.call("delete", "/box/child", -1)
-    for path in ("/box", "/short"):
+    # Not /box: mangled requests may have made a plain node of that name.
+    answers = [one.call("container", "/reaped-box", b"", OPEN, CONTAINER), one.call("create", "/reaped-box/child", b"", OPEN, 0),
+               one.call("ttl", "/reaped-soon", b"", OPEN, TTL, 100), one.call("delete", "/reaped-box/child", -1)]
+    check([answer.error for answer in answers] == [0] * 4, f"{answers}")
+    for path in ("/reaped-box", "/reaped-soon"):
         rig.wait_until(f"{path} is gone", lambda p=path: one.call("exists", p, False).error == NO_NODE)
 
 

@@ -368,14 +368,14 @@ static enum err add_logs_troubles(const json_t *status, bool has_others, struct 
     const json_t *logs = json_object_get(status, "logs");
     enum err err = ERR_OK;
     if (client_text(logs, "refuses")[0] != '\0') {
-        err = buf_printf(to, "%s takes no log lines: %s\n", name, client_text(logs, "refuses"));
+        err = buf_printf(to, "logs: %s takes no lines: %s\n", name, client_text(logs, "refuses"));
     }
     if (err == ERR_OK && client_number(logs, "damaged") > 0) {
-        err = buf_printf(to, "%s has damaged files of logs: %llu\n", name,
+        err = buf_printf(to, "logs: %s has damaged files: %llu\n", name,
                          (unsigned long long)client_number(logs, "damaged"));
     }
     if (err == ERR_OK && has_others && client_number(logs, "alone_bytes") > 0) {
-        err = buf_printf(to, "%s has %llu KiB of logs that no other node has yet\n", name,
+        err = buf_printf(to, "logs: %s has %llu KiB that no other node has yet\n", name,
                          (unsigned long long)(client_number(logs, "alone_bytes") + 1023) / 1024);
     }
     return err;
