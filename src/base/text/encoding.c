@@ -123,10 +123,12 @@ size_t text_shown_len(struct bytes text)
     const uint8_t *at = text.data;
     bool is_control =
         len == 1 ? at[0] < 0x20 || at[0] == 0x7f : len == 2 && at[0] == 0xc2 && at[1] < 0xa0;
-    /* U+202A to U+202E, U+2066 to U+2069 */
+    /* U+200E, U+200F, U+2028 to U+202E, U+2066 to U+2069, U+061C */
     bool turns = len == 3 && at[0] == 0xe2 &&
-                 ((at[1] == 0x80 && at[2] >= 0xaa && at[2] <= 0xae) ||
+                 ((at[1] == 0x80 && at[2] >= 0xa8 && at[2] <= 0xae) ||
+                  (at[1] == 0x80 && (at[2] == 0x8e || at[2] == 0x8f)) ||
                   (at[1] == 0x81 && at[2] >= 0xa6 && at[2] <= 0xa9));
+    turns = turns || (len == 2 && at[0] == 0xd8 && at[1] == 0x9c);
     return is_control || turns ? 0 : len;
 }
 

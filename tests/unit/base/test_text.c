@@ -576,6 +576,9 @@ static void what_a_terminal_would_obey_is_hidden(void **state)
     char text[] = "a\x1b[\x7f\xc2\x9b \xe4\xb8\xad\xc2\xa0\xff\xe2\x80\xae!\xe2\x80\xac\xe4\xb8";
     text_hide_controls((uint8_t *)text, sizeof(text) - 1);
     assert_string_equal(text, "a?[??? \xe4\xb8\xad\xc2\xa0?\??\?!?????");
+    char marks[] = "a\xe2\x80\x8f,\xd8\x9c,\xe2\x80\xa8,\xe2\x80\x8d";
+    text_hide_controls((uint8_t *)marks, sizeof(marks) - 1);
+    assert_string_equal(marks, "a???,??,???,\xe2\x80\x8d"); /* the last one joins emoji */
 }
 
 static void times_are_utc_with_milliseconds(void **state)
