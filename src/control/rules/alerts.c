@@ -181,15 +181,18 @@ static void add_alert_line(const struct alert *alert, const struct rule *rule, s
     const size_t before = text->len;
     char number[EVALUATE_NUMBER_MAX];
     enum err err =
-        buf_printf(text, "%s%s: %s is %.*s `", before > 0 ? "\n" : "", ALERT_STATES[alert->state],
+        buf_printf(text, "%s%s: %s is %.*s", before > 0 ? "\n" : "", ALERT_STATES[alert->state],
                    rule->name, BYTES_PRINT(evaluate_number(alert->value, number)));
-    const size_t labels_at = text->len;
-    err = err != ERR_OK ? err : labels_print(labels_of_alert(alert), text);
-    for (size_t i = labels_at; i < text->len; i++) {
-        const uint8_t byte = text->data[i];
-        text->data[i] = byte == '`' || byte == '<' || byte == '>' ? '?' : byte;
+    if (err == ERR_OK && alert->labels_size > 0) {
+        const size_t labels_at = text->len + 2;
+        err = buf_printf(text, " `");
+        err = err != ERR_OK ? err : labels_print(labels_of_alert(alert), text);
+        for (size_t i = labels_at; i < text->len; i++) {
+            const uint8_t byte = text->data[i];
+            text->data[i] = byte == '`' || byte == '<' || byte == '>' ? '?' : byte;
+        }
+        err = err != ERR_OK ? err : buf_printf(text, "`");
     }
-    err = err != ERR_OK ? err : buf_printf(text, "`");
     text->len = err == ERR_OK ? text->len : before;
 }
 

@@ -170,6 +170,10 @@ static void on_rule_looked(struct search *search, enum err err, const struct sea
         err = ERR_BAD_INPUT;
         why = "the query is a plain number, and a rule needs series that are there or not";
     }
+    if (err == ERR_OK && result->is_cut) {
+        err = ERR_TOO_LARGE;
+        why = "the query reaches its limit of time or memory: give it a shorter range";
+    }
     lock_rules(rules);
     guard->has_looked = true;
     guard->has_failed = err != ERR_OK;

@@ -58,6 +58,7 @@ struct search_result {
     size_t line_count;
     const struct search_tally *tallies; /* by key */
     size_t tally_count;
+    bool is_cut;     /* by time or memory; then it is partial */
     bool is_partial; /* lines may be missing; there may be warnings without that */
     const char *warnings[SEARCH_WARNINGS_MAX]; /* sentences */
     size_t warning_count;

@@ -63,6 +63,7 @@ static void run_warn_of_members(struct search_run *run)
 void run_warn(struct search_run *run)
 {
     bool lacks_memory = run->result.is_partial || run->cut.by == ERR_FULL;
+    run->result.is_cut = lacks_memory || run->cut.by == ERR_TIMEOUT;
     run->result.is_partial = false;
     run_warn_of_members(run);
     if (run->cut.by == ERR_TIMEOUT) {
