@@ -168,6 +168,9 @@ def pushes_come_in_every_coding_and_count_once():
 def bad_pushes_are_refused_for_good():
     refused(post(body_of("mixed", [(AT, "good"), (5, "of 1970")])), 400, "lines_refused", "1 of 2 lines were refused")
     same(texts("mixed"), ["good"])
+    users = [{"stream": {"service_name": "users", "user": str(user)}, "values": [[str(AT), f"of {user}"]]} for user in range(1001)]
+    refused(post(json.dumps({"streams": users}).encode()), 400, "label_refused", "the label user of service users has had 1000 values")
+    same([value[1] for stream in whole("query_range", query='{service_name="users"} | user="1000"', **AROUND)["data"]["result"] for value in stream["values"]], ["of 1000"])
     refused(post(b'{"streams": [{'), 400, "bad_input", "")
     refused(post(body_of("untyped", [(AT, "x")]), {}), 400, "bad_input", "Content-Type: application/json")
     refused(post(b"plain", {**JSON, "Content-Encoding": "gzip"}), 400, "bad_input", "Content-Encoding")

@@ -318,7 +318,7 @@
       "What they take in its segments, before they are compressed.")                               \
     X(METRIC_LOGS_LINES_REFUSED, COUNTER, "flotilla_logs_lines_refused_total",                     \
       "",                                                                                          \
-      "Lines that were left out: too long, too old, or with a label of too many values. "          \
+      "Lines that were left out: too long, too old, or too far ahead. "                            \
       "Their senders were told why.")                                                              \
     X(METRIC_LOGS_WAITS, COUNTER, "flotilla_logs_sender_waits_total",                              \
       "",                                                                                          \
@@ -391,7 +391,7 @@
     X(METRIC_SYSLOG_DROPPED, COUNTER, "flotilla_syslog_dropped_total",                             \
       "reason",                                                                                    \
       "Messages that are lost: datagrams of a busy node, denied by the tokens' rules, "            \
-      "refused for a label of too many values, not_stored when the node stopped.")                 \
+      "refused by the store's limits, not_stored when the node stopped.")                          \
     X(METRIC_SYSLOG_TURNED_AWAY, COUNTER, "flotilla_syslog_turned_away_total",                     \
       "reason",                                                                                    \
       "Connections that were closed unread: too_many, tls_failed.")                                \

@@ -252,20 +252,38 @@ void intake_cancel(struct intake_push *push)
 
 /* ---- what is refused ------------------------------------------------------------------------- */
 
-/* The times that are taken, and where what is kept of the batch goes. */
+/* What is taken of a batch now. */
 struct sieve {
-    struct batch_writer *writer;
+    struct intake_run *run;
+    clk_ms now_ms;
     int64_t oldest;
     int64_t newest;
-    uint8_t *to;
+    struct intake_verdict verdict; /* of the stream at hand */
 };
 
-static void keep_bytes(struct sieve *sieve, const uint8_t *from, const uint8_t *end)
+/* Whether one of its labels is refused. */
+static bool judge_stream(struct sieve *sieve, struct bytes labels)
 {
-    if (sieve->to != from) {
-        memmove(sieve->to, from, (size_t)(end - from));
+    struct intake *intake = sieve->run->intake;
+    lock_intake(intake);
+    intake_values_judge(&intake->values, labels, sieve->now_ms, &sieve->verdict);
+    unlock_intake(intake);
+    return sieve->verdict.refused_count > 0;
+}
+
+static bool passes_whole(struct sieve *sieve)
+{
+    struct segment_record record;
+    enum err err = segment_head_read(buf_bytes(&sieve->run->record), &record);
+    CHECK(err == ERR_OK);
+    bool passes = record.oldest >= sieve->oldest && record.newest <= sieve->newest;
+    struct bytes rest = bytes_from(buf_bytes(&sieve->run->record), SEGMENT_HEAD_BYTES);
+    struct bytes labels;
+    struct bytes lines;
+    while (passes && batch_next_stream(&rest, &labels, &lines)) {
+        passes = !judge_stream(sieve, labels);
     }
-    sieve->to += end - from;
+    return passes;
 }
 
 static void word_wrong_time(const struct sieve *sieve, int64_t time, struct err_note *why)
@@ -286,60 +304,78 @@ static void word_wrong_time(const struct sieve *sieve, int64_t time, struct err_
     }
 }
 
-/* refusal: of the whole stream, or NULL. */
-static void sift_stream(struct sieve *sieve, const uint8_t *head, struct bytes lines,
-                        const struct err_note *refusal)
+/* Its refused labels become metadata of each line. */
+static void sift_stream(struct sieve *sieve, struct bytes labels, struct bytes lines,
+                        struct batch_writer *to)
 {
-    struct batch_writer *writer = sieve->writer;
-    uint8_t *const before = sieve->to;
-    keep_bytes(sieve, head, lines.data);
-    uint8_t *const first = sieve->to;
+    struct intake_verdict *verdict = &sieve->verdict;
+    struct label metadata[BATCH_LABELS_MAX + 1 + BATCH_METADATA_MAX];
+    if (judge_stream(sieve, labels) && to->why.text[0] == '\0') {
+        to->why = verdict->why;
+    }
+    batch_series(to, verdict->kept, verdict->kept_count);
+    memcpy(metadata, verdict->refused, verdict->refused_count * sizeof(*metadata));
     struct line line;
-    for (const uint8_t *at = lines.data; batch_next_line(&lines, &line); at = lines.data) {
-        if (refusal == NULL && line.time >= sieve->oldest && line.time <= sieve->newest) {
-            keep_bytes(sieve, at, lines.data);
+    while (batch_next_line(&lines, &line)) {
+        size_t count = verdict->refused_count;
+        while (count < sizeof(metadata) / sizeof(*metadata) &&
+               labels_next(&line.metadata, &metadata[count])) {
+            count++;
+        }
+        if (line.time >= sieve->oldest && line.time <= sieve->newest) {
+            batch_line(to, line.time, line.text, metadata, count);
             continue;
         }
         struct err_note why = {""};
-        if (refusal == NULL && writer->refused == 0) {
+        if (to->refused == 0) {
             word_wrong_time(sieve, line.time, &why);
         }
-        batch_refuse(writer, 1, refusal != NULL ? refusal : &why);
-        writer->lines--;
+        batch_refuse(to, 1, &why);
     }
-    put_u32(first - sizeof(uint32_t), (uint32_t)(sieve->to - first));
-    sieve->to = sieve->to > first ? sieve->to : before;
 }
 
-/* The record keeps its id: what is good of a push counts once, whatever a node refuses of it. */
-static void sift_record(struct intake_run *run)
+/* The record is written anew and keeps its id. Another node may take more values of a label, so no
+ * line is left out for that: whichever form of a repeated push a search takes, it has them all. */
+static void rewrite_record(struct sieve *sieve)
 {
-    struct intake *intake = run->intake;
-    const clk_ms now_ms = loop_wall_clock();
-    const uint64_t retention_ms = logs_config(intake->logs)->retention_ms;
-    struct sieve sieve = {
-        .writer = &run->push->writer,
-        .oldest = now_ms > retention_ms ? (int64_t)(now_ms - retention_ms) * NS_PER_MS : 0,
-        .newest = (int64_t)(now_ms + FUTURE_MS) * NS_PER_MS,
-        .to = run->record.data + SEGMENT_HEAD_BYTES};
-    struct bytes rest = bytes_from(buf_bytes(&run->record), SEGMENT_HEAD_BYTES);
+    struct intake_run *run = sieve->run;
+    struct batch_writer *writer = &run->push->writer;
+    const struct batch_writer before = *writer;
+    struct buf old = run->record;
+    buf_init(&run->record, SEGMENT_RECORD_MAX);
+    enum err err = buf_append(&run->record, bytes_of(old.data, SEGMENT_HEAD_BYTES));
+    CHECK(err == ERR_OK);
+    batch_writer_init(writer, &run->record);
+    batch_refuse(writer, before.refused, &before.why);
+    struct bytes rest = bytes_from(buf_bytes(&old), SEGMENT_HEAD_BYTES);
     struct bytes labels;
     struct bytes lines;
-    for (const uint8_t *at = rest.data; batch_next_stream(&rest, &labels, &lines); at = rest.data) {
-        struct err_note why;
-        enum err err = ERR_OK;
-        if (!run->is_own) {
-            lock_intake(intake);
-            err = intake_values_admit(&intake->values, labels, now_ms, &why);
-            unlock_intake(intake);
-        }
-        sift_stream(&sieve, at, lines, err != ERR_OK ? &why : NULL);
+    while (writer->err == ERR_OK && batch_next_stream(&rest, &labels, &lines)) {
+        sift_stream(sieve, labels, lines, writer);
     }
-    const size_t size = (size_t)(sieve.to - run->record.data);
-    if (size < run->record.len && size > SEGMENT_HEAD_BYTES) {
-        segment_record_shorten(run->record.data, size);
+    buf_done(&old);
+    if (writer->err != ERR_OK) {
+        batch_writer_init(writer, &run->record);
+        batch_refuse(writer, before.lines + before.refused,
+                     &(struct err_note){"labels have too many values, and with these as structured "
+                                        "metadata the push is too large"});
+    } else if (writer->lines > 0) {
+        segment_record_renew(run->record.data, run->record.len);
     }
-    run->record.len = size;
+}
+
+static void sift_record(struct intake_run *run)
+{
+    const clk_ms now_ms = loop_wall_clock();
+    const uint64_t retention_ms = logs_config(run->intake->logs)->retention_ms;
+    struct sieve sieve = {
+        .run = run,
+        .now_ms = now_ms,
+        .oldest = now_ms > retention_ms ? (int64_t)(now_ms - retention_ms) * NS_PER_MS : 0,
+        .newest = (int64_t)(now_ms + FUTURE_MS) * NS_PER_MS};
+    if (!run->is_own && !passes_whole(&sieve)) {
+        rewrite_record(&sieve);
+    }
 }
 
 static void finish_record(struct intake_run *run)

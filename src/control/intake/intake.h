@@ -6,7 +6,7 @@
  * Promises:
  *   1. What is under way is bounded, and a sender gets no more than its share of that while others
  *      want some: who floods is told to wait, and the others go on.
- *   2. A label has a bounded number of values at a time: streams beyond that are refused. */
+ *   2. A label has a bounded number of values at a time: further ones become metadata. */
 #ifndef INTAKE_INTAKE_H
 #define INTAKE_INTAKE_H
 
@@ -33,7 +33,7 @@ struct intake_push {
 struct intake_sender {
     struct bytes name; /* its token, or else its address: senders of one name have one share */
     bool repeats;      /* it may send a batch again: one with the same bytes is the same one */
-    bool is_own;       /* the node: what others have done with labels does not silence it */
+    bool is_own;       /* the node, whose lines are taken as they are */
 };
 
 ERR_CHECKED enum err intake_start(struct node *node, struct logs *logs, struct intake **ret_intake);
@@ -44,7 +44,7 @@ void intake_stop(struct intake *intake, void (*on_stopped)(void *self), void *se
 ERR_CHECKED enum err intake_begin(struct intake *intake, struct node_edge *edge,
                                   const struct intake_sender *sender, struct intake_push *push);
 /* After the codec, whose writer has no error, and on its thread: it reads all of the batch. Refuses
- * lines outside of the retention, and streams whose labels have too many values: see the writer. */
+ * lines outside of the retention, and labels that have too many values: see the writer. */
 void intake_check(struct intake_push *push);
 /* On the edge; checks it, unless that has been done. done() follows. */
 void intake_commit(struct intake_push *push);

@@ -87,8 +87,28 @@ static int shown_size(struct bytes text)
     return text.len < SHOWN_MAX ? (int)text.len : SHOWN_MAX;
 }
 
-enum err intake_values_admit(struct intake_values *values, struct bytes labels, clk_ms now_ms,
-                             struct err_note *note)
+/* err: of admit_value. */
+static void word_refused_label(enum err err, struct bytes name, struct bytes service,
+                               struct err_note *why)
+{
+    if (err == ERR_FULL) {
+        (void)err_note_set(why, err,
+                           "all labels together, of service %.*s or of all, have had too many "
+                           "values in this hour, and new ones are kept as structured metadata, "
+                           "which may have any: send what varies as that",
+                           shown_size(service), (const char *)service.data);
+    } else {
+        (void)err_note_set(
+            why, err,
+            "the label %.*s of service %.*s has had %d values in this hour, and new "
+            "ones are kept as structured metadata, which may have any: send it as that",
+            shown_size(name), (const char *)name.data, shown_size(service),
+            (const char *)service.data, INTAKE_VALUES_MAX);
+    }
+}
+
+void intake_values_judge(struct intake_values *values, struct bytes labels, clk_ms now_ms,
+                         struct intake_verdict *ret_verdict)
 {
     if (values->hour != now_ms / INTAKE_VALUES_TIME_MS) {
         intake_values_done(values);
@@ -97,25 +117,26 @@ enum err intake_values_admit(struct intake_values *values, struct bytes labels, 
     const struct bytes service = labels_get(labels, LABEL_SERVICE);
     const uint64_t scope = hash_within(values, hash_within(values, 0, LABEL_SERVICE), service);
     struct label label = {LABEL_SERVICE, service};
-    uint32_t max = INTAKE_SERVICES_MAX;
-    enum err err = admit_value(values, 0, &label, max);
-    while (err == ERR_OK && labels_next(&labels, &label)) {
-        max = INTAKE_VALUES_MAX;
-        err =
-            bytes_eq(label.name, LABEL_SERVICE) ? ERR_OK : admit_value(values, scope, &label, max);
+    const enum err of_service = admit_value(values, 0, &label, INTAKE_SERVICES_MAX);
+    ret_verdict->kept_count = ret_verdict->refused_count = 0;
+    if (of_service != ERR_OK) {
+        ret_verdict->kept[ret_verdict->kept_count++] =
+            (struct label){LABEL_SERVICE, BATCH_NO_SERVICE};
     }
-    if (err == ERR_FULL) {
-        return err_note_set(note, ERR_TOO_LARGE,
-                            "all labels together, of service %.*s or of all, have had too many "
-                            "values in this hour: send what varies as structured metadata, which "
-                            "may have any",
-                            shown_size(service), (const char *)service.data);
+    while (labels_next(&labels, &label)) {
+        CHECK(ret_verdict->kept_count <= BATCH_LABELS_MAX &&
+              ret_verdict->refused_count <= BATCH_LABELS_MAX);
+        const enum err err = of_service != ERR_OK ? ERR_FULL
+                             : bytes_eq(label.name, LABEL_SERVICE)
+                                 ? ERR_OK
+                                 : admit_value(values, scope, &label, INTAKE_VALUES_MAX);
+        if (err == ERR_OK) {
+            ret_verdict->kept[ret_verdict->kept_count++] = label;
+            continue;
+        }
+        if (ret_verdict->refused_count == 0) {
+            word_refused_label(err, label.name, service, &ret_verdict->why);
+        }
+        ret_verdict->refused[ret_verdict->refused_count++] = label;
     }
-    return err == ERR_OK ? ERR_OK
-                         : err_note_set(note, err,
-                                        "the label %.*s of service %.*s has had %u values in this "
-                                        "hour: send it as structured metadata, which may have "
-                                        "any, or in the line",
-                                        shown_size(label.name), (const char *)label.name.data,
-                                        shown_size(service), (const char *)service.data, max);
 }

@@ -7,7 +7,7 @@
 #define INTAKE_INTAKE_VALUES_H
 
 #include "clk/clk.h"
-#include "lines/labels.h"
+#include "lines/batch.h"
 #include "map/map.h"
 
 enum {
@@ -29,8 +29,18 @@ struct intake_values {
 };
 
 void intake_values_done(struct intake_values *values);
-/* Counts the values of a stream. ERR_TOO_LARGE with advice: one of them is one too many. */
-ERR_CHECKED enum err intake_values_admit(struct intake_values *values, struct bytes labels,
-                                         clk_ms now_ms, struct err_note *note);
+
+/* The labels of a stream, borrowed: those that it may have, and the others. */
+struct intake_verdict {
+    struct label kept[BATCH_LABELS_MAX + 1];
+    size_t kept_count;
+    struct label refused[BATCH_LABELS_MAX + 1];
+    size_t refused_count;
+    struct err_note why; /* with advice, of the first that is refused */
+};
+
+/* Counts the values of a stream of a batch. Of one service too many all labels are refused. */
+void intake_values_judge(struct intake_values *values, struct bytes labels, clk_ms now_ms,
+                         struct intake_verdict *ret_verdict);
 
 #endif

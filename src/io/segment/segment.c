@@ -39,7 +39,7 @@ static void write_batch_id(struct bytes batch, struct bytes salt, uint8_t *id)
     memcpy(id, digest, BATCH_ID_BYTES);
 }
 
-void segment_record_shorten(uint8_t *record, size_t size)
+void segment_record_renew(uint8_t *record, size_t size)
 {
     CHECK(size > SEGMENT_HEAD_BYTES && size <= SEGMENT_RECORD_MAX);
     const struct bytes batch = bytes_from(bytes_of(record, size), SEGMENT_HEAD_BYTES);
@@ -66,7 +66,7 @@ void segment_record_shorten(uint8_t *record, size_t size)
 void segment_record_finish(uint8_t *record, size_t size, struct bytes salt)
 {
     write_batch_id(bytes_from(bytes_of(record, size), SEGMENT_HEAD_BYTES), salt, record + AT_ID);
-    segment_record_shorten(record, size);
+    segment_record_renew(record, size);
 }
 
 enum err segment_head_read(struct bytes from, struct segment_record *ret_record)

@@ -30,8 +30,8 @@ struct segment_record {
  * salt: empty for what may be sent again, and shall count once then; else bytes that no other
  * batch has. */
 void segment_record_finish(uint8_t *record, size_t size, struct bytes salt);
-/* Some of its lines have been taken out, not all: it keeps its id. */
-void segment_record_shorten(uint8_t *record, size_t size);
+/* Its batch has been written anew, with at least one line: it keeps its id. */
+void segment_record_renew(uint8_t *record, size_t size);
 /* The record that these bytes begin with, without its batch. ERR_INCOMPLETE, ERR_CORRUPT. */
 ERR_CHECKED enum err segment_head_read(struct bytes from, struct segment_record *ret_record);
 /* The same with the batch, which is verified. */

@@ -120,7 +120,7 @@ static struct bytes service_of_labels(const struct label *list, size_t count)
             }
         }
     }
-    return BYTES_LITERAL("unknown_service");
+    return BATCH_NO_SERVICE;
 }
 
 void batch_stream(struct batch_writer *writer, struct label *labels, size_t count)
@@ -158,7 +158,7 @@ void batch_stream(struct batch_writer *writer, struct label *labels, size_t coun
 
 void batch_series(struct batch_writer *writer, struct label *labels, size_t count)
 {
-    if (!refuses_label_count(writer, count)) {
+    if (!refuses_label_count(writer, count > 0 ? count - 1 : 0)) {
         open_batch_stream(writer, labels, count);
     }
 }

@@ -14,6 +14,8 @@
 
 #include "lines/labels.h"
 
+#define BATCH_NO_SERVICE BYTES_LITERAL("unknown_service")
+
 enum {
     BATCH_BYTES_MAX = 16 * 1024 * 1024,
     BATCH_ID_BYTES = 16,
@@ -43,7 +45,7 @@ struct batch_writer {
     enum err err;        /* ERR_TOO_LARGE: the buffer is full, and later calls do nothing */
     uint32_t lines;      /* taken */
     uint32_t refused;    /* left out */
-    struct err_note why; /* of the first of these */
+    struct err_note why; /* of the first of these; without any, perhaps advice for the sender */
     /* Private. */
     size_t stream_at; /* where the open stream begins, and its lines */
     size_t lines_at;
@@ -56,7 +58,7 @@ void batch_writer_init(struct batch_writer *writer, struct buf *to);
  * underscores are refused. It gets LABEL_SERVICE, from the usual other names for that, if it has
  * none. The list may be changed. */
 void batch_stream(struct batch_writer *writer, struct label *labels, size_t count);
-/* Those that follow are samples of this series, whose labels have LABEL_METRIC. */
+/* The same with labels as they are, which have LABEL_METRIC, or LABEL_SERVICE, beside the limit. */
 void batch_series(struct batch_writer *writer, struct label *labels, size_t count);
 /* Names of the metadata are cleaned; the list may be changed. */
 void batch_line(struct batch_writer *writer, int64_t time, struct bytes text,

@@ -20,7 +20,7 @@ static void write_number_and_text(struct writer *out, uint64_t number, const cha
 enum err otlp_write_answer(enum otlp_encoding encoding, uint32_t refused, const char *why,
                            struct buf *to)
 {
-    if (refused == 0) {
+    if (why[0] == '\0') {
         return encoding == OTLP_JSON ? buf_append(to, BYTES_LITERAL("{}")) : ERR_OK;
     }
     if (encoding == OTLP_PROTOBUF) {

@@ -5,7 +5,7 @@
 #include "text/text.h"
 
 enum {
-    SAMPLE_LABELS_MAX = BATCH_LABELS_MAX + 1, /* one too many is the batch's to refuse */
+    SAMPLE_LABELS_MAX = BATCH_LABELS_MAX + 2, /* one too many is the batch's to refuse */
     SAMPLE_VALUE_MAX = 64
 };
 

@@ -118,6 +118,9 @@ static void on_push_stored(struct intake_push *intake, enum err err)
                           "%u of %llu lines were refused, the others are stored; the first: %s",
                           writer->refused, (unsigned long long)writer->refused + writer->lines,
                           writer->why.text);
+    } else if (writer->why.text[0] != '\0') {
+        web_refuse_status(push->op.door, push->op.request, 400, "label_refused",
+                          "all lines are stored, but %s", writer->why.text);
     } else {
         http_respond(push->op.request, &(const struct http_answer){.status = 204});
     }

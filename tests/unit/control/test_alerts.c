@@ -9,6 +9,17 @@
 
 /* ---- values of labels ------------------------------------------------------------------------ */
 
+static enum err admit_set(struct intake_values *values, struct bytes labels, clk_ms now_ms,
+                          struct err_note *note)
+{
+    struct intake_verdict verdict;
+    intake_values_judge(values, labels, now_ms, &verdict);
+    assert_int_equal(verdict.kept_count + verdict.refused_count,
+                     2 + (bytes_eq(verdict.kept[0].value, BATCH_NO_SERVICE) ? 1 : 0));
+    return verdict.refused_count == 0 ? ERR_OK
+                                      : err_note_set(note, ERR_TOO_LARGE, "%s", verdict.why.text);
+}
+
 static enum err admit(struct intake_values *values, unsigned service, unsigned user, clk_ms now_ms,
                       struct err_note *note)
 {
@@ -20,12 +31,12 @@ static enum err admit(struct intake_values *values, unsigned service, unsigned u
                            {BYTES_LITERAL("user"), bytes_of_str(texts[1])}};
     buf_init(&set, 256);
     assert_int_equal(labels_encode(list, 2, &set), ERR_OK);
-    enum err err = intake_values_admit(values, buf_bytes(&set), now_ms, note);
+    enum err err = admit_set(values, buf_bytes(&set), now_ms, note);
     buf_done(&set);
     return err;
 }
 
-static void a_label_with_too_many_values_costs_its_own_new_streams_for_an_hour(void **state)
+static void a_label_with_too_many_values_gets_no_new_ones_for_an_hour(void **state)
 {
     (void)state;
     struct intake_values values = {.seed = {1, 2}};
@@ -67,7 +78,7 @@ static void a_service_with_ever_new_names_of_labels_leaves_room_for_the_others(v
     unsigned count = 0;
     do {
         (void)snprintf(set, sizeof(set), "\7a%06u\1x\14service_name\2s1", count++);
-    } while (intake_values_admit(&values, bytes_of_str(set), NOON, &note) == ERR_OK);
+    } while (admit_set(&values, bytes_of_str(set), NOON, &note) == ERR_OK);
     assert_int_equal(admit(&values, 2, 1, NOON, &note), ERR_OK);
     assert_int_equal(count, INTAKE_OF_SERVICE_MAX + 1);
     intake_values_done(&values);
@@ -185,7 +196,7 @@ static void series_beyond_the_limit_are_counted(void **state)
 int main(void)
 {
     const struct CMUnitTest tests[] = {
-        cmocka_unit_test(a_label_with_too_many_values_costs_its_own_new_streams_for_an_hour),
+        cmocka_unit_test(a_label_with_too_many_values_gets_no_new_ones_for_an_hour),
         cmocka_unit_test(the_table_of_values_is_bounded),
         cmocka_unit_test(a_service_with_ever_new_names_of_labels_leaves_room_for_the_others),
         cmocka_unit_test(a_series_fires_when_each_look_has_found_it_for_long_enough),

@@ -67,17 +67,16 @@ struct flood {
     enum err of_another;
 };
 
-/* In one go on the edge, where the answers come: all of it stays under way. Its lines are of 1970,
- * which spares the disk. */
+/* In one go on the edge, where the answers come: all of it stays under way. */
 static void do_flood(void *self)
 {
     static const uint8_t text[BATCH_TEXT_MAX];
     struct flood *flood = self;
     struct intake_push *push = flood->pushes;
     for (; push < flood->pushes + 63 && begin(push, "flood") == ERR_OK; push++) {
-        add_stream(push, "flood", 0);
+        batch_stream(&push->writer, NULL, 0);
         for (int i = 0; i < 3; i++) {
-            batch_line(&push->writer, 0, bytes_of(text, sizeof(text)), NULL, 0);
+            batch_line(&push->writer, now, bytes_of(text, sizeof(text)), NULL, 0);
         }
         intake_commit(push);
     }
@@ -132,6 +131,7 @@ static void do_push_mixed(void *self)
 struct counting {
     struct search search; /* first */
     size_t kept;
+    size_t moved; /* with their label as metadata */
     size_t all;
 };
 
@@ -144,6 +144,7 @@ static void on_found(struct search *search, enum err err, const struct search_re
     counting->all = result->line_count;
     for (size_t i = 0; i < result->line_count; i++) {
         counting->kept += bytes_eq_str(result->lines[i].text, "kept") ? 1 : 0;
+        counting->moved += labels_get(result->lines[i].metadata, BYTES_LITERAL("user")).len > 0;
     }
     say_done(NULL);
 }
@@ -165,7 +166,7 @@ static clk_ms this_hour(void)
     return loop_wall_clock() / INTAKE_VALUES_TIME_MS;
 }
 
-static void what_is_refused_is_cut_out_and_the_rest_counts_once(void **state)
+static void wrong_times_are_cut_out_labels_become_metadata_and_all_counts_once(void **state)
 {
     (void)state;
     struct mixed mixed = {.sender = "shop", .users = INTAKE_VALUES_MAX + 2};
@@ -179,12 +180,13 @@ static void what_is_refused_is_cut_out_and_the_rest_counts_once(void **state)
     if (hour != this_hour()) {
         return; /* the values were forgotten midway */
     }
-    assert_int_equal(refused, 2 * 5);
+    assert_int_equal(refused, 2 * 3);
     assert_non_null(strstr(mixed.push.writer.why.text, "--logs-retention"));
     struct counting counting = {0};
     test_on_edge(cluster.nodes[0], do_search, &counting);
     wait_done();
-    assert_int_equal(counting.all, INTAKE_VALUES_MAX + 2);
+    assert_int_equal(counting.all, INTAKE_VALUES_MAX + 4);
+    assert_int_equal(counting.moved, 2);
     assert_int_equal(counting.kept, counting.all);
 }
 
@@ -194,7 +196,7 @@ static void the_streams_of_the_node_itself_are_never_too_many(void **state)
     struct mixed mixed = {.sender = "node", .users = INTAKE_VALUES_MAX + 2};
     test_on_edge(cluster.nodes[0], do_push_mixed, &mixed);
     wait_done();
-    assert_int_equal(mixed.push.writer.refused, 3);
+    assert_string_equal(mixed.push.writer.why.text, "");
 }
 
 /* ---- the node -------------------------------------------------------------------------------- */
@@ -235,7 +237,7 @@ int main(void)
 {
     const struct CMUnitTest tests[] = {
         cmocka_unit_test(a_sender_with_its_share_under_way_waits_and_another_goes_on),
-        cmocka_unit_test(what_is_refused_is_cut_out_and_the_rest_counts_once),
+        cmocka_unit_test(wrong_times_are_cut_out_labels_become_metadata_and_all_counts_once),
         cmocka_unit_test(the_streams_of_the_node_itself_are_never_too_many),
     };
     return cmocka_run_group_tests(tests, start, stop);
