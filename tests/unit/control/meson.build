@@ -21,13 +21,13 @@ foreach half, patterns : {'1': ['*messages*'], '2': ['*', '*messages*']}
 endforeach
 
 # Nothing in it depends on the backend.
-test('control_search', executable('test_control_search', 'test_search.c', 'search_model.c', 'search_nodes.c',
+test('control_search', executable('test_control_search', 'test_search.c', 'search_model.c', 'search_nodes.c', 'logs_node.c',
   link_with: node_rigs, dependencies: [control_dep, cmocka_dep, mem_disk_dep], include_directories: [test_lib_inc, node_test_inc]),
   env: ['FLOTILLA_TEST_LOOP=epoll'], suite: 'unit', protocol: 'exitcode', timeout: 600)
-test('control_intake', executable('test_control_intake', 'test_intake.c', link_with: node_rigs,
+test('control_intake', executable('test_control_intake', 'test_intake.c', 'logs_node.c', link_with: node_rigs,
   dependencies: [control_dep, cmocka_dep], include_directories: [test_lib_inc, node_test_inc]),
   env: ['FLOTILLA_TEST_LOOP=epoll'], suite: 'unit', protocol: 'exitcode', timeout: 600)
-test('control_tails', executable('test_control_tails', 'test_tails.c', link_with: node_rigs,
+test('control_tails', executable('test_control_tails', 'test_tails.c', 'logs_node.c', link_with: node_rigs,
   dependencies: [control_dep, cmocka_dep], include_directories: [test_lib_inc, node_test_inc]),
   env: ['FLOTILLA_TEST_LOOP=epoll'], suite: 'unit', protocol: 'exitcode', timeout: 600)
 

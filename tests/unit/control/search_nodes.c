@@ -1,8 +1,8 @@
 /* control/search on three whole nodes, with their lines in control/logs. */
 #include "search/search_wire.h"
 
-#include "gossip/gossip.h"
 #include "jobs/jobs.h"
+#include "logs_node.h"
 #include "member/member.h"
 #include "node_test.h"
 #include "search_model.h"
@@ -27,20 +27,7 @@ static struct gossip *gossips[NODES]; /* the store has its members from there */
 static struct logs *logs[NODES];
 static struct searches *searches[NODES];
 static struct model model;
-static sem_t done;
 static sem_t hogs_may_end;
-
-static void say_done(void *self)
-{
-    (void)self;
-    (void)sem_post(&done);
-}
-
-static void wait_done(void)
-{
-    while (sem_wait(&done) != 0) {
-    }
-}
 
 struct errand {
     void (*fn)(void *self);
@@ -273,7 +260,6 @@ static void name_member(uint32_t node, const char *name)
 static int start(void **state)
 {
     (void)state;
-    (void)sem_init(&done, 0, 0);
     (void)sem_init(&hogs_may_end, 0, 0);
     test_cluster_init(&cluster, NODES);
     test_cluster_start_all(&cluster);
@@ -600,7 +586,7 @@ static void a_cancel_reaches_the_members_and_too_many_searches_are_refused(void 
     (void)state;
     struct asking asking = asking_of(0, "{app=\"a\"}", 1000);
     test_on_edge(cluster.nodes[0], do_start, &asking);
-    for (int i = 0; i < TRIES * 5 && player.reads == 0 && sem_trywait(&done) != 0; i++) {
+    for (int i = 0; i < TRIES * 5 && player.reads == 0 && !is_done(); i++) {
         (void)usleep(10000);
     }
     test_on_edge(cluster.nodes[0], do_cancel, &asking);
@@ -609,7 +595,7 @@ static void a_cancel_reaches_the_members_and_too_many_searches_are_refused(void 
         (void)usleep(10000);
     }
     assert_true(player.cancels > 0 || asking.shown != NULL);
-    (void)sem_trywait(&done);
+    (void)is_done();
     mem_free(asking.shown);
     struct asking *all = mem_alloc_array(200, sizeof(*all));
     test_on_edge(cluster.nodes[0], do_flood_and_cancel, all);

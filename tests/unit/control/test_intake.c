@@ -1,35 +1,17 @@
 /* control/intake on a whole node: the senders' shares, and what is cut out of a batch. */
 #include "intake/intake.h"
 
-#include "gossip/gossip.h"
 #include "intake/intake_values.h"
+#include "logs_node.h"
 #include "node_test.h"
-#include "search/search.h"
 
-#include <semaphore.h>
 #include <stdio.h>
 
 #define HOUR INT64_C(3600000000000)
 
 static struct test_cluster cluster;
-static struct gossip *gossip; /* the store has its members from there */
-static struct logs *logs;
-static struct intake *intake;
-static struct searches *searches;
-static sem_t done;
+static struct logs_node parts;
 static int64_t now;
-
-static void say_done(void *self)
-{
-    (void)self;
-    (void)sem_post(&done);
-}
-
-static void wait_done(void)
-{
-    while (sem_wait(&done) != 0) {
-    }
-}
 
 static void on_pushed(struct intake_push *push, enum err err)
 {
@@ -42,7 +24,7 @@ static enum err begin(struct intake_push *push, const char *name)
     const struct intake_sender sender = {
         .name = bytes_of_str(name), .repeats = true, .is_own = strcmp(name, "node") == 0};
     push->done = on_pushed;
-    return intake_begin(intake, node_edge_at(cluster.nodes[0], 0), &sender, push);
+    return intake_begin(parts.intake, node_edge_at(cluster.nodes[0], 0), &sender, push);
 }
 
 static void add_stream(struct intake_push *push, const char *app, unsigned user)
@@ -158,7 +140,7 @@ static void do_search(void *self)
                               .grid = {0, now + 48 * HOUR, 0},
                               .limit = SEARCH_LIMIT_MAX,
                               .done = on_found};
-    CHECK(search_start(searches, node_edge_at(cluster.nodes[0], 0), search) == ERR_OK);
+    CHECK(search_start(parts.searches, node_edge_at(cluster.nodes[0], 0), search) == ERR_OK);
 }
 
 static clk_ms this_hour(void)
@@ -204,31 +186,18 @@ static void the_streams_of_the_node_itself_are_never_too_many(void **state)
 static int start(void **state)
 {
     (void)state;
-    const struct logs_cfg cfg = {.retention_ms = HOUR / 1000000};
-    struct err_note note = {{0}};
-    (void)sem_init(&done, 0, 0);
     now = (int64_t)loop_wall_clock() * 1000000;
     test_cluster_init(&cluster, 1);
     test_cluster_start_all(&cluster);
     (void)test_cluster_leader(&cluster);
-    assert_int_equal(gossip_start(cluster.nodes[0], &gossip), ERR_OK);
-    assert_int_equal(logs_start(cluster.nodes[0], &cfg, &logs, &note), ERR_OK);
-    assert_int_equal(intake_start(cluster.nodes[0], logs, &intake), ERR_OK);
-    assert_int_equal(searches_start(cluster.nodes[0], logs, &searches), ERR_OK);
+    logs_node_start(&parts, cluster.nodes[0]);
     return 0;
 }
 
 static int stop(void **state)
 {
     (void)state;
-    searches_stop(searches, say_done, NULL);
-    wait_done();
-    intake_stop(intake, say_done, NULL);
-    wait_done();
-    logs_stop(logs, say_done, NULL);
-    wait_done();
-    gossip_stop(gossip, say_done, NULL);
-    wait_done();
+    logs_node_stop(&parts);
     test_cluster_done(&cluster);
     return 0;
 }

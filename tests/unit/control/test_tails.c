@@ -1,10 +1,9 @@
 /* control/tails on three whole nodes. A message here is its lines' texts, each with a comma. */
 #include "tails/tails.h"
 
-#include "gossip/gossip.h"
+#include "logs_node.h"
 #include "node_test.h"
 
-#include <semaphore.h>
 #include <stdio.h>
 #include <unistd.h>
 
@@ -18,29 +17,11 @@ enum {
 
 static struct test_cluster cluster;
 
-static struct {
-    struct gossip *gossip; /* the store has its members from there */
-    struct logs *logs;
-    struct intake *intake;
-    struct searches *searches;
-    struct tails *tails;
-} parts[NODES];
+static struct logs_node parts[NODES];
+static struct tails *tails[NODES];
 
-static sem_t done;
 static int64_t zero;
 static atomic_uint written; /* messages */
-
-static void say_done(void *self)
-{
-    (void)self;
-    (void)sem_post(&done);
-}
-
-static void wait_done(void)
-{
-    while (sem_wait(&done) != 0) {
-    }
-}
 
 /* ---- lines ----------------------------------------------------------------------------------- */
 
@@ -156,9 +137,8 @@ static void on_begun(struct tail *tail, enum err err, const char *why)
 static void do_open(void *self)
 {
     struct reading *reading = self;
-    reading->err =
-        tail_open(parts[reading->node].tails, node_edge_at(cluster.nodes[reading->node], 0),
-                  &reading->tail, &reading->note);
+    reading->err = tail_open(tails[reading->node], node_edge_at(cluster.nodes[reading->node], 0),
+                             &reading->tail, &reading->note);
 }
 
 static void do_close(void *self)
@@ -256,35 +236,22 @@ static void ends_with_lines(struct reading *reading, const char *expected)
 static void open_node(uint32_t node)
 {
     struct node *it = cluster.nodes[node];
-    const struct logs_cfg cfg = {.retention_ms = 3600000};
-    struct err_note note = {{0}};
-    assert_int_equal(gossip_start(it, &parts[node].gossip), ERR_OK);
-    assert_int_equal(logs_start(it, &cfg, &parts[node].logs, &note), ERR_OK);
-    assert_int_equal(intake_start(it, parts[node].logs, &parts[node].intake), ERR_OK);
-    assert_int_equal(searches_start(it, parts[node].logs, &parts[node].searches), ERR_OK);
-    assert_int_equal(tails_start(it, parts[node].intake, parts[node].searches, &parts[node].tails),
+    logs_node_start(&parts[node], it);
+    assert_int_equal(tails_start(it, parts[node].intake, parts[node].searches, &tails[node]),
                      ERR_OK);
 }
 
 static void close_node(uint32_t node)
 {
-    tails_stop(parts[node].tails, say_done, NULL);
+    tails_stop(tails[node], say_done, NULL);
     wait_done();
-    searches_stop(parts[node].searches, say_done, NULL);
-    wait_done();
-    intake_stop(parts[node].intake, say_done, NULL);
-    wait_done();
-    logs_stop(parts[node].logs, say_done, NULL);
-    wait_done();
-    gossip_stop(parts[node].gossip, say_done, NULL);
-    wait_done();
+    logs_node_stop(&parts[node]);
     test_cluster_stop(&cluster, node);
 }
 
 static int start(void **state)
 {
     (void)state;
-    (void)sem_init(&done, 0, 0);
     zero = (int64_t)loop_wall_clock() * 1000000;
     test_cluster_init(&cluster, NODES);
     test_cluster_start_all(&cluster);
