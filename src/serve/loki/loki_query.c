@@ -228,6 +228,7 @@ static void on_query_found(struct search *search, enum err err, const struct sea
         return;
     }
     query->result = result;
+    query->op.for_client_only = false; /* to cancel is to wait for the worker, with all the edge */
     query->job =
         (struct job){.work = write_query_answer, .done = on_query_written, .rank = JOB_WEB};
     if (jobs_run(node_jobs(query->op.door->web->edge), &query->job) != ERR_OK) {
