@@ -361,8 +361,12 @@ def a_tail_gives_the_last_lines_and_then_the_new_ones():
 
 def a_tail_that_is_not_read_is_told_what_it_has_lost():
     tail = whole_tail('{service_name="unread"} | line_format `{{repeat 100000 __line__}}`')
-    push("unread", [(AT + i, "ten bytes.") for i in range(40)], node=1)
-    wait_until("lines are dropped", lambda: "\nflotilla_logs_tail_lines_dropped_total 0" not in ask("/metrics").text())
+
+    def one_more_is_dropped():  # many at once would cost more than the query's share
+        push("unread", [(time.time_ns(), "ten bytes.")], node=1)
+        return "\nflotilla_logs_tail_lines_dropped_total 0" not in ask("/metrics").text()
+
+    wait_until("lines are dropped", one_more_is_dropped)
     same(tail.until("dropped_entries")[0]["labels"], {"service_name": "unread"})
 
 

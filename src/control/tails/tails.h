@@ -11,7 +11,8 @@
  *      the last `limit` come first.
  *   2. A batch is given once: at that seam, and when it is sent again, to any node, within the next
  *      TAILS_RECENT_MAX batches that some tail wants.
- *   3. Nothing waits for a reader. Memory is bounded, and who is most behind loses first. */
+ *   3. Nothing waits for a reader. Memory is bounded, and who is most behind loses first.
+ *   4. A query holds the others up by its share of time at most; then it loses lines. */
 #ifndef TAILS_TAILS_H
 #define TAILS_TAILS_H
 

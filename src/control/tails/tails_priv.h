@@ -51,6 +51,7 @@ struct tail_query {
     tail_write_fn *write;
     struct arena arena;
     struct pipeline *pipeline; /* the worker's */
+    clk_ns spent;              /* likewise: CPU time in this job */
     struct buf selector;
     uint64_t version;    /* of the first wishes that had it */
     uint32_t users;      /* readers that are not released */
@@ -116,6 +117,9 @@ struct tails_sift {
     size_t query_count;
     struct tails_peer *peers[NODE_ID_MAX]; /* that have wishes */
     size_t peer_count;
+    clk_ns share;                /* of CPU time, for each query */
+    clk_ns charged;              /* the thread's CPU time at the last charge */
+    clk_ns charge_at;            /* of the next one, by loop_clock */
     struct tails_recent *recent; /* a ring */
     size_t recent_count;         /* ever */
     struct map recent_by_batch;

@@ -1,6 +1,13 @@
 /* The worker: of each piece what other nodes wish for, and what the queries here let pass. */
 #include "tails/tails_priv.h"
 
+#include <time.h>
+
+/* What a query may take of one job: this, and so much for each byte of its pieces. */
+#define SHARE_LEAST       CLK_MS(200)
+#define SHARE_NS_PER_BYTE 200
+#define CHARGE_EVERY      CLK_MS(1)
+
 enum {
     PIECE_FULL_BYTES = 512 * 1024, /* and one line, and its labels */
     FEED_CHUNK = 4096
@@ -163,12 +170,41 @@ static bool piece_is_repeated(struct tails_sift *sift, const struct tails_piece 
     return false;
 }
 
-/* note: of the first line that has cost too much. */
+/* CPU time since the last charge: a busy machine is no query's fault. Reading it is a system call,
+ * so it is done now and then, and who runs at that moment pays. */
+static clk_ns sift_charge(struct tails_sift *sift)
+{
+    clk_ns now = loop_clock();
+    if (now < sift->charge_at) {
+        return 0;
+    }
+    struct timespec used;
+    int rc = clock_gettime(CLOCK_THREAD_CPUTIME_ID, &used);
+    CHECK(rc == 0);
+    clk_ns before = sift->charged;
+    sift->charged = CLK_S(used.tv_sec) + (clk_ns)used.tv_nsec;
+    sift->charge_at = now + CHARGE_EVERY;
+    return sift->charged - before;
+}
+
+/* Asked before each stream and line; if not, the note says why. */
+static bool sift_goes_on(const struct tail_maker *maker, struct err_note *note)
+{
+    const struct tails_sift *sift = maker->tails->sift;
+    if (maker->query->spent > sift->share) {
+        (void)err_note_set(note, ERR_TOO_LARGE,
+                           "the query takes more than its share of the time for all tails: "
+                           "select fewer streams, or put a line filter first");
+        return false;
+    }
+    return !progress_is_canceled(&sift->job.progress);
+}
+
+/* note: why lines are left out. */
 static void sift_lines(struct tail_maker *maker, struct bytes labels, struct bytes lines,
                        struct err_note *note)
 {
-    const struct progress *progress = &maker->tails->sift->job.progress;
-    for (struct line line; !progress_is_canceled(progress) && batch_next_line(&lines, &line);) {
+    for (struct line line; batch_next_line(&lines, &line) && sift_goes_on(maker, note);) {
         struct pipeline_out out;
         if (pipeline_run(maker->query->pipeline, labels, &line, &out,
                          note->text[0] == '\0' ? note : NULL) == ERR_OK &&
@@ -179,6 +215,7 @@ static void sift_lines(struct tail_maker *maker, struct bytes labels, struct byt
                                                         .metadata = out.metadata,
                                                         .parsed = out.parsed});
         }
+        maker->query->spent += sift_charge(maker->tails->sift);
     }
 }
 
@@ -189,16 +226,30 @@ static void sift_for_query(struct tail_maker *maker, const struct tails_piece *p
     struct bytes labels;
     struct bytes lines;
     pipeline_heed(maker->query->pipeline, &maker->tails->sift->job.progress);
-    for (struct bytes rest = batch_of_piece(piece); batch_next_stream(&rest, &labels, &lines);) {
+    for (struct bytes rest = batch_of_piece(piece);
+         batch_next_stream(&rest, &labels, &lines) && sift_goes_on(maker, &note);) {
         if (pipeline_selects(maker->query->pipeline, labels) &&
             !piece_is_repeated(maker->tails->sift, piece)) {
             sift_lines(maker, labels, lines, &note);
         }
+        maker->query->spent += sift_charge(maker->tails->sift);
     }
     tail_maker_flush(maker);
+    (void)sift_charge(maker->tails->sift); /* many readers do not make a query costly */
     if (note.text[0] != '\0') {
         (void)err_note_wrap(&note, ERR_TOO_LARGE, "lines were left out");
         tail_query_warn(maker->tails, maker->query, note.text);
+    }
+}
+
+static void sift_deal_shares(struct tails_sift *sift)
+{
+    sift->share = SHARE_LEAST;
+    LIST_FOREACH (link, &sift->pieces) {
+        sift->share += SHARE_NS_PER_BYTE * CONTAINER_OF(link, struct tails_piece, link)->size;
+    }
+    for (size_t i = 0; i < sift->query_count; i++) {
+        sift->queries[i]->spent = 0;
     }
 }
 
@@ -207,11 +258,13 @@ void tails_sift_pieces(struct tails *tails)
     struct tails_sift *sift = tails->sift;
     struct tail_maker maker;
     tail_maker_init(&maker, tails);
+    sift_deal_shares(sift);
     LIST_FOREACH (link, &sift->pieces) {
         const struct tails_piece *piece = CONTAINER_OF(link, struct tails_piece, link);
         for (size_t i = 0; piece->from == 0 && i < sift->peer_count; i++) {
             feed_peer(tails, sift->peers[i], piece);
         }
+        (void)sift_charge(sift); /* no query's */
         maker.batch = get_u64(piece->bytes + 1);
         for (size_t i = 0; i < sift->query_count; i++) {
             maker.query = sift->queries[i];

@@ -379,6 +379,24 @@ static void a_slow_reader_is_told_what_it_has_lost_and_the_others_go_on(void **s
     on_its_edge(&quick, do_close);
 }
 
+/* All its lines would take seconds. */
+static void a_costly_query_is_cut_and_told_and_the_others_go_on(void **state)
+{
+    (void)state;
+    struct reading costly;
+    struct reading cheap;
+    open_whole(&costly, 0,
+               "{app=`costly`} | line_format `{{repeat 9000 __line__ | upper}}` |~ `^(1+|.*x)$` "
+               "| line_format `1`",
+               1);
+    open_whole(&cheap, 0, "{app=`costly`} |= `99999`", 1);
+    push(0, "costly", 20000, 80000);
+    (void)await(&costly, 0, "its share of the time");
+    ends_with_lines(&cheap, "99999,");
+    push(0, "costly", 1, 1);
+    ends_with_lines(&costly, "1,");
+}
+
 static void a_node_that_is_lost_is_named_and_followed_again(void **state)
 {
     (void)state;
@@ -403,6 +421,7 @@ int main(void)
         cmocka_unit_test(the_last_lines_come_first_and_then_those_of_every_node_once),
         cmocka_unit_test(no_line_is_lost_or_doubled_at_the_seam),
         cmocka_unit_test(equal_tails_share_their_messages_and_too_many_are_refused),
+        cmocka_unit_test(a_costly_query_is_cut_and_told_and_the_others_go_on),
         cmocka_unit_test(a_node_that_is_lost_is_named_and_followed_again),
         cmocka_unit_test(a_slow_reader_is_told_what_it_has_lost_and_the_others_go_on),
     };
