@@ -1,11 +1,14 @@
 /* Logs: node/logstore on the duties' loop. See logs.h. */
 #include "logs/logs.h"
 
+#include "copies/copies.h"
 #include "duty/duty.h"
 #include "lanes/lanes.h"
 #include "level/level.h"
 #include "mem/mem.h"
+#include "member/member.h"
 #include "metrics/metrics.h"
+#include "news/news.h"
 #include "node/node_ext.h"
 #include "process/process.h"
 #include "segment/segment.h"
@@ -15,7 +18,8 @@
 #include <stdio.h>
 #include <sys/statvfs.h>
 
-#define LOGS_ROUND CLK_S(1)
+#define LOGS_ROUND         CLK_S(1)
+#define LOGS_ROUND_AWAITED CLK_MS(200) /* a removal waits for this node */
 
 enum {
     LOGS_METRICS = 13
@@ -31,6 +35,7 @@ struct logs {
     struct loop_call call;
     struct loop_timer timer;
     struct loop_timer round;
+    struct node_watch watch;        /* of the members */
     struct node_status node_status; /* too large for the stack */
     pthread_mutex_t lock;           /* for other threads than the duties': guards `shown` */
     struct logs_status shown;
@@ -187,6 +192,12 @@ static void on_logs_lost(struct lanes_handler *handler, raft_node_id node)
     logstore_lost(CONTAINER_OF(handler, struct logs, handler)->store, node);
 }
 
+static bool is_other_keeper(const struct node_status *status, raft_node_id node)
+{
+    const struct node_peer_status *peer = node_status_peer(status, node);
+    return node != status->self && (peer == NULL || peer->level != LEVEL_FIRST);
+}
+
 /* Those of the soft map, but for programs that keep no lines. */
 static void tell_store_members(struct logs *logs, const struct node_status *status)
 {
@@ -195,8 +206,7 @@ static void tell_store_members(struct logs *logs, const struct node_status *stat
     uint32_t count = 0;
     node_soft_status_get(logs->duty.edge, &soft);
     for (uint32_t i = 0; i < soft.member_count; i++) {
-        const struct node_peer_status *peer = node_status_peer(status, soft.members[i].id);
-        if (soft.members[i].id != status->self && (peer == NULL || peer->level != LEVEL_FIRST)) {
+        if (is_other_keeper(status, soft.members[i].id)) {
             members[count++] = soft.members[i].id;
         }
     }
@@ -222,14 +232,77 @@ static void tell_store_limit(struct logs *logs, const struct node_status *status
     logstore_set_limit(logs->store, limit);
 }
 
+/* The member table at one index: of two who leave, the later one knows of the earlier one. */
+struct leavers {
+    struct node_reading reading;
+    const struct node_status *status;
+    uint64_t index; /* 0: it could not be read */
+    bool leaves[COPIES_NODES];
+    bool has_heir; /* another one stays, and keeps lines */
+};
+
+static enum err note_leaver(void *context, const struct member *member)
+{
+    struct leavers *leavers = context;
+    if (member->state != MEMBER_LEFT) {
+        leavers->has_heir = leavers->has_heir || is_other_keeper(leavers->status, member->node);
+    } else if (member->node < COPIES_NODES) {
+        leavers->leaves[member->node] = true;
+    }
+    return ERR_OK;
+}
+
+static void on_leavers_read(struct node_reading *reading, enum err err,
+                            const struct node_snapshot *snapshot)
+{
+    struct leavers *leavers = CONTAINER_OF(reading, struct leavers, reading);
+    if (err != ERR_OK || member_each_row(snapshot->txn, note_leaver, leavers) != ERR_OK ||
+        member_index(snapshot->txn, &leavers->index) != ERR_OK) {
+        leavers->index = 0;
+    }
+}
+
+/* And the leader (control/members), when this node is one of them. Whether that is to wait. */
+static bool tell_store_leavers(struct logs *logs, const struct node_status *status)
+{
+    const struct bytes no_key = {NULL, 0};
+    const struct node_call call = {.principal = BYTES_LITERAL("system:logs"),
+                                   .deadline = loop_now(logs->duty.loop) + LOGS_ROUND};
+    struct leavers leavers = {.reading = {.done = on_leavers_read}, .status = status};
+    if (node_read(logs->duty.edge, &call, NODE_STALE, &leavers.reading) != ERR_OK ||
+        leavers.index == 0) {
+        return false;
+    }
+    logstore_set_leaving(logs->store, leavers.leaves);
+    if (!leavers.leaves[status->self]) {
+        news_drop(logs->duty.edge, NEWS_LEAVING, no_key);
+        return false;
+    }
+    const struct logs_status lines = logstore_status(logs->store);
+    const bool is_awaited = lines.hands_over && leavers.has_heir;
+    uint8_t value[16];
+    put_u64(value, leavers.index);
+    put_u64(value + 8, is_awaited ? lines.alone_bytes : 0);
+    enum err err = news_put(logs->duty.edge, NEWS_LEAVING, no_key, bytes_of(value, sizeof(value)));
+    return is_awaited || err != ERR_OK;
+}
+
 static void on_logs_round(struct loop_timer *timer)
 {
     struct logs *logs = CONTAINER_OF(timer, struct logs, round);
     node_status_get(logs->duty.edge, &logs->node_status);
     tell_store_members(logs, &logs->node_status);
     tell_store_limit(logs, &logs->node_status);
+    clk_ns pause = tell_store_leavers(logs, &logs->node_status) ? LOGS_ROUND_AWAITED : LOGS_ROUND;
     show_logs(logs);
-    loop_timer_set(logs->duty.loop, timer, loop_now(logs->duty.loop) + LOGS_ROUND, on_logs_round);
+    loop_timer_set(logs->duty.loop, timer, loop_now(logs->duty.loop) + pause, on_logs_round);
+}
+
+static void on_logs_members_changed(struct node_watch *watch, const struct apply_change *change)
+{
+    struct logs *logs = CONTAINER_OF(watch, struct logs, watch);
+    (void)change;
+    loop_timer_set(logs->duty.loop, &logs->round, loop_now(logs->duty.loop), on_logs_round);
 }
 
 /* ---- life ------------------------------------------------------------------------------------ */
@@ -240,6 +313,9 @@ static void open_logs(struct duty *duty)
     logs->handler =
         (struct lanes_handler){on_logs_message, on_logs_room, on_logs_lost, on_logs_room};
     lanes_handle(node_lanes(duty->edge), LANES_LOGS, &logs->handler);
+    logs->watch.changed = on_logs_members_changed;
+    enum err err = node_watch_add(duty->edge, &logs->watch, TABLE_MEMBERS, bytes_of(NULL, 0), true);
+    CHECK(err == ERR_OK); /* one of the first of this edge */
     on_logs_round(&logs->round);
 }
 
@@ -247,6 +323,7 @@ static void close_logs(struct duty *duty)
 {
     struct logs *logs = CONTAINER_OF(duty, struct logs, duty);
     lanes_handle(node_lanes(duty->edge), LANES_LOGS, NULL);
+    node_watch_remove(duty->edge, &logs->watch);
     loop_timer_cancel(duty->loop, &logs->round);
     logstore_stop(logs->store);
 }

@@ -4,8 +4,10 @@
 
 #include "check/check.h"
 #include "group/group.h"
+#include "level/level.h"
 #include "member/member_pilot.h"
 #include "member/member_plan.h"
+#include "news/news.h"
 #include "setting/setting.h"
 #include "stream/stream.h"
 
@@ -22,12 +24,15 @@ enum {
 
 struct survey {
     const struct node *node;
+    struct node_edge *edge;
     const struct node_status *status;
     struct table_txn *txn;
     uint64_t led_ms;          /* for so long this node leads */
     raft_node_id emptied;     /* it shall leave, and still has replicas of data groups; 0: nobody */
     raft_group_id emptied_of; /* the first of them */
     bool emptied_is_well;
+    raft_node_id handing; /* it shall leave, and its log lines are waited for; 0: nobody */
+    uint64_t members_index;
     struct member_seat seats[MEMBER_COUNT_MAX];
     size_t count;
     struct member_observed observed[MEMBER_COUNT_MAX];
@@ -126,9 +131,39 @@ static enum err keeps_messages(const struct survey *survey, const struct member 
     return err;
 }
 
+/* What a node says of its log lines: NEWS_LEAVING. */
+struct handover {
+    raft_node_id node;
+    uint64_t index;
+    uint64_t bytes;
+};
+
+static void on_handover(void *context, const struct news_fact *fact)
+{
+    struct handover *handover = context;
+    if (fact->node == handover->node) {
+        struct reader from = reader_of(fact->value);
+        handover->index = read_u64(&from);
+        handover->bytes = read_u64(&from);
+    }
+}
+
+/* That it has nothing to hand over counts only when it knew of every removal so far. One that is
+ * well and does not say so is waited for, but not for ever: it may be unable to follow the log. */
+static bool keeps_lines(const struct survey *survey, const struct member *member, bool healthy)
+{
+    const struct node_peer_status *peer = node_status_peer(survey->status, member->node);
+    struct handover handover = {.node = member->node};
+    news_each(survey->edge, NEWS_LEAVING, on_handover, &handover);
+    return handover.bytes > 0 || (healthy && handover.index < survey->members_index &&
+                                  (peer == NULL || peer->level != LEVEL_FIRST) &&
+                                  survey->now_ms < member->since_ms + survey->patience_ms);
+}
+
 /* One that leaves and is well stays until others have its replicas of data groups: only as a member
  * it follows the table that says so, and is connected. One that is unwell stays for its messages,
- * until this leader has missed it for all its patience. */
+ * until this leader has missed it for all its patience. And one that is heard stays for its log
+ * lines. */
 static enum err leaves_now(struct survey *survey, const struct member *member, bool healthy,
                            bool *ret_leaves)
 {
@@ -145,6 +180,10 @@ static enum err leaves_now(struct survey *survey, const struct member *member, b
         survey->emptied = member->node;
         survey->emptied_of = group;
         survey->emptied_is_well = healthy;
+    }
+    if (leaves && keeps_lines(survey, member, healthy)) {
+        survey->handing = member->node;
+        leaves = false;
     }
     *ret_leaves = leaves && group == 0;
     return err;
@@ -303,6 +342,7 @@ void members_plan_look(struct members *members, const struct node_snapshot *snap
 {
     clk_ns now = loop_now(members->loop);
     struct survey survey = {.node = members->node,
+                            .edge = members->edge,
                             .status = &members->status,
                             .txn = snapshot->txn,
                             .led_ms = (now - members->leads_since) / CLK_MS(1),
@@ -322,6 +362,7 @@ void members_plan_look(struct members *members, const struct node_snapshot *snap
     /* All rows: what one that has left was seen to be may be older than the configuration. */
     if (member_pilot_get(snapshot->txn, &survey.pilot) != ERR_OK ||
         setting_u64(snapshot->txn, SETTING_GROUP_PATIENCE_MS, &survey.patience_ms) != ERR_OK ||
+        member_index(snapshot->txn, &survey.members_index) != ERR_OK ||
         member_each_row(snapshot->txn, survey_one, &survey) != ERR_OK) {
         return;
     }
@@ -332,6 +373,11 @@ void members_plan_look(struct members *members, const struct node_snapshot *snap
         member_plan(&view->config, survey.seats, survey.count, &target, &why);
     if (verdict != MEMBER_PLAN_WAITS && survey.emptied != 0) {
         say_emptied(&survey, &why);
+    } else if (survey.handing != 0) {
+        (void)err_note_set(&why, ERR_CONFLICT,
+                           "node %u: its log lines go to other nodes first; what none takes for 5 "
+                           "minutes is lost; flotilla members add %u calls it off",
+                           survey.handing, survey.handing);
     }
     node_note_members(members->edge, verdict != MEMBER_PLAN_CHANGE ? why.text : "");
     if (verdict == MEMBER_PLAN_CHANGE) {

@@ -164,7 +164,7 @@ static uint32_t receiver_of_part(const struct copies_view *view, const struct co
 {
     const struct copies_node *origin = origin_among(view, unit);
     if (origin != NULL && !copy_includes(copies_at(unit, origin->id), unit->mine)) {
-        if (!copies_is_wanted(origin, unit->key, unit->mine)) {
+        if (!copies_is_wanted(origin, unit->key, unit->mine) && !view->leaves) {
             return 0;
         }
         if (would_take(origin, unit) && is_first_keeper(view, unit)) {

@@ -57,14 +57,15 @@ struct copies_node {
     uint8_t hears[COPIES_NODES / 8]; /* a bit for each node that is live there */
     bool is_listed;                  /* it has told of all that it has */
     bool is_live;                    /* and is heard */
-    bool is_counted;                 /* not away for so long that its copies are made anew */
-    bool is_shunned;                 /* it has refused or been slow, a moment ago */
+    bool is_counted;                 /* else its copies are made anew: long away, or leaving */
+    bool is_shunned;                 /* it has refused or been slow a moment ago, or leaves */
 };
 
 struct copies_view {
     struct copies_node self;
     struct copies_node **peers; /* the other members */
     uint32_t peer_count;
+    bool leaves; /* this node */
 };
 
 /* By number first: <0, 0, >0. */

@@ -360,6 +360,8 @@ struct logs_status logstore_status(const struct logstore *store)
         status.alone_bytes += bytes_alone(store, unit);
         status.damaged += unit->is.mine.is_damaged;
     }
+    status.hands_over = store->view.leaves && status.alone_bytes > 0 &&
+                        store->now < store->handed_at + store->cfg.patience;
     return status;
 }
 

@@ -83,7 +83,9 @@ struct logs_status {
     raft_node_id follower; /* who gets the copy of what is taken now; 0: nobody */
     uint64_t alone_bytes;  /* of files that no other node is known to have */
     uint64_t damaged;      /* units */
-    enum err refuses;      /* why puts fail; ERR_OK: they do not */
+    /* It leaves, has alone_bytes, and has not yet offered them in vain for all its patience. */
+    bool hands_over;
+    enum err refuses; /* why puts fail; ERR_OK: they do not */
 };
 
 /* Since the start. */
@@ -113,6 +115,9 @@ clk_ns logstore_turn(struct logstore *store);
 
 /* The other members that keep lines. Until the first call the store is not whole. */
 void logstore_set_members(struct logstore *store, const raft_node_id *members, uint32_t count);
+/* By id, COPIES_NODES of them, this node too: who was asked to go, or has gone. Those get nothing,
+ * and their copies do not count. */
+void logstore_set_leaving(struct logstore *store, const bool *leaves);
 /* How much its files may take; at first, anything. */
 void logstore_set_limit(struct logstore *store, uint64_t bytes);
 /* How much they take. */

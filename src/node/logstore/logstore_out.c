@@ -199,6 +199,10 @@ static void hear_verdict(struct outlet *outlet, uint8_t verdict, uint64_t taken,
         unit->is.is_fresh = unit->is.is_fresh && !theirs.is_sealed;
     }
     if (verdict == VERDICT_OVER) {
+        if (theirs.is_sealed && copy_includes(theirs, outlet->copy) &&
+            outlet->key.number >> LOGSTORE_TIME_SHIFT <= store->leaves_since_ms) {
+            store->handed_at = store->now;
+        }
         outlet_end(outlet);
     } else if (verdict != VERDICT_GO_ON || taken > outlet->size) {
         outlet_fails(outlet, verdict == VERDICT_SPOILED);

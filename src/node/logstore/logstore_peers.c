@@ -104,6 +104,19 @@ void logstore_set_members(struct logstore *store, const raft_node_id *members, u
     logstore_wake(store);
 }
 
+void logstore_set_leaving(struct logstore *store, const bool *leaves)
+{
+    if (memcmp(store->leaves, leaves, sizeof(store->leaves)) == 0) {
+        return;
+    }
+    memcpy(store->leaves, leaves, sizeof(store->leaves));
+    store->view.leaves = leaves[store->cfg.node];
+    store->leaves_since_ms = store->env.wall_ms(store->env.self);
+    store->handed_at = store->now;
+    logstore_judge_peers(store, true);
+    logstore_wake(store);
+}
+
 void logstore_room(struct logstore *store, raft_node_id node)
 {
     struct logstore_peer *peer = logstore_peer(store, node);
@@ -138,9 +151,12 @@ void logstore_shun(struct logstore *store, raft_node_id node)
     units_look_all(store);
 }
 
+/* A node that leaves cannot wait for one who is away. And it says that it hears nobody: so no copy
+ * is dropped on its account, even by a node that does not know yet that it leaves. */
 void logstore_judge_peers(struct logstore *store, bool is_round)
 {
     struct copies_node *self = &store->view.self;
+    const bool stays = !store->view.leaves;
     bool has_changed = false;
     memset(self->hears, 0, sizeof(self->hears));
     for (uint32_t i = 0; i < store->view.peer_count; i++) {
@@ -149,9 +165,10 @@ void logstore_judge_peers(struct logstore *store, bool is_round)
         const struct copies_node was = *is;
         peer->is_heard = peer->is_heard && store->now < peer->heard_at + SILENCE;
         is->is_live = peer->is_heard && is->is_listed;
-        is->is_counted = store->now < peer->heard_at + store->cfg.patience;
-        is->is_shunned = store->now < peer->shunned_until;
-        self->hears[is->id / 8] |= (uint8_t)(is->is_live << is->id % 8);
+        is->is_counted = !store->leaves[is->id] &&
+                         (stays ? store->now < peer->heard_at + store->cfg.patience : is->is_live);
+        is->is_shunned = store->leaves[is->id] || store->now < peer->shunned_until;
+        self->hears[is->id / 8] |= (uint8_t)((stays && is->is_live) << is->id % 8);
         has_changed = has_changed || is->is_live != was.is_live ||
                       is->is_counted != was.is_counted || is->is_shunned != was.is_shunned;
         peer->is_due = peer->is_due || is_round;

@@ -242,6 +242,9 @@ static void choose_follower(struct logstore *store)
         logstore_shun(store, outlet->to);
         outlet_end(outlet);
     }
+    if (outlet->to != 0 && store->leaves[outlet->to]) {
+        outlet_end(outlet);
+    }
     raft_node_id to = outlet_is_free(outlet) && !store->is_stopping ? puts_follower(store) : 0;
     if (to != 0 && open->unit->is.mine.is_there && !open->unit->is.mine.is_damaged) {
         open->follower_since = store->now;

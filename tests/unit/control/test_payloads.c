@@ -778,6 +778,17 @@ static void a_restore_keeps_its_messages_when_the_group_moves_meanwhile(void **s
     rig_done(&rig);
 }
 
+static void lose_patience(struct rig *rig)
+{
+    struct buf body;
+    buf_init(&body, 1024);
+    assert_int_equal(
+        setting_put_encode(BYTES_LITERAL("groups.patience_ms"), BYTES_LITERAL("1000"), &body),
+        ERR_OK);
+    propose(rig, 0, 0, SETTING_CMD_PUT, &body);
+    buf_done(&body);
+}
+
 static void a_node_that_is_away_stays_while_it_may_have_the_only_copy(void **state)
 {
     (void)state;
@@ -787,8 +798,10 @@ static void a_node_that_is_away_stays_while_it_may_have_the_only_copy(void **sta
     remove_the_only_copy(&rig, away, to);
     WAIT_UNTIL(incomplete_at(&rig, 0, to) == 1);
     start(&rig, away);
-    WAIT_UNTIL(is_settled(&rig, 3) && look_at(&rig, 0).roles[away] == RAFT_NOT_A_MEMBER);
+    WAIT_UNTIL(is_settled(&rig, 3) && role_in_group(&rig, away) == RAFT_NOT_A_MEMBER);
     WAIT_UNTIL(incomplete_at(&rig, 0, to) == 0);
+    lose_patience(&rig); /* these nodes have no control/logs to say that no lines are left */
+    WAIT_UNTIL(look_at(&rig, 0).roles[away] == RAFT_NOT_A_MEMBER);
     stop(&rig, away);
     assert_int_equal(read_all(&rig, to)->right, rig.last);
     rig_done(&rig);
@@ -798,16 +811,10 @@ static void messages_that_nobody_has_any_more_keep_no_group_waiting(void **state
 {
     (void)state;
     struct rig rig;
-    struct buf body;
     uint32_t away = 0;
     uint32_t to = stop_the_only_copy(&rig, &away);
     remove_the_only_copy(&rig, away, to);
-    buf_init(&body, 1024);
-    assert_int_equal(
-        setting_put_encode(BYTES_LITERAL("groups.patience_ms"), BYTES_LITERAL("1000"), &body),
-        ERR_OK);
-    propose(&rig, 0, 0, SETTING_CMD_PUT, &body);
-    buf_done(&body);
+    lose_patience(&rig);
     WAIT_UNTIL(role_in_group(&rig, away) == RAFT_NOT_A_MEMBER);
     stop(&rig, to); /* else it asks again after 30 s */
     start(&rig, to);

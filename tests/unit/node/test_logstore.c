@@ -1,4 +1,5 @@
 /* One logstore on a disk in memory: what its simulator (tests/sim/logs) cannot aim at. */
+#include "copies/copies.h"
 #include "log/log.h"
 #include "logstore/logstore.h"
 #include "mem/mem.h"
@@ -13,7 +14,9 @@ enum {
     PUTS_MAX = 64,
     STORAGE = 7,
     PEER = 2,
-    OFFER = 2, /* kinds of messages: logstore_priv.h */
+    OTHER_PEER = 3,
+    TELL = 1, /* kinds of messages: logstore_priv.h */
+    OFFER = 2,
     PIECE = 3,
     IS_SEALED = 3,
     IS_OPEN = 5
@@ -36,6 +39,7 @@ static struct {
     uint64_t seed;
     struct pushed puts[PUTS_MAX];
     size_t put_count;
+    size_t offers; /* to PEER */
 } rig;
 
 static clk_ns rig_now(void *self)
@@ -59,6 +63,7 @@ static void rig_wake(void *self)
 static bool rig_send(void *self, raft_node_id to, struct bytes message)
 {
     (void)self;
+    rig.offers += to == PEER && message.data[0] == OFFER;
     return to == PEER && message.len > 0;
 }
 
@@ -448,6 +453,58 @@ static void what_a_copy_has_of_a_failed_sync_is_made_durable_by_a_start(void **s
     buf_done(&message);
 }
 
+/* A whole inventory: of that part, or (NULL) of nothing. */
+static void hear_listing(raft_node_id from, const struct logs_unit *part)
+{
+    struct buf message;
+    buf_init(&message, 4096);
+    struct writer to = writer_of(&message);
+    write_u8(&to, TELL);
+    memset(writer_take(&to, 6 * 8 + COPIES_NODES / 8), 0, 6 * 8 + COPIES_NODES / 8);
+    write_u8(&to, 1);
+    if (part != NULL) {
+        write_u64(&to, part->number);
+        write_u64(&to, part->origin);
+        write_u8(&to, 0);
+        write_u8(&to, IS_SEALED);
+        write_u32(&to, (uint32_t)rig.puts[0].record.len);
+        write_u64(&to, 1);
+    }
+    logstore_receive(rig.store, from, buf_bytes(&message));
+    buf_done(&message);
+    settle();
+}
+
+static void who_leaves_hands_over_what_nobody_has_who_stays(void **state)
+{
+    (void)state;
+    bool leaves[COPIES_NODES] = {[1] = true};
+    assert_int_equal(put_and_wait(10), ERR_OK);
+    restart(MEM_DISK_LOST);
+    settle();
+    const struct logs_unit part = only_unit();
+    logstore_set_members(rig.store, (raft_node_id[]){PEER, OTHER_PEER}, 2);
+    hear_listing(OTHER_PEER, &part);
+    hear_listing(PEER, NULL);
+    logstore_set_leaving(rig.store, leaves);
+    settle();
+    assert_false(logstore_status(rig.store).hands_over);
+    assert_int_equal(rig.offers, 0);
+
+    leaves[OTHER_PEER] = true;
+    logstore_set_leaving(rig.store, leaves);
+    assert_true(logstore_status(rig.store).hands_over);
+    settle();
+    assert_int_equal(rig.offers, 1);
+    hear_listing(PEER, &part);
+    assert_false(logstore_status(rig.store).hands_over);
+
+    pass_seconds(299); /* the one who has it falls silent */
+    assert_true(logstore_status(rig.store).hands_over);
+    pass_seconds(1);
+    assert_false(logstore_status(rig.store).hands_over);
+}
+
 static void malformed_messages_harm_nothing(void **state)
 {
     (void)state;
@@ -488,6 +545,7 @@ int main(void)
         CASE(a_directory_that_is_put_back_does_not_name_new_lines_as_before),
         CASE(a_part_whose_name_was_not_synced_counts_as_no_copy_until_it_is),
         CASE(what_a_copy_has_of_a_failed_sync_is_made_durable_by_a_start),
+        CASE(who_leaves_hands_over_what_nobody_has_who_stays),
         CASE(malformed_messages_harm_nothing),
     };
     log_init(open("/dev/null", O_WRONLY | O_CLOEXEC), LOG_LEVEL_ERROR);
