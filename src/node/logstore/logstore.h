@@ -58,7 +58,8 @@ struct logstore_env {
 struct logs_put {
     struct bytes record; /* io/segment; borrowed until done() */
     /* ERR_OK: synced here, and on one more node unless there is none to be had. ERR_NO_SPACE,
-     * ERR_IO, ERR_STOPPING: it may be stored or not. Never inside the call that puts it. */
+     * ERR_IO, ERR_STOPPING (also: alone, on a node that leaves): it may be stored or not. Never
+     * inside the call that puts it. */
     void (*done)(struct logs_put *put, enum err err);
     /* private: */
     struct list link;

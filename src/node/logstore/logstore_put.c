@@ -287,9 +287,13 @@ static void end_synced_puts(struct logstore *store)
             (puts_follower(store) != 0 || follower_is_coming(store))) {
             return;
         }
+        list_remove(&put->link);
+        if (is_alone && store->view.leaves) {
+            put->done(put, ERR_STOPPING);
+            continue;
+        }
         note_company(store, is_alone);
         open->done = put->end;
-        list_remove(&put->link);
         put->done(put, ERR_OK);
     }
 }

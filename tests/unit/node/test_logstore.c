@@ -503,6 +503,7 @@ static void who_leaves_hands_over_what_nobody_has_who_stays(void **state)
     assert_true(logstore_status(rig.store).hands_over);
     pass_seconds(1);
     assert_false(logstore_status(rig.store).hands_over);
+    assert_int_equal(put_and_wait(10), ERR_STOPPING); /* alone it would go with this node */
 }
 
 static void malformed_messages_harm_nothing(void **state)
