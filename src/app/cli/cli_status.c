@@ -375,7 +375,7 @@ static enum err add_logs_troubles(const json_t *status, bool has_others, struct 
                          (unsigned long long)client_number(logs, "damaged"));
     }
     if (err == ERR_OK && has_others && client_number(logs, "alone_bytes") > 0) {
-        err = buf_printf(to, "logs: %s has %llu KiB that no other node has yet\n", name,
+        err = buf_printf(to, "logs: %s has %llu KiB that no other node has\n", name,
                          (unsigned long long)(client_number(logs, "alone_bytes") + 1023) / 1024);
     }
     return err;
