@@ -335,8 +335,7 @@
       "How many these are; beyond 200000 the oldest go.")                                          \
     X(METRIC_LOGS_ALONE, GAUGE, "flotilla_logs_alone_bytes",                                       \
       "",                                                                                          \
-      "Of these, what no other node is known to have. Wait for 0 before a node is wiped or "       \
-      "removed.")                                                                                  \
+      "Of these, what no other node is known to have: it is lost with this disk.")                 \
     X(METRIC_LOGS_DAMAGED, GAUGE, "flotilla_logs_damaged_units",                                   \
       "",                                                                                          \
       "Those that are damaged, and that no sound copy has replaced yet.")                          \
