@@ -68,6 +68,11 @@ void duty_stop(struct duty *duty, void (*on_stopped)(void *self), void *self)
     CHECK(err == ERR_OK);
 }
 
+bool duty_peer_has_logs(const struct node_peer_status *peer)
+{
+    return peer == NULL || peer->level != LEVEL_FIRST;
+}
+
 void duty_heard_get(const struct duty *duty, struct duty_heard *ret_heard)
 {
     struct node_status *status = mem_alloc(sizeof(*status));
@@ -75,7 +80,7 @@ void duty_heard_get(const struct duty *duty, struct duty_heard *ret_heard)
     *ret_heard = (struct duty_heard){.self = status->self, .count = 1, .ids = {status->self}};
     for (uint32_t i = 0; i < status->peer_count; i++) {
         const struct node_peer_status *peer = &status->peers[i];
-        if (peer->id == status->self || !peer->connected || peer->level < LEVEL_NEWEST ||
+        if (peer->id == status->self || !peer->connected || !duty_peer_has_logs(peer) ||
             peer->last_heard_ms >= NODE_SILENT_MS) {
             continue;
         }

@@ -54,7 +54,11 @@ void duty_watch(struct duty *duty, raft_group_id group, enum table_id table, str
                 duty_changed_fn *changed);
 void duty_stop(struct duty *duty, void (*on_stopped)(void *self), void *self);
 
-/* The nodes that this one hears and whose programs have all its duties, itself included, by
+/* Whether that node's program has lanes and logs: every one above the first level. A node that has
+ * not told its level, or is no peer (NULL), is taken to have them. */
+bool duty_peer_has_logs(const struct node_peer_status *peer);
+
+/* The nodes that this one hears and whose programs have lanes and logs, itself included, by
  * ascending id: among these they share out work that needs no leader. */
 struct duty_heard {
     raft_node_id self;

@@ -4,7 +4,6 @@
 #include "copies/copies.h"
 #include "duty/duty.h"
 #include "lanes/lanes.h"
-#include "level/level.h"
 #include "mem/mem.h"
 #include "member/member.h"
 #include "metrics/metrics.h"
@@ -194,8 +193,7 @@ static void on_logs_lost(struct lanes_handler *handler, raft_node_id node)
 
 static bool is_other_keeper(const struct node_status *status, raft_node_id node)
 {
-    const struct node_peer_status *peer = node_status_peer(status, node);
-    return node != status->self && (peer == NULL || peer->level != LEVEL_FIRST);
+    return node != status->self && duty_peer_has_logs(node_status_peer(status, node));
 }
 
 /* Those of the soft map, but for programs that keep no lines. */

@@ -3,8 +3,8 @@
 #include "members/members_priv.h"
 
 #include "check/check.h"
+#include "duty/duty.h"
 #include "group/group.h"
-#include "level/level.h"
 #include "member/member_pilot.h"
 #include "member/member_plan.h"
 #include "news/news.h"
@@ -155,9 +155,9 @@ static bool keeps_lines(const struct survey *survey, const struct member *member
     const struct node_peer_status *peer = node_status_peer(survey->status, member->node);
     struct handover handover = {.node = member->node};
     news_each(survey->edge, NEWS_LEAVING, on_handover, &handover);
-    return handover.bytes > 0 || (healthy && handover.index < survey->members_index &&
-                                  (peer == NULL || peer->level != LEVEL_FIRST) &&
-                                  survey->now_ms < member->since_ms + survey->patience_ms);
+    return handover.bytes > 0 ||
+           (healthy && handover.index < survey->members_index && duty_peer_has_logs(peer) &&
+            survey->now_ms < member->since_ms + survey->patience_ms);
 }
 
 /* One that leaves and is well stays until others have its replicas of data groups: only as a member
