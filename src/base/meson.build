@@ -16,6 +16,7 @@ foreach module : [
   'text',
   'hcl',
   'clk',
+  'mutex',
   'spsc',
   'ring',
   'progress',

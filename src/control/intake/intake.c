@@ -5,6 +5,7 @@
 #include "intake/intake_values.h"
 #include "mem/mem.h"
 #include "metrics/metrics.h"
+#include "mutex/mutex.h"
 #include "process/process.h"
 #include "segment/segment.h"
 #include "text/text.h"
@@ -62,18 +63,6 @@ struct intake {
     struct metric_counter waits;
     struct metric_entry entries[COUNTERS];
 };
-
-static void lock_intake(struct intake *intake)
-{
-    int rc = pthread_mutex_lock(&intake->lock);
-    CHECK(rc == 0);
-}
-
-static void unlock_intake(struct intake *intake)
-{
-    int rc = pthread_mutex_unlock(&intake->lock);
-    CHECK(rc == 0);
-}
 
 static void post_run(struct node_edge *edge, void (*fn)(void *self), struct intake_run *run)
 {
@@ -134,11 +123,11 @@ static void end_intake(struct intake *intake)
 
 void intake_stop(struct intake *intake, void (*on_stopped)(void *self), void *self)
 {
-    lock_intake(intake);
+    mutex_lock(&intake->lock);
     intake->on_stopped = on_stopped;
     intake->on_stopped_self = self;
     const bool is_idle = intake->under_way == 0;
-    unlock_intake(intake);
+    mutex_unlock(&intake->lock);
     if (is_idle) {
         end_intake(intake);
     }
@@ -165,7 +154,7 @@ static void answer_push(void *self)
     struct intake *intake = run->intake;
     struct intake_push *push = run->push;
     const enum err result = run->result;
-    lock_intake(intake);
+    mutex_lock(&intake->lock);
     intake->under_way -= run->cost;
     struct intake_share *share = share_of(intake, run->sender);
     CHECK(share != NULL);
@@ -179,7 +168,7 @@ static void answer_push(void *self)
         metric_add(&intake->bytes, run->put.record.len);
     }
     const bool is_last = intake->under_way == 0 && intake->on_stopped != NULL;
-    unlock_intake(intake);
+    mutex_unlock(&intake->lock);
     free_run(run);
     if (push != NULL) {
         push->run = NULL;
@@ -215,12 +204,12 @@ enum err intake_begin(struct intake *intake, struct node_edge *edge,
                       const struct intake_sender *sender, struct intake_push *push)
 {
     const uint64_t name = hash_bytes(intake->seed, sender->name);
-    lock_intake(intake);
+    mutex_lock(&intake->lock);
     const struct intake_share *share = share_of(intake, name);
     const bool must_wait =
         intake->under_way + (share != NULL ? share->bytes : 0) >= INTAKE_BYTES_MAX;
     metric_add(&intake->waits, must_wait ? 1 : 0);
-    unlock_intake(intake);
+    mutex_unlock(&intake->lock);
     if (must_wait) {
         return ERR_FULL;
     }
@@ -265,9 +254,9 @@ struct sieve {
 static bool judge_stream(struct sieve *sieve, struct bytes labels)
 {
     struct intake *intake = sieve->run->intake;
-    lock_intake(intake);
+    mutex_lock(&intake->lock);
     intake_values_judge(&intake->values, labels, sieve->now_ms, &sieve->verdict);
-    unlock_intake(intake);
+    mutex_unlock(&intake->lock);
     return sieve->verdict.refused_count > 0;
 }
 
@@ -383,9 +372,9 @@ static void finish_record(struct intake_run *run)
     struct intake *intake = run->intake;
     uint64_t salt[3] = {intake->seed.k0, intake->seed.k1};
     if (!run->repeats) {
-        lock_intake(intake);
+        mutex_lock(&intake->lock);
         salt[2] = intake->salts++;
-        unlock_intake(intake);
+        mutex_unlock(&intake->lock);
     }
     segment_record_finish(run->record.data, run->record.len,
                           bytes_of(salt, run->repeats ? 0 : sizeof(salt)));
@@ -409,7 +398,7 @@ void intake_commit(struct intake_push *push)
     intake_check(push);
     run->lines = push->writer.lines;
     run->cost = run->record.cap + PUSH_COST_BYTES;
-    lock_intake(intake);
+    mutex_lock(&intake->lock);
     intake->under_way += run->cost;
     struct intake_share *share = share_of(intake, run->sender);
     if (share == NULL) {
@@ -418,7 +407,7 @@ void intake_commit(struct intake_push *push)
     }
     share->bytes += run->cost;
     metric_add(&intake->refused, push->writer.refused);
-    unlock_intake(intake);
+    mutex_unlock(&intake->lock);
     if (run->lines > 0) {
         run->put.record = buf_bytes(&run->record);
         post_run(intake->duties, store_push, run);

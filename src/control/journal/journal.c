@@ -4,6 +4,7 @@
 #include "log/log_tap.h"
 #include "mem/mem.h"
 #include "metrics/metrics.h"
+#include "mutex/mutex.h"
 #include "text/text.h"
 
 #include <pthread.h>
@@ -45,18 +46,6 @@ struct journal {
     struct metric_counter lost;
     struct metric_entry entry;
 };
-
-static void lock_journal(struct journal *journal)
-{
-    int rc = pthread_mutex_lock(&journal->lock);
-    CHECK(rc == 0);
-}
-
-static void unlock_journal(struct journal *journal)
-{
-    int rc = pthread_mutex_unlock(&journal->lock);
-    CHECK(rc == 0);
-}
 
 /* Under the lock. */
 static size_t gathered_bytes(const struct journal *journal)
@@ -101,9 +90,9 @@ static void write_own_lines(struct journal *journal, enum journal_source source,
 static void on_own_lines_stored(struct intake_push *push, enum err err)
 {
     struct journal *journal = CONTAINER_OF(push, struct journal, push);
-    lock_journal(journal);
+    mutex_lock(&journal->lock);
     metric_add(&journal->lost, err == ERR_OK ? push->writer.refused : journal->pushed);
-    unlock_journal(journal);
+    mutex_unlock(&journal->lock);
     journal->pushed = 0;
     plan_journal_push(journal);
 }
@@ -113,19 +102,19 @@ static bool push_own_lines(struct journal *journal)
 {
     const struct intake_sender sender = {.name = BYTES_LITERAL("system:journal"), .is_own = true};
     struct buf taken[JOURNAL_SOURCES];
-    lock_journal(journal);
+    mutex_lock(&journal->lock);
     const bool has_lines = gathered_bytes(journal) > 0;
-    unlock_journal(journal);
+    mutex_unlock(&journal->lock);
     if (!has_lines || intake_begin(journal->intake, node_duties(journal->node), &sender,
                                    &journal->push) != ERR_OK) {
         return false;
     }
-    lock_journal(journal);
+    mutex_lock(&journal->lock);
     for (size_t i = 0; i < JOURNAL_SOURCES; i++) {
         taken[i] = journal->lines[i];
         buf_init(&journal->lines[i], taken[i].max);
     }
-    unlock_journal(journal);
+    mutex_unlock(&journal->lock);
     for (enum journal_source i = 0; i < JOURNAL_SOURCES; i++) {
         write_own_lines(journal, i, buf_bytes(&taken[i]));
         buf_done(&taken[i]);
@@ -149,9 +138,9 @@ static void plan_journal_push(void *self)
 {
     struct journal *journal = self;
     struct loop *loop = node_edge_loop(node_duties(journal->node));
-    lock_journal(journal);
+    mutex_lock(&journal->lock);
     const size_t bytes = gathered_bytes(journal);
-    unlock_journal(journal);
+    mutex_unlock(&journal->lock);
     if (journal->pushed > 0 || bytes == 0) {
         return;
     }
@@ -187,7 +176,7 @@ static void post_to_journal(struct journal *journal, void (*fn)(void *self))
 static void gather_own_lines(struct journal *journal, enum journal_source source,
                              struct bytes lines)
 {
-    lock_journal(journal);
+    mutex_lock(&journal->lock);
     const size_t before = gathered_bytes(journal);
     if (buf_append(&journal->lines[source], lines) != ERR_OK) {
         while (lines.len > 0) {
@@ -198,7 +187,7 @@ static void gather_own_lines(struct journal *journal, enum journal_source source
                (before == 0 || (before < HURRY_BYTES && before + lines.len >= HURRY_BYTES))) {
         post_to_journal(journal, plan_journal_push);
     }
-    unlock_journal(journal);
+    mutex_unlock(&journal->lock);
 }
 
 static void gather_event(void *self, struct bytes line)
@@ -240,18 +229,18 @@ void journal_start(struct journal *journal, struct node *node, struct intake *in
     journal->entry = metric_of(METRIC_LOGS_OWN_LOST);
     journal->entry.metric = &journal->lost;
     metrics_add(node_metrics(node), &journal->entry);
-    lock_journal(journal);
+    mutex_lock(&journal->lock);
     journal->duties = node_duties(node);
     post_to_journal(journal, plan_journal_push);
-    unlock_journal(journal);
+    mutex_unlock(&journal->lock);
 }
 
 void journal_stop(struct journal *journal, void (*on_stopped)(void *self), void *self)
 {
     journal->on_stopped = on_stopped;
     journal->on_stopped_self = self;
-    lock_journal(journal);
+    mutex_lock(&journal->lock);
     post_to_journal(journal, close_journal);
     journal->duties = NULL;
-    unlock_journal(journal);
+    mutex_unlock(&journal->lock);
 }

@@ -3,6 +3,7 @@
 
 #include "duty/duty.h"
 #include "log/log.h"
+#include "mutex/mutex.h"
 #include "rules/alerts.h"
 #include "visit/visit.h"
 
@@ -55,18 +56,6 @@ struct rules {
     struct list guards;
 };
 
-static void lock_rules(struct rules *rules)
-{
-    int rc = pthread_mutex_lock(&rules->lock);
-    CHECK(rc == 0);
-}
-
-static void unlock_rules(struct rules *rules)
-{
-    int rc = pthread_mutex_unlock(&rules->lock);
-    CHECK(rc == 0);
-}
-
 static struct guard *guard_named(struct rules *rules, const char *name)
 {
     LIST_FOREACH (link, &rules->guards) {
@@ -89,7 +78,7 @@ static void on_webhook_answer(struct visit *call, enum err err, struct bytes ans
     if (err != ERR_OK && guard->of_webhook.text[0] == '\0') {
         log_event(LOG_RULE_WEBHOOK_FAILED, "rule=%s reason=%s", guard->rule.name, why);
     }
-    lock_rules(guard->rules);
+    mutex_lock(&guard->rules->lock);
     guard->is_calling = false;
     guard->of_webhook.text[0] = '\0';
     if (err == ERR_OK) {
@@ -97,7 +86,7 @@ static void on_webhook_answer(struct visit *call, enum err err, struct bytes ans
     } else {
         (void)err_note_set(&guard->of_webhook, err, "its webhook: %s", why);
     }
-    unlock_rules(guard->rules);
+    mutex_unlock(&guard->rules->lock);
 }
 
 static void call_webhook(struct guard *guard)
@@ -107,7 +96,7 @@ static void call_webhook(struct guard *guard)
     struct json_out out;
     buf_init(&notice, VISIT_ERRAND_MAX - VISIT_URL_MAX);
     json_out_init(&out, &notice, false);
-    lock_rules(rules);
+    mutex_lock(&rules->lock);
     const bool has_news =
         alerts_have_news(&guard->alerts, rules->speaks && guard->rule.webhook.len > 0);
     if (has_news) {
@@ -115,7 +104,7 @@ static void call_webhook(struct guard *guard)
     } else {
         guard->of_webhook.text[0] = '\0';
     }
-    unlock_rules(rules);
+    mutex_unlock(&rules->lock);
     if (has_news && out.err != ERR_OK) {
         on_webhook_answer(&guard->call, ERR_TOO_LARGE, bytes_of(NULL, 0),
                           &(struct err_note){"the labels of the alerts are too long for it"});
@@ -174,7 +163,7 @@ static void on_rule_looked(struct search *search, enum err err, const struct sea
         err = ERR_TOO_LARGE;
         why = "the query reaches its limit of time or memory: give it a shorter range";
     }
-    lock_rules(rules);
+    mutex_lock(&rules->lock);
     guard->has_looked = true;
     guard->has_failed = err != ERR_OK;
     if (err == ERR_OK) {
@@ -183,7 +172,7 @@ static void on_rule_looked(struct search *search, enum err err, const struct sea
                                  loop_wall_ms(rules->duty.loop));
     }
     (void)err_note_set(&guard->of_look, err, "%s", why);
-    unlock_rules(rules);
+    mutex_unlock(&rules->lock);
     const size_t firing = alerts_firing(&guard->alerts);
     if (has_changed && rules->speaks) {
         log_event(firing > 0 ? LOG_RULE_FIRING : LOG_RULE_RESOLVED, "rule=%s series=%zu",
@@ -212,10 +201,10 @@ static void look_at_next_rule(struct loop_timer *timer)
     CHECK(guard != NULL);
     guard->due = loop_now(rules->duty.loop) + CLK_MS(guard->rule.every_ms);
     if (!is_looker(rules, guard)) {
-        lock_rules(rules);
+        mutex_lock(&rules->lock);
         guard->has_looked = guard->has_failed = false;
         guard->of_look.text[0] = '\0';
-        unlock_rules(rules);
+        mutex_unlock(&rules->lock);
         plan_next_look(rules);
         return;
     }
@@ -248,9 +237,9 @@ static void remove_guard(struct guard *guard)
     if (guard->is_calling) {
         visit_cancel(&guard->call);
     }
-    lock_rules(rules);
+    mutex_lock(&rules->lock);
     list_remove(&guard->link);
-    unlock_rules(rules);
+    mutex_unlock(&rules->lock);
     rules->count--;
     alerts_done(&guard->alerts);
     mem_free(guard);
@@ -285,9 +274,9 @@ static enum err note_rule(void *context, const struct rule *rule)
     guard->due = loop_now(rules->duty.loop);
     guard->has_failed = rule_dialect(rule->query, &guard->dialect, &guard->of_look) != ERR_OK;
     rules->count++;
-    lock_rules(rules);
+    mutex_lock(&rules->lock);
     list_push_back(&rules->guards, &guard->link);
-    unlock_rules(rules);
+    mutex_unlock(&rules->lock);
     return ERR_OK;
 }
 
@@ -364,16 +353,16 @@ static void write_guard_state(const struct guard *guard, struct json_out *out)
 void rules_write_state(struct rules *rules, const char *name, struct json_out *out)
 {
     static const struct guard unknown;
-    lock_rules(rules);
+    mutex_lock(&rules->lock);
     const struct guard *guard = guard_named(rules, name);
     write_guard_state(guard != NULL ? guard : &unknown, out);
-    unlock_rules(rules);
+    mutex_unlock(&rules->lock);
 }
 
 void rules_write_unwell(struct rules *rules, struct json_out *out)
 {
     json_out_array(out);
-    lock_rules(rules);
+    mutex_lock(&rules->lock);
     LIST_FOREACH (link, &rules->guards) {
         const struct guard *guard = CONTAINER_OF(link, struct guard, link);
         const size_t firing = alerts_firing(&guard->alerts);
@@ -386,7 +375,7 @@ void rules_write_unwell(struct rules *rules, struct json_out *out)
             json_out_object_end(out);
         }
     }
-    unlock_rules(rules);
+    mutex_unlock(&rules->lock);
     json_out_array_end(out);
 }
 

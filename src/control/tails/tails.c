@@ -1,6 +1,7 @@
 /* The tails of a node: their life, and the way of pieces to the worker and back; see tails.h. */
 #include "tails/tails.h"
 
+#include "mutex/mutex.h"
 #include "node/node_ext.h"
 #include "segment/segment.h"
 #include "tails/tails_priv.h"
@@ -10,18 +11,6 @@
 enum {
     SIFT_BYTES = 1024 * 1024 /* of one job, and one piece */
 };
-
-void tails_lock(struct tails *tails)
-{
-    int rc = pthread_mutex_lock(&tails->lock);
-    CHECK(rc == 0);
-}
-
-void tails_unlock(struct tails *tails)
-{
-    int rc = pthread_mutex_unlock(&tails->lock);
-    CHECK(rc == 0);
-}
 
 /* ---- pieces ---------------------------------------------------------------------------------- */
 
@@ -170,9 +159,9 @@ static void tails_rest(struct tails *tails)
     mem_free(tails->sift);
     tails->sift = NULL;
     loop_timer_cancel(tails->duty.loop, &tails->tick);
-    tails_lock(tails);
+    mutex_lock(&tails->lock);
     bool ends = tails->is_closing && tails->reader_count == 0;
-    tails_unlock(tails);
+    mutex_unlock(&tails->lock);
     if (ends) {
         tails_peers_free(tails);
         (void)pthread_mutex_destroy(&tails->lock);

@@ -157,9 +157,6 @@ struct tails {
     struct metric_entry entries[2];
 };
 
-void tails_lock(struct tails *tails);
-void tails_unlock(struct tails *tails);
-
 /* ---- tails.c --------------------------------------------------------------------------------- */
 
 /* Something has changed: what follows from it is done at the end of the turn. */

@@ -5,6 +5,7 @@
  *   duties: waits --> searches --> is written (a job)           released, freed
  *
  * A reader is released by its edge, when no call for it is on the way there. */
+#include "mutex/mutex.h"
 #include "node/node_ext.h"
 #include "tails/tails_priv.h"
 
@@ -166,11 +167,11 @@ static void warn_reader(struct tail_reader *reader, const char *sentence)
 
 static void warn_readers_of(struct tails *tails, struct tail_query *query, const char *sentence)
 {
-    tails_lock(tails);
+    mutex_lock(&tails->lock);
     LIST_FOREACH (link, &query->readers) {
         warn_reader(CONTAINER_OF(link, struct tail_reader, link), sentence);
     }
-    tails_unlock(tails);
+    mutex_unlock(&tails->lock);
 }
 
 void tail_query_warn(struct tails *tails, struct tail_query *query, const char *sentence)
@@ -245,7 +246,7 @@ void tail_maker_flush(struct tail_maker *maker)
         return;
     }
     struct tail_message *message = make_message(maker);
-    tails_lock(maker->tails);
+    mutex_lock(&maker->tails->lock);
     if (maker->only != NULL) {
         offer_message(maker->only, &maker->only->before, message);
     } else {
@@ -254,7 +255,7 @@ void tail_maker_flush(struct tail_maker *maker)
             offer_message(reader, &reader->live, message);
         }
     }
-    tails_unlock(maker->tails);
+    mutex_unlock(&maker->tails->lock);
     let_message_go(maker->tails, message);
     buf_clear(&maker->lines);
     arena_reset(&maker->copies);
@@ -278,10 +279,10 @@ static void free_reader(struct tail_reader *reader)
     for (size_t i = 0; i < sizeof(buffers) / sizeof(buffers[0]); i++) {
         buf_done(buffers[i]);
     }
-    tails_lock(tails);
+    mutex_lock(&tails->lock);
     tails->text_bytes -= reader->text_bytes;
     metric_gauge_set(&tails->open, --tails->reader_count);
-    tails_unlock(tails);
+    mutex_unlock(&tails->lock);
     mem_free(reader->shown);
     mem_free(reader);
     tails_stir(tails);
@@ -308,10 +309,10 @@ static void begin_reader(struct tail_reader *reader, enum err err, const char *w
         free_reader(reader);
         return;
     }
-    tails_lock(tails);
+    mutex_lock(&tails->lock);
     reader->listens = true;
     call_reader(reader);
-    tails_unlock(tails);
+    mutex_unlock(&tails->lock);
 }
 
 static int compare_batches(const void *a, const void *b)
@@ -350,11 +351,11 @@ static void history_on_found(struct search *search, enum err err,
         begin_reader(reader, err, why);
         return;
     }
-    tails_lock(reader->tails);
+    mutex_lock(&reader->tails->lock);
     for (size_t i = 0; i < result->warning_count; i++) {
         warn_reader(reader, result->warnings[i]);
     }
-    tails_unlock(reader->tails);
+    mutex_unlock(&reader->tails->lock);
     reader->result = result;
     reader->stage = READER_IS_WRITTEN;
     reader->job = (struct job){.work = history_write, .done = history_on_written, .rank = JOB_WEB};
@@ -402,19 +403,19 @@ static void reader_on_arrival(void *self)
     reader->query->users++;
     reader->text = buf_bytes(&reader->query->text);
     list_push_back(&tails->openings, &reader->opening);
-    tails_lock(tails);
+    mutex_lock(&tails->lock);
     if (!reader->is_closed) {
         list_push_back(&reader->query->readers, &reader->link);
     }
-    tails_unlock(tails);
+    mutex_unlock(&tails->lock);
     for (raft_node_id node = 1; node <= NODE_ID_MAX; node++) {
         const struct tails_peer *peer = tails->peers[node];
         if (peer != NULL && peer->is_member && peer->is_missed) {
             struct err_note sentence;
             tails_peer_word_missed(tails, node, &sentence);
-            tails_lock(tails);
+            mutex_lock(&tails->lock);
             warn_reader(reader, sentence.text);
-            tails_unlock(tails);
+            mutex_unlock(&tails->lock);
         }
     }
     tails_stir(tails);
@@ -457,14 +458,14 @@ static enum err prepare_query(struct tail_query *query, const struct tail *tail,
 
 static bool admit_reader(struct tails *tails, size_t text_bytes)
 {
-    tails_lock(tails);
+    mutex_lock(&tails->lock);
     bool has_room =
         tails->reader_count < TAILS_MAX && tails->text_bytes + text_bytes <= TAILS_TEXT_BYTES_MAX;
     if (has_room) {
         tails->text_bytes += text_bytes;
         metric_gauge_set(&tails->open, ++tails->reader_count);
     }
-    tails_unlock(tails);
+    mutex_unlock(&tails->lock);
     return has_room;
 }
 
@@ -509,9 +510,9 @@ enum err tail_open(struct tails *tails, struct node_edge *edge, struct tail *tai
 static void reader_on_call(void *self)
 {
     struct tail_reader *reader = self;
-    tails_lock(reader->tails);
+    mutex_lock(&reader->tails->lock);
     reader->is_called = false;
-    tails_unlock(reader->tails);
+    mutex_unlock(&reader->tails->lock);
     if (reader->tail == NULL) {
         post_reader(reader->tails->duty.edge, reader_on_release, reader);
     } else if (reader->knows_beginning) {
@@ -557,9 +558,9 @@ bool tail_next(struct tail *tail, struct tail_news *ret_news)
         let_message_go(reader->tails, reader->given);
         buf_done(&reader->given_notes);
         *ret_news = (struct tail_news){.dropped_count = 0};
-        tails_lock(reader->tails);
+        mutex_lock(&reader->tails->lock);
         is_some = take_news(reader, ret_news);
-        tails_unlock(reader->tails);
+        mutex_unlock(&reader->tails->lock);
     } while (reader->given != NULL && reader->given->batch != 0 &&
              bsearch(&reader->given->batch, reader->shown, reader->shown_count,
                      sizeof(*reader->shown), compare_batches) != NULL);
@@ -571,11 +572,11 @@ void tail_close(struct tail *tail)
     struct tail_reader *reader = tail->reader;
     tail->reader = NULL;
     reader->tail = NULL;
-    tails_lock(reader->tails);
+    mutex_lock(&reader->tails->lock);
     reader->is_closed = true;
     list_remove(&reader->link);
     bool is_called = reader->is_called;
-    tails_unlock(reader->tails);
+    mutex_unlock(&reader->tails->lock);
     if (!is_called) {
         post_reader(reader->tails->duty.edge, reader_on_release, reader);
     }

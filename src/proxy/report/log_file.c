@@ -6,6 +6,7 @@
 #include "check/check.h"
 #include "mem/mem.h"
 #include "metrics/metrics.h"
+#include "mutex/mutex.h"
 
 #include <errno.h>
 #include <pthread.h>
@@ -23,18 +24,6 @@ struct gateway_log {
     struct metric_counter lost; /* lines */
     struct metric_entry entry;
 };
-
-static void lock(struct gateway_log *log)
-{
-    int rc = pthread_mutex_lock(&log->lock);
-    CHECK(rc == 0);
-}
-
-static void unlock(struct gateway_log *log)
-{
-    int rc = pthread_mutex_unlock(&log->lock);
-    CHECK(rc == 0);
-}
 
 /* Returns how many lines the file did not take. */
 static uint32_t write_page(int fd, const struct gw_page *page)
@@ -57,21 +46,21 @@ static uint32_t write_page(int fd, const struct gw_page *page)
 static void *thread_main(void *arg)
 {
     struct gateway_log *log = arg;
-    lock(log);
+    mutex_lock(&log->lock);
     while (!log->ending || !list_empty(&log->pages)) {
         if (list_empty(&log->pages)) {
             (void)pthread_cond_wait(&log->given, &log->lock);
             continue;
         }
         struct gw_page *page = CONTAINER_OF(list_pop_front(&log->pages), struct gw_page, link);
-        unlock(log);
+        mutex_unlock(&log->lock);
         uint32_t lost = write_page(log->fd, page);
         mem_free(page);
-        lock(log);
+        mutex_lock(&log->lock);
         log->count--;
         metric_add(&log->lost, lost);
     }
-    unlock(log);
+    mutex_unlock(&log->lock);
     return NULL;
 }
 
@@ -95,10 +84,10 @@ void gateway_log_free(struct gateway_log *log)
     if (log == NULL) {
         return;
     }
-    lock(log);
+    mutex_lock(&log->lock);
     log->ending = true;
     (void)pthread_cond_signal(&log->given);
-    unlock(log);
+    mutex_unlock(&log->lock);
     if (log->fd >= 0) {
         (void)pthread_join(log->thread, NULL);
     }
@@ -123,7 +112,7 @@ void gw_page_give(struct gateway_log *log, struct gw_page *page)
         mem_free(page);
         return;
     }
-    lock(log);
+    mutex_lock(&log->lock);
     bool full = log->count == GW_PAGES_MAX;
     if (full) {
         metric_add(&log->lost, page->lines);
@@ -132,7 +121,7 @@ void gw_page_give(struct gateway_log *log, struct gw_page *page)
         log->count++;
         (void)pthread_cond_signal(&log->given);
     }
-    unlock(log);
+    mutex_unlock(&log->lock);
     if (full) {
         mem_free(page);
     }
