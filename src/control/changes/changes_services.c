@@ -3,6 +3,7 @@
 
 #include "catalog/catalog_seat.h"
 #include "check/check.h"
+#include "map/map_hashed.h"
 #include "mem/mem.h"
 #include "outside/outside.h"
 #include "text/text.h"
@@ -94,13 +95,6 @@ struct author {
     struct changes_who who;
 };
 
-static bool is_any_author(const struct map_node *node, const void *key)
-{
-    (void)node;
-    (void)key;
-    return true;
-}
-
 static uint64_t hash_deed(const struct changes *c, enum table_id table, struct bytes id)
 {
     return hash_bytes(c->seed, id) + (uint64_t)table;
@@ -108,14 +102,14 @@ static uint64_t hash_deed(const struct changes *c, enum table_id table, struct b
 
 static struct bytes author_of(const struct changes *c, enum table_id table, struct bytes id)
 {
-    struct map_node *node = map_find(&c->authors, hash_deed(c, table, id), is_any_author, NULL);
+    struct map_node *node = map_find_hashed(&c->authors, hash_deed(c, table, id));
     return node != NULL ? CONTAINER_OF(node, struct author, by_id)->who.name : bytes_of(NULL, 0);
 }
 
 static void add_author(struct changes *c, const struct changes_noted *one)
 {
     uint64_t hash = hash_deed(c, one->table, one->key);
-    struct map_node *node = map_find(&c->authors, hash, is_any_author, NULL);
+    struct map_node *node = map_find_hashed(&c->authors, hash);
     struct author *author =
         node != NULL ? CONTAINER_OF(node, struct author, by_id) : mem_alloc(sizeof(*author));
     if (node == NULL) {

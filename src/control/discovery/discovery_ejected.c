@@ -5,6 +5,7 @@
  * traffic stays so for ever, and would keep the instance from those who call it directly. */
 #include "breaker/breaker_news.h"
 #include "discovery/discovery_priv.h"
+#include "map/map_hashed.h"
 #include "mem/mem.h"
 #include "net/net.h"
 #include "news/news.h"
@@ -18,13 +19,6 @@ struct ejection {
     bool by_order;
     bool counts;
 };
-
-static bool is_any_ejection(const struct map_node *node, const void *key)
-{
-    (void)node;
-    (void)key;
-    return true;
-}
 
 static uint64_t hash_by_name(const struct discovery_ejections *all, struct bytes service_key,
                              uint64_t name, uint16_t port)
@@ -42,7 +36,7 @@ static uint64_t hash_by_addr(const struct discovery_ejections *all, struct bytes
 
 static struct ejection *find_ejection(const struct discovery_ejections *all, uint64_t hash)
 {
-    struct map_node *node = map_find(&all->places, hash, is_any_ejection, NULL);
+    struct map_node *node = map_find_hashed(&all->places, hash);
     return node == NULL ? NULL : CONTAINER_OF(node, struct ejection, by_place);
 }
 

@@ -3,6 +3,7 @@
 #include "intake/intake.h"
 
 #include "intake/intake_values.h"
+#include "map/map_hashed.h"
 #include "mem/mem.h"
 #include "metrics/metrics.h"
 #include "mutex/mutex.h"
@@ -70,18 +71,11 @@ static void post_run(struct node_edge *edge, void (*fn)(void *self), struct inta
     CHECK(err == ERR_OK);
 }
 
-/* 64 bits under a secret seed tell senders apart. */
-static bool is_same_sender(const struct map_node *node, const void *key)
-{
-    (void)node;
-    (void)key;
-    return true;
-}
-
-/* Under the lock. NULL: it has nothing under way. */
+/* Under the lock. NULL: it has nothing under way. 64 bits under a secret seed tell senders
+ * apart. */
 static struct intake_share *share_of(const struct intake *intake, uint64_t sender)
 {
-    struct map_node *node = map_find(&intake->shares, sender, is_same_sender, NULL);
+    struct map_node *node = map_find_hashed(&intake->shares, sender);
     return node != NULL ? CONTAINER_OF(node, struct intake_share, by_name) : NULL;
 }
 

@@ -1,4 +1,5 @@
 /* The worker: of each piece what other nodes wish for, and what the queries here let pass. */
+#include "map/map_hashed.h"
 #include "tails/tails_priv.h"
 
 #include <time.h>
@@ -142,18 +143,11 @@ static void feed_peer(struct tails *tails, struct tails_peer *peer, const struct
 /* ---- for the readers here -------------------------------------------------------------------- */
 
 /* 64 bits of its hash tell a batch from so few others. */
-static bool is_same_batch(const struct map_node *node, const void *key)
-{
-    (void)node;
-    (void)key;
-    return true;
-}
-
 static bool piece_is_repeated(struct tails_sift *sift, const struct tails_piece *piece)
 {
     uint64_t batch = get_u64(piece->bytes + 1);
     uint64_t serial = get_u64(piece->bytes + 1 + BATCH_ID_BYTES);
-    const struct map_node *found = map_find(&sift->recent_by_batch, batch, is_same_batch, NULL);
+    const struct map_node *found = map_find_hashed(&sift->recent_by_batch, batch);
     if (found != NULL) {
         const struct tails_recent *first = CONTAINER_OF_CONST(found, struct tails_recent, by_batch);
         return first->from != piece->from || first->serial != serial;

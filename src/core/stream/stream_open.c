@@ -4,7 +4,9 @@
  *   1. A range without a live message has neither a row nor a slot, except for the moment between
  *      stream_slot_last and its first message. So the table says which ranges there are, but
  *      perhaps for the last one.
- *   2. A subject that is held is right, whatever the table says. */
+ *   2. A subject that is held is right, whatever the table says.
+ *   3. Numbers are hashed one to one: the hash is the key. */
+#include "map/map_hashed.h"
 #include "mem/mem.h"
 #include "stream/stream_priv.h"
 
@@ -197,14 +199,6 @@ static bool held_has_name(const struct map_node *node, const void *name)
                     *(const struct bytes *)name);
 }
 
-/* Numbers are hashed one to one. */
-static bool hash_says_all(const struct map_node *node, const void *key)
-{
-    (void)node;
-    (void)key;
-    return true;
-}
-
 static struct bytes name_key(struct stream_key *key, const struct stream_open *open,
                              uint32_t number)
 {
@@ -269,7 +263,7 @@ enum err stream_held_by_name(struct stream_open *open, struct bytes name,
 static enum err held_numbered(struct stream_open *open, uint32_t number,
                               struct stream_held **ret_held)
 {
-    struct map_node *node = map_find(&open->by_number, hash_u64(number), hash_says_all, NULL);
+    struct map_node *node = map_find_hashed(&open->by_number, hash_u64(number));
     if (node != NULL) {
         *ret_held = CONTAINER_OF(node, struct stream_held, by_number);
         return ERR_OK;
@@ -455,7 +449,7 @@ enum err stream_open_get(struct stream_work *work, uint64_t id, struct stream_op
 {
     struct stream_open *open = work->recent;
     if (open == NULL || open->row.stream.id != id) {
-        struct map_node *node = map_find(&work->by_id, hash_u64(id), hash_says_all, NULL);
+        struct map_node *node = map_find_hashed(&work->by_id, hash_u64(id));
         open = node != NULL ? CONTAINER_OF(node, struct stream_open, by_id) : NULL;
     }
     enum err err = open != NULL ? ERR_OK : open_load(work, id, &open);

@@ -3,6 +3,7 @@
  * A token has rules about `subject`: read is subscribing, write is publishing too. A user of a
  * nats-server's file has its lists. Either may get leave to answer the requests that it is given:
  * else every service would need all inboxes. */
+#include "map/map_hashed.h"
 #include "nats/nats_priv.h"
 
 #define INBOX BYTES_LITERAL("_INBOX")
@@ -90,16 +91,9 @@ static enum nats_sight sight_by_token(const struct access_holder *holder, struct
 
 /* ---- answers --------------------------------------------------------------------------------- */
 
-static bool is_any_answer(const struct map_node *node, const void *key)
-{
-    (void)node;
-    (void)key;
-    return true;
-}
-
 static struct answer *find_answer(const struct nats_conn *conn, uint64_t hash)
 {
-    struct map_node *node = map_find(&conn->who.answers, hash, is_any_answer, NULL);
+    struct map_node *node = map_find_hashed(&conn->who.answers, hash);
     return node == NULL ? NULL : CONTAINER_OF(node, struct answer, by_subject);
 }
 
