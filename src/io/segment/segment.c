@@ -27,8 +27,8 @@ static void write_batch_id(struct bytes batch, struct bytes salt, uint8_t *id)
 {
     uint8_t digest[SHA256_DIGEST_LENGTH];
     SHA256_CTX context;
-    /* The calls of OpenSSL 3 load its providers first: 2 MiB for a node that has no other use for
-     * them, and a lock for each batch. */
+    /* The calls of OpenSSL 3 load its providers first, also on a node that has no other use for
+     * them, and take a lock for each batch. */
 #pragma GCC diagnostic push
 #pragma GCC diagnostic ignored "-Wdeprecated-declarations"
     const bool is_done =
