@@ -82,6 +82,9 @@ static void look_at_members(struct tails *tails)
             peer->is_missed = tails->is_asking;
             peer->is_asked = false;
             peer->heard = peer->silent = 0;
+            if (peer->is_missed) {
+                warn_of_peer(tails, peer, "has joined: its lines are not shown until it answers");
+            }
         }
     }
     for (raft_node_id node = 1; node <= NODE_ID_MAX; node++) {

@@ -2,6 +2,7 @@
 #include "tails/tails.h"
 
 #include "logs_node.h"
+#include "member/member.h"
 #include "node_test.h"
 
 #include <stdio.h>
@@ -415,6 +416,33 @@ static void a_node_that_is_lost_is_named_and_followed_again(void **state)
     ends_with_lines(&late, "1,");
 }
 
+/* Its address is another node's, so it never answers. */
+static void a_node_that_joins_is_named_before_it_answers(void **state)
+{
+    (void)state;
+    struct reading reading;
+    open_whole(&reading, 0, "{app=`joins`}", 1);
+    char address[32];
+    (void)snprintf(address, sizeof(address), "127.0.0.1:%u", (unsigned)cluster.ports[2]);
+    const struct member member = {.node = NODES + 1,
+                                  .storage_id = 1,
+                                  .boot_count = 1,
+                                  .state = MEMBER_ALIVE,
+                                  .name = BYTES_LITERAL("dora"),
+                                  .peer_address = bytes_of_str(address)};
+    struct buf command;
+    buf_init(&command, 1024);
+    assert_int_equal(member_put_encode(&member, &command), ERR_OK);
+    for (int i = 0; test_propose(cluster.nodes[0], MEMBER_CMD_PUT, buf_bytes(&command)) != ERR_OK;
+         i++) {
+        assert_true(i < TRIES);
+        (void)test_cluster_leader(&cluster);
+    }
+    buf_done(&command);
+    (void)await(&reading, 0, "node dora has joined");
+    on_its_edge(&reading, do_close);
+}
+
 int main(void)
 {
     const struct CMUnitTest tests[] = {
@@ -424,6 +452,7 @@ int main(void)
         cmocka_unit_test(a_costly_query_is_cut_and_told_and_the_others_go_on),
         cmocka_unit_test(a_node_that_is_lost_is_named_and_followed_again),
         cmocka_unit_test(a_slow_reader_is_told_what_it_has_lost_and_the_others_go_on),
+        cmocka_unit_test(a_node_that_joins_is_named_before_it_answers),
     };
     return cmocka_run_group_tests(tests, start, stop);
 }
