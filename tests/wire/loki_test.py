@@ -154,7 +154,8 @@ def pushes_come_in_every_coding_and_count_once():
     same(texts("coded", direction="FORWARD"), ["compress", "compress", "bare_deflate", "zstd", "protobuf", "chunked", "at the API", "TLS"])
     answer = post(zstd(otlp_of(AT)), {**JSON, "Content-Encoding": "zstd"}, "/otlp/v1/logs")
     same((answer.status, answer.headers["Content-Type"], answer.json()), (200, "application/json", {}))
-    same(int(post(otlp_of(AT + 1, 5), path="/v1/logs").json()["partialSuccess"]["rejectedLogRecords"]), 1)
+    same(int(post(otlp_of(AT + 2, 2 * AT), path="/v1/logs").json()["partialSuccess"]["rejectedLogRecords"]), 2)
+    same(post(otlp_of(AT + 1, 5), path="/v1/logs").json(), {})
     answer = post(b"", {"Content-Type": "application/x-protobuf"}, "/v1/logs")
     same((answer.status, answer.headers["Content-Type"], answer.body), (200, "application/x-protobuf", b""))
     body = body_of("ahead", [(AT, "x")])
@@ -166,7 +167,8 @@ def pushes_come_in_every_coding_and_count_once():
 
 
 def bad_pushes_are_refused_for_good():
-    refused(post(body_of("mixed", [(AT, "good"), (5, "of 1970")])), 400, "lines_refused", "1 of 2 lines were refused")
+    refused(post(body_of("mixed", [(AT, "good"), (AT, "long" * 70000)])), 400, "lines_refused", "1 of 2 lines were refused")
+    refused(post(body_of("mixed", [(AT, "lost"), (2 * AT, "ahead")])), 400, "push_refused", "none of 2 lines is stored")
     same(texts("mixed"), ["good"])
     users = [{"stream": {"service_name": "users", "user": str(user)}, "values": [[str(AT), f"of {user}"]]} for user in range(1001)]
     refused(post(json.dumps({"streams": users}).encode()), 400, "label_refused", "the label user of service users has had 1000 values")
@@ -276,6 +278,18 @@ def times_have_all_their_forms_and_bad_parameters_are_named():
     for _ in range(20):  # nobody waits for these
         with socket.create_connection(("127.0.0.1", NODES[1].loki)) as conn:
             conn.sendall(b"GET /loki/api/v1/labels HTTP/1.1\r\nHost: a\r\n\r\n")
+
+
+def a_query_that_reaches_its_time_says_so():
+    """All of it would take seconds. That it gives what it has read: unit/control/search_nodes.c."""
+    def cut():
+        answer = ask("query_range", query='{service_name="late"} | line_format `{{repeat 20000 __line__}}` |~ `^(1+|.*x)$`', timeout="20ms", **AROUND)
+        check(answer.status in (200, 429), answer.text())
+        return "has reached its time limit" in answer.text() and answer
+
+    push("late", [(AT + number, "lately") for number in range(5000)])
+    answer = wait_until("an answer that is cut", cut)
+    same((answer.status, answer.headers.get("X-Flotilla-Partial"), answer.json()["status"]), (200, "true", "success"))
 
 
 def the_command_shows_lines_as_text_and_numbers_as_plots():
@@ -474,7 +488,7 @@ def tokens_are_bearers_or_passwords():
 CASES = [pushes_come_in_every_coding_and_count_once, bad_pushes_are_refused_for_good, large_bodies_wait_while_small_ones_go_on,
          who_floods_with_small_bodies_waits_while_another_sender_goes_on,
          grafana_gets_what_it_asks_for, prometheus_is_answered_in_its_own_forms, times_have_all_their_forms_and_bad_parameters_are_named,
-         the_command_shows_lines_as_text_and_numbers_as_plots, a_tail_gives_the_last_lines_and_then_the_new_ones,
+         a_query_that_reaches_its_time_says_so, the_command_shows_lines_as_text_and_numbers_as_plots, a_tail_gives_the_last_lines_and_then_the_new_ones,
          a_tail_that_is_not_read_is_told_what_it_has_lost, a_node_that_is_gone_is_named_and_nothing_is_lost,
          the_command_follows_through_the_end_of_its_node, the_port_stays_open_while_another_process_takes_over, tokens_are_bearers_or_passwords]
 

@@ -235,13 +235,48 @@ void intake_cancel(struct intake_push *push)
 
 /* ---- what is refused ------------------------------------------------------------------------- */
 
-/* What is taken of a batch now. */
+/* What this node or this hour has against a push, another may not have, and a search takes any copy
+ * of an id: so no such reason leaves out some of its lines. */
+static void refuse_all_lines(struct intake_run *run, uint32_t count, const struct err_note *why)
+{
+    batch_writer_init(&run->push->writer, &run->record);
+    batch_refuse(&run->push->writer, count, why);
+}
+
+/* By its newest line. Older ones go with it: no search shows what is before the retention. */
+static enum err judge_times(const struct intake_run *run, clk_ms now_ms, struct err_note *why)
+{
+    struct segment_record record;
+    enum err err = segment_head_read(buf_bytes(&run->record), &record);
+    CHECK(err == ERR_OK);
+    const clk_ms newest_ms = (clk_ms)(record.newest / NS_PER_MS);
+    const uint64_t retention_ms = logs_config(run->intake->logs)->retention_ms;
+    char newest[25];
+    char oldest[25];
+    if (newest_ms > now_ms + FUTURE_MS) {
+        text_utc(newest_ms, newest);
+        return err_note_set(why, ERR_BAD_INPUT,
+                            "a line's time, %s, is over a day ahead: look at the sender's clock, "
+                            "and send the others without it",
+                            newest);
+    }
+    if (newest_ms + retention_ms < now_ms) {
+        text_utc(newest_ms, newest);
+        text_utc(now_ms - retention_ms, oldest);
+        return err_note_set(why, ERR_BAD_INPUT,
+                            "the newest line's time, %s, is before %s, where --logs-retention ends "
+                            "(times are nanoseconds since 1970)",
+                            newest, oldest);
+    }
+    return ERR_OK;
+}
+
+/* The labels of a batch, as they are taken now. */
 struct sieve {
     struct intake_run *run;
     clk_ms now_ms;
-    int64_t oldest;
-    int64_t newest;
     struct intake_verdict verdict; /* of the stream at hand */
+    struct arena names;            /* of the line at hand */
 };
 
 /* Whether one of its labels is refused. */
@@ -256,35 +291,30 @@ static bool judge_stream(struct sieve *sieve, struct bytes labels)
 
 static bool passes_whole(struct sieve *sieve)
 {
-    struct segment_record record;
-    enum err err = segment_head_read(buf_bytes(&sieve->run->record), &record);
-    CHECK(err == ERR_OK);
-    bool passes = record.oldest >= sieve->oldest && record.newest <= sieve->newest;
     struct bytes rest = bytes_from(buf_bytes(&sieve->run->record), SEGMENT_HEAD_BYTES);
     struct bytes labels;
     struct bytes lines;
+    bool passes = true;
     while (passes && batch_next_stream(&rest, &labels, &lines)) {
         passes = !judge_stream(sieve, labels);
     }
     return passes;
 }
 
-static void word_wrong_time(const struct sieve *sieve, int64_t time, struct err_note *why)
+/* Metadata that is named like a refused label gets the name that a search gives it beside that. */
+static struct bytes name_beside_refused(struct sieve *sieve, struct bytes name)
 {
-    char stamp[25];
-    char oldest[25];
-    text_utc((uint64_t)(time / NS_PER_MS), stamp);
-    text_utc((uint64_t)(sieve->oldest / NS_PER_MS), oldest);
-    if (time > sieve->newest) {
-        (void)err_note_set(why, ERR_BAD_INPUT,
-                           "a line's time, %s, is over a day ahead: look at the sender's clock",
-                           stamp);
-    } else {
-        (void)err_note_set(why, ERR_BAD_INPUT,
-                           "a line's time, %s, is before %s, where --logs-retention ends (times "
-                           "are nanoseconds since 1970)",
-                           stamp, oldest);
+    const struct bytes ending = BYTES_LITERAL("_extracted");
+    for (size_t i = 0; i < sieve->verdict.refused_count; i++) {
+        if (bytes_eq(name, sieve->verdict.refused[i].name)) {
+            uint8_t *longer = arena_alloc(&sieve->names, name.len + ending.len);
+            CHECK(longer != NULL);
+            memcpy(longer, name.data, name.len);
+            memcpy(longer + name.len, ending.data, ending.len);
+            return bytes_of(longer, name.len + ending.len);
+        }
     }
+    return name;
 }
 
 /* Its refused labels become metadata of each line. */
@@ -296,29 +326,21 @@ static void sift_stream(struct sieve *sieve, struct bytes labels, struct bytes l
     if (judge_stream(sieve, labels) && to->why.text[0] == '\0') {
         to->why = verdict->why;
     }
-    batch_series(to, verdict->kept, verdict->kept_count);
+    batch_stream_as_is(to, verdict->kept, verdict->kept_count);
     memcpy(metadata, verdict->refused, verdict->refused_count * sizeof(*metadata));
     struct line line;
     while (batch_next_line(&lines, &line)) {
         size_t count = verdict->refused_count;
-        while (count < sizeof(metadata) / sizeof(*metadata) &&
-               labels_next(&line.metadata, &metadata[count])) {
-            count++;
+        for (struct label label; labels_next(&line.metadata, &label);) {
+            CHECK(count < sizeof(metadata) / sizeof(*metadata));
+            metadata[count++] = (struct label){name_beside_refused(sieve, label.name), label.value};
         }
-        if (line.time >= sieve->oldest && line.time <= sieve->newest) {
-            batch_line(to, line.time, line.text, metadata, count);
-            continue;
-        }
-        struct err_note why = {""};
-        if (to->refused == 0) {
-            word_wrong_time(sieve, line.time, &why);
-        }
-        batch_refuse(to, 1, &why);
+        batch_line(to, line.time, line.text, metadata, count);
+        arena_reset(&sieve->names);
     }
 }
 
-/* The record is written anew and keeps its id. Another node may take more values of a label, so no
- * line is left out for that: whichever form of a repeated push a search takes, it has them all. */
+/* The record is written anew, and keeps its id and all its lines, or none. */
 static void rewrite_record(struct sieve *sieve)
 {
     struct intake_run *run = sieve->run;
@@ -330,33 +352,33 @@ static void rewrite_record(struct sieve *sieve)
     CHECK(err == ERR_OK);
     batch_writer_init(writer, &run->record);
     batch_refuse(writer, before.refused, &before.why);
+    arena_init(&sieve->names, BATCH_LABELS_BYTES_MAX, 2 * BATCH_LABELS_BYTES_MAX);
     struct bytes rest = bytes_from(buf_bytes(&old), SEGMENT_HEAD_BYTES);
     struct bytes labels;
     struct bytes lines;
     while (writer->err == ERR_OK && batch_next_stream(&rest, &labels, &lines)) {
         sift_stream(sieve, labels, lines, writer);
     }
+    arena_done(&sieve->names);
     buf_done(&old);
-    if (writer->err != ERR_OK) {
-        batch_writer_init(writer, &run->record);
-        batch_refuse(writer, before.lines + before.refused,
-                     &(struct err_note){"labels have too many values, and with these as structured "
-                                        "metadata the push is too large"});
-    } else if (writer->lines > 0) {
+    if (writer->lines == before.lines) {
         segment_record_renew(run->record.data, run->record.len);
+        return;
     }
+    refuse_all_lines(run, before.lines + before.refused,
+                     &(struct err_note){"labels have too many values, and with these as structured "
+                                        "metadata a line has too much of that, or the push is too "
+                                        "large: send what varies in the line"});
 }
 
 static void sift_record(struct intake_run *run)
 {
-    const clk_ms now_ms = loop_wall_clock();
-    const uint64_t retention_ms = logs_config(run->intake->logs)->retention_ms;
-    struct sieve sieve = {
-        .run = run,
-        .now_ms = now_ms,
-        .oldest = now_ms > retention_ms ? (int64_t)(now_ms - retention_ms) * NS_PER_MS : 0,
-        .newest = (int64_t)(now_ms + FUTURE_MS) * NS_PER_MS};
-    if (!run->is_own && !passes_whole(&sieve)) {
+    const struct batch_writer *writer = &run->push->writer;
+    struct sieve sieve = {.run = run, .now_ms = loop_wall_clock()};
+    struct err_note why;
+    if (judge_times(run, sieve.now_ms, &why) != ERR_OK) {
+        refuse_all_lines(run, writer->lines + writer->refused, &why);
+    } else if (!passes_whole(&sieve)) {
         rewrite_record(&sieve);
     }
 }
@@ -380,7 +402,9 @@ void intake_check(struct intake_push *push)
     CHECK(push->writer.err == ERR_OK && run->cost == 0);
     if (!run->is_checked && push->writer.lines > 0) {
         finish_record(run);
-        sift_record(run);
+        if (!run->is_own) {
+            sift_record(run);
+        }
     }
     run->is_checked = true;
 }

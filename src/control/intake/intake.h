@@ -6,7 +6,9 @@
  * Promises:
  *   1. What is under way is bounded, and a sender gets no more than its share of that while others
  *      want some: who floods is told to wait, and the others go on.
- *   2. A label has a bounded number of values at a time: further ones become metadata. */
+ *   2. A label has a bounded number of values at a time: further ones become metadata.
+ *   3. One id has one set of lines, whichever node has taken it and when: what depends on the node
+ *      or the time refuses all of a push, or nothing. */
 #ifndef INTAKE_INTAKE_H
 #define INTAKE_INTAKE_H
 
@@ -44,7 +46,8 @@ void intake_stop(struct intake *intake, void (*on_stopped)(void *self), void *se
 ERR_CHECKED enum err intake_begin(struct intake *intake, struct node_edge *edge,
                                   const struct intake_sender *sender, struct intake_push *push);
 /* After the codec, whose writer has no error, and on its thread: it reads all of the batch. Refuses
- * lines outside of the retention, and labels that have too many values: see the writer. */
+ * a push whose newest line is outside of the retention, and labels that have too many values: see
+ * the writer. */
 void intake_check(struct intake_push *push);
 /* On the edge; checks it, unless that has been done. done() follows. */
 void intake_commit(struct intake_push *push);

@@ -156,7 +156,7 @@ void batch_stream(struct batch_writer *writer, struct label *labels, size_t coun
     open_batch_stream(writer, list, count + 1);
 }
 
-void batch_series(struct batch_writer *writer, struct label *labels, size_t count)
+void batch_stream_as_is(struct batch_writer *writer, struct label *labels, size_t count)
 {
     if (!refuses_label_count(writer, count > 0 ? count - 1 : 0)) {
         open_batch_stream(writer, labels, count);

@@ -58,8 +58,9 @@ void batch_writer_init(struct batch_writer *writer, struct buf *to);
  * underscores are refused. It gets LABEL_SERVICE, from the usual other names for that, if it has
  * none. The list may be changed. */
 void batch_stream(struct batch_writer *writer, struct label *labels, size_t count);
-/* The same with labels as they are, which have LABEL_METRIC, or LABEL_SERVICE, beside the limit. */
-void batch_series(struct batch_writer *writer, struct label *labels, size_t count);
+/* The same with labels as they are: of a sample, or of a batch that is written anew. They have
+ * LABEL_METRIC, or LABEL_SERVICE, beside the limit. */
+void batch_stream_as_is(struct batch_writer *writer, struct label *labels, size_t count);
 /* Names of the metadata are cleaned; the list may be changed. */
 void batch_line(struct batch_writer *writer, int64_t time, struct bytes text,
                 struct label *metadata, size_t count);

@@ -130,7 +130,7 @@ static bool read_sample(struct bytes line, const struct promtext_target *target,
     if (value.len > SAMPLE_VALUE_MAX || !logql_read_number(value, LOGQL_NUMBER, &number)) {
         return false;
     }
-    batch_series(to, sample.labels, sample.count);
+    batch_stream_as_is(to, sample.labels, sample.count);
     batch_line(to, target->time, value, NULL, 0);
     return true;
 }

@@ -113,6 +113,9 @@ static void on_push_stored(struct intake_push *intake, enum err err)
     web_op_end(&push->op);
     if (push->door->api == LOKI_API_OTLP) {
         answer_otlp_push(push);
+    } else if (writer->refused > 0 && writer->lines == 0) {
+        web_refuse_status(push->op.door, push->op.request, 400, "push_refused",
+                          "none of %u lines is stored: %s", writer->refused, writer->why.text);
     } else if (writer->refused > 0) {
         web_refuse_status(push->op.door, push->op.request, 400, "lines_refused",
                           "%u of %llu lines were refused, the others are stored; the first: %s",

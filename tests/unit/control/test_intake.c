@@ -1,4 +1,4 @@
-/* control/intake on a whole node: the senders' shares, and what is cut out of a batch. */
+/* control/intake on a whole node: the senders' shares, and what is refused of a batch. */
 #include "intake/intake.h"
 
 #include "intake/intake_values.h"
@@ -83,37 +83,55 @@ static void a_sender_with_its_share_under_way_waits_and_another_goes_on(void **s
     }
 }
 
-/* ---- what is cut out ------------------------------------------------------------------------- */
+/* ---- what is refused ------------------------------------------------------------------------- */
 
 struct mixed {
     struct intake_push push;
     const char *sender;
     unsigned users;
+    size_t names; /* of the last user's metadata, of which the first is named like the label */
+    int64_t time; /* of all lines but two */
+    int64_t last; /* one of these */
 };
 
 static void do_push_mixed(void *self)
 {
     struct mixed *mixed = self;
     struct intake_push *push = &mixed->push;
+    char names[BATCH_METADATA_MAX][24] = {"user"};
+    struct label metadata[BATCH_METADATA_MAX];
+    for (size_t i = 0; i < mixed->names; i++) {
+        if (i > 0) {
+            (void)snprintf(names[i], sizeof(names[i]), "n%zu", i);
+        }
+        metadata[i] = (struct label){bytes_of_str(names[i]), BYTES_LITERAL("own")};
+    }
     CHECK(begin(push, mixed->sender) == ERR_OK);
     add_stream(push, "old", 0);
-    add_line(push, now - 2 * HOUR, "cut");
+    add_line(push, now - 2 * HOUR, "not shown");
     for (unsigned user = 0; user < mixed->users; user++) {
         add_stream(push, mixed->sender, user);
-        add_line(push, now, "kept");
+        batch_line(&push->writer, mixed->time, BYTES_LITERAL("kept"), metadata,
+                   user + 1 == mixed->users ? mixed->names : 0);
     }
     add_stream(push, "last", 0);
-    add_line(push, now + 25 * HOUR, "cut");
-    add_line(push, now, "kept");
-    add_line(push, now - 2 * HOUR, "cut");
-    add_line(push, now + 1, "kept");
+    add_line(push, mixed->last, "kept");
     intake_commit(push);
+}
+
+/* False: the values were forgotten midway. */
+static bool push_mixed(struct mixed *mixed, clk_ms hour)
+{
+    test_on_edge(cluster.nodes[0], do_push_mixed, mixed);
+    wait_done();
+    return hour == loop_wall_clock() / INTAKE_VALUES_TIME_MS;
 }
 
 struct counting {
     struct search search; /* first */
     size_t kept;
-    size_t moved; /* with their label as metadata */
+    size_t moved;  /* with their label as metadata */
+    size_t beside; /* and with metadata of that name */
     size_t all;
 };
 
@@ -126,7 +144,9 @@ static void on_found(struct search *search, enum err err, const struct search_re
     counting->all = result->line_count;
     for (size_t i = 0; i < result->line_count; i++) {
         counting->kept += bytes_eq_str(result->lines[i].text, "kept") ? 1 : 0;
-        counting->moved += labels_get(result->lines[i].metadata, BYTES_LITERAL("user")).len > 0;
+        const struct bytes metadata = result->lines[i].metadata;
+        counting->moved += labels_get(metadata, BYTES_LITERAL("user")).len > 0;
+        counting->beside += labels_get(metadata, BYTES_LITERAL("user_extracted")).len > 0;
     }
     say_done(NULL);
 }
@@ -148,36 +168,58 @@ static clk_ms this_hour(void)
     return loop_wall_clock() / INTAKE_VALUES_TIME_MS;
 }
 
-static void wrong_times_are_cut_out_labels_become_metadata_and_all_counts_once(void **state)
+static void labels_become_metadata_and_all_counts_once(void **state)
 {
     (void)state;
-    struct mixed mixed = {.sender = "shop", .users = INTAKE_VALUES_MAX + 2};
+    struct mixed mixed = {
+        .sender = "shop", .users = INTAKE_VALUES_MAX + 2, .names = 1, .time = now, .last = now};
     const clk_ms hour = this_hour();
-    uint32_t refused = 0;
     for (int i = 0; i < 2; i++) {
-        test_on_edge(cluster.nodes[0], do_push_mixed, &mixed);
-        wait_done();
-        refused += mixed.push.writer.refused;
+        if (!push_mixed(&mixed, hour)) {
+            return;
+        }
+        assert_int_equal(mixed.push.writer.refused, 0); /* nor the old one: retentions differ */
+        assert_non_null(strstr(mixed.push.writer.why.text, "the label user"));
     }
-    if (hour != this_hour()) {
-        return; /* the values were forgotten midway */
-    }
-    assert_int_equal(refused, 2 * 3);
-    assert_non_null(strstr(mixed.push.writer.why.text, "--logs-retention"));
     struct counting counting = {0};
     test_on_edge(cluster.nodes[0], do_search, &counting);
     wait_done();
-    assert_int_equal(counting.all, INTAKE_VALUES_MAX + 4);
+    assert_int_equal(counting.all, mixed.users + 1);
     assert_int_equal(counting.moved, 2);
+    assert_int_equal(counting.beside, 1);
     assert_int_equal(counting.kept, counting.all);
+}
+
+static void is_refused_whole(struct mixed mixed, const char *why)
+{
+    if (push_mixed(&mixed, this_hour())) {
+        assert_int_equal(mixed.push.writer.lines, 0);
+        assert_int_equal(mixed.push.writer.refused, mixed.users + 2);
+        assert_non_null(strstr(mixed.push.writer.why.text, why));
+    }
+}
+
+static void what_another_node_or_hour_may_take_whole_is_not_stored_in_part(void **state)
+{
+    (void)state;
+    is_refused_whole(
+        (struct mixed){.sender = "ahead", .users = 1, .time = now, .last = now + 25 * HOUR},
+        "a day ahead");
+    is_refused_whole((struct mixed){.sender = "old", .users = 1}, "--logs-retention");
+    is_refused_whole((struct mixed){.sender = "full",
+                                    .users = INTAKE_VALUES_MAX + 1,
+                                    .names = BATCH_METADATA_MAX,
+                                    .time = now,
+                                    .last = now},
+                     "too many values");
 }
 
 static void the_streams_of_the_node_itself_are_never_too_many(void **state)
 {
     (void)state;
-    struct mixed mixed = {.sender = "node", .users = INTAKE_VALUES_MAX + 2};
-    test_on_edge(cluster.nodes[0], do_push_mixed, &mixed);
-    wait_done();
+    struct mixed mixed = {
+        .sender = "node", .users = INTAKE_VALUES_MAX + 2, .time = now, .last = now};
+    (void)push_mixed(&mixed, 0);
     assert_string_equal(mixed.push.writer.why.text, "");
 }
 
@@ -206,7 +248,8 @@ int main(void)
 {
     const struct CMUnitTest tests[] = {
         cmocka_unit_test(a_sender_with_its_share_under_way_waits_and_another_goes_on),
-        cmocka_unit_test(wrong_times_are_cut_out_labels_become_metadata_and_all_counts_once),
+        cmocka_unit_test(labels_become_metadata_and_all_counts_once),
+        cmocka_unit_test(what_another_node_or_hour_may_take_whole_is_not_stored_in_part),
         cmocka_unit_test(the_streams_of_the_node_itself_are_never_too_many),
     };
     return cmocka_run_group_tests(tests, start, stop);

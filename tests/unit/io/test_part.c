@@ -450,7 +450,7 @@ static void any_number_of_streams_is_kept(void **state)
     for (int i = 0; i < count + 50; i++) {
         char name[16];
         (void)snprintf(name, sizeof(name), "m%d", i % count);
-        batch_series(&w->writer, &(struct label){LABEL_METRIC, bytes_of_str(name)}, 1);
+        batch_stream_as_is(&w->writer, &(struct label){LABEL_METRIC, bytes_of_str(name)}, 1);
         add_line(w, T0, name + 1, "");
     }
     end_batch(w);
@@ -518,7 +518,7 @@ static void templates_keep_what_has_happened(void **state)
     for (size_t i = 0; i < sizeof(lines) / sizeof(lines[0]); i++) {
         add_line(w, T0, lines[i], "");
     }
-    batch_series(&w->writer, &(struct label){LABEL_METRIC, BYTES_LITERAL("up")}, 1);
+    batch_stream_as_is(&w->writer, &(struct label){LABEL_METRIC, BYTES_LITERAL("up")}, 1);
     add_line(w, T0, "1", "");
     end_batch(w);
     seal(w);
