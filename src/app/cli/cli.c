@@ -242,7 +242,19 @@ int cli_begin(const struct cli_call *call, size_t min, size_t max, struct cli_wo
     if (code == CLIENT_OK && work->options.token_file != NULL) {
         code = client_token_file(&work->client, work->options.token_file);
     }
+    if (code == CLIENT_OK && work->options.secret_file != NULL) {
+        code = client_secret_file(&work->client, work->options.secret_file);
+    }
     work->ended = code != CLIENT_OK;
+    return code;
+}
+
+int cli_fleet_begin(const struct cli_call *call, size_t min, size_t max, struct cli_work *work)
+{
+    int code = cli_begin(call, min, max, work);
+    if (!work->ended && work->options.secret_file == NULL) {
+        client_find_key(&work->client);
+    }
     return code;
 }
 

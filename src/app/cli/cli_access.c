@@ -2,11 +2,9 @@
  *
  * A secret is printed once, when it is made, or goes into a file that only its owner can read. */
 #include "access/access_table.h"
-#include "callers/callers.h"
 #include "cli/cli_priv.h"
 #include "grid/grid.h"
 #include "process/process.h"
-#include "secret/secret.h"
 #include "text/text.h"
 #include "json/json_out.h"
 
@@ -14,7 +12,6 @@
 #include <fcntl.h>
 #include <stdio.h>
 #include <string.h>
-#include <time.h>
 #include <unistd.h>
 
 enum {
@@ -73,44 +70,12 @@ static int check_saving(const struct cli_work *work)
 
 /* ---- init ------------------------------------------------------------------------------------ */
 
-static int prove(const struct cli_work *work, char proof[CALLERS_PROOF_MAX])
-{
-    struct secret_ring ring = {0};
-    struct err_note note = {{0}};
-    struct timespec now;
-    if (secret_file_read(work->options.secret_file, &ring, &note) != ERR_OK) {
-        return client_fail(&work->client, CLIENT_USAGE, "%s", note.text);
-    }
-    int rc = clock_gettime(CLOCK_REALTIME, &now);
-    CHECK(rc == 0);
-    callers_prove(&ring.at[0], (clk_ms)now.tv_sec * 1000 + (clk_ms)(now.tv_nsec / 1000000), proof);
-    secret_forget(&ring);
-    return CLIENT_OK;
-}
-
 static int init_with(const struct cli_work *work, const char *target)
 {
-    char proof[CALLERS_PROOF_MAX] = "";
-    struct http_reply reply = {0};
-    struct err_note note = {{0}};
     json_t *token = NULL;
-    int code = work->options.secret_file == NULL ? CLIENT_OK : prove(work, proof);
-    if (code != CLIENT_OK) {
-        return code;
-    }
-    const struct http_field field = {BYTES_LITERAL(CALLERS_PROOF), bytes_of_str(proof)};
-    struct http_call call = client_call(&work->client, HTTP1_METHOD_PUT, bytes_of_str(target));
-    call.fields = &field;
-    call.field_count = proof[0] == '\0' ? 0 : 1;
-    if (http_call(&call, &reply, &note) != ERR_OK) {
-        return client_fail(&work->client, CLIENT_UNREACHABLE, "%s", note.text);
-    }
-    if (reply.status != 200 || client_parse(buf_bytes(&reply.body), &token) != ERR_OK) {
-        code = client_refused(&work->client, &reply);
-    } else {
-        code = tell_token(work, token);
-    }
-    http_reply_done(&reply);
+    int code = client_ask_json(&work->client, HTTP1_METHOD_PUT, bytes_of_str(target),
+                               bytes_of(NULL, 0), &token);
+    code = code == CLIENT_OK ? tell_token(work, token) : code;
     json_decref(token);
     return code;
 }

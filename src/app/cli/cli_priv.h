@@ -58,6 +58,11 @@ struct cli_options {
     bool raw;
     bool core;
     bool promql;
+    bool check;
+    bool force;
+    bool detach;
+    bool watch;
+    bool undo;
 };
 
 /* clang-format off */
@@ -71,6 +76,10 @@ struct cli_options {
     {"timeout", FLAG_NUMBER, "SECONDS", "wait at most so long (default 15)",                       \
      offsetof(struct cli_options, timeout_s)},                                                     \
     CLI_FLAG_TOKEN
+#define CLI_FLAGS_FLEET                                                                            \
+    {"secret-file", FLAG_TEXT, "FILE", "the cluster's secret: without tokens, from another machine",\
+     offsetof(struct cli_options, secret_file)},                                                   \
+    CLI_FLAGS_COMMON
 #define CLI_FLAG_STALE                                                                             \
     {"stale", FLAG_SWITCH, NULL, "what this node knows, even without a leader",                    \
      offsetof(struct cli_options, stale)}
@@ -120,6 +129,8 @@ bool cli_read(const struct cli_call *call, void *options, size_t min, size_t max
 /* cli_read of the common options, then opens the client. When
  * work->ended is set the command returns the code at once. */
 int cli_begin(const struct cli_call *call, size_t min, size_t max, struct cli_work *work);
+/* The same for commands that need the right to deploy, with CLI_FLAGS_FLEET. */
+int cli_fleet_begin(const struct cli_call *call, size_t min, size_t max, struct cli_work *work);
 /* "prefix" + percent-encoded word ('/' stays when keep_slash) into dest of CLIENT_TARGET_MAX bytes;
  * CLIENT_USAGE when it is too long, with a message. */
 int cli_target(const struct cli_work *work, const char *prefix, const char *word,

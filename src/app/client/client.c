@@ -1,10 +1,13 @@
 /* Asking a node, and telling people what went wrong. */
 #include "client/client.h"
 
+#include "callers/callers.h"
 #include "file/file.h"
+#include "secret/secret.h"
 #include "text/text.h"
 
 #include <errno.h>
+#include <limits.h>
 #include <stdarg.h>
 #include <stdio.h>
 #include <stdlib.h>
@@ -161,15 +164,21 @@ int client_open_other(const struct client *client, struct bytes addr_text, struc
 
 static struct {
     char text[TOKEN_MAX];
-    struct http_field field;
     bool is_read;
 } token;
+
+/* What is shown beside it. */
+static struct {
+    struct secret_ring ring;
+    char proof[CALLERS_PROOF_MAX];
+    char key[SECRET_TEXT_MAX];
+    struct net_addr key_of;
+} owner;
 
 static void set_token(const char *text)
 {
     token.is_read = true;
     (void)snprintf(token.text, sizeof(token.text), "%s", text);
-    token.field = (struct http_field){BYTES_LITERAL("X-Consul-Token"), bytes_of_str(token.text)};
 }
 
 const char *client_token(void)
@@ -181,13 +190,65 @@ const char *client_token(void)
     return token.text;
 }
 
-/* Puts it into a call. */
+/* Puts all that is shown into a call. A proof is good for some minutes only. */
 static void sign(struct http_call *call)
 {
+    static struct http_field fields[2];
+    size_t count = 0;
     if (client_token()[0] != '\0') {
-        call->fields = &token.field;
-        call->field_count = 1;
+        fields[count++] =
+            (struct http_field){BYTES_LITERAL("X-Consul-Token"), bytes_of_str(token.text)};
     }
+    if (owner.ring.count > 0) {
+        callers_prove(&owner.ring.at[0], loop_wall_clock(), owner.proof);
+        fields[count++] =
+            (struct http_field){BYTES_LITERAL(CALLERS_PROOF), bytes_of_str(owner.proof)};
+    } else if (owner.key[0] != '\0' && net_addr_eq(&owner.key_of, &call->addr)) {
+        fields[count++] = (struct http_field){BYTES_LITERAL(CALLERS_KEY), bytes_of_str(owner.key)};
+    }
+    call->fields = fields;
+    call->field_count = count;
+}
+
+int client_secret_file(const struct client *client, const char *path)
+{
+    struct err_note note = {{0}};
+    return secret_file_read(path, &owner.ring, &note) == ERR_OK
+               ? CLIENT_OK
+               : client_fail(client, CLIENT_USAGE, "%s", note.text);
+}
+
+/* Nothing but a key is taken from the file: it is the server who says where that is. */
+static void read_node_key(const char *directory)
+{
+    char path[PATH_MAX];
+    struct err_note note = {{0}};
+    struct secret key;
+    struct buf text;
+    buf_init(&text, SECRET_FILE_BYTES_MAX);
+    int len = snprintf(path, sizeof(path), "%s/" CALLERS_KEY_FILE, directory);
+    if (len < (int)sizeof(path) && file_read(path, &text, &note) == ERR_OK &&
+        secret_parse(text_trim(buf_bytes(&text)), &key, &note) == ERR_OK) {
+        secret_format(&key, owner.key);
+    }
+    buf_done(&text);
+}
+
+void client_find_key(const struct client *client)
+{
+    struct http_reply reply = {.status = 0};
+    struct err_note note = {{0}};
+    json_t *answer = NULL;
+    if (net_addr_is_loopback(&client->addr) &&
+        client_try(client, HTTP1_METHOD_GET, BYTES_LITERAL("/v1/fleet/key"), bytes_of(NULL, 0),
+                   &reply, &note) == ERR_OK &&
+        client_parse(buf_bytes(&reply.body), &answer) == ERR_OK &&
+        client_text(answer, "directory")[0] != '\0') {
+        owner.key_of = client->addr;
+        read_node_key(client_text(answer, "directory"));
+    }
+    json_decref(answer);
+    http_reply_done(&reply);
 }
 
 int client_token_file(const struct client *client, const char *path)
@@ -273,7 +334,7 @@ int client_refused(const struct client *client, const struct http_reply *reply)
     json_decref(json);
     text[strcspn(text, "\r\n")] = '\0';
     text_hide_controls((uint8_t *)text, strlen(text)); /* it may quote what others have written */
-    bool lacks_token = token.field.value.len == 0 && strstr(text, "lacks permission") != NULL;
+    bool lacks_token = token.text[0] == '\0' && strstr(text, "lacks permission") != NULL;
     return client_fail(client, CLIENT_FAILED, "%s answers %u%s%s%s", client->addr_text,
                        reply->status, text[0] == '\0' ? "" : ": ", text,
                        lacks_token ? "; show a token: FLOTILLA_TOKEN, or --token-file FILE" : "");

@@ -54,6 +54,10 @@ struct http_call client_call(const struct client *client, enum http1_method meth
 int client_token_file(const struct client *client, const char *path);
 /* That token; "": there is none. Borrowed. */
 const char *client_token(void);
+/* All further calls prove that this program has the cluster's secret, which is in this file. */
+int client_secret_file(const struct client *client, const char *path);
+/* Those to this node show its key, if it is on this machine and this user can read that. */
+void client_find_key(const struct client *client);
 
 /* One request; any status is CLIENT_OK. The reply is the caller's (http_reply_done). */
 int client_ask(const struct client *client, enum http1_method method, struct bytes target,

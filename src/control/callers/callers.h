@@ -100,4 +100,16 @@ void callers_prove(const struct secret *secret, clk_ms now_ms, char dest[CALLERS
 /* The proof's time, ms; 0: it proves nothing to this node. Reads the secret's file. */
 uint64_t callers_proved(const struct node *node, struct bytes field, clk_ms now_ms);
 
+/* ---- who can read this node's files ---------------------------------------------------------- */
+
+/* The field has the line of this file in the data directory. The user of the caller's socket would
+ * prove less: checks, the gateway and browsers connect as that user for anybody. */
+#define CALLERS_KEY      "X-Flotilla-Key"
+#define CALLERS_KEY_FILE "fleet.key"
+
+/* Makes the file unless it is there. Errors as secret_file_new. */
+ERR_CHECKED enum err callers_key_make(const struct node *node, struct err_note *note);
+/* Reads the file. */
+bool callers_key_fits(const struct node *node, struct bytes field);
+
 #endif

@@ -17,6 +17,7 @@
 
 enum {
     KEY_BYTES = 32,
+    KEY_PATH_MAX = sizeof((struct node_cfg){0}.data_dir) + sizeof(CALLERS_KEY_FILE),
     CODE_HEX = 2 * SHA256_DIGEST_LENGTH
 };
 
@@ -109,4 +110,42 @@ uint64_t callers_proved(const struct node *node, struct bytes field, clk_ms now_
     }
     secret_forget(&ring);
     return proved ? time_ms : 0;
+}
+
+/* ---- the node's key -------------------------------------------------------------------------- */
+
+static void name_key_file(const struct node *node, char dest[KEY_PATH_MAX])
+{
+    (void)snprintf(dest, KEY_PATH_MAX, "%s/" CALLERS_KEY_FILE, node_config(node)->data_dir);
+}
+
+enum err callers_key_make(const struct node *node, struct err_note *note)
+{
+    char path[KEY_PATH_MAX];
+    struct secret_ring ring = {0};
+    name_key_file(node, path);
+    enum err err = secret_file_read(path, &ring, note);
+    if (err == ERR_NOT_FOUND) {
+        ring.count = 1;
+        secret_make(&ring.at[0]);
+        err = secret_file_new(path, &ring, note);
+    }
+    secret_forget(&ring);
+    return err == ERR_EXISTS ? ERR_OK : err; /* another edge was faster */
+}
+
+bool callers_key_fits(const struct node *node, struct bytes field)
+{
+    char path[KEY_PATH_MAX];
+    char key[SECRET_TEXT_MAX];
+    struct secret_ring ring = {0};
+    name_key_file(node, path);
+    if (field.len == 0 || secret_file_read(path, &ring, NULL) != ERR_OK) {
+        return false;
+    }
+    secret_format(&ring.at[0], key);
+    bool fits = is_same(field, key);
+    OPENSSL_cleanse(key, sizeof(key));
+    secret_forget(&ring);
+    return fits;
 }

@@ -25,6 +25,7 @@ static const struct {
     bool has_no_case;
 } resources[ACCESS_RESOURCES] = {
     [ACCESS_ACL] = {"acl", false, false},
+    [ACCESS_FLEET] = {"fleet", false, false},
     [ACCESS_GATEWAY] = {"gateway", false, false},
     [ACCESS_KEYRING] = {"keyring", false, false},
     [ACCESS_LOGS] = {"logs", false, false},

@@ -19,7 +19,8 @@
 
 enum access_resource {
     /* Without names. */
-    ACCESS_ACL, /* tokens, policies, roles; whoever may write them may do everything */
+    ACCESS_ACL,   /* tokens, policies, roles; whoever may write them may do everything */
+    ACCESS_FLEET, /* who may write runs programs on the nodes: never allowed by default */
     ACCESS_GATEWAY,
     ACCESS_KEYRING,
     ACCESS_LOGS,

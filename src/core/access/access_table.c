@@ -552,7 +552,8 @@ static bool is_enough(const struct access_holder *who, enum access_resource reso
                       enum access_level need, enum access_level has)
 {
     if (has == ACCESS_NONE) {
-        return who->table->state.allow && resource != ACCESS_ACL;
+        return who->table->state.allow && resource != ACCESS_ACL &&
+               (resource != ACCESS_FLEET || need < ACCESS_WRITE);
     }
     return has != ACCESS_DENY && has >= need;
 }

@@ -60,6 +60,7 @@ static const struct web_route routes[] = {
      api_config_release},
     {"/v1/flotilla/config/promote/*", WEB_PUT, ACCESS_KEY, WEB_WRITES, api_config_promote},
     {"/v1/flotilla/znodes", WEB_GET | WEB_PUT, ACCESS_ZNODE, WEB_BY_METHOD, api_znodes},
+    {"/v1/fleet/key", WEB_GET, ACCESS_FLEET, WEB_READS, api_fleet_key},
     {"/metrics", WEB_GET, ACCESS_AGENT, WEB_READS, web_answer_numbers},
     {"/", WEB_GET, ACCESS_OPERATOR, WEB_OPEN, landing},
 };
@@ -74,4 +75,5 @@ void api_mount(struct api *api, struct web *web)
     list_init(&api->looks_waiting);
     web_mount(web, BYTES_LITERAL("/"), &api->door);
     web_mount(web, BYTES_LITERAL("/v1/flotilla/"), &api->door);
+    web_mount(web, BYTES_LITERAL("/v1/fleet/"), &api->door);
 }

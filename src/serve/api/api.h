@@ -31,8 +31,8 @@ struct api {
     struct list looks_waiting;
 };
 
-/* api: the caller's storage, stays until the web is closed. Takes /v1/flotilla/, /metrics and
- * everything that no other door takes. */
+/* api: the caller's storage, stays until the web is closed. Takes /v1/flotilla/, /v1/fleet/,
+ * /metrics and everything that no other door takes. */
 void api_mount(struct api *api, struct web *web);
 
 #endif

@@ -1,11 +1,16 @@
 /* The API door: whether callers are asked who they are. Tokens, policies and roles: /v1/acl.
  *
  *   GET access   {"on", "default", "tokens", "policies", "roles"}
- *   PUT access   {"default": "allow" | "deny"}: what holds where no rule speaks */
+ *   PUT access   {"default": "allow" | "deny"}: what holds where no rule speaks
+ *   GET /v1/fleet/key   {"directory"}: where the key lies that lets one deploy without tokens */
 #include "access/access.h"
 #include "api/api_priv.h"
+#include "callers/callers.h"
 #include "log/log.h"
 #include "web/web_json.h"
+
+#include <limits.h>
+#include <stdlib.h>
 
 static enum err render(struct api_read *read, struct json_out *out,
                        const struct node_snapshot *snapshot, uint64_t index)
@@ -116,4 +121,27 @@ void api_access(const struct web_ask *ask)
         read->render = render;
         api_read_start(read);
     }
+}
+
+void api_fleet_key(const struct web_ask *ask)
+{
+    const struct node *node = ask->door->web->node;
+    char directory[PATH_MAX] = "";
+    struct err_note note = {"the data directory cannot be found"};
+    enum err err = ERR_OK;
+    if (!web_asks(ask) && !http_request_is_from_afar(ask->http)) {
+        err = realpath(node_config(node)->data_dir, directory) == NULL
+                  ? ERR_IO
+                  : callers_key_make(node, &note);
+    }
+    if (err != ERR_OK) {
+        web_refuse(ask->door, ask->http, err, "%s", note.text);
+        return;
+    }
+    struct json_out out;
+    web_json_begin(ask, &out);
+    json_out_object(&out);
+    json_out_field_str(&out, "directory", directory);
+    json_out_object_end(&out);
+    web_answer_json(ask, &out, NULL, 0);
 }

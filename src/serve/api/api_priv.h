@@ -48,6 +48,7 @@ void api_write_level(struct json_out *out, const struct node *node,
                      const struct node_status *status);
 
 void api_access(const struct web_ask *ask);
+void api_fleet_key(const struct web_ask *ask);
 void api_status(const struct web_ask *ask);
 void api_members(const struct web_ask *ask);
 void api_member(const struct web_ask *ask);

@@ -64,6 +64,7 @@ static bool may_have_default(const struct callers_local *local, const struct htt
     const struct tls *tls = http_request_tls(request);
     return bytes_has_prefix(request->path, BYTES_LITERAL("/v1/")) &&
            !bytes_has_prefix(request->path, BYTES_LITERAL("/v1/flotilla/")) &&
+           !bytes_has_prefix(request->path, BYTES_LITERAL("/v1/fleet/")) &&
            (tls == NULL ? local->has_http : tls_key_id(tls) == NULL) &&
            web_secret(request).len == 0 &&
            http_request_header(request, BYTES_LITERAL(WEB_BY_AGENT)).len == 0;
@@ -137,11 +138,24 @@ bool web_asks(const struct web_ask *ask)
 
 /* ---- whether they may ------------------------------------------------------------------------ */
 
+static bool has_cluster_secret(const struct web_ask *ask)
+{
+    const struct web *web = ask->door->web;
+    struct bytes proof = http_request_header(ask->http, BYTES_LITERAL(CALLERS_PROOF));
+    return callers_proved(web->node, proof, loop_wall_ms(web->loop)) > 0;
+}
+
+static bool is_owner(const struct web_ask *ask)
+{
+    struct bytes key = http_request_header(ask->http, BYTES_LITERAL(CALLERS_KEY));
+    return callers_key_fits(ask->door->web->node, key) || has_cluster_secret(ask);
+}
+
 bool web_may(const struct web_ask *ask, enum access_resource resource, enum access_level need,
              struct bytes name)
 {
     if (!is_asked(ask->door->web)) {
-        return true;
+        return resource != ACCESS_FLEET || need < ACCESS_WRITE || is_owner(ask);
     }
     const struct access_holder *who = web_caller(ask->http);
     return who != NULL && access_may(who, resource, need, name);
@@ -175,6 +189,14 @@ bool web_ask_password(const struct web_ask *ask)
 static void refuse(const struct web_ask *ask, enum access_resource resource, enum access_level need,
                    struct bytes name)
 {
+    if (!web_asks(ask)) {
+        web_refuse_status(
+            ask->door, ask->http, 403, "may_not_deploy",
+            "this runs programs on the nodes: do it as root or the node's user on its "
+            "machine, by a loopback address, or with --secret-file FILE and the "
+            "cluster's secret, or with a token that has fleet = write");
+        return;
+    }
     if (web_ask_password(ask)) {
         return;
     }
@@ -303,8 +325,7 @@ bool web_refuse_stranger(const struct web_ask *ask)
     if (!is_stranger(ask) || (web_asks(ask) && callers_unmet(web->edge) == NULL)) {
         return false;
     }
-    struct bytes proof = http_request_header(ask->http, BYTES_LITERAL(CALLERS_PROOF));
-    if (callers_proved(web->node, proof, loop_wall_ms(web->loop)) > 0) {
+    if (has_cluster_secret(ask)) {
         return false;
     }
     web_refuse_status(ask->door, ask->http, 403, "no_tokens_yet",
@@ -342,7 +363,8 @@ void web_admit(const struct web_ask *ask)
     }
     if (table != NULL &&
         (!access_is_on(table) || (is_open && callers_unmet(ask->door->web->edge) != NULL))) {
-        if (!web_refuse_stranger(ask)) {
+        if (!web_refuse_stranger(ask) &&
+            (ask->route->resource != ACCESS_FLEET || !refuse_by_route(ask))) {
             ask->route->handle(ask);
         }
     } else if (is_open && (table != NULL || !is_stranger(ask))) {

@@ -10,7 +10,10 @@
  *
  * A token comes as ?token=, X-Consul-Token or Authorization: Bearer; with web_config.passwords as
  * the password of Authorization: Basic in place of ?token=, and who lacks one is asked for it with
- * 401. */
+ * 401.
+ *
+ * Where nobody is asked, everybody may do everything but write ACCESS_FLEET: that takes the
+ * cluster's secret or this node's key (control/callers). */
 #ifndef WEB_WEB_ACCESS_H
 #define WEB_WEB_ACCESS_H
 
@@ -36,7 +39,13 @@ bool web_asks(const struct web_ask *ask);
 /* Whether the caller may do this to that name: for rows that an answer leaves out. */
 bool web_may(const struct web_ask *ask, enum access_resource resource, enum access_level need,
              struct bytes name);
-/* The same for every name that begins so. */
+
+static inline bool web_may_deploy(const struct web_ask *ask)
+{
+    return web_may(ask, ACCESS_FLEET, ACCESS_WRITE, bytes_of(NULL, 0));
+}
+
+/* web_may for every name that begins so. */
 bool web_may_all(const struct web_ask *ask, enum access_resource resource, enum access_level need,
                  struct bytes prefix);
 /* True: the port takes passwords, the caller has shown nothing, and was asked for one. Some clients
