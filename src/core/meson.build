@@ -37,6 +37,8 @@ foreach module : [
   'event',
   'stream',
   'consumer',
+  'manifest',
+  'fleet',
   'restore',
   'tidy',
   'terms',

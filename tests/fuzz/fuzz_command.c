@@ -8,6 +8,7 @@
 #include "access/access.h"
 #include "check/check.h"
 #include "coordinate/coordinate.h"
+#include "fleet/fleet.h"
 #include "group/group.h"
 #include "kv/kv.h"
 #include "lock/lock.h"
@@ -115,6 +116,13 @@ static const uint16_t KINDS[] = {
     STREAM_CMD_FORGET,
     STREAM_CMD_BATCH,
     STREAM_CMD_AGAIN,
+    FLEET_CMD_DEPLOY,
+    FLEET_CMD_ORDER,
+    FLEET_CMD_DRAIN,
+    FLEET_CMD_PLAN,
+    FLEET_CMD_OFFER,
+    FLEET_CMD_REPORT,
+    FLEET_CMD_AGAIN,
 };
 
 enum {

@@ -75,6 +75,8 @@ ERR_CHECKED enum err text_read_size(struct bytes text, uint64_t *ret_bytes);
 ERR_CHECKED enum err text_read_time_ms(struct bytes text, uint64_t *ret_ms);
 /* "20%", "0.2"; in thousandths, up to 1000. */
 ERR_CHECKED enum err text_read_share(struct bytes text, uint64_t *ret_thousandths);
+/* "2", "0.5", and as Kubernetes writes cores, "500m". */
+ERR_CHECKED enum err text_read_thousandths(struct bytes text, uint64_t *ret_thousandths);
 
 /* "HOST:PORT" as text_parse_host_port has it, also as "http://HOST:PORT/"; ":PORT" and "*:PORT"
  * have an empty host: the caller knows whether it is all of this machine's addresses or the

@@ -116,6 +116,14 @@ enum err text_read_share(struct bytes text, uint64_t *ret_thousandths)
     return ERR_OK;
 }
 
+enum err text_read_thousandths(struct bytes text, uint64_t *ret_thousandths)
+{
+    static const struct text_unit rows[] = {{"m", 1}, {"", 1000}};
+    static const struct text_units units = UNITS_OF(rows);
+    enum err err = text_take_amount(&text, units, ret_thousandths);
+    return err == ERR_OK && text.len > 0 ? ERR_BAD_INPUT : err;
+}
+
 enum err text_read_host_port(struct bytes text, char *host, size_t host_size, uint16_t *ret_port)
 {
     struct bytes scheme = BYTES_LITERAL("http://");

@@ -129,7 +129,8 @@ enum apply_area {
     APPLY_AREA_QUERIES = 7,
     APPLY_AREA_COORDINATES = 8,
     APPLY_AREA_ACCESS = 9,
-    APPLY_AREA_MEMBER_CHECKS = 10 /* those of members themselves; in derived tables only */
+    APPLY_AREA_MEMBER_CHECKS = 10, /* those of members themselves; in derived tables only */
+    APPLY_AREA_FLEET = 11
 };
 
 /* First bytes of the keys in TABLE_INDEXES: who owns which rows. */

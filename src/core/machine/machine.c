@@ -8,6 +8,7 @@
 #include "consumer/consumer.h"
 #include "coordinate/coordinate.h"
 #include "event/event.h"
+#include "fleet/fleet.h"
 #include "group/group.h"
 #include "kv/kv.h"
 #include "level/level.h"
@@ -59,6 +60,7 @@ static const struct {
     {OUTSIDE_CMD_AGAIN >> 8, outside_apply},
     {TXN_CMD_RUN >> 8, txn_apply},
     {STREAM_CMD_CREATE >> 8, consumer_apply},
+    {FLEET_CMD_DEPLOY >> 8, fleet_apply},
 };
 
 static const struct {
@@ -152,6 +154,13 @@ static const struct {
     {STREAM_CMD_BATCH, 2, "stream_batch"},
     {STREAM_CMD_AGAIN, 2, "stream_again"},
     {STREAM_CMD_MESSAGE_AGAIN, 2, "stream_message_again"},
+    {FLEET_CMD_DEPLOY, 2, "fleet_deploy"},
+    {FLEET_CMD_ORDER, 2, "fleet_order"},
+    {FLEET_CMD_DRAIN, 2, "fleet_drain"},
+    {FLEET_CMD_PLAN, 2, "fleet_plan"},
+    {FLEET_CMD_OFFER, 2, "fleet_offer"},
+    {FLEET_CMD_REPORT, 2, "fleet_report"},
+    {FLEET_CMD_AGAIN, 2, "fleet_again"},
 };
 
 const char *machine_kind_name(uint16_t kind)

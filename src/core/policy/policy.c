@@ -64,11 +64,6 @@ static const char *address_was_fault(struct bytes address)
     return fault == NULL && text_host_of(address).len >= HOST_WAS_MAX ? "too long" : fault;
 }
 
-#define SHAPE_OF(rows)                                                                             \
-    {                                                                                              \
-        rows, sizeof(rows) / sizeof((rows)[0])                                                     \
-    }
-
 /* clang-format off */
 static const struct shape_field HASH_FIELDS[] = {
     {.name = "by", .number = 1, .kind = SHAPE_CHOICE, .names = BALANCE_KEY_NAMES,

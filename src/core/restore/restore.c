@@ -13,6 +13,7 @@
 #include "check/check.h"
 #include "consumer/consumer.h"
 #include "coordinate/coordinate.h"
+#include "fleet/fleet.h"
 #include "kv/kv.h"
 #include "lock/lock.h"
 #include "outside/outside.h"
@@ -52,6 +53,7 @@ static const struct {
     {ACCESS_CMD_PUT, access_apply},
     {ACCESS_CMD_SET, access_apply},
     {SHARE_CMD_AGAIN, share_apply},
+    {FLEET_CMD_AGAIN, fleet_apply},
     {STREAM_CMD_AGAIN, consumer_apply},
     {STREAM_CMD_MESSAGE_AGAIN, consumer_apply},
 };

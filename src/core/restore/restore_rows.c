@@ -3,6 +3,7 @@
 
 #include "access/access.h"
 #include "coordinate/coordinate.h"
+#include "fleet/fleet.h"
 #include "kv/kv.h"
 #include "lock/lock.h"
 #include "machine/machine.h"
@@ -137,6 +138,9 @@ static enum err add_row(struct restore_rows *rows, enum table_id table, struct b
     } else if (table == TABLE_COORDINATES) {
         err = coordinate_again_encode(key, value, &rows->body);
         kind = rows->body.len > 0 ? COORDINATE_CMD_PUT : 0;
+    } else if (table == TABLE_FLEET) {
+        kind = FLEET_CMD_AGAIN;
+        err = fleet_again_encode(key, value, &rows->body);
     } else if (table == TABLE_ACCESS) {
         err = access_again_encode(key, value, &rows->body, &kind);
     } else {

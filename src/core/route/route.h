@@ -140,9 +140,11 @@ ERR_CHECKED enum err route_load(struct bytes fields, struct arena *arena, struct
  * nothing else of it is set. ERR_BAD_INPUT: not even that is sound; ERR_FULL (arena). */
 ERR_CHECKED enum err route_load_match(struct bytes fields, struct arena *arena,
                                       struct route *ret_route);
-/* Why it may not be an id, or the name of a service, as a sentence; NULL: it may. */
+/* Why it may not be an id, the name of a service, or one of `match`, as a sentence; NULL: it
+ * may. */
 shape_fault_fn route_id_fault;
 shape_fault_fn route_service_fault;
+shape_fault_fn route_match_fault;
 /* The id of a route that is given none, made of the first text of `match`: "shop.example-api" of
  * "shop.example/api/...", "all" when nothing is left. Borrowed from id, or for ever. */
 struct bytes route_id_made(struct bytes match, uint8_t id[ROUTE_ID_MAX]);

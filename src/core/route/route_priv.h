@@ -6,7 +6,6 @@
 
 #include "route/route.h"
 
-shape_fault_fn route_match_fault;
 shape_fault_fn route_path_fault;
 
 /* A trailing "/" of a prefix means nothing. */

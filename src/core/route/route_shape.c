@@ -128,11 +128,6 @@ static const char *origin_fault(struct bytes origin)
 
 /* ---- tables ---------------------------------------------------------------------------------- */
 
-#define SHAPE_OF(rows)                                                                             \
-    {                                                                                              \
-        rows, sizeof(rows) / sizeof((rows)[0])                                                     \
-    }
-
 /* clang-format off */
 #define PATH_FIELDS(type)                                                                          \
     {.name = "path", .number = 1, .kind = SHAPE_TEXT, .at = offsetof(type, path.full),             \

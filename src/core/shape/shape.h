@@ -2,7 +2,7 @@
  * name in files, its number in rows, its place in memory and what it may hold; reading files,
  * writing answers, storing and loading are done off that table.
  *
- * Place: core, for route and policy. io/doc reads files by the same tables.
+ * Place: core, for route, policy and manifest. io/doc reads files by the same tables.
  *
  * An object as a row has what is set, in the order of the numbers, each number at most once:
  *   {number u8 | length u16 | value} ...
@@ -31,6 +31,7 @@ enum shape_kind {
     SHAPE_FLAG,   /* bool; in files true or false, yes or no, on or off */
     SHAPE_COUNT,  /* uint32_t */
     SHAPE_SHARE,  /* uint32_t, parts of a thousand; "20%", "0.2" */
+    SHAPE_AMOUNT, /* uint32_t, thousandths; "2", "0.5", "500m" */
     SHAPE_SIZE,   /* uint64_t, bytes; "64KiB", "10m" */
     SHAPE_TIME,   /* clk_ns, whole milliseconds; "250ms", "1m30s", "none": CLK_NEVER */
     SHAPE_CHOICE, /* uint8_t, place in `names` */
@@ -86,6 +87,11 @@ struct shape {
     const struct shape_field *fields;
     size_t count;
 };
+
+#define SHAPE_OF(rows)                                                                             \
+    {                                                                                              \
+        rows, sizeof(rows) / sizeof((rows)[0])                                                     \
+    }
 
 /* The next field of a row; false at its end, or when no shape has such a row (then r has
  * failed). */

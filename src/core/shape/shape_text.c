@@ -40,6 +40,10 @@ enum err shape_number(const struct shape_field *field, uint8_t kind, struct byte
         *ret_why = "is no share such as 20% or 0.2";
         err = text_read_share(text, &number);
         break;
+    case SHAPE_AMOUNT:
+        *ret_why = "is no number such as 2, 0.5 or 500m";
+        err = text_read_thousandths(text, &number);
+        break;
     case SHAPE_SIZE:
         *ret_why = "is no size such as 512, 64k or 10MiB";
         err = text_read_size(text, &number);
@@ -161,6 +165,10 @@ void shape_show_number(const struct shape_field *field, uint8_t kind, uint64_t n
         break;
     case SHAPE_SHARE:
         show_share(out, number);
+        break;
+    case SHAPE_AMOUNT:
+        show_with_unit(out, number % 1000 == 0 ? number / 1000 : number,
+                       number % 1000 == 0 ? "" : "m");
         break;
     case SHAPE_SIZE:
         show_size(out, number);

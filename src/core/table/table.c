@@ -206,6 +206,8 @@ const char *table_name(enum table_id table)
         [TABLE_STREAM_PARTS] = "stream_parts",
         [TABLE_CONSUMERS] = "consumers",
         [TABLE_TERMS] = "terms",
+        [TABLE_FLEET] = "fleet",
+        [TABLE_SEALED] = "sealed",
     };
     return (size_t)table < sizeof(names) / sizeof(names[0]) ? names[table] : NULL;
 }

@@ -68,10 +68,12 @@ enum table_id {
     TABLE_STREAM_PARTS = 33, /* ranges of messages, subjects, and what else streams keep */
     TABLE_CONSUMERS = 34,    /* (stream id, ...) -> consumers, and what they wait for */
     TABLE_TERMS = 35,        /* where the terms of the log ended; see core/terms */
+    TABLE_FLEET = 36,        /* releases, instances and where they run; see core/fleet */
+    TABLE_SEALED = 37,       /* services' secrets; see core/sealed */
 };
 
 enum {
-    TABLE_LAST = TABLE_TERMS,
+    TABLE_LAST = TABLE_SEALED,
     TABLE_SIDE_BIT = 0x80,            /* of a stored number */
     TABLE_KEY_MAX = UINT16_MAX,       /* bytes of a full key */
     TABLE_KEY_ORDERED = 474,          /* bytes of a long key that are kept in order */

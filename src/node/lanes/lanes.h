@@ -61,6 +61,8 @@ enum lanes_kind {
     LANES_LOGS,
     LANES_SEARCH,
     LANES_TAIL,
+    LANES_GAUGES,
+    LANES_ARTIFACT,
     LANES_KINDS
 };
 

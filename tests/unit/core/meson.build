@@ -20,6 +20,7 @@ core_tests = [
   'consumer_model',
   'coordinate',
   'query',
+  'fleet',
   'lock',
   'restore',
   'session',

@@ -1,0 +1,295 @@
+/* Fleet: reading and writing rows, what nodes say, restores, and the dispatch.
+ *
+ * Place: core; see fleet.h. Bodies, after version u8 = 1; a row is as fleet_row_write has it:
+ *   drain:   node u32 | draining u8
+ *   offer:   row
+ *   report:  row ...
+ *   again:   row, or nothing */
+#include "fleet/fleet_priv.h"
+
+/* ---- reading --------------------------------------------------------------------------------- */
+
+static enum err decode_fleet_value(struct bytes value, struct fleet_row *row)
+{
+    struct reader r = reader_of(value);
+    bool known = read_u8(&r) == FLEET_ROW_VERSION;
+    fleet_fields_read(&r, row);
+    return known && apply_body_whole(&r) ? ERR_OK : ERR_CORRUPT;
+}
+
+enum err fleet_get(struct table_txn *txn, enum fleet_kind kind, struct bytes name, uint32_t number,
+                   struct fleet_row *ret_row)
+{
+    uint8_t key[FLEET_KEY_MAX];
+    struct bytes value;
+    memset(ret_row, 0, sizeof(*ret_row));
+    ret_row->kind = kind;
+    ret_row->name = name;
+    ret_row->number = number;
+    enum err err = name.len > MANIFEST_NAME_MAX
+                       ? ERR_NOT_FOUND
+                       : table_get(txn, TABLE_FLEET, fleet_key(kind, name, number, key), &value);
+    return err == ERR_OK ? decode_fleet_value(value, ret_row) : err;
+}
+
+struct fleet_walk {
+    fleet_visit_fn *visit;
+    void *context;
+};
+
+static enum err visit_fleet_row(void *context, struct bytes key, struct bytes value)
+{
+    const struct fleet_walk *walk = context;
+    struct fleet_row row;
+    enum err err = fleet_key_decode(key, &row) ? decode_fleet_value(value, &row) : ERR_CORRUPT;
+    return err == ERR_OK ? walk->visit(walk->context, &row) : err;
+}
+
+enum err fleet_each(struct table_txn *txn, enum fleet_kind kind, struct bytes name,
+                    fleet_visit_fn *visit, void *context)
+{
+    uint8_t key[FLEET_KEY_MAX];
+    struct fleet_walk walk = {visit, context};
+    if (name.len > MANIFEST_NAME_MAX) {
+        return ERR_OK;
+    }
+    struct bytes prefix = fleet_key(kind, name, 0, key);
+    prefix.len = name.len == 0 ? 1 : prefix.len - sizeof(uint32_t);
+    return table_each(txn, TABLE_FLEET, prefix, visit_fleet_row, &walk);
+}
+
+enum err fleet_totals_get(struct table_txn *txn, struct fleet_totals *ret_totals)
+{
+    struct bytes value = {NULL, 0};
+    enum err err = table_get(txn, TABLE_FLEET, FLEET_TOTALS_KEY, &value);
+    struct reader r = reader_of(err == ERR_OK ? value : bytes_of(NULL, 0));
+    ret_totals->plans = read_u64(&r);
+    ret_totals->services = read_u32(&r);
+    return err == ERR_NOT_FOUND ? ERR_OK : err;
+}
+
+enum err fleet_plans(struct table_txn *txn, uint64_t *ret_plans)
+{
+    struct fleet_totals totals;
+    enum err err = fleet_totals_get(txn, &totals);
+    *ret_plans = totals.plans;
+    return err;
+}
+
+enum err fleet_index(struct table_txn *txn, uint64_t *ret_index)
+{
+    return apply_area_index(txn, APPLY_AREA_FLEET, ret_index);
+}
+
+/* ---- writing --------------------------------------------------------------------------------- */
+
+enum err fleet_totals_add(struct apply *a, uint64_t plans, int services)
+{
+    struct fleet_totals totals;
+    uint8_t value[sizeof(totals.plans) + sizeof(totals.services)];
+    enum err err = fleet_totals_get(a->txn, &totals);
+    put_u64(value, totals.plans + plans);
+    put_u32(value + sizeof(totals.plans), (uint32_t)((int64_t)totals.services + services));
+    return err == ERR_OK
+               ? table_put(a->txn, TABLE_FLEET, FLEET_TOTALS_KEY, bytes_of(value, sizeof(value)))
+               : err;
+}
+
+enum err fleet_store(struct apply *a, const struct fleet_row *row)
+{
+    uint8_t key[FLEET_KEY_MAX];
+    buf_clear(a->record);
+    struct writer w = writer_of(a->record);
+    write_u8(&w, FLEET_ROW_VERSION);
+    fleet_fields_write(&w, row);
+    enum err err = w.err == ERR_OK ? apply_put(a, TABLE_FLEET,
+                                               fleet_key(row->kind, row->name, row->number, key),
+                                               buf_bytes(a->record))
+                                   : w.err;
+    return err == ERR_OK ? apply_area_bump(a, APPLY_AREA_FLEET) : err;
+}
+
+enum err fleet_delete(struct apply *a, enum fleet_kind kind, struct bytes name, uint32_t number)
+{
+    uint8_t room[FLEET_KEY_MAX];
+    struct bytes key = fleet_key(kind, name, number, room);
+    struct bytes value;
+    enum err err = table_get(a->txn, TABLE_FLEET, key, &value);
+    if (err != ERR_OK) {
+        return err == ERR_NOT_FOUND ? ERR_OK : err;
+    }
+    err = apply_delete(a, TABLE_FLEET, key);
+    return err == ERR_OK ? apply_area_bump(a, APPLY_AREA_FLEET) : err;
+}
+
+struct writer fleet_body_begin(struct buf *to)
+{
+    struct writer w = writer_of(to);
+    write_u8(&w, APPLY_BODY_VERSION);
+    return w;
+}
+
+enum err fleet_put(const struct fleet_row *row, struct buf *to)
+{
+    struct writer w = writer_of(to);
+    fleet_row_write(&w, row);
+    return w.err;
+}
+
+/* ---- nodes ----------------------------------------------------------------------------------- */
+
+enum err fleet_drain_encode(uint32_t node, bool draining, struct buf *to)
+{
+    struct writer w = fleet_body_begin(to);
+    write_u32(&w, node);
+    write_u8(&w, draining);
+    return w.err;
+}
+
+static enum err apply_drain(struct apply *a, struct reader *r)
+{
+    uint32_t node = read_u32(r);
+    uint8_t draining = read_u8(r);
+    struct fleet_row row;
+    if (!apply_body_whole(r) || draining > 1) {
+        return apply_refuse(a, ERR_BAD_INPUT, FLEET_MALFORMED);
+    }
+    enum err err = fleet_get(a->txn, FLEET_NODE, bytes_of(NULL, 0), node, &row);
+    if (err == ERR_NOT_FOUND) {
+        return apply_refuse(a, err, "no service has been deployed since this node is there");
+    }
+    row.node.draining = draining == 1;
+    return err == ERR_OK ? fleet_store(a, &row) : err;
+}
+
+enum err fleet_offer_encode(uint32_t node, const struct fleet_node *offer, struct buf *to)
+{
+    struct writer w = fleet_body_begin(to);
+    fleet_row_write(&w, &(struct fleet_row){.kind = FLEET_NODE, .number = node, .node = *offer});
+    return w.err;
+}
+
+static enum err apply_offer(struct apply *a, struct reader *r)
+{
+    struct fleet_row row;
+    struct fleet_row old;
+    fleet_row_read(r, &row);
+    if (!apply_body_whole(r) || row.kind != FLEET_NODE || row.number > UINT8_MAX) {
+        return apply_refuse(a, ERR_BAD_INPUT, FLEET_MALFORMED);
+    }
+    enum err err = fleet_get(a->txn, FLEET_NODE, row.name, row.number, &old);
+    row.node.draining = err == ERR_OK && old.node.draining;
+    return err == ERR_OK || err == ERR_NOT_FOUND ? fleet_store(a, &row) : err;
+}
+
+enum err fleet_report_begin(struct buf *to)
+{
+    return fleet_body_begin(to).err;
+}
+
+static enum err take_report(struct apply *a, struct fleet_row *row)
+{
+    struct fleet_row old;
+    enum err err = fleet_get(a->txn, FLEET_INSTANCE, row->name, row->number, &old);
+    if (err != ERR_OK || old.instance.born != row->report.born) {
+        return err == ERR_NOT_FOUND ? ERR_OK : err;
+    }
+    err = fleet_get(a->txn, FLEET_REPORT, row->name, row->number, &old);
+    if (err != ERR_NOT_FOUND && (err != ERR_OK || fleet_state_is_end(old.report.state))) {
+        return err;
+    }
+    bool goes_on = err == ERR_OK && old.report.state == row->report.state &&
+                   old.report.restarts == row->report.restarts;
+    row->report.state_ms = goes_on ? old.report.state_ms : a->time_ms;
+    return fleet_store(a, row);
+}
+
+static enum err apply_reports(struct apply *a, struct reader *r)
+{
+    struct fleet_row row = {.kind = FLEET_REPORT};
+    struct reader ahead = *r;
+    while (reader_left(&ahead) > 0 && row.kind == FLEET_REPORT) {
+        fleet_row_read(&ahead, &row);
+    }
+    if (!reader_ok(&ahead) || row.kind != FLEET_REPORT) {
+        return apply_refuse(a, ERR_BAD_INPUT, FLEET_MALFORMED);
+    }
+    enum err err = ERR_OK;
+    while (err == ERR_OK && reader_left(r) > 0) {
+        fleet_row_read(r, &row);
+        err = take_report(a, &row);
+    }
+    return err;
+}
+
+/* ---- restores -------------------------------------------------------------------------------- */
+
+enum err fleet_again_encode(struct bytes key, struct bytes value, struct buf *to)
+{
+    struct fleet_row row;
+    struct writer w = fleet_body_begin(to);
+    if (bytes_eq(key, FLEET_TOTALS_KEY)) {
+        return w.err;
+    }
+    if (!fleet_key_decode(key, &row) || decode_fleet_value(value, &row) != ERR_OK) {
+        return ERR_CORRUPT;
+    }
+    fleet_row_write(&w, &row);
+    return w.err;
+}
+
+/* A backup of another cluster has indices that this log has not reached. */
+static enum err apply_fleet_again(struct apply *a, struct reader *r)
+{
+    struct fleet_row row;
+    struct fleet_row other;
+    if (reader_ok(r) && reader_left(r) == 0) {
+        return ERR_OK;
+    }
+    fleet_row_read(r, &row);
+    if (!apply_body_whole(r)) {
+        return apply_refuse(a, ERR_BAD_INPUT, FLEET_MALFORMED);
+    }
+    enum err err = ERR_OK;
+    if (row.kind == FLEET_SERVICE) {
+        row.service.revision = a->index;
+        row.service.restarted = row.service.restarted > a->index ? 0 : row.service.restarted;
+        err = fleet_get(a->txn, FLEET_SERVICE, row.name, 0, &other);
+        err = err == ERR_NOT_FOUND ? fleet_totals_add(a, 0, 1) : err;
+    } else if (row.kind == FLEET_INSTANCE && row.instance.born > a->index) {
+        row.instance.born = a->index;
+    } else if (row.kind == FLEET_REPORT) {
+        err = fleet_get(a->txn, FLEET_INSTANCE, row.name, row.number, &other);
+        if (err != ERR_OK || other.instance.born != row.report.born) {
+            return err == ERR_NOT_FOUND ? ERR_OK : err;
+        }
+    }
+    return err == ERR_OK ? fleet_store(a, &row) : err;
+}
+
+enum err fleet_apply(struct apply *a, uint16_t kind, struct bytes body)
+{
+    struct reader r;
+    enum err err = apply_body_open(body, &r);
+    if (err != ERR_OK) {
+        return err;
+    }
+    switch (kind) {
+    case FLEET_CMD_DEPLOY:
+        return fleet_apply_deploy(a, &r);
+    case FLEET_CMD_ORDER:
+        return fleet_apply_order(a, &r);
+    case FLEET_CMD_DRAIN:
+        return apply_drain(a, &r);
+    case FLEET_CMD_PLAN:
+        return fleet_apply_plan(a, &r);
+    case FLEET_CMD_OFFER:
+        return apply_offer(a, &r);
+    case FLEET_CMD_REPORT:
+        return apply_reports(a, &r);
+    case FLEET_CMD_AGAIN:
+        return apply_fleet_again(a, &r);
+    default:
+        return ERR_UNSUPPORTED;
+    }
+}

@@ -1,0 +1,170 @@
+/* Fleet: the leader's plans.
+ *
+ * Place: core; see fleet.h. The body: version u8 = 1 | plans u64 | steps, each of which is
+ *   '[' | name blob | revision u64      a section begins
+ *   '-' | kind u8 | number u32          a row of it is dropped
+ *   a row, as fleet_row_write has it    is put */
+#include "fleet/fleet_priv.h"
+
+enum {
+    STEP_SECTION = '[',
+    STEP_DROP = '-'
+};
+
+struct plan_step {
+    uint8_t what;         /* STEP_SECTION, STEP_DROP, or the kind of the row that is put */
+    struct fleet_row row; /* its name is the section's */
+    uint64_t revision;
+};
+
+enum err fleet_plan_begin(uint64_t plans, struct buf *to)
+{
+    struct writer w = fleet_body_begin(to);
+    write_u64(&w, plans);
+    return w.err;
+}
+
+enum err fleet_plan_section(struct bytes name, uint64_t revision, struct buf *to)
+{
+    struct writer w = writer_of(to);
+    write_u8(&w, STEP_SECTION);
+    write_blob(&w, name);
+    write_u64(&w, revision);
+    return w.err;
+}
+
+enum err fleet_drop(enum fleet_kind kind, uint32_t number, struct buf *to)
+{
+    struct writer w = writer_of(to);
+    write_u8(&w, STEP_DROP);
+    write_u8(&w, (uint8_t)kind);
+    write_u32(&w, number);
+    return w.err;
+}
+
+/* The step behind this one, in its place; false: no plan may have it. Something is left to read. */
+static bool read_plan_step(struct reader *r, struct plan_step *step)
+{
+    const struct bytes section = step->row.name;
+    step->what = *r->at;
+    if (step->what == STEP_SECTION) {
+        (void)read_u8(r);
+        step->row.name = read_blob(r, MANIFEST_NAME_MAX);
+        step->revision = read_u64(r);
+        return reader_ok(r);
+    }
+    if (step->what == STEP_DROP) {
+        (void)read_u8(r);
+        step->row.kind = read_u8(r);
+        step->row.number = read_u32(r);
+    } else {
+        fleet_row_read(r, &step->row);
+    }
+    enum fleet_kind kind = step->row.kind;
+    bool drops = step->what == STEP_DROP;
+    bool allowed = kind == FLEET_RELEASE || kind == FLEET_RUN || kind == FLEET_INSTANCE ||
+                   kind == (drops ? FLEET_SERVICE : FLEET_DEPLOYMENT);
+    return reader_ok(r) && bytes_eq(step->row.name, section) &&
+           (section.len > 0 ? allowed : drops && kind == FLEET_NODE);
+}
+
+struct service_sweep {
+    struct apply *apply;
+    struct bytes name; /* not borrowed from the transaction, as a row's is */
+};
+
+static enum err sweep_service_row(void *context, const struct fleet_row *row)
+{
+    const struct service_sweep *sweep = context;
+    return fleet_delete(sweep->apply, row->kind, sweep->name, row->number);
+}
+
+static enum err drop_planned(struct apply *a, const struct fleet_row *row)
+{
+    static const enum fleet_kind all[] = {FLEET_REPORT,  FLEET_INSTANCE,   FLEET_RUN,
+                                          FLEET_RELEASE, FLEET_DEPLOYMENT, FLEET_SERVICE};
+    enum err err = ERR_OK;
+    if (row->kind == FLEET_SERVICE) {
+        struct service_sweep sweep = {a, row->name};
+        for (size_t i = 0; i < sizeof(all) / sizeof(all[0]) && err == ERR_OK; i++) {
+            err = fleet_each(a->txn, all[i], row->name, sweep_service_row, &sweep);
+        }
+        return err == ERR_OK ? fleet_totals_add(a, 0, -1) : err;
+    }
+    if (row->kind == FLEET_INSTANCE) {
+        err = fleet_delete(a, FLEET_REPORT, row->name, row->number);
+    }
+    return err == ERR_OK ? fleet_delete(a, row->kind, row->name, row->number) : err;
+}
+
+static enum err put_planned(struct apply *a, struct fleet_row row)
+{
+    struct fleet_row old;
+    enum err err = fleet_get(a->txn, row.kind, row.name, row.number, &old);
+    bool is_new = err == ERR_NOT_FOUND;
+    if (err != ERR_OK && !is_new) {
+        return err;
+    }
+    if (row.kind == FLEET_RELEASE) {
+        old.release.phase = row.release.phase;
+        old.release.phase_ms = row.release.phase_ms;
+        old.release.reason = row.release.reason;
+        return is_new ? ERR_OK : fleet_store(a, &old);
+    }
+    if (row.kind == FLEET_INSTANCE) {
+        row.instance.born = is_new ? a->index : old.instance.born;
+    }
+    err = fleet_store(a, &row);
+    if (err != ERR_OK || row.kind != FLEET_RUN) {
+        return err;
+    }
+    err = fleet_get(a->txn, FLEET_SERVICE, row.name, 0, &old);
+    if (err != ERR_OK || old.service.last_run >= row.number) {
+        return err;
+    }
+    old.service.last_run = row.number;
+    return fleet_store(a, &old);
+}
+
+/* Whether nobody has wished anything else of the section's service since the plan was made. */
+static enum err section_holds(struct apply *a, const struct plan_step *step, bool *ret_holds)
+{
+    struct fleet_row row;
+    enum err err = fleet_get(a->txn, FLEET_SERVICE, step->row.name, 0, &row);
+    *ret_holds =
+        step->row.name.len == 0 || (err == ERR_OK && row.service.revision == step->revision);
+    return err == ERR_NOT_FOUND ? ERR_OK : err;
+}
+
+enum err fleet_apply_plan(struct apply *a, struct reader *r)
+{
+    uint64_t seen = read_u64(r);
+    uint64_t plans = 0;
+    struct plan_step step = {0};
+    struct reader ahead = *r;
+    bool sound = reader_ok(r);
+    while (sound && reader_left(&ahead) > 0) {
+        sound = read_plan_step(&ahead, &step);
+    }
+    if (!sound) {
+        return apply_refuse(a, ERR_BAD_INPUT, FLEET_MALFORMED);
+    }
+    enum err err = fleet_plans(a->txn, &plans);
+    if (err == ERR_OK && plans != seen) {
+        return apply_refuse(a, ERR_CONFLICT, "another plan has come first");
+    }
+    err = err == ERR_OK ? fleet_totals_add(a, 1, 0) : err;
+    bool holds = true;
+    step = (struct plan_step){0};
+    while (err == ERR_OK && reader_left(r) > 0 && read_plan_step(r, &step)) {
+        if (step.what == STEP_SECTION) {
+            err = section_holds(a, &step, &holds);
+        } else if (holds && step.what == STEP_DROP) {
+            err = drop_planned(a, &step.row);
+            holds = step.row.kind != FLEET_SERVICE;
+        } else if (holds) {
+            err = put_planned(a, step.row);
+        }
+    }
+    return err;
+}

@@ -1,0 +1,227 @@
+/* Fleet: keys and the bytes of rows, off one table for each kind.
+ *
+ * Place: core; see fleet.h. */
+#include "fleet/fleet_priv.h"
+
+#include "text/text.h"
+
+const char *const FLEET_PHASE_NAMES[] = {"submitted",   "testing",    "placing", "canary",
+                                         "promoting",   "watching",   "stable",  "failed",
+                                         "rolled_back", "superseded", "retired", NULL};
+const char *const FLEET_RUN_STATE_NAMES[] = {"waiting", "running", "done", "failed", NULL};
+const char *const FLEET_ROLE_NAMES[] = {"server", "gate", "smoke", "task", NULL};
+const char *const FLEET_WISH_NAMES[] = {"hidden", "serving", "gone", NULL};
+const char *const FLEET_STATE_NAMES[] = {"fetching", "starting",    "ready",
+                                         "unready",  "backing_off", "stopping",
+                                         "ended",    "given_up",    NULL};
+const char *const FLEET_CAUSE_NAMES[] = {"none",          "exited",    "signaled",
+                                         "out_of_memory", "timed_out", "not_alive",
+                                         "lease_over",    "lost",      NULL};
+
+enum column_type {
+    COLUMN_FLAG,
+    COLUMN_U32,
+    COLUMN_U64,
+    COLUMN_BYTES
+};
+
+struct fleet_column {
+    uint8_t type;  /* enum column_type */
+    uint16_t at;   /* in struct fleet_row */
+    uint32_t most; /* U32: its value, 0: any; BYTES: its length */
+};
+
+/* clang-format off */
+#define COLUMN(member, its_most)                                                                   \
+    {_Generic(((struct fleet_row *)NULL)->member, bool: COLUMN_FLAG, uint32_t: COLUMN_U32,         \
+              uint64_t: COLUMN_U64, struct bytes: COLUMN_BYTES),                                   \
+     offsetof(struct fleet_row, member), (its_most)}
+#define NUMBER(member) COLUMN(member, 0)
+#define TEXT(member) COLUMN(member, FLEET_TEXT_MAX)
+
+static const struct fleet_column SERVICE[] = {
+    NUMBER(service.revision), NUMBER(service.last_release), NUMBER(service.last_run),
+    NUMBER(service.pinned), COLUMN(service.count, MANIFEST_COUNT_MAX), NUMBER(service.stopped),
+    NUMBER(service.removed), NUMBER(service.restarted), NUMBER(service.hurried),
+};
+static const struct fleet_column RELEASE[] = {
+    COLUMN(release.hash, FLEET_HASH_BYTES), COLUMN(release.manifest, SHAPE_BYTES_MAX),
+    COLUMN(release.artifact, FLEET_HASH_BYTES), COLUMN(release.secrets, SHAPE_BYTES_MAX),
+    NUMBER(release.again), TEXT(release.who), NUMBER(release.made_ms),
+    COLUMN(release.phase, FLEET_PHASES - 1), NUMBER(release.phase_ms), TEXT(release.reason),
+};
+static const struct fleet_column RUN[] = {
+    TEXT(run.who), NUMBER(run.made_ms), NUMBER(run.release),
+    COLUMN(run.state, FLEET_RUN_STATES - 1), NUMBER(run.state_ms),
+    COLUMN(run.tasks, MANIFEST_COUNT_MAX), TEXT(run.reason),
+};
+static const struct fleet_column DEPLOYMENT[] = {
+    NUMBER(deployment.stable), NUMBER(deployment.candidate), NUMBER(deployment.step),
+    NUMBER(deployment.step_ms), NUMBER(deployment.progress_ms), NUMBER(deployment.weighted),
+    COLUMN(deployment.share, 1000), NUMBER(deployment.held), NUMBER(deployment.hold_ms),
+    COLUMN(deployment.count, MANIFEST_COUNT_MAX), NUMBER(deployment.count_ms),
+    TEXT(deployment.count_reason), TEXT(deployment.baseline), NUMBER(deployment.last_instance),
+    NUMBER(deployment.moves), NUMBER(deployment.moved_ms), NUMBER(deployment.scheduled_ms),
+    TEXT(deployment.waiting),
+};
+static const struct fleet_column INSTANCE[] = {
+    NUMBER(instance.born), NUMBER(instance.node), NUMBER(instance.release),
+    COLUMN(instance.role, FLEET_ROLES - 1), NUMBER(instance.run), NUMBER(instance.task),
+    COLUMN(instance.wish, FLEET_WISHES - 1), NUMBER(instance.wish_ms), NUMBER(instance.revoked_ms),
+};
+static const struct fleet_column REPORT[] = {
+    NUMBER(report.born), COLUMN(report.state, FLEET_STATES - 1), NUMBER(report.state_ms),
+    NUMBER(report.routed), NUMBER(report.pid), TEXT(report.address), NUMBER(report.restarts),
+    COLUMN(report.cause, FLEET_CAUSES - 1), NUMBER(report.exit_code), TEXT(report.text),
+};
+static const struct fleet_column NODE[] = {
+    NUMBER(node.memory), NUMBER(node.cpu), NUMBER(node.instances), TEXT(node.labels),
+    TEXT(node.refusal), TEXT(node.warning), NUMBER(node.draining),
+};
+
+#define COLUMNS(list) (list), sizeof(list) / sizeof((list)[0])
+
+static const struct fleet_layout {
+    enum fleet_kind kind;
+    bool numbered;
+    const struct fleet_column *columns;
+    size_t count;
+} LAYOUTS[] = {
+    {FLEET_SERVICE, false, COLUMNS(SERVICE)},
+    {FLEET_RELEASE, true, COLUMNS(RELEASE)},
+    {FLEET_RUN, true, COLUMNS(RUN)},
+    {FLEET_DEPLOYMENT, false, COLUMNS(DEPLOYMENT)},
+    {FLEET_INSTANCE, true, COLUMNS(INSTANCE)},
+    {FLEET_REPORT, true, COLUMNS(REPORT)},
+    {FLEET_NODE, true, COLUMNS(NODE)},
+};
+
+/* clang-format on */
+
+static const struct fleet_layout *layout_of(enum fleet_kind kind)
+{
+    for (size_t i = 0; i < sizeof(LAYOUTS) / sizeof(LAYOUTS[0]); i++) {
+        if (LAYOUTS[i].kind == kind) {
+            return &LAYOUTS[i];
+        }
+    }
+    return NULL;
+}
+
+/* ---- keys ------------------------------------------------------------------------------------ */
+
+static bool names_a_row(const struct fleet_row *row)
+{
+    const struct fleet_layout *layout = layout_of(row->kind);
+    return layout != NULL && layout->numbered == (row->number > 0) &&
+           (row->kind == FLEET_NODE ? row->name.len == 0 : manifest_name_fault(row->name) == NULL);
+}
+
+struct bytes fleet_key(enum fleet_kind kind, struct bytes name, uint32_t number,
+                       uint8_t dest[FLEET_KEY_MAX])
+{
+    CHECK(name.len <= MANIFEST_NAME_MAX);
+    dest[0] = (uint8_t)kind;
+    if (name.len > 0) {
+        memcpy(dest + 1, name.data, name.len);
+    }
+    dest[1 + name.len] = 0;
+    put_u32_be(dest + 2 + name.len, number);
+    return bytes_of(dest, 2 + name.len + sizeof(number));
+}
+
+bool fleet_key_decode(struct bytes key, struct fleet_row *ret_row)
+{
+    const size_t tail = 1 + sizeof(ret_row->number);
+    if (key.len < 1 + tail || key.data[key.len - tail] != 0) {
+        return false;
+    }
+    ret_row->kind = key.data[0];
+    ret_row->name = bytes_of(key.data + 1, key.len - 1 - tail);
+    ret_row->number = get_u32_be(key.data + key.len - sizeof(ret_row->number));
+    return names_a_row(ret_row);
+}
+
+struct bytes fleet_instance_id(struct bytes name, uint32_t number, char dest[FLEET_ID_MAX])
+{
+    char digits[TEXT_U64_MAX];
+    struct bytes decimal = text_u64(number, digits);
+    CHECK(name.len > 0 && name.len <= MANIFEST_NAME_MAX);
+    memcpy(dest, name.data, name.len);
+    dest[name.len] = '-';
+    memcpy(dest + name.len + 1, decimal.data, decimal.len);
+    dest[name.len + 1 + decimal.len] = '\0';
+    return bytes_of(dest, name.len + 1 + decimal.len);
+}
+
+/* ---- values ---------------------------------------------------------------------------------- */
+
+void fleet_fields_write(struct writer *w, const struct fleet_row *row)
+{
+    const struct fleet_layout *layout = layout_of(row->kind);
+    CHECK(layout != NULL);
+    for (size_t i = 0; i < layout->count; i++) {
+        const struct fleet_column *column = &layout->columns[i];
+        const void *at = (const uint8_t *)row + column->at;
+        if (column->type == COLUMN_BYTES) {
+            struct bytes text = *(const struct bytes *)at;
+            write_blob(w, text.len > column->most ? bytes_of(text.data, column->most) : text);
+        } else {
+            write_varint(w, column->type == COLUMN_U64   ? *(const uint64_t *)at
+                            : column->type == COLUMN_U32 ? *(const uint32_t *)at
+                                                         : *(const bool *)at);
+        }
+    }
+}
+
+static void read_column(struct reader *r, const struct fleet_column *column, void *at)
+{
+    if (column->type == COLUMN_BYTES) {
+        *(struct bytes *)at = read_blob(r, column->most);
+        return;
+    }
+    uint64_t number = read_varint(r);
+    uint64_t most = UINT64_MAX;
+    if (column->type == COLUMN_FLAG) {
+        most = 1;
+        *(bool *)at = number != 0;
+    } else if (column->type == COLUMN_U32) {
+        most = column->most > 0 ? column->most : UINT32_MAX;
+        *(uint32_t *)at = (uint32_t)number;
+    } else {
+        *(uint64_t *)at = number;
+    }
+    if (number > most) {
+        (void)reader_take(r, SIZE_MAX);
+    }
+}
+
+void fleet_fields_read(struct reader *r, struct fleet_row *row)
+{
+    const struct fleet_layout *layout = layout_of(row->kind);
+    CHECK(layout != NULL);
+    for (size_t i = 0; i < layout->count; i++) {
+        read_column(r, &layout->columns[i], (uint8_t *)row + layout->columns[i].at);
+    }
+}
+
+void fleet_row_write(struct writer *w, const struct fleet_row *row)
+{
+    write_u8(w, (uint8_t)row->kind);
+    write_blob(w, row->name);
+    write_varint(w, row->number);
+    fleet_fields_write(w, row);
+}
+
+void fleet_row_read(struct reader *r, struct fleet_row *ret_row)
+{
+    *ret_row = (struct fleet_row){.kind = read_u8(r)};
+    ret_row->name = read_blob(r, MANIFEST_NAME_MAX);
+    uint64_t number = read_varint(r);
+    ret_row->number = (uint32_t)number;
+    if (number > UINT32_MAX || !names_a_row(ret_row)) {
+        (void)reader_take(r, SIZE_MAX);
+        return;
+    }
+    fleet_fields_read(r, ret_row);
+}

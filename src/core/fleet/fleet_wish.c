@@ -1,0 +1,328 @@
+/* Fleet: what people wish: releases and orders.
+ *
+ * Place: core; see fleet.h. Bodies, after version u8 = 1:
+ *   deploy:  force u8 | the fields of a release
+ *   order:   verb u8 | name blob | number u32 */
+#include "fleet/fleet_priv.h"
+
+/* A service as a command finds it. The slices of its releases hold until the first write. */
+struct wished {
+    struct fleet_row row;
+    struct fleet_row newest;
+    struct fleet_row stable; /* number 0: none is */
+    uint32_t releases;
+    struct manifest manifest; /* the newest's */
+    struct arena arena;
+};
+
+static enum err count_fleet_row(void *context, const struct fleet_row *row)
+{
+    (void)row;
+    ++*(uint32_t *)context;
+    return ERR_OK;
+}
+
+/* ERR_NOT_FOUND: it is a new one. */
+static enum err find_wished(struct table_txn *txn, struct bytes name, struct wished *w)
+{
+    struct fleet_row deployment;
+    const char *reason = NULL;
+    enum err err = fleet_get(txn, FLEET_SERVICE, name, 0, &w->row);
+    if (err != ERR_OK) {
+        return err;
+    }
+    err = fleet_each(txn, FLEET_RELEASE, name, count_fleet_row, &w->releases);
+    /* What no plan has written yet is all zero. */
+    err = err == ERR_OK ? fleet_get(txn, FLEET_DEPLOYMENT, name, 0, &deployment) : err;
+    if (err == ERR_OK) {
+        err = fleet_get(txn, FLEET_RELEASE, name, deployment.deployment.stable, &w->stable);
+        w->stable.number = err == ERR_OK ? w->stable.number : 0;
+    }
+    if (err == ERR_OK || err == ERR_NOT_FOUND) {
+        err = fleet_get(txn, FLEET_RELEASE, name, w->row.service.last_release, &w->newest);
+    }
+    if (err == ERR_OK &&
+        manifest_load(w->newest.release.manifest, &w->arena, &w->manifest, &reason) != ERR_OK) {
+        w->manifest = (struct manifest){0};
+    }
+    return err == ERR_NOT_FOUND ? ERR_OK : err;
+}
+
+static enum err store_wished(struct apply *a, struct wished *w)
+{
+    w->row.service.revision = a->index;
+    return fleet_store(a, &w->row);
+}
+
+/* Of the release count what it runs, and `again`. */
+static enum err add_release(struct apply *a, struct wished *w, struct fleet_release release)
+{
+    struct fleet_service *service = &w->row.service;
+    if (w->releases >= FLEET_BACKLOG_MAX || service->last_release == UINT32_MAX) {
+        return apply_refuse(a, ERR_FULL, "too many releases wait for the leader: try again");
+    }
+    release.who = a->principal;
+    release.made_ms = release.phase_ms = a->time_ms;
+    release.phase = FLEET_SUBMITTED;
+    release.reason = bytes_of(NULL, 0);
+    service->stopped = service->removed = false;
+    a->result->value = ++service->last_release;
+    enum err err = fleet_store(a, &(struct fleet_row){.kind = FLEET_RELEASE,
+                                                      .name = w->row.name,
+                                                      .number = service->last_release,
+                                                      .release = release});
+    return err == ERR_OK ? store_wished(a, w) : err;
+}
+
+/* ---- deploy ---------------------------------------------------------------------------------- */
+
+enum err fleet_deploy_encode(const struct fleet_release *release, bool force, struct buf *to)
+{
+    struct writer w = fleet_body_begin(to);
+    write_u8(&w, force);
+    fleet_fields_write(&w, &(struct fleet_row){.kind = FLEET_RELEASE, .release = *release});
+    return w.err;
+}
+
+struct hash_verdict {
+    struct bytes hash;
+    bool rolled_back; /* when it was last judged */
+};
+
+static enum err note_hash_verdict(void *context, const struct fleet_row *row)
+{
+    struct hash_verdict *verdict = context;
+    uint32_t phase = row->release.phase;
+    if (bytes_eq(row->release.hash, verdict->hash) &&
+        (phase == FLEET_ROLLED_BACK || phase == FLEET_STABLE || phase == FLEET_RETIRED)) {
+        verdict->rolled_back = phase == FLEET_ROLLED_BACK;
+    }
+    return ERR_OK;
+}
+
+static enum err was_rolled_back(struct table_txn *txn, struct bytes name, struct bytes hash,
+                                bool *ret_was)
+{
+    struct hash_verdict verdict = {hash, false};
+    enum err err = fleet_each(txn, FLEET_RELEASE, name, note_hash_verdict, &verdict);
+    *ret_was = verdict.rolled_back;
+    return err;
+}
+
+static bool is_given_up(const struct fleet_release *release)
+{
+    return fleet_phase_is_end(release->phase) && release->phase != FLEET_STABLE;
+}
+
+static enum err deploy_first(struct apply *a, struct wished *w, struct fleet_release release)
+{
+    struct fleet_totals totals;
+    enum err err = fleet_totals_get(a->txn, &totals);
+    if (err == ERR_OK && totals.services >= FLEET_SERVICES_MAX) {
+        return apply_refuse(a, ERR_FULL, "a cluster runs at most 4096 services and jobs");
+    }
+    err = err == ERR_OK ? fleet_totals_add(a, 0, 1) : err;
+    return err == ERR_OK ? add_release(a, w, release) : err;
+}
+
+static enum err deploy_next(struct apply *a, struct wished *w, struct fleet_release release,
+                            bool force)
+{
+    if (bytes_eq(w->newest.release.hash, release.hash) && !is_given_up(&w->newest.release)) {
+        bool is_off = w->row.service.stopped || w->row.service.removed;
+        w->row.service.stopped = w->row.service.removed = false;
+        a->result->value = w->newest.number;
+        return is_off ? store_wished(a, w) : ERR_OK;
+    }
+    bool bad = false;
+    enum err err = was_rolled_back(a->txn, w->row.name, release.hash, &bad);
+    if (w->stable.number > 0 && bytes_eq(w->stable.release.hash, release.hash)) {
+        release.again = w->stable.number;
+    } else if (err == ERR_OK && bad && !force) {
+        return apply_refuse(a, ERR_CONFLICT,
+                            "this very release has been rolled back: change it, or say --force");
+    }
+    return err == ERR_OK ? add_release(a, w, release) : err;
+}
+
+static enum err deploy_release(struct apply *a, struct wished *w, struct fleet_release release,
+                               bool force)
+{
+    struct manifest manifest;
+    const char *reason = NULL;
+    if (manifest_load(release.manifest, &w->arena, &manifest, &reason) != ERR_OK) {
+        return apply_refuse(a, ERR_BAD_INPUT, reason);
+    }
+    release.again = 0;
+    enum err err = find_wished(a->txn, manifest.name, w);
+    if (err != ERR_OK) {
+        return err == ERR_NOT_FOUND ? deploy_first(a, w, release) : err;
+    }
+    if (w->manifest.job.given != manifest.job.given) {
+        return apply_refuse(a, ERR_CONFLICT,
+                            "a service cannot become a job, nor a job a service: remove it first");
+    }
+    return deploy_next(a, w, release, force);
+}
+
+enum err fleet_apply_deploy(struct apply *a, struct reader *r)
+{
+    struct fleet_row given = {.kind = FLEET_RELEASE};
+    uint8_t force = read_u8(r);
+    fleet_fields_read(r, &given);
+    if (!apply_body_whole(r) || force > 1 || given.release.hash.len != FLEET_HASH_BYTES ||
+        given.release.artifact.len % FLEET_HASH_BYTES != 0) {
+        return apply_refuse(a, ERR_BAD_INPUT, FLEET_MALFORMED);
+    }
+    struct wished w = {0};
+    arena_init(&w.arena, MANIFEST_ARENA_BYTES, (size_t)2 * MANIFEST_ARENA_BYTES);
+    enum err err = deploy_release(a, &w, given.release, force == 1);
+    arena_done(&w.arena);
+    return err;
+}
+
+/* ---- orders ---------------------------------------------------------------------------------- */
+
+enum err fleet_order_encode(enum fleet_verb verb, struct bytes name, uint32_t number,
+                            struct buf *to)
+{
+    struct writer w = fleet_body_begin(to);
+    write_u8(&w, (uint8_t)verb);
+    write_blob(&w, name);
+    write_u32(&w, number);
+    return w.err;
+}
+
+struct way_back {
+    struct table_txn *txn;
+    const struct wished *wished;
+    uint32_t release;
+};
+
+static enum err note_way_back(void *context, const struct fleet_row *row)
+{
+    struct way_back *way = context;
+    bool bad = false;
+    if (row->release.phase != FLEET_RETIRED ||
+        bytes_eq(row->release.hash, way->wished->stable.release.hash)) {
+        return ERR_OK;
+    }
+    enum err err = was_rolled_back(way->txn, row->name, row->release.hash, &bad);
+    way->release = bad ? way->release : row->number;
+    return err;
+}
+
+static enum err order_rollback(struct apply *a, struct wished *w, uint32_t number)
+{
+    bool on_its_way = !fleet_phase_is_end(w->newest.release.phase);
+    struct way_back way = {a->txn, w, number > 0 || !on_its_way ? number : w->stable.number};
+    struct fleet_row target;
+    enum err err = ERR_OK;
+    if (number == 0 && !on_its_way) {
+        err = fleet_each(a->txn, FLEET_RELEASE, w->row.name, note_way_back, &way);
+    }
+    err = err == ERR_OK ? fleet_get(a->txn, FLEET_RELEASE, w->row.name, way.release, &target) : err;
+    if (err != ERR_OK) {
+        const char *reason =
+            number > 0 ? "no such release is kept" : "there is no earlier release that was stable";
+        return err == ERR_NOT_FOUND ? apply_refuse(a, err, reason) : err;
+    }
+    if (target.release.phase != FLEET_STABLE && target.release.phase != FLEET_RETIRED) {
+        return apply_refuse(a, ERR_CONFLICT, "that release has not proved itself: deploy it again");
+    }
+    if (!on_its_way && bytes_eq(target.release.hash, w->stable.release.hash)) {
+        return apply_refuse(a, ERR_CONFLICT, "that release is the one that runs");
+    }
+    target.release.again = target.number;
+    return add_release(a, w, target.release);
+}
+
+static enum err order_run(struct apply *a, struct wished *w)
+{
+    uint32_t runs = 0;
+    enum err err = fleet_each(a->txn, FLEET_RUN, w->row.name, count_fleet_row, &runs);
+    if (err == ERR_OK && w->row.service.stopped) {
+        return apply_refuse(a, ERR_CONFLICT, "this job is stopped: start it first");
+    }
+    if (err == ERR_OK && (runs >= FLEET_BACKLOG_MAX || w->row.service.last_run == UINT32_MAX)) {
+        return apply_refuse(a, ERR_FULL, "too many runs of this job wait: try again later");
+    }
+    const struct fleet_row run = {
+        .kind = FLEET_RUN,
+        .name = w->row.name,
+        .number = ++w->row.service.last_run,
+        .run = {.who = a->principal, .made_ms = a->time_ms, .state_ms = a->time_ms}};
+    a->result->value = run.number;
+    err = err == ERR_OK ? fleet_store(a, &run) : err;
+    return err == ERR_OK ? store_wished(a, w) : err;
+}
+
+/* Why the order cannot be given to this service, as a sentence; NULL: it can. */
+static const char *order_fault(const struct wished *w, enum fleet_verb verb, uint32_t number)
+{
+    bool counts = verb == FLEET_PIN || verb == FLEET_UNPIN || verb == FLEET_RESTART;
+    if (w->row.service.removed && verb != FLEET_REMOVE) {
+        return "it is being removed: deploy it again";
+    }
+    if (w->manifest.job.given ? counts : verb == FLEET_RUN_JOB) {
+        return w->manifest.job.given ? "this is a job, which is run" : "this is a service, no job";
+    }
+    if (verb == FLEET_PIN && number > (w->manifest.exclusive ? 1 : MANIFEST_COUNT_MAX)) {
+        return "a service has at most 2000 instances, and an exclusive one has one";
+    }
+    return verb == FLEET_HURRY && fleet_phase_is_end(w->newest.release.phase)
+               ? "no release is on its way"
+               : NULL;
+}
+
+static enum err give_order(struct apply *a, struct wished *w, enum fleet_verb verb, uint32_t number)
+{
+    struct fleet_service *service = &w->row.service;
+    const char *fault = order_fault(w, verb, number);
+    if (fault != NULL) {
+        return apply_refuse(a, ERR_CONFLICT, fault);
+    }
+    switch (verb) {
+    case FLEET_ROLLBACK:
+        return order_rollback(a, w, number);
+    case FLEET_RUN_JOB:
+        return order_run(a, w);
+    case FLEET_PIN:
+    case FLEET_UNPIN:
+        service->pinned = verb == FLEET_PIN;
+        service->count = service->pinned ? number : 0;
+        break;
+    case FLEET_HURRY:
+        service->hurried = service->last_release;
+        break;
+    case FLEET_STOP:
+    case FLEET_START:
+    case FLEET_RESTART:
+    case FLEET_REMOVE:
+        service->removed = verb == FLEET_REMOVE;
+        service->stopped = verb == FLEET_STOP || verb == FLEET_REMOVE;
+        service->restarted = verb == FLEET_RESTART ? a->index : service->restarted;
+        break;
+    }
+    return store_wished(a, w);
+}
+
+enum err fleet_apply_order(struct apply *a, struct reader *r)
+{
+    uint8_t verb = read_u8(r);
+    struct bytes name = read_blob(r, reader_left(r));
+    uint32_t number = read_u32(r);
+    if (!apply_body_whole(r) || verb > FLEET_REMOVE) {
+        return apply_refuse(a, ERR_BAD_INPUT, FLEET_MALFORMED);
+    }
+    struct wished w = {0};
+    arena_init(&w.arena, MANIFEST_ARENA_BYTES, MANIFEST_ARENA_BYTES);
+    enum err err = find_wished(a->txn, name, &w);
+    if (err == ERR_NOT_FOUND) {
+        err = apply_refuse_about(a, err, "nothing is deployed under this name", name);
+    } else if (err == ERR_OK) {
+        err = give_order(a, &w, verb, number);
+    }
+    arena_done(&w.arena);
+    return err;
+}

@@ -1,0 +1,173 @@
+/* Manifests: the defaults, and what fields must say together.
+ *
+ * Place: core; see manifest.h. */
+#include "manifest/manifest.h"
+
+#include "text/text.h"
+
+enum {
+    ALL = 1000,
+    INFLIGHT_DEFAULT = 70 /* Knative's: 70 % of a hundred */
+};
+
+#define HOLD_LONGEST_MS    (UINT64_C(7) * 24 * 3600 * 1000)
+#define LEASE_BEYOND_GRACE CLK_S(10)
+
+static const struct shape_item DEFAULT_STEPS[] = {
+    {.name = {(const uint8_t *)"5% for 1m", 9}},
+    {.name = {(const uint8_t *)"25% for 2m", 10}},
+};
+
+static struct manifest default_manifest(void)
+{
+    const struct manifest_probe probe = {.every = CLK_S(10), .timeout = CLK_S(2), .fails = 3};
+    return (struct manifest){
+        .health = {.ready = probe, .live = probe, .start = CLK_S(300)},
+        .restart = {.budget = 10, .within = CLK_S(600)},
+        .stop = {.drain = CLK_S(30), .grace = CLK_S(10)},
+        .test = {.timeout = CLK_S(600)},
+        .scale = {.min = 1,
+                  .on = {.behind = CLK_S(10)},
+                  .window = CLK_S(60),
+                  .patience = CLK_S(300),
+                  .idle = CLK_S(600),
+                  .hold = CLK_S(30),
+                  .held = 1000},
+        .rollout = {.steps = {DEFAULT_STEPS, 2},
+                    .fail = {.errors = 10, .new_logs = true},
+                    .hold_max = CLK_S(600),
+                    .healthy = CLK_S(10),
+                    .deadline = CLK_S(600),
+                    .batch = 250,
+                    .watch = CLK_S(600),
+                    .warm = ALL},
+        .job = {.count = 1, .timeout = CLK_S(3600)},
+    };
+}
+
+bool manifest_step_read(struct bytes text, struct manifest_step *ret_step)
+{
+    size_t sign = bytes_find(text, '%');
+    uint64_t share = 0;
+    uint64_t hold_ms = 0;
+    if (sign == text.len || text_read_share(bytes_of(text.data, sign + 1), &share) != ERR_OK) {
+        return false;
+    }
+    struct bytes rest = text_trim(bytes_from(text, sign + 1));
+    bool holds = bytes_has_prefix(rest, BYTES_LITERAL("for ")) &&
+                 text_read_time_ms(text_trim(bytes_from(rest, 4)), &hold_ms) == ERR_OK &&
+                 hold_ms <= HOLD_LONGEST_MS;
+    *ret_step = (struct manifest_step){(uint32_t)share, holds ? CLK_MS(hold_ms) : 0};
+    return share > 0 && (holds || (rest.len == 0 && share == ALL));
+}
+
+bool manifest_step_at(const struct manifest *manifest, uint32_t place,
+                      struct manifest_step *ret_step)
+{
+    const struct shape_list *steps = &manifest->rollout.steps;
+    return place < steps->count && manifest_step_read(steps->at[place].name, ret_step) &&
+           (ret_step->share < ALL || ret_step->hold > 0);
+}
+
+static const char *steps_fault(const struct shape_list *steps)
+{
+    uint32_t before = 0;
+    for (uint32_t i = 0; i < steps->count; i++) {
+        struct manifest_step step;
+        if (!manifest_step_read(steps->at[i].name, &step) || step.share <= before) {
+            return "each of rollout.steps has a larger share than the one before";
+        }
+        before = step.share;
+    }
+    return NULL;
+}
+
+static const char *probe_fault(const struct manifest *m, const struct manifest_probe *probe)
+{
+    if ((probe->get.len > 0) + (probe->run.len > 0) + probe->notify > 1) {
+        return "a probe has one of get, run and notify";
+    }
+    bool portless = m->listen == MANIFEST_LISTEN_NONE || m->job.given;
+    return portless && probe->get.len > 0 ? "a probe with get needs a port, and this has none"
+                                          : NULL;
+}
+
+static const char *scale_fault(const struct manifest *m)
+{
+    const struct manifest_targets *on = &m->scale.on;
+    bool by_requests = on->inflight > 0 || on->rps > 0;
+    bool wakes = m->listen != MANIFEST_LISTEN_NONE || on->queue.len > 0 || on->query.len > 0;
+    if (m->scale.max < m->scale.min) {
+        return "scale.max is below scale.min, which is 1 unless it is given";
+    }
+    if (m->exclusive && m->scale.max > 1) {
+        return "an exclusive service has one instance at most: scale.max is 1";
+    }
+    if ((on->query.len > 0) != (on->each > 0)) {
+        return "scale.on.query goes with scale.on.each: how much of it one instance is for";
+    }
+    if (m->listen == MANIFEST_LISTEN_NONE && by_requests) {
+        return "with listen: none there are no requests to scale on: give cpu, queue or query";
+    }
+    return m->scale.min == 0 && !wakes
+               ? "with listen: none and scale.min: 0 only a queue or a query can wake it"
+               : NULL;
+}
+
+static const char *manifest_fault(const struct manifest *m)
+{
+    bool portless = m->listen == MANIFEST_LISTEN_NONE || m->job.given;
+    if (m->name.len == 0 || text_trim(m->run).len == 0) {
+        return "a service needs a name, and run: the command that starts it";
+    }
+    if (portless && (m->route.count > 0 || m->ports.count > 0 || m->test.smoke.len > 0)) {
+        return "a job, or a service with listen: none, has no route, ports or test.smoke";
+    }
+    if (m->job.given && (m->exclusive || m->scale.min != 1 || m->scale.max != 1)) {
+        return "a job is not scaled, nor exclusive: job.count says how many tasks a run has";
+    }
+    if (m->job.each_node && m->job.count != 1) {
+        return "a job has count or each_node";
+    }
+    if (m->health.live.notify) {
+        return "notify is for health.ready; health.watchdog asks for signs of life";
+    }
+    if (m->lease < 2 * m->stop.grace) {
+        return "the lease is at least twice stop.grace, which begins before the lease ends";
+    }
+    const char *fault = probe_fault(m, &m->health.ready);
+    fault = fault != NULL ? fault : probe_fault(m, &m->health.live);
+    fault = fault != NULL ? fault : scale_fault(m);
+    return fault != NULL ? fault : steps_fault(&m->rollout.steps);
+}
+
+/* Defaults that follow from other fields. */
+static void complete_manifest(struct manifest *m)
+{
+    struct manifest_targets *on = &m->scale.on;
+    if (m->scale.max == 0) {
+        m->scale.max = m->scale.min > 0 ? m->scale.min : 1;
+    }
+    bool aimless = on->inflight + on->rps + on->cpu + on->queue.len + on->query.len == 0;
+    if (aimless && m->scale.max > m->scale.min && m->listen != MANIFEST_LISTEN_NONE) {
+        on->inflight = INFLIGHT_DEFAULT;
+    }
+    if (m->lease == 0) {
+        m->lease = m->stop.grace +
+                   (m->stop.grace > LEASE_BEYOND_GRACE ? m->stop.grace : LEASE_BEYOND_GRACE);
+    }
+}
+
+enum err manifest_load(struct bytes fields, struct arena *arena, struct manifest *ret_manifest,
+                       const char **ret_reason)
+{
+    *ret_manifest = default_manifest();
+    *ret_reason = "this is no sound service file";
+    enum err err = shape_load(&MANIFEST_SHAPE, fields, arena, ret_manifest);
+    if (err != ERR_OK) {
+        return err;
+    }
+    complete_manifest(ret_manifest);
+    *ret_reason = manifest_fault(ret_manifest);
+    return *ret_reason == NULL ? ERR_OK : ERR_BAD_INPUT;
+}

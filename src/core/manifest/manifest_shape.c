@@ -1,0 +1,260 @@
+/* Manifests: the table of all that a service file may say.
+ *
+ * Place: core; see manifest.h. The names are those of files and answers, the numbers those of rows:
+ * they never change their meaning. */
+#include "manifest/manifest.h"
+
+#include "route/route.h"
+
+enum {
+    WORD_MAX = 255,
+    VALUE_MAX = 32 * 1024,
+    CORES_MAX = 1024 * 1000,           /* thousandths */
+    LONGEST_MS = 7 * 24 * 3600 * 1000, /* also keeps "none" out, so that sums do not overflow */
+    MEMORY_LEAST = 1024 * 1024
+};
+
+/* 1 to `most` bytes, all of a-z, 0-9 and `more`; of A-Z too, with `capitals`. */
+static bool is_made_of(struct bytes text, size_t most, bool capitals, const char *more)
+{
+    for (size_t i = 0; i < text.len; i++) {
+        uint8_t c = text.data[i];
+        bool letter = (c >= 'a' && c <= 'z') || (capitals && c >= 'A' && c <= 'Z');
+        if (!letter && (c < '0' || c > '9') && memchr(more, c, strlen(more)) == NULL) {
+            return false;
+        }
+    }
+    return text.len > 0 && text.len <= most;
+}
+
+const char *manifest_name_fault(struct bytes text)
+{
+    bool ok = is_made_of(text, MANIFEST_NAME_MAX, false, "-") && text.data[0] != '-' &&
+              text.data[text.len - 1] != '-';
+    return ok ? NULL : "a name has 1 to 63 of a-z, 0-9 and -, and begins and ends with no -";
+}
+
+static const char *zero_fault(struct bytes text)
+{
+    return bytes_find(text, 0) == text.len ? NULL : "no program can be given a byte 0";
+}
+
+static const char *variable_fault(struct bytes text)
+{
+    bool ok = is_made_of(text, WORD_MAX, true, "_") && text.data[0] > '9';
+    return ok ? NULL : "the name of a variable has letters, digits and _, and no digit first";
+}
+
+static const char *only_secret_fault(struct bytes text)
+{
+    return bytes_has_prefix(text, MANIFEST_SECRET) ? zero_fault(text)
+                                                   : "a file is a secret, such as secret:shop/key";
+}
+
+static const char *need_fault(struct bytes text)
+{
+    bool queue = bytes_has_prefix(text, MANIFEST_QUEUE);
+    struct bytes name = bytes_from(text, queue ? MANIFEST_QUEUE.len : 0);
+    return is_made_of(name, ROUTE_SERVICE_MAX, true, "-_.")
+               ? NULL
+               : "a need is a service such as users, or a stream such as queue:orders";
+}
+
+static const char *user_fault(struct bytes text)
+{
+    return is_made_of(text, 32, true, "-_.") ? NULL : "this is no name of a user";
+}
+
+static const char *port_name_fault(struct bytes text)
+{
+    return is_made_of(text, 32, false, "_") && text.data[0] > '9'
+               ? NULL
+               : "ports are chosen for you: give a name such as admin, and use $PORT_ADMIN";
+}
+
+static const char *label_word_fault(struct bytes text)
+{
+    return is_made_of(text, MANIFEST_NAME_MAX, true, "-_./")
+               ? NULL
+               : "a label has 1 to 63 letters, digits and - _ . /";
+}
+
+static const char *requirement_fault(struct bytes text)
+{
+    size_t sign = bytes_find(text, '=');
+    bool ok = sign < text.len && label_word_fault(bytes_of(text.data, sign)) == NULL &&
+              label_word_fault(bytes_from(text, sign + 1)) == NULL;
+    return ok ? NULL : "a requirement is a label with its value, such as disk=ssd";
+}
+
+static const char *probe_path_fault(struct bytes text)
+{
+    bool ok = is_made_of(text, ROUTE_PATH_MAX, true, "-._~!$&'()*+,;=:@/?%") && text.data[0] == '/';
+    return ok ? NULL : "a probe asks for a path such as /ready";
+}
+
+static const char *step_fault(struct bytes text)
+{
+    struct manifest_step step;
+    return manifest_step_read(text, &step) ? NULL : "a step is such as \"25% for 2m\"";
+}
+
+static const char *const LISTEN_NAMES[] = {"port", "inherit", "none", NULL};
+static const char *const WHEN_NAMES[] = {"always", "on-failure", "never", NULL};
+static const char *const SIGNAL_NAMES[] = {"SIGTERM", "SIGINT",  "SIGQUIT", "SIGHUP",
+                                           "SIGUSR1", "SIGUSR2", NULL};
+static const char *const LOW_TRAFFIC_NAMES[] = {"promote", "wait", "rollback", NULL};
+
+/* A field that has the name of its member in struct manifest`part`. */
+#define FIELD(part, member, its_number, its_kind)                                                  \
+    .name = #member, .number = (its_number), .kind = SHAPE_##its_kind,                             \
+    .at = offsetof(struct manifest##part, member)
+#define TIME(part, member, its_number, least_ms)                                                   \
+    FIELD(part, member, its_number, TIME), .least = (least_ms), .most = LONGEST_MS
+#define COMMAND(part, member, its_number)                                                          \
+    FIELD(part, member, its_number, TEXT), .most = MANIFEST_COMMAND_MAX, .fault = zero_fault
+
+/* clang-format off */
+static const struct shape_field LIMIT_FIELDS[] = {
+    {FIELD(_limit, cpu, 1, AMOUNT), .most = CORES_MAX},
+    {FIELD(_limit, cpu_max, 2, AMOUNT), .least = 10, .most = CORES_MAX},
+    {FIELD(_limit, memory, 3, SIZE), .least = MEMORY_LEAST, .most = UINT64_C(1) << 46},
+    {FIELD(_limit, pids, 4, COUNT), .least = 1, .most = 4 * 1024 * 1024},
+};
+static const struct shape LIMIT = SHAPE_OF(LIMIT_FIELDS);
+
+static const struct shape_field PLACE_FIELDS[] = {
+    {FIELD(_place, spread, 1, TEXT), .fault = label_word_fault},
+    {FIELD(_place, require, 2, TEXTS), .items = MANIFEST_ITEMS_MAX, .fault = requirement_fault},
+    {FIELD(_place, per_node, 3, COUNT), .least = 1, .most = MANIFEST_COUNT_MAX},
+};
+static const struct shape PLACE = SHAPE_OF(PLACE_FIELDS);
+
+static const struct shape_field PROBE_FIELDS[] = {
+    {FIELD(_probe, get, 1, TEXT), .fault = probe_path_fault},
+    {COMMAND(_probe, run, 2)},
+    {FIELD(_probe, notify, 3, FLAG)},
+    {TIME(_probe, every, 4, 50)},
+    {TIME(_probe, timeout, 5, 10)},
+    {FIELD(_probe, fails, 6, COUNT), .least = 1, .most = 1000},
+};
+static const struct shape PROBE = SHAPE_OF(PROBE_FIELDS);
+
+static const struct shape_field HEALTH_FIELDS[] = {
+    {FIELD(_health, ready, 1, PART), .part = &PROBE,
+     .given = offsetof(struct manifest_health, ready.given)},
+    {FIELD(_health, live, 2, PART), .part = &PROBE,
+     .given = offsetof(struct manifest_health, live.given)},
+    {TIME(_health, start, 3, 100)},
+    {TIME(_health, watchdog, 4, 100)},
+};
+static const struct shape HEALTH = SHAPE_OF(HEALTH_FIELDS);
+
+static const struct shape_field RESTART_FIELDS[] = {
+    {FIELD(_restart, when, 1, CHOICE), .names = WHEN_NAMES},
+    {FIELD(_restart, budget, 2, COUNT), .most = 100},
+    {TIME(_restart, within, 3, 1000)},
+};
+static const struct shape RESTART = SHAPE_OF(RESTART_FIELDS);
+
+static const struct shape_field STOP_FIELDS[] = {
+    {TIME(_stop, drain, 1, 0)},
+    {FIELD(_stop, signal, 2, CHOICE), .names = SIGNAL_NAMES},
+    {TIME(_stop, grace, 3, 0)},
+};
+static const struct shape STOP = SHAPE_OF(STOP_FIELDS);
+
+static const struct shape_field TEST_FIELDS[] = {
+    {COMMAND(_test, gate, 1)},
+    {COMMAND(_test, smoke, 2)},
+    {TIME(_test, timeout, 3, 100)},
+};
+static const struct shape TEST = SHAPE_OF(TEST_FIELDS);
+
+static const struct shape_field TARGET_FIELDS[] = {
+    {FIELD(_targets, inflight, 1, COUNT), .least = 1, .most = 1000000},
+    {FIELD(_targets, rps, 2, COUNT), .least = 1, .most = 10000000},
+    {FIELD(_targets, cpu, 3, SHARE), .least = 10, .most = 1000},
+    {FIELD(_targets, queue, 4, TEXT), .most = 2 * WORD_MAX + 1, .fault = zero_fault},
+    {TIME(_targets, behind, 5, 100)},
+    {COMMAND(_targets, query, 6)},
+    {FIELD(_targets, each, 7, AMOUNT), .least = 1},
+};
+static const struct shape TARGETS = SHAPE_OF(TARGET_FIELDS);
+
+static const struct shape_field SCALE_FIELDS[] = {
+    {FIELD(_scale, min, 1, COUNT), .most = MANIFEST_COUNT_MAX},
+    {FIELD(_scale, max, 2, COUNT), .least = 1, .most = MANIFEST_COUNT_MAX},
+    {FIELD(_scale, on, 3, PART), .part = &TARGETS},
+    {FIELD(_scale, window, 4, TIME), .least = 1000, .most = 600000},
+    {FIELD(_scale, patience, 5, TIME), .most = 3600000},
+    {TIME(_scale, idle, 6, 100)},
+    {FIELD(_scale, hold, 7, TIME), .least = 100, .most = 600000},
+    {FIELD(_scale, held, 8, COUNT), .least = 1, .most = 100000},
+};
+static const struct shape SCALE = SHAPE_OF(SCALE_FIELDS);
+
+static const struct shape_field FAIL_FIELDS[] = {
+    {FIELD(_fail, errors, 1, SHARE), .most = 1000},
+    {TIME(_fail, p99, 2, 1)},
+    {FIELD(_fail, restarts, 3, COUNT), .most = 1000},
+    {FIELD(_fail, new_logs, 4, FLAG)},
+    {COMMAND(_fail, query, 5)},
+};
+static const struct shape FAIL = SHAPE_OF(FAIL_FIELDS);
+
+static const struct shape_field ROLLOUT_FIELDS[] = {
+    {FIELD(_rollout, steps, 1, TEXTS), .items = MANIFEST_STEPS_MAX, .fault = step_fault},
+    {FIELD(_rollout, fail, 2, PART), .part = &FAIL},
+    {FIELD(_rollout, low_traffic, 3, CHOICE), .names = LOW_TRAFFIC_NAMES},
+    {TIME(_rollout, hold_max, 4, 0)},
+    {TIME(_rollout, healthy, 5, 0)},
+    {TIME(_rollout, deadline, 6, 1000)},
+    {FIELD(_rollout, batch, 7, SHARE), .least = 1, .most = 1000},
+    {TIME(_rollout, watch, 8, 0)},
+    {FIELD(_rollout, warm, 9, SHARE), .most = 1000},
+};
+static const struct shape ROLLOUT = SHAPE_OF(ROLLOUT_FIELDS);
+
+static const struct shape_field JOB_FIELDS[] = {
+    {FIELD(_job, schedule, 1, TEXT), .most = WORD_MAX},
+    {FIELD(_job, count, 2, COUNT), .least = 1, .most = MANIFEST_COUNT_MAX},
+    {FIELD(_job, each_node, 3, FLAG)},
+    {FIELD(_job, parallel, 4, COUNT), .least = 1, .most = MANIFEST_COUNT_MAX},
+    {FIELD(_job, retries, 5, COUNT), .most = 10},
+    {TIME(_job, timeout, 6, 100)},
+};
+static const struct shape JOB = SHAPE_OF(JOB_FIELDS);
+
+static const struct shape_field FIELDS[] = {
+    {FIELD(, name, 1, TEXT), .fault = manifest_name_fault},
+    {COMMAND(, run, 2)},
+    {COMMAND(, dir, 3)},
+    {FIELD(, ignore, 4, TEXTS), .items = MANIFEST_ITEMS_MAX, .most = WORD_MAX, .fault = zero_fault},
+    {FIELD(, env, 5, MAP), .of = SHAPE_TEXT, .items = MANIFEST_ENV_MAX, .most = VALUE_MAX,
+     .fault = variable_fault, .text_fault = zero_fault},
+    {FIELD(, files, 6, MAP), .of = SHAPE_TEXT, .items = MANIFEST_ITEMS_MAX, .most = VALUE_MAX,
+     .fault = variable_fault, .text_fault = only_secret_fault},
+    {FIELD(, needs, 7, TEXTS), .items = MANIFEST_ITEMS_MAX, .fault = need_fault},
+    {FIELD(, user, 8, TEXT), .fault = user_fault},
+    {FIELD(, listen, 9, CHOICE), .names = LISTEN_NAMES},
+    {FIELD(, ports, 10, TEXTS), .items = MANIFEST_PORTS_MAX - 1, .form = SHAPE_LOWER,
+     .fault = port_name_fault},
+    {FIELD(, tags, 11, TEXTS), .items = MANIFEST_ITEMS_MAX, .most = WORD_MAX, .fault = zero_fault},
+    {FIELD(, route, 12, TEXTS), .items = ROUTE_MATCH_MAX, .form = SHAPE_LOWER_HOST,
+     .fault = route_match_fault},
+    {FIELD(, exclusive, 13, FLAG)},
+    {TIME(, lease, 14, 1000)},
+    {FIELD(, limit, 15, PART), .part = &LIMIT},
+    {FIELD(, place, 16, PART), .part = &PLACE},
+    {FIELD(, health, 17, PART), .part = &HEALTH},
+    {FIELD(, restart, 18, PART), .part = &RESTART},
+    {FIELD(, stop, 19, PART), .part = &STOP},
+    {FIELD(, test, 20, PART), .part = &TEST},
+    {FIELD(, scale, 21, PART), .part = &SCALE},
+    {FIELD(, rollout, 22, PART), .part = &ROLLOUT},
+    {FIELD(, job, 23, PART), .part = &JOB, .given = offsetof(struct manifest, job.given)},
+};
+/* clang-format on */
+
+const struct shape MANIFEST_SHAPE = SHAPE_OF(FIELDS);

@@ -1,0 +1,194 @@
+/* Tests of core/fleet and core/manifest: who may change which row, and what a file must say. */
+#include "fleet/fleet.h"
+
+#include "world.h"
+
+#define OK(call) assert_int_equal((call), ERR_OK)
+#define SHOP     BYTES_LITERAL("shop")
+#define NAMED    "\1\4\0shop\2\1\0x"
+
+static const struct bytes PLAIN = {(const uint8_t *)NAMED, sizeof(NAMED) - 1};
+
+static enum err deploy_as(struct world *w, struct bytes manifest, uint8_t version, bool force)
+{
+    const uint8_t hash[FLEET_HASH_BYTES] = {version};
+    const struct fleet_release release = {.hash = {hash, sizeof(hash)}, .manifest = manifest};
+    OK(fleet_deploy_encode(&release, force, &w->body));
+    return world_run(w, FLEET_CMD_DEPLOY);
+}
+
+static enum err order(struct world *w, enum fleet_verb verb, uint32_t number)
+{
+    OK(fleet_order_encode(verb, SHOP, number, &w->body));
+    return world_run(w, FLEET_CMD_ORDER);
+}
+
+static struct fleet_row row_of(struct world *w, enum fleet_kind kind, uint32_t number)
+{
+    struct fleet_row row;
+    OK(fleet_get(&w->txn, kind, SHOP, number, &row));
+    return row;
+}
+
+static void begin_plan(struct world *w)
+{
+    uint64_t plans = 0;
+    OK(fleet_plans(&w->txn, &plans));
+    OK(fleet_plan_begin(plans, &w->body));
+    OK(fleet_plan_section(SHOP, row_of(w, FLEET_SERVICE, 0).service.revision, &w->body));
+}
+
+static void plan_row(struct world *w, struct fleet_row row)
+{
+    row.name = SHOP;
+    begin_plan(w);
+    OK(fleet_put(&row, &w->body));
+    OK(world_run(w, FLEET_CMD_PLAN));
+}
+
+static void end_release(struct world *w, uint32_t number, enum fleet_phase phase)
+{
+    plan_row(w, (struct fleet_row){FLEET_RELEASE, .number = number, .release.phase = phase});
+    if (phase == FLEET_STABLE) {
+        plan_row(w, (struct fleet_row){FLEET_DEPLOYMENT, .deployment.stable = number});
+    }
+}
+
+static void report(struct world *w, uint64_t born, enum fleet_state state)
+{
+    OK(fleet_report_begin(&w->body));
+    OK(fleet_put(&(struct fleet_row){FLEET_REPORT, SHOP, 1, .report = {born, state}}, &w->body));
+    OK(world_run(w, FLEET_CMD_REPORT));
+}
+
+static void one_hash_is_one_release_until_it_is_rolled_back(void **state)
+{
+    struct world *w = *state;
+    OK(deploy_as(w, PLAIN, 1, false));
+    end_release(w, 1, FLEET_STABLE);
+    OK(deploy_as(w, PLAIN, 2, false));
+    OK(deploy_as(w, PLAIN, 2, false));
+    assert_int_equal(w->result.result.value, 2);
+    end_release(w, 2, FLEET_ROLLED_BACK);
+    assert_true(bytes_eq(row_of(w, FLEET_RELEASE, 2).release.manifest, PLAIN));
+    assert_int_equal(deploy_as(w, PLAIN, 2, false), ERR_CONFLICT);
+    OK(deploy_as(w, PLAIN, 2, true));
+    OK(deploy_as(w, PLAIN, 1, false));
+    assert_int_equal(row_of(w, FLEET_RELEASE, 4).release.again, 1);
+    assert_int_equal(deploy_as(w, BYTES_LITERAL(NAMED "\x17\0\0"), 5, false), ERR_CONFLICT);
+}
+
+static void rollbacks_go_back_and_never_to_what_was_left(void **state)
+{
+    struct world *w = *state;
+    for (uint8_t i = 1; i <= 3; i++) {
+        OK(deploy_as(w, PLAIN, i, false));
+        end_release(w, i, i < 3 ? FLEET_RETIRED : FLEET_STABLE);
+    }
+    assert_int_equal(order(w, FLEET_ROLLBACK, 3), ERR_CONFLICT);
+    for (uint32_t made = 4; made <= 5; made++) {
+        OK(order(w, FLEET_ROLLBACK, 0));
+        assert_int_equal(row_of(w, FLEET_RELEASE, made).release.again, 6 - made);
+        end_release(w, made - 1, FLEET_ROLLED_BACK);
+        end_release(w, made, FLEET_STABLE);
+    }
+    assert_int_equal(order(w, FLEET_ROLLBACK, 0), ERR_NOT_FOUND);
+    OK(deploy_as(w, PLAIN, 9, false));
+    OK(order(w, FLEET_ROLLBACK, 0));
+    assert_int_equal(row_of(w, FLEET_RELEASE, 7).release.again, 5);
+}
+
+static void a_plan_that_has_not_seen_everything_does_nothing(void **state)
+{
+    struct world *w = *state;
+    struct fleet_row row = {FLEET_INSTANCE, SHOP, 1, .instance.node = 1};
+    OK(deploy_as(w, PLAIN, 1, false));
+    uint64_t revision = w->index;
+    OK(order(w, FLEET_STOP, 0));
+    for (int again = 0; again < 2; again++) {
+        OK(fleet_plan_begin(0, &w->body));
+        OK(fleet_plan_section(SHOP, revision + (again ? 1 : 0), &w->body));
+        OK(fleet_put(&row, &w->body));
+        assert_int_equal(world_run(w, FLEET_CMD_PLAN), again ? ERR_CONFLICT : ERR_OK);
+        assert_int_equal(w->change_count, 0);
+    }
+}
+
+static void reports_are_of_one_instance_and_end_once(void **state)
+{
+    struct world *w = *state;
+    struct fleet_row row;
+    OK(deploy_as(w, PLAIN, 1, false));
+    plan_row(w, (struct fleet_row){FLEET_INSTANCE, .number = 1, .instance.born = 99});
+    uint64_t born = w->index;
+    report(w, 99, FLEET_READY);
+    assert_int_equal(w->change_count, 0);
+    clk_ms since = w->time_ms;
+    report(w, born, FLEET_READY);
+    w->time_ms += 5;
+    report(w, born, FLEET_READY);
+    assert_int_equal(row_of(w, FLEET_REPORT, 1).report.state_ms, since);
+    report(w, born, FLEET_ENDED);
+    report(w, born, FLEET_READY);
+    assert_int_equal(row_of(w, FLEET_REPORT, 1).report.state, FLEET_ENDED);
+    begin_plan(w);
+    OK(fleet_drop(FLEET_SERVICE, 0, &w->body));
+    OK(world_run(w, FLEET_CMD_PLAN));
+    assert_int_equal(w->change_count, 4);
+    assert_int_equal(fleet_get(&w->txn, FLEET_REPORT, SHOP, 1, &row), ERR_NOT_FOUND);
+}
+
+static enum err restore_row(void *context, struct bytes key, struct bytes value)
+{
+    struct world *to = context;
+    OK(fleet_again_encode(key, value, &to->body));
+    return world_run(to, FLEET_CMD_AGAIN);
+}
+
+static void a_younger_cluster_takes_the_rows_but_no_index_of_the_future(void **state)
+{
+    struct world *w = *state;
+    struct world *to = world_new();
+    w->index = 1000;
+    OK(deploy_as(w, PLAIN, 1, false));
+    OK(order(w, FLEET_RESTART, 0));
+    plan_row(w, (struct fleet_row){FLEET_INSTANCE, .number = 1, .instance.node = 2});
+    OK(table_each(&w->txn, TABLE_FLEET, bytes_of(NULL, 0), restore_row, to));
+    assert_true(row_of(to, FLEET_INSTANCE, 1).instance.born <= to->index);
+    assert_int_equal(row_of(to, FLEET_SERVICE, 0).service.restarted, 0);
+    assert_true(bytes_eq(row_of(to, FLEET_RELEASE, 1).release.manifest, PLAIN));
+    world_free(to);
+}
+
+static void fields_that_contradict_each_other_are_refused(void **state)
+{
+    struct world *w = *state;
+    const struct bytes bad[] = {
+        BYTES_LITERAL("\1\4\0shop"),                              /* nothing to run */
+        BYTES_LITERAL(NAMED "\x0d\1\0\1\x15\4\0\2\1\0\2"),        /* two of an exclusive one */
+        BYTES_LITERAL(NAMED "\x15\x08\0\1\1\0\3\2\1\0\2"),        /* min 3, max 2 */
+        BYTES_LITERAL(NAMED "\x09\1\0\2\x15\4\0\1\1\0\0"),        /* nothing could wake it */
+        BYTES_LITERAL(NAMED "\x16\x0d\0\1\x0a\0\004100%\004100%") /* steps that do not rise */
+    };
+    for (size_t i = 0; i < sizeof(bad) / sizeof(bad[0]); i++) {
+        assert_int_equal(deploy_as(w, bad[i], 1, false), ERR_BAD_INPUT);
+        assert_null(strstr(w->result.result.reason, "no sound"));
+    }
+    struct manifest_step step;
+    assert_true(manifest_step_read(BYTES_LITERAL("2.5 % for 1m30s"), &step));
+    assert_true(step.share == 25 && step.hold == CLK_S(90));
+    assert_false(manifest_step_read(BYTES_LITERAL("25%"), &step));
+}
+
+int main(void)
+{
+    const struct CMUnitTest tests[] = {
+        WORLD_TEST(one_hash_is_one_release_until_it_is_rolled_back),
+        WORLD_TEST(rollbacks_go_back_and_never_to_what_was_left),
+        WORLD_TEST(a_plan_that_has_not_seen_everything_does_nothing),
+        WORLD_TEST(reports_are_of_one_instance_and_end_once),
+        WORLD_TEST(a_younger_cluster_takes_the_rows_but_no_index_of_the_future),
+        WORLD_TEST(fields_that_contradict_each_other_are_refused),
+    };
+    return cmocka_run_group_tests(tests, NULL, NULL);
+}
