@@ -269,6 +269,14 @@
       "It finds none any more.")                                                                   \
     X(LOG_RULE_WEBHOOK_FAILED, "rule_webhook_failed", WARN,                                        \
       "A rule's webhook has not taken a notice. It is called again at each look.")                 \
+    X(LOG_INSTANCE_CHANGED, "instance_changed", INFO,                                              \
+      "An instance of a deployed service on this node is in another state.")                       \
+    X(LOG_INSTANCE_FAILS, "instance_fails", WARN,                                                  \
+      "Its process has ended, is not ready any more, or cannot be started. See flotilla why.")     \
+    X(LOG_INSTANCE_LINES_LOST, "instance_lines_lost", WARN,                                        \
+      "Some of its lines are not kept. The detail says why.")                                      \
+    X(LOG_FLEET_LIMITED, "fleet_limited", WARN,                                                    \
+      "This node cannot do all that a service file may ask for. The detail says what, and why.")   \
     X(LOG_ENDPOINT_UNUSABLE, "endpoint_unusable", WARN,                                            \
       "The gateway cannot send requests to instances that have no port or no address.")            \
     X(LOG_NAME_LOST, "name_lost", WARN,                                                            \

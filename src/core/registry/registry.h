@@ -105,8 +105,9 @@ enum registry_check_type {
 /* Who registered it: whose document it is. */
 enum registry_origin {
     REGISTRY_ORIGIN_CONSUL = 1,
-    REGISTRY_ORIGIN_EUREKA = 2, /* from level 2 on, as the next */
-    REGISTRY_ORIGIN_ZOOKEEPER = 3
+    REGISTRY_ORIGIN_EUREKA = 2, /* from level 2 on, as all below */
+    REGISTRY_ORIGIN_ZOOKEEPER = 3,
+    REGISTRY_ORIGIN_FLEET = 4 /* its node runs it (control/supervisor) */
 };
 
 /* What an instance says of itself, or an operator of it: Eureka's five states. */
@@ -125,7 +126,7 @@ enum registry_mode {
     REGISTRY_AP = 2         /* in the soft map: any node takes them */
 };
 
-/* "consul", "eureka", "zookeeper"; borrowed for ever. */
+/* "consul", "eureka", "zookeeper", "fleet"; borrowed for ever. */
 const char *registry_origin_name(enum registry_origin origin);
 /* "UP", "OUT_OF_SERVICE", ...; borrowed for ever. */
 const char *registry_state_name(enum registry_state state);

@@ -203,8 +203,7 @@ void registry_instance_read(struct reader *r, uint8_t version,
     origin = with_who ? (uint8_t)(origin - ORIGIN_WITH_WHO) : origin;
     bool with_mesh = version > 1 && (origin & ORIGIN_WITH_MESH) != 0;
     origin = with_mesh ? (uint8_t)(origin - ORIGIN_WITH_MESH) : origin;
-    if (origin == 0 ||
-        origin > (version > 1 ? REGISTRY_ORIGIN_ZOOKEEPER : REGISTRY_ORIGIN_CONSUL)) {
+    if (origin == 0 || origin > (version > 1 ? REGISTRY_ORIGIN_FLEET : REGISTRY_ORIGIN_CONSUL)) {
         fail(r);
     }
     instance->origin = (enum registry_origin)origin;

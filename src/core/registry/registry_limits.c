@@ -41,6 +41,7 @@ const char *registry_origin_name(enum registry_origin origin)
 {
     return origin == REGISTRY_ORIGIN_EUREKA      ? "eureka"
            : origin == REGISTRY_ORIGIN_ZOOKEEPER ? "zookeeper"
+           : origin == REGISTRY_ORIGIN_FLEET     ? "fleet"
                                                  : "consul";
 }
 
@@ -275,8 +276,8 @@ static const char *origin_fault(const struct registry_instance *i, uint32_t leve
     if (i->origin == REGISTRY_ORIGIN_CONSUL) {
         return NULL;
     }
-    if (level == LEVEL_FIRST ||
-        (i->origin != REGISTRY_ORIGIN_EUREKA && i->origin != REGISTRY_ORIGIN_ZOOKEEPER)) {
+    if (level == LEVEL_FIRST || i->origin < REGISTRY_ORIGIN_EUREKA ||
+        i->origin > REGISTRY_ORIGIN_FLEET) {
         return "the origin is not known";
     }
     bool leased = i->said >= REGISTRY_UP && i->said <= REGISTRY_UNKNOWN && i->lease_ms > 0 &&

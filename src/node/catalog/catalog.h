@@ -105,7 +105,7 @@ struct catalog_where {
 ERR_CHECKED enum err catalog_where_get(struct table_txn *txn, uint32_t node, struct bytes id,
                                        struct catalog_where *ret_where);
 /* How a registration by this protocol is kept now: by the service's own mode, else Eureka's are AP
- * and all others CP. */
+ * and all others CP. Those of the fleet are AP in any case. */
 ERR_CHECKED enum err catalog_mode_for(struct table_txn *txn, struct bytes service,
                                       enum registry_origin origin, enum registry_mode *ret_mode);
 

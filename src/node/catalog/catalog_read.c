@@ -40,7 +40,9 @@ enum err catalog_mode_for(struct table_txn *txn, struct bytes service, enum regi
 {
     enum registry_mode mode = REGISTRY_MODE_NONE;
     enum err err = registry_mode_get(txn, service, &mode);
-    if (origin == REGISTRY_ORIGIN_ZOOKEEPER || mode == REGISTRY_MODE_NONE) {
+    if (origin == REGISTRY_ORIGIN_FLEET) {
+        mode = REGISTRY_AP;
+    } else if (origin == REGISTRY_ORIGIN_ZOOKEEPER || mode == REGISTRY_MODE_NONE) {
         mode = origin == REGISTRY_ORIGIN_EUREKA ? REGISTRY_AP : REGISTRY_CP;
     }
     *ret_mode = mode;
