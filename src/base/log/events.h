@@ -110,6 +110,17 @@
     X(LOG_LOGS_DISK_FAILED, "logs_disk_failed", ERROR,                                             \
       "A file of log lines could not be written or read; lines may be refused for some seconds. "  \
       "Look at the disk.")                                                                         \
+    /* releases' files, and secrets */                                                             \
+    X(LOG_ARTIFACT_MISSING, "artifact_missing", WARN,                                              \
+      "This node cannot get or unpack the files of a release; the detail says why.")               \
+    X(LOG_ARTIFACT_REMOVED, "artifact_removed", INFO,                                              \
+      "The packed files of a release were removed here: unused, damaged, or for room.")            \
+    X(LOG_SEALED_CHANGED, "sealed_changed", INFO,                                                  \
+      "Somebody has set or removed a secret of services.")                                         \
+    X(LOG_SEALED_ANEW, "sealed_anew", INFO,                                                        \
+      "The secrets of services are sealed by the cluster secrets that the leader has now.")        \
+    X(LOG_SEALED_UNOPENED, "sealed_unopened", ERROR,                                               \
+      "The leader cannot open some secrets of services; the detail says what to do.")              \
     /* peers */                                                                                    \
     X(LOG_PEER_UP, "peer_up", INFO,                                                                \
       "A connection to another node of the cluster is up.")                                        \
