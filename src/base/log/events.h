@@ -280,7 +280,7 @@
       "It finds none any more.")                                                                   \
     X(LOG_RULE_WEBHOOK_FAILED, "rule_webhook_failed", WARN,                                        \
       "A rule's webhook has not taken a notice. It is called again at each look.")                 \
-    X(LOG_INSTANCE_CHANGED, "instance_changed", INFO,                                              \
+    X(LOG_PROCESS_CHANGED, "process_changed", INFO,                                              \
       "An instance of a deployed service on this node is in another state.")                       \
     X(LOG_INSTANCE_FAILS, "instance_fails", WARN,                                                  \
       "Its process has ended, is not ready any more, or cannot be started. See flotilla why.")     \
