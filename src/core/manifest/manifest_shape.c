@@ -4,6 +4,7 @@
  * they never change their meaning. */
 #include "manifest/manifest.h"
 
+#include "cron/cron.h"
 #include "route/route.h"
 
 enum {
@@ -217,7 +218,7 @@ static const struct shape_field ROLLOUT_FIELDS[] = {
 static const struct shape ROLLOUT = SHAPE_OF(ROLLOUT_FIELDS);
 
 static const struct shape_field JOB_FIELDS[] = {
-    {FIELD(_job, schedule, 1, TEXT), .most = WORD_MAX},
+    {FIELD(_job, schedule, 1, TEXT), .most = WORD_MAX, .fault = cron_fault},
     {FIELD(_job, count, 2, COUNT), .least = 1, .most = MANIFEST_COUNT_MAX},
     {FIELD(_job, each_node, 3, FLAG)},
     {FIELD(_job, parallel, 4, COUNT), .least = 1, .most = MANIFEST_COUNT_MAX},

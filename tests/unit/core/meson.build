@@ -1,6 +1,7 @@
 # Unit tests of layer core; they link core and base only, and what they need of the rigs.
 core_rigs = static_library('core_rigs',
   'consumer_rig.c', 'raft_cluster.c', 'raft_lone.c', 'stream_test.c', 'traffic_rows.c', 'tree_test.c', 'world.c',
+  '../../lib/manifest_text.c',
   dependencies: [core_dep, base_dep, cmocka_dep], include_directories: test_lib_inc)
 core_tests = [
   'access',
@@ -21,6 +22,7 @@ core_tests = [
   'coordinate',
   'query',
   'fleet',
+  'rollout',
   'lock',
   'restore',
   'session',

@@ -1,0 +1,181 @@
+/* Schedules: each field becomes a set of bits; the next time is found day by day. See cron.h. */
+#include "cron/cron.h"
+
+#include "text/text.h"
+
+enum cron_field {
+    CRON_MINUTE,
+    CRON_HOUR,
+    CRON_DAY,
+    CRON_MONTH,
+    CRON_WEEKDAY,
+    CRON_FIELDS
+};
+
+enum {
+    CRON_MINUTE_MS = 60000,
+    CRON_DAY_MINUTES = 24 * 60,
+    CRON_DAYS_AHEAD = 41 * 366, /* the 29th of February falls on each weekday within so many */
+    CRON_NAME_BYTES = 3
+};
+
+struct cron_sets {
+    uint64_t bits[CRON_FIELDS];
+    bool is_star[CRON_FIELDS];
+};
+
+static const struct cron_range {
+    uint64_t least;
+    uint64_t most;
+    const char *names; /* from `least` on */
+    const char *fault;
+} RANGES[CRON_FIELDS] = {
+    {0, 59, "", "a schedule's first field is minutes, 0 to 59: such as 30, 0-20, 15,45 or */5"},
+    {0, 23, "", "a schedule's second field is hours, 0 to 23: such as 3, 9-17, 6,18 or */2"},
+    {1, 31, "", "a schedule's third field is days of the month, 1 to 31: such as 1, 1-7 or *"},
+    {1, 12, "janfebmaraprmayjunjulaugsepoctnovdec",
+     "a schedule's fourth field is months, 1 to 12 or jan to dec: such as 6, jan-mar or *"},
+    {0, 7, "sunmontuewedthufrisat",
+     "a schedule's fifth field is weekdays, 0 to 7 or sun to sat: such as 0, mon-fri or *"},
+};
+
+static const char *const SHORT_FORMS[][2] = {
+    {"@hourly", "0 * * * *"},   {"@daily", "0 0 * * *"},   {"@midnight", "0 0 * * *"},
+    {"@weekly", "0 0 * * 0"},   {"@monthly", "0 0 1 * *"}, {"@yearly", "0 0 1 1 *"},
+    {"@annually", "0 0 1 1 *"},
+};
+
+static bool read_cron_value(struct bytes text, const struct cron_range *range, uint64_t *ret_value)
+{
+    for (size_t i = 0; range->names[i * CRON_NAME_BYTES] != '\0'; i++) {
+        if (bytes_eq_nocase(text, bytes_of(range->names + i * CRON_NAME_BYTES, CRON_NAME_BYTES))) {
+            *ret_value = range->least + i;
+            return true;
+        }
+    }
+    return text_parse_u64(text, ret_value) == ERR_OK && *ret_value >= range->least &&
+           *ret_value <= range->most;
+}
+
+/* 0: it is not sound. */
+static uint64_t bits_of_item(struct bytes item, enum cron_field field)
+{
+    const struct cron_range *range = &RANGES[field];
+    struct bytes span = bytes_of(item.data, bytes_find(item, '/'));
+    size_t dash = bytes_find(span, '-');
+    uint64_t first = range->least;
+    uint64_t last = range->most;
+    uint64_t step = 1;
+    if (span.len < item.len && (text_parse_u64(bytes_from(item, span.len + 1), &step) != ERR_OK ||
+                                step == 0 || step > range->most + 1)) {
+        return 0;
+    }
+    if (!bytes_eq_str(span, "*")) {
+        if (!read_cron_value(bytes_of(span.data, dash), range, &first) ||
+            (dash < span.len && !read_cron_value(bytes_from(span, dash + 1), range, &last))) {
+            return 0;
+        }
+        last = dash == span.len && span.len == item.len ? first : last;
+        last = field == CRON_WEEKDAY && last == 0 && first > 0 ? range->most : last; /* fri-sun */
+    }
+    uint64_t bits = 0;
+    for (uint64_t value = first; value <= last; value += step) {
+        bits |= UINT64_C(1) << (field == CRON_WEEKDAY ? value % 7 : value);
+    }
+    return bits;
+}
+
+static struct bytes take_cron_word(struct bytes *text)
+{
+    struct bytes rest = text_trim(*text);
+    size_t len = 0;
+    while (len < rest.len && rest.data[len] != ' ' && rest.data[len] != '\t') {
+        len++;
+    }
+    *text = bytes_from(rest, len);
+    return bytes_of(rest.data, len);
+}
+
+static const char *read_schedule(struct bytes text, struct cron_sets *ret_sets)
+{
+    struct bytes words[CRON_FIELDS + 1];
+    for (size_t i = 0; i < sizeof(SHORT_FORMS) / sizeof(SHORT_FORMS[0]); i++) {
+        if (bytes_eq_nocase(text_trim(text), bytes_of_str(SHORT_FORMS[i][0]))) {
+            text = bytes_of_str(SHORT_FORMS[i][1]);
+        }
+    }
+    for (size_t i = 0; i <= CRON_FIELDS; i++) {
+        words[i] = take_cron_word(&text);
+    }
+    if (words[CRON_WEEKDAY].len == 0 || words[CRON_FIELDS].len > 0) {
+        return "a schedule has five fields, minute hour day month weekday, such as \"30 3 * * *\"; "
+               "or is @hourly, @daily, @weekly, @monthly or @yearly";
+    }
+    for (enum cron_field field = CRON_MINUTE; field < CRON_FIELDS; field++) {
+        struct bytes item;
+        ret_sets->is_star[field] = words[field].data[0] == '*';
+        ret_sets->bits[field] = 0;
+        while (text_next_item(&words[field], &item)) {
+            uint64_t bits = bits_of_item(item, field);
+            if (bits == 0) {
+                return RANGES[field].fault;
+            }
+            ret_sets->bits[field] |= bits;
+        }
+    }
+    return NULL;
+}
+
+static bool cron_has(const struct cron_sets *sets, enum cron_field field, uint64_t value)
+{
+    return (sets->bits[field] >> value & 1) != 0;
+}
+
+static uint64_t two_digits_at(const char *text)
+{
+    return (uint64_t)(text[0] - '0') * 10 + (uint64_t)(text[1] - '0');
+}
+
+/* Days since 1970-01-01, which was a Thursday. */
+static bool is_due_on(const struct cron_sets *sets, uint64_t days)
+{
+    char date[25];
+    text_utc(days * CRON_DAY_MINUTES * CRON_MINUTE_MS, date);
+    bool by_day = cron_has(sets, CRON_DAY, two_digits_at(date + strlen("1970-01-")));
+    bool by_weekday = cron_has(sets, CRON_WEEKDAY, (days + 4) % 7);
+    bool needs_both = sets->is_star[CRON_DAY] || sets->is_star[CRON_WEEKDAY];
+    return cron_has(sets, CRON_MONTH, two_digits_at(date + strlen("1970-"))) &&
+           (needs_both ? by_day && by_weekday : by_day || by_weekday);
+}
+
+clk_ms cron_next(struct bytes schedule, clk_ms after_ms)
+{
+    struct cron_sets sets;
+    if (read_schedule(schedule, &sets) != NULL) {
+        return 0;
+    }
+    uint64_t first = after_ms / CRON_MINUTE_MS + 1;
+    uint64_t today = first / CRON_DAY_MINUTES;
+    for (uint64_t day = today; day < today + CRON_DAYS_AHEAD; day++) {
+        if (!is_due_on(&sets, day)) {
+            continue;
+        }
+        for (uint64_t minute = day == today ? first % CRON_DAY_MINUTES : 0;
+             minute < CRON_DAY_MINUTES; minute++) {
+            if (cron_has(&sets, CRON_HOUR, minute / 60) &&
+                cron_has(&sets, CRON_MINUTE, minute % 60)) {
+                return (day * CRON_DAY_MINUTES + minute) * CRON_MINUTE_MS;
+            }
+        }
+    }
+    return 0;
+}
+
+const char *cron_fault(struct bytes schedule)
+{
+    struct cron_sets sets;
+    const char *fault = read_schedule(schedule, &sets);
+    return fault == NULL && cron_next(schedule, 0) == 0
+               ? "this schedule is never due: none of its months has such a day"
+               : fault;
+}

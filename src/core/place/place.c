@@ -1,0 +1,212 @@
+/* Placement: filters, and the order among the nodes that pass them. See place.h. */
+#include "place/place.h"
+
+#include "text/text.h"
+
+#include <inttypes.h>
+
+enum {
+    MIB = 1024 * 1024
+};
+
+enum obstacle {
+    OBSTACLE_NONE,
+    OBSTACLE_CLOSED,
+    OBSTACLE_LABEL,
+    OBSTACLE_PER_NODE,
+    OBSTACLE_MEMORY,
+    OBSTACLE_CPU,
+    OBSTACLE_INSTANCES
+};
+
+static uint64_t left_of(uint64_t all, uint64_t used)
+{
+    return all > used ? all - used : 0;
+}
+
+struct place_use place_use_of(const struct manifest *manifest)
+{
+    return (struct place_use){manifest->limit.memory, manifest->limit.cpu, 1, 0};
+}
+
+void place_add(struct place_use *to, struct place_use use)
+{
+    to->memory += use.memory;
+    to->cpu += use.cpu;
+    to->instances += use.instances;
+    to->same += use.same;
+}
+
+void place_subtract(struct place_use *from, struct place_use use)
+{
+    from->memory = left_of(from->memory, use.memory);
+    from->cpu = left_of(from->cpu, use.cpu);
+    from->instances = left_of(from->instances, use.instances);
+    from->same = left_of(from->same, use.same);
+}
+
+/* The whole "zone=a" of the name "zone"; empty: it has no such label. */
+static struct bytes label_named(const struct place_node *node, struct bytes name)
+{
+    struct bytes list = node->offer == NULL ? BYTES_LITERAL("") : node->offer->labels;
+    struct bytes label;
+    while (name.len > 0 && text_next_item(&list, &label)) {
+        if (bytes_find(label, '=') == name.len && bytes_has_prefix(label, name)) {
+            return label;
+        }
+    }
+    return BYTES_LITERAL("");
+}
+
+static struct bytes label_lacking(const struct place_node *node, const struct manifest *manifest)
+{
+    for (uint32_t i = 0; i < manifest->place.require.count; i++) {
+        struct bytes wanted = manifest->place.require.at[i].name;
+        if (!bytes_eq(label_named(node, bytes_of(wanted.data, bytes_find(wanted, '='))), wanted)) {
+            return wanted;
+        }
+    }
+    return BYTES_LITERAL("");
+}
+
+void place_prepare(struct place_node *nodes, size_t count, const struct manifest *manifest)
+{
+    for (size_t i = 0; i < count; i++) {
+        struct bytes zone = label_named(&nodes[i], manifest->place.spread);
+        size_t first = 0;
+        while (!bytes_eq(label_named(&nodes[first], manifest->place.spread), zone)) {
+            first++;
+        }
+        nodes[i].zone = first;
+        nodes[i].lacks = label_lacking(&nodes[i], manifest);
+    }
+}
+
+static enum obstacle obstacle_of(const struct place_node *node, const struct manifest *manifest,
+                                 enum place_room room)
+{
+    const struct place_use *used = &node->used[room];
+    if (node->closed.len > 0) {
+        return OBSTACLE_CLOSED;
+    }
+    if (node->lacks.len > 0) {
+        return OBSTACLE_LABEL;
+    }
+    if (manifest->place.per_node > 0 && used->same >= manifest->place.per_node) {
+        return OBSTACLE_PER_NODE;
+    }
+    if (manifest->limit.memory > left_of(node->offer->memory, used->memory)) {
+        return OBSTACLE_MEMORY;
+    }
+    if (manifest->limit.cpu > left_of(node->offer->cpu, used->cpu)) {
+        return OBSTACLE_CPU;
+    }
+    return used->instances >= node->offer->instances ? OBSTACLE_INSTANCES : OBSTACLE_NONE;
+}
+
+bool place_fits(const struct place_node *node, const struct manifest *manifest,
+                enum place_room room)
+{
+    return obstacle_of(node, manifest, room) == OBSTACLE_NONE;
+}
+
+static void count_zones(struct place_node *nodes, size_t count)
+{
+    for (size_t i = 0; i < count; i++) {
+        nodes[i].zone_peers = 0;
+        nodes[nodes[i].zone].zone_peers += nodes[i].peers;
+    }
+    for (size_t i = 0; i < count; i++) {
+        nodes[i].zone_peers = nodes[nodes[i].zone].zone_peers;
+    }
+}
+
+/* The shares of its memory and of its CPU that are taken, added. */
+static double fullness_of(const struct place_node *node)
+{
+    const struct place_use *used = &node->used[PLACE_SOON];
+    return (double)used->memory / ((double)node->offer->memory + 1) +
+           (double)used->cpu / ((double)node->offer->cpu + 1);
+}
+
+static bool is_better_node(const struct place_node *a, const struct place_node *b, bool packs)
+{
+    if (a->has_failed != b->has_failed) {
+        return b->has_failed;
+    }
+    if (a->zone_peers != b->zone_peers) {
+        return a->zone_peers < b->zone_peers;
+    }
+    if (a->peers != b->peers) {
+        return a->peers < b->peers;
+    }
+    if (packs && fullness_of(a) > fullness_of(b)) {
+        return true;
+    }
+    if (packs && fullness_of(a) < fullness_of(b)) {
+        return false;
+    }
+    return a->used[PLACE_SOON].instances < b->used[PLACE_SOON].instances;
+}
+
+struct place_node *place_choose(struct place_node *nodes, size_t count,
+                                const struct manifest *manifest, enum place_room room)
+{
+    struct place_node *best = NULL;
+    count_zones(nodes, count);
+    for (struct place_node *node = nodes; node < nodes + count; node++) {
+        if (place_fits(node, manifest, room) &&
+            (best == NULL || is_better_node(node, best, manifest->limit.memory > 0))) {
+            best = node;
+        }
+    }
+    return best;
+}
+
+struct place_node *place_most_crowded(struct place_node *nodes, size_t count)
+{
+    struct place_node *most = NULL;
+    count_zones(nodes, count);
+    for (struct place_node *node = nodes; node < nodes + count; node++) {
+        if (node->peers > 0 &&
+            (most == NULL || node->zone_peers > most->zone_peers ||
+             (node->zone_peers == most->zone_peers && node->peers >= most->peers))) {
+            most = node;
+        }
+    }
+    return most;
+}
+
+enum err place_explain(const struct place_node *node, const struct manifest *manifest,
+                       struct buf *to)
+{
+    const struct place_use *used = &node->used[PLACE_NOW];
+    enum obstacle obstacle = obstacle_of(node, manifest, PLACE_NOW);
+    CHECK(obstacle != OBSTACLE_NONE);
+    enum err err = buf_printf(to, "%.*s: ", BYTES_PRINT(node->name));
+    if (err != ERR_OK) {
+        return err;
+    }
+    switch (obstacle) {
+    case OBSTACLE_CLOSED:
+        return buf_append(to, node->closed);
+    case OBSTACLE_LABEL:
+        return buf_printf(to, "lacks the label %.*s", BYTES_PRINT(node->lacks));
+    case OBSTACLE_PER_NODE:
+        return buf_printf(to, "has %" PRIu64 " of them, and per_node is %u", used->same,
+                          manifest->place.per_node);
+    case OBSTACLE_MEMORY:
+        return buf_printf(to, "needs %" PRIu64 "MiB, has %" PRIu64 "MiB",
+                          (manifest->limit.memory - 1) / MIB + 1,
+                          left_of(node->offer->memory, used->memory) / MIB);
+    case OBSTACLE_CPU:
+        return buf_printf(to, "needs %g cores, has %g", manifest->limit.cpu / 1000.0,
+                          (double)left_of(node->offer->cpu, used->cpu) / 1000.0);
+    case OBSTACLE_INSTANCES:
+        return buf_printf(to, "runs %" PRIu64 " instances, and takes at most %u", used->instances,
+                          node->offer->instances);
+    case OBSTACLE_NONE:
+        break;
+    }
+    return ERR_OK;
+}

@@ -1,0 +1,367 @@
+/* Rollout: reads the rows of each service, has them followed, and writes what has changed. */
+#include "rollout/rollout.h"
+
+#include "rollout/rollout_priv.h"
+#include "text/text.h"
+
+enum {
+    PLAN_ENOUGH_BYTES = 256 * 1024, /* no further section begins */
+    ROUND_CHUNK_BYTES = 16 * 1024,
+    ROUND_TEXT_MAX = 1024 * 1024
+};
+
+/* The names of the sections so far. */
+struct section {
+    struct section *next;
+    struct bytes name;
+};
+
+struct planning {
+    struct rollout_round round;
+    struct buf *to;
+    size_t begin; /* of the plan in it */
+    size_t body;  /* of its first section */
+    bool is_full;
+    struct section *sections;
+};
+
+void *rollout_alloc(struct arena *arena, size_t size)
+{
+    /* The arenas have no limit of their own: they hold a multiple of rows that have one. */
+    void *memory = arena_alloc(arena, size);
+    CHECK(memory != NULL);
+    return memset(memory, 0, size);
+}
+
+bool rollout_note(struct rollout_round *round, enum err err)
+{
+    if (round->err == ERR_OK) {
+        round->err = err;
+    }
+    return round->err == ERR_OK;
+}
+
+bool rollout_is_past(struct rollout_work *work, clk_ms when_ms)
+{
+    if (when_ms > work->now_ms && (work->due_ms == 0 || when_ms < work->due_ms)) {
+        work->due_ms = when_ms;
+    }
+    return when_ms <= work->now_ms;
+}
+
+struct bytes rollout_said(struct rollout_work *work, enum err err)
+{
+    struct rollout_round *round = work->round;
+    struct bytes text = err == ERR_OK ? buf_bytes(&round->text) : BYTES_LITERAL("(too long)");
+    text.data = arena_dup(&round->passing, text);
+    buf_clear(&round->text);
+    return text;
+}
+
+const char *rollout_span(struct rollout_work *work, clk_ns span)
+{
+    char *text = rollout_alloc(&work->round->passing, TEXT_DURATION_MAX);
+    text_duration(rollout_ms(span), text);
+    return text;
+}
+
+void rollout_wait_for(struct rollout_work *work, struct bytes what)
+{
+    if (work->waiting.len == 0) {
+        work->waiting = what;
+    }
+}
+
+/* ---- reading --------------------------------------------------------------------------------- */
+
+struct rollout_release *rollout_release_of(struct rollout_work *work, uint32_t number)
+{
+    struct rollout_release *release = work->releases;
+    while (release != NULL && release->number != number) {
+        release = release->next;
+    }
+    if (release != NULL && release->manifest == NULL) {
+        struct arena *arena = &work->round->passing;
+        struct manifest *manifest = rollout_alloc(arena, sizeof(*manifest));
+        const char *reason = NULL;
+        if (manifest_load(release->row.manifest, arena, manifest, &reason) != ERR_OK) {
+            rollout_note(work->round, ERR_CORRUPT);
+        }
+        release->manifest = manifest;
+    }
+    return release;
+}
+
+static enum err copy_release(void *context, const struct fleet_row *row)
+{
+    struct rollout_work *work = context;
+    struct rollout_release *release = rollout_alloc(&work->round->passing, sizeof(*release));
+    release->next = work->releases;
+    release->number = row->number;
+    release->row = row->release;
+    work->releases = release;
+    return ERR_OK;
+}
+
+static enum err copy_run(void *context, const struct fleet_row *row)
+{
+    struct rollout_work *work = context;
+    struct rollout_run *run = rollout_alloc(&work->round->passing, sizeof(*run));
+    run->next = work->runs;
+    run->number = row->number;
+    run->row = row->run;
+    work->runs = run;
+    return ERR_OK;
+}
+
+static enum err copy_instance(void *context, const struct fleet_row *row)
+{
+    struct rollout_work *work = context;
+    struct fleet_row report = {.report = {.born = 0}};
+    enum err err =
+        fleet_get(work->round->input->txn, FLEET_REPORT, work->name, row->number, &report);
+    if (err != ERR_OK && err != ERR_NOT_FOUND) {
+        return err;
+    }
+    struct rollout_item *item = rollout_alloc(&work->round->passing, sizeof(*item));
+    *item = (struct rollout_item){
+        .next = work->items,
+        .number = row->number,
+        .row = row->instance,
+        .report = report.report,
+        .release = rollout_release_of(work, row->instance.release),
+        .machine = rollout_machine_of(work->round, row->instance.node),
+        .was = row->instance.wish,
+        .rooms = rollout_rooms_of(&row->instance, report.report.state, work->deployment.stable),
+    };
+    work->items = item;
+    return item->release == NULL ? ERR_CORRUPT : ERR_OK;
+}
+
+static bool load_work(struct rollout_work *work)
+{
+    struct rollout_round *round = work->round;
+    struct table_txn *txn = round->input->txn;
+    struct fleet_row row = {.deployment = {.stable = 0}};
+    enum err err = fleet_get(txn, FLEET_DEPLOYMENT, work->name, 0, &row);
+    work->deployment = row.deployment;
+    if (!rollout_note(round, err == ERR_NOT_FOUND ? ERR_OK : err) ||
+        !rollout_note(round, fleet_each(txn, FLEET_RELEASE, work->name, copy_release, work)) ||
+        !rollout_note(round, fleet_each(txn, FLEET_RUN, work->name, copy_run, work)) ||
+        !rollout_note(round, fleet_each(txn, FLEET_INSTANCE, work->name, copy_instance, work))) {
+        return false;
+    }
+    work->stable = rollout_release_of(work, work->deployment.stable);
+    work->candidate = rollout_release_of(work, work->deployment.candidate);
+    return round->err == ERR_OK;
+}
+
+/* ---- writing --------------------------------------------------------------------------------- */
+
+/* Compared as they are stored, with texts that are cut. */
+static enum err put_deployment(const struct rollout_work *work, const struct fleet_deployment *was,
+                               struct buf *to)
+{
+    size_t begin = to->len;
+    struct fleet_row row = {
+        .kind = FLEET_DEPLOYMENT, .name = work->name, .deployment = work->deployment};
+    enum err err = fleet_put(&row, to);
+    size_t len = to->len - begin;
+    row.deployment = *was;
+    err = err == ERR_OK ? fleet_put(&row, to) : err;
+    if (err == ERR_OK) {
+        struct bytes both = bytes_from(buf_bytes(to), begin);
+        to->len = begin + (bytes_eq(bytes_of(both.data, len), bytes_from(both, len)) ? 0 : len);
+    }
+    return err;
+}
+
+static enum err put_changes(const struct rollout_work *work, struct buf *to)
+{
+    enum err err = ERR_OK;
+    for (const struct rollout_item *at = work->items; at != NULL && err == ERR_OK; at = at->next) {
+        struct fleet_row row = {FLEET_INSTANCE, work->name, at->number, .instance = at->row};
+        if (at->is_dropped || at->is_changed) {
+            err = at->is_dropped ? fleet_drop(row.kind, row.number, to) : fleet_put(&row, to);
+        }
+    }
+    for (const struct rollout_run *at = work->runs; at != NULL && err == ERR_OK; at = at->next) {
+        struct fleet_row row = {FLEET_RUN, work->name, at->number, .run = at->row};
+        if (at->is_dropped || at->is_changed) {
+            err = at->is_dropped ? fleet_drop(row.kind, row.number, to) : fleet_put(&row, to);
+        }
+    }
+    for (const struct rollout_release *at = work->releases; at != NULL && err == ERR_OK;
+         at = at->next) {
+        struct fleet_row row = {
+            .kind = FLEET_RELEASE,
+            .name = work->name,
+            .number = at->number,
+            .release = {.phase = at->row.phase,
+                        .phase_ms = at->row.phase_ms,
+                        .reason = at->row.reason},
+        };
+        if (at->is_dropped || at->is_changed) {
+            err = at->is_dropped ? fleet_drop(row.kind, row.number, to) : fleet_put(&row, to);
+        }
+    }
+    return err;
+}
+
+static bool is_gone_for_good(struct rollout_work *work)
+{
+    bool is_gone = work->service.removed;
+    for (const struct rollout_item *item = work->items; is_gone && item != NULL;
+         item = item->next) {
+        is_gone = !rollout_may_run(work, item);
+    }
+    return is_gone;
+}
+
+/* What does not fit behind other sections is left to the next plan. */
+static void end_section(struct planning *p, size_t begin, enum err err)
+{
+    if (err == ERR_FULL && begin > p->body) {
+        p->to->len = begin;
+        p->is_full = true;
+    } else {
+        rollout_note(&p->round, err);
+        p->is_full = p->to->len - p->begin >= PLAN_ENOUGH_BYTES;
+    }
+}
+
+static void write_work(struct planning *p, struct rollout_work *work,
+                       const struct fleet_deployment *was)
+{
+    size_t begin = p->to->len;
+    enum err err = fleet_plan_section(work->name, work->service.revision, p->to);
+    size_t rows = p->to->len;
+    if (err == ERR_OK && is_gone_for_good(work)) {
+        err = fleet_drop(FLEET_SERVICE, 0, p->to);
+    } else if (err == ERR_OK) {
+        err = put_deployment(work, was, p->to);
+        err = err == ERR_OK ? put_changes(work, p->to) : err;
+    }
+    if (err == ERR_OK && p->to->len == rows) {
+        p->to->len = begin;
+        return;
+    }
+    struct section *section = rollout_alloc(&p->round.lasting, sizeof(*section));
+    *section = (struct section){p->sections, work->name};
+    p->sections = section;
+    end_section(p, begin, err);
+    if (err != ERR_OK) {
+        work->due_ms = work->now_ms;
+    }
+}
+
+static enum err look_at_service(void *context, const struct fleet_row *row)
+{
+    struct planning *p = context;
+    const struct rollout_input *input = p->round.input;
+    struct rollout_work work = {
+        .round = &p->round,
+        .now_ms = input->now_ms,
+        .due_ms = p->is_full ? input->now_ms : 0,
+        .name = row->name,
+        .service = row->service,
+    };
+    arena_reset(&p->round.passing);
+    if (!p->is_full && load_work(&work)) {
+        struct fleet_deployment was = work.deployment;
+        /* First, so that a new release does not hide a time that was due before it. */
+        rollout_follow_schedule(&work);
+        rollout_follow_releases(&work);
+        rollout_follow_runs(&work);
+        rollout_tidy(&work);
+        work.deployment.stable = work.stable == NULL ? 0 : work.stable->number;
+        work.deployment.candidate = work.candidate == NULL ? 0 : work.candidate->number;
+        work.deployment.waiting = work.waiting;
+        write_work(p, &work, &was);
+    }
+    input->due(input->self, work.name, work.due_ms);
+    return p->round.err;
+}
+
+static void look_at_names(struct planning *p)
+{
+    const struct rollout_input *input = p->round.input;
+    for (size_t i = 0; i < input->name_count && p->round.err == ERR_OK; i++) {
+        struct fleet_row row;
+        enum err err = fleet_get(input->txn, FLEET_SERVICE, input->names[i], 0, &row);
+        if (err == ERR_NOT_FOUND) {
+            input->due(input->self, input->names[i], 0);
+        } else {
+            rollout_note(&p->round, err == ERR_OK ? look_at_service(p, &row) : err);
+        }
+    }
+}
+
+/* A service that has a section may have just gone back to its warm ones: who needs their room asks
+ * again. */
+static void write_giving_way(struct planning *p, struct rollout_warm *warm)
+{
+    for (const struct section *section = p->sections; section != NULL; section = section->next) {
+        if (bytes_eq(section->name, warm->row.name)) {
+            return;
+        }
+    }
+    size_t begin = p->to->len;
+    struct fleet_row row;
+    enum err err = fleet_get(p->round.input->txn, FLEET_SERVICE, warm->row.name, 0, &row);
+    warm->row.instance.wish = FLEET_GONE;
+    warm->row.instance.wish_ms = p->round.input->now_ms;
+    err = err == ERR_OK ? fleet_plan_section(row.name, row.service.revision, p->to) : err;
+    end_section(p, begin, err == ERR_OK ? fleet_put(&warm->row, p->to) : err);
+}
+
+static enum err drop_if_left(void *context, const struct fleet_row *row)
+{
+    struct planning *p = context;
+    if (!p->is_full && rollout_machine_of(&p->round, row->number) == NULL) {
+        size_t begin = p->to->len;
+        enum err err = fleet_plan_section(BYTES_LITERAL(""), 0, p->to);
+        end_section(p, begin, err == ERR_OK ? fleet_drop(FLEET_NODE, row->number, p->to) : err);
+    }
+    return p->round.err;
+}
+
+static void make_plan(struct planning *p)
+{
+    struct rollout_round *round = &p->round;
+    struct table_txn *txn = round->input->txn;
+    uint64_t plans = 0;
+    if (!rollout_note(round, fleet_plans(txn, &plans)) ||
+        !rollout_note(round, fleet_plan_begin(plans, p->to))) {
+        return;
+    }
+    p->body = p->to->len;
+    rollout_load_machines(round);
+    rollout_note(round, fleet_each(txn, FLEET_NODE, BYTES_LITERAL(""), drop_if_left, p));
+    if (round->input->names == NULL) {
+        rollout_note(round, fleet_each(txn, FLEET_SERVICE, BYTES_LITERAL(""), look_at_service, p));
+    } else {
+        look_at_names(p);
+    }
+    for (struct rollout_warm *warm = round->warm; warm != NULL && !p->is_full; warm = warm->next) {
+        if (warm->gives_way) {
+            write_giving_way(p, warm);
+        }
+    }
+}
+
+enum err rollout_plan(const struct rollout_input *input, struct buf *to)
+{
+    struct planning p = {.round = {.input = input}, .to = to, .begin = to->len};
+    arena_init(&p.round.lasting, ROUND_CHUNK_BYTES, SIZE_MAX / 4);
+    arena_init(&p.round.passing, ROUND_CHUNK_BYTES, SIZE_MAX / 4);
+    buf_init(&p.round.text, ROUND_TEXT_MAX);
+    make_plan(&p);
+    if (p.round.err != ERR_OK || to->len == p.body) {
+        to->len = p.begin;
+    }
+    buf_done(&p.round.text);
+    arena_done(&p.round.passing);
+    arena_done(&p.round.lasting);
+    return p.round.err;
+}

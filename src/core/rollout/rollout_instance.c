@@ -1,0 +1,240 @@
+/* Rollout: what can be said of one instance, and when its rows, and those of releases, go. */
+#include "rollout/rollout_priv.h"
+
+enum {
+    FAILURES_KEPT = 5,           /* instances of a service, for people to look at */
+    LOST_KEPT_MS = 60 * 60000,   /* for so long a node that returns has its room counted */
+    QUIET_AGAIN_MS = 500,        /* between looks while a node is neither heard nor lost */
+    DESCRIBED_TEXT_BYTES = 3072, /* so that a reason is not cut where it tells most */
+};
+
+bool rollout_has_ended(const struct rollout_item *item)
+{
+    return fleet_state_is_end(item->report.state);
+}
+
+bool rollout_is_lost(const struct rollout_item *item)
+{
+    return item->machine == NULL || item->machine->is_lost;
+}
+
+bool rollout_is_alive(const struct rollout_item *item)
+{
+    return item->row.wish != FLEET_GONE && !rollout_has_ended(item) && !rollout_is_lost(item);
+}
+
+bool rollout_is_ready(const struct rollout_item *item)
+{
+    return rollout_is_alive(item) && !item->machine->is_quiet && item->report.state == FLEET_READY;
+}
+
+bool rollout_is_up(const struct rollout_item *item)
+{
+    return rollout_is_ready(item) && item->row.wish == FLEET_SERVING &&
+           item->was == FLEET_SERVING &&
+           (item->report.routed || item->release->manifest->listen == MANIFEST_LISTEN_NONE);
+}
+
+bool rollout_has_passed(const struct rollout_item *item)
+{
+    /* One that was told to stop may exit with 0, too. */
+    return item->row.wish != FLEET_GONE && item->report.state == FLEET_ENDED &&
+           item->report.cause == FLEET_EXITED && item->report.exit_code == 0;
+}
+
+bool rollout_is_to_blame(const struct rollout_item *item)
+{
+    uint32_t cause = item->report.cause;
+    return cause != FLEET_NOT_ENDED && cause != FLEET_LEASE_OVER && cause != FLEET_LOST;
+}
+
+bool rollout_cannot_start(const struct rollout_item *item)
+{
+    return item->report.state == FLEET_GIVEN_UP && !rollout_is_to_blame(item);
+}
+
+static bool holds_lease(const struct rollout_item *item)
+{
+    return item->release->manifest->exclusive && item->row.role == FLEET_SERVER;
+}
+
+bool rollout_may_run(struct rollout_work *work, const struct rollout_item *item)
+{
+    if (rollout_has_ended(item) || item->row.wish != FLEET_GONE) {
+        return !rollout_has_ended(item);
+    }
+    if (!holds_lease(item)) {
+        return !rollout_is_lost(item);
+    }
+    /* Its last lease began before revoked_ms. That may be of another leader's clock; then it was
+     * before led_ms, which is of this one's. A tenth is for clocks that run at different rates. */
+    clk_ms lease_ms = rollout_ms(item->release->manifest->lease);
+    clk_ms since_ms = rollout_max(item->row.revoked_ms, work->round->input->led_ms);
+    return item->row.revoked_ms == 0 || !rollout_is_past(work, since_ms + lease_ms + lease_ms / 10);
+}
+
+/* "shop-3 on n2" */
+static struct bytes name_and_node(struct rollout_work *work, const struct rollout_item *item)
+{
+    char id[FLEET_ID_MAX];
+    struct bytes name = fleet_instance_id(work->name, item->number, id);
+    struct bytes node =
+        item->machine == NULL ? BYTES_LITERAL("a node that has left") : item->machine->name;
+    return ROLLOUT_SAY(work, "%.*s on %.*s", BYTES_PRINT(name), BYTES_PRINT(node));
+}
+
+bool rollout_is_excluded(struct rollout_work *work, const struct rollout_release *release)
+{
+    for (const struct rollout_item *item = work->items; item != NULL; item = item->next) {
+        if (item->row.role == FLEET_SERVER && (release->manifest->exclusive || holds_lease(item)) &&
+            rollout_may_run(work, item)) {
+            struct bytes who = name_and_node(work, item);
+            rollout_wait_for(work, ROLLOUT_SAY(work, "exclusive: %.*s has to end first%s",
+                                               BYTES_PRINT(who),
+                                               holds_lease(item) ? ", or its lease" : ""));
+            return true;
+        }
+    }
+    return false;
+}
+
+static struct bytes last_end_of(struct rollout_work *work, const struct rollout_item *item)
+{
+    switch (item->report.cause) {
+    case FLEET_EXITED:
+        return ROLLOUT_SAY(work, "ended with exit code %u", item->report.exit_code);
+    case FLEET_SIGNALED:
+        return ROLLOUT_SAY(work, "was ended by signal %u", item->report.exit_code);
+    case FLEET_OUT_OF_MEMORY:
+        return BYTES_LITERAL("ran out of memory (limit.memory)");
+    case FLEET_TIMED_OUT:
+        return BYTES_LITERAL("timed out");
+    default:
+        return BYTES_LITERAL("failed its probe health.live");
+    }
+}
+
+static struct bytes condition_of(struct rollout_work *work, const struct rollout_item *item)
+{
+    if (!rollout_has_ended(item) && rollout_is_lost(item)) {
+        return BYTES_LITERAL("was lost with its node");
+    }
+    if (rollout_is_to_blame(item)) {
+        return last_end_of(work, item);
+    }
+    if (rollout_has_ended(item)) {
+        return rollout_cannot_start(item) ? BYTES_LITERAL("cannot start there")
+                                          : BYTES_LITERAL("was lost");
+    }
+    return ROLLOUT_SAY(work, "is %s", FLEET_STATE_NAMES[item->report.state]);
+}
+
+struct bytes rollout_describe(struct rollout_work *work, const struct rollout_item *item)
+{
+    struct bytes who = name_and_node(work, item);
+    struct bytes condition = condition_of(work, item);
+    struct bytes text = item->report.text.len == 0 ? BYTES_LITERAL("") : item->report.text;
+    while (text.len > DESCRIBED_TEXT_BYTES || (text.len > 0 && (text.data[0] & 0xc0) == 0x80)) {
+        text = bytes_from(text, 1);
+    }
+    while (text.len > 0 && text.data[text.len - 1] == '\n') {
+        text.len--;
+    }
+    return ROLLOUT_SAY(work, "%.*s %.*s%s%.*s", BYTES_PRINT(who), BYTES_PRINT(condition),
+                       text.len > 0 ? ": " : "", BYTES_PRINT(text));
+}
+
+void rollout_wish(struct rollout_work *work, struct rollout_item *item, enum fleet_wish wish)
+{
+    if (item->row.wish != wish) {
+        CHECK(item->row.wish != FLEET_GONE);
+        item->row.wish = wish;
+        item->row.wish_ms = work->now_ms;
+        item->is_changed = true;
+    }
+}
+
+void rollout_start(struct rollout_work *work, struct rollout_release *release,
+                   struct rollout_machine *machine, const struct fleet_instance *like)
+{
+    struct rollout_item *item = rollout_alloc(&work->round->passing, sizeof(*item));
+    *item = (struct rollout_item){
+        .next = work->items,
+        .number = ++work->deployment.last_instance,
+        .row = *like,
+        .release = release,
+        .machine = machine,
+        .was = FLEET_WISHES,
+        .rooms = like->role == FLEET_SMOKE ? 0 : PLACE_ROOMS,
+        .is_changed = true,
+    };
+    item->row.node = machine->id;
+    item->row.release = release->number;
+    item->row.wish_ms = work->now_ms;
+    work->items = item;
+}
+
+/* ---- tidying --------------------------------------------------------------------------------- */
+
+static bool is_worth_showing(const struct rollout_item *item)
+{
+    const struct fleet_report *report = &item->report;
+    if (report->state == FLEET_GIVEN_UP || report->restarts > 0 ||
+        report->cause == FLEET_OUT_OF_MEMORY) {
+        return true;
+    }
+    /* How it has ended says nothing when it was told to. */
+    return report->state_ms <= item->row.wish_ms && rollout_is_to_blame(item) &&
+           (report->cause != FLEET_EXITED || report->exit_code != 0);
+}
+
+/* Tasks go with their run. */
+static void tidy_item(struct rollout_work *work, struct rollout_item *item, uint32_t *failures)
+{
+    bool is_test = item->row.role == FLEET_GATE || item->row.role == FLEET_SMOKE;
+    bool is_awaited = is_test && item->release == work->candidate;
+    if (is_test && !is_awaited) {
+        rollout_wish(work, item, FLEET_GONE);
+    }
+    if (item->row.wish != FLEET_GONE || item->row.role == FLEET_TASK) {
+        return;
+    }
+    if (rollout_has_ended(item)) {
+        item->is_dropped = !is_worth_showing(item) || (++*failures > FAILURES_KEPT && !is_awaited);
+    } else if (rollout_is_lost(item) && !rollout_may_run(work, item)) {
+        item->is_dropped =
+            item->machine == NULL || rollout_is_past(work, item->row.wish_ms + LOST_KEPT_MS);
+    }
+}
+
+/* The last one that was stable before is what a rollback goes to. */
+static void tidy_releases(struct rollout_work *work)
+{
+    uint32_t count = 0;
+    bool has_retired = false;
+    for (struct rollout_release *at = work->releases; at != NULL; at = at->next) {
+        bool is_way_back = at->row.phase == FLEET_RETIRED && !has_retired;
+        has_retired = has_retired || is_way_back;
+        at->is_dropped = ++count > FLEET_RELEASES_KEPT && !at->is_used && !is_way_back &&
+                         at->row.phase > FLEET_STABLE;
+    }
+}
+
+void rollout_tidy(struct rollout_work *work)
+{
+    uint32_t failures = 0;
+    for (struct rollout_item *item = work->items; item != NULL; item = item->next) {
+        /* Only a look that finds GONE in the rows knows that it is committed. */
+        if (item->was == FLEET_GONE && holds_lease(item) && item->row.revoked_ms == 0 &&
+            !rollout_has_ended(item)) {
+            item->row.revoked_ms = work->now_ms;
+            item->is_changed = true;
+        }
+        if (rollout_is_alive(item) && item->machine->is_quiet) {
+            rollout_is_past(work, work->now_ms + QUIET_AGAIN_MS);
+        }
+        tidy_item(work, item, &failures);
+        item->release->is_used = item->release->is_used || !item->is_dropped;
+    }
+    tidy_releases(work);
+}

@@ -1,0 +1,334 @@
+/* Rollout: the runs of a job, one after the other, and their tasks.
+ *
+ * Each try of a task is an instance. A try that is lost with its node counts as one that failed: it
+ * may have done its work, or still be at it, and only `retries` says that it may be done twice. */
+#include "rollout/rollout_priv.h"
+
+#include "cron/cron.h"
+
+enum {
+    RETRY_FIRST_MS = 1000, /* doubles with each try */
+    RETRY_LONGEST_MS = 60000,
+    TASKS_KEPT = MANIFEST_COUNT_MAX /* of all runs that have ended; the last always fits */
+};
+
+struct job_task {
+    struct rollout_item *last; /* try; NULL: none yet */
+    uint32_t tries;
+};
+
+struct job_running {
+    struct rollout_work *work;
+    struct rollout_run *run;
+    struct rollout_release *release;
+    struct job_task *tasks;
+    bool *has_task; /* for each machine */
+    uint32_t alive;
+    clk_ms progress_ms;
+    bool is_surveyed;
+    bool is_full;
+};
+
+static bool has_run_ended(const struct rollout_run *run)
+{
+    return run->row.state == FLEET_RUN_DONE || run->row.state == FLEET_RUN_FAILED;
+}
+
+static void set_run_state(struct rollout_work *work, struct rollout_run *run,
+                          enum fleet_run_state state, struct bytes reason)
+{
+    run->row.state = state;
+    run->row.state_ms = work->now_ms;
+    run->row.reason = reason;
+    run->is_changed = true;
+}
+
+/* The oldest that has not ended; NULL: none. */
+static struct rollout_run *current_run(const struct rollout_work *work)
+{
+    struct rollout_run *oldest = NULL;
+    for (struct rollout_run *run = work->runs; run != NULL; run = run->next) {
+        oldest = has_run_ended(run) ? oldest : run;
+    }
+    return oldest;
+}
+
+void rollout_follow_schedule(struct rollout_work *work)
+{
+    struct fleet_deployment *deployment = &work->deployment;
+    if (work->stable == NULL || work->stable->manifest->job.schedule.len == 0 ||
+        work->service.stopped) {
+        deployment->scheduled_ms = 0;
+        return;
+    }
+    struct bytes schedule = work->stable->manifest->job.schedule;
+    if (deployment->scheduled_ms == 0) {
+        /* The clock of the leader that made the last run may have been ahead. */
+        deployment->scheduled_ms =
+            rollout_max(work->now_ms, work->runs == NULL ? 0 : work->runs->row.made_ms);
+    }
+    if (!rollout_is_past(work, cron_next(schedule, deployment->scheduled_ms))) {
+        return;
+    }
+    /* All times that have passed are one; and none, while a run is under way. */
+    deployment->scheduled_ms = work->now_ms;
+    if (current_run(work) == NULL && work->service.last_run < UINT32_MAX) {
+        struct rollout_run *run = rollout_alloc(&work->round->passing, sizeof(*run));
+        run->next = work->runs;
+        run->number = work->service.last_run + 1;
+        run->row.made_ms = work->now_ms;
+        set_run_state(work, run, FLEET_RUN_WAITING, BYTES_LITERAL(""));
+        work->runs = run;
+    }
+}
+
+/* ---- tasks ----------------------------------------------------------------------------------- */
+
+/* For each_node, after a survey: whether it is to have a task, now or when it has room. */
+static bool is_for_tasks(const struct rollout_round *round, const struct rollout_machine *machine)
+{
+    return machine != NULL && machine->has_offer && !machine->is_lost && !machine->is_draining &&
+           machine->offer.refusal.len == 0 &&
+           round->nodes[machine - round->machines].lacks.len == 0;
+}
+
+static void gather_tasks(struct job_running *r)
+{
+    struct rollout_work *work = r->work;
+    struct rollout_round *round = work->round;
+    r->tasks = rollout_alloc(&round->passing, (r->run->row.tasks + 1) * sizeof(*r->tasks));
+    r->has_task = rollout_alloc(&round->passing, round->machine_count + 1);
+    r->progress_ms = rollout_max(r->run->row.state_ms, round->input->led_ms);
+    for (struct rollout_item *item = work->items; item != NULL; item = item->next) {
+        if (item->row.role != FLEET_TASK || item->row.run != r->run->number ||
+            item->row.task >= r->run->row.tasks) {
+            continue;
+        }
+        if (!rollout_has_ended(item) && rollout_is_lost(item)) {
+            rollout_wish(work, item, FLEET_GONE);
+        }
+        struct job_task *task = &r->tasks[item->row.task];
+        task->last = task->tries++ == 0 ? item : task->last;
+        r->alive += rollout_is_alive(item);
+        r->progress_ms =
+            rollout_max(r->progress_ms, rollout_max(item->row.wish_ms, item->report.state_ms));
+        if (item->machine != NULL) {
+            r->has_task[item->machine - round->machines] = true;
+        }
+    }
+}
+
+/* That of its last try, or one that has had none; NULL: no node is left for it. */
+static const struct rollout_machine *machine_for_task(struct job_running *r,
+                                                      const struct job_task *task)
+{
+    const struct rollout_round *round = r->work->round;
+    if (task->last != NULL) {
+        return is_for_tasks(round, task->last->machine) ? task->last->machine : NULL;
+    }
+    for (size_t i = 0; i < round->machine_count; i++) {
+        if (!r->has_task[i] && is_for_tasks(round, &round->machines[i])) {
+            r->has_task[i] = true;
+            return &round->machines[i];
+        }
+    }
+    return NULL;
+}
+
+static bool is_try_due(struct rollout_work *work, const struct job_task *task)
+{
+    if (task->last == NULL) {
+        return true;
+    }
+    clk_ms wait_ms = rollout_min((clk_ms)RETRY_FIRST_MS << (task->tries - 1), RETRY_LONGEST_MS);
+    return rollout_is_past(work, rollout_max(task->last->row.wish_ms, task->last->report.state_ms) +
+                                     wait_ms);
+}
+
+/* Begins its next try, if it is time for that. False: it has none left. */
+static bool try_task(struct job_running *r, uint32_t number)
+{
+    const struct manifest_job *job = &r->release->manifest->job;
+    const struct job_task *task = &r->tasks[number];
+    if (task->tries > job->retries) {
+        return false;
+    }
+    if (!r->is_surveyed) {
+        rollout_survey(r->work, r->release, FLEET_TASK);
+        r->is_surveyed = true;
+    }
+    const struct rollout_machine *only = job->each_node ? machine_for_task(r, task) : NULL;
+    if (job->each_node && only == NULL) {
+        return false;
+    }
+    if (!r->is_full && (job->parallel == 0 || r->alive < job->parallel) &&
+        is_try_due(r->work, task)) {
+        const struct fleet_instance like = {
+            .role = FLEET_TASK, .run = r->run->number, .task = number, .wish = FLEET_HIDDEN};
+        enum rollout_placed placed = rollout_place(r->work, r->release, &like, only);
+        r->alive += placed != ROLLOUT_FULL;
+        r->is_full = placed == ROLLOUT_FULL && only == NULL;
+        r->progress_ms = placed == ROLLOUT_PLACED ? r->work->now_ms : r->progress_ms;
+    }
+    return true;
+}
+
+static void fail_run(struct job_running *r, const struct job_task *task, uint32_t failed)
+{
+    struct rollout_work *work = r->work;
+    struct bytes what = task->last == NULL ? BYTES_LITERAL("its node has gone")
+                                           : rollout_describe(work, task->last);
+    set_run_state(work, r->run, FLEET_RUN_FAILED,
+                  ROLLOUT_SAY(work, "%u of %u tasks failed; task %u, try %u: %.*s", failed,
+                              r->run->row.tasks, (uint32_t)(task - r->tasks), task->tries,
+                              BYTES_PRINT(what)));
+}
+
+/* A node ends a try that takes too long; this is for tries that never begin. */
+static void fail_if_overdue(struct job_running *r, const struct job_task *open)
+{
+    struct rollout_work *work = r->work;
+    const struct manifest *manifest = r->release->manifest;
+    bool is_alive = open->last != NULL && rollout_is_alive(open->last);
+    clk_ms waits_ms = is_alive ? rollout_ms(manifest->job.timeout)
+                               : (clk_ms)(open->last != NULL) * RETRY_LONGEST_MS;
+    if (rollout_is_past(work, r->progress_ms + waits_ms + rollout_ms(manifest->rollout.deadline))) {
+        struct bytes what = is_alive ? rollout_describe(work, open->last) : work->waiting;
+        set_run_state(work, r->run, FLEET_RUN_FAILED,
+                      ROLLOUT_SAY(work, "no progress for %s (rollout.deadline): %.*s",
+                                  rollout_span(work, manifest->rollout.deadline),
+                                  BYTES_PRINT(what)));
+    }
+}
+
+static void follow_tasks(struct job_running *r)
+{
+    const struct job_task *open = NULL; /* if there is one, one that is alive */
+    const struct job_task *first_failed = NULL;
+    uint32_t failed = 0;
+    gather_tasks(r);
+    for (uint32_t i = 0; i < r->run->row.tasks; i++) {
+        const struct job_task *task = &r->tasks[i];
+        if (task->last != NULL && rollout_is_alive(task->last)) {
+            open = task;
+        } else if (task->last != NULL && rollout_has_passed(task->last)) {
+            continue;
+        } else if (try_task(r, i)) {
+            open = open == NULL ? task : open;
+        } else {
+            first_failed = failed++ == 0 ? task : first_failed;
+        }
+    }
+    if (open != NULL) {
+        fail_if_overdue(r, open);
+    } else if (first_failed != NULL) {
+        fail_run(r, first_failed, failed);
+    } else {
+        set_run_state(
+            r->work, r->run, FLEET_RUN_DONE,
+            ROLLOUT_SAY(r->work, "%u of %u tasks passed", r->run->row.tasks, r->run->row.tasks));
+    }
+}
+
+/* ---- runs ------------------------------------------------------------------------------------ */
+
+/* Who deploys a job and runs it means the release just deployed: so it waits for that one's gate. */
+static void begin_run(struct rollout_work *work, struct rollout_run *run)
+{
+    const struct rollout_round *round = work->round;
+    if (work->candidate != NULL ||
+        (work->stable != NULL && rollout_awaits_offers(work, work->stable))) {
+        return;
+    }
+    if (work->stable == NULL) {
+        set_run_state(work, run, FLEET_RUN_FAILED,
+                      BYTES_LITERAL("no release of this job has passed its test.gate"));
+        return;
+    }
+    run->row.release = work->stable->number;
+    run->row.tasks = work->stable->manifest->job.count;
+    if (work->stable->manifest->job.each_node) {
+        rollout_survey(work, work->stable, FLEET_TASK);
+        run->row.tasks = 0;
+        for (size_t i = 0; i < round->machine_count; i++) {
+            run->row.tasks += is_for_tasks(round, &round->machines[i]);
+        }
+    }
+    if (run->row.tasks > 0) {
+        set_run_state(work, run, FLEET_RUN_RUNNING, BYTES_LITERAL(""));
+    } else {
+        rollout_explain(work, work->stable);
+        set_run_state(work, run, FLEET_RUN_FAILED,
+                      ROLLOUT_SAY(work, "no node takes it: %.*s", BYTES_PRINT(work->waiting)));
+    }
+}
+
+/* Of a run that has ended the last try of each task is kept. */
+static void tidy_tasks(struct rollout_work *work, struct rollout_run *run,
+                       struct rollout_item *item)
+{
+    bool *is_seen = rollout_alloc(&work->round->passing, run->row.tasks + 1);
+    for (; item != NULL && (item->row.role != FLEET_TASK || item->row.run == run->number);
+         item = item->next) {
+        if (item->row.role != FLEET_TASK) {
+            continue;
+        }
+        if (!rollout_has_ended(item)) {
+            rollout_wish(work, item, FLEET_GONE);
+        }
+        bool *seen = &is_seen[rollout_min(item->row.task, run->row.tasks)];
+        item->is_dropped = (run->is_dropped || *seen) && !rollout_may_run(work, item);
+        *seen = true;
+    }
+}
+
+/* Runs take turns, so the tasks of each lie together, in the order of the runs. */
+static void tidy_runs(struct rollout_work *work)
+{
+    struct rollout_item *item = work->items;
+    uint64_t ended = 0;
+    uint64_t tasks = 0;
+    for (struct rollout_run *run = work->runs; run != NULL; run = run->next) {
+        if (!has_run_ended(run)) {
+            struct rollout_release *release = rollout_release_of(work, run->row.release);
+            if (release != NULL) {
+                release->is_used = true;
+            }
+            continue;
+        }
+        while (item != NULL && (item->row.role != FLEET_TASK || item->row.run > run->number)) {
+            item = item->next;
+        }
+        tasks += run->row.tasks;
+        run->is_dropped = ++ended > FLEET_RUNS_KEPT || tasks > TASKS_KEPT;
+        tidy_tasks(work, run, item);
+    }
+    /* Those that were still stopping when their run was dropped. */
+    const struct rollout_run *oldest = work->runs;
+    while (oldest != NULL && oldest->next != NULL) {
+        oldest = oldest->next;
+    }
+    for (; item != NULL && oldest != NULL; item = item->next) {
+        if (item->row.role == FLEET_TASK && item->row.run < oldest->number) {
+            item->is_dropped = !rollout_may_run(work, item);
+        }
+    }
+}
+
+void rollout_follow_runs(struct rollout_work *work)
+{
+    struct rollout_run *run = current_run(work);
+    for (; run != NULL && work->service.stopped; run = current_run(work)) {
+        set_run_state(work, run, FLEET_RUN_FAILED, BYTES_LITERAL("the job was stopped"));
+    }
+    if (run != NULL && run->row.state == FLEET_RUN_WAITING) {
+        begin_run(work, run);
+    }
+    if (run != NULL && run->row.state == FLEET_RUN_RUNNING) {
+        struct job_running r = {work, run, .release = rollout_release_of(work, run->row.release)};
+        if (rollout_note(work->round, r.release == NULL ? ERR_CORRUPT : ERR_OK)) {
+            follow_tasks(&r);
+        }
+    }
+    tidy_runs(work);
+}

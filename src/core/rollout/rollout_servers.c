@@ -1,0 +1,393 @@
+/* Rollout: keeps the instances of one side at their count. Promotion, rollback, restart, drain and
+ * scaling are all this one rule: fresh instances start, up to a batch beyond the count, and a stale
+ * one goes for each that has settled.
+ *
+ * So no instance that is up is stopped while fewer than the count would be left, but for
+ *   1. exclusive ones, whose successor starts after their end;
+ *   2. one at a time where no node has room for one more. */
+#include "rollout/rollout_priv.h"
+
+#include "text/text.h"
+
+enum {
+    SETTLE_ALONE_MS = 1000, /* with nothing to replace: enough to see a crash at the start */
+    MOVE_SPENT_MS = 30000,  /* until the first is placed anew; doubles with each move in a row */
+    MOVE_UNSTARTED_MS = 1000,
+    MOVE_LONGEST_MS = 10 * 60000
+};
+
+enum server_kind {
+    SERVER_OTHER, /* gone, or not this side's */
+    SERVER_FRESH,
+    SERVER_STALE,
+    SERVER_LOST, /* it may serve on where it is, until another has its place */
+    SERVER_WARM,
+    SERVER_KINDS
+};
+
+struct keeping {
+    struct rollout_work *work;
+    struct rollout_side *side;
+    uint32_t of[SERVER_KINDS];
+    uint32_t warm_max;
+    uint32_t batch;
+    bool is_urgent;
+    bool is_exclusive; /* the release, or one that it replaces */
+};
+
+static uint32_t short_of(uint32_t count, uint32_t there)
+{
+    return count > there ? count - there : 0;
+}
+
+static void set_kind(struct keeping *k, struct rollout_item *item, enum server_kind kind)
+{
+    k->of[item->kind]--;
+    k->of[kind]++;
+    item->kind = (uint8_t)kind;
+}
+
+static void stop_server(struct keeping *k, struct rollout_item *item)
+{
+    rollout_wish(k->work, item, FLEET_GONE);
+    set_kind(k, item, SERVER_OTHER);
+}
+
+static bool predates_restart(const struct rollout_work *work, const struct rollout_item *item)
+{
+    return item->was != FLEET_WISHES && item->row.born < work->service.restarted;
+}
+
+static bool may_be_warm(const struct keeping *k, const struct rollout_item *item)
+{
+    return item->release == k->work->stable && k->of[SERVER_WARM] < k->warm_max &&
+           rollout_is_alive(item) && !item->machine->is_draining &&
+           !predates_restart(k->work, item);
+}
+
+/* ---- who is what ----------------------------------------------------------------------------- */
+
+static bool is_of_side(const struct rollout_side *side, const struct rollout_item *item)
+{
+    return item->row.role == FLEET_SERVER && item->row.wish != FLEET_GONE &&
+           (side->is_canary ? item->release == side->release : item->release != side->beside);
+}
+
+/* SERVER_OTHER: it is of no use. */
+static enum server_kind kind_of_server(const struct keeping *k, const struct rollout_item *item)
+{
+    bool is_current = item->release == k->side->release && !predates_restart(k->work, item);
+    if (rollout_has_ended(item)) {
+        /* It keeps its place: for a while, or for good if it is not to be restarted. */
+        return is_current && (item->report.state == FLEET_GIVEN_UP || rollout_is_to_blame(item))
+                   ? SERVER_FRESH
+                   : SERVER_OTHER;
+    }
+    if (is_current && !rollout_is_lost(item) && !item->machine->is_draining) {
+        return SERVER_FRESH;
+    }
+    if (item->row.wish == FLEET_HIDDEN) {
+        return may_be_warm(k, item) ? SERVER_WARM : SERVER_OTHER;
+    }
+    return rollout_is_lost(item) && !k->is_exclusive ? SERVER_LOST : SERVER_STALE;
+}
+
+/* The same hash is the same process. A canary's are its own, so that it is judged by itself. */
+static void adopt_server(const struct keeping *k, struct rollout_item *item)
+{
+    struct rollout_release *release = k->side->release;
+    if (release != NULL && item->release != release && !rollout_has_ended(item) &&
+        (release == k->work->stable || k->side->is_urgent) &&
+        bytes_eq(item->release->row.hash, release->row.hash)) {
+        item->release = release;
+        item->row.release = release->number;
+        item->is_changed = true;
+    }
+}
+
+static void sort_servers(struct keeping *k)
+{
+    struct rollout_side *side = k->side;
+    for (struct rollout_item *item = k->work->items; item != NULL; item = item->next) {
+        item->kind = SERVER_OTHER;
+        k->of[SERVER_OTHER]++;
+        if (is_of_side(side, item) && !rollout_has_ended(item)) {
+            adopt_server(k, item);
+            k->is_exclusive = k->is_exclusive || item->release->manifest->exclusive;
+        }
+    }
+    for (struct rollout_item *item = k->work->items; item != NULL; item = item->next) {
+        if (!is_of_side(side, item)) {
+            continue;
+        }
+        set_kind(k, item, kind_of_server(k, item));
+        if (item->kind == SERVER_OTHER) {
+            stop_server(k, item);
+        } else if (item->kind == SERVER_FRESH && side->wish == FLEET_SERVING &&
+                   !rollout_has_ended(item)) {
+            rollout_wish(k->work, item, FLEET_SERVING);
+        } else if (item->kind == SERVER_STALE && side->release != NULL) {
+            k->is_urgent = k->is_urgent || item->release->row.phase > FLEET_STABLE;
+            if (item->release != side->release || predates_restart(k->work, item)) {
+                k->batch = rollout_part(side->count, side->release->manifest->rollout.batch);
+            }
+        }
+    }
+    k->batch = (uint32_t)rollout_max(k->is_urgent ? side->count : k->batch, 1);
+}
+
+static uint32_t count_settled(const struct keeping *k)
+{
+    const struct rollout_side *side = k->side;
+    clk_ms settle_ms = k->is_urgent ? 0 : rollout_ms(side->release->manifest->rollout.healthy);
+    if (k->of[SERVER_STALE] == 0 && !side->is_canary) {
+        settle_ms = rollout_min(settle_ms, SETTLE_ALONE_MS);
+    }
+    uint32_t settled = 0;
+    for (const struct rollout_item *item = k->work->items; item != NULL; item = item->next) {
+        settled += item->kind == SERVER_FRESH &&
+                   (side->wish == FLEET_SERVING ? rollout_is_up(item) : rollout_is_ready(item)) &&
+                   (settle_ms == 0 || rollout_is_past(k->work, item->report.state_ms + settle_ms));
+    }
+    return settled;
+}
+
+/* ---- those that have given up ---------------------------------------------------------------- */
+
+static bool is_to_move(const struct rollout_item *item)
+{
+    return item->kind == SERVER_FRESH && rollout_has_ended(item) &&
+           (item->report.state == FLEET_GIVEN_UP ||
+            item->release->manifest->restart.when == MANIFEST_ALWAYS);
+}
+
+/* `is_trial`: it goes ahead alone. */
+static bool move_when_due(struct keeping *k, struct rollout_item *item, bool is_trial)
+{
+    struct fleet_deployment *deployment = &k->work->deployment;
+    clk_ms calm_ms = rollout_ms(item->release->manifest->restart.within) + MOVE_LONGEST_MS;
+    uint32_t moves = item->report.state_ms > deployment->moved_ms + calm_ms ? 0 : deployment->moves;
+    /* Those that were there at the last move have failed together with that one. */
+    bool is_next = is_trial || moves == 0 || item->row.wish_ms >= deployment->moved_ms;
+    clk_ms first_ms = rollout_cannot_start(item) ? MOVE_UNSTARTED_MS : MOVE_SPENT_MS;
+    clk_ms wait_ms = first_ms << rollout_min(is_next ? moves : moves - 1, 10);
+    clk_ms when_ms = rollout_max(item->report.state_ms, is_trial ? deployment->moved_ms : 0) +
+                     rollout_min(wait_ms, MOVE_LONGEST_MS);
+    if (!rollout_is_past(k->work, when_ms)) {
+        if (k->work->waiting.len == 0) {
+            char when[25];
+            text_utc(when_ms, when);
+            struct bytes what = rollout_describe(k->work, item);
+            k->work->waiting =
+                ROLLOUT_SAY(k->work, "placed anew at %s: %.*s", when, BYTES_PRINT(what));
+        }
+        return false;
+    }
+    if (is_next) {
+        deployment->moves = moves + 1;
+        deployment->moved_ms = k->work->now_ms;
+    }
+    stop_server(k, item);
+    return true;
+}
+
+/* When most have given up, what they all need is probably away. Then one is tried at a time, and
+ * the others follow when one has become ready since. */
+static void move_failed(struct keeping *k)
+{
+    uint32_t spent = 0;
+    clk_ms ready_ms = 0;
+    for (const struct rollout_item *item = k->work->items; item != NULL; item = item->next) {
+        spent += is_to_move(item) && !rollout_cannot_start(item);
+    }
+    bool is_storm = spent > 1 && spent * 2 > k->of[SERVER_FRESH];
+    for (const struct rollout_item *item = k->work->items; is_storm && item != NULL;
+         item = item->next) {
+        clk_ms healthy_ms = rollout_ms(item->release->manifest->rollout.healthy);
+        if (item->kind == SERVER_FRESH && rollout_is_ready(item) &&
+            rollout_is_past(k->work, item->report.state_ms + healthy_ms)) {
+            ready_ms = rollout_max(ready_ms, item->report.state_ms);
+        }
+    }
+    bool has_trial = false;
+    for (struct rollout_item *item = k->work->items; item != NULL; item = item->next) {
+        bool is_trial = is_storm && item->report.state_ms >= ready_ms;
+        if (is_to_move(item) && !(is_trial && has_trial) && move_when_due(k, item, is_trial)) {
+            has_trial = has_trial || is_trial;
+        }
+    }
+}
+
+/* ---- fewer ----------------------------------------------------------------------------------- */
+
+static void retire_server(struct keeping *k, struct rollout_item *item)
+{
+    k->side->replaced += item->kind == SERVER_STALE;
+    if (item->kind == SERVER_STALE && rollout_is_ready(item) && may_be_warm(k, item)) {
+        rollout_wish(k->work, item, FLEET_HIDDEN);
+        set_kind(k, item, SERVER_WARM);
+    } else {
+        stop_server(k, item);
+    }
+}
+
+/* Those that are left are as well spread as can be. */
+static void shed_by_crowd(struct keeping *k, enum server_kind kind, uint32_t left)
+{
+    struct rollout_round *round = k->work->round;
+    for (size_t i = 0; i < round->machine_count; i++) {
+        round->nodes[i] = (struct place_node){.offer = &round->machines[i].offer};
+        round->machines[i].cursor = k->work->items;
+    }
+    for (const struct rollout_item *item = k->work->items; item != NULL; item = item->next) {
+        if (item->kind == kind) {
+            round->nodes[item->machine - round->machines].peers++;
+        }
+    }
+    place_prepare(round->nodes, round->machine_count, k->side->release->manifest);
+    while (k->of[kind] > left) {
+        struct place_node *node = place_most_crowded(round->nodes, round->machine_count);
+        struct rollout_machine *machine = &round->machines[node - round->nodes];
+        while (machine->cursor->kind != kind || machine->cursor->machine != machine) {
+            machine->cursor = machine->cursor->next;
+        }
+        retire_server(k, machine->cursor);
+        node->peers--;
+    }
+}
+
+/* Until so many of a kind are left; those that are up go last. */
+static void shed_servers(struct keeping *k, enum server_kind kind, uint32_t left)
+{
+    for (int pass = 0; pass < 2; pass++) {
+        for (struct rollout_item *item = k->work->items; item != NULL && k->of[kind] > left;
+             item = item->next) {
+            if (item->kind == kind &&
+                (left == 0 || !(pass == 0 ? rollout_is_ready(item) : rollout_is_up(item)))) {
+                retire_server(k, item);
+            }
+        }
+    }
+    if (k->of[kind] > left) {
+        shed_by_crowd(k, kind, left);
+    }
+}
+
+/* The old ones go first, but not without a place for the new. */
+static void clear_for_exclusive(struct keeping *k)
+{
+    struct rollout_round *round = k->work->round;
+    const struct rollout_release *release = k->side->release;
+    rollout_survey(k->work, release, FLEET_SERVER);
+    for (const struct rollout_item *item = k->work->items; item != NULL; item = item->next) {
+        if (item->kind == SERVER_STALE) {
+            rollout_survey_without(k->work, release, item);
+        }
+    }
+    if (place_choose(round->nodes, round->machine_count, release->manifest, PLACE_SQUEEZED)) {
+        shed_servers(k, SERVER_STALE, 0);
+    } else {
+        rollout_explain(k->work, release);
+    }
+}
+
+/* ---- more ------------------------------------------------------------------------------------ */
+
+static bool makes_room(struct keeping *k, const struct rollout_item *item)
+{
+    struct place_node *node = &k->work->round->nodes[item->machine - k->work->round->machines];
+    struct place_node before = *node;
+    rollout_survey_without(k->work, k->side->release, item);
+    bool fits = place_fits(node, k->side->release->manifest, PLACE_SQUEEZED);
+    *node = before;
+    return fits;
+}
+
+/* No node has room for one more, so one that serves makes it. Another service may take that room:
+ * so one that is short already gives up no more, but for what has been turned down. */
+static void make_way(struct keeping *k)
+{
+    bool is_first_canary = k->side->is_canary && k->of[SERVER_FRESH] == 0;
+    struct rollout_item *chosen = NULL;
+    uint32_t up = 0;
+    for (struct rollout_item *item = k->work->items; item != NULL; item = item->next) {
+        up += rollout_is_up(item);
+        bool serves = item->row.wish == FLEET_SERVING && rollout_is_alive(item);
+        if (serves && (item->kind == SERVER_STALE || is_first_canary) &&
+            (chosen == NULL || rollout_is_up(chosen)) && makes_room(k, item)) {
+            chosen = item;
+        }
+    }
+    if (chosen != NULL && (up >= k->side->promised || !rollout_is_up(chosen) ||
+                           chosen->release->row.phase > FLEET_STABLE)) {
+        k->side->replaced += chosen->kind == SERVER_STALE;
+        k->side->is_full = false;
+        stop_server(k, chosen);
+    }
+}
+
+static void add_servers(struct keeping *k, uint32_t missing)
+{
+    struct rollout_work *work = k->work;
+    struct rollout_side *side = k->side;
+    const struct fleet_instance like = {.role = FLEET_SERVER, .wish = side->wish};
+    if (rollout_is_excluded(work, side->release) || rollout_awaits_offers(work, side->release)) {
+        return;
+    }
+    bool is_coming = false;
+    enum rollout_placed placed = ROLLOUT_PLACED;
+    rollout_survey(work, side->release, FLEET_SERVER);
+    for (; missing > 0 && placed != ROLLOUT_FULL; missing--) {
+        placed = rollout_place(work, side->release, &like, NULL);
+        is_coming = is_coming || placed == ROLLOUT_COMING;
+        if (placed == ROLLOUT_PLACED) {
+            k->of[SERVER_OTHER]++;
+            set_kind(k, work->items, SERVER_FRESH);
+        }
+    }
+    side->is_full = placed == ROLLOUT_FULL && !is_coming;
+    if (side->is_full && side->settled == k->of[SERVER_FRESH]) {
+        make_way(k);
+    }
+}
+
+static uint32_t warm_wanted(const struct rollout_work *work, const struct rollout_side *side)
+{
+    if (!side->keeps_warm) {
+        return 0;
+    }
+    /* A worker that is hidden would go on working. */
+    const struct manifest *old = work->stable->manifest;
+    const struct manifest *new = side->release->manifest;
+    bool can = old->listen != MANIFEST_LISTEN_NONE && !old->exclusive && !new->exclusive;
+    return can ? rollout_part(side->count, new->rollout.warm) : 0;
+}
+
+void rollout_keep(struct rollout_work *work, struct rollout_side *side)
+{
+    struct keeping k = {
+        .work = work,
+        .side = side,
+        .warm_max = warm_wanted(work, side),
+        .is_urgent = side->is_urgent,
+        .is_exclusive = side->release != NULL && side->release->manifest->exclusive,
+    };
+    sort_servers(&k);
+    shed_servers(&k, SERVER_FRESH, side->count);
+    if (side->count > 0) {
+        move_failed(&k);
+        side->settled = count_settled(&k);
+    }
+    bool replaces = side->wish == FLEET_SERVING;
+    shed_servers(&k, SERVER_STALE, short_of(side->count, replaces ? side->settled : 0));
+    if (k.is_exclusive && k.of[SERVER_STALE] > 0) {
+        clear_for_exclusive(&k);
+    }
+    uint32_t wanted = short_of(side->count, short_of(k.of[SERVER_STALE], k.batch));
+    if (wanted > k.of[SERVER_FRESH]) {
+        add_servers(&k, wanted - k.of[SERVER_FRESH]);
+    }
+    shed_servers(&k, SERVER_LOST, short_of(side->count, k.of[SERVER_FRESH] + k.of[SERVER_STALE]));
+    side->fresh = k.of[SERVER_FRESH];
+    side->stale = k.of[SERVER_STALE];
+}

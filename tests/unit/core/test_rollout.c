@@ -1,0 +1,693 @@
+/* Tests of core/rollout, core/place and core/cron: stories on three nodes that answer at once. What
+ * must hold whatever happens is in tests/sim/fleet. */
+#include "rollout/rollout.h"
+
+#include "cron/cron.h"
+#include "manifest_text.h"
+#include "text/text.h"
+#include "world.h"
+
+#include <stdio.h>
+
+#define OK(call) assert_int_equal((call), ERR_OK)
+#define SHOP     BYTES_LITERAL("shop")
+#define MINUTES  UINT64_C(60000)
+#define BEGIN_MS UINT64_C(1800000000000) /* 2027-01-15T08:00:00Z, a Friday */
+
+enum {
+    NODES = 3,
+    LOST_MS = 15000,
+    MIB = 1024 * 1024
+};
+
+/* An instance does what its command says: "crash", "deny" (it cannot start), "fail", "hang". */
+static struct stage {
+    struct world *w;
+    struct rollout_member members[NODES];
+    size_t member_count;
+    clk_ms cut_ms[NODES]; /* since when it is silent; 0: it is not */
+    clk_ms led_ms;
+    clk_ms due_ms;
+    struct rollout_advice advice;
+    struct buf reports;
+    struct arena arena;
+    uint32_t version;
+    uint32_t fewest; /* instances of shop that were up after a plan */
+    uint32_t most;   /* that were wished */
+    char text[FLEET_TEXT_MAX + 1];
+} s;
+
+static void offer(uint32_t node, uint64_t mib, const char *labels)
+{
+    const struct fleet_node row = {mib * MIB, 4000, 4096, .labels = bytes_of_str(labels)};
+    OK(fleet_offer_encode(node, &row, &s.w->body));
+    OK(world_run(s.w, FLEET_CMD_OFFER));
+}
+
+static int set_up(void **state)
+{
+    (void)state;
+    static const char *const names[NODES] = {"n1", "n2", "n3"};
+    s = (struct stage){.w = world_new(), .member_count = NODES, .led_ms = BEGIN_MS - MINUTES};
+    s.w->time_ms = BEGIN_MS;
+    s.advice.verdict = ROLLOUT_PASS;
+    buf_init(&s.reports, MIB);
+    arena_init(&s.arena, MANIFEST_ARENA_BYTES, MANIFEST_ARENA_BYTES);
+    for (uint32_t i = 0; i < NODES; i++) {
+        s.members[i] = (struct rollout_member){.id = i + 1, .name = bytes_of_str(names[i])};
+        offer(i + 1, 1024, i == 0 ? "zone=a,disk=ssd" : "zone=b");
+    }
+    return 0;
+}
+
+static int tear_down(void **state)
+{
+    (void)state;
+    arena_done(&s.arena);
+    buf_done(&s.reports);
+    world_free(s.w);
+    return 0;
+}
+
+/* Zero where there is none. */
+static struct fleet_row row_in(struct bytes name, enum fleet_kind kind, uint32_t number)
+{
+    struct fleet_row row;
+    if (fleet_get(&s.w->txn, kind, name, number, &row) != ERR_OK) {
+        memset(&row, 0, sizeof(row));
+    }
+    return row;
+}
+
+static struct fleet_deployment deployment(void)
+{
+    return row_in(SHOP, FLEET_DEPLOYMENT, 0).deployment;
+}
+
+static uint32_t phase_of(uint32_t release)
+{
+    return row_in(SHOP, FLEET_RELEASE, release).release.phase;
+}
+
+static const char *text_of(struct bytes text)
+{
+    OK(bytes_to_cstr(text, s.text, sizeof(s.text)));
+    return s.text;
+}
+
+static void assert_ended(uint32_t release, enum fleet_phase phase, const char *reason)
+{
+    assert_string_equal(text_of(row_in(SHOP, FLEET_RELEASE, release).release.reason), reason);
+    assert_int_equal(phase_of(release), phase);
+}
+
+struct census {
+    uint32_t release; /* 0: any */
+    uint32_t wish;
+    uint32_t on[NODES + 1]; /* 0: on all */
+    uint32_t up;
+    uint32_t rows;
+};
+
+static enum err count_in(void *context, const struct fleet_row *row)
+{
+    struct census *c = context;
+    struct fleet_report report = row_in(row->name, FLEET_REPORT, row->number).report;
+    c->rows++;
+    if (row->instance.wish == c->wish && !fleet_state_is_end(report.state) &&
+        (c->release == 0 || row->instance.release == c->release)) {
+        c->on[0]++;
+        c->on[row->instance.node]++;
+        c->up += report.routed;
+    }
+    return ERR_OK;
+}
+
+static struct census census(uint32_t release, enum fleet_wish wish)
+{
+    struct census c = {.release = release, .wish = wish};
+    OK(fleet_each(&s.w->txn, FLEET_INSTANCE, SHOP, count_in, &c));
+    return c;
+}
+
+static void assert_serving(uint32_t release, uint32_t n1, uint32_t n2, uint32_t n3)
+{
+    struct census c = census(release, FLEET_SERVING);
+    assert_int_equal(c.on[1] * 10000 + c.on[2] * 100 + c.on[3], n1 * 10000 + n2 * 100 + n3);
+}
+
+static struct fleet_report report_for(const struct fleet_instance *instance, struct bytes command)
+{
+    bool is_server = instance->role == FLEET_SERVER;
+    if (instance->wish == FLEET_GONE) {
+        return (struct fleet_report){.state = FLEET_ENDED};
+    }
+    if (bytes_eq_str(command, "deny")) {
+        return (struct fleet_report){.state = FLEET_GIVEN_UP, .text = BYTES_LITERAL("no user")};
+    }
+    if (bytes_eq_str(command, "hang")) {
+        return (struct fleet_report){.state = FLEET_STARTING};
+    }
+    if (bytes_eq_str(command, "crash") || bytes_eq_str(command, "fail")) {
+        return (struct fleet_report){.state = is_server ? FLEET_BACKING_OFF : FLEET_ENDED,
+                                     .cause = FLEET_EXITED,
+                                     .exit_code = 3,
+                                     .text = BYTES_LITERAL("oh no\n")};
+    }
+    return is_server ? (struct fleet_report){.state = FLEET_READY,
+                                             .routed = instance->wish == FLEET_SERVING}
+                     : (struct fleet_report){.state = FLEET_ENDED, .cause = FLEET_EXITED};
+}
+
+static enum err answer_for(void *context, const struct fleet_row *row)
+{
+    (void)context;
+    const struct fleet_instance *instance = &row->instance;
+    struct fleet_report was = row_in(row->name, FLEET_REPORT, row->number).report;
+    struct manifest m;
+    const char *reason = NULL;
+    arena_reset(&s.arena);
+    OK(manifest_load(row_in(row->name, FLEET_RELEASE, instance->release).release.manifest, &s.arena,
+                     &m, &reason));
+    struct bytes commands[FLEET_ROLES] = {m.run, m.test.gate, m.test.smoke, m.run};
+    struct fleet_row now = {FLEET_REPORT, row->name, row->number,
+                            .report = report_for(instance, commands[instance->role])};
+    now.report.born = instance->born;
+    if (instance->wish == FLEET_GONE) {
+        now.report.restarts = was.cause != FLEET_NOT_ENDED;
+    }
+    bool is_news = was.state != now.report.state || was.routed != now.report.routed;
+    return is_news && !fleet_state_is_end(was.state) && s.cut_ms[instance->node - 1] == 0
+               ? fleet_put(&now, &s.reports)
+               : ERR_OK;
+}
+
+static bool nodes_answer(void)
+{
+    buf_clear(&s.reports);
+    OK(fleet_each(&s.w->txn, FLEET_INSTANCE, BYTES_LITERAL(""), answer_for, NULL));
+    if (s.reports.len > 0) {
+        OK(fleet_report_begin(&s.w->body));
+        OK(buf_append(&s.w->body, buf_bytes(&s.reports)));
+        OK(world_run(s.w, FLEET_CMD_REPORT));
+    }
+    return s.reports.len > 0;
+}
+
+static void advise(void *self, const struct rollout_subject *subject,
+                   struct rollout_advice *ret_advice)
+{
+    (void)self;
+    (void)subject;
+    *ret_advice = s.advice;
+}
+
+static void note_due(void *self, struct bytes name, clk_ms when_ms)
+{
+    (void)self;
+    (void)name;
+    s.due_ms = when_ms != 0 && when_ms < s.due_ms ? when_ms : s.due_ms;
+}
+
+static bool plan(void)
+{
+    clk_ms now_ms = s.w->time_ms;
+    for (size_t i = 0; i < NODES; i++) {
+        s.members[i].silent_ms = s.cut_ms[i] == 0 ? 0 : now_ms - s.cut_ms[i];
+    }
+    const struct rollout_input input = {&s.w->txn,        now_ms,         s.led_ms,
+                                        LOST_MS,          s.members,      s.member_count,
+                                        .advise = advise, .due = note_due};
+    s.due_ms = UINT64_MAX;
+    OK(rollout_plan(&input, &s.w->body));
+    if (s.w->body.len == 0) {
+        return false;
+    }
+    OK(world_run(s.w, FLEET_CMD_PLAN));
+    s.w->time_ms = now_ms;
+    struct census c = census(0, FLEET_SERVING);
+    s.fewest = c.up < s.fewest ? c.up : s.fewest;
+    s.most = c.on[0] > s.most ? c.on[0] : s.most;
+    return true;
+}
+
+/* Looks only when a plan has asked for it, and at the end. */
+static void pass(clk_ms span_ms)
+{
+    clk_ms until_ms = s.w->time_ms + span_ms;
+    for (int rounds = 0;; rounds++) {
+        clk_ms now_ms = s.w->time_ms;
+        assert_true(rounds < 5000);
+        bool has_planned = plan();
+        bool has_answered = nodes_answer();
+        s.w->time_ms = now_ms;
+        if (!has_planned && !has_answered) {
+            if (now_ms == until_ms) {
+                return;
+            }
+            s.w->time_ms = s.due_ms < until_ms ? s.due_ms : until_ms;
+        }
+    }
+}
+
+static void run_now(uint16_t kind)
+{
+    clk_ms now_ms = s.w->time_ms;
+    OK(world_run(s.w, kind));
+    s.w->time_ms = now_ms;
+    s.fewest = UINT32_MAX;
+    s.most = 0;
+}
+
+static void submit(const char *fields)
+{
+    char text[512];
+    uint8_t hash[FLEET_HASH_BYTES] = {0};
+    put_u32(hash, ++s.version);
+    snprintf(text, sizeof(text), "name=shop;run=serve;%s", fields);
+    buf_clear(&s.reports);
+    manifest_text(text, &s.reports);
+    const struct fleet_release release = {{hash, sizeof(hash)}, .manifest = buf_bytes(&s.reports)};
+    OK(fleet_deploy_encode(&release, false, &s.w->body));
+    run_now(FLEET_CMD_DEPLOY);
+}
+
+static void deploy(const char *fields, clk_ms span_ms)
+{
+    submit(fields);
+    pass(span_ms);
+}
+
+static void order(enum fleet_verb verb, uint32_t number)
+{
+    OK(fleet_order_encode(verb, SHOP, number, &s.w->body));
+    run_now(FLEET_CMD_ORDER);
+}
+
+static void give_up(uint32_t number)
+{
+    const struct fleet_report report = {row_in(SHOP, FLEET_INSTANCE, number).instance.born,
+                                        FLEET_GIVEN_UP, .restarts = 10,
+                                        .cause = FLEET_OUT_OF_MEMORY};
+    OK(fleet_report_begin(&s.w->body));
+    OK(fleet_put(&(struct fleet_row){FLEET_REPORT, SHOP, number, .report = report}, &s.w->body));
+    run_now(FLEET_CMD_REPORT);
+}
+
+/* ---- releases -------------------------------------------------------------------------------- */
+
+static void a_first_release_starts_all_at_once(void **state)
+{
+    (void)state;
+    submit("scale.min=10");
+    assert_true(plan());
+    assert_serving(1, 4, 3, 3);
+    pass(1000);
+    assert_ended(1, FLEET_STABLE, "10 of 10 instances are ready");
+    assert_int_equal(s.due_ms, UINT64_MAX);
+}
+
+static void a_first_release_that_cannot_run_fails_quickly_and_says_why(void **state)
+{
+    (void)state;
+    deploy("run=crash", 0);
+    assert_ended(1, FLEET_FAILED, "shop-1 on n1 ended with exit code 3: oh no");
+    deploy("test.gate=fail", 0);
+    assert_ended(2, FLEET_FAILED, "test.gate failed: shop-2 on n1 ended with exit code 3: oh no");
+    deploy("test.smoke=fail", 0);
+    assert_ended(3, FLEET_FAILED, "test.smoke failed: shop-4 on n1 ended with exit code 3: oh no");
+    assert_int_equal(s.most, 0);
+    deploy("run=deny", 3000);
+    assert_ended(4, FLEET_FAILED, "shop-7 on n3 cannot start there: no user");
+    deploy("run=hang;rollout.deadline=1m", 70000);
+    assert_ended(5, FLEET_FAILED,
+                 "no progress for 1m0s (rollout.deadline): shop-8 on n1 is starting");
+    assert_int_equal(census(0, FLEET_GONE).rows, 5);
+}
+
+static void a_rollout_takes_its_waits_and_no_more(void **state)
+{
+    (void)state;
+    deploy("scale.min=8", 1000);
+    deploy("scale.min=8;test.gate=pass;test.smoke=pass", 9999);
+    assert_int_equal(census(2, FLEET_SERVING).on[0], 0);
+    assert_int_equal(deployment().weighted, 2);
+    pass(1);
+    assert_int_equal(deployment().share, 50);
+    pass(MINUTES + 10000);
+    assert_int_equal(deployment().share, 250);
+    assert_int_equal(census(2, FLEET_SERVING).up, 2);
+    pass(2 * MINUTES + 30000 - 1);
+    assert_int_equal(phase_of(2), FLEET_PROMOTING);
+    pass(1);
+    assert_int_equal(phase_of(2), FLEET_WATCHING);
+    assert_int_equal(deployment().weighted, 0);
+    assert_int_equal(census(1, FLEET_HIDDEN).on[0], 8);
+    pass(10 * MINUTES);
+    assert_ended(2, FLEET_STABLE, "nothing spoke against it in its watch");
+    assert_ended(1, FLEET_RETIRED, "release 2 has taken over");
+    assert_serving(2, 3, 2, 3);
+    assert_int_equal(census(0, FLEET_GONE).rows, 8);
+    assert_int_equal(s.fewest, 8);
+    assert_int_equal(s.most, 10);
+}
+
+static void going_back_to_a_warm_release_is_one_plan(void **state)
+{
+    (void)state;
+    deploy("scale.min=3", 1000);
+    for (uint32_t release = 2; release <= 3; release++) {
+        deploy("scale.min=3;rollout.steps=100%", MINUTES);
+        assert_int_equal(phase_of(release), FLEET_WATCHING);
+        if (release == 2) {
+            s.advice = (struct rollout_advice){.verdict = ROLLOUT_FAIL,
+                                               .verdict_reason = BYTES_LITERAL("errors")};
+        } else {
+            order(FLEET_ROLLBACK, 0);
+        }
+        assert_true(plan());
+        assert_int_equal(phase_of(release), FLEET_ROLLED_BACK);
+        assert_int_equal(deployment().weighted, release);
+        assert_int_equal(deployment().share, 0);
+        assert_serving(release == 2 ? 1 : 4, 1, 1, 1);
+        s.advice.verdict = ROLLOUT_PASS;
+        pass(0);
+        assert_int_equal(census(0, FLEET_GONE).rows, 3);
+        assert_int_equal(s.fewest, 3);
+    }
+    assert_int_equal(phase_of(4), FLEET_STABLE);
+    assert_int_equal(row_in(SHOP, FLEET_INSTANCE, 1).instance.release, 4);
+}
+
+static void a_person_goes_back_from_a_stable_release_and_it_is_marked(void **state)
+{
+    (void)state;
+    deploy("scale.min=3", 1000);
+    deploy("scale.min=3", 1000);
+    order(FLEET_HURRY, 0);
+    pass(MINUTES);
+    assert_int_equal(phase_of(2), FLEET_STABLE);
+    order(FLEET_ROLLBACK, 0);
+    pass(0);
+    assert_int_equal(phase_of(3), FLEET_STABLE);
+    assert_ended(2, FLEET_ROLLED_BACK, "test went back to release 1");
+    assert_int_equal(s.fewest, 3);
+}
+
+static void a_step_with_too_few_requests_ends_as_the_file_says(void **state)
+{
+    (void)state;
+    deploy("", 1000);
+    s.advice.verdict = ROLLOUT_TOO_FEW;
+    deploy("rollout.hold_max=5m;rollout.low_traffic=rollback", 5 * MINUTES + 10000);
+    assert_int_equal(phase_of(2), FLEET_ROLLED_BACK);
+    deploy("rollout.hold_max=5m;rollout.low_traffic=wait", 12 * MINUTES);
+    assert_ended(3, FLEET_ROLLED_BACK,
+                 "no progress for 10m0s (rollout.deadline): too few requests to judge it");
+    deploy("rollout.hold_max=20m", 40 * MINUTES);
+    assert_int_equal(phase_of(4), FLEET_CANARY);
+    deploy("rollout.hold_max=20m", 41 * MINUTES);
+    assert_ended(4, FLEET_SUPERSEDED, "release 5 came before its end");
+    assert_int_equal(phase_of(5), FLEET_WATCHING);
+}
+
+static void the_count_is_kept_and_does_not_fall_under_analysis(void **state)
+{
+    (void)state;
+    deploy("scale.min=0;scale.max=9", 1000);
+    assert_int_equal(deployment().held, 1000);
+    s.advice = (struct rollout_advice){true, 0, BYTES_LITERAL("idle"), .verdict = ROLLOUT_PASS};
+    pass(0);
+    assert_serving(0, 0, 0, 0);
+    deploy("scale.min=0;scale.max=9;rollout.watch=0", 1000);
+    assert_ended(2, FLEET_STABLE, "1 of 1 instances are ready");
+    assert_serving(0, 0, 0, 0);
+    s.advice.count = 6;
+    pass(0);
+    deploy("scale.max=5", MINUTES);
+    s.advice.count = 2;
+    pass(MINUTES);
+    assert_int_equal(deployment().count, 6);
+    s.advice.has_count = false;
+    pass(5 * MINUTES);
+    assert_string_equal(text_of(deployment().count_reason), "6->5: scale.min and scale.max");
+    order(FLEET_PIN, 3);
+    pass(0);
+    assert_serving(3, 1, 1, 1);
+}
+
+static void stop_start_restart_and_remove(void **state)
+{
+    (void)state;
+    deploy("scale.min=4", 1000);
+    order(FLEET_RESTART, 0);
+    pass(40000);
+    assert_int_equal(s.fewest, 4);
+    assert_int_equal(s.most, 5);
+    assert_int_equal(row_in(SHOP, FLEET_INSTANCE, 4).number, 0);
+    order(FLEET_STOP, 0);
+    pass(0);
+    assert_int_equal(census(0, FLEET_GONE).rows + deployment().held, 0);
+    order(FLEET_START, 0);
+    pass(0);
+    assert_serving(1, 2, 1, 1);
+    order(FLEET_REMOVE, 0);
+    pass(0);
+    assert_int_equal(row_in(SHOP, FLEET_SERVICE, 0).service.last_release, 0);
+}
+
+static void old_releases_go_but_not_the_way_back(void **state)
+{
+    (void)state;
+    deploy("", 1000);
+    deploy("", 20 * MINUTES);
+    for (int i = 0; i < 30; i++) {
+        deploy("test.gate=fail", 0);
+    }
+    assert_int_equal(phase_of(1), FLEET_RETIRED);
+    assert_int_equal(phase_of(2), FLEET_STABLE);
+    assert_int_equal(row_in(SHOP, FLEET_RELEASE, 12).number, 0);
+    assert_int_equal(phase_of(13), FLEET_FAILED);
+}
+
+/* ---- nodes ----------------------------------------------------------------------------------- */
+
+static void zones_come_before_nodes_and_no_room_has_reasons(void **state)
+{
+    (void)state;
+    deploy("scale.min=4;place.spread=zone", 1000);
+    assert_serving(1, 2, 1, 1);
+    order(FLEET_REMOVE, 0);
+    pass(0);
+    OK(fleet_drain_encode(3, true, &s.w->body));
+    run_now(FLEET_CMD_DRAIN);
+    deploy("scale.min=3;limit.memory=400M;place.require=disk=ssd", 1000);
+    assert_ended(1, FLEET_STABLE, "2 of 3 instances are ready");
+    assert_string_equal(
+        text_of(deployment().waiting),
+        "n1: needs 400MiB, has 224MiB\nn2: lacks the label disk=ssd\nn3: is being drained");
+}
+
+static void nodes_that_are_about_to_offer_are_waited_for(void **state)
+{
+    (void)state;
+    s.member_count = 1;
+    pass(0);
+    s.member_count = NODES;
+    deploy("scale.min=4", 999);
+    assert_serving(1, 0, 0, 0);
+    offer(2, 1024, "");
+    pass(1);
+    assert_serving(1, 2, 2, 0);
+}
+
+static void a_lost_node_is_replaced_and_a_drained_one_emptied(void **state)
+{
+    (void)state;
+    deploy("scale.min=6", 1000);
+    s.cut_ms[2] = s.w->time_ms;
+    pass(LOST_MS - 1);
+    assert_serving(1, 2, 2, 2);
+    pass(1);
+    assert_serving(1, 3, 3, 0);
+    s.cut_ms[2] = 0;
+    OK(fleet_drain_encode(1, true, &s.w->body));
+    run_now(FLEET_CMD_DRAIN);
+    pass(30000);
+    assert_serving(1, 0, 3, 3);
+    assert_int_equal(census(0, FLEET_GONE).rows, 6);
+    assert_int_equal(s.fewest, 6);
+    assert_int_equal(s.most, 7);
+}
+
+static void an_exclusive_one_follows_when_the_lease_is_over(void **state)
+{
+    (void)state;
+    deploy("exclusive=true", 1000);
+    deploy("rollout.watch=0", 1000);
+    assert_int_equal(phase_of(2), FLEET_STABLE);
+    deploy("exclusive=true;rollout.watch=0;lease=20s", 1000);
+    assert_int_equal(s.most, 1);
+    s.cut_ms[0] = s.w->time_ms;
+    pass(LOST_MS);
+    pass(10000);
+    s.led_ms = s.w->time_ms;
+    pass(21999);
+    assert_serving(0, 0, 0, 0);
+    assert_string_equal(text_of(deployment().waiting),
+                        "exclusive: shop-3 on n1 has to end first, or its lease");
+    pass(1);
+    assert_serving(3, 0, 1, 0);
+}
+
+static void full_machines_are_renewed_one_by_one(void **state)
+{
+    (void)state;
+    deploy("scale.min=3;limit.memory=1G", 1000);
+    deploy("scale.min=3;limit.memory=1G;test.smoke=pass", 15 * MINUTES);
+    assert_int_equal(phase_of(2), FLEET_STABLE);
+    assert_serving(2, 1, 1, 1);
+    assert_int_equal(s.fewest, 2);
+    deploy("scale.min=3;limit.memory=1M;place.per_node=1", 15 * MINUTES);
+    order(FLEET_RESTART, 0);
+    pass(MINUTES);
+    assert_int_equal(deployment().last_instance, 13);
+    assert_int_equal(s.fewest, 2);
+}
+
+static void warm_ones_give_way_to_another_service(void **state)
+{
+    (void)state;
+    deploy("scale.min=3;limit.memory=512M", 1000);
+    deploy("scale.min=3;limit.memory=512M", 5 * MINUTES);
+    assert_int_equal(census(1, FLEET_HIDDEN).on[0], 3);
+    deploy("name=till;limit.memory=512M", 2000);
+    assert_int_equal(census(1, FLEET_HIDDEN).on[0], 2);
+    assert_int_equal(row_in(BYTES_LITERAL("till"), FLEET_RELEASE, 1).release.phase, FLEET_STABLE);
+}
+
+static void who_gives_up_is_placed_elsewhere_later_and_later(void **state)
+{
+    (void)state;
+    deploy("", 1000);
+    for (uint32_t i = 1; i <= 3; i++) {
+        give_up(i);
+        pass((UINT64_C(15000) << i) - 1);
+        assert_int_equal(deployment().last_instance, i);
+        pass(1);
+        assert_int_equal(row_in(SHOP, FLEET_INSTANCE, i + 1).instance.node, i % NODES + 1);
+    }
+}
+
+static void when_most_give_up_one_goes_ahead(void **state)
+{
+    (void)state;
+    deploy("scale.min=5", 1000);
+    for (uint32_t i = 1; i <= 5; i++) {
+        give_up(i);
+    }
+    pass(30000);
+    assert_int_equal(deployment().last_instance, 6);
+    pass(10000);
+    assert_int_equal(census(1, FLEET_SERVING).up, 5);
+}
+
+/* ---- jobs ------------------------------------------------------------------------------------ */
+
+static void assert_run(uint32_t number, enum fleet_run_state state, const char *reason)
+{
+    assert_string_equal(text_of(row_in(SHOP, FLEET_RUN, number).run.reason), reason);
+    assert_int_equal(row_in(SHOP, FLEET_RUN, number).run.state, state);
+}
+
+static void tasks_are_fanned_out_and_tried_again(void **state)
+{
+    (void)state;
+    submit("job.count=5;job.parallel=2;test.gate=pass");
+    order(FLEET_RUN_JOB, 0);
+    pass(0);
+    assert_run(1, FLEET_RUN_DONE, "5 of 5 tasks passed");
+    deploy("run=fail;job.each_node=true;job.retries=2", 0);
+    order(FLEET_RUN_JOB, 0);
+    pass(3000);
+    assert_run(2, FLEET_RUN_FAILED,
+               "3 of 3 tasks failed; task 0, try 3: shop-13 on n1 ended with exit code 3: oh no");
+    assert_int_equal(census(0, FLEET_GONE).rows, 5 + 3);
+    deploy("run=hang;job.count=5;job.parallel=2", 0);
+    order(FLEET_RUN_JOB, 0);
+    pass(0);
+    assert_int_equal(census(3, FLEET_HIDDEN).on[0], 2);
+    order(FLEET_STOP, 0);
+    pass(0);
+    assert_run(3, FLEET_RUN_FAILED, "the job was stopped");
+    assert_int_equal(census(3, FLEET_HIDDEN).on[0], 0);
+}
+
+static void a_schedule_does_not_pile_up(void **state)
+{
+    (void)state;
+    deploy("job.schedule=*/10 * * * *", 300 * MINUTES + 1000);
+    assert_int_equal(row_in(SHOP, FLEET_SERVICE, 0).service.last_run, 30);
+    assert_int_equal(census(0, FLEET_GONE).rows, FLEET_RUNS_KEPT);
+    s.w->time_ms += 100 * MINUTES;
+    deploy("run=hang;job.schedule=*/10 * * * *", 50 * MINUTES);
+    assert_int_equal(row_in(SHOP, FLEET_SERVICE, 0).service.last_run, 31);
+}
+
+static void schedules_are_read_as_cron_does(void **state)
+{
+    (void)state;
+    static const char *const next[][2] = {
+        {"* * * * *", "2027-01-15T08:01"},           {"@hourly", "2027-01-15T09:00"},
+        {" 5/20\t7-23/2 * * *", "2027-01-15T09:05"}, {"0 0 * * SAT-sun", "2027-01-16T00:00"},
+        {"0 0 * * 7", "2027-01-17T00:00"},           {"0 0 20 * mon", "2027-01-18T00:00"},
+        {"0 0 */2 * mon", "2027-01-25T00:00"},       {"1,2 3 29 feb *", "2028-02-29T03:01"},
+    };
+    static const char *const unsound[] = {
+        "",           "* * * *",   "* * * * * *", "60 * * * *", "*/0 * * * *", "5-3 * * * *",
+        "1, * * * *", "* * 0 * *", "* * * x *",   "* * 30 2 *", "@reboot",     "- * * * *",
+    };
+    for (size_t i = 0; i < sizeof(next) / sizeof(next[0]); i++) {
+        char when[25];
+        text_utc(cron_next(bytes_of_str(next[i][0]), BEGIN_MS), when);
+        when[strlen(next[i][1])] = '\0';
+        assert_string_equal(when, next[i][1]);
+    }
+    for (size_t i = 0; i < sizeof(unsound) / sizeof(unsound[0]); i++) {
+        assert_non_null(cron_fault(bytes_of_str(unsound[i])));
+    }
+    struct manifest manifest;
+    const char *reason = NULL;
+    manifest_text("name=shop;run=x;job.schedule=daily", &s.reports);
+    assert_int_equal(manifest_load(buf_bytes(&s.reports), &s.arena, &manifest, &reason),
+                     ERR_BAD_INPUT);
+}
+
+#define STORY(name) cmocka_unit_test_setup_teardown(name, set_up, tear_down)
+
+int main(void)
+{
+    const struct CMUnitTest tests[] = {
+        STORY(a_first_release_starts_all_at_once),
+        STORY(a_first_release_that_cannot_run_fails_quickly_and_says_why),
+        STORY(a_rollout_takes_its_waits_and_no_more),
+        STORY(going_back_to_a_warm_release_is_one_plan),
+        STORY(a_person_goes_back_from_a_stable_release_and_it_is_marked),
+        STORY(a_step_with_too_few_requests_ends_as_the_file_says),
+        STORY(the_count_is_kept_and_does_not_fall_under_analysis),
+        STORY(stop_start_restart_and_remove),
+        STORY(old_releases_go_but_not_the_way_back),
+        STORY(zones_come_before_nodes_and_no_room_has_reasons),
+        STORY(nodes_that_are_about_to_offer_are_waited_for),
+        STORY(a_lost_node_is_replaced_and_a_drained_one_emptied),
+        STORY(an_exclusive_one_follows_when_the_lease_is_over),
+        STORY(full_machines_are_renewed_one_by_one),
+        STORY(warm_ones_give_way_to_another_service),
+        STORY(who_gives_up_is_placed_elsewhere_later_and_later),
+        STORY(when_most_give_up_one_goes_ahead),
+        STORY(tasks_are_fanned_out_and_tried_again),
+        STORY(a_schedule_does_not_pile_up),
+        STORY(schedules_are_read_as_cron_does),
+    };
+    return cmocka_run_group_tests(tests, NULL, NULL);
+}
