@@ -288,6 +288,16 @@
       "Some of its lines are not kept. The detail says why.")                                      \
     X(LOG_FLEET_LIMITED, "fleet_limited", WARN,                                                    \
       "This node cannot do all that a service file may ask for. The detail says what, and why.")   \
+    X(LOG_RELEASE, "release", INFO,                                                                \
+      "A release has come into another phase; the reason says why. Said by the leader.")           \
+    X(LOG_RELEASE_FAILED, "release_failed", WARN,                                                  \
+      "A release has failed, or was rolled back.")                                                 \
+    X(LOG_JOB_RUN, "job_run", INFO,                                                                \
+      "A run of a job has begun, is done, or has failed.")                                         \
+    X(LOG_SCALED, "scaled", INFO,                                                                  \
+      "A service shall have another count of instances; the reason has what that follows from.")   \
+    X(LOG_SIGNAL_UNREADABLE, "signal_unreadable", WARN,                                            \
+      "A queue or a query that a service is scaled or judged by cannot be read. Said once.")       \
     X(LOG_ENDPOINT_UNUSABLE, "endpoint_unusable", WARN,                                            \
       "The gateway cannot send requests to instances that have no port or no address.")            \
     X(LOG_NAME_LOST, "name_lost", WARN,                                                            \

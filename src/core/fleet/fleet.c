@@ -5,6 +5,8 @@
  *   offer:   row
  *   report:  row ...
  *   again:   row, or nothing */
+#include "fleet/fleet.h"
+
 #include "fleet/fleet_priv.h"
 
 /* ---- reading --------------------------------------------------------------------------------- */

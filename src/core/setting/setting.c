@@ -144,6 +144,14 @@ static const struct setting_info infos[SETTING_COUNT] = {
             .min = 1,
             .max = 5,
         },
+    [SETTING_FLEET_LOST_MS] =
+        {
+            .name = "fleet.lost_ms",
+            .help = "The instances of a node that has been silent for so long start elsewhere.",
+            .fallback = 15000,
+            .min = 2000,
+            .max = 86400000,
+        },
 };
 
 const struct setting_info *setting_info(enum setting_id id)

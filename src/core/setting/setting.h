@@ -41,6 +41,7 @@ enum setting_id {
     SETTING_SHOW_EJECTED, /* 1: what the gateways eject, callers of every protocol avoid */
     SETTING_SESSION_TTL_MIN_MS,
     SETTING_QUEUE_MIN_REPLICAS,
+    SETTING_FLEET_LOST_MS, /* the instances of a node that is silent for so long start elsewhere */
     SETTING_COUNT
 };
 

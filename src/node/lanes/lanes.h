@@ -63,6 +63,7 @@ enum lanes_kind {
     LANES_TAIL,
     LANES_GAUGES,
     LANES_ARTIFACT,
+    LANES_BACKLOG,
     LANES_KINDS
 };
 
