@@ -232,7 +232,7 @@ static void follow_tasks(struct job_running *r)
 
 /* ---- runs ------------------------------------------------------------------------------------ */
 
-/* Who deploys a job and runs it means the release just deployed: so it waits for that one's gate. */
+/* Who deploys a job and runs it means the release just deployed: so it waits for its gate. */
 static void begin_run(struct rollout_work *work, struct rollout_run *run)
 {
     const struct rollout_round *round = work->round;
