@@ -9,6 +9,7 @@
  * raw bytes; after each step the invariants of engine and core are checked. Anything: also logs
  * that no leader makes, whose configurations do not follow from one another; then the checks that
  * the running program has must do. */
+#include "disk/claims.h"
 #include "disk/identity.h"
 #include "engine/engine.h"
 #include "level/level.h"
@@ -37,6 +38,7 @@ int LLVMFuzzerTestOneInput(const uint8_t *data, size_t size);
 
 struct rig {
     struct mem_disk *disk;
+    struct claims claims;
     struct wal *wal;
     struct engine *engine;
     struct reader from;
@@ -148,6 +150,12 @@ static enum err on_adopt(void *self, uint64_t cluster_id)
     return ERR_OK;
 }
 
+static void on_lift_claim(void *self, raft_node_id node)
+{
+    struct rig *rig = self;
+    rig->claims.seq[node] = CLAIMS_LIFTED;
+}
+
 static void on_fatal(void *self, enum err why, const char *text)
 {
     struct rig *rig = self;
@@ -201,12 +209,16 @@ static void rig_open(struct rig *rig, bool member)
                              .snapshot_write = on_snapshot_write,
                              .snapshot_install = on_snapshot_install,
                              .adopt_cluster = on_adopt,
+                             .lift_claim = on_lift_claim,
                              .level_rose = on_level_rose,
                              .fatal = on_fatal};
     rig->now = CLK_S(1);
     err = engine_open(&cfg, &env,
-                      &(struct engine_start){
-                          .wal = rig->wal, .applied = on_applied, .now = rig->now, .wall_ms = 1000},
+                      &(struct engine_start){.wal = rig->wal,
+                                             .claims = &rig->claims,
+                                             .applied = on_applied,
+                                             .now = rig->now,
+                                             .wall_ms = 1000},
                       &rig->engine, NULL);
     CHECK(err == ERR_OK);
     buf_init(&rig->frame, ENGINE_FRAME_MAX);

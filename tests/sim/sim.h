@@ -37,6 +37,7 @@
 
 #include "check/check.h"
 #include "clk/clk.h"
+#include "disk/claims.h"
 #include "disk/identity.h"
 #include "engine/engine.h"
 #include "heap/heap.h"
@@ -180,6 +181,7 @@ struct sim_coverage {
     uint64_t repairs;
     uint64_t logs_given_up; /* no snapshot file fitted them */
     uint64_t gave_way;      /* leaders whose disk hung */
+    uint64_t caught_up;     /* connections to an old copy that has written as much as it has lost */
     uint64_t distrusted;    /* connections to a node whose disk went back */
     uint64_t snapshots_written;
     uint64_t snapshots_sent;
@@ -482,12 +484,14 @@ struct sim_node {
     bool harmed;        /* ever */
     uint64_t saved_seq; /* WAL record up to which `saved` goes */
     uint64_t saved_boot;
+    uint32_t deceived;    /* a bit for each node that had no way to know this old copy */
     bool fault_expected;  /* an I/O error was put in: it may stop */
     bool full;            /* its disk is, or was when something failed: likewise */
     bool rebuilds;        /* it stops, to build its state anew, or for its blocks */
     uint64_t rot_passes;  /* of the scrubber, when the last bit flipped under it */
     uint64_t directories; /* how many it had: part of the next storage id */
     struct identity identity;
+    struct claims claims;
     uint32_t program; /* its level */
     struct wal *wal;
     struct engine *engine;
@@ -515,7 +519,7 @@ struct sim_node {
     enum sim_moment doom;
     bool doom_is_cut;                            /* it is cut off then; else it crashes */
     uint64_t frames;                             /* sent in this life */
-    struct sim_memory memory[SIM_NODES_MAX + 1]; /* of the peers' disks: the member table's part */
+    struct sim_memory memory[SIM_NODES_MAX + 1]; /* of the peers' disks, over its starts */
     raft_index stale_floor[SIM_GROUPS_MAX];
     /* What group 1's leader had when it was asked: before this node follows the table at all, and
      * before it founds the group at this place. 0: it was not. */
@@ -989,6 +993,9 @@ void sim_quiet_prove(struct sim *sim, void (*run_until)(struct sim *sim, clk_ns 
 void sim_check_node(struct sim_node *node);
 /* The node has a replica of the group from now on, after a start or because it opened one. */
 void sim_check_opened(struct sim_node *node, uint32_t group);
+/* The node has judged a hello; before that it remembered this much of the peer's log. */
+void sim_check_trust(struct sim_node *node, const struct engine_hello *hello, uint64_t known_seq,
+                     bool trusted);
 /* Whether the node's disk lacks the entry for certain. */
 bool sim_check_lacks(const struct sim_node *node, uint32_t group, raft_index index, raft_term term);
 /* An entry was applied by a node. */

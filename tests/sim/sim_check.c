@@ -410,18 +410,44 @@ static bool known_to_all(const struct sim_node *node)
 {
     for (uint32_t id = 1; id <= node->sim->params.nodes; id++) {
         const struct sim_node *other = &node->sim->nodes[id];
-        struct engine_hello known = {.boot_count = other->memory[node->id].boot_count};
-        if (other->off) {
+        struct engine_hello known = {.boot_count = other->memory[node->id].boot_count,
+                                     .durable_seq = other->memory[node->id].durable_seq};
+        if (other->off || other == node) {
             continue;
         }
-        if (other != node && other->running) {
+        if (other->running) {
             (void)engine_remembered(other->engine, node->id, &known);
         }
-        if (other != node && known.boot_count != node->identity.boot_count) {
+        if (known.boot_count != node->identity.boot_count ||
+            known.durable_seq > node->claims.seq[id]) {
             return false;
         }
     }
     return true;
+}
+
+/* A disk that has lost nothing is trusted. An old copy is not, by whoever remembers more than it
+ * was made with, until it knows what it is. */
+void sim_check_trust(struct sim_node *node, const struct engine_hello *hello, uint64_t known_seq,
+                     bool trusted)
+{
+    struct sim *sim = node->sim;
+    struct sim_node *peer = &sim->nodes[hello->node];
+    if (!trusted && !peer->harmed) {
+        sim_violation(sim, "node %u does not trust node %u, which has lost nothing", node->id,
+                      peer->id);
+    }
+    if (peer->harm != SIM_OLD || !peer->running || hello->boot_count != peer->identity.boot_count) {
+        return;
+    }
+    peer->deceived |= known_seq <= peer->saved_seq ? 1u << node->id : 0;
+    if ((peer->deceived >> node->id & 1) == 1 || peer->mended || peer->seen[0].repairing) {
+        return;
+    }
+    sim->coverage->caught_up += wal_durable_sequence(peer->wal) >= known_seq ? 1 : 0;
+    if (trusted) {
+        sim_violation(sim, "node %u trusts the old copy of node %u", node->id, peer->id);
+    }
 }
 
 /* What waits for the disk is bounded: what was let in, and what is carried forward at once. The

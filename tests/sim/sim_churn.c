@@ -235,7 +235,8 @@ static bool left_everywhere(const struct sim *sim, uint32_t id)
     return true;
 }
 
-/* What the table of members tells a new disk of all others. */
+/* A new disk knows what the others do of an old copy that is still to be found: nobody could find
+ * it else. Of other logs it knows nothing, since they may claim less towards it. */
 static void learn_of_disks(struct sim_node *node)
 {
     for (uint32_t id = 1; id <= node->sim->params.nodes; id++) {
@@ -255,6 +256,9 @@ static void learn_of_disks(struct sim_node *node)
             if (id != node->id && from != id && present && known.boot_count >= memory->boot_count) {
                 *memory = known;
             }
+        }
+        if (node->sim->nodes[id].harm != SIM_OLD || node->sim->nodes[id].mended) {
+            memory->durable_seq = 0;
         }
     }
 }

@@ -50,6 +50,7 @@ void sim_coverage_print(const struct sim_coverage *c, double took)
     sim_print_counter("frames reordered", c->frames_reordered);
     sim_print_counter("connections", c->connections);
     sim_print_counter("distrusted", c->distrusted);
+    sim_print_counter("old copies that caught up", c->caught_up);
     sim_print_counter("elections", c->elections);
     sim_print_counter("starts", c->starts);
     sim_print_counter("torn tails", c->torn);

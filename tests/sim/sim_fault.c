@@ -230,8 +230,36 @@ static bool crash_one(struct sim_node *node)
     return true;
 }
 
+static void stumble_again(struct sim *sim, struct sim_event *event)
+{
+    struct sim_node *node = &sim->nodes[event->node];
+    if (sim->phase == SIM_CHAOS && node->running) {
+        sim_node_crash(node, (enum mem_disk_crash_kind)rnd_below(&sim->rnd, MEM_DISK_CRASH_KINDS));
+    }
+    sim_node_restart_at(node, sim->now);
+    if (sim->phase == SIM_CHAOS && --event->number > 0) {
+        heap_set(&sim->events, &event->due, sim->now + sim_between(sim, CLK_MS(1), CLK_MS(40)));
+    }
+}
+
+/* The node starts many times in a row, most often unheard, and writes a little each time. */
+static void stumble(struct sim_node *node)
+{
+    struct sim *sim = node->sim;
+    if (sim_chance(sim, 75)) {
+        sim_net_isolate(sim, node->id);
+    }
+    struct sim_event *event = sim_at(sim, sim->now, stumble_again);
+    event->node = node->id;
+    event->number = rnd_range(&sim->rnd, 2, 16);
+}
+
 static bool crash(struct sim *sim)
 {
+    if (sim->params.every[SIM_ROLLBACK] > 0 && sim_chance(sim, 10)) {
+        stumble(random_node(sim)); /* as old copies do, and it is none */
+        return true;
+    }
     if (!sim_chance(sim, 15)) {
         return crash_one(random_node(sim));
     }
@@ -449,19 +477,6 @@ static bool full_disk(struct sim *sim)
     return true;
 }
 
-static void copy_directory(struct sim *sim, struct sim_event *event)
-{
-    struct sim_node *node = random_node(sim);
-    heap_set(&sim->events, &event->due, sim->now + sim_between(sim, CLK_MS(200), CLK_MS(1500)));
-    if (node->running && node->harm == SIM_SOUND && wal_idle(node->wal) && established(sim) &&
-        !sim_churn_alone(node)) {
-        node->saved_seq = wal_durable_sequence(node->wal);
-        node->saved_boot = node->identity.boot_count;
-        sim_dir_copy(&node->saved, &node->dir, rnd_u64(&sim->rnd));
-        sim_mark(sim, "copy", node->id, 0, 0);
-    }
-}
-
 static bool lose_snapshots(struct sim_node *node)
 {
     struct sim *sim = node->sim;
@@ -569,9 +584,9 @@ static bool all_remember(const struct sim *sim, const struct sim_node *node)
     return true;
 }
 
-static bool roll_back(struct sim *sim)
+static bool roll_back(struct sim_node *node)
 {
-    struct sim_node *node = random_node(sim);
+    struct sim *sim = node->sim;
     if (!may_damage(sim, node) || !sim_churn_serves(node) || node->saved.disk == NULL ||
         !all_remember(sim, node)) {
         return false;
@@ -583,9 +598,38 @@ static bool roll_back(struct sim *sim)
     node->saved = (struct sim_dir){.disk = NULL};
     mem_disk_latency(node->dir.disk, sim->params.disk_low, sim->params.disk_high);
     sim_harm(node, SIM_OLD);
+    node->deceived = 0;
     memset(node->memory, 0, sizeof(node->memory));
+    if (sim_chance(sim, 60)) {
+        stumble(node);
+    }
     sim_node_restart_at(node, sim->now + sim_downtime(sim));
     return true;
+}
+
+/* A copy that has lost little has soon written as much. */
+static void roll_back_soon(struct sim *sim, struct sim_event *event)
+{
+    if (sim->phase == SIM_CHAOS && roll_back(&sim->nodes[event->node])) {
+        sim->coverage->faults[SIM_ROLLBACK]++;
+    }
+}
+
+static void copy_directory(struct sim *sim, struct sim_event *event)
+{
+    struct sim_node *node = random_node(sim);
+    heap_set(&sim->events, &event->due, sim->now + sim_between(sim, CLK_MS(200), CLK_MS(1500)));
+    if (node->running && node->harm == SIM_SOUND && wal_idle(node->wal) && established(sim) &&
+        !sim_churn_alone(node)) {
+        node->saved_seq = wal_durable_sequence(node->wal);
+        node->saved_boot = node->identity.boot_count;
+        sim_dir_copy(&node->saved, &node->dir, rnd_u64(&sim->rnd));
+        sim_mark(sim, "copy", node->id, 0, 0);
+        if (sim_chance(sim, 40)) {
+            clk_ns soon = sim_between(sim, CLK_MS(5), CLK_MS(120));
+            sim_at(sim, sim->now + soon, roll_back_soon)->node = node->id;
+        }
+    }
 }
 
 static bool rot_block(struct sim *sim)
@@ -648,7 +692,7 @@ static bool strike(struct sim *sim, enum sim_fault fault)
     case SIM_WIPE:
         return wipe(sim);
     case SIM_ROLLBACK:
-        return roll_back(sim);
+        return roll_back(random_node(sim));
     case SIM_SPLIT:
         return established(sim) && sim_votes_split(sim);
     case SIM_FAULTS:

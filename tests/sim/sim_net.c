@@ -264,6 +264,8 @@ static void peer_up(struct sim *sim, struct sim_event *event)
     if (link->up[side] != 0 && sim_chance(sim, 50)) {
         engine_peer_down(node->engine, sim_node_clock(node), event->peer);
     }
+    struct engine_hello known;
+    (void)engine_remembered(node->engine, event->peer, &known);
     bool trusted = true;
     struct err_note note = {""};
     enum err err =
@@ -277,6 +279,8 @@ static void peer_up(struct sim *sim, struct sim_event *event)
     }
     link->up[side] = link->epoch;
     link->storage[side] = event->hello.storage_id;
+    sim_check_trust(node, &event->hello,
+                    known.storage_id == event->hello.storage_id ? known.durable_seq : 0, trusted);
     if (!trusted) {
         sim->coverage->distrusted++;
         sim_note(sim, "node %u does not trust node %u: %s", node->id, event->peer, note.text);
@@ -294,7 +298,7 @@ static void schedule_up(struct sim *sim, struct sim_link *link, int side, clk_ns
     event->life = node->life;
     event->peer = peer->id;
     event->number = link->epoch;
-    engine_hello_get(peer->engine, &event->hello);
+    engine_hello_get(peer->engine, node->id, &event->hello);
 }
 
 static void connect(struct sim *sim, struct sim_link *link)

@@ -118,6 +118,14 @@ static enum err on_adopt(void *self, uint64_t cluster_id)
     return err;
 }
 
+static void on_lift_claim(void *self, raft_node_id peer)
+{
+    struct sim_node *node = self;
+    struct err_note note = {""};
+    enum err err = claims_lift(mem_disk_base(node->dir.disk), &node->claims, peer, &note);
+    sim_note(node->sim, "node %u is trusted by node %u: %s", node->id, peer, err_name(err));
+}
+
 static void on_level_rose(void *self, uint32_t level)
 {
     struct sim_node *node = self;
@@ -195,6 +203,7 @@ static struct engine_env env_of(struct sim_node *node)
         .messages_sync = sim_payloads_save,
         .snapshot_install = sim_state_install,
         .adopt_cluster = on_adopt,
+        .lift_claim = on_lift_claim,
         .level_rose = on_level_rose,
         .fatal = on_fatal,
     };
@@ -295,6 +304,10 @@ static enum err open_directory(struct sim_node *node, struct err_note *note)
                                           .on_damage = on_scrubbed,
                                           .context = node};
         err = wal_open(disk, &config, &callbacks, &node->wal, note);
+    }
+    if (err == ERR_OK) {
+        err = claims_start(disk, &node->identity, wal_durable_sequence(node->wal), &node->claims,
+                           note);
     }
     return err;
 }
@@ -426,6 +439,7 @@ static enum err open_engine(struct sim_node *node, struct err_note *note)
     cfg.program_level = node->program;
     struct engine_env env = env_of(node);
     struct engine_start start = {.wal = node->wal,
+                                 .claims = &node->claims,
                                  .applied = on_applied,
                                  .context = node,
                                  .committed = node->committed,
@@ -445,7 +459,7 @@ static enum err open_engine(struct sim_node *node, struct err_note *note)
     return err;
 }
 
-/* In the program this is a part of the replicated member table. */
+/* The program forgets this when it ends. Here it lasts, so that more old copies must be found. */
 static void save_memory(struct sim_node *node)
 {
     for (uint32_t id = 1; node->engine != NULL && id <= node->sim->params.nodes; id++) {

@@ -2,11 +2,11 @@
  *
  * Byte table (little-endian, 64 bytes):
  *    0  8  magic "FLTLIDNT"        24  8  cluster id        44  4  lowest level; 0: the first
- *    8  4  format                  32  8  boot count        48 12  zero
- *   12  4  zero                    40  4  node id           60  4  crc32c of bytes 0..59
- *   16  8  storage id
+ *    8  4  format                  32  8  boot count        48  8  claims since
+ *   12  4  zero                    40  4  node id           56  4  zero
+ *   16  8  storage id                                       60  4  crc32c of bytes 0..59
  *
- * Programs of the first level know no levels and write 0. */
+ * Programs of the first level know neither levels nor claims, and write 0 for both. */
 #include "disk/identity.h"
 
 #include "check/check.h"
@@ -21,6 +21,7 @@ enum {
     AT_BOOT = 32,
     AT_NODE = 40,
     AT_LEVEL = 44,
+    AT_CLAIMS_SINCE = 48,
     AT_CRC = 60
 };
 
@@ -40,6 +41,7 @@ static enum err identity_write(struct disk *disk, const struct identity *identit
     put_u64(image + AT_BOOT, identity->boot_count);
     put_u32(image + AT_NODE, identity->node_id);
     put_u32(image + AT_LEVEL, identity->lowest_level);
+    put_u64(image + AT_CLAIMS_SINCE, identity->claims_since);
     put_u32(image + AT_CRC, crc32c(0, image, AT_CRC));
     return disk_replace(disk, IDENTITY_NAME, bytes_of(image, sizeof(image)), note);
 }
@@ -69,6 +71,7 @@ static enum err identity_parse(struct bytes image, struct identity *ret_identity
                                 .node_id = get_u32(p + AT_NODE),
                                 .format = format,
                                 .boot_count = get_u64(p + AT_BOOT),
+                                .claims_since = get_u64(p + AT_CLAIMS_SINCE),
                                 .lowest_level = get_u32(p + AT_LEVEL)};
     if (identity.lowest_level < LEVEL_FIRST) {
         identity.lowest_level = LEVEL_FIRST;
@@ -164,6 +167,9 @@ enum err identity_start(struct disk *disk, struct identity *identity, struct err
 {
     struct identity next = *identity;
     next.boot_count++;
+    if (next.claims_since == 0) {
+        next.claims_since = next.boot_count;
+    }
     if (next.lowest_level > LEVEL_NEWEST) {
         next.lowest_level = LEVEL_NEWEST;
     }

@@ -27,6 +27,8 @@ struct identity {
     uint32_t node_id;    /* never 0 */
     uint32_t format;     /* the level that the directory has reached: no older program may start */
     uint64_t boot_count; /* starts so far; 0 while the directory is being made */
+    /* From this start on every program has kept the claims (disk/claims.h); 0: the last did not. */
+    uint64_t claims_since;
     /* The lowest level (core/level) of all programs that have started on the directory. */
     uint32_t lowest_level;
 };

@@ -1,1 +1,1 @@
-io_sources += files('disk.c', 'disk_loop.c', 'identity.c')
+io_sources += files('claims.c', 'disk.c', 'disk_loop.c', 'identity.c')

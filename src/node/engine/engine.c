@@ -91,6 +91,7 @@ enum err engine_open(const struct engine_cfg *cfg, const struct engine_env *env,
     engine->cfg = *cfg;
     engine->env = *env;
     engine->wal = start->wal;
+    engine->claims = start->claims;
     engine->now = start->now;
     engine->wall_ms = start->wall_ms;
     engine->level = LEVEL_FIRST;
@@ -157,7 +158,7 @@ static uint64_t boot_id_of(const struct engine *engine)
     return hash_u64(engine->cfg.seed ^ hash_u64(engine->cfg.storage_id)) | 1;
 }
 
-void engine_hello_get(const struct engine *engine, struct engine_hello *ret_hello)
+void engine_hello_get(const struct engine *engine, raft_node_id to, struct engine_hello *ret_hello)
 {
     struct raft_view view;
     enum err err = raft_view(engine->raft, 1, &view);
@@ -167,8 +168,8 @@ void engine_hello_get(const struct engine *engine, struct engine_hello *ret_hell
         .cluster_id = engine->cfg.cluster_id,
         .storage_id = engine->cfg.storage_id,
         .boot_count = engine->cfg.boot_count,
-        .durable_seq = wal_durable_sequence(engine->wal),
-        .start_seq = engine->start_seq,
+        .durable_seq = engine_trust_claim(engine, to, wal_durable_sequence(engine->wal)),
+        .start_seq = engine_trust_claim(engine, to, engine->start_seq),
         .boot_id = boot_id_of(engine),
         .fresh = view.last == 0 && !view.repairing,
         .level = engine->cfg.program_level,
@@ -273,9 +274,8 @@ enum err engine_peer_up(struct engine *engine, clk_ns now, const struct engine_h
         engine_remember(engine, hello->node, hello->storage_id, hello->boot_count,
                         hello->durable_seq);
         peer->boot_id = hello->boot_id;
-    } else {
-        peer->tell_at = now;
     }
+    peer->tell_at = now;
     LIST_FOREACH (link, &engine->proposing) {
         struct engine_group *group = CONTAINER_OF(link, struct engine_group, proposing);
         if (group->stream.target == hello->node) {

@@ -135,6 +135,9 @@ struct engine_env {
     /* A bootstrap gave this node its cluster: make it durable before this returns (identity
      * file). */
     enum err (*adopt_cluster)(void *self, uint64_t cluster_id);
+    /* That node trusts this one: lift the claim towards it in engine_start's claims, durably,
+     * before this returns. When it stays, this is called again some seconds later. */
+    void (*lift_claim)(void *self, raft_node_id node);
     /* Log or state have commands of this level (core/level) from now on, but the disk has none yet:
      * no older program may start on it, and the connections to peers with one are to be closed. */
     void (*level_rose)(void *self, uint32_t level);
@@ -171,9 +174,12 @@ struct engine_cfg {
 
 #define ENGINE_NO_STATE UINT64_MAX
 
+struct claims;
+
 /* What a start has found. */
 struct engine_start {
     struct wal *wal; /* recovered, before its first append; borrowed until engine_close */
+    const struct claims *claims; /* of this start (disk/claims.h); borrowed likewise */
     /* What the state machine of the group has. Asked during engine_open, for group 1 and every
      * other one of which the WAL has a log. ENGINE_NO_STATE: less than the log begins after, and no
      * snapshot file can be used, but other voters have all of it. Then the log is given up, and the
@@ -240,7 +246,8 @@ void engine_each_closed(const struct engine *engine,
 
 /* ---- peers ----------------------------------------------------------------------------------- */
 
-/* What a peer says of itself when a connection begins. */
+/* What a peer says of itself when a connection begins. Neither sequence is above its claim towards
+ * the one that it speaks to. */
 struct engine_hello {
     raft_node_id node;
     uint64_t cluster_id; /* 0: it belongs to none yet */
@@ -254,8 +261,9 @@ struct engine_hello {
     uint32_t lowest_level; /* of all programs that have started on its directory */
 };
 
-void engine_hello_get(const struct engine *engine, struct engine_hello *ret_hello);
-/* What earlier connections, or the replicated member table, told about a node's disk. */
+void engine_hello_get(const struct engine *engine, raft_node_id to, struct engine_hello *ret_hello);
+/* What earlier connections told about a node's disk. Never what others were told: the node may
+ * claim less towards this one. */
 void engine_remember(struct engine *engine, raft_node_id node, uint64_t storage_id,
                      uint64_t boot_count, uint64_t durable_seq);
 /* A connection to or from the peer stands. Else close it: ERR_MISMATCH, it belongs to another

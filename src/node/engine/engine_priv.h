@@ -177,7 +177,8 @@ struct engine_peer {
     uint64_t durable_seq;
     uint64_t boot_id;          /* of the boot count's start, 0: not known */
     struct engine_hello hello; /* of the connection */
-    clk_ns tell_at;            /* not trusted: when to say so again */
+    clk_ns tell_at;            /* when a frame is due, be it empty: see engine_trust.c */
+    clk_ns lift_at;            /* the claim towards it is not lifted before: that has failed */
     bool told;                 /* it says that this disk went back, and waits for an answer */
     uint64_t told_boot_count;
     uint64_t told_durable_seq;
@@ -196,6 +197,7 @@ struct engine {
     struct engine_cfg cfg;
     struct engine_env env;
     struct wal *wal;
+    const struct claims *claims;
     struct raft_host *raft;
     clk_ns now;
     clk_ms wall_ms;
@@ -226,6 +228,7 @@ struct engine {
     uint32_t level;  /* that log or state have reached */
     bool level_news; /* the environment does not know yet */
     bool went_back;  /* this start has been told; its groups were marked */
+    uint64_t marks_seq; /* by writes up to this one; 0: the WAL has not taken them */
     uint64_t start_seq; /* the WAL's last record at the start */
     uint64_t streams;   /* that were begun */
     uint64_t written;   /* newest write of core/raft that the WAL has taken */
@@ -353,6 +356,12 @@ static inline void engine_level_note(struct engine *engine, const struct cached_
  * forgotten votes and acknowledgements. The note says how. */
 bool engine_trust_lost(const struct engine_peer *peer, const struct engine_hello *hello,
                        struct err_note *note);
+/* What that node is told instead of this sequence of the WAL. */
+uint64_t engine_trust_claim(const struct engine *engine, raft_node_id to, uint64_t seq);
+/* Adds what each frame to the peer begins with. */
+void engine_trust_begin_frame(struct engine_peer *peer);
+/* A whole frame of the peer was taken; doubts: it had a WENT_BACK. */
+void engine_trust_heard(struct engine *engine, struct engine_peer *peer, bool doubts);
 /* Tells peers that their disks went back; answers those who said so of this one, when the WAL has
  * taken the consequences. */
 void engine_trust_turn(struct engine *engine);

@@ -158,8 +158,10 @@ enum err engine_receive(struct engine *engine, clk_ns now, clk_ms wall_ms, raft_
     if (peer->trusted && durable > peer->durable_seq) {
         peer->durable_seq = durable;
     }
+    bool doubts = false;
     while (reader_left(&in) > 0) {
         uint8_t kind = read_u8(&in);
+        doubts = doubts || kind == FRAME_WENT_BACK;
         uint32_t len = read_u32(&in);
         struct reader body = reader_of(read_raw(&in, len));
         if (!reader_ok(&in)) {
@@ -170,5 +172,6 @@ enum err engine_receive(struct engine *engine, clk_ns now, clk_ms wall_ms, raft_
             return err;
         }
     }
+    engine_trust_heard(engine, peer, doubts);
     return ERR_OK;
 }

@@ -25,8 +25,9 @@ enum {
 
 static void hand_out(struct engine *engine, struct engine_peer *peer)
 {
-    if (peer->frame.len > FRAME_HEADER_BYTES) {
-        put_u64(peer->frame.data + 1, wal_durable_sequence(engine->wal));
+    if (peer->frame.len > 0) {
+        put_u64(peer->frame.data + 1,
+                engine_trust_claim(engine, peer->id, wal_durable_sequence(engine->wal)));
         (void)engine->env.send(engine->env.self, peer->id, buf_bytes(&peer->frame));
     }
     buf_recycle(&peer->frame, KEEP_BYTES);
@@ -46,6 +47,7 @@ void engine_send_now(struct engine *engine, raft_node_id to, struct bytes messag
         if (buf_append(&peer->frame, bytes_of(header, sizeof(header))) != ERR_OK) {
             return;
         }
+        engine_trust_begin_frame(peer);
     }
     if (buf_append(&peer->frame, message) != ERR_OK) {
         return; /* larger than any frame: treated as lost, the core will try otherwise */

@@ -12,16 +12,30 @@
  * So it is the mark on the node's own disk that keeps it from doing harm, and it outlives
  * everybody's memory. What the peer remembered is lowered to what the node has now.
  *
+ * An old copy writes too, at each start and alone, and would soon have as many records as it has
+ * lost. So a peer is told no more than the claim towards it (disk/claims.h) until it has trusted
+ * this start. That shows in its frames: each one to a node that it does not trust has a WENT_BACK,
+ * so one without is the word, whichever others are lost. Nodes that have nothing else to say send
+ * an empty frame: when they begin to trust, and when they have lifted a claim and may tell more.
+ *
+ * Programs of the first level judge such a hello as any other. They say WENT_BACK in their first
+ * frame and then only now and then: hence no claim is lifted while marks are on their way.
+ *
  * WENT_BACK, REPAIRING:  storage id u64 | boot count u64 | durable WAL record u64: what the peer
  * remembers */
 #include "check/check.h"
+#include "disk/claims.h"
 #include "engine/engine_priv.h"
 
 enum {
-    MESSAGE_HEADER = 5
+    MESSAGE_HEADER = 5,
+    MESSAGE_BYTES = MESSAGE_HEADER + 3 * 8
 };
 
+_Static_assert((int)CLAIMS_NODES == (int)NODE_IDS, "there is a claim towards each node");
+
 #define TELL_EVERY CLK_MS(500)
+#define LIFT_EVERY CLK_S(10)
 
 bool engine_trust_lost(const struct engine_peer *peer, const struct engine_hello *hello,
                        struct err_note *note)
@@ -50,27 +64,43 @@ bool engine_trust_lost(const struct engine_peer *peer, const struct engine_hello
     return false;
 }
 
-static struct bytes put_message(struct engine *engine, enum frame_message kind,
-                                const uint64_t numbers[3])
+uint64_t engine_trust_claim(const struct engine *engine, raft_node_id to, uint64_t seq)
 {
-    buf_clear(&engine->message);
-    struct writer w = writer_of(&engine->message);
-    write_u8(&w, (uint8_t)kind);
-    write_u32(&w, 0);
-    for (size_t i = 0; i < 3; i++) {
-        write_u64(&w, numbers[i]);
-    }
-    CHECK(w.err == ERR_OK);
-    put_u32(engine->message.data + 1, (uint32_t)(engine->message.len - MESSAGE_HEADER));
-    return buf_bytes(&engine->message);
+    CHECK(to < NODE_IDS);
+    return engine->claims->seq[to] < seq ? engine->claims->seq[to] : seq;
 }
 
-static void tell(struct engine *engine, struct engine_peer *peer)
+static struct bytes put_message(uint8_t to[MESSAGE_BYTES], enum frame_message kind,
+                                const uint64_t numbers[3])
 {
-    CHECK(peer->up && !peer->trusted);
-    const uint64_t known[3] = {peer->storage_id, peer->boot_count, peer->durable_seq};
-    engine_send_now(engine, peer->id, put_message(engine, FRAME_WENT_BACK, known));
-    peer->tell_at = engine->now + TELL_EVERY;
+    to[0] = (uint8_t)kind;
+    put_u32(to + 1, MESSAGE_BYTES - MESSAGE_HEADER);
+    for (size_t i = 0; i < 3; i++) {
+        put_u64(to + MESSAGE_HEADER + 8 * i, numbers[i]);
+    }
+    return bytes_of(to, MESSAGE_BYTES);
+}
+
+void engine_trust_begin_frame(struct engine_peer *peer)
+{
+    if (!peer->trusted) {
+        uint8_t message[MESSAGE_BYTES];
+        const uint64_t known[3] = {peer->storage_id, peer->boot_count, peer->durable_seq};
+        enum err err = buf_append(&peer->frame, put_message(message, FRAME_WENT_BACK, known));
+        CHECK(err == ERR_OK);
+    }
+}
+
+void engine_trust_heard(struct engine *engine, struct engine_peer *peer, bool doubts)
+{
+    bool is_marking = peer->told || engine->durable < engine->marks_seq;
+    if (engine->claims->seq[peer->id] == CLAIMS_LIFTED || doubts || is_marking ||
+        engine->now < peer->lift_at) {
+        return;
+    }
+    engine->env.lift_claim(engine->env.self, peer->id);
+    peer->lift_at = engine->now + LIFT_EVERY;
+    peer->tell_at = engine->now;
 }
 
 clk_ns engine_trust_deadline(const struct engine *engine)
@@ -78,7 +108,7 @@ clk_ns engine_trust_deadline(const struct engine *engine)
     clk_ns earliest = CLK_NEVER;
     for (uint32_t i = 0; i < engine->peers_seen_count; i++) {
         const struct engine_peer *peer = &engine->peers[engine->peers_seen[i]];
-        if (peer->up && !peer->trusted && peer->tell_at < earliest) {
+        if (peer->up && peer->tell_at < earliest) {
             earliest = peer->tell_at;
         }
     }
@@ -114,17 +144,20 @@ void engine_trust_turn(struct engine *engine)
 {
     for (uint32_t i = 0; i < engine->peers_seen_count; i++) {
         struct engine_peer *peer = &engine->peers[engine->peers_seen[i]];
-        if (peer->up && !peer->trusted && engine->now >= peer->tell_at) {
-            tell(engine, peer);
+        if (peer->up && engine->now >= peer->tell_at) {
+            engine_send_now(engine, peer->id, bytes_of(NULL, 0));
+            peer->tell_at = peer->trusted ? CLK_NEVER : engine->now + TELL_EVERY;
         }
         if (!peer->told || engine->has_held) {
             continue; /* the marks may be behind the write that is held */
         }
         peer->told = false;
+        engine->marks_seq = engine->marks_seq > 0 ? engine->marks_seq : engine->written;
+        uint8_t message[MESSAGE_BYTES];
         const uint64_t known[3] = {engine->cfg.storage_id, peer->told_boot_count,
                                    peer->told_durable_seq};
         engine_send_gated(engine, peer->id, engine->written,
-                          put_message(engine, FRAME_REPAIRING, known));
+                          put_message(message, FRAME_REPAIRING, known));
     }
 }
 
@@ -143,6 +176,7 @@ enum err engine_trust_answer(struct engine *engine, raft_node_id from, struct re
         return ERR_OK;
     }
     peer->trusted = true;
+    peer->tell_at = engine->now;
     peer->boot_count = peer->hello.boot_count;
     peer->boot_id = peer->hello.boot_id;
     peer->durable_seq = peer->hello.durable_seq;

@@ -307,6 +307,16 @@ static enum err env_adopt_cluster(void *self, uint64_t cluster_id)
     return err;
 }
 
+static void env_lift_claim(void *self, raft_node_id peer)
+{
+    struct node *node = self;
+    struct err_note note = {{0}};
+    enum err err = claims_lift(disk_loop_base(node->disk), &node->claims, peer, &note);
+    if (err != ERR_OK) {
+        log_event(LOG_PEERS_UNSAVED, "error=%s detail=%s", err_name(err), note.text);
+    }
+}
+
 static void env_level_rose(void *self, uint32_t level)
 {
     node_level_rose(self, level);
@@ -344,10 +354,10 @@ void node_core_fatal(struct node *node, enum err why, const char *text)
 
 /* ---- the peers' environment ------------------------------------------------------------------ */
 
-static void peers_hello(void *self, struct engine_hello *ret_hello)
+static void peers_hello(void *self, raft_node_id to, struct engine_hello *ret_hello)
 {
     struct node *node = self;
-    engine_hello_get(node->engine, ret_hello);
+    engine_hello_get(node->engine, to, ret_hello);
 }
 
 static void heard(struct node *node, raft_node_id from)
@@ -682,6 +692,7 @@ struct engine_env node_core_env(struct node *node)
         .messages_sync = env_messages_sync,
         .snapshot_install = env_snapshot_install,
         .adopt_cluster = env_adopt_cluster,
+        .lift_claim = env_lift_claim,
         .level_rose = env_level_rose,
         .fatal = env_fatal,
     };

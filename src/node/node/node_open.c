@@ -144,7 +144,8 @@ static enum err open_wal(struct node *node, struct err_note *note)
         wal_damage_text(&found->damages[i], &where);
         log_event(LOG_WAL_DAMAGED, "detail=%s", where.text);
     }
-    return ERR_OK;
+    return claims_start(disk, &node->identity, wal_durable_sequence(node->wal), &node->claims,
+                        note);
 }
 
 /* ---- the state ------------------------------------------------------------------------------- */
@@ -347,6 +348,7 @@ static enum err open_engine(struct node *node, struct err_note *note)
     return engine_open(&cfg, &env,
                        &(struct engine_start){
                            .wal = node->wal,
+                           .claims = &node->claims,
                            .applied = applied_of,
                            .context = node,
                            .committed = node_commit_open(node),

@@ -37,6 +37,7 @@
 
 #include "catalog/catalog_maker.h"
 #include "coordinate/coordinate.h"
+#include "disk/claims.h"
 #include "disk/disk.h"
 #include "disk/identity.h"
 #include "jobs/jobs.h"
@@ -412,6 +413,7 @@ struct node {
     struct metrics_set metrics;
     struct disk_loop *disk;
     struct identity identity;
+    struct claims claims;
     struct wal *wal;
     struct store *store;
     struct snapshot_dir *snapshots;

@@ -27,7 +27,7 @@
  *       24    8 storage id
  *       32    8 boot count
  *       40    8 durable WAL sequence
- *       48    8 durable WAL sequence when the node started
+ *       48    8 durable WAL sequence when the node started; both at most its claim (disk/claims.h)
  *       56    8 a random number of this start
  *       64    4 level of the program (core/level); missing: the first
  *       68    4 the lowest level of all programs that have started on the directory
@@ -119,8 +119,8 @@ struct peers_lane {
 
 struct peers_env {
     void *self;
-    /* What to say in our hello. */
-    void (*hello)(void *self, struct engine_hello *ret_hello);
+    /* What to say in our hello to that node. */
+    void (*hello)(void *self, raft_node_id to, struct engine_hello *ret_hello);
     /* The peer's hello on the LOG channel arrived. An error refuses it; the note goes to the
      * peer. */
     enum err (*up)(void *self, const struct engine_hello *hello, bool *ret_trusted,

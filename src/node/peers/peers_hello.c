@@ -35,7 +35,7 @@ void peers_hello_send(struct peers_conn *conn, raft_node_id to, enum peers_chann
 {
     struct peers *peers = conn->peers;
     struct engine_hello mine = {0};
-    peers->env.hello(peers->env.self, &mine);
+    peers->env.hello(peers->env.self, to, &mine);
     CHECK(mine.node == peers->self);
     uint8_t body[HELLO_BYTES];
     put_u32(body, HELLO_MAGIC);

@@ -1,6 +1,7 @@
 /* The identity of a data directory: made once, counted at each start, refused when it is not
  * ours. */
 #include "crc/crc32c.h"
+#include "disk/claims.h"
 #include "disk/identity.h"
 #include "mem_disk.h"
 #include "test.h"
@@ -201,6 +202,71 @@ static void a_full_disk_keeps_the_old_identity(void **state)
     mem_disk_free(disk);
 }
 
+/* ---- claims ---------------------------------------------------------------------------------- */
+
+static struct claims start_with(struct mem_disk *disk, uint64_t wal_seq)
+{
+    struct identity identity;
+    struct claims claims;
+    mem_disk_crash(disk, MEM_DISK_LOST);
+    assert_int_equal(identity_read(mem_disk_base(disk), &identity, NULL), ERR_OK);
+    assert_int_equal(identity_start(mem_disk_base(disk), &identity, NULL), ERR_OK);
+    assert_int_equal(claims_start(mem_disk_base(disk), &identity, wal_seq, &claims, NULL), ERR_OK);
+    return claims;
+}
+
+static void a_claim_does_not_rise_until_it_is_lifted(void **state)
+{
+    (void)state;
+    struct mem_disk *disk = mem_disk_new(10);
+    (void)started(disk);
+    struct claims claims = start_with(disk, 10);
+    assert_int_equal(claims_lift(mem_disk_base(disk), &claims, 1, NULL), ERR_OK);
+    mem_disk_space(disk, 0);
+    assert_int_equal(claims_lift(mem_disk_base(disk), &claims, 3, NULL), ERR_NO_SPACE);
+    mem_disk_space(disk, UINT64_MAX);
+    assert_true(claims.seq[1] == CLAIMS_LIFTED && claims.seq[3] == 10);
+    claims = start_with(disk, 20);
+    assert_true(claims.seq[1] == 20 && claims.seq[3] == 10);
+    claims = start_with(disk, 15); /* the log alone went back */
+    assert_true(claims.seq[1] == 15 && claims.seq[3] == 10);
+    mem_disk_free(disk);
+}
+
+static void claims_from_before_a_program_that_keeps_none_do_not_count(void **state)
+{
+    (void)state;
+    struct mem_disk *disk = mem_disk_new(11);
+    (void)started(disk);
+    (void)start_with(disk, 10);
+    uint8_t image[IDENTITY_BYTES];
+    memcpy(image, mem_disk_content(disk, IDENTITY_NAME).data, sizeof(image));
+    memset(image + 44, 0, 16);
+    put_u32(image + 60, crc32c(0, image, 60));
+    assert_int_equal(
+        disk_replace(mem_disk_base(disk), IDENTITY_NAME, bytes_of(image, sizeof(image)), NULL),
+        ERR_OK);
+    assert_int_equal(start_with(disk, 20).seq[1], 20);
+    assert_int_equal(start_with(disk, 30).seq[1], 20);
+    mem_disk_free(disk);
+}
+
+static void with_damaged_claims_nothing_is_claimed(void **state)
+{
+    (void)state;
+    static const uint8_t zeros[8192];
+    static const size_t sizes[] = {0, 2060, sizeof(zeros)};
+    struct mem_disk *disk = mem_disk_new(12);
+    (void)started(disk);
+    for (size_t i = 0; i < 3; i++) {
+        assert_int_equal(
+            disk_replace(mem_disk_base(disk), CLAIMS_NAME, bytes_of(zeros, sizes[i]), NULL),
+            ERR_OK);
+        assert_int_equal(start_with(disk, 20).seq[1], 0);
+    }
+    mem_disk_free(disk);
+}
+
 /* ---- the disk in memory keeps its promises
  * ----------------------------------------------------- */
 
@@ -236,6 +302,9 @@ int main(void)
         cmocka_unit_test(a_newer_format_is_refused_whatever_its_length),
         cmocka_unit_test(a_directory_keeps_the_lowest_level_and_the_highest_format),
         cmocka_unit_test(a_full_disk_keeps_the_old_identity),
+        cmocka_unit_test(a_claim_does_not_rise_until_it_is_lifted),
+        cmocka_unit_test(claims_from_before_a_program_that_keeps_none_do_not_count),
+        cmocka_unit_test(with_damaged_claims_nothing_is_claimed),
         cmocka_unit_test(unsynced_names_and_bytes_are_lost_with_the_power),
     };
     return cmocka_run_group_tests(tests, NULL, NULL);

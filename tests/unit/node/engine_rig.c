@@ -135,6 +135,12 @@ static enum err on_adopt(void *self, uint64_t cluster_id)
     return ERR_OK;
 }
 
+static void on_lift_claim(void *self, raft_node_id peer)
+{
+    struct rig_node *node = self;
+    assert_int_equal(claims_lift(mem_disk_base(node->disk), &node->claims, peer, NULL), ERR_OK);
+}
+
 static void on_fatal(void *self, enum err why, const char *text)
 {
     (void)self;
@@ -198,6 +204,9 @@ static void start(struct rig_node *node)
     node->boots++;
     assert_int_equal(wal_open(mem_disk_base(node->disk), &config, &callbacks, &node->wal, NULL),
                      ERR_OK);
+    assert_int_equal(claims_start(mem_disk_base(node->disk), &(struct identity){.claims_since = 1},
+                                  wal_durable_sequence(node->wal), &node->claims, NULL),
+                     ERR_OK);
     struct engine_cfg cfg = {.self = node->id,
                              .storage_id = RIG_STORAGE_OF(node->id),
                              .cluster_id = node->cluster_id,
@@ -218,10 +227,15 @@ static void start(struct rig_node *node)
                              .group_closed = on_group_closed,
                              .snapshot_write = on_snapshot_write,
                              .adopt_cluster = on_adopt,
+                             .lift_claim = on_lift_claim,
                              .level_rose = on_level_rose,
                              .fatal = on_fatal};
-    struct engine_start start = {
-        .wal = node->wal, .applied = on_applied, .context = node, .now = rig->now, .wall_ms = 1000};
+    struct engine_start start = {.wal = node->wal,
+                                 .claims = &node->claims,
+                                 .applied = on_applied,
+                                 .context = node,
+                                 .now = rig->now,
+                                 .wall_ms = 1000};
     assert_int_equal(engine_open(&cfg, &env, &start, &node->engine, NULL), ERR_OK);
     memcpy(node->handed, node->applied, sizeof(node->handed));
 }
@@ -242,15 +256,15 @@ static void stop(struct rig_node *node)
     drop_parcels(&node->work);
 }
 
-static void connect(struct rig *rig, raft_node_id a, raft_node_id b)
+bool rig_greet(struct rig *rig, raft_node_id a, raft_node_id b)
 {
     struct engine_hello hello;
     struct err_note note = {""};
     bool trusted = false;
-    engine_hello_get(rig->nodes[b].engine, &hello);
+    engine_hello_get(rig->nodes[b].engine, a, &hello);
     assert_int_equal(engine_peer_up(rig->nodes[a].engine, rig->now, &hello, &trusted, &note),
                      ERR_OK);
-    assert_true(trusted);
+    return trusted;
 }
 
 struct rig *rig_new(uint32_t count)
@@ -276,7 +290,7 @@ struct rig *rig_new_large(uint32_t count, uint32_t segment_bytes)
     for (raft_node_id a = 1; a <= count; a++) {
         for (raft_node_id b = 1; b <= count; b++) {
             if (a != b) {
-                connect(rig, a, b);
+                assert_true(rig_greet(rig, a, b));
             }
         }
     }
@@ -296,24 +310,39 @@ void rig_free(struct rig *rig)
     mem_free(rig);
 }
 
-void rig_restart(struct rig *rig, raft_node_id id)
+void rig_restart_alone(struct rig *rig, raft_node_id id, const struct rig_node *copy)
 {
     struct rig_node *node = &rig->nodes[id];
     stop(node);
+    if (copy != NULL) {
+        mem_disk_free(node->disk);
+        node->disk = copy->disk;
+        node->boots = copy->boots;
+        memcpy(node->applied, copy->applied, sizeof(node->applied));
+    }
     mem_disk_crash(node->disk, MEM_DISK_LOST);
     start(node);
     for (raft_node_id peer = 1; peer <= rig->count; peer++) {
         if (peer != id) {
             engine_peer_down(rig->nodes[peer].engine, rig->now, id);
-            connect(rig, peer, id);
-            connect(rig, id, peer);
+        }
+    }
+}
+
+void rig_restart(struct rig *rig, raft_node_id id)
+{
+    rig_restart_alone(rig, id, NULL);
+    for (raft_node_id peer = 1; peer <= rig->count; peer++) {
+        if (peer != id) {
+            assert_true(rig_greet(rig, peer, id));
+            assert_true(rig_greet(rig, id, peer));
         }
     }
 }
 
 /* ---- time ------------------------------------------------------------------------------------ */
 
-static bool take_frames(struct rig_node *node)
+bool rig_take_frames(struct rig_node *node)
 {
     bool any = false;
     struct list *link;
@@ -350,7 +379,7 @@ static void settle(struct rig *rig)
         any = false;
         for (raft_node_id id = 1; id <= rig->count; id++) {
             struct rig_node *node = &rig->nodes[id];
-            bool news = take_frames(node);
+            bool news = rig_take_frames(node);
             news = apply(node) || news;
             news = news || mem_disk_pending(node->disk) > 0;
             mem_disk_advance(node->disk, rig->now);

@@ -3,6 +3,7 @@
 #ifndef ENGINE_RIG_H
 #define ENGINE_RIG_H
 
+#include "disk/claims.h"
 #include "engine/engine.h"
 #include "list/list.h"
 #include "machine/machine.h"
@@ -25,6 +26,7 @@ struct rig_node {
     uint32_t program_level; /* from the next start on; 0: the newest */
     uint32_t level;         /* that its engine has told of; 0: none */
     struct mem_disk *disk;
+    struct claims claims;
     struct wal *wal;
     struct engine *engine;
     bool slow; /* its state machines apply nothing until this is false again */
@@ -63,8 +65,14 @@ struct rig *rig_new_large(uint32_t count, uint32_t segment_bytes);
 void rig_free(struct rig *rig);
 /* Time passes; whatever is due happens. */
 void rig_run(struct rig *rig, clk_ns time);
+/* The node gets the frames that are on their way, and no turn: whether there were any. */
+bool rig_take_frames(struct rig_node *node);
 /* The node dies, and comes back on its disk, connected. */
 void rig_restart(struct rig *rig, raft_node_id id);
+/* The same, connected to nobody; with a copy of the node, on that one's disk, which is taken. */
+void rig_restart_alone(struct rig *rig, raft_node_id id, const struct rig_node *copy);
+/* Node a gets the hello of b, and is connected to it: whether it trusts it. */
+bool rig_greet(struct rig *rig, raft_node_id a, raft_node_id b);
 /* Proposes an empty command that applies as any; the answer comes to the tag, 1..RIG_TAGS - 1. */
 enum err rig_write(struct rig *rig, raft_node_id id, raft_group_id group, uint64_t tag);
 /* The same with a command of this level. */

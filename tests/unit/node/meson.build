@@ -36,7 +36,7 @@ foreach t : ['engine_cache', 'instance']
 endforeach
 
 # Engines and log stores without a node around them, on disks in memory.
-foreach t : ['engine_boot', 'engine_groups', 'engine_idle', 'engine_level', 'logstore']
+foreach t : ['engine_boot', 'engine_groups', 'engine_idle', 'engine_level', 'engine_trust', 'logstore']
   exe = executable('test_node_' + t, 'test_' + t + '.c', link_with: node_rigs, dependencies: [mem_disk_dep, node_dep, cmocka_dep],
     include_directories: test_lib_inc)
   test('node_' + t, exe, suite: 'unit', protocol: 'exitcode', timeout: 30)

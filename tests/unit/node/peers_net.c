@@ -10,8 +10,9 @@
 #include <string.h>
 #include <sys/socket.h>
 
-static void env_hello(void *self, struct engine_hello *ret_hello)
+static void env_hello(void *self, raft_node_id to, struct engine_hello *ret_hello)
 {
+    (void)to;
     const struct end *end = self;
     *ret_hello = end->hello;
 }

@@ -4,6 +4,7 @@
  * A real engine with a WAL on a disk in memory is node 2 of three; the other nodes are what the
  * test sends in their names. */
 #include "bytes/bytes.h"
+#include "disk/claims.h"
 #include "engine/engine.h"
 #include "level/level.h"
 #include "mem/mem.h"
@@ -29,6 +30,7 @@ enum {
 
 struct rig {
     struct mem_disk *disk;
+    struct claims claims;
     struct wal *wal;
     struct engine *engine;
     struct buf frame;
@@ -69,6 +71,12 @@ static enum err on_adopt(void *self, uint64_t cluster_id)
     (void)self;
     assert_true(cluster_id != 0);
     return ERR_OK;
+}
+
+static void on_lift_claim(void *self, raft_node_id node)
+{
+    struct rig *rig = self;
+    rig->claims.seq[node] = CLAIMS_LIFTED;
 }
 
 static void on_fatal(void *self, enum err why, const char *text)
@@ -123,10 +131,14 @@ static void rig_start(struct rig *rig, uint64_t boot_count, uint64_t cluster_id)
                              .send = on_send,
                              .role_changed = on_role_changed,
                              .adopt_cluster = on_adopt,
+                             .lift_claim = on_lift_claim,
                              .level_rose = on_level_rose,
                              .fatal = on_fatal};
-    struct engine_start start = {
-        .wal = rig->wal, .applied = on_applied, .now = rig->now, .wall_ms = 1000};
+    struct engine_start start = {.wal = rig->wal,
+                                 .claims = &rig->claims,
+                                 .applied = on_applied,
+                                 .now = rig->now,
+                                 .wall_ms = 1000};
     assert_int_equal(engine_open(&cfg, &env, &start, &rig->engine, NULL), ERR_OK);
 }
 

@@ -55,7 +55,7 @@ static enum err greet(struct rig *rig, struct err_note *note)
 {
     struct engine_hello hello;
     bool trusted = false;
-    engine_hello_get(rig->nodes[OLD].engine, &hello);
+    engine_hello_get(rig->nodes[OLD].engine, 1, &hello);
     return engine_peer_up(rig->nodes[1].engine, rig->now, &hello, &trusted, note);
 }
 
