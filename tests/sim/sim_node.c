@@ -808,6 +808,8 @@ void sim_node_init(struct sim *sim, uint32_t id)
 void sim_node_done(struct sim_node *node)
 {
     forget_process(node);
+    session_leases_done(&node->held);
+    session_leases_done(&node->adopted);
     sim_dir_done(&node->dir);
     sim_dir_done(&node->saved);
     machine_done(&node->machine);
