@@ -79,10 +79,37 @@ uint32_t crc32c_table(uint32_t crc, const void *data, size_t len)
 
 #if defined(__x86_64__)
 
+#    define POLYNOMIAL   0x82f63b78u
+#    define STRIPE_BYTES ((size_t)4096)
+#    define STRIPE_POWER 0x35d73a62u /* x to the power of a stripe's bits, modulo the polynomial */
+
+/* The remainder after a stripe of zeroes: its product with STRIPE_POWER. */
+static uint32_t behind_stripe(uint32_t state)
+{
+    uint32_t product = 0;
+    for (uint32_t power = STRIPE_POWER; power != 0; power <<= 1) {
+        product ^= state & (0 - (power >> 31));
+        state = (state >> 1) ^ (POLYNOMIAL & (0 - (state & 1)));
+    }
+    return product;
+}
+
+/* The instruction takes three cycles, and one can begin in each: so three stripes go side by side
+ * (Gopal and others, "Fast CRC computation for iSCSI polynomial using CRC32 instruction", 2011). */
 __attribute__((target("sse4.2"))) static uint32_t crc32c_sse42(uint32_t crc, const uint8_t *p,
                                                                size_t len)
 {
     uint64_t state = ~crc;
+    for (; len >= 3 * STRIPE_BYTES; len -= 3 * STRIPE_BYTES, p += 3 * STRIPE_BYTES) {
+        uint64_t second = 0;
+        uint64_t third = 0;
+        for (size_t at = 0; at < STRIPE_BYTES; at += 8) {
+            state = __builtin_ia32_crc32di(state, load_u64(p + at));
+            second = __builtin_ia32_crc32di(second, load_u64(p + STRIPE_BYTES + at));
+            third = __builtin_ia32_crc32di(third, load_u64(p + 2 * STRIPE_BYTES + at));
+        }
+        state = behind_stripe(behind_stripe((uint32_t)state) ^ (uint32_t)second) ^ third;
+    }
     for (; len >= 8; len -= 8, p += 8) {
         state = __builtin_ia32_crc32di(state, load_u64(p));
     }

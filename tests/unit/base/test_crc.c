@@ -72,6 +72,24 @@ static void both_forms_agree_with_the_bitwise_model(void **state)
     }
 }
 
+static void long_texts_have_one_crc_in_both_forms(void **state)
+{
+    (void)state;
+    static uint8_t data[40000];
+    struct rnd rnd;
+    rnd_init(&rnd, 2);
+    for (size_t i = 0; i < sizeof(data); i++) {
+        data[i] = (uint8_t)rnd_u64(&rnd);
+    }
+    for (size_t pages = 1; pages * 4096 + 8 < sizeof(data); pages++) {
+        for (size_t len = pages * 4096 - 1; len <= pages * 4096 + 1; len++) {
+            uint32_t seed = (uint32_t)rnd_u64(&rnd);
+            const uint8_t *start = data + rnd_below(&rnd, 8);
+            assert_int_equal(crc32c(seed, start, len), crc32c_table(seed, start, len));
+        }
+    }
+}
+
 static void parts_give_the_crc_of_the_whole(void **state)
 {
     (void)state;
@@ -91,6 +109,7 @@ int main(void)
         cmocka_unit_test(published_vectors_hold),
         cmocka_unit_test(nothing_has_crc_zero),
         cmocka_unit_test(both_forms_agree_with_the_bitwise_model),
+        cmocka_unit_test(long_texts_have_one_crc_in_both_forms),
         cmocka_unit_test(parts_give_the_crc_of_the_whole),
     };
     return cmocka_run_group_tests(tests, NULL, NULL);
