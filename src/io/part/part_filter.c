@@ -16,6 +16,10 @@
 
 #include "bytes/word.h"
 
+#if defined(__SSE2__)
+#    include <emmintrin.h>
+#endif
+
 enum {
     TOKEN_MIN = 3, /* shorter ones are many, and in every block */
     TOKEN_LONG = 16,
@@ -49,6 +53,23 @@ static inline uint64_t token_bits(uint64_t eight)
     const uint64_t digits = (low + EACH_BYTE(0x80 - '0')) & ~(low + EACH_BYTE(0x7f - '9'));
     const uint64_t letters = (small + EACH_BYTE(0x80 - 'a')) & ~(small + EACH_BYTE(0x7f - 'z'));
     return ((digits | letters | eight) & EACH_BYTE(0x80)) * UINT64_C(0x0002040810204081) >> 56;
+}
+
+/* The same of sixteen. */
+static inline uint64_t token_bits_of_sixteen(const uint8_t *sixteen)
+{
+#if defined(__SSE2__)
+    __m128i bytes;
+    memcpy(&bytes, sixteen, sizeof(bytes));
+    const __m128i small = _mm_or_si128(bytes, _mm_set1_epi8(0x20));
+    const __m128i digits = _mm_and_si128(_mm_cmpgt_epi8(bytes, _mm_set1_epi8('0' - 1)),
+                                         _mm_cmplt_epi8(bytes, _mm_set1_epi8('9' + 1)));
+    const __m128i letters = _mm_and_si128(_mm_cmpgt_epi8(small, _mm_set1_epi8('a' - 1)),
+                                          _mm_cmplt_epi8(small, _mm_set1_epi8('z' + 1)));
+    return (uint32_t)_mm_movemask_epi8(_mm_or_si128(_mm_or_si128(digits, letters), bytes));
+#else
+    return token_bits(get_u64(sixteen)) | token_bits(get_u64(sixteen + 8)) << 8;
+#endif
 }
 
 static size_t token_end(struct bytes text, size_t at)
@@ -142,9 +163,9 @@ void part_keys_add_text(struct part_keys *tokens, struct part_keys *grams, struc
             view = memcpy(last, view, text.len - at);
         }
         uint64_t bits = 0;
-#pragma GCC unroll 8
-        for (unsigned i = 0; i < sizeof(last); i += 8) {
-            bits |= token_bits(get_u64(view + i)) << i;
+#pragma GCC unroll 4
+        for (unsigned i = 0; i < sizeof(last); i += 16) {
+            bits |= token_bits_of_sixteen(view + i) << i;
         }
         uint64_t starts = bits & bits >> 1 & bits >> (TOKEN_MIN - 1) & ~(bits << 1 | before) &
                           ((UINT64_C(1) << STRIDE) - 1);

@@ -11,7 +11,9 @@
 enum {
     RUNS_MAX = 256 * 1024,
     SORTED_MAX = 128 * 1024,
-    NO_RUN = RUNS_MAX
+    NO_RUN = RUNS_MAX,
+    CACHE_LINE_BYTES = 64,
+    FETCH_AHEAD_BYTES = 2048
 };
 
 struct gathered_stream {
@@ -136,12 +138,18 @@ static enum err seal_stream(struct sealing *self, const struct gathered_stream *
     for (uint32_t i = gathered->first_run; i != NO_RUN; i = self->runs[i].next) {
         const struct gathered_run *run = &self->runs[i];
         struct bytes rest = bytes_of(self->segment.data + run->at, run->size);
+        uint32_t fetched = run->at;
         while (rest.len > 0 && err == ERR_OK) {
             if (count == SORTED_MAX) {
                 err = seal_lines(self, count, &stream);
                 count = 0;
             }
             const uint32_t at = (uint32_t)(rest.data - self->segment.data);
+            /* Each line says where the next one is: alone they would wait for memory in turn. */
+            for (; fetched < at + FETCH_AHEAD_BYTES && fetched < run->at + run->size;
+                 fetched += CACHE_LINE_BYTES) {
+                __builtin_prefetch(self->segment.data + fetched);
+            }
             struct line line;
             CHECK(batch_next_line(&rest, &line));
             self->lines[count++] = (struct gathered_line){line.time, at, run->batch};

@@ -23,7 +23,7 @@ static uint32_t segment_head_crc(const uint8_t *record)
 }
 
 /* SHA-256, so that nobody can hide another's lines behind a batch with the same id. */
-static void write_batch_id(struct bytes batch, struct bytes salt, uint8_t *id)
+static void write_batch_id(struct bytes of, uint8_t *id)
 {
     uint8_t digest[SHA256_DIGEST_LENGTH];
     SHA256_CTX context;
@@ -31,9 +31,9 @@ static void write_batch_id(struct bytes batch, struct bytes salt, uint8_t *id)
      * them, and take a lock for each batch. */
 #pragma GCC diagnostic push
 #pragma GCC diagnostic ignored "-Wdeprecated-declarations"
-    const bool is_done =
-        SHA256_Init(&context) == 1 && SHA256_Update(&context, salt.data, salt.len) == 1 &&
-        SHA256_Update(&context, batch.data, batch.len) == 1 && SHA256_Final(digest, &context) == 1;
+    const bool is_done = SHA256_Init(&context) == 1 &&
+                         SHA256_Update(&context, of.data, of.len) == 1 &&
+                         SHA256_Final(digest, &context) == 1;
 #pragma GCC diagnostic pop
     CHECK(is_done);
     memcpy(id, digest, BATCH_ID_BYTES);
@@ -65,7 +65,8 @@ void segment_record_renew(uint8_t *record, size_t size)
 
 void segment_record_finish(uint8_t *record, size_t size, struct bytes salt)
 {
-    write_batch_id(bytes_from(bytes_of(record, size), SEGMENT_HEAD_BYTES), salt, record + AT_ID);
+    const struct bytes batch = bytes_from(bytes_of(record, size), SEGMENT_HEAD_BYTES);
+    write_batch_id(salt.len > 0 ? salt : batch, record + AT_ID);
     segment_record_renew(record, size);
 }
 
