@@ -1,6 +1,9 @@
 /* Fuzz target of io/doc and the gateway's file: whatever the text is, it is refused with a sentence
- * or becomes a configuration that can be used, shown, and read again as the same. */
+ * or becomes a configuration that can be used, shown, and read again as the same. Likewise
+ * as a service file. */
 #include "check/check.h"
+#include "doc/doc_manifest.h"
+#include "manifest/manifest_show.h"
 #include "traffic/traffic_show.h"
 #include "traffic_text.h"
 
@@ -28,8 +31,28 @@ static void ask(struct table_txn *txn)
     traffic_table_free(table);
 }
 
+static void read_as_service(struct bytes file)
+{
+    struct err_note note = {{0}};
+    struct manifest manifest;
+    struct bytes fields;
+    struct arena arena;
+    struct buf text;
+    arena_init(&arena, MANIFEST_ARENA_BYTES, TEXT_MAX);
+    buf_init(&text, TEXT_MAX);
+    if (doc_manifest(file, &arena, &fields, &manifest, &note) == ERR_OK) {
+        CHECK(manifest_show_yaml(&manifest, fields, &text) == ERR_OK);
+        CHECK(doc_manifest(buf_bytes(&text), &arena, &fields, &manifest, &note) != ERR_BAD_INPUT);
+    } else {
+        CHECK(note.text[0] != '\0');
+    }
+    buf_done(&text);
+    arena_done(&arena);
+}
+
 int LLVMFuzzerTestOneInput(const uint8_t *data, size_t size)
 {
+    read_as_service(bytes_of(data, size));
     struct table_mem *mem = table_mem_new();
     struct table_txn txn;
     struct err_note note = {{0}};

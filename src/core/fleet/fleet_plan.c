@@ -109,7 +109,8 @@ static enum err put_planned(struct apply *a, struct fleet_row row)
         old.release.phase = row.release.phase;
         old.release.phase_ms = row.release.phase_ms;
         old.release.reason = row.release.reason;
-        return is_new ? ERR_OK : fleet_store(a, &old);
+        err = is_new ? ERR_OK : fleet_store(a, &old);
+        return err == ERR_OK ? fleet_route_follow(a, row.name) : err;
     }
     if (row.kind == FLEET_INSTANCE) {
         row.instance.born = is_new ? a->index : old.instance.born;

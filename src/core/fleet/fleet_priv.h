@@ -39,6 +39,10 @@ ERR_CHECKED enum err fleet_store(struct apply *a, const struct fleet_row *row);
 ERR_CHECKED enum err fleet_delete(struct apply *a, enum fleet_kind kind, struct bytes name,
                                   uint32_t number);
 
+/* After its wishes or the phase of a release have changed. name: not borrowed from the
+ * transaction. */
+ERR_CHECKED enum err fleet_route_follow(struct apply *a, struct bytes name);
+
 /* Each reads its body, which stands behind the version. */
 ERR_CHECKED enum err fleet_apply_deploy(struct apply *a, struct reader *r);
 ERR_CHECKED enum err fleet_apply_order(struct apply *a, struct reader *r);

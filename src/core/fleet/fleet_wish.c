@@ -51,7 +51,8 @@ static enum err find_wished(struct table_txn *txn, struct bytes name, struct wis
 static enum err store_wished(struct apply *a, struct wished *w)
 {
     w->row.service.revision = a->index;
-    return fleet_store(a, &w->row);
+    enum err err = fleet_store(a, &w->row);
+    return err == ERR_OK ? fleet_route_follow(a, w->row.name) : err;
 }
 
 /* Of the release count what it runs, and `again`. */

@@ -1,1 +1,1 @@
-core_sources += files('fleet_plan.c', 'fleet_row.c', 'fleet_wish.c', 'fleet.c')
+core_sources += files('fleet.c', 'fleet_plan.c', 'fleet_route.c', 'fleet_row.c', 'fleet_wish.c')

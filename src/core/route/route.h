@@ -136,6 +136,9 @@ extern const struct shape ROUTE_SHAPE;
  * caller's. */
 ERR_CHECKED enum err route_load(struct bytes fields, struct arena *arena, struct route *ret_route,
                                 const char **ret_reason);
+/* Appends the fields of one that leads from these places to a service. ERR_FULL. */
+ERR_CHECKED enum err route_plain(const struct shape_list *match, struct bytes service,
+                                 struct buf *to);
 /* Of a row that route_load refuses: which requests it is for, as far as this version can read that;
  * nothing else of it is set. ERR_BAD_INPUT: not even that is sound; ERR_FULL (arena). */
 ERR_CHECKED enum err route_load_match(struct bytes fields, struct arena *arena,

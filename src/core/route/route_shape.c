@@ -263,3 +263,11 @@ static const struct shape_field FIELDS[] = {
 /* clang-format on */
 
 const struct shape ROUTE_SHAPE = SHAPE_OF(FIELDS);
+
+enum err route_plain(const struct shape_list *match, struct bytes service, struct buf *to)
+{
+    const struct shape_field fields[] = {FIELDS[0], FIELDS[4]}; /* match, to */
+    const struct shape_item only = {.name = service, .number = 1};
+    const struct route route = {.match = *match, .to = {&only, 1}};
+    return shape_store(&(const struct shape)SHAPE_OF(fields), &route, to);
+}

@@ -38,6 +38,21 @@ bool shape_next(const struct shape *shape, struct reader *r, const struct shape_
     return false;
 }
 
+bool shape_find(const struct shape *shape, struct bytes row, const struct shape_field *field,
+                struct bytes *ret_value)
+{
+    const struct shape_field *found = NULL;
+    struct bytes value;
+    struct reader r = reader_of(row);
+    while (shape_next(shape, &r, &found, &value)) {
+        if (found == field) {
+            *ret_value = value;
+            return true;
+        }
+    }
+    return false;
+}
+
 /* In the one form, not too long, and allowed. */
 static bool text_ok(struct bytes text, uint8_t form, uint64_t most, shape_fault_fn *fault)
 {

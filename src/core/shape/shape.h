@@ -97,10 +97,15 @@ struct shape {
  * failed). */
 bool shape_next(const struct shape *shape, struct reader *r, const struct shape_field **ret_field,
                 struct bytes *ret_value);
+/* The value of one field in a row; false: it is not set. */
+bool shape_find(const struct shape *shape, struct bytes row, const struct shape_field *field,
+                struct bytes *ret_value);
 /* Fills the struct with what the row sets. Everything is checked. Texts are borrowed from the row,
  * lists from the arena. ERR_BAD_INPUT, ERR_FULL (arena). */
 ERR_CHECKED enum err shape_load(const struct shape *shape, struct bytes row, struct arena *arena,
                                 void *object);
+/* Appends the row that sets all of the struct, but for what a row cannot say. ERR_FULL. */
+ERR_CHECKED enum err shape_store(const struct shape *shape, const void *object, struct buf *to);
 /* What a sound row has that a cluster of this level does not know: the first such field. NULL:
  * nothing. */
 const struct shape_field *shape_newer(const struct shape *shape, struct bytes row, uint32_t level);

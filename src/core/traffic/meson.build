@@ -1,1 +1,12 @@
-core_sources += files('traffic.c', 'traffic_history.c', 'traffic_order.c', 'traffic_match.c', 'traffic_plan.c', 'traffic_read.c', 'traffic_rule.c', 'traffic_show.c', 'traffic_table.c')
+core_sources += files(
+  'traffic.c',
+  'traffic_fleet.c',
+  'traffic_history.c',
+  'traffic_match.c',
+  'traffic_order.c',
+  'traffic_plan.c',
+  'traffic_read.c',
+  'traffic_rule.c',
+  'traffic_show.c',
+  'traffic_table.c',
+)

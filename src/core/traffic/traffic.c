@@ -76,7 +76,10 @@ const char *traffic_row_fault(enum table_id table, struct bytes key, struct byte
     struct policy policy = policy_default();
     const char *fault =
         table == TABLE_ROUTES || bytes_eq(key, POLICY_OF_ALL) ? NULL : route_service_fault(key);
-    fault = table == TABLE_ROUTES ? route_id_fault(key) : fault;
+    const bool is_fleets = version > TRAFFIC_BODY_FIRST && traffic_is_fleets(table, key);
+    fault = table == TABLE_ROUTES
+                ? route_id_fault(bytes_from(key, is_fleets ? TRAFFIC_FLEET.len : 0))
+                : fault;
     if (fault == NULL && traffic_newer(table, fields, version) != NULL) {
         fault = table == TABLE_ROUTES ? "the route is malformed" : "the policy is malformed";
     }
@@ -137,6 +140,9 @@ static enum err check_word(struct apply *a, const struct word *word, struct grow
                                       ? "there is no such route"
                                       : "there is no policy of this service",
                                   word->key);
+    }
+    if (traffic_is_fleets(word->table, word->key)) {
+        return apply_refuse_about(a, ERR_CONFLICT, "its service file makes this route", word->key);
     }
     if (word->there) {
         bool new = err == ERR_NOT_FOUND;
@@ -244,6 +250,9 @@ static enum err apply_again(struct apply *a, struct reader *r, uint8_t version)
         return apply_refuse(a, ERR_BAD_INPUT, "the row is malformed");
     }
     a->result->value = 1;
+    if (traffic_is_fleets(table, key)) {
+        return traffic_put_fleets(a, key, row);
+    }
     return table == TABLE_ORDERS ? apply_put(a, table, key, row)
                                  : traffic_put_again(a, table, key, row);
 }

@@ -15,7 +15,10 @@
  *                    number u64 be                   -> a version
  *                    number u64 be | table u8 | key  -> what the row was before it, or nothing
  *   TABLE_ORDERS     service [0 instance] -> version u8 = 1 | enum breaker_order u8
- * created and changed are numbers of versions. Of routes that fit alike the oldest counts. */
+ * created and changed are numbers of versions. Of routes that fit alike the oldest counts.
+ *
+ * The route of a deployed service is core/fleet's: it is in no version and no file, and the state
+ * does not count it. Its created and changed are indices of entries. */
 #ifndef TRAFFIC_TRAFFIC_H
 #define TRAFFIC_TRAFFIC_H
 
@@ -58,6 +61,14 @@ const struct shape_field *traffic_newer(enum table_id table, struct bytes fields
 ERR_CHECKED enum err traffic_change_remove(enum table_id table, struct bytes key, struct buf *to);
 /* Everything as it was in this version. */
 ERR_CHECKED enum err traffic_rollback_encode(uint64_t version, struct buf *to);
+
+/* Followed by a service's name it is the id of its route, which no other can have. */
+#define TRAFFIC_FLEET BYTES_LITERAL("fleet:")
+
+bool traffic_is_fleets(enum table_id table, struct bytes key);
+/* Makes that route one for these places; without any it goes. Refuses nothing. */
+ERR_CHECKED enum err traffic_set_fleets(struct apply *a, struct bytes service,
+                                        const struct shape_list *match);
 
 /* An order to the breaker of a service, or of one of its instances (empty: the service's). It is no
  * part of the versions. */

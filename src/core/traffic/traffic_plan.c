@@ -78,7 +78,7 @@ struct comparison {
 static enum err look_at_row(void *context, const struct traffic_row *row)
 {
     const struct comparison *c = context;
-    if (find(c->plan, c->table, row->key) != NULL) {
+    if (find(c->plan, c->table, row->key) != NULL || traffic_is_fleets(c->table, row->key)) {
         return ERR_OK;
     }
     const struct traffic_difference gone = {

@@ -40,6 +40,10 @@ ERR_CHECKED enum err traffic_work_end(struct traffic_work *work);
 /* Puts a sound row of another state as it was, and counts it; of the state itself its versions. */
 ERR_CHECKED enum err traffic_put_again(struct apply *a, enum table_id table, struct bytes key,
                                        struct bytes row);
+/* Of a route of the fleet; an empty row: it goes. */
+ERR_CHECKED enum err traffic_put_fleets(struct apply *a, struct bytes key, struct bytes row);
+/* Adds how many of those there are. */
+ERR_CHECKED enum err traffic_add_fleets(struct table_txn *txn, uint32_t *routes);
 ERR_CHECKED enum err traffic_apply_rollback(struct apply *a, struct reader *r);
 ERR_CHECKED enum err traffic_apply_order(struct apply *a, struct reader *r);
 

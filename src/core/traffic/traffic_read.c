@@ -172,8 +172,9 @@ static bool history_ok(struct bytes key, struct bytes value, uint8_t body_versio
         struct bytes row = bytes_from(key, TRAFFIC_NUMBER_BYTES + 1);
         enum table_id table = (enum table_id)key.data[TRAFFIC_NUMBER_BYTES];
         bool known = table == TABLE_ROUTES || table == TABLE_POLICIES;
-        return value.len == 0 ? known && row.len > 0 && row.len <= TRAFFIC_KEY_MAX
-                              : row_ok(table, row, value, body_version);
+        return !traffic_is_fleets(table, row) &&
+               (value.len == 0 ? known && row.len > 0 && row.len <= TRAFFIC_KEY_MAX
+                               : row_ok(table, row, value, body_version));
     }
     struct traffic_key zero = traffic_key_of(0);
     return bytes_eq(key, traffic_key_bytes(&zero))

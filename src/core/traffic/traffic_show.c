@@ -31,8 +31,10 @@ void traffic_show_row(enum table_id table, const struct traffic_row *row, struct
 static enum err show_route(void *context, const struct traffic_row *row)
 {
     struct json_out *out = context;
-    traffic_show_row(TABLE_ROUTES, row, out);
-    json_out_object_end(out);
+    if (!traffic_is_fleets(TABLE_ROUTES, row->key)) {
+        traffic_show_row(TABLE_ROUTES, row, out);
+        json_out_object_end(out);
+    }
     return ERR_OK;
 }
 
@@ -158,6 +160,9 @@ static enum err put_service(void *context, const struct traffic_row *row)
 static enum err put_route(void *context, const struct traffic_row *row)
 {
     struct lines *lines = context;
+    if (traffic_is_fleets(TABLE_ROUTES, row->key)) {
+        return lines->err;
+    }
     begin_part(lines, BYTES_LITERAL("routes:\n"));
     put_fault(lines, TABLE_ROUTES, row, BYTES_LITERAL("  "));
     put(lines, BYTES_LITERAL("  - id: "));
@@ -199,20 +204,6 @@ enum err traffic_show_yaml(struct table_txn *txn, struct buf *to)
 
 /* ---- differences ----------------------------------------------------------------------------- */
 
-/* The value of a field in a row; false: it is not set. */
-static bool find_value(const struct shape *shape, const struct bytes *fields,
-                       const struct shape_field *wanted, struct bytes *ret_value)
-{
-    const struct shape_field *field = NULL;
-    struct reader r = reader_of(fields != NULL ? *fields : (struct bytes){NULL, 0});
-    while (shape_next(shape, &r, &field, ret_value)) {
-        if (field == wanted) {
-            return true;
-        }
-    }
-    return false;
-}
-
 static void show_side(const char *name, const struct shape_field *field, const struct bytes *value,
                       struct json_out *out)
 {
@@ -241,8 +232,8 @@ void traffic_show_difference(const struct traffic_difference *difference, struct
     for (size_t i = 0; i < shape->count; i++) {
         struct bytes old;
         struct bytes new;
-        bool was = find_value(shape, before, &shape->fields[i], &old);
-        bool is = find_value(shape, after, &shape->fields[i], &new);
+        bool was = before != NULL && shape_find(shape, *before, &shape->fields[i], &old);
+        bool is = after != NULL && shape_find(shape, *after, &shape->fields[i], &new);
         if (was != is || (was && !bytes_eq(old, new))) {
             json_out_key(out, shape->fields[i].name);
             json_out_object(out);

@@ -9,6 +9,7 @@
 
 #include "check/check.h"
 #include "traffic/traffic_match.h"
+#include "traffic/traffic_priv.h"
 
 enum {
     CHUNK_BYTES = 256 * 1024,
@@ -256,6 +257,7 @@ enum err traffic_table_build(struct table_txn *txn, struct traffic_table **ret_t
 {
     struct traffic_state state;
     enum err err = traffic_state(txn, &state);
+    err = err == ERR_OK ? traffic_add_fleets(txn, &state.routes) : err;
     if (err != ERR_OK) {
         return err;
     }

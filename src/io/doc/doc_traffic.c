@@ -29,16 +29,6 @@ static enum err refuse(const struct doc *at, struct err_note *note, const char *
     return doc_refuse(at, note);
 }
 
-/* The tree is ours, and is changed: see doc_written.h. */
-static enum err parse(struct bytes text, struct arena *tree, struct doc **ret_root,
-                      struct err_note *note)
-{
-    const struct doc *root = NULL;
-    enum err err = doc_parse(text, tree, &root, note);
-    memcpy(ret_root, &root, sizeof(root));
-    return err == ERR_OK && root == NULL ? err_note_set(note, ERR_BAD_INPUT, "it is empty") : err;
-}
-
 /* A program of before would not know what the row means. */
 static enum err check_level(enum table_id table, const struct doc *node, struct bytes fields,
                             uint32_t level, struct err_note *note)
@@ -92,25 +82,31 @@ static const char *conditions_never(const struct route *route)
                : NULL;
 }
 
-/* What no request can match would be without effect, and without a word. */
-static enum err check_matches(const struct route *route, const struct doc *node,
-                              struct err_note *note)
+enum err doc_check_places(const struct shape_list *places, const struct doc *match,
+                          struct err_note *note)
 {
-    const struct doc *match = doc_find(node, "match");
     const struct doc *at = match->kind == DOC_LIST ? match->first : match;
-    for (uint32_t i = 0; i < route->match.count && at != NULL; i++, at = at->next) {
-        const char *why = path_never(route_place_of(route->match.at[i].name).path);
+    for (uint32_t i = 0; i < places->count && at != NULL; i++, at = at->next) {
+        const char *why = path_never(route_place_of(places->at[i].name).path);
         if (why != NULL) {
             (void)err_note_set(note, ERR_BAD_INPUT, "no request can match this: %s", why);
             return doc_refuse(at, note);
         }
     }
+    return ERR_OK;
+}
+
+/* What no request can match would be without effect, and without a word. */
+static enum err check_matches(const struct route *route, const struct doc *node,
+                              struct err_note *note)
+{
+    enum err err = doc_check_places(&route->match, doc_find(node, "match"), note);
     const char *why = conditions_never(route);
-    if (why != NULL) {
+    if (err == ERR_OK && why != NULL) {
         (void)err_note_set(note, ERR_BAD_INPUT, "no request can match this: %s", why);
         return doc_refuse(node, note);
     }
-    return ERR_OK;
+    return err;
 }
 
 /* ---- objects --------------------------------------------------------------------------------- */
@@ -297,7 +293,7 @@ enum err doc_traffic(struct bytes text, uint32_t level, struct traffic_plan *pla
     struct reading reading = {.tree = &tree, .plan = plan, .note = note, .level = level};
     arena_init(&tree, CHUNK_BYTES, TREE_BYTES_MAX);
     buf_init(&reading.fields, SHAPE_BYTES_MAX);
-    enum err err = parse(text, &tree, &root, note);
+    enum err err = doc_written_parse(text, &tree, &root, note);
     if (err == ERR_OK && root->kind != DOC_MAP) {
         err = refuse(root, note, "the file has \"defaults\", \"services\" and \"routes\"");
     }
@@ -317,7 +313,7 @@ enum err doc_route(struct bytes text, struct bytes id, uint32_t level, struct bu
     struct arena tree;
     struct doc *root = NULL;
     arena_init(&tree, CHUNK_BYTES, TREE_BYTES_MAX);
-    enum err err = parse(text, &tree, &root, note);
+    enum err err = doc_written_parse(text, &tree, &root, note);
     const struct doc *given = err == ERR_OK ? doc_find(root, "id") : NULL;
     if (given != NULL && !bytes_eq(given->text, id)) {
         err = refuse(given, note, "this is not the id of the route that is asked for");

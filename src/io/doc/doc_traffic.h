@@ -16,5 +16,8 @@ ERR_CHECKED enum err doc_traffic(struct bytes text, uint32_t level, struct traff
  * is one, must be this id. */
 ERR_CHECKED enum err doc_route(struct bytes text, struct bytes id, uint32_t level,
                                struct buf *ret_fields, struct err_note *note);
+/* Whether a request can match each of the places, which were read from `match`. ERR_BAD_INPUT. */
+ERR_CHECKED enum err doc_check_places(const struct shape_list *places, const struct doc *match,
+                                      struct err_note *note);
 
 #endif

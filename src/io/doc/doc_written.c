@@ -1,4 +1,4 @@
-/* The gateway's file as people write it.
+/* Files as people write them.
  *
  * Place: io/doc; see doc_written.h. Each field has a function that may change its value in the
  * tree:
@@ -15,6 +15,9 @@
  *   log: off, slow_start: off           0%, 0s
  *   cors: https://shop.example:443/     {origins: https://shop.example}
  *   fallback: 503, fallback: spare      {status: 503}, {service: spare}
+ *   scale: 3, restart: never            {min: 3}, {when: never}
+ *   health: /ready, test: make check    {ready: {get: /ready}}, {gate: make check}
+ *   env: [A=1, B=2]                     {A: 1, B: 2}
  *
  * What is off as a whole is left out: else mirror: off would be a service of that name. */
 #include "doc/doc_written.h"
@@ -595,4 +598,91 @@ enum err doc_written_service(struct doc *service, struct arena *tree)
         }
     }
     return write_all(service, tree, ways, sizeof(ways) / sizeof(ways[0]));
+}
+
+/* ---- service files --------------------------------------------------------------------------- */
+
+/* "A=1" in a list, as Compose has it. */
+static void write_variables(struct writing *w, struct doc *value)
+{
+    bool all = value->kind == DOC_LIST;
+    for (const struct doc *at = value->first; at != NULL && all; at = at->next) {
+        all = is_text(at) && bytes_find(at->text, '=') < at->text.len;
+    }
+    for (struct doc *at = value->first; at != NULL && all; at = at->next) {
+        const size_t sign = bytes_find(at->text, '=');
+        at->name = new_text(w, at, bytes_of(at->text.data, sign));
+        at->text = bytes_from(at->text, sign + 1);
+        value->kind = DOC_MAP;
+    }
+}
+
+static void write_probe(struct writing *w, struct doc *value)
+{
+    if (value != NULL && is_text(value) && value->text.data[0] == '/') {
+        wrap(w, value, "get");
+    }
+}
+
+static void write_health(struct writing *w, struct doc *value)
+{
+    if (is_text(value)) {
+        wrap(w, value, "ready");
+    }
+    write_probe(w, value_of(value, "ready"));
+    write_probe(w, value_of(value, "live"));
+}
+
+static void write_restart(struct writing *w, struct doc *value)
+{
+    if (is_text(value)) {
+        wrap(w, value, "when");
+    }
+}
+
+static void write_test(struct writing *w, struct doc *value)
+{
+    if (is_text(value)) {
+        wrap(w, value, "gate");
+    }
+}
+
+static void write_scale(struct writing *w, struct doc *value)
+{
+    if (is_text(value)) {
+        wrap(w, value, "min");
+    }
+}
+
+static void write_rollout(struct writing *w, struct doc *value)
+{
+    struct doc *steps = value_of(value, "steps");
+    if (steps != NULL) {
+        split_all(w, steps);
+    }
+}
+
+enum err doc_written_manifest(struct doc *file, struct arena *tree)
+{
+    static const struct way ways[] = {
+        {"route", write_match},   {"env", write_variables},   {"needs", split_all},
+        {"ports", split_all},     {"tags", split_all},        {"ignore", split_all},
+        {"health", write_health}, {"restart", write_restart}, {"test", write_test},
+        {"scale", write_scale},   {"rollout", write_rollout},
+    };
+    return write_all(file, tree, ways, sizeof(ways) / sizeof(ways[0]));
+}
+
+enum err doc_written_parse(struct bytes text, struct arena *tree, struct doc **ret_root,
+                           struct err_note *note)
+{
+    union {
+        const struct doc *read;
+        struct doc *ours;
+    } root = {NULL};
+
+    enum err err = doc_parse(text, tree, &root.read, note);
+    *ret_root = root.ours;
+    return err == ERR_OK && root.ours == NULL ? err_note_set(note, ERR_BAD_INPUT, "it is empty")
+                                              : err;
 }

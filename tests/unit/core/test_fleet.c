@@ -1,6 +1,8 @@
 /* Tests of core/fleet and core/manifest: who may change which row, and what a file must say. */
 #include "fleet/fleet.h"
 
+#include "traffic/traffic_show.h"
+#include "traffic/traffic_table.h"
 #include "world.h"
 
 #define OK(call) assert_int_equal((call), ERR_OK)
@@ -180,6 +182,67 @@ static void fields_that_contradict_each_other_are_refused(void **state)
     assert_false(manifest_step_read(BYTES_LITERAL("25%"), &step));
 }
 
+/* The place of the route that a gateway has for the shop; "": it has none. */
+static void assert_routed(struct world *w, const char *place)
+{
+    struct traffic_table *table = NULL;
+    OK(traffic_table_build(&w->txn, &table));
+    assert_int_equal(traffic_table_rules(table), place[0] != '\0');
+    if (place[0] != '\0') {
+        const struct route *route = &traffic_table_rule(table, 0)->route;
+        assert_true(bytes_eq_str(route->id, "fleet:shop") && bytes_eq(route->to.at[0].name, SHOP));
+        assert_true(bytes_eq_str(route->match.at[0].name, place));
+    }
+    traffic_table_free(table);
+}
+
+static void the_route_is_that_of_the_release_that_has_all_requests(void **state)
+{
+    struct world *w = *state;
+    OK(deploy_as(w, BYTES_LITERAL(NAMED "\x0c\3\0\2/a"), 1, false));
+    assert_routed(w, "/a");
+    end_release(w, 1, FLEET_STABLE);
+    OK(deploy_as(w, BYTES_LITERAL(NAMED "\x0c\3\0\2/b"), 2, false));
+    end_release(w, 2, FLEET_CANARY);
+    assert_routed(w, "/a");
+    end_release(w, 2, FLEET_WATCHING);
+    assert_routed(w, "/b");
+    end_release(w, 2, FLEET_ROLLED_BACK);
+    assert_routed(w, "/a");
+    OK(order(w, FLEET_REMOVE, 0));
+    assert_routed(w, "");
+}
+
+static enum err no_difference(void *context, const struct traffic_difference *difference)
+{
+    (void)context;
+    (void)difference;
+    return ERR_EXISTS;
+}
+
+static void the_gateways_configuration_leaves_that_route_alone(void **state)
+{
+    struct world *w = *state;
+    const struct bytes id = BYTES_LITERAL("fleet:shop");
+    struct traffic_plan nothing;
+    struct bytes row;
+    OK(deploy_as(w, BYTES_LITERAL(NAMED "\x0c\3\0\2/a"), 1, false));
+    traffic_plan_init(&nothing);
+    OK(traffic_plan_compare(&nothing, &w->txn, no_difference, NULL));
+    traffic_plan_done(&nothing);
+    OK(traffic_show_yaml(&w->txn, &w->body));
+    assert_true(bytes_eq_str(buf_bytes(&w->body), "# version 0\nroutes: []\n"));
+    buf_clear(&w->body);
+    OK(traffic_change_begin(0, id, &w->body));
+    OK(traffic_change_remove(TABLE_ROUTES, id, &w->body));
+    assert_int_equal(world_run(w, TRAFFIC_CMD_CHANGE), ERR_CONFLICT);
+    OK(table_get(&w->txn, TABLE_ROUTES, id, &row));
+    OK(traffic_again_encode(TABLE_ROUTES, id, row, &w->body));
+    OK(table_delete(&w->txn, TABLE_ROUTES, id));
+    OK(world_run(w, TRAFFIC_CMD_AGAIN));
+    assert_routed(w, "/a");
+}
+
 int main(void)
 {
     const struct CMUnitTest tests[] = {
@@ -189,6 +252,8 @@ int main(void)
         WORLD_TEST(reports_are_of_one_instance_and_end_once),
         WORLD_TEST(a_younger_cluster_takes_the_rows_but_no_index_of_the_future),
         WORLD_TEST(fields_that_contradict_each_other_are_refused),
+        WORLD_TEST(the_route_is_that_of_the_release_that_has_all_requests),
+        WORLD_TEST(the_gateways_configuration_leaves_that_route_alone),
     };
     return cmocka_run_group_tests(tests, NULL, NULL);
 }

@@ -1,5 +1,7 @@
-/* Tests of io/doc: documents, and the gateway's file with all that can be wrong in it. */
+/* Tests of io/doc: documents, the gateway's file and service files, right and wrong. */
+#include "doc/doc_manifest.h"
 #include "doc/doc_traffic.h"
+#include "manifest/manifest_show.h"
 #include "test.h"
 #include "traffic/traffic_show.h"
 #include "traffic_text.h"
@@ -417,6 +419,81 @@ static void what_came_later_waits_for_the_clusters_level(void **state)
     }
 }
 
+/* ---- service files --------------------------------------------------------------------------- */
+
+#define SERVICE "name: a\nrun: b\n"
+
+/* The file with all its defaults, as JSON or YAML; or why it is refused. */
+static void show_service_file(struct bytes text, bool yaml, struct buf *ret_shown)
+{
+    struct arena arena;
+    struct manifest manifest;
+    struct bytes fields;
+    struct json_out out;
+    struct err_note note = {{0}};
+    arena_init(&arena, 4096, 1 << 20);
+    buf_init(ret_shown, 1 << 20);
+    json_out_init(&out, ret_shown, false);
+    enum err err = doc_manifest(text, &arena, &fields, &manifest, &note);
+    err = err != ERR_OK ? buf_append(ret_shown, bytes_of_str(note.text))
+          : yaml        ? manifest_show_yaml(&manifest, fields, ret_shown)
+                        : manifest_show(&manifest, &out);
+    assert_int_equal(err, ERR_OK);
+    arena_done(&arena);
+}
+
+static void assert_same_service(struct bytes one, struct bytes other)
+{
+    struct buf shown[2];
+    show_service_file(one, false, &shown[0]);
+    show_service_file(other, false, &shown[1]);
+    assert_int_equal(shown[0].data[0], '{');
+    assert_true(bytes_eq(buf_bytes(&shown[0]), buf_bytes(&shown[1])));
+    buf_done(&shown[0]);
+    buf_done(&shown[1]);
+}
+
+static void service_files_mean_the_same_when_short_and_with_all_defaults(void **state)
+{
+    static const char *const pairs[][2] = {
+        {SERVICE "scale: 3\nrestart: never",
+         SERVICE "scale: {min: 3, max: 3}\nrestart: {when: never}"},
+        {SERVICE "health: /up\ntest: make",
+         SERVICE "health: {ready: {get: /up}}\ntest: {gate: make}"},
+        {SERVICE "env: [A=1=2, B=]\nneeds: x, y", SERVICE "env: {A: 1=2, B: ''}\nneeds: [x, y]"},
+        {SERVICE "route: https://Shop.example", SERVICE "route: [shop.example/*]"},
+        {SERVICE "rollout: {steps: []}\nenv: {A: 'null', B: \"x\\n# y\"}",
+         SERVICE "rollout: {steps: }\nenv: {A: null, B: \"x\\n# y\"}"},
+        {SERVICE "job:\nlimit: {cpu: 0.5}", SERVICE "job: {count: 1}\nlimit: {cpu: 500m}"},
+    };
+    (void)state;
+    for (size_t i = 0; i < sizeof(pairs) / sizeof(pairs[0]); i++) {
+        struct buf whole;
+        show_service_file(bytes_of_str(pairs[i][0]), true, &whole);
+        assert_same_service(bytes_of_str(pairs[i][0]), bytes_of_str(pairs[i][1]));
+        assert_same_service(bytes_of_str(pairs[i][0]), buf_bytes(&whole));
+        buf_done(&whole);
+    }
+}
+
+static void wrong_service_files_are_refused_with_place_and_reason(void **state)
+{
+    static const char *const files[][2] = {
+        {"name: a", "a service needs a name, and run"},
+        {SERVICE "scale: {mxa: 2}",
+         "line 3, column 9: unknown name \"mxa\": did you mean \"max\"?"},
+        {SERVICE "env: [A=1, B]", "line 3, column 7: names with values are expected here"},
+        {SERVICE "route: [/a, '/b/{id}']", "line 3, column 13: no request can match this"},
+    };
+    (void)state;
+    for (size_t i = 0; i < sizeof(files) / sizeof(files[0]); i++) {
+        struct buf said;
+        show_service_file(bytes_of_str(files[i][0]), false, &said);
+        assert_memory_equal(said.data, files[i][1], strlen(files[i][1]));
+        buf_done(&said);
+    }
+}
+
 int main(void)
 {
     const struct CMUnitTest tests[] = {
@@ -428,6 +505,8 @@ int main(void)
         cmocka_unit_test(what_is_shown_is_what_was_read),
         cmocka_unit_test(what_is_refused_is_shown_with_its_reason),
         cmocka_unit_test(knobs_reach_the_data_path),
+        cmocka_unit_test(service_files_mean_the_same_when_short_and_with_all_defaults),
+        cmocka_unit_test(wrong_service_files_are_refused_with_place_and_reason),
     };
     return cmocka_run_group_tests(tests, NULL, NULL);
 }

@@ -1,0 +1,45 @@
+/* Fleet: the gateway's route of a service follows its releases, in the same entry.
+ *
+ * Place: core; see fleet.h. It is that of the newest release that has come through its steps, so
+ * that a `route:` takes effect with the program that serves it, and is taken back with that. */
+#include "fleet/fleet_priv.h"
+#include "traffic/traffic.h"
+
+struct route_source {
+    struct bytes manifest;
+    bool promoted;
+};
+
+static enum err note_route_source(void *context, const struct fleet_row *row)
+{
+    struct route_source *source = context;
+    const uint32_t phase = row->release.phase;
+    const bool promoted = phase >= FLEET_PROMOTING && phase <= FLEET_STABLE;
+    if (promoted || (!source->promoted && !fleet_phase_is_end(phase))) {
+        *source = (struct route_source){row->release.manifest, promoted};
+    }
+    return ERR_OK;
+}
+
+enum err fleet_route_follow(struct apply *a, struct bytes name)
+{
+    struct route_source source = {.promoted = false};
+    struct fleet_row row;
+    enum err err = fleet_get(a->txn, FLEET_SERVICE, name, 0, &row);
+    if (err == ERR_OK && !row.service.removed) {
+        err = fleet_each(a->txn, FLEET_RELEASE, name, note_route_source, &source);
+    }
+    if (err != ERR_OK && err != ERR_NOT_FOUND) {
+        return err;
+    }
+    struct arena arena;
+    struct manifest manifest;
+    const char *reason = NULL;
+    arena_init(&arena, MANIFEST_ARENA_BYTES, MANIFEST_ARENA_BYTES);
+    if (manifest_load(source.manifest, &arena, &manifest, &reason) != ERR_OK) {
+        manifest.route.count = 0;
+    }
+    err = traffic_set_fleets(a, name, &manifest.route);
+    arena_done(&arena);
+    return err;
+}

@@ -1,0 +1,59 @@
+/* Manifests as files again.
+ *
+ * Place: core; see manifest_show.h. */
+#include "manifest/manifest_show.h"
+
+enum {
+    WHOLE_MAX = SHAPE_BYTES_MAX + 4096 /* with the defaults */
+};
+
+enum err manifest_show(const struct manifest *manifest, struct json_out *out)
+{
+    struct buf whole;
+    buf_init(&whole, WHOLE_MAX);
+    enum err err = shape_store(&MANIFEST_SHAPE, manifest, &whole);
+    json_out_object(out);
+    shape_show(&MANIFEST_SHAPE, err == ERR_OK ? buf_bytes(&whole) : bytes_of(NULL, 0), out);
+    json_out_object_end(out);
+    buf_done(&whole);
+    return err == ERR_OK ? out->err : err;
+}
+
+static void write_yaml_lines(const struct shape *shape, struct bytes whole, struct bytes given,
+                             size_t depth, struct writer *w)
+{
+    const struct shape_field *field = NULL;
+    struct bytes value;
+    struct reader r = reader_of(whole);
+    while (w->err == ERR_OK && shape_next(shape, &r, &field, &value)) {
+        struct bytes said = {NULL, 0};
+        const bool is_said = shape_find(shape, given, field, &said);
+        for (size_t i = 0; i < depth; i++) {
+            write_raw(w, BYTES_LITERAL("  "));
+        }
+        write_raw(w, bytes_of_str(field->name));
+        if (field->kind == SHAPE_PART) {
+            write_raw(w, BYTES_LITERAL(":\n"));
+            write_yaml_lines(field->part, value, said, depth + 1, w);
+            continue;
+        }
+        struct json_out out;
+        write_raw(w, BYTES_LITERAL(": "));
+        json_out_init(&out, w->to, false);
+        out.yaml = true;
+        shape_show_value(field, value, &out);
+        w->err = w->err == ERR_OK ? out.err : w->err;
+        write_raw(w, bytes_of_str(is_said ? "\n" : "  # default\n"));
+    }
+}
+
+enum err manifest_show_yaml(const struct manifest *manifest, struct bytes fields, struct buf *to)
+{
+    struct buf whole;
+    buf_init(&whole, WHOLE_MAX);
+    struct writer w = writer_of(to);
+    w.err = shape_store(&MANIFEST_SHAPE, manifest, &whole);
+    write_yaml_lines(&MANIFEST_SHAPE, buf_bytes(&whole), fields, 0, &w);
+    buf_done(&whole);
+    return w.err;
+}

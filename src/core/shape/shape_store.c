@@ -1,0 +1,72 @@
+/* Shapes: structs into rows.
+ *
+ * Place: core; see shape.h. */
+#include "shape/shape.h"
+
+static uint64_t number_in(const struct shape_field *field, const void *from)
+{
+    switch (field->kind) {
+    case SHAPE_FLAG:
+        return *(const bool *)from;
+    case SHAPE_CHOICE:
+        return *(const uint8_t *)from;
+    case SHAPE_SIZE:
+        return *(const uint64_t *)from;
+    case SHAPE_TIME:
+        return *(const clk_ns *)from == CLK_NEVER ? UINT64_MAX : *(const clk_ns *)from / CLK_MS(1);
+    default:
+        return *(const uint32_t *)from;
+    }
+}
+
+static void store_items(const struct shape_field *field, const struct shape_list *list,
+                        struct writer *w)
+{
+    for (uint32_t i = 0; i < list->count; i++) {
+        write_blob(w, list->at[i].name);
+        if (field->kind == SHAPE_MAP && field->of == SHAPE_TEXT) {
+            write_blob(w, list->at[i].text);
+        } else if (field->kind == SHAPE_MAP) {
+            write_varint(w, list->at[i].number);
+        }
+    }
+}
+
+static void store_value(const struct shape_field *field, const uint8_t *object, struct writer *w)
+{
+    const void *from = object + field->at;
+    if (field->kind == SHAPE_TEXT) {
+        write_raw(w, *(const struct bytes *)from);
+    } else if (field->kind == SHAPE_TEXTS || field->kind == SHAPE_MAP) {
+        store_items(field, from, w);
+    } else if (field->kind != SHAPE_PART && shape_fits(field, number_in(field, from))) {
+        write_varint(w, number_in(field, from));
+    } else if (field->kind == SHAPE_PART && w->err == ERR_OK &&
+               (field->given == 0 || *(const bool *)(object + field->given))) {
+        w->err = shape_store(field->part, from, w->to);
+    }
+}
+
+/* An empty list may stand for one that is not, by default. */
+static bool says_something(const struct shape_field *field, size_t len)
+{
+    return len > 0 || field->kind == SHAPE_TEXTS;
+}
+
+enum err shape_store(const struct shape *shape, const void *object, struct buf *to)
+{
+    struct writer w = writer_of(to);
+    for (size_t i = 0; i < shape->count; i++) {
+        const size_t begin = to->len;
+        write_u8(&w, shape->fields[i].number);
+        write_u16(&w, 0);
+        const size_t value = to->len;
+        store_value(&shape->fields[i], object, &w);
+        if (w.err != ERR_OK || to->len - value > UINT16_MAX) {
+            return ERR_FULL;
+        }
+        put_u16(to->data + begin + 1, (uint16_t)(to->len - value));
+        to->len = says_something(&shape->fields[i], to->len - value) ? to->len : begin;
+    }
+    return ERR_OK;
+}

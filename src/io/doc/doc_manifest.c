@@ -1,0 +1,46 @@
+/* The service file. */
+#include "doc/doc_manifest.h"
+
+#include "doc/doc_row.h"
+#include "doc/doc_traffic.h"
+#include "doc/doc_written.h"
+
+static enum err read_manifest_row(const struct doc *root, struct arena *arena,
+                                  struct bytes *ret_fields, struct err_note *note)
+{
+    struct buf row;
+    buf_init(&row, SHAPE_BYTES_MAX);
+    enum err err = doc_row(&MANIFEST_SHAPE, root, NULL, &row, note);
+    *ret_fields = bytes_of(err == ERR_OK ? arena_dup(arena, buf_bytes(&row)) : NULL, row.len);
+    buf_done(&row);
+    return err == ERR_OK && ret_fields->data == NULL ? ERR_FULL : err;
+}
+
+static enum err read_manifest(struct doc *root, struct arena *arena, struct bytes *ret_fields,
+                              struct manifest *ret_manifest, struct err_note *note)
+{
+    const char *reason = NULL;
+    enum err err = doc_written_manifest(root, arena);
+    err = err == ERR_OK ? read_manifest_row(root, arena, ret_fields, note) : err;
+    if (err != ERR_OK) {
+        return err;
+    }
+    err = manifest_load(*ret_fields, arena, ret_manifest, &reason);
+    if (err != ERR_OK) {
+        return err == ERR_FULL ? err : err_note_set(note, err, "%s", reason);
+    }
+    return ret_manifest->route.count > 0
+               ? doc_check_places(&ret_manifest->route, doc_find(root, "route"), note)
+               : ERR_OK;
+}
+
+enum err doc_manifest(struct bytes text, struct arena *arena, struct bytes *ret_fields,
+                      struct manifest *ret_manifest, struct err_note *note)
+{
+    struct doc *root = NULL;
+    enum err err = doc_written_parse(text, arena, &root, note);
+    err = err == ERR_OK ? read_manifest(root, arena, ret_fields, ret_manifest, note) : err;
+    return err == ERR_FULL || err == ERR_TOO_LARGE
+               ? err_note_set(note, ERR_TOO_LARGE, "there is too much in it: at most 60 KiB")
+               : err;
+}
