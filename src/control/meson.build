@@ -22,6 +22,7 @@ foreach module : [
   'callers',
   'expiry',
   'coordinates',
+  'gauges',
   'queries',
   'locks',
   'beside',

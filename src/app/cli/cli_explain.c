@@ -96,6 +96,24 @@ static void tell_left_out(const json_t *service, const char *count_name, const c
     }
 }
 
+/* deployment NULL: the service has none. */
+static void tell_deployment(const json_t *deployment)
+{
+    uint64_t weighted = client_number(deployment, "weighted");
+    uint64_t share = client_number(deployment, "share");
+    if (weighted > 0) {
+        (void)printf("    release %llu gets %g%% of the requests, the others %g%%\n",
+                     (unsigned long long)weighted, (double)share / 10, (double)(1000 - share) / 10);
+    }
+    if (json_is_true(json_object_get(deployment, "holds"))) {
+        (void)printf(
+            "    no instance is up: a request waits for one, %g s at most (%llu of %llu do)\n",
+            (double)client_number(deployment, "hold_ms") / 1000,
+            (unsigned long long)client_number(deployment, "held"),
+            (unsigned long long)client_number(deployment, "held_max"));
+    }
+}
+
 /* weights: of all services of the route; 0: there is no route. */
 static void tell_service(const json_t *service, uint64_t weights)
 {
@@ -119,6 +137,7 @@ static void tell_service(const json_t *service, uint64_t weights)
         (void)printf(" on one of %llu threads", (unsigned long long)edges);
     }
     (void)printf("\n");
+    tell_deployment(json_object_get(service, "deployment"));
     for (size_t i = 0; i < json_array_size(instances); i++) {
         const json_t *instance = json_array_get(instances, i);
         const char *checks = json_is_true(json_object_get(service, "fixed")) ? "has no checks"
@@ -128,7 +147,11 @@ static void tell_service(const json_t *service, uint64_t weights)
         const char *id = client_text(instance, "id");
         const char *address = client_text(instance, "address");
         bool same = strcmp(id, address) == 0;
-        (void)printf("    %s%s%s: %s, ", same ? "" : id, same ? "" : " at ", address, checks);
+        (void)printf("    %s%s%s: ", same ? "" : id, same ? "" : " at ", address);
+        if (client_number(instance, "release") > 0) {
+            (void)printf("release %llu, ", (unsigned long long)client_number(instance, "release"));
+        }
+        (void)printf("%s, ", checks);
         tell_breaker(instance);
         (void)printf(", %llu under way", (unsigned long long)client_number(instance, "in_flight"));
         uint64_t latency_us = client_number(instance, "latency_us"); /* 0: it was not asked yet */

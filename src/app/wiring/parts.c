@@ -9,6 +9,7 @@
 #include "eureka/eureka.h"
 #include "expiry/expiry.h"
 #include "gateway/gateway.h"
+#include "gauges/gauges.h"
 #include "gossip/gossip.h"
 #include "groups/groups.h"
 #include "health/health.h"
@@ -54,6 +55,7 @@ struct parts {
     struct groups *groups;
     struct expiry *expiry;
     struct coordinates *coordinates;
+    struct gauges *gauges;
     struct locks *locks;
     struct logs *logs;
     struct intake *intake;
@@ -134,6 +136,24 @@ static void catch_up(struct node *node)
 }
 
 /* ---- starting -------------------------------------------------------------------------------- */
+
+/* start_NAME, of a part that needs nothing but the node. */
+#define START(NAME)                                                                                \
+    static enum err start_##NAME(struct parts *parts, struct err_note *note)                       \
+    {                                                                                              \
+        (void)note;                                                                                \
+        return NAME##_start(parts->node, &parts->NAME);                                            \
+    }
+
+START(sessions)
+START(gossip)
+START(mirror)
+START(releases)
+START(groups)
+START(locks)
+START(expiry)
+START(coordinates)
+START(gauges)
 
 static enum err start_zookeeper(struct parts *parts, struct err_note *note)
 {
@@ -300,7 +320,8 @@ static enum err start_gateway(struct parts *parts, struct err_note *note)
                               .proxies = plan->gateway_proxies,
                               .tls_proxies = plan->gateway_tls_proxies,
                               .trusted = plan->gateway_trusted_proxies,
-                              .callers = plan->gateway_callers};
+                              .callers = plan->gateway_callers,
+                              .gauges = parts->gauges};
     if (plan->logs_requests) {
         cfg.log_reader = (struct gateway_log_reader){journal_add_requests, parts->journal};
     }
@@ -360,34 +381,10 @@ static enum err start_http(struct parts *parts, struct err_note *note)
     return doors_listen(parts->doors, &beside, parts->certificates.shown, note);
 }
 
-static enum err start_sessions(struct parts *parts, struct err_note *note)
-{
-    (void)note;
-    return sessions_start(parts->node, &parts->sessions);
-}
-
 static enum err start_discovery(struct parts *parts, struct err_note *note)
 {
     (void)note;
     return discovery_start(parts->node, parts->gossip, &parts->discovery);
-}
-
-static enum err start_gossip(struct parts *parts, struct err_note *note)
-{
-    (void)note;
-    return gossip_start(parts->node, &parts->gossip);
-}
-
-static enum err start_mirror(struct parts *parts, struct err_note *note)
-{
-    (void)note;
-    return mirror_start(parts->node, &parts->mirror);
-}
-
-static enum err start_releases(struct parts *parts, struct err_note *note)
-{
-    (void)note;
-    return releases_start(parts->node, &parts->releases);
 }
 
 static enum err start_health(struct parts *parts, struct err_note *note)
@@ -411,30 +408,6 @@ static enum err start_answers(struct parts *parts, struct err_note *note)
 {
     (void)note;
     return answers_start(parts->node, &parts->cfg.plan->http, &parts->answers);
-}
-
-static enum err start_groups(struct parts *parts, struct err_note *note)
-{
-    (void)note;
-    return groups_start(parts->node, &parts->groups);
-}
-
-static enum err start_locks(struct parts *parts, struct err_note *note)
-{
-    (void)note;
-    return locks_start(parts->node, &parts->locks);
-}
-
-static enum err start_expiry(struct parts *parts, struct err_note *note)
-{
-    (void)note;
-    return expiry_start(parts->node, &parts->expiry);
-}
-
-static enum err start_coordinates(struct parts *parts, struct err_note *note)
-{
-    (void)note;
-    return coordinates_start(parts->node, &parts->coordinates);
 }
 
 static enum err start_logs(struct parts *parts, struct err_note *note)
@@ -548,6 +521,7 @@ STOP(mirror)
 STOP(releases)
 STOP(expiry)
 STOP(coordinates)
+STOP(gauges)
 STOP(locks)
 STOP(logs)
 STOP(intake)
@@ -657,6 +631,7 @@ static const struct part {
     {"sessions",     BASE, start_sessions,    stop_sessions,  stop_sessions,  NULL},
     {"gossip",       BASE, start_gossip,      stop_gossip,    stop_gossip,    NULL},
     {"discovery",    BASE, start_discovery,   stop_discovery, stop_discovery, NULL},
+    {"gauges",       BASE, start_gauges,      stop_gauges,    stop_gauges,    NULL},
     {"coordinates",  BASE, start_coordinates, stop_coordinates, stop_coordinates, NULL},
     {"logs",         BASE, start_logs,        stop_logs,      stop_logs,      NULL},
     {"intake",       BASE, start_intake,      stop_intake,    stop_intake,    NULL},

@@ -29,7 +29,7 @@ static const struct lanes_row ROWS[LANES_KINDS] = {
     [LANES_LOGS]   = {"logs",   2,    1024 * 1024 + 256, 8 * 1024 * 1024},
     [LANES_SEARCH] = {"search", 2,    1024 * 1024 + 256, 4 * 1024 * 1024},
     [LANES_TAIL]   = {"tail",   2,    1024 * 1024 + 256, 4 * 1024 * 1024},
-    [LANES_GAUGES] = {"gauges", 2,    1024 * 1024,     4 * 1024 * 1024},
+    [LANES_GAUGES] = {"gauges", 2,    4 * 1024 * 1024, 8 * 1024 * 1024},
     [LANES_ARTIFACT] = {"artifact", 2, 1024 * 1024 + 256, 4 * 1024 * 1024},
     [LANES_BACKLOG] = {"backlog", 2,  1024,            256 * 1024},
 };

@@ -18,7 +18,8 @@ static bool is_unsent(enum gateway_reason reason)
 {
     return reason == GATEWAY_REASON_NO_ENDPOINT || reason == GATEWAY_REASON_BREAKER_OPEN ||
            reason == GATEWAY_REASON_OVERFLOW || reason == GATEWAY_REASON_CONNECT_FAILED ||
-           reason == GATEWAY_REASON_CONNECT_TIMEOUT;
+           reason == GATEWAY_REASON_CONNECT_TIMEOUT || reason == GATEWAY_REASON_HOLD_FULL ||
+           reason == GATEWAY_REASON_HOLD_TIMEOUT;
 }
 
 static const struct route_fallback *fallback_for(const struct gw_exchange *ex,

@@ -44,6 +44,7 @@ struct gw_stream {
     struct gw_stream_head *head; /* NULL: it is whole */
     struct buf ahead;            /* of the request's body, framed as in HTTP/1 */
     size_t owed;                 /* bytes of it that the client may send anew once they are taken */
+    size_t owed_alone;           /* more of them, which the connection's window has got back */
     bool head_only;
     bool chunked; /* the request's body */
     bool whole;   /* the client has sent it all */

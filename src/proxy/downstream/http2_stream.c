@@ -10,6 +10,7 @@
 #include "downstream/http2_priv.h"
 #include "edge/state.h"
 #include "exchange/events.h"
+#include "exchange/exchange.h"
 #include "flow/head.h"
 #include "flow/hold.h"
 #include "http1/http1_write.h"
@@ -320,12 +321,20 @@ static void feed(struct gw_stream *stream)
         buf_consume(ahead, used < ahead->len ? used : ahead->len);
     }
     if (ahead->len > 0 && stream->request.exchange != NULL) {
+        if (stream->request.exchange->phase == GW_HELD) {
+            /* It may wait long, and behind others, which need the connection's window. */
+            (void)nghttp2_session_consume_connection(stream->http2->session, stream->owed);
+            stream->owed_alone += stream->owed;
+            stream->owed = 0;
+        }
         return;
     }
     gw_let_go(edge, ahead);
     buf_init(ahead, GW_AHEAD_MAX);
     (void)nghttp2_session_consume(stream->http2->session, stream->id, stream->owed);
+    (void)nghttp2_session_consume_stream(stream->http2->session, stream->id, stream->owed_alone);
     stream->owed = 0;
+    stream->owed_alone = 0;
 }
 
 bool gw_stream_body(struct gw_stream *stream, struct bytes data)

@@ -70,6 +70,7 @@ struct gateway_edge *gateway_edge_new(const struct gateway_edge_cfg *cfg)
     list_init(&edge->end.link);
     list_init(&edge->telling);
     list_init(&edge->hearing);
+    list_init(&edge->counting);
     size_t clients = (size_t)edge->limits.clients_max + GW_OVER_CLIENTS;
     pool_init(&edge->client_pool, sizeof(struct gw_client), clients, POOL_CACHED_MAX);
     pool_init(&edge->exchange_pool, sizeof(struct gw_exchange), 2 * clients, POOL_CACHED_MAX);
@@ -97,6 +98,7 @@ void gateway_edge_free(struct gateway_edge *edge)
     CHECK(edge->outs == 0 && edge->held == 0);
     CHECK(edge->resolver == NULL);
     gw_services_free(edge);
+    map_done(&edge->released);
     map_done(&edge->names);
     gw_table_unref(edge->table);
     gw_rates_done(edge);
@@ -206,6 +208,7 @@ static void begin_stop(struct gateway_edge *edge, clk_ns patience, void (*on_sto
     edge->on_stopped = on_stopped;
     edge->on_stopped_self = self;
     loop_timer_set(edge->loop, &edge->drain, loop_now(edge->loop) + patience, drain_over);
+    gateway_edge_set_waker(edge, NULL, NULL);
     gw_mirror_stop(edge);
     gw_names_stop(edge);
 }

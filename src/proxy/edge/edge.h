@@ -17,6 +17,7 @@
 #ifndef EDGE_EDGE_H
 #define EDGE_EDGE_H
 
+#include "counts/counts.h"
 #include "http1/http1.h"
 #include "loop/loop.h"
 #include "net/net.h"
@@ -104,6 +105,7 @@ struct gateway_endpoint_def {
     uint16_t port;     /* there */
     bool down;         /* its checks say so: it gets nothing, and is remembered */
     uint32_t weight;   /* for BALANCE_WEIGHTED; 0: 1 */
+    uint32_t release;  /* of a deployed service; 0: none */
 };
 
 /* One traffic table for several edges. */
@@ -132,11 +134,41 @@ void gateway_edge_drop_instance(struct gateway_edge *edge, struct bytes name, st
                                 uint32_t apart);
 /* How many instances of the service no request can be sent to. */
 size_t gateway_edge_unusable(struct gateway_edge *edge, struct bytes name);
-/* The service is not registered any more; does nothing when it is not known. */
+/* The service is not registered any more; does nothing when it is not known. One that is deployed
+ * stays, without instances. */
 void gateway_edge_drop_service(struct gateway_edge *edge, struct bytes name);
 /* Drops every service for which keep says false. */
 void gateway_edge_sweep_services(struct gateway_edge *edge,
                                  bool (*keep)(void *context, struct bytes name), void *context);
+
+/* --- deployed services --- */
+
+/* What the fleet says of a service. */
+struct gateway_deployment {
+    /* The instances of this release get `share` thousandths of the requests, all others the rest; a
+     * side without one that is up leaves its part to the other. 0: all get alike. */
+    uint32_t weighted;
+    uint32_t share;
+    /* While another release is up, the service's breaker hears of no failure of this one. */
+    uint32_t candidate;
+    /* While no instance is up, so many requests wait on the node, each for so long. */
+    uint32_t held;
+    clk_ns hold;
+};
+
+/* The service is known from now on, registered or not. Copied. */
+void gateway_edge_set_deployment(struct gateway_edge *edge, struct bytes name,
+                                 const struct gateway_deployment *deployment);
+/* Those for which keep says false are not deployed any more; they stay until they are dropped. */
+void gateway_edge_sweep_deployments(struct gateway_edge *edge,
+                                    bool (*keep)(void *context, struct bytes name), void *context);
+/* wake: a request is held, see the counts; at most once a second for one sleep of a service. NULL,
+ * as at first and after a stop: no instance will be heard of, so no request waits for one. */
+void gateway_edge_set_waker(struct gateway_edge *edge, void (*wake)(void *self), void *self);
+/* What was counted since the last call, for each release that has something to say. */
+void gateway_edge_collect(struct gateway_edge *edge, counts_visit_fn *visit, void *context);
+/* Whether an instance with this id and a release is in the tables, or still has a request. */
+bool gateway_edge_uses(const struct gateway_edge *edge, struct bytes id);
 
 /* --- other edges --- */
 

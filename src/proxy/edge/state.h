@@ -45,7 +45,9 @@ struct gateway_edge {
     clk_ns keepalive_timeout; /* of a client that has asked nothing yet */
     clk_ns header_timeout;
     struct map services;
-    struct map names;       /* struct gw_name */
+    struct map released;  /* struct gw_endpoint that have had a release, also those that are gone */
+    struct list counting; /* struct gw_service */
+    struct map names;     /* struct gw_name */
     struct names *resolver; /* NULL: nothing was looked up yet */
     struct hash_seed seed;
     struct list clients;
@@ -98,6 +100,8 @@ struct gateway_edge {
     struct loop_timer look;            /* for the gauges */
     uint64_t requests_seen;            /* at the last look */
     uint64_t errors_seen;
+    void (*wake)(void *self); /* NULL: no request is held */
+    void *wake_self;
     void (*on_stopped)(void *self);
     void *on_stopped_self;
 };

@@ -13,6 +13,7 @@
 #include "exchange/body.h"
 #include "exchange/events.h"
 #include "exchange/exchange.h"
+#include "exchange/held.h"
 #include "exchange/interim.h"
 #include "exchange/keep.h"
 #include "exchange/reason.h"
@@ -21,10 +22,15 @@
 #include "flow/out.h"
 #include "report/metrics.h"
 #include "service/endpoint.h"
+#include "service/meter.h"
 #include "service/policy.h"
 #include "service/service.h"
 #include "text/text.h"
 #include "upstream/upstream.h"
+
+enum {
+    KNOCKS_MAX = 16 /* about 1.7 s */
+};
 
 static const struct policy *policy_of(const struct gw_exchange *ex)
 {
@@ -70,6 +76,12 @@ static void open_connection(struct gw_exchange *ex)
 static void attempt(struct gw_exchange *ex, bool fresh)
 {
     enum gateway_reason reason = gw_endpoint_choose(ex);
+    if (reason == GATEWAY_REASON_NO_ENDPOINT && gw_held_is_due(ex)) {
+        gw_endpoint_leave(ex);
+        gw_service_step_out(ex);
+        gw_held_begin(ex);
+        return;
+    }
     if (reason != GATEWAY_REASON_NONE) {
         gw_exchange_refuse(ex, reason, NULL);
         return;
@@ -90,6 +102,18 @@ static void attempt(struct gw_exchange *ex, bool fresh)
 }
 
 void gw_exchange_enter(struct gw_exchange *ex)
+{
+    if (ex->service->deployed.is) {
+        gw_meter_come(ex);
+        if (gw_held_is_due(ex)) {
+            gw_held_begin(ex);
+            return;
+        }
+    }
+    gw_exchange_admit(ex);
+}
+
+void gw_exchange_admit(struct gw_exchange *ex)
 {
     switch (gw_service_enter(ex)) {
     case GW_ENTERED:
@@ -169,11 +193,18 @@ static clk_ns last_moment(const struct gw_exchange *ex)
     return after(ex->since, ex->timeout);
 }
 
-/* Whether the request may be sent to another instance. unsent: nobody has got it. */
+/* Whether the request can be sent once more. unsent: nobody has got it. */
+static bool can_repeat(const struct gw_exchange *ex, bool unsent)
+{
+    return gw_keep_has_all(ex) && (unsent || ex->idempotent) &&
+           loop_now(ex->edge->loop) < last_moment(ex);
+}
+
+/* Whether it may be sent to another instance; its own need not be among those that are up. */
 static bool may_repeat(const struct gw_exchange *ex, bool unsent)
 {
-    return ex->retries_taken < ex->retries_max && gw_keep_has_all(ex) && ex->service->up > 1 &&
-           (unsent || ex->idempotent) && loop_now(ex->edge->loop) < last_moment(ex);
+    size_t others = ex->service->up - (ex->endpoint->counts_up ? 1 : 0);
+    return ex->retries_taken < ex->retries_max && others > 0 && can_repeat(ex, unsent);
 }
 
 static bool take_retry(struct gw_exchange *ex)
@@ -188,14 +219,31 @@ static void note_retry(struct gw_exchange *ex)
     metric_add(&ex->edge->metrics.retries, 1);
 }
 
-static void repeat_later(struct gw_exchange *ex)
+static void repeat_later(struct gw_exchange *ex, uint32_t nth)
 {
     note_retry(ex);
-    ex->retries_taken++;
     ex->phase = GW_PAUSING;
-    ex->go_on_at =
-        loop_now(ex->edge->loop) + retry_pause(ex->retries_taken, loop_rnd(ex->edge->loop));
+    ex->go_on_at = loop_now(ex->edge->loop) + retry_pause(nth, loop_rnd(ex->edge->loop));
     gw_downstream_wake(ex->downstream);
+}
+
+/* An instance of a deployed service that ends is replaced, and the tables say so in a moment. All
+ * its requests fail at once, which no budget is made for; they are repeated even when it is the
+ * only one, to be held then. A refused connection has cost nobody anything, and is no retry. */
+static bool outlives_instance(struct gw_exchange *ex, enum gateway_reason reason, bool unsent)
+{
+    if (!ex->service->deployed.is || ex->retries_max == 0 || !can_repeat(ex, unsent)) {
+        return false;
+    }
+    if (reason == GATEWAY_REASON_CONNECT_FAILED && ex->knocks < KNOCKS_MAX) {
+        repeat_later(ex, ++ex->knocks);
+        return true;
+    }
+    if (ex->retries_taken < ex->retries_max) {
+        repeat_later(ex, ++ex->retries_taken);
+        return true;
+    }
+    return false;
 }
 
 /* --- failures --- */
@@ -228,11 +276,14 @@ static void failed_before_answer(struct gw_exchange *ex, enum gateway_reason rea
     }
     bool unsent =
         reason == GATEWAY_REASON_CONNECT_FAILED || reason == GATEWAY_REASON_CONNECT_TIMEOUT;
+    if ((unsent || closed) && outlives_instance(ex, reason, unsent)) {
+        return;
+    }
     bool again = unsent || closed || reason == GATEWAY_REASON_RESPONSE_TIMEOUT;
     if (!again || !may_repeat(ex, unsent)) {
         gw_exchange_refuse(ex, reason, detail);
     } else if (take_retry(ex)) {
-        repeat_later(ex);
+        repeat_later(ex, ++ex->retries_taken);
     } else {
         gw_exchange_refuse(ex, GATEWAY_REASON_RETRIES_SPENT, gateway_reason_text(reason));
     }
@@ -323,7 +374,7 @@ void gw_exchange_repeat(struct gw_exchange *ex)
     if (ex->retries_spent) {
         gw_exchange_refuse(ex, GATEWAY_REASON_RETRIES_SPENT, NULL);
     } else {
-        repeat_later(ex);
+        repeat_later(ex, ++ex->retries_taken);
     }
 }
 
@@ -345,6 +396,8 @@ clk_ns gw_exchange_deadline(const struct gw_exchange *ex)
         break;
     case GW_QUEUED:
         return earlier(ex->progress + ex->service->limits.queue_time, last_moment(ex));
+    case GW_HELD:
+        return ex->held_until;
     case GW_PAUSING:
         return ex->go_on_at;
     case GW_CONNECTING:
@@ -401,6 +454,9 @@ void gw_on_time(struct gw_exchange *ex)
         break;
     case GW_QUEUED:
         gw_exchange_refuse(ex, GATEWAY_REASON_OVERFLOW, NULL);
+        break;
+    case GW_HELD:
+        gw_held_timed_out(ex);
         break;
     case GW_PAUSING:
         attempt(ex, false);

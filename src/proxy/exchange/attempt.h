@@ -11,6 +11,8 @@ struct gw_exchange;
 
 /* Its service is known: now, after a wait, or never. */
 void gw_exchange_enter(struct gw_exchange *ex);
+/* It was held, and is not any more. */
+void gw_exchange_admit(struct gw_exchange *ex);
 /* Its turn at the service has come. */
 void gw_exchange_go_on(struct gw_exchange *ex);
 /* The attempt cannot succeed: another one, an answer of our own, or breaking off. */

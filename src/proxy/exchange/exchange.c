@@ -131,6 +131,7 @@ void gw_exchange_refuse(struct gw_exchange *ex, enum gateway_reason reason, cons
     reason = known;
     if (reason == GATEWAY_REASON_BREAKER_OPEN) {
         detail = gw_breaker_text(ex->service, ex->judge);
+        gw_service_note_shut(ex);
     } else if (reason == GATEWAY_REASON_NO_ENDPOINT && detail == NULL) {
         detail = gw_endpoint_text(ex->service);
     }

@@ -5,6 +5,7 @@
  *   ROUTING --> CONNECTING --> WAITING --answer's head--> ANSWERING --> freed
  *      |           ^   |          |
  *      +-> QUEUED -+   +----------+--> PAUSING --> CONNECTING   another attempt
+ *      +-> HELD ---+                      +--> HELD             the last instance is gone
  */
 #ifndef EXCHANGE_EXCHANGE_H
 #define EXCHANGE_EXCHANGE_H
@@ -21,6 +22,7 @@ struct gw_downstream;
 struct gw_endpoint;
 struct gw_gzip;
 struct gw_kept;
+struct gw_meter;
 struct gw_out;
 struct gw_partial;
 struct gw_service;
@@ -37,6 +39,7 @@ enum gw_continued {
 enum gw_phase {
     GW_ROUTING,
     GW_QUEUED,  /* for its turn at a busy service */
+    GW_HELD,    /* for the first instance of a deployed service */
     GW_PAUSING, /* before another attempt */
     GW_CONNECTING,
     GW_WAITING,
@@ -57,6 +60,7 @@ struct gw_exchange {
     struct gw_partial *partial;            /* of the answer's head */
     struct gw_gzip *gzip;                  /* compresses the answer; NULL: nothing does */
     struct buf *copied;                    /* the request's body so far, for mirrors; NULL: none */
+    struct gw_meter *meter;                /* where it is in flight; NULL: not deployed */
     struct http1_body answer;
     clk_ns timeout; /* as route and policy say; CLK_NEVER: none */
     clk_ns try_timeout;
@@ -73,6 +77,7 @@ struct gw_exchange {
     clk_ns since;         /* the request's first byte */
     clk_ns progress;      /* the last step forward: what timeouts are counted from */
     clk_ns go_on_at;      /* GW_PAUSING; also of one refused for its rate */
+    clk_ns held_until;    /* however often it is held; 0: it has not been */
     clk_ns answered;      /* the head of an instance's answer was passed on; 0: not yet */
     clk_ns upstream_time; /* that instances took, all attempts together */
     uint64_t bytes_in;
@@ -95,6 +100,7 @@ struct gw_exchange {
     uint8_t phase;         /* enum gw_phase */
     uint8_t attempts;      /* so far */
     uint8_t retries_taken; /* of the service's budget */
+    uint8_t knocks;        /* connections that instances of a deployed service have refused */
     uint8_t interim;       /* 1xx heads so far */
     uint8_t elsewhere;     /* this attempt goes to the other address, of this family; 0: no */
     bool retries_spent;    /* another attempt was due, and none was left */

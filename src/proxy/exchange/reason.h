@@ -18,6 +18,10 @@
       "the route of this request is stored, but this version of the gateway refuses it")           \
     X(NO_SERVICE, "no_service", 404, "no service of this name is registered")                      \
     X(NO_ENDPOINT, "no_endpoint", 503, "no instance of the service passes its checks")             \
+    X(HOLD_FULL, "hold_full", 503,                                                                 \
+      "the service is being started, and too many requests wait for it; try again later")          \
+    X(HOLD_TIMEOUT, "hold_timeout", 503,                                                           \
+      "no instance of the service became ready in time; flotilla why tells the cause")             \
     X(STARTING, "starting", 503, "the node has just started and does not know everything yet")     \
     X(BREAKER_OPEN, "breaker_open", 503,                                                           \
       "the service fails too often and is left alone for a while")                                 \

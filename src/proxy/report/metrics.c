@@ -12,6 +12,7 @@
 #include "mem/mem.h"
 #include "report/series.h"
 #include "service/endpoint.h"
+#include "service/meter.h"
 #include "service/service.h"
 
 #include <stdio.h>
@@ -88,6 +89,9 @@ void gw_metrics_attempt(struct gw_exchange *ex, enum breaker_result result)
         endpoint->tally = make_tally(ex->edge, GW_SERIES_INSTANCE, ex->service->name, endpoint->id);
     }
     gw_tally_add(endpoint->tally, result, took / 1000);
+    if (ex->meter != NULL) {
+        gw_meter_attempt(ex, result, took);
+    }
 }
 
 /* --- once a second --- */

@@ -5,6 +5,7 @@
 #define SERVICE_ENDPOINT_H
 
 #include "balance/balance.h"
+#include "map/map.h"
 #include "net/net.h"
 #include "service/breaker.h"
 
@@ -24,6 +25,8 @@ struct gw_endpoint {
     bool down;            /* its checks say so */
     bool counts_up;       /* in its service's `up`, */
     bool counts_ejected;  /* and `ejected` */
+    bool listed;          /* in edge->released */
+    uint32_t release;     /* 0: none */
     size_t at;            /* in its service's list */
     struct list sibling;  /* the endpoints of its instance */
     struct gw_breaker breaker;
@@ -33,6 +36,7 @@ struct gw_endpoint {
     struct net_addr addr;       /* where it was reached last */
     struct net_addr other;      /* where it may be as well; none: nowhere else */
     char addr_text[NET_ADDR_TEXT_MAX];
+    struct map_node by_id;
     struct bytes id;
     struct bytes host; /* its name; empty: it has an address alone */
     uint8_t id_data[]; /* and the host's */

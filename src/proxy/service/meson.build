@@ -1,1 +1,1 @@
-proxy_sources += files('breaker.c', 'endpoint.c', 'names.c', 'policy.c', 'service.c')
+proxy_sources += files('breaker.c', 'deployed.c', 'endpoint.c', 'meter.c', 'names.c', 'policy.c', 'service.c')

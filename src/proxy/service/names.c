@@ -56,6 +56,7 @@ struct gw_given {
     bool down;
     uint16_t port;
     uint32_t weight;
+    uint32_t release;
     uint32_t apart;
     size_t len;
     uint8_t id[];
@@ -83,7 +84,8 @@ static void place_named(struct gw_given *given)
                                           .other = net_addr_with_port(&name->other, given->port),
                                           .host = name->host,
                                           .down = given->down,
-                                          .weight = given->weight};
+                                          .weight = given->weight,
+                                          .release = given->release};
     }
     recount(&given->service->unresolved, &given->unresolved, name->count == 0);
     gw_service_place(given->service, &given->endpoints, defs, name->count);
@@ -282,6 +284,7 @@ static struct gw_given *give(struct gw_service *service, const struct gateway_en
     given->down = def->down;
     given->port = def->port;
     given->weight = def->weight;
+    given->release = def->release;
     name_as(given, def->host.len > 0 ? name_get(service->edge, def->host) : NULL);
     recount(&service->unusable, &given->unusable, given->name == NULL && def->addr.len == 0);
     if (given->name != NULL) {

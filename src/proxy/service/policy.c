@@ -16,10 +16,12 @@
 #include "edge/state.h"
 #include "exchange/attempt.h"
 #include "exchange/exchange.h"
+#include "exchange/held.h"
 #include "exchange/reason.h"
 #include "log/log.h"
 #include "service/breaker.h"
 #include "service/endpoint.h"
+#include "service/meter.h"
 #include "service/names.h"
 #include "service/service.h"
 
@@ -41,14 +43,15 @@ static bool has_room(const struct gw_service *service, const struct gw_endpoint 
 }
 
 /* Whether an instance could take one more. When there is none at all nobody need wait for it. */
-static bool service_has_room(const struct gw_service *service)
+static bool service_has_room(struct gw_service *service)
 {
     if (service->bulkhead.in_flight < service->limits.endpoint_in_flight || service->up == 0) {
         return true;
     }
     bool panic = service->ejected == service->up;
-    for (size_t i = 0; i < service->count; i++) {
-        const struct gw_endpoint *endpoint = endpoint_of(service->endpoints[i]);
+    const struct gw_side all = gw_deployed_in_play(service);
+    for (size_t i = 0; i < all.count; i++) {
+        const struct gw_endpoint *endpoint = endpoint_of(all.nodes[i]);
         if (!endpoint->down && has_room(service, endpoint) &&
             (panic || endpoint->breaker.own.state == BREAKER_CLOSED)) {
             return true;
@@ -81,12 +84,24 @@ bool gw_service_pass(struct gw_exchange *ex)
     return true;
 }
 
-/* Who has another service to ask needs the head for it. */
+/* Who has another service to ask needs the head for it, and so does who may be held. */
 bool gw_service_is_shut(struct gw_exchange *ex)
 {
     const struct traffic_rule *rule = ex->match.rule;
     return (rule == NULL || rule->fallback == NULL || ex->fallen) &&
-           !breaker_may_pass(&ex->judge->breaker.own, gw_judge_cfg(ex), now_of(ex), ex->idempotent);
+           !breaker_may_pass(&ex->judge->breaker.own, gw_judge_cfg(ex), now_of(ex),
+                             ex->idempotent) &&
+           !(ex->service->up == 0 && gw_deployed_holds(ex->service));
+}
+
+void gw_service_note_shut(struct gw_exchange *ex)
+{
+    struct gw_service *service = ex->service;
+    const struct breaker *breaker = &service->breaker.own;
+    if (service->deployed.is && service->deployed.failed != 0 && ex->judge == service &&
+        breaker->state != BREAKER_CLOSED && breaker->order == BREAKER_AUTO) {
+        gw_meter_shun(service, service->deployed.failed);
+    }
 }
 
 enum gw_entry gw_service_enter(struct gw_exchange *ex)
@@ -111,6 +126,15 @@ enum gw_entry gw_service_enter(struct gw_exchange *ex)
     return GW_CROWDED;
 }
 
+/* Whether a request that is held would be let in now, or has nothing to wait for. */
+static bool takes_held(struct gw_service *service)
+{
+    if (service->up == 0) {
+        return !gw_deployed_holds(service);
+    }
+    return service->bulkhead.in_flight < service->limits.in_flight && service_has_room(service);
+}
+
 static void serve_waiting(struct loop_call *call)
 {
     struct gw_service *service = CONTAINER_OF(call, struct gw_service, serve);
@@ -123,30 +147,44 @@ static void serve_waiting(struct loop_call *call)
         ex->phase = GW_ROUTING;
         gw_exchange_go_on(ex);
     }
+    for (struct gw_exchange *ex; (ex = gw_held_oldest(service)) != NULL && takes_held(service);) {
+        gw_held_end(ex);
+        gw_exchange_admit(ex);
+    }
     gw_service_unref(service);
 }
 
-static void wake_waiting(struct gw_service *service)
+void gw_service_wake(struct gw_service *service)
 {
-    if (service->bulkhead.queued > 0) {
+    if (service->bulkhead.queued > 0 || service->deployed.held_count > 0) {
         loop_defer(service->edge->loop, &service->serve, serve_waiting);
     }
 }
 
-void gw_service_leave(struct gw_exchange *ex)
+void gw_service_step_out(struct gw_exchange *ex)
 {
     struct gw_service *service = ex->service;
     breaker_leave(&ex->judge->breaker.own, &ex->service_pass);
     if (ex->entered) {
         ex->entered = false;
         bulkhead_leave(&service->bulkhead);
-        wake_waiting(service);
+        gw_service_wake(service);
     } else if (ex->phase == GW_QUEUED) {
         ex->phase = GW_ROUTING;
         bulkhead_give_up(&service->bulkhead, &ex->wait);
+    } else if (ex->phase == GW_HELD) {
+        gw_held_end(ex);
+    }
+}
+
+void gw_service_leave(struct gw_exchange *ex)
+{
+    gw_service_step_out(ex);
+    if (ex->meter != NULL) {
+        gw_meter_leave(ex);
     }
     gw_service_unref(ex->judge);
-    gw_service_unref(service);
+    gw_service_unref(ex->service);
 }
 
 void gw_service_release(struct gw_exchange *ex)
@@ -155,7 +193,7 @@ void gw_service_release(struct gw_exchange *ex)
     ex->entered = false;
     ex->endpoint->load.in_flight--;
     bulkhead_leave(&ex->service->bulkhead);
-    wake_waiting(ex->service);
+    gw_service_wake(ex->service);
 }
 
 /* --- results --- */
@@ -206,6 +244,13 @@ static void note_probe(struct gw_exchange *ex, const struct breaker_pass *pass,
 void gw_service_result(struct gw_exchange *ex, enum breaker_result result, clk_ns retry_after)
 {
     struct gw_service *judge = ex->judge;
+    if (result != BREAKER_OK && ex->endpoint != NULL) {
+        if (gw_deployed_is_on_trial(ex)) {
+            breaker_leave(&judge->breaker.own, &ex->service_pass);
+            return;
+        }
+        ex->service->deployed.failed = ex->endpoint->release;
+    }
     const struct breaker_now now = {.cfg = gw_judge_cfg(ex),
                                     .now = now_of(ex),
                                     .rnd = loop_rnd(ex->edge->loop),
@@ -284,18 +329,22 @@ void gw_service_obey(struct gw_service *service)
     for (size_t i = 0; i < service->count; i++) {
         gw_service_obey_one(service, endpoint_of(service->endpoints[i]));
     }
-    wake_waiting(service);
+    gw_service_wake(service);
 }
 
 void gw_service_count(struct gw_service *service, struct gw_endpoint *endpoint)
 {
+    bool was_away = service->up == 0;
     service->up -= endpoint->counts_up ? 1 : 0;
     service->ejected -= endpoint->counts_ejected ? 1 : 0;
     endpoint->counts_up = !endpoint->gone && !endpoint->down;
     endpoint->counts_ejected = endpoint->counts_up && endpoint->breaker.own.state != BREAKER_CLOSED;
     service->up += endpoint->counts_up ? 1 : 0;
     service->ejected += endpoint->counts_ejected ? 1 : 0;
-    wake_waiting(service);
+    if (was_away && service->up > 0 && service->deployed.is) {
+        gw_deployed_is_back(service);
+    }
+    gw_service_wake(service);
 }
 
 /* --- choosing an instance --- */
@@ -361,13 +410,12 @@ static struct balance_node *find_home(const struct gw_exchange *ex, const struct
 
 /* An ejected instance whose time has come. It goes first: the sooner it is known to be well, or
  * not, the better. */
-static struct balance_node *find_probe(const struct gw_exchange *ex, const struct choice *choice,
+static struct balance_node *find_probe(const struct gw_exchange *ex, const struct balance_ask *ask,
                                        bool lent)
 {
-    const struct gw_service *service = ex->service;
-    for (size_t i = 0; service->ejected > 0 && i < service->count; i++) {
-        struct balance_node *node = service->endpoints[i];
-        if (is_ejected(node) && can_take(choice, node) && may_probe(ex, node, lent)) {
+    for (size_t i = 0; ex->service->ejected > 0 && i < ask->count; i++) {
+        struct balance_node *node = ask->nodes[i];
+        if (is_ejected(node) && can_take(ask->context, node) && may_probe(ex, node, lent)) {
             return node;
         }
     }
@@ -388,7 +436,7 @@ static struct balance_node *find_first(struct gw_exchange *ex, const struct bala
     if (home != NULL && !settled && may_probe(ex, home, false)) {
         return home;
     }
-    struct balance_node *probe = find_probe(ex, ask->context, settled);
+    struct balance_node *probe = find_probe(ex, ask, settled);
     ex->lent = settled && probe != NULL;
     return probe != NULL || !settled ? probe : home;
 }
@@ -397,24 +445,66 @@ static struct balance_node *find_first(struct gw_exchange *ex, const struct bala
 static struct balance_node *find_any(const struct gw_exchange *ex, const struct balance_ask *ask)
 {
     struct balance_node *node = balance_pick(ask, loop_rnd(ex->edge->loop));
-    return node != NULL ? node : find_probe(ex, ask->context, false);
+    return node != NULL ? node : find_probe(ex, ask, false);
+}
+
+static struct balance_node *find_among(struct gw_exchange *ex, const struct balance_ask *ask)
+{
+    struct balance_node *node = find_first(ex, ask);
+    return node != NULL ? node : find_any(ex, ask);
+}
+
+/* One of these that is up, if all that are have been ejected for their failures. */
+static const struct gw_endpoint *find_shunned(const struct gw_side *side)
+{
+    const struct gw_endpoint *shunned = NULL;
+    for (size_t i = 0; i < side->count; i++) {
+        const struct gw_endpoint *endpoint = endpoint_of(side->nodes[i]);
+        if (endpoint->counts_up && !endpoint->counts_ejected) {
+            return NULL;
+        }
+        if (endpoint->counts_up && endpoint->breaker.own.order == BREAKER_AUTO) {
+            shunned = endpoint;
+        }
+    }
+    return shunned;
+}
+
+/* A request that its side's breakers leave to the other one counts against the release: else one
+ * that was ejected after five failures would look nearly well. With NULL, ask has all in play. */
+static struct balance_node *find_by_side(struct gw_exchange *ex, struct balance_ask *ask)
+{
+    const struct gw_side side = gw_deployed_turn(ex);
+    ask->nodes = side.nodes;
+    ask->count = side.count;
+    struct balance_node *node = find_among(ex, ask);
+    if (node != NULL) {
+        return node;
+    }
+    const struct gw_side all = gw_deployed_in_play(ex->service);
+    ask->nodes = all.nodes;
+    ask->count = all.count;
+    node = find_among(ex, ask);
+    const struct gw_endpoint *shunned = ex->endpoint == NULL ? find_shunned(&side) : NULL;
+    if (node != NULL && shunned != NULL) {
+        gw_meter_shun(ex->service, shunned->release);
+    }
+    return node;
 }
 
 static struct gw_endpoint *find_endpoint(struct gw_exchange *ex)
 {
     struct gw_service *service = ex->service;
     struct choice choice = {.service = service, .excluded = ex->endpoint};
-    const struct balance_ask ask = {.cfg = &ex->traffic->policy.balance,
-                                    .nodes = service->endpoints,
-                                    .count = service->count,
-                                    .may = may_get,
-                                    .context = &choice,
-                                    .key = ex->balance_key,
-                                    .now = now_of(ex)};
-    struct balance_node *node = find_first(ex, &ask);
-    if (node == NULL) {
-        node = find_any(ex, &ask);
-    }
+    struct balance_ask ask = {.cfg = &ex->traffic->policy.balance,
+                              .nodes = service->endpoints,
+                              .count = service->count,
+                              .may = may_get,
+                              .context = &choice,
+                              .key = ex->balance_key,
+                              .now = now_of(ex)};
+    struct balance_node *node =
+        service->deployed.says.weighted != 0 ? find_by_side(ex, &ask) : find_among(ex, &ask);
     if (node == NULL && choice.excluded != NULL) {
         choice.excluded = NULL;
         node = find_any(ex, &ask);
@@ -440,6 +530,9 @@ enum gateway_reason gw_endpoint_choose(struct gw_exchange *ex)
     endpoint->load.in_flight++;
     gw_endpoint_leave(ex);
     ex->endpoint = endpoint;
+    if (ex->meter != NULL) {
+        gw_meter_move(ex, endpoint->release);
+    }
     /* In panic an open breaker is passed by, and hears nothing of it. */
     if (breaker_may_pass(&endpoint->breaker.own, &ex->traffic->policy.breaker, now_of(ex),
                          ex->idempotent)) {
@@ -460,6 +553,10 @@ bool gw_service_is_barred(const struct gw_service *service)
 
 const char *gw_endpoint_text(const struct gw_service *service)
 {
+    if (service != NULL && service->deployed.says.held > 0 && !gw_deployed_holds(service)) {
+        return "the gateway is being stopped or replaced, and cannot wait for an instance; ask "
+               "again";
+    }
     bool none = service != NULL && service->count == 0;
     return none && service->unresolved > 0
                ? "no host name of the service's instances has an address"
@@ -487,5 +584,5 @@ void gw_endpoint_leave(struct gw_exchange *ex)
     endpoint->load.in_flight -= ex->tunnel ? 0 : 1;
     ex->endpoint = NULL;
     gw_endpoint_unref(endpoint);
-    wake_waiting(ex->service);
+    gw_service_wake(ex->service);
 }

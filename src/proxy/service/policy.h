@@ -32,6 +32,12 @@ void gw_service_result(struct gw_exchange *ex, enum breaker_result result, clk_n
 /* The exchange has nothing to do with the service any more: all that it holds of it is given back,
  * the references too. */
 void gw_service_leave(struct gw_exchange *ex);
+/* It gives back its place at the service, or among those who wait for one. */
+void gw_service_step_out(struct gw_exchange *ex);
+/* It is refused by a breaker. */
+void gw_service_note_shut(struct gw_exchange *ex);
+/* Those who wait may be able to go on; they do it later in the turn. */
+void gw_service_wake(struct gw_service *service);
 /* It has become a tunnel, which may last for days: limits are for requests. */
 void gw_service_release(struct gw_exchange *ex);
 

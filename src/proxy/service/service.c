@@ -16,6 +16,7 @@
 #include "report/series.h"
 #include "service/breaker.h"
 #include "service/endpoint.h"
+#include "service/meter.h"
 #include "service/names.h"
 #include "upstream/upstream.h"
 
@@ -47,6 +48,7 @@ void gw_service_unref(struct gw_service *service)
     if (service->refs == 0) {
         CHECK(service->bulkhead.in_flight == 0 && service->bulkhead.queued == 0);
         loop_call_cancel(&service->serve);
+        gw_meters_free(service);
         mem_free(service->endpoints);
         gw_tally_drop(service->tally);
         mem_free(service);
@@ -62,6 +64,7 @@ static struct gw_service *service_new(struct gateway_edge *edge, struct bytes na
     bulkhead_init(&service->bulkhead);
     service->budget.edges = edge->edges;
     list_init(&service->serve.link);
+    gw_deployed_init(service);
     memcpy(service->name_data, name.data, name.len);
     service->name = bytes_of(service->name_data, name.len);
     map_insert(&edge->services, &service->by_name, hash_bytes(edge->seed, name));
@@ -97,6 +100,7 @@ static void drop_endpoint(struct gw_service *service, struct gw_endpoint *endpoi
 {
     service->endpoints[endpoint->at] = service->endpoints[--service->count];
     endpoint_of(service->endpoints[endpoint->at])->at = endpoint->at;
+    service->deployed.parted = false;
     endpoint->gone = true;
     gw_service_count(service, endpoint);
     gw_breaker_hush(service, endpoint);
@@ -134,6 +138,7 @@ void gw_service_place(struct gw_service *service, struct list *own,
         list_push_back(own, &endpoint->sibling);
         gw_endpoint_set_down(endpoint, defs[i].down);
         endpoint->load.weight = defs[i].weight > 0 ? defs[i].weight : 1;
+        gw_endpoint_set_release(endpoint, defs[i].release);
         gw_service_obey_one(service, endpoint);
     }
     for (struct list *link; (link = list_pop_front(&old)) != NULL;) {
@@ -149,6 +154,10 @@ size_t gateway_edge_unusable(struct gateway_edge *edge, struct bytes name)
 
 static void service_drop(struct gateway_edge *edge, struct gw_service *service)
 {
+    if (service->deployed.is) {
+        gw_given_drop_all(service);
+        return;
+    }
     map_remove(&edge->services, &service->by_name);
     gw_breaker_hush(service, NULL);
     gw_service_unlink(service);
@@ -187,6 +196,7 @@ static bool keep_none(void *context, struct bytes name)
 
 void gw_services_free(struct gateway_edge *edge)
 {
+    gateway_edge_sweep_deployments(edge, keep_none, NULL);
     gateway_edge_sweep_services(edge, keep_none, NULL);
     map_done(&edge->services);
 }

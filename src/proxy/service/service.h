@@ -9,6 +9,7 @@
 #include "limit/limit.h"
 #include "map/map.h"
 #include "service/breaker.h"
+#include "service/deployed.h"
 
 struct balance_node;
 struct gateway_edge;
@@ -42,6 +43,7 @@ struct gw_service {
     size_t count;
     size_t room;
     struct balance_node **endpoints; /* owned array of references: struct gw_endpoint.load */
+    struct gw_deployed deployed;
     struct bytes name;
     uint8_t name_data[];
 };

@@ -52,7 +52,9 @@ static void start_edge(void *self)
         .learning = true};
     mount->proxy = gateway_edge_new(&cfg);
     gateway_talk_start(mount);
+    enum err err = gateway_fleet_follow(mount, gateway->cfg.gauges);
     mount->err = gateway_tables_follow(mount);
+    mount->err = mount->err == ERR_OK ? err : mount->err;
     (void)sem_post(&mount->gateway->answers);
 }
 
@@ -102,6 +104,7 @@ void gateway_release(struct gateway *gateway)
 static void edge_stopped(void *self)
 {
     struct gateway_mount *mount = self;
+    gateway_fleet_detach(mount);
     gateway_release(mount->gateway);
 }
 
@@ -112,6 +115,7 @@ static void leave_node(struct gateway_mount *mount)
         return;
     }
     gateway_tables_leave(mount);
+    gateway_fleet_leave(mount);
     gateway_talk_stop(mount);
 }
 
@@ -140,6 +144,7 @@ static void let_go_edge(void *self)
 {
     struct gateway_mount *mount = self;
     leave_node(mount);
+    gateway_fleet_detach(mount);
     (void)sem_post(&mount->gateway->answers);
 }
 

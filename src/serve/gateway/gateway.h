@@ -10,6 +10,7 @@
 #include "report/log_file.h"
 
 struct gateway;
+struct gauges;
 struct node;
 struct web;
 
@@ -27,6 +28,7 @@ struct gateway_cfg {
     struct net_prefixes tls_proxies;     /* whose X-Forwarded-Proto counts */
     struct net_prefixes trusted;         /* whose word about their clients counts */
     struct net_prefixes callers;         /* who may name services, beside loopback */
+    struct gauges *gauges;               /* borrowed until gateway_let_go, or on_stopped */
 };
 
 /* Listens on every edge of the node and registers the metrics: before anybody prints them. Blocks

@@ -90,6 +90,7 @@ static void show_instances(struct json_out *out, const struct gw_service *servic
         json_out_object(out);
         json_out_field_bytes(out, "id", endpoint->id);
         json_out_field_str(out, "address", endpoint->addr_text);
+        json_out_field_u64(out, "release", endpoint->release);
         json_out_field_bool(out, "passes_checks", !endpoint->down);
         show_breaker(out, &endpoint->breaker.own, now);
         json_out_field_u64(out, "in_flight", endpoint->load.in_flight);
@@ -99,10 +100,30 @@ static void show_instances(struct json_out *out, const struct gw_service *servic
     json_out_array_end(out);
 }
 
+static void show_deployment(struct json_out *out, const struct gw_service *service)
+{
+    const struct gw_deployed *deployed = &service->deployed;
+    json_out_key(out, "deployment");
+    json_out_object(out);
+    json_out_field_u64(out, "weighted", deployed->says.weighted);
+    json_out_field_u64(out, "share", deployed->says.share);
+    json_out_field_bool(out, "holds", service->up == 0 && gw_deployed_holds(service));
+    json_out_field_u64(out, "held", deployed->held_count);
+    json_out_field_u64(out, "held_max", deployed->says.held);
+    json_out_field_u64(out, "hold_ms", deployed->says.hold / CLK_MS(1));
+    json_out_object_end(out);
+}
+
 /* What would refuse a request to this service now. judge: whose breaker stands before it. */
 static enum gateway_reason refusal_of(const struct gw_service *service, struct gw_service *judge,
                                       clk_ns now)
 {
+    if (service->up == 0 && gw_deployed_holds(service)) {
+        bool full = service->deployed.held_count >= service->deployed.says.held;
+        return judge->breaker.own.order == BREAKER_FORCED_OPEN ? GATEWAY_REASON_BREAKER_OPEN
+               : full                                          ? GATEWAY_REASON_HOLD_FULL
+                                                               : GATEWAY_REASON_NONE;
+    }
     if (service->up == 0) {
         return GATEWAY_REASON_NO_ENDPOINT;
     }
@@ -153,6 +174,9 @@ static void show_service(struct json_out *out, const struct gateway_edge *edge,
         json_out_field_u64(out, "queued", service->bulkhead.queued);
         json_out_field_bool(out, "fixed",
                             service->traffic != NULL && service->traffic->policy.at.count > 0);
+        if (service->deployed.is) {
+            show_deployment(out, service);
+        }
         show_instances(out, service, now);
         json_out_field_u64(out, "unusable", service->unusable);
         json_out_field_u64(out, "unresolved", service->unresolved);

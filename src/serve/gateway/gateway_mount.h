@@ -5,6 +5,7 @@
 #define GATEWAY_GATEWAY_MOUNT_H
 
 #include "gateway/gateway.h"
+#include "gauges/gauges.h"
 #include "loop/loop.h"
 #include "news/news.h"
 #include "node/node.h"
@@ -31,12 +32,29 @@ struct gateway_mount {
     struct news_listener news;
     struct loop_timer hear;
     clk_ns heard;
+
+    /* Deployed services; see gateway_fleet.c. */
+    struct gateway_fleet {
+        struct gauges *gauges; /* NULL: they hear nothing of this edge any more */
+        struct gauges_source source;
+        struct node_watch watch;
+        struct node_listener listener;
+        struct loop_call read;
+        struct loop_timer again;
+        struct buf due; /* names of services, as blobs */
+        bool all_due;
+    } fleet;
 };
 
 /* Reads the tables and follows them from now on; on the edge's thread. ERR_FULL: too many watches;
  * leave it all the same. */
 ERR_CHECKED enum err gateway_tables_follow(struct gateway_mount *mount);
 void gateway_tables_leave(struct gateway_mount *mount);
+/* Likewise for the deployments. */
+ERR_CHECKED enum err gateway_fleet_follow(struct gateway_mount *mount, struct gauges *gauges);
+void gateway_fleet_leave(struct gateway_mount *mount);
+/* After that: the gauges ask this edge no more. Does nothing the second time. */
+void gateway_fleet_detach(struct gateway_mount *mount);
 /* GET and PUT /v1/flotilla/breakers. */
 void gateway_breakers(const struct web_ask *ask);
 void gateway_talk_start(struct gateway_mount *mount);

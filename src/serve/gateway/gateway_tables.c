@@ -7,6 +7,7 @@
  * An instance's address is its own, or its node's when it has none; a host name is followed by
  * service/names.c. */
 #include "catalog/catalog.h"
+#include "fleet/fleet.h"
 #include "gateway/gateway_mount.h"
 #include "log/log.h"
 #include "loop/loop.h"
@@ -53,6 +54,21 @@ static enum err find_objection(void *context, const struct registry_check *check
     return ERR_OK;
 }
 
+/* 0: it has none. */
+static uint32_t release_of(const struct registry_instance *instance)
+{
+    struct registry_list meta = instance->meta;
+    struct registry_pair pair;
+    uint64_t release = 0;
+    while (registry_pair_next(&meta, &pair)) {
+        if (bytes_eq(pair.key, FLEET_META_RELEASE) &&
+            text_parse_u64(pair.value, &release) == ERR_OK && release <= UINT32_MAX) {
+            return (uint32_t)release;
+        }
+    }
+    return 0;
+}
+
 static enum err collect(void *context, const struct registry_instance *instance,
                         enum registry_status status)
 {
@@ -69,7 +85,8 @@ static enum err collect(void *context, const struct registry_instance *instance,
     struct gateway_endpoint_def def = {.id = instance->id,
                                        .apart = catalog_apart(instance),
                                        .down = down,
-                                       .weight = instance->weight_passing};
+                                       .weight = instance->weight_passing,
+                                       .release = release_of(instance)};
     locate(&def, address, instance->port);
     collector_add(c, &def);
     return ERR_OK;

@@ -112,6 +112,35 @@ static void uploads_that_are_taken_back_leave_no_trace(void **state)
     rig_close();
 }
 
+static void wake_nobody(void *self)
+{
+    (void)self;
+}
+
+/* Else the oldest might never get the rest of its body. */
+static void held_uploads_leave_the_connection_its_window(void **state)
+{
+    (void)state;
+    static const char piece[PIECE] = {0};
+    const struct gateway_deployment asleep = {.held = 100, .hold = CLK_S(100)};
+    rig_open(0);
+    gateway_edge_set_waker(rig.edge, wake_nobody, NULL);
+    gateway_edge_set_deployment(rig.edge, BYTES_LITERAL("web"), &asleep);
+    struct peer *client = client_of_http2();
+    uint32_t sent = 0;
+    for (uint32_t stream = 1; sent + 4 * PIECE <= WINDOW; stream += 2) {
+        ask(client, stream, POST, false);
+        for (int i = 0; i < 4; i++, sent += PIECE) {
+            send_frame(client, DATA, 0, stream, piece, PIECE);
+        }
+    }
+    RIG_UNTIL(65535 + told(client, WINDOW_UPDATE) - sent >= WINDOW / 2);
+    rig_service("web", (const size_t[]){0}, 1);
+    struct peer *conn = origin_conn(0, 0);
+    RIG_UNTIL(conn->total > (uint64_t)4 * PIECE);
+    rig_close();
+}
+
 /* Else what it asks at this moment would be lost. */
 static void who_is_idle_hears_of_the_end(void **state)
 {
@@ -227,6 +256,7 @@ int main(void)
     test_skip_without_backend();
     const struct CMUnitTest tests[] = {
         cmocka_unit_test(uploads_that_are_taken_back_leave_no_trace),
+        cmocka_unit_test(held_uploads_leave_the_connection_its_window),
         cmocka_unit_test(who_is_idle_hears_of_the_end),
         cmocka_unit_test(what_comes_after_the_end_reaches_nobody),
         cmocka_unit_test(who_reads_slowly_is_not_given_up),

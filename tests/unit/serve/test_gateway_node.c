@@ -1,6 +1,7 @@
 /* The gateway on a real node: its tables follow the registry and the routes, on every edge. */
 #include "doc/doc_traffic.h"
 #include "gateway/gateway.h"
+#include "gauges/gauges.h"
 #include "loop_test.h"
 #include "mem/mem.h"
 #include "metrics/metrics.h"
@@ -24,6 +25,7 @@ enum {
 static struct {
     struct test_cluster cluster;
     struct node *node;
+    struct gauges *gauges;
     struct gateway *gateway;
     int origin;
     struct net_addr origin_addr;
@@ -243,7 +245,8 @@ static void world_open(void)
     assert_int_equal(listen(world.origin, 64), 0);
     assert_int_equal(net_local_addr(world.origin, &world.origin_addr), ERR_OK);
     start_node();
-    const struct gateway_cfg cfg = {.addr = any, .log_fd = -1};
+    assert_int_equal(gauges_start(world.node, &world.gauges), ERR_OK);
+    const struct gateway_cfg cfg = {.addr = any, .log_fd = -1, .gauges = world.gauges};
     if (gateway_start(world.node, &cfg, &world.gateway, &note) != ERR_OK) {
         fail_msg("%s", note.text);
     }
@@ -258,6 +261,8 @@ static void world_close(void)
 {
     (void)sem_init(&world.stopped, 0, 0);
     gateway_stop(world.gateway, on_stopped, &world.stopped);
+    assert_int_equal(sem_wait(&world.stopped), 0);
+    gauges_stop(world.gauges, on_stopped, &world.stopped);
     assert_int_equal(sem_wait(&world.stopped), 0);
     (void)sem_destroy(&world.stopped);
     test_cluster_done(&world.cluster);
@@ -300,7 +305,8 @@ static void a_port_in_use_is_named_and_leaves_nothing(void **state)
 {
     (void)state;
     world_open();
-    const struct gateway_cfg cfg = {.addr = gateway_addr(world.gateway), .log_fd = -1};
+    const struct gateway_cfg cfg = {
+        .addr = gateway_addr(world.gateway), .log_fd = -1, .gauges = world.gauges};
     struct gateway *second = NULL;
     struct err_note note = {{0}};
     assert_int_equal(gateway_start(world.node, &cfg, &second, &note), ERR_IN_USE);

@@ -1,0 +1,143 @@
+/* The life of the gauges, and their tours over the edges: see gauges.h. */
+#include "gauges/gauges.h"
+
+#include "fleet/fleet.h"
+#include "gauges/gauges_priv.h"
+#include "mem/mem.h"
+#include "node/node_ext.h"
+
+/* ---- tours ----------------------------------------------------------------------------------- */
+
+static void end_when_idle(struct gauges *gauges)
+{
+    if (gauges->closing && gauges->tours == 0) {
+        duty_end(&gauges->duty);
+    }
+}
+
+static void tour_step(void *self);
+
+static void tour_go(struct gauges_tour *tour, uint32_t to)
+{
+    tour->at = to;
+    enum err err = node_edge_post(node_edge_at(tour->gauges->duty.node, to), tour_step, tour);
+    CHECK(err == ERR_OK); /* posts are not bounded: tours are */
+}
+
+static void tour_step(void *self)
+{
+    struct gauges_tour *tour = self;
+    struct gauges *gauges = tour->gauges;
+    if (tour->at == node_edge_count(gauges->duty.node)) {
+        gauges->tours--;
+        tour->back(tour);
+        end_when_idle(gauges);
+        return;
+    }
+    if (gauges->sources[tour->at] != NULL) {
+        tour->visit(tour, gauges->sources[tour->at]);
+    }
+    tour_go(tour, tour->at + 1);
+}
+
+void gauges_tour_start(struct gauges *gauges, struct gauges_tour *tour)
+{
+    gauges->tours++;
+    tour->gauges = gauges;
+    tour_go(tour, 0);
+}
+
+void gauges_attach(struct gauges *gauges, const struct node_edge *edge,
+                   struct gauges_source *source)
+{
+    gauges->sources[node_edge_number(edge)] = source;
+}
+
+/* ---- messages -------------------------------------------------------------------------------- */
+
+void gauges_send(struct gauges *gauges, raft_node_id to, const struct writer *message)
+{
+    if (message->err == ERR_OK && !gauges->closing) {
+        enum err err =
+            lanes_send(node_lanes(gauges->duty.edge), (struct lanes_at){to, LANES_DUTIES},
+                       LANES_GAUGES, buf_bytes(message->to));
+        (void)err;
+    }
+}
+
+static void on_gauges_message(struct lanes_handler *handler, struct lanes_at from,
+                              struct bytes body)
+{
+    struct gauges *gauges = CONTAINER_OF(handler, struct gauges, handler);
+    struct reader r = reader_of(body);
+    switch (from.node <= NODE_ID_MAX ? read_u8(&r) : 0) {
+    case GAUGES_REPORT:
+        gauges_report_hear(gauges, from.node, &r);
+        break;
+    case GAUGES_ASK:
+        gauges_drain_hear_ask(gauges, from.node, &r);
+        break;
+    case GAUGES_UNUSED:
+        gauges_drain_hear_unused(gauges, from.node, &r);
+        break;
+    default:
+        break;
+    }
+}
+
+/* ---- life ------------------------------------------------------------------------------------ */
+
+static void on_gauges_row(struct duty *duty, const struct apply_change *change)
+{
+    (void)change;
+    gauges_report_rouse(CONTAINER_OF(duty, struct gauges, duty));
+}
+
+static void upset_gauges(struct duty *duty, enum node_event event)
+{
+    struct gauges *gauges = CONTAINER_OF(duty, struct gauges, duty);
+    if (event == NODE_EVENT_LEADER) {
+        memset(gauges->heard_until, 0, sizeof(gauges->heard_until));
+    } else {
+        gauges_report_rouse(gauges);
+    }
+}
+
+static void open_gauges(struct duty *duty)
+{
+    static const uint8_t prefix = FLEET_DEPLOYMENT;
+    struct gauges *gauges = CONTAINER_OF(duty, struct gauges, duty);
+    struct rnd *rnd = loop_rnd(duty->loop);
+    gauges->seed = (struct hash_seed){rnd_u64(rnd), rnd_u64(rnd)};
+    gauges->last_tag = rnd_u64(rnd); /* answers to the process before are none */
+    lanes_handle(node_lanes(duty->edge), LANES_GAUGES, &gauges->handler);
+    duty_watch(duty, 0, TABLE_FLEET, bytes_of(&prefix, 1), on_gauges_row);
+    gauges_report_rouse(gauges);
+}
+
+static void close_gauges(struct duty *duty)
+{
+    struct gauges *gauges = CONTAINER_OF(duty, struct gauges, duty);
+    gauges->closing = true;
+    lanes_handle(node_lanes(duty->edge), LANES_GAUGES, NULL);
+    gauges_report_close(gauges);
+    gauges_drain_close(gauges);
+    end_when_idle(gauges);
+}
+
+enum err gauges_start(struct node *node, struct gauges **ret_gauges)
+{
+    static const struct duty_kind kind = {
+        .open = open_gauges, .upset = upset_gauges, .close = close_gauges};
+    struct gauges *gauges = mem_alloc(sizeof(*gauges));
+    gauges->handler.message = on_gauges_message;
+    list_init(&gauges->over);
+    enum err err = duty_start(&gauges->duty, node, &kind);
+    *ret_gauges = err == ERR_OK ? gauges : NULL;
+    return err;
+}
+
+void gauges_stop(struct gauges *gauges, void (*on_stopped)(void *self), void *self)
+{
+    duty_stop(&gauges->duty, on_stopped, self);
+}

@@ -1,0 +1,200 @@
+/* Waiting until no gateway uses an instance.
+ *
+ * Place: control/gauges. Who waits asks each node that it hears, itself too, until that has said
+ * "unused": at once, then with growing pauses. Who is asked remembers nothing, so nothing is to be
+ * mended after a lost connection, a restart or a cancel. */
+#include "gauges/gauges_priv.h"
+#include "map/map_hashed.h"
+#include "mem/mem.h"
+
+#define ASK_PAUSE_FIRST CLK_MS(1)
+#define ASK_PAUSE_MAX   CLK_MS(50)
+
+enum {
+    TOURS_MAX = 64 /* beyond, an edge hangs, and questions are dropped */
+};
+
+struct gauges_wait {
+    struct map_node by_tag;
+    struct list link; /* in gauges->over, or in none */
+    struct gauges_drain *drain;
+    uint64_t tag;
+    bool unused[NODE_ID_MAX + 1]; /* there */
+    size_t len;
+    uint8_t id[];
+};
+
+/* ---- who is asked ---------------------------------------------------------------------------- */
+
+struct gauges_question {
+    struct gauges_tour tour;
+    raft_node_id from;
+    struct buf left; /* as in ASK: what no edge so far uses */
+};
+
+static void question_visit(struct gauges_tour *tour, struct gauges_source *source)
+{
+    struct gauges_question *question = CONTAINER_OF(tour, struct gauges_question, tour);
+    struct buf asked = question->left;
+    struct reader r = reader_of(buf_bytes(&asked));
+    buf_init(&question->left, asked.max);
+    struct writer w = writer_of(&question->left);
+    while (reader_left(&r) > 0 && reader_ok(&r)) {
+        uint64_t tag = read_varint(&r);
+        struct bytes id = read_blob(&r, asked.len);
+        if (reader_ok(&r) && !source->uses(source, id)) {
+            write_varint(&w, tag);
+            write_blob(&w, id);
+        }
+    }
+    buf_done(&asked);
+}
+
+static void question_back(struct gauges_tour *tour)
+{
+    struct gauges_question *question = CONTAINER_OF(tour, struct gauges_question, tour);
+    struct reader r = reader_of(buf_bytes(&question->left));
+    struct buf body;
+    buf_init(&body, lanes_row(LANES_GAUGES)->max);
+    struct writer w = writer_of(&body);
+    write_u8(&w, GAUGES_UNUSED);
+    while (reader_left(&r) > 0 && reader_ok(&r)) {
+        write_varint(&w, read_varint(&r));
+        (void)read_blob(&r, question->left.len);
+    }
+    if (question->left.len > 0 && reader_ok(&r)) {
+        gauges_send(tour->gauges, question->from, &w);
+    }
+    buf_done(&body);
+    buf_done(&question->left);
+    mem_free(question);
+}
+
+void gauges_drain_hear_ask(struct gauges *gauges, raft_node_id from, struct reader *r)
+{
+    if (gauges->tours >= TOURS_MAX) {
+        return;
+    }
+    struct gauges_question *question = mem_alloc(sizeof(*question));
+    question->tour = (struct gauges_tour){.visit = question_visit, .back = question_back};
+    question->from = from;
+    buf_init(&question->left, lanes_row(LANES_GAUGES)->max);
+    enum err err = buf_append(&question->left, read_raw(r, reader_left(r)));
+    CHECK(err == ERR_OK); /* it was a message */
+    gauges_tour_start(gauges, &question->tour);
+}
+
+/* ---- who waits ------------------------------------------------------------------------------- */
+
+static struct gauges_wait *wait_of(struct map_node *node)
+{
+    return CONTAINER_OF(node, struct gauges_wait, by_tag);
+}
+
+static bool is_unused(const struct gauges_wait *wait, const struct duty_heard *heard)
+{
+    for (size_t i = 0; i < heard->count; i++) {
+        if (!wait->unused[heard->ids[i]]) {
+            return false;
+        }
+    }
+    return true;
+}
+
+/* Each done() may start and cancel others. */
+static void end_waits(struct gauges *gauges, const struct duty_heard *heard)
+{
+    MAP_FOREACH (node, &gauges->waits) {
+        if (is_unused(wait_of(node), heard)) {
+            list_push_back(&gauges->over, &wait_of(node)->link);
+        }
+    }
+    for (struct list *link; (link = list_pop_front(&gauges->over)) != NULL;) {
+        struct gauges_drain *drain = CONTAINER_OF(link, struct gauges_wait, link)->drain;
+        gauges_drain_cancel(gauges, drain);
+        drain->done(drain);
+    }
+}
+
+void gauges_drain_hear_unused(struct gauges *gauges, raft_node_id from, struct reader *r)
+{
+    struct duty_heard heard;
+    while (reader_left(r) > 0 && reader_ok(r)) {
+        struct map_node *node = map_find_hashed(&gauges->waits, hash_u64(read_varint(r)));
+        if (node != NULL) {
+            wait_of(node)->unused[from] = true;
+        }
+    }
+    duty_heard_get(&gauges->duty, &heard);
+    end_waits(gauges, &heard);
+}
+
+static void ask_about_waits(struct gauges *gauges, raft_node_id to)
+{
+    struct buf body;
+    buf_init(&body, lanes_row(LANES_GAUGES)->max);
+    struct writer w = writer_of(&body);
+    write_u8(&w, GAUGES_ASK);
+    MAP_FOREACH (node, &gauges->waits) {
+        const struct gauges_wait *wait = wait_of(node);
+        if (!wait->unused[to]) {
+            write_varint(&w, wait->tag);
+            write_blob(&w, bytes_of(wait->id, wait->len));
+        }
+    }
+    if (body.len > 1) {
+        gauges_send(gauges, to, &w);
+    }
+    buf_done(&body);
+}
+
+static void on_ask_due(struct loop_timer *timer)
+{
+    struct gauges *gauges = CONTAINER_OF(timer, struct gauges, ask);
+    struct loop *loop = gauges->duty.loop;
+    struct duty_heard heard;
+    duty_heard_get(&gauges->duty, &heard);
+    for (size_t i = 0; i < heard.count; i++) {
+        ask_about_waits(gauges, heard.ids[i]);
+    }
+    loop_timer_set(loop, timer, loop_now(loop) + gauges->ask_pause, on_ask_due);
+    gauges->ask_pause =
+        gauges->ask_pause < ASK_PAUSE_MAX / 2 ? 2 * gauges->ask_pause : ASK_PAUSE_MAX;
+    end_waits(gauges, &heard); /* who was waited for may not be heard any more */
+}
+
+void gauges_drain_start(struct gauges *gauges, struct bytes id, struct gauges_drain *drain)
+{
+    CHECK(drain->wait == NULL && id.len > 0);
+    struct gauges_wait *wait = mem_alloc(sizeof(*wait) + id.len);
+    wait->drain = drain;
+    wait->tag = ++gauges->last_tag;
+    wait->len = id.len;
+    memcpy(wait->id, id.data, id.len);
+    list_init(&wait->link);
+    map_insert(&gauges->waits, &wait->by_tag, hash_u64(wait->tag));
+    drain->wait = wait;
+    gauges->ask_pause = ASK_PAUSE_FIRST;
+    loop_timer_set(gauges->duty.loop, &gauges->ask, loop_now(gauges->duty.loop), on_ask_due);
+}
+
+void gauges_drain_cancel(struct gauges *gauges, struct gauges_drain *drain)
+{
+    struct gauges_wait *wait = drain->wait;
+    if (wait == NULL) {
+        return;
+    }
+    drain->wait = NULL;
+    list_remove(&wait->link);
+    map_remove(&gauges->waits, &wait->by_tag);
+    mem_free(wait);
+    if (gauges->waits.count == 0) {
+        loop_timer_cancel(gauges->duty.loop, &gauges->ask);
+    }
+}
+
+void gauges_drain_close(struct gauges *gauges)
+{
+    CHECK(gauges->waits.count == 0);
+    map_done(&gauges->waits);
+}

@@ -1,0 +1,517 @@
+/* Services that the fleet deploys: sides, held requests, instances that end, and the counts. */
+#include "gateway_rig.h"
+
+#include <string.h>
+
+#define WEB       BYTES_LITERAL("web")
+#define GET       "GET /x HTTP/1.1\r\nHost: h\r\n\r\n"
+#define POST      "POST /x HTTP/1.1\r\nHost: h\r\nContent-Length: 0\r\n\r\n"
+#define AWAY      "HTTP/1.1 503 Away\r\nContent-Length: 2\r\n\r\nno"
+#define REASON(x) "\r\nX-Flotilla-Reason: " x "\r\n"
+#define LONG      CLK_S(100)
+
+enum {
+    RELEASES = 4
+};
+
+static const char *const IDS[RIG_ORIGINS] = {"web-0", "web-1", "web-2"};
+static size_t wakes;
+static struct counts counted[RELEASES]; /* since the rig was opened; gauges: the last ones */
+
+static void on_wake(void *self)
+{
+    (void)self;
+    wakes++;
+}
+
+static void policy(const char *text)
+{
+    char all[512];
+    (void)snprintf(all, sizeof(all),
+                   "defaults: {slow_start: 0s, breaker: {open: 100s, open_max: 100s}, %s}\n"
+                   "routes: [{match: /*, to: web}]",
+                   text);
+    rig_traffic(all);
+}
+
+static void deploy(struct gateway_deployment deployment)
+{
+    gateway_edge_set_deployment(rig.edge, WEB, &deployment);
+}
+
+static void split(uint32_t share)
+{
+    deploy((struct gateway_deployment){.weighted = 2, .share = share, .candidate = 2});
+}
+
+static void run(size_t origin, uint32_t release)
+{
+    const struct gateway_endpoint_def def = {
+        .id = bytes_of_str(IDS[origin]), .addr = rig.origins[origin].addr, .release = release};
+    gateway_edge_set_instance(rig.edge, WEB, &def);
+}
+
+static void drop(size_t origin)
+{
+    gateway_edge_drop_instance(rig.edge, WEB, bytes_of_str(IDS[origin]), 0);
+}
+
+/* No instance runs, and the registry does not know the service. */
+static void open_asleep(uint32_t held, const char *text)
+{
+    rig_open(0);
+    wakes = 0;
+    memset(counted, 0, sizeof(counted));
+    gateway_edge_set_waker(rig.edge, on_wake, NULL);
+    policy(text);
+    deploy((struct gateway_deployment){.held = held, .hold = LONG});
+    gateway_edge_drop_service(rig.edge, WEB);
+}
+
+/* Origin 0 is of release 2, the others of release 1. */
+static struct peer *open_split(uint32_t share, const char *text)
+{
+    open_asleep(0, text);
+    for (size_t i = RIG_ORIGINS; i-- > 0;) {
+        rig.origins[i].answer = OK_ANSWER;
+        run(i, i == 0 ? 2 : 1);
+    }
+    split(share);
+    return rig_client();
+}
+
+/* Whether the answer is a good one. */
+static bool ask(struct peer *client, const char *request)
+{
+    peer_clear(client);
+    peer_say(client, request);
+    RIG_UNTIL(peer_has(client, "\r\n\r\nok") || peer_has(client, "\r\n\r\nno") ||
+              peer_has(client, "}\n"));
+    return peer_has(client, "HTTP/1.1 200");
+}
+
+/* How many of so many requests, which all succeed, origin 0 gets. */
+static size_t first_gets(struct peer *client, const char *request, size_t count)
+{
+    size_t before = rig.origins[0].answered;
+    for (size_t i = 0; i < count; i++) {
+        assert_true(ask(client, request));
+    }
+    return rig.origins[0].answered - before;
+}
+
+static void add_counts(void *context, struct bytes service, uint32_t release,
+                       const struct counts *counts)
+{
+    assert_true(bytes_eq(service, WEB) && release < RELEASES);
+    counts_add_answers(&counted[release].answers, &counts->answers);
+    counts_add_load(&counted[release].load, &counts->load);
+    ++*(size_t *)context;
+}
+
+/* How many releases had something to say. */
+static size_t collect(void)
+{
+    size_t count = 0;
+    for (size_t i = 0; i < RELEASES; i++) {
+        counted[i].load.in_flight = 0;
+        counted[i].load.held = 0;
+    }
+    gateway_edge_collect(rig.edge, add_counts, &count);
+    return count;
+}
+
+static void until_held(uint64_t count)
+{
+    RIG_UNTIL((collect(), counted[0].load.held == count));
+}
+
+static struct peer *send_held(const char *request, uint64_t nth)
+{
+    struct peer *client = rig_client();
+    peer_say(client, request);
+    until_held(nth);
+    return client;
+}
+
+/* --- sides --- */
+
+static void five_percent_are_one_of_any_twenty_however_it_is_balanced(void **state)
+{
+    (void)state;
+    static const char *const kinds[] = {"balance: p2c", "balance: round-robin", "balance: weighted",
+                                        "balance: least-request"};
+    struct peer *client = open_split(50, kinds[0]);
+    for (size_t i = 0; i < 8; i++) {
+        policy(kinds[i / 2]);
+        split(50); /* the row changes for other reasons, too */
+        assert_int_equal(first_gets(client, GET, 20), 1);
+    }
+    split(1000);
+    assert_int_equal(first_gets(client, GET, 5), 5);
+    split(0);
+    assert_int_equal(first_gets(client, GET, 5), 0);
+    rig_close();
+}
+
+static void a_side_follows_its_instances_and_leaves_its_part_when_it_has_none(void **state)
+{
+    (void)state;
+    struct peer *client = open_split(500, "balance: round-robin");
+    assert_int_equal(first_gets(client, GET, 12), 6);
+    run(1, 2); /* the same instance */
+    assert_int_equal(first_gets(client, GET, 12), 3);
+    assert_int_equal(rig.origins[1].count, 1);
+    drop(1);
+    assert_int_equal(first_gets(client, GET, 12), 6);
+    drop(2);
+    assert_int_equal(first_gets(client, GET, 4), 4);
+    split(0);
+    assert_int_equal(first_gets(client, GET, 4), 4);
+    rig_close();
+}
+
+static void a_key_has_one_side_and_changes_it_once(void **state)
+{
+    (void)state;
+    struct peer *client = open_split(250, "balance: hash, hash: {by: header, name: x-user}");
+    size_t moved = 0;
+    for (int user = 0; user < 40; user++) {
+        char request[96];
+        (void)snprintf(request, sizeof(request), "GET / HTTP/1.1\r\nHost: h\r\nX-User: %d\r\n\r\n",
+                       user);
+        split(250);
+        size_t got = first_gets(client, request, 3);
+        assert_true(got == 0 || got == 3);
+        moved += got / 3;
+        split(500);
+        assert_true(first_gets(client, request, 1) >= got / 3);
+    }
+    assert_in_range(moved, 5, 15);
+    rig_close();
+}
+
+static void a_cookie_stays_until_its_side_has_no_share(void **state)
+{
+    (void)state;
+    char request[160];
+    struct peer *client = open_split(1000, "sticky: here");
+    assert_true(ask(client, GET));
+    (void)snprintf(request, sizeof(request), "GET / HTTP/1.1\r\nHost: h\r\nCookie: %.21s\r\n\r\n",
+                   strstr(client->text, "here="));
+    split(50);
+    assert_int_equal(first_gets(client, request, 10), 10);
+    split(0);
+    assert_int_equal(first_gets(client, request, 1), 0);
+    assert_true(peer_has(client, "Set-Cookie: here="));
+    rig_close();
+}
+
+static void a_side_without_a_share_gets_nothing_when_the_other_is_busy(void **state)
+{
+    (void)state;
+    struct peer *client = open_split(0, "limit: {per_instance: 1, wait: 60s}");
+    struct peer *second = rig_client();
+    drop(2);
+    rig.origins[1].answer = NULL;
+    peer_say(client, GET);
+    struct peer *conn = origin_request(1, 0, "\r\n\r\n");
+    peer_say(second, GET);
+    RIG_UNTIL((collect(), counted[0].load.requests == 2));
+    peer_say(conn, OK_ANSWER);
+    peer_wait_count(conn, "\r\n\r\n", 2);
+    assert_int_equal(rig.origins[0].count, 0);
+    rig_close();
+}
+
+/* --- a broken canary --- */
+
+static void a_broken_canary_opens_no_breaker_of_the_service(void **state)
+{
+    (void)state;
+    struct peer *client = open_split(900, "balance: p2c");
+    rig_traffic("defaults: {breaker: {max_ejected: 0%, open: 100s, open_max: 100s}}\n"
+                "routes: [{match: /*, to: web}]");
+    rig.origins[0].answer = AWAY;
+    size_t good = 0;
+    for (int i = 0; i < 50; i++) {
+        good += ask(client, POST) ? 1 : 0;
+    }
+    assert_int_equal(good, 5);
+    assert_int_equal(rig.origins[0].answered, 45);
+    /* Alone it does; and whom that refuses it has failed. */
+    drop(1);
+    drop(2);
+    for (int i = 0; i < 50; i++) {
+        assert_false(ask(client, POST));
+    }
+    assert_true(peer_has(client, REASON("breaker_open")));
+    collect();
+    assert_int_equal(counted[2].answers.errors, 95);
+    rig_close();
+}
+
+static void its_failures_count_when_they_are_repeated_and_when_it_is_ejected(void **state)
+{
+    (void)state;
+    struct peer *client = open_split(500, "balance: p2c");
+    rig.origins[0].answer = AWAY;
+    assert_int_equal(first_gets(client, GET, 40), 5);
+    collect();
+    assert_int_equal(counted[0].load.requests, 40);
+    assert_int_equal(counted[2].answers.attempts, 20);
+    assert_int_equal(counted[2].answers.errors, 20);
+    assert_int_equal(counted[1].answers.attempts, 40);
+    assert_int_equal(counted[1].answers.errors, 0);
+    rig_close();
+}
+
+/* --- holding --- */
+
+static void held_requests_go_on_oldest_first_within_the_limits(void **state)
+{
+    (void)state;
+    open_asleep(4, "limit: {in_flight: 1, queue: 0}");
+    struct peer *first = send_held("GET /1 HTTP/1.1\r\nHost: web\r\n\r\n", 1);
+    struct peer *leaves = send_held(GET, 2);
+    (void)send_held("POST /2 HTTP/1.1\r\nHost: h\r\nContent-Length: 4\r\n\r\nbody", 3);
+    struct peer *last = send_held("GET /3 HTTP/1.1\r\nHost: h\r\nX-Service: web\r\n\r\n", 4);
+    assert_false(ask(rig_client(), GET));
+    assert_true(peer_has(&rig.clients[4], REASON("hold_full")));
+    assert_true(wakes > 0);
+    peer_reset(leaves);
+    until_held(3);
+    run(0, 1);
+    struct peer *conn = origin_request(0, 0, "GET /1 ");
+    peer_say(rig_client(), "GET /4 HTTP/1.1\r\nHost: h\r\n\r\n"); /* it overtakes nobody */
+    RIG_UNTIL((collect(), counted[0].load.in_flight == 3));
+    assert_int_equal(counted[0].load.held, 0);
+    peer_say(conn, OK_ANSWER);
+    peer_wait(first, "ok");
+    peer_wait(conn, "\r\n\r\nbody");
+    peer_say(conn, OK_ANSWER);
+    peer_wait(conn, "GET /3 ");
+    peer_say(conn, OK_ANSWER);
+    peer_wait(last, "ok");
+    peer_wait(conn, "GET /4 ");
+    /* Each sleep has its wake-up. */
+    size_t before = wakes;
+    drop(0);
+    (void)send_held(GET, 1);
+    assert_int_equal(wakes, before + 1);
+    rig_close();
+}
+
+static void the_wait_has_its_own_time(void **state)
+{
+    (void)state;
+    open_asleep(4, "timeout: 2s");
+    struct peer *patient = send_held(GET, 1);
+    deploy((struct gateway_deployment){.held = 4, .hold = CLK_S(2)});
+    struct peer *client = rig_client();
+    assert_false(ask(client, GET));
+    assert_true(peer_has(client, REASON("hold_timeout")) && peer_has(client, "Retry-After"));
+    rig.origins[0].answer = OK_ANSWER;
+    run(0, 1);
+    peer_wait(patient, "HTTP/1.1 200");
+    collect();
+    assert_true(counted[0].load.busy_us >= 3999000);
+    rig_close();
+}
+
+static void nobody_waits_for_what_cannot_come(void **state)
+{
+    (void)state;
+    open_asleep(4, "balance: p2c");
+    struct peer *client = send_held(GET, 1);
+    deploy((struct gateway_deployment){.held = 0});
+    peer_wait(client, REASON("no_endpoint"));
+    deploy((struct gateway_deployment){.held = 4, .hold = LONG});
+    client = send_held(GET, 1);
+    rig_stop();
+    peer_wait(client, "being stopped or replaced");
+    rig_close();
+}
+
+static bool keeps_none(void *context, struct bytes name)
+{
+    (void)context;
+    (void)name;
+    return false;
+}
+
+static void a_service_may_be_removed_while_requests_wait(void **state)
+{
+    (void)state;
+    open_asleep(4, "balance: p2c");
+    struct peer *client = send_held(GET, 1);
+    gateway_edge_sweep_deployments(rig.edge, keeps_none, NULL);
+    gateway_edge_sweep_services(rig.edge, keeps_none, NULL);
+    peer_wait(client, REASON("no_endpoint"));
+    assert_false(ask(rig_client(), "GET / HTTP/1.1\r\nHost: h\r\nX-Service: web\r\n\r\n"));
+    assert_true(peer_has(&rig.clients[1], REASON("no_service")));
+    rig_close();
+}
+
+static void what_failed_before_a_sleep_refuses_nobody_after_it(void **state)
+{
+    (void)state;
+    open_asleep(8, "balance: p2c");
+    struct peer *client = rig_client();
+    rig.origins[0].answer = AWAY;
+    run(0, 1);
+    while (!peer_has(client, REASON("breaker_open"))) {
+        assert_false(ask(client, GET));
+    }
+    drop(0);
+    for (uint64_t i = 1; i <= 8; i++) {
+        (void)send_held(GET, i);
+    }
+    rig.origins[1].answer = OK_ANSWER;
+    run(1, 1);
+    for (size_t i = 1; i <= 8; i++) {
+        peer_wait(&rig.clients[i], "HTTP/1.1 200");
+    }
+    rig_close();
+}
+
+/* --- instances that end --- */
+
+/* The tables say so only afterwards. */
+static void requests_outlive_the_only_instance(void **state)
+{
+    (void)state;
+    open_asleep(4, "limit: {in_flight: 2, wait: 60s}");
+    run(0, 1);
+    struct peer *sent = rig_client();
+    peer_say(sent, "PUT /x HTTP/1.1\r\nHost: h\r\nContent-Length: 4\r\n\r\nbody");
+    struct peer *conn = origin_request(0, 0, "body");
+    origin_down(0);
+    peer_reset(conn);
+    struct peer *refused = rig_client();
+    struct peer *queued = rig_client();
+    peer_say(refused, POST);
+    RIG_UNTIL((collect(), counted[0].load.requests == 2));
+    peer_say(queued, POST);
+    RIG_UNTIL((collect(), counted[0].load.requests == 3 && counted[1].answers.errors >= 4));
+    drop(0);
+    until_held(3);
+    policy("limit: {in_flight: 1}");
+    run(1, 1);
+    conn = origin_request(1, 0, "body");
+    rig.origins[1].answer = OK_ANSWER;
+    peer_wait(sent, "HTTP/1.1 200");
+    peer_wait(refused, "HTTP/1.1 200");
+    peer_wait(queued, "HTTP/1.1 200");
+    rig_close();
+}
+
+static void no_budget_stands_against_the_requests_of_an_instance_that_ends(void **state)
+{
+    (void)state;
+
+    enum {
+        MANY = 60
+    };
+
+    open_asleep(0, "balance: p2c");
+    run(0, 1);
+    for (size_t i = 0; i < MANY; i++) {
+        peer_say(rig_client(), GET);
+    }
+    (void)origin_request(0, MANY - 1, "\r\n\r\n");
+    rig.origins[1].answer = OK_ANSWER;
+    run(1, 1);
+    origin_down(0);
+    for (size_t i = 0; i < MANY; i++) {
+        peer_reset(origin_conn(0, i));
+    }
+    for (size_t i = 0; i < MANY; i++) {
+        peer_wait(&rig.clients[i], "HTTP/1.1 200");
+    }
+    rig_close();
+}
+
+/* Of any service. */
+static void a_request_is_repeated_at_the_one_instance_that_is_left(void **state)
+{
+    (void)state;
+    rig_open(1);
+    struct peer *client = rig_client();
+    peer_say(client, GET);
+    struct peer *conn = origin_request(0, 0, "\r\n\r\n");
+    rig.origins[1].answer = OK_ANSWER;
+    rig_service("web", (const size_t[]){1}, 1);
+    peer_reset(conn);
+    peer_wait(client, "HTTP/1.1 200");
+    assert_int_equal(collect(), 0);
+    rig_close();
+}
+
+/* --- counts --- */
+
+static void a_tunnel_is_in_flight_and_keeps_its_instance_in_use(void **state)
+{
+    (void)state;
+    open_asleep(0, "balance: p2c");
+    assert_false(gateway_edge_uses(rig.edge, BYTES_LITERAL("web-0")));
+    run(0, 3);
+    assert_true(gateway_edge_uses(rig.edge, BYTES_LITERAL("web-0")));
+    struct peer *client = rig_client();
+    peer_say(client,
+             "GET / HTTP/1.1\r\nHost: h\r\nConnection: Upgrade\r\nUpgrade: websocket\r\n\r\n");
+    peer_say(
+        origin_request(0, 0, "\r\n\r\n"),
+        "HTTP/1.1 101 Switching Protocols\r\nConnection: Upgrade\r\nUpgrade: websocket\r\n\r\n");
+    peer_wait(client, "HTTP/1.1 101");
+    drop(0);
+    collect();
+    clk_ns begin = loop_now(rig.loop);
+    uint64_t before = counted[3].load.busy_us;
+    rig_settle();
+    assert_int_equal(collect(), 1);
+    assert_int_equal(counted[3].load.in_flight, 1);
+    assert_int_equal(counted[3].load.busy_us - before, (loop_now(rig.loop) - begin) / CLK_US(1));
+    assert_true(gateway_edge_uses(rig.edge, BYTES_LITERAL("web-0")));
+    peer_reset(client);
+    RIG_UNTIL(!gateway_edge_uses(rig.edge, BYTES_LITERAL("web-0")));
+    assert_int_equal(collect(), 1);
+    assert_int_equal(collect(), 0);
+    rig_close();
+}
+
+static void each_latency_has_the_bucket_that_begins_below_it(void **state)
+{
+    (void)state;
+    for (uint32_t i = 1; i < COUNTS_BUCKETS; i++) {
+        assert_int_equal(counts_bucket_of(counts_bucket_floor(i)), i);
+        assert_int_equal(counts_bucket_of(counts_bucket_floor(i) - 1), i - 1);
+    }
+    assert_int_equal(counts_bucket_floor(COUNTS_BUCKETS - 1) / CLK_S(1), 251);
+    assert_int_equal(counts_bucket_of(CLK_NEVER), COUNTS_BUCKETS - 1);
+}
+
+int main(void)
+{
+    test_skip_without_backend();
+    const struct CMUnitTest tests[] = {
+        cmocka_unit_test(five_percent_are_one_of_any_twenty_however_it_is_balanced),
+        cmocka_unit_test(a_side_follows_its_instances_and_leaves_its_part_when_it_has_none),
+        cmocka_unit_test(a_key_has_one_side_and_changes_it_once),
+        cmocka_unit_test(a_cookie_stays_until_its_side_has_no_share),
+        cmocka_unit_test(a_side_without_a_share_gets_nothing_when_the_other_is_busy),
+        cmocka_unit_test(a_broken_canary_opens_no_breaker_of_the_service),
+        cmocka_unit_test(its_failures_count_when_they_are_repeated_and_when_it_is_ejected),
+        cmocka_unit_test(held_requests_go_on_oldest_first_within_the_limits),
+        cmocka_unit_test(the_wait_has_its_own_time),
+        cmocka_unit_test(nobody_waits_for_what_cannot_come),
+        cmocka_unit_test(a_service_may_be_removed_while_requests_wait),
+        cmocka_unit_test(what_failed_before_a_sleep_refuses_nobody_after_it),
+        cmocka_unit_test(requests_outlive_the_only_instance),
+        cmocka_unit_test(no_budget_stands_against_the_requests_of_an_instance_that_ends),
+        cmocka_unit_test(a_request_is_repeated_at_the_one_instance_that_is_left),
+        cmocka_unit_test(a_tunnel_is_in_flight_and_keeps_its_instance_in_use),
+        cmocka_unit_test(each_latency_has_the_bucket_that_begins_below_it),
+    };
+    return cmocka_run_group_tests(tests, NULL, NULL);
+}
