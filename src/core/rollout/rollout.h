@@ -33,7 +33,7 @@ struct rollout_subject {
     const struct manifest *stable;    /* NULL: none */
     const struct manifest *candidate; /* NULL: none */
     uint32_t ready;                   /* instances that serve */
-    uint32_t starting;                /* that shall, and do not yet */
+    uint32_t failing;                 /* that shall, and are unready, back off or have given up */
 };
 
 struct rollout_member {

@@ -6,6 +6,9 @@ enum {
     LOST_KEPT_MS = 60 * 60000,   /* for so long a node that returns has its room counted */
     QUIET_AGAIN_MS = 500,        /* between looks while a node is neither heard nor lost */
     DESCRIBED_TEXT_BYTES = 3072, /* so that a reason is not cut where it tells most */
+    SHELL_SIGNALED = 128,
+    /* HUP, INT, QUIT, KILL, USR1, USR2, TERM */
+    STOP_SIGNALS = 1 << 1 | 1 << 2 | 1 << 3 | 1 << 9 | 1 << 10 | 1 << 12 | 1 << 15
 };
 
 bool rollout_has_ended(const struct rollout_item *item)
@@ -176,16 +179,20 @@ void rollout_start(struct rollout_work *work, struct rollout_release *release,
 
 /* ---- tidying --------------------------------------------------------------------------------- */
 
+/* Also as a shell tells it. */
+static bool ends_as_if_stopped(const struct fleet_report *report)
+{
+    bool has_exited = report->cause == FLEET_EXITED;
+    uint32_t signal = report->exit_code - (has_exited ? SHELL_SIGNALED : 0);
+    return (has_exited && report->exit_code == 0) ||
+           ((has_exited || report->cause == FLEET_SIGNALED) && signal < 32 &&
+            (STOP_SIGNALS >> signal & 1) != 0);
+}
+
 static bool is_worth_showing(const struct rollout_item *item)
 {
-    const struct fleet_report *report = &item->report;
-    if (report->state == FLEET_GIVEN_UP || report->restarts > 0 ||
-        report->cause == FLEET_OUT_OF_MEMORY) {
-        return true;
-    }
-    /* How it has ended says nothing when it was told to. */
-    return report->state_ms <= item->row.wish_ms && rollout_is_to_blame(item) &&
-           (report->cause != FLEET_EXITED || report->exit_code != 0);
+    return item->report.state == FLEET_GIVEN_UP || item->report.restarts > 0 ||
+           (rollout_is_to_blame(item) && !ends_as_if_stopped(&item->report));
 }
 
 /* Tasks go with their run. */

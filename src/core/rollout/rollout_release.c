@@ -133,7 +133,7 @@ static void take_up(struct rollout_work *work, struct rollout_release *release)
     }
     work->candidate = release;
     work->deployment.moves = 0;
-    if (work->stable == NULL) {
+    if (work->stable == NULL && !release->manifest->job.given) {
         work->deployment.count = (uint32_t)rollout_max(release->manifest->scale.min, 1);
         work->deployment.count_ms = work->now_ms;
     }
@@ -197,9 +197,11 @@ static void ask_advice(struct rollout_work *work)
     deployment->stable = work->stable == NULL ? 0 : work->stable->number;
     deployment->candidate = work->candidate == NULL ? 0 : work->candidate->number;
     for (const struct rollout_item *item = work->items; item != NULL; item = item->next) {
+        uint32_t state = item->report.state;
         subject.ready += rollout_is_up(item);
-        subject.starting +=
-            item->row.wish == FLEET_SERVING && rollout_is_alive(item) && !rollout_is_up(item);
+        subject.failing +=
+            item->row.wish == FLEET_SERVING && !rollout_is_lost(item) &&
+            (state == FLEET_UNREADY || state == FLEET_BACKING_OFF || state == FLEET_GIVEN_UP);
     }
     input->advise(input->self, &subject, &work->advice);
     if (work->advice.baseline.len > 0 && work->candidate != NULL) {
@@ -405,16 +407,16 @@ static void judge_candidate(struct rollout_work *work)
 
 /* ---- tests ----------------------------------------------------------------------------------- */
 
-static bool is_tried_one_there(const struct rollout_work *work, uint32_t number)
+static bool is_ready_by_number(const struct rollout_work *work, uint32_t number)
 {
     const struct rollout_item *item = work->items;
     while (item != NULL && item->number != number) {
         item = item->next;
     }
-    return item != NULL && rollout_is_alive(item) && item->report.cause != FLEET_LOST;
+    return item != NULL && rollout_is_ready(item);
 }
 
-/* A try is void when its node, or the instance that it asks, is lost. */
+/* A try is void when its node is lost, or the instance that it has asked is away. */
 static void void_lost_tests(struct rollout_work *work)
 {
     for (struct rollout_item *item = work->items; item != NULL; item = item->next) {
@@ -424,7 +426,7 @@ static void void_lost_tests(struct rollout_work *work)
         }
         bool is_void = rollout_has_ended(item) ? !rollout_is_to_blame(item) : rollout_is_lost(item);
         if (is_void || (item->row.role == FLEET_SMOKE && rollout_has_ended(item) &&
-                        !is_tried_one_there(work, item->row.task))) {
+                        !is_ready_by_number(work, item->row.task))) {
             rollout_wish(work, item, FLEET_GONE);
         }
     }

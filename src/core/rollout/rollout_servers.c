@@ -86,7 +86,7 @@ static enum server_kind kind_of_server(const struct keeping *k, const struct rol
     if (is_current && !rollout_is_lost(item) && !item->machine->is_draining) {
         return SERVER_FRESH;
     }
-    if (item->row.wish == FLEET_HIDDEN) {
+    if (item->row.wish == FLEET_HIDDEN || item->machine == NULL) {
         return may_be_warm(k, item) ? SERVER_WARM : SERVER_OTHER;
     }
     return rollout_is_lost(item) && !k->is_exclusive ? SERVER_LOST : SERVER_STALE;
@@ -363,6 +363,16 @@ static uint32_t warm_wanted(const struct rollout_work *work, const struct rollou
     return can ? rollout_part(side->count, new->rollout.warm) : 0;
 }
 
+/* Canaries that are one too many stay for as long as the others are too few. */
+static uint32_t least_kept(const struct rollout_work *work, const struct rollout_side *side)
+{
+    uint32_t others = 0;
+    for (const struct rollout_item *item = work->items; item != NULL; item = item->next) {
+        others += item->release != side->release && rollout_is_up(item);
+    }
+    return (uint32_t)rollout_max(side->count, short_of(side->promised, others));
+}
+
 void rollout_keep(struct rollout_work *work, struct rollout_side *side)
 {
     struct keeping k = {
@@ -373,13 +383,14 @@ void rollout_keep(struct rollout_work *work, struct rollout_side *side)
         .is_exclusive = side->release != NULL && side->release->manifest->exclusive,
     };
     sort_servers(&k);
-    shed_servers(&k, SERVER_FRESH, side->count);
+    uint32_t least = side->is_canary ? least_kept(work, side) : side->count;
+    shed_servers(&k, SERVER_FRESH, least);
     if (side->count > 0) {
         move_failed(&k);
         side->settled = count_settled(&k);
     }
     bool replaces = side->wish == FLEET_SERVING;
-    shed_servers(&k, SERVER_STALE, short_of(side->count, replaces ? side->settled : 0));
+    shed_servers(&k, SERVER_STALE, short_of(least, replaces ? side->settled : 0));
     if (k.is_exclusive && k.of[SERVER_STALE] > 0) {
         clear_for_exclusive(&k);
     }

@@ -7,6 +7,7 @@
 #include "text/text.h"
 #include "world.h"
 
+#include <signal.h>
 #include <stdio.h>
 
 #define OK(call) assert_int_equal((call), ERR_OK)
@@ -174,7 +175,8 @@ static enum err answer_for(void *context, const struct fleet_row *row)
                             .report = report_for(instance, commands[instance->role])};
     now.report.born = instance->born;
     if (instance->wish == FLEET_GONE) {
-        now.report.restarts = was.cause != FLEET_NOT_ENDED;
+        now.report.cause = was.cause == FLEET_NOT_ENDED ? FLEET_SIGNALED : was.cause;
+        now.report.exit_code = was.cause == FLEET_NOT_ENDED ? SIGTERM : was.exit_code;
     }
     bool is_news = was.state != now.report.state || was.routed != now.report.routed;
     return is_news && !fleet_state_is_end(was.state) && s.cut_ms[instance->node - 1] == 0
@@ -520,6 +522,18 @@ static void a_lost_node_is_replaced_and_a_drained_one_emptied(void **state)
     assert_int_equal(s.most, 7);
 }
 
+static void without_room_elsewhere_only_a_node_that_has_left_loses_its_instance(void **state)
+{
+    (void)state;
+    deploy("scale.min=3;place.per_node=1", 1000);
+    s.cut_ms[2] = s.w->time_ms;
+    pass(MINUTES);
+    assert_serving(1, 1, 1, 1);
+    s.member_count = 2;
+    pass(0);
+    assert_int_equal(census(0, FLEET_GONE).rows, 2);
+}
+
 static void an_exclusive_one_follows_when_the_lease_is_over(void **state)
 {
     (void)state;
@@ -680,6 +694,7 @@ int main(void)
         STORY(zones_come_before_nodes_and_no_room_has_reasons),
         STORY(nodes_that_are_about_to_offer_are_waited_for),
         STORY(a_lost_node_is_replaced_and_a_drained_one_emptied),
+        STORY(without_room_elsewhere_only_a_node_that_has_left_loses_its_instance),
         STORY(an_exclusive_one_follows_when_the_lease_is_over),
         STORY(full_machines_are_renewed_one_by_one),
         STORY(warm_ones_give_way_to_another_service),
