@@ -13,6 +13,7 @@ foreach module : [
   'balance',
   'breaker',
   'flap',
+  'backoff',
   'limit',
   'budget',
   'copies',

@@ -7,6 +7,8 @@ foreach module : [
   'loop',
   'names',
   'process',
+  'cgroup',
+  'shim',
   'http',
   'store',
   'disk',

@@ -210,6 +210,8 @@ static const struct flag FLAGS[] = {
      offsetof(struct config, scrub_every)},
     {"access-log", FLAG_TEXT, "FILE", "the gateway's access log, or off (default off)",
      offsetof(struct config, access_log)},
+    {"run-as", FLAG_TEXT, "USER,...", "as whom services may run, beside the server's own user; it must"
+     " be started as root (default off)", offsetof(struct config, run_as)},
     {"log-level", FLAG_TEXT, "LEVEL", "debug, info, warn or error (default info)",
      offsetof(struct config, log_level)},
     {"datacenter", FLAG_TEXT, "NAME", "as Consul's clients see it (default dc1)",
@@ -242,6 +244,7 @@ void config_init(struct config *config)
                         .scrub_rate = 8,
                         .scrub_every = 3600,
                         .access_log = "off",
+                        .run_as = "off",
                         .log_level = "info",
                         .datacenter = "dc1",
                         .drain = 30};
@@ -723,6 +726,7 @@ static enum err plan_words(const struct config *config, struct server_plan *plan
     plan->node.script_checks = config->enable_script_checks;
     plan->node.http_closed = config->secret_file != NULL && !config->insecure_clients;
     plan->access_log = text_is_off(bytes_of_str(config->access_log)) ? NULL : config->access_log;
+    plan->run_as = text_is_off(bytes_of_str(config->run_as)) ? NULL : config->run_as;
     return ERR_OK;
 }
 

@@ -112,6 +112,7 @@ struct config {
     uint64_t scrub_rate;        /* MiB per second; 0: off */
     uint64_t scrub_every;       /* seconds */
     const char *access_log;     /* "off" or a path */
+    const char *run_as;         /* users, with commas; "off": none */
     const char *log_level;
     const char *datacenter;
     const char *read_lease; /* off or on */
@@ -171,6 +172,7 @@ struct server_plan {
     struct tls_files gateway_files;     /* the same certificates for the gateway's clients */
     const char *tls_servers;            /* authorities; NULL: the system's; borrowed likewise */
     const char *access_log;             /* NULL: none; borrowed from the config */
+    const char *run_as;                 /* likewise */
     const char *secret_file; /* NULL: none; borrowed from the config; read at start and on SIGHUP */
     struct dns_cfg dns;
     struct nats_cfg nats;

@@ -12,11 +12,13 @@
 
 struct journal;
 struct parts;
+struct spawner;
 
 struct parts_cfg {
     const struct server_plan *plan; /* copied; its texts are borrowed until the end */
     int access_log_fd;              /* borrowed until the end; -1: none */
     struct journal *journal;        /* borrowed until the end; not started */
+    struct spawner *spawner;        /* borrowed until they let go, or stop */
     /* As of node_on_fatal. */
     void (*on_fatal)(void *self, enum err why, const char *text);
     void *self;

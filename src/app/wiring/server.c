@@ -18,6 +18,7 @@
 #include "loop/loop.h"
 #include "net/net.h"
 #include "process/process.h"
+#include "shim/spawner.h"
 #include "wiring/parts.h"
 #include "wiring/probe.h"
 #include "wiring/quiet.h"
@@ -43,6 +44,7 @@ const char SERVER_VERSION[] = FLOTILLA_VERSION;
 
 struct server {
     const struct server_plan *plan;
+    struct spawner *spawner;
     struct loop *loop; /* of the main thread */
     struct process_signals signals;
     bool signals_closed;
@@ -260,6 +262,7 @@ static enum err try_parts(struct server *server, bool *ret_again, struct err_not
     const struct parts_cfg cfg = {.plan = &plan,
                                   .access_log_fd = server->access_log_fd,
                                   .journal = server->journal,
+                                  .spawner = server->spawner,
                                   .on_fatal = on_fatal,
                                   .self = server};
     enum err err = probe_ports(&plan, note);
@@ -290,8 +293,9 @@ static enum err start_parts(struct server *server, struct err_note *note)
 }
 
 /* Asks the process that runs on the directory for it. ret_before: -1 when there is none. */
-static enum err take_over(const struct server_plan *plan, int *ret_before, struct err_note *note)
+static enum err take_over(struct server *server, int *ret_before, struct err_note *note)
 {
+    const struct server_plan *plan = server->plan;
     struct upgrade_message message;
     *ret_before = -1;
     if (!plan->take_over) {
@@ -309,6 +313,7 @@ static enum err take_over(const struct server_plan *plan, int *ret_before, struc
         return err_note_set(note, ERR_CLOSED, "--data %s: the running server did not hand it over",
                             plan->node.data_dir);
     }
+    spawner_inherit(server->spawner, message.spawner);
     *ret_before = before;
     return ERR_OK;
 }
@@ -327,7 +332,7 @@ static enum err start(struct server *server, struct err_note *note)
         err = open_access_log(server, &server->access_log_fd, note);
     }
     if (err == ERR_OK) {
-        err = take_over(server->plan, &before, note);
+        err = take_over(server, &before, note);
     }
     if (err == ERR_OK) {
         err = start_parts(server, note);
@@ -443,7 +448,7 @@ static bool hand_over(struct server *server)
         let_go(server);
     }
     log_event(LOG_UPGRADE_BEGUN, "pid=%d", pid);
-    upgrade_say_free(next, server->sockets, server->socket_count);
+    upgrade_say_free(next, server->sockets, server->socket_count, server->spawner->fd);
     bool spoke = hear_next(server, next, &message);
     (void)close(next);
     if (!spoke) {
@@ -519,9 +524,10 @@ static void stop(struct server *server)
 }
 
 /* From start to stop; true: once more, because the state is to be built anew. */
-static bool run_once(const struct server_plan *plan, int *ret_status)
+static bool run_once(const struct server_plan *plan, struct spawner *spawner, int *ret_status)
 {
     struct server server = {.plan = plan,
+                            .spawner = spawner,
                             .signals_closed = true,
                             .door_closed = true,
                             .pid_file = {.fd = -1},
@@ -563,15 +569,19 @@ int server_run(const struct server_plan *plan)
 {
     int status = 1;
     struct err_note note = {{0}};
+    struct spawner spawner;
     log_init(STDERR_FILENO, plan->log_level);
-    if (process_become_owner(plan->node.data_dir, PROCESS_KEEP_PORTS, &note) != ERR_OK) {
+    spawner_init(&spawner, plan->run_as);
+    if (spawner_keep_root(&spawner, plan->node.data_dir, &note) != ERR_OK ||
+        process_become_owner(plan->node.data_dir, PROCESS_KEEP_PORTS, &note) != ERR_OK) {
         (void)fprintf(stderr, "flotilla server: cannot start: %s\n", note.text);
         return status;
     }
     process_signals_block();
     process_lift_files();
     mem_share_heap();
-    for (int run = 0; run < RUNS_MAX && run_once(plan, &status); run++) {
+    for (int run = 0; run < RUNS_MAX && run_once(plan, &spawner, &status); run++) {
     }
+    spawner_done(&spawner);
     return status;
 }

@@ -167,25 +167,33 @@ void upgrade_say(int fd, enum upgrade_word word, const char *text)
 
 union rights {
     struct cmsghdr head; /* for its alignment */
-    char bytes[CMSG_SPACE(NET_HANDED_MAX * sizeof(int))];
+    char bytes[CMSG_SPACE((NET_HANDED_MAX + 1) * sizeof(int))];
 };
 
-void upgrade_say_free(int fd, const int *sockets, size_t count)
+void upgrade_say_free(int fd, const int *sockets, size_t count, int spawner)
 {
     CHECK(count <= NET_HANDED_MAX);
     union rights rights = {0};
-    size_t size = count * sizeof(*sockets);
+    size_t size = (count + (spawner >= 0 ? 1 : 0)) * sizeof(int);
     struct msghdr head = {.msg_control = rights.bytes, .msg_controllen = CMSG_SPACE(size)};
     struct cmsghdr *control = CMSG_FIRSTHDR(&head);
     control->cmsg_level = SOL_SOCKET;
     control->cmsg_type = SCM_RIGHTS;
     control->cmsg_len = CMSG_LEN(size);
-    memcpy(CMSG_DATA(control), sockets, size);
+    memcpy(CMSG_DATA(control), sockets, count * sizeof(int));
+    memcpy(CMSG_DATA(control) + count * sizeof(int), &spawner, size - count * sizeof(int));
     send_message(fd, UPGRADE_FREE, "", &head);
 }
 
-/* Only the running server has any to give. */
-static void take_sockets(struct msghdr *head, bool wanted)
+static bool is_local_socket(int fd)
+{
+    int domain = 0;
+    socklen_t len = sizeof(domain);
+    return getsockopt(fd, SOL_SOCKET, SO_DOMAIN, &domain, &len) == 0 && domain == AF_UNIX;
+}
+
+/* Only the running server has any to give. Doors are on the network, and the spawner is not. */
+static void take_sockets(struct msghdr *head, bool wanted, int *spawner)
 {
     for (struct cmsghdr *control = CMSG_FIRSTHDR(head); control != NULL;
          control = CMSG_NXTHDR(head, control)) {
@@ -196,7 +204,9 @@ static void take_sockets(struct msghdr *head, bool wanted)
         for (size_t i = 0; i < count; i++) {
             int fd = -1;
             memcpy(&fd, CMSG_DATA(control) + i * sizeof(fd), sizeof(fd));
-            if (wanted) {
+            if (wanted && *spawner < 0 && is_local_socket(fd)) {
+                *spawner = fd;
+            } else if (wanted) {
                 net_hand(fd);
             } else {
                 (void)close(fd);
@@ -209,7 +219,7 @@ enum err upgrade_hear(int fd, struct upgrade_message *ret_message)
 {
     union rights rights;
     uint8_t byte = 0;
-    struct upgrade_message message = {0};
+    struct upgrade_message message = {.spawner = -1};
     struct iovec iov[] = {{&byte, 1}, {message.text, sizeof(message.text) - 1}};
     struct msghdr head = {.msg_iov = iov,
                           .msg_iovlen = 2,
@@ -222,7 +232,7 @@ enum err upgrade_hear(int fd, struct upgrade_message *ret_message)
     if (got <= 0) {
         return ERR_CLOSED;
     }
-    take_sockets(&head, byte == UPGRADE_FREE);
+    take_sockets(&head, byte == UPGRADE_FREE, &message.spawner);
     message.word = (enum upgrade_word)byte;
     *ret_message = message;
     return ERR_OK;

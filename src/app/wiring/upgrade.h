@@ -33,6 +33,7 @@ enum upgrade_word {
 struct upgrade_message {
     enum upgrade_word word;
     char text[PATH_MAX]; /* "" without one */
+    int spawner;         /* FREE: its socket, which is the hearer's; -1: none came */
 };
 
 /* The running server's end. */
@@ -62,8 +63,8 @@ ERR_CHECKED enum err upgrade_connect(const char *dir, int *ret_fd, struct err_no
 /* text: at most PATH_MAX - 1 bytes arrive. That nobody is there any more, the next upgrade_hear
  * tells. */
 void upgrade_say(int fd, enum upgrade_word word, const char *text);
-/* FREE, with copies of the sockets. */
-void upgrade_say_free(int fd, const int *sockets, size_t count);
+/* FREE, with copies of the sockets, and of the spawner's unless that is -1. */
+void upgrade_say_free(int fd, const int *sockets, size_t count, int spawner);
 /* Sockets that come with it are handed to net_listen (net_hand). ERR_CLOSED: the other side has
  * ended, or said something else than a message. */
 ERR_CHECKED enum err upgrade_hear(int fd, struct upgrade_message *ret_message);

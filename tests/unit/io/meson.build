@@ -41,6 +41,7 @@ io_loop_tests = {
   'listen': ['-Wl,--wrap=mem_alloc,--wrap=mem_resize'],
   'file': [],
   'process': [],
+  'shim': [],
   'disk_loop': [],
 }
 foreach t, link : io_loop_tests

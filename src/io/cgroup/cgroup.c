@@ -1,0 +1,249 @@
+/* The files of a group, in both versions: see cgroup.h. */
+#include "cgroup/cgroup.h"
+
+#include "cgroup/cgroup_priv.h"
+
+#include "file/file.h"
+#include "text/text.h"
+
+#include <errno.h>
+#include <fcntl.h>
+#include <inttypes.h>
+#include <limits.h>
+#include <poll.h>
+#include <signal.h>
+#include <stdarg.h>
+#include <stdio.h>
+#include <unistd.h>
+
+enum {
+    FILE_BYTES_MAX = 32 * 1024 * 1024, /* all pids that there can be */
+    PERIOD_US = 100000,
+    QUOTA_US_MIN = 1000,
+    FREEZE_MS_MAX = 100,
+    REMOVE_TRIES = 500,
+    REMOVE_PAUSE_MS = 10,
+    PIDS_MAX = 4 * 1024 * 1024
+};
+
+void cgroup_file_get(const char *dir, const char *name, struct buf *ret_text)
+{
+    char path[PATH_MAX];
+    buf_init(ret_text, FILE_BYTES_MAX);
+    if (dir != NULL && snprintf(path, sizeof(path), "%s/%s", dir, name) < PATH_MAX &&
+        file_read(path, ret_text, NULL) != ERR_OK) {
+        buf_clear(ret_text);
+    }
+}
+
+bool cgroup_file_put(const char *dir, const char *name, const char *format, ...)
+{
+    char path[PATH_MAX + NAME_MAX];
+    char text[64];
+    va_list args;
+    va_start(args, format);
+    (void)vsnprintf(text, sizeof(text), format, args);
+    va_end(args);
+    (void)snprintf(path, sizeof(path), "%s/%s", dir, name);
+    int fd = open(path, O_WRONLY | O_CLOEXEC);
+    if (fd < 0) {
+        return false;
+    }
+    bool written = write(fd, text, strlen(text)) >= 0;
+    int cause = errno;
+    (void)close(fd);
+    errno = cause;
+    return written;
+}
+
+struct bytes cgroup_cut(struct bytes *text, uint8_t end)
+{
+    struct bytes part = {text->data, bytes_find(*text, end)};
+    *text = bytes_from(*text, part.len < text->len ? part.len + 1 : part.len);
+    return part;
+}
+
+bool cgroup_has(const struct cgroup *group, enum cgroup_part part)
+{
+    return group->paths[part] != NULL;
+}
+
+/* ---- limits ---------------------------------------------------------------------------------- */
+
+static uint64_t kept_within(uint64_t value, uint64_t low, uint64_t high)
+{
+    return value < low ? low : value > high ? high : value;
+}
+
+static bool limit_memory(const char *dir, bool unified, uint64_t bytes)
+{
+    if (!cgroup_file_put(dir, unified ? "memory.max" : "memory.limit_in_bytes", "%" PRIu64,
+                         bytes)) {
+        return false;
+    }
+    /* Not there where swap is not counted. */
+    (void)cgroup_file_put(dir, unified ? "memory.swap.max" : "memory.memsw.limit_in_bytes",
+                          "%" PRIu64, unified ? 0 : bytes);
+    return true;
+}
+
+/* One core weighs what a group does by default. */
+static bool weigh_cpu(const char *dir, bool unified, uint64_t cpu)
+{
+    return unified ? cgroup_file_put(dir, "cpu.weight", "%" PRIu64, kept_within(cpu / 10, 1, 10000))
+                   : cgroup_file_put(dir, "cpu.shares", "%" PRIu64,
+                                     kept_within(cpu * 1024 / 1000, 2, 262144));
+}
+
+static bool throttle_cpu(const char *dir, bool unified, uint64_t cpu)
+{
+    uint64_t quota_us = kept_within(cpu * PERIOD_US / 1000, QUOTA_US_MIN, UINT32_MAX);
+    if (unified) {
+        return cgroup_file_put(dir, "cpu.max", "%" PRIu64 " %d", quota_us, PERIOD_US);
+    }
+    /* EINVAL: more than a group above it has, which then is the limit. */
+    return cgroup_file_put(dir, "cpu.cfs_period_us", "%d", PERIOD_US) &&
+           (cgroup_file_put(dir, "cpu.cfs_quota_us", "%" PRIu64, quota_us) || errno == EINVAL);
+}
+
+bool cgroup_limit(const struct cgroup *group, const struct cgroup_limits *limits)
+{
+    const char *memory = group->paths[CGROUP_MEMORY];
+    const char *cpu = group->paths[CGROUP_CPU];
+    const char *pids = group->paths[CGROUP_PIDS];
+    bool unified = group->unified[CGROUP_CPU];
+    return (memory == NULL || limits->memory == 0 ||
+            limit_memory(memory, group->unified[CGROUP_MEMORY], limits->memory)) &&
+           (cpu == NULL || limits->cpu == 0 || weigh_cpu(cpu, unified, limits->cpu)) &&
+           (cpu == NULL || limits->cpu_max == 0 || throttle_cpu(cpu, unified, limits->cpu_max)) &&
+           (pids == NULL || limits->pids == 0 ||
+            cgroup_file_put(pids, "pids.max", "%" PRIu64, kept_within(limits->pids, 1, PIDS_MAX)));
+}
+
+/* Parts may share a directory. */
+static bool is_first_at_its_path(const struct cgroup *group, int part)
+{
+    for (int before = 0; before < part && group->paths[part] != NULL; before++) {
+        if (group->paths[before] != NULL && strcmp(group->paths[before], group->paths[part]) == 0) {
+            return false;
+        }
+    }
+    return group->paths[part] != NULL;
+}
+
+bool cgroup_join(const struct cgroup *group)
+{
+    for (int part = 0; part < CGROUP_PARTS; part++) {
+        /* A thread that moves itself need not wait for a lock of the whole machine. */
+        const char *file = group->unified[part] ? "cgroup.procs" : "tasks";
+        if (is_first_at_its_path(group, part) && !cgroup_file_put(group->paths[part], file, "0")) {
+            return false;
+        }
+    }
+    return true;
+}
+
+/* ---- ending ---------------------------------------------------------------------------------- */
+
+static bool file_has(const char *dir, const char *name, const char *word)
+{
+    struct buf text;
+    cgroup_file_get(dir, name, &text);
+    bool found = text.len > 0 && memmem(text.data, text.len, word, strlen(word)) != NULL;
+    buf_done(&text);
+    return found;
+}
+
+static void set_frozen(const char *dir, bool unified, bool frozen)
+{
+    const char *const words[2][2] = {{"THAWED", "FROZEN"}, {"0", "1"}};
+    bool done = cgroup_file_put(dir, unified ? "cgroup.freeze" : "freezer.state", "%s",
+                                words[unified][frozen]);
+    for (int ms = 0; done && frozen && ms < FREEZE_MS_MAX; ms++) {
+        if (unified ? file_has(dir, "cgroup.events", "frozen 1")
+                    : file_has(dir, "freezer.state", "FROZEN")) {
+            return;
+        }
+        (void)poll(NULL, 0, 1);
+    }
+}
+
+bool cgroup_kill(const struct cgroup *group)
+{
+    const char *dir = group->paths[CGROUP_FREEZER];
+    bool unified = group->unified[CGROUP_FREEZER];
+    if (!file_has(dir, "cgroup.procs", "\n")) {
+        return false;
+    }
+    if (unified && cgroup_file_put(dir, "cgroup.kill", "1")) { /* from Linux 5.14 on */
+        return true;
+    }
+    struct buf list;
+    set_frozen(dir, unified, true);
+    cgroup_file_get(dir, "cgroup.procs", &list);
+    for (struct bytes pids = buf_bytes(&list); pids.len > 0;) {
+        uint64_t pid = 0; /* 0 is who has no number in this process's namespace */
+        if (text_parse_u64(cgroup_cut(&pids, '\n'), &pid) == ERR_OK && pid > 0) {
+            (void)kill((pid_t)pid, SIGKILL);
+        }
+    }
+    buf_done(&list);
+    set_frozen(dir, unified, false);
+    return true;
+}
+
+void cgroup_remove(struct cgroup *group)
+{
+    int tries = 0;
+    for (int part = 0; part < CGROUP_PARTS; part++) {
+        while (group->paths[part] != NULL && rmdir(group->paths[part]) != 0 && errno == EBUSY &&
+               tries++ < REMOVE_TRIES) {
+            (void)cgroup_kill(group);
+            (void)poll(NULL, 0, tries < REMOVE_PAUSE_MS ? tries : REMOVE_PAUSE_MS);
+        }
+    }
+    cgroup_close(group);
+}
+
+/* ---- usage ----------------------------------------------------------------------------------- */
+
+/* The number behind `key` in a file of "key number" lines; NULL: the file is one number. */
+static uint64_t number_in(const char *dir, const char *name, const char *key)
+{
+    struct buf text;
+    uint64_t number = 0;
+    cgroup_file_get(dir, name, &text);
+    for (struct bytes rest = buf_bytes(&text); rest.len > 0;) {
+        struct bytes line = cgroup_cut(&rest, '\n');
+        if ((key == NULL || bytes_eq_str(cgroup_cut(&line, ' '), key)) &&
+            text_parse_u64(line, &number) == ERR_OK) {
+            break;
+        }
+    }
+    buf_done(&text);
+    return number;
+}
+
+clk_ns cgroup_cpu_time(const struct cgroup *group)
+{
+    const char *dir = group->paths[CGROUP_CPU_TIME];
+    return group->unified[CGROUP_CPU_TIME] ? CLK_US(number_in(dir, "cpu.stat", "usage_usec"))
+                                           : number_in(dir, "cpuacct.usage", NULL);
+}
+
+uint64_t cgroup_memory(const struct cgroup *group)
+{
+    const char *dir = group->paths[CGROUP_MEMORY];
+    bool unified = group->unified[CGROUP_MEMORY];
+    uint64_t all = number_in(dir, unified ? "memory.current" : "memory.usage_in_bytes", NULL);
+    uint64_t idle =
+        number_in(dir, "memory.stat", unified ? "inactive_file" : "total_inactive_file");
+    return all > idle ? all - idle : 0;
+}
+
+uint64_t cgroup_oom_kills(const struct cgroup *group)
+{
+    return number_in(group->paths[CGROUP_MEMORY],
+                     group->unified[CGROUP_MEMORY] ? "memory.events" : "memory.oom_control",
+                     "oom_kill");
+}

@@ -1,0 +1,1 @@
+io_sources += files('cgroup.c', 'cgroup_home.c')

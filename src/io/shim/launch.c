@@ -1,0 +1,450 @@
+/* From fork to exec, the warden, and finding processes: see life_priv.h.
+ *
+ * The shim has one thread, so its child may call anything. What fails there is told through a pipe
+ * that exec closes. */
+#include "shim/life_priv.h"
+
+#include "file/file.h"
+#include "mem/mem.h"
+#include "text/text.h"
+
+#include <dirent.h>
+#include <errno.h>
+#include <fcntl.h>
+#include <grp.h>
+#include <limits.h>
+#include <linux/capability.h>
+#include <linux/close_range.h>
+#include <poll.h>
+#include <sched.h>
+#include <signal.h>
+#include <stdio.h>
+#include <stdlib.h>
+#include <sys/mount.h>
+#include <sys/pidfd.h>
+#include <sys/prctl.h>
+#include <sys/resource.h>
+#include <sys/signalfd.h>
+#include <sys/socket.h>
+#include <sys/syscall.h>
+#include <sys/wait.h>
+#include <unistd.h>
+
+enum {
+    FIRST_SOCKET = 3, /* SD_LISTEN_FDS_START */
+    FIRST_SPARE = FIRST_SOCKET + SHIM_SOCKETS_MAX,
+    FILES_AT_FIRST = 1024, /* programs that use select(2) count on it */
+    STAT_BYTES_MAX = 8192,
+    STAT_TIMES = 11, /* of /proc/pid/stat behind the name: fields 14 to 17, and 24 */
+    STAT_TIMES_END = 15,
+    STAT_PAGES = 21
+};
+
+#define SIGNAL_DISMISS SIGRTMIN /* no stop signal is such a one */
+
+/* ---- the command ----------------------------------------------------------------------------- */
+
+/* What only a shell can do, and what begins a compound command. */
+static const char SHELL_WORDS[] =
+    " ! . : [[ alias break case cd command continue eval exec exit export for getopts hash if local"
+    " read readonly return set shift source time times trap type ulimit umask unalias unset until"
+    " wait while { ";
+
+/* Where the word that begins here ends; SIZE_MAX: it has an operator, or is not complete. */
+static size_t shell_word_end(struct bytes command, size_t at)
+{
+    uint8_t quote = 0;
+    for (; at < command.len; at++) {
+        uint8_t c = command.data[at];
+        if (c == '\\' && quote != '\'') {
+            at++;
+        } else if (c == quote || (quote == 0 && (c == '\'' || c == '"'))) {
+            quote = quote == 0 ? c : 0;
+        } else if (quote == 0 && (c == ' ' || c == '\t')) {
+            break;
+        } else if (quote == 0 && (c == '<' || c == '>') && at + 1 < command.len &&
+                   command.data[at + 1] == '&') {
+            at++;
+        } else if ((quote == 0 && strchr(";&|()\n`", c) != NULL) ||
+                   (quote == '"' && (c == '`' || (c == '(' && command.data[at - 1] == '$')))) {
+            return SIZE_MAX;
+        }
+    }
+    return quote == 0 && at <= command.len ? at : SIZE_MAX;
+}
+
+/* Where `exec` goes, so that the shell becomes the program of a simple command (POSIX, Shell
+ * Command Language, 2.9.1): behind its assignments. SIZE_MAX: it is no such command. */
+static size_t place_for_exec(struct bytes command)
+{
+    size_t place = SIZE_MAX;
+    for (size_t at = 0; at < command.len;) {
+        size_t end = shell_word_end(command, at);
+        if (end == SIZE_MAX) {
+            return SIZE_MAX;
+        }
+        struct bytes word = {command.data + at, end - at};
+        if (place == SIZE_MAX && word.len > 0 && bytes_find(word, '=') == word.len) {
+            char spaced[16];
+            (void)snprintf(spaced, sizeof(spaced), " %.*s ", BYTES_PRINT(word));
+            if (strstr(SHELL_WORDS, spaced) != NULL || strpbrk(spaced, "<>#") != NULL) {
+                return SIZE_MAX;
+            }
+            place = at;
+        }
+        at = end + 1;
+    }
+    return place;
+}
+
+/* ---- in the child ---------------------------------------------------------------------------- */
+
+struct launch_child {
+    const struct life_setting *setting;
+    const struct launch *launch;
+    const struct launched *launched;
+    int errors;
+};
+
+static void child_must(const struct launch_child *child, bool ok, const char *what)
+{
+    if (!ok) {
+        (void)dprintf(child->errors, "it cannot %s: %s", what, strerrordesc_np(errno));
+        _exit(127);
+    }
+}
+
+static bool tie_lifeline(const struct launched *launched)
+{
+    /* The warden is process 1 of those that have their own numbers. */
+    pid_t group = launched->group > 0 && launched->has_own_pids ? 1 : launched->group;
+    if (setpgid(0, group) != 0) {
+        return false;
+    }
+    const struct f_owner_ex owner = {.type = F_OWNER_PGRP, .pid = getpgrp()};
+    for (int i = 0; i < 2; i++) {
+        int fd = launched->lifeline[i];
+        if (fcntl(fd, F_SETOWN_EX, &owner) != 0 || fcntl(fd, F_SETSIG, SIGKILL) != 0 ||
+            fcntl(fd, F_SETFL, O_ASYNC) != 0) {
+            return false;
+        }
+    }
+    return true;
+}
+
+/* It is not to be spared as the server may be. Without root that cannot be lowered. */
+static void reset_oom_score(void)
+{
+    int fd = open("/proc/self/oom_score_adj", O_WRONLY | O_CLOEXEC);
+    ssize_t rc = write(fd, "0", 1);
+    (void)rc;
+    wire_close(&fd);
+}
+
+static bool set_rlimits(const struct life_setting *setting)
+{
+    struct rlimit files;
+    uint64_t memory = setting->spec.limits.memory;
+    /* Not RLIMIT_AS: Java and Node reserve far more addresses than they use. */
+    const struct rlimit data = {memory, memory};
+    if (getrlimit(RLIMIT_NOFILE, &files) != 0) {
+        return false;
+    }
+    files.rlim_cur = files.rlim_max < FILES_AT_FIRST ? files.rlim_max : FILES_AT_FIRST;
+    return setrlimit(RLIMIT_NOFILE, &files) == 0 &&
+           (memory == 0 || cgroup_has(&setting->cgroup, CGROUP_MEMORY) ||
+            setrlimit(RLIMIT_DATA, &data) == 0 || errno == EPERM);
+}
+
+/* So that its numbers are those of /proc. Where that is refused /proc/self still works. */
+static void mount_own_proc(void)
+{
+    if (unshare(CLONE_NEWNS) == 0 && mount(NULL, "/", NULL, MS_REC | MS_SLAVE, NULL) == 0) {
+        (void)mount("proc", "/proc", "proc", MS_NOSUID | MS_NODEV | MS_NOEXEC, NULL);
+    }
+}
+
+static bool become_user(const struct life_user *user)
+{
+    struct __user_cap_header_struct header = {.version = _LINUX_CAPABILITY_VERSION_3};
+    struct __user_cap_data_struct none[_LINUX_CAPABILITY_U32S_3] = {{0}};
+    if (geteuid() == 0 && user->uid != 0 &&
+        (setgroups(user->group_count, user->groups) != 0 ||
+         setresgid(user->gid, user->gid, user->gid) != 0 ||
+         setresuid(user->uid, user->uid, user->uid) != 0)) {
+        return false;
+    }
+    /* A server keeps the right to low ports, and hands it on to what it executes. */
+    return (user->uid == 0 || syscall(SYS_capset, &header, none) == 0) &&
+           prctl(PR_SET_NO_NEW_PRIVS, 1, 0, 0, 0) == 0;
+}
+
+/* By the system call: posix_spawn leaves libc's own two ignored, which sigaction does not touch. */
+static void reset_signals(void)
+{
+    const uint64_t normal[8] = {0};
+    sigset_t none;
+    for (int signal = 1; signal < NSIG; signal++) {
+        (void)syscall(SYS_rt_sigaction, signal, normal, NULL, NSIG / 8);
+    }
+    (void)sigemptyset(&none);
+    (void)sigprocmask(SIG_SETMASK, &none, NULL);
+}
+
+static bool place_descriptors(struct launch_child *child)
+{
+    const struct shim_spec *spec = &child->setting->spec;
+    int count = child->launch->is_main ? (int)spec->socket_count : 0;
+    int spare[SHIM_SOCKETS_MAX];
+    child->errors = fcntl(child->errors, F_DUPFD_CLOEXEC, FIRST_SPARE);
+    bool ok = dup2(child->launch->output[SHIM_STDOUT], STDOUT_FILENO) >= 0 &&
+              dup2(child->launch->output[SHIM_STDERR], STDERR_FILENO) >= 0;
+    for (int i = 0; i < count; i++) {
+        spare[i] = fcntl(spec->sockets[i].fd, F_DUPFD_CLOEXEC, FIRST_SPARE);
+    }
+    for (int i = 0; i < count; i++) {
+        ok = ok && dup2(spare[i], FIRST_SOCKET + i) >= 0 && fcntl(spare[i], F_SETFL, 0) == 0;
+    }
+    return ok && close_range((unsigned)(FIRST_SOCKET + count), ~0u, CLOSE_RANGE_CLOEXEC) == 0;
+}
+
+static bool set_number(const char *name, uint64_t number)
+{
+    char digits[TEXT_U64_MAX];
+    return setenv(name, mem_dup_bytes(text_u64(number, digits)), 1) == 0;
+}
+
+/* sd_listen_fds(3), sd_notify(3), sd_watchdog_enabled(3). */
+static bool set_systemd_variables(const struct life_setting *setting)
+{
+    const struct shim_spec *spec = &setting->spec;
+    char names[SHIM_SOCKETS_MAX * (NAME_MAX + 1) + 1] = ":";
+    for (size_t i = 0, len = 0; i < spec->socket_count; i++) {
+        len += (size_t)snprintf(names + len, sizeof(names) - len, ":%.*s",
+                                BYTES_PRINT(spec->sockets[i].name));
+    }
+    return (spec->socket_count == 0 || (set_number("LISTEN_FDS", spec->socket_count) &&
+                                        set_number("LISTEN_PID", (uint64_t)getpid()) &&
+                                        setenv("LISTEN_FDNAMES", names + 1, 1) == 0)) &&
+           (setting->notify[0] == '\0' || setenv("NOTIFY_SOCKET", setting->notify, 1) == 0) &&
+           (spec->watchdog == 0 || set_number("WATCHDOG_USEC", spec->watchdog / 1000));
+}
+
+static bool set_variables(const struct life_setting *setting, bool is_main)
+{
+    const struct life_user *user = &setting->user;
+    const char *path = getenv("PATH");
+    const char *const first[][2] = {{"PATH", path != NULL ? path : "/usr/local/bin:/usr/bin:/bin"},
+                                    {"LANG", getenv("LANG")},
+                                    {"TZ", getenv("TZ")},
+                                    {"HOME", user->home},
+                                    {"USER", user->name},
+                                    {"LOGNAME", user->name}};
+    bool ok = clearenv() == 0;
+    for (size_t i = 0; i < sizeof(first) / sizeof(first[0]); i++) {
+        ok = ok && (first[i][1] == NULL || setenv(first[i][0], first[i][1], 1) == 0);
+    }
+    for (size_t i = 0; i < setting->spec.variable_count; i++) {
+        const struct shim_variable *variable = &setting->spec.variables[i];
+        char file[PATH_MAX];
+        setting_file_path(setting, i, file, sizeof(file));
+        const char *value = variable->form == SHIM_FILE ? file : mem_dup_bytes(variable->value);
+        ok = ok && setenv(mem_dup_bytes(variable->name), value, 1) == 0;
+    }
+    return ok && (!is_main || set_systemd_variables(setting));
+}
+
+static _Noreturn void run_child(struct launch_child *child, struct bytes command, size_t place)
+{
+    const struct life_setting *setting = child->setting;
+    char script[SHIM_COMMAND_MAX + 8];
+    struct bytes before = {command.data, place == SIZE_MAX ? 0 : place};
+    struct bytes rest = bytes_from(command, before.len);
+    (void)snprintf(script, sizeof(script), "%.*s%s%.*s", BYTES_PRINT(before),
+                   place == SIZE_MAX ? "" : "exec ", BYTES_PRINT(rest));
+    child_must(child, tie_lifeline(child->launched), "have a process group");
+    child_must(child, cgroup_join(&setting->cgroup), "join its cgroup");
+    reset_oom_score();
+    /* From here on paths are what the server's user has made them. */
+    child_must(child, view_enter(setting), "enter its directory");
+    if (child->launched->has_own_pids) {
+        mount_own_proc();
+    }
+    child_must(child, become_user(&setting->user), "become its user");
+    child_must(child, place_descriptors(child), "get its descriptors");
+    child_must(child, set_variables(setting, child->launch->is_main), "get its environment");
+    child_must(child, set_rlimits(setting), "get its limits");
+    reset_signals();
+    (void)execl("/bin/sh", "sh", "-c", "--", script, (char *)NULL);
+    child_must(child, false, "run /bin/sh");
+    _exit(127);
+}
+
+/* ---- the warden ------------------------------------------------------------------------------ */
+
+/* Ends an exclusive instance when its lease or its shim does. It touches no disk, on which the shim
+ * may hang. As process 1 of a namespace it takes all with it, and so it does when it is killed. */
+static _Noreturn void run_warden(const struct life_setting *setting, int shim, int lease_timer)
+{
+    sigset_t heard;
+    (void)sigemptyset(&heard);
+    (void)sigaddset(&heard, SIGCHLD);
+    (void)sigaddset(&heard, SIGNAL_DISMISS);
+    (void)prctl(PR_SET_NAME, "flotilla-warden");
+    (void)setpgid(0, 0);
+    struct pollfd polls[] = {{.fd = dup2(shim, 0), .events = POLLIN},
+                             {.fd = dup2(lease_timer, 1), .events = POLLIN},
+                             {.events = POLLIN}};
+    (void)close_range(2, ~0u, 0);
+    polls[2].fd = signalfd(-1, &heard, SFD_NONBLOCK);
+    bool is_dismissed = false;
+    while (poll(polls, 3, -1) < 0 || (polls[0].revents == 0 && polls[1].revents == 0)) {
+        struct signalfd_siginfo info;
+        while (read(polls[2].fd, &info, sizeof(info)) > 0) {
+            is_dismissed = is_dismissed || (int)info.ssi_signo == SIGNAL_DISMISS;
+        }
+        pid_t reaped = 1;
+        while (reaped > 0) {
+            reaped = waitpid(-1, NULL, WNOHANG);
+        }
+        if (is_dismissed && reaped < 0) {
+            _exit(0);
+        }
+    }
+    if (getpid() != 1) {
+        (void)cgroup_kill(&setting->cgroup);
+        (void)kill(-getpid(), SIGKILL);
+    }
+    _exit(0);
+}
+
+static bool start_warden(const struct life_setting *setting, int lease_timer,
+                         struct launched *launched)
+{
+    int self = pidfd_open(getpid(), 0);
+    if (self < 0) {
+        return false;
+    }
+    /* Children go to the namespace of the last run until they are led back. */
+    launched->has_own_pids = setns(self, CLONE_NEWPID) == 0 && unshare(CLONE_NEWPID) == 0;
+    pid_t warden = fork();
+    if (warden == 0) {
+        run_warden(setting, self, lease_timer);
+    }
+    wire_close(&self);
+    launched->group = warden;
+    return warden > 0 && setpgid(warden, warden) == 0;
+}
+
+void launch_dismiss(const struct launched *launched)
+{
+    if (launched->group > 0 && launched->group != launched->pid) {
+        (void)kill(launched->group, SIGNAL_DISMISS);
+    }
+}
+
+/* ---- in the shim ----------------------------------------------------------------------------- */
+
+enum err launch_start(const struct life_setting *setting, const struct launch *launch,
+                      struct launched *ret_launched, struct err_note *note)
+{
+    struct bytes command = text_trim(launch->command);
+    size_t place = place_for_exec(command);
+    struct launched launched = {
+        .lifeline = {-1, -1}, .is_direct = place != SIZE_MAX, .has_own_pids = launch->has_own_pids};
+    int errors[2] = {-1, -1};
+    bool ok = (launch->lease_timer < 0 || start_warden(setting, launch->lease_timer, &launched)) &&
+              socketpair(AF_UNIX, SOCK_STREAM | SOCK_CLOEXEC, 0, launched.lifeline) == 0 &&
+              pipe2(errors, O_CLOEXEC) == 0;
+    launched.pid = ok ? fork() : -1;
+    if (launched.pid == 0) {
+        struct launch_child child = {setting, launch, &launched, errors[1]};
+        run_child(&child, command, place);
+    }
+    *note = (struct err_note){{0}};
+    if (launched.pid < 0) {
+        (void)err_note_set(note, ERR_FULL, "it cannot get a process: %s", strerrordesc_np(errno));
+    }
+    wire_close(&errors[1]);
+    ok = launched.pid > 0 && read(errors[0], note->text, sizeof(note->text) - 1) == 0;
+    wire_close(&errors[0]);
+    if (!ok) {
+        launch_cut(&launched);
+        return ERR_IO;
+    }
+    launched.group = launched.group > 0 ? launched.group : launched.pid;
+    *ret_launched = launched;
+    return ERR_OK;
+}
+
+void launch_cut(struct launched *launched)
+{
+    if (launched->group > 0) { /* process 1 of a namespace does not obey the lifeline */
+        (void)kill(-launched->group, SIGKILL);
+    }
+    wire_close(&launched->lifeline[0]);
+    wire_close(&launched->lifeline[1]);
+}
+
+/* The next process of the machine; 0: there are no more. */
+static pid_t next_process(DIR *proc)
+{
+    const struct dirent *entry = NULL;
+    while (proc != NULL && (entry = readdir(proc)) != NULL) {
+        uint64_t pid = 0;
+        if (text_parse_u64(bytes_of_str(entry->d_name), &pid) == ERR_OK) {
+            return (pid_t)pid;
+        }
+    }
+    if (proc != NULL) {
+        (void)closedir(proc);
+    }
+    return 0;
+}
+
+void launch_kill_children(bool (*is_spared)(pid_t child))
+{
+    DIR *proc = opendir("/proc");
+    for (pid_t pid = next_process(proc); pid > 0; pid = next_process(proc)) {
+        siginfo_t info;
+        /* A child keeps its number until it is reaped. */
+        if (waitid(P_PID, (id_t)pid, &info, WEXITED | WNOHANG | WNOWAIT) == 0 &&
+            (is_spared == NULL || !is_spared(pid))) {
+            (void)kill(pid, SIGKILL);
+        }
+    }
+}
+
+static void add_stat(struct bytes stat, clk_ns *cpu, uint64_t *memory)
+{
+    const uint8_t *name_end = memrchr(stat.data, ')', stat.len);
+    struct bytes rest = bytes_from(stat, name_end == NULL ? 0 : (size_t)(name_end - stat.data));
+    for (int field = 0; field <= STAT_PAGES && bytes_find(rest, ' ') < rest.len; field++) {
+        uint64_t number = 0;
+        rest = bytes_from(rest, bytes_find(rest, ' ') + 1);
+        if (text_parse_u64(bytes_of(rest.data, bytes_find(rest, ' ')), &number) != ERR_OK) {
+            continue;
+        }
+        if (field >= STAT_TIMES && field < STAT_TIMES_END) {
+            *cpu += number * (CLK_S(1) / (uint64_t)sysconf(_SC_CLK_TCK));
+        } else if (field == STAT_PAGES) {
+            *memory += number * (uint64_t)sysconf(_SC_PAGESIZE);
+        }
+    }
+}
+
+void launch_measure(pid_t group, clk_ns *cpu, uint64_t *memory)
+{
+    DIR *proc = group > 0 ? opendir("/proc") : NULL;
+    struct buf stat;
+    buf_init(&stat, STAT_BYTES_MAX);
+    for (pid_t pid = next_process(proc); pid > 0; pid = next_process(proc)) {
+        char path[32];
+        (void)snprintf(path, sizeof(path), "/proc/%d/stat", (int)pid);
+        buf_clear(&stat);
+        if (getpgid(pid) == group && file_read(path, &stat, NULL) == ERR_OK && stat.len > 0) {
+            add_stat(buf_bytes(&stat), cpu, memory);
+        }
+    }
+    buf_done(&stat);
+}

@@ -1,0 +1,206 @@
+/* What all runs of an instance share: see life_priv.h.
+ *
+ * This may be root, and all that the spec says is the word of the server's user. */
+#include "shim/life_priv.h"
+
+#include "file/file.h"
+#include "mem/mem.h"
+#include "text/text.h"
+
+#include <errno.h>
+#include <fcntl.h>
+#include <grp.h>
+#include <limits.h>
+#include <pwd.h>
+#include <stdio.h>
+#include <sys/stat.h>
+#include <unistd.h>
+
+/* Memory, under a path that is the same for all processes of an instance. */
+#define FILES_HOME "/dev/shm/"
+
+static enum err read_spec(struct life_setting *setting, const struct wire_fds *fds,
+                          struct err_note *note)
+{
+    struct buf bytes; /* the spec borrows it for ever */
+    struct shim_spec *spec = &setting->spec;
+    buf_init(&bytes, WIRE_SPEC_MAX);
+    enum err err = file_read_fd(fds->fds[WIRE_FD_SPEC], &bytes, note);
+    if (err == ERR_OK) {
+        err = wire_spec_decode(buf_bytes(&bytes), spec);
+    }
+    if (err == ERR_UNSUPPORTED) {
+        return err_note_set(note, err,
+                            "what starts processes on this node is of an older version and cannot "
+                            "start this one: restart the server once, without an upgrade");
+    }
+    if (err != ERR_OK || fds->count != WIRE_FD_SOCKETS + spec->socket_count) {
+        *spec = (struct shim_spec){0};
+        return err_note_set(note, ERR_BAD_INPUT, "its shim did not get all that it needs");
+    }
+    for (size_t i = 0; i < spec->socket_count; i++) {
+        ((struct shim_socket *)(uintptr_t)spec->sockets)[i].fd = fds->fds[WIRE_FD_SOCKETS + i];
+    }
+    return ERR_OK;
+}
+
+/* ---- the user -------------------------------------------------------------------------------- */
+
+static bool is_allowed_user(const struct life_rights *rights, struct bytes user)
+{
+    struct bytes list = bytes_of_str(rights->users);
+    struct bytes item;
+    while (text_next_item(&list, &item)) {
+        if (bytes_eq(item, user)) {
+            return true;
+        }
+    }
+    return false;
+}
+
+static void take_passwd(struct life_user *user, const struct passwd *entry)
+{
+    int count = 0;
+    user->name = mem_strdup(entry->pw_name);
+    user->home = mem_strdup(entry->pw_dir);
+    (void)getgrouplist(user->name, user->gid, NULL, &count);
+    user->groups = mem_alloc_array((size_t)count, sizeof(gid_t));
+    int found = getgrouplist(user->name, user->gid, user->groups, &count);
+    user->group_count = found > 0 ? (size_t)found : 0;
+}
+
+static enum err find_user(struct life_setting *setting, const struct life_rights *rights,
+                          struct err_note *note)
+{
+    struct bytes wanted = setting->spec.user;
+    char name[LOGIN_NAME_MAX];
+    struct life_user *user = &setting->user;
+    const struct passwd *entry = wanted.len == 0 ? getpwuid(rights->owner)
+                                 : bytes_to_cstr(wanted, name, sizeof(name)) == ERR_OK
+                                     ? getpwnam(name)
+                                     : NULL;
+    if (wanted.len > 0 && entry == NULL) {
+        return err_note_set(note, ERR_NOT_FOUND, "this machine has no user %.*s: add it",
+                            BYTES_PRINT(wanted));
+    }
+    *user = (struct life_user){.uid = rights->owner, .gid = rights->group};
+    if (entry != NULL && entry->pw_uid != rights->owner) {
+        if (geteuid() != 0 || !is_allowed_user(rights, wanted)) {
+            return err_note_set(note, ERR_DENIED,
+                                "this node may not run processes as %.*s: start its server as root "
+                                "with --run-as %.*s (an upgrade is not enough)",
+                                BYTES_PRINT(wanted), BYTES_PRINT(wanted));
+        }
+        *user = (struct life_user){.uid = entry->pw_uid, .gid = entry->pw_gid};
+    }
+    if (entry != NULL) {
+        take_passwd(user, entry);
+    }
+    return ERR_OK;
+}
+
+/* ---- files with secrets ---------------------------------------------------------------------- */
+
+void setting_file_path(const struct life_setting *setting, size_t place, char *dest, size_t size)
+{
+    (void)snprintf(dest, size, FILES_HOME "%s/%zu", setting->tag, place);
+}
+
+/* Its directory is the shim's, in a sticky one: nobody else can put anything in its way. */
+static bool write_secret_file(const struct life_setting *setting, size_t place)
+{
+    char path[PATH_MAX];
+    struct bytes value = setting->spec.variables[place].value;
+    setting_file_path(setting, place, path, sizeof(path));
+    int fd = open(path, O_WRONLY | O_CREAT | O_EXCL | O_CLOEXEC, 0400);
+    if (fd < 0) {
+        return false;
+    }
+    errno = ENOSPC;
+    bool ok = write(fd, value.data, value.len) == (ssize_t)value.len &&
+              fchown(fd, setting->user.uid, (gid_t)-1) == 0;
+    (void)close(fd);
+    return ok;
+}
+
+static void remove_secret_files(const char *tag)
+{
+    char path[PATH_MAX];
+    struct stat status;
+    (void)snprintf(path, sizeof(path), FILES_HOME "%s", tag);
+    int dir = open(path, O_RDONLY | O_DIRECTORY | O_NOFOLLOW | O_CLOEXEC);
+    if (dir >= 0 && fstat(dir, &status) == 0 && status.st_uid == geteuid()) {
+        for (int place = 0; place < SHIM_VARIABLES_MAX; place++) {
+            char name[16];
+            (void)snprintf(name, sizeof(name), "%d", place);
+            (void)unlinkat(dir, name, 0);
+        }
+        (void)rmdir(path);
+    }
+    wire_close(&dir);
+}
+
+static enum err write_secret_files(const struct life_setting *setting, struct err_note *note)
+{
+    char path[PATH_MAX];
+    bool has_dir = false;
+    (void)snprintf(path, sizeof(path), FILES_HOME "%s", setting->tag);
+    remove_secret_files(setting->tag);
+    for (size_t i = 0; i < setting->spec.variable_count; i++) {
+        if (setting->spec.variables[i].form != SHIM_FILE) {
+            continue;
+        }
+        has_dir = has_dir || mkdir(path, 0711) == 0;
+        if (!has_dir || !write_secret_file(setting, i)) {
+            return err_note_set(note, ERR_IO, "its files with secrets cannot be written: %s: %s",
+                                path, strerrordesc_np(errno));
+        }
+    }
+    return ERR_OK;
+}
+
+/* ---- all of it ------------------------------------------------------------------------------- */
+
+enum err setting_limit(struct life_setting *setting, struct err_note *note)
+{
+    struct cgroup *group = &setting->cgroup;
+    cgroup_close(group);
+    cgroup_open(group, "/proc", setting->tag);
+    bool has_cpu = cgroup_has(group, CGROUP_CPU) && cgroup_has(group, CGROUP_PIDS);
+    setting->lacks |= (cgroup_has(group, CGROUP_FREEZER) ? 0u : WIRE_LACKS_FREEZER) |
+                      (cgroup_has(group, CGROUP_MEMORY) ? 0u : WIRE_LACKS_MEMORY) |
+                      (has_cpu ? 0u : WIRE_LACKS_CPU);
+    return cgroup_limit(group, &setting->spec.limits)
+               ? ERR_OK
+               : err_note_set(note, ERR_IO, "its cgroup does not take its limits: %s",
+                              strerrordesc_np(errno));
+}
+
+enum err setting_make(struct life_setting *setting, const struct life_rights *rights,
+                      const struct wire_fds *fds, struct err_note *note)
+{
+    setting->dir = fds->fds[WIRE_FD_DIR];
+    enum err err = read_spec(setting, fds, note);
+    if (err == ERR_OK) {
+        err = find_user(setting, rights, note);
+    }
+    if (err == ERR_OK) {
+        err = write_secret_files(setting, note);
+    }
+    if (err == ERR_OK) {
+        err = setting_limit(setting, note);
+    }
+    if (err == ERR_OK && geteuid() == 0 &&
+        (setting->spec.dir.len > 0 || setting->spec.private_tmp) && !view_make(setting)) {
+        setting->lacks |= WIRE_LACKS_MOUNTS;
+    }
+    return err;
+}
+
+void setting_sweep(const char *tag)
+{
+    struct cgroup group;
+    cgroup_open(&group, "/proc", tag);
+    cgroup_remove(&group);
+    remove_secret_files(tag);
+}

@@ -1,0 +1,426 @@
+/* Shims' files, and what the server asks of them: see shim.h.
+ *
+ * NAME.memo is made first and removed last, so it stands for all three. */
+#include "shim/shim.h"
+
+#include "shim/client_priv.h"
+
+#include "file/file.h"
+#include "mem/mem.h"
+#include "shim/spool.h"
+
+#include <dirent.h>
+#include <errno.h>
+#include <fcntl.h>
+#include <limits.h>
+#include <stdio.h>
+#include <stdlib.h>
+#include <sys/mman.h>
+#include <sys/socket.h>
+#include <sys/stat.h>
+#include <unistd.h>
+
+enum {
+    DOOR_WAITING_MAX = 8
+};
+
+#define DIR_FLAGS (O_RDONLY | O_DIRECTORY | O_CLOEXEC)
+
+int client_open_file(const struct shim *shim, const char *ending, int flags)
+{
+    char file[CLIENT_FILE_MAX];
+    (void)snprintf(file, sizeof(file), "%s%s", shim->name, ending);
+    return openat(shim->shims->dir, file, flags | O_NOFOLLOW | O_CLOEXEC, 0600);
+}
+
+/* By way of the open directory: a path of any length would not fit. */
+void client_door_address(const struct shim *shim, struct sockaddr_un *ret_addr)
+{
+    *ret_addr = (struct sockaddr_un){.sun_family = AF_UNIX};
+    int len = snprintf(ret_addr->sun_path, sizeof(ret_addr->sun_path),
+                       "/proc/self/fd/%d/%s" CLIENT_DOOR, shim->shims->dir, shim->name);
+    CHECK(len < (int)sizeof(ret_addr->sun_path)); /* up to seven digits of a descriptor */
+}
+
+static void remove_shim_file(const struct shim *shim, const char *ending)
+{
+    char file[CLIENT_FILE_MAX];
+    (void)snprintf(file, sizeof(file), "%s%s", shim->name, ending);
+    (void)unlinkat(shim->shims->dir, file, 0);
+}
+
+static struct shim *add_shim(struct shims *shims, struct bytes name)
+{
+    struct shim *shim = mem_alloc(sizeof(*shim));
+    shim->shims = shims;
+    memcpy(shim->name, name.data, name.len);
+    buf_init(&shim->memo, 2 * (size_t)SHIM_MEMO_MAX);
+    buf_init(&shim->text, SHIM_TEXT_MAX);
+    list_push_back(&shims->all, &shim->in_all);
+    link_work_soon(shim);
+    return shim;
+}
+
+static void free_shim(struct shim *shim)
+{
+    link_drop(&shim->link);
+    loop_timer_cancel(shim->shims->cfg.loop, &shim->timer);
+    wire_fds_close(&shim->request);
+    for (int i = 0; i < SHIM_PROBES; i++) {
+        mem_free(shim->asked[i].command);
+    }
+    list_remove(&shim->in_all);
+    buf_done(&shim->memo);
+    buf_done(&shim->text);
+    mem_free(shim);
+}
+
+void shim_forget(struct shim *shim)
+{
+    remove_shim_file(shim, CLIENT_SPOOL);
+    remove_shim_file(shim, CLIENT_DOOR);
+    remove_shim_file(shim, CLIENT_MEMO);
+    free_shim(shim);
+}
+
+/* ---- all of a directory ---------------------------------------------------------------------- */
+
+static enum err shims_failed(const struct shims *shims, struct err_note *note)
+{
+    int cause = errno;
+    return err_note_set(note, err_from_errno(cause), "%s: %s", shims->path, strerrordesc_np(cause));
+}
+
+static enum err find_shim(struct shims *shims, struct bytes file, struct err_note *note)
+{
+    size_t ending = strlen(CLIENT_MEMO);
+    struct bytes name = {file.data, file.len > ending ? file.len - ending : 0};
+    if (!wire_name_is_sound(name) || !bytes_eq_str(bytes_from(file, name.len), CLIENT_MEMO)) {
+        return ERR_OK;
+    }
+    struct shim *shim = add_shim(shims, name);
+    int fd = client_open_file(shim, CLIENT_MEMO, O_RDONLY);
+    enum err err = fd < 0 ? shims_failed(shims, note) : file_read_fd(fd, &shim->memo, note);
+    wire_close(&fd);
+    /* Now, for it is by the end of a connection that it learns that it is forgotten. */
+    (void)link_connect(shim);
+    return err;
+}
+
+static enum err find_shims(struct shims *shims, struct err_note *note)
+{
+    shims->dir = open(shims->path, DIR_FLAGS);
+    DIR *dir = shims->dir < 0 ? NULL : opendir(shims->path);
+    if (dir == NULL) {
+        return errno == ENOENT ? ERR_OK : shims_failed(shims, note);
+    }
+    enum err err = ERR_OK;
+    const struct dirent *entry = NULL;
+    while (err == ERR_OK && (entry = readdir(dir)) != NULL) {
+        err = find_shim(shims, bytes_of_str(entry->d_name), note);
+    }
+    (void)closedir(dir);
+    return err;
+}
+
+static void on_failed_shims_closed(void *self)
+{
+    (void)self;
+}
+
+enum err shims_open(const struct shims_cfg *cfg, struct shims **ret_shims, struct err_note *note)
+{
+    struct shims *shims = mem_alloc(sizeof(*shims));
+    shims->cfg = *cfg;
+    shims->path = mem_strdup(cfg->dir);
+    list_init(&shims->all);
+    enum err err = find_shims(shims, note);
+    if (err == ERR_OK && cfg->spawner->fd >= 0) {
+        err = link_spawner(shims, note);
+    }
+    if (err != ERR_OK) {
+        shims_close(shims, on_failed_shims_closed);
+        return err;
+    }
+    *ret_shims = shims;
+    return ERR_OK;
+}
+
+void shims_close(struct shims *shims, void (*on_closed)(void *self))
+{
+    LIST_FOREACH_SAFE (link, after, &shims->all) {
+        free_shim(CONTAINER_OF(link, struct shim, in_all));
+    }
+    link_drop(&shims->spawner);
+    shims->on_closed = on_closed;
+    link_close_all(shims);
+}
+
+struct shim *shims_next(struct shims *shims, struct shim *after)
+{
+    struct list *next = after == NULL ? shims->all.next : after->in_all.next;
+    return next == &shims->all ? NULL : CONTAINER_OF(next, struct shim, in_all);
+}
+
+struct bytes shims_warning(struct shims *shims)
+{
+    uint32_t lacks = shims->lacks;
+    bool of_cgroups = (lacks & (WIRE_LACKS_FREEZER | WIRE_LACKS_MEMORY | WIRE_LACKS_CPU)) != 0;
+    const char *const parts[] = {
+        spawner_warning(shims->cfg.spawner),
+        of_cgroups
+            ? "cgroups are missing (start the server as root, or in a unit with Delegate=yes)"
+            : "",
+        (lacks & WIRE_LACKS_MEMORY) != 0 ? "limit.memory is an rlimit of each process" : "",
+        (lacks & WIRE_LACKS_CPU) != 0 ? "limits of CPU and pids do not hold" : "",
+        (lacks & WIRE_LACKS_MOUNTS) != 0
+            ? "it may not mount (CAP_SYS_ADMIN): no private /tmp, and releases are not read-only"
+            : ""};
+    size_t len = 0;
+    for (size_t i = 0; i < sizeof(parts) / sizeof(parts[0]); i++) {
+        if (parts[i][0] != '\0') {
+            len += (size_t)snprintf(shims->warning + len, sizeof(shims->warning) - len, "%s%s",
+                                    len > 0 ? "; " : "", parts[i]);
+            CHECK(len < sizeof(shims->warning));
+        }
+    }
+    return bytes_of(shims->warning, len);
+}
+
+/* ---- starting -------------------------------------------------------------------------------- */
+
+static bool write_whole(int fd, struct bytes bytes)
+{
+    errno = ENOSPC;
+    return bytes.len == 0 || pwrite(fd, bytes.data, bytes.len, 0) == (ssize_t)bytes.len;
+}
+
+/* Takes fd; false when it is -1. */
+static bool add_to_request(struct shim *shim, int fd)
+{
+    if (fd >= 0) {
+        shim->request.fds[shim->request.count++] = fd;
+    }
+    return fd >= 0;
+}
+
+/* In the order of enum wire_fd. False: see errno. */
+static bool make_request(struct shim *shim, const struct shim_spec *spec, struct bytes encoded,
+                         const char *dir)
+{
+    const int *fds = shim->request.fds;
+    struct sockaddr_un addr;
+    client_door_address(shim, &addr);
+    remove_shim_file(shim, CLIENT_DOOR);
+    remove_shim_file(shim, CLIENT_SPOOL);
+    bool ok =
+        add_to_request(shim, socket(AF_UNIX, SOCK_SEQPACKET | SOCK_CLOEXEC | SOCK_NONBLOCK, 0)) &&
+        add_to_request(shim, client_open_file(shim, CLIENT_SPOOL, O_RDWR | O_CREAT | O_EXCL)) &&
+        add_to_request(shim, memfd_create("flotilla-spec", MFD_CLOEXEC)) &&
+        add_to_request(shim, fcntl(shim->shims->dir, F_DUPFD_CLOEXEC, 0)) &&
+        add_to_request(shim, open(dir, DIR_FLAGS));
+    for (size_t i = 0; i < spec->socket_count; i++) {
+        ok = ok && add_to_request(shim, fcntl(spec->sockets[i].fd, F_DUPFD_CLOEXEC, 0));
+    }
+    return ok && write_whole(fds[WIRE_FD_SPEC], encoded) && fchmod(fds[WIRE_FD_DOOR], 0600) == 0 &&
+           bind(fds[WIRE_FD_DOOR], (const struct sockaddr *)&addr, sizeof(addr)) == 0 &&
+           listen(fds[WIRE_FD_DOOR], DOOR_WAITING_MAX) == 0 && link_connect(shim);
+}
+
+static enum err make_shim(struct shims *shims, const struct shim_spec *spec, struct bytes encoded,
+                          const char *dir, struct shim **ret_shim, struct err_note *note)
+{
+    if (shims->dir < 0) {
+        bool is_there = mkdir(shims->path, 0700) == 0 || errno == EEXIST;
+        shims->dir = is_there ? open(shims->path, DIR_FLAGS) : -1;
+        if (shims->dir < 0) {
+            return shims_failed(shims, note);
+        }
+    }
+    struct shim *shim = add_shim(shims, spec->name);
+    enum err err = buf_append(&shim->memo, spec->memo);
+    CHECK(err == ERR_OK);
+    int memo = client_open_file(shim, CLIENT_MEMO, O_WRONLY | O_CREAT | O_EXCL);
+    if (memo < 0) {
+        err = errno == EEXIST ? err_note_set(note, ERR_EXISTS, "%s has a shim already", shim->name)
+                              : shims_failed(shims, note);
+        free_shim(shim);
+        return err;
+    }
+    if (write_whole(memo, spec->memo) && make_request(shim, spec, encoded, dir)) {
+        *ret_shim = shim;
+    } else {
+        err = shims_failed(shims, note);
+        shim_forget(shim);
+    }
+    (void)close(memo);
+    return err;
+}
+
+/* NULL: it has none. */
+static const char *spec_fault(const struct shim_spec *spec)
+{
+    if (!wire_name_is_sound(spec->name) || spec->memo.len > SHIM_MEMO_MAX ||
+        spec->variable_count > SHIM_VARIABLES_MAX || spec->socket_count > SHIM_SOCKETS_MAX ||
+        spec->command.len > SHIM_COMMAND_MAX || spec->user.len > NAME_MAX) {
+        return "its name, command, user, variables or sockets are beyond what a shim takes";
+    }
+    for (size_t i = 0; i < spec->variable_count; i++) {
+        const struct shim_variable *variable = &spec->variables[i];
+        if (variable->form != SHIM_FILE && bytes_find(variable->value, 0) < variable->value.len) {
+            return "a variable has a zero byte, which no environment can hold: make it a file";
+        }
+    }
+    return NULL;
+}
+
+enum err shim_start(struct shims *shims, const struct shim_spec *spec, struct shim **ret_shim,
+                    struct err_note *note)
+{
+    char given[PATH_MAX];
+    char dir[PATH_MAX] = "/";
+    struct shim_spec real = *spec;
+    const char *fault = spec_fault(spec);
+    if (fault != NULL) {
+        return err_note_set(note, ERR_BAD_INPUT, "%s", fault);
+    }
+    if (spec->dir.len > 0) {
+        errno = ENAMETOOLONG;
+        if (bytes_to_cstr(spec->dir, given, sizeof(given)) != ERR_OK ||
+            realpath(given, dir) == NULL) {
+            int cause = errno;
+            return err_note_set(note, err_from_errno(cause), "%.*s: %s", BYTES_PRINT(spec->dir),
+                                strerrordesc_np(cause));
+        }
+        real.dir = bytes_of_str(dir);
+    }
+    struct buf encoded;
+    buf_init(&encoded, WIRE_SPEC_MAX);
+    enum err err = wire_spec_encode(&real, &encoded) == ERR_OK
+                       ? link_spawner(shims, note)
+                       : err_note_set(note, ERR_BAD_INPUT, "its variables are too large");
+    if (err == ERR_OK) {
+        err = make_shim(shims, spec, buf_bytes(&encoded), dir, ret_shim, note);
+    }
+    buf_done(&encoded);
+    return err;
+}
+
+/* ---- one of them ----------------------------------------------------------------------------- */
+
+struct bytes shim_name(const struct shim *shim)
+{
+    return bytes_of_str(shim->name);
+}
+
+struct bytes shim_memo(const struct shim *shim)
+{
+    return buf_bytes(&shim->memo);
+}
+
+const struct shim_status *shim_status(const struct shim *shim)
+{
+    return &shim->status;
+}
+
+void shim_set_owner(struct shim *shim, void *owner)
+{
+    shim->owner = owner;
+}
+
+void *shim_owner(const struct shim *shim)
+{
+    return shim->owner;
+}
+
+static struct wire_wishes *new_wishes(struct shim *shim)
+{
+    shim->has_wishes = true;
+    link_work_soon(shim);
+    return &shim->wishes;
+}
+
+void shim_stop(struct shim *shim)
+{
+    new_wishes(shim)->stop = true;
+}
+
+void shim_fail(struct shim *shim, enum shim_cause cause)
+{
+    new_wishes(shim)->fail = shim->status.starts;
+    shim->wishes.cause = cause;
+}
+
+void shim_renew(struct shim *shim, clk_ns from)
+{
+    if (from > shim->wishes.lease_from) {
+        new_wishes(shim)->lease_from = from;
+    }
+}
+
+void shim_ask(struct shim *shim)
+{
+    new_wishes(shim)->ask = shim_clock();
+}
+
+void shim_measure(struct shim *shim)
+{
+    new_wishes(shim)->measure = shim_clock();
+}
+
+void shim_probe(struct shim *shim, uint32_t probe, struct bytes command, clk_ns timeout)
+{
+    CHECK(probe < SHIM_PROBES && command.len <= SHIM_COMMAND_MAX);
+    struct shim_asked *asked = &shim->asked[probe];
+    mem_free(asked->command);
+    asked->command = mem_dup_bytes(command);
+    asked->probe = (struct wire_probe){.probe = probe,
+                                       .serial = asked->probe.serial + 1,
+                                       .run = shim->status.starts,
+                                       .timeout = timeout,
+                                       .text = bytes_of(asked->command, command.len)};
+    link_work_soon(shim);
+}
+
+uint64_t shim_read(struct shim *shim, uint64_t from, shim_line_fn *visit, void *context)
+{
+    const struct shim_status *status = &shim->status;
+    from = from > status->acknowledged ? from : status->acknowledged;
+    if (from >= status->spooled) {
+        return from;
+    }
+    struct spool spool;
+    int fd = client_open_file(shim, CLIENT_SPOOL, O_RDONLY);
+    if (fd < 0 && errno != ENOENT) {
+        shim->has_news = true;
+        link_work_later(shim);
+        return from;
+    }
+    if (fd >= 0 && spool_load(&spool, fd)) {
+        spool.end = status->spooled;
+        from = spool_read(&spool, from, visit, context);
+    } else {
+        from = status->spooled;
+    }
+    wire_close(&fd);
+    if (from == status->spooled) {
+        new_wishes(shim)->read = from;
+    }
+    return from;
+}
+
+void shim_acknowledge(struct shim *shim, uint64_t offset)
+{
+    CHECK(offset <= shim->status.spooled);
+    if (offset <= shim->status.acknowledged) {
+        return;
+    }
+    shim->status.acknowledged = offset;
+    new_wishes(shim)->acknowledged = offset;
+    struct spool spool;
+    int fd = shim->is_swept ? client_open_file(shim, CLIENT_SPOOL, O_RDWR) : -1;
+    if (fd >= 0 && spool_load(&spool, fd)) {
+        spool_acknowledge(&spool, offset);
+    }
+    wire_close(&fd);
+}

@@ -1,0 +1,313 @@
+/* The server's sockets to shims and to the spawner: see client_priv.h.
+ *
+ * A shim is dead when its socket refuses a connection, not when one ends. It is told as LOST when
+ * the spawner has swept what it left. Callbacks come last, for they may free what they are told
+ * of. */
+#include "shim/client_priv.h"
+
+#include "mem/mem.h"
+#include "shim/spool.h"
+
+#include <errno.h>
+#include <fcntl.h>
+#include <sys/socket.h>
+#include <unistd.h>
+
+enum {
+    SWEEPS_MAX = 2 /* the spawner may have died with the shim */
+};
+
+#define PAUSE_FIRST CLK_MS(1)
+#define PAUSE_LAST  CLK_MS(250)
+
+/* It outlives its owner until the loop lets go. */
+struct shim_link {
+    struct loop_watch watch;
+    struct shims *shims;
+    struct shim *shim; /* NULL: it is the spawner's */
+    int fd;
+    bool is_dropped;
+    bool has_failed; /* the watch */
+};
+
+static void on_link_ready(struct loop_watch *watch, enum err err);
+
+/* Takes fd. */
+static struct shim_link *link_new(struct shims *shims, struct shim *shim, int fd)
+{
+    struct shim_link *link = mem_alloc(sizeof(*link));
+    *link = (struct shim_link){.shims = shims, .shim = shim, .fd = fd};
+    shims->links++;
+    loop_watch_start(shims->cfg.loop, &link->watch, fd, on_link_ready);
+    return link;
+}
+
+void link_drop(struct shim_link **link)
+{
+    if (*link != NULL) {
+        (*link)->is_dropped = true;
+        if (!(*link)->has_failed) {
+            loop_watch_stop(&(*link)->watch);
+        }
+        *link = NULL;
+    }
+}
+
+static void on_shims_call(struct loop_call *call)
+{
+    struct shims *shims = CONTAINER_OF(call, struct shims, call);
+    void (*on_closed)(void *self) = shims->on_closed;
+    void *self = shims->cfg.self;
+    if (on_closed == NULL) {
+        shims->cfg.on_warning(self);
+    } else if (shims->links == 0) {
+        wire_close(&shims->dir);
+        mem_free(shims->path);
+        mem_free(shims);
+        on_closed(self);
+    }
+}
+
+void link_close_all(struct shims *shims)
+{
+    loop_defer(shims->cfg.loop, &shims->call, on_shims_call);
+}
+
+/* ---- the spawner ----------------------------------------------------------------------------- */
+
+static void on_spawner_gone(struct shims *shims)
+{
+    link_drop(&shims->spawner);
+    spawner_lose(shims->cfg.spawner);
+    loop_defer(shims->cfg.loop, &shims->call, on_shims_call);
+}
+
+enum err link_spawner(struct shims *shims, struct err_note *note)
+{
+    enum err err = spawner_need(shims->cfg.spawner, note);
+    if (err == ERR_OK && shims->spawner == NULL) {
+        int copy = fcntl(shims->cfg.spawner->fd, F_DUPFD_CLOEXEC, 0);
+        if (copy < 0) {
+            return err_note_set(note, ERR_FULL, "the spawner: %s", strerrordesc_np(errno));
+        }
+        shims->spawner = link_new(shims, NULL, copy);
+    }
+    return err;
+}
+
+/* Where there is no spawner to be had its sockets close, as if who was to get them had died. */
+static enum err send_request(struct shim *shim)
+{
+    struct shims *shims = shim->shims;
+    const struct wire_message message = {.kind = shim->sweeps > 0 ? WIRE_SWEEP : WIRE_START,
+                                         .name = shim_name(shim)};
+    enum err err = link_spawner(shims, NULL) != ERR_OK
+                       ? ERR_OK
+                       : wire_send(shims->cfg.spawner->fd, &message, &shim->request);
+    if (err == ERR_OK) {
+        wire_fds_close(&shim->request);
+    } else if (err == ERR_CLOSED) {
+        on_spawner_gone(shims);
+    }
+    return err;
+}
+
+/* ---- a shim that is dead --------------------------------------------------------------------- */
+
+static void find_lost(struct shim *shim)
+{
+    struct shim_status *status = &shim->status;
+    struct spool spool;
+    int fd = client_open_file(shim, CLIENT_SPOOL, O_RDONLY);
+    if (fd >= 0 && spool_load(&spool, fd) && spool.end > status->acknowledged) {
+        status->spooled = spool.end;
+        status->acknowledged =
+            spool.acknowledged > status->acknowledged ? spool.acknowledged : status->acknowledged;
+    }
+    wire_close(&fd);
+    /* How it has ended stays true. */
+    status->state = status->state >= SHIM_ENDED ? status->state : SHIM_LOST;
+    status->pid = 0;
+    status->shim_pid = 0;
+    status->ready = false;
+    shim->is_swept = true;
+    shim->has_news = true;
+}
+
+static enum err begin_sweep(struct shim *shim)
+{
+    int pair[2];
+    int spool = client_open_file(shim, CLIENT_SPOOL, O_RDONLY);
+    if ((spool < 0 && errno == ENOENT) || shim->sweeps == SWEEPS_MAX) {
+        wire_close(&spool);
+        find_lost(shim);
+        return ERR_OK;
+    }
+    if (spool < 0 ||
+        socketpair(AF_UNIX, SOCK_SEQPACKET | SOCK_CLOEXEC | SOCK_NONBLOCK, 0, pair) != 0) {
+        wire_close(&spool);
+        return ERR_FULL;
+    }
+    shim->sweeps++;
+    shim->request = (struct wire_fds){{pair[1], spool}, 2};
+    shim->link = link_new(shim->shims, shim, pair[0]);
+    return ERR_OK;
+}
+
+/* ---- speaking -------------------------------------------------------------------------------- */
+
+bool link_connect(struct shim *shim)
+{
+    struct sockaddr_un addr;
+    client_door_address(shim, &addr);
+    int fd = socket(AF_UNIX, SOCK_SEQPACKET | SOCK_CLOEXEC | SOCK_NONBLOCK, 0);
+    if (fd < 0) {
+        return false;
+    }
+    bool is_there = connect(fd, (const struct sockaddr *)&addr, sizeof(addr)) == 0;
+    if (!is_there || !wire_peer_is(fd, geteuid())) {
+        int cause = is_there ? ECONNREFUSED : errno;
+        (void)close(fd);
+        errno = cause;
+        return false;
+    }
+    shim->link = link_new(shim->shims, shim, fd);
+    return true;
+}
+
+static enum err send_to_shim(struct shim *shim)
+{
+    struct wire_message message = {.kind = WIRE_WISHES, .wishes = shim->wishes};
+    enum err err = shim->has_wishes ? wire_send(shim->link->fd, &message, NULL) : ERR_OK;
+    shim->has_wishes = err != ERR_OK;
+    for (int i = 0; i < SHIM_PROBES && err == ERR_OK; i++) {
+        struct shim_asked *asked = &shim->asked[i];
+        message = (struct wire_message){.kind = WIRE_PROBE, .probe = asked->probe};
+        err = asked->command != NULL ? wire_send(shim->link->fd, &message, NULL) : ERR_OK;
+        if (err == ERR_OK) {
+            mem_free(asked->command);
+            asked->command = NULL;
+        }
+    }
+    return err;
+}
+
+static void on_shim_work(struct loop_timer *timer)
+{
+    struct shim *shim = CONTAINER_OF(timer, struct shim, timer);
+    enum err err = ERR_OK;
+    if (shim->link == NULL && !shim->is_swept && (shim->sweeps > 0 || !link_connect(shim))) {
+        bool is_dead = shim->sweeps > 0 || errno == ECONNREFUSED || errno == ENOENT;
+        err = is_dead ? begin_sweep(shim) : ERR_FULL;
+    }
+    if (err == ERR_OK && shim->request.count > 0) {
+        err = send_request(shim);
+    }
+    if (err == ERR_OK && shim->link != NULL && shim->sweeps == 0) {
+        err = send_to_shim(shim);
+    }
+    if (err != ERR_OK) {
+        link_work_later(shim);
+    }
+    if (shim->has_news) {
+        shim->has_news = false;
+        shim->shims->cfg.on_change(shim->shims->cfg.self, shim);
+    }
+}
+
+void link_work_soon(struct shim *shim)
+{
+    loop_timer_set(shim->shims->cfg.loop, &shim->timer, 0, on_shim_work);
+}
+
+void link_work_later(struct shim *shim)
+{
+    struct loop *loop = shim->shims->cfg.loop;
+    loop_timer_set(loop, &shim->timer, loop_now(loop) + shim->pause, on_shim_work);
+    shim->pause =
+        shim->pause < PAUSE_LAST ? shim->pause + shim->pause / 2 + PAUSE_FIRST : PAUSE_LAST;
+}
+
+/* ---- hearing --------------------------------------------------------------------------------- */
+
+static void hear_status(struct shim *shim, const struct wire_status *heard)
+{
+    struct shims *shims = shim->shims;
+    struct shim_status *status = &shim->status;
+    *status = heard->status;
+    if (shim->wishes.acknowledged > status->acknowledged) {
+        status->acknowledged = shim->wishes.acknowledged;
+    }
+    buf_done(&shim->text);
+    status->text =
+        buf_append(&shim->text, status->text) == ERR_OK ? buf_bytes(&shim->text) : bytes_of("", 0);
+    shim->pause = 0;
+    if ((heard->lacks & ~shims->lacks) != 0) {
+        shims->lacks |= heard->lacks;
+        loop_defer(shims->cfg.loop, &shims->call, on_shims_call);
+    }
+    shims->cfg.on_change(shims->cfg.self, shim);
+}
+
+static void hear_probed(struct shim *shim, const struct wire_probe *heard)
+{
+    if (heard->probe < SHIM_PROBES && heard->serial != 0 &&
+        heard->serial == shim->asked[heard->probe].probe.serial) {
+        const struct shim_probed probed = {heard->probe, heard->passed, heard->text};
+        shim->shims->cfg.on_probed(shim->shims->cfg.self, shim, &probed);
+    }
+}
+
+static void on_link_ended(struct shim *shim)
+{
+    link_drop(&shim->link);
+    shim->has_wishes = true;
+    link_work_later(shim);
+}
+
+static void hear_link(struct shim_link *link)
+{
+    uint8_t packet[WIRE_PACKET_MAX];
+    struct wire_message message;
+    while (!link->is_dropped) {
+        struct shim *shim = link->shim;
+        enum err err = wire_receive(link->fd, packet, &message, NULL);
+        if (err == ERR_INCOMPLETE) {
+            return;
+        }
+        if (shim == NULL) {
+            on_spawner_gone(link->shims);
+        } else if (err != ERR_OK) {
+            on_link_ended(shim);
+        } else if (message.kind == WIRE_SWEEP) {
+            find_lost(shim);
+            on_link_ended(shim);
+        } else if (message.kind == WIRE_STATUS) {
+            hear_status(shim, &message.status);
+        } else if (message.kind == WIRE_PROBED) {
+            hear_probed(shim, &message.probe);
+        }
+    }
+}
+
+static void on_link_ready(struct loop_watch *watch, enum err err)
+{
+    struct shim_link *link = CONTAINER_OF(watch, struct shim_link, watch);
+    struct shims *shims = link->shims;
+    if (err == ERR_OK) {
+        hear_link(link);
+        return;
+    }
+    link->has_failed = true;
+    if (!link->is_dropped && link->shim != NULL) {
+        on_link_ended(link->shim);
+    } else if (!link->is_dropped) {
+        link_drop(&shims->spawner);
+    }
+    (void)close(link->fd);
+    mem_free(link);
+    shims->links--;
+    if (shims->on_closed != NULL) {
+        link_close_all(shims);
+    }
+}

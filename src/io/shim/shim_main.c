@@ -1,0 +1,233 @@
+/* A shim's waiting, and its talk with the server: see life_priv.h.
+ *
+ * It listens to one server, the one that has connected last, and never waits for it. It leaves when
+ * a connection ends and its spool has no name any more, or on SIGTERM; then it stops its processes
+ * and says nothing more, so that a server which still wants them finds them lost. */
+#include "shim/life_priv.h"
+
+#include <poll.h>
+#include <signal.h>
+#include <sys/prctl.h>
+#include <sys/resource.h>
+#include <sys/signalfd.h>
+#include <sys/socket.h>
+#include <sys/stat.h>
+#include <sys/timerfd.h>
+#include <unistd.h>
+
+enum {
+    MESSAGES_AT_ONCE = 64
+};
+
+enum {
+    POLL_SIGNALS,
+    POLL_TIMER,
+    POLL_DOOR,
+    POLL_SERVER,
+    POLL_NOTIFY,
+    POLL_STREAMS,
+    POLL_PROBES = POLL_STREAMS + LIFE_STREAMS,
+    POLLS = POLL_PROBES + SHIM_PROBES
+};
+
+struct shim_self {
+    struct life life;
+    uid_t owner;
+    int signals;
+    int timer;
+    clk_ns due;
+    int door;
+    int server; /* -1: none */
+    uint64_t told_end;
+    bool has_had_server;
+    bool is_leaving;
+};
+
+static void begin_leaving(struct shim_self *self)
+{
+    self->is_leaving = true;
+    self->life.wishes.stop = true;
+}
+
+static void lose_server(struct shim_self *self)
+{
+    struct stat spool;
+    wire_close(&self->server);
+    if (fstat(self->life.spool.fd, &spool) == 0 && spool.st_nlink == 0) {
+        begin_leaving(self);
+    }
+}
+
+static void admit_server(struct shim_self *self)
+{
+    struct life *life = &self->life;
+    int fd = accept4(self->door, NULL, NULL, SOCK_CLOEXEC);
+    if (fd < 0 || !wire_peer_is(fd, self->owner)) {
+        wire_close(&fd);
+        return;
+    }
+    /* Who starts a server anew may have had to take the controllers away (ADR 0051). */
+    if (self->has_had_server && life->status.state < SHIM_ENDED) {
+        enum err err = setting_limit(&life->setting, NULL);
+        (void)err; /* then it goes on with those that it has */
+    }
+    wire_close(&self->server);
+    self->server = fd;
+    self->has_had_server = true;
+    life->wishes.read = 0;
+    life->is_untold = true;
+    for (int i = 0; i < SHIM_PROBES; i++) {
+        life->probes[i].serial = 0; /* nobody's */
+    }
+}
+
+static void hear_server(struct shim_self *self)
+{
+    uint8_t packet[WIRE_PACKET_MAX];
+    struct wire_message message;
+    enum err err = ERR_OK;
+    for (int i = 0; i < MESSAGES_AT_ONCE && err == ERR_OK; i++) {
+        err = wire_receive(self->server, packet, &message, NULL);
+        if (err == ERR_OK && message.kind == WIRE_WISHES) {
+            life_wish(&self->life, &message.wishes);
+        } else if (err == ERR_OK && message.kind == WIRE_PROBE) {
+            life_probe(&self->life, &message.probe);
+        }
+    }
+    if (err == ERR_CLOSED) {
+        lose_server(self);
+    }
+}
+
+static enum err tell_status(struct shim_self *self)
+{
+    struct life *life = &self->life;
+    const struct spool *spool = &life->spool;
+    bool has_read_all =
+        life->wishes.read >= self->told_end || spool->acknowledged >= self->told_end;
+    if (!life->is_untold && !(has_read_all && spool->end > self->told_end)) {
+        return ERR_OK;
+    }
+    struct wire_message message = {.kind = WIRE_STATUS,
+                                   .status = {life->status, life->setting.lacks}};
+    struct shim_status *status = &message.status.status;
+    status->spooled = spool->end;
+    status->acknowledged = spool->acknowledged;
+    status->dropped = spool->dropped;
+    if (status->pid == 0) {
+        status->text = lines_last(&life->text);
+    }
+    enum err err = wire_send(self->server, &message, NULL);
+    if (err == ERR_OK) {
+        life->is_untold = false;
+        self->told_end = spool->end;
+    }
+    return err;
+}
+
+/* False: the connection has no room for all. */
+static bool tell_server(struct shim_self *self)
+{
+    if (self->server < 0 || self->is_leaving) {
+        return true;
+    }
+    enum err err = tell_status(self);
+    for (uint32_t i = 0; i < SHIM_PROBES && err == ERR_OK; i++) {
+        struct life_probe *probe = &self->life.probes[i];
+        const struct wire_message message = {.kind = WIRE_PROBED,
+                                             .probe = {.probe = i,
+                                                       .serial = probe->serial,
+                                                       .passed = probe->passed,
+                                                       .text = lines_last(&probe->text)}};
+        err = probe->is_untold ? wire_send(self->server, &message, NULL) : ERR_OK;
+        probe->is_untold = err != ERR_OK;
+    }
+    return err != ERR_FULL;
+}
+
+static void hear_signals(struct shim_self *self)
+{
+    struct signalfd_siginfo info;
+    while (read(self->signals, &info, sizeof(info)) > 0) {
+        if (info.ssi_signo == SIGTERM) {
+            begin_leaving(self);
+        }
+    }
+    life_reap(&self->life);
+}
+
+static void wait_for_work(struct shim_self *self, bool wants_room)
+{
+    struct life *life = &self->life;
+    struct pollfd polls[POLLS] = {{self->signals, POLLIN, 0},
+                                  {self->timer, POLLIN, 0},
+                                  {self->door, POLLIN, 0},
+                                  {self->server, wants_room ? POLLIN | POLLOUT : POLLIN, 0},
+                                  {life->notify, POLLIN, 0}};
+    for (int i = 0; i < LIFE_STREAMS; i++) {
+        polls[POLL_STREAMS + i] = (struct pollfd){life->streams[i].pipe[0], POLLIN, 0};
+    }
+    for (int i = 0; i < SHIM_PROBES; i++) {
+        polls[POLL_PROBES + i] = (struct pollfd){life->probes[i].pipe[0], POLLIN, 0};
+    }
+    (void)poll(polls, POLLS, -1);
+    for (int i = 0; i < LIFE_STREAMS; i++) {
+        if (polls[POLL_STREAMS + i].revents != 0) {
+            life_read_stream(&life->streams[i]);
+        }
+    }
+    for (int i = 0; i < SHIM_PROBES; i++) {
+        if (polls[POLL_PROBES + i].revents != 0) {
+            life_read_probe(&life->probes[i]);
+        }
+    }
+    if (polls[POLL_NOTIFY].revents != 0) {
+        life_read_notify(life);
+    }
+    if (polls[POLL_SIGNALS].revents != 0) {
+        hear_signals(self);
+    }
+    if (polls[POLL_SERVER].revents != 0) {
+        hear_server(self);
+    }
+    if (polls[POLL_DOOR].revents != 0) {
+        admit_server(self);
+    }
+}
+
+void shim_main(const struct life_rights *rights, const char *tag, struct wire_fds *fds)
+{
+    static struct shim_self self;
+    struct rlimit core = {0, 0};
+    sigset_t heard;
+    (void)sigemptyset(&heard);
+    (void)sigaddset(&heard, SIGCHLD);
+    (void)sigaddset(&heard, SIGTERM);
+    self = (struct shim_self){.owner = rights->owner,
+                              .signals = signalfd(-1, &heard, SFD_NONBLOCK | SFD_CLOEXEC),
+                              .timer = timerfd_create(CLOCK_BOOTTIME, TFD_CLOEXEC),
+                              .due = CLK_NEVER,
+                              .door = fds->fds[WIRE_FD_DOOR],
+                              .server = -1};
+    (void)getrlimit(RLIMIT_CORE, &core);
+    core.rlim_cur = 0; /* it would have the secrets */
+    /* Its directory only shows whose it is: it uses no relative path. */
+    if (self.signals < 0 || self.timer < 0 || setsid() < 0 || setrlimit(RLIMIT_CORE, &core) != 0 ||
+        prctl(PR_SET_CHILD_SUBREAPER, 1) != 0 || fchdir(fds->fds[WIRE_FD_HOME]) != 0) {
+        _exit(1);
+    }
+    life_init(&self.life, rights, tag, fds);
+    wire_close(&fds->fds[WIRE_FD_SPEC]);
+    wire_close(&fds->fds[WIRE_FD_HOME]);
+    for (;;) {
+        clk_ns due = life_step(&self.life);
+        if (self.is_leaving && self.life.status.state >= SHIM_ENDED) {
+            _exit(0);
+        }
+        if (due != self.due) {
+            self.due = due;
+            life_set_timer(self.timer, due);
+        }
+        wait_for_work(&self, !tell_server(&self));
+    }
+}

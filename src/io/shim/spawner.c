@@ -1,0 +1,133 @@
+/* The server's end of the spawner: see spawner.h. Whether it is root's the socket tells, which has
+ * the credentials of who made it. */
+#include "shim/spawner.h"
+
+#include "shim/client_priv.h"
+
+#include <errno.h>
+#include <fcntl.h>
+#include <linux/capability.h>
+#include <signal.h>
+#include <spawn.h>
+#include <stdio.h>
+#include <sys/prctl.h>
+#include <sys/socket.h>
+#include <sys/stat.h>
+#include <sys/wait.h>
+#include <unistd.h>
+
+void spawner_init(struct spawner *spawner, const char *users)
+{
+    *spawner = (struct spawner){.fd = -1, .users = users != NULL ? users : ""};
+}
+
+/* Returns an errno. It inherits nothing: whoever waits for the end of the server's output must not
+ * wait for shims. */
+static int exec_spawner(struct spawner *spawner, int door, uid_t owner, gid_t group)
+{
+    char name[] = SPAWNER_NAME;
+    char ids[32];
+    char room[SHIM_NAME_MAX + 1]; /* for the titles of shims */
+    (void)snprintf(ids, sizeof(ids), "%u:%u", owner, group);
+    (void)snprintf(room, sizeof(room), "%*s", SHIM_NAME_MAX, "");
+    char *argv[] = {name, ids, (char *)(uintptr_t)spawner->users, room, NULL};
+    posix_spawn_file_actions_t files;
+    posix_spawnattr_t how;
+    sigset_t all;
+    (void)sigfillset(&all);
+    int rc = posix_spawn_file_actions_init(&files) | posix_spawnattr_init(&how) |
+             posix_spawn_file_actions_adddup2(&files, door, SPAWNER_FD) |
+             posix_spawn_file_actions_addclosefrom_np(&files, SPAWNER_FD + 1) |
+             posix_spawn_file_actions_addopen(&files, STDIN_FILENO, "/dev/null", O_RDWR, 0) |
+             posix_spawn_file_actions_adddup2(&files, STDIN_FILENO, STDOUT_FILENO) |
+             posix_spawn_file_actions_adddup2(&files, STDIN_FILENO, STDERR_FILENO) |
+             posix_spawn_file_actions_addchdir_np(&files, "/") |
+             posix_spawnattr_setsigmask(&how, &all) | posix_spawnattr_setsigdefault(&how, &all) |
+             posix_spawnattr_setflags(&how, POSIX_SPAWN_SETSID | POSIX_SPAWN_SETSIGMASK |
+                                                POSIX_SPAWN_SETSIGDEF);
+    /* This very program, also when its file has been replaced. */
+    rc = rc != 0 ? ENOMEM
+                 : posix_spawn(&spawner->child, "/proc/self/exe", &files, &how, argv, environ);
+    (void)posix_spawn_file_actions_destroy(&files);
+    (void)posix_spawnattr_destroy(&how);
+    return rc;
+}
+
+static enum err start_spawner(struct spawner *spawner, uid_t owner, gid_t group,
+                              struct err_note *note)
+{
+    int pair[2] = {-1, -1};
+    int cause = socketpair(AF_UNIX, SOCK_SEQPACKET | SOCK_CLOEXEC | SOCK_NONBLOCK, 0, pair) != 0
+                    ? errno
+                    : exec_spawner(spawner, pair[1], owner, group);
+    wire_close(&pair[1]);
+    if (cause != 0) {
+        wire_close(&pair[0]);
+        return err_note_set(note, cause == EMFILE || cause == EAGAIN ? ERR_FULL : ERR_IO,
+                            "the spawner cannot be started: %s", strerrordesc_np(cause));
+    }
+    spawner->fd = pair[0];
+    return ERR_OK;
+}
+
+enum err spawner_keep_root(struct spawner *spawner, const char *dir, struct err_note *note)
+{
+    struct stat status;
+    if (geteuid() != 0 || stat(dir, &status) != 0 || status.st_uid == 0) {
+        return ERR_OK;
+    }
+    return start_spawner(spawner, status.st_uid, status.st_gid, note);
+}
+
+enum err spawner_need(struct spawner *spawner, struct err_note *note)
+{
+    return spawner->fd >= 0 ? ERR_OK : start_spawner(spawner, geteuid(), getegid(), note);
+}
+
+static bool can_have_root(const struct spawner *spawner)
+{
+    return geteuid() == 0 || wire_peer_is(spawner->fd, 0);
+}
+
+void spawner_inherit(struct spawner *spawner, int fd)
+{
+    if (can_have_root(spawner) || !wire_peer_is(fd, 0)) {
+        /* What process_become_owner leaves of root. */
+        spawner->was_missing =
+            prctl(PR_CAP_AMBIENT, PR_CAP_AMBIENT_IS_SET, CAP_NET_BIND_SERVICE, 0, 0) == 1;
+        wire_close(&fd);
+        return;
+    }
+    spawner_done(spawner);
+    spawner->fd = fd;
+}
+
+void spawner_lose(struct spawner *spawner)
+{
+    spawner->was_killed = spawner->was_killed || wire_peer_is(spawner->fd, 0);
+    if (spawner->child > 0) {
+        (void)waitpid(spawner->child, NULL, 0); /* its descriptors are closed already */
+    }
+    spawner_done(spawner);
+}
+
+void spawner_done(struct spawner *spawner)
+{
+    wire_close(&spawner->fd);
+    spawner->child = 0;
+}
+
+#define UNTIL_RESTART                                                                              \
+    ": new instances run only as the server's own user and without cgroups, until one plain "      \
+    "restart of the server"
+
+const char *spawner_warning(const struct spawner *spawner)
+{
+    if (can_have_root(spawner)) {
+        return "";
+    }
+    return spawner->was_killed    ? "the spawner was killed" UNTIL_RESTART
+           : spawner->was_missing ? "the server before this upgrade had no spawner" UNTIL_RESTART
+           : spawner->users[0] != '\0' ? "--run-as needs a server that is started as root"
+                                       : "";
+}

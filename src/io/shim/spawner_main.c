@@ -1,0 +1,155 @@
+/* The spawner's process: see spawner.h. It forks for each request, and reads little of it.
+ *
+ * It is a subreaper: what a killed shim of its own leaves comes to it and is killed, also without
+ * cgroups. All signals are blocked, here and in shims. */
+#include "shim/spawner.h"
+
+#include "mem/mem.h"
+#include "process/process.h"
+#include "shim/life_priv.h"
+#include "text/text.h"
+
+#include <inttypes.h>
+#include <poll.h>
+#include <signal.h>
+#include <stdio.h>
+#include <sys/prctl.h>
+#include <sys/signalfd.h>
+#include <sys/stat.h>
+#include <sys/wait.h>
+#include <unistd.h>
+
+enum {
+    CHILDREN_MAX = 64 * 1024
+};
+
+static struct {
+    struct life_rights rights;
+    char *title; /* the arguments, which ps shows */
+    size_t title_size;
+    int signals;
+    struct buf children; /* pid_t of each that it has forked */
+} spawning;
+
+static void set_title(const char *name, struct bytes detail)
+{
+    (void)prctl(PR_SET_NAME, name);
+    memset(spawning.title, 0, spawning.title_size);
+    (void)snprintf(spawning.title, spawning.title_size, "%s %.*s", name, BYTES_PRINT(detail));
+}
+
+/* In a child. The spool's inode is no other shim's while this one lives or its file is there, and
+ * the server can name only files of its own. */
+static _Noreturn void serve_request(const struct wire_message *message, struct wire_fds *fds)
+{
+    char tag[LIFE_TAG_MAX];
+    struct stat spool;
+    (void)close(SPAWNER_FD);
+    (void)close(spawning.signals);
+    if (fstat(fds->fds[WIRE_FD_SPOOL], &spool) != 0 || !S_ISREG(spool.st_mode) ||
+        spool.st_uid != spawning.rights.owner) {
+        _exit(1);
+    }
+    (void)snprintf(tag, sizeof(tag), "flotilla-%.*s-%jx-%jx", BYTES_PRINT(message->name),
+                   (uintmax_t)spool.st_dev, (uintmax_t)spool.st_ino);
+    if (message->kind == WIRE_START) {
+        set_title("flotilla-shim", message->name);
+        shim_main(&spawning.rights, tag, fds);
+    }
+    setting_sweep(tag);
+    _exit(wire_send(fds->fds[WIRE_FD_DOOR], message, NULL) == ERR_OK ? 0 : 1);
+}
+
+/* What it does not serve it closes, which looks like a death. False: no server is left. */
+static bool hear_request(void)
+{
+    uint8_t packet[WIRE_PACKET_MAX];
+    struct wire_message message;
+    struct wire_fds fds;
+    enum err err = wire_receive(SPAWNER_FD, packet, &message, &fds);
+    if (err != ERR_OK) {
+        return err == ERR_INCOMPLETE;
+    }
+    bool is_whole = (message.kind == WIRE_START && fds.count >= WIRE_FD_SOCKETS) ||
+                    (message.kind == WIRE_SWEEP && fds.count > WIRE_FD_SPOOL);
+    if (is_whole && wire_name_is_sound(message.name) &&
+        buf_reserve(&spawning.children, sizeof(pid_t)) == ERR_OK) {
+        pid_t child = fork();
+        if (child == 0) {
+            serve_request(&message, &fds);
+        }
+        struct writer w = writer_of(&spawning.children);
+        write_raw(&w, bytes_of(&child, child > 0 ? sizeof(child) : 0));
+    }
+    wire_fds_close(&fds);
+    return true;
+}
+
+/* In `children`; their length when it is none of them. */
+static size_t place_of_child(pid_t child)
+{
+    size_t at = 0;
+    while (at < spawning.children.len && (pid_t)get_u32(spawning.children.data + at) != child) {
+        at += sizeof(child);
+    }
+    return at;
+}
+
+static bool is_forked_here(pid_t child)
+{
+    return place_of_child(child) < spawning.children.len;
+}
+
+static void reap_spawned(void)
+{
+    struct buf *children = &spawning.children;
+    struct signalfd_siginfo info;
+    bool may_have_orphans = false;
+    int status = 0;
+    while (read(spawning.signals, &info, sizeof(info)) > 0) {
+    }
+    for (pid_t child = 0; (child = waitpid(-1, &status, WNOHANG)) > 0;) {
+        size_t at = place_of_child(child);
+        may_have_orphans = may_have_orphans || status != 0 || at == children->len;
+        if (at < children->len) {
+            children->len -= sizeof(child);
+            memmove(children->data + at, children->data + children->len, sizeof(child));
+        }
+    }
+    if (may_have_orphans) {
+        launch_kill_children(is_forked_here);
+    }
+}
+
+void spawner_main(int argc, char **argv)
+{
+    uint64_t owner = 0;
+    uint64_t group = 0;
+    if (argc != 4 || strcmp(argv[0], SPAWNER_NAME) != 0) {
+        return;
+    }
+    struct bytes ids = bytes_of_str(argv[1]);
+    size_t colon = bytes_find(ids, ':');
+    if (colon == ids.len || text_parse_u64(bytes_of(ids.data, colon), &owner) != ERR_OK ||
+        text_parse_u64(bytes_from(ids, colon + 1), &group) != ERR_OK) {
+        _exit(2);
+    }
+    sigset_t heard;
+    (void)sigemptyset(&heard);
+    (void)sigaddset(&heard, SIGCHLD);
+    spawning.rights = (struct life_rights){(uid_t)owner, (gid_t)group, mem_strdup(argv[2])};
+    spawning.title = argv[0];
+    spawning.title_size = (size_t)(argv[3] - argv[0]) + strlen(argv[3]);
+    spawning.signals = signalfd(-1, &heard, SFD_NONBLOCK | SFD_CLOEXEC);
+    buf_init(&spawning.children, CHILDREN_MAX * sizeof(pid_t));
+    set_title(SPAWNER_NAME, bytes_of_str(spawning.rights.users));
+    (void)prctl(PR_SET_CHILD_SUBREAPER, 1);
+    (void)umask(022);
+    process_lift_files();
+    struct pollfd polls[] = {{SPAWNER_FD, POLLIN, 0}, {spawning.signals, POLLIN, 0}};
+    do {
+        (void)poll(polls, 2, -1);
+        reap_spawned();
+    } while (hear_request());
+    _exit(0);
+}

@@ -1,0 +1,216 @@
+/* A ring of lines in a file: see spool.h. */
+#include "shim/spool.h"
+
+#include "crc/crc32c.h"
+#include "mem/mem.h"
+
+#include <fcntl.h>
+#include <inttypes.h>
+#include <stdio.h>
+#include <time.h>
+#include <unistd.h>
+
+enum {
+    PAGE = 4096,
+    SIZE_MIN = 2 * PAGE,
+    HEADER_BYTES = 24,
+    RECORD_HEAD = 17,
+    RECORD_MAX = RECORD_HEAD + SHIM_LINE_MAX,
+    BATCH_BYTES = 64 * 1024,
+    NOTICE_MAX = 128
+};
+
+void spool_init(struct spool *spool, int fd, uint64_t size)
+{
+    size = size == 0 || size > SHIM_SPOOL_BYTES ? SHIM_SPOOL_BYTES : size;
+    *spool = (struct spool){.fd = fd, .size = size < SIZE_MIN ? SIZE_MIN : size - size % PAGE};
+    buf_init(&spool->batch, BATCH_BYTES + RECORD_MAX + RECORD_HEAD + NOTICE_MAX);
+}
+
+bool spool_load(struct spool *spool, int fd)
+{
+    uint8_t header[HEADER_BYTES];
+    if (pread(fd, header, sizeof(header), 0) != HEADER_BYTES) {
+        return false;
+    }
+    spool_init(spool, fd, get_u64(header));
+    spool->acknowledged = get_u64(header + 8);
+    spool->end = get_u64(header + 16);
+    return true;
+}
+
+static bool spool_save(const struct spool *spool, uint64_t end)
+{
+    uint8_t header[HEADER_BYTES];
+    put_u64(header, spool->size);
+    put_u64(header + 8, spool->acknowledged);
+    put_u64(header + 16, end);
+    return pwrite(spool->fd, header, sizeof(header), 0) == HEADER_BYTES;
+}
+
+enum spool_deed {
+    SPOOL_READ,
+    SPOOL_WRITE,
+    SPOOL_PUNCH
+};
+
+/* In two pieces where the ring ends. */
+static bool spool_do(const struct spool *spool, enum spool_deed deed, uint64_t offset,
+                     uint8_t *data, size_t len)
+{
+    for (size_t done = 0; done < len;) {
+        uint64_t place = (offset + done) % spool->size;
+        size_t piece = len - done < spool->size - place ? len - done : spool->size - place;
+        off_t at = (off_t)(PAGE + place);
+        bool ok = deed == SPOOL_READ ? pread(spool->fd, data + done, piece, at) == (ssize_t)piece
+                  : deed == SPOOL_WRITE
+                      ? pwrite(spool->fd, data + done, piece, at) == (ssize_t)piece
+                      : fallocate(spool->fd, FALLOC_FL_PUNCH_HOLE | FALLOC_FL_KEEP_SIZE, at,
+                                  (off_t)piece) == 0;
+        if (!ok) {
+            return false;
+        }
+        done += piece;
+    }
+    return true;
+}
+
+static uint32_t spool_crc(uint64_t offset, const uint8_t *record, size_t len)
+{
+    return crc32c(crc32c(0, &offset, sizeof(offset)), record + 4, len - 4);
+}
+
+/* One page stays free, so that the page in which `acknowledged` lies can become a hole. */
+static bool spool_has_room(const struct spool *spool, size_t bytes)
+{
+    return spool->end - spool->acknowledged + spool->batch.len + bytes <= spool->size - PAGE;
+}
+
+static void spool_put(struct spool *spool, enum shim_stream stream, struct bytes text)
+{
+    struct timespec now = {0};
+    (void)clock_gettime(CLOCK_REALTIME, &now);
+    uint64_t ns = CLK_S(now.tv_sec) + (uint64_t)now.tv_nsec;
+    spool->last_ns = ns > spool->last_ns ? ns : spool->last_ns + 1;
+    size_t at = spool->batch.len;
+    struct writer w = writer_of(&spool->batch);
+    write_u32(&w, 0);
+    write_u32(&w, (uint32_t)text.len);
+    write_u64(&w, spool->last_ns);
+    write_u8(&w, (uint8_t)stream);
+    write_raw(&w, text);
+    CHECK(w.err == ERR_OK);
+    uint8_t *record = spool->batch.data + at;
+    put_u32(record, spool_crc(spool->end + at, record, RECORD_HEAD + text.len));
+}
+
+/* If there is room for that and `more` bytes. */
+static void spool_tell_drops(struct spool *spool, size_t more)
+{
+    char text[NOTICE_MAX];
+    if (spool->untold > 0 && spool_has_room(spool, RECORD_HEAD + NOTICE_MAX + more)) {
+        (void)snprintf(text, sizeof(text),
+                       "flotilla: %" PRIu64 " lines were dropped here: the spool or its disk "
+                       "was full",
+                       spool->untold);
+        spool_put(spool, SHIM_STDERR, bytes_of_str(text));
+        spool->batch_tells += spool->untold;
+        spool->untold = 0;
+    }
+}
+
+static void spool_write(struct spool *spool)
+{
+    struct buf *batch = &spool->batch;
+    if (batch->len > 0 && spool_do(spool, SPOOL_WRITE, spool->end, batch->data, batch->len) &&
+        spool_save(spool, spool->end + batch->len)) {
+        spool->end += batch->len;
+    } else {
+        spool->dropped += spool->batch_lines;
+        spool->untold += spool->batch_lines + spool->batch_tells;
+    }
+    spool->batch_lines = 0;
+    spool->batch_tells = 0;
+    buf_clear(batch);
+}
+
+void spool_add(struct spool *spool, enum shim_stream stream, struct bytes text)
+{
+    CHECK(text.len <= SHIM_LINE_MAX);
+    spool_tell_drops(spool, RECORD_HEAD + text.len);
+    if (spool->untold > 0 || !spool_has_room(spool, RECORD_HEAD + text.len)) {
+        spool->dropped++;
+        spool->untold++;
+        return;
+    }
+    spool_put(spool, stream, text);
+    spool->batch_lines++;
+    if (spool->batch.len >= BATCH_BYTES) {
+        spool_write(spool);
+    }
+}
+
+void spool_flush(struct spool *spool)
+{
+    spool_write(spool);
+    buf_done(&spool->batch);
+}
+
+void spool_acknowledge(struct spool *spool, uint64_t offset)
+{
+    if (offset <= spool->acknowledged || offset > spool->end) {
+        return;
+    }
+    uint64_t from = spool->acknowledged - spool->acknowledged % PAGE;
+    spool->acknowledged = offset;
+    if (offset < spool->end || ftruncate(spool->fd, 0) != 0) {
+        (void)spool_save(spool, spool->end);
+        (void)spool_do(spool, SPOOL_PUNCH, from, NULL, offset - offset % PAGE - from);
+    }
+    spool_tell_drops(spool, 0);
+    spool_flush(spool);
+}
+
+enum spool_found {
+    SPOOL_MORE,
+    SPOOL_ENOUGH,
+    SPOOL_DAMAGE
+};
+
+/* The whole records of a chunk that begins at *from. */
+static enum spool_found spool_visit(struct bytes chunk, uint64_t *from, shim_line_fn *visit,
+                                    void *context)
+{
+    enum spool_found found = SPOOL_DAMAGE; /* a chunk has room for any record */
+    while (chunk.len >= RECORD_HEAD && get_u32(chunk.data + 4) <= chunk.len - RECORD_HEAD) {
+        size_t len = RECORD_HEAD + get_u32(chunk.data + 4);
+        if (get_u32(chunk.data) != spool_crc(*from, chunk.data, len)) {
+            return SPOOL_DAMAGE;
+        }
+        const struct shim_line line = {.unix_ns = get_u64(chunk.data + 8),
+                                       .stream = chunk.data[16] == 0 ? SHIM_STDOUT : SHIM_STDERR,
+                                       .text = {chunk.data + RECORD_HEAD, len - RECORD_HEAD},
+                                       .next = *from + len};
+        if (!visit(context, &line)) {
+            return SPOOL_ENOUGH;
+        }
+        *from = line.next;
+        chunk = bytes_from(chunk, len);
+        found = SPOOL_MORE;
+    }
+    return found;
+}
+
+uint64_t spool_read(const struct spool *spool, uint64_t from, shim_line_fn *visit, void *context)
+{
+    enum spool_found found = SPOOL_MORE;
+    while (found == SPOOL_MORE && from < spool->end) {
+        size_t len = spool->end - from < RECORD_MAX ? spool->end - from : RECORD_MAX;
+        uint8_t *chunk = mem_resize(NULL, len);
+        found = spool_do(spool, SPOOL_READ, from, chunk, len)
+                    ? spool_visit(bytes_of(chunk, len), &from, visit, context)
+                    : SPOOL_DAMAGE;
+        mem_free(chunk);
+    }
+    return found == SPOOL_DAMAGE ? spool->end : from;
+}

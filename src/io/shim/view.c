@@ -1,0 +1,134 @@
+/* The mounts that an instance sees: a /tmp of its own, and its directory, read-only.
+ *
+ * The directory keeps its real path. Where the user may not pass on the way there, an empty file
+ * system covers what it could not have seen anyway, and the rest of the way is made in that.
+ *
+ * Root does this for the server's user, who chooses path and directory. So the directory comes as a
+ * descriptor, no link is followed, nothing is made outside those empty file systems, and the shim
+ * itself never enters: a child makes the namespace. Source: mount_namespaces(7). */
+#include "shim/life_priv.h"
+
+#include "mem/mem.h"
+
+#include <errno.h>
+#include <fcntl.h>
+#include <sched.h>
+#include <sys/mount.h>
+#include <sys/socket.h>
+#include <sys/stat.h>
+#include <sys/wait.h>
+#include <unistd.h>
+
+#define STEP_FLAGS (O_PATH | O_DIRECTORY | O_NOFOLLOW | O_CLOEXEC)
+
+static bool user_may_pass(const struct life_user *user, const struct stat *dir)
+{
+    bool in_group = dir->st_gid == user->gid;
+    for (size_t i = 0; i < user->group_count; i++) {
+        in_group = in_group || dir->st_gid == user->groups[i];
+    }
+    mode_t bit = dir->st_uid == user->uid ? S_IXUSR : in_group ? S_IXGRP : S_IXOTH;
+    return user->uid == 0 || (dir->st_mode & bit) != 0;
+}
+
+static bool mount_over(int tree, int dir)
+{
+    return move_mount(tree, "", dir, "", MOVE_MOUNT_F_EMPTY_PATH | MOVE_MOUNT_T_EMPTY_PATH) == 0;
+}
+
+/* An empty file system over the directory; returns its root, or -1. */
+static int cover_directory(int dir, const char *mode, dev_t *ret_device)
+{
+    struct stat status;
+    int maker = fsopen("tmpfs", FSOPEN_CLOEXEC);
+    if (fsconfig(maker, FSCONFIG_SET_STRING, "mode", mode, 0) != 0 ||
+        fsconfig(maker, FSCONFIG_CMD_CREATE, NULL, NULL, 0) != 0) {
+        return -1;
+    }
+    int root = fsmount(maker, FSMOUNT_CLOEXEC, MOUNT_ATTR_NOSUID | MOUNT_ATTR_NODEV);
+    if (!mount_over(root, dir) || fstat(root, &status) != 0) {
+        return -1;
+    }
+    *ret_device = status.st_dev;
+    return root;
+}
+
+/* The place for the directory, or -1. own: the device of the last cover, 0 without one. */
+static int pave_way(const struct life_setting *setting, dev_t own)
+{
+    char *rest = mem_dup_bytes(setting->spec.dir);
+    int at = open("/", STEP_FLAGS);
+    for (const char *name = strsep(&rest, "/"); name != NULL; name = strsep(&rest, "/")) {
+        struct stat status;
+        if (name[0] == '\0') {
+            continue;
+        }
+        if (fstat(at, &status) != 0) {
+            return -1;
+        }
+        bool is_closed = !user_may_pass(&setting->user, &status);
+        if (is_closed) {
+            at = cover_directory(at, "755", &own);
+        }
+        if (is_closed || status.st_dev == own) {
+            (void)mkdirat(at, name, 0755);
+        }
+        at = openat(at, name, STEP_FLAGS);
+    }
+    return at;
+}
+
+/* In a child that ends next, which closes all. */
+static bool build_view(const struct life_setting *setting, struct wire_fds *ret_view)
+{
+    bool has_dir = setting->spec.dir.len > 0;
+    struct mount_attr closed = {.attr_set =
+                                    MOUNT_ATTR_RDONLY | MOUNT_ATTR_NOSUID | MOUNT_ATTR_NODEV,
+                                .propagation = MS_PRIVATE};
+    dev_t own = 0;
+    int tree =
+        has_dir ? open_tree(setting->dir, "", OPEN_TREE_CLONE | OPEN_TREE_CLOEXEC | AT_EMPTY_PATH)
+                : -1;
+    if (unshare(CLONE_NEWNS) != 0 || mount(NULL, "/", NULL, MS_REC | MS_SLAVE, NULL) != 0) {
+        return false;
+    }
+    int root = open("/", STEP_FLAGS);
+    int space = open("/proc/self/ns/mnt", O_RDONLY | O_CLOEXEC);
+    *ret_view = (struct wire_fds){{space, root, has_dir ? tree : root}, VIEW_FDS};
+    if (setting->spec.private_tmp && cover_directory(open("/tmp", STEP_FLAGS), "1777", &own) < 0) {
+        return false;
+    }
+    return !has_dir || (mount_setattr(tree, "", AT_EMPTY_PATH, &closed, sizeof(closed)) == 0 &&
+                        mount_over(tree, pave_way(setting, own)));
+}
+
+bool view_make(struct life_setting *setting)
+{
+    int pair[2];
+    if (socketpair(AF_UNIX, SOCK_SEQPACKET | SOCK_CLOEXEC, 0, pair) != 0) {
+        return false;
+    }
+    struct wire_message message = {.kind = WIRE_UNKNOWN};
+    pid_t child = fork();
+    if (child == 0) {
+        struct wire_fds view;
+        _exit(build_view(setting, &view) && wire_send(pair[1], &message, &view) == ERR_OK ? 0 : 1);
+    }
+    uint8_t packet[WIRE_PACKET_MAX];
+    bool made = child > 0 && waitpid(child, NULL, 0) == child &&
+                wire_receive(pair[0], packet, &message, &setting->view) == ERR_OK;
+    wire_close(&pair[0]);
+    wire_close(&pair[1]);
+    return made;
+}
+
+bool view_enter(const struct life_setting *setting)
+{
+    const int *fds = setting->view.fds;
+    if (setting->view.count != VIEW_FDS) {
+        return fchdir(setting->dir) == 0;
+    }
+    /* setns leads to the namespace's root, which need not be the server's. */
+    return setns(fds[VIEW_NAMESPACE], CLONE_NEWNS) == 0 && fchdir(fds[VIEW_ROOT]) == 0 &&
+           chroot(".") == 0 && fchdir(fds[VIEW_DIR]) == 0;
+}

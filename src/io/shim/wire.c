@@ -1,0 +1,282 @@
+/* Messages as bytes, and over sockets: see wire.h. */
+#include "shim/wire.h"
+
+#include "mem/mem.h"
+
+#include <errno.h>
+#include <limits.h>
+#include <signal.h>
+#include <sys/socket.h>
+#include <time.h>
+#include <unistd.h>
+
+/* A number of its size, or with size 0 a text. */
+struct wire_field {
+    enum wire_kind kind;
+    size_t offset;
+    size_t size;
+};
+
+/* clang-format off */
+#define NUMBER(kind, type, name) {kind, offsetof(type, name), sizeof(((type *)NULL)->name)}
+#define SAYS(kind, name)         NUMBER(kind, struct wire_message, name)
+#define SAYS_TEXT(kind, name)    {kind, offsetof(struct wire_message, name), 0}
+#define STATUS(name)             SAYS(WIRE_STATUS, status.status.name)
+#define SPEC(name)               NUMBER(WIRE_SPEC, struct shim_spec, name)
+#define SPEC_TEXT(name)          {WIRE_SPEC, offsetof(struct shim_spec, name), 0}
+
+static const struct wire_field FIELDS[] = {
+    SAYS_TEXT(WIRE_START, name),
+    SAYS_TEXT(WIRE_SWEEP, name),
+
+    SAYS(WIRE_WISHES, wishes.stop), SAYS(WIRE_WISHES, wishes.fail), SAYS(WIRE_WISHES, wishes.cause),
+    SAYS(WIRE_WISHES, wishes.lease_from), SAYS(WIRE_WISHES, wishes.measure),
+    SAYS(WIRE_WISHES, wishes.read), SAYS(WIRE_WISHES, wishes.acknowledged),
+    SAYS(WIRE_WISHES, wishes.ask),
+
+    SAYS(WIRE_PROBE, probe.probe), SAYS(WIRE_PROBE, probe.serial), SAYS(WIRE_PROBE, probe.run),
+    SAYS(WIRE_PROBE, probe.timeout), SAYS_TEXT(WIRE_PROBE, probe.text),
+
+    SAYS(WIRE_PROBED, probe.probe), SAYS(WIRE_PROBED, probe.serial),
+    SAYS(WIRE_PROBED, probe.passed), SAYS_TEXT(WIRE_PROBED, probe.text),
+
+    STATUS(state), STATUS(shim_pid), STATUS(pid), STATUS(starts), STATUS(restarts), STATUS(started),
+    STATUS(ready), STATUS(cause), STATUS(exit_code), STATUS(spooled), STATUS(acknowledged),
+    STATUS(dropped), STATUS(measured), STATUS(cpu), STATUS(memory), SAYS(WIRE_STATUS, status.lacks),
+    STATUS(answered), SAYS_TEXT(WIRE_STATUS, status.status.text),
+
+    SPEC(private_tmp), SPEC(variable_count), SPEC(socket_count), SPEC(limits.cpu),
+    SPEC(limits.cpu_max), SPEC(limits.memory), SPEC(limits.pids), SPEC(when), SPEC(budget.restarts),
+    SPEC(budget.within), SPEC(stop_signal), SPEC(grace), SPEC(timeout), SPEC(notify),
+    SPEC(watchdog), SPEC(lease), SPEC(spool_bytes),
+    SPEC_TEXT(command), SPEC_TEXT(user), SPEC_TEXT(dir),
+};
+/* clang-format on */
+
+#define FIELDS_END (FIELDS + sizeof(FIELDS) / sizeof(FIELDS[0]))
+
+static void write_wire_head(struct writer *w, enum wire_kind kind, const void *from)
+{
+    uint64_t count = 0;
+    for (const struct wire_field *field = FIELDS; field < FIELDS_END; field++) {
+        count += field->kind == kind && field->size > 0 ? 1 : 0;
+    }
+    write_u8(w, WIRE_VERSION);
+    write_u8(w, (uint8_t)kind);
+    write_varint(w, count);
+    for (const struct wire_field *field = FIELDS; field < FIELDS_END; field++) {
+        uint64_t number = 0;
+        if (field->kind == kind && field->size > 0) {
+            memcpy(&number, (const char *)from + field->offset, field->size);
+            write_varint(w, number);
+        }
+    }
+}
+
+static void write_wire_texts(struct writer *w, enum wire_kind kind, const void *from)
+{
+    for (const struct wire_field *field = FIELDS; field < FIELDS_END; field++) {
+        struct bytes text;
+        if (field->kind == kind && field->size == 0) {
+            memcpy(&text, (const char *)from + field->offset, sizeof(text));
+            write_blob(w, text);
+        }
+    }
+}
+
+static void read_wire_numbers(struct reader *r, enum wire_kind kind, void *to)
+{
+    uint64_t count = read_varint(r);
+    for (const struct wire_field *field = FIELDS; field < FIELDS_END && count > 0; field++) {
+        if (field->kind == kind && field->size > 0) {
+            uint64_t number = read_varint(r);
+            number = field->size == sizeof(bool) ? number != 0 : number;
+            memcpy((char *)to + field->offset, &number, field->size);
+            count--;
+        }
+    }
+    for (; count > 0 && reader_ok(r); count--) {
+        (void)read_varint(r);
+    }
+}
+
+static void read_wire_texts(struct reader *r, enum wire_kind kind, void *to)
+{
+    for (const struct wire_field *field = FIELDS; field < FIELDS_END; field++) {
+        if (field->kind == kind && field->size == 0 && reader_left(r) > 0) {
+            struct bytes text = read_blob(r, SHIM_COMMAND_MAX);
+            memcpy((char *)to + field->offset, &text, sizeof(text));
+        }
+    }
+}
+
+/* ---- specs: their lists stand between numbers and texts -------------------------------------- */
+
+enum err wire_spec_encode(const struct shim_spec *spec, struct buf *to)
+{
+    struct writer w = writer_of(to);
+    write_wire_head(&w, WIRE_SPEC, spec);
+    for (size_t i = 0; i < spec->variable_count; i++) {
+        write_u8(&w, (uint8_t)spec->variables[i].form);
+        write_blob(&w, spec->variables[i].name);
+        write_blob(&w, spec->variables[i].value);
+    }
+    for (size_t i = 0; i < spec->socket_count; i++) {
+        write_blob(&w, spec->sockets[i].name);
+    }
+    write_wire_texts(&w, WIRE_SPEC, spec);
+    return w.err;
+}
+
+enum err wire_spec_decode(struct bytes bytes, struct shim_spec *ret_spec)
+{
+    struct shim_spec spec = {0};
+    struct reader r = reader_of(bytes);
+    if (read_u8(&r) > WIRE_VERSION || read_u8(&r) != WIRE_SPEC) {
+        return ERR_UNSUPPORTED;
+    }
+    read_wire_numbers(&r, WIRE_SPEC, &spec);
+    if (spec.variable_count > SHIM_VARIABLES_MAX || spec.socket_count > SHIM_SOCKETS_MAX ||
+        spec.stop_signal <= 0 || spec.stop_signal >= SIGRTMIN) {
+        return ERR_BAD_INPUT;
+    }
+    struct shim_variable *variables = mem_alloc_array(spec.variable_count, sizeof(*variables));
+    struct shim_socket *sockets = mem_alloc_array(spec.socket_count, sizeof(*sockets));
+    for (size_t i = 0; i < spec.variable_count; i++) {
+        variables[i].form = (enum shim_form)read_u8(&r);
+        variables[i].name = read_blob(&r, NAME_MAX);
+        variables[i].value = read_blob(&r, WIRE_SPEC_MAX);
+    }
+    for (size_t i = 0; i < spec.socket_count; i++) {
+        sockets[i].name = read_blob(&r, NAME_MAX);
+    }
+    read_wire_texts(&r, WIRE_SPEC, &spec);
+    if (!reader_ok(&r)) {
+        mem_free(variables);
+        mem_free(sockets);
+        return ERR_BAD_INPUT;
+    }
+    spec.variables = variables;
+    spec.sockets = sockets;
+    *ret_spec = spec;
+    return ERR_OK;
+}
+
+/* ---- sockets --------------------------------------------------------------------------------- */
+
+union wire_rights {
+    struct cmsghdr head; /* for its alignment */
+    char bytes[CMSG_SPACE(WIRE_FDS_MAX * sizeof(int))];
+};
+
+enum err wire_send(int fd, const struct wire_message *message, const struct wire_fds *fds)
+{
+    struct buf packet;
+    buf_init(&packet, WIRE_PACKET_MAX);
+    struct writer w = writer_of(&packet);
+    write_wire_head(&w, message->kind, message);
+    write_wire_texts(&w, message->kind, message);
+    CHECK(w.err == ERR_OK);
+    union wire_rights rights = {0};
+    struct iovec iov = {packet.data, packet.len};
+    struct msghdr head = {.msg_iov = &iov, .msg_iovlen = 1};
+    if (fds != NULL) {
+        head.msg_control = rights.bytes;
+        head.msg_controllen = CMSG_SPACE(fds->count * sizeof(int));
+        rights.head.cmsg_level = SOL_SOCKET;
+        rights.head.cmsg_type = SCM_RIGHTS;
+        rights.head.cmsg_len = CMSG_LEN(fds->count * sizeof(int));
+        memcpy(rights.bytes + CMSG_LEN(0), fds->fds, fds->count * sizeof(int));
+    }
+    enum err err = sendmsg(fd, &head, MSG_DONTWAIT | MSG_NOSIGNAL) >= 0 ? ERR_OK
+                   : errno == EPIPE || errno == ECONNRESET              ? ERR_CLOSED
+                                                                        : ERR_FULL;
+    buf_done(&packet);
+    return err;
+}
+
+static struct wire_message wire_message_of(struct bytes packet)
+{
+    struct wire_message message;
+    struct reader r = reader_of(packet);
+    memset(&message, 0, sizeof(message));
+    bool is_known = read_u8(&r) <= WIRE_VERSION;
+    uint8_t kind = read_u8(&r);
+    if (is_known && kind <= WIRE_PROBED && kind != WIRE_SPEC) {
+        read_wire_numbers(&r, (enum wire_kind)kind, &message);
+        read_wire_texts(&r, (enum wire_kind)kind, &message);
+        message.kind = reader_ok(&r) ? (enum wire_kind)kind : WIRE_UNKNOWN;
+    }
+    return message;
+}
+
+enum err wire_receive(int fd, uint8_t packet[WIRE_PACKET_MAX], struct wire_message *ret_message,
+                      struct wire_fds *ret_fds)
+{
+    union wire_rights rights = {0};
+    struct iovec iov = {packet, WIRE_PACKET_MAX};
+    struct msghdr head = {.msg_iov = &iov,
+                          .msg_iovlen = 1,
+                          .msg_control = rights.bytes,
+                          .msg_controllen = ret_fds != NULL ? sizeof(rights.bytes) : 0};
+    ssize_t got = recvmsg(fd, &head, MSG_DONTWAIT | MSG_CMSG_CLOEXEC);
+    if (got < 0 && errno == ECONNRESET) { /* it is told before what was said last */
+        got = recvmsg(fd, &head, MSG_DONTWAIT | MSG_CMSG_CLOEXEC);
+    }
+    if (got <= 0) {
+        return got < 0 && errno == EAGAIN ? ERR_INCOMPLETE : ERR_CLOSED;
+    }
+    *ret_message = wire_message_of(bytes_of(packet, (size_t)got));
+    if (ret_fds != NULL) {
+        bool has_any = head.msg_controllen > 0 && rights.head.cmsg_type == SCM_RIGHTS;
+        ret_fds->count = has_any ? (rights.head.cmsg_len - CMSG_LEN(0)) / sizeof(int) : 0;
+        while (ret_fds->count > WIRE_FDS_MAX) { /* the room is rounded up */
+            int extra = -1;
+            memcpy(&extra, rights.bytes + CMSG_LEN(--ret_fds->count * sizeof(int)), sizeof(int));
+            wire_close(&extra);
+        }
+        memcpy(ret_fds->fds, rights.bytes + CMSG_LEN(0), ret_fds->count * sizeof(int));
+    }
+    return ERR_OK;
+}
+
+void wire_close(int *fd)
+{
+    if (*fd >= 0) {
+        (void)close(*fd);
+        *fd = -1;
+    }
+}
+
+void wire_fds_close(struct wire_fds *fds)
+{
+    while (fds->count > 0) {
+        wire_close(&fds->fds[--fds->count]);
+    }
+}
+
+bool wire_peer_is(int fd, uid_t user)
+{
+    struct ucred who;
+    socklen_t len = sizeof(who);
+    return getsockopt(fd, SOL_SOCKET, SO_PEERCRED, &who, &len) == 0 &&
+           (who.uid == user || who.uid == 0);
+}
+
+bool wire_name_is_sound(struct bytes name)
+{
+    for (size_t i = 0; i < name.len; i++) {
+        uint8_t c = name.data[i];
+        if (!((c >= 'a' && c <= 'z') || (c >= '0' && c <= '9') || c == '-' || c == '.')) {
+            return false;
+        }
+    }
+    return name.len > 0 && name.len <= SHIM_NAME_MAX;
+}
+
+clk_ns shim_clock(void)
+{
+    struct timespec now = {0};
+    (void)clock_gettime(CLOCK_BOOTTIME, &now);
+    return CLK_S(now.tv_sec) + (clk_ns)now.tv_nsec;
+}

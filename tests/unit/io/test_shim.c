@@ -1,0 +1,909 @@
+/* Shims with real processes; and what they are made of: back-off, lines, spools, cgroups.
+ *
+ * What needs root or cgroups is skipped without. This program is its own spawner, and its own
+ * service where a shell cannot do it. */
+#include "shim/shim.h"
+
+#include "file/file.h"
+#include "loop_test.h"
+#include "mem/mem.h"
+#include "shim/lines.h"
+#include "shim/spawner.h"
+#include "shim/spool.h"
+#include "shim/wire.h"
+#include "test_dir.h"
+
+#include <errno.h>
+#include <fcntl.h>
+#include <ftw.h>
+#include <limits.h>
+#include <netinet/in.h>
+#include <poll.h>
+#include <pwd.h>
+#include <signal.h>
+#include <sys/mman.h>
+#include <sys/pidfd.h>
+#include <sys/socket.h>
+#include <sys/stat.h>
+#include <sys/un.h>
+#include <unistd.h>
+
+enum {
+    WATCHED_MAX = 64,
+    TEXT_MAX = 4 * 1024 * 1024
+};
+
+#define LONG CLK_S(600) /* never comes */
+
+static struct {
+    char dir[PATH_MAX / 2];
+    char program[PATH_MAX / 2];
+    struct loop *loop;
+    struct spawner spawner;
+    struct shims *shims;
+    unsigned changes;
+    unsigned warnings;
+    unsigned probes;
+    bool passed;
+    char probed[SHIM_TEXT_MAX + 1];
+    struct buf output;
+    int pidfds[WATCHED_MAX]; /* of shims */
+    size_t watched;
+} rig;
+
+static const char *path_of(const char *name)
+{
+    static char path[PATH_MAX];
+    (void)snprintf(path, sizeof(path), "%s/%s", rig.dir, name);
+    return path;
+}
+
+static void put_file(const char *name, const char *text)
+{
+    char path[PATH_MAX];
+    (void)snprintf(path, sizeof(path), "%s", path_of(name));
+    for (char *at = strchr(path + 1, '/'); at != NULL; at = strchr(at + 1, '/')) {
+        *at = '\0';
+        (void)mkdir(path, 0755);
+        *at = '/';
+    }
+    FILE *file = fopen(path, "we");
+    assert_non_null(file);
+    assert_true(fputs(text, file) >= 0);
+    assert_int_equal(fclose(file), 0);
+}
+
+/* Empty when it is not there. */
+static const char *text_at(const char *path)
+{
+    static char text[16384];
+    int fd = open(path, O_RDONLY | O_CLOEXEC);
+    ssize_t got = fd < 0 ? 0 : read(fd, text, sizeof(text) - 1);
+    wire_close(&fd);
+    text[got > 0 ? got : 0] = '\0';
+    return text;
+}
+
+static bool has_ended(int pidfd)
+{
+    return poll(&(struct pollfd){pidfd, POLLIN, 0}, 1, 0) == 1;
+}
+
+static void await_end(int pidfd)
+{
+    LOOP_UNTIL(rig.loop, has_ended(pidfd));
+    wire_close(&pidfd);
+}
+
+static void on_change(void *self, struct shim *shim)
+{
+    (void)self;
+    rig.changes++;
+    if (shim_owner(shim) == NULL && shim_status(shim)->shim_pid != 0) {
+        shim_set_owner(shim, shim);
+        assert_true(rig.watched < WATCHED_MAX);
+        rig.pidfds[rig.watched++] = pidfd_open((pid_t)shim_status(shim)->shim_pid, 0);
+    }
+}
+
+static void on_probed(void *self, struct shim *shim, const struct shim_probed *probed)
+{
+    (void)self;
+    (void)shim;
+    rig.probes++;
+    rig.passed = probed->passed;
+    assert_int_equal(bytes_to_cstr(probed->text, rig.probed, sizeof(rig.probed)), ERR_OK);
+}
+
+static void on_warning(void *self)
+{
+    (void)self;
+    rig.warnings++;
+}
+
+static void on_closed(void *self)
+{
+    (void)self;
+    rig.shims = NULL;
+}
+
+/* With a path that fits into no socket's address. */
+static void open_server(void)
+{
+    char name[160];
+    (void)snprintf(name, sizeof(name), "shims%0120d", 0);
+    const struct shims_cfg cfg = {rig.loop,  path_of(name), &rig.spawner, on_change,
+                                  on_probed, on_warning,    NULL};
+    assert_int_equal(shims_open(&cfg, &rig.shims, NULL), ERR_OK);
+}
+
+static void close_server(void)
+{
+    shims_close(rig.shims, on_closed);
+    LOOP_UNTIL(rig.loop, rig.shims == NULL);
+}
+
+/* Its spawner ends with it. */
+static void kill_server(void)
+{
+    close_server();
+    int spawner = pidfd_open(rig.spawner.child, 0);
+    spawner_done(&rig.spawner);
+    await_end(spawner);
+}
+
+static int set_up(void **state)
+{
+    (void)state;
+    test_make_dir(rig.dir, sizeof(rig.dir));
+    rig.loop = test_loop();
+    rig.warnings = 0;
+    buf_init(&rig.output, TEXT_MAX);
+    open_server();
+    return 0;
+}
+
+static int remove_one(const char *path, const struct stat *status, int kind, struct FTW *walk)
+{
+    (void)status;
+    (void)kind;
+    (void)walk;
+    return remove(path);
+}
+
+static int tear_down(void **state)
+{
+    (void)state;
+    if (rig.shims == NULL) {
+        open_server();
+    }
+    for (struct shim *shim = NULL; (shim = shims_next(rig.shims, NULL)) != NULL;) {
+        shim_forget(shim);
+    }
+    while (rig.watched > 0) {
+        int pidfd = rig.pidfds[--rig.watched];
+        (void)pidfd_send_signal(pidfd, SIGCONT, NULL, 0);
+        if (pidfd >= 0) {
+            await_end(pidfd);
+        }
+    }
+    close_server();
+    loop_free(rig.loop);
+    buf_done(&rig.output);
+    return nftw(rig.dir, remove_one, 16, FTW_DEPTH | FTW_PHYS);
+}
+
+/* $TEST is this program, $DIR the test's directory. */
+static struct shim *start(const char *command, struct shim_spec spec)
+{
+    static unsigned count;
+    char name[16];
+    struct shim_variable variables[8] = {{BYTES_LITERAL("TEST"), bytes_of_str(rig.program), 0},
+                                         {BYTES_LITERAL("DIR"), bytes_of_str(rig.dir), 0}};
+    struct shim *shim = NULL;
+    struct err_note note = {{0}};
+    for (size_t i = 0; i < spec.variable_count; i++) {
+        variables[2 + i] = spec.variables[i];
+    }
+    (void)snprintf(name, sizeof(name), "test-%u", count++);
+    spec.name = bytes_of_str(name);
+    spec.command = bytes_of_str(command);
+    spec.variables = variables;
+    spec.variable_count += 2;
+    spec.stop_signal = spec.stop_signal != 0 ? spec.stop_signal : SIGTERM;
+    spec.grace = spec.grace != 0 ? spec.grace : LONG;
+    if (shim_start(rig.shims, &spec, &shim, &note) != ERR_OK) {
+        fail_msg("%s", note.text);
+    }
+    LOOP_UNTIL(rig.loop, shim_status(shim)->state != SHIM_OPENING);
+    return shim;
+}
+
+static const struct shim_status *await_state(struct shim *shim, enum shim_state state)
+{
+    const struct shim_status *status = shim_status(shim);
+    LOOP_UNTIL(rig.loop, status->state == state || status->state >= SHIM_ENDED);
+    if (status->state != state) {
+        fail_msg("state %d: %.*s", (int)status->state, BYTES_PRINT(status->text));
+    }
+    return status;
+}
+
+static void await_cause(struct shim *shim, enum shim_cause cause, uint32_t exit_code)
+{
+    const struct shim_status *status = await_state(shim, SHIM_ENDED);
+    assert_int_equal(status->cause, cause);
+    assert_int_equal(status->exit_code, exit_code);
+}
+
+static bool collect(void *context, const struct shim_line *line)
+{
+    (void)context;
+    assert_int_equal(buf_printf(&rig.output, "%s%.*s\n", line->stream == SHIM_STDERR ? "!" : "",
+                                BYTES_PRINT(line->text)),
+                     ERR_OK);
+    return true;
+}
+
+static const char *collected(void)
+{
+    assert_int_equal(buf_append(&rig.output, bytes_of("", 1)), ERR_OK);
+    buf_clear(&rig.output);
+    return (const char *)rig.output.data;
+}
+
+/* All that is not acknowledged. */
+static const char *output_of(struct shim *shim)
+{
+    (void)shim_read(shim, 0, collect, NULL);
+    return collected();
+}
+
+static const char *await_output(struct shim *shim, const char *text)
+{
+    LOOP_UNTIL(rig.loop, strstr(output_of(shim), text) != NULL);
+    return output_of(shim);
+}
+
+/* Of a process that has said "pid N." */
+static int await_process(struct shim *shim)
+{
+    const char *said = strstr(await_output(shim, ".\n"), "pid ");
+    int pidfd = pidfd_open((pid_t)strtol(said + 4, NULL, 10), 0);
+    assert_true(pidfd >= 0);
+    return pidfd;
+}
+
+#define SLEEPER "sh -c 'echo pid $$.; exec sleep 600'"
+
+static const char *run(const char *command, struct shim_spec spec)
+{
+    spec.when = SHIM_NEVER;
+    struct shim *shim = start(command, spec);
+    (void)await_state(shim, SHIM_ENDED);
+    return output_of(shim);
+}
+
+/* word: of the warning. */
+static void skip_if_lacking(const char *word)
+{
+    assert_string_equal(run("true", (struct shim_spec){.dir = BYTES_LITERAL("/usr")}), "");
+    struct bytes warning = shims_warning(rig.shims);
+    if (geteuid() != 0 || memmem(warning.data, warning.len, word, strlen(word)) != NULL) {
+        skip();
+    }
+}
+
+/* ---- runs ------------------------------------------------------------------------------------ */
+
+static void a_node_without_shims_has_no_process_and_no_file(void **state)
+{
+    (void)state;
+    assert_int_equal(rig.spawner.fd, -1);
+    assert_int_equal(loop_active_count(rig.loop), 0);
+    assert_int_equal(rmdir(rig.dir), 0);
+    assert_int_equal(mkdir(rig.dir, 0700), 0);
+}
+
+static void the_end_of_a_one_shot_and_its_lines_wait_for_the_next_server(void **state)
+{
+    (void)state;
+    assert_int_equal(mkfifo(path_of("go"), 0600), 0);
+    const struct shim_spec spec = {.when = SHIM_NEVER, .memo = BYTES_LITERAL("mine")};
+    struct shim *shim =
+        start("echo one; echo two; read x <$DIR/go; printf three >&2; exit 7", spec);
+    int process = pidfd_open((pid_t)await_state(shim, SHIM_RUNNING)->pid, 0);
+    (void)await_output(shim, "two");
+    shim_acknowledge(shim, shim_read(shim, 0, collect, NULL));
+    shim_ask(shim);
+    LOOP_UNTIL(rig.loop, shim_status(shim)->answered != 0);
+    assert_string_equal(collected(), "one\ntwo\n");
+    kill_server();
+    put_file("go", "\n");
+    await_end(process);
+    open_server();
+    shim = shims_next(rig.shims, NULL);
+    assert_true(bytes_eq_str(shim_memo(shim), "mine"));
+    await_cause(shim, SHIM_EXITED, 7);
+    assert_string_equal(output_of(shim), "!three\n");
+    assert_true(bytes_eq_str(shim_status(shim)->text, "one\ntwo\nthree"));
+    shim_forget(shim);
+    close_server();
+    open_server();
+    assert_null(shims_next(rig.shims, NULL));
+}
+
+static void it_is_restarted_until_its_budget_is_spent(void **state)
+{
+    (void)state;
+    struct shim *failing = start("echo x; exit 1", (struct shim_spec){.budget = {1, LONG}});
+    struct shim *once = start("mkdir $DIR/ran 2>&- && kill -9 $$; true",
+                              (struct shim_spec){.when = SHIM_ON_FAILURE});
+    assert_int_equal(await_state(failing, SHIM_GIVEN_UP)->restarts, 1);
+    assert_string_equal(output_of(failing), "x\nx\n");
+    await_cause(once, SHIM_EXITED, 0);
+    assert_int_equal(shim_status(once)->starts, 2);
+}
+
+static void a_simple_command_replaces_its_shell(void **state)
+{
+    (void)state;
+    static const char *const simple[] = {"sh -c 'echo $PPID; :' 2>&1\n",
+                                         "A=\"a b\" sh -c \"echo \\$PPID\""};
+    for (size_t i = 0; i < sizeof(simple) / sizeof(simple[0]); i++) {
+        struct shim *shim = start(simple[i], (struct shim_spec){.when = SHIM_NEVER});
+        uint32_t parent = await_state(shim, SHIM_ENDED)->shim_pid;
+        assert_int_equal(strtol(output_of(shim), NULL, 10), parent);
+    }
+    assert_string_equal(run("A=b printenv A", (struct shim_spec){0}), "b\n");
+    assert_string_equal(run("echo a && echo b", (struct shim_spec){0}), "a\nb\n");
+    assert_string_equal(run("echo a\necho b", (struct shim_spec){0}), "a\nb\n");
+    assert_string_equal(run(">/dev/null cd /", (struct shim_spec){0}), "");
+    await_cause(start("exit 3", (struct shim_spec){.when = SHIM_NEVER}), SHIM_EXITED, 3);
+}
+
+static void all_of_a_pipeline_get_the_signal_and_their_grace(void **state)
+{
+    (void)state;
+    struct shim *shim =
+        start("$TEST until-signal >&2 | cat", (struct shim_spec){.stop_signal = SIGUSR1});
+    (void)await_output(shim, "waits");
+    shim_stop(shim);
+    await_cause(shim, SHIM_SIGNALED, SIGUSR1);
+    assert_string_equal(output_of(shim), "!waits\n!goes\n");
+}
+
+static void what_does_not_stop_is_killed_wherever_it_hides(void **state)
+{
+    (void)state;
+    struct shim *shim = start("trap '' TERM; (setsid " SLEEPER " &); sleep 600",
+                              (struct shim_spec){.grace = CLK_MS(1)});
+    int hidden = await_process(shim);
+    shim_stop(shim);
+    await_cause(shim, SHIM_SIGNALED, SIGKILL);
+    assert_true(has_ended(hidden));
+    wire_close(&hidden);
+    assert_string_equal(run("setsid sleep 600 & sleep 600 &", (struct shim_spec){0}), "");
+}
+
+static void time_watchdog_and_probe_end_a_run_with_their_cause(void **state)
+{
+    (void)state;
+    struct shim *slow = start("sleep 600", (struct shim_spec){.when = SHIM_NEVER, .timeout = 1});
+    struct shim *mute = start("sleep 600", (struct shim_spec){.when = SHIM_NEVER, .watchdog = 1});
+    struct shim *ill = start("sleep 600", (struct shim_spec){0});
+    shim_fail(ill, SHIM_NOT_ALIVE);
+    await_cause(slow, SHIM_TIMED_OUT, SIGTERM);
+    await_cause(mute, SHIM_TIMED_OUT, SIGTERM);
+    LOOP_UNTIL(rig.loop, shim_status(ill)->starts == 2);
+    assert_int_equal(shim_status(ill)->cause, SHIM_NOT_ALIVE);
+    assert_int_equal(shim_status(ill)->state, SHIM_RUNNING);
+}
+
+static void it_says_ready_and_keeps_its_socket_over_restarts(void **state)
+{
+    (void)state;
+    struct sockaddr_in addr = {.sin_family = AF_INET, .sin_addr = {htonl(INADDR_LOOPBACK)}};
+    socklen_t len = sizeof(addr);
+    struct shim_socket door = {BYTES_LITERAL("http"),
+                               socket(AF_INET, SOCK_STREAM | SOCK_CLOEXEC | SOCK_NONBLOCK, 0)};
+    assert_int_equal(bind(door.fd, (struct sockaddr *)&addr, len), 0);
+    assert_int_equal(listen(door.fd, 4), 0);
+    assert_int_equal(getsockname(door.fd, (struct sockaddr *)&addr, &len), 0);
+    struct shim *shim = start(
+        "$TEST serve-one", (struct shim_spec){.notify = true, .sockets = &door, .socket_count = 1});
+    wire_close(&door.fd);
+    for (uint32_t starts = 1; starts <= 2; starts++) {
+        LOOP_UNTIL(rig.loop, shim_status(shim)->starts == starts && shim_status(shim)->ready);
+        int client = socket(AF_INET, SOCK_STREAM | SOCK_CLOEXEC, 0);
+        assert_int_equal(connect(client, (struct sockaddr *)&addr, len), 0);
+        wire_close(&client);
+    }
+    (void)await_output(shim, "1 http\n1 http\n");
+}
+
+static void probe(struct shim *shim, const char *command, clk_ns timeout)
+{
+    rig.probes = 0;
+    shim_probe(shim, 1, bytes_of_str(command), timeout);
+    LOOP_UNTIL(rig.loop, rig.probes == 1);
+}
+
+static void probes_run_as_the_instance_does(void **state)
+{
+    (void)state;
+    const struct shim_variable key = {BYTES_LITERAL("KEY"), BYTES_LITERAL("sesame"), SHIM_SECRET};
+    struct shim *shim =
+        start("sleep 600", (struct shim_spec){.variables = &key, .variable_count = 1});
+    probe(shim, "test $KEY = sesame", LONG);
+    assert_true(rig.passed);
+    probe(shim, "echo is $KEY >&2; exit 2", LONG);
+    assert_false(rig.passed);
+    assert_string_equal(rig.probed, "is ***\nexit code 2");
+    probe(shim, "sleep 600", 1);
+    assert_string_equal(rig.probed, "it has not ended in time");
+    assert_string_equal(output_of(shim), "");
+}
+
+static void a_process_begins_clean(void **state)
+{
+    (void)state;
+    assert_string_equal(run("ls /proc/self/fd", (struct shim_spec){0}), "0\n1\n2\n3\n");
+    assert_string_equal(
+        run("grep -E '^(Umask|SigBlk|SigIgn|NoNewPrivs)' /proc/self/status", (struct shim_spec){0}),
+        "Umask:\t0022\nSigBlk:\t0000000000000000\nSigIgn:\t0000000000000000\n"
+        "NoNewPrivs:\t1\n");
+    assert_string_equal(
+        run("ulimit -n; echo $FLOTILLA_TEST_LOOP >/dev/stdout", (struct shim_spec){0}), "1024\n\n");
+}
+
+static void secrets_are_in_memory_and_never_in_the_output(void **state)
+{
+    (void)state;
+    const struct shim_variable secrets[] = {
+        {BYTES_LITERAL("A"), BYTES_LITERAL("sesame"), SHIM_SECRET},
+        {BYTES_LITERAL("B"), BYTES_LITERAL("{\n  open\n}\n"), SHIM_FILE}};
+    const char *output = run("echo $A; cat $B; echo $B",
+                             (struct shim_spec){.variables = secrets, .variable_count = 2});
+    const char expected[] = "***\n{\n  ***\n}\n/dev/shm/";
+    assert_memory_equal(output, expected, strlen(expected));
+    *strrchr(output, '/') = '\0';
+    assert_int_not_equal(access(strchr(output, '/'), F_OK), 0);
+}
+
+/* ---- deaths and leases ----------------------------------------------------------------------- */
+
+static void the_processes_of_a_killed_shim_end_and_its_lines_stay(void **state)
+{
+    (void)state;
+    struct shim *shim = start("(setsid " SLEEPER " &); sleep 600", (struct shim_spec){0});
+    int hidden = await_process(shim);
+    assert_int_equal(kill((pid_t)shim_status(shim)->shim_pid, SIGKILL), 0);
+    (void)await_state(shim, SHIM_LOST);
+    await_end(hidden);
+    close_server();
+    open_server();
+    shim = shims_next(rig.shims, NULL);
+    (void)await_state(shim, SHIM_LOST);
+    assert_memory_equal(output_of(shim), "pid ", 4);
+    shim_acknowledge(shim, shim_status(shim)->spooled);
+    assert_string_equal(output_of(shim), "");
+}
+
+static void they_end_also_when_nobody_else_is_left(void **state)
+{
+    (void)state;
+    struct shim *shim = start(SLEEPER " | cat", (struct shim_spec){0});
+    int process = await_process(shim);
+    pid_t pid = (pid_t)shim_status(shim)->shim_pid;
+    kill_server();
+    assert_int_equal(kill(pid, SIGKILL), 0);
+    await_end(process);
+    open_server();
+    (void)await_state(shims_next(rig.shims, NULL), SHIM_LOST);
+}
+
+static void a_shim_that_is_told_to_go_stops_its_processes_and_is_lost(void **state)
+{
+    (void)state;
+    struct shim *shim = start("$TEST until-signal", (struct shim_spec){.stop_signal = SIGUSR1});
+    (void)await_output(shim, "waits");
+    assert_int_equal(kill((pid_t)shim_status(shim)->shim_pid, SIGTERM), 0);
+    (void)await_state(shim, SHIM_LOST);
+    assert_string_equal(output_of(shim), "waits\ngoes\n");
+}
+
+static void an_exclusive_one_runs_only_within_its_lease(void **state)
+{
+    (void)state;
+    const clk_ns lease = 2 * LONG;
+    struct shim *shim = start("sleep 600", (struct shim_spec){.lease = lease, .grace = 1});
+    assert_int_equal(shim_status(shim)->state, SHIM_UNLEASED);
+    assert_int_equal(shim_status(shim)->starts, 0);
+    shim_renew(shim, shim_clock());
+    (void)await_state(shim, SHIM_RUNNING);
+    probe(shim, "test -d /proc/$$/fd", LONG);
+    assert_true(rig.passed);
+    shim_stop(shim);
+    (void)await_state(shim, SHIM_ENDED);
+
+    /* On a busy machine a short lease may be over before it is heard of. */
+    shim = start("sleep 600", (struct shim_spec){.lease = CLK_MS(50), .budget = {0, LONG}});
+    const struct shim_status *status = shim_status(shim);
+    for (uint32_t starts = 0; starts < 2; starts = status->starts) {
+        LOOP_UNTIL(rig.loop, (shim_renew(shim, shim_clock()), status->starts > starts));
+        (void)await_state(shim, SHIM_UNLEASED);
+        assert_int_equal(status->cause, SHIM_LEASE_OVER);
+    }
+    assert_int_equal(status->restarts, 0);
+}
+
+static void a_lease_ends_while_its_shim_hangs(void **state)
+{
+    (void)state;
+    struct shim *shim = start("sleep 600", (struct shim_spec){.lease = CLK_MS(100)});
+    const struct shim_status *status = shim_status(shim);
+    LOOP_UNTIL(rig.loop, (shim_renew(shim, shim_clock()), status->state == SHIM_RUNNING));
+    assert_int_equal(kill((pid_t)status->shim_pid, SIGSTOP), 0);
+    int process = pidfd_open((pid_t)status->pid, 0);
+    if (process >= 0) { /* else the shim was quicker */
+        await_end(process);
+    }
+}
+
+static void with_root_nothing_of_an_exclusive_one_outlives_its_shim(void **state)
+{
+    (void)state;
+    skip_if_lacking("mount");
+    assert_int_equal(mkfifo(path_of("held"), 0600), 0);
+    int held = open(path_of("held"), O_RDONLY | O_NONBLOCK | O_CLOEXEC);
+    struct shim *shim = start("setsid sh -c 'echo hidden >&2; exec sleep 600' >$DIR/held & wait",
+                              (struct shim_spec){.lease = LONG});
+    shim_renew(shim, shim_clock());
+    (void)await_output(shim, "hidden");
+    pid_t pid = (pid_t)shim_status(shim)->shim_pid;
+    kill_server();
+    assert_int_equal(kill(pid, SIGKILL), 0);
+    await_end(held); /* its last writer */
+    open_server();
+    for (shim = NULL; (shim = shims_next(rig.shims, shim)) != NULL;) {
+        LOOP_UNTIL(rig.loop, shim_status(shim)->state >= SHIM_ENDED);
+    }
+}
+
+static void a_killed_spawner_is_told_and_replaced(void **state)
+{
+    (void)state;
+    struct shim *shim = start("sleep 600", (struct shim_spec){0});
+    assert_int_equal(kill(rig.spawner.child, SIGKILL), 0);
+    rig.warnings = 0;
+    LOOP_UNTIL(rig.loop, rig.warnings > 0 && rig.spawner.fd < 0);
+    assert_string_equal(run("echo again", (struct shim_spec){0}), "again\n");
+    assert_int_equal(shim_status(shim)->state, SHIM_RUNNING);
+}
+
+/* ---- users and limits ------------------------------------------------------------------------ */
+
+static void only_users_that_were_named_are_had(void **state)
+{
+    (void)state;
+    const char *other = geteuid() == 0 ? "daemon" : "root";
+    struct shim *shim = start("true", (struct shim_spec){.user = bytes_of_str(other)});
+    struct bytes why = await_state(shim, SHIM_GIVEN_UP)->text;
+    assert_non_null(memmem(why.data, why.len, "--run-as", 8));
+    shim = start("true", (struct shim_spec){.user = BYTES_LITERAL("no-such-user")});
+    assert_int_equal(await_state(shim, SHIM_GIVEN_UP)->cause, SHIM_NOT_ENDED);
+}
+
+static void another_user_reads_its_release_below_a_closed_directory(void **state)
+{
+    (void)state;
+    skip_if_lacking("mount");
+    char expected[PATH_MAX + 128];
+    char real[PATH_MAX];
+    put_file("releases/one/file", "text\n");
+    put_file("kept", "");
+    assert_int_equal(chmod(path_of("releases/one"), 0777), 0);
+    assert_int_equal(chmod(path_of("releases/one/file"), 0644), 0);
+    assert_non_null(realpath(path_of("releases/one"), real));
+    (void)snprintf(expected, sizeof(expected), "nobody\n%s\ntext\nreleases\nmine\n", real);
+    for (int is_private = 0; is_private < 2; is_private++) {
+        const struct shim_spec spec = {
+            .user = BYTES_LITERAL("nobody"), .dir = bytes_of_str(real), .private_tmp = is_private};
+        assert_string_equal(
+            run("id -un; pwd -P; cat $PWD/file; ls $DIR; touch new 2>&- || echo mine", spec),
+            expected);
+    }
+    assert_string_equal(run("touch /tmp/a; ls /tmp", (struct shim_spec){.private_tmp = true}),
+                        "a\n");
+}
+
+static void want_of_memory_is_told_as_such(void **state)
+{
+    (void)state;
+    skip_if_lacking("rlimit");
+    const struct shim_spec spec = {.when = SHIM_NEVER, .limits = {500, 1000, 8 << 20, 20}};
+    await_cause(start("dd if=/dev/zero of=/dev/null bs=64M count=1", spec), SHIM_OUT_OF_MEMORY,
+                SIGKILL);
+    await_cause(start("kill -9 $$", spec), SHIM_SIGNALED, SIGKILL);
+}
+
+static void usage_is_measured(void **state)
+{
+    (void)state;
+    struct shim *shim = start("while :; do :; done", (struct shim_spec){0});
+    const struct shim_status *status = shim_status(shim);
+    LOOP_UNTIL(rig.loop, (shim_measure(shim), status->cpu > 0 && status->memory > 0));
+}
+
+/* ---- the parts ------------------------------------------------------------------------------- */
+
+static void delays_double_and_a_long_run_resets_them(void **state)
+{
+    (void)state;
+    struct backoff backoff = {0};
+    struct rnd rnd;
+    rnd_init(&rnd, 1);
+    const struct backoff_budget any = {0, 0};
+    clk_ns now = 0;
+    for (clk_ns delay = CLK_MS(250); delay < CLK_S(500); delay *= 2) {
+        clk_ns capped = delay < CLK_S(60) ? delay : CLK_S(60);
+        clk_ns next = backoff_next(&backoff, any, now, now, &rnd);
+        assert_in_range(next - now, capped * 3 / 4, capped * 5 / 4);
+        now = next;
+    }
+    clk_ns end = now + CLK_S(60);
+    assert_true(backoff_next(&backoff, any, now, end, &rnd) - end < CLK_MS(320));
+
+    const struct backoff_budget two = {2, CLK_S(10)};
+    backoff = (struct backoff){0};
+    for (now = CLK_S(100); now <= CLK_S(110); now += CLK_S(5)) {
+        assert_true(backoff_next(&backoff, two, now, now, &rnd) != CLK_NEVER);
+    }
+    assert_true(backoff_next(&backoff, two, now, now, &rnd) != CLK_NEVER);
+    assert_true(backoff_next(&backoff, two, now, now, &rnd) == CLK_NEVER);
+}
+
+static void on_line(struct lines *lines, struct bytes text)
+{
+    (void)lines;
+    assert_true(text.len <= SHIM_LINE_MAX);
+    (void)collect(NULL, &(struct shim_line){.text = text});
+}
+
+static const char *lines_of(struct bytes output, size_t at_once)
+{
+    const struct shim_variable secrets[] = {{{0}, BYTES_LITERAL("abcd"), SHIM_SECRET},
+                                            {{0}, BYTES_LITERAL("cdef\n"), SHIM_FILE},
+                                            {{0}, BYTES_LITERAL(""), SHIM_SECRET},
+                                            {{0}, BYTES_LITERAL("plain"), SHIM_PLAIN}};
+    struct lines_mask mask;
+    struct lines lines;
+    lines_mask_init(&mask, secrets, 4);
+    lines_init(&lines, &mask, on_line);
+    for (size_t at = 0; at < output.len; at += at_once) {
+        lines_feed(&lines, bytes_of(output.data + at,
+                                    at_once < output.len - at ? at_once : output.len - at));
+    }
+    lines_finish(&lines);
+    lines_mask_done(&mask);
+    return collected();
+}
+
+static void secrets_are_masked_however_they_are_read_and_split(void **state)
+{
+    (void)state;
+    for (size_t at_once = 1; at_once < 40; at_once++) {
+        assert_string_equal(lines_of(BYTES_LITERAL("abcd plain abcdef abc\r\n\nxcdef"), at_once),
+                            "*** plain *** abc\n\nx***\n");
+    }
+    size_t len = SHIM_LINE_MAX + 16;
+    char *line = mem_alloc(len);
+    for (size_t at = SHIM_LINE_MAX - 7; at < SHIM_LINE_MAX + 7; at++) {
+        memset(line, '.', len);
+        memcpy(line + at, (char[6]){"abcdef"}, 6);
+        const char *masked = lines_of(bytes_of(line, len), 4093);
+        assert_null(strpbrk(masked, "abcdef"));
+        assert_in_range(strlen(masked), len - 3 + 2, len - 3 + 3); /* stars may need a line */
+    }
+    mem_free(line);
+}
+
+static void a_full_spool_drops_and_tells_and_an_empty_one_has_no_blocks(void **state)
+{
+    (void)state;
+    struct spool spool;
+    struct stat status;
+    char text[1000];
+    int fd = open(path_of("spool"), O_RDWR | O_CREAT | O_CLOEXEC, 0600);
+    spool_init(&spool, fd, 16384);
+    for (int round = 0; round < 30; round++) { /* around the ring, never empty */
+        uint64_t before = spool.end;
+        memset(text, 'a' + round % 26, sizeof(text));
+        for (int i = 0; i < 5; i++) {
+            spool_add(&spool, SHIM_STDOUT, bytes_of(text, sizeof(text)));
+        }
+        spool_flush(&spool);
+        spool_acknowledge(&spool, before);
+        assert_int_equal(spool_read(&spool, before, collect, NULL), spool.end);
+        assert_int_equal(rig.output.len, 5 * (sizeof(text) + 1));
+        assert_memory_equal(collected(), text, sizeof(text));
+    }
+    for (int i = 0; i < 10; i++) {
+        spool_add(&spool, SHIM_STDOUT, bytes_of(text, sizeof(text)));
+    }
+    spool_flush(&spool);
+    assert_int_equal(spool.dropped, 3);
+    spool_acknowledge(&spool, spool.end);
+    (void)spool_read(&spool, spool.acknowledged, collect, NULL);
+    assert_non_null(strstr(collected(), "!flotilla: 3 lines were dropped"));
+    assert_int_equal(pwrite(fd, "?", 1, (off_t)(4096 + (spool.end - 1) % spool.size)), 1);
+    assert_int_equal(spool_read(&spool, spool.acknowledged, collect, NULL), spool.end);
+    assert_string_equal(collected(), "");
+    spool_acknowledge(&spool, spool.end);
+    assert_int_equal(fstat(fd, &status), 0);
+    assert_int_equal(status.st_size, 0);
+    wire_close(&fd);
+}
+
+static void messages_of_other_versions_are_understood(void **state)
+{
+    (void)state;
+    /* Older: a status with three numbers. Newer: an answer with one number and one text more. */
+    static const uint8_t older[] = {1, WIRE_STATUS, 3, SHIM_RUNNING, 5, 6};
+    static const uint8_t newer[] = {1, WIRE_PROBED, 4, 1, 9, 1, 77, 2, 'o', 'k', 1, 'x'};
+    uint8_t packet[WIRE_PACKET_MAX];
+    struct wire_message message;
+    struct shim_spec spec;
+    int pair[2];
+    assert_int_equal(socketpair(AF_UNIX, SOCK_SEQPACKET | SOCK_CLOEXEC, 0, pair), 0);
+    assert_int_equal(write(pair[0], older, sizeof(older)), sizeof(older));
+    assert_int_equal(write(pair[0], newer, sizeof(newer)), sizeof(newer));
+    assert_int_equal(wire_receive(pair[1], packet, &message, NULL), ERR_OK);
+    assert_int_equal(message.kind, 6);
+    assert_true(message.status.status.pid == 6 && message.status.status.starts == 0);
+    assert_int_equal(wire_receive(pair[1], packet, &message, NULL), ERR_OK);
+    assert_true(message.probe.serial == 9 && bytes_eq_str(message.probe.text, "ok"));
+    assert_int_equal(wire_spec_decode(BYTES_LITERAL("\2\3\0"), &spec), ERR_UNSUPPORTED);
+    wire_close(&pair[0]);
+    wire_close(&pair[1]);
+}
+
+/* A tree as version 2 has it, in a container; writing to cgroup.subtree_control is refused. */
+static void plant_unified_tree(const char *own, const char *neighbour)
+{
+    char mounts[2 * PATH_MAX];
+    (void)snprintf(mounts, sizeof(mounts), "1 2 0:3 /box %s rw shared:4 - cgroup2 none rw\n",
+                   path_of("sys"));
+    put_file("proc/self/mountinfo", mounts);
+    put_file("proc/self/cgroup", own);
+    put_file("proc/7/comm", "flotilla\n");
+    put_file("proc/8/comm", neighbour);
+    put_file("sys/unit/cgroup.procs", "7\n8\n");
+    put_file("sys/unit/cgroup.controllers", "cpu io memory pids\n");
+}
+
+static void version_2_has_limits_and_usage_beside_the_leaf(void **state)
+{
+    (void)state;
+    static const char *const files[][2] = {
+        {"sys/unit/a/memory.max", "1000000"}, {"sys/unit/a/memory.swap.max", "0"},
+        {"sys/unit/a/cpu.weight", "50"},      {"sys/unit/a/cpu.max", "150000 100000"},
+        {"sys/unit/a/pids.max", "9"},         {"sys/unit/a/cgroup.procs", "0"}};
+    struct cgroup group;
+    plant_unified_tree("0::/box/unit/" CGROUP_LEAF "\n", "flotilla-shim\n");
+    put_file("sys/unit/cgroup.subtree_control", "cpu memory pids\n");
+    for (size_t i = 0; i < sizeof(files) / sizeof(files[0]); i++) {
+        put_file(files[i][0], "");
+    }
+    put_file("sys/unit/a/cpu.stat", "usage_usec 12\nuser_usec 5\n");
+    put_file("sys/unit/a/memory.current", "900\n");
+    put_file("sys/unit/a/memory.stat", "anon 1\ninactive_file 200\n");
+    put_file("sys/unit/a/memory.events", "oom 4\noom_kill 3\n");
+    char *proc = mem_strdup(path_of("proc"));
+    cgroup_open(&group, proc, "a");
+    assert_true(cgroup_limit(&group, &(struct cgroup_limits){500, 1500, 1000000, 9}));
+    assert_true(cgroup_join(&group));
+    for (size_t i = 0; i < sizeof(files) / sizeof(files[0]); i++) {
+        assert_string_equal(text_at(path_of(files[i][0])), files[i][1]);
+    }
+    assert_int_equal(cgroup_cpu_time(&group), 12000);
+    assert_int_equal(cgroup_memory(&group), 700);
+    assert_int_equal(cgroup_oom_kills(&group), 3);
+    cgroup_close(&group);
+    mem_free(proc);
+}
+
+static void version_2_moves_nobody_among_strangers(void **state)
+{
+    (void)state;
+    struct cgroup group;
+    char *proc = mem_strdup(path_of("proc"));
+    plant_unified_tree("0::/box/unit\n", "bash\n");
+    put_file("sys/unit/" CGROUP_LEAF "/cgroup.procs", "");
+    cgroup_open(&group, proc, "a");
+    assert_true(cgroup_has(&group, CGROUP_FREEZER) && !cgroup_has(&group, CGROUP_MEMORY));
+    assert_string_equal(text_at(path_of("sys/unit/" CGROUP_LEAF "/cgroup.procs")), "");
+    cgroup_close(&group);
+    put_file("proc/8/comm", "flotilla-spawne\n");
+    cgroup_open(&group, proc, "a");
+    assert_string_equal(text_at(path_of("sys/unit/" CGROUP_LEAF "/cgroup.procs")), "8");
+    cgroup_close(&group);
+    mem_free(proc);
+}
+
+/* ---- as a service ---------------------------------------------------------------------------- */
+
+static int until_signal(void)
+{
+    sigset_t set;
+    int signal = 0;
+    (void)sigemptyset(&set);
+    (void)sigaddset(&set, SIGUSR1);
+    (void)sigprocmask(SIG_BLOCK, &set, NULL);
+    (void)dprintf(STDOUT_FILENO, "waits\n");
+    (void)sigwait(&set, &signal);
+    return dprintf(STDOUT_FILENO, "goes\n") < 0;
+}
+
+static int serve_one(void)
+{
+    struct sockaddr_un addr = {.sun_family = AF_UNIX};
+    const char *name = getenv("NOTIFY_SOCKET");
+    const char *pid = getenv("LISTEN_PID");
+    if (name == NULL || pid == NULL || strtol(pid, NULL, 10) != getpid()) {
+        return 1;
+    }
+    memcpy(addr.sun_path + 1, name + 1, strlen(name) - 1);
+    return sendto(socket(AF_UNIX, SOCK_DGRAM, 0), "STATUS=x\nREADY=1\n", 17, 0,
+                  (struct sockaddr *)&addr, (socklen_t)(sizeof(sa_family_t) + strlen(name))) < 0 ||
+           accept(3, NULL, NULL) < 0 ||
+           dprintf(STDOUT_FILENO, "%s %s\n", getenv("LISTEN_FDS"), getenv("LISTEN_FDNAMES")) < 0;
+}
+
+#define CASE(name) cmocka_unit_test_setup_teardown(name, set_up, tear_down)
+
+int main(int argc, char **argv)
+{
+    spawner_main(argc, argv);
+    if (argc == 2) {
+        _exit(strcmp(argv[1], "serve-one") == 0 ? serve_one() : until_signal());
+    }
+    test_skip_without_backend();
+    if (readlink("/proc/self/exe", rig.program, sizeof(rig.program) - 1) < 0) {
+        return 1;
+    }
+    (void)umask(022);
+    spawner_init(&rig.spawner, "nobody");
+    const struct CMUnitTest tests[] = {
+        CASE(a_node_without_shims_has_no_process_and_no_file),
+        CASE(the_end_of_a_one_shot_and_its_lines_wait_for_the_next_server),
+        CASE(it_is_restarted_until_its_budget_is_spent),
+        CASE(a_simple_command_replaces_its_shell),
+        CASE(all_of_a_pipeline_get_the_signal_and_their_grace),
+        CASE(what_does_not_stop_is_killed_wherever_it_hides),
+        CASE(time_watchdog_and_probe_end_a_run_with_their_cause),
+        CASE(it_says_ready_and_keeps_its_socket_over_restarts),
+        CASE(probes_run_as_the_instance_does),
+        CASE(a_process_begins_clean),
+        CASE(secrets_are_in_memory_and_never_in_the_output),
+        CASE(the_processes_of_a_killed_shim_end_and_its_lines_stay),
+        CASE(they_end_also_when_nobody_else_is_left),
+        CASE(a_shim_that_is_told_to_go_stops_its_processes_and_is_lost),
+        CASE(an_exclusive_one_runs_only_within_its_lease),
+        CASE(a_lease_ends_while_its_shim_hangs),
+        CASE(with_root_nothing_of_an_exclusive_one_outlives_its_shim),
+        CASE(a_killed_spawner_is_told_and_replaced),
+        CASE(only_users_that_were_named_are_had),
+        CASE(another_user_reads_its_release_below_a_closed_directory),
+        CASE(want_of_memory_is_told_as_such),
+        CASE(usage_is_measured),
+        CASE(delays_double_and_a_long_run_resets_them),
+        CASE(secrets_are_masked_however_they_are_read_and_split),
+        CASE(a_full_spool_drops_and_tells_and_an_empty_one_has_no_blocks),
+        CASE(messages_of_other_versions_are_understood),
+        CASE(version_2_has_limits_and_usage_beside_the_leaf),
+        CASE(version_2_moves_nobody_among_strangers),
+    };
+    return cmocka_run_group_tests(tests, NULL, NULL);
+}
