@@ -31,6 +31,9 @@ foreach module : [
   'releases',
   'mirror',
   'logs',
+  'backlog',
+  'advice',
+  'deployer',
 ]
   subdir(module)
 endforeach

@@ -41,6 +41,8 @@ foreach module : [
   'cron',
   'manifest',
   'fleet',
+  'scale',
+  'canary',
   'place',
   'rollout',
   'restore',

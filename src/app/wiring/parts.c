@@ -4,6 +4,7 @@
 #include "answers/answers.h"
 #include "check/check.h"
 #include "coordinates/coordinates.h"
+#include "deployer/deployer.h"
 #include "discovery/discovery.h"
 #include "dns/dns.h"
 #include "eureka/eureka.h"
@@ -56,6 +57,7 @@ struct parts {
     struct expiry *expiry;
     struct coordinates *coordinates;
     struct gauges *gauges;
+    struct deployer *deployer;
     struct locks *locks;
     struct logs *logs;
     struct intake *intake;
@@ -441,6 +443,12 @@ static enum err start_rules(struct parts *parts, struct err_note *note)
     return rules_start(parts->node, parts->searches, &parts->rules);
 }
 
+static enum err start_deployer(struct parts *parts, struct err_note *note)
+{
+    (void)note;
+    return deployer_start(parts->node, parts->gauges, parts->searches, &parts->deployer);
+}
+
 static enum err start_scrape(struct parts *parts, struct err_note *note)
 {
     (void)note;
@@ -522,6 +530,7 @@ STOP(releases)
 STOP(expiry)
 STOP(coordinates)
 STOP(gauges)
+STOP(deployer)
 STOP(locks)
 STOP(logs)
 STOP(intake)
@@ -658,6 +667,7 @@ static const struct part {
     {"releases",     DUTY, start_releases,    stop_releases,  stop_releases,  NULL},
     {"locks",        DUTY, start_locks,       stop_locks,     stop_locks,     NULL},
     {"expiry",       DUTY, start_expiry,      stop_expiry,    stop_expiry,    NULL},
+    {"deployer",     DUTY, start_deployer,    stop_deployer,  stop_deployer,  NULL},
     /* It prints the metrics of all others, too: so it ends before any of them. */
     {"scrape",       DOOR, start_scrape,      stop_scrape,    stop_scrape,    NULL},
     /* clang-format on */

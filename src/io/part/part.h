@@ -37,6 +37,13 @@ ERR_CHECKED enum err part_summary_read(struct disk_file *part, struct part_summa
 ERR_CHECKED enum err part_verify(struct disk_file *part, struct progress *progress,
                                  struct err_note *note);
 
+enum {
+    PART_TEMPLATE_BYTES_MAX = 512
+};
+
+/* The template under which a line is counted; in room. */
+struct bytes part_template_of(struct bytes line, uint8_t room[PART_TEMPLATE_BYTES_MAX]);
+
 /* ---- reading --------------------------------------------------------------------------------- */
 
 struct part_file {

@@ -53,7 +53,6 @@ enum {
     PART_FILTER_BYTES_MAX = 32 * 1024,
     PART_LABELS_BYTES_MAX = 4 * 1024 * 1024, /* of the streams that are told apart at a time */
     PART_STREAMS_MAX = 64 * 1024,
-    PART_TEMPLATE_BYTES_MAX = 512,
     PART_TEMPLATES_MAX = 256 /* of a stream, besides the one for all other lines */
 };
 

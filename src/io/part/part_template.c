@@ -152,7 +152,7 @@ static size_t shape_assignment(struct shape *shape, size_t at)
     return shape_drop(shape, start, start + bytes_find(bytes_from(line, start), ' '));
 }
 
-static struct bytes template_of(struct bytes line, uint8_t room[PART_TEMPLATE_BYTES_MAX])
+struct bytes part_template_of(struct bytes line, uint8_t room[PART_TEMPLATE_BYTES_MAX])
 {
     const size_t end = bytes_find(line, '\n');
     struct shape shape = {.line = bytes_of(line.data, end), .text = room};
@@ -197,7 +197,7 @@ void part_templates_add(struct part_templates *templates, const struct line *lin
     uint8_t room[PART_TEMPLATE_BYTES_MAX];
     const uint32_t count = texts->count;
     uint32_t number = 0;
-    if (!part_set_add(texts, template_of(line->text, room), &number)) {
+    if (!part_set_add(texts, part_template_of(line->text, room), &number)) {
         texts->count_max++;
         CHECK(part_set_add(texts, VARIES, &number));
         texts->count_max = texts->count;

@@ -22,6 +22,7 @@ core_tests = [
   'coordinate',
   'query',
   'fleet',
+  'scale',
   'rollout',
   'lock',
   'restore',

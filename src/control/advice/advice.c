@@ -1,0 +1,135 @@
+/* Advice: the services, and what the gauges say of them. See advice.h. */
+#include "advice/advice.h"
+
+#include "advice/advice_priv.h"
+#include "process/process.h"
+
+static bool advised_has_name(const struct map_node *node, const void *key)
+{
+    return bytes_eq(CONTAINER_OF_CONST(node, struct advised, node)->name,
+                    *(const struct bytes *)key);
+}
+
+static struct advised *find_advised(const struct advice *advice, struct bytes name)
+{
+    struct map_node *node =
+        map_find(&advice->services, hash_bytes(advice->seed, name), advised_has_name, &name);
+    return node != NULL ? CONTAINER_OF(node, struct advised, node) : NULL;
+}
+
+static void free_advised(struct advised *advised)
+{
+    advice_count_end(advised);
+    advice_trial_end(advised);
+    mem_free(advised->lately);
+    mem_free(advised);
+}
+
+void advised_has_changed(struct advised *advised)
+{
+    const struct advice_cfg *cfg = &advised->advice->cfg;
+    cfg->changed(cfg->self, advised->name);
+}
+
+void advice_give(struct advice *advice, const struct rollout_subject *subject,
+                 struct rollout_advice *ret_advice)
+{
+    struct advised *advised = find_advised(advice, subject->name);
+    if (advised == NULL) {
+        CHECK(subject->name.len <= MANIFEST_NAME_MAX);
+        advised = mem_alloc(sizeof(*advised));
+        advised->advice = advice;
+        advised->name = bytes_of(memcpy(advised->name_data, subject->name.data, subject->name.len),
+                                 subject->name.len);
+        map_insert(&advice->services, &advised->node, hash_bytes(advice->seed, advised->name));
+    }
+    *ret_advice = (struct rollout_advice){0};
+    advice_count_give(advised, subject, ret_advice);
+    advice_trial_give(advised, subject, ret_advice);
+}
+
+void advice_forget(struct advice *advice, struct bytes name)
+{
+    struct advised *advised = find_advised(advice, name);
+    if (advised != NULL) {
+        map_remove(&advice->services, &advised->node);
+        free_advised(advised);
+    }
+}
+
+void advice_tick(struct advice *advice, bool is_whole)
+{
+    advice->is_whole = is_whole;
+    MAP_FOREACH (node, &advice->services) {
+        advice_count_tick(CONTAINER_OF(node, struct advised, node));
+        advice_trial_tick(CONTAINER_OF(node, struct advised, node));
+    }
+}
+
+void advice_take_backlog(struct advice *advice, struct bytes name, const struct backlog *backlog)
+{
+    struct advised *advised = find_advised(advice, name);
+    if (advised != NULL) {
+        advice_count_backlog(advised, backlog);
+    }
+}
+
+/* ---- gauges ---------------------------------------------------------------------------------- */
+
+static void on_advice_counts(struct gauges_listener *listener, raft_node_id node,
+                             struct bytes service, uint32_t release, const struct counts *counts)
+{
+    struct advised *advised =
+        find_advised(CONTAINER_OF(listener, struct advice, listener), service);
+    if (advised != NULL && node <= NODE_ID_MAX) {
+        advice_count_add(advised, node, &counts->load);
+        advice_trial_add(advised, release, &counts->answers);
+    }
+}
+
+static void on_advice_wanted(struct gauges_listener *listener, struct bytes service)
+{
+    struct advised *advised =
+        find_advised(CONTAINER_OF(listener, struct advice, listener), service);
+    if (advised != NULL) {
+        advice_count_wake(advised);
+    }
+}
+
+static void on_advice_report(struct gauges_listener *listener, raft_node_id node, clk_ns span)
+{
+    struct advice *advice = CONTAINER_OF(listener, struct advice, listener);
+    if (node <= NODE_ID_MAX) {
+        advice->nodes[node].reports++;
+        advice->nodes[node].span = span;
+    }
+}
+
+/* ---- life ------------------------------------------------------------------------------------ */
+
+struct advice *advice_new(const struct advice_cfg *cfg)
+{
+    struct advice *advice = mem_alloc(sizeof(*advice));
+    advice->cfg = *cfg;
+    advice->listener = (struct gauges_listener){
+        .counted = on_advice_counts, .wanted = on_advice_wanted, .reported = on_advice_report};
+    process_random(&advice->seed, sizeof(advice->seed));
+    gauges_listen(cfg->gauges, &advice->listener);
+    return advice;
+}
+
+void advice_free(struct advice *advice)
+{
+    if (advice == NULL) {
+        return;
+    }
+    gauges_listen(advice->cfg.gauges, NULL);
+    struct map_node *node = map_next(&advice->services, NULL);
+    while (node != NULL) {
+        struct map_node *next = map_next(&advice->services, node);
+        free_advised(CONTAINER_OF(node, struct advised, node));
+        node = next;
+    }
+    map_done(&advice->services);
+    mem_free(advice);
+}

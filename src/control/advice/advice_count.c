@@ -1,0 +1,207 @@
+/* Advice: a service's signals become one sample each second, and core/scale's count. */
+#include "advice/advice_priv.h"
+#include "log/log.h"
+
+#define BACKLOG_HOLDS CLK_S(3)
+#define VALUE_HOLDS   CLK_S(60) /* a slow query with its pause */
+
+static void on_scaling_value(struct advised *advised, const struct search_result *result)
+{
+    struct advice_count *count = advised->count;
+    double sum = 0;
+    for (size_t i = 0; result != NULL && i < result->series.count; i++) {
+        const struct evaluate_series *series = &result->series.series[i];
+        sum += series->points[series->count - 1].value;
+    }
+    /* No series is none of the thing: no line has said "order". What is no number is not known. */
+    bool is_known = result != NULL && !result->is_partial && !__builtin_isnan(sum);
+    count->sample.values[SCALE_QUERY] = sum > 0 ? (sum < 1e15 ? sum : 1e15) : 0;
+    count->value_until = is_known ? loop_now(advised_loop(advised)) + VALUE_HOLDS : 0;
+}
+
+static void begin_count(struct advised *advised, const struct manifest *manifest,
+                        const struct scale_cfg *cfg)
+{
+    struct advice_count *count = mem_alloc(sizeof(*count));
+    count->scaler = scaler_new(cfg);
+    buf_init(&count->queue, MANIFEST_COMMAND_MAX);
+    buf_init(&count->reason, ADVICE_REASON_MAX);
+    advice_query_init(&count->query, advised, on_scaling_value);
+    enum err err = buf_append(&count->queue, manifest->scale.on.queue);
+    err = err == ERR_OK ? buf_append(&count->query.text, manifest->scale.on.query) : err;
+    CHECK(err == ERR_OK);
+    advised->count = count;
+}
+
+void advice_count_end(struct advised *advised)
+{
+    struct advice_count *count = advised->count;
+    if (count != NULL) {
+        scaler_free(count->scaler);
+        advice_query_end(&count->query);
+        buf_done(&count->queue);
+        buf_done(&count->reason);
+        mem_free(count->loads);
+        mem_free(count);
+        advised->count = NULL;
+    }
+}
+
+void advice_count_give(struct advised *advised, const struct rollout_subject *subject,
+                       struct rollout_advice *ret_advice)
+{
+    const struct manifest *manifest = subject->stable ? subject->stable : subject->candidate;
+    if (manifest == NULL || manifest->scale.min == manifest->scale.max ||
+        subject->service->pinned || subject->service->stopped) {
+        advice_count_end(advised);
+        return;
+    }
+    const struct scale_cfg cfg = scale_cfg_of(manifest);
+    struct advice_count *count = advised->count;
+    if (count == NULL || !bytes_eq(buf_bytes(&count->queue), manifest->scale.on.queue) ||
+        !bytes_eq(buf_bytes(&count->query.text), manifest->scale.on.query) ||
+        !scaler_adjust(count->scaler, &cfg)) {
+        advice_count_end(advised);
+        begin_count(advised, manifest, &cfg);
+        count = advised->count;
+    }
+    if (count->sample.count != subject->deployment->count) {
+        buf_clear(&count->reason); /* it was followed, or is about a count that is past */
+    }
+    count->sample.count = subject->deployment->count;
+    count->sample.ready = subject->ready;
+    count->sample.failing = subject->failing;
+    ret_advice->has_count = count->reason.len > 0;
+    ret_advice->count = count->wants;
+    ret_advice->count_reason = buf_bytes(&count->reason);
+}
+
+/* ---- signals --------------------------------------------------------------------------------- */
+
+void advice_count_add(struct advised *advised, raft_node_id node, const struct counts_load *load)
+{
+    struct advice_count *count = advised->count;
+    if (count == NULL) {
+        return;
+    }
+    uint32_t at = 0;
+    while (at < count->load_count && count->loads[at].node != node) {
+        at++;
+    }
+    if (at == count->load_count) {
+        count->loads = mem_resize(count->loads, ++count->load_count * sizeof(*count->loads));
+        count->loads[at] = (struct advice_load){.node = node};
+    }
+    const uint64_t report = advised->advice->nodes[node].reports + 1;
+    if (count->loads[at].report != report) {
+        count->loads[at] = (struct advice_load){.node = node, .report = report};
+    }
+    counts_add_load(&count->loads[at].load, load);
+    count->sample.has_work |= load->requests > 0 || load->in_flight > 0 || load->busy_us > 0;
+}
+
+void advice_count_wake(struct advised *advised)
+{
+    struct advice_count *count = advised->count;
+    if (count != NULL && count->sample.count == 0 && count->reason.len == 0) {
+        enum err err = buf_append(&count->reason, BYTES_LITERAL("0->1: a request waits"));
+        CHECK(err == ERR_OK);
+        count->wants = 1;
+        advised_has_changed(advised);
+    }
+}
+
+void advice_count_backlog(struct advised *advised, const struct backlog *backlog)
+{
+    struct advice_count *count = advised->count;
+    if (count == NULL || backlog == NULL) {
+        return;
+    }
+    const struct backlog *old = &count->backlog;
+    const clk_ns now = loop_now(advised_loop(advised));
+    const uint64_t came = backlog->taken + backlog->waiting;
+    const uint64_t went = backlog->taken - backlog->out;
+    if (count->backlog_at > 0 && now - count->backlog_at < BACKLOG_HOLDS) {
+        const uint64_t had_come = old->taken + old->waiting;
+        const uint64_t had_gone = old->taken - old->out;
+        count->sample.arrived += came > had_come ? came - had_come : 0;
+        count->sample.done += went > had_gone ? went - had_gone : 0;
+    }
+    count->sample.values[SCALE_QUEUE] = (double)(backlog->waiting + backlog->out);
+    count->sample.waits = backlog->waiting > 0;
+    count->backlog = *backlog;
+    count->backlog_at = now;
+}
+
+static void ask_for_backlog(struct advised *advised)
+{
+    struct advice_count *count = advised->count;
+    const struct bytes queue = buf_bytes(&count->queue);
+    bool lacks = backlog_ask(advised->advice->cfg.backlogs, advised->name, queue) == ERR_NOT_FOUND;
+    if (lacks && !count->lacks_queue) {
+        log_event(LOG_SIGNAL_UNREADABLE, "service=%.*s queue=%.*s reason=%s",
+                  BYTES_PRINT(advised->name), BYTES_PRINT(queue), "there is no such stream");
+    }
+    count->lacks_queue = lacks;
+}
+
+/* Nodes do not report in step with the ticks: of each the rates of its last report count. */
+static void sum_loads(struct advised *advised)
+{
+    const struct advice *advice = advised->advice;
+    struct advice_count *count = advised->count;
+    struct scale_sample *sample = &count->sample;
+    sample->values[SCALE_IN_FLIGHT] = sample->values[SCALE_RPS] = sample->values[SCALE_CPU] = 0;
+    sample->measured = 0;
+    for (uint32_t i = 0; i < count->load_count; i++) {
+        const struct advice_load *of = &count->loads[i];
+        const struct advice_node *node = &advice->nodes[of->node];
+        if (of->report != node->reports || node->span == 0 ||
+            !gauges_hears(advice->cfg.gauges, of->node)) {
+            continue;
+        }
+        /* A report that a held request has hurried is too short to tell a rate. */
+        const double span_s =
+            (double)(node->span > GAUGES_EVERY / 2 ? node->span : GAUGES_EVERY) / 1e9;
+        const double busy = (double)of->load.busy_us / 1e6 / span_s;
+        sample->values[SCALE_IN_FLIGHT] +=
+            busy > (double)of->load.held ? busy : (double)of->load.held;
+        sample->values[SCALE_RPS] += (double)of->load.requests / span_s;
+        sample->has_work |= of->load.in_flight > 0;
+        if (of->load.measured_us > 0) {
+            sample->values[SCALE_CPU] +=
+                (double)of->load.cpu_us / (double)of->load.measured_us * (double)of->load.instances;
+            sample->measured += (uint32_t)of->load.instances;
+        }
+    }
+}
+
+void advice_count_tick(struct advised *advised)
+{
+    struct advice_count *count = advised->count;
+    if (count == NULL) {
+        return;
+    }
+    struct scale_sample *sample = &count->sample;
+    const clk_ns now = loop_now(advised_loop(advised));
+    sum_loads(advised);
+    sample->missing[SCALE_IN_FLIGHT] = sample->missing[SCALE_RPS] = !advised->advice->is_whole;
+    sample->missing[SCALE_QUEUE] =
+        count->backlog_at == 0 || now - count->backlog_at > BACKLOG_HOLDS;
+    sample->missing[SCALE_QUERY] = now >= count->value_until;
+    if (sample->missing[SCALE_QUEUE]) {
+        sample->values[SCALE_QUEUE] = 0;
+        sample->waits = false;
+    }
+    buf_clear(&count->reason);
+    count->wants = scaler_step(count->scaler, sample, &count->reason);
+    sample->has_work = false;
+    sample->arrived = sample->done = 0;
+    if (count->reason.len > 0) {
+        advised_has_changed(advised);
+    }
+    if (count->queue.len > 0) {
+        ask_for_backlog(advised);
+    }
+    advice_query_numbers(&count->query);
+}

@@ -1,0 +1,160 @@
+/* Inside of control/advice.
+ *
+ * Place: control/advice only. */
+#ifndef ADVICE_ADVICE_PRIV_H
+#define ADVICE_ADVICE_PRIV_H
+
+#include "advice/advice.h"
+#include "canary/canary.h"
+#include "gauges/gauges.h"
+#include "scale/scale.h"
+#include "search/search.h"
+
+enum {
+    ADVICE_REASON_MAX = 1024,
+    ADVICE_SUSPECTS_MAX = 16,
+    ADVICE_KNOWN_MAX = 256
+};
+
+struct advised;
+
+struct advice {
+    struct advice_cfg cfg;
+    struct gauges_listener listener;
+    struct map services;
+    struct hash_seed seed;
+    bool is_whole;
+
+    struct advice_node {
+        uint64_t reports;
+        clk_ns span; /* of the last one */
+    } nodes[NODE_ID_MAX + 1];
+};
+
+/* A search that is made again and again, with pauses that keep it to a fifth of the time. */
+struct advice_query {
+    struct search search;
+    struct advised *advised;
+    struct buf text;
+    struct bytes asked; /* the search's one text */
+    bool runs;
+    bool has_complained;
+    clk_ns began;
+    clk_ns due;
+    /* result NULL: there is none. */
+    void (*done)(struct advised *advised, const struct search_result *result);
+};
+
+/* Of a service that is scaled by its load. */
+struct advice_count {
+    struct scaler *scaler;
+    struct scale_sample sample; /* the next one, as far as it is known */
+    struct buf queue;
+    struct backlog backlog;
+    clk_ns backlog_at; /* 0: never told */
+    bool lacks_queue;
+    struct advice_query query;
+    clk_ns value_until;
+
+    /* Of each node's last report that named the service. */
+    struct advice_load {
+        raft_node_id node;
+        uint64_t report;
+        struct counts_load load;
+    } * loads;
+
+    uint32_t load_count;
+    uint32_t wants; /* it counts while there is a reason */
+    struct buf reason;
+};
+
+/* Errors in a candidate's lines. */
+struct advice_lines {
+    struct advice_query query;
+    int64_t since; /* of lines that are to be looked at, ns */
+    bool is_vague; /* the stable release has more templates than are kept */
+
+    /* Not known to be the stable release's, too. */
+    struct advice_suspect {
+        uint64_t template; /* its hash */
+        char line[256];
+    } suspects[ADVICE_SUSPECTS_MAX];
+
+    uint32_t suspect_count;
+    uint64_t known[ADVICE_KNOWN_MAX]; /* a ring */
+    uint64_t known_count;
+};
+
+/* Of a service with a candidate. */
+struct advice_trial {
+    uint32_t candidate;
+    uint32_t stable;
+    clk_ms step_ms;
+    struct manifest_fail limit; /* without its query */
+    struct canary_tally step;   /* the candidate's, of this step */
+    struct canary_tally all;    /* and of all */
+    struct canary_tally beside; /* the stable release's, of this step */
+    struct canary_tally baseline;
+    uint8_t baseline_bytes[CANARY_TALLY_BYTES];
+    struct advice_lines lines;
+    struct advice_query query;
+    enum rollout_verdict verdict; /* FAIL stays */
+    struct buf reason;
+};
+
+struct advised {
+    struct map_node node;
+    struct advice *advice;
+    struct bytes name;
+    uint8_t name_data[MANIFEST_NAME_MAX];
+    struct advice_count *count; /* NULL: none */
+    struct advice_trial *trial; /* NULL: none */
+    /* The stable release's answers in this period and the one before; NULL: it has had none. */
+    struct counts_answers *lately;
+    uint32_t stable;
+    uint32_t lately_s; /* of this period */
+};
+
+static inline struct loop *advised_loop(const struct advised *advised)
+{
+    return node_edge_loop(advised->advice->cfg.edge);
+}
+
+void advised_has_changed(struct advised *advised);
+
+/* ---- advice_query.c -------------------------------------------------------------------------- */
+
+void advice_query_init(struct advice_query *query, struct advised *advised,
+                       void (*done)(struct advised *advised, const struct search_result *result));
+void advice_query_end(struct advice_query *query);
+bool advice_query_is_due(const struct advice_query *query);
+/* With query->text; of the search count kind, dialect, grid, limit and backward. */
+void advice_query_start(struct advice_query *query, struct search search);
+/* The same for a text that gives numbers, when there is one and it is due. */
+void advice_query_numbers(struct advice_query *query);
+
+/* ---- advice_count.c, advice_verdict.c: each does nothing for a service that has none ---------- */
+
+void advice_count_give(struct advised *advised, const struct rollout_subject *subject,
+                       struct rollout_advice *ret_advice);
+void advice_count_end(struct advised *advised);
+void advice_count_add(struct advised *advised, raft_node_id node, const struct counts_load *load);
+void advice_count_wake(struct advised *advised);
+void advice_count_backlog(struct advised *advised, const struct backlog *backlog);
+void advice_count_tick(struct advised *advised);
+
+void advice_trial_give(struct advised *advised, const struct rollout_subject *subject,
+                       struct rollout_advice *ret_advice);
+void advice_trial_end(struct advised *advised);
+void advice_trial_add(struct advised *advised, uint32_t release,
+                      const struct counts_answers *answers);
+void advice_trial_tick(struct advised *advised);
+/* The candidate has failed, unless it had before. */
+void advice_trial_fail(struct advised *advised, const char *why, struct bytes what);
+
+/* ---- advice_lines.c: of a service with a trial ----------------------------------------------- */
+
+void advice_lines_init(struct advised *advised);
+void advice_lines_tick(struct advised *advised);
+
+#endif

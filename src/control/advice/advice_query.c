@@ -1,0 +1,76 @@
+/* Advice: searches that are made again and again. See advice_priv.h. */
+#include "advice/advice_priv.h"
+#include "log/log.h"
+#include "rules/rule.h"
+
+#define QUERY_PAUSE CLK_MS(1500) /* ticks make it two seconds */
+#define QUERY_TIME  CLK_S(10)
+
+enum {
+    PAUSE_PER_WORK = 4,
+    QUERY_TEXT_MAX = 2 * MANIFEST_COMMAND_MAX /* with the numbers of releases put in */
+};
+
+void advice_query_init(struct advice_query *query, struct advised *advised,
+                       void (*done)(struct advised *advised, const struct search_result *result))
+{
+    *query = (struct advice_query){.advised = advised, .done = done};
+    buf_init(&query->text, QUERY_TEXT_MAX);
+}
+
+void advice_query_end(struct advice_query *query)
+{
+    search_cancel(&query->search);
+    buf_done(&query->text);
+}
+
+bool advice_query_is_due(const struct advice_query *query)
+{
+    return !query->runs && loop_now(advised_loop(query->advised)) >= query->due;
+}
+
+static void on_advice_found(struct search *search, enum err err, const struct search_result *result,
+                            const char *why)
+{
+    struct advice_query *query = CONTAINER_OF(search, struct advice_query, search);
+    const clk_ns now = loop_now(advised_loop(query->advised));
+    const clk_ns pause = PAUSE_PER_WORK * (now - query->began);
+    const bool is_wrong = err == ERR_BAD_INPUT || err == ERR_TOO_LARGE;
+    if (is_wrong && !query->has_complained) {
+        log_event(LOG_SIGNAL_UNREADABLE, "service=%.*s query=%.*s reason=%s",
+                  BYTES_PRINT(query->advised->name), BYTES_PRINT(buf_bytes(&query->text)), why);
+    }
+    query->has_complained = is_wrong;
+    query->runs = false;
+    query->due = now + (pause > QUERY_PAUSE ? pause : QUERY_PAUSE);
+    query->done(query->advised, err == ERR_OK ? result : NULL);
+}
+
+void advice_query_start(struct advice_query *query, struct search search)
+{
+    const struct advice_cfg *cfg = &query->advised->advice->cfg;
+    query->asked = buf_bytes(&query->text);
+    query->search = search;
+    query->search.texts = &query->asked;
+    query->search.text_count = 1;
+    query->search.time = QUERY_TIME;
+    query->search.done = on_advice_found;
+    query->began = loop_now(advised_loop(query->advised));
+    query->runs = search_start(cfg->searches, cfg->edge, &query->search) == ERR_OK;
+}
+
+void advice_query_numbers(struct advice_query *query)
+{
+    if (query->text.len == 0 || !advice_query_is_due(query)) {
+        return;
+    }
+    const int64_t now = (int64_t)CLK_MS(loop_wall_ms(advised_loop(query->advised)));
+    struct search search = {.kind = SEARCH_QUERY, .grid = {now, now, 0}, .limit = 1};
+    struct err_note note = {{0}};
+    if (rule_dialect(buf_bytes(&query->text), &search.dialect, &note) == ERR_OK) {
+        advice_query_start(query, search);
+    } else {
+        query->began = loop_now(advised_loop(query->advised));
+        on_advice_found(&query->search, ERR_BAD_INPUT, NULL, note.text);
+    }
+}

@@ -1,0 +1,176 @@
+/* Advice: the trial of a candidate: its answers beside the stable release's, and its query. */
+#include "advice/advice_priv.h"
+#include "text/text.h"
+
+#include <inttypes.h>
+
+#define RELEASE_WORD BYTES_LITERAL("$release")
+
+enum {
+    LATELY_PERIOD_S = 300 /* a baseline is of the last one or two */
+};
+
+void advice_trial_fail(struct advised *advised, const char *why, struct bytes what)
+{
+    struct advice_trial *trial = advised->trial;
+    if (trial->verdict != ROLLOUT_FAIL) {
+        what.len = what.len < ADVICE_REASON_MAX / 2 ? what.len : ADVICE_REASON_MAX / 2;
+        buf_clear(&trial->reason);
+        enum err err = buf_printf(&trial->reason, "%s: %.*s", why, BYTES_PRINT(what));
+        CHECK(err == ERR_OK);
+        trial->verdict = ROLLOUT_FAIL;
+        advised_has_changed(advised);
+    }
+}
+
+static void on_trial_query(struct advised *advised, const struct search_result *result)
+{
+    if (result != NULL && !result->series.is_scalar && result->series.count > 0) {
+        advice_trial_fail(advised, "rollout.fail.query has found something",
+                          buf_bytes(&advised->trial->query.text));
+    }
+}
+
+static void write_trial_query(struct bytes text, uint32_t release, struct buf *to)
+{
+    char digits[TEXT_U64_MAX];
+    struct writer w = writer_of(to);
+    while (text.len > 0) {
+        bool is_word = bytes_has_prefix(text, RELEASE_WORD);
+        write_raw(&w, is_word ? text_u64(release, digits) : bytes_of(text.data, 1));
+        text = bytes_from(text, is_word ? RELEASE_WORD.len : 1);
+    }
+    CHECK(w.err == ERR_OK);
+}
+
+static void begin_trial(struct advised *advised, const struct rollout_subject *subject)
+{
+    struct advice_trial *trial = mem_alloc(sizeof(*trial));
+    advised->trial = trial;
+    trial->candidate = subject->deployment->candidate;
+    trial->stable = subject->deployment->stable;
+    trial->limit = subject->candidate->rollout.fail;
+    buf_init(&trial->reason, ADVICE_REASON_MAX);
+    advice_query_init(&trial->query, advised, on_trial_query);
+    write_trial_query(trial->limit.query, trial->candidate, &trial->query.text);
+    trial->limit.query = bytes_of(NULL, 0);
+    advice_lines_init(advised);
+    /* What the leader before has left is of the time before the candidate. */
+    trial->baseline = canary_tally_decode(subject->deployment->baseline);
+    if (advised->lately != NULL) {
+        trial->baseline = (struct canary_tally){0};
+        canary_add(&trial->baseline, &advised->lately[0], &trial->limit);
+        canary_add(&trial->baseline, &advised->lately[1], &trial->limit);
+    }
+}
+
+void advice_trial_end(struct advised *advised)
+{
+    struct advice_trial *trial = advised->trial;
+    if (trial != NULL) {
+        advice_query_end(&trial->query);
+        advice_query_end(&trial->lines.query);
+        buf_done(&trial->reason);
+        mem_free(trial);
+        advised->trial = NULL;
+    }
+}
+
+/* Whether the verdict is another one now. */
+static bool judge_trial(struct advised *advised)
+{
+    struct advice_trial *trial = advised->trial;
+    const enum rollout_verdict was = trial->verdict;
+    if (was == ROLLOUT_FAIL || trial->step_ms == 0) {
+        return false;
+    }
+    /* What hits both at once, as a database that is down, is not the candidate's fault. */
+    bool is_beside = trial->beside.answers >= CANARY_ENOUGH ||
+                     trial->beside.errors + trial->beside.slow >= CANARY_BAD_LEAST;
+    const struct canary_tally *stable = is_beside ? &trial->beside : &trial->baseline;
+    buf_clear(&trial->reason);
+    if (canary_has_failed(&trial->step, stable, &trial->limit, &trial->reason) ||
+        (trial->step.answers < CANARY_ENOUGH &&
+         canary_has_failed(&trial->all, stable, &trial->limit, &trial->reason))) {
+        trial->verdict = ROLLOUT_FAIL;
+        return true;
+    }
+    trial->verdict = trial->lines.suspect_count > 0         ? ROLLOUT_UNHEARD
+                     : trial->step.answers >= CANARY_ENOUGH ? ROLLOUT_PASS
+                     : advised->advice->is_whole            ? ROLLOUT_TOO_FEW
+                                                            : ROLLOUT_UNHEARD;
+    enum err err = buf_printf(&trial->reason, "%" PRIu64 " answers, %" PRIu64 " of them errors",
+                              trial->step.answers, trial->step.errors);
+    CHECK(err == ERR_OK);
+    return trial->verdict != was;
+}
+
+void advice_trial_give(struct advised *advised, const struct rollout_subject *subject,
+                       struct rollout_advice *ret_advice)
+{
+    const struct fleet_deployment *deployment = subject->deployment;
+    if (advised->stable != deployment->stable) {
+        mem_free(advised->lately);
+        advised->lately = NULL;
+        advised->stable = deployment->stable;
+    }
+    if (advised->trial != NULL && advised->trial->candidate != deployment->candidate) {
+        advice_trial_end(advised);
+    }
+    if (subject->candidate == NULL || deployment->candidate == 0) {
+        return;
+    }
+    if (advised->trial == NULL) {
+        begin_trial(advised, subject);
+    }
+    struct advice_trial *trial = advised->trial;
+    if (trial->step_ms != deployment->step_ms) {
+        trial->step_ms = deployment->step_ms;
+        trial->step = trial->beside = (struct canary_tally){0};
+        trial->verdict = trial->verdict == ROLLOUT_FAIL ? ROLLOUT_FAIL : ROLLOUT_UNHEARD;
+        (void)judge_trial(advised);
+    }
+    ret_advice->verdict = trial->verdict;
+    ret_advice->verdict_reason = buf_bytes(&trial->reason);
+    ret_advice->baseline = canary_tally_encode(&trial->baseline, trial->baseline_bytes);
+}
+
+void advice_trial_add(struct advised *advised, uint32_t release,
+                      const struct counts_answers *answers)
+{
+    struct advice_trial *trial = advised->trial;
+    if (release == 0 || answers->attempts == 0) {
+        return;
+    }
+    if (trial == NULL && release == advised->stable) {
+        if (advised->lately == NULL) {
+            advised->lately = mem_alloc_array(2, sizeof(*advised->lately));
+        }
+        counts_add_answers(&advised->lately[0], answers);
+    } else if (trial != NULL && release == trial->candidate) {
+        canary_add(&trial->step, answers, &trial->limit);
+        canary_add(&trial->all, answers, &trial->limit);
+    } else if (trial != NULL && release == trial->stable) {
+        canary_add(&trial->beside, answers, &trial->limit);
+    }
+}
+
+void advice_trial_tick(struct advised *advised)
+{
+    struct advice_trial *trial = advised->trial;
+    if (trial == NULL && advised->lately != NULL && ++advised->lately_s >= LATELY_PERIOD_S) {
+        advised->lately[1] = advised->lately[0];
+        memset(&advised->lately[0], 0, sizeof(advised->lately[0]));
+        advised->lately_s = 0;
+    }
+    if (trial == NULL || trial->step_ms == 0 || trial->verdict == ROLLOUT_FAIL) {
+        return;
+    }
+    if (judge_trial(advised)) {
+        advised_has_changed(advised);
+    }
+    advice_query_numbers(&trial->query);
+    if (trial->limit.new_logs && trial->stable > 0) {
+        advice_lines_tick(advised);
+    }
+}

@@ -1,0 +1,206 @@
+/* Backlog: see backlog.h. Messages of LANES_BACKLOG:
+ *   'q' | service blob | group u32 | stream u64 | consumer blob
+ *   'a' | service blob | found u8 | waiting u64 | out u64 | taken u64 */
+#include "backlog/backlog.h"
+
+#include "consumer/consumer.h"
+#include "group/group.h"
+#include "lanes/lanes.h"
+#include "mem/mem.h"
+#include "node/node_ext.h"
+
+enum {
+    BACKLOG_QUESTION = 'q',
+    BACKLOG_ANSWER = 'a',
+    BACKLOG_MESSAGE_MAX = 1024,
+    BACKLOG_CONSUMERS_MAX = 64, /* of one stream that are looked at */
+    BACKLOG_TALLIES = 256
+};
+
+struct backlogs {
+    struct lanes_handler handler;
+    struct node_edge *edge;
+    backlog_told_fn *told;
+    void *self;
+    struct buf message;
+
+    /* So that a long backlog is not counted anew each time; by a hash of stream and consumer. NULL
+     * until the first question. */
+    struct kept_tally {
+        uint64_t stream;
+        struct consumer_tally tally;
+    } * tallies;
+};
+
+struct backlog_look {
+    struct backlogs *backlogs;
+    struct table_txn *txn;
+    struct bytes name; /* of the stream when it is looked for, then of the consumer */
+    raft_node_id via;  /* who is asked */
+    uint32_t group;
+    uint64_t stream;
+    uint32_t consumers;
+    struct backlog backlog;
+};
+
+static enum err add_consumer_backlog(void *context, struct bytes name)
+{
+    struct backlog_look *look = context;
+    struct consumer consumer;
+    struct consumer_outlook outlook;
+    uint64_t waiting = 0;
+    if (++look->consumers > BACKLOG_CONSUMERS_MAX) {
+        return ERR_INCOMPLETE;
+    }
+    enum err err = consumer_get(look->txn, look->stream, name, &consumer);
+    if (err != ERR_OK || consumer.is_cursor) {
+        return err;
+    }
+    struct kept_tally *kept =
+        &look->backlogs->tallies[hash_u64(hash_u64(look->stream) + consumer.id) % BACKLOG_TALLIES];
+    if (kept->stream != look->stream) {
+        *kept = (struct kept_tally){.stream = look->stream};
+    }
+    clk_ms now_ms = loop_wall_ms(node_edge_loop(look->backlogs->edge));
+    err = consumer_look(look->txn, &consumer, now_ms, &outlook);
+    err = err == ERR_OK
+              ? consumer_count(look->txn, &consumer, consumer.delivered.seq, &kept->tally, &waiting)
+              : err;
+    if (err == ERR_OK) {
+        look->backlog.waiting += waiting + outlook.held;
+        look->backlog.out += outlook.ack_pending;
+        look->backlog.taken += consumer.taken - outlook.held;
+    }
+    return err;
+}
+
+static enum err look_at_backlog(void *context, struct table_txn *txn)
+{
+    struct backlog_look *look = context;
+    struct stream stream;
+    look->txn = txn;
+    enum err err = stream_get(txn, look->stream, &stream);
+    if (err != ERR_OK) {
+        return err;
+    }
+    err = look->name.len > 0 ? add_consumer_backlog(look, look->name)
+                             : consumer_each(txn, look->stream, add_consumer_backlog, look);
+    /* Workers make their consumer when they start, and none may have run yet. */
+    if (err == ERR_NOT_FOUND || (err == ERR_OK && look->consumers == 0)) {
+        look->backlog = (struct backlog){.waiting = stream.messages};
+        return ERR_OK;
+    }
+    return err == ERR_INCOMPLETE ? ERR_OK : err;
+}
+
+static struct writer begin_backlog_message(struct backlogs *backlogs, uint8_t what,
+                                           struct bytes service)
+{
+    buf_clear(&backlogs->message);
+    struct writer w = writer_of(&backlogs->message);
+    write_u8(&w, what);
+    write_blob(&w, service);
+    return w;
+}
+
+static enum err send_backlog_message(struct backlogs *backlogs, raft_node_id to,
+                                     const struct writer *w)
+{
+    return w->err != ERR_OK
+               ? w->err
+               : lanes_send(node_lanes(backlogs->edge), (struct lanes_at){to, LANES_DUTIES},
+                            LANES_BACKLOG, buf_bytes(&backlogs->message));
+}
+
+static enum err answer_backlog(struct backlogs *backlogs, raft_node_id to, struct bytes service,
+                               struct reader *r)
+{
+    struct backlog_look look = {.backlogs = backlogs, .group = read_u32(r)};
+    look.stream = read_u64(r);
+    look.name = read_blob(r, CONSUMER_NAME_MAX);
+    if (backlogs->tallies == NULL) {
+        backlogs->tallies = mem_alloc_array(BACKLOG_TALLIES, sizeof(*backlogs->tallies));
+    }
+    bool found =
+        reader_ok(r) && node_peek(backlogs->edge, look.group, look_at_backlog, &look) == ERR_OK;
+    struct writer w = begin_backlog_message(backlogs, BACKLOG_ANSWER, service);
+    write_u8(&w, found);
+    write_u64(&w, look.backlog.waiting);
+    write_u64(&w, look.backlog.out);
+    write_u64(&w, look.backlog.taken);
+    return send_backlog_message(backlogs, to, &w);
+}
+
+static void on_backlog_message(struct lanes_handler *handler, struct lanes_at from,
+                               struct bytes body)
+{
+    struct backlogs *backlogs = CONTAINER_OF(handler, struct backlogs, handler);
+    struct reader r = reader_of(body);
+    uint8_t what = read_u8(&r);
+    struct bytes service = read_blob(&r, BACKLOG_MESSAGE_MAX);
+    if (what == BACKLOG_QUESTION) {
+        (void)answer_backlog(backlogs, from.node, service, &r); /* it is asked again */
+        return;
+    }
+    bool found = read_u8(&r) == 1;
+    struct backlog backlog = {.waiting = read_u64(&r)};
+    backlog.out = read_u64(&r);
+    backlog.taken = read_u64(&r);
+    if (what == BACKLOG_ANSWER && reader_ok(&r)) {
+        backlogs->told(backlogs->self, service, found ? &backlog : NULL);
+    }
+}
+
+static enum err find_backlog_stream(void *context, struct table_txn *txn)
+{
+    struct backlog_look *look = context;
+    struct stream_entry entry;
+    struct group group;
+    bool is_another = false;
+    enum err err = stream_entry_get(txn, look->name, &entry);
+    if (err != ERR_OK || entry.deleting) {
+        return err == ERR_OK ? ERR_NOT_FOUND : err;
+    }
+    look->group = entry.group;
+    look->stream = entry.id;
+    err = group_get(txn, entry.group, &group);
+    if (err == ERR_OK && group_role_seen(&group, look->via) != RAFT_VOTER) {
+        look->via = node_group_via(look->backlogs->edge, &group, &is_another);
+    }
+    return err == ERR_OK && look->via == 0 ? ERR_NO_LEADER : err;
+}
+
+enum err backlog_ask(struct backlogs *backlogs, struct bytes service, struct bytes queue)
+{
+    const size_t slash = bytes_find(queue, '/');
+    struct backlog_look look = {.backlogs = backlogs,
+                                .name = bytes_of(queue.data, slash),
+                                .via = node_config(node_edge_node(backlogs->edge))->id};
+    enum err err = node_peek(backlogs->edge, 0, find_backlog_stream, &look);
+    if (err != ERR_OK) {
+        return err;
+    }
+    struct writer w = begin_backlog_message(backlogs, BACKLOG_QUESTION, service);
+    write_u32(&w, look.group);
+    write_u64(&w, look.stream);
+    write_blob(&w, bytes_from(queue, slash < queue.len ? slash + 1 : slash));
+    return send_backlog_message(backlogs, look.via, &w);
+}
+
+struct backlogs *backlogs_open(struct node_edge *edge, backlog_told_fn *told, void *self)
+{
+    struct backlogs *backlogs = mem_alloc(sizeof(*backlogs));
+    *backlogs = (struct backlogs){
+        .handler = {.message = on_backlog_message}, .edge = edge, .told = told, .self = self};
+    buf_init(&backlogs->message, BACKLOG_MESSAGE_MAX);
+    lanes_handle(node_lanes(edge), LANES_BACKLOG, &backlogs->handler);
+    return backlogs;
+}
+
+void backlogs_close(struct backlogs *backlogs)
+{
+    lanes_handle(node_lanes(backlogs->edge), LANES_BACKLOG, NULL);
+    buf_done(&backlogs->message);
+    mem_free(backlogs->tallies);
+    mem_free(backlogs);
+}

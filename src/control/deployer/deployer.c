@@ -1,0 +1,495 @@
+/* The deployer: see deployer.h. */
+#include "deployer/deployer.h"
+
+#include "advice/advice.h"
+#include "duty/duty.h"
+#include "gauges/gauges.h"
+#include "log/log.h"
+#include "machine/machine.h"
+#include "member/member.h"
+#include "node/node_ext.h"
+#include "process/process.h"
+#include "setting/setting.h"
+
+#define DEPLOYER_TICK  CLK_S(1)
+#define SNAPSHOT_SOON  CLK_MS(1) /* a change is told a moment before a snapshot shows it */
+#define DEPLOYER_AGAIN CLK_MS(50)
+
+enum {
+    SILENT_MS = 1000, /* from here on a node's silence may matter to a plan */
+    NEWS_MAX = 256 * 1024
+};
+
+/* A service. */
+struct tended {
+    struct map_node node;
+    struct deployer *deployer;
+    struct list stale; /* it is to be looked at */
+    struct loop_timer timer;
+    bool waits; /* for room, which any other may give */
+    clk_ms count_ms;
+    struct bytes name;
+    uint8_t name_data[MANIFEST_NAME_MAX];
+};
+
+struct deployer {
+    struct duty duty;
+    struct advice_cfg advice_cfg;
+    struct node_reading reading;
+    struct node_proposal proposal;
+    struct loop_timer look_timer;
+    struct loop_timer tick_timer;
+    uint64_t told; /* index of the last change */
+    bool may_be_elected;
+    bool is_proposing;
+    bool all_are_stale;
+    bool room_has_changed;
+
+    /* While this node leads; else advice is NULL. */
+    struct advice *advice;
+    clk_ns led;
+    clk_ms led_ms;
+    struct map services;
+    struct hash_seed seed;
+    struct list stale;
+    struct buf news; /* keys of releases and runs that have changed, as blobs */
+    struct buf plan;
+    clk_ms lost_ms;
+    size_t member_count;
+    struct rollout_member members[MEMBER_COUNT_MAX]; /* their names hold during a look */
+};
+
+static const struct node_call DEPLOYER_CALL = {.principal = {(const uint8_t *)"system:fleet", 12}};
+
+static void look_at_fleet(struct loop_timer *timer);
+static void tick_fleet(struct loop_timer *timer);
+
+static void look_at_fleet_in(struct deployer *deployer, clk_ns time)
+{
+    loop_timer_set(deployer->duty.loop, &deployer->look_timer, loop_now(deployer->duty.loop) + time,
+                   look_at_fleet);
+}
+
+static void look_at_all_services(struct deployer *deployer, clk_ns time)
+{
+    deployer->all_are_stale = true;
+    look_at_fleet_in(deployer, time);
+}
+
+/* No step of the wall clock cuts a wait short while one node leads. */
+static clk_ms fleet_now_ms(const struct deployer *deployer)
+{
+    return deployer->led_ms + (loop_now(deployer->duty.loop) - deployer->led) / CLK_MS(1);
+}
+
+/* ---- services -------------------------------------------------------------------------------- */
+
+static bool tended_has_name(const struct map_node *node, const void *key)
+{
+    return bytes_eq(CONTAINER_OF_CONST(node, struct tended, node)->name,
+                    *(const struct bytes *)key);
+}
+
+static struct tended *tended_named(struct deployer *deployer, struct bytes name)
+{
+    const uint64_t hash = hash_bytes(deployer->seed, name);
+    struct map_node *node = map_find(&deployer->services, hash, tended_has_name, &name);
+    if (node != NULL) {
+        return CONTAINER_OF(node, struct tended, node);
+    }
+    CHECK(name.len <= MANIFEST_NAME_MAX);
+    struct tended *tended = mem_alloc(sizeof(*tended));
+    tended->deployer = deployer;
+    tended->name = bytes_of(memcpy(tended->name_data, name.data, name.len), name.len);
+    list_init(&tended->stale);
+    map_insert(&deployer->services, &tended->node, hash);
+    if (!loop_timer_is_set(&deployer->tick_timer)) {
+        loop_timer_set(deployer->duty.loop, &deployer->tick_timer,
+                       loop_now(deployer->duty.loop) + DEPLOYER_TICK, tick_fleet);
+    }
+    return tended;
+}
+
+static void forget_tended(struct tended *tended)
+{
+    struct deployer *deployer = tended->deployer;
+    advice_forget(deployer->advice, tended->name);
+    loop_timer_cancel(deployer->duty.loop, &tended->timer);
+    list_remove(&tended->stale);
+    map_remove(&deployer->services, &tended->node);
+    mem_free(tended);
+}
+
+static void mark_stale(struct tended *tended)
+{
+    list_remove(&tended->stale);
+    list_push_back(&tended->deployer->stale, &tended->stale);
+}
+
+static void look_at_service(void *self, struct bytes name)
+{
+    mark_stale(tended_named(self, name));
+    look_at_fleet_in(self, 0);
+}
+
+static void on_service_due(struct loop_timer *timer)
+{
+    struct tended *tended = CONTAINER_OF(timer, struct tended, timer);
+    look_at_service(tended->deployer, tended->name);
+}
+
+static void note_service_due(void *self, struct bytes name, clk_ms when_ms)
+{
+    struct deployer *deployer = self;
+    struct tended *tended = tended_named(deployer, name);
+    const clk_ms now_ms = fleet_now_ms(deployer);
+    const clk_ms in_ms = when_ms > now_ms ? when_ms - now_ms : 0;
+    const clk_ms longest_ms = 3600 * 1000;
+    loop_timer_cancel(deployer->duty.loop, &tended->timer);
+    if (when_ms > 0) {
+        loop_timer_set(deployer->duty.loop, &tended->timer,
+                       loop_now(deployer->duty.loop) +
+                           CLK_MS(in_ms < longest_ms ? in_ms : longest_ms),
+                       on_service_due);
+    }
+}
+
+static void advise_of_service(void *self, const struct rollout_subject *subject,
+                              struct rollout_advice *ret_advice)
+{
+    const struct deployer *deployer = self;
+    advice_give(deployer->advice, subject, ret_advice);
+}
+
+/* ---- what is said ---------------------------------------------------------------------------- */
+
+static void tell_of_row(const struct fleet_row *row)
+{
+    if (row->kind == FLEET_RUN) {
+        log_event(LOG_JOB_RUN, "job=%.*s run=%u state=%s reason=%.*s", BYTES_PRINT(row->name),
+                  row->number, FLEET_RUN_STATE_NAMES[row->run.state], BYTES_PRINT(row->run.reason));
+        return;
+    }
+    const struct fleet_release *release = &row->release;
+    bool is_bad = release->phase == FLEET_FAILED || release->phase == FLEET_ROLLED_BACK;
+    log_event(is_bad ? LOG_RELEASE_FAILED : LOG_RELEASE,
+              "service=%.*s release=%u phase=%s who=%.*s reason=%.*s", BYTES_PRINT(row->name),
+              row->number, FLEET_PHASE_NAMES[release->phase], BYTES_PRINT(release->who),
+              BYTES_PRINT(release->reason));
+}
+
+static void tell_fleet_news(struct deployer *deployer, struct table_txn *txn)
+{
+    struct reader r = reader_of(buf_bytes(&deployer->news));
+    struct fleet_row row;
+    while (reader_left(&r) > 0 && fleet_key_decode(read_blob(&r, NEWS_MAX), &row)) {
+        if (fleet_get(txn, row.kind, row.name, row.number, &row) == ERR_OK) {
+            tell_of_row(&row);
+        }
+    }
+    buf_clear(&deployer->news);
+}
+
+/* False: it is gone, and forgotten. */
+static bool follow_service(struct tended *tended, struct table_txn *txn)
+{
+    struct fleet_row row;
+    if (fleet_get(txn, FLEET_SERVICE, tended->name, 0, &row) == ERR_NOT_FOUND) {
+        forget_tended(tended);
+        return false;
+    }
+    if (fleet_get(txn, FLEET_DEPLOYMENT, tended->name, 0, &row) == ERR_OK) {
+        const struct fleet_deployment *deployment = &row.deployment;
+        if (deployment->count_ms != tended->count_ms &&
+            deployment->count_ms >= tended->deployer->led_ms) {
+            log_event(LOG_SCALED, "service=%.*s count=%u reason=%.*s", BYTES_PRINT(tended->name),
+                      deployment->count, BYTES_PRINT(deployment->count_reason));
+        }
+        tended->count_ms = deployment->count_ms;
+        tended->waits = deployment->waiting.len > 0;
+    }
+    return true;
+}
+
+/* ---- plans ----------------------------------------------------------------------------------- */
+
+static clk_ms silence_of(const struct deployer *deployer, raft_node_id node)
+{
+    const clk_ms led_for = fleet_now_ms(deployer) - deployer->led_ms;
+    const clk_ms silence = node == node_config(deployer->duty.node)->id
+                               ? 0
+                               : node_peer_silence_ms(deployer->duty.node, node);
+    return silence < led_for ? silence : led_for;
+}
+
+static enum err note_fleet_member(void *context, const struct member *member)
+{
+    struct deployer *deployer = context;
+    if (!member_is_gone(member) && deployer->member_count < MEMBER_COUNT_MAX) {
+        deployer->members[deployer->member_count++] =
+            (struct rollout_member){.id = member->node,
+                                    .name = member->name,
+                                    .silent_ms = silence_of(deployer, member->node),
+                                    .leaving = member->state == MEMBER_LEFT};
+    }
+    return ERR_OK;
+}
+
+static enum err note_stale_service(void *context, const struct fleet_row *row)
+{
+    mark_stale(tended_named(context, row->name));
+    return ERR_OK;
+}
+
+static enum err find_stale_services(struct deployer *deployer, struct table_txn *txn)
+{
+    MAP_FOREACH (node, &deployer->services) {
+        struct tended *tended = CONTAINER_OF(node, struct tended, node);
+        if (deployer->all_are_stale || (deployer->room_has_changed && tended->waits)) {
+            mark_stale(tended);
+        }
+    }
+    return deployer->all_are_stale
+               ? fleet_each(txn, FLEET_SERVICE, bytes_of(NULL, 0), note_stale_service, deployer)
+               : ERR_OK;
+}
+
+static enum err make_fleet_plan(struct deployer *deployer, struct table_txn *txn)
+{
+    enum err err = find_stale_services(deployer, txn);
+    deployer->member_count = 0;
+    err = err == ERR_OK ? member_each_row(txn, note_fleet_member, deployer) : err;
+    err = err == ERR_OK ? setting_u64(txn, SETTING_FLEET_LOST_MS, &deployer->lost_ms) : err;
+    struct bytes *names = mem_alloc_array(deployer->services.count + 1, sizeof(*names));
+    struct rollout_input input = {.txn = txn,
+                                  .now_ms = fleet_now_ms(deployer),
+                                  .led_ms = deployer->led_ms,
+                                  .lost_ms = deployer->lost_ms,
+                                  .members = deployer->members,
+                                  .member_count = deployer->member_count,
+                                  .names = deployer->all_are_stale ? NULL : names,
+                                  .self = deployer,
+                                  .advise = advise_of_service,
+                                  .due = note_service_due};
+    while (!list_empty(&deployer->stale)) {
+        struct tended *tended = CONTAINER_OF(deployer->stale.next, struct tended, stale);
+        list_remove(&tended->stale);
+        if (follow_service(tended, txn)) {
+            names[input.name_count++] = tended->name;
+        }
+    }
+    deployer->all_are_stale = deployer->room_has_changed = false;
+    err = err == ERR_OK && input.name_count > 0 ? rollout_plan(&input, &deployer->plan) : err;
+    mem_free(names);
+    return err;
+}
+
+static void on_fleet_state(struct node_reading *reading, enum err err,
+                           const struct node_snapshot *snapshot)
+{
+    struct deployer *deployer = CONTAINER_OF(reading, struct deployer, reading);
+    if (err == ERR_OK && snapshot->index < deployer->told) {
+        look_at_fleet_in(deployer, SNAPSHOT_SOON);
+        return;
+    }
+    if (err == ERR_OK) {
+        tell_fleet_news(deployer, snapshot->txn);
+        err = make_fleet_plan(deployer, snapshot->txn);
+    }
+    if (err != ERR_OK) {
+        buf_clear(&deployer->plan);
+        look_at_all_services(deployer, DEPLOYER_TICK);
+    }
+}
+
+static void on_plan_applied(struct node_proposal *proposal, enum err err,
+                            const struct node_result *result)
+{
+    struct deployer *deployer = CONTAINER_OF(proposal, struct deployer, proposal);
+    deployer->is_proposing = false;
+    if (err != ERR_OK || result->verdict.err != ERR_OK) {
+        look_at_all_services(deployer, DEPLOYER_AGAIN);
+        return;
+    }
+    deployer->told = result->index > deployer->told ? result->index : deployer->told;
+    look_at_fleet_in(deployer, 0);
+}
+
+/* ---- leading --------------------------------------------------------------------------------- */
+
+static void stop_deploying(struct deployer *deployer)
+{
+    struct map_node *node = map_next(&deployer->services, NULL);
+    while (node != NULL) {
+        struct map_node *next = map_next(&deployer->services, node);
+        forget_tended(CONTAINER_OF(node, struct tended, node));
+        node = next;
+    }
+    if (deployer->is_proposing) {
+        node_propose_cancel(deployer->duty.edge, &deployer->proposal);
+    }
+    loop_timer_cancel(deployer->duty.loop, &deployer->tick_timer);
+    advice_free(deployer->advice);
+    map_done(&deployer->services);
+    buf_done(&deployer->news);
+    buf_done(&deployer->plan);
+    deployer->services = (struct map){0};
+    deployer->advice = NULL;
+    deployer->is_proposing = false;
+}
+
+/* No event says when the term of a node that was elected is committed. */
+static void await_office(struct deployer *deployer)
+{
+    if (deployer->may_be_elected) {
+        struct node_status *status = mem_alloc(sizeof(*status));
+        node_status_get(deployer->duty.edge, status);
+        deployer->may_be_elected = status->meta.role == RAFT_LEADER;
+        mem_free(status);
+    }
+    if (deployer->may_be_elected) {
+        look_at_fleet_in(deployer, DEPLOYER_AGAIN);
+    }
+}
+
+static void look_at_fleet(struct loop_timer *timer)
+{
+    struct deployer *deployer = CONTAINER_OF(timer, struct deployer, look_timer);
+    if (!node_is_leader(deployer->duty.node)) {
+        stop_deploying(deployer);
+        await_office(deployer);
+        return;
+    }
+    if (deployer->advice == NULL) {
+        deployer->advice = advice_new(&deployer->advice_cfg);
+        deployer->led = loop_now(deployer->duty.loop);
+        deployer->led_ms = loop_wall_ms(deployer->duty.loop);
+        deployer->all_are_stale = true;
+    }
+    if (deployer->is_proposing || (list_empty(&deployer->stale) && !deployer->all_are_stale)) {
+        return;
+    }
+    enum err err = node_read(deployer->duty.edge, &DEPLOYER_CALL, NODE_STALE, &deployer->reading);
+    if (err == ERR_OK && deployer->plan.len > 0) {
+        err = node_propose(deployer->duty.edge, &DEPLOYER_CALL, FLEET_CMD_PLAN,
+                           buf_bytes(&deployer->plan), &deployer->proposal);
+        deployer->is_proposing = err == ERR_OK;
+    }
+    buf_recycle(&deployer->plan, NEWS_MAX);
+    if (err != ERR_OK) {
+        look_at_all_services(deployer, DEPLOYER_AGAIN);
+    }
+}
+
+static void tick_fleet(struct loop_timer *timer)
+{
+    struct deployer *deployer = CONTAINER_OF(timer, struct deployer, tick_timer);
+    bool is_whole = true;
+    for (size_t i = 0; i < deployer->member_count; i++) {
+        const struct rollout_member *member = &deployer->members[i];
+        const clk_ms silence = silence_of(deployer, member->id);
+        bool was_lost = member->silent_ms >= deployer->lost_ms;
+        bool is_lost = silence >= deployer->lost_ms;
+        if ((silence >= SILENT_MS || member->silent_ms >= SILENT_MS) && !(was_lost && is_lost)) {
+            look_at_all_services(deployer, 0);
+        }
+        is_whole = is_whole && (is_lost || gauges_hears(deployer->advice_cfg.gauges, member->id));
+    }
+    if (deployer->services.count > 0) {
+        loop_timer_set(deployer->duty.loop, timer, loop_now(deployer->duty.loop) + DEPLOYER_TICK,
+                       tick_fleet);
+    }
+    advice_tick(deployer->advice, is_whole);
+}
+
+static void on_fleet_change(struct duty *duty, const struct apply_change *change)
+{
+    struct deployer *deployer = CONTAINER_OF(duty, struct deployer, duty);
+    struct fleet_row row;
+    deployer->told = change->index;
+    if (deployer->advice == NULL || !fleet_key_decode(change->key, &row) ||
+        row.kind == FLEET_NODE) {
+        look_at_all_services(deployer, 0);
+        return;
+    }
+    if ((row.kind == FLEET_RELEASE || row.kind == FLEET_RUN) && !change->deleted &&
+        deployer->news.len + 1 + change->key.len <= NEWS_MAX) {
+        struct writer w = writer_of(&deployer->news);
+        write_blob(&w, change->key);
+    }
+    deployer->room_has_changed |= row.kind == FLEET_INSTANCE || row.kind == FLEET_REPORT;
+    look_at_service(deployer, row.name);
+}
+
+/* Members, and settings of the fleet. */
+static void on_fleet_ground(struct duty *duty, const struct apply_change *change)
+{
+    struct deployer *deployer = CONTAINER_OF(duty, struct deployer, duty);
+    deployer->told = change->index;
+    look_at_all_services(deployer, 0);
+}
+
+static void on_deployer_upset(struct duty *duty, enum node_event event)
+{
+    struct deployer *deployer = CONTAINER_OF(duty, struct deployer, duty);
+    /* Another node may have led in between, and waits count from the last who did. */
+    if (event == NODE_EVENT_LEADER) {
+        stop_deploying(deployer);
+        deployer->may_be_elected = true;
+    }
+    look_at_all_services(deployer, 0);
+}
+
+static void on_deployer_backlog(void *self, struct bytes service, const struct backlog *backlog)
+{
+    const struct deployer *deployer = self;
+    if (deployer->advice != NULL) {
+        advice_take_backlog(deployer->advice, service, backlog);
+    }
+}
+
+/* ---- life ------------------------------------------------------------------------------------ */
+
+static void open_deployer(struct duty *duty)
+{
+    struct deployer *deployer = CONTAINER_OF(duty, struct deployer, duty);
+    deployer->advice_cfg.edge = duty->edge;
+    deployer->advice_cfg.backlogs = backlogs_open(duty->edge, on_deployer_backlog, deployer);
+    duty_watch(duty, 0, TABLE_FLEET, bytes_of(NULL, 0), on_fleet_change);
+    duty_watch(duty, 0, TABLE_MEMBERS, bytes_of(NULL, 0), on_fleet_ground);
+    duty_watch(duty, 0, TABLE_SETTINGS, BYTES_LITERAL("fleet."), on_fleet_ground);
+    look_at_all_services(deployer, 0);
+}
+
+static void close_deployer(struct duty *duty)
+{
+    struct deployer *deployer = CONTAINER_OF(duty, struct deployer, duty);
+    stop_deploying(deployer);
+    loop_timer_cancel(duty->loop, &deployer->look_timer);
+    backlogs_close(deployer->advice_cfg.backlogs);
+    duty_end(duty);
+}
+
+enum err deployer_start(struct node *node, struct gauges *gauges, struct searches *searches,
+                        struct deployer **ret_deployer)
+{
+    static const struct duty_kind kind = {open_deployer, on_deployer_upset, close_deployer};
+    struct deployer *deployer = mem_alloc(sizeof(*deployer));
+    deployer->advice_cfg = (struct advice_cfg){
+        .gauges = gauges, .searches = searches, .changed = look_at_service, .self = deployer};
+    deployer->may_be_elected = true;
+    deployer->reading.done = on_fleet_state;
+    deployer->proposal.done = on_plan_applied;
+    process_random(&deployer->seed, sizeof(deployer->seed));
+    list_init(&deployer->stale);
+    buf_init(&deployer->news, NEWS_MAX);
+    buf_init(&deployer->plan, MACHINE_COMMAND_MAX);
+    enum err err = duty_start(&deployer->duty, node, &kind);
+    *ret_deployer = err == ERR_OK ? deployer : NULL;
+    return err;
+}
+
+void deployer_stop(struct deployer *deployer, void (*on_stopped)(void *self), void *self)
+{
+    duty_stop(&deployer->duty, on_stopped, self);
+}

@@ -1,0 +1,77 @@
+/* Canary: see canary.h. */
+#include "canary/canary.h"
+
+#include "counts/counts.h"
+
+#include <inttypes.h>
+
+#define Z_SQUARED  2.7055 /* of the one-sided 95 % bound of the normal distribution */
+#define SLOW_SHARE 0.01   /* what a 99th percentile leaves */
+
+void canary_add(struct canary_tally *tally, const struct counts_answers *more,
+                const struct manifest_fail *limit)
+{
+    tally->answers += more->attempts;
+    tally->errors += more->errors;
+    for (uint32_t i = 0; i < COUNTS_BUCKETS && limit->p99 > 0; i++) {
+        tally->slow += counts_bucket_floor(i) >= limit->p99 ? more->latency[i] : 0;
+    }
+}
+
+static double percent_of(uint64_t some, uint64_t all)
+{
+    return all > 0 ? 100.0 * (double)some / (double)all : 0;
+}
+
+/* The lower end of Wilson's interval is above a share just when the score test rejects that share
+ * (Wilson, "Probable inference ...", JASA 22, 1927); so no root is needed. */
+static bool is_surely_above(uint64_t bad, uint64_t answers, double limit, double stable_percent)
+{
+    double share = 2 * stable_percent / 100 > limit ? 2 * stable_percent / 100 : limit;
+    double expected = (double)answers * share;
+    double excess = (double)bad - expected;
+    return bad >= CANARY_BAD_LEAST && excess > 0 &&
+           excess * excess > Z_SQUARED * expected * (1 - share);
+}
+
+bool canary_has_failed(const struct canary_tally *canary, const struct canary_tally *stable,
+                       const struct manifest_fail *limit, struct buf *why)
+{
+    const double errors = percent_of(stable->errors, stable->answers);
+    const double slow = percent_of(stable->slow, stable->answers);
+    enum err err = ERR_OK;
+    if (is_surely_above(canary->errors, canary->answers, limit->errors / 1e3, errors)) {
+        err = buf_printf(why,
+                         "%" PRIu64 " of its %" PRIu64 " answers were errors, %.1f%%; the limit is "
+                         "%g%%, and the stable release has %.1f%%",
+                         canary->errors, canary->answers,
+                         percent_of(canary->errors, canary->answers), limit->errors / 10.0, errors);
+    } else if (is_surely_above(canary->slow, canary->answers, SLOW_SHARE, slow)) {
+        err = buf_printf(why,
+                         "%" PRIu64 " of its %" PRIu64 " answers took more than %" PRIu64
+                         "ms, %.1f%%; p99 allows 1%%, and the stable release has %.1f%%",
+                         canary->slow, canary->answers, limit->p99 / CLK_MS(1),
+                         percent_of(canary->slow, canary->answers), slow);
+    } else {
+        return false;
+    }
+    CHECK(err == ERR_OK || err == ERR_FULL);
+    return true;
+}
+
+struct bytes canary_tally_encode(const struct canary_tally *tally, uint8_t dest[CANARY_TALLY_BYTES])
+{
+    put_u64(dest, tally->answers);
+    put_u64(dest + 8, tally->errors);
+    put_u64(dest + 16, tally->slow);
+    return bytes_of(dest, CANARY_TALLY_BYTES);
+}
+
+struct canary_tally canary_tally_decode(struct bytes baseline)
+{
+    struct reader r = reader_of(baseline);
+    struct canary_tally tally = {.answers = read_u64(&r)};
+    tally.errors = read_u64(&r);
+    tally.slow = read_u64(&r);
+    return reader_ok(&r) ? tally : (struct canary_tally){0};
+}

@@ -1,0 +1,311 @@
+/* Scale: see scale.h, whose rules are named by their numbers. The fast part is that of Knative's
+ * autoscaler, the slow one that of Kubernetes'. */
+#include "scale/scale.h"
+
+enum {
+    PANIC_PARTS = 10, /* of the window */
+    UP_PARTS = 4,
+    UP_LEAST = 4
+};
+
+#define TOLERANCE 0.1
+
+/* One second. */
+struct scale_moment {
+    double values[SCALE_SIGNALS]; /* of the queue: what has arrived */
+    uint32_t count;
+    uint32_t working; /* instances that worked on the queue as fast as they could */
+    uint64_t done;    /* by those */
+};
+
+struct scaler {
+    struct scale_cfg cfg;
+    uint64_t now; /* seconds: samples so far */
+    uint64_t panic_until;
+    uint64_t worked_at;
+    double pace;               /* messages that one instance does in a second; 0: not known */
+    double fruitless;          /* seconds of all instances on the queue since the last was done */
+    struct scale_moment *past; /* a ring of window_s */
+    uint32_t *wanted;          /* a ring of patience_s + 1 */
+};
+
+/* What one signal says. */
+struct scale_voice {
+    double value;
+    uint32_t wants;
+};
+
+static uint32_t higher(uint32_t a, uint32_t b)
+{
+    return a > b ? a : b;
+}
+
+static uint32_t lower(uint32_t a, uint32_t b)
+{
+    return a < b ? a : b;
+}
+
+/* What sums of floating numbers are too high by is no instance. */
+static uint32_t rounded_up(double instances)
+{
+    if (!(instances < MANIFEST_COUNT_MAX)) {
+        return MANIFEST_COUNT_MAX;
+    }
+    uint32_t whole = instances > 0 ? (uint32_t)instances : 0;
+    return whole + (instances - whole > 1e-6);
+}
+
+struct scale_cfg scale_cfg_of(const struct manifest *manifest)
+{
+    const struct manifest_scale *scale = &manifest->scale;
+    double cores = manifest->limit.cpu > 0 ? manifest->limit.cpu / 1e3 : 1;
+    return (struct scale_cfg){
+        .min = scale->min,
+        .max = scale->max,
+        .window_s = (uint32_t)(scale->window / CLK_S(1)),
+        .patience_s = (uint32_t)(scale->patience / CLK_S(1)),
+        .idle_s = (uint32_t)((scale->idle + CLK_S(1) - 1) / CLK_S(1)),
+        .targets = {[SCALE_IN_FLIGHT] = scale->on.inflight,
+                    [SCALE_RPS] = scale->on.rps,
+                    [SCALE_CPU] = cores * scale->on.cpu / 1e3,
+                    [SCALE_QUEUE] = scale->on.queue.len > 0 ? (double)scale->on.behind / 1e9 : 0,
+                    [SCALE_QUERY] = scale->on.each / 1e3}};
+}
+
+struct scaler *scaler_new(const struct scale_cfg *cfg)
+{
+    CHECK(cfg->window_s > 0);
+    struct scaler *scaler = mem_alloc(sizeof(*scaler));
+    scaler->cfg = *cfg;
+    scaler->past = mem_alloc_array(cfg->window_s, sizeof(*scaler->past));
+    scaler->wanted = mem_alloc_array(cfg->patience_s + 1, sizeof(*scaler->wanted));
+    return scaler;
+}
+
+void scaler_free(struct scaler *scaler)
+{
+    if (scaler != NULL) {
+        mem_free(scaler->past);
+        mem_free(scaler->wanted);
+        mem_free(scaler);
+    }
+}
+
+bool scaler_adjust(struct scaler *scaler, const struct scale_cfg *cfg)
+{
+    if (cfg->window_s != scaler->cfg.window_s || cfg->patience_s != scaler->cfg.patience_s) {
+        return false;
+    }
+    scaler->cfg = *cfg;
+    return true;
+}
+
+/* ---- the past -------------------------------------------------------------------------------- */
+
+/* How many moments there are of the last part of the window; at least one. */
+static uint32_t span_of(const struct scaler *scaler, uint32_t parts)
+{
+    uint32_t span = higher(scaler->cfg.window_s / parts, 1);
+    return scaler->now < span ? (uint32_t)scaler->now : span;
+}
+
+static const struct scale_moment *moment_ago(const struct scaler *scaler, uint32_t seconds)
+{
+    return &scaler->past[(scaler->now - 1 - seconds) % scaler->cfg.window_s];
+}
+
+/* How fast an instance is shows only while messages wait. Else it is known to be at least as fast
+ * as it was seen to be; and before the first message is done, to be no faster than that. */
+static void learn_pace(struct scaler *scaler, const struct scale_sample *sample)
+{
+    double working = 0;
+    double done = 0;
+    for (uint32_t i = 0; i < span_of(scaler, 1); i++) {
+        working += moment_ago(scaler, i)->working;
+        done += (double)moment_ago(scaler, i)->done;
+    }
+    bool is_busy = sample->values[SCALE_QUEUE] > 0;
+    scaler->fruitless = sample->done > 0 || !is_busy ? 0 : scaler->fruitless + sample->ready;
+    if (done > 0) {
+        scaler->pace = done / working;
+    } else if (sample->ready > 0 && (double)sample->done / sample->ready > scaler->pace) {
+        scaler->pace = (double)sample->done / sample->ready;
+    } else if (sample->waits && scaler->fruitless > scaler->cfg.targets[SCALE_QUEUE] &&
+               (scaler->pace <= 0 || 1 / scaler->fruitless < scaler->pace)) {
+        scaler->pace = 1 / scaler->fruitless;
+    }
+}
+
+static void remember_sample(struct scaler *scaler, const struct scale_sample *sample)
+{
+    struct scale_moment *moment = &scaler->past[scaler->now++ % scaler->cfg.window_s];
+    bool is_pressed = sample->waits && sample->ready > 0;
+    *moment = (struct scale_moment){.count = sample->count,
+                                    .working = is_pressed ? sample->ready : 0,
+                                    .done = is_pressed ? sample->done : 0};
+    memcpy(moment->values, sample->values, sizeof(moment->values));
+    moment->values[SCALE_QUEUE] = (double)sample->arrived;
+    if (sample->has_work || sample->arrived > 0 || sample->values[SCALE_QUEUE] > 0 ||
+        sample->values[SCALE_QUERY] > 0) {
+        scaler->worked_at = scaler->now;
+    }
+    if (scaler->cfg.targets[SCALE_QUEUE] > 0) {
+        learn_pace(scaler, sample);
+    }
+}
+
+/* ---- rules 1 and 2 --------------------------------------------------------------------------- */
+
+static struct scale_voice hear_signal(const struct scaler *scaler,
+                                      const struct scale_sample *sample, enum scale_signal signal,
+                                      uint32_t span)
+{
+    const double target = scaler->cfg.targets[signal];
+    struct scale_voice voice = {0};
+    for (uint32_t i = 0; i < span; i++) {
+        voice.value += moment_ago(scaler, i)->values[signal];
+    }
+    voice.value /= span;
+    double instances = voice.value / target;
+    if (signal == SCALE_QUEUE) {
+        /* No message is shared between instances. */
+        double backlog = sample->values[SCALE_QUEUE];
+        double extra = scaler->pace > 0 ? backlog / target / scaler->pace : 0;
+        instances = scaler->pace > 0
+                        ? voice.value / scaler->pace + (extra < backlog ? extra : backlog)
+                        : sample->count;
+    } else if (signal == SCALE_CPU && instances < sample->count &&
+               sample->measured < sample->count) {
+        /* On the way down, those that were not measured count as fully used. */
+        instances += sample->count - sample->measured;
+        instances = instances < sample->count ? instances : sample->count;
+    }
+    double off = instances > sample->count ? instances - sample->count : sample->count - instances;
+    voice.wants = off <= TOLERANCE * sample->count + 1e-9 ? sample->count : rounded_up(instances);
+    return voice;
+}
+
+/* What the signals want together, by the means over the span. */
+static uint32_t hear_signals(const struct scaler *scaler, const struct scale_sample *sample,
+                             uint32_t span, struct scale_voice voices[SCALE_SIGNALS])
+{
+    uint32_t wants = 0;
+    for (enum scale_signal signal = 0; signal < SCALE_SIGNALS; signal++) {
+        voices[signal] = scaler->cfg.targets[signal] > 0 ? hear_signal(scaler, sample, signal, span)
+                                                         : (struct scale_voice){0};
+        wants = higher(wants, voices[signal].wants);
+    }
+    return wants;
+}
+
+/* ---- rules 3 to 5 ---------------------------------------------------------------------------- */
+
+static uint32_t most_up(const struct scaler *scaler)
+{
+    uint32_t least = UINT32_MAX;
+    for (uint32_t i = 0; i < span_of(scaler, UP_PARTS); i++) {
+        least = lower(least, moment_ago(scaler, i)->count);
+    }
+    return least + higher(least, UP_LEAST);
+}
+
+static uint32_t least_down(const struct scaler *scaler)
+{
+    uint32_t least = 0;
+    for (uint32_t i = 0; i < span_of(scaler, 1); i++) {
+        least = higher(least, (moment_ago(scaler, i)->count + 1) / 2);
+    }
+    for (uint32_t i = 0; i <= scaler->cfg.patience_s; i++) {
+        least = higher(least, scaler->wanted[i]);
+    }
+    return least;
+}
+
+static bool misses_a_signal(const struct scaler *scaler, const struct scale_sample *sample)
+{
+    /* Requests keep a service awake, whatever it is scaled by. */
+    bool misses = sample->missing[SCALE_IN_FLIGHT];
+    for (enum scale_signal signal = 0; signal < SCALE_SIGNALS; signal++) {
+        misses = misses || (scaler->cfg.targets[signal] > 0 && sample->missing[signal]);
+    }
+    return misses;
+}
+
+static uint32_t bounded_count(const struct scaler *scaler, const struct scale_sample *sample,
+                              uint32_t wants)
+{
+    const struct scale_cfg *cfg = &scaler->cfg;
+    const uint32_t count = sample->count;
+    bool is_blind = misses_a_signal(scaler, sample) || scaler->now <= cfg->window_s;
+    bool is_idle = scaler->now - scaler->worked_at >= cfg->idle_s;
+    if (cfg->min == 0 && (count == 0 ? scaler->worked_at < scaler->now : is_idle && !is_blind)) {
+        return 0;
+    }
+    if (sample->failing > 1 && sample->failing > count / 2) {
+        wants = count;
+    } else if (wants > count) {
+        wants = higher(count, lower(wants, most_up(scaler)));
+    } else {
+        bool stays = is_blind || scaler->now < scaler->panic_until;
+        wants = stays ? count : lower(count, least_down(scaler));
+    }
+    return lower(higher(wants, higher(cfg->min, 1)), cfg->max);
+}
+
+/* ---- the line -------------------------------------------------------------------------------- */
+
+static enum err explain_voices(const struct scaler *scaler, const struct scale_sample *sample,
+                               const struct scale_voice voices[SCALE_SIGNALS], struct buf *why)
+{
+    static const char *const names[] = {"in-flight", "rps", "cores", "queue", "query"};
+    enum err err = ERR_OK;
+    for (enum scale_signal signal = 0; signal < SCALE_SIGNALS && err == ERR_OK; signal++) {
+        const double target = scaler->cfg.targets[signal];
+        const struct scale_voice *voice = &voices[signal];
+        const char *gap = sample->missing[signal] ? " (not all is known)" : "";
+        if (target > 0 && signal == SCALE_QUEUE) {
+            err = buf_printf(why, " queue %.0f in %gs and %.4g/s at %.4g/s each wants %u%s;",
+                             sample->values[signal], target, voice->value, scaler->pace,
+                             voice->wants, gap);
+        } else if (target > 0) {
+            err = buf_printf(why, " %s %.*f for %g each wants %u%s;", names[signal],
+                             voice->value < 10 ? 2 : 0, voice->value, target, voice->wants, gap);
+        }
+    }
+    return err;
+}
+
+uint32_t scaler_step(struct scaler *scaler, const struct scale_sample *sample, struct buf *why)
+{
+    struct scale_voice calm[SCALE_SIGNALS];
+    struct scale_voice sharp[SCALE_SIGNALS];
+    remember_sample(scaler, sample);
+    uint32_t wants = hear_signals(scaler, sample, span_of(scaler, 1), calm);
+    uint32_t wants_now = hear_signals(scaler, sample, span_of(scaler, PANIC_PARTS), sharp);
+    if (wants_now >= 2 * higher(sample->ready, 1)) {
+        scaler->panic_until = scaler->now + scaler->cfg.window_s;
+    }
+    bool by_panic = scaler->now < scaler->panic_until && wants_now > wants;
+    wants = by_panic ? wants_now : wants;
+    scaler->wanted[scaler->now % (scaler->cfg.patience_s + 1)] = wants;
+    uint32_t count = bounded_count(scaler, sample, wants);
+    if (count == sample->count) {
+        return count;
+    }
+    enum err err = buf_printf(why, "%u->%u:", sample->count, count);
+    if (err == ERR_OK && count == 0) {
+        err = buf_printf(why, " no work for %us;", scaler->cfg.idle_s);
+    } else if (err == ERR_OK) {
+        err = explain_voices(scaler, sample, by_panic ? sharp : calm, why);
+    }
+    const char *bound = count == 0 || count == wants         ? ""
+                        : count == scaler->cfg.max           ? " that is scale.max;"
+                        : count < wants                      ? " more will follow;"
+                        : count > higher(scaler->cfg.min, 1) ? " down with patience;"
+                                                             : "";
+    err = err == ERR_OK
+              ? buf_printf(why, "%s%s %u ready", by_panic ? " panic;" : "", bound, sample->ready)
+              : err;
+    CHECK(err == ERR_OK || err == ERR_FULL);
+    return count;
+}

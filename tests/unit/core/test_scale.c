@@ -1,0 +1,219 @@
+/* Tests of core/scale and core/canary: traces of load in, counts out; tallies in, verdicts out.
+ * Each count is worked out by hand from the rules of scale.h. */
+#include "scale/scale.h"
+
+#include "canary/canary.h"
+#include "counts/counts.h"
+#include "world.h"
+
+/* A service whose instances are ready at once. */
+struct trace {
+    struct scaler *scaler;
+    enum scale_signal signal;
+    struct scale_sample sample;
+    uint32_t second;
+    struct buf counts; /* "61:4 ": each change, with its second */
+    struct buf why;    /* of the last change */
+};
+
+static struct trace begin(enum scale_signal signal, double target, uint32_t min, uint32_t count)
+{
+    struct scale_cfg cfg = {min, 100, .window_s = 60, .patience_s = 300, .idle_s = 600};
+    cfg.targets[signal] = target;
+    struct trace t = {scaler_new(&cfg), signal, .sample = {count, count, .measured = count}};
+    buf_init(&t.counts, 4096);
+    buf_init(&t.why, 4096);
+    return t;
+}
+
+static void hold(struct trace *t, double value, uint32_t seconds)
+{
+    for (uint32_t i = 0; i < seconds; i++) {
+        size_t old = t->why.len;
+        t->sample.values[t->signal] = value;
+        t->sample.has_work = value > 0;
+        t->second++;
+        uint32_t count = scaler_step(t->scaler, &t->sample, &t->why);
+        assert_int_equal(count != t->sample.count, t->why.len > old);
+        if (count != t->sample.count) {
+            assert_int_equal(buf_printf(&t->counts, "%u:%u ", t->second, count), ERR_OK);
+            buf_consume(&t->why, old);
+            t->sample.count = t->sample.ready = t->sample.measured = count;
+        }
+    }
+}
+
+static void assert_text(struct buf *text, const char *wanted)
+{
+    assert_int_equal(buf_append(text, bytes_of("", 1)), ERR_OK);
+    assert_string_equal((const char *)text->data, wanted);
+    text->len--;
+}
+
+static void end(struct trace *t, const char *counts)
+{
+    assert_text(&t->counts, counts);
+    scaler_free(t->scaler);
+    buf_done(&t->counts);
+    buf_done(&t->why);
+}
+
+/* 100 -> 500 at 50 each. The mean of 6 s is 167 after one second: 4, twice 2, so panic; 233: 5;
+ * 300: 6, and that is four more. 15 s after the last second with 2 there may be 4 + 4, then 5 + 5. */
+static void a_step_is_followed_within_seconds(void **state)
+{
+    (void)state;
+    struct trace t = begin(SCALE_IN_FLIGHT, 50, 1, 2);
+    hold(&t, 100, 100);
+    hold(&t, 500, 1);
+    assert_text(&t.why, "2->4: in-flight 167 for 50 each wants 4; panic; 2 ready");
+    hold(&t, 500, 200);
+    end(&t, "101:4 102:5 103:6 116:8 117:10 ");
+}
+
+/* 500 + t at 50 each: the mean of 60 s is 500 + t - 29.5, and 10 % above 10 instances at t = 80,
+ * above 12 at 190, above 14 at 300. */
+static void a_ramp_is_followed_without_panic(void **state)
+{
+    (void)state;
+    struct trace t = begin(SCALE_IN_FLIGHT, 50, 1, 10);
+    hold(&t, 500, 100);
+    for (uint32_t i = 1; i <= 300; i++) {
+        hold(&t, 500 + i, 1);
+    }
+    end(&t, "180:12 290:14 400:16 ");
+}
+
+/* Three seconds of 1300: the mean of 6 s wants 6, 10 and 14 until second 106, then 10 and 6. Each
+ * holds for 300 s, but no more than 6 came. The mean of 60 s wants 4 until 160, then 3; half of 6
+ * is the least until 469. */
+static void a_spike_is_kept_for_the_patience(void **state)
+{
+    (void)state;
+    struct trace t = begin(SCALE_IN_FLIGHT, 50, 1, 2);
+    hold(&t, 100, 100);
+    hold(&t, 1300, 3);
+    hold(&t, 100, 500);
+    end(&t, "101:6 409:4 461:3 469:2 ");
+}
+
+/* 0 to 580 every 30 s: each mean of 60 s is 290, and that of 6 s never reaches 12 instances. */
+static void a_sawtooth_changes_nothing(void **state)
+{
+    (void)state;
+    struct trace t = begin(SCALE_RPS, 50, 1, 6);
+    hold(&t, 290, 60);
+    for (uint32_t i = 0; i < 1800; i++) {
+        hold(&t, (i + 15) % 30 * 20, 1);
+    }
+    end(&t, "");
+}
+
+/* A new leader takes nothing for 60 s, then half in each 60 s; the last one goes after 600 s. */
+static void silence_halves_it_and_then_it_sleeps_until_there_is_work(void **state)
+{
+    (void)state;
+    struct trace t = begin(SCALE_IN_FLIGHT, 50, 0, 16);
+    hold(&t, 0, 700);
+    assert_text(&t.why, "1->0: no work for 600s; 1 ready");
+    hold(&t, 0.01, 1);
+    hold(&t, 0, 600);
+    end(&t, "61:8 121:4 181:2 241:1 600:0 701:1 1301:0 ");
+}
+
+static void what_is_not_known_takes_nothing_away_and_an_outage_adds_nothing(void **state)
+{
+    (void)state;
+    struct trace t = begin(SCALE_IN_FLIGHT, 50, 0, 4);
+    t.sample.missing[SCALE_IN_FLIGHT] = true;
+    hold(&t, 0, 1000);
+    t.sample.failing = 3;
+    t.sample.ready = 1;
+    hold(&t, 400, 100);
+    t.sample.failing = 0;
+    hold(&t, 400, 1);
+    end(&t, "1101:8 ");
+}
+
+/* One core in all at half a core each, and four of eight not measured: 2 + 4. */
+static void instances_that_are_not_measured_count_as_busy_on_the_way_down(void **state)
+{
+    (void)state;
+    struct trace t = begin(SCALE_CPU, 0.5, 1, 8);
+    t.sample.measured = 4;
+    hold(&t, 1, 61);
+    end(&t, "61:6 ");
+}
+
+/* (200 / 10 s + 20 a second) / 10 a second each. */
+static void a_queue_is_worked_off_at_the_pace_that_was_seen(void **state)
+{
+    (void)state;
+    struct trace t = begin(SCALE_QUEUE, 10, 0, 1);
+    t.sample.arrived = 20;
+    t.sample.done = 10;
+    t.sample.waits = true;
+    hold(&t, 200, 1);
+    assert_text(&t.why, "1->4: queue 200 in 10s and 20/s at 10/s each wants 4; 1 ready");
+    end(&t, "1:4 ");
+}
+
+/* Nothing is done after 11 s; three messages are work for three at most. */
+static void long_messages_get_an_instance_each(void **state)
+{
+    (void)state;
+    struct trace t = begin(SCALE_QUEUE, 10, 0, 0);
+    t.sample.waits = true;
+    hold(&t, 3, 100);
+    end(&t, "1:1 12:3 ");
+}
+
+static bool fails(struct canary_tally canary, struct canary_tally stable)
+{
+    struct buf why;
+    buf_init(&why, 1024);
+    bool failed = canary_has_failed(&canary, &stable, &(struct manifest_fail){.errors = 10}, &why);
+    assert_int_equal(failed, why.len > 0);
+    buf_done(&why);
+    return failed;
+}
+
+/* Wilson's lower bounds at 95 %: 15 of 1000 0.98 %, 16 of 1000 1.07 %; 24 of 100 17.7 %, 27 20.4 %. */
+static void a_canary_fails_by_counts(void **state)
+{
+    (void)state;
+    const struct canary_tally none = {0};
+    assert_false(fails((struct canary_tally){2, 2, 0}, none));
+    assert_true(fails((struct canary_tally){3, 3, 0}, none));
+    assert_false(fails((struct canary_tally){1000, 15, 15}, none));
+    assert_true(fails((struct canary_tally){1000, 16, 0}, none));
+    assert_true(fails((struct canary_tally){1000, 0, 16}, none));
+    assert_false(fails((struct canary_tally){100, 24, 0}, (struct canary_tally){1000, 100, 0}));
+    assert_true(fails((struct canary_tally){100, 27, 0}, (struct canary_tally){1000, 100, 0}));
+    assert_false(fails((struct canary_tally){100, 100, 0}, (struct canary_tally){10, 6, 0}));
+
+    struct counts_answers answers = {.attempts = 2};
+    struct canary_tally tally = {0};
+    uint8_t bytes[CANARY_TALLY_BYTES];
+    answers.latency[counts_bucket_of(CLK_MS(499))]++;
+    answers.latency[counts_bucket_of(CLK_MS(570))]++;
+    canary_add(&tally, &answers, &(struct manifest_fail){.p99 = CLK_MS(500)});
+    assert_int_equal(canary_tally_decode(canary_tally_encode(&tally, bytes)).slow, 1);
+}
+
+int main(void)
+{
+    const struct CMUnitTest tests[] = {
+        cmocka_unit_test(a_step_is_followed_within_seconds),
+        cmocka_unit_test(a_ramp_is_followed_without_panic),
+        cmocka_unit_test(a_spike_is_kept_for_the_patience),
+        cmocka_unit_test(a_sawtooth_changes_nothing),
+        cmocka_unit_test(silence_halves_it_and_then_it_sleeps_until_there_is_work),
+        cmocka_unit_test(what_is_not_known_takes_nothing_away_and_an_outage_adds_nothing),
+        cmocka_unit_test(instances_that_are_not_measured_count_as_busy_on_the_way_down),
+        cmocka_unit_test(a_queue_is_worked_off_at_the_pace_that_was_seen),
+        cmocka_unit_test(long_messages_get_an_instance_each),
+        cmocka_unit_test(a_canary_fails_by_counts),
+    };
+    return cmocka_run_group_tests(tests, NULL, NULL);
+}
