@@ -1,7 +1,7 @@
 /* Advice: errors in a candidate's lines whose templates the stable release never wrote.
  *
  *   the candidate's errors --> suspects --> the stable release's templates --> the rest: it fails
- *                                           (and its errors, if it has more templates than are kept)
+ *                                           (and its errors, if it has too many templates)
  *
  * The stable release is asked a pause after the candidate, so that what hits both has shown in
  * both. An answer to which a node is missing convicts nobody. */

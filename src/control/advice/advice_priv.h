@@ -133,7 +133,7 @@ void advice_query_start(struct advice_query *query, struct search search);
 /* The same for a text that gives numbers, when there is one and it is due. */
 void advice_query_numbers(struct advice_query *query);
 
-/* ---- advice_count.c, advice_verdict.c: each does nothing for a service that has none ---------- */
+/* ---- advice_count.c, advice_verdict.c: each does nothing for a service that has none --------- */
 
 void advice_count_give(struct advised *advised, const struct rollout_subject *subject,
                        struct rollout_advice *ret_advice);

@@ -23,7 +23,7 @@ typedef void backlog_told_fn(void *self, struct bytes service, const struct back
 struct backlogs *backlogs_open(struct node_edge *edge, backlog_told_fn *told, void *self);
 void backlogs_close(struct backlogs *backlogs);
 
-/* queue: "STREAM/CONSUMER", or "STREAM" for all of its consumers, and its messages when it has none.
+/* queue: "STREAM/CONSUMER", or "STREAM" for all of its consumers, or its messages without one.
  * ERR_NOT_FOUND: there is no such stream. Others: nobody can be asked now. */
 ERR_CHECKED enum err backlog_ask(struct backlogs *backlogs, struct bytes service,
                                  struct bytes queue);

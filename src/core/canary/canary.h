@@ -4,7 +4,7 @@
  *
  * It judges by counts, so that few requests give no verdict rather than a wrong one. A release has
  * failed when it has three bad answers, and their share is, with 95 % confidence, above the limit
- * and above twice the stable release's. Slow answers are bad in the same way, with a limit of 1 %. */
+ * and above twice the stable release's. So with slow answers, whose limit is 1 %. */
 #ifndef CANARY_CANARY_H
 #define CANARY_CANARY_H
 

@@ -59,7 +59,7 @@ static void end(struct trace *t, const char *counts)
 }
 
 /* 100 -> 500 at 50 each. The mean of 6 s is 167 after one second: 4, twice 2, so panic; 233: 5;
- * 300: 6, and that is four more. 15 s after the last second with 2 there may be 4 + 4, then 5 + 5. */
+ * 300: 6, and that is four more. After 15 s there may be 4 + 4, then 5 + 5. */
 static void a_step_is_followed_within_seconds(void **state)
 {
     (void)state;
@@ -178,7 +178,7 @@ static bool fails(struct canary_tally canary, struct canary_tally stable)
     return failed;
 }
 
-/* Wilson's lower bounds at 95 %: 15 of 1000 0.98 %, 16 of 1000 1.07 %; 24 of 100 17.7 %, 27 20.4 %. */
+/* Lower bounds at 95 %: 15 of 1000 0.98 %, 16 of 1000 1.07 %; 24 of 100 17.7 %, 27 20.4 %. */
 static void a_canary_fails_by_counts(void **state)
 {
     (void)state;
