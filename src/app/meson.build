@@ -8,6 +8,7 @@ foreach module : [
   'ports',
   'config',
   'client',
+  'upload',
   'dialer',
   'keeper',
   'courier',

@@ -34,6 +34,8 @@ foreach module : [
   'backlog',
   'advice',
   'deployer',
+  'artifacts',
+  'secrets',
 ]
   subdir(module)
 endforeach

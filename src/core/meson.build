@@ -43,6 +43,7 @@ foreach module : [
   'fleet',
   'scale',
   'canary',
+  'sealed',
   'place',
   'rollout',
   'restore',

@@ -17,6 +17,7 @@ foreach module : [
   'segment',
   'part',
   'secret',
+  'seal',
   'tls',
   'conn',
   'prober',
@@ -30,6 +31,7 @@ foreach module : [
   'doc',
   'archive',
   'unpack',
+  'artifact',
 ]
   subdir(module)
 endforeach

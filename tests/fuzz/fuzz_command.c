@@ -18,6 +18,7 @@
 #include "query/query.h"
 #include "registry/registry.h"
 #include "restore/restore.h"
+#include "sealed/sealed.h"
 #include "session/session.h"
 #include "setting/setting.h"
 #include "share/share.h"
@@ -123,6 +124,10 @@ static const uint16_t KINDS[] = {
     FLEET_CMD_OFFER,
     FLEET_CMD_REPORT,
     FLEET_CMD_AGAIN,
+    SEALED_CMD_PUT,
+    SEALED_CMD_REMOVE,
+    SEALED_CMD_ANEW,
+    SEALED_CMD_AGAIN,
 };
 
 enum {

@@ -28,6 +28,7 @@ fuzz_targets = [
   ['eureka', [serve_dep], 'eureka'],
   ['jetstream', [serve_dep], 'jetstream'],
   ['archive', [io_dep], 'archive'],
+  ['artifact', [io_dep], 'artifact'],
   ['consul_state', [serve_dep], 'consul_state'],
   ['news', [control_dep], 'news'],
   ['peer', [node_dep, mem_disk_dep], 'peer'],
@@ -48,7 +49,7 @@ if import('fs').is_file(llhttp_sources / 'llhttp.c')
 endif
 
 # How long new inputs are tried, where that is not 3 s.
-fuzz_seconds = {'pipeline': 2, 'archive': 2, 'blocks': 2, 'part': 2, 'jetstream': 2, 'natsmsg': 2, 'websocket': 1, 'nats_conf': 2, 'logql': 1}
+fuzz_seconds = {'pipeline': 2, 'archive': 2, 'artifact': 1, 'blocks': 2, 'part': 2, 'jetstream': 2, 'natsmsg': 2, 'websocket': 1, 'nats_conf': 2, 'logql': 1}
 
 replay_lib = static_library('replay', 'replay.c', dependencies: base_dep, include_directories: test_lib_inc)
 foreach target : fuzz_targets

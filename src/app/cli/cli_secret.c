@@ -55,6 +55,7 @@ static const struct {
     {"switch", SECRET_SWITCH,
      "The new secret is in line 1 and is used; the old one is still accepted.\n"
      "Now copy this file to every node, mode 600, and send SIGHUP to each flotilla server.\n"
+     "The leader seals the secrets of services anew: it must run with this file once.\n"
      "When all have it: flotilla secret rotate FILE drop\n"},
     {"drop", SECRET_DROP,
      "Line 2 is gone; the secret that was in it is not accepted any more.\n"

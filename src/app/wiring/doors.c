@@ -125,6 +125,8 @@ static void on_edge_listen(void *self)
     eureka_mount(doors->beside.eureka, &edge->web);
     loki_mount(doors->beside.loki, &edge->web);
     edge->api.logs = doors->beside.logs;
+    edge->api.artifacts = doors->beside.artifacts;
+    edge->api.secrets = doors->beside.secrets;
     edge->api.rules = doors->beside.rules;
     edge->api.loki = doors->plan->loki;
     edge->api.syslog = doors->plan->syslog;

@@ -11,9 +11,11 @@
 struct doors;
 struct eureka;
 struct gateway;
+struct artifacts;
 struct logs;
 struct loki;
 struct rules;
+struct secrets;
 struct zookeeper;
 
 /* Who else answers on the port, or is shown there; all are freed after doors_close. */
@@ -23,7 +25,9 @@ struct doors_beside {
     struct eureka *eureka;
     struct loki *loki;
     struct logs *logs;
+    struct artifacts *artifacts;
     struct rules *rules;
+    struct secrets *secrets;
 };
 
 /* Prepares the doors on every edge; nothing listens yet. plan is borrowed until doors_close. */

@@ -2,6 +2,7 @@
 #include "wiring/parts.h"
 
 #include "answers/answers.h"
+#include "artifacts/artifacts.h"
 #include "check/check.h"
 #include "coordinates/coordinates.h"
 #include "deployer/deployer.h"
@@ -29,6 +30,7 @@
 #include "scrape/scrape.h"
 #include "search/search.h"
 #include "secret/secret.h"
+#include "secrets/secrets.h"
 #include "sessions/sessions.h"
 #include "syslog/syslog.h"
 #include "tails/tails.h"
@@ -47,6 +49,7 @@ struct parts {
     struct parts_cfg cfg;
     struct server_plan plan; /* cfg has its address */
     struct certificates certificates;
+    struct secret_ring ring; /* from the node's start to that of the secrets */
     struct node *node;
     struct gossip *gossip;
     struct discovery *discovery;
@@ -60,6 +63,8 @@ struct parts {
     struct deployer *deployer;
     struct locks *locks;
     struct logs *logs;
+    struct artifacts *artifacts;
+    struct secrets *secrets;
     struct intake *intake;
     struct searches *searches;
     struct tails *tails;
@@ -285,13 +290,12 @@ static enum err start_node(struct parts *parts, struct err_note *note)
     const struct server_plan *plan = parts->cfg.plan;
     struct node_cfg cfg = plan->node;
     cfg.tended = true;
-    struct secret_ring ring = {0};
     if (plan->secret_file != NULL) {
-        enum err read = secret_file_read(plan->secret_file, &ring, note);
+        enum err read = secret_file_read(plan->secret_file, &parts->ring, note);
         if (read != ERR_OK) {
             return read;
         }
-        cfg.secret = &ring;
+        cfg.secret = &parts->ring;
     }
     uint32_t handed = net_handed(&plan->gateway);
     handed = handed > 0 ? handed : net_handed(&plan->zookeeper); /* there may be no gateway */
@@ -299,7 +303,6 @@ static enum err start_node(struct parts *parts, struct err_note *note)
     /* Each socket needs an edge that accepts from it. */
     cfg.edges_min = handed < NODE_EDGES_MAX ? handed : NODE_EDGES_MAX;
     enum err err = node_start(&cfg, &parts->node, note);
-    secret_forget(&ring);
     if (err != ERR_OK) {
         parts->node = NULL;
         return err_note_wrap(note, err, "data directory %s", plan->node.data_dir);
@@ -379,6 +382,8 @@ static enum err start_http(struct parts *parts, struct err_note *note)
                                         .eureka = parts->eureka,
                                         .loki = parts->loki,
                                         .logs = parts->logs,
+                                        .secrets = parts->secrets,
+                                        .artifacts = parts->artifacts,
                                         .rules = parts->rules};
     return doors_listen(parts->doors, &beside, parts->certificates.shown, note);
 }
@@ -416,6 +421,20 @@ static enum err start_logs(struct parts *parts, struct err_note *note)
 {
     const struct logs_cfg cfg = {parts->plan.logs_retention_ms, parts->plan.logs_disk_bytes};
     return logs_start(parts->node, &cfg, &parts->logs, note);
+}
+
+static enum err start_artifacts(struct parts *parts, struct err_note *note)
+{
+    const struct artifacts_cfg cfg = {.logs = parts->logs};
+    return artifacts_start(parts->node, &cfg, &parts->artifacts, note);
+}
+
+static enum err start_secrets(struct parts *parts, struct err_note *note)
+{
+    (void)note;
+    enum err err = secrets_start(parts->node, &parts->ring, &parts->secrets);
+    secret_forget(&parts->ring);
+    return err;
 }
 
 static enum err start_searches(struct parts *parts, struct err_note *note)
@@ -478,6 +497,7 @@ static void reload_secret(struct parts *parts)
         return;
     }
     node_set_secret(parts->node, &ring);
+    secrets_set_ring(parts->secrets, &ring);
     log_event(LOG_SECRET_RELOADED, "secrets=%u", ring.count);
     secret_forget(&ring);
 }
@@ -533,6 +553,8 @@ STOP(gauges)
 STOP(deployer)
 STOP(locks)
 STOP(logs)
+STOP(artifacts)
+STOP(secrets)
 STOP(intake)
 STOP(searches)
 STOP(tails)
@@ -643,6 +665,8 @@ static const struct part {
     {"gauges",       BASE, start_gauges,      stop_gauges,    stop_gauges,    NULL},
     {"coordinates",  BASE, start_coordinates, stop_coordinates, stop_coordinates, NULL},
     {"logs",         BASE, start_logs,        stop_logs,      stop_logs,      NULL},
+    {"artifacts",    BASE, start_artifacts,   stop_artifacts, stop_artifacts, NULL},
+    {"secrets",      BASE, start_secrets,     stop_secrets,   stop_secrets,   NULL},
     {"intake",       BASE, start_intake,      stop_intake,    stop_intake,    NULL},
     {"searches",     BASE, start_searches,    stop_searches,  stop_searches,  NULL},
     {"tails",        BASE, start_tails,       stop_tails,     stop_tails,     NULL},

@@ -287,6 +287,10 @@ ERR_CHECKED enum err fleet_index(struct table_txn *txn, uint64_t *ret_index);
  * become a job; ERR_FULL. */
 ERR_CHECKED enum err fleet_deploy_encode(const struct fleet_release *release, bool force,
                                          struct buf *to);
+/* A DEPLOY that nobody has typed: it takes nothing back, and is refused with ERR_MISMATCH unless
+ * the service has this revision. */
+ERR_CHECKED enum err fleet_follow_encode(const struct fleet_release *release, uint64_t revision,
+                                         struct buf *to);
 
 enum fleet_verb {
     FLEET_PIN,      /* number: the count */

@@ -1,7 +1,7 @@
 /* Fleet: what people wish: releases and orders.
  *
  * Place: core; see fleet.h. Bodies, after version u8 = 1:
- *   deploy:  force u8 | the fields of a release
+ *   deploy:  force u8 | the fields of a release | revision u64, only if it follows one
  *   order:   verb u8 | name blob | number u32 */
 #include "fleet/fleet_priv.h"
 
@@ -11,6 +11,7 @@ struct wished {
     struct fleet_row newest;
     struct fleet_row stable; /* number 0: none is */
     uint32_t releases;
+    uint64_t follows;         /* the revision; 0: none */
     struct manifest manifest; /* the newest's */
     struct arena arena;
 };
@@ -66,7 +67,8 @@ static enum err add_release(struct apply *a, struct wished *w, struct fleet_rele
     release.made_ms = release.phase_ms = a->time_ms;
     release.phase = FLEET_SUBMITTED;
     release.reason = bytes_of(NULL, 0);
-    service->stopped = service->removed = false;
+    service->stopped = service->stopped && w->follows > 0;
+    service->removed = false;
     a->result->value = ++service->last_release;
     enum err err = fleet_store(a, &(struct fleet_row){.kind = FLEET_RELEASE,
                                                       .name = w->row.name,
@@ -82,6 +84,13 @@ enum err fleet_deploy_encode(const struct fleet_release *release, bool force, st
     struct writer w = fleet_body_begin(to);
     write_u8(&w, force);
     fleet_fields_write(&w, &(struct fleet_row){.kind = FLEET_RELEASE, .release = *release});
+    return w.err;
+}
+
+enum err fleet_follow_encode(const struct fleet_release *release, uint64_t revision, struct buf *to)
+{
+    struct writer w = {to, fleet_deploy_encode(release, false, to)};
+    write_u64(&w, revision);
     return w.err;
 }
 
@@ -156,6 +165,10 @@ static enum err deploy_release(struct apply *a, struct wished *w, struct fleet_r
     }
     release.again = 0;
     enum err err = find_wished(a->txn, manifest.name, w);
+    if (w->follows > 0 &&
+        (err == ERR_NOT_FOUND || (err == ERR_OK && w->follows != w->row.service.revision))) {
+        return apply_refuse(a, ERR_MISMATCH, "the service has been changed meanwhile");
+    }
     if (err != ERR_OK) {
         return err == ERR_NOT_FOUND ? deploy_first(a, w, release) : err;
     }
@@ -171,11 +184,12 @@ enum err fleet_apply_deploy(struct apply *a, struct reader *r)
     struct fleet_row given = {.kind = FLEET_RELEASE};
     uint8_t force = read_u8(r);
     fleet_fields_read(r, &given);
+    const uint64_t follows = reader_left(r) > 0 ? read_u64(r) : 0;
     if (!apply_body_whole(r) || force > 1 || given.release.hash.len != FLEET_HASH_BYTES ||
         given.release.artifact.len % FLEET_HASH_BYTES != 0) {
         return apply_refuse(a, ERR_BAD_INPUT, FLEET_MALFORMED);
     }
-    struct wished w = {0};
+    struct wished w = {.follows = follows};
     arena_init(&w.arena, MANIFEST_ARENA_BYTES, (size_t)2 * MANIFEST_ARENA_BYTES);
     enum err err = deploy_release(a, &w, given.release, force == 1);
     arena_done(&w.arena);

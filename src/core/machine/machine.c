@@ -19,6 +19,7 @@
 #include "query/query.h"
 #include "registry/registry.h"
 #include "restore/restore.h"
+#include "sealed/sealed.h"
 #include "session/session.h"
 #include "setting/setting.h"
 #include "share/share.h"
@@ -61,6 +62,7 @@ static const struct {
     {TXN_CMD_RUN >> 8, txn_apply},
     {STREAM_CMD_CREATE >> 8, consumer_apply},
     {FLEET_CMD_DEPLOY >> 8, fleet_apply},
+    {SEALED_CMD_PUT >> 8, sealed_apply},
 };
 
 static const struct {
@@ -161,6 +163,10 @@ static const struct {
     {FLEET_CMD_OFFER, 2, "fleet_offer"},
     {FLEET_CMD_REPORT, 2, "fleet_report"},
     {FLEET_CMD_AGAIN, 2, "fleet_again"},
+    {SEALED_CMD_PUT, 2, "sealed_put"},
+    {SEALED_CMD_REMOVE, 2, "sealed_remove"},
+    {SEALED_CMD_ANEW, 2, "sealed_anew"},
+    {SEALED_CMD_AGAIN, 2, "sealed_again"},
 };
 
 const char *machine_kind_name(uint16_t kind)

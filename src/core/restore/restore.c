@@ -21,6 +21,7 @@
 #include "registry/registry.h"
 #include "restore/restore_needs.h"
 #include "restore/restore_priv.h"
+#include "sealed/sealed.h"
 #include "setting/setting.h"
 #include "share/share.h"
 #include "traffic/traffic.h"
@@ -54,6 +55,7 @@ static const struct {
     {ACCESS_CMD_SET, access_apply},
     {SHARE_CMD_AGAIN, share_apply},
     {FLEET_CMD_AGAIN, fleet_apply},
+    {SEALED_CMD_AGAIN, sealed_apply},
     {STREAM_CMD_AGAIN, consumer_apply},
     {STREAM_CMD_MESSAGE_AGAIN, consumer_apply},
 };

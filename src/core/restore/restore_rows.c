@@ -10,6 +10,7 @@
 #include "outside/outside.h"
 #include "query/query.h"
 #include "registry/registry.h"
+#include "sealed/sealed.h"
 #include "setting/setting.h"
 #include "share/share.h"
 #include "stream/stream.h"
@@ -141,6 +142,9 @@ static enum err add_row(struct restore_rows *rows, enum table_id table, struct b
     } else if (table == TABLE_FLEET) {
         kind = FLEET_CMD_AGAIN;
         err = fleet_again_encode(key, value, &rows->body);
+    } else if (table == TABLE_SEALED) {
+        kind = SEALED_CMD_AGAIN;
+        err = sealed_again_encode(key, value, &rows->body);
     } else if (table == TABLE_ACCESS) {
         err = access_again_encode(key, value, &rows->body, &kind);
     } else {

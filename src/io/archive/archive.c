@@ -1,6 +1,7 @@
 /* The archive of Consul's snapshots; see archive.h. */
 #include "archive/archive.h"
 
+#include "archive/tar.h"
 #include "mem/mem.h"
 
 #include <limits.h>
@@ -11,11 +12,6 @@
 #include <zlib.h>
 
 enum {
-    TAR_BLOCK = 512,
-    TAR_NAME_BYTES = 100,
-    TAR_SIZE_AT = 124,
-    TAR_SUM_AT = 148,
-    TAR_TYPE_AT = 156,
     GZIP_WINDOW = 15 + 16,
     SUM_BYTES = 32,
     SUM_LINE_MAX = 2 * SUM_BYTES + 16,
@@ -72,21 +68,6 @@ static void sums_close(struct archive_sums *sums)
     }
 }
 
-/* Of a header, whose own sum counts as blanks. */
-static unsigned tar_sum(const uint8_t head[TAR_BLOCK])
-{
-    unsigned sum = 0;
-    for (size_t i = 0; i < TAR_BLOCK; i++) {
-        sum += i >= TAR_SUM_AT && i < TAR_TYPE_AT ? ' ' : head[i];
-    }
-    return sum;
-}
-
-static size_t tar_padding(uint64_t size)
-{
-    return (TAR_BLOCK - size % TAR_BLOCK) % TAR_BLOCK;
-}
-
 /* ---- writing --------------------------------------------------------------------------------- */
 
 struct archive_writer {
@@ -99,21 +80,10 @@ struct archive_writer {
 
 static void tar_write_head(struct writer *w, enum archive_member member, uint64_t size)
 {
-    uint8_t head[TAR_BLOCK] = {0};
-    char *text = (char *)head;
-    (void)snprintf(text, TAR_NAME_BYTES, "%s", MEMBER_NAMES[member]);
-    (void)snprintf(text + TAR_NAME_BYTES, 8, "%07o", 0600U);
-    if (size < UINT64_C(1) << 33) {
-        (void)snprintf(text + TAR_SIZE_AT, 12, "%011llo", (unsigned long long)size);
-    } else { /* as GNU tar writes what eleven digits cannot say */
-        head[TAR_SIZE_AT] = 0x80;
-        put_u64_be(head + TAR_SIZE_AT + 4, size);
-    }
-    head[TAR_TYPE_AT] = '0';
-    (void)snprintf(text + 257, 6, "ustar");
-    head[263] = '0';
-    head[264] = '0';
-    (void)snprintf(text + TAR_SUM_AT, 8, "%06o", tar_sum(head) & 0777777U);
+    uint8_t head[TAR_BLOCK];
+    const struct bytes name = bytes_of_str(MEMBER_NAMES[member]);
+    tar_head_write(&(struct tar_head){.type = TAR_FILE, .mode = 0600, .size = size, .name = name},
+                   head);
     write_raw(w, bytes_of(head, sizeof(head)));
 }
 
@@ -233,35 +203,22 @@ void archive_feed(struct archive_reader *reader, struct bytes packed)
     reader->packed = packed;
 }
 
-static uint64_t tar_number(const uint8_t *field, size_t len)
-{
-    uint64_t number = 0;
-    if (field[0] == 0x80 && len == 12) {
-        return get_u64_be(field + 4);
-    }
-    for (size_t i = 0; i < len; i++) {
-        number = field[i] >= '0' && field[i] <= '7' ? number * 8 + field[i] - '0' : number;
-    }
-    return number;
-}
-
 static enum err tar_read_head(struct archive_reader *reader, struct err_note *note)
 {
-    static const uint8_t ZEROS[TAR_BLOCK];
-    const uint8_t *head = reader->head;
-    struct bytes name = bytes_of(head, strnlen((const char *)head, TAR_NAME_BYTES));
+    struct tar_head head;
+    enum err err = tar_head_read(reader->head, &head);
     reader->head_len = 0;
-    if (memcmp(head, ZEROS, TAR_BLOCK) == 0) {
+    if (err == ERR_NOT_FOUND) {
         return ERR_OK;
     }
-    if (tar_number(head + TAR_SUM_AT, 8) != tar_sum(head)) {
+    if (err != ERR_OK) {
         return err_note_set(note, ERR_CORRUPT, "what is compressed in it is no archive of tar");
     }
     reader->member = MEMBER_META;
-    while (reader->member < MEMBER_NONE && !bytes_eq_str(name, MEMBER_NAMES[reader->member])) {
+    while (reader->member < MEMBER_NONE && !bytes_eq_str(head.name, MEMBER_NAMES[reader->member])) {
         reader->member++;
     }
-    if (head[TAR_TYPE_AT] == 'x' || head[TAR_TYPE_AT] == 'g') {
+    if (head.type == 'x' || head.type == 'g') {
         reader->member = MEMBER_NONE;
     } else if (reader->member == MEMBER_NONE || reader->seen[reader->member]) {
         return err_note_set(
@@ -269,7 +226,7 @@ static enum err tar_read_head(struct archive_reader *reader, struct err_note *no
             "the archive has other files than one meta.json, state.bin and SHA256SUMS");
     }
     reader->seen[reader->member] = true;
-    reader->left = tar_number(head + TAR_SIZE_AT, 12);
+    reader->left = head.size;
     reader->padding = tar_padding(reader->left);
     return ERR_OK;
 }

@@ -1,2 +1,2 @@
-io_sources += files('archive.c')
+io_sources += files('archive.c', 'tar.c')
 io_deps += dependency('zlib')

@@ -68,3 +68,15 @@ enum err file_read_text(const char *path, struct buf *to, struct err_note *note)
     buf_done(&raw);
     return err;
 }
+
+enum err file_write_fd(int fd, struct bytes bytes)
+{
+    while (bytes.len > 0) {
+        ssize_t put = write(fd, bytes.data, bytes.len);
+        if (put < 0 && errno != EINTR) {
+            return err_from_errno(errno);
+        }
+        bytes = bytes_from(bytes, put > 0 ? (size_t)put : 0);
+    }
+    return ERR_OK;
+}

@@ -17,4 +17,7 @@ ERR_CHECKED enum err file_read(const char *path, struct buf *to, struct err_note
  * taken for Latin-1, as Java's programs do. ERR_BAD_INPUT: it is no text. */
 ERR_CHECKED enum err file_read_text(const char *path, struct buf *to, struct err_note *note);
 
+/* Writes all of it. Errors by errno, which stays. */
+ERR_CHECKED enum err file_write_fd(int fd, struct bytes bytes);
+
 #endif

@@ -45,6 +45,7 @@ enum job_rank {
     JOB_WEB,      /* a long body is read, or a long answer written: its client waits */
     JOB_GATHER,   /* what searches find is put together, also while others take long to read */
     JOB_TAIL,     /* lines that have just been taken are sifted for live tails */
+    JOB_RELEASE,  /* the files of releases are written, verified, unpacked and removed */
     JOB_RANKS
 };
 

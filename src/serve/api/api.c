@@ -61,6 +61,9 @@ static const struct web_route routes[] = {
     {"/v1/flotilla/config/promote/*", WEB_PUT, ACCESS_KEY, WEB_WRITES, api_config_promote},
     {"/v1/flotilla/znodes", WEB_GET | WEB_PUT, ACCESS_ZNODE, WEB_BY_METHOD, api_znodes},
     {"/v1/fleet/key", WEB_GET, ACCESS_FLEET, WEB_READS, api_fleet_key},
+    {"/v1/fleet/artifacts/*", WEB_PUT | WEB_POST, ACCESS_FLEET, WEB_WRITES, api_artifact},
+    {"/v1/fleet/secrets", WEB_GET, ACCESS_FLEET, WEB_READS, api_secrets},
+    {"/v1/fleet/secrets/*", WEB_PUT | WEB_DELETE, ACCESS_FLEET, WEB_WRITES, api_secret},
     {"/metrics", WEB_GET, ACCESS_AGENT, WEB_READS, web_answer_numbers},
     {"/", WEB_GET, ACCESS_OPERATOR, WEB_OPEN, landing},
 };

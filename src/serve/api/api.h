@@ -14,8 +14,10 @@
 
 #include "web/web.h"
 
+struct artifacts;
 struct logs;
 struct rules;
+struct secrets;
 
 /* One per web. */
 struct api {
@@ -25,6 +27,9 @@ struct api {
     struct rules *rules; /* there with them */
     struct net_addr loki;
     struct net_addr syslog;
+    /* For the fleet; likewise. */
+    struct artifacts *artifacts;
+    struct secrets *secrets;
     uint32_t files; /* of the gateway's configuration, on their way in */
     /* Private: see api_look.h. */
     uint32_t looks;

@@ -291,7 +291,8 @@ static void on_piece(struct http_request *request, struct bytes piece)
 bool api_wants_pieces(const struct http_request *request)
 {
     return request->method == HTTP1_METHOD_PUT &&
-           bytes_eq_str(request->path, "/v1/flotilla/gateway");
+           (bytes_eq_str(request->path, "/v1/flotilla/gateway") ||
+            bytes_has_prefix(request->path, BYTES_LITERAL("/v1/fleet/artifacts/")));
 }
 
 static void put(const struct web_ask *ask)

@@ -49,6 +49,9 @@ void api_write_level(struct json_out *out, const struct node *node,
 
 void api_access(const struct web_ask *ask);
 void api_fleet_key(const struct web_ask *ask);
+void api_artifact(const struct web_ask *ask);
+void api_secrets(const struct web_ask *ask);
+void api_secret(const struct web_ask *ask);
 void api_status(const struct web_ask *ask);
 void api_members(const struct web_ask *ask);
 void api_member(const struct web_ask *ask);

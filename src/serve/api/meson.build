@@ -1,6 +1,7 @@
 serve_sources += files(
   'api.c',
   'api_access.c',
+  'api_artifacts.c',
   'api_changes.c',
   'api_config.c',
   'api_config_history.c',
@@ -17,6 +18,7 @@ serve_sources += files(
   'api_read.c',
   'api_routes.c',
   'api_rules.c',
+  'api_secrets.c',
   'api_service.c',
   'api_services.c',
   'api_sessions.c',

@@ -155,9 +155,7 @@ void web_write_start(struct web_write *write, enum err err, uint16_t kind, struc
     if (err != ERR_OK) {
         web_op_end(&write->op);
         web_refuse(write->op.door, write->op.request, err,
-                   err == ERR_UNSUPPORTED
-                       ? "this begins when all nodes can do it: flotilla members level"
-                       : NULL);
+                   err == ERR_UNSUPPORTED ? WEB_NOT_YET : NULL);
     }
 }
 

@@ -9,6 +9,9 @@
 #include "web/web.h"
 #include "web/web_route.h"
 
+/* With ERR_UNSUPPORTED, of what is above the cluster's level. */
+#define WEB_NOT_YET "this begins when all nodes can do it: flotilla members level"
+
 /* Made by web_op_new. */
 struct web_write {
     struct web_op op;    /* private but for door and request */

@@ -24,6 +24,7 @@ core_tests = [
   'fleet',
   'scale',
   'rollout',
+  'sealed',
   'lock',
   'restore',
   'session',

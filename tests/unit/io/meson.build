@@ -14,6 +14,7 @@ io_tests = {
   'doc': [traffic_text_dep],
   'json_in': [],
   'unpack': [],
+  'artifact': [],
   'filter': [],
   'evaluate': [logql_rig_dep],
   'pipeline': [],

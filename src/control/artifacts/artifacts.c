@@ -1,0 +1,432 @@
+/* Artifacts: which are needed on this node, and the next step for each. See artifacts.h. */
+#include "artifacts/artifacts.h"
+
+#include "artifacts/artifacts_priv.h"
+#include "fleet/fleet.h"
+#include "log/log.h"
+#include "mem/mem.h"
+
+#include <unistd.h>
+
+#define GRACE_DEFAULT CLK_S(3600)
+/* When the disk is short: from an upload to its release, from a start to the supervisor's wants. */
+#define GRACE_SHORT CLK_S(60)
+
+enum {
+    MIB = 1024 * 1024,
+    VOTERS_ENOUGH = 3
+};
+
+/* ---- items ----------------------------------------------------------------------------------- */
+
+static bool is_item_of(const struct map_node *node, const void *hash)
+{
+    const struct artifacts_item *item = CONTAINER_OF_CONST(node, struct artifacts_item, by_hash);
+    return memcmp(&item->hash, hash, sizeof(item->hash)) == 0;
+}
+
+struct artifacts_item *artifacts_find(struct artifacts *artifacts, const struct artifact_hash *hash)
+{
+    struct map_node *node = map_find(&artifacts->by_hash, get_u64(hash->bytes), is_item_of, hash);
+    return node == NULL ? NULL : CONTAINER_OF(node, struct artifacts_item, by_hash);
+}
+
+struct artifacts_item *artifacts_item(struct artifacts *artifacts, const struct artifact_hash *hash)
+{
+    struct artifacts_item *item = artifacts_find(artifacts, hash);
+    if (item != NULL) {
+        return item;
+    }
+    item = mem_alloc(sizeof(*item));
+    item->artifacts = artifacts;
+    item->hash = *hash;
+    item->used[SHELF_PACKED] = item->used[SHELF_UNPACKED] = loop_clock();
+    list_init(&item->queued);
+    list_init(&item->waiting);
+    list_init(&item->holding);
+    map_insert(&artifacts->by_hash, &item->by_hash, get_u64(hash->bytes));
+    list_push_back(&artifacts->items, &item->link);
+    return item;
+}
+
+static struct artifacts_item *item_of_bytes(struct artifacts *artifacts, struct bytes bytes)
+{
+    struct artifact_hash hash;
+    CHECK(bytes.len == sizeof(hash));
+    memcpy(&hash, bytes.data, sizeof(hash));
+    return artifacts_item(artifacts, &hash);
+}
+
+static void free_item(struct artifacts_item *item)
+{
+    loop_call_cancel(&item->look);
+    list_remove(&item->queued);
+    list_remove(&item->link);
+    map_remove(&item->artifacts->by_hash, &item->by_hash);
+    mem_free(item);
+}
+
+static void free_items(struct artifacts *artifacts)
+{
+    LIST_FOREACH_SAFE (link, after, &artifacts->items) {
+        free_item(CONTAINER_OF(link, struct artifacts_item, link));
+    }
+    map_done(&artifacts->by_hash);
+}
+
+bool artifacts_is_sound(const struct artifacts_item *item)
+{
+    return item->has[SHELF_PACKED] && loop_now(item->artifacts->duty.loop) < item->sound_until;
+}
+
+bool artifacts_is_awaited(const struct artifacts_item *item)
+{
+    return !list_empty(&item->waiting) || item->asker_count > 0;
+}
+
+static bool is_in_use(const struct artifacts_item *item)
+{
+    return item->runs_here || artifacts_is_awaited(item) || !list_empty(&item->holding);
+}
+
+bool artifacts_keeps(const struct raft_config *config, raft_node_id node)
+{
+    const struct raft_member *member = raft_config_find(config, node);
+    uint32_t voters = 0;
+    for (uint32_t i = 0; i < config->count; i++) {
+        voters += raft_member_votes(&config->members[i]) ? 1 : 0;
+    }
+    return member != NULL && (raft_member_votes(member) || voters < VOTERS_ENOUGH);
+}
+
+/* ---- the next step --------------------------------------------------------------------------- */
+
+static void tell_wants(struct artifacts_item *item, enum err err, const char *text)
+{
+    struct list told;
+    struct list *link = NULL;
+    list_init(&told);
+    while ((link = list_pop_front(&item->waiting)) != NULL) {
+        list_push_back(&told, link);
+    }
+    while ((link = list_pop_front(&told)) != NULL) {
+        struct artifacts_want *want = CONTAINER_OF(link, struct artifacts_want, link);
+        list_push_back(err == ERR_INCOMPLETE ? &item->waiting : &item->holding, link);
+        want->told(want, err, text);
+    }
+}
+
+static void tell_all(struct artifacts_item *item)
+{
+    const struct shelf_task task = {.shelf = &item->artifacts->shelf, .hash = item->hash};
+    const enum err news = item->news;
+    char path[SHELF_PATH_MAX];
+    item->news = ERR_OK;
+    if (!list_empty(&item->waiting) && item->has[SHELF_UNPACKED]) {
+        /* Somebody may have made room by hand. */
+        item->has[SHELF_UNPACKED] = access(shelf_path(&task, SHELF_UNPACKED, path), F_OK) == 0;
+        if (item->has[SHELF_UNPACKED]) {
+            tell_wants(item, ERR_OK, path);
+        }
+    }
+    if (news != ERR_OK && !item->has[SHELF_UNPACKED]) {
+        tell_wants(item, news, item->note.text);
+    }
+    if (artifacts_is_sound(item)) {
+        artifacts_answer(item, ARTIFACTS_KEPT, "");
+    }
+}
+
+/* Whether the form has been needless for so long that it goes, or would when the disk is short. */
+static bool is_needless(const struct artifacts_item *item, enum shelf_form form, bool is_short)
+{
+    const struct artifacts *artifacts = item->artifacts;
+    const clk_ns grace = artifacts->cfg.grace;
+    const enum artifacts_need stays = form == SHELF_UNPACKED ? ARTIFACTS_LIVE : ARTIFACTS_PAST;
+    const clk_ns used = item->used[form == SHELF_PART ? SHELF_PACKED : form];
+    const clk_ns now = loop_now(artifacts->duty.loop);
+    if (!item->has[form] || artifacts->is_stale || is_in_use(item)) {
+        return false;
+    }
+    if (is_short) {
+        return item->need <= stays && now >= used + (GRACE_SHORT < grace ? GRACE_SHORT : grace);
+    }
+    return item->need < stays && now >= used + grace &&
+           (form == SHELF_UNPACKED || now >= item->named + grace);
+}
+
+static void remove_needless(struct artifacts_item *item)
+{
+    struct artifacts_work *work = NULL;
+    char name[ARTIFACT_NAME_MAX];
+    for (enum shelf_form form = 0; form < SHELF_FORMS; form++) {
+        if (is_needless(item, form, item->gives_way) &&
+            (work != NULL || (work = artifacts_work_new(item)) != NULL)) {
+            work->removes[form] = true;
+            item->has[form] = false;
+        }
+    }
+    if (work != NULL && work->removes[SHELF_PACKED]) {
+        log_event(LOG_ARTIFACT_REMOVED, "artifact=%s why=%s", artifact_name(&item->hash, name),
+                  item->gives_way ? "room" : "unused");
+    }
+    if (work != NULL) {
+        artifacts_work_run(work, ARTIFACTS_REMOVE);
+    }
+}
+
+static void take_step(struct loop_call *call)
+{
+    struct artifacts_item *item = CONTAINER_OF(call, struct artifacts_item, look);
+    const struct artifacts *artifacts = item->artifacts;
+    list_remove(&item->queued);
+    tell_all(item);
+    if (item->work != NULL) {
+        return;
+    }
+    const bool unpacks = !list_empty(&item->waiting) && !item->has[SHELF_UNPACKED];
+    const bool is_missed =
+        artifacts->is_keeper && item->need != ARTIFACTS_UNNAMED && !item->has[SHELF_PACKED];
+    if ((unpacks || item->asker_count > 0 || is_missed) &&
+        loop_now(artifacts->duty.loop) >= item->retry_at) {
+        struct artifacts_work *work = artifacts_work_new(item);
+        if (work != NULL) {
+            artifacts_work_run(work,
+                               artifacts_is_sound(item) ? ARTIFACTS_UNPACK : ARTIFACTS_VERIFY);
+        }
+    } else {
+        remove_needless(item);
+    }
+}
+
+static void on_round(struct loop_timer *timer);
+
+static void keep_rounds(struct artifacts *artifacts)
+{
+    struct loop *loop = artifacts->duty.loop;
+    const clk_ns grace = artifacts->cfg.grace;
+    if (!loop_timer_is_set(&artifacts->round)) {
+        loop_timer_set(loop, &artifacts->round,
+                       loop_now(loop) + (grace < ARTIFACTS_ROUND ? grace : ARTIFACTS_ROUND),
+                       on_round);
+    }
+}
+
+void artifacts_look(struct artifacts_item *item)
+{
+    loop_defer(item->artifacts->duty.loop, &item->look, take_step);
+    keep_rounds(item->artifacts);
+}
+
+void artifacts_want(struct artifacts *artifacts, struct bytes hash, struct artifacts_want *want)
+{
+    CHECK(want->item == NULL);
+    want->item = item_of_bytes(artifacts, hash);
+    want->item->retry_at = 0;
+    list_push_back(&want->item->waiting, &want->link);
+    artifacts_look(want->item);
+}
+
+void artifacts_unwant(struct artifacts_want *want)
+{
+    if (want->item != NULL) {
+        want->item->used[SHELF_UNPACKED] = loop_now(want->item->artifacts->duty.loop);
+        want->item = NULL;
+        list_remove(&want->link);
+    }
+}
+
+/* ---- the rows -------------------------------------------------------------------------------- */
+
+struct census {
+    struct artifacts *artifacts;
+    struct table_txn *txn;
+};
+
+static enum err count_row(void *context, const struct fleet_row *row)
+{
+    const struct census *census = context;
+    const bool is_instance = row->kind == FLEET_INSTANCE;
+    struct fleet_row of = *row;
+    enum err err =
+        is_instance ? fleet_get(census->txn, FLEET_RELEASE, row->name, row->instance.release, &of)
+                    : ERR_OK;
+    if (err != ERR_OK || of.release.artifact.len != ARTIFACT_HASH_BYTES) {
+        return err == ERR_NOT_FOUND ? ERR_OK : err;
+    }
+    struct artifacts_item *item = item_of_bytes(census->artifacts, of.release.artifact);
+    const bool is_live = is_instance || of.release.phase <= FLEET_STABLE;
+    item->need = is_live || item->need == ARTIFACTS_LIVE ? ARTIFACTS_LIVE : ARTIFACTS_PAST;
+    item->runs_here |= is_instance && row->instance.node == census->artifacts->status.self;
+    return ERR_OK;
+}
+
+static void on_fleet_rows(struct node_reading *reading, enum err err,
+                          const struct node_snapshot *snapshot)
+{
+    struct artifacts *artifacts = CONTAINER_OF(reading, struct artifacts, rows);
+    const struct bytes all = {NULL, 0};
+    if (err != ERR_OK) {
+        return;
+    }
+    struct census census = {artifacts, snapshot->txn};
+    LIST_FOREACH (link, &artifacts->items) {
+        struct artifacts_item *item = CONTAINER_OF(link, struct artifacts_item, link);
+        item->need = ARTIFACTS_UNNAMED;
+        item->runs_here = false;
+    }
+    /* A change can be told a moment before a snapshot shows it. */
+    artifacts->is_stale =
+        fleet_each(snapshot->txn, FLEET_RELEASE, all, count_row, &census) != ERR_OK ||
+        fleet_each(snapshot->txn, FLEET_INSTANCE, all, count_row, &census) != ERR_OK ||
+        snapshot->index < artifacts->told;
+}
+
+static void on_artifacts_upset(struct duty *duty, enum node_event event)
+{
+    struct artifacts *artifacts = CONTAINER_OF(duty, struct artifacts, duty);
+    if (event == NODE_EVENT_LAGGED) {
+        artifacts->is_stale = true;
+        keep_rounds(artifacts);
+    }
+}
+
+static void on_fleet_row_change(struct duty *duty, const struct apply_change *change)
+{
+    CONTAINER_OF(duty, struct artifacts, duty)->told = change->index;
+    on_artifacts_upset(duty, NODE_EVENT_LAGGED);
+}
+
+/* ---- rounds ---------------------------------------------------------------------------------- */
+
+static void note_progress(struct artifacts_item *item)
+{
+    const struct artifacts_work *work = item->work;
+    if (item->news != ERR_OK || list_empty(&item->waiting)) {
+        return;
+    }
+    if (work != NULL && work->step == ARTIFACTS_UNPACK) {
+        item->news = err_note_set(&item->note, ERR_INCOMPLETE, "its files are being unpacked");
+    } else if (work != NULL && work->size > 0) {
+        item->news = err_note_set(&item->note, ERR_INCOMPLETE,
+                                  "its files come from node %u: %llu of %llu MiB",
+                                  artifacts_source(work), (unsigned long long)(work->offset / MIB),
+                                  (unsigned long long)(work->size / MIB));
+    } else if (item->pause == 0) {
+        item->news = err_note_set(&item->note, ERR_INCOMPLETE, "%s",
+                                  work != NULL ? "its files are being looked for"
+                                               : "its files wait for those of others");
+    }
+}
+
+static void note_use(struct artifacts_item *item)
+{
+    const struct artifacts *artifacts = item->artifacts;
+    const clk_ns now = loop_now(artifacts->duty.loop);
+    /* Without a leader the rows may be old. */
+    if (item->need != ARTIFACTS_UNNAMED || artifacts->status.meta.leader == 0) {
+        item->named = now;
+    }
+    if (is_in_use(item)) {
+        item->used[SHELF_PACKED] = now;
+        item->used[SHELF_UNPACKED] = now;
+    }
+}
+
+static bool is_nothing(const struct artifacts_item *item)
+{
+    return !item->has[SHELF_PART] && !item->has[SHELF_PACKED] && !item->has[SHELF_UNPACKED] &&
+           item->need == ARTIFACTS_UNNAMED && item->work == NULL && !is_in_use(item);
+}
+
+static void on_round(struct loop_timer *timer)
+{
+    static const struct node_call call = {.principal = {(const uint8_t *)"system:artifacts", 16}};
+    struct artifacts *artifacts = CONTAINER_OF(timer, struct artifacts, round);
+    const struct node_status *status = &artifacts->status;
+    uint64_t spare = 0;
+    node_status_get(artifacts->duty.edge, &artifacts->status);
+    artifacts->is_keeper = artifacts_keeps(&status->meta.config, status->self);
+    if (artifacts->is_stale &&
+        (node_read(artifacts->duty.edge, &call, NODE_STALE, &artifacts->rows) != ERR_OK ||
+         artifacts->is_stale)) {
+        keep_rounds(artifacts);
+    }
+    LIST_FOREACH_SAFE (link, after, &artifacts->items) {
+        struct artifacts_item *item = CONTAINER_OF(link, struct artifacts_item, link);
+        if (is_nothing(item)) {
+            free_item(item);
+            continue;
+        }
+        note_use(item);
+        note_progress(item);
+        item->gives_way = spare < status->room.budget.owes[BUDGET_RELEASES];
+        /* A directory is at least as large as what it was unpacked from. */
+        spare += is_needless(item, SHELF_PACKED, true) ? item->bytes : 0;
+        spare += is_needless(item, SHELF_UNPACKED, true) ? item->bytes : 0;
+        artifacts_look(item);
+    }
+    atomic_store_explicit(&artifacts->spare_bytes, spare, memory_order_relaxed);
+}
+
+/* ---- life ------------------------------------------------------------------------------------ */
+
+static void open_artifacts(struct duty *duty)
+{
+    struct artifacts *artifacts = CONTAINER_OF(duty, struct artifacts, duty);
+    duty_watch(duty, 0, TABLE_FLEET, bytes_of(&(uint8_t){FLEET_RELEASE}, 1), on_fleet_row_change);
+    duty_watch(duty, 0, TABLE_FLEET, bytes_of(&(uint8_t){FLEET_INSTANCE}, 1), on_fleet_row_change);
+    artifacts->rows.done = on_fleet_rows;
+    artifacts_copy_open(artifacts);
+    on_artifacts_upset(duty, NODE_EVENT_LAGGED);
+}
+
+static void close_artifacts(struct duty *duty)
+{
+    struct artifacts *artifacts = CONTAINER_OF(duty, struct artifacts, duty);
+    artifacts_copy_close(artifacts);
+    LIST_FOREACH_SAFE (link, after, &artifacts->works) {
+        artifacts_work_free(CONTAINER_OF(link, struct artifacts_work, link));
+    }
+    loop_timer_cancel(duty->loop, &artifacts->round);
+    free_items(artifacts);
+    duty_end(duty);
+}
+
+static void on_shelf_found(void *self, const struct artifact_hash *hash, enum shelf_form form,
+                           uint64_t bytes)
+{
+    struct artifacts_item *item = artifacts_item(self, hash);
+    item->has[form] = true;
+    item->bytes = form == SHELF_PACKED ? bytes : item->bytes;
+}
+
+enum err artifacts_start(struct node *node, const struct artifacts_cfg *cfg,
+                         struct artifacts **ret_artifacts, struct err_note *note)
+{
+    static const struct duty_kind kind = {open_artifacts, on_artifacts_upset, close_artifacts};
+    struct artifacts *artifacts = mem_alloc(sizeof(*artifacts));
+    artifacts->cfg = (struct artifacts_cfg){cfg->logs, cfg->grace > 0 ? cfg->grace : GRACE_DEFAULT};
+    atomic_init(&artifacts->uploads, loop_wall_clock()); /* not the numbers of the process before */
+    map_init(&artifacts->by_hash, 0);
+    list_init(&artifacts->items);
+    list_init(&artifacts->queue);
+    list_init(&artifacts->works);
+    list_init(&artifacts->readings);
+    enum err err =
+        shelf_open(&artifacts->shelf, node_config(node)->data_dir, on_shelf_found, artifacts, note);
+    if (err != ERR_OK) {
+        free_items(artifacts);
+        mem_free(artifacts);
+        return err;
+    }
+    err = duty_start(&artifacts->duty, node, &kind);
+    CHECK(err == ERR_OK); /* nothing fills the duties' queue while a node starts */
+    *ret_artifacts = artifacts;
+    return ERR_OK;
+}
+
+void artifacts_stop(struct artifacts *artifacts, void (*on_stopped)(void *self), void *self)
+{
+    duty_stop(&artifacts->duty, on_stopped, self);
+}

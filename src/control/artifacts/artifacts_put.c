@@ -1,0 +1,336 @@
+/* Artifacts: an upload, on the edge that its client has come to. What comes is written to this
+ * node's shelf and verified; then the keepers are told to keep it, and fetch it as they fetch any.
+ * Without a byte it begins with that: so a client learns that it need not send them. */
+#include "artifacts/artifacts_priv.h"
+#include "mem/mem.h"
+#include "node/node_ext.h"
+
+#define KEEP_EVERY CLK_MS(250)
+
+enum {
+    UPLOADS_MAX = 16,
+    UPLOAD_WRITE = 1024 * 1024, /* bytes that are gathered for one job */
+    UPLOAD_PIECE_MAX = 16 * 1024 * 1024,
+    MISSES_MAX = 8 /* NOBODY may be the answer to a KEEP from before the upload */
+};
+
+struct upload_keeper {
+    raft_node_id id;
+    bool votes;
+    bool is_heard;
+    enum err state; /* ERR_INCOMPLETE: no last answer yet */
+    uint32_t misses;
+    clk_ns answered;
+};
+
+/* Outlives its put, and the part, while a job runs. */
+struct artifacts_upload {
+    struct job job;
+    struct list link;
+    struct artifacts_put *put; /* NULL: it is over, and what it has written goes */
+    struct artifacts_desk *desk;
+    struct node_edge *edge;
+    struct shelf shelf;
+    struct shelf_task task;
+    enum err err;
+    uint64_t offset;
+    struct buf gathered;
+    bool is_ended;
+    bool runs;    /* the job */
+    bool removes; /* the job does */
+    struct loop_timer timer;
+    uint32_t keeper_count;
+    struct upload_keeper keepers[RAFT_MEMBERS_MAX];
+};
+
+/* ---- the end --------------------------------------------------------------------------------- */
+
+static void free_upload(struct artifacts_upload *upload)
+{
+    buf_done(&upload->gathered);
+    mem_free(upload);
+}
+
+static void clear_upload(struct artifacts_upload *upload)
+{
+    upload->removes = true;
+    if (upload->offset == 0 || upload->keeper_count > 0 ||
+        jobs_run(node_jobs(upload->edge), &upload->job) != ERR_OK) {
+        free_upload(upload); /* at the latest the next start removes it */
+    }
+}
+
+void artifacts_put_cancel(struct artifacts_put *put)
+{
+    struct artifacts_upload *upload = put->upload;
+    loop_timer_cancel(node_edge_loop(upload->edge), &upload->timer);
+    list_remove(&upload->link);
+    if (--upload->desk->count == 0) {
+        lanes_handle(node_lanes(upload->edge), LANES_ARTIFACT, NULL);
+    }
+    upload->put = NULL;
+    put->upload = NULL;
+    if (upload->runs) {
+        progress_cancel(&upload->job.progress);
+    } else {
+        clear_upload(upload);
+    }
+}
+
+static void finish_upload(struct artifacts_upload *upload, enum err err)
+{
+    struct artifacts_put *put = upload->put;
+    const struct err_note note = upload->task.note;
+    artifacts_put_cancel(put);
+    put->done(put, err, note.text[0] != '\0' ? note.text : err_text(err));
+}
+
+static void on_upload_failed(struct loop_timer *timer)
+{
+    struct artifacts_upload *upload = CONTAINER_OF(timer, struct artifacts_upload, timer);
+    finish_upload(upload, upload->err);
+}
+
+static void fail_upload_soon(struct artifacts_upload *upload, enum err err)
+{
+    upload->err = err;
+    loop_timer_set(node_edge_loop(upload->edge), &upload->timer, 0, on_upload_failed);
+}
+
+/* ---- the keepers ----------------------------------------------------------------------------- */
+
+/* Whether it is enough that those have it who do; or who may still, too. */
+static bool are_enough(const struct artifacts_upload *upload, bool hoping)
+{
+    uint32_t voters = 0;
+    uint32_t votes = 0;
+    uint32_t heard = 0;
+    uint32_t copies = 0;
+    for (uint32_t i = 0; i < upload->keeper_count; i++) {
+        const struct upload_keeper *keeper = &upload->keepers[i];
+        const bool has = keeper->state == ERR_OK || (hoping && keeper->state == ERR_INCOMPLETE);
+        voters += keeper->votes ? 1 : 0;
+        votes += keeper->votes && has ? 1 : 0;
+        heard += keeper->is_heard ? 1 : 0;
+        copies += has ? 1 : 0;
+    }
+    return 2 * votes > voters && copies >= (heard > 1 ? 2 : 1);
+}
+
+/* True: it is over. */
+static bool judge_upload(struct artifacts_upload *upload)
+{
+    const bool is_kept = are_enough(upload, false);
+    if (!is_kept && upload->err != ERR_NOT_FOUND && are_enough(upload, true)) {
+        return false;
+    }
+    finish_upload(upload, is_kept ? ERR_OK : upload->err);
+    return true;
+}
+
+static void give_keeper_up(struct artifacts_upload *upload, struct upload_keeper *keeper,
+                           enum err err, struct bytes why)
+{
+    keeper->state = err;
+    upload->err = err_note_set(&upload->task.note, err,
+                               "a majority of the voters must have the files; node %u: %.*s",
+                               keeper->id, BYTES_PRINT(why));
+}
+
+static void ask_keepers(struct loop_timer *timer)
+{
+    struct artifacts_upload *upload = CONTAINER_OF(timer, struct artifacts_upload, timer);
+    struct loop *loop = node_edge_loop(upload->edge);
+    const struct artifacts_message keep = {.word = ARTIFACTS_KEEP, .hash = upload->task.hash};
+    for (uint32_t i = 0; i < upload->keeper_count; i++) {
+        struct upload_keeper *keeper = &upload->keepers[i];
+        if (keeper->state == ERR_INCOMPLETE &&
+            loop_now(loop) >= keeper->answered + ARTIFACTS_SILENCE) {
+            give_keeper_up(upload, keeper, ERR_NO_LEADER,
+                           BYTES_LITERAL("it does not answer (flotilla status)"));
+        } else if (keeper->state == ERR_INCOMPLETE) {
+            (void)artifacts_send(upload->edge, (struct lanes_at){keeper->id, LANES_DUTIES}, &keep);
+        }
+    }
+    if (!judge_upload(upload)) {
+        loop_timer_set(loop, &upload->timer, loop_now(loop) + KEEP_EVERY, ask_keepers);
+    }
+}
+
+static void hear_keeper(struct artifacts_upload *upload, struct upload_keeper *keeper,
+                        const struct artifacts_message *answer)
+{
+    keeper->answered = loop_now(node_edge_loop(upload->edge));
+    if (answer->word == ARTIFACTS_KEPT) {
+        keeper->state = ERR_OK;
+    } else if (answer->word == ARTIFACTS_NOBODY && upload->offset == 0) {
+        upload->err =
+            err_note_set(&upload->task.note, ERR_NOT_FOUND, "no node has it: send it with PUT");
+    } else if (answer->word == ARTIFACTS_NOBODY && ++keeper->misses == MISSES_MAX) {
+        give_keeper_up(upload, keeper, ERR_NO_LEADER,
+                       BYTES_LITERAL("it cannot fetch them from this one"));
+    } else if (answer->word == ARTIFACTS_NO_ROOM || answer->word == ARTIFACTS_FAILED) {
+        give_keeper_up(upload, keeper, answer->word == ARTIFACTS_NO_ROOM ? ERR_NO_SPACE : ERR_IO,
+                       answer->rest);
+    }
+}
+
+static void on_keeper_message(struct lanes_handler *handler, struct lanes_at from,
+                              struct bytes body)
+{
+    struct artifacts_message answer;
+    if (!artifacts_decode(body, &answer)) {
+        return;
+    }
+    LIST_FOREACH_SAFE (link, after,
+                       &CONTAINER_OF(handler, struct artifacts_desk, handler)->uploads) {
+        struct artifacts_upload *upload = CONTAINER_OF(link, struct artifacts_upload, link);
+        const bool is_about = memcmp(&answer.hash, &upload->task.hash, sizeof(answer.hash)) == 0;
+        for (uint32_t i = 0; is_about && i < upload->keeper_count; i++) {
+            if (upload->keepers[i].id == from.node && upload->keepers[i].state == ERR_INCOMPLETE) {
+                hear_keeper(upload, &upload->keepers[i], &answer);
+                (void)judge_upload(upload);
+                break;
+            }
+        }
+    }
+}
+
+/* This node is asked in any case when it has the file, so that its duties know of it. */
+static void begin_keeping(struct artifacts_upload *upload)
+{
+    struct loop *loop = node_edge_loop(upload->edge);
+    struct node_status *status = mem_alloc(sizeof(*status));
+    node_status_get(upload->edge, status);
+    const struct raft_config *config = &status->meta.config;
+    for (uint32_t i = 0; i < config->count; i++) {
+        const raft_node_id id = config->members[i].node;
+        const struct node_peer_status *peer = node_status_peer(status, id);
+        if (artifacts_keeps(config, id) || (id == status->self && upload->offset > 0)) {
+            upload->keepers[upload->keeper_count++] = (struct upload_keeper){
+                .id = id,
+                .votes = raft_member_votes(&config->members[i]),
+                .is_heard =
+                    id == status->self || (peer != NULL && peer->last_heard_ms < NODE_SILENT_MS),
+                .state = ERR_INCOMPLETE,
+                .answered = loop_now(loop)};
+        }
+    }
+    mem_free(status);
+    upload->err = err_note_set(&upload->task.note, ERR_NO_LEADER, "this node knows no voter yet");
+    loop_timer_set(loop, &upload->timer, 0, ask_keepers);
+}
+
+/* ---- the bytes ------------------------------------------------------------------------------- */
+
+static void write_upload(struct job *job)
+{
+    struct artifacts_upload *upload = CONTAINER_OF(job, struct artifacts_upload, job);
+    if (upload->removes) {
+        shelf_remove(&upload->task, SHELF_PART);
+        return;
+    }
+    upload->err = shelf_write(&upload->task, upload->offset, buf_bytes(&upload->gathered));
+    if (upload->err == ERR_OK && upload->is_ended) {
+        upload->err = shelf_commit(&upload->task);
+    }
+}
+
+static void on_upload_written(struct job *job)
+{
+    struct artifacts_upload *upload = CONTAINER_OF(job, struct artifacts_upload, job);
+    upload->runs = false;
+    upload->offset += upload->gathered.len;
+    buf_clear(&upload->gathered);
+    if (upload->removes) {
+        free_upload(upload);
+    } else if (upload->put == NULL) {
+        clear_upload(upload);
+    } else if (upload->err != ERR_OK) {
+        finish_upload(upload, upload->err == ERR_CORRUPT    ? ERR_BAD_INPUT
+                              : upload->err == ERR_NO_SPACE ? ERR_NO_SPACE
+                                                            : ERR_IO);
+    } else if (upload->is_ended) {
+        begin_keeping(upload);
+    } else {
+        upload->put->room(upload->put);
+    }
+}
+
+static void run_upload_job(struct artifacts_upload *upload)
+{
+    upload->runs = jobs_run(node_jobs(upload->edge), &upload->job) == ERR_OK;
+    if (!upload->runs) {
+        fail_upload_soon(upload, ERR_FULL);
+    }
+}
+
+static enum err refuse_size(struct err_note *note)
+{
+    return err_note_set(note, ERR_TOO_LARGE, "an artifact has at most 4 GiB");
+}
+
+bool artifacts_put_write(struct artifacts_put *put, struct bytes piece)
+{
+    struct artifacts_upload *upload = put->upload;
+    if (buf_append(&upload->gathered, piece) != ERR_OK ||
+        upload->offset + upload->gathered.len > ARTIFACT_BYTES_MAX) {
+        fail_upload_soon(upload, refuse_size(&upload->task.note));
+        return false;
+    }
+    if (upload->gathered.len < UPLOAD_WRITE) {
+        return true;
+    }
+    run_upload_job(upload);
+    return false;
+}
+
+void artifacts_put_end(struct artifacts_put *put)
+{
+    struct artifacts_upload *upload = put->upload;
+    upload->is_ended = true;
+    if (upload->offset + upload->gathered.len > 0) {
+        run_upload_job(upload);
+    } else {
+        begin_keeping(upload);
+    }
+}
+
+enum err artifacts_put_start(struct artifacts *artifacts, struct node_edge *edge,
+                             const struct artifacts_offer *offer, struct artifacts_put *put,
+                             struct err_note *note)
+{
+    CHECK(node_edge_number(edge) < NODE_EDGES_MAX);
+    struct artifacts_desk *desk = &artifacts->desks[node_edge_number(edge)];
+    struct shelf_task task = {.hash = offer->hash};
+    if (desk->count == UPLOADS_MAX) {
+        return err_note_set(note, ERR_FULL, "other artifacts are being sent: try again");
+    }
+    if (offer->bytes > ARTIFACT_BYTES_MAX) {
+        return refuse_size(note);
+    }
+    artifacts_allow(edge, true, &task);
+    if (artifacts_foresee(artifacts, edge, offer->bytes, &task) != ERR_OK) {
+        return err_note_set(note, ERR_NO_SPACE, "%s", task.note.text);
+    }
+    struct artifacts_upload *upload = mem_alloc(sizeof(*upload));
+    *upload = (struct artifacts_upload){
+        .job = {.work = write_upload, .done = on_upload_written, .rank = JOB_RELEASE},
+        .put = put,
+        .desk = desk,
+        .edge = edge,
+        .shelf = artifacts->shelf,
+        .task = task};
+    upload->task.shelf = &upload->shelf;
+    upload->task.progress = &upload->job.progress;
+    upload->task.part = 1 + atomic_fetch_add_explicit(&artifacts->uploads, 1, memory_order_relaxed);
+    buf_init(&upload->gathered, UPLOAD_WRITE + UPLOAD_PIECE_MAX);
+    if (desk->count++ == 0) {
+        list_init(&desk->uploads);
+        desk->handler.message = on_keeper_message;
+        lanes_handle(node_lanes(edge), LANES_ARTIFACT, &desk->handler);
+    }
+    list_push_back(&desk->uploads, &upload->link);
+    put->upload = upload;
+    return ERR_OK;
+}

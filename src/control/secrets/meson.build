@@ -1,0 +1,1 @@
+control_sources += files('secrets.c', 'secrets_pin.c')

@@ -1,0 +1,330 @@
+/* Secrets: the keys, and the leader's care that all versions are sealed by its ring. See secrets.h.
+ *
+ * The steps of a rotation keep this right: from `add` on boxes are for both secrets, and the old
+ * box goes when the leader is at `drop`, where every node has the new secret. */
+#include "secrets/secrets.h"
+
+#include "duty/duty.h"
+#include "log/log.h"
+#include "mem/mem.h"
+#include "mutex/mutex.h"
+#include "node/node_ext.h"
+#include "seal/seal.h"
+
+#define SECRETS_FOREIGN                                                                            \
+    "it is sealed by another cluster secret: put that into line 2 of the secret's file on all "    \
+    "nodes and send SIGHUP, or set it again"
+#define SECRETS_DAMAGED "it is damaged: set it again"
+#define SECRETS_SOON    CLK_MS(50)
+#define SECRETS_AGAIN   CLK_MS(500)
+
+enum {
+    ANEW_BYTES = 128 * 1024 /* a command is full with so many */
+};
+
+struct secrets {
+    struct duty duty;
+    pthread_mutex_t lock; /* guards the keys */
+    struct seal_keys keys;
+    struct loop_timer timer;
+    struct node_reading reading;
+    struct node_proposal proposal;
+    bool reads;
+    bool proposes;
+    bool is_wanted; /* another pass, from the first row on */
+    /* Of the pass under way: */
+    struct buf command;
+    char from[SEALED_PATH_MAX + 1];
+    uint32_t from_version; /* 0: there is none */
+    uint32_t sealed;
+    uint32_t unopened;
+    uint32_t unopened_told;
+};
+
+static const struct node_call SECRETS_CALL = {.principal = {(const uint8_t *)"system:secrets", 14}};
+
+/* ---- sealing and opening --------------------------------------------------------------------- */
+
+static void wipe_value(struct buf *value)
+{
+    if (value->data != NULL) {
+        explicit_bzero(value->data, value->cap);
+    }
+    buf_done(value);
+}
+
+static enum err open_sealed(struct secrets *secrets, const struct sealed *sealed, struct buf *to)
+{
+    mutex_lock(&secrets->lock);
+    enum err err = seal_open(&secrets->keys, sealed, to);
+    mutex_unlock(&secrets->lock);
+    return err;
+}
+
+static enum err close_value(struct secrets *secrets, struct sealed_name name, struct bytes value,
+                            struct buf *to)
+{
+    mutex_lock(&secrets->lock);
+    enum err err = seal_close(&secrets->keys, name, value, to);
+    mutex_unlock(&secrets->lock);
+    return err;
+}
+
+static enum seal_fit fit_of(struct secrets *secrets, const struct sealed *sealed)
+{
+    mutex_lock(&secrets->lock);
+    const enum seal_fit fit = seal_fit(&secrets->keys, sealed->boxes);
+    mutex_unlock(&secrets->lock);
+    return fit;
+}
+
+static const char *why_foreign(struct secrets *secrets)
+{
+    mutex_lock(&secrets->lock);
+    const bool has_key = secrets->keys.count > 0;
+    mutex_unlock(&secrets->lock);
+    return has_key ? SECRETS_FOREIGN : SECRETS_KEYLESS;
+}
+
+const char *secrets_fault(struct secrets *secrets, const struct sealed *sealed)
+{
+    return fit_of(secrets, sealed) == SEAL_FOREIGN ? why_foreign(secrets) : NULL;
+}
+
+enum err secrets_open(struct secrets *secrets, struct table_txn *txn,
+                      const struct fleet_release *release, struct bytes text, struct buf *to,
+                      struct err_note *note)
+{
+    struct sealed_name name = {.version = 0};
+    struct sealed sealed;
+    if (sealed_name_parse(text, &name) && name.version == 0) {
+        name.version = sealed_pinned(release->secrets, name.path);
+    }
+    enum err err = name.version == 0 ? ERR_NOT_FOUND : sealed_get(txn, name, &sealed);
+    err = err == ERR_OK ? open_sealed(secrets, &sealed, to) : err;
+    if (err == ERR_OK) {
+        return ERR_OK;
+    }
+    return err_note_set(note, err, "secret %.*s#%u: %s", BYTES_PRINT(name.path), name.version,
+                        err == ERR_NOT_FOUND
+                            ? "it is not there: flotilla secret set, and deploy again"
+                        : err == ERR_DENIED  ? why_foreign(secrets)
+                        : err == ERR_CORRUPT ? SECRETS_DAMAGED
+                                             : err_text(err));
+}
+
+enum err secrets_put_encode(struct secrets *secrets, struct table_txn *txn, struct bytes path,
+                            struct bytes value, struct buf *to, uint32_t *ret_version)
+{
+    struct sealed sealed;
+    struct buf scratch;
+    enum err err = sealed_get(txn, (struct sealed_name){path, 0}, &sealed);
+    if (err != ERR_OK && err != ERR_NOT_FOUND) {
+        return err;
+    }
+    buf_init(&scratch, SEALED_BOXES_MAX);
+    const bool is_same = err == ERR_OK && open_sealed(secrets, &sealed, &scratch) == ERR_OK &&
+                         bytes_eq(buf_bytes(&scratch), value);
+    wipe_value(&scratch);
+    if (!is_same) {
+        sealed.name.version++;
+        err = close_value(secrets, sealed.name, value, &scratch);
+        sealed.boxes = buf_bytes(&scratch);
+        err = err == ERR_OK ? sealed_put_encode(&sealed, to) : err;
+        buf_done(&scratch);
+    }
+    if (err == ERR_OK) {
+        *ret_version = sealed.name.version;
+    }
+    return err;
+}
+
+/* ---- sealing anew ---------------------------------------------------------------------------- */
+
+static void read_sealed_rows(struct loop_timer *timer);
+
+static void pass_in(struct secrets *secrets, clk_ns delay)
+{
+    struct loop *loop = secrets->duty.loop;
+    if (!secrets->reads && !secrets->proposes && !loop_timer_is_set(&secrets->timer)) {
+        loop_timer_set(loop, &secrets->timer, loop_now(loop) + delay, read_sealed_rows);
+    }
+}
+
+static void want_pass(void *self)
+{
+    struct secrets *secrets = self;
+    secrets->is_wanted = true;
+    pass_in(secrets, SECRETS_SOON);
+}
+
+static void give_pass_up(struct secrets *secrets)
+{
+    secrets->from_version = 0;
+    secrets->is_wanted = true;
+    pass_in(secrets, SECRETS_AGAIN);
+}
+
+static enum err seal_anew(void *context, const struct sealed *sealed)
+{
+    struct secrets *secrets = context;
+    struct buf value;
+    struct buf boxes;
+    if (secrets->command.len >= ANEW_BYTES) {
+        secrets->from_version = sealed->name.version;
+        return bytes_to_cstr(sealed->name.path, secrets->from, sizeof(secrets->from)) == ERR_OK
+                   ? ERR_INCOMPLETE
+                   : ERR_CORRUPT;
+    }
+    if (fit_of(secrets, sealed) == SEAL_CURRENT) {
+        return ERR_OK;
+    }
+    buf_init(&value, SEALED_VALUE_MAX);
+    buf_init(&boxes, SEALED_BOXES_MAX);
+    enum err err = ERR_OK;
+    if (open_sealed(secrets, sealed, &value) == ERR_OK) {
+        err = close_value(secrets, sealed->name, buf_bytes(&value), &boxes);
+        err =
+            err == ERR_OK ? sealed_anew_encode(sealed, buf_bytes(&boxes), &secrets->command) : err;
+        secrets->sealed++;
+    } else {
+        secrets->unopened++;
+    }
+    wipe_value(&value);
+    buf_done(&boxes);
+    return err;
+}
+
+static void go_on_passing(struct secrets *secrets)
+{
+    if (secrets->from_version == 0 && secrets->sealed > 0) {
+        log_event(LOG_SEALED_ANEW, "versions=%u", secrets->sealed);
+    }
+    if (secrets->from_version == 0 && secrets->unopened > secrets->unopened_told) {
+        log_event(LOG_SEALED_UNOPENED, "versions=%u detail=%s", secrets->unopened,
+                  why_foreign(secrets));
+    }
+    secrets->unopened_told =
+        secrets->from_version == 0 ? secrets->unopened : secrets->unopened_told;
+    if (secrets->from_version > 0 || secrets->is_wanted) {
+        pass_in(secrets, 0);
+    }
+}
+
+static void on_sealed_anew(struct node_proposal *proposal, enum err err,
+                           const struct node_result *result)
+{
+    struct secrets *secrets = CONTAINER_OF(proposal, struct secrets, proposal);
+    (void)result;
+    secrets->proposes = false;
+    (err == ERR_OK ? go_on_passing : give_pass_up)(secrets);
+}
+
+static void on_sealed_rows(struct node_reading *reading, enum err err,
+                           const struct node_snapshot *snapshot)
+{
+    struct secrets *secrets = CONTAINER_OF(reading, struct secrets, reading);
+    struct sealed_name from = {bytes_of_str(secrets->from), secrets->from_version};
+    secrets->reads = false;
+    if (from.version == 0) {
+        from.path.len = 0;
+        secrets->sealed = secrets->unopened = 0;
+    }
+    secrets->from_version = 0;
+    err = err == ERR_OK ? sealed_each(snapshot->txn, from, seal_anew, secrets) : err;
+    err = err == ERR_INCOMPLETE ? ERR_OK : err;
+    if (err == ERR_OK && secrets->command.len > 0) {
+        err = node_propose(secrets->duty.edge, &SECRETS_CALL, SEALED_CMD_ANEW,
+                           buf_bytes(&secrets->command), &secrets->proposal);
+        secrets->proposes = err == ERR_OK;
+    }
+    buf_done(&secrets->command);
+    if (!secrets->proposes) {
+        (err == ERR_OK ? go_on_passing : give_pass_up)(secrets);
+    }
+}
+
+/* By a consistent read: a new leader has not applied all yet, and a change is told before a
+ * snapshot shows it. */
+static void read_sealed_rows(struct loop_timer *timer)
+{
+    struct secrets *secrets = CONTAINER_OF(timer, struct secrets, timer);
+    struct node_status *status = mem_alloc(sizeof(*status));
+    node_status_get(secrets->duty.edge, status);
+    const bool leads = status->meta.leader == status->self;
+    mem_free(status);
+    if (!leads) {
+        secrets->from_version = 0;
+        return;
+    }
+    secrets->is_wanted = secrets->is_wanted && secrets->from_version > 0;
+    secrets->reads = true;
+    if (node_read(secrets->duty.edge, &SECRETS_CALL, NODE_CONSISTENT, &secrets->reading) !=
+        ERR_OK) {
+        secrets->reads = false;
+        give_pass_up(secrets);
+    }
+}
+
+void secrets_set_ring(struct secrets *secrets, const struct secret_ring *ring)
+{
+    mutex_lock(&secrets->lock);
+    seal_keys_take(&secrets->keys, ring);
+    mutex_unlock(&secrets->lock);
+    enum err err = node_edge_post(secrets->duty.edge, want_pass, secrets);
+    CHECK(err == ERR_OK);
+}
+
+/* ---- life ------------------------------------------------------------------------------------ */
+
+static void on_sealed_change(struct duty *duty, const struct apply_change *change)
+{
+    (void)change;
+    want_pass(CONTAINER_OF(duty, struct secrets, duty));
+}
+
+static void on_secrets_upset(struct duty *duty, enum node_event event)
+{
+    (void)event;
+    want_pass(CONTAINER_OF(duty, struct secrets, duty));
+}
+
+static void open_secrets(struct duty *duty)
+{
+    duty_watch(duty, 0, TABLE_SEALED, bytes_of(NULL, 0), on_sealed_change);
+    want_pass(CONTAINER_OF(duty, struct secrets, duty));
+}
+
+static void close_secrets(struct duty *duty)
+{
+    struct secrets *secrets = CONTAINER_OF(duty, struct secrets, duty);
+    loop_timer_cancel(duty->loop, &secrets->timer);
+    if (secrets->reads) {
+        node_read_cancel(duty->edge, &secrets->reading);
+    }
+    if (secrets->proposes) {
+        node_propose_cancel(duty->edge, &secrets->proposal);
+    }
+    explicit_bzero(&secrets->keys, sizeof(secrets->keys));
+    duty_end(duty);
+}
+
+enum err secrets_start(struct node *node, const struct secret_ring *ring,
+                       struct secrets **ret_secrets)
+{
+    static const struct duty_kind kind = {open_secrets, on_secrets_upset, close_secrets};
+    struct secrets *secrets = mem_alloc(sizeof(*secrets));
+    *secrets = (struct secrets){.lock = PTHREAD_MUTEX_INITIALIZER,
+                                .reading.done = on_sealed_rows,
+                                .proposal.done = on_sealed_anew};
+    seal_keys_take(&secrets->keys, ring);
+    buf_init(&secrets->command, ANEW_BYTES + SEALED_COMMAND_MAX);
+    enum err err = duty_start(&secrets->duty, node, &kind);
+    *ret_secrets = err == ERR_OK ? secrets : NULL;
+    return err;
+}
+
+void secrets_stop(struct secrets *secrets, void (*on_stopped)(void *self), void *self)
+{
+    duty_stop(&secrets->duty, on_stopped, self);
+}

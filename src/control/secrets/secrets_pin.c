@@ -1,0 +1,137 @@
+/* Secrets: which versions a release has, and what its hash is. See secrets.h. */
+#include "mem/mem.h"
+#include "secrets/secrets.h"
+
+#include <openssl/sha.h>
+
+enum {
+    PINS_MAX = (MANIFEST_ENV_MAX + MANIFEST_ITEMS_MAX) * (SEALED_PATH_MAX + 8)
+};
+
+/* Of `env`, then `files`; false: there are no more. */
+static bool text_at(const struct manifest *manifest, uint32_t place, struct bytes *ret_text)
+{
+    const struct shape_list *list = place < manifest->env.count ? &manifest->env : &manifest->files;
+    place -= list == &manifest->env ? 0 : manifest->env.count;
+    if (place < list->count) {
+        *ret_text = list->at[place].text;
+    }
+    return place < list->count;
+}
+
+static enum err pin_text(struct table_txn *txn, struct bytes text, struct writer *pins,
+                         struct err_note *note)
+{
+    struct sealed_name name;
+    struct sealed sealed;
+    if (!sealed_name_parse(text, &name)) {
+        return err_note_set(note, ERR_BAD_INPUT, SEALED_PATH_RULE ", perhaps with #VERSION: %.*s",
+                            BYTES_PRINT(text));
+    }
+    enum err err = sealed_get(txn, name, &sealed);
+    if (err == ERR_NOT_FOUND) {
+        return name.version == 0
+                   ? err_note_set(note, err, "a secret is not set: flotilla secret set %.*s",
+                                  BYTES_PRINT(name.path))
+                   : err_note_set(
+                         note, err,
+                         "this version of a secret is not kept (flotilla secret list): %.*s",
+                         BYTES_PRINT(text));
+    }
+    if (err == ERR_OK) {
+        sealed_pin_write(pins, sealed.name);
+    }
+    return err == ERR_OK ? pins->err : err;
+}
+
+static void hash_release(const struct fleet_release *release, uint8_t hash[FLEET_HASH_BYTES])
+{
+    const struct bytes parts[] = {release->manifest, release->artifact, release->secrets};
+    uint8_t sums[3][SHA256_DIGEST_LENGTH];
+    for (size_t i = 0; i < 3; i++) {
+        (void)SHA256(parts[i].data, parts[i].len, sums[i]);
+    }
+    (void)SHA256((const uint8_t *)sums, sizeof(sums), hash);
+}
+
+enum err secrets_pin(struct table_txn *txn, struct arena *arena, struct fleet_release *release,
+                     struct err_note *note)
+{
+    struct manifest manifest;
+    struct bytes text;
+    struct buf pins;
+    const char *reason = "the manifest is too large";
+    uint8_t *hash = arena_alloc(arena, FLEET_HASH_BYTES);
+    enum err err =
+        hash == NULL ? ERR_FULL : manifest_load(release->manifest, arena, &manifest, &reason);
+    if (err != ERR_OK) {
+        return err_note_set(note, err, "%s", reason);
+    }
+    buf_init(&pins, PINS_MAX);
+    struct writer w = writer_of(&pins);
+    for (uint32_t i = 0; err == ERR_OK && text_at(&manifest, i, &text); i++) {
+        err = bytes_has_prefix(text, MANIFEST_SECRET) ? pin_text(txn, text, &w, note) : ERR_OK;
+    }
+    const uint8_t *kept = arena_dup(arena, buf_bytes(&pins));
+    err = err == ERR_OK && kept == NULL ? err_note_set(note, ERR_FULL, "%s", reason) : err;
+    if (err == ERR_OK) {
+        release->secrets = bytes_of(kept, pins.len);
+        release->hash = bytes_of(hash, FLEET_HASH_BYTES);
+        hash_release(release, hash);
+    }
+    buf_done(&pins);
+    return err;
+}
+
+/* ---- a new version is a new release ---------------------------------------------------------- */
+
+static enum err note_good_release(void *context, const struct fleet_row *row)
+{
+    if (row->release.phase <= FLEET_STABLE) {
+        *(struct fleet_release *)context = row->release;
+    }
+    return ERR_OK;
+}
+
+static bool follows_path(const struct fleet_release *release, struct bytes path,
+                         struct arena *arena)
+{
+    struct manifest manifest;
+    struct sealed_name name;
+    struct bytes text;
+    const char *reason = NULL;
+    if (manifest_load(release->manifest, arena, &manifest, &reason) != ERR_OK) {
+        return false;
+    }
+    for (uint32_t i = 0; text_at(&manifest, i, &text); i++) {
+        if (sealed_name_parse(text, &name) && name.version == 0 && bytes_eq(name.path, path)) {
+            return true;
+        }
+    }
+    return false;
+}
+
+enum err secrets_follow_encode(struct table_txn *txn, struct bytes service, struct bytes path,
+                               struct buf *to, struct err_note *note)
+{
+    struct fleet_release release = {.again = 0};
+    struct fleet_row row;
+    struct sealed newest;
+    struct arena arena;
+    enum err err = fleet_get(txn, FLEET_SERVICE, service, 0, &row);
+    err =
+        err == ERR_OK ? fleet_each(txn, FLEET_RELEASE, service, note_good_release, &release) : err;
+    const uint32_t pinned = sealed_pinned(release.secrets, path);
+    err =
+        err == ERR_OK && pinned > 0 ? sealed_get(txn, (struct sealed_name){path, 0}, &newest) : err;
+    if (err != ERR_OK || pinned == 0 || pinned == newest.name.version || row.service.removed) {
+        return err == ERR_NOT_FOUND ? ERR_OK : err;
+    }
+    arena_init(&arena, MANIFEST_ARENA_BYTES, (size_t)3 * MANIFEST_ARENA_BYTES);
+    if (follows_path(&release, path, &arena)) {
+        err = secrets_pin(txn, &arena, &release, note);
+        err = err == ERR_OK ? fleet_follow_encode(&release, row.service.revision, to) : err;
+    }
+    arena_done(&arena);
+    return err;
+}

@@ -1,0 +1,101 @@
+/* The headers of tar; see tar.h. */
+#include "archive/tar.h"
+
+enum {
+    TAR_MODE_AT = 100,
+    TAR_USER_AT = 108,
+    TAR_GROUP_AT = 116,
+    TAR_SIZE_AT = 124,
+    TAR_TIME_AT = 136,
+    TAR_SUM_AT = 148,
+    TAR_TYPE_AT = 156,
+    TAR_TARGET_AT = 157,
+    TAR_MAGIC_AT = 257,
+    TAR_PREFIX_AT = 345,
+    TAR_PREFIX_BYTES = 155,
+    TAR_SHORT = 8, /* bytes of a number */
+    TAR_LONG = 12
+};
+
+static const uint8_t TAR_MAGIC[] = {'u', 's', 't', 'a', 'r', 0, '0', '0'};
+
+/* Of a header, whose own sum counts as blanks. */
+static unsigned tar_sum(const uint8_t block[TAR_BLOCK])
+{
+    unsigned sum = 0;
+    for (size_t i = 0; i < TAR_BLOCK; i++) {
+        sum += i >= TAR_SUM_AT && i < TAR_TYPE_AT ? ' ' : block[i];
+    }
+    return sum;
+}
+
+static void tar_put_number(uint8_t *field, size_t len, uint64_t number)
+{
+    for (size_t i = len - 1; i > 0; i--, number /= 8) {
+        field[i - 1] = (uint8_t)('0' + number % 8);
+    }
+}
+
+static void tar_put_text(uint8_t *field, struct bytes text)
+{
+    if (text.len > 0) {
+        memcpy(field, text.data, text.len < TAR_NAME_BYTES ? text.len : TAR_NAME_BYTES);
+    }
+}
+
+void tar_head_write(const struct tar_head *head, uint8_t block[TAR_BLOCK])
+{
+    memset(block, 0, TAR_BLOCK);
+    tar_put_text(block, head->name);
+    tar_put_number(block + TAR_MODE_AT, TAR_SHORT, head->mode);
+    tar_put_number(block + TAR_USER_AT, TAR_SHORT, 0);
+    tar_put_number(block + TAR_GROUP_AT, TAR_SHORT, 0);
+    if (head->size < UINT64_C(1) << 33) {
+        tar_put_number(block + TAR_SIZE_AT, TAR_LONG, head->size);
+    } else { /* as GNU tar writes what eleven digits cannot say */
+        block[TAR_SIZE_AT] = 0x80;
+        put_u64_be(block + TAR_SIZE_AT + 4, head->size);
+    }
+    tar_put_number(block + TAR_TIME_AT, TAR_LONG, 0);
+    block[TAR_TYPE_AT] = head->type;
+    tar_put_text(block + TAR_TARGET_AT, head->target);
+    memcpy(block + TAR_MAGIC_AT, TAR_MAGIC, sizeof(TAR_MAGIC));
+    tar_put_number(block + TAR_SUM_AT, TAR_SHORT - 1, tar_sum(block));
+}
+
+static uint64_t tar_number(const uint8_t *field, size_t len)
+{
+    uint64_t number = 0;
+    if (field[0] == 0x80 && len == TAR_LONG) {
+        return get_u64_be(field + 4);
+    }
+    for (size_t i = 0; i < len; i++) {
+        number = field[i] >= '0' && field[i] <= '7' ? number * 8 + field[i] - '0' : number;
+    }
+    return number;
+}
+
+static struct bytes tar_text(const uint8_t *field, size_t len)
+{
+    return bytes_of(field, strnlen((const char *)field, len));
+}
+
+enum err tar_head_read(const uint8_t block[TAR_BLOCK], struct tar_head *ret_head)
+{
+    static const uint8_t ZEROS[TAR_BLOCK];
+    if (memcmp(block, ZEROS, TAR_BLOCK) == 0) {
+        return ERR_NOT_FOUND;
+    }
+    if (tar_number(block + TAR_SUM_AT, TAR_SHORT) != tar_sum(block)) {
+        return ERR_CORRUPT;
+    }
+    const bool is_ustar = memcmp(block + TAR_MAGIC_AT, TAR_MAGIC, sizeof(TAR_MAGIC)) == 0;
+    *ret_head = (struct tar_head){
+        .type = block[TAR_TYPE_AT] == 0 ? TAR_FILE : block[TAR_TYPE_AT],
+        .mode = (uint32_t)tar_number(block + TAR_MODE_AT, TAR_SHORT),
+        .size = tar_number(block + TAR_SIZE_AT, TAR_LONG),
+        .prefix = tar_text(block + TAR_PREFIX_AT, is_ustar ? TAR_PREFIX_BYTES : 0),
+        .name = tar_text(block, TAR_NAME_BYTES),
+        .target = tar_text(block + TAR_TARGET_AT, TAR_NAME_BYTES)};
+    return ERR_OK;
+}

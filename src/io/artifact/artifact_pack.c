@@ -1,0 +1,362 @@
+/* Artifacts: a directory is packed, depth first, the names of each in the order of their bytes. */
+#include "archive/tar.h"
+#include "artifact/artifact_priv.h"
+#include "file/file.h"
+#include "mem/mem.h"
+
+#include <dirent.h>
+#include <errno.h>
+#include <fcntl.h>
+#include <fnmatch.h>
+#include <stdlib.h>
+#include <sys/stat.h>
+#include <unistd.h>
+#include <zstd.h>
+
+#define CLUSTER_SECRET BYTES_LITERAL("flotilla-secret-1:")
+
+enum {
+    PACK_LEVEL = 3,
+    LISTING_MAX = 64 * 1024 * 1024 /* bytes of the names of one directory */
+};
+
+struct packer {
+    const struct artifact_source *source;
+    struct err_note *note;
+    int to_fd;
+    struct stat to;
+    ZSTD_CCtx *zstd;
+    EVP_MD_CTX *sum;
+    struct artifact_packed packed;
+    uint64_t tar_bytes;
+    uint32_t entries;
+    uint32_t depth;                /* directories that `path` lies in */
+    char path[ARTIFACT_PATH_MAX];  /* of what is being packed, from the top */
+    char other[ARTIFACT_PATH_MAX]; /* a pattern, or a link's target */
+    uint8_t in[ARTIFACT_STEP];
+    uint8_t out[ARTIFACT_STEP];
+};
+
+static enum err pack_children(struct packer *p, DIR *dir);
+
+/* ---- bytes ----------------------------------------------------------------------------------- */
+
+static enum err pack_too_large(struct packer *p, const char *limit)
+{
+    return err_note_set(
+        p->note, ERR_TOO_LARGE,
+        "a release has at most %s: leave something out with `ignore` (reached at %s)", limit,
+        p->path);
+}
+
+static enum err pack_compress(struct packer *p, struct bytes plain, ZSTD_EndDirective how)
+{
+    ZSTD_inBuffer in = {plain.data, plain.len, 0};
+    size_t left = 1;
+    while (how == ZSTD_e_end ? left > 0 : in.pos < in.size) {
+        ZSTD_outBuffer out = {p->out, sizeof(p->out), 0};
+        left = ZSTD_compressStream2(p->zstd, &out, &in, how);
+        CHECK(!ZSTD_isError(left));
+        artifact_sum_add(p->sum, bytes_of(p->out, out.pos));
+        p->packed.bytes += out.pos;
+        if (file_write_fd(p->to_fd, bytes_of(p->out, out.pos)) != ERR_OK) {
+            return artifact_fail("the packed file", p->note);
+        }
+    }
+    p->tar_bytes += plain.len;
+    if (p->tar_bytes >= ARTIFACT_CONTENTS_MAX || p->packed.bytes > ARTIFACT_BYTES_MAX) {
+        return pack_too_large(p, "8 GiB, and 4 GiB when packed");
+    }
+    return ERR_OK;
+}
+
+static enum err pack_zeros(struct packer *p, size_t count)
+{
+    static const uint8_t ZEROS[2 * TAR_BLOCK];
+    return pack_compress(p, bytes_of(ZEROS, count), ZSTD_e_continue);
+}
+
+static enum err pack_block(struct packer *p, const struct tar_head *head)
+{
+    uint8_t block[TAR_BLOCK];
+    tar_head_write(head, block);
+    return pack_compress(p, bytes_of(block, sizeof(block)), ZSTD_e_continue);
+}
+
+static enum err pack_long(struct packer *p, enum tar_type type, struct bytes text)
+{
+    if (text.len < TAR_NAME_BYTES) {
+        return ERR_OK;
+    }
+    const struct tar_head head = {
+        .type = (uint8_t)type, .size = text.len + 1, .name = BYTES_LITERAL("././@LongLink")};
+    enum err err = pack_block(p, &head);
+    err = err == ERR_OK ? pack_compress(p, text, ZSTD_e_continue) : err;
+    return err == ERR_OK ? pack_zeros(p, 1 + tar_padding(head.size)) : err;
+}
+
+static enum err pack_head(struct packer *p, struct tar_head head)
+{
+    if (++p->entries > ARTIFACT_ENTRIES_MAX) {
+        return pack_too_large(p, "500,000 files");
+    }
+    head.name = bytes_of_str(p->path);
+    enum err err = pack_long(p, TAR_LONG_TARGET, head.target);
+    err = err == ERR_OK ? pack_long(p, TAR_LONG_NAME, head.name) : err;
+    return err == ERR_OK ? pack_block(p, &head) : err;
+}
+
+/* ---- what is left out ------------------------------------------------------------------------ */
+
+static void pack_remark(struct packer *p, const char *text)
+{
+    p->source->remark(p->source->self, p->path, text);
+}
+
+static bool pattern_matches(char *pattern, const char *path, const char *name, bool is_dir)
+{
+    const size_t len = strlen(pattern);
+    if (len > 0 && pattern[len - 1] == '/') {
+        pattern[len - 1] = '\0';
+        if (!is_dir) {
+            return false;
+        }
+    }
+    if (strchr(pattern, '/') == NULL) {
+        return fnmatch(pattern, name, 0) == 0;
+    }
+    pattern += pattern[0] == '/' ? 1 : strncmp(pattern, "./", 2) == 0 ? 2 : 0;
+    char *stars = strstr(pattern, "**");
+    if (fnmatch(pattern, path, stars == NULL ? FNM_PATHNAME : 0) == 0) {
+        return true;
+    }
+    if (stars == NULL || stars[2] != '/') {
+        return false;
+    }
+    memmove(stars, stars + 3, strlen(stars + 3) + 1); /* no directory at all in their place */
+    return fnmatch(pattern, path, strstr(pattern, "**") == NULL ? FNM_PATHNAME : 0) == 0;
+}
+
+static bool is_left_out(struct packer *p, const char *name, bool is_dir)
+{
+    for (size_t i = 0; i < p->source->ignore_count; i++) {
+        if (bytes_to_cstr(p->source->ignore[i], p->other, sizeof(p->other)) == ERR_OK &&
+            pattern_matches(p->other, p->path, name, is_dir)) {
+            return true;
+        }
+    }
+    return strcmp(name, ".git") == 0;
+}
+
+static bool is_data_directory(int fd)
+{
+    return faccessat(fd, "identity", F_OK, 0) == 0 && faccessat(fd, "lock", F_OK, 0) == 0 &&
+           faccessat(fd, "snapshots", F_OK, 0) == 0;
+}
+
+/* Whether a relative target leaves the top, by its leading "../" alone. */
+static bool leads_outside(const char *target, uint32_t depth)
+{
+    uint32_t up = 0;
+    while (strncmp(target, "..", 2) == 0 && (target[2] == '/' || target[2] == '\0')) {
+        target += target[2] == '/' ? 3 : 2;
+        up++;
+    }
+    return up > depth;
+}
+
+/* ---- entries --------------------------------------------------------------------------------- */
+
+static enum err pack_content(struct packer *p, int fd, const struct stat *seen)
+{
+    const uint64_t size = (uint64_t)seen->st_size;
+    ssize_t got = read(fd, p->in, sizeof(p->in));
+    if (got > 0 && bytes_has_prefix(bytes_of(p->in, (size_t)got), CLUSTER_SECRET)) {
+        pack_remark(p, "is left out: it is a cluster's secret");
+        return ERR_OK;
+    }
+    if (size >= ARTIFACT_CONTENTS_MAX) {
+        return pack_too_large(p, "8 GiB");
+    }
+    const uint32_t mode = (seen->st_mode & S_IXUSR) != 0 ? 0755 : 0644;
+    enum err err =
+        got < 0 ? artifact_fail(p->path, p->note)
+                : pack_head(p, (struct tar_head){.type = TAR_FILE, .mode = mode, .size = size});
+    uint64_t done = 0;
+    while (err == ERR_OK && got > 0 && done <= size) {
+        done += (uint64_t)got;
+        err = pack_compress(p, bytes_of(p->in, (size_t)got), ZSTD_e_continue);
+        got = read(fd, p->in, sizeof(p->in));
+        err = err == ERR_OK && got < 0 ? artifact_fail(p->path, p->note) : err;
+    }
+    if (err == ERR_OK && done != size) {
+        return err_note_set(p->note, ERR_CONFLICT,
+                            "%s changed while it was packed: try again, or name it in `ignore`",
+                            p->path);
+    }
+    p->packed.files++;
+    p->packed.content_bytes += size;
+    return err == ERR_OK ? pack_zeros(p, tar_padding(size)) : err;
+}
+
+static enum err pack_file(struct packer *p, int at, const char *name, const struct stat *seen)
+{
+    if (seen->st_dev == p->to.st_dev && seen->st_ino == p->to.st_ino) {
+        return ERR_OK;
+    }
+    int fd = openat(at, name, O_RDONLY | O_NOFOLLOW | O_NONBLOCK | O_CLOEXEC);
+    if (fd < 0) {
+        return artifact_fail(p->path, p->note);
+    }
+    enum err err = pack_content(p, fd, seen);
+    (void)close(fd);
+    return err;
+}
+
+static enum err pack_link(struct packer *p, int at, const char *name)
+{
+    ssize_t len = readlinkat(at, name, p->other, sizeof(p->other));
+    if (len < 0) {
+        return artifact_fail(p->path, p->note);
+    }
+    if ((size_t)len == sizeof(p->other)) {
+        return pack_too_large(p, "3071 bytes in a link's target");
+    }
+    p->other[len] = '\0';
+    if (leads_outside(p->other, p->depth)) {
+        pack_remark(p, "is a link to something outside of the directory, which is not packed");
+    }
+    return pack_head(
+        p, (struct tar_head){.type = TAR_LINK, .mode = 0777, .target = bytes_of_str(p->other)});
+}
+
+/* The top has an empty path, and no header. */
+static enum err pack_directory(struct packer *p, int at, const char *name)
+{
+    const bool is_top = p->path[0] == '\0';
+    int fd = openat(at, name, O_RDONLY | O_DIRECTORY | O_CLOEXEC | (is_top ? 0 : O_NOFOLLOW));
+    DIR *dir = fd < 0 ? NULL : fdopendir(fd);
+    if (dir == NULL) {
+        return artifact_fail(is_top ? name : p->path, p->note);
+    }
+    enum err err = ERR_OK;
+    if (is_top) {
+        err = is_data_directory(fd)
+                  ? err_note_set(p->note, ERR_BAD_INPUT, "%s is a node's data directory", name)
+                  : pack_children(p, dir);
+    } else if (is_data_directory(fd)) {
+        pack_remark(p, "is left out: it is a node's data directory");
+    } else if (p->depth + 1 == ARTIFACT_DEPTH_MAX) {
+        err = pack_too_large(p, "99 directories in a path");
+    } else {
+        err = pack_head(p, (struct tar_head){.type = TAR_DIRECTORY, .mode = 0755});
+        p->depth++;
+        err = err == ERR_OK ? pack_children(p, dir) : err;
+        p->depth--;
+    }
+    (void)closedir(dir);
+    return err;
+}
+
+static enum err pack_entry(struct packer *p, int at, const char *name)
+{
+    struct stat seen;
+    const bool is_there = fstatat(at, name, &seen, AT_SYMLINK_NOFOLLOW) == 0;
+    const enum err err = is_there ? ERR_OK : artifact_fail(p->path, p->note);
+    if (is_left_out(p, name, is_there && S_ISDIR(seen.st_mode))) {
+        return ERR_OK;
+    }
+    if (!is_there) {
+        return err;
+    }
+    switch (seen.st_mode & S_IFMT) {
+    case S_IFREG:
+        return pack_file(p, at, name, &seen);
+    case S_IFDIR:
+        return pack_directory(p, at, name);
+    case S_IFLNK:
+        return pack_link(p, at, name);
+    default:
+        pack_remark(p, "is left out: it is a socket, a pipe or a device");
+        return ERR_OK;
+    }
+}
+
+/* ---- directories ----------------------------------------------------------------------------- */
+
+static int compare_listed(const void *a, const void *b)
+{
+    return strcmp(*(const char *const *)a, *(const char *const *)b);
+}
+
+/* Each name with its terminating zero. */
+static enum err list_names(struct packer *p, DIR *dir, struct buf *names, size_t *count)
+{
+    for (;;) {
+        errno = 0;
+        const struct dirent *entry = readdir(dir);
+        if (entry == NULL) {
+            return errno == 0 ? ERR_OK : artifact_fail(p->path, p->note);
+        }
+        if (strcmp(entry->d_name, ".") == 0 || strcmp(entry->d_name, "..") == 0) {
+            continue;
+        }
+        if (buf_append(names, bytes_of(entry->d_name, strlen(entry->d_name) + 1)) != ERR_OK) {
+            return pack_too_large(p, "500,000 files");
+        }
+        ++*count;
+    }
+}
+
+static enum err pack_children(struct packer *p, DIR *dir)
+{
+    struct buf names;
+    size_t count = 0;
+    buf_init(&names, LISTING_MAX);
+    enum err err = list_names(p, dir, &names, &count);
+    const char **sorted = mem_alloc_array(count, sizeof(*sorted));
+    for (size_t i = 0, at = 0; i < count; i++) {
+        sorted[i] = (const char *)names.data + at;
+        at += strlen(sorted[i]) + 1;
+    }
+    qsort(sorted, count, sizeof(*sorted), compare_listed);
+    const size_t len = strlen(p->path);
+    const size_t name_at = len > 0 ? len + 1 : 0;
+    for (size_t i = 0; err == ERR_OK && i < count; i++) {
+        p->path[len] = '/';
+        if (bytes_to_cstr(bytes_of_str(sorted[i]), p->path + name_at, sizeof(p->path) - name_at) ==
+            ERR_OK) {
+            err = pack_entry(p, dirfd(dir), sorted[i]);
+        } else {
+            p->path[len] = '\0';
+            err = pack_too_large(p, "3071 bytes in a path");
+        }
+    }
+    p->path[len] = '\0';
+    mem_free(sorted);
+    buf_done(&names);
+    return err;
+}
+
+enum err artifact_pack(const struct artifact_source *source, int to_fd,
+                       struct artifact_packed *ret_packed, struct err_note *note)
+{
+    struct packer *p = mem_alloc(sizeof(*p));
+    p->source = source;
+    p->note = note;
+    p->to_fd = to_fd;
+    p->zstd = ZSTD_createCCtx();
+    p->sum = artifact_sum_new();
+    CHECK(p->zstd != NULL && fstat(to_fd, &p->to) == 0);
+    (void)ZSTD_CCtx_setParameter(p->zstd, ZSTD_c_compressionLevel, PACK_LEVEL);
+    enum err err = pack_directory(p, AT_FDCWD, source->dir);
+    err = err == ERR_OK ? pack_zeros(p, (size_t)2 * TAR_BLOCK) : err;
+    err = err == ERR_OK ? pack_compress(p, bytes_of(NULL, 0), ZSTD_e_end) : err;
+    p->packed.hash = artifact_sum_end(p->sum);
+    if (err == ERR_OK) {
+        *ret_packed = p->packed;
+    }
+    (void)ZSTD_freeCCtx(p->zstd);
+    mem_free(p);
+    return err;
+}

@@ -1,0 +1,303 @@
+/* Artifacts: unpacking. The system never gets a name with a slash in it, nor "..": each directory
+ * of a path is opened by itself without following a link, and what is made in the last one must
+ * not be there yet. So a link may point anywhere. A directory has to come before what is in it. */
+#include "archive/tar.h"
+#include "artifact/artifact_priv.h"
+#include "file/file.h"
+#include "mem/mem.h"
+
+#include <errno.h>
+#include <fcntl.h>
+#include <stdio.h>
+#include <sys/stat.h>
+#include <unistd.h>
+#include <zstd.h>
+
+enum {
+    WINDOW_LOG_MAX = 23, /* 8 MiB, as of zstd -19 */
+    ASK_EVERY = 4 * 1024 * 1024,
+    ENTRY_BYTES = 4096 /* that a name is taken to cost on the disk */
+};
+
+struct unpacker {
+    const struct artifact_sink *sink;
+    struct err_note *note;
+    int from_fd;
+    ZSTD_DCtx *zstd;
+    ZSTD_inBuffer packed;
+    struct bytes plain; /* in `out`, not taken yet */
+    uint64_t tar_bytes;
+    uint64_t allowed; /* bytes that may be written without asking */
+    uint32_t entries;
+    int parent_fd; /* of the entry before; -1: none */
+    char parent[ARTIFACT_PATH_MAX];
+    char path[ARTIFACT_PATH_MAX];   /* "": no long one has come */
+    char target[ARTIFACT_PATH_MAX]; /* likewise */
+    uint8_t in[ARTIFACT_STEP];
+    uint8_t out[ARTIFACT_STEP];
+};
+
+static enum err unpack_unsound(struct unpacker *u, const char *why)
+{
+    return err_note_set(u->note, ERR_BAD_INPUT, "%s%s%.150s", why, u->path[0] == '\0' ? "" : ": ",
+                        u->path);
+}
+
+/* What the system refuses because of the names is the artifact's fault. */
+static enum err unpack_failed(struct unpacker *u)
+{
+    const bool by_name = errno == EEXIST || errno == ELOOP || errno == ENOTDIR || errno == ENOENT ||
+                         errno == ENAMETOOLONG;
+    enum err err = artifact_fail(u->path, u->note);
+    return by_name ? ERR_BAD_INPUT : err;
+}
+
+/* ---- bytes ----------------------------------------------------------------------------------- */
+
+static enum err unpack_more(struct unpacker *u)
+{
+    for (;;) {
+        ZSTD_outBuffer out = {u->out, sizeof(u->out), 0};
+        /* A call without input may still have something to give. */
+        if (ZSTD_isError(ZSTD_decompressStream(u->zstd, &out, &u->packed))) {
+            return unpack_unsound(u, "it is not compressed by zstd, up to level 19");
+        }
+        if (out.pos > 0) {
+            u->plain = bytes_of(u->out, out.pos);
+            return ERR_OK;
+        }
+        if (u->packed.pos < u->packed.size) {
+            continue;
+        }
+        ssize_t got = read(u->from_fd, u->in, sizeof(u->in));
+        if (got <= 0) {
+            return got < 0 ? artifact_fail("the packed file", u->note)
+                           : unpack_unsound(u, "it ends too early");
+        }
+        u->packed = (ZSTD_inBuffer){u->in, (size_t)got, 0};
+    }
+}
+
+/* The next bytes of the tar: some, and at most so many. */
+static enum err unpack_take(struct unpacker *u, uint64_t most, struct bytes *ret_piece)
+{
+    enum err err = u->plain.len == 0 ? unpack_more(u) : ERR_OK;
+    if (err == ERR_OK) {
+        *ret_piece = bytes_of(u->plain.data, most < u->plain.len ? most : u->plain.len);
+        u->plain = bytes_from(u->plain, ret_piece->len);
+    }
+    return err;
+}
+
+/* dest NULL: they are passed over. */
+static enum err unpack_read(struct unpacker *u, void *dest, size_t size)
+{
+    struct bytes piece = {NULL, 0};
+    for (size_t done = 0; done < size; done += piece.len) {
+        enum err err = unpack_take(u, size - done, &piece);
+        if (err != ERR_OK) {
+            return err;
+        }
+        if (dest != NULL) {
+            memcpy((uint8_t *)dest + done, piece.data, piece.len);
+        }
+    }
+    return ERR_OK;
+}
+
+static enum err unpack_spend(struct unpacker *u, size_t bytes)
+{
+    enum err err = ERR_OK;
+    if (u->allowed < bytes) {
+        err = u->sink->may_write(u->sink->self, ASK_EVERY, u->note);
+        u->allowed = ASK_EVERY;
+    }
+    u->allowed -= bytes;
+    return err;
+}
+
+/* ---- names ----------------------------------------------------------------------------------- */
+
+static enum err unpack_long(struct unpacker *u, uint64_t size, char dest[ARTIFACT_PATH_MAX])
+{
+    if (size == 0 || size > ARTIFACT_PATH_MAX || dest[0] != '\0') {
+        return unpack_unsound(u, "a name is too long, or there are two for one file");
+    }
+    enum err err = unpack_read(u, dest, size);
+    const bool is_ended = dest[0] != '\0' && dest[size - 1] == '\0';
+    dest[size - 1] = '\0';
+    err = err == ERR_OK && !is_ended ? unpack_unsound(u, "a long name is malformed") : err;
+    return err == ERR_OK ? unpack_read(u, NULL, tar_padding(size)) : err;
+}
+
+/* Takes "." and needless slashes out of the path; of the top itself nothing is left. */
+static enum err unpack_tidy_path(struct unpacker *u)
+{
+    struct bytes rest = bytes_of_str(u->path);
+    size_t len = 0;
+    uint32_t depth = 0;
+    if (u->path[0] == '/') {
+        return unpack_unsound(u, "a path is absolute");
+    }
+    while (rest.len > 0) {
+        const struct bytes name = bytes_of(rest.data, bytes_find(rest, '/'));
+        rest = bytes_from(rest, name.len < rest.len ? name.len + 1 : name.len);
+        if (name.len == 0 || bytes_eq_str(name, ".")) {
+            continue;
+        }
+        if (bytes_eq_str(name, "..") || ++depth > ARTIFACT_DEPTH_MAX) {
+            return unpack_unsound(u, "a path has \"..\" in it, or is too deep");
+        }
+        if (len > 0) {
+            u->path[len++] = '/';
+        }
+        memmove(u->path + len, name.data, name.len);
+        len += name.len;
+    }
+    u->path[len] = '\0';
+    return ERR_OK;
+}
+
+static void unpack_leave(struct unpacker *u)
+{
+    if (u->parent_fd >= 0) {
+        (void)close(u->parent_fd);
+    }
+    u->parent_fd = -1;
+}
+
+/* parent_fd becomes the directory that the first len bytes of the path name. */
+static enum err unpack_enter(struct unpacker *u, size_t len)
+{
+    if (u->parent_fd >= 0 && bytes_eq_str(bytes_of(u->path, len), u->parent)) {
+        return ERR_OK;
+    }
+    unpack_leave(u);
+    memcpy(u->parent, u->path, len);
+    u->parent[len] = '\0';
+    u->parent_fd = fcntl(u->sink->dir_fd, F_DUPFD_CLOEXEC, 0);
+    enum err err = u->parent_fd < 0 ? unpack_failed(u) : ERR_OK;
+    for (size_t at = 0; err == ERR_OK && at < len;) {
+        const size_t end = at + strcspn(u->parent + at, "/");
+        u->parent[end] = '\0';
+        int fd =
+            openat(u->parent_fd, u->parent + at, O_PATH | O_DIRECTORY | O_NOFOLLOW | O_CLOEXEC);
+        err = fd < 0 ? unpack_failed(u) : ERR_OK;
+        unpack_leave(u);
+        u->parent_fd = fd;
+        u->parent[end] = end < len ? '/' : '\0';
+        at = end + 1;
+    }
+    return err;
+}
+
+/* ---- entries --------------------------------------------------------------------------------- */
+
+static enum err unpack_file(struct unpacker *u, const char *name, const struct tar_head *head)
+{
+    const mode_t mode = (head->mode & S_IXUSR) != 0 ? 0555 : 0444;
+    int fd = openat(u->parent_fd, name, O_WRONLY | O_CREAT | O_EXCL | O_CLOEXEC, 0600);
+    if (fd < 0) {
+        return unpack_failed(u);
+    }
+    enum err err = ERR_OK;
+    struct bytes piece = {NULL, 0};
+    for (uint64_t left = head->size; err == ERR_OK && left > 0; left -= piece.len) {
+        err = unpack_take(u, left, &piece);
+        err = err == ERR_OK ? unpack_spend(u, piece.len) : err;
+        if (err == ERR_OK && file_write_fd(fd, piece) != ERR_OK) {
+            err = unpack_failed(u);
+        }
+    }
+    if (err == ERR_OK && fchmod(fd, mode) != 0) {
+        err = unpack_failed(u);
+    }
+    (void)close(fd);
+    return err == ERR_OK ? unpack_read(u, NULL, tar_padding(head->size)) : err;
+}
+
+static enum err unpack_make(struct unpacker *u, const struct tar_head *head)
+{
+    const char *slash = strrchr(u->path, '/');
+    const char *name = slash == NULL ? u->path : slash + 1;
+    enum err err = unpack_enter(u, slash == NULL ? 0 : (size_t)(slash - u->path));
+    err = err == ERR_OK ? unpack_spend(u, ENTRY_BYTES) : err;
+    if (err != ERR_OK) {
+        return err;
+    }
+    if (head->type == TAR_FILE) {
+        return unpack_file(u, name, head);
+    }
+    const bool made = head->type == TAR_LINK ? symlinkat(u->target, u->parent_fd, name) == 0
+                                             : mkdirat(u->parent_fd, name, 0700) == 0 &&
+                                                   fchmodat(u->parent_fd, name, 0755, 0) == 0;
+    return made ? ERR_OK : unpack_failed(u);
+}
+
+static enum err unpack_entry(struct unpacker *u, const struct tar_head *head)
+{
+    if (u->path[0] == '\0') {
+        (void)snprintf(u->path, sizeof(u->path), "%.*s%s%.*s", BYTES_PRINT(head->prefix),
+                       head->prefix.len > 0 ? "/" : "", BYTES_PRINT(head->name));
+    }
+    if (u->target[0] == '\0') {
+        (void)snprintf(u->target, sizeof(u->target), "%.*s", BYTES_PRINT(head->target));
+    }
+    const bool has_no_content = head->type == TAR_DIRECTORY || head->type == TAR_LINK;
+    if (head->type != TAR_FILE && !(has_no_content && head->size == 0)) {
+        return unpack_unsound(u, "only files, directories and symbolic links are taken "
+                                 "(tar --format=gnu --hard-dereference)");
+    }
+    if (++u->entries > ARTIFACT_ENTRIES_MAX) {
+        return err_note_set(u->note, ERR_TOO_LARGE, "it has more than 500,000 files");
+    }
+    enum err err = unpack_tidy_path(u);
+    if (err == ERR_OK && (u->path[0] != '\0' || head->type != TAR_DIRECTORY)) {
+        err = unpack_make(u, head);
+    }
+    u->path[0] = '\0';
+    u->target[0] = '\0';
+    return err;
+}
+
+static enum err unpack_all(struct unpacker *u)
+{
+    uint8_t block[TAR_BLOCK];
+    struct tar_head head;
+    enum err err = ERR_OK;
+    while (err == ERR_OK && (err = unpack_read(u, block, sizeof(block))) == ERR_OK) {
+        err = tar_head_read(block, &head);
+        if (err != ERR_OK) {
+            return err == ERR_NOT_FOUND ? ERR_OK : unpack_unsound(u, "it has no tar in it");
+        }
+        u->tar_bytes += TAR_BLOCK + head.size;
+        if (head.size >= ARTIFACT_CONTENTS_MAX || u->tar_bytes >= ARTIFACT_CONTENTS_MAX) {
+            return err_note_set(u->note, ERR_TOO_LARGE, "it has 8 GiB or more in it");
+        }
+        err = head.type == TAR_LONG_NAME     ? unpack_long(u, head.size, u->path)
+              : head.type == TAR_LONG_TARGET ? unpack_long(u, head.size, u->target)
+                                             : unpack_entry(u, &head);
+    }
+    return err;
+}
+
+enum err artifact_unpack(int from_fd, const struct artifact_sink *sink, uint32_t *ret_entries,
+                         struct err_note *note)
+{
+    struct unpacker *u = mem_alloc(sizeof(*u));
+    u->sink = sink;
+    u->note = note;
+    u->from_fd = from_fd;
+    u->parent_fd = -1;
+    u->zstd = ZSTD_createDCtx();
+    CHECK(u->zstd != NULL);
+    (void)ZSTD_DCtx_setParameter(u->zstd, ZSTD_d_windowLogMax, WINDOW_LOG_MAX);
+    enum err err = unpack_all(u);
+    if (err == ERR_OK) {
+        *ret_entries = u->entries;
+    }
+    unpack_leave(u);
+    (void)ZSTD_freeDCtx(u->zstd);
+    mem_free(u);
+    return err;
+}

@@ -1,0 +1,303 @@
+/* control/artifacts on whole nodes: who wants one gets it from any that has it, and what nobody
+ * needs goes. */
+#include "artifacts/artifacts.h"
+
+#include "file/file.h"
+#include "fleet/fleet.h"
+#include "logs_node.h"
+#include "node_test.h"
+#include "rnd/rnd.h"
+
+#include <fcntl.h>
+#include <stdio.h>
+#include <sys/mman.h>
+#include <sys/stat.h>
+#include <unistd.h>
+
+#define OK(call) assert_int_equal((call), ERR_OK)
+#define NAMED    "\1\4\0shop\2\1\0x"
+
+enum {
+    NODES = 3,
+    CONTENT = 1200 * 1000, /* three pieces, two writes */
+    PATH = 512
+};
+
+static struct test_cluster cluster;
+static struct artifacts *parts[NODES];
+
+struct sample {
+    struct artifact_packed packed;
+    uint8_t bytes[CONTENT + 4096];
+};
+
+static struct sample sample;
+
+static void make_sample(void)
+{
+    static struct rnd rnd;
+    static uint64_t seed;
+    char path[PATH];
+    rnd_init(&rnd, ++seed);
+    for (size_t i = 0; i < CONTENT; i += sizeof(uint64_t)) {
+        put_u64(sample.bytes + i, rnd_u64(&rnd));
+    }
+    (void)snprintf(path, sizeof(path), "%s/in", cluster.dir);
+    (void)mkdir(path, 0700);
+    const int dir = open(path, O_RDONLY);
+    const int file = openat(dir, "file", O_WRONLY | O_CREAT, 0600);
+    const int packed = memfd_create("packed", 0);
+    OK(file_write_fd(file, bytes_of(sample.bytes, CONTENT)));
+    OK(artifact_pack(&(struct artifact_source){.dir = path}, packed, &sample.packed, NULL));
+    assert_int_equal(pread(packed, sample.bytes, sizeof(sample.bytes), 0), sample.packed.bytes);
+    assert_int_equal(close(dir) | close(file) | close(packed), 0);
+}
+
+static const char *path_at(uint32_t node, const char *home, const char *end)
+{
+    static char path[PATH];
+    char dir[PATH / 2];
+    char name[ARTIFACT_NAME_MAX];
+    (void)snprintf(path, sizeof(path), "%s/%s/%s%s",
+                   test_cluster_dir(&cluster, node, dir, sizeof(dir)), home,
+                   artifact_name(&sample.packed.hash, name), end);
+    return path;
+}
+
+static bool is_at(uint32_t node, const char *home)
+{
+    return access(path_at(node, home, ""), F_OK) == 0;
+}
+
+static void wait_at(uint32_t node, const char *home, bool is_there)
+{
+    const clk_ns deadline = loop_clock() + CLK_S(60);
+    while (is_at(node, home) != is_there) {
+        assert_true(loop_clock() < deadline);
+        (void)usleep(10000);
+    }
+}
+
+/* The first so many bytes of the sample, as a file that no node has been told of. */
+static void plant(uint32_t node, const char *end, size_t size)
+{
+    char home[PATH];
+    (void)snprintf(home, sizeof(home), "%s", path_at(node, "artifacts", end));
+    *strrchr(home, '/') = '\0';
+    (void)mkdir(home, 0700);
+    const int fd = open(path_at(node, "artifacts", end), O_WRONLY | O_CREAT | O_TRUNC, 0600);
+    OK(file_write_fd(fd, bytes_of(sample.bytes, size)));
+    assert_int_equal(close(fd), 0);
+}
+
+static void start_part(uint32_t node, clk_ns grace)
+{
+    struct err_note note = {{0}};
+    OK(artifacts_start(cluster.nodes[node], &(struct artifacts_cfg){.grace = grace}, &parts[node],
+                       &note));
+}
+
+static void stop_part(uint32_t node)
+{
+    artifacts_stop(parts[node], say_done, NULL);
+    wait_done();
+}
+
+/* ---- putting and wanting --------------------------------------------------------------------- */
+
+static struct {
+    struct artifacts_put put;
+    struct bytes left;
+    enum err err;
+} sending;
+
+static void send_more(struct artifacts_put *put)
+{
+    while (sending.left.len > 0) {
+        const struct bytes piece =
+            bytes_of(sending.left.data, sending.left.len < 65536 ? sending.left.len : 65536);
+        sending.left = bytes_from(sending.left, piece.len);
+        if (!artifacts_put_write(put, piece)) {
+            return;
+        }
+    }
+    artifacts_put_end(put);
+}
+
+static void on_sent(struct artifacts_put *put, enum err err, const char *text)
+{
+    (void)text;
+    sending.err = err;
+    say_done(put);
+}
+
+static void begin_sending(void *self)
+{
+    const struct artifacts_offer offer = {sample.packed.hash, sending.left.len};
+    sending.put = (struct artifacts_put){.room = send_more, .done = on_sent};
+    enum err err =
+        artifacts_put_start(self, node_edge_at(cluster.nodes[0], 0), &offer, &sending.put, NULL);
+    CHECK(err == ERR_OK);
+    send_more(&sending.put);
+}
+
+/* Again while the nodes do not hear each other. */
+static enum err send_sample(size_t size)
+{
+    for (int tries = 0; tries == 0 || (sending.err == ERR_NO_LEADER && tries < 5); tries++) {
+        sending.left = bytes_of(sample.bytes, size);
+        test_on_edge(cluster.nodes[0], begin_sending, parts[0]);
+        wait_done();
+    }
+    return sending.err;
+}
+
+static struct {
+    struct artifacts_want want;
+    bool was_missed;
+    char text[PATH];
+} wanting;
+
+static void on_told(struct artifacts_want *want, enum err err, const char *text)
+{
+    const bool is_missed =
+        !wanting.was_missed && strstr(text, "deploy the same files again") != NULL;
+    CHECK(err == ERR_OK || err == ERR_INCOMPLETE);
+    (void)snprintf(wanting.text, sizeof(wanting.text), "%s", text);
+    wanting.was_missed |= is_missed;
+    if (err == ERR_OK || is_missed) {
+        say_done(want);
+    }
+}
+
+static void begin_wanting(void *self)
+{
+    wanting.want.told = on_told;
+    wanting.was_missed = false;
+    artifacts_want(self, bytes_of(&sample.packed.hash, ARTIFACT_HASH_BYTES), &wanting.want);
+}
+
+static void end_wanting(void *self)
+{
+    artifacts_unwant(&wanting.want);
+    say_done(self);
+}
+
+static void on_duties(uint32_t node, void (*fn)(void *self))
+{
+    OK(node_edge_post(node_duties(cluster.nodes[node]), fn, parts[node]));
+    wait_done();
+}
+
+static void want_until_there(void)
+{
+    on_duties(2, begin_wanting);
+    if (wanting.was_missed) {
+        wait_done();
+    }
+    assert_int_equal(access(path_at(2, "releases", "/file"), R_OK), 0);
+    on_duties(2, end_wanting);
+}
+
+/* ---- cases ----------------------------------------------------------------------------------- */
+
+static void a_want_waits_while_nobody_has_it_and_an_upload_mends_that(void **state)
+{
+    (void)state;
+    make_sample();
+    on_duties(2, begin_wanting);
+    assert_int_equal(send_sample(0), ERR_NOT_FOUND);
+    assert_int_equal(send_sample(sample.packed.bytes - 1), ERR_BAD_INPUT);
+    OK(send_sample(sample.packed.bytes));
+    assert_true(is_at(0, "artifacts") + is_at(1, "artifacts") + is_at(2, "artifacts") >= 2);
+    wait_done();
+    assert_non_null(strstr(wanting.text, strstr(path_at(2, "releases", ""), "/releases/")));
+    assert_int_equal(access(path_at(2, "releases", "/file"), R_OK), 0);
+    on_duties(2, end_wanting);
+    OK(send_sample(0));
+}
+
+/* Node 0 has a wrong byte, and is the first that node 2 asks. */
+static void a_damaged_copy_is_passed_by(void **state)
+{
+    (void)state;
+    make_sample();
+    plant(1, "", sample.packed.bytes);
+    sample.bytes[2000] ^= 1;
+    plant(0, "", sample.packed.bytes);
+    stop_part(0);
+    start_part(0, 0);
+    want_until_there();
+}
+
+/* The only whole copy is wrong where the part is right. */
+static void a_part_is_gone_on_with(void **state)
+{
+    (void)state;
+    make_sample();
+    plant(2, ".0.part", 1000);
+    sample.bytes[999] ^= 1;
+    plant(0, "", sample.packed.bytes);
+    want_until_there();
+}
+
+static void voters_fetch_what_a_release_names_and_the_rest_goes(void **state)
+{
+    (void)state;
+    const uint8_t hash[FLEET_HASH_BYTES] = {1};
+    const struct artifact_hash unnamed = sample.packed.hash;
+    struct buf body;
+    make_sample();
+    const struct artifact_hash named = sample.packed.hash;
+    plant(0, "", sample.packed.bytes);
+    buf_init(&body, 1024);
+    OK(fleet_deploy_encode(&(struct fleet_release){.hash = {hash, sizeof(hash)},
+                                                   .manifest = BYTES_LITERAL(NAMED),
+                                                   .artifact = bytes_of(&named, sizeof(named))},
+                           false, &body));
+    OK(test_propose(cluster.nodes[2], FLEET_CMD_DEPLOY, buf_bytes(&body)));
+    buf_done(&body);
+    wait_at(1, "artifacts", true);
+    wait_at(2, "artifacts", true);
+
+    stop_part(2);
+    start_part(2, CLK_MS(20));
+    sample.packed.hash = unnamed;
+    wait_at(2, "artifacts", false);
+    wait_at(2, "releases", false);
+    sample.packed.hash = named;
+    assert_true(is_at(2, "artifacts"));
+}
+
+static int start(void **state)
+{
+    (void)state;
+    test_cluster_init(&cluster, NODES);
+    test_cluster_start_all(&cluster);
+    test_cluster_raise(&cluster);
+    for (uint32_t i = 0; i < NODES; i++) {
+        start_part(i, 0);
+    }
+    return 0;
+}
+
+static int stop(void **state)
+{
+    (void)state;
+    for (uint32_t i = 0; i < NODES; i++) {
+        stop_part(i);
+    }
+    test_cluster_done(&cluster);
+    return 0;
+}
+
+int main(void)
+{
+    const struct CMUnitTest tests[] = {
+        cmocka_unit_test(a_want_waits_while_nobody_has_it_and_an_upload_mends_that),
+        cmocka_unit_test(a_damaged_copy_is_passed_by),
+        cmocka_unit_test(a_part_is_gone_on_with),
+        cmocka_unit_test(voters_fetch_what_a_release_names_and_the_rest_goes),
+    };
+    return cmocka_run_group_tests(tests, start, stop);
+}

@@ -1,0 +1,124 @@
+/* Tests of core/sealed: which versions are kept, and what a release does that follows one. */
+#include "sealed/sealed.h"
+
+#include "fleet/fleet.h"
+#include "manifest_text.h"
+#include "world.h"
+
+#define OK(call) assert_int_equal((call), ERR_OK)
+#define DB       BYTES_LITERAL("shop/db")
+#define SHOP     BYTES_LITERAL("shop")
+
+static enum err put(struct world *w, struct bytes path, uint32_t version, const char *boxes)
+{
+    OK(sealed_put_encode(&(struct sealed){.name = {path, version}, bytes_of_str(boxes)}, &w->body));
+    return world_run(w, SEALED_CMD_PUT);
+}
+
+static enum err remove_path(struct world *w, struct bytes path)
+{
+    OK(sealed_remove_encode(path, &w->body));
+    return world_run(w, SEALED_CMD_REMOVE);
+}
+
+static bool has(struct world *w, uint32_t version, const char *boxes)
+{
+    struct sealed sealed;
+    return sealed_get(&w->txn, (struct sealed_name){DB, version}, &sealed) == ERR_OK &&
+           bytes_eq_str(sealed.boxes, boxes);
+}
+
+/* follows: a revision; 0: none. */
+static enum err deploy_pinned(struct world *w, uint8_t version, uint64_t follows)
+{
+    const uint8_t hash[FLEET_HASH_BYTES] = {version};
+    struct buf row;
+    buf_init(&row, 1024);
+    manifest_text("name=shop;run=x", &row);
+    const size_t size = row.len;
+    struct writer pins = writer_of(&row);
+    sealed_pin_write(&pins, (struct sealed_name){DB, version});
+    const struct fleet_release release = {.hash = {hash, sizeof(hash)},
+                                          .manifest = {row.data, size},
+                                          .secrets = bytes_from(buf_bytes(&row), size)};
+    OK(follows > 0 ? fleet_follow_encode(&release, follows, &w->body)
+                   : fleet_deploy_encode(&release, false, &w->body));
+    buf_done(&row);
+    return world_run(w, FLEET_CMD_DEPLOY);
+}
+
+static void names_are_paths_with_or_without_a_version(void **state)
+{
+    (void)state;
+    const char *bad[] = {"shop/db",   "secret:",     "secret:/a",
+                         "secret:a/", "secret:a//b", "secret:a b",
+                         "secret:a#", "secret:a#0",  "secret:a#4294967296"};
+    struct sealed_name name;
+    for (size_t i = 0; i < sizeof(bad) / sizeof(bad[0]); i++) {
+        assert_false(sealed_name_parse(bytes_of_str(bad[i]), &name));
+    }
+    assert_true(sealed_name_parse(BYTES_LITERAL("secret:shop/db#12"), &name));
+    assert_true(bytes_eq(name.path, DB) && name.version == 12);
+}
+
+static void the_newest_versions_are_kept_and_those_that_a_release_names(void **state)
+{
+    struct world *w = *state;
+    OK(put(w, BYTES_LITERAL("shop/db2"), 1, "other"));
+    assert_int_equal(put(w, DB, 2, "early"), ERR_CONFLICT);
+    for (uint32_t version = 1; version <= 9; version++) {
+        OK(put(w, DB, version, version < 9 ? "old" : "new"));
+        OK(version == 2 ? deploy_pinned(w, 2, 0) : ERR_OK);
+    }
+    assert_int_equal(put(w, DB, 9, "late"), ERR_CONFLICT);
+    for (uint32_t version = 1; version <= 8; version++) {
+        assert_int_equal(has(w, version, "old"),
+                         version == 2 || version > 9 - SEALED_VERSIONS_KEPT);
+    }
+    assert_true(has(w, 0, "new"));
+    assert_int_equal(remove_path(w, DB), ERR_CONFLICT);
+    OK(remove_path(w, BYTES_LITERAL("shop/db2")));
+    assert_int_equal(remove_path(w, BYTES_LITERAL("shop/db2")), ERR_NOT_FOUND);
+}
+
+static void a_value_that_has_been_replaced_is_not_sealed_anew(void **state)
+{
+    struct world *w = *state;
+    const struct sealed read = {.name = {DB, 1}, BYTES_LITERAL("first")};
+    OK(put(w, DB, 1, "first"));
+    OK(sealed_anew_encode(&read, BYTES_LITERAL("anew"), &w->body));
+    OK(world_run(w, SEALED_CMD_ANEW));
+    assert_true(has(w, 1, "anew"));
+    OK(remove_path(w, DB));
+    OK(put(w, DB, 1, "second"));
+    OK(sealed_anew_encode(&read, BYTES_LITERAL("anew"), &w->body));
+    OK(world_run(w, SEALED_CMD_ANEW));
+    assert_true(has(w, 1, "second"));
+}
+
+static void a_release_that_follows_overtakes_nobody_and_starts_nothing(void **state)
+{
+    struct world *w = *state;
+    struct fleet_row row;
+    assert_int_equal(deploy_pinned(w, 1, 1), ERR_MISMATCH);
+    OK(deploy_pinned(w, 1, 0));
+    const uint64_t seen = w->index;
+    OK(fleet_order_encode(FLEET_STOP, SHOP, 0, &w->body));
+    OK(world_run(w, FLEET_CMD_ORDER));
+    const uint64_t stopped = w->index;
+    assert_int_equal(deploy_pinned(w, 2, seen), ERR_MISMATCH);
+    OK(deploy_pinned(w, 2, stopped));
+    OK(fleet_get(&w->txn, FLEET_SERVICE, SHOP, 0, &row));
+    assert_true(row.service.stopped && row.service.last_release == 2);
+}
+
+int main(void)
+{
+    const struct CMUnitTest tests[] = {
+        cmocka_unit_test(names_are_paths_with_or_without_a_version),
+        WORLD_TEST(the_newest_versions_are_kept_and_those_that_a_release_names),
+        WORLD_TEST(a_value_that_has_been_replaced_is_not_sealed_anew),
+        WORLD_TEST(a_release_that_follows_overtakes_nobody_and_starts_nothing),
+    };
+    return cmocka_run_group_tests(tests, NULL, NULL);
+}

@@ -1,0 +1,347 @@
+/* Tests of io/artifact and io/seal: what a release is made of, and what it must never do. */
+#include "artifact/artifact_shelf.h"
+
+#include "archive/tar.h"
+#include "file/file.h"
+#include "seal/seal.h"
+#include "test_dir.h"
+
+#include <fcntl.h>
+#include <ftw.h>
+#include <limits.h>
+#include <sys/mman.h>
+#include <sys/stat.h>
+#include <unistd.h>
+#include <zstd.h>
+
+#define OK(call)   assert_int_equal((call), ERR_OK)
+#define DONE(call) assert_int_equal((call), 0)
+#define LONG_NAME                                                                                  \
+    "a name of more than a hundred bytes, with blanks and \xc3\xa4\xe8\x88\xb0\xff in it, for "    \
+    "which a header of tar has no room at all"
+
+static char root[128];
+static char remarks[1024];
+static struct err_note note;
+
+static int enter(void **state)
+{
+    (void)state;
+    test_make_dir(root, sizeof(root));
+    (void)umask(077);
+    remarks[0] = '\0';
+    return chdir(root) | mkdir("in", 0700) | mkdir("out", 0700);
+}
+
+static int remove_walked(const char *path, const struct stat *seen, int kind, struct FTW *at)
+{
+    (void)seen;
+    (void)kind;
+    (void)at;
+    return remove(path);
+}
+
+static int leave(void **state)
+{
+    (void)state;
+    return chdir("/") | nftw(root, remove_walked, 8, FTW_DEPTH | FTW_PHYS);
+}
+
+static void put(const char *path, const char *text, mode_t mode)
+{
+    int fd = open(path, O_WRONLY | O_CREAT | O_TRUNC, 0600);
+    OK(file_write_fd(fd, bytes_of_str(text)));
+    DONE(fchmod(fd, mode) | close(fd));
+}
+
+static unsigned mode_of(const char *path)
+{
+    struct stat seen;
+    return lstat(path, &seen) == 0 ? seen.st_mode : 0;
+}
+
+static void remark(void *self, const char *path, const char *text)
+{
+    (void)self;
+    (void)text;
+    (void)snprintf(remarks + strlen(remarks), 100, "%s;", path);
+}
+
+/* Returns the file. */
+static int pack(const char *dir, const struct bytes *ignore, size_t count,
+                struct artifact_packed *ret_packed)
+{
+    int fd = memfd_create("packed", 0);
+    OK(artifact_pack(&(struct artifact_source){dir, ignore, count, remark, NULL}, fd, ret_packed,
+                     &note));
+    return fd;
+}
+
+static struct artifact_hash hash_of(const char *dir)
+{
+    struct artifact_packed packed;
+    DONE(close(pack(dir, NULL, 0, &packed)));
+    return packed.hash;
+}
+
+static bool is_hash_of(const char *dir, struct artifact_hash hash)
+{
+    const struct artifact_hash own = hash_of(dir);
+    return memcmp(&own, &hash, sizeof(hash)) == 0;
+}
+
+static enum err allow(void *self, uint64_t bytes, struct err_note *why)
+{
+    (void)self;
+    (void)bytes;
+    (void)why;
+    return ERR_OK;
+}
+
+static enum err unpack(int fd)
+{
+    const struct artifact_sink sink = {open("out", O_RDONLY), allow, NULL};
+    uint32_t entries = 0;
+    DONE(lseek(fd, 0, SEEK_SET));
+    enum err err = artifact_unpack(fd, &sink, &entries, &note);
+    DONE(close(fd) | close(sink.dir_fd));
+    return err;
+}
+
+/* ---- packing --------------------------------------------------------------------------------- */
+
+static void what_is_unpacked_packs_to_the_same_hash(void **state)
+{
+    (void)state;
+    struct artifact_packed packed;
+    DONE(mkdir("in/empty", 0700) | mkdir("in/.bin", 0700) | mkdir("in/" LONG_NAME, 0700));
+    put("in/run", "#!/bin/sh\n", 06700);
+    put("in/" LONG_NAME "/" LONG_NAME, "text", 0666);
+    put("in/nothing", "", 0600);
+    DONE(symlink("../" LONG_NAME "/" LONG_NAME, "in/.bin/tool") |
+         symlink("/usr/bin/python3", "in/python"));
+    DONE(utimensat(AT_FDCWD, "in/run", (struct timespec[]){{1, 0}, {1, 0}}, 0));
+    OK(unpack(pack("in", NULL, 0, &packed)));
+    assert_string_equal(remarks, "");
+    assert_int_equal(packed.files, 3);
+    assert_int_equal(packed.content_bytes, 14);
+    assert_int_equal(mode_of("out/run"), S_IFREG | 0555);
+    assert_int_equal(mode_of("out/" LONG_NAME "/" LONG_NAME), S_IFREG | 0444);
+    assert_int_equal(mode_of("out/empty"), S_IFDIR | 0755);
+    DONE(access("out/.bin/tool", R_OK));
+    assert_true(is_hash_of("out", packed.hash));
+    DONE(chmod("in/run", 0600));
+    assert_false(is_hash_of("in", packed.hash));
+}
+
+static void what_does_not_belong_is_left_out(void **state)
+{
+    (void)state;
+    const struct bytes ignore[] = {BYTES_LITERAL("*.log"), BYTES_LITERAL("/top"),
+                                   BYTES_LITERAL("cache/"), BYTES_LITERAL("a/**/deep")};
+    const char *dirs[] = {"in/a",    "in/a/b", "in/a/b/c",       "in/cache",
+                          "in/.git", "in/n1",  "in/n1/snapshots"};
+    const char *gone[] = {"a/x.log",    "top",       "cache/x",     "a/deep",
+                          "a/b/c/deep", ".git/HEAD", "n1/identity", "n1/lock"};
+    const char *kept[] = {"a/top", "a/cache", "deep", ".gitignore"};
+    struct artifact_packed packed;
+    for (size_t i = 0; i < sizeof(dirs) / sizeof(dirs[0]); i++) {
+        DONE(mkdir(dirs[i], 0700));
+    }
+    DONE(chdir("in"));
+    for (size_t i = 0; i < sizeof(gone) / sizeof(gone[0]); i++) {
+        put(gone[i], "x", 0600);
+        put(kept[i / 2], "x", 0600);
+    }
+    put("secret", "flotilla-secret-1:00", 0600);
+    DONE(mkfifo("pipe", 0600) | symlink("../../up", "a/outside") | symlink("../deep", "a/inside") |
+         chdir(".."));
+    OK(unpack(pack("in", ignore, 4, &packed)));
+    assert_string_equal(remarks, "a/outside;n1;pipe;secret;");
+    assert_int_equal(packed.files, 4);
+    DONE(chdir("out"));
+    for (size_t i = 0; i < sizeof(kept) / sizeof(kept[0]); i++) {
+        DONE(access(kept[i], F_OK));
+    }
+}
+
+/* ---- unpacking ------------------------------------------------------------------------------- */
+
+struct member {
+    uint8_t type; /* 0: there are no more */
+    const char *name;
+    const char *target;
+    uint64_t size; /* as its header says; no content follows */
+};
+
+static enum err unpack_members(const struct member *members)
+{
+    static uint8_t tar[8 * TAR_BLOCK];
+    static uint8_t packed[sizeof(tar)];
+    memset(tar, 0, sizeof(tar));
+    for (size_t i = 0; members[i].type != 0; i++) {
+        tar_head_write(&(struct tar_head){.type = members[i].type,
+                                          .mode = 06777,
+                                          .size = members[i].size,
+                                          .name = bytes_of_str(members[i].name),
+                                          .target = bytes_of_str(members[i].target)},
+                       tar + i * TAR_BLOCK);
+    }
+    int fd = memfd_create("packed", 0);
+    OK(file_write_fd(fd,
+                     bytes_of(packed, ZSTD_compress(packed, sizeof(packed), tar, sizeof(tar), 1))));
+    DONE(nftw("out", remove_walked, 8, FTW_DEPTH | FTW_PHYS) | mkdir("out", 0700));
+    return unpack(fd);
+}
+
+static void nothing_is_written_outside(void **state)
+{
+    (void)state;
+    char absolute[PATH_MAX];
+    (void)snprintf(absolute, sizeof(absolute), "%s/in/x", root);
+    const struct member unsound[][4] = {
+        {{TAR_FILE, "../in/x", "", 0}},
+        {{TAR_DIRECTORY, "a", "", 0}, {TAR_FILE, "a/../../in/x", "", 0}},
+        {{TAR_FILE, absolute, "", 0}},
+        {{TAR_LINK, "a", "../in", 0}, {TAR_FILE, "a/x", "", 0}},
+        {{TAR_LINK, "a", "..", 0}, {TAR_DIRECTORY, "a/in/x", "", 0}},
+        {{TAR_LINK, "a", "../in/x", 0}, {TAR_FILE, "a", "", 0}},
+        {{TAR_LINK, "a", "../in", 0}, {TAR_DIRECTORY, "a", "", 0}},
+        {{TAR_DIRECTORY, "a", "", 0}, {TAR_LINK, "a", "../in", 0}},
+        {{'1', "a", "../in/x", 0}},
+        {{'3', "device", "", 0}},
+        {{TAR_FILE, ".", "", 0}},
+        {{TAR_FILE, "cut", "", 100000}},
+        {{TAR_LONG_NAME, "", "", ARTIFACT_PATH_MAX + 1}},
+    };
+    for (size_t i = 0; i < sizeof(unsound) / sizeof(unsound[0]); i++) {
+        assert_int_equal(unpack_members(unsound[i]), ERR_BAD_INPUT);
+        assert_int_equal(mode_of("in/x"), 0);
+        assert_int_equal(mode_of("in"), S_IFDIR | 0700);
+    }
+    assert_int_equal(unpack_members((struct member[2]){{TAR_FILE, "a", "", UINT64_MAX}}),
+                     ERR_TOO_LARGE);
+    OK(unpack_members((struct member[4]){{TAR_DIRECTORY, "./", "", 0},
+                                         {TAR_DIRECTORY, "./a/", "", 0},
+                                         {TAR_FILE, "./a//b", "", 0}}));
+    assert_int_equal(mode_of("out/a/b"), S_IFREG | 0555);
+}
+
+/* ---- the shelf ------------------------------------------------------------------------------- */
+
+static void count_found(void *self, const struct artifact_hash *hash, enum shelf_form form,
+                        uint64_t bytes)
+{
+    (void)hash;
+    (void)bytes;
+    ((unsigned *)self)[form]++;
+}
+
+static void only_what_is_whole_gets_its_name(void **state)
+{
+    (void)state;
+    struct shelf shelf;
+    struct progress progress = {0};
+    struct artifact_packed packed;
+    unsigned found[SHELF_FORMS] = {0};
+    uint8_t bytes[512];
+    char path[SHELF_PATH_MAX];
+    uint64_t part = 0;
+    put("in/a", "text", 0600);
+    int fd = pack("in", NULL, 0, &packed);
+    const struct bytes all = bytes_of(bytes, (size_t)pread(fd, bytes, sizeof(bytes), 0));
+    DONE(close(fd));
+    OK(shelf_open(&shelf, "out", count_found, found, &note));
+    struct shelf_task task = {.shelf = &shelf, .hash = packed.hash, .progress = &progress};
+
+    OK(shelf_write(&task, 0, bytes_from(all, 1)));
+    assert_int_equal(shelf_commit(&task), ERR_CORRUPT);
+    OK(shelf_write(&task, 0, bytes_of(bytes, 10)));
+    assert_int_equal(shelf_verify(&task, &part), ERR_NOT_FOUND);
+    assert_int_equal(part, 10);
+    OK(shelf_write(&task, part, bytes_from(all, part)));
+    OK(shelf_commit(&task));
+
+    task.floor_bytes = UINT64_MAX;
+    assert_int_equal(shelf_unpack(&task), ERR_NO_SPACE);
+    assert_int_equal(shelf_write(&task, 0, all), ERR_NO_SPACE);
+    assert_int_equal(rmdir("out/releases"), 0);
+    task.floor_bytes = 0;
+    OK(shelf_unpack(&task));
+    assert_int_equal(mode_of(shelf_path(&task, SHELF_UNPACKED, path)), S_IFDIR | 0755);
+    assert_true(is_hash_of(path, packed.hash));
+
+    task.part = 7;
+    OK(shelf_write(&task, 0, all));
+    OK(shelf_open(&shelf, "out", count_found, found, &note));
+    assert_memory_equal(found, ((unsigned[]){0, 1, 1}), sizeof(found));
+    assert_int_equal(mode_of(shelf_path(&task, SHELF_PART, path)), 0);
+
+    put(shelf_path(&task, SHELF_PACKED, path), "rotten", 0600);
+    assert_int_equal(shelf_verify(&task, &part), ERR_CORRUPT);
+    shelf_remove(&task, SHELF_UNPACKED);
+    DONE(rmdir("out/artifacts") | rmdir("out/releases"));
+}
+
+/* ---- seals ----------------------------------------------------------------------------------- */
+
+static void boxes_open_by_a_key_of_their_ring_and_under_their_name_alone(void **state)
+{
+    (void)state;
+    const struct secret_ring first = {1, {{{1}}}};
+    const struct secret_ring both = {2, {{{1}}, {{2}}}};
+    const struct secret_ring second = {1, {{{2}}}};
+    struct seal_keys keys = {0};
+    struct seal_keys other = {0};
+    struct sealed sealed = {.name = {BYTES_LITERAL("shop/db"), 3}};
+    struct buf boxes;
+    struct buf value;
+    buf_init(&boxes, SEALED_BOXES_MAX);
+    buf_init(&value, SEALED_VALUE_MAX);
+    assert_int_equal(seal_close(&keys, sealed.name, BYTES_LITERAL("hush"), &boxes), ERR_DENIED);
+    seal_keys_take(&keys, &first);
+    seal_keys_take(&other, &second);
+    OK(seal_close(&keys, sealed.name, BYTES_LITERAL("hush"), &boxes));
+    sealed.boxes = buf_bytes(&boxes);
+    assert_null(memmem(boxes.data, boxes.len, "hush", 4));
+    assert_int_equal(seal_fit(&keys, sealed.boxes), SEAL_CURRENT);
+    assert_int_equal(seal_fit(&other, sealed.boxes), SEAL_FOREIGN);
+    assert_int_equal(seal_open(&other, &sealed, &value), ERR_DENIED);
+    for (size_t i = 0; i < boxes.len; i++) {
+        boxes.data[i] ^= 1;
+        assert_int_not_equal(seal_open(&keys, &sealed, &value), ERR_OK);
+        boxes.data[i] ^= 1;
+    }
+    assert_int_equal(
+        seal_open(&keys, &(struct sealed){.name = {sealed.name.path, 4}, sealed.boxes}, &value),
+        ERR_CORRUPT);
+    assert_int_equal(
+        seal_open(&keys, &(struct sealed){.name = {BYTES_LITERAL("shop/dc"), 3}, sealed.boxes},
+                  &value),
+        ERR_CORRUPT);
+
+    seal_keys_take(&keys, &second); /* all steps at once */
+    assert_int_equal(seal_fit(&keys, sealed.boxes), SEAL_OUTDATED);
+    OK(seal_open(&keys, &sealed, &value));
+    seal_keys_take(&keys, &both);
+    buf_clear(&boxes);
+    OK(seal_close(&keys, sealed.name, buf_bytes(&value), &boxes));
+    sealed.boxes = buf_bytes(&boxes);
+    assert_int_equal(seal_fit(&other, sealed.boxes), SEAL_OUTDATED);
+    OK(seal_open(&other, &sealed, &value));
+    assert_true(bytes_eq_str(buf_bytes(&value), "hushhush"));
+    buf_done(&boxes);
+    buf_done(&value);
+}
+
+int main(void)
+{
+    const struct CMUnitTest tests[] = {
+        cmocka_unit_test_setup_teardown(what_is_unpacked_packs_to_the_same_hash, enter, leave),
+        cmocka_unit_test_setup_teardown(what_does_not_belong_is_left_out, enter, leave),
+        cmocka_unit_test_setup_teardown(nothing_is_written_outside, enter, leave),
+        cmocka_unit_test_setup_teardown(only_what_is_whole_gets_its_name, enter, leave),
+        cmocka_unit_test(boxes_open_by_a_key_of_their_ring_and_under_their_name_alone),
+    };
+    return cmocka_run_group_tests(tests, NULL, NULL);
+}
