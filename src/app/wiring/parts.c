@@ -767,6 +767,7 @@ void parts_drain(struct parts *parts, void (*on_empty)(void *self), void *self)
 
 void parts_let_go(struct parts *parts)
 {
+    gateway_await_held(parts->gateway);
     node_hand_over(parts->node);
     end_all(parts, true);
     parts->let_go = true;
@@ -774,6 +775,9 @@ void parts_let_go(struct parts *parts)
 
 void parts_stop(struct parts *parts, bool failed)
 {
+    if (parts->gateway != NULL && !failed && !parts->let_go) {
+        gateway_await_held(parts->gateway);
+    }
     if (parts->started > 0 && !failed && !parts->let_go) {
         node_hand_over(parts->node);
     }

@@ -165,6 +165,8 @@ void gateway_edge_sweep_deployments(struct gateway_edge *edge,
 /* wake: a request is held, see the counts; at most once a second for one sleep of a service. NULL,
  * as at first and after a stop: no instance will be heard of, so no request waits for one. */
 void gateway_edge_set_waker(struct gateway_edge *edge, void (*wake)(void *self), void *self);
+/* Whether any request is held. */
+bool gateway_edge_holds(const struct gateway_edge *edge);
 /* What was counted since the last call, for each release that has something to say. */
 void gateway_edge_collect(struct gateway_edge *edge, counts_visit_fn *visit, void *context);
 /* Whether an instance with this id and a release is in the tables, or still has a request. */

@@ -105,6 +105,7 @@ void gw_exchange_enter(struct gw_exchange *ex)
 {
     if (ex->service->deployed.is) {
         gw_meter_come(ex);
+        ex->held_until = 0; /* it may have waited for another service */
         if (gw_held_is_due(ex)) {
             gw_held_begin(ex);
             return;

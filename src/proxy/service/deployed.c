@@ -73,6 +73,16 @@ void gateway_edge_set_waker(struct gateway_edge *edge, void (*wake)(void *self),
     }
 }
 
+bool gateway_edge_holds(const struct gateway_edge *edge)
+{
+    LIST_FOREACH (link, &edge->counting) { /* each is in flight */
+        if (CONTAINER_OF(link, struct gw_deployed, counting)->held_count > 0) {
+            return true;
+        }
+    }
+    return false;
+}
+
 bool gw_deployed_holds(const struct gw_service *service)
 {
     return service->deployed.says.held > 0 && service->edge->wake != NULL;

@@ -13,6 +13,9 @@
 #include <semaphore.h>
 #include <stdatomic.h>
 
+#define AWAIT_HELD  CLK_S(5)
+#define AWAIT_EVERY CLK_MS(10)
+
 struct gateway {
     struct node *node;
     struct gateway_cfg cfg;
@@ -20,6 +23,7 @@ struct gateway {
     uint32_t count;
     _Atomic uint32_t running; /* proxies that have not stopped, and what is held */
     clk_ns patience;          /* with idle clients at the end; 0: none */
+    clk_ns await_until;
     sem_t answers;
     void (*on_stopped)(void *self);
     void *on_stopped_self;
@@ -281,6 +285,29 @@ void gateway_mount_web(struct gateway *gateway, struct web *web)
 }
 
 /* --- stop --- */
+
+static void on_await(struct loop_timer *timer)
+{
+    struct gateway_mount *mount = CONTAINER_OF(timer, struct gateway_mount, await);
+    struct loop *loop = node_edge_loop(mount->edge);
+    if (gateway_edge_holds(mount->proxy) && loop_now(loop) < mount->gateway->await_until) {
+        loop_timer_set(loop, timer, loop_now(loop) + AWAIT_EVERY, on_await);
+    } else {
+        give_answer(mount->gateway);
+    }
+}
+
+static void await_edge(void *self)
+{
+    on_await(&((struct gateway_mount *)self)->await);
+}
+
+void gateway_await_held(struct gateway *gateway)
+{
+    gateway->await_until = loop_clock() + AWAIT_HELD;
+    post_to_all(gateway, await_edge);
+    wait_for(gateway, gateway->count);
+}
 
 void gateway_stop(struct gateway *gateway, void (*on_stopped)(void *self), void *self)
 {

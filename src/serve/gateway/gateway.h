@@ -40,6 +40,9 @@ ERR_CHECKED enum err gateway_start(struct node *node, const struct gateway_cfg *
 void gateway_mount_web(struct gateway *gateway, struct web *web);
 /* The bound address. */
 struct net_addr gateway_addr(const struct gateway *gateway);
+/* Before the node stops or is let go, after which nobody can wait for an instance: blocks until
+ * each edge has been without a held request, 5 s at most. */
+void gateway_await_held(struct gateway *gateway);
 /* Any thread, once: stops accepting, lets requests under way end (at most limits.drain_timeout).
  * on_stopped is called on an edge's thread. */
 void gateway_stop(struct gateway *gateway, void (*on_stopped)(void *self), void *self);

@@ -32,6 +32,7 @@ struct gateway_mount {
     struct news_listener news;
     struct loop_timer hear;
     clk_ns heard;
+    struct loop_timer await; /* of gateway_await_held */
 
     /* Deployed services; see gateway_fleet.c. */
     struct gateway_fleet {

@@ -192,6 +192,7 @@ static int stop(void **state)
 
 struct waiter {
     struct gauges_drain drain;
+    struct played_node *at;
     const char *id;
     _Atomic bool done;
 };
@@ -205,13 +206,14 @@ static void do_wait(void *self)
 {
     struct waiter *waiter = self;
     waiter->drain.done = on_drained;
-    gauges_drain_start(nodes[0].gauges, bytes_of_str(waiter->id), &waiter->drain);
+    gauges_drain_start(waiter->at->gauges, bytes_of_str(waiter->id), &waiter->drain);
     has_run(NULL);
 }
 
 static void do_cancel(void *self)
 {
-    gauges_drain_cancel(nodes[0].gauges, &((struct waiter *)self)->drain);
+    struct waiter *waiter = self;
+    gauges_drain_cancel(waiter->at->gauges, &waiter->drain);
     has_run(NULL);
 }
 
@@ -219,9 +221,9 @@ static void do_cancel(void *self)
 static void a_drain_lasts_while_any_edge_uses_the_instance(void **state)
 {
     (void)state;
-    struct waiter used = {.id = "shop-1"};
-    struct waiter cancelled = {.id = "shop-1"};
-    struct waiter unused = {.id = "shop-2"};
+    struct waiter used = {.at = nodes, .id = "shop-1"};
+    struct waiter cancelled = {.at = nodes, .id = "shop-1"};
+    struct waiter unused = {.at = nodes, .id = "shop-2"};
     struct played_edge *edge = &nodes[0].edges[1];
     edge->uses = true;
     run_on(&nodes[0], EDGES, do_wait, &used);
@@ -322,10 +324,11 @@ static void the_counts_of_all_edges_reach_the_leader(void **state)
 static void a_new_leader_hears_of_held_requests_and_not_of_who_is_gone(void **state)
 {
     (void)state;
-    uint32_t gone = leader()->number == 0 ? 1 : leader()->number;
-    struct waiter waiter = {.id = "shop-1"};
-    nodes[0].edges[1].held = 1;
-    run_on(&nodes[0], 1, do_hurry, nodes[0].gauges);
+    uint32_t gone = leader()->number;
+    struct played_node *node = &nodes[(gone + 1) % NODES];
+    struct waiter waiter = {.at = node, .id = "shop-1"};
+    node->edges[1].held = 1;
+    run_on(node, 1, do_hurry, node->gauges);
     UNTIL(leader()->wanted >= 3);
     nodes[gone].edges[0].uses = true;
     /* Once more when the machine has stalled so that the node was not heard. */
@@ -334,7 +337,7 @@ static void a_new_leader_hears_of_held_requests_and_not_of_who_is_gone(void **st
         (void)usleep(round > 0 ? 1000000 : 0);
         waiter.done = false;
         nodes[gone].edges[0].asked = 0;
-        run_on(&nodes[0], EDGES, do_wait, &waiter);
+        run_on(node, EDGES, do_wait, &waiter);
         UNTIL(nodes[gone].edges[0].asked > 3 || waiter.done);
     }
     close_node(gone);
@@ -342,7 +345,7 @@ static void a_new_leader_hears_of_held_requests_and_not_of_who_is_gone(void **st
     for (size_t i = 0; i < NODES; i++) {
         nodes[i].wanted = 0;
     }
-    UNTIL(leader()->wanted > 0 && leader()->hears[1] && !leader()->hears[gone + 1]);
+    UNTIL(leader()->wanted > 0 && leader()->hears[node->number + 1] && !leader()->hears[gone + 1]);
 }
 
 int main(void)

@@ -311,8 +311,9 @@ static void the_wait_has_its_own_time(void **state)
     struct peer *client = rig_client();
     assert_false(ask(client, GET));
     assert_true(peer_has(client, REASON("hold_timeout")) && peer_has(client, "Retry-After"));
-    rig.origins[0].answer = OK_ANSWER;
     run(0, 1);
+    rig_settle();
+    rig.origins[0].answer = OK_ANSWER;
     peer_wait(patient, "HTTP/1.1 200");
     collect();
     assert_true(counted[0].load.busy_us >= 3999000);
@@ -327,9 +328,28 @@ static void nobody_waits_for_what_cannot_come(void **state)
     deploy((struct gateway_deployment){.held = 0});
     peer_wait(client, REASON("no_endpoint"));
     deploy((struct gateway_deployment){.held = 4, .hold = LONG});
+    assert_false(gateway_edge_holds(rig.edge));
     client = send_held(GET, 1);
+    assert_true(gateway_edge_holds(rig.edge));
     rig_stop();
     peer_wait(client, "being stopped or replaced");
+    rig_close();
+}
+
+static void who_has_waited_in_vain_waits_anew_for_the_fallback(void **state)
+{
+    (void)state;
+    open_asleep(4, "balance: p2c");
+    rig_traffic("routes: [{match: /*, to: first, fallback: web}]");
+    gateway_edge_set_deployment(rig.edge, BYTES_LITERAL("first"),
+                                &(struct gateway_deployment){.held = 1, .hold = CLK_MS(1)});
+    struct peer *client = rig_client();
+    peer_say(client, GET);
+    RIG_UNTIL(wakes == 2);
+    rig_settle();
+    rig.origins[0].answer = OK_ANSWER;
+    run(0, 1);
+    peer_wait(client, "HTTP/1.1 200");
     rig_close();
 }
 
@@ -505,6 +525,7 @@ int main(void)
         cmocka_unit_test(held_requests_go_on_oldest_first_within_the_limits),
         cmocka_unit_test(the_wait_has_its_own_time),
         cmocka_unit_test(nobody_waits_for_what_cannot_come),
+        cmocka_unit_test(who_has_waited_in_vain_waits_anew_for_the_fallback),
         cmocka_unit_test(a_service_may_be_removed_while_requests_wait),
         cmocka_unit_test(what_failed_before_a_sleep_refuses_nobody_after_it),
         cmocka_unit_test(requests_outlive_the_only_instance),
