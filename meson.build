@@ -98,6 +98,8 @@ if cmocka_dep.found()
     include_directories: sim_inc, implicit_include_directories: false)
   sim_logs_exe = executable('sim-logs', sim_logs_sources, dependencies: sim_deps,
     include_directories: sim_inc, implicit_include_directories: false)
+  sim_fleet_exe = executable('sim-fleet', sim_fleet_sources, dependencies: [base_dep, core_dep, io_dep],
+    include_directories: sim_inc, implicit_include_directories: false)
   # The exploration, build/explore: every order of everything that can happen, within bounds.
   subdir('tests/explore')
   explore_exe = executable('explore', explore_sources, dependencies: [base_dep, core_dep],

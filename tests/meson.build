@@ -22,6 +22,9 @@ test('sim_soft_random', sim_soft_exe, args: ['--seeds', '36', '--from', 'random'
 test('sim_logs_fixed', sim_logs_exe, args: ['--seeds', '9'], suite: 'sim', protocol: 'exitcode', timeout: 300)
 test('sim_logs_random', sim_logs_exe, args: ['--seeds', '9', '--from', 'random'], suite: 'sim', protocol: 'exitcode',
   timeout: 300)
+test('sim_fleet_fixed', sim_fleet_exe, args: ['--seeds', '960'], suite: 'sim', protocol: 'exitcode', timeout: 300)
+test('sim_fleet_random', sim_fleet_exe, args: ['--seeds', '40', '--from', 'random'], suite: 'sim', protocol: 'exitcode',
+  timeout: 300)
 # Small bounds, each explored to its end; the audit shows that the states taken for equal are.
 test('explore_quick', explore_exe, args: ['--quick', '--audit'], suite: 'explore', protocol: 'exitcode', timeout: 120)
 test('golden', python, args: [files('golden/golden_test.py'), explore_exe, story_exe], suite: 'explore', protocol: 'tap')

@@ -35,3 +35,6 @@ sim_deps = [base_dep, core_dep, proto_dep, io_dep, node_dep]
 sim_soft_sources = files('sim_main.c', 'soft/checks.c', 'soft/clients.c', 'soft/faults.c', 'soft/world.c')
 # That of the log store, build/sim-logs.
 sim_logs_sources = files('../lib/mem_disk.c', 'sim_main.c', 'logs/checks.c', 'logs/faults.c', 'logs/world.c')
+# That of the fleet, build/sim-fleet.
+sim_fleet_sources = files('../lib/manifest_text.c', 'sim_main.c', 'fleet/checks.c', 'fleet/faults.c', 'fleet/nodes.c',
+  'fleet/world.c')

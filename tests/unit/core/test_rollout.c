@@ -472,6 +472,20 @@ static void old_releases_go_but_not_the_way_back(void **state)
     assert_int_equal(phase_of(13), FLEET_FAILED);
 }
 
+static void what_does_not_fit_into_a_plan_is_due_at_once(void **state)
+{
+    (void)state;
+    submit("name=a;scale.min=20");
+    submit("scale.min=20");
+    buf_done(&s.w->body);
+    buf_init(&s.w->body, 800);
+    assert_true(plan());
+    assert_int_equal(s.due_ms, s.w->time_ms);
+    assert_serving(0, 0, 0, 0);
+    assert_true(plan());
+    assert_int_equal(census(1, FLEET_SERVING).on[0], 20);
+}
+
 /* ---- nodes ----------------------------------------------------------------------------------- */
 
 static void zones_come_before_nodes_and_no_room_has_reasons(void **state)
@@ -691,6 +705,7 @@ int main(void)
         STORY(the_count_is_kept_and_does_not_fall_under_analysis),
         STORY(stop_start_restart_and_remove),
         STORY(old_releases_go_but_not_the_way_back),
+        STORY(what_does_not_fit_into_a_plan_is_due_at_once),
         STORY(zones_come_before_nodes_and_no_room_has_reasons),
         STORY(nodes_that_are_about_to_offer_are_waited_for),
         STORY(a_lost_node_is_replaced_and_a_drained_one_emptied),

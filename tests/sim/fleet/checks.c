@@ -1,0 +1,261 @@
+/* The simulator of the fleet: the invariants. */
+#include "world.h"
+
+enum {
+    FAILURES_SHOWN = 5
+};
+
+#define NAMED(p) BYTES_PRINT((p)->app->name), (p)->number
+
+static bool begins_with(struct bytes text, const char *words)
+{
+    return bytes_has_prefix(text, bytes_of_str(words));
+}
+
+static bool is_wished(const struct proc *p)
+{
+    return p->has_row && p->row.wish != FLEET_GONE && !fleet_state_is_end(p->reported.state);
+}
+
+/* ---- the promise ----------------------------------------------------------------------------- */
+
+/* As far as the leader can know. */
+void note_who_is_up(struct world *w)
+{
+    PROCS_FOREACH (w, p) {
+        const struct host *host = host_of(w, p);
+        clk_ms silent_ms = silence_of(w, host);
+        bool is_heard = silent_ms == 0 || (silent_ms < LOST_MS / 3 && host->cut_ms > w->led_ms);
+        p->was_up = is_wished(p) && p->row.wish == FLEET_SERVING && host->is_member && is_heard &&
+                    p->reported.state == FLEET_READY &&
+                    (p->reported.routed || p->spec->is_portless);
+    }
+}
+
+static bool is_exclusive_release(const struct app *app, uint32_t release)
+{
+    return release != 0 && app->specs[release]->is_exclusive;
+}
+
+static void check_promise(struct world *w, const struct app *app)
+{
+    const struct fleet_deployment *d = &app->deployment;
+    bool is_free = app->service.stopped || d->stable + d->candidate == 0 ||
+                   is_exclusive_release(app, d->stable) || is_exclusive_release(app, d->candidate);
+    uint32_t before = 0;
+    uint32_t after = 0;
+    PROCS_FOREACH (w, p) {
+        if (p->app == app && p->was_up) {
+            bool stays = p->has_row && p->row.wish == FLEET_SERVING;
+            /* With nothing to go back to, or no room to, what was turned down goes first. */
+            bool is_unwanted = app->phases[p->row.release] > FLEET_STABLE &&
+                               (w->profile->is_tight || d->stable == 0);
+            is_free = is_free || p->spec->is_exclusive || (!stays && is_unwanted);
+            before++;
+            after += stays;
+        }
+    }
+    if (!is_free && after < before && after < d->count) {
+        w->coverage->without_surge++;
+        if (!w->profile->is_tight || after + 1 < d->count) {
+            violation(w, "%.*s shall have %u up, and a plan has left %u of %u",
+                      BYTES_PRINT(app->name), d->count, after, before);
+        }
+    }
+}
+
+void check_plan(struct world *w)
+{
+    for (const struct app *app = w->apps; app < w->apps + w->app_count; app++) {
+        check_promise(w, app);
+    }
+}
+
+/* ---- instances ------------------------------------------------------------------------------- */
+
+void check_room(struct world *w, const struct proc *placed)
+{
+    const struct spec *spec = placed->spec;
+    uint32_t mib = 0;
+    uint32_t same = 0;
+    uint32_t running = 0;
+    uint32_t tries = 0;
+    PROCS_FOREACH (w, p) {
+        bool is_kin = p->has_row && p->app == placed->app && p->row.role == placed->row.role;
+        if (p->has_row && p->row.node == placed->row.node && p->row.role != FLEET_SMOKE &&
+            !fleet_state_is_end(p->reported.state)) {
+            mib += p->spec->mib;
+            same += is_kin && p->row.release == placed->row.release;
+        }
+        running += is_kin && is_wished(p);
+        tries += is_kin && p->row.run == placed->row.run && p->row.task == placed->row.task;
+    }
+    if (mib > host_of(w, placed)->mib || (spec->per_node > 0 && same > spec->per_node)) {
+        violation(w, "%.*s-%u is one too many on n%u", NAMED(placed), placed->row.node);
+    }
+    if (placed->row.role == FLEET_TASK && (running > spec->parallel || tries > spec->retries + 1)) {
+        violation(w, "%.*s-%u is try %u, and one of %u at once", NAMED(placed), tries, running);
+    }
+}
+
+void check_start(struct world *w, const struct proc *proc)
+{
+    if (proc->row.role != FLEET_SERVER || proc->is_written_off) {
+        return;
+    }
+    w->coverage->exclusive_starts += proc->spec->is_exclusive;
+    PROCS_FOREACH (w, p) {
+        if (p != proc && p->app == proc->app && p->runs && p->row.role == FLEET_SERVER &&
+            (p->spec->is_exclusive || proc->spec->is_exclusive) && !p->is_written_off) {
+            violation(w, "%.*s-%u starts while %.*s-%u runs", NAMED(proc), NAMED(p));
+        }
+    }
+}
+
+void check_wish(struct world *w, const struct proc *p, const struct fleet_instance *row)
+{
+    if (p->app->specs[row->release] != p->spec || row->node != p->row.node ||
+        (p->row.wish == FLEET_GONE && row->wish != FLEET_GONE)) {
+        violation(w, "%.*s-%u has become another one", NAMED(p));
+    }
+    bool is_untried = (p->spec->flaw == FLAW_GATE && row->role != FLEET_GATE) ||
+                      (p->spec->flaw == FLAW_SMOKE && row->wish == FLEET_SERVING);
+    if (is_untried) {
+        violation(w, "%.*s-%u has not passed its tests", NAMED(p));
+    }
+}
+
+/* ---- releases and runs ----------------------------------------------------------------------- */
+
+void check_release(struct world *w, struct app *app, const struct fleet_row *row)
+{
+    const struct fleet_release *release = &row->release;
+    struct spec *spec = &w->specs[release->hash.data[0]];
+    uint32_t was = app->phases[row->number];
+    trace(w, "%.*s: release %u (hash %u) is %s: %.*s", BYTES_PRINT(app->name), row->number,
+          release->hash.data[0], FLEET_PHASE_NAMES[release->phase], BYTES_PRINT(release->reason));
+    app->specs[row->number] = spec;
+    app->phases[row->number] = release->phase;
+    w->coverage->phases[release->phase]++;
+    if (release->phase < was || was > FLEET_STABLE) {
+        violation(w, "release %u goes on from %s", row->number, FLEET_PHASE_NAMES[was]);
+    }
+    bool cannot_serve = spec->flaw >= FLAW_SMOKE && spec->flaw <= FLAW_UNUSABLE && !app->is_job;
+    if (release->phase == FLEET_STABLE && (spec->flaw == FLAW_GATE || cannot_serve)) {
+        violation(w, "release %u is stable with flaw %u", row->number, spec->flaw);
+    }
+    bool has_failed = release->phase == FLEET_FAILED || release->phase == FLEET_ROLLED_BACK;
+    bool is_by_people = begins_with(release->reason, "sim went back") ||
+                        begins_with(release->reason, "the service was stopped") ||
+                        begins_with(release->reason, "too few requests");
+    if (has_failed && spec->flaw == FLAW_NONE && !spec->was_hurt && !is_by_people &&
+        !begins_with(release->reason, "no progress")) {
+        violation(w, "release %u is sound, and has failed: %.*s", row->number,
+                  BYTES_PRINT(release->reason));
+    }
+}
+
+static void check_results(struct world *w, const struct app *app, const struct fleet_row *row)
+{
+    uint32_t passed = 0;
+    PROCS_FOREACH (w, p) {
+        if (p->app == app && p->has_row && p->row.role == FLEET_TASK && p->row.run == row->number &&
+            p->row.wish != FLEET_GONE && p->is.cause == FLEET_EXITED && p->is.exit_code == 0) {
+            passed |= 1U << p->row.task;
+        }
+    }
+    if (row->run.tasks == 0 || passed != (1U << row->run.tasks) - 1) {
+        violation(w, "run %u is done, and not all of its tasks are", row->number);
+    }
+}
+
+void check_run(struct world *w, struct app *app, const struct fleet_row *row)
+{
+    const struct fleet_run *run = &row->run;
+    trace(w, "%.*s: run %u is %s: %.*s", BYTES_PRINT(app->name), row->number,
+          FLEET_RUN_STATE_NAMES[run->state], BYTES_PRINT(run->reason));
+    w->coverage->run_states[run->state]++;
+    if (row->number > app->last_run && run->who.len == 0) {
+        w->coverage->scheduled++;
+        if (run->made_ms / 60000 <= app->scheduled_minute || app->open_runs > 0) {
+            violation(w, "run %u is one too many of its schedule", row->number);
+        }
+        app->scheduled_minute = run->made_ms / 60000;
+    }
+    app->open_runs += row->number > app->last_run;
+    app->open_runs -= run->state >= FLEET_RUN_DONE;
+    app->last_run = row->number > app->last_run ? row->number : app->last_run;
+    if (run->state == FLEET_RUN_DONE) {
+        check_results(w, app, row);
+    }
+}
+
+bool have_all_ended(struct world *w)
+{
+    bool have = true;
+    for (struct app *app = w->apps; app < w->apps + w->app_count; app++) {
+        for (uint32_t i = 1; i <= app->service.last_release; i++) {
+            have = have && fleet_phase_is_end(app->phases[i]);
+        }
+        /* A schedule makes more: the runs of the storm count, and they end in their order. */
+        app->stormy_runs = app->stormy_runs == 0 ? app->last_run : app->stormy_runs;
+        have = have && app->last_run - app->open_runs >= app->stormy_runs;
+    }
+    return have;
+}
+
+/* ---- at rest --------------------------------------------------------------------------------- */
+
+static bool has_room(struct world *w, const struct app *app, const struct host *host)
+{
+    const struct spec *spec = app->specs[app->deployment.stable];
+    uint32_t mib = spec->mib;
+    uint32_t same = 0;
+    PROCS_FOREACH (w, p) {
+        mib += host_of(w, p) == host && p->runs ? p->spec->mib : 0;
+        same += host_of(w, p) == host && p->runs && p->app == app && p->spec == spec;
+    }
+    return host->is_member && !host->is_draining && mib <= host->mib &&
+           (spec->per_node == 0 || same < spec->per_node);
+}
+
+static void check_app_at_rest(struct world *w, const struct app *app)
+{
+    const struct fleet_deployment *d = &app->deployment;
+    uint32_t count = app->service.stopped || app->is_job || d->stable == 0 ? 0 : d->count;
+    uint32_t rows = 0;
+    uint32_t running = 0;
+    uint32_t fresh = 0;
+    bool is_room = false;
+    for (const struct host *host = w->hosts; count > 0 && host < w->hosts + HOSTS; host++) {
+        is_room = is_room || has_room(w, app, host);
+    }
+    PROCS_FOREACH (w, p) {
+        rows += p->app == app && p->has_row && p->row.role != FLEET_TASK;
+        if (p->app == app && p->runs && host_of(w, p)->is_member) {
+            running++;
+            fresh += p->row.release == d->stable && p->row.wish == FLEET_SERVING &&
+                     p->row.born > app->service.restarted && !host_of(w, p)->is_draining;
+        }
+    }
+    bool is_met = fresh == count && d->weighted == 0 && d->waiting.len == 0;
+    if (running > count || (!is_met && (is_room || count == 0 || d->waiting.len == 0))) {
+        violation(w, "%.*s shall have %u: %u run, %u as they should", BYTES_PRINT(app->name), count,
+                  running, fresh);
+    }
+    if (rows > running + FAILURES_SHOWN || app->service.removed || app->open_runs > 0) {
+        violation(w, "%.*s keeps what is of no use", BYTES_PRINT(app->name));
+    }
+}
+
+void check_rest(struct world *w)
+{
+    for (const struct app *app = w->apps; app < w->apps + w->app_count; app++) {
+        check_app_at_rest(w, app);
+    }
+    for (const struct host *host = w->hosts; host < w->hosts + HOSTS; host++) {
+        if (host->has_offered && !host->is_member) {
+            violation(w, "a node that has left keeps its row");
+        }
+    }
+}

@@ -1,0 +1,259 @@
+/* The simulator of the fleet: profiles, what people do, and what goes wrong. */
+#include "world.h"
+
+#include "manifest_text.h"
+
+enum fault {
+    FAULT_CUT,
+    FAULT_REBOOT,
+    FAULT_LEADER,
+    FAULT_DRAIN,
+    FAULT_MEMBERS,
+    FAULT_FLAP,
+    FAULT_CRASH,
+    FAULT_OUTAGE, /* of what all instances of a service need */
+    FAULT_FLAWS,
+    FAULT_LOAD,
+    FAULT_ORDERS,
+    FAULTS
+};
+
+#define OF(fault) (1U << FAULT_##fault)
+#define NODES     (OF(CUT) | OF(REBOOT) | OF(LEADER) | OF(DRAIN) | OF(MEMBERS))
+#define PROGRAMS  (OF(FLAP) | OF(CRASH) | OF(OUTAGE) | OF(FLAWS))
+#define ALL       ((1U << FAULTS) - 1)
+
+static const struct profile PROFILES[] = {
+    {"nodes", NODES, false, false, 0},
+    {"programs", PROGRAMS | OF(LOAD), false, false, 0},
+    {"people", OF(ORDERS) | OF(LOAD) | OF(FLAWS) | OF(LEADER), false, false, 10},
+    {"exclusive", NODES | OF(ORDERS) | OF(FLAWS), false, false, 100},
+    {"full", ALL, true, false, 10},
+    {"jobs", ALL, false, true, 0},
+    {"everything", ALL, false, false, 20},
+    {"crowded", ALL, true, true, 20},
+};
+
+size_t sim_profile_count(void)
+{
+    return sizeof(PROFILES) / sizeof(PROFILES[0]);
+}
+
+const char *sim_profile_name(size_t profile)
+{
+    return PROFILES[profile].name;
+}
+
+size_t sim_profile_by_seed(uint64_t seed)
+{
+    return seed % sim_profile_count();
+}
+
+const struct profile *profile_at(size_t place)
+{
+    return &PROFILES[place];
+}
+
+static bool has(const struct world *w, enum fault fault)
+{
+    return (w->profile->faults >> fault & 1) != 0;
+}
+
+/* ---- people ---------------------------------------------------------------------------------- */
+
+static void describe_job(struct world *w, struct spec *spec, struct buf *to)
+{
+    spec->parallel = pick(w, 1, TASKS);
+    spec->retries = pick(w, 0, 2);
+    MUST(buf_printf(to, "job.parallel=%u;job.retries=%u;job.timeout=20s;", spec->parallel,
+                    spec->retries));
+    MUST(percent(w, 30) ? buf_printf(to, "job.each_node=true;")
+                        : buf_printf(to, "job.count=%u;", pick(w, 1, TASKS)));
+    MUST(buf_printf(to, "%s", percent(w, 60) ? "job.schedule=* * * * *;" : ""));
+}
+
+static void describe_rollout(struct world *w, struct buf *to)
+{
+    static const char *const steps[] = {"100%", "10% for 3s", "5% for 1s,50% for 4s",
+                                        "100% for 2s"};
+    static const char *const low_traffic[] = {"promote", "wait", "rollback"};
+    MUST(buf_printf(to, "rollout.steps=%s;rollout.hold_max=8s;", steps[pick(w, 0, 3)]));
+    MUST(buf_printf(to, "rollout.low_traffic=%s;", low_traffic[pick(w, 0, 2)]));
+    MUST(buf_printf(to, "rollout.healthy=%us;", pick(w, 0, 2)));
+    MUST(buf_printf(to, "rollout.batch=%u%%;", pick(w, 1, 4) * 25));
+    MUST(buf_printf(to, "rollout.watch=%us;", pick(w, 0, 2) * 10));
+    MUST(buf_printf(to, "rollout.warm=%u%%;", pick(w, 0, 2) * 50));
+    MUST(buf_printf(to, "rollout.fail.restarts=%u;", percent(w, 30) ? 5U : 0U));
+}
+
+static void describe_service(struct world *w, const struct app *app, struct spec *spec,
+                             struct buf *to)
+{
+    spec->is_exclusive = app->is_exclusive && percent(w, 80);
+    spec->is_portless = spec->flaw != FLAW_SMOKE && percent(w, 10);
+    spec->lease_ms = (clk_ms)pick(w, 2, 25) * 1000;
+    uint32_t min = pick(w, spec->is_portless, spec->is_exclusive ? 1 : 3);
+    MUST(buf_printf(to, "scale.min=%u;scale.max=%u;stop.grace=1s;lease=%ums;", min,
+                    spec->is_exclusive ? 1 : pick(w, 3, 5), (unsigned)spec->lease_ms));
+    MUST(buf_printf(to, "exclusive=%s;listen=%s;", spec->is_exclusive ? "true" : "false",
+                    spec->is_portless ? "none" : "port"));
+    if (!spec->is_portless && (spec->flaw == FLAW_SMOKE || percent(w, 25))) {
+        MUST(buf_printf(to, "test.smoke=x;"));
+    }
+    describe_rollout(w, to);
+}
+
+static uint32_t new_spec(struct world *w, struct app *app)
+{
+    struct buf text;
+    struct spec *spec = &w->specs[w->spec_count];
+    bool is_flawed = has(w, FAULT_FLAWS) && percent(w, app->deployment.stable == 0 ? 15 : 40);
+    spec->flaw = is_flawed ? (enum flaw)pick(w, FLAW_GATE, FLAWS - 1) : FLAW_NONE;
+    spec->flaw = app->is_job && spec->flaw == FLAW_SMOKE ? FLAW_CRASH : spec->flaw;
+    spec->mib = percent(w, 75) ? 100 : 200;
+    spec->per_node = w->profile->is_tight && percent(w, 25) ? pick(w, 1, 2) : 0;
+    buf_init(&text, 1024);
+    MUST(buf_printf(&text,
+                    "name=%.*s;run=x;limit.memory=%uM;rollout.deadline=40s;test.timeout=10s;",
+                    BYTES_PRINT(app->name), spec->mib));
+    MUST(buf_printf(&text, "%s", spec->flaw == FLAW_GATE || percent(w, 25) ? "test.gate=x;" : ""));
+    MUST(buf_printf(&text, "%s", percent(w, 30) ? "place.spread=zone;" : ""));
+    MUST(spec->per_node > 0 ? buf_printf(&text, "place.per_node=%u;", spec->per_node) : ERR_OK);
+    if (app->is_job) {
+        describe_job(w, spec, &text);
+    } else {
+        describe_service(w, app, spec, &text);
+    }
+    MUST(buf_append(&text, bytes_of("", 1)));
+    trace(w, "hash %u has flaw %u: %s", w->spec_count, spec->flaw, (const char *)text.data);
+    buf_init(&w->manifests[w->spec_count], 1024);
+    manifest_text((const char *)text.data, &w->manifests[w->spec_count]);
+    buf_done(&text);
+    w->owners[w->spec_count] = app;
+    return w->spec_count++;
+}
+
+/* Now and then one that was deployed before. */
+static void deploy(struct world *w, struct app *app)
+{
+    uint32_t place = pick(w, 0, w->spec_count);
+    place = w->owners[place] == app && percent(w, 30) ? place : new_spec(w, app);
+    const uint8_t hash[FLEET_HASH_BYTES] = {(uint8_t)place};
+    const struct fleet_release release = {{hash, sizeof(hash)},
+                                          .manifest = buf_bytes(&w->manifests[place])};
+    struct command *command = propose(w, FLEET_CMD_DEPLOY);
+    MUST(fleet_deploy_encode(&release, percent(w, 50), &command->body));
+}
+
+static void give_order(struct world *w, struct app *app)
+{
+    static const enum fleet_verb verbs[] = {
+        FLEET_PIN,      FLEET_UNPIN,    FLEET_STOP,     FLEET_START, FLEET_RESTART, FLEET_RESTART,
+        FLEET_ROLLBACK, FLEET_ROLLBACK, FLEET_ROLLBACK, FLEET_HURRY, FLEET_REMOVE};
+    enum fleet_verb verb = app->is_job && percent(w, 70)
+                               ? FLEET_RUN_JOB
+                               : verbs[pick(w, 0, sizeof(verbs) / sizeof(verbs[0]) - 1)];
+    uint32_t number = verb == FLEET_ROLLBACK && percent(w, 70) ? 0 : pick(w, 0, 5);
+    trace(w, "%.*s: order %u, %u", BYTES_PRINT(app->name), verb, number);
+    MUST(fleet_order_encode(verb, app->name, number, &propose(w, FLEET_CMD_ORDER)->body));
+}
+
+/* ---- faults ---------------------------------------------------------------------------------- */
+
+/* The first stays a member. One that has left runs on, and hears nothing. */
+static void change_members(struct world *w, struct host *host)
+{
+    if (host->is_member && host != w->hosts) {
+        host->is_member = false;
+        host_cut(w, host);
+    } else if (host->cut_ms == 0) {
+        host->is_member = true;
+        host_wake(w, host);
+    }
+    mark_dirty(w, NULL);
+}
+
+static void hit_host(struct world *w, enum fault fault)
+{
+    uint32_t id = pick(w, 1, HOSTS);
+    if (w->proc_count > 0 && percent(w, 50)) {
+        id = w->procs[pick(w, 0, w->proc_count - 1)].row.node;
+    }
+    struct host *host = &w->hosts[id - 1];
+    trace(w, "n%u: fault %u", id, fault);
+    if (fault == FAULT_MEMBERS) {
+        change_members(w, host);
+    } else if (fault == FAULT_DRAIN) {
+        MUST(fleet_drain_encode(id, !host->is_draining, &propose(w, FLEET_CMD_DRAIN)->body));
+    } else if (fault == FAULT_REBOOT) {
+        host_reboot(w, host);
+    } else if (host->cut_ms != 0) {
+        host_heal(w, host);
+    } else if (host->is_member) {
+        host_cut(w, host);
+    }
+}
+
+static void hit_procs(struct world *w, const struct app *app, enum fault fault)
+{
+    PROCS_FOREACH (w, p) {
+        if (p->app != app || (fault != FAULT_OUTAGE && !percent(w, 35))) {
+            continue;
+        }
+        if (fault == FAULT_FLAP) {
+            proc_flap(w, p);
+        } else {
+            proc_crash(w, p, fault == FAULT_OUTAGE || percent(w, 30));
+        }
+    }
+}
+
+void do_something(struct world *w)
+{
+    struct app *app = &w->apps[pick(w, 0, w->app_count - 1)];
+    enum fault fault = FAULT_FLAWS;
+    if (!percent(w, 18)) {
+        do {
+            fault = percent(w, 30) ? (percent(w, 50) ? FAULT_CUT : FAULT_ORDERS)
+                                   : (enum fault)pick(w, 0, FAULTS - 1);
+        } while (!has(w, fault));
+    }
+    if (fault == FAULT_FLAWS) {
+        deploy(w, app);
+    } else if (fault == FAULT_ORDERS) {
+        give_order(w, app);
+    } else if (fault == FAULT_LOAD) {
+        app->load = pick(w, 0, 6);
+        app->verdict = percent(w, 60) ? ROLLOUT_PASS : (enum rollout_verdict)pick(w, 0, 1);
+        mark_dirty(w, app);
+    } else if (fault == FAULT_LEADER) {
+        change_leader(w);
+    } else if (fault >= FAULT_FLAP) {
+        hit_procs(w, app, fault);
+    } else {
+        hit_host(w, fault);
+    }
+}
+
+void set_stage(struct world *w)
+{
+    static const char *const names[APPS] = {"a", "b", "c"};
+    uint32_t members = pick(w, 2, HOSTS - 1);
+    w->look_ms = NEVER;
+    w->app_count = pick(w, 1, w->profile->is_tight ? APPS : 2);
+    change_leader(w);
+    for (uint32_t i = 0; i < HOSTS; i++) {
+        w->hosts[i] = (struct host){.is_member = i < members, .sync_ms = NEVER};
+        w->hosts[i].mib = w->profile->is_tight ? pick(w, 1, 4) * 100 : 1000000;
+        host_wake(w, &w->hosts[i]);
+    }
+    for (uint32_t i = 0; i < w->app_count; i++) {
+        struct app *app = &w->apps[i];
+        app->name = bytes_of_str(names[i]);
+        app->is_job = w->profile->has_jobs && (i == 0 || percent(w, 20));
+        app->is_exclusive = percent(w, w->profile->exclusive_percent);
+        app->load = pick(w, 0, 5);
+        app->verdict = ROLLOUT_PASS;
+        deploy(w, app);
+    }
+}

@@ -1,0 +1,268 @@
+/* The simulator of the fleet: instances as their nodes run them.
+ *
+ * A node sees its rows some time after they change, and not while it is cut off. Its leases are the
+ * longest that can be: renewed up to the moment when GONE is committed or the node is cut off, and
+ * measured by a clock that is a twentieth slow. */
+#include "world.h"
+
+enum {
+    RESTART_BUDGET = 2
+};
+
+void host_wake(struct world *w, struct host *host)
+{
+    if (host->sync_ms == NEVER && host->cut_ms == 0) {
+        host->sync_ms = w->now_ms + some_delay(w);
+    }
+}
+
+static void become(struct world *w, struct proc *p, enum fleet_state state, clk_ms for_ms)
+{
+    p->is.state = state;
+    p->is.routed = false;
+    p->runs = state == FLEET_STARTING || state == FLEET_READY || state == FLEET_UNREADY ||
+              (state == FLEET_STOPPING && p->runs);
+    p->next_ms = for_ms == NEVER ? NEVER : w->now_ms + for_ms;
+    host_wake(w, host_of(w, p));
+}
+
+static void end_process(struct world *w, struct proc *p, enum fleet_cause cause, uint32_t exit_code)
+{
+    p->is.cause = cause;
+    p->is.exit_code = exit_code;
+    if (p->row.role != FLEET_SERVER || p->is.state == FLEET_STOPPING) {
+        become(w, p, FLEET_ENDED, NEVER);
+    } else if (cause == FLEET_LOST || cause == FLEET_LEASE_OVER) {
+        become(w, p, FLEET_FETCHING, pick(w, 100, 3000));
+    } else if (p->is.restarts >= RESTART_BUDGET) {
+        become(w, p, FLEET_GIVEN_UP, NEVER);
+    } else {
+        become(w, p, FLEET_BACKING_OFF, 500U << p->is.restarts++);
+    }
+}
+
+static bool needs_lease(const struct proc *p)
+{
+    return p->spec->is_exclusive && p->row.role == FLEET_SERVER;
+}
+
+static void stop_renewing(const struct world *w, struct proc *p)
+{
+    if (needs_lease(p) && p->has_lease && p->lease_ms == NEVER) {
+        p->lease_ms = w->now_ms + p->spec->lease_ms + p->spec->lease_ms / 20;
+    }
+}
+
+static enum flaw flaw_of(const struct world *w, const struct proc *p)
+{
+    return w->are_flaws_mended ? FLAW_NONE : p->spec->flaw;
+}
+
+static void start_process(struct world *w, struct proc *p)
+{
+    if (flaw_of(w, p) == FLAW_UNUSABLE) {
+        become(w, p, FLEET_GIVEN_UP, NEVER);
+    } else if ((needs_lease(p) && !p->has_lease) ||
+               (flaw_of(w, p) == FLAW_HANG && p->row.role == FLEET_TASK)) {
+        become(w, p, FLEET_FETCHING, NEVER);
+    } else {
+        check_start(w, p);
+        become(w, p, FLEET_STARTING, pick(w, 5, p->row.role == FLEET_SERVER ? 1500 : 8000));
+    }
+}
+
+static void finish_start(struct world *w, struct proc *p)
+{
+    static const enum flaw fatal[FLEET_ROLES] = {FLAW_CRASH, FLAW_GATE, FLAW_SMOKE, FLAW_CRASH};
+    enum flaw flaw = flaw_of(w, p);
+    if (flaw == fatal[p->row.role] || p->row.role != FLEET_SERVER) {
+        end_process(w, p, FLEET_EXITED, flaw == fatal[p->row.role]);
+    } else if (flaw == FLAW_HANG) {
+        p->next_ms = NEVER;
+    } else {
+        become(w, p, FLEET_READY, flaw == FLAW_LATE ? pick(w, 100, 30000) : NEVER);
+    }
+}
+
+void proc_step(struct world *w, struct proc *p)
+{
+    if (p->lease_ms <= w->now_ms) {
+        p->lease_ms = NEVER;
+        p->has_lease = false;
+        if (p->runs) {
+            w->coverage->leases_over++;
+            end_process(w, p, FLEET_LEASE_OVER, 0);
+        }
+        return;
+    }
+    p->next_ms = NEVER;
+    if (p->is.state == FLEET_FETCHING || p->is.state == FLEET_BACKING_OFF) {
+        start_process(w, p);
+    } else if (p->is.state == FLEET_STARTING || p->is.state == FLEET_UNREADY) {
+        finish_start(w, p);
+    } else if (p->is.state == FLEET_STOPPING) {
+        end_process(w, p, percent(w, 50) ? FLEET_EXITED : FLEET_SIGNALED, 0);
+    } else if (p->is.state == FLEET_READY && flaw_of(w, p) == FLAW_LATE) {
+        end_process(w, p, FLEET_OUT_OF_MEMORY, 0);
+    }
+}
+
+void proc_crash(struct world *w, struct proc *p, bool gives_up)
+{
+    if (p->runs) {
+        p->spec->was_hurt = true;
+        p->is.restarts = gives_up ? RESTART_BUDGET : p->is.restarts;
+        end_process(w, p, FLEET_SIGNALED, 9);
+    }
+}
+
+void proc_flap(struct world *w, struct proc *p)
+{
+    if (p->is.state == FLEET_READY) {
+        become(w, p, FLEET_UNREADY, pick(w, 10, 20000));
+    }
+}
+
+/* ---- rows ------------------------------------------------------------------------------------ */
+
+static struct proc *add_proc(struct world *w, struct app *app, const struct fleet_row *row)
+{
+    if (w->proc_count == PROCS) {
+        violation(w, "instances pile up");
+    }
+    w->coverage->instances++;
+    struct proc *p = &w->procs[w->proc_count++];
+    *p = (struct proc){app,
+                       row->number,
+                       app->specs[row->instance.release],
+                       .has_row = true,
+                       .row = row->instance,
+                       .is.born = row->instance.born,
+                       .next_ms = NEVER,
+                       .lease_ms = NEVER};
+    p->is_written_off = !p->spec->is_exclusive && host_of(w, p)->cut_ms != 0;
+    return p;
+}
+
+void proc_follow(struct world *w, struct app *app, const struct fleet_row *row, bool is_there)
+{
+    struct proc *p = NULL;
+    PROCS_FOREACH (w, at) {
+        p = at->has_row && at->app == app && at->number == row->number ? at : p;
+    }
+    if (row->kind == FLEET_REPORT) {
+        if (is_there) {
+            p->reported = row->report;
+            trace(w, "%.*s-%u is %s%s, last end %s", BYTES_PRINT(app->name), p->number,
+                  FLEET_STATE_NAMES[p->reported.state], p->reported.routed ? " and routed" : "",
+                  FLEET_CAUSE_NAMES[p->reported.cause]);
+        }
+        return;
+    }
+    p = p == NULL ? add_proc(w, app, row) : p;
+    p->has_row = is_there;
+    if (is_there) {
+        w->coverage->adopted += p->row.release != row->instance.release;
+        w->coverage->warmed += p->row.wish == FLEET_SERVING && row->instance.wish == FLEET_HIDDEN;
+        check_wish(w, p, &row->instance);
+        p->row = row->instance;
+    }
+    trace(w, "%.*s-%u: %s of release %u on n%u, %s", BYTES_PRINT(app->name), p->number,
+          FLEET_ROLE_NAMES[p->row.role], p->row.release, p->row.node,
+          is_there ? FLEET_WISH_NAMES[p->row.wish] : "dropped");
+    if (!is_there || p->row.wish == FLEET_GONE) {
+        stop_renewing(w, p);
+    }
+    host_wake(w, host_of(w, p));
+}
+
+static void see_row(struct world *w, struct proc *p)
+{
+    if (fleet_state_is_end(p->is.state) || p->is.state == FLEET_STOPPING) {
+        return;
+    }
+    if (!p->has_row || p->row.wish == FLEET_GONE) {
+        become(w, p, FLEET_STOPPING, percent(w, 20) ? pick(w, 1000, 12000) : pick(w, 0, 100));
+        return;
+    }
+    if (p->is.state == FLEET_FETCHING && (!p->is_known || (needs_lease(p) && !p->has_lease))) {
+        p->next_ms = w->now_ms + some_delay(w);
+    }
+    p->is_known = true;
+    p->has_lease = true;
+    p->lease_ms = NEVER;
+    p->is.routed =
+        p->is.state == FLEET_READY && p->row.wish == FLEET_SERVING && !p->spec->is_portless;
+}
+
+static void propose_offer(struct world *w, struct host *host)
+{
+    uint32_t id = (uint32_t)(host - w->hosts) + 1;
+    const struct fleet_node offer = {(uint64_t)host->mib * MIB, 1000, 1000,
+                                     .labels = bytes_of_str(id % 2 == 0 ? "zone=a" : "zone=b")};
+    struct command *command = propose(w, FLEET_CMD_OFFER);
+    MUST(fleet_offer_encode(id, &offer, &command->body));
+    command->host = host;
+    host->is_proposing = true;
+}
+
+void host_sync(struct world *w, struct host *host)
+{
+    struct command *command = NULL;
+    if (host->is_member && !host->has_offered && !host->is_proposing) {
+        propose_offer(w, host);
+    }
+    for (uint32_t i = w->proc_count; i-- > 0;) {
+        struct proc *p = &w->procs[i];
+        if (host_of(w, p) != host) {
+            continue;
+        }
+        see_row(w, p);
+        if (!p->has_row && fleet_state_is_end(p->is.state)) {
+            *p = w->procs[--w->proc_count];
+        } else if (p->has_row && !host->is_proposing &&
+                   (p->is.state != p->reported.state || p->is.routed != p->reported.routed ||
+                    p->is.restarts != p->reported.restarts)) {
+            if (command == NULL) {
+                command = propose(w, FLEET_CMD_REPORT);
+                command->host = host;
+                MUST(fleet_report_begin(&command->body));
+            }
+            const struct fleet_row row = {FLEET_REPORT, p->app->name, p->number, .report = p->is};
+            MUST(fleet_put(&row, &command->body));
+        }
+    }
+    host->is_proposing = host->is_proposing || command != NULL;
+    host->sync_ms = NEVER;
+}
+
+void host_cut(struct world *w, struct host *host)
+{
+    host->cut_ms = host->cut_ms == 0 ? w->now_ms : host->cut_ms;
+    host->sync_ms = NEVER;
+    PROCS_FOREACH (w, p) {
+        if (host_of(w, p) == host) {
+            stop_renewing(w, p);
+        }
+    }
+}
+
+void host_heal(struct world *w, struct host *host)
+{
+    if (host->is_member) {
+        if (silence_of(w, host) >= LOST_MS) {
+            mark_dirty(w, NULL);
+        }
+        host->cut_ms = 0;
+        host_wake(w, host);
+    }
+}
+
+void host_reboot(struct world *w, struct host *host)
+{
+    PROCS_FOREACH (w, p) {
+        if (host_of(w, p) == host && p->runs) {
+            end_process(w, p, FLEET_LOST, 0);
+        }
+    }
+}

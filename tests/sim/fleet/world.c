@@ -1,0 +1,472 @@
+/* The simulator of the fleet: the log, the leader, and the run. See world.h. */
+#include "world.h"
+
+#include <inttypes.h>
+#include <stdarg.h>
+#include <stdio.h>
+#include <stdlib.h>
+
+#define BEGIN_MS UINT64_C(1800000000000)
+
+enum {
+    SKEW_MOST_MS = 90000,
+    ENDED_WITHIN_MS = 3600000,
+    REST_AFTER_MS = 15 * 60000, /* longer than any back-off */
+    LATE_TIMER_MS = 60000,
+    STEPS_MOST = 200000
+};
+
+static const struct world *under_way;
+
+void sim_describe(char *text, size_t size)
+{
+    const struct world *w = under_way;
+    snprintf(text, size, "seed %" PRIu64 " profile %s at %" PRIu64 " ms", w->seed, w->profile->name,
+             w->now_ms - BEGIN_MS);
+}
+
+void violation(const struct world *w, const char *format, ...)
+{
+    char where[128];
+    va_list arguments;
+    CHECK(w == under_way);
+    sim_describe(where, sizeof(where));
+    printf("VIOLATION %s: ", where);
+    va_start(arguments, format);
+    vprintf(format, arguments);
+    va_end(arguments);
+    printf("\n");
+    fflush(stdout);
+    _Exit(1);
+}
+
+void trace(const struct world *w, const char *format, ...)
+{
+    if (w->verbose > 0) {
+        va_list arguments;
+        printf("%8" PRIu64 " ", w->now_ms - BEGIN_MS);
+        va_start(arguments, format);
+        vprintf(format, arguments);
+        va_end(arguments);
+        printf("\n");
+    }
+}
+
+uint32_t pick(struct world *w, uint32_t low, uint32_t high)
+{
+    return (uint32_t)rnd_range(&w->rnd, low, high);
+}
+
+bool percent(struct world *w, uint32_t chance)
+{
+    return rnd_below(&w->rnd, 100) < chance;
+}
+
+clk_ms some_delay(struct world *w)
+{
+    return w->is_storm && percent(w, 8) ? pick(w, 100, 4000) : pick(w, 1, 20);
+}
+
+struct host *host_of(struct world *w, const struct proc *proc)
+{
+    return &w->hosts[proc->row.node - 1];
+}
+
+/* ---- the log --------------------------------------------------------------------------------- */
+
+struct command *propose(struct world *w, uint16_t kind)
+{
+    struct command *command = w->commands;
+    while (command->kind != 0) {
+        command++;
+        CHECK(command < w->commands + COMMANDS);
+    }
+    *command = (struct command){kind, w->now_ms + some_delay(w), command->body, NULL, 0};
+    buf_clear(&command->body);
+    return command;
+}
+
+static void note_change(struct apply_sink *self, const struct apply_change *change)
+{
+    struct world *w = (struct world *)self;
+    struct fleet_row row = {0};
+    if (change->table == TABLE_FLEET && fleet_key_decode(change->key, &row)) {
+        row.name =
+            row.kind == FLEET_NODE ? BYTES_LITERAL("") : w->apps[row.name.data[0] - 'a'].name;
+        MUST(buf_append(&w->changed, bytes_of(&row, sizeof(row))));
+    }
+}
+
+static void follow_deployment(struct world *w, struct app *app, const struct fleet_deployment *d)
+{
+    trace(w, "%.*s: stable %u candidate %u count %u, %u gets %u, waits for: %.*s",
+          BYTES_PRINT(app->name), d->stable, d->candidate, d->count, d->weighted, d->share,
+          BYTES_PRINT(d->waiting));
+    app->deployment = *d;
+}
+
+static void follow_row(struct world *w, struct fleet_row row)
+{
+    bool is_there = fleet_get(&w->txn, row.kind, row.name, row.number, &row) == ERR_OK;
+    if (row.kind == FLEET_NODE) {
+        w->hosts[row.number - 1].has_offered = is_there;
+        w->hosts[row.number - 1].is_draining = is_there && row.node.draining;
+        host_wake(w, &w->hosts[row.number - 1]);
+        mark_dirty(w, NULL);
+        return;
+    }
+    struct app *app = &w->apps[row.name.data[0] - 'a'];
+    mark_dirty(w, app);
+    if (row.kind == FLEET_INSTANCE || row.kind == FLEET_REPORT) {
+        proc_follow(w, app, &row, is_there);
+    } else if (row.kind == FLEET_SERVICE && !is_there) {
+        trace(w, "%.*s is no more", BYTES_PRINT(app->name));
+        *app = (struct app){app->name, app->is_job, app->is_exclusive, app->load,
+                            .verdict = app->verdict};
+    } else if (row.kind == FLEET_SERVICE) {
+        app->service = row.service;
+    } else if (row.kind == FLEET_DEPLOYMENT && is_there) {
+        follow_deployment(w, app, &row.deployment);
+    } else if (row.kind == FLEET_RELEASE && is_there) {
+        check_release(w, app, &row);
+    } else if (is_there) {
+        check_run(w, app, &row);
+    }
+}
+
+static void apply_command(struct world *w, struct command *command)
+{
+    struct apply_result result = {0};
+    clk_ms wall_ms = w->now_ms + w->ahead_ms;
+    w->entry_ms = wall_ms > w->entry_ms ? wall_ms : w->entry_ms;
+    w->applied_ms = w->now_ms;
+    struct apply a = {&w->txn,
+                      ++w->index,
+                      w->entry_ms,
+                      BYTES_LITERAL("sim"),
+                      .changes = &w->sink,
+                      .record = &w->record,
+                      .result = &result};
+    uint16_t kind = command->kind;
+    buf_clear(&w->changed);
+    MUST(fleet_apply(&a, kind, buf_bytes(&command->body)));
+    command->kind = 0;
+    w->fingerprint = (w->fingerprint ^ command->body.len ^ w->now_ms) * UINT64_C(0x100000001b3);
+    if (result.err == ERR_BAD_INPUT) {
+        violation(w, "command %x is refused: %s", kind, result.reason);
+    }
+    for (size_t at = 0; at < w->changed.len; at += sizeof(struct fleet_row)) {
+        struct fleet_row row;
+        memcpy(&row, w->changed.data + at, sizeof(row));
+        follow_row(w, row);
+    }
+    PROCS_FOREACH (w, p) {
+        if (p->row.born == w->index) {
+            check_room(w, p);
+        }
+    }
+    if (command->host != NULL) {
+        command->host->is_proposing = false;
+        host_wake(w, command->host);
+    }
+    w->coverage->plans += kind == FLEET_CMD_PLAN;
+    w->coverage->plans_refused += kind == FLEET_CMD_PLAN && result.err != ERR_OK;
+    if (kind == FLEET_CMD_PLAN && command->leader == w->leader) {
+        w->is_planning = false;
+        if (result.err == ERR_OK) {
+            check_plan(w);
+        } else {
+            mark_dirty(w, NULL);
+        }
+    }
+}
+
+/* ---- the leader ------------------------------------------------------------------------------ */
+
+void mark_dirty(struct world *w, struct app *app)
+{
+    for (uint32_t i = 0; i < w->app_count; i++) {
+        w->apps[i].is_dirty = w->apps[i].is_dirty || app == NULL || app == &w->apps[i];
+    }
+    w->look_ms = w->look_ms == NEVER ? w->now_ms + 5 : w->look_ms;
+    w->idle_looks = 0;
+}
+
+/* The plan of the one before is lost, or comes whenever it likes. */
+void change_leader(struct world *w)
+{
+    for (struct command *command = w->commands; command < w->commands + COMMANDS; command++) {
+        if (command->kind == FLEET_CMD_PLAN && command->leader == w->leader) {
+            command->kind = percent(w, 25) ? 0 : command->kind;
+            command->at_ms += percent(w, 50) ? pick(w, 0, 10000) : 0;
+        }
+    }
+    w->leader++;
+    w->ahead_ms = percent(w, 50) ? pick(w, 0, SKEW_MOST_MS) : w->ahead_ms;
+    w->led_ms = w->now_ms;
+    w->is_planning = false;
+    trace(w, "another leader, %" PRIu64 " ms ahead", w->ahead_ms);
+    mark_dirty(w, NULL);
+}
+
+clk_ms silence_of(const struct world *w, const struct host *host)
+{
+    return host->cut_ms == 0 ? 0
+                             : w->now_ms - (host->cut_ms > w->led_ms ? host->cut_ms : w->led_ms);
+}
+
+static void advise(void *self, const struct rollout_subject *subject,
+                   struct rollout_advice *ret_advice)
+{
+    const struct world *w = self;
+    const struct app *app = &w->apps[subject->name.data[0] - 'a'];
+    const struct spec *spec = app->specs[subject->deployment->candidate];
+    *ret_advice = (struct rollout_advice){
+        .has_count = true,
+        .count = app->load,
+        .count_reason = BYTES_LITERAL("the load"),
+        .verdict = spec != NULL && spec->flaw == FLAW_ANSWERS ? ROLLOUT_FAIL : app->verdict,
+    };
+}
+
+static void note_due(void *self, struct bytes name, clk_ms when_ms)
+{
+    ((struct world *)self)->apps[name.data[0] - 'a'].due_ms = when_ms;
+}
+
+static size_t list_members(struct world *w, struct rollout_member *members)
+{
+    static const char *const names[HOSTS] = {"n1", "n2", "n3", "n4", "n5"};
+    size_t count = 0;
+    for (uint32_t i = 0; i < HOSTS; i++) {
+        clk_ms silent_ms = silence_of(w, &w->hosts[i]);
+        if (w->hosts[i].is_member) {
+            members[count++] = (struct rollout_member){i + 1, bytes_of_str(names[i]), silent_ms, 0};
+        }
+        if (silent_ms >= LOST_MS && silent_ms - LOST_MS < w->now_ms - w->looked_ms) {
+            mark_dirty(w, NULL);
+        }
+    }
+    PROCS_FOREACH (w, p) {
+        bool is_lost = !host_of(w, p)->is_member || silence_of(w, host_of(w, p)) >= LOST_MS;
+        p->is_written_off = p->is_written_off || (is_lost && !p->spec->is_exclusive);
+    }
+    return count;
+}
+
+/* Only at what it has a reason to, as the header asks: a reason that is missing leaves work undone.
+ * Whether it has made a plan. */
+static bool look(struct world *w)
+{
+    struct rollout_member members[HOSTS];
+    struct bytes names[APPS];
+    struct rollout_input input = {&w->txn,
+                                  w->now_ms + w->ahead_ms,
+                                  w->led_ms + w->ahead_ms,
+                                  LOST_MS,
+                                  members,
+                                  list_members(w, members),
+                                  names,
+                                  .self = w,
+                                  .advise = advise,
+                                  .due = note_due};
+    for (struct app *app = w->apps; app < w->apps + w->app_count; app++) {
+        if (app->is_dirty || (app->due_ms != 0 && app->due_ms <= input.now_ms)) {
+            names[input.name_count++] = app->name;
+            app->is_dirty = false;
+            app->due_ms = 0;
+        }
+    }
+    input.names = input.name_count == w->app_count ? NULL : names;
+    w->look_ms = NEVER;
+    w->looked_ms = w->now_ms;
+    w->coverage->looks++;
+    struct command *command = propose(w, FLEET_CMD_PLAN);
+    MUST(rollout_plan(&input, &command->body));
+    command->leader = w->leader;
+    w->is_planning = command->body.len > 0;
+    w->idle_looks += !w->is_planning;
+    command->kind = w->is_planning ? command->kind : 0;
+    if (w->is_planning) {
+        note_who_is_up(w);
+    }
+    return w->is_planning;
+}
+
+static clk_ms sooner(clk_ms a, clk_ms b)
+{
+    return a < b ? a : b;
+}
+
+static clk_ms next_look(const struct world *w)
+{
+    clk_ms when_ms = NEVER;
+    for (uint32_t i = 0; i < w->app_count; i++) {
+        when_ms = sooner(when_ms, w->apps[i].due_ms == 0 ? NEVER : w->apps[i].due_ms - w->ahead_ms);
+    }
+    /* Looks that keep finding nothing cost the simulator most of its time; a timer may be late. */
+    if (when_ms != NEVER && w->idle_looks > 2 && when_ms < w->looked_ms + 2000) {
+        when_ms += sooner((clk_ms)250 << sooner(w->idle_looks, 10), LATE_TIMER_MS);
+    }
+    for (const struct host *host = w->hosts; host < w->hosts + HOSTS; host++) {
+        clk_ms lost_ms = w->now_ms - silence_of(w, host) + LOST_MS;
+        when_ms = sooner(when_ms, host->cut_ms != 0 && lost_ms > w->looked_ms ? lost_ms : NEVER);
+    }
+    return w->is_planning ? NEVER : sooner(when_ms, w->look_ms);
+}
+
+/* ---- the run --------------------------------------------------------------------------------- */
+
+/* The next thing that happens, if it does until then. */
+static bool step(struct world *w, clk_ms until_ms)
+{
+    clk_ms when_ms = next_look(w);
+    struct command *command = NULL;
+    struct host *host = NULL;
+    struct proc *proc = NULL;
+    for (struct command *at = w->commands; at < w->commands + COMMANDS; at++) {
+        command = at->kind != 0 && at->at_ms < when_ms ? at : command;
+        when_ms = command == at ? at->at_ms : when_ms;
+    }
+    for (struct host *at = w->hosts; at < w->hosts + HOSTS; at++) {
+        host = at->sync_ms < when_ms ? at : host;
+        when_ms = sooner(when_ms, at->sync_ms);
+    }
+    PROCS_FOREACH (w, p) {
+        proc = sooner(p->next_ms, p->lease_ms) < when_ms ? p : proc;
+        when_ms = sooner(when_ms, sooner(p->next_ms, p->lease_ms));
+    }
+    if (when_ms > until_ms) {
+        w->now_ms = until_ms;
+        return false;
+    }
+    w->now_ms = when_ms > w->now_ms ? when_ms : w->now_ms;
+    if (proc != NULL) {
+        proc_step(w, proc);
+    } else if (host != NULL) {
+        host_sync(w, host);
+    } else if (command != NULL) {
+        apply_command(w, command);
+    } else {
+        look(w);
+    }
+    return true;
+}
+
+static void pass(struct world *w, clk_ms span_ms)
+{
+    clk_ms until_ms = w->now_ms + span_ms;
+    for (uint32_t steps = 0; step(w, until_ms); steps++) {
+        if (steps == STEPS_MOST) {
+            violation(w, "there is no end of plans");
+        }
+    }
+}
+
+static void storm(struct world *w)
+{
+    pass(w, percent(w, 70) ? 12000 : 0);
+    w->is_storm = true;
+    for (uint32_t left = pick(w, 4, 24); left > 0; left--) {
+        pass(w, percent(w, 30) ? pick(w, 0, 60) : pick(w, 0, 12000));
+        do_something(w);
+    }
+    pass(w, pick(w, 0, 20000));
+    w->is_storm = false;
+}
+
+static void calm(struct world *w)
+{
+    trace(w, "the nodes heal");
+    for (struct host *host = w->hosts; host < w->hosts + HOSTS; host++) {
+        host_heal(w, host);
+    }
+    pass(w, 15000);
+    for (clk_ms since_ms = w->now_ms; !have_all_ended(w); pass(w, 5000)) {
+        if (w->now_ms > since_ms + ENDED_WITHIN_MS) {
+            violation(w, "a release or a run has no end");
+        }
+    }
+    trace(w, "the programs heal");
+    w->are_flaws_mended = true;
+    PROCS_FOREACH (w, p) {
+        p->next_ms = p->is_known ? sooner(p->next_ms, w->now_ms) : p->next_ms;
+    }
+    for (struct app *app = w->apps; app < w->apps + w->app_count; app++) {
+        if (app->is_job) {
+            MUST(fleet_order_encode(FLEET_STOP, app->name, 0, &propose(w, FLEET_CMD_ORDER)->body));
+        }
+    }
+    clk_ms since_ms = w->now_ms;
+    do {
+        pass(w, REST_AFTER_MS / 3);
+        if (w->applied_ms > since_ms + ENDED_WITHIN_MS) {
+            violation(w, "plans are still made");
+        }
+    } while (w->now_ms < w->applied_ms + REST_AFTER_MS);
+    mark_dirty(w, NULL);
+    if (look(w)) {
+        violation(w, "there was something to do, and no time was named for it");
+    }
+    check_rest(w);
+}
+
+uint64_t sim_run(uint64_t seed, size_t profile, int verbose, struct sim_coverage *coverage)
+{
+    struct world *w = mem_alloc(sizeof(*w));
+    under_way = w;
+    w->sink.change = note_change;
+    w->seed = seed;
+    w->profile = profile_at(profile);
+    w->verbose = verbose;
+    w->coverage = coverage;
+    w->now_ms = BEGIN_MS;
+    w->mem = table_mem_new();
+    rnd_init(&w->rnd, seed);
+    table_txn_init(&w->txn, table_mem_backend(), w->mem, 1, false);
+    buf_init(&w->record, TABLE_VALUE_MAX);
+    buf_init(&w->changed, TABLE_VALUE_MAX);
+    for (size_t i = 0; i < COMMANDS; i++) {
+        buf_init(&w->commands[i].body, TABLE_VALUE_MAX);
+    }
+    set_stage(w);
+    storm(w);
+    calm(w);
+    coverage->runs++;
+    uint64_t fingerprint = w->fingerprint;
+    for (size_t i = 0; i < COMMANDS; i++) {
+        buf_done(&w->commands[i].body);
+    }
+    for (size_t i = 0; i < w->spec_count; i++) {
+        buf_done(&w->manifests[i]);
+    }
+    buf_done(&w->changed);
+    buf_done(&w->record);
+    table_mem_free(w->mem);
+    mem_free(w);
+    return fingerprint;
+}
+
+void sim_coverage_print(const struct sim_coverage *c, double took)
+{
+    printf("%" PRIu64 " runs in %.1f s\n", c->runs, took);
+    sim_print_counter("looks", c->looks);
+    sim_print_counter("plans", c->plans);
+    sim_print_counter("plans refused as stale", c->plans_refused);
+    sim_print_counter("instances", c->instances);
+    sim_print_counter("starts of exclusive ones", c->exclusive_starts);
+    sim_print_counter("leases over", c->leases_over);
+    sim_print_counter("adopted", c->adopted);
+    sim_print_counter("kept warm", c->warmed);
+    sim_print_counter("stopped to make room", c->without_surge);
+    sim_print_counter("runs by a schedule", c->scheduled);
+    printf("\nreleases that were\n");
+    for (size_t i = 0; i < FLEET_PHASES; i++) {
+        sim_print_counter(FLEET_PHASE_NAMES[i], c->phases[i]);
+    }
+    printf("\nruns that were\n");
+    for (size_t i = 0; i < FLEET_RUN_STATES; i++) {
+        sim_print_counter(FLEET_RUN_STATE_NAMES[i], c->run_states[i]);
+    }
+    printf("\n");
+}
