@@ -8,6 +8,7 @@
 #include "mem/mem.h"
 #include "text/text.h"
 
+#include <ctype.h>
 #include <dirent.h>
 #include <errno.h>
 #include <fcntl.h>
@@ -44,11 +45,11 @@ enum {
 
 /* ---- the command ----------------------------------------------------------------------------- */
 
-/* What only a shell can do, and what begins a compound command. */
+/* What the shell does itself, and what begins a compound command. */
 static const char SHELL_WORDS[] =
-    " ! . : [[ alias break case cd command continue eval exec exit export for getopts hash if local"
-    " read readonly return set shift source time times trap type ulimit umask unalias unset until"
-    " wait while { ";
+    " ! . : [ [[ alias break case cd command continue echo eval exec exit export false for getopts"
+    " hash if kill local printf pwd read readonly return set shift source test time times trap true"
+    " type ulimit umask unalias unset until wait while { ";
 
 /* Where the word that begins here ends; SIZE_MAX: it has an operator, or is not complete. */
 static size_t shell_word_end(struct bytes command, size_t at)
@@ -73,6 +74,20 @@ static size_t shell_word_end(struct bytes command, size_t at)
     return quote == 0 && at <= command.len ? at : SIZE_MAX;
 }
 
+/* One with braces that are open goes on in the next word: that is left to the shell. */
+static bool is_assignment(struct bytes word)
+{
+    size_t at = 0;
+    size_t open = 0;
+    while (at < word.len && (isalnum(word.data[at]) || word.data[at] == '_')) {
+        at++;
+    }
+    for (size_t i = at; i < word.len; i++) {
+        open += word.data[i] == '{' ? 1 : word.data[i] == '}' ? SIZE_MAX : 0;
+    }
+    return at > 0 && at < word.len && word.data[at] == '=' && open == 0;
+}
+
 /* Where `exec` goes, so that the shell becomes the program of a simple command (POSIX, Shell
  * Command Language, 2.9.1): behind its assignments. SIZE_MAX: it is no such command. */
 static size_t place_for_exec(struct bytes command)
@@ -84,10 +99,11 @@ static size_t place_for_exec(struct bytes command)
             return SIZE_MAX;
         }
         struct bytes word = {command.data + at, end - at};
-        if (place == SIZE_MAX && word.len > 0 && bytes_find(word, '=') == word.len) {
+        if (place == SIZE_MAX && word.len > 0 && !is_assignment(word)) {
             char spaced[16];
             (void)snprintf(spaced, sizeof(spaced), " %.*s ", BYTES_PRINT(word));
-            if (strstr(SHELL_WORDS, spaced) != NULL || strpbrk(spaced, "<>#") != NULL) {
+            if (strstr(SHELL_WORDS, spaced) != NULL || strpbrk(spaced, "<>#") != NULL ||
+                bytes_find(word, '=') < word.len) {
                 return SIZE_MAX;
             }
             place = at;
@@ -237,7 +253,8 @@ static bool set_variables(const struct life_setting *setting, bool is_main)
     const char *const first[][2] = {{"PATH", path != NULL ? path : "/usr/local/bin:/usr/bin:/bin"},
                                     {"LANG", getenv("LANG")},
                                     {"TZ", getenv("TZ")},
-                                    {"HOME", user->home},
+                                    {"HOME", user->home != NULL ? user->home : setting->state},
+                                    {"STATE_DIRECTORY", setting->state},
                                     {"USER", user->name},
                                     {"LOGNAME", user->name}};
     bool ok = clearenv() == 0;
@@ -263,6 +280,10 @@ static _Noreturn void run_child(struct launch_child *child, struct bytes command
     (void)snprintf(script, sizeof(script), "%.*s%s%.*s", BYTES_PRINT(before),
                    place == SIZE_MAX ? "" : "exec ", BYTES_PRINT(rest));
     child_must(child, tie_lifeline(child->launched), "have a process group");
+    /* Later the warden finds it in the group. */
+    errno = ETIME;
+    child_must(child, poll(&(struct pollfd){child->launch->lease_timer, POLLIN, 0}, 1, 0) == 0,
+               "start within its lease");
     child_must(child, cgroup_join(&setting->cgroup), "join its cgroup");
     reset_oom_score();
     /* From here on paths are what the server's user has made them. */
@@ -271,6 +292,9 @@ static _Noreturn void run_child(struct launch_child *child, struct bytes command
         mount_own_proc();
     }
     child_must(child, become_user(&setting->user), "become its user");
+    child_must(child,
+               setting->spec.dir.len > 0 || setting->state == NULL || chdir(setting->state) == 0,
+               "enter $STATE_DIRECTORY");
     child_must(child, place_descriptors(child), "get its descriptors");
     child_must(child, set_variables(setting, child->launch->is_main), "get its environment");
     child_must(child, set_rlimits(setting), "get its limits");
@@ -318,6 +342,14 @@ static _Noreturn void run_warden(const struct life_setting *setting, int shim, i
     _exit(0);
 }
 
+bool launch_leave_pids(void)
+{
+    int self = pidfd_open(getpid(), 0);
+    bool left = setns(self, CLONE_NEWPID) == 0;
+    wire_close(&self);
+    return left;
+}
+
 static bool start_warden(const struct life_setting *setting, int lease_timer,
                          struct launched *launched)
 {
@@ -325,8 +357,7 @@ static bool start_warden(const struct life_setting *setting, int lease_timer,
     if (self < 0) {
         return false;
     }
-    /* Children go to the namespace of the last run until they are led back. */
-    launched->has_own_pids = setns(self, CLONE_NEWPID) == 0 && unshare(CLONE_NEWPID) == 0;
+    launched->has_own_pids = launch_leave_pids() && unshare(CLONE_NEWPID) == 0;
     pid_t warden = fork();
     if (warden == 0) {
         run_warden(setting, self, lease_timer);

@@ -268,8 +268,10 @@ void life_wish(struct life *life, const struct wire_wishes *wishes)
     own->cause = wishes->cause;
     own->read = wishes->read;
     if (wishes->lease_from > own->lease_from && life->lease_timer >= 0) {
+        clk_ns old_end = lease_end(life);
         own->lease_from = wishes->lease_from;
         life_set_timer(life->lease_timer, lease_end(life));
+        life->was_overdue = life->was_overdue || shim_clock() >= old_end;
     }
     if (wishes->ask > own->ask) {
         own->ask = wishes->ask;
@@ -290,6 +292,7 @@ static void end_life(struct life *life, enum shim_state state)
     measure_life(life);
     life->status.memory = 0;
     cgroup_close(&life->setting.cgroup);
+    (void)launch_leave_pids();
     setting_sweep(life->setting.tag);
     wire_fds_close(&life->setting.view);
     wire_close(&life->setting.dir);
@@ -314,9 +317,14 @@ static void start_run(struct life *life)
                                   .output = {life->streams[0].pipe[1], life->streams[1].pipe[1]},
                                   .is_main = true,
                                   .lease_timer = life->lease_timer};
+    life->was_overdue = false;
     life->oom_kills = cgroup_oom_kills(&life->setting.cgroup);
     if (launch_start(&life->setting, &launch, &life->main, &note) != ERR_OK) {
-        give_life_up(life, note.text);
+        if (shim_clock() < lease_end(life)) {
+            give_life_up(life, note.text);
+        } else { /* the warden has ended it */
+            enter_state(life, SHIM_UNLEASED);
+        }
         return;
     }
     buf_clear(&life->text);
@@ -384,7 +392,7 @@ static void on_main_ended(struct life *life, const siginfo_t *info)
     status->cause = exited ? SHIM_EXITED : SHIM_SIGNALED;
     if (life->cause != SHIM_NOT_ENDED) {
         status->cause = life->cause;
-    } else if (!exited && shim_clock() >= lease_end(life)) { /* the warden was quicker */
+    } else if (!exited && (life->was_overdue || shim_clock() >= lease_end(life))) {
         status->cause = SHIM_LEASE_OVER;
     } else if (failed && cgroup_oom_kills(&life->setting.cgroup) > life->oom_kills) {
         status->cause = SHIM_OUT_OF_MEMORY;
@@ -461,7 +469,7 @@ static clk_ns step_running(struct life *life, clk_ns now)
     due = sooner_of(due, life->barks);
     if (life->wishes.stop) {
         stop_run(life, SHIM_NOT_ENDED, now);
-    } else if (now >= lease_warning(life)) {
+    } else if (life->was_overdue || now >= lease_warning(life)) {
         stop_run(life, SHIM_LEASE_OVER, now);
     } else if (life->wishes.fail == life->status.starts) {
         stop_run(life, life->wishes.cause, now);

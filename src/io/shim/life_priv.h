@@ -2,7 +2,7 @@
  *
  *   shim_main.c   waits, and talks to the server
  *   life.c        starts, stops and restarts; output, probes
- *   setting.c     what all runs share: user, cgroup, files with secrets
+ *   setting.c     what all runs share: user, cgroup, files with secrets, a directory
  *   view.c        their mounts
  *   launch.c      from fork to exec; finding and ending processes
  *
@@ -33,7 +33,7 @@ struct life_user {
     gid_t *groups;
     size_t group_count;
     char *name; /* NULL: it has none */
-    char *home;
+    char *home; /* NULL: none that is its own */
 };
 
 /* What a child needs to enter a mount namespace, in this order. */
@@ -50,6 +50,7 @@ struct life_setting {
     struct life_user user;
     struct cgroup cgroup;
     int dir;
+    char *state;          /* $STATE_DIRECTORY; NULL: none */
     struct wire_fds view; /* none: it sees what the server sees */
     char notify[16];      /* $NOTIFY_SOCKET; "": none */
     uint32_t lacks;
@@ -101,6 +102,7 @@ struct life {
     struct launched main;
     enum shim_cause cause; /* why it is being ended; SHIM_NOT_ENDED: by a wish, or by itself */
     bool is_killed;
+    bool was_overdue;   /* its lease was renewed when the warden may have acted already */
     uint64_t oom_kills; /* before it */
     clk_ns barks;       /* the watchdog */
     clk_ns until;       /* the end of the grace, or of backing off */
@@ -137,7 +139,7 @@ ERR_CHECKED enum err setting_make(struct life_setting *setting, const struct lif
 ERR_CHECKED enum err setting_limit(struct life_setting *setting, struct err_note *note);
 /* The path of the file with the variable at this place. */
 void setting_file_path(const struct life_setting *setting, size_t place, char *dest, size_t size);
-/* Ends all processes of the cgroup, and removes it and the files with secrets. */
+/* Ends all processes of the cgroup, and removes it, the files with secrets and $STATE_DIRECTORY. */
 void setting_sweep(const char *tag);
 
 /* Makes setting->view. False: there are no rights for that. */
@@ -160,6 +162,8 @@ ERR_CHECKED enum err launch_start(const struct life_setting *setting, const stru
                                   struct launched *ret_launched, struct err_note *note);
 /* SIGKILL to its group, at most once. */
 void launch_cut(struct launched *launched);
+/* Children go to the pid namespace of the last run, dead or not, until this. False: no rights. */
+bool launch_leave_pids(void);
 /* The warden, if there is one, ends when it has no children any more. */
 void launch_dismiss(const struct launched *launched);
 /* SIGKILL to all children of this process but those that are spared, which may be NULL. */

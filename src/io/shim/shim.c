@@ -175,7 +175,8 @@ struct bytes shims_warning(struct shims *shims)
         (lacks & WIRE_LACKS_CPU) != 0 ? "limits of CPU and pids do not hold" : "",
         (lacks & WIRE_LACKS_MOUNTS) != 0
             ? "it may not mount (CAP_SYS_ADMIN): no private /tmp, and releases are not read-only"
-            : ""};
+            : "",
+        (lacks & WIRE_LACKS_STATE) != 0 ? "/var/tmp cannot be written: no $STATE_DIRECTORY" : ""};
     size_t len = 0;
     for (size_t i = 0; i < sizeof(parts) / sizeof(parts[0]); i++) {
         if (parts[i][0] != '\0') {
@@ -382,12 +383,21 @@ void shim_probe(struct shim *shim, uint32_t probe, struct bytes command, clk_ns 
     link_work_soon(shim);
 }
 
+/* Who has come to the end wants to hear of more. */
+static uint64_t tell_read(struct shim *shim, uint64_t offset)
+{
+    if (offset >= shim->status.spooled && offset > shim->wishes.read) {
+        new_wishes(shim)->read = offset;
+    }
+    return offset;
+}
+
 uint64_t shim_read(struct shim *shim, uint64_t from, shim_line_fn *visit, void *context)
 {
     const struct shim_status *status = &shim->status;
     from = from > status->acknowledged ? from : status->acknowledged;
     if (from >= status->spooled) {
-        return from;
+        return tell_read(shim, from);
     }
     struct spool spool;
     int fd = client_open_file(shim, CLIENT_SPOOL, O_RDONLY);
@@ -403,10 +413,7 @@ uint64_t shim_read(struct shim *shim, uint64_t from, shim_line_fn *visit, void *
         from = status->spooled;
     }
     wire_close(&fd);
-    if (from == status->spooled) {
-        new_wishes(shim)->read = from;
-    }
-    return from;
+    return tell_read(shim, from);
 }
 
 void shim_acknowledge(struct shim *shim, uint64_t offset)

@@ -58,11 +58,12 @@ struct shim_spec {
     struct bytes memo;    /* the caller's own, for when it is found again; on disk: no secrets */
     struct bytes command; /* for /bin/sh -c */
     struct bytes user;    /* empty: the server's */
-    /* Where it runs; empty: in /. With root it is read-only there, and within reach under its real
-     * path whatever the modes above it; its own modes must let the user read. */
+    /* Where it runs; empty: in $STATE_DIRECTORY. With root it is read-only there, and within reach
+     * under its real path whatever the modes above it; its own modes must let the user read. */
     struct bytes dir;
     bool private_tmp; /* with root */
-    /* Beside these it gets PATH, LANG and TZ of the server, and HOME, USER and LOGNAME. */
+    /* Beside these it gets PATH, LANG and TZ of the server, USER and LOGNAME; STATE_DIRECTORY, its
+     * own from its first run to its last; and HOME, which is that unless its user has one. */
     const struct shim_variable *variables;
     size_t variable_count;
     const struct shim_socket *sockets;

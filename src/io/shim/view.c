@@ -128,7 +128,8 @@ bool view_enter(const struct life_setting *setting)
     if (setting->view.count != VIEW_FDS) {
         return fchdir(setting->dir) == 0;
     }
-    /* setns leads to the namespace's root, which need not be the server's. */
-    return setns(fds[VIEW_NAMESPACE], CLONE_NEWNS) == 0 && fchdir(fds[VIEW_ROOT]) == 0 &&
-           chroot(".") == 0 && fchdir(fds[VIEW_DIR]) == 0;
+    /* setns refuses who shares its directories, as with a sanitizer's thread. It leads to the
+     * namespace's root, which need not be the server's. */
+    return unshare(CLONE_FS) == 0 && setns(fds[VIEW_NAMESPACE], CLONE_NEWNS) == 0 &&
+           fchdir(fds[VIEW_ROOT]) == 0 && chroot(".") == 0 && fchdir(fds[VIEW_DIR]) == 0;
 }

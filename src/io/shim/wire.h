@@ -83,7 +83,8 @@ enum wire_lack {
     WIRE_LACKS_FREEZER = 1,
     WIRE_LACKS_MEMORY = 2,
     WIRE_LACKS_CPU = 4, /* or pids */
-    WIRE_LACKS_MOUNTS = 8
+    WIRE_LACKS_MOUNTS = 8,
+    WIRE_LACKS_STATE = 16
 };
 
 struct wire_status {

@@ -356,6 +356,9 @@ static void a_simple_command_replaces_its_shell(void **state)
         assert_int_equal(strtol(output_of(shim), NULL, 10), parent);
     }
     assert_string_equal(run("A=b printenv A", (struct shim_spec){0}), "b\n");
+    assert_string_equal(run("PATH=/none kill -l 9", (struct shim_spec){0}), "KILL\n");
+    assert_string_equal(run("A=${B:-x y} printenv A", (struct shim_spec){0}), "x y\n");
+    assert_string_equal(run("${B:=expr} 1", (struct shim_spec){0}), "1\n");
     assert_string_equal(run("echo a && echo b", (struct shim_spec){0}), "a\nb\n");
     assert_string_equal(run("echo a\necho b", (struct shim_spec){0}), "a\nb\n");
     assert_string_equal(run(">/dev/null cd /", (struct shim_spec){0}), "");
@@ -471,6 +474,38 @@ static void secrets_are_in_memory_and_never_in_the_output(void **state)
     assert_int_not_equal(access(strchr(output, '/'), F_OK), 0);
 }
 
+static void it_has_a_directory_of_its_own_until_its_end(void **state)
+{
+    (void)state;
+    const struct shim_spec spec = {.when = SHIM_ON_FAILURE,
+                                   .lease = LONG,
+                                   .user = bytes_of_str(geteuid() == 0 ? "nobody" : "")};
+    struct shim *shim = start("test -d a/b && echo $STATE_DIRECTORY && exit;"
+                              "mkdir -p a/b; ln -s $DIR/kept a/link; chmod 500 a; exit 1",
+                              spec);
+    put_file("kept/file", "text");
+    shim_renew(shim, shim_clock());
+    assert_int_equal(await_state(shim, SHIM_ENDED)->starts, 2);
+    const char *path = output_of(shim);
+    assert_memory_equal(path, "/var/tmp/flotilla-test-", 23);
+    *strchr(path, '\n') = '\0';
+    assert_int_not_equal(access(path, F_OK), 0);
+    assert_string_equal(text_at(path_of("kept/file")), "text");
+}
+
+static void a_flood_is_told_once_and_read_in_order(void **state)
+{
+    (void)state;
+    struct shim *shim = start("seq 30000", (struct shim_spec){.when = SHIM_NEVER});
+    rig.changes = 0;
+    (void)await_state(shim, SHIM_ENDED);
+    assert_in_range(rig.changes, 0, 3);
+    char *rest = (char *)(uintptr_t)output_of(shim);
+    for (long i = 1; i <= 30000; i++) {
+        assert_int_equal(strtol(rest, &rest, 10), i);
+    }
+}
+
 /* ---- deaths and leases ----------------------------------------------------------------------- */
 
 static void the_processes_of_a_killed_shim_end_and_its_lines_stay(void **state)
@@ -536,6 +571,22 @@ static void an_exclusive_one_runs_only_within_its_lease(void **state)
         assert_int_equal(status->cause, SHIM_LEASE_OVER);
     }
     assert_int_equal(status->restarts, 0);
+}
+
+/* Whichever step of a start it ends in. */
+static void a_lease_that_ends_during_a_start_is_no_failure(void **state)
+{
+    (void)state;
+    const struct shim_spec spec = {.lease = CLK_MS(2), .grace = 1, .budget = {0, LONG}};
+    struct shim *shim = start("sleep 600", spec);
+    const struct shim_status *status = shim_status(shim);
+    for (int i = 0; i < 40; i++) {
+        clk_ns now = shim_clock();
+        shim_renew(shim, now - CLK_US(40 * (unsigned)i));
+        shim_ask(shim);
+        LOOP_UNTIL(rig.loop, status->answered >= now);
+        (void)await_state(shim, SHIM_UNLEASED);
+    }
 }
 
 static void a_lease_ends_while_its_shim_hangs(void **state)
@@ -622,7 +673,7 @@ static void want_of_memory_is_told_as_such(void **state)
 {
     (void)state;
     skip_if_lacking("rlimit");
-    const struct shim_spec spec = {.when = SHIM_NEVER, .limits = {500, 1000, 8 << 20, 20}};
+    const struct shim_spec spec = {.when = SHIM_NEVER, .limits = {500, 1000, 24 << 20, 20}};
     await_cause(start("dd if=/dev/zero of=/dev/null bs=64M count=1", spec), SHIM_OUT_OF_MEMORY,
                 SIGKILL);
     await_cause(start("kill -9 $$", spec), SHIM_SIGNALED, SIGKILL);
@@ -887,10 +938,13 @@ int main(int argc, char **argv)
         CASE(probes_run_as_the_instance_does),
         CASE(a_process_begins_clean),
         CASE(secrets_are_in_memory_and_never_in_the_output),
+        CASE(it_has_a_directory_of_its_own_until_its_end),
+        CASE(a_flood_is_told_once_and_read_in_order),
         CASE(the_processes_of_a_killed_shim_end_and_its_lines_stay),
         CASE(they_end_also_when_nobody_else_is_left),
         CASE(a_shim_that_is_told_to_go_stops_its_processes_and_is_lost),
         CASE(an_exclusive_one_runs_only_within_its_lease),
+        CASE(a_lease_that_ends_during_a_start_is_no_failure),
         CASE(a_lease_ends_while_its_shim_hangs),
         CASE(with_root_nothing_of_an_exclusive_one_outlives_its_shim),
         CASE(a_killed_spawner_is_told_and_replaced),
