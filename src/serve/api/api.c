@@ -1,7 +1,7 @@
 /* The API door: the route table, metrics and the landing text. */
 #include "api/api.h"
 
-#include "api/api_priv.h"
+#include "api/api_fleet.h"
 #include "web/web_numbers.h"
 
 static void landing(const struct web_ask *ask)
@@ -16,6 +16,7 @@ static void landing(const struct web_ask *ask)
                       "  GET  /v1/flotilla/services   services, their instances and health\n"
                       "  GET  /v1/flotilla/routes     routes of the gateway\n"
                       "  GET  /v1/flotilla/gateway    its whole configuration; ?yaml: as a file\n"
+                      "  GET  /v1/fleet/services      what is deployed, and how it stands\n"
                       "  GET  /v1/kv/KEY              Consul's API: key-values, services, checks\n"
                       "  GET  /metrics                Prometheus text\n"
                       "\n"
@@ -60,6 +61,12 @@ static const struct web_route routes[] = {
      api_config_release},
     {"/v1/flotilla/config/promote/*", WEB_PUT, ACCESS_KEY, WEB_WRITES, api_config_promote},
     {"/v1/flotilla/znodes", WEB_GET | WEB_PUT, ACCESS_ZNODE, WEB_BY_METHOD, api_znodes},
+    {"/v1/fleet/deploy", WEB_POST, ACCESS_FLEET, WEB_WRITES, api_fleet_deploy},
+    {"/v1/fleet/services", WEB_GET, ACCESS_FLEET, WEB_READS, api_fleet_services},
+    {"/v1/fleet/services/*", WEB_GET | WEB_POST | WEB_DELETE, ACCESS_FLEET, WEB_BY_METHOD,
+     api_fleet_service},
+    {"/v1/fleet/nodes", WEB_GET, ACCESS_FLEET, WEB_READS, api_fleet_nodes},
+    {"/v1/fleet/nodes/*", WEB_PUT | WEB_DELETE, ACCESS_FLEET, WEB_WRITES, api_fleet_node},
     {"/v1/fleet/key", WEB_GET, ACCESS_FLEET, WEB_READS, api_fleet_key},
     {"/v1/fleet/artifacts/*", WEB_PUT | WEB_POST, ACCESS_FLEET, WEB_WRITES, api_artifact},
     {"/v1/fleet/secrets", WEB_GET, ACCESS_FLEET, WEB_READS, api_secrets},

@@ -1,0 +1,263 @@
+/* The API door: what people wish of the fleet.
+ *
+ *   POST   deploy                  a service file; ?artifact=HASH, ?force, ?dry-run
+ *   POST   services/NAME/scale     {"count": N | "auto"}
+ *   POST   services/NAME/rollback  {"release": N}, or nothing
+ *   POST   services/NAME/stop, start, restart, promote, run
+ *   DELETE services/NAME
+ *   PUT, DELETE nodes/NODE/drain */
+#include "api/api_fleet.h"
+#include "api/api_look.h"
+#include "artifact/artifact.h"
+#include "doc/doc_manifest.h"
+#include "level/level.h"
+#include "manifest/manifest_show.h"
+#include "rules/rule.h"
+#include "secrets/secrets.h"
+#include "text/text.h"
+#include "web/web_json.h"
+
+enum {
+    DEPLOY_BYTES_MAX = 4 * SHAPE_BYTES_MAX,
+    ORDER_BYTES_MAX = MANIFEST_NAME_MAX + 16
+};
+
+/* Made by web_op_new. */
+struct fleet_write {
+    struct web_write write; /* first */
+    struct bytes name;
+    const char *made; /* what the result's value is the number of; NULL: nothing */
+    uint32_t before;  /* of a deploy: the newest release */
+};
+
+static void answer_fleet_write(struct web_write *write, const struct node_result *result)
+{
+    const struct fleet_write *self = CONTAINER_OF(write, struct fleet_write, write);
+    const struct web_ask ask = {.door = write->op.door, .http = write->op.request};
+    struct json_out out;
+    web_json_begin(&ask, &out);
+    json_out_object(&out);
+    json_out_field_u64(&out, "index", result->index);
+    json_out_field_bytes(&out, "service", self->name);
+    if (self->made != NULL) {
+        json_out_field_u64(&out, self->made, result->verdict.value);
+        json_out_field_bool(&out, "new", result->verdict.value != self->before);
+    }
+    json_out_object_end(&out);
+    web_answer_json(&ask, &out, NULL, 0);
+}
+
+/* ---- deploy ---------------------------------------------------------------------------------- */
+
+/* Made by web_op_new. */
+struct fleet_deploy {
+    struct api_look look; /* first: it begins with the operation */
+    bool dry;
+    struct artifact_hash artifact;
+    struct fleet_release release;
+    struct manifest manifest;
+    uint32_t newest;
+};
+
+/* Else the leader would find it out, when nobody looks. */
+static enum err check_service_query(const char *key, struct bytes query, struct arena *arena,
+                                    struct err_note *note)
+{
+    static const char VARIABLE[] = "$release";
+    enum logql_dialect dialect = LOGQL_OF_LINES;
+    uint8_t *copy = arena_dup(arena, query);
+    if (copy == NULL || query.len == 0) {
+        return copy != NULL ? ERR_OK : ERR_FULL;
+    }
+    for (uint8_t *at = NULL; (at = memmem(copy, query.len, VARIABLE, strlen(VARIABLE))) != NULL;) {
+        memset(at, '1', strlen(VARIABLE));
+    }
+    enum err err = rule_dialect(bytes_of(copy, query.len), &dialect, note);
+    return err == ERR_OK ? ERR_OK : err_note_wrap(note, err, "%s", key);
+}
+
+static enum err read_service_file(struct api_look *look, struct table_txn *txn)
+{
+    struct fleet_deploy *self = CONTAINER_OF(look, struct fleet_deploy, look);
+    struct http_request *http = look->ask.http;
+    struct fleet_row row;
+    enum err err = doc_manifest(http->body, http->arena, &self->release.manifest, &self->manifest,
+                                &look->note);
+    const struct manifest *m = &self->manifest;
+    if (err == ERR_OK) {
+        err = check_service_query("scale.on.query", m->scale.on.query, http->arena, &look->note);
+    }
+    if (err == ERR_OK) {
+        err = check_service_query("rollout.fail.query", m->rollout.fail.query, http->arena,
+                                  &look->note);
+    }
+    if (err != ERR_OK) {
+        return err;
+    }
+    if (!self->dry && self->manifest.dir.len > 0 && self->release.artifact.len == 0) {
+        return err_note_set(&look->note, ERR_BAD_INPUT,
+                            "the file has dir: upload that, and name it by ?artifact=HASH");
+    }
+    err = fleet_get(txn, FLEET_SERVICE, self->manifest.name, 0, &row);
+    self->newest = row.service.last_release;
+    return err == ERR_OK || err == ERR_NOT_FOUND
+               ? secrets_pin(txn, http->arena, &self->release, &look->note)
+               : err;
+}
+
+static void answer_dry_run(const struct fleet_deploy *self)
+{
+    const struct web_ask *ask = &self->look.ask;
+    struct json_out out;
+    web_json_begin(ask, &out);
+    json_out_object(&out);
+    json_out_field_bytes(&out, "service", self->manifest.name);
+    json_out_key(&out, "file");
+    out.err = manifest_show(&self->manifest, &out);
+    json_out_object_end(&out);
+    web_answer_json(ask, &out, NULL, 0);
+}
+
+static void propose_release(struct api_look *look)
+{
+    const struct fleet_deploy *self = CONTAINER_OF(look, struct fleet_deploy, look);
+    const struct web_ask *ask = &look->ask;
+    if (look->err != ERR_OK) {
+        web_refuse(ask->door, ask->http, look->err, "%s",
+                   look->note.text[0] != '\0' ? look->note.text : err_text(look->err));
+        return;
+    }
+    if (node_level(ask->door->web->node) < LEVEL_NEWEST) {
+        web_refuse(ask->door, ask->http, ERR_UNSUPPORTED, WEB_NOT_YET);
+        return;
+    }
+    if (self->dry) {
+        answer_dry_run(self);
+        return;
+    }
+    struct fleet_write *write = web_op_new(ask->door, ask->http, sizeof(*write));
+    if (write != NULL) {
+        struct buf body;
+        buf_init(&body, DEPLOY_BYTES_MAX);
+        write->write.done = answer_fleet_write;
+        write->name = self->manifest.name;
+        write->made = "release";
+        write->before = self->newest;
+        enum err err = fleet_deploy_encode(&self->release, web_flag(ask, "force"), &body);
+        web_write_start(&write->write, err, FLEET_CMD_DEPLOY, buf_bytes(&body));
+        buf_done(&body);
+    }
+}
+
+void api_fleet_deploy(const struct web_ask *ask)
+{
+    struct fleet_deploy *self = web_op_new(ask->door, ask->http, sizeof(*self));
+    struct bytes name;
+    if (self == NULL) {
+        return;
+    }
+    if (web_param(ask, "artifact", &name)) {
+        self->release.artifact = bytes_of(self->artifact.bytes, sizeof(self->artifact.bytes));
+        if (!artifact_name_parse(name, &self->artifact)) {
+            web_refuse(ask->door, ask->http, ERR_BAD_INPUT,
+                       "artifact must be a SHA-256: 64 of 0-9 and a-f");
+            return;
+        }
+    }
+    self->dry = web_flag(ask, "dry-run");
+    self->look.ask = *ask;
+    self->look.consistency = NODE_CONSISTENT;
+    self->look.work = read_service_file;
+    self->look.answer = propose_release;
+    self->look.lasts = true;
+    api_look_start(&self->look);
+}
+
+/* ---- orders ---------------------------------------------------------------------------------- */
+
+static const struct fleet_word {
+    const char *word;
+    enum fleet_verb verb;
+    const char *field; /* of the body, with the number */
+    const char *made;
+} FLEET_WORDS[] = {
+    {"", FLEET_REMOVE, NULL, NULL},       {"scale", FLEET_PIN, "count", NULL},
+    {"stop", FLEET_STOP, NULL, NULL},     {"rollback", FLEET_ROLLBACK, "release", "release"},
+    {"start", FLEET_START, NULL, NULL},   {"restart", FLEET_RESTART, NULL, NULL},
+    {"promote", FLEET_HURRY, NULL, NULL}, {"run", FLEET_RUN_JOB, NULL, "run"},
+};
+
+static enum err encode_fleet_order(const struct fleet_word *word, struct bytes name,
+                                   struct bytes body, struct buf *to, struct err_note *note)
+{
+    json_t *root = NULL;
+    const json_t *value = NULL;
+    const struct web_field field = {word->field, WEB_ANY, &value};
+    enum err err =
+        web_json_parse(text_trim(body).len > 0 ? body : BYTES_LITERAL("{}"), &root, note);
+    if (err == ERR_OK) {
+        err = web_json_fields_only(root, &field, word->field != NULL ? 1 : 0, note);
+    }
+    const bool pins = word->verb == FLEET_PIN;
+    const bool unpins = pins && json_is_string(value) && bytes_eq_str(web_json_text(value), "auto");
+    const json_int_t number = json_integer_value(value);
+    const bool fits = json_is_integer(value) ? number >= 0 && number <= UINT32_MAX
+                                             : unpins || (value == NULL && !pins);
+    if (err == ERR_OK && !fits) {
+        err = err_note_set(note, ERR_BAD_INPUT, "\"%s\" must be a whole number%s", word->field,
+                           pins ? ", or \"auto\"" : "");
+    }
+    json_decref(root);
+    return err == ERR_OK
+               ? fleet_order_encode(unpins ? FLEET_UNPIN : word->verb, name, (uint32_t)number, to)
+               : err;
+}
+
+void api_fleet_order(const struct web_ask *ask, struct bytes name, struct bytes word)
+{
+    const struct fleet_word *found = NULL;
+    for (size_t i = 0; i < sizeof(FLEET_WORDS) / sizeof(FLEET_WORDS[0]); i++) {
+        found = bytes_eq_str(word, FLEET_WORDS[i].word) ? &FLEET_WORDS[i] : found;
+    }
+    if (found == NULL || manifest_name_fault(name) != NULL) {
+        web_refuse_path(ask->door, ask->http);
+        return;
+    }
+    if ((found->verb == FLEET_REMOVE) != (ask->http->method == HTTP1_METHOD_DELETE)) {
+        web_refuse_method(ask->door, ask->http, word.len > 0 ? "POST" : "GET,HEAD,DELETE");
+        return;
+    }
+    struct fleet_write *write = web_op_new(ask->door, ask->http, sizeof(*write));
+    if (write == NULL) {
+        return;
+    }
+    struct err_note note = {{0}};
+    struct buf body;
+    buf_init(&body, ORDER_BYTES_MAX);
+    write->write.done = answer_fleet_write;
+    write->name = name;
+    write->made = found->made;
+    enum err err = encode_fleet_order(found, name, ask->http->body, &body, &note);
+    if (err != ERR_OK) {
+        web_refuse(ask->door, ask->http, err, "%s", note.text);
+    } else {
+        web_write_start(&write->write, err, FLEET_CMD_ORDER, buf_bytes(&body));
+    }
+    buf_done(&body);
+}
+
+void api_fleet_node(const struct web_ask *ask)
+{
+    struct bytes rest = ask->rest;
+    uint64_t node = 0;
+    if (text_parse_u64(api_fleet_element(&rest), &node) != ERR_OK || node > UINT32_MAX ||
+        !bytes_eq_str(rest, "drain")) {
+        web_refuse_path(ask->door, ask->http);
+        return;
+    }
+    struct buf body;
+    buf_init(&body, ORDER_BYTES_MAX);
+    enum err err = fleet_drain_encode((uint32_t)node, ask->http->method == HTTP1_METHOD_PUT, &body);
+    web_propose(ask, FLEET_CMD_DRAIN, err, &body);
+    buf_done(&body);
+}
