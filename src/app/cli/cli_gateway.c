@@ -1,6 +1,6 @@
 /* flotilla gateway, apply, diff, history, rollback: the gateway's whole configuration, over
  * /v1/flotilla/gateway. The server reads the file; here it is only sent. */
-#include "cli/cli_priv.h"
+#include "cli/cli_fleet.h"
 #include "grid/grid.h"
 #include "text/text.h"
 #include "json/json_out.h"
@@ -409,9 +409,13 @@ int cli_rollback(const struct cli_call *call)
     struct cli_work work;
     char body[64];
     uint64_t to = 0;
-    int code = cli_begin(call, 0, 1, &work);
+    int code = cli_begin(call, 0, 2, &work);
     if (work.ended) {
         return code;
+    }
+    const char *word = work.words.count > 0 ? work.words.at[0] : "";
+    if (work.words.count > 1 || word[strspn(word, "0123456789")] != '\0') {
+        return cli_fleet_rollback(&work);
     }
     code = version_to(&work, &to);
     if (code != CLIENT_OK) {

@@ -61,7 +61,8 @@ struct cli_options {
     bool check;
     bool force;
     bool detach;
-    bool watch;
+    bool no_watch;
+    bool quiet; /* with json: a step that succeeds prints nothing */
     bool undo;
 };
 
@@ -80,6 +81,8 @@ struct cli_options {
     {"secret-file", FLAG_TEXT, "FILE", "the cluster's secret: without tokens, from another machine",\
      offsetof(struct cli_options, secret_file)},                                                   \
     CLI_FLAGS_COMMON
+#define CLI_FLAG_DETACH                                                                            \
+    {"detach", FLAG_SWITCH, NULL, "do not wait for the outcome", offsetof(struct cli_options, detach)}
 #define CLI_FLAG_STALE                                                                             \
     {"stale", FLAG_SWITCH, NULL, "what this node knows, even without a leader",                    \
      offsetof(struct cli_options, stale)}

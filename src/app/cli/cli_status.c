@@ -4,7 +4,7 @@
  * Any node gives the member table; what a node knows best then comes from the node itself, so that
  * a node that is gone is seen to be gone. Of that one the table tells its part and how far it
  * lags. Nobody keeps the table true without a leader: what it says then is marked or left out. */
-#include "cli/cli_priv.h"
+#include "cli/cli_fleet.h"
 #include "grid/grid.h"
 #include "mem/mem.h"
 
@@ -567,6 +567,7 @@ static int print_rows(const struct cli_work *work, const json_t *first, const js
         err = add_logs(rows, &text);
     }
     err = err == ERR_OK ? cli_rules_add_unwell(rows, &text) : err;
+    err = err == ERR_OK && is_led(first) ? cli_fleet_add_unwell(&work->client, &text) : err;
     for (size_t i = 0; err == ERR_OK && i < sizeof(LISTED_DOORS) / sizeof(LISTED_DOORS[0]); i++) {
         err = add_servers(rows, &LISTED_DOORS[i], &text);
     }

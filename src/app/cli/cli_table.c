@@ -1,10 +1,8 @@
-/* All commands with their help. */
+/* The commands that have no table of their own, with their help. */
 #include "cli/cli_table.h"
 
 #include "cli/cli_config.h"
-#include "cli/cli_logs.h"
 #include "cli/cli_priv.h"
-#include "cli/cli_queue.h"
 #include "cli/cli_zk.h"
 #include "config/config.h"
 #include "dev/dev.h"
@@ -601,11 +599,6 @@ static const struct cli_command COMMANDS[] = {
     {"history", "", "versions of the gateway's configuration: when, who, why, what", "",
      "  flotilla history\n",
      FLAGS_OF(FLAGS_COMMON), cli_history},
-    {"rollback", "[VERSION]", "make the gateway's configuration what it was in a version",
-     "Without VERSION: in the one before the newest. Makes a new version, so that it can be undone.\n",
-     "  flotilla rollback\n"
-     "  flotilla rollback 12\n",
-     FLAGS_OF(FLAGS_COMMON), cli_rollback},
     {"wal dump", "--data DIR", "print and check a node's write-ahead log",
      "Reads only: no lock, no repair. What it calls damaged is what the node would find at its next\n"
      "start (docs/disk-format.md). Of a running node the newest records may be missing. Filters\n"
@@ -781,20 +774,5 @@ static const struct cli_command COMMANDS[] = {
 
 /* clang-format on */
 
-size_t cli_command_count(void)
-{
-    return sizeof(COMMANDS) / sizeof(COMMANDS[0]) + CLI_QUEUE_COMMANDS + CLI_LOGS_COMMANDS;
-}
-
-const struct cli_command *cli_command_at(size_t number)
-{
-    CHECK(number < cli_command_count());
-    size_t version = sizeof(COMMANDS) / sizeof(COMMANDS[0]) - 1; /* it stays the last */
-    if (number >= version && number - version < CLI_QUEUE_COMMANDS) {
-        return &CLI_QUEUE[number - version];
-    }
-    if (number >= version && number + 1 < cli_command_count()) {
-        return &CLI_LOGS[number - version - CLI_QUEUE_COMMANDS];
-    }
-    return &COMMANDS[number < version ? number : version];
-}
+const struct cli_command *const CLI_GENERAL = COMMANDS;
+const size_t CLI_GENERAL_COMMANDS = sizeof(COMMANDS) / sizeof(COMMANDS[0]);

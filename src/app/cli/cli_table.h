@@ -6,6 +6,10 @@
 
 #include "cli/cli.h"
 
+/* cli_table.c; the last is the last of all. */
+extern const struct cli_command *const CLI_GENERAL;
+extern const size_t CLI_GENERAL_COMMANDS;
+
 size_t cli_command_count(void);
 /* number < cli_command_count(). */
 const struct cli_command *cli_command_at(size_t number);

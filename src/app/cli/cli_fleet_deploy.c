@@ -1,0 +1,162 @@
+/* flotilla deploy: from a service file to a release. */
+#include "cli/cli_fleet.h"
+#include "doc/doc_manifest.h"
+#include "file/file.h"
+#include "manifest/manifest_show.h"
+#include "upload/upload.h"
+
+#include <limits.h>
+#include <stdio.h>
+#include <unistd.h>
+
+#define SERVICE_FILE "flotilla.yaml"
+
+enum {
+    SERVICE_FILE_MAX = 1024 * 1024,
+    SERVICE_TREE_MAX = 4 * 1024 * 1024
+};
+
+struct deploying {
+    const struct cli_work *work;
+    char path[PATH_MAX];
+    struct buf text;
+    struct arena arena;
+    struct bytes fields;
+    struct manifest manifest;
+};
+
+/* A directory stands for the file in it. */
+static int load_service_file(struct deploying *d, const char *given)
+{
+    struct err_note note = {{0}};
+    int len = snprintf(d->path, sizeof(d->path), "%s/" SERVICE_FILE, given);
+    if (len >= (int)sizeof(d->path) || access(d->path, F_OK) != 0) {
+        (void)snprintf(d->path, sizeof(d->path), "%s", given);
+    }
+    enum err err = strcmp(given, "-") == 0 ? file_read_fd(STDIN_FILENO, &d->text, &note)
+                                           : file_read(d->path, &d->text, &note);
+    if (err == ERR_OK) {
+        err = doc_manifest(buf_bytes(&d->text), &d->arena, &d->fields, &d->manifest, &note);
+    }
+    text_hide_controls((uint8_t *)note.text, strlen(note.text));
+    return err == ERR_OK
+               ? CLIENT_OK
+               : client_fail(&d->work->client, CLIENT_FAILED, "%s: %s%s", d->path, note.text,
+                             err == ERR_NOT_FOUND ? "; two lines are enough for one, "
+                                                    "see flotilla deploy --help"
+                                                  : "");
+}
+
+static int print_effective(const struct deploying *d)
+{
+    const struct client *client = &d->work->client;
+    struct json_out out;
+    struct buf text;
+    buf_init(&text, SERVICE_FILE_MAX);
+    json_out_init(&out, &text, true);
+    enum err err = d->work->options.json ? manifest_show(&d->manifest, &out)
+                                         : manifest_show_yaml(&d->manifest, d->fields, &text);
+    int code = err == ERR_OK ? client_print_value(client, buf_bytes(&text))
+                             : client_fail(client, CLIENT_FAILED, "too much to print");
+    buf_done(&text);
+    return code;
+}
+
+static int post_service_file(const struct deploying *d, const char *query, json_t **ret_answer)
+{
+    char target[CLI_FLEET_PATH_MAX];
+    (void)snprintf(target, sizeof(target), "/v1/fleet/deploy?force=%d%s", d->work->options.force,
+                   query);
+    return client_ask_json(&d->work->client, HTTP1_METHOD_POST, bytes_of_str(target),
+                           buf_bytes(&d->text), ret_answer);
+}
+
+/* `dir` is meant from where the file is. The node is asked first: an upload may take long. */
+static int upload_service(const struct deploying *d, char query[CLI_FLEET_PATH_MAX])
+{
+    const struct manifest *m = &d->manifest;
+    const char *slash = m->dir.data[0] != '/' ? strrchr(d->path, '/') : NULL;
+    struct bytes ignore[MANIFEST_ITEMS_MAX];
+    struct upload upload;
+    char dir[PATH_MAX];
+    char name[ARTIFACT_NAME_MAX];
+    json_t *answer = NULL;
+    for (uint32_t i = 0; i < m->ignore.count; i++) {
+        ignore[i] = m->ignore.at[i].name;
+    }
+    int len = snprintf(dir, sizeof(dir), "%.*s%.*s", slash != NULL ? (int)(slash - d->path) + 1 : 0,
+                       d->path, BYTES_PRINT(m->dir));
+    int code = len < (int)sizeof(dir) ? post_service_file(d, "&dry-run", &answer)
+                                      : cli_usage(d->work->call, "the path of dir is too long");
+    json_decref(answer);
+    if (code == CLIENT_OK) {
+        code = upload_directory(&d->work->client, dir, ignore, m->ignore.count, &upload);
+    }
+    if (code == CLIENT_OK) {
+        (void)snprintf(query, CLI_FLEET_PATH_MAX, "&artifact=%s",
+                       artifact_name(&upload.packed.hash, name));
+        cli_fleet_say(d->work, "packed %u file%s, %llu KiB%s", upload.packed.files,
+                      upload.packed.files == 1 ? "" : "s",
+                      (unsigned long long)(upload.packed.bytes + 1023) / 1024,
+                      upload.sent ? "" : "; the cluster has them already");
+    }
+    return code;
+}
+
+static int release_service(const struct deploying *d, const char *name)
+{
+    const struct cli_work *work = d->work;
+    char query[CLI_FLEET_PATH_MAX] = "";
+    struct cli_watch watch;
+    json_t *answer = NULL;
+    cli_watch_open(&watch, work);
+    int code = d->manifest.dir.len > 0 ? upload_service(d, query) : CLIENT_OK;
+    code = code == CLIENT_OK ? post_service_file(d, query, &answer) : code;
+    const unsigned release = cli_fleet_count(answer, "release");
+    if (code == CLIENT_OK) {
+        cli_fleet_say(work, "%s: %srelease %u", name,
+                      cli_fleet_has(answer, "new") ? "" : "nothing has changed since ", release);
+    }
+    if (code == CLIENT_OK && !work->options.detach) {
+        code = cli_fleet_follow(&watch, name, release);
+    } else if (code == CLIENT_OK && work->options.json) {
+        code = client_print_json(&work->client, answer);
+    }
+    json_decref(answer);
+    cli_watch_close(&watch);
+    return code;
+}
+
+int cli_fleet_deploy_file(const struct cli_work *work, const char *path, bool only_jobs,
+                          char ret_name[CLI_FLEET_WORDS_MAX])
+{
+    struct deploying d = {.work = work};
+    buf_init(&d.text, SERVICE_FILE_MAX);
+    arena_init(&d.arena, MANIFEST_ARENA_BYTES, SERVICE_TREE_MAX);
+    int code = load_service_file(&d, path);
+    if (code == CLIENT_OK && only_jobs && !d.manifest.job.given) {
+        code =
+            cli_usage(work->call, "%s is a service; a job's file has \"job: {}\" at least", path);
+    }
+    if (code == CLIENT_OK) {
+        (void)snprintf(ret_name, CLI_FLEET_WORDS_MAX, "%.*s", BYTES_PRINT(d.manifest.name));
+        code = work->options.check ? print_effective(&d) : release_service(&d, ret_name);
+    }
+    arena_done(&d.arena);
+    buf_done(&d.text);
+    return code;
+}
+
+int cli_fleet_deploy(const struct cli_call *call)
+{
+    struct cli_work work;
+    char name[CLI_FLEET_WORDS_MAX];
+    int code = cli_begin(call, 0, 1, &work);
+    if (!work.ended && !work.options.check) {
+        client_find_key(&work.client);
+    }
+    return work.ended
+               ? code
+               : cli_fleet_deploy_file(
+                     &work, work.words.count > 0 ? work.words.at[0] : SERVICE_FILE, false, name);
+}
