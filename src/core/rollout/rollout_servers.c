@@ -83,10 +83,13 @@ static enum server_kind kind_of_server(const struct keeping *k, const struct rol
                    ? SERVER_FRESH
                    : SERVER_OTHER;
     }
+    if (item->machine == NULL) {
+        return SERVER_OTHER;
+    }
     if (is_current && !rollout_is_lost(item) && !item->machine->is_draining) {
         return SERVER_FRESH;
     }
-    if (item->row.wish == FLEET_HIDDEN || item->machine == NULL) {
+    if (item->row.wish == FLEET_HIDDEN) {
         return may_be_warm(k, item) ? SERVER_WARM : SERVER_OTHER;
     }
     return rollout_is_lost(item) && !k->is_exclusive ? SERVER_LOST : SERVER_STALE;
