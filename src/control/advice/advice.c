@@ -64,6 +64,10 @@ void advice_tick(struct advice *advice, bool is_whole)
         advice_count_tick(CONTAINER_OF(node, struct advised, node));
         advice_trial_tick(CONTAINER_OF(node, struct advised, node));
     }
+    for (size_t node = 0; node <= NODE_ID_MAX; node++) {
+        advice->spans[node] = advice_span_tells(advice->spans[node]) ? 0 : advice->spans[node];
+    }
+    advice_queries_take_turns(advice);
 }
 
 void advice_take_backlog(struct advice *advice, struct bytes name, const struct backlog *backlog)
@@ -100,8 +104,7 @@ static void on_advice_report(struct gauges_listener *listener, raft_node_id node
 {
     struct advice *advice = CONTAINER_OF(listener, struct advice, listener);
     if (node <= NODE_ID_MAX) {
-        advice->nodes[node].reports++;
-        advice->nodes[node].span = span;
+        advice->spans[node] += span;
     }
 }
 
@@ -113,6 +116,7 @@ struct advice *advice_new(const struct advice_cfg *cfg)
     advice->cfg = *cfg;
     advice->listener = (struct gauges_listener){
         .counted = on_advice_counts, .wanted = on_advice_wanted, .reported = on_advice_report};
+    list_init(&advice->queries);
     process_random(&advice->seed, sizeof(advice->seed));
     gauges_listen(cfg->gauges, &advice->listener);
     return advice;

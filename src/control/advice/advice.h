@@ -38,7 +38,8 @@ void advice_free(struct advice *advice);
 void advice_give(struct advice *advice, const struct rollout_subject *subject,
                  struct rollout_advice *ret_advice);
 void advice_forget(struct advice *advice, struct bytes name);
-/* Once a second. is_whole: the gauges of all nodes that are not lost are heard. */
+/* Once a second. is_whole: all nodes that are not lost were heard in the last second, and their
+ * gauges are. */
 void advice_tick(struct advice *advice, bool is_whole);
 /* As backlog_told_fn. */
 void advice_take_backlog(struct advice *advice, struct bytes name, const struct backlog *backlog);

@@ -50,9 +50,8 @@ void advice_count_end(struct advised *advised)
 void advice_count_give(struct advised *advised, const struct rollout_subject *subject,
                        struct rollout_advice *ret_advice)
 {
-    const struct manifest *manifest = subject->stable ? subject->stable : subject->candidate;
-    if (manifest == NULL || manifest->scale.min == manifest->scale.max ||
-        subject->service->pinned || subject->service->stopped) {
+    const struct manifest *manifest = subject->leading;
+    if (manifest->scale.min == manifest->scale.max || subject->service->pinned) {
         advice_count_end(advised);
         return;
     }
@@ -92,11 +91,7 @@ void advice_count_add(struct advised *advised, raft_node_id node, const struct c
         count->loads = mem_resize(count->loads, ++count->load_count * sizeof(*count->loads));
         count->loads[at] = (struct advice_load){.node = node};
     }
-    const uint64_t report = advised->advice->nodes[node].reports + 1;
-    if (count->loads[at].report != report) {
-        count->loads[at] = (struct advice_load){.node = node, .report = report};
-    }
-    counts_add_load(&count->loads[at].load, load);
+    counts_add_load(&count->loads[at].sum, load);
     count->sample.has_work |= load->requests > 0 || load->in_flight > 0 || load->busy_us > 0;
 }
 
@@ -121,14 +116,16 @@ void advice_count_backlog(struct advised *advised, const struct backlog *backlog
     const clk_ns now = loop_now(advised_loop(advised));
     const uint64_t came = backlog->taken + backlog->waiting;
     const uint64_t went = backlog->taken - backlog->out;
+    count->sample.waits = false;
     if (count->backlog_at > 0 && now - count->backlog_at < BACKLOG_HOLDS) {
         const uint64_t had_come = old->taken + old->waiting;
         const uint64_t had_gone = old->taken - old->out;
         count->sample.arrived += came > had_come ? came - had_come : 0;
         count->sample.done += went > had_gone ? went - had_gone : 0;
+        /* One that has just come waits, too, however idle the workers are. */
+        count->sample.waits = backlog->waiting > 0 && backlog->taken < had_come;
     }
     count->sample.values[SCALE_QUEUE] = (double)(backlog->waiting + backlog->out);
-    count->sample.waits = backlog->waiting > 0;
     count->backlog = *backlog;
     count->backlog_at = now;
 }
@@ -145,35 +142,38 @@ static void ask_for_backlog(struct advised *advised)
     count->lacks_queue = lacks;
 }
 
-/* Nodes do not report in step with the ticks: of each the rates of its last report count. */
+static void rate_load(struct advice_load *load, clk_ns span)
+{
+    const double span_us = (double)span / 1e3;
+    *load = (struct advice_load){.node = load->node,
+                                 .in_flight = (double)load->sum.busy_us / span_us,
+                                 .rps = (double)load->sum.requests * 1e6 / span_us,
+                                 .cores = (double)load->sum.cpu_us / span_us,
+                                 .measured = (double)load->sum.measured_us / span_us};
+}
+
+/* Nodes do not report in step with the ticks: the rates of each hold until it has told more. */
 static void sum_loads(struct advised *advised)
 {
     const struct advice *advice = advised->advice;
     struct advice_count *count = advised->count;
     struct scale_sample *sample = &count->sample;
+    double measured = 0.5;
     sample->values[SCALE_IN_FLIGHT] = sample->values[SCALE_RPS] = sample->values[SCALE_CPU] = 0;
-    sample->measured = 0;
     for (uint32_t i = 0; i < count->load_count; i++) {
-        const struct advice_load *of = &count->loads[i];
-        const struct advice_node *node = &advice->nodes[of->node];
-        if (of->report != node->reports || node->span == 0 ||
-            !gauges_hears(advice->cfg.gauges, of->node)) {
-            continue;
+        struct advice_load *of = &count->loads[i];
+        if (advice_span_tells(advice->spans[of->node])) {
+            rate_load(of, advice->spans[of->node]);
         }
-        /* A report that a held request has hurried is too short to tell a rate. */
-        const double span_s =
-            (double)(node->span > GAUGES_EVERY / 2 ? node->span : GAUGES_EVERY) / 1e9;
-        const double busy = (double)of->load.busy_us / 1e6 / span_s;
-        sample->values[SCALE_IN_FLIGHT] +=
-            busy > (double)of->load.held ? busy : (double)of->load.held;
-        sample->values[SCALE_RPS] += (double)of->load.requests / span_s;
-        sample->has_work |= of->load.in_flight > 0;
-        if (of->load.measured_us > 0) {
-            sample->values[SCALE_CPU] +=
-                (double)of->load.cpu_us / (double)of->load.measured_us * (double)of->load.instances;
-            sample->measured += (uint32_t)of->load.instances;
+        if (gauges_hears(advice->cfg.gauges, of->node)) {
+            sample->values[SCALE_IN_FLIGHT] += of->in_flight;
+            sample->values[SCALE_RPS] += of->rps;
+            sample->values[SCALE_CPU] += of->cores;
+            measured += of->measured;
         }
     }
+    sample->measured = measured < MANIFEST_COUNT_MAX ? (uint32_t)measured : MANIFEST_COUNT_MAX;
+    sample->has_work |= sample->values[SCALE_IN_FLIGHT] > 0;
 }
 
 void advice_count_tick(struct advised *advised)

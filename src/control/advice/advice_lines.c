@@ -4,12 +4,15 @@
  *                                           (and its errors, if it has too many templates)
  *
  * The stable release is asked a pause after the candidate, so that what hits both has shown in
- * both. An answer to which a node is missing convicts nobody. */
+ * both. An answer to which a node is missing convicts nobody. Templates keep words without digits:
+ * so one is the stable release's also when two of those differ from it in one word alone. */
 #include "advice/advice_priv.h"
-#include "part/part.h"
-#include "text/text.h"
+#include "lines/labels.h"
 
-#define ONLY_ERRORS " | detected_level=~\"error|critical|fatal\""
+/* By their level; without one, what Node, Python, Java and Go write of what was thrown. */
+#define ONLY_ERRORS                                                                                \
+    " | regexp `(?P<thrown>(Error|Exception)( \\[\\w+\\])?(:|$)|^panic: |^SEVERE: )`"              \
+    " | detected_level=~\"error|critical|fatal\" or (detected_level=\"unknown\" and thrown!=\"\")"
 #define OTHER_LINES BYTES_LITERAL("<_>")
 #define LINES_LATE  CLK_S(30)            /* between the time of a line and its arrival */
 #define LINES_BACK  CLK_S(7 * 24 * 3600) /* how far the stable release is looked at */
@@ -25,31 +28,55 @@ static int64_t lines_now(const struct advised *advised)
     return (int64_t)CLK_MS(loop_wall_ms(advised_loop(advised)));
 }
 
-static uint64_t template_hash(const struct advised *advised, struct bytes line)
-{
-    uint8_t room[PART_TEMPLATE_BYTES_MAX];
-    return hash_bytes(advised->advice->seed, part_template_of(line, room));
-}
-
-static bool is_noted(const struct advice_lines *lines, uint64_t template)
+static bool is_noted(const struct advice_lines *lines, uint64_t hash)
 {
     bool noted = false;
     for (size_t i = 0; i < lines->known_count && i < ADVICE_KNOWN_MAX; i++) {
-        noted = noted || lines->known[i] == template;
+        noted = noted || lines->known[i] == hash;
     }
     for (size_t i = 0; i < lines->suspect_count; i++) {
-        noted = noted || lines->suspects[i].template == template;
+        noted = noted || lines->suspects[i].hash == hash;
     }
     return noted;
 }
 
-static void acquit(struct advice_lines *lines, uint64_t template)
+static bool is_one_word(struct bytes text)
 {
-    for (size_t i = 0; i < lines->suspect_count; i++) {
-        if (lines->suspects[i].template == template) {
-            lines->suspects[i] = lines->suspects[--lines->suspect_count];
-            lines->known[lines->known_count++ % ADVICE_KNOWN_MAX] = template;
-            return;
+    bool is_one = true;
+    for (const char *gap = " \t\"=:,"; *gap != '\0'; gap++) {
+        is_one = is_one && bytes_find(text, (uint8_t)*gap) == text.len;
+    }
+    return is_one;
+}
+
+static bool differ_in_one_word(struct bytes a, struct bytes b)
+{
+    while (a.len > 0 && b.len > 0 && a.data[a.len - 1] == b.data[b.len - 1]) {
+        a.len--;
+        b.len--;
+    }
+    while (a.len > 0 && b.len > 0 && a.data[0] == b.data[0]) {
+        a = bytes_from(a, 1);
+        b = bytes_from(b, 1);
+    }
+    return is_one_word(a) && is_one_word(b);
+}
+
+/* By a template of the stable release. */
+static void acquit(struct advised *advised, struct bytes template)
+{
+    struct advice_lines *lines = &advised->trial->lines;
+    const uint64_t hash = hash_bytes(advised->advice->seed, template);
+    for (size_t i = lines->suspect_count; i-- > 0;) {
+        struct advice_suspect *suspect = &lines->suspects[i];
+        if (!differ_in_one_word(template, bytes_of(suspect->template, suspect->len))) {
+            continue;
+        }
+        if (suspect->hash == hash || (suspect->alike != 0 && suspect->alike != hash)) {
+            lines->known[lines->known_count++ % ADVICE_KNOWN_MAX] = suspect->hash;
+            *suspect = lines->suspects[--lines->suspect_count];
+        } else {
+            suspect->alike = hash;
         }
     }
 }
@@ -60,10 +87,13 @@ static void take_candidate_errors(struct advised *advised, const struct search_r
     size_t seen = 0;
     for (; seen < result->line_count && lines->suspect_count < ADVICE_SUSPECTS_MAX; seen++) {
         struct bytes text = result->lines[seen].text;
-        const uint64_t template = template_hash(advised, text);
-        if (!is_noted(lines, template)) {
-            struct advice_suspect *suspect = &lines->suspects[lines->suspect_count++];
-            *suspect = (struct advice_suspect){.template = template};
+        struct advice_suspect *suspect = &lines->suspects[lines->suspect_count];
+        *suspect = (struct advice_suspect){0};
+        const struct bytes template = part_template_of(text, suspect->template);
+        suspect->len = template.len;
+        suspect->hash = hash_bytes(advised->advice->seed, template);
+        if (!is_noted(lines, suspect->hash)) {
+            lines->suspect_count++;
             text.len = bytes_find(text, '\n');
             memcpy(suspect->line, text.data,
                    text.len < sizeof(suspect->line) ? text.len : sizeof(suspect->line) - 1);
@@ -80,35 +110,48 @@ static void take_candidate_errors(struct advised *advised, const struct search_r
 static void take_stable_lines(struct advised *advised, const struct search_result *result)
 {
     struct advice_lines *lines = &advised->trial->lines;
+    uint8_t room[PART_TEMPLATE_BYTES_MAX];
     bool is_vague = false;
     for (size_t i = 0; i < result->tally_count; i++) {
-        acquit(lines, hash_bytes(advised->advice->seed, result->tallies[i].key));
+        acquit(advised, result->tallies[i].key);
         is_vague = is_vague || bytes_eq(result->tallies[i].key, OTHER_LINES);
     }
     for (size_t i = 0; i < result->line_count; i++) {
-        acquit(lines, template_hash(advised, result->lines[i].text));
+        acquit(advised, part_template_of(result->lines[i].text, room));
     }
     lines->is_vague = is_vague && lines->suspect_count > 0;
-    if (lines->is_vague) {
-        return;
-    }
-    if (lines->suspect_count > 0 && !result->is_partial) {
+    if (!lines->is_vague && lines->suspect_count > 0 && !result->is_partial) {
         advice_trial_fail(advised, "it writes an error that the stable release never wrote",
                           bytes_of_str(lines->suspects[0].line));
-    }
-    /* With a node missing, or too much to read, they would hold up every step. */
-    while (lines->suspect_count > 0) {
-        acquit(lines, lines->suspects[0].template);
     }
 }
 
 static void on_trial_lines(struct advised *advised, const struct search_result *result)
 {
-    if (result != NULL && advised->trial->lines.suspect_count == 0) {
-        take_candidate_errors(advised, result);
-    } else if (result != NULL) {
+    struct advice_lines *lines = &advised->trial->lines;
+    if (lines->suspect_count == 0) {
+        if (result != NULL) {
+            take_candidate_errors(advised, result);
+        }
+        return;
+    }
+    lines->is_vague = false;
+    if (result != NULL) {
         take_stable_lines(advised, result);
     }
+    /* With a node missing, or too much to read, they would hold up every step. They come again. */
+    lines->suspect_count = lines->is_vague ? lines->suspect_count : 0;
+}
+
+static bool are_lines_judged(const struct advice_trial *trial)
+{
+    return trial->limit.new_logs && trial->stable > 0;
+}
+
+bool advice_lines_are_open(const struct advice_trial *trial)
+{
+    return are_lines_judged(trial) &&
+           (!trial->lines.query.has_ended || trial->lines.suspect_count > 0);
 }
 
 void advice_lines_init(struct advised *advised)
@@ -122,16 +165,20 @@ void advice_lines_tick(struct advised *advised)
 {
     struct advice_trial *trial = advised->trial;
     struct advice_lines *lines = &trial->lines;
-    if (!advice_query_is_due(&lines->query)) {
+    if (!are_lines_judged(trial) || !advice_query_is_due(&lines->query)) {
         return;
     }
     const int64_t now = lines_now(advised);
     const bool of_stable = lines->suspect_count > 0;
     const bool of_templates = of_stable && !lines->is_vague;
     buf_clear(&lines->query.text);
-    enum err err = buf_printf(
-        &lines->query.text, "{service=\"%.*s\", release=\"%u\"}%s", BYTES_PRINT(advised->name),
-        of_stable ? trial->stable : trial->candidate, of_templates ? "" : ONLY_ERRORS);
+    /* What a rollback has brought back wrote under its old number. Tests write errors at will. */
+    const uint32_t release = of_stable ? trial->stable : trial->candidate;
+    enum err err =
+        buf_printf(&lines->query.text, "{%.*s=\"%.*s\", release=~\"%u|%u\", test=\"\"}%s",
+                   BYTES_PRINT(LABEL_SERVICE), BYTES_PRINT(advised->name), release,
+                   of_stable && trial->stable_again > 0 ? trial->stable_again : release,
+                   of_templates ? "" : ONLY_ERRORS);
     CHECK(err == ERR_OK);
     const int64_t start = of_stable ? now - (int64_t)LINES_BACK : lines->since;
     advice_query_start(&lines->query,

@@ -7,6 +7,7 @@
 #include "advice/advice.h"
 #include "canary/canary.h"
 #include "gauges/gauges.h"
+#include "part/part.h"
 #include "scale/scale.h"
 #include "search/search.h"
 
@@ -24,20 +25,20 @@ struct advice {
     struct map services;
     struct hash_seed seed;
     bool is_whole;
-
-    struct advice_node {
-        uint64_t reports;
-        clk_ns span; /* of the last one */
-    } nodes[NODE_ID_MAX + 1];
+    clk_ns spans[NODE_ID_MAX + 1]; /* of each node's reports since rates were last made of them */
+    struct list queries;           /* that wait for their turn */
+    uint32_t searches;             /* that run */
 };
 
 /* A search that is made again and again, with pauses that keep it to a fifth of the time. */
 struct advice_query {
     struct search search;
     struct advised *advised;
+    struct list turn;
     struct buf text;
     struct bytes asked; /* the search's one text */
     bool runs;
+    bool has_ended; /* once at least */
     bool has_complained;
     clk_ns began;
     clk_ns due;
@@ -56,11 +57,15 @@ struct advice_count {
     struct advice_query query;
     clk_ns value_until;
 
-    /* Of each node's last report that named the service. */
+    /* Of each node that has named the service. */
     struct advice_load {
         raft_node_id node;
-        uint64_t report;
-        struct counts_load load;
+        struct counts_load sum; /* in its span */
+        /* Of the span before: */
+        double in_flight;
+        double rps;
+        double cores;
+        double measured;
     } * loads;
 
     uint32_t load_count;
@@ -76,7 +81,10 @@ struct advice_lines {
 
     /* Not known to be the stable release's, too. */
     struct advice_suspect {
-        uint64_t template; /* its hash */
+        uint64_t hash;
+        uint64_t alike; /* a template of the stable release that differs in one word; 0: none */
+        size_t len;
+        uint8_t template[PART_TEMPLATE_BYTES_MAX];
         char line[256];
     } suspects[ADVICE_SUSPECTS_MAX];
 
@@ -85,15 +93,23 @@ struct advice_lines {
     uint64_t known_count;
 };
 
+/* Answers in the same time. */
+struct advice_answers {
+    struct canary_tally candidate;
+    struct canary_tally stable;
+};
+
 /* Of a service with a candidate. */
 struct advice_trial {
     uint32_t candidate;
     uint32_t stable;
+    uint32_t stable_again;
     clk_ms step_ms;
     struct manifest_fail limit; /* without its query */
-    struct canary_tally step;   /* the candidate's, of this step */
-    struct canary_tally all;    /* and of all */
-    struct canary_tally beside; /* the stable release's, of this step */
+    /* Of this second and the one before: they count when no node has turned out to be gone. */
+    struct advice_answers fresh[2];
+    struct advice_answers step;
+    struct advice_answers all;
     struct canary_tally baseline;
     uint8_t baseline_bytes[CANARY_TALLY_BYTES];
     struct advice_lines lines;
@@ -122,16 +138,24 @@ static inline struct loop *advised_loop(const struct advised *advised)
 
 void advised_has_changed(struct advised *advised);
 
+/* Reports that held requests hurry are too short to tell a rate. */
+static inline bool advice_span_tells(clk_ns span)
+{
+    return span >= GAUGES_EVERY / 2;
+}
+
 /* ---- advice_query.c -------------------------------------------------------------------------- */
 
 void advice_query_init(struct advice_query *query, struct advised *advised,
                        void (*done)(struct advised *advised, const struct search_result *result));
 void advice_query_end(struct advice_query *query);
 bool advice_query_is_due(const struct advice_query *query);
-/* With query->text; of the search count kind, dialect, grid, limit and backward. */
+/* When it has its turn. With query->text; of the search count kind, dialect, grid, limit and
+ * backward. */
 void advice_query_start(struct advice_query *query, struct search search);
 /* The same for a text that gives numbers, when there is one and it is due. */
 void advice_query_numbers(struct advice_query *query);
+void advice_queries_take_turns(struct advice *advice);
 
 /* ---- advice_count.c, advice_verdict.c: each does nothing for a service that has none --------- */
 
@@ -156,5 +180,7 @@ void advice_trial_fail(struct advised *advised, const char *why, struct bytes wh
 
 void advice_lines_init(struct advised *advised);
 void advice_lines_tick(struct advised *advised);
+/* Whether they have yet to tell. */
+bool advice_lines_are_open(const struct advice_trial *trial);
 
 #endif

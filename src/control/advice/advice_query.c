@@ -8,6 +8,7 @@
 
 enum {
     PAUSE_PER_WORK = 4,
+    SEARCHES_AT_ONCE = 8,                     /* of all services: people search, too */
     QUERY_TEXT_MAX = 2 * MANIFEST_COMMAND_MAX /* with the numbers of releases put in */
 };
 
@@ -15,24 +16,27 @@ void advice_query_init(struct advice_query *query, struct advised *advised,
                        void (*done)(struct advised *advised, const struct search_result *result))
 {
     *query = (struct advice_query){.advised = advised, .done = done};
+    list_init(&query->turn);
     buf_init(&query->text, QUERY_TEXT_MAX);
 }
 
 void advice_query_end(struct advice_query *query)
 {
+    query->advised->advice->searches -= query->runs;
+    list_remove(&query->turn);
     search_cancel(&query->search);
     buf_done(&query->text);
 }
 
 bool advice_query_is_due(const struct advice_query *query)
 {
-    return !query->runs && loop_now(advised_loop(query->advised)) >= query->due;
+    return !query->runs && list_empty(&query->turn) &&
+           loop_now(advised_loop(query->advised)) >= query->due;
 }
 
-static void on_advice_found(struct search *search, enum err err, const struct search_result *result,
-                            const char *why)
+static void finish_advice_query(struct advice_query *query, enum err err,
+                                const struct search_result *result, const char *why)
 {
-    struct advice_query *query = CONTAINER_OF(search, struct advice_query, search);
     const clk_ns now = loop_now(advised_loop(query->advised));
     const clk_ns pause = PAUSE_PER_WORK * (now - query->began);
     const bool is_wrong = err == ERR_BAD_INPUT || err == ERR_TOO_LARGE;
@@ -41,22 +45,45 @@ static void on_advice_found(struct search *search, enum err err, const struct se
                   BYTES_PRINT(query->advised->name), BYTES_PRINT(buf_bytes(&query->text)), why);
     }
     query->has_complained = is_wrong;
-    query->runs = false;
+    query->has_ended = true;
     query->due = now + (pause > QUERY_PAUSE ? pause : QUERY_PAUSE);
     query->done(query->advised, err == ERR_OK ? result : NULL);
 }
 
+static void on_advice_found(struct search *search, enum err err, const struct search_result *result,
+                            const char *why)
+{
+    struct advice_query *query = CONTAINER_OF(search, struct advice_query, search);
+    struct advice *advice = query->advised->advice;
+    query->runs = false;
+    advice->searches--;
+    finish_advice_query(query, err, result, why);
+    advice_queries_take_turns(advice);
+}
+
+void advice_queries_take_turns(struct advice *advice)
+{
+    while (advice->searches < SEARCHES_AT_ONCE && !list_empty(&advice->queries)) {
+        struct advice_query *query = CONTAINER_OF(advice->queries.next, struct advice_query, turn);
+        if (search_start(advice->cfg.searches, advice->cfg.edge, &query->search) != ERR_OK) {
+            return;
+        }
+        list_remove(&query->turn);
+        query->began = loop_now(advised_loop(query->advised));
+        query->runs = true;
+        advice->searches++;
+    }
+}
+
 void advice_query_start(struct advice_query *query, struct search search)
 {
-    const struct advice_cfg *cfg = &query->advised->advice->cfg;
     query->asked = buf_bytes(&query->text);
     query->search = search;
     query->search.texts = &query->asked;
     query->search.text_count = 1;
     query->search.time = QUERY_TIME;
     query->search.done = on_advice_found;
-    query->began = loop_now(advised_loop(query->advised));
-    query->runs = search_start(cfg->searches, cfg->edge, &query->search) == ERR_OK;
+    list_push_back(&query->advised->advice->queries, &query->turn);
 }
 
 void advice_query_numbers(struct advice_query *query)
@@ -71,6 +98,6 @@ void advice_query_numbers(struct advice_query *query)
         advice_query_start(query, search);
     } else {
         query->began = loop_now(advised_loop(query->advised));
-        on_advice_found(&query->search, ERR_BAD_INPUT, NULL, note.text);
+        finish_advice_query(query, ERR_BAD_INPUT, NULL, note.text);
     }
 }

@@ -49,6 +49,7 @@ static void begin_trial(struct advised *advised, const struct rollout_subject *s
     advised->trial = trial;
     trial->candidate = subject->deployment->candidate;
     trial->stable = subject->deployment->stable;
+    trial->stable_again = subject->stable_again;
     trial->limit = subject->candidate->rollout.fail;
     buf_init(&trial->reason, ADVICE_REASON_MAX);
     advice_query_init(&trial->query, advised, on_trial_query);
@@ -76,6 +77,21 @@ void advice_trial_end(struct advised *advised)
     }
 }
 
+/* What hits both at once, as a database that is down, is not the candidate's fault. When the stable
+ * release has few answers, it must be worse than those and than the baseline. */
+static bool has_failed_in(struct advice_trial *trial, const struct advice_answers *answers)
+{
+    const struct canary_tally *beside = &answers->stable;
+    struct buf *why = &trial->reason;
+    buf_clear(why);
+    bool has_failed = canary_has_failed(&answers->candidate, beside, &trial->limit, why);
+    if (has_failed && beside->answers < CANARY_ENOUGH) {
+        buf_clear(why);
+        has_failed = canary_has_failed(&answers->candidate, &trial->baseline, &trial->limit, why);
+    }
+    return has_failed;
+}
+
 /* Whether the verdict is another one now. */
 static bool judge_trial(struct advised *advised)
 {
@@ -84,23 +100,20 @@ static bool judge_trial(struct advised *advised)
     if (was == ROLLOUT_FAIL || trial->step_ms == 0) {
         return false;
     }
-    /* What hits both at once, as a database that is down, is not the candidate's fault. */
-    bool is_beside = trial->beside.answers >= CANARY_ENOUGH ||
-                     trial->beside.errors + trial->beside.slow >= CANARY_BAD_LEAST;
-    const struct canary_tally *stable = is_beside ? &trial->beside : &trial->baseline;
-    buf_clear(&trial->reason);
-    if (canary_has_failed(&trial->step, stable, &trial->limit, &trial->reason) ||
-        (trial->step.answers < CANARY_ENOUGH &&
-         canary_has_failed(&trial->all, stable, &trial->limit, &trial->reason))) {
+    const struct canary_tally *step = &trial->step.candidate;
+    if (has_failed_in(trial, &trial->step) ||
+        (step->answers < CANARY_ENOUGH && has_failed_in(trial, &trial->all))) {
         trial->verdict = ROLLOUT_FAIL;
         return true;
     }
-    trial->verdict = trial->lines.suspect_count > 0         ? ROLLOUT_UNHEARD
-                     : trial->step.answers >= CANARY_ENOUGH ? ROLLOUT_PASS
-                     : advised->advice->is_whole            ? ROLLOUT_TOO_FEW
-                                                            : ROLLOUT_UNHEARD;
+    const bool is_open =
+        advice_lines_are_open(trial) || (trial->query.text.len > 0 && !trial->query.has_ended);
+    trial->verdict = is_open                          ? ROLLOUT_UNHEARD
+                     : step->answers >= CANARY_ENOUGH ? ROLLOUT_PASS
+                     : advised->advice->is_whole      ? ROLLOUT_TOO_FEW
+                                                      : ROLLOUT_UNHEARD;
     enum err err = buf_printf(&trial->reason, "%" PRIu64 " answers, %" PRIu64 " of them errors",
-                              trial->step.answers, trial->step.errors);
+                              step->answers, step->errors);
     CHECK(err == ERR_OK);
     return trial->verdict != was;
 }
@@ -126,7 +139,7 @@ void advice_trial_give(struct advised *advised, const struct rollout_subject *su
     struct advice_trial *trial = advised->trial;
     if (trial->step_ms != deployment->step_ms) {
         trial->step_ms = deployment->step_ms;
-        trial->step = trial->beside = (struct canary_tally){0};
+        trial->step = (struct advice_answers){0};
         trial->verdict = trial->verdict == ROLLOUT_FAIL ? ROLLOUT_FAIL : ROLLOUT_UNHEARD;
         (void)judge_trial(advised);
     }
@@ -148,11 +161,27 @@ void advice_trial_add(struct advised *advised, uint32_t release,
         }
         counts_add_answers(&advised->lately[0], answers);
     } else if (trial != NULL && release == trial->candidate) {
-        canary_add(&trial->step, answers, &trial->limit);
-        canary_add(&trial->all, answers, &trial->limit);
+        canary_add(&trial->fresh[0].candidate, answers, &trial->limit);
     } else if (trial != NULL && release == trial->stable) {
-        canary_add(&trial->beside, answers, &trial->limit);
+        canary_add(&trial->fresh[0].stable, answers, &trial->limit);
     }
+}
+
+static void add_trial_answers(struct advice_answers *to, const struct advice_answers *more)
+{
+    canary_join(&to->candidate, &more->candidate);
+    canary_join(&to->stable, &more->stable);
+}
+
+/* A dead node's instances fail a second before its silence shows, and until it is lost. */
+static void settle_trial_answers(struct advice_trial *trial, bool is_whole)
+{
+    if (is_whole) {
+        add_trial_answers(&trial->step, &trial->fresh[1]);
+        add_trial_answers(&trial->all, &trial->fresh[1]);
+    }
+    trial->fresh[1] = is_whole ? trial->fresh[0] : (struct advice_answers){0};
+    trial->fresh[0] = (struct advice_answers){0};
 }
 
 void advice_trial_tick(struct advised *advised)
@@ -163,6 +192,9 @@ void advice_trial_tick(struct advised *advised)
         memset(&advised->lately[0], 0, sizeof(advised->lately[0]));
         advised->lately_s = 0;
     }
+    if (trial != NULL) {
+        settle_trial_answers(trial, advised->advice->is_whole);
+    }
     if (trial == NULL || trial->step_ms == 0 || trial->verdict == ROLLOUT_FAIL) {
         return;
     }
@@ -170,7 +202,5 @@ void advice_trial_tick(struct advised *advised)
         advised_has_changed(advised);
     }
     advice_query_numbers(&trial->query);
-    if (trial->limit.new_logs && trial->stable > 0) {
-        advice_lines_tick(advised);
-    }
+    advice_lines_tick(advised);
 }

@@ -55,6 +55,7 @@ struct deployer {
     struct buf news; /* keys of releases and runs that have changed, as blobs */
     struct buf plan;
     clk_ms lost_ms;
+    clk_ms silences[MEMBER_COUNT_MAX]; /* at the last tick: a look may be at one service alone */
     size_t member_count;
     struct rollout_member members[MEMBER_COUNT_MAX]; /* their names hold during a look */
 };
@@ -198,8 +199,13 @@ static bool follow_service(struct tended *tended, struct table_txn *txn)
         forget_tended(tended);
         return false;
     }
+    const bool is_stopped = row.service.stopped;
     if (fleet_get(txn, FLEET_DEPLOYMENT, tended->name, 0, &row) == ERR_OK) {
         const struct fleet_deployment *deployment = &row.deployment;
+        /* No plan asks for it then, so it would not learn that there is nothing to watch. */
+        if (is_stopped || (deployment->stable == 0 && deployment->candidate == 0)) {
+            advice_forget(tended->deployer->advice, tended->name);
+        }
         if (deployment->count_ms != tended->count_ms &&
             deployment->count_ms >= tended->deployer->led_ms) {
             log_event(LOG_SCALED, "service=%.*s count=%u reason=%.*s", BYTES_PRINT(tended->name),
@@ -388,12 +394,16 @@ static void tick_fleet(struct loop_timer *timer)
     for (size_t i = 0; i < deployer->member_count; i++) {
         const struct rollout_member *member = &deployer->members[i];
         const clk_ms silence = silence_of(deployer, member->id);
-        bool was_lost = member->silent_ms >= deployer->lost_ms;
+        const clk_ms before = deployer->silences[i];
+        deployer->silences[i] = silence;
+        bool was_lost = before >= deployer->lost_ms;
         bool is_lost = silence >= deployer->lost_ms;
-        if ((silence >= SILENT_MS || member->silent_ms >= SILENT_MS) && !(was_lost && is_lost)) {
+        if ((silence >= SILENT_MS || before >= SILENT_MS || member->silent_ms >= SILENT_MS) &&
+            !(was_lost && is_lost)) {
             look_at_all_services(deployer, 0);
         }
-        is_whole = is_whole && (is_lost || gauges_hears(deployer->advice_cfg.gauges, member->id));
+        is_whole = is_whole && (is_lost || (silence < SILENT_MS &&
+                                            gauges_hears(deployer->advice_cfg.gauges, member->id)));
     }
     if (deployer->services.count > 0) {
         loop_timer_set(deployer->duty.loop, timer, loop_now(deployer->duty.loop) + DEPLOYER_TICK,

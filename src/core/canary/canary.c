@@ -18,6 +18,13 @@ void canary_add(struct canary_tally *tally, const struct counts_answers *more,
     }
 }
 
+void canary_join(struct canary_tally *tally, const struct canary_tally *more)
+{
+    tally->answers += more->answers;
+    tally->errors += more->errors;
+    tally->slow += more->slow;
+}
+
 static double percent_of(uint64_t some, uint64_t all)
 {
     return all > 0 ? 100.0 * (double)some / (double)all : 0;

@@ -26,6 +26,7 @@ struct canary_tally {
 
 void canary_add(struct canary_tally *tally, const struct counts_answers *more,
                 const struct manifest_fail *limit);
+void canary_join(struct canary_tally *tally, const struct canary_tally *more);
 
 /* Appends why, as far as there is room, when it has failed. */
 bool canary_has_failed(const struct canary_tally *canary, const struct canary_tally *stable,

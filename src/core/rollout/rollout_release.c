@@ -191,7 +191,8 @@ static void ask_advice(struct rollout_work *work)
         .name = work->name,
         .service = &work->service,
         .deployment = deployment,
-        .stable = work->stable == NULL ? NULL : work->stable->manifest,
+        .leading = leading_release(work)->manifest,
+        .stable_again = work->stable == NULL ? 0 : work->stable->row.again,
         .candidate = work->candidate == NULL ? NULL : work->candidate->manifest,
     };
     deployment->stable = work->stable == NULL ? 0 : work->stable->number;

@@ -168,12 +168,11 @@ static struct scale_voice hear_signal(const struct scaler *scaler,
     voice.value /= span;
     double instances = voice.value / target;
     if (signal == SCALE_QUEUE) {
-        /* No message is shared between instances. */
         double backlog = sample->values[SCALE_QUEUE];
-        double extra = scaler->pace > 0 ? backlog / target / scaler->pace : 0;
-        instances = scaler->pace > 0
-                        ? voice.value / scaler->pace + (extra < backlog ? extra : backlog)
-                        : sample->count;
+        instances =
+            scaler->pace > 0 ? (voice.value + backlog / target) / scaler->pace : sample->count;
+        /* No message is shared between instances. So idle ones go, though no pace shows in them. */
+        instances = instances < backlog ? instances : backlog;
     } else if (signal == SCALE_CPU && instances < sample->count &&
                sample->measured < sample->count) {
         /* On the way down, those that were not measured count as fully used. */

@@ -49,7 +49,7 @@ struct scale_sample {
     /* The queue's, in this second. */
     uint64_t arrived;
     uint64_t done;
-    bool waits; /* some messages are at no instance: so all of those work as fast as they can */
+    bool waits; /* a message was at no instance all the time: so those work as fast as they can */
 };
 
 struct scale_cfg scale_cfg_of(const struct manifest *manifest);

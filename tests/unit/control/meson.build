@@ -39,3 +39,11 @@ test('control_alerts', executable('test_control_alerts', 'test_alerts.c', depend
 test('control_artifacts', executable('test_control_artifacts', 'test_artifacts.c', 'logs_node.c', link_with: node_rigs,
   dependencies: [control_dep, cmocka_dep], include_directories: [test_lib_inc, node_test_inc]),
   env: ['FLOTILLA_TEST_LOOP=epoll'], suite: 'unit', protocol: 'exitcode', timeout: 600)
+
+# Without a node: the test is its clock, its gauges and its searches.
+advice_link_args = []
+foreach name : ['node_edge_loop', 'loop_now', 'loop_wall_ms', 'gauges_listen', 'gauges_hears', 'search_start', 'search_cancel', 'backlog_ask']
+  advice_link_args += '-Wl,--wrap=' + name
+endforeach
+test('control_advice', executable('test_control_advice', 'test_advice.c', dependencies: [control_dep, cmocka_dep],
+  link_args: advice_link_args, include_directories: test_lib_inc), suite: 'unit', protocol: 'exitcode', timeout: 60)

@@ -168,6 +168,18 @@ static void long_messages_get_an_instance_each(void **state)
     end(&t, "1:1 12:3 ");
 }
 
+/* A new leader has seen no pace; and of idle instances it sees one that is too low. */
+static void workers_without_work_go(void **state)
+{
+    (void)state;
+    for (uint64_t rate = 0; rate <= 8; rate += 8) {
+        struct trace t = begin(SCALE_QUEUE, 10, 1, 8);
+        t.sample.arrived = t.sample.done = rate;
+        hold(&t, 0, 200);
+        end(&t, "61:4 121:2 181:1 ");
+    }
+}
+
 static bool fails(struct canary_tally canary, struct canary_tally stable)
 {
     struct buf why;
@@ -213,6 +225,7 @@ int main(void)
         cmocka_unit_test(instances_that_are_not_measured_count_as_busy_on_the_way_down),
         cmocka_unit_test(a_queue_is_worked_off_at_the_pace_that_was_seen),
         cmocka_unit_test(long_messages_get_an_instance_each),
+        cmocka_unit_test(workers_without_work_go),
         cmocka_unit_test(a_canary_fails_by_counts),
     };
     return cmocka_run_group_tests(tests, NULL, NULL);

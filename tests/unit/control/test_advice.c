@@ -1,0 +1,343 @@
+/* Tests of control/advice: reports, backlogs and lines in, second by second; counts and verdicts
+ * out. What it calls of the node is wrapped. */
+#include "advice/advice.h"
+
+#include "gauges/gauges.h"
+#include "search/search.h"
+#include "test.h"
+
+#include <stdio.h>
+
+enum {
+    STABLE = 3,
+    CANDIDATE = 4,
+    ASKED_MAX = 64
+};
+
+#define SHOP BYTES_LITERAL("shop")
+
+static struct {
+    struct advice *advice;
+    struct gauges_listener *listener;
+    clk_ns now;
+    bool is_whole;
+    struct search *asked[ASKED_MAX];
+    size_t asked_count;
+    struct manifest manifest;
+    struct fleet_deployment deployment;
+} the;
+
+/* NOLINTBEGIN(bugprone-reserved-identifier,cert-dcl37-c,cert-dcl51-cpp) */
+__typeof__(node_edge_loop) __wrap_node_edge_loop;
+__typeof__(loop_now) __wrap_loop_now;
+__typeof__(loop_wall_ms) __wrap_loop_wall_ms;
+__typeof__(gauges_listen) __wrap_gauges_listen;
+__typeof__(gauges_hears) __wrap_gauges_hears;
+__typeof__(search_start) __wrap_search_start;
+__typeof__(search_cancel) __wrap_search_cancel;
+__typeof__(backlog_ask) __wrap_backlog_ask;
+
+struct loop *__wrap_node_edge_loop(struct node_edge *edge)
+{
+    (void)edge;
+    return NULL;
+}
+
+clk_ns __wrap_loop_now(const struct loop *loop)
+{
+    (void)loop;
+    return the.now;
+}
+
+clk_ms __wrap_loop_wall_ms(struct loop *loop)
+{
+    (void)loop;
+    return the.now / CLK_MS(1);
+}
+
+void __wrap_gauges_listen(struct gauges *gauges, struct gauges_listener *listener)
+{
+    (void)gauges;
+    the.listener = listener;
+}
+
+bool __wrap_gauges_hears(const struct gauges *gauges, raft_node_id node)
+{
+    (void)gauges;
+    return node == 1;
+}
+
+enum err __wrap_search_start(struct searches *searches, struct node_edge *edge,
+                             struct search *search)
+{
+    (void)searches;
+    (void)edge;
+    assert_true(the.asked_count < ASKED_MAX);
+    the.asked[the.asked_count++] = search;
+    return ERR_OK;
+}
+
+void __wrap_search_cancel(struct search *search)
+{
+    (void)search;
+}
+
+enum err __wrap_backlog_ask(struct backlogs *backlogs, struct bytes service, struct bytes queue)
+{
+    (void)backlogs;
+    (void)service;
+    (void)queue;
+    return ERR_OK;
+}
+
+/* NOLINTEND(bugprone-reserved-identifier,cert-dcl37-c,cert-dcl51-cpp) */
+
+static void ignore_change(void *self, struct bytes name)
+{
+    (void)self;
+    (void)name;
+}
+
+static int begin(void **state)
+{
+    (void)state;
+    memset(&the, 0, sizeof(the));
+    the.now = CLK_S(1000000);
+    the.is_whole = true;
+    the.advice = advice_new(&(struct advice_cfg){.changed = ignore_change});
+    the.manifest.scale = (struct manifest_scale){.min = 1, .max = 20, .window = CLK_S(4)};
+    the.manifest.rollout.fail.errors = 10;
+    the.deployment = (struct fleet_deployment){.stable = STABLE, .count = 4};
+    return 0;
+}
+
+static int end(void **state)
+{
+    (void)state;
+    advice_free(the.advice);
+    return 0;
+}
+
+static struct rollout_advice advice_of(struct bytes name)
+{
+    struct rollout_advice advice;
+    const struct rollout_subject subject = {.name = name,
+                                            .service = &(struct fleet_service){0},
+                                            .deployment = &the.deployment,
+                                            .leading = &the.manifest,
+                                            .stable_again = 1,
+                                            .candidate = &the.manifest,
+                                            .ready = the.deployment.count};
+    advice_give(the.advice, &subject, &advice);
+    return advice;
+}
+
+/* The count is followed. */
+static enum rollout_verdict pass_seconds(uint32_t seconds)
+{
+    for (; seconds > 0; seconds--) {
+        the.now += CLK_S(1);
+        advice_tick(the.advice, the.is_whole);
+        const struct rollout_advice advice = advice_of(SHOP);
+        the.deployment.count = advice.has_count ? advice.count : the.deployment.count;
+    }
+    return advice_of(SHOP).verdict;
+}
+
+/* ---- counts ---------------------------------------------------------------------------------- */
+
+/* Requests that are held for any service make a node report ten times a second, CPU once. */
+static void hurried_reports_tell_the_same_rates(void **state)
+{
+    (void)state;
+    const struct manifest_targets targets[] = {{.inflight = 10}, {.rps = 50}, {.cpu = 500}};
+    for (size_t i = 0; i < sizeof(targets) / sizeof(*targets); i++) {
+        the.manifest.scale.on = targets[i];
+        the.deployment.count = 4;
+        (void)advice_of(SHOP);
+        for (uint32_t tenth = 0; tenth < 200; tenth++) {
+            const uint64_t cpu = tenth % 10 == 3;
+            const struct counts counts = {
+                .load = {.requests = 30,
+                         .busy_us = 6000000,
+                         .cpu_us = cpu * 3000000,
+                         .measured_us = cpu * 1000000 * the.deployment.count}};
+            the.listener->counted(the.listener, 1, SHOP, STABLE, &counts);
+            the.listener->reported(the.listener, 1, CLK_MS(100));
+            (void)pass_seconds(tenth % 10 == 9);
+        }
+        assert_int_equal(the.deployment.count, 6);
+    }
+}
+
+/* Four workers have done 100 a second each. Then 40 come in a second, and ten are always just on
+ * their way. */
+static void messages_that_have_just_come_show_no_slow_workers(void **state)
+{
+    (void)state;
+    struct backlog backlog = {.waiting = 2010};
+    the.manifest.scale.on = (struct manifest_targets){.queue = SHOP, .behind = CLK_S(10)};
+    (void)advice_of(SHOP);
+    for (uint32_t second = 0; second < 30; second++) {
+        advice_take_backlog(the.advice, SHOP, &backlog);
+        (void)pass_seconds(1);
+        backlog.taken += second < 5 ? 400 : 40;
+        backlog.waiting -= second < 5 ? 400 : 0;
+    }
+    assert_int_equal(the.deployment.count, 1);
+}
+
+static void the_queries_of_many_services_take_turns(void **state)
+{
+    (void)state;
+    static const char names[] = "abcdefghijklmnopqrstuvwxyz";
+    the.manifest.scale.on = (struct manifest_targets){.query = BYTES_LITERAL("up"), .each = 1};
+    for (size_t i = 0; i < 26; i++) {
+        (void)advice_of(bytes_of(names + i, 1));
+    }
+    advice_tick(the.advice, true);
+    assert_int_equal(the.asked_count, 8);
+    for (size_t i = 0; i < the.asked_count; i++) {
+        the.asked[i]->done(the.asked[i], ERR_OK, &(struct search_result){0}, "");
+    }
+    assert_int_equal(the.asked_count, 26);
+}
+
+/* ---- answers --------------------------------------------------------------------------------- */
+
+static enum rollout_verdict begin_step(void)
+{
+    the.deployment.candidate = CANDIDATE;
+    the.deployment.step_ms++;
+    return advice_of(SHOP).verdict;
+}
+
+static void answer(uint32_t release, uint64_t attempts, uint64_t errors)
+{
+    const struct counts counts = {.answers = {attempts, errors}};
+    the.listener->counted(the.listener, 1, SHOP, release, &counts);
+}
+
+static void an_outage_of_both_is_not_held_against_the_next_step(void **state)
+{
+    (void)state;
+    (void)begin_step();
+    answer(CANDIDATE, 100, 10);
+    answer(STABLE, 1900, 190);
+    assert_int_equal(pass_seconds(2), ROLLOUT_PASS);
+    assert_int_equal(begin_step(), ROLLOUT_TOO_FEW);
+}
+
+static void an_outage_shows_in_few_answers_of_the_stable_release(void **state)
+{
+    (void)state;
+    (void)begin_step();
+    answer(CANDIDATE, 3, 3);
+    answer(STABLE, 2, 2);
+    assert_int_equal(pass_seconds(2), ROLLOUT_TOO_FEW);
+}
+
+static void with_one_request_a_minute_errors_add_up_over_the_steps(void **state)
+{
+    (void)state;
+    for (int step = 0; step < 3; step++) {
+        assert_int_not_equal(begin_step(), ROLLOUT_FAIL);
+        answer(CANDIDATE, 1, 1);
+        answer(STABLE, 9, 0);
+        assert_int_equal(pass_seconds(600), step < 2 ? ROLLOUT_TOO_FEW : ROLLOUT_FAIL);
+    }
+}
+
+static void a_node_that_dies_is_not_the_fault_of_its_canary(void **state)
+{
+    (void)state;
+    (void)begin_step();
+    for (int second = 0; second < 15; second++) {
+        answer(CANDIDATE, 50, 50);
+        answer(STABLE, 950, 0);
+        assert_int_not_equal(pass_seconds(1), ROLLOUT_FAIL);
+        the.is_whole = false;
+    }
+    the.is_whole = true;
+    answer(CANDIDATE, 50, 0);
+    assert_int_equal(pass_seconds(3), ROLLOUT_PASS);
+}
+
+/* ---- lines ----------------------------------------------------------------------------------- */
+
+/* The next search, which is for this release, finds that. NULL: it is refused. */
+static void find(const char *release, const struct search_result *result)
+{
+    char text[512];
+    for (int i = 0; i < 2 && the.asked_count == 0; i++) {
+        (void)pass_seconds(1);
+    }
+    assert_int_equal(the.asked_count, 1);
+    struct search *search = the.asked[--the.asked_count];
+    (void)snprintf(text, sizeof(text), "%.*s", BYTES_PRINT(search->texts[0]));
+    assert_non_null(strstr(text, release));
+    search->done(search, result != NULL ? ERR_OK : ERR_FULL, result, "");
+}
+
+static enum rollout_verdict judge_line(const char *text, const struct search_result *of_stable)
+{
+    const struct search_line line = {.text = bytes_of_str(text)};
+    find("\"4|4\"", &(struct search_result){.lines = &line, .line_count = 1});
+    find("\"3|1\"", of_stable);
+    return pass_seconds(1);
+}
+
+static void a_word_that_varies_makes_no_new_error(void **state)
+{
+    (void)state;
+    const struct search_tally tallies[] = {{.key = BYTES_LITERAL("ERROR no user alice in <_>")},
+                                           {.key = BYTES_LITERAL("ERROR no user bob in <_>")},
+                                           {.key = BYTES_LITERAL("ERROR cache is down")}};
+    const struct search_result stable = {.tallies = tallies, .tally_count = 3};
+    the.manifest.rollout.fail.new_logs = true;
+    assert_int_equal(begin_step(), ROLLOUT_UNHEARD);
+    assert_int_equal(judge_line("ERROR cache is down", &stable), ROLLOUT_TOO_FEW);
+    assert_int_equal(judge_line("ERROR no user carol in 3ms", &stable), ROLLOUT_TOO_FEW);
+    assert_int_equal(judge_line("ERROR database is down", &stable), ROLLOUT_FAIL);
+}
+
+static void an_answer_that_is_not_whole_neither_holds_up_nor_acquits(void **state)
+{
+    (void)state;
+    the.manifest.rollout.fail.new_logs = true;
+    (void)begin_step();
+    assert_int_equal(judge_line("ERROR new", NULL), ROLLOUT_TOO_FEW);
+    assert_int_equal(judge_line("ERROR new", &(struct search_result){.is_partial = true}),
+                     ROLLOUT_TOO_FEW);
+    assert_int_equal(judge_line("ERROR new", &(struct search_result){0}), ROLLOUT_FAIL);
+}
+
+static void no_step_ends_before_its_query_has_been_answered(void **state)
+{
+    (void)state;
+    the.manifest.rollout.fail.query = BYTES_LITERAL("bad{release=\"$release\"}");
+    (void)begin_step();
+    answer(CANDIDATE, 100, 0);
+    assert_int_equal(pass_seconds(3), ROLLOUT_UNHEARD);
+    find("\"4\"", &(struct search_result){0});
+    assert_int_equal(pass_seconds(1), ROLLOUT_PASS);
+}
+
+#define CASE(name) cmocka_unit_test_setup_teardown(name, begin, end)
+
+int main(void)
+{
+    const struct CMUnitTest tests[] = {
+        CASE(hurried_reports_tell_the_same_rates),
+        CASE(messages_that_have_just_come_show_no_slow_workers),
+        CASE(the_queries_of_many_services_take_turns),
+        CASE(an_outage_of_both_is_not_held_against_the_next_step),
+        CASE(an_outage_shows_in_few_answers_of_the_stable_release),
+        CASE(with_one_request_a_minute_errors_add_up_over_the_steps),
+        CASE(a_node_that_dies_is_not_the_fault_of_its_canary),
+        CASE(a_word_that_varies_makes_no_new_error),
+        CASE(an_answer_that_is_not_whole_neither_holds_up_nor_acquits),
+        CASE(no_step_ends_before_its_query_has_been_answered),
+    };
+    return cmocka_run_group_tests(tests, NULL, NULL);
+}
