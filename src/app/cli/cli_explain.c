@@ -181,6 +181,7 @@ static const char *way_of(const json_t *answer)
     const char *by = client_text(answer, "by");
     return strcmp(by, "x-service") == 0 ? "X-Service names the service"
            : strcmp(by, "host") == 0    ? "the host is the name of a service"
+           : strcmp(by, "path") == 0    ? "the path names the service"
                                         : "";
 }
 

@@ -4,9 +4,9 @@
  * holds the one that it was matched in, so that a change of the configuration touches no request
  * that is under way. References are counted per edge: no atomic operation per request.
  *
- * In this order: X-Service names a service; a route for exactly this host; a host without a dot is
- * the name of a service; the other routes. Names count for programs of our own only: whoever comes
- * from outside reaches what routes lead to, and nothing else. */
+ * In this order: X-Service or the naming path names a service; a route for exactly this host; a
+ * host without a dot is the name of a service; the other routes. Names count for programs of our
+ * own only: whoever comes from outside reaches what routes lead to, and nothing else. */
 #include "choose/route.h"
 
 #include "choose/redirect.h"
@@ -193,6 +193,13 @@ struct gw_decision gw_decide(struct gateway_edge *edge, const struct gw_asked *a
         decision.service = find_service(edge, decision.name);
         return decision;
     }
+    if (inside && edge->naming_path.len > 0 && bytes_has_prefix(asked->path, edge->naming_path)) {
+        const struct bytes rest = bytes_from(asked->path, edge->naming_path.len);
+        decision.by = GW_BY_PATH;
+        decision.name = bytes_of(rest.data, bytes_find(rest, '/'));
+        decision.service = find_service(edge, decision.name);
+        return decision;
+    }
     bool fits = find_route(edge, asked, &decision.match);
     bool named = inside && !(fits && decision.match.place->host.len > 0);
     decision.name = http1_span_bytes(asked->head->host_name, asked->data);
@@ -289,6 +296,11 @@ bool gw_route(struct gw_exchange *ex, const struct http1_head *head, const uint8
     if (decision.by == GW_BY_NOTHING) {
         gw_exchange_refuse(ex, GATEWAY_REASON_NO_ROUTE, NULL);
         return false;
+    }
+    if (decision.by == GW_BY_PATH) {
+        const struct bytes rest =
+            bytes_from(ex->path, ex->edge->naming_path.len + decision.name.len);
+        ex->path = rest.len > 0 ? rest : BYTES_LITERAL("/");
     }
     if (decision.service == NULL) {
         note_name(ex, decision.name);

@@ -46,6 +46,7 @@ enum gw_by {
     GW_BY_NOTHING,   /* no route fits */
     GW_BY_X_SERVICE, /* the header names the service */
     GW_BY_HOST,      /* the host does */
+    GW_BY_PATH,      /* the path does, behind the edge's naming_path */
     GW_BY_ROUTE
 };
 

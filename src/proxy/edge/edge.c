@@ -60,6 +60,7 @@ struct gateway_edge *gateway_edge_new(const struct gateway_edge_cfg *cfg)
     edge->tls_proxies = cfg->tls_proxies;
     edge->trusted = cfg->trusted;
     edge->callers = cfg->callers;
+    edge->naming_path = cfg->naming_path;
     edge->trust = cfg->trust;
     edge->edges = cfg->edges > 0 ? cfg->edges : 1;
     edge->learning = cfg->learning;

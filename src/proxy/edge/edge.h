@@ -62,6 +62,8 @@ struct gateway_edge_cfg {
     struct net_prefixes tls_proxies;     /* whose X-Forwarded-Proto counts; never local */
     struct net_prefixes trusted;         /* likewise, and all that they say of their clients */
     struct net_prefixes callers;         /* who may name services, beside loopback */
+    /* "/.KEY/": they may do it by a path that goes on with the name. Borrowed; empty: no. */
+    struct bytes naming_path;
     struct tls_context *trust; /* by tls_context_trust; borrowed; NULL: no service speaks TLS */
     uint32_t edges; /* of the node: limits are per node, each edge has its part; 0: this alone */
     bool learning;  /* its tables are not complete before gateway_edge_learned() */

@@ -38,6 +38,7 @@ struct gateway_edge {
     struct net_prefixes tls_proxies;
     struct net_prefixes trusted;
     struct net_prefixes callers;
+    struct bytes naming_path;
     uint32_t edges;                     /* of the node */
     struct http1_head head;             /* for heads that come whole, as they mostly do */
     uint8_t path[HTTP1_START_LINE_MAX]; /* of a request whose path was not in its normal form */

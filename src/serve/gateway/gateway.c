@@ -50,6 +50,7 @@ static void start_edge(void *self)
         .tls_proxies = gateway->cfg.tls_proxies,
         .trusted = gateway->cfg.trusted,
         .callers = gateway->cfg.callers,
+        .naming_path = gateway->cfg.naming_path,
         .trust =
             gateway->cfg.trust == NULL ? NULL : gateway->cfg.trust[node_edge_number(mount->edge)],
         .edges = gateway->count,

@@ -29,6 +29,7 @@ struct gateway_cfg {
     struct net_prefixes trusted;         /* whose word about their clients counts */
     struct net_prefixes callers;         /* who may name services, beside loopback */
     struct gauges *gauges;               /* borrowed until gateway_let_go, or on_stopped */
+    struct bytes naming_path;            /* see gateway_edge_cfg; borrowed until gateway_free */
 };
 
 /* Listens on every edge of the node and registers the metrics: before anybody prints them. Blocks

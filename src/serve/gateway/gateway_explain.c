@@ -282,7 +282,7 @@ static void show_rule(struct json_out *out, struct gateway_edge *edge,
 static void show_decision(struct json_out *out, struct gateway_edge *edge,
                           const struct gw_asked *asked)
 {
-    static const char *const ways[] = {"nothing", "x-service", "host", "route"};
+    static const char *const ways[] = {"nothing", "x-service", "host", "path", "route"};
     const struct gw_decision decision = gw_decide(edge, asked, true);
     json_out_field_str(out, "by", ways[decision.by]);
     if (decision.by == GW_BY_ROUTE) {

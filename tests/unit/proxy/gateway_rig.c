@@ -281,6 +281,7 @@ static void open_edge(struct gateway_edge_cfg cfg, size_t endpoints)
     cfg.loop = rig.loop;
     cfg.log = rig.log;
     cfg.number = 7;
+    cfg.naming_path = BYTES_LITERAL("/.key/");
     rig.edge = gateway_edge_new(&cfg);
     for (size_t i = 0; i < RIG_ORIGINS; i++) {
         origin_up(&rig.origins[i]);

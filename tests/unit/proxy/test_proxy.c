@@ -526,6 +526,21 @@ static void a_service_may_be_addressed_by_name(void **state)
     rig_close();
 }
 
+static void a_service_may_be_named_by_a_path_that_is_taken_off(void **state)
+{
+    (void)state;
+    static const size_t two[] = {2};
+    rig_open(1);
+    rig_service("billing", two, 1);
+    peer_say(rig_client(), "GET /.key/billing/x?y HTTP/1.1\r\nHost: h\r\n\r\n");
+    (void)origin_request(2, 0, "GET /x?y HTTP/1.1\r\n");
+    peer_say(rig_client(), "GET /.key/billing?y HTTP/1.1\r\nHost: h\r\n\r\n");
+    (void)origin_request(2, 1, "GET /?y HTTP/1.1\r\n");
+    peer_say(rig_client(), "GET /.kez/billing/x HTTP/1.1\r\nHost: h\r\n\r\n");
+    (void)origin_request(0, 0, "GET /.kez/billing/x HTTP/1.1\r\n");
+    rig_close();
+}
+
 static void an_absolute_target_names_a_registered_service(void **state)
 {
     (void)state;
@@ -731,6 +746,7 @@ static void who_comes_from_outside_reaches_what_routes_lead_to(void **state)
                                           "PROXY TCP4 127.0.0.1 127.0.0.1 1 2\r\n"};
     static const char *const requests[] = {"GET /x HTTP/1.1\r\nHost: h\r\nX-Service: inner\r\n\r\n",
                                            "GET /x HTTP/1.1\r\nHost: inner\r\n\r\n",
+                                           "GET /.key/inner/x HTTP/1.1\r\nHost: h\r\n\r\n",
                                            "GET http://inner/x HTTP/1.1\r\nHost: inner\r\n\r\n"};
     rig_open_behind_proxy();
     rig.origins[0].answer = OK_ANSWER;
@@ -739,12 +755,12 @@ static void who_comes_from_outside_reaches_what_routes_lead_to(void **state)
     for (size_t i = 0; i < 3; i++) {
         struct peer *client = rig_client();
         peer_say(client, clients[i]);
-        for (size_t k = 0; k < 3; k++) {
+        for (size_t k = 0; k < 4; k++) {
             peer_clear(client);
             peer_say(client, requests[k]);
             peer_wait(client, "ok");
         }
-        assert_int_equal(rig.origins[1].answered, i < 2 ? 0 : 3);
+        assert_int_equal(rig.origins[1].answered, i < 2 ? 0 : 4);
     }
     rig_close();
 }
@@ -856,6 +872,7 @@ int main(void)
         cmocka_unit_test(the_path_is_normalised_once_and_routed_so),
         cmocka_unit_test(routes_choose_by_host_and_path_and_follow_changes),
         cmocka_unit_test(a_service_may_be_addressed_by_name),
+        cmocka_unit_test(a_service_may_be_named_by_a_path_that_is_taken_off),
         cmocka_unit_test(an_absolute_target_names_a_registered_service),
         cmocka_unit_test(behind_a_load_balancer_the_client_is_who_that_says),
         cmocka_unit_test(a_proxy_that_ends_tls_says_how_its_clients_came),
