@@ -6,6 +6,7 @@ foreach module : [
   'intake',
   'journal',
   'scrape',
+  'supervisor',
   'rules',
   'numbers',
   'search',

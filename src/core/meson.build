@@ -49,6 +49,7 @@ foreach module : [
   'restore',
   'tidy',
   'terms',
+  'life',
   'machine',
   'raft',
 ]

@@ -170,6 +170,16 @@ static const struct flag FLAGS[] = {
      offsetof(struct config, logs.requests)},
     {"scrape-every", FLAG_MS, "TIME", "how often metrics of nodes and instances are kept with them; 0"
      " for never (default 15s)", offsetof(struct config, logs.scrape_every)},
+    {"fleet", FLAG_TEXT, "on|off", "deployed services may run on this node (default on)",
+     offsetof(struct config, fleet.on)},
+    {"labels", FLAG_PAIRS, "NAME=VALUE,...", "by which they are placed, as zone=a,disk=ssd; every node"
+     " has node and arch", offsetof(struct config, fleet.labels)},
+    {"fleet-memory", FLAG_MIB, "MIB", "what their limits may add up to here; 0 for all but 512 MiB"
+     " (default 0)", offsetof(struct config, fleet.memory)},
+    {"fleet-cpu", FLAG_NUMBER, "CORES", "the same of CPU; 0 for all (default 0)",
+     offsetof(struct config, fleet.cpu)},
+    {"fleet-ports", FLAG_TEXT, "FIRST-LAST", "of which they get theirs (default 20000-29999)",
+     offsetof(struct config, fleet.ports)},
     {"tls-certificate", FLAG_TEXT, "FILE", "PEM: what clients that speak TLS are shown",
      offsetof(struct config, tls_certificate)},
     {"tls-key", FLAG_TEXT, "FILE", "PEM: the key of this certificate",
@@ -237,6 +247,7 @@ void config_init(struct config *config)
                         .dns = {.domains = "consul", .udp_answers = DNS_UDP_ANSWERS_DEFAULT},
                         .nats = {.tls = "off", .limits = NATS_LIMITS_DEFAULT},
                         .logs = {.retention = 30 * 86400, .requests = "on", .scrape_every = 15000},
+                        .fleet = {.on = "on", .ports = "20000-29999"},
                         .loop = "auto",
                         .election_priority = RAFT_RELUCTANCE_MAX,
                         .read_lease = "off",
@@ -681,6 +692,9 @@ static enum err plan_addresses(const struct config *config, struct server_plan *
     }
     if (err == ERR_OK) {
         err = config_plan_logs(config, plan, note);
+    }
+    if (err == ERR_OK) {
+        err = config_plan_fleet(&config->fleet, &plan->fleet, note);
     }
     if (err == ERR_OK) {
         err = plan_listen(config, &peer, note);

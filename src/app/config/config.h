@@ -15,6 +15,7 @@
 #include "nats/nats_settings.h"
 #include "net/net.h"
 #include "node/node.h"
+#include "supervisor/supervisor.h"
 #include "tls/tls.h"
 
 #define CONFIG_ID_UNSET UINT64_MAX
@@ -60,6 +61,15 @@ struct config_logs {
     uint64_t scrape_every;  /* ms; 0: never */
 };
 
+/* Of what the node offers to deployed services. */
+struct config_fleet {
+    const char *on;     /* on or off */
+    const char *labels; /* NULL: none */
+    const char *ports;  /* "FIRST-LAST" */
+    uint64_t memory;    /* MiB; 0: what the machine can spare */
+    uint64_t cpu;       /* cores; 0: all */
+};
+
 /* As given; texts are borrowed from the arguments or from `texts`. */
 struct config {
     const char *config; /* path of the YAML file; NULL: none */
@@ -95,6 +105,7 @@ struct config {
     struct config_dns dns;
     struct config_nats nats;
     struct config_logs logs;
+    struct config_fleet fleet;
     const char *tls_certificate;
     const char *tls_key;
     const char *tls_clients; /* NULL: clients are asked for no certificate */
@@ -184,6 +195,7 @@ struct server_plan {
     uint64_t scrape_every_ms;   /* 0: never */
     uint64_t logs_retention_ms;
     uint64_t logs_disk_bytes; /* 0: what the disk can spare */
+    struct supervisor_cfg fleet;
     enum log_level log_level;
     bool take_over; /* from the server that runs on the data directory, if one does */
     clk_ns drain;   /* how long connections may last when another process has taken over */

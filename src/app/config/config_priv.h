@@ -42,6 +42,8 @@ ERR_CHECKED enum err config_plan_nats(const struct config *config, struct server
                                       struct err_note *note);
 ERR_CHECKED enum err config_plan_logs(const struct config *config, struct server_plan *plan,
                                       struct err_note *note);
+ERR_CHECKED enum err config_plan_fleet(const struct config_fleet *given, struct supervisor_cfg *cfg,
+                                       struct err_note *note);
 /* When it is settled that there is such a door. */
 ERR_CHECKED enum err config_advertise_nats(const struct config *config, struct server_plan *plan,
                                            const struct net_addr *peer, struct err_note *note);

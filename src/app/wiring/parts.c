@@ -32,62 +32,18 @@
 #include "secret/secret.h"
 #include "secrets/secrets.h"
 #include "sessions/sessions.h"
+#include "supervisor/supervisor.h"
 #include "syslog/syslog.h"
 #include "tails/tails.h"
-#include "wiring/certificates.h"
 #include "wiring/doors.h"
+#include "wiring/parts_priv.h"
 #include "wiring/server.h"
 #include "zookeeper/zookeeper.h"
 
 #include <errno.h>
-#include <semaphore.h>
 
 /* Without a majority nobody can say what the other process knew. */
 #define CATCH_UP_LIMIT CLK_S(5)
-
-struct parts {
-    struct parts_cfg cfg;
-    struct server_plan plan; /* cfg has its address */
-    struct certificates certificates;
-    struct secret_ring ring; /* from the node's start to that of the secrets */
-    struct node *node;
-    struct gossip *gossip;
-    struct discovery *discovery;
-    struct health *health;
-    struct members *members;
-    struct answers *answers;
-    struct groups *groups;
-    struct expiry *expiry;
-    struct coordinates *coordinates;
-    struct gauges *gauges;
-    struct deployer *deployer;
-    struct locks *locks;
-    struct logs *logs;
-    struct artifacts *artifacts;
-    struct secrets *secrets;
-    struct intake *intake;
-    struct searches *searches;
-    struct tails *tails;
-    struct journal *journal;
-    struct rules *rules;
-    struct scrape *scrape; /* NULL: nothing is scraped */
-    struct doors *doors;
-    struct jetstream *jetstream;
-    struct gateway *gateway;
-    struct sessions *sessions;
-    struct mirror *mirror;
-    struct releases *releases;
-    struct zookeeper *zookeeper; /* NULL: there is no such door */
-    struct eureka *eureka;
-    struct loki *loki;
-    struct dns *dns;       /* NULL: there is no such door */
-    struct nats *nats;     /* likewise */
-    struct syslog *syslog; /* likewise */
-    size_t started;        /* so many of them, from the first on */
-    bool let_go;
-    clk_ns patience; /* with the gateway's clients at the end; 0: none */
-    sem_t done;      /* what is being stopped has */
-};
 
 /* ---- waiting --------------------------------------------------------------------------------- */
 
@@ -162,129 +118,6 @@ START(expiry)
 START(coordinates)
 START(gauges)
 
-static enum err start_zookeeper(struct parts *parts, struct err_note *note)
-{
-    const struct server_plan *plan = parts->cfg.plan;
-    if (plan->zookeeper.len == 0) {
-        return ERR_OK;
-    }
-    struct zookeeper_limits limits = ZOOKEEPER_LIMITS_DEFAULT;
-    limits.tick_ms = plan->zookeeper_tick_ms;
-    limits.clients_per_address = plan->zookeeper_clients;
-    const struct zookeeper_cfg cfg = {.addr = plan->zookeeper,
-                                      .secure = plan->zookeeper_tls,
-                                      .tls = parts->certificates.shown,
-                                      .sessions = sessions_held(parts->sessions),
-                                      .limits = &limits,
-                                      .super_digest = plan->zookeeper_super,
-                                      .users_file = plan->zookeeper_users,
-                                      .words = plan->zookeeper_words,
-                                      .commands = plan->zookeeper_commands};
-    enum err err = zookeeper_start(parts->node, &cfg, &parts->zookeeper, note);
-    if (err == ERR_OK) {
-        log_event(LOG_DOOR_LISTENING, "door=zookeeper addr=%s", plan->node.zookeeper_addr);
-    }
-    return err;
-}
-
-static enum err start_eureka(struct parts *parts, struct err_note *note)
-{
-    const struct server_plan *plan = parts->cfg.plan;
-    const struct eureka_cfg cfg = {.addr = plan->eureka,
-                                   .secure = plan->eureka_tls,
-                                   .tls = parts->certificates.shown,
-                                   .trust = parts->certificates.believed,
-                                   .peers = plan->eureka_peers};
-    char addr[NET_ADDR_TEXT_MAX];
-    enum err err = eureka_start(parts->node, &cfg, &parts->eureka, note);
-    if (err == ERR_OK && plan->eureka.len > 0) {
-        log_event(LOG_DOOR_LISTENING, "door=eureka addr=%s", plan->node.eureka_addr);
-    }
-    if (err == ERR_OK && plan->eureka_tls.len > 0) {
-        log_event(LOG_DOOR_LISTENING, "door=eureka-tls addr=%s",
-                  net_addr_format(&plan->eureka_tls, addr));
-    }
-    return err;
-}
-
-static enum err start_loki(struct parts *parts, struct err_note *note)
-{
-    const struct loki_cfg cfg = {.addr = parts->plan.loki,
-                                 .secure = parts->plan.loki_tls,
-                                 .tls = parts->certificates.shown,
-                                 .intake = parts->intake,
-                                 .searches = parts->searches,
-                                 .tails = parts->tails};
-    char addr[NET_ADDR_TEXT_MAX];
-    enum err err = loki_start(parts->node, &cfg, &parts->loki, note);
-    if (err == ERR_OK && cfg.addr.len > 0) {
-        log_event(LOG_DOOR_LISTENING, "door=loki addr=%s", net_addr_format(&cfg.addr, addr));
-    }
-    if (err == ERR_OK && cfg.secure.len > 0) {
-        log_event(LOG_DOOR_LISTENING, "door=loki-tls addr=%s", net_addr_format(&cfg.secure, addr));
-    }
-    return err;
-}
-
-static enum err start_dns(struct parts *parts, struct err_note *note)
-{
-    const struct dns_cfg *cfg = &parts->cfg.plan->dns;
-    char addr[NET_ADDR_TEXT_MAX];
-    enum err err = cfg->addr.len == 0 ? ERR_OK : dns_start(parts->node, cfg, &parts->dns, note);
-    if (parts->dns != NULL) {
-        log_event(LOG_DOOR_LISTENING, "door=dns addr=%s", net_addr_format(&cfg->addr, addr));
-    }
-    return err;
-}
-
-static enum err start_syslog(struct parts *parts, struct err_note *note)
-{
-    const struct syslog_cfg cfg = {.addr = parts->plan.syslog,
-                                   .secure = parts->plan.syslog_tls,
-                                   .tls = parts->certificates.shown,
-                                   .intake = parts->intake};
-    char addr[NET_ADDR_TEXT_MAX];
-    if (cfg.addr.len == 0 && cfg.secure.len == 0) {
-        return ERR_OK;
-    }
-    enum err err = syslog_start(parts->node, &cfg, &parts->syslog, note);
-    if (err == ERR_OK && cfg.addr.len > 0) {
-        log_event(LOG_DOOR_LISTENING, "door=syslog addr=%s", net_addr_format(&cfg.addr, addr));
-    }
-    if (err == ERR_OK && cfg.secure.len > 0) {
-        log_event(LOG_DOOR_LISTENING, "door=syslog-tls addr=%s",
-                  net_addr_format(&cfg.secure, addr));
-    }
-    return err;
-}
-
-static void mount_jetstream(void *self, struct web *web, const char *server_id)
-{
-    jetstream_mount(self, web, server_id);
-}
-
-static enum err start_nats(struct parts *parts, struct err_note *note)
-{
-    const struct nats_cfg *cfg = &parts->cfg.plan->nats;
-    const struct nats_beside beside = {
-        .tls = parts->certificates.shown, .mount = mount_jetstream, .self = parts->jetstream};
-    char addr[NET_ADDR_TEXT_MAX];
-    enum err err =
-        cfg->addr.len == 0 ? ERR_OK : nats_start(parts->node, cfg, &beside, &parts->nats, note);
-    if (parts->nats != NULL) {
-        log_event(LOG_DOOR_LISTENING, "door=nats addr=%s", net_addr_format(&cfg->addr, addr));
-    }
-    if (parts->nats != NULL && cfg->websocket.len > 0) {
-        log_event(LOG_DOOR_LISTENING, "door=nats-websocket addr=%s",
-                  net_addr_format(&cfg->websocket, addr));
-    }
-    if (parts->nats != NULL && cfg->monitor.len > 0) {
-        log_event(LOG_DOOR_LISTENING, "door=nats-monitor addr=%s",
-                  net_addr_format(&cfg->monitor, addr));
-    }
-    return err;
-}
-
 static enum err start_node(struct parts *parts, struct err_note *note)
 {
     const struct server_plan *plan = parts->cfg.plan;
@@ -312,34 +145,6 @@ static enum err start_node(struct parts *parts, struct err_note *note)
         catch_up(parts->node);
     }
     return ERR_OK;
-}
-
-static enum err start_gateway(struct parts *parts, struct err_note *note)
-{
-    const struct server_plan *plan = parts->cfg.plan;
-    struct gateway_cfg cfg = {.addr = plan->gateway,
-                              .secure = plan->gateway_tls,
-                              .tls = parts->certificates.gateway,
-                              .trust = parts->certificates.believed,
-                              .log_fd = parts->cfg.access_log_fd,
-                              .proxies = plan->gateway_proxies,
-                              .tls_proxies = plan->gateway_tls_proxies,
-                              .trusted = plan->gateway_trusted_proxies,
-                              .callers = plan->gateway_callers,
-                              .gauges = parts->gauges};
-    if (plan->logs_requests) {
-        cfg.log_reader = (struct gateway_log_reader){journal_add_requests, parts->journal};
-    }
-    enum err err = gateway_start(parts->node, &cfg, &parts->gateway, note);
-    if (err == ERR_OK && plan->gateway.len > 0) {
-        log_event(LOG_DOOR_LISTENING, "door=gateway addr=%s", plan->node.gateway_addr);
-    }
-    if (err == ERR_OK && plan->gateway_tls.len > 0) {
-        char addr[NET_ADDR_TEXT_MAX];
-        log_event(LOG_DOOR_LISTENING, "door=gateway-tls addr=%s",
-                  net_addr_format(&plan->gateway_tls, addr));
-    }
-    return err;
 }
 
 /* To clients, on any door. */
@@ -468,6 +273,20 @@ static enum err start_deployer(struct parts *parts, struct err_note *note)
     return deployer_start(parts->node, parts->gauges, parts->searches, &parts->deployer);
 }
 
+static enum err start_supervisor(struct parts *parts, struct err_note *note)
+{
+    (void)note;
+    const struct supervisor_beside beside = {.spawner = parts->cfg.spawner,
+                                             .artifacts = parts->artifacts,
+                                             .secrets = parts->secrets,
+                                             .gauges = parts->gauges,
+                                             .intake = parts->intake,
+                                             .gateway = parts->plan.gateway,
+                                             .nats = parts->plan.nats.addr,
+                                             .naming_path = parts->naming_path};
+    return supervisor_start(parts->node, &parts->plan.fleet, &beside, &parts->supervisor);
+}
+
 static enum err start_scrape(struct parts *parts, struct err_note *note)
 {
     (void)note;
@@ -551,6 +370,7 @@ STOP(expiry)
 STOP(coordinates)
 STOP(gauges)
 STOP(deployer)
+STOP(supervisor)
 STOP(locks)
 STOP(logs)
 STOP(artifacts)
@@ -674,13 +494,13 @@ static const struct part {
     {"rules",        BASE, start_rules,       stop_rules,     stop_rules,     NULL},
     {"edges",        DOOR, open_edges,        close_edges,    close_edges,    NULL},
     {"jetstream",    DOOR, start_jetstream,   stop_jetstream, stop_jetstream, NULL},
-    {"syslog",       DOOR, start_syslog,      stop_syslog,    stop_syslog,    NULL},
-    {"gateway",      DOOR, start_gateway,     let_go_gateway, stop_gateway,   NULL},
-    {"zookeeper",    DOOR, start_zookeeper,   stop_zookeeper, stop_zookeeper, NULL},
-    {"eureka",       DOOR, start_eureka,      stop_eureka,    stop_eureka,    NULL},
-    {"loki",         DOOR, start_loki,        stop_loki,      stop_loki,      NULL},
-    {"dns",          DOOR, start_dns,         stop_dns,       stop_dns,       NULL},
-    {"nats",         DOOR, start_nats,        stop_nats,      stop_nats,      reload_nats},
+    {"syslog",       DOOR, parts_open_syslog, stop_syslog,    stop_syslog,    NULL},
+    {"gateway",      DOOR, parts_open_gateway, let_go_gateway, stop_gateway,   NULL},
+    {"zookeeper",    DOOR, parts_open_zookeeper, stop_zookeeper, stop_zookeeper, NULL},
+    {"eureka",       DOOR, parts_open_eureka, stop_eureka,    stop_eureka,    NULL},
+    {"loki",         DOOR, parts_open_loki,   stop_loki,      stop_loki,      NULL},
+    {"dns",          DOOR, parts_open_dns,    stop_dns,       stop_dns,       NULL},
+    {"nats",         DOOR, parts_open_nats,   stop_nats,      stop_nats,      reload_nats},
     /* Last of the doors: it prints the metrics that all others have registered by then. */
     {"http",         DOOR, start_http,        NULL,           NULL,           NULL},
     {"health",       DUTY, start_health,      stop_health,    stop_health,    NULL},
@@ -692,6 +512,7 @@ static const struct part {
     {"locks",        DUTY, start_locks,       stop_locks,     stop_locks,     NULL},
     {"expiry",       DUTY, start_expiry,      stop_expiry,    stop_expiry,    NULL},
     {"deployer",     DUTY, start_deployer,    stop_deployer,  stop_deployer,  NULL},
+    {"supervisor",   DUTY, start_supervisor,  stop_supervisor, stop_supervisor, NULL},
     /* It prints the metrics of all others, too: so it ends before any of them. */
     {"scrape",       DOOR, start_scrape,      stop_scrape,    stop_scrape,    NULL},
     /* clang-format on */

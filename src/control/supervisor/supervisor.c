@@ -1,0 +1,141 @@
+/* Supervisor: its life. See supervisor.h. */
+#include "supervisor/supervisor.h"
+
+#include "mem/mem.h"
+#include "process/process.h"
+#include "supervisor/supervisor_priv.h"
+#include "text/text.h"
+
+#include <stdio.h>
+
+enum {
+    PROBES_AT_ONCE = 8192
+};
+
+/* Instances bind the address at which others reach the machine. When that is a name, or a router's,
+ * they bind all of its addresses; but on a node that is on loopback, that. */
+static void choose_instances_host(struct supervisor *s)
+{
+    const struct node_cfg *cfg = node_config(s->duty.node);
+    const struct bytes peer = text_host_of(bytes_of_str(cfg->peer_addr));
+    const struct bytes reached = cfg->advertised[0] != '\0' ? bytes_of_str(cfg->advertised) : peer;
+    struct err_note note = {{0}};
+    struct net_addr addr;
+    (void)snprintf(s->reached, sizeof(s->reached), "%.*s", BYTES_PRINT(reached));
+    if (net_addr_make(reached, 0, &addr) == ERR_OK && net_settle(&addr, &note) == ERR_OK) {
+        s->host = s->probed = addr;
+        return;
+    }
+    if (net_addr_make(peer, 0, &s->probed) != ERR_OK || net_settle(&s->probed, &note) != ERR_OK) {
+        enum err err = net_addr_make(BYTES_LITERAL("127.0.0.1"), 0, &s->probed);
+        CHECK(err == ERR_OK);
+    }
+    const bool is_v6 = s->probed.sa.any.sa_family == AF_INET6;
+    enum err err = net_addr_make(bytes_of_str(is_v6 ? "::" : "0.0.0.0"), 0, &addr);
+    CHECK(err == ERR_OK);
+    s->host = text_is_this_machine(peer) ? s->probed : addr;
+}
+
+static void on_supervisor_upset(struct duty *duty, enum node_event event)
+{
+    struct supervisor *s = CONTAINER_OF(duty, struct supervisor, duty);
+    if (event == NODE_EVENT_LAGGED) {
+        supervisor_listing_look(s);
+        supervisor_rows_look(s, NULL);
+    } else if (s->instances.count > 0) {
+        supervisor_rows_confirm(s);
+    }
+}
+
+static void open_supervisor(struct duty *duty)
+{
+    static const struct http_client_limits limits = {PROBES_AT_ONCE, 1, CLK_S(1)};
+    struct supervisor *s = CONTAINER_OF(duty, struct supervisor, duty);
+    s->opened_at = loop_now(duty->loop);
+    choose_instances_host(s);
+    ports_init(&s->ports, duty->loop, s->cfg.port_first, s->cfg.port_last);
+    http_client_init(&s->client, duty->loop, &limits);
+    duty_watch(duty, 0, TABLE_FLEET, bytes_of(NULL, 0), supervisor_rows_changed);
+    duty_watch(duty, CATALOG_GROUP, TABLE_CHECKS, bytes_of(NULL, 0), supervisor_listing_changed);
+    gauges_set_meter(s->beside.gauges, supervisor_measure, s);
+    supervisor_shims_open(s);
+    on_supervisor_upset(duty, NODE_EVENT_LAGGED);
+}
+
+void supervisor_closed(struct supervisor *s)
+{
+    if (--s->closing == 0) {
+        duty_end(s);
+    }
+}
+
+static void on_probes_closed(struct http_client *client)
+{
+    supervisor_closed(CONTAINER_OF(client, struct supervisor, client));
+}
+
+static void on_shims_closed(void *self)
+{
+    supervisor_closed(self);
+}
+
+static void close_when_unasked(struct loop_timer *timer)
+{
+    struct supervisor *s = CONTAINER_OF(timer, struct supervisor, tending);
+    if (s->askings > 0) {
+        loop_timer_set(s->duty.loop, timer, loop_now(s->duty.loop) + CLK_MS(1), close_when_unasked);
+    } else {
+        http_client_close(&s->client, on_probes_closed);
+    }
+}
+
+static void close_supervisor(struct duty *duty)
+{
+    struct supervisor *s = CONTAINER_OF(duty, struct supervisor, duty);
+    gauges_set_meter(s->beside.gauges, NULL, NULL);
+    supervisor_reports_close(s);
+    supervisor_outputs_close(s);
+    for (struct map_node *next = map_next(&s->instances, NULL); next != NULL;) {
+        struct supervised *it = CONTAINER_OF(next, struct supervised, by_key);
+        next = map_next(&s->instances, next);
+        supervised_free(it);
+    }
+    map_done(&s->instances);
+    supervisor_rows_close(s);
+    supervisor_keys_done(s, &s->catalog);
+    loop_timer_cancel(duty->loop, &s->beat);
+    loop_timer_cancel(duty->loop, &s->tending);
+    ports_done(&s->ports);
+    s->closing = s->shims != NULL ? 2 : 1;
+    if (s->shims != NULL) {
+        shims_close(s->shims, on_shims_closed);
+    }
+    close_when_unasked(&s->tending);
+}
+
+enum err supervisor_start(struct node *node, const struct supervisor_cfg *cfg,
+                          const struct supervisor_beside *beside,
+                          struct supervisor **ret_supervisor)
+{
+    static const struct duty_kind kind = {open_supervisor, on_supervisor_upset, close_supervisor};
+    struct supervisor *s = mem_alloc(sizeof(*s));
+    s->cfg = *cfg;
+    s->beside = *beside;
+    process_random(&s->seed, sizeof(s->seed));
+    supervisor_keys_init(&s->rows);
+    supervisor_keys_init(&s->catalog);
+    list_init(&s->due);
+    list_init(&s->metered);
+    list_init(&s->listed);
+    list_init(&s->unreported);
+    list_init(&s->reporting);
+    list_init(&s->outputs);
+    enum err err = duty_start(&s->duty, node, &kind);
+    *ret_supervisor = err == ERR_OK ? s : NULL;
+    return err;
+}
+
+void supervisor_stop(struct supervisor *supervisor, void (*on_stopped)(void *self), void *self)
+{
+    duty_stop(&supervisor->duty, on_stopped, self);
+}

@@ -1,0 +1,219 @@
+/* Supervisor: the set of instances, and the steps that core/life asks for. */
+#include "mem/mem.h"
+#include "supervisor/supervisor_priv.h"
+#include "text/text.h"
+
+#define TENDING_SLICE CLK_MS(2) /* then the other duties have their turn */
+
+enum {
+    MANIFEST_CHUNK_BYTES = 512
+};
+
+/* ---- the set --------------------------------------------------------------------------------- */
+
+bool supervised_key_parse(struct bytes id, struct supervised_key *ret_key)
+{
+    size_t digits = id.len;
+    uint64_t number = 0;
+    while (digits > 0 && id.data[digits - 1] != '-') {
+        digits--;
+    }
+    if (digits < 2 || text_parse_u64(bytes_from(id, digits), &number) != ERR_OK ||
+        number > UINT32_MAX) {
+        return false;
+    }
+    ret_key->number = (uint32_t)number;
+    return bytes_to_cstr(bytes_of(id.data, digits - 1), ret_key->name, sizeof(ret_key->name)) ==
+           ERR_OK;
+}
+
+static uint64_t hash_supervised(const struct supervisor *s, const struct supervised_key *key)
+{
+    return hash_bytes(s->seed, bytes_of_str(key->name)) ^ hash_u64(key->number);
+}
+
+static bool supervised_has_key(const struct map_node *node, const void *key)
+{
+    const struct supervised_key *own = &CONTAINER_OF_CONST(node, struct supervised, by_key)->key;
+    const struct supervised_key *wanted = key;
+    return own->number == wanted->number && strcmp(own->name, wanted->name) == 0;
+}
+
+struct supervised *supervised_find(const struct supervisor *s, const struct supervised_key *key)
+{
+    struct map_node *node =
+        map_find(&s->instances, hash_supervised(s, key), supervised_has_key, key);
+    return node != NULL ? CONTAINER_OF(node, struct supervised, by_key) : NULL;
+}
+
+struct supervised *supervised_add(struct supervisor *s, const struct supervised_key *key)
+{
+    struct supervised *it = mem_alloc(sizeof(*it)); /* one for a row, a shim or a registration */
+    it->supervisor = s;
+    it->key = *key;
+    it->id = fleet_instance_id(bytes_of_str(key->name), key->number, it->id_text);
+    it->life.wish = FLEET_SERVING;
+    it->probes[LIFE_READY].of = it->probes[LIFE_LIVE].of = it;
+    arena_init(&it->arena, MANIFEST_CHUNK_BYTES, MANIFEST_ARENA_BYTES + SHAPE_BYTES_MAX + 1024);
+    list_init(&it->due);
+    list_init(&it->metered);
+    list_init(&it->listed);
+    list_init(&it->unreported);
+    map_insert(&s->instances, &it->by_key, hash_supervised(s, key));
+    if (s->trust != LIFE_CONFIRMED) {
+        supervisor_rows_confirm(s);
+    }
+    return it;
+}
+
+void supervised_free(struct supervised *it)
+{
+    struct supervisor *s = it->supervisor;
+    supervised_probes_cancel(it);
+    supervised_unequip(it);
+    gauges_drain_cancel(s->beside.gauges, &it->drain);
+    discovery_write_cancel(&it->write);
+    loop_timer_cancel(s->duty.loop, &it->timer);
+    list_remove(&it->due);
+    list_remove(&it->metered);
+    list_remove(&it->listed);
+    list_remove(&it->unreported);
+    map_remove(&s->instances, &it->by_key);
+    arena_done(&it->arena);
+    mem_free(it->text);
+    mem_free(it);
+}
+
+void supervised_say(struct supervised *it, struct bytes text)
+{
+    mem_free(it->text);
+    it->text = text.len > 0 ? mem_dup_bytes(text) : NULL;
+    supervised_touch(it);
+}
+
+void supervised_refuse(struct supervised *it, const char *why)
+{
+    it->cause = FLEET_NOT_ENDED;
+    it->memo.was_lost = false;
+    life_see(&it->life, LIFE_SPENT, false, supervised_now(it));
+    supervised_say(it, bytes_of_str(why));
+}
+
+/* ---- steps ----------------------------------------------------------------------------------- */
+
+static void on_instance_drained(struct gauges_drain *drain)
+{
+    struct supervised *it = CONTAINER_OF(drain, struct supervised, drain);
+    it->life.is_used = false;
+    supervised_touch(it);
+}
+
+static void drain_instance(struct supervised *it)
+{
+    if (!it->is_draining) {
+        it->is_draining = true;
+        it->drain.done = on_instance_drained;
+        gauges_drain_start(it->supervisor->beside.gauges, it->id, &it->drain);
+    }
+}
+
+static void do_life_step(struct supervised *it, const struct life_step *step)
+{
+    const clk_ns now = supervised_now(it);
+    switch (step->action) {
+    case LIFE_EQUIP:
+    case LIFE_START:
+        if (now >= it->again_at) {
+            (step->action == LIFE_EQUIP ? supervised_equip : supervised_launch)(it);
+        }
+        supervised_wake(it, it->again_at > now ? it->again_at : CLK_NEVER);
+        break;
+    case LIFE_CLAIM:
+        it->life.is_claimed = true;
+        supervised_touch(it); /* an earlier server's claim may be in the rows by now */
+        break;
+    case LIFE_RESTART:
+        shim_fail(it->shim, step->cause == FLEET_TIMED_OUT ? SHIM_TIMED_OUT : SHIM_NOT_ALIVE);
+        break;
+    case LIFE_DRAIN:
+        drain_instance(it);
+        break;
+    case LIFE_STOP:
+        it->life.is_stopped = true;
+        gauges_drain_cancel(it->supervisor->beside.gauges, &it->drain);
+        shim_stop(it->shim);
+        break;
+    case LIFE_END:
+        it->cause = step->cause;
+        life_see(&it->life, LIFE_OVER, false, now);
+        supervised_say(it, bytes_of_str(step->cause == FLEET_LOST
+                                            ? "it was lost with its shim or its machine, and is "
+                                              "not run twice"
+                                            : ""));
+        break;
+    case LIFE_WAIT:
+    case LIFE_FORGET:
+        break;
+    }
+}
+
+static void tend_supervised(struct supervised *it)
+{
+    struct supervisor *s = it->supervisor;
+    loop_timer_cancel(s->duty.loop, &it->timer);
+    supervised_resume(it);
+    supervised_probes_look(it);
+    it->life.is_listed = list_linked(&it->listed) || it->is_writing;
+    it->life.is_used = it->life.is_used || it->life.is_listed;
+    const struct life_step step = life_next(&it->life, supervised_now(it));
+    if (step.action == LIFE_FORGET) {
+        supervisor_rows_look(s, &it->key);
+        supervised_retire(it);
+        supervised_free(it);
+        return;
+    }
+    it->state = step.state;
+    supervised_wake(it, step.action == LIFE_RESTART ? CLK_NEVER : step.due);
+    supervised_list(it, step.is_listed);
+    do_life_step(it, &step);
+    supervised_probes_tend(it);
+    if (!list_linked(&it->due)) {
+        supervised_report(it);
+    }
+}
+
+static void tend_due_instances(struct loop_timer *timer)
+{
+    struct supervisor *s = CONTAINER_OF(timer, struct supervisor, tending);
+    const clk_ns until = loop_clock() + TENDING_SLICE;
+    while (!list_empty(&s->due)) {
+        tend_supervised(CONTAINER_OF(list_pop_front(&s->due), struct supervised, due));
+        if (!list_empty(&s->due) && loop_clock() >= until) {
+            loop_timer_set(s->duty.loop, timer, loop_clock(), tend_due_instances);
+            return;
+        }
+    }
+}
+
+void supervised_touch(struct supervised *it)
+{
+    struct supervisor *s = it->supervisor;
+    if (!list_linked(&it->due)) {
+        list_push_back(&s->due, &it->due);
+    }
+    if (!loop_timer_is_set(&s->tending)) {
+        loop_timer_set(s->duty.loop, &s->tending, 0, tend_due_instances);
+    }
+}
+
+static void on_instance_due(struct loop_timer *timer)
+{
+    supervised_touch(CONTAINER_OF(timer, struct supervised, timer));
+}
+
+void supervised_wake(struct supervised *it, clk_ns at)
+{
+    if (at < (loop_timer_is_set(&it->timer) ? it->timer.node.key : CLK_NEVER)) {
+        loop_timer_set(it->supervisor->duty.loop, &it->timer, at, on_instance_due);
+    }
+}

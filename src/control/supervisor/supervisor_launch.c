@@ -1,0 +1,368 @@
+/* Supervisor: what the start of an instance needs: its files, its ports, its environment. */
+#include "mem/mem.h"
+#include "secrets/secrets.h"
+#include "supervisor/supervisor_priv.h"
+#include "text/text.h"
+
+#include <fcntl.h>
+#include <signal.h>
+#include <stdarg.h>
+#include <stdio.h>
+#include <unistd.h>
+
+enum {
+    VARIABLE_BYTES_MAX = 512, /* of those that are made here */
+    ENVIRONMENT_BYTES_MAX = 8 * 1024 * 1024
+};
+
+/* ---- files and ports ------------------------------------------------------------------------- */
+
+static void on_files_told(struct artifacts_want *want, enum err err, const char *text)
+{
+    struct supervised *it = CONTAINER_OF(want, struct supervised, want);
+    const bool waits = it->life.process == LIFE_NO_SHIM;
+    if (err == ERR_OK) {
+        it->dir = mem_strdup(text);
+        supervised_touch(it);
+    } else if (waits && err == ERR_INCOMPLETE) {
+        supervised_say(it, bytes_of_str(text));
+    } else if (waits) {
+        supervised_refuse(it, text);
+    }
+}
+
+static size_t count_instances_ports(const struct supervised *it)
+{
+    return it->life.runs_once && it->memo.role != FLEET_GATE ? 0
+           : it->manifest.listen == MANIFEST_LISTEN_NONE     ? 0
+                                                             : 1 + it->manifest.ports.count;
+}
+
+/* What may pass is tried again; else this node gives it up. */
+static void postpone_launch(struct supervised *it, enum err err, const struct err_note *note)
+{
+    if (err == ERR_FULL || err == ERR_IN_USE || err == ERR_EXISTS || err == ERR_INCOMPLETE) {
+        it->again_at = supervised_now(it) + SUPERVISOR_AGAIN;
+        supervised_say(it, bytes_of_str(note->text[0] != '\0' ? note->text : err_text(err)));
+    } else {
+        supervised_refuse(it, note->text[0] != '\0' ? note->text : err_text(err));
+    }
+}
+
+void supervised_equip(struct supervised *it)
+{
+    struct supervisor *s = it->supervisor;
+    struct err_note note = {{0}};
+    if (s->cfg.is_off) {
+        supervised_refuse(it, "this node runs no services (--fleet off)");
+        return;
+    }
+    if (it->artifact.len > 0 && it->dir == NULL) {
+        if (!it->is_wanted) {
+            it->is_wanted = true;
+            it->want.told = on_files_told;
+            artifacts_want(s->beside.artifacts, it->artifact, &it->want);
+        }
+        return;
+    }
+    for (size_t i = 0; i < count_instances_ports(it); i++) {
+        /* Those of a shim that was lost may be anybody's by now. */
+        if (it->ports[i].number != 0 && !port_is_free(&it->ports[i], &s->host)) {
+            ports_give_back(&s->ports, &it->ports[i]);
+        }
+        enum err err = it->ports[i].number == 0
+                           ? ports_take(&s->ports, &s->host, &it->ports[i], &note)
+                           : ERR_OK;
+        if (err != ERR_OK) {
+            postpone_launch(it, err, &note);
+            return;
+        }
+    }
+    it->life.is_equipped = true;
+    supervised_say(it, bytes_of(NULL, 0));
+}
+
+void supervised_unequip(struct supervised *it)
+{
+    artifacts_unwant(&it->want);
+    mem_free(it->dir);
+    for (size_t i = 0; i < MANIFEST_PORTS_MAX; i++) {
+        ports_give_back(&it->supervisor->ports, &it->ports[i]);
+    }
+}
+
+/* ---- the environment ------------------------------------------------------------------------- */
+
+struct launch {
+    struct supervised *it;
+    struct err_note *note;
+    struct arena texts;
+    enum err err;
+    size_t count;
+    struct shim_variable variables[SHIM_VARIABLES_MAX];
+    uint8_t *copies[SHIM_VARIABLES_MAX]; /* their values, to be wiped */
+    struct shim_socket sockets[MANIFEST_PORTS_MAX];
+    size_t socket_count;
+};
+
+/* Copies both. Of two with one name the first stays. */
+static void add_variable(struct launch *launch, struct bytes name, struct bytes value,
+                         enum shim_form form)
+{
+    for (size_t i = 0; i < launch->count; i++) {
+        if (bytes_eq(launch->variables[i].name, name)) {
+            return;
+        }
+    }
+    name.data = launch->count < SHIM_VARIABLES_MAX ? arena_dup(&launch->texts, name) : NULL;
+    uint8_t *copy = name.data != NULL ? arena_dup(&launch->texts, value) : NULL;
+    if (copy == NULL) {
+        launch->err = err_note_set(launch->note, ERR_TOO_LARGE, "its environment is too large");
+        return;
+    }
+    launch->copies[launch->count] = copy;
+    launch->variables[launch->count++] =
+        (struct shim_variable){name, bytes_of(copy, value.len), form};
+}
+
+/* "NAME=value"; the name is put in capitals, with _ for all but letters and digits. */
+__attribute__((format(printf, 2, 3))) static void print_variable(struct launch *launch,
+                                                                 const char *format, ...)
+{
+    char text[VARIABLE_BYTES_MAX];
+    va_list arguments;
+    va_start(arguments, format);
+    (void)vsnprintf(text, sizeof(text), format, arguments);
+    va_end(arguments);
+    const size_t len = strcspn(text, "=");
+    for (size_t i = 0; i < len; i++) {
+        const char c = text[i];
+        const bool stays = (c >= 'A' && c <= 'Z') || (c >= '0' && c <= '9');
+        text[i] = (char)(c >= 'a' && c <= 'z' ? c - 'a' + 'A' : stays ? c : '_');
+    }
+    add_variable(launch, bytes_of(text, len), bytes_of_str(text + len + (text[len] == '=')),
+                 SHIM_PLAIN);
+}
+
+static void add_port_variables(struct launch *launch)
+{
+    const struct supervised *it = launch->it;
+    for (size_t i = 0; i < count_instances_ports(it); i++) {
+        const struct bytes name = i > 0 ? it->manifest.ports.at[i - 1].name : BYTES_LITERAL("");
+        print_variable(launch, "PORT%s%.*s=%u", i > 0 ? "_" : "", BYTES_PRINT(name),
+                       it->ports[i].number);
+    }
+}
+
+static void add_own_variables(struct launch *launch)
+{
+    const struct supervised *it = launch->it;
+    const struct supervisor *s = it->supervisor;
+    char host[NET_IP_TEXT_MAX];
+    print_variable(launch, "SERVICE=%s", it->key.name);
+    print_variable(launch, "INSTANCE=%.*s", BYTES_PRINT(it->id));
+    print_variable(launch, "RELEASE=%u", it->memo.release);
+    print_variable(launch, "NODE=%s", node_config(s->duty.node)->name);
+    print_variable(launch, "HOST=%s", net_ip_format(&s->host, host));
+}
+
+/* Where a program of this machine reaches a door. */
+static const char *format_local_door(const struct net_addr *door, char dest[NET_ADDR_TEXT_MAX])
+{
+    if (net_addr_is_any(door)) {
+        (void)snprintf(dest, NET_ADDR_TEXT_MAX, "127.0.0.1:%u", net_addr_port(door));
+        return dest;
+    }
+    return net_addr_format(door, dest);
+}
+
+static void add_needed_urls(struct launch *launch)
+{
+    const struct supervisor_beside *beside = &launch->it->supervisor->beside;
+    const struct shape_list needs = launch->it->manifest.needs;
+    char addr[NET_ADDR_TEXT_MAX];
+    for (uint32_t i = 0; i < needs.count; i++) {
+        const struct bytes need = needs.at[i].name;
+        const bool is_queue = bytes_has_prefix(need, MANIFEST_QUEUE);
+        if ((is_queue ? beside->nats : beside->gateway).len == 0) {
+            launch->err = err_note_set(launch->note, ERR_UNSUPPORTED,
+                                       "it needs %.*s, and this node has no --%s",
+                                       BYTES_PRINT(need), is_queue ? "nats" : "gateway");
+        } else if (is_queue) {
+            print_variable(launch, "QUEUE_URL=nats://%s", format_local_door(&beside->nats, addr));
+        } else {
+            print_variable(launch, "%.*s_URL=http://%s%s%.*s", BYTES_PRINT(need),
+                           format_local_door(&beside->gateway, addr), beside->naming_path,
+                           BYTES_PRINT(need));
+        }
+    }
+}
+
+static enum err add_role_variables(struct launch *launch, struct table_txn *txn)
+{
+    const struct supervised *it = launch->it;
+    const struct bytes name = bytes_of_str(it->key.name);
+    struct fleet_row row;
+    if (it->memo.role == FLEET_SMOKE) {
+        if (fleet_get(txn, FLEET_REPORT, name, it->memo.task, &row) != ERR_OK) {
+            return err_note_set(launch->note, ERR_NOT_FOUND, "the instance to test has gone");
+        }
+        if (row.report.address.len > 0) {
+            print_variable(launch, "URL=http://%.*s", BYTES_PRINT(row.report.address));
+        }
+    } else if (it->memo.role == FLEET_TASK) {
+        if (fleet_get(txn, FLEET_RUN, name, it->memo.run, &row) != ERR_OK) {
+            return err_note_set(launch->note, ERR_NOT_FOUND, "its run has gone");
+        }
+        print_variable(launch, "RUN=%u", it->memo.run);
+        print_variable(launch, "TASK=%u", it->memo.task);
+        print_variable(launch, "TASKS=%u", row.run.tasks);
+    }
+    return ERR_OK;
+}
+
+static enum err add_files_variables(struct launch *launch, struct table_txn *txn,
+                                    const struct fleet_release *release, bool are_files)
+{
+    const struct supervised *it = launch->it;
+    const struct shape_list list = are_files ? it->manifest.files : it->manifest.env;
+    struct buf value;
+    buf_init(&value, SEALED_VALUE_MAX);
+    enum err err = ERR_OK;
+    for (uint32_t i = 0; i < list.count && err == ERR_OK; i++) {
+        const struct shape_item *item = &list.at[i];
+        if (!bytes_has_prefix(item->text, MANIFEST_SECRET)) {
+            add_variable(launch, item->name, item->text, SHIM_PLAIN);
+            continue;
+        }
+        err = secrets_open(it->supervisor->beside.secrets, txn, release, item->text, &value,
+                           launch->note);
+        if (err == ERR_OK) {
+            add_variable(launch, item->name, buf_bytes(&value),
+                         are_files ? SHIM_FILE : SHIM_SECRET);
+        }
+        if (value.len > 0) {
+            explicit_bzero(value.data, value.len);
+        }
+        buf_done(&value);
+    }
+    return err;
+}
+
+/* What the file says goes before all but the ports. */
+static enum err make_environment(void *context, struct table_txn *txn)
+{
+    struct launch *launch = context;
+    const struct supervised *it = launch->it;
+    struct fleet_row row;
+    add_port_variables(launch);
+    enum err err =
+        fleet_get(txn, FLEET_RELEASE, bytes_of_str(it->key.name), it->memo.release, &row);
+    err = err == ERR_OK ? add_files_variables(launch, txn, &row.release, false) : err;
+    err = err == ERR_OK ? add_files_variables(launch, txn, &row.release, true) : err;
+    err = err == ERR_OK ? add_role_variables(launch, txn) : err;
+    if (err == ERR_OK) {
+        add_own_variables(launch);
+        add_needed_urls(launch);
+    }
+    return err == ERR_OK ? launch->err : err;
+}
+
+/* ---- the start ------------------------------------------------------------------------------- */
+
+static enum err open_inherited_sockets(struct launch *launch)
+{
+    const struct supervised *it = launch->it;
+    if (it->life.runs_once || it->manifest.listen != MANIFEST_LISTEN_INHERIT) {
+        return ERR_OK;
+    }
+    for (size_t i = 0; i < count_instances_ports(it); i++) {
+        const struct net_addr addr = net_addr_with_port(&it->supervisor->host, it->ports[i].number);
+        struct shim_socket *socket = &launch->sockets[i];
+        enum err err = net_listen(&addr, false, &socket->fd, launch->note);
+        if (err != ERR_OK) {
+            return err;
+        }
+        launch->socket_count++;
+        socket->name = i > 0 ? it->manifest.ports.at[i - 1].name : bytes_of_str(it->key.name);
+        (void)fcntl(socket->fd, F_SETFL, 0); /* it blocks, as those of systemd.socket(5) do */
+    }
+    return ERR_OK;
+}
+
+static struct shim_spec spec_of_launch(const struct launch *launch)
+{
+    static const int signals[] = {
+        [MANIFEST_TERM] = SIGTERM, [MANIFEST_INT] = SIGINT,   [MANIFEST_QUIT] = SIGQUIT,
+        [MANIFEST_HUP] = SIGHUP,   [MANIFEST_USR1] = SIGUSR1, [MANIFEST_USR2] = SIGUSR2};
+
+    static const enum shim_when whens[] = {[MANIFEST_ALWAYS] = SHIM_ALWAYS,
+                                           [MANIFEST_ON_FAILURE] = SHIM_ON_FAILURE,
+                                           [MANIFEST_NEVER] = SHIM_NEVER};
+    const struct supervised *it = launch->it;
+    const struct manifest *m = &it->manifest;
+    struct shim_spec spec = {
+        .command = it->memo.role == FLEET_GATE    ? m->test.gate
+                   : it->memo.role == FLEET_SMOKE ? m->test.smoke
+                                                  : m->run,
+        .user = m->user,
+        .dir = bytes_of_str(it->dir != NULL ? it->dir : ""),
+        .private_tmp = m->user.len > 0,
+        .variables = launch->variables,
+        .variable_count = launch->count,
+        .sockets = launch->sockets,
+        .socket_count = launch->socket_count,
+        .limits = {m->limit.cpu, m->limit.cpu_max, m->limit.memory, m->limit.pids},
+        .when = SHIM_NEVER,
+        .stop_signal = signals[m->stop.signal],
+        .grace = m->stop.grace};
+    if (it->life.runs_once) {
+        const clk_ns timeout = it->memo.role == FLEET_TASK ? m->job.timeout : m->test.timeout;
+        spec.timeout = timeout != CLK_NEVER ? timeout : 0;
+        return spec;
+    }
+    spec.when = whens[m->restart.when];
+    spec.budget = (struct backoff_budget){m->restart.budget, m->restart.within};
+    spec.notify = m->health.ready.notify;
+    spec.watchdog = m->health.watchdog != CLK_NEVER ? m->health.watchdog : 0;
+    spec.lease = m->exclusive ? m->lease : 0;
+    return spec;
+}
+
+static void end_launch(struct launch *launch)
+{
+    for (size_t i = 0; i < launch->socket_count; i++) {
+        (void)close(launch->sockets[i].fd);
+    }
+    for (size_t i = 0; i < launch->count; i++) {
+        if (launch->variables[i].form != SHIM_PLAIN) {
+            explicit_bzero(launch->copies[i], launch->variables[i].value.len);
+        }
+    }
+    arena_done(&launch->texts);
+    mem_free(launch);
+}
+
+void supervised_launch(struct supervised *it)
+{
+    struct err_note note = {{0}};
+    struct launch *launch = mem_alloc(sizeof(*launch));
+    launch->it = it;
+    launch->note = &note;
+    arena_init(&launch->texts, 4096, ENVIRONMENT_BYTES_MAX);
+    enum err err = node_peek(it->supervisor->duty.edge, 0, make_environment, launch);
+    err = err == ERR_OK ? open_inherited_sockets(launch) : err;
+    if (err == ERR_OK) {
+        const struct shim_spec spec = spec_of_launch(launch);
+        err = supervised_spawn(it, &spec, &note);
+    }
+    end_launch(launch);
+    if (err != ERR_OK) {
+        postpone_launch(it, err, &note);
+        return;
+    }
+    it->again_at = supervised_now(it) + SUPERVISOR_AGAIN; /* should its shims keep dying */
+    if (it->manifest.exclusive) {
+        supervisor_rows_confirm(it->supervisor);
+    }
+}

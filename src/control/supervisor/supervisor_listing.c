@@ -1,0 +1,296 @@
+/* Supervisor: the instances in the registry.
+ *
+ * What counts is what the catalog shows: so one that was reaped during a cut, or removed by hand,
+ * is registered again, and one that a dead machine has left behind is removed. */
+#include "level/level.h"
+#include "mem/mem.h"
+#include "supervisor/supervisor_priv.h"
+#include "text/text.h"
+
+#include <stdio.h>
+
+#define CHECK_NAME   BYTES_LITERAL("fleet")
+#define CHECK_PREFIX BYTES_LITERAL("fleet:")
+#define NOTES_PREFIX "process "
+#define BEAT_EVERY   CLK_S(1)
+#define WRITE_PAUSE  CLK_MS(100) /* between those that fail, or are undone */
+
+enum {
+    LISTING_TTL_MS = 3000, /* begins when the others take the node for dead: SOFT_SILENCE */
+    LISTING_REAP_MS = 60000,
+    LISTING_BYTES_MAX = 2 * SHAPE_BYTES_MAX
+};
+
+/* ---- heartbeats ------------------------------------------------------------------------------ */
+
+static struct registry_check check_of_instance(const struct supervised *it,
+                                               uint8_t id[REGISTRY_CHECK_ID_MAX])
+{
+    return (struct registry_check){
+        .node = node_config(it->supervisor->duty.node)->id,
+        .id = registry_named_id(CHECK_NAME, it->id, id),
+        .name = BYTES_LITERAL("Its node runs it"),
+        .type = REGISTRY_CHECK_TTL,
+        .instance_id = it->id,
+        .status = REGISTRY_PASSING,
+        .def = {.ttl_ms = LISTING_TTL_MS, .deregister_critical_after_ms = LISTING_REAP_MS},
+        .epoch = it->epoch};
+}
+
+static void beat_for_instance(const struct supervised *it)
+{
+    uint8_t id[REGISTRY_CHECK_ID_MAX];
+    const struct registry_check check = check_of_instance(it, id);
+    enum err err = discovery_judge(it->supervisor->duty.node, &check);
+    (void)err; /* the TTL lasts for three */
+}
+
+static void on_listings_beat(struct loop_timer *timer)
+{
+    struct supervisor *s = CONTAINER_OF(timer, struct supervisor, beat);
+    LIST_FOREACH (link, &s->listed) {
+        beat_for_instance(CONTAINER_OF(link, struct supervised, listed));
+    }
+    if (!list_empty(&s->listed)) {
+        loop_timer_set(s->duty.loop, timer, loop_now(s->duty.loop) + BEAT_EVERY, on_listings_beat);
+    }
+}
+
+/* ---- what the catalog shows ------------------------------------------------------------------ */
+
+/* 0: it is none. */
+static uint32_t listed_number(struct bytes text)
+{
+    uint64_t number = 0;
+    return text_parse_u64(text, &number) == ERR_OK ? (uint32_t)number : 0;
+}
+
+static void take_listing(struct supervised *it, const struct registry_instance *instance,
+                         const struct registry_check *check)
+{
+    struct supervisor *s = it->supervisor;
+    const struct bytes prefix = BYTES_LITERAL(NOTES_PREFIX);
+    struct registry_pair pair;
+    it->epoch = check->epoch;
+    it->entry = (struct supervised_entry){.port = instance->port};
+    if (bytes_has_prefix(check->notes, prefix) && bytes_eq_str(instance->address, s->reached)) {
+        it->entry.pid = listed_number(bytes_from(check->notes, prefix.len));
+    }
+    for (struct registry_list meta = instance->meta; registry_pair_next(&meta, &pair);) {
+        if (bytes_eq(pair.key, FLEET_META_RELEASE)) {
+            it->entry.release = listed_number(pair.value);
+        }
+    }
+    list_push_back(&s->listed, &it->listed);
+    if (check->status != REGISTRY_PASSING && it->life.is_ready) {
+        beat_for_instance(it);
+    }
+    if (!loop_timer_is_set(&s->beat)) {
+        loop_timer_set(s->duty.loop, &s->beat, loop_now(s->duty.loop) + BEAT_EVERY,
+                       on_listings_beat);
+    }
+}
+
+static enum err read_listing(void *context, struct table_txn *txn)
+{
+    struct supervised *it = context;
+    uint8_t id[REGISTRY_CHECK_ID_MAX];
+    struct registry_check check = check_of_instance(it, id);
+    struct registry_instance instance;
+    enum err err = registry_instance_on(txn, check.node, it->id, &instance);
+    if (err != ERR_OK && err != ERR_NOT_FOUND) {
+        return err;
+    }
+    list_remove(&it->listed);
+    supervised_touch(it);
+    if (err == ERR_OK && instance.origin == REGISTRY_ORIGIN_FLEET) {
+        err = registry_check_get(txn, check.node, check.id, &check);
+        take_listing(it, &instance, &check);
+    }
+    return err == ERR_NOT_FOUND ? ERR_OK : err;
+}
+
+struct listing_look {
+    struct supervisor *supervisor;
+    struct table_txn *txn;
+};
+
+/* One that nobody knows gets an instance without a shim, which takes it out. */
+static enum err find_stray_listing(void *context, const struct registry_instance *instance,
+                                   enum registry_status status)
+{
+    (void)status;
+    const struct listing_look *look = context;
+    struct supervised_key key;
+    if (instance->origin != REGISTRY_ORIGIN_FLEET || !supervised_key_parse(instance->id, &key) ||
+        supervised_find(look->supervisor, &key) != NULL) {
+        return ERR_OK;
+    }
+    supervisor_rows_look(look->supervisor, &key);
+    return read_listing(supervised_add(look->supervisor, &key), look->txn);
+}
+
+static enum err read_changed_listing(struct listing_look *look, const struct supervised_key *key)
+{
+    char text[FLEET_ID_MAX];
+    struct registry_instance instance;
+    struct supervised *it = supervised_find(look->supervisor, key);
+    if (it != NULL) {
+        return read_listing(it, look->txn);
+    }
+    const struct bytes id = fleet_instance_id(bytes_of_str(key->name), key->number, text);
+    enum err err = registry_instance_on(look->txn, node_config(look->supervisor->duty.node)->id, id,
+                                        &instance);
+    err = err == ERR_OK ? find_stray_listing(look, &instance, REGISTRY_PASSING) : err;
+    return err == ERR_NOT_FOUND ? ERR_OK : err;
+}
+
+static enum err read_changed_listings(void *context, struct table_txn *txn)
+{
+    struct supervisor *s = context;
+    struct listing_look look = {s, txn};
+    enum err err = ERR_OK;
+    if (s->catalog.all) {
+        MAP_FOREACH (node, &s->instances) {
+            struct supervised *it = CONTAINER_OF(node, struct supervised, by_key);
+            err = err == ERR_OK ? read_listing(it, txn) : err;
+        }
+        return err == ERR_OK ? registry_node_instances(txn, node_config(s->duty.node)->id,
+                                                       find_stray_listing, &look)
+                             : err;
+    }
+    struct supervised_key key;
+    for (size_t at = 0; at < s->catalog.list.len && err == ERR_OK; at += sizeof(key)) {
+        memcpy(&key, s->catalog.list.data + at, sizeof(key));
+        err = read_changed_listing(&look, &key);
+    }
+    return err;
+}
+
+static void on_listings_due(struct loop_timer *timer)
+{
+    struct supervisor *s = CONTAINER_OF(timer, struct supervisor, catalog.timer);
+    if (node_peek(s->duty.edge, CATALOG_GROUP, read_changed_listings, s) == ERR_OK) {
+        supervisor_keys_done(s, &s->catalog);
+    } else {
+        loop_timer_set(s->duty.loop, timer, loop_now(s->duty.loop) + WRITE_PAUSE, on_listings_due);
+    }
+}
+
+void supervisor_listing_look(struct supervisor *s)
+{
+    if (s->shims != NULL) {
+        supervisor_keys_add(s, &s->catalog, NULL, on_listings_due);
+    }
+}
+
+void supervisor_listing_changed(struct duty *duty, const struct apply_change *change)
+{
+    struct supervisor *s = CONTAINER_OF(duty, struct supervisor, duty);
+    struct supervised_key key;
+    struct bytes id;
+    uint32_t node = 0;
+    if (s->shims != NULL && registry_check_key_parse(change->key, &node, &id) &&
+        node == node_config(duty->node)->id && bytes_has_prefix(id, CHECK_PREFIX) &&
+        supervised_key_parse(bytes_from(id, CHECK_PREFIX.len), &key)) {
+        supervisor_keys_add(s, &s->catalog, &key, on_listings_due);
+    }
+}
+
+/* ---- writing --------------------------------------------------------------------------------- */
+
+static enum err encode_listing(const struct supervised *it, struct buf *to)
+{
+    uint8_t id[REGISTRY_CHECK_ID_MAX];
+    char number[TEXT_U64_MAX];
+    char notes[sizeof(NOTES_PREFIX) + TEXT_U64_MAX];
+    struct registry_check check = check_of_instance(it, id);
+    struct registry_instance instance = {.service = bytes_of_str(it->key.name),
+                                         .id = it->id,
+                                         .node = check.node,
+                                         .address = bytes_of_str(it->supervisor->reached),
+                                         .port = it->ports[0].number,
+                                         .weight_passing = 1,
+                                         .weight_warning = 1,
+                                         .origin = REGISTRY_ORIGIN_FLEET};
+    const struct registry_register reg = {
+        .level = LEVEL_NEWEST, .instance = &instance, .checks = &check, .check_count = 1};
+    const struct registry_pair release = {FLEET_META_RELEASE, text_u64(it->memo.release, number)};
+    struct buf tags;
+    struct buf meta;
+    buf_init(&tags, LISTING_BYTES_MAX);
+    buf_init(&meta, LISTING_BYTES_MAX);
+    (void)snprintf(notes, sizeof(notes), NOTES_PREFIX "%u", shim_status(it->shim)->pid);
+    check.notes = bytes_of_str(notes);
+    enum err err = registry_pair_add(&instance.meta, &release, &meta);
+    for (uint32_t i = 0; i < it->manifest.ports.count && err == ERR_OK; i++) {
+        char name[REGISTRY_META_KEY_MAX];
+        (void)snprintf(name, sizeof(name), "%.*s_port", BYTES_PRINT(it->manifest.ports.at[i].name));
+        const struct registry_pair port = {bytes_of_str(name),
+                                           text_u64(it->ports[i + 1].number, number)};
+        err = registry_pair_add(&instance.meta, &port, &meta);
+    }
+    for (uint32_t i = 0; i < it->manifest.tags.count && err == ERR_OK; i++) {
+        err = registry_tag_add(&instance.tags, it->manifest.tags.at[i].name, &tags);
+    }
+    err = err == ERR_OK ? registry_register_encode(&reg, to) : err;
+    buf_done(&tags);
+    buf_done(&meta);
+    return err;
+}
+
+/* Whatever has become of it, the catalog tells. */
+static void on_listing_written(struct discovery_write *write, enum err err,
+                               const struct node_result *result)
+{
+    struct supervised *it = CONTAINER_OF(write, struct supervised, write);
+    (void)result;
+    it->is_writing = false;
+    err = node_peek(it->supervisor->duty.edge, CATALOG_GROUP, read_listing, it);
+    if (err != ERR_OK) {
+        supervisor_listing_look(it->supervisor);
+    }
+}
+
+static bool is_listed_as_it_is(const struct supervised *it)
+{
+    return list_linked(&it->listed) && it->shim != NULL && it->entry.release == it->memo.release &&
+           it->entry.pid == shim_status(it->shim)->pid && it->entry.port == it->ports[0].number;
+}
+
+void supervised_list(struct supervised *it, bool is_listed)
+{
+    const struct node_call call = {.principal = SUPERVISOR_WHO};
+    const bool may_register = it->life.is_ready && it->life.manifest != NULL;
+    if (it->is_writing ||
+        (is_listed ? !may_register || is_listed_as_it_is(it) : !list_linked(&it->listed))) {
+        return;
+    }
+    const clk_ns paced = supervised_pace_next(&it->writes, WRITE_PAUSE);
+    if (supervised_now(it) < paced) {
+        supervised_wake(it, paced);
+        return;
+    }
+    supervised_pace_spend(&it->writes, WRITE_PAUSE, supervised_now(it));
+    struct buf body;
+    buf_init(&body, LISTING_BYTES_MAX);
+    it->write.done = on_listing_written;
+    enum err err = is_listed ? encode_listing(it, &body)
+                             : registry_deregister_here_encode(
+                                   node_config(it->supervisor->duty.node)->id, it->id, &body);
+    if (err == ERR_OK) {
+        const uint16_t kind =
+            is_listed ? REGISTRY_CMD_SERVICE_REGISTER : REGISTRY_CMD_SERVICE_DEREGISTER;
+        err = discovery_write(it->supervisor->duty.edge, &call, kind, buf_bytes(&body), &it->write);
+    }
+    buf_done(&body);
+    it->is_writing = err == ERR_OK;
+    if (err != ERR_OK) {
+        supervised_wake(it, supervised_now(it) + WRITE_PAUSE);
+    }
+}
+
+bool supervised_is_routed(const struct supervised *it)
+{
+    return it->state == FLEET_READY && it->life.wish == FLEET_SERVING && is_listed_as_it_is(it);
+}

@@ -1,0 +1,147 @@
+/* The ports of a node's instances. See supervisor_ports.h. */
+#include "supervisor/supervisor_ports.h"
+
+#include "mem/mem.h"
+
+#include <errno.h>
+#include <stddef.h>
+#include <stdio.h>
+#include <sys/un.h>
+#include <unistd.h>
+
+enum {
+    PORT_TRIES = 256 /* at a time: each costs system calls */
+};
+
+struct cooling {
+    struct list link;
+    int claim;
+    clk_ns until;
+};
+
+/* ERR_IN_USE, ERR_FULL. */
+static enum err claim_port(uint16_t number, int *ret_claim)
+{
+    struct sockaddr_un name = {.sun_family = AF_UNIX};
+    const int len =
+        snprintf(name.sun_path + 1, sizeof(name.sun_path) - 1, "flotilla-port-%u", number);
+    const int fd = socket(AF_UNIX, SOCK_STREAM | SOCK_CLOEXEC, 0);
+    if (fd < 0) {
+        return ERR_FULL;
+    }
+    if (bind(fd, (const struct sockaddr *)&name,
+             (socklen_t)(offsetof(struct sockaddr_un, sun_path) + 1 + (size_t)len)) != 0) {
+        (void)close(fd);
+        return ERR_IN_USE;
+    }
+    *ret_claim = fd;
+    return ERR_OK;
+}
+
+/* As a program does it that knows no SO_REUSEADDR: connections that linger count. */
+static enum err try_port(const struct net_addr *host, uint16_t number)
+{
+    const struct net_addr addr = net_addr_with_port(host, number);
+    int fd = -1;
+    enum err err = net_socket(&addr, &fd);
+    if (err == ERR_OK) {
+        err = bind(fd, &addr.sa.any, addr.len) == 0 ? ERR_OK : net_err_from_errno(errno);
+        (void)close(fd);
+    }
+    return err;
+}
+
+/* Many programs do not look at $HOST, and listen everywhere. */
+static enum err try_port_everywhere(const struct net_addr *host, uint16_t number)
+{
+    const struct net_addr all = net_addr_all(0);
+    enum err err = try_port(host, number);
+    return err == ERR_OK ? try_port(&all, number) : err;
+}
+
+bool port_is_free(const struct port *port, const struct net_addr *host)
+{
+    return port->claim >= 0 && try_port_everywhere(host, port->number) == ERR_OK;
+}
+
+enum err ports_take(struct ports *ports, const struct net_addr *host, struct port *ret_port,
+                    struct err_note *note)
+{
+    enum err err = ERR_IN_USE;
+    for (uint32_t i = 0; i < PORT_TRIES && i <= (uint32_t)(ports->last - ports->first); i++) {
+        struct port port = {.number = ports->next};
+        ports->next = port.number == ports->last ? ports->first : (uint16_t)(port.number + 1);
+        err = claim_port(port.number, &port.claim);
+        if (err == ERR_OK) {
+            err = try_port_everywhere(host, port.number);
+            if (err == ERR_OK) {
+                *ret_port = port;
+                return ERR_OK;
+            }
+            (void)close(port.claim);
+        }
+        if (err != ERR_IN_USE) {
+            return err_note_set(note, err, "port %u cannot be bound: %s", port.number,
+                                err_text(err));
+        }
+    }
+    return err_note_set(note, err, "it waits for a free port from %u to %u (--fleet-ports)",
+                        ports->first, ports->last);
+}
+
+struct port ports_take_again(uint16_t number)
+{
+    struct port port = {.number = number, .claim = -1};
+    enum err err = claim_port(number, &port.claim);
+    (void)err; /* its process has it all the same */
+    return port;
+}
+
+static void cool_until(struct ports *ports, clk_ns now);
+
+static void on_cooled(struct loop_timer *timer)
+{
+    struct ports *ports = CONTAINER_OF(timer, struct ports, timer);
+    cool_until(ports, loop_now(ports->loop));
+}
+
+static void cool_until(struct ports *ports, clk_ns now)
+{
+    LIST_FOREACH_SAFE (link, after, &ports->cooling) {
+        struct cooling *cooling = CONTAINER_OF(link, struct cooling, link);
+        if (cooling->until > now) {
+            loop_timer_set(ports->loop, &ports->timer, cooling->until, on_cooled);
+            return;
+        }
+        list_remove(link);
+        (void)close(cooling->claim);
+        mem_free(cooling);
+    }
+}
+
+void ports_give_back(struct ports *ports, struct port *port)
+{
+    if (port->number != 0 && port->claim >= 0) {
+        struct cooling *cooling = mem_alloc(sizeof(*cooling));
+        cooling->claim = port->claim;
+        cooling->until = loop_now(ports->loop) + PORTS_COOLING;
+        list_push_back(&ports->cooling, &cooling->link);
+        cool_until(ports, loop_now(ports->loop));
+    }
+    port->number = 0;
+}
+
+void ports_init(struct ports *ports, struct loop *loop, uint16_t first, uint16_t last)
+{
+    CHECK(first > 0 && first <= last);
+    *ports = (struct ports){.loop = loop, .first = first, .last = last};
+    /* Not those again that were given before a restart. */
+    ports->next = (uint16_t)(first + rnd_u64(loop_rnd(loop)) % ((uint32_t)(last - first) + 1));
+    list_init(&ports->cooling);
+}
+
+void ports_done(struct ports *ports)
+{
+    cool_until(ports, CLK_NEVER);
+    loop_timer_cancel(ports->loop, &ports->timer);
+}

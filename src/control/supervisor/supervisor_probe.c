@@ -1,0 +1,250 @@
+/* Supervisor: the probes of an instance. core/life says which, and when.
+ *
+ * io/prober's checks begin within half a second and keep one interval; these begin at once. */
+#include "loop/tcp.h"
+#include "mem/mem.h"
+#include "supervisor/supervisor_priv.h"
+
+#include <stdio.h>
+
+#define PAUSE_PER_START CLK_US(200) /* many that start together share the node's questions */
+#define START_PATIENCE  CLK_S(1)    /* until it is said why one is not ready */
+
+enum {
+    PROBE_SAYS_MAX = 512
+};
+
+/* A question over the network; it may outlive its probe. */
+struct supervised_asking {
+    struct supervisor *supervisor;
+    struct supervised_probe *probe; /* NULL: cancelled */
+    enum life_asking kind;
+    struct net_addr addr;
+    enum err result;
+    struct loop_timer timer;
+    struct tcp_conn conn;
+    struct http_fetch fetch;
+    char path[];
+};
+
+static enum life_probe which_probe(const struct supervised_probe *probe)
+{
+    return probe == &probe->of->probes[LIFE_READY] ? LIFE_READY : LIFE_LIVE;
+}
+
+void supervised_probed(struct supervised *it, enum life_probe probe, bool passes, struct bytes text)
+{
+    struct life *life = &it->life;
+    const bool was_ready = life->is_ready;
+    it->probes[probe].is_asked = false;
+    life_probed(life, probe, passes);
+    if (passes && life->is_ready && (!was_ready || it->text != NULL)) {
+        supervised_say(it, bytes_of(NULL, 0));
+    }
+    const bool matters = probe == LIFE_LIVE ? life->live_fails >= it->manifest.health.live.fails
+                         : life->was_ready
+                             ? !life->is_ready
+                             : supervised_now(it) >= life->process_at + START_PATIENCE;
+    if (!passes && matters) {
+        char said[PROBE_SAYS_MAX];
+        (void)snprintf(said, sizeof(said), "%s: %.*s", probe == LIFE_LIVE ? "live" : "ready",
+                       BYTES_PRINT(text));
+        supervised_say(it, bytes_of_str(said));
+    }
+    supervised_probes_tend(it);
+}
+
+/* ---- over the network ------------------------------------------------------------------------ */
+
+static void word_asking(const struct supervised_asking *asking, char dest[PROBE_SAYS_MAX])
+{
+    char addr[NET_ADDR_TEXT_MAX];
+    (void)net_addr_format(&asking->addr, addr);
+    if (asking->result == ERR_REFUSED) {
+        (void)snprintf(dest, PROBE_SAYS_MAX, "nothing listens at %s, which is $HOST:$PORT", addr);
+    } else if (asking->kind == LIFE_ASK_GET && asking->result == ERR_OK) {
+        (void)snprintf(dest, PROBE_SAYS_MAX, "GET %.200s is answered with %u", asking->path,
+                       asking->fetch.status);
+    } else if (asking->kind == LIFE_ASK_GET) {
+        (void)snprintf(dest, PROBE_SAYS_MAX, "GET %.200s at %s: %s", asking->path, addr,
+                       err_text(asking->result));
+    } else {
+        (void)snprintf(dest, PROBE_SAYS_MAX, "no connection is accepted at %s: %s", addr,
+                       err_text(asking->result));
+    }
+}
+
+static void end_asking(struct supervised_asking *asking, bool passes)
+{
+    struct supervised_probe *probe = asking->probe;
+    if (probe != NULL) {
+        char text[PROBE_SAYS_MAX] = "";
+        if (!passes) {
+            word_asking(asking, text);
+        }
+        probe->asking = NULL;
+        /* This node's want of descriptors says nothing of the instance. */
+        if (asking->result == ERR_FULL) {
+            probe->is_asked = false;
+            supervised_probes_tend(probe->of);
+        } else {
+            supervised_probed(probe->of, which_probe(probe), passes, bytes_of_str(text));
+        }
+    }
+    asking->supervisor->askings--;
+    mem_free(asking);
+}
+
+static void on_probe_answered(struct http_fetch *fetch, enum err err)
+{
+    struct supervised_asking *asking = CONTAINER_OF(fetch, struct supervised_asking, fetch);
+    asking->result = err;
+    end_asking(asking, err == ERR_OK && fetch->status >= 200 && fetch->status < 400);
+}
+
+static void on_probe_closed(struct tcp_conn *conn)
+{
+    struct supervised_asking *asking = CONTAINER_OF(conn, struct supervised_asking, conn);
+    end_asking(asking, asking->result == ERR_OK);
+}
+
+static void close_asking(struct supervised_asking *asking, enum err result)
+{
+    if (!tcp_is_closing(&asking->conn)) {
+        asking->result = result;
+        loop_timer_cancel(asking->supervisor->duty.loop, &asking->timer);
+        tcp_close(&asking->conn, on_probe_closed);
+    }
+}
+
+static void on_probe_accepted(struct tcp_conn *conn, enum err err, struct bytes data)
+{
+    (void)data;
+    close_asking(CONTAINER_OF(conn, struct supervised_asking, conn),
+                 err == ERR_CLOSED ? ERR_OK : err);
+}
+
+static void on_probe_connected(struct tcp_conn *conn, enum err err)
+{
+    struct supervised_asking *asking = CONTAINER_OF(conn, struct supervised_asking, conn);
+    if (err != ERR_OK || asking->kind == LIFE_ASK_CONNECT) {
+        close_asking(asking, err);
+    } else if (!tcp_is_closing(conn)) {
+        tcp_shutdown(conn);
+        tcp_recv_start(conn, on_probe_accepted);
+    }
+}
+
+static void on_probe_late(struct loop_timer *timer)
+{
+    close_asking(CONTAINER_OF(timer, struct supervised_asking, timer), ERR_TIMEOUT);
+}
+
+static void ask_over_network(struct supervised_probe *probe, const struct manifest_probe *given,
+                             enum life_asking kind)
+{
+    static const struct http_field agent = {{(const uint8_t *)"User-Agent", 10},
+                                            {(const uint8_t *)"flotilla-probe", 14}};
+    struct supervisor *s = probe->of->supervisor;
+    struct supervised_asking *asking = mem_alloc(sizeof(*asking) + given->get.len + 1);
+    asking->supervisor = s;
+    asking->probe = probe;
+    asking->kind = kind;
+    asking->addr = net_addr_with_port(&s->probed, probe->of->ports[0].number);
+    probe->asking = asking;
+    s->askings++;
+    if (kind != LIFE_ASK_GET) {
+        loop_timer_set(s->duty.loop, &asking->timer, loop_now(s->duty.loop) + given->timeout,
+                       on_probe_late);
+        tcp_connect(&asking->conn, s->duty.loop, &asking->addr, CLK_NEVER, on_probe_connected);
+        return;
+    }
+    memcpy(asking->path, given->get.data, given->get.len);
+    asking->fetch = (struct http_fetch){.addr = asking->addr,
+                                        .method = HTTP1_METHOD_GET,
+                                        .target = bytes_of_str(asking->path),
+                                        .fields = &agent,
+                                        .field_count = 1,
+                                        .timeout = given->timeout,
+                                        .body_max = 1,
+                                        .cut_body = true,
+                                        .fresh = true,
+                                        .on_done = on_probe_answered};
+    http_fetch_start(&s->client, &asking->fetch);
+}
+
+/* ---- when ------------------------------------------------------------------------------------ */
+
+static void on_probe_due(struct loop_timer *timer)
+{
+    struct supervised_probe *probe = CONTAINER_OF(timer, struct supervised_probe, timer);
+    struct supervised *it = probe->of;
+    const enum life_probe which = which_probe(probe);
+    const enum life_asking kind = life_asking(&it->life, which);
+    const struct manifest_probe *given =
+        which == LIFE_READY ? &it->manifest.health.ready : &it->manifest.health.live;
+    probe->is_asked = true;
+    if (kind == LIFE_ASK_RUN) {
+        shim_probe(it->shim, which, given->run, given->timeout);
+    } else {
+        ask_over_network(probe, given, kind);
+    }
+}
+
+static void cancel_instances_probe(struct supervised_probe *probe)
+{
+    struct supervised_asking *asking = probe->asking;
+    loop_timer_cancel(probe->of->supervisor->duty.loop, &probe->timer);
+    probe->is_asked = false;
+    probe->asking = NULL;
+    if (asking == NULL) {
+        return;
+    }
+    asking->probe = NULL;
+    if (asking->kind == LIFE_ASK_GET) {
+        http_fetch_cancel(&asking->fetch);
+    } else {
+        close_asking(asking, ERR_CANCELED);
+    }
+}
+
+static void count_as_starting(struct supervised *it, bool is_starting)
+{
+    it->supervisor->starting += (uint32_t)is_starting - (uint32_t)it->is_starting;
+    it->is_starting = is_starting;
+}
+
+void supervised_probes_cancel(struct supervised *it)
+{
+    cancel_instances_probe(&it->probes[LIFE_READY]);
+    cancel_instances_probe(&it->probes[LIFE_LIVE]);
+    count_as_starting(it, false);
+}
+
+void supervised_probes_look(struct supervised *it)
+{
+    if (it->life.manifest == NULL || it->life.process != LIFE_RUNS || it->life.was_ready) {
+        return;
+    }
+    const enum life_asking kind = life_asking(&it->life, LIFE_READY);
+    if (kind == LIFE_ASK_NOTHING || (kind == LIFE_ASK_NOTICE && shim_status(it->shim)->ready)) {
+        life_probed(&it->life, LIFE_READY, true);
+    }
+}
+
+void supervised_probes_tend(struct supervised *it)
+{
+    const clk_ns now = supervised_now(it);
+    count_as_starting(it, it->life.process == LIFE_RUNS && !it->life.was_ready);
+    const clk_ns least = it->is_starting ? it->supervisor->starting * PAUSE_PER_START : 0;
+    for (enum life_probe which = 0; which < LIFE_PROBES; which++) {
+        struct supervised_probe *probe = &it->probes[which];
+        const clk_ns pause = life_pause(&it->life, which, now);
+        if (pause == CLK_NEVER) {
+            cancel_instances_probe(probe);
+        } else if (!probe->is_asked && !loop_timer_is_set(&probe->timer)) {
+            loop_timer_set(it->supervisor->duty.loop, &probe->timer,
+                           now + (pause > least ? pause : least), on_probe_due);
+        }
+    }
+}

@@ -1,0 +1,322 @@
+/* Supervisor: what this node says in the log: how its instances are, and what it offers.
+ *
+ * Both are proposed only while the rows say something else, and one of each at a time. */
+#include "log/log.h"
+#include "mem/mem.h"
+#include "process/machine.h"
+#include "supervisor/supervisor_priv.h"
+
+#include <stdio.h>
+
+#define INSTANCE_PACE CLK_S(2)   /* between the reports of one that keeps changing */
+#define NODE_PACE     CLK_MS(50) /* likewise, of all together */
+
+enum {
+    REPORT_BYTES_MAX = 256 * 1024,
+    ROW_BYTES_MAX = 4 * FLEET_TEXT_MAX,
+    REPORT_ADDRESS_MAX = NODE_HOST_PORT_MAX + 8,
+    OFFERED_INSTANCES_MAX = 4096,
+    SPARED_MIB = 512 /* for the node itself and the system; at most a quarter */
+};
+
+/* ---- one report ------------------------------------------------------------------------------ */
+
+static void report_shims_status(const struct supervised *it, struct fleet_report *report)
+{
+    static const enum fleet_cause causes[] = {
+        [SHIM_EXITED] = FLEET_EXITED,       [SHIM_SIGNALED] = FLEET_SIGNALED,
+        [SHIM_TIMED_OUT] = FLEET_TIMED_OUT, [SHIM_OUT_OF_MEMORY] = FLEET_OUT_OF_MEMORY,
+        [SHIM_NOT_ALIVE] = FLEET_NOT_ALIVE, [SHIM_LEASE_OVER] = FLEET_LEASE_OVER};
+    const struct shim_status *status = shim_status(it->shim);
+    const bool was_stopped = it->life.is_stopped && !it->life.runs_once;
+    const bool by_probe = status->cause == SHIM_NOT_ALIVE || status->cause == SHIM_TIMED_OUT;
+    report->pid = status->pid;
+    report->restarts += status->restarts;
+    if (status->cause != SHIM_NOT_ENDED || status->state == SHIM_GIVEN_UP) {
+        report->cause = causes[status->cause];
+        report->exit_code = status->exit_code;
+    }
+    if (status->state == SHIM_UNLEASED) {
+        report->text = BYTES_LITERAL("it is exclusive, and waits for the word of a majority");
+    } else if (status->state > SHIM_STOPPING && !(by_probe && it->text != NULL)) {
+        report->text = was_stopped ? bytes_of(NULL, 0) : status->text;
+    }
+}
+
+static struct fleet_row report_of_instance(const struct supervised *it,
+                                           char address[REPORT_ADDRESS_MAX])
+{
+    struct fleet_row row = {.kind = FLEET_REPORT,
+                            .name = bytes_of_str(it->key.name),
+                            .number = it->key.number,
+                            .report = {.born = it->memo.born,
+                                       .state = it->state,
+                                       .routed = supervised_is_routed(it),
+                                       .restarts = it->memo.restarts,
+                                       .cause = it->memo.was_lost ? FLEET_LOST : it->cause,
+                                       .text = bytes_of_str(it->text != NULL ? it->text : "")}};
+    if (it->ports[0].number != 0) {
+        const char *host = it->supervisor->reached;
+        const bool is_v6 = strchr(host, ':') != NULL && host[0] != '[';
+        (void)snprintf(address, REPORT_ADDRESS_MAX, "%s%s%s:%u", is_v6 ? "[" : "", host,
+                       is_v6 ? "]" : "", it->ports[0].number);
+        row.report.address = bytes_of_str(address);
+    }
+    if (it->shim != NULL) {
+        report_shims_status(it, &row.report);
+    } else if (it->told_restarts > row.report.restarts) {
+        row.report.restarts = it->told_restarts;
+    }
+    return row;
+}
+
+static uint64_t hash_of_report(const struct supervised *it, const struct fleet_report *report)
+{
+    struct fleet_row row = {
+        .kind = FLEET_REPORT, .name = bytes_of_str(it->key.name), .report = *report};
+    struct buf encoded;
+    row.report.state_ms = 0;
+    buf_init(&encoded, ROW_BYTES_MAX);
+    enum err err = fleet_put(&row, &encoded);
+    CHECK(err == ERR_OK);
+    const uint64_t hash = hash_bytes(it->supervisor->seed, buf_bytes(&encoded));
+    buf_done(&encoded);
+    return hash;
+}
+
+void supervised_told(struct supervised *it, const struct fleet_report *report)
+{
+    it->told = report != NULL ? hash_of_report(it, report) : 0;
+    it->told_pid = report != NULL ? report->pid : 0;
+    it->told_restarts = report != NULL ? report->restarts : 0;
+    it->told_state = report != NULL ? (enum fleet_state)report->state : FLEET_FETCHING;
+}
+
+/* False: the rows have it, or there is nothing to say yet. By old rows it could take back that a
+ * one-shot has begun. */
+static bool has_news(const struct supervised *it, const struct fleet_report *report)
+{
+    return it->life.trust == LIFE_CONFIRMED && !it->life.is_settled && !it->is_writing &&
+           it->life.process != LIFE_FOUND && !list_linked(&it->due) &&
+           hash_of_report(it, report) != it->told;
+}
+
+static void log_instances_change(struct supervised *it, const struct fleet_report *report)
+{
+    const bool fails = report->state == FLEET_UNREADY || report->state == FLEET_BACKING_OFF ||
+                       report->state == FLEET_GIVEN_UP;
+    if (it->state == it->logged) {
+        return;
+    }
+    it->logged = it->state;
+    if (fails) {
+        log_event(LOG_INSTANCE_FAILS, "instance=%.*s state=%s cause=%s code=%u restarts=%u",
+                  BYTES_PRINT(it->id), FLEET_STATE_NAMES[report->state],
+                  FLEET_CAUSE_NAMES[report->cause], report->exit_code, report->restarts);
+    } else {
+        log_event(LOG_PROCESS_CHANGED, "instance=%.*s release=%u state=%s", BYTES_PRINT(it->id),
+                  it->memo.release, FLEET_STATE_NAMES[report->state]);
+    }
+}
+
+/* ---- all reports ----------------------------------------------------------------------------- */
+
+static void propose_reports(struct loop_timer *timer);
+
+static void plan_reports(struct supervisor *s, clk_ns at)
+{
+    const clk_ns paced = supervised_pace_next(&s->pace, NODE_PACE);
+    if (!s->is_reporting && !list_empty(&s->unreported) && !loop_timer_is_set(&s->report_timer)) {
+        loop_timer_set(s->duty.loop, &s->report_timer, at > paced ? at : paced, propose_reports);
+    }
+}
+
+/* Whatever has become of it, the rows tell. */
+static void on_reported(struct node_proposal *proposal, enum err err,
+                        const struct node_result *result)
+{
+    struct supervisor *s = CONTAINER_OF(proposal, struct supervisor, report);
+    const bool is_taken = err == ERR_OK && result->verdict.err == ERR_OK;
+    s->is_reporting = false;
+    for (struct list *link; (link = list_pop_front(&s->reporting)) != NULL;) {
+        struct supervised *it = CONTAINER_OF(link, struct supervised, unreported);
+        supervisor_rows_look(s, &it->key);
+        if (!is_taken) {
+            list_push_back(&s->unreported, link);
+        }
+    }
+    plan_reports(s, is_taken ? 0 : loop_now(s->duty.loop) + SUPERVISOR_AGAIN / 4);
+}
+
+static void add_instances_report(struct supervised *it, struct buf *body)
+{
+    char address[REPORT_ADDRESS_MAX];
+    const struct fleet_row row = report_of_instance(it, address);
+    if (has_news(it, &row.report)) {
+        enum err err = fleet_put(&row, body);
+        CHECK(err == ERR_OK);
+        list_push_back(&it->supervisor->reporting, &it->unreported);
+    }
+}
+
+static void propose_reports(struct loop_timer *timer)
+{
+    struct supervisor *s = CONTAINER_OF(timer, struct supervisor, report_timer);
+    const struct node_call call = {.principal = SUPERVISOR_WHO};
+    struct buf body;
+    buf_init(&body, REPORT_BYTES_MAX + ROW_BYTES_MAX);
+    enum err err = fleet_report_begin(&body);
+    CHECK(err == ERR_OK);
+    struct list *link = NULL;
+    while (body.len < REPORT_BYTES_MAX && (link = list_pop_front(&s->unreported)) != NULL) {
+        add_instances_report(CONTAINER_OF(link, struct supervised, unreported), &body);
+    }
+    if (!list_empty(&s->reporting)) {
+        supervised_pace_spend(&s->pace, NODE_PACE, loop_now(s->duty.loop));
+        s->is_reporting = true;
+        s->report.done = on_reported;
+        err = node_propose(s->duty.edge, &call, FLEET_CMD_REPORT, buf_bytes(&body), &s->report);
+    }
+    if (err != ERR_OK) {
+        on_reported(&s->report, err, NULL);
+    }
+    buf_done(&body);
+}
+
+void supervised_report(struct supervised *it)
+{
+    char address[REPORT_ADDRESS_MAX];
+    const struct fleet_row row = report_of_instance(it, address);
+    const clk_ns paced = supervised_pace_next(&it->pace, INSTANCE_PACE);
+    if (list_linked(&it->unreported) || !has_news(it, &row.report)) {
+        return;
+    }
+    if (supervised_now(it) < paced && !fleet_state_is_end(it->state)) {
+        supervised_wake(it, paced);
+        return;
+    }
+    log_instances_change(it, &row.report);
+    supervised_pace_spend(&it->pace, INSTANCE_PACE, supervised_now(it));
+    list_push_back(&it->supervisor->unreported, &it->unreported);
+    plan_reports(it->supervisor, 0);
+}
+
+/* ---- the offer ------------------------------------------------------------------------------- */
+
+static void encode_own_offer(const struct supervisor *s, struct buf *to)
+{
+    const struct node_cfg *cfg = node_config(s->duty.node);
+    const uint32_t ports = (uint32_t)(s->cfg.port_last - s->cfg.port_first) + 1;
+    char labels[FLEET_TEXT_MAX];
+    struct process_machine machine;
+    process_machine_get(cfg->data_dir, &machine);
+    /* In steps of 64 MiB: what a machine says of its memory varies from boot to boot. */
+    const uint64_t mib = machine.memory_bytes >> 26 << 6;
+    const uint64_t spare = mib - (mib / 4 < SPARED_MIB ? mib / 4 : SPARED_MIB);
+    (void)snprintf(labels, sizeof(labels), "node=%s,arch=%s%s", cfg->name, machine.system.machine,
+                   s->cfg.labels);
+    const struct fleet_node offer = {
+        .memory = s->cfg.memory != 0 ? s->cfg.memory : spare << 20,
+        .cpu = s->cfg.cpu != 0 ? s->cfg.cpu : (uint32_t)machine.processors * 1000,
+        .instances = ports < OFFERED_INSTANCES_MAX ? ports : OFFERED_INSTANCES_MAX,
+        .labels = bytes_of_str(labels),
+        .refusal =
+            bytes_of_str(s->cfg.is_off ? "it runs no services (--fleet off)" : s->broken.text),
+        .warning = s->shims != NULL ? shims_warning(s->shims) : bytes_of(NULL, 0)};
+    enum err err = fleet_offer_encode(cfg->id, &offer, to);
+    CHECK(err == ERR_OK);
+}
+
+static enum err find_any_service(void *context, const struct fleet_row *row)
+{
+    (void)context;
+    (void)row;
+    return ERR_EXISTS;
+}
+
+struct offering {
+    struct supervisor *supervisor;
+    struct buf body; /* empty: there is nothing to say */
+};
+
+static enum err compare_offers(void *context, struct table_txn *txn)
+{
+    struct offering *offering = context;
+    const struct supervisor *s = offering->supervisor;
+    const uint32_t node = node_config(s->duty.node)->id;
+    uint64_t index = 0;
+    struct fleet_row row;
+    if (table_applied(txn, &index) != ERR_OK || index < s->rows.index) {
+        return ERR_INCOMPLETE;
+    }
+    enum err err = fleet_get(txn, FLEET_NODE, bytes_of(NULL, 0), node, &row);
+    if (err == ERR_NOT_FOUND) {
+        err = fleet_each(txn, FLEET_SERVICE, bytes_of(NULL, 0), find_any_service, NULL);
+        if (err == ERR_EXISTS) {
+            encode_own_offer(s, &offering->body);
+        }
+        return err == ERR_EXISTS ? ERR_OK : err;
+    }
+    if (err == ERR_OK) {
+        struct buf known;
+        buf_init(&known, ROW_BYTES_MAX);
+        row.node.draining = false;
+        encode_own_offer(s, &offering->body);
+        err = fleet_offer_encode(node, &row.node, &known);
+        if (bytes_eq(buf_bytes(&known), buf_bytes(&offering->body))) {
+            buf_clear(&offering->body);
+        }
+        buf_done(&known);
+    }
+    return err;
+}
+
+static void on_offered(struct node_proposal *proposal, enum err err,
+                       const struct node_result *result)
+{
+    (void)err;
+    (void)result;
+    struct supervisor *s = CONTAINER_OF(proposal, struct supervisor, offer);
+    s->is_offering = false;
+    supervisor_offer_soon(s);
+}
+
+static void propose_offer(struct loop_timer *timer)
+{
+    struct supervisor *s = CONTAINER_OF(timer, struct supervisor, offer_timer);
+    const struct node_call call = {.principal = SUPERVISOR_WHO};
+    struct offering offering = {.supervisor = s};
+    buf_init(&offering.body, ROW_BYTES_MAX);
+    enum err err = node_peek(s->duty.edge, 0, compare_offers, &offering);
+    if (err == ERR_OK && offering.body.len > 0) {
+        s->offer.done = on_offered;
+        err = node_propose(s->duty.edge, &call, FLEET_CMD_OFFER, buf_bytes(&offering.body),
+                           &s->offer);
+        s->is_offering = err == ERR_OK;
+    }
+    if (err != ERR_OK || s->is_offering) {
+        s->offer_at =
+            loop_now(s->duty.loop) + (err == ERR_INCOMPLETE ? CLK_MS(1) : SUPERVISOR_AGAIN);
+        supervisor_offer_soon(s);
+    }
+    buf_done(&offering.body);
+}
+
+void supervisor_offer_soon(struct supervisor *s)
+{
+    if (!s->is_offering) {
+        loop_timer_set(s->duty.loop, &s->offer_timer, s->offer_at, propose_offer);
+    }
+}
+
+void supervisor_reports_close(struct supervisor *s)
+{
+    if (s->is_reporting) {
+        node_propose_cancel(s->duty.edge, &s->report);
+    }
+    if (s->is_offering) {
+        node_propose_cancel(s->duty.edge, &s->offer);
+    }
+    loop_timer_cancel(s->duty.loop, &s->report_timer);
+    loop_timer_cancel(s->duty.loop, &s->offer_timer);
+}

@@ -1,0 +1,347 @@
+/* Supervisor: what the rows wish, how far they are believed, and the leases of exclusive instances.
+ *
+ * After the server's start its state may be old, or on its way through the log. So rows count from
+ * the first consistent read on; when no majority answers, as they are. */
+#include "supervisor/supervisor_priv.h"
+
+#define ALONE_AFTER CLK_S(3) /* several elections */
+#define READ_TIME   CLK_S(1)
+#define READ_PAUSE  CLK_MS(200) /* after one that has failed */
+
+enum {
+    CHANGED_KEYS_MAX = 4096, /* beyond, all are read */
+    RENEWALS_PER_LEASE = 8   /* its shim may signal at half of it */
+};
+
+/* ---- keys that have changed ------------------------------------------------------------------ */
+
+void supervisor_keys_init(struct supervisor_keys *keys)
+{
+    buf_init(&keys->list, CHANGED_KEYS_MAX * sizeof(struct supervised_key));
+}
+
+void supervisor_keys_add(struct supervisor *s, struct supervisor_keys *keys,
+                         const struct supervised_key *key, void (*look)(struct loop_timer *timer))
+{
+    keys->all =
+        keys->all || key == NULL || buf_append(&keys->list, bytes_of(key, sizeof(*key))) != ERR_OK;
+    loop_timer_set(s->duty.loop, &keys->timer, 0, look);
+}
+
+void supervisor_keys_done(struct supervisor *s, struct supervisor_keys *keys)
+{
+    loop_timer_cancel(s->duty.loop, &keys->timer);
+    buf_done(&keys->list);
+    keys->all = false;
+}
+
+/* ---- one instance ---------------------------------------------------------------------------- */
+
+struct instance_rows {
+    bool is_here;
+    bool has_report;
+    struct fleet_instance instance;
+    struct fleet_report report;
+};
+
+static enum err read_instance_rows(const struct supervisor *s, struct table_txn *txn,
+                                   const struct supervised_key *key, struct instance_rows *ret_rows)
+{
+    struct fleet_row row;
+    *ret_rows = (struct instance_rows){.is_here = false};
+    enum err err = fleet_get(txn, FLEET_INSTANCE, bytes_of_str(key->name), key->number, &row);
+    if (err == ERR_OK && row.instance.node == node_config(s->duty.node)->id) {
+        ret_rows->is_here = true;
+        ret_rows->instance = row.instance;
+        err = fleet_get(txn, FLEET_REPORT, bytes_of_str(key->name), key->number, &row);
+    }
+    if (err == ERR_OK && ret_rows->is_here && row.report.born == ret_rows->instance.born) {
+        ret_rows->has_report = true;
+        ret_rows->report = row.report;
+    }
+    return err == ERR_NOT_FOUND ? ERR_OK : err;
+}
+
+static bool rows_have_ended(const struct instance_rows *rows)
+{
+    return !rows->is_here || (rows->has_report && fleet_state_is_end(rows->report.state));
+}
+
+static void load_instances_manifest(struct supervised *it, struct table_txn *txn)
+{
+    struct supervisor *s = it->supervisor;
+    const char *why = "this node cannot read its release";
+    struct fleet_row row;
+    arena_reset(&it->arena);
+    enum err err =
+        fleet_get(txn, FLEET_RELEASE, bytes_of_str(it->key.name), it->memo.release, &row);
+    if (err == ERR_OK) {
+        const struct bytes artifact = row.release.artifact;
+        const struct bytes fields = row.release.manifest;
+        it->artifact = bytes_of(arena_dup(&it->arena, artifact), artifact.len);
+        const uint8_t *copy = arena_dup(&it->arena, fields);
+        err = copy == NULL
+                  ? ERR_FULL
+                  : manifest_load(bytes_of(copy, fields.len), &it->arena, &it->manifest, &why);
+    }
+    if (err != ERR_OK) {
+        if (it->life.process == LIFE_NO_SHIM) {
+            supervised_refuse(it, why);
+        }
+        return;
+    }
+    it->life.manifest = &it->manifest;
+    if (it->manifest.scale.on.cpu > 0 && !it->life.runs_once) {
+        list_push_back(&s->metered, &it->metered);
+    }
+    if (it->manifest.exclusive && it->shim != NULL) {
+        supervisor_rows_confirm(s);
+    }
+}
+
+static void take_wish(struct supervised *it, enum fleet_wish wish)
+{
+    if (it->life.wish != wish && it->life.wish != FLEET_GONE) {
+        it->life.wish = wish;
+        it->life.gone_at = supervised_now(it);
+        it->pace = (struct supervised_pace){0};
+    }
+}
+
+static void take_instance_rows(struct supervised *it, struct table_txn *txn, uint64_t index,
+                               const struct instance_rows *rows)
+{
+    const struct fleet_instance *instance = &rows->instance;
+    it->life.trust = it->supervisor->trust;
+    it->is_orphan =
+        it->is_orphan || !rows->is_here || (it->memo.born != 0 && it->memo.born != instance->born);
+    it->life.is_settled = it->is_orphan || rows_have_ended(rows);
+    take_wish(it, it->life.is_settled ? FLEET_GONE : (enum fleet_wish)instance->wish);
+    supervised_touch(it);
+    if (it->is_orphan) {
+        return;
+    }
+    it->memo.born = instance->born;
+    it->memo.seen = index;
+    it->memo.release = instance->release;
+    it->memo.role = instance->role;
+    it->memo.run = instance->run;
+    it->memo.task = instance->task;
+    it->life.runs_once = instance->role != FLEET_SERVER;
+    it->life.was_begun = rows->has_report && rows->report.state != FLEET_FETCHING;
+    supervised_told(it, rows->has_report ? &rows->report : NULL);
+    if (it->life.manifest == NULL) {
+        load_instances_manifest(it, txn);
+    }
+}
+
+struct rows_look {
+    struct supervisor *supervisor;
+    struct table_txn *txn;
+    uint64_t index;
+};
+
+static enum err follow_instance_rows(const struct rows_look *look, const struct supervised_key *key)
+{
+    struct supervisor *s = look->supervisor;
+    struct supervised *it = supervised_find(s, key);
+    struct instance_rows rows;
+    enum err err = read_instance_rows(s, look->txn, key, &rows);
+    if (err != ERR_OK || (it == NULL && rows_have_ended(&rows))) {
+        return err;
+    }
+    it = it != NULL ? it : supervised_add(s, key);
+    if (s->trust == LIFE_CONFIRMED || (s->trust == LIFE_ALONE && look->index >= it->memo.seen)) {
+        take_instance_rows(it, look->txn, look->index, &rows);
+    }
+    return ERR_OK;
+}
+
+/* ---- following the table --------------------------------------------------------------------- */
+
+static bool key_of_fleet_row(const struct fleet_row *row, struct supervised_key *ret_key)
+{
+    ret_key->number = row->number;
+    return bytes_to_cstr(row->name, ret_key->name, sizeof(ret_key->name)) == ERR_OK;
+}
+
+static enum err follow_if_new(void *context, const struct fleet_row *row)
+{
+    const struct rows_look *look = context;
+    struct supervised_key key;
+    const bool is_new = row->instance.node == node_config(look->supervisor->duty.node)->id &&
+                        key_of_fleet_row(row, &key) &&
+                        supervised_find(look->supervisor, &key) == NULL;
+    return is_new ? follow_instance_rows(look, &key) : ERR_OK;
+}
+
+/* ERR_INCOMPLETE: a change can be told a moment before a snapshot shows it. */
+static enum err follow_changed_rows(void *context, struct table_txn *txn)
+{
+    struct supervisor *s = context;
+    struct rows_look look = {s, txn, 0};
+    enum err err = table_applied(txn, &look.index);
+    if (err != ERR_OK || look.index < s->rows.index) {
+        return err != ERR_OK ? err : ERR_INCOMPLETE;
+    }
+    if (s->rows.all) {
+        MAP_FOREACH (node, &s->instances) {
+            const struct supervised *it = CONTAINER_OF(node, struct supervised, by_key);
+            err = err == ERR_OK ? follow_instance_rows(&look, &it->key) : err;
+        }
+        return err == ERR_OK
+                   ? fleet_each(txn, FLEET_INSTANCE, bytes_of(NULL, 0), follow_if_new, &look)
+                   : err;
+    }
+    struct supervised_key key;
+    for (size_t at = 0; at < s->rows.list.len && err == ERR_OK; at += sizeof(key)) {
+        memcpy(&key, s->rows.list.data + at, sizeof(key));
+        err = follow_instance_rows(&look, &key);
+    }
+    return err;
+}
+
+static void on_rows_due(struct loop_timer *timer)
+{
+    struct supervisor *s = CONTAINER_OF(timer, struct supervisor, rows.timer);
+    enum err err = node_peek(s->duty.edge, 0, follow_changed_rows, s);
+    if (err == ERR_OK) {
+        supervisor_keys_done(s, &s->rows);
+    } else {
+        const clk_ns pause = err == ERR_INCOMPLETE ? CLK_MS(1) : READ_PAUSE;
+        loop_timer_set(s->duty.loop, timer, loop_now(s->duty.loop) + pause, on_rows_due);
+    }
+}
+
+void supervisor_rows_look(struct supervisor *s, const struct supervised_key *key)
+{
+    if (key == NULL) {
+        supervisor_offer_soon(s);
+    }
+    /* Without its shims it would start a second process beside each. */
+    if (s->shims != NULL) {
+        supervisor_keys_add(s, &s->rows, key, on_rows_due);
+    }
+}
+
+void supervisor_rows_changed(struct duty *duty, const struct apply_change *change)
+{
+    struct supervisor *s = CONTAINER_OF(duty, struct supervisor, duty);
+    struct supervised_key key;
+    struct fleet_row row;
+    s->rows.index = change->index;
+    if (change->below) {
+        supervisor_rows_look(s, NULL);
+    } else if (!fleet_key_decode(change->key, &row)) {
+        return;
+    } else if (row.kind == FLEET_SERVICE || row.kind == FLEET_NODE) {
+        supervisor_offer_soon(s);
+    } else if ((row.kind == FLEET_INSTANCE || row.kind == FLEET_REPORT) &&
+               key_of_fleet_row(&row, &key)) {
+        supervisor_rows_look(s, &key);
+    }
+}
+
+/* ---- a majority's word ----------------------------------------------------------------------- */
+
+static bool needs_lease(const struct supervised *it)
+{
+    return it->shim != NULL && it->life.manifest != NULL && it->manifest.exclusive &&
+           !it->life.runs_once && it->life.wish != FLEET_GONE && it->life.process < LIFE_OVER;
+}
+
+static void renew_instances_lease(struct supervised *it, struct table_txn *txn)
+{
+    struct supervisor *s = it->supervisor;
+    const clk_ns lease = it->manifest.lease;
+    struct instance_rows rows;
+    /* Rows out of a backup know nothing of a successor that has run since. */
+    const bool may_have_successor = s->restored != 0 && it->life.process != LIFE_RUNS &&
+                                    supervised_now(it) < s->restored_at + lease + lease / 10;
+    if (read_instance_rows(s, txn, &it->key, &rows) == ERR_OK && !rows_have_ended(&rows) &&
+        rows.instance.born == it->memo.born && rows.instance.wish != FLEET_GONE &&
+        !may_have_successor) {
+        shim_renew(it->shim, s->read_from);
+    }
+}
+
+static void on_rows_confirmed(struct node_reading *reading, enum err err,
+                              const struct node_snapshot *snapshot);
+
+static void ask_majority(struct loop_timer *timer)
+{
+    struct supervisor *s = CONTAINER_OF(timer, struct supervisor, read_timer);
+    const struct node_call call = {.principal = SUPERVISOR_WHO,
+                                   .deadline = loop_now(s->duty.loop) + READ_TIME};
+    s->read_at = CLK_NEVER;
+    s->read_from = shim_clock();
+    s->is_reading = true;
+    s->reading.done = on_rows_confirmed;
+    enum err err = node_read(s->duty.edge, &call, NODE_CONSISTENT, &s->reading);
+    if (err != ERR_OK) {
+        on_rows_confirmed(&s->reading, err, NULL);
+    }
+}
+
+static bool is_left_alone(const struct supervisor *s)
+{
+    struct node_status *status = mem_alloc(sizeof(*status));
+    node_status_get(s->duty.edge, status);
+    const bool has_replayed = status->applied >= status->meta.commit;
+    mem_free(status);
+    return has_replayed && loop_now(s->duty.loop) >= s->opened_at + ALONE_AFTER;
+}
+
+static void on_rows_confirmed(struct node_reading *reading, enum err err,
+                              const struct node_snapshot *snapshot)
+{
+    struct supervisor *s = CONTAINER_OF(reading, struct supervisor, reading);
+    const clk_ns now = loop_now(s->duty.loop);
+    const enum life_trust before = s->trust;
+    uint64_t index = 0;
+    s->is_reading = false;
+    err = err == ERR_OK ? table_applied(snapshot->txn, &index) : err;
+    if (err == ERR_OK) {
+        const uint64_t restored = table_index_told(snapshot->txn, 0);
+        s->restored_at = restored != s->restored ? now : s->restored_at;
+        s->restored = restored;
+        s->trust = LIFE_CONFIRMED;
+    } else if (before == LIFE_UNASKED && is_left_alone(s)) {
+        s->trust = LIFE_ALONE;
+    }
+    if (s->trust != before) {
+        supervisor_rows_look(s, NULL);
+    }
+    MAP_FOREACH (node, &s->instances) {
+        struct supervised *it = CONTAINER_OF(node, struct supervised, by_key);
+        clk_ns pause = s->trust != LIFE_CONFIRMED ? READ_PAUSE : CLK_NEVER - now;
+        if (needs_lease(it)) {
+            pause = it->manifest.lease / RENEWALS_PER_LEASE;
+            pause = err != ERR_OK && READ_PAUSE < pause ? READ_PAUSE : pause;
+        }
+        if (needs_lease(it) && err == ERR_OK) {
+            renew_instances_lease(it, snapshot->txn);
+        }
+        s->read_at = now + pause < s->read_at ? now + pause : s->read_at;
+    }
+    if (s->read_at != CLK_NEVER) {
+        loop_timer_set(s->duty.loop, &s->read_timer, s->read_at, ask_majority);
+    }
+}
+
+void supervisor_rows_confirm(struct supervisor *s)
+{
+    s->read_at = 0;
+    if (!s->is_reading) {
+        loop_timer_set(s->duty.loop, &s->read_timer, 0, ask_majority);
+    }
+}
+
+void supervisor_rows_close(struct supervisor *s)
+{
+    if (s->is_reading) {
+        node_read_cancel(s->duty.edge, &s->reading);
+    }
+    loop_timer_cancel(s->duty.loop, &s->read_timer);
+    supervisor_keys_done(s, &s->rows);
+}

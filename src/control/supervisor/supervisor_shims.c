@@ -1,0 +1,262 @@
+/* Supervisor: what shims say, and what they remember for the next server.
+ *
+ * A shim is named ID.GENERATION: one that is lost keeps its lines while the next one runs.
+ *
+ * Memo: version u8 = 1 | the fields of struct supervised_memo as varints. More may follow. */
+#include "log/log.h"
+#include "supervisor/supervisor_priv.h"
+
+#include <stdio.h>
+
+enum {
+    MEMO_VERSION = 1,
+    MEMO_BYTES_MAX = 256,
+    GENERATIONS = 0x100000 /* in a name */
+};
+
+/* ---- memos ----------------------------------------------------------------------------------- */
+
+static void write_shims_memo(const struct supervised_memo *memo, struct buf *to)
+{
+    const uint64_t fields[] = {memo->generation, memo->born,     memo->seen,
+                               memo->release,    memo->role,     memo->run,
+                               memo->task,       memo->restarts, memo->was_lost};
+    struct writer w = writer_of(to);
+    write_u8(&w, MEMO_VERSION);
+    for (size_t i = 0; i < sizeof(fields) / sizeof(*fields); i++) {
+        write_varint(&w, fields[i]);
+    }
+    for (size_t i = 0; i < MANIFEST_PORTS_MAX; i++) {
+        write_varint(&w, memo->ports[i]);
+    }
+    CHECK(w.err == ERR_OK);
+}
+
+/* Zeroes when it cannot be read. */
+static struct supervised_memo read_shims_memo(struct bytes kept)
+{
+    struct supervised_memo memo = {0};
+    struct reader r = reader_of(kept);
+    const uint8_t version = read_u8(&r);
+    memo.generation = read_varint(&r);
+    memo.born = read_varint(&r);
+    memo.seen = read_varint(&r);
+    memo.release = (uint32_t)read_varint(&r);
+    memo.role = (uint32_t)read_varint(&r);
+    memo.run = (uint32_t)read_varint(&r);
+    memo.task = (uint32_t)read_varint(&r);
+    memo.restarts = (uint32_t)read_varint(&r);
+    memo.was_lost = read_varint(&r) != 0;
+    for (size_t i = 0; i < MANIFEST_PORTS_MAX; i++) {
+        memo.ports[i] = (uint16_t)read_varint(&r);
+    }
+    return version == MEMO_VERSION && reader_ok(&r) ? memo : (struct supervised_memo){0};
+}
+
+/* ---- an instance's shim ---------------------------------------------------------------------- */
+
+static void attach_shim(struct supervised *it, struct shim *shim, enum life_process process)
+{
+    it->shim = shim;
+    it->starts = 0;
+    it->measured = 0;
+    it->output = shim_owner(shim);
+    supervised_output_give(it->output, it);
+    life_see(&it->life, process, true, supervised_now(it));
+    supervised_touch(it);
+}
+
+enum err supervised_spawn(struct supervised *it, const struct shim_spec *spec,
+                          struct err_note *note)
+{
+    struct supervisor *s = it->supervisor;
+    uint8_t room[MEMO_BYTES_MAX];
+    struct buf memo = {.data = room, .cap = sizeof(room), .max = sizeof(room)};
+    char name[FLEET_ID_MAX + 8];
+    struct shim *shim = NULL;
+    it->memo.generation = ++s->generation;
+    it->memo.restarts =
+        it->told_restarts > it->memo.restarts ? it->told_restarts : it->memo.restarts;
+    for (size_t i = 0; i < MANIFEST_PORTS_MAX; i++) {
+        it->memo.ports[i] = it->ports[i].number;
+    }
+    write_shims_memo(&it->memo, &memo);
+    (void)snprintf(name, sizeof(name), "%.*s.%x", BYTES_PRINT(it->id),
+                   (unsigned)(s->generation % GENERATIONS));
+    struct shim_spec named = *spec;
+    named.name = bytes_of_str(name);
+    named.memo = buf_bytes(&memo);
+    enum err err = shim_start(s->shims, &named, &shim, note);
+    if (err == ERR_OK) {
+        (void)supervised_output_new(s, shim, &it->key, &it->memo);
+        attach_shim(it, shim, LIFE_SPAWNING);
+    }
+    return err;
+}
+
+void supervised_retire(struct supervised *it)
+{
+    if (it->output != NULL) {
+        supervised_output_retire(it->output);
+    }
+    it->output = NULL;
+    it->shim = NULL;
+}
+
+static void lose_shim(struct supervised *it)
+{
+    it->memo.restarts += shim_status(it->shim)->restarts;
+    it->memo.was_lost = true;
+    it->is_found = false;
+    it->life.is_claimed = false;
+    it->life.is_equipped = false;
+    it->life.is_stopped = false;
+    supervised_retire(it);
+    life_see(&it->life, LIFE_NO_SHIM, true, supervised_now(it));
+}
+
+static void follow_shim(struct supervised *it)
+{
+    static const enum life_process processes[] = {
+        [SHIM_UNLEASED] = LIFE_UNLEASED, [SHIM_RUNNING] = LIFE_RUNS, [SHIM_STOPPING] = LIFE_DIES,
+        [SHIM_BACKING_OFF] = LIFE_RESTS, [SHIM_ENDED] = LIFE_OVER,   [SHIM_GIVEN_UP] = LIFE_SPENT};
+    const struct shim_status *status = shim_status(it->shim);
+    const enum life_process before = it->life.process;
+    const bool is_new = status->starts != it->starts;
+    if (status->state == SHIM_OPENING) {
+        return;
+    }
+    if (status->state == SHIM_LOST) {
+        lose_shim(it);
+    } else if (is_new || processes[status->state] != before) {
+        it->starts = status->starts;
+        it->is_found = before == LIFE_FOUND;
+        life_see(&it->life, processes[status->state], is_new, supervised_now(it));
+    } else {
+        if (status->ready && !it->life.was_ready) {
+            supervised_touch(it);
+        }
+        return;
+    }
+    supervised_probes_cancel(it);
+    if (it->life.process == LIFE_RUNS) {
+        supervised_say(it, bytes_of(NULL, 0));
+    }
+    supervised_touch(it);
+}
+
+void supervised_resume(struct supervised *it)
+{
+    if (!it->is_found || it->life.process != LIFE_RUNS) {
+        return;
+    }
+    const uint32_t pid = shim_status(it->shim)->pid;
+    if (list_linked(&it->listed) && it->entry.pid == pid) {
+        life_resume(&it->life, true);
+    } else if (it->told_pid == pid &&
+               (it->told_state == FLEET_READY || it->told_state == FLEET_UNREADY)) {
+        life_resume(&it->life, it->told_state == FLEET_READY);
+    }
+}
+
+void supervisor_measure(void *supervisor)
+{
+    struct supervisor *s = supervisor;
+    LIST_FOREACH (link, &s->metered) {
+        struct supervised *it = CONTAINER_OF(link, struct supervised, metered);
+        if (!it->life.is_ready || it->life.wish != FLEET_SERVING) {
+            it->measured = 0;
+            continue;
+        }
+        const struct shim_status *status = shim_status(it->shim);
+        if (it->measured != 0 && status->measured > it->measured && status->cpu >= it->cpu) {
+            gauges_add_cpu(s->beside.gauges, bytes_of_str(it->key.name), it->memo.release,
+                           status->cpu - it->cpu, status->measured - it->measured);
+        }
+        /* One from before a pause would count the start of the process. */
+        it->measured = shim_clock() - status->measured < 2 * GAUGES_EVERY ? status->measured : 0;
+        it->cpu = status->cpu;
+        shim_measure(it->shim);
+    }
+}
+
+/* ---- all shims ------------------------------------------------------------------------------- */
+
+static void on_shim_changed(void *self, struct shim *shim)
+{
+    (void)self;
+    struct supervised_output *output = shim_owner(shim);
+    struct supervised *it = supervised_output_of(output);
+    supervised_output_changed(output);
+    if (it != NULL) {
+        follow_shim(it);
+    }
+}
+
+static void on_shim_probed(void *self, struct shim *shim, const struct shim_probed *probed)
+{
+    (void)self;
+    struct supervised *it = supervised_output_of(shim_owner(shim));
+    if (it != NULL && probed->probe < LIFE_PROBES && it->probes[probed->probe].is_asked) {
+        const struct bytes silent = BYTES_LITERAL("its command fails and says nothing");
+        supervised_probed(it, (enum life_probe)probed->probe, probed->passed,
+                          probed->text.len > 0 ? probed->text : silent);
+    }
+}
+
+static void on_shims_warning(void *self)
+{
+    struct supervisor *s = self;
+    if (shims_warning(s->shims).len > 0) {
+        log_event(LOG_FLEET_LIMITED, "detail=%.*s", BYTES_PRINT(shims_warning(s->shims)));
+    }
+    supervisor_offer_soon(s);
+}
+
+static void adopt_shim(struct supervisor *s, struct shim *shim)
+{
+    const struct supervised_memo memo = read_shims_memo(shim_memo(shim));
+    const struct bytes name = shim_name(shim);
+    struct supervised_key key = {.name = "unknown"};
+    const bool is_named = supervised_key_parse(bytes_of(name.data, bytes_find(name, '.')), &key);
+    struct supervised_output *output = supervised_output_new(s, shim, &key, &memo);
+    struct supervised *it = is_named ? supervised_find(s, &key) : NULL;
+    if (!is_named || memo.generation <= (it != NULL ? it->memo.generation : 0)) {
+        supervised_output_retire(output);
+        return;
+    }
+    it = it != NULL ? it : supervised_add(s, &key);
+    supervised_retire(it);
+    s->generation = memo.generation > s->generation ? memo.generation : s->generation;
+    it->memo = memo;
+    it->life.runs_once = memo.role != FLEET_SERVER;
+    it->life.is_used = !it->life.runs_once;
+    attach_shim(it, shim, LIFE_FOUND);
+}
+
+void supervisor_shims_open(struct supervisor *s)
+{
+    const char *data = node_config(s->duty.node)->data_dir;
+    char dir[sizeof(node_config(s->duty.node)->data_dir) + 8];
+    (void)snprintf(dir, sizeof(dir), "%s/shims", data);
+    const struct shims_cfg cfg = {.loop = s->duty.loop,
+                                  .dir = dir,
+                                  .spawner = s->beside.spawner,
+                                  .on_change = on_shim_changed,
+                                  .on_probed = on_shim_probed,
+                                  .on_warning = on_shims_warning,
+                                  .self = s};
+    if (shims_open(&cfg, &s->shims, &s->broken) != ERR_OK) {
+        log_event(LOG_FLEET_LIMITED, "detail=%s", s->broken.text);
+        return;
+    }
+    for (struct shim *shim = NULL; (shim = shims_next(s->shims, shim)) != NULL;) {
+        adopt_shim(s, shim);
+    }
+    MAP_FOREACH (node, &s->instances) {
+        struct supervised *it = CONTAINER_OF(node, struct supervised, by_key);
+        for (size_t i = 0; i < MANIFEST_PORTS_MAX && it->memo.ports[i] != 0; i++) {
+            it->ports[i] = ports_take_again(it->memo.ports[i]);
+        }
+    }
+}
