@@ -138,7 +138,7 @@ class Fleet(rig.Cluster):
         """Does not wait. Without `run` it is fleet_service.py."""
         return self.order("POST", "deploy", {"name": name, "run": RUN, **({} if "job" in file else {"rollout": AT_ONCE}), **file})
 
-    def wait(self, name, what, condition, path="", limit_s=60):
+    def wait(self, name, what, condition, path="", limit_s=60, pause_s=0.05):
         """Returns the first true value of condition(what the API says of the service)."""
         def look():
             nonlocal seen
@@ -148,7 +148,7 @@ class Fleet(rig.Cluster):
 
         seen = ""
         try:
-            return wait_until(f"{name}: {what}", look, limit_s, 0.05)
+            return wait_until(f"{name}: {what}", look, limit_s, pause_s)
         except Failure as failure:
             raise Failure(f"{failure}\n{seen[:6000]}") from None
 

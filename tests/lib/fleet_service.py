@@ -6,11 +6,12 @@ import socket
 import sys
 import time
 
-sick = set()
+sick = set(os.environ.get("SICK", "").split())
 
 
 def answer(path):
     word, _, rest = path[1:].partition("/")
+    time.sleep(float(os.environ.get("SLOW", 0)))
     if word == "env":
         return "".join(f"{name}={value}\n" for name, value in os.environ.items())
     if word == "exit":

@@ -165,6 +165,8 @@ test('wire_eureka_npm', python, args: [files('eureka_test.py'), flotilla_exe, 'n
 test('wire_loki', python, args: [files('loki_test.py'), flotilla_exe], env: wire_env, suite: 'wire', protocol: 'tap', timeout: 300)
 # What nodes keep by themselves: events, requests, metrics; rules.
 test('wire_numbers', python, args: [files('numbers_test.py'), flotilla_exe], env: wire_env, suite: 'wire', protocol: 'tap', timeout: 300)
+# Load scales deployed services, and judges their canaries.
+test('wire_fleet_advice', python, args: [files('fleet_advice_test.py'), flotilla_exe], env: wire_env, suite: 'wire', protocol: 'tap', timeout: 300)
 # Services that are registered in ZooKeeper.
 test('wire_discovery', python, args: [files('discovery_test.py'), flotilla_exe], env: wire_env, suite: 'wire',
   protocol: 'tap', timeout: 300)
