@@ -14,8 +14,6 @@ def answer(path):
     time.sleep(float(os.environ.get("SLOW", 0)))
     if word == "env":
         return "".join(f"{name}={value}\n" for name, value in os.environ.items())
-    if word == "exit":
-        os._exit(int(rest))
     if word in ("sick", "well"):  # that path fails from now on, or no more
         (sick.add if word == "sick" else sick.discard)(f"/{rest}")
     if word == "until":  # this file is there

@@ -355,6 +355,26 @@ static void what_logs_keep_is_said_with_units(void **state)
     assert_int_equal(check(), ERR_BAD_INPUT);
 }
 
+static void what_a_node_offers_to_services_is_checked(void **state)
+{
+    (void)state;
+    assert_int_equal(read_file("data: d\nlabels: {zone: a, disk: ssd}\nfleet-memory: 2GiB\n"),
+                     ERR_OK);
+    assert_int_equal(check(), ERR_OK);
+    assert_string_equal(plan.fleet.labels, ",zone=a,disk=ssd");
+    assert_int_equal(plan.fleet.memory, UINT64_C(2) << 30);
+    static const char *const labels[] = {"ssd", "zone=", "zone=a b", "node=other"};
+    static const char *const ports[] = {"20000", "80-90", "3000-2000", "2000-70000"};
+    for (size_t i = 0; i < 4; i++) {
+        config.fleet = (struct config_fleet){.on = "on", .labels = labels[i], .ports = "2000-2000"};
+        assert_int_equal(check(), ERR_BAD_INPUT);
+        assert_non_null(strstr(note.text, "--labels: "));
+        config.fleet = (struct config_fleet){.on = "on", .ports = ports[i]};
+        assert_int_equal(check(), ERR_BAD_INPUT);
+        assert_non_null(strstr(note.text, "--fleet-ports: "));
+    }
+}
+
 static void a_node_finds_its_id_in_the_list_of_peers(void **state)
 {
     (void)state;
@@ -506,6 +526,7 @@ int main(void)
         CONFIG_TEST(the_ports_of_logs_yield_to_those_that_are_named),
         CONFIG_TEST(a_secret_opens_lokis_port_but_not_that_of_syslog),
         CONFIG_TEST(what_logs_keep_is_said_with_units),
+        CONFIG_TEST(what_a_node_offers_to_services_is_checked),
         CONFIG_TEST(a_node_finds_its_id_in_the_list_of_peers),
         CONFIG_TEST(a_node_listens_where_the_list_of_peers_has_it),
         CONFIG_TEST(a_node_that_joins_founds_nothing),
