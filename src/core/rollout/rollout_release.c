@@ -334,8 +334,10 @@ static struct bytes fault_of_requests(struct rollout_work *work)
         return work->advice.verdict_reason.len > 0 ? work->advice.verdict_reason
                                                    : BYTES_LITERAL("its requests fail");
     }
+    /* A new leader counts them anew. */
     if (is_in_step(work) && has_too_few(work) && rollout->low_traffic == MANIFEST_ROLLBACK &&
-        is_held_longest(work)) {
+        is_held_longest(work) &&
+        rollout_is_past(work, work->round->input->led_ms + rollout_ms(rollout->hold_max))) {
         return BYTES_LITERAL("too few requests to judge it within rollout.hold_max, and "
                              "rollout.low_traffic says rollback");
     }

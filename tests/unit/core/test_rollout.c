@@ -413,6 +413,19 @@ static void a_step_with_too_few_requests_ends_as_the_file_says(void **state)
     assert_int_equal(phase_of(5), FLEET_WATCHING);
 }
 
+static void a_new_leader_does_not_take_its_own_few_requests_for_low_traffic(void **state)
+{
+    (void)state;
+    deploy("", 1000);
+    s.advice.verdict = ROLLOUT_TOO_FEW;
+    deploy("rollout.hold_max=5m;rollout.low_traffic=rollback", 5 * MINUTES);
+    s.led_ms = s.w->time_ms;
+    pass(MINUTES);
+    assert_int_equal(phase_of(2), FLEET_CANARY);
+    pass(4 * MINUTES);
+    assert_int_equal(phase_of(2), FLEET_ROLLED_BACK);
+}
+
 static void the_count_is_kept_and_does_not_fall_under_analysis(void **state)
 {
     (void)state;
@@ -702,6 +715,7 @@ int main(void)
         STORY(going_back_to_a_warm_release_is_one_plan),
         STORY(a_person_goes_back_from_a_stable_release_and_it_is_marked),
         STORY(a_step_with_too_few_requests_ends_as_the_file_says),
+        STORY(a_new_leader_does_not_take_its_own_few_requests_for_low_traffic),
         STORY(the_count_is_kept_and_does_not_fall_under_analysis),
         STORY(stop_start_restart_and_remove),
         STORY(old_releases_go_but_not_the_way_back),
