@@ -2,6 +2,7 @@
 #include "cli/cli_priv.h"
 
 #include "archive/archive.h"
+#include "file/file.h"
 #include "store/snapshot_file.h"
 
 #include <errno.h>
@@ -59,7 +60,7 @@ enum err cli_unpack(const char *path, enum err (*take)(void *context, struct byt
 
 static enum err unpack_to_file(void *fd, struct bytes piece)
 {
-    return cli_write_all(*(int *)fd, piece);
+    return file_write_fd(*(int *)fd, piece);
 }
 
 int cli_with_bare_file(const struct cli_call *call, const char *path,

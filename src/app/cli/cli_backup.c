@@ -7,6 +7,7 @@
 #include "cli/cli_dump.h"
 #include "cli/cli_priv.h"
 #include "disk/disk.h"
+#include "file/file.h"
 #include "group/group.h"
 #include "loop/loop.h"
 #include "mem/mem.h"
@@ -117,25 +118,10 @@ struct sink {
     enum err err; /* of writing here, not of the connection */
 };
 
-enum err cli_write_all(int fd, struct bytes bytes)
-{
-    while (bytes.len > 0) {
-        ssize_t written = write(fd, bytes.data, bytes.len);
-        if (written < 0 && errno == EINTR) {
-            continue;
-        }
-        if (written < 0) {
-            return err_from_errno(errno);
-        }
-        bytes = bytes_from(bytes, (size_t)written);
-    }
-    return ERR_OK;
-}
-
 static enum err take_piece(void *context, struct bytes piece)
 {
     struct sink *sink = context;
-    sink->err = cli_write_all(sink->fd, piece);
+    sink->err = file_write_fd(sink->fd, piece);
     return sink->err;
 }
 

@@ -3,6 +3,7 @@
  * Place: app/cli. Each group's state is a snapshot file of its own, asked for in pieces of the one
  * node that the command knows; a list of the parts ends the backup (store/snapshot_file.h). */
 #include "cli/cli_priv.h"
+#include "file/file.h"
 #include "store/snapshot_file.h"
 #include "text/text.h"
 
@@ -61,7 +62,7 @@ static int take_piece(struct taking *taking, bool *ret_done)
     if (reply.status != 200 || bytes_to_cstr(file, taking->file, sizeof(taking->file)) != ERR_OK) {
         bool more_to_try = reply.status == 409 || !is_known(reply.status);
         code = more_to_try ? CLIENT_FAILED : client_refused(taking->client, &reply);
-    } else if (cli_write_all(taking->fd, piece) != ERR_OK) {
+    } else if (file_write_fd(taking->fd, piece) != ERR_OK) {
         code = client_fail(taking->client, CLIENT_FAILED, "the backup cannot be written here");
     }
     taking->size += piece.len;
@@ -152,7 +153,7 @@ int cli_backup_groups(const struct client *client, bool stale, int fd, uint64_t 
     buf_init(&list, LIST_MAX);
     if (code == CLIENT_OK && parts.count > 1 &&
         (snapshot_parts_encode(&parts, &list) != ERR_OK ||
-         cli_write_all(fd, buf_bytes(&list)) != ERR_OK)) {
+         file_write_fd(fd, buf_bytes(&list)) != ERR_OK)) {
         code = client_fail(client, CLIENT_FAILED, "the backup cannot be written here");
     }
     if (code == CLIENT_OK && lost > 0) {

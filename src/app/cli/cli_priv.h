@@ -181,8 +181,6 @@ ERR_CHECKED enum err cli_unpack(const char *path,
 /* run() of the path, or, when that is such an archive, of a temporary file with our state. */
 int cli_with_bare_file(const struct cli_call *call, const char *path,
                        int (*run)(void *context, const char *path), void *context);
-/* ERR_IO and the like. */
-ERR_CHECKED enum err cli_write_all(int fd, struct bytes bytes);
 
 /* A breaker's state for people: "half-open" is one word of JSON, half_open. Borrowed. */
 const char *cli_breaker_text(const char *state);

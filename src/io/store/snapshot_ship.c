@@ -9,6 +9,7 @@
 #include "store/store_priv.h"
 
 #include "check/check.h"
+#include "file/file.h"
 #include "mem/mem.h"
 
 #include <errno.h>
@@ -100,7 +101,7 @@ enum err snapshot_sink_write(struct snapshot_sink *sink, uint64_t offset, struct
         return err_note_set(note, ERR_TOO_LARGE, "%s: more bytes came than were offered",
                             sink->part);
     }
-    enum err err = fs_write_all(sink->fd, chunk.data, chunk.len);
+    enum err err = file_write_fd(sink->fd, chunk);
     if (err != ERR_OK) {
         sink->failed = true;
         return err_note_set(note, err, "%s/%s: cannot write: %s", sink->dir->path, sink->part,

@@ -7,6 +7,7 @@
 #include "store/snapshot_priv.h"
 #include "store/store_priv.h"
 
+#include "file/file.h"
 #include "mem/mem.h"
 
 #include <errno.h>
@@ -51,7 +52,7 @@ enum err snapshot_upload_write(struct snapshot_upload *upload, struct bytes piec
                             "(%llu MiB so far)",
                             SNAPSHOT_UPLOAD_ROOM, (unsigned long long)(size >> 20));
     }
-    enum err err = fs_write_all(upload->fd, piece.data, piece.len);
+    enum err err = file_write_fd(upload->fd, piece);
     if (err != ERR_OK) {
         return err_note_set(note, err, "%s: cannot write: %s", upload->dir->path, err_text(err));
     }

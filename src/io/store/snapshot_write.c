@@ -8,6 +8,7 @@
 #include "store/store_priv.h"
 
 #include "check/check.h"
+#include "file/file.h"
 
 #include <errno.h>
 #include <fcntl.h>
@@ -48,7 +49,7 @@ static bool leaves_room(const struct output *out)
 
 static enum err put_bytes(struct output *out, struct bytes slice)
 {
-    enum err err = fs_write_all(out->fd, slice.data, slice.len);
+    enum err err = file_write_fd(out->fd, slice);
     if (err != ERR_OK) {
         return err;
     }

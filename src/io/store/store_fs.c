@@ -1,4 +1,4 @@
-/* File helpers of the store: whole writes and reads, blocks ahead, directories.
+/* File helpers of the store: whole reads, blocks ahead, directories.
  *
  * Place: io/store, private. All block: they are called by the apply and background threads. */
 #include "store/store_priv.h"
@@ -13,23 +13,6 @@
 enum {
     FS_ZERO_BLOCK = 64 * 1024
 };
-
-enum err fs_write_all(int fd, const void *data, size_t len)
-{
-    const uint8_t *at = data;
-    while (len > 0) {
-        ssize_t n = write(fd, at, len);
-        if (n < 0 && errno == EINTR) {
-            continue;
-        }
-        if (n < 0) {
-            return err_from_errno(errno);
-        }
-        at += n;
-        len -= (size_t)n;
-    }
-    return ERR_OK;
-}
 
 enum err fs_read_at(int fd, void *dest, size_t len, uint64_t offset, size_t *ret_len)
 {

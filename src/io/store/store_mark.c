@@ -13,6 +13,7 @@
 #include "bytes/bytes.h"
 #include "check/check.h"
 #include "crc/crc32c.h"
+#include "file/file.h"
 
 #include <errno.h>
 #include <fcntl.h>
@@ -70,7 +71,7 @@ static enum err write_temp(int dir_fd, const struct store_mark *mark)
     if (fd < 0) {
         return err_from_errno(errno);
     }
-    enum err err = fs_write_all(fd, raw, sizeof(raw));
+    enum err err = file_write_fd(fd, bytes_of(raw, sizeof(raw)));
     if (err == ERR_OK) {
         err = fs_sync(fd);
     }

@@ -164,7 +164,6 @@ ERR_CHECKED enum err mark_remove(int dir_fd);
 
 /* ---- files (store_fs.c) ---------------------------------------------------------------------- */
 
-ERR_CHECKED enum err fs_write_all(int fd, const void *data, size_t len);
 /* Reads up to len bytes at the offset; less only at the end of the file. */
 ERR_CHECKED enum err fs_read_at(int fd, void *dest, size_t len, uint64_t offset, size_t *ret_len);
 ERR_CHECKED enum err fs_sync(int fd);
