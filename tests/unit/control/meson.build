@@ -37,6 +37,7 @@ test('control_gauges', executable('test_control_gauges', 'test_gauges.c', link_w
 test('control_alerts', executable('test_control_alerts', 'test_alerts.c', dependencies: [control_dep, cmocka_dep],
   include_directories: test_lib_inc), suite: 'unit', protocol: 'exitcode', timeout: 60)
 test('control_artifacts', executable('test_control_artifacts', 'test_artifacts.c', 'logs_node.c', link_with: node_rigs,
+  link_args: '-Wl,--wrap=statvfs64',
   dependencies: [control_dep, cmocka_dep], include_directories: [test_lib_inc, node_test_inc]),
   env: ['FLOTILLA_TEST_LOOP=epoll'], suite: 'unit', protocol: 'exitcode', timeout: 600)
 

@@ -12,6 +12,7 @@
 #include <stdio.h>
 #include <sys/mman.h>
 #include <sys/stat.h>
+#include <sys/statvfs.h>
 #include <unistd.h>
 
 #define OK(call) assert_int_equal((call), ERR_OK)
@@ -32,6 +33,17 @@ struct sample {
 };
 
 static struct sample sample;
+static atomic_bool is_full; /* the disks of nodes 1 and 2 */
+
+int __real_statvfs64(const char *path, struct statvfs *fs);
+int __wrap_statvfs64(const char *path, struct statvfs *fs);
+
+int __wrap_statvfs64(const char *path, struct statvfs *fs)
+{
+    const int rc = __real_statvfs64(path, fs);
+    fs->f_bavail = is_full && path[strlen(path) - 1] != '1' ? 1 : fs->f_bavail;
+    return rc;
+}
 
 static void make_sample(void)
 {
@@ -199,6 +211,13 @@ static void want_until_there(void)
     on_duties(2, end_wanting);
 }
 
+/* Frees the body. */
+static void propose(uint16_t kind, struct buf *body)
+{
+    OK(test_propose(cluster.nodes[2], kind, buf_bytes(body)));
+    buf_done(body);
+}
+
 /* ---- cases ----------------------------------------------------------------------------------- */
 
 static void a_want_waits_while_nobody_has_it_and_an_upload_mends_that(void **state)
@@ -241,22 +260,26 @@ static void a_part_is_gone_on_with(void **state)
     want_until_there();
 }
 
+/* A new sample, of which node 0 alone has a copy, as the next release. */
+static struct artifact_hash deploy_sample(void)
+{
+    struct buf body;
+    make_sample();
+    const struct bytes hash = bytes_of(&sample.packed.hash, ARTIFACT_HASH_BYTES);
+    const struct fleet_release release = {
+        .hash = hash, .manifest = BYTES_LITERAL(NAMED), .artifact = hash};
+    plant(0, "", sample.packed.bytes);
+    buf_init(&body, 1024);
+    OK(fleet_deploy_encode(&release, false, &body));
+    propose(FLEET_CMD_DEPLOY, &body);
+    return sample.packed.hash;
+}
+
 static void voters_fetch_what_a_release_names_and_the_rest_goes(void **state)
 {
     (void)state;
-    const uint8_t hash[FLEET_HASH_BYTES] = {1};
     const struct artifact_hash unnamed = sample.packed.hash;
-    struct buf body;
-    make_sample();
-    const struct artifact_hash named = sample.packed.hash;
-    plant(0, "", sample.packed.bytes);
-    buf_init(&body, 1024);
-    OK(fleet_deploy_encode(&(struct fleet_release){.hash = {hash, sizeof(hash)},
-                                                   .manifest = BYTES_LITERAL(NAMED),
-                                                   .artifact = bytes_of(&named, sizeof(named))},
-                           false, &body));
-    OK(test_propose(cluster.nodes[2], FLEET_CMD_DEPLOY, buf_bytes(&body)));
-    buf_done(&body);
+    const struct artifact_hash named = deploy_sample();
     wait_at(1, "artifacts", true);
     wait_at(2, "artifacts", true);
 
@@ -266,6 +289,53 @@ static void voters_fetch_what_a_release_names_and_the_rest_goes(void **state)
     wait_at(2, "artifacts", false);
     wait_at(2, "releases", false);
     sample.packed.hash = named;
+    assert_true(is_at(2, "artifacts"));
+}
+
+static enum err encode_retirement(void *body, struct table_txn *txn)
+{
+    const struct bytes shop = BYTES_LITERAL("shop");
+    struct fleet_row row;
+    enum err err = fleet_get(txn, FLEET_SERVICE, shop, 0, &row);
+    err = err == ERR_OK ? fleet_plan_begin(0, body) : err;
+    err = err == ERR_OK ? fleet_plan_section(shop, row.service.revision, body) : err;
+    row = (struct fleet_row){FLEET_RELEASE, shop, 1, .release.phase = FLEET_RETIRED};
+    return err == ERR_OK ? fleet_put(&row, body) : err;
+}
+
+static void peek_retirement(void *body)
+{
+    enum err err = node_peek(node_edge_at(cluster.nodes[2], 0), 0, encode_retirement, body);
+    CHECK(err == ERR_OK);
+}
+
+static void look_at_disk(void *node)
+{
+    (void)node_room_look(node_duties(node));
+    say_done(node);
+}
+
+static void a_full_disk_takes_idle_releases_and_refuses_new_ones(void **state)
+{
+    (void)state;
+    const struct artifact_hash past = sample.packed.hash;
+    const struct artifact_hash live = deploy_sample();
+    struct buf body;
+    wait_at(2, "artifacts", true);
+    buf_init(&body, 1024);
+    test_on_edge(cluster.nodes[2], peek_retirement, &body);
+    propose(FLEET_CMD_PLAN, &body);
+
+    is_full = true;
+    for (uint32_t node = 1; node < NODES; node++) {
+        OK(node_edge_post(node_duties(cluster.nodes[node]), look_at_disk, cluster.nodes[node]));
+        wait_done();
+    }
+    sample.packed.hash = past;
+    wait_at(2, "artifacts", false);
+    make_sample();
+    assert_int_equal(send_sample(sample.packed.bytes), ERR_NO_SPACE);
+    sample.packed.hash = live;
     assert_true(is_at(2, "artifacts"));
 }
 
@@ -298,6 +368,7 @@ int main(void)
         cmocka_unit_test(a_damaged_copy_is_passed_by),
         cmocka_unit_test(a_part_is_gone_on_with),
         cmocka_unit_test(voters_fetch_what_a_release_names_and_the_rest_goes),
+        cmocka_unit_test(a_full_disk_takes_idle_releases_and_refuses_new_ones),
     };
     return cmocka_run_group_tests(tests, start, stop);
 }
