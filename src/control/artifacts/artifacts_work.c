@@ -97,7 +97,10 @@ static void note_failure(struct artifacts_item *item, enum err err, const struct
     const char *text = note->text[0] != '\0' ? note->text : err_text(err);
     const bool passes = err == ERR_NOT_FOUND || err == ERR_CORRUPT || err == ERR_FULL;
     char name[ARTIFACT_NAME_MAX];
-    if (item->pause == 0 && (item->need == ARTIFACTS_LIVE || err != ERR_NOT_FOUND)) {
+    /* An upload begins with a KEEP of what nobody has. */
+    const bool matters = item->need == ARTIFACTS_LIVE || !list_empty(&item->waiting) ||
+                         (item->asker_count > 0 && err != ERR_NOT_FOUND);
+    if (item->pause == 0 && matters) {
         log_event(LOG_ARTIFACT_MISSING, "artifact=%s detail=%s", artifact_name(&item->hash, name),
                   text);
     }
