@@ -107,6 +107,8 @@ static void start_part(uint32_t node, clk_ns grace)
     struct err_note note = {{0}};
     OK(artifacts_start(cluster.nodes[node], &(struct artifacts_cfg){.grace = grace}, &parts[node],
                        &note));
+    OK(node_edge_post(node_duties(cluster.nodes[node]), say_done, NULL)); /* it has opened */
+    wait_done();
 }
 
 static void stop_part(uint32_t node)
