@@ -112,6 +112,9 @@ test('wire_snapshots', python, args: [files('snapshots_test.py'), flotilla_exe],
 # Nodes with a cluster secret.
 test('wire_secure', python, args: [files('secure_test.py'), flotilla_exe], env: wire_env, suite: 'wire',
   protocol: 'tap', timeout: 300)
+# The files and secrets of deployed services.
+test('wire_shipping', python, args: [files('shipping_test.py'), flotilla_exe], env: wire_env, suite: 'wire',
+  protocol: 'tap', timeout: 400)
 # Backup, restore, recovery.
 test('wire_backup', python, args: [files('backup_test.py'), flotilla_exe], env: wire_env, suite: 'wire',
   protocol: 'tap', timeout: 300, priority: 2)

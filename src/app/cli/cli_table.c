@@ -57,6 +57,10 @@ static const struct flag FLAGS_RULE[] = {
     {"webhook", FLAG_TEXT, "URL", "gets what fires and what is resolved, by POST",
      offsetof(struct cli_options, webhook)},
     CLI_FLAGS_COMMON};
+static const struct flag FLAGS_SECRET_SET[] = {
+    {"from-file", FLAG_TEXT, "FILE", "its bytes, as they are", offsetof(struct cli_options, file)},
+    CLI_FLAGS_FLEET};
+static const struct flag FLAGS_SECRETS[] = {CLI_FLAGS_FLEET};
 static const struct flag FLAGS_READ[] = {CLI_FLAG_STALE, CLI_FLAGS_COMMON};
 static const struct flag FLAGS_PUT[] = {
     {"flags", FLAG_NUMBER, "N", "a number kept with the value (default 0)",
@@ -633,6 +637,18 @@ static const struct cli_command COMMANDS[] = {
      "  flotilla secret rotate /etc/flotilla/secret switch\n"
      "  flotilla secret rotate /etc/flotilla/secret drop\n",
      NO_FLAGS, cli_secret_rotate},
+    {"secret set", "PATH", "seal a value for services, and deploy those again that name it",
+     "The value is asked for, or read from standard input; a single line is taken without its end.\n"
+     "It does not wait for the rollouts. Exit code 1 also when a service could not be deployed.\n",
+     "  flotilla secret set shop/db < password.txt\n"
+     "  flotilla secret set shop/key --from-file key.pem\n",
+     FLAGS_OF(FLAGS_SECRET_SET), cli_secret_set},
+    {"secret list", "", "the secrets of services and their versions, without values", "",
+     "  flotilla secret list\n",
+     FLAGS_OF(FLAGS_SECRETS), cli_secret_list},
+    {"secret remove", "PATH", "remove all versions of a secret that no kept release names", "",
+     "  flotilla secret remove shop/db\n",
+     FLAGS_OF(FLAGS_SECRETS), cli_secret_remove},
     {"snapshot save", "FILE", "back the cluster's state up to a file",
      "From any node, while everybody works. Holds every write that was acknowledged before the\n"
      "command began; with --stale what the node knows, even without a leader. FILE gets its name\n"

@@ -48,6 +48,7 @@ app_sources += files(
   'cli_recover.c',
   'cli_route.c',
   'cli_rules.c',
+  'cli_sealed.c',
   'cli_secret.c',
   'cli_service.c',
   'cli_settings.c',

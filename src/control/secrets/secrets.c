@@ -14,6 +14,8 @@
 #define SECRETS_FOREIGN                                                                            \
     "it is sealed by another cluster secret: put that into line 2 of the secret's file on all "    \
     "nodes and send SIGHUP, or set it again"
+#define SECRETS_OUTDATED                                                                           \
+    "it is sealed anew when the leader has this step of the rotation: wait with the next"
 #define SECRETS_DAMAGED "it is damaged: set it again"
 #define SECRETS_SOON    CLK_MS(50)
 #define SECRETS_AGAIN   CLK_MS(500)
@@ -88,7 +90,10 @@ static const char *why_foreign(struct secrets *secrets)
 
 const char *secrets_fault(struct secrets *secrets, const struct sealed *sealed)
 {
-    return fit_of(secrets, sealed) == SEAL_FOREIGN ? why_foreign(secrets) : NULL;
+    const enum seal_fit fit = fit_of(secrets, sealed);
+    return fit == SEAL_FOREIGN    ? why_foreign(secrets)
+           : fit == SEAL_OUTDATED ? SECRETS_OUTDATED
+                                  : NULL;
 }
 
 enum err secrets_open(struct secrets *secrets, struct table_txn *txn,

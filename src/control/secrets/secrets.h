@@ -41,7 +41,8 @@ ERR_CHECKED enum err secrets_open(struct secrets *secrets, struct table_txn *txn
 ERR_CHECKED enum err secrets_pin(struct table_txn *txn, struct arena *arena,
                                  struct fleet_release *release, struct err_note *note);
 
-/* Why this node cannot open a version, as a sentence that is borrowed for ever; NULL: it can. */
+/* Why this node cannot open a version, or that it is not sealed by just its ring yet, as a
+ * sentence that is borrowed for ever; NULL: neither. */
 const char *secrets_fault(struct secrets *secrets, const struct sealed *sealed);
 
 /* Appends the SEALED_CMD_PUT that makes the value, of at most SEALED_VALUE_MAX bytes, the path's

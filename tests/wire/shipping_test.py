@@ -1,0 +1,158 @@
+#!/usr/bin/env python3
+"""The files and secrets of deployed services, on three real nodes. shipping_test.py PROGRAM [CASE...].
+
+Each case leaves all nodes running, and the service "shop" with them."""
+
+import hashlib
+import json
+import os
+import pathlib
+import shutil
+import signal
+import subprocess
+import sys
+import tempfile
+
+sys.path.insert(0, str(pathlib.Path(__file__).resolve().parents[1] / "lib"))
+from fleet_rig import AT_ONCE, RUN, Fleet  # noqa: E402
+from rig import ask, check, run_cases, wait_until  # noqa: E402
+
+VALUES = ["hush-1f3a9c", "hush-77be02", "hush-c04d15"]
+fleet = home = None
+
+
+def flotilla(*words, given=None, code=0):
+    """Again while the cluster has no leader."""
+    def attempt():
+        far = [] if words[:2] in (("secret", "new"), ("secret", "rotate")) else ["--addr", f"127.0.0.1:{fleet.any().http}"]
+        done = subprocess.run([sys.argv[1], *map(str, words), *far], input=given or "", capture_output=True, text=True, timeout=120)
+        return None if " answers 50" in done.stderr else done
+
+    done = wait_until(f"flotilla {words}", attempt, 120, 0.2)
+    check(done.returncode == code, f"{words}: {done.returncode}\n{done.stdout}{done.stderr}")
+    return done.stdout + done.stderr
+
+
+def deploy():
+    return flotilla("deploy", home / "shop" / "flotilla.yaml")
+
+
+def wait_environment(**wanted):
+    """Of an instance on each node."""
+    def has_it(instance):
+        host, port = instance["address"].split(":")
+        try:
+            return all(f"{name}={value}\n" in ask(int(port), "GET", "/env", host=host).text() for name, value in wanted.items())
+        except OSError:
+            return False
+
+    return fleet.wait_ready("shop", 3, has_it)
+
+
+def restart_servers(meanwhile):
+    for node in fleet.nodes:
+        check(node.stop() == 0, node.log()[-2000:])
+    for node in fleet.nodes:
+        meanwhile(node)
+        node.start()
+    fleet.wait_settled()
+
+
+def packed_files():
+    return [path for node in fleet.nodes for path in node.directory.glob("artifacts/*") if "." not in path.name]
+
+
+def a_directory_and_its_secrets_reach_every_instance():
+    shop = home / "shop"
+    (shop / "bin").mkdir(parents=True, exist_ok=True)
+    (shop / ("long" * 30)).write_text(f'#!/bin/sh\nexport FILE="$(cat "$KEY")"\n{RUN}\n')
+    (shop / ("long" * 30)).chmod(0o700)
+    (shop / "bin" / "start").symlink_to("../" + "long" * 30)
+    (shop / "data").write_bytes(os.urandom(1500000))
+    (shop / "left.out").touch()
+    (shop / "flotilla.yaml").write_text(json.dumps({
+        "name": "shop", "run": "exec bin/start", "dir": ".", "ignore": ["*.out"], "scale": {"min": 3}, "rollout": {**AT_ONCE, "batch": "100%"},
+        "env": {"DB": "secret:shop/db", "FIXED": "secret:shop/db#1"}, "files": {"KEY": "secret:shop/db"}}))
+    check("flotilla secret set shop/db" in flotilla("deploy", shop / "flotilla.yaml", code=1), "no word of the missing secret")
+    flotilla("secret", "set", "shop/db", given=VALUES[0] + "\n")
+    deploy()
+    wait_environment(DB=VALUES[0], FILE=VALUES[0])
+    packed = packed_files()[0]
+    check(hashlib.sha256(packed.read_bytes()).hexdigest() == packed.name, "its name is not its hash")
+    if shutil.which("zstd"):
+        names = subprocess.run(["tar", "--zstd", "-tf", packed], capture_output=True, text=True, check=True).stdout.split()
+        check(names == ["bin", "bin/start", "data", "flotilla.yaml", "long" * 30], str(names))
+
+
+def a_new_version_is_a_new_release():
+    flotilla("secret", "set", "shop/db", given=VALUES[1])
+    wait_environment(DB=VALUES[1], FIXED=VALUES[0], FILE=VALUES[1])
+    again = json.loads(flotilla("secret", "set", "shop/db", "--json", given=VALUES[1]))
+    check((again["version"], again["changed"], again["services"]) == (2, False, []), str(again))
+    check("shop" in flotilla("secret", "remove", "shop/db", code=1), "the refusal names no service")
+    flotilla("secret", "set", "other", given=VALUES[2])
+    flotilla("secret", "remove", "other")
+    check([row["path"] for row in json.loads(flotilla("secret", "list", "--json"))] == ["shop/db"], "another list")
+
+
+def what_is_refused_says_why():
+    node = fleet.any()
+    key = {"X-Flotilla-Key": (node.directory / "fleet.key").read_text().split()[0]}
+    for method, path, body, headers, status in [
+            ("PUT", "secrets/a", "x", {}, 403), ("DELETE", "secrets/a", None, {}, 403), ("POST", "artifacts/" + "0" * 64, None, {}, 403),
+            ("PUT", "secrets/a", "", key, 400), ("PUT", "secrets/a//b", "x", key, 400), ("PUT", "secrets/a", "x" * 65537, key, 413),
+            ("POST", "artifacts/0", None, key, 400), ("PUT", "artifacts/" + "0" * 64, "x", key, 400),
+            ("PUT", "artifacts/" + "0" * 64, None, {**key, "Content-Length": str(5 << 30)}, 413)]:
+        answer = ask(node.http, method, f"/v1/fleet/{path}", body, headers)
+        check(answer.status == status, f"{method} {path}: {answer.status} {answer.text()}")
+
+
+def secrets_outlive_a_rotation_and_a_restore_and_lost_files_are_sent_again():
+    def reloads():
+        return [node.log().count("secret_reloaded") for node in fleet.nodes]
+
+    for step in ("add", "switch", "drop"):
+        reloaded = reloads()
+        flotilla("secret", "rotate", home / "secret", step)
+        for node in fleet.nodes:
+            node.process.send_signal(signal.SIGHUP)
+        wait_until("all have read it", lambda: all(now > before for now, before in zip(reloads(), reloaded)))
+        wait_until("they are sealed anew", lambda: '"fault"' not in flotilla("secret", "list", "--json"), pause_s=0.2)
+    flotilla("snapshot", "save", fleet.root / "backup")
+    flotilla("secret", "set", "later", given=VALUES[2])
+    flotilla("snapshot", "restore", fleet.root / "backup")
+    check("later" not in flotilla("secret", "list"), "the restore has kept a later secret")
+
+    restart_servers(lambda node: [shutil.rmtree(node.directory / name) for name in ("artifacts", "releases")])
+    fleet.order("POST", "services/shop/restart")
+    fleet.wait_instance("shop", "it says what to do", lambda instance: "deploy the same files again" in instance.get("text", ""))
+    waiting = {instance["id"] for instance in fleet.wait("shop", "its instances", lambda service: service["instances"]) if instance["state"] == "ready"}
+    deploy()
+    fleet.wait_ready("shop", 3, lambda instance: instance["id"] not in waiting)
+    wait_environment(DB=VALUES[1], FIXED=VALUES[0])
+
+
+def no_value_is_on_any_disk():
+    for path in fleet.root.rglob("*"):
+        try:
+            content = path.read_bytes() if path.is_file() else b""
+        except FileNotFoundError:
+            continue
+        check(b"hush-" not in content, f"{path} has a value")
+
+
+CASES = [a_directory_and_its_secrets_reach_every_instance, a_new_version_is_a_new_release, what_is_refused_says_why,
+         secrets_outlive_a_rotation_and_a_restore_and_lost_files_are_sent_again, no_value_is_on_any_disk]
+
+
+def main():
+    global fleet, home
+    with tempfile.TemporaryDirectory() as name:
+        home = pathlib.Path(name)
+        flotilla("secret", "new", home / "secret")
+        with Fleet(sys.argv[1], flags=lambda number: {"secret_file": home / "secret"}) as fleet:
+            return run_cases([case for case in CASES if case.__name__ in sys.argv[2:] or len(sys.argv) == 2 or case is CASES[0]])
+
+
+if __name__ == "__main__":
+    sys.exit(main())
