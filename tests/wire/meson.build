@@ -56,6 +56,9 @@ test('wire_hostile', python, args: [files('hostile_test.py'), flotilla_exe], env
 # Services that fail, hang and come back.
 test('wire_breaker', python, args: [files('breaker_test.py'), flotilla_exe], env: wire_env, suite: 'wire',
   protocol: 'tap', timeout: 300)
+# Deployed services: requests that wait for them, shares of releases.
+test('wire_fleet_gateway', python, args: [files('fleet_gateway_test.py'), flotilla_exe], env: wire_env, suite: 'wire',
+  protocol: 'tap', timeout: 300)
 # The gateway's file: applied, explained, taken back.
 test('wire_gateway_file', python, args: [files('gateway_file_test.py'), flotilla_exe], env: wire_env, suite: 'wire',
   protocol: 'tap', timeout: 300)
