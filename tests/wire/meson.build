@@ -45,6 +45,7 @@ test('wire_http2', python, args: [files('http2_test.py'), flotilla_exe], env: wi
 test('wire_names', python, args: [files('names_test.py'), flotilla_exe], env: wire_env, suite: 'wire',
   protocol: 'tap', timeout: 300)
 # A running node is replaced by another process.
+test('wire_spawner', python, args: [files('spawner_test.py'), flotilla_exe], env: wire_env, suite: 'wire', protocol: 'tap', timeout: 300)
 test('wire_upgrade', python, args: [files('upgrade_test.py'), flotilla_exe], env: wire_env, suite: 'wire',
   protocol: 'tap', timeout: 300)
 # Data and nodes of the released version.

@@ -71,8 +71,8 @@ bool link_connect(struct shim *shim);
 void link_drop(struct shim_link **link);
 /* Starts the spawner if none runs, and watches it. ERR_FULL, ERR_IO. */
 ERR_CHECKED enum err link_spawner(struct shims *shims, struct err_note *note);
-/* Frees and calls on_closed, later, when the last link has gone. */
-void link_close_all(struct shims *shims);
+/* Calls on_warning later; once it closes, frees and calls on_closed when no link is left. */
+void link_call_soon(struct shims *shims);
 
 /* spawner.c: as link_spawner; when its socket has ended; what people should know, or "". */
 ERR_CHECKED enum err spawner_need(struct spawner *spawner, struct err_note *note);

@@ -142,6 +142,9 @@ enum err shims_open(const struct shims_cfg *cfg, struct shims **ret_shims, struc
         shims_close(shims, on_failed_shims_closed);
         return err;
     }
+    if (shims_warning(shims).len > 0) {
+        link_call_soon(shims);
+    }
     *ret_shims = shims;
     return ERR_OK;
 }
@@ -153,7 +156,7 @@ void shims_close(struct shims *shims, void (*on_closed)(void *self))
     }
     link_drop(&shims->spawner);
     shims->on_closed = on_closed;
-    link_close_all(shims);
+    link_call_soon(shims);
 }
 
 struct shim *shims_next(struct shims *shims, struct shim *after)

@@ -145,7 +145,7 @@ struct shims_cfg {
      * come to the end. */
     void (*on_change)(void *self, struct shim *shim);
     void (*on_probed)(void *self, struct shim *shim, const struct shim_probed *probed);
-    void (*on_warning)(void *self); /* shims_warning is another */
+    void (*on_warning)(void *self); /* shims_warning may be another; also for the first */
     void *self;
 };
 

@@ -68,7 +68,7 @@ static void on_shims_call(struct loop_call *call)
     }
 }
 
-void link_close_all(struct shims *shims)
+void link_call_soon(struct shims *shims)
 {
     loop_defer(shims->cfg.loop, &shims->call, on_shims_call);
 }
@@ -79,7 +79,7 @@ static void on_spawner_gone(struct shims *shims)
 {
     link_drop(&shims->spawner);
     spawner_lose(shims->cfg.spawner);
-    loop_defer(shims->cfg.loop, &shims->call, on_shims_call);
+    link_call_soon(shims);
 }
 
 enum err link_spawner(struct shims *shims, struct err_note *note)
@@ -244,7 +244,7 @@ static void hear_status(struct shim *shim, const struct wire_status *heard)
     shim->pause = 0;
     if ((heard->lacks & ~shims->lacks) != 0) {
         shims->lacks |= heard->lacks;
-        loop_defer(shims->cfg.loop, &shims->call, on_shims_call);
+        link_call_soon(shims);
     }
     shims->cfg.on_change(shims->cfg.self, shim);
 }
@@ -308,6 +308,6 @@ static void on_link_ready(struct loop_watch *watch, enum err err)
     mem_free(link);
     shims->links--;
     if (shims->on_closed != NULL) {
-        link_close_all(shims);
+        link_call_soon(shims);
     }
 }
