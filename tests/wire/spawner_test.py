@@ -33,8 +33,13 @@ def start(fleet, name, **file):
     return fleet.wait_ready(name, 1)[0]["pid"]
 
 
+def warning(node):
+    answer = ask(node.http, "GET", "/v1/fleet/nodes?stale")
+    return answer.json()["nodes"][0]["warning"] if answer.status == 200 else "no answer"
+
+
 def wait_warning(node, words):
-    wait_until(f"it warns: {words}", lambda: words in ask(node.http, "GET", "/v1/fleet/nodes?stale").text() and words in node.log())
+    wait_until(f"it warns: {words}", lambda: words in warning(node) and words in node.log())
 
 
 def the_spawner_is_handed_over_and_its_loss_is_told():
@@ -51,6 +56,7 @@ def the_spawner_is_handed_over_and_its_loss_is_told():
         first = start(fleet, "first", user="daemon")
         spawner = field(field(first, "PPid"), "PPid")
         check(field(spawner, "PPid") == node.process.pid, "its shim is not of the server's spawner")
+        lacks_nothing = "fleet_limited" not in node.log()  # in a container root may
         handle = os.pidfd_open(spawner)
 
         upgrade(fleet, node)
@@ -66,6 +72,12 @@ def the_spawner_is_handed_over_and_its_loss_is_told():
         upgrade(fleet, node)
         wait_warning(node, "had no spawner")
         check(not any(map(has_ended, (first, second, third))), "a service has ended")
+
+        node.stop()
+        node.start()
+        fleet.wait_leader()
+        fleet.remove("third")
+        wait_until("the warning goes", lambda: not warning(node) if lacks_nothing else "spawner" not in warning(node))
     return None
 
 

@@ -26,8 +26,8 @@ struct shims {
     struct list all;
     size_t links;
     struct shim_link *spawner; /* only to see its end */
-    uint32_t lacks;
-    struct loop_call call; /* on_warning, or at last on_closed */
+    uint32_t lacks;            /* of the shims that it has started */
+    struct loop_call call;     /* on_warning, or at last on_closed */
     void (*on_closed)(void *self);
     char warning[CLIENT_WARNING_MAX];
 };
@@ -45,6 +45,8 @@ struct shim {
     struct buf memo;
     struct shim_status status;
     struct buf text;
+    bool is_found;          /* another server has started it, perhaps with other rights */
+    uint32_t lacks;         /* of such a one */
     struct shim_link *link; /* to the shim, or to who sweeps; NULL: none */
     uint32_t sweeps;        /* begun; above 0: it is dead */
     bool is_swept;

@@ -80,6 +80,9 @@ void shim_forget(struct shim *shim)
     remove_shim_file(shim, CLIENT_SPOOL);
     remove_shim_file(shim, CLIENT_DOOR);
     remove_shim_file(shim, CLIENT_MEMO);
+    if ((shim->lacks & ~shim->shims->lacks) != 0) {
+        link_call_soon(shim->shims);
+    }
     free_shim(shim);
 }
 
@@ -99,6 +102,7 @@ static enum err find_shim(struct shims *shims, struct bytes file, struct err_not
         return ERR_OK;
     }
     struct shim *shim = add_shim(shims, name);
+    shim->is_found = true;
     int fd = client_open_file(shim, CLIENT_MEMO, O_RDONLY);
     enum err err = fd < 0 ? shims_failed(shims, note) : file_read_fd(fd, &shim->memo, note);
     wire_close(&fd);
@@ -168,12 +172,15 @@ struct shim *shims_next(struct shims *shims, struct shim *after)
 struct bytes shims_warning(struct shims *shims)
 {
     uint32_t lacks = shims->lacks;
+    LIST_FOREACH (link, &shims->all) {
+        lacks |= CONTAINER_OF(link, struct shim, in_all)->lacks;
+    }
     bool of_cgroups = (lacks & (WIRE_LACKS_FREEZER | WIRE_LACKS_MEMORY | WIRE_LACKS_CPU)) != 0;
     const char *const parts[] = {
         spawner_warning(shims->cfg.spawner),
-        of_cgroups
-            ? "cgroups are missing (start the server as root, or in a unit with Delegate=yes)"
-            : "",
+        of_cgroups ? "instances lack cgroups (start the server as root, or with Delegate=yes, and "
+                     "restart them)"
+                   : "",
         (lacks & WIRE_LACKS_MEMORY) != 0 ? "limit.memory is an rlimit of each process" : "",
         (lacks & WIRE_LACKS_CPU) != 0 ? "limits of CPU and pids do not hold" : "",
         (lacks & WIRE_LACKS_MOUNTS) != 0

@@ -242,8 +242,9 @@ static void hear_status(struct shim *shim, const struct wire_status *heard)
     status->text =
         buf_append(&shim->text, status->text) == ERR_OK ? buf_bytes(&shim->text) : bytes_of("", 0);
     shim->pause = 0;
-    if ((heard->lacks & ~shims->lacks) != 0) {
-        shims->lacks |= heard->lacks;
+    uint32_t *lacks = shim->is_found ? &shim->lacks : &shims->lacks;
+    if ((heard->lacks & ~*lacks) != 0) {
+        *lacks |= heard->lacks;
         link_call_soon(shims);
     }
     shims->cfg.on_change(shims->cfg.self, shim);
