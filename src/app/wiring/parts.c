@@ -283,6 +283,9 @@ static enum err start_supervisor(struct parts *parts, struct err_note *note)
                                              .intake = parts->intake,
                                              .gateway = parts->plan.gateway,
                                              .nats = parts->plan.nats.addr,
+                                             .http = parts->plan.http,
+                                             .eureka = parts->plan.eureka,
+                                             .zookeeper = parts->plan.zookeeper,
                                              .naming_path = parts->naming_path};
     return supervisor_start(parts->node, &parts->plan.fleet, &beside, &parts->supervisor);
 }

@@ -48,6 +48,9 @@ struct supervisor_beside {
     struct intake *intake;
     struct net_addr gateway; /* where these doors listen; len 0: there is none */
     struct net_addr nats;
+    struct net_addr http;
+    struct net_addr eureka;
+    struct net_addr zookeeper;
     const char *naming_path; /* the gateway's, before the name of a service */
 };
 

@@ -176,6 +176,26 @@ static const char *format_local_door(const struct net_addr *door, char dest[NET_
     return net_addr_format(door, dest);
 }
 
+struct needed_door {
+    const char *flag;
+    const struct net_addr *addr;
+};
+
+static struct needed_door door_of_need(const struct supervisor_beside *beside, struct bytes need)
+{
+    if (bytes_has_prefix(need, MANIFEST_QUEUE)) {
+        return (struct needed_door){"nats", &beside->nats};
+    }
+    if (!bytes_has_prefix(need, MANIFEST_REGISTRY)) {
+        return (struct needed_door){"gateway", &beside->gateway};
+    }
+    const struct bytes protocol = bytes_from(need, MANIFEST_REGISTRY.len);
+    return bytes_eq_str(protocol, "consul") ? (struct needed_door){"http", &beside->http}
+           : bytes_eq_str(protocol, "eureka")
+               ? (struct needed_door){"eureka", &beside->eureka}
+               : (struct needed_door){"zookeeper", &beside->zookeeper};
+}
+
 static void add_needed_urls(struct launch *launch)
 {
     const struct supervisor_beside *beside = &launch->it->supervisor->beside;
@@ -183,16 +203,20 @@ static void add_needed_urls(struct launch *launch)
     char addr[NET_ADDR_TEXT_MAX];
     for (uint32_t i = 0; i < needs.count; i++) {
         const struct bytes need = needs.at[i].name;
-        const bool is_queue = bytes_has_prefix(need, MANIFEST_QUEUE);
-        if ((is_queue ? beside->nats : beside->gateway).len == 0) {
+        const struct needed_door door = door_of_need(beside, need);
+        if (door.addr->len == 0) {
             launch->err = err_note_set(launch->note, ERR_UNSUPPORTED,
                                        "it needs %.*s, and this node has no --%s",
-                                       BYTES_PRINT(need), is_queue ? "nats" : "gateway");
-        } else if (is_queue) {
-            print_variable(launch, "QUEUE_URL=nats://%s", format_local_door(&beside->nats, addr));
+                                       BYTES_PRINT(need), door.flag);
+        } else if (bytes_has_prefix(need, MANIFEST_QUEUE)) {
+            print_variable(launch, "QUEUE_URL=nats://%s", format_local_door(door.addr, addr));
+        } else if (bytes_has_prefix(need, MANIFEST_REGISTRY)) {
+            print_variable(launch, "%.*s_ADDR=%s",
+                           BYTES_PRINT(bytes_from(need, MANIFEST_REGISTRY.len)),
+                           format_local_door(door.addr, addr));
         } else {
             print_variable(launch, "%.*s_URL=http://%s%s%.*s", BYTES_PRINT(need),
-                           format_local_door(&beside->gateway, addr), beside->naming_path,
+                           format_local_door(door.addr, addr), beside->naming_path,
                            BYTES_PRINT(need));
         }
     }

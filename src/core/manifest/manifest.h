@@ -22,6 +22,8 @@ enum {
 #define MANIFEST_SECRET BYTES_LITERAL("secret:")
 /* One of `needs` that begins so is a stream, and no service. */
 #define MANIFEST_QUEUE BYTES_LITERAL("queue:")
+/* And so the registry, in the protocol whose name follows. */
+#define MANIFEST_REGISTRY BYTES_LITERAL("registry:")
 
 enum manifest_listen {
     MANIFEST_LISTEN_PORT,    /* it binds $PORT itself */

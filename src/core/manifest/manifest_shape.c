@@ -54,6 +54,13 @@ static const char *only_secret_fault(struct bytes text)
 
 static const char *need_fault(struct bytes text)
 {
+    if (bytes_has_prefix(text, MANIFEST_REGISTRY)) {
+        const struct bytes protocol = bytes_from(text, MANIFEST_REGISTRY.len);
+        return bytes_eq_str(protocol, "consul") || bytes_eq_str(protocol, "eureka") ||
+                       bytes_eq_str(protocol, "zookeeper")
+                   ? NULL
+                   : "there are registry:consul, registry:eureka and registry:zookeeper";
+    }
     bool queue = bytes_has_prefix(text, MANIFEST_QUEUE);
     struct bytes name = bytes_from(text, queue ? MANIFEST_QUEUE.len : 0);
     return is_made_of(name, ROUTE_SERVICE_MAX, true, "-_.")
