@@ -79,9 +79,7 @@ if app_main.length() > 0
 endif
 
 # `flotilla dev --demo` looks for it beside the build directory or here.
-install_data('demo/hello.py', 'demo/time.js', 'demo/shop.py', 'demo/orders.py', 'demo/stock.py', 'demo/prices.py',
-  'demo/jetstream.py', 'demo/checkout.py', 'demo/billing.py',
-  install_dir: get_option('datadir') / 'flotilla' / 'demo')
+install_subdir('demo', install_dir: get_option('datadir') / 'flotilla', exclude_directories: '__pycache__')
 
 subdir('bench')
 

@@ -1,23 +1,24 @@
 #!/usr/bin/env python3
 """The demo's worker: takes orders from the queue, writes a bill for each, then acknowledges it. It may be killed at any moment.
 
-    python3 demo/billing.py --nats 127.0.0.1:4222
+    flotilla deploy demo/billing.yaml
 
 An order that it had in hand then is delivered again. A bill has the order's sequence as its id, so that none is stored twice.
 """
 
 import json
+import os
 import time
 
-from jetstream import AGAIN_S, Nats, arguments
+from jetstream import AGAIN_S, Nats
 
 SECOND = 10**9
 PULL_S = 2
 HOLD_S = 60
 STARTED_NS = time.time_ns()
+INSTANCE = os.environ["INSTANCE"]
 
-args = arguments("The demo's worker, a client of NATS.", "billing-1").parse_args()
-nats = Nats(args.nats)
+nats = Nats()
 
 
 def hold(message):
@@ -41,9 +42,9 @@ def bill(message):
         return
     if str(order).startswith("slow") and int(stored_ns) > STARTED_NS:
         hold(message)
-    nats.insist("bills.new", {"order": order, "by": args.id}, sequence)
+    nats.insist("bills.new", {"order": order, "by": INSTANCE}, sequence)
     nats.request(message.reply, b"+ACK")
-    print(f"{args.id} has billed order {json.dumps(order)}, at its delivery {deliveries}", flush=True)
+    print(f"{INSTANCE} has billed order {json.dumps(order)}, at its delivery {deliveries}", flush=True)
 
 
 nats.make_orders()

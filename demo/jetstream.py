@@ -1,7 +1,7 @@
 """As much of a NATS client as the demo's checkout and billing need: one request at a time. Real programs take a library: docs/queue.md."""
 
-import argparse
 import json
+import os
 import socket
 import sys
 import time
@@ -11,13 +11,6 @@ AGAIN_S = 0.1
 ANSWER_S = 1
 
 
-def arguments(about, name):
-    parser = argparse.ArgumentParser(description=about)
-    parser.add_argument("--id", default=name, help="name of this instance")
-    parser.add_argument("--nats", default="127.0.0.1:4222", help="servers, HOST:PORT,...")
-    return parser
-
-
 class Message:
     def __init__(self, reply, headers, data):
         self.reply, self.data = reply, data
@@ -25,10 +18,10 @@ class Message:
 
 
 class Nats:
-    """After any trouble, which is an OSError, the next call goes to the next server."""
+    """After any trouble, which is an OSError, the next call goes to the next of the servers that it has been told of."""
 
-    def __init__(self, servers):
-        self.servers, self.socket, self.lines = servers.split(","), None, None
+    def __init__(self):
+        self.servers, self.socket, self.lines = [os.environ["QUEUE_URL"].removeprefix("nats://")], None, None
         self.inbox = f"_INBOX.{uuid.uuid4().hex}"
 
     def connect(self):
@@ -57,7 +50,9 @@ class Nats:
                 return Message(words[2] if len(words) > 2 else None, body[:head], body[head:total])
             if verb == "PING":
                 self.socket.sendall(b"PONG\r\n")
-            elif verb != "INFO":
+            elif verb == "INFO":
+                self.servers += [server for server in json.loads(" ".join(words)).get("connect_urls", []) if server not in self.servers]
+            else:
                 raise OSError(" ".join([verb, *words]))
 
     def request(self, subject, data=b"", message_id=None, wait_s=0):

@@ -1,19 +1,20 @@
 #!/usr/bin/env python3
 """The shop's orders: a client of Consul. It registers with an HTTP check, and follows the others by blocking queries.
 
-    python3 demo/orders.py --id orders-1 --registry 127.0.0.1:8500
+    flotilla deploy demo/orders.yaml
 """
 
 from shop import HOST, Shop, done
 
 WAIT_S = 30
 
-shop = Shop("orders", "Consul", "127.0.0.1:8500")
+shop = Shop("orders", "Consul")
 indices = dict.fromkeys(shop.known, "0")
 
 
 def register():
-    check = {"HTTP": f"http://{HOST}:{shop.port}/name", "Interval": "1s", "Timeout": "1s", "Status": "passing"}
+    check = {"HTTP": f"http://{HOST}:{shop.port}/name", "Interval": "1s", "Timeout": "1s", "Status": "passing",
+             "DeregisterCriticalServiceAfter": "1m"}
     done(shop.registry, "PUT", "/v1/agent/service/register", {"ID": shop.id, "Name": shop.service, "Address": HOST, "Port": shop.port, "Check": check})
     shop.leaving.wait()
 

@@ -1,7 +1,7 @@
 #!/usr/bin/env python3
 """The shop's prices: a client of ZooKeeper, with Curator's layout. It is an ephemeral node, and watches the folders of the others.
 
-    python3 demo/prices.py --id prices-1 --registry 127.0.0.1:2181
+    flotilla deploy demo/prices.yaml
 
 While it has no session it keeps its last lists, as Curator's ServiceCache does. It speaks the few records that it needs itself, so that
 nothing has to be installed.
@@ -109,7 +109,7 @@ class Session:
         self.changed = False
 
 
-shop = Shop("prices", "ZooKeeper", "127.0.0.1:2181")
+shop = Shop("prices", "ZooKeeper")
 session = Session(shop.registry)
 
 

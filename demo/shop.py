@@ -1,20 +1,20 @@
 """What the three services of the demo's shop share: each answers "GET /" by calling the other two.
 
 orders.py finds them by Consul's protocol, stock.py by Eureka's, prices.py by ZooKeeper's. None of them knows that the others use another
-one, or anything of Flotilla. Each talks to one node, as a program does to the one on its machine, and calls from the list that it had last.
+one, or needs anything of Flotilla but three variables. Each talks to the node that runs it, and calls from the list that it had last.
 """
 
-import argparse
 import http.client
 import http.server
 import json
+import os
 import random
 import signal
 import sys
 import threading
 
 SERVICES = ("orders", "stock", "prices")
-HOST = "127.0.0.1"
+HOST, INSTANCE = os.environ["HOST"], os.environ["INSTANCE"]
 AGAIN_S = 0.5
 TROUBLE = (OSError, http.client.HTTPException)
 
@@ -62,12 +62,8 @@ class Handler(http.server.BaseHTTPRequestHandler):
 class Shop:
     """One instance. The client of its protocol fills `known`: for each other service, where its instances are, as HOST:PORT."""
 
-    def __init__(self, service, protocol, registry):
-        parser = argparse.ArgumentParser(description=f"The demo's service {service}, a client of {protocol}.")
-        parser.add_argument("--id", default=f"{service}-1", help="name of this instance")
-        parser.add_argument("--registry", default=registry, help=f"where {protocol} is, HOST:PORT")
-        args = parser.parse_args()
-        self.service, self.protocol, self.id, self.registry = service, protocol, args.id, args.registry
+    def __init__(self, service, protocol):
+        self.service, self.protocol, self.id, self.registry = service, protocol, INSTANCE, os.environ[f"{protocol.upper()}_ADDR"]
         self.known = {name: [] for name in SERVICES if name != service}
         self.leaving = threading.Event()
         for number in (signal.SIGTERM, signal.SIGINT):

@@ -1,7 +1,7 @@
 #!/usr/bin/env python3
 """The shop's stock: a client of Eureka. It sends heartbeats, registers when one is answered with 404, and fetches the whole registry.
 
-    python3 demo/stock.py --id stock-1 --registry 127.0.0.1:8761
+    flotilla deploy demo/stock.yaml
 """
 
 from shop import HOST, Shop, ask, done
@@ -9,7 +9,7 @@ from shop import HOST, Shop, ask, done
 EVERY_S = 1
 LEASE_S = 10
 
-shop = Shop("stock", "Eureka", "127.0.0.1:8761")
+shop = Shop("stock", "Eureka")
 APP = f"/eureka/apps/{shop.service.upper()}"
 INSTANCE = {"instanceId": shop.id, "app": shop.service.upper(), "vipAddress": shop.service, "hostName": HOST, "ipAddr": HOST,
             "port": {"$": shop.port, "@enabled": "true"}, "status": "UP",

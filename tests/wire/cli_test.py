@@ -294,7 +294,9 @@ def dev_stops_everything_on_sigterm():
 
 def the_demo_takes_its_tour_with_a_cut():
     done = subprocess.run([PROGRAM, "dev", "--demo", "--exit-after", "1", "--port-base", str(BASE)], capture_output=True, text=True, timeout=200)
-    assert done.returncode == 0 and all(text in done.stdout for text in ("[ok] healed", "21 bills for 21", "40 bills for 40", "All held.")), done.stdout + done.stderr
+    said = ("[ok] a broken release", "[ok] healed", "21 bills for 21", "40 bills for 40", "All held.")
+    assert done.returncode == 0 and all(text in done.stdout for text in said), done.stdout + done.stderr
+    assert re.search(r"hello +2 +2 +AP +fleet\n +orders +2 +2 +CP +consul\n", done.stdout), "each is registered once: " + done.stdout
 
 
 DEV = subprocess.Popen([PROGRAM, "dev", "--nodes", "3", "--data", DIR, "--port-base", str(BASE)],

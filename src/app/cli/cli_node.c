@@ -76,10 +76,9 @@ int cli_upgrade(const struct cli_call *call)
 int cli_dev(const struct cli_call *call)
 {
     struct dev_options options = DEV_OPTIONS_DEFAULT;
-    struct flag_words words;
     struct err_note note = {{0}};
     int code = CLIENT_OK;
-    if (!cli_read(call, &options, 0, 0, &words, &code)) {
+    if (!cli_read(call, &options, 0, FLAGS_WORDS_MAX, &options.files, &code)) {
         return code;
     }
     return dev_check(&options, &note) == ERR_OK ? dev_run(&options)

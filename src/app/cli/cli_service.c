@@ -45,7 +45,7 @@ static int print_services(const struct cli_work *work, const json_t *services)
 {
     static const char *const HEADINGS[] = {"SERVICE", "INSTANCES", "PASSING", "MODE", "PROTOCOL"};
     static const char *const MODES[] = {"AP", "CP", NULL};
-    static const char *const PROTOCOLS[] = {"consul", "eureka", "zookeeper", NULL};
+    static const char *const PROTOCOLS[] = {"consul", "eureka", "zookeeper", "fleet", NULL};
     struct grid grid;
     grid_init(&grid, 5, HEADINGS);
     for (size_t i = 0; i < json_array_size(services); i++) {

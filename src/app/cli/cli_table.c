@@ -257,15 +257,18 @@ static const struct flag FLAGS_IMPORT_REGISTRY[] = {
 #define NO_FLAGS &(const struct flag_table){NULL, 0}
 
 static const struct cli_command COMMANDS[] = {
-    {"dev", "", "run a cluster of real nodes on this machine",
+    {"dev", "[FILE...]", "run a cluster of real nodes on this machine",
      "Every node is a process of its own, with its files in DIR/nK/: its data, flotilla.pid,\n"
      "flotilla.log, access.log (of the gateway).\n"
      "Node k listens on the base ports + 10*(k-1): 8500 HTTP API and Consul API, 8080 gateway,\n"
      "2181 ZooKeeper, 8761 Eureka, 3100 Loki, 5514 syslog, 8300 other nodes.\n"
+     "Each FILE is deployed after the start, as by flotilla deploy. Services run on when a node\n"
+     "dies, and end with flotilla dev, however that ends; with --data they come back with it.\n"
      "Ctrl-C stops everything in order; a node that dies is started again.\n"
      "SIGHUP replaces the nodes' processes by new ones, one after the other, and no request fails: after\n"
      "a build they run the new program.\n",
      "  flotilla dev --nodes 3 --demo\n"
+     "  flotilla dev --nodes 1 shop/flotilla.yaml       the file that a cluster runs, too\n"
      "  flotilla dev --nodes 3 --data ./cluster         keeps the data\n"
      "  flotilla dev --nodes 3 --demo --exit-after 20   takes the tour by itself; 0: all held\n"
      "  kill -9 $(cat ./cluster/n1/flotilla.pid)        what it is made to survive\n",

@@ -10,7 +10,6 @@
 #include "secret/secret.h"
 
 #include <errno.h>
-#include <ftw.h>
 #include <limits.h>
 #include <signal.h>
 #include <stdio.h>
@@ -39,9 +38,7 @@ enum {
     PORT_PEER = 300,
     PORT_STEP = 10, /* from node to node */
     ORDERS_MAX = 8,
-    PATIENCE_SERVICES_S = 3,
-    PATIENCE_NODES_S = 15,
-    REMOVE_DEPTH = 16
+    PATIENCE_S = 15
 };
 
 const struct dev_options DEV_OPTIONS_DEFAULT = {
@@ -53,17 +50,18 @@ static const struct flag FLAGS[] = {
      offsetof(struct dev_options, nodes)},
     {"data", FLAG_TEXT, "DIR", "where the data is kept (default a fresh directory, removed at the"
      " end)", offsetof(struct dev_options, data)},
-    {"demo", FLAG_SWITCH, NULL, "start small services, and routes to them",
+    {"demo", FLAG_SWITCH, NULL, "deploy small services, and routes to them",
      offsetof(struct dev_options, demo)},
     {"exit-after", FLAG_SECONDS, "SECONDS", "stop by itself; with --demo the tour is taken before",
      offsetof(struct dev_options, exit_after_s)},
     {"no-secret", FLAG_SWITCH, NULL, "connections between the nodes in the clear, without TLS",
      offsetof(struct dev_options, no_secret)},
-    {"no-restart", FLAG_SWITCH, NULL, "leave dead what dies",
+    {"no-restart", FLAG_SWITCH, NULL, "leave dead a node that dies",
      offsetof(struct dev_options, no_restart)},
     {"port-base", FLAG_NUMBER, "N", "HTTP is N+500, gateway N+80, peers N+300, ZooKeeper N+181,"
-     " Eureka N+261, DNS N+400, NATS N+122 and N+222, Loki N+103, syslog N+414 (default 8000, with"
-     " ZooKeeper at 2181, Eureka at 8761, DNS at 8600, NATS at 4222, Loki at 3100, syslog at 5514)",
+     " Eureka N+261, DNS N+400, NATS N+122 and N+222, Loki N+103, syslog N+414, services N+1 to"
+     " N+79 (default 8000, with ZooKeeper at 2181, Eureka at 8761, DNS at 8600, NATS at 4222, Loki"
+     " at 3100, syslog at 5514, services from 20000)",
      offsetof(struct dev_options, port_base)},
     {"loop", FLAG_TEXT, "BACKEND", "auto, uring or epoll (default auto)",
      offsetof(struct dev_options, loop)},
@@ -100,6 +98,12 @@ enum err dev_check(const struct dev_options *options, struct err_note *note)
     if (loop_backend_parse(bytes_of_str(options->loop), &backend) != ERR_OK) {
         return err_note_set(note, ERR_BAD_INPUT, "--loop: \"%s\" is not auto, uring or epoll",
                             options->loop);
+    }
+    for (size_t i = 0; i < options->files.count; i++) {
+        if (access(options->files.at[i], R_OK) != 0) {
+            return err_note_set(note, ERR_BAD_INPUT, "the service file %s: %s",
+                                options->files.at[i], strerrordesc_np(errno));
+        }
     }
     return ERR_OK;
 }
@@ -227,35 +231,27 @@ static enum err choose_place(struct dev *dev, uint32_t number, struct err_note *
     return err == ERR_OK ? make_dir(place->dir, note) : err;
 }
 
-static int remove_one(const char *path, const struct stat *st, int type, struct FTW *ftw)
-{
-    (void)st;
-    (void)type;
-    (void)ftw;
-    return remove(path);
-}
-
 /* ---- stopping -------------------------------------------------------------------------------- */
 
-static bool any_runs(const struct dev *dev, enum dev_kind kind)
+static bool any_runs(const struct dev *dev)
 {
     for (uint32_t i = 0; i < dev->child_count; i++) {
         const struct dev_child *child = &dev->children[i];
-        if (child->kind == kind && (child->running || child->before != NULL)) {
+        if (child->running || child->before != NULL) {
             return true;
         }
     }
     return false;
 }
 
-static void signal_all(struct dev *dev, enum dev_kind kind, int signal)
+static void signal_all(struct dev *dev, int signal)
 {
     for (uint32_t i = 0; i < dev->child_count; i++) {
         struct dev_child *child = &dev->children[i];
-        if (child->kind == kind && child->running) {
+        if (child->running) {
             process_signal(&child->run->process, signal);
         }
-        if (child->kind == kind && child->before != NULL) {
+        if (child->before != NULL) {
             process_signal(&child->before->process, SIGKILL); /* it has no data any more */
         }
     }
@@ -263,29 +259,13 @@ static void signal_all(struct dev *dev, enum dev_kind kind, int signal)
 
 static void on_patience_ends(struct loop_timer *timer)
 {
-    struct dev *dev = CONTAINER_OF(timer, struct dev, patience);
-    enum dev_kind kind = dev->phase == DEV_STOPPING_SERVICES ? DEV_SERVICE : DEV_NODE;
-    (void)fprintf(stderr, "flotilla dev: some %s do not stop: killed\n",
-                  kind == DEV_SERVICE ? "services" : "nodes");
-    signal_all(dev, kind, SIGKILL);
-}
-
-static void begin_phase(struct dev *dev, enum dev_phase phase)
-{
-    dev->phase = phase;
-    bool services = phase == DEV_STOPPING_SERVICES;
-    signal_all(dev, services ? DEV_SERVICE : DEV_NODE, SIGTERM);
-    loop_timer_set(dev->loop, &dev->patience,
-                   loop_now(dev->loop) + CLK_S(services ? PATIENCE_SERVICES_S : PATIENCE_NODES_S),
-                   on_patience_ends);
+    (void)fprintf(stderr, "flotilla dev: some nodes do not stop: killed\n");
+    signal_all(CONTAINER_OF(timer, struct dev, patience), SIGKILL);
 }
 
 void dev_stop_goes_on(struct dev *dev)
 {
-    if (dev->phase == DEV_STOPPING_SERVICES && !any_runs(dev, DEV_SERVICE)) {
-        begin_phase(dev, DEV_STOPPING_NODES);
-    }
-    if (dev->phase == DEV_STOPPING_NODES && !any_runs(dev, DEV_NODE)) {
+    if (dev->phase == DEV_STOPPING && !any_runs(dev)) {
         dev->phase = DEV_STOPPED;
         loop_timer_cancel(dev->loop, &dev->patience);
         loop_stop(dev->loop);
@@ -302,7 +282,10 @@ void dev_stop(struct dev *dev, int exit_code)
     for (uint32_t i = 0; i < dev->child_count; i++) {
         loop_timer_cancel(dev->loop, &dev->children[i].restart);
     }
-    begin_phase(dev, DEV_STOPPING_SERVICES);
+    dev->phase = DEV_STOPPING;
+    signal_all(dev, SIGTERM);
+    loop_timer_set(dev->loop, &dev->patience, loop_now(dev->loop) + CLK_S(PATIENCE_S),
+                   on_patience_ends);
     dev_stop_goes_on(dev);
 }
 
@@ -332,8 +315,7 @@ static void on_signal(struct process_signals *signals, int signal)
         return;
     }
     if (dev->phase != DEV_RUNNING) { /* the user has asked twice */
-        signal_all(dev, DEV_SERVICE, SIGKILL);
-        signal_all(dev, DEV_NODE, SIGKILL);
+        signal_all(dev, SIGKILL);
         return;
     }
     (void)printf("\nStopping ...\n");
@@ -368,13 +350,9 @@ static void execute(struct dev *dev, const struct dev_order *order)
         return;
     } else if (order->kind == DEV_ORDER_START) {
         dev_start(child);
-    } else if (order->kind == DEV_ORDER_SIGNAL) {
+    } else {
         child->held = true;
         process_signal(&child->run->process, order->signal);
-    } else {
-        for (uint32_t i = dev->node_count; i < dev->child_count; i++) {
-            dev_start(&dev->children[i]);
-        }
     }
 }
 
@@ -431,9 +409,9 @@ static enum err prepare(struct dev *dev, struct err_note *note)
         err = dev_child_node(dev, i, note);
     }
     if (err == ERR_OK && dev->options.demo) {
-        err = dev_child_services(dev, note);
+        err = dev_demo_find(dev, note);
     }
-    return err;
+    return err == ERR_OK ? dev_sweep_arm(dev, note) : err;
 }
 
 static enum err begin(struct dev *dev, struct err_note *note)
@@ -488,9 +466,7 @@ static void end(struct dev *dev, bool guided)
     for (uint32_t i = 0; i < dev->child_count; i++) {
         arena_done(&dev->children[i].texts);
     }
-    if (dev->dir_is_temporary) {
-        (void)nftw(dev->dir, remove_one, REMOVE_DEPTH, FTW_DEPTH | FTW_PHYS);
-    }
+    dev_sweep(dev);
 }
 
 int dev_run(const struct dev_options *options)

@@ -1,4 +1,4 @@
-/* The processes of a dev run: what they are started with, and what happens when one ends. */
+/* The nodes of a dev run: what they are started with, and what happens when one ends. */
 #include "check/check.h"
 #include "dev/dev_priv.h"
 #include "mem/mem.h"
@@ -6,14 +6,13 @@
 #include <signal.h>
 #include <stdarg.h>
 #include <stdio.h>
-#include <stdlib.h>
 #include <string.h>
-#include <unistd.h>
 
 enum {
     TEXTS_CHUNK = 2048,
     TEXTS_MAX = 16 * 1024,
-    BACKOFF_MS = 250, /* doubled with every quick death */
+    SERVICE_PORTS = 79, /* between the base and the first gateway */
+    BACKOFF_MS = 250,   /* doubled with every quick death */
     BACKOFF_DOUBLINGS_MAX = 5,
     QUICK_S = 10,       /* who lives longer begins with the shortest back-off again */
     FIRST_MOMENTS_S = 3 /* who fails in them at its first start was started wrongly */
@@ -42,12 +41,11 @@ static void add(struct dev_child *child, const char *format, ...)
     child->argv[at] = copy;
 }
 
-static struct dev_child *new_child(struct dev *dev, enum dev_kind kind, const char *name)
+static struct dev_child *new_child(struct dev *dev, const char *name)
 {
-    CHECK(dev->child_count < DEV_CHILDREN_MAX);
+    CHECK(dev->child_count < DEV_NODES_MAX);
     struct dev_child *child = &dev->children[dev->child_count++];
     child->dev = dev;
-    child->kind = kind;
     child->run = &child->runs[0];
     child->runs[0].child = child;
     child->runs[1].child = child;
@@ -67,7 +65,7 @@ enum err dev_child_node(struct dev *dev, uint32_t number, struct err_note *note)
                        dev->places[i].peer);
     }
     const struct dev_place *place = &dev->places[number];
-    struct dev_child *child = new_child(dev, DEV_NODE, name);
+    struct dev_child *child = new_child(dev, name);
     char output[sizeof(child->output)]; /* beside: both paths lie in the same object */
     if (snprintf(output, sizeof(output), "%s/flotilla.log", place->dir) >= (int)sizeof(output)) {
         return err_note_set(note, ERR_FULL, "the path of the data directory is too long");
@@ -92,150 +90,18 @@ enum err dev_child_node(struct dev *dev, uint32_t number, struct err_note *note)
     if (dev->secret_file[0] != '\0') {
         add(child, "--secret-file=%s", dev->secret_file);
     }
+    /* So what is spread over zones is on both sides when the last node is cut off. */
+    add(child, "--labels=zone=%c", number + 1 < dev->node_count ? 'a' : 'b');
+    if (dev->options.port_base != DEV_OPTIONS_DEFAULT.port_base) {
+        const unsigned base = (unsigned)dev->options.port_base;
+        add(child, "--fleet-ports=%u-%u", base + 1, base + SERVICE_PORTS);
+    }
     add(child, "--loop=%s", dev->options.loop);
     add(child, "--edges=%llu", (unsigned long long)dev->options.edges);
     add(child, "--log-level=%s", dev->options.log_level);
     add(child, "--access-log=%s/access.log", place->dir);
     add(child, "--dev-cuts=%s/" DEV_CUTS, dev->dir);
     add(child, "--take-over"); /* when it is replaced; else there is nobody */
-    return ERR_OK;
-}
-
-/* ---- the demo's services --------------------------------------------------------------------- */
-
-/* Whether PATH has a program of this name. */
-static bool is_installed(const char *name)
-{
-    const char *path = getenv("PATH");
-    struct bytes rest = bytes_of_str(path == NULL ? "/usr/bin:/bin" : path);
-    while (rest.len > 0) {
-        size_t colon = bytes_find(rest, ':');
-        char file[DEV_PATH_MAX];
-        int len =
-            snprintf(file, sizeof(file), "%.*s/%s", (int)colon, (const char *)rest.data, name);
-        if (len > 0 && (size_t)len < sizeof(file) && access(file, X_OK) == 0) {
-            return true;
-        }
-        rest = bytes_from(rest, colon < rest.len ? colon + 1 : colon);
-    }
-    return false;
-}
-
-/* Beside the build directory, or where make install puts it. */
-static enum err find_demo(struct dev *dev, struct err_note *note)
-{
-    static const char *const PLACES[] = {"/../demo", "/../share/flotilla/demo"};
-    const char *slash = strrchr(dev->exe, '/');
-    int len = slash == NULL ? 0 : (int)(slash - dev->exe);
-    for (size_t i = 0; i < sizeof(PLACES) / sizeof(PLACES[0]); i++) {
-        char dir[sizeof(dev->demo_dir)];
-        char file[sizeof(dir) + 16];
-        int needed = snprintf(dir, sizeof(dir), "%.*s%s", len, dev->exe, PLACES[i]);
-        (void)snprintf(file, sizeof(file), "%s/hello.py", dir);
-        if (needed < (int)sizeof(dir) && access(file, R_OK) == 0) {
-            memcpy(dev->demo_dir, dir, sizeof(dir));
-            return ERR_OK;
-        }
-    }
-    return err_note_set(
-        note, ERR_NOT_FOUND,
-        "--demo: hello.py is neither in ../demo nor in ../share/flotilla/demo of %s", dev->exe);
-}
-
-static struct dev_child *new_service(struct dev *dev, const char *name, const char *interpreter,
-                                     const char *script)
-{
-    struct dev_child *child = new_child(dev, DEV_SERVICE, name);
-    (void)snprintf(child->output, sizeof(child->output), "%.200s/%s.log", dev->dir, name);
-    add(child, "%s", interpreter);
-    if (strcmp(interpreter, "python3") == 0) {
-        add(child, "-B"); /* it leaves no files beside the script */
-    }
-    add(child, "%.200s/%s", dev->demo_dir, script);
-    add(child, "--id");
-    add(child, "%s", name);
-    return child;
-}
-
-static void add_service(struct dev *dev, const char *name, const char *interpreter,
-                        const char *script)
-{
-    struct dev_child *child = new_service(dev, name, interpreter, script);
-    add(child, "--api");
-    /* All nodes: whichever answers takes the registration. */
-    char api[DEV_NODES_MAX * DEV_ADDR_MAX] = "";
-    for (uint32_t i = 0; i < dev->node_count; i++) {
-        size_t len = strlen(api);
-        (void)snprintf(api + len, sizeof(api) - len, "%s%s", i == 0 ? "" : ",",
-                       dev->places[i].http);
-    }
-    add(child, "%s", api);
-}
-
-/* That of this node, or of the next that has it; NULL: none has. */
-static const char *eureka_near(const struct dev *dev, uint32_t node)
-{
-    for (uint32_t i = 0; i < dev->node_count; i++) {
-        const char *addr = dev->places[(node + i) % dev->node_count].eureka;
-        if (strcmp(addr, "off") != 0) {
-            return addr;
-        }
-    }
-    return NULL;
-}
-
-/* Each instance knows one node: the first or the last. */
-static void add_shop(struct dev *dev)
-{
-    dev->shop_sides = eureka_near(dev, 0) == NULL ? 0 : dev->node_count == 1 ? 1 : DEV_SHOP_SIDES;
-    for (uint32_t side = 0; side < dev->shop_sides; side++) {
-        uint32_t node = side == 0 ? 0 : dev->node_count - 1;
-        const char *const registries[DEV_SHOP_SERVICES] = {
-            dev->places[node].http, eureka_near(dev, node), dev->places[node].zookeeper};
-        for (size_t i = 0; i < DEV_SHOP_SERVICES; i++) {
-            char name[16];
-            char script[16];
-            (void)snprintf(name, sizeof(name), "%s-%c", DEV_SHOP[i], (char)('1' + side));
-            (void)snprintf(script, sizeof(script), "%s.py", DEV_SHOP[i]);
-            add(new_service(dev, name, "python3", script), "--registry=%s", registries[i]);
-        }
-    }
-}
-
-static void add_queue(struct dev *dev)
-{
-    char servers[DEV_SERVERS_MAX];
-    if (!dev_queue_servers(dev, servers)) {
-        return;
-    }
-    struct dev_child *checkout = new_service(dev, "checkout-1", "python3", "checkout.py");
-    add(checkout, "--nats=%s", servers);
-    add(checkout, "--registry=%s", dev->places[0].http);
-    dev->worker = dev->child_count;
-    add(new_service(dev, "billing-1", "python3", "billing.py"), "--nats=%s", servers);
-}
-
-enum err dev_child_services(struct dev *dev, struct err_note *note)
-{
-    enum err err = find_demo(dev, note);
-    if (err != ERR_OK) {
-        return err;
-    }
-    if (!is_installed("python3")) {
-        return err_note_set(note, ERR_NOT_FOUND,
-                            "--demo: its services need python3, which is not "
-                            "installed");
-    }
-    dev->has_node_js = is_installed("node");
-    add_service(dev, "hello-1", "python3", "hello.py");
-    add_service(dev, "hello-2", "python3", "hello.py");
-    add_service(dev, "time-1", dev->has_node_js ? "node" : "python3",
-                dev->has_node_js ? "time.js" : "hello.py");
-    if (!dev->has_node_js) {
-        add(&dev->children[dev->child_count - 1], "--service=time");
-    }
-    add_shop(dev);
-    add_queue(dev);
     return ERR_OK;
 }
 

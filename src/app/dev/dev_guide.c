@@ -17,8 +17,7 @@ enum {
     ASK_TIMEOUT_MS = 2000,
     POLL_MS = 50,
     COMMAND_MAX = 1024,
-    STATUS_AGE_MS = 100, /* a node's status is up to 50 ms old: so they all show the same */
-    WORDS_MAX = 24
+    STATUS_AGE_MS = 100 /* a node's status is up to 50 ms old: so they all show the same */
 };
 
 /* ---- small tools ----------------------------------------------------------------------------- */
@@ -46,8 +45,8 @@ bool dev_sleep(struct dev *dev, unsigned ms)
     return false;
 }
 
-unsigned dev_ask(const char *addr, bool put, const char *target, const char *body, char *answer,
-                 size_t answer_size)
+static enum err ask_door(const char *addr, bool put, const char *target, const char *body,
+                         struct http_reply *ret_reply)
 {
     struct http_call call = {
         .method = put ? HTTP1_METHOD_PUT : HTTP1_METHOD_GET,
@@ -55,17 +54,35 @@ unsigned dev_ask(const char *addr, bool put, const char *target, const char *bod
         .body = body == NULL ? (struct bytes){NULL, 0} : bytes_of_str(body),
         .timeout = CLK_MS(ASK_TIMEOUT_MS),
     };
-    struct http_reply reply;
     enum err err = net_addr_parse(bytes_of_str(addr), &call.addr);
     CHECK(err == ERR_OK);
+    return http_call(&call, ret_reply, NULL);
+}
+
+unsigned dev_ask(const char *addr, bool put, const char *target, const char *body, char *answer,
+                 size_t answer_size)
+{
+    struct http_reply reply;
     answer[0] = '\0';
-    if (http_call(&call, &reply, NULL) != ERR_OK) {
+    if (ask_door(addr, put, target, body, &reply) != ERR_OK) {
         return 0;
     }
     unsigned status = reply.status;
     (void)snprintf(answer, answer_size, "%.*s", BYTES_PRINT(buf_bytes(&reply.body)));
     http_reply_done(&reply);
     return status;
+}
+
+json_t *dev_ask_json(const char *addr, const char *target)
+{
+    struct http_reply reply;
+    json_t *json = NULL;
+    if (ask_door(addr, false, target, NULL, &reply) != ERR_OK) {
+        return NULL;
+    }
+    bool is_json = reply.status == 200 && client_parse(buf_bytes(&reply.body), &json) == ERR_OK;
+    http_reply_done(&reply);
+    return is_json ? json : NULL;
 }
 
 /* The answer is a peer address in quotes; empty quotes: nobody leads. */
@@ -151,100 +168,20 @@ static void show_places(struct dev *dev, int leader)
     (void)fflush(stdout);
 }
 
-/* Splits at spaces, into at most max - 1 words and a NULL. */
-static void split(char *text, const char **words, size_t max)
-{
-    size_t count = 0;
-    char *rest = NULL;
-    for (char *word = strtok_r(text, " ", &rest); word != NULL && count + 1 < max;
-         word = strtok_r(NULL, " ", &rest)) {
-        words[count++] = word;
-    }
-    words[count] = NULL;
-}
-
-struct command {
-    struct process process;
-    bool ended;
-};
-
-static void on_command_ended(struct process *process, int exit_code, int signal)
-{
-    (void)exit_code;
-    (void)signal;
-    CONTAINER_OF(process, struct command, process)->ended = true;
-}
-
-/* Runs it to its end, with its output in a file. ERR_OK also when the program says that it failed:
- * that is shown. */
-static enum err run_command(const char *const *argv, const char *output, struct err_note *note)
-{
-    struct loop_config cfg = {.backend = LOOP_BACKEND_EPOLL, .recv_chunks = 2};
-    struct command command = {.ended = false};
-    struct process_spec spec = {.argv = argv, .output_path = output, .die_with_parent = true};
-    struct loop *loop = NULL;
-    enum err err = loop_new(&cfg, &loop, note);
-    if (err != ERR_OK) {
-        return err;
-    }
-    err = process_spawn(&command.process, loop, &spec, on_command_ended, note);
-    while (err == ERR_OK && !command.ended) {
-        loop_turn(loop, CLK_NEVER);
-    }
-    loop_free(loop);
-    return err;
-}
-
-static void show_file(const char *path)
-{
-    char line[512];
-    FILE *file = fopen(path, "re");
-    while (file != NULL && fgets(line, sizeof(line), file) != NULL) {
-        (void)printf("    %s%s", line, strchr(line, '\n') == NULL ? "\n" : "");
-    }
-    if (file != NULL) {
-        (void)fclose(file);
-    }
-    (void)unlink(path);
-}
-
-/* Shows a command with what it prints. */
-static void show_command(const struct dev *dev, const char *program, const char *words)
-{
-    char text[COMMAND_MAX];
-    char output[DEV_PATH_MAX];
-    const char *argv[WORDS_MAX] = {program};
-    struct err_note note = {{0}};
-    (void)snprintf(text, sizeof(text), "%s", words);
-    (void)snprintf(output, sizeof(output), "%.200s/command.out", dev->dir);
-    split(text, argv + 1, WORDS_MAX - 1);
-    (void)printf("  $ %s %s\n", program, words);
-    if (run_command(argv, output, &note) == ERR_OK) {
-        show_file(output);
-    } else {
-        (void)printf("    (cannot be run: %s)\n", note.text);
-    }
-    (void)printf("\n");
-    (void)fflush(stdout);
-}
-
 /* The program as the user called it; --addr is needed away from the usual ports only. */
-static void show_flotilla(const struct dev *dev, const char *words, uint32_t node)
+static void show_flotilla(struct dev *dev, const char *words, uint32_t node)
 {
     char text[COMMAND_MAX];
     bool plain = node == 0 && strcmp(dev->places[0].http, CLIENT_ADDR_DEFAULT) == 0;
     (void)snprintf(text, sizeof(text), "%s%s%s", words, plain ? "" : " --addr ",
                    plain ? "" : dev->places[node].http);
-    show_command(dev, program_invocation_name, text);
+    dev_command_show(dev, program_invocation_name, text);
 }
 
 static bool groups_serve(struct dev *dev)
 {
-    char answer[8192];
-    json_t *status = NULL;
-    if (dev_ask(dev->places[0].http, false, "/v1/flotilla/status", NULL, answer, sizeof(answer)) !=
-            200 ||
-        client_parse(bytes_of_str(answer), &status) != ERR_OK) {
+    json_t *status = dev_ask_json(dev->places[0].http, "/v1/flotilla/status");
+    if (status == NULL) {
         return false;
     }
     const json_t *groups = json_object_get(status, "groups");
@@ -276,8 +213,8 @@ static void show_commands(struct dev *dev)
     show_flotilla(dev, dev->options.demo ? "services" : "members", 0);
     if (dev->options.demo && access("/usr/bin/curl", X_OK) == 0) {
         (void)snprintf(words, sizeof(words), "-s http://%s/{,time%s}", dev->places[0].gateway,
-                       dev->shop_sides > 0 ? ",orders,stock,prices" : "");
-        show_command(dev, "curl", words);
+                       dev->has_shop ? ",orders,stock,prices" : "");
+        dev_command_show(dev, "curl", words);
     } else {
         show_flotilla(dev, "route ls", 0);
     }
@@ -302,7 +239,7 @@ static void show_killing(struct dev *dev)
 static void show_ordering(const struct dev *dev)
 {
     bool plain = strcmp(dev->places[0].http, CLIENT_ADDR_DEFAULT) == 0;
-    if (dev->worker == 0) {
+    if (!dev->has_queue) {
         return;
     }
     (void)printf("Place an order, and see its bill (docs/queue.md):\n\n"
@@ -315,7 +252,7 @@ static void show_ordering(const struct dev *dev)
 static void show_cutting(const struct dev *dev)
 {
     char base[32] = "";
-    if (dev->shop_sides < DEV_SHOP_SIDES) {
+    if (!dev->has_shop || dev->node_count == 1) {
         return;
     }
     if (dev->options.port_base != DEV_OPTIONS_DEFAULT.port_base) {
@@ -329,107 +266,35 @@ static void show_cutting(const struct dev *dev)
     (void)fflush(stdout);
 }
 
+static void show_deploying(const struct dev *dev)
+{
+    const char *program = program_invocation_name;
+    char addr[DEV_ADDR_MAX + 8] = "";
+    if (!dev->options.demo) {
+        return;
+    }
+    if (strcmp(dev->places[0].http, CLIENT_ADDR_DEFAULT) != 0) {
+        (void)snprintf(addr, sizeof(addr), " --addr %s", dev->places[0].http);
+    }
+    (void)printf(
+        "See what runs, scale it, and have a broken release taken back (docs/fleet.md):\n\n"
+        "  %s ps%s\n  %s scale hello 4%s\n"
+        "  %s deploy %s/hello-broken.yaml --force%s   # while requests go to /\n\n",
+        program, addr, program, addr, program, dev->demo_dir, addr);
+    (void)fflush(stdout);
+}
+
 static void show_end(const struct dev *dev)
 {
+    if (atomic_load(&dev->stopping)) {
+        return;
+    }
     if (dev->dir_is_temporary) {
         (void)printf("Ctrl-C stops everything and deletes the data; --data DIR keeps it.\n");
     } else {
         (void)printf("Ctrl-C stops everything; the data stays in %s.\n", dev->dir);
     }
     (void)fflush(stdout);
-}
-
-/* ---- the demo -------------------------------------------------------------------------------- */
-
-static bool put_route(struct dev *dev, const char *id, const char *path, const char *service)
-{
-    char target[128];
-    char body[256];
-    char answer[256];
-    (void)snprintf(target, sizeof(target), "/v1/flotilla/routes/%s", id);
-    (void)snprintf(body, sizeof(body), "{\"match\": \"%s/*\", \"to\": \"%s\"}", path, service);
-    unsigned status = dev_ask(dev->places[0].http, true, target, body, answer, sizeof(answer));
-    if (status != 200) {
-        (void)fprintf(stderr, "flotilla dev: route %s: %u %s\n", id, status, answer);
-    }
-    return status == 200;
-}
-
-static bool gateways_answer(struct dev *dev)
-{
-    static const char *const PATHS[] = {"/", "/time"};
-    char answer[256];
-    for (uint32_t i = 0; i < dev->node_count; i++) {
-        for (size_t p = 0; p < sizeof(PATHS) / sizeof(PATHS[0]); p++) {
-            if (dev_ask(dev->places[i].gateway, false, PATHS[p], NULL, answer, sizeof(answer)) !=
-                200) {
-                return false;
-            }
-        }
-    }
-    return true;
-}
-
-/* Both instances of hello and the one of time pass their checks. */
-static bool demo_passes(struct dev *dev)
-{
-    char answer[8192];
-    char *at = answer;
-    unsigned instances = 0;
-    if (dev_ask(dev->places[0].http, false, "/v1/health/service/hello?passing", NULL, answer,
-                sizeof(answer)) != 200) {
-        return false;
-    }
-    while ((at = strstr(at, "\"Service\":{")) != NULL) {
-        instances++;
-        at++;
-    }
-    return instances == 2 && gateways_answer(dev);
-}
-
-static bool start_shop(struct dev *dev)
-{
-    bool routed = true;
-    for (size_t i = 0; i < DEV_SHOP_SERVICES && routed; i++) {
-        char path[32];
-        (void)snprintf(path, sizeof(path), "/%s", DEV_SHOP[i]);
-        routed = put_route(dev, DEV_SHOP[i], path, DEV_SHOP[i]);
-    }
-    return routed && dev_shop_opens(dev);
-}
-
-static bool start_demo(struct dev *dev)
-{
-    static const char shop[] = "A shop: /orders (a client of Consul), /stock (of Eureka) and "
-                               "/prices (of ZooKeeper) each call the other two.\n";
-    static const char queue[] = "A queue: checkout publishes orders (a client of NATS), billing "
-                                "works them off.\n";
-    struct dev_order order = {.kind = DEV_ORDER_SERVICES};
-    dev_give(dev, &order);
-    if (!put_route(dev, "hello", "", "hello") || !put_route(dev, "time", "/time", "time")) {
-        return false;
-    }
-    clk_ns until = dev_now() + CLK_S(READY_WITHIN_S);
-    while (!demo_passes(dev)) {
-        if (dev_now() > until || !dev_sleep(dev, POLL_MS)) {
-            return false;
-        }
-    }
-    if (dev->shop_sides > 0 && !start_shop(dev)) {
-        return false;
-    }
-    if (dev->worker > 0 &&
-        !(put_route(dev, "checkout", "/checkout", "checkout") && dev_queue_opens(dev))) {
-        return false;
-    }
-    (void)printf("Demo: service hello (2 instances, Python) at /, service time (%s) at /time, "
-                 "through every gateway.\n"
-                 "%s%s"
-                 "They registered themselves; their logs are %s/*.log\n\n",
-                 dev->has_node_js ? "Node.js" : "Python", dev->shop_sides > 0 ? shop : "",
-                 dev->worker > 0 ? queue : "", dev->dir);
-    (void)fflush(stdout);
-    return true;
 }
 
 /* ---- the way --------------------------------------------------------------------------------- */
@@ -460,24 +325,21 @@ static bool guide(struct dev *dev)
         return false;
     }
     show_places(dev, leader);
-    if (dev->options.demo && !start_demo(dev)) {
-        if (!atomic_load(&dev->stopping)) {
-            (void)fprintf(stderr, "flotilla dev: the demo does not answer; logs: %s/*.log\n",
-                          dev->dir);
-        }
+    if (dev->options.demo && !dev_demo_start(dev)) {
         return false;
     }
     show_commands(dev);
     show_killing(dev);
     show_cutting(dev);
     show_ordering(dev);
-    bool held = true;
-    if (dev->options.exit_after_s == 0) {
+    show_deploying(dev);
+    bool held = dev_fleet_deploy_files(dev);
+    if (dev->options.exit_after_s == 0) { /* it goes on also after a failure: to be asked why */
         show_end(dev);
         return true;
     }
     if (dev->options.demo) {
-        held = dev_tour(dev);
+        held = dev_tour(dev) && held;
     }
     clk_ns end = dev->began_at + CLK_S(dev->options.exit_after_s);
     clk_ns now = dev_now();

@@ -1,7 +1,6 @@
 /* The demo's queue: checkout publishes orders and billing works them off; and the steps of the tour
  * that kill the worker, and the node that leads the stream. Each step waits for what the streams
  * say, and no order has a time that it must keep. */
-#include "client/client.h"
 #include "courier/courier.h"
 #include "dev/dev_priv.h"
 
@@ -25,7 +24,8 @@ struct orders {
     uint32_t leader; /* of the stream */
 };
 
-bool dev_queue_servers(const struct dev *dev, char dest[DEV_SERVERS_MAX])
+/* The nodes' ports of NATS, with commas. */
+static void queue_servers(const struct dev *dev, char dest[DEV_SERVERS_MAX])
 {
     size_t len = 0;
     dest[0] = '\0';
@@ -35,7 +35,6 @@ bool dev_queue_servers(const struct dev *dev, char dest[DEV_SERVERS_MAX])
                                     dev->places[i].nats);
         }
     }
-    return len > 0;
 }
 
 /* What any node says; the caller's. NULL: none does now. */
@@ -46,7 +45,8 @@ static json_t *orders_ask(const struct dev *dev, const char *verb, const char *s
     char servers[DEV_SERVERS_MAX];
     struct err_note note;
     json_t *answer = NULL;
-    bool has = dev_queue_servers(dev, servers) && courier_read_url(servers, &cfg, &note) == ERR_OK;
+    queue_servers(dev, servers);
+    bool has = courier_read_url(servers, &cfg, &note) == ERR_OK;
     CHECK(has);
     struct courier *courier = courier_new(&cfg);
     enum err err =
@@ -164,20 +164,18 @@ bool dev_queue_kill_worker(struct dev *dev)
     struct orders orders = orders_of(dev, 0);
     bool held = orders_wait(&orders, orders_are_counted) && orders_place(&orders, "slow", 1) &&
                 orders_wait(&orders, order_is_in_hand);
-    dev_signal(dev, dev->worker, SIGKILL);
     held = held && orders_place(&orders, "tour", ORDERS_OF_A_STEP) &&
            orders_wait(&orders, orders_all_wait);
-    (void)snprintf(text, sizeof(text),
-                   "queue: worker billing-1 killed with SIGKILL, an order in its hands; checkout "
-                   "goes on, and %u orders wait",
-                   orders.placed);
-    held = dev_say(held, text);
+    const struct dev_instances workers = dev_fleet_instances(dev, "billing");
     clk_ns began = dev_now();
-    dev_start_again(dev, dev->worker);
-    unsigned long long bills = held ? orders_finish(&orders) : 0;
+    held = dev_fleet_kill(&workers.at[0]) && held;
     (void)snprintf(text, sizeof(text),
-                   "billing-1 started again: %llu bills for %u orders after %.0f ms", bills,
-                   orders.placed, dev_ms_since(began));
+                   "queue: worker %s killed with SIGKILL, an order in its hands; %u orders wait",
+                   workers.at[0].id, orders.placed);
+    held = dev_say(held, text);
+    unsigned long long bills = held ? orders_finish(&orders) : 0;
+    (void)snprintf(text, sizeof(text), "%s started again: %llu bills for %u orders after %.0f ms",
+                   workers.at[0].id, bills, orders.placed, dev_ms_since(began));
     return dev_say(held && bills == orders.placed, text);
 }
 

@@ -1,13 +1,13 @@
 /* The demo's shop: orders (Consul), stock (Eureka) and prices (ZooKeeper) call each other, with an
- * instance of each at the first node and at the last; and the steps of the tour that cut the last
+ * instance of each at the last node and one at another; and the steps of the tour that cut the last
  * node off. */
-#include "client/client.h"
 #include "dev/dev_priv.h"
 
 #include <stdio.h>
 #include <string.h>
 
 enum {
+    SHOP_SIDES = 2, /* the other nodes, and the last */
     SHOP_WAIT_S = 30,
     SHOP_POLL_MS = 20,
     SHOP_CALLS_MS = 2000, /* after both sides know of the cut: lists have followed by then */
@@ -19,31 +19,36 @@ const char *const DEV_SHOP[DEV_SHOP_SERVICES] = {"orders", "stock", "prices"};
 
 struct shop {
     struct dev *dev;
-    uint32_t last; /* node, from 0 */
-    char at[DEV_SHOP_SIDES][DEV_SHOP_SERVICES][DEV_ADDR_MAX];
-    unsigned calls[DEV_SHOP_SIDES];
-    unsigned failed[DEV_SHOP_SIDES];
+    uint32_t last;                                      /* node, from 0 */
+    char id[SHOP_SIDES][DEV_SHOP_SERVICES][DEV_ID_MAX]; /* "": it has no instance there */
+    char at[SHOP_SIDES][DEV_SHOP_SERVICES][DEV_ADDR_MAX];
+    unsigned calls[SHOP_SIDES];
+    unsigned failed[SHOP_SIDES];
     bool keeps_calling; /* while it waits */
 };
 
 /* ---- looking --------------------------------------------------------------------------------- */
 
-/* As this node has them; the caller's. NULL: it does not answer. */
-static json_t *services_at(const struct dev *dev, uint32_t node)
+/* An instance of each service on each side. False: a service has none at all. */
+static bool shop_is_placed(struct shop *shop)
 {
-    char answer[SHOP_ANSWER_MAX];
-    json_t *all = NULL;
-    unsigned status = dev_ask(dev->places[node].http, false, "/v1/flotilla/services?stale", NULL,
-                              answer, sizeof(answer));
-    return status == 200 && client_parse(bytes_of_str(answer), &all) == ERR_OK ? all : NULL;
+    bool is_placed = true;
+    memset(shop->id, 0, sizeof(shop->id));
+    for (size_t i = 0; i < DEV_SHOP_SERVICES && is_placed; i++) {
+        const struct dev_instances instances = dev_fleet_instances(shop->dev, DEV_SHOP[i]);
+        for (uint32_t k = 0; k < instances.count; k++) {
+            memcpy(shop->id[instances.at[k].node == shop->last][i], instances.at[k].id, DEV_ID_MAX);
+        }
+        is_placed = instances.count > 0;
+    }
+    return is_placed;
 }
 
-/* The port of the instance "SERVICE-NUMBER" when it passes; else 0. */
-static unsigned passing_port(const json_t *all, const char *service, uint32_t number)
+/* The port that this instance has registered, when it passes; else 0. */
+static unsigned passing_port(const json_t *all, const char *id)
 {
-    char id[32];
     const json_t *services = json_object_get(all, "services");
-    size_t len = (size_t)snprintf(id, sizeof(id), "%s-%u", service, number);
+    size_t len = strlen(id);
     for (size_t i = 0; i < json_array_size(services); i++) {
         const json_t *instances = json_object_get(json_array_get(services, i), "instances");
         for (size_t k = 0; k < json_array_size(instances); k++) {
@@ -63,13 +68,14 @@ static bool shop_is_served(struct shop *shop)
 {
     bool served = true;
     for (uint32_t node = 0; node <= shop->last && served; node++) {
-        json_t *all = services_at(shop->dev, node);
-        for (uint32_t i = 0; i < shop->dev->shop_sides * DEV_SHOP_SERVICES && served; i++) {
+        json_t *all = dev_ask_json(shop->dev->places[node].http, "/v1/flotilla/services?stale");
+        for (uint32_t i = 0; i < SHOP_SIDES * DEV_SHOP_SERVICES && served; i++) {
             uint32_t side = i / DEV_SHOP_SERVICES;
-            unsigned port = passing_port(all, DEV_SHOP[i % DEV_SHOP_SERVICES], side + 1);
+            const char *id = shop->id[side][i % DEV_SHOP_SERVICES];
+            unsigned port = passing_port(all, id);
             (void)snprintf(shop->at[side][i % DEV_SHOP_SERVICES], DEV_ADDR_MAX, "127.0.0.1:%u",
                            port);
-            served = port != 0;
+            served = port != 0 || id[0] == '\0';
         }
         json_decref(all);
     }
@@ -81,8 +87,11 @@ static bool call_around(struct shop *shop)
 {
     char answer[256];
     bool all = true;
-    for (uint32_t side = 0; side < shop->dev->shop_sides; side++) {
+    for (uint32_t side = 0; side < SHOP_SIDES; side++) {
         for (size_t i = 0; i < DEV_SHOP_SERVICES; i++) {
+            if (shop->id[side][i][0] == '\0') {
+                continue;
+            }
             bool ok = dev_ask(shop->at[side][i], false, "/", NULL, answer, sizeof(answer)) == 200;
             shop->calls[side] += DEV_SHOP_SERVICES - 1;
             shop->failed[side] += ok ? 0 : 1;
@@ -109,7 +118,7 @@ static bool shop_waits(struct shop *shop, bool (*is_so)(struct shop *shop))
 
 static bool shop_is_open(struct shop *shop)
 {
-    return shop_is_served(shop) && call_around(shop);
+    return shop_is_placed(shop) && shop_is_served(shop) && call_around(shop);
 }
 
 bool dev_shop_opens(struct dev *dev)
@@ -188,7 +197,7 @@ static bool step_calls(struct shop *shop)
     }
     (void)snprintf(text, sizeof(text),
                    "the shop goes on: %u calls on the large side, %u failed; %u at n%u, %u failed "
-                   "(prices-2 keeps its last list)",
+                   "(prices there keeps its last list)",
                    shop->calls[0], shop->failed[0], shop->calls[1], shop->last + 1,
                    shop->failed[1]);
     return dev_say(shop->failed[0] + shop->failed[1] == 0, text);
@@ -234,7 +243,7 @@ bool dev_shop_tour(struct dev *dev)
                 shop_waits(&shop, last_knows_mode) && shop_waits(&shop, shop_is_open);
     if (!dev_say(open, "the shop: orders (Consul), stock (Eureka) and prices (ZooKeeper) each find "
                        "and call the other two") ||
-        dev->shop_sides == 1) {
+        dev->node_count == 1) {
         return open;
     }
     memset(shop.calls, 0, sizeof(shop.calls));

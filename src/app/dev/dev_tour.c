@@ -10,11 +10,11 @@
 
 enum {
     TRAFFIC_PAUSE_MS = 5,
-    WAIT_S = 15,
+    WAIT_S = 30,
     POLL_MS = 10,
     SPREAD_REQUESTS = 60,
     AFTER_MS = 500, /* of traffic after an event, before the step is closed */
-    SERVICE_HELLO_2 = 1,
+    CANARY_WITHIN_S = 60,
     ANSWER_MAX = 8192
 };
 
@@ -130,9 +130,11 @@ static bool wait_passing(struct dev *dev, unsigned count)
     return wait_count(dev, "/v1/health/service/hello?passing", "\"Service\":{", count);
 }
 
-static bool wait_registered(struct dev *dev, unsigned count)
+static bool is_answer_of(const char *answer, const struct dev_instance *instance)
 {
-    return wait_count(dev, "/v1/catalog/service/hello", "\"ServiceID\":", count);
+    char expected[DEV_ID_MAX + 16];
+    (void)snprintf(expected, sizeof(expected), "Hello from %s\n", instance->id);
+    return strcmp(answer, expected) == 0;
 }
 
 /* Requests through all gateways; both instances answer. */
@@ -143,18 +145,20 @@ static void step_spread(struct tour *tour)
     unsigned two = 0;
     char answer[256];
     char text[256];
+    const struct dev_instances hello = dev_fleet_instances(dev, "hello");
     clk_ns began = dev_now();
     for (uint32_t i = 0; i < SPREAD_REQUESTS; i++) {
         const char *gateway = dev->places[i % dev->node_count].gateway;
         if (dev_ask(gateway, false, "/", NULL, answer, sizeof(answer)) == 200) {
-            one += strstr(answer, "hello-1") != NULL;
-            two += strstr(answer, "hello-2") != NULL;
+            one += is_answer_of(answer, &hello.at[0]);
+            two += is_answer_of(answer, &hello.at[1]);
         }
     }
     (void)snprintf(text, sizeof(text),
-                   "gateway: %d requests through %u gateways: hello-1 answered %u, hello-2 %u; "
+                   "gateway: %d requests through %u gateways: %s answered %u, %s %u; "
                    "%.0f ms in all",
-                   SPREAD_REQUESTS, dev->node_count, one, two, dev_ms_since(began));
+                   SPREAD_REQUESTS, dev->node_count, hello.at[0].id, one, hello.at[1].id, two,
+                   dev_ms_since(began));
     say(tour, one > 0 && two > 0 && one + two == SPREAD_REQUESTS, text);
 }
 
@@ -178,56 +182,105 @@ static void step_kv(struct tour *tour)
     say(tour, put == 200 && got == 200 && strcmp(answer, "first") == 0, text);
 }
 
-/* An instance dies without a word: the gateway takes the other one, the check notices. */
+/* Until this process of hello is not among those that serve, and at least so many others are. */
+static bool wait_without(struct dev *dev, pid_t pid, uint32_t others)
+{
+    clk_ns until = dev_now() + CLK_S(WAIT_S);
+    while (dev_now() < until && dev_sleep(dev, POLL_MS)) {
+        const struct dev_instances hello = dev_fleet_instances(dev, "hello");
+        bool is_there = false;
+        for (uint32_t i = 0; i < hello.count; i++) {
+            is_there = is_there || hello.at[i].pid == pid;
+        }
+        if (!is_there && hello.count >= others) {
+            return true;
+        }
+    }
+    return false;
+}
+
+/* An instance dies without a word: the gateway takes the other one, its node starts it again. */
 static void step_kill_instance(struct tour *tour)
 {
     struct dev *dev = tour->dev;
-    uint32_t child = dev->node_count + SERVICE_HELLO_2;
+    const struct dev_instance victim = dev_fleet_instances(dev, "hello").at[1];
     struct traffic traffic;
     char told[256];
     char text[512];
     traffic_start(&traffic, dev->places[0].gateway);
     clk_ns began = dev_now();
-    dev_signal(dev, child, SIGKILL);
-    bool noticed = wait_passing(dev, 1);
+    bool noticed = dev_fleet_kill(&victim) && wait_without(dev, victim.pid, 1);
     double noticed_ms = dev_ms_since(began);
-    (void)dev_sleep(dev, AFTER_MS);
+    bool back = wait_without(dev, victim.pid, 2) && wait_passing(dev, 2);
+    double back_ms = dev_ms_since(began);
     traffic_stop(&traffic);
     say_traffic(&traffic, told, sizeof(told));
     (void)snprintf(text, sizeof(text),
-                   "instance hello-2 killed with SIGKILL: its check failed after %.0f ms; %s",
+                   "instance %s killed with SIGKILL: the cluster knew after %.0f ms; %s", victim.id,
                    noticed_ms, told);
     say(tour, noticed && traffic.failed == 0, text);
-    began = dev_now();
-    dev_start_again(dev, child);
-    bool back = wait_passing(dev, 2);
-    (void)snprintf(text, sizeof(text), "hello-2 started again: in service after %.0f ms",
-                   dev_ms_since(began));
+    (void)snprintf(text, sizeof(text), "%s started again: in service after %.0f ms", victim.id,
+                   back_ms);
     say(tour, back, text);
 }
 
-/* An instance leaves as it should: it deregisters, then ends. */
+/* An instance leaves as it should: it is deregistered, its requests end, then it does. */
 static void step_stop_instance(struct tour *tour)
 {
     struct dev *dev = tour->dev;
-    uint32_t child = dev->node_count + SERVICE_HELLO_2;
     struct traffic traffic;
     char told[256];
     char text[512];
     traffic_start(&traffic, dev->places[0].gateway);
     clk_ns began = dev_now();
-    dev_signal(dev, child, SIGTERM);
-    bool gone = wait_registered(dev, 1);
+    bool gone = dev_command_holds(dev, (const char *const[]){"scale", "hello", "1", NULL}) &&
+                wait_count(dev, "/v1/catalog/service/hello", "\"ServiceID\":", 1);
     double gone_ms = dev_ms_since(began);
-    (void)dev_sleep(dev, AFTER_MS);
+    bool back = dev_command_holds(dev, (const char *const[]){"scale", "hello", "auto", NULL}) &&
+                dev_fleet_settles(dev, "hello");
     traffic_stop(&traffic);
     say_traffic(&traffic, told, sizeof(told));
     (void)snprintf(text, sizeof(text),
-                   "instance hello-2 stopped with SIGTERM: deregistered after %.0f ms; %s", gone_ms,
-                   told);
-    say(tour, gone && traffic.failed == 0, text);
-    dev_start_again(dev, child);
-    (void)wait_passing(dev, 2);
+                   "hello scaled to 1 and back: an instance was deregistered and stopped after "
+                   "%.0f ms; %s",
+                   gone_ms, told);
+    say(tour, gone && back && traffic.failed == 0, text);
+}
+
+/* Until the newest release of hello has ended; true: it was rolled back. */
+static bool wait_rolled_back(struct dev *dev, char *reason, size_t size)
+{
+    clk_ns until = dev_now() + CLK_S(CANARY_WITHIN_S);
+    bool has_ended = false;
+    bool is_back = false;
+    while (!has_ended && dev_now() < until && dev_sleep(dev, POLL_MS)) {
+        json_t *hello = dev_fleet_service(dev, "hello");
+        const json_t *release = json_object_get(hello, "release");
+        has_ended = json_is_true(json_object_get(release, "ended"));
+        is_back = strcmp(client_text(release, "phase"), "rolled_back") == 0;
+        (void)snprintf(reason, size, "%s", client_text(release, "reason"));
+        json_decref(hello);
+    }
+    return is_back;
+}
+
+/* A release that answers with errors gets a share of the requests, and loses it by itself. */
+static void step_broken_release(struct tour *tour)
+{
+    struct dev *dev = tour->dev;
+    struct traffic traffic;
+    char reason[256] = "";
+    char text[512];
+    traffic_start(&traffic, dev->places[0].gateway);
+    clk_ns began = dev_now();
+    bool back =
+        dev_demo_deploy(dev, "hello-broken") && wait_rolled_back(dev, reason, sizeof(reason));
+    double back_ms = dev_ms_since(began);
+    traffic_stop(&traffic);
+    (void)snprintf(text, sizeof(text),
+                   "a broken release of hello went out as a canary: rolled back after %.0f ms: %s",
+                   back_ms, reason);
+    say(tour, back && dev_fleet_settles(dev, "hello"), text);
 }
 
 /* The first write that is acknowledged; false: none in time. */
@@ -295,26 +348,32 @@ static void step_kill_leader(struct tour *tour)
 
 static void step_shop(struct tour *tour)
 {
-    tour->held = (tour->dev->shop_sides == 0 || dev_shop_tour(tour->dev)) && tour->held;
+    tour->held = (!tour->dev->has_shop || dev_shop_tour(tour->dev)) && tour->held;
 }
 
 static void step_kill_worker(struct tour *tour)
 {
-    tour->held = (tour->dev->worker == 0 || dev_queue_kill_worker(tour->dev)) && tour->held;
+    tour->held = (!tour->dev->has_queue || dev_queue_kill_worker(tour->dev)) && tour->held;
 }
 
 static void step_kill_stream_leader(struct tour *tour)
 {
-    tour->held = (tour->dev->worker == 0 || dev_queue_kill_node(tour->dev)) && tour->held;
+    tour->held = (!tour->dev->has_queue || dev_queue_kill_node(tour->dev)) && tour->held;
 }
 
 bool dev_tour(struct dev *dev)
 {
     struct tour tour = {.dev = dev, .held = true};
     (void)printf("The tour:\n");
-    static void (*const STEPS[])(struct tour * tour) = {
-        step_spread,      step_kv,   step_kill_instance, step_stop_instance,
-        step_kill_worker, step_shop, step_kill_leader,   step_kill_stream_leader};
+    static void (*const STEPS[])(struct tour * tour) = {step_spread,
+                                                        step_kv,
+                                                        step_kill_instance,
+                                                        step_stop_instance,
+                                                        step_broken_release,
+                                                        step_kill_worker,
+                                                        step_shop,
+                                                        step_kill_leader,
+                                                        step_kill_stream_leader};
     size_t count = sizeof(STEPS) / sizeof(STEPS[0]);
     if (dev->node_count == 1) {
         count -= 2; /* a single node's death stops everything */

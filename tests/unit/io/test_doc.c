@@ -483,6 +483,7 @@ static void wrong_service_files_are_refused_with_place_and_reason(void **state)
         {SERVICE "scale: {mxa: 2}",
          "line 3, column 9: unknown name \"mxa\": did you mean \"max\"?"},
         {SERVICE "env: [A=1, B]", "line 3, column 7: names with values are expected here"},
+        {SERVICE "needs: ['registry:etcd']", "line 3, column 9: there are registry:consul, "},
         {SERVICE "route: [/a, '/b/{id}']", "line 3, column 13: no request can match this"},
     };
     (void)state;

@@ -1,0 +1,10 @@
+# It registers itself, as a client of ZooKeeper: with "listen: none" the fleet does not do so, too.
+name: prices
+run: exec python3 -B prices.py
+dir: .
+ignore: __pycache__/
+listen: none
+needs: registry:zookeeper
+scale: 2
+place: {spread: zone}
+rollout: {steps: [], healthy: 0s, watch: 0s}

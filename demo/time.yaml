@@ -1,0 +1,6 @@
+# In Node.js, where the node has it.
+name: time
+run: command -v node >/dev/null && exec node time.js || exec python3 -B hello.py
+dir: .
+ignore: __pycache__/
+rollout: {steps: [], healthy: 0s, watch: 0s}

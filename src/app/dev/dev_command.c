@@ -1,0 +1,136 @@
+/* Programs that the guide runs. It deploys and scales by the very commands that people type. */
+#include "check/check.h"
+#include "dev/dev_priv.h"
+
+#include <signal.h>
+#include <stdio.h>
+#include <string.h>
+#include <unistd.h>
+
+enum {
+    COMMAND_POLL_MS = 50,
+    COMMAND_WITHIN_S = 60,
+    COMMAND_TEXT_MAX = 1024,
+    COMMAND_WORDS_MAX = 24
+};
+
+struct command {
+    struct process process;
+    bool ended;
+    int exit_code;
+};
+
+static void on_command_ended(struct process *process, int exit_code, int signal)
+{
+    (void)signal;
+    struct command *command = CONTAINER_OF(process, struct command, process);
+    command->ended = true;
+    command->exit_code = exit_code;
+}
+
+/* To its end, to that of the run, or until this time. output: a file, or NULL for ours. True: its
+ * exit code is 0. */
+static bool run_command(struct dev *dev, const char *const *argv, const char *output, clk_ns until)
+{
+    const struct loop_config cfg = {.backend = LOOP_BACKEND_EPOLL, .recv_chunks = 2};
+    const struct process_spec spec = {
+        .argv = argv, .output_path = output, .die_with_parent = true, .own_group = true};
+    struct command command = {.exit_code = -1};
+    struct err_note note = {{0}};
+    struct loop *loop = NULL;
+    (void)fflush(stdout);
+    enum err err = loop_new(&cfg, &loop, &note);
+    err =
+        err == ERR_OK ? process_spawn(&command.process, loop, &spec, on_command_ended, &note) : err;
+    while (err == ERR_OK && !command.ended) {
+        if (atomic_load(&dev->stopping) || dev_now() > until) {
+            process_signal(&command.process, SIGKILL);
+        }
+        loop_turn(loop, CLK_MS(COMMAND_POLL_MS));
+    }
+    if (err != ERR_OK) {
+        (void)printf("    (cannot be run: %s)\n", note.text);
+    }
+    if (loop != NULL) {
+        loop_free(loop);
+    }
+    return command.exit_code == 0;
+}
+
+static void show_output(const char *path, FILE *to)
+{
+    char line[512];
+    FILE *file = fopen(path, "re");
+    while (file != NULL && fgets(line, sizeof(line), file) != NULL) {
+        (void)fprintf(to, "    %s%s", line, strchr(line, '\n') == NULL ? "\n" : "");
+    }
+    if (file != NULL) {
+        (void)fclose(file);
+    }
+}
+
+/* What it has printed is shown afterwards; if it is quiet, only as the reason of a failure. */
+static bool run_aside(struct dev *dev, const char *const *argv, bool is_quiet)
+{
+    char output[DEV_PATH_MAX];
+    (void)snprintf(output, sizeof(output), "%.200s/command.out", dev->dir);
+    (void)unlink(output); /* of a run that was killed */
+    bool held = run_command(dev, argv, output, dev_now() + CLK_S(COMMAND_WITHIN_S));
+    if (!is_quiet || !held) {
+        show_output(output, is_quiet ? stderr : stdout);
+    }
+    (void)unlink(output);
+    return held;
+}
+
+/* Splits at spaces, into at most max - 1 words and a NULL. */
+static void split_words(char *text, const char **words, size_t max)
+{
+    size_t count = 0;
+    char *rest = NULL;
+    for (char *word = strtok_r(text, " ", &rest); word != NULL && count + 1 < max;
+         word = strtok_r(NULL, " ", &rest)) {
+        words[count++] = word;
+    }
+    words[count] = NULL;
+}
+
+void dev_command_show(struct dev *dev, const char *program, const char *words)
+{
+    char text[COMMAND_TEXT_MAX];
+    const char *argv[COMMAND_WORDS_MAX] = {program};
+    (void)snprintf(text, sizeof(text), "%s", words);
+    split_words(text, argv + 1, COMMAND_WORDS_MAX - 1);
+    (void)printf("  $ %s %s\n", program, words);
+    (void)run_aside(dev, argv, false);
+    (void)printf("\n");
+    (void)fflush(stdout);
+}
+
+static void make_own_command(const struct dev *dev, const char *const *words,
+                             const char *argv[COMMAND_WORDS_MAX])
+{
+    size_t count = 0;
+    argv[count++] = dev->exe;
+    for (; *words != NULL; words++) {
+        CHECK(count + 3 < COMMAND_WORDS_MAX);
+        argv[count++] = *words;
+    }
+    argv[count++] = "--addr";
+    argv[count++] = dev->places[0].http;
+    argv[count] = NULL;
+}
+
+bool dev_command_holds(struct dev *dev, const char *const *words)
+{
+    const char *argv[COMMAND_WORDS_MAX];
+    make_own_command(dev, words, argv);
+    return run_aside(dev, argv, true);
+}
+
+bool dev_command_follow(struct dev *dev, const char *const *words, clk_ns until)
+{
+    const char *argv[COMMAND_WORDS_MAX];
+    make_own_command(dev, words, argv);
+    return run_command(dev, argv, NULL, until);
+}

@@ -1,0 +1,195 @@
+/* The demo: where it is, and how it comes to run. Each service has its file in demo/. */
+#include "dev/dev_priv.h"
+
+#include <limits.h>
+#include <stdio.h>
+#include <stdlib.h>
+#include <string.h>
+#include <unistd.h>
+
+enum {
+    DEMO_WITHIN_S = 60,
+    DEMO_POLL_MS = 50,
+    DEMO_SERVICES_MAX = 4 + DEV_SHOP_SERVICES
+};
+
+/* ---- where it is ----------------------------------------------------------------------------- */
+
+/* Whether PATH has a program of this name. */
+static bool is_installed(const char *name)
+{
+    const char *path = getenv("PATH");
+    struct bytes rest = bytes_of_str(path == NULL ? "/usr/bin:/bin" : path);
+    while (rest.len > 0) {
+        size_t colon = bytes_find(rest, ':');
+        char file[DEV_PATH_MAX];
+        int len =
+            snprintf(file, sizeof(file), "%.*s/%s", (int)colon, (const char *)rest.data, name);
+        if (len > 0 && (size_t)len < sizeof(file) && access(file, X_OK) == 0) {
+            return true;
+        }
+        rest = bytes_from(rest, colon < rest.len ? colon + 1 : colon);
+    }
+    return false;
+}
+
+/* Beside the build directory, or where make install puts it. */
+static enum err find_demo(struct dev *dev, struct err_note *note)
+{
+    static const char *const PLACES[] = {"../demo", "../share/flotilla/demo"};
+    const char *slash = strrchr(dev->exe, '/');
+    int len = slash == NULL ? 0 : (int)(slash - dev->exe);
+    for (size_t i = 0; i < sizeof(PLACES) / sizeof(PLACES[0]); i++) {
+        char file[2 * DEV_PATH_MAX];
+        char real[PATH_MAX];
+        (void)snprintf(file, sizeof(file), "%.*s/%s/hello.yaml", len, dev->exe, PLACES[i]);
+        const char *end = realpath(file, real) != NULL ? strrchr(real, '/') : NULL;
+        if (end != NULL && bytes_to_cstr(bytes_of(real, (size_t)(end - real)), dev->demo_dir,
+                                         sizeof(dev->demo_dir)) == ERR_OK) {
+            return ERR_OK;
+        }
+    }
+    return err_note_set(
+        note, ERR_NOT_FOUND,
+        "--demo: hello.yaml is neither in ../demo nor in ../share/flotilla/demo of %s", dev->exe);
+}
+
+enum err dev_demo_find(struct dev *dev, struct err_note *note)
+{
+    if (!is_installed("python3")) {
+        return err_note_set(note, ERR_NOT_FOUND,
+                            "--demo: its services need python3, which is not installed");
+    }
+    dev->has_node_js = is_installed("node");
+    for (uint32_t i = 0; i < dev->node_count; i++) {
+        dev->has_shop = dev->has_shop || strcmp(dev->places[i].eureka, "off") != 0;
+        dev->has_queue = dev->has_queue || strcmp(dev->places[i].nats, "off") != 0;
+    }
+    return find_demo(dev, note);
+}
+
+/* ---- deploying it ---------------------------------------------------------------------------- */
+
+bool dev_demo_deploy(struct dev *dev, const char *name)
+{
+    char file[DEV_PATH_MAX + DEV_ID_MAX];
+    (void)snprintf(file, sizeof(file), "%s/%s.yaml", dev->demo_dir, name);
+    return dev_command_holds(dev,
+                             (const char *const[]){"deploy", file, "--detach", "--force", NULL});
+}
+
+/* With the data of an earlier run somebody may have scaled or stopped it. */
+static bool take_orders_back(struct dev *dev, const char *name)
+{
+    json_t *service = dev_fleet_service(dev, name);
+    const bool is_pinned = json_is_true(json_object_get(service, "pinned"));
+    const bool is_stopped = strcmp(client_text(service, "state"), "stopped") == 0;
+    json_decref(service);
+    return (!is_stopped || dev_command_holds(dev, (const char *const[]){"start", name, NULL})) &&
+           (!is_pinned ||
+            dev_command_holds(dev, (const char *const[]){"scale", name, "auto", NULL}));
+}
+
+static bool deploy_demo(struct dev *dev)
+{
+    const char *names[DEMO_SERVICES_MAX] = {"hello", "time"};
+    size_t count = 2;
+    if (dev->has_queue) {
+        names[count++] = "checkout";
+        names[count++] = "billing";
+    }
+    for (size_t i = 0; i < DEV_SHOP_SERVICES && dev->has_shop; i++) {
+        names[count++] = DEV_SHOP[i];
+    }
+    bool held = dev_fleet_opens(dev);
+    for (size_t i = 0; i < count && held; i++) {
+        held = dev_demo_deploy(dev, names[i]) && take_orders_back(dev, names[i]);
+    }
+    for (size_t i = 0; i < count && held; i++) {
+        held = dev_fleet_settles(dev, names[i]);
+        if (!held && !atomic_load(&dev->stopping)) {
+            (void)dev_command_follow(dev, (const char *const[]){"why", names[i], NULL}, CLK_NEVER);
+        }
+    }
+    return held;
+}
+
+static bool put_route(struct dev *dev, const char *id, const char *path, const char *service)
+{
+    char target[128];
+    char body[256];
+    char answer[256];
+    (void)snprintf(target, sizeof(target), "/v1/flotilla/routes/%s", id);
+    (void)snprintf(body, sizeof(body), "{\"match\": \"%s/*\", \"to\": \"%s\"}", path, service);
+    unsigned status = dev_ask(dev->places[0].http, true, target, body, answer, sizeof(answer));
+    if (status != 200) {
+        (void)fprintf(stderr, "flotilla dev: route %s: %u %s\n", id, status, answer);
+    }
+    return status == 200;
+}
+
+static bool gateways_answer(struct dev *dev)
+{
+    static const char *const PATHS[] = {"/", "/time"};
+    char answer[256];
+    for (uint32_t i = 0; i < dev->node_count; i++) {
+        for (size_t p = 0; p < sizeof(PATHS) / sizeof(PATHS[0]); p++) {
+            if (dev_ask(dev->places[i].gateway, false, PATHS[p], NULL, answer, sizeof(answer)) !=
+                200) {
+                return false;
+            }
+        }
+    }
+    return true;
+}
+
+static bool start_shop(struct dev *dev)
+{
+    bool routed = true;
+    for (size_t i = 0; i < DEV_SHOP_SERVICES && routed; i++) {
+        char path[32];
+        (void)snprintf(path, sizeof(path), "/%s", DEV_SHOP[i]);
+        routed = put_route(dev, DEV_SHOP[i], path, DEV_SHOP[i]);
+    }
+    return routed && dev_shop_opens(dev);
+}
+
+static bool demo_answers(struct dev *dev)
+{
+    if (!put_route(dev, "hello", "", "hello") || !put_route(dev, "time", "/time", "time")) {
+        return false;
+    }
+    clk_ns until = dev_now() + CLK_S(DEMO_WITHIN_S);
+    while (!gateways_answer(dev)) {
+        if (dev_now() > until || !dev_sleep(dev, DEMO_POLL_MS)) {
+            return false;
+        }
+    }
+    return (!dev->has_shop || start_shop(dev)) &&
+           (!dev->has_queue ||
+            (put_route(dev, "checkout", "/checkout", "checkout") && dev_queue_opens(dev)));
+}
+
+bool dev_demo_start(struct dev *dev)
+{
+    static const char shop[] = "A shop: /orders (a client of Consul), /stock (of Eureka) and "
+                               "/prices (of ZooKeeper) each call the other two.\n";
+    static const char queue[] = "A queue: checkout publishes orders (a client of NATS), billing "
+                                "works them off.\n";
+    if (!deploy_demo(dev) || !demo_answers(dev)) {
+        if (!atomic_load(&dev->stopping)) {
+            (void)fprintf(stderr,
+                          "flotilla dev: the demo does not answer; logs: %s/n*/flotilla.log\n",
+                          dev->dir);
+        }
+        return false;
+    }
+    (void)printf("Demo: service hello (2 instances, Python) at /, service time (%s) at /time, "
+                 "through every gateway.\n"
+                 "%s%s"
+                 "They were deployed from %s/*.yaml; flotilla logs SERVICE has their lines.\n\n",
+                 dev->has_node_js ? "Node.js" : "Python", dev->has_shop ? shop : "",
+                 dev->has_queue ? queue : "", dev->demo_dir);
+    (void)fflush(stdout);
+    return true;
+}

@@ -1,0 +1,109 @@
+/* What the guide learns of deployed services, and the files of `flotilla dev FILE...`. */
+#include "dev/dev_priv.h"
+
+#include <signal.h>
+#include <stdio.h>
+#include <string.h>
+
+enum {
+    SETTLED_WITHIN_S = 60,
+    SETTLED_POLL_MS = 20
+};
+
+json_t *dev_fleet_service(const struct dev *dev, const char *name)
+{
+    char target[DEV_PATH_MAX];
+    (void)snprintf(target, sizeof(target), "/v1/fleet/services/%s", name);
+    return dev_ask_json(dev->places[0].http, target);
+}
+
+struct dev_instances dev_fleet_instances(const struct dev *dev, const char *name)
+{
+    struct dev_instances found = {.count = 0};
+    json_t *service = dev_fleet_service(dev, name);
+    const json_t *all = json_object_get(service, "instances");
+    for (size_t i = 0; i < json_array_size(all) && found.count < DEV_INSTANCES_MAX; i++) {
+        const json_t *one = json_array_get(all, i);
+        if (strcmp(client_text(one, "state"), "ready") == 0 &&
+            strcmp(client_text(one, "wish"), "serving") == 0) {
+            struct dev_instance *instance = &found.at[found.count++];
+            (void)snprintf(instance->id, sizeof(instance->id), "%s", client_text(one, "id"));
+            instance->node = (uint32_t)client_number(one, "node_id") - 1;
+            instance->pid = (pid_t)client_number(one, "pid");
+        }
+    }
+    json_decref(service);
+    return found;
+}
+
+static bool service_is_settled(const struct dev *dev, const char *name)
+{
+    json_t *service = dev_fleet_service(dev, name);
+    const uint64_t count = client_number(service, "min");
+    const bool is_settled = strcmp(client_text(service, "state"), "running") == 0 &&
+                            client_number(service, "candidate") == 0 &&
+                            client_number(service, "ready") == count &&
+                            client_number(service, "alive") == count;
+    json_decref(service);
+    return is_settled;
+}
+
+static bool takes_releases(const struct dev *dev, const char *name)
+{
+    (void)name;
+    json_t *level = dev_ask_json(dev->places[0].http, "/v1/flotilla/level");
+    const bool takes =
+        level != NULL && client_number(level, "level") == client_number(level, "newest");
+    json_decref(level);
+    return takes;
+}
+
+static bool fleet_comes_to(struct dev *dev, bool (*is_so)(const struct dev *dev, const char *name),
+                           const char *name)
+{
+    clk_ns until = dev_now() + CLK_S(SETTLED_WITHIN_S);
+    while (!is_so(dev, name)) {
+        if (dev_now() > until || !dev_sleep(dev, SETTLED_POLL_MS)) {
+            return false;
+        }
+    }
+    return true;
+}
+
+bool dev_fleet_settles(struct dev *dev, const char *name)
+{
+    return fleet_comes_to(dev, service_is_settled, name);
+}
+
+bool dev_fleet_opens(struct dev *dev)
+{
+    return fleet_comes_to(dev, takes_releases, NULL);
+}
+
+bool dev_fleet_deploy_files(struct dev *dev)
+{
+    const struct flag_words *files = &dev->options.files;
+    const clk_ns until = dev->options.exit_after_s > 0
+                             ? dev->began_at + CLK_S(dev->options.exit_after_s)
+                             : CLK_NEVER;
+    bool held = files->count == 0 || dev_fleet_opens(dev);
+    for (size_t i = 0; i < files->count && !atomic_load(&dev->stopping); i++) {
+        const char *const words[] = {"deploy", files->at[i], "--no-watch", NULL};
+        (void)printf("Deploying %s:\n\n", files->at[i]);
+        if (!dev_command_follow(dev, words, until) && !atomic_load(&dev->stopping)) {
+            held = false;
+            (void)fprintf(stderr, "flotilla dev: %s is not deployed%s\n", files->at[i],
+                          until == CLK_NEVER  ? "; mend it, and give it to flotilla deploy"
+                          : dev_now() > until ? " within --exit-after"
+                                              : "");
+        }
+        (void)printf("\n");
+    }
+    (void)fflush(stdout);
+    return held;
+}
+
+bool dev_fleet_kill(const struct dev_instance *instance)
+{
+    return instance->pid > 1 && kill(instance->pid, SIGKILL) == 0;
+}
