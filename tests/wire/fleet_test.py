@@ -168,6 +168,11 @@ def a_rollback_renumbers_the_warm_instance():
     wait_until("its meta follows", lambda: [it["Meta"] for it in fleet.any().registered("warm").values()] == [{"flotilla-release": "3"}])
     tell(again, "/say/again")
     wait_until("its label follows", lambda: fleet.any().lines('{service_name="warm", release="3"}'))
+
+    fleet.deploy("warm", env={"NEWER": "yes"}, rollout={"steps": ["5% for 1h"], "healthy": "0s"})
+    fleet.wait("warm", "there is a canary", lambda service: service["release"]["phase"] == "canary")
+    fleet.any().api("POST", "services/warm/rollback", {"release": 3})
+    wait_until("so does that of one that serves", lambda: fleet.any().registered("warm")[first["id"]]["Meta"] == {"flotilla-release": "5"})
     fleet.remove("warm")
 
 
