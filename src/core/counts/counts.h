@@ -18,7 +18,8 @@ enum {
 };
 
 /* How the attempts at its instances have ended: a request that is repeated counts at each. One that
- * a breaker has kept from the release is an attempt and an error without a latency. */
+ * a breaker has kept from the release is an attempt and an error without a latency; so is, beside
+ * its head, which may have been told long ago, an answer that breaks off. */
 struct counts_answers {
     uint64_t attempts;
     uint64_t errors;                  /* no answer, 500, 502 to 504, what its breaker counts */

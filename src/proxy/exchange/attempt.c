@@ -191,7 +191,7 @@ static clk_ns after(clk_ns from, clk_ns time)
 /* When an answer must have begun, whatever was tried until then. */
 static clk_ns last_moment(const struct gw_exchange *ex)
 {
-    return after(ex->since, ex->timeout);
+    return after(ex->since + ex->held_for, ex->timeout);
 }
 
 /* Whether the request can be sent once more. unsent: nobody has got it. */
@@ -296,6 +296,12 @@ static void break_off(struct gw_exchange *ex, enum gateway_reason reason)
 {
     struct gw_downstream *client = ex->downstream;
     bool shows = !ex->close_marks_end && !ex->tunnel;
+    bool by_instance = reason == GATEWAY_REASON_UPSTREAM_BROKEN ||
+                       reason == GATEWAY_REASON_UPSTREAM_STALLED ||
+                       reason == GATEWAY_REASON_UPSTREAM_BAD_RESPONSE;
+    if (by_instance && ex->meter != NULL && !ex->tunnel && !ex->endpoint->gone) {
+        gw_meter_blame(ex->service, ex->endpoint->release);
+    }
     gw_exchange_abort(ex, reason);
     if (shows) {
         gw_downstream_answered(client, false);

@@ -78,6 +78,7 @@ struct gw_exchange {
     clk_ns progress;      /* the last step forward: what timeouts are counted from */
     clk_ns go_on_at;      /* GW_PAUSING; also of one refused for its rate */
     clk_ns held_until;    /* however often it is held; 0: it has not been */
+    clk_ns held_for;      /* so far, for whichever service */
     clk_ns answered;      /* the head of an instance's answer was passed on; 0: not yet */
     clk_ns upstream_time; /* that instances took, all attempts together */
     uint64_t bytes_in;

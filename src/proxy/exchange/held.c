@@ -64,9 +64,7 @@ void gw_held_end(struct gw_exchange *ex)
     list_remove(&ex->wait.link);
     ex->service->deployed.held_count--;
     ex->phase = GW_ROUTING;
-    if (ex->timeout != CLK_NEVER) {
-        ex->timeout += loop_now(ex->edge->loop) - ex->progress;
-    }
+    ex->held_for += loop_now(ex->edge->loop) - ex->progress;
 }
 
 void gw_held_timed_out(struct gw_exchange *ex)

@@ -80,7 +80,7 @@ void gw_meter_attempt(struct gw_exchange *ex, enum breaker_result result, clk_ns
     answers->latency[counts_bucket_of(took)]++;
 }
 
-void gw_meter_shun(struct gw_service *service, uint32_t release)
+void gw_meter_blame(struct gw_service *service, uint32_t release)
 {
     struct counts_answers *answers = &meter_get(service, release)->counts.answers;
     answers->attempts++;

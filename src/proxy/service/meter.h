@@ -15,8 +15,8 @@ void gw_meter_come(struct gw_exchange *ex);
 void gw_meter_move(struct gw_exchange *ex, uint32_t release);
 void gw_meter_attempt(struct gw_exchange *ex, enum breaker_result result, clk_ns took);
 void gw_meter_leave(struct gw_exchange *ex);
-/* A breaker has kept a request from the release. */
-void gw_meter_shun(struct gw_service *service, uint32_t release);
+/* A breaker has kept a request from the release, or an answer of it has broken off. */
+void gw_meter_blame(struct gw_service *service, uint32_t release);
 /* No exchange is left. */
 void gw_meters_free(struct gw_service *service);
 

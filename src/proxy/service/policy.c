@@ -100,7 +100,7 @@ void gw_service_note_shut(struct gw_exchange *ex)
     const struct breaker *breaker = &service->breaker.own;
     if (service->deployed.is && service->deployed.failed != 0 && ex->judge == service &&
         breaker->state != BREAKER_CLOSED && breaker->order == BREAKER_AUTO) {
-        gw_meter_shun(service, service->deployed.failed);
+        gw_meter_blame(service, service->deployed.failed);
     }
 }
 
@@ -487,7 +487,7 @@ static struct balance_node *find_by_side(struct gw_exchange *ex, struct balance_
     node = find_among(ex, ask);
     const struct gw_endpoint *shunned = ex->endpoint == NULL ? find_shunned(&side) : NULL;
     if (node != NULL && shunned != NULL) {
-        gw_meter_shun(ex->service, shunned->release);
+        gw_meter_blame(ex->service, shunned->release);
     }
     return node;
 }

@@ -266,6 +266,28 @@ static void its_failures_count_when_they_are_repeated_and_when_it_is_ejected(voi
     rig_close();
 }
 
+static void an_answer_that_breaks_off_is_an_error_unless_its_instance_was_stopped(void **state)
+{
+    (void)state;
+    open_asleep(0, "balance: p2c");
+    run(0, 2);
+    for (size_t i = 0; i < 2; i++) {
+        struct peer *client = rig_client();
+        peer_say(client, GET);
+        struct peer *conn = origin_request(0, i, "\r\n\r\n");
+        peer_say(conn, "HTTP/1.1 200 OK\r\nContent-Length: 9\r\n\r\nhalf");
+        peer_wait(client, "half");
+        if (i == 1) {
+            drop(0);
+        }
+        peer_close(conn);
+        peer_wait_end(client);
+        collect();
+        assert_int_equal(counted[2].answers.errors, 1);
+    }
+    rig_close();
+}
+
 /* --- holding --- */
 
 static void held_requests_go_on_oldest_first_within_the_limits(void **state)
@@ -305,18 +327,24 @@ static void held_requests_go_on_oldest_first_within_the_limits(void **state)
 static void the_wait_has_its_own_time(void **state)
 {
     (void)state;
-    open_asleep(4, "timeout: 2s");
+    open_asleep(4, "balance: p2c");
+    rig_traffic("defaults: {timeout: 2s}\n"
+                "routes: [{match: /x, to: web}, {match: /falls, to: web, fallback: spare}]");
+    rig_service("spare", (const size_t[]){1}, 1);
     struct peer *patient = send_held(GET, 1);
     deploy((struct gateway_deployment){.held = 4, .hold = CLK_S(2)});
+    struct peer *falls = send_held("GET /falls HTTP/1.1\r\nHost: h\r\n\r\n", 2);
     struct peer *client = rig_client();
     assert_false(ask(client, GET));
     assert_true(peer_has(client, REASON("hold_timeout")) && peer_has(client, "Retry-After"));
     run(0, 1);
     rig_settle();
     rig.origins[0].answer = OK_ANSWER;
+    rig.origins[1].answer = OK_ANSWER;
     peer_wait(patient, "HTTP/1.1 200");
+    peer_wait(falls, "HTTP/1.1 200");
     collect();
-    assert_true(counted[0].load.busy_us >= 3999000);
+    assert_true(counted[0].load.busy_us >= 5998000);
     rig_close();
 }
 
@@ -522,6 +550,7 @@ int main(void)
         cmocka_unit_test(a_side_without_a_share_gets_nothing_when_the_other_is_busy),
         cmocka_unit_test(a_broken_canary_opens_no_breaker_of_the_service),
         cmocka_unit_test(its_failures_count_when_they_are_repeated_and_when_it_is_ejected),
+        cmocka_unit_test(an_answer_that_breaks_off_is_an_error_unless_its_instance_was_stopped),
         cmocka_unit_test(held_requests_go_on_oldest_first_within_the_limits),
         cmocka_unit_test(the_wait_has_its_own_time),
         cmocka_unit_test(nobody_waits_for_what_cannot_come),
