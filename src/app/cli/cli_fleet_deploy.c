@@ -7,6 +7,7 @@
 
 #include <limits.h>
 #include <stdio.h>
+#include <sys/stat.h>
 #include <unistd.h>
 
 #define SERVICE_FILE "flotilla.yaml"
@@ -71,11 +72,36 @@ static int post_service_file(const struct deploying *d, const char *query, json_
                            buf_bytes(&d->text), ret_answer);
 }
 
-/* `dir` is meant from where the file is. The node is asked first: an upload may take long. */
+/* A path that is meant from where the file is; false: it is too long. */
+static bool path_beside(const struct deploying *d, struct bytes path, char dest[PATH_MAX])
+{
+    const char *slash = !bytes_has_prefix(path, BYTES_LITERAL("/")) ? strrchr(d->path, '/') : NULL;
+    return snprintf(dest, PATH_MAX, "%.*s%.*s", slash != NULL ? (int)(slash - d->path) + 1 : 0,
+                    d->path, BYTES_PRINT(path)) < PATH_MAX;
+}
+
+/* Without `dir` the nodes will not find what the command names here. */
+static void warn_of_unsent(const struct deploying *d)
+{
+    char path[PATH_MAX];
+    struct stat found;
+    for (struct bytes rest = d->manifest.run; rest.len > 0;) {
+        const struct bytes word = bytes_of(rest.data, bytes_find(rest, ' '));
+        rest = bytes_from(rest, word.len + (word.len < rest.len ? 1 : 0));
+        if (word.len > 0 && word.data[0] != '/' && path_beside(d, word, path) &&
+            stat(path, &found) == 0 && S_ISREG(found.st_mode)) {
+            text_hide_controls((uint8_t *)path, strlen(path));
+            (void)client_fail(&d->work->client, CLIENT_OK,
+                              "warning: %s is not sent to the nodes: that takes \"dir: .\"", path);
+            return;
+        }
+    }
+}
+
+/* The node is asked first: an upload may take long. */
 static int upload_service(const struct deploying *d, char query[CLI_FLEET_PATH_MAX])
 {
     const struct manifest *m = &d->manifest;
-    const char *slash = m->dir.data[0] != '/' ? strrchr(d->path, '/') : NULL;
     struct bytes ignore[MANIFEST_ITEMS_MAX];
     struct upload upload;
     char dir[PATH_MAX];
@@ -84,10 +110,9 @@ static int upload_service(const struct deploying *d, char query[CLI_FLEET_PATH_M
     for (uint32_t i = 0; i < m->ignore.count; i++) {
         ignore[i] = m->ignore.at[i].name;
     }
-    int len = snprintf(dir, sizeof(dir), "%.*s%.*s", slash != NULL ? (int)(slash - d->path) + 1 : 0,
-                       d->path, BYTES_PRINT(m->dir));
-    int code = len < (int)sizeof(dir) ? post_service_file(d, "&dry-run", &answer)
-                                      : cli_usage(d->work->call, "the path of dir is too long");
+    int code = path_beside(d, m->dir, dir)
+                   ? post_service_file(d, "&dry-run", &answer)
+                   : cli_usage(d->work->call, "the path of dir is too long");
     json_decref(answer);
     if (code == CLIENT_OK) {
         code = upload_directory(&d->work->client, dir, ignore, m->ignore.count, &upload);
@@ -137,6 +162,9 @@ int cli_fleet_deploy_file(const struct cli_work *work, const char *path, bool on
     if (code == CLIENT_OK && only_jobs && !d.manifest.job.given) {
         code =
             cli_usage(work->call, "%s is a service; a job's file has \"job: {}\" at least", path);
+    }
+    if (code == CLIENT_OK && d.manifest.dir.len == 0) {
+        warn_of_unsent(&d);
     }
     if (code == CLIENT_OK) {
         (void)snprintf(ret_name, CLI_FLEET_WORDS_MAX, "%.*s", BYTES_PRINT(d.manifest.name));

@@ -240,7 +240,7 @@ static const struct shape_field FIELDS[] = {
     {COMMAND(, dir, 3)},
     {FIELD(, ignore, 4, TEXTS), .items = MANIFEST_ITEMS_MAX, .most = WORD_MAX, .fault = zero_fault},
     {FIELD(, env, 5, MAP), .of = SHAPE_TEXT, .items = MANIFEST_ENV_MAX, .most = VALUE_MAX,
-     .fault = variable_fault, .text_fault = zero_fault},
+     .form = SHAPE_CASED, .fault = variable_fault, .text_fault = zero_fault},
     {FIELD(, files, 6, MAP), .of = SHAPE_TEXT, .items = MANIFEST_ITEMS_MAX, .most = VALUE_MAX,
      .fault = variable_fault, .text_fault = only_secret_fault},
     {FIELD(, needs, 7, TEXTS), .items = MANIFEST_ITEMS_MAX, .fault = need_fault},

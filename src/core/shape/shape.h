@@ -44,8 +44,9 @@ enum shape_kind {
 /* How a text is brought into its one form when it is read. */
 enum shape_case {
     SHAPE_AS_IS,
-    SHAPE_LOWER,     /* ASCII letters become small */
-    SHAPE_LOWER_HOST /* those before the first "/" */
+    SHAPE_LOWER,      /* ASCII letters become small */
+    SHAPE_LOWER_HOST, /* those before the first "/" */
+    SHAPE_CASED       /* as it is, and two names of a map may differ in case alone */
 };
 
 struct shape_item {

@@ -16,6 +16,19 @@ static enum err read_manifest_row(const struct doc *root, struct arena *arena,
     return err == ERR_OK && ret_fields->data == NULL ? ERR_FULL : err;
 }
 
+/* It would be without effect, and without a word. */
+static enum err check_no_port(const struct doc *env, struct err_note *note)
+{
+    for (const struct doc *at = env != NULL ? env->first : NULL; at != NULL; at = at->next) {
+        if (bytes_eq_str(at->name->text, "PORT")) {
+            (void)err_note_set(note, ERR_BAD_INPUT,
+                               "PORT is chosen for each instance; the gateway leads to it: route");
+            return doc_refuse(at->name, note);
+        }
+    }
+    return ERR_OK;
+}
+
 static enum err read_manifest(struct doc *root, struct arena *arena, struct bytes *ret_fields,
                               struct manifest *ret_manifest, struct err_note *note)
 {
@@ -29,9 +42,11 @@ static enum err read_manifest(struct doc *root, struct arena *arena, struct byte
     if (err != ERR_OK) {
         return err == ERR_FULL ? err : err_note_set(note, err, "%s", reason);
     }
-    return ret_manifest->route.count > 0
-               ? doc_check_places(&ret_manifest->route, doc_find(root, "route"), note)
-               : ERR_OK;
+    if (ret_manifest->route.count > 0) {
+        err = doc_check_places(&ret_manifest->route, doc_find(root, "route"), note);
+    }
+    const bool listens = ret_manifest->listen != MANIFEST_LISTEN_NONE && !ret_manifest->job.given;
+    return err == ERR_OK && listens ? check_no_port(doc_find(root, "env"), note) : err;
 }
 
 enum err doc_manifest(struct bytes text, struct arena *arena, struct bytes *ret_fields,

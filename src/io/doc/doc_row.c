@@ -303,7 +303,10 @@ static enum err put_map(const struct shape_field *field, const struct doc *node,
         if (count++ == field->items) {
             return refuse(at, note, "there are too many of these");
         }
-        err = node->kind == DOC_MAP ? check_once(node, at, bytes_eq_nocase, note) : ERR_OK;
+        err = node->kind == DOC_MAP
+                  ? check_once(node, at, field->form == SHAPE_CASED ? bytes_eq : bytes_eq_nocase,
+                               note)
+                  : ERR_OK;
         if (err == ERR_OK) {
             err = node->kind == DOC_MAP ? put_pair(field, at, to, note)
                                         : put_lone_name(field, at, to, note);

@@ -17,6 +17,7 @@
  *   fallback: 503, fallback: spare      {status: 503}, {service: spare}
  *   scale: 3, restart: never            {min: 3}, {when: never}
  *   health: /ready, test: make check    {ready: {get: /ready}}, {gate: make check}
+ *   steps: none, watch: off             [], 0s
  *   env: [A=1, B=2]                     {A: 1, B: 2}
  *
  * What is off as a whole is left out: else mirror: off would be a service of that name. */
@@ -657,8 +658,14 @@ static void write_scale(struct writing *w, struct doc *value)
 static void write_rollout(struct writing *w, struct doc *value)
 {
     struct doc *steps = value_of(value, "steps");
-    if (steps != NULL) {
+    struct doc *watch = value_of(value, "watch");
+    if (steps != NULL && (text_is_off(steps->text) || bytes_eq_str(steps->text, "none"))) {
+        begin_list(steps, DOC_LIST);
+    } else if (steps != NULL) {
         split_all(w, steps);
+    }
+    if (watch != NULL) {
+        write_off_as_zero(w, watch);
     }
 }
 

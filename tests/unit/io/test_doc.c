@@ -464,6 +464,8 @@ static void service_files_mean_the_same_when_short_and_with_all_defaults(void **
         {SERVICE "route: https://Shop.example", SERVICE "route: [shop.example/*]"},
         {SERVICE "rollout: {steps: []}\nenv: {A: 'null', B: \"x\\n# y\"}",
          SERVICE "rollout: {steps: }\nenv: {A: null, B: \"x\\n# y\"}"},
+        {SERVICE "rollout: {steps: none, watch: off}\nenv: [a=1, A=2]",
+         SERVICE "rollout: {steps: [], watch: 0s}\nenv: {a: 1, A: 2}"},
         {SERVICE "job:\nlimit: {cpu: 0.5}", SERVICE "job: {count: 1}\nlimit: {cpu: 500m}"},
     };
     (void)state;
@@ -484,6 +486,7 @@ static void wrong_service_files_are_refused_with_place_and_reason(void **state)
          "line 3, column 9: unknown name \"mxa\": did you mean \"max\"?"},
         {SERVICE "env: [A=1, B]", "line 3, column 7: names with values are expected here"},
         {SERVICE "needs: ['registry:etcd']", "line 3, column 9: there are registry:consul, "},
+        {SERVICE "env: {PORT: 80}", "line 3, column 7: PORT is chosen for each instance"},
         {SERVICE "route: [/a, '/b/{id}']", "line 3, column 13: no request can match this"},
     };
     (void)state;
