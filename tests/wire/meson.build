@@ -212,3 +212,6 @@ foreach client : ['npm', 'c']
   test('wire_nats_' + client, python, suite: 'wire', protocol: 'tap', timeout: 400, env: wire_env,
     args: [files('nats_clients_test.py'), flotilla_exe, client, meson.current_build_dir()], depends: nats_c)
 endforeach
+
+# The commands of the fleet, and who may use them.
+test('wire_deploy', python, args: [files('deploy_test.py'), flotilla_exe], env: wire_env, suite: 'wire', protocol: 'tap', timeout: 300)

@@ -38,6 +38,8 @@ void cli_fleet_say(const struct cli_work *work, const char *format, ...)
 void cli_fleet_quote(const struct cli_work *work, const char *before, struct bytes text);
 /* What an instance's node says of it, in a line, and its text below. */
 void cli_fleet_say_instance(const struct cli_work *work, const json_t *instance);
+/* Whether the reason of a release quotes a test, whose output is shown anyway. */
+bool cli_fleet_failed_a_test(const json_t *release);
 /* Whether it shall run and does not do so well. */
 bool cli_fleet_is_unwell(const json_t *instance);
 

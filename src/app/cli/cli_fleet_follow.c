@@ -7,6 +7,7 @@ enum {
     FOLLOW_WAIT_MS = 5000,
     FOLLOW_OUTPUT_MS = 300, /* while a test writes: lines are no change of the fleet */
     CLOCKS_APART_MS = 1000,
+    FETCHING_USUAL_MS = 3000,
     TROUBLES_SHOWN = 3 /* of one answer */
 };
 
@@ -16,7 +17,7 @@ struct following {
     const char *name;
     unsigned number;
     const json_t *release;
-    json_t *tests;                  /* ids of gates and smoke tests: true when they have ended */
+    json_t *told;                   /* by ids of instances: true when no more is to be said */
     struct cli_output output;       /* of the one that runs */
     char stage[CLI_FLEET_PATH_MAX]; /* what was said last */
     char counts[CLI_FLEET_WORDS_MAX];
@@ -38,7 +39,7 @@ static bool tell_test(struct following *f, const json_t *instance)
 {
     const char *id = client_text(instance, "id");
     const char *role = client_text(instance, "role");
-    const json_t *told = json_object_get(f->tests, id);
+    const json_t *told = json_object_get(f->told, id);
     const bool alive = cli_fleet_has(instance, "alive");
     char end[CLI_FLEET_WORDS_MAX];
     if (json_is_true(told) || f->work->options.json) {
@@ -50,7 +51,7 @@ static bool tell_test(struct following *f, const json_t *instance)
     }
     cli_output_print(&f->output, f->watch, instance,
                      cli_fleet_time(f->release, "made") - CLOCKS_APART_MS);
-    (void)json_object_set_new(f->tests, id, json_boolean(!alive));
+    (void)json_object_set_new(f->told, id, json_boolean(!alive));
     if (!alive && cli_fleet_has(instance, "cause")) {
         cli_fleet_say(f->work, "  %s has ended: %s", role, cli_fleet_end(instance, end));
     }
@@ -60,14 +61,17 @@ static bool tell_test(struct following *f, const json_t *instance)
 /* Of each instance the first two troubles are told: the others are much like them. */
 static bool is_new_trouble(const struct following *f, const json_t *instance)
 {
-    const json_t *before = instance_called(f->watch->before, client_text(instance, "id"));
-    const bool is_stuck = cli_fleet_is(instance, "state", "fetching") &&
-                          cli_fleet_has(instance, "text") &&
-                          !cli_fleet_is(before, "text", client_text(instance, "text"));
-    return is_stuck || (cli_fleet_is_unwell(instance) &&
-                        !cli_fleet_is(before, "state", client_text(instance, "state")) &&
-                        (cli_fleet_count(instance, "restarts") <= 2 ||
-                         cli_fleet_is(instance, "state", "given_up")));
+    const char *id = client_text(instance, "id");
+    if (cli_fleet_is(instance, "state", "fetching") && cli_fleet_has(instance, "text")) {
+        return cli_fleet_time(instance, "since") + FETCHING_USUAL_MS < loop_wall_clock() &&
+               json_object_get(f->told, id) == NULL &&
+               json_object_set(f->told, id, json_true()) == 0;
+    }
+    return cli_fleet_is_unwell(instance) &&
+           !cli_fleet_is(instance_called(f->watch->before, id), "state",
+                         client_text(instance, "state")) &&
+           (cli_fleet_count(instance, "restarts") <= 2 ||
+            cli_fleet_is(instance, "state", "given_up"));
 }
 
 /* True: a test runs. */
@@ -151,14 +155,19 @@ static int tell_verdict(const struct following *f, int code)
                       strcmp(phase, "watching") == 0 ? "serving and watched" : "stable",
                       cli_fleet_count(service, "ready"), cli_fleet_count(service, "count"), took);
     } else {
+        const char *reason = client_text(f->release, "reason");
+        const size_t len = strcspn(reason, "\n");
+        if (reason[len] != '\0' && !cli_fleet_failed_a_test(f->release)) {
+            cli_fleet_quote(f->work, "    | ", bytes_of_str(reason));
+        }
         if (stable > 0) {
             (void)snprintf(runs, sizeof(runs), "release %u stays", stable);
         }
-        cli_fleet_say(f->work, "%s: release %u %s, %s (flotilla why %s): %s", f->name, f->number,
+        cli_fleet_say(f->work, "%s: release %u %s, %s (flotilla why %s): %.*s", f->name, f->number,
                       strcmp(phase, "failed") == 0       ? "has FAILED"
                       : strcmp(phase, "superseded") == 0 ? "was superseded"
                                                          : "was ROLLED BACK",
-                      runs, f->name, client_text(f->release, "reason"));
+                      runs, f->name, (int)len, reason);
     }
     return code;
 }
@@ -184,7 +193,7 @@ int cli_fleet_follow(struct cli_watch *watch, const char *name, unsigned release
     char path[CLI_FLEET_PATH_MAX];
     int code = cli_fleet_path(f.work, name, "", path);
     bool tests = false;
-    f.tests = json_object();
+    f.told = json_object();
     cli_watch_may_leave(watch, "the rollout", name);
     while (code == CLIENT_OK) {
         code = cli_watch_next(watch, path, tests ? FOLLOW_OUTPUT_MS : FOLLOW_WAIT_MS);
@@ -207,6 +216,6 @@ int cli_fleet_follow(struct cli_watch *watch, const char *name, unsigned release
             break;
         }
     }
-    json_decref(f.tests);
+    json_decref(f.told);
     return code;
 }

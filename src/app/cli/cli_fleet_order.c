@@ -151,7 +151,7 @@ static int await_order(struct cli_watch *watch, const char *name, const char *wo
         if (left == 0) {
             return say_carried_out(work, name, now);
         }
-        if (left != patience.left) {
+        if (left != patience.left && word[0] != '\0') {
             cli_fleet_say(work, "  %u ready, %u to go", cli_fleet_count(now, "ready"), left);
         }
         cli_watch_say_waiting(watch);

@@ -22,10 +22,12 @@ static void say_stand(const struct cli_work *work, const char *what, const json_
                       const char *key)
 {
     char span[TEXT_DURATION_MAX];
+    const char *reason = client_text(row, "reason");
+    const size_t len = strcspn(reason, cli_fleet_failed_a_test(row) ? "\n" : "");
     if (row != NULL) {
-        cli_fleet_say(work, "%s %u: %s for %s%s%s", what, cli_fleet_count(row, "number"),
+        cli_fleet_say(work, "%s %u: %s for %s%s%.*s", what, cli_fleet_count(row, "number"),
                       client_text(row, key), cli_fleet_span(cli_fleet_time(row, "since"), span),
-                      cli_fleet_has(row, "reason") ? ": " : "", client_text(row, "reason"));
+                      len > 0 ? ": " : "", (int)len, reason);
     }
 }
 

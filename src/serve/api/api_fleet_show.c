@@ -239,7 +239,7 @@ static const char *state_of_service(const struct fleet_showing *s, uint32_t phas
     if (s->manifest.job.given) {
         return s->alive > 0 ? "running" : "idle";
     }
-    return wanted_of(s) > 0 ? "running" : "sleeping";
+    return wanted_of(s) > 0 ? "running" : service->pinned ? "idle" : "sleeping";
 }
 
 static const char *problem_of_service(const struct fleet_showing *s, uint32_t phase,
