@@ -167,12 +167,13 @@ def a_rollback_renumbers_the_warm_instance():
     check(again["pid"] == first["pid"], again)
     wait_until("its meta follows", lambda: [it["Meta"] for it in fleet.any().registered("warm").values()] == [{"flotilla-release": "3"}])
     tell(again, "/say/again")
-    wait_until("its label follows", lambda: fleet.any().lines('{service_name="warm", release="3"}'))
+    labels, _ = wait_until("its line", lambda: fleet.any().lines('{service_name="warm"} |= "again"'))[0]
+    check(labels["release"] == "1", f"with another label the next server would store it once more: {labels}")
 
     fleet.deploy("warm", env={"NEWER": "yes"}, rollout={"steps": ["5% for 1h"], "healthy": "0s"})
     fleet.wait("warm", "there is a canary", lambda service: service["release"]["phase"] == "canary")
     fleet.any().api("POST", "services/warm/rollback", {"release": 3})
-    wait_until("so does that of one that serves", lambda: fleet.any().registered("warm")[first["id"]]["Meta"] == {"flotilla-release": "5"})
+    wait_until("the meta of one that serves follows, too", lambda: fleet.any().registered("warm")[first["id"]]["Meta"] == {"flotilla-release": "5"})
     fleet.remove("warm")
 
 

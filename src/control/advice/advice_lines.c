@@ -8,6 +8,7 @@
  * so one is the stable release's also when two of those differ from it in one word alone. */
 #include "advice/advice_priv.h"
 #include "lines/labels.h"
+#include "text/text.h"
 
 /* By their level; without one, what Node, Python, Java and Go write of what was thrown. */
 #define ONLY_ERRORS                                                                                \
@@ -172,13 +173,13 @@ void advice_lines_tick(struct advised *advised)
     const bool of_stable = lines->suspect_count > 0;
     const bool of_templates = of_stable && !lines->is_vague;
     buf_clear(&lines->query.text);
-    /* What a rollback has brought back wrote under its old number. Tests write errors at will. */
-    const uint32_t release = of_stable ? trial->stable : trial->candidate;
-    enum err err =
-        buf_printf(&lines->query.text, "{%.*s=\"%.*s\", release=~\"%u|%u\", test=\"\"}%s",
-                   BYTES_PRINT(LABEL_SERVICE), BYTES_PRINT(advised->name), release,
-                   of_stable && trial->stable_again > 0 ? trial->stable_again : release,
-                   of_templates ? "" : ONLY_ERRORS);
+    char digits[TEXT_U64_MAX];
+    const struct bytes releases =
+        of_stable ? bytes_of_str(trial->stable_alike) : text_u64(trial->candidate, digits);
+    /* Tests write errors at will. */
+    enum err err = buf_printf(&lines->query.text, "{%.*s=\"%.*s\", release=~\"%.*s\", test=\"\"}%s",
+                              BYTES_PRINT(LABEL_SERVICE), BYTES_PRINT(advised->name),
+                              BYTES_PRINT(releases), of_templates ? "" : ONLY_ERRORS);
     CHECK(err == ERR_OK);
     const int64_t start = of_stable ? now - (int64_t)LINES_BACK : lines->since;
     advice_query_start(&lines->query,

@@ -103,7 +103,7 @@ struct advice_answers {
 struct advice_trial {
     uint32_t candidate;
     uint32_t stable;
-    uint32_t stable_again;
+    char *stable_alike; /* as the subject's */
     clk_ms step_ms;
     struct manifest_fail limit; /* without its query */
     /* Of this second and the one before: they count when no node has turned out to be gone. */

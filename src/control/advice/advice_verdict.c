@@ -49,7 +49,7 @@ static void begin_trial(struct advised *advised, const struct rollout_subject *s
     advised->trial = trial;
     trial->candidate = subject->deployment->candidate;
     trial->stable = subject->deployment->stable;
-    trial->stable_again = subject->stable_again;
+    trial->stable_alike = mem_dup_bytes(subject->stable_alike);
     trial->limit = subject->candidate->rollout.fail;
     buf_init(&trial->reason, ADVICE_REASON_MAX);
     advice_query_init(&trial->query, advised, on_trial_query);
@@ -72,6 +72,7 @@ void advice_trial_end(struct advised *advised)
         advice_query_end(&trial->query);
         advice_query_end(&trial->lines.query);
         buf_done(&trial->reason);
+        mem_free(trial->stable_alike);
         mem_free(trial);
         advised->trial = NULL;
     }

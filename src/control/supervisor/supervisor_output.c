@@ -2,7 +2,8 @@
  *
  * A batch has the lines of one SLOT of the wall clock, up to PIECE_BYTES of them, and leaves when
  * the slot is over. So where it ends follows from where it begins: a server that finds lines again
- * which its predecessor has stored makes the same batches of them, and these count once. */
+ * which its predecessor has stored makes the same batches of them, and these count once. For
+ * that their labels are those of the shim's start, also when a rollback renumbers the instance. */
 #include "intake/intake.h"
 #include "log/log.h"
 #include "mem/mem.h"
@@ -35,7 +36,7 @@ struct supervised_output {
     struct supervised *of; /* NULL: retired */
     struct shim *shim;
     struct supervised_key key;
-    struct supervised_memo memo;
+    struct supervised_memo memo; /* as at the shim's start */
     struct loop_timer timer;
     struct list pieces; /* under way, in their order */
     uint32_t piece_count;
@@ -153,7 +154,7 @@ static bool write_piece_line(void *context, const struct shim_line *line)
 static bool write_piece_stream(struct output_piece *piece, enum shim_stream stream)
 {
     const struct supervised_output *output = piece->output;
-    const struct supervised_memo *memo = output->of != NULL ? &output->of->memo : &output->memo;
+    const struct supervised_memo *memo = &output->memo;
     const struct bytes service = bytes_of_str(output->key.name);
     char id[FLEET_ID_MAX];
     char numbers[3][TEXT_U64_MAX];
@@ -296,7 +297,6 @@ void supervised_output_give(struct supervised_output *output, struct supervised 
 
 void supervised_output_retire(struct supervised_output *output)
 {
-    output->memo = output->of != NULL ? output->of->memo : output->memo;
     output->of = NULL;
     output->moved_at = loop_now(output->supervisor->duty.loop);
     shim_stop(output->shim);

@@ -30,8 +30,8 @@ struct rollout_subject {
     struct bytes name;
     const struct fleet_service *service;
     const struct fleet_deployment *deployment;
-    const struct manifest *leading; /* whose `scale` holds */
-    uint32_t stable_again;          /* the earlier release that the stable one is again; 0: none */
+    const struct manifest *leading;   /* whose `scale` holds */
+    struct bytes stable_alike;        /* "1|3|5": the releases that have the stable one's hash */
     const struct manifest *candidate; /* NULL: none */
     uint32_t ready;                   /* instances that serve */
     uint32_t failing;                 /* that shall, and are unready, back off or have given up */

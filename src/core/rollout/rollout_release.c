@@ -183,6 +183,21 @@ static struct rollout_release *leading_release(const struct rollout_work *work)
     return release == NULL || release->manifest->job.given ? NULL : release;
 }
 
+/* A process keeps the number that it was started with, also when a later one of these adopts it. */
+static struct bytes releases_like_stable(struct rollout_work *work)
+{
+    struct bytes numbers = {NULL, 0};
+    for (const struct rollout_release *it = work->releases; it != NULL && work->stable != NULL;
+         it = it->next) {
+        if (bytes_eq(it->row.hash, work->stable->row.hash)) {
+            numbers = numbers.len == 0
+                          ? ROLLOUT_SAY(work, "%u", it->number)
+                          : ROLLOUT_SAY(work, "%.*s|%u", BYTES_PRINT(numbers), it->number);
+        }
+    }
+    return numbers;
+}
+
 static void ask_advice(struct rollout_work *work)
 {
     const struct rollout_input *input = work->round->input;
@@ -192,7 +207,7 @@ static void ask_advice(struct rollout_work *work)
         .service = &work->service,
         .deployment = deployment,
         .leading = leading_release(work)->manifest,
-        .stable_again = work->stable == NULL ? 0 : work->stable->row.again,
+        .stable_alike = releases_like_stable(work),
         .candidate = work->candidate == NULL ? NULL : work->candidate->manifest,
     };
     deployment->stable = work->stable == NULL ? 0 : work->stable->number;

@@ -125,7 +125,7 @@ static struct rollout_advice advice_of(struct bytes name)
                                             .service = &(struct fleet_service){0},
                                             .deployment = &the.deployment,
                                             .leading = &the.manifest,
-                                            .stable_again = 1,
+                                            .stable_alike = BYTES_LITERAL("3|1"),
                                             .candidate = &the.manifest,
                                             .ready = the.deployment.count};
     advice_give(the.advice, &subject, &advice);
@@ -282,7 +282,7 @@ static void find(const char *release, const struct search_result *result)
 static enum rollout_verdict judge_line(const char *text, const struct search_result *of_stable)
 {
     const struct search_line line = {.text = bytes_of_str(text)};
-    find("\"4|4\"", &(struct search_result){.lines = &line, .line_count = 1});
+    find("\"4\"", &(struct search_result){.lines = &line, .line_count = 1});
     find("\"3|1\"", of_stable);
     return pass_seconds(1);
 }

@@ -30,6 +30,7 @@ static struct stage {
     clk_ms led_ms;
     clk_ms due_ms;
     struct rollout_advice advice;
+    char alike[256]; /* of the last subject */
     struct buf reports;
     struct arena arena;
     uint32_t version;
@@ -200,7 +201,7 @@ static void advise(void *self, const struct rollout_subject *subject,
                    struct rollout_advice *ret_advice)
 {
     (void)self;
-    (void)subject;
+    assert_int_equal(bytes_to_cstr(subject->stable_alike, s.alike, sizeof(s.alike)), ERR_OK);
     *ret_advice = s.advice;
 }
 
@@ -379,6 +380,10 @@ static void going_back_to_a_warm_release_is_one_plan(void **state)
     }
     assert_int_equal(phase_of(4), FLEET_STABLE);
     assert_int_equal(row_in(SHOP, FLEET_INSTANCE, 1).instance.release, 4);
+    deploy("scale.min=3;rollout.steps=100%", MINUTES);
+    order(FLEET_ROLLBACK, 0);
+    pass(0);
+    assert_string_equal(s.alike, "6|4|1");
 }
 
 static void a_person_goes_back_from_a_stable_release_and_it_is_marked(void **state)
