@@ -14,8 +14,8 @@ DESTDIR ?=
 PREFIX ?= /usr/local
 MESON_BUILD = build/build.ninja
 
-.PHONY: all run test bench bench-raft bench-zookeeper bench-queue bench-queue-memory bench-logs nats-stories witness-nats witness-logcli bench-registry bench-consul consul-stories bench-dns witness-dns witness-agent witness-login witness-logql witness-dubbo bench-failover bench-restart bench-restore bench-blocks bench-waiting bench-removals bench-groups witness sim sim-sanitized sim-mutants explore \
-	explore-mutants chaos chaos-gateway chaos-zookeeper chaos-registry chaos-queue chaos-logs chaos-mutants bench-checks install clean format pages gates check-fresh help
+.PHONY: all run test bench bench-raft bench-zookeeper bench-queue bench-queue-memory bench-logs bench-fleet nats-stories witness-nats witness-logcli bench-registry bench-consul consul-stories bench-dns witness-dns witness-agent witness-login witness-logql witness-dubbo bench-failover bench-restart bench-restore bench-blocks bench-waiting bench-removals bench-groups witness sim sim-sanitized sim-mutants explore \
+	explore-mutants chaos chaos-gateway chaos-zookeeper chaos-registry chaos-queue chaos-logs chaos-fleet chaos-mutants bench-checks install clean format pages gates check-fresh help
 
 all: $(MESON_BUILD)
 	ninja -C build
@@ -38,6 +38,7 @@ help:
 	@echo 'make chaos-zookeeper   kazoo clients lock and count for MINUTES=10 while nodes are killed and paused'
 	@echo 'make chaos-queue   clients of NATS publish and consume for MINUTES=10 while nodes are killed and cut off'
 	@echo 'make chaos-logs   senders push log lines for MINUTES=10 while nodes are killed and cut off'
+	@echo 'make chaos-fleet   releases come and go under load for MINUTES=10 while servers, shims, processes and machines die'
 	@echo 'make chaos-mutants   bugs put in on purpose must be found by chaos in MUTANT_MINUTES=2 each'
 	@echo 'make bench      the benchmarks, beside nginx and HAProxy'
 	@echo 'make bench-raft   writes and reads on three nodes, beside ZooKeeper, etcd and libraft (about 15 minutes)'
@@ -45,6 +46,7 @@ help:
 	@echo 'make bench-queue   the NATS port beside nats-server: messages, requests, streams on one node and on three'
 	@echo 'make bench-queue-memory   what 100,000 subjects, 10,000 consumers, 10,000 connections and a subscriber that never reads cost a node'
 	@echo 'make bench-logs   GB=10 of log lines are pushed and searched: CPU, times, disk, memory (about 10 minutes, a fifth of that on the disk)'
+	@echo 'make bench-fleet   how long deploying, going back and waking take; what 1,000 supervised processes cost (about 3 minutes)'
 	@echo 'make nats-stories   STORIES=200 random stories of each kind are told to nats-server and to three nodes, and their answers compared'
 	@echo 'make witness-nats   programs of the Go client of NATS, also while leaders are killed'
 	@echo 'make witness-logcli   the command line of Loki asks a node'
@@ -135,6 +137,10 @@ chaos-logs: $(MESON_BUILD)
 	ninja -C build flotilla
 	python3 tests/chaos/logs_chaos.py build/flotilla --minutes $(MINUTES)
 
+chaos-fleet: $(MESON_BUILD)
+	ninja -C build flotilla
+	python3 tests/chaos/fleet_chaos.py build/flotilla --minutes $(MINUTES)
+
 chaos-mutants:
 	tools/sim-mutants --chaos --minutes $(MUTANT_MINUTES)
 
@@ -208,6 +214,10 @@ bench-queue-memory: $(MESON_BUILD)
 bench-logs: $(MESON_BUILD)
 	ninja -C build flotilla bench/logs_load bench/part_seal
 	bench/logs --gb $(GB)
+
+bench-fleet: $(MESON_BUILD)
+	ninja -C build flotilla bench/fleet_service
+	bench/fleet
 
 nats-stories: $(MESON_BUILD)
 	ninja -C build flotilla

@@ -31,6 +31,9 @@ if profile == 'release'
   # Senders push log lines, and repeat them at other nodes.
   test('chaos_logs', find_program('python3'), suite: 'chaos', timeout: 300,
     env: {'PYTHONDONTWRITEBYTECODE': '1'}, args: [files('logs_chaos.py'), flotilla_exe, '--minutes', '0.08'])
+  # Each order and each fault of the fleet once.
+  test('chaos_fleet', find_program('python3'), suite: 'chaos', timeout: 300, env: {'PYTHONDONTWRITEBYTECODE': '1'},
+    args: [files('fleet_chaos.py'), flotilla_exe, '--minutes', '0', '--rate', '150'])
   # 2,000 instances of Eureka beat while nodes are parted and killed.
   test('chaos_registry', find_program('python3'), suite: 'chaos', timeout: 300, depends: [judge_exe, fabric_exe],
     env: {'PYTHONDONTWRITEBYTECODE': '1'},

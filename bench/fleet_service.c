@@ -1,0 +1,46 @@
+/* What bench/fleet deploys: a service whose own start and memory are next to nothing.
+ *
+ * It listens on $PORT of 127.0.0.1, answers each connection's first request with $WORD, and closes.
+ * It is no server: what is not a bench's request is not its concern. */
+#include <netinet/in.h>
+#include <signal.h>
+#include <stdint.h>
+#include <stdio.h>
+#include <stdlib.h>
+#include <string.h>
+#include <sys/socket.h>
+#include <unistd.h>
+
+int main(void)
+{
+    const char *port = secure_getenv("PORT");
+    const char *word = secure_getenv("WORD");
+    if (port == NULL || word == NULL) {
+        (void)fputs("fleet_service: it needs $PORT and $WORD\n", stderr);
+        return 2;
+    }
+    const struct sockaddr_in addr = {.sin_family = AF_INET,
+                                     .sin_port = htons((uint16_t)strtoul(port, NULL, 10)),
+                                     .sin_addr.s_addr = htonl(INADDR_LOOPBACK)};
+    const int yes = 1;
+    const int door = socket(AF_INET, SOCK_STREAM | SOCK_CLOEXEC, 0);
+    if (door < 0 || setsockopt(door, SOL_SOCKET, SO_REUSEADDR, &yes, sizeof(yes)) != 0 ||
+        bind(door, (const struct sockaddr *)&addr, sizeof(addr)) != 0 || listen(door, 128) != 0) {
+        perror("fleet_service: listen");
+        return 1;
+    }
+    (void)signal(SIGPIPE, SIG_IGN);
+    for (;;) {
+        char head[4096];
+        const int conn = accept4(door, NULL, NULL, SOCK_CLOEXEC);
+        if (conn < 0) {
+            continue;
+        }
+        if (read(conn, head, sizeof(head)) > 0) {
+            (void)dprintf(conn,
+                          "HTTP/1.1 200 OK\r\nConnection: close\r\nContent-Length: %zu\r\n\r\n%s",
+                          strlen(word), word);
+        }
+        (void)close(conn);
+    }
+}
