@@ -33,6 +33,16 @@ static bool is_installed(const char *name)
     return false;
 }
 
+/* As people would type it: from here, when it lies below. */
+static struct bytes shorten_path(struct bytes path)
+{
+    char here[DEV_PATH_MAX];
+    const size_t len = getcwd(here, sizeof(here)) != NULL ? strlen(here) : 0;
+    return len > 0 && path.len > len && memcmp(path.data, here, len) == 0 && path.data[len] == '/'
+               ? bytes_from(path, len + 1)
+               : path;
+}
+
 /* Beside the build directory, or where make install puts it. */
 static enum err find_demo(struct dev *dev, struct err_note *note)
 {
@@ -44,8 +54,8 @@ static enum err find_demo(struct dev *dev, struct err_note *note)
         char real[PATH_MAX];
         (void)snprintf(file, sizeof(file), "%.*s/%s/hello.yaml", len, dev->exe, PLACES[i]);
         const char *end = realpath(file, real) != NULL ? strrchr(real, '/') : NULL;
-        if (end != NULL && bytes_to_cstr(bytes_of(real, (size_t)(end - real)), dev->demo_dir,
-                                         sizeof(dev->demo_dir)) == ERR_OK) {
+        if (end != NULL && bytes_to_cstr(shorten_path(bytes_of(real, (size_t)(end - real))),
+                                         dev->demo_dir, sizeof(dev->demo_dir)) == ERR_OK) {
             return ERR_OK;
         }
     }
