@@ -262,6 +262,10 @@ static enum err apply_fleet_again(struct apply *a, struct reader *r)
         row.instance.born = a->index;
     } else if (row.kind == FLEET_REPORT) {
         err = fleet_get(a->txn, FLEET_INSTANCE, row.name, row.number, &other);
+        /* Without its report, what has run once would run again. */
+        if (err == ERR_OK && other.instance.role != FLEET_SERVER) {
+            row.report.born = other.instance.born;
+        }
         if (err != ERR_OK || other.instance.born != row.report.born) {
             return err == ERR_NOT_FOUND ? ERR_OK : err;
         }

@@ -162,6 +162,21 @@ static void a_younger_cluster_takes_the_rows_but_no_index_of_the_future(void **s
     world_free(to);
 }
 
+static void a_task_that_has_run_has_run_in_a_younger_cluster_too(void **state)
+{
+    struct world *w = *state;
+    struct world *to = world_new();
+    w->index = 1000;
+    OK(deploy_as(w, PLAIN, 1, false));
+    plan_row(w, (struct fleet_row){FLEET_INSTANCE, .number = 1, .instance.role = FLEET_TASK});
+    report(w, w->index, FLEET_ENDED);
+    OK(table_each(&w->txn, TABLE_FLEET, bytes_of(NULL, 0), restore_row, to));
+    const struct fleet_report kept = row_of(to, FLEET_REPORT, 1).report;
+    assert_int_equal(kept.state, FLEET_ENDED);
+    assert_int_equal(kept.born, row_of(to, FLEET_INSTANCE, 1).instance.born);
+    world_free(to);
+}
+
 static void fields_that_contradict_each_other_are_refused(void **state)
 {
     struct world *w = *state;
@@ -251,6 +266,7 @@ int main(void)
         WORLD_TEST(a_plan_that_has_not_seen_everything_does_nothing),
         WORLD_TEST(reports_are_of_one_instance_and_end_once),
         WORLD_TEST(a_younger_cluster_takes_the_rows_but_no_index_of_the_future),
+        WORLD_TEST(a_task_that_has_run_has_run_in_a_younger_cluster_too),
         WORLD_TEST(fields_that_contradict_each_other_are_refused),
         WORLD_TEST(the_route_is_that_of_the_release_that_has_all_requests),
         WORLD_TEST(the_gateways_configuration_leaves_that_route_alone),
