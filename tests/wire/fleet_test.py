@@ -208,6 +208,26 @@ def a_servers_death_and_upgrade_restart_nothing_and_lose_no_line():
     fleet.remove("steady", "counter")
 
 
+def lines_come_again_behind_a_damaged_spool():
+    node = fleet.nodes[2]
+    fleet.deploy("torn", place=on(node))
+    instance, = fleet.wait_ready("torn", 1)
+    spool, = node.directory.glob("shims/torn-*.spool")
+    wait_until("all is stored", lambda: node.lines('{service_name="torn"}') and spool.stat().st_size == 0)
+    node.kill()
+    try:
+        tell(instance, "/say/spoilt")
+        wait_until("it is spooled", lambda: b"spoilt" in spool.read_bytes())
+        with spool.open("r+b") as file:
+            file.seek(file.read().index(b"spoilt"))
+            file.write(b"?")
+    finally:
+        start_again(node)
+    wait_until("the next is stored", lambda: tell(instance, "/say/sound") and node.lines('{service_name="torn"} |= "sound"'), pause_s=0.2)
+    wait_until("the loss is told", lambda: "its spool is damaged" in node.log())
+    fleet.remove("torn")
+
+
 def a_machine_comes_back_without_a_majority_but_for_what_must_not_run_twice():
     node, runs = fleet.nodes[0], fleet.root / "runs"
     fleet.deploy("plain", place=on(node))
@@ -301,7 +321,7 @@ CASES = [instances_are_spread_and_get_ports_an_environment_and_a_log, a_process_
          readiness_is_an_accepted_connection_a_notice_or_a_command,
          a_stop_waits_for_the_request_under_way, a_rollback_renumbers_the_warm_instance, no_room_has_a_reason_for_each_node,
          the_end_of_a_failed_gate_is_in_its_report, a_servers_death_and_upgrade_restart_nothing_and_lose_no_line,
-         a_machine_comes_back_without_a_majority_but_for_what_must_not_run_twice,
+         lines_come_again_behind_a_damaged_spool, a_machine_comes_back_without_a_majority_but_for_what_must_not_run_twice,
          a_lost_nodes_instances_start_elsewhere_and_it_stops_them_when_it_is_back, an_exclusive_one_ends_with_its_lease_before_the_next_begins,
          servers_stop_cleanly_and_leave_no_shim_of_what_was_removed]
 

@@ -234,6 +234,16 @@ static bool has_whole_slot(struct supervised_output *output, uint64_t slot)
     return shim_status(output->shim)->answered >= output->asked;
 }
 
+/* There is no line before `end`. Behind damage the next ones would never be reached. */
+static void pass_spools_damage(struct supervised_output *output, uint64_t end)
+{
+    if (output->piece_count == 0 && end > shim_status(output->shim)->acknowledged) {
+        log_lost_lines(output, "its spool is damaged");
+        output->sent = output->stored = end;
+        shim_acknowledge(output->shim, end);
+    }
+}
+
 static void pull_output(struct loop_timer *timer)
 {
     struct supervised_output *output = CONTAINER_OF(timer, struct supervised_output, timer);
@@ -245,6 +255,9 @@ static void pull_output(struct loop_timer *timer)
         return;
     }
     const uint64_t end = shim_read(shim, output->sent, measure_piece, &cut);
+    if (cut.lines == 0) {
+        pass_spools_damage(output, end);
+    }
     const bool has_more = cut.lines > 0 || end < shim_status(shim)->spooled;
     if (output->of == NULL && is_over && output->piece_count == 0 &&
         (!has_more || now > output->moved_at + LINGERING)) {
