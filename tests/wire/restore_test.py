@@ -198,8 +198,9 @@ def a_doubt_is_no_refusal():
     with rig.Cluster(PROGRAM, 1) as cluster, http.server.HTTPServer(("127.0.0.1", 0), Doubtful) as server:
         path = cluster.root / "backup.snap"
         path.write_bytes(backup(cluster.nodes[0]))
-        threading.Thread(target=server.handle_request, daemon=True).start()
+        threading.Thread(target=server.serve_forever, args=(0.02,), daemon=True).start()
         run("snapshot", "restore", path, "--addr", f"127.0.0.1:{server.server_port}", code=3)
+        server.shutdown()
 
 
 # ---- together with others, and with faults -------------------------------------------------------

@@ -4,6 +4,7 @@
 Each case leaves all nodes running, and the service "shop" with them."""
 
 import hashlib
+import http.server
 import json
 import os
 import pathlib
@@ -12,6 +13,7 @@ import signal
 import subprocess
 import sys
 import tempfile
+import threading
 
 sys.path.insert(0, str(pathlib.Path(__file__).resolve().parents[1] / "lib"))
 from fleet_rig import AT_ONCE, RUN, Fleet  # noqa: E402
@@ -132,6 +134,53 @@ def secrets_outlive_a_rotation_and_a_restore_and_lost_files_are_sent_again():
     wait_environment(DB=VALUES[1], FIXED=VALUES[0])
 
 
+def status_of(node, method, path, body=None, headers=None):
+    """Again while the cluster has no leader."""
+    return wait_until(path, lambda: (status := ask(node.http, method, path, body, headers or {}).status) < 500 and status, pause_s=0.2)
+
+
+def neither_the_first_token_nor_a_backup_gives_a_stranger_the_machines():
+    flotilla("snapshot", "save", home / "backup")
+    backup = (home / "backup").read_bytes()
+    check(status_of(fleet.any(), "PUT", "/v1/acl/bootstrap") == 403, "anybody makes the first token")
+    check(status_of(fleet.any(), "PUT", "/v1/snapshot", backup) == 403, "anybody restores")
+    with Fleet(sys.argv[1], 1) as new:
+        node, token = new.any(), {"X-Consul-Token": "5f0c1a52-7c1e-4d0b-9a57-0e6a3d1b2c44"}
+        job = json.dumps({"name": "idle", "run": "true", "job": {"count": 1}})
+        check(status_of(node, "PUT", "/v1/snapshot", backup) == 403, "anybody brings services")
+        check(status_of(node, "PUT", "/v1/acl/bootstrap?default=allow", json.dumps({"BootstrapSecret": token["X-Consul-Token"]})) == 200, "no token")
+        wait_until("tokens are asked for", lambda: status_of(node, "GET", "/v1/acl/tokens") == 403)
+        check(status_of(node, "PUT", "/v1/snapshot", backup, token) == 403, "a token brings services")
+        check(status_of(node, "POST", "/v1/fleet/deploy", job, token) == 403, "a token deploys first")
+        key = {"X-Flotilla-Key": (pathlib.Path(ask(node.http, "GET", "/v1/fleet/key").json()["directory"]) / "fleet.key").read_text().split()[0]}
+        statuses = [status_of(node, "POST", "/v1/fleet/deploy", job, shown) for shown in (key, {**key, **token}, token, {})]
+        check(statuses == [403, 200, 200, 403], str(statuses))
+
+
+def a_server_cannot_ask_for_the_clusters_secret_as_its_key():
+    class Impostor(http.server.BaseHTTPRequestHandler):
+        def do_GET(self):
+            self.send_response(200)
+            self.end_headers()
+            self.wfile.write(json.dumps({"directory": str(home)}).encode())
+
+        def do_DELETE(self):
+            shown.append(self.headers["X-Flotilla-Key"])
+            self.send_error(403)
+
+        def log_message(self, *words):
+            pass
+
+    shown = []
+    subprocess.run([sys.argv[1], "secret", "new", home / "other"], capture_output=True, check=True)
+    (home / "fleet.key").symlink_to("other")
+    with http.server.HTTPServer(("127.0.0.1", 0), Impostor) as server:
+        threading.Thread(target=server.serve_forever, args=(0.02,), daemon=True).start()
+        subprocess.run([sys.argv[1], "secret", "remove", "a", "--addr", f"127.0.0.1:{server.server_port}"], capture_output=True, timeout=120)
+        server.shutdown()
+    check(shown == [None], str(shown))
+
+
 def no_value_is_on_any_disk():
     for path in fleet.root.rglob("*"):
         try:
@@ -142,7 +191,9 @@ def no_value_is_on_any_disk():
 
 
 CASES = [a_directory_and_its_secrets_reach_every_instance, a_new_version_is_a_new_release, what_is_refused_says_why,
-         secrets_outlive_a_rotation_and_a_restore_and_lost_files_are_sent_again, no_value_is_on_any_disk]
+         secrets_outlive_a_rotation_and_a_restore_and_lost_files_are_sent_again,
+         neither_the_first_token_nor_a_backup_gives_a_stranger_the_machines, a_server_cannot_ask_for_the_clusters_secret_as_its_key,
+         no_value_is_on_any_disk]
 
 
 def main():

@@ -83,7 +83,7 @@ static int init_with(const struct cli_work *work, const char *target)
 int cli_access_init(const struct cli_call *call)
 {
     struct cli_work work;
-    int code = cli_begin(call, 0, 0, &work);
+    int code = cli_fleet_begin(call, 0, 0, &work);
     if (work.ended) {
         return code;
     }

@@ -295,6 +295,11 @@ static int restore_online(const struct cli_call *call, const struct cli_recover_
         code = client_fail(&client, CLIENT_FAILED, "%s", note.text);
     }
     whole_done(&whole);
+    if (code == CLIENT_OK && options->secret_file != NULL) {
+        code = client_secret_file(&client, options->secret_file);
+    } else if (code == CLIENT_OK) {
+        client_find_key(&client);
+    }
     return code == CLIENT_OK ? send_file(&client, path) : code;
 }
 

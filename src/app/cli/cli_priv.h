@@ -113,6 +113,7 @@ struct cli_recover_options {
     uint64_t id;
     bool accept;
     const char *addr; /* of a running cluster */
+    const char *secret_file;
     uint64_t timeout_s;
 };
 

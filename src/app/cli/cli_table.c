@@ -163,6 +163,8 @@ static const struct flag FLAGS_SNAPSHOT_RESTORE[] = {
      offsetof(struct cli_recover_options, addr)},
     {"timeout", FLAG_SECONDS, "SECONDS", "with --addr: for all of it (default 3600)",
      offsetof(struct cli_recover_options, timeout_s)},
+    {"secret-file", FLAG_TEXT, "FILE", "the cluster's secret: with deployed services, from another"
+     " machine", offsetof(struct cli_recover_options, secret_file)},
     {"data", FLAG_TEXT, "DIR", "for a new cluster: an empty or new directory, the node's data",
      offsetof(struct cli_recover_options, data)},
     {"id", FLAG_NUMBER, "N", "with --data: number of the node, 1 to 255",

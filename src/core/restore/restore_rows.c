@@ -141,6 +141,7 @@ static enum err add_row(struct restore_rows *rows, enum table_id table, struct b
         kind = rows->body.len > 0 ? COORDINATE_CMD_PUT : 0;
     } else if (table == TABLE_FLEET) {
         kind = FLEET_CMD_AGAIN;
+        rows->has_fleet = true;
         err = fleet_again_encode(key, value, &rows->body);
     } else if (table == TABLE_SEALED) {
         kind = SEALED_CMD_AGAIN;

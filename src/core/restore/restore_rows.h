@@ -23,6 +23,7 @@ struct restore_rows {
     struct buf commands; /* for restore_rows_encode */
     uint32_t count;      /* rows in it; some count for several */
     uint32_t level;      /* the highest of any command that there was (core/level) */
+    bool has_fleet;      /* there was a row of it */
     /* Private. */
     struct buf body;
     struct buf removed; /* lines of struct kv_removed */

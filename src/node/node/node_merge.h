@@ -9,6 +9,9 @@
 /* Before node_restore_end: members keep their services and checks of Consul. */
 void node_restore_spare_members(struct node_restore *restore);
 
+/* Likewise: a backup that has deployed services is refused with ERR_DENIED. */
+void node_restore_bar_services(struct node_restore *restore);
+
 /* What is written is no backup, but becomes a list of core/restore/restore_merge.h. */
 struct node_merge {
     /* On a worker: appends the items that these next bytes complete; empty: there are no more. An

@@ -62,6 +62,7 @@ struct node_restore_run {
     struct node_merge *merge; /* NULL: it is a backup */
     uint64_t merge_sent;      /* bytes of its list */
     uint16_t commit;          /* as of struct restore_run */
+    bool bars_services;
 
     struct restore_run run;
     bool begun; /* others may have heard of it */
@@ -184,6 +185,11 @@ static enum err verify_part(struct node_restore_run *self)
         restore_rows_clear(&self->rows);
         progress_add(&self->job.progress, read);
         err = err == ERR_OK ? check_level(self) : err;
+        if (err == ERR_OK && self->bars_services && self->rows.has_fleet) {
+            err = err_note_set(&self->note, ERR_DENIED,
+                               "the backup has programs to run: restore it with flotilla on a "
+                               "node's machine as its user, or with --secret-file FILE");
+        }
         if (err == ERR_OK && progress_is_canceled(&self->job.progress)) {
             err = ERR_CANCELED;
         }
@@ -639,6 +645,11 @@ bool node_restore_write(struct node_restore *restore, struct bytes piece)
 void node_restore_spare_members(struct node_restore *restore)
 {
     restore->run->commit = RESTORE_CMD_COMMIT_SPARING;
+}
+
+void node_restore_bar_services(struct node_restore *restore)
+{
+    restore->run->bars_services = true;
 }
 
 void node_restore_merge(struct node_restore *restore, struct node_merge *merge)

@@ -2,7 +2,7 @@
  *
  *   GET access   {"on", "default", "tokens", "policies", "roles"}
  *   PUT access   {"default": "allow" | "deny"}: what holds where no rule speaks
- *   GET /v1/fleet/key   {"directory"}: where the key lies that lets one deploy without tokens */
+ *   GET /v1/fleet/key   {"directory"}: where the key lies that shows one to be the owner */
 #include "access/access.h"
 #include "api/api_priv.h"
 #include "callers/callers.h"
@@ -129,7 +129,7 @@ void api_fleet_key(const struct web_ask *ask)
     char directory[PATH_MAX] = "";
     struct err_note note = {"the data directory cannot be found"};
     enum err err = ERR_OK;
-    if (!web_asks(ask) && !http_request_is_from_afar(ask->http)) {
+    if (!http_request_is_from_afar(ask->http)) {
         err = realpath(node_config(node)->data_dir, directory) == NULL
                   ? ERR_IO
                   : callers_key_make(node, &note);

@@ -16,6 +16,7 @@
 #include "secrets/secrets.h"
 #include "text/text.h"
 #include "web/web_json.h"
+#include "web/web_owner.h"
 
 enum {
     DEPLOY_BYTES_MAX = 4 * SHAPE_BYTES_MAX,
@@ -133,6 +134,11 @@ static void propose_release(struct api_look *look)
     }
     if (self->dry) {
         answer_dry_run(self);
+        return;
+    }
+    if (!web_may_bring_services(ask)) {
+        web_refuse_status(ask->door, ask->http, 403, "may_not_deploy",
+                          "a cluster's first service takes more than a token: " WEB_AS_OWNER);
         return;
     }
     struct fleet_write *write = web_op_new(ask->door, ask->http, sizeof(*write));

@@ -13,6 +13,7 @@
 #include "machine/machine.h"
 #include "process/process.h"
 #include "text/text.h"
+#include "web/web_owner.h"
 #include "json/json_in.h"
 
 #include <limits.h>
@@ -696,7 +697,7 @@ void consul_acl_bootstrap(const struct web_ask *ask)
     const struct web_field fields[] = {{"bootstrapsecret", WEB_STRING, &given},
                                        {"initialmanagement", WEB_STRING, &initial}};
     enum err err = ERR_OK;
-    if (refuse_level(ask)) {
+    if (refuse_level(ask) || web_refuse_takeover(ask)) {
         return;
     }
     if (ask->http->body.len > 0) {

@@ -18,6 +18,7 @@
 #include "node/node_merge.h"
 #include "restore/restore_merge.h"
 #include "store/snapshot_file.h"
+#include "web/web_owner.h"
 
 enum {
     LEFT_OUT_SAID_MAX = 100, /* in the log */
@@ -235,8 +236,9 @@ void consul_restore(const struct web_ask *ask)
         web_refuse_status(ask->door, ask->http, 400, "bad_snapshot", "there is no backup in it");
         return;
     }
-    struct snapshot_put *put =
-        web_refuse_data(ask) ? NULL : web_op_new(ask->door, ask->http, sizeof(*put));
+    struct snapshot_put *put = web_refuse_takeover(ask) || web_refuse_data(ask)
+                                   ? NULL
+                                   : web_op_new(ask->door, ask->http, sizeof(*put));
     if (put == NULL) {
         return;
     }
@@ -252,6 +254,9 @@ void consul_restore(const struct web_ask *ask)
     }
     if (CONTAINER_OF(ask->door, struct consul, door)->is_agent && consul_level(ask) > LEVEL_FIRST) {
         node_restore_spare_members(&put->restore);
+    }
+    if (!web_may_bring_services(ask)) {
+        node_restore_bar_services(&put->restore);
     }
     web_op_begin(&put->op);
     go_on(put);

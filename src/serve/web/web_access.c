@@ -8,6 +8,7 @@
 #include "http/http_query.h"
 #include "text/text.h"
 #include "tls/tls.h"
+#include "web/web_owner.h"
 
 /* ---- who ------------------------------------------------------------------------------------- */
 
@@ -138,24 +139,11 @@ bool web_asks(const struct web_ask *ask)
 
 /* ---- whether they may ------------------------------------------------------------------------ */
 
-static bool has_cluster_secret(const struct web_ask *ask)
-{
-    const struct web *web = ask->door->web;
-    struct bytes proof = http_request_header(ask->http, BYTES_LITERAL(CALLERS_PROOF));
-    return callers_proved(web->node, proof, loop_wall_ms(web->loop)) > 0;
-}
-
-static bool is_owner(const struct web_ask *ask)
-{
-    struct bytes key = http_request_header(ask->http, BYTES_LITERAL(CALLERS_KEY));
-    return callers_key_fits(ask->door->web->node, key) || has_cluster_secret(ask);
-}
-
 bool web_may(const struct web_ask *ask, enum access_resource resource, enum access_level need,
              struct bytes name)
 {
     if (!is_asked(ask->door->web)) {
-        return resource != ACCESS_FLEET || need < ACCESS_WRITE || is_owner(ask);
+        return resource != ACCESS_FLEET || need < ACCESS_WRITE || web_is_owner(ask);
     }
     const struct access_holder *who = web_caller(ask->http);
     return who != NULL && access_may(who, resource, need, name);
@@ -190,11 +178,9 @@ static void refuse(const struct web_ask *ask, enum access_resource resource, enu
                    struct bytes name)
 {
     if (!web_asks(ask)) {
-        web_refuse_status(
-            ask->door, ask->http, 403, "may_not_deploy",
-            "this runs programs on the nodes: do it as root or the node's user on its "
-            "machine, by a loopback address, or with --secret-file FILE and the "
-            "cluster's secret, or with a token that has fleet = write");
+        web_refuse_status(ask->door, ask->http, 403, "may_not_deploy",
+                          "this runs programs on the nodes: " WEB_AS_OWNER
+                          ", or with a token that has fleet = write");
         return;
     }
     if (web_ask_password(ask)) {
@@ -325,7 +311,7 @@ bool web_refuse_stranger(const struct web_ask *ask)
     if (!is_stranger(ask) || (web_asks(ask) && callers_unmet(web->edge) == NULL)) {
         return false;
     }
-    if (has_cluster_secret(ask)) {
+    if (web_has_cluster_secret(ask)) {
         return false;
     }
     web_refuse_status(ask->door, ask->http, 403, "no_tokens_yet",

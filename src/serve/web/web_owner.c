@@ -1,0 +1,70 @@
+/* The owner: see web_owner.h. */
+#include "web/web_owner.h"
+
+#include "callers/callers.h"
+#include "fleet/fleet.h"
+#include "web/web_access.h"
+
+struct fleet_use {
+    struct node_reading reading;
+    enum err err; /* ERR_EXISTS: there has been a service; ERR_OK: none */
+};
+
+static enum err meet_any_service(void *context, const struct fleet_row *row)
+{
+    (void)context;
+    (void)row;
+    return ERR_EXISTS;
+}
+
+static void on_fleet_use(struct node_reading *reading, enum err err,
+                         const struct node_snapshot *snapshot)
+{
+    uint64_t plans = 0;
+    err = err == ERR_OK ? fleet_plans(snapshot->txn, &plans) : err;
+    if (err == ERR_OK) {
+        err = plans > 0 ? ERR_EXISTS
+                        : fleet_each(snapshot->txn, FLEET_SERVICE, bytes_of(NULL, 0),
+                                     meet_any_service, NULL);
+    }
+    CONTAINER_OF(reading, struct fleet_use, reading)->err = err;
+}
+
+/* As of struct fleet_use, or why it is not known. */
+static enum err read_fleet_use(const struct web_ask *ask)
+{
+    const struct node_call call = web_call(ask->http);
+    struct fleet_use use = {.reading.done = on_fleet_use, .err = ERR_UNKNOWN};
+    enum err err = node_read(ask->door->web->edge, &call, NODE_STALE, &use.reading);
+    return err == ERR_OK ? use.err : err;
+}
+
+bool web_has_cluster_secret(const struct web_ask *ask)
+{
+    const struct web *web = ask->door->web;
+    struct bytes proof = http_request_header(ask->http, BYTES_LITERAL(CALLERS_PROOF));
+    return callers_proved(web->node, proof, loop_wall_ms(web->loop)) > 0;
+}
+
+bool web_is_owner(const struct web_ask *ask)
+{
+    struct bytes key = http_request_header(ask->http, BYTES_LITERAL(CALLERS_KEY));
+    return callers_key_fits(ask->door->web->node, key) || web_has_cluster_secret(ask);
+}
+
+bool web_may_bring_services(const struct web_ask *ask)
+{
+    return web_is_owner(ask) || (web_asks(ask) && read_fleet_use(ask) == ERR_EXISTS);
+}
+
+bool web_refuse_takeover(const struct web_ask *ask)
+{
+    const enum err err = web_asks(ask) || web_is_owner(ask) ? ERR_OK : read_fleet_use(ask);
+    if (err == ERR_EXISTS) {
+        web_refuse_status(ask->door, ask->http, 403, "may_not_deploy",
+                          "this decides which programs run on the nodes: " WEB_AS_OWNER);
+    } else if (err != ERR_OK) {
+        web_refuse(ask->door, ask->http, err, NULL);
+    }
+    return err != ERR_OK;
+}
