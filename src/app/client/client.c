@@ -7,6 +7,7 @@
 #include "text/text.h"
 
 #include <errno.h>
+#include <fcntl.h>
 #include <limits.h>
 #include <stdarg.h>
 #include <stdio.h>
@@ -218,7 +219,8 @@ int client_secret_file(const struct client *client, const char *path)
                : client_fail(client, CLIENT_USAGE, "%s", note.text);
 }
 
-/* Nothing but a key is taken from the file: it is the server who says where that is. */
+/* Nothing but a key is taken from the file: it is the server who says where that is. A link could
+ * lead to the cluster's secret, which looks the same. */
 static void read_node_key(const char *directory)
 {
     char path[PATH_MAX];
@@ -227,9 +229,14 @@ static void read_node_key(const char *directory)
     struct buf text;
     buf_init(&text, SECRET_FILE_BYTES_MAX);
     int len = snprintf(path, sizeof(path), "%s/" CALLERS_KEY_FILE, directory);
-    if (len < (int)sizeof(path) && file_read(path, &text, &note) == ERR_OK &&
+    int fd =
+        len < (int)sizeof(path) ? open(path, O_RDONLY | O_NOFOLLOW | O_NONBLOCK | O_CLOEXEC) : -1;
+    if (fd >= 0 && file_read_fd(fd, &text, &note) == ERR_OK &&
         secret_parse(text_trim(buf_bytes(&text)), &key, &note) == ERR_OK) {
         secret_format(&key, owner.key);
+    }
+    if (fd >= 0) {
+        (void)close(fd);
     }
     buf_done(&text);
 }
