@@ -79,6 +79,9 @@ def a_service_is_deployed_routed_changed_taken_back_and_removed():
     wait_answer("/env", "WORD=one")
     flotilla("releases", "shop", says=["(as 1)", "rolled_back"])
     flotilla("deploy", fleet.root / "sources/shop", code=1, says=["--force"])
+    twin = service("twin", route="/env", place={"require": "disk=none"})
+    wait_until("its twin is warned", lambda: "route fleet:shop is for /env, too" in begin("deploy", twin, "--detach").communicate()[0])
+    flotilla("remove", "twin")
     flotilla("remove", "shop", says=["removed"])
     check("fleet:shop" not in flotilla("route", "ls"), "its route is still there")
 
@@ -109,7 +112,8 @@ def a_failure_is_shown_as_text_and_explained():
     check("\x1b" not in text and "\0" not in text, text)
     wait_until("the status names it", lambda: "fleet: broken has a failed release" in begin("status").communicate()[0])
     waiting = begin_until("waits: n3", "deploy", service("broken", place={"require": "disk=none"}))
-    flotilla("why", "broken", says=["waits: n", "disk=none"])
+    text = flotilla("why", "broken", says=["waits: n", "disk=none"])
+    check("exit 3" not in text, f"the release before is still told:\n{text}")
     flotilla("remove", "broken")
     ends(waiting, 1)
 

@@ -128,6 +128,33 @@ static int upload_service(const struct deploying *d, char query[CLI_FLEET_PATH_M
     return code;
 }
 
+/* Else it would become stable, and nobody would know why it gets no request. */
+static void warn_of_taken_places(const struct deploying *d, const char *name)
+{
+    const struct client *client = &d->work->client;
+    const struct shape_list *places = &d->manifest.route;
+    json_t *answer = places->count > 0 ? cli_fleet_try(client, "/v1/flotilla/routes?stale") : NULL;
+    const json_t *routes = json_object_get(answer, "routes");
+    for (size_t i = 0; i < json_array_size(routes); i++) {
+        const json_t *route = json_array_get(routes, i);
+        const json_t *match = json_object_get(route, "match");
+        if (cli_has_conditions(route) ||
+            json_object_get(json_object_get(route, "to"), name) != NULL) {
+            continue;
+        }
+        for (size_t k = 0; k < json_array_size(match) * places->count; k++) {
+            const char *place = json_string_value(json_array_get(match, k / places->count));
+            if (place != NULL && bytes_eq_str(places->at[k % places->count].name, place)) {
+                (void)client_fail(
+                    client, CLIENT_OK,
+                    "warning: route %s is for %s, too: only the older one gets requests",
+                    client_text(route, "id"), place);
+            }
+        }
+    }
+    json_decref(answer);
+}
+
 static int release_service(const struct deploying *d, const char *name)
 {
     const struct cli_work *work = d->work;
@@ -141,6 +168,7 @@ static int release_service(const struct deploying *d, const char *name)
     if (code == CLIENT_OK) {
         cli_fleet_say(work, "%s: %srelease %u", name,
                       cli_fleet_has(answer, "new") ? "" : "nothing has changed since ", release);
+        warn_of_taken_places(d, name);
     }
     if (code == CLIENT_OK && !work->options.detach) {
         code = cli_fleet_follow(&watch, name, release);

@@ -32,7 +32,8 @@ const struct cli_command CLI_FLEET[CLI_FLEET_COMMANDS] = {
      "    name: hello\n"
      "    run: python3 -m http.server $PORT\n"
      "and \"dir: .\" sends the files beside it along. All keys: docs/fleet.md. The cluster does the\n"
-     "work: Ctrl-C and the death of the node that is asked end no rollout.\n"
+     "work: Ctrl-C and the death of the node that is asked end no rollout, and nor does\n"
+     "--timeout, which is for answers: a release that waits for room fails at its rollout.deadline.\n"
      "Exit codes: 0 stable; 1 refused, failed, rolled back or superseded; 3 no node can tell.\n",
      "  flotilla deploy\n"
      "  flotilla deploy shop/flotilla.yaml --no-watch\n"

@@ -50,6 +50,15 @@ const char *cli_fleet_span(uint64_t time_ms, char dest[TEXT_DURATION_MAX])
     return dest;
 }
 
+/* Of a name in the API. Returns it. */
+static const char *part_words(char *name)
+{
+    for (char *at = strchr(name, '_'); at != NULL; at = strchr(at, '_')) {
+        *at = ' ';
+    }
+    return name;
+}
+
 const char *cli_fleet_end(const json_t *instance, char dest[CLI_FLEET_WORDS_MAX])
 {
     const unsigned code = cli_fleet_count(instance, "exit_code");
@@ -61,10 +70,7 @@ const char *cli_fleet_end(const json_t *instance, char dest[CLI_FLEET_WORDS_MAX]
     } else {
         (void)snprintf(dest, CLI_FLEET_WORDS_MAX, "%s", client_text(instance, "cause"));
     }
-    for (char *at = strchr(dest, '_'); at != NULL; at = strchr(at, '_')) {
-        *at = ' ';
-    }
-    return dest;
+    return part_words(dest);
 }
 
 static void print_fleet_line(const struct cli_work *work, const char *before, struct bytes text)
@@ -121,18 +127,28 @@ bool cli_fleet_is_unwell(const json_t *instance)
             cli_fleet_is(instance, "state", "given_up"));
 }
 
+/* Between an instance and its state. */
+static const char *verb_of_state(const json_t *instance)
+{
+    return cli_fleet_is(instance, "state", "ended")      ? "has"
+           : cli_fleet_is(instance, "state", "given_up") ? "was"
+                                                         : "is";
+}
+
 void cli_fleet_say_instance(const struct cli_work *work, const json_t *instance)
 {
     char end[CLI_FLEET_WORDS_MAX];
+    char state[CLI_FLEET_WORDS_MAX];
     char restarts[CLI_FLEET_WORDS_MAX] = "";
     const unsigned count = cli_fleet_count(instance, "restarts");
     if (count > 0) {
         (void)snprintf(restarts, sizeof(restarts), "; %u restart%s", count, count > 1 ? "s" : "");
     }
-    cli_fleet_say(work, "  %s on %s%s is %s%s%s%s", client_text(instance, "id"),
+    (void)snprintf(state, sizeof(state), "%s", client_text(instance, "state"));
+    cli_fleet_say(work, "  %s on %s%s %s %s%s%s%s", client_text(instance, "id"),
                   client_text(instance, "node"),
                   cli_fleet_is(instance, "node_state", "alive") ? "" : ", which is not heard,",
-                  client_text(instance, "state"),
+                  verb_of_state(instance), part_words(state),
                   cli_fleet_has(instance, "cause") ? "; last end: " : "",
                   cli_fleet_end(instance, end), restarts);
     cli_fleet_quote(work, "    | ", cli_logs_text(json_object_get(instance, "text")));

@@ -76,12 +76,22 @@ static bool is_worth_telling(const json_t *instance)
            cli_fleet_count(instance, "exit_code") > 0;
 }
 
-static void say_troubled(const struct cli_work *work, const json_t *instances)
+/* What has ended is told of the releases that are: the newest, and the stable one. */
+static bool is_bygone(const json_t *service, const json_t *instance)
+{
+    const unsigned release = cli_fleet_count(instance, "release");
+    return !cli_fleet_has(instance, "alive") && !cli_fleet_is(instance, "role", "task") &&
+           release != cli_fleet_count(service, "stable") &&
+           release != cli_fleet_count(json_object_get(service, "release"), "number");
+}
+
+static void say_troubled(const struct cli_work *work, const json_t *service,
+                         const json_t *instances)
 {
     size_t count = 0;
     for (size_t i = json_array_size(instances); i > 0; i--) { /* the newest first */
         const json_t *one = json_array_get(instances, i - 1);
-        if (is_worth_telling(one) && count++ < WHY_INSTANCES_SHOWN) {
+        if (is_worth_telling(one) && !is_bygone(service, one) && count++ < WHY_INSTANCES_SHOWN) {
             cli_fleet_say_instance(work, one);
         }
     }
@@ -180,7 +190,7 @@ int cli_fleet_why(const struct cli_call *call)
     const json_t *run = json_object_get(all, "run");
     const bool tells_run = run != NULL && failed_release(service) == 0;
     say_service(&work, service);
-    say_troubled(&work, json_object_get(tells_run ? run : service, "instances"));
+    say_troubled(&work, service, json_object_get(tells_run ? run : service, "instances"));
     cli_fleet_say_nodes(&work, json_object_get(all, "nodes"));
     say_breakers(&work, json_object_get(all, "breakers"));
     say_last_lines(&work, json_object_get(all, "lines"), failed_release(service));

@@ -43,7 +43,7 @@ static int tell_secret_set(const struct cli_work *work, const json_t *answer)
         const json_t *row = json_array_get(services, i);
         const char *name = client_text(row, "service");
         if (cli_fleet_count(row, "release") > 0) {
-            cli_fleet_say(work, "%s: release %u has it; flotilla releases %s", name,
+            cli_fleet_say(work, "%s: release %u is on its way with it; flotilla releases %s", name,
                           cli_fleet_count(row, "release"), name);
         } else {
             code = client_fail(&work->client, CLIENT_FAILED, "%s is not deployed with it: %s", name,

@@ -111,7 +111,9 @@ static struct bytes last_end_of(struct rollout_work *work, const struct rollout_
     case FLEET_OUT_OF_MEMORY:
         return BYTES_LITERAL("ran out of memory (limit.memory)");
     case FLEET_TIMED_OUT:
-        return BYTES_LITERAL("timed out");
+        return item->row.role == FLEET_SERVER
+                   ? BYTES_LITERAL("timed out (health.start or health.watchdog)")
+                   : BYTES_LITERAL("timed out");
     default:
         return BYTES_LITERAL("failed its probe health.live");
     }

@@ -578,7 +578,7 @@ static void follow_promotion(struct rollout_work *work, const struct rollout_sid
     } else {
         end_candidate(
             work, FLEET_STABLE,
-            ROLLOUT_SAY(work, "%u of %u instances are ready", side->settled, side->count));
+            ROLLOUT_SAY(work, "%u of %u instances became ready", side->settled, side->count));
     }
 }
 

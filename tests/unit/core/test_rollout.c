@@ -306,7 +306,7 @@ static void a_first_release_starts_all_at_once(void **state)
     assert_true(plan());
     assert_serving(1, 4, 3, 3);
     pass(1000);
-    assert_ended(1, FLEET_STABLE, "10 of 10 instances are ready");
+    assert_ended(1, FLEET_STABLE, "10 of 10 instances became ready");
     assert_int_equal(s.due_ms, UINT64_MAX);
 }
 
@@ -440,7 +440,7 @@ static void the_count_is_kept_and_does_not_fall_under_analysis(void **state)
     pass(0);
     assert_serving(0, 0, 0, 0);
     deploy("scale.min=0;scale.max=9;rollout.watch=0", 1000);
-    assert_ended(2, FLEET_STABLE, "1 of 1 instances are ready");
+    assert_ended(2, FLEET_STABLE, "1 of 1 instances became ready");
     assert_serving(0, 0, 0, 0);
     s.advice.count = 6;
     pass(0);
@@ -516,7 +516,7 @@ static void zones_come_before_nodes_and_no_room_has_reasons(void **state)
     OK(fleet_drain_encode(3, true, &s.w->body));
     run_now(FLEET_CMD_DRAIN);
     deploy("scale.min=3;limit.memory=400M;place.require=disk=ssd", 1000);
-    assert_ended(1, FLEET_STABLE, "2 of 3 instances are ready");
+    assert_ended(1, FLEET_STABLE, "2 of 3 instances became ready");
     assert_string_equal(
         text_of(deployment().waiting),
         "n1: needs 400MiB, has 224MiB\nn2: lacks the label disk=ssd\nn3: is being drained");
