@@ -235,6 +235,9 @@ static void hear_status(struct shim *shim, const struct wire_status *heard)
     struct shims *shims = shim->shims;
     struct shim_status *status = &shim->status;
     *status = heard->status;
+    /* After a downgrade shims are newer than their server, and may have more to say. */
+    status->state = status->state <= SHIM_LOST ? status->state : SHIM_RUNNING;
+    status->cause = status->cause <= SHIM_LEASE_OVER ? status->cause : SHIM_SIGNALED;
     if (shim->wishes.acknowledged > status->acknowledged) {
         status->acknowledged = shim->wishes.acknowledged;
     }
