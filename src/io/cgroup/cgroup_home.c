@@ -134,16 +134,20 @@ static bool file_lists(const char *dir, const char *name, const char *word)
 /* Whether the children of a group of version 2 have the controller, or get it now. */
 static bool hand_down(const char *proc, const char *home, const char *controller)
 {
-    if (controller[0] == '\0' || file_lists(home, "cgroup.subtree_control", controller)) {
+    if (controller[0] == '\0') {
         return true;
     }
     if (!file_lists(home, "cgroup.controllers", controller)) {
         return false;
     }
     for (int i = 0; i < MOVES_MAX; i++) {
+        /* It is listed before the children have its files, while another process is giving it.
+         * The write waits for that, also when it is refused. */
+        bool is_listed = file_lists(home, "cgroup.subtree_control", controller);
         /* Always with memory, which is refused where there are processes: cpu and pids alone would
          * be given, and then the children could have threads only. */
-        if (cgroup_file_put(home, "cgroup.subtree_control", "+memory +%s", controller)) {
+        if (cgroup_file_put(home, "cgroup.subtree_control", "+memory +%s", controller) ||
+            is_listed) {
             return true;
         }
         move_to_leaf(proc, home);

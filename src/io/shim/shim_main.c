@@ -68,6 +68,9 @@ static void admit_server(struct shim_self *self)
     }
     /* Who starts a server anew may have had to take the controllers away (ADR 0051). */
     if (self->has_had_server && life->status.state < SHIM_ENDED) {
+        if (cgroup_oom_kills(&life->setting.cgroup) < life->oom_kills) {
+            life->oom_kills = 0; /* the count went with them */
+        }
         enum err err = setting_limit(&life->setting, NULL);
         (void)err; /* then it goes on with those that it has */
     }

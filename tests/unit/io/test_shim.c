@@ -679,6 +679,28 @@ static void want_of_memory_is_told_as_such(void **state)
     await_cause(start("kill -9 $$", spec), SHIM_SIGNALED, SIGKILL);
 }
 
+/* Version 2 counts anew when its controllers were away; here a group of version 1 is made anew. */
+static void want_of_memory_is_told_also_when_the_count_began_anew(void **state)
+{
+    (void)state;
+    skip_if_lacking("rlimit");
+    assert_int_equal(mkfifo(path_of("go"), 0600), 0);
+    const struct shim_spec spec = {.budget = {1, LONG}, .limits = {.memory = 24 << 20}};
+    struct shim *shim =
+        start("group=/sys/fs/cgroup/memory$(sed -n 's/.*:memory://p' /proc/self/cgroup);"
+              "mkdir $STATE_DIRECTORY/ran || { echo $$ >$group/../tasks && rmdir $group;"
+              "echo asked; read x <$DIR/go; echo $$ >$group/tasks; };"
+              "exec dd if=/dev/zero of=/dev/null bs=64M count=1",
+              spec);
+    (void)await_output(shim, "asked");
+    close_server();
+    open_server();
+    shim = shims_next(rig.shims, NULL);
+    (void)await_state(shim, SHIM_RUNNING);
+    put_file("go", "\n");
+    assert_int_equal(await_state(shim, SHIM_GIVEN_UP)->cause, SHIM_OUT_OF_MEMORY);
+}
+
 static void usage_is_measured(void **state)
 {
     (void)state;
@@ -853,6 +875,8 @@ static void version_2_has_limits_and_usage_beside_the_leaf(void **state)
     put_file("sys/unit/a/memory.events", "oom 4\noom_kill 3\n");
     char *proc = mem_strdup(path_of("proc"));
     cgroup_open(&group, proc, "a");
+    /* Though they were listed: only a write waits for another process that is giving them. */
+    assert_int_equal(text_at(path_of("sys/unit/cgroup.subtree_control"))[0], '+');
     assert_true(cgroup_limit(&group, &(struct cgroup_limits){500, 1500, 1000000, 9}));
     assert_true(cgroup_join(&group));
     for (size_t i = 0; i < sizeof(files) / sizeof(files[0]); i++) {
@@ -951,6 +975,7 @@ int main(int argc, char **argv)
         CASE(only_users_that_were_named_are_had),
         CASE(another_user_reads_its_release_below_a_closed_directory),
         CASE(want_of_memory_is_told_as_such),
+        CASE(want_of_memory_is_told_also_when_the_count_began_anew),
         CASE(usage_is_measured),
         CASE(delays_double_and_a_long_run_resets_them),
         CASE(secrets_are_masked_however_they_are_read_and_split),
