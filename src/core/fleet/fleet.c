@@ -23,7 +23,7 @@ enum err fleet_get(struct table_txn *txn, enum fleet_kind kind, struct bytes nam
                    struct fleet_row *ret_row)
 {
     uint8_t key[FLEET_KEY_MAX];
-    struct bytes value;
+    struct bytes value = {NULL, 0};
     memset(ret_row, 0, sizeof(*ret_row));
     ret_row->kind = kind;
     ret_row->name = name;

@@ -330,7 +330,7 @@ enum err fleet_apply_order(struct apply *a, struct reader *r)
     if (!apply_body_whole(r) || verb > FLEET_REMOVE) {
         return apply_refuse(a, ERR_BAD_INPUT, FLEET_MALFORMED);
     }
-    struct wished w = {0};
+    struct wished w = {.releases = 0};
     arena_init(&w.arena, MANIFEST_ARENA_BYTES, MANIFEST_ARENA_BYTES);
     enum err err = find_wished(a->txn, name, &w);
     if (err == ERR_NOT_FOUND) {

@@ -123,7 +123,7 @@ static enum err count_instance(void *context, const struct fleet_row *row)
     struct fleet_row report = {.report = {.born = 0}};
     enum err err = fleet_get(round->input->txn, FLEET_REPORT, c->name, row->number, &report);
     uint32_t rooms = rollout_rooms_of(&row->instance, report.report.state, c->stable);
-    struct place_use use;
+    struct place_use use = {0};
     err = err == ERR_OK || err == ERR_NOT_FOUND ? use_of_release(c, row->instance.release, &use)
                                                 : err;
     if (err != ERR_OK || machine == NULL) {

@@ -178,7 +178,7 @@ enum err sealed_get(struct table_txn *txn, struct sealed_name name, struct seale
 {
     uint8_t room[SEALED_KEY_MAX];
     struct sealed_versions versions;
-    struct bytes value;
+    struct bytes value = {NULL, 0};
     enum err err = sealed_path_is_valid(name.path) ? ERR_OK : ERR_NOT_FOUND;
     if (err == ERR_OK && name.version == 0) {
         err = sealed_versions_get(txn, name.path, &versions);

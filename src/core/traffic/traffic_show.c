@@ -230,8 +230,8 @@ void traffic_show_difference(const struct traffic_difference *difference, struct
     json_out_key(out, "fields");
     json_out_object(out);
     for (size_t i = 0; i < shape->count; i++) {
-        struct bytes old;
-        struct bytes new;
+        struct bytes old = {NULL, 0};
+        struct bytes new = {NULL, 0};
         bool was = before != NULL && shape_find(shape, *before, &shape->fields[i], &old);
         bool is = after != NULL && shape_find(shape, *after, &shape->fields[i], &new);
         if (was != is || (was && !bytes_eq(old, new))) {

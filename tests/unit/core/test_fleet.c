@@ -59,7 +59,8 @@ static void end_release(struct world *w, uint32_t number, enum fleet_phase phase
 static void report(struct world *w, uint64_t born, enum fleet_state state)
 {
     OK(fleet_report_begin(&w->body));
-    OK(fleet_put(&(struct fleet_row){FLEET_REPORT, SHOP, 1, .report = {born, state}}, &w->body));
+    const struct fleet_row row = {FLEET_REPORT, SHOP, 1, .report = {.born = born, .state = state}};
+    OK(fleet_put(&row, &w->body));
     OK(world_run(w, FLEET_CMD_REPORT));
 }
 
