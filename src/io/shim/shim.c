@@ -178,8 +178,8 @@ struct bytes shims_warning(struct shims *shims)
     bool of_cgroups = (lacks & (WIRE_LACKS_FREEZER | WIRE_LACKS_MEMORY | WIRE_LACKS_CPU)) != 0;
     const char *const parts[] = {
         spawner_warning(shims->cfg.spawner),
-        of_cgroups ? "instances lack cgroups (start the server as root, or with Delegate=yes, and "
-                     "restart them)"
+        of_cgroups ? "instances lack cgroups (start the server as root, or with Delegate=yes, "
+                     "alone in its cgroup, and restart them)"
                    : "",
         (lacks & WIRE_LACKS_MEMORY) != 0 ? "limit.memory is an rlimit of each process" : "",
         (lacks & WIRE_LACKS_CPU) != 0 ? "limits of CPU and pids do not hold" : "",
