@@ -249,9 +249,12 @@ static enum err note_stale_service(void *context, const struct fleet_row *row)
 
 static enum err find_stale_services(struct deployer *deployer, struct table_txn *txn)
 {
+    if (!deployer->all_are_stale && !deployer->room_has_changed) {
+        return ERR_OK;
+    }
     MAP_FOREACH (node, &deployer->services) {
         struct tended *tended = CONTAINER_OF(node, struct tended, node);
-        if (deployer->all_are_stale || (deployer->room_has_changed && tended->waits)) {
+        if (deployer->all_are_stale || tended->waits) {
             mark_stale(tended);
         }
     }

@@ -227,13 +227,6 @@ static void encode_own_offer(const struct supervisor *s, struct buf *to)
     CHECK(err == ERR_OK);
 }
 
-static enum err find_any_service(void *context, const struct fleet_row *row)
-{
-    (void)context;
-    (void)row;
-    return ERR_EXISTS;
-}
-
 struct offering {
     struct supervisor *supervisor;
     struct buf body; /* empty: there is nothing to say */
@@ -251,11 +244,12 @@ static enum err compare_offers(void *context, struct table_txn *txn)
     }
     enum err err = fleet_get(txn, FLEET_NODE, bytes_of(NULL, 0), node, &row);
     if (err == ERR_NOT_FOUND) {
-        err = fleet_each(txn, FLEET_SERVICE, bytes_of(NULL, 0), find_any_service, NULL);
-        if (err == ERR_EXISTS) {
+        uint32_t services = 0;
+        err = fleet_services(txn, &services);
+        if (err == ERR_OK && services > 0) {
             encode_own_offer(s, &offering->body);
         }
-        return err == ERR_EXISTS ? ERR_OK : err;
+        return err;
     }
     if (err == ERR_OK) {
         struct buf known;

@@ -78,6 +78,14 @@ enum err fleet_plans(struct table_txn *txn, uint64_t *ret_plans)
     return err;
 }
 
+enum err fleet_services(struct table_txn *txn, uint32_t *ret_services)
+{
+    struct fleet_totals totals;
+    enum err err = fleet_totals_get(txn, &totals);
+    *ret_services = totals.services;
+    return err;
+}
+
 enum err fleet_index(struct table_txn *txn, uint64_t *ret_index)
 {
     return apply_area_index(txn, APPLY_AREA_FLEET, ret_index);

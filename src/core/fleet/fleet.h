@@ -276,6 +276,8 @@ ERR_CHECKED enum err fleet_each(struct table_txn *txn, enum fleet_kind kind, str
                                 fleet_visit_fn *visit, void *context);
 /* How many plans have been applied. */
 ERR_CHECKED enum err fleet_plans(struct table_txn *txn, uint64_t *ret_plans);
+/* How many services and jobs there are. */
+ERR_CHECKED enum err fleet_services(struct table_txn *txn, uint32_t *ret_services);
 /* Index of the entry that changed a row last, at least 1: for clients that wait. */
 ERR_CHECKED enum err fleet_index(struct table_txn *txn, uint64_t *ret_index);
 

@@ -10,23 +10,14 @@ struct fleet_use {
     enum err err; /* ERR_EXISTS: there has been a service; ERR_OK: none */
 };
 
-static enum err meet_any_service(void *context, const struct fleet_row *row)
-{
-    (void)context;
-    (void)row;
-    return ERR_EXISTS;
-}
-
 static void on_fleet_use(struct node_reading *reading, enum err err,
                          const struct node_snapshot *snapshot)
 {
     uint64_t plans = 0;
+    uint32_t services = 0;
     err = err == ERR_OK ? fleet_plans(snapshot->txn, &plans) : err;
-    if (err == ERR_OK) {
-        err = plans > 0 ? ERR_EXISTS
-                        : fleet_each(snapshot->txn, FLEET_SERVICE, bytes_of(NULL, 0),
-                                     meet_any_service, NULL);
-    }
+    err = err == ERR_OK ? fleet_services(snapshot->txn, &services) : err;
+    err = err == ERR_OK && (plans > 0 || services > 0) ? ERR_EXISTS : err;
     CONTAINER_OF(reading, struct fleet_use, reading)->err = err;
 }
 
