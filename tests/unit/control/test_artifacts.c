@@ -111,8 +111,13 @@ static void start_part(uint32_t node, clk_ns grace)
     wait_done();
 }
 
+/* As in a server, the edges come first: one may still be in the call that has ended an upload. */
 static void stop_part(uint32_t node)
 {
+    for (uint32_t i = 0; i < node_edge_count(cluster.nodes[node]); i++) {
+        OK(node_edge_post(node_edge_at(cluster.nodes[node], i), say_done, NULL));
+        wait_done();
+    }
     artifacts_stop(parts[node], say_done, NULL);
     wait_done();
 }
