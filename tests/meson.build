@@ -19,6 +19,8 @@ test('sim_random', sim_exe, args: ['--seeds', '140', '--from', 'random'], suite:
 test('sim_soft_fixed', sim_soft_exe, args: ['--seeds', '36'], suite: 'sim', protocol: 'exitcode', timeout: 300)
 test('sim_soft_random', sim_soft_exe, args: ['--seeds', '36', '--from', 'random'], suite: 'sim', protocol: 'exitcode',
   timeout: 300)
+# An instance is removed three times running, each time in the millisecond of its registration.
+test('sim_soft_removed_often', sim_soft_exe, args: ['--seed', '77755890'], suite: 'sim', protocol: 'exitcode')
 test('sim_logs_fixed', sim_logs_exe, args: ['--seeds', '9'], suite: 'sim', protocol: 'exitcode', timeout: 300)
 test('sim_logs_random', sim_logs_exe, args: ['--seeds', '9', '--from', 'random'], suite: 'sim', protocol: 'exitcode',
   timeout: 300)

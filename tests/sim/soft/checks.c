@@ -140,7 +140,8 @@ static void check_presence(struct host *host, const struct key *key, bool is_on_
     struct view *view = &host->views[key->number];
     if (!key->is_alive || !is_on_its_side || (view->version != 0 && !view->lapsed)) {
         view->missing_since = 0;
-    } else if (view->missing_since == 0) {
+    } else if (view->missing_since == 0 || view->missing_since < key->evicted) {
+        /* A removal may beat the registration of the same millisecond, time after time. */
         view->missing_since = world->now;
     } else if (!is_within_lease(world, view->missing_since, key->lease_ms)) {
         world_fail(world, "instance %u renews at n%u, and is missing on n%u for a whole lease",
