@@ -12,12 +12,9 @@
 #define CLI_FLEET_NODES    "/v1/fleet/nodes"
 
 enum {
-    CLI_FLEET_COMMANDS = 14,
     CLI_FLEET_WORDS_MAX = 64,
     CLI_FLEET_PATH_MAX = 256
 };
-
-extern const struct cli_command CLI_FLEET[CLI_FLEET_COMMANDS];
 
 /* ---- cli_fleet_text.c ------------------------------------------------------------------------ */
 

@@ -210,7 +210,7 @@ static enum err write_logs_query(const struct cli_work *work, enum trace_place p
                                   : buf_printf(query, " | trace_id=\"%s\" != \"%s\"", trace, trace);
 }
 
-static int run_logs(const struct cli_call *call)
+int cli_logs_lines(const struct cli_call *call)
 {
     static const char ID[] = "0123456789abcdefghijklmnopqrstuvwxyzABCDEFGHIJKLMNOPQRSTUVWXYZ-_";
     struct cli_logs logs = {.is_partial = false};
@@ -289,7 +289,7 @@ static enum err check_logs_query(struct bytes text, enum logql_dialect dialect, 
     return err;
 }
 
-static int run_logs_query(const struct cli_call *call)
+int cli_logs_query(const struct cli_call *call)
 {
     struct cli_logs logs = {.is_partial = false};
     int code = CLIENT_OK;
@@ -311,46 +311,3 @@ static int run_logs_query(const struct cli_call *call)
     }
     return has_lines ? show_lines(&logs, &text, 1, text) : show_numbers(&logs, text);
 }
-
-/* clang-format off */
-#define FLAGS_OF_LINES                                                                             \
-    {"f", FLAG_SWITCH, NULL, "go on with the lines that come, until Ctrl-C",                       \
-     offsetof(struct cli_options, follow)},                                                        \
-    {"follow", FLAG_SWITCH, NULL, "the same", offsetof(struct cli_options, follow)},               \
-    {"since", FLAG_TEXT, "TIME", "how far back, such as 10m, 2h or 7d (default 1h)",               \
-     offsetof(struct cli_options, since)},                                                         \
-    {"limit", FLAG_NUMBER, "N", "the newest N lines (default 1000)",                               \
-     offsetof(struct cli_options, limit)}
-static const struct flag FLAGS_LOGS[] = {
-    FLAGS_OF_LINES,
-    {"grep", FLAG_TEXTS, "TEXT", "only lines that have this text; may be given several times",
-     offsetof(struct cli_options, greps)},
-    {"trace", FLAG_TEXT, "ID", "only lines that have this id in their text, or as their trace_id",
-     offsetof(struct cli_options, trace)},
-    CLI_FLAGS_COMMON};
-static const struct flag FLAGS_LOGS_QUERY[] = {
-    FLAGS_OF_LINES,
-    {"instant", FLAG_SWITCH, NULL, "a table of the values now, not a plot",
-     offsetof(struct cli_options, once)},
-    {"step", FLAG_TEXT, "TIME", "between the points of a plot (default: one in each column)",
-     offsetof(struct cli_options, step)},
-    {"promql", FLAG_SWITCH, NULL, "it is PromQL, about the samples of metrics",
-     offsetof(struct cli_options, promql)},
-    CLI_FLAGS_COMMON};
-
-const struct cli_command CLI_LOGS[CLI_LOGS_COMMANDS] = {
-    {"logs", "[SERVICE]", "the log lines of a service, or of all",
-     "Each with its time, where it is from (the label node, or else host or instance) and its service.\n"
-     "Exit code 4: lines may be missing, and standard error says why.\n",
-     "  flotilla logs orders --since 10m --grep timeout\n"
-     "  flotilla logs -f\n"
-     "  flotilla logs --trace 4bf92f3577b34da6a3ce929d0e0e4736\n",
-     FLAGS_OF(FLAGS_LOGS), run_logs},
-    {"logs query", "QUERY", "lines, a plot or a table, as a query in LogQL says",
-     "Exit code 4: lines may be missing, and standard error says why.\n",
-     "  flotilla logs query '{service_name=\"orders\"} | json | total > 100'\n"
-     "  flotilla logs query 'sum by (service_name) (rate({service_name=~\".+\"}[1m]))' --since 6h\n"
-     "  flotilla logs query --promql --instant 'sum by (job) (up)'\n",
-     FLAGS_OF(FLAGS_LOGS_QUERY), run_logs_query},
-};
-/* clang-format on */

@@ -9,11 +9,8 @@
 
 #define CLI_LOGS_MS INT64_C(1000000) /* in ns, as all times here */
 
-enum {
-    CLI_LOGS_COMMANDS = 2
-};
-
-extern const struct cli_command CLI_LOGS[CLI_LOGS_COMMANDS];
+int cli_logs_lines(const struct cli_call *call);
+int cli_logs_query(const struct cli_call *call);
 
 /* Borrowed from an answer. */
 struct cli_line {

@@ -25,12 +25,12 @@ bool cli_queue_begin(const struct cli_call *call, size_t min, size_t max, bool o
 /* The exit code for err, whose note is printed; after ERR_OK `code`. */
 int cli_queue_end(struct cli_queue *queue, enum err err, int code);
 
-/* The commands, in the order of the help. */
-enum {
-    CLI_QUEUE_COMMANDS = 9
-};
-
-extern const struct cli_command CLI_QUEUE[CLI_QUEUE_COMMANDS];
+/* clang-format off */
+#define CLI_FLAGS_QUEUE                                                                            \
+    {"nats", FLAG_TEXT, "URL", "[tls://][USER:PASSWORD@]HOST[:PORT] (default FLOTILLA_NATS, then"  \
+     " the port of the node at --addr)", offsetof(struct cli_options, nats)},                      \
+    CLI_FLAGS_COMMON
+/* clang-format on */
 
 int cli_queue_ls(const struct cli_call *call);
 int cli_queue_info(const struct cli_call *call);

@@ -1,7 +1,13 @@
-/* The commands of the fleet with their help. */
+/* The commands of the area "deploy", with their flags and their help. */
 #include "cli/cli_fleet.h"
+#include "cli/cli_priv.h"
+#include "cli/cli_table.h"
 
 /* clang-format off */
+static const struct flag FLAGS_SECRET_SET[] = {
+    {"from-file", FLAG_TEXT, "FILE", "its bytes, as they are", offsetof(struct cli_options, file)},
+    CLI_FLAGS_FLEET};
+static const struct flag FLAGS_SECRETS[] = {CLI_FLAGS_FLEET};
 #define FLAG_FORCE                                                                                 \
     {"force", FLAG_SWITCH, NULL, "also if this very release has been rolled back",                 \
      offsetof(struct cli_options, force)}
@@ -20,12 +26,11 @@ static const struct flag FLAGS_DRAIN[] = {
 static const struct flag FLAGS_RELEASES[] = {CLI_FLAGS_FLEET};
 static const struct flag FLAGS_LOOK[] = {CLI_FLAG_STALE, CLI_FLAGS_COMMON};
 static const struct flag FLAGS_JOB_LIST[] = {CLI_FLAGS_COMMON};
-
 #define WAITS                                                                                      \
     "Waits until it is so. Exit code 1 when something has been in the way for --timeout; the order\n" \
     "stands.\n"
 
-const struct cli_command CLI_FLEET[CLI_FLEET_COMMANDS] = {
+static const struct cli_command COMMANDS[] = {
     {"deploy", "[FILE]", "test, start and roll out a service, as its file says",
      "FILE: YAML or JSON (default flotilla.yaml), a directory that has one, or - for standard input.\n"
      "The least is\n"
@@ -97,5 +102,19 @@ const struct cli_command CLI_FLEET[CLI_FLEET_COMMANDS] = {
      "  flotilla job list\n"
      "  flotilla job list backup 12\n",
      FLAGS_OF(FLAGS_JOB_LIST), cli_fleet_job_list},
+    {"secret set", "PATH", "seal a value for services, and deploy those again that name it",
+     "The value is asked for, or read from standard input; a single line is taken without its end.\n"
+     "It does not wait for the rollouts. Exit code 1 also when a service could not be deployed.\n",
+     "  flotilla secret set shop/db < password.txt\n"
+     "  flotilla secret set shop/key --from-file key.pem\n",
+     FLAGS_OF(FLAGS_SECRET_SET), cli_secret_set},
+    {"secret list", "", "the secrets of services and their versions, without values", "",
+     "  flotilla secret list\n",
+     FLAGS_OF(FLAGS_SECRETS), cli_secret_list},
+    {"secret remove", "PATH", "remove all versions of a secret that no kept release names", "",
+     "  flotilla secret remove shop/db\n",
+     FLAGS_OF(FLAGS_SECRETS), cli_secret_remove},
 };
 /* clang-format on */
+
+const struct cli_area CLI_AREA_DEPLOY = {"deploy", "Deploy and scale", CLI_ROWS(COMMANDS)};

@@ -1,0 +1,32 @@
+/* The commands of the area "services", with their flags and their help. */
+#include "cli/cli_priv.h"
+#include "cli/cli_table.h"
+
+/* clang-format off */
+static const struct flag FLAGS_COMMON[] = {CLI_FLAGS_COMMON};
+static const struct flag FLAGS_READ[] = {CLI_FLAG_STALE, CLI_FLAGS_COMMON};
+
+static const struct cli_command COMMANDS[] = {
+    {"services", "[NAME]", "services and their instances", "",
+     "  flotilla services\n"
+     "  flotilla services hello                 its instances, and what failing checks say\n",
+     FLAGS_OF(FLAGS_READ), cli_services},
+    {"service mode", "NAME ap|cp|default", "whether a service is registered without a majority, too",
+     "ap: every node takes registrations, also one that is cut off, and all agree a moment later.\n"
+     "cp: a majority takes them, and all agree at once. default: Eureka's are AP, Consul's CP.\n"
+     "Znodes are always CP. Instances stay while the mode changes. See docs/consistency.md.\n",
+     "  flotilla service mode orders ap\n",
+     FLAGS_OF(FLAGS_COMMON), cli_service_mode},
+    {"service history", "NAME", "who changed what of a service, and when",
+     "As the node that is asked has seen it, also when it is cut off. What happened while it was away,\n"
+     "others know: --addr. See docs/services.md.\n",
+     "  flotilla service history orders\n",
+     FLAGS_OF(FLAGS_COMMON), cli_service_history},
+    {"service", "NAME", "each instance: who registered it, its checks, why it is not served",
+     "Of a service that is called mode or history: flotilla service -- history\n",
+     "  flotilla service orders\n",
+     FLAGS_OF(FLAGS_READ), cli_service},
+};
+/* clang-format on */
+
+const struct cli_area CLI_AREA_SERVICES = {"services", "Discovery", CLI_ROWS(COMMANDS)};
