@@ -156,6 +156,8 @@ def deploying_takes_a_right_of_its_own():
     for headers, reason in (({}, "may_not_deploy"), ({"X-Flotilla-Key": "guess"}, "may_not_deploy"), (key, "taken")):
         wait_until(f"it is {reason}", lambda: tried(headers) == reason)
     wait_until("only who may deploy sees values", lambda: (shown({}), shown(key)) == ({"WORD": "***"}, {"WORD": "hush"}))
+    check([ask(node.http, "GET", "/v1/fleet/services/secretive?stale", headers=headers).json()["may_deploy"] for headers in ({}, key)] == [False, True],
+          "a service says whether the caller may change it")
     root = json.loads(flotilla("access", "init", "--allow", "--json"))["SecretID"]
     wait_until("no default gives it", lambda: tried(key) == "denied" and shown({}) == {"WORD": "***"})
     flotilla("access", "policy", "put", "deploys", 'fleet = "write"', token=root)

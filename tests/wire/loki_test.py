@@ -472,6 +472,9 @@ def tokens_are_bearers_or_passwords():
     same([ask(path).status for path in ("/ready", "/api/v1/labels", "/metrics")] + [post(otlp_of(AT), JSON, "/v1/logs", 1).status], [200, 401, 401, 401])
     tail = whole_tail('{service_name="guarded"}', headers={"Authorization": f"Bearer {reader}"})
     same(Tail('{service_name="guarded"}').status, 401)
+    offers = [Tail('{service_name="guarded"}', {"Sec-WebSocket-Protocol": f"flotilla, flotilla.token.{secret}"}) for secret in (reader.replace("-", "%2D"), writer, "%zz")]
+    same([(one.status, one.headers["Sec-WebSocket-Protocol"]) for one in (*offers, tail)], [(101, "flotilla"), (403, None), (401, None), (101, None)])
+    same(ask("labels", headers={"Sec-WebSocket-Protocol": f"flotilla.token.{reader}"}).status, 401)
     accessor = rig.ask(NODES[1].http, "GET", "/v1/acl/token/self?stale", headers={"X-Consul-Token": reader}).json()["AccessorID"]
 
     def is_revoked():

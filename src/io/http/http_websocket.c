@@ -19,6 +19,23 @@ bool http_websocket_is_asked(const struct http1_head *head, const uint8_t *data)
            bytes_eq_str(http1_head_find(head, data, BYTES_LITERAL("Sec-WebSocket-Version")), "13");
 }
 
+static struct bytes offered_protocols(const struct http1_head *head, const uint8_t *data)
+{
+    return http1_head_find(head, data, BYTES_LITERAL("Sec-WebSocket-Protocol"));
+}
+
+struct bytes http_websocket_offer(const struct http1_head *head, const uint8_t *data,
+                                  struct bytes prefix)
+{
+    struct bytes rest = offered_protocols(head, data);
+    for (struct bytes one; text_next_item(&rest, &one);) {
+        if (bytes_has_prefix(one, prefix)) {
+            return bytes_from(one, prefix.len);
+        }
+    }
+    return bytes_of(NULL, 0);
+}
+
 enum err http_websocket_accept(const struct http1_head *head, const uint8_t *data, struct buf *to)
 {
     struct bytes key = http1_head_value(head, data, HTTP1_HEADER_SEC_WEBSOCKET_KEY);
@@ -33,6 +50,13 @@ enum err http_websocket_accept(const struct http1_head *head, const uint8_t *dat
     write_raw(&w, BYTES_LITERAL("HTTP/1.1 101 Switching Protocols\r\nUpgrade: websocket\r\n"
                                 "Connection: Upgrade\r\nSec-WebSocket-Accept: "));
     w.err = w.err == ERR_OK ? text_base64_encode(bytes_of(hash, sizeof(hash)), to) : w.err;
+    struct bytes rest = offered_protocols(head, data);
+    for (struct bytes one; text_next_item(&rest, &one);) {
+        if (bytes_eq_str(one, "flotilla")) {
+            write_raw(&w, BYTES_LITERAL("\r\nSec-WebSocket-Protocol: flotilla"));
+            break;
+        }
+    }
     write_raw(&w, BYTES_LITERAL("\r\n\r\n"));
     return w.err;
 }

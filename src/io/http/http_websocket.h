@@ -9,7 +9,11 @@
 
 /* Whether the request asks for one, in the version that we speak. data: what its spans lie in. */
 bool http_websocket_is_asked(const struct http1_head *head, const uint8_t *data);
-/* Appends the whole head of the answer to such a request. ERR_FULL. */
+/* What follows `prefix` in the first subprotocol that begins so; empty: none is offered. */
+struct bytes http_websocket_offer(const struct http1_head *head, const uint8_t *data,
+                                  struct bytes prefix);
+/* Appends the whole head of the answer to such a request. It agrees to the subprotocol "flotilla",
+ * which changes nothing: a browser that offers any wants one of them back. ERR_FULL. */
 ERR_CHECKED enum err http_websocket_accept(const struct http1_head *head, const uint8_t *data,
                                            struct buf *to);
 

@@ -92,7 +92,7 @@ static void look_at_fleet(struct web_read *read, const struct node_snapshot *sna
     if (self != NULL) {
         self->show = find_fleet_page(ask, &self->page);
         self->page.instances = web_flag(ask, "instances");
-        self->page.values = self->show == api_fleet_show_release && web_may_deploy(ask);
+        self->page.may_deploy = web_may_deploy(ask);
         web_json_begin(ask, &self->out);
         self->look.ask = *ask;
         self->look.consistency = NODE_STALE; /* the edge has caught up already */

@@ -15,7 +15,7 @@ struct api_fleet_page {
     struct bytes name; /* of the service */
     uint32_t number;   /* of the release or run */
     bool instances;    /* a list of services has them */
-    bool values;       /* of the environment may be shown */
+    bool may_deploy;   /* the caller: values of the environment are shown */
 };
 
 /* Each writes fields into the object that is open. */

@@ -369,6 +369,7 @@ enum err api_fleet_show_service(const struct api_fleet_page *page)
     struct fleet_showing s;
     struct fleet_row row;
     begin_showing(&s, page);
+    json_out_field_bool(page->out, "may_deploy", page->may_deploy);
     enum err err = fleet_get(page->txn, FLEET_SERVICE, page->name, 0, &row);
     err = err != ERR_OK ? err : show_summary(&s, &row);
     err = err != ERR_OK ? err : show_fleet_rows(&s, "releases", FLEET_RELEASE, show_release_or_run);
@@ -406,7 +407,7 @@ enum err api_fleet_show_release(const struct api_fleet_page *page)
     load_shown_manifest(&s, &row.release);
     show_release_fields(page->out, &row);
     json_out_key(page->out, "file");
-    err = page->values ? ERR_OK : hide_environment(&s);
+    err = page->may_deploy ? ERR_OK : hide_environment(&s);
     err = err == ERR_OK ? manifest_show(&s.manifest, page->out) : err;
     arena_done(&s.arena);
     return err;

@@ -6,6 +6,7 @@
 #include "callers/callers_local.h"
 #include "check/check.h"
 #include "http/http_query.h"
+#include "http/http_websocket.h"
 #include "text/text.h"
 #include "tls/tls.h"
 #include "web/web_owner.h"
@@ -40,6 +41,26 @@ static struct bytes password_of(const struct http_request *request)
     return password;
 }
 
+/* A page in a browser can give its WebSocket no field but the subprotocols, and a URL is logged by
+ * whoever stands in between. */
+static struct bytes token_of_websocket(const struct http_request *request)
+{
+    struct bytes coded =
+        http_websocket_offer(request->head, request->head_data, BYTES_LITERAL("flotilla.token."));
+    if (coded.len == 0) {
+        return coded;
+    }
+    struct buf plain;
+    buf_init(&plain, coded.len);
+    struct bytes secret = coded; /* what cannot be read is a wrong token, not none */
+    if (text_percent_decode(coded, false, &plain) == ERR_OK) {
+        const uint8_t *copy = arena_dup(request->arena, buf_bytes(&plain));
+        secret = copy != NULL ? bytes_of(copy, plain.len) : coded;
+    }
+    buf_done(&plain);
+    return secret;
+}
+
 struct bytes web_token_shown(const struct http_request *request, bool in_query)
 {
     struct bytes secret = {NULL, 0};
@@ -49,6 +70,9 @@ struct bytes web_token_shown(const struct http_request *request, bool in_query)
         return secret;
     }
     secret = http_request_header(request, BYTES_LITERAL("X-Consul-Token"));
+    if (secret.len == 0 && request->head->upgrade == HTTP1_UPGRADE_WEBSOCKET) {
+        secret = token_of_websocket(request);
+    }
     return secret.len > 0 ? secret : credentials(request, BYTES_LITERAL("Bearer "));
 }
 
