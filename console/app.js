@@ -1,0 +1,127 @@
+/* The frame: navigation, which page the URL names, and whether the node answers. README.md tells how a page is written. */
+import { actionLayer, closeAction } from './lib/action.js';
+import { withQuery } from './lib/api.js';
+import { h, mount, redraw } from './lib/dom.js';
+import { tend, watch } from './lib/feed.js';
+import { clock } from './lib/format.js';
+import { badge, empty, heading, href, notice } from './lib/parts.js';
+
+/* Each is pages/NAME.js; its label, and its icon as a path in a square of 16. */
+const PAGES = {
+  overview: ['Overview', 'M1 8h3l2-5 4 10 2-5h3'],
+  services: ['Services', 'M2 2h5v5H2zM9 2h5v5H9zM2 9h5v5H2zM9 9h5v5H9z'],
+  gateway: ['Gateway', 'M1 8h5l3-4h5M6 8l3 4h5M12 2l2 2-2 2M12 10l2 2-2 2'],
+  releases: ['Releases', 'M8 1.5l6 3v7l-6 3-6-3v-7zM2 4.5l6 3 6-3M8 7.5v7'],
+  queues: ['Queues', 'M2 4v8M5.5 4v8M9 4v8M12 5.5L14.5 8 12 10.5'],
+  logs: ['Logs', 'M2 3h12M2 6.3h8M2 9.7h11M2 13h6'],
+  keys: ['Keys', 'M7.5 8.5L14 2M11.5 4.5l2 2M8 11a3 3 0 1 1-6 0 3 3 0 0 1 6 0'],
+  tree: ['Tree', 'M2 2h5v3H2zM4.5 5v7.5H9M4.5 8H9M9 6.5h5v3H9zM9 11h5v3H9z'],
+  cluster: ['Cluster', 'M2 2.5h12v4.5H2zM2 9h12v4.5H2zM4.5 4.75h1M4.5 11.25h1'],
+};
+
+const status = watch('/v1/flotilla/status', { topics: ['cluster'], every: 2000, timeout: 5000 });
+let query = new URLSearchParams();
+let current = null; /* { id, name, abort, view } */
+
+function decoded(text) {
+  try {
+    return decodeURIComponent(text);
+  } catch {
+    return text;
+  }
+}
+
+const hrefWith = changes => withQuery(location.pathname, { ...Object.fromEntries(query), ...changes });
+
+function go(url) {
+  history.pushState(null, '', url);
+  route();
+}
+
+function setQuery(changes) {
+  history.replaceState(null, '', hrefWith(changes));
+  route();
+}
+
+async function start(mine) {
+  const { id, name, abort: { signal } } = mine;
+  if (!Object.hasOwn(PAGES, id)) {
+    mine.view = () => [heading('No such page'), empty(`The console has no page "${id}".`)];
+    return;
+  }
+  const module = await import(`./pages/${id}.js`).catch(error => {
+    if (!(error instanceof TypeError)) reportError(error);
+  });
+  if (signal.aborted) return;
+  /* A browser remembers that a module has failed, until the document is loaded again. */
+  const lost = () => notice('bad', 'This page could not be loaded. ', h('button.small', { onclick: () => location.reload() }, 'Try again'));
+  mine.view = module?.default({
+    name, signal, status, go, setQuery, hrefWith, redraw,
+    query: key => query.get(key) ?? '',
+    watch: (what, options = {}) => watch(what, options, signal),
+  }) ?? lost;
+  redraw();
+}
+
+function route() {
+  query = new URLSearchParams(location.search);
+  const [first, ...rest] = location.pathname.split('/').slice(2);
+  const id = first || 'overview';
+  const name = query.get('.') ?? decoded(rest.join('/'));
+  redraw();
+  if (current?.id === id && current.name === name) return;
+  if (current) {
+    current.abort.abort();
+    closeAction();
+    scrollTo(0, 0);
+    document.querySelector('main').focus({ preventScroll: true });
+  }
+  document.title = [name, PAGES[id]?.[0], 'Flotilla'].filter(Boolean).join(' · ');
+  current = { id, name, abort: new AbortController(), view: null };
+  start(current);
+}
+
+function onClick(event) {
+  const anchor = event.target.closest('a[href]');
+  const isPlain = !(event.defaultPrevented || event.ctrlKey || event.metaKey || event.shiftKey || event.altKey);
+  if (!isPlain || !anchor?.getAttribute('href').startsWith('/ui/') || anchor.hasAttribute('target')) return;
+  event.preventDefault();
+  go(anchor.getAttribute('href'));
+}
+
+function onKey(event) {
+  const search = document.querySelector('main input[type=search]');
+  if (event.key !== '/' || !search || event.target.closest('input, textarea, select, dialog')) return;
+  event.preventDefault();
+  search.focus();
+}
+
+function side() {
+  const { data, error } = status;
+  const state = error?.status === 0 ? ['bad', 'no answer'] : data && (data.leader ? ['ok', 'live'] : ['warn', 'no leader']);
+  return h('header.side',
+    h('a.brand', { href: href('overview') }, h('img', { src: '/ui/icon.svg', alt: '', width: 24, height: 24 }), 'Flotilla'),
+    h('nav', { 'aria-label': 'Pages' }, Object.entries(PAGES).map(([id, [label, icon]]) =>
+      h('a', { href: href(id), 'aria-current': id === current.id && 'page' },
+        h('svg', { viewBox: '0 0 16 16', 'aria-hidden': true }, h('path', { d: icon })), label))),
+    h('.here', state && badge(...state), data && h('span.muted', data.node.name)));
+}
+
+function view() {
+  tend();
+  return [
+    h('a.skip', { href: '#main' }, 'Skip to the page'),
+    side(),
+    h('main', { id: 'main', tabindex: -1 },
+      status.error?.status === 0 && notice('bad', `This node has not answered since ${clock(status.time)}.`),
+      h('.page', { key: `${current.id}/${current.name}`, 'data-page': current.view && current.id }, current.view?.())),
+    actionLayer(),
+  ];
+}
+
+addEventListener('popstate', route);
+document.addEventListener('click', onClick);
+document.addEventListener('keydown', onKey);
+setInterval(redraw, 1000); /* ages grow */
+route();
+mount(document.getElementById('app'), view);

@@ -1,0 +1,97 @@
+/* Actions: whatever changes something is asked for in one dialog, which shows the command that does the same, warns of
+ * what cannot be undone, and stays open with the reason when the node refuses. */
+import { Refusal } from './api.js';
+import { h, redraw } from './dom.js';
+import { reloadAll } from './feed.js';
+import { command, notice, refusal } from './parts.js';
+
+const TOLD_MS = 6000;
+
+let open = null; /* { action, values, error, isRunning } */
+let told = null;
+let serial = 0;
+
+const valueOf = (given, ...args) => (typeof given === 'function' ? given(...args) : given);
+
+/* A line at the edge of the screen, for a moment. */
+export function tell(text) {
+  const mine = (told = { text });
+  setTimeout(() => {
+    if (told === mine) told = null;
+    redraw();
+  }, TOLD_MS);
+  redraw();
+}
+
+/* title; verb: on the button that does it; about: more to read; danger: a sentence on what cannot be undone;
+ * fields: [{ name, label, value, help, type (an input's, or textarea), options: { value: label }, more attributes }];
+ * command: words after "flotilla"; run(values): a promise; done: what to tell then; after(answer, values).
+ * about, danger and command may be functions of the values, done of the answer and the values. */
+export function act(action) {
+  const values = Object.fromEntries((action.fields ?? []).map(field =>
+    [field.name, field.value ?? (field.type === 'checkbox' ? false : Object.keys(field.options ?? {})[0] ?? '')]));
+  open = { action, values, error: null, isRunning: false, key: ++serial };
+  redraw();
+}
+
+/* The button for an action. Its name says what it is about, where many rows have one with the same label. */
+export function actionButton(label, action, kind = '') {
+  const name = action.title.toLowerCase().includes(label.toLowerCase()) ? action.title : `${label}: ${action.title}`;
+  return h('button', { type: 'button', class: kind, 'aria-label': name, onclick: () => act({ verb: label, ...action }) }, label);
+}
+
+async function submit(event, mine) {
+  event.preventDefault();
+  if (mine.isRunning) return;
+  const { action, values } = mine;
+  const element = event.target.closest('dialog');
+  Object.assign(mine, { isRunning: true, error: null });
+  try {
+    const answer = await action.run(values);
+    element.close();
+    tell(valueOf(action.done, answer, values) ?? `Done: ${action.title}`);
+    action.after?.(answer, values);
+  } catch (error) {
+    if (!(error instanceof Refusal)) reportError(error);
+    mine.error = error;
+    if (!element.open) tell(`Failed: ${action.title}: ${error.message}`);
+  }
+  mine.isRunning = false;
+  reloadAll();
+}
+
+function field({ label, help, options, type = 'text', ...attributes }, values) {
+  const { name } = attributes;
+  const property = type === 'checkbox' ? 'checked' : 'value';
+  const props = { ...attributes, value: null, [property]: values[name], oninput: event => { values[name] = event.target[property]; } };
+  let control = h('input', { type, autocomplete: 'off', spellcheck: 'false', ...props });
+  if (type === 'textarea') control = h('textarea', { rows: 6, spellcheck: 'false', ...props });
+  if (options) control = h('select', props, Object.entries(options).map(([value, text]) => h('option', { value }, text)));
+  return h('div', h('label.field', h('span', label), control), help && h('p.muted.small', help));
+}
+
+function dialog(mine) {
+  const { action, values, error, isRunning, key } = mine;
+  const danger = valueOf(action.danger, values);
+  const hasFields = action.fields?.length > 0;
+  const onclose = () => { if (open === mine) open = null; };
+  return h('dialog', { key, 'aria-labelledby': 'action-title', mounted: element => element.showModal(), onclose },
+    h('form.stack', { onsubmit: event => submit(event, mine) },
+      h('h2', { id: 'action-title' }, action.title),
+      action.about && h('div', valueOf(action.about, values)),
+      action.fields?.map(one => field(one, values)),
+      danger && notice('warn', danger),
+      action.command && h('div', h('p.muted.small', 'The same from a shell'), command(valueOf(action.command, values))),
+      error && refusal(error),
+      h('.row.end',
+        h('button', { type: 'button', autofocus: !hasFields && Boolean(danger), onclick: event => event.target.closest('dialog').close() }, 'Cancel'),
+        h(danger ? 'button.danger' : 'button.primary', { type: 'submit', autofocus: !hasFields && !danger, 'aria-disabled': isRunning },
+          action.verb ?? action.title))));
+}
+
+/* For the frame. */
+export const actionLayer = () => [open && dialog(open), h('.told', { role: 'status' }, told && h('p', told.text))];
+
+export function closeAction() {
+  open = null;
+}

@@ -1,0 +1,62 @@
+/* Numbers, times and commands as people read them. Pure: strings from values. What is not known is a dash. */
+
+const NONE = '–';
+const UNSEEN = /(?![\t\n])[\p{Cc}\p{Bidi_Control}\u200b\u2028\u2029\u2060\ufeff]/gu;
+const whole = new Intl.NumberFormat('en');
+const rough = new Intl.NumberFormat('en', { maximumSignificantDigits: 3 });
+const isNumber = Number.isFinite;
+const hex = (char, digits) => char.codePointAt(0).toString(16).padStart(digits, '0');
+
+/* Characters that hide or reorder text are shown by their numbers. lib/dom.js does this to all text. */
+export const visible = text => text.replace(UNSEEN, char => `\\u${hex(char, 4)}`);
+
+export const count = n => (isNumber(n) ? whole.format(n) : NONE);
+export const number = n => (isNumber(n) ? (Math.abs(n) < 1000 ? rough.format(n) : whole.format(Math.round(n))) : NONE);
+export const percent = share => (isNumber(share) ? `${number(share * 100)}%` : NONE);
+export const plural = (n, one, many = `${one}s`) => `${count(n)} ${n === 1 ? one : many}`;
+
+export function bytes(n) {
+  if (!isNumber(n)) return NONE;
+  const power = Math.min(Math.floor(Math.log2(Math.max(n, 1)) / 10), 5);
+  return `${number(n / 1024 ** power)} ${['B', 'KiB', 'MiB', 'GiB', 'TiB', 'PiB'][power]}`;
+}
+
+/* 250 µs, 12.5 ms, 3.2 s, 45 s, 12 min, 3 h 5 min, 4 d */
+export function duration(ms) {
+  if (!isNumber(ms)) return NONE;
+  if (ms > 0 && ms < 1) return `${number(ms * 1000)} µs`;
+  if (ms < 1000) return `${number(ms)} ms`;
+  if (ms < 10_000) return `${number(ms / 1000)} s`;
+  const minutes = Math.floor(ms / 60_000);
+  if (minutes < 2) return `${Math.floor(ms / 1000)} s`;
+  if (minutes < 60) return `${minutes} min`;
+  const hours = Math.floor(minutes / 60);
+  if (hours >= 48) return `${Math.floor(hours / 24)} d`;
+  return minutes % 60 ? `${hours} h ${minutes % 60} min` : `${hours} h`;
+}
+
+/* A time is a text of RFC 3339 or milliseconds since 1970. */
+export const millis = time => (time ? new Date(time).getTime() : NaN);
+
+export function age(time) {
+  const seconds = Math.max(0, Math.floor((Date.now() - millis(time)) / 1000));
+  return seconds === 0 ? '0 s' : duration(seconds * 1000);
+}
+
+/* In the reader's zone: 18:04:59 today, else 2026-12-25 18:04:59. */
+export function clock(time) {
+  if (!isNumber(millis(time))) return NONE;
+  const local = date => new Date(date - date.getTimezoneOffset() * 60_000).toISOString();
+  const text = local(new Date(time));
+  return text.slice(text.startsWith(local(new Date()).slice(0, 10)) ? 11 : 0, 19).replace('T', ' ');
+}
+
+/* One word for a shell. What cannot be seen is written as bytes, in the $'..' of bash and zsh. */
+export function quote(word) {
+  if (/^[\w@%+:,./-][\w@%+=:,./-]*$/.test(word)) return word;
+  if (visible(word) === word) return `'${word.replaceAll("'", "'\\''")}'`;
+  const escape = char => [...new TextEncoder().encode(char)].map(b => `\\x${hex(String.fromCharCode(b), 2)}`).join('');
+  return `$'${word.replace(/['\\]/g, '\\$&').replace(UNSEEN, escape)}'`;
+}
+
+export const shell = words => words.map(word => quote(String(word))).join(' ');

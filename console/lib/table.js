@@ -1,0 +1,68 @@
+/* A table that is filtered, sorted and cut into pages, all by the URL. However many rows there are, few are drawn. */
+import { h } from './dom.js';
+import { count } from './format.js';
+import { empty } from './parts.js';
+
+const collator = new Intl.Collator('en', { numeric: true });
+const compare = (a, b) => (typeof a === 'string' || typeof b === 'string' ? collator.compare(a ?? '', b ?? '') : (a ?? 0) - (b ?? 0));
+const slug = column => column.name.toLowerCase();
+const classOf = column => [column.numeric && 'numeric', column.wide && 'wide', column.class].filter(Boolean).join(' ');
+
+function filtered(rows, textOf, wanted) {
+  const words = wanted.toLowerCase().split(/\s+/).filter(Boolean);
+  if (!textOf || words.length === 0) return rows;
+  return rows.filter(row => {
+    const text = textOf(row).toLowerCase();
+    return words.every(word => text.includes(word));
+  });
+}
+
+function sorted(rows, columns, order) {
+  const column = columns.find(one => one.sort && slug(one) === order.replace(/^-/, ''));
+  if (!column) return rows;
+  const sign = order.startsWith('-') ? -1 : 1;
+  return rows.map(row => [column.sort(row), row]).sort((a, b) => sign * compare(a[0], b[0])).map(pair => pair[1]);
+}
+
+function head(column, order, setOrder) {
+  const name = slug(column);
+  const direction = { [name]: 'ascending', [`-${name}`]: 'descending' }[order];
+  const [first, second] = column.numeric ? [`-${name}`, name] : [name, `-${name}`];
+  const label = column.unnamed ? h('span.unseen', column.name) : column.name;
+  return h('th', { scope: 'col', class: classOf(column), 'aria-sort': direction },
+    column.sort ? h('button', { type: 'button', onclick: () => setOrder(order === first ? second : first) }, label) : label);
+}
+
+function pager(number, size, total, turn) {
+  const step = (label, to, isThere) =>
+    h('button.small', { type: 'button', 'aria-disabled': !isThere, onclick: () => isThere && turn(to) }, label);
+  return h('.pager',
+    h('span.muted', `${count((number - 1) * size + 1)}–${count(Math.min(number * size, total))} of ${count(total)}`),
+    step('Previous', number - 1, number > 1), step('Next', number + 1, number * size < total));
+}
+
+/* label: what the rows are ("services"); rows; key(row); empty: what stands there without rows;
+ * columns: [{ name, cell(row), sort(row), numeric, wide (left out on narrow screens), unnamed, class }];
+ * filter(row): the text that a search looks in; tools: more controls beside it; order: the first one, as "-age";
+ * id: before the URL's q, sort and page, where a page has several tables; size: rows at a time. */
+export function table(page, { label, rows, key, columns: all, filter, tools, order: first = '', id, size = 50, ...rest }) {
+  const [Q, SORT, PAGE] = ['q', 'sort', 'page'].map(name => (id ? `${id}.${name}` : name));
+  const columns = all.filter(Boolean);
+  const order = page.query(SORT) || first;
+  const found = sorted(filtered(rows, filter, page.query(Q)), columns, order);
+  const number = Math.max(1, Math.min(parseInt(page.query(PAGE)) || 1, Math.ceil(found.length / size)));
+  const search = filter && (rows.length > 0 || page.query(Q) !== '') && h('input', {
+    type: 'search', placeholder: `Filter ${label}`, 'aria-label': `Filter ${label}`, value: page.query(Q),
+    oninput: event => page.setQuery({ [Q]: event.target.value, [PAGE]: '' }),
+  });
+  return h('.table',
+    (search || tools) && h('.tools', search, tools),
+    rows.length === 0 && (rest.empty ?? empty(`No ${label}.`)),
+    rows.length > 0 && found.length === 0 && empty(`None of the ${count(rows.length)} ${label} fits the filter.`),
+    found.length > 0 && h('.scroll', { tabindex: 0, role: 'group', 'aria-label': label },
+      h('table', { 'aria-label': label },
+        h('thead', h('tr', columns.map(column => head(column, order, to => page.setQuery({ [SORT]: to, [PAGE]: '' }))))),
+        h('tbody', found.slice((number - 1) * size, number * size).map(row =>
+          h('tr', { key: key?.(row) }, columns.map(column => h('td', { class: classOf(column) }, column.cell(row)))))))),
+    found.length > size && pager(number, size, found.length, to => page.setQuery({ [PAGE]: to === 1 ? '' : to })));
+}
