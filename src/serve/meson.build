@@ -5,6 +5,7 @@ serve_deps = [base_dep, core_dep, proto_dep, io_dep, proxy_dep, node_dep, contro
 foreach module : [
   'web',
   'api',
+  'console',
   'consul',
   'dns',
   'eureka',

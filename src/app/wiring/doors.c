@@ -9,6 +9,7 @@
 #include "callers/callers.h"
 #include "changes/changes.h"
 #include "check/check.h"
+#include "console/console.h"
 #include "consul/consul.h"
 #include "eureka/eureka.h"
 #include "gateway/gateway.h"
@@ -27,6 +28,7 @@ struct edge_doors {
     struct web web;
     struct api api;
     struct consul consul;
+    struct web_door console;
 };
 
 struct doors {
@@ -89,6 +91,7 @@ static void on_edge_prepare(void *self)
     web_open(&edge->web, edge->edge, &WEB_CONFIG_DEFAULT);
     api_mount(&edge->api, &edge->web);
     consul_mount(&edge->consul, &edge->web);
+    console_mount(&edge->console, &edge->web);
     web_metrics(&edge->web, node_metrics(edge->doors->node));
     if (edge->doors->plan->guest != NULL) {
         edge->consul.is_agent = true;

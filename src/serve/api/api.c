@@ -10,6 +10,7 @@ static void landing(const struct web_ask *ask)
     http_respond_text(ask->http, 200,
                       "Flotilla, node %s in %s.\n"
                       "\n"
+                      "  GET  /ui                     the console, for a browser\n"
                       "  GET  /v1/flotilla/status     who leads, terms, indices, members\n"
                       "  GET  /v1/flotilla/members    who belongs to the cluster, and its part\n"
                       "  GET  /v1/flotilla/groups     the data groups, and where they are\n"

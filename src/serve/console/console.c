@@ -1,0 +1,94 @@
+/* The console's door: which file a path means, and how it is sent. */
+#include "console/console.h"
+
+#include "check/check.h"
+#include "console/console_files.h"
+
+#include <stdio.h>
+#include <string.h>
+
+#define CONSOLE_ROOT "/ui"
+#define CONSOLE_POLICY                                                                             \
+    "default-src 'none'; script-src 'self'; style-src 'self'; img-src 'self'; "                    \
+    "connect-src 'self'; base-uri 'none'; form-action 'none'; frame-ancestors 'none'; "            \
+    "require-trusted-types-for 'script'; trusted-types 'none'"
+
+static const struct console_file *embedded(struct bytes path)
+{
+    for (size_t i = 0; i < CONSOLE_FILE_COUNT; i++) {
+        if (bytes_eq_str(path, CONSOLE_FILES[i].path)) {
+            return &CONSOLE_FILES[i];
+        }
+    }
+    return NULL;
+}
+
+/* "", "PAGE" or "PAGE/anything". */
+static bool names_a_page(struct bytes path)
+{
+    struct bytes page = bytes_of(path.data, bytes_find(path, '/'));
+    char module[64];
+    int len = snprintf(module, sizeof(module), "pages/%.*s.js", BYTES_PRINT(page));
+    return path.len == 0 ||
+           ((size_t)len < sizeof(module) && embedded(bytes_of_str(module)) != NULL);
+}
+
+static bool client_has(const struct http_request *request, const struct console_file *file)
+{
+    struct bytes tags =
+        http1_head_value(request->head, request->head_data, HTTP1_HEADER_IF_NONE_MATCH);
+    return tags.len > 0 && memmem(tags.data, tags.len, file->etag, strlen(file->etag)) != NULL;
+}
+
+static void send_embedded(struct http_request *request, const struct console_file *file,
+                          uint16_t status)
+{
+    bool takes_gzip = http1_takes_gzip(request->head, request->head_data);
+    const struct http_field fields[] = {
+        {BYTES_LITERAL("Content-Security-Policy"), BYTES_LITERAL(CONSOLE_POLICY)},
+        {BYTES_LITERAL("X-Content-Type-Options"), BYTES_LITERAL("nosniff")},
+        {BYTES_LITERAL("Referrer-Policy"), BYTES_LITERAL("no-referrer")},
+        /* Asked again each time: the node may be another program by then. */
+        {BYTES_LITERAL("Cache-Control"), BYTES_LITERAL("no-cache")},
+        {BYTES_LITERAL("ETag"), bytes_of_str(file->etag)},
+        {BYTES_LITERAL("Vary"), BYTES_LITERAL("Accept-Encoding")},
+        {BYTES_LITERAL("Content-Encoding"), BYTES_LITERAL("gzip")}, /* the last */
+    };
+    struct http_answer answer = {
+        .status = status == 200 && client_has(request, file) ? 304 : status,
+        .content_type = bytes_of_str(file->type),
+        .fields = fields,
+        .field_count = sizeof(fields) / sizeof(fields[0]) - (takes_gzip ? 0 : 1),
+        .body = takes_gzip ? file->gzip : file->plain,
+    };
+    http_respond(request, &answer);
+}
+
+static void on_console_request(struct web_door *door, struct http_request *request)
+{
+    struct bytes path = bytes_from(request->path, strlen(CONSOLE_ROOT));
+    if (path.len > 0 && path.data[0] != '/') {
+        web_refuse_path(door, request);
+        return;
+    }
+    if (request->method != HTTP1_METHOD_GET && request->method != HTTP1_METHOD_HEAD) {
+        web_refuse_method(door, request, "GET,HEAD");
+        return;
+    }
+    path = bytes_from(path, path.len > 0 ? 1 : 0);
+    const struct console_file *file = embedded(path);
+    if (file != NULL) {
+        send_embedded(request, file, 200);
+        return;
+    }
+    /* Also where there is no page: it says so, beside the links to those that are there. */
+    const struct console_file *frame = embedded(BYTES_LITERAL("index.html"));
+    CHECK(frame != NULL);
+    send_embedded(request, frame, names_a_page(path) ? 200 : 404);
+}
+
+void console_mount(struct web_door *door, struct web *web)
+{
+    *door = (struct web_door){.errors = WEB_ERRORS_JSON, .on_request = on_console_request};
+    web_mount(web, BYTES_LITERAL(CONSOLE_ROOT), door);
+}

@@ -1,0 +1,75 @@
+"""What the console's cases share: a cluster of three with all that the pages show, and a tab at one of its nodes."""
+
+import json
+import os
+import shlex
+import subprocess
+
+import rig
+from browser import Browser
+from fleet_rig import Fleet
+from rig import check, wait_until
+
+MARKUP = "<img src=x onerror=alert(1)>"  # for names: it must be shown as it is
+
+
+class World(Fleet):
+    """`node` serves the tab. Each node has the ports `nats` and `zookeeper`, too."""
+
+    root_token = None
+
+    def lay_out(self):
+        super().lay_out()
+        for node in self.nodes:
+            node.nats, node.zookeeper = rig.free_ports(2)
+            node.flags.update(nats=f"{node.host}:{node.nats}", zookeeper=f"{node.host}:{node.zookeeper}")
+        self.node = self.nodes[0]
+
+    def ask(self, method, path, body=None, node=None):
+        """An answer of the API, with the first token once there is one. A body that is no text is sent as JSON."""
+        headers = {"Authorization": f"Bearer {self.root_token}"} if self.root_token else {}
+        return rig.ask((node or self.node).http, method, path, body if isinstance(body, (str, bytes, type(None))) else json.dumps(body), headers)
+
+    def must(self, method, path, body=None, node=None):
+        """A success; asked again while there is no leader, so for what may be done twice."""
+        answer = wait_until(f"{method} {path}", lambda: (got := self.ask(method, path, body, node)).status < 500 and got, 60, 0.2)
+        check(answer.status < 300, f"{method} {path}: {answer.status} {answer.text()}")
+        return answer
+
+    def shell(self, line):
+        """Runs a command as a page shows it; returns what it prints."""
+        given = {"FLOTILLA_ADDR": f"{self.node.host}:{self.node.http}", **({"FLOTILLA_TOKEN": self.root_token} if self.root_token else {})}
+        done = subprocess.run(["bash", "-c", f'flotilla() {{ {shlex.quote(str(self.program))} "$@"; }}; {line}'], env={**os.environ, **given},
+                              stdin=subprocess.DEVNULL, capture_output=True, text=True, timeout=120)
+        check(done.returncode == 0, f"{line}: {done.returncode} {done.stdout} {done.stderr}")
+        return done.stdout
+
+    def ask_for_tokens(self):
+        """From now on, for good."""
+        if self.root_token is None:
+            self.shell(f"flotilla access init --save {self.root}/root.token")
+            self.root_token = (self.root / "root.token").read_text().strip()
+
+    def token(self, rules):
+        """The secret of a new token with these rules."""
+        name = f"policy-{os.urandom(4).hex()}"
+        self.must("PUT", "/v1/acl/policy", {"Name": name, "Rules": rules})
+        return self.must("PUT", "/v1/acl/token", {"Description": name, "Policies": [{"Name": name}]}).json()["SecretID"]
+
+
+class Tab(Browser):
+    def use_token(self, secret):
+        """For what is opened from now on; None: no token."""
+        if self.js("location.origin") != self.origin:
+            self.open("/ui/icon.svg")
+        self.js(f"sessionStorage.setItem('flotilla.token', {json.dumps(secret)})" if secret else "sessionStorage.clear()")
+
+    def command(self):
+        """What the open dialog says would do the same."""
+        self.probe("drawn")
+        return self.until("a dialog with a command", lambda: self.text("dialog .command code"))
+
+    def confirm(self):
+        """Clicks the dialog's last button, and waits until that is done."""
+        self.click("", within="dialog [type=submit]")
+        self.until("the dialog is closed", lambda: self.js("!document.querySelector('dialog')"))
