@@ -18,6 +18,7 @@ foreach module : [
   'discovery',
   'changes',
   'news',
+  'topics',
   'broker',
   'gossip',
   'callers',

@@ -16,6 +16,7 @@
 #include "log/log.h"
 #include "loki/loki.h"
 #include "news/news.h"
+#include "topics/topics.h"
 #include "web/web.h"
 #include "zookeeper/zookeeper.h"
 
@@ -86,6 +87,7 @@ static void on_edge_prepare(void *self)
 {
     struct edge_doors *edge = self;
     news_open(edge->edge);
+    topics_open(edge->edge);
     callers_open(edge->edge);
     broker_open(edge->edge);
     web_open(&edge->web, edge->edge, &WEB_CONFIG_DEFAULT);
@@ -196,6 +198,7 @@ static void on_edge_forget(void *self)
     }
     broker_close(edge->edge);
     callers_close(edge->edge);
+    topics_close(edge->edge);
     news_close(edge->edge);
     step_done(edge->doors);
 }

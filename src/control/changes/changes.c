@@ -8,6 +8,7 @@
 #include "node/node_ext.h"
 #include "process/process.h"
 #include "text/text.h"
+#include "topics/topics.h"
 
 #include <stdio.h>
 
@@ -25,6 +26,14 @@ static const struct node_call who = {.principal = {(const uint8_t *)"system:chan
 /* ---- looking --------------------------------------------------------------------------------- */
 
 static void ask_first(struct loop_timer *timer);
+
+static void tell_topics(struct changes *c)
+{
+    if (c->told_line != c->lines.next) {
+        c->told_line = c->lines.next;
+        topics_tell(node_edge_node(c->edge), TOPIC_CHANGES);
+    }
+}
 
 void changes_note_start(struct changes *c)
 {
@@ -55,6 +64,7 @@ static void on_first_snapshot(struct node_reading *reading, enum err err,
     } else {
         loop_timer_set(loop, &c->first, loop_now(loop) + FIRST_LOOK_AGAIN, ask_first);
     }
+    tell_topics(c);
 }
 
 static void ask_first(struct loop_timer *timer)
@@ -82,6 +92,7 @@ static void look_again(struct loop_timer *timer)
     enum err err = node_peek(c->edge, 0, look_at_state, c);
     c->all_changed = c->all_changed || err != ERR_OK; /* the next change tries again */
     c->rest_until = loop_now(node_edge_loop(c->edge)) + c->met * REST_PER_INSTANCE;
+    tell_topics(c);
 }
 
 static void look_later(struct changes *c)

@@ -115,6 +115,7 @@ struct changes_member {
 struct changes {
     struct node_edge *edge;
     struct changes_lines lines;
+    uint64_t told_line; /* lines.next when the topic was told last */
     /* what it follows */
     struct node_watch seats;
     struct node_watch instances; /* for who has removed one */

@@ -212,7 +212,8 @@ static void visit_own(const struct news *news, const struct news_look *look)
     }
 }
 
-void news_each(struct node_edge *edge, enum news_topic topic, news_visit_fn *visit, void *context)
+static void visit_facts(struct node_edge *edge, bool as_told, enum news_topic topic,
+                        news_visit_fn *visit, void *context)
 {
     const struct news *news = node_news(edge);
     if (news == NULL) {
@@ -221,12 +222,13 @@ void news_each(struct node_edge *edge, enum news_topic topic, news_visit_fn *vis
     uint32_t self = node_config(node_edge_node(edge))->id;
     for (uint32_t i = 0; i <= NODE_ID_MAX; i++) {
         const struct news_heard *heard = news->heard[i];
+        const bool is_own = i == self && !as_told;
         struct news_look look = {.topic = topic,
-                                 .skipped = i == self ? node_edge_number(edge) : UINT32_MAX,
+                                 .skipped = is_own ? node_edge_number(edge) : UINT32_MAX,
                                  .visit = visit,
                                  .context = context,
                                  .node = i};
-        if (i == self && news->hub == NULL) { /* the duties hear of themselves as others do */
+        if (is_own && news->hub == NULL) { /* the duties hear of themselves as others do */
             visit_own(news, &look);
         }
         if (heard != NULL) {
@@ -235,6 +237,17 @@ void news_each(struct node_edge *edge, enum news_topic topic, news_visit_fn *vis
             CHECK(err == ERR_OK); /* the hub has looked through it */
         }
     }
+}
+
+void news_each(struct node_edge *edge, enum news_topic topic, news_visit_fn *visit, void *context)
+{
+    visit_facts(edge, false, topic, visit, context);
+}
+
+void news_each_told(struct node_edge *edge, enum news_topic topic, news_visit_fn *visit,
+                    void *context)
+{
+    visit_facts(edge, true, topic, visit, context);
 }
 
 /* --- life --- */

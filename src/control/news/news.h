@@ -68,6 +68,9 @@ typedef void news_visit_fn(void *context, const struct news_fact *fact);
 
 /* All facts of a topic, this edge's own too; those of one node together. */
 void news_each(struct node_edge *edge, enum news_topic topic, news_visit_fn *visit, void *context);
+/* The same as all edges of the node know them: this one's own as they were told, a moment later. */
+void news_each_told(struct node_edge *edge, enum news_topic topic, news_visit_fn *visit,
+                    void *context);
 
 struct news_listener {
     /* Others have something new to say, on whatever topic; or somebody has fallen silent. */

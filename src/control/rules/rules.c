@@ -5,6 +5,7 @@
 #include "log/log.h"
 #include "mutex/mutex.h"
 #include "rules/alerts.h"
+#include "topics/topics.h"
 #include "visit/visit.h"
 
 #include <pthread.h>
@@ -67,6 +68,13 @@ static struct guard *guard_named(struct rules *rules, const char *name)
     return NULL;
 }
 
+/* After a change of what readers see. */
+static void unlock_and_tell(struct rules *rules)
+{
+    mutex_unlock(&rules->lock);
+    topics_tell(node_edge_node(rules->duty.edge), TOPIC_RULES);
+}
+
 /* ---- webhooks -------------------------------------------------------------------------------- */
 
 static void on_webhook_answer(struct visit *call, enum err err, struct bytes answer,
@@ -86,7 +94,7 @@ static void on_webhook_answer(struct visit *call, enum err err, struct bytes ans
     } else {
         (void)err_note_set(&guard->of_webhook, err, "its webhook: %s", why);
     }
-    mutex_unlock(&guard->rules->lock);
+    unlock_and_tell(guard->rules);
 }
 
 static void call_webhook(struct guard *guard)
@@ -104,7 +112,7 @@ static void call_webhook(struct guard *guard)
     } else {
         guard->of_webhook.text[0] = '\0';
     }
-    mutex_unlock(&rules->lock);
+    unlock_and_tell(rules);
     if (has_news && out.err != ERR_OK) {
         on_webhook_answer(&guard->call, ERR_TOO_LARGE, bytes_of(NULL, 0),
                           &(struct err_note){"the labels of the alerts are too long for it"});
@@ -172,7 +180,7 @@ static void on_rule_looked(struct search *search, enum err err, const struct sea
                                  loop_wall_ms(rules->duty.loop));
     }
     (void)err_note_set(&guard->of_look, err, "%s", why);
-    mutex_unlock(&rules->lock);
+    unlock_and_tell(rules);
     const size_t firing = alerts_firing(&guard->alerts);
     if (has_changed && rules->speaks) {
         log_event(firing > 0 ? LOG_RULE_FIRING : LOG_RULE_RESOLVED, "rule=%s series=%zu",
@@ -204,7 +212,7 @@ static void look_at_next_rule(struct loop_timer *timer)
         mutex_lock(&rules->lock);
         guard->has_looked = guard->has_failed = false;
         guard->of_look.text[0] = '\0';
-        mutex_unlock(&rules->lock);
+        unlock_and_tell(rules);
         plan_next_look(rules);
         return;
     }
@@ -239,7 +247,7 @@ static void remove_guard(struct guard *guard)
     }
     mutex_lock(&rules->lock);
     list_remove(&guard->link);
-    mutex_unlock(&rules->lock);
+    unlock_and_tell(rules);
     rules->count--;
     alerts_done(&guard->alerts);
     mem_free(guard);
@@ -276,7 +284,7 @@ static enum err note_rule(void *context, const struct rule *rule)
     rules->count++;
     mutex_lock(&rules->lock);
     list_push_back(&rules->guards, &guard->link);
-    mutex_unlock(&rules->lock);
+    unlock_and_tell(rules);
     return ERR_OK;
 }
 

@@ -516,6 +516,16 @@ struct news *node_news(const struct node_edge *edge)
     return edge->news;
 }
 
+void node_topics_set(struct node_edge *edge, struct topics *topics)
+{
+    edge->topics = topics;
+}
+
+struct topics *node_topics(const struct node_edge *edge)
+{
+    return edge->topics;
+}
+
 void node_callers_set(struct node_edge *edge, struct callers *callers)
 {
     edge->callers = callers;

@@ -171,6 +171,10 @@ struct changes *node_changes(const struct node_edge *edge);
 struct news;
 void node_news_set(struct node_edge *edge, struct news *news);
 struct news *node_news(const struct node_edge *edge);
+/* The same for control/topics. */
+struct topics;
+void node_topics_set(struct node_edge *edge, struct topics *topics);
+struct topics *node_topics(const struct node_edge *edge);
 /* The same for control/callers. */
 struct callers;
 void node_callers_set(struct node_edge *edge, struct callers *callers);

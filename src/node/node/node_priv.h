@@ -245,6 +245,7 @@ struct node_edge {
     struct list listeners;
     struct changes *changes;
     struct news *news;
+    struct topics *topics;
     struct callers *callers;
     struct broker *broker;
     struct lanes *lanes;

@@ -51,6 +51,7 @@ static const struct web_route routes[] = {
     {"/v1/flotilla/gateway/versions", WEB_GET, ACCESS_GATEWAY, WEB_READS, api_gateway_versions},
     {"/v1/flotilla/gateway/version", WEB_PUT, ACCESS_GATEWAY, WEB_WRITES, api_gateway_version},
     {"/v1/flotilla/changes", WEB_GET, ACCESS_OPERATOR, WEB_READS, api_changes},
+    {"/v1/flotilla/feed", WEB_GET, ACCESS_OPERATOR, WEB_LISTS, api_feed},
     {"/v1/flotilla/config", WEB_GET, ACCESS_KEY, WEB_LISTS, api_config},
     {"/v1/flotilla/config/shares/*", WEB_GET | WEB_PUT | WEB_DELETE, ACCESS_KEY, WEB_BY_METHOD,
      api_config_share},

@@ -26,6 +26,8 @@ struct api_read {
                        const struct node_snapshot *snapshot, uint64_t index);
 };
 
+/* ?wait, or its default. False: refused. */
+bool api_read_wait(const struct web_ask *ask, uint64_t *ret_ms);
 /* Parses ?stale, ?index and ?wait. NULL: refused. */
 struct api_read *api_read_new(const struct web_ask *ask);
 void api_read_start(struct api_read *read);
@@ -101,6 +103,7 @@ bool api_wants_pieces(const struct http_request *request);
 void api_gateway_versions(const struct web_ask *ask);
 void api_gateway_version(const struct web_ask *ask);
 void api_changes(const struct web_ask *ask);
+void api_feed(const struct web_ask *ask);
 void api_config(const struct web_ask *ask);
 void api_config_share(const struct web_ask *ask);
 void api_config_values(const struct web_ask *ask);

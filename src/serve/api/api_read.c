@@ -45,6 +45,18 @@ void api_read_answer(struct web_read *web_read, const struct node_snapshot *snap
     }
 }
 
+bool api_read_wait(const struct web_ask *ask, uint64_t *ret_ms)
+{
+    struct bytes value;
+    uint64_t wait_ms = WAIT_DEFAULT_MS;
+    if (web_param(ask, "wait", &value) && text_parse_duration_ms(value, &wait_ms) != ERR_OK) {
+        web_refuse(ask->door, ask->http, ERR_BAD_INPUT, "wait must be a duration such as 30s");
+        return false;
+    }
+    *ret_ms = wait_ms < WAIT_MAX_MS ? wait_ms : WAIT_MAX_MS;
+    return true;
+}
+
 struct api_read *api_read_new(const struct web_ask *ask)
 {
     struct api_read *read = web_op_new(ask->door, ask->http, sizeof(*read));
@@ -52,7 +64,6 @@ struct api_read *api_read_new(const struct web_ask *ask)
         return NULL;
     }
     struct bytes value;
-    uint64_t wait_ms = WAIT_DEFAULT_MS;
     read->ask = *ask;
     read->read.ask = &read->ask;
     read->read.answer = api_read_answer;
@@ -62,12 +73,7 @@ struct api_read *api_read_new(const struct web_ask *ask)
         web_refuse(ask->door, ask->http, ERR_BAD_INPUT, "index must be a whole number");
         return NULL;
     }
-    if (web_param(ask, "wait", &value) && text_parse_duration_ms(value, &wait_ms) != ERR_OK) {
-        web_refuse(ask->door, ask->http, ERR_BAD_INPUT, "wait must be a duration such as 30s");
-        return NULL;
-    }
-    read->read.wait_ms = wait_ms < WAIT_MAX_MS ? wait_ms : WAIT_MAX_MS;
-    return read;
+    return api_read_wait(ask, &read->read.wait_ms) ? read : NULL;
 }
 
 void api_read_start(struct api_read *read)

@@ -6,6 +6,7 @@ serve_sources += files(
   'api_config.c',
   'api_config_history.c',
   'api_config_share.c',
+  'api_feed.c',
   'api_fleet.c',
   'api_fleet_change.c',
   'api_fleet_show.c',

@@ -1,0 +1,330 @@
+/* Topics: what each one hangs on, and who waits. See topics.h. */
+#include "topics/topics.h"
+
+#include "breaker/breaker_news.h"
+#include "catalog/catalog.h"
+#include "check/check.h"
+#include "mem/mem.h"
+#include "news/news.h"
+#include "node/node_ext.h"
+#include "rules/rule.h"
+
+#include <stdatomic.h>
+
+/* Above the usual wait: a client that goes from edge to edge finds each one following still. */
+#define FOLLOW_FOR CLK_S(120)
+
+static const struct topic_source {
+    enum topic topic;
+    enum table_id table;
+    raft_group_id group;
+} TOPIC_SOURCES[] = {
+    {TOPIC_CLUSTER, TABLE_MEMBERS, 0},
+    {TOPIC_CLUSTER, TABLE_MEMBERS, CATALOG_GROUP}, /* who is heard, without a leader too */
+    {TOPIC_CLUSTER, TABLE_GROUPS, 0},
+    {TOPIC_CLUSTER, TABLE_SETTINGS, 0},
+    {TOPIC_SERVICES, TABLE_INSTANCES, CATALOG_GROUP},
+    {TOPIC_SERVICES, TABLE_CHECKS, CATALOG_GROUP},
+    {TOPIC_SERVICES, TABLE_PLACES, CATALOG_GROUP},
+    {TOPIC_SERVICES, TABLE_MODES, CATALOG_GROUP},
+    {TOPIC_SERVICES, TABLE_MEMBERS, CATALOG_GROUP},
+    {TOPIC_ROUTES, TABLE_ROUTES, 0},
+    {TOPIC_ROUTES, TABLE_POLICIES, 0},
+    {TOPIC_ROUTES, TABLE_TRAFFIC, 0},
+    {TOPIC_BREAKERS, TABLE_ORDERS, 0},
+    {TOPIC_FLEET, TABLE_FLEET, 0},
+    {TOPIC_FLEET, TABLE_SEALED, 0},
+    {TOPIC_QUEUES, TABLE_STREAM_NAMES, 0},
+    {TOPIC_QUEUES, TABLE_GROUPS, 0},
+    {TOPIC_KEYS, TABLE_KV, 0},
+    {TOPIC_KEYS, TABLE_SHARED, 0},
+    {TOPIC_KEYS, TABLE_RELEASES, 0},
+    {TOPIC_TREE, TABLE_ZNODES, 0},
+    {TOPIC_RULES, TABLE_SETTINGS, 0}, /* those that are rules */
+};
+
+enum {
+    TOPIC_SOURCE_COUNT = sizeof(TOPIC_SOURCES) / sizeof(TOPIC_SOURCES[0])
+};
+
+struct topic_watch {
+    struct node_watch watch;
+    struct topics *topics;
+    topic_set topic;
+};
+
+struct topics {
+    struct node_edge *edge;
+    struct loop *loop;
+    topic_set followed;
+    topic_set touched; /* in this turn */
+
+    struct {
+        clk_ns changed;
+        clk_ns asked;
+        uint32_t waits;
+    } of[TOPIC_COUNT];
+
+    struct list waits;
+    uint32_t wait_count;
+    struct topic_watch watches[TOPIC_SOURCE_COUNT];
+    struct node_listener events;
+    struct news_listener news;
+    uint64_t breakers; /* a digest of their states */
+    struct loop_call note;
+    struct loop_timer tidy;
+};
+
+/* Edges of the process that follow each topic: without one, duties wake none. */
+static _Atomic uint32_t topic_followers[TOPIC_COUNT];
+
+/* ---- waits ----------------------------------------------------------------------------------- */
+
+static void count_wait(struct topics *t, const struct topics_wait *wait, int by)
+{
+    t->wait_count += (uint32_t)by;
+    for (int i = 0; i < TOPIC_COUNT; i++) {
+        t->of[i].waits += (wait->wanted & TOPIC_BIT(i)) != 0 ? (uint32_t)by : 0;
+    }
+}
+
+enum err topics_wait(struct node_edge *edge, struct topics_wait *wait)
+{
+    struct topics *t = node_topics(edge);
+    CHECK((wait->wanted & ~t->followed) == 0);
+    if (t->wait_count == TOPICS_WAITS_MAX) {
+        return ERR_FULL;
+    }
+    count_wait(t, wait, 1);
+    list_push_back(&t->waits, &wait->link);
+    return ERR_OK;
+}
+
+void topics_cancel(struct node_edge *edge, struct topics_wait *wait)
+{
+    count_wait(node_topics(edge), wait, -1);
+    list_remove(&wait->link);
+}
+
+/* ---- changes --------------------------------------------------------------------------------- */
+
+static void note_touched(struct loop_call *call)
+{
+    struct topics *t = CONTAINER_OF(call, struct topics, note);
+    const clk_ns now = loop_clock();
+    topic_set awaited = 0;
+    for (int i = 0; i < TOPIC_COUNT; i++) {
+        if ((t->touched & TOPIC_BIT(i)) != 0) {
+            t->of[i].changed = now;
+            awaited |= t->of[i].waits > 0 ? TOPIC_BIT(i) : 0;
+        }
+    }
+    t->touched = 0;
+    if (awaited == 0) {
+        return;
+    }
+    struct list woken; /* apart: an answer may let the next request of its connection begin */
+    list_init(&woken);
+    LIST_FOREACH_SAFE (link, after, &t->waits) {
+        if ((CONTAINER_OF(link, struct topics_wait, link)->wanted & awaited) != 0) {
+            list_remove(link);
+            list_push_back(&woken, link);
+        }
+    }
+    while (!list_empty(&woken)) {
+        struct topics_wait *wait = CONTAINER_OF(woken.next, struct topics_wait, link);
+        topics_cancel(t->edge, wait);
+        wait->changed(wait);
+    }
+}
+
+static void touch_topics(struct topics *t, topic_set topics)
+{
+    if ((topics & t->followed & ~t->touched) != 0) {
+        t->touched |= topics;
+        loop_defer(t->loop, &t->note, note_touched);
+    }
+}
+
+static void on_topic_row(struct node_watch *watch, const struct apply_change *change)
+{
+    const struct topic_watch *mine = CONTAINER_OF(watch, struct topic_watch, watch);
+    (void)change;
+    touch_topics(mine->topics, mine->topic);
+}
+
+static void on_topics_event(struct node_listener *listener, enum node_event event)
+{
+    struct topics *t = CONTAINER_OF(listener, struct topics, events);
+    touch_topics(t, event == NODE_EVENT_LEADER ? TOPIC_BIT(TOPIC_CLUSTER) : t->followed);
+}
+
+/* Counts and times are left out: they are others in every frame. */
+static void digest_breaker(void *context, const struct news_fact *fact)
+{
+    struct breaker_said said;
+    if (breaker_said_decode(fact->value, &said) != ERR_OK ||
+        (said.state == BREAKER_CLOSED && said.order == BREAKER_AUTO)) {
+        return;
+    }
+    const struct hash_seed how = {(uint64_t)fact->node << 32 | fact->edge,
+                                  (uint64_t)said.trips << 16 | (uint64_t)said.state << 8 |
+                                      said.order};
+    *(uint64_t *)context += hash_bytes(how, fact->key);
+}
+
+static uint64_t digest_breakers(struct node_edge *edge)
+{
+    uint64_t digest = 0;
+    news_each_told(edge, NEWS_BREAKERS, digest_breaker, &digest);
+    return digest;
+}
+
+static void on_topics_news(struct news_listener *listener)
+{
+    struct topics *t = CONTAINER_OF(listener, struct topics, news);
+    if ((t->followed & TOPIC_BIT(TOPIC_BREAKERS)) != 0) {
+        const uint64_t before = t->breakers;
+        t->breakers = digest_breakers(t->edge);
+        touch_topics(t, t->breakers != before ? TOPIC_BIT(TOPIC_BREAKERS) : 0);
+    }
+}
+
+struct topic_telling {
+    struct node_edge *edge;
+    enum topic topic;
+};
+
+static void on_topic_told(void *self)
+{
+    struct topic_telling *telling = self;
+    struct topics *t = node_topics(telling->edge);
+    if (t != NULL) {
+        touch_topics(t, TOPIC_BIT(telling->topic));
+    }
+    mem_free(telling);
+}
+
+void topics_tell(struct node *node, enum topic topic)
+{
+    if (atomic_load(&topic_followers[topic]) == 0) {
+        return;
+    }
+    for (uint32_t i = 0; i < node_edge_count(node); i++) {
+        struct topic_telling *telling = mem_alloc(sizeof(*telling));
+        *telling = (struct topic_telling){node_edge_at(node, i), topic};
+        enum err err = node_edge_post(telling->edge, on_topic_told, telling);
+        CHECK(err == ERR_OK);
+    }
+}
+
+/* ---- following ------------------------------------------------------------------------------- */
+
+static void leave_topic(struct topics *t, enum topic topic)
+{
+    for (size_t i = 0; i < TOPIC_SOURCE_COUNT; i++) {
+        if (TOPIC_SOURCES[i].topic == topic) {
+            node_watch_remove(t->edge, &t->watches[i].watch);
+        }
+    }
+    t->followed &= ~TOPIC_BIT(topic);
+    (void)atomic_fetch_sub(&topic_followers[topic], 1);
+}
+
+static enum err follow_topic(struct topics *t, enum topic topic)
+{
+    const struct bytes prefix = topic == TOPIC_RULES ? RULE_PREFIX : bytes_of(NULL, 0);
+    enum err err = ERR_OK;
+    t->followed |= TOPIC_BIT(topic);
+    (void)atomic_fetch_add(&topic_followers[topic], 1);
+    for (size_t i = 0; i < TOPIC_SOURCE_COUNT && err == ERR_OK; i++) {
+        const struct topic_source *source = &TOPIC_SOURCES[i];
+        if (source->topic == topic) {
+            t->watches[i] = (struct topic_watch){
+                {.changed = on_topic_row, .group = source->group}, t, TOPIC_BIT(topic)};
+            err = node_watch_add(t->edge, &t->watches[i].watch, source->table, prefix, true);
+        }
+    }
+    if (err != ERR_OK) {
+        leave_topic(t, topic);
+        return err;
+    }
+    t->breakers = topic == TOPIC_BREAKERS ? digest_breakers(t->edge) : t->breakers;
+    t->of[topic].changed = loop_clock();
+    return ERR_OK;
+}
+
+static void leave_idle_topics(struct loop_timer *timer)
+{
+    struct topics *t = CONTAINER_OF(timer, struct topics, tidy);
+    const clk_ns now = loop_now(t->loop);
+    for (int i = 0; i < TOPIC_COUNT; i++) {
+        if ((t->followed & TOPIC_BIT(i)) != 0 && t->of[i].waits == 0 &&
+            now - t->of[i].asked >= FOLLOW_FOR) {
+            leave_topic(t, (enum topic)i);
+        }
+    }
+    if (t->followed != 0) {
+        loop_timer_set(t->loop, timer, now + FOLLOW_FOR / 4, leave_idle_topics);
+    }
+}
+
+enum err topics_take(struct node_edge *edge, topic_set wanted, struct topics_cursor *cursor,
+                     topic_set *ret_changed)
+{
+    struct topics *t = node_topics(edge);
+    if (!loop_timer_is_set(&t->tidy)) {
+        loop_timer_set(t->loop, &t->tidy, loop_now(t->loop) + FOLLOW_FOR, leave_idle_topics);
+    }
+    for (int i = 0; i < TOPIC_COUNT; i++) {
+        enum err err =
+            (wanted & ~t->followed & TOPIC_BIT(i)) != 0 ? follow_topic(t, (enum topic)i) : ERR_OK;
+        if (err != ERR_OK) {
+            return err;
+        }
+        t->of[i].asked = (wanted & TOPIC_BIT(i)) != 0 ? loop_now(t->loop) : t->of[i].asked;
+    }
+    const clk_ns now = loop_clock();
+    *ret_changed = 0;
+    for (int i = 0; i < TOPIC_COUNT; i++) {
+        /* The time of the others stays: another edge may have noted what this one has not yet. */
+        const bool is_known = cursor->reported[i] > t->of[i].changed && cursor->reported[i] <= now;
+        if ((wanted & TOPIC_BIT(i)) != 0 && !is_known) {
+            *ret_changed |= TOPIC_BIT(i);
+            cursor->reported[i] = now;
+        }
+    }
+    return ERR_OK;
+}
+
+/* ---- life ------------------------------------------------------------------------------------ */
+
+void topics_open(struct node_edge *edge)
+{
+    struct topics *t = mem_alloc(sizeof(*t));
+    t->edge = edge;
+    t->loop = node_edge_loop(edge);
+    t->events.event = on_topics_event;
+    t->news.changed = on_topics_news;
+    list_init(&t->waits);
+    node_listen(edge, &t->events);
+    news_listen(edge, &t->news);
+    node_topics_set(edge, t);
+}
+
+void topics_close(struct node_edge *edge)
+{
+    struct topics *t = node_topics(edge);
+    CHECK(t->wait_count == 0);
+    for (int i = 0; i < TOPIC_COUNT; i++) {
+        if ((t->followed & TOPIC_BIT(i)) != 0) {
+            leave_topic(t, (enum topic)i);
+        }
+    }
+    node_topics_set(edge, NULL);
+    news_unlisten(edge, &t->news);
+    node_unlisten(edge, &t->events);
+    loop_call_cancel(&t->note);
+    loop_timer_cancel(t->loop, &t->tidy);
+    mem_free(t);
+}
