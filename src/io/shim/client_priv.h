@@ -33,8 +33,9 @@ struct shims {
 };
 
 struct shim_asked {
-    struct wire_probe probe; /* serial 0: no answer is waited for */
-    char *command;           /* NULL: it is sent */
+    struct wire_probe probe;
+    char *command; /* NULL: it is answered */
+    bool is_sent;  /* over the present link */
 };
 
 struct shim {

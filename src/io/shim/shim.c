@@ -385,6 +385,7 @@ void shim_probe(struct shim *shim, uint32_t probe, struct bytes command, clk_ns 
     struct shim_asked *asked = &shim->asked[probe];
     mem_free(asked->command);
     asked->command = mem_dup_bytes(command);
+    asked->is_sent = false;
     asked->probe = (struct wire_probe){.probe = probe,
                                        .serial = asked->probe.serial + 1,
                                        .run = shim->status.starts,

@@ -183,10 +183,9 @@ static enum err send_to_shim(struct shim *shim)
     for (int i = 0; i < SHIM_PROBES && err == ERR_OK; i++) {
         struct shim_asked *asked = &shim->asked[i];
         message = (struct wire_message){.kind = WIRE_PROBE, .probe = asked->probe};
-        err = asked->command != NULL ? wire_send(shim->link->fd, &message, NULL) : ERR_OK;
-        if (err == ERR_OK) {
-            mem_free(asked->command);
-            asked->command = NULL;
+        if (asked->command != NULL && !asked->is_sent) {
+            err = wire_send(shim->link->fd, &message, NULL);
+            asked->is_sent = err == ERR_OK;
         }
     }
     return err;
@@ -255,8 +254,10 @@ static void hear_status(struct shim *shim, const struct wire_status *heard)
 
 static void hear_probed(struct shim *shim, const struct wire_probe *heard)
 {
-    if (heard->probe < SHIM_PROBES && heard->serial != 0 &&
-        heard->serial == shim->asked[heard->probe].probe.serial) {
+    struct shim_asked *asked = heard->probe < SHIM_PROBES ? &shim->asked[heard->probe] : NULL;
+    if (asked != NULL && asked->command != NULL && heard->serial == asked->probe.serial) {
+        mem_free(asked->command);
+        asked->command = NULL;
         const struct shim_probed probed = {heard->probe, heard->passed, heard->text};
         shim->shims->cfg.on_probed(shim->shims->cfg.self, shim, &probed);
     }
@@ -266,6 +267,9 @@ static void on_link_ended(struct shim *shim)
 {
     link_drop(&shim->link);
     shim->has_wishes = true;
+    for (int i = 0; i < SHIM_PROBES; i++) {
+        shim->asked[i].is_sent = false; /* the question or its answer may be lost */
+    }
     link_work_later(shim);
 }
 

@@ -448,6 +448,35 @@ static void probes_run_as_the_instance_does(void **state)
     assert_string_equal(output_of(shim), "");
 }
 
+/* Every connection of this process with a shim. */
+static void cut_links(void)
+{
+    struct stat spawner;
+    assert_int_equal(fstat(rig.spawner.fd, &spawner), 0);
+    for (int fd = 0; fd < 1024; fd++) {
+        struct stat about;
+        int type = 0;
+        socklen_t len = sizeof(type);
+        if (getsockopt(fd, SOL_SOCKET, SO_TYPE, &type, &len) == 0 && type == SOCK_SEQPACKET &&
+            fstat(fd, &about) == 0 && about.st_ino != spawner.st_ino) {
+            assert_int_equal(shutdown(fd, SHUT_RDWR), 0);
+        }
+    }
+}
+
+static void a_probe_is_asked_again_over_a_new_connection(void **state)
+{
+    (void)state;
+    struct shim *shim = start("until test -e $DIR/a; do sleep 0.01; done; echo asked; sleep 600",
+                              (struct shim_spec){0});
+    rig.probes = 0;
+    shim_probe(shim, 1, BYTES_LITERAL("test -e $DIR/a || { touch $DIR/a; sleep 600; }"), LONG);
+    (void)await_output(shim, "asked\n");
+    cut_links();
+    LOOP_UNTIL(rig.loop, rig.probes == 1);
+    assert_true(rig.passed);
+}
+
 static void a_process_begins_clean(void **state)
 {
     (void)state;
@@ -693,9 +722,13 @@ static void want_of_memory_is_told_also_when_the_count_began_anew(void **state)
               "exec dd if=/dev/zero of=/dev/null bs=64M count=1",
               spec);
     (void)await_output(shim, "asked");
+    char name[SHIM_NAME_MAX + 1];
+    assert_int_equal(bytes_to_cstr(shim_name(shim), name, sizeof(name)), ERR_OK);
     close_server();
     open_server();
-    shim = shims_next(rig.shims, NULL);
+    for (shim = shims_next(rig.shims, NULL); !bytes_eq_str(shim_name(shim), name);) {
+        shim = shims_next(rig.shims, shim); /* that of skip_if_lacking is found, too */
+    }
     (void)await_state(shim, SHIM_RUNNING);
     put_file("go", "\n");
     assert_int_equal(await_state(shim, SHIM_GIVEN_UP)->cause, SHIM_OUT_OF_MEMORY);
@@ -960,6 +993,7 @@ int main(int argc, char **argv)
         CASE(time_watchdog_and_probe_end_a_run_with_their_cause),
         CASE(it_says_ready_and_keeps_its_socket_over_restarts),
         CASE(probes_run_as_the_instance_does),
+        CASE(a_probe_is_asked_again_over_a_new_connection),
         CASE(a_process_begins_clean),
         CASE(secrets_are_in_memory_and_never_in_the_output),
         CASE(it_has_a_directory_of_its_own_until_its_end),
