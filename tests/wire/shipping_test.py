@@ -157,7 +157,8 @@ def neither_the_first_token_nor_a_backup_gives_a_stranger_the_machines():
         check(statuses == [403, 200, 200, 403], str(statuses))
 
 
-def a_server_cannot_ask_for_the_clusters_secret_as_its_key():
+def keys_shown_to_an_impostor(user):
+    """It listens as that user, and says that its key is in `home`."""
     class Impostor(http.server.BaseHTTPRequestHandler):
         def do_GET(self):
             self.send_response(200)
@@ -172,13 +173,21 @@ def a_server_cannot_ask_for_the_clusters_secret_as_its_key():
             pass
 
     shown = []
-    subprocess.run([sys.argv[1], "secret", "new", home / "other"], capture_output=True, check=True)
-    (home / "fleet.key").symlink_to("other")
     with http.server.HTTPServer(("127.0.0.1", 0), Impostor) as server:
+        os.fchown(server.fileno(), user, -1)
         threading.Thread(target=server.serve_forever, args=(0.02,), daemon=True).start()
         subprocess.run([sys.argv[1], "secret", "remove", "a", "--addr", f"127.0.0.1:{server.server_port}"], capture_output=True, timeout=120)
         server.shutdown()
-    check(shown == [None], str(shown))
+    return shown
+
+
+def a_server_gets_no_key_but_its_own():
+    subprocess.run([sys.argv[1], "secret", "new", home / "other"], capture_output=True, check=True)
+    (home / "fleet.key").symlink_to("other")
+    check(keys_shown_to_an_impostor(os.geteuid()) == [None], "a link could lead to the cluster's secret")
+    (home / "other").replace(home / "fleet.key")
+    check(keys_shown_to_an_impostor(os.geteuid()) != [None], "the key's owner gets it")
+    check(os.geteuid() != 0 or keys_shown_to_an_impostor(65534) == [None], "another user does not")
 
 
 def no_value_is_on_any_disk():
@@ -192,7 +201,7 @@ def no_value_is_on_any_disk():
 
 CASES = [a_directory_and_its_secrets_reach_every_instance, a_new_version_is_a_new_release, what_is_refused_says_why,
          secrets_outlive_a_rotation_and_a_restore_and_lost_files_are_sent_again,
-         neither_the_first_token_nor_a_backup_gives_a_stranger_the_machines, a_server_cannot_ask_for_the_clusters_secret_as_its_key,
+         neither_the_first_token_nor_a_backup_gives_a_stranger_the_machines, a_server_gets_no_key_but_its_own,
          no_value_is_on_any_disk]
 
 

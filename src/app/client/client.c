@@ -3,6 +3,7 @@
 
 #include "callers/callers.h"
 #include "file/file.h"
+#include "ports/ports.h"
 #include "secret/secret.h"
 #include "text/text.h"
 
@@ -13,6 +14,7 @@
 #include <stdio.h>
 #include <stdlib.h>
 #include <string.h>
+#include <sys/stat.h>
 #include <unistd.h>
 
 enum {
@@ -220,9 +222,10 @@ int client_secret_file(const struct client *client, const char *path)
 }
 
 /* Nothing but a key is taken from the file: it is the server who says where that is. A link could
- * lead to the cluster's secret, which looks the same. */
-static void read_node_key(const char *directory)
+ * lead to the cluster's secret, which looks the same; and any user can listen on a free port. */
+static void read_node_key(const char *directory, uint16_t port)
 {
+    struct stat about;
     char path[PATH_MAX];
     struct err_note note = {{0}};
     struct secret key;
@@ -231,7 +234,8 @@ static void read_node_key(const char *directory)
     int len = snprintf(path, sizeof(path), "%s/" CALLERS_KEY_FILE, directory);
     int fd =
         len < (int)sizeof(path) ? open(path, O_RDONLY | O_NOFOLLOW | O_NONBLOCK | O_CLOEXEC) : -1;
-    if (fd >= 0 && file_read_fd(fd, &text, &note) == ERR_OK &&
+    if (fd >= 0 && fstat(fd, &about) == 0 && ports_is_users(port, about.st_uid) &&
+        file_read_fd(fd, &text, &note) == ERR_OK &&
         secret_parse(text_trim(buf_bytes(&text)), &key, &note) == ERR_OK) {
         secret_format(&key, owner.key);
     }
@@ -252,7 +256,7 @@ void client_find_key(const struct client *client)
         client_parse(buf_bytes(&reply.body), &answer) == ERR_OK &&
         client_text(answer, "directory")[0] != '\0') {
         owner.key_of = client->addr;
-        read_node_key(client_text(answer, "directory"));
+        read_node_key(client_text(answer, "directory"), net_addr_port(&client->addr));
     }
     json_decref(answer);
     http_reply_done(&reply);

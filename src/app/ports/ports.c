@@ -21,28 +21,51 @@ enum {
     GONE_PAUSE_NS = 20 * 1000 * 1000
 };
 
-/* The inode of the listening socket in one of the kernel's tables; 0: none. */
-static uint64_t inode_in(const char *table, uint16_t port, unsigned wanted)
+struct port_search {
+    uint16_t port;
+    bool udp;
+    uid_t user;
+    uint64_t inode;    /* of the first socket that listens there; 0: none */
+    bool has_stranger; /* one is neither the user's nor root's */
+};
+
+static void search_socket_table(const char *table, struct port_search *search)
 {
     FILE *file = fopen(table, "re");
     if (file == NULL) {
-        return 0;
+        return;
     }
-    uint64_t found = 0;
     char line[LINE_BYTES];
-    while (found == 0 && fgets(line, sizeof(line), file) != NULL) {
+    while (fgets(line, sizeof(line), file) != NULL) {
         unsigned local = 0;
         unsigned state = 0;
+        unsigned user = 0;
         uint64_t inode = 0;
         /* sl local:port remote:port state queues timer retransmits uid timeout inode */
-        int got = sscanf(line, "%*s %*[^:]:%x %*s %x %*s %*s %*s %*s %*s %" SCNu64, &local, &state,
-                         &inode);
-        if (got == 3 && local == port && state == wanted) {
-            found = inode;
+        int got = sscanf(line, "%*s %*[^:]:%x %*s %x %*s %*s %*s %u %*s %" SCNu64, &local, &state,
+                         &user, &inode);
+        if (got == 4 && !search->udp && state != STATE_LISTEN) {
+            break; /* those that listen come first, and the others may be a million */
+        }
+        if (got == 4 && local == search->port && (!search->udp || state == STATE_BOUND)) {
+            search->inode = search->inode != 0 ? search->inode : inode;
+            search->has_stranger |= user != 0 && user != search->user;
         }
     }
     (void)fclose(file);
-    return found;
+}
+
+static void search_sockets(struct port_search *search)
+{
+    search_socket_table(search->udp ? "/proc/net/udp" : "/proc/net/tcp", search);
+    search_socket_table(search->udp ? "/proc/net/udp6" : "/proc/net/tcp6", search);
+}
+
+bool ports_is_users(uint16_t port, uid_t user)
+{
+    struct port_search search = {.port = port, .user = user};
+    search_sockets(&search);
+    return search.inode != 0 && !search.has_stranger;
 }
 
 static bool has_socket(int pid, const char *link)
@@ -84,11 +107,9 @@ static void read_name(int pid, char *dest, size_t size)
 
 static bool holder_of(uint16_t port, bool udp, struct ports_holder *ret_holder)
 {
-    unsigned state = udp ? STATE_BOUND : STATE_LISTEN;
-    uint64_t inode = inode_in(udp ? "/proc/net/udp" : "/proc/net/tcp", port, state);
-    if (inode == 0) {
-        inode = inode_in(udp ? "/proc/net/udp6" : "/proc/net/tcp6", port, state);
-    }
+    struct port_search search = {.port = port, .udp = udp};
+    search_sockets(&search);
+    const uint64_t inode = search.inode;
     DIR *dir = inode == 0 ? NULL : opendir("/proc");
     if (dir == NULL) {
         return false;

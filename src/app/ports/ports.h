@@ -1,6 +1,6 @@
 /* Ports: is an address free, and if not, who holds it.
  *
- * Place: app. For messages at the start only: between the question and the answer anything may
+ * Place: app. Between the question and the answer anything may
  * happen, so a door that cannot listen later still says so by itself. Source: proc(5). */
 #ifndef PORTS_PORTS_H
 #define PORTS_PORTS_H
@@ -21,5 +21,7 @@ struct ports_holder {
 
 /* The process that listens on this TCP port, if this user may see it. */
 bool ports_find_holder(uint16_t port, struct ports_holder *ret_holder);
+/* Whether something listens on this TCP port, and all that does is this user's or root's. */
+bool ports_is_users(uint16_t port, uid_t user);
 
 #endif
