@@ -17,6 +17,7 @@ foreach module : [
   'sessions',
   'discovery',
   'changes',
+  'census',
   'news',
   'topics',
   'broker',

@@ -1,5 +1,5 @@
 #!/usr/bin/env python3
-"""What a console lives on: the feed, which tells that something has changed.
+"""What a console lives on: the feed, which tells that something has changed, and the summary of services.
 
 feed_test.py FLOTILLA [CASE...]: prints TAP. Standard library only.
 """
@@ -43,6 +43,8 @@ def shared(size):
     if size not in SHARED:
         SHARED[size] = STACK.enter_context(Cluster(PROGRAM, size, edges=min(size, 2)))
         SHARED[size].wait_ready()
+        for node in SHARED[size].nodes:
+            wait_until("it has caught up", lambda n=node: "node_started" in ask(n, "GET", "/v1/flotilla/changes").text())
     return SHARED[size]
 
 
@@ -134,6 +136,57 @@ def what_is_in_no_table_is_told_when_it_can_be_read():
     check(poller.poll() == ["breakers"], poller.answer)
 
 
+def counted(node, name):
+    """A service's row of the summary, if its numbers are those of its instances."""
+    rows = [row for row in do(node, "GET", f"/v1/flotilla/summary?search={name}")["services"] if row["name"].lower() == name]
+    answer = ask(node, "GET", f"/v1/flotilla/services/{name}?stale")
+    statuses = [row["status"] for row in answer.json().get("instances", [])]
+    return rows and rows[0]["instances"] == {status: statuses.count(status) for status in ("passing", "warning", "critical")} and rows[0]
+
+
+def the_summary_follows_every_protocol():
+    one, two, _ = shared(3).nodes
+    eureka = eureka_rig.Door(one.eureka)
+
+    def becomes(deed, *wanted):
+        def holds(got):
+            return [(row["state"], *row["instances"].values(), "+".join(row["protocols"]), row["mode"]) for row in got["services"]] == list(wanted)
+        follow(two, "services", "/v1/flotilla/summary?search=sHOP", holds, deed)
+        return wanted and wait_until("the instances say the same", lambda: counted(two, "shop"))
+
+    first = becomes(lambda: register(one, "Shop", "p1", 1), ("passing", 1, 0, 0, "consul", "CP"))
+    check(first["name"] == "Shop" and first["since"], first)
+    double = becomes(lambda: eureka.register(eureka_rig.instance("shop", "e1", 1, 3600, hostName="127.0.0.1")), ("passing", 1, 0, 0, "consul+eureka", "mixed"))
+    check(double["since"] == first["since"], "it passes as long as before")
+    becomes(lambda: do(one, "PUT", "/v1/agent/check/warn/p1"), ("degraded", 0, 1, 0, "consul+eureka", "mixed"))
+    becomes(lambda: do(one, "PUT", "/v1/agent/service/deregister/p1"), ("passing", 1, 0, 0, "eureka", "AP"))
+    failed = becomes(lambda: eureka.done("PUT", "/apps/SHOP/e1/status?value=OUT_OF_SERVICE"), ("failing", 0, 0, 1, "eureka", "AP"))
+    check(failed["since"] > first["since"], failed)
+    becomes(lambda: run("zk", "create", "/services/shop/z", json.dumps({"name": "shop", "id": "z", "address": "127.0.0.1", "port": 5}), "--parents",
+                        "--zookeeper", f"127.0.0.1:{one.zookeeper}"), ("degraded", 1, 0, 1, "eureka+zookeeper", "mixed"))
+    becomes(lambda: (eureka.done("DELETE", "/apps/SHOP/e1"), run("zk", "rm", "/services/shop/z", "--zookeeper", f"127.0.0.1:{one.zookeeper}")))
+
+
+def the_summary_is_filtered_and_paged():
+    node = shared(1).nodes[0]
+    for name, status in (("b-2", "passing"), ("a-3", "critical"), ("b-1", "warning"), ("a-1", "passing"), ("b-3", "critical"), ("a-2", "passing")):
+        register(node, name, name, 80, status)
+    wait_until("all are counted", lambda: do(node, "GET", "/v1/flotilla/summary")["matching"] == 6)
+    for query, names, matching, total in (("", "a-3 b-3 b-1 a-1 a-2 b-2", 6, 6), ("offset=1&limit=3", "b-3 b-1 a-1", 6, 6), ("limit=0", "", 6, 6),
+                                          ("state=passing,failing&offset=1&limit=2", "b-3 a-1", 5, 6), ("search=B-&state=degraded", "b-1", 1, 3),
+                                          (f"offset={2 ** 64 - 1}", "", 6, 6), ("search=" + "a" * 300, "", 0, 0)):
+        got = do(node, "GET", f"/v1/flotilla/summary?{query}")
+        check(([row["name"] for row in got["services"]], got["matching"], got["totals"]["services"]) == (names.split(), matching, total), f"{query}: {got}")
+    totals = do(node, "GET", "/v1/flotilla/summary?search=b")["totals"]
+    check(totals == {"services": 3, "failing": 1, "degraded": 1, "passing": 1, "instances": {"passing": 1, "warning": 1, "critical": 1}}, totals)
+    for query in ("limit=501", "limit=x", "offset=-1", "state=failing,well"):
+        check(ask(node, "GET", f"/v1/flotilla/summary?{query}").status == 400, query)
+    check(node.stop() == 0, "it ends well")
+    node.start()
+    again = wait_until("they are counted after a start", lambda: (got := do(node, "GET", "/v1/flotilla/summary"))["matching"] == 6 and got)
+    check([row["since"] for row in again["services"]] == [None] * 6, f"since when is not made up: {again}")
+
+
 def a_cursor_keeps_what_was_not_reported():
     one, two, _ = shared(3).nodes
     poller = Poller(one, "keys", "routes")
@@ -213,17 +266,26 @@ def a_restore_changes_everything():
     cluster = shared(1)
     node, path = cluster.nodes[0], cluster.root / "backup"
     run("snapshot", "save", path, "--addr", f"127.0.0.1:{node.http}")
+    register(node, "later", "later", 80)
+    wait_until("it is counted", lambda: counted(node, "later"))
     told(node, "tree", lambda: run("snapshot", "restore", path, "--addr", f"127.0.0.1:{node.http}"))
+    wait_until("it is counted no more", lambda: do(node, "GET", "/v1/flotilla/summary?search=later")["matching"] == 0)
 
 
 def tokens_hear_of_what_they_may_read():
     node = shared(1).nodes[0]
     root = do(node, "PUT", "/v1/acl/bootstrap")["SecretID"]
-    policy = do(node, "PUT", "/v1/acl/policy", {"Name": "p", "Rules": 'gateway = "read" key_prefix "a" { policy = "read" }'}, root)
+    policy = do(node, "PUT", "/v1/acl/policy", {"Name": "p", "Rules": 'gateway = "read" key_prefix "a" { policy = "read" } service "Mine" { policy = "read" }'}, root)
     token = do(node, "PUT", "/v1/acl/token", {"Policies": [{"ID": policy["ID"]}]}, root)
     nobody = do(node, "GET", "/v1/flotilla/feed")
     check((nobody["changed"], nobody["denied"]) == ([], TOPICS) and set(nobody["cursor"].split("-")[1:]) == {"0"}, nobody)
     check(do(node, "GET", "/v1/flotilla/feed", token=root)["changed"] == TOPICS, "the first token hears of all")
+    for name in ("MINE", "mine-not"):
+        register(node, name, name, 80, token=root)
+    wait_until("both are counted", lambda: do(node, "GET", "/v1/flotilla/summary?search=mine", token=root)["matching"] == 2)
+    for secret, names in ((token["SecretID"], ["MINE"]), (None, [])):
+        got = do(node, "GET", "/v1/flotilla/summary", token=secret)
+        check([row["name"] for row in got["services"]] == names and got["totals"]["services"] == got["totals"]["instances"]["passing"] == len(names), got)
     poller = Poller(node, "keys", "routes", token=token["SecretID"])
     poller.send()
     do(node, "PUT", "/v1/kv/b", "1", root)
@@ -235,9 +297,10 @@ def tokens_hear_of_what_they_may_read():
     check(poller.hear() == 403, f"it has ended while it waited: {poller.answer}")
 
 
-CASES = [each_topic_tells_of_what_it_covers, what_is_in_no_table_is_told_when_it_can_be_read, a_cursor_keeps_what_was_not_reported,
-         no_change_is_missed_from_edge_to_edge, it_needs_no_leader,
-         what_is_no_topic_is_refused, those_who_wait_are_counted, a_restore_changes_everything, tokens_hear_of_what_they_may_read]
+CASES = [each_topic_tells_of_what_it_covers, what_is_in_no_table_is_told_when_it_can_be_read, the_summary_follows_every_protocol,
+         a_cursor_keeps_what_was_not_reported, no_change_is_missed_from_edge_to_edge, it_needs_no_leader,
+         the_summary_is_filtered_and_paged, what_is_no_topic_is_refused, those_who_wait_are_counted,
+         a_restore_changes_everything, tokens_hear_of_what_they_may_read]
 
 if __name__ == "__main__":
     with STACK:

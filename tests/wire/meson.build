@@ -75,7 +75,7 @@ test('wire_access', python, args: [files('access_test.py'), flotilla_exe], env: 
 # What has changed lately.
 test('wire_changes', python, args: [files('changes_test.py'), flotilla_exe], env: wire_env, suite: 'wire',
   protocol: 'tap', timeout: 300)
-# That something has changed, for consoles.
+# That something has changed, and how services stand: for consoles.
 test('wire_feed', python, args: [files('feed_test.py'), flotilla_exe], env: wire_env, suite: 'wire',
   protocol: 'tap', timeout: 300)
 # One service as people see it.

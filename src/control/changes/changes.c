@@ -195,6 +195,7 @@ void changes_open(struct node_edge *edge)
     struct loop *loop = node_edge_loop(edge);
     char path[PATH_BYTES];
     c->edge = edge;
+    c->census = census_new();
     c->reading.done = on_first_snapshot;
     c->opened_ms = loop_wall_ms(loop);
     c->listener.event = on_event;
@@ -256,6 +257,7 @@ void changes_close(struct node_edge *edge, void (*closed)(void *self), void *sel
     node_watch_remove(edge, &c->settings);
     node_watch_remove(edge, &c->traffic);
     changes_forget(c);
+    census_free(c->census);
     buf_done(&c->noted);
     struct closing *closing = mem_alloc(sizeof(*closing));
     *closing = (struct closing){c, closed, self};
@@ -266,4 +268,9 @@ enum err changes_read(struct node *node, const struct changes_wanted *wanted, st
 {
     struct changes *c = node_changes(node_duties(node));
     return c == NULL ? ERR_OK : changes_lines_read(&c->lines, wanted, to);
+}
+
+struct census *changes_census(struct node *node)
+{
+    return node_changes(node_duties(node))->census;
 }

@@ -42,4 +42,9 @@ struct changes_wanted {
 ERR_CHECKED enum err changes_read(struct node *node, const struct changes_wanted *wanted,
                                   struct buf *to);
 
+struct census;
+
+/* How each service stood at the last look. Any thread; it is open, and the result good as long. */
+struct census *changes_census(struct node *node);
+
 #endif

@@ -4,6 +4,7 @@
 
 #include "changes/changes.h"
 
+#include "census/census.h"
 #include "list/list.h"
 #include "log/log.h"
 #include "loop/file.h"
@@ -79,6 +80,7 @@ struct changes_service {
     size_t well;           /* instances that are not critical */
     bool was_usable;       /* there were some before that look, */
     bool is_fresh;         /* and whether it is its first */
+    struct census_counts counts;
     size_t len;
     uint8_t name[];
 };
@@ -101,6 +103,7 @@ struct changes_instance {
     uint8_t origin; /* enum registry_origin */
     uint8_t marks;
     bool available; /* AP */
+    struct census_instance counted;
     size_t len;
     uint8_t id[];
 };
@@ -141,6 +144,7 @@ struct changes {
     clk_ms opened_ms;
     /* what it knows */
     struct hash_seed seed;
+    struct census *census;
     struct map known_services;
     struct map known_instances;
     struct map authors; /* during a look, as the next */

@@ -7,6 +7,7 @@
 #include "mem/mem.h"
 #include "outside/outside.h"
 #include "text/text.h"
+#include "topics/topics.h"
 
 #include <stdio.h>
 
@@ -145,6 +146,7 @@ struct sighting {
     const struct registry_instance *instance;
     enum registry_status status;
     struct catalog_where where;
+    bool is_shown; /* not a double */
     unsigned marks;
     struct bytes override; /* its reason */
     struct bytes held;     /* why */
@@ -189,6 +191,7 @@ static enum err sight_check(void *context, const struct registry_check *check)
 static enum err sight_instance(struct table_txn *txn, struct sighting *s)
 {
     enum err err = catalog_where_get(txn, s->instance->node, s->instance->id, &s->where);
+    err = err == ERR_OK ? catalog_is_shown(txn, s->instance, &s->is_shown) : err;
     s->marks = s->where.lease == CATALOG_LEASE_KEPT ? MARK_KEPT : 0;
     return err == ERR_OK && s->status != REGISTRY_PASSING
                ? registry_instance_checks(txn, s->instance, sight_check, s)
@@ -355,6 +358,18 @@ static bool is_well(unsigned marks)
     return (marks & MARK_CRITICAL) == 0;
 }
 
+static void count_anew(struct changes_instance *known, bool is_new, const struct sighting *s)
+{
+    if (!is_new) {
+        census_discount(&known->service->counts, &known->counted);
+    }
+    known->counted = (struct census_instance){
+        .status = s->is_shown ? (uint8_t)s->status : 0,
+        .origin = (uint8_t)s->instance->origin,
+        .mode = s->where.source == CATALOG_SOFT ? REGISTRY_AP : REGISTRY_CP};
+    census_count(&known->service->counts, &known->counted);
+}
+
 static enum err look_at_instance(void *context, const struct registry_instance *instance,
                                  enum registry_status status)
 {
@@ -372,6 +387,7 @@ static enum err look_at_instance(void *context, const struct registry_instance *
     look->service->well -= !is_new && is_well(known->marks) ? 1 : 0;
     look->service->well += is_well(s.marks) ? 1 : 0;
     known = is_new ? add_known(c, &place, instance) : known;
+    count_anew(known, is_new, &s);
     bool turned = is_well(known->marks) != is_well(s.marks);
     known->look = c->look;
     known->origin = (uint8_t)instance->origin;
@@ -405,6 +421,7 @@ static void tell_gone(struct changes *c, struct changes_instance *known)
     };
     tell_of(c, known, LOG_INSTANCE_GONE, FIELDS(fields));
     known->service->well -= is_well(known->marks) ? 1 : 0;
+    census_discount(&known->service->counts, &known->counted);
     drop_instance(c, known);
 }
 
@@ -503,6 +520,21 @@ static enum err look_at_services(struct changes *c, struct table_txn *txn)
     return ERR_OK;
 }
 
+/* What the node finds while it catches up has been so for a time that it does not know. */
+static void put_into_census(struct changes *c)
+{
+    bool differs = false;
+    LIST_FOREACH (link, &c->met_services) {
+        const struct changes_service *service = CONTAINER_OF(link, struct changes_service, met);
+        differs = census_put(c->census, bytes_of(service->name, service->len), &service->counts,
+                             c->tells_services ? c->time_ms : 0) ||
+                  differs;
+    }
+    if (differs) {
+        topics_tell(node_edge_node(c->edge), TOPIC_SERVICES);
+    }
+}
+
 /* Of one that has just come, what its instances say is enough. */
 static void tell_of_services(struct changes *c)
 {
@@ -536,6 +568,7 @@ enum err changes_look_at_catalog(void *context, struct table_txn *txn)
     while (err == ERR_OK && !c->all_changed && changes_next_noted(&notes, &one)) {
         err = one.table == TABLE_PLACES ? look_at_seat(c, txn, one.key) : ERR_OK;
     }
+    put_into_census(c);
     tell_of_services(c);
     forget_authors(c);
     c->has_services = c->has_services || err == ERR_OK;

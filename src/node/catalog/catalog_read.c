@@ -71,21 +71,35 @@ static enum err give_way(void *context, const struct catalog_placed *placed)
     return hides ? ERR_EXISTS : ERR_OK;
 }
 
+/* ERR_EXISTS: it is hidden. */
+static enum err find_hider(struct showing *showing, const struct registry_instance *instance)
+{
+    showing->instance = instance;
+    showing->is_first = true;
+    return instance->origin == showing->by
+               ? ERR_OK
+               : catalog_place_each(showing->txn, instance, give_way, showing);
+}
+
 static enum err show_unless_double(void *context, const struct registry_instance *instance,
                                    enum registry_status status)
 {
     struct showing *showing = context;
-    enum err err = ERR_OK;
-    if (instance->origin != showing->by) {
-        showing->instance = instance;
-        showing->is_first = true;
-        err = catalog_place_each(showing->txn, instance, give_way, showing);
-    }
+    enum err err = find_hider(showing, instance);
     if (err != ERR_OK) {
         return err == ERR_EXISTS ? ERR_OK : err;
     }
     showing->has_shown = true;
     return showing->ask->visit(showing->ask->context, instance, status);
+}
+
+enum err catalog_is_shown(struct table_txn *txn, const struct registry_instance *instance,
+                          bool *ret_shown)
+{
+    struct showing showing = {.txn = txn, .by = REGISTRY_ORIGIN_CONSUL};
+    enum err err = find_hider(&showing, instance);
+    *ret_shown = err == ERR_OK;
+    return err == ERR_EXISTS ? ERR_OK : err;
 }
 
 static struct showing showing_of(struct table_txn *txn, const struct catalog_ask *ask)

@@ -29,5 +29,8 @@ ERR_CHECKED enum err catalog_seat_visit(struct table_txn *txn, const struct cata
 /* Likewise, but as a part of catalog_instances: ERR_NOT_FOUND also for a double that is hidden. */
 ERR_CHECKED enum err catalog_seat_shown(struct table_txn *txn, const struct catalog_seat *seat,
                                         const struct catalog_ask *ask);
+/* Whether catalog_instances shows it to Consul's clients: not a double that is hidden. */
+ERR_CHECKED enum err catalog_is_shown(struct table_txn *txn,
+                                      const struct registry_instance *instance, bool *ret_shown);
 
 #endif

@@ -44,6 +44,7 @@ static const struct web_route routes[] = {
     {"/v1/flotilla/services", WEB_GET, ACCESS_SERVICE, WEB_LISTS, api_services},
     {"/v1/flotilla/services/*", WEB_GET | WEB_PUT | WEB_DELETE, ACCESS_SERVICE, WEB_ASKS,
      api_service},
+    {"/v1/flotilla/summary", WEB_GET, ACCESS_SERVICE, WEB_LISTS, api_summary},
     {"/v1/flotilla/routes", WEB_GET, ACCESS_GATEWAY, WEB_READS, api_routes},
     {"/v1/flotilla/routes/*", WEB_GET | WEB_PUT | WEB_DELETE, ACCESS_GATEWAY, WEB_BY_METHOD,
      api_route},

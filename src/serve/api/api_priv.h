@@ -96,6 +96,7 @@ void api_service_read(const struct web_ask *ask, struct bytes name);
 /* Answers with what has changed: of this service or, with an empty name, everything. */
 void api_answer_changes(const struct web_ask *ask, struct bytes service, uint64_t since_ms);
 void api_service(const struct web_ask *ask);
+void api_summary(const struct web_ask *ask);
 void api_routes(const struct web_ask *ask);
 void api_route(const struct web_ask *ask);
 void api_gateway(const struct web_ask *ask);

@@ -28,5 +28,6 @@ serve_sources += files(
   'api_sessions.c',
   'api_settings.c',
   'api_status.c',
+  'api_summary.c',
   'api_znodes.c',
 )
