@@ -14,7 +14,7 @@ DESTDIR ?=
 PREFIX ?= /usr/local
 MESON_BUILD = build/build.ninja
 
-.PHONY: all run test bench bench-raft bench-zookeeper bench-queue bench-queue-memory bench-logs bench-fleet nats-stories witness-nats witness-logcli bench-registry bench-consul consul-stories bench-dns witness-dns witness-agent witness-login witness-logql witness-dubbo bench-failover bench-restart bench-restore bench-blocks bench-waiting bench-removals bench-groups witness sim sim-sanitized sim-mutants explore \
+.PHONY: all run test test-shop bench bench-raft bench-zookeeper bench-queue bench-queue-memory bench-logs bench-fleet nats-stories witness-nats witness-logcli bench-registry bench-consul consul-stories bench-dns witness-dns witness-agent witness-login witness-logql witness-dubbo bench-failover bench-restart bench-restore bench-blocks bench-waiting bench-removals bench-groups witness sim sim-sanitized sim-mutants explore \
 	explore-mutants chaos chaos-gateway chaos-zookeeper chaos-registry chaos-queue chaos-logs chaos-fleet chaos-mutants bench-checks install clean format pages gates check-fresh help
 
 all: $(MESON_BUILD)
@@ -24,6 +24,7 @@ help:
 	@echo 'make            build everything into build/'
 	@echo 'make run        ./run: three nodes and a demo'
 	@echo 'make test       ./test: all tests'
+	@echo 'make test-shop  examples/shop is broken in all its ways, also those that take too long for ./test'
 	@echo 'make gates      layers, style, format, lint, pages, purity'
 	@echo 'make pages      write the pages of log events and metrics, and the picture of the layers, anew, of their tables'
 	@echo 'make format     rewrite the C files as clang-format 14 does'
@@ -178,6 +179,10 @@ witness-agent: $(MESON_BUILD) $(CONSUL)
 	python3 tests/witness/agent_machines.py build/flotilla
 
 # Its registry compiles ZooKeeper's C client, against the headers of the installed Node.js.
+test-shop: $(MESON_BUILD)
+	ninja -C build flotilla
+	tests/wire/shop_test.py build/flotilla --all
+
 witness-logcli: $(MESON_BUILD)
 	ninja -C build flotilla
 	[ -x build/logcli/bin/logcli ] || micromamba create -y -q -p build/logcli -c conda-forge loki-logcli

@@ -80,6 +80,7 @@ endif
 
 # `flotilla dev --demo` looks for it beside the build directory or here.
 install_subdir('demo', install_dir: get_option('datadir') / 'flotilla', exclude_directories: '__pycache__')
+install_subdir('examples', install_dir: get_option('datadir') / 'flotilla', exclude_directories: ['shop/backend/__pycache__'])
 
 subdir('bench')
 

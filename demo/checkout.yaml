@@ -1,7 +1,7 @@
 # It publishes to the queue, which it finds at $QUEUE_URL.
 name: checkout
 run: exec python3 -B checkout.py
-dir: .
+dir: ../examples/shop/backend
 ignore: __pycache__/
-needs: queue:ORDERS
+needs: [queue:ORDERS, registry:consul]
 rollout: {steps: [], healthy: 0s, watch: 0s}

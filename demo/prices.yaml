@@ -1,10 +1,11 @@
 # It registers itself, as a client of ZooKeeper: with "listen: none" the fleet does not do so, too.
 name: prices
 run: exec python3 -B prices.py
-dir: .
+dir: ../examples/shop/backend
 ignore: __pycache__/
 listen: none
 needs: registry:zookeeper
+env: {OTHERS: orders stock, PYTHONPATH: tour}
 scale: 2
 place: {spread: zone}
 rollout: {steps: [], healthy: 0s, watch: 0s}

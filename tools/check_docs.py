@@ -56,7 +56,7 @@ class Tree:
     """The words and paths of the sources, the guides left out."""
 
     def __init__(self, root):
-        folders = [root / name for name in ("src", "tests", "tools", "bench", "demo")]
+        folders = [root / name for name in ("src", "tests", "tools", "bench", "demo", "examples")]
         files = [path for folder in folders for path in folder.rglob("*")
                  if path.is_file() and str(path.relative_to(root)) not in GUIDES]
         files += [path for path in root.iterdir() if path.is_file()]
@@ -125,7 +125,7 @@ def main():
     gate.arguments()
     tree = Tree(gate.root)
     for path in [*sorted(gate.root.glob("*.md")), *sorted((gate.root / "docs").rglob("*.md")),
-                 *sorted((gate.root / "tests").glob("*/README.md"))]:
+                 *sorted((gate.root / "tests").glob("*/README.md")), *sorted((gate.root / "examples").glob("*/README.md"))]:
         text = path.read_text()
         gate.checked += 1
         check_links(gate, path, text)

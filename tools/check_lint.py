@@ -85,7 +85,7 @@ def main():
             print(f"lint: {program} is not installed: run tools/bootstrap --test")
             return 1
     sources = [path for path in c_files(root) if path.suffix == ".c" and path not in exempt]
-    scripts = sorted(path for folder in (*C_FOLDERS, "tools", "demo") for path in (root / folder).rglob("*.py") if path not in exempt)
+    scripts = sorted(path for folder in (*C_FOLDERS, "tools", "demo", "examples") for path in (root / folder).rglob("*.py") if path not in exempt)
     gate.checked = len(sources) + len(scripts)
     if sources and not (root / ".clang-tidy").exists():
         gate.refuse(".clang-tidy", 0, "is missing: there is nothing to check against")

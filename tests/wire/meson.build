@@ -86,6 +86,8 @@ test('wire_cli', python, args: [files('cli_test.py'), flotilla_exe], env: wire_e
   protocol: 'tap', timeout: 300)
 test('wire_dev', python, args: [files('dev_test.py'), flotilla_exe], env: wire_env, suite: 'wire',
   protocol: 'tap', timeout: 300)
+test('wire_shop', python, args: [files('shop_test.py'), flotilla_exe], env: wire_env, suite: 'wire',
+  protocol: 'tap', timeout: 600)
 # Looking into a node's files.
 test('wire_files', python, args: [files('files_test.py'), flotilla_exe], env: wire_env, suite: 'wire',
   protocol: 'tap', timeout: 300)

@@ -101,15 +101,6 @@ def nodes_and_instances_are_scraped_and_who_fails_says_why():
     check(lines(0, '{job="shop"}') == [], "samples are among the lines")
 
 
-def the_example_counts_orders_and_revenue_once_however_often_it_runs():
-    example = pathlib.Path(__file__).resolve().parents[2] / "demo" / "revenue.py"
-    for node in shared["nodes"][:2]:
-        rows = subprocess.check_output([sys.executable, example, "--loki", f"127.0.0.1:{node.http}"], text=True).splitlines()[1:]
-    counts = [int(row.split()[1]) for row in rows]
-    check(len(rows) == 5 and all(3 <= count <= 9 for count in counts) and len(set(counts)) == 5, f"{rows}")
-    check(all(float(row.split()[2]) == count // 3 * 46.5 for row, count in zip(rows, counts) if count % 3 == 0), f"{rows}")
-
-
 def a_rule_that_cannot_work_is_refused():
     for words, part in [(("Bad", "up == 0"), "a rule's name"), (("r", '{a="b"}'), "a rule needs numbers"), (("r", "sum(up"), "as PromQL"),
                         (("r", "up", "--webhook", "ftp://x"), "a webhook is a URL"), (("r", "up", "--every", "1ms"), "100ms"),
@@ -149,7 +140,7 @@ def scrapes_and_rules_go_on_without_the_node_that_did_them():
 
 
 CASES = [a_trace_is_found_in_the_events_and_requests_of_other_nodes, nodes_and_instances_are_scraped_and_who_fails_says_why,
-         the_example_counts_orders_and_revenue_once_however_often_it_runs, a_rule_that_cannot_work_is_refused,
+         a_rule_that_cannot_work_is_refused,
          a_rule_about_lines_fires_and_its_webhook_is_called_until_it_answers,
          scrapes_and_rules_go_on_without_the_node_that_did_them]
 

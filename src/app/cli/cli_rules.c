@@ -21,9 +21,10 @@ static enum err add_rule_details(const json_t *rule, struct buf *to)
         const char *key = NULL;
         const json_t *value = NULL;
         const size_t at = to->len;
-        err = buf_printf(to, "%s is %s since %s with the value %s:", name,
+        err = buf_printf(to, "%s is %s since %s with the value %s%s", name,
                          client_text(alert, "state"), client_text(alert, "since"),
-                         client_text(alert, "value"));
+                         client_text(alert, "value"),
+                         json_object_size(json_object_get(alert, "labels")) > 0 ? ":" : "");
         json_object_foreach(json_object_get(alert, "labels"), key, value)
         {
             err = err != ERR_OK ? err : buf_printf(to, " %s=%s", key, json_string_value(value));

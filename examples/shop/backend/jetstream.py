@@ -1,7 +1,6 @@
-"""As much of a NATS client as the demo's checkout and billing need: one request at a time. Real programs take a library: docs/queue.md."""
+"""As much of a NATS client as the shop needs, since Debian has none for Python: one request at a time. Real programs take a library."""
 
 import json
-import os
 import socket
 import sys
 import time
@@ -9,6 +8,8 @@ import uuid
 
 AGAIN_S = 0.1
 ANSWER_S = 1
+SECOND = 10**9
+IDS_KEPT = {"duplicate_window": 3600 * SECOND}  # for so long a message that is sent again is stored once
 
 
 class Message:
@@ -20,8 +21,8 @@ class Message:
 class Nats:
     """After any trouble, which is an OSError, the next call goes to the next of the servers that it has been told of."""
 
-    def __init__(self):
-        self.servers, self.socket, self.lines = [os.environ["QUEUE_URL"].removeprefix("nats://")], None, None
+    def __init__(self, url):
+        self.servers, self.socket, self.lines = [url.removeprefix("nats://")], None, None
         self.inbox = f"_INBOX.{uuid.uuid4().hex}"
 
     def connect(self):
@@ -85,4 +86,4 @@ class Nats:
 
     def make_orders(self):
         """Whoever starts first makes it. An order stays until it is acknowledged."""
-        self.insist("$JS.API.STREAM.CREATE.ORDERS", {"name": "ORDERS", "subjects": ["orders.>"], "retention": "workqueue"})
+        self.insist("$JS.API.STREAM.CREATE.ORDERS", {"name": "ORDERS", "subjects": ["orders.>"], "retention": "workqueue", **IDS_KEPT})

@@ -1,0 +1,10 @@
+# A worker: it has no port. There are more of it when orders pile up.
+name: billing
+run: exec python3 -B billing.py
+dir: .
+ignore: [__pycache__/, tour/]
+listen: none
+needs: [queue:ORDERS, registry:consul]
+test: python3 -B gates.py Billing
+scale: {min: 1, max: 3, on: {queue: ORDERS/billing, behind: 5s}, window: 5s, patience: 10s}
+rollout: {steps: none, healthy: 0s, watch: off}

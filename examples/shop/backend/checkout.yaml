@@ -1,0 +1,11 @@
+# Released by canary, and scaled by load. The times are seconds, so that you can watch; the defaults are minutes.
+name: checkout
+run: exec python3 -B checkout.py
+dir: .
+ignore: [__pycache__/, tour/]
+needs: [queue:ORDERS, registry:consul]
+env: {DISCOUNT: "0"}
+health: /checkout
+test: python3 -B gates.py Checkout
+scale: {min: 2, max: 4, on: {rps: 4}, window: 5s, patience: 10s}
+rollout: {steps: [25% for 6s, 50% for 6s], hold_max: 8s, healthy: 1s, watch: 5s}

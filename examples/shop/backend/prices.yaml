@@ -1,0 +1,12 @@
+# It registers itself, as a client of ZooKeeper. The system's Python is the one that has python3-kazoo.
+name: prices
+run: exec /usr/bin/python3 -B prices.py
+dir: .
+ignore: [__pycache__/, tour/]
+listen: none
+needs: registry:zookeeper
+env: {OTHERS: storefront stock}
+test: /usr/bin/python3 -B gates.py Prices
+scale: 2
+place: {spread: zone}
+rollout: {steps: none, healthy: 0s, watch: off}

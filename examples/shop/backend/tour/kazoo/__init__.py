@@ -1,0 +1,1 @@
+"""For the tour of `flotilla dev --demo`, which needs no package but Python: in the place of kazoo."""

@@ -1,0 +1,246 @@
+"""Starting the shop, and taking it away again. While it is open the key shop/open says what has to be undone."""
+
+import contextlib
+import ctypes
+import io
+import os
+import shutil
+import signal
+import socket
+import subprocess
+import tempfile
+import time
+
+from backend.jetstream import Nats
+from backend.service import ask
+from keeper.cluster import ADDR_DEFAULT, SHOP, Cluster, Refusal, as_typed, find_program, wait_until
+
+SERVICES = {"storefront": ("storefront/flotilla.yaml", "Node.js, a client of Consul: the page"),
+            "stock": ("backend/stock.yaml", "Python, a client of Eureka"),
+            "prices": ("backend/prices.yaml", "Python, a client of ZooKeeper (kazoo)"),
+            "checkout": ("backend/checkout.yaml", "puts orders into the queue; released by canary, scaled by load"),
+            "billing": ("backend/billing.yaml", "works them off, and writes the till's lines"),
+            "customers": ("backend/customers.yaml", "keep buying, three orders a second")}
+STREAMS = ("ORDERS", "ORDERS-dead", "BILLS")
+ROUTE = {"id": "shop", "match": "/shop/*", "to": "storefront"}
+CHECKOUT = {"balance": "round-robin", "slow_start": "off", "try_timeout": "2s", "breaker": {"consecutive": 3, "open": "5s", "open_max": "5s"}}
+RULE = "shop-unbilled"
+UNBILLED = 'sum(count_over_time({service_name="billing"} |= "order not billed" [1m])) > 0'
+MIRROR = "/v1/flotilla/settings/zookeeper.mirror.plain"  # ZooKeeper's clients see the instances of the other protocols there
+OPEN = "/v1/kv/shop/open"
+PORT_BASES = range(8000, 20000, 1000)
+PR_SET_PDEATHSIG = 1
+
+
+def check_packages():
+    has_kazoo = os.path.exists("/usr/bin/python3") and subprocess.run(
+        ["/usr/bin/python3", "-c", "import kazoo"], capture_output=True, check=False).returncode == 0
+    missing = [name for name, has in (("nodejs", shutil.which("node")), ("python3-kazoo", has_kazoo)) if not has]
+    if missing:
+        raise Refusal(f"the shop needs {' and '.join(missing)}:\n\n  sudo apt install {' '.join(missing)}\n")
+
+
+@contextlib.contextmanager
+def undone_by(undo):
+    """To its end, whatever signals come, and also when the terminal has gone."""
+    try:
+        yield
+    finally:
+        before = {number: signal.signal(number, signal.SIG_IGN) for number in (signal.SIGINT, signal.SIGTERM, signal.SIGHUP)}
+        undo()
+        for number, handler in before.items():
+            signal.signal(number, handler)
+
+
+# ---- nodes of its own ----
+
+def is_free(port):
+    with socket.socket() as probe:
+        probe.setsockopt(socket.SOL_SOCKET, socket.SO_REUSEADDR, 1)
+        try:
+            probe.bind(("127.0.0.1", port))
+        except OSError:
+            return False
+        return True
+
+
+def free_port_base():
+    """By the ports of the API, the gateway and the peers; with 8000 those of the other protocols are the well-known ones."""
+    for base in PORT_BASES:
+        others = (2181, 8761, 4222) if base == 8000 else (base + 181, base + 261, base + 122)
+        if all(is_free(port + 10 * node) for port in (base + 500, base + 80, base + 300, *others) for node in range(3)):
+            return base
+    raise Refusal("no ports are free: choose some with --port-base")
+
+
+@contextlib.contextmanager
+def own_nodes(port_base):
+    """`flotilla dev` ends its services and deletes its data when it is told to stop, which it also is when this process is killed."""
+    cluster = Cluster(f"127.0.0.1:{port_base + 500}")
+    with tempfile.TemporaryFile() as out:
+        dev = cluster.begin("dev", "--nodes", 3, "--port-base", port_base, stdout=out,
+                            preexec_fn=lambda: ctypes.CDLL(None).prctl(PR_SET_PDEATHSIG, signal.SIGTERM))
+
+        def said():
+            text = os.pread(out.fileno(), 1 << 20, 0).decode(errors="replace")
+            if dev.poll() is not None:
+                raise Refusal(f"its nodes have ended:\n{text[-1000:].rstrip()}")
+            return text
+
+        with undone_by(lambda: (dev.terminate(), dev.wait())):
+            print(wait_until("the nodes are up", lambda: [line for line in said().splitlines() if line.startswith("Flotilla is up")])[0])
+            yield cluster, said
+
+
+# ---- opening ----
+
+def mirror_root(cluster):
+    return next(setting["value"] for setting in cluster.get("/v1/flotilla/settings")["settings"] if MIRROR.endswith(setting["name"]))
+
+
+def check_cluster(cluster):
+    """Before anything is changed: all that the shop makes it also removes, so none of it may be somebody else's."""
+    answer = cluster.status_of("/v1/flotilla/access")
+    if answer is None:
+        raise Refusal(f"no node answers at {cluster.addr}. Without --addr the shop starts three of its own")
+    if answer != 200 or cluster.get("/v1/flotilla/access")["on"]:
+        raise Refusal(f"{cluster.addr} asks for tokens or is no Flotilla, and the shop's programs have none. Without --addr it starts nodes of its own")
+    if cluster.get(f"{OPEN}?raw"):
+        raise Refusal(f"it is open there already. This ends it: {as_typed(SHOP / 'shop')} stop --addr {cluster.addr}")
+    if closed := [door for door in ("zookeeper", "eureka", "nats") if not cluster.status()["node"].get(door)]:
+        raise Refusal(f"the node has no port for {' and '.join(closed)} (flotilla status says why). Without --addr the shop starts nodes of its own")
+    gateway, streams = cluster.get("/v1/flotilla/gateway"), [stream["config"]["name"] for stream in cluster.read("queue", "ls")]
+    taken = [f"service {name}" for name in SERVICES
+             if cluster.service(name) or cluster.get(f"/v1/flotilla/services/{name}") or name in gateway["services"]]
+    taken += [f"stream {name}" for name in STREAMS if name in streams]
+    taken += ["route shop" for route in gateway["routes"] if route["id"] == ROUTE["id"]]
+    taken += [f"rule {RULE}" for rule in cluster.get("/v1/flotilla/rules")["rules"] if rule["name"] == RULE]
+    taken += ["keys below shop/"] if cluster.get("/v1/kv/shop/?keys") else []
+    taken += ["another zookeeper.mirror.plain"] if mirror_root(cluster) not in ("", "/services") else []
+    if taken:
+        raise Refusal(f"that cluster has {', '.join(taken)} already. Without --addr the shop starts nodes of its own")
+    trial = cluster.begin("deploy", SHOP / SERVICES["stock"][0], "--check")
+    said = trial.communicate()[0]
+    if trial.returncode != 0:
+        raise Refusal(f"{said.strip()}\nOn a node's machine root may deploy: sudo {as_typed(SHOP / 'shop')} start --addr {cluster.addr}")
+
+
+def set_gateway(cluster, is_open):
+    """The rest of the gateway's file stays as it is."""
+    version = cluster.get("/v1/flotilla/gateway/versions")["version"]
+    file = cluster.get("/v1/flotilla/gateway")
+    file["routes"] = [route for route in file["routes"] if route["id"] != ROUTE["id"]]
+    file["services"].pop("checkout", None)
+    if is_open:
+        file["routes"].append(ROUTE)
+        file["services"]["checkout"] = CHECKOUT
+    cluster.call("PUT", f"/v1/flotilla/gateway?if-version={version}&note=shop+{'start' if is_open else 'stop'}", file)
+
+
+def deploy(cluster, names):
+    """Side by side. Each passes its test gate first."""
+    commands = {name: cluster.begin("deploy", SHOP / SERVICES[name][0]) for name in names}
+    with undone_by(lambda: [(command.kill(), command.wait()) for command in commands.values()]):
+        for name, command in commands.items():
+            said = command.communicate()[0]
+            if command.returncode != 0:
+                raise Refusal(f"{name} is not deployed:\n{said.rstrip()}")
+            print(f"  {name:<10}  tested, {cluster.service(name)['ready']} ready   {SERVICES[name][1]}")
+
+
+def open_shop(cluster, is_own):
+    began = time.monotonic()
+    wait_until("the cluster takes releases", lambda: (level := cluster.get("/v1/flotilla/level"))["level"] == level["newest"])
+    cluster.call("PUT", OPEN, {"own_nodes": is_own, "sets_mirror": not mirror_root(cluster)})
+    cluster.call("PUT", MIRROR, {"value": "/services"})
+    cluster.call("PUT", f"/v1/flotilla/rules/{RULE}", {"query": UNBILLED, "every": "2s"})
+    set_gateway(cluster, is_open=True)
+    print(f"\nDeploying {SHOP}:\n")
+    deploy(cluster, [name for name in SERVICES if name != "customers"])
+    gateway = cluster.gateway()
+    wait_until("the services find each other", lambda: ask(gateway, "GET", "/shop/calls")[0] == 200)
+    deploy(cluster, ["customers"])
+    wait_until("the first bill", lambda: any(stream["config"]["name"] == "BILLS" and stream["state"]["messages"] for stream in cluster.read("queue", "ls")))
+    shop = ("sudo " if "SUDO_USER" in os.environ else "") + as_typed(SHOP / "shop")
+    there = "" if cluster.addr == ADDR_DEFAULT else f" --addr {cluster.addr}"
+    print(f"""
+The shop is open after {time.monotonic() - began:.1f} s, and has written its first bill.
+
+  the shop      http://{gateway}/shop
+  the console   http://{cluster.addr}/ui
+
+In another terminal:
+
+  {as_typed(cluster.program)} ps{there}
+  {shop} books{there}
+  {shop} break bad-release{there}
+
+Other ways to break it: good-release, failing, slow, poison, rush{", leader, partition" if is_own else ""}.
+Ctrl-C takes it all away.""")
+
+
+def start(addr, port_base):
+    find_program()
+    check_packages()
+    if addr is None:
+        with own_nodes(port_base or free_port_base()) as (cluster, check_nodes):
+            open_shop(cluster, is_own=True)
+            while check_nodes() and cluster.status_of(OPEN) != 404:
+                time.sleep(1)
+        return
+    cluster = Cluster(addr)
+    check_cluster(cluster)
+    with undone_by(lambda: close_shop(cluster)):
+        open_shop(cluster, is_own=False)
+        while cluster.status_of(OPEN) != 404:
+            time.sleep(1)
+
+
+# ---- closing ----
+
+def find(cluster):
+    if cluster.status_of(OPEN) in (None, 403, 404):
+        raise Refusal(f"no shop is open at {cluster.addr}. `{as_typed(SHOP / 'shop')} start` opens one, and prints its --addr")
+
+
+def remove_services(cluster):
+    commands = {name: cluster.begin("remove", name, "--timeout", 60) for name in SERVICES if cluster.service(name)}
+    for name, command in commands.items():
+        said = command.communicate()[0]
+        if command.returncode != 0 and cluster.service(name):
+            raise Refusal(f"{said.strip()}\nThe shop is still there: sudo {as_typed(SHOP / 'shop')} stop --addr {cluster.addr}")
+
+
+def remove_streams(cluster):
+    nats = Nats(cluster.status()["node"]["nats"])
+    while left := [stream["config"]["name"] for stream in cluster.read("queue", "ls") if stream["config"]["name"] in STREAMS]:
+        with contextlib.redirect_stderr(io.StringIO()), contextlib.suppress(OSError):
+            nats.insist(f"$JS.API.STREAM.DELETE.{left[0]}", {}, within_s=1)
+
+
+def close_shop(cluster):
+    if cluster.status_of(OPEN) is None:
+        raise Refusal(f"{cluster.addr} does not answer. When it does: {as_typed(SHOP / 'shop')} stop --addr {cluster.addr}")
+    opened = cluster.get(f"{OPEN}?raw")
+    if opened is None:
+        return
+    remove_services(cluster)
+    remove_streams(cluster)
+    set_gateway(cluster, is_open=False)
+    cluster.call("DELETE", f"/v1/flotilla/rules/{RULE}")
+    if opened["sets_mirror"]:
+        cluster.call("DELETE", MIRROR)
+    for folder in ("/services/prices", "/services"):  # refused while others have nodes in it
+        cluster.begin("zk", "rm", folder, "--zookeeper", cluster.status()["node"]["zookeeper"]).communicate()
+    cluster.call("DELETE", "/v1/kv/shop/?recurse")
+    print("\nThe shop is closed. Its lines stay in the logs, as those of any service.")
+
+
+def stop(cluster):
+    if not cluster.get(f"{OPEN}?raw")["own_nodes"]:
+        return close_shop(cluster)
+    directory = cluster.get("/v1/fleet/key")["directory"]
+    with contextlib.suppress(OSError):  # `shop start` sees that, and stops its nodes
+        ask(cluster.addr, "DELETE", OPEN, timeout_s=15)
+    wait_until("its nodes have stopped", lambda: cluster.status_of(OPEN) is None and not os.path.exists(os.path.dirname(directory)))
+    return print("The shop is closed, and its nodes are gone.")

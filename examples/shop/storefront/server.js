@@ -1,0 +1,67 @@
+// The storefront: the shop's page, and what that asks for. It finds stock and prices by Consul, and hands orders to checkout.
+'use strict';
+
+const fs = require('node:fs');
+const http = require('node:http');
+const { ask } = require('./ask');
+const { catalog } = require('./catalog');
+const consul = require('./consul');
+
+const { CHECKOUT_URL, HOST, INSTANCE } = process.env;
+const PAGE = fs.readFileSync(`${__dirname}/index.html`);
+const BASKET_MAX = 1000;
+const stock = consul.follow('stock');
+const prices = consul.follow('prices');
+
+const json = (status, document) => [status, 'application/json', JSON.stringify(document)];
+
+async function forSale() {
+  const lists = await Promise.all([prices('/items'), stock('/items')]);
+  return catalog(...lists.map((list) => JSON.parse(list)));
+}
+
+async function whoCallsWhom() {
+  const [ofStock, ofPrices, ...theirs] = await Promise.all([stock('/name'), prices('/name'), stock('/'), prices('/')]);
+  return [`${INSTANCE} asked Consul and called ${ofStock} and ${ofPrices}`, ...theirs];
+}
+
+async function readBasket(request) {
+  let text = '';
+  for await (const part of request) text = (text + part).slice(0, BASKET_MAX);
+  try {
+    return JSON.parse(text) ?? {};
+  } catch {
+    return {};
+  }
+}
+
+// The customer names the order, so that it may be sent again.
+async function order(name, { item, pay }) {
+  const offer = (await forSale()).find((one) => one.item === item);
+  if (!offer) return json(400, { error: 'the body is {"item": "tea"}, or another item of /shop/catalog' });
+  if (offer.left === 0) return json(409, { error: `${item} is sold out` });
+  const taken = await ask('PUT', `${CHECKOUT_URL}/checkout/${name}`, { item, pay, cents: offer.cents }, 8000);
+  return taken.status === 200 ? json(200, JSON.parse(taken.text)) : json(500, { error: `checkout: ${taken.text.trim()}` });
+}
+
+async function answerTo(request) {
+  const path = request.url.split('?')[0];
+  const name = path.match(/^\/shop\/orders\/([\w-]{1,64})$/)?.[1];
+  if (name && request.method === 'PUT') return order(name, await readBasket(request));
+  if (path === '/shop' || path === '/shop/') return [200, 'text/html', PAGE];
+  if (path === '/shop/catalog') return json(200, await forSale());
+  if (path === '/shop/calls') return json(200, await whoCallsWhom());
+  if (path === '/name') return [200, 'text/plain', INSTANCE];
+  return json(404, { error: 'there are /shop, /shop/catalog, /shop/calls and PUT /shop/orders/NAME' });
+}
+
+const server = http.createServer(async (request, answer) => {
+  const [status, type, body] = await answerTo(request).catch((trouble) => json(500, { error: trouble.message }));
+  answer.writeHead(status, { 'Content-Type': `${type}; charset=utf-8`, 'Content-Length': Buffer.byteLength(body) }).end(body);
+});
+server.keepAliveTimeout = 120000; // longer than the gateway keeps a connection
+server.listen(0, HOST, async () => {
+  await consul.register(server.address().port);
+  console.log(`level=info msg="${INSTANCE} serves at ${HOST}:${server.address().port}"`);
+});
+process.on('SIGTERM', () => consul.deregister().catch(console.log).finally(() => process.exit()));

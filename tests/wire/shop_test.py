@@ -1,0 +1,207 @@
+#!/usr/bin/env python3
+"""examples/shop, by its own commands: on three nodes of its own, broken in every way; and installed, onto a node that runs.
+
+shop_test.py FLOTILLA [--all]: prints TAP. The ways that wait for the fleet's clocks are taken with --all: make test-shop.
+"""
+
+import base64
+import contextlib
+import json
+import os
+import pathlib
+import re
+import shutil
+import signal
+import subprocess
+import sys
+import tempfile
+
+sys.path.insert(0, str(pathlib.Path(__file__).resolve().parents[1] / "lib"))
+import rig  # noqa: E402
+from rig import check, wait_until  # noqa: E402
+
+PROGRAM = pathlib.Path(sys.argv[1]).resolve()
+SOURCE = pathlib.Path(__file__).resolve().parents[2] / "examples" / "shop"
+BASE = rig.own_ports().first
+HTTP, GATEWAY = BASE + 500, BASE + 80
+ADDR = ("--addr", f"127.0.0.1:{HTTP}")
+LIMIT_S = 240
+STARTED = []
+
+
+def environment(**more):
+    return {**os.environ, "FLOTILLA": str(PROGRAM), "TMPDIR": str(DIR), "PATH": f"/usr/bin:{os.environ['PATH']}", **more}
+
+
+def run(*words, code=0, **more):
+    done = subprocess.run(words, stdout=subprocess.PIPE, stderr=subprocess.STDOUT, text=True, timeout=LIMIT_S, env=environment(**more))
+    check(done.returncode == code and "Traceback" not in done.stdout, f"{words}: exit code {done.returncode}\n{done.stdout}")
+    return done.stdout
+
+
+def shop(*words, **more):
+    return run(sys.executable, SOURCE / "shop", *words, **more)
+
+
+def begin(*words, **more):
+    """It runs until it is stopped."""
+    out = DIR / f"{len(STARTED)}.out"
+    with open(out, "w") as file:
+        process = subprocess.Popen(words, stdin=subprocess.DEVNULL, stdout=file, stderr=file, env=environment(**more),
+                                   preexec_fn=lambda: rig.LIBC.prctl(1, signal.SIGTERM, 0, 0, 0))  # PR_SET_PDEATHSIG
+    STARTED.append(process)
+    wait_until("it is up", lambda: process.poll() is not None or "Ctrl-C" in out.read_text(), LIMIT_S, 0.2)
+    check(process.poll() is None, out.read_text())
+    return process, out
+
+
+def end_all():
+    for process in reversed(STARTED):
+        process.terminate()
+        process.wait()
+
+
+def get(path, port=HTTP):
+    return wait_until(path, lambda: (answer := rig.ask(port, "GET", path)).status == 200 and answer, pause_s=0.2)
+
+
+def processes():
+    services = get("/v1/fleet/services?instances").json()["services"]
+    return [one["pid"] for service in services for one in service["instances"] if one["alive"] and one["pid"]]
+
+
+def check_gone(pids):
+    for pid in pids:
+        with contextlib.suppress(OSError):
+            check(pathlib.Path(f"/proc/{pid}/stat").read_text().rpartition(") ")[2].startswith("Z"), f"process {pid} is left")
+
+
+def broken_by(way, *texts):
+    said = shop("break", way, *ADDR)
+    check(all(text in said for text in (*texts, "/ui/", "The books agree")), said)
+
+
+def what_is_wrong_is_told_with_what_to_do():
+    check("sudo apt install nodejs" in shop("start", code=1, PATH=str(DIR)), "a missing package")
+    check("bad-release" in shop("break", "window", code=2), "the ways")
+    check("no shop is open" in shop("books", *ADDR, code=1), "no shop")
+    check("no node answers" in shop("start", *ADDR, code=1), "no node")
+
+
+def it_starts_and_its_services_find_each_other_across_the_protocols():
+    said = begin(sys.executable, SOURCE / "shop", "start", "--port-base", str(BASE))[1].read_text()
+    check(f"http://127.0.0.1:{HTTP}/ui" in said and f"http://127.0.0.1:{GATEWAY}/shop" in said and said.count("tested") == 6, said)
+    check("<title>The tea shop" in get("/shop", GATEWAY).text(), "the page")
+    calls = [re.sub(r"-\d+", "", line) for line in get("/shop/calls", GATEWAY).json()]
+    check(calls == ["storefront asked Consul and called stock and prices", "stock asked Eureka and called storefront and prices",
+                    "prices asked ZooKeeper and called storefront and stock"], calls)
+    for name, protocol in (("storefront", "consul"), ("stock", "eureka"), ("prices", "zookeeper")):
+        check({one["protocol"] for one in get(f"/v1/flotilla/services/{name}").json()["instances"]} == {protocol}, name)
+
+
+def an_order_that_is_sent_again_is_the_same_and_a_wrong_one_is_refused():
+    def order(body):
+        return wait_until("an answer", lambda: (answer := rig.ask(GATEWAY, "PUT", "/shop/orders/mine", body)).status < 500 and answer, pause_s=0.2)
+
+    check([order(body).status for body in ("{", "null", '{"item": "kettle"}')] == [400, 400, 409], "refusals")
+    check(order('{"item": "cup"}').json()["number"] == order('{"item": "cup"}').json()["number"], "it is stored twice")
+
+
+def a_bad_release_is_rolled_back():
+    broken_by("bad-release", "ROLLED BACK", "invalid literal")
+
+
+def a_good_release_goes_through():
+    broken_by("good-release", "step 2 of 2", "is stable")
+
+
+def a_failing_instance_is_left_alone_and_comes_back():
+    broken_by("failing", "BREAKER", "probed back in")
+
+
+def a_slow_instance_is_left_alone_and_comes_back():
+    broken_by("slow", "BREAKER", "probed back in")
+
+
+def a_poison_order_is_a_dead_letter_until_it_is_replayed():
+    broken_by("poison", "terminated", "shop-unbilled  firing", "with the value 1\n", "is billed now")
+
+
+def a_rush_scales_up_and_down():
+    broken_by("rush", "checkout has 2 instances", "and back")
+
+
+def orders_go_on_when_the_leader_is_killed():
+    broken_by("leader", "kill -9", "orders went on")
+
+
+def orders_go_on_in_a_partition():
+    broken_by("partition", "side=minority", "all hear each other")
+
+
+def every_acknowledged_order_is_billed_once_and_the_logs_have_the_same_revenue():
+    """Counted here once more, with the customers gone."""
+    def lines(service, text):
+        return [line for line in run(PROGRAM, "logs", service, "--grep", text, "--limit", "5000", *ADDR).splitlines() if text in line]
+
+    run(PROGRAM, "stop", "customers", "--timeout", "120", *ADDR)
+    said = shop("books", *ADDR)
+    peeked = run(PROGRAM, "queue", "peek", "BILLS", "--limit", "5000", "--json", *ADDR)
+    bills = [json.loads(base64.b64decode(json.loads(line)["data"])) for line in peeked.splitlines()]
+    names = [bill["order"] for bill in bills]
+    acknowledged = {re.search(r'order="(\w+)"', line)[1] for line in lines("customers", "order acknowledged")}
+    check(acknowledged and acknowledged | {"mine"} <= set(names) and len(names) == len(set(names)), f"{acknowledged} and {names}")
+    check("Revenue per minute" in said and "The books agree" in said, said)
+    paid = dict(re.search(r"order=(\S+) .* euros=(\S+)", line).groups() for line in lines("till", "order paid"))
+    check(all(round(float(paid[bill["order"]]) * 100) == bill["cents"] for bill in bills if bill["order"] in acknowledged), f"{paid} and {bills}")
+
+
+def stop_leaves_nothing_of_its_own_nodes():
+    pids = processes()
+    shop("stop", *ADDR)
+    check(STARTED[0].wait(LIMIT_S) == 0 and not list(DIR.glob("flotilla-dev-*")), "its nodes' data")
+    check_gone(pids)
+
+
+def installed_it_visits_a_running_node_and_leaves_it_as_it_was():
+    def state():
+        paths = ("/v1/flotilla/gateway", "/v1/flotilla/settings", "/v1/flotilla/rules", "/v1/kv/?keys")
+        return [*(get(path).json() for path in paths), get("/v1/fleet/services").json()["services"], get("/v1/flotilla/services").json()["services"],
+                run(PROGRAM, "queue", "ls", "--json", *ADDR), run(PROGRAM, "zk", "ls", "/", "--zookeeper", f"127.0.0.1:{BASE + 181}")]
+
+    end_all()
+    installed = shutil.copytree(SOURCE, DIR / "share/flotilla/examples/shop", ignore=shutil.ignore_patterns("__pycache__"))
+    (DIR / "bin").mkdir()
+    (DIR / "bin/flotilla").symlink_to(PROGRAM)
+    files = sorted(installed.rglob("*"))
+    begin(PROGRAM, "dev", "--nodes", "1", "--port-base", str(BASE))
+    run(PROGRAM, "route", "add", "--host", "mine.example", "--service", "mine", *ADDR)
+    run(PROGRAM, "kv", "put", "shop/mine", "x", *ADDR)
+    check("has keys below shop/ already" in shop("start", *ADDR, code=1), "what is somebody else's")
+    run(PROGRAM, "kv", "delete", "shop/mine", *ADDR)
+    before = state()
+    visit, out = begin(installed / "shop", "start", *ADDR, FLOTILLA="")
+    check("open there already" in shop("start", *ADDR, code=1), "a second one")
+    check("takes the three nodes" in shop("break", "leader", *ADDR, code=1), "a node that is not its own")
+    pids = processes()
+    visit.send_signal(signal.SIGINT)
+    check(visit.wait(LIMIT_S) == 0, out.read_text())
+    check_gone(pids)
+    wait_until(f"all is as it was: {before}", lambda: state() == before, pause_s=0.5)
+    check(sorted(installed.rglob("*")) == files, "it has written beside its files")
+
+
+SLOW = [a_good_release_goes_through, a_slow_instance_is_left_alone_and_comes_back, a_rush_scales_up_and_down, orders_go_on_in_a_partition]
+with tempfile.TemporaryDirectory(prefix="flotilla-shop-") as TEMPORARY:
+    DIR = pathlib.Path(TEMPORARY)
+    try:
+        STATUS = rig.run_cases([
+            what_is_wrong_is_told_with_what_to_do, it_starts_and_its_services_find_each_other_across_the_protocols,
+            an_order_that_is_sent_again_is_the_same_and_a_wrong_one_is_refused, a_bad_release_is_rolled_back,
+            a_failing_instance_is_left_alone_and_comes_back, a_poison_order_is_a_dead_letter_until_it_is_replayed,
+            orders_go_on_when_the_leader_is_killed, *(SLOW if "--all" in sys.argv else []),
+            every_acknowledged_order_is_billed_once_and_the_logs_have_the_same_revenue, stop_leaves_nothing_of_its_own_nodes,
+            installed_it_visits_a_running_node_and_leaves_it_as_it_was])
+    finally:
+        end_all()
+sys.exit(STATUS)
