@@ -4,7 +4,9 @@ import { withQuery } from './lib/api.js';
 import { h, mount, redraw } from './lib/dom.js';
 import { tend, watch } from './lib/feed.js';
 import { clock } from './lib/format.js';
+import { consoleAt } from './lib/nodes.js';
 import { badge, empty, heading, href, notice } from './lib/parts.js';
+import { signIn } from './lib/signin.js';
 
 /* Each is pages/NAME.js; its label, and its icon as a path in a square of 16. */
 const PAGES = {
@@ -20,6 +22,7 @@ const PAGES = {
 };
 
 const status = watch('/v1/flotilla/status', { topics: ['cluster'], every: 2000, timeout: 5000 });
+const caller = signIn(status);
 let query = new URLSearchParams();
 let current = null; /* { id, name, abort, view } */
 
@@ -104,7 +107,18 @@ function side() {
     h('nav', { 'aria-label': 'Pages' }, Object.entries(PAGES).map(([id, [label, icon]]) =>
       h('a', { href: href(id), 'aria-current': id === current.id && 'page' },
         h('svg', { viewBox: '0 0 16 16', 'aria-hidden': true }, h('path', { d: icon })), label))),
-    h('.here', state && badge(...state), data && h('span.muted', data.node.name)));
+    h('.here', state && badge(...state), data && h('span.muted', data.node.name), caller.who()));
+}
+
+/* The page tries on by itself; meanwhile another node can show the same. */
+function silence() {
+  const { data, time } = status;
+  const others = (data?.members ?? []).filter(member => member.id !== data.node.id && member.state !== 'left' && consoleAt(member));
+  return notice('bad',
+    h('strong', data ? `${data.node.name} has not answered since ${clock(time)}.` : 'This node does not answer.'),
+    ' What you see is old; it goes on when the node is back.',
+    others.length > 0 && [' The same page at ', others.slice(0, 7).map((member, i) =>
+      [i > 0 && ', ', h('a', { href: consoleAt(member) }, `${member.name} (${new URL(consoleAt(member)).host})`)]), '.']);
 }
 
 function view() {
@@ -113,7 +127,8 @@ function view() {
     h('a.skip', { href: '#main' }, 'Skip to the page'),
     side(),
     h('main', { id: 'main', tabindex: -1 },
-      status.error?.status === 0 && notice('bad', `This node has not answered since ${clock(status.time)}.`),
+      status.error?.status === 0 && silence(),
+      caller.notice(),
       h('.page', { key: `${current.id}/${current.name}`, 'data-page': current.view && current.id }, current.view?.())),
     actionLayer(),
   ];

@@ -96,11 +96,13 @@ def imported(script, folders):
 def wire_touched(scripts, files):
     """scripts: name -> path of the wire tests. Names, those with most to say first."""
     folders = [ROOT / "tests/lib", ROOT / "tests/wire"]
-    changed = collections.Counter(word for name in files if name.startswith("src/") for word in set(re.split(r"[/_.]", name)))
+    changed = collections.Counter(word for name in files if name.startswith(("src/", "console/"))
+                                  for word in set(re.split(r"[/_.]", name)))
     rows = [line.split("#")[0].split() for line in (folders[1] / "covers.txt").read_text().splitlines()]
     more = {row[0]: row[1:] for row in rows if row}
     marks = {name: sum(changed[word] for word in {*name.split("_"), *more.get(name, ())}) for name in scripts}
     for name, script in scripts.items():
-        if any(str(path.relative_to(ROOT)) in files for path in imported(script, folders)):
+        cases = script.with_name(script.stem.removesuffix("_test")).glob("*.py")  # in a folder of its name
+        if any(str(path.relative_to(ROOT)) in files for one in (script, *cases) for path in imported(one, folders)):
             marks[name] += len(files)
     return sorted((name for name in scripts if marks[name]), key=lambda name: -marks[name])

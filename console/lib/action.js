@@ -25,7 +25,8 @@ export function tell(text) {
 
 /* title; verb: on the button that does it; about: more to read; danger: a sentence on what cannot be undone;
  * fields: [{ name, label, value, help, type (an input's, or textarea), options: { value: label }, more attributes }];
- * command: words after "flotilla"; run(values): a promise; done: what to tell then; after(answer, values).
+ * command: words after "flotilla"; run(values): a promise (none: only the command is shown);
+ * done: what to tell then; after(answer, values).
  * about, danger and command may be functions of the values, done of the answer and the values. */
 export function act(action) {
   const values = Object.fromEntries((action.fields ?? []).map(field =>
@@ -42,7 +43,7 @@ export function actionButton(label, action, kind = '') {
 
 async function submit(event, mine) {
   event.preventDefault();
-  if (mine.isRunning) return;
+  if (mine.isRunning || !mine.action.run) return;
   const { action, values } = mine;
   const element = event.target.closest('dialog');
   Object.assign(mine, { isRunning: true, error: null });
@@ -84,8 +85,9 @@ function dialog(mine) {
       action.command && h('div', h('p.muted.small', 'The same from a shell'), command(valueOf(action.command, values))),
       error && refusal(error),
       h('.row.end',
-        h('button', { type: 'button', autofocus: !hasFields && Boolean(danger), onclick: event => event.target.closest('dialog').close() }, 'Cancel'),
-        h(danger ? 'button.danger' : 'button.primary', { type: 'submit', autofocus: !hasFields && !danger, 'aria-disabled': isRunning },
+        h('button', { type: 'button', autofocus: !hasFields && Boolean(danger), onclick: event => event.target.closest('dialog').close() },
+          action.run ? 'Cancel' : 'Close'),
+        action.run && h(danger ? 'button.danger' : 'button.primary', { type: 'submit', autofocus: !hasFields && !danger, 'aria-disabled': isRunning },
           action.verb ?? action.title))));
 }
 

@@ -8,6 +8,8 @@ endforeach
 test('gate_lint', python, args: [files('../../tools/check_lint.py'), '--passed', meson.current_build_dir() / 'lint'], suite: 'gate',
   timeout: 600)
 test('gate_lint_refuses', python, args: [gates_test, 'lint'], suite: 'gate', protocol: 'tap', timeout: 180)
+test('gate_lint_console', python, args: [files('test_console_lint.py'), meson.current_build_dir() / 'eslint'], suite: 'gate',
+  env: {'PYTHONDONTWRITEBYTECODE': '1'}, protocol: 'tap', timeout: 600)
 # Sanitizers add symbols of their own, so purity is read from the plain build only.
 if profile == 'release' and cc.get_id() == 'gcc'
   test('gate_purity', python, suite: 'gate', timeout: 180, depends: [base_lib, core_lib, proto_lib],

@@ -29,8 +29,15 @@ globalThis.probe = (() => {
 
   return {
     drawn,
-    nameOf,
-    controls: () => all(CONTROLS),
+    /* What looks as if it could be clicked, and is neither in the order of Tab nor in or around something that is. */
+    outOfReach() {
+      const inOrder = `:is(${CONTROLS}, label, [role=tree], [tabindex="0"]):not([tabindex="-1"])`;
+      return all('main *').filter(element => getComputedStyle(element).cursor === 'pointer' && !element.closest(inOrder) && !element.querySelector(inOrder))
+        .map(element => `${element.localName} ${nameOf(element).slice(0, 60)}`);
+    },
+    /* By axe-core, which must have been loaded; rules: names of rules, or of tags. */
+    violations: rules => globalThis.axe.run({ runOnly: rules, preload: false, resultTypes: ['violations'] }).then(({ violations }) =>
+      violations.flatMap(({ id, nodes }) => nodes.slice(0, 3).map(node => `${id}: ${node.html.slice(0, 150)}: ${node.failureSummary}`))),
     text: within => all(within).map(element => element.innerText ?? element.textContent).join('\n'),
     rows: label => all('table').filter(table => table.ariaLabel === label)
       .flatMap(table => [...table.tBodies[0].rows].map(row => [...row.cells].map(cell => cell.innerText.trim()))),

@@ -44,6 +44,12 @@ class World(Fleet):
         check(done.returncode == 0, f"{line}: {done.returncode} {done.stdout} {done.stderr}")
         return done.stdout
 
+    def heal(self):
+        """Starts those that were killed, and waits until all is as it was."""
+        for node in self.nodes:
+            node.runs() or node.start()
+        self.wait_settled()
+
     def ask_for_tokens(self):
         """From now on, for good."""
         if self.root_token is None:

@@ -48,13 +48,12 @@ def prepared(case, kind, world, tab):
 
 def main():
     program, *names = sys.argv[1:]
-    if browser.PROGRAM is None:
-        return rig.skip_all("chromium is not installed")
+    rig.check(browser.PROGRAM, "chromium is not installed: run tools/bootstrap --test")
     pages = {path.stem: importlib.import_module(f"console.{path.stem}") for path in sorted((HERE / "console").glob("*.py"))}
     chosen = [(page, kind, case) for kind in KINDS for name, page in pages.items() for case in getattr(page, kind, ())
               if not names or name in names or case.__name__ in names]
     rig.check(chosen, f"no page or case is called {names}")
-    seeded = [page for name, page in pages.items() if name in names or any(page is one for one, _, _ in chosen)]
+    seeded = [page for page in pages.values() if any(page is one for one, _, _ in chosen)]
     with World(program) as world, Tab() as tab:
         world.views = {path: text for page in seeded for path, text in getattr(page, "VIEWS", {}).items()}
         for page in seeded:

@@ -449,6 +449,11 @@ static enum err add_servers(const json_t *rows, const struct listed_door *listed
     return err == ERR_OK && to->len > begin ? buf_append(to, BYTES_LITERAL("\n")) : err;
 }
 
+static enum err add_console(const struct client *client, struct buf *to)
+{
+    return buf_printf(to, "console: %s%s/ui\n", client->secure ? "" : "http://", client->addr_text);
+}
+
 /* Its API is not to be had from here, but the node that was asked is connected to it. */
 static bool only_peers_reach(const json_t *row)
 {
@@ -574,6 +579,7 @@ static int print_rows(const struct cli_work *work, const json_t *first, const js
     if (err == ERR_OK) {
         err = add_gateways(&work->client, rows, &text);
     }
+    err = err == ERR_OK ? add_console(&work->client, &text) : err;
     if (err == ERR_OK) {
         err = grid_print(&grid, &text);
     }

@@ -164,7 +164,7 @@ static void show_places(struct dev *dev, int leader)
                      place->zookeeper, place->eureka, place->dns, place->nats, place->loki,
                      place->dir);
     }
-    (void)printf("\n");
+    (void)printf("\nIn a browser: http://%s/ui\n\n", dev->places[0].http);
     (void)fflush(stdout);
 }
 

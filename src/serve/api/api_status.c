@@ -339,6 +339,7 @@ static enum err render_status(struct api_read *read, struct json_out *out,
     } else {
         json_out_null(out);
     }
+    json_out_field_bool(out, "asks_for_tokens", web_asks(&read->ask));
     write_raft(&rows);
     json_out_field_str(out, "members_wait", status->members_wait);
     json_out_key(out, "level");

@@ -1,8 +1,11 @@
 """What all pages share: the files, the frame, signing in; and what must hold of every page."""
 
 import gzip
+import json
 import pathlib
+import subprocess
 
+import npm_test
 import rig
 from rig import check
 
@@ -49,5 +52,144 @@ def the_browser_refuses_to_make_markup_of_text(world, tab):
     tab.errors.clear()
 
 
+def updates_keep_focus_selection_and_typed_text(world, tab):
+    tab.open("/ui/nothing")
+    kept = tab.js("""import('/ui/lib/dom.js').then(({ h, render }) => {
+      const box = document.body.appendChild(document.createElement('div'));
+      const draw = (names, warning) => render(box, [warning && h('p', warning), names.map(name => h('p', { key: name }, name, h('input', { value: '' })))]);
+      draw(['a', 'b', 'c']);
+      const field = box.querySelectorAll('input')[2];
+      field.focus();
+      field.value = 'typed';
+      field.setSelectionRange(1, 3);
+      draw(['c', 'x', 'x', 'a'], '<b>\\u202e\\0');
+      return [box.textContent, document.activeElement === field, field.value, field.selectionStart, field.selectionEnd];
+    })""")
+    check(kept == ["<b>\\u202e\\u0000cxxa", True, "typed", 1, 3], kept)
+
+
+def a_shell_reads_shown_words_as_they_were(world, tab):
+    words = ["plain", "", "a b", "it's", '"$HOME" `id` $(id) \\ !x', "*", "~", "a=b", "#", "{a,b}", "two\nlines", "\x1b[2J'\\\u202e", "é船"]
+    tab.open("/ui/nothing")
+    line = tab.js(f"import('/ui/lib/format.js').then(({{ shell }}) => shell({json.dumps(words)}))")
+    read = subprocess.run(["bash", "-c", f"printf '%s\\0' {line}"], capture_output=True, text=True, timeout=60).stdout
+    check(read.split("\0")[:-1] == words and "\x1b" not in line and "\u202e" not in line, line)
+
+
+def of_ten_thousand_rows_few_are_drawn(world, tab):
+    tab.open("/ui/nothing")
+    drawn = tab.js("""Promise.all([import('/ui/lib/dom.js'), import('/ui/lib/table.js')]).then(([{ render }, { table }]) =>
+      [{}, { sort: '-name', page: '2' }, { q: 'S999 9' }, { page: '9999' }].map(query => {
+        const box = document.createElement('div');
+        render(box, table({ query: name => query[name] ?? '' }, { label: 'rows', rows: Array.from({ length: 10000 }, (_, i) => `s${i}`),
+          filter: String, columns: [{ name: 'Name', cell: String, sort: String }] }));
+        return [box.querySelectorAll('td').length, box.querySelector('td').textContent];
+      }))""")
+    check(drawn == [[50, "s0"], [50, "s9949"], [11, "s999"], [50, "s9950"]], drawn)
+
+
+def visit(tab, path, text):
+    """As by a link, which costs less than a new document."""
+    tab.js(f"history.pushState(null, '', {json.dumps(path)}); dispatchEvent(new PopStateEvent('popstate'))")
+    tab.probe("drawn")
+    tab.see(text, within="[data-page]")
+
+
+def every_page_fits_a_phone_and_is_reached_by_keyboard(world, tab):
+    tab.screen(360, 740)
+    tab.open("/ui/nothing")
+    for path, text in world.views.items():
+        visit(tab, path, text)
+        check((width := tab.js("document.documentElement.scrollWidth")) <= 360, f"{path} is {width} px wide")
+        check(not (found := tab.probe("outOfReach")), f"{path}: only a mouse reaches {found}")
+    tab.open("/ui/nothing")
+    tab.press("Tab")
+    check(tab.focused() == "Skip to the page" and tab.js("getComputedStyle(document.activeElement).outlineStyle") == "solid", "no focus is seen")
+
+
+def every_page_has_names_and_contrast_in_light_and_dark(world, tab):
+    folder = world.program.parent / "console_npm"
+    if trouble := npm_test.install(folder, "cases.js", only="axe-core", lock=npm_test.SOURCE / "console"):
+        return trouble
+    tab.open("/ui/nothing")
+    tab.js((folder / "node_modules/axe-core/axe.min.js").read_text() + ";0")
+    found = []
+    for path, text in world.views.items():
+        for dark, rules in ((False, ["wcag2a", "wcag2aa", "wcag21a", "wcag21aa"]), (True, ["color-contrast"])):
+            tab.screen(dark=dark)
+            visit(tab, path, text)
+            found += [f"{path}{', dark' if dark else ''}: {one}" for one in tab.probe("violations", rules)]
+    check(not found, "\n".join(found))
+    return None
+
+
+def every_page_goes_on_while_the_leader_is_killed(world, tab):
+    leader = world.wait_leader()
+    other = next(node for node in world.nodes if node is not leader)
+    tab.open(f"http://{other.host}:{other.http}/ui/nothing")
+    tab.see("live")
+    try:
+        leader.kill()
+        for path in world.views:  # what was at the leader alone is not there now
+            visit(tab, path, "")
+            tab.until(f"{path} has an answer or a reason", lambda: not tab.js("Boolean(document.querySelector('.loading'))"))
+    finally:
+        world.heal()
+    for path, text in world.views.items():
+        visit(tab, path, text)
+        tab.see_no("As it was at")
+
+
+def when_its_node_dies_it_says_so_offers_the_others_and_recovers(world, tab):
+    other = world.nodes[1]
+    tab.open("/ui/cluster?show=groups")
+    tab.see_row("data groups", "serving")
+    try:
+        world.node.kill()
+        tab.see("n1 has not answered since", "no answer", f"n2 ({other.host}:{other.http})")
+        check(tab.rows("data groups"), "what was known is gone")
+        check(tab.js("document.querySelector('.notice a').href") == f"http://{other.host}:{other.http}/ui/cluster?show=groups", "another page")
+    finally:
+        world.heal()
+    tab.see("live")
+    tab.see_no("not answer")
+
+
+def nobody_is_asked_to_sign_in_while_there_are_no_tokens(world, tab):
+    tab.use_token("left-from-another-cluster")
+    tab.open("/ui/cluster?show=settings")
+    tab.see_row("settings")
+    check("Sign " not in tab.text(), tab.text())
+
+
+def a_token_signs_in_is_revoked_and_signs_out(world, tab):
+    made = world.must("PUT", "/v1/acl/token", {"Description": "night shift", "Policies": [{"Name": "global-management"}]}).json()
+    tab.use_token(None)
+    tab.open("/ui/cluster?show=settings")
+    tab.see("asks for tokens", "Not allowed")
+    for wrong in (made["AccessorID"], "ü船"):
+        tab.click("Sign in")
+        tab.fill("Secret", wrong)
+        tab.press("Enter")
+        tab.see("no token with that secret", within="dialog")
+        tab.click("Cancel")
+    check(tab.js("sessionStorage.length") == 0, "a wrong token is kept")
+    tab.click("Sign in")
+    tab.fill("Secret", f" {made['SecretID']} ")
+    tab.press("Enter")
+    tab.see("night shift", "groups.patience_ms")
+    check(tab.js("[localStorage.length, document.cookie]") == [0, ""] and made["SecretID"] not in tab.url(), "it outlives the tab")
+    world.must("DELETE", f"/v1/acl/token/{made['AccessorID']}")
+    tab.see("Your token has ended or was removed")
+    tab.see_no("groups.patience_ms")
+    tab.click("Sign out")
+    tab.see("asks for tokens")
+    check(tab.js("sessionStorage.length") == 0, "it is kept")
+
+
 CASES = [files_are_served_as_written_and_within_the_budget, paths_that_are_no_page_are_refused, a_link_from_another_site_opens_it,
-         the_browser_refuses_to_make_markup_of_text]
+         the_browser_refuses_to_make_markup_of_text, updates_keep_focus_selection_and_typed_text, a_shell_reads_shown_words_as_they_were,
+         of_ten_thousand_rows_few_are_drawn, every_page_fits_a_phone_and_is_reached_by_keyboard,
+         every_page_has_names_and_contrast_in_light_and_dark, nobody_is_asked_to_sign_in_while_there_are_no_tokens]
+HARMFUL = [every_page_goes_on_while_the_leader_is_killed, when_its_node_dies_it_says_so_offers_the_others_and_recovers]
+WITH_TOKENS = [a_token_signs_in_is_revoked_and_signs_out]

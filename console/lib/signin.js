@@ -1,0 +1,54 @@
+/* Who the tab is. A token is tried before it is kept, and kept for this tab only. Becoming somebody else loads the
+ * document anew, so that nothing stays of what the other one could see. */
+import { actionButton } from './action.js';
+import { get, Refusal, setToken, token } from './api.js';
+import { h } from './dom.js';
+import { reloadAll, watch } from './feed.js';
+import { notice } from './parts.js';
+
+const SELF = '/v1/acl/token/self?stale';
+
+function become(secret) {
+  setToken(secret);
+  location.reload();
+}
+
+async function tryToken(secret) {
+  const unknown = new Refusal(400, 'unknown_token', 'This cluster has no token with that secret. It may have ended, or be its ID.');
+  if (!/^[!-~]+$/.test(secret)) throw unknown;
+  await get(SELF, { secret }).catch(error => {
+    throw error.reason === 'unknown_token' ? unknown : error;
+  });
+  become(secret);
+}
+
+const signInButton = kind => actionButton('Sign in', {
+  title: 'Sign in',
+  about: ['A token is made by ', h('code', 'flotilla access token add'), '. It is kept until this tab is closed.'],
+  fields: [{ name: 'secret', label: 'Secret of the token', type: 'password', required: true }],
+  danger: !isSecureContext && 'This connection has no TLS: who can listen on the network can read the token.',
+  run: ({ secret }) => tryToken(secret.trim()),
+  done: 'Signed in',
+}, kind);
+
+/* status: the source. While the cluster asks for no tokens, both views are empty. */
+export function signIn(status) {
+  const isAsked = () => status.data?.asks_for_tokens;
+  /* What a token that has ended has read is taken off the screen. */
+  const read = (url, options) => get(url, options).catch(error => {
+    if (error.reason === 'unknown_token' && self.data) reloadAll();
+    throw error;
+  });
+  const self = watch(() => isAsked() && token() && SELF, { every: 5000, read });
+  return {
+    who: () => isAsked() && token() && h('.who',
+      self.data && h('span', { title: self.data.AccessorID }, self.data.Description || self.data.AccessorID),
+      h('button.small', { type: 'button', onclick: () => become('') }, 'Sign out')),
+    notice() {
+      const say = (tone, text) => notice(tone, h('.row', h('span.grow', text), signInButton('primary small')));
+      if (!isAsked()) return null;
+      if (!token()) return say('busy', 'This cluster asks for tokens. You see only what everybody may.');
+      return self.error?.reason === 'unknown_token' && say('bad', 'Your token has ended or was removed.');
+    },
+  };
+}

@@ -1,0 +1,44 @@
+#!/usr/bin/env python3
+"""Lint gate of the console: its JavaScript passes ESLint. Debian's is too old to read it, so it is npm's.
+
+usage: test_console_lint.py FOLDER   where to install it (inside the build directory)
+"""
+
+import pathlib
+import shutil
+import subprocess
+import sys
+
+ROOT = pathlib.Path(__file__).resolve().parents[2]
+sys.path[:0] = [str(ROOT / "tests/lib"), str(ROOT / "tests/wire")]
+import npm_test  # noqa: E402
+import rig  # noqa: E402
+
+FOLDER = pathlib.Path(sys.argv[1]).resolve()
+
+
+def eslint(*words, text=None):
+    command = [FOLDER / "node_modules/.bin/eslint", "--config", FOLDER / "eslint.config.mjs", "--max-warnings=0", *words]
+    return subprocess.run(command, cwd=ROOT, input=text, capture_output=True, text=True, timeout=240)
+
+
+def the_sources_pass():
+    done = eslint("console", "tests/lib/browser.js")
+    rig.check(done.returncode == 0, done.stdout + done.stderr)
+
+
+def offences_are_refused():
+    done = eslint("--stdin", "--stdin-filename=console/bad.js", text="const unused = 1;\ndocument.body.innerHTML = missing + name;\n")
+    rules = ("no-unused-vars", "no-undef", "no-restricted-properties", "no-restricted-globals")
+    rig.check(done.returncode == 1 and all(rule in done.stdout for rule in rules), done.stdout + done.stderr)
+
+
+def main():
+    if trouble := npm_test.install(FOLDER, "cases.js", lock=npm_test.SOURCE / "console"):
+        return rig.skip_all(trouble)
+    shutil.copy(npm_test.SOURCE / "console/eslint.config.mjs", FOLDER)
+    return rig.run_cases([the_sources_pass, offences_are_refused])
+
+
+if __name__ == "__main__":
+    sys.exit(main())
