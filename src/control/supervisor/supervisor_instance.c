@@ -143,6 +143,10 @@ static void do_life_step(struct supervised *it, const struct life_step *step)
         gauges_drain_cancel(it->supervisor->beside.gauges, &it->drain);
         shim_stop(it->shim);
         break;
+    case LIFE_RENEW:
+        supervised_renew(it);
+        supervised_touch(it);
+        break;
     case LIFE_END:
         it->cause = step->cause;
         life_see(&it->life, LIFE_OVER, false, now);

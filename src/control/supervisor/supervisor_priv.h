@@ -46,6 +46,7 @@ struct supervised_memo {
     uint32_t restarts; /* before this shim */
     bool was_lost;     /* the one before */
     uint16_t ports[MANIFEST_PORTS_MAX];
+    char host[NET_IP_TEXT_MAX]; /* that they are bound at; "": none, or any */
 };
 
 /* An instance as the registry has it, or shall. */
@@ -247,6 +248,8 @@ ERR_CHECKED enum err supervised_spawn(struct supervised *it, const struct shim_s
                                       struct err_note *note);
 /* Its shim, if it has one, goes when the lines are stored. */
 void supervised_retire(struct supervised *it);
+/* The same, and it is to be started again. */
+void supervised_renew(struct supervised *it);
 /* A process that is found again goes on as the registry or its report have it. */
 void supervised_resume(struct supervised *it);
 void supervisor_measure(void *supervisor);

@@ -2,11 +2,13 @@
  *
  * A shim is named ID.GENERATION: one that is lost keeps its lines while the next one runs.
  *
- * Memo: version u8 = 1 | the fields of struct supervised_memo as varints. More may follow. */
+ * Memo: version u8 = 1 | the fields of struct supervised_memo as varints, the host as a blob. More
+ * may follow. */
 #include "log/log.h"
 #include "supervisor/supervisor_priv.h"
 
 #include <stdio.h>
+#include <string.h>
 
 enum {
     MEMO_VERSION = 1,
@@ -29,6 +31,7 @@ static void write_shims_memo(const struct supervised_memo *memo, struct buf *to)
     for (size_t i = 0; i < MANIFEST_PORTS_MAX; i++) {
         write_varint(&w, memo->ports[i]);
     }
+    write_blob(&w, bytes_of_str(memo->host));
     CHECK(w.err == ERR_OK);
 }
 
@@ -49,6 +52,10 @@ static struct supervised_memo read_shims_memo(struct bytes kept)
     memo.was_lost = read_varint(&r) != 0;
     for (size_t i = 0; i < MANIFEST_PORTS_MAX; i++) {
         memo.ports[i] = (uint16_t)read_varint(&r);
+    }
+    if (reader_left(&r) > 0 && bytes_to_cstr(read_blob(&r, sizeof(memo.host) - 1), memo.host,
+                                             sizeof(memo.host)) != ERR_OK) {
+        memo.host[0] = '\0';
     }
     return version == MEMO_VERSION && reader_ok(&r) ? memo : (struct supervised_memo){0};
 }
@@ -80,6 +87,10 @@ enum err supervised_spawn(struct supervised *it, const struct shim_spec *spec,
     for (size_t i = 0; i < MANIFEST_PORTS_MAX; i++) {
         it->memo.ports[i] = it->ports[i].number;
     }
+    it->memo.host[0] = '\0';
+    if (it->ports[0].number != 0 && !net_addr_is_any(&s->host)) {
+        (void)net_ip_format(&s->host, it->memo.host);
+    }
     write_shims_memo(&it->memo, &memo);
     (void)snprintf(name, sizeof(name), "%.*s.%x", BYTES_PRINT(it->id),
                    (unsigned)(s->generation % GENERATIONS));
@@ -103,11 +114,11 @@ void supervised_retire(struct supervised *it)
     it->shim = NULL;
 }
 
-static void lose_shim(struct supervised *it)
+void supervised_renew(struct supervised *it)
 {
     it->memo.restarts += shim_status(it->shim)->restarts;
-    it->memo.was_lost = true;
     it->is_found = false;
+    it->life.is_astray = false;
     it->life.is_claimed = false;
     it->life.is_equipped = false;
     it->life.is_stopped = false;
@@ -127,7 +138,8 @@ static void follow_shim(struct supervised *it)
         return;
     }
     if (status->state == SHIM_LOST) {
-        lose_shim(it);
+        it->memo.was_lost = true;
+        supervised_renew(it);
     } else if (is_new || processes[status->state] != before) {
         it->starts = status->starts;
         it->is_found = before == LIFE_FOUND;
@@ -231,6 +243,9 @@ static void adopt_shim(struct supervisor *s, struct shim *shim)
     it->memo = memo;
     it->life.runs_once = memo.role != FLEET_SERVER;
     it->life.is_used = !it->life.runs_once;
+    char host[NET_IP_TEXT_MAX];
+    it->life.is_astray =
+        memo.host[0] != '\0' && strcmp(memo.host, net_ip_format(&s->host, host)) != 0;
     attach_shim(it, shim, LIFE_FOUND);
 }
 

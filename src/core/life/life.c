@@ -84,6 +84,15 @@ static struct life_step step_while_it_runs(const struct life *life, clk_ns now)
 
 struct life_step life_next(const struct life *life, clk_ns now)
 {
+    /* Nobody reaches it, so there is nothing to drain. */
+    if (life->is_astray && life->manifest != NULL && life->wish != FLEET_GONE &&
+        !life->is_settled && !life->runs_once && life->process != LIFE_FOUND &&
+        life->process != LIFE_SPENT) {
+        return life_step_of(life->process == LIFE_OVER ? LIFE_RENEW
+                            : life->is_stopped         ? LIFE_WAIT
+                                                       : LIFE_STOP,
+                            FLEET_STARTING);
+    }
     if (life->process == LIFE_OVER || life->process == LIFE_SPENT) {
         return life_step_of(life->is_settled && !life->is_listed ? LIFE_FORGET : LIFE_WAIT,
                             life->process == LIFE_SPENT ? FLEET_GIVEN_UP : FLEET_ENDED);

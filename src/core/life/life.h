@@ -55,6 +55,7 @@ struct life {
     enum life_process process;
     clk_ns process_at; /* since when, or since the shim was found */
     bool is_stopped;   /* LIFE_STOP was done */
+    bool is_astray;    /* its shim has it listen at an address that is the node's no more */
 
     /* Since the process has started: */
     bool was_ready;
@@ -74,7 +75,8 @@ enum life_action {
     LIFE_RESTART, /* for the cause */
     LIFE_DRAIN,   /* again and again, until it is not used */
     LIFE_STOP,
-    LIFE_END, /* it has no shim and gets none, for the cause: it is LIFE_OVER */
+    LIFE_RENEW, /* its shim has ended, and it gets another: it is LIFE_NO_SHIM */
+    LIFE_END,   /* it has no shim and gets none, for the cause: it is LIFE_OVER */
     LIFE_FORGET
 };
 

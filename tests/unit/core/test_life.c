@@ -230,6 +230,24 @@ static void an_inherited_socket_must_be_accepted_from(void **state)
     assert_int_equal(life_asking(&life, LIFE_READY), LIFE_ASK_NOTICE);
 }
 
+static void one_that_listens_where_the_node_was_gets_another_shim(void **state)
+{
+    (void)state;
+    struct life life = serving();
+    life.is_astray = true;
+    assert_step(&life, T0, LIFE_STOP, FLEET_STARTING, false);
+    life.is_stopped = true;
+    assert_step(&life, T0, LIFE_WAIT, FLEET_STARTING, false);
+    life_see(&life, LIFE_OVER, false, T0);
+    assert_step(&life, T0, LIFE_RENEW, FLEET_STARTING, false);
+    life.wish = FLEET_GONE;
+    assert_step(&life, T0, LIFE_WAIT, FLEET_ENDED, false);
+    life = one_shot();
+    life_see(&life, LIFE_RUNS, true, T0);
+    life.is_astray = true;
+    assert_step(&life, T0, LIFE_WAIT, FLEET_READY, false);
+}
+
 int main(void)
 {
     const struct CMUnitTest tests[] = {
@@ -238,6 +256,7 @@ int main(void)
         cmocka_unit_test(a_process_that_ends_is_unlisted_and_must_be_ready_anew),
         cmocka_unit_test(failures_count_in_a_row),
         cmocka_unit_test(a_start_has_a_deadline),
+        cmocka_unit_test(one_that_listens_where_the_node_was_gets_another_shim),
         cmocka_unit_test(a_stop_unlists_then_drains_then_signals),
         cmocka_unit_test(a_stop_without_drain_still_waits_for_the_registry),
         cmocka_unit_test(one_that_has_lost_its_row_is_drained_too),
