@@ -509,45 +509,6 @@ static enum err plan_zookeeper(const struct config *config, struct server_plan *
                : err;
 }
 
-enum err config_plan_tls_door(const struct config *config, const char *flag, const char *text,
-                              const char *clients, struct net_addr *ret_addr, struct err_note *note)
-{
-    if (text == NULL) {
-        return ERR_OK;
-    }
-    if (config->tls_certificate == NULL || config->tls_key == NULL) {
-        return err_note_set(note, ERR_BAD_INPUT, "--%s needs --tls-certificate and --tls-key",
-                            flag);
-    }
-    return clients == NULL ? config_plan_door(config, flag, text, ret_addr, note)
-                           : config_plan_address(flag, text, ret_addr, note);
-}
-
-static enum err plan_tls(const struct config *config, struct server_plan *plan,
-                         struct err_note *note)
-{
-    plan->tls = (struct tls_files){
-        .certificate = config->tls_certificate,
-        .key = config->tls_key,
-        .clients = config->tls_clients,
-    };
-    plan->tls_servers = config->tls_servers;
-    plan->gateway_files = plan->tls;
-    plan->gateway_files.clients = config->gateway_tls_clients;
-    if (config->zookeeper_tls != NULL && plan->zookeeper.len == 0) {
-        return err_note_set(note, ERR_BAD_INPUT, "--zookeeper-tls needs --zookeeper too");
-    }
-    enum err err = config_plan_tls_door(config, "http-tls", config->http_tls, config->tls_clients,
-                                        &plan->http_tls, note);
-    if (err == ERR_OK) {
-        err = config_plan_tls_door(config, "gateway-tls", config->gateway_tls,
-                                   config->gateway_tls_clients, &plan->gateway_tls, note);
-    }
-    return err == ERR_OK ? config_plan_tls_door(config, "zookeeper-tls", config->zookeeper_tls,
-                                                config->tls_clients, &plan->zookeeper_tls, note)
-                         : err;
-}
-
 static enum err plan_eureka(const struct config *config, struct server_plan *plan,
                             struct err_note *note)
 {
@@ -556,8 +517,8 @@ static enum err plan_eureka(const struct config *config, struct server_plan *pla
     const char *text = config->eureka != NULL ? config->eureka : EUREKA_DEFAULT;
     plan->eureka_peers = config->eureka_peers;
     plan->unnamed.eureka = config->eureka == NULL && config->eureka_peers == NULL;
-    enum err err = config_plan_tls_door(config, "eureka-tls", config->eureka_tls,
-                                        config->tls_clients, &plan->eureka_tls, note);
+    enum err err =
+        config_plan_tls_api(config, "eureka-tls", config->eureka_tls, &plan->eureka_tls, note);
     if (err == ERR_OK && !text_is_off(bytes_of_str(text))) {
         err = config_plan_api(config, "eureka", text, &plan->eureka, note);
     }
@@ -679,7 +640,7 @@ static enum err plan_addresses(const struct config *config, struct server_plan *
         err = plan_zookeeper(config, plan, note);
     }
     if (err == ERR_OK) {
-        err = plan_tls(config, plan, note);
+        err = config_plan_tls(config, plan, note);
     }
     if (err == ERR_OK) {
         err = plan_eureka(config, plan, note);

@@ -244,6 +244,9 @@ ERR_CHECKED enum err config_read(struct config *config, int argc, char **argv,
  * "http"?"). */
 ERR_CHECKED enum err config_read_file(struct config *config, const char *path,
                                       struct err_note *note);
+/* The same of its text, which need not outlive the call. */
+ERR_CHECKED enum err config_read_text(struct config *config, struct bytes text,
+                                      struct err_note *note);
 /* Whether clients may be told this name or address of a node whose peers dial it there: not when it
  * is unspecified, or loopback and the cluster is not. */
 bool config_may_advertise(const char *host, const struct net_addr *peer);

@@ -31,6 +31,12 @@ ERR_CHECKED enum err config_plan_tls_door(const struct config *config, const cha
 ERR_CHECKED enum err config_plan_api(const struct config *config, const char *flag,
                                      const char *text, struct net_addr *ret_addr,
                                      struct err_note *note);
+/* Such a door's port for clients that speak TLS: anywhere with either kind of credentials. */
+ERR_CHECKED enum err config_plan_tls_api(const struct config *config, const char *flag,
+                                         const char *text, struct net_addr *ret_addr,
+                                         struct err_note *note);
+ERR_CHECKED enum err config_plan_tls(const struct config *config, struct server_plan *plan,
+                                     struct err_note *note);
 /* text NULL: none. */
 ERR_CHECKED enum err config_plan_prefixes(const char *flag, const char *text,
                                           struct net_prefixes *ret_prefixes, struct err_note *note);

@@ -101,7 +101,7 @@ static enum err read_pair(struct config *config, const struct doc *map, const st
     return err;
 }
 
-static enum err read_text(struct config *config, struct bytes text, struct err_note *note)
+enum err config_read_text(struct config *config, struct bytes text, struct err_note *note)
 {
     struct arena tree;
     const struct doc *root = NULL;
@@ -129,7 +129,7 @@ enum err config_read_file(struct config *config, const char *path, struct err_no
     if (err != ERR_OK) {
         err = err_note_wrap(note, err, "configuration file %s", path);
     } else {
-        err = read_text(config, buf_bytes(&text), note);
+        err = config_read_text(config, buf_bytes(&text), note);
         err = err == ERR_OK ? ERR_OK : err_note_wrap(note, err, "%s", path);
     }
     buf_done(&text);

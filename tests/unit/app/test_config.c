@@ -331,6 +331,20 @@ static void the_ports_of_logs_yield_to_those_that_are_named(void **state)
     assert_int_equal(check(), ERR_BAD_INPUT);
 }
 
+static void a_secret_opens_the_ports_with_tls_at_which_tokens_count(void **state)
+{
+    (void)state;
+    assert_int_equal(read_file("data: d\ntls-certificate: c\ntls-key: k\nhttp-tls: 10.0.0.1:1\n"
+                               "eureka-tls: 10.0.0.1:2\nloki-tls: 10.0.0.1:3\n"),
+                     ERR_OK);
+    assert_int_equal(config_plan(&config, &plan, &note), ERR_BAD_INPUT);
+    config.secret_file = "secret";
+    assert_int_equal(config_plan(&config, &plan, &note), ERR_OK);
+    assert_true(plan.node.http_closed);
+    config.zookeeper_tls = "10.0.0.1:4";
+    assert_int_equal(config_plan(&config, &plan, &note), ERR_BAD_INPUT);
+}
+
 static void a_secret_opens_lokis_port_but_not_that_of_syslog(void **state)
 {
     (void)state;
@@ -525,6 +539,7 @@ int main(void)
         CONFIG_TEST(a_door_is_wanted_when_something_of_it_is_named),
         CONFIG_TEST(the_ports_of_logs_yield_to_those_that_are_named),
         CONFIG_TEST(a_secret_opens_lokis_port_but_not_that_of_syslog),
+        CONFIG_TEST(a_secret_opens_the_ports_with_tls_at_which_tokens_count),
         CONFIG_TEST(what_logs_keep_is_said_with_units),
         CONFIG_TEST(what_a_node_offers_to_services_is_checked),
         CONFIG_TEST(a_node_finds_its_id_in_the_list_of_peers),
