@@ -1,4 +1,4 @@
-"""Machines of their own for tests, set up as docs/operations.md says: each is a network namespace with the address 10.0.0.NUMBER, has its API at
+"""Machines of their own for tests, set up as docs/cluster.md says: each is a network namespace with the address 10.0.0.NUMBER, has its API at
 127.0.0.1, and only its peer port is to be reached.
 
 The program under test is the first argument of the script. Needs the right to make network namespaces. Standard library only.
@@ -29,11 +29,13 @@ def run(*words, expected=0):
 class Machine:
     """A network namespace with the address 10.0.0.NUMBER, and perhaps a server in it."""
 
+    HOLDER = ("unshare", "-n", "sleep", "600")
+
     def __init__(self, root, number):
         self.number, self.home, self.server = number, pathlib.Path(root) / f"m{number}", None
         self.home.mkdir()
         self.address = f"10.0.0.{number}"
-        self.holder = subprocess.Popen(["unshare", "-n", "sleep", "600"], preexec_fn=rig.die_with_parent)
+        self.holder = subprocess.Popen(self.HOLDER, preexec_fn=rig.die_with_parent)
         own = os.readlink("/proc/self/ns/net")
         wait_until("it has a network", lambda: os.readlink(f"/proc/{self.holder.pid}/ns/net") != own)
         run("ip", "link", "add", f"v{number}", "type", "veth", "peer", "name", "eth0", "netns", self.holder.pid)
@@ -86,15 +88,15 @@ class Machine:
 class Machines:
     """Use it in a `with` statement: its machines end with it."""
 
-    def __init__(self, count, founders=3):
-        self.count, self.founders, self.stack = count, founders, contextlib.ExitStack()
+    def __init__(self, count, founders=3, kind=Machine):
+        self.count, self.founders, self.kind, self.stack = count, founders, kind, contextlib.ExitStack()
 
     def __enter__(self):
         self.root = self.stack.enter_context(tempfile.TemporaryDirectory(prefix="flotilla-test-"))
         run("ip", "link", "add", "br0", "type", "bridge")
         run("ip", "link", "set", "br0", "up")
         run(PROGRAM, "secret", "new", pathlib.Path(self.root) / "secret")
-        self.all = [Machine(self.root, number + 1) for number in range(self.count)]
+        self.all = [self.kind(self.root, number + 1) for number in range(self.count)]
         self.peers = ",".join(f"{one.number}={one.address}:8300" for one in self.all[:self.founders])
         return self
 

@@ -111,6 +111,8 @@ test('wire_services', python, args: [files('services_test.py'), flotilla_exe], e
   protocol: 'tap', timeout: 300)
 test('wire_machines', python, args: [files('machines_test.py'), flotilla_exe], env: wire_env, suite: 'wire',
   protocol: 'tap', timeout: 400)
+test('wire_join', python, args: [files('join_test.py'), flotilla_exe], env: wire_env, suite: 'wire',
+  protocol: 'tap', timeout: 400)
 # Data groups.
 test('wire_groups', python, args: [files('groups_test.py'), flotilla_exe], env: wire_env, suite: 'wire',
   protocol: 'tap', timeout: 500, priority: 2)

@@ -6,7 +6,6 @@
 #include "wiring/upgrade.h"
 
 #include <stdio.h>
-#include <unistd.h>
 
 static int run_server(const struct cli_call *call, const struct config *config)
 {
@@ -49,7 +48,6 @@ int cli_upgrade(const struct cli_call *call)
     struct cli_files_options options = CLI_FILES_DEFAULTS;
     struct flag_words words;
     struct err_note note = {{0}};
-    struct upgrade_message message = {0};
     int code = CLIENT_OK;
     if (!cli_read(call, &options, 0, 0, &words, &code)) {
         return code;
@@ -57,20 +55,13 @@ int cli_upgrade(const struct cli_call *call)
     if (options.data == NULL) {
         return cli_usage(call, "--data DIR is missing");
     }
-    int fd = -1;
-    ssize_t len = readlink("/proc/self/exe", message.text, sizeof(message.text) - 1);
-    enum err err = len > 0 ? upgrade_connect(options.data, &fd, &note) : ERR_IO;
+    enum err err = upgrade_to_self(options.data, &note);
     if (err != ERR_OK) {
         (void)fprintf(stderr, "%s: %s\n", call->title, note.text);
-        return CLIENT_UNREACHABLE;
+        return err == ERR_REFUSED ? CLIENT_FAILED : CLIENT_UNREACHABLE;
     }
-    upgrade_say(fd, UPGRADE_START, message.text);
-    err = upgrade_hear(fd, &message);
-    (void)close(fd);
-    bool done = err == ERR_OK && message.word == UPGRADE_STARTED;
-    (void)fprintf(done ? stdout : stderr, "%s%s%s\n", done ? "" : call->title, done ? "" : ": ",
-                  err == ERR_OK ? message.text : "the server has ended");
-    return done ? CLIENT_OK : CLIENT_FAILED;
+    (void)printf("%s\n", note.text);
+    return CLIENT_OK;
 }
 
 int cli_dev(const struct cli_call *call)

@@ -62,6 +62,7 @@ app_sources += files(
   'cli_secret.c',
   'cli_service.c',
   'cli_settings.c',
+  'cli_site.c',
   'cli_snapshot.c',
   'cli_status.c',
   'cli_table.c',

@@ -6,19 +6,12 @@
 #include "net/net.h"
 #include "ports/ports.h"
 
+#include <assert.h>
 #include <stdio.h>
 #include <string.h>
 
-/* One that may be left out. */
-struct door {
-    const char *name; /* of its setting, too */
-    bool unnamed;
-    struct net_addr *addr;
-    char *text; /* as others are told it; NULL: they are not */
-    bool has_udp;
-};
-
-static enum err probe_door(const struct door *door, struct node_cfg *node, struct err_note *note)
+static enum err probe_one(const struct probe_door *door, struct node_cfg *node,
+                          struct err_note *note)
 {
     char addr[NET_ADDR_TEXT_MAX];
     if (door->addr->len == 0) {
@@ -67,10 +60,10 @@ static enum err probe_peers(struct server_plan *plan, struct err_note *note)
     return err;
 }
 
-enum err probe_ports(struct server_plan *plan, struct err_note *note)
+void probe_doors(struct server_plan *plan, struct probe_door ret_doors[PROBE_DOORS])
 {
     struct node_cfg *node = &plan->node;
-    const struct door doors[] = {
+    const struct probe_door doors[] = {
         {"http", plan->unnamed.http, &plan->http, node->http_addr, false},
         {"http-tls", false, &plan->http_tls, NULL, false},
         {"gateway-tls", false, &plan->gateway_tls, NULL, false},
@@ -87,8 +80,17 @@ enum err probe_ports(struct server_plan *plan, struct err_note *note)
         {"syslog", plan->unnamed.syslog, &plan->syslog, NULL, true},
         {"syslog-tls", false, &plan->syslog_tls, NULL, false},
     };
-    for (size_t i = 0; i < sizeof(doors) / sizeof(doors[0]); i++) {
-        enum err err = probe_door(&doors[i], node, note);
+    static_assert(sizeof(doors) == PROBE_DOORS * sizeof(doors[0]), "all are counted");
+    memcpy(ret_doors, doors, sizeof(doors));
+}
+
+enum err probe_ports(struct server_plan *plan, struct err_note *note)
+{
+    struct node_cfg *node = &plan->node;
+    struct probe_door doors[PROBE_DOORS];
+    probe_doors(plan, doors);
+    for (size_t i = 0; i < PROBE_DOORS; i++) {
+        enum err err = probe_one(&doors[i], node, note);
         if (err != ERR_OK) {
             return err;
         }

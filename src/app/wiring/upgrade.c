@@ -244,3 +244,20 @@ int upgrade_peer(int fd)
     socklen_t len = sizeof(who);
     return getsockopt(fd, SOL_SOCKET, SO_PEERCRED, &who, &len) == 0 ? (int)who.pid : 0;
 }
+
+enum err upgrade_to_self(const char *dir, struct err_note *note)
+{
+    struct upgrade_message message = {0};
+    int fd = -1;
+    ssize_t len = readlink("/proc/self/exe", message.text, sizeof(message.text) - 1);
+    enum err err = len > 0 ? upgrade_connect(dir, &fd, note) : ERR_IO;
+    if (err != ERR_OK) {
+        return err;
+    }
+    upgrade_say(fd, UPGRADE_START, message.text);
+    err = upgrade_hear(fd, &message);
+    (void)close(fd);
+    bool done = err == ERR_OK && message.word == UPGRADE_STARTED;
+    return err_note_set(note, done ? ERR_OK : ERR_REFUSED, "%s",
+                        err == ERR_OK ? message.text : "the server has ended");
+}

@@ -68,6 +68,10 @@ void upgrade_say_free(int fd, const int *sockets, size_t count, int spawner);
 /* Sockets that come with it are handed to net_listen (net_hand). ERR_CLOSED: the other side has
  * ended, or said something else than a message. */
 ERR_CHECKED enum err upgrade_hear(int fd, struct upgrade_message *ret_message);
+/* Has the server on dir replaced by the program that this process runs. The note is the server's
+ * sentence, also after ERR_OK. ERR_REFUSED: the new one does not serve. Others as
+ * upgrade_connect. */
+ERR_CHECKED enum err upgrade_to_self(const char *dir, struct err_note *note);
 /* The process at the other end; 0: not known. */
 int upgrade_peer(int fd);
 

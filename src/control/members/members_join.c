@@ -147,6 +147,57 @@ static bool refuse_removed(struct members *members, uint64_t ticket,
     return removed.node != 0;
 }
 
+struct looking {
+    struct node_reading reading;
+    uint64_t storage_id;
+    struct peers_look look;
+};
+
+static enum err write_seen(void *context, const struct member *member)
+{
+    struct looking *looking = context;
+    struct peers_look *look = &looking->look;
+    if (member->state == MEMBER_LEFT) {
+        bool was_it = looking->storage_id != 0 && member->storage_id == looking->storage_id;
+        look->removed = was_it && member->boot_count > 0 ? member->node : look->removed;
+    } else if (look->count < RAFT_MEMBERS_MAX) {
+        struct peers_seen *seen = &look->members[look->count++];
+        *seen = (struct peers_seen){
+            .id = member->node, .storage_id = member->storage_id, .boot_count = member->boot_count};
+        (void)snprintf(seen->name, sizeof(seen->name), "%.*s", BYTES_PRINT(member->name));
+        (void)snprintf(seen->addr, sizeof(seen->addr), "%.*s", BYTES_PRINT(member->peer_address));
+    }
+    return ERR_OK;
+}
+
+static void on_looked(struct node_reading *reading, enum err err,
+                      const struct node_snapshot *snapshot)
+{
+    struct looking *looking = CONTAINER_OF(reading, struct looking, reading);
+    if (err != ERR_OK || member_each_row(snapshot->txn, write_seen, looking) != ERR_OK) {
+        looking->look.leader = 0; /* nobody joins by it just now */
+    }
+}
+
+static void answer_look(struct members *members, uint64_t ticket, uint64_t storage_id)
+{
+    struct looking looking = {.reading = {.done = on_looked}, .storage_id = storage_id};
+    struct node_call call = members_call(members);
+    node_status_get(members->edge, &members->status);
+    looking.look.cluster_id = members->status.cluster_id;
+    looking.look.leader = members->status.meta.leader;
+    looking.look.level = node_level(members->node);
+    looking.look.wall_ms = loop_wall_clock();
+    (void)snprintf(looking.look.version, sizeof(looking.look.version), "%s", members->version);
+    enum err err = node_read(members->edge, &call, NODE_STALE, &looking.reading);
+    CHECK(err == ERR_OK);
+    struct buf body;
+    buf_init(&body, PEERS_JOINED_BYTES_MAX);
+    peers_look_encode(&looking.look, &body);
+    answer(members, ticket, &body);
+    buf_done(&body);
+}
+
 /* Its own machine alone would reach it. */
 static bool is_out_of_reach(const struct members *members, const struct net_addr *addr)
 {
@@ -214,7 +265,13 @@ static void on_frame(struct node_frame_handler *handler, raft_node_id from, stru
     if (from != 0 || !reader_ok(&r)) {
         return; /* no question of this module's connections */
     }
-    if (peers_join_ask_decode(read_raw(&r, reader_left(&r)), &ask) != ERR_OK) {
+    struct bytes question = read_raw(&r, reader_left(&r));
+    uint64_t storage_id = 0;
+    if (peers_look_ask_decode(question, &storage_id)) {
+        answer_look(members, ticket, storage_id);
+        return;
+    }
+    if (peers_join_ask_decode(question, &ask) != ERR_OK) {
         refuse(members, ticket, PEERS_JOIN_REFUSED,
                "the question is malformed, or of another version");
         return;

@@ -51,6 +51,9 @@ ERR_CHECKED enum err secret_parse(struct bytes text, struct secret *ret_secret,
 /* A key for one use: HKDF-SHA256 (RFC 5869) without salt, the label as info. size: at most 64. */
 void secret_derive(const struct secret *secret, const char *label, uint8_t *ret_key, size_t size);
 
+/* The text of a secret file. Errors as secret_parse; the ring is to be forgotten after one, too. */
+ERR_CHECKED enum err secret_ring_parse(struct bytes text, struct secret_ring *ring,
+                                       struct err_note *note);
 /* Reads a secret file. Refused with ERR_DENIED: others than its user may read or write it, it
  * belongs to somebody else, or it is no plain file. ERR_NOT_FOUND, ERR_BAD_INPUT, ERR_CORRUPT,
  * ERR_IO; the note names the file and the remedy. */

@@ -63,8 +63,9 @@ static enum err read_text(int fd, const char *path, struct buf *to, struct err_n
 }
 
 /* Editors may have left a byte order mark, other line ends and empty lines. */
-static enum err parse_lines(struct bytes text, struct secret_ring *ring, struct err_note *note)
+enum err secret_ring_parse(struct bytes text, struct secret_ring *ring, struct err_note *note)
 {
+    *ring = (struct secret_ring){0};
     text = bytes_from(text, bytes_has_prefix(text, BYTES_LITERAL("\xef\xbb\xbf")) ? 3 : 0);
     while (text.len > 0) {
         size_t end = bytes_find(text, '\n');
@@ -106,7 +107,7 @@ enum err secret_file_read(const char *path, struct secret_ring *ret_ring, struct
         err = read_text(fd, path, &text, note);
     }
     if (err == ERR_OK) {
-        err = parse_lines(buf_bytes(&text), &ring, note);
+        err = secret_ring_parse(buf_bytes(&text), &ring, note);
         if (err != ERR_OK) {
             (void)err_note_wrap(note, err, "secret file %.120s", path);
         }

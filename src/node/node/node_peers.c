@@ -15,6 +15,7 @@
 #include "check/check.h"
 #include "log/log.h"
 #include "mem/mem.h"
+#include "node/node_book.h"
 #include "node/node_priv.h"
 #include "text/text.h"
 
@@ -104,6 +105,18 @@ static enum err decode(struct bytes text, struct node_peers *ret_peers)
     return ERR_OK;
 }
 
+enum err node_book_read(struct disk *disk, struct node_peers *peers, struct err_note *note)
+{
+    struct buf text;
+    buf_init(&text, FILE_BYTES_MAX);
+    enum err err = disk_read_all(disk, PEERS_NAME, &text, note);
+    if (err == ERR_OK) {
+        err = decode(buf_bytes(&text), peers);
+    }
+    buf_done(&text);
+    return err;
+}
+
 enum err node_peers_open(struct node *node, struct err_note *note)
 {
     struct node_peers_file *file = mem_alloc(sizeof(*file));
@@ -111,12 +124,9 @@ enum err node_peers_open(struct node *node, struct err_note *note)
     buf_init(&file->text, FILE_BYTES_MAX);
     buf_init(&file->book, FILE_BYTES_MAX);
     node->peers_file = file;
-    enum err err = disk_read_all(disk_loop_base(node->disk), PEERS_NAME, &file->text, note);
+    enum err err = node_book_read(disk_loop_base(node->disk), &file->peers, note);
     if (err == ERR_NOT_FOUND) {
         return ERR_OK;
-    }
-    if (err == ERR_OK) {
-        err = decode(buf_bytes(&file->text), &file->peers);
     }
     if (err == ERR_OK) {
         node_tell_address(node, &file->peers);

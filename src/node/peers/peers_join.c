@@ -13,6 +13,7 @@
 
 enum {
     JOIN_VERSION = 1,
+    LOOK_VERSION = 2,
     RETRY_MS = 250
 };
 
@@ -104,6 +105,72 @@ static bool welcome_decode(struct reader *r, struct peers_join_answer *ret_answe
     return ok && reader_left(r) == 0;
 }
 
+bool peers_look_ask_decode(struct bytes body, uint64_t *ret_storage_id)
+{
+    struct reader r = reader_of(body);
+    uint8_t version = read_u8(&r);
+    uint64_t storage_id = read_u64(&r);
+    if (!reader_ok(&r) || version != LOOK_VERSION) {
+        return false;
+    }
+    *ret_storage_id = storage_id;
+    return true;
+}
+
+void peers_look_encode(const struct peers_look *look, struct buf *to)
+{
+    struct writer w = writer_of(to);
+    write_u8(&w, JOIN_VERSION);
+    write_u8(&w, PEERS_JOIN_WELCOME);
+    write_u64(&w, look->cluster_id);
+    write_u64(&w, look->wall_ms);
+    write_u32(&w, look->level);
+    write_u32(&w, look->leader);
+    write_u32(&w, look->removed);
+    write_blob(&w, bytes_of_str(look->version));
+    write_u16(&w, (uint16_t)look->count);
+    for (uint32_t i = 0; i < look->count; i++) {
+        write_u32(&w, look->members[i].id);
+        write_u64(&w, look->members[i].storage_id);
+        write_u64(&w, look->members[i].boot_count);
+        write_blob(&w, bytes_of_str(look->members[i].name));
+        write_blob(&w, bytes_of_str(look->members[i].addr));
+    }
+    CHECK(w.err == ERR_OK);
+}
+
+/* It is shown to people. */
+static bool read_shown(struct reader *r, char *dest, size_t size)
+{
+    struct bytes text = read_blob(r, size - 1);
+    if (!reader_ok(r) || bytes_to_cstr(text, dest, size) != ERR_OK) {
+        return false;
+    }
+    text_hide_controls((uint8_t *)dest, text.len);
+    return true;
+}
+
+static bool look_decode(struct reader *r, struct peers_look *look)
+{
+    look->cluster_id = read_u64(r);
+    look->wall_ms = read_u64(r);
+    look->level = read_u32(r);
+    look->leader = read_u32(r);
+    look->removed = read_u32(r);
+    bool ok = read_shown(r, look->version, sizeof(look->version));
+    look->count = read_u16(r);
+    ok = ok && reader_ok(r) && look->count <= RAFT_MEMBERS_MAX;
+    for (uint32_t i = 0; i < look->count && ok; i++) {
+        struct peers_seen *seen = &look->members[i];
+        seen->id = read_u32(r);
+        seen->storage_id = read_u64(r);
+        seen->boot_count = read_u64(r);
+        ok = read_shown(r, seen->name, sizeof(seen->name)) &&
+             read_shown(r, seen->addr, sizeof(seen->addr));
+    }
+    return ok;
+}
+
 /* ---- the side that is asked ------------------------------------------------------------------ */
 
 void peers_join_receive(struct peers_conn *conn, struct bytes body)
@@ -135,7 +202,8 @@ void peers_answer_join(struct peers *peers, uint64_t ticket, struct bytes body)
 
 struct peers_asker {
     struct buf ask;
-    struct peers_join_answer *answer;
+    struct peers_join_answer *answer; /* one of the two is NULL */
+    struct peers_look *look;
     struct err_note *note;
     bool ended; /* this attempt */
     enum err err;
@@ -170,6 +238,9 @@ void peers_join_answered(struct peers_conn *conn, uint8_t kind, struct bytes bod
         ended(asker, ERR_DENIED, text);
     } else if (read_u8(&r) != JOIN_VERSION) {
         ended(asker, ERR_DENIED, "it answers in another version of the protocol");
+    } else if (asker->look != NULL) {
+        bool knows = read_u8(&r) == PEERS_JOIN_WELCOME && look_decode(&r, asker->look);
+        ended(asker, knows ? ERR_OK : ERR_UNSUPPORTED, knows ? "" : "its program is older");
     } else {
         uint8_t status = read_u8(&r);
         *asker->answer = (struct peers_join_answer){0};
@@ -239,25 +310,51 @@ static void ask_all(struct peers *peers, struct peers_asker *asker,
     }
 }
 
-enum err peers_join(const struct peers_join_cfg *cfg, struct peers_join_answer *ret_answer,
-                    struct err_note *note)
+static enum err run_asker(const struct peers_join_cfg *cfg, struct peers_asker *asker)
 {
     CHECK(cfg->addr_count > 0);
     struct loop *loop = NULL;
     /* A loop of its own: the node's belong to their threads from the first turn on. */
     struct loop_config loop_cfg = {.backend = LOOP_BACKEND_EPOLL, .recv_chunks = 2};
-    enum err err = loop_new(&loop_cfg, &loop, note);
+    enum err err = loop_new(&loop_cfg, &loop, asker->note);
     if (err != ERR_OK) {
         return err;
     }
     struct peers *peers = peers_alloc(loop, &(struct peers_cfg){.secret = cfg->secret});
-    struct peers_asker asker = {.answer = ret_answer, .note = note, .err = ERR_TIMEOUT};
-    buf_init(&asker.ask, PEERS_HELLO_BYTES_MAX);
-    ask_encode(&cfg->ask, &asker.ask);
-    ask_all(peers, &asker, cfg);
-    buf_done(&asker.ask);
+    asker->err = ERR_TIMEOUT;
+    ask_all(peers, asker, cfg);
     tls_context_free(peers->tls);
     mem_free(peers);
     loop_free(loop);
-    return asker.err;
+    return asker->err;
+}
+
+enum err peers_join(const struct peers_join_cfg *cfg, struct peers_join_answer *ret_answer,
+                    struct err_note *note)
+{
+    struct peers_asker asker = {.answer = ret_answer, .note = note};
+    buf_init(&asker.ask, PEERS_HELLO_BYTES_MAX);
+    ask_encode(&cfg->ask, &asker.ask);
+    enum err err = run_asker(cfg, &asker);
+    buf_done(&asker.ask);
+    return err;
+}
+
+enum err peers_look(const struct secret_ring *secret, const struct net_addr *addr,
+                    uint64_t storage_id, struct peers_look *ret_look, struct err_note *note)
+{
+    const struct peers_join_cfg cfg = {.secret = secret, .addrs = addr, .addr_count = 1};
+    struct peers_look look = {0};
+    struct peers_asker asker = {.look = &look, .note = note};
+    buf_init(&asker.ask, PEERS_HELLO_BYTES_MAX);
+    struct writer w = writer_of(&asker.ask);
+    write_u8(&w, LOOK_VERSION);
+    write_u64(&w, storage_id);
+    CHECK(w.err == ERR_OK);
+    enum err err = run_asker(&cfg, &asker);
+    buf_done(&asker.ask);
+    if (err == ERR_OK) {
+        *ret_look = look;
+    }
+    return err;
 }

@@ -11,7 +11,15 @@
  *                    count x (node u32, address blob)
  *           else:    the reason as text
  *
- * Asking twice gives the same answer: the member table knows the directory by its storage id. */
+ * Asking twice gives the same answer: the member table knows the directory by its storage id.
+ *
+ * A look changes nothing, and needs no leader. The released program refuses it as malformed.
+ *
+ *   JOIN    version u8 = 2 | storage id u64, 0: none
+ *   JOINED  version u8 = 1 | status u8 = 0 | cluster id u64 | wall clock, ms u64 | level u32 |
+ *           leader u32 | removed u32 | version blob | count u16 |
+ *           count x (node u32, storage id u64, boot count u64, name blob, address blob) |
+ *           what later programs add */
 #ifndef PEERS_PEERS_JOIN_H
 #define PEERS_PEERS_JOIN_H
 
@@ -71,5 +79,35 @@ struct peers_join_cfg {
  * last, and where. */
 ERR_CHECKED enum err peers_join(const struct peers_join_cfg *cfg,
                                 struct peers_join_answer *ret_answer, struct err_note *note);
+
+/* What a member knows of its cluster. */
+struct peers_look {
+    uint64_t cluster_id; /* 0: it is not founded yet */
+    clk_ms wall_ms;      /* the member's clock when it answered */
+    uint32_t level;      /* in force */
+    raft_node_id leader; /* 0: it knows of none */
+    /* Who had the disk that was asked about, and was removed; 0: nobody. */
+    raft_node_id removed;
+    char version[PEERS_NAME_MAX]; /* of its program */
+    uint32_t count;
+
+    struct peers_seen {
+        raft_node_id id;
+        uint64_t storage_id;
+        uint64_t boot_count; /* 0: it has asked to join, and never come */
+        char name[PEERS_NAME_MAX];
+        char addr[PEERS_ADDR_TEXT_MAX];
+    } members[RAFT_MEMBERS_MAX]; /* all that were not asked to go */
+};
+
+/* Whether the body of a JOIN is a look. */
+bool peers_look_ask_decode(struct bytes body, uint64_t *ret_storage_id);
+/* Appends, as peers_join_welcome_encode. */
+void peers_look_encode(const struct peers_look *look, struct buf *to);
+/* Asks once; blocks. ERR_UNSUPPORTED: a node with this secret answers, but its program knows no
+ * looks. Others as peers_join; ERR_DENIED is about secrets. */
+ERR_CHECKED enum err peers_look(const struct secret_ring *secret, const struct net_addr *addr,
+                                uint64_t storage_id, struct peers_look *ret_look,
+                                struct err_note *note);
 
 #endif

@@ -1,0 +1,88 @@
+/* flotilla invite, join and doctor: their command lines, and the doctor's report. */
+#include "cli/cli_site.h"
+
+#include "cli/cli_priv.h"
+#include "doctor/doctor.h"
+#include "join/join.h"
+#include "site/site.h"
+#include "text/text.h"
+
+#include <stdio.h>
+#include <string.h>
+
+static const struct join_options JOIN_DEFAULTS = {.config = SITE_SETTINGS, .timeout_s = 60};
+static const char *const VERDICT_NAMES[DOCTOR_VERDICT_COUNT] = {"ok", "unseen", "warn", "fail"};
+
+int cli_invite(const struct cli_call *call)
+{
+    struct join_options options = JOIN_DEFAULTS;
+    struct flag_words words;
+    int code = CLIENT_OK;
+    return cli_read(call, &options, 0, 0, &words, &code) ? join_invite(&options) : code;
+}
+
+int cli_join(const struct cli_call *call)
+{
+    struct join_options options = JOIN_DEFAULTS;
+    struct flag_words words;
+    int code = CLIENT_OK;
+    return cli_read(call, &options, 1, 1, &words, &code) ? join_run(&options, words.at[0]) : code;
+}
+
+static int print_findings_json(const struct client *client, const struct doctor_report *report)
+{
+    json_t *rows = json_array();
+    for (size_t i = 0; i < report->count; i++) {
+        const struct doctor_finding *one = &report->at[i];
+        (void)json_array_append_new(rows,
+                                    json_pack("{ssssssssss}", "topic", one->topic, "verdict",
+                                              VERDICT_NAMES[one->verdict], "reason", one->reason,
+                                              "text", one->text, "advice", one->advice));
+    }
+    int code = client_print_json(client, rows);
+    json_decref(rows);
+    return code;
+}
+
+static int print_findings(const struct client *client, const struct doctor_report *report,
+                          const size_t counts[DOCTOR_VERDICT_COUNT])
+{
+    for (size_t i = 0; i < report->count; i++) {
+        const struct doctor_finding *one = &report->at[i];
+        (void)printf("%-6s  %-7s  %s\n", VERDICT_NAMES[one->verdict], one->topic, one->text);
+        if (one->advice[0] != '\0') {
+            (void)printf("%17s-> %s\n", "", one->advice);
+        }
+    }
+    (void)printf("%zu fail, %zu warn, %zu unseen, %zu ok\n", counts[DOCTOR_FAIL],
+                 counts[DOCTOR_WARN], counts[DOCTOR_UNSEEN], counts[DOCTOR_OK]);
+    return client_print(client, bytes_of("", 0));
+}
+
+int cli_doctor(const struct cli_call *call)
+{
+    struct cli_doctor_options options = {.config = SITE_SETTINGS,
+                                         .backups = "/var/backups/flotilla"};
+    const struct client client = {.command = call->title};
+    struct flag_words words;
+    int code = CLIENT_OK;
+    if (!cli_read(call, &options, 0, 0, &words, &code)) {
+        return code;
+    }
+    struct doctor_facts *facts = mem_alloc(sizeof(*facts));
+    struct doctor_report *report = mem_alloc(sizeof(*report));
+    size_t counts[DOCTOR_VERDICT_COUNT] = {0};
+    doctor_measure(options.config, options.backups, facts);
+    doctor_judge(facts, report);
+    for (size_t i = 0; i < report->count; i++) {
+        struct doctor_finding *one = &report->at[i];
+        counts[one->verdict]++;
+        text_hide_controls((uint8_t *)one->text, strlen(one->text));
+        text_hide_controls((uint8_t *)one->advice, strlen(one->advice));
+    }
+    code = options.json ? print_findings_json(&client, report)
+                        : print_findings(&client, report, counts);
+    mem_free(report);
+    mem_free(facts);
+    return code == CLIENT_OK && counts[DOCTOR_FAIL] > 0 ? CLIENT_FAILED : code;
+}

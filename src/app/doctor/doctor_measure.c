@@ -1,0 +1,343 @@
+/* Measuring the node and its cluster: first what takes root, then, as the server's user, what that
+ * one has to be able to. */
+#include "doctor/doctor_priv.h"
+
+#include "client/client.h"
+#include "peers/peers_join.h"
+#include "ports/ports.h"
+#include "process/process.h"
+#include "site/site.h"
+#include "text/text.h"
+#include "tls/tls_expiry.h"
+#include "wiring/probe.h"
+#include "wiring/server.h"
+
+#include <assert.h>
+#include <errno.h>
+#include <poll.h>
+#include <stdio.h>
+#include <string.h>
+#include <sys/stat.h>
+#include <unistd.h>
+
+#define COPY_TEXT(dest, text)                                                                      \
+    (void)snprintf(dest, sizeof(dest), "%.*s", (int)sizeof(dest) - 1, text)
+
+enum {
+    KNOCK_MS = 2000
+};
+
+struct examination {
+    struct doctor_facts *facts;
+    struct site *site;
+    json_t *status; /* NULL: the server does not answer */
+    struct identity identity;
+    struct node_peers book;
+    struct secret_ring ring;
+    struct peers_look look;
+};
+
+/* ---- ports ----------------------------------------------------------------------------------- */
+
+static bool is_left_out(const struct examination *e, const char *name)
+{
+    const json_t *doors = json_object_get(json_object_get(e->status, "node"), "doors_left_out");
+    for (size_t i = 0; i < json_array_size(doors); i++) {
+        if (strcmp(client_text(json_array_get(doors, i), "door"), name) == 0) {
+            return true;
+        }
+    }
+    return false;
+}
+
+static void try_door(const struct examination *e, const struct probe_door *door,
+                     struct doctor_port *port)
+{
+    struct net_addr addr = *door->addr;
+    struct ports_holder holder = {.pid = 0};
+    struct err_note note = {{0}};
+    int udp = -1;
+    bool left_out = is_left_out(e, door->name);
+    port->err = net_settle(&addr, &note);
+    if (port->err == ERR_OK && door->has_udp) {
+        port->err = net_udp_bind(&addr, &udp, &note);
+    }
+    if (udp >= 0) {
+        (void)close(udp);
+    }
+    if (port->err == ERR_IN_USE && ports_find_holder(net_addr_port(&addr), &holder)) {
+        (void)snprintf(port->holder, sizeof(port->holder), "process %d (%s)", holder.pid,
+                       holder.name);
+    }
+    bool is_ours = e->status != NULL ? !left_out : holder.pid != 0 && holder.pid == e->facts->pid;
+    if (is_ours && (port->err == ERR_IN_USE || port->err == ERR_DENIED)) {
+        port->err = ERR_OK;
+    } else if (left_out && port->err == ERR_OK) {
+        port->err = ERR_CLOSED;
+    }
+}
+
+static void measure_exposure(const struct site *site, const struct probe_door *door,
+                             struct doctor_port *port)
+{
+    const struct server_plan *plan = &site->plan;
+    const struct net_addr *at = door->addr;
+    bool is_nats = at == &plan->nats.addr;
+    bool is_plain = at == &plan->http || at == &plan->eureka || at == &plan->loki ||
+                    at == &plan->zookeeper || (is_nats && plan->nats.tls == NATS_TLS_OFF) ||
+                    (at == &plan->nats.websocket && !site->config.nats.websocket_tls);
+    bool is_secure = is_nats || at == &plan->http_tls || at == &plan->eureka_tls ||
+                     at == &plan->loki_tls || at == &plan->zookeeper_tls ||
+                     at == &plan->nats.websocket;
+    port->is_exposed =
+        !net_addr_is_loopback(at) && (is_plain || (is_secure && plan->tls.clients == NULL));
+    port->in_clear = port->is_exposed && is_plain;
+}
+
+static void measure_ports(struct examination *e)
+{
+    static_assert(PROBE_DOORS + 1 <= DOCTOR_PORTS_MAX, "all have room");
+    struct probe_door doors[PROBE_DOORS + 1];
+    struct net_addr peer;
+    enum err err = net_addr_parse(bytes_of_str(e->site->plan.node.peer_addr), &peer);
+    CHECK(err == ERR_OK);
+    probe_doors(&e->site->plan, doors);
+    doors[PROBE_DOORS] = (struct probe_door){.name = "peer-listen", .addr = &peer};
+    for (size_t i = 0; i <= PROBE_DOORS; i++) {
+        if (doors[i].addr->len > 0) {
+            struct doctor_port *port = &e->facts->ports[e->facts->port_count++];
+            COPY_TEXT(port->name, doors[i].name);
+            (void)net_addr_format(doors[i].addr, port->addr);
+            port->is_named = !doors[i].unnamed;
+            try_door(e, &doors[i], port);
+            measure_exposure(e->site, &doors[i], port);
+        }
+    }
+}
+
+/* ---- members --------------------------------------------------------------------------------- */
+
+static void list_members(struct examination *e)
+{
+    struct doctor_cluster *cluster = &e->facts->cluster;
+    const json_t *rows = json_object_get(e->status, "members");
+    const json_t *level = json_object_get(e->status, "level");
+    cluster->has_leader = json_is_true(json_object_get(e->status, "known_leader"));
+    cluster->level = (uint32_t)client_number(level, "level");
+    cluster->level_known = (uint32_t)client_number(level, "known");
+    for (size_t i = 0; i < json_array_size(rows) && cluster->count < DOCTOR_MEMBERS_MAX; i++) {
+        const json_t *row = json_array_get(rows, i);
+        struct doctor_member *member = &cluster->members[cluster->count];
+        if (strcmp(client_text(row, "state"), "left") != 0) {
+            cluster->count++;
+            COPY_TEXT(member->name, client_text(row, "name"));
+            if (member->name[0] == '\0') {
+                (void)snprintf(member->name, sizeof(member->name), "%u",
+                               (unsigned)client_number(row, "id"));
+            }
+            COPY_TEXT(member->addr, client_text(row, "peer_address"));
+            COPY_TEXT(member->version, client_text(row, "version"));
+            member->votes = strcmp(client_text(row, "role"), "voter") == 0;
+            member->is_self =
+                client_number(row, "id") == client_number(json_object_get(e->status, "node"), "id");
+        }
+    }
+    for (uint32_t i = 0; e->status == NULL && i < e->book.count && i < DOCTOR_MEMBERS_MAX; i++) {
+        struct doctor_member *member = &cluster->members[cluster->count++];
+        (void)snprintf(member->name, sizeof(member->name), "%u", e->book.list[i].id);
+        COPY_TEXT(member->addr, e->book.list[i].peer_addr);
+        member->is_self = e->book.list[i].id == e->identity.node_id;
+    }
+}
+
+/* Without the secret one can only see that somebody listens. */
+static enum err knock(const struct net_addr *addr, struct doctor_member *member)
+{
+    struct pollfd wait = {.fd = -1, .events = POLLOUT};
+    int cause = ETIMEDOUT;
+    socklen_t size = sizeof(cause);
+    if (net_socket(addr, &wait.fd) != ERR_OK ||
+        (connect(wait.fd, &addr->sa.any, addr->len) != 0 && errno != EINPROGRESS)) {
+        cause = errno;
+    } else if (poll(&wait, 1, KNOCK_MS) == 1) {
+        (void)getsockopt(wait.fd, SOL_SOCKET, SO_ERROR, &cause, &size);
+    }
+    if (wait.fd >= 0) {
+        (void)close(wait.fd);
+    }
+    return cause == 0 ? ERR_OK
+                      : err_note_set(&member->why, ERR_REFUSED, "%s: %s", member->addr,
+                                     strerrordesc_np(cause));
+}
+
+static enum err look_at_member(struct examination *e, const struct net_addr *addr,
+                               struct doctor_member *member)
+{
+    const clk_ms before = loop_wall_clock();
+    enum err err = peers_look(e->ring.count > 0 ? &e->ring : NULL, addr, 0, &e->look, &member->why);
+    const clk_ms after = loop_wall_clock();
+    if (err != ERR_OK) {
+        return err == ERR_UNSUPPORTED ? ERR_OK : err;
+    }
+    if (e->identity.cluster_id != 0 && e->look.cluster_id != 0 &&
+        e->look.cluster_id != e->identity.cluster_id) {
+        return ERR_MISMATCH;
+    }
+    const clk_ms there = e->look.wall_ms;
+    member->has_skew = true;
+    member->skew_ms = there > after    ? (int64_t)(there - after)
+                      : there < before ? -(int64_t)(before - there)
+                                       : 0;
+    COPY_TEXT(member->version, e->look.version);
+    return ERR_OK;
+}
+
+static void measure_members(struct examination *e)
+{
+    bool may_look = e->ring.count > 0 || e->site->config.secret_file == NULL;
+    list_members(e);
+    for (size_t i = 0; i < e->facts->cluster.count; i++) {
+        struct doctor_member *member = &e->facts->cluster.members[i];
+        struct net_addr addr;
+        if (member->is_self) {
+            continue;
+        }
+        if (net_addr_parse(bytes_of_str(member->addr), &addr) != ERR_OK) {
+            member->err = err_note_set(&member->why, ERR_NOT_FOUND, "its address is not known");
+        } else {
+            member->err = may_look ? look_at_member(e, &addr, member) : knock(&addr, member);
+        }
+    }
+}
+
+/* ---- secret, certificates, tokens ------------------------------------------------------------ */
+
+static void measure_secret_file(struct examination *e)
+{
+    struct doctor_secret *secret = &e->facts->secret;
+    struct stat file = {0};
+    if (e->site->config.secret_file != NULL) {
+        COPY_TEXT(secret->path, e->site->secret_path);
+        secret->stat_err = stat(e->site->secret_path, &file) == 0 ? ERR_OK : err_from_errno(errno);
+        secret->mode = file.st_mode & 07777;
+        secret->owner = file.st_uid;
+        secret->server_user = e->site->owner;
+    }
+}
+
+static void measure_certificates(struct examination *e)
+{
+    struct doctor_facts *facts = e->facts;
+    const char *list = e->site->config.tls_certificate;
+    struct bytes rest = bytes_of_str(list != NULL ? list : "");
+    char path[PATH_MAX];
+    for (struct bytes one; list != NULL && facts->certificate_count < DOCTOR_CERTIFICATES_MAX &&
+                           text_next_item(&rest, &one);) {
+        struct doctor_certificate *certificate = &facts->certificates[facts->certificate_count++];
+        (void)snprintf(path, sizeof(path), "%.*s", BYTES_PRINT(one));
+        COPY_TEXT(certificate->path, path);
+        certificate->err = tls_expiry(path, &certificate->left_s, &certificate->why);
+    }
+}
+
+static void measure_as_server(struct examination *e)
+{
+    const struct site *site = e->site;
+    struct tls_context *context = NULL;
+    struct err_note note = {{0}};
+    if (site->config.secret_file != NULL) {
+        enum err err = secret_file_read(site->secret_path, &e->ring, &e->facts->secret.why);
+        e->facts->secret.is_usable = err == ERR_OK ? DOCTOR_YES : DOCTOR_NO;
+    }
+    if (site->plan.tls.certificate != NULL && site->plan.tls.key != NULL &&
+        tls_context_open(&site->plan.tls, &context, &note) != ERR_OK) {
+        e->facts->tls_why = note;
+    }
+    tls_context_free(context);
+}
+
+/* Asked without a token: what is seen is what a stranger gets. */
+static void measure_tokens(struct examination *e)
+{
+    json_t *access = NULL;
+    uint16_t status = e->status != NULL ? site_ask(e->site, "/v1/flotilla/access", &access) : 0;
+    bool is_on = json_is_true(json_object_get(access, "on"));
+    if (status == 403) {
+        json_t *members = NULL; /* with "default: allow" only tokens themselves are refused */
+        status = site_ask(e->site, "/v1/flotilla/members", &members);
+        json_decref(members);
+        is_on = true;
+    }
+    e->facts->tokens = status == 403 ? DOCTOR_YES : status == 200 ? DOCTOR_NO : DOCTOR_NOT_SEEN;
+    e->facts->serves_all = is_on || e->site->config.insecure_clients;
+    json_decref(access);
+}
+
+/* ---- all of it ------------------------------------------------------------------------------- */
+
+/* Another node may have the address of this one's API. */
+static void ask_status(struct examination *e)
+{
+    struct err_note note = {{0}};
+    char own[17];
+    if (site_identity(e->site, &e->identity, &e->book, &note) != ERR_OK) {
+        e->identity = (struct identity){0};
+    }
+    (void)site_ask(e->site, "/v1/flotilla/status", &e->status);
+    const char *disk = client_text(json_object_get(e->status, "node"), "storage_id");
+    text_hex64(e->identity.storage_id, own);
+    if (disk[0] == '\0' || (e->identity.storage_id != 0 && strcmp(disk, own) != 0)) {
+        json_decref(e->status);
+        e->status = NULL;
+    }
+}
+
+static void measure_node(struct examination *e)
+{
+    struct doctor_facts *facts = e->facts;
+    const struct site *site = e->site;
+    struct err_note note = {{0}};
+    ask_status(e);
+    facts->answers = e->status != NULL;
+    facts->has_unit = site->has_unit;
+    facts->pid = site->unit_pid != 0 ? site->unit_pid : site_holder(site);
+    doctor_measure_limits(facts->pid, &facts->limits);
+    if (e->status != NULL) {
+        const char *backend = client_text(json_object_get(e->status, "node"), "backend");
+        facts->limits.uring = strcmp(backend, "io_uring") == 0 ? DOCTOR_YES : DOCTOR_NO;
+    }
+    facts->limits.wants_epoll = site->plan.node.loop_backend == (int)LOOP_BACKEND_EPOLL;
+    facts->limits.runs_services = !text_is_off(bytes_of_str(site->config.fleet.on));
+    measure_ports(e);
+    measure_secret_file(e);
+    measure_certificates(e);
+    measure_tokens(e);
+    if (process_become_owner(site->config.data, PROCESS_KEEP_NOTHING, &note) == ERR_OK &&
+        geteuid() == site->owner) {
+        measure_as_server(e);
+    }
+    doctor_measure_disk(site->config.data, &facts->disk);
+    facts->disk.is_short =
+        json_is_true(json_object_get(json_object_get(e->status, "disk"), "short"));
+    measure_members(e);
+}
+
+void doctor_measure(const char *settings, const char *backups, struct doctor_facts *facts)
+{
+    struct examination *e = mem_alloc(sizeof(*e));
+    e->facts = facts;
+    COPY_TEXT(facts->settings, settings);
+    COPY_TEXT(facts->version, SERVER_VERSION);
+    facts->clock_is_synced = doctor_measure_clock();
+    doctor_measure_backups(backups, &facts->backups);
+    facts->settings_err = site_open(settings, &e->site, &facts->settings_why);
+    if (facts->settings_err == ERR_OK) {
+        measure_node(e);
+    } else {
+        doctor_measure_limits(0, &facts->limits);
+    }
+    secret_forget(&e->ring);
+    json_decref(e->status);
+    site_free(e->site);
+    mem_free(e);
+}

@@ -1,0 +1,311 @@
+/* flotilla join: checks, then stops the server, clears its directory, writes secret and settings,
+ * starts it, and waits. In this order a machine that starts in between runs its old node, or none,
+ * or an empty one, or joins. */
+#include "join/join.h"
+
+#include "file/file.h"
+#include "join/join_priv.h"
+
+#include <stdio.h>
+#include <string.h>
+#include <unistd.h>
+
+/* A member is useful at once; votes and replicas follow by themselves. */
+#define SETTLING CLK_S(15)
+
+/* ---- checks ---------------------------------------------------------------------------------- */
+
+/* A copy that was brought here may be anybody's, and of any mode. */
+static enum err read_given_secret(const char *path, struct secret_ring *ring, struct err_note *note)
+{
+    struct buf text;
+    enum err err = ERR_OK;
+    bool is_input = strcmp(path, "-") == 0;
+    buf_init(&text, SECRET_FILE_BYTES_MAX);
+    if (is_input && isatty(STDIN_FILENO) == 1) {
+        const char *typed = getpass("The cluster's secret: ");
+        err = buf_append(&text, bytes_of_str(typed != NULL ? typed : ""));
+    } else {
+        err = is_input ? file_read_fd(STDIN_FILENO, &text, note) : file_read(path, &text, note);
+    }
+    if (err == ERR_OK && secret_ring_parse(buf_bytes(&text), ring, note) != ERR_OK) {
+        err = err_note_set(note, ERR_BAD_INPUT, "this is no secret, or not all of one");
+    }
+    buf_done(&text);
+    return err == ERR_OK ? err : err_note_wrap(note, err, "--secret-file %s", path);
+}
+
+static int take_secret(struct join_work *work)
+{
+    const char *given = work->options->secret_file;
+    struct secret_ring present = {0};
+    struct err_note note = {{0}};
+    enum err err = site_secret_read(work->site, given == NULL ? &work->ring : &present, &note);
+    secret_forget(&present);
+    if (err != ERR_OK && err != ERR_NOT_FOUND) {
+        return join_fail(work, CLIENT_FAILED, "%s: take that file away", note.text);
+    }
+    if (given != NULL) {
+        err = read_given_secret(given, &work->ring, &note);
+    }
+    return err == ERR_OK ? CLIENT_OK
+                         : join_fail(work, CLIENT_USAGE,
+                                     "%s: give --secret-file with a copy of the file that "
+                                     "\"flotilla invite\" names on a member",
+                                     note.text);
+}
+
+/* A member of the released program tells nothing: what this node knows of it has to do. */
+static void guess_look(struct join_work *work, const char *member, const struct identity *identity,
+                       const struct node_peers *book)
+{
+    work->look = (struct peers_look){.level = LEVEL_FIRST, .leader = 1};
+    for (uint32_t i = 0; i < book->count; i++) {
+        if (strcmp(book->list[i].peer_addr, member) == 0) {
+            work->look.cluster_id = identity->cluster_id;
+        }
+    }
+}
+
+static int look_at_cluster(struct join_work *work, const struct net_addr *member,
+                           struct identity *ret_identity)
+{
+    struct node_peers *book = mem_alloc(sizeof(*book));
+    struct err_note note = {{0}};
+    char text[NET_ADDR_TEXT_MAX];
+    if (site_identity(work->site, ret_identity, book, &note) != ERR_OK) {
+        *ret_identity = (struct identity){0}; /* whether there is data, site_use says */
+    }
+    enum err err = peers_look(&work->ring, member, ret_identity->storage_id, &work->look, &note);
+    if (err == ERR_UNSUPPORTED) {
+        guess_look(work, net_addr_format(member, text), ret_identity, book);
+    }
+    mem_free(book);
+    if (err == ERR_DENIED) {
+        return join_fail(work, CLIENT_FAILED,
+                         "%s: run \"flotilla invite\" there, which names its address and the file "
+                         "with its secret",
+                         note.text);
+    }
+    return err == ERR_OK || err == ERR_UNSUPPORTED
+               ? CLIENT_OK
+               : join_fail(work, CLIENT_UNREACHABLE,
+                           "%s: run \"flotilla invite\" there, which opens the port and names the "
+                           "address; if it has, let TCP port %u through the firewalls",
+                           note.text, net_addr_port(member));
+}
+
+static int choose_way(struct join_work *work, const struct net_addr *member)
+{
+    struct net_addr found = join_present_address(work);
+    char text[NET_ADDR_TEXT_MAX];
+    (void)net_addr_format(member, text);
+    if (work->options->peer_listen == NULL && net_addr_is_loopback(&found) &&
+        net_addr_toward(member, &found) != ERR_OK) {
+        return join_fail(work, CLIENT_UNREACHABLE, "this machine has no route to %s", text);
+    }
+    int code = join_choose_own(work, &found);
+    if (code == CLIENT_OK && net_addr_is_loopback(&work->own) && !net_addr_is_loopback(member)) {
+        return join_fail(work, CLIENT_USAGE,
+                         "%s does not reach this machine at %s: leave --peer-listen out", text,
+                         work->own_text);
+    }
+    return code;
+}
+
+/* ret_keep: there is something to be kept. */
+static int check_use(const struct join_work *work, bool *ret_keep)
+{
+    const char *data = work->site->config.data;
+    const char *use = site_is_half_cleared(work->site) ? NULL : site_use(work->site);
+    *ret_keep = use != NULL || work->options->move_aside;
+    return use == NULL || work->options->move_aside
+               ? CLIENT_OK
+               : join_fail(
+                     work, CLIENT_FAILED,
+                     "the node of this machine has %s, and one that joins begins empty.\n"
+                     "With --move-aside its services end, and its files move to %s/aside-TIME."
+                     "\nOr let the others join this one: flotilla invite",
+                     use, data);
+}
+
+static int check_stoppable(const struct join_work *work)
+{
+    long holder = site_holder(work->site);
+    return holder == 0 || work->site->unit_pid != 0
+               ? CLIENT_OK
+               : join_fail(work, CLIENT_FAILED,
+                           "all fits, but process %ld runs on %s, and no unit of systemd runs it: "
+                           "stop it, and run this command again",
+                           holder, work->site->config.data);
+}
+
+/* ---- the change ------------------------------------------------------------------------------ */
+
+/* Until it was stopped the node may have been used, or may have joined by an earlier attempt. */
+static int clear_stopped(const struct join_work *work, uint64_t storage_before)
+{
+    struct node_peers *book = mem_alloc(sizeof(*book));
+    struct identity identity;
+    struct err_note note = {{0}};
+    char kept[PATH_MAX];
+    bool keep = false;
+    bool has_joined = site_identity(work->site, &identity, book, &note) == ERR_OK &&
+                      identity.storage_id != storage_before && identity.cluster_id != 0 &&
+                      identity.cluster_id == work->look.cluster_id;
+    mem_free(book);
+    int code = has_joined ? CLIENT_OK : check_use(work, &keep);
+    if (has_joined || code != CLIENT_OK) {
+        return code;
+    }
+    if (site_clear(work->site, keep, kept, &note) != ERR_OK) {
+        return join_fail(work, CLIENT_FAILED, "%s: mend that, and run this command again",
+                         note.text);
+    }
+    if (kept[0] != '\0') {
+        (void)printf("The node that was here is kept in %s.\n", kept);
+    }
+    return CLIENT_OK;
+}
+
+static int replace_node(struct join_work *work, const struct net_addr *member, uint64_t storage_id)
+{
+    char text[NET_ADDR_TEXT_MAX];
+    struct err_note note = {{0}};
+    const struct site_setting settings[] = {
+        {"id", NULL},
+        {"peers", NULL},
+        {"join", net_addr_format(member, text)},
+        {"peer-listen", work->own_text},
+        {"secret-file", work->site->secret_path},
+        {"worker", "true"}, /* the last */
+    };
+    size_t count = sizeof(settings) / sizeof(settings[0]) - (work->options->worker ? 0 : 1);
+    bool keep = false;
+    int code = join_prepare(work, settings, count);
+    code = code == CLIENT_OK ? check_use(work, &keep) : code;
+    code = code == CLIENT_OK ? check_stoppable(work) : code;
+    if (code != CLIENT_OK) {
+        return code;
+    }
+    (void)printf("%s answers and has this secret. This machine joins as %s.\n", text,
+                 work->own_text);
+    if (work->site->has_unit && site_unit_do("stop", &note) != ERR_OK) {
+        return join_fail(work, CLIENT_FAILED, "%s", note.text);
+    }
+    code = clear_stopped(work, storage_id);
+    code = code == CLIENT_OK ? join_write(work) : code;
+    if (code != CLIENT_OK && work->site->unit_pid != 0 && site_unit_do("start", &note) != ERR_OK) {
+        return join_fail(work, code, "%s", note.text);
+    }
+    return code;
+}
+
+/* ---- waiting --------------------------------------------------------------------------------- */
+
+/* The cluster as the new node's status has it. */
+struct join_seen {
+    char name[NODE_NAME_MAX];
+    bool answers;
+    bool is_member;
+    bool is_settled; /* all vote that can, and the data groups are where they shall be */
+    uint32_t nodes;
+    uint32_t voters;
+};
+
+static struct join_seen see_cluster(const struct join_work *work)
+{
+    json_t *status = NULL;
+    struct join_seen seen = {.answers =
+                                 site_ask(work->site, "/v1/flotilla/status", &status) == 200};
+    const json_t *node = json_object_get(status, "node");
+    const json_t *members = json_object_get(status, "members");
+    const json_t *groups = json_object_get(status, "groups");
+    uint32_t willing = 0;
+    (void)snprintf(seen.name, sizeof(seen.name), "%s", client_text(node, "name"));
+    for (size_t i = 0; i < json_array_size(members); i++) {
+        const json_t *member = json_array_get(members, i);
+        const char *role = client_text(member, "role");
+        if (role[0] != '\0' && strcmp(role, "none") != 0) {
+            seen.nodes++;
+            seen.voters += strcmp(role, "voter") == 0 ? 1 : 0;
+            willing += strcmp(client_text(member, "wish"), "voter") == 0 ? 1 : 0;
+            seen.is_member =
+                seen.is_member || client_number(member, "id") == client_number(node, "id");
+        }
+    }
+    seen.is_member = seen.is_member && json_is_true(json_object_get(status, "known_leader"));
+    seen.is_settled = (seen.voters + 2 > willing || seen.voters >= 5) &&
+                      client_number(groups, "settled") == client_number(groups, "count");
+    json_decref(status);
+    return seen;
+}
+
+static int await_membership(struct join_work *work)
+{
+    struct join_seen seen = see_cluster(work);
+    while (!seen.is_member && join_pause(work)) {
+        seen = see_cluster(work);
+    }
+    if (!seen.answers) {
+        return join_fail(work, CLIENT_FAILED, "the server does not start: %s says why",
+                         work->site->has_unit ? "journalctl -u flotilla" : "its log");
+    }
+    if (!seen.is_member) {
+        return join_fail(
+            work, CLIENT_FAILED,
+            "the server runs, but hears of no leader yet. The members dial it at %s: "
+            "let them through the firewalls, or see \"flotilla status\" on one of them. "
+            "It goes on trying, and this command waits again",
+            work->own_text);
+    }
+    work->until = loop_clock() + SETTLING;
+    while (!seen.is_settled && join_pause(work)) {
+        struct join_seen next = see_cluster(work);
+        seen = next.is_member ? next : seen;
+    }
+    struct err_note bears;
+    join_bears(seen.nodes, seen.voters, &bears);
+    (void)printf("This machine is the member %s.\n%s.\n%s", seen.name, bears.text,
+                 seen.is_settled ? ""
+                                 : "Data is still being copied, and until then it may bear less: "
+                                   "flotilla groups ls, flotilla members ls\n");
+    return CLIENT_OK;
+}
+
+static int join_cluster(struct join_work *work, const char *address)
+{
+    struct net_addr member;
+    struct identity identity = {0};
+    struct err_note note = {{0}};
+    int code = join_read_address(work, address, SITE_PEER_PORT, &member);
+    code = code == CLIENT_OK ? take_secret(work) : code;
+    code = code == CLIENT_OK ? choose_way(work, &member) : code;
+    code = code == CLIENT_OK ? look_at_cluster(work, &member, &identity) : code;
+    if (code != CLIENT_OK) {
+        return code;
+    }
+    const char *name = work->site->config.name;
+    const struct join_self self = {.cluster_id = identity.cluster_id,
+                                   .storage_id = identity.storage_id,
+                                   .name = name != NULL ? name : "",
+                                   .addr = work->own_text,
+                                   .move_aside = work->options->move_aside};
+    enum err err = join_judge(&self, &work->look, &note);
+    if (err == ERR_EXISTS) {
+        (void)snprintf(work->own_text, sizeof(work->own_text), "%.*s", NET_ADDR_TEXT_MAX - 1,
+                       work->site->plan.node.peer_addr);
+        (void)printf("This machine has joined before: nothing is changed.\n");
+    } else {
+        code = err == ERR_OK ? replace_node(work, &member, identity.storage_id)
+                             : join_fail(work, CLIENT_FAILED, "%s", note.text);
+    }
+    bool runs = false;
+    code = code == CLIENT_OK ? join_start(work, &runs) : code;
+    return code == CLIENT_OK && runs ? await_membership(work) : code;
+}
+
+int join_run(const struct join_options *options, const char *address)
+{
+    return join_work_run("flotilla join", options, join_cluster, address);
+}

@@ -1,0 +1,180 @@
+/* flotilla invite: a node gets a secret and an address at which other machines reach it. A running
+ * server is replaced as in an upgrade, so its gateway goes on. */
+#include "join/join_priv.h"
+
+#include "wiring/upgrade.h"
+
+#include <ifaddrs.h>
+#include <net/if.h>
+#include <stdio.h>
+#include <string.h>
+#include <unistd.h>
+
+enum {
+    OFFERED_MAX = 16
+};
+
+/* Those of this family that other machines may reach. */
+static size_t list_addresses(const struct ifaddrs *all, int family, struct net_addr *ret_addrs)
+{
+    size_t count = 0;
+    for (const struct ifaddrs *at = all; at != NULL && count < OFFERED_MAX; at = at->ifa_next) {
+        if (at->ifa_addr == NULL || at->ifa_addr->sa_family != family ||
+            (at->ifa_flags & (IFF_RUNNING | IFF_LOOPBACK)) != IFF_RUNNING) {
+            continue;
+        }
+        struct net_addr addr = {.len = family == AF_INET ? sizeof(addr.sa.v4) : sizeof(addr.sa.v6)};
+        memcpy(&addr.sa, at->ifa_addr, addr.len);
+        if (family == AF_INET || !IN6_IS_ADDR_LINKLOCAL(&addr.sa.v6.sin6_addr)) {
+            ret_addrs[count++] = addr;
+        }
+    }
+    return count;
+}
+
+/* Of several one may face the whole world: then a person chooses. */
+static int find_only_address(const struct join_work *work, struct net_addr *ret_addr)
+{
+    struct net_addr addrs[OFFERED_MAX];
+    struct ifaddrs *all = NULL;
+    size_t count = 0;
+    if (getifaddrs(&all) == 0) {
+        count = list_addresses(all, AF_INET, addrs);
+        count = count > 0 ? count : list_addresses(all, AF_INET6, addrs);
+        freeifaddrs(all);
+    }
+    if (count == 1) {
+        *ret_addr = addrs[0];
+        return CLIENT_OK;
+    }
+    int code =
+        join_fail(work, CLIENT_USAGE, "this machine has %s: say at which the others reach it",
+                  count == 0 ? "no address but loopback" : "several addresses");
+    for (size_t i = 0; i < count || i == 0; i++) {
+        char ip[NET_IP_TEXT_MAX];
+        (void)fprintf(stderr, "  flotilla invite --peer-listen %s\n",
+                      count > 0 ? net_ip_format(&addrs[i], ip) : "ADDRESS");
+    }
+    return code;
+}
+
+/* Nodes with a secret and those without refuse each other, and those on loopback are out of
+ * reach. */
+static int check_alone(const struct join_work *work)
+{
+    struct node_peers *book = mem_alloc(sizeof(*book));
+    struct identity identity;
+    struct err_note note = {{0}};
+    enum err err = site_identity(work->site, &identity, book, &note);
+    bool has_others = book->count > 1 || work->site->plan.node.peer_count > 1 ||
+                      (err == ERR_NOT_FOUND && work->site->config.join != NULL);
+    mem_free(book);
+    if (err != ERR_OK && err != ERR_NOT_FOUND) {
+        return join_fail(work, CLIENT_FAILED, "%s", note.text);
+    }
+    return has_others
+               ? join_fail(work, CLIENT_FAILED,
+                           "this node has other members, which know it at %s: \"Moving a node\" in "
+                           "docs/operations.md says how it gets another address",
+                           work->site->plan.node.peer_addr)
+               : CLIENT_OK;
+}
+
+static int find_secret(struct join_work *work)
+{
+    struct err_note note = {{0}};
+    enum err err = site_secret_read(work->site, &work->ring, &note);
+    /* A new one would part it from the other nodes, and from the secrets of its services. */
+    if (err == ERR_NOT_FOUND && work->site->config.secret_file != NULL) {
+        return join_fail(work, CLIENT_FAILED,
+                         "%s: put it back, or for a new one take \"secret-file\" out of %s",
+                         note.text, work->site->path);
+    }
+    if (err == ERR_NOT_FOUND) {
+        work->ring.count = 1;
+        secret_make(&work->ring.at[0]);
+        return CLIENT_OK;
+    }
+    return err == ERR_OK ? CLIENT_OK : join_fail(work, CLIENT_FAILED, "%s", note.text);
+}
+
+/* Who joins is told the members' addresses out of their table. */
+static bool is_inviting(struct join_work *work)
+{
+    struct err_note note = {{0}};
+    enum err err = peers_look(&work->ring, &work->own, 0, &work->look, &note);
+    for (uint32_t i = 0; err == ERR_OK && i < work->look.count; i++) {
+        if (strcmp(work->look.members[i].addr, work->own_text) == 0) {
+            return true;
+        }
+    }
+    return err == ERR_UNSUPPORTED;
+}
+
+static int renew_server(const struct join_work *work)
+{
+    struct err_note note = {{0}};
+    enum err err = work->site->unit_pid != 0 ? site_unit_do("reload", &note)
+                                             : upgrade_to_self(work->site->config.data, &note);
+    return err == ERR_OK ? CLIENT_OK
+                         : join_fail(work, CLIENT_FAILED,
+                                     "the server has not taken the new settings: %s", note.text);
+}
+
+static int open_node(struct join_work *work)
+{
+    bool runs = true;
+    int code = site_holder(work->site) != 0 ? renew_server(work) : join_start(work, &runs);
+    while (code == CLIENT_OK && runs && !is_inviting(work)) {
+        if (!join_pause(work)) {
+            code = join_fail(work, CLIENT_FAILED,
+                             "the server does not answer at %s: its log says why, unless it was "
+                             "started with other settings than %s",
+                             work->own_text, work->site->path);
+        }
+    }
+    return code;
+}
+
+static int invite_others(struct join_work *work, const char *word)
+{
+    const struct site *site = work->site;
+    const struct net_addr present = join_present_address(work);
+    struct net_addr found = present;
+    (void)word;
+    int code = work->options->peer_listen == NULL && net_addr_is_loopback(&present)
+                   ? find_only_address(work, &found)
+                   : CLIENT_OK;
+    code = code == CLIENT_OK ? join_choose_own(work, &found) : code;
+    code = code == CLIENT_OK ? find_secret(work) : code;
+    bool changes = !net_addr_eq(&present, &work->own) || site->config.secret_file == NULL;
+    const struct site_setting settings[] = {
+        {"peers", NULL}, {"peer-listen", work->own_text}, {"secret-file", site->secret_path}};
+    if (code == CLIENT_OK && changes) {
+        code = check_alone(work);
+        code = code == CLIENT_OK ? join_prepare(work, settings, 3) : code;
+        code = code == CLIENT_OK ? join_write(work) : code;
+        if (code == CLIENT_OK && !net_addr_eq(&present, &work->own)) {
+            (void)printf("Deployed services that listen are restarted, at the new address.\n");
+        }
+    }
+    if (code == CLIENT_OK && !is_inviting(work)) {
+        code = open_node(work);
+    }
+    if (code == CLIENT_OK) {
+        (void)printf(
+            "Other machines join this node at %s; all of them must reach each other at that "
+            "port.\nFor each, with Flotilla installed there:\n"
+            "  ssh root@MACHINE flotilla join %s --secret-file - < %s\n"
+            "Or bring it a copy of that file, and run there as root:\n"
+            "  flotilla join %s --secret-file COPY\n"
+            "Whoever has the secret may do everything in the cluster.\n",
+            work->own_text, work->own_text, site->secret_path, work->own_text);
+    }
+    return code;
+}
+
+int join_invite(const struct join_options *options)
+{
+    return join_work_run("flotilla invite", options, invite_others, NULL);
+}

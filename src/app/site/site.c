@@ -1,0 +1,247 @@
+/* The site's files, and its node's API; see site.h. */
+#include "site/site.h"
+
+#include "client/client.h"
+#include "file/file.h"
+#include "node/node_book.h"
+#include "process/process.h"
+
+#include <errno.h>
+#include <fcntl.h>
+#include <stdio.h>
+#include <stdlib.h>
+#include <string.h>
+#include <sys/file.h>
+#include <sys/prctl.h>
+#include <sys/stat.h>
+#include <unistd.h>
+
+#define ASK_TIME CLK_S(5)
+
+static enum err site_errno(const char *path, struct err_note *note)
+{
+    return err_note_set(note, err_from_errno(errno), "%s: %s", path, strerrordesc_np(errno));
+}
+
+static void directory_of(const char *path, char dest[PATH_MAX])
+{
+    const char *slash = strrchr(path, '/');
+    (void)snprintf(dest, PATH_MAX, "%.*s", slash == NULL || slash == path ? 1 : (int)(slash - path),
+                   slash == NULL ? "." : path);
+}
+
+static enum err read_site(struct site *site, const char *path, struct err_note *note)
+{
+    if (realpath(path, site->path) == NULL) {
+        return site_errno(path, note);
+    }
+    enum err err = file_read(site->path, &site->text, note);
+    if (err == ERR_OK) {
+        err = config_read_text(&site->config, buf_bytes(&site->text), note);
+    }
+    if (err == ERR_OK) {
+        err = config_plan(&site->config, &site->plan, note);
+    }
+    return err == ERR_OK ? err : err_note_wrap(note, err, "%s", path);
+}
+
+enum err site_open(const char *path, struct site **ret_site, struct err_note *note)
+{
+    struct site *site = mem_alloc(sizeof(*site));
+    buf_init(&site->text, SITE_SETTINGS_MAX);
+    config_init(&site->config);
+    enum err err = read_site(site, path, note);
+    if (err != ERR_OK) {
+        site_free(site);
+        return err;
+    }
+    const char *named = site->config.secret_file;
+    (void)snprintf(site->secret_path, PATH_MAX, "%.*s%s",
+                   named != NULL ? 0 : (int)(strrchr(site->path, '/') - site->path), site->path,
+                   named != NULL ? named : "/secret");
+    struct stat data;
+    bool has_data = stat(site->config.data, &data) == 0;
+    site->owner = has_data ? data.st_uid : geteuid();
+    site->group = has_data ? data.st_gid : getegid();
+    site_unit_find(site);
+    *ret_site = site;
+    return ERR_OK;
+}
+
+void site_free(struct site *site)
+{
+    if (site != NULL) {
+        config_done(&site->config);
+        buf_done(&site->text);
+        mem_free(site);
+    }
+}
+
+void site_act_as_owner(const struct site *site, bool as_owner)
+{
+    if (getuid() != 0 || site->owner == 0) {
+        return;
+    }
+    /* Where the system lets root be nobody else, no server has made the owner's files either. */
+    bool changed = as_owner ? setegid(site->group) == 0 && seteuid(site->owner) == 0
+                            : seteuid(0) == 0 && setegid(getgid()) == 0;
+    if (changed && !as_owner) {
+        (void)prctl(PR_SET_DUMPABLE, 1, 0, 0, 0); /* the change has cleared it */
+    }
+}
+
+long site_holder(const struct site *site)
+{
+    int fd = open(site->config.data, O_RDONLY | O_DIRECTORY | O_CLOEXEC);
+    if (fd < 0) {
+        return 0;
+    }
+    long holder = process_lock_holder(fd, "flotilla.pid");
+    (void)close(fd);
+    return holder;
+}
+
+enum err site_identity(const struct site *site, struct identity *ret_identity,
+                       struct node_peers *book, struct err_note *note)
+{
+    struct disk_loop *disk = NULL;
+    long holder = 0;
+    site_act_as_owner(site, true);
+    enum err err = disk_look_open(site->config.data, &disk, &holder, note);
+    if (err == ERR_OK) {
+        err = identity_read(disk_loop_base(disk), ret_identity, note);
+    }
+    if (err == ERR_OK && node_book_read(disk_loop_base(disk), book, NULL) != ERR_OK) {
+        book->count = 0;
+    }
+    disk_loop_close(disk);
+    site_act_as_owner(site, false);
+    return err;
+}
+
+uint16_t site_ask(const struct site *site, const char *target, json_t **ret_json)
+{
+    struct http_call call = {.addr = site->plan.http,
+                             .method = HTTP1_METHOD_GET,
+                             .target = bytes_of_str(target),
+                             .timeout = ASK_TIME};
+    struct http_reply reply;
+    struct err_note note = {{0}};
+    *ret_json = NULL;
+    if (net_addr_is_any(&call.addr)) {
+        enum err err =
+            net_addr_make(BYTES_LITERAL("127.0.0.1"), net_addr_port(&call.addr), &call.addr);
+        CHECK(err == ERR_OK);
+    }
+    if (http_call(&call, &reply, &note) != ERR_OK) {
+        return 0;
+    }
+    bool is_other = reply.status == 200 && client_parse(buf_bytes(&reply.body), ret_json) != ERR_OK;
+    uint16_t status = is_other ? 0 : reply.status;
+    http_reply_done(&reply);
+    return status;
+}
+
+/* ---- changing -------------------------------------------------------------------------------- */
+
+enum err site_claim(const struct site *site, struct err_note *note)
+{
+    const char *paths[] = {site->path, site->secret_path};
+    char directory[PATH_MAX];
+    if (geteuid() != 0 && (site->has_unit || geteuid() != site->owner)) {
+        return err_note_set(note, ERR_DENIED, "this node is not yours: run the command as root");
+    }
+    for (size_t i = 0; i < sizeof(paths) / sizeof(paths[0]); i++) {
+        directory_of(paths[i], directory);
+        if (access(directory, W_OK) != 0) {
+            return site_errno(directory, note);
+        }
+    }
+    if (mkdir(site->config.data, 0700) != 0 && errno != EEXIST) {
+        return site_errno(site->config.data, note);
+    }
+    int fd = open(site->config.data, O_RDONLY | O_DIRECTORY | O_CLOEXEC);
+    if (fd < 0) {
+        return site_errno(site->config.data, note);
+    }
+    if (flock(fd, LOCK_EX | LOCK_NB) != 0) {
+        (void)close(fd);
+        return err_note_set(note, ERR_IN_USE,
+                            "another flotilla join or invite is at work here: wait for it");
+    }
+    return ERR_OK;
+}
+
+static enum err write_site_file(const char *path, struct bytes text, const struct stat *like)
+{
+    int fd = open(path, O_WRONLY | O_CREAT | O_EXCL | O_NOFOLLOW | O_CLOEXEC, 0600);
+    if (fd < 0) {
+        return ERR_IO;
+    }
+    bool ok = (geteuid() != 0 || fchown(fd, like->st_uid, like->st_gid) == 0) &&
+              fchmod(fd, like->st_mode & 0777) == 0 && file_write_fd(fd, text) == ERR_OK &&
+              fsync(fd) == 0;
+    return close(fd) == 0 && ok ? ERR_OK : ERR_IO;
+}
+
+static enum err replace_site_file(const char *path, struct bytes text, const struct stat *like,
+                                  struct err_note *note)
+{
+    char other[PATH_MAX + 8];
+    (void)snprintf(other, sizeof(other), "%s.new", path);
+    (void)unlink(other); /* of an attempt that was cut short */
+    if (write_site_file(other, text, like) != ERR_OK || rename(other, path) != 0) {
+        enum err err = site_errno(path, note);
+        (void)unlink(other);
+        return err;
+    }
+    directory_of(path, other);
+    int fd = open(other, O_RDONLY | O_DIRECTORY | O_CLOEXEC);
+    enum err err = fd >= 0 && fsync(fd) == 0 ? ERR_OK : site_errno(other, note);
+    if (fd >= 0) {
+        (void)close(fd);
+    }
+    return err;
+}
+
+enum err site_secret_read(const struct site *site, struct secret_ring *ring, struct err_note *note)
+{
+    struct buf text;
+    buf_init(&text, SECRET_FILE_BYTES_MAX);
+    enum err err = file_read(site->secret_path, &text, note);
+    if (err == ERR_OK) {
+        err = secret_ring_parse(buf_bytes(&text), ring, note);
+    }
+    buf_done(&text);
+    return err == ERR_OK ? err : err_note_wrap(note, err, "secret file %s", site->secret_path);
+}
+
+enum err site_secret_write(const struct site *site, const struct secret_ring *ring,
+                           struct err_note *note)
+{
+    const struct stat like = {.st_uid = site->owner, .st_gid = site->group, .st_mode = 0600};
+    char text[SECRET_RING_MAX * SECRET_TEXT_MAX];
+    size_t len = 0;
+    for (uint32_t i = 0; i < ring->count; i++) {
+        secret_format(&ring->at[i], text + len);
+        len += strlen(text + len);
+        text[len++] = '\n';
+    }
+    enum err err = replace_site_file(site->secret_path, bytes_of(text, len), &like, note);
+    explicit_bzero(text, sizeof(text));
+    if (err == ERR_OK) {
+        struct secret_ring again;
+        site_act_as_owner(site, true);
+        err = secret_file_read(site->secret_path, &again, note);
+        site_act_as_owner(site, false);
+        secret_forget(&again);
+    }
+    return err == ERR_OK ? err : err_note_wrap(note, err, "for user %u", site->owner);
+}
+
+enum err site_settings_write(const struct site *site, struct bytes text, struct err_note *note)
+{
+    struct stat like;
+    return stat(site->path, &like) == 0 ? replace_site_file(site->path, text, &like, note)
+                                        : site_errno(site->path, note);
+}

@@ -1,0 +1,159 @@
+/* Taking a node out of its data directory. The directory itself stays: it may be a mount point, and
+ * its owner is who the server becomes. So the files move one by one into MOVING, which then gets
+ * its lasting name, or is deleted. The identity goes first and the log last: no server starts on a
+ * log without an identity, so none starts in between. */
+#include "site/site.h"
+
+#include "process/process.h"
+#include "sweep/sweep.h"
+#include "text/text.h"
+
+#include <dirent.h>
+#include <errno.h>
+#include <fcntl.h>
+#include <stdio.h>
+#include <string.h>
+#include <sys/stat.h>
+#include <unistd.h>
+
+#define MOVING "aside.moving"
+#define UNUSED "aside.unused"
+
+/* What a node has beside its log and its locks: docs/architecture.md, "Data directory". */
+static const char *const NODE_FILES[] = {
+    "claims",    "state",    "state.ahead", "snapshots", "blocks",    "logs",
+    "artifacts", "releases", "shims",       "fleet.key", "peers",     "commit",
+    "soft",      "changes",  "founding",    "doors",     "dns-token", "upgrade.sock"};
+
+static bool lies_in(int dir, const char *name)
+{
+    return faccessat(dir, name, F_OK, AT_EACCESS | AT_SYMLINK_NOFOLLOW) == 0;
+}
+
+static bool move_into(int dir, int into, const char *name)
+{
+    return renameat(dir, name, into, name) == 0 || errno == ENOENT;
+}
+
+/* into < 0: only counts the segments. -1 with errno. */
+static int move_segments(int dir, int into)
+{
+    DIR *list = fdopendir(openat(dir, ".", O_RDONLY | O_DIRECTORY | O_CLOEXEC));
+    int count = list != NULL ? 0 : -1;
+    for (const struct dirent *entry; count >= 0 && (entry = readdir(list)) != NULL;) {
+        if (bytes_has_prefix(bytes_of_str(entry->d_name), BYTES_LITERAL("wal-"))) {
+            count = into < 0 || move_into(dir, into, entry->d_name) ? count + 1 : -1;
+        }
+    }
+    if (list != NULL) {
+        (void)closedir(list);
+    }
+    return count;
+}
+
+static bool move_node(int dir, int into)
+{
+    bool ok = move_into(dir, into, IDENTITY_NAME) && fsync(dir) == 0;
+    for (size_t i = 0; i < sizeof(NODE_FILES) / sizeof(NODE_FILES[0]) && ok; i++) {
+        ok = move_into(dir, into, NODE_FILES[i]);
+    }
+    return ok && fsync(dir) == 0 && move_segments(dir, into) >= 0 && fsync(into) == 0;
+}
+
+static bool name_moved(int dir, const char *data, char ret_kept[PATH_MAX])
+{
+    char now[25];
+    text_utc(loop_wall_clock(), now);
+    int len = snprintf(ret_kept, PATH_MAX, "%s/aside-%.13s%.2s%s", data, now, now + 14, now + 17);
+    CHECK(len < PATH_MAX); /* the configuration bounds the directory's name */
+    return renameat(dir, MOVING, dir, ret_kept + strlen(data) + 1) == 0;
+}
+
+/* Secrets of its services open under no other. */
+static bool keep_secret(const struct site *site)
+{
+    char path[PATH_MAX];
+    struct secret_ring ring;
+    struct err_note note = {{0}};
+    (void)snprintf(path, sizeof(path), "%s/" MOVING "/secret", site->config.data);
+    bool ok = secret_file_read(site->secret_path, &ring, &note) != ERR_OK ||
+              secret_file_replace(path, &ring, &note) == ERR_OK;
+    secret_forget(&ring);
+    return ok;
+}
+
+/* False with errno. */
+static bool clear_node(const struct site *site, int dir, bool keep, char ret_kept[PATH_MAX])
+{
+    bool has_node = lies_in(dir, IDENTITY_NAME);
+    bool was_cut = lies_in(dir, MOVING "/" IDENTITY_NAME);
+    if (was_cut && has_node) { /* all had moved, and a server has begun anew */
+        if (!name_moved(dir, site->config.data, ret_kept)) {
+            return false;
+        }
+        was_cut = false;
+    }
+    if (!has_node && !was_cut && move_segments(dir, -1) == 0) {
+        return true;
+    }
+    if (mkdirat(dir, MOVING, 0700) != 0 && errno != EEXIST) {
+        return false;
+    }
+    int into = openat(dir, MOVING, O_RDONLY | O_DIRECTORY | O_NOFOLLOW | O_CLOEXEC);
+    bool ok = into >= 0 && (was_cut || keep_secret(site)) && move_node(dir, into);
+    if (into >= 0) {
+        (void)close(into);
+    }
+    ok = ok && (keep || was_cut ? name_moved(dir, site->config.data, ret_kept)
+                                : renameat(dir, MOVING, dir, UNUSED) == 0);
+    return ok && fsync(dir) == 0;
+}
+
+bool site_is_half_cleared(const struct site *site)
+{
+    int dir = open(site->config.data, O_RDONLY | O_DIRECTORY | O_CLOEXEC);
+    bool is_half =
+        dir >= 0 && lies_in(dir, MOVING "/" IDENTITY_NAME) && !lies_in(dir, IDENTITY_NAME);
+    if (dir >= 0) {
+        (void)close(dir);
+    }
+    return is_half;
+}
+
+static enum err clear_locked(const struct site *site, bool keep, char ret_kept[PATH_MAX],
+                             struct err_note *note)
+{
+    char unused[PATH_MAX];
+    (void)snprintf(unused, sizeof(unused), "%s/" UNUSED, site->config.data);
+    sweep_directory(unused);
+    int dir = open(site->config.data, O_RDONLY | O_DIRECTORY | O_CLOEXEC);
+    enum err err = dir >= 0 && clear_node(site, dir, keep, ret_kept)
+                       ? ERR_OK
+                       : err_note_set(note, err_from_errno(errno), "%s: %s", site->config.data,
+                                      strerrordesc_np(errno));
+    if (dir >= 0) {
+        (void)close(dir);
+    }
+    sweep_directory(unused);
+    return err;
+}
+
+enum err site_clear(const struct site *site, bool keep, char ret_kept[PATH_MAX],
+                    struct err_note *note)
+{
+    char path[PATH_MAX];
+    struct process_lock lock = {.fd = -1};
+    ret_kept[0] = '\0';
+    (void)snprintf(path, sizeof(path), "%s/shims", site->config.data);
+    site_act_as_owner(site, true);
+    if (faccessat(AT_FDCWD, path, F_OK, AT_EACCESS) == 0) {
+        sweep_services("flotilla join", &site->config.data, 1);
+    }
+    enum err err = sweep_lock(&lock, site->config.data, "flotilla.pid", note);
+    if (err == ERR_OK) {
+        err = clear_locked(site, keep, ret_kept, note);
+    }
+    process_lock_release(&lock);
+    site_act_as_owner(site, false);
+    return err;
+}

@@ -1,0 +1,141 @@
+/* Changing the text of a settings file, line by line, so that it stays its writer's. The parser
+ * says where each name stands; what comes of it is believed when a server would start with it. */
+#include "site/site.h"
+
+#include "doc/doc.h"
+#include "text/text.h"
+
+#include <string.h>
+
+#define PLAIN "abcdefghijklmnopqrstuvwxyzABCDEFGHIJKLMNOPQRSTUVWXYZ0123456789-_./:"
+
+enum {
+    EDIT_CHUNK_BYTES = 16 * 1024,
+    EDIT_TREE_MAX = 16 * 1024 * 1024
+};
+
+/* Where the line begins; the end of the text when it has fewer. */
+static size_t line_begin(struct bytes text, uint32_t line)
+{
+    size_t at = 0;
+    for (; line > 1 && at < text.len; line--) {
+        at += bytes_find(bytes_from(text, at), '\n') + 1;
+    }
+    return at < text.len ? at : text.len;
+}
+
+/* The lines of a setting become comments. Returns how much of them is in front of those that were
+ * comments before, which belong to the next one. */
+static size_t comment_out(struct writer *w, struct bytes lines)
+{
+    size_t end = 0;
+    for (size_t at = 0, len = 0; at < lines.len; at += len + 1) {
+        len = bytes_find(bytes_from(lines, at), '\n');
+        struct bytes words = text_trim(bytes_of(lines.data + at, len));
+        if (words.len > 0 && words.data[0] != '#') {
+            write_raw(w, bytes_of(lines.data + end, at - end));
+            write_raw(w, BYTES_LITERAL("# "));
+            write_raw(w, bytes_of(lines.data + at, len));
+            write_u8(w, '\n');
+            end = at + len < lines.len ? at + len + 1 : lines.len;
+        }
+    }
+    return end;
+}
+
+static void write_setting(struct writer *w, const struct site_setting *setting, uint32_t column)
+{
+    const char *value = setting->value;
+    bool is_plain = value[strspn(value, PLAIN)] == '\0';
+    for (uint32_t i = 1; i < column; i++) {
+        write_u8(w, ' ');
+    }
+    write_raw(w, bytes_of_str(setting->name));
+    write_raw(w, is_plain ? BYTES_LITERAL(": ") : BYTES_LITERAL(": '"));
+    for (; *value != '\0'; value++) {
+        write_raw(w, *value == '\'' ? BYTES_LITERAL("''") : bytes_of(value, 1));
+    }
+    write_raw(w, is_plain ? BYTES_LITERAL("\n") : BYTES_LITERAL("'\n"));
+}
+
+/* root: a mapping that is not empty. */
+static enum err edit_one(struct bytes text, const struct doc *root,
+                         const struct site_setting *setting, struct buf *to)
+{
+    const struct doc *old = doc_find(root, setting->name);
+    struct writer w = writer_of(to);
+    bool stays = setting->value == NULL ? old == NULL
+                                        : old != NULL && old->kind == DOC_TEXT &&
+                                              bytes_eq_str(old->text, setting->value);
+    if (stays) {
+        return buf_append(to, text);
+    }
+    size_t at = old != NULL ? line_begin(text, old->name->line) : text.len;
+    write_raw(&w, bytes_of(text.data, at));
+    if (old != NULL) {
+        size_t end = old->next != NULL ? line_begin(text, old->next->name->line) : text.len;
+        at += comment_out(&w, bytes_of(text.data + at, end - at));
+    } else if (text.data[at - 1] != '\n') {
+        write_u8(&w, '\n');
+    }
+    if (setting->value != NULL) {
+        write_setting(&w, setting, root->first->name->column);
+    }
+    write_raw(&w, bytes_from(text, at));
+    return w.err;
+}
+
+static enum err edit_text(struct buf *text, const struct site_setting *setting,
+                          struct err_note *note)
+{
+    struct arena tree;
+    struct buf next;
+    const struct doc *root = NULL;
+    arena_init(&tree, EDIT_CHUNK_BYTES, EDIT_TREE_MAX);
+    buf_init(&next, text->max);
+    enum err err = doc_parse(buf_bytes(text), &tree, &root, note);
+    /* In braces a mapping begins before its first name. */
+    if (err == ERR_OK &&
+        (root == NULL || root->kind != DOC_MAP || root->first == NULL ||
+         root->line != root->first->name->line || root->column != root->first->name->column)) {
+        err = err_note_set(note, ERR_BAD_INPUT, "write it without braces, a line for each name");
+    }
+    if (err == ERR_OK) {
+        err = edit_one(buf_bytes(text), root, setting, &next);
+    }
+    arena_done(&tree);
+    buf_done(text);
+    *text = next;
+    return err;
+}
+
+static enum err check_edited(struct bytes text, struct err_note *note)
+{
+    struct config config;
+    struct server_plan *plan = mem_alloc(sizeof(*plan));
+    config_init(&config);
+    enum err err = config_read_text(&config, text, note);
+    if (err == ERR_OK) {
+        err = config_plan(&config, plan, note);
+    }
+    config_done(&config);
+    mem_free(plan);
+    return err == ERR_OK ? err : err_note_wrap(note, err, "with the new settings");
+}
+
+enum err site_settings_edit(struct bytes text, const struct site_setting *settings, size_t count,
+                            struct buf *to, struct err_note *note)
+{
+    struct buf scratch;
+    buf_init(&scratch, SITE_SETTINGS_MAX);
+    buf_clear(to);
+    enum err err = doc_utf8(text, &scratch, &text, note);
+    if (err == ERR_OK) {
+        err = buf_append(to, text);
+    }
+    buf_done(&scratch);
+    for (size_t i = 0; i < count && err == ERR_OK; i++) {
+        err = edit_text(to, &settings[i], note);
+    }
+    return err == ERR_OK ? check_edited(buf_bytes(to), note) : err;
+}

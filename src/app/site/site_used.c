@@ -1,0 +1,206 @@
+/* Whether anybody has used a node, by its files alone: so it does not matter whether it runs, or
+ * asks for tokens. Unused is a node whose whole log is there and has nothing but what a node writes
+ * by itself, and that has no registration in its soft map and no lines but its own. All that cannot
+ * be read counts as use. */
+#include "site/site.h"
+
+#include "fleet/fleet.h"
+#include "gossip/gossip.h"
+#include "group/group.h"
+#include "lines/labels.h"
+#include "machine/machine.h"
+#include "member/member.h"
+#include "part/part.h"
+#include "setting/setting.h"
+#include "tree/tree.h"
+#include "wal/wal_inspect.h"
+
+#include <stdio.h>
+#include <string.h>
+#include <sys/stat.h>
+
+#define UNREADABLE "files that cannot be read"
+
+enum {
+    SOFT_HEAD_BYTES = 24 /* docs/disk-format.md */
+};
+
+static const struct {
+    const char *kinds; /* their names begin so */
+    const char *use;
+} USES[] = {{"kv_", "keys"},
+            {"txn_", "keys"},
+            {"service_", "services"},
+            {"check_", "checks"},
+            {"traffic_", "routes"},
+            {"session_", "ZooKeeper's data"},
+            {"tree_", "ZooKeeper's data"},
+            {"stream_", "queues"},
+            {"fleet_", "deployed services"},
+            {"sealed_", "secrets"},
+            {"access_", "tokens"},
+            {"setting_", "settings"},
+            {"member_", "other members"}};
+
+static bool is_housekeeping(const struct machine_command *command)
+{
+    static const uint16_t KINDS[] = {MEMBER_CMD_PUT,  MEMBER_CMD_STATE, MEMBER_CMD_OBSERVED,
+                                     SETTING_CMD_PUT, GROUP_CMD_CREATE, GROUP_CMD_OBSERVED,
+                                     TREE_CMD_SEEN,   FLEET_CMD_OFFER};
+    for (size_t i = 0; i < sizeof(KINDS) / sizeof(KINDS[0]); i++) {
+        if (command->kind == KINDS[i]) {
+            return bytes_has_prefix(command->principal, BYTES_LITERAL("system:"));
+        }
+    }
+    return command->kind == MACHINE_CMD_CANCELED;
+}
+
+static const char *use_of_entry(const struct wal_seen *seen)
+{
+    struct machine_command command;
+    struct raft_config config;
+    enum raft_entry_kind kind = wal_record_entry_kind(&seen->record);
+    if (kind == RAFT_ENTRY_CONFIG) {
+        bool is_alone = raft_config_decode(seen->payload, &config) == ERR_OK && config.count == 1;
+        return is_alone ? NULL : "other members";
+    }
+    if (kind != RAFT_ENTRY_COMMAND) {
+        return NULL;
+    }
+    if (machine_command_decode(seen->payload, &command) != ERR_OK) {
+        return UNREADABLE;
+    }
+    if (is_housekeeping(&command)) {
+        return NULL;
+    }
+    struct bytes name = bytes_of_str(machine_kind_name(command.kind));
+    for (size_t i = 0; i < sizeof(USES) / sizeof(USES[0]); i++) {
+        if (bytes_has_prefix(name, bytes_of_str(USES[i].kinds))) {
+            return USES[i].use;
+        }
+    }
+    return "data";
+}
+
+static void on_used_record(void *context, const struct wal_seen *seen)
+{
+    const char **use = context;
+    if (*use == NULL && seen->state == WAL_SEEN_WHOLE && wal_record_is_entry(&seen->record)) {
+        *use = use_of_entry(seen);
+    }
+}
+
+static void on_used_damage(void *context, const struct wal_damage *damage)
+{
+    (void)damage;
+    *(const char **)context = UNREADABLE;
+}
+
+static void on_used_torn(void *context, const struct wal_torn *torn)
+{
+    (void)context;
+    (void)torn;
+}
+
+static void on_used_group(void *context, const struct wal_group_seen *group)
+{
+    const char **use = context;
+    if (*use == NULL && (group->first > 1 || group->snapshot > 0)) {
+        *use = "data";
+    }
+}
+
+static const char *use_of_log(struct disk *disk)
+{
+    const char *use = NULL;
+    const struct wal_inspector inspector = {on_used_record, on_used_damage, on_used_torn,
+                                            on_used_group, (void *)&use};
+    struct wal_report report;
+    struct err_note note = {{0}};
+    enum err err = wal_inspect(disk, 0, &inspector, &report, &note);
+    return err == ERR_OK || err == ERR_NOT_FOUND ? use : UNREADABLE;
+}
+
+/* ---- log lines ------------------------------------------------------------------------------- */
+
+struct used_lines {
+    struct part_scan scan;
+    struct disk *disk;
+    struct part_reader *reader;
+    const char *use;
+};
+
+static bool on_used_stream(struct part_scan *scan, const struct part_stream *stream)
+{
+    struct bytes service = labels_get(stream->labels, LABEL_SERVICE);
+    bool is_sample = labels_get(stream->labels, LABEL_METRIC).len > 0;
+    bool is_own = is_sample
+                      ? bytes_eq_str(labels_get(stream->labels, BYTES_LITERAL("job")), "flotilla")
+                      : bytes_eq_str(service, "flotilla") ||
+                            bytes_eq_str(service, "flotilla-gateway") ||
+                            bytes_eq_str(service, "flotilla-scrape");
+    if (!is_own) {
+        CONTAINER_OF(scan, struct used_lines, scan)->use = "log lines";
+    }
+    return false;
+}
+
+static void on_used_file(void *context, const char *name)
+{
+    struct used_lines *lines = context;
+    struct err_note note = {{0}};
+    const char *dot = strrchr(name, '.');
+    struct part_file file = {.is_sealed = dot != NULL && strcmp(dot, ".part") == 0};
+    if (lines->use != NULL || dot == NULL || (!file.is_sealed && strcmp(dot, ".seg") != 0)) {
+        return;
+    }
+    if (disk_open(lines->disk, name, &file.file, &note) != ERR_OK ||
+        disk_size(file.file, &file.size, &note) != ERR_OK ||
+        part_scan(lines->reader, &file, &lines->scan, &note) != ERR_OK) {
+        lines->use = UNREADABLE;
+    }
+    disk_close(file.file);
+}
+
+static const char *use_of_lines(struct disk *disk)
+{
+    struct used_lines lines = {
+        .scan = {.from = INT64_MIN, .to = INT64_MAX, .stream = on_used_stream},
+        .disk = disk,
+        .reader = part_reader_new()};
+    struct err_note note = {{0}};
+    enum err err = disk_list(disk, on_used_file, &lines, &note);
+    part_reader_free(lines.reader);
+    return err == ERR_OK ? lines.use : UNREADABLE;
+}
+
+/* ---- all of it ------------------------------------------------------------------------------- */
+
+static const char *use_in(const char *path, const char *(*use_of)(struct disk *disk))
+{
+    struct disk_loop *disk = NULL;
+    struct err_note note = {{0}};
+    long holder = 0;
+    enum err err = disk_look_open(path, &disk, &holder, &note);
+    const char *use = err == ERR_OK          ? use_of(disk_loop_base(disk))
+                      : err == ERR_NOT_FOUND ? NULL
+                                             : UNREADABLE;
+    disk_loop_close(disk);
+    return use;
+}
+
+const char *site_use(const struct site *site)
+{
+    char path[PATH_MAX];
+    struct stat soft;
+    site_act_as_owner(site, true);
+    const char *use = use_in(site->config.data, use_of_log);
+    (void)snprintf(path, sizeof(path), "%s/" GOSSIP_FILE, site->config.data);
+    if (use == NULL && stat(path, &soft) == 0 && soft.st_size > SOFT_HEAD_BYTES) {
+        use = "services";
+    }
+    (void)snprintf(path, sizeof(path), "%s/logs", site->config.data);
+    use = use != NULL ? use : use_in(path, use_of_lines);
+    site_act_as_owner(site, false);
+    return use;
+}

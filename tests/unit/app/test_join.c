@@ -1,0 +1,283 @@
+/* What invite, join and doctor decide: the new text of the settings, who fits, and the findings. */
+#include "test.h"
+
+#include "doctor/doctor.h"
+#include "join/join.h"
+#include "site/site.h"
+
+#include <stdio.h>
+#include <string.h>
+
+/* ---- settings -------------------------------------------------------------------------------- */
+
+static const struct site_setting JOINING[] = {
+    {"peers", NULL}, {"peer-listen", "[fd00::2]:8300"}, {"secret-file", "/etc/it's"}};
+
+static enum err edit(const char *text, struct buf *to, struct err_note *note)
+{
+    enum err err = site_settings_edit(bytes_of_str(text), JOINING, 3, to, note);
+    return err == ERR_OK ? buf_append(to, bytes_of("", 1)) : err;
+}
+
+static void becomes(const char *text, const char *expected)
+{
+    struct buf to;
+    struct err_note note = {{0}};
+    buf_init(&to, 4096);
+    assert_int_equal(edit(text, &to, &note), ERR_OK);
+    assert_string_equal((const char *)to.data, expected);
+    assert_int_equal(edit(expected, &to, &note), ERR_OK);
+    assert_string_equal((const char *)to.data, expected);
+    buf_done(&to);
+}
+
+static void is_not_edited(const char *text, const char *why)
+{
+    struct buf to;
+    struct err_note note = {{0}};
+    buf_init(&to, 4096);
+    assert_int_equal(edit(text, &to, &note), ERR_BAD_INPUT);
+    assert_non_null(strstr(note.text, why));
+    buf_done(&to);
+}
+
+#define LISTEN "peer-listen: '[fd00::2]:8300'\n"
+#define SECRET "secret-file: '/etc/it''s'\n"
+
+static void settings_keep_what_their_writer_has_put_there(void **state)
+{
+    (void)state;
+    becomes("# peers: none\ndata: d # here", "# peers: none\ndata: d # here\n" LISTEN SECRET);
+    becomes("---\n  data: d\r\n", "---\n  data: d\r\n  " LISTEN "  " SECRET);
+    becomes("\xef\xbb\xbf"
+            "Peer_Listen: 127.0.0.1:1 # why\n\n# of data\ndata: d\npeers:\n# one\n- 1=127.0.0.1:1",
+            "# Peer_Listen: 127.0.0.1:1 # why\n" LISTEN
+            "\n# of data\ndata: d\n# peers:\n# one\n# - 1=127.0.0.1:1\n" SECRET);
+}
+
+static void settings_with_which_no_server_would_start_are_not_made(void **state)
+{
+    (void)state;
+    is_not_edited("{peers: 1=127.0.0.1:1, data: d}", "without braces");
+    is_not_edited("{\n\"data\": \"d\"\n}\n", "without braces");
+    is_not_edited("data: d\nadvertise: localhost\n", "with the new settings: --advertise");
+    is_not_edited("data: d\n...\n", "line");
+}
+
+/* ---- who fits -------------------------------------------------------------------------------- */
+
+static void is_judged(struct join_self self, const struct peers_look *look, enum err expected,
+                      const char *words)
+{
+    struct err_note note = {{0}};
+    self.name = self.name != NULL ? self.name : "";
+    self.addr = self.addr != NULL ? self.addr : "10.0.0.3:8300";
+    assert_int_equal(join_judge(&self, look, &note), expected);
+    assert_non_null(strstr(note.text, words));
+}
+
+static void who_does_not_fit_is_told_what_to_do(void **state)
+{
+    (void)state;
+    struct peers_look look = {
+        .cluster_id = 7,
+        .level = LEVEL_NEWEST,
+        .leader = 1,
+        .count = 2,
+        .members = {{1, 11, 1, "n1", "10.0.0.1:8300"}, {2, 12, 0, "n2", "10.0.0.2:8300"}}};
+    is_judged((struct join_self){.cluster_id = 8, .storage_id = 13}, &look, ERR_OK, "");
+    is_judged((struct join_self){.addr = "10.0.0.1:8300"}, &look, ERR_CONFLICT, "remove n1");
+    is_judged((struct join_self){.name = "N1"}, &look, ERR_CONFLICT, "\"name\"");
+    /* An attempt that was cut short, before and after its directory was begun. */
+    is_judged((struct join_self){.name = "n2", .addr = "10.0.0.2:8300"}, &look, ERR_OK, "");
+    is_judged((struct join_self){.storage_id = 12}, &look, ERR_EXISTS, "");
+    look.removed = 3;
+    is_judged((struct join_self){.cluster_id = 7}, &look, ERR_DENIED, "members add 3");
+    is_judged((struct join_self){.cluster_id = 7, .move_aside = true}, &look, ERR_OK, "");
+    look.removed = 0;
+    look.leader = 0;
+    is_judged((struct join_self){0}, &look, ERR_NO_LEADER, "flotilla status");
+    is_judged((struct join_self){.cluster_id = 7, .move_aside = true}, &look, ERR_EXISTS, "");
+    look.level++;
+    is_judged((struct join_self){0}, &look, ERR_UNSUPPORTED, "install");
+}
+
+static void only_voters_bear_failures(void **state)
+{
+    (void)state;
+    struct err_note said;
+    join_bears(2, 1, &said);
+    assert_non_null(strstr(said.text, "2 nodes bear no failure"));
+    join_bears(3, 1, &said);
+    assert_non_null(strstr(said.text, "no failure"));
+    join_bears(4, 3, &said);
+    assert_non_null(strstr(said.text, "any one fails"));
+    join_bears(5, 5, &said);
+    assert_non_null(strstr(said.text, "any two fail"));
+}
+
+/* ---- the doctor ------------------------------------------------------------------------------ */
+
+static struct doctor_facts facts;
+static struct doctor_report report;
+
+static void make_well(void)
+{
+    facts = (struct doctor_facts){
+        .version = "1",
+        .answers = true,
+        .clock_is_synced = DOCTOR_YES,
+        .disk = {.free_bytes = UINT64_C(9) << 30, .total_bytes = UINT64_C(20) << 30, .syncs = 25},
+        .port_count = 1,
+        .limits = {.files = 65536,
+                   .backlog = 4096,
+                   .uring = DOCTOR_YES,
+                   .runs_services = true,
+                   .cgroups = DOCTOR_YES},
+        .cluster = {.has_leader = true, .level = 2, .level_known = 2, .count = 3},
+        .secret = {.path = "s", .mode = 0600},
+        .certificate_count = 1,
+        .certificates = {{.left_s = INT64_C(15) * 86400}},
+        .tokens = DOCTOR_YES};
+    for (size_t i = 0; i < 3; i++) {
+        facts.cluster.members[i] = (struct doctor_member){
+            .version = "1", .is_self = i == 0, .votes = true, .has_skew = i > 0, .skew_ms = 499};
+    }
+}
+
+/* All that is not well, as "VERDICT:REASON "; then the facts are well again. */
+static void finds(const char *expected)
+{
+    static const char *const NAMES[] = {"ok", "unseen", "warn", "fail"};
+    char found[1024] = "";
+    doctor_judge(&facts, &report);
+    for (size_t i = 0; i < report.count; i++) {
+        const struct doctor_finding *one = &report.at[i];
+        assert_int_equal(one->advice[0] == '\0', one->verdict == DOCTOR_OK);
+        if (one->verdict != DOCTOR_OK) {
+            size_t len = strlen(found);
+            (void)snprintf(found + len, sizeof(found) - len, "%s%s:%s", len > 0 ? " " : "",
+                           NAMES[one->verdict], one->reason);
+        }
+    }
+    assert_string_equal(found, expected);
+    make_well();
+}
+
+#define WITH(change, expected) ((void)(change), finds(expected))
+
+static void the_machine_is_judged(void **state)
+{
+    (void)state;
+    WITH(make_well(), "");
+    WITH(facts.clock_is_synced = DOCTOR_NO, "warn:clock_unsynced");
+    WITH(facts.disk.median_us = 9999, "");
+    WITH(facts.disk.median_us = 10000, "warn:sync_slow");
+    WITH(facts.disk.worst_us = 150000, "warn:sync_slow");
+    WITH(facts.disk.median_us = 150000, "fail:sync_slow");
+    WITH((facts.disk.syncs = 0, facts.disk.sync_err = ERR_IO), "fail:sync_fails");
+    WITH(facts.disk.in_memory = true, "fail:disk_in_memory");
+    WITH(facts.disk.exists = DOCTOR_NO, "warn:data_missing");
+    WITH(facts.disk.total_bytes *= 10, "warn:room_low");
+    WITH(facts.disk.free_bytes = 0, "fail:room_low");
+    WITH(facts.disk.is_short = true, "fail:room_low");
+    WITH(facts.ports[0].err = ERR_IN_USE, "warn:port_taken");
+    WITH((facts.ports[0].err = ERR_IN_USE, facts.ports[0].is_named = true), "fail:port_taken");
+    WITH(facts.ports[0].err = ERR_CLOSED, "warn:port_left_out");
+    WITH(facts.ports[0].err = ERR_BAD_INPUT, "fail:port_foreign");
+    WITH(facts.limits.files = 1024, "warn:files_few");
+    WITH(facts.limits.backlog = 128, "warn:backlog_short");
+    WITH(facts.limits.uring = DOCTOR_NO, "warn:no_uring");
+    WITH((facts.limits.uring = DOCTOR_NO, facts.limits.wants_epoll = true), "");
+    WITH(facts.limits.cgroups = DOCTOR_NO, "warn:no_cgroups");
+    WITH((facts.limits.cgroups = DOCTOR_NO, facts.limits.runs_services = false), "");
+    WITH(facts.backups.age_s = UINT64_C(2) * 86400, "warn:backup_old");
+    WITH(facts.backups.err = ERR_NOT_FOUND, "warn:no_backup");
+}
+
+static void the_cluster_is_judged(void **state)
+{
+    (void)state;
+    struct doctor_member *other = &facts.cluster.members[1];
+    WITH(make_well(), "");
+    WITH(other->skew_ms = -500, "warn:clock_skew");
+    WITH(other->skew_ms = 60000, "fail:clock_skew");
+    WITH(other->err = ERR_TIMEOUT, "warn:voters_away fail:peer_unreachable");
+    WITH(other->err = ERR_DENIED, "warn:voters_away fail:peer_refuses");
+    WITH(other->err = ERR_MISMATCH, "warn:voters_away fail:peer_foreign");
+    WITH(other->version[0] = '2', "warn:version_differs");
+    WITH(facts.cluster.level = 1, "warn:level_low");
+    WITH(facts.cluster.has_leader = false, "fail:no_leader");
+    WITH(facts.cluster.count = 2, "warn:bears_nothing");
+    WITH(facts.cluster.count = 1, "");
+}
+
+static void secret_certificates_and_tokens_are_judged(void **state)
+{
+    (void)state;
+    WITH(make_well(), "");
+    WITH(facts.secret.mode = 0640, "fail:secret_open");
+    WITH(facts.secret.owner = 1, "fail:secret_foreign");
+    WITH(facts.secret.stat_err = ERR_NOT_FOUND, "fail:secret_missing");
+    WITH(facts.secret.is_usable = DOCTOR_NO, "fail:secret_unusable");
+    WITH(facts.certificates[0].left_s = 0, "warn:certificate_ends");
+    WITH(facts.certificates[0].left_s = -1, "fail:certificate_ended");
+    WITH(facts.tls_why.text[0] = 'x', "fail:tls_unusable");
+    WITH(facts.tokens = DOCTOR_NO, "");
+    WITH((facts.tokens = DOCTOR_NO, facts.ports[0].is_exposed = true), "warn:tokens_off");
+    WITH((facts.tokens = DOCTOR_NO, facts.ports[0].is_exposed = facts.serves_all = true),
+         "fail:tokens_off");
+    WITH(facts.ports[0].in_clear = true, "warn:tokens_in_clear");
+}
+
+static void what_was_not_seen_is_not_taken_for_well(void **state)
+{
+    (void)state;
+    facts = (struct doctor_facts){.disk.sync_err = ERR_DENIED,
+                                  .port_count = 1,
+                                  .ports = {{.err = ERR_DENIED, .is_exposed = true}},
+                                  .limits = {.wants_epoll = true, .runs_services = true},
+                                  .cluster.count = 1,
+                                  .secret = {.path = "s", .stat_err = ERR_DENIED},
+                                  .certificate_count = 1,
+                                  .certificates = {{.err = ERR_DENIED}},
+                                  .backups.err = ERR_DENIED};
+    finds("fail:server_down unseen:members_unseen unseen:clock_unseen unseen:skew_unseen "
+          "unseen:sync_unseen unseen:room_unseen unseen:port_unseen unseen:files_unseen "
+          "unseen:backlog_unseen unseen:cgroups_unseen unseen:secret_unseen "
+          "unseen:certificate_unseen unseen:tokens_unseen unseen:backup_unseen");
+    WITH(facts.settings_err = ERR_DENIED, "unseen:settings_unseen");
+    WITH(facts.settings_err = ERR_BAD_INPUT, "fail:settings_wrong");
+}
+
+static void the_most_facts_have_room_for_their_findings(void **state)
+{
+    (void)state;
+    make_well();
+    facts.port_count = DOCTOR_PORTS_MAX;
+    facts.cluster.count = DOCTOR_MEMBERS_MAX;
+    facts.certificate_count = DOCTOR_CERTIFICATES_MAX;
+    for (size_t i = 0; i < DOCTOR_MEMBERS_MAX; i++) {
+        facts.ports[i % DOCTOR_PORTS_MAX].err = ERR_IN_USE;
+        facts.cluster.members[i] = (struct doctor_member){
+            .version = "2", .err = ERR_TIMEOUT, .has_skew = true, .skew_ms = 1000};
+    }
+    doctor_judge(&facts, &report);
+    assert_true(report.count < DOCTOR_FINDINGS_MAX - 16);
+}
+
+int main(void)
+{
+    const struct CMUnitTest tests[] = {
+        cmocka_unit_test(settings_keep_what_their_writer_has_put_there),
+        cmocka_unit_test(settings_with_which_no_server_would_start_are_not_made),
+        cmocka_unit_test(who_does_not_fit_is_told_what_to_do),
+        cmocka_unit_test(only_voters_bear_failures),
+        cmocka_unit_test(the_machine_is_judged),
+        cmocka_unit_test(the_cluster_is_judged),
+        cmocka_unit_test(secret_certificates_and_tokens_are_judged),
+        cmocka_unit_test(what_was_not_seen_is_not_taken_for_well),
+        cmocka_unit_test(the_most_facts_have_room_for_their_findings),
+    };
+    return cmocka_run_group_tests(tests, NULL, NULL);
+}
