@@ -170,6 +170,9 @@ test('wire_nats_streams', python, args: [files('nats_streams_test.py'), flotilla
 # flotilla queue, and moving in from nats-server.
 test('wire_queue', python, args: [files('queue_test.py'), flotilla_exe], env: wire_env, suite: 'wire',
   protocol: 'tap', timeout: 400)
+# Queues, keys and the tree over HTTP.
+test('wire_stores', python, args: [files('stores_test.py'), flotilla_exe], env: wire_env, suite: 'wire',
+  protocol: 'tap', timeout: 300)
 test('wire_queue_recipes', python, args: [files('queue_recipes_test.py'), flotilla_exe, meson.current_build_dir() / 'queue_recipes'],
   env: wire_env, suite: 'wire', protocol: 'tap', timeout: 400)
 # Eureka's protocol.

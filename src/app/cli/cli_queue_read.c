@@ -3,6 +3,7 @@
 #include "cli/cli_queue.h"
 #include "grid/grid.h"
 #include "natsmsg/natsmsg_header.h"
+#include "natsmsg/natsmsg_letter.h"
 #include "stream/stream.h"
 #include "subject/subject.h"
 #include "text/text.h"
@@ -18,8 +19,6 @@ enum {
     REPLAY_AHEAD_BYTES = 8 * 1024 * 1024,
     DEAD_NAME_MAX = STREAM_NAME_MAX + sizeof("-dead")
 };
-
-#define DEAD_HEADER "Flotilla-Dead-"
 
 struct reading {
     struct cli_queue queue;
@@ -241,9 +240,10 @@ static enum err letters_walk(struct reading *self, uint64_t *ret_total)
 static enum err dead_visit(void *context, const struct courier_stored *letter,
                            struct err_note *note)
 {
-    static const char *const FIELDS[] = {DEAD_HEADER "Consumer", DEAD_HEADER "Reason",
-                                         DEAD_HEADER "Deliveries", DEAD_HEADER "Sequence",
-                                         DEAD_HEADER "Subject"};
+    static const char *const FIELDS[] = {
+        NATSMSG_LETTER_HEADER "Consumer", NATSMSG_LETTER_HEADER "Reason",
+        NATSMSG_LETTER_HEADER "Deliveries", NATSMSG_LETTER_HEADER "Sequence",
+        NATSMSG_LETTER_HEADER "Subject"};
     struct reading *self = context;
     if (self->dump.json) {
         return peek_visit(context, letter, note);
@@ -299,7 +299,7 @@ int cli_queue_dead(const struct cli_call *call)
 struct replaying {
     struct reading reading;
     struct courier *sender;
-    struct buf headers;
+    struct buf room;
     uint64_t letters[REPLAY_AHEAD];
     size_t ahead;
     size_t ahead_bytes;
@@ -337,45 +337,23 @@ static enum err replay_settle(struct replaying *self, struct err_note *note)
     return ERR_OK;
 }
 
-/* The original's id and headers; nothing when it had none. */
-static struct bytes replay_headers(struct replaying *self, const struct courier_stored *letter)
-{
-    struct natsmsg_field field;
-    struct writer w = writer_of(&self->headers);
-    size_t at = 0;
-    buf_clear(&self->headers);
-    natsmsg_header_begin(&w, 0, "");
-    if (natsmsg_find_field(letter->headers, BYTES_LITERAL(DEAD_HEADER "Msg-Id"), &field.value)) {
-        natsmsg_header_field(&w, BYTES_LITERAL("Nats-Msg-Id"), field.value);
-    }
-    natsmsg_header_copy(&w, letter->headers, BYTES_LITERAL(DEAD_HEADER));
-    natsmsg_header_end(&w);
-    CHECK(w.err == ERR_OK); /* it has room for twice of any answer */
-    bool has_any = natsmsg_next_field(buf_bytes(&self->headers), &at, &field);
-    return bytes_of(self->headers.data, has_any ? self->headers.len : 0);
-}
-
 static enum err replay_visit(void *context, const struct courier_stored *letter,
                              struct err_note *note)
 {
     struct replaying *self = CONTAINER_OF(context, struct replaying, reading);
-    struct bytes original = letter_field(letter, DEAD_HEADER "Subject");
-    char subject[2 * NATSMSG_LINE_MAX];
-    if (!bytes_eq_str(letter_field(letter, DEAD_HEADER "Stream"), self->reading.queue.stream) ||
-        !subject_is_filter(original)) {
-        replay_refused(self, letter->sequence, "its headers do not say that it is of this stream");
+    const struct natsmsg_letter dead = {bytes_of_str(self->reading.queue.stream), letter->sequence,
+                                        letter->headers};
+    struct natsmsg_op message = {.data = letter->data};
+    if (!subject_is_filter(natsmsg_letter_subject(&dead))) {
+        replay_refused(self, letter->sequence, NATSMSG_LETTER_FOREIGN);
         return ERR_OK;
     }
-    (void)snprintf(subject, sizeof(subject), "$JS.API.STREAM.REPLAY.%s.%llu.%.*s",
-                   self->reading.queue.stream, (unsigned long long)letter->sequence,
-                   BYTES_PRINT(original));
-    const struct natsmsg_op message = {.subject = bytes_of_str(subject),
-                                       .headers = replay_headers(self, letter),
-                                       .data = letter->data};
+    enum err err = natsmsg_letter_replay(&dead, &self->room, &message.subject, &message.headers);
+    CHECK(err == ERR_OK);       /* it has room for twice of any answer */
     if (self->sender == NULL) { /* at the server that has found the letter */
         self->sender = courier_twin(self->reading.queue.courier);
     }
-    enum err err = self->ahead == 0 ? courier_begin(self->sender, note) : ERR_OK;
+    err = self->ahead == 0 ? courier_begin(self->sender, note) : ERR_OK;
     err = err == ERR_OK ? courier_ask(self->sender, &message, note) : err;
     if (err == ERR_TOO_LARGE) {
         replay_refused(self, letter->sequence, note->text);
@@ -400,13 +378,13 @@ int cli_queue_replay(const struct cli_call *call)
     if (!read_begin(call, 2, reading, &code)) {
         return code;
     }
-    buf_init(&self.headers, 2 * (size_t)COURIER_ANSWER_MAX);
+    buf_init(&self.room, 2 * (size_t)COURIER_ANSWER_MAX);
     reading->walk.visit = replay_visit;
     reading->walk.limit = queue->work.options.limit > 0 ? queue->work.options.limit : UINT64_MAX;
     enum err err = letters_walk(reading, &total);
     err = err == ERR_OK ? replay_settle(&self, &queue->note) : err;
     courier_free(self.sender);
-    buf_done(&self.headers);
+    buf_done(&self.room);
     if (err != ERR_OK && total > 0) {
         err =
             err_note_wrap(&queue->note, err, "%llu or more are replayed; run it again for the rest",

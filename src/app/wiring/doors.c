@@ -13,12 +13,15 @@
 #include "consul/consul.h"
 #include "eureka/eureka.h"
 #include "gateway/gateway.h"
+#include "jetstream/jetstream.h"
 #include "log/log.h"
 #include "loki/loki.h"
+#include "nats/nats.h"
 #include "news/news.h"
 #include "topics/topics.h"
 #include "web/web.h"
 #include "zookeeper/zookeeper.h"
+#include "zookeeper/zookeeper_tree.h"
 
 #include <errno.h>
 #include <semaphore.h>
@@ -30,6 +33,7 @@ struct edge_doors {
     struct api api;
     struct consul consul;
     struct web_door console;
+    struct zookeeper_tree tree;
 };
 
 struct doors {
@@ -122,6 +126,11 @@ struct doors *doors_new(struct node *node, const struct server_plan *plan)
     return doors;
 }
 
+static bool has_nats_users(const void *nats, uint32_t edge)
+{
+    return nats != NULL && nats_has_users(nats, edge);
+}
+
 static void on_edge_listen(void *self)
 {
     struct edge_doors *edge = self;
@@ -129,6 +138,11 @@ static void on_edge_listen(void *self)
     gateway_mount_web(doors->beside.gateway, &edge->web);
     eureka_mount(doors->beside.eureka, &edge->web);
     loki_mount(doors->beside.loki, &edge->web);
+    const struct jetstream_port port = {.payload_max = doors->plan->nats.limits.payload_max,
+                                        .has_users = has_nats_users,
+                                        .self = doors->beside.nats};
+    jetstream_mount_queues(doors->beside.jetstream, &edge->web, &port);
+    zookeeper_mount_tree(&edge->tree, &edge->web, doors->plan->zookeeper_super);
     edge->api.logs = doors->beside.logs;
     edge->api.artifacts = doors->beside.artifacts;
     edge->api.secrets = doors->beside.secrets;

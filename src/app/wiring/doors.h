@@ -12,8 +12,10 @@ struct doors;
 struct eureka;
 struct gateway;
 struct artifacts;
+struct jetstream;
 struct logs;
 struct loki;
+struct nats;
 struct rules;
 struct secrets;
 struct zookeeper;
@@ -22,6 +24,8 @@ struct zookeeper;
 struct doors_beside {
     struct gateway *gateway;
     struct zookeeper *zookeeper; /* NULL: there is no such door */
+    struct jetstream *jetstream;
+    const struct nats *nats; /* NULL: there is no such door */
     struct eureka *eureka;
     struct loki *loki;
     struct logs *logs;

@@ -184,6 +184,8 @@ static enum err start_http(struct parts *parts, struct err_note *note)
 {
     const struct doors_beside beside = {.gateway = parts->gateway,
                                         .zookeeper = parts->zookeeper,
+                                        .jetstream = parts->jetstream,
+                                        .nats = parts->nats,
                                         .eureka = parts->eureka,
                                         .loki = parts->loki,
                                         .logs = parts->logs,

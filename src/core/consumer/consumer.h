@@ -274,6 +274,7 @@ struct consumer_outlook {
     uint64_t ack_pending;
     uint64_t redelivered; /* of those */
     uint64_t held;        /* to be added to num_pending */
+    uint64_t first;       /* the lowest sequence of these and those; 0: there are none */
     bool can_deliver;     /* DELIVER would give something, or get on with its search */
     bool is_full;         /* max_ack_pending keeps new messages back */
     bool can_give_up;     /* DELIVER would, also with a count of 0 */
@@ -335,6 +336,11 @@ struct consumer_tally {
     uint64_t cut;
     uint64_t erased;
 };
+
+/* When the first message was stored that the consumer has to do with after this sequence.
+ * ERR_NOT_FOUND: there is none; ERR_INCOMPLETE: none that a short search finds. */
+ERR_CHECKED enum err consumer_next_time(struct table_txn *view, const struct consumer *consumer,
+                                        uint64_t after, uint64_t *ret_time_ns);
 
 /* Exactly how many messages after `after` (delivered.seq, or the cursor's) the consumer will get.
  * Of a batch, the last first delivery is told this number, the one before it one more. */

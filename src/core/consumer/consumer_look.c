@@ -223,6 +223,7 @@ enum err consumer_survey(struct table_txn *txn, const struct stream *stream,
         return err;
     }
     struct consumer_outlook *outlook = &s.survey.outlook;
+    outlook->first = s.first.seq;
     outlook->floor = consumer_floor(consumer, s.first.seq == 0 ? NULL : &s.first, now_ms);
     outlook->floor.time_ms = consumer->floor.time_ms;
     bool has_room = outlook->ack_pending < consumer_window(consumer);
@@ -257,6 +258,23 @@ enum err consumer_look(struct table_txn *view, const struct consumer *consumer, 
     }
     *ret_outlook = survey.outlook;
     return ERR_OK;
+}
+
+enum err consumer_next_time(struct table_txn *view, const struct consumer *consumer, uint64_t after,
+                            uint64_t *ret_time_ns)
+{
+    struct stream stream;
+    struct stream_cursor search;
+    struct stream_item item;
+    enum err err = stream_get(view, consumer->stream, &stream);
+    if (err == ERR_OK) {
+        consumer_search(&search, view, &stream, consumer, after, 0);
+        err = stream_cursor_next(&search, &item);
+    }
+    if (err == ERR_OK) {
+        *ret_time_ns = item.time_ns;
+    }
+    return err;
 }
 
 static struct consumer_pending pending_of(const struct consumer *consumer,

@@ -352,6 +352,9 @@ typedef enum err tree_name_fn(void *context, struct bytes name);
 /* Names of the children, in byte order. The node's being there is not looked at. */
 ERR_CHECKED enum err tree_children(struct table_txn *txn, struct bytes path, tree_name_fn *visit,
                                    void *context);
+/* The same from this name on. */
+ERR_CHECKED enum err tree_children_from(struct table_txn *txn, struct bytes path, struct bytes from,
+                                        tree_name_fn *visit, void *context);
 /* How many nodes are below it, at any depth. Looks at all of them. */
 ERR_CHECKED enum err tree_descendants(struct table_txn *txn, struct bytes path,
                                       uint64_t *ret_count);

@@ -128,11 +128,21 @@ static enum err is_left_value(struct leavings *leavings, struct bytes value, boo
 
 enum err tree_children(struct table_txn *txn, struct bytes path, tree_name_fn *visit, void *context)
 {
+    return tree_children_from(txn, path, (struct bytes){NULL, 0}, visit, context);
+}
+
+enum err tree_children_from(struct table_txn *txn, struct bytes path, struct bytes from,
+                            tree_name_fn *visit, void *context)
+{
     TREE_TEXT(prefix);
+    TREE_TEXT(first);
     struct table_scan scan;
     struct leavings leavings;
     struct fixed_names fixed = fixed_below(path);
-    if (path.len > TREE_PATH_MAX) {
+    while (fixed.next.len > 0 && bytes_cmp(fixed.next, from) < 0) {
+        fixed = (struct fixed_names){.next = fixed.last};
+    }
+    if (path.len + from.len > TREE_PATH_MAX) {
         return ERR_TOO_LARGE;
     }
     enum err err = leavings_look(&leavings, txn);
@@ -140,7 +150,13 @@ enum err tree_children(struct table_txn *txn, struct bytes path, tree_name_fn *v
         return err;
     }
     key_below(path, 0, &prefix);
-    err = table_scan(&scan, txn, TABLE_ZNODES, tree_text_bytes(&prefix));
+    if (from.len > 0) {
+        uint8_t *key = tree_text_room(&first, prefix.len + from.len);
+        memcpy(key, tree_text_bytes(&prefix).data, prefix.len);
+        memcpy(key + prefix.len, from.data, from.len);
+    }
+    err = table_scan_from(&scan, txn, TABLE_ZNODES, tree_text_bytes(&prefix),
+                          tree_text_bytes(&first));
     while (err == ERR_OK) {
         struct bytes name = bytes_from(scan.key, prefix.len);
         bool is_left = false;

@@ -63,6 +63,8 @@ static const struct web_route routes[] = {
     {"/v1/flotilla/config/releases/*", WEB_PUT | WEB_DELETE, ACCESS_KEY, WEB_WRITES,
      api_config_release},
     {"/v1/flotilla/config/promote/*", WEB_PUT, ACCESS_KEY, WEB_WRITES, api_config_promote},
+    {"/v1/flotilla/keys", WEB_GET, ACCESS_KEY, WEB_LISTS, api_keys},
+    {"/v1/flotilla/keys/*", WEB_GET, ACCESS_KEY, WEB_ASKS, api_key},
     {"/v1/flotilla/znodes", WEB_GET | WEB_PUT, ACCESS_ZNODE, WEB_BY_METHOD, api_znodes},
     {"/v1/fleet/deploy", WEB_POST, ACCESS_FLEET, WEB_WRITES, api_fleet_deploy},
     {"/v1/fleet/services", WEB_GET, ACCESS_FLEET, WEB_READS, api_fleet_services},

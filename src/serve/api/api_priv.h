@@ -113,6 +113,8 @@ void api_config_diff(const struct web_ask *ask);
 void api_config_rollback(const struct web_ask *ask);
 void api_config_release(const struct web_ask *ask);
 void api_config_promote(const struct web_ask *ask);
+void api_keys(const struct web_ask *ask);
+void api_key(const struct web_ask *ask);
 void api_znodes(const struct web_ask *ask);
 
 #endif

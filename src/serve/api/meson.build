@@ -15,6 +15,7 @@ serve_sources += files(
   'api_group_kv.c',
   'api_group_snapshot.c',
   'api_groups.c',
+  'api_keys.c',
   'api_level.c',
   'api_look.c',
   'api_members.c',

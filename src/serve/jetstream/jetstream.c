@@ -99,6 +99,15 @@ void jetstream_mount(struct jetstream *jetstream, struct web *web, const char *s
     js_monitor_mount(&jetstream->edges[node_edge_number(web->edge)], web, server_id);
 }
 
+void jetstream_mount_queues(struct jetstream *jetstream, struct web *web,
+                            const struct jetstream_port *port)
+{
+    CHECK(node_edge_number(web->edge) < jetstream->count);
+    struct js_edge *edge = &jetstream->edges[node_edge_number(web->edge)];
+    edge->port = *port;
+    js_web_mount(edge, web);
+}
+
 void jetstream_stop(struct jetstream *jetstream)
 {
     on_each_js_edge(jetstream, close_js_edge);

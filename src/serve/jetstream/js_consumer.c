@@ -28,9 +28,23 @@ static void out_position(struct json_out *out, const char *key,
     json_out_object_end(out);
 }
 
+/* Ours: how old the first message is that it has after this sequence. */
+static enum err out_oldest_waiting(struct json_out *out, const struct js_request *request,
+                                   const struct consumer *consumer, uint64_t after)
+{
+    uint64_t time_ns = 0;
+    enum err err = consumer_next_time(request->txn, consumer, after, &time_ns);
+    if (err == ERR_OK) {
+        clk_ms then_ms = time_ns / CLK_MS(1);
+        clk_ms now_ms = loop_wall_ms(request->edge->loop);
+        json_out_field_u64(out, "oldest_waiting_ms", now_ms > then_ms ? now_ms - then_ms : 0);
+    }
+    return err == ERR_NOT_FOUND || err == ERR_INCOMPLETE ? ERR_OK : err;
+}
+
 /* The fields of a ConsumerInfo. */
 static enum err out_consumer_info(struct json_out *out, const struct js_request *request,
-                                  struct bytes name)
+                                  struct bytes name, bool with_oldest)
 {
     struct consumer consumer;
     struct consumer_outlook outlook;
@@ -62,12 +76,17 @@ static enum err out_consumer_info(struct json_out *out, const struct js_request 
     if (view.is_bound) {
         json_out_field_bool(out, "push_bound", true);
     }
+    if (err == ERR_OK && with_oldest && coming + outlook.first > 0) {
+        uint64_t after = outlook.first > 0 ? outlook.first - 1 : view.position.seq;
+        err = out_oldest_waiting(out, request, &consumer, after);
+    }
     return err;
 }
 
 static void answer_consumer_info(const struct js_request *request)
 {
-    enum err err = out_consumer_info(js_answer_begin(request), request, request->consumer_name);
+    enum err err =
+        out_consumer_info(js_answer_begin(request), request, request->consumer_name, false);
     if (err == ERR_OK) {
         js_answer_end(request);
     } else if (err == ERR_NOT_FOUND) {
@@ -104,6 +123,7 @@ struct consumer_listing {
     uint64_t skip;
     uint64_t room;
     bool is_whole;
+    bool with_oldest;
 };
 
 static enum err list_one_consumer(void *context, struct bytes name)
@@ -116,7 +136,7 @@ static enum err list_one_consumer(void *context, struct bytes name)
     enum err err = ERR_OK;
     if (listing->is_whole) {
         json_out_object(listing->out);
-        err = out_consumer_info(listing->out, listing->request, name);
+        err = out_consumer_info(listing->out, listing->request, name, listing->with_oldest);
         json_out_object_end(listing->out);
     } else {
         json_out_bytes(listing->out, name);
@@ -134,6 +154,7 @@ static void answer_consumer_page(const struct js_request *request, uint64_t limi
     bool is_number = true;
     js_field_number(root, "offset", &asked, &is_number);
     uint64_t offset = asked > 0 ? (uint64_t)asked : 0;
+    bool with_oldest = json_is_true(json_object_get(root, "oldest"));
     json_decref(root);
     if (!is_number) {
         js_refuse(request, JS_ERR_INVALID_JSON, NULL);
@@ -142,7 +163,7 @@ static void answer_consumer_page(const struct js_request *request, uint64_t limi
     uint64_t total = 0;
     enum err err = consumer_total(request->txn, request->stream->id, &total);
     struct json_out *out = js_answer_begin(request);
-    struct consumer_listing listing = {request, out, offset, limit, is_whole};
+    struct consumer_listing listing = {request, out, offset, limit, is_whole, with_oldest};
     json_out_field_u64(out, "total", total);
     json_out_field_u64(out, "offset", offset < total ? offset : total);
     json_out_field_u64(out, "limit", limit);

@@ -7,6 +7,7 @@
 
 #include "broker/broker.h"
 #include "group/group.h"
+#include "jetstream/jetstream.h"
 #include "jetstream/js_batch.h"
 #include "jetstream/js_config.h"
 #include "jetstream/js_request.h"
@@ -143,6 +144,8 @@ struct js_edge {
     struct js_gauges *gauges;
     struct web_door monitor;
     const char *server_id;
+    struct web_door queues;
+    struct jetstream_port port;
 };
 
 /* For the metric: a stream, a consumer or a pull weighs `after` on this edge from now on. */
@@ -191,6 +194,7 @@ bool js_group_is_there(const struct js_edge *edge, const struct group *row);
 void js_out_api(struct json_out *out, const struct js_edge *edge);
 
 void js_monitor_mount(struct js_edge *edge, struct web *web, const char *server_id);
+void js_web_mount(struct js_edge *edge, struct web *web);
 
 void js_api_open(struct js_edge *edge);
 void js_api_close(struct js_edge *edge);

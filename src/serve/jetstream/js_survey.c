@@ -155,7 +155,9 @@ static void hear_states(struct js_survey *survey, struct bytes data)
             char subject[STREAM_NAME_MAX + 32];
             (void)snprintf(subject, sizeof(subject), "$JS.API.CONSUMER.LIST.%.*s",
                            BYTES_PRINT(stream->name));
-            ask_home_of(survey, stream, place, (struct js_msg){.subject = bytes_of_str(subject)});
+            ask_home_of(
+                survey, stream, place,
+                (struct js_msg){.subject = bytes_of_str(subject), .data = survey->consumers_wish});
         }
     }
 }

@@ -43,7 +43,8 @@ struct js_survey {
     struct js_state *states; /* mem_alloc, with their ids; taken */
     size_t count;
     bool with_consumers; /* the first page of each stream's, as far as the memory for it goes */
-    struct buf lists;    /* inside done() */
+    struct bytes consumers_wish; /* the body of their CONSUMER.LIST; borrowed */
+    struct buf lists;            /* inside done() */
     /* Private. */
     struct list link;
     uint64_t number;

@@ -33,6 +33,8 @@ ERR_CHECKED enum err nats_start(struct node *node, const struct nats_cfg *cfg,
 /* Reads the users again, and judges open connections by them. On failure nothing changes. Blocks
  * likewise. */
 ERR_CHECKED enum err nats_reload(struct nats *nats, struct err_note *note);
+/* Whether clients sign in as users of a file. On that edge's thread, until nats_free. */
+bool nats_has_users(const struct nats *nats, uint32_t edge);
 /* Lame duck: no more clients are taken, those that are there are told so, and sent away one after
  * the other within limits.lame_duck_ms. on_empty is called on an edge's thread when the last one
  * has gone, unless nats_stop comes first. A second call does nothing. */

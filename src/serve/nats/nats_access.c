@@ -154,6 +154,11 @@ bool nats_asks(const struct nats_edge *edge)
     return edge->users != NULL || access_is_on(callers_table_here(edge->node));
 }
 
+bool nats_has_users(const struct nats *nats, uint32_t edge)
+{
+    return nats->edges[edge].users != NULL;
+}
+
 static void make_nonce(struct nats_conn *conn)
 {
     uint64_t random = 0;

@@ -29,7 +29,7 @@ struct web_ask;
 struct web_route;
 
 enum {
-    WEB_MOUNTS_MAX = 20,
+    WEB_MOUNTS_MAX = 32,
     WEB_WAITING_MAX = 16384 /* the default of web_config.waiting_max */
 };
 

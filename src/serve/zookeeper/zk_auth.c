@@ -63,8 +63,7 @@ bool zk_ids_add(struct zk_conn *conn, const struct tree_id *id)
     return w.err == ERR_OK;
 }
 
-/* ERR_FULL: the name is too long. */
-static enum err digest_id(struct bytes proof, struct buf *to)
+enum err zk_digest_id(struct bytes proof, struct buf *to)
 {
     uint8_t hash[SHA1_BYTES];
     unsigned size = 0;
@@ -82,7 +81,7 @@ static bool auth_digest(struct zk_conn *conn, struct bytes proof)
     struct buf id;
     buf_init(&id, TREE_ID_MAX);
     const char *super = conn->edge->super_digest;
-    bool known = digest_id(proof, &id) == ERR_OK &&
+    bool known = zk_digest_id(proof, &id) == ERR_OK &&
                  zk_ids_add(conn, &(struct tree_id){BYTES_LITERAL("digest"), buf_bytes(&id)});
     if (known && super != NULL && bytes_eq_str(buf_bytes(&id), super)) {
         known = zk_ids_add(conn, &(struct tree_id){BYTES_LITERAL("super"), BYTES_LITERAL("")});

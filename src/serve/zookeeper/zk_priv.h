@@ -5,7 +5,7 @@
  * answers a request, and when; zk_read.c, zk_write.c, zk_multi.c, zk_auth.c, zk_rewatch.c: answers.
  * zk_watch.c: watches and their events. zk_auth.c, zk_sasl.c: who a client is. zk_words.c:
  * four-letter words; zk_commands.c: commands over HTTP; zk_facts.c, zk_tour.c: what both tell.
- * zk_metrics.c: numbers.
+ * zk_metrics.c: numbers. zk_web.c: the tree over HTTP.
  *
  *   ZK_HELLO --first frame--> ZK_OPENING --session made--> ZK_SERVING --close asked--> ZK_ENDING
  *      |                          |                            |                          |
@@ -351,6 +351,8 @@ struct zk_read {
 /* Writes the record of a read. What an error is to the client is returned; then nothing that was
  * written counts. */
 enum jute_error zk_read(struct zk_read *read, struct writer *w);
+/* Who may not change a list (all) does not see the hashes of passwords in it. */
+struct bytes zk_shown_id(const struct tree_id *id, bool all);
 void zk_write_stat(struct writer *w, const struct tree_stat *stat);
 /* Errors of the store: the connection ends. */
 enum jute_error zk_read_error(struct zk_conn *conn, enum err err);
@@ -406,6 +408,8 @@ void zk_token_named(struct zk_conn *conn, struct bytes name);
 
 /* The client's ids, into `ids` of ZK_IDS_MAX. */
 struct tree_client zk_client(const struct zk_conn *conn, struct tree_id *ids);
+/* Appends the id of whoever knows "user:password". ERR_FULL: the name is too long. */
+ERR_CHECKED enum err zk_digest_id(struct bytes proof, struct buf *to);
 /* False: the proof is none. */
 bool zk_auth(struct zk_conn *conn, const struct jute_request *request);
 /* False: it has too many, or this one is too long. */

@@ -127,8 +127,7 @@ static enum jute_error read_children(struct zk_read *read, struct writer *w)
     return error == JUTE_OK ? watch(read, WATCH_CHILDREN) : error;
 }
 
-/* Who may not change the list does not see the hashes of passwords in it. */
-static struct bytes shown_id(const struct tree_id *id, bool all)
+struct bytes zk_shown_id(const struct tree_id *id, bool all)
 {
     size_t colon = bytes_find(id->id, ':');
     bool hide = !all && colon < id->id.len && bytes_eq_str(id->scheme, "digest");
@@ -137,7 +136,7 @@ static struct bytes shown_id(const struct tree_id *id, bool all)
 
 static void write_acl_id(struct writer *w, const struct tree_id *id, bool all)
 {
-    struct bytes shown = shown_id(id, all);
+    struct bytes shown = zk_shown_id(id, all);
     bool hidden = shown.len < id->id.len;
     jute_write_buffer(w, id->scheme);
     jute_write_int(w, (int32_t)(shown.len + (hidden ? 2 : 0)));

@@ -1,0 +1,169 @@
+/* The API door: Consul's keys for those who look through them, a page at a time.
+ *
+ *   GET keys?prefix=P&from=KEY&limit=N    the keys and folders right below P
+ *   GET keys/KEY                          one key: never another one, nor a released value
+ *
+ * Keys are any bytes, so answers have them percent-encoded; flags are a string, since not all
+ * readers of JSON keep 64 bits. Writing is /v1/kv's. */
+#include "api/api_priv.h"
+#include "kv/kv.h"
+#include "text/text.h"
+#include "web/web_params.h"
+
+enum {
+    KEYS_LISTED_DEFAULT = 100,
+    KEYS_LISTED_MAX = 1000
+};
+
+/* Made by web_op_new. */
+struct keys_read {
+    struct api_read api; /* first */
+    struct bytes prefix;
+    uint64_t left;
+    struct table_txn *txn;
+    struct json_out *out;
+    bool is_full;
+};
+
+static void out_encoded_key(struct json_out *out, const char *field, struct bytes key)
+{
+    struct buf text;
+    buf_init(&text, 3 * (size_t)KV_KEY_MAX);
+    enum err err = text_percent_encode(key, "/", &text);
+    CHECK(err == ERR_OK);
+    json_out_field_bytes(out, field, buf_bytes(&text));
+    buf_done(&text);
+}
+
+static void out_key_facts(struct json_out *out, const struct kv_record *record)
+{
+    char digits[TEXT_U64_MAX];
+    json_out_field_u64(out, "size", record->value.len);
+    json_out_field_bytes(out, "flags", text_u64(record->flags, digits));
+    json_out_field_u64(out, "modify_index", record->modify_index);
+    if (record->session.len > 0) {
+        json_out_field_bytes(out, "session", record->session);
+    }
+}
+
+/* Who may see a folder is judged by its name, as in Consul's lists of keys. */
+static enum err list_one_key(void *context, struct bytes key)
+{
+    struct keys_read *keys = context;
+    struct kv_record record;
+    if (!web_may(&keys->api.ask, ACCESS_KEY, ACCESS_READ, key)) {
+        return ERR_OK;
+    }
+    if (keys->left == 0) {
+        keys->is_full = true;
+        return ERR_INCOMPLETE;
+    }
+    keys->left--;
+    bool is_folder = key.len > keys->prefix.len && key.data[key.len - 1] == '/';
+    enum err err = is_folder ? ERR_OK : kv_get(keys->txn, key, &record);
+    json_out_object(keys->out);
+    out_encoded_key(keys->out, "key", key);
+    if (is_folder) {
+        json_out_field_bool(keys->out, "folder", true);
+    } else if (err == ERR_OK) {
+        out_key_facts(keys->out, &record);
+    }
+    json_out_object_end(keys->out);
+    return err;
+}
+
+static enum err render_keys(struct api_read *read, struct json_out *out,
+                            const struct node_snapshot *snapshot, uint64_t index)
+{
+    struct keys_read *keys = CONTAINER_OF(read, struct keys_read, api);
+    (void)index;
+    if (!read->begun) {
+        read->begun = true;
+        json_out_object(out);
+        json_out_key(out, "keys");
+        json_out_array(out);
+    }
+    keys->txn = snapshot->txn;
+    keys->out = out;
+    enum err err = kv_keys(snapshot->txn, keys->prefix, BYTES_LITERAL("/"), list_one_key, keys);
+    /* Of a folder its first key: very long keys do not come in the order of their names. */
+    struct bytes next = bytes_of(read->stream.mark->key, read->stream.mark->len);
+    if (keys->is_full && !web_may(&read->ask, ACCESS_KEY, ACCESS_READ, next)) {
+        keys->is_full = false;
+        keys->left = 1;
+    }
+    if (err != ERR_OK && !keys->is_full) {
+        return err;
+    }
+    json_out_array_end(out);
+    if (keys->is_full) {
+        out_encoded_key(out, "next", next);
+    }
+    json_out_object_end(out);
+    return out->err;
+}
+
+void api_keys(const struct web_ask *ask)
+{
+    struct bytes prefix = {NULL, 0};
+    struct bytes from = {NULL, 0};
+    uint64_t limit = KEYS_LISTED_DEFAULT;
+    if (!web_params_text(ask, "prefix", KV_KEY_MAX, &prefix) ||
+        !web_params_text(ask, "from", KV_KEY_MAX, &from) ||
+        !web_params_count(ask, "limit", KEYS_LISTED_MAX, &limit)) {
+        return;
+    }
+    struct api_read *read = api_read_new(ask);
+    struct keys_read *keys = read != NULL ? web_op_new(ask->door, ask->http, sizeof(*keys)) : NULL;
+    if (keys == NULL) {
+        return;
+    }
+    *keys = (struct keys_read){.api = *read, .prefix = prefix, .left = limit};
+    keys->api.read.ask = &keys->api.ask;
+    keys->api.render = render_keys;
+    web_stream_scans(&keys->api.stream, ask->http->arena, TABLE_KV);
+    if (keys->api.stream.mark == NULL) {
+        web_refuse(ask->door, ask->http, ERR_FULL, NULL);
+        return;
+    }
+    if (from.len > 0) {
+        table_mark_set(keys->api.stream.mark, from);
+    }
+    api_read_start(&keys->api);
+}
+
+static enum err render_exact_key(struct api_read *read, struct json_out *out,
+                                 const struct node_snapshot *snapshot, uint64_t index)
+{
+    struct kv_record record;
+    enum err err = kv_get(snapshot->txn, read->ask.rest, &record);
+    (void)index;
+    if (err != ERR_OK) {
+        return err;
+    }
+    json_out_object(out);
+    out_encoded_key(out, "key", read->ask.rest);
+    out_key_facts(out, &record);
+    json_out_field_u64(out, "create_index", record.create_index);
+    json_out_field_u64(out, "lock_index", record.lock_index);
+    json_out_key(out, "value");
+    json_out_base64(out, record.value);
+    json_out_object_end(out);
+    return out->err;
+}
+
+void api_key(const struct web_ask *ask)
+{
+    if (ask->rest.len == 0 || ask->rest.len > KV_KEY_MAX) {
+        web_refuse(ask->door, ask->http, ERR_BAD_INPUT, "a key has 1 to %d bytes", KV_KEY_MAX);
+        return;
+    }
+    if (web_refuse_access(ask, ACCESS_KEY, ACCESS_READ, ask->rest)) {
+        return;
+    }
+    struct api_read *read = api_read_new(ask);
+    if (read != NULL) {
+        read->render = render_exact_key;
+        api_read_start(read);
+    }
+}

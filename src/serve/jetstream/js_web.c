@@ -1,0 +1,271 @@
+/* JetStream over HTTP: who gets which path, and errands. See js_web.h. */
+#include "jetstream/js_web.h"
+
+#include "callers/callers.h"
+#include "jetstream/js_hold.h"
+#include "process/process.h"
+#include "text/text.h"
+#include "web/web_access.h"
+
+#include <stdio.h>
+
+#define ERRAND_PATIENCE (JS_PATIENCE + CLK_S(2)) /* for one answer */
+#define ERRAND_TIME     CLK_S(1)
+
+enum {
+    ERRAND_BUFFER_MAX = 2 * JS_ANSWER_MAX
+};
+
+struct bytes js_web_subject(const char *verb, struct bytes stream, char dest[JS_WEB_SUBJECT_MAX])
+{
+    (void)snprintf(dest, JS_WEB_SUBJECT_MAX, "$JS.API.%s.%.*s", verb, BYTES_PRINT(stream));
+    return bytes_of_str(dest);
+}
+
+const struct js_stream *js_web_stream(const struct web_ask *ask, struct bytes name)
+{
+    const struct js_stream *stream = js_stream_named(js_web_edge(ask), name);
+    if (stream == NULL) {
+        web_refuse(ask->door, ask->http, ERR_NOT_FOUND,
+                   "there is no stream %.*s: flotilla queue ls shows them", BYTES_PRINT(name));
+    }
+    return stream;
+}
+
+/* ---- errands --------------------------------------------------------------------------------- */
+
+static void release_errand(struct web_op *op)
+{
+    struct js_errand *errand = CONTAINER_OF(op, struct js_errand, op);
+    loop_timer_cancel(op->door->web->loop, &errand->timer);
+    broker_unsubscribe(js_web_edge(&errand->ask)->broker, &errand->sub);
+    broker_leave(&errand->client);
+    buf_done(&errand->headers);
+    buf_done(&errand->data);
+    buf_done(&errand->room);
+    buf_done(&errand->text);
+    buf_done(&errand->heard);
+}
+
+static void end_errand(struct js_errand *errand)
+{
+    release_errand(&errand->op);
+    web_op_end(&errand->op);
+}
+
+void js_errand_answer(struct js_errand *errand)
+{
+    struct json_out out;
+    web_json_begin(&errand->ask, &out);
+    json_out_raw(&out, buf_bytes(&errand->text));
+    out.err = errand->out.err != ERR_OK ? errand->out.err : out.err;
+    end_errand(errand);
+    web_answer_json(&errand->ask, &out, NULL, 0);
+}
+
+void js_errand_refuse(struct js_errand *errand, enum err err, struct bytes text)
+{
+    end_errand(errand);
+    if (text.len == 0) {
+        web_refuse(errand->ask.door, errand->ask.http, err, NULL);
+    } else {
+        web_refuse(errand->ask.door, errand->ask.http, err, "%.*s", BYTES_PRINT(text));
+    }
+}
+
+enum err js_errand_err(const json_t *answer, struct bytes *ret_text)
+{
+    const json_t *error = json_object_get(answer, "error");
+    json_int_t status = json_integer_value(json_object_get(error, "code"));
+    *ret_text = json_in_text(json_object_get(error, "description"));
+    switch (json_integer_value(json_object_get(error, "err_code"))) {
+    case 0:
+        return ERR_OK;
+    case JS_ERR_UNAVAILABLE:
+        return ERR_NO_LEADER;
+    case JS_ERR_NO_RESOURCES:
+        return ERR_FULL;
+    case JS_ERR_NO_STORAGE:
+        return ERR_NO_SPACE;
+    case JS_ERR_MESSAGE_TOO_LARGE:
+        return ERR_TOO_LARGE;
+    default:
+        return status == 404 ? ERR_NOT_FOUND : status == 400 ? ERR_BAD_INPUT : ERR_CONFLICT;
+    }
+}
+
+static void on_errand_due(struct loop_timer *timer)
+{
+    struct js_errand *errand = CONTAINER_OF(timer, struct js_errand, timer);
+    json_t *answer = errand->heard.len > 0 ? js_body_parse(buf_bytes(&errand->heard)) : NULL;
+    if (answer == NULL) {
+        js_errand_refuse(errand, errand->writes ? ERR_UNKNOWN : ERR_TIMEOUT, bytes_of(NULL, 0));
+        return;
+    }
+    errand->next(errand, answer);
+    json_decref(answer);
+}
+
+/* Whoever subscribes to the request's subject may answer, too: the door's has one of these. */
+static bool is_of_the_door(struct bytes data)
+{
+    return bytes_has_prefix(data, BYTES_LITERAL("{\"type\":\"io.nats.jetstream.")) ||
+           bytes_has_prefix(data, BYTES_LITERAL("{\"stream\":")) ||
+           bytes_has_prefix(data, BYTES_LITERAL("{\"error\":{\"code\":"));
+}
+
+static bool hear_for_errand(struct broker_sub *sub, const struct broker_msg *msg)
+{
+    struct js_errand *errand = CONTAINER_OF(sub, struct js_errand, sub);
+    if (errand->heard.len == 0 && bytes_eq_str(msg->subject, errand->reply) &&
+        is_of_the_door(msg->data) && buf_append(&errand->heard, msg->data) == ERR_OK) {
+        loop_timer_set(errand->op.door->web->loop, &errand->timer, 0, on_errand_due);
+    }
+    return true;
+}
+
+static bool errand_may_publish(struct broker_client *client, struct bytes subject)
+{
+    const struct js_errand *errand = CONTAINER_OF(client, struct js_errand, client);
+    return web_may(&errand->ask, ACCESS_SUBJECT, ACCESS_WRITE, subject);
+}
+
+/* It has one message under way, and waits for the answer: nobody needs to hold it. */
+static void resume_errand(struct broker_client *client)
+{
+    (void)client;
+}
+
+void *js_errand_new(const struct web_ask *ask, size_t size)
+{
+    struct js_errand *errand = web_op_new(ask->door, ask->http, size);
+    char filter[sizeof(errand->inbox) + 2];
+    uint64_t random = 0;
+    if (errand == NULL) {
+        return NULL;
+    }
+    errand->ask = *ask;
+    errand->op.cancel = release_errand;
+    errand->op.for_client_only = true;
+    errand->until = loop_now(ask->door->web->loop) + ERRAND_TIME;
+    errand->client =
+        (struct broker_client){.resume = resume_errand, .may_publish = errand_may_publish};
+    errand->sub = (struct broker_sub){.deliver = hear_for_errand, .client = &errand->client};
+    buf_init(&errand->headers, ERRAND_BUFFER_MAX);
+    buf_init(&errand->data, ERRAND_BUFFER_MAX);
+    buf_init(&errand->room, ERRAND_BUFFER_MAX);
+    buf_init(&errand->text, ERRAND_BUFFER_MAX);
+    buf_init(&errand->heard, ERRAND_BUFFER_MAX);
+    json_out_init(&errand->out, &errand->text, web_flag(ask, "pretty"));
+    process_random(&random, sizeof(random));
+    (void)snprintf(errand->inbox, sizeof(errand->inbox), "_INBOX.%016llx",
+                   (unsigned long long)random);
+    (void)snprintf(filter, sizeof(filter), "%s.*", errand->inbox);
+    web_op_begin(&errand->op);
+    enum err err = broker_subscribe(js_web_edge(ask)->broker, &errand->sub, bytes_of_str(filter),
+                                    bytes_of(NULL, 0));
+    if (err != ERR_OK) {
+        js_errand_refuse(errand, err, bytes_of(NULL, 0));
+        return NULL;
+    }
+    return errand;
+}
+
+void js_errand_ask(struct js_errand *errand, const struct js_msg *msg, js_errand_fn *next)
+{
+    struct js_edge *edge = js_web_edge(&errand->ask);
+    if (edge->closing) {
+        js_errand_refuse(errand, ERR_STOPPING, bytes_of(NULL, 0));
+        return;
+    }
+    if (!errand_may_publish(&errand->client, msg->subject)) {
+        struct http_request *http = errand->ask.http;
+        struct bytes subject = {arena_dup(http->arena, msg->subject), msg->subject.len};
+        end_errand(errand);
+        if (subject.data == NULL ||
+            !web_refuse_access(&errand->ask, ACCESS_SUBJECT, ACCESS_WRITE, subject)) {
+            web_refuse(errand->ask.door, http, ERR_DENIED, NULL);
+        }
+        return;
+    }
+    (void)snprintf(errand->reply, sizeof(errand->reply), "%s.%u", errand->inbox, ++errand->step);
+    const struct broker_msg request = {.subject = msg->subject,
+                                       .reply = bytes_of_str(errand->reply),
+                                       .headers = msg->headers,
+                                       .data = msg->data};
+    errand->next = next;
+    buf_clear(&errand->heard);
+    loop_timer_set(edge->loop, &errand->timer, loop_now(edge->loop) + ERRAND_PATIENCE,
+                   on_errand_due);
+    (void)broker_publish(edge->broker, &errand->client, &request);
+}
+
+/* ---- paths ----------------------------------------------------------------------------------- */
+
+/* Where NATS's port lets in only the users of a file and holders of tokens, so does this door. */
+static bool refuse_queues(const struct web_ask *ask)
+{
+    const struct js_edge *edge = js_web_edge(ask);
+    const struct access_holder *who = web_caller(ask->http);
+    if (edge->closing) {
+        web_refuse(ask->door, ask->http, ERR_STOPPING, NULL);
+        return true;
+    }
+    if (edge->port.has_users(edge->port.self, edge->self.edge) &&
+        (who == NULL || who == access_anonymous(callers_table_meanwhile(edge->node_edge)))) {
+        web_refuse_status(
+            ask->door, ask->http, 403, "token_needed",
+            "this node's NATS has users, who cannot sign in here: show a token "
+            "(flotilla access init), or use flotilla queue --nats USER:PASSWORD@HOST");
+        return true;
+    }
+    return false;
+}
+
+static void on_queues(const struct web_ask *ask)
+{
+    if (!refuse_queues(ask)) {
+        js_web_list(ask);
+    }
+}
+
+static void on_queue(const struct web_ask *ask)
+{
+    static const struct {
+        const char *path;
+        void (*get)(const struct web_ask *ask, struct bytes stream);
+        void (*post)(const struct web_ask *ask, struct bytes stream);
+    } parts[] = {{"", js_web_info, NULL},
+                 {"/messages", js_web_peek, js_web_publish},
+                 {"/replay", NULL, js_web_replay},
+                 {"/purge", NULL, js_web_purge}};
+
+    struct bytes stream = bytes_of(ask->rest.data, bytes_find(ask->rest, '/'));
+    bool posts = ask->http->method == HTTP1_METHOD_POST;
+    size_t i = 0;
+    while (i < sizeof(parts) / sizeof(parts[0]) &&
+           !bytes_eq_str(bytes_from(ask->rest, stream.len), parts[i].path)) {
+        i++;
+    }
+    if (i == sizeof(parts) / sizeof(parts[0])) {
+        web_refuse_path(ask->door, ask->http);
+    } else if ((posts ? parts[i].post : parts[i].get) == NULL) {
+        web_refuse_method(ask->door, ask->http, posts ? "GET,HEAD" : "POST");
+    } else if (!stream_name_is_valid(stream)) {
+        web_refuse(ask->door, ask->http, ERR_BAD_INPUT,
+                   "a stream's name has no blank and none of . * > / \\");
+    } else if (!refuse_queues(ask)) {
+        (posts ? parts[i].post : parts[i].get)(ask, stream);
+    }
+}
+
+void js_web_mount(struct js_edge *edge, struct web *web)
+{
+    static const struct web_route routes[] = {
+        {"/v1/flotilla/queues", WEB_GET, ACCESS_SUBJECT, WEB_ASKS, on_queues},
+        {"/v1/flotilla/queues/*", WEB_GET | WEB_POST, ACCESS_SUBJECT, WEB_ASKS, on_queue}};
+    edge->queues = (struct web_door){.errors = WEB_ERRORS_JSON,
+                                     .routes = routes,
+                                     .route_count = sizeof(routes) / sizeof(routes[0])};
+    web_mount(web, BYTES_LITERAL("/v1/flotilla/queues"), &edge->queues);
+}
