@@ -509,6 +509,14 @@ def what_root_makes_for_the_owner_is_the_owners():
         (node.directory / "snapshots").unlink()
         command_works(*restore)
         command_works("secret", "rotate", secret, "add")
+        # Where the directory is root's, as a package has it; but not by a way that others could bend.
+        os.chown(secret.parent, 0, 0)
+        for way, code in (("../link/secret", 1), ("../etc/secret", 0)):
+            (cluster.root / "link").unlink(missing_ok=True)
+            (cluster.root / "link").symlink_to("etc")
+            secret.parent.chmod(0o755)
+            done = subprocess.run([PROGRAM, "secret", "rotate", way, "switch"], cwd=secret.parent, capture_output=True, text=True)
+            check(done.returncode == code, f"{way}: {done.stderr}")
         others = [path for path in (secret, *node.directory.rglob("*")) if path.lstat().st_uid != owner]
         check(not others, f"not the owner's: {others}")
         node.start()

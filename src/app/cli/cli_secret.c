@@ -80,7 +80,7 @@ int cli_secret_rotate(const struct cli_call *call)
     }
     struct secret_ring ring = {0};
     struct err_note note = {{0}};
-    enum err err = process_become_owner(words.at[0], PROCESS_KEEP_NOTHING, &note);
+    enum err err = process_become_owner(words.at[0], PROCESS_KEEP_WRITING, &note);
     if (err == ERR_OK) {
         err = secret_file_read(words.at[0], &ring, &note);
     }

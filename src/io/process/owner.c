@@ -5,8 +5,11 @@
 
 #include <errno.h>
 #include <grp.h>
+#include <limits.h>
 #include <linux/capability.h>
 #include <pwd.h>
+#include <stdio.h>
+#include <string.h>
 #include <sys/prctl.h>
 #include <sys/stat.h>
 #include <sys/syscall.h>
@@ -36,6 +39,7 @@ static int keep_one(enum process_keep keep)
     bool serves = keep == PROCESS_KEEP_PORTS;
     uint32_t bit = serves                         ? 1u << CAP_NET_BIND_SERVICE
                    : keep == PROCESS_KEEP_READING ? 1u << CAP_DAC_READ_SEARCH
+                   : keep == PROCESS_KEEP_WRITING ? 1u << CAP_DAC_OVERRIDE
                                                   : 0;
     struct __user_cap_data_struct data[_LINUX_CAPABILITY_U32S_3] = {
         {.effective = bit, .permitted = bit, .inheritable = serves ? bit : 0}};
@@ -45,12 +49,32 @@ static int keep_one(enum process_keep keep)
     return serves ? prctl(PR_CAP_AMBIENT, PR_CAP_AMBIENT_RAISE, CAP_NET_BIND_SERVICE, 0, 0) : 0;
 }
 
+static bool is_roots_alone(const char *directory)
+{
+    struct stat status; /* of a symbolic link the mode is 0777 */
+    return lstat(directory, &status) == 0 && status.st_uid == 0 &&
+           (status.st_mode & (S_IWGRP | S_IWOTH)) == 0;
+}
+
+static bool is_way_roots(const char *path)
+{
+    char way[PATH_MAX];
+    bool is_roots = is_roots_alone(path[0] == '/' ? "/" : ".");
+    for (const char *slash = strchr(path + 1, '/'); is_roots && slash != NULL;
+         slash = strchr(slash + 1, '/')) {
+        (void)snprintf(way, sizeof(way), "%.*s", (int)(slash - path), path);
+        is_roots = is_roots_alone(way);
+    }
+    return is_roots;
+}
+
 enum err process_become_owner(const char *path, enum process_keep keep, struct err_note *note)
 {
     struct stat stat_of;
     if (geteuid() != 0 || stat(path, &stat_of) != 0 || stat_of.st_uid == 0) {
         return ERR_OK;
     }
+    keep = keep == PROCESS_KEEP_WRITING && !is_way_roots(path) ? PROCESS_KEEP_NOTHING : keep;
     uid_t user = stat_of.st_uid;
     gid_t group = stat_of.st_gid;
     pid_t parent = getppid();

@@ -113,6 +113,7 @@ enum process_keep {
     PROCESS_KEEP_NOTHING,
     PROCESS_KEEP_PORTS,   /* to listen on ports below 1024; programs that it executes may, too */
     PROCESS_KEEP_READING, /* of all files; never writing: the owner could lead it elsewhere */
+    PROCESS_KEEP_WRITING, /* of all files, if none but root can change the way to this one */
 };
 
 /* Root becomes the owner of this file or directory, with the owner's groups. Does nothing when
