@@ -1,4 +1,5 @@
 /* The commands of the area "backup", with their flags and their help. */
+#include "cli/cli_backup.h"
 #include "cli/cli_priv.h"
 #include "cli/cli_table.h"
 
@@ -25,6 +26,15 @@ static const struct flag FLAGS_SNAPSHOT_INSPECT[] = {
      offsetof(struct cli_files_options, limit)},
     {"json", FLAG_SWITCH, NULL, "print JSON, one object per line",
      offsetof(struct cli_files_options, json)}};
+static const struct flag FLAGS_BACKUP[] = {
+    {"keep", FLAG_NUMBER, "N", "so many backups stay, the new one among them (default 7)",
+     offsetof(struct cli_backup_options, keep)},
+    {"timeout", FLAG_SECONDS, "SECONDS", "for the whole transfer (default 3600)",
+     offsetof(struct cli_backup_options, timeout_s)},
+    {"addr", FLAG_TEXT, "[https://]HOST:PORT", "node to ask (default FLOTILLA_ADDR, then 127.0.0.1:8500)",
+     offsetof(struct cli_backup_options, addr)},
+    {"token-file", FLAG_TEXT, "FILE", "who asks: a token's secret (default FLOTILLA_TOKEN); -: it is asked for",
+     offsetof(struct cli_backup_options, token_file)}};
 static const struct flag FLAGS_SNAPSHOT_SAVE[] = {
     {"timeout", FLAG_SECONDS, "SECONDS", "for the whole transfer (default 3600)",
      offsetof(struct cli_options, timeout_s)},
@@ -49,6 +59,17 @@ static const struct flag FLAGS_RECOVER[] = {
      offsetof(struct cli_recover_options, accept)}};
 
 static const struct cli_command COMMANDS[] = {
+    {"backup", "DIR", "add a dated backup to a directory, and keep the newest ones",
+     "Writes DIR/flotilla-YYYYMMDDTHHMMSSZ.snap as snapshot save does. Only when that is whole, verified\n"
+     "and on the disk, the oldest files with such names go. The package runs it daily, into\n"
+     "/var/backups/flotilla; at once: systemctl start flotilla-backup.\n"
+     "Root and the node's user need no token on its machine, by a loopback address.\n"
+     "Not in a backup: log lines, AP instances, the packed files of releases, and the nodes' own files:\n"
+     "settings, certificates and the cluster's secret, without which services' secrets stay sealed.\n"
+     "Exit codes: 0 done; 1 failed; 2 wrong command line; 3 the server did not answer.\n",
+     "  flotilla backup /var/backups/flotilla\n"
+     "  flotilla backup /mnt/backups --keep 30 --addr 10.0.0.1:8500 --token-file root.token\n",
+     FLAGS_OF(FLAGS_BACKUP), cli_backup},
     {"snapshot save", "FILE", "back the cluster's state up to a file",
      "From any node, while everybody works. Holds every write that was acknowledged before the\n"
      "command began; with --stale what the node knows, even without a leader. FILE gets its name\n"

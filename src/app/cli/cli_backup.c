@@ -4,6 +4,8 @@
  * reader that a node uses, and only then gives it its name. Restore sends the file to a node (PUT
  * /v1/snapshot), or is offline, over node/recover (docs/adr/0006-backup-and-restore.md). Memory is
  * bounded in all: one piece, or the system's pages of the file. */
+#include "cli/cli_backup.h"
+
 #include "cli/cli_dump.h"
 #include "cli/cli_priv.h"
 #include "disk/disk.h"
@@ -25,7 +27,6 @@
 #include <unistd.h>
 
 enum {
-    TRANSFER_TIMEOUT_S = 3600,
     PATH_BYTES = 1024,
     COPY_BYTES = 256 * 1024,
     META_GROUP = 1,
@@ -182,7 +183,7 @@ static int publish(const struct client *client, const char *part, const char *pa
     return fflush(stdout) == 0 ? CLIENT_OK : CLIENT_FAILED;
 }
 
-static int save(const struct client *client, const char *path, bool stale)
+int cli_backup_save(const struct client *client, const char *path, bool stale)
 {
     char part[PATH_BYTES];
     struct place place;
@@ -216,7 +217,7 @@ static int save(const struct client *client, const char *path, bool stale)
 
 int cli_snapshot_save(const struct cli_call *call)
 {
-    struct cli_options options = {.timeout_s = TRANSFER_TIMEOUT_S};
+    struct cli_options options = {.timeout_s = CLI_BACKUP_TIMEOUT_S};
     struct flag_words words;
     struct client client;
     int code = CLIENT_OK;
@@ -227,7 +228,7 @@ int cli_snapshot_save(const struct cli_call *call)
         return cli_usage(call, "--timeout: at least 1 second");
     }
     code = client_open(&client, call->title, options.addr, options.timeout_s);
-    return code == CLIENT_OK ? save(&client, words.at[0], options.stale) : code;
+    return code == CLIENT_OK ? cli_backup_save(&client, words.at[0], options.stale) : code;
 }
 
 /* ---- restore into a running cluster ---------------------------------------------------------- */
@@ -286,7 +287,7 @@ static int restore_online(const struct cli_call *call, const struct cli_recover_
     struct whole whole = {0};
     struct err_note note = {{0}};
     struct client client;
-    uint64_t timeout_s = options->timeout_s == 0 ? TRANSFER_TIMEOUT_S : options->timeout_s;
+    uint64_t timeout_s = options->timeout_s == 0 ? CLI_BACKUP_TIMEOUT_S : options->timeout_s;
     if (place_of(path, &place) != ERR_OK || timeout_s > UINT32_MAX) {
         return cli_usage(call, "the file's path or name, or the timeout, is too long");
     }

@@ -15,6 +15,7 @@ app_sources += files(
   'cli_area_tokens.c',
   'cli_ask.c',
   'cli_backup.c',
+  'cli_backup_dated.c',
   'cli_backup_groups.c',
   'cli_breaker.c',
   'cli_changes.c',

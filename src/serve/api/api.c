@@ -72,7 +72,7 @@ static const struct web_route routes[] = {
      api_fleet_service},
     {"/v1/fleet/nodes", WEB_GET, ACCESS_FLEET, WEB_READS, api_fleet_nodes},
     {"/v1/fleet/nodes/*", WEB_PUT | WEB_DELETE, ACCESS_FLEET, WEB_WRITES, api_fleet_node},
-    {"/v1/fleet/key", WEB_GET, ACCESS_FLEET, WEB_READS, api_fleet_key},
+    {"/v1/fleet/key", WEB_GET, ACCESS_FLEET, WEB_OPEN, api_fleet_key},
     {"/v1/fleet/artifacts/*", WEB_PUT | WEB_POST, ACCESS_FLEET, WEB_WRITES, api_artifact},
     {"/v1/fleet/secrets", WEB_GET, ACCESS_FLEET, WEB_READS, api_secrets},
     {"/v1/fleet/secrets/*", WEB_PUT | WEB_DELETE, ACCESS_FLEET, WEB_WRITES, api_secret},

@@ -222,7 +222,7 @@ static void refuse(const struct web_ask *ask, enum access_resource resource, enu
 bool web_refuse_access(const struct web_ask *ask, enum access_resource resource,
                        enum access_level need, struct bytes name)
 {
-    if (web_may(ask, resource, need, name)) {
+    if (web_may(ask, resource, need, name) || web_is_own_backup(ask)) {
         return false;
     }
     refuse(ask, resource, need, name);

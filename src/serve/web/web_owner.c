@@ -37,10 +37,26 @@ bool web_has_cluster_secret(const struct web_ask *ask)
     return callers_proved(web->node, proof, loop_wall_ms(web->loop)) > 0;
 }
 
-bool web_is_owner(const struct web_ask *ask)
+static bool has_node_key(const struct web_ask *ask)
 {
     struct bytes key = http_request_header(ask->http, BYTES_LITERAL(CALLERS_KEY));
-    return callers_key_fits(ask->door->web->node, key) || web_has_cluster_secret(ask);
+    return callers_key_fits(ask->door->web->node, key);
+}
+
+bool web_is_owner(const struct web_ask *ask)
+{
+    return has_node_key(ask) || web_has_cluster_secret(ask);
+}
+
+bool web_is_own_backup(const struct web_ask *ask)
+{
+    const char *route = ask->route != NULL ? ask->route->path : "";
+    struct bytes behind_id = bytes_from(ask->rest, bytes_find(ask->rest, '/'));
+    return ask->http->method == HTTP1_METHOD_GET &&
+           (strcmp(route, "/v1/snapshot") == 0 || strcmp(route, "/v1/flotilla/groups") == 0 ||
+            (strcmp(route, "/v1/flotilla/groups/*") == 0 &&
+             bytes_eq_str(behind_id, "/snapshot"))) &&
+           has_node_key(ask);
 }
 
 bool web_may_bring_services(const struct web_ask *ask)

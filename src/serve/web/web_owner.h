@@ -11,11 +11,15 @@
 #include "web/web.h"
 
 #define WEB_AS_OWNER                                                                               \
-    "do it with flotilla as root or the node's user on its machine, by a loopback address, or "    \
+    "do it as root (sudo flotilla ...) or the node's user on its machine, by a loopback address, " \
+    "or "                                                                                          \
     "with --secret-file FILE and the cluster's secret"
 
 bool web_has_cluster_secret(const struct web_ask *ask);
 bool web_is_owner(const struct web_ask *ask);
+/* Whether this is a request of a backup, by who can read this node's files anyway: it needs no
+ * token. */
+bool web_is_own_backup(const struct web_ask *ask);
 /* Rule 1, for a caller whom the route has admitted. By this node's state. */
 bool web_may_bring_services(const struct web_ask *ask);
 /* Rule 2. True: the request has been refused. */

@@ -1,0 +1,26 @@
+/* Backups: what `snapshot save` and `backup` share.
+ *
+ * Place: app/cli only. */
+#ifndef CLI_CLI_BACKUP_H
+#define CLI_CLI_BACKUP_H
+
+#include "cli/cli.h"
+
+enum {
+    CLI_BACKUP_TIMEOUT_S = 3600
+};
+
+struct cli_backup_options {
+    const char *addr;
+    const char *token_file;
+    uint64_t keep;
+    uint64_t timeout_s;
+};
+
+/* A backup in PATH.part, which is verified and then gets its name; says what it holds, or why there
+ * is none. stale: of what this node knows. Returns the exit code. */
+int cli_backup_save(const struct client *client, const char *path, bool stale);
+
+int cli_backup(const struct cli_call *call);
+
+#endif

@@ -1,0 +1,166 @@
+/* flotilla backup: dated backups in a directory, of which the newest stay.
+ *
+ * Place: app/cli, over cli_backup_save.
+ *
+ *   1. Nothing that is whole is deleted before the new backup is, and on the disk.
+ *   2. The new one stays whatever its name, for the clock may have gone back.
+ *   3. Files with other names than ours are not touched.
+ *   4. One command at a time has the directory, so parts in it are of one that was killed. */
+#include "cli/cli_backup.h"
+
+#include "cli/cli_priv.h"
+#include "loop/loop.h"
+#include "text/text.h"
+
+#include <errno.h>
+#include <fcntl.h>
+#include <glob.h>
+#include <limits.h>
+#include <stdio.h>
+#include <string.h>
+#include <sys/file.h>
+#include <sys/stat.h>
+#include <sys/statvfs.h>
+#include <unistd.h>
+
+#define FOUR_DIGITS "[0-9][0-9][0-9][0-9]"
+#define DATED_NAMES "flotilla-" FOUR_DIGITS FOUR_DIGITS "T" FOUR_DIGITS "[0-9][0-9]Z.snap"
+
+enum {
+    KEEP_DEFAULT = 7,
+    NODE_ROOM_BYTES = 256 * 1024 * 1024 /* two reserves of a small node: docs/recovery.md */
+};
+
+struct shelf {
+    const struct client *client;
+    const char *path;
+    int fd; /* locked */
+};
+
+/* The paths in it whose names fit, the oldest first; globfree them. */
+static void list_shelf(const struct shelf *shelf, const char *names, glob_t *ret_found)
+{
+    char pattern[sizeof(DATED_NAMES) + 64];
+    (void)snprintf(pattern, sizeof(pattern), "/proc/self/fd/%d/%s", shelf->fd, names);
+    *ret_found = (glob_t){0};
+    (void)glob(pattern, 0, NULL, ret_found);
+}
+
+static int open_shelf(struct shelf *shelf)
+{
+    if (mkdir(shelf->path, 0700) == 0 || errno == EEXIST) {
+        shelf->fd = open(shelf->path, O_RDONLY | O_DIRECTORY | O_CLOEXEC);
+    }
+    if (shelf->fd < 0) {
+        return client_fail(shelf->client, CLIENT_FAILED, "%s: %s", shelf->path,
+                           strerrordesc_np(errno));
+    }
+    /* Some file systems of networks lock no directories. */
+    if (flock(shelf->fd, LOCK_EX | LOCK_NB) != 0 && errno == EWOULDBLOCK) {
+        return client_fail(shelf->client, CLIENT_FAILED,
+                           "another backup into %s is under way: wait for it", shelf->path);
+    }
+    glob_t parts;
+    list_shelf(shelf, DATED_NAMES ".part", &parts);
+    for (size_t i = 0; i < parts.gl_pathc; i++) {
+        (void)unlink(parts.gl_pathv[i]);
+    }
+    globfree(&parts);
+    return CLIENT_OK;
+}
+
+/* The disk may be the node's, which a full one stops. The backup before tells how large
+ * this one will be. */
+static int check_room(const struct shelf *shelf, const glob_t *before)
+{
+    struct stat last;
+    struct statvfs disk;
+    if (before->gl_pathc == 0 || stat(before->gl_pathv[before->gl_pathc - 1], &last) != 0 ||
+        fstatvfs(shelf->fd, &disk) != 0 ||
+        disk.f_bavail * disk.f_frsize >= 2 * (uint64_t)last.st_size + NODE_ROOM_BYTES) {
+        return CLIENT_OK;
+    }
+    return client_fail(shelf->client, CLIENT_FAILED,
+                       "one more backup would leave the disk of %s too full: make room, or take a "
+                       "directory on another disk",
+                       shelf->path);
+}
+
+static int delete_oldest(const struct shelf *shelf, const glob_t *before, const char *new_name,
+                         uint64_t keep)
+{
+    uint64_t kept = 1;
+    for (size_t i = before->gl_pathc; i-- > 0;) {
+        const char *name = strrchr(before->gl_pathv[i], '/') + 1;
+        if (strcmp(name, new_name) == 0) {
+            continue; /* of the same second, and replaced */
+        }
+        if (kept < keep) {
+            kept++;
+        } else if (unlink(before->gl_pathv[i]) == 0) {
+            (void)printf("deleted %s\n", name);
+        } else {
+            return client_fail(shelf->client, CLIENT_FAILED, "the old %s/%s cannot be deleted: %s",
+                               shelf->path, name, strerrordesc_np(errno));
+        }
+    }
+    (void)printf("%llu %s in %s\n"
+                 "Not in a backup: log lines, AP instances, the packed files of releases, the "
+                 "nodes' settings, certificates and secret.\n",
+                 (unsigned long long)kept, kept == 1 ? "backup is" : "backups are", shelf->path);
+    return fflush(stdout) == 0 ? CLIENT_OK : CLIENT_FAILED;
+}
+
+static int add_backup(const struct shelf *shelf, uint64_t keep)
+{
+    char now[25];
+    char path[PATH_MAX + 32];
+    text_utc(loop_wall_clock(), now);
+    (void)snprintf(path, sizeof(path), "%s/flotilla-%.4s%.2s%.5s%.2s%.2sZ.snap", shelf->path, now,
+                   now + 5, now + 8, now + 14, now + 17);
+    glob_t before;
+    list_shelf(shelf, DATED_NAMES, &before);
+    int code = check_room(shelf, &before);
+    if (code == CLIENT_OK) {
+        code = cli_backup_save(shelf->client, path, false);
+    }
+    if (code == CLIENT_OK) {
+        code = delete_oldest(shelf, &before, strrchr(path, '/') + 1, keep);
+    }
+    globfree(&before);
+    return code;
+}
+
+int cli_backup(const struct cli_call *call)
+{
+    struct cli_backup_options options = {.keep = KEEP_DEFAULT, .timeout_s = CLI_BACKUP_TIMEOUT_S};
+    struct flag_words words;
+    struct client client;
+    int code = CLIENT_OK;
+    if (!cli_read(call, &options, 1, 1, &words, &code)) {
+        return code;
+    }
+    if (options.keep == 0) {
+        return cli_usage(call, "--keep: at least 1, the new one");
+    }
+    if (options.timeout_s == 0 || options.timeout_s > UINT32_MAX) {
+        return cli_usage(call, "--timeout: at least 1 second");
+    }
+    code = client_open(&client, call->title, options.addr, options.timeout_s);
+    if (code == CLIENT_OK && options.token_file != NULL) {
+        code = client_token_file(&client, options.token_file);
+    }
+    if (code != CLIENT_OK) {
+        return code;
+    }
+    client_find_key(&client);
+    struct shelf shelf = {.client = &client, .path = words.at[0], .fd = -1};
+    code = open_shelf(&shelf);
+    if (code == CLIENT_OK) {
+        code = add_backup(&shelf, options.keep);
+    }
+    if (shelf.fd >= 0) {
+        (void)close(shelf.fd);
+    }
+    return code;
+}
