@@ -10,12 +10,15 @@ KILLS ?= 20
 GB ?= 10
 MINUTES ?= 10
 MUTANT_MINUTES ?= 2
+ARCH =
+BEFORE = HEAD~1
+VM =
 DESTDIR ?=
 PREFIX ?= /usr/local
 MESON_BUILD = build/build.ninja
 
 .PHONY: all run test test-shop bench bench-raft bench-zookeeper bench-queue bench-queue-memory bench-logs bench-fleet nats-stories witness-nats witness-logcli bench-registry bench-consul consul-stories bench-dns witness-dns witness-agent witness-login witness-logql witness-dubbo bench-failover bench-restart bench-restore bench-blocks bench-waiting bench-removals bench-groups witness sim sim-sanitized sim-mutants explore \
-	explore-mutants chaos chaos-gateway chaos-zookeeper chaos-registry chaos-queue chaos-logs chaos-fleet chaos-mutants bench-checks install clean format pages gates check-fresh help
+	explore-mutants chaos chaos-gateway chaos-zookeeper chaos-registry chaos-queue chaos-logs chaos-fleet chaos-mutants bench-checks deb check-package install clean format pages gates check-fresh help
 
 all: $(MESON_BUILD)
 	ninja -C build
@@ -69,6 +72,8 @@ help:
 	@echo 'make bench-removals   what a delete of a million keys, and other large removals, cost a client that writes'
 	@echo 'make bench-groups    what 4000 data groups that nobody uses cost each node'
 	@echo 'make witness    programs made for Consul and ZooKeeper work here while the leader is killed (docs/programs.md); PROGRAMS="npm vault": these only'
+	@echo 'make deb        the Debian package of the last commit, into build/deb; ARCH=arm64: for that'
+	@echo 'make check-package   it is installed on a clean Debian 12, upgraded from that of BEFORE=HEAD~1, and purged; VM=1: in qemu'
 	@echo 'make install    the release build into PREFIX=/usr/local'
 	@echo 'make check-fresh   ./run and ./test inside a minimal Debian 12'
 
@@ -290,6 +295,12 @@ witness: $(MESON_BUILD)
 	if [ ! -x build/witness/bin/vault ] && command -v micromamba >/dev/null; then \
 	    micromamba install -y -q -p build/witness -c conda-forge consul=1.7.3 terraform vault; fi
 	python3 tests/witness/witness.py build/flotilla build/witness $(PROGRAMS)
+
+deb:
+	tools/deb $(ARCH)
+
+check-package:
+	tests/package/check $(if $(VM),--vm) "$$(tools/deb '' $(BEFORE))" "$$(tools/deb)"
 
 install: $(MESON_BUILD)
 	meson configure build -Dprefix=$(PREFIX)

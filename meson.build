@@ -45,6 +45,10 @@ hardening = [
   '-fno-strict-aliasing', '-fno-omit-frame-pointer',
 ]
 c_args = warnings + always_errors + hardening + ['-D_GNU_SOURCE']
+# Nodes of all architectures must come to the same state: char has a sign, and a product is rounded before it is added, as on x86-64.
+if host_machine.cpu_family() != 'x86_64'
+  c_args += ['-fsigned-char', '-ffp-contract=off', '-mbranch-protection=standard']
+endif
 link_args = ['-Wl,-z,relro,-z,now']
 if profile == 'release'
   c_args += ['-U_FORTIFY_SOURCE', '-D_FORTIFY_SOURCE=3']
@@ -80,9 +84,13 @@ endif
 
 # `flotilla dev --demo` looks for it beside the build directory or here.
 install_subdir('demo', install_dir: get_option('datadir') / 'flotilla', exclude_directories: '__pycache__')
-install_subdir('examples', install_dir: get_option('datadir') / 'flotilla', exclude_directories: ['shop/backend/__pycache__'])
+install_subdir('examples', install_dir: get_option('datadir') / 'flotilla', exclude_directories: ['shop/backend/__pycache__'],
+  exclude_files: 'fleet/static/.gitignore')
+subdir('system')
 
-subdir('bench')
+if not get_option('tests').disabled()
+  subdir('bench')
+endif
 
 # The simulator, build/sim. tests/sim lists its sources; tests/meson.build registers its runs.
 cmocka_dep = dependency('cmocka', required: get_option('tests'))

@@ -131,6 +131,9 @@ test('wire_shipping', python, args: [files('shipping_test.py'), flotilla_exe], e
 # Backup, restore, recovery.
 test('wire_backup', python, args: [files('backup_test.py'), flotilla_exe], env: wire_env, suite: 'wire',
   protocol: 'tap', timeout: 300, priority: 2)
+# What is installed, and dated backups.
+test('wire_install', python, args: [files('install_test.py'), flotilla_exe], env: wire_env, suite: 'wire',
+  protocol: 'tap', timeout: 300)
 # A restore into a running cluster.
 test('wire_restore', python, args: [files('restore_test.py'), flotilla_exe], env: wire_env, suite: 'wire',
   protocol: 'tap', timeout: 400, priority: 1)

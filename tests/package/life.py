@@ -1,0 +1,300 @@
+#!/usr/bin/env python3
+"""The life of the package on a clean machine with systemd, from its installation to its purge. Each case goes on where the last ended.
+
+life.py BEFORE.deb PACKAGE.deb [RELEASED PROGRAM]: prints TAP. It changes the machine: tests/package/check runs it in one of its own.
+"""
+
+import hashlib
+import http.client
+import itertools
+import os
+import pathlib
+import pwd
+import shutil
+import subprocess
+import sys
+import threading
+
+sys.path.insert(0, str(pathlib.Path(__file__).resolve().parent.parent / "lib"))
+import rig  # noqa: E402
+from rig import check  # noqa: E402
+
+BEFORE, PACKAGE, *RELEASED = sys.argv[1:]
+API, GATEWAY = 8500, 8080
+CONFIG, BACKUPS = pathlib.Path("/etc/flotilla/flotilla.yaml"), pathlib.Path("/var/backups/flotilla")
+CGROUP = pathlib.Path("/sys/fs/cgroup/system.slice/flotilla.service")
+WORK = pathlib.Path("/run/life")
+# What the machine itself writes about any package, user or unit.
+BOOKKEEPING = ("/proc", "/sys", "/run", "/dev/pts", "/packages", "/source", "/var/log", "/var/cache", "/var/lib/dpkg", "/var/lib/apt",
+               "/etc/passwd-", "/etc/group-", "/etc/shadow-", "/etc/gshadow-", "/etc/subuid-", "/etc/subgid-", "/etc/.pwd.lock",
+               "/tmp/systemd-private", "/var/tmp/systemd-private")
+known = {}
+
+
+def sh(command, code=0):
+    done = subprocess.run(command, shell=True, stdout=subprocess.PIPE, stderr=subprocess.STDOUT, text=True, timeout=600, cwd=WORK,
+                          stdin=subprocess.DEVNULL, env={**os.environ, "DEBIAN_FRONTEND": "noninteractive"})
+    check(code is None or done.returncode == code, f"{command}: exit status {done.returncode}, not {code}: {done.stdout[-3000:]}")
+    return done.stdout
+
+
+def says(text, *words):
+    for word in words:
+        check(word in text, f"\"{word}\" is not in: {text[-3000:]}")
+
+
+def wait(what, condition):
+    def holds():
+        try:
+            return condition()
+        except (OSError, http.client.HTTPException):
+            return False
+    return rig.wait_until(what, holds, limit_s=120, pause_s=0.2)
+
+
+def tree():
+    """Every path, and of those in /etc what they hold."""
+    found = {}
+    for directory, directories, files in os.walk("/"):
+        directories[:] = [name for name in directories if not os.path.join(directory, name).startswith(BOOKKEEPING)]
+        for path in (pathlib.Path(directory, name) for name in directories + files):
+            if not str(path).startswith(BOOKKEEPING):
+                found[str(path)] = str(path).startswith("/etc/") and path.is_file() and hashlib.sha256(path.read_bytes()).digest()
+    return found
+
+
+def server():
+    return int(sh("systemctl show --property=MainPID --value flotilla"))
+
+
+def instances():
+    return sorted(sh("pgrep -f '^python3 -u hello.py'", code=None).split())
+
+
+def wait_served():
+    wait("the service answers", lambda: rig.ask(GATEWAY, "GET", "/hello").status == 200)
+
+
+def deploy(name, text, verb="deploy"):
+    (WORK / f"{name}.yaml").write_text(f"name: {name}\n{text}")
+    return sh(f"flotilla {verb} {name}.yaml --timeout 120")
+
+
+def the_installation_starts_a_node_and_says_what_comes_next():
+    sh(f"apt-get satisfy -y \"$(dpkg-deb --field {PACKAGE} Depends)\" && useradd --system guest")
+    known["tree"] = tree()
+    says(sh(f"apt-get install -y {BEFORE}"), "http://127.0.0.1:8500/ui", "sudo flotilla deploy")
+    says(sh("sudo -u ann flotilla status"), "1 of 1 nodes answer")
+    check(os.stat(f"/proc/{server()}").st_uid == pwd.getpwnam("flotilla").pw_uid, "the server has given root away")
+    listening = sh("ss -Hlntup").splitlines()
+    check(all("127.0.0.1:" in line for line in listening if "flotilla" in line), listening)
+
+
+def an_admins_first_deploy_says_how_it_works():
+    command = "flotilla deploy /usr/share/flotilla/examples/fleet/hello"
+    says(sh(f"sudo -u ann {command}", code=1), "as root")
+    says(sh(f"sudo -u ann sudo {command} --timeout 120"), "is stable")
+    wait_served()
+
+
+def an_upgrade_under_load_fails_no_request_and_loses_no_write():
+    done, failures, written, served = threading.Event(), [], [], []
+
+    def request(keeps):
+        connection = http.client.HTTPConnection("127.0.0.1", GATEWAY, timeout=60)
+        while not done.is_set():
+            try:
+                connection.request("GET", "/hello")
+                answer = connection.getresponse()
+                (served if answer.status == 200 else failures).append(answer.read())
+            except (OSError, http.client.HTTPException) as error:
+                failures.append(f"gateway: {error!r}")
+                connection.close()
+            if not keeps:
+                connection.close()
+
+    def write(name):
+        for key in (f"load/{name}/{number}" for number in itertools.takewhile(lambda _: not done.is_set(), itertools.count())):
+            tries = []
+            # docs/operations.md: a client of the API whose connection ends connects again.
+            while len(tries) < 2 and 200 not in tries:
+                try:
+                    tries.append(rig.ask(API, "PUT", f"/v1/kv/{key}", "1", timeout_s=60).status)
+                except (OSError, http.client.HTTPException) as error:
+                    tries.append(repr(error))
+            known["again"] += len(tries) - 1
+            written.append(key) if 200 in tries else failures.append(f"{key}: {tries}")
+
+    def some_more():
+        counts = len(served) + 200, len(written) + 50
+        wait("load", lambda: len(served) > counts[0] and len(written) > counts[1])
+
+    known["again"] = 0
+    threads = [threading.Thread(target=target, args=[word]) for target, word in ((request, True), (request, False), (write, "a"), (write, "b"))]
+    before = server(), instances()
+    try:
+        for thread in threads:
+            thread.start()
+        some_more()
+        said = sh(f"apt-get install -y {PACKAGE}")
+        some_more()
+    finally:
+        done.set()
+        for thread in threads:
+            thread.join()
+    print(f"# {len(served)} requests and {len(written)} writes, of which {known['again']} were sent again; {len(failures)} failed")
+    check(not failures, failures[:10])
+    check("NOT" not in said and server() != before[0] and os.path.samefile(f"/proc/{server()}/exe", "/usr/bin/flotilla"), said)
+    check(instances() == before[1], "the instances have run on")
+    check(set(written) <= set(rig.ask(API, "GET", "/v1/kv/load/?keys&consistent").json()), "a write is lost")
+    known["key"] = written[-1]
+
+
+def the_console_the_pages_and_the_demo_are_there():
+    says(rig.ask(API, "GET", "/ui/").text(), "<html")
+    says(sh("man -w flotilla flotilla-backup flotilla.yaml"), "flotilla-backup.1")
+    says(sh("bash -c '. /usr/share/bash-completion/bash_completion; _completion_loader flotilla; complete -p flotilla'"), "flotilla")
+    sh("ls /usr/share/zsh/vendor-completions/_flotilla /usr/share/fish/vendor_completions.d/flotilla.fish /usr/share/flotilla/demo/hello.yaml")
+    complaints = sh("systemd-analyze verify flotilla.service flotilla-backup.timer")
+    check(not complaints, complaints)
+    for unit, tenths in (("flotilla", 40), ("flotilla-backup", 15)):
+        print("#", sh(f"LANG=C systemd-analyze security --threshold={tenths} {unit}.service").splitlines()[-1])
+
+
+def services_outlive_a_restart_and_a_crash_of_the_server():
+    with CONFIG.open("a") as config:
+        config.write("run-as: guest\nsecret-file: /etc/flotilla/secret\n")
+    sh("flotilla secret new /etc/flotilla/secret && chown flotilla: /etc/flotilla/secret")
+    before = instances()
+    for command in ("systemctl restart flotilla", "kill -KILL $(cat /var/lib/flotilla/flotilla.pid)"):
+        last = server()
+        sh(command)
+        wait("another server", lambda: server() not in (0, last))
+        wait_served()
+    check(instances() == before, "the instances have run on")
+    sh("for step in add drop; do flotilla secret rotate /etc/flotilla/secret $step; done")
+
+
+def the_sandbox_holds_services_and_lets_them_work():
+    sh("echo opensesame | flotilla secret set word")
+    probe = ("id -un; touch $STATE_DIRECTORY/a /tmp/a && rm /tmp/a && echo writes; wc -c <$WORD; "
+             "touch /etc/flotilla/a /var/backups/flotilla/a; ls /home/ann; true")
+    job = f"run: '{probe}'\ndir: empty\nfiles: {{WORD: 'secret:word'}}\njob: {{count: 1}}\n"
+    (WORK / "empty").mkdir()
+    says(deploy("own", job, "job run"), "| flotilla", "| writes", "/etc/flotilla/a': Read-only", "backups/flotilla/a': Read-only", "ann': Permission")
+    says(deploy("guest", job + "user: guest\n", "job run"), "| guest", "| writes")
+    deploy("alone", "run: touch $STATE_DIRECTORY/a; setsid sleep 7777 & sleep 7778\nlisten: none\nuser: guest\nexclusive: true\n"
+           "files: {WORD: 'secret:word'}\nlimit: {memory: 32MiB, pids: 20, cpu_max: 0.5}\nrollout: {healthy: 0s, watch: off}\n")
+    pid = wait("its process", lambda: sh("pgrep -u guest -f '^sleep 7777'", code=None).strip())
+    check(os.readlink(f"/proc/{pid}/ns/pid") != os.readlink("/proc/1/ns/pid"), "an exclusive one has its own process numbers")
+
+
+def limits_are_those_of_cgroups():
+    if "memory" not in pathlib.Path("/sys/fs/cgroup/cgroup.controllers").read_text():
+        return "this machine's cgroups have no controllers: tests/package/check --vm"
+    sh("systemctl reload flotilla")
+    alone, = CGROUP.glob("flotilla-*alone*")
+    limits = [(alone / name).read_text().strip() for name in ("memory.max", "pids.max", "cpu.max")]
+    check(limits == [str(32 << 20), "20", "50000 100000"], limits)
+    (WORK / "greedy.yaml").write_text("name: greedy\nrun: python3 -c 'b\"x\" * 200_000_000'\nlimit: {memory: 32MiB}\njob: {count: 1}\n")
+    says(sh("flotilla job run greedy.yaml --timeout 120", code=1), "memory")
+    return None
+
+
+def the_timer_makes_a_backup_that_restores_also_with_tokens():
+    sh("flotilla access init --save token")
+    token = {"X-Consul-Token": (WORK / "token").read_text().strip()}
+    says(sh("systemctl list-timers"), "flotilla-backup.timer")
+    soon = pathlib.Path("/run/systemd/system/flotilla-backup.timer.d/soon.conf")
+    soon.parent.mkdir()
+    soon.write_text("[Timer]\nOnActiveSec=0\nRandomizedDelaySec=0\nAccuracySec=1ms\n")
+    before = set(BACKUPS.glob("*.snap"))
+    sh("systemctl daemon-reload && systemctl restart flotilla-backup.timer")
+    backup = max(wait("a backup", lambda: set(BACKUPS.glob("*.snap")) - before))
+    shutil.rmtree(soon.parent)
+    check(rig.ask(API, "DELETE", "/v1/kv/load/?recurse", headers=token).status == 200, "a mistake")
+    sh(f"FLOTILLA_TOKEN=$(cat token) flotilla snapshot restore {backup} --addr 127.0.0.1:{API}")
+    check(rig.ask(API, "GET", f"/v1/kv/{known['key']}", headers=token).status == 200, "it is back")
+    wait_served()
+
+
+def check_all_has_ended():
+    left = sh("ps -e -o user:20,args | grep -E '^(flotilla|guest) |^root +[^ ]*flotilla'; ls -d /var/tmp/flotilla* /dev/shm/flotilla* 2>/dev/null",
+              code=None)
+    check(not left, left)
+
+
+def a_removal_stops_all_and_keeps_the_data():
+    says(sh("apt-get remove -y flotilla"), "A purge deletes them")
+    check_all_has_ended()
+    check(list(BACKUPS.iterdir()) and "run-as" in CONFIG.read_text(), "backups and settings stay")
+    sh(f"apt-get install -y {PACKAGE}")
+    wait_served()
+    says(sh(f"flotilla kv get {known['key']} --token-file token"), "1")
+
+
+def a_purge_leaves_nothing():
+    sh("apt-get purge -y flotilla")
+    check_all_has_ended()
+    differs = sorted({path for path, _ in set(tree().items()) ^ set(known["tree"].items())})
+    check(not differs, differs[:30])
+    says(sh("systemctl list-units --all 'flotilla*'"), "0 loaded units")
+
+
+def a_node_that_cannot_start_says_so_and_the_package_is_installed():
+    with subprocess.Popen([sys.executable, "-m", "http.server", "--bind", "127.0.0.1", str(API)], stdout=subprocess.DEVNULL,
+                          stderr=subprocess.DEVNULL, cwd=WORK / "empty") as other:
+        try:
+            wait("another program has the port", lambda: rig.ask(API, "GET", "/").status == 200)
+            says(sh(f"apt-get install -y {PACKAGE}"), "does not run", "journalctl")
+        finally:
+            other.kill()
+    wait("it starts when the port is free", lambda: "1 of 1" in sh("flotilla status", code=None))
+    sh("apt-get purge -y flotilla")
+
+
+def a_released_node_that_was_set_up_by_hand_goes_over():
+    if not RELEASED:
+        return "the released program is not at hand"
+    unit = pathlib.Path("/etc/systemd/system/flotilla.service")
+    sh(f"install {RELEASED[0]} /usr/local/bin/flotilla && useradd --system flotilla && install -d -m 700 -o flotilla /var/lib/flotilla && "
+       "flotilla secret new /etc/flotilla/secret && chown -R flotilla /etc/flotilla")
+    pathlib.Path("/etc/flotilla.yaml").write_text("id: 7\npeers: [7=127.0.0.1:8300]\ndata: /var/lib/flotilla\nsecret-file: /etc/flotilla/secret\n")
+    unit.write_text("[Service]\nExecStart=/usr/local/bin/flotilla server --config /etc/flotilla.yaml\n"
+                    "ExecReload=/usr/local/bin/flotilla upgrade --data /var/lib/flotilla\nPIDFile=/var/lib/flotilla/flotilla.pid\n"
+                    "Restart=always\n\n[Install]\nWantedBy=multi-user.target\n")
+    sh("systemctl enable --now flotilla")
+    wait("a write", lambda: rig.ask(API, "PUT", "/v1/kv/old", "kept").status == 200)
+    before = server()
+    said = sh(f"apt-get install -y {PACKAGE}")
+    check(server() == before, "the node is left alone")
+    for line in said.split("go over to the package:")[1].splitlines()[1:]:
+        if line.startswith("  "):
+            sh(line)
+    wait("its data", lambda: rig.ask(API, "GET", "/v1/kv/old?raw").text() == "kept")
+    check(os.path.samefile(f"/proc/{server()}/exe", "/usr/bin/flotilla") and "n7" in sh("flotilla status"), "the same node, by the package")
+    sh("systemctl start flotilla-backup")
+    wait("the level rises", lambda: "level 2" in sh("flotilla members level --raise", code=None))
+    sh("flotilla deploy /usr/share/flotilla/examples/fleet/hello --timeout 120")
+    return None
+
+
+CASES = [
+    the_installation_starts_a_node_and_says_what_comes_next,
+    an_admins_first_deploy_says_how_it_works,
+    an_upgrade_under_load_fails_no_request_and_loses_no_write,
+    the_console_the_pages_and_the_demo_are_there,
+    services_outlive_a_restart_and_a_crash_of_the_server,
+    the_sandbox_holds_services_and_lets_them_work,
+    limits_are_those_of_cgroups,
+    the_timer_makes_a_backup_that_restores_also_with_tokens,
+    a_removal_stops_all_and_keeps_the_data,
+    a_purge_leaves_nothing,
+    a_node_that_cannot_start_says_so_and_the_package_is_installed,
+    a_released_node_that_was_set_up_by_hand_goes_over,
+]
+
+if __name__ == "__main__":
+    check(__file__.startswith("/source/"), "this is no machine of tests/package/check")
+    WORK.mkdir(mode=0o755)
+    sys.exit(rig.run_cases(CASES))
