@@ -2,7 +2,7 @@
  *
  * An ID belongs to its node, and clients may stand behind a balancer. So it is the asked node's own
  * when that has it, else the only one that there is, else the one at the caller's address; else the
- * caller must ask the right node. */
+ * caller must ask the right node, or say which instance it means: ?service=NAME&node=NAME. */
 #include "consul/consul_priv.h"
 
 enum {
@@ -113,8 +113,52 @@ static void on_read(struct node_reading *reading, enum err err,
     read->err = err == ERR_OK ? member_each_row(l->txn, look_at, l) : err;
 }
 
+struct named_instance {
+    struct bytes service;
+    struct bytes node;
+    struct bytes id;
+    uint32_t number; /* of its node */
+};
+
+static enum err find_named(void *context, struct table_txn *txn)
+{
+    struct named_instance *named = context;
+    struct registry_instance instance;
+    struct member member;
+    enum err err = outside_any_find(txn, named->node, &member);
+    if (err == ERR_OK) {
+        err = registry_instance_get(txn, named->service, member.node, named->id, &instance);
+    }
+    if (err == ERR_NOT_FOUND && bytes_eq_str(named->node, "eureka")) {
+        err = catalog_eureka_get(txn, named->service, named->id, &instance);
+    }
+    named->number = err == ERR_OK ? instance.node : 0;
+    return err;
+}
+
+/* 0: refused. */
+static uint32_t node_of_named(const struct web_ask *ask, struct named_instance *named)
+{
+    if (web_refuse_access(ask, ACCESS_SERVICE, ACCESS_READ, named->service)) {
+        return 0;
+    }
+    enum err err = node_peek(ask->door->web->edge, CATALOG_GROUP, find_named, named);
+    if (err == ERR_NOT_FOUND) {
+        web_refuse(ask->door, ask->http, err, "Service \"%.*s\" has no ID \"%.*s\" on \"%.*s\"",
+                   BYTES_PRINT(named->service), BYTES_PRINT(named->id), BYTES_PRINT(named->node));
+    } else if (err != ERR_OK) {
+        web_refuse(ask->door, ask->http, err, NULL);
+    }
+    return named->number;
+}
+
 uint32_t consul_node_of(const struct web_ask *ask, struct bytes id, bool of_check)
 {
+    struct named_instance named = {.id = id};
+    if (!of_check && web_param(ask, "service", &named.service) &&
+        web_param(ask, "node", &named.node)) {
+        return node_of_named(ask, &named);
+    }
     if (consul_agent_of(ask->http).len > 0) {
         return consul_agent_node_of(ask, id, of_check ? CONSUL_ID_OF_CHECK : CONSUL_ID_OF_SERVICE);
     }
