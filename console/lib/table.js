@@ -33,7 +33,8 @@ function head(column, order, setOrder) {
     column.sort ? h('button', { type: 'button', onclick: () => setOrder(order === first ? second : first) }, label) : label);
 }
 
-function pager(number, size, total, turn) {
+/* For a table whose pages the server cuts. */
+export function pager(number, size, total, turn) {
   const step = (label, to, isThere) =>
     h('button.small', { type: 'button', 'aria-disabled': !isThere, onclick: () => isThere && turn(to) }, label);
   return h('.pager',

@@ -1,0 +1,77 @@
+/* Services of all protocols. The node filters, orders and cuts the list: there may be ten thousand. */
+import { withQuery } from '../lib/api.js';
+import { h, styles } from '../lib/dom.js';
+import { count, plural } from '../lib/format.js';
+import { ago, card, empty, heading, link, show, tags } from '../lib/parts.js';
+import { pager, table } from '../lib/table.js';
+import oneService from './services_one.js';
+import { curl, PROTOCOLS, stateBadge, STATES } from './services_words.js';
+
+await styles('pages/services.css');
+
+const SIZE = 50;
+
+function instancesCell({ instances: { passing, warning, critical } }) {
+  const unwell = [critical > 0 && `${count(critical)} critical`, warning > 0 && `${count(warning)} warning`].filter(Boolean);
+  return [h('span.nowrap', `${count(passing)} of ${count(passing + warning + critical)}`), unwell.length > 0 && h('span.muted.wide', ` · ${unwell.join(', ')}`)];
+}
+
+const COLUMNS = [
+  { name: 'Service', class: 'service-name', cell: ({ name }) => link(name, 'services', name) },
+  { name: 'State', cell: ({ state }) => stateBadge(state) },
+  { name: 'Passing', cell: instancesCell },
+  { name: 'Since', wide: true, class: 'muted', cell: ({ since }) => ago(since) },
+  { name: 'Protocol', wide: true, cell: ({ protocols }) => tags(protocols.map(protocol => PROTOCOLS[protocol] ?? protocol)) },
+  { name: 'Mode', wide: true, cell: ({ mode }) => (mode === 'mixed' ? 'AP and CP' : mode) },
+];
+
+/* The totals are the filter, too. */
+function choices(page, states, totals) {
+  const choice = (state, label, number) => h('a.stat', {
+    href: page.hrefWith({ state, page: '' }), 'aria-current': (state === '' ? states.length === 0 : states.includes(state)) && 'true',
+  }, label, h('strong', count(number)));
+  return h('nav.stats.service-choices', { 'aria-label': 'Choice of state' },
+    choice('', h('span.label', 'all'), totals?.services),
+    Object.keys(STATES).map(state => choice(state, totals?.[state] > 0 ? stateBadge(state) : h('span.label', state), totals?.[state])));
+}
+
+function nothing(page, { totals }) {
+  if (totals.services > 0) return empty(`No service is ${page.query('state').replaceAll(',', ' or ')}.`);
+  if (page.query('q') !== '') return empty('No service has that in its name.');
+  return empty('No service that you may see is registered. Clients of Consul, Eureka and ZooKeeper register as they always do; to try it:',
+    curl('/v1/agent/service/register', { Name: 'hello', Port: 9000 }));
+}
+
+function allServices(page) {
+  const states = () => page.query('state').split(',').filter(state => Object.hasOwn(STATES, state));
+  const number = () => Math.min(Math.max(1, parseInt(page.query('page')) || 1), 1e6);
+  const turn = to => page.setQuery({ page: to === 1 ? '' : to });
+  const summary = page.watch(() => withQuery('/v1/flotilla/summary', {
+    search: page.query('q').trim(), state: states().join(','), offset: (number() - 1) * SIZE, limit: SIZE,
+  }), { topics: ['services'], keep: true });
+
+  function rows(data) {
+    const last = Math.max(1, Math.ceil(data.matching / SIZE));
+    if (data.offset === (number() - 1) * SIZE && number() > last) queueMicrotask(() => turn(last)); /* the list has shrunk */
+    return h('.flush',
+      table(page, { label: 'services', id: 'all', rows: data.services, key: ({ name }) => name, columns: COLUMNS, size: SIZE, empty: nothing(page, data) }),
+      data.matching > SIZE && pager(data.offset / SIZE + 1, SIZE, data.matching, turn));
+  }
+
+  return () => {
+    const totals = summary.data?.totals;
+    const instances = totals && Object.values(totals.instances).reduce((sum, one) => sum + one);
+    return [
+      heading('Services', { about: totals ? `${plural(instances, 'instance')}, ${count(totals.instances.passing)} passing` : '\u00a0' }),
+      choices(page, states(), totals),
+      card(null,
+        h('.tools.flush', h('input', {
+          type: 'search', placeholder: 'Filter services', 'aria-label': 'Filter services', value: page.query('q'),
+          oninput: event => page.setQuery({ q: event.target.value, page: '' }),
+        })),
+        show(summary, rows)),
+    ];
+  };
+}
+
+export default page => (page.name === '' ? allServices(page) : oneService(page));

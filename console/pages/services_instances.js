@@ -1,0 +1,78 @@
+/* The instances of a service: why one is not served, what its checks say, who has registered it, and what can be done to it. */
+import { actionButton } from '../lib/action.js';
+import { path, put, withQuery } from '../lib/api.js';
+import { h } from '../lib/dom.js';
+import { plural } from '../lib/format.js';
+import { badge, facts, tags } from '../lib/parts.js';
+import { table } from '../lib/table.js';
+import { curl, PROTOCOLS } from './services_words.js';
+
+const TONES = { passing: 'ok', warning: 'warn', critical: 'bad' };
+
+const placeOf = ({ address, port }) => (port ? `${address.includes(':') ? `[${address}]` : address}:${port}` : address);
+const isInMaintenance = ({ checks }) => checks.some(({ id }) => id.startsWith('_service_maintenance:'));
+const rankOf = ({ served, status }) => (served ? 2 : Number(status === 'warning'));
+
+/* Eureka's and ZooKeeper's instances are on no node. */
+function registration({ protocol, node, mode }) {
+  return `${PROTOCOLS[protocol] ?? protocol}${node && node !== protocol ? ` at ${node}` : ''}, ${mode}`;
+}
+
+function check({ id, name, type, status, output, notes }) {
+  return h('.service-check', { key: id },
+    h('.row', badge(TONES[status], status), h('strong', name || id), h('span.muted.small', [name && id, type].filter(Boolean).join(' · '))),
+    notes && h('p.muted', notes), output && h('pre', output));
+}
+
+function details(instance) {
+  const { id, checks, doubles, who } = instance;
+  const meta = Object.entries(instance.meta).map(pair => pair.join('='));
+  const double = one => h('p', `${one.id}: ${registration(one)}${one.ghost ? ', an older registration' : ''}`);
+  const summary = checks.length > 0 ? `${plural(checks.length, 'check')} and details` : 'Details';
+  return h('details', h('summary', { 'aria-label': `${summary} of ${id}` }, summary), h('.stack',
+    checks.map(check),
+    facts([['Registered', registration(instance)], ['By', who], ['Tags', instance.tags.length > 0 && tags(instance.tags)],
+      ['Metadata', meta.length > 0 && tags(meta)], ['At the same address', doubles.length > 0 && doubles.map(double)]])));
+}
+
+function verdict(instance) {
+  const { served, status, kept, why_not: reasons } = instance;
+  return [
+    h('.row', served ? badge('ok', 'served') : badge(status === 'critical' && !isInMaintenance(instance) ? 'bad' : 'warn', 'not served'),
+      kept && badge('warn', 'kept after its lease')),
+    reasons.map(sentence => h('p', sentence)),
+    details(instance),
+  ];
+}
+
+/* A znode is its program's, and what is deployed is the release's. The id alone could mean another service's, or another node's. */
+function actions(service, instance) {
+  const { id, node, protocol } = instance;
+  if (protocol !== 'consul' && protocol !== 'eureka') return null;
+  const by = (verb, more) => {
+    const url = values => withQuery(path`/v1/agent/service/${verb}/${id}`, { service, node, ...more, ...values });
+    return { command: values => curl(url(values)), run: values => put(url(values), undefined, { as: 'text' }) };
+  };
+  return [
+    isInMaintenance(instance)
+      ? actionButton('Put back', { title: `Put ${id} back into service`, ...by('maintenance', { enable: 'false' }) }, 'small')
+      : actionButton('Take out', {
+        title: `Take ${id} out of service`, about: 'It stays registered, and gets no calls until it is put back.',
+        fields: [{ name: 'reason', label: 'Reason' }], ...by('maintenance', { enable: 'true' }),
+      }, 'small'),
+    actionButton('Deregister', {
+      title: `Deregister ${id}`, danger: 'It is gone with its checks, until its program registers it again.', ...by('deregister'),
+    }, 'small'),
+  ];
+}
+
+export const instanceTable = (page, { name, instances }) => h('.flush.service-instances', table(page, {
+  label: 'instances', rows: instances, key: ({ node, id }) => `${node}/${id}`, order: 'state', size: 25,
+  filter: instances.length > 5 || page.query('q') ? one => [one.id, placeOf(one), one.node, one.protocol, one.status, ...one.tags].join(' ') : null,
+  columns: [
+    { name: 'Instance', class: 'service-name', sort: ({ id }) => id, cell: one => [h('strong', one.id), h('p.mono.muted', placeOf(one))] },
+    { name: 'State', class: 'verdict', sort: rankOf, cell: verdict },
+    { name: 'Registered', wide: true, sort: registration, cell: one => [registration(one), one.who && h('p.muted.small', one.who)] },
+    { name: 'Actions', unnamed: true, class: 'actions', cell: one => actions(name, one) },
+  ],
+}));

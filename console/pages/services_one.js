@@ -1,0 +1,100 @@
+/* One service: how it stands, its instances, and who has changed what. */
+import { actionButton } from '../lib/action.js';
+import { del, path, put } from '../lib/api.js';
+import { h } from '../lib/dom.js';
+import { clock, count, plural } from '../lib/format.js';
+import { ago, badge, card, empty, heading, href, link, notice, show, tabs } from '../lib/parts.js';
+import { table } from '../lib/table.js';
+import { instanceTable } from './services_instances.js';
+import { stateBadge } from './services_words.js';
+
+const MODES = {
+  default: 'As each protocol has it: Eureka AP, Consul CP',
+  AP: 'AP: any node registers, also without a majority',
+  CP: 'CP: a majority agrees on each registration',
+};
+
+/* event: [tone, what happened, the field that says more] */
+const HAPPENINGS = {
+  instance_came: ['busy', 'registered', 'place'],
+  instance_gone: ['idle', 'gone', 'how'],
+  instance_changed: ['busy', 'changed', 'what'],
+  instance_critical: ['bad', 'fails', 'reason'],
+  instance_well: ['ok', 'is well'],
+  instance_kept: ['warn', 'kept after its lease'],
+  instance_held: ['warn', 'held back', 'reason'],
+  instance_released: ['ok', 'held no more'],
+  instance_ejected: ['warn', 'ejected by the gateways'],
+  ejection_ended: ['ok', 'ejected no more'],
+  override_set: ['warn', 'taken out of service', 'reason'],
+  override_ended: ['ok', 'put back into service'],
+  service_down: ['bad', 'no instance is left'],
+  service_up: ['ok', 'serves again'],
+  mode_changed: ['busy', 'another mode', 'mode'],
+};
+
+function happening(change) {
+  const [tone, words, field] = HAPPENINGS[change.event] ?? ['idle', change.event];
+  const more = field === 'place' ? `${change.address ?? ''}:${change.port}, ${change.mode}, ${change.status}` : change[field];
+  return { ...change, tone, words, more: more ?? '' };
+}
+
+const history = (page, { changes }) => table(page, {
+  label: 'changes', id: 'history', rows: changes.map(happening).reverse(), key: ({ n }) => n,
+  filter: ({ instance = '', words, more, who = '' }) => `${instance} ${words} ${more} ${who}`,
+  empty: empty('This node knows of no change of it.'),
+  columns: [
+    { name: 'Time', class: 'muted', cell: ({ time }) => h('time', clock(time)) },
+    { name: 'What', class: 'service-name', cell: ({ tone, words, instance, more }) =>
+      [badge(tone, words), instance && [' ', h('strong', instance)], more && h('span.muted', ` ${more}`)] },
+    { name: 'Who', wide: true, cell: ({ who }) => who ?? '–' },
+  ],
+});
+
+const changeMode = (name, mode) => actionButton('Mode', {
+  title: `Set the mode of ${name}`, verb: 'Set',
+  about: 'Instances move by themselves, without a pause. Those in ZooKeeper\'s tree stay CP, and deployed ones AP.',
+  fields: [{ name: 'mode', label: 'Mode', options: MODES, value: mode }],
+  command: values => ['service', 'mode', ...(name.startsWith('-') ? ['--'] : []), name, values.mode.toLowerCase()],
+  run(values) {
+    const url = path`/v1/flotilla/services/${name}/mode`;
+    return values.mode === 'default' ? del(url) : put(url, { mode: values.mode });
+  },
+});
+
+/* X-Flotilla-Consistency says so when the answer is that of a part of the cluster. */
+function side({ consistency }) {
+  return consistency.includes('side=minority') && notice('warn', 'This node is cut off from most others: they may know something newer.');
+}
+
+export default function (page) {
+  const service = page.watch(path`/v1/flotilla/services/${page.name}?stale`, { topics: ['services'], missing: null });
+  const changes = page.watch(path`/v1/flotilla/services/${page.name}/history`, { topics: ['changes'] });
+  const summary = page.watch(path`/v1/flotilla/summary?limit=500&search=${page.name}`, { topics: ['services'] });
+
+  function instances(data) {
+    if (data?.instances.length) return instanceTable(page, data);
+    return empty(`No instance of ${page.name} is registered.`, ['service', 'history', page.name]);
+  }
+
+  return () => {
+    const { name = page.name, instances: all = [], mode = 'default' } = service.data ?? {};
+    const row = all.length > 0 && summary.data?.services.find(one => one.name === name);
+    const isDeployed = [...all, ...changes.data?.changes ?? []].some(({ protocol }) => protocol === 'fleet');
+    const to = (label, ...where) => h('a.button', { href: href(...where) }, label);
+    return [
+      heading(name, {
+        up: [link('Services', 'services')],
+        badge: row && stateBadge(row.state),
+        about: all.length > 0 && [
+          `${count(all.filter(one => one.served).length)} of ${plural(all.length, 'instance')} served`,
+          row?.since && [` · ${row.state} for `, ago(row.since, '')], mode !== 'default' && ` · mode ${mode}`],
+        actions: [isDeployed && to('Release', 'releases', name), to('Logs', 'logs', '', { service: name }), to('Traffic', 'gateway', '', { q: name }),
+          to('Routes', 'gateway', '', { tab: 'routes', q: name }), service.data && changeMode(name, mode)],
+      }),
+      service.data && side(service.data),
+      tabs(page, 'tab', { '': 'Instances', history: 'History' }),
+      card(null, page.query('tab') === 'history' ? show(changes, data => history(page, data)) : show(service, instances)),
+    ];
+  };
+}
