@@ -82,6 +82,24 @@ if app_main.length() > 0
   flotilla_exe = executable('flotilla', app_main, dependencies: app_dep, install: true)
 endif
 
+# Man pages and completions are written by the program; a cross build needs an exe_wrapper for that.
+manuals = []
+if not meson.can_run_host_binaries()
+  warning('no exe_wrapper: man pages and completions are left out')
+elif profile in ['release', 'dev']
+  manuals += custom_target('man', output: ['man1', 'man5'], command: [flotilla_exe, 'help', '--man', '@OUTDIR@'],
+    install: true, install_dir: get_option('mandir'), install_tag: 'man')
+  # Debian's zsh looks into the first only below /usr, and into the second only below /usr/local.
+  zsh_dir = get_option('prefix') == '/usr' ? 'zsh/vendor-completions' : 'zsh/site-functions'
+  foreach shell, place : {
+    'bash': ['flotilla.bash', 'bash-completion/completions'],
+    'zsh': ['_flotilla', zsh_dir],
+    'fish': ['flotilla.fish', 'fish/vendor_completions.d'],
+  }
+    manuals += custom_target(shell, output: place[0], command: [flotilla_exe, 'completion', shell], capture: true,
+      install: true, install_dir: get_option('datadir') / place[1], install_tag: 'runtime')
+  endforeach
+endif
 # `flotilla dev --demo` looks for it beside the build directory or here.
 install_subdir('demo', install_dir: get_option('datadir') / 'flotilla', exclude_directories: '__pycache__')
 install_subdir('examples', install_dir: get_option('datadir') / 'flotilla', exclude_directories: ['shop/backend/__pycache__'],

@@ -7,6 +7,7 @@ foreach module : [
   'grid',
   'ports',
   'config',
+  'remedy',
   'client',
   'upload',
   'dialer',

@@ -84,6 +84,8 @@ test('wire_service', python, args: [files('service_test.py'), flotilla_exe], env
 # The command line.
 test('wire_cli', python, args: [files('cli_test.py'), flotilla_exe], env: wire_env, suite: 'wire',
   protocol: 'tap', timeout: 300)
+test('wire_help', python, args: [files('help_test.py'), flotilla_exe], env: wire_env, suite: 'wire',
+  protocol: 'tap', timeout: 300)
 test('wire_dev', python, args: [files('dev_test.py'), flotilla_exe], env: wire_env, suite: 'wire',
   protocol: 'tap', timeout: 300)
 test('wire_shop', python, args: [files('shop_test.py'), flotilla_exe], env: wire_env, suite: 'wire',
@@ -133,7 +135,7 @@ test('wire_backup', python, args: [files('backup_test.py'), flotilla_exe], env: 
   protocol: 'tap', timeout: 300, priority: 2)
 # What is installed, and dated backups.
 test('wire_install', python, args: [files('install_test.py'), flotilla_exe], env: wire_env, suite: 'wire',
-  protocol: 'tap', timeout: 300)
+  depends: manuals, protocol: 'tap', timeout: 300)
 # A restore into a running cluster.
 test('wire_restore', python, args: [files('restore_test.py'), flotilla_exe], env: wire_env, suite: 'wire',
   protocol: 'tap', timeout: 400, priority: 1)

@@ -1,105 +1,17 @@
-/* Finding the command, printing help, and what commands that ask a server begin with. */
+/* Running the command that is named, and what commands that ask a server begin with. */
 #include "cli/cli.h"
 
-#include "cli/cli_priv.h"
-#include "cli/cli_table.h"
+#include "cli/cli_help.h"
+#include "cli/cli_names.h"
 #include "file/file.h"
 #include "text/text.h"
 
+#include <dirent.h>
+#include <limits.h>
 #include <stdarg.h>
 #include <stdio.h>
 #include <string.h>
 #include <unistd.h>
-
-enum {
-    TITLE_MAX = 64,
-    HELP_MAX = 64 * 1024
-};
-
-/* ---- help ------------------------------------------------------------------------------------ */
-
-static const char INTRODUCTION[] =
-    "Flotilla: a team's microservice platform in one program.\n"
-    "\n"
-    "Usage: flotilla COMMAND [ARGUMENTS]     help of one: flotilla COMMAND --help\n";
-
-static const char CONCLUSION[] =
-    "\n"
-    "Examples:\n"
-    "  flotilla dev --nodes 3 --demo         three nodes and a demo on this machine\n"
-    "  flotilla status                       who leads, and how the nodes are\n"
-    "  flotilla kv put greeting hello        a write, durable on a majority\n"
-    "  flotilla kv get greeting --addr 127.0.0.1:8510\n"
-    "\n"
-    "Exit codes: 0 done; 1 failed, refused or not there; 2 wrong command line; 3 the server did "
-    "not answer;\n4 lines of logs may be missing.\n";
-
-static int print_out(const struct buf *text)
-{
-    size_t len = fwrite(text->data, 1, text->len, stdout);
-    return len == text->len && fflush(stdout) == 0 ? CLIENT_OK : CLIENT_FAILED;
-}
-
-/* The commands whose names begin with this word; NULL: all. */
-static int print_list(const char *first_word)
-{
-    struct buf text;
-    buf_init(&text, HELP_MAX);
-    enum err err = buf_printf(&text, "%s\n", first_word == NULL ? INTRODUCTION : "Commands:");
-    size_t len = first_word == NULL ? 0 : strlen(first_word);
-    for (size_t i = 0; i < cli_command_count() && err == ERR_OK; i++) {
-        const struct cli_command *command = cli_command_at(i);
-        if (first_word == NULL ||
-            (strncmp(command->name, first_word, len) == 0 && command->name[len] == ' ')) {
-            err = buf_printf(&text, "  %-17s %s\n", command->name, command->about);
-        }
-    }
-    if (err == ERR_OK) {
-        err = first_word == NULL
-                  ? buf_append(&text, bytes_of_str(CONCLUSION))
-                  : buf_printf(&text, "\nHelp of one: flotilla %s WORD --help\n", first_word);
-    }
-    int code = err == ERR_OK ? print_out(&text) : CLIENT_FAILED;
-    buf_done(&text);
-    return code;
-}
-
-static bool begins_a_command(const char *word)
-{
-    size_t len = strlen(word);
-    for (size_t i = 0; i < cli_command_count(); i++) {
-        const char *name = cli_command_at(i)->name;
-        if (strncmp(name, word, len) == 0 && name[len] == ' ') {
-            return true;
-        }
-    }
-    return false;
-}
-
-/* Of "members" also what else begins with this word. */
-static int print_help(const struct cli_command *command)
-{
-    struct buf text;
-    buf_init(&text, HELP_MAX);
-    enum err err = buf_printf(&text, "%s\n\nUsage: flotilla %s%s%s [FLAGS]\n%s%s\nFlags:\n",
-                              command->about, command->name, command->args[0] == '\0' ? "" : " ",
-                              command->args, command->more[0] == '\0' ? "" : "\n", command->more);
-    if (err == ERR_OK) {
-        err = flags_describe(*command->flags, &text);
-    }
-    bool more = begins_a_command(command->name);
-    if (err == ERR_OK) {
-        err = buf_printf(&text, "\nExamples:\n%s%s", command->examples, more ? "\n" : "");
-    }
-    int code = err == ERR_OK ? print_out(&text) : CLIENT_FAILED;
-    buf_done(&text);
-    return code == CLIENT_OK && more ? print_list(command->name) : code;
-}
-
-int cli_help(const struct cli_call *call)
-{
-    return print_help(call->command);
-}
 
 int cli_usage(const struct cli_call *call, const char *format, ...)
 {
@@ -107,47 +19,30 @@ int cli_usage(const struct cli_call *call, const char *format, ...)
     va_start(args, format);
     (void)fprintf(stderr, "%s: ", call->title);
     (void)vfprintf(stderr, format, args);
-    (void)fprintf(stderr, "\nHelp with examples: %s --help\n", call->title);
+    (void)fputc('\n', stderr);
     va_end(args);
-    return CLIENT_USAGE;
+    return client_next(CLIENT_USAGE, "%s --help", call->title);
 }
 
 /* ---- which command --------------------------------------------------------------------------- */
 
-/* Whether argv begins with the command's name; how many words that took. */
-static int match(const struct cli_command *command, int argc, char **argv)
-{
-    const char *name = command->name;
-    for (int i = 0; i < argc; i++) {
-        size_t len = strcspn(name, " ");
-        if (strlen(argv[i]) != len || strncmp(name, argv[i], len) != 0) {
-            return 0;
-        }
-        name += len;
-        if (*name == '\0') {
-            return i + 1;
-        }
-        name++;
-    }
-    return 0;
-}
-
 static int unknown_command(int argc, char **argv)
 {
-    char given[TITLE_MAX];
-    bool group = begins_a_command(argv[0]);
-    (void)snprintf(given, sizeof(given), "%s%s%s", argv[0], group && argc > 1 ? " " : "",
-                   group && argc > 1 ? argv[1] : "");
-    (void)fprintf(stderr, "flotilla: unknown command \"%s\"", given);
-    for (size_t i = 0; i < cli_command_count(); i++) {
-        if (text_resembles(bytes_of_str(given), bytes_of_str(cli_command_at(i)->name))) {
-            (void)fprintf(stderr, ": did you mean \"%s\"?", cli_command_at(i)->name);
-            break;
+    char family[CLI_NAME_MAX];
+    char meant[CLI_NAME_MAX];
+    const int words = cli_find_family(argc, argv, family);
+    const char *blank = words > 0 ? " " : "";
+    (void)fprintf(stderr, "flotilla: unknown command \"%s%s%s\"", family, blank, argv[words]);
+    if (cli_guess_command(argc, argv, meant)) {
+        (void)fprintf(stderr, ": did you mean \"%s\"?", meant);
+    }
+    (void)fputc('\n', stderr);
+    for (size_t i = 0; cli_topic_at(i) != NULL; i++) {
+        if (strcmp(cli_topic_at(i)->name, argv[0]) == 0) {
+            return client_next(CLIENT_USAGE, "flotilla help %s", argv[0]);
         }
     }
-    (void)fprintf(stderr, "\nAll commands: flotilla help%s%s\n", group ? " " : "",
-                  group ? argv[0] : "");
-    return CLIENT_USAGE;
+    return client_next(CLIENT_USAGE, "flotilla help%s%s", blank, family);
 }
 
 static bool is_help(const char *word)
@@ -166,38 +61,45 @@ int cli_main(int argc, char **argv)
         argc--;
         argv++;
     }
-    bool help = argc > 0 && is_help(argv[0]);
-    if (help) {
-        argc--;
-        argv++;
-    }
-    if (argc == 0) {
-        int code = print_list(NULL);
-        return help ? code : CLIENT_USAGE;
+    if (argc <= 0) {
+        (void)cli_print_help(0, argv);
+        return CLIENT_USAGE;
     }
     if (strcmp(argv[0], "--version") == 0) {
-        static char *version[] = {NULL};
-        version[0] = argv[0] + 2;
-        argv = version;
+        argv[0] += 2;
+    } else if (is_help(argv[0])) {
+        static char help[] = "help";
+        argv[0] = help;
     }
-    const struct cli_command *command = NULL;
     int words = 0;
-    for (size_t i = 0; i < cli_command_count(); i++) {
-        int matching = match(cli_command_at(i), argc, argv);
-        command = matching > words ? cli_command_at(i) : command;
-        words = matching > words ? matching : words;
-    }
+    const struct cli_command *command = cli_find_command(argc, argv, &words);
     if (command != NULL) {
-        char title[TITLE_MAX];
+        char title[2 * CLI_NAME_MAX];
         (void)snprintf(title, sizeof(title), "flotilla %s", command->name);
         struct cli_call call = {command, title, argc - words, argv + words};
-        return help ? print_help(command) : command->run(&call);
+        return command->run(&call);
     }
-    if (begins_a_command(argv[0]) && (argc == 1 || is_help(argv[1]))) {
-        int code = print_list(argv[0]);
-        return help || argc > 1 ? code : CLIENT_USAGE;
+    char family[CLI_NAME_MAX];
+    words = cli_find_family(argc, argv, family);
+    if (words == argc || is_help(argv[words])) {
+        int code = cli_print_help(words, argv);
+        return words < argc ? code : CLIENT_USAGE;
     }
     return unknown_command(argc, argv);
+}
+
+/* "members lst" is "members" with a word too many. */
+static int too_many_words(const struct cli_call *call, const char *word)
+{
+    char line[CLI_LINE_MAX];
+    char meant[CLI_NAME_MAX];
+    struct cli_split split;
+    (void)snprintf(line, sizeof(line), "%s %.40s", call->command->name, word);
+    if (cli_split_line(bytes_of_str(line), &split) &&
+        cli_guess_command(split.argc, split.argv, meant)) {
+        return cli_usage(call, "\"%s\" is one word too many: did you mean \"%s\"?", word, meant);
+    }
+    return cli_usage(call, "\"%s\" is one word too many", word);
 }
 
 bool cli_read(const struct cli_call *call, void *options, size_t min, size_t max,
@@ -213,7 +115,7 @@ bool cli_read(const struct cli_call *call, void *options, size_t min, size_t max
     } else if (ret_words->count < min) {
         *ret_code = cli_usage(call, "usage: %s %s", call->title, call->command->args);
     } else if (ret_words->count > max) {
-        *ret_code = cli_usage(call, "\"%s\" is one word too many", ret_words->at[max]);
+        *ret_code = too_many_words(call, ret_words->at[max]);
     } else {
         return true;
     }
@@ -239,6 +141,7 @@ int cli_begin(const struct cli_call *call, size_t min, size_t max, struct cli_wo
     work->options.has_limit = work->options.limit != UINT64_MAX;
     work->options.limit = work->options.has_limit ? work->options.limit : 0;
     code = client_open(&work->client, call->title, work->options.addr, work->options.timeout_s);
+    work->client.listed_by = cli_names_listed_by(call->command);
     if (code == CLIENT_OK && work->options.token_file != NULL) {
         code = client_token_file(&work->client, work->options.token_file);
     }
@@ -277,6 +180,44 @@ int cli_target(const struct cli_work *work, const char *prefix, const char *word
     return err == ERR_OK ? CLIENT_OK : cli_usage(work->call, "\"%.40s...\" is too long", word);
 }
 
+/* The path of the file in the same folder whose name is nearest; "": none is near. */
+static void guess_file(const char *path, char dest[PATH_MAX])
+{
+    const char *name = basename(path);
+    const int folder_len = (int)(name - path);
+    unsigned least = UINT_MAX;
+    (void)snprintf(dest, PATH_MAX, "%.*s.", folder_len, path);
+    DIR *folder = access(path, F_OK) != 0 ? opendir(dest) : NULL;
+    dest[0] = '\0';
+    if (folder == NULL) {
+        return;
+    }
+    for (const struct dirent *entry = NULL; (entry = readdir(folder)) != NULL;) {
+        const struct bytes known = bytes_of_str(entry->d_name);
+        const unsigned distance = text_distance(bytes_of_str(name), known);
+        if (entry->d_name[0] != '.' && distance > 0 && distance < least &&
+            text_resembles(bytes_of_str(name), known)) {
+            (void)snprintf(dest, PATH_MAX, "%.*s%s", folder_len, path, entry->d_name);
+            least = distance;
+        }
+    }
+    (void)closedir(folder);
+    text_hide_controls((uint8_t *)dest, strlen(dest));
+}
+
+int cli_file_failed(const struct cli_call *call, const char *path, const char *cause,
+                    const char *next)
+{
+    const struct client client = {.command = call->title};
+    char meant[PATH_MAX];
+    guess_file(path, meant);
+    (void)client_fail(&client, CLIENT_FAILED,
+                      meant[0] == '\0' ? "%s: %s%s" : "%s: %s: did you mean \"%s\"?", path, cause,
+                      meant);
+    return next != NULL ? client_next(CLIENT_FAILED, "%s", next)
+                        : client_next(CLIENT_FAILED, "%s --help", call->title);
+}
+
 int cli_read_value(const struct cli_work *work, const char *word, struct buf *to)
 {
     if (word[0] != '@' && strcmp(word, "-") != 0) {
@@ -287,7 +228,9 @@ int cli_read_value(const struct cli_work *work, const char *word, struct buf *to
     struct err_note note = {{0}};
     bool is_file = word[0] == '@';
     enum err err = is_file ? file_read(word + 1, to, &note) : file_read_fd(STDIN_FILENO, to, &note);
-    return err == ERR_OK ? CLIENT_OK
-                         : client_fail(&work->client, CLIENT_FAILED, "%s: %s",
-                                       is_file ? word + 1 : "standard input", note.text);
+    if (err == ERR_OK) {
+        return CLIENT_OK;
+    }
+    return is_file ? cli_file_failed(work->call, word + 1, note.text, NULL)
+                   : client_fail(&work->client, CLIENT_FAILED, "standard input: %s", note.text);
 }

@@ -17,7 +17,7 @@ struct cli_call {
 };
 
 struct cli_command {
-    const char *name;  /* one or two words */
+    const char *name;  /* up to three words */
     const char *args;  /* after the name in the usage line */
     const char *about; /* one line */
     const char *more;  /* paragraphs, each line ending in a line feed; may be empty */
@@ -31,7 +31,7 @@ int cli_main(int argc, char **argv);
 
 /* For commands that read their own flags: prints the command's help. CLIENT_OK. */
 int cli_help(const struct cli_call *call);
-/* "TITLE: text" and where the help is, on standard error; CLIENT_USAGE. */
+/* "TITLE: text", and its help as what comes next, on standard error; CLIENT_USAGE. */
 int cli_usage(const struct cli_call *call, const char *format, ...)
     __attribute__((format(printf, 2, 3)));
 

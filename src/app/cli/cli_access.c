@@ -374,8 +374,9 @@ static int remove_one(const struct cli_call *call, const char *what)
         code = find_id(&work, what, id);
     }
     if (code == CLIENT_OK && id[0] == '\0') {
-        return client_fail(&work.client, CLIENT_FAILED, "there is no %s \"%s\"", what,
-                           work.words.at[0]);
+        (void)client_fail(&work.client, CLIENT_FAILED, "there is no %s \"%s\"", what,
+                          work.words.at[0]);
+        return client_next_list(&work.client);
     }
     (void)snprintf(target, sizeof(target), "/v1/acl/%s/%s", what, id);
     return code == CLIENT_OK ? client_do(&work.client, HTTP1_METHOD_DELETE, bytes_of_str(target),

@@ -124,6 +124,14 @@ static const struct cli_command COMMANDS[] = {
      "  flotilla wal dump --data ./n1 --json | grep '\"command\":\"kv_put\"'\n",
      FLAGS_OF(FLAGS_WAL_DUMP), cli_wal_dump},
 };
+
+static const char TEXT[] =
+    "A backup is one verified file, taken from any node while everybody works. It has keys, znodes,\n"
+    "services, routes, settings and streams, but no logs, and it is not encrypted. It is restored into\n"
+    "the running cluster, or becomes a new one. A node with a damaged disk is mended by the others;\n"
+    "only when most nodes are gone for good there is flotilla recover.\n"
+    "  flotilla snapshot save backup.snap\n"
+    "  systemctl list-timers 'flotilla*'     the package's, into /var/backups/flotilla\n";
 /* clang-format on */
 
-const struct cli_area CLI_AREA_BACKUP = {"backup", "Backup and repair", CLI_ROWS(COMMANDS)};
+const struct cli_topic CLI_AREA_BACKUP = {"backup", "Backup and repair", TEXT, CLI_ROWS(COMMANDS)};

@@ -172,6 +172,17 @@ static const struct cli_command COMMANDS[] = {
      "  flotilla secret rotate /etc/flotilla/secret drop\n",
      NO_FLAGS, cli_secret_rotate},
 };
+
+static const char TEXT[] =
+    "Nodes keep one log, and a write is done when a majority of the voters has it on disk: of three\n"
+    "nodes one may die, of five two. From one machine to more, with the package on each:\n"
+    "  flotilla invite                   on the first one; it prints the line for the others\n"
+    "  flotilla join 10.0.0.1 --secret-file FILE\n"
+    "\n"
+    "When something is wrong:\n"
+    "  flotilla status                   who leads, who is missing, who lags\n"
+    "  flotilla doctor                   what this machine lacks, and what to do\n"
+    "  flotilla changes --since 1h       what has happened, and who did it\n";
 /* clang-format on */
 
-const struct cli_area CLI_AREA_CLUSTER = {"cluster", "The cluster", CLI_ROWS(COMMANDS)};
+const struct cli_topic CLI_AREA_CLUSTER = {"cluster", "The cluster", TEXT, CLI_ROWS(COMMANDS)};

@@ -36,8 +36,8 @@ static const struct cli_command COMMANDS[] = {
      "The least is\n"
      "    name: hello\n"
      "    run: python3 -m http.server $PORT\n"
-     "and \"dir: .\" sends the files beside it along. All keys: docs/fleet.md. The cluster does the\n"
-     "work: Ctrl-C and the death of the node that is asked end no rollout, and nor does\n"
+     "and \"dir: .\" sends the files beside it along. All keys: flotilla help service-file. The cluster\n"
+     "does the work: Ctrl-C and the death of the node that is asked end no rollout, and nor does\n"
      "--timeout, which is for answers: a release that waits for room fails at its rollout.deadline.\n"
      "Exit codes: 0 stable; 1 refused, failed, rolled back or superseded; 3 no node can tell.\n",
      "  flotilla deploy\n"
@@ -115,6 +115,17 @@ static const struct cli_command COMMANDS[] = {
      "  flotilla secret remove shop/db\n",
      FLAGS_OF(FLAGS_SECRETS), cli_secret_remove},
 };
+
+static const char TEXT[] =
+    "A directory and a short file become processes on the nodes. Each change is a release: it is\n"
+    "tested, gets a growing share of the requests, and is rolled back if it does worse than the one\n"
+    "before. The cluster restarts and scales what runs.\n"
+    "  flotilla help service-file        all keys of the file\n"
+    "  flotilla why shop                 when it does not do what you expect\n"
+    "\n"
+    "Who may: without tokens root and the node's user, on its machine and by a loopback address, and\n"
+    "whoever has the cluster's secret (--secret-file FILE). With tokens, one that has fleet = \"write\";\n"
+    "for a cluster's first service both.\n";
 /* clang-format on */
 
-const struct cli_area CLI_AREA_DEPLOY = {"deploy", "Deploy and scale", CLI_ROWS(COMMANDS)};
+const struct cli_topic CLI_AREA_DEPLOY = {"deploy", "Deploy and scale", TEXT, CLI_ROWS(COMMANDS)};

@@ -94,6 +94,14 @@ static const struct cli_command COMMANDS[] = {
      "  flotilla history\n",
      FLAGS_OF(FLAGS_COMMON), cli_history},
 };
+
+static const char TEXT[] =
+    "Every node is a reverse proxy, on port 8080. Routes send a host and a path to a service; what\n"
+    "fails is left alone until it is well again. The configuration is the whole cluster's, has\n"
+    "versions, and is changed a route at a time or as one file.\n"
+    "  flotilla route add --host shop.example.com --service shop\n"
+    "  flotilla route explain GET http://shop.example.com/     why a request goes where it goes\n"
+    "  flotilla rollback                 to the version before\n";
 /* clang-format on */
 
-const struct cli_area CLI_AREA_GATEWAY = {"gateway", "The gateway", CLI_ROWS(COMMANDS)};
+const struct cli_topic CLI_AREA_GATEWAY = {"gateway", "The gateway", TEXT, CLI_ROWS(COMMANDS)};

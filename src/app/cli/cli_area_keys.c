@@ -201,6 +201,11 @@ static const struct cli_command COMMANDS[] = {
      "  flotilla zk acl /config world:anyone:r,auth::cdrwa --auth me -r\n",
      FLAGS_OF(FLAGS_ZK_ACL), cli_zk_acl},
 };
+
+static const char TEXT[] =
+    "There are two stores of small values: keys, as Consul's clients see them (flotilla kv), and the\n"
+    "tree of ZooKeeper's clients (flotilla zk). A prefix that is shared (flotilla config) is in both,\n"
+    "and has a history, rollbacks, and values for some instances first.\n";
 /* clang-format on */
 
-const struct cli_area CLI_AREA_KEYS = {"keys", "Keys and znodes", CLI_ROWS(COMMANDS)};
+const struct cli_topic CLI_AREA_KEYS = {"keys", "Keys and znodes", TEXT, CLI_ROWS(COMMANDS)};

@@ -65,6 +65,12 @@ static const struct cli_command COMMANDS[] = {
      "  flotilla rules rm down\n",
      FLAGS_OF(FLAGS_COMMON), cli_rules_rm},
 };
+
+static const char TEXT[] =
+    "Any node answers for the lines of all, also without a leader: what deployed services print, the\n"
+    "gateway's requests, and what is sent by Loki's protocol, OTLP (both on port 3100) or syslog\n"
+    "(5514). Queries are LogQL, and PromQL for metrics. A rule is a query that should find nothing.\n"
+    "  flotilla logs flotilla-gateway --since 10m\n";
 /* clang-format on */
 
-const struct cli_area CLI_AREA_LOGS = {"logs", "Logs and alerts", CLI_ROWS(COMMANDS)};
+const struct cli_topic CLI_AREA_LOGS = {"logs", "Logs and alerts", TEXT, CLI_ROWS(COMMANDS)};

@@ -123,6 +123,11 @@ static const struct cli_command COMMANDS[] = {
      "  flotilla nats-server -t -c /etc/nats-server.conf\n",
      NO_FLAGS, cli_nats_server},
 };
+
+static const char TEXT[] =
+    "Clients of Consul, Eureka, ZooKeeper and NATS stay as they are, and get another address. Copy\n"
+    "what the old servers have while they run, or start Flotilla in their place, with their flags and\n"
+    "their files.\n";
 /* clang-format on */
 
-const struct cli_area CLI_AREA_MOVING = {"moving", "Moving in", CLI_ROWS(COMMANDS)};
+const struct cli_topic CLI_AREA_MOVING = {"moving", "Moving in", TEXT, CLI_ROWS(COMMANDS)};

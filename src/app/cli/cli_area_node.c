@@ -63,6 +63,13 @@ static const struct cli_command COMMANDS[] = {
      "  flotilla version\n",
      FLAGS_OF(FLAGS_COMMON), cli_version},
 };
+
+static const char TEXT[] =
+    "A node is one flotilla server with a directory of its own, and every node serves everything. The\n"
+    "package runs one as a unit of systemd, with its settings in /etc/flotilla/flotilla.yaml; for\n"
+    "trying things there is flotilla dev.\n"
+    "  flotilla server --help            all settings; the file has the same names\n"
+    "  flotilla help ports\n";
 /* clang-format on */
 
-const struct cli_area CLI_AREA_NODE = {"node", "Run a node", CLI_ROWS(COMMANDS)};
+const struct cli_topic CLI_AREA_NODE = {"node", "Run a node", TEXT, CLI_ROWS(COMMANDS)};

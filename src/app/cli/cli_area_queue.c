@@ -72,6 +72,13 @@ static const struct cli_command COMMANDS[] = {
      "  flotilla queue\n",
      FLAGS_OF(FLAGS_LOOK), cli_queue_ls},
 };
+
+static const char TEXT[] =
+    "Programs publish and consume with any client of NATS, on port 4222 of any node, and make their\n"
+    "streams and consumers by it. A stream keeps the messages of its subjects, on the disks of a\n"
+    "majority; a consumer remembers who has got which. What a consumer gives up is a dead letter.\n"
+    "  flotilla queue info ORDERS        where work piles up\n"
+    "  flotilla queue dead ORDERS        what was given up, and why\n";
 /* clang-format on */
 
-const struct cli_area CLI_AREA_QUEUE = {"queue", "The queue", CLI_ROWS(COMMANDS)};
+const struct cli_topic CLI_AREA_QUEUE = {"queue", "The queue", TEXT, CLI_ROWS(COMMANDS)};

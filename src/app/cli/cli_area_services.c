@@ -27,6 +27,14 @@ static const struct cli_command COMMANDS[] = {
      "  flotilla service orders\n",
      FLAGS_OF(FLAGS_READ), cli_service},
 };
+
+static const char TEXT[] =
+    "There is one registry: what registers by the protocol of Consul, Eureka or ZooKeeper, or is\n"
+    "deployed, is found by all three, by the gateway, and in DNS as NAME.service.consul. An instance\n"
+    "is served unless a check of it fails. For a program that you start yourself:\n"
+    "  curl -X PUT http://127.0.0.1:8500/v1/agent/service/register \\\n"
+    "    -d '{\"Name\": \"files\", \"Port\": 9000, \"Check\": {\"TCP\": \"127.0.0.1:9000\", \"Interval\": \"2s\"}}'\n"
+    "  flotilla service files\n";
 /* clang-format on */
 
-const struct cli_area CLI_AREA_SERVICES = {"services", "Discovery", CLI_ROWS(COMMANDS)};
+const struct cli_topic CLI_AREA_SERVICES = {"services", "Discovery", TEXT, CLI_ROWS(COMMANDS)};

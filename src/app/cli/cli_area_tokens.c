@@ -78,6 +78,18 @@ static const struct cli_command COMMANDS[] = {
      "  flotilla access role rm operators\n",
      FLAGS_OF(FLAGS_COMMON), cli_access_role_rm},
 };
+
+static const char TEXT[] =
+    "Until flotilla access init whoever reaches a port may do everything but deploy. From then on a\n"
+    "caller shows a token's secret, and the token's policies, in the language of Consul's, decide.\n"
+    "Commands take it from FLOTILLA_TOKEN or --token-file FILE.\n"
+    "  flotilla access init --save root.token\n"
+    "  export FLOTILLA_TOKEN=$(cat root.token)\n"
+    "  flotilla access policy put shop 'key_prefix \"shop/\" { policy = \"write\" }'\n"
+    "  flotilla access token add --policy shop --save shop.token\n"
+    "\n"
+    "When all tokens are lost, the cluster's secret makes a new one:\n"
+    "  flotilla access init --secret-file /etc/flotilla/secret\n";
 /* clang-format on */
 
-const struct cli_area CLI_AREA_TOKENS = {"tokens", "Who may do what", CLI_ROWS(COMMANDS)};
+const struct cli_topic CLI_AREA_TOKENS = {"tokens", "Who may do what", TEXT, CLI_ROWS(COMMANDS)};

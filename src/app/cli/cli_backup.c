@@ -142,7 +142,7 @@ int cli_snapshot_download(const struct client *client, bool stale, int fd)
                            err_text(sink.err));
     }
     if (err != ERR_OK) {
-        return client_fail(client, CLIENT_UNREACHABLE, "%s", note.text);
+        return client_unanswered(client, err, &note);
     }
     int code = reply.status / 100 == 2 ? CLIENT_OK : client_refused(client, &reply);
     http_reply_done(&reply);
@@ -456,11 +456,14 @@ int cli_snapshot_restore(const struct cli_call *call)
         return cli_usage(call, "where to? --addr HOST:PORT: into a running cluster; --data DIR "
                                "--id N: into a new one");
     }
+    if (options.data != NULL && (options.id == 0 || options.id > NODE_MAX)) {
+        return cli_usage(call, "which node? --id N, 1 to %d", NODE_MAX);
+    }
+    if (access(words.at[0], R_OK) != 0) {
+        return cli_file_failed(call, words.at[0], strerrordesc_np(errno), NULL);
+    }
     if (options.addr != NULL) {
         return restore_online(call, &options, words.at[0]);
-    }
-    if (options.id == 0 || options.id > NODE_MAX) {
-        return cli_usage(call, "which node? --id N, 1 to %d", NODE_MAX);
     }
     return cli_with_bare_file(call, words.at[0], restore,
                               &(struct offline_restore){call, &options});

@@ -40,12 +40,15 @@ static int load_service_file(struct deploying *d, const char *given)
         err = doc_manifest(buf_bytes(&d->text), &d->arena, &d->fields, &d->manifest, &note);
     }
     text_hide_controls((uint8_t *)note.text, strlen(note.text));
-    return err == ERR_OK
-               ? CLIENT_OK
-               : client_fail(&d->work->client, CLIENT_FAILED, "%s: %s%s", d->path, note.text,
-                             err == ERR_NOT_FOUND ? "; two lines are enough for one, "
-                                                    "see flotilla deploy --help"
-                                                  : "");
+    if (err == ERR_OK) {
+        return CLIENT_OK;
+    }
+    if (d->text.len == 0) {
+        return cli_file_failed(d->work->call, d->path, note.text,
+                               "a service's file takes two lines: flotilla help start");
+    }
+    return client_next(client_fail(&d->work->client, CLIENT_FAILED, "%s: %s", d->path, note.text),
+                       "flotilla help service-file has all keys");
 }
 
 static int print_effective(const struct deploying *d)

@@ -48,7 +48,8 @@ int cli_kv_get(const struct cli_call *call)
     if (reply.status == 200) {
         code = print_value(&work, &reply);
     } else if (reply.status == 404) {
-        code = client_fail(&work.client, CLIENT_FAILED, "no key \"%s\"", key);
+        (void)client_fail(&work.client, CLIENT_FAILED, "no key \"%s\"", key);
+        code = client_next_list(&work.client);
     } else {
         code = client_refused(&work.client, &reply);
     }

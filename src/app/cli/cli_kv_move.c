@@ -91,9 +91,10 @@ int cli_kv_export(const struct cli_call *call)
     if (code != CLIENT_OK) {
         return code;
     }
-    if (cli_text_fetch(&work.client, bytes_of_str(target), work.options.timeout_s, &text, &reply,
-                       &note) != ERR_OK) {
-        return client_fail(&work.client, CLIENT_UNREACHABLE, "%s", note.text);
+    enum err err = cli_text_fetch(&work.client, bytes_of_str(target), work.options.timeout_s, &text,
+                                  &reply, &note);
+    if (err != ERR_OK) {
+        return client_unanswered(&work.client, err, &note);
     }
     code = reply.status == 200 || reply.status == 404 ? export_rows(&work, text.text)
                                                       : client_refused(&work.client, &reply);

@@ -210,7 +210,8 @@ static int look(struct watching *self)
     enum err err = cli_text_fetch(client, bytes_of_str(target), 2 * WAIT_S + client->timeout_s,
                                   &text, &reply, &note);
     if (err != ERR_OK) {
-        return be_patient(self, note.text);
+        return self->look == 0 ? client_unanswered(client, err, &note)
+                               : be_patient(self, note.text);
     }
     if (reply.status == 200 || reply.status == 404) {
         self->away = false;

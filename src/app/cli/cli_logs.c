@@ -84,8 +84,9 @@ static int ask_logs(struct cli_logs *logs, const char *path, struct bytes query,
     call.fields = fields;
     call.field_count = client_token()[0] != '\0' ? 3 : 2;
     call.body = buf_bytes(&form);
-    if (code == CLIENT_OK && http_call(&call, &reply, &note) != ERR_OK) {
-        code = client_fail(client, CLIENT_UNREACHABLE, "%s", note.text);
+    const enum err err = code == CLIENT_OK ? http_call(&call, &reply, &note) : ERR_OK;
+    if (err != ERR_OK) {
+        code = client_unanswered(client, err, &note);
     } else if (code == CLIENT_OK && reply.status != 200) {
         code = client_refused(client, &reply);
     } else if (code == CLIENT_OK) {

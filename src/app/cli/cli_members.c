@@ -300,9 +300,11 @@ static int resolve(const struct cli_work *work, const char *word, bool unknown, 
     if (*ret_id == 0 && unknown && text_parse_u64(bytes_of_str(word), ret_id) != ERR_OK) {
         *ret_id = 0;
     }
-    return *ret_id != 0 ? CLIENT_OK
-                        : client_fail(&work->client, CLIENT_FAILED,
-                                      "there is no member \"%s\" (flotilla members ls)", word);
+    if (*ret_id != 0) {
+        return CLIENT_OK;
+    }
+    return client_next(client_fail(&work->client, CLIENT_FAILED, "there is no member \"%s\"", word),
+                       "flotilla members ls shows those that there are");
 }
 
 int cli_member_id(const struct cli_work *work, const char *word, uint64_t *ret_id)

@@ -58,7 +58,14 @@ int cli_upgrade(const struct cli_call *call)
     enum err err = upgrade_to_self(options.data, &note);
     if (err != ERR_OK) {
         (void)fprintf(stderr, "%s: %s\n", call->title, note.text);
-        return err == ERR_REFUSED ? CLIENT_FAILED : CLIENT_UNREACHABLE;
+        if (err == ERR_REFUSED) {
+            return CLIENT_FAILED;
+        }
+        return client_next(
+            CLIENT_UNREACHABLE, "%s",
+            err == ERR_DENIED
+                ? "run it with sudo, or as the directory's owner"
+                : "give the --data of a server that runs; else start one: flotilla server --help");
     }
     (void)printf("%s\n", note.text);
     return CLIENT_OK;

@@ -144,6 +144,11 @@ int cli_target(const struct cli_work *work, const char *prefix, const char *word
  * filled; at most max bytes. */
 int cli_read_value(const struct cli_work *work, const char *word, struct buf *to);
 
+/* Says why a file cannot be read, with the nearest name beside it if it is not there, and what to
+ * do: `next`, or with NULL the command's help. CLIENT_FAILED. */
+int cli_file_failed(const struct cli_call *call, const char *path, const char *cause,
+                    const char *next);
+
 /* The first of these objects whose field `key` is this number; NULL: there is none. Borrowed. */
 const json_t *cli_row(const json_t *rows, const char *key, uint64_t number);
 /* The member of this name or id; CLIENT_FAILED when there is none, with a message. */

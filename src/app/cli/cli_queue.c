@@ -1,6 +1,7 @@
 /* flotilla queue: finding the port, and how a command begins and ends. */
 #include "cli/cli_queue.h"
 
+#include "remedy/remedy.h"
 #include "stream/stream.h"
 #include "subject/subject.h"
 #include "text/text.h"
@@ -96,14 +97,24 @@ int cli_queue_end(struct cli_queue *queue, enum err err, int code)
     if (err == ERR_OK) {
         return code;
     }
-    bool silent = err == ERR_REFUSED || err == ERR_TIMEOUT || err == ERR_CLOSED || err == ERR_IO;
-    const char *advice = "";
-    if (err == ERR_DENIED && strstr(queue->note.text, "Violation") != NULL) {
-        advice = !is_node ? "; the login of a nats-server is in its URL: USER:PASSWORD@HOST"
-                 : client_token()[0] == '\0'
-                     ? "; show a token: FLOTILLA_TOKEN, or --token-file FILE"
-                     : "";
+    const struct client *client = &queue->work.client;
+    const bool silent =
+        err == ERR_REFUSED || err == ERR_TIMEOUT || err == ERR_CLOSED || err == ERR_IO;
+    code = client_fail(client, silent ? CLIENT_UNREACHABLE : CLIENT_FAILED, "%s",
+                       queue->note.text[0] != '\0' ? queue->note.text : err_text(err));
+    if (silent) {
+        return client_next(code, "flotilla status shows which nodes answer, and where NATS's "
+                                 "clients connect: --nats URL");
     }
-    return client_fail(&queue->work.client, silent ? CLIENT_UNREACHABLE : CLIENT_FAILED, "%s%s",
-                       queue->note.text[0] != '\0' ? queue->note.text : err_text(err), advice);
+    if (err == ERR_DENIED && !is_node && strstr(queue->note.text, "Violation") != NULL) {
+        return client_next(code, "the login of a nats-server is in its URL: USER:PASSWORD@HOST");
+    }
+    if (err == ERR_NOT_FOUND && strstr(queue->note.text, "stream not found") != NULL) {
+        return client_next_list(client);
+    }
+    struct remedy remedy;
+    const bool is_of_cluster = is_node && (err == ERR_DENIED || err == ERR_NO_LEADER);
+    return is_of_cluster && remedy_find(bytes_of_str(err_name(err)), &remedy)
+               ? client_next(code, "%s", remedy.next)
+               : code;
 }

@@ -164,6 +164,12 @@ static int print_instances(const struct cli_work *work, const json_t *instances)
     return cli_print_grid(work, &grid);
 }
 
+static int no_such_service(const struct cli_work *work, const char *name)
+{
+    (void)client_fail(&work->client, CLIENT_FAILED, "no service \"%s\"", name);
+    return client_next_list(&work->client);
+}
+
 static int show_service(const struct cli_work *work, const json_t *services, const char *name)
 {
     for (size_t i = 0; i < json_array_size(services); i++) {
@@ -174,7 +180,7 @@ static int show_service(const struct cli_work *work, const json_t *services, con
                        : print_instances(work, json_object_get(service, "instances"));
         }
     }
-    return client_fail(&work->client, CLIENT_FAILED, "no service \"%s\"", name);
+    return no_such_service(work, name);
 }
 
 int cli_services(const struct cli_call *call)
@@ -318,6 +324,24 @@ static int print_service(const struct cli_work *work, const json_t *service)
     return code == CLIENT_OK ? print_side(work, service, true) : code;
 }
 
+static int ask_service(const struct cli_work *work, const char *target, json_t **ret_service)
+{
+    const struct client *client = &work->client;
+    struct http_reply reply;
+    int code =
+        client_ask(client, HTTP1_METHOD_GET, bytes_of_str(target), bytes_of(NULL, 0), &reply);
+    if (code != CLIENT_OK) {
+        return code;
+    }
+    if (reply.status == 404) {
+        code = no_such_service(work, work->words.at[0]);
+    } else if (reply.status != 200 || client_parse(buf_bytes(&reply.body), ret_service) != ERR_OK) {
+        code = client_refused(client, &reply);
+    }
+    http_reply_done(&reply);
+    return code;
+}
+
 int cli_service(const struct cli_call *call)
 {
     struct cli_work work;
@@ -328,7 +352,7 @@ int cli_service(const struct cli_call *call)
         return code;
     }
     code = service_target(&work, work.options.stale ? "?stale" : "", target);
-    code = code == CLIENT_OK ? client_json(&work.client, bytes_of_str(target), &service) : code;
+    code = code == CLIENT_OK ? ask_service(&work, target, &service) : code;
     if (code == CLIENT_OK) {
         code = work.options.json ? client_print_json(&work.client, service)
                                  : print_service(&work, service);

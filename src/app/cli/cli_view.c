@@ -107,7 +107,8 @@ static int not_begun(const struct cli_work *work, const json_t *status)
         &work->client, CLIENT_FAILED, "the cluster begins when all its nodes are there%s%.*s",
         missing.len > 0 ? "; it waits for " : "", BYTES_PRINT(buf_bytes(&missing)));
     buf_done(&missing);
-    return code;
+    return client_next(code, "start flotilla server on each; the log of one that runs says why it "
+                             "is not heard");
 }
 
 int cli_no_leader(const struct cli_work *work, const json_t *status)
@@ -116,10 +117,14 @@ int cli_no_leader(const struct cli_work *work, const json_t *status)
     if (cluster[0] != '\0' && strtoull(cluster, NULL, 16) == 0) {
         return not_begun(work, status);
     }
-    return client_fail(&work->client, CLIENT_FAILED, "no leader: %s",
-                       cli_was_removed(status)
-                           ? "this node was removed from the cluster; ask another one"
-                           : "writes wait until a majority of the nodes is up");
+    const bool removed = cli_was_removed(status);
+    (void)client_fail(&work->client, CLIENT_FAILED, "no leader: %s",
+                      removed ? "this node was removed from the cluster"
+                              : "writes wait until a majority of the nodes is up");
+    return client_next(CLIENT_FAILED, "%s",
+                       removed ? "ask another one, by --addr HOST:PORT"
+                               : "start those that are missing. If most are gone for good: "
+                                 "flotilla help recover");
 }
 
 int cli_show(const struct cli_work *work, const char *target, const char *key,

@@ -183,7 +183,9 @@ int cli_zk_refused(const struct cli_zk *zk, struct bytes path, int32_t error)
 
 int cli_zk_lost(const struct cli_zk *zk, const struct err_note *note)
 {
-    return client_fail(&zk->work.client, CLIENT_UNREACHABLE, "%s", note->text);
+    return client_next(
+        client_fail(&zk->work.client, CLIENT_UNREACHABLE, "%s", note->text),
+        "flotilla status tells where ZooKeeper's clients connect: --zookeeper HOST:PORT");
 }
 
 int cli_zk_do(struct cli_zk *zk, const struct jute_request *request, struct jute_answer *ret_answer)

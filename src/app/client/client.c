@@ -4,6 +4,7 @@
 #include "callers/callers.h"
 #include "file/file.h"
 #include "ports/ports.h"
+#include "remedy/remedy.h"
 #include "secret/secret.h"
 #include "text/text.h"
 
@@ -23,6 +24,9 @@ enum {
     TOKEN_FILE_MAX = 4096
 };
 
+#define OTHER_PORT                                                                                 \
+    "name a node's HTTP API by --addr HOST:PORT or FLOTILLA_ADDR: flotilla help ports"
+
 /* ---- printing -------------------------------------------------------------------------------- */
 
 int client_fail(const struct client *client, int code, const char *format, ...)
@@ -30,6 +34,17 @@ int client_fail(const struct client *client, int code, const char *format, ...)
     va_list args;
     va_start(args, format);
     (void)fprintf(stderr, "%s: ", client->command);
+    (void)vfprintf(stderr, format, args);
+    (void)fputc('\n', stderr);
+    va_end(args);
+    return code;
+}
+
+int client_next(int code, const char *format, ...)
+{
+    va_list args;
+    va_start(args, format);
+    (void)fputs("Next: ", stderr);
     (void)vfprintf(stderr, format, args);
     (void)fputc('\n', stderr);
     va_end(args);
@@ -144,11 +159,9 @@ int client_open(struct client *client, const char *command, const char *addr_tex
     if (err == ERR_OK && client->secure) {
         err = client_read_trust(&client->trust, &note);
     }
-    if (err == ERR_BAD_INPUT) {
-        return client_fail(client, CLIENT_USAGE, "%s: %s", from, note.text);
-    }
     if (err != ERR_OK) {
-        return client_fail(client, CLIENT_UNREACHABLE, "%s: %s", from, note.text);
+        int code = err == ERR_BAD_INPUT ? CLIENT_USAGE : CLIENT_UNREACHABLE;
+        return client_next(client_fail(client, code, "%s: %s", from, note.text), OTHER_PORT);
     }
     return CLIENT_OK;
 }
@@ -285,9 +298,12 @@ int client_token_file(const struct client *client, const char *path)
         set_token(copy);
     }
     buf_done(&text);
-    return err == ERR_OK ? CLIENT_OK
-                         : client_fail(client, CLIENT_USAGE, "--token-file %s: %s", path,
-                                       note.text[0] == '\0' ? err_text(err) : note.text);
+    if (err == ERR_OK) {
+        return CLIENT_OK;
+    }
+    (void)client_fail(client, CLIENT_USAGE, "--token-file %s: %s", path,
+                      note.text[0] == '\0' ? err_text(err) : note.text);
+    return client_next(CLIENT_USAGE, "name a file with a token's secret: flotilla help tokens");
 }
 
 /* ---- asking ---------------------------------------------------------------------------------- */
@@ -313,12 +329,53 @@ enum err client_try(const struct client *client, enum http1_method method, struc
     return http_call(&call, ret_reply, note);
 }
 
+static bool has_unit_of_systemd(void)
+{
+    return access("/lib/systemd/system/flotilla.service", F_OK) == 0 ||
+           access("/etc/systemd/system/flotilla.service", F_OK) == 0;
+}
+
+int client_unanswered(const struct client *client, enum err err, const struct err_note *note)
+{
+    const int code = client_fail(client, CLIENT_UNREACHABLE, "%s", note->text);
+    if (err == ERR_TIMEOUT || err == ERR_CLOSED) {
+        return client_next(code, "flotilla status, at another node (--addr HOST:PORT) if this one "
+                                 "is silent; is it the HTTP API? flotilla help ports");
+    }
+    if (err != ERR_REFUSED) {
+        return client_next(code, OTHER_PORT);
+    }
+    if (!net_addr_is_loopback(&client->addr)) {
+        return client_next(code, "flotilla doctor on that machine; its API is on loopback unless "
+                                 "its setting http says otherwise");
+    }
+    return client_next(code, "%s; or name another node: --addr HOST:PORT",
+                       has_unit_of_systemd() ? "systemctl status flotilla, then flotilla doctor"
+                                             : "start one, as by flotilla dev");
+}
+
+/* Who takes it for the API would read its 404 as "no such key". */
+static bool is_of_gateway(const struct http_reply *reply)
+{
+    return bytes_eq_str(http_reply_header(reply, BYTES_LITERAL("Content-Type")),
+                        "application/problem+json") &&
+           http_reply_header(reply, BYTES_LITERAL("X-Flotilla-Reason")).len > 0;
+}
+
 int client_ask(const struct client *client, enum http1_method method, struct bytes target,
                struct bytes body, struct http_reply *ret_reply)
 {
     struct err_note note = {{0}};
     enum err err = client_try(client, method, target, body, ret_reply, &note);
-    return err == ERR_OK ? CLIENT_OK : client_fail(client, CLIENT_UNREACHABLE, "%s", note.text);
+    if (err != ERR_OK) {
+        return client_unanswered(client, err, &note);
+    }
+    if (!is_of_gateway(ret_reply)) {
+        return CLIENT_OK;
+    }
+    int code = client_refused(client, ret_reply);
+    http_reply_done(ret_reply);
+    return code;
 }
 
 enum err client_parse(struct bytes text, json_t **ret_json)
@@ -330,6 +387,13 @@ enum err client_parse(struct bytes text, json_t **ret_json)
     }
     *ret_json = json;
     return ERR_OK;
+}
+
+int client_next_list(const struct client *client)
+{
+    return client->listed_by != NULL
+               ? client_next(CLIENT_FAILED, "%s shows those that there are", client->listed_by)
+               : client_next(CLIENT_FAILED, "%s --help", client->command);
 }
 
 int client_refused(const struct client *client, const struct http_reply *reply)
@@ -345,10 +409,22 @@ int client_refused(const struct client *client, const struct http_reply *reply)
     json_decref(json);
     text[strcspn(text, "\r\n")] = '\0';
     text_hide_controls((uint8_t *)text, strlen(text)); /* it may quote what others have written */
-    bool lacks_token = token.text[0] == '\0' && strstr(text, "lacks permission") != NULL;
-    return client_fail(client, CLIENT_FAILED, "%s answers %u%s%s%s", client->addr_text,
-                       reply->status, text[0] == '\0' ? "" : ": ", text,
-                       lacks_token ? "; show a token: FLOTILLA_TOKEN, or --token-file FILE" : "");
+    struct remedy remedy = {.code = ""};
+    const bool is_known =
+        remedy_find(http_reply_header(reply, BYTES_LITERAL("X-Flotilla-Reason")), &remedy);
+    const int code = client_fail(client, CLIENT_FAILED, "%s%s answers %u%s%s%s%s%s",
+                                 client->addr_text, is_of_gateway(reply) ? ", a gateway," : "",
+                                 reply->status, text[0] == '\0' ? "" : ": ", text,
+                                 is_known ? " (" : "", remedy.code, is_known ? ")" : "");
+    if (!is_known || is_of_gateway(reply)) {
+        return client_next(code, "if this is no node, " OTHER_PORT);
+    }
+    if (strcmp(remedy.code, err_name(ERR_NOT_FOUND)) == 0) {
+        return client_next_list(client);
+    }
+    return strcmp(remedy.code, err_name(ERR_BAD_INPUT)) == 0
+               ? client_next(code, "%s --help", client->command)
+               : client_next(code, "%s", remedy.next);
 }
 
 static bool is_success(const struct http_reply *reply)
@@ -380,8 +456,10 @@ int client_ask_json(const struct client *client, enum http1_method method, struc
     if (reply.status != 200) {
         code = client_refused(client, &reply);
     } else if (client_parse(buf_bytes(&reply.body), ret_json) != ERR_OK) {
-        code = client_fail(client, CLIENT_FAILED, "%s does not answer JSON: is it a Flotilla node?",
-                           client->addr_text);
+        code = client_next(client_fail(client, CLIENT_FAILED,
+                                       "%s does not answer JSON: is it a Flotilla node?",
+                                       client->addr_text),
+                           OTHER_PORT);
     }
     http_reply_done(&reply);
     return code;

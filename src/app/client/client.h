@@ -1,7 +1,7 @@
 /* The client: what the commands of the command line need to ask a node over HTTP.
  *
- * Place: app, over io/http/http_call. Each function prints its own failure as one line on standard
- * error, and returns the program's exit code. */
+ * Place: app, over io/http/http_call. Each function prints its own failure on standard error, a
+ * line with the cause and one with what to do next, and returns the program's exit code. */
 #ifndef CLIENT_CLIENT_H
 #define CLIENT_CLIENT_H
 
@@ -33,6 +33,7 @@ struct client {
     bool secure;            /* https */
     struct tls_trust trust; /* then: by the environment */
     char server_name[256];  /* likewise */
+    const char *listed_by;  /* the command that lists what this one names, or NULL */
 };
 
 /* addr_text: [https://]HOST:PORT as given, NULL: FLOTILLA_ADDR, then the default. Names are looked
@@ -59,14 +60,18 @@ int client_secret_file(const struct client *client, const char *path);
 /* Those to this node show its key, if it is on this machine and this user can read that. */
 void client_find_key(const struct client *client);
 
-/* One request; any status is CLIENT_OK. The reply is the caller's (http_reply_done). */
+/* One request; any status of a node is CLIENT_OK. The reply is the caller's (http_reply_done). */
 int client_ask(const struct client *client, enum http1_method method, struct bytes target,
                struct bytes body, struct http_reply *ret_reply);
 /* The same, quiet: what would have been printed goes to the note. */
 ERR_CHECKED enum err client_try(const struct client *client, enum http1_method method,
                                 struct bytes target, struct bytes body,
                                 struct http_reply *ret_reply, struct err_note *note);
-/* Prints why the server refused; returns CLIENT_FAILED. */
+/* Prints the note of a call that got no answer, and what to do; returns CLIENT_UNREACHABLE. */
+int client_unanswered(const struct client *client, enum err err, const struct err_note *note);
+/* After client_fail of a name that is not there: the command that lists them; CLIENT_FAILED. */
+int client_next_list(const struct client *client);
+/* Prints why the server refused, and what to do; returns CLIENT_FAILED. */
 int client_refused(const struct client *client, const struct http_reply *reply);
 /* One request whose answer must be 2xx. */
 int client_do(const struct client *client, enum http1_method method, struct bytes target,
@@ -86,6 +91,8 @@ uint64_t client_number(const json_t *object, const char *key);
 /* One line on standard error, "COMMAND: text"; returns code. */
 int client_fail(const struct client *client, int code, const char *format, ...)
     __attribute__((format(printf, 3, 4)));
+/* The line after it, "Next: text", with a command where one helps; returns code. */
+int client_next(int code, const char *format, ...) __attribute__((format(printf, 2, 3)));
 /* Writes to standard output; a failure to write is CLIENT_FAILED. */
 int client_print(const struct client *client, struct bytes text);
 /* The same for a stored value: as it is, but on a terminal its last line has an end. */

@@ -128,7 +128,7 @@ static const struct flag FLAGS[] = {
      " its own address; *: all (default: those of localhost)", offsetof(struct config, nats.origins)},
     {"nats-advertise", FLAG_TEXT, "HOST:PORT", "where the clients of all nodes are told to find this"
      " one, or off (default: where it listens)", offsetof(struct config, nats.advertise)},
-    {"nats-tls", FLAG_TEXT, "MODE", "off; on: NATS's clients begin TLS after INFO; optional: they may;"
+    {"nats-tls", FLAG_TEXT, "off|on|optional|first", "on: NATS's clients begin TLS after INFO; optional: they may;"
      " first: before INFO (default off)", offsetof(struct config, nats.tls)},
     {"nats-domain", FLAG_TEXT, "NAME", "clients that name this domain of JetStream are served too"
      " (default: none)", offsetof(struct config, nats.domain)},
@@ -201,7 +201,7 @@ static const struct flag FLAGS[] = {
      " reaches them is served", offsetof(struct config, insecure_clients)},
     {"enable-script-checks", FLAG_SWITCH, NULL, "whoever may register a check may have this node"
      " run a program", offsetof(struct config, enable_script_checks)},
-    {"loop", FLAG_TEXT, "BACKEND", "auto, uring or epoll (default auto)",
+    {"loop", FLAG_TEXT, "auto|uring|epoll", "how it waits for the system (default auto)",
      offsetof(struct config, loop)},
     {"edges", FLAG_NUMBER, "N", "threads for clients, 0 for cores - 1 (default 0)",
      offsetof(struct config, edges)},
@@ -222,7 +222,7 @@ static const struct flag FLAGS[] = {
      offsetof(struct config, access_log)},
     {"run-as", FLAG_TEXT, "USER,...", "as whom services may run, beside the server's own user; it must"
      " be started as root (default off)", offsetof(struct config, run_as)},
-    {"log-level", FLAG_TEXT, "LEVEL", "debug, info, warn or error (default info)",
+    {"log-level", FLAG_TEXT, "debug|info|warn|error", "of its own log (default info)",
      offsetof(struct config, log_level)},
     {"datacenter", FLAG_TEXT, "NAME", "as Consul's clients see it (default dc1)",
      offsetof(struct config, datacenter)},

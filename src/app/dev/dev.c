@@ -63,11 +63,11 @@ static const struct flag FLAGS[] = {
      " N+79 (default 8000, with ZooKeeper at 2181, Eureka at 8761, DNS at 8600, NATS at 4222, Loki"
      " at 3100, syslog at 5514, services from 20000)",
      offsetof(struct dev_options, port_base)},
-    {"loop", FLAG_TEXT, "BACKEND", "auto, uring or epoll (default auto)",
+    {"loop", FLAG_TEXT, "auto|uring|epoll", "how it waits for the system (default auto)",
      offsetof(struct dev_options, loop)},
     {"edges", FLAG_NUMBER, "N", "threads for clients per node, 0: by the cores (default 0)",
      offsetof(struct dev_options, edges)},
-    {"log-level", FLAG_TEXT, "LEVEL", "of the nodes: debug, info, warn or error (default info)",
+    {"log-level", FLAG_TEXT, "debug|info|warn|error", "of the nodes (default info)",
      offsetof(struct dev_options, log_level)},
 };
 static const struct flag CUT_FLAGS[] = {

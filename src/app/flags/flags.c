@@ -8,8 +8,7 @@
 #include <string.h>
 
 enum {
-    NAME_MAX_BYTES = 64,
-    FLAG_COLUMN = 28
+    NAME_MAX_BYTES = 64
 };
 
 /* ---- setting --------------------------------------------------------------------------------- */
@@ -242,16 +241,9 @@ enum err flags_go_value(struct flag_of_go *flag, bool is_switch, int argc, char 
     return ERR_OK;
 }
 
-enum err flags_describe(struct flag_table table, struct buf *to)
+void flags_show(const struct flag *flag, char dest[FLAGS_SHOWN_MAX])
 {
-    enum err err = ERR_OK;
-    for (size_t i = 0; i < table.count && err == ERR_OK; i++) {
-        const struct flag *flag = &table.flags[i];
-        char left[NAME_MAX_BYTES];
-        (void)snprintf(left, sizeof(left), "%s%s%s%s", flag->name[1] == '\0' ? "-" : "--",
-                       flag->name, flag->value == NULL ? "" : " ",
-                       flag->value == NULL ? "" : flag->value);
-        err = buf_printf(to, "  %-*s %s\n", FLAG_COLUMN, left, flag->help);
-    }
-    return err;
+    (void)snprintf(dest, FLAGS_SHOWN_MAX, "%s%s%s%s", flag->name[1] == '\0' ? "-" : "--",
+                   flag->name, flag->value == NULL ? "" : " ",
+                   flag->value == NULL ? "" : flag->value);
 }

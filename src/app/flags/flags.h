@@ -84,7 +84,12 @@ struct flag_of_go flags_go_split(const char *word);
 /* Completes its value: "true" for a switch, else argv[*next], which is passed. ERR_BAD_INPUT. */
 ERR_CHECKED enum err flags_go_value(struct flag_of_go *flag, bool is_switch, int argc, char **argv,
                                     int *next, struct err_note *note);
-/* Prints one line per flag into `to`. ERR_FULL. */
-ERR_CHECKED enum err flags_describe(struct flag_table table, struct buf *to);
+
+enum {
+    FLAGS_SHOWN_MAX = 64
+};
+
+/* As the help has it: "--addr HOST:PORT", "-r". */
+void flags_show(const struct flag *flag, char dest[FLAGS_SHOWN_MAX]);
 
 #endif

@@ -14,6 +14,7 @@
 #include "wiring/server.h"
 
 #include "check/check.h"
+#include "client/client.h"
 #include "journal/journal.h"
 #include "loop/loop.h"
 #include "net/net.h"
@@ -523,6 +524,22 @@ static void stop(struct server *server)
     stop_loop(server);
 }
 
+static void tell_why_not_started(const struct server_plan *plan, enum err err,
+                                 const struct err_note *note)
+{
+    (void)fprintf(stderr, "flotilla server: cannot start: %s\n",
+                  note->text[0] == '\0' ? err_text(err) : note->text);
+    if (err == ERR_IN_USE) {
+        (void)client_next(1, "flotilla status, if a node runs already; a second one needs its own "
+                             "--data and ports: flotilla help ports");
+    } else if (err == ERR_DENIED && strstr(note->text, plan->node.data_dir) != NULL) {
+        (void)client_next(1,
+                          "run it with sudo or as the owner (ls -ld %s), or name a directory "
+                          "of your own by --data",
+                          plan->node.data_dir);
+    }
+}
+
 /* From start to stop; true: once more, because the state is to be built anew. */
 static bool run_once(const struct server_plan *plan, struct spawner *spawner, int *ret_status)
 {
@@ -551,8 +568,7 @@ static bool run_once(const struct server_plan *plan, struct spawner *spawner, in
     stop(&server);
     *ret_status = 1;
     if (err != ERR_OK) {
-        (void)fprintf(stderr, "flotilla server: cannot start: %s\n",
-                      note.text[0] == '\0' ? err_text(err) : note.text);
+        tell_why_not_started(plan, err, &note);
         return false;
     }
     if (server.failed) {

@@ -3,5 +3,6 @@ app_tests = ['flags', 'config', 'grid', 'ports', 'cli', 'cli_dump', 'zoo', 'agen
 foreach t : app_tests
   exe = executable('test_app_' + t, 'test_' + t + '.c', dependencies: [app_dep, cmocka_dep],
     include_directories: test_lib_inc)
-  test('app_' + t, exe, suite: 'unit', protocol: 'exitcode', timeout: 60)
+  test('app_' + t, exe, suite: 'unit', protocol: 'exitcode', timeout: 60,
+    env: {'FLOTILLA_SOURCE': meson.project_source_root()})
 endforeach

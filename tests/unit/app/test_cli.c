@@ -1,10 +1,14 @@
 /* The command line without a server: help, guesses, exit codes; the table of commands itself. */
 #include "test.h"
 
-#include "cli/cli.h"
-#include "cli/cli_table.h"
+#include "cli/cli_help.h"
+#include "file/file.h"
+#include "remedy/remedy.h"
+#include "text/text.h"
 
+#include <glob.h>
 #include <stdio.h>
+#include <stdlib.h>
 #include <string.h>
 
 static int run_words(int argc, const char *const *args)
@@ -80,7 +84,7 @@ static void a_file_that_is_not_there_is_a_failure(void **state)
 static void every_command_has_examples_that_name_it(void **state)
 {
     (void)state;
-    for (size_t i = 0; i < cli_command_count(); i++) {
+    for (size_t i = 0; cli_command_at(i) != NULL; i++) {
         const struct cli_command *command = cli_command_at(i);
         char name[64];
         (void)snprintf(name, sizeof(name), "flotilla %s", command->name);
@@ -92,6 +96,311 @@ static void every_command_has_examples_that_name_it(void **state)
     }
 }
 
+static const char *guess_of(const char *line)
+{
+    static char name[CLI_NAME_MAX];
+    struct cli_split split;
+    assert_true(cli_split_line(bytes_of_str(line), &split));
+    return cli_guess_command(split.argc, split.argv, name) ? name : "";
+}
+
+static void a_mistyped_command_is_guessed_word_by_word(void **state)
+{
+    (void)state;
+    assert_string_equal(guess_of("srever"), "server");
+    assert_string_equal(guess_of("acess token ls"), "access token ls");
+    assert_string_equal(guess_of("access token lst"), "access token ls");
+    assert_string_equal(guess_of("kv set a b"), "kv put");
+    assert_string_equal(guess_of("route delete a"), "route rm");
+    assert_string_equal(guess_of("queue list"), "queue ls");
+    assert_string_equal(guess_of("kv frobnicate"), "");
+    assert_string_equal(guess_of("xyzzy"), "");
+}
+
+static void a_line_is_split_as_a_shell_does(void **state)
+{
+    (void)state;
+    static char longest[CLI_LINE_MAX];
+    const char *const expected[] = {"a b", "c\\d", "", "e\"\\f$", "g h", ""};
+    struct cli_split split;
+    assert_true(
+        cli_split_line(BYTES_LITERAL(" a\\ b 'c\\d' '' \"e\\\"\\f\\$\" \\\n g' h' "), &split));
+    assert_int_equal(split.argc, 6);
+    for (int i = 0; i < split.argc; i++) {
+        assert_string_equal(split.argv[i], expected[i]);
+    }
+    memset(longest, 'a', sizeof(longest));
+    assert_true(cli_split_line(bytes_of(longest, sizeof(longest) - 1), &split));
+    assert_false(cli_split_line(bytes_of(longest, sizeof(longest)), &split));
+    for (size_t i = 1; i < 2 * CLI_LINE_WORDS_MAX; i += 2) {
+        longest[i] = ' ';
+    }
+    assert_true(cli_split_line(bytes_of(longest, 2 * CLI_LINE_WORDS_MAX - 1), &split));
+    assert_false(cli_split_line(bytes_of(longest, 2 * CLI_LINE_WORDS_MAX), &split));
+}
+
+/* ---- command lines in texts ------------------------------------------------------------------ */
+
+/* How many words a usage such as "KEY [VALUE] --data DIR" takes. */
+static void count_words(const char *args, size_t *ret_min, size_t *ret_max)
+{
+    struct cli_split split;
+    bool is_open = false;
+    assert_true(cli_split_line(bytes_of_str(args), &split));
+    *ret_min = *ret_max = 0;
+    for (int i = 0; i < split.argc && args[0] != '\0'; i++) {
+        const char *word = split.argv[i];
+        is_open = is_open || word[0] == '[';
+        if (strcmp(word, "|") == 0) {
+            *ret_min = 0;
+        } else if (word[word[0] == '['] == '-') {
+            i++;
+        } else {
+            *ret_min += !is_open && word[0] != '.';
+            *ret_max += strstr(word, "...") != NULL ? FLAGS_WORDS_MAX : 1;
+        }
+    }
+}
+
+static enum err read_example(const struct cli_command *command, int argc, char **argv,
+                             struct err_note *note)
+{
+    static uint64_t options[1024];
+    struct flag_words words;
+    size_t min = 0;
+    size_t max = 0;
+    memset(options, 0, sizeof(options));
+    count_words(command->args, &min, &max);
+    enum err err = flags_read(*command->flags, argc, argv, options, &words, note);
+    if (err == ERR_OK && !words.help && (words.count < min || words.count > max)) {
+        return err_note_set(note, ERR_BAD_INPUT, "%zu words for %s", words.count, command->args);
+    }
+    return err;
+}
+
+/* Such a text may leave out what a command needs, but what it names must be there. */
+static enum err read_mention(const struct cli_command *command, int argc, char **argv,
+                             struct err_note *note)
+{
+    for (int i = 0; i < argc; i++) {
+        char *word = argv[i] + (argv[i][0] == '[');
+        word[strcspn(word, "=],.;:)")] = '\0';
+        if (strncmp(word, "--", 2) == 0 && word[2] != '\0' && strcmp(word, "--help") != 0 &&
+            flags_find(*command->flags, word + 2, note) == NULL) {
+            return ERR_BAD_INPUT;
+        }
+    }
+    return ERR_OK;
+}
+
+static bool has_help(int argc, char **argv)
+{
+    struct buf text;
+    struct writer w = writer_of(&text);
+    buf_init(&text, CLI_HELP_MAX);
+    bool is_known = cli_write_help(&w, argc, argv);
+    buf_done(&text);
+    return is_known;
+}
+
+/* Not a placeholder, a flag or a choice. */
+static bool is_small_word(const char *word)
+{
+    return word[0] >= 'a' && word[0] <= 'z' && strchr(word, '|') == NULL;
+}
+
+/* line: what follows "flotilla ". */
+static enum err read_line(struct bytes line, bool is_example, struct err_note *note)
+{
+    struct cli_split split;
+    char family[CLI_NAME_MAX];
+    int words = 0;
+    assert_true(cli_split_line(text_trim(line), &split));
+    for (int i = 0; i < split.argc; i++) {
+        const char *word = split.argv[i];
+        const bool ends = word[0] != '\0' && strchr("|&<>#", word[0]) != NULL && strlen(word) < 3;
+        split.argc = ends || strcmp(word, "...") == 0 ? i : split.argc;
+    }
+    const struct cli_command *command = cli_find_command(split.argc, split.argv, &words);
+    const int argc = split.argc - words;
+    char **argv = split.argv + words;
+    if (command == NULL) {
+        words = cli_find_family(split.argc, split.argv, family);
+        return words == split.argc || !is_small_word(argv[words])
+                   ? ERR_OK
+                   : err_note_set(note, ERR_NOT_FOUND, "no such command");
+    }
+    if (strcmp(command->name, "help") == 0 && argc > 0 && is_small_word(argv[0])) {
+        return has_help(1, argv) ? ERR_OK : err_note_set(note, ERR_NOT_FOUND, "no such help");
+    }
+    /* These read the flags of the programs that they stand in for. */
+    if (strncmp(command->name, "consul", 6) == 0 || strcmp(command->name, "nats-server") == 0 ||
+        strcmp(command->name, "zookeeper") == 0) {
+        return ERR_OK;
+    }
+    return is_example ? read_example(command, argc, argv, note)
+                      : read_mention(command, argc, argv, note);
+}
+
+static unsigned wrong_lines;
+
+static void judge_line(const char *where, struct bytes line, bool is_example)
+{
+    struct err_note note = {{0}};
+    if (read_line(line, is_example, &note) != ERR_OK) {
+        print_error("%s: flotilla %.*s: %s\n", where, BYTES_PRINT(line), note.text);
+        wrong_lines++;
+    }
+}
+
+/* Up to the end of the line, or to one of `ends` or two blanks outside of quotes. */
+static struct bytes cut_line(const char *text, const char *ends)
+{
+    size_t len = 0;
+    for (char quote = 0; text[len] != '\0' && text[len] != '\n'; len++) {
+        if (text[len] == '\\' && text[len + 1] == '\n') {
+            len += 1 + strspn(text + len + 2, " ");
+        } else if (quote == 0 &&
+                   (strchr(ends, text[len]) != NULL || strncmp(text + len, "  ", 2) == 0)) {
+            break;
+        } else if ((text[len] == '\'' || text[len] == '"') && text[len - 1] == ' ' && quote == 0) {
+            quote = text[len];
+        } else if (text[len] == quote) {
+            quote = 0;
+        }
+    }
+    return bytes_of(text, len);
+}
+
+/* In sentences every "flotilla" with a word behind it is a command. */
+static void judge_text(const char *where, const char *text, bool has_examples)
+{
+    for (const char *at = text; (at = strstr(at, "flotilla ")) != NULL;) {
+        const char *line = at;
+        while (line > text && line[-1] != '\n') {
+            line--;
+        }
+        const bool is_path = at > text && at[-1] == '/' && at - line > 24;
+        const bool is_example = has_examples && strncmp(line, "  ", 2) == 0;
+        at += strlen("flotilla ");
+        if (!is_path && at[0] >= 'a') {
+            struct bytes words = cut_line(at, is_example ? ")" : ",.;:)\"'");
+            const char *next = memmem(words.data, words.len, " flotilla ", 10);
+            judge_line(where, bytes_of(at, next != NULL ? (size_t)(next - at) : words.len),
+                       is_example && memmem(words.data, words.len, "$(", 2) == NULL);
+        }
+    }
+}
+
+static void every_command_line_in_the_help_parses(void **state)
+{
+    (void)state;
+    const struct cli_command *command = NULL;
+    const struct cli_topic *topic = NULL;
+    struct remedy remedy;
+    struct buf text;
+    struct writer w = writer_of(&text);
+    buf_init(&text, CLI_HELP_MAX);
+    wrong_lines = 0;
+    for (size_t i = 0; (command = cli_command_at(i)) != NULL; i++) {
+        judge_text(command->name, command->about, false);
+        judge_text(command->name, command->more, false);
+        judge_text(command->name, command->examples, true);
+        for (size_t k = 0; k < command->flags->count; k++) {
+            judge_text(command->name, command->flags->flags[k].help, false);
+        }
+    }
+    for (size_t i = 0; (topic = cli_topic_at(i)) != NULL; i++) {
+        judge_text(topic->name, topic->text, true);
+        cli_write_topic(&w, topic);
+    }
+    assert_true(cli_write_help(&w, 0, NULL));
+    write_u8(&w, 0);
+    assert_int_equal(w.err, ERR_OK);
+    judge_text("a table of the help", (const char *)text.data, false);
+    buf_done(&text);
+    for (size_t i = 0; remedy_at(i, &remedy); i++) {
+        assert_non_null(remedy.next);
+        judge_text(remedy.code, remedy.means, false);
+        judge_text(remedy.code, remedy.next, false);
+    }
+    assert_int_equal(wrong_lines, 0);
+}
+
+/* Those in `code`, and those behind a prompt or at the beginning of a line. */
+static void judge_page(const char *path, const char *text)
+{
+    static const char *const BEFORE[] = {"`", "\n", "$ ", "| ", "sudo ", "build/"};
+    for (const char *at = text; (at = strstr(at, "flotilla ")) != NULL; at++) {
+        const struct bytes line = cut_line(at + strlen("flotilla "), "`;)");
+        const uint8_t *colon = memmem(line.data, line.len, ": ", 2);
+        /* "flotilla kv get: no key" is a message. */
+        bool is_message = colon != NULL && strspn(at, "abcdefghijklmnopqrstuvwxyz- ") ==
+                                               (size_t)((const char *)colon - at);
+        for (size_t i = 0; i < sizeof(BEFORE) / sizeof(BEFORE[0]) && !is_message; i++) {
+            size_t len = strlen(BEFORE[i]);
+            if ((size_t)(at - text) >= len && strncmp(at - len, BEFORE[i], len) == 0) {
+                judge_line(path, line, false);
+            }
+        }
+    }
+}
+
+static void every_command_line_in_the_docs_names_what_there_is(void **state)
+{
+    (void)state;
+    char pattern[4096];
+    glob_t pages;
+    assert_non_null(getenv("FLOTILLA_SOURCE"));
+    (void)snprintf(pattern, sizeof(pattern), "%s/{.,docs,docs/*,examples/*}/*.md",
+                   getenv("FLOTILLA_SOURCE"));
+    assert_int_equal(glob(pattern, GLOB_BRACE, NULL, &pages), 0);
+    wrong_lines = 0;
+    for (size_t i = 0; i < pages.gl_pathc; i++) {
+        struct buf text;
+        buf_init(&text, CLI_HELP_MAX);
+        assert_int_equal(file_read(pages.gl_pathv[i], &text, NULL), ERR_OK);
+        assert_int_equal(buf_append(&text, bytes_of("", 1)), ERR_OK);
+        if (strstr(pages.gl_pathv[i], "disk-format.md") == NULL) { /* it quotes labels of keys */
+            judge_page(pages.gl_pathv[i], (const char *)text.data);
+        }
+        buf_done(&text);
+    }
+    globfree(&pages);
+    assert_int_equal(wrong_lines, 0);
+}
+
+static void wrong_lines_are_found(void **state)
+{
+    (void)state;
+    static const char *const WRONG[] = {"kv gte a",       "kv get",       "kv get a b",
+                                        "kv get a --jsn", "help prots",   "status --timeout soon",
+                                        "nonsense",       "status --addr"};
+    for (size_t i = 0; i < sizeof(WRONG) / sizeof(WRONG[0]); i++) {
+        assert_int_not_equal(read_line(bytes_of_str(WRONG[i]), true, NULL), ERR_OK);
+    }
+    assert_int_not_equal(read_line(BYTES_LITERAL("drain [--udno]"), false, NULL), ERR_OK);
+}
+
+static void no_reason_is_hidden_by_a_command_a_topic_or_another_reason(void **state)
+{
+    (void)state;
+    struct remedy remedy;
+    struct remedy found;
+    for (size_t i = 0; remedy_at(i, &remedy); i++) {
+        size_t next = 0;
+        struct bytes word;
+        assert_true(remedy_find(bytes_of_str(remedy.code), &found));
+        assert_int_equal(found.kind, remedy.kind);
+        while ((word = cli_next_word("", &next)).len > 0) {
+            assert_false(bytes_eq_str(word, remedy.code));
+        }
+        for (size_t k = 0; cli_topic_at(k) != NULL; k++) {
+            assert_string_not_equal(cli_topic_at(k)->name, remedy.code);
+        }
+    }
+}
+
 int main(void)
 {
     const struct CMUnitTest tests[] = {
@@ -100,6 +409,12 @@ int main(void)
         cmocka_unit_test(a_server_that_does_not_answer_is_told_apart),
         cmocka_unit_test(a_file_that_is_not_there_is_a_failure),
         cmocka_unit_test(every_command_has_examples_that_name_it),
+        cmocka_unit_test(a_mistyped_command_is_guessed_word_by_word),
+        cmocka_unit_test(a_line_is_split_as_a_shell_does),
+        cmocka_unit_test(every_command_line_in_the_help_parses),
+        cmocka_unit_test(every_command_line_in_the_docs_names_what_there_is),
+        cmocka_unit_test(wrong_lines_are_found),
+        cmocka_unit_test(no_reason_is_hidden_by_a_command_a_topic_or_another_reason),
     };
     return cmocka_run_group_tests(tests, NULL, NULL);
 }

@@ -145,19 +145,15 @@ static void names_are_set_as_files_do_it(void **state)
     assert_string_equal(why.text, "unknown name \"texd\": did you mean \"text\"?");
 }
 
-static void flags_are_described_line_by_line(void **state)
+static void flags_are_shown_as_they_are_typed(void **state)
 {
     (void)state;
-    struct buf text;
-    buf_init(&text, 1024);
-    assert_int_equal(flags_describe(TABLE, &text), ERR_OK);
-    const char *expected = "  --text WORD                  a word\n"
-                           "  --port-base N                a number\n"
-                           "  --on                         a switch\n"
-                           "  -r                           the same\n";
-    assert_int_equal(text.len, strlen(expected));
-    assert_memory_equal(text.data, expected, text.len);
-    buf_done(&text);
+    const char *const expected[] = {"--text WORD", "--port-base N", "--on", "-r"};
+    for (size_t i = 0; i < 4; i++) {
+        char shown[FLAGS_SHOWN_MAX];
+        flags_show(&TABLE.flags[i], shown);
+        assert_string_equal(shown, expected[i]);
+    }
 }
 
 int main(void)
@@ -173,7 +169,7 @@ int main(void)
         cmocka_unit_test(help_stops_all_complaints),
         cmocka_unit_test(too_many_words_are_refused),
         cmocka_unit_test(names_are_set_as_files_do_it),
-        cmocka_unit_test(flags_are_described_line_by_line),
+        cmocka_unit_test(flags_are_shown_as_they_are_typed),
     };
     return cmocka_run_group_tests(tests, NULL, NULL);
 }

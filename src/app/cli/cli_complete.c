@@ -1,0 +1,293 @@
+/* flotilla completion next: what may stand where a command line ends. The shells' scripts ask this
+ * at each Tab, so they know nothing of the commands and never grow old.
+ *
+ * The answer's first line is "none", "files" or "folders", a tab, and the last word as it was
+ * understood. Each further line is a whole word, a tab, and what it is. Names come from others: one
+ * with a letter that a terminal obeys is left out, and quoting is the scripts' work. */
+#include "cli/cli_help.h"
+
+#include "cli/cli_names.h"
+#include "remedy/remedy.h"
+#include "text/text.h"
+
+#include <stdio.h>
+
+enum {
+    COMPLETE_TIMEOUT_S = 1,
+    OFFERS_MAX = 16 * 1024 * 1024
+};
+
+struct completion {
+    const struct cli_call *call;
+    const struct cli_command *command;
+    struct bytes head;  /* of the last word: "--flag=", or nothing */
+    struct bytes typed; /* the rest of it */
+    const char *paths;
+    struct cli_options options; /* what the line says of whom to ask */
+    struct writer offers;
+};
+
+bool cli_split_line(struct bytes line, struct cli_split *ret_split)
+{
+    char *to = ret_split->text;
+    uint8_t quote = 0;
+    bool begun = false;
+    ret_split->argc = 1;
+    ret_split->argv[0] = to;
+    for (size_t i = 0; i < line.len && line.len < CLI_LINE_MAX; i++) {
+        const uint8_t c = line.data[i];
+        const uint8_t after = i + 1 < line.len ? line.data[i + 1] : 0;
+        const bool parts = quote == 0 && (c == ' ' || c == '\t' || c == '\n');
+        if (c == '\\' && after == '\n' && quote != '\'') {
+            i++;
+            continue;
+        }
+        if (parts && begun && ret_split->argc == CLI_LINE_WORDS_MAX) {
+            return false;
+        }
+        if (parts && begun) {
+            *to++ = '\0';
+            ret_split->argv[ret_split->argc++] = to;
+        } else if (c == '\\' && (quote == 0 || (quote == '"' && strchr("\"\\$`", after) != NULL))) {
+            *to = (char)after;
+            to += after != 0;
+            i++;
+        } else if ((c == '\'' || c == '"') && (quote == 0 || quote == c)) {
+            quote ^= c;
+        } else if (!parts) {
+            *to++ = (char)c;
+        }
+        begun = !parts;
+    }
+    *to = '\0';
+    return line.len < CLI_LINE_MAX;
+}
+
+static bool is_plain_text(struct bytes text)
+{
+    while (text.len > 0 && text.data[0] != '\t' && text_shown_len(text) > 0) {
+        text = bytes_from(text, text_shown_len(text));
+    }
+    return text.len == 0;
+}
+
+static void offer_word(struct completion *c, struct bytes word, const char *about)
+{
+    if (word.len > 0 && bytes_has_prefix(word, c->typed) && is_plain_text(word)) {
+        CLI_WRITE(&c->offers, "%.*s%.*s\t%s\n", BYTES_PRINT(c->head), BYTES_PRINT(word), about);
+    }
+}
+
+static void offer_family(struct completion *c, const char *family)
+{
+    struct bytes word;
+    for (size_t next = 0; (word = cli_next_word(family, &next)).len > 0;) {
+        const struct cli_command *first = cli_command_at(next - 1);
+        const bool is_whole = word.data[word.len] == '\0';
+        char about[CLI_NAME_MAX + 32];
+        (void)snprintf(about, sizeof(about), "%s, and more", first->name);
+        offer_word(c, word, is_whole ? first->about : about);
+    }
+}
+
+static void offer_help(struct completion *c, int argc, char **argv)
+{
+    char family[CLI_NAME_MAX];
+    const struct cli_topic *topic = NULL;
+    struct remedy remedy;
+    if (cli_find_family(argc, argv, family) == argc) {
+        offer_family(c, family);
+    }
+    for (size_t i = 0; argc == 0 && (topic = cli_topic_at(i)) != NULL; i++) {
+        size_t next = 0;
+        struct bytes word;
+        do {
+            word = cli_next_word("", &next);
+        } while (word.len > 0 && !bytes_eq_str(word, topic->name));
+        offer_word(c, bytes_of_str(word.len == 0 ? topic->name : ""), topic->title);
+    }
+    for (size_t i = 0; argc == 0 && c->typed.len > 0 && remedy_at(i, &remedy); i++) {
+        offer_word(c, bytes_of_str(remedy.code), remedy.means);
+    }
+}
+
+static void offer_names(struct completion *c, const struct cli_names *names)
+{
+    struct cli_work work = {.call = c->call, .options = c->options};
+    const char *token_file = c->options.token_file;
+    if (client_open(&work.client, c->call->title, c->options.addr, COMPLETE_TIMEOUT_S) !=
+            CLIENT_OK ||
+        (token_file != NULL && strcmp(token_file, "-") != 0 &&
+         client_token_file(&work.client, token_file) != CLIENT_OK)) {
+        return;
+    }
+    json_t *found = cli_names_ask(names, &work);
+    for (size_t i = 0; i < json_array_size(found); i++) {
+        const json_t *name = json_array_get(found, i);
+        const char *text = json_is_string(name) ? json_string_value(name) : "";
+        /* With a dash in front it would be a flag. */
+        offer_word(c, bytes_of_str(text[0] == '-' ? "" : text), "");
+    }
+    json_decref(found);
+}
+
+/* form: as in the help, such as FILE, N|auto or on|off. */
+static void offer_form(struct completion *c, struct bytes form)
+{
+    static const char *const PATHS[][2] = {{"FILE", "files"},
+                                           {"FILE_OR_DIR", "files"},
+                                           {"ZOO.CFG", "files"},
+                                           {"SNAPSHOT", "files"},
+                                           {"DIR", "folders"}};
+    const bool has_choices = bytes_find(form, '|') < form.len;
+    while (form.len > 0) {
+        const struct bytes one = bytes_of(form.data, bytes_find(form, '|'));
+        const struct cli_names *names = cli_names_of(c->command, one);
+        form = bytes_from(form, one.len + (one.len < form.len));
+        for (size_t i = 0; i < sizeof(PATHS) / sizeof(PATHS[0]); i++) {
+            c->paths = bytes_eq_str(one, PATHS[i][0]) ? PATHS[i][1] : c->paths;
+        }
+        if (names != NULL) {
+            offer_names(c, names);
+        } else if (has_choices && one.len > 0 && one.data[0] >= 'a') {
+            offer_word(c, one, "");
+        }
+    }
+}
+
+/* The form of a command's word at this place, from its usage: "KEY [VALUE...] --flag X | ...". */
+static struct bytes form_at(const char *args, size_t place)
+{
+    bool is_value = false;
+    for (; args[0] != '\0' && args[0] != '|'; args += strspn(args, " ")) {
+        struct bytes form = bytes_of(args, strcspn(args, " "));
+        const bool repeats =
+            memmem(form.data, form.len, "...", 3) != NULL || strcmp(args + form.len, " ...") == 0;
+        args += form.len;
+        form = bytes_from(form, form.data[0] == '[');
+        while (form.len > 0 && strchr("].", form.data[form.len - 1]) != NULL) {
+            form.len--;
+        }
+        const bool is_flag = form.len > 0 && form.data[0] == '-';
+        if (!is_flag && !is_value && (place-- == 0 || repeats)) {
+            return form;
+        }
+        is_value = is_flag;
+    }
+    return bytes_of(NULL, 0);
+}
+
+/* The flag that a word of the line is, with or without "=VALUE"; or NULL. */
+static const struct flag *flag_of_word(const struct completion *c, const char *word)
+{
+    char name[FLAGS_SHOWN_MAX];
+    word += strspn(word, "-");
+    (void)snprintf(name, sizeof(name), "%.*s", (int)strcspn(word, "="), word);
+    return flags_find(*c->command->flags, name, NULL);
+}
+
+static void offer_value(struct completion *c, const struct flag *flag)
+{
+    if (strcmp(flag->name, "service") == 0) {
+        offer_form(c, BYTES_LITERAL("SERVICE"));
+    } else if (flag->value != NULL && strcmp(flag->value, "NAME") != 0 &&
+               strcmp(flag->value, "ID") != 0) { /* those are not the command's NAME or ID */
+        offer_form(c, bytes_of_str(flag->value));
+    }
+}
+
+static void offer_flags(struct completion *c, const char *last)
+{
+    const char *equals = strchr(last, '=');
+    if (equals != NULL && flag_of_word(c, last) != NULL) {
+        c->head = bytes_of(last, (size_t)(equals + 1 - last));
+        c->typed = bytes_of_str(equals + 1);
+        offer_value(c, flag_of_word(c, last));
+        return;
+    }
+    for (size_t i = 0; i < c->command->flags->count; i++) {
+        char shown[FLAGS_SHOWN_MAX];
+        flags_show(&c->command->flags->flags[i], shown);
+        offer_word(c, bytes_of(shown, strcspn(shown, " ")), c->command->flags->flags[i].help);
+    }
+    offer_word(c, BYTES_LITERAL("--help"), "its flags, with examples");
+}
+
+static void note_flag_value(struct completion *c, const struct flag *flag, const char *value)
+{
+    const char **to = strcmp(flag->name, "addr") == 0         ? &c->options.addr
+                      : strcmp(flag->name, "nats") == 0       ? &c->options.nats
+                      : strcmp(flag->name, "token-file") == 0 ? &c->options.token_file
+                                                              : NULL;
+    if (to != NULL) {
+        *to = value;
+    }
+}
+
+/* argv: what stands between the command's name and the last word. */
+static void offer_arguments(struct completion *c, int argc, char **argv, const char *last)
+{
+    size_t place = 0;
+    bool only_words = false;
+    for (int i = 0; i < argc; i++) {
+        const bool is_word = only_words || argv[i][0] != '-' || argv[i][1] == '\0';
+        const struct flag *flag = is_word ? NULL : flag_of_word(c, argv[i]);
+        const char *equals = strchr(argv[i], '=');
+        place += is_word;
+        only_words = only_words || strcmp(argv[i], "--") == 0;
+        if (flag == NULL || flag->kind == FLAG_SWITCH) {
+            continue;
+        }
+        if (equals == NULL && i + 1 == argc) {
+            offer_value(c, flag);
+            return;
+        }
+        note_flag_value(c, flag, equals != NULL ? equals + 1 : argv[++i]);
+    }
+    if (last[0] == '-' && !only_words) {
+        offer_flags(c, last);
+    } else if (strcmp(c->command->name, "help") == 0) {
+        offer_help(c, argc, argv);
+    } else {
+        offer_form(c, form_at(c->command->args, place));
+    }
+}
+
+/* argv: what stands between the program's name and the last word. */
+static void offer_all(struct completion *c, int argc, char **argv, const char *last)
+{
+    char family[CLI_NAME_MAX];
+    int words = 0;
+    if (cli_find_family(argc, argv, family) == argc) {
+        offer_family(c, family);
+    }
+    c->command = cli_find_command(argc, argv, &words);
+    if (c->command != NULL) {
+        offer_arguments(c, argc - words, argv + words, last);
+    }
+}
+
+int cli_completion_next(const struct cli_call *call)
+{
+    struct flag_words words;
+    struct cli_split line;
+    struct buf offers;
+    int code = CLIENT_OK;
+    if (!cli_read(call, NULL, 1, 1, &words, &code)) {
+        return code;
+    }
+    const char *last = "";
+    struct completion c = {.call = call,
+                           .paths = "none",
+                           .options.timeout_s = COMPLETE_TIMEOUT_S,
+                           .offers = writer_of(&offers)};
+    buf_init(&offers, OFFERS_MAX);
+    if (cli_split_line(bytes_of_str(words.at[0]), &line) && line.argc > 1 &&
+        is_plain_text(bytes_of_str(line.argv[line.argc - 1]))) {
+        last = line.argv[line.argc - 1];
+        c.typed = bytes_of_str(last);
+        offer_all(&c, line.argc - 2, line.argv + 1, last);
+    }
+    (void)printf("%s\t%s\n", c.paths, last);
+    return cli_print_written(&c.offers);
+}

@@ -1,0 +1,302 @@
+/* flotilla help: the overview, a topic, a command, a family, a reason code. */
+#include "cli/cli_help.h"
+
+#include "cli/cli_priv.h"
+#include "remedy/remedy.h"
+#include "text/text.h"
+
+#include <limits.h>
+#include <stdio.h>
+
+enum {
+    HELP_COLUMNS = 100,
+    COMMAND_COLUMN = 22,
+    TITLE_COLUMN = 16,
+    WORDS_COLUMN = 36,
+    FLAG_HELP_COLUMN = 31
+};
+
+static const char BEGINNING[] =
+    "Flotilla: " CLI_PURPOSE ".\n"
+    "\n"
+    "Usage: flotilla COMMAND [ARGUMENTS]\n"
+    "\n"
+    "To begin:\n"
+    "  flotilla help start               from nothing to a running service\n"
+    "  flotilla dev --nodes 3 --demo     three nodes and a demo on this machine\n"
+    "  flotilla status                   who leads, and how the nodes are\n";
+
+static const char MORE_HELP[] =
+    "  flotilla help TOPIC               what it is, and its commands\n"
+    "  flotilla help COMMAND...          flags and examples; so does --help after any command\n"
+    "  flotilla help REASON              what a refusal such as no_leader means, and what to do\n"
+    "  flotilla help all                 every command, a line each\n";
+
+void cli_write_row(struct writer *w, const char *left, size_t column, const char *text)
+{
+    size_t at = strlen(left) + 2;
+    CLI_WRITE(w, "  %s", left);
+    for (bool is_first = true; text[0] != '\0'; is_first = false) {
+        size_t len = strcspn(text, " ");
+        if ((is_first && at >= column) || (at > column && at + 1 + len > HELP_COLUMNS)) {
+            CLI_WRITE(w, "\n");
+            at = 0;
+        }
+        size_t blanks = at < column ? column - at : 1;
+        CLI_WRITE(w, "%*s%.*s", (int)blanks, "", (int)len, text);
+        at += blanks + len;
+        text += len + strspn(text + len, " ");
+    }
+    CLI_WRITE(w, "\n");
+}
+
+static void write_area_row(struct writer *w, const struct cli_topic *area)
+{
+    char left[WORDS_COLUMN];
+    char words[4 * HELP_COLUMNS] = "";
+    struct bytes last = {NULL, 0};
+    for (size_t i = 0; i < area->count; i++) {
+        struct bytes word = cli_word_after(&area->commands[i], "");
+        size_t len = strlen(words);
+        if (!bytes_eq(word, last)) {
+            (void)snprintf(words + len, sizeof(words) - len, "%.*s ", BYTES_PRINT(word));
+        }
+        last = word;
+    }
+    (void)snprintf(left, sizeof(left), "%-*s%s", TITLE_COLUMN - 2, area->name, area->title);
+    cli_write_row(w, left, WORDS_COLUMN, words);
+}
+
+static void write_overview(struct writer *w)
+{
+    const struct cli_topic *topic = NULL;
+    CLI_WRITE(w, "%s\n%-*sCommands:\n", BEGINNING, WORDS_COLUMN, "Topics:");
+    for (size_t i = 0; (topic = cli_topic_at(i)) != NULL; i++) {
+        if (topic->count > 0) {
+            write_area_row(w, topic);
+        }
+    }
+    for (size_t i = 0; (topic = cli_topic_at(i)) != NULL; i++) {
+        if (topic->count == 0) {
+            cli_write_row(w, topic->name, TITLE_COLUMN, topic->title);
+        }
+    }
+    CLI_WRITE(w, "\nMore:\n%s", MORE_HELP);
+}
+
+static void write_area_commands(struct writer *w, const struct cli_topic *area)
+{
+    for (size_t i = 0; i < area->count; i++) {
+        cli_write_row(w, area->commands[i].name, COMMAND_COLUMN, area->commands[i].about);
+    }
+}
+
+static void write_all_commands(struct writer *w)
+{
+    const struct cli_topic *topic = NULL;
+    for (size_t i = 0; (topic = cli_topic_at(i)) != NULL; i++) {
+        if (topic->count > 0) {
+            CLI_WRITE(w, "%s (flotilla help %s):\n", topic->title, topic->name);
+            write_area_commands(w, topic);
+            CLI_WRITE(w, "\n");
+        }
+    }
+    CLI_WRITE(w, "Help of one: flotilla COMMAND --help\n");
+}
+
+static void write_family(struct writer *w, const char *family)
+{
+    const struct cli_command *command = NULL;
+    CLI_WRITE(w, "Commands:\n");
+    for (size_t i = 0; (command = cli_command_at(i)) != NULL; i++) {
+        if (cli_word_after(command, family).len > 0) {
+            cli_write_row(w, command->name, COMMAND_COLUMN, command->about);
+        }
+    }
+    CLI_WRITE(w, "\nHelp of one: flotilla %s WORD --help\n", family);
+}
+
+static void write_command_help(struct writer *w, const struct cli_command *command)
+{
+    CLI_WRITE(w, "%s\n\nUsage: flotilla %s%s%s%s\n%s%s%s", command->about, command->name,
+              command->args[0] == '\0' ? "" : " ", command->args,
+              command->flags->count > 0 ? " [FLAGS]" : "", command->more[0] == '\0' ? "" : "\n",
+              command->more, command->flags->count > 0 ? "\nFlags:\n" : "");
+    for (size_t i = 0; i < command->flags->count; i++) {
+        char left[FLAGS_SHOWN_MAX];
+        flags_show(&command->flags->flags[i], left);
+        cli_write_row(w, left, FLAG_HELP_COLUMN, command->flags->flags[i].help);
+    }
+    CLI_WRITE(w, "\nExamples:\n%s", command->examples);
+}
+
+/* Of "members" also what else begins with this word. */
+static void write_command_and_family(struct writer *w, const struct cli_command *command)
+{
+    size_t next = 0;
+    write_command_help(w, command);
+    if (cli_next_word(command->name, &next).len > 0) {
+        CLI_WRITE(w, "\n");
+        write_family(w, command->name);
+    }
+}
+
+void cli_write_topic(struct writer *w, const struct cli_topic *topic)
+{
+    CLI_WRITE(w, "%s", topic->text);
+    if (topic->write_table != NULL) {
+        topic->write_table(w);
+    }
+}
+
+/* "exit-codes" may be two words. */
+static const struct cli_topic *find_topic(int argc, char **argv)
+{
+    char name[CLI_NAME_MAX];
+    const struct cli_topic *topic = NULL;
+    (void)snprintf(name, sizeof(name), "%s%s%s", argv[0], argc > 1 ? "-" : "",
+                   argc > 1 ? argv[1] : "");
+    for (size_t i = 0; argc <= 2 && (topic = cli_topic_at(i)) != NULL; i++) {
+        if (text_same_name(bytes_of_str(name), bytes_of_str(topic->name))) {
+            break;
+        }
+    }
+    return topic;
+}
+
+/* namesake: the command that is called as the topic is, or NULL. */
+static void write_whole_topic(struct writer *w, const struct cli_topic *topic,
+                              const struct cli_command *namesake)
+{
+    CLI_WRITE(w, "%s\n\n", topic->title);
+    cli_write_topic(w, topic);
+    if (topic->count > 0) {
+        CLI_WRITE(w, "\nCommands (help of one: flotilla COMMAND --help):\n");
+        write_area_commands(w, topic);
+    }
+    if (namesake != NULL && topic->count == 0) {
+        CLI_WRITE(w, "\nThe command of this name: flotilla %s --help\n", namesake->name);
+    } else if (namesake != NULL) {
+        CLI_WRITE(w, "\nflotilla %s: ", namesake->name);
+        write_command_help(w, namesake);
+    }
+}
+
+static bool write_reason_help(struct writer *w, const char *code)
+{
+    struct remedy remedy;
+    if (!remedy_find(bytes_of_str(code), &remedy)) {
+        return false;
+    }
+    CLI_WRITE(w, "%s: the reason code of a refusal\n\n", remedy.code);
+    cli_write_row(w, "Means:", 10, remedy.means);
+    cli_write_row(w, "Next:", 10, remedy.next);
+    return true;
+}
+
+bool cli_write_help(struct writer *w, int argc, char **argv)
+{
+    char family[CLI_NAME_MAX];
+    int words = 0;
+    const struct cli_command *command = cli_find_command(argc, argv, &words);
+    if (argc == 0) {
+        write_overview(w);
+    } else if (find_topic(argc, argv) != NULL) {
+        write_whole_topic(w, find_topic(argc, argv), words == argc ? command : NULL);
+    } else if (command != NULL) {
+        write_command_and_family(w, command);
+    } else if (cli_find_family(argc, argv, family) == argc) {
+        write_family(w, family);
+    } else if (argc == 1 && strcmp(argv[0], "all") == 0) {
+        write_all_commands(w);
+    } else {
+        return argc == 1 && write_reason_help(w, argv[0]);
+    }
+    return true;
+}
+
+int cli_print_written(struct writer *w)
+{
+    const struct client client = {.command = "flotilla"};
+    int code = w->err == ERR_OK ? client_print(&client, buf_bytes(w->to))
+                                : client_fail(&client, CLIENT_FAILED, "%s", err_text(w->err));
+    buf_done(w->to);
+    return code;
+}
+
+int cli_help(const struct cli_call *call)
+{
+    struct buf text;
+    struct writer w = writer_of(&text);
+    buf_init(&text, CLI_HELP_MAX);
+    write_command_and_family(&w, call->command);
+    return cli_print_written(&w);
+}
+
+struct help_guess {
+    struct bytes given;
+    const char *name; /* NULL: nothing is near */
+    unsigned distance;
+};
+
+static void weigh_guess(struct help_guess *guess, const char *name)
+{
+    unsigned distance = text_distance(guess->given, bytes_of_str(name));
+    if (distance < guess->distance && text_resembles(guess->given, bytes_of_str(name))) {
+        guess->name = name;
+        guess->distance = distance;
+    }
+}
+
+static int no_such_help(int argc, char **argv)
+{
+    char command[CLI_NAME_MAX];
+    char family[CLI_NAME_MAX];
+    struct remedy remedy;
+    const int words = cli_find_family(argc, argv, family);
+    struct help_guess guess = {bytes_of_str(argv[0]), NULL, UINT_MAX};
+    for (size_t i = 0; words == 0 && cli_topic_at(i) != NULL; i++) {
+        weigh_guess(&guess, cli_topic_at(i)->name);
+    }
+    if (cli_guess_command(argc, argv, command) && (guess.name == NULL || argc > 1)) {
+        guess = (struct help_guess){guess.given, command, 0};
+    }
+    for (size_t i = 0; words == 0 && remedy_at(i, &remedy); i++) {
+        weigh_guess(&guess, remedy.code);
+    }
+    const char *blank = words > 0 ? " " : "";
+    (void)fprintf(stderr, "flotilla help: no command, topic or reason \"%s%s%s\"", family, blank,
+                  argv[words]);
+    if (guess.name != NULL) {
+        (void)fprintf(stderr, ": did you mean \"%s\"?", guess.name);
+    }
+    (void)fputc('\n', stderr);
+    return client_next(CLIENT_USAGE, "flotilla help%s%s", blank, family);
+}
+
+int cli_print_help(int argc, char **argv)
+{
+    struct buf text;
+    struct writer w = writer_of(&text);
+    buf_init(&text, CLI_HELP_MAX);
+    bool is_known = cli_write_help(&w, argc, argv);
+    int code = cli_print_written(&w);
+    return is_known ? code : no_such_help(argc, argv);
+}
+
+int cli_help_command(const struct cli_call *call)
+{
+    struct cli_help_options options = {NULL};
+    struct flag_words words;
+    int code = CLIENT_OK;
+    int count = 0;
+    /* Flags behind a command's name are that command's. */
+    while (count < call->argc && call->argv[count][0] != '-') {
+        count++;
+    }
+    if (count == 0 && !cli_read(call, &options, 0, 0, &words, &code)) {
+        return code;
+    }
+    return options.man != NULL ? cli_write_man(call, options.man)
+                               : cli_print_help(count, call->argv);
+}

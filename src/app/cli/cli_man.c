@@ -1,0 +1,305 @@
+/* flotilla help --man: flotilla(1), a page for each first word of commands, flotilla.yaml(5).
+ *
+ * Source: man(7), groff_man_style(7). SOURCE_DATE_EPOCH: reproducible-builds.org. */
+#include "cli/cli_help.h"
+
+#include "cli/cli_priv.h"
+#include "config/config.h"
+#include "file/file.h"
+#include "loop/loop.h"
+#include "text/text.h"
+#include "wiring/server.h"
+
+#include <errno.h>
+#include <fcntl.h>
+#include <limits.h>
+#include <stdio.h>
+#include <stdlib.h>
+#include <unistd.h>
+
+enum {
+    ROFF_COLUMNS = 60 /* of a line of source before it is escaped; lints want it short */
+};
+
+/* ---- roff ------------------------------------------------------------------------------------ */
+
+/* So that it is printed as it is, and can be copied to a shell. */
+static void roff_text(struct writer *w, struct bytes text)
+{
+    static const char *const ESCAPES[128] = {
+        ['\\'] = "\\e",  ['-'] = "\\-",   ['\''] = "\\(aq", ['"'] = "\\(dq",
+        ['`'] = "\\(ga", ['^'] = "\\(ha", ['~'] = "\\(ti"};
+    CLI_WRITE(w, "%s", text.len > 0 && text.data[0] == '.' ? "\\&" : "");
+    for (size_t i = 0; i < text.len; i++) {
+        const char *escape = text.data[i] < 128 ? ESCAPES[text.data[i]] : NULL;
+        write_raw(w, escape != NULL ? bytes_of_str(escape) : bytes_of(text.data + i, 1));
+    }
+}
+
+static void roff_line(struct writer *w, const char *before, const char *text, const char *after)
+{
+    CLI_WRITE(w, "%s", before);
+    roff_text(w, bytes_of_str(text));
+    CLI_WRITE(w, "%s\n", after);
+}
+
+static void roff_sentences(struct writer *w, struct bytes text)
+{
+    for (text = text_trim(text); text.len > 0;) {
+        size_t len = text.len;
+        for (size_t i = 1; i < text.len && text.len > ROFF_COLUMNS; i++) {
+            len = text.data[i] == ' ' && (i < ROFF_COLUMNS || len == text.len) ? i : len;
+        }
+        roff_text(w, text_trim(bytes_of(text.data, len)));
+        CLI_WRITE(w, "\n");
+        text = text_trim(bytes_from(text, len));
+    }
+}
+
+/* A text of the help. begun: a paragraph stands before it in its section. */
+static void roff_paragraphs(struct writer *w, struct bytes text, bool begun)
+{
+    bool literal = false;
+    bool parted = true;
+    while (text.len > 0) {
+        const struct bytes line = bytes_of(text.data, bytes_find(text, '\n'));
+        text = bytes_from(text, line.len + (line.len < text.len));
+        if (line.len == 0) {
+            parted = true;
+            continue;
+        }
+        if (parted || literal != (line.data[0] == ' ')) {
+            CLI_WRITE(w, "%s%s", literal ? ".EE\n" : "", begun ? ".PP\n" : "");
+            literal = line.data[0] == ' ';
+            CLI_WRITE(w, "%s", literal ? ".EX\n" : "");
+        }
+        if (literal) {
+            roff_text(w, line);
+            CLI_WRITE(w, "\n");
+        } else {
+            roff_sentences(w, line);
+        }
+        begun = true;
+        parted = false;
+    }
+    CLI_WRITE(w, "%s", literal ? ".EE\n" : "");
+}
+
+static void roff_item(struct writer *w, const char *name, const char *text)
+{
+    roff_line(w, ".TP\n\\fB", name, "\\fR");
+    roff_sentences(w, bytes_of_str(text));
+}
+
+static void roff_head(struct writer *w, const char *name, int section, const char *about)
+{
+    char date[25];
+    const char *epoch = getenv("SOURCE_DATE_EPOCH");
+    uint64_t seconds = 0;
+    if (epoch == NULL || text_read_count(bytes_of_str(epoch), &seconds) != ERR_OK) {
+        seconds = loop_wall_clock() / 1000;
+    }
+    text_utc(seconds * 1000, date);
+    CLI_WRITE(w, ".TH ");
+    for (const char *c = name; *c != '\0'; c++) {
+        write_u8(w, (uint8_t)(*c >= 'a' && *c <= 'z' ? *c - 'a' + 'A' : *c));
+    }
+    CLI_WRITE(w, " %d %.10s \"Flotilla %s\" \"Flotilla Manual\"\n.nh\n.ad l\n.SH NAME\n", section,
+              date, SERVER_VERSION);
+    roff_line(w, "", name, " \\-");
+    roff_sentences(w, bytes_of_str(about));
+}
+
+static void roff_topic(struct writer *w, const struct cli_topic *topic)
+{
+    struct buf text;
+    struct writer plain = writer_of(&text);
+    buf_init(&text, CLI_HELP_MAX);
+    cli_write_topic(&plain, topic);
+    roff_paragraphs(w, buf_bytes(&text), false);
+    w->err = w->err == ERR_OK ? plain.err : w->err;
+    buf_done(&text);
+}
+
+/* ---- pages ----------------------------------------------------------------------------------- */
+
+static void page_of_program(struct writer *w)
+{
+    const struct cli_topic *topic = NULL;
+    struct bytes word;
+    roff_head(w, "flotilla", 1, CLI_PURPOSE);
+    CLI_WRITE(w, ".SH SYNOPSIS\n\\fBflotilla\\fR COMMAND [ARGUMENTS] [FLAGS]\n.SH DESCRIPTION\n");
+    roff_sentences(w, bytes_of_str("Every machine runs this program; together they are a registry "
+                                   "of services, a gateway, a message queue and a store of logs, "
+                                   "and they run your services. The flags and examples of a "
+                                   "command are in the page of its first word."));
+    for (size_t i = 0; (topic = cli_topic_at(i)) != NULL; i++) {
+        if (topic == &CLI_TOPIC_SERVICE_FILE) {
+            continue;
+        }
+        roff_line(w, ".SS ", topic->title, "");
+        roff_topic(w, topic);
+        for (size_t k = 0; k < topic->count; k++) {
+            roff_item(w, topic->commands[k].name, topic->commands[k].about);
+        }
+    }
+    CLI_WRITE(w, ".SH SEE ALSO\n");
+    for (size_t next = 0; (word = cli_next_word("", &next)).len > 0;) {
+        CLI_WRITE(w, ".BR flotilla\\-");
+        roff_text(w, word);
+        CLI_WRITE(w, " (1),\n");
+    }
+    CLI_WRITE(w, ".BR flotilla.yaml (5)\n");
+}
+
+static void page_of_files(struct writer *w)
+{
+    roff_head(w, "flotilla.yaml", 5, "a node's settings, and the file of a service");
+    CLI_WRITE(w, ".SH DESCRIPTION\n");
+    roff_sentences(w, bytes_of_str("Two kinds of file have this name: /etc/flotilla/flotilla.yaml "
+                                   "has the settings of a node, and one beside a program says how "
+                                   "that is deployed."));
+    CLI_WRITE(w, ".SH SETTINGS OF A NODE\n");
+    roff_paragraphs(w,
+                    bytes_of_str("Read by flotilla server --config FILE at its start. The names "
+                                 "are those of its flags, which win over the file. Where several "
+                                 "values may stand, so may a list; a switch is true or false.\n"
+                                 "  data: /var/lib/flotilla\n"
+                                 "  peer-listen: 10.0.0.1:8300\n"
+                                 "  secret-file: /etc/flotilla/secret\n"),
+                    false);
+    for (size_t i = 0; i < CONFIG_FLAGS.count; i++) {
+        const struct flag *flag = &CONFIG_FLAGS.flags[i];
+        char key[FLAGS_SHOWN_MAX];
+        (void)snprintf(key, sizeof(key), "%s: %s", flag->name,
+                       flag->value != NULL ? flag->value : "true");
+        if (strcmp(flag->name, "config") != 0) {
+            roff_item(w, key, flag->help);
+        }
+    }
+    CLI_WRITE(w, ".SH THE FILE OF A SERVICE\n");
+    roff_topic(w, &CLI_TOPIC_SERVICE_FILE);
+    CLI_WRITE(w, ".SH SEE ALSO\n.BR flotilla (1),\n.BR flotilla\\-server (1),\n"
+                 ".BR flotilla\\-deploy (1)\n");
+}
+
+static void roff_usage(struct writer *w, const struct cli_command *command)
+{
+    roff_line(w, "\\fBflotilla ", command->name, "\\fR");
+    roff_sentences(w, bytes_of_str(command->args));
+    CLI_WRITE(w, "%s", command->flags->count > 0 ? "[FLAGS]\n" : "");
+}
+
+static void roff_command(struct writer *w, const struct cli_command *command)
+{
+    char about[256];
+    (void)snprintf(about, sizeof(about), "%c%s.", command->about[0] & ~0x20, command->about + 1);
+    roff_line(w, ".SS flotilla ", command->name, "");
+    roff_sentences(w, bytes_of_str(about));
+    roff_paragraphs(w, bytes_of_str(command->more), true);
+    for (size_t i = 0; i < command->flags->count; i++) {
+        char shown[FLAGS_SHOWN_MAX];
+        flags_show(&command->flags->flags[i], shown);
+        roff_item(w, shown, command->flags->flags[i].help);
+    }
+    CLI_WRITE(w, ".PP\nExamples:\n");
+    roff_paragraphs(w, bytes_of_str(command->examples), true);
+}
+
+/* The next command whose name begins with this word; NULL behind the last one. */
+static const struct cli_command *next_of_page(struct bytes word, size_t *next)
+{
+    const struct cli_command *command = NULL;
+    do {
+        command = cli_command_at((*next)++);
+    } while (command != NULL && !bytes_eq(cli_word_after(command, ""), word));
+    return command;
+}
+
+/* What a lone command does; of a family its words. */
+static void describe_page(struct bytes word, char *dest, size_t size)
+{
+    char family[CLI_NAME_MAX];
+    size_t next = 0;
+    const struct cli_command *first = next_of_page(word, &next);
+    bool is_alone = next_of_page(word, &next) == NULL;
+    (void)snprintf(family, sizeof(family), "%.*s", BYTES_PRINT(word));
+    (void)snprintf(dest, size, "%s",
+                   is_alone || strcmp(first->name, family) == 0 ? first->about : "");
+    const char *comma = dest[0] == '\0' ? "" : "; ";
+    for (next = 0; !is_alone && (word = cli_next_word(family, &next)).len > 0; comma = ", ") {
+        size_t len = strlen(dest);
+        (void)snprintf(dest + len, size - len, "%s%s %.*s", comma, family, BYTES_PRINT(word));
+    }
+}
+
+static void page_of_word(struct writer *w, const char *name, struct bytes word)
+{
+    const struct cli_command *command = NULL;
+    const char *parting = "";
+    char about[512];
+    describe_page(word, about, sizeof(about));
+    roff_head(w, name, 1, about);
+    CLI_WRITE(w, ".SH SYNOPSIS\n");
+    for (size_t next = 0; (command = next_of_page(word, &next)) != NULL; parting = ".br\n") {
+        CLI_WRITE(w, "%s", parting);
+        roff_usage(w, command);
+    }
+    CLI_WRITE(w, ".SH DESCRIPTION\n");
+    for (size_t next = 0; (command = next_of_page(word, &next)) != NULL;) {
+        roff_command(w, command);
+    }
+    CLI_WRITE(w, ".SH SEE ALSO\n.BR flotilla (1),\n.BR flotilla.yaml (5)\n");
+}
+
+/* Empties the writer. The file is made anew, so that a build sees a new time on its folder. */
+static enum err save_page(struct writer *w, const char *folder, const char *name, int section,
+                          struct err_note *note)
+{
+    char path[PATH_MAX];
+    (void)snprintf(path, sizeof(path), "%s/man%d", folder, section);
+    cli_make_folders(path);
+    if (snprintf(path, sizeof(path), "%s/man%d/%s.%d", folder, section, name, section) >=
+        (int)sizeof(path)) {
+        return err_note_set(note, ERR_TOO_LARGE, "the name of the directory is too long");
+    }
+    CHECK(w->err == ERR_OK);
+    (void)unlink(path);
+    int fd = open(path, O_WRONLY | O_CREAT | O_EXCL | O_CLOEXEC, 0644);
+    enum err err = fd < 0 ? err_from_errno(errno) : file_write_fd(fd, buf_bytes(w->to));
+    if (err != ERR_OK) {
+        (void)err_note_set(note, err, "%s: %s", path, strerrordesc_np(errno));
+    }
+    if (fd >= 0) {
+        (void)close(fd);
+    }
+    buf_clear(w->to);
+    return err;
+}
+
+int cli_write_man(const struct cli_call *call, const char *folder)
+{
+    const struct client client = {.command = call->title};
+    struct err_note note = {{0}};
+    struct buf page;
+    struct writer w = writer_of(&page);
+    struct bytes word;
+    if (folder[0] == '\0') {
+        return cli_usage(call, "--man: the name of a directory");
+    }
+    buf_init(&page, CLI_HELP_MAX);
+    page_of_program(&w);
+    enum err err = save_page(&w, folder, "flotilla", 1, &note);
+    if (err == ERR_OK) {
+        page_of_files(&w);
+        err = save_page(&w, folder, "flotilla.yaml", 5, &note);
+    }
+    for (size_t next = 0; err == ERR_OK && (word = cli_next_word("", &next)).len > 0;) {
+        char name[CLI_NAME_MAX];
+        (void)snprintf(name, sizeof(name), "flotilla-%.*s", BYTES_PRINT(word));
+        page_of_word(&w, name, word);
+        err = save_page(&w, folder, name, 1, &note);
+    }
+    buf_done(&page);
+    return err == ERR_OK ? CLIENT_OK : client_fail(&client, CLIENT_FAILED, "%s", note.text);
+}
