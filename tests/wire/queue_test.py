@@ -171,7 +171,7 @@ def relay_that_answers(port, instead):
 # ---- flotilla queue ------------------------------------------------------------------------------
 
 
-def messages_are_published_shown_and_purged():
+def messages_are_published_shown_purged_and_removed():
     for link, where in ((THEIRS, ["--nats", f"127.0.0.1:{REAL.nodes[0].nats}"]), (OURS, [])):
         make(link, "shown", max_msgs=100, max_age=3600 * 10**9)
         make_consumer(link, "shown", "reader", filter_subject="shown.a")
@@ -187,6 +187,8 @@ def messages_are_published_shown_and_purged():
         equal([base64.b64decode(one["data"]) for one in peeked("peek", "shown", "--subject", "shown.b", "--last", *where)], [odd])
         equal(run("queue", "purge", "shown", "--subject", "shown.a", "--keep", 2, *where), "purged: 11\n")
         equal([one["seq"] for one in peeked("peek", "shown", *where)], [2, 13, 14])
+        equal(run("queue", "rm", "shown", *where), "")
+        has(run("queue", "rm", "shown", *where, code=1), "stream not found (10059)")
 
 
 def refusals_have_their_reason():
@@ -552,7 +554,7 @@ def the_token_goes_to_the_port_that_the_node_names():
         equal(run("queue", "ls", "--json", "--token-file", alone.root / "token", *there, **believed), "[]\n")
 
 
-CASES = [messages_are_published_shown_and_purged, refusals_have_their_reason, an_interrupted_replay_neither_loses_nor_doubles, logins_and_tls_are_those_of_nats,
+CASES = [messages_are_published_shown_purged_and_removed, refusals_have_their_reason, an_interrupted_replay_neither_loses_nor_doubles, logins_and_tls_are_those_of_nats,
          the_token_goes_to_the_port_that_the_node_names, what_a_terminal_obeys_is_escaped_in_json_and_names_keep_their_letters,
          only_a_stream_says_that_a_message_is_stored, a_large_message_behind_a_gap_is_not_read_without_bound,
          streams_come_with_their_sequences_times_and_gaps, consumers_go_on_where_they_were, an_interrupted_import_goes_on, what_lives_here_is_not_touched,

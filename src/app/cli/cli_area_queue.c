@@ -68,6 +68,10 @@ static const struct cli_command COMMANDS[] = {
      "  flotilla queue purge ORDERS-dead\n"
      "  flotilla queue purge EVENTS --subject 'events.debug.>' --keep 1000\n",
      FLAGS_OF(FLAGS_PURGE), cli_queue_purge},
+    {"queue rm", "STREAM", "delete a stream with its messages and consumers, for good",
+     "Its dead letters stay: they are the stream STREAM-dead.\n",
+     "  flotilla queue rm ORDERS\n",
+     FLAGS_OF(FLAGS_LOOK), cli_queue_rm},
     {"queue", "", "the same as queue ls", "",
      "  flotilla queue\n",
      FLAGS_OF(FLAGS_LOOK), cli_queue_ls},

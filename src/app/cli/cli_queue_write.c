@@ -1,4 +1,4 @@
-/* flotilla queue publish and purge. */
+/* flotilla queue publish, purge and rm. */
 #include "cli/cli_queue.h"
 #include "natsmsg/natsmsg_header.h"
 #include "stream/stream.h"
@@ -141,6 +141,23 @@ int cli_queue_purge(const struct cli_call *call)
         (void)snprintf(line, sizeof(line), options->json ? "{\"purged\":%llu}\n" : "purged: %llu\n",
                        (unsigned long long)client_number(answer, "purged"));
         code = client_print(&queue.work.client, bytes_of_str(line));
+    }
+    json_decref(answer);
+    return cli_queue_end(&queue, err, code);
+}
+
+int cli_queue_rm(const struct cli_call *call)
+{
+    struct cli_queue queue;
+    int code = CLIENT_OK;
+    if (!cli_queue_begin(call, 1, 1, true, &queue, &code)) {
+        return code;
+    }
+    json_t *answer = NULL;
+    const struct courier_call removal = {"STREAM.DELETE", queue.stream, NULL};
+    enum err err = courier_api(queue.courier, removal, NULL, &answer, &queue.note);
+    if (err == ERR_OK && queue.work.options.json) {
+        code = client_print(&queue.work.client, bytes_of_str("{\"removed\":true}\n"));
     }
     json_decref(answer);
     return cli_queue_end(&queue, err, code);
