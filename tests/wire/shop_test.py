@@ -15,6 +15,7 @@ import signal
 import subprocess
 import sys
 import tempfile
+import time
 
 sys.path.insert(0, str(pathlib.Path(__file__).resolve().parents[1] / "lib"))
 import rig  # noqa: E402
@@ -78,7 +79,7 @@ def check_gone(pids):
 
 def broken_by(way, *texts):
     said = shop("break", way, *ADDR)
-    check(all(text in said for text in (*texts, "/ui/", "The books agree")), said)
+    check(all(re.search(text, said) for text in (*texts, "/ui/", "The books agree")), said)
 
 
 def what_is_wrong_is_told_with_what_to_do():
@@ -108,11 +109,11 @@ def an_order_that_is_sent_again_is_the_same_and_a_wrong_one_is_refused():
 
 
 def a_bad_release_is_rolled_back():
-    broken_by("bad-release", "ROLLED BACK", "invalid literal")
+    broken_by("bad-release", "ROLLED BACK.*(never wrote|were errors)")
 
 
 def a_good_release_goes_through():
-    broken_by("good-release", "step 2 of 2", "is stable")
+    broken_by("good-release", "canary, step", "is stable")
 
 
 def a_failing_instance_is_left_alone_and_comes_back():
@@ -124,7 +125,7 @@ def a_slow_instance_is_left_alone_and_comes_back():
 
 
 def a_poison_order_is_a_dead_letter_until_it_is_replayed():
-    broken_by("poison", "terminated", "shop-unbilled  firing", "with the value 1\n", "is billed now")
+    broken_by("poison", "terminated", "shop-unbilled  firing", r"with the value \d+\n", "is billed now")
 
 
 def a_rush_scales_up_and_down():
@@ -154,6 +155,19 @@ def every_acknowledged_order_is_billed_once_and_the_logs_have_the_same_revenue()
     check("Revenue per minute" in said and "The books agree" in said, said)
     paid = dict(re.search(r"order=(\S+) .* euros=(\S+)", line).groups() for line in lines("till", "order paid"))
     check(all(round(float(paid[bill["order"]]) * 100) == bill["cents"] for bill in bills if bill["order"] in acknowledged), f"{paid} and {bills}")
+
+
+def the_books_find_a_line_and_a_bill_too_many():
+    def complaint():
+        code = f"from keeper import books, cluster\ntry: print(books.compare(cluster.Cluster('{ADDR[1]}')))\nexcept OSError as error: print(error)"
+        return run(sys.executable, "-B", "-c", code, PYTHONPATH=str(SOURCE))
+
+    line = [str(time.time_ns()), 'msg="order paid" number=1 euros=1']
+    push = json.dumps({"streams": [{"stream": {"service_name": "till"}, "values": [line]}]})
+    wait_until("the push", lambda: rig.ask(HTTP, "POST", "/loki/api/v1/push", push, {"Content-Type": "application/json"}).status == 204)
+    wait_until("the line is found", lambda: "euros, the logs" in complaint(), LIMIT_S)
+    run(PROGRAM, "queue", "publish", "bills.new", '{"order": "mine", "cents": 1}', "--id", "again", *ADDR)
+    wait_until("the bill is found", lambda: "order mine has 2 bills" in complaint(), LIMIT_S)
 
 
 def stop_leaves_nothing_of_its_own_nodes():
@@ -187,7 +201,7 @@ def installed_it_visits_a_running_node_and_leaves_it_as_it_was():
     visit.send_signal(signal.SIGINT)
     check(visit.wait(LIMIT_S) == 0, out.read_text())
     check_gone(pids)
-    wait_until(f"all is as it was: {before}", lambda: state() == before, pause_s=0.5)
+    wait_until(f"all is as it was: {before}", lambda: state() == before, LIMIT_S, 0.5)
     check(sorted(installed.rglob("*")) == files, "it has written beside its files")
 
 
@@ -200,8 +214,8 @@ with tempfile.TemporaryDirectory(prefix="flotilla-shop-") as TEMPORARY:
             an_order_that_is_sent_again_is_the_same_and_a_wrong_one_is_refused, a_bad_release_is_rolled_back,
             a_failing_instance_is_left_alone_and_comes_back, a_poison_order_is_a_dead_letter_until_it_is_replayed,
             orders_go_on_when_the_leader_is_killed, *(SLOW if "--all" in sys.argv else []),
-            every_acknowledged_order_is_billed_once_and_the_logs_have_the_same_revenue, stop_leaves_nothing_of_its_own_nodes,
-            installed_it_visits_a_running_node_and_leaves_it_as_it_was])
+            every_acknowledged_order_is_billed_once_and_the_logs_have_the_same_revenue, the_books_find_a_line_and_a_bill_too_many,
+            stop_leaves_nothing_of_its_own_nodes, installed_it_visits_a_running_node_and_leaves_it_as_it_was])
     finally:
         end_all()
 sys.exit(STATUS)

@@ -66,7 +66,7 @@ def compare(cluster):
     by_bills, by_logs = f"{sum(counted) / 100:.2f}", f"{float(till[0]['value'][1]) if till else 0:.2f}"
     if by_bills != by_logs:
         raise OSError(f"the bills make {by_bills} euros, the logs {by_logs}")
-    return (f"The books agree: customers hold {len(acknowledged)} acknowledged orders, each billed once"
+    return (f"The books agree{f' on the last {ORDERS_MAX} orders' if first > 1 else ''}: customers hold {len(acknowledged)} acknowledged orders, each billed once"
             f"{f'; dead letters: {len(dead)}' if dead else ''}. {len(counted)} bills make {by_bills} euros; the logs say {by_logs}.")
 
 

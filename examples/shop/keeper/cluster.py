@@ -14,6 +14,7 @@ from backend.service import TROUBLE, ask
 SHOP = pathlib.Path(__file__).resolve().parents[1]
 ADDR_DEFAULT = "127.0.0.1:8500"
 PATIENCE_S = 120
+SILENCE_S = 20
 LOOK_S = 0.4
 
 
@@ -36,12 +37,12 @@ def as_typed(path):
     if found and os.path.samefile(found, path):
         return os.path.basename(path)
     below = os.path.relpath(path)
-    return shlex.quote(str(path) if below.startswith("..") else below if "/" in below else f"./{below}")
+    return shlex.quote(str(path) if below.startswith("..") or os.getcwd() == "/" else below if "/" in below else f"./{below}")
 
 
 def wait_until(what, look):
     """The first true value. Nodes may be away meanwhile."""
-    until = time.monotonic() + PATIENCE_S
+    until, silent_until = time.monotonic() + PATIENCE_S, time.monotonic() + SILENCE_S
     while True:
         try:
             value, why = look(), ""
@@ -51,6 +52,9 @@ def wait_until(what, look):
             return value
         if time.monotonic() > until:
             raise Refusal(f"not within {PATIENCE_S} s: {what}{why}. `flotilla status` and `flotilla ps` tell what is wrong")
+        if time.monotonic() > silent_until:
+            silent_until = until
+            print(f"  still waiting for this: {what}{why}")
         time.sleep(LOOK_S)
 
 
@@ -95,6 +99,21 @@ class Cluster:
         status = self.status()
         address = next(member["gateway_address"] for member in status["members"] if member["id"] == status["node"]["id"])
         return address.replace("0.0.0.0", "127.0.0.1")
+
+    def directory(self):
+        """The node's data."""
+        return pathlib.Path(self.get("/v1/fleet/key")["directory"])
+
+    def check_may_deploy(self):
+        """Without tokens that is for those who can read the node's key."""
+        if not os.access(self.directory() / "fleet.key", os.R_OK):
+            again = shlex.join(["sudo", *sys.argv, *([] if any(word.startswith("--addr") for word in sys.argv) else ["--addr", self.addr])])
+            raise Refusal(f"this deploys, which root and the node's user may do, on the node's machine:\n\n  {again}\n")
+
+    def succeeds(self, *words):
+        command = self.begin(*words)
+        command.communicate()
+        return command.returncode == 0
 
     def begin(self, *words, **more):
         """A command of flotilla's, which does not hear the terminal's Ctrl-C."""

@@ -2,7 +2,6 @@
 
 import contextlib
 import ctypes
-import io
 import os
 import shutil
 import signal
@@ -11,8 +10,7 @@ import subprocess
 import tempfile
 import time
 
-from backend.jetstream import Nats
-from backend.service import ask
+from backend.service import ask, done
 from keeper.cluster import ADDR_DEFAULT, SHOP, Cluster, Refusal, as_typed, find_program, wait_until
 
 SERVICES = {"storefront": ("storefront/flotilla.yaml", "Node.js, a client of Consul: the page"),
@@ -26,7 +24,8 @@ ROUTE = {"id": "shop", "match": "/shop/*", "to": "storefront"}
 CHECKOUT = {"balance": "round-robin", "slow_start": "off", "try_timeout": "2s", "breaker": {"consecutive": 3, "open": "5s", "open_max": "5s"}}
 RULE = "shop-unbilled"
 UNBILLED = 'sum(count_over_time({service_name="billing"} |= "order not billed" [1m])) > 0'
-MIRROR = "/v1/flotilla/settings/zookeeper.mirror.plain"  # ZooKeeper's clients see the instances of the other protocols there
+ROOT = "/services"  # in ZooKeeper's tree
+MIRROR = "/v1/flotilla/settings/zookeeper.mirror.plain"  # has the instances of the other protocols appear there
 OPEN = "/v1/kv/shop/open"
 PORT_BASES = range(8000, 20000, 1000)
 PR_SET_PDEATHSIG = 1
@@ -109,32 +108,40 @@ def check_cluster(cluster):
         raise Refusal(f"it is open there already. This ends it: {as_typed(SHOP / 'shop')} stop --addr {cluster.addr}")
     if closed := [door for door in ("zookeeper", "eureka", "nats") if not cluster.status()["node"].get(door)]:
         raise Refusal(f"the node has no port for {' and '.join(closed)} (flotilla status says why). Without --addr the shop starts nodes of its own")
-    gateway, streams = cluster.get("/v1/flotilla/gateway"), [stream["config"]["name"] for stream in cluster.read("queue", "ls")]
+    gateway = cluster.get("/v1/flotilla/gateway")
     taken = [f"service {name}" for name in SERVICES
              if cluster.service(name) or cluster.get(f"/v1/flotilla/services/{name}") or name in gateway["services"]]
-    taken += [f"stream {name}" for name in STREAMS if name in streams]
+    taken += [f"stream {name}" for name in streams(cluster) if name in STREAMS]
     taken += ["route shop" for route in gateway["routes"] if route["id"] == ROUTE["id"]]
     taken += [f"rule {RULE}" for rule in cluster.get("/v1/flotilla/rules")["rules"] if rule["name"] == RULE]
     taken += ["keys below shop/"] if cluster.get("/v1/kv/shop/?keys") else []
-    taken += ["another zookeeper.mirror.plain"] if mirror_root(cluster) not in ("", "/services") else []
+    taken += ["another zookeeper.mirror.plain"] if mirror_root(cluster) not in ("", ROOT) else []
     if taken:
         raise Refusal(f"that cluster has {', '.join(taken)} already. Without --addr the shop starts nodes of its own")
-    trial = cluster.begin("deploy", SHOP / SERVICES["stock"][0], "--check")
-    said = trial.communicate()[0]
-    if trial.returncode != 0:
-        raise Refusal(f"{said.strip()}\nOn a node's machine root may deploy: sudo {as_typed(SHOP / 'shop')} start --addr {cluster.addr}")
+    cluster.check_may_deploy()
 
 
 def set_gateway(cluster, is_open):
-    """The rest of the gateway's file stays as it is."""
-    version = cluster.get("/v1/flotilla/gateway/versions")["version"]
-    file = cluster.get("/v1/flotilla/gateway")
-    file["routes"] = [route for route in file["routes"] if route["id"] != ROUTE["id"]]
-    file["services"].pop("checkout", None)
-    if is_open:
-        file["routes"].append(ROUTE)
-        file["services"]["checkout"] = CHECKOUT
-    cluster.call("PUT", f"/v1/flotilla/gateway?if-version={version}&note=shop+{'start' if is_open else 'stop'}", file)
+    """The rest of the gateway's file stays as it is, also what somebody changes meanwhile."""
+    def change():
+        version = cluster.get("/v1/flotilla/gateway/versions")["version"]
+        file = cluster.get("/v1/flotilla/gateway")
+        file["routes"] = [route for route in file["routes"] if route["id"] != ROUTE["id"]]
+        file["services"].pop("checkout", None)
+        if is_open:
+            file["routes"].append(ROUTE)
+            file["services"]["checkout"] = CHECKOUT
+        return done(cluster.addr, "PUT", f"/v1/flotilla/gateway?if-version={version}&note=shop+{'start' if is_open else 'stop'}", file, timeout_s=15)
+
+    wait_until("the gateway takes its file", change)
+
+
+def zk(cluster, command, path):
+    return cluster.succeeds("zk", command, path, "--zookeeper", cluster.status()["node"]["zookeeper"])
+
+
+def streams(cluster):
+    return {stream["config"]["name"]: stream["state"] for stream in cluster.read("queue", "ls")}
 
 
 def deploy(cluster, names):
@@ -151,16 +158,16 @@ def deploy(cluster, names):
 def open_shop(cluster, is_own):
     began = time.monotonic()
     wait_until("the cluster takes releases", lambda: (level := cluster.get("/v1/flotilla/level"))["level"] == level["newest"])
-    cluster.call("PUT", OPEN, {"own_nodes": is_own, "sets_mirror": not mirror_root(cluster)})
-    cluster.call("PUT", MIRROR, {"value": "/services"})
+    cluster.call("PUT", OPEN, {"own_nodes": is_own, "sets_mirror": not mirror_root(cluster), "makes_root": not zk(cluster, "stat", ROOT)})
+    cluster.call("PUT", MIRROR, {"value": ROOT})
     cluster.call("PUT", f"/v1/flotilla/rules/{RULE}", {"query": UNBILLED, "every": "2s"})
     set_gateway(cluster, is_open=True)
-    print(f"\nDeploying {SHOP}:\n")
+    print("\nDeploying, each after its test gate:\n")
     deploy(cluster, [name for name in SERVICES if name != "customers"])
     gateway = cluster.gateway()
     wait_until("the services find each other", lambda: ask(gateway, "GET", "/shop/calls")[0] == 200)
     deploy(cluster, ["customers"])
-    wait_until("the first bill", lambda: any(stream["config"]["name"] == "BILLS" and stream["state"]["messages"] for stream in cluster.read("queue", "ls")))
+    wait_until("the first bill", lambda: streams(cluster).get("BILLS", {}).get("messages"))
     shop = ("sudo " if "SUDO_USER" in os.environ else "") + as_typed(SHOP / "shop")
     there = "" if cluster.addr == ADDR_DEFAULT else f" --addr {cluster.addr}"
     print(f"""
@@ -203,44 +210,32 @@ def find(cluster):
         raise Refusal(f"no shop is open at {cluster.addr}. `{as_typed(SHOP / 'shop')} start` opens one, and prints its --addr")
 
 
-def remove_services(cluster):
-    commands = {name: cluster.begin("remove", name, "--timeout", 60) for name in SERVICES if cluster.service(name)}
-    for name, command in commands.items():
-        said = command.communicate()[0]
-        if command.returncode != 0 and cluster.service(name):
-            raise Refusal(f"{said.strip()}\nThe shop is still there: sudo {as_typed(SHOP / 'shop')} stop --addr {cluster.addr}")
-
-
-def remove_streams(cluster):
-    nats = Nats(cluster.status()["node"]["nats"])
-    while left := [stream["config"]["name"] for stream in cluster.read("queue", "ls") if stream["config"]["name"] in STREAMS]:
-        with contextlib.redirect_stderr(io.StringIO()), contextlib.suppress(OSError):
-            nats.insist(f"$JS.API.STREAM.DELETE.{left[0]}", {}, within_s=1)
-
-
 def close_shop(cluster):
     if cluster.status_of(OPEN) is None:
         raise Refusal(f"{cluster.addr} does not answer. When it does: {as_typed(SHOP / 'shop')} stop --addr {cluster.addr}")
     opened = cluster.get(f"{OPEN}?raw")
     if opened is None:
         return
-    remove_services(cluster)
-    remove_streams(cluster)
+    cluster.check_may_deploy()
+    wait_until("its services have ended", lambda: not [cluster.succeeds("remove", name, "--detach") for name in SERVICES if cluster.service(name)])
+    wait_until("its streams are gone", lambda: not [cluster.succeeds("queue", "rm", name) for name in streams(cluster) if name in STREAMS])
     set_gateway(cluster, is_open=False)
     cluster.call("DELETE", f"/v1/flotilla/rules/{RULE}")
     if opened["sets_mirror"]:
         cluster.call("DELETE", MIRROR)
-    for folder in ("/services/prices", "/services"):  # refused while others have nodes in it
-        cluster.begin("zk", "rm", folder, "--zookeeper", cluster.status()["node"]["zookeeper"]).communicate()
+    wait_until("its znodes are gone", lambda: all(zk(cluster, "rm", f"{ROOT}/{name}") or not zk(cluster, "stat", f"{ROOT}/{name}") for name in SERVICES))
+    if opened["makes_root"]:
+        zk(cluster, "rm", ROOT)  # refused while others have nodes in it
     cluster.call("DELETE", "/v1/kv/shop/?recurse")
     print("\nThe shop is closed. Its lines stay in the logs, as those of any service.")
 
 
 def stop(cluster):
     if not cluster.get(f"{OPEN}?raw")["own_nodes"]:
-        return close_shop(cluster)
-    directory = cluster.get("/v1/fleet/key")["directory"]
+        close_shop(cluster)
+        return
+    directory = cluster.directory()
     with contextlib.suppress(OSError):  # `shop start` sees that, and stops its nodes
         ask(cluster.addr, "DELETE", OPEN, timeout_s=15)
-    wait_until("its nodes have stopped", lambda: cluster.status_of(OPEN) is None and not os.path.exists(os.path.dirname(directory)))
-    return print("The shop is closed, and its nodes are gone.")
+    wait_until("its nodes have stopped", lambda: cluster.status_of(OPEN) is None and not os.path.exists(directory.parent))
+    print("The shop is closed, and its nodes are gone.")

@@ -2,7 +2,6 @@
 
 import json
 import os
-import pathlib
 import signal
 import time
 import urllib.parse
@@ -43,6 +42,7 @@ def checkout_at_rest(cluster):
 
 def release(cluster, changes):
     """checkout.yaml with some texts replaced. Returns what has become of it."""
+    cluster.check_may_deploy()
     watch(cluster, "releases/checkout", "ps checkout")
     file = (SHOP / "backend/checkout.yaml").read_text()
     for old, new in changes.items():
@@ -52,7 +52,7 @@ def release(cluster, changes):
     cluster.show("deploy", "-", "--force", file=file)
     newest = cluster.service("checkout")["release"]
     if newest["number"] == before:
-        raise Refusal("nothing was deployed. On a node's machine root may deploy: run this with sudo")
+        raise Refusal("nothing was deployed: flotilla status")
     return newest
 
 
@@ -76,22 +76,23 @@ def good_release(cluster, _):
 
 
 def spoil_instance(cluster, hold, mood):
-    watch(cluster, "gateway?search=checkout", "top")
+    watch(cluster, "gateway?q=checkout", "top")
     instance, address = next((one["id"], one["address"]) for one in checkout_at_rest(cluster)["instances"] if one["routed"])
 
     def breakers():
         rows = cluster.get("/v1/flotilla/breakers")["breakers"]
-        return {row["state"] for row in rows if row["service"] == "checkout" and row.get("instance") == address} - {"closed"}
+        return [row["state"] for row in rows if row["service"] == "checkout" and row.get("instance") == address and row["state"] != "closed"]
 
     began = time.monotonic()
     with undone_by(lambda: cluster.do("kv", "delete", f"shop/mood/{instance}")):
         cluster.do("kv", "put", f"shop/mood/{instance}", mood)
         wait_until(f"the breaker of {instance} opens", breakers)
         opened_s = time.monotonic() - began
-        cluster.show("breakers")
+        cluster.do("breakers")
         bills_go_on(cluster)
         hold()
-    wait_until(f"the breaker of {instance} closes", lambda: not breakers())
+        tripped = len(wait_until(f"the breaker of {instance} is open", breakers))  # each gateway has its own
+    wait_until(f"the breaker of {instance} closes", lambda: "open" not in (now := breakers()) and len(now) < tripped)
     return f"The breaker of {instance} ({address}) opened after {opened_s:.0f} s, and the other instance took its orders. Well again, it was probed back in."
 
 
@@ -115,9 +116,9 @@ def poison(cluster, hold):
     print(f"  $ curl -X PUT http://{gateway}/shop/orders/{name} -d '{json.dumps(basket)}'")
     wait_until("the order is taken", lambda: ask(gateway, "PUT", f"/shop/orders/{name}", basket, timeout_s=10)[0] == 200)
     wait_until("it is a dead letter", lambda: any(letter["order"] == name for letter in books.dead_letters(cluster)))
-    cluster.show("queue", "dead", "ORDERS")
+    cluster.do("queue", "dead", "ORDERS")
     wait_until("the rule fires", lambda: any(rule["name"] == RULE and rule["state"] == "firing" for rule in cluster.get("/v1/flotilla/rules")["rules"]))
-    cluster.show("rules", "ls")
+    cluster.do("rules", "ls")
     bills_go_on(cluster)
     hold()
     with undone_by(lambda: cluster.do("kv", "delete", "shop/payments/shells")):
@@ -130,6 +131,7 @@ def poison(cluster, hold):
 @way
 def rush(cluster, hold):
     """Five times as many customers come: checkout is scaled up, and down again when they have gone."""
+    cluster.check_may_deploy()
     watch(cluster, "releases/checkout", "why checkout")
     least = checkout_at_rest(cluster)["min"]
 
@@ -138,9 +140,8 @@ def rush(cluster, hold):
         print(f"  checkout has {checkout['count']} instances: {checkout['count_reason']}")
         return checkout["count"]
 
-    if cluster.show("scale", "customers", 5, "--detach") != 0:
-        raise Refusal("nothing was scaled. On a node's machine root may: run this with sudo")
     with undone_by(lambda: cluster.do("scale", "customers", "auto", "--detach")):
+        cluster.do("scale", "customers", 5, "--detach")
         most = decided(lambda count: count > least)
         hold()
     decided(lambda count: count == least)
@@ -150,7 +151,7 @@ def rush(cluster, hold):
 def dev_nodes(cluster):
     """The members, each with its `directory`, if they are this user's `flotilla dev`."""
     members = cluster.status()["members"]
-    home = pathlib.Path(cluster.get("/v1/fleet/key")["directory"]).parent
+    home = cluster.directory().parent
     if len(members) < 3 or not os.access(home / "cuts", os.W_OK):
         raise Refusal("this takes the three nodes that `shop start` starts without --addr, and the user who has started them")
     return [{**member, "directory": home / member["name"]} for member in members]
@@ -172,7 +173,7 @@ def leader(cluster, _):
     elected_s = time.monotonic() - began
     bills_go_on(other)
     wait_until(f"{victim['name']} is back", lambda: Cluster(victim["http_address"]).status()["leader"])
-    cluster.show("members", "ls")
+    cluster.do("members", "ls")
     return f"{after['leader']['name']} led within {elected_s:.1f} s, and orders went on. {victim['name']} was started again by `flotilla dev`."
 
 
@@ -200,7 +201,7 @@ def partition(cluster, hold):
         wait_until("the majority runs all of the shop", lambda: all(len(places) >= count and victim["name"] not in places for count, places in serving()))
         moved_s = time.monotonic() - began
         bills_go_on(cluster)
-        cluster.show("ps")
+        cluster.do("ps")
         hold()
     wait_until("all hear each other", lambda: all("side=whole" in side(node) for node in nodes))
     return f"After {moved_s:.0f} s the {there} instances of {victim['name']} had successors on the other nodes, which sold on. {victim['name']} is back."
