@@ -1,5 +1,6 @@
 """The calls of kazoo that prices.py makes, one request at a time. Any change is told to all watchers."""
 
+import contextlib
 import select
 import socket
 import struct
@@ -78,20 +79,26 @@ class KazooClient:
     def receive(self):
         return self.read(struct.unpack(">i", self.read(4))[0])
 
+    def exchange(self, kind, body):
+        self.xid += 1
+        try:
+            self.socket.sendall(blob(struct.pack(">ii", PING_XID if kind == PING else self.xid, kind) + body))
+            while struct.unpack_from(">i", answer := self.receive())[0] == EVENT:
+                self.tell()
+            return answer
+        except OSError:
+            self.socket.shutdown(socket.SHUT_RDWR)  # a late answer is none to the next request
+            self.socket = None
+            raise
+
     def request(self, kind, body=b"", watch=None):
         if watch:
             self.watchers.add(watch)
         with self.lock:
             if self.socket is None:
-                raise KazooException("not connected yet")
-            self.xid += 1
-            self.socket.sendall(blob(struct.pack(">ii", PING_XID if kind == PING else self.xid, kind) + body))
-            while True:
-                answer = self.receive()
-                xid, zxid, error = struct.unpack_from(">iqi", answer)
-                if xid != EVENT:
-                    break
-                self.tell()
+                raise KazooException("not connected")
+            answer = self.exchange(kind, body)
+        _, zxid, error = struct.unpack_from(">iqi", answer)
         self.zxid = max(self.zxid, zxid)
         if error:
             raise ERRORS.get(error, KazooException)(f"error {error} of request {kind}")
@@ -99,8 +106,9 @@ class KazooClient:
 
     def create(self, path, value=b"", ephemeral=False, makepath=False):
         folder = path.rpartition("/")[0]
-        if makepath and folder and not self.exists(folder):
-            self.create(folder, makepath=True)
+        if makepath and folder:
+            with contextlib.suppress(NodeExistsError):
+                self.create(folder, makepath=True)
         anybody = struct.pack(">ii", 1, 31) + blob("world") + blob("anyone")
         self.request(CREATE, blob(path) + blob(value) + anybody + struct.pack(">i", ephemeral))
 
