@@ -69,15 +69,17 @@ function copy({ currentTarget: button }) {
   navigator.clipboard?.writeText(code.textContent).catch(() => {});
 }
 
-/* command(['queue', 'ls']): "flotilla queue ls" for this node, to be copied. A string is shown as it is. */
+/* commandLine(['queue', 'ls']): "flotilla queue ls" for this node. */
+export function commandLine(words) {
+  const address = location.protocol === 'https:' ? location.origin : location.host;
+  const here = /^(127\.0\.0\.1|localhost):8500$/.test(address) ? [] : ['--addr', address];
+  const end = words.includes('--') ? words.indexOf('--') : words.length;
+  return shell(['flotilla', ...words.slice(0, end), ...here, ...words.slice(end)]);
+}
+
+/* That line, to be copied. A string is shown as it is. */
 export function command(words) {
-  let text = words;
-  if (Array.isArray(words)) {
-    const address = location.protocol === 'https:' ? location.origin : location.host;
-    const here = /^(127\.0\.0\.1|localhost):8500$/.test(address) ? [] : ['--addr', address];
-    const end = words.includes('--') ? words.indexOf('--') : words.length;
-    text = shell(['flotilla', ...words.slice(0, end), ...here, ...words.slice(end)]);
-  }
+  const text = Array.isArray(words) ? commandLine(words) : words;
   return h('.command', h('code', text),
     h('button.quiet.small', { type: 'button', onclick: copy, 'aria-label': 'Copy the command' }, 'Copy'));
 }

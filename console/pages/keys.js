@@ -1,0 +1,160 @@
+/* Keys: Consul's key-values by folders. ?prefix= is a folder, ?key= one key. Nothing is written over what the user has not seen. */
+import { act, actionButton } from '../lib/action.js';
+import { del, get, Refusal, request } from '../lib/api.js';
+import { h } from '../lib/dom.js';
+import { bytes } from '../lib/format.js';
+import { badge, card, command, empty, facts, heading, link, notice, show } from '../lib/parts.js';
+import { table } from '../lib/table.js';
+import { history, releases } from './keys_history.js';
+import { folderHref, folderOf, inPath, isReachable, keyHref, nameOf, ofText, ofUrl, textOf } from './keys_names.js';
+import { changedMeanwhile, curl, download, fromBase64, pager, payload, valueFields, valueOf, withValue, words } from './stores.js';
+
+const AT_A_TIME = 100;
+const LIVE = { topics: ['keys'] };
+const UNREACHABLE = 'A browser cannot name the keys "." and "..": use flotilla kv for them.';
+
+const kvUrl = key => `/v1/kv/${inPath(key)}`;
+const putUrl = (key, index, flags) => `${kvUrl(key)}?cas=${index}${flags === '0' ? '' : `&flags=${flags}`}`;
+
+/* The command line has no word for flags, which it would set to 0. */
+function putCommand(key, index, flags, values) {
+  const text = textOf(key);
+  return text !== null && flags === '0' ? withValue(['kv', 'cas', '--index', index], text, values) : curl('PUT', putUrl(key, index, flags), values);
+}
+
+async function put(key, index, flags, values) {
+  if (!isReachable(key)) throw new Refusal(400, 'bad_input', UNREACHABLE);
+  if (await request('PUT', putUrl(key, index, flags), { body: valueOf(values) })) return;
+  throw new Refusal(409, 'conflict', `Nothing was written: ${index === 0 ? 'there is such a key already' : 'the key was changed or deleted meanwhile'}.`);
+}
+
+function create(page, folder) {
+  const keyOf = ({ name }) => folder + ofText(name);
+  return actionButton('New key', {
+    title: folder ? `New key in ${nameOf(folder)}` : 'New key', verb: 'Create',
+    fields: [{ name: 'name', label: 'Name', required: true, help: 'A slash makes a folder.' }, ...valueFields('Value')],
+    command: values => putCommand(keyOf(values), 0, '0', values),
+    run: values => put(keyOf(values), 0, '0', values),
+    after: (_, values) => page.go(keyHref(keyOf(values))),
+  }, 'primary');
+}
+
+function edit(source, key) {
+  let seen = source.data;
+  act({
+    title: `Edit ${nameOf(key)}`, verb: 'Save', fields: valueFields('Value', seen.value),
+    about() {
+      const now = source.data;
+      return now?.key === key && now.modify_index > seen.modify_index && changedMeanwhile(now.value, () => { seen = now; });
+    },
+    danger: seen.session && 'A session holds this key as a lock. It keeps the lock, and will see the new value.',
+    command: values => putCommand(key, seen.modify_index, seen.flags, values),
+    run: values => put(key, seen.modify_index, seen.flags, values),
+    done: `Saved ${nameOf(key)}`,
+  });
+}
+
+function remove(page, key, { modify_index: index, session }) {
+  const url = `${kvUrl(key)}?cas=${index}`;
+  return actionButton('Delete', {
+    title: `Delete ${nameOf(key)}`, danger: `The key and its value will be gone${session ? ', and with them the lock that a session holds' : ''}.`,
+    command: textOf(key) === null ? curl('DELETE', url) : words(['kv', 'delete', '--index', index], textOf(key)),
+    async run() {
+      if (!await del(url)) throw new Refusal(409, 'conflict', 'Nothing was deleted: the key was changed meanwhile. Look at it again.');
+    },
+    after: () => page.go(folderHref(folderOf(key))),
+  });
+}
+
+function removeFolder(page, folder) {
+  const url = `${kvUrl(folder)}?recurse`;
+  return actionButton('Delete folder', {
+    title: `Delete folder ${nameOf(folder)}`, verb: 'Delete all',
+    danger: `All keys that begin with ${nameOf(folder)} will be gone, at any depth, also those that are not shown here.`,
+    command: textOf(folder) === null ? curl('DELETE', url) : words(['kv', 'delete', '--recurse'], textOf(folder)),
+    run: () => del(url),
+    after: () => page.go(folderHref(folderOf(folder.slice(0, -1)))),
+  });
+}
+
+function crumbs(folder) {
+  const parts = folder.split('/').slice(0, -1);
+  return [link('Keys', 'keys'), ...parts.map((part, i) =>
+    h('a', { href: folderHref(`${parts.slice(0, i + 1).join('/')}/`) }, nameOf(part) || '(no name)'))];
+}
+
+function nameCell(folder, { key, folder: isFolder }) {
+  return h('a.name', { href: isFolder ? folderHref(key) : keyHref(key) }, nameOf(key.slice(folder.length)) || "(the folder's own key)");
+}
+
+function folderView(page, source, folder) {
+  const begin = page.query('q');
+  const search = h('input', {
+    type: 'search', placeholder: 'Names that begin with', 'aria-label': 'Names that begin with', value: begin,
+    oninput: event => page.setQuery({ q: event.target.value, from: '' }),
+  });
+  const isWhole = !begin && !page.query('from');
+  return [
+    heading(folder ? nameOf(folder) : 'Keys', {
+      up: folder ? crumbs(folder).slice(0, -1) : [],
+      actions: [folder && isWhole && source.data?.keys.length > 0 && removeFolder(page, folder), create(page, folder)],
+    }),
+    card(null, h('.tools.flush', search), show(source, ({ keys, next, folder: of }) => [table(page, {
+      label: 'keys', rows: keys, key: row => row.key, size: 2 * AT_A_TIME,
+      empty: isWhole ? empty('No keys here that you may read.', words(['kv', 'put'], `${textOf(folder) ?? ''}greeting`, 'hello')) : empty('No such keys.'),
+      columns: [
+        { name: 'Name', cell: row => [nameCell(of, row), row.session && [' ', badge('busy', 'locked')]] },
+        { name: 'Size', numeric: true, cell: row => (row.folder ? h('span.muted', 'folder') : bytes(row.size)) },
+        { name: 'Flags', numeric: true, wide: true, cell: row => row.flags },
+        { name: 'Modify index', numeric: true, wide: true, cell: row => row.modify_index },
+      ],
+    }), pager(page, next)])),
+  ];
+}
+
+function holder(source) {
+  const [session] = source.data ?? [];
+  return session && [session.Name, session.Node && `on ${session.Node}`, session.TTL && `TTL ${session.TTL}`].filter(Boolean).join(', ');
+}
+
+function keyView(page, source, key, session) {
+  const row = source.data;
+  const name = nameOf(key);
+  const missing = source.error?.status === 404 && card(null, empty('There is no such key.'));
+  return [
+    heading(name, {
+      up: crumbs(folderOf(key)), badge: row?.session && badge('busy', 'locked'),
+      actions: row && [remove(page, key, row), h('button.primary', { type: 'button', onclick: () => edit(source, key) }, 'Edit')],
+    }),
+    !isReachable(key) ? notice('warn', UNREACHABLE) : missing || show(source, () => [
+      card({ title: 'Value', actions: h('button.small', { type: 'button', onclick: () => download(row.value, name) }, 'Download') }, payload(row.value)),
+      card('About', facts([
+        ['Size', bytes(row.size)], ['Flags', row.flags], ['Modify index', row.modify_index], ['Create index', row.create_index],
+        ['Times locked', row.lock_index], row.session && ['Locked by session', [h('code', row.session), h('p', holder(session))]],
+        name !== key && ['In a URL', h('code', key)],
+      ]), command(textOf(key) === null ? curl('GET', `${kvUrl(key)}?raw`) : words(['kv', 'get'], textOf(key)))),
+    ]),
+  ];
+}
+
+export default function (page) {
+  const key = () => ofUrl(page.query('key'));
+  const folder = () => folderOf(ofUrl(page.query('prefix')));
+  /* While a name is typed the old rows stay: each answer knows of which folder it is. */
+  const list = page.watch(() => !key() && { folder: folder(), prefix: ofUrl(page.query('prefix')) + ofText(page.query('q')), from: ofUrl(page.query('from')) }, {
+    ...LIVE, keep: true,
+    read: async (what, options) =>
+      ({ folder: what.folder, ...await get(`/v1/flotilla/keys?stale&limit=${AT_A_TIME}&prefix=${what.prefix}&from=${what.from}`, options) }),
+  });
+  const one = page.watch(() => key() && isReachable(key()) && `/v1/flotilla/keys/${inPath(key())}?stale`, {
+    ...LIVE,
+    read: (url, options) => get(url, options).then(row => ({ ...row, value: fromBase64(row.value) })),
+  });
+  const session = page.watch(() => one.data?.session && `/v1/session/info/${one.data.session}?stale`);
+  const config = page.watch('/v1/flotilla/config', LIVE);
+  const past = history(page, config, () => !key() && folder());
+  const here = () => (list.data?.folder === folder() ? list : { error: list.error });
+  return () => (key()
+    ? [keyView(page, one, key(), session), releases(config, key())]
+    : [folderView(page, here(), folder()), releases(config, folder()), past()]);
+}

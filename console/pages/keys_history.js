@@ -1,0 +1,89 @@
+/* Shared configuration in the page of keys: what was changed in a folder, and going back. */
+import { act, tell } from '../lib/action.js';
+import { get, path, put } from '../lib/api.js';
+import { h } from '../lib/dom.js';
+import { count, plural } from '../lib/format.js';
+import { ago, card, empty, notice, show, tags } from '../lib/parts.js';
+import { table } from '../lib/table.js';
+import { folderHref, nameOf, ofText, textOf } from './keys_names.js';
+import { encode, fromBase64, payload, words } from './stores.js';
+
+const VERSIONS = 50;
+const KEYS_SHOWN = 10;
+
+/* Who reads here sees everybody's values. */
+export function releases(config, key) {
+  return config.data?.releases.filter(({ prefix }) => key.startsWith(ofText(prefix))).map(({ prefix, label }) =>
+    notice('busy', `Instances with the label ${label} read other values in ${prefix}: a release is open (flotilla config ls).`));
+}
+
+function value(given) {
+  if (given === null) return h('span.muted', 'no such key');
+  return payload(typeof given === 'string' ? encode(given) : fromBase64(given.base64));
+}
+
+/* The API's changes go from `before` to `after`; columns: { heading: which of the two }. */
+function difference(page, prefix, { changes, count: total }, columns) {
+  return [table(page, {
+    label: 'differences', id: 'differences', rows: changes.slice(0, KEYS_SHOWN), key: row => row.key, empty: empty('No key differs.'),
+    columns: [
+      { name: 'Key', cell: row => h('span.name', row.key.slice(prefix.length)) },
+      ...Object.entries(columns).map(([name, side]) => ({ name, cell: row => value(row[side]) })),
+    ],
+  }), total > KEYS_SHOWN && h('p.muted.small', `And ${count(total - KEYS_SHOWN)} more: flotilla config diff shows them.`)];
+}
+
+async function rollBack(prefix, version) {
+  while ((await put(path`/v1/flotilla/config/rollback/${prefix}`, undefined, { query: { version } })).left > 0);
+}
+
+async function askToGoBack(page, prefix, version) {
+  try {
+    const diff = await get(path`/v1/flotilla/config/diff/${prefix}`, { query: { from: version } });
+    act({
+      title: `Roll ${prefix} back to version ${version}`, verb: 'Roll back', about: difference(page, prefix, diff, { Now: 'after', Then: 'before' }),
+      danger: `${plural(diff.count, 'key')} will change for all readers, and so will any that is changed before you confirm. This can be taken back in turn.`,
+      command: words(['config', 'rollback'], prefix, version),
+      run: () => rollBack(prefix, version),
+    });
+  } catch (error) {
+    tell(`Failed: ${error.message}`);
+  }
+}
+
+function versions(page, prefix, { versions: rows, oldest }) {
+  const names = ({ changes, count: total }) =>
+    tags([...changes.slice(0, 3).map(({ key, what }) => `${key.slice(prefix.length)} ${what}`), ...(total > 3 ? [`and ${count(total - 3)} more`] : [])]);
+  const back = ({ version }) => version > oldest && h('button.small',
+    { type: 'button', 'aria-label': `Roll back to before version ${version}`, onclick: () => askToGoBack(page, prefix, version - 1) }, 'Roll back');
+  return table(page, {
+    label: 'versions', id: 'versions', rows, key: row => row.version, size: 10, empty: empty('Nothing was changed here.', words(['config', 'history'], prefix)),
+    columns: [
+      { name: 'Version', cell: ({ version }) => h('a', { href: page.hrefWith({ version }), 'aria-label': `Version ${version}` }, version) },
+      { name: 'When', cell: row => ago(row.time) },
+      { name: 'Who', wide: true, cell: row => `${row.who}, by ${row.by}` },
+      { name: 'Keys', cell: names },
+      { name: 'Actions', unnamed: true, class: 'actions', cell: back },
+    ],
+  });
+}
+
+/* Of folders only: the API takes all keys that begin so, and of a key that would be its neighbours, too. Returns its view. */
+export function history(page, config, folder) {
+  const shares = () => config.data?.shares.map(({ prefix }) => ofText(prefix)) ?? [];
+  const prefix = () => folder() && shares().some(share => folder().startsWith(share)) && textOf(folder());
+  const version = () => parseInt(page.query('version'));
+  const list = page.watch(() => prefix() && path`/v1/flotilla/config/history/${prefix()}?limit=${VERSIONS}`, { topics: ['keys'] });
+  const diff = page.watch(() => prefix() && version() > 0 && path`/v1/flotilla/config/diff/${prefix()}?from=${version() - 1}&to=${version()}`);
+  return () => {
+    if (prefix()) {
+      return [
+        card('History', show(list, data => versions(page, prefix(), data))),
+        version() > 0 && card(`Version ${version()}`, show(diff, data => difference(page, prefix(), data, { Before: 'before', After: 'after' }))),
+      ];
+    }
+    const below = shares().filter(share => share.startsWith(folder()));
+    return below.length > 0 && h('p.muted', 'Shared with the tree, and with a history: ',
+      below.map((share, i) => [i > 0 && ', ', h('a', { href: folderHref(share) }, nameOf(share))]));
+  };
+}

@@ -1,0 +1,155 @@
+/* A stream's messages and its dead letters, some at a time, and sending those back. */
+import { actionButton, tell } from '../lib/action.js';
+import { get, path, post, Refusal, withQuery } from '../lib/api.js';
+import { h } from '../lib/dom.js';
+import { bytes, plural } from '../lib/format.js';
+import { ago, badge, card, command, empty, show } from '../lib/parts.js';
+import { table } from '../lib/table.js';
+import { download, fromBase64, glimpse, pager, payload, words } from './stores.js';
+
+const AT_A_TIME = 20;
+const WHOLE = 7 * 1024 * 1024;
+const DEAD = 'Flotilla-Dead-';
+const REASONS = { max_deliver: 'too many tries', terminated: 'terminated' };
+
+const urlOf = stream => path`/v1/flotilla/queues/${stream}/messages`;
+const header = (letter, name) => letter.headers.find(([key]) => key === DEAD + name)?.[1];
+
+async function read(url, options) {
+  const answer = await get(url, options);
+  return { ...answer, messages: answer.messages.map(one => ({ ...one, data: fromBase64(one.data) })) };
+}
+
+/* Messages are dear to read: only when the stream's numbers say that there are others. Returns what gives the source. */
+export function watchMessages(page, info) {
+  const source = page.watch(() => {
+    const query = { from: page.query('from'), limit: AT_A_TIME };
+    if (page.query('show') === 'dead') return !(info.data && info.data.dead_letters === undefined) && withQuery(urlOf(`${page.name}-dead`), query);
+    return page.query('show') === 'messages' && withQuery(urlOf(page.name), { ...query, subject: page.query('subject') });
+  }, { read, topics: ['queues'] });
+  let before;
+  return () => {
+    const { messages: held, state, dead_letters: dead, last_letter: last } = info.data ?? {};
+    const now = String(page.query('show') === 'dead' ? [dead, last] : [held, state?.last_seq]);
+    if (before !== undefined && now !== before) source.reload();
+    before = now;
+    return source;
+  };
+}
+
+async function save(stream, { seq }) {
+  try {
+    const { messages: [whole] } = await read(urlOf(stream), { query: { from: seq, to: seq, bytes: WHOLE } });
+    if (whole) download(whole.data, `${stream}-${seq}`);
+    else tell(`Message ${seq} is gone`);
+  } catch (error) {
+    tell(`Failed: ${error.message}`);
+  }
+}
+
+function contents(stream, message) {
+  return h('details.message',
+    h('summary', glimpse(message.data, message.size)),
+    h('.stack',
+      h('dl', [['Subject', message.subject], ...message.headers].map(([name, value]) => h('div', h('dt', name, ': '), h('dd', value)))),
+      payload(message.data, message.size),
+      h('div', h('button.small', { type: 'button', onclick: () => save(stream, message) }, `Download message ${message.seq}`))));
+}
+
+function finder(page, stream) {
+  const onsubmit = event => {
+    event.preventDefault();
+    page.setQuery(Object.fromEntries(new FormData(event.target)));
+  };
+  const newest = stream && Math.max(1, stream.state.last_seq - AT_A_TIME + 1);
+  return h('form.tools.flush', { onsubmit },
+    h('input', { type: 'search', name: 'subject', value: page.query('subject'), placeholder: 'Subject, as orders.eu.>', 'aria-label': 'Subject' }),
+    h('input', { type: 'number', name: 'from', min: 1, value: page.query('from'), placeholder: 'From number', 'aria-label': 'From number' }),
+    h('button', 'Show'),
+    newest > 1 && h('a.button', { href: page.hrefWith({ from: newest, subject: '' }) }, 'Newest'));
+}
+
+export function messages(page, source, stream) {
+  const { name } = page;
+  const from = page.query('from');
+  const flags = ['--limit', AT_A_TIME, ...(page.query('subject') ? [`--subject=${page.query('subject')}`] : [])];
+  return card(null, finder(page, stream), show(source, ({ messages: rows, next }) => [table(page, {
+    label: 'messages', rows, key: row => row.seq, empty: empty(from || page.query('subject') ? 'No such messages.' : 'No messages.'),
+    columns: [
+      { name: 'Number', cell: row => row.seq },
+      { name: 'Stored', wide: true, cell: row => ago(row.time) },
+      { name: 'Subject', cell: row => h('span.name', row.subject) },
+      { name: 'Size', numeric: true, wide: true, cell: row => bytes(row.size) },
+      { name: 'Data', cell: row => contents(name, row) },
+    ],
+  }), pager(page, next)]), command(words(['queue', 'peek', ...flags], name, ...(from ? [from] : []))));
+}
+
+/* The node replays some at a time. */
+async function replay(name, first, to, progress) {
+  const refused = [];
+  for (let from = first; from;) {
+    const answer = await post(path`/v1/flotilla/queues/${name}/replay`, undefined, { query: { from, to } });
+    progress.replayed += answer.replayed;
+    refused.push(...answer.refused);
+    from = progress.isOpen() && answer.next;
+  }
+  if (refused.length > 0) {
+    const [{ letter, error }] = refused;
+    throw new Refusal(409, 'refused', `Replayed ${progress.replayed}, refused ${refused.length}. Letter ${letter} stays: ${error}.`);
+  }
+  return progress.replayed;
+}
+
+function replayButton(label, title, name, [from, to], line) {
+  const progress = { replayed: 0 };
+  return actionButton(label, {
+    title, verb: 'Replay', command: line,
+    about: () => [h('p', 'Each becomes a new message of its subject, for all consumers of that.'),
+      progress.replayed > 0 && h('p', { role: 'status' }, `Replayed so far: ${progress.replayed}. Cancel stops it.`)],
+    run() {
+      const dialog = document.querySelector('dialog');
+      progress.isOpen = () => dialog.open;
+      return replay(name, from, to, progress);
+    },
+    done: replayed => `Replayed ${plural(replayed, 'letter')}`,
+  }, label === 'Replay' ? 'small' : '');
+}
+
+function forAll({ name, dead_letters: dead, last_letter: last }) {
+  return dead > 0 && [
+    actionButton('Discard all', {
+      title: `Discard all dead letters of ${name}`, verb: 'Discard', danger: `${plural(dead, 'letter')} will be deleted for good.`,
+      command: words(['queue', 'purge', '--below', last + 1], `${name}-dead`),
+      run: () => post(path`/v1/flotilla/queues/${`${name}-dead`}/purge`, { seq: last + 1 }),
+      done: ({ purged }) => `Discarded ${plural(purged, 'letter')}`,
+    }),
+    replayButton('Replay all', `Replay all dead letters of ${name}`, name, [1, last], words(['queue', 'replay'], name)),
+  ];
+}
+
+function why(letter) {
+  const reason = header(letter, 'Reason');
+  const deliveries = Number(header(letter, 'Deliveries'));
+  return [badge('bad', Object.hasOwn(REASONS, reason) ? REASONS[reason] : 'not said'),
+    h('p.small', [header(letter, 'Detail'), deliveries > 0 && `after ${plural(deliveries, 'delivery', 'deliveries')}`].filter(Boolean).join(', '))];
+}
+
+export function letters(page, source, stream) {
+  const { name } = page;
+  if (stream && stream.dead_letters === undefined) {
+    return card(null, empty('No consumer keeps dead letters. One does with "dead_letter": "true" in its metadata.'));
+  }
+  return card({ title: 'Given up by consumers', actions: stream && forAll(stream) }, show(source, ({ messages: rows, next }) => [table(page, {
+    label: 'dead letters', rows, key: row => row.seq, empty: empty('No dead letters.', words(['queue', 'dead'], name)),
+    columns: [
+      { name: 'Letter', wide: true, cell: row => row.seq },
+      { name: 'Given up', wide: true, cell: row => [ago(row.time), h('p.small.muted', `by ${header(row, 'Consumer') ?? 'nobody'}`)] },
+      { name: 'Why', cell: why },
+      { name: 'Subject', wide: true, cell: row => h('span.name', header(row, 'Subject') ?? row.subject) },
+      { name: 'Data', cell: row => contents(`${name}-dead`, row) },
+      { name: 'Actions', unnamed: true, class: 'actions',
+        cell: ({ seq }) => replayButton('Replay', `Replay letter ${seq}`, name, [seq, seq], words(['queue', 'replay'], name, seq)) },
+    ],
+  }), pager(page, next)]));
+}

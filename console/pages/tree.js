@@ -1,0 +1,147 @@
+/* Tree: ZooKeeper's nodes. ?path= is the one that is shown, with its children. Changes name the version that the user has seen. */
+import { act, actionButton } from '../lib/action.js';
+import { get, Refusal, request, withQuery } from '../lib/api.js';
+import { h } from '../lib/dom.js';
+import { bytes, count, duration } from '../lib/format.js';
+import { ago, badge, card, empty, facts, heading, href, link, notice, show } from '../lib/parts.js';
+import { table } from '../lib/table.js';
+import { changedMeanwhile, curl, download, encode, fromBase64, pager, payload, toBase64, valueFields, valueOf } from './stores.js';
+
+const AT_A_TIME = 100;
+const PERMS = { r: 'read', w: 'write', c: 'create', d: 'delete', a: 'admin' };
+
+let user = null; /* { name, proof } for access lists; in memory alone */
+
+const urlOf = (path, more) => withQuery('/v1/flotilla/tree', { path, ...more });
+const pathHref = path => href('tree', '', { path: path === '/' ? '' : path });
+const below = (path, name) => `${path === '/' ? '' : path}/${name}`;
+const headers = () => (user ? { 'X-Flotilla-Digest': user.proof } : {});
+const kindBadge = kind => kind && kind !== 'persistent' && badge(kind === 'ephemeral' ? 'busy' : 'idle', kind);
+
+/* The command and the run of an action; url: a function of its values. */
+function change(method, url) {
+  const hasBody = method !== 'DELETE';
+  return {
+    command: values => curl(method, url(values), hasBody && values, user ? ' -H "X-Flotilla-Digest: $(printf %s "$USER_AND_PASSWORD" | base64 -w0)"' : ''),
+    run: values => request(method, url(values), { headers: headers(), body: hasBody ? valueOf(values) : undefined }),
+  };
+}
+
+function create(page, { path }) {
+  return actionButton('New child', {
+    title: `New child of ${path}`, verb: 'Create',
+    fields: [{ name: 'name', label: 'Name', required: true, help: 'A persistent node that anyone may read and change.' }, ...valueFields('Data')],
+    ...change('POST', ({ name }) => urlOf(below(path, name))),
+    after: (_, { name }) => page.go(pathHref(below(path, name))),
+  });
+}
+
+function edit(source) {
+  let seen = source.data;
+  const { path } = seen;
+  const { command, run } = change('PUT', () => urlOf(path, { version: seen.version }));
+  const newer = () => source.data?.path === path && source.data.data && source.data.mzxid !== seen.mzxid && source.data;
+  act({
+    title: `Edit ${path}`, verb: 'Save', fields: valueFields('Data', seen.data), command,
+    about: (_, now = newer()) => now && changedMeanwhile(now.data, () => { seen = now; }),
+    run(values) {
+      /* A node that was made anew may have the same version again. */
+      if (newer()) throw new Refusal(409, 'conflict', 'Nothing was written: the node was changed meanwhile.');
+      return run(values);
+    },
+    done: `Saved ${path}`,
+  });
+}
+
+function remove(page, { path, version, kind }) {
+  return actionButton('Delete', {
+    title: `Delete ${path}`,
+    danger: `The node and its data will be gone.${kind === 'ephemeral' ? ' Its client lives on, and may believe that it still holds a lock by it.' : ''}`,
+    ...change('DELETE', () => urlOf(path, { version })),
+    after: () => page.go(pathHref(path.slice(0, path.lastIndexOf('/')) || '/')),
+  });
+}
+
+function userButton() {
+  if (user) return h('button.quiet', { type: 'button', onclick: () => { user = null; } }, `Stop being ${user.name}`);
+  return actionButton('Use a password', {
+    title: 'Use a password of the scheme digest', verb: 'Use',
+    about: 'Access lists that name this user then hold for you. It is forgotten when the page is loaded again.',
+    fields: [{ name: 'name', label: 'User', required: true }, { name: 'password', label: 'Password', type: 'password' }],
+    run: ({ name, password }) => { user = { name, proof: toBase64(encode(`${name}:${password}`)) }; },
+    done: (_, { name }) => `Asking as ${name}`,
+  }, 'quiet');
+}
+
+function children(page, node) {
+  const search = h('input', {
+    type: 'search', placeholder: 'From this name on', 'aria-label': 'From this name on', value: page.query('from'),
+    oninput: event => page.setQuery({ from: event.target.value }),
+  });
+  return card(`Children (${count(node.child_count)})`, (node.child_count > 10 || page.query('from')) && h('.tools.flush', search), table(page, {
+    label: 'children', rows: node.children, key: row => row.name, size: AT_A_TIME, empty: empty(node.child_count > 0 ? 'None from there on.' : 'No children.'),
+    columns: [
+      { name: 'Name', cell: row => [h('a.name', { href: pathHref(below(node.path, row.name)) }, row.name), ' ', kindBadge(row.kind)] },
+      { name: 'Children', numeric: true, cell: row => count(row.child_count) },
+      { name: 'Size', numeric: true, cell: row => bytes(row.size) },
+      { name: 'Version', numeric: true, wide: true, cell: row => count(row.version) },
+      { name: 'Changed', numeric: true, wide: true, cell: row => ago(row.mtime_ms) },
+    ],
+  }), pager(page, node.next));
+}
+
+function stat(node) {
+  const owner = node.mirrored ? ['the cluster, for one of the ', link('services', 'services')] : ['session ', h('code', node.owner)];
+  return card('Stat', facts([
+    node.owner && ['Ephemeral owner', owner], node.ttl_ms && ['Time to live', duration(node.ttl_ms)], ['Size', bytes(node.size)],
+    ['Made', ago(node.ctime_ms)], ['Changed', ago(node.mtime_ms)],
+    ['Version', node.version], ['Version of children', node.cversion], ['Version of access list', node.aversion],
+    ...['czxid', 'mzxid', 'pzxid'].map(name => [name, h('code', node[name])]),
+  ]));
+}
+
+function access(page, { acl }) {
+  return card('Access list', !acl ? h('p.muted', 'It does not let you read it.') : table(page, {
+    label: 'access list', id: 'acl', rows: acl,
+    columns: [
+      { name: 'Who', cell: ({ scheme, id }) => h('code.name', `${scheme}:${id}`) },
+      { name: 'May', cell: ({ perms }) => [...perms].map(letter => PERMS[letter]).join(', ') || 'nothing' },
+    ],
+  }));
+}
+
+function contents(page, node) {
+  if (!node.children) return notice('idle', h('strong', 'Not allowed: '), "this node's access list does not let you read its data and children.");
+  const save = h('button.small', { type: 'button', onclick: () => download(node.data, node.path) }, 'Download');
+  return [
+    (node.size > 0 || node.child_count === 0) && card({ title: 'Data', actions: node.size > 0 && save }, payload(node.data)),
+    (node.child_count > 0 || page.query('from')) && children(page, node),
+    node.path === '/' && node.child_count <= 1 && card(null, empty('No client of ZooKeeper has made a node yet. To bring those of an ensemble:', ['zookeeper', 'import', '--help'])),
+  ];
+}
+
+export default function (page) {
+  const path = () => page.query('path') || '/';
+  const source = page.watch(() => ({ url: urlOf(path(), { from: page.query('from'), limit: AT_A_TIME, stale: true }), headers: headers() }), {
+    topics: ['tree'], keep: true,
+    read: (what, options) => get(what.url, { ...options, headers: what.headers }).then(node => ({ ...node, data: node.children && fromBase64(node.data ?? '') })),
+  });
+  return () => {
+    /* Old rows stay while a name is typed, but never those of another node. */
+    const here = source.data?.path === path() ? source : { error: source.error };
+    const node = here.data;
+    const parts = path().split('/').slice(1, -1);
+    const up = path() === '/' ? [] : [link('Tree', 'tree'), ...parts.map((part, i) => h('a', { href: pathHref(`/${parts.slice(0, i + 1).join('/')}`) }, part))];
+    return [
+      heading(path() === '/' ? 'Tree' : path(), {
+        up, badge: kindBadge(node?.kind),
+        actions: [userButton(), node && !node.mirrored && [
+          node.path !== '/' && node.child_count === 0 && remove(page, node),
+          node.kind !== 'ephemeral' && create(page, node),
+          node.data && h('button.primary', { type: 'button', onclick: () => edit(source) }, 'Edit'),
+        ]],
+      }),
+      show(here, () => [contents(page, node), h('.columns', stat(node), access(page, node))]),
+    ];
+  };
+}

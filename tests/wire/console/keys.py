@@ -1,0 +1,146 @@
+"""The page of keys: folders, editing by check-and-set, odd keys, and the history of what is shared."""
+
+import base64
+from urllib.parse import quote
+
+from console_rig import MARKUP
+from rig import check
+
+VIEWS = {"/ui/keys?prefix=depot/": "limits", "/ui/keys?key=depot/limits": "Modify index", "/ui/keys?prefix=tariffs/": "rate changed"}
+
+
+def put(world, key, value, query=""):
+    world.must("PUT", f"/v1/kv/{quote(key, safe='')}{query}", value)
+
+
+def held(world, key):
+    """Its value and flags; None: there is no such key."""
+    row = world.ask("GET", f"/v1/flotilla/keys/{quote(key, safe='')}").json()
+    return (base64.b64decode(row["value"]), int(row["flags"])) if "value" in row else None
+
+
+def seed(world):
+    put(world, "depot/limits", '{\n  "parcels": 500\n}')
+    put(world, f"depot/{MARKUP}", MARKUP)
+    for begin in (0, 60):
+        world.must("PUT", "/v1/txn", [{"KV": {"Verb": "set", "Key": f"depot/shelves/{n:03}", "Value": "eA=="}} for n in range(begin, begin + 60)])
+    world.shell("flotilla config share tariffs/")
+    for rate in ("4.90", "5.20"):
+        put(world, "tariffs/rate", rate)
+
+
+def folders_are_walked_by_keyboard_a_page_at_a_time(world, tab):
+    tab.open("/ui/keys?prefix=depot/")
+    tab.see_row("keys", MARKUP)
+    tab.tab_to("shelves/")
+    tab.press("Enter")
+    tab.until("a hundred", lambda: len(tab.rows("keys")) == 100)
+    tab.click("Next")
+    tab.until("the rest", lambda: [row[0] for row in tab.rows("keys")] == [str(n) for n in range(100, 120)])
+    tab.press("/")
+    tab.type("05")
+    tab.until("those that begin so", lambda: len(tab.rows("keys")) == 10)
+    session = world.must("PUT", "/v1/session/create", {"Name": "forklift", "NodeChecks": []}).json()["ID"]
+    put(world, "depot/shelves/055", "mine", f"?acquire={session}")
+    tab.see_row("keys", "055", "locked")
+    tab.click("055")
+    tab.see("mine", session, "forklift")
+
+
+def an_edit_keeps_what_is_typed_and_overwrites_nothing(world, tab):
+    flags = 2**64 - 1
+    put(world, "edited", "first", f"?flags={flags}")
+    tab.open("/ui/keys?key=edited")
+    tab.click("Edit")
+    tab.fill("Value", "mine")
+    put(world, "edited", "theirs", f"?flags={flags}")
+    tab.see("changed it meanwhile", "theirs", within="dialog")
+    tab.type(", still")
+    tab.click("Save")
+    tab.see("Nothing was written", "conflict", within="dialog")
+    check(held(world, "edited") == (b"theirs", flags), "it was overwritten")
+    tab.click("Write over this one")
+    tab.confirm()
+    tab.see("mine, still")
+    check(held(world, "edited") == (b"mine, still", flags), held(world, "edited"))
+    tab.click("Delete")
+    put(world, "edited", b"line\r\n")
+    tab.click("", within="dialog [type=submit]")
+    tab.see("Nothing was deleted", within="dialog")
+    tab.click("Cancel")
+    tab.see("line")
+    tab.click("Edit")
+    tab.confirm()
+    check(held(world, "edited") == (b"line\r\n", 0), "saving what was not touched has changed it")
+
+
+def odd_keys_are_each_their_own(world, tab):
+    odd = {b"a b": "a b", b"a%20b": "a%20b", b"a?b#c+": "a?b#c+", b"..": "..", b"\xff": "\\xff", b"\\xff": "\\\\xff"}
+    for name in odd:
+        put(world, b"odd//../" + name, quote(name))
+    tab.open("/ui/keys?prefix=odd/")
+    tab.click("/", within="table")
+    tab.click("../", within="table")
+    for number, (name, shown) in enumerate(odd.items()):
+        tab.click(shown, within="table")
+        tab.see(quote(name), within="pre")
+        tab.click("Delete")
+        if number % 2 == 0:
+            world.shell(tab.command())
+            check(held(world, b"odd//../" + name) is None, tab.command())
+        tab.confirm()
+        tab.until(f"{shown} alone is gone", lambda: "key=" not in tab.url() and len(tab.rows("keys")) == len(odd) - number - 1)
+    tab.open("/ui/keys?key=..")
+    tab.see("cannot name")
+
+
+def keys_are_made_and_a_folder_is_deleted_after_asking(world, tab):
+    put(world, "made/there", "old")
+    put(world, "made-other", "stays")
+    tab.open("/ui/keys?prefix=made/")
+    tab.click("New key")
+    tab.fill("Name", "there")
+    tab.fill("Value", "-it's new")
+    tab.click("Create")
+    tab.see("such a key already", within="dialog")
+    tab.fill("Name", "by hand")
+    world.shell(tab.command())
+    tab.fill("Name", "é/100%")
+    tab.confirm()
+    tab.see("made/é/100%", "-it's new")
+    check(held(world, "made/by hand") == held(world, "made/é/100%") == (b"-it's new", 0), "the command and the page differ")
+    tab.click("made", within=".crumbs")
+    tab.click("Delete folder")
+    tab.see("at any depth", within="dialog")
+    check(tab.focused() == "Cancel", tab.focused())
+    tab.confirm()
+    check((held(world, "made/there"), held(world, "made-other")) == (None, (b"stays", 0)), "not the folder alone")
+
+
+def shared_keys_have_a_history_and_go_back(world, tab):
+    for value in ("good", "bad"):
+        put(world, "tariffs/night/rate", value)
+    tab.open("/ui/keys?prefix=tariffs/night/")
+    version = tab.see_row("versions", "rate changed")[0]
+    tab.click(f"Version {version}")
+    tab.see_row("differences", "rate", "good\tbad")
+    tab.click(f"Roll back to before version {version}")
+    tab.see("1 key will change", "good", within="dialog")
+    tab.confirm()
+    tab.see_row("versions", "by rollback")
+    check(held(world, "tariffs/night/rate") == (b"good", 0), held(world, "tariffs/night/rate"))
+
+
+def a_reader_of_keys_is_told_why_it_cannot_write(world, tab):
+    tab.use_token(world.token('key_prefix "depot/" { policy = "read" }'))
+    tab.open("/ui/keys")
+    tab.until("its folder alone", lambda: [row[0] for row in tab.rows("keys")] == ["depot/"])
+    tab.open("/ui/keys?key=depot/limits")
+    tab.click("Edit")
+    tab.click("Save")
+    tab.see("Not allowed", "key:write", within="dialog")
+
+
+CASES = [folders_are_walked_by_keyboard_a_page_at_a_time, an_edit_keeps_what_is_typed_and_overwrites_nothing, odd_keys_are_each_their_own,
+         keys_are_made_and_a_folder_is_deleted_after_asking, shared_keys_have_a_history_and_go_back]
+WITH_TOKENS = [a_reader_of_keys_is_told_why_it_cannot_write]

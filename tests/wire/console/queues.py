@@ -1,0 +1,132 @@
+"""The page of queues: what waits, messages, dead letters, and their actions."""
+
+import base64
+
+import nats_rig
+from console_rig import MARKUP
+from rig import check, wait_until
+
+ODD = "<b&?#%"  # a stream's name has no > and no /
+VIEWS = {"/ui/queues": "PARCELS", "/ui/queues/PARCELS": "sorter", "/ui/queues/PARCELS?show=dead": "no such street"}
+
+
+def told(world, stream, condition):
+    return wait_until(f"{stream} is as it should be", lambda: (got := world.ask("GET", f"/v1/flotilla/queues/{stream}")).status == 200 and condition(got.json()), 60, 0.1)
+
+
+def store(world, stream, subject, data):
+    """By its id it is stored once, however often it has to be sent."""
+    world.must("POST", f"/v1/flotilla/queues/{stream}/messages?subject={subject}&id={hash((subject, data))}", data)
+
+
+def asked(world, suffix, config):
+    def attempt():
+        with nats_rig.Link(world.node.nats, timeout_s=10, auth_token=world.root_token or "") as link:
+            return "config" in link.api(suffix, config)
+    wait_until(suffix, attempt, 90, 0.2)
+
+
+def make(world, name, prefix=None):
+    asked(world, f"STREAM.CREATE.{name}", {"name": name, "subjects": [f"{prefix or name}.>"], "num_replicas": 3})
+
+
+def bury(world, stream, all_data):
+    """Each is given up with a reason; more than once delivered, if an answer is lost."""
+    make(world, stream)
+    config = {"durable_name": "sorter", "ack_policy": "explicit", "ack_wait": 3 * 10**9, "metadata": {"dead_letter": "true"}}
+    asked(world, f"CONSUMER.DURABLE.CREATE.{stream}.sorter", {"stream_name": stream, "config": config})
+    for data in all_data:
+        store(world, stream, f"{stream}.eu", data)
+
+    def give_up(seen):
+        with nats_rig.Link(world.node.nats, timeout_s=10) as link:
+            if seen.get("dead_letters") != len(all_data) and (message := link.request(f"$JS.API.CONSUMER.MSG.NEXT.{stream}.sorter", {"batch": 1, "no_wait": True})).reply:
+                link.request(message.reply, "+TERM no such street")
+        return seen.get("dead_letters") == len(all_data)
+    told(world, stream, give_up)
+
+
+def seed(world):
+    bury(world, "PARCELS", ['{"parcel": 17, "to": "Nowhere Lane 3"}', MARKUP])
+    for data in (bytes(range(256)), "long " * 100_000, '{"parcel": 18}'):
+        store(world, "PARCELS", "PARCELS.us", data)
+    make(world, ODD, "odd")
+
+
+def streams_show_what_waits_and_follow_it(world, tab):
+    tab.open("/ui/queues")
+    tab.see_row("streams", "PARCELS", "\t3\t0\t", "\t2")
+    tab.tab_to(ODD)
+    tab.press("Enter")
+    tab.see(ODD, "No consumers")
+    tab.tab_to("Messages")
+    tab.press("Enter")
+    tab.see("No messages")
+    tab.tab_to("Subject")
+    tab.type("half typed")
+    store(world, "%3Cb%26%3F%23%25", "odd.one", "arrives")
+    tab.see_row("messages", "odd.one", "arrives")
+    check(tab.js("document.activeElement.value") == "half typed", "what was typed is gone")
+    tab.open("/ui/queues/NONE")
+    tab.see("there is no stream NONE")
+
+
+def payloads_are_text_or_hex_and_bounded(world, tab):
+    tab.open("/ui/queues/PARCELS?show=messages")
+    for name in (MARKUP, "binary, 256 B", "long long"):
+        tab.click(name)
+    tab.see(MARKUP, "00 01 02", "The first 2 KiB of 488 KiB")
+    check(len(tab.text()) < 10_000, "all of a large one is shown")
+    tab.fill("Subject", "PARCELS.us")
+    tab.press("Enter")
+    tab.until("three of them", lambda: [row[0] for row in tab.rows("messages")] == ["3", "4", "5"])
+
+
+def a_message_is_published_and_a_purge_asks(world, tab):
+    make(world, "NOTES")
+    tab.open("/ui/queues/NOTES?show=messages")
+    tab.click("Publish")
+    tab.fill("Subject", "OTHER.x")
+    tab.press("Enter")
+    tab.see("does not take this subject", "bad_input", within="dialog")
+    tab.fill("Subject", "NOTES.x")
+    tab.fill("Data", "@it's\n-two")
+    line = tab.command()
+    tab.confirm()
+    world.shell(line)
+    stored = [base64.b64decode(one["data"]) for one in (world.must("GET", f"/v1/flotilla/queues/NOTES/messages?from={n}").json()["messages"][0] for n in (1, 2))]
+    check(stored == [b"@it's\n-two"] * 2, f"{line}: {stored}")
+    tab.see("Messages\n2", within=".stats")
+    tab.click("Purge")
+    tab.see("2 messages", "for good", within="dialog")
+    check(tab.focused() != "Purge", "a key that is still down would purge")
+    store(world, "NOTES", "NOTES.x", "came meanwhile")
+    tab.confirm()
+    tab.until("the later one stays", lambda: [row[0] for row in tab.rows("messages")] == ["3"])
+
+
+def dead_letters_say_why_and_go_back(world, tab):
+    bury(world, "RETURNS", ["one", "two", "three"])
+    tab.open("/ui/queues/RETURNS?show=dead")
+    tab.see_row("dead letters", "terminated", "no such street", "by sorter", "RETURNS.eu", "two")
+    tab.tab_to("Replay letter 2")
+    tab.press("Enter")
+    check(tab.command().startswith("flotilla queue replay RETURNS 2"), tab.command())
+    tab.press("Enter")
+    tab.until("it has left", lambda: [row[0] for row in tab.rows("dead letters")] == ["1", "3"])
+    tab.click("Replay all")
+    tab.confirm()
+    tab.see("No dead letters")
+    told(world, "RETURNS", lambda seen: seen["messages"] == 6)
+
+
+def a_token_sees_the_parts_that_it_may(world, tab):
+    tab.use_token(world.token('subject_prefix "$JS.API.STREAM.INFO." { policy = "write" }'))
+    tab.open("/ui/queues/PARCELS")
+    tab.see("CONSUMER.LIST.PARCELS", "Retention")
+    tab.click("Dead letters", within=".tabs")
+    tab.see("Not allowed", "MSG.GET.PARCELS-dead")
+
+
+CASES = [streams_show_what_waits_and_follow_it, payloads_are_text_or_hex_and_bounded, a_message_is_published_and_a_purge_asks, dead_letters_say_why_and_go_back]
+WITH_TOKENS = [a_token_sees_the_parts_that_it_may]
