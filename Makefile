@@ -18,7 +18,7 @@ PREFIX ?= /usr/local
 MESON_BUILD = build/build.ninja
 
 .PHONY: all run test test-shop bench bench-raft bench-zookeeper bench-queue bench-queue-memory bench-logs bench-fleet nats-stories witness-nats witness-logcli bench-registry bench-consul consul-stories bench-dns witness-dns witness-agent witness-login witness-logql witness-dubbo bench-failover bench-restart bench-restore bench-blocks bench-waiting bench-removals bench-groups witness sim sim-sanitized sim-mutants explore \
-	explore-mutants chaos chaos-gateway chaos-zookeeper chaos-registry chaos-queue chaos-logs chaos-fleet chaos-mutants bench-checks deb check-package install clean format pages gates check-fresh help
+	explore-mutants chaos chaos-gateway chaos-zookeeper chaos-registry chaos-queue chaos-logs chaos-fleet chaos-mutants bench-checks deb check-package install clean format pages pictures bench-console gates check-fresh help
 
 all: $(MESON_BUILD)
 	ninja -C build
@@ -30,6 +30,7 @@ help:
 	@echo 'make test-shop  examples/shop is broken in all its ways, also those that take too long for ./test'
 	@echo 'make gates      layers, style, format, lint, pages, purity'
 	@echo 'make pages      write the pages of log events and metrics, and the picture of the layers, anew, of their tables'
+	@echo 'make pictures   take the pictures of the console in docs/pictures anew, over the shop'
 	@echo 'make format     rewrite the C files as clang-format 14 does'
 	@echo 'make sim        the simulator, SEEDS=1000 of them'
 	@echo 'make sim-sanitized   the same with AddressSanitizer and UBSan'
@@ -70,6 +71,7 @@ help:
 	@echo 'make bench-waiting   what clients that wait for changes, and readers of large lists, cost the others'
 	@echo 'make bench-checks   what 10,000 HTTP checks every 10 s cost a node, beside a bare loop'
 	@echo 'make bench-removals   what a delete of a million keys, and other large removals, cost a client that writes'
+	@echo 'make bench-console   how soon each page of the console is on the screen, beside 10,000 services'
 	@echo 'make bench-groups    what 4000 data groups that nobody uses cost each node'
 	@echo 'make witness    programs made for Consul and ZooKeeper work here while the leader is killed (docs/programs.md); PROGRAMS="npm vault": these only'
 	@echo 'make deb        the Debian package of the last commit, into build/deb; ARCH=arm64: for that'
@@ -280,6 +282,10 @@ bench-removals: $(MESON_BUILD)
 	ninja -C build flotilla bench/load
 	python3 bench/removals.py build
 
+bench-console: $(MESON_BUILD)
+	ninja -C build flotilla
+	bench/console build/flotilla --services 10000
+
 bench-groups: $(MESON_BUILD)
 	ninja -C build flotilla
 	python3 bench/idle_groups.py build/flotilla
@@ -316,6 +322,11 @@ format:
 pages:
 	python3 tools/check_pages.py --write
 	python3 tools/check_layers.py --write
+
+pictures: $(MESON_BUILD)
+	tools/bootstrap --test --pictures
+	ninja -C build flotilla
+	/usr/bin/python3 tools/pictures.py build/flotilla docs/pictures
 
 check-fresh:
 	tools/check-fresh

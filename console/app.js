@@ -121,6 +121,16 @@ function silence() {
       [i > 0 && ', ', h('a', { href: consoleAt(member) }, `${member.name} (${new URL(consoleAt(member)).host})`)]), '.']);
 }
 
+/* A fault of one page must not take the navigation with it. */
+function pageView() {
+  try {
+    return current.view?.();
+  } catch (error) {
+    reportError(error);
+    return notice('bad', `This page cannot show what the node has answered: ${error.message}`);
+  }
+}
+
 function view() {
   tend();
   return [
@@ -129,7 +139,7 @@ function view() {
     h('main', { id: 'main', tabindex: -1 },
       status.error?.status === 0 && silence(),
       caller.notice(),
-      h('.page', { key: `${current.id}/${current.name}`, 'data-page': current.view && current.id }, current.view?.())),
+      h('.page', { key: `${current.id}/${current.name}`, 'data-page': current.view && current.id }, pageView())),
     actionLayer(),
   ];
 }

@@ -113,6 +113,11 @@ static void out_queue_row(struct json_out *out, const struct js_stream *stream,
         json_out_field_u64(out, "dead_letters", states[1].messages);
         json_out_field_u64(out, "last_letter", states[1].last);
     }
+    if (states[1].is_known && states[1].messages > 0) {
+        char first[25];
+        text_utc(states[1].first_ns / CLK_MS(1), first);
+        json_out_field_str(out, "first_letter_time", first);
+    }
     if (consumers != NULL) {
         out_consumers_summed(out, consumers);
     }

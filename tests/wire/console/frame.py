@@ -88,6 +88,34 @@ def of_ten_thousand_rows_few_are_drawn(world, tab):
     check(drawn == [[50, "s0"], [50, "s9949"], [11, "s999"], [50, "s9950"]], drawn)
 
 
+def a_tab_holds_one_long_poll_and_asks_nothing_while_hidden(world, tab):
+    def polls():
+        return tab.js("[...globalThis.asked].filter(url => url.includes('/feed?'))")
+
+    def hide(is_hidden):
+        tab.js(f"Object.defineProperty(document, 'hidden', {{ value: {json.dumps(is_hidden)}, configurable: true }});"
+               "document.dispatchEvent(new Event('visibilitychange'))")
+
+    tab.open("/ui/nothing")
+    tab.js("""globalThis.asked = [];
+      const send = fetch;
+      globalThis.fetch = (url, options) => {
+        asked.push(url);
+        globalThis.isHeard ||= document.hidden;
+        return send(url, options).finally(() => asked.splice(asked.indexOf(url), 1));
+      }""")
+    visit(tab, "/ui/cluster?show=settings", "groups.patience_ms")
+    tab.until("one poll for all topics", lambda: len(held := polls()) == 1 and "cluster%2Cfleet" in held[0])
+    hide(True)
+    tab.until("nothing is under way", lambda: tab.js("asked.length") == 0)
+    world.must("PUT", "/v1/flotilla/settings/groups.patience_ms", {"value": 765432})
+    tab.js("import('/ui/lib/feed.js').then(feed => feed.reloadAll())")
+    hide(False)
+    tab.see("765432")
+    check(not tab.js("isHeard"), "a hidden tab has asked")
+    world.must("DELETE", "/v1/flotilla/settings/groups.patience_ms")
+
+
 def visit(tab, path, text):
     """As by a link, which costs less than a new document."""
     tab.js(f"history.pushState(null, '', {json.dumps(path)}); dispatchEvent(new PopStateEvent('popstate'))")
@@ -189,7 +217,8 @@ def a_token_signs_in_is_revoked_and_signs_out(world, tab):
 
 CASES = [files_are_served_as_written_and_within_the_budget, paths_that_are_no_page_are_refused, a_link_from_another_site_opens_it,
          the_browser_refuses_to_make_markup_of_text, updates_keep_focus_selection_and_typed_text, a_shell_reads_shown_words_as_they_were,
-         of_ten_thousand_rows_few_are_drawn, every_page_fits_a_phone_and_is_reached_by_keyboard,
+         of_ten_thousand_rows_few_are_drawn, a_tab_holds_one_long_poll_and_asks_nothing_while_hidden,
+         every_page_fits_a_phone_and_is_reached_by_keyboard,
          every_page_has_names_and_contrast_in_light_and_dark, nobody_is_asked_to_sign_in_while_there_are_no_tokens]
 HARMFUL = [every_page_goes_on_while_the_leader_is_killed, when_its_node_dies_it_says_so_offers_the_others_and_recovers]
 WITH_TOKENS = [a_token_signs_in_is_revoked_and_signs_out]

@@ -1,0 +1,104 @@
+/* The overview: what is broken, since when, and what has changed. It needs no leader, and never calls a part well that
+ * it could not read. */
+import { get } from '../lib/api.js';
+import { h } from '../lib/dom.js';
+import { count, millis, number, plural } from '../lib/format.js';
+import { healthOf, watchStatuses } from '../lib/nodes.js';
+import { ago, badge, card, command, empty, heading, href, show, stat } from '../lib/parts.js';
+import { table } from '../lib/table.js';
+import { CHANGE_COLUMNS, changesOf } from './overview_changes.js';
+import { ofBreakers, ofCluster, ofFleet, ofQueues, ofRules, ofServices } from './overview_troubles.js';
+
+const HOURS = { 1: 'Last hour', 24: 'Last day', 168: 'Last week' };
+const RULES_LOOKERS = 3; /* so many nodes, those with the lowest ids, look at the rules */
+
+const TROUBLE_COLUMNS = [
+  { name: 'Part', cell: ({ tone, kind }) => badge(tone, [h('span.unseen', tone === 'bad' ? 'Broken: ' : 'Warning: '), kind]) },
+  { name: 'What', class: 'rest', cell: ({ what, why, to }) => [h('a', { href: to }, h('strong', what)), why && h('p.muted.small', why)] },
+  { name: 'For', numeric: true, cell: ({ since }) => ago(since, '') },
+];
+
+async function readStreams(url, options) {
+  const streams = [];
+  for (let from = ''; from !== undefined;) {
+    const answer = await get(url, { ...options, query: { from, limit: 1000 } });
+    streams.push(...answer.streams);
+    from = answer.next;
+  }
+  return { streams };
+}
+
+function rulesUrl(status) {
+  const lookers = status?.members.filter(member => member.state !== 'left' && member.connected !== false)
+    .map(member => member.id).sort((a, b) => a - b).slice(0, RULES_LOOKERS);
+  return lookers && `${lookers.includes(status.node.id) ? '' : `/v1/flotilla/nodes/${lookers[0]}`}/v1/flotilla/rules`;
+}
+
+function numbers(status, { services, fleet, queues }, top) {
+  const members = status.data?.members.filter(member => member.state !== 'left');
+  const alive = members?.filter(member => healthOf(member, status).tone === 'ok').length;
+  const leader = status.data?.leader;
+  const totals = services.data?.totals;
+  const deployed = fleet.data?.services;
+  const streams = queues.data?.streams;
+  const sum = field => streams.reduce((total, stream) => total + (stream[field] ?? 0), 0);
+  /* The first of the notes whose number is not 0. */
+  const noted = (...notes) => notes.filter(([n]) => n > 0).map(([n, tone, word]) => ({ tone, note: `${number(n)} ${word}` }))[0];
+  return h('.stats',
+    stat('Nodes', members ? `${alive} of ${members.length}` : '–', { href: href('cluster'),
+      ...(members && (leader ? { note: `${leader.name} leads`, tone: alive < members.length ? 'warn' : 'ok' } : { note: 'no leader', tone: 'bad' })) }),
+    stat('Services', count(totals?.services), { href: href('services'),
+      ...(totals && noted([totals.failing, 'bad', 'failing'], [totals.degraded, 'warn', 'degraded'], [totals.passing, 'ok', 'passing'])) }),
+    stat('Requests a second', number(top.data?.requests_per_s), { href: href('gateway'),
+      ...(noted([top.data?.errors_per_s, 'bad', 'failing']) ?? { note: status.data && `through ${status.data.node.name}` }) }),
+    stat('Deployed', count(deployed?.length), { href: href('releases'),
+      ...(deployed && noted([deployed.filter(one => one.problem).length, 'warn', 'with a problem'],
+        [deployed.filter(one => one.candidate).length, 'busy', 'rolling out'], [deployed.filter(one => one.state === 'running').length, 'ok', 'running'])) }),
+    stat('Messages waiting', count(streams && sum('waiting')), { href: href('queues'),
+      ...(streams && (noted([sum('dead_letters'), 'warn', 'dead']) ?? { note: `in ${plural(streams.length, 'stream')}` })) }));
+}
+
+/* parts: [name, source, troubles of its data and time] */
+function attention(page, parts) {
+  const troubles = parts.flatMap(([, source, of]) => (source.data ? of(source.data, source.time) : [])).filter(Boolean)
+    .sort((a, b) => (b.tone === 'bad') - (a.tone === 'bad') || (b.kind === 'Cluster') - (a.kind === 'Cluster')
+      || Math.round(((millis(b.since) || 0) - (millis(a.since) || 0)) / 2000));
+  const unread = parts.filter(([, source]) => source.error || !source.data);
+  const isEmpty = parts.find(([name]) => name === 'Services')[1].data?.totals.services === 0;
+  const well = h('.empty', badge('ok', 'Nothing is broken'), h('p', 'Nodes, disks, services, breakers, releases, queues and rules are well.'),
+    isEmpty && [h('p', 'There is no service yet. Deploy one:'), command(['deploy'])]);
+  const failed = Map.groupBy(unread.filter(([, source]) => source.error), ([, { error }]) => (error.status === 403 ? 'this token may not read them' : error.message));
+  return card({ title: 'Needs attention', actions: troubles.length > 0 && h('span.muted', count(troubles.length)) },
+    table(page, { id: 'broken', label: 'troubles', rows: troubles, key: one => one.to + one.what.replace(/[\d,.]+/g, ''), columns: TROUBLE_COLUMNS, size: 15,
+      empty: unread.length === 0 ? well : empty(failed.size > 0 ? 'Nothing is broken in what could be read.' : 'Loading…') }),
+    [...failed].map(([why, some]) => h('p.small', { key: why }, badge('idle', 'Not known'), ` ${some.map(([name]) => name).join(', ')}: ${why}`)));
+}
+
+export default function (page) {
+  const hours = () => (Object.hasOwn(HOURS, page.query('hours')) ? page.query('hours') : '1');
+  const statusOf = watchStatuses(page, 3000);
+  const services = page.watch('/v1/flotilla/summary?state=failing,degraded', { topics: ['services'] });
+  const breakers = page.watch('/v1/flotilla/breakers', { topics: ['breakers'] });
+  const fleet = page.watch('/v1/fleet/services?stale', { topics: ['fleet'] });
+  const queues = page.watch('/v1/flotilla/queues', { topics: ['queues'], every: 3000, read: readStreams });
+  const rules = page.watch(() => rulesUrl(page.status.data), { topics: ['rules'], every: 10_000, keep: true });
+  const top = page.watch('/v1/flotilla/top?brief', { every: 1000 });
+  const changes = page.watch(() => `/v1/flotilla/changes?since=${hours()}h`, { topics: ['changes'], keep: true });
+  const parts = [
+    ['Nodes', page.status, () => ofCluster(page.status, statusOf)], ['Services', services, ofServices], ['Breakers', breakers, ofBreakers],
+    ['Releases', fleet, ofFleet], ['Queues', queues, ofQueues], ['Rules', rules, ofRules],
+  ];
+  const range = () => h('select', { 'aria-label': 'How far back', value: hours(), onchange: event => page.setQuery({ hours: event.target.value }) },
+    Object.entries(HOURS).map(([value, label]) => h('option', { value }, label)));
+  return () => [
+    heading('Overview'),
+    numbers(page.status, { services, fleet, queues }, top),
+    h('.columns',
+      attention(page, parts),
+      card({ title: 'Latest changes', actions: range() }, show(changes, data => table(page, {
+        label: 'changes', rows: changesOf(data.changes, fleet.data?.services ?? [], hours() * 3_600_000), columns: CHANGE_COLUMNS, size: 12,
+        key: one => `${one.time} ${one.subject} ${one.words}`, filter: one => `${one.subject} ${one.words} ${one.details}`,
+        empty: empty('Nothing has changed in that time.'),
+      })))),
+  ];
+}

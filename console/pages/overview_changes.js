@@ -1,0 +1,78 @@
+/* What has changed, the newest first: the node's change log (docs/events.md), and where releases and counts stand. */
+import { h } from '../lib/dom.js';
+import { clock, millis } from '../lib/format.js';
+import { href } from '../lib/parts.js';
+
+/* event: [tone, what happened to its subject] */
+const EVENTS = {
+  service_down: ['bad', 'has no usable instance'],
+  service_up: ['ok', 'is up'],
+  instance_came: ['idle', 'got an instance'],
+  instance_gone: ['idle', 'lost an instance'],
+  instance_kept: ['warn', 'keeps an instance whose lease has ended'],
+  instance_critical: ['bad', 'has a failing instance'],
+  instance_well: ['ok', 'has an instance back'],
+  instance_changed: ['idle', 'has a changed instance'],
+  override_set: ['warn', 'had an instance taken out of service'],
+  override_ended: ['ok', 'had an instance put back into service'],
+  instance_held: ['warn', 'has a flapping instance held back'],
+  instance_released: ['ok', 'has an instance no longer held back'],
+  instance_ejected: ['warn', 'had an instance ejected'],
+  ejection_ended: ['ok', 'has an instance no longer ejected'],
+  mode_changed: ['busy', 'has another mode'],
+  member_joined: ['busy', 'joined'],
+  member_left: ['busy', 'left'],
+  member_unseen: ['bad', 'is unseen'],
+  member_back: ['ok', 'is back'],
+  member_restarted: ['warn', 'restarted'],
+  node_started: ['idle', 'started'],
+  leader_elected: ['busy', 'leads'],
+  setting_changed: ['busy', 'was set'],
+  routes_changed: ['busy', 'has a new configuration'],
+};
+const UNSAID = ['n', 'id', 'time', 'event', 'protocol', 'address', 'port'];
+const SPEAKS = ['reason', 'how', 'status', 'mode', 'note']; /* without its name */
+const PHASE_TONES = { stable: 'ok', failed: 'bad', rolled_back: 'bad' };
+
+function subjectOf({ service, setting, member, event }) {
+  if (service !== undefined) return [service, href('services', service)];
+  if (setting !== undefined) return [setting, href('cluster', '', { show: 'settings', q: setting })];
+  return event === 'routes_changed' ? ['The gateway', href('gateway', '', { tab: 'versions' })] : [member ?? 'The cluster', href('cluster')];
+}
+
+const wordsOf = ([name, value]) => (SPEAKS.includes(name) ? value : `${name === 'who' ? 'by' : name} ${value}`);
+
+function ofLog(change) {
+  const [tone, words] = EVENTS[change.event] ?? ['idle', change.event];
+  const [subject, to] = subjectOf(change);
+  const details = Object.entries(change).filter(([name, value]) => !UNSAID.includes(name) && value && value !== subject);
+  return { time: millis(change.time), tone, subject, to, words, details: details.map(wordsOf).join(' · ') };
+}
+
+function ofDeployed({ name, release, count, count_since: scaled, count_reason: reason }) {
+  const about = { subject: name, to: href('releases', name) };
+  return [
+    release && { ...about, time: millis(release.since), tone: PHASE_TONES[release.phase] ?? 'busy',
+      words: `release ${release.number}: ${release.phase.replace('_', ' ')}`,
+      details: [release.reason, release.who && `deployed by ${release.who}`].filter(Boolean).join(' · ') },
+    reason && { ...about, time: millis(scaled), tone: 'busy', words: `was scaled to ${count}`, details: reason },
+  ].filter(Boolean);
+}
+
+/* A run of the same thing is one row, with `more`: a hundred instances that come must not hide what came before. */
+export function changesOf(changes, deployed, sinceMs) {
+  const all = [...changes.map(ofLog), ...deployed.flatMap(ofDeployed).filter(one => one.time > Date.now() - sinceMs)];
+  const rows = [];
+  for (const one of all.reverse().sort((a, b) => b.time - a.time)) {
+    const last = rows.at(-1);
+    if (last?.subject === one.subject && last.words === one.words && one.details.startsWith('instance ')) last.more += 1;
+    else rows.push({ ...one, more: 0 });
+  }
+  return rows;
+}
+
+export const CHANGE_COLUMNS = [
+  { name: 'Time', class: 'when', cell: ({ time }) => h('time', clock(time)) },
+  { name: 'Change', cell: ({ tone, subject, to, words, details, more }) => h(`.marked.${tone}`,
+    h('div', h('a', { href: to }, subject), ` ${words}`, more > 0 && ` (${more + 1} times)`, details && h('p.muted.small', details))) },
+];

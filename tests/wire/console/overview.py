@@ -1,0 +1,104 @@
+"""The overview."""
+
+import json
+import re
+
+import nats_rig
+from console_rig import MARKUP
+from rig import check, wait_until
+
+VIEWS = {"/ui/": "Requests a second"}
+FAILING = f"overview {MARKUP}\u202e"
+SHOWN = f"overview {MARKUP}\\u202e"
+
+
+def register(world, status):
+    world.must("PUT", "/v1/agent/service/register", {"ID": "overview-1", "Name": FAILING, "Port": 1, "Check": {"TTL": "1h", "Status": status}})
+
+
+def trouble(tab, *texts):
+    """Its row, on whichever page of the list it is."""
+    def look():
+        found = next((row for row in tab.rows("troubles") if all(text in "\t".join(row) for text in texts)), None)
+        if not found and tab.text(".card:first-child .pager"):
+            is_last = tab.js("document.querySelector('.card:first-child .pager button:last-child').ariaDisabled") == "true"
+            tab.open("/ui/") if is_last else tab.click("Next", within=".card:first-child")
+        return found
+
+    return tab.until(f"the trouble {texts}", look)
+
+
+def has_age(row):
+    check(re.fullmatch(r"[\d.]+ (s|min)", row[-1]), f"since when is not said: {row}")
+
+
+def a_service_that_fails_is_told_live_with_what_changed(world, tab):
+    register(world, "passing")
+    tab.open("/ui")
+    tab.see("3 of 3", " leads")
+    tab.fill("Filter changes", "overview")
+    tab.see_row("changes", SHOWN, "got an instance")
+    world.must("PUT", "/v1/agent/check/fail/service:overview-1?note=no+database")
+    tab.see_row("changes", SHOWN, "has a failing instance", "no database")
+    check(tab.focused() == "Filter changes" and tab.js("document.activeElement.value") == "overview", "what was typed is gone")
+    has_age(trouble(tab, f"{SHOWN} is failing"))
+    tab.tab_to(f"{SHOWN} is failing")
+    tab.press("Enter")
+    tab.see(SHOWN, within="h1")
+    world.must("PUT", "/v1/agent/service/deregister/overview-1")
+    tab.js("history.back()")
+    tab.see("Needs attention")
+    tab.see_no("overview <", within="[aria-label=troubles]")
+
+
+def breakers_releases_dead_letters_and_rules_are_told(world, tab):
+    order = {"service": "overview-shut", "order": "open"}
+    world.must("PUT", "/v1/flotilla/breakers", order)
+    world.must("PUT", "/v1/flotilla/rules/overview-rule", {"query": "vector(1)", "every": "1s"})
+    world.deploy("overview-broken", test={"gate": "false"})
+    nats_rig.wait_serving([world.node.nats])
+    with nats_rig.Link(world.node.nats) as link:
+        wait_until("a stream", lambda: "error" not in link.api("STREAM.CREATE.OVERVIEW", json.dumps({"name": "OVERVIEW"}).encode()))
+        dead = {"name": "OVERVIEW-dead", "subjects": ["overview.dead"]}
+        wait_until("one for its dead", lambda: "error" not in link.api("STREAM.CREATE.OVERVIEW-dead", json.dumps(dead).encode()))
+    world.shell("flotilla queue publish overview.dead letter")
+    tab.open("/ui/")
+    trouble(tab, "The breaker of overview-shut is open", "Somebody has opened it")
+    for text in ("overview-rule fires", "Release 1 of overview-broken has failed", "OVERVIEW has 1 dead letter"):
+        has_age(trouble(tab, text))
+    tab.fill("Filter changes", "overview-broken")
+    tab.see_row("changes", "release 1: failed")
+    world.must("PUT", "/v1/flotilla/breakers", {**order, "order": "auto"})
+    world.must("DELETE", "/v1/flotilla/rules/overview-rule")
+    world.remove("overview-broken")
+
+
+def without_a_majority_it_tells_who_is_missing(world, tab):
+    register(world, "critical")
+    wait_until("its node has it", lambda: "overview" in world.ask("GET", "/v1/flotilla/summary?state=failing").text())
+    others = [node for node in world.nodes if node is not world.node]
+    try:
+        for node in others:
+            node.kill()
+        tab.open("/ui/")
+        tab.see("no leader", "1 of 3")
+        for text in ("There is no leader", *(f"n{node.number} is unreachable" for node in others), f"{SHOWN} is failing"):
+            has_age(trouble(tab, text))
+        tab.see_row("changes")
+    finally:
+        world.heal()
+    tab.see("3 of 3", " leads")
+    world.must("PUT", "/v1/agent/service/deregister/overview-1")
+
+
+def what_a_token_may_not_read_is_not_called_well(world, tab):
+    tab.use_token(world.token('operator = "read"'))
+    tab.open("/ui/")
+    tab.see("Breakers, Releases, Queues, Rules: this token may not read them")
+    tab.see_row("changes")
+    check("are well" not in tab.text(), tab.text())
+
+
+CASES = [a_service_that_fails_is_told_live_with_what_changed, breakers_releases_dead_letters_and_rules_are_told]
+HARMFUL = [without_a_majority_it_tells_who_is_missing]
+WITH_TOKENS = [what_a_token_may_not_read_is_not_called_well]

@@ -1,0 +1,79 @@
+#!/usr/bin/env python3
+"""Takes the console's pictures for the documentation: examples/shop is started and broken, and a real browser looks at it.
+
+usage: pictures.py PROGRAM FOLDER
+"""
+
+import contextlib
+import os
+import pathlib
+import shutil
+import signal
+import subprocess
+import sys
+import tempfile
+import time
+import urllib.parse
+
+ROOT = pathlib.Path(__file__).resolve().parent.parent
+sys.path.insert(0, str(ROOT / "tests/lib"))
+import rig  # noqa: E402
+from browser import Browser  # noqa: E402
+
+REVENUE = 'sum(sum_over_time({service_name="till"} |= "order paid" | logfmt | unwrap euros [10s]))'
+# name, path, a text that it has when it is worth a picture, seconds for its live plots to fill
+PICTURES = [
+    ("overview", "/ui/", "shop-unbilled fires", 0),
+    ("overview-dark", "/ui/", "shop-unbilled fires", 0),
+    ("services", "/ui/services", "storefront", 0),
+    ("gateway", "/ui/gateway", "checkout", 20),
+    ("releases", "/ui/releases/checkout", "rolled", 0),
+    ("queues", "/ui/queues/ORDERS?show=dead", "shells", 0),
+    ("logs", f"/ui/logs?since=5m&query={urllib.parse.quote(REVENUE)}", "till", 0),
+]
+
+
+@contextlib.contextmanager
+def shop(program, *words, until):
+    """A command of the shop that goes on, from when it has printed a text."""
+    with tempfile.TemporaryFile("w+") as output:
+        process = subprocess.Popen([sys.executable, ROOT / "examples/shop/shop", *words], env={**os.environ, "FLOTILLA": str(program)},
+                                   stdin=subprocess.DEVNULL, stdout=output, stderr=output,
+                                   preexec_fn=lambda: rig.LIBC.prctl(1, signal.SIGTERM, 0, 0, 0))  # PR_SET_PDEATHSIG
+
+        def said():
+            return os.pread(output.fileno(), 1 << 20, 0).decode(errors="replace")
+
+        try:
+            rig.wait_until(f"shop {words}", lambda: process.poll() is not None or until in said(), 300, 0.2)
+            rig.check(until in said(), said())
+            yield
+        finally:
+            process.terminate()
+            process.wait()
+
+
+def main():
+    program, folder = (pathlib.Path(word).resolve() for word in sys.argv[1:])
+    folder.mkdir(parents=True, exist_ok=True)
+    base = rig.own_ports().first
+    address = f"127.0.0.1:{base + 500}"
+    with contextlib.ExitStack() as stack:
+        stack.enter_context(shop(program, "start", "--port-base", str(base), until="Ctrl-C"))
+        for way, until in (("bad-release", "The books agree"), ("poison", "rules ls"), ("failing", "flotilla breakers")):
+            stack.enter_context(shop(program, "break", way, "--hold", "600", "--addr", address, until=until))
+        tab = stack.enter_context(Browser(f"http://{address}"))
+        for name, path, text, seconds in PICTURES:
+            tab.screen(1280, 760, dark=name.endswith("-dark"))
+            tab.open(path)
+            tab.see(text, within="[data-page]")
+            tab.see_no("Loading")
+            time.sleep(1 + seconds)
+            tab.picture(picture := folder / f"{name}.png")
+            if shutil.which("pngquant"):
+                subprocess.run(["pngquant", "--force", "--nofs", "--strip", "--output", picture, picture], check=True)
+            print(f"{picture}: {picture.stat().st_size // 1000} KB")
+
+
+if __name__ == "__main__":
+    main()
