@@ -22,7 +22,7 @@ from rig import check, wait_until  # noqa: E402
 
 ROOT = pathlib.Path(__file__).resolve().parent.parent.parent
 USER = 61234
-SETTINGS = "# Mine.\ndata: /var/lib/flotilla  # here\nedges: 1\n"
+SETTINGS = "# Mine.\ndata: /var/lib/flotilla  # here\nedges: 1\nscrape-every: 2s\n"
 JOIN = "flotilla join 10.0.0.1 --secret-file /var/lib/secret"
 # CUT=VERB: whoever asks for that is killed when it is done.
 SYSTEMCTL = """#!/bin/sh
@@ -107,7 +107,7 @@ def follow(heading):
     """Runs them on the first machine. Its ssh leaves a command and its input in a folder, and the test brings the answer."""
     first = world[0]
     ask, answer = first.lib / "ask", first.lib / "answer"
-    ssh = ('ssh() { { echo "${1#root@}"; shift; echo "$*"; cat; } > /var/lib/asking; mv /var/lib/asking /var/lib/ask; cat /var/lib/answer; }\n')
+    ssh = 'ssh() { { echo "${1#root@}"; shift; echo "$*"; cat; } > /var/lib/asking; mv /var/lib/asking /var/lib/ask; grep . /var/lib/answer; }\n'
     if not answer.exists():
         os.mkfifo(answer)
     with concurrent.futures.ThreadPoolExecutor(1) as pool:
@@ -115,9 +115,9 @@ def follow(heading):
         while wait_until("it asks, or ends", lambda: ask.exists() or script.done(), 200, 0.05) and ask.exists():
             address, line, given = ask.read_text().split("\n", 2)
             ask.unlink()
-            said = "failed"
+            said = ""  # with which ssh fails
             try:
-                said = next(one for one in world if one.address == address).sh(line, given=given)
+                said = next(one for one in world if one.address == address).sh(line, given=given) + "done\n"
             finally:
                 answer.write_text(said)
         return script.result()
@@ -143,11 +143,11 @@ def the_first_node_invites_and_keeps_its_data_and_services():
     first.sh("ip addr del 10.0.9.1/24 dev eth0")
     first.refuses(f"setpriv --reuid {USER + 1} flotilla invite", "as root")
     said = follow("1.")
-    check("flotilla join 10.0.0.1:8300 --secret-file - < /etc/flotilla/secret" in said, said)
+    check("flotilla join 10.0.0.1 --secret-file - < /etc/flotilla/secret" in said, said)
     check(first.settings.read_text().startswith(SETTINGS), "the settings are still its writer's")
     check(first.sh("flotilla kv get old") == "1", "the data is there")
     wait_until("so is the service", lambda: first.ask("GET", "/hello", port=8080).body == b"hi", 60, 0.2)
-    first.refuses("flotilla invite", "flotilla join 10.0.0.1:8300", 0)
+    first.refuses("flotilla invite", "flotilla join 10.0.0.1 ", 0)
 
 
 def what_does_not_fit_changes_nothing():
@@ -167,6 +167,7 @@ def what_does_not_fit_changes_nothing():
 def the_page_leads_to_three_machines_with_tokens_and_tls():
     first, second = world[:2]
     (second.data / "notes").write_text("not the node's")
+    second.sh("flotilla zk ls / && flotilla snapshot save looked.snap && systemctl reload flotilla")
     said = follow("2.")
     check("2 nodes bear no failure" in said and "This machine is the member n3" in said, said)
     check(not list(second.data.glob("aside*")) and (second.data / "notes").exists(), "an unused node is gone, and nothing else")
@@ -187,8 +188,11 @@ def a_used_node_is_kept_and_a_join_that_was_cut_short_goes_on():
     last.sh("""curl -fsS -H 'Content-Type: application/json' -d "{\\"streams\\": [{\\"stream\\": {\\"app\\": \\"a\\"},"""
             """ \\"values\\": [[\\"$(date +%s%N)\\", \\"mine\\"]]}]}" http://127.0.0.1:3100/loki/api/v1/push""")
     last.refuses(JOIN, "has log lines")
+    last.sh("flotilla kv put mine 2 && flotilla snapshot save mine.snap && mkdir restored && echo 'data: restored' > restored.yaml && "
+            "flotilla snapshot restore mine.snap --data restored --id 1")
+    last.refuses(f"{JOIN} --config restored.yaml --peer-listen 10.0.0.4:8301", "has data")
     shutil.copytree(world[0].lib / "home/hello", last.lib / "home/hello")
-    last.sh("flotilla kv put mine 2 && cd hello && flotilla deploy --no-watch")
+    last.sh("cd hello && flotilla deploy --no-watch")
     last.refuses(JOIN, "has keys, and one that joins begins empty.\nWith --move-aside")
     last.sh(f"CUT=stop {JOIN} --move-aside", None)
     had = set(os.listdir(last.data)) - {"lock", "flotilla.pid"}
@@ -212,8 +216,9 @@ def the_doctor_works_without_root_and_without_a_server():
     squatter = last.spawn("python3", "-m", "http.server", "--bind", "127.0.0.1", "8500")
     story.callback(lambda: (squatter.kill(), squatter.wait()))
     wait_until("it listens", lambda: last.ask("GET", "/").status == 200)
-    found = last.doctor(flags="--backups /var/lib/bin")
-    check(found["server_down"] == found["port_taken"] == "fail" and {"peers_reached", "clocks_agree", "backup_fresh"} <= set(found), found)
+    last.sh("mkdir saved && echo 1 > saved/new.snap.part && echo 1 > saved/old.snap && touch -d '3 days ago' saved/old.snap")
+    found = last.doctor(flags="--backups saved")
+    check(found["server_down"] == found["port_taken"] == "fail" and {"peers_reached", "clocks_agree", "backup_old"} <= set(found), found)
     said = last.sh(f"chmod 644 /etc/flotilla/secret\n{commands_of('5.')}", 1)
     check("-> chmod 600 /etc/flotilla/secret" in said, said)
 

@@ -173,8 +173,11 @@ void doctor_measure_backups(const char *path, struct doctor_backups *backups)
     (void)snprintf(backups->path, sizeof(backups->path), "%s", path);
     for (const struct dirent *entry; dir != NULL && (entry = readdir(dir)) != NULL;) {
         struct stat file;
-        if (entry->d_name[0] == '.' || fstatat(dirfd(dir), entry->d_name, &file, 0) != 0 ||
-            !S_ISREG(file.st_mode) || file.st_size == 0) {
+        const char *ending = strrchr(entry->d_name, '.');
+        bool is_unfinished = ending != NULL && strcmp(ending, ".part") == 0;
+        if (entry->d_name[0] == '.' || is_unfinished ||
+            fstatat(dirfd(dir), entry->d_name, &file, 0) != 0 || !S_ISREG(file.st_mode) ||
+            file.st_size == 0) {
             continue;
         }
         uint64_t age_s = now_s > (uint64_t)file.st_mtime ? now_s - (uint64_t)file.st_mtime : 0;

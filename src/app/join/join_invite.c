@@ -136,6 +136,22 @@ static int open_node(struct join_work *work)
     return code;
 }
 
+static void print_invitation(const struct join_work *work)
+{
+    char ip[NET_IP_TEXT_MAX];
+    const char *path = work->site->secret_path;
+    /* Short where it can be; and a shell would take the brackets of IPv6 for a pattern. */
+    const char *addr = net_addr_port(&work->own) == SITE_PEER_PORT ? net_ip_format(&work->own, ip)
+                                                                   : work->own_text;
+    (void)printf("Other machines join this node at %s; all of them must reach each other at that "
+                 "port.\nFor each, with Flotilla installed there:\n"
+                 "  ssh root@MACHINE flotilla join %s --secret-file - < %s\n"
+                 "Or bring it a copy of that file, and run there as root:\n"
+                 "  flotilla join %s --secret-file COPY\n"
+                 "Whoever has the secret may do everything in the cluster.\n",
+                 work->own_text, addr, path, addr);
+}
+
 static int invite_others(struct join_work *work, const char *word)
 {
     const struct site *site = work->site;
@@ -162,14 +178,7 @@ static int invite_others(struct join_work *work, const char *word)
         code = open_node(work);
     }
     if (code == CLIENT_OK) {
-        (void)printf(
-            "Other machines join this node at %s; all of them must reach each other at that "
-            "port.\nFor each, with Flotilla installed there:\n"
-            "  ssh root@MACHINE flotilla join %s --secret-file - < %s\n"
-            "Or bring it a copy of that file, and run there as root:\n"
-            "  flotilla join %s --secret-file COPY\n"
-            "Whoever has the secret may do everything in the cluster.\n",
-            work->own_text, work->own_text, site->secret_path, work->own_text);
+        print_invitation(work);
     }
     return code;
 }

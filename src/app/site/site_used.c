@@ -11,6 +11,7 @@
 #include "machine/machine.h"
 #include "member/member.h"
 #include "part/part.h"
+#include "session/session.h"
 #include "setting/setting.h"
 #include "tree/tree.h"
 #include "wal/wal_inspect.h"
@@ -22,25 +23,19 @@
 #define UNREADABLE "files that cannot be read"
 
 enum {
+    META_GROUP = 1,
     SOFT_HEAD_BYTES = 24 /* docs/disk-format.md */
 };
 
 static const struct {
     const char *kinds; /* their names begin so */
     const char *use;
-} USES[] = {{"kv_", "keys"},
-            {"txn_", "keys"},
-            {"service_", "services"},
-            {"check_", "checks"},
-            {"traffic_", "routes"},
-            {"session_", "ZooKeeper's data"},
-            {"tree_", "ZooKeeper's data"},
-            {"stream_", "queues"},
-            {"fleet_", "deployed services"},
-            {"sealed_", "secrets"},
-            {"access_", "tokens"},
-            {"setting_", "settings"},
-            {"member_", "other members"}};
+} USES[] = {{"kv_", "keys"},          {"txn_", "keys"},
+            {"service_", "services"}, {"check_", "checks"},
+            {"traffic_", "routes"},   {"tree_", "ZooKeeper's data"},
+            {"stream_", "queues"},    {"fleet_", "deployed services"},
+            {"sealed_", "secrets"},   {"access_", "tokens"},
+            {"setting_", "settings"}, {"member_join", "other members"}};
 
 static bool is_housekeeping(const struct machine_command *command)
 {
@@ -52,7 +47,10 @@ static bool is_housekeeping(const struct machine_command *command)
             return bytes_has_prefix(command->principal, BYTES_LITERAL("system:"));
         }
     }
-    return command->kind == MACHINE_CMD_CANCELED;
+    /* Who only reads the tree has a session, too. */
+    return command->kind == MACHINE_CMD_CANCELED || command->kind == SESSION_CMD_OPEN ||
+           command->kind == SESSION_CMD_ATTACH || command->kind == TREE_CMD_CLOSE_SESSION ||
+           command->kind == TREE_CMD_END_SESSION;
 }
 
 static const char *use_of_entry(const struct wal_seen *seen)
@@ -82,18 +80,26 @@ static const char *use_of_entry(const struct wal_seen *seen)
     return "data";
 }
 
+struct used_log {
+    const char *use;
+    bool has_beginning; /* the cluster's first entry */
+    bool has_groups;
+};
+
 static void on_used_record(void *context, const struct wal_seen *seen)
 {
-    const char **use = context;
-    if (*use == NULL && seen->state == WAL_SEEN_WHOLE && wal_record_is_entry(&seen->record)) {
-        *use = use_of_entry(seen);
+    struct used_log *log = context;
+    if (log->use == NULL && seen->state == WAL_SEEN_WHOLE && wal_record_is_entry(&seen->record)) {
+        log->use = use_of_entry(seen);
+        log->has_beginning =
+            log->has_beginning || (seen->record.group == META_GROUP && seen->record.index == 1);
     }
 }
 
 static void on_used_damage(void *context, const struct wal_damage *damage)
 {
     (void)damage;
-    *(const char **)context = UNREADABLE;
+    ((struct used_log *)context)->use = UNREADABLE;
 }
 
 static void on_used_torn(void *context, const struct wal_torn *torn)
@@ -104,21 +110,24 @@ static void on_used_torn(void *context, const struct wal_torn *torn)
 
 static void on_used_group(void *context, const struct wal_group_seen *group)
 {
-    const char **use = context;
-    if (*use == NULL && (group->first > 1 || group->snapshot > 0)) {
-        *use = "data";
-    }
+    struct used_log *log = context;
+    log->has_groups = log->has_groups || group->last > 0;
 }
 
+/* Snapshots say nothing: each backup makes some. What they cover stays until its segment goes. */
 static const char *use_of_log(struct disk *disk)
 {
-    const char *use = NULL;
+    struct used_log log = {.use = NULL};
     const struct wal_inspector inspector = {on_used_record, on_used_damage, on_used_torn,
-                                            on_used_group, (void *)&use};
+                                            on_used_group, &log};
     struct wal_report report;
     struct err_note note = {{0}};
     enum err err = wal_inspect(disk, 0, &inspector, &report, &note);
-    return err == ERR_OK || err == ERR_NOT_FOUND ? use : UNREADABLE;
+    if (err != ERR_OK) {
+        return err == ERR_NOT_FOUND ? NULL : UNREADABLE;
+    }
+    bool is_whole = report.first_segment == 1 && (log.has_beginning || !log.has_groups);
+    return log.use != NULL || is_whole ? log.use : "data";
 }
 
 /* ---- log lines ------------------------------------------------------------------------------- */

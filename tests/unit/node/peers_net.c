@@ -80,7 +80,9 @@ static void env_join(void *self, uint64_t ticket, struct bytes body)
     struct buf answer;
     buf_init(&answer, PEERS_JOINED_BYTES_MAX);
     end->joins_asked++;
-    if (peers_join_ask_decode(body, &end->asked) != ERR_OK) {
+    if (end->look != NULL && peers_look_ask_decode(body, &end->asked.storage_id)) {
+        peers_look_encode(end->look, &answer);
+    } else if (peers_join_ask_decode(body, &end->asked) != ERR_OK) {
         peers_join_refusal_encode(PEERS_JOIN_REFUSED, "malformed", &answer);
     } else if (end->joins_put_off > 0) {
         end->joins_put_off--;

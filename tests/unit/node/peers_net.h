@@ -43,6 +43,7 @@ struct end {
     uint32_t joins_asked;
     uint32_t joins_put_off; /* so many are told to come later first */
     struct peers_join_ask asked;
+    const struct peers_look *look; /* what is shown; NULL: it knows no looks */
     char asked_name[PEERS_NAME_MAX];
     const struct secret_ring *secret; /* NULL: the one of all ends */
     enum err frame_answer;

@@ -16,6 +16,7 @@ struct joiner {
     struct peers_join_cfg cfg;
     struct net_addr addrs[2];
     struct peers_join_answer answer;
+    struct peers_look look;
     struct err_note note;
     enum err err;
     atomic_bool ended;
@@ -72,6 +73,51 @@ static void who_asks_to_join_is_answered(void **state)
     joiner = join_run(net, common_secret);
     assert_int_equal(joiner->err, ERR_DENIED);
     assert_non_null(strstr(joiner->note.text, "it says: the name is taken"));
+    mem_free(joiner);
+    net_free(net);
+}
+
+static void *look_main(void *arg)
+{
+    struct joiner *joiner = arg;
+    joiner->err = peers_look(common_secret, &joiner->addrs[0], 5, &joiner->look, &joiner->note);
+    atomic_store(&joiner->ended, true);
+    return NULL;
+}
+
+static enum err look_run(struct net *net, struct joiner *joiner)
+{
+    *joiner = (struct joiner){.addrs = {net->ends[1]->addr}};
+    assert_int_equal(pthread_create(&joiner->thread, NULL, look_main, joiner), 0);
+    LOOP_UNTIL(net->loop, atomic_load(&joiner->ended));
+    assert_int_equal(pthread_join(joiner->thread, NULL), 0);
+    return joiner->err;
+}
+
+static void a_look_shows_the_cluster_and_is_no_joining_to_older_programs(void **state)
+{
+    (void)state;
+    static const struct peers_look shown = {.cluster_id = CLUSTER,
+                                            .wall_ms = 9,
+                                            .level = 2,
+                                            .leader = 1,
+                                            .removed = 3,
+                                            .version = "1\x1b",
+                                            .count = RAFT_MEMBERS_MAX,
+                                            .members = {{1, 11, 4, "n1", "10.0.0.1:8300"}}};
+    struct net *net = net_new(1, &NO_LIMITS);
+    struct joiner *joiner = mem_alloc(sizeof(*joiner));
+    assert_int_equal(look_run(net, joiner), ERR_UNSUPPORTED);
+    assert_int_equal(net->ends[1]->asked.storage_id, 0);
+    net->ends[1]->look = &shown;
+    assert_int_equal(look_run(net, joiner), ERR_OK);
+    assert_int_equal(net->ends[1]->asked.storage_id, 5);
+    assert_int_equal(joiner->look.wall_ms, 9);
+    assert_int_equal(joiner->look.removed, 3);
+    assert_string_equal(joiner->look.version, "1?");
+    assert_int_equal(joiner->look.count, RAFT_MEMBERS_MAX);
+    assert_int_equal(joiner->look.members[0].boot_count, 4);
+    assert_string_equal(joiner->look.members[0].addr, "10.0.0.1:8300");
     mem_free(joiner);
     net_free(net);
 }
@@ -174,6 +220,7 @@ int main(void)
         cmocka_unit_test(who_is_added_is_found_and_who_is_removed_hears_why),
         cmocka_unit_test(a_peer_is_found_at_either_of_its_addresses),
         WITH_SECRET(who_asks_to_join_is_answered),
+        WITH_SECRET(a_look_shows_the_cluster_and_is_no_joining_to_older_programs),
         WITH_SECRET(joining_needs_the_secret),
         WITH_SECRET(who_is_added_is_found_and_who_is_removed_hears_why),
     };
