@@ -55,7 +55,7 @@ function versions(page, prefix, { versions: rows, oldest }) {
   const names = ({ changes, count: total }) =>
     tags([...changes.slice(0, 3).map(({ key, what }) => `${key.slice(prefix.length)} ${what}`), ...(total > 3 ? [`and ${count(total - 3)} more`] : [])]);
   const back = ({ version }) => version > oldest && h('button.small',
-    { type: 'button', 'aria-label': `Roll back to before version ${version}`, onclick: () => askToGoBack(page, prefix, version - 1) }, 'Roll back');
+    { type: 'button', 'aria-label': `Roll back to before version ${version}`, onclick: () => askToGoBack(page, prefix, version - 1) }, 'Roll back to before');
   return table(page, {
     label: 'versions', id: 'versions', rows, key: row => row.version, size: 10, empty: empty('Nothing was changed here.', words(['config', 'history'], prefix)),
     columns: [

@@ -1,6 +1,6 @@
 /* A stream's messages and its dead letters, some at a time, and sending those back. */
 import { actionButton, tell } from '../lib/action.js';
-import { get, path, post, Refusal, withQuery } from '../lib/api.js';
+import { get, path, post, Refusal } from '../lib/api.js';
 import { h } from '../lib/dom.js';
 import { bytes, plural } from '../lib/format.js';
 import { ago, badge, card, command, empty, show } from '../lib/parts.js';
@@ -12,20 +12,26 @@ const WHOLE = 7 * 1024 * 1024;
 const DEAD = 'Flotilla-Dead-';
 const REASONS = { max_deliver: 'too many tries', terminated: 'terminated' };
 
-const urlOf = stream => path`/v1/flotilla/queues/${stream}/messages`;
 const header = (letter, name) => letter.headers.find(([key]) => key === DEAD + name)?.[1];
 
-async function read(url, options) {
-  const answer = await get(url, options);
-  return { ...answer, messages: answer.messages.map(one => ({ ...one, data: fromBase64(one.data) })) };
+/* A slow node gives fewer than were asked for. */
+async function read({ stream, ...query }, options) {
+  const found = { messages: [], next: query.from || 1 };
+  while (found.next && found.messages.length < AT_A_TIME) {
+    const answer = await get(path`/v1/flotilla/queues/${stream}/messages`,
+      { ...options, query: { ...query, from: found.next, limit: AT_A_TIME - found.messages.length } });
+    found.messages.push(...answer.messages.map(one => ({ ...one, data: fromBase64(one.data) })));
+    found.next = answer.next;
+  }
+  return found;
 }
 
 /* Messages are dear to read: only when the stream's numbers say that there are others. Returns what gives the source. */
 export function watchMessages(page, info) {
   const source = page.watch(() => {
-    const query = { from: page.query('from'), limit: AT_A_TIME };
-    if (page.query('show') === 'dead') return !(info.data && info.data.dead_letters === undefined) && withQuery(urlOf(`${page.name}-dead`), query);
-    return page.query('show') === 'messages' && withQuery(urlOf(page.name), { ...query, subject: page.query('subject') });
+    const from = page.query('from');
+    if (page.query('show') === 'dead') return !(info.data && info.data.dead_letters === undefined) && { stream: `${page.name}-dead`, from };
+    return page.query('show') === 'messages' && { stream: page.name, from, subject: page.query('subject') };
   }, { read, topics: ['queues'] });
   let before;
   return () => {
@@ -39,7 +45,7 @@ export function watchMessages(page, info) {
 
 async function save(stream, { seq }) {
   try {
-    const { messages: [whole] } = await read(urlOf(stream), { query: { from: seq, to: seq, bytes: WHOLE } });
+    const { messages: [whole] } = await read({ stream, from: seq, to: seq, bytes: WHOLE });
     if (whole) download(whole.data, `${stream}-${seq}`);
     else tell(`Message ${seq} is gone`);
   } catch (error) {
@@ -78,7 +84,7 @@ export function messages(page, source, stream) {
     columns: [
       { name: 'Number', cell: row => row.seq },
       { name: 'Stored', wide: true, cell: row => ago(row.time) },
-      { name: 'Subject', cell: row => h('span.name', row.subject) },
+      { name: 'Subject', cell: row => row.subject },
       { name: 'Size', numeric: true, wide: true, cell: row => bytes(row.size) },
       { name: 'Data', cell: row => contents(name, row) },
     ],
@@ -146,7 +152,7 @@ export function letters(page, source, stream) {
       { name: 'Letter', wide: true, cell: row => row.seq },
       { name: 'Given up', wide: true, cell: row => [ago(row.time), h('p.small.muted', `by ${header(row, 'Consumer') ?? 'nobody'}`)] },
       { name: 'Why', cell: why },
-      { name: 'Subject', wide: true, cell: row => h('span.name', header(row, 'Subject') ?? row.subject) },
+      { name: 'Subject', wide: true, cell: row => header(row, 'Subject') ?? row.subject },
       { name: 'Data', cell: row => contents(`${name}-dead`, row) },
       { name: 'Actions', unnamed: true, class: 'actions',
         cell: ({ seq }) => replayButton('Replay', `Replay letter ${seq}`, name, [seq, seq], words(['queue', 'replay'], name, seq)) },
