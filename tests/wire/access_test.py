@@ -294,9 +294,10 @@ def no_route_lets_anybody_in():
         for path, methods, verb in known:
             for method in methods:
                 target = path.replace("*", {"/v1/flotilla/groups/*": "2/kv/x", "/v1/flotilla/nodes/*": "1/v1/flotilla/members", "/v1/health/state/*": "any",
-                                            "/v1/query/*": query,
+                                            "/v1/query/*": query, "/v1/flotilla/queues/*": "x/purge" if method == "POST" else "x",
                                             "/v1/flotilla/services/*": "x/mode" if method != "GET" else "x"}.get(path, session if "/session/" in path else "x"))
                 target += "?enable=true" if "maintenance" in path else "?recurse" if path == "/v1/kv" else ""
+                target += "?path=/x" if path == "/v1/flotilla/tree" else ""
                 answer = ask(node, method, target, bodies.get(path, "").replace("NODE", name))
                 if verb == "WEB_LISTS" or (method, path) == ("GET", "/v1/query"):
                     fine = answer.status == 403 or (answer.status == 200 and "web" not in answer.text() and "secret" not in answer.text())
