@@ -60,7 +60,7 @@ def main():
     address = f"127.0.0.1:{base + 500}"
     with contextlib.ExitStack() as stack:
         stack.enter_context(shop(program, "start", "--port-base", str(base), until="Ctrl-C"))
-        for way, until in (("bad-release", "The books agree"), ("poison", "rules ls"), ("failing", "flotilla breakers")):
+        for way, until in (("bad-release", "The books agree"), ("failing", "flotilla breakers"), ("poison", "rules ls")):
             stack.enter_context(shop(program, "break", way, "--hold", "600", "--addr", address, until=until))
         tab = stack.enter_context(Browser(f"http://{address}"))
         for name, path, text, seconds in PICTURES:

@@ -27,14 +27,18 @@ export function healthOf(member, { data: status, time }) {
   return { tone: 'ok', word: 'alive', since: member.state === 'alive' ? member.since : null };
 }
 
-/* A function that gives a member's own status, or undefined: disks and indices have no topic, and are asked for. */
+/* A source whose data maps members' ids to what each answers at a path of the API; who does not is left out. Disks, indices
+ * and rates have no topic, and are asked for. */
+export function watchEach(page, path, every) {
+  const ids = () => page.status.data?.members.filter(member => member.state !== 'left' && member.connected !== false).map(member => member.id);
+  const one = (id, signal) => get(id === page.status.data.node.id ? path : `/v1/flotilla/nodes/${id}${path}`, { signal })
+    .then(answer => [[id, answer]], () => []);
+  const read = async (all, { signal }) => new Map((await Promise.all(all.map(id => one(id, signal)))).flat());
+  return page.watch(ids, { every, keep: true, read });
+}
+
+/* A function that gives a member's own status, or undefined. */
 export function watchStatuses(page, every) {
-  const others = () => page.status.data?.members
-    .filter(member => member.id !== page.status.data.node.id && member.state !== 'left' && member.connected !== false)
-    .map(member => member.id);
-  const one = (id, signal) => get(`/v1/flotilla/nodes/${id}/v1/flotilla/status`, { signal }).then(status => [id, status], () => [id]);
-  const source = page.watch(others, {
-    every, keep: true, read: async (ids, { signal }) => new Map(await Promise.all(ids.map(id => one(id, signal)))),
-  });
+  const source = watchEach(page, '/v1/flotilla/status', every);
   return ({ id }) => (id === page.status.data?.node.id ? page.status.data : source.data?.get(id));
 }

@@ -3,7 +3,7 @@
 import { get } from '../lib/api.js';
 import { h } from '../lib/dom.js';
 import { count, millis, number, plural } from '../lib/format.js';
-import { healthOf, watchStatuses } from '../lib/nodes.js';
+import { healthOf, watchEach, watchStatuses } from '../lib/nodes.js';
 import { ago, badge, card, command, empty, heading, href, show, stat } from '../lib/parts.js';
 import { table } from '../lib/table.js';
 import { CHANGE_COLUMNS, changesOf } from './overview_changes.js';
@@ -42,6 +42,8 @@ function numbers(status, { services, fleet, queues }, top) {
   const deployed = fleet.data?.services;
   const streams = queues.data?.streams;
   const sum = field => streams.reduce((total, stream) => total + (stream[field] ?? 0), 0);
+  const gateways = [...top.data?.values() ?? []];
+  const rate = field => (gateways.length > 0 ? gateways.reduce((total, one) => total + one[field], 0) : null);
   /* The first of the notes whose number is not 0. */
   const noted = (...notes) => notes.filter(([n]) => n > 0).map(([n, tone, word]) => ({ tone, note: `${number(n)} ${word}` }))[0];
   return h('.stats',
@@ -49,8 +51,8 @@ function numbers(status, { services, fleet, queues }, top) {
       ...(members && (leader ? { note: `${leader.name} leads`, tone: alive < members.length ? 'warn' : 'ok' } : { note: 'no leader', tone: 'bad' })) }),
     stat('Services', count(totals?.services), { href: href('services'),
       ...(totals && noted([totals.failing, 'bad', 'failing'], [totals.degraded, 'warn', 'degraded'], [totals.passing, 'ok', 'passing'])) }),
-    stat('Requests a second', number(top.data?.requests_per_s), { href: href('gateway'),
-      ...(noted([top.data?.errors_per_s, 'bad', 'failing']) ?? { note: status.data && `through ${status.data.node.name}` }) }),
+    stat('Requests a second', number(rate('requests_per_s')), { href: href('gateway'),
+      ...(noted([rate('errors_per_s'), 'bad', 'failing']) ?? { note: gateways.length > 0 && `through ${plural(gateways.length, 'gateway')}` }) }),
     stat('Deployed', count(deployed?.length), { href: href('releases'),
       ...(deployed && noted([deployed.filter(one => one.problem).length, 'warn', 'with a problem'],
         [deployed.filter(one => one.candidate).length, 'busy', 'rolling out'], [deployed.filter(one => one.state === 'running').length, 'ok', 'running'])) }),
@@ -82,7 +84,7 @@ export default function (page) {
   const fleet = page.watch('/v1/fleet/services?stale', { topics: ['fleet'] });
   const queues = page.watch('/v1/flotilla/queues', { topics: ['queues'], every: 3000, read: readStreams });
   const rules = page.watch(() => rulesUrl(page.status.data), { topics: ['rules'], every: 10_000, keep: true });
-  const top = page.watch('/v1/flotilla/top?brief', { every: 1000 });
+  const top = watchEach(page, '/v1/flotilla/top?brief', 2000);
   const changes = page.watch(() => `/v1/flotilla/changes?since=${hours()}h`, { topics: ['changes'], keep: true });
   const parts = [
     ['Nodes', page.status, () => ofCluster(page.status, statusOf)], ['Services', services, ofServices], ['Breakers', breakers, ofBreakers],

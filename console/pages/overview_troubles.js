@@ -64,8 +64,10 @@ export function ofBreakers({ breakers }, time) {
     const instances = new Set(all.map(breaker => breaker.instance));
     const isWhole = instances.has('');
     const longest = Math.max(...all.map(breaker => breaker.since_ms ?? -1));
-    const what = isWhole ? `The breaker of ${service} is open` : `${plural(instances.size, 'instance')} of ${service} left alone`;
-    const why = all.some(breaker => breaker.order === 'open') ? 'Somebody has opened it.' : 'Too many requests have failed.';
+    const trips = Math.max(...all.map(breaker => breaker.trips ?? 0));
+    const what = isWhole ? `The breaker of ${service} is open` : `The breaker is open for ${plural(instances.size, 'instance')} of ${service}`;
+    const why = all.some(breaker => breaker.order === 'open') ? 'Somebody has opened it.'
+      : `Too many requests have failed.${trips > 1 ? ` It has opened ${count(trips)} times; this is the last.` : ''}`;
     return trouble('Gateway', href('gateway', '', { q: service }))(isWhole ? 'bad' : 'warn', what, why, longest < 0 ? null : time - longest);
   });
 }
