@@ -67,8 +67,13 @@ function side({ consistency }) {
   return consistency.includes('side=minority') && notice('warn', 'This node is cut off from most others: they may know something newer.');
 }
 
+function stateOf(instances) {
+  if (instances.every(({ status }) => status === 'critical')) return 'failing';
+  return instances.every(({ status }) => status === 'passing') ? 'passing' : 'degraded';
+}
+
 export default function (page) {
-  const service = page.watch(path`/v1/flotilla/services/${page.name}?stale`, { topics: ['services'], missing: null });
+  const service = page.watch(path`/v1/flotilla/services/${page.name}?stale`, { topics: ['services', 'cluster'], missing: null });
   const changes = page.watch(path`/v1/flotilla/services/${page.name}/history`, { topics: ['changes'] });
   const summary = page.watch(path`/v1/flotilla/summary?limit=500&search=${page.name}`, { topics: ['services'] });
 
@@ -79,16 +84,17 @@ export default function (page) {
 
   return () => {
     const { name = page.name, instances: all = [], mode = 'default' } = service.data ?? {};
-    const row = all.length > 0 && summary.data?.services.find(one => one.name === name);
+    const state = stateOf(all);
+    const since = summary.data?.services.find(one => one.name === name && one.state === state)?.since;
     const isDeployed = [...all, ...changes.data?.changes ?? []].some(({ protocol }) => protocol === 'fleet');
     const to = (label, ...where) => h('a.button', { href: href(...where) }, label);
     return [
       heading(name, {
         up: [link('Services', 'services')],
-        badge: row && stateBadge(row.state),
+        badge: all.length > 0 && stateBadge(state),
         about: all.length > 0 && [
           `${count(all.filter(one => one.served).length)} of ${plural(all.length, 'instance')} served`,
-          row?.since && [` · ${row.state} for `, ago(row.since, '')], mode !== 'default' && ` · mode ${mode}`],
+          since && [` · ${state} for `, ago(since, '')], mode !== 'default' && ` · mode ${mode}`],
         actions: [isDeployed && to('Release', 'releases', name), to('Logs', 'logs', '', { service: name }), to('Traffic', 'gateway', '', { q: name }),
           to('Routes', 'gateway', '', { tab: 'routes', q: name }), service.data && changeMode(name, mode)],
       }),
