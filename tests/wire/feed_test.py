@@ -32,10 +32,17 @@ class Cluster(nats_rig.Cluster):
         self.flags["secret_file"] = self.root / "secret"
         if not self.flags["secret_file"].exists():
             run("secret", "new", self.flags["secret_file"])
+        self.flags["dev_cuts"] = self.root / "cuts"
+        self.cut()
         super().lay_out()
         for node in self.nodes:
             node.eureka, node.zookeeper = rig.free_ports(2)
             node.more.update(eureka=f"127.0.0.1:{node.eureka}", zookeeper=f"127.0.0.1:{node.zookeeper}")
+
+    def cut(self, node=None):
+        (self.root / "cuts").touch()
+        with open(self.root / "cuts", "r+b") as sides:
+            sides.write(bytes(node is not None and node.number == number for number in range(8)))
 
 
 def shared(size):
@@ -54,7 +61,7 @@ def ask(node, method, target, body=None, token=None):
 
 def do(node, method, target, body=None, token=None):
     """Again while there is an election: all that is written here may be written twice."""
-    answer = wait_until(f"{method} {target} is served", lambda: (a := ask(node, method, target, body, token)).status not in (503, 504) and a)
+    answer = wait_until(f"{method} {target} is served", lambda: (a := ask(node, method, target, body, token)).status not in (429, 500, 503, 504) and a)
     check(answer.status == 200, f"{method} {target}: {answer.status} {answer.text()}")
     return answer.json() if answer.body else None
 
@@ -190,7 +197,9 @@ def the_summary_is_filtered_and_paged():
 def a_cursor_keeps_what_was_not_reported():
     one, two, _ = shared(3).nodes
     poller = Poller(one, "keys", "routes")
+    before = poller.cursor
     check(poller.poll("50ms") == [], "the wait is over")
+    check(poller.cursor == before, "it moves only for what is reported: another edge may know more")
     do(one, "PUT", "/v1/kv/b", "1")
     poller.topics = ["routes"]
     check(poller.poll("0s") == [], "a key is no route")
@@ -225,6 +234,29 @@ def no_change_is_missed_from_edge_to_edge():
         if "keys" in changed and (answer := ask(one, "GET", "/v1/kv/n?raw&stale")).status == 200 and answer.body != value:
             value = answer.body
             seen.release()
+
+
+def a_snapshot_that_is_installed_changes_everything():
+    cluster = shared(3)
+    one, two, three = cluster.nodes
+    poller = Poller(three, "tree")
+    cluster.cut(three)
+    for node in (one, two):  # until then entries wait in the connection
+        wait_until("it has given the other up", lambda n=node: any(row["id"] == 3 and not row["connected"] for row in n.wait_status()["members"]))
+    register(one, "missed", "missed", 80)
+
+    def is_cut(node):
+        """A backup makes its node write a snapshot."""
+        do(node, "PUT", "/v1/kv/cut", "again")
+        ask(node, "GET", "/v1/snapshot?format=flotilla")
+        return node.wait_status()["indices"]["first"] > three.wait_status()["indices"]["last"] + 1
+
+    for node in (one, two):
+        wait_until("its log is too short for the other", lambda n=node: is_cut(n))
+    cluster.cut()
+    check(poller.poll() == ["tree"], poller.answer)
+    wait_until("the summary has what came with it", lambda: counted(three, "missed"))
+    wait_until("it came as a snapshot", lambda: "snapshot_installed" in three.log())
 
 
 def it_needs_no_leader():
@@ -298,7 +330,7 @@ def tokens_hear_of_what_they_may_read():
 
 
 CASES = [each_topic_tells_of_what_it_covers, what_is_in_no_table_is_told_when_it_can_be_read, the_summary_follows_every_protocol,
-         a_cursor_keeps_what_was_not_reported, no_change_is_missed_from_edge_to_edge, it_needs_no_leader,
+         a_cursor_keeps_what_was_not_reported, no_change_is_missed_from_edge_to_edge, a_snapshot_that_is_installed_changes_everything, it_needs_no_leader,
          the_summary_is_filtered_and_paged, what_is_no_topic_is_refused, those_who_wait_are_counted,
          a_restore_changes_everything, tokens_hear_of_what_they_may_read]
 
