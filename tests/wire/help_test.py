@@ -5,6 +5,7 @@ help_test.py FLOTILLA [CASE...]: prints TAP. Every command is given the address 
 """
 
 import contextlib
+import http.server
 import json
 import os
 import pathlib
@@ -15,6 +16,7 @@ import shutil
 import socket
 import subprocess
 import sys
+import threading
 
 sys.path.insert(0, str(pathlib.Path(__file__).resolve().parent.parent / "lib"))
 import nats_rig  # noqa: E402
@@ -55,6 +57,16 @@ class World:
 
     def offers(self, line, **env):
         return [row.split("\t")[0] for row in self.run("completion", "next", line, **env).stdout.splitlines()[1:]]
+
+
+class Elsewhere(http.server.BaseHTTPRequestHandler):
+    """A program that is no node."""
+
+    def do_GET(self):
+        self.send_error(404)
+
+    def log_message(self, *_):
+        pass
 
 
 def lacks(*programs):
@@ -150,7 +162,9 @@ def typed_into(shell, setup):
         enter(f"{setup}; flotilla begun")
         for typed, words in TYPED:
             # A node gets a second for its names, which may be too little on a busy machine.
-            got = next((got for _ in range(5) for got in [enter(f"flotilla {typed}")] if got == words), noted.read_text().splitlines()[-1])
+            for _ in range(5):
+                if (got := enter(f"flotilla {typed}")) == words:
+                    break
             check(got == words, f"{shell[0]}: {typed!r} became {got!r}")
         check(not (WORLD.home / "ran").exists(), f"{shell[0]} has run a name")
     finally:
@@ -219,8 +233,14 @@ def no_server_and_a_wrong_port_say_where_to_look():
     all_say([(line, 3, "refused", "--addr HOST:PORT") for line in ("status", "logs", "kv export", "kv watch", "snapshot save b", "deploy shop.yaml", "queue ls")] +
             [("zk ls", 3, "refused", "--zookeeper HOST:PORT"), (f"queue ls --nats {WORLD.nobody}", 3, "refused", "--nats URL")], FLOTILLA_ADDR=WORLD.nobody)
     all_say([(f"kv get a --addr 127.0.0.1:{WORLD.node.gateway}", 1, "a gateway", "flotilla help ports"),
-             (f"status --addr 127.0.0.1:{WORLD.node.nats}", 3, "not HTTP", "flotilla help ports"),
-             (f"status --addr https://{WORLD.addr}", 3, "TLS", "flotilla help ports")])
+             (f"status --addr 127.0.0.1:{WORLD.node.nats}", 3, str(WORLD.node.nats), "flotilla help ports"),
+             (f"status --addr https://{WORLD.addr}", 3, WORLD.addr, "flotilla help ports")])
+    with http.server.HTTPServer(("127.0.0.1", 0), Elsewhere) as other:
+        threading.Thread(target=other.serve_forever, args=(0.02,), daemon=True).start()
+        try:
+            all_say([(f"{line} --addr 127.0.0.1:{other.server_port}", 1, "answers 404", "if this is no node") for line in ("kv get a", "kv ls")])
+        finally:
+            other.shutdown()
 
 
 def with_the_package_no_server_names_its_unit():
@@ -241,7 +261,14 @@ def what_is_not_there_names_its_list():
              ("why x", 1, "nothing is deployed", "flotilla ps"),
              ("job run x", 1, "nothing is deployed", "flotilla job list"),
              ("settings set x 1", 1, "no setting", "flotilla settings ls"),
+             ("rollback 99", 1, "is not kept", "flotilla history"),
              ("access token ls", 1, "(acl_disabled)", "flotilla access init")])
+
+
+def what_breaks_a_rule_names_the_rules():
+    all_say([("members remove n1", 1, "only voter", "flotilla members remove --help; flotilla members ls"),
+             ("settings set groups.patience_ms 1", 1, "out of the setting's range", "flotilla settings ls"),
+             ("kv cas a b --index 7", 1, "another index", "flotilla kv get KEY --json")])
 
 
 def a_server_that_cannot_start_says_what_to_do():
@@ -268,7 +295,7 @@ def a_node_without_a_leader_says_who_is_missing():
     with rig.Cluster(PROGRAM, 3, start=False) as cluster:
         cluster.nodes[0].start()
         cluster.nodes[0].wait_status()
-        all_say([("status", 1, "it waits for node 2", "flotilla server"), ("kv get a", 1, "(no_leader)", "flotilla status")],
+        all_say([("status", 1, "it waits for node 2", "flotilla server"), ("kv get a --timeout 60", 1, "(no_leader)", "flotilla status")],
                 FLOTILLA_ADDR=f"127.0.0.1:{cluster.nodes[0].http}")
 
 
@@ -284,8 +311,8 @@ def a_missing_or_wrong_token_says_how_to_show_one():
 CASES = [help_is_short_and_leads_to_everything, reasons_and_variables_of_the_source_are_explained, man_pages_are_clean_and_print_what_the_help_says,
          bash_completes, zsh_completes, fish_completes, completion_asks_the_node_of_the_line_and_does_without_one,
          a_wrong_command_line_names_the_right_one, a_missing_file_names_the_nearest, no_server_and_a_wrong_port_say_where_to_look,
-         with_the_package_no_server_names_its_unit, what_is_not_there_names_its_list, a_server_that_cannot_start_says_what_to_do,
-         a_node_without_a_leader_says_who_is_missing,
+         with_the_package_no_server_names_its_unit, what_is_not_there_names_its_list, what_breaks_a_rule_names_the_rules,
+         a_server_that_cannot_start_says_what_to_do, a_node_without_a_leader_says_who_is_missing,
          a_missing_or_wrong_token_says_how_to_show_one]  # the last: from then on the node asks for tokens
 
 if __name__ == "__main__":

@@ -25,6 +25,12 @@ static int print_value(const struct cli_work *work, const struct http_reply *rep
     return code;
 }
 
+/* Another program's 404 has a page. */
+static bool is_no_key(const struct http_reply *reply)
+{
+    return reply->status == 404 && reply->body.len == 0;
+}
+
 int cli_kv_get(const struct cli_call *call)
 {
     struct cli_work work;
@@ -47,7 +53,7 @@ int cli_kv_get(const struct cli_call *call)
     }
     if (reply.status == 200) {
         code = print_value(&work, &reply);
-    } else if (reply.status == 404) {
+    } else if (is_no_key(&reply)) {
         (void)client_fail(&work.client, CLIENT_FAILED, "no key \"%s\"", key);
         code = client_next_list(&work.client);
     } else {
@@ -73,7 +79,8 @@ static int write_key(const struct cli_work *work, enum http1_method method, cons
     if (reply.status != 200) {
         code = client_refused(&work->client, &reply);
     } else if (!done) {
-        code = client_fail(&work->client, CLIENT_FAILED, "%s", refusal);
+        code = client_next(client_fail(&work->client, CLIENT_FAILED, "%s", refusal),
+                           "flotilla kv get KEY --json shows what there is, with its ModifyIndex");
     }
     http_reply_done(&reply);
     if (work->options.json && (code == CLIENT_OK || !done)) {
@@ -211,7 +218,7 @@ int cli_kv_ls(const struct cli_call *call)
     }
     json_t *rows = NULL;
     struct bytes none = BYTES_LITERAL("[]");
-    if (reply.status != 200 && reply.status != 404) {
+    if (reply.status != 200 && !is_no_key(&reply)) {
         code = client_refused(&work.client, &reply);
     } else if (cli_kv_parse(reply.status == 404 ? none : buf_bytes(&reply.body), &rows) != ERR_OK) {
         code = client_fail(&work.client, CLIENT_FAILED, "the answer is not JSON");

@@ -304,7 +304,7 @@ static int resolve(const struct cli_work *work, const char *word, bool unknown, 
         return CLIENT_OK;
     }
     return client_next(client_fail(&work->client, CLIENT_FAILED, "there is no member \"%s\"", word),
-                       "flotilla members ls shows those that there are");
+                       "flotilla members ls shows what there is");
 }
 
 int cli_member_id(const struct cli_work *work, const char *word, uint64_t *ret_id)

@@ -23,6 +23,8 @@ struct cli_names {
 /* The first that fits counts. */
 static const struct cli_names NAMES[] = {
     {"STREAM", NULL, NULL, "flotilla queue ls", NULL, NULL, NULL},
+    {"SERVICE", "rollback", NULL, "flotilla releases SERVICE (of the gateway: flotilla history)", DEPLOYED},
+    {"SERVICE", "releases", NULL, "flotilla ps, or flotilla releases SERVICE,", DEPLOYED},
     {"SERVICE", NULL, &CLI_AREA_DEPLOY, "flotilla ps", DEPLOYED},
     {"NAME", "job", NULL, "flotilla job list", DEPLOYED},
     {"SERVICE", NULL, NULL, REGISTERED},

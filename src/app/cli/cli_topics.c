@@ -39,7 +39,8 @@ const struct cli_topic CLI_TOPIC_CONSOLE = {
         "\n"
         "The port is on loopback. From another machine:\n"
         "  ssh -L 8500:127.0.0.1:8500 HOST\n"
-        "Or give the node --http-tls with a certificate, and the cluster tokens.\n"};
+        "Or let it listen beyond that by --http-tls: with a certificate, the cluster's secret, and "
+        "tokens.\n"};
 
 static void write_ports(struct writer *w)
 {

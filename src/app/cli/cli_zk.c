@@ -177,8 +177,10 @@ int cli_zk_end(struct cli_zk *zk, int code)
 
 int cli_zk_refused(const struct cli_zk *zk, struct bytes path, int32_t error)
 {
-    return client_fail(&zk->work.client, CLIENT_FAILED, "%.*s: %s", BYTES_PRINT(path),
-                       keeper_error_text(error));
+    const int code = client_fail(&zk->work.client, CLIENT_FAILED, "%.*s: %s", BYTES_PRINT(path),
+                                 keeper_error_text(error));
+    return error == JUTE_NO_NODE ? client_next(code, "flotilla zk ls PATH shows what there is")
+                                 : code;
 }
 
 int cli_zk_lost(const struct cli_zk *zk, const struct err_note *note)

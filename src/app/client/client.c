@@ -392,8 +392,32 @@ enum err client_parse(struct bytes text, json_t **ret_json)
 int client_next_list(const struct client *client)
 {
     return client->listed_by != NULL
-               ? client_next(CLIENT_FAILED, "%s shows those that there are", client->listed_by)
+               ? client_next(CLIENT_FAILED, "%s shows what there is", client->listed_by)
                : client_next(CLIENT_FAILED, "%s --help", client->command);
+}
+
+/* Of some codes only the sentence knows the cause, and the command's help knows the rules. */
+static int next_of_refusal(const struct client *client, const struct remedy *remedy,
+                           const char *sentence)
+{
+    static const enum err OF_COMMAND[] = {ERR_BAD_INPUT, ERR_TOO_LARGE, ERR_EXISTS, ERR_CONFLICT,
+                                          ERR_REFUSED};
+
+    bool is_of_command = strcmp(remedy->code, err_name(ERR_DENIED)) == 0 &&
+                         strstr(sentence, "Permission denied") == NULL;
+    for (size_t i = 0; i < sizeof(OF_COMMAND) / sizeof(OF_COMMAND[0]); i++) {
+        is_of_command = is_of_command || strcmp(remedy->code, err_name(OF_COMMAND[i])) == 0;
+    }
+    if (is_of_command && client->listed_by != NULL) {
+        return client_next(CLIENT_FAILED, "%s --help; %s shows what there is", client->command,
+                           client->listed_by);
+    }
+    if (is_of_command) {
+        return client_next(CLIENT_FAILED, "%s --help", client->command);
+    }
+    return strcmp(remedy->code, err_name(ERR_NOT_FOUND)) == 0
+               ? client_next_list(client)
+               : client_next(CLIENT_FAILED, "%s", remedy->next);
 }
 
 int client_refused(const struct client *client, const struct http_reply *reply)
@@ -419,12 +443,7 @@ int client_refused(const struct client *client, const struct http_reply *reply)
     if (!is_known || is_of_gateway(reply)) {
         return client_next(code, "if this is no node, " OTHER_PORT);
     }
-    if (strcmp(remedy.code, err_name(ERR_NOT_FOUND)) == 0) {
-        return client_next_list(client);
-    }
-    return strcmp(remedy.code, err_name(ERR_BAD_INPUT)) == 0
-               ? client_next(code, "%s --help", client->command)
-               : client_next(code, "%s", remedy.next);
+    return next_of_refusal(client, &remedy, text);
 }
 
 static bool is_success(const struct http_reply *reply)

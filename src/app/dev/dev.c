@@ -2,6 +2,7 @@
 #include "dev/dev.h"
 
 #include "check/check.h"
+#include "client/client.h"
 #include "dev/dev_priv.h"
 #include "log/log.h"
 #include "mem/mem.h"
@@ -484,6 +485,10 @@ int dev_run(const struct dev_options *options)
     if (err != ERR_OK) {
         (void)fprintf(stderr, "flotilla dev: %s\n",
                       note.text[0] == '\0' ? err_text(err) : note.text);
+    }
+    if (err == ERR_IN_USE) {
+        (void)client_next(
+            1, "flotilla status, if a node runs already; beside it, flotilla dev --port-base 9000");
     }
     if (err != ERR_OK && dev->loop != NULL) {
         dev_stop(dev, 1);
