@@ -18,7 +18,8 @@ import tempfile
 
 from rig import Failure, check, wait_until
 
-PROGRAM = shutil.which(os.environ.get("CHROMIUM", "chromium"))
+# The same engine without the parts of a desktop takes less than half of the CPU.
+PROGRAM = shutil.which(os.environ.get("CHROMIUM", "chromium-headless-shell")) or shutil.which("chromium")
 FLAGS = ["--headless", "--remote-debugging-pipe", "--disable-gpu", "--disable-quic", "--no-first-run", "--disable-background-networking",
          "--disable-component-update", "--disable-sync", "--disable-extensions", "--disable-breakpad", "--disable-smooth-scrolling",
          "--disable-dev-shm-usage", "--no-proxy-server", "--lang=en-US", "--hide-scrollbars",

@@ -13,6 +13,12 @@ SOURCES = pathlib.Path(__file__).resolve().parents[3] / "console"
 BUDGET_BYTES = 300_000
 
 
+def open_frame(tab):
+    """For cases that only need lib/, in whatever state."""
+    if tab.url() != "/ui/nothing":
+        tab.open("/ui/nothing")
+
+
 def files_are_served_as_written_and_within_the_budget(world, tab):
     sent = 0
     for path in (path for path in SOURCES.rglob("*.*") if path.suffix != ".md"):
@@ -46,16 +52,16 @@ def a_link_from_another_site_opens_it(world, tab):
 
 
 def the_browser_refuses_to_make_markup_of_text(world, tab):
-    tab.open("/ui/nothing")
+    open_frame(tab)
     check(tab.js("try { document.body.innerHTML = '<b>'; } catch (error) { error.name }") == "TypeError", "innerHTML is allowed")
     rig.wait_until("the violation is noticed", lambda: tab.js("true") and tab.errors)
     tab.errors.clear()
 
 
 def updates_keep_focus_selection_and_typed_text(world, tab):
-    tab.open("/ui/nothing")
+    open_frame(tab)
     kept = tab.js("""import('/ui/lib/dom.js').then(({ h, render }) => {
-      const box = document.body.appendChild(document.createElement('div'));
+      const box = document.body.appendChild(document.createElement('aside'));
       const draw = (names, warning) => render(box, [warning && h('p', warning), names.map(name => h('p', { key: name }, name, h('input', { value: '' })))]);
       draw(['a', 'b', 'c']);
       const field = box.querySelectorAll('input')[2];
@@ -70,14 +76,14 @@ def updates_keep_focus_selection_and_typed_text(world, tab):
 
 def a_shell_reads_shown_words_as_they_were(world, tab):
     words = ["plain", "", "a b", "it's", '"$HOME" `id` $(id) \\ !x', "*", "~", "a=b", "#", "{a,b}", "two\nlines", "\x1b[2J'\\\u202e", "é船"]
-    tab.open("/ui/nothing")
+    open_frame(tab)
     line = tab.js(f"import('/ui/lib/format.js').then(({{ shell }}) => shell({json.dumps(words)}))")
     read = subprocess.run(["bash", "-c", f"printf '%s\\0' {line}"], capture_output=True, text=True, timeout=60).stdout
     check(read.split("\0")[:-1] == words and "\x1b" not in line and "\u202e" not in line, line)
 
 
 def of_ten_thousand_rows_few_are_drawn(world, tab):
-    tab.open("/ui/nothing")
+    open_frame(tab)
     drawn = tab.js("""Promise.all([import('/ui/lib/dom.js'), import('/ui/lib/table.js')]).then(([{ render }, { table }]) =>
       [{}, { sort: '-name', page: '2' }, { q: 'S999 9' }, { page: '9999' }].map(query => {
         const box = document.createElement('div');
