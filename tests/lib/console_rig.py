@@ -76,6 +76,11 @@ class Tab(Browser):
         return self.until("a dialog with a command", lambda: self.text("dialog .command code"))
 
     def confirm(self):
-        """Clicks the dialog's last button, and waits until that is done."""
+        """Clicks the dialog's last button, and waits until that is done; again when it has met an election."""
+        def is_done():
+            if self.text("dialog .reason") == "no_leader":
+                self.click("", within="dialog [type=submit]")
+            return self.js("!document.querySelector('dialog')")
+
         self.click("", within="dialog [type=submit]")
-        self.until("the dialog is closed", lambda: self.js("!document.querySelector('dialog')"))
+        self.until("the dialog is closed", is_done)

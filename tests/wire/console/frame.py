@@ -158,9 +158,14 @@ def every_page_has_names_and_contrast_in_light_and_dark(world, tab):
 
 
 def every_page_goes_on_while_the_leader_is_killed(world, tab):
-    leader = world.wait_leader()
-    other = next(node for node in world.nodes if node is not leader)
-    tab.open(f"http://{other.host}:{other.http}/ui/nothing")
+    def has_taken_over():
+        """Always the same one, and not that of the tab: what the pages show afterwards does not depend on an election."""
+        world.ask("PUT", "/v1/flotilla/leader", {"node": leader.number}, world.wait_leader())
+        return leader.leads()
+
+    leader = world.nodes[1]
+    rig.wait_until("n2 leads", has_taken_over, 60, 0.5)
+    tab.open("/ui/nothing")
     tab.see("live")
     try:
         leader.kill()
