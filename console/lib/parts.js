@@ -1,5 +1,5 @@
 /* What pages are made of, so that the same thing looks the same everywhere. Each returns a tree for lib/dom.js. */
-import { withQuery } from './api.js';
+import { token, withQuery } from './api.js';
 import { h } from './dom.js';
 import { age, clock, millis, shell } from './format.js';
 
@@ -82,6 +82,12 @@ export function command(words) {
   const text = Array.isArray(words) ? commandLine(words) : words;
   return h('.command', h('code', text),
     h('button.quiet.small', { type: 'button', onclick: copy, 'aria-label': 'Copy the command' }, 'Copy'));
+}
+
+/* The line for what no command of ours does. more: further words, as they are. */
+export function curlLine(method, url, more = '') {
+  const shown = token() ? ' -H "Authorization: Bearer $FLOTILLA_TOKEN"' : '';
+  return `curl -X ${method}${shown}${more} ${shell([location.origin + url])}`;
 }
 
 /* Nothing there yet, and the command to begin with. */

@@ -2,10 +2,10 @@
 import { withQuery } from '../lib/api.js';
 import { h, styles } from '../lib/dom.js';
 import { count, plural } from '../lib/format.js';
-import { ago, card, empty, heading, link, show, tags } from '../lib/parts.js';
+import { ago, card, curlLine, empty, heading, link, show, tags } from '../lib/parts.js';
 import { pager, table } from '../lib/table.js';
 import oneService from './services_one.js';
-import { curl, PROTOCOLS, stateBadge, STATES } from './services_words.js';
+import { PROTOCOLS, stateBadge, STATES } from './services_words.js';
 
 await styles('pages/services.css');
 
@@ -39,7 +39,7 @@ function nothing(page, { totals }) {
   if (totals.services > 0) return empty(`No service is ${page.query('state').replaceAll(',', ' or ')}.`);
   if (page.query('q') !== '') return empty('No service has that in its name.');
   return empty('No service that you may see is registered. Clients of Consul, Eureka and ZooKeeper register as they always do; to try it:',
-    curl('/v1/agent/service/register', { Name: 'hello', Port: 9000 }));
+    curlLine('PUT', '/v1/agent/service/register', ` -d '{"Name": "hello", "Port": 9000}'`));
 }
 
 function allServices(page) {

@@ -3,9 +3,9 @@ import { actionButton } from '../lib/action.js';
 import { path, put, withQuery } from '../lib/api.js';
 import { h } from '../lib/dom.js';
 import { plural } from '../lib/format.js';
-import { badge, facts, tags } from '../lib/parts.js';
+import { badge, curlLine, facts, tags } from '../lib/parts.js';
 import { table } from '../lib/table.js';
-import { curl, PROTOCOLS } from './services_words.js';
+import { PROTOCOLS } from './services_words.js';
 
 const TONES = { passing: 'ok', warning: 'warn', critical: 'bad' };
 
@@ -51,7 +51,7 @@ function actions(service, instance) {
   if (protocol !== 'consul' && protocol !== 'eureka') return null;
   const by = (verb, more) => {
     const url = values => withQuery(path`/v1/agent/service/${verb}/${id}`, { service, node, ...more, ...values });
-    return { command: values => curl(url(values)), run: values => put(url(values), undefined, { as: 'text' }) };
+    return { command: values => curlLine('PUT', url(values)), run: values => put(url(values), undefined, { as: 'text' }) };
   };
   return [
     isInMaintenance(instance)

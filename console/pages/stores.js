@@ -1,8 +1,8 @@
 /* What the pages of queues, keys and the tree share: values that may be any bytes, and commands that carry them. */
-import { Refusal, token } from '../lib/api.js';
+import { Refusal } from '../lib/api.js';
 import { h, styles } from '../lib/dom.js';
-import { bytes as size, quote, shell } from '../lib/format.js';
-import { commandLine } from '../lib/parts.js';
+import { bytes as size, quote } from '../lib/format.js';
+import { commandLine, curlLine } from '../lib/parts.js';
 
 await styles('pages/stores.css');
 
@@ -86,10 +86,9 @@ export function withValue(head, name, values) {
   return isWord ? words(head, name, values.value) : fed(values, commandLine(words(head, name, '-')));
 }
 
-/* For what no command of ours does. more: further words, as they are. */
+/* curlLine, with a value as its body. */
 export function curl(method, url, values, more = '') {
-  const shown = token() ? ' -H "Authorization: Bearer $FLOTILLA_TOKEN"' : '';
-  const line = `curl -X ${method}${shown}${more} ${shell([...(values ? ['--data-binary', '@-'] : []), location.origin + url])}`;
+  const line = curlLine(method, url, values ? `${more} --data-binary @-` : more);
   return values ? fed(values, line) : line;
 }
 

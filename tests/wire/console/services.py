@@ -176,7 +176,7 @@ def a_token_sees_its_own_services(world, tab):
     tab.until("its own alone", lambda: names(tab) == ["svc-auth"])
     tab.click("svc-auth")
     tab.click("Deregister")
-    check(tab.command().endswith('Bearer $FLOTILLA_TOKEN"'), tab.command())
+    check('Bearer $FLOTILLA_TOKEN"' in tab.command(), tab.command())
     tab.click("", within="dialog [type=submit]")
     tab.see("Not allowed", "service:write", within="dialog")
     tab.open("/ui/services/svc-cart")
