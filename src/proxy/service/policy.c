@@ -280,8 +280,7 @@ void gw_endpoint_result(struct gw_exchange *ex, enum breaker_result result, clk_
                 breaker_result(&endpoint->breaker.own, &ex->endpoint_pass, result, &now));
 }
 
-/* endpoint NULL: for the service's breaker. */
-static bool is_for(const struct traffic_order *order, const struct gw_endpoint *endpoint)
+bool gw_order_is_for(const struct traffic_order *order, const struct gw_endpoint *endpoint)
 {
     struct bytes instance = order->instance;
     return endpoint == NULL ? instance.len == 0
@@ -293,7 +292,7 @@ static enum breaker_order order_for(const struct gw_service *service,
                                     const struct gw_endpoint *endpoint)
 {
     const struct traffic_ordered *at = service->traffic->orders;
-    while (at != NULL && !is_for(&at->order, endpoint)) {
+    while (at != NULL && !gw_order_is_for(&at->order, endpoint)) {
         at = at->next;
     }
     return at != NULL ? (enum breaker_order)at->order.order : BREAKER_AUTO;
@@ -302,9 +301,9 @@ static enum breaker_order order_for(const struct gw_service *service,
 bool gw_order_waits(struct gateway_edge *edge, const struct traffic_order *order)
 {
     const struct gw_service *service = gw_service_find(edge, order->service);
-    bool waits = service == NULL || !is_for(order, NULL);
+    bool waits = service == NULL || !gw_order_is_for(order, NULL);
     for (size_t i = 0; service != NULL && waits && i < service->count; i++) {
-        waits = !is_for(order, endpoint_of(service->endpoints[i]));
+        waits = !gw_order_is_for(order, endpoint_of(service->endpoints[i]));
     }
     return waits;
 }

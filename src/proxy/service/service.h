@@ -63,6 +63,8 @@ void gw_service_count(struct gw_service *service, struct gw_endpoint *endpoint);
 void gw_service_obey(struct gw_service *service);
 /* Likewise to that of one endpoint, which it counts; NULL: to its own. */
 void gw_service_obey_one(struct gw_service *service, struct gw_endpoint *endpoint);
+/* endpoint NULL: for the service's breaker. */
+bool gw_order_is_for(const struct traffic_order *order, const struct gw_endpoint *endpoint);
 /* Whether the service or the instance that it is for is not there. */
 bool gw_order_waits(struct gateway_edge *edge, const struct traffic_order *order);
 

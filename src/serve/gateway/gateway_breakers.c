@@ -2,7 +2,8 @@
  *
  *   GET /v1/flotilla/breakers   {"breakers": [..]}: of every edge of every node, those that have
  *                               something to say; all others are closed. Without "node": an order
- *                               that waits for its service or instance
+ *                               that waits for its service or instance. "orders": all, each as
+ *                               it was given, which is how it is taken back
  *   PUT /v1/flotilla/breakers   {"service", "instance", "order": "open" | "closed" | "auto"};
  *                               without instance it is for the service's. In the log: it survives.
  *
@@ -10,6 +11,7 @@
 #include "breaker/breaker_news.h"
 #include "edge/edge.h"
 #include "gateway/gateway_mount.h"
+#include "service/endpoint.h"
 #include "service/service.h"
 #include "traffic/traffic.h"
 #include "traffic/traffic_table.h"
@@ -55,26 +57,56 @@ static void show_fact(void *context, const struct news_fact *fact)
     }
 }
 
-/* Nobody else speaks of them, and they would surprise whoever registers later. */
-static void show_waiting(struct json_out *out, const struct traffic_order *order)
+static void begin_order(struct json_out *out, const struct traffic_order *order)
 {
     json_out_object(out);
     json_out_field_bytes(out, "service", order->service);
     json_out_field_bytes(out, "instance", order->instance);
-    json_out_field_str(out, "state", BREAKER_ORDER_NAMES[order->order]);
     json_out_field_str(out, "order", BREAKER_ORDER_NAMES[order->order]);
+}
+
+/* Nobody else speaks of them, and they would surprise whoever registers later. */
+static void show_waiting(struct json_out *out, struct gateway_edge *edge,
+                         const struct traffic_order *order)
+{
+    if (gw_order_waits(edge, order)) {
+        begin_order(out, order);
+        json_out_field_str(out, "state", BREAKER_ORDER_NAMES[order->order]);
+        json_out_object_end(out);
+    }
+}
+
+static void show_order(struct json_out *out, struct gateway_edge *edge,
+                       const struct traffic_order *order)
+{
+    const struct gw_service *service = gw_service_find(edge, order->service);
+    begin_order(out, order);
+    json_out_key(out, "instances");
+    json_out_array(out);
+    for (size_t i = 0; service != NULL && i < service->count; i++) {
+        const struct gw_endpoint *one =
+            CONTAINER_OF(service->endpoints[i], struct gw_endpoint, load);
+        if (gw_order_is_for(order, one)) {
+            json_out_object(out);
+            json_out_field_bytes(out, "id", one->id);
+            json_out_field_str(out, "address", one->addr_text);
+            json_out_object_end(out);
+        }
+    }
+    json_out_array_end(out);
     json_out_object_end(out);
 }
 
-static void show_all_waiting(struct json_out *out, struct gateway_edge *edge)
+typedef void show_order_fn(struct json_out *out, struct gateway_edge *edge,
+                           const struct traffic_order *order);
+
+static void show_each_order(struct json_out *out, struct gateway_edge *edge, show_order_fn *show)
 {
     const struct traffic_table *traffic = gateway_edge_traffic(edge);
     for (uint32_t i = 0; i < traffic_table_services(traffic); i++) {
         const struct traffic_ordered *at = traffic_table_service(traffic, i)->orders;
         for (; at != NULL; at = at->next) {
-            if (gw_order_waits(edge, &at->order)) {
-                show_waiting(out, &at->order);
-            }
+            show(out, edge, &at->order);
         }
     }
 }
@@ -88,7 +120,11 @@ static void get(const struct web_ask *ask)
     json_out_key(&out, "breakers");
     json_out_array(&out);
     news_each(mount->edge, NEWS_BREAKERS, show_fact, &out);
-    show_all_waiting(&out, mount->proxy);
+    show_each_order(&out, mount->proxy, show_waiting);
+    json_out_array_end(&out);
+    json_out_key(&out, "orders");
+    json_out_array(&out);
+    show_each_order(&out, mount->proxy, show_order);
     json_out_array_end(&out);
     json_out_object_end(&out);
     web_answer_json(ask, &out, NULL, 0);
