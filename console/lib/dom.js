@@ -74,8 +74,9 @@ function patch(element, props, children, fresh) {
   let next = element.firstChild;
   for (const [key, child] of wanted) {
     const node = before.children.get(key) ?? create(child, element, fresh);
-    if (child instanceof Tree) patch(node, child.props, child.children, fresh);
-    else if (node.data !== child) node.data = child;
+    if (typeof child === 'string' && node.data !== child) node.data = child;
+    /* A tree that the view has kept from the last time costs nothing. */
+    if (child instanceof Tree && drawn.get(node)?.props !== child.props) patch(node, child.props, child.children, fresh);
     if (node === next) next = next.nextSibling;
     else element.insertBefore(node, next);
     nodes.set(key, node);

@@ -60,3 +60,6 @@ export function quote(word) {
 }
 
 export const shell = words => words.map(word => quote(String(word))).join(' ');
+
+/* The last words of a command, so that none is taken for a flag. */
+export const operands = (...words) => (words.some(word => word.startsWith('-')) ? ['--', ...words] : words);

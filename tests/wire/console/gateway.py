@@ -1,0 +1,142 @@
+"""The page of the gateway: traffic of all nodes, breakers, routes, versions and explain."""
+
+import http.server
+import json
+import threading
+
+import rig
+from console_rig import MARKUP
+from rig import check, wait_until
+
+VIEWS = {"/ui/gateway": "3 of 3", "/ui/gateway?tab=routes": "gw.test/*", "/ui/gateway?tab=explain&url=gw.test/": "It would go to gw-shop"}
+
+
+class Shop(http.server.BaseHTTPRequestHandler):
+    def do_GET(self):
+        self.send_response(500 if self.path == "/bad" else 200)
+        self.send_header("Content-Length", "0")
+        self.end_headers()
+
+    def log_message(self, *words):
+        pass
+
+
+def through(node, target="/", host="gw.test"):
+    return rig.ask(node.gateway, "GET", target, headers={"Host": host}).status
+
+
+def seed(world):
+    server = http.server.ThreadingHTTPServer(("127.0.0.1", 0), Shop)
+    threading.Thread(target=server.serve_forever, daemon=True).start()
+    world.must("PUT", "/v1/catalog/register", {"Node": "gw-machine", "Address": "127.0.0.1", "Service": {"ID": MARKUP, "Service": "gw-shop", "Port": server.server_port}})
+    world.must("PUT", "/v1/flotilla/routes/gw-front", {"match": "gw.test/*", "to": "gw-shop", "body_max": 1024})
+    for node in world.nodes:
+        wait_until("the route leads there", lambda: through(node) == 200)
+
+
+def rates_are_those_of_all_nodes(world, tab):
+    def errors_at_another_node():
+        through(world.nodes[2], "/bad")
+        return any(row[0].startswith("gw-shop") and "100%" in row[3] for row in tab.rows("services"))
+
+    tab.open("/ui/gateway?q=gw-")
+    tab.until("errors of n3 are seen at n1", errors_at_another_node)
+    tab.see("3 of 3", "of all")
+    tab.click("Instances")
+    tab.see_row("instances", MARKUP, "closed")
+    tab.click("Routes", within=".tools")
+    tab.click("gw-front")
+    tab.see_row("routes", "gw.test/*", "gw-shop", "body_max")
+
+
+def a_node_that_goes_or_starts_anew_makes_no_jump(world, tab):
+    def top(node, second, good, bad=0):
+        return {"node": {"id": node}, "time_ms": second * 1000, "services": [], "instances": [], "routes": [],
+                "all": [{"results": {"2xx": good, "5xx": bad}, "times_us": [[1000, good], [9000, bad]]}]}
+
+    looks = [[top(1, 0, 500), top(2, 70, 9000)], [top(1, 1, 510), top(2, 72, 9010, 10)], [top(1, 2, 520)], [top(1, 3, 530), top(2, 74, 20000)],
+             [top(1, 4, 3), top(2, 75, 20005)]]
+    tab.open("/ui/gateway?tab=explain")
+    got = tab.js(f"""import('/ui/lib/traffic.js').then(({{ Traffic }}) => {{
+      const traffic = new Traffic();
+      return {json.dumps(looks)}.map((answers, i) => traffic.add(answers, i * 1000)).at(-1).all[0].samples.map(one => [one.requests, one.errors, one.p50, one.p99]);
+    }})""")
+    check(got == [[20, 5, 1, 9], [10, 0, 1, 1], [10, 0, 1, 1], [8, 0, 1, 1]], got)
+
+
+def a_breaker_is_opened_explained_and_let_go(world, tab):
+    tab.open("/ui/gateway?q=gw-shop")
+    try:
+        tab.click("Breaker of gw-shop")
+        check(tab.command().startswith("flotilla breaker open gw-shop "), tab.command())
+        tab.confirm()
+        tab.see_row("breakers", "gw-shop", "open by order")
+        tab.tab_to("Breaker of gw-shop")
+        tab.press("Enter")
+        let_go = tab.command()
+        tab.press("Escape")
+        tab.click("Explain")
+        tab.fill("Headers", "Host: gw.test")
+        tab.fill("URL", "/cart")
+        tab.press("Enter")
+        tab.see("Refused with 503", "breaker_open", "gw-front", MARKUP)
+        check("Host" not in tab.url(), "headers are in the URL")
+        world.shell(let_go)
+        tab.see("It would go to gw-shop", "Bodies of at most 1 KiB")
+        check("Route gw-front has it" in world.shell(tab.text(".command code")), "the command says something else")
+    finally:
+        world.must("PUT", "/v1/flotilla/breakers", {"service": "gw-shop", "order": "auto"})
+
+
+def an_order_by_id_is_taken_back_where_the_address_is_shown(world, tab):
+    world.must("PUT", "/v1/flotilla/breakers", {"service": "gw-shop", "instance": MARKUP, "order": "closed"})
+    tab.open("/ui/gateway")
+    tab.see_row("breakers", "gw-shop 127.0.0.1:", "closed by order")
+    tab.click("Breaker of gw-shop 127.0.0.1:")
+    check(tab.command().startswith(f"flotilla breaker auto gw-shop '{MARKUP}' "), tab.command())
+    tab.confirm()
+    tab.see_no("closed by order")
+
+
+def a_route_is_added_removed_and_brought_back(world, tab):
+    def stored():
+        return {name: value for name, value in world.must("GET", "/v1/flotilla/routes/gw-new").json().items() if name in ("match", "to")}
+
+    tab.open("/ui/gateway?tab=routes&q=gw-new")
+    tab.click("Add a route")
+    for name, text in {"Name": "gw-new", "Host": "new.gw.test", "Path": "/api/", "Service": "two words"}.items():
+        tab.fill(name, text)
+    tab.press("Enter")
+    tab.see("bad_input", within="dialog")
+    tab.fill("Service", "gw-shop=3,gw-next=1")
+    same = tab.command()
+    tab.confirm()
+    tab.see_row("routes", "new.gw.test/api/*", "gw-shop 75%", "gw-next 25%")
+    ours = stored()
+    world.shell(same)
+    check(stored() == ours, f"{same} makes {stored()}, the page {ours}")
+    version = world.must("GET", "/v1/flotilla/gateway/versions").json()["version"]
+    tab.click("Remove route gw-new")
+    tab.confirm()
+    tab.see_no("new.gw.test")
+    tab.click("Versions")
+    tab.see_row("versions", "route gw-new", "in force")
+    tab.click(f"Go back to version {version}")
+    check(tab.command().startswith(f"flotilla rollback {version} "), tab.command())
+    tab.confirm()
+    check(stored() == ours, "it is not back")
+
+
+def a_node_that_does_not_answer_is_named(world, tab):
+    tab.open("/ui/gateway")
+    try:
+        world.nodes[2].kill()
+        tab.see("No answer from n3", "2 of 3")
+    finally:
+        world.heal()
+    tab.see("3 of 3")
+
+
+CASES = [rates_are_those_of_all_nodes, a_node_that_goes_or_starts_anew_makes_no_jump, a_breaker_is_opened_explained_and_let_go,
+         an_order_by_id_is_taken_back_where_the_address_is_shown, a_route_is_added_removed_and_brought_back]
+HARMFUL = [a_node_that_does_not_answer_is_named]

@@ -1,0 +1,166 @@
+"""The page of logs: searches, the tail, plots and rules."""
+
+import json
+import time
+import urllib.parse
+
+from console_rig import MARKUP
+from rig import ask, check, wait_until
+
+NOW = time.time_ns()
+TRACE = "4bf92f3577b34da6a3ce929d0e0e4736"
+BY_LEVEL = 'sum by (detected_level) (count_over_time({service_name="lg-shop"} [1h]))'
+VIEWS = {"/ui/logs?service=lg-shop": "4 lines", f"/ui/logs?query={urllib.parse.quote(BY_LEVEL)}": "3 series", "/ui/logs?tab=rules": "lg-errors"}
+
+
+def push(world, service, values, node=None):
+    body = {"streams": [{"stream": {"service_name": service}, "values": [[str(at), *rest] for at, *rest in values]}]}
+    headers = {"Content-Type": "application/json", "Authorization": f"Bearer {world.root_token or 'anonymous'}"}
+    wait_until("a push is taken", lambda: ask((node or world.node).http, "POST", "/loki/api/v1/push", json.dumps(body), headers).status == 204, 60, 0.2)
+
+
+def seed(world):
+    push(world, "lg-shop", [(NOW - 4, f"level=info msg=paid trace={TRACE}"), (NOW - 3, f'level=error msg="no \\"tea\\"" {MARKUP}\u202e'),
+                            (NOW - 2, '{"level": "warn", "order": {"id": 9007199254740993}}', {"trace_id": TRACE}), (NOW - 1, "level=info msg=idle")])
+    world.must("PUT", "/v1/flotilla/rules/lg-errors", {"query": 'sum by (service_name) (count_over_time({service_name="lg-shop"} |= "error" [1h]))', "every": "5s"})
+
+
+def shown(tab):
+    return tab.js("[...document.querySelectorAll('.lines .text')].map(one => one.textContent)")
+
+
+def see_lines(tab, texts):
+    tab.until(f"{len(texts)} lines, from {texts[0]!r} to {texts[-1]!r}", lambda: shown(tab) == texts)
+
+
+def lines_are_found_by_text_level_and_trace(world, tab):
+    tab.open("/ui/logs")
+    tab.fill("Service", "lg-shop")
+    tab.see("4 lines", f"{MARKUP}\\u202e")
+    tab.fill("Text", '\\"tea')
+    tab.press("Enter")
+    tab.see("1 line\n")
+    check(world.shell(tab.text(".command code") + " || [ $? = 4 ]").count("lg-shop") == 1, "the command finds others")
+    tab.fill("Text", "")
+    tab.fill("Level", "Warn and up")
+    tab.see("2 lines")
+    tab.tab_to(tab.js("document.querySelector('.lines summary').textContent"))
+    tab.press("ArrowDown", "Enter", "ArrowUp", "Enter")
+    tab.see('no "tea"', "order.id", "9007199254740993", within=".pairs")
+    tab.click("All lines of this trace")
+    tab.see("2 lines", "msg=paid", "order")
+    tab.js("history.back()")
+    tab.see(MARKUP)
+    tab.tab_to("lines over time")
+    tab.press("Home", "Enter")  # an hour ago
+    tab.see("No line fits")
+    tab.fill("Until", "now")
+    tab.see(MARKUP)
+
+
+def older_lines_come_once_also_among_equal_times(world, tab):
+    texts = [f"n={n}" for n in range(150)] + ["same"] * 150 + [f"m={n}" for n in range(150)]
+    push(world, "lg-many", [(NOW - (150 if text == "same" else n), text) for n, text in enumerate(texts)])
+    tab.open("/ui/logs?service=lg-many")
+    tab.see("The newest 200 lines")
+    tab.click("Older lines")
+    see_lines(tab, texts[:400])
+    tab.click("Older lines")
+    see_lines(tab, texts)
+    tab.see("These are all lines")
+
+
+def a_tail_pauses_goes_on_and_stays_bounded(world, tab):
+    push(world, "lg-live", [(NOW, "twice"), (NOW, "twice", {}), (NOW + 1, "first")])
+    tab.open("/ui/logs?service=lg-live")
+    tab.click("Follow")
+    tab.see("live", within=".card header")
+    tab.fill("Text", "being typed")
+    push(world, "lg-live", [(NOW + 3, "second"), (NOW + 3, "third")])
+    see_lines(tab, ["third", "second", "first", "twice", "twice"])
+    check(tab.focused() == "Text" and tab.js("document.activeElement.value") == "being typed", "what was typed is lost")
+    tab.click("Pause")
+    tab.see_no("live", within=".card header")
+    push(world, "lg-live", [(NOW + 2, "late"), (NOW + 4, "paused")])
+    tab.click("Follow")
+    see_lines(tab, ["paused", "third", "second", "late", "first", "twice", "twice"])
+    push(world, "lg-live", [(NOW + 10 + n, str(n)) for n in range(1100)])
+    see_lines(tab, [str(n) for n in range(1099, 99, -1)])
+    tab.see("No more than 1,000 lines")
+
+
+def a_query_is_plotted_and_read_by_keyboard(world, tab):
+    tab.open("/ui/logs?tab=query")
+    tab.fill("Query", '{service_name="lg-é"} | foo bar')
+    tab.press("Enter")
+    tab.see("expected a comparison", "bad_input", within="form")
+    check(tab.text("mark") == "bar" and tab.js("document.activeElement.ariaInvalid") == "true", f"{tab.text('mark')!r} is marked")
+    tab.fill("Query", BY_LEVEL)
+    tab.press("Enter")
+    check(tab.see_row("series", 'detected_level="info"')[1] == "2", tab.rows("series"))
+    patterns = tab.js("[...document.querySelectorAll('.area .line')].map(line => getComputedStyle(line).strokeDasharray)")
+    check(len(set(patterns)) == 3, patterns)
+    tab.fill("Query", "time() - 1")  # PromQL alone has it
+    tab.press("Enter")
+    tab.see("1 series", "--promql")
+    tab.tab_to("the query’s series")
+    tab.press("Home", "ArrowRight", "Tab", "Enter")
+    second = tab.until("a table", lambda: tab.rows("the query’s series"))[-2]
+    check(tab.js("document.querySelector('.area').ariaValueText") == f"{second[0]}, {{}} {second[1]}" and second[1] in tab.text(".legend"), second)
+    tab.fill("Query", "sum(rate(up[1m])")
+    tab.press("Enter")
+    tab.see("col 17", within="form")
+
+
+def rules_show_what_they_find_and_are_added_and_removed(world, tab):
+    tab.open("/ui/logs?tab=rules")
+    tab.click("Add a rule")
+    for name, text in {"Name": "lg-new", "Query": "up == 7", "Fires after": "2m"}.items():
+        tab.fill(name, text)
+    same = tab.command()
+    tab.confirm()
+    tab.see_row("rules", "lg-new", "up == 7", "2m")
+    tab.click("Remove rule lg-new")
+    tab.confirm()
+    tab.see_no("up == 7")
+    world.shell(same)
+    tab.see_row("rules", "lg-new", "up == 7", "2m")
+    tab.see_row("rules", "lg-errors", "firing", '{service_name="lg-shop"} is 1')
+
+
+def a_tail_outlives_its_node_and_names_who_is_silent(world, tab):
+    push(world, "lg-death", [(NOW, "before")])
+    tab.open("/ui/logs?service=lg-death&live=1")
+    tab.see("live", within=".card header")
+    try:
+        world.nodes[2].kill()
+        tab.see("Lines may be missing", "n3 does not answer")
+        world.node.kill()
+        tab.see("The tail has broken off")
+        push(world, "lg-death", [(NOW + 1, "meanwhile")], world.nodes[1])
+    finally:
+        world.heal()
+    see_lines(tab, ["meanwhile", "before"])
+    tab.see_no("Lines may be missing")
+    push(world, "lg-death", [(NOW + 2, "after")])
+    see_lines(tab, ["after", "meanwhile", "before"])
+
+
+def a_tail_shows_its_token_but_not_in_its_url(world, tab):
+    secret = world.token('logs = "read"')
+    tab.use_token(secret)
+    tab.open("/ui/logs?service=lg-guarded")
+    tab.js("WebSocket = class extends WebSocket { constructor(...given) { super(...given); globalThis.dialled = this.url; } }; 0")
+    tab.click("Follow")
+    push(world, "lg-guarded", [(NOW, "for readers")])
+    see_lines(tab, ["for readers"])
+    check(secret not in tab.js("dialled"), tab.js("dialled"))
+    tab.use_token(world.token('fleet = "read"'))
+    tab.open("/ui/logs?service=lg-guarded&live=1")
+    tab.see("Not allowed", "logs:read")
+
+
+CASES = [lines_are_found_by_text_level_and_trace, older_lines_come_once_also_among_equal_times, a_tail_pauses_goes_on_and_stays_bounded,
+         a_query_is_plotted_and_read_by_keyboard, rules_show_what_they_find_and_are_added_and_removed]
+HARMFUL = [a_tail_outlives_its_node_and_names_who_is_silent]
+WITH_TOKENS = [a_tail_shows_its_token_but_not_in_its_url]

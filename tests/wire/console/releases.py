@@ -1,0 +1,103 @@
+"""The page of releases: what is deployed, a canary with its numbers, why a release has failed, and who may give orders."""
+
+from console_rig import MARKUP
+from fleet_rig import AT_ONCE, RUN
+from rig import check
+
+VIEWS = {"/ui/releases": "rl-web", "/ui/releases/rl-web": "msg=listening"}
+# It stays in its step until somebody decides.
+PATIENT = {**AT_ONCE, "steps": ["50% for 1h"], "watch": "1h", "deadline": "2h", "fail": {"errors": "100%", "new_logs": False}}
+
+
+def seed(world):
+    world.deploy("rl-web")
+    world.wait_ready("rl-web", 1)
+
+
+def without_the_right_it_shows_the_command(world, tab):
+    tab.open("/ui/releases?q=rl-web")
+    tab.see_row("services and jobs", "rl-web", "running", "1 of 1", "stable")
+    tab.tab_to("rl-web")
+    tab.press("Enter")
+    tab.see("You may only look")
+    tab.tab_to("Scale rl-web")
+    tab.press("Enter")
+    tab.fill("Instances", "2")
+    tab.press("Enter")
+    tab.see("Not allowed here", "--secret-file", within="dialog")
+    check(not tab.text("dialog [type=submit]"), "it offers to do it")
+    world.shell(tab.command())
+    tab.click("Close")
+    tab.see("2 of 2", "1->2: set by hand")
+    world.order("POST", "services/rl-web/scale", {"count": "auto"})
+    tab.see("1 of 1", "1->2: set by hand")
+
+
+def a_release_that_fails_says_why(world, tab):
+    world.deploy("rl-broken", test=f"echo '{MARKUP}'; exit 3")
+    tab.open("/ui/releases/rl-broken")
+    tab.see("Release 1 has failed", "no release runs", MARKUP, within=".notice")
+    tab.see_row("instances", "gate", "exit 3")
+    tab.click("release 1")
+    tab.see("The file of release 1", '"gate"')
+    tab.click("Releases", within=".crumbs")
+    tab.see_row("services and jobs", "rl-broken", "release failed")
+    world.remove("rl-broken")
+
+
+def deploy(world, name, **file):
+    world.must("POST", "/v1/fleet/deploy", {"name": name, **file})
+
+
+def give(tab, title, words, **fields):
+    tab.click(title)
+    for name, text in fields.items():
+        tab.fill(name, text)
+    check(tab.command().startswith(f"flotilla {words} --addr"), tab.command())
+    tab.confirm()
+
+
+def a_canary_is_seen_promoted_and_taken_back(world, tab):
+    def has_errors():
+        world.node.through("rl-shop")
+        rows = tab.rows("requests by release")
+        return len(rows) == 2 and rows[0][3] != "0" and rows[0][4] == "0" and "100%" in rows[1][4]
+
+    deploy(world, "rl-shop", run=RUN, rollout=AT_ONCE)
+    tab.open("/ui/releases/rl-shop")
+    tab.see_row("releases", "1", "stable")
+    deploy(world, "rl-shop", run=RUN, rollout=PATIENT, env={"SICK": "/"})
+    tab.see("Release 2 is on its way", "canary 1 of 1", "50% of the requests")
+    tab.until("release 2 has errors, and 1 has none", has_errors)
+    give(tab, "Promote rl-shop", "promote rl-shop")
+    tab.see_row("releases", "1", "retired")
+    give(tab, "Roll back rl-shop", "rollback rl-shop 1")
+    tab.see_row("releases", "3 as 1", "stable")
+    give(tab, "Scale rl-shop", "scale rl-shop 2", Instances="2")
+    tab.see("2 of 2", within=".stat")
+    last = max(int(row[0].rpartition("-")[2]) for row in tab.rows("instances"))
+    give(tab, "Restart rl-shop", "restart rl-shop")
+    tab.see_row("instances", f"rl-shop-{last + 1}")
+    give(tab, "Stop rl-shop", "stop rl-shop")
+    tab.see("stopped", within=".heading")
+    give(tab, "Start rl-shop", "start rl-shop")
+    tab.see_no("stopped", within=".heading")
+    give(tab, "Remove rl-shop", "remove rl-shop")
+    tab.see("rl-web")
+    tab.see_no("rl-shop", within="main")
+
+
+def a_job_is_run_and_a_reader_sees_the_parts_that_it_may(world, tab):
+    deploy(world, "rl-job", run="echo counted $TASK", job={"count": 2})
+    tab.open("/ui/releases/rl-job")
+    tab.see_row("releases", "stable")
+    give(tab, "Run rl-job", "job run rl-job")
+    tab.see_row("runs", "1", "done")
+    tab.see_row("tasks", "task 1", "exit 0", "counted 1")
+    tab.use_token(world.token('fleet = "read"'))
+    tab.open("/ui/releases/rl-job")
+    tab.see("You may only look", "counted 1", "Not allowed", "logs:read")
+
+
+CASES = [without_the_right_it_shows_the_command, a_release_that_fails_says_why]
+WITH_TOKENS = [a_canary_is_seen_promoted_and_taken_back, a_job_is_run_and_a_reader_sees_the_parts_that_it_may]
