@@ -118,6 +118,12 @@ def dead_letters_say_why_and_go_back(world, tab):
     tab.confirm()
     tab.see("No dead letters")
     told(world, "RETURNS", lambda seen: seen["messages"] == 6)
+    bury(world, "RETURNS", ["one", "two", "three"])
+    tab.see("Dead letters\n3", within=".stats")
+    tab.click("Discard all")
+    tab.see("for good", within="dialog")
+    tab.confirm()
+    told(world, "RETURNS", lambda seen: seen["dead_letters"] == 0 and seen["messages"] >= 6)
 
 
 def a_token_sees_the_parts_that_it_may(world, tab):
