@@ -5,7 +5,7 @@ usage: console_test.py PROGRAM [PAGE or CASE ...]
 
 Each file of tests/wire/console has the cases of one page, and may have:
   seed(world)   puts there what they look at; once
-  VIEWS         {path: a text that it shows when it is complete}, all through the run: for the cases of frame.py, which try every page
+  VIEWS         {path: a text that it shows when it is complete}, all through the run: for the cases of frame.py, which try the pages that are named, or all
   CASES         functions of (world, tab); see tests/lib/console_rig.py and browser.py
   WITH_TOKENS   the same, run when the cluster asks for tokens; the tab has the first one
   HARMFUL       the same, but they kill nodes and start them again: run after all CASES
@@ -54,6 +54,7 @@ def main():
               if not names or name in names or case.__name__ in names]
     rig.check(chosen, f"no page or case is called {names}")
     seeded = [page for page in pages.values() if any(page is one for one, _, _ in chosen)]
+    seeded = pages.values() if seeded == [pages["frame"]] else seeded
     with World(program) as world, Tab() as tab:
         world.views = {path: text for page in seeded for path, text in getattr(page, "VIEWS", {}).items()}
         for page in seeded:
