@@ -41,6 +41,7 @@ function numbers(status, { services, fleet, queues }, top) {
   const totals = services.data?.totals;
   const deployed = fleet.data?.services;
   const streams = queues.data?.streams;
+  const silent = streams?.filter(stream => !stream.known).length;
   const sum = field => streams.reduce((total, stream) => total + (stream[field] ?? 0), 0);
   const gateways = [...top.data?.values() ?? []];
   const rate = field => (gateways.length > 0 ? gateways.reduce((total, one) => total + one[field], 0) : null);
@@ -56,8 +57,8 @@ function numbers(status, { services, fleet, queues }, top) {
     stat('Deployed', count(deployed?.length), { href: href('releases'),
       ...(deployed && noted([deployed.filter(one => one.problem).length, 'warn', 'with a problem'],
         [deployed.filter(one => one.candidate).length, 'busy', 'rolling out'], [deployed.filter(one => one.state === 'running').length, 'ok', 'running'])) }),
-    stat('Messages waiting', count(streams && sum('waiting')), { href: href('queues'),
-      ...(streams && (noted([sum('dead_letters'), 'warn', 'dead']) ?? { note: `in ${plural(streams.length, 'stream')}` })) }));
+    stat('Messages waiting', count(silent === 0 && sum('waiting')), { href: href('queues'),
+      ...(streams && (noted([silent, 'bad', 'not answering'], [sum('dead_letters'), 'warn', 'dead']) ?? { note: `in ${plural(streams.length, 'stream')}` })) }));
 }
 
 /* parts: [name, source, troubles of its data and time] */
@@ -66,8 +67,10 @@ function attention(page, parts) {
     .sort((a, b) => (b.tone === 'bad') - (a.tone === 'bad') || (b.kind === 'Cluster') - (a.kind === 'Cluster')
       || Math.round(((millis(b.since) || 0) - (millis(a.since) || 0)) / 2000));
   const unread = parts.filter(([, source]) => source.error || !source.data);
-  const isEmpty = parts.find(([name]) => name === 'Services')[1].data?.totals.services === 0;
-  const well = h('.empty', badge('ok', 'Nothing is broken'), h('p', 'Nodes, disks, services, breakers, releases, queues and rules are well.'),
+  const isPartial = page.status.data?.asks_for_tokens; /* lists leave out what a token may not read */
+  const isEmpty = !isPartial && parts.find(([name]) => name === 'Services')[1].data?.totals.services === 0;
+  const well = h('.empty', badge('ok', 'Nothing is broken'),
+    h('p', `Nodes, disks, services, breakers, releases, queues and rules are well${isPartial ? ', as far as you may see' : ''}.`),
     isEmpty && [h('p', 'There is no service yet. Deploy one:'), command(['deploy'])]);
   const failed = Map.groupBy(unread.filter(([, source]) => source.error), ([, { error }]) => (error.status === 403 ? 'this token may not read them' : error.message));
   return card({ title: 'Needs attention', actions: troubles.length > 0 && h('span.muted', count(troubles.length)) },

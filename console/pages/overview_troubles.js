@@ -91,17 +91,23 @@ function ofDeployed(service) {
 
 export const ofFleet = ({ services }) => services.flatMap(ofDeployed);
 
+function ofStream({ name, dead_letters: dead, oldest_waiting_ms: oldest, ...stream }, time) {
+  return [
+    dead > 0 && trouble('Queue', href('queues', name, { show: 'dead' }))('warn', `${name} has ${plural(dead, 'dead letter')}`,
+      'Its consumers have given them up.', stream.first_letter_time),
+    oldest > OLD_MESSAGE_MS && trouble('Queue', href('queues', name))('warn', `${name} has a message that is ${duration(oldest)} old`,
+      `${count(stream.waiting)} waiting, ${count(stream.unacknowledged)} not acknowledged.`, time - oldest),
+  ];
+}
+
+/* Streams fall silent together, and must not push their cause off the page. */
 export function ofQueues({ streams }, time) {
-  return streams.filter(stream => !stream.dead_of).flatMap(({ name, known, dead_letters: dead, oldest_waiting_ms: oldest, ...stream }) => {
-    const say = trouble('Queue', href('queues', name));
-    return [
-      known === false && say('bad', `${name} does not answer`, 'Its data group has no leader that can be reached.'),
-      dead > 0 && trouble('Queue', href('queues', name, { show: 'dead' }))('warn', `${name} has ${plural(dead, 'dead letter')}`,
-        'Its consumers have given them up.', stream.first_letter_time),
-      oldest > OLD_MESSAGE_MS && say('warn', `${name} has a message that is ${duration(oldest)} old`,
-        `${count(stream.waiting)} waiting, ${count(stream.unacknowledged)} not acknowledged.`, time - oldest),
-    ];
-  });
+  const silent = streams.filter(stream => !stream.known).map(stream => stream.name);
+  return [
+    silent.length > 0 && trouble('Queue', href('queues'))('bad', `${plural(silent.length, 'stream does', 'streams do')} not answer`,
+      `No leader can be reached for ${silent.slice(0, 10).join(', ')}${silent.length > 10 ? ' and more' : ''}.`),
+    ...streams.filter(stream => !stream.dead_of).flatMap(stream => ofStream(stream, time)),
+  ];
 }
 
 export function ofRules({ rules }) {

@@ -85,6 +85,9 @@ def without_a_majority_it_tells_who_is_missing(world, tab):
         for text in ("There is no leader", *(f"n{node.number} is unreachable" for node in others), f"{SHOWN} is failing"):
             has_age(trouble(tab, text))
         tab.see_row("changes")
+        if world.ask("GET", "/v1/flotilla/queues").json()["total"] > 0:
+            trouble(tab, "not answer")
+            tab.see("Messages waiting\n–")
     finally:
         world.heal()
     tab.see("3 of 3", " leads")
