@@ -612,7 +612,9 @@ static bool conn_is_over(const struct http_conn *conn)
         /* Nobody will complete what is not complete, and nobody listens for FIN. */
         return conn->ahead.len == 0;
     }
-    return conn->draining && http_conn_is_idle(conn);
+    /* Clients repeat a request that meets the end of a kept connection, but not of a new one. */
+    bool is_awaited = conn->server->draining && conn->request_count == 0;
+    return conn->draining && http_conn_is_idle(conn) && !is_awaited;
 }
 
 void http_conn_settle(struct http_conn *conn)
@@ -657,7 +659,9 @@ void http_conn_open(struct http_server *server, int fd, struct tls_context *tls)
 {
     struct http_conn *conn = pool_get(&server->conn_pool);
     CHECK(conn != NULL);
-    *conn = (struct http_conn){.server = server, .expected = server->limits.answer_guess_bytes};
+    *conn = (struct http_conn){.server = server,
+                               .expected = server->limits.answer_guess_bytes,
+                               .draining = server->draining};
     list_init(&conn->work.link);
     list_init(&conn->pending);
     list_init(&conn->sending);

@@ -91,7 +91,7 @@ static void server_on_accept(struct tcp_listener *tcp, int fd)
 {
     struct http_listener *listener = CONTAINER_OF(tcp, struct http_listener, tcp);
     struct http_server *server = listener->server;
-    if (server->draining || server->closing || server->conn_count >= hard_limit(server)) {
+    if (server->closing || server->conn_count >= hard_limit(server)) {
         metric_add(&server->stats.busy, 1);
         (void)close(fd);
         return;
@@ -173,7 +173,12 @@ static void server_listener_closed(struct tcp_listener *tcp)
 static void close_listeners(struct http_server *server)
 {
     for (size_t i = 0; i < server->listener_count; i++) {
-        tcp_listener_close(&server->listeners[i].tcp, server_listener_closed);
+        struct tcp_listener *tcp = &server->listeners[i].tcp;
+        if (server->closing || server->paused) {
+            tcp_listener_close(tcp, server_listener_closed);
+        } else {
+            tcp_listener_yield(tcp, server_listener_closed);
+        }
     }
     server->listener_count = 0;
 }

@@ -162,8 +162,8 @@ ERR_CHECKED enum err http_server_listen(struct http_server *server, const struct
 struct net_addr http_server_addr(const struct http_server *server, size_t index);
 
 /* Stops listening, closes idle connections, closes the others after the answer to the request that
- * they are in. on_drained: the last connection has gone (from the loop; not after
- * http_server_close). Once. */
+ * they are in, or to their first. on_drained: the last connection has gone (from the loop; not
+ * after http_server_close). Once. */
 void http_server_drain(struct http_server *server, void (*on_drained)(struct http_server *server));
 /* Closes everything at once. Unended requests get on_gone and must be ended. on_closed, from the
  * loop: no connection, no request and no memory is left. Once. */

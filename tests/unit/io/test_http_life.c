@@ -324,6 +324,26 @@ static void drain_answers_what_runs_and_closes_what_idles(void **state)
     web_close();
 }
 
+/* Its client cannot know that nothing of the request was done. */
+static void drain_answers_the_first_request_of_who_has_just_come(void **state)
+{
+    (void)state;
+    web_open();
+    struct raw raw[2] = {raw_open()};
+    LOOP_UNTIL(web.loop, web.server.conn_count == 1);
+    raw[1] = raw_open(); /* not accepted yet */
+    http_server_drain(&web.server, web_drained);
+    LOOP_UNTIL(web.loop, web.server.listeners_alive == 0);
+    for (int i = 0; i < 2; i++) {
+        raw_say(&raw[i], "GET /a HTTP/1.1\r\nHost: h\r\n\r\n");
+        raw_wait_end(&raw[i]);
+        assert_non_null(strstr(raw[i].text, "Connection: close\r\n\r\nGET /a"));
+        raw_close(&raw[i]);
+    }
+    LOOP_UNTIL(web.loop, web.drained);
+    web_close();
+}
+
 static void close_tells_those_who_hold_requests(void **state)
 {
     (void)state;
@@ -670,6 +690,7 @@ int main(void)
         cmocka_unit_test(warm_server_allocates_nothing),
         cmocka_unit_test(large_buffers_are_given_back),
         cmocka_unit_test(drain_answers_what_runs_and_closes_what_idles),
+        cmocka_unit_test(drain_answers_the_first_request_of_who_has_just_come),
         cmocka_unit_test(close_tells_those_who_hold_requests),
         cmocka_unit_test(close_waits_until_every_request_was_ended),
         cmocka_unit_test(close_with_answers_on_their_way_is_clean),
