@@ -27,7 +27,7 @@ WORK = pathlib.Path("/run/life")
 # What the machine itself writes about any package, user or unit.
 BOOKKEEPING = ("/proc", "/sys", "/run", "/dev/pts", "/packages", "/source", "/var/log", "/var/cache", "/var/lib/dpkg", "/var/lib/apt",
                "/etc/passwd-", "/etc/group-", "/etc/shadow-", "/etc/gshadow-", "/etc/subuid-", "/etc/subgid-", "/etc/.pwd.lock",
-               "/tmp/systemd-private", "/var/tmp/systemd-private")
+               "/var/lib/systemd/timers", "/tmp/systemd-private", "/var/tmp/systemd-private")
 known = {}
 
 
@@ -115,21 +115,16 @@ def an_upgrade_under_load_fails_no_request_and_loses_no_write():
 
     def write(name):
         for key in (f"load/{name}/{number}" for number in itertools.takewhile(lambda _: not done.is_set(), itertools.count())):
-            tries = []
-            # docs/operations.md: a client of the API whose connection ends connects again.
-            while len(tries) < 2 and 200 not in tries:
-                try:
-                    tries.append(rig.ask(API, "PUT", f"/v1/kv/{key}", "1", timeout_s=60).status)
-                except (OSError, http.client.HTTPException) as error:
-                    tries.append(repr(error))
-            known["again"] += len(tries) - 1
-            written.append(key) if 200 in tries else failures.append(f"{key}: {tries}")
+            try:
+                answer = rig.ask(API, "PUT", f"/v1/kv/{key}", "1", timeout_s=60)
+                written.append(key) if answer.status == 200 else failures.append(f"{key}: {answer.text()}")
+            except (OSError, http.client.HTTPException) as error:
+                failures.append(f"{key}: {error!r}")
 
     def some_more():
         counts = len(served) + 200, len(written) + 50
         wait("load", lambda: len(served) > counts[0] and len(written) > counts[1])
 
-    known["again"] = 0
     threads = [threading.Thread(target=target, args=[word]) for target, word in ((request, True), (request, False), (write, "a"), (write, "b"))]
     before = server(), instances()
     try:
@@ -142,7 +137,7 @@ def an_upgrade_under_load_fails_no_request_and_loses_no_write():
         done.set()
         for thread in threads:
             thread.join()
-    print(f"# {len(served)} requests and {len(written)} writes, of which {known['again']} were sent again; {len(failures)} failed")
+    print(f"# {len(served)} requests and {len(written)} writes; {len(failures)} failed")
     check(not failures, failures[:10])
     check("NOT" not in said and server() != before[0] and os.path.samefile(f"/proc/{server()}/exe", "/usr/bin/flotilla"), said)
     check(instances() == before[1], "the instances have run on")
@@ -239,6 +234,7 @@ def a_purge_leaves_nothing():
     differs = sorted({path for path, _ in set(tree().items()) ^ set(known["tree"].items())})
     check(not differs, differs[:30])
     says(sh("systemctl list-units --all 'flotilla*'"), "0 loaded units")
+    check(not list(pathlib.Path("/var/lib/systemd/timers").glob("*flotilla*")), "the timer is remembered")
 
 
 def a_node_that_cannot_start_says_so_and_the_package_is_installed():
