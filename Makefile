@@ -18,7 +18,7 @@ PREFIX ?= /usr/local
 MESON_BUILD = build/build.ninja
 
 .PHONY: all run test test-shop bench bench-raft bench-zookeeper bench-queue bench-queue-memory bench-logs bench-fleet nats-stories witness-nats witness-logcli bench-registry bench-consul consul-stories bench-dns witness-dns witness-agent witness-login witness-logql witness-dubbo bench-failover bench-restart bench-restore bench-blocks bench-waiting bench-removals bench-groups witness sim sim-sanitized sim-mutants explore \
-	explore-mutants chaos chaos-gateway chaos-zookeeper chaos-registry chaos-queue chaos-logs chaos-fleet chaos-mutants bench-checks deb check-package install clean format pages pictures bench-console gates check-fresh help
+	explore-mutants chaos chaos-gateway chaos-zookeeper chaos-registry chaos-queue chaos-logs chaos-fleet chaos-mutants bench-checks deb static check-package install clean format pages pictures bench-console gates check-fresh help
 
 all: $(MESON_BUILD)
 	ninja -C build
@@ -75,6 +75,7 @@ help:
 	@echo 'make bench-groups    what 4000 data groups that nobody uses cost each node'
 	@echo 'make witness    programs made for Consul and ZooKeeper work here while the leader is killed (docs/programs.md); PROGRAMS="npm vault": these only'
 	@echo 'make deb        the Debian package of the last commit, into build/deb; ARCH=arm64: for that'
+	@echo 'make static     build-static/flotilla: one file that needs no libraries, for other distributions'
 	@echo 'make check-package   it is installed on a clean Debian 12, upgraded from that of BEFORE=HEAD~1, and purged; VM=1: in qemu'
 	@echo 'make install    the release build into PREFIX=/usr/local'
 	@echo 'make check-fresh   ./run and ./test inside a minimal Debian 12'
@@ -305,6 +306,11 @@ witness: $(MESON_BUILD)
 deb:
 	tools/deb $(ARCH)
 
+static:
+	tools/bootstrap --static
+	test -f build-static/build.ninja || meson setup build-static -Dprefer_static=true -Dtests=disabled
+	ninja -C build-static flotilla
+
 check-package:
 	tests/package/check $(if $(VM),--vm) "$$(tools/deb '' $(BEFORE))" "$$(tools/deb)"
 
@@ -332,5 +338,5 @@ check-fresh:
 	tools/check-fresh
 
 clean:
-	rm -rf build-dev build-tsan build-clang build-fuzz
+	rm -rf build-dev build-tsan build-clang build-fuzz build-static
 	if [ -d build ]; then tools/check-fresh --remove; rm -rf build; fi

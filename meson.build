@@ -79,7 +79,7 @@ subdir('src')
 # Declared here, so that the program is build/flotilla. flotilla_exe is for the tests that start it.
 flotilla_exe = disabler()
 if app_main.length() > 0
-  flotilla_exe = executable('flotilla', app_main, dependencies: app_dep, install: true)
+  flotilla_exe = executable('flotilla', app_main, dependencies: app_dep, link_args: app_link_args, install: true)
 endif
 
 # Man pages and completions are written by the program; a cross build needs an exe_wrapper for that.
