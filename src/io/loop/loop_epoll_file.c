@@ -9,6 +9,17 @@
 #include <sys/uio.h>
 #include <unistd.h>
 
+/* Emulators, as qemu-user, know no RWF_DSYNC, and have written nothing then. */
+static long write_durably(const struct file_op *op)
+{
+    long rc = pwritev2(op->fd, op->iov, op->iov_count, (off_t)op->offset, RWF_DSYNC);
+    if (rc >= 0 || errno != EOPNOTSUPP) {
+        return rc;
+    }
+    rc = pwritev(op->fd, op->iov, op->iov_count, (off_t)op->offset);
+    return rc < 0 || fdatasync(op->fd) == 0 ? rc : -1;
+}
+
 static long run_once(const struct file_op *op)
 {
     long rc = -1;
@@ -20,7 +31,7 @@ static long run_once(const struct file_op *op)
         rc = pwritev(op->fd, op->iov, op->iov_count, (off_t)op->offset);
         break;
     case FILE_WRITE_DURABLE:
-        rc = pwritev2(op->fd, op->iov, op->iov_count, (off_t)op->offset, RWF_DSYNC);
+        rc = write_durably(op);
         break;
     case FILE_SYNC:
         rc = fdatasync(op->fd);
