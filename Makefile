@@ -18,7 +18,7 @@ PREFIX ?= /usr/local
 MESON_BUILD = build/build.ninja
 
 .PHONY: all run test test-shop bench bench-raft bench-zookeeper bench-queue bench-queue-memory bench-logs bench-fleet nats-stories witness-nats witness-logcli bench-registry bench-consul consul-stories bench-dns witness-dns witness-agent witness-login witness-logql witness-dubbo bench-failover bench-restart bench-restore bench-blocks bench-waiting bench-removals bench-groups witness sim sim-sanitized sim-mutants explore \
-	explore-mutants chaos chaos-gateway chaos-zookeeper chaos-registry chaos-queue chaos-logs chaos-fleet chaos-mutants bench-checks deb static check-package install clean format pages pictures bench-console gates check-fresh help
+	explore-mutants chaos chaos-gateway chaos-zookeeper chaos-registry chaos-queue chaos-logs chaos-fleet chaos-mutants bench-checks deb static check-package check-arm64 install clean format pages pictures bench-console gates check-fresh help
 
 all: $(MESON_BUILD)
 	ninja -C build
@@ -77,6 +77,7 @@ help:
 	@echo 'make deb        the Debian package of the last commit, into build/deb; ARCH=arm64: for that'
 	@echo 'make static     build-static/flotilla: one file that needs no libraries, for other distributions'
 	@echo 'make check-package   it is installed on a clean Debian 12, upgraded from that of BEFORE=HEAD~1, and purged; VM=1: in qemu'
+	@echo 'make check-arm64   the package for arm64 runs under qemu-user, in a cluster with two nodes of this machine'
 	@echo 'make install    the release build into PREFIX=/usr/local'
 	@echo 'make check-fresh   ./run and ./test inside a minimal Debian 12'
 
@@ -314,9 +315,13 @@ static:
 check-package:
 	tests/package/check $(if $(VM),--vm) "$$(tools/deb '' $(BEFORE))" "$$(tools/deb)"
 
+check-arm64: $(MESON_BUILD)
+	ninja -C build flotilla
+	python3 tests/package/foreign.py "$$(tools/deb arm64)" "$${DEB_DIR:-build/deb}/root-arm64" build/flotilla
+
 install: $(MESON_BUILD)
 	meson configure build -Dprefix=$(PREFIX)
-	ninja -C build flotilla
+	ninja -C build flotilla man1 flotilla.bash _flotilla flotilla.fish
 	DESTDIR=$(DESTDIR) meson install -C build --no-rebuild
 
 gates: $(MESON_BUILD)
