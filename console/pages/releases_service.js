@@ -87,7 +87,7 @@ function historyTable(page, name, rows, more) {
 /* The leader's events tell the decisions before the last one. */
 function scaling(service, events) {
   const { count_reason: reason, count_since: since } = service;
-  const earlier = (events.data ?? []).filter(line => line.labels.reason && !(line === events.data[0] && line.labels.reason === reason));
+  const earlier = (events.data ?? []).filter((line, i) => line.labels.reason && !(i === 0 && line.labels.reason === reason));
   const decision = (time, text) => h('li', h('span.muted', ago(time)), h('span', text));
   return card({ title: 'Scaling', actions: badge(service.pinned ? 'warn' : 'idle', scaleOf(service)) },
     !reason && earlier.length === 0 ? h('p.muted', 'The count has been as its file says.')
@@ -102,9 +102,10 @@ export default function (page) {
   const file = page.watch(() => page.query('release') && base + path`/releases/${page.query('release')}?stale`);
   const runNumber = () => page.query('run') || source.data?.run?.number;
   const run = page.watch(() => runNumber() && base + path`/runs/${runNumber()}?stale`, TOPICS);
-  const lines = query => page.watch(() => source.data && query(source.data), {
-    every: LINES_MS,
-    read: async (text, { signal }) => linesOf((await get(`${LOKI}/query_range`, { query: { query: text, since: '24h', limit: LINES_SHOWN }, signal })).data.result),
+  /* Lines have no topic: they are read again when the count or the newest release has changed, and by the clock. */
+  const lines = query => page.watch(() => source.data && query(source.data) && [query(source.data), source.data.count_since, source.data.release.since], {
+    every: LINES_MS, keep: true,
+    read: async ([text], { signal }) => linesOf((await get(`${LOKI}/query_range`, { query: { query: text, since: '24h', limit: LINES_SHOWN }, signal })).data.result),
   });
   const failed = ({ problem, release }) => problem === 'release_failed' && release.number;
   const outputQuery = service => `{service_name="${name}"${failed(service) ? `, release="${failed(service)}"` : ''}}`;
