@@ -29,9 +29,10 @@ globalThis.probe = (() => {
 
   return {
     drawn,
-    /* What looks as if it could be clicked, and is neither in the order of Tab nor in or around something that is. */
+    /* What looks as if it could be clicked, and is neither in the order of Tab nor in or around something that is.
+     * A list may be one stop, with arrows inside. */
     outOfReach() {
-      const inOrder = `:is(${CONTROLS}, label, [role=tree], [tabindex="0"]):not([tabindex="-1"])`;
+      const inOrder = `:is(${CONTROLS}, label, [role=tree], [tabindex="0"]):not([tabindex="-1"]), :has(> * > summary[tabindex="0"])`;
       return all('main *').filter(element => getComputedStyle(element).cursor === 'pointer' && !element.closest(inOrder) && !element.querySelector(inOrder))
         .map(element => `${element.localName} ${nameOf(element).slice(0, 60)}`);
     },
