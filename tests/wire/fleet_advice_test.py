@@ -72,7 +72,7 @@ def requests_wake_it_and_scale_it_up_and_without_any_it_sleeps():
     with concurrent.futures.ThreadPoolExecutor(6) as pool:
         pool.map(keep_asking, fleet.nodes * 2)
         try:
-            wait_count("shop", 3, "in-flight")
+            wait_count("shop", 3, "requests under way")
         finally:
             enough.set()
     wait_asleep("shop")
@@ -97,7 +97,7 @@ def a_queue_wakes_its_workers_and_gets_one_for_each_long_message():
     wait_asleep("worker")
     for number in range(3):
         wait_until("it is published", lambda: request("jobs", "work", {"Nats-Msg-Id": number}), LIMIT_S, 0.25)
-    wait_count("worker", 3, "queue 3 in 1s")
+    wait_count("worker", 3, "backlog of 3 to be done in 1s")
     wait_asleep("worker", do_one)
 
 

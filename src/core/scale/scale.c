@@ -256,19 +256,25 @@ static uint32_t bounded_count(const struct scaler *scaler, const struct scale_sa
 static enum err explain_voices(const struct scaler *scaler, const struct scale_sample *sample,
                                const struct scale_voice voices[SCALE_SIGNALS], struct buf *why)
 {
-    static const char *const names[] = {"in-flight", "rps", "cores", "queue", "query"};
+    static const char *const units[SCALE_SIGNALS] = {[SCALE_IN_FLIGHT] = "requests under way",
+                                                     [SCALE_RPS] = "requests a second",
+                                                     [SCALE_CPU] = "busy cores",
+                                                     [SCALE_QUERY] = "units of the query"};
     enum err err = ERR_OK;
     for (enum scale_signal signal = 0; signal < SCALE_SIGNALS && err == ERR_OK; signal++) {
         const double target = scaler->cfg.targets[signal];
         const struct scale_voice *voice = &voices[signal];
         const char *gap = sample->missing[signal] ? " (not all is known)" : "";
+        const char *instances = voice->wants == 1 ? "instance" : "instances";
         if (target > 0 && signal == SCALE_QUEUE) {
-            err = buf_printf(why, " queue %.0f in %gs and %.4g/s at %.4g/s each wants %u%s;",
-                             sample->values[signal], target, voice->value, scaler->pace,
-                             voice->wants, gap);
+            err = buf_printf(why,
+                             " a backlog of %.0f to be done in %gs and %.4g new messages a second"
+                             " need %u %s at %.4g a second each%s;",
+                             sample->values[signal], target, voice->value, voice->wants, instances,
+                             scaler->pace, gap);
         } else if (target > 0) {
-            err = buf_printf(why, " %s %.*f for %g each wants %u%s;", names[signal],
-                             voice->value < 10 ? 2 : 0, voice->value, target, voice->wants, gap);
+            err = buf_printf(why, " %.*f %s need %u %s at %g each%s;", voice->value < 10 ? 2 : 0,
+                             voice->value, units[signal], voice->wants, instances, target, gap);
         }
     }
     return err;
@@ -300,11 +306,10 @@ uint32_t scaler_step(struct scaler *scaler, const struct scale_sample *sample, s
     const char *bound = count == 0 || count == wants         ? ""
                         : count == scaler->cfg.max           ? " that is scale.max;"
                         : count < wants                      ? " more will follow;"
-                        : count > higher(scaler->cfg.min, 1) ? " down with patience;"
+                        : count > higher(scaler->cfg.min, 1) ? " it shrinks in steps;"
                                                              : "";
-    err = err == ERR_OK
-              ? buf_printf(why, "%s%s %u ready", by_panic ? " panic;" : "", bound, sample->ready)
-              : err;
+    const char *rise = by_panic ? " a sudden rise, so only the last seconds count;" : "";
+    err = err == ERR_OK ? buf_printf(why, "%s%s %u ready before", rise, bound, sample->ready) : err;
     CHECK(err == ERR_OK || err == ERR_FULL);
     return count;
 }

@@ -62,7 +62,7 @@ void scaler_free(struct scaler *scaler);
 bool scaler_adjust(struct scaler *scaler, const struct scale_cfg *cfg);
 
 /* The count from now on. When that is another one, appends why, with all inputs, as far as there is
- * room: "2->6: in-flight 212 for 50 each wants 5; panic; 2 ready". */
+ * room: "4->5: 212 requests under way need 5 instances at 50 each; 4 ready before". */
 uint32_t scaler_step(struct scaler *scaler, const struct scale_sample *sample, struct buf *why);
 
 #endif
