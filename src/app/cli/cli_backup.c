@@ -228,6 +228,9 @@ int cli_snapshot_save(const struct cli_call *call)
         return cli_usage(call, "--timeout: at least 1 second");
     }
     code = client_open(&client, call->title, options.addr, options.timeout_s);
+    if (code == CLIENT_OK && options.token_file != NULL) {
+        code = client_token_file(&client, options.token_file);
+    }
     return code == CLIENT_OK ? cli_backup_save(&client, words.at[0], options.stale) : code;
 }
 
