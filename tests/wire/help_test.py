@@ -63,7 +63,9 @@ class Elsewhere(http.server.BaseHTTPRequestHandler):
     """A program that is no node."""
 
     def do_GET(self):
-        self.send_error(404)
+        self.send_response(404)
+        self.send_header("Content-Length", "0")
+        self.end_headers()
 
     def log_message(self, *_):
         pass
@@ -238,7 +240,8 @@ def no_server_and_a_wrong_port_say_where_to_look():
     with http.server.HTTPServer(("127.0.0.1", 0), Elsewhere) as other:
         threading.Thread(target=other.serve_forever, args=(0.02,), daemon=True).start()
         try:
-            all_say([(f"{line} --addr 127.0.0.1:{other.server_port}", 1, "answers 404", "if this is no node") for line in ("kv get a", "kv ls")])
+            all_say([(f"{line} --addr 127.0.0.1:{other.server_port}", 1, "answers 404", "if this is no node")
+                     for line in ("kv get a", "kv ls", "kv export", "kv watch", "service a")])
         finally:
             other.shutdown()
 

@@ -25,12 +25,6 @@ static int print_value(const struct cli_work *work, const struct http_reply *rep
     return code;
 }
 
-/* Another program's 404 has a page. */
-static bool is_no_key(const struct http_reply *reply)
-{
-    return reply->status == 404 && reply->body.len == 0;
-}
-
 int cli_kv_get(const struct cli_call *call)
 {
     struct cli_work work;
@@ -53,7 +47,7 @@ int cli_kv_get(const struct cli_call *call)
     }
     if (reply.status == 200) {
         code = print_value(&work, &reply);
-    } else if (is_no_key(&reply)) {
+    } else if (cli_kv_is_none(&reply)) {
         (void)client_fail(&work.client, CLIENT_FAILED, "no key \"%s\"", key);
         code = client_next_list(&work.client);
     } else {
@@ -218,7 +212,7 @@ int cli_kv_ls(const struct cli_call *call)
     }
     json_t *rows = NULL;
     struct bytes none = BYTES_LITERAL("[]");
-    if (reply.status != 200 && !is_no_key(&reply)) {
+    if (reply.status != 200 && !cli_kv_is_none(&reply)) {
         code = client_refused(&work.client, &reply);
     } else if (cli_kv_parse(reply.status == 404 ? none : buf_bytes(&reply.body), &rows) != ERR_OK) {
         code = client_fail(&work.client, CLIENT_FAILED, "the answer is not JSON");

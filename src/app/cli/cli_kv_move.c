@@ -96,8 +96,8 @@ int cli_kv_export(const struct cli_call *call)
     if (err != ERR_OK) {
         return client_unanswered(&work.client, err, &note);
     }
-    code = reply.status == 200 || reply.status == 404 ? export_rows(&work, text.text)
-                                                      : client_refused(&work.client, &reply);
+    code = reply.status == 200 || cli_kv_is_none(&reply) ? export_rows(&work, text.text)
+                                                         : client_refused(&work.client, &reply);
     http_reply_done(&reply);
     cli_text_done(&text);
     return code;

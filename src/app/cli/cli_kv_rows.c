@@ -99,6 +99,12 @@ int cli_text_read(const struct client *client, const char *path, struct cli_text
     return read_letters(client, name, ret_text);
 }
 
+bool cli_kv_is_none(const struct http_reply *reply)
+{
+    return reply->status == 404 &&
+           http_reply_header(reply, BYTES_LITERAL("X-Consul-Index")).len > 0;
+}
+
 static enum err take_piece(void *context, struct bytes piece)
 {
     return fwrite(piece.data, 1, piece.len, context) == piece.len ? ERR_OK : ERR_IO;

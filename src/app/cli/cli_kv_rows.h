@@ -25,6 +25,9 @@ ERR_CHECKED enum err cli_text_fetch(const struct client *client, struct bytes ta
                                     struct http_reply *ret_reply, struct err_note *note);
 void cli_text_done(struct cli_text *text);
 
+/* Whether an answer of /v1/kv says that there is no such key; another program's 404 does not. */
+bool cli_kv_is_none(const struct http_reply *reply);
+
 struct cli_kv_row {
     struct bytes key; /* these two are borrowed during the call */
     struct bytes value;

@@ -213,7 +213,7 @@ static int look(struct watching *self)
         return self->look == 0 ? client_unanswered(client, err, &note)
                                : be_patient(self, note.text);
     }
-    if (reply.status == 200 || reply.status == 404) {
+    if (reply.status == 200 || cli_kv_is_none(&reply)) {
         self->away = false;
         code = take_answer(self, &reply, text.text);
     } else if (reply.status == 429 || reply.status >= 500) {

@@ -333,7 +333,8 @@ static int ask_service(const struct cli_work *work, const char *target, json_t *
     if (code != CLIENT_OK) {
         return code;
     }
-    if (reply.status == 404) {
+    if (reply.status == 404 &&
+        http_reply_header(&reply, BYTES_LITERAL("X-Flotilla-Reason")).len > 0) {
         code = no_such_service(work, work->words.at[0]);
     } else if (reply.status != 200 || client_parse(buf_bytes(&reply.body), ret_service) != ERR_OK) {
         code = client_refused(client, &reply);
