@@ -227,6 +227,15 @@ def a_missing_file_names_the_nearest():
              ("apply -f ./sohp.yaml", 1, 'did you mean "./shop.yaml"?', "flotilla apply --help"),
              ("kv put a @nothing", 1, "nothing: No such file", "flotilla kv put --help"),
              (f"snapshot restore nothing --addr {WORLD.addr}", 1, "nothing: No such file", "flotilla snapshot restore --help"),
+             ("kv import shop.yml", 1, 'did you mean "shop.yaml"?', "flotilla kv import --help"),
+             ("kv import shop.yaml", 1, "line 1", "flotilla kv export"),
+             ("snapshot inspect shop.yml", 1, 'did you mean "shop.yaml"?', "flotilla snapshot save"),
+             ("snapshot inspect store", 1, "no snapshot files", "flotilla snapshot save"),
+             ("wal dump --data nothing", 1, "No such file", "--data"),
+             ("wal dump --data store", 1, "no data directory", "--data"),
+             ("snapshot save nothing/a", 1, "No such file", "ls -ld"),
+             ("backup shop.yaml", 1, "Not a directory", "ls -ld"),
+             (f"dev cut n1 --port-base {WORLD.nobody.partition(':')[2]}", 3, "no flotilla dev", "--port-base"),
              ("status --token-file nothing", 2, "nothing: No such file", "flotilla help tokens"),
              ("upgrade --data store", 3, "no server", "--data")])
 
@@ -305,7 +314,8 @@ def a_node_without_a_leader_says_who_is_missing():
 def a_missing_or_wrong_token_says_how_to_show_one():
     WORLD.run("access", "init", "--save", "root.token")
     wait_until("the queue asks for tokens", lambda: subprocess.run([PROGRAM, "queue", "ls"], env=WORLD.env, capture_output=True).returncode == 1)
-    all_say([("kv get a", 1, "(denied)", "show a token"), ("queue ls", 1, "Violation", "show a token")])
+    (WORLD.home / "keys.json").write_text('[{"key": "a", "flags": 0, "value": ""}]')
+    all_say([("kv get a", 1, "(denied)", "show a token"), ("kv import keys.json", 1, "403", "show a token"), ("queue ls", 1, "Violation", "show a token")])
     all_say([("kv get a", 1, "(unknown_token)", "FLOTILLA_TOKEN"), ("queue ls", 1, "Violation", "FLOTILLA_TOKEN")], FLOTILLA_TOKEN="wrong")
     all_say([("access role rm x --token-file root.token", 1, 'no role "x"', "flotilla access role ls")])
     WORLD.run("snapshot", "save", "by-token.snap", "--token-file", "root.token")

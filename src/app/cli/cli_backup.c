@@ -126,6 +126,13 @@ static enum err take_piece(void *context, struct bytes piece)
     return sink->err;
 }
 
+int cli_backup_unwritten(const struct client *client, const char *what, const char *cause)
+{
+    return client_next(client_fail(client, CLIENT_FAILED, "%s: %s", what, cause),
+                       "name a place in a directory that is there, has room (df -h), and that this "
+                       "user may write (ls -ld)");
+}
+
 int cli_snapshot_download(const struct client *client, bool stale, int fd)
 {
     struct http_reply reply = {0};
@@ -138,8 +145,8 @@ int cli_snapshot_download(const struct client *client, bool stale, int fd)
     call.take_context = &sink;
     enum err err = http_call(&call, &reply, &note);
     if (sink.err != ERR_OK) {
-        return client_fail(client, CLIENT_FAILED, "the backup cannot be written on this side: %s",
-                           err_text(sink.err));
+        return cli_backup_unwritten(client, "the backup cannot be written on this side",
+                                    err_text(sink.err));
     }
     if (err != ERR_OK) {
         return client_unanswered(client, err, &note);
@@ -172,7 +179,7 @@ static int publish(const struct client *client, const char *part, const char *pa
         (void)close(fd);
     }
     if (!ok) {
-        return client_fail(client, CLIENT_FAILED, "%s: %s", path, strerrordesc_np(cause));
+        return cli_backup_unwritten(client, path, strerrordesc_np(cause));
     }
     (void)printf("%s: the state up to entry %llu of term %llu, %llu rows, %llu bytes\n", path,
                  (unsigned long long)info.meta.index, (unsigned long long)info.meta.term,
@@ -195,7 +202,7 @@ int cli_backup_save(const struct client *client, const char *path, bool stale)
     }
     int fd = open(part, O_WRONLY | O_CREAT | O_TRUNC | O_CLOEXEC, 0600);
     if (fd < 0) {
-        return client_fail(client, CLIENT_FAILED, "%s: %s", part, strerrordesc_np(errno));
+        return cli_backup_unwritten(client, part, strerrordesc_np(errno));
     }
     int code = cli_snapshot_download(client, stale, fd);
     off_t size = lseek(fd, 0, SEEK_CUR);
@@ -203,7 +210,7 @@ int cli_backup_save(const struct client *client, const char *path, bool stale)
         code = cli_backup_groups(client, stale, fd, (uint64_t)size);
     }
     if (code == CLIENT_OK && fsync(fd) != 0) {
-        code = client_fail(client, CLIENT_FAILED, "%s: %s", part, strerrordesc_np(errno));
+        code = cli_backup_unwritten(client, part, strerrordesc_np(errno));
     }
     (void)close(fd);
     if (code == CLIENT_OK) {

@@ -21,6 +21,9 @@ struct cli_backup_options {
  * is none. stale: of what this node knows. Returns the exit code. */
 int cli_backup_save(const struct client *client, const char *path, bool stale);
 
+/* Says that a backup's file or directory cannot be written, and what to do; CLIENT_FAILED. */
+int cli_backup_unwritten(const struct client *client, const char *what, const char *cause);
+
 int cli_backup(const struct cli_call *call);
 
 #endif

@@ -52,8 +52,7 @@ static int open_shelf(struct shelf *shelf)
         shelf->fd = open(shelf->path, O_RDONLY | O_DIRECTORY | O_CLOEXEC);
     }
     if (shelf->fd < 0) {
-        return client_fail(shelf->client, CLIENT_FAILED, "%s: %s", shelf->path,
-                           strerrordesc_np(errno));
+        return cli_backup_unwritten(shelf->client, shelf->path, strerrordesc_np(errno));
     }
     /* Some file systems of networks lock no directories. */
     if (flock(shelf->fd, LOCK_EX | LOCK_NB) != 0 && errno == EWOULDBLOCK) {

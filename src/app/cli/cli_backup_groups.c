@@ -2,11 +2,13 @@
  *
  * Place: app/cli. Each group's state is a snapshot file of its own, asked for in pieces of the one
  * node that the command knows; a list of the parts ends the backup (store/snapshot_file.h). */
+#include "cli/cli_backup.h"
 #include "cli/cli_priv.h"
 #include "file/file.h"
 #include "store/snapshot_file.h"
 #include "text/text.h"
 
+#include <errno.h>
 #include <stdio.h>
 #include <string.h>
 #include <unistd.h>
@@ -36,6 +38,12 @@ static bool is_known(uint16_t status)
 }
 
 /* The next piece; *ret_done: there is none. */
+static int not_written(const struct client *client)
+{
+    return cli_backup_unwritten(client, "the backup cannot be written here",
+                                strerrordesc_np(errno));
+}
+
 static int take_piece(struct taking *taking, bool *ret_done)
 {
     char target[CLIENT_TARGET_MAX];
@@ -63,7 +71,7 @@ static int take_piece(struct taking *taking, bool *ret_done)
         bool more_to_try = reply.status == 409 || !is_known(reply.status);
         code = more_to_try ? CLIENT_FAILED : client_refused(taking->client, &reply);
     } else if (file_write_fd(taking->fd, piece) != ERR_OK) {
-        code = client_fail(taking->client, CLIENT_FAILED, "the backup cannot be written here");
+        code = not_written(taking->client);
     }
     taking->size += piece.len;
     if (text_parse_u64(http_reply_header(&reply, BYTES_LITERAL("X-Flotilla-Size")),
@@ -92,7 +100,7 @@ static int take_group(struct taking *taking, uint64_t begin, bool *ret_known)
         taking->status = 0;
         code = CLIENT_OK;
         if (!go_back(taking->fd, begin)) {
-            return client_fail(taking->client, CLIENT_FAILED, "the backup cannot be written here");
+            return not_written(taking->client);
         }
         while (code == CLIENT_OK && !done) {
             code = take_piece(taking, &done);
@@ -154,7 +162,7 @@ int cli_backup_groups(const struct client *client, bool stale, int fd, uint64_t 
     if (code == CLIENT_OK && parts.count > 1 &&
         (snapshot_parts_encode(&parts, &list) != ERR_OK ||
          file_write_fd(fd, buf_bytes(&list)) != ERR_OK)) {
-        code = client_fail(client, CLIENT_FAILED, "the backup cannot be written here");
+        code = not_written(client);
     }
     if (code == CLIENT_OK && lost > 0) {
         (void)printf("%llu data groups are lost, and not in it (flotilla groups ls)\n",

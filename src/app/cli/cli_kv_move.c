@@ -7,6 +7,7 @@
 #include "kv/kv.h"
 #include "loop/loop.h"
 #include "mem/mem.h"
+#include "text/text.h"
 #include "json/json_out.h"
 
 #include <stdio.h>
@@ -138,15 +139,15 @@ static bool may_pass(const struct http_result *result)
 static enum err fail(const struct importing *self, size_t at, struct err_note *note)
 {
     const struct http_result *result = &self->results[at];
-    struct bytes answer = buf_bytes(&result->reply.body);
+    struct bytes answer = text_trim(buf_bytes(&result->reply.body));
     if (result->err != ERR_OK) {
         return err_note_set(note, result->err, "%s (%llu keys were imported)", result->note.text,
                             (unsigned long long)self->written);
     }
-    return err_note_set(note, ERR_REFUSED, "%s: answer %u: %.*s (%llu keys were imported)",
-                        self->targets[at], result->reply.status,
-                        (int)(answer.len > 200 ? 200 : answer.len), (const char *)answer.data,
-                        (unsigned long long)self->written);
+    return err_note_set(note, result->reply.status == 403 ? ERR_DENIED : ERR_REFUSED,
+                        "%s: answer %u: %.*s (%llu keys were imported)", self->targets[at],
+                        result->reply.status, (int)(answer.len > 200 ? 200 : answer.len),
+                        (const char *)answer.data, (unsigned long long)self->written);
 }
 
 /* Sends what waits; what is left at the end are those that shall be tried again. */
@@ -230,7 +231,9 @@ static int import_rows(const struct cli_work *work, const char *name, struct byt
     struct err_note note = {{0}};
     enum err err = cli_kv_rows(text, check_entry, NULL, &note);
     if (err != ERR_OK) {
-        return client_fail(&work->client, CLIENT_FAILED, "%s: %s", name, note.text);
+        return client_next(
+            client_fail(&work->client, CLIENT_FAILED, "%s: %s", name, note.text),
+            "mend the file: it is a list as flotilla kv export and consul kv export write it");
     }
     struct importing *self = mem_alloc(sizeof(*self));
     self->work = work;
@@ -242,7 +245,11 @@ static int import_rows(const struct cli_work *work, const char *name, struct byt
     buf_done(&self->values);
     mem_free(self);
     if (err != ERR_OK) {
-        return client_fail(&work->client, CLIENT_FAILED, "%s", note.text);
+        text_hide_controls((uint8_t *)note.text, strlen(note.text));
+        return client_next(client_fail(&work->client, CLIENT_FAILED, "%s", note.text),
+                           "%s; then import all of it again, which does no harm",
+                           err == ERR_DENIED ? "show a token that may: flotilla help tokens"
+                                             : "flotilla status");
     }
     (void)printf(work->options.json ? "{\"imported\": %llu}\n" : "%llu keys imported\n",
                  (unsigned long long)written);
@@ -259,7 +266,7 @@ int cli_kv_import(const struct cli_call *call)
     /* "consul kv import" takes @FILE. */
     const char *path = work.words.at[0] + (work.words.at[0][0] == '@' ? 1 : 0);
     struct cli_text text = {.map = NULL};
-    code = cli_text_read(&work.client, path, &text);
+    code = cli_text_read(&work, path, &text);
     if (code == CLIENT_OK) {
         code = import_rows(&work, strcmp(path, "-") == 0 ? "standard input" : path, text.text);
     }

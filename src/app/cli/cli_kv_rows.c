@@ -79,7 +79,7 @@ static int read_letters(const struct client *client, const char *name, struct cl
                              name, (size_t)place.line, (size_t)place.column);
 }
 
-int cli_text_read(const struct client *client, const char *path, struct cli_text *ret_text)
+int cli_text_read(const struct cli_work *work, const char *path, struct cli_text *ret_text)
 {
     bool is_pipe = strcmp(path, "-") == 0;
     const char *name = is_pipe ? "standard input" : path;
@@ -94,9 +94,9 @@ int cli_text_read(const struct client *client, const char *path, struct cli_text
         (void)close(fd);
     }
     if (err != ERR_OK) {
-        return client_fail(client, CLIENT_FAILED, "%s: %s", name, strerrordesc_np(cause));
+        return cli_file_failed(work->call, name, strerrordesc_np(cause), NULL);
     }
-    return read_letters(client, name, ret_text);
+    return read_letters(&work->client, name, ret_text);
 }
 
 bool cli_kv_is_none(const struct http_reply *reply)

@@ -17,7 +17,7 @@ struct cli_text {
 };
 
 /* A file; "-": standard input. Prints what is wrong. */
-int cli_text_read(const struct client *client, const char *path, struct cli_text *ret_text);
+int cli_text_read(const struct cli_work *work, const char *path, struct cli_text *ret_text);
 /* The answer to a GET, whose head is in ret_reply (http_reply_done); ret_text is empty unless the
  * status is 2xx. Quiet: failures go to the note. */
 ERR_CHECKED enum err cli_text_fetch(const struct client *client, struct bytes target,

@@ -98,7 +98,11 @@ static int cut_named_nodes(const struct cli_call *call, size_t min, size_t max)
     }
     if (err != ERR_OK) {
         (void)fprintf(stderr, "%s: %s\n", call->title, note.text);
-        return err == ERR_NOT_FOUND ? CLIENT_UNREACHABLE : CLIENT_FAILED;
+        return err == ERR_NOT_FOUND
+                   ? client_next(CLIENT_UNREACHABLE,
+                                 "start one by flotilla dev --nodes 3, or give the --port-base of "
+                                 "the one that runs, as its user")
+                   : client_next(CLIENT_FAILED, "%s --help", call->title);
     }
     return fflush(stdout) == 0 ? CLIENT_OK : CLIENT_FAILED;
 }

@@ -17,6 +17,9 @@
 #include <string.h>
 #include <sys/stat.h>
 
+#define NAME_SNAPSHOT                                                                              \
+    "name a file of flotilla snapshot save, or a node's --data, that this user may read"
+
 enum {
     ROWS_DEFAULT = 1000,
     NAMES_MAX = 4096,
@@ -347,7 +350,8 @@ static int inspect_dir(struct inspection *at, bool may_be_empty)
     if (err != ERR_OK) {
         code = cli_dump_fail(&at->dump, "%s: %s", at->path, err_text(err));
     } else if (at->name_count == 0 && !may_be_empty) {
-        code = cli_dump_fail(&at->dump, "%s has no snapshot files", at->path);
+        code = client_next(cli_dump_fail(&at->dump, "%s has no snapshot files", at->path),
+                           NAME_SNAPSHOT);
     } else {
         qsort(at->names, at->name_count, sizeof(*at->names), name_order);
         for (size_t i = 0; i < at->name_count; i++) {
@@ -377,7 +381,7 @@ static int open_dir(struct inspection *at, const char *path)
     struct err_note note = {{0}};
     at->path = path;
     if (snapshot_dir_look(path, &at->dir, &note) != ERR_OK) {
-        return cli_dump_fail(&at->dump, "%s", note.text);
+        return client_next(cli_dump_fail(&at->dump, "%s", note.text), NAME_SNAPSHOT);
     }
     return CLIENT_OK;
 }
@@ -391,8 +395,9 @@ static int inspect_path(struct inspection *at, const char *word)
     }
     mode_t type = type_of(word);
     if (type != S_IFDIR && type != S_IFREG) {
-        return cli_dump_fail(&at->dump, "%s: %s", word,
-                             type == 0 ? strerrordesc_np(errno) : "neither file nor directory");
+        return cli_file_failed(at->dump.call, word,
+                               type == 0 ? strerrordesc_np(errno) : "neither file nor directory",
+                               NAME_SNAPSHOT);
     }
     if (type == S_IFDIR) {
         bool is_data = type_of(path) == S_IFDIR;

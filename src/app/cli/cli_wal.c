@@ -395,6 +395,8 @@ static void total_text(struct wal_dump *wal, const struct wal_report *report, bo
 
 /* ---- the directory --------------------------------------------------------------------------- */
 
+#define NAME_DATA "name a node's --data, as root or its user; the package's is /var/lib/flotilla"
+
 static void identity_show(struct wal_dump *wal, const struct identity *identity)
 {
     const char *data = wal->options.data;
@@ -491,10 +493,10 @@ static int dump_log(struct wal_dump *wal, struct disk *disk)
         err = wal_inspect(disk, storage_id, &inspector, &report, &note);
     }
     if (err != ERR_OK) {
-        return cli_dump_fail(&wal->dump, "%s: %s%s", wal->options.data, note.text,
-                             wal->holder != 0 && err == ERR_NOT_FOUND
-                                 ? " (a process runs on this directory: try again)"
-                                 : "");
+        const int code = cli_dump_fail(&wal->dump, "%s: %s", wal->options.data, note.text);
+        return client_next(code, wal->holder != 0 && err == ERR_NOT_FOUND
+                                     ? "a process runs on this directory: try again"
+                                     : NAME_DATA);
     }
     bool damaged = wal->damaged || report.damages > 0 || report.damaged_groups > 0;
     if (damaged && changed_meanwhile(wal, disk, report.first_segment)) {
@@ -514,7 +516,7 @@ static int dump_directory(struct wal_dump *wal)
     struct err_note note = {{0}};
     struct disk_loop *disk = NULL;
     if (disk_look_open(wal->options.data, &disk, &wal->holder, &note) != ERR_OK) {
-        return cli_dump_fail(&wal->dump, "%s", note.text);
+        return client_next(cli_dump_fail(&wal->dump, "%s", note.text), NAME_DATA);
     }
     grid_init(&wal->groups, sizeof(GROUP_HEADINGS) / sizeof(GROUP_HEADINGS[0]), GROUP_HEADINGS);
     int code = dump_log(wal, disk_loop_base(disk));
