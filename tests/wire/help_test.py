@@ -318,6 +318,7 @@ def a_missing_or_wrong_token_says_how_to_show_one():
     all_say([("kv get a", 1, "(denied)", "show a token"), ("kv import keys.json", 1, "403", "show a token"), ("queue ls", 1, "Violation", "show a token")])
     all_say([("kv get a", 1, "(unknown_token)", "FLOTILLA_TOKEN"), ("queue ls", 1, "Violation", "FLOTILLA_TOKEN")], FLOTILLA_TOKEN="wrong")
     all_say([("access role rm x --token-file root.token", 1, 'no role "x"', "flotilla access role ls")])
+    check(WORLD.run("kv", "import", "keys.json", "--token-file", "root.token").stdout == "1 key imported\n", "one is no plural")
     WORLD.run("snapshot", "save", "by-token.snap", "--token-file", "root.token")
     wait_until("completion shows the token of the line", lambda: WORLD.offers("flotilla service --token-file root.token or") == ["orders"])
 

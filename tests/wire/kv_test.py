@@ -191,7 +191,7 @@ def an_export_is_what_an_import_takes():
     equal(command("export", "file/").stdout, exported)
     equal(command("export", "no/such/prefix").stdout, b"[]\n")
     shared["node"].put("/v1/kv/binary/%ff", "x")
-    assert b"1 keys are no UTF-8" in command("export", "binary/", code=1).stderr
+    assert b"no UTF-8 stand there with other letters (1)" in command("export", "binary/", code=1).stderr
 
 
 def a_file_is_read_as_people_save_it():

@@ -240,14 +240,14 @@ static enum err nats_place_consumer(struct consumers *self, const json_t *there,
     uint64_t count = client_number(json_object_get(there, "delivered"), "consumer_seq");
     const json_t *place = json_object_get(here, "delivered");
     if (has_out && !self->import->import.work.options.follow) {
+        const unsigned long long out = client_number(there, "num_ack_pending");
         char why[128];
         enum err found = done == 0 ? nats_find_beginning(self, there, &done, note) : ERR_OK;
         if (found != ERR_OK) {
             return found;
         }
-        (void)snprintf(why, sizeof(why), "%llu are not acknowledged; all after %llu comes again",
-                       (unsigned long long)client_number(there, "num_ack_pending"),
-                       (unsigned long long)done);
+        (void)snprintf(why, sizeof(why), "%llu %s not acknowledged; all after %llu comes again",
+                       out, out == 1 ? "is" : "are", (unsigned long long)done);
         nats_import_tell(self->import, "what is out of consumer", key, false, why);
     }
     if (client_number(place, "stream_seq") == done &&
@@ -346,10 +346,11 @@ static void nats_print_stream(const struct nats_import *self, const json_t *ther
     char shown[CLI_SHOWN_MAX];
     const char *name = client_text(json_object_get(there, "config"), "name");
     if (!self->has_listed && !self->import.work.options.json) {
-        (void)printf("%s: %llu messages, up to sequence %llu; %zu consumers\n",
-                     cli_dump_shown(bytes_of_str(name), shown),
-                     (unsigned long long)nats_state(there, "messages"),
-                     (unsigned long long)nats_state(there, "last_seq"), durable);
+        const unsigned long long messages = nats_state(there, "messages");
+        (void)printf("%s: %llu message%s, up to sequence %llu; %zu consumer%s\n",
+                     cli_dump_shown(bytes_of_str(name), shown), messages, messages == 1 ? "" : "s",
+                     (unsigned long long)nats_state(there, "last_seq"), durable,
+                     durable == 1 ? "" : "s");
         (void)fflush(stdout);
     }
 }

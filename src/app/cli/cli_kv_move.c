@@ -68,7 +68,7 @@ static int export_rows(const struct cli_work *work, struct bytes text)
     }
     return code == CLIENT_OK && self.odd > 0
                ? client_fail(&work->client, CLIENT_FAILED,
-                             "%llu keys are no UTF-8 and stand there with other letters: "
+                             "keys that are no UTF-8 stand there with other letters (%llu): "
                              "\"flotilla snapshot save\" copies them as they are",
                              (unsigned long long)self.odd)
                : code;
@@ -141,11 +141,11 @@ static enum err fail(const struct importing *self, size_t at, struct err_note *n
     const struct http_result *result = &self->results[at];
     struct bytes answer = text_trim(buf_bytes(&result->reply.body));
     if (result->err != ERR_OK) {
-        return err_note_set(note, result->err, "%s (%llu keys were imported)", result->note.text,
+        return err_note_set(note, result->err, "%s (keys imported: %llu)", result->note.text,
                             (unsigned long long)self->written);
     }
     return err_note_set(note, result->reply.status == 403 ? ERR_DENIED : ERR_REFUSED,
-                        "%s: answer %u: %.*s (%llu keys were imported)", self->targets[at],
+                        "%s: answer %u: %.*s (keys imported: %llu)", self->targets[at],
                         result->reply.status, (int)(answer.len > 200 ? 200 : answer.len),
                         (const char *)answer.data, (unsigned long long)self->written);
 }
@@ -251,7 +251,9 @@ static int import_rows(const struct cli_work *work, const char *name, struct byt
                            err == ERR_DENIED ? "show a token that may: flotilla help tokens"
                                              : "flotilla status");
     }
-    (void)printf(work->options.json ? "{\"imported\": %llu}\n" : "%llu keys imported\n",
+    (void)printf(work->options.json ? "{\"imported\": %llu}\n"
+                 : written == 1     ? "%llu key imported\n"
+                                    : "%llu keys imported\n",
                  (unsigned long long)written);
     return fflush(stdout) == 0 ? CLIENT_OK : CLIENT_FAILED;
 }
