@@ -312,7 +312,10 @@ def a_node_without_a_leader_says_who_is_missing():
 
 
 def a_missing_or_wrong_token_says_how_to_show_one():
+    check("no node was asked" in WORLD.run("deploy", "shop.yaml", "--check", FLOTILLA_ADDR=WORLD.nobody).stderr, "a check without a node")
     WORLD.run("access", "init", "--save", "root.token")
+    all_say([("deploy shop.yaml --check", 1, "403", "token")])
+    WORLD.run("deploy", "shop.yaml", "--check", "--token-file", "root.token")
     wait_until("the queue asks for tokens", lambda: subprocess.run([PROGRAM, "queue", "ls"], env=WORLD.env, capture_output=True).returncode == 1)
     (WORLD.home / "keys.json").write_text('[{"key": "a", "flags": 0, "value": ""}]')
     all_say([("kv get a", 1, "(denied)", "show a token"), ("kv import keys.json", 1, "403", "show a token"), ("queue ls", 1, "Violation", "show a token")])

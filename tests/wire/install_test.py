@@ -53,7 +53,7 @@ def the_installed_program_runs_as_its_units_say():
         for first, *words in commands:
             check(root + first == str(program), f"{first} is not installed")
             run(program, *(word.replace("/etc/flotilla", str(share)) for word in words), "--help")
-        says(run(program, "deploy", share / "examples" / "fleet" / "hello", "--check"), "hello.py")
+        says(run(program, "deploy", share / "examples" / "fleet" / "hello", "--check", "--addr", f"127.0.0.1:{rig.free_ports(1)[0]}"), "hello.py")
         with rig.Cluster(program, 1, start=False) as cluster:
             cluster.nodes[0].start(config=share / "flotilla.yaml")
             cluster.wait_leader()

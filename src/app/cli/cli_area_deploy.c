@@ -12,7 +12,7 @@ static const struct flag FLAGS_SECRETS[] = {CLI_FLAGS_FLEET};
     {"force", FLAG_SWITCH, NULL, "also if this very release has been rolled back",                 \
      offsetof(struct cli_options, force)}
 static const struct flag FLAGS_DEPLOY[] = {
-    {"check", FLAG_SWITCH, NULL, "only read the file, and print it with all defaults",
+    {"check", FLAG_SWITCH, NULL, "only print the file with all defaults; a node that answers says whether you may",
      offsetof(struct cli_options, check)},
     FLAG_FORCE,
     {"no-watch", FLAG_SWITCH, NULL, "end when it has all requests; the cluster goes on watching",

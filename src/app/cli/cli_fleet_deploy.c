@@ -66,6 +66,27 @@ static int print_effective(const struct deploying *d)
     return code;
 }
 
+/* A file is also checked where no node runs. Not inlined, for the size of its caller's frame. */
+__attribute__((noinline)) static int check_service(const struct deploying *d)
+{
+    const struct client *client = &d->work->client;
+    struct http_reply reply = {.status = 0};
+    struct err_note note = {{0}};
+    int code = print_effective(d);
+    if (code != CLIENT_OK) {
+        return code;
+    }
+    if (client_try(client, HTTP1_METHOD_POST, BYTES_LITERAL("/v1/fleet/deploy?dry-run"),
+                   buf_bytes(&d->text), &reply, &note) != ERR_OK) {
+        code = client_fail(client, CLIENT_OK,
+                           "warning: no node was asked whether it takes this: %s", note.text);
+    } else if (reply.status != 200) {
+        code = client_refused(client, &reply);
+    }
+    http_reply_done(&reply);
+    return code;
+}
+
 static int post_service_file(const struct deploying *d, const char *query, json_t **ret_answer)
 {
     char target[CLI_FLEET_PATH_MAX];
@@ -199,7 +220,7 @@ int cli_fleet_deploy_file(const struct cli_work *work, const char *path, bool on
     }
     if (code == CLIENT_OK) {
         (void)snprintf(ret_name, CLI_FLEET_WORDS_MAX, "%.*s", BYTES_PRINT(d.manifest.name));
-        code = work->options.check ? print_effective(&d) : release_service(&d, ret_name);
+        code = work->options.check ? check_service(&d) : release_service(&d, ret_name);
     }
     arena_done(&d.arena);
     buf_done(&d.text);
@@ -210,10 +231,7 @@ int cli_fleet_deploy(const struct cli_call *call)
 {
     struct cli_work work;
     char name[CLI_FLEET_WORDS_MAX];
-    int code = cli_begin(call, 0, 1, &work);
-    if (!work.ended && !work.options.check) {
-        client_find_key(&work.client);
-    }
+    int code = cli_fleet_begin(call, 0, 1, &work);
     return work.ended
                ? code
                : cli_fleet_deploy_file(

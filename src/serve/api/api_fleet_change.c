@@ -132,13 +132,13 @@ static void propose_release(struct api_look *look)
         web_refuse(ask->door, ask->http, ERR_UNSUPPORTED, WEB_NOT_YET);
         return;
     }
-    if (self->dry) {
-        answer_dry_run(self);
-        return;
-    }
     if (!web_may_bring_services(ask)) {
         web_refuse_status(ask->door, ask->http, 403, "may_not_deploy",
                           "a cluster's first service takes more than a token: " WEB_AS_OWNER);
+        return;
+    }
+    if (self->dry) {
+        answer_dry_run(self);
         return;
     }
     struct fleet_write *write = web_op_new(ask->door, ask->http, sizeof(*write));
