@@ -17,7 +17,7 @@ DESTDIR ?=
 PREFIX ?= /usr/local
 MESON_BUILD = build/build.ninja
 
-.PHONY: all run test test-shop bench bench-raft bench-zookeeper bench-queue bench-queue-memory bench-logs bench-fleet nats-stories witness-nats witness-logcli bench-registry bench-consul consul-stories bench-dns witness-dns witness-agent witness-login witness-logql witness-dubbo bench-failover bench-restart bench-restore bench-blocks bench-waiting bench-removals bench-groups witness sim sim-sanitized sim-mutants explore \
+.PHONY: all run test test-shop bench bench-raft bench-zookeeper bench-queue bench-queue-memory bench-logs bench-fleet nats-stories witness-nats witness-logcli witness-moving bench-registry bench-consul consul-stories bench-dns witness-dns witness-agent witness-login witness-logql witness-dubbo bench-failover bench-restart bench-restore bench-blocks bench-waiting bench-removals bench-groups witness sim sim-sanitized sim-mutants explore \
 	explore-mutants chaos chaos-gateway chaos-zookeeper chaos-registry chaos-queue chaos-logs chaos-fleet chaos-mutants bench-checks deb static check-package check-arm64 install clean format pages pictures bench-console gates check-fresh help
 
 all: $(MESON_BUILD)
@@ -55,6 +55,7 @@ help:
 	@echo 'make nats-stories   STORIES=200 random stories of each kind are told to nats-server and to three nodes, and their answers compared'
 	@echo 'make witness-nats   programs of the Go client of NATS, also while leaders are killed'
 	@echo 'make witness-logcli   the command line of Loki asks a node'
+	@echo 'make witness-moving   the steps of docs/coming-from, beside Consul, ZooKeeper, nats-server and nginx'
 	@echo 'make bench-registry   the Eureka port with 10,000 instances: heartbeats, lists, deltas; how soon all protocols show one'
 	@echo 'make bench-dns   DNS answers per CPU second, beside Consul'
 	@echo 'make witness-dns   dig beside Consul; dig, glibc and systemd-resolved while the leader is killed'
@@ -187,16 +188,23 @@ witness-agent: $(MESON_BUILD) $(CONSUL)
 	CONSUL=$(CONSUL) python3 tests/witness/agent_witness.py build/flotilla
 	python3 tests/witness/agent_machines.py build/flotilla
 
-# Its registry compiles ZooKeeper's C client, against the headers of the installed Node.js.
 test-shop: $(MESON_BUILD)
 	ninja -C build flotilla
 	tests/wire/shop_test.py build/flotilla --all
 
-witness-logcli: $(MESON_BUILD)
+build/logcli/bin/logcli:
+	micromamba create -y -q -p build/logcli -c conda-forge loki-logcli
+
+witness-logcli: $(MESON_BUILD) build/logcli/bin/logcli
 	ninja -C build flotilla
-	[ -x build/logcli/bin/logcli ] || micromamba create -y -q -p build/logcli -c conda-forge loki-logcli
 	python3 tests/witness/logcli_witness.py build/flotilla build/logcli/bin/logcli
 
+witness-moving: $(MESON_BUILD) $(CONSUL) build/logcli/bin/logcli
+	tools/bootstrap --test --witness
+	ninja -C build flotilla
+	PATH="$(abspath $(dir $(CONSUL))):$(CURDIR)/build/logcli/bin:$$PATH" python3 tests/witness/moving_witness.py build/flotilla
+
+# Its registry compiles ZooKeeper's C client, against the headers of the installed Node.js.
 witness-dubbo: $(MESON_BUILD)
 	ninja -C build flotilla
 	npm_config_nodedir=/usr npm install --no-audit --no-fund --prefix build/dubbo \

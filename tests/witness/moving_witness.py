@@ -1,0 +1,147 @@
+#!/usr/bin/env python3
+"""Runs the steps of docs/coming-from as they stand there, beside the program that each page leaves.
+
+moving_witness.py FLOTILLA [PAGE...]: prints TAP. Needs root; consul, logcli and nginx are looked for in PATH.
+
+In a block of the kind `console` a command follows "$ " and goes on in indented lines; then comes what it prints, where "..." is any text.
+A block with a name behind its kind is a file. Each page has a network of its own, so the ports are the usual ones; `old` is 127.0.0.2.
+"""
+
+import json
+import os
+import pathlib
+import re
+import socket
+import subprocess
+import sys
+import tempfile
+import time
+import urllib.request
+
+sys.path.insert(0, str(pathlib.Path(__file__).resolve().parent.parent / "lib"))
+import rig  # noqa: E402
+import zookeeper_real  # noqa: E402
+
+PAGES = pathlib.Path(__file__).resolve().parents[2] / "docs" / "coming-from"
+OLD = "127.0.0.2"
+
+
+def shell(command):
+    done = subprocess.run(["bash", "-o", "pipefail", "-c", command], stdout=subprocess.PIPE, stderr=subprocess.STDOUT, text=True, timeout=120)
+    return done.returncode, done.stdout
+
+
+def start(command, ready):
+    """It ends with the page's namespace of processes."""
+    subprocess.Popen(command, shell=True, stdout=subprocess.DEVNULL, stderr=subprocess.DEVNULL)
+    rig.wait_until(ready, lambda: shell(ready)[0] == 0, 60, 0.3)
+
+
+def send(method, url, body):
+    urllib.request.urlopen(urllib.request.Request(url, json.dumps(body).encode(), {"Content-Type": "application/json"}, method=method)).close()
+
+
+def start_stand_in():
+    doors = f"--http {OLD}:8500 --eureka {OLD}:8761 --loki {OLD}:3100 --gateway {OLD}:8080 --peer-listen {OLD}:8300"
+    start(f"flotilla server --data old {doors} --zookeeper off --dns off --nats off --syslog off", f"flotilla kv put up 1 --addr {OLD}:8500")
+
+
+def old_consul():
+    start(f"consul agent -dev -node old -bind {OLD} -client {OLD}", "consul kv put -http-addr old:8500 config/shop/currency EUR")
+    send("PUT", "http://old:8500/v1/kv/config/shop/colour", "red")
+    send("PUT", "http://old:8500/v1/agent/service/register", {"Name": "web", "Address": "10.0.0.7", "Port": 9000})
+
+
+def old_eureka():
+    start_stand_in()
+    instance = {"instanceId": "orders-1", "app": "ORDERS", "hostName": "10.0.0.7", "ipAddr": "10.0.0.7", "status": "UP",
+                "port": {"$": 9000, "@enabled": "true"}, "dataCenterInfo": {"name": "MyOwn"}}
+    send("POST", "http://old:8761/eureka/apps/ORDERS", {"instance": instance})
+
+
+def old_loki():
+    start_stand_in()
+    begin = (int(time.time()) - 600) * 10**9
+    values = [[str(begin + euros * 1_250_000_000), f"msg=paid euros={euros}"] for euros in range(100)]
+    send("POST", "http://old:3100/loki/api/v1/push", {"streams": [{"stream": {"service_name": "till"}, "values": values}]})
+
+
+def old_nats():
+    pathlib.Path("nats-server.conf").write_text(f"listen: {OLD}:4222\nhttp: {OLD}:8222\njetstream {{ store_dir: old, max_file: 1GB }}\n")
+    start("nats-server -c nats-server.conf", "curl -f http://old:8222/healthz")
+    consumer = {"stream_name": "ORDERS", "config": {"durable_name": "billing", "ack_policy": "explicit"}}
+    requests = [("$JS.API.STREAM.CREATE.ORDERS", {"name": "ORDERS", "subjects": ["orders.>"]}),
+                ("$JS.API.CONSUMER.DURABLE.CREATE.ORDERS.billing", consumer), *(("orders.new", number) for number in range(3))]
+    with socket.create_connection((OLD, 4222), 10) as connection, connection.makefile() as lines:
+        connection.sendall(b'CONNECT {"verbose":false}\r\nSUB answers 1\r\n')
+        for subject, body in requests:
+            text = json.dumps(body)
+            connection.sendall(f"PUB {subject} answers {len(text)}\r\n{text}\r\n".encode())
+            next(line for line in lines if line.startswith("{"))
+
+
+def old_nginx():
+    pathlib.Path("menu.txt").write_text("tea\n")
+    for port in (9001, 9002):
+        start(f"python3 -m http.server {port} --bind 127.0.0.1", f"curl -f http://127.0.0.1:{port}/menu.txt")
+    temporary = " ".join(f"{kind}_temp_path .;" for kind in ("client_body", "proxy", "fastcgi", "uwsgi", "scgi"))
+    pathlib.Path("nginx.conf").write_text(f"user root; daemon off; pid nginx.pid; events {{}} http {{ access_log off; {temporary} include site.conf; }}")
+    start("nginx -p . -e stderr -c nginx.conf", "curl http://old/")
+
+
+def old_zookeeper():
+    pathlib.Path("zoo.cfg").write_text(f"dataDir=old\nclientPort=2181\nclientPortAddress={OLD}\nadmin.enableServer=false\n")
+    start(f"java -cp {zookeeper_real.JAR} org.apache.zookeeper.server.ZooKeeperServerMain zoo.cfg", "flotilla zk create /config --zookeeper old:2181")
+    for words in ("/config/db host=db1", "/jobs", "/jobs/job- --sequential"):
+        subprocess.run(["flotilla", "zk", "create", *words.split(), "--zookeeper", "old:2181"], check=True, stdout=subprocess.DEVNULL)
+
+
+def run_step(command, expected):
+    pattern = re.compile(".*".join(map(re.escape, expected.split("..."))), re.DOTALL)
+    said = []
+
+    def prints_it():
+        status, text = shell(command)
+        said.append(text)
+        return status == 0 and pattern.fullmatch(re.sub(r" +$", "", text, flags=re.MULTILINE))
+
+    try:
+        rig.wait_until(command, prints_it, 5, 0.3)  # syslog has no answers, and a reader takes longer than a script
+    finally:
+        print("\n".join("# " + line for line in f"$ {command}\n{said[-1]}".splitlines()))
+
+
+def run_page(name):
+    """Inside of the page's namespaces and directory."""
+    pathlib.Path("hosts").write_text(f"127.0.0.1 localhost {socket.gethostname()}\n{OLD} old\n")
+    subprocess.run("ip link set lo up && mount --bind hosts /etc/hosts", shell=True, check=True)
+    blocks = re.findall(r"^```(\w+) ?(\S*)\n(.*?)^```$", (PAGES / f"{name}.md").read_text(), re.DOTALL | re.MULTILINE)
+    for _, file, text in blocks:
+        if file:
+            pathlib.Path(file).write_text(text)
+    start("flotilla server --data new", "flotilla kv ls")
+    globals()[f"old_{name}"]()
+    steps = [step for kind, _, text in blocks if kind == "console"
+             for step in re.findall(r"^\$ (.*(?:\n  .*)*)\n((?:(?!\$ ).*\n)*)", text, re.MULTILINE)]
+    rig.check(steps, "the page has steps")
+    for command, expected in steps:
+        run_step(command, expected)
+
+
+def main():
+    if sys.argv[1] == "--inside":
+        return run_page(sys.argv[2])
+    path = f"{pathlib.Path(sys.argv[1]).resolve().parent}:{os.environ['PATH']}:/usr/sbin:/usr/share/zookeeper/bin"
+    names, failed = sys.argv[2:] or sorted(page.stem for page in PAGES.glob("*.md")), 0
+    print(f"1..{len(names)}", flush=True)
+    for number, name in enumerate(names, 1):
+        with tempfile.TemporaryDirectory() as directory:
+            alone = ["unshare", "--net", "--pid", "--mount-proc", "--kill-child", sys.executable, os.path.abspath(__file__), "--inside", name]
+            status = subprocess.run(alone, cwd=directory, env={**os.environ, "PATH": path}, timeout=600).returncode
+        print(f"{'not ' if status else ''}ok {number} - {name}", flush=True)
+        failed += status != 0
+    return failed
+
+
+if __name__ == "__main__":
+    sys.exit(main())
