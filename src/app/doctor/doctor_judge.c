@@ -267,8 +267,8 @@ static void judge_limits(struct judging *j)
         find(j, DOCTOR_OK, "cgroups_fine", "control groups hold services to their limits");
     } else if (limits->cgroups == DOCTOR_NO) {
         find(j, DOCTOR_WARN, "no_cgroups", "the server has no control groups for its services");
-        advise(j,
-               "their limits of memory and CPU need Delegate=yes in its unit, and a start by root");
+        advise(j, "their limits need Delegate=yes in its unit, and a system that gives it memory, "
+                  "cpu and pids");
     } else {
         find(j, DOCTOR_UNSEEN, "cgroups_unseen", "the server's control groups");
         advise(j, "%s", to_see);
@@ -452,8 +452,8 @@ static void judge_tokens(struct judging *j)
 static void judge_backups(struct judging *j)
 {
     const struct doctor_backups *backups = &j->facts->backups;
-    const char *make = "systemctl enable --now flotilla-backup.timer; if they are elsewhere: "
-                       "flotilla doctor --backups DIR";
+    const char *make = "systemctl start flotilla-backup makes one, and its timer one a day; if "
+                       "they are elsewhere: --backups DIR";
     if (backups->err == ERR_NOT_FOUND) {
         find(j, DOCTOR_WARN, "no_backup", "there is none in %s", backups->path);
         advise(j, "%s", make);

@@ -252,12 +252,11 @@ static int await_membership(struct join_work *work)
                          work->site->has_unit ? "journalctl -u flotilla" : "its log");
     }
     if (!seen.is_member) {
-        return join_fail(
-            work, CLIENT_FAILED,
-            "the server runs, but hears of no leader yet. The members dial it at %s: "
-            "let them through the firewalls, or see \"flotilla status\" on one of them. "
-            "It goes on trying, and this command waits again",
-            work->own_text);
+        return join_fail(work, CLIENT_FAILED,
+                         "the server runs, but hears of no leader yet. The members dial it at %s: "
+                         "let them through the firewalls, or see \"flotilla status\" on one of "
+                         "them. It goes on trying; run this command again to wait for it",
+                         work->own_text);
     }
     work->until = loop_clock() + SETTLING;
     while (!seen.is_settled && join_pause(work)) {

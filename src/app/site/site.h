@@ -87,8 +87,9 @@ ERR_CHECKED enum err site_unit_do(const char *verb, struct err_note *note);
 
 /* ---- site_used.c, site_aside.c --------------------------------------------------------------- */
 
-/* What people or their programs have put into the node, in a few words; NULL: certainly nothing, or
- * there is no node. Borrowed for ever. The node may run. */
+/* What people or their programs have put into the node, in a few words; borrowed for ever. NULL:
+ * nothing, or there is no node. That is certain only while no server runs, which changes the files
+ * under the look. */
 const char *site_use(const struct site *site);
 /* Whether a site_clear was cut short. */
 bool site_is_half_cleared(const struct site *site);

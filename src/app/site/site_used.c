@@ -211,5 +211,5 @@ const char *site_use(const struct site *site)
     (void)snprintf(path, sizeof(path), "%s/logs", site->config.data);
     use = use != NULL ? use : use_in(path, use_of_lines);
     site_act_as_owner(site, false);
-    return use;
+    return use != NULL && strcmp(use, UNREADABLE) == 0 && site_holder(site) != 0 ? NULL : use;
 }
