@@ -189,6 +189,13 @@ def messages_are_published_shown_purged_and_removed():
         equal([one["seq"] for one in peeked("peek", "shown", *where)], [2, 13, 14])
         equal(run("queue", "rm", "shown", *where), "")
         has(run("queue", "rm", "shown", *where, code=1), "stream not found (10059)")
+        for _ in range(2):
+            equal(run("queue", "add", "shown", "shown.*", "--work", *where), "")
+        has(run("queue", "publish", "shown.a", "anew", *where), "message 1 of shown")
+        has(run("queue", "info", "shown", *where), "workqueue")
+        has(run("queue", "add", "shown", "shown.>", *where, code=1), "(10058)")
+        has(run("queue", "add", "other", "a b", *where, code=2), "FILTER")
+        run("queue", "rm", "shown", *where)
 
 
 def refusals_have_their_reason():

@@ -15,6 +15,9 @@ static const struct flag FLAGS_PEEK[] = {
     {"last", FLAG_SWITCH, NULL, "the newest message alone", AT(last)},
     {"raw", FLAG_SWITCH, NULL, "the data of one message as they are, and nothing else", AT(raw)},
     CLI_FLAGS_QUEUE};
+static const struct flag FLAGS_ADD[] = {
+    {"work", FLAG_SWITCH, NULL, "a work queue: a message goes when it is acknowledged", AT(work_queue)},
+    CLI_FLAGS_QUEUE};
 static const struct flag FLAGS_PUBLISH[] = {
     {"header", FLAG_TEXTS, "NAME:VALUE", "may be given several times", AT(headers)},
     {"id", FLAG_TEXT, "ID", "Nats-Msg-Id: the stream stores it once, if it is sent again", AT(id)},
@@ -48,6 +51,11 @@ static const struct cli_command COMMANDS[] = {
      "  flotilla queue peek ORDERS 17 --raw > order.json\n"
      "  flotilla queue peek KV_config --subject '$KV.config.pool' --last\n",
      FLAGS_OF(FLAGS_PEEK), cli_queue_peek},
+    {"queue add", "STREAM FILTER", "make a stream that keeps the messages of these subjects",
+     "It has no limits; a client of NATS can set those. To make the same one again changes nothing.\n",
+     "  flotilla queue add ORDERS 'orders.>'\n"
+     "  flotilla queue add JOBS jobs.resize --work\n",
+     FLAGS_OF(FLAGS_ADD), cli_queue_add},
     {"queue publish", "SUBJECT DATA", "put a message into a stream; done means on the disks of a majority",
      "DATA: a word, - for standard input, @FILE for a file.\n",
      "  flotilla queue publish orders.new @order.json --id order-17\n"

@@ -57,6 +57,7 @@ struct cli_options {
     bool last;
     bool raw;
     bool core;
+    bool work_queue;
     bool promql;
     bool check;
     bool force;

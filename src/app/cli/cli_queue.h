@@ -35,6 +35,7 @@ int cli_queue_end(struct cli_queue *queue, enum err err, int code);
 int cli_queue_ls(const struct cli_call *call);
 int cli_queue_info(const struct cli_call *call);
 int cli_queue_peek(const struct cli_call *call);
+int cli_queue_add(const struct cli_call *call);
 int cli_queue_publish(const struct cli_call *call);
 int cli_queue_dead(const struct cli_call *call);
 int cli_queue_replay(const struct cli_call *call);

@@ -1,4 +1,4 @@
-/* flotilla queue publish, purge and rm. */
+/* flotilla queue add, publish, purge and rm. */
 #include "cli/cli_queue.h"
 #include "natsmsg/natsmsg_header.h"
 #include "stream/stream.h"
@@ -109,7 +109,34 @@ int cli_queue_publish(const struct cli_call *call)
     return cli_queue_end(&queue, err, code);
 }
 
-/* ---- purge ----------------------------------------------------------------------------------- */
+/* ---- streams --------------------------------------------------------------------------------- */
+
+int cli_queue_add(const struct cli_call *call)
+{
+    struct cli_queue queue;
+    int code = CLIENT_OK;
+    if (!cli_queue_begin(call, 2, 2, true, &queue, &code)) {
+        return code;
+    }
+    const struct cli_options *options = &queue.work.options;
+    const char *filter = queue.work.words.at[1];
+    json_t *body = subject_is_filter(bytes_of_str(filter))
+                       ? json_pack("{ss s[s] ss}", "name", queue.stream, "subjects", filter,
+                                   "retention", options->work_queue ? "workqueue" : "limits")
+                       : NULL;
+    if (body == NULL) {
+        return cli_queue_end(&queue, ERR_OK,
+                             cli_usage(call, "FILTER: one like orders.new, orders.* or orders.>"));
+    }
+    json_t *answer = NULL;
+    const struct courier_call making = {"STREAM.CREATE", queue.stream, NULL};
+    enum err err = courier_api(queue.courier, making, body, &answer, &queue.note);
+    if (err == ERR_OK && options->json) {
+        code = client_print(&queue.work.client, bytes_of_str("{\"added\":true}\n"));
+    }
+    json_decref(answer);
+    return cli_queue_end(&queue, err, code);
+}
 
 int cli_queue_purge(const struct cli_call *call)
 {
