@@ -26,10 +26,10 @@ PICTURES = [
     ("overview", "/ui/", "shop-unbilled fires", 0),
     ("overview-dark", "/ui/", "shop-unbilled fires", 0),
     ("services", "/ui/services", "storefront", 0),
-    ("gateway", "/ui/gateway", "checkout", 20),
-    ("releases", "/ui/releases/checkout", "rolled", 0),
+    ("gateway", "/ui/gateway", "checkout", 30),
+    ("releases", "/ui/releases/checkout", "rolled", 20),
     ("queues", "/ui/queues/ORDERS?show=dead", "shells", 0),
-    ("logs", f"/ui/logs?since=5m&query={urllib.parse.quote(REVENUE)}", "till", 0),
+    ("logs", f"/ui/logs?since=90s&query={urllib.parse.quote(REVENUE)}", "", 1),
 ]
 
 

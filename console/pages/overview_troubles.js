@@ -67,7 +67,7 @@ export function ofBreakers({ breakers }, time) {
     const trips = Math.max(...all.map(breaker => breaker.trips ?? 0));
     const what = isWhole ? `The breaker of ${service} is open` : `The breaker is open for ${plural(instances.size, 'instance')} of ${service}`;
     const why = all.some(breaker => breaker.order === 'open') ? 'Somebody has opened it.'
-      : `Too many requests have failed.${trips > 1 ? ` It has opened ${count(trips)} times; this is the last.` : ''}`;
+      : `Too many requests have failed.${trips > 1 ? ` It has opened ${count(trips)} times in a row.` : ''}`;
     return trouble('Gateway', href('gateway', '', { q: service }))(isWhole ? 'bad' : 'warn', what, why, longest < 0 ? null : time - longest);
   });
 }
