@@ -29,7 +29,7 @@ PICTURES = [
     ("gateway", "/ui/gateway", "checkout", 30),
     ("releases", "/ui/releases/checkout", "rolled", 20),
     ("queues", "/ui/queues/ORDERS?show=dead", "shells", 0),
-    ("logs", f"/ui/logs?since=90s&query={urllib.parse.quote(REVENUE)}", "", 1),
+    ("logs", f"/ui/logs?since=2m&query={urllib.parse.quote(REVENUE)}", "", 1),
 ]
 
 

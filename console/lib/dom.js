@@ -111,7 +111,9 @@ export function redraw() {
   });
 }
 
+/* The view takes the place of what was shown while the modules came. */
 export function mount(element, view) {
+  element.replaceChildren();
   draw = () => render(element, view());
   draw();
 }

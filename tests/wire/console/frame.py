@@ -115,7 +115,7 @@ def a_tab_holds_one_long_poll_and_asks_nothing_while_hidden(world, tab):
     hide(True)
     tab.until("nothing is under way", lambda: tab.js("asked.length") == 0)
     world.must("PUT", "/v1/flotilla/settings/groups.patience_ms", {"value": 765432})
-    tab.js("import('/ui/lib/feed.js').then(feed => feed.reloadAll())")
+    tab.js("import('/ui/lib/feed.js').then(feed => { feed.watch('/v1/flotilla/level', {}); feed.tend(); })")
     hide(False)
     tab.see("765432")
     check(not tab.js("isHeard"), "a hidden tab has asked")
