@@ -332,16 +332,17 @@ def same_as_at_the_port(link, path, **how):
 def access_lists_hold_as_at_the_port():
     ann, anybody = zookeeper("ann:secret"), zookeeper()
     hers = (31, "digest", digest("ann:secret"))
-    lists = [[hers], *([hers, (perms, "world", "anyone")] for perms in (1, 2, 4, 8, 16)), [(31, "ip", "127.0.0.1")], [(31, "ip", "10.0.0.0/8")]]
+    lists = [[hers], *([hers, (perms, "world", "anyone")] for perms in (1, 2, 4, 8, 16)), [(31, "ip", "10.0.0.0/8")]]
     outcomes = set()
     for number, acl in enumerate(lists):
         for request in [("create", f"/acl{number}", b"hidden", jute.OPEN, 0), ("create", f"/acl{number}/c", b"", jute.OPEN, 0), ("set_acl", f"/acl{number}", acl, -1)]:
             equal(ann.call(*request).error, 0)
         outcomes |= {tuple(same_as_at_the_port(anybody, f"/acl{number}")), tuple(same_as_at_the_port(ann, f"/acl{number}", user="ann:secret"))}
     equal(len(outcomes), 7)
-    check("data" not in done("GET", "tree?path=/acl0", user="ann:wrong") and "data" in done("GET", "tree?path=/acl7", user="super:man", at=0), "passwords")
-    check("data" not in done("GET", "tree?path=/acl6", source="127.0.0.2"), "another address")
-    check("data" not in done("GET", "nodes/2/v1/flotilla/tree?path=/acl6", source="127.0.0.2"), "a node that is asked for somebody does not lend its address")
+    check("data" not in done("GET", "tree?path=/acl0", user="ann:wrong") and "data" in done("GET", "tree?path=/acl6", user="super:man", at=0), "passwords")
+    equal(ann.call("create", "/near", b"hidden", [(31, "ip", "127.0.0.1")], 0).error, 0)
+    check("data" not in done("GET", "tree?path=/near"), "an address proves nothing: a health check would lend its node's to whoever registers it")
+    refused(403, "no_auth", "PUT", "tree?path=/near&version=-1")
     equal(rig.ask(CLUSTER.nodes[0].http, "GET", "/v1/flotilla/tree?path=/", headers={"X-Flotilla-Digest": "no base64"}).status, 400)
     ann.close()
     anybody.close()

@@ -20,7 +20,7 @@ struct question {
     uint64_t tag;
     char target[NODE_ASK_TARGET_MAX];
     char vouched[CALLERS_VOUCHED_MAX];
-    struct http_field fields[2];
+    struct http_field field;
 };
 
 struct answers {
@@ -158,18 +158,16 @@ static void on_question(struct node_frame_handler *handler, raft_node_id from, s
     /* For whom the other node asks stands behind the target; nothing: tokens are not asked for. */
     struct bytes who = bytes_from(target, bytes_find(target, ' '));
     target.len -= who.len;
-    /* This machine's address is not that of whoever asks. */
-    question->fields[0] = (struct http_field){BYTES_LITERAL("Via"), BYTES_LITERAL("1.1 flotilla")};
     if (who.len > 0) {
         callers_vouch(node_edge_node(answers->edge), bytes_from(who, 1), question->vouched);
-        question->fields[1] =
+        question->field =
             (struct http_field){BYTES_LITERAL(CALLERS_VOUCHED), bytes_of_str(question->vouched)};
     }
     question->fetch = (struct http_fetch){.addr = answers->http,
                                           .method = HTTP1_METHOD_GET,
                                           .target = bytes_of(question->target, target.len),
-                                          .fields = question->fields,
-                                          .field_count = who.len > 0 ? 2 : 1,
+                                          .fields = &question->field,
+                                          .field_count = who.len > 0 ? 1 : 0,
                                           .timeout = time,
                                           .body_max = NODE_ASK_ANSWER_MAX,
                                           .on_done = on_fetched};

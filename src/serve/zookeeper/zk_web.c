@@ -1,9 +1,9 @@
 /* The tree over HTTP: /v1/flotilla/tree (docs/protocols/stores.md), also on a node without the
  * port.
  *
- * A caller is a client without a session. Its ids are its address, unless another server asks for
- * it, and the user whom it proves to be by X-Flotilla-Digest. Tokens are asked as in zk_access.c,
- * access lists as in zk_read.c; those of changes by the tree itself. */
+ * A caller is a client without a session, and the user whom it proves to be by X-Flotilla-Digest.
+ * Its address is no id: proxies and health checks make requests for others. Tokens are asked as in
+ * zk_access.c, access lists as in zk_read.c; those of changes by the tree itself. */
 #include "text/text.h"
 #include "web/web_access.h"
 #include "web/web_params.h"
@@ -18,7 +18,7 @@
 enum {
     CHILDREN_LISTED_DEFAULT = 100,
     CHILDREN_LISTED_MAX = 1000,
-    WEB_IDS_MAX = 3
+    WEB_IDS_MAX = 2
 };
 
 /* ---- who asks, and for what ------------------------------------------------------------------ */
@@ -27,19 +27,8 @@ struct tree_caller {
     struct bytes path;
     struct tree_client client;
     struct tree_id ids[WEB_IDS_MAX];
-    char ip[NET_IP_TEXT_MAX];
     uint8_t digest[TREE_ID_MAX];
 };
-
-static bool is_relayed(const struct http_request *http)
-{
-    static const char *const SIGNS[] = {"Via", "Forwarded", "X-Forwarded-For", WEB_BY_AGENT};
-    bool is = false;
-    for (size_t i = 0; i < sizeof(SIGNS) / sizeof(SIGNS[0]); i++) {
-        is = is || http_request_header(http, bytes_of_str(SIGNS[i])).len > 0;
-    }
-    return is;
-}
 
 static void add_caller_id(struct tree_caller *caller, const char *scheme, struct bytes id)
 {
@@ -72,7 +61,6 @@ static bool read_tree_caller(const struct web_ask *ask, enum access_level need,
 {
     const struct zookeeper_tree *tree = CONTAINER_OF(ask->door, struct zookeeper_tree, door);
     struct bytes coded = http_request_header(ask->http, BYTES_LITERAL("X-Flotilla-Digest"));
-    struct net_addr peer = http_request_peer(ask->http);
     if (!web_params_text(ask, "path", TREE_PATH_MAX, &caller->path)) {
         return false;
     }
@@ -83,9 +71,6 @@ static bool read_tree_caller(const struct web_ask *ask, enum access_level need,
         return false;
     }
     caller->client.ids = caller->ids;
-    if (peer.len > 0 && !is_relayed(ask->http)) {
-        add_caller_id(caller, "ip", bytes_of_str(net_ip_format(&peer, caller->ip)));
-    }
     if (coded.len > 0 && add_caller_digest(caller, coded, tree->super_digest) != ERR_OK) {
         web_refuse(ask->door, ask->http, ERR_BAD_INPUT,
                    "X-Flotilla-Digest is USER:PASSWORD in base64");
