@@ -374,6 +374,7 @@ def queues_need_leave_to_publish_to_each_subject():
             check("subject:write" in refused(403, "denied", method, f"queues{path}", token=who), "it says what is missing")
     for seen in (done("GET", "queues/MAY", token=lister), done("GET", "queues?from=MAY", token=lister)["streams"][0]):
         equal({"waiting", "consumer_detail"} & set(seen), set())
+    check("dead_letters" not in done("GET", "queues/MAY", token=token('subject "$JS.API.STREAM.INFO.MAY" { policy = "write" }')), "they are another stream")
     equal(len(peek("MAY", token=reader)), 2)
     refused(403, "denied", "POST", "queues/MAY/replay?to=2", token=reader)
     equal(done("POST", "queues/MAY/replay?to=1", token=mender)["replayed"], 1)

@@ -23,6 +23,7 @@ struct queues_ask {
     struct js_survey survey;
     uint64_t total;
     struct bytes next;
+    bool is_list; /* STREAM.LIST tells of all streams, so of dead letters too */
 };
 
 static bool may_ask_of(const struct web_ask *ask, const char *verb, struct bytes stream)
@@ -145,7 +146,10 @@ static void survey_queues(struct queues_ask *queues, const struct js_stream *con
         (void)snprintf(name, sizeof(name), "%.*s" DEAD_SUFFIX, BYTES_PRINT(streams[i]->name));
         const struct js_stream *dead = js_stream_named(survey->edge, bytes_of_str(name));
         survey->states[2 * i].id = streams[i]->id;
-        survey->states[2 * i + 1].id = dead != NULL ? dead->id : 0;
+        if (dead != NULL &&
+            (queues->is_list || may_ask_of(&queues->ask, "STREAM.INFO", dead->name))) {
+            survey->states[2 * i + 1].id = dead->id;
+        }
     }
     queues->op.cancel = cancel_queues;
     queues->op.for_client_only = true;
@@ -218,6 +222,7 @@ void js_web_list(const struct web_ask *ask)
         queues->next = js_keep_bytes(&behind, streams[limit]->name);
     }
     queues->ask = *ask;
+    queues->is_list = true;
     survey_queues(queues, streams, count < limit ? count : limit, answer_queues);
     mem_free(streams);
 }
