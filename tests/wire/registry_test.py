@@ -185,6 +185,18 @@ def services_of_eureka_may_share_an_id():
     equal((by_consul(one, "left"), by_consul(one, "right")), ([], [7001]))
 
 
+def a_named_instance_that_is_deregistered_twice_at_once_leaves_its_namesake():
+    one, two, _ = cluster.nodes
+    register(two, "spared", "twice", 7002)
+    with concurrent.futures.ThreadPoolExecutor(4) as pool:
+        for _ in range(5):
+            register(one, "meant", "twice", 7001)
+            list(pool.map(lambda _: consul(one, "PUT", "agent/service/deregister/twice?service=meant&node=n1", status=None), range(4)))
+            equal(by_consul(one, "spared"), [7002])
+    consul(two, "PUT", "agent/service/deregister/twice?service=100%&node=n1", status=400)
+    equal((by_consul(one, "meant"), by_consul(one, "spared")), ([], [7002]))
+
+
 def dubbo_registers(link, port, started):
     """What Dubbo 3 writes for a provider of two interfaces: a URL for each, and its application. A node that is there already it
     takes for that of its last session."""
@@ -612,7 +624,8 @@ def what_is_soft_outlasts_the_death_of_all_nodes():
 
 
 CASES = [every_protocol_and_the_gateway_show_the_same_set, a_process_that_is_there_twice_is_shown_once_and_has_one_override,
-         a_ghost_gives_way_to_who_has_its_port_now, services_of_eureka_may_share_an_id, who_waits_is_woken_by_its_own_service_alone,
+         a_ghost_gives_way_to_who_has_its_port_now, services_of_eureka_may_share_an_id,
+         a_named_instance_that_is_deregistered_twice_at_once_leaves_its_namesake, who_waits_is_woken_by_its_own_service_alone,
          who_waits_for_a_large_service_is_woken_by_no_other, a_provider_of_dubbo_is_one_instance_also_beside_its_last_session,
          a_program_behind_a_balancer_is_one_instance_and_needs_no_node_in_particular,
          commands_mean_the_same_for_an_ap_service_and_stay_out_of_the_log, an_ap_instance_that_stays_critical_is_reaped,

@@ -6,7 +6,8 @@
 #include "machine/machine.h"
 
 enum {
-    COMMAND_MAX = 1024 * 1024
+    COMMAND_MAX = 1024 * 1024,
+    LEVEL_OF_AIMING = 2 /* registry_deregister_here_encode */
 };
 
 /* A write with the thing that it is about, for the text of a refusal. */
@@ -184,7 +185,11 @@ void consul_service_deregister(const struct web_ask *ask)
     struct buf body;
     buf_init(&body, COMMAND_MAX);
     write->write.refused = refuse_service;
-    enum err err = registry_deregister_encode(node, ask->rest, &body);
+    /* The named one may be gone before this is applied: then no namesake goes in its place. */
+    bool is_aimed =
+        consul_names_instance(ask) && node_level(ask->door->web->node) >= LEVEL_OF_AIMING;
+    enum err err = is_aimed ? registry_deregister_here_encode(node, ask->rest, &body)
+                            : registry_deregister_encode(node, ask->rest, &body);
     web_write_start(&write->write, err, REGISTRY_CMD_SERVICE_DEREGISTER, buf_bytes(&body));
     buf_done(&body);
 }

@@ -4,6 +4,7 @@
  * when that has it, else the only one that there is, else the one at the caller's address; else the
  * caller must ask the right node, or say which instance it means: ?service=NAME&node=NAME. */
 #include "consul/consul_priv.h"
+#include "web/web_params.h"
 
 enum {
     NAMES_MAX = 512 /* bytes */
@@ -137,27 +138,33 @@ static enum err find_named(void *context, struct table_txn *txn)
 }
 
 /* 0: refused. */
-static uint32_t node_of_named(const struct web_ask *ask, struct named_instance *named)
+static uint32_t node_of_named(const struct web_ask *ask, struct bytes id)
 {
-    if (web_refuse_access(ask, ACCESS_SERVICE, ACCESS_READ, named->service)) {
+    struct named_instance named = {.id = id};
+    if (!web_params_text(ask, "service", SIZE_MAX, &named.service) ||
+        !web_params_text(ask, "node", SIZE_MAX, &named.node) ||
+        web_refuse_access(ask, ACCESS_SERVICE, ACCESS_READ, named.service)) {
         return 0;
     }
-    enum err err = node_peek(ask->door->web->edge, CATALOG_GROUP, find_named, named);
+    enum err err = node_peek(ask->door->web->edge, CATALOG_GROUP, find_named, &named);
     if (err == ERR_NOT_FOUND) {
         web_refuse(ask->door, ask->http, err, "Service \"%.*s\" has no ID \"%.*s\" on \"%.*s\"",
-                   BYTES_PRINT(named->service), BYTES_PRINT(named->id), BYTES_PRINT(named->node));
+                   BYTES_PRINT(named.service), BYTES_PRINT(id), BYTES_PRINT(named.node));
     } else if (err != ERR_OK) {
         web_refuse(ask->door, ask->http, err, NULL);
     }
-    return named->number;
+    return named.number;
+}
+
+bool consul_names_instance(const struct web_ask *ask)
+{
+    return http_query_has(ask->http->query, "service") && http_query_has(ask->http->query, "node");
 }
 
 uint32_t consul_node_of(const struct web_ask *ask, struct bytes id, bool of_check)
 {
-    struct named_instance named = {.id = id};
-    if (!of_check && web_param(ask, "service", &named.service) &&
-        web_param(ask, "node", &named.node)) {
-        return node_of_named(ask, &named);
+    if (!of_check && consul_names_instance(ask)) {
+        return node_of_named(ask, id);
     }
     if (consul_agent_of(ask->http).len > 0) {
         return consul_agent_node_of(ask, id, of_check ? CONSUL_ID_OF_CHECK : CONSUL_ID_OF_SERVICE);
