@@ -276,6 +276,14 @@ def what_is_no_topic_is_refused():
         check((answer.status, answer.json()["reason"]) == (400, "bad_input") and says in answer.json()["error"], answer.text())
 
 
+def an_edge_that_begins_to_follow_knows_nothing_of_before():
+    """The cursor is made up to be another edge's, which has reported the topic."""
+    node = shared(1).nodes[0]
+    process, *times = do(node, "GET", "/v1/flotilla/feed?topics=keys")["cursor"].split("-")
+    cursor = "-".join([process] + [times[TOPICS.index("keys")]] * len(TOPICS))
+    check(do(node, "GET", f"/v1/flotilla/feed?topics=fleet&after={cursor}&wait=0s")["changed"] == ["fleet"], "it may have changed meanwhile")
+
+
 def those_who_wait_are_counted():
     node = shared(1).nodes[0]
     resource.setrlimit(resource.RLIMIT_NOFILE, [resource.getrlimit(resource.RLIMIT_NOFILE)[1]] * 2)
@@ -331,7 +339,7 @@ def tokens_hear_of_what_they_may_read():
 
 CASES = [each_topic_tells_of_what_it_covers, what_is_in_no_table_is_told_when_it_can_be_read, the_summary_follows_every_protocol,
          a_cursor_keeps_what_was_not_reported, no_change_is_missed_from_edge_to_edge, a_snapshot_that_is_installed_changes_everything, it_needs_no_leader,
-         the_summary_is_filtered_and_paged, what_is_no_topic_is_refused, those_who_wait_are_counted,
+         the_summary_is_filtered_and_paged, what_is_no_topic_is_refused, an_edge_that_begins_to_follow_knows_nothing_of_before, those_who_wait_are_counted,
          a_restore_changes_everything, tokens_hear_of_what_they_may_read]
 
 if __name__ == "__main__":

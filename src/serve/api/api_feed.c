@@ -180,10 +180,16 @@ static bool answer_changed(struct feed_poll *poll, bool in_any_case)
 
 /* ---- waiting --------------------------------------------------------------------------------- */
 
+static void stop_polling(struct feed_poll *poll)
+{
+    loop_timer_cancel(poll->ask.door->web->loop, &poll->over);
+    web_waits_count(poll->ask.door->web, -1);
+}
+
 static void end_poll(struct topics_wait *wait)
 {
     struct feed_poll *poll = CONTAINER_OF(wait, struct feed_poll, wait);
-    loop_timer_cancel(poll->ask.door->web->loop, &poll->over);
+    stop_polling(poll);
     web_op_end(&poll->op);
     if (!web_refuse_anew(&poll->ask)) {
         (void)answer_changed(poll, true);
@@ -201,7 +207,7 @@ static void cancel_poll(struct web_op *op)
 {
     struct feed_poll *poll = CONTAINER_OF(op, struct feed_poll, op);
     topics_cancel(op->door->web->edge, &poll->wait);
-    loop_timer_cancel(op->door->web->loop, &poll->over);
+    stop_polling(poll);
 }
 
 static void begin_poll(struct feed_poll *poll, uint64_t wait_ms)
@@ -217,6 +223,7 @@ static void begin_poll(struct feed_poll *poll, uint64_t wait_ms)
     poll->op.for_client_only = true;
     poll->op.is_endless = true;
     web_op_begin(&poll->op);
+    web_waits_count(web, 1);
     http_request_rests(poll->op.request);
     loop_timer_set(web->loop, &poll->over, loop_now(web->loop) + CLK_MS(wait_ms), on_poll_over);
 }

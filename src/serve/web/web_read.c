@@ -35,8 +35,7 @@ static void detach(struct web_read *read)
     list_remove(&read->wait_link);
     if (read->waits) {
         read->waits = false;
-        web->wait_count--;
-        metric_gauge_set(&web->waiting, (int64_t)web->wait_count);
+        web_waits_count(web, -1);
     }
 }
 
@@ -129,8 +128,7 @@ static void wait_on(struct web_read *read)
     if (!read->waits) {
         read->waits = true;
         read->op.for_client_only = true;
-        web->wait_count++;
-        metric_gauge_set(&web->waiting, (int64_t)web->wait_count);
+        web_waits_count(web, 1);
         list_push_back(&web->waits, &read->wait_link);
         loop_timer_set(web->loop, &read->timer, loop_now(web->loop) + CLK_MS(read->wait_ms),
                        on_time_over);
@@ -347,6 +345,12 @@ static void on_event(struct node_listener *listener, enum node_event event)
         read->expired = read->expired || event == NODE_EVENT_STOPPING;
         make_due(read);
     }
+}
+
+void web_waits_count(struct web *web, int by)
+{
+    web->wait_count += (size_t)by;
+    metric_gauge_set(&web->waiting, (int64_t)web->wait_count);
 }
 
 void web_waits_init(struct web *web)

@@ -91,6 +91,9 @@ struct web_read {
 /* Everything else follows by callbacks, perhaps before it returns. */
 void web_read_start(struct web_read *read);
 
+/* A request begins (1) or ends (-1) to wait for a change. Reads say so themselves. */
+void web_waits_count(struct web *web, int by);
+
 /* Private to serve/web. */
 void web_waits_init(struct web *web);
 void web_waits_done(struct web *web);
