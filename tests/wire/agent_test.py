@@ -7,6 +7,7 @@ agent_test.py FLOTILLA: prints TAP. Standard library only.
 import concurrent.futures
 import json
 import pathlib
+import select
 import shutil
 import signal
 import socket
@@ -214,6 +215,24 @@ def waits(server):
     return any(line.startswith("flotilla_http_waiting") and not line.endswith(" 0") for line in server.ask("GET", "/metrics").text().splitlines())
 
 
+def the_consoles_feed_is_a_wait_too():
+    """What is no wait has 30 s, after which the server counts as lost; and it goes on without its client."""
+    one = agent("i")
+    one.wait("nobody waits", lambda: not any(map(waits, SERVERS)))
+    check(b"<html" in one.ask("GET", "/ui").body, "the console comes through")
+
+    def asks():
+        link = socket.create_connection(("127.0.0.1", one.http), 20)
+        cursor = (one.get("/v1/flotilla/feed?topics=tree") or {"cursor": ""})["cursor"]
+        link.sendall(f"GET /v1/flotilla/feed?topics=tree&after={cursor}&wait=5m HTTP/1.1\r\nHost: 127.0.0.1\r\n\r\n".encode())
+        one.wait("it waits, or was answered", lambda: any(map(waits, SERVERS)) or select.select([link], [], [], 0)[0])
+        return not select.select([link], [], [], 0)[0] and link
+
+    one.wait("it waits at a server", asks).close()
+    rig.wait_until("it ends with its client", lambda: not any(map(waits, SERVERS)), 25, 0.05)
+    equal(one.stop(), 0)
+
+
 def tokens_decide_as_at_a_server():
     root = SERVERS[0].ask("PUT", "/v1/acl/bootstrap").json()["SecretID"]
     made = {kind: SERVERS[0].ask("PUT", "/v1/acl/token", body, root).json()["SecretID"] for kind, body in (
@@ -239,5 +258,5 @@ if __name__ == "__main__":
             each_process_tells_its_own_settings, the_version_is_told_as_scripts_read_it, an_empty_file_is_taken_with_a_warning,
             it_runs_the_checks_of_its_machine_and_only_scripts_of_its_files,
             its_services_fail_when_it_dies_and_come_back_without_its_disk, a_wait_goes_on_while_each_server_dies_or_hangs,
-            servers_that_started_without_names_tell_of_each_other, tokens_decide_as_at_a_server])
+            servers_that_started_without_names_tell_of_each_other, the_consoles_feed_is_a_wait_too, tokens_decide_as_at_a_server])
     sys.exit(status)

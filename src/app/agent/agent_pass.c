@@ -244,8 +244,10 @@ static clk_ns pass_wait(const struct http_request *request)
 {
     struct bytes text = {NULL, 0};
     uint64_t ms = 0;
-    if (request->method != HTTP1_METHOD_GET ||
-        (!http_query_has(request->query, "index") && !http_query_has(request->query, "hash"))) {
+    bool may_wait = http_query_has(request->query, "index") ||
+                    http_query_has(request->query, "hash") ||
+                    bytes_eq_str(request->path, "/v1/flotilla/feed");
+    if (request->method != HTTP1_METHOD_GET || !may_wait) {
         return 0;
     }
     if (http_query_get(request->query, "wait", request->arena, &text) != ERR_OK ||
