@@ -1,5 +1,5 @@
 #!/usr/bin/env python3
-"""examples/shop, by its own commands: on three nodes of its own, broken in every way; and installed, onto a node that runs.
+"""examples/shop, by its own commands: on three nodes of its own, broken in every way; and installed, onto a node with tokens.
 
 shop_test.py FLOTILLA [--all]: prints TAP. The ways that wait for the fleet's clocks are taken with --all: make test-shop.
 """
@@ -28,10 +28,11 @@ HTTP, GATEWAY = BASE + 500, BASE + 80
 ADDR = ("--addr", f"127.0.0.1:{HTTP}")
 LIMIT_S = 240
 STARTED = []
+TOKEN = {}  # variables, once the cluster asks for one
 
 
 def environment(**more):
-    return {**os.environ, "FLOTILLA": str(PROGRAM), "TMPDIR": str(DIR), "PATH": f"/usr/bin:{os.environ['PATH']}", **more}
+    return {**os.environ, "FLOTILLA": str(PROGRAM), "TMPDIR": str(DIR), "PATH": f"/usr/bin:{os.environ['PATH']}", **TOKEN, **more}
 
 
 def run(*words, code=0, **more):
@@ -63,7 +64,8 @@ def end_all():
 
 
 def get(path, port=HTTP):
-    return wait_until(path, lambda: (answer := rig.ask(port, "GET", path)).status == 200 and answer, pause_s=0.2)
+    headers = {"X-Consul-Token": TOKEN["FLOTILLA_TOKEN"]} if TOKEN else {}
+    return wait_until(path, lambda: (answer := rig.ask(port, "GET", path, headers=headers)).status == 200 and answer, pause_s=0.2)
 
 
 def processes():
@@ -142,13 +144,20 @@ def orders_go_on_in_a_partition():
 
 def every_acknowledged_order_is_billed_once_and_the_logs_have_the_same_revenue():
     """Counted here once more, with the customers gone."""
+    def read(*words):
+        """A node that is late with its lines, or an election, makes a command fail."""
+        def once():
+            done = subprocess.run([PROGRAM, *words, "--limit", "5000", *ADDR], capture_output=True, text=True, timeout=LIMIT_S, env=environment())
+            return done.returncode == 0 and done
+
+        return wait_until(f"flotilla {words} succeeds", once, LIMIT_S, 0.5).stdout.splitlines()
+
     def lines(service, text):
-        return [line for line in run(PROGRAM, "logs", service, "--grep", text, "--limit", "5000", *ADDR).splitlines() if text in line]
+        return [line for line in read("logs", service, "--grep", text) if text in line]
 
     run(PROGRAM, "stop", "customers", "--timeout", "120", *ADDR)
     said = shop("books", *ADDR)
-    peeked = run(PROGRAM, "queue", "peek", "BILLS", "--limit", "5000", "--json", *ADDR)
-    bills = [json.loads(base64.b64decode(json.loads(line)["data"])) for line in peeked.splitlines()]
+    bills = [json.loads(base64.b64decode(json.loads(line)["data"])) for line in read("queue", "peek", "BILLS", "--json")]
     names = [bill["order"] for bill in bills]
     acknowledged = {re.search(r'order="(\w+)"', line)[1] for line in lines("customers", "order acknowledged")}
     check(acknowledged and acknowledged | {"mine"} <= set(names) and len(names) == len(set(names)), f"{acknowledged} and {names}")
@@ -177,11 +186,12 @@ def stop_leaves_nothing_of_its_own_nodes():
     check_gone(pids)
 
 
-def installed_it_visits_a_running_node_and_leaves_it_as_it_was():
+def installed_it_visits_a_node_with_tokens_and_leaves_it_as_it_was():
     def state():
-        paths = ("/v1/flotilla/gateway", "/v1/flotilla/settings", "/v1/flotilla/rules", "/v1/kv/?keys")
+        paths = ("/v1/flotilla/gateway", "/v1/flotilla/settings", "/v1/flotilla/rules", "/v1/kv/?keys", "/v1/flotilla/access", "/v1/fleet/secrets")
         return [*(get(path).json() for path in paths), get("/v1/fleet/services").json()["services"], get("/v1/flotilla/services").json()["services"],
-                run(PROGRAM, "queue", "ls", "--json", *ADDR), run(PROGRAM, "zk", "ls", "/", "--zookeeper", f"127.0.0.1:{BASE + 181}")]
+                run(PROGRAM, "queue", "ls", "--json", *ADDR), run(PROGRAM, "zk", "ls", "/", "--zookeeper", f"127.0.0.1:{BASE + 181}",
+                                                                    FLOTILLA_ZOOKEEPER_AUTH=f"any:{secret}")]
 
     end_all()
     installed = shutil.copytree(SOURCE, DIR / "share/flotilla/examples/shop", ignore=shutil.ignore_patterns("__pycache__"))
@@ -190,13 +200,20 @@ def installed_it_visits_a_running_node_and_leaves_it_as_it_was():
     files = sorted(installed.rglob("*"))
     begin(PROGRAM, "dev", "--nodes", "1", "--port-base", str(BASE))
     run(PROGRAM, "route", "add", "--host", "mine.example", "--service", "mine", *ADDR)
-    run(PROGRAM, "kv", "put", "shop/mine", "x", *ADDR)
-    check("has keys below shop/ already" in shop("start", *ADDR, code=1), "what is somebody else's")
-    run(PROGRAM, "kv", "delete", "shop/mine", *ADDR)
+    run(PROGRAM, "kv", "put", "shop/greeting", "as in docs/cluster.md", *ADDR)
+    run(PROGRAM, "kv", "put", "shop/mood/mine", "x", *ADDR)
+    check("has keys below shop/mood/ already" in shop("start", *ADDR, code=1), "what is somebody else's")
+    run(PROGRAM, "kv", "delete", "shop/mood/mine", *ADDR)
+    run(PROGRAM, "access", "init", "--save", DIR / "root.token", *ADDR)
+    check("export FLOTILLA_TOKEN" in shop("start", *ADDR, code=1), "no token")
+    secret = (DIR / "root.token").read_text().strip()
+    TOKEN.update(FLOTILLA_TOKEN=secret)
     before = state()
     visit, out = begin(installed / "shop", "start", *ADDR, FLOTILLA="")
     check("open there already" in shop("start", *ADDR, code=1), "a second one")
     check("takes the three nodes" in shop("break", "leader", *ADDR, code=1), "a node that is not its own")
+    for way in ["poison", "failing", "bad-release"] if "--all" in sys.argv else ["poison"]:
+        broken_by(way)
     pids = processes()
     visit.send_signal(signal.SIGINT)
     check(visit.wait(LIMIT_S) == 0, out.read_text())
@@ -215,7 +232,7 @@ with tempfile.TemporaryDirectory(prefix="flotilla-shop-") as TEMPORARY:
             a_failing_instance_is_left_alone_and_comes_back, a_poison_order_is_a_dead_letter_until_it_is_replayed,
             orders_go_on_when_the_leader_is_killed, *(SLOW if "--all" in sys.argv else []),
             every_acknowledged_order_is_billed_once_and_the_logs_have_the_same_revenue, the_books_find_a_line_and_a_bill_too_many,
-            stop_leaves_nothing_of_its_own_nodes, installed_it_visits_a_running_node_and_leaves_it_as_it_was])
+            stop_leaves_nothing_of_its_own_nodes, installed_it_visits_a_node_with_tokens_and_leaves_it_as_it_was])
     finally:
         end_all()
 sys.exit(STATUS)

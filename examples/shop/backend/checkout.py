@@ -10,7 +10,7 @@ import threading
 import time
 
 from jetstream import Nats
-from service import AGAIN_S, HOST, INSTANCE, TROUBLE, Handler, Server, ask, log
+from service import AGAIN_S, HOST, INSTANCE, TOKEN, TROUBLE, Handler, Server, ask, log
 
 PLAIN_ORDER = {"item": "tea", "cents": 450, "pay": "card"}
 SLOW_S = 3
@@ -27,7 +27,8 @@ def follow_mood(server):
     index = 0
     while True:
         try:
-            status, headers, body = ask(os.environ["CONSUL_ADDR"], "GET", f"/v1/kv/shop/mood/{INSTANCE}?raw&index={index}&wait=30s", timeout_s=60)
+            path = f"/v1/kv/shop/mood/{INSTANCE}?raw&index={index}&wait=30s"
+            status, headers, body = ask(os.environ["CONSUL_ADDR"], "GET", path, timeout_s=60, token=TOKEN)
             server.mood, index = body.decode(errors="replace") if status == 200 else None, headers.get("X-Consul-Index", 0)
         except TROUBLE:
             index = 0
@@ -60,7 +61,7 @@ class Checkout(Handler):
 
 
 def main():
-    nats = Nats(os.environ["QUEUE_URL"])
+    nats = Nats(os.environ["QUEUE_URL"], TOKEN)
     nats.make_orders()
     server = Server((HOST, int(os.environ["PORT"])), Checkout)
     server.nats, server.one_at_a_time, server.mood = nats, threading.Lock(), None

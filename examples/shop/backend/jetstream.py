@@ -21,23 +21,23 @@ class Message:
 class Nats:
     """After any trouble, which is an OSError, the next call goes to the next of the servers that it has been told of."""
 
-    def __init__(self, url):
-        self.servers, self.socket, self.lines = [url.removeprefix("nats://")], None, None
-        self.inbox = f"_INBOX.{uuid.uuid4().hex}"
+    def __init__(self, url, token=None):
+        self.servers, self.socket, self.lines, self.inbox = [url.removeprefix("nats://")], None, None, None
+        self.options = {"verbose": False, "headers": True, "no_responders": True, **({"auth_token": token} if token else {})}
 
     def connect(self):
         host, port = self.servers[0].rsplit(":", 1)
         self.socket = socket.create_connection((host, int(port)), ANSWER_S)
         self.socket.setsockopt(socket.IPPROTO_TCP, socket.TCP_NODELAY, 1)
         self.lines = self.socket.makefile("rb")
-        self.socket.sendall(b'CONNECT {"verbose":false,"headers":true,"no_responders":true}\r\n' + f"SUB {self.inbox} 1\r\n".encode())
+        self.inbox = f"_INBOX_shop.{uuid.uuid4().hex}"  # a new one: a late answer is none to the next request
+        self.socket.sendall(f"CONNECT {json.dumps(self.options)}\r\nSUB {self.inbox} 1\r\n".encode())
 
     def leave(self):
         if self.socket is not None:
             self.lines.close()
             self.socket.close()
         self.servers, self.socket = self.servers[1:] + self.servers[:1], None
-        self.inbox = f"_INBOX.{uuid.uuid4().hex}"  # a late answer is none to the next request
 
     def next_message(self):
         while True:

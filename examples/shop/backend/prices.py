@@ -9,7 +9,7 @@ import threading
 from kazoo.client import KazooClient
 from kazoo.exceptions import KazooException
 
-from service import HOST, Member
+from service import HOST, TOKEN, Member
 
 CENTS = {"tea": 450, "cup": 1200, "pot": 3000, "kettle": 4900}
 ROOT = "/services"
@@ -42,7 +42,8 @@ def look(prices, zookeeper):
 
 def main():
     prices = Member("ZooKeeper", CENTS)
-    zookeeper = KazooClient(prices.registry, timeout=SESSION_S, connection_retry={"max_tries": -1, "max_delay": 1})
+    zookeeper = KazooClient(prices.registry, timeout=SESSION_S, connection_retry={"max_tries": -1, "max_delay": 1},
+                            auth_data=[("digest", f"shop:{TOKEN}")] if TOKEN else None)
     zookeeper.add_listener(watch)
     zookeeper.start_async()
     changed.wait(SESSION_S)

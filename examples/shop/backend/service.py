@@ -4,12 +4,14 @@ import http.client
 import http.server
 import json
 import os
+import pathlib
 import random
 import signal
 import threading
 import urllib.parse
 
 HOST, INSTANCE = os.environ.get("HOST"), os.environ.get("INSTANCE")
+TOKEN = pathlib.Path(os.environ["SHOP_TOKEN_FILE"]).read_text() if "SHOP_TOKEN_FILE" in os.environ else None  # where the cluster asks for one
 AGAIN_S = 0.5
 TROUBLE = (OSError, http.client.HTTPException)
 
@@ -20,22 +22,23 @@ def log(level, message, **fields):
     print(" ".join([f"level={level}", *(f"{name}={json.dumps(value)}" for name, value in pairs.items())]) + "\n", end="", flush=True)
 
 
-def ask(address, method, path, document=None, timeout_s=2):
-    """The status, headers and body of the answer. address: HOST:PORT, or a URL to which the path is appended."""
+def ask(address, method, path, document=None, timeout_s=2, token=None):
+    """The status, headers and body of the answer. address: HOST:PORT, or a URL to which the path is appended. token: for nodes alone."""
     place = urllib.parse.urlsplit(address if "//" in address else f"//{address}")
     connection = http.client.HTTPConnection(place.netloc, timeout=timeout_s)
     try:
         body = None if document is None else json.dumps(document).encode()
-        connection.request(method, place.path + path, body, {"Accept": "application/json", "Content-Type": "application/json"})
+        headers = {"Accept": "application/json", "Content-Type": "application/json", **({"Authorization": f"Bearer {token}"} if token else {})}
+        connection.request(method, place.path + path, body, headers)
         answer = connection.getresponse()
         return answer.status, answer.headers, answer.read()
     finally:
         connection.close()
 
 
-def done(address, method, path, document=None, timeout_s=2):
+def done(address, method, path, document=None, timeout_s=2, token=None):
     """The headers and the JSON of an answer that is no refusal."""
-    status, headers, body = ask(address, method, path, document, timeout_s)
+    status, headers, body = ask(address, method, path, document, timeout_s, token)
     if status >= 300:
         raise OSError(f"{method} {path}: {status} {body.decode(errors='replace').strip()}")
     return headers, json.loads(body) if body else None

@@ -61,7 +61,8 @@ def wait_until(what, look):
 class Cluster:
     def __init__(self, addr):
         self.addr, self.program = addr.removeprefix("http://").rstrip("/"), find_program()
-        self.env = {**os.environ, "FLOTILLA_ADDR": self.addr}
+        self.token = os.environ.get("FLOTILLA_TOKEN")
+        self.env = {**os.environ, "FLOTILLA_ADDR": self.addr, **({"FLOTILLA_ZOOKEEPER_AUTH": f"any:{self.token}"} if self.token else {})}
         host, _, port = self.addr.rpartition(":")
         if not host or "/" in host or not port.isdecimal() or int(port) > 65535:
             raise Refusal(f"{addr} is not HOST:PORT, such as {ADDR_DEFAULT}; the shop's programs speak no TLS")
@@ -69,14 +70,14 @@ class Cluster:
     def status_of(self, path):
         """Asked once. None: no answer."""
         try:
-            return ask(self.addr, "GET", path, timeout_s=15)[0]
+            return ask(self.addr, "GET", path, timeout_s=15, token=self.token)[0]
         except TROUBLE:
             return None
 
     def call(self, method, path, document=None):
         """The JSON of the answer, or None for what is not there. It is asked again while the node is away or has no leader."""
         def answer():
-            status, _, body = ask(self.addr, method, path, document, timeout_s=15)
+            status, _, body = ask(self.addr, method, path, document, timeout_s=15, token=self.token)
             if status >= 500:
                 raise OSError(body.decode(errors="replace").strip())
             return status, body
@@ -105,15 +106,22 @@ class Cluster:
         return pathlib.Path(self.get("/v1/fleet/key")["directory"])
 
     def check_may_deploy(self):
-        """Without tokens that is for those who can read the node's key."""
-        if not os.access(self.directory() / "fleet.key", os.R_OK):
-            again = shlex.join(["sudo", *sys.argv, *([] if any(word.startswith("--addr") for word in sys.argv) else ["--addr", self.addr])])
-            raise Refusal(f"this deploys, which root and the node's user may do, on the node's machine:\n\n  {again}\n")
+        said = self.run("deploy", "--check", SHOP / "backend/checkout.yaml")[1]
+        if "(may_not_deploy)" in said or "(denied)" in said:
+            there = [] if any(word.startswith("--addr") for word in sys.argv) else ["--addr", self.addr]
+            raise Refusal(f"this deploys. {said.splitlines()[-2]}\n\n  {self.sudo()} {shlex.join([*sys.argv, *there])}\n")
+
+    def sudo(self):
+        return "sudo --preserve-env=FLOTILLA_TOKEN" if self.token else "sudo"
+
+    def run(self, *words, text=""):
+        """The exit code of a command, and what it has said. text: its standard input."""
+        command = self.begin(*words, stdin=subprocess.PIPE)
+        said = command.communicate(text)[0]
+        return command.returncode, said
 
     def succeeds(self, *words):
-        command = self.begin(*words)
-        command.communicate()
-        return command.returncode == 0
+        return self.run(*words)[0] == 0
 
     def begin(self, *words, **more):
         """A command of flotilla's, which does not hear the terminal's Ctrl-C."""

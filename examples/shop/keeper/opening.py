@@ -27,6 +27,10 @@ UNBILLED = 'sum(count_over_time({service_name="billing"} |= "order not billed" [
 ROOT = "/services"  # in ZooKeeper's tree
 MIRROR = "/v1/flotilla/settings/zookeeper.mirror.plain"  # has the instances of the other protocols appear there
 OPEN = "/v1/kv/shop/open"
+KEYS = ("shop/mood/", "shop/payments/")
+POLICY = "tea-shop"
+SECRET = "tea-shop/token"
+SHOW_TOKEN = "asks for a token that may do everything, as the first one does: export FLOTILLA_TOKEN=$(cat root.token)"
 PORT_BASES = range(8000, 20000, 1000)
 PR_SET_PDEATHSIG = 1
 
@@ -91,6 +95,44 @@ def own_nodes(port_base):
             yield cluster, said
 
 
+# ---- its token ----
+
+def has_tokens(cluster):
+    return cluster.get("/v1/flotilla/access")["on"]
+
+
+def has_policy(cluster):
+    return any(policy["Name"] == POLICY for policy in cluster.get("/v1/acl/policies"))
+
+
+def has_secret(cluster):
+    return any(secret["path"] == SECRET for secret in cluster.get("/v1/fleet/secrets")["secrets"])
+
+
+def make_token(cluster):
+    """Its programs never see the keeper's: they get one of their own, as a secret of the fleet."""
+    wait_until("the policy is taken", lambda: cluster.succeeds("access", "policy", "put", POLICY, f"@{SHOP / 'policy.hcl'}"))
+    token = cluster.call("PUT", "/v1/acl/token", {"Description": "the shop's programs", "Policies": [{"Name": POLICY}]})
+    code, said = cluster.run("secret", "set", SECRET, text=token["SecretID"])
+    if code != 0:
+        raise Refusal(f"its token cannot be handed over:\n{said.rstrip()}")
+    print(f"Its programs get a token with the policy {POLICY}, as the secret {SECRET}.")
+
+
+def remove_token(cluster):
+    for token in cluster.get("/v1/acl/tokens"):
+        if [policy["Name"] for policy in token.get("Policies") or []] == [POLICY]:
+            cluster.call("DELETE", f"/v1/acl/token/{token['AccessorID']}")
+    wait_until("its policy is gone", lambda: not has_policy(cluster) or cluster.succeeds("access", "policy", "rm", POLICY))
+    wait_until("its secret is gone", lambda: not has_secret(cluster) or cluster.succeeds("secret", "remove", SECRET))
+
+
+def service_file(cluster, name):
+    """With one more line where there are tokens. Customers only go through the gateway, and need none."""
+    file = (SHOP / SERVICES[name][0]).read_text()
+    return file + f'files: {{SHOP_TOKEN_FILE: "secret:{SECRET}"}}\n' if name != "customers" and has_secret(cluster) else file
+
+
 # ---- opening ----
 
 def mirror_root(cluster):
@@ -102,8 +144,10 @@ def check_cluster(cluster):
     answer = cluster.status_of("/v1/flotilla/access")
     if answer is None:
         raise Refusal(f"no node answers at {cluster.addr}. Without --addr the shop starts three of its own")
-    if answer != 200 or cluster.get("/v1/flotilla/access")["on"]:
-        raise Refusal(f"{cluster.addr} asks for tokens or is no Flotilla, and the shop's programs have none. Without --addr it starts nodes of its own")
+    if answer == 403:
+        raise Refusal(f"{cluster.addr} {SHOW_TOKEN}")
+    if answer != 200:
+        raise Refusal(f"{cluster.addr} is not the HTTP API of a node: flotilla help ports. Without --addr the shop starts nodes of its own")
     if cluster.get(f"{OPEN}?raw"):
         raise Refusal(f"it is open there already. This ends it: {as_typed(SHOP / 'shop')} stop --addr {cluster.addr}")
     if closed := [door for door in ("zookeeper", "eureka", "nats") if not cluster.status()["node"].get(door)]:
@@ -114,7 +158,9 @@ def check_cluster(cluster):
     taken += [f"stream {name}" for name in streams(cluster) if name in STREAMS]
     taken += ["route shop" for route in gateway["routes"] if route["id"] == ROUTE["id"]]
     taken += [f"rule {RULE}" for rule in cluster.get("/v1/flotilla/rules")["rules"] if rule["name"] == RULE]
-    taken += ["keys below shop/"] if cluster.get("/v1/kv/shop/?keys") else []
+    taken += [f"keys below {folder}" for folder in KEYS if cluster.get(f"/v1/kv/{folder}?keys")]
+    taken += [f"policy {POLICY}"] if has_tokens(cluster) and has_policy(cluster) else []
+    taken += [f"secret {SECRET}"] if has_secret(cluster) else []
     taken += ["another zookeeper.mirror.plain"] if mirror_root(cluster) not in ("", ROOT) else []
     if taken:
         raise Refusal(f"that cluster has {', '.join(taken)} already. Without --addr the shop starts nodes of its own")
@@ -131,7 +177,8 @@ def set_gateway(cluster, is_open):
         if is_open:
             file["routes"].append(ROUTE)
             file["services"]["checkout"] = CHECKOUT
-        return done(cluster.addr, "PUT", f"/v1/flotilla/gateway?if-version={version}&note=shop+{'start' if is_open else 'stop'}", file, timeout_s=15)
+        return done(cluster.addr, "PUT", f"/v1/flotilla/gateway?if-version={version}&note=shop+{'start' if is_open else 'stop'}", file,
+                    timeout_s=15, token=cluster.token)
 
     wait_until("the gateway takes its file", change)
 
@@ -146,11 +193,15 @@ def streams(cluster):
 
 def deploy(cluster, names):
     """Side by side. Each passes its test gate first."""
-    commands = {name: cluster.begin("deploy", SHOP / SERVICES[name][0]) for name in names}
+    commands = {}
     with undone_by(lambda: [(command.kill(), command.wait()) for command in commands.values()]):
+        for name in names:
+            commands[name] = cluster.begin("deploy", "-", stdin=subprocess.PIPE, cwd=(SHOP / SERVICES[name][0]).parent)
+            with commands[name].stdin as file:
+                file.write(service_file(cluster, name))
         for name, command in commands.items():
-            said = command.communicate()[0]
-            if command.returncode != 0:
+            said = command.stdout.read()
+            if command.wait() != 0:
                 raise Refusal(f"{name} is not deployed:\n{said.rstrip()}")
             print(f"  {name:<10}  tested, {cluster.service(name)['ready']} ready   {SERVICES[name][1]}")
 
@@ -159,6 +210,8 @@ def open_shop(cluster, is_own):
     began = time.monotonic()
     wait_until("the cluster takes releases", lambda: (level := cluster.get("/v1/flotilla/level"))["level"] == level["newest"])
     cluster.call("PUT", OPEN, {"own_nodes": is_own, "sets_mirror": not mirror_root(cluster), "makes_root": not zk(cluster, "stat", ROOT)})
+    if has_tokens(cluster):
+        make_token(cluster)
     cluster.call("PUT", MIRROR, {"value": ROOT})
     cluster.call("PUT", f"/v1/flotilla/rules/{RULE}", {"query": UNBILLED, "every": "2s"})
     set_gateway(cluster, is_open=True)
@@ -168,7 +221,7 @@ def open_shop(cluster, is_own):
     wait_until("the services find each other", lambda: ask(gateway, "GET", "/shop/calls")[0] == 200)
     deploy(cluster, ["customers"])
     wait_until("the first bill", lambda: streams(cluster).get("BILLS", {}).get("messages"))
-    shop = ("sudo " if "SUDO_USER" in os.environ else "") + as_typed(SHOP / "shop")
+    shop = (f"{cluster.sudo()} " if "SUDO_USER" in os.environ else "") + as_typed(SHOP / "shop")
     there = "" if cluster.addr == ADDR_DEFAULT else f" --addr {cluster.addr}"
     print(f"""
 The shop is open after {time.monotonic() - began:.1f} s, and has written its first bill.
@@ -176,7 +229,7 @@ The shop is open after {time.monotonic() - began:.1f} s, and has written its fir
   the shop      http://{gateway}/shop
   the console   http://{cluster.addr}/ui
 
-In another terminal:
+In another terminal{", with the same FLOTILLA_TOKEN" if has_tokens(cluster) else ""}:
 
   {as_typed(cluster.program)} ps{there}
   {shop} books{there}
@@ -206,7 +259,10 @@ def start(addr, port_base):
 # ---- closing ----
 
 def find(cluster):
-    if cluster.status_of(OPEN) in (None, 403, 404):
+    answer = cluster.status_of(OPEN)
+    if answer == 403:
+        raise Refusal(f"{cluster.addr} {SHOW_TOKEN}")
+    if answer in (None, 404):
         raise Refusal(f"no shop is open at {cluster.addr}. `{as_typed(SHOP / 'shop')} start` opens one, and prints its --addr")
 
 
@@ -226,7 +282,11 @@ def close_shop(cluster):
     wait_until("its znodes are gone", lambda: all(zk(cluster, "rm", f"{ROOT}/{name}") or not zk(cluster, "stat", f"{ROOT}/{name}") for name in SERVICES))
     if opened["makes_root"]:
         zk(cluster, "rm", ROOT)  # refused while others have nodes in it
-    cluster.call("DELETE", "/v1/kv/shop/?recurse")
+    if has_tokens(cluster):
+        remove_token(cluster)
+    for folder in KEYS:
+        cluster.call("DELETE", f"/v1/kv/{folder}?recurse")
+    cluster.call("DELETE", OPEN)
     print("\nThe shop is closed. Its lines stay in the logs, as those of any service.")
 
 
@@ -236,6 +296,6 @@ def stop(cluster):
         return
     directory = cluster.directory()
     with contextlib.suppress(OSError):  # `shop start` sees that, and stops its nodes
-        ask(cluster.addr, "DELETE", OPEN, timeout_s=15)
+        ask(cluster.addr, "DELETE", OPEN, timeout_s=15, token=cluster.token)
     wait_until("its nodes have stopped", lambda: cluster.status_of(OPEN) is None and not os.path.exists(directory.parent))
     print("The shop is closed, and its nodes are gone.")

@@ -9,8 +9,8 @@ import uuid
 
 from backend.service import ask
 from keeper import books
-from keeper.cluster import SHOP, Cluster, Refusal, wait_until
-from keeper.opening import RULE, SERVICES, undone_by
+from keeper.cluster import Cluster, Refusal, wait_until
+from keeper.opening import RULE, SERVICES, service_file, undone_by
 
 WAYS = {}
 
@@ -44,7 +44,7 @@ def release(cluster, changes):
     """checkout.yaml with some texts replaced. Returns what has become of it."""
     cluster.check_may_deploy()
     watch(cluster, "releases/checkout", "ps checkout")
-    file = (SHOP / "backend/checkout.yaml").read_text()
+    file = service_file(cluster, "checkout")
     for old, new in changes.items():
         file = file.replace(old, new)
         print(f"  In checkout.yaml `{old}` becomes `{new}`.")

@@ -3,14 +3,14 @@
 
 const http = require('node:http');
 
-// Resolves to the answer's status, headers and text.
-exports.ask = (method, url, document, timeoutMs = 2000) =>
+// Resolves to the answer's status, headers and text. timeout: in milliseconds.
+exports.ask = (method, url, document, { timeout = 2000, headers } = {}) =>
   new Promise((resolve, reject) => {
-    const request = http.request(url, { method, timeout: timeoutMs }, (answer) => {
+    const request = http.request(url, { method, timeout, headers }, (answer) => {
       let text = '';
       answer.setEncoding('utf8').on('data', (part) => (text += part)).on('error', reject);
       answer.on('end', () => resolve({ status: answer.statusCode, headers: answer.headers, text }));
     });
-    request.on('timeout', () => request.destroy(new Error(`no answer within ${timeoutMs} ms`))).on('error', reject);
+    request.on('timeout', () => request.destroy(new Error(`no answer within ${timeout} ms`))).on('error', reject);
     request.end(document && JSON.stringify(document));
   });

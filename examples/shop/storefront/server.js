@@ -40,7 +40,7 @@ async function order(name, { item, pay }) {
   const offer = (await forSale()).find((one) => one.item === item);
   if (!offer) return json(400, { error: 'the body is {"item": "tea"}, or another item of /shop/catalog' });
   if (offer.left === 0) return json(409, { error: `${item} is sold out` });
-  const taken = await ask('PUT', `${CHECKOUT_URL}/checkout/${name}`, { item, pay, cents: offer.cents }, 8000);
+  const taken = await ask('PUT', `${CHECKOUT_URL}/checkout/${name}`, { item, pay, cents: offer.cents }, { timeout: 8000 });
   return taken.status === 200 ? json(200, JSON.parse(taken.text)) : json(500, { error: `checkout: ${taken.text.trim()}` });
 }
 
