@@ -60,7 +60,7 @@ def work(nats, message):
         log("warn", "order not billed", number=number, why=why)
         nats.request(message.reply, f"+TERM {why}".encode())  # it becomes a dead letter
         return
-    if order["order"].startswith("slow") and stored_ns > STARTED_NS:
+    if os.environ.get("HOLD_SLOW") and order["order"].startswith("slow") and stored_ns > STARTED_NS:
         hold(nats, message)
     bill = {**order, "number": number, "by": INSTANCE}
     nats.insist("bills.new", bill, number)
