@@ -131,6 +131,7 @@ static const char TEXT[] =
     "the running cluster, or becomes a new one. A node with a damaged disk is mended by the others;\n"
     "only when most nodes are gone for good there is flotilla recover.\n"
     "  flotilla snapshot save backup.snap\n"
+    "  flotilla backup /mnt/backups          a dated one; the newest ones stay\n"
     "  systemctl list-timers 'flotilla*'     the package's, into /var/backups/flotilla\n";
 /* clang-format on */
 

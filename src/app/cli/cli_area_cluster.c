@@ -86,8 +86,8 @@ static const struct cli_command COMMANDS[] = {
      FLAGS_OF(FLAGS_COMMON), cli_members_ls},
     {"members add", "ID", "take a member back that was removed",
      "With the data that it has, and as what it was: a worker gets no vote (flotilla members promote\n"
-     "gives it one). A new node joins by itself: flotilla server --join HOST:PORT (the peer port of\n"
-     "any member) with an empty data directory.\n",
+     "gives it one). A new node joins by itself: flotilla join on its machine, or flotilla server\n"
+     "--join HOST:PORT (the peer port of any member) with an empty data directory.\n",
      "  flotilla members add 4\n"
      "  flotilla members add 4 --worker\n",
      FLAGS_OF(FLAGS_MEMBERS_ADD), cli_members_add},

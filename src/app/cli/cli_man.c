@@ -161,7 +161,8 @@ static void page_of_files(struct writer *w)
                                    "that is deployed."));
     CLI_WRITE(w, ".SH SETTINGS OF A NODE\n");
     roff_paragraphs(w,
-                    bytes_of_str("Read by flotilla server --config FILE at its start. The names "
+                    bytes_of_str("Read by flotilla server --config FILE at its start, and by "
+                                 "systemctl reload flotilla. The names "
                                  "are those of its flags, which win over the file. Where several "
                                  "values may stand, so may a list; a switch is true or false.\n"
                                  "  data: /var/lib/flotilla\n"
