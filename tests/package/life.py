@@ -219,9 +219,12 @@ def check_all_has_ended():
     check(not left, left)
 
 
-def a_removal_stops_all_and_keeps_the_data():
+def a_removal_stops_all():
     says(sh("apt-get remove -y flotilla"), "A purge deletes them")
     check_all_has_ended()
+
+
+def after_a_removal_all_comes_back():
     check(list(BACKUPS.iterdir()) and "run-as" in CONFIG.read_text(), "backups and settings stay")
     sh(f"apt-get install -y {PACKAGE}")
     wait_served()
@@ -284,13 +287,23 @@ CASES = [
     the_sandbox_holds_services_and_lets_them_work,
     limits_are_those_of_cgroups,
     the_timer_makes_a_backup_that_restores_also_with_tokens,
-    a_removal_stops_all_and_keeps_the_data,
+    a_removal_stops_all,
+    after_a_removal_all_comes_back,
     a_purge_leaves_nothing,
     a_node_that_cannot_start_says_so_and_the_package_is_installed,
     a_released_node_that_was_set_up_by_hand_goes_over,
+]
+# What depends on the kernel, and leads there: an emulated machine has no time for more.
+KERNEL_CASES = [
+    the_installation_starts_a_node_and_says_what_comes_next,
+    an_admins_first_deploy_says_how_it_works,
+    services_outlive_a_restart_and_a_crash_of_the_server,
+    the_sandbox_holds_services_and_lets_them_work,
+    limits_are_those_of_cgroups,
+    a_removal_stops_all,
 ]
 
 if __name__ == "__main__":
     check(__file__.startswith("/source/"), "this is no machine of tests/package/check")
     WORK.mkdir(mode=0o755)
-    sys.exit(rig.run_cases(CASES))
+    sys.exit(rig.run_cases(KERNEL_CASES if os.environ.get("KERNEL_ONLY") else CASES))

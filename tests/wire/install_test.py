@@ -66,6 +66,20 @@ def the_scripts_of_the_package_are_sound():
         *(path for path in SOURCE.glob("tests/package/*") if path.is_file() and path.read_bytes().startswith(b"#!/bin/sh")))
 
 
+def a_purge_deletes_nothing_where_links_or_settings_lead_elsewhere():
+    for data, link, stays in (("/var/lib/flotilla", None, False), ('"/var/lib/flotilla/" # here', None, False), ("/var/lib/flotilla2", None, True),
+                              ("/var/lib/flotilla", "etc/flotilla", True), ("/var/lib/flotilla", "var/backups/flotilla", True)):
+        with tempfile.TemporaryDirectory(prefix="flotilla-test-") as root:
+            files = [pathlib.Path(root, place, "flotilla", "flotilla.yaml") for place in ("etc", "var/lib", "var/backups")]
+            for file in files:
+                file.parent.mkdir(parents=True)
+                file.write_text(f"data: {data}\n")
+            if link:
+                pathlib.Path(root, link).symlink_to(pathlib.Path(root, link).rename(pathlib.Path(root, "var/lib/flotilla/moved")))
+            said = run("sh", SOURCE / "debian" / "flotilla.postrm", "purge", env={**os.environ, "DPKG_ROOT": root})
+            check([file.exists() for file in files] == [stays] * 3 and ("none is deleted" in said) == stays, f"{data}, {link}: {said}")
+
+
 def the_package_is_built_with_the_libraries_of_bootstrap():
     listed = {name for name in run(SOURCE / "tools" / "bootstrap", "--list").split() if name.endswith("-dev")} - {"libc6-dev"}
     named = {line.strip(" ,") for line in (SOURCE / "debian" / "control").read_text().splitlines() if line.endswith("-dev,")}
@@ -124,6 +138,7 @@ def a_nodes_key_does_for_a_token_in_backups_and_nowhere_else():
 CASES = [
     the_installed_program_runs_as_its_units_say,
     the_scripts_of_the_package_are_sound,
+    a_purge_deletes_nothing_where_links_or_settings_lead_elsewhere,
     the_package_is_built_with_the_libraries_of_bootstrap,
     the_newest_backups_stay_and_none_goes_for_one_that_failed,
     a_nodes_key_does_for_a_token_in_backups_and_nowhere_else,
