@@ -181,6 +181,18 @@ def an_operators_order_holds_everywhere():
     wait_until("no order is left", lambda: "ordered" not in run("breakers"))
 
 
+def an_order_holds_by_either_name_of_an_instance():
+    only, = service("twice", 1)
+    address = f"127.0.0.1:{only.port}"
+
+    def orders():
+        return [(one["instance"], one["order"]) for one in rig.ask(CLUSTER.nodes[1].http, "GET", "/v1/flotilla/breakers").json()["orders"] if one["service"] == "twice"]
+
+    for word, instance, left in (("open", only.name, [(only.name, "open")]), ("close", address, [(address, "closed")]), ("auto", only.name, [])):
+        run("breaker", word, "twice", instance)
+        wait_until(f"the orders are {left}", lambda left=left: orders() == left)
+
+
 def a_node_with_two_threads_has_one_row():
     node = CLUSTER.nodes[2]
     only, = service("wide", 1)
@@ -266,6 +278,7 @@ CASES = [
     what_one_gateway_has_seen_the_others_know,
     a_gateway_without_a_majority_judges_by_itself,
     an_operators_order_holds_everywhere,
+    an_order_holds_by_either_name_of_an_instance,
     a_node_with_two_threads_has_one_row,
     a_route_may_have_a_breaker_of_its_own,
     an_order_for_nobody_is_told,

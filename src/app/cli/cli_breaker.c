@@ -152,18 +152,25 @@ int cli_breakers(const struct cli_call *call)
     return work.ended ? code : cli_show(&work, TARGET, "breakers", print_breakers);
 }
 
+/* Whether one of its `instances` has this id or address. */
+static bool has_instance(const json_t *holder, const char *instance)
+{
+    const json_t *instances = json_object_get(holder, "instances");
+    bool found = false;
+    for (size_t i = 0; i < json_array_size(instances) && !found; i++) {
+        const json_t *one = json_array_get(instances, i);
+        found = strcmp(client_text(one, "id"), instance) == 0 ||
+                strcmp(client_text(one, "address"), instance) == 0;
+    }
+    return found;
+}
+
 /* Whether the asked node's gateway knows the service, and the instance when one is named. */
 static bool is_known(const json_t *explained, const char *instance)
 {
     const json_t *service = json_array_get(json_object_get(explained, "services"), 0);
-    const json_t *instances = json_object_get(service, "instances");
-    bool known = json_is_true(json_object_get(service, "registered")) && instance[0] == '\0';
-    for (size_t i = 0; i < json_array_size(instances) && !known; i++) {
-        const json_t *one = json_array_get(instances, i);
-        known = strcmp(client_text(one, "id"), instance) == 0 ||
-                strcmp(client_text(one, "address"), instance) == 0;
-    }
-    return known;
+    return instance[0] == '\0' ? json_is_true(json_object_get(service, "registered"))
+                               : has_instance(service, instance);
 }
 
 void cli_warn_of_unknown(const struct cli_work *work, const char *service, const char *instance,
@@ -186,15 +193,9 @@ void cli_warn_of_unknown(const struct cli_work *work, const char *service, const
     http_reply_done(&reply);
 }
 
-static int order(const struct cli_call *call, const char *name)
+static int put_order(const struct cli_work *work, const char *service, const char *instance,
+                     const char *name)
 {
-    struct cli_work work;
-    int code = cli_begin(call, 1, 2, &work);
-    if (work.ended) {
-        return code;
-    }
-    const char *service = work.words.at[0];
-    const char *instance = work.words.count > 1 ? work.words.at[1] : "";
     struct buf body;
     struct json_out out;
     buf_init(&body, BODY_MAX);
@@ -204,10 +205,45 @@ static int order(const struct cli_call *call, const char *name)
     json_out_field_str(&out, "instance", instance);
     json_out_field_str(&out, "order", name);
     json_out_object_end(&out);
-    code = out.err == ERR_OK
-               ? client_do(&work.client, HTTP1_METHOD_PUT, bytes_of_str(TARGET), buf_bytes(&body))
-               : cli_usage(call, "the name is too long");
+    int code = out.err == ERR_OK ? client_do(&work->client, HTTP1_METHOD_PUT, bytes_of_str(TARGET),
+                                             buf_bytes(&body))
+                                 : cli_usage(work->call, "the name is too long");
     buf_done(&body);
+    return code;
+}
+
+/* An instance has two names, and an order is kept under the one that it was given with. */
+static int end_orders_by_other_name(const struct cli_work *work, const char *service,
+                                    const char *instance)
+{
+    json_t *answer = NULL;
+    int code = client_json(&work->client, bytes_of_str(TARGET), &answer);
+    const json_t *orders = json_object_get(answer, "orders");
+    for (size_t i = 0; i < json_array_size(orders) && code == CLIENT_OK; i++) {
+        const json_t *one = json_array_get(orders, i);
+        const char *given = client_text(one, "instance");
+        if (strcmp(client_text(one, "service"), service) == 0 && strcmp(given, instance) != 0 &&
+            has_instance(one, instance)) {
+            code = put_order(work, service, given, "auto");
+        }
+    }
+    json_decref(answer);
+    return code;
+}
+
+static int order(const struct cli_call *call, const char *name)
+{
+    struct cli_work work;
+    int code = cli_begin(call, 1, 2, &work);
+    if (work.ended) {
+        return code;
+    }
+    const char *service = work.words.at[0];
+    const char *instance = work.words.count > 1 ? work.words.at[1] : "";
+    code = put_order(&work, service, instance, name);
+    if (code == CLIENT_OK && instance[0] != '\0') {
+        code = end_orders_by_other_name(&work, service, instance);
+    }
     if (code == CLIENT_OK) {
         cli_warn_of_unknown(&work, service, instance, "order");
     }
