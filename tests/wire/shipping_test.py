@@ -152,6 +152,7 @@ def neither_the_first_token_nor_a_backup_gives_a_stranger_the_machines():
         wait_until("tokens are asked for", lambda: status_of(node, "GET", "/v1/acl/tokens") == 403)
         check(status_of(node, "PUT", "/v1/snapshot", backup, token) == 403, "a token brings services")
         check(status_of(node, "POST", "/v1/fleet/deploy", job, token) == 403, "a token deploys first")
+        check(status_of(node, "POST", "/v1/fleet/deploy?dry-run", job, token) == 403, "a dry run does not say so")
         key = {"X-Flotilla-Key": (pathlib.Path(ask(node.http, "GET", "/v1/fleet/key").json()["directory"]) / "fleet.key").read_text().split()[0]}
         statuses = [status_of(node, "POST", "/v1/fleet/deploy", job, shown) for shown in (key, {**key, **token}, token, {})]
         check(statuses == [403, 200, 200, 403], str(statuses))
