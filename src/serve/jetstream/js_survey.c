@@ -150,6 +150,7 @@ static void hear_states(struct js_survey *survey, struct bytes data)
         struct js_state *state = &survey->states[place];
         memcpy(state, numbers.data, numbers.len);
         state->is_known = true;
+        state->backlog = (struct js_backlog){.is_known = state->consumers == 0, .oldest_ms = -1};
         const struct js_stream *stream = js_stream_of(survey->edge, state->id);
         if (survey->with_consumers && state->consumers > 0 && stream != NULL) {
             char subject[STREAM_NAME_MAX + 32];
@@ -162,12 +163,35 @@ static void hear_states(struct js_survey *survey, struct bytes data)
     }
 }
 
+static uint64_t count_in_info(const json_t *info, const char *key)
+{
+    return (uint64_t)json_integer_value(json_object_get(info, key));
+}
+
+static struct js_backlog backlog_of_list(const json_t *list)
+{
+    struct js_backlog sum = {.is_known = json_is_array(list), .oldest_ms = -1};
+    for (size_t i = 0; i < json_array_size(list); i++) {
+        const json_t *info = json_array_get(list, i);
+        const json_t *age = json_object_get(info, "oldest_waiting_ms");
+        sum.waiting += count_in_info(info, "num_pending");
+        sum.unacknowledged += count_in_info(info, "num_ack_pending");
+        sum.redelivered += count_in_info(info, "num_redelivered");
+        if (age != NULL && json_integer_value(age) > sum.oldest_ms) {
+            sum.oldest_ms = json_integer_value(age);
+        }
+    }
+    return sum;
+}
+
 static void hear_consumers(struct js_survey *survey, struct js_state *state, struct bytes data)
 {
     json_t *root = js_body_parse(data);
     const json_t *list = json_object_get(root, "consumers");
     size_t before = survey->lists.len;
-    if (json_array_size(list) > 0 && json_in_write(list, &survey->lists) == ERR_OK) {
+    state->backlog = backlog_of_list(list);
+    if (!survey->sums_only && json_array_size(list) > 0 &&
+        json_in_write(list, &survey->lists) == ERR_OK) {
         state->list_at = (uint32_t)before;
         state->list_len = (uint32_t)(survey->lists.len - before);
     }

@@ -12,6 +12,15 @@
 #define JS_STATES_SUBJECT   "$JS.STATES"
 #define JS_CATCH_UP_SUBJECT "$JS.CATCH_UP"
 
+/* Of the first page of a stream's consumers together. */
+struct js_backlog {
+    bool is_known;
+    uint64_t waiting;
+    uint64_t unacknowledged;
+    uint64_t redelivered;
+    int64_t oldest_ms; /* -1: none has told of one */
+};
+
 struct js_state {
     uint64_t id;
     uint64_t messages;
@@ -26,6 +35,7 @@ struct js_state {
     /* Where the survey's `lists` has its consumers' infos, a JSON array; length 0: nowhere. */
     uint32_t list_at;
     uint32_t list_len;
+    struct js_backlog backlog;
 };
 
 /* Of the group's tables. ret_stream is the row. ERR_NOT_FOUND, ERR_CORRUPT, ERR_IO. */
@@ -43,6 +53,7 @@ struct js_survey {
     struct js_state *states; /* mem_alloc, with their ids; taken */
     size_t count;
     bool with_consumers; /* the first page of each stream's, as far as the memory for it goes */
+    bool sums_only;      /* of them only the backlog is kept */
     struct bytes consumers_wish; /* the body of their CONSUMER.LIST; borrowed */
     struct buf lists;            /* inside done() */
     /* Private. */

@@ -34,44 +34,19 @@ static bool may_ask_of(const struct web_ask *ask, const char *verb, struct bytes
 
 /* ---- a stream's row -------------------------------------------------------------------------- */
 
-/* Owned; NULL: the caller may not see them, or they have not come. */
-static json_t *surveyed_consumers(const struct queues_ask *queues, const struct js_stream *stream,
-                                  const struct js_state *state)
+static bool shows_consumers(const struct web_ask *ask, const struct js_stream *stream,
+                            const struct js_state *state)
 {
-    json_t *list = NULL;
-    struct err_note note = {{0}};
-    if (!may_ask_of(&queues->ask, "CONSUMER.LIST", stream->name)) {
-        return NULL;
-    }
-    if (state->list_len == 0) {
-        return state->consumers == 0 ? json_array() : NULL;
-    }
-    struct bytes text = bytes_of(queues->survey.lists.data + state->list_at, state->list_len);
-    return json_in_parse(text, JSON_DEPTH_MAX, &list, &note) == ERR_OK ? list : NULL;
+    return state->backlog.is_known && may_ask_of(ask, "CONSUMER.LIST", stream->name);
 }
 
-static void out_consumers_summed(struct json_out *out, const json_t *consumers)
+static void out_backlog(struct json_out *out, const struct js_backlog *backlog)
 {
-    static const char *const SUMS[][2] = {{"waiting", "num_pending"},
-                                          {"unacknowledged", "num_ack_pending"},
-                                          {"redelivered", "num_redelivered"}};
-    json_int_t oldest_ms = -1;
-    for (size_t s = 0; s < sizeof(SUMS) / sizeof(SUMS[0]); s++) {
-        uint64_t sum = 0;
-        for (size_t i = 0; i < json_array_size(consumers); i++) {
-            const json_t *consumer = json_array_get(consumers, i);
-            sum += (uint64_t)json_integer_value(json_object_get(consumer, SUMS[s][1]));
-        }
-        json_out_field_u64(out, SUMS[s][0], sum);
-    }
-    for (size_t i = 0; i < json_array_size(consumers); i++) {
-        const json_t *age = json_object_get(json_array_get(consumers, i), "oldest_waiting_ms");
-        if (age != NULL && json_integer_value(age) > oldest_ms) {
-            oldest_ms = json_integer_value(age);
-        }
-    }
-    if (oldest_ms >= 0) {
-        json_out_field_u64(out, "oldest_waiting_ms", (uint64_t)oldest_ms);
+    json_out_field_u64(out, "waiting", backlog->waiting);
+    json_out_field_u64(out, "unacknowledged", backlog->unacknowledged);
+    json_out_field_u64(out, "redelivered", backlog->redelivered);
+    if (backlog->oldest_ms >= 0) {
+        json_out_field_u64(out, "oldest_waiting_ms", (uint64_t)backlog->oldest_ms);
     }
 }
 
@@ -86,9 +61,8 @@ static void out_dead_of(struct json_out *out, const struct js_stream *stream)
     }
 }
 
-/* consumers: NULL when nothing is told of them. */
-static void out_queue_row(struct json_out *out, const struct js_stream *stream,
-                          const struct js_state states[2], const json_t *consumers)
+static void out_queue_row(struct json_out *out, const struct web_ask *ask,
+                          const struct js_stream *stream, const struct js_state states[2])
 {
     struct bytes subject;
     json_out_field_bytes(out, "name", stream->name);
@@ -119,8 +93,8 @@ static void out_queue_row(struct json_out *out, const struct js_stream *stream,
         text_utc(states[1].first_ns / CLK_MS(1), first);
         json_out_field_str(out, "first_letter_time", first);
     }
-    if (consumers != NULL) {
-        out_consumers_summed(out, consumers);
+    if (shows_consumers(ask, stream, &states[0])) {
+        out_backlog(out, &states[0].backlog);
     }
 }
 
@@ -138,6 +112,7 @@ static void survey_queues(struct queues_ask *queues, const struct js_stream *con
     survey->edge = js_web_edge(&queues->ask);
     survey->done = done;
     survey->with_consumers = true;
+    survey->sums_only = queues->is_list;
     survey->consumers_wish = BYTES_LITERAL("{\"oldest\":true}");
     survey->count = 2 * count;
     survey->states = mem_alloc_array(survey->count, sizeof(*survey->states));
@@ -176,11 +151,9 @@ static void answer_queues(struct js_survey *survey)
     for (size_t i = 0; i < survey->count; i += 2) {
         const struct js_stream *stream = js_stream_of(survey->edge, survey->states[i].id);
         if (stream != NULL) {
-            json_t *consumers = surveyed_consumers(queues, stream, &survey->states[i]);
             json_out_object(&out);
-            out_queue_row(&out, stream, &survey->states[i], consumers);
+            out_queue_row(&out, &queues->ask, stream, &survey->states[i]);
             json_out_object_end(&out);
-            json_decref(consumers);
         }
     }
     json_out_array_end(&out);
@@ -241,19 +214,17 @@ static void answer_queue(struct js_survey *survey)
                                   : "the stream's group does not answer: see flotilla groups");
         return;
     }
-    json_t *consumers = surveyed_consumers(queues, stream, state);
     web_json_begin(&queues->ask, &out);
     json_out_object(&out);
-    out_queue_row(&out, stream, survey->states, consumers);
+    out_queue_row(&out, &queues->ask, stream, survey->states);
     js_out_surveyed(&out, stream, state);
-    if (consumers != NULL) {
+    if (shows_consumers(&queues->ask, stream, state)) {
         json_out_key(&out, "consumer_detail");
         json_out_raw(&out, state->list_len == 0
                                ? BYTES_LITERAL("[]")
                                : bytes_of(survey->lists.data + state->list_at, state->list_len));
     }
     json_out_object_end(&out);
-    json_decref(consumers);
     web_answer_json(&queues->ask, &out, NULL, 0);
 }
 
