@@ -1,5 +1,6 @@
 /* Changing the text of a settings file, line by line, so that it stays its writer's. The parser
- * says where each name stands; what comes of it is believed when a server would start with it. */
+ * says where each name stands; what comes of it is believed when it says all else as before, and a
+ * server would start with it. */
 #include "site/site.h"
 
 #include "doc/doc.h"
@@ -85,12 +86,47 @@ static enum err edit_one(struct bytes text, const struct doc *root,
     return w.err;
 }
 
+static bool is_same_text(const struct doc *a, const struct doc *b)
+{
+    return a->kind == b->kind && bytes_eq(a->text, b->text) &&
+           (a->name == NULL || bytes_eq(a->name->text, b->name->text));
+}
+
+/* A setting's value is a text, or a list or mapping of texts. */
+static bool is_same_setting(const struct doc *a, const struct doc *b)
+{
+    bool same = is_same_text(a, b) && a->count == b->count;
+    for (a = a->first, b = b->first; same && a != NULL; a = a->next, b = b->next) {
+        same = is_same_text(a, b);
+    }
+    return same;
+}
+
+static bool differs_only_in(const struct doc *before, const struct doc *after,
+                            const struct site_setting *setting)
+{
+    const struct doc *old = doc_find(before, setting->name);
+    const struct doc *new = doc_find(after, setting->name);
+    bool same = (new != NULL) == (setting->value != NULL) &&
+                before->count + (new != NULL ? 1 : 0) == after->count + (old != NULL ? 1 : 0);
+    const struct doc *b = after->first;
+    for (const struct doc *a = before->first; same && a != NULL; a = a->next) {
+        b = b != NULL && b == new ? b->next : b;
+        if (a != old) {
+            same = b != NULL && is_same_setting(a, b);
+            b = same ? b->next : NULL;
+        }
+    }
+    return same;
+}
+
 static enum err edit_text(struct buf *text, const struct site_setting *setting,
                           struct err_note *note)
 {
     struct arena tree;
     struct buf next;
     const struct doc *root = NULL;
+    const struct doc *edited = NULL;
     arena_init(&tree, EDIT_CHUNK_BYTES, EDIT_TREE_MAX);
     buf_init(&next, text->max);
     enum err err = doc_parse(buf_bytes(text), &tree, &root, note);
@@ -102,6 +138,14 @@ static enum err edit_text(struct buf *text, const struct site_setting *setting,
     }
     if (err == ERR_OK) {
         err = edit_one(buf_bytes(text), root, setting, &next);
+    }
+    if (err == ERR_OK &&
+        (doc_parse(buf_bytes(&next), &tree, &edited, note) != ERR_OK || edited == NULL ||
+         edited->kind != DOC_MAP || !differs_only_in(root, edited, setting))) {
+        err = err_note_set(note, ERR_BAD_INPUT,
+                           "\"%s\" cannot be changed alone: end each line with LF or CR LF, the "
+                           "last one too, and let no \"...\" follow it",
+                           setting->name);
     }
     arena_done(&tree);
     buf_done(text);

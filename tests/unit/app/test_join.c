@@ -64,6 +64,15 @@ static void settings_with_which_no_server_would_start_are_not_made(void **state)
     is_not_edited("data: d\n...\n", "line");
 }
 
+/* YAML knows more ends of lines than LF, and in a block the last one is part of the value. */
+static void settings_that_would_come_to_mean_something_else_are_not_made(void **state)
+{
+    (void)state;
+    is_not_edited("data: d\r\r\npeers: []\nedges: 1\n", "end each line");
+    is_not_edited("data: d\rpeers: []\r", "end each line");
+    is_not_edited("data: |\n  d", "end each line");
+}
+
 /* ---- who fits -------------------------------------------------------------------------------- */
 
 static void is_judged(struct join_self self, const struct peers_look *look, enum err expected,
@@ -271,6 +280,7 @@ int main(void)
     const struct CMUnitTest tests[] = {
         cmocka_unit_test(settings_keep_what_their_writer_has_put_there),
         cmocka_unit_test(settings_with_which_no_server_would_start_are_not_made),
+        cmocka_unit_test(settings_that_would_come_to_mean_something_else_are_not_made),
         cmocka_unit_test(who_does_not_fit_is_told_what_to_do),
         cmocka_unit_test(only_voters_bear_failures),
         cmocka_unit_test(the_machine_is_judged),
