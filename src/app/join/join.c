@@ -113,13 +113,12 @@ static int choose_way(struct join_work *work, const struct net_addr *member)
     return code;
 }
 
-/* ret_keep: there is something to be kept. */
-static int check_use(const struct join_work *work, bool *ret_keep)
+static int check_use(const struct join_work *work)
 {
     const char *data = work->site->config.data;
-    const char *use = site_is_half_cleared(work->site) ? NULL : site_use(work->site);
-    *ret_keep = use != NULL || work->options->move_aside;
-    return use == NULL || work->options->move_aside
+    bool is_kept = work->options->move_aside || site_is_half_cleared(work->site);
+    const char *use = is_kept ? NULL : site_use(work->site);
+    return use == NULL
                ? CLIENT_OK
                : join_fail(
                      work, CLIENT_FAILED,
@@ -149,16 +148,15 @@ static int clear_stopped(const struct join_work *work, uint64_t storage_before)
     struct identity identity;
     struct err_note note = {{0}};
     char kept[PATH_MAX];
-    bool keep = false;
     bool has_joined = site_identity(work->site, &identity, book, &note) == ERR_OK &&
                       identity.storage_id != storage_before && identity.cluster_id != 0 &&
                       identity.cluster_id == work->look.cluster_id;
     mem_free(book);
-    int code = has_joined ? CLIENT_OK : check_use(work, &keep);
+    int code = has_joined ? CLIENT_OK : check_use(work);
     if (has_joined || code != CLIENT_OK) {
         return code;
     }
-    if (site_clear(work->site, keep, kept, &note) != ERR_OK) {
+    if (site_clear(work->site, work->options->move_aside, kept, &note) != ERR_OK) {
         return join_fail(work, CLIENT_FAILED, "%s: mend that, and run this command again",
                          note.text);
     }
@@ -181,9 +179,8 @@ static int replace_node(struct join_work *work, const struct net_addr *member, u
         {"worker", "true"}, /* the last */
     };
     size_t count = sizeof(settings) / sizeof(settings[0]) - (work->options->worker ? 0 : 1);
-    bool keep = false;
     int code = join_prepare(work, settings, count);
-    code = code == CLIENT_OK ? check_use(work, &keep) : code;
+    code = code == CLIENT_OK ? check_use(work) : code;
     code = code == CLIENT_OK ? check_stoppable(work) : code;
     if (code != CLIENT_OK) {
         return code;

@@ -93,10 +93,10 @@ ERR_CHECKED enum err site_unit_do(const char *verb, struct err_note *note);
 const char *site_use(const struct site *site);
 /* Whether a site_clear was cut short. */
 bool site_is_half_cleared(const struct site *site);
-/* Leaves the data directory without a node; its services end, files that are no node's stay. keep:
- * the node and its secret move into a new directory in it, whose path is told; else that is "". A
- * call that was cut short leaves a directory on which no server starts, and the next call goes on,
- * and keeps. ERR_IN_USE: a server runs. Others by errno. */
+/* Leaves the data directory without a node; its services end, files that are no node's stay. With
+ * keep, or when it has been used, the node and its secret move into a new directory in it, whose
+ * path is told; else that is "". A call that was cut short leaves a directory on which no server
+ * starts, and the next call goes on, and keeps. ERR_IN_USE: a server runs. Others by errno. */
 ERR_CHECKED enum err site_clear(const struct site *site, bool keep, char ret_kept[PATH_MAX],
                                 struct err_note *note);
 

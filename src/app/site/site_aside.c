@@ -70,20 +70,17 @@ static bool name_moved(int dir, const char *data, char ret_kept[PATH_MAX])
 }
 
 /* Secrets of its services open under no other. */
-static bool keep_secret(const struct site *site)
+static bool keep_secret(const struct site *site, const struct secret_ring *ring)
 {
     char path[PATH_MAX];
-    struct secret_ring ring;
     struct err_note note = {{0}};
     (void)snprintf(path, sizeof(path), "%s/" MOVING "/secret", site->config.data);
-    bool ok = secret_file_read(site->secret_path, &ring, &note) != ERR_OK ||
-              secret_file_replace(path, &ring, &note) == ERR_OK;
-    secret_forget(&ring);
-    return ok;
+    return ring == NULL || secret_file_replace(path, ring, &note) == ERR_OK;
 }
 
-/* False with errno. */
-static bool clear_node(const struct site *site, int dir, bool keep, char ret_kept[PATH_MAX])
+/* ring: NULL when it has none. False with errno. */
+static bool clear_node(const struct site *site, int dir, const struct secret_ring *ring, bool keep,
+                       char ret_kept[PATH_MAX])
 {
     bool has_node = lies_in(dir, IDENTITY_NAME);
     bool was_cut = lies_in(dir, MOVING "/" IDENTITY_NAME);
@@ -100,7 +97,7 @@ static bool clear_node(const struct site *site, int dir, bool keep, char ret_kep
         return false;
     }
     int into = openat(dir, MOVING, O_RDONLY | O_DIRECTORY | O_NOFOLLOW | O_CLOEXEC);
-    bool ok = into >= 0 && (was_cut || keep_secret(site)) && move_node(dir, into);
+    bool ok = into >= 0 && (was_cut || keep_secret(site, ring)) && move_node(dir, into);
     if (into >= 0) {
         (void)close(into);
     }
@@ -120,14 +117,14 @@ bool site_is_half_cleared(const struct site *site)
     return is_half;
 }
 
-static enum err clear_locked(const struct site *site, bool keep, char ret_kept[PATH_MAX],
-                             struct err_note *note)
+static enum err clear_locked(const struct site *site, const struct secret_ring *ring, bool keep,
+                             char ret_kept[PATH_MAX], struct err_note *note)
 {
     char unused[PATH_MAX];
     (void)snprintf(unused, sizeof(unused), "%s/" UNUSED, site->config.data);
     sweep_directory(unused);
     int dir = open(site->config.data, O_RDONLY | O_DIRECTORY | O_CLOEXEC);
-    enum err err = dir >= 0 && clear_node(site, dir, keep, ret_kept)
+    enum err err = dir >= 0 && clear_node(site, dir, ring, keep, ret_kept)
                        ? ERR_OK
                        : err_note_set(note, err_from_errno(errno), "%s: %s", site->config.data,
                                       strerrordesc_np(errno));
@@ -143,6 +140,8 @@ enum err site_clear(const struct site *site, bool keep, char ret_kept[PATH_MAX],
 {
     char path[PATH_MAX];
     struct process_lock lock = {.fd = -1};
+    struct secret_ring ring;
+    bool has_secret = site_secret_read(site, &ring, note) == ERR_OK;
     ret_kept[0] = '\0';
     (void)snprintf(path, sizeof(path), "%s/shims", site->config.data);
     site_act_as_owner(site, true);
@@ -150,10 +149,14 @@ enum err site_clear(const struct site *site, bool keep, char ret_kept[PATH_MAX],
         sweep_services("flotilla join", &site->config.data, 1);
     }
     enum err err = sweep_lock(&lock, site->config.data, "flotilla.pid", note);
+    site_act_as_owner(site, false);
     if (err == ERR_OK) {
-        err = clear_locked(site, keep, ret_kept, note);
+        keep = keep || site_use(site) != NULL; /* until now a server could have started */
+        site_act_as_owner(site, true);
+        err = clear_locked(site, has_secret ? &ring : NULL, keep, ret_kept, note);
+        site_act_as_owner(site, false);
     }
     process_lock_release(&lock);
-    site_act_as_owner(site, false);
+    secret_forget(&ring);
     return err;
 }

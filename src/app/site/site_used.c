@@ -19,6 +19,7 @@
 #include <stdio.h>
 #include <string.h>
 #include <sys/stat.h>
+#include <unistd.h>
 
 #define UNREADABLE "files that cannot be read"
 
@@ -211,5 +212,7 @@ const char *site_use(const struct site *site)
     (void)snprintf(path, sizeof(path), "%s/logs", site->config.data);
     use = use != NULL ? use : use_in(path, use_of_lines);
     site_act_as_owner(site, false);
-    return use != NULL && strcmp(use, UNREADABLE) == 0 && site_holder(site) != 0 ? NULL : use;
+    long holder = site_holder(site);
+    bool is_changing = holder != 0 && holder != getpid();
+    return is_changing && use != NULL && strcmp(use, UNREADABLE) == 0 ? NULL : use;
 }

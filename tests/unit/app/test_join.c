@@ -4,9 +4,13 @@
 #include "doctor/doctor.h"
 #include "join/join.h"
 #include "site/site.h"
+#include "sweep/sweep.h"
+#include "test_dir.h"
 
 #include <stdio.h>
 #include <string.h>
+#include <sys/stat.h>
+#include <unistd.h>
 
 /* ---- settings -------------------------------------------------------------------------------- */
 
@@ -71,6 +75,47 @@ static void settings_that_would_come_to_mean_something_else_are_not_made(void **
     is_not_edited("data: d\r\r\npeers: []\nedges: 1\n", "end each line");
     is_not_edited("data: d\rpeers: []\r", "end each line");
     is_not_edited("data: |\n  d", "end each line");
+}
+
+/* ---- taking a node away ---------------------------------------------------------------------- */
+
+static void put_file(const char *dir, const char *name, const char *text, mode_t mode)
+{
+    char path[PATH_MAX + 16];
+    (void)snprintf(path, sizeof(path), "%s/%s", dir, name);
+    FILE *file = fopen(path, "we");
+    assert_true(file != NULL && fputs(text, file) >= 0 && fchmod(fileno(file), mode) == 0);
+    assert_int_equal(fclose(file), 0);
+}
+
+/* Its caller has found it unused, before a server took a registration; and its secret has a mode
+ * with which no server reads it. */
+static void a_node_that_was_used_at_the_last_moment_is_kept_with_its_secret(void **state)
+{
+    (void)state;
+    char dir[256];
+    char text[PATH_MAX + 16];
+    char kept[PATH_MAX];
+    struct secret_ring ring = {.count = 1};
+    struct site *site = NULL;
+    struct err_note note = {{0}};
+    test_make_dir(dir, sizeof(dir));
+    secret_make(&ring.at[0]);
+    secret_format(&ring.at[0], text);
+    put_file(dir, "secret", text, 0640);
+    put_file(dir, "identity", "", 0600);
+    put_file(dir, "soft", "a head, and behind it a record", 0600);
+    (void)snprintf(text, sizeof(text), "data: %s\n", dir);
+    put_file(dir, "settings", text, 0600);
+    (void)snprintf(text, sizeof(text), "%s/settings", dir);
+    assert_int_equal(site_open(text, &site, &note), ERR_OK);
+    assert_int_equal(site_clear(site, false, kept, &note), ERR_OK);
+    site_free(site);
+    (void)snprintf(text, sizeof(text), "%s/soft", kept);
+    assert_int_equal(access(text, F_OK), 0);
+    (void)snprintf(text, sizeof(text), "%s/secret", kept);
+    assert_int_equal(secret_file_read(text, &ring, &note), ERR_OK);
+    sweep_directory(dir);
 }
 
 /* ---- who fits -------------------------------------------------------------------------------- */
@@ -281,6 +326,7 @@ int main(void)
         cmocka_unit_test(settings_keep_what_their_writer_has_put_there),
         cmocka_unit_test(settings_with_which_no_server_would_start_are_not_made),
         cmocka_unit_test(settings_that_would_come_to_mean_something_else_are_not_made),
+        cmocka_unit_test(a_node_that_was_used_at_the_last_moment_is_kept_with_its_secret),
         cmocka_unit_test(who_does_not_fit_is_told_what_to_do),
         cmocka_unit_test(only_voters_bear_failures),
         cmocka_unit_test(the_machine_is_judged),
