@@ -119,6 +119,10 @@ def the_newest_backups_stay_and_none_goes_for_one_that_failed():
         new, = names(shelf) - others
         run(PROGRAM, "snapshot", "inspect", shelf / new)
 
+        (shelf / "one.snap.part").symlink_to("other.part")
+        run(PROGRAM, "snapshot", "save", shelf / "one.snap", *at(node))
+        check((shelf / "other.part").stat().st_size == 0, "a link has been followed")
+
 
 def a_nodes_key_does_for_a_token_in_backups_and_nowhere_else():
     with rig.Cluster(PROGRAM, 3) as cluster:

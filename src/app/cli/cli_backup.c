@@ -200,7 +200,9 @@ int cli_backup_save(const struct client *client, const char *path, bool stale)
                            "the file's path or name is too long (name: at most %d bytes)",
                            SNAPSHOT_NAME_MAX - 6);
     }
-    int fd = open(part, O_WRONLY | O_CREAT | O_TRUNC | O_CLOEXEC, 0600);
+    /* Root may be in somebody else's directory: what has this name could be a link, or readable. */
+    (void)unlink(part);
+    int fd = open(part, O_WRONLY | O_CREAT | O_EXCL | O_CLOEXEC, 0600);
     if (fd < 0) {
         return cli_backup_unwritten(client, part, strerrordesc_np(errno));
     }
