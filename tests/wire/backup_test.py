@@ -355,6 +355,10 @@ def a_data_group_that_its_only_disk_has_lost_is_called_lost():
                 rig.wait_until("it leads", node.leads)
                 rig.wait_until("seven groups serve, one is lost",
                                lambda: [node.wait_status()["groups"][what] for what in ("serving", "lost")] == [7, 1])
+                older = cluster.root / "flotilla-20010101T000000Z.snap"
+                older.touch()
+                has(run("backup", cluster.root, "--keep", 1, "--addr", f"127.0.0.1:{node.http}", code=1), "1 data groups are lost")
+                check(older.exists(), "the backup that has the group stays")
                 check(node.stop() == 0, "a clean stop")
 
 

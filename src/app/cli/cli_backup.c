@@ -190,7 +190,7 @@ static int publish(const struct client *client, const char *part, const char *pa
     return fflush(stdout) == 0 ? CLIENT_OK : CLIENT_FAILED;
 }
 
-int cli_backup_save(const struct client *client, const char *path, bool stale)
+int cli_backup_save(const struct client *client, const char *path, bool stale, uint64_t *ret_lost)
 {
     char part[PATH_BYTES];
     struct place place;
@@ -209,7 +209,7 @@ int cli_backup_save(const struct client *client, const char *path, bool stale)
     int code = cli_snapshot_download(client, stale, fd);
     off_t size = lseek(fd, 0, SEEK_CUR);
     if (code == CLIENT_OK) {
-        code = cli_backup_groups(client, stale, fd, (uint64_t)size);
+        code = cli_backup_groups(client, stale, fd, (uint64_t)size, ret_lost);
     }
     if (code == CLIENT_OK && fsync(fd) != 0) {
         code = cli_backup_unwritten(client, part, strerrordesc_np(errno));
@@ -240,7 +240,8 @@ int cli_snapshot_save(const struct cli_call *call)
     if (code == CLIENT_OK && options.token_file != NULL) {
         code = client_token_file(&client, options.token_file);
     }
-    return code == CLIENT_OK ? cli_backup_save(&client, words.at[0], options.stale) : code;
+    uint64_t lost = 0;
+    return code == CLIENT_OK ? cli_backup_save(&client, words.at[0], options.stale, &lost) : code;
 }
 
 /* ---- restore into a running cluster ---------------------------------------------------------- */

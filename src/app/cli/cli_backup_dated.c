@@ -2,7 +2,8 @@
  *
  * Place: app/cli, over cli_backup_save.
  *
- *   1. Nothing that is whole is deleted before the new backup is, and on the disk.
+ *   1. Nothing that is whole is deleted before the new backup is, has all data groups, and is on
+ *      the disk.
  *   2. The new one stays whatever its name, for the clock may have gone back.
  *   3. Files with other names than ours are not touched.
  *   4. One command at a time has the directory, so parts in it are of one that was killed. */
@@ -118,10 +119,18 @@ static int add_backup(const struct shelf *shelf, uint64_t keep)
     (void)snprintf(path, sizeof(path), "%s/flotilla-%.4s%.2s%.5s%.2s%.2sZ.snap", shelf->path, now,
                    now + 5, now + 8, now + 14, now + 17);
     glob_t before;
+    uint64_t lost = 0;
     list_shelf(shelf, DATED_NAMES, &before);
     int code = check_room(shelf, &before);
     if (code == CLIENT_OK) {
-        code = cli_backup_save(shelf->client, path, false);
+        code = cli_backup_save(shelf->client, path, false, &lost);
+    }
+    if (code == CLIENT_OK && lost > 0) {
+        code = client_next(
+            client_fail(shelf->client, CLIENT_FAILED,
+                        "no older backup is deleted: only those have what was in the lost groups"),
+            "copy them elsewhere, or restore one; flotilla groups ls names the groups, and "
+            "flotilla groups remove GROUP gives one up");
     }
     if (code == CLIENT_OK) {
         code = delete_oldest(shelf, &before, strrchr(path, '/') + 1, keep);

@@ -37,13 +37,13 @@ static bool is_known(uint16_t status)
     return status != 404 && status != 307;
 }
 
-/* The next piece; *ret_done: there is none. */
 static int not_written(const struct client *client)
 {
     return cli_backup_unwritten(client, "the backup cannot be written here",
                                 strerrordesc_np(errno));
 }
 
+/* The next piece; *ret_done: there is none. */
 static int take_piece(struct taking *taking, bool *ret_done)
 {
     char target[CLIENT_TARGET_MAX];
@@ -125,7 +125,8 @@ static bool is_saved(const json_t *row, uint64_t *lost)
     return strcmp(state, "lost") != 0 && strcmp(state, "forming") != 0;
 }
 
-int cli_backup_groups(const struct client *client, bool stale, int fd, uint64_t size)
+int cli_backup_groups(const struct client *client, bool stale, int fd, uint64_t size,
+                      uint64_t *ret_lost)
 {
     json_t *table = NULL;
     struct snapshot_parts parts = {0};
@@ -150,6 +151,7 @@ int cli_backup_groups(const struct client *client, bool stale, int fd, uint64_t 
         }
     }
     json_decref(table);
+    *ret_lost = lost;
     if (!known) {
         (void)printf("What is in data groups is not in it: that begins when all nodes run this "
                      "version (flotilla members level).\n");

@@ -177,8 +177,6 @@ void cli_pause_ms(long ms);
 
 /* GET /v1/snapshot into a file. stale: of what this node knows. */
 int cli_snapshot_download(const struct client *client, bool stale, int fd);
-/* cli_backup_groups.c: adds the data groups to a backup that has so many bytes, and its list. */
-int cli_backup_groups(const struct client *client, bool stale, int fd, uint64_t size);
 /* cli_archive.c: whether the file is an archive in Consul's form. */
 bool cli_is_archive(const char *path);
 /* Gives its state to take(), piece by piece; to be believed after ERR_OK. What take() returns ends
