@@ -1,8 +1,7 @@
 /* Doctor: what about this machine, its node and its cluster will hurt, and what to do about it.
  *
- * Place: app, over app/site. Measuring (doctor_measure.c, doctor_machine.c) fills facts and has no
- * opinion; judging (doctor_judge.c) is pure. It needs neither a server nor root nor a token, and
- * changes nothing.
+ * Place: app, over app/site. Measuring fills facts and has no opinion; judging (doctor_judge.c)
+ * is pure. It needs neither a server nor root nor a token, and changes nothing.
  *
  * Invariant: what could not be seen is said so, and never taken for well. Zeroed facts are
  * unseen. */
@@ -105,7 +104,7 @@ struct doctor_certificate {
 
 struct doctor_backups {
     char path[256];
-    enum err err; /* ERR_NOT_FOUND: there is none */
+    enum err err; /* ERR_NOT_FOUND: there is none of this cluster */
     uint64_t age_s;
 };
 

@@ -455,7 +455,8 @@ static void judge_backups(struct judging *j)
     const char *make = "systemctl start flotilla-backup makes one, and its timer one a day; if "
                        "they are elsewhere: --backups DIR";
     if (backups->err == ERR_NOT_FOUND) {
-        find(j, DOCTOR_WARN, "no_backup", "there is none in %s", backups->path);
+        find(j, DOCTOR_WARN, "no_backup", "there is none of this node's cluster in %s",
+             backups->path);
         advise(j, "%s", make);
     } else if (backups->err != ERR_OK) {
         find(j, DOCTOR_UNSEEN, "backup_unseen", "%s: %s", backups->path, err_text(backups->err));

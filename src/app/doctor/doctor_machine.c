@@ -6,7 +6,6 @@
 #include "loop/loop.h"
 #include "text/text.h"
 
-#include <dirent.h>
 #include <errno.h>
 #include <fcntl.h>
 #include <limits.h>
@@ -14,7 +13,6 @@
 #include <stdio.h>
 #include <stdlib.h>
 #include <string.h>
-#include <sys/stat.h>
 #include <sys/statfs.h>
 #include <sys/statvfs.h>
 #include <sys/timex.h>
@@ -162,29 +160,5 @@ void doctor_measure_disk(const char *path, struct doctor_disk *disk)
                                            : err_from_errno(errno);
     if (fd >= 0) {
         (void)close(fd);
-    }
-}
-
-void doctor_measure_backups(const char *path, struct doctor_backups *backups)
-{
-    const uint64_t now_s = loop_wall_clock() / 1000;
-    DIR *dir = opendir(path);
-    backups->err = dir != NULL ? ERR_NOT_FOUND : err_from_errno(errno);
-    (void)snprintf(backups->path, sizeof(backups->path), "%s", path);
-    for (const struct dirent *entry; dir != NULL && (entry = readdir(dir)) != NULL;) {
-        struct stat file;
-        const char *ending = strrchr(entry->d_name, '.');
-        bool is_unfinished = ending != NULL && strcmp(ending, ".part") == 0;
-        if (entry->d_name[0] == '.' || is_unfinished ||
-            fstatat(dirfd(dir), entry->d_name, &file, 0) != 0 || !S_ISREG(file.st_mode) ||
-            file.st_size == 0) {
-            continue;
-        }
-        uint64_t age_s = now_s > (uint64_t)file.st_mtime ? now_s - (uint64_t)file.st_mtime : 0;
-        backups->age_s = backups->err == ERR_OK && backups->age_s < age_s ? backups->age_s : age_s;
-        backups->err = ERR_OK;
-    }
-    if (dir != NULL) {
-        (void)closedir(dir);
     }
 }

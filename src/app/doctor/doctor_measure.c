@@ -297,7 +297,6 @@ static void measure_node(struct examination *e)
     struct doctor_facts *facts = e->facts;
     const struct site *site = e->site;
     struct err_note note = {{0}};
-    ask_status(e);
     facts->answers = e->status != NULL;
     facts->has_unit = site->has_unit;
     facts->pid = site->unit_pid != 0 ? site->unit_pid : site_holder(site);
@@ -329,8 +328,11 @@ void doctor_measure(const char *settings, const char *backups, struct doctor_fac
     COPY_TEXT(facts->settings, settings);
     COPY_TEXT(facts->version, SERVER_VERSION);
     facts->clock_is_synced = doctor_measure_clock();
-    doctor_measure_backups(backups, &facts->backups);
     facts->settings_err = site_open(settings, &e->site, &facts->settings_why);
+    if (facts->settings_err == ERR_OK) {
+        ask_status(e);
+    }
+    doctor_measure_backups(backups, e->identity.storage_id, &facts->backups);
     if (facts->settings_err == ERR_OK) {
         measure_node(e);
     } else {

@@ -8,6 +8,7 @@ enum doctor_answer doctor_measure_clock(void);
 /* pid: of the server; 0: none. `uring` is of this process. */
 void doctor_measure_limits(long pid, struct doctor_limits *limits);
 void doctor_measure_disk(const char *path, struct doctor_disk *disk);
-void doctor_measure_backups(const char *path, struct doctor_backups *backups);
+/* storage_id: of the node's disk; 0: it is not known, and any cluster's count. */
+void doctor_measure_backups(const char *path, uint64_t storage_id, struct doctor_backups *backups);
 
 #endif

@@ -12,6 +12,7 @@
 
 #include "member/member_pilot.h"
 #include "member/member_priv.h"
+#include "member/member_row.h"
 
 #include "check/check.h"
 #include "text/text.h"
@@ -231,7 +232,7 @@ static enum err row_encode(const struct member *m, struct buf *to)
     return w.err;
 }
 
-static enum err row_decode(struct bytes key, struct bytes value, struct member *ret_member)
+enum err member_row(struct bytes key, struct bytes value, struct member *ret_member)
 {
     if (key.len != sizeof(uint32_t)) {
         return ERR_CORRUPT;
@@ -308,7 +309,7 @@ enum err member_get(struct table_txn *txn, uint32_t node, struct member *ret_mem
     enum err err = table_get(txn, TABLE_MEMBERS, bytes_of(key, sizeof(key)), &value);
     struct member m = {.node = node};
     if (err == ERR_OK) {
-        err = row_decode(bytes_of(key, sizeof(key)), value, &m);
+        err = member_row(bytes_of(key, sizeof(key)), value, &m);
     }
     if (err == ERR_OK) {
         err = read_observed(txn, &m);
@@ -330,7 +331,7 @@ static enum err visit_row(void *context, struct bytes key, struct bytes value)
 {
     const struct each *each = context;
     struct member m;
-    enum err err = row_decode(key, value, &m);
+    enum err err = member_row(key, value, &m);
     if (err == ERR_OK) {
         err = read_observed(each->txn, &m);
     }

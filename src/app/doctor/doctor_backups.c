@@ -1,0 +1,86 @@
+/* Measuring backups. One of this node's cluster has the node's disk among its members: those of a
+ * node that was here before have not. */
+#include "doctor/doctor_priv.h"
+
+#include "loop/loop.h"
+#include "member/member_row.h"
+#include "store/snapshot_file.h"
+
+#include <limits.h>
+#include <stdio.h>
+#include <string.h>
+#include <sys/stat.h>
+
+struct shelf_search {
+    const char *path;
+    struct snapshot_dir *dir;
+    uint64_t storage_id;
+    struct doctor_backups *backups;
+};
+
+static enum err find_own_disk(void *context, enum table_id table, struct bytes key,
+                              struct bytes value)
+{
+    const struct shelf_search *search = context;
+    struct member member;
+    if (table == TABLE_MEMBERS && member_row(key, value, &member) == ERR_OK &&
+        (search->storage_id == 0 || member.storage_id == search->storage_id)) {
+        return ERR_EXISTS;
+    }
+    return table > TABLE_MEMBERS ? ERR_NOT_FOUND : ERR_OK;
+}
+
+/* ERR_EXISTS: it is a backup of this cluster. Only its beginning and its end are read. */
+static enum err look_into_backup(struct shelf_search *search, const char *name)
+{
+    const struct snapshot_rows rows = {.row = find_own_disk, .context = search};
+    struct snapshot_parts parts = {0};
+    struct snapshot_info info;
+    struct err_note note = {{0}};
+    enum err err = snapshot_parts_get(search->dir, name, &parts, &note);
+    if (err == ERR_OK) {
+        err = snapshot_read_rows(search->dir, name, &parts.list[0], &rows, &info, &note);
+    }
+    snapshot_parts_done(&parts);
+    return err;
+}
+
+static void on_shelf_name(void *context, const char *name)
+{
+    struct shelf_search *search = context;
+    struct doctor_backups *backups = search->backups;
+    const uint64_t now_s = loop_wall_clock() / 1000;
+    const char *ending = strrchr(name, '.');
+    char path[PATH_MAX];
+    struct stat file;
+    (void)snprintf(path, sizeof(path), "%s/%s", search->path, name);
+    if ((ending != NULL && strcmp(ending, ".part") == 0) || stat(path, &file) != 0 ||
+        !S_ISREG(file.st_mode)) {
+        return;
+    }
+    uint64_t age_s = now_s > (uint64_t)file.st_mtime ? now_s - (uint64_t)file.st_mtime : 0;
+    if (backups->err == ERR_OK && backups->age_s <= age_s) {
+        return;
+    }
+    enum err err = look_into_backup(search, name);
+    if (err == ERR_EXISTS) {
+        backups->err = ERR_OK;
+        backups->age_s = age_s;
+    } else if (err == ERR_DENIED && backups->err != ERR_OK) {
+        backups->err = err;
+    }
+}
+
+void doctor_measure_backups(const char *path, uint64_t storage_id, struct doctor_backups *backups)
+{
+    struct shelf_search search = {.path = path, .storage_id = storage_id, .backups = backups};
+    struct err_note note = {{0}};
+    (void)snprintf(backups->path, sizeof(backups->path), "%s", path);
+    backups->err = ERR_NOT_FOUND;
+    enum err err = snapshot_dir_look(path, &search.dir, &note);
+    if (err == ERR_OK) {
+        err = snapshot_each_name(search.dir, on_shelf_name, &search);
+    }
+    backups->err = err == ERR_OK ? backups->err : err;
+    snapshot_dir_close(search.dir);
+}
