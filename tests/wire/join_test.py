@@ -24,11 +24,11 @@ ROOT = pathlib.Path(__file__).resolve().parent.parent.parent
 USER = 61234
 SETTINGS = "# Mine.\ndata: /var/lib/flotilla  # here\nedges: 1\nscrape-every: 2s\n"
 JOIN = "flotilla join 10.0.0.1 --secret-file /var/lib/secret"
-# CUT=VERB: whoever asks for that is killed when it is done.
+# CUT=VERB: whoever asks for that is killed when it is done. FLAGS: the unit seems to have these.
 SYSTEMCTL = """#!/bin/sh
 pid=$(cat /var/lib/flotilla/flotilla.pid 2>/dev/null)
 case $1 in
-show) echo "MainPID=${pid:-0}"; echo "ExecStart={ argv[]=flotilla server --config /etc/flotilla/flotilla.yaml ; }";;
+show) echo "MainPID=${pid:-0}"; echo "ExecStart={ argv[]=flotilla server --config /etc/flotilla/flotilla.yaml $FLAGS ; }";;
 start) [ -n "$pid" ] || (cd /; setsid flotilla server --config /etc/flotilla/flotilla.yaml </dev/null >>/var/lib/log 2>&1 &);;
 stop) [ -z "$pid" ] || { kill $pid; while kill -0 $pid 2>/dev/null; do sleep 0.05; done; };;
 reload) flotilla upgrade --data /var/lib/flotilla >/dev/null || exit 1;;
@@ -166,6 +166,9 @@ def what_does_not_fit_changes_nothing():
     second.refuses(f"{JOIN} --peer-listen 10.0.0.7", "give another with --peer-listen")
     second.refuses(f"{JOIN} --peer-listen 127.0.0.1", "does not reach this machine", 2)
     second.refuses(f"PATH=/nowhere /var/lib/bin/{JOIN}", "no unit of systemd runs it: stop it")
+    second.refuses(f"FLAGS='--datacenter a --data=/srv' {JOIN}", "starts the server with --data:")
+    second.settings.write_text("data: var/lib/flotilla\n")
+    second.refuses(JOIN, "as whole paths")
     second.settings.write_text(f"{SETTINGS}name: n1\n")
     second.refuses(JOIN, "is called n1, too")
     second.settings.write_text(SETTINGS)

@@ -151,6 +151,18 @@ enum err site_claim(const struct site *site, struct err_note *note)
     if (geteuid() != 0 && (site->has_unit || geteuid() != site->owner)) {
         return err_note_set(note, ERR_DENIED, "this node is not yours: run the command as root");
     }
+    if (site->has_unit && site->unit_flag != NULL) {
+        return err_note_set(note, ERR_CONFLICT,
+                            SITE_UNIT " starts the server with %s: say that in %s instead",
+                            site->unit_flag, site->path);
+    }
+    if (site->has_unit && (site->config.data[0] != '/' || site->secret_path[0] != '/')) {
+        return err_note_set(
+            note, ERR_CONFLICT,
+            "%s: write \"data\" and \"secret-file\" as whole paths, since the server "
+            "does not run in this directory",
+            site->path);
+    }
     for (size_t i = 0; i < sizeof(paths) / sizeof(paths[0]); i++) {
         directory_of(paths[i], directory);
         if (access(directory, W_OK) != 0) {

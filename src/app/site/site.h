@@ -35,6 +35,8 @@ struct site {
     gid_t group;
     bool has_unit; /* systemd starts a server with these settings */
     long unit_pid; /* 0: it did not run one at site_open */
+    const char
+        *unit_flag; /* with a unit: one of its flags that goes before the settings, or NULL */
 };
 
 /* Errors of the file and of config_plan, with a note. */
@@ -53,7 +55,8 @@ ERR_CHECKED enum err site_identity(const struct site *site, struct identity *ret
 uint16_t site_ask(const struct site *site, const char *target, json_t **ret_json);
 
 /* Whether this user may change the site, and nobody else is at it until this process ends.
- * ERR_DENIED, ERR_IN_USE, ERR_NOT_FOUND (no data directory, and none can be made). */
+ * ERR_DENIED, ERR_IN_USE, ERR_NOT_FOUND (no data directory, and none can be made), ERR_CONFLICT
+ * (its unit may run another node than the settings seem to say). */
 ERR_CHECKED enum err site_claim(const struct site *site, struct err_note *note);
 /* The file at secret_path, whoever's it is. ERR_NOT_FOUND; errors of secret_ring_parse. */
 ERR_CHECKED enum err site_secret_read(const struct site *site, struct secret_ring *ring,
@@ -80,7 +83,7 @@ ERR_CHECKED enum err site_settings_edit(struct bytes text, const struct site_set
 
 /* ---- site_unit.c ----------------------------------------------------------------------------- */
 
-/* Sets has_unit and unit_pid. */
+/* Sets has_unit, unit_pid and unit_flag. */
 void site_unit_find(struct site *site);
 /* `systemctl VERB`, which says by itself what is wrong. ERR_IO. */
 ERR_CHECKED enum err site_unit_do(const char *verb, struct err_note *note);

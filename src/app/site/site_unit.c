@@ -56,6 +56,20 @@ static bool names_settings(const struct site *site, struct bytes word)
            realpath(path, real) != NULL && strcmp(real, site->path) == 0;
 }
 
+/* Such a flag says otherwise than the settings, of what is read or written in them here. */
+static const char *overriding_flag(struct bytes word)
+{
+    static const char *const FLAGS[] = {"--data", "--id",          "--peers",
+                                        "--join", "--peer-listen", "--secret-file"};
+    word.len = bytes_find(word, '=');
+    for (size_t i = 0; i < sizeof(FLAGS) / sizeof(FLAGS[0]); i++) {
+        if (bytes_eq_str(word, FLAGS[i])) {
+            return FLAGS[i];
+        }
+    }
+    return NULL;
+}
+
 void site_unit_find(struct site *site)
 {
     char words[][32] = {"systemctl", "show", "--property=ExecStart,MainPID", SITE_UNIT};
@@ -71,6 +85,7 @@ void site_unit_find(struct site *site)
         word.len = bytes_find(word, '\n');
         rest = bytes_from(rest, word.len < rest.len ? word.len + 1 : word.len);
         site->has_unit = site->has_unit || names_settings(site, word);
+        site->unit_flag = site->unit_flag != NULL ? site->unit_flag : overriding_flag(word);
         if (bytes_has_prefix(word, main_pid) &&
             text_parse_u64(bytes_from(word, main_pid.len), &pid) != ERR_OK) {
             pid = 0;
